@@ -30,19 +30,19 @@ conditional, or a failed validation), and 2 or more for an error or an inconclus
 	root.SetUsageFunc(cli.PrintUsage)
 	root.Version = cli.VersionText()
 	root.SetVersionTemplate("pemba {{.Version}}\n")
-	addGroup(root, "Ask:",
+	cli.AddGroup(root, "Ask:",
 		querycmd.NewCheckCommand(env),
 		querycmd.NewWhyCommand(env),
 		querycmd.NewListCommand(env),
 		querycmd.NewExpandCommand(env))
-	addGroup(root, "Schemas and tuples:",
+	cli.AddGroup(root, "Schemas and tuples:",
 		opscmd.NewPlayCommand(env.IO),
 		schemacmd.NewValidateCommand(env.IO),
 		datacmd.NewImportCommand(env),
 		schemacmd.NewSchemaCommand(env),
 		datacmd.NewTupleCommand(env),
 		datacmd.NewTenantCommand(env), synccmd.NewSyncCommand(env))
-	addGroup(root, "Servers:",
+	cli.AddGroup(root, "Servers:",
 		opscmd.NewServeCommand(env.IO),
 		opscmd.NewConfigCommand(env.IO),
 		opscmd.NewHealthCommand(env.IO),
@@ -51,7 +51,7 @@ conditional, or a failed validation), and 2 or more for an error or an inconclus
 		opscmd.NewBackupCommand(env),
 		opscmd.NewRestoreCommand(env),
 		benchcmd.NewBenchCommand(env))
-	addGroup(root, "Keys, audit and IAM:",
+	cli.AddGroup(root, "Keys, audit and IAM:",
 		opscmd.NewKeyCommand(env.IO),
 		opscmd.NewWhoamiCommand(env),
 		opscmd.NewAuditCommand(env),
@@ -65,13 +65,4 @@ conditional, or a failed validation), and 2 or more for an error or an inconclus
 	}
 	cli.Strict(root)
 	return root
-}
-
-// addGroup adds commands to root, and lists them under title in the help.
-func addGroup(root *cobra.Command, title string, commands ...*cobra.Command) {
-	root.AddGroup(&cobra.Group{ID: title, Title: title})
-	for _, cmd := range commands {
-		cmd.GroupID = title
-		root.AddCommand(cmd)
-	}
 }

@@ -81,17 +81,12 @@ func (l *listing) namedGrants(all []BindingAt) ([]NamedGrant, string, error) {
 	from, to, next := l.pageBounds(len(all))
 	out := make([]NamedGrant, to-from)
 	for i, b := range all[from:to] {
-		path, err := pathOf(l.view, b.Resource)
+		path, err := namedPath(l.view, b.Resource)
 		if err != nil {
 			return nil, "", err
 		}
 		g := &out[i]
-		g.Path = make([]NamedResource, len(path))
-		for j, r := range path {
-			if g.Path[j], err = nameResource(l.view, r); err != nil {
-				return nil, "", err
-			}
-		}
+		g.Path = path
 		if g.Subject, err = nameSubject(l.view, b.Subject, path[len(path)-1].ID); err != nil {
 			return nil, "", err
 		}
@@ -180,13 +175,18 @@ func (s *Service) authorizeSubjectSearch(ctx context.Context, v *authz.ReservedV
 			continue
 		}
 		permissions, err := s.permissionsFrom(ctx, v, caller, g.BindingAt)
-		if err != nil || slices.ContainsFunc(permissions, func(p string) bool { return strings.HasSuffix(p, ".updateAccessBindings") }) {
+		if err != nil || hasAction(permissions, "updateAccessBindings") {
 			return err
 		}
 	}
 	e := denied(caller.Subject, "organization-manager.organizations.updateAccessBindings", Resource{OrganizationKind, organization})
 	e.Fix = "only those who may grant roles on the organization or on something in it can search its subjects"
 	return e
+}
+
+// hasAction reports whether one of the permissions allows an action on some kind of resource.
+func hasAction(permissions []string, action string) bool {
+	return slices.ContainsFunc(permissions, func(p string) bool { return strings.HasSuffix(p, "."+action) })
 }
 
 // subjectsIn returns the users, groups and service accounts of an organization.

@@ -77,6 +77,7 @@ func (ic *interceptor) adminService() Mounted {
 		rpc("ListCallerPermissions", admin.listCallerPermissions),
 		rpc("ListGrants", admin.listGrants),
 		rpc("SearchSubjects", admin.searchSubjects),
+		rpc("ResolveName", admin.resolveName),
 	)
 }
 

@@ -45,6 +45,11 @@ func (admin adminServer) searchSubjects(ctx context.Context, call *core.Call, r 
 	return &pb.SearchSubjectsResponse{Subjects: mapSlice(subjects, pbNamedSubject), NextPageToken: next}, err
 }
 
+func (admin adminServer) resolveName(ctx context.Context, call *core.Call, r *pb.ResolveNameRequest) (*pb.ResolveNameResponse, error) {
+	id, err := admin.iam.ResolveName(ctx, call, r.GetKind(), r.GetName())
+	return &pb.ResolveNameResponse{Id: id}, err
+}
+
 func pbNamedResource(r core.NamedResource) *pb.NamedResource {
 	if r == (core.NamedResource{}) {
 		return nil

@@ -78,7 +78,8 @@ func asLogin(m method) method {
 // rule returns the rule that package guard enforces for m. The name of the method tells whether it
 // only reads.
 func (m *method) rule() guard.Rule {
-	if strings.HasPrefix(m.name, "Get") || strings.HasPrefix(m.name, "List") || slices.Contains([]string{"Why", "Who", "What", "SearchSubjects"}, m.name) {
+	otherReads := []string{"Why", "Who", "What", "SearchSubjects", "ResolveName"}
+	if strings.HasPrefix(m.name, "Get") || strings.HasPrefix(m.name, "List") || slices.Contains(otherReads, m.name) {
 		return guard.Rule{Kind: guard.KindCheck, Auth: m.auth}
 	}
 	return guard.Rule{Kind: guard.KindWrite, Auth: m.auth}

@@ -3,6 +3,7 @@ package iam
 import (
 	"fmt"
 	"regexp"
+	"strings"
 
 	"github.com/yandex-cloud/go-genproto/yandex/cloud"
 	"google.golang.org/protobuf/proto"
@@ -27,7 +28,7 @@ type fieldRules struct {
 	field    protoreflect.FieldDescriptor
 	required bool
 	// pattern must match the whole of a string.
-	pattern *regexp.Regexp
+	pattern *pattern
 	// length limits the number of characters in a string.
 	length *span
 	// value limits a number, or a timestamp or duration in seconds.
@@ -127,10 +128,31 @@ func extension[T any](options proto.Message, x protoreflect.ExtensionType) T {
 	return value
 }
 
-// compilePattern compiles a pattern that must match a whole string. It returns nil if text is empty.
-func compilePattern(text string) *regexp.Regexp {
+// A pattern is a regular expression from the vendor's .proto files.
+type pattern struct {
+	*regexp.Regexp
+	// advice describes the texts that match in a sentence, for errors.
+	advice string
+}
+
+// patternAdvice has the advice for each pattern. A pattern that also matches the empty string begins with "|", which is left out here.
+var patternAdvice = map[string]string{
+	`[a-z]([-a-z0-9]{0,61}[a-z0-9])?`:             "use 1 to 63 lowercase letters, digits and '-', beginning with a letter and not ending with '-'",
+	`[a-z][-a-z0-9]{1,61}[a-z0-9]`:                "use 3 to 63 lowercase letters, digits and '-', beginning with a letter and not ending with '-'",
+	`[a-zA-Z]([-a-zA-Z0-9._-]{0,61}[a-zA-Z0-9])?`: "use 1 to 63 letters, digits, '-', '_' and '.', beginning with a letter and ending with a letter or digit",
+	`[a-z][-_0-9a-z]*`:                            "use lowercase letters, digits, '-' and '_', beginning with a letter",
+	`[-_0-9a-z]*`:                                 "use lowercase letters, digits, '-' and '_'",
+}
+
+// compilePattern compiles a pattern that must match a whole string. It returns nil if text is empty, and panics if the
+// pattern has no advice.
+func compilePattern(text string) *pattern {
 	if text == "" {
 		return nil
 	}
-	return regexp.MustCompile(`^(?:` + text + `)$`)
+	advice, ok := patternAdvice[strings.TrimPrefix(text, "|")]
+	if !ok {
+		panic("no sentence describes the pattern " + text)
+	}
+	return &pattern{regexp.MustCompile(`^(?:` + text + `)$`), advice}
 }

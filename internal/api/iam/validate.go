@@ -201,9 +201,7 @@ func (f *fieldRules) checkText(path, text string) error {
 		return invalid(path, fmt.Sprintf("it has %d characters", n), "it must have "+f.length.text)
 	}
 	if f.pattern != nil && !f.pattern.MatchString(text) {
-		// Show the pattern without the anchors that compilePattern has added.
-		anchored := f.pattern.String()
-		return invalid(path, "it has the wrong format", "it must match "+anchored[len("^(?:"):len(anchored)-len(")$")])
+		return invalid(path, "it has the wrong format", f.pattern.advice)
 	}
 	return nil
 }

@@ -120,6 +120,23 @@ func (c *Catalogue) Kind(id string) (*Kind, bool) {
 // Kinds returns all kinds, sorted by ID.
 func (c *Catalogue) Kinds() []*Kind { return c.kinds }
 
+// PermissionPrefixesWithin returns the set of the prefixes of the permissions, as in Kind.Permissions, of a kind and
+// of all kinds that it can contain at any depth.
+func (c *Catalogue) PermissionPrefixesWithin(kind string) map[string]bool {
+	prefixes := map[string]bool{}
+	within := map[string]bool{kind: true}
+	for found := 0; found < len(within); {
+		found = len(within)
+		for _, k := range c.kinds {
+			if within[k.ID] || slices.ContainsFunc(k.Parents, func(parent string) bool { return within[parent] }) {
+				within[k.ID] = true
+				prefixes[k.Permissions] = true
+			}
+		}
+	}
+	return prefixes
+}
+
 // Has reports whether r grants p.
 func (r *Role) Has(p string) bool {
 	_, ok := slices.BinarySearch(r.Permissions, p)

@@ -16,6 +16,15 @@ func Group(use, short string) *cobra.Command {
 	return cmd
 }
 
+// AddGroup adds commands to parent, and lists them under title in the help.
+func AddGroup(parent *cobra.Command, title string, commands ...*cobra.Command) {
+	parent.AddGroup(&cobra.Group{ID: title, Title: title})
+	for _, cmd := range commands {
+		cmd.GroupID = title
+		parent.AddCommand(cmd)
+	}
+}
+
 // MakeGroup makes cmd print its help if it has no arguments, and fail if its argument is not one of
 // its subcommands.
 func MakeGroup(cmd *cobra.Command) {

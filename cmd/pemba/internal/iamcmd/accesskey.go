@@ -36,7 +36,7 @@ func newAccessKeyListCommand(env *cli.Env) *cobra.Command {
 			return []string{k.GetId(), k.GetKeyId(), timeText(k.GetCreatedAt()), timeText(k.GetLastUsedAt()), k.GetDescription()}
 		})
 	})
-	cmd.Flags().StringVar(&account, "account", "", "`ID` of the service account")
+	cmd.Flags().StringVar(&account, "account", "", "the service `ACCOUNT`")
 	return cmd
 }
 
@@ -58,7 +58,7 @@ func newAccessKeyCreateCommand(env *cli.Env) *cobra.Command {
 		Use: "create", Short: "Create a static key for a service account and print it",
 		Long: `Create a static key for a service account and print it in the format of
 ~/.aws/credentials. The secret cannot be shown again.`,
-		Example: `  (umask 077; echo "[ci]"; pemba iam access-key create --account aje0123456789abcdefg) >> ~/.aws/credentials`,
+		Example: `  (umask 077; echo "[ci]"; pemba iam access-key create --account ci) >> ~/.aws/credentials`,
 		Args:    cli.ExactArgs(0),
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
 		created, err := callMutation(ctx, s, "creating the access key", newAccessKeys, awspb.AccessKeyServiceClient.Create, r)
@@ -67,7 +67,7 @@ func newAccessKeyCreateCommand(env *cli.Env) *cobra.Command {
 		}
 		return printCredentials(env.IO, created, "# access key "+created.GetAccessKey().GetId(), created.GetAccessKey().GetKeyId(), created.GetSecret(), "")
 	})
-	cmd.Flags().StringVar(&r.ServiceAccountId, "account", "", "`ID` of the service account (default: the caller)")
+	cmd.Flags().StringVar(&r.ServiceAccountId, "account", "", "the service `ACCOUNT` (default: the caller)")
 	cmd.Flags().StringVar(&r.Description, "description", "", "description, up to 256 characters")
 	return cmd
 }
@@ -136,7 +136,7 @@ service account, which requires the permission iam.serviceAccounts.createToken o
 		return printCredentials(env.IO, created, "# until "+timeText(created.GetExpiresAt()),
 			created.GetAccessKeyId(), created.GetSecret(), created.GetSessionToken())
 	})
-	cmd.Flags().StringVar(&r.SubjectId, "for", "", "`ID` of the service account that gets the key (default: the caller)")
+	cmd.Flags().StringVar(&r.SubjectId, "for", "", "the service `ACCOUNT` that gets the key (default: the caller)")
 	cmd.Flags().StringVar(&r.SessionName, "session", "pemba", "`NAME` of the session, which services can log")
 	cmd.Flags().DurationVar(&lifetime, "valid-for", 0, "lifetime, at least 15m (default: that of the IAM token)")
 	return cmd

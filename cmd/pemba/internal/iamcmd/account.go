@@ -35,7 +35,7 @@ func newAccountListCommand(env *cli.Env) *cobra.Command {
 func accountStatus(m *iampb.ServiceAccount) string { return strings.ToLower(m.GetStatus().String()) }
 
 func newAccountGetCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "get ID", Short: "Print a service account", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, &cobra.Command{Use: "get ACCOUNT", Short: "Print a service account", Args: cli.ExactArgs(1)},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			m, err := cli.Call(ctx, s.Once, newAccounts, iampb.ServiceAccountServiceClient.Get, &iampb.GetServiceAccountRequest{ServiceAccountId: args[0]})
 			if err != nil {
@@ -52,7 +52,7 @@ func newAccountCreateCommand(env *cli.Env) *cobra.Command {
 	var folder string
 	cmd := authenticatedCommand(env, &cobra.Command{
 		Use: "create NAME --folder FOLDER", Short: "Create a service account; print its ID",
-		Example: "  pemba iam account create ci --folder b1g0123456789abcdefg --expires-at 2030-01-31T00:00:00Z",
+		Example: "  pemba iam account create ci --folder acme/shop/production --expires-at 2030-01-31T00:00:00Z",
 		Args:    cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		expires, err := meta.expiry()
@@ -66,13 +66,13 @@ func newAccountCreateCommand(env *cli.Env) *cobra.Command {
 	})
 	meta.add(cmd)
 	meta.addExpiry(cmd)
-	cmd.Flags().StringVar(&folder, "folder", "", "`ID` of its folder")
+	cmd.Flags().StringVar(&folder, "folder", "", "its `FOLDER`")
 	return requireFlags(cmd, "folder")
 }
 
 func newAccountUpdateCommand(env *cli.Env) *cobra.Command {
 	var meta metadataFlags
-	cmd := authenticatedCommand(env, &cobra.Command{Use: "update ID", Short: "Update a service account", Args: cli.ExactArgs(1)},
+	cmd := authenticatedCommand(env, &cobra.Command{Use: "update ACCOUNT", Short: "Update a service account", Args: cli.ExactArgs(1)},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			mask, err := meta.mask()
 			if err != nil {
@@ -94,7 +94,7 @@ func newAccountUpdateCommand(env *cli.Env) *cobra.Command {
 
 func newAccountSuspendCommand(env *cli.Env) *cobra.Command {
 	var reason string
-	cmd := newAccountChangeCommand(env, "suspend ID", "Suspend a service account, so that it cannot authenticate",
+	cmd := newAccountChangeCommand(env, "suspend ACCOUNT", "Suspend a service account, so that it cannot authenticate",
 		func(ctx context.Context, s *cli.Servers, id string) (*operationpb.Operation, error) {
 			return callOperation(ctx, s, "suspending the account", newAccounts, iampb.ServiceAccountServiceClient.Suspend,
 				&iampb.SuspendServiceAccountRequest{ServiceAccountId: id, Reason: reason})
@@ -104,7 +104,7 @@ func newAccountSuspendCommand(env *cli.Env) *cobra.Command {
 }
 
 func newAccountReactivateCommand(env *cli.Env) *cobra.Command {
-	return newAccountChangeCommand(env, "reactivate ID", "Reactivate a suspended service account",
+	return newAccountChangeCommand(env, "reactivate ACCOUNT", "Reactivate a suspended service account",
 		func(ctx context.Context, s *cli.Servers, id string) (*operationpb.Operation, error) {
 			return callOperation(ctx, s, "reactivating the account", newAccounts, iampb.ServiceAccountServiceClient.Reactivate,
 				&iampb.ReactivateServiceAccountRequest{ServiceAccountId: id})
@@ -112,7 +112,7 @@ func newAccountReactivateCommand(env *cli.Env) *cobra.Command {
 }
 
 func newAccountDeleteCommand(env *cli.Env) *cobra.Command {
-	return newAccountChangeCommand(env, "delete ID", "Delete a service account with its keys and access bindings",
+	return newAccountChangeCommand(env, "delete ACCOUNT", "Delete a service account with its keys and access bindings",
 		func(ctx context.Context, s *cli.Servers, id string) (*operationpb.Operation, error) {
 			return callOperation(ctx, s, "deleting the account", newAccounts, iampb.ServiceAccountServiceClient.Delete,
 				&iampb.DeleteServiceAccountRequest{ServiceAccountId: id})

@@ -35,7 +35,7 @@ func newAPIKeyListCommand(env *cli.Env) *cobra.Command {
 			return []string{k.GetId(), k.GetMaskedSecret(), scopesText(k), cmp.Or(timeText(k.GetLastUsedAt()), "never"), k.GetDescription()}
 		})
 	})
-	cmd.Flags().StringVar(&account, "account", "", "`ID` of the service account")
+	cmd.Flags().StringVar(&account, "account", "", "the service `ACCOUNT`")
 	return cmd
 }
 
@@ -86,7 +86,7 @@ func newAPIKeyCreateCommand(env *cli.Env) *cobra.Command {
 		Long: `Create an API key for a service account; print its ID and secret. The secret cannot be
 shown again. Callers of your services send it as "Authorization: Api-Key SECRET".
 Without --scopes, the key has the default ones. "pemba iam api-key scopes" lists all.`,
-		Example: "  pemba iam api-key create --account aje0123456789abcdefg --scopes pemba.services",
+		Example: "  pemba iam api-key create --account ci --scopes pemba.services",
 		Args:    cli.ExactArgs(0),
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
 		expires, err := o.expiry()
@@ -100,7 +100,7 @@ Without --scopes, the key has the default ones. "pemba iam api-key scopes" lists
 		}
 		return printFields(env.IO, r, "id", r.GetApiKey().GetId(), "secret", r.GetSecret())
 	})
-	cmd.Flags().StringVar(&account, "account", "", "`ID` of the service account (default: the caller)")
+	cmd.Flags().StringVar(&account, "account", "", "the service `ACCOUNT` (default: the caller)")
 	o.add(cmd)
 	return cmd
 }

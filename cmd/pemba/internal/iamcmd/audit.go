@@ -20,7 +20,7 @@ func newAuditCommand(env *cli.Env) *cobra.Command {
 		Long: `Print changes and refused calls, oldest first. You see the events of resources on which you
 have the permission audit-trails.events.list, for example with the role auditor. With
 --json, the output has the format of the vendor's audit logs.`,
-		Example: "  pemba iam audit --on folder/b1g0123456789abcdefg --since 168h",
+		Example: "  pemba iam audit --on folder/acme/shop/production --since 168h",
 		Args:    cli.ExactArgs(0),
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
 		request := &iamv1.ListAuditEventsRequest{PageSize: pageSize, Since: since.Proto(), NewestFirst: newestFirst}

@@ -20,54 +20,63 @@ type authorizeOptions struct {
 	cli.ConsistencyFlags
 	token     string
 	anonymous bool
-	explain   bool
+	identity  identityOptions
 }
 
 func newAuthorizeCommand(env *cli.Env) *cobra.Command {
 	o := &authorizeOptions{}
-	cmd := serverKeyCommand(env, &cobra.Command{
+	cmd := &cobra.Command{
 		Use: "authorize RESOURCE[,PARENT...] PERMISSION [SUBJECT]", Short: "Check whether a caller has a permission on a resource",
 		Long: `Check whether a caller has a permission on a resource, as your services do on every
 request. The caller is the subject or the owner of the IAM token or API key in --token. If
 the server requires keys, the command needs one, like "pemba check". If a resource is not
 registered, add its parents: RESOURCE,PARENT. It prints allowed or denied. The exit
-status is 0 if allowed, 1 if denied, and 2 on an error, such as a revoked token.`,
-		Example: `  pemba iam authorize folder/b1g0123456789abcdefg compute.instances.create serviceAccount:aje0123456789abcdefg
-  pemba iam authorize compute.disk/d1,folder/b1g0123456789abcdefg compute.disks.get --token "$TOKEN" --explain`,
+status is 0 if allowed, 1 if denied, and 2 on an error, such as a revoked token.
+"pemba iam why" explains the decision. To use names, you must be signed in to the IAM.`,
+		Example: `  pemba iam authorize folder/acme/shop/production compute.instances.create serviceAccount:ci
+  pemba iam authorize compute.disk/d1,folder/acme/shop/production compute.disks.get --token "$TOKEN"`,
 		Args: betweenArgs(2, 3),
-	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		if err := readToken(env.IO, &o.token); err != nil {
+	}
+	serverKeyCommand(env, cmd, func(ctx context.Context, s *cli.Servers, args []string) error {
+		if err := o.identity.resolver(ctx, env).commandLine(cmd, args); err != nil {
 			return err
 		}
-		r, err := o.request(args)
-		if err != nil {
-			return err
-		}
-		reply, err := cli.Call(ctx, s.Once, iamv1.NewAccessServiceClient, iamv1.AccessServiceClient.Authorize, r)
-		if err != nil {
-			return err
-		}
-		return printAuthorized(env.IO, reply)
+		return o.run(ctx, env.IO, s, args, &iamv1.AuthorizeRequest{})
 	})
+	o.identity.add(cmd)
 	cmd.Flags().StringVar(&o.token, "token", "", "IAM `TOKEN` or API key of the caller; \"-\" reads it from standard input")
 	cmd.Flags().BoolVar(&o.anonymous, "anonymous", false, "check for a caller who is not authenticated")
-	cmd.Flags().BoolVar(&o.explain, "explain", false, "print the access binding that allows it, or the resources that have none")
 	o.ConsistencyFlags.Add(cmd)
 	return cmd
 }
 
-// request builds the request from the flags and the arguments RESOURCE[,PARENT...] PERMISSION [SUBJECT].
-func (o *authorizeOptions) request(args []string) (*iamv1.AuthorizeRequest, error) {
-	r := &iamv1.AuthorizeRequest{Permission: args[1], Explain: o.explain}
+// run completes r, sends it, and prints the decision.
+func (o *authorizeOptions) run(ctx context.Context, stdio *cli.IO, s *cli.Servers, args []string, r *iamv1.AuthorizeRequest) error {
+	if err := readToken(stdio, &o.token); err != nil {
+		return err
+	}
+	if err := o.complete(r, args); err != nil {
+		return err
+	}
+	reply, err := cli.Call(ctx, s.Once, iamv1.NewAccessServiceClient, iamv1.AccessServiceClient.Authorize, r)
+	if err != nil {
+		return err
+	}
+	return printAuthorized(stdio, reply)
+}
+
+// complete fills in r from the flags and the arguments RESOURCE[,PARENT...] PERMISSION [SUBJECT].
+func (o *authorizeOptions) complete(r *iamv1.AuthorizeRequest, args []string) error {
+	r.Permission = args[1]
 	var err error
 	r.Consistency, err = o.Message()
 	if err != nil {
-		return nil, err
+		return err
 	}
 	for text := range strings.SplitSeq(args[0], ",") {
 		resource, err := parseResource(text)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		r.ResourcePath = append(r.ResourcePath, resource)
 	}
@@ -75,18 +84,18 @@ func (o *authorizeOptions) request(args []string) (*iamv1.AuthorizeRequest, erro
 	case len(args) == 3 && o.token == "" && !o.anonymous:
 		subject, err := parseSubjectID(args[2])
 		r.Identity = &iamv1.AuthorizeRequest_Subject{Subject: subject}
-		return r, err
+		return err
 	case len(args) == 2 && o.token != "" && !o.anonymous:
 		r.Identity = &iamv1.AuthorizeRequest_IamToken{IamToken: o.token}
 		if credential.IsAPIKey(o.token) {
 			r.Identity = &iamv1.AuthorizeRequest_ApiKey{ApiKey: o.token}
 		}
-		return r, nil
+		return nil
 	case len(args) == 2 && o.token == "" && o.anonymous:
 		r.Identity = &iamv1.AuthorizeRequest_Anonymous{Anonymous: &iamv1.Anonymous{}}
-		return r, nil
+		return nil
 	}
-	return nil, errors.New("the caller is missing or ambiguous; use exactly one of a subject, --token and --anonymous")
+	return errors.New("the caller is missing or ambiguous; use exactly one of a subject, --token and --anonymous")
 }
 
 // printAuthorized prints the decision and any explanation. Unless the decision is "allowed", it

@@ -29,9 +29,9 @@ func newBindingListCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, &cobra.Command{
 		Use: "list RESOURCE", Short: "List the access bindings of a resource",
 		Long: `List the access bindings of a resource, one "ROLE SUBJECT" per line, in the format of
-"pemba iam binding set". Inherited access bindings are not included; "pemba iam grants"
+"pemba iam binding set". Inherited access bindings are not included; "pemba iam who"
 shows them.`,
-		Example: "  pemba iam binding list folder/b1g0123456789abcdefg",
+		Example: "  pemba iam binding list folder/acme/shop/production",
 		Args:    cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		resource, err := parseResource(args[0])
@@ -53,7 +53,7 @@ func newBindingDeltaCommand(env *cli.Env, verb, short string, action iamv1.Acces
 	cmd = authenticatedCommand(env, &cobra.Command{
 		Use: verb + " RESOURCE ROLE SUBJECT...", Short: short,
 		Long:    short + ". It prints the access bindings that changed.",
-		Example: "  pemba iam binding " + verb + " folder/b1g0123456789abcdefg compute.editor serviceAccount:aje0123456789abcdefg",
+		Example: "  pemba iam binding " + verb + " folder/acme/shop/production compute.editor serviceAccount:ci",
 		Args:    cli.MinArgs(3),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		resource, err := parseResource(args[0])
@@ -99,14 +99,14 @@ func newBindingSetCommand(env *cli.Env) *cobra.Command {
 SUBJECT" per line. Lines that begin with "//" are comments; "-" reads standard input. It
 prints the access bindings that changed. A file without access bindings is an error
 unless --empty is set. A line may end with "until TIME", as "pemba iam binding list" prints it.`,
-		Example: "  pemba iam binding set folder/b1g0123456789abcdefg bindings.txt",
+		Example: "  pemba iam binding set folder/acme/shop/production bindings.txt",
 		Args:    cli.ExactArgs(2),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		resource, err := parseResource(args[0])
 		if err != nil {
 			return err
 		}
-		bindings, inputs, err := readBindings(env.IO, args[1])
+		bindings, inputs, err := readBindings(newResolver(ctx, s), env.IO, args[1])
 		switch {
 		case err != nil:
 			return err
@@ -127,7 +127,7 @@ unless --empty is set. A line may end with "until TIME", as "pemba iam binding l
 
 // readBindings reads a file with one "ROLE SUBJECT" on each line. It also returns the line of each
 // binding, for error messages.
-func readBindings(stdio *cli.IO, file string) ([]*iamv1.AccessBinding, []cli.Input, error) {
+func readBindings(names resolver, stdio *cli.IO, file string) ([]*iamv1.AccessBinding, []cli.Input, error) {
 	data, err := stdio.ReadFile(file)
 	if err != nil {
 		return nil, nil, err
@@ -148,6 +148,14 @@ func readBindings(stdio *cli.IO, file string) ([]*iamv1.AccessBinding, []cli.Inp
 		if len(words) != 2 {
 			invalid = in.WrapError(fmt.Errorf("%q: expected ROLE SUBJECT, for example viewer userAccount:ID", in.Text))
 			return false
+		}
+		for i, placeholder := range []string{"ROLE", "SUBJECT"} {
+			resolved, err := names.value(placeholder, words[i])
+			if err != nil {
+				invalid = in.WrapError(err)
+				return false
+			}
+			words[i] = resolved
 		}
 		subject, err := parseSubjectID(words[1])
 		if err != nil {

@@ -166,17 +166,11 @@ func timeText(t *timestamppb.Timestamp) string {
 	return t.AsTime().UTC().Format(time.RFC3339)
 }
 
-// shortKinds maps the abbreviations that the command line accepts to the full names of resource kinds.
-var shortKinds = map[string]string{
-	"organization": iam.OrganizationKind, "cloud": iam.CloudKind, "folder": iam.FolderKind,
-	"account": iam.ServiceAccountKind, "group": iam.GroupKind,
-}
-
 // parseResource parses KIND/ID. The kind may be one of shortKinds.
 func parseResource(text string) (*iamv1.Resource, error) {
 	r, err := iam.ParseResource(text)
 	if err != nil {
-		return nil, fmt.Errorf("resource %q: expected KIND/ID, for example folder/ID or compute.instance/ID", text)
+		return nil, fmt.Errorf("resource %q: expected KIND/ID or KIND/NAME, for example compute.instance/web-1 or folder/acme/shop/production", text)
 	}
 	if kind, ok := shortKinds[r.Kind]; ok {
 		r.Kind = kind

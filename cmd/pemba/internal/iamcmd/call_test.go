@@ -9,7 +9,7 @@ import (
 
 func TestReadBindings_RefusesATruncatedLine(t *testing.T) {
 	env := &cli.Env{IO: &cli.IO{In: strings.NewReader("viewer userAccount:aje0123456789abcdefg")}}
-	if found, _, err := readBindings(env.IO, "-"); err == nil || len(found) > 0 {
+	if found, _, err := readBindings(func(_, name string) (string, error) { return name, nil }, env.IO, "-"); err == nil || len(found) > 0 {
 		t.Errorf("%v, %v", found, err)
 	}
 }

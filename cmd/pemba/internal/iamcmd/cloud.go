@@ -28,12 +28,12 @@ func newCloudListCommand(env *cli.Env) *cobra.Command {
 				return []string{c.GetId(), c.GetName(), c.GetOrganizationId(), labelsText(c.GetLabels())}
 			})
 		})
-	cmd.Flags().StringVar(&organization, "organization", "", "only clouds of the organization with this `ID`")
+	cmd.Flags().StringVar(&organization, "organization", "", "only clouds of this `ORGANIZATION`")
 	return cmd
 }
 
 func newCloudGetCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "get ID", Short: "Print a cloud", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, &cobra.Command{Use: "get CLOUD", Short: "Print a cloud", Args: cli.ExactArgs(1)},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			c, err := cli.Call(ctx, s.Once, newClouds, rmpb.CloudServiceClient.Get, &rmpb.GetCloudRequest{CloudId: args[0]})
 			if err != nil {
@@ -57,13 +57,13 @@ func newCloudCreateCommand(env *cli.Env) *cobra.Command {
 		return printCreated(env.IO, op, err, &rmpb.Cloud{})
 	})
 	meta.add(cmd)
-	cmd.Flags().StringVar(&organization, "organization", "", "`ID` of its organization")
+	cmd.Flags().StringVar(&organization, "organization", "", "its `ORGANIZATION`")
 	return requireFlags(cmd, "organization")
 }
 
 func newCloudUpdateCommand(env *cli.Env) *cobra.Command {
 	var meta metadataFlags
-	cmd := authenticatedCommand(env, &cobra.Command{Use: "update ID", Short: "Update a cloud", Args: cli.ExactArgs(1)},
+	cmd := authenticatedCommand(env, &cobra.Command{Use: "update CLOUD", Short: "Update a cloud", Args: cli.ExactArgs(1)},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			mask, err := meta.mask()
 			if err != nil {
@@ -81,7 +81,7 @@ func newCloudUpdateCommand(env *cli.Env) *cobra.Command {
 func newCloudDeleteCommand(env *cli.Env) *cobra.Command {
 	var deletion deletionFlags
 	cmd := authenticatedCommand(env, &cobra.Command{
-		Use: "delete ID", Short: "Delete a cloud with everything in it",
+		Use: "delete CLOUD", Short: "Delete a cloud with everything in it",
 		Long: `Delete a cloud with everything in it: after one day, at the time in --after, or
 immediately with --now. Until then it is read-only, and "pemba iam operation cancel"
 cancels the deletion. Only its owners may do this.`,

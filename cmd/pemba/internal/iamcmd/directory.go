@@ -33,33 +33,7 @@ func newWhoamiCommand(env *cli.Env) *cobra.Command {
 	})
 }
 
-func newGrantsCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{
-		Use: "grants [RESOURCE]", Short: "Print where you have roles, or who has roles on a resource",
-		Long: `Print access bindings with the names of their subjects and resources. Without RESOURCE, these
-are yours and those of your groups, in all organizations. With RESOURCE, they are its own
-and those that it inherits, nearest first.`,
-		Example: "  pemba iam grants\n  pemba iam grants folder/b1g0123456789abcdefg",
-		Args:    betweenArgs(0, 1),
-	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		const columns = "ROLE TO NAME ON PATH"
-		if len(args) == 0 {
-			return printRows(env.IO, columns, func(token string) ([]*iamv1.NamedGrant, string, error) {
-				r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListCallerGrants, &iamv1.ListCallerGrantsRequest{PageSize: pageSize, PageToken: token})
-				return r.GetGrants(), r.GetNextPageToken(), err
-			}, namedGrantCells)
-		}
-		resource, err := parseResource(args[0])
-		if err != nil {
-			return err
-		}
-		return printRows(env.IO, columns, func(token string) ([]*iamv1.NamedGrant, string, error) {
-			r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListGrants,
-				&iamv1.ListGrantsRequest{Resource: resource, PageSize: pageSize, PageToken: token})
-			return r.GetGrants(), r.GetNextPageToken(), err
-		}, namedGrantCells)
-	})
-}
+const namedGrantColumns = "ROLE TO NAME ON PATH"
 
 // namedGrantCells returns the row of the table for an access binding. The path of its resource is
 // printed from the organization down.
@@ -77,43 +51,30 @@ func namedGrantCells(g *iamv1.NamedGrant) []string {
 	return []string{role, subjectText(g.GetSubject().GetSubject()), cmp.Or(g.GetSubject().GetName(), "-"), resourceText(resource), strings.Join(names, "/")}
 }
 
-func newPermissionsCommand(env *cli.Env) *cobra.Command {
-	var prefix string
-	cmd := authenticatedCommand(env, &cobra.Command{
-		Use: "permissions RESOURCE", Short: "Print what you may do on a resource",
-		Long:    "Print the permissions that you have on a resource and on everything below it.",
-		Example: "  pemba iam permissions folder/b1g0123456789abcdefg --prefix compute.instances.",
-		Args:    cli.ExactArgs(1),
-	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		resource, err := parseResource(args[0])
+// printPermissions prints the permissions of the caller on a resource that begin with prefix.
+func printPermissions(ctx context.Context, env *cli.Env, s *cli.Servers, resource *iamv1.Resource, prefix string) error {
+	request := &iamv1.ListCallerPermissionsRequest{Resource: resource, Prefix: prefix, PageSize: pageSize}
+	all := &iamv1.ListCallerPermissionsResponse{}
+	for {
+		r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListCallerPermissions, request)
 		if err != nil {
 			return err
 		}
-		request := &iamv1.ListCallerPermissionsRequest{Resource: resource, Prefix: prefix, PageSize: pageSize}
-		all := &iamv1.ListCallerPermissionsResponse{}
-		for {
-			r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListCallerPermissions, request)
-			if err != nil {
-				return err
-			}
-			all.Permissions = append(all.Permissions, r.GetPermissions()...)
-			request.PageToken = r.GetNextPageToken()
-			if request.PageToken == "" {
-				break
-			}
+		all.Permissions = append(all.Permissions, r.GetPermissions()...)
+		request.PageToken = r.GetNextPageToken()
+		if request.PageToken == "" {
+			break
 		}
-		switch {
-		case env.IO.JSON:
-			return cli.PrintMessage(env.IO.Out, all)
-		case len(all.GetPermissions()) == 0:
-			fmt.Fprintf(env.Err, "pemba: you have no such permissions on %s, or it does not exist\n", resourceText(resource))
-			return nil
-		}
-		_, err = fmt.Fprintln(env.IO.Out, strings.Join(all.GetPermissions(), "\n"))
-		return err
-	})
-	cmd.Flags().StringVar(&prefix, "prefix", "", "only permissions that begin with this `TEXT`")
-	return cmd
+	}
+	switch {
+	case env.IO.JSON:
+		return cli.PrintMessage(env.IO.Out, all)
+	case len(all.GetPermissions()) == 0:
+		fmt.Fprintf(env.Err, "pemba: you have no such permissions on %s, or it does not exist\n", resourceText(resource))
+		return nil
+	}
+	_, err := fmt.Fprintln(env.IO.Out, strings.Join(all.GetPermissions(), "\n"))
+	return err
 }
 
 func newSearchCommand(env *cli.Env) *cobra.Command {
@@ -121,8 +82,8 @@ func newSearchCommand(env *cli.Env) *cobra.Command {
 		Use: "search ORGANIZATION [TEXT]", Short: "Find users, groups and service accounts to grant roles to",
 		Long: `Print the users, groups and service accounts of an organization whose name or email address
 contains TEXT, or all of them. You must be allowed to grant roles on the organization or on
-something in it. "pemba iam whoami" prints the IDs of your organizations.`,
-		Example: "  pemba iam search bpf0123456789abcdefg ann",
+something in it. "pemba iam whoami" prints your organizations.`,
+		Example: "  pemba iam search acme ann",
 		Args:    betweenArgs(1, 2),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		return printRows(env.IO, "SUBJECT NAME IN EMAIL", func(token string) ([]*iamv1.NamedSubject, string, error) {

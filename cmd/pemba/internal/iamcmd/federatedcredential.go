@@ -46,18 +46,19 @@ func newFederatedCredentialGetCommand(env *cli.Env) *cobra.Command {
 func newFederatedCredentialCreateCommand(env *cli.Env) *cobra.Command {
 	var r workloadpb.CreateFederatedCredentialRequest
 	cmd := authenticatedCommand(env, &cobra.Command{
-		Use: "create --account ACCOUNT --federation FEDERATION --subject SUBJECT", Short: "Let a workload act as a service account; print the ID of the credential",
+		Use:   "create --account ACCOUNT --federation WORKLOAD-FEDERATION --subject TEXT",
+		Short: "Let a workload act as a service account; print the ID of the credential",
 		Long: `Let a workload act as a service account; print the ID of the credential. The subject is the
 claim "sub" of the workload's ID tokens. It must match exactly.`,
-		Example: `  pemba iam federated-credential create --account aje0123456789abcdefg --federation ajo0123456789abcdefg \
+		Example: `  pemba iam federated-credential create --account ci --federation github \
     --subject repo:acme/shop:ref:refs/heads/main`,
 		Args: cli.ExactArgs(0),
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
 		op, err := callOperation(ctx, s, "creating the credential", newFederatedCredentials, workloadpb.FederatedCredentialServiceClient.Create, &r)
 		return printCreated(env.IO, op, err, &workloadpb.FederatedCredential{})
 	})
-	cmd.Flags().StringVar(&r.ServiceAccountId, "account", "", "`ID` of the service account")
-	cmd.Flags().StringVar(&r.FederationId, "federation", "", "`ID` of the workload identity federation")
+	cmd.Flags().StringVar(&r.ServiceAccountId, "account", "", "the service `ACCOUNT`")
+	cmd.Flags().StringVar(&r.FederationId, "federation", "", "the `WORKLOAD-FEDERATION` whose issuer signs the tokens")
 	cmd.Flags().StringVar(&r.ExternalSubjectId, "subject", "", "the workload, as its issuer names it")
 	return requireFlags(cmd, "account", "federation", "subject")
 }

@@ -39,7 +39,7 @@ func newFederationListCommand(env *cli.Env) *cobra.Command {
 
 func newFederationGetCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, &cobra.Command{
-		Use:   "get ID",
+		Use:   "get FEDERATION",
 		Short: "Print a federation; \"pemba iam provider get\" shows how its users sign in",
 		Args:  cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
@@ -71,7 +71,7 @@ func newFederationCreateCommand(env *cli.Env) *cobra.Command {
 		Use: "create NAME --organization ORGANIZATION --issuer URL --client-id ID", Short: "Create a federation; print its ID",
 		Long: `Create a federation whose users sign in with an OpenID Connect issuer. Register pemba there
 as a public client with PKCE and the redirect URI http://127.0.0.1/callback, with any port.`,
-		Example: "  pemba iam federation create staff --organization bpf0123456789abcdefg " +
+		Example: "  pemba iam federation create staff --organization acme " +
 			"--issuer https://sso.example.com/realms/acme --client-id pemba --name-claim email",
 		Args: cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
@@ -101,7 +101,7 @@ as a public client with PKCE and the redirect URI http://127.0.0.1/callback, wit
 	meta.add(cmd)
 	provider.add(cmd)
 	addMaxLoginAge(cmd, &maxAge, "10m to 12h")
-	cmd.Flags().StringVar(&r.OrganizationId, "organization", "", "`ID` of its organization")
+	cmd.Flags().StringVar(&r.OrganizationId, "organization", "", "its `ORGANIZATION`")
 	cmd.Flags().BoolVar(&r.AutoCreateAccountOnLogin, "create-users", false, "add everybody whom the issuer authenticates at their first login")
 	cmd.Flags().BoolVar(&r.CaseInsensitiveNameIds, "ignore-case", false, "ignore the case of users' names; fixed once there are users")
 	return requireFlags(cmd, "organization", "issuer", "client-id")
@@ -112,7 +112,7 @@ func newFederationUpdateCommand(env *cli.Env) *cobra.Command {
 	var maxAge time.Duration
 	r := &samlpb.UpdateFederationRequest{}
 	cmd := authenticatedCommand(env, &cobra.Command{
-		Use:   "update ID",
+		Use:   "update FEDERATION",
 		Short: "Update a federation; \"pemba iam provider set\" changes how its users sign in",
 		Args:  cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
@@ -140,7 +140,7 @@ func newFederationUpdateCommand(env *cli.Env) *cobra.Command {
 
 func newFederationDeleteCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, &cobra.Command{
-		Use:   "delete ID",
+		Use:   "delete FEDERATION",
 		Short: "Delete a federation with its users and their access bindings",
 		Args:  cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
@@ -151,7 +151,7 @@ func newFederationDeleteCommand(env *cli.Env) *cobra.Command {
 }
 
 func newFederationUsersCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "users ID", Short: "List the users of a federation", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, &cobra.Command{Use: "users FEDERATION", Short: "List the users of a federation", Args: cli.ExactArgs(1)},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			return printRows(env.IO, "ID NAME", func(token string) ([]*ompb.UserAccount, string, error) {
 				r, err := cli.Call(ctx, s.Once, newFederations, samlpb.FederationServiceClient.ListUserAccounts,
@@ -206,15 +206,7 @@ func reactivateFederatedUsers(ctx context.Context, s *cli.Servers, id string, us
 func newFederationUserCommand(env *cli.Env, verb, short string, change federatedUserChange) *cobra.Command {
 	return authenticatedCommand(env, &cobra.Command{Use: verb + " FEDERATION USER...", Short: short, Args: cli.MinArgs(2)},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
-			var users []string
-			for _, text := range args[1:] {
-				id, err := memberID(text)
-				if err != nil {
-					return err
-				}
-				users = append(users, id)
-			}
-			op, err := change(ctx, s, args[0], users)
+			op, err := change(ctx, s, args[0], args[1:])
 			return printOperation(env.IO, op, err)
 		})
 }

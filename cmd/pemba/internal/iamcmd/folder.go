@@ -37,7 +37,7 @@ func folderStatus(f *rmpb.Folder) string {
 }
 
 func newFolderGetCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "get ID", Short: "Print a folder", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, &cobra.Command{Use: "get FOLDER", Short: "Print a folder", Args: cli.ExactArgs(1)},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			f, err := cli.Call(ctx, s.Once, newFolders, rmpb.FolderServiceClient.Get, &rmpb.GetFolderRequest{FolderId: args[0]})
 			if err != nil {
@@ -53,7 +53,7 @@ func newFolderCreateCommand(env *cli.Env) *cobra.Command {
 	var cloud string
 	cmd := authenticatedCommand(env, &cobra.Command{
 		Use: "create NAME --cloud CLOUD", Short: "Create a folder; print its ID",
-		Example: "  pemba iam folder create team-a --cloud b1g0123456789abcdefg",
+		Example: "  pemba iam folder create team-a --cloud acme/shop",
 		Args:    cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		op, err := callOperation(ctx, s, "creating the folder", newFolders, rmpb.FolderServiceClient.Create, &rmpb.CreateFolderRequest{
@@ -62,13 +62,13 @@ func newFolderCreateCommand(env *cli.Env) *cobra.Command {
 		return printCreated(env.IO, op, err, &rmpb.Folder{})
 	})
 	meta.add(cmd)
-	cmd.Flags().StringVar(&cloud, "cloud", "", "`ID` of its cloud")
+	cmd.Flags().StringVar(&cloud, "cloud", "", "its `CLOUD`")
 	return requireFlags(cmd, "cloud")
 }
 
 func newFolderUpdateCommand(env *cli.Env) *cobra.Command {
 	var meta metadataFlags
-	cmd := authenticatedCommand(env, &cobra.Command{Use: "update ID", Short: "Update a folder", Args: cli.ExactArgs(1)},
+	cmd := authenticatedCommand(env, &cobra.Command{Use: "update FOLDER", Short: "Update a folder", Args: cli.ExactArgs(1)},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			mask, err := meta.mask()
 			if err != nil {
@@ -86,7 +86,7 @@ func newFolderUpdateCommand(env *cli.Env) *cobra.Command {
 func newFolderDeleteCommand(env *cli.Env) *cobra.Command {
 	var deletion deletionFlags
 	cmd := authenticatedCommand(env, &cobra.Command{
-		Use: "delete ID", Short: "Delete a folder with everything in it",
+		Use: "delete FOLDER", Short: "Delete a folder with everything in it",
 		Long: `Delete a folder with everything in it: after one day, at the time in --after, or
 immediately with --now. Until then it is read-only, and "pemba iam operation cancel"
 cancels the deletion.`,

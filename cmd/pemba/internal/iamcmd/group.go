@@ -33,7 +33,7 @@ func newGroupListCommand(env *cli.Env) *cobra.Command {
 }
 
 func newGroupGetCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "get ID", Short: "Print a group", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, &cobra.Command{Use: "get GROUP", Short: "Print a group", Args: cli.ExactArgs(1)},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			g, err := cli.Call(ctx, s.Once, newGroups, ompb.GroupServiceClient.Get, &ompb.GetGroupRequest{GroupId: args[0]})
 			if err != nil {
@@ -56,13 +56,13 @@ func newGroupCreateCommand(env *cli.Env) *cobra.Command {
 		return printCreated(env.IO, op, err, &ompb.Group{})
 	})
 	meta.add(cmd)
-	cmd.Flags().StringVar(&organization, "organization", "", "`ID` of its organization")
+	cmd.Flags().StringVar(&organization, "organization", "", "its `ORGANIZATION`")
 	return requireFlags(cmd, "organization")
 }
 
 func newGroupUpdateCommand(env *cli.Env) *cobra.Command {
 	var meta metadataFlags
-	cmd := authenticatedCommand(env, &cobra.Command{Use: "update ID", Short: "Update a group", Args: cli.ExactArgs(1)},
+	cmd := authenticatedCommand(env, &cobra.Command{Use: "update GROUP", Short: "Update a group", Args: cli.ExactArgs(1)},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			mask, err := meta.mask()
 			if err != nil {
@@ -78,7 +78,7 @@ func newGroupUpdateCommand(env *cli.Env) *cobra.Command {
 }
 
 func newGroupDeleteCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "delete ID", Short: "Delete a group and its access bindings", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, &cobra.Command{Use: "delete GROUP", Short: "Delete a group and its access bindings", Args: cli.ExactArgs(1)},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			op, err := callOperation(ctx, s, "deleting the group", newGroups, ompb.GroupServiceClient.Delete, &ompb.DeleteGroupRequest{GroupId: args[0]})
 			return printOperation(env.IO, op, err)
@@ -86,7 +86,7 @@ func newGroupDeleteCommand(env *cli.Env) *cobra.Command {
 }
 
 func newGroupMembersCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "members ID", Short: "Print the members of a group, one per line", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, &cobra.Command{Use: "members GROUP", Short: "Print the members of a group, one per line", Args: cli.ExactArgs(1)},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			return printRows(env.IO, "", func(token string) ([]*ompb.GroupMember, string, error) {
 				r, err := cli.Call(ctx, s.Once, newGroups, ompb.GroupServiceClient.ListMembers,
@@ -100,8 +100,8 @@ func newGroupMembersCommand(env *cli.Env) *cobra.Command {
 func newGroupMemberCommand(env *cli.Env, verb, short string, action ompb.MemberDelta_MemberAction) *cobra.Command {
 	return authenticatedCommand(env, &cobra.Command{
 		Use: verb + " GROUP SUBJECT...", Short: short,
-		Long:    short + ". Members are users and service accounts of the group's organization, written ID or TYPE:ID. The change is atomic.",
-		Example: "  pemba iam group " + verb + " aje0123456789abcdefg serviceAccount:ajeabcdefg0123456789",
+		Long:    short + ". Members are users and service accounts of the group's organization, written TYPE:NAME, TYPE:ID or ID. The change is atomic.",
+		Example: "  pemba iam group " + verb + " acme/developers userAccount:ann@example.com",
 		Args:    cli.MinArgs(2),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		r := &ompb.UpdateGroupMembersRequest{GroupId: args[0]}

@@ -87,8 +87,8 @@ func newGroupMappingListCommand(env *cli.Env) *cobra.Command {
 func newGroupMappingItemCommand(env *cli.Env, verb, short string, action ompb.GroupMappingItemDelta_Action) *cobra.Command {
 	return authenticatedCommand(env, &cobra.Command{
 		Use: verb + " FEDERATION GROUP EXTERNAL...", Short: short,
-		Long:    short + ".\nGROUP is an ID, and EXTERNAL a value of the groups claim. Members who were added by hand stay.",
-		Example: "  pemba iam group-mapping " + verb + " bpf0123456789abcdefg aje0123456789abcdefg engineering",
+		Long:    short + ".\nEXTERNAL is a value of the groups claim. Members who were added by hand stay.",
+		Example: "  pemba iam group-mapping " + verb + " acme/staff acme/developers engineering",
 		Args:    cli.MinArgs(3),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		m, err := groupMappingOf(ctx, s, args[0])

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 
@@ -32,26 +33,35 @@ After that, commands authenticate with the key file of a service account
 $PEMBA_IAM_TOKEN), or as the person who has signed in with "pemba iam login".
 
 A resource is written KIND/ID, for example compute.instance/web-1. "pemba iam kinds"
-lists the kinds. You can use organization, cloud, folder, account and group as short
-names of their kinds. A subject is written TYPE:ID: userAccount:ID, serviceAccount:ID,
-federatedUser:ID, group:ID, system:allUsers.`
-	cmd.AddCommand(
-		newMasterKeyCommand(env.IO), newInitCommand(env), newTokenCommand(env), newLoginCommand(env), newLogoutCommand(env),
-		newOrganizationCommand(env), newCloudCommand(env), newFolderCommand(env),
-		newAccountCommand(env), newKeyCommand(env), newAPIKeyCommand(env), newGroupCommand(env), newUserCommand(env),
-		newAccessKeyCommand(env),
-		newFederationCommand(env), newProviderCommand(env), newGroupMappingCommand(env),
-		newRoleCommand(env), newBindingCommand(env),
-		newWorkloadFederationCommand(env), newFederatedCredentialCommand(env),
-		newResourceCommand(env), newRegistrarCommand(env), newKindsCommand(env), newCatalogueCommand(env),
-		newQuotaCommand(env),
-		newWhyCommand(env), newWhoCommand(env), newWhatCommand(env),
-		newWhoamiCommand(env), newGrantsCommand(env), newPermissionsCommand(env), newSearchCommand(env),
-		newAuthorizeCommand(env), newAuthenticateCommand(env),
-		newOperationCommand(env), newRotateCommand(env),
-		newApplyCommand(env), newExportCommand(env),
-		newAuditCommand(env),
-	)
+lists the kinds. A subject is written TYPE:ID. The IAM's own resources, subjects and
+custom roles also have names, which you can use instead of their IDs:
+
+  organization/acme                 userAccount:ann@example.com
+  cloud/acme/shop                   federatedUser:acme/staff/ann
+  folder/acme/shop/production       serviceAccount:acme/shop/production/ci
+  account/acme/shop/production/ci   group:acme/developers
+  role/acme/deployer                system:group:organization:acme:users
+
+You can leave out the first parts of a path, as in folder/production, if only one thing
+that you may see matches. Where a command expects one kind, you can leave out the kind.`
+	cli.AddGroup(cmd, "Set up and sign in:",
+		newMasterKeyCommand(env.IO), newInitCommand(env), newLoginCommand(env), newLogoutCommand(env), newWhoamiCommand(env), newTokenCommand(env))
+	cli.AddGroup(cmd, "Grant access:",
+		newBindingCommand(env), newRoleCommand(env), newSearchCommand(env), newApplyCommand(env), newExportCommand(env))
+	cli.AddGroup(cmd, "Understand access:",
+		newWhyCommand(env), newWhoCommand(env), newWhatCommand(env), newAuditCommand(env))
+	cli.AddGroup(cmd, "Organizations, clouds and folders:",
+		newOrganizationCommand(env), newCloudCommand(env), newFolderCommand(env), newQuotaCommand(env), newOperationCommand(env))
+	cli.AddGroup(cmd, "People:",
+		newUserCommand(env), newGroupCommand(env), newFederationCommand(env), newProviderCommand(env), newGroupMappingCommand(env))
+	cli.AddGroup(cmd, "Service accounts and their credentials:",
+		newAccountCommand(env), newKeyCommand(env), newAPIKeyCommand(env), newAccessKeyCommand(env),
+		newWorkloadFederationCommand(env), newFederatedCredentialCommand(env))
+	cli.AddGroup(cmd, "Your services:",
+		newAuthorizeCommand(env), newAuthenticateCommand(env), newResourceCommand(env), newKindsCommand(env))
+	cli.AddGroup(cmd, "For operators:",
+		newRegistrarCommand(env), newCatalogueCommand(env), newRotateCommand(env))
+	addShortExamples(cmd)
 	return cmd
 }
 
@@ -64,7 +74,8 @@ func resourceGroup(use, short string, commands ...*cobra.Command) *cobra.Command
 }
 
 // authenticatedCommand makes cmd a command that acts as a user or a service account, and returns cmd.
-// The command first gets an IAM token. It then calls run with a context that sends this token.
+// The command first gets an IAM token, and replaces the names in its arguments and flags by IDs. It then
+// calls run with a context that sends this token.
 func authenticatedCommand(env *cli.Env, cmd *cobra.Command, run cli.RunFunc) *cobra.Command {
 	id := addIdentityFlags(env, cmd)
 	cmd.RunE = env.WithServers(func(ctx context.Context, s *cli.Servers, args []string) error {
@@ -72,7 +83,11 @@ func authenticatedCommand(env *cli.Env, cmd *cobra.Command, run cli.RunFunc) *co
 		if err != nil {
 			return explainMissingIAM(err)
 		}
-		return explainMissingIAM(run(withIAMToken(ctx, created.GetIamToken()), s, args))
+		ctx = withIAMToken(ctx, created.GetIamToken())
+		if err := newResolver(ctx, s).commandLine(cmd, args); err != nil {
+			return explainMissingIAM(err)
+		}
+		return explainMissingIAM(run(ctx, s, args))
 	})
 	return cmd
 }
@@ -83,6 +98,13 @@ func addIdentityFlags(env *cli.Env, cmd *cobra.Command) *identityOptions {
 	env.CredentialFlags.AddTLSFlags(cmd)
 	id := &identityOptions{}
 	id.add(cmd)
+	// These commands take no key of the server, so --key-file can be short for --iam-key-file.
+	cmd.Flags().SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
+		if name == "key-file" {
+			name = "iam-key-file"
+		}
+		return pflag.NormalizedName(name)
+	})
 	return id
 }
 

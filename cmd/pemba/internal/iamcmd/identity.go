@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 	iampb "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
@@ -37,13 +36,6 @@ func (o *identityOptions) add(cmd *cobra.Command) {
 	f.StringVar(&o.iamTokenText, "iam-token", "", "IAM `TOKEN` to authenticate with; other users of this machine can see it here, so prefer the variable")
 	cli.MarkConnectionFlags(cmd, "iam-key-file", "iam-token")
 	o.addLogin(cmd)
-	// These commands take no key of the server, so --key-file can be short for --iam-key-file.
-	f.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
-		if name == "key-file" {
-			name = "iam-key-file"
-		}
-		return pflag.NormalizedName(name)
-	})
 	previousPreRun := cmd.PreRunE
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
 		o.keyFileGiven = f.Changed("iam-key-file")
@@ -83,6 +75,38 @@ func authenticate(ctx context.Context, env *cli.Env, s *cli.Servers, id *identit
 		return refreshLogin(ctx, env, s, l)
 	}
 	return exchangeKey(ctx, s, id.iamKeyFile)
+}
+
+// call authenticates, and calls run with a context that sends the IAM token. It is for commands that may also have
+// a key of the server. A connection sends that key with every request, so call opens connections without it.
+func (o *identityOptions) call(ctx context.Context, env *cli.Env, run func(context.Context, *cli.Servers) error) error {
+	withoutKey := *env
+	withoutKey.Key = ""
+	withoutKey.KeyFile = ""
+	s, err := withoutKey.Dial()
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	created, err := authenticate(ctx, env, s, o)
+	if err != nil {
+		return err
+	}
+	return run(withIAMToken(ctx, created.GetIamToken()), s)
+}
+
+// resolver returns a resolver for a command that needs an IAM token only if it is given a name.
+func (o *identityOptions) resolver(ctx context.Context, env *cli.Env) resolver {
+	return func(kind, name string) (id string, err error) {
+		err = o.call(ctx, env, func(ctx context.Context, s *cli.Servers) error {
+			id, err = newResolver(ctx, s)(kind, name)
+			return err
+		})
+		if err != nil {
+			return "", fmt.Errorf("look up the name %q: %w", name, err)
+		}
+		return id, nil
+	}
 }
 
 // exchangeKey signs an assertion with the key in a key file, and exchanges it for an IAM token.

@@ -32,7 +32,7 @@ func newKeyListCommand(env *cli.Env) *cobra.Command {
 				return []string{k.GetId(), k.GetKeyAlgorithm().String(), timeText(k.GetCreatedAt()), k.GetDescription()}
 			})
 		})
-	cmd.Flags().StringVar(&account, "account", "", "`ID` of the service account")
+	cmd.Flags().StringVar(&account, "account", "", "the service `ACCOUNT`")
 	return cmd
 }
 
@@ -62,7 +62,7 @@ func newKeyCreateCommand(env *cli.Env) *cobra.Command {
 		Long: `Create a key for a service account. It is created on this machine and written to a new
 file that only you can read; the server gets the public key. The vendor's tools accept
 this key file.`,
-		Example: "  pemba iam key create --account aje0123456789abcdefg --out ci.json",
+		Example: "  pemba iam key create --account ci --out ci.json",
 		Args:    cli.ExactArgs(0),
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
 		f, err := newKeyFile(out, int(bits))
@@ -83,7 +83,7 @@ this key file.`,
 		}
 		return printCreatedID(env.IO, r, r.GetKeyId())
 	})
-	cmd.Flags().StringVar(&account, "account", "", "`ID` of the service account (default: the caller)")
+	cmd.Flags().StringVar(&account, "account", "", "the service `ACCOUNT` (default: the caller)")
 	cmd.Flags().StringVar(&out, "out", "", "new `FILE` for the key")
 	cmd.Flags().StringVar(&description, "description", "", "description, up to 256 characters")
 	cmd.Flags().Var(&bits, "bits", "size of the key: 2048 or 4096")

@@ -57,7 +57,7 @@ browser, use --device. The login is stored in a file that only you can read. It 
 	cmd.RunE = env.WithServers(func(ctx context.Context, s *cli.Servers, _ []string) error {
 		return runLogin(ctx, env, s, o)
 	})
-	cmd.Flags().StringVar(&o.federation, "federation", "", "`ID` of your federation (default: user accounts)")
+	cmd.Flags().StringVar(&o.federation, "federation", "", "`ID` of your federation; names work only after you have signed in (default: user accounts)")
 	cmd.Flags().BoolVar(&o.device, "device", false, "sign in with a browser on another device")
 	cmd.Flags().StringVar(&o.clientSecret, "client-secret", "",
 		"`SECRET` of the client, for issuers that require one of installed programs, such as Google; prefer the variable")

@@ -27,7 +27,7 @@ func newOperationListCommand(env *cli.Env) *cobra.Command {
 		Use: "list RESOURCE", Short: "List the operations on a resource, newest first",
 		Long: `List the operations of the last 14 days on an organization, cloud, folder, service
 account, key or group, newest first.`,
-		Example: "  pemba iam operation list folder/b1g0123456789abcdefg",
+		Example: "  pemba iam operation list folder/acme/shop/production",
 		Args:    cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		resource, err := parseResource(args[0])

@@ -35,7 +35,7 @@ func newOrganizationListCommand(env *cli.Env) *cobra.Command {
 }
 
 func newOrganizationGetCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "get ID", Short: "Print an organization", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, &cobra.Command{Use: "get ORGANIZATION", Short: "Print an organization", Args: cli.ExactArgs(1)},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			o, err := cli.Call(ctx, s.Once, newOrganizations, ompb.OrganizationServiceClient.Get, &ompb.GetOrganizationRequest{OrganizationId: args[0]})
 			if err != nil {
@@ -80,7 +80,7 @@ owners of the first organization, may do this.`,
 
 func newOrganizationUpdateCommand(env *cli.Env) *cobra.Command {
 	var meta metadataFlags
-	cmd := authenticatedCommand(env, &cobra.Command{Use: "update ID", Short: "Update an organization", Args: cli.ExactArgs(1)},
+	cmd := authenticatedCommand(env, &cobra.Command{Use: "update ORGANIZATION", Short: "Update an organization", Args: cli.ExactArgs(1)},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			mask, err := meta.mask()
 			if err != nil {
@@ -99,7 +99,7 @@ func newOrganizationUpdateCommand(env *cli.Env) *cobra.Command {
 func newOrganizationDeleteCommand(env *cli.Env) *cobra.Command {
 	var deletion deletionFlags
 	cmd := authenticatedCommand(env, &cobra.Command{
-		Use: "delete ID", Short: "Delete an organization with everything in it",
+		Use: "delete ORGANIZATION", Short: "Delete an organization with everything in it",
 		Long: `Delete an organization with everything in it, and the users who belong to no other one:
 after one day, at the time in --after, or immediately with --now. Until then it is
 read-only, and "pemba iam operation cancel" cancels the deletion. Only operators, the

@@ -19,16 +19,18 @@ func newProviderCommand(env *cli.Env) *cobra.Command {
 }
 
 func addFederationFlag(cmd *cobra.Command, id *string) *cobra.Command {
-	cmd.Flags().StringVar(id, "federation", "", "`ID` of the federation (default: user accounts)")
+	cmd.Flags().StringVar(id, "federation", "", "the `FEDERATION` (default: user accounts)")
 	return cmd
 }
 
 func newProviderGetCommand(env *cli.Env) *cobra.Command {
 	r := &iamv1.GetIdentityProviderRequest{}
 	cmd := &cobra.Command{Use: "get", Short: "Print the identity provider of a federation or of user accounts", Args: cli.ExactArgs(0)}
-	env.AddConnectionFlags(cmd)
-	env.CredentialFlags.AddTLSFlags(cmd)
+	id := addIdentityFlags(env, cmd)
 	cmd.RunE = env.WithServers(func(ctx context.Context, s *cli.Servers, _ []string) error {
+		if err := id.resolver(ctx, env).commandLine(cmd, nil); err != nil {
+			return explainMissingIAM(err)
+		}
 		reply, err := providerOf(ctx, s, r)
 		if err != nil {
 			return err

@@ -24,7 +24,7 @@ var newQuotas = quotapb.NewQuotaLimitServiceClient
 func newQuotaListCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, &cobra.Command{
 		Use: "list RESOURCE", Short: "List the quotas of a cloud or an organization with their usage",
-		Example: "  pemba iam quota list cloud/b1g0123456789abcdefg",
+		Example: "  pemba iam quota list cloud/acme/shop",
 		Args:    cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		resource, err := parseResource(args[0])
@@ -85,7 +85,7 @@ created. Only operators, the owners of the first organization, may do this.
 
 The quota resource-manager.memory.size limits the memory of an organization, in bytes, as
 "pemba tenant limit" does for a tenant.`,
-		Example: "  pemba iam quota set cloud/b1g0123456789abcdefg iam.serviceAccounts.count 100",
+		Example: "  pemba iam quota set cloud/acme/shop iam.serviceAccounts.count 100",
 		Args:    cli.ExactArgs(3),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		resource, err := parseResource(args[0])

@@ -2,8 +2,6 @@ package iamcmd
 
 import (
 	"context"
-	"fmt"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -41,17 +39,13 @@ func newRegistrarListCommand(env *cli.Env) *cobra.Command {
 
 func newRegistrarChangeCommand(env *cli.Env, verb, short string, change func(context.Context, *cli.Servers, *iamv1.Registrar) error) *cobra.Command {
 	return authenticatedCommand(env, &cobra.Command{
-		Use: verb + " SERVICE serviceAccount:ID", Short: short,
+		Use: verb + " SERVICE ACCOUNT", Short: short,
 		Long: short + `, in all organizations.
 SERVICE is the part of a resource kind before the dot: compute owns compute.instance.
 Only operators, the owners of the first organization, may do this.`,
-		Example: "  pemba iam registrar " + verb + " compute serviceAccount:aje0123456789abcdefg",
+		Example: "  pemba iam registrar " + verb + " compute serviceAccount:ci",
 		Args:    cli.ExactArgs(2),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		id, ok := strings.CutPrefix(args[1], "serviceAccount:")
-		if !ok {
-			return fmt.Errorf("%q: a registrar must be a service account, written serviceAccount:ID", args[1])
-		}
-		return change(ctx, s, &iamv1.Registrar{Service: args[0], ServiceAccountId: id})
+		return change(ctx, s, &iamv1.Registrar{Service: args[0], ServiceAccountId: args[1]})
 	})
 }

@@ -19,7 +19,7 @@ func newResourceCommand(env *cli.Env) *cobra.Command {
 func newResourceListCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, &cobra.Command{
 		Use: "list PARENT KIND", Short: "List the registered resources of a kind in a parent",
-		Example: "  pemba iam resource list folder/b1g0123456789abcdefg compute.instance",
+		Example: "  pemba iam resource list folder/acme/shop/production compute.instance",
 		Args:    cli.ExactArgs(2),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		parent, err := parseResource(args[0])
@@ -66,7 +66,7 @@ kind may do this ("pemba iam registrar add"), and operators, the owners of the f
 organization. --account is the service account that the resource runs as: the caller must
 have permission to use it, and it cannot be deleted while the resource uses it.
 "pemba iam kinds" shows which accounts a kind takes.`,
-		Example: "  pemba iam resource register compute.instanceGroup/web --in folder/b1g0123456789abcdefg --account aje0123456789abcdefg",
+		Example: "  pemba iam resource register compute.instanceGroup/web --in folder/acme/shop/production --account ci",
 		Args:    cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		resource, err := parseResource(args[0])
@@ -81,9 +81,9 @@ have permission to use it, and it cannot be deleted while the resource uses it.
 			&iamv1.RegisterResourceRequest{Resource: resource, Parent: parentResource, ServiceAccountId: account, NodeServiceAccountId: nodeAccount})
 		return printChange(env.IO, reply, err)
 	})
-	cmd.Flags().StringVar(&parent, "in", "", "parent `RESOURCE`, for example folder/ID")
-	cmd.Flags().StringVar(&account, "account", "", "`ID` of the service account that it runs as")
-	cmd.Flags().StringVar(&nodeAccount, "node-account", "", "`ID` of the service account that the nodes of a cluster run as")
+	cmd.Flags().StringVar(&parent, "in", "", "parent `RESOURCE`, for example folder/acme/shop/production")
+	cmd.Flags().StringVar(&account, "account", "", "the service `ACCOUNT` that it runs as")
+	cmd.Flags().StringVar(&nodeAccount, "node-account", "", "the service `ACCOUNT` that the nodes of a cluster run as")
 	return requireFlags(cmd, "in")
 }
 
@@ -92,7 +92,7 @@ func newResourceUpdateCommand(env *cli.Env) *cobra.Command {
 	var cmd *cobra.Command
 	cmd = authenticatedCommand(env, &cobra.Command{
 		Use: "update RESOURCE", Short: "Change the service account that a resource runs as; its access bindings stay",
-		Example: "  pemba iam resource update compute.instanceGroup/web --account aje0123456789abcdefg",
+		Example: "  pemba iam resource update compute.instanceGroup/web --account ci",
 		Args:    cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		resource, err := parseResource(args[0])
@@ -111,8 +111,8 @@ func newResourceUpdateCommand(env *cli.Env) *cobra.Command {
 		reply, err := callMutation(ctx, s, "updating the resource", newAdmin, iamv1.AdminServiceClient.UpdateResource, r)
 		return printChange(env.IO, reply, err)
 	})
-	cmd.Flags().StringVar(&r.ServiceAccountId, "account", "", "`ID` of the service account that it runs as; empty = none")
-	cmd.Flags().StringVar(&r.NodeServiceAccountId, "node-account", "", "`ID` of the service account that the nodes of a cluster run as; empty = none")
+	cmd.Flags().StringVar(&r.ServiceAccountId, "account", "", "the service `ACCOUNT` that it runs as; empty = none")
+	cmd.Flags().StringVar(&r.NodeServiceAccountId, "node-account", "", "the service `ACCOUNT` that the nodes of a cluster run as; empty = none")
 	return cmd
 }
 

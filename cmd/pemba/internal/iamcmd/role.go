@@ -25,14 +25,14 @@ func newRoleListCommand(env *cli.Env) *cobra.Command {
 			return reply.GetRoles(), reply.GetNextPageToken(), err
 		}, func(m *iamv1.Role) []string { return []string{m.GetId(), m.GetName(), m.GetDescription()} })
 	})
-	cmd.Flags().StringVar(&r.OrganizationId, "organization", "", "only custom roles of the organization with this `ID`")
+	cmd.Flags().StringVar(&r.OrganizationId, "organization", "", "only custom roles of this `ORGANIZATION`")
 	cmd.Flags().BoolVar(&r.Shipped, "shipped", false, "only predefined roles")
 	return cmd
 }
 
 func newRoleGetCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, &cobra.Command{
-		Use: "get ID", Short: "Print a role with its permissions", Example: "  pemba iam role get compute.editor", Args: cli.ExactArgs(1),
+		Use: "get ROLE", Short: "Print a role with its permissions", Example: "  pemba iam role get compute.editor", Args: cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		reply, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.GetRole, &iamv1.GetRoleRequest{RoleId: args[0]})
 		if err != nil {
@@ -65,7 +65,7 @@ func newRoleCreateCommand(env *cli.Env) *cobra.Command {
 		Use: "create NAME --organization ORGANIZATION --permissions P,...", Short: "Create a custom role; print its ID",
 		Long: `Create a custom role in an organization. The caller must have all its permissions on the
 organization.`,
-		Example: "  pemba iam role create deployer --organization bpf0123456789abcdefg --permissions compute.instances.update,compute.instances.restart",
+		Example: "  pemba iam role create deployer --organization acme --permissions compute.instances.update,compute.instances.restart",
 		Args:    cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		r.Name = args[0]
@@ -75,7 +75,7 @@ organization.`,
 		}
 		return printCreatedID(env.IO, reply.GetRole(), reply.GetRole().GetId())
 	})
-	cmd.Flags().StringVar(&r.OrganizationId, "organization", "", "`ID` of its organization")
+	cmd.Flags().StringVar(&r.OrganizationId, "organization", "", "its `ORGANIZATION`")
 	cmd.Flags().StringVar(&r.Description, "description", "", "description, up to 256 characters")
 	cmd.Flags().StringSliceVar(&r.Permissions, "permissions", nil, "`PERMISSION,...` of the role")
 	return requireFlags(cmd, "organization", "permissions")
@@ -84,7 +84,7 @@ organization.`,
 func newRoleUpdateCommand(env *cli.Env) *cobra.Command {
 	r := &iamv1.UpdateRoleRequest{}
 	var cmd *cobra.Command
-	cmd = authenticatedCommand(env, &cobra.Command{Use: "update ID", Short: "Change a custom role", Args: cli.ExactArgs(1)},
+	cmd = authenticatedCommand(env, &cobra.Command{Use: "update ROLE", Short: "Change a custom role", Args: cli.ExactArgs(1)},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			r.RoleId = args[0]
 			for _, name := range []string{"name", "description", "permissions"} {
@@ -105,7 +105,7 @@ func newRoleUpdateCommand(env *cli.Env) *cobra.Command {
 }
 
 func newRoleDeleteCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "delete ID", Short: "Delete a custom role that has no access bindings", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, &cobra.Command{Use: "delete ROLE", Short: "Delete a custom role that has no access bindings", Args: cli.ExactArgs(1)},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			reply, err := callMutation(ctx, s, "deleting the role", newAdmin, iamv1.AdminServiceClient.DeleteRole, &iamv1.DeleteRoleRequest{RoleId: args[0]})
 			return printChange(env.IO, reply, err)

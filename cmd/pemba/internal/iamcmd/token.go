@@ -23,19 +23,23 @@ func newTokenCommand(env *cli.Env) *cobra.Command {
 for up to 12 hours. --for creates one for another service account, which requires the
 permission iam.serviceAccounts.createToken on that account.`,
 		Example: `  export PEMBA_IAM_TOKEN=$(pemba iam token --iam-key-file owner.json)
-  pemba iam token --for aje0123456789abcdefg`,
+  pemba iam token --for ci`,
 		Args: cli.ExactArgs(0),
 	}
 	id := addIdentityFlags(env, cmd)
 	cmd.RunE = env.WithServers(func(ctx context.Context, s *cli.Servers, _ []string) error {
 		created, err := authenticate(ctx, env, s, id)
+		if err == nil {
+			ctx = withIAMToken(ctx, created.GetIamToken())
+			err = newResolver(ctx, s).commandLine(cmd, nil)
+		}
 		if err == nil && account != "" {
-			created, err = cli.Call(withIAMToken(ctx, created.GetIamToken()), s.Retrying, newTokens, iampb.IamTokenServiceClient.CreateForServiceAccount,
+			created, err = cli.Call(ctx, s.Retrying, newTokens, iampb.IamTokenServiceClient.CreateForServiceAccount,
 				&iampb.CreateIamTokenForServiceAccountRequest{ServiceAccountId: account})
 		}
 		return explainMissingIAM(printToken(env.IO, created, err))
 	})
-	cmd.Flags().StringVar(&account, "for", "", "`ID` of the service account that gets the token")
+	cmd.Flags().StringVar(&account, "for", "", "the service `ACCOUNT` that gets the token")
 	cmd.AddCommand(newTokenRevokeCommand(env))
 	return cmd
 }

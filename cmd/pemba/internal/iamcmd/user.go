@@ -29,7 +29,7 @@ func newUserListCommand(env *cli.Env) *cobra.Command {
 }
 
 func newUserGetCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "get ID", Short: "Print a user", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, &cobra.Command{Use: "get USER", Short: "Print a user", Args: cli.ExactArgs(1)},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.GetUser, &iamv1.GetUserRequest{UserId: args[0]})
 			if err != nil {
@@ -66,22 +66,22 @@ authenticates users: see "pemba iam provider".`,
 		}
 		return printCreatedID(env.IO, reply.GetUser(), reply.GetUser().GetId())
 	})
-	cmd.Flags().StringVar(&r.OrganizationId, "organization", "", "`ID` of the organization")
+	cmd.Flags().StringVar(&r.OrganizationId, "organization", "", "the `ORGANIZATION`")
 	cmd.Flags().StringVar(&r.Email, "email", "", "email address of the user")
-	cmd.Flags().StringVar(&r.FederationId, "federation", "", "`ID` of the user's federation")
+	cmd.Flags().StringVar(&r.FederationId, "federation", "", "the user's `FEDERATION`")
 	return requireFlags(cmd, "organization")
 }
 
 func newUserRemoveCommand(env *cli.Env) *cobra.Command {
 	var organization string
 	cmd := authenticatedCommand(env, &cobra.Command{
-		Use: "remove ID --organization ORGANIZATION", Short: "Remove a user and their access bindings from an organization",
+		Use: "remove USER --organization ORGANIZATION", Short: "Remove a user and their access bindings from an organization",
 		Args: cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		reply, err := callMutation(ctx, s, "removing the user", newAdmin, iamv1.AdminServiceClient.RemoveUser,
 			&iamv1.RemoveUserRequest{OrganizationId: organization, UserId: args[0]})
 		return printChange(env.IO, reply, err)
 	})
-	cmd.Flags().StringVar(&organization, "organization", "", "`ID` of the organization")
+	cmd.Flags().StringVar(&organization, "organization", "", "the `ORGANIZATION`")
 	return requireFlags(cmd, "organization")
 }

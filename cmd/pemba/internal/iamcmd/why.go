@@ -3,11 +3,14 @@ package iamcmd
 import (
 	"context"
 	"fmt"
+	"strings"
 	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/internal/failover"
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
@@ -25,28 +28,56 @@ func grantCells(g *iamv1.Grant) []string {
 }
 
 func newWhyCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{
-		Use: "why RESOURCE PERMISSION [SUBJECT]", Short: "Print the access bindings that give a subject a permission or a role",
+	o := &authorizeOptions{}
+	cmd := &cobra.Command{
+		Use: "why RESOURCE[,PARENT...] PERMISSION [SUBJECT]", Short: "Print the access bindings that give a subject a permission or a role",
 		Long: `Print every access binding that gives a subject a permission or a role on a resource,
 nearest first: the role, the subject and the resource of the binding. Without SUBJECT, it
-is the caller. The exit status is 1 if there is none.`,
-		Example: "  pemba iam why folder/b1g0123456789abcdefg compute.instances.start serviceAccount:aje0123456789abcdefg",
-		Args:    betweenArgs(2, 3),
-	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		resource, err := parseResource(args[0])
-		if err != nil {
+is the caller; system:allUsers is an anonymous caller. If a resource is not registered,
+add its parents. The exit status is 1 if there is no such access binding.
+
+With --token, it explains the answer that a service gets for this IAM token or API key,
+including the scopes of the key. If the server requires keys, it then needs one.`,
+		Example: `  pemba iam why folder/acme/shop/production compute.instances.start serviceAccount:ci
+  pemba iam why compute.disk/d1,folder/acme/shop/production compute.disks.get --token "$TOKEN"`,
+		Args: betweenArgs(2, 3),
+	}
+	serverKeyCommand(env, cmd, func(ctx context.Context, s *cli.Servers, args []string) error {
+		if err := o.identity.resolver(ctx, env).commandLine(cmd, args); err != nil {
 			return err
 		}
-		subject, err := optionalSubject(args[2:])
-		if err != nil {
-			return err
+		if o.token != "" {
+			return o.run(ctx, env.IO, s, args, &iamv1.AuthorizeRequest{Explain: true})
 		}
-		r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.Why, &iamv1.WhyRequest{Resource: resource, Permission: args[1], Subject: subject})
-		if err != nil {
-			return err
-		}
-		return printWhy(env.IO, r)
+		return o.identity.call(ctx, env, func(ctx context.Context, s *cli.Servers) error { return runWhy(ctx, env.IO, s, args) })
 	})
+	o.identity.add(cmd)
+	cmd.Flags().StringVar(&o.token, "token", "", "IAM `TOKEN` or API key to ask about; \"-\" reads it from standard input")
+	return cmd
+}
+
+// runWhy asks about the first resource in args[0] that the IAM knows. The others inherit all access from it.
+func runWhy(ctx context.Context, stdio *cli.IO, s *cli.Servers, args []string) error {
+	subject, err := optionalSubject(args[2:])
+	if err != nil {
+		return err
+	}
+	var reply *iamv1.WhyResponse
+	for text := range strings.SplitSeq(args[0], ",") {
+		request := &iamv1.WhyRequest{Permission: args[1], Subject: subject}
+		request.Resource, err = parseResource(text)
+		if err != nil {
+			return err
+		}
+		reply, err = cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.Why, request)
+		if failover.Reason(err) != apierr.ResourceNotFound {
+			break
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return printWhy(stdio, reply)
 }
 
 // printWhy prints the access bindings that grant a permission. If there are none, it returns an error
@@ -78,13 +109,23 @@ func printGrants(stdio *cli.IO, grants []*iamv1.Grant) error {
 
 func newWhoCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, &cobra.Command{
-		Use: "who RESOURCE PERMISSION", Short: "Print the subjects that have a permission or a role on a resource",
-		Example: "  pemba iam who folder/b1g0123456789abcdefg compute.instances.delete",
-		Args:    cli.ExactArgs(2),
+		Use: "who RESOURCE [PERMISSION]", Short: "Print who has roles on a resource, or who has one permission or role",
+		Long: `Print the access bindings of a resource and those that it inherits, nearest first, with the
+names of their subjects and resources. With PERMISSION, print the subjects that have this
+permission or role.`,
+		Example: "  pemba iam who folder/acme/shop/production\n  pemba iam who folder/acme/shop/production compute.instances.delete",
+		Args:    betweenArgs(1, 2),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		resource, err := parseResource(args[0])
 		if err != nil {
 			return err
+		}
+		if len(args) == 1 {
+			return printRows(env.IO, namedGrantColumns, func(token string) ([]*iamv1.NamedGrant, string, error) {
+				r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListGrants,
+					&iamv1.ListGrantsRequest{Resource: resource, PageSize: pageSize, PageToken: token})
+				return r.GetGrants(), r.GetNextPageToken(), err
+			}, namedGrantCells)
 		}
 		return printRows(env.IO, "", func(token string) ([]*iamv1.Subject, string, error) {
 			r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.Who,
@@ -95,15 +136,36 @@ func newWhoCommand(env *cli.Env) *cobra.Command {
 }
 
 func newWhatCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{
-		Use: "what RESOURCE [SUBJECT]", Short: "Print the roles that a subject has on a resource",
+	var permissions bool
+	var prefix string
+	cmd := &cobra.Command{
+		Use: "what [RESOURCE [SUBJECT]]", Short: "Print your roles everywhere, or the roles of a subject on a resource",
 		Long: `Print the access bindings that apply to a subject on a resource, nearest first: the role,
-the subject and the resource of the binding. Without SUBJECT, it is the caller.`,
-		Args: betweenArgs(1, 2),
-	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+the subject and the resource of the binding. Without SUBJECT, it is the caller. Without
+RESOURCE, print your access bindings and those of your groups in all organizations.`,
+		Example: `  pemba iam what
+  pemba iam what folder/acme/shop/production userAccount:ann@example.com
+  pemba iam what folder/acme/shop/production --permissions --prefix compute.instances.`,
+		Args: betweenArgs(0, 2),
+	}
+	cmd.Flags().BoolVar(&permissions, "permissions", false, "print your permissions on the resource and everything below it, instead of roles")
+	cmd.Flags().StringVar(&prefix, "prefix", "", "with --permissions: only those that begin with this `TEXT`")
+	return authenticatedCommand(env, cmd, func(ctx context.Context, s *cli.Servers, args []string) error {
+		if permissions && len(args) != 1 {
+			return cli.UsageError(cmd, "--permissions prints your own permissions, so it needs RESOURCE and takes no SUBJECT")
+		}
+		if len(args) == 0 {
+			return printRows(env.IO, namedGrantColumns, func(token string) ([]*iamv1.NamedGrant, string, error) {
+				r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListCallerGrants, &iamv1.ListCallerGrantsRequest{PageSize: pageSize, PageToken: token})
+				return r.GetGrants(), r.GetNextPageToken(), err
+			}, namedGrantCells)
+		}
 		resource, err := parseResource(args[0])
 		if err != nil {
 			return err
+		}
+		if permissions {
+			return printPermissions(ctx, env, s, resource, prefix)
 		}
 		subject, err := optionalSubject(args[1:])
 		if err != nil {

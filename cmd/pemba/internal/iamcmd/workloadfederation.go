@@ -42,7 +42,7 @@ func workloadFederationStatus(f *oidcpb.Federation) string {
 }
 
 func newWorkloadFederationGetCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "get ID", Short: "Print a workload identity federation", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, &cobra.Command{Use: "get WORKLOAD-FEDERATION", Short: "Print a workload identity federation", Args: cli.ExactArgs(1)},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			f, err := cli.Call(ctx, s.Once, newWorkloadFederations, oidcpb.FederationServiceClient.Get, &oidcpb.GetFederationRequest{FederationId: args[0]})
 			if err != nil {
@@ -63,7 +63,7 @@ func newWorkloadFederationCreateCommand(env *cli.Env) *cobra.Command {
 		Long: `Create a workload identity federation; print its ID. It accepts the ID tokens that the
 issuer signs for one of the audiences. No workload can use it until "pemba iam
 federated-credential create" links a workload to a service account.`,
-		Example: `  pemba iam workload-federation create github --folder b1g0123456789abcdefg --audiences pemba \
+		Example: `  pemba iam workload-federation create github --folder acme/shop/production --audiences pemba \
     --issuer https://token.actions.githubusercontent.com \
     --jwks-url https://token.actions.githubusercontent.com/.well-known/jwks`,
 		Args: cli.ExactArgs(1),
@@ -75,7 +75,7 @@ federated-credential create" links a workload to a service account.`,
 		return printCreated(env.IO, op, err, &oidcpb.Federation{})
 	})
 	meta.add(cmd)
-	cmd.Flags().StringVar(&r.FolderId, "folder", "", "`ID` of its folder")
+	cmd.Flags().StringVar(&r.FolderId, "folder", "", "its `FOLDER`")
 	cmd.Flags().StringVar(&r.Issuer, "issuer", "", "`URL` of the issuer, exactly as in the claim \"iss\" of its tokens")
 	addKeysAndAudiences(cmd, &r.JwksUrl, &r.Audiences)
 	return requireFlags(cmd, "folder", "issuer", "jwks-url", "audiences")
@@ -90,7 +90,7 @@ func newWorkloadFederationUpdateCommand(env *cli.Env) *cobra.Command {
 	var meta metadataFlags
 	var r oidcpb.UpdateFederationRequest
 	cmd := authenticatedCommand(env, &cobra.Command{
-		Use: "update ID", Short: "Update a workload identity federation",
+		Use: "update WORKLOAD-FEDERATION", Short: "Update a workload identity federation",
 		Long: `Update a workload identity federation. To change the keys or to add an audience, you must
 be allowed to act as every service account that is linked to it.`,
 		Args: cli.ExactArgs(1),
@@ -113,7 +113,7 @@ be allowed to act as every service account that is linked to it.`,
 
 // newWorkloadFederationSwitchCommand returns "workload-federation enable" or "workload-federation disable".
 func newWorkloadFederationSwitchCommand(env *cli.Env, verb, short string, disabled bool) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: verb + " ID", Short: short, Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, &cobra.Command{Use: verb + " WORKLOAD-FEDERATION", Short: short, Args: cli.ExactArgs(1)},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			op, err := callOperation(ctx, s, "updating the federation", newWorkloadFederations, oidcpb.FederationServiceClient.Update,
 				&oidcpb.UpdateFederationRequest{FederationId: args[0], Disabled: disabled, UpdateMask: &fieldmaskpb.FieldMask{Paths: []string{"disabled"}}})
@@ -123,7 +123,7 @@ func newWorkloadFederationSwitchCommand(env *cli.Env, verb, short string, disabl
 
 func newWorkloadFederationDeleteCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, &cobra.Command{
-		Use:   "delete ID",
+		Use:   "delete WORKLOAD-FEDERATION",
 		Short: "Delete a workload identity federation with its federated credentials, and invalidate the tokens that were created with them",
 		Args:  cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {

@@ -24,7 +24,7 @@ var File_pemba_iam_v1_admin_service_proto protoreflect.FileDescriptor
 
 const file_pemba_iam_v1_admin_service_proto_rawDesc = "" +
 	"\n" +
-	" pemba/iam/v1/admin_service.proto\x12\fpemba.iam.v1\x1a\x18pemba/iam/v1/audit.proto\x1a\x1apemba/iam/v1/binding.proto\x1a\x1cpemba/iam/v1/catalogue.proto\x1a\x1cpemba/iam/v1/directory.proto\x1a\x16pemba/iam/v1/key.proto\x1a\x1fpemba/iam/v1/organization.proto\x1a\x1bpemba/iam/v1/provider.proto\x1a\x18pemba/iam/v1/quota.proto\x1a\x1cpemba/iam/v1/registrar.proto\x1a\x1bpemba/iam/v1/resource.proto\x1a\x17pemba/iam/v1/role.proto\x1a\x17pemba/iam/v1/user.proto\x1a\x16pemba/iam/v1/why.proto2\xe5\x1b\n" +
+	" pemba/iam/v1/admin_service.proto\x12\fpemba.iam.v1\x1a\x18pemba/iam/v1/audit.proto\x1a\x1apemba/iam/v1/binding.proto\x1a\x1cpemba/iam/v1/catalogue.proto\x1a\x1cpemba/iam/v1/directory.proto\x1a\x16pemba/iam/v1/key.proto\x1a\x1fpemba/iam/v1/organization.proto\x1a\x1bpemba/iam/v1/provider.proto\x1a\x18pemba/iam/v1/quota.proto\x1a\x1cpemba/iam/v1/registrar.proto\x1a\x1bpemba/iam/v1/resource.proto\x1a\x17pemba/iam/v1/role.proto\x1a\x17pemba/iam/v1/user.proto\x1a\x16pemba/iam/v1/why.proto2\xb9\x1c\n" +
 	"\fAdminService\x12g\n" +
 	"\x12CreateOrganization\x12'.pemba.iam.v1.CreateOrganizationRequest\x1a(.pemba.iam.v1.CreateOrganizationResponse\x12g\n" +
 	"\x12DeleteOrganization\x12'.pemba.iam.v1.DeleteOrganizationRequest\x1a(.pemba.iam.v1.DeleteOrganizationResponse\x12F\n" +
@@ -69,7 +69,8 @@ const file_pemba_iam_v1_admin_service_proto_rawDesc = "" +
 	"\x15ListCallerPermissions\x12*.pemba.iam.v1.ListCallerPermissionsRequest\x1a+.pemba.iam.v1.ListCallerPermissionsResponse\x12O\n" +
 	"\n" +
 	"ListGrants\x12\x1f.pemba.iam.v1.ListGrantsRequest\x1a .pemba.iam.v1.ListGrantsResponse\x12[\n" +
-	"\x0eSearchSubjects\x12#.pemba.iam.v1.SearchSubjectsRequest\x1a$.pemba.iam.v1.SearchSubjectsResponse\x12^\n" +
+	"\x0eSearchSubjects\x12#.pemba.iam.v1.SearchSubjectsRequest\x1a$.pemba.iam.v1.SearchSubjectsResponse\x12R\n" +
+	"\vResolveName\x12 .pemba.iam.v1.ResolveNameRequest\x1a!.pemba.iam.v1.ResolveNameResponse\x12^\n" +
 	"\x0fListAuditEvents\x12$.pemba.iam.v1.ListAuditEventsRequest\x1a%.pemba.iam.v1.ListAuditEventsResponseB<Z:github.com/pemba-authz/pemba/proto/pemba/iam/v1;pembaiamv1b\x06proto3"
 
 var file_pemba_iam_v1_admin_service_proto_goTypes = []any{
@@ -112,47 +113,49 @@ var file_pemba_iam_v1_admin_service_proto_goTypes = []any{
 	(*ListCallerPermissionsRequest)(nil),  // 36: pemba.iam.v1.ListCallerPermissionsRequest
 	(*ListGrantsRequest)(nil),             // 37: pemba.iam.v1.ListGrantsRequest
 	(*SearchSubjectsRequest)(nil),         // 38: pemba.iam.v1.SearchSubjectsRequest
-	(*ListAuditEventsRequest)(nil),        // 39: pemba.iam.v1.ListAuditEventsRequest
-	(*CreateOrganizationResponse)(nil),    // 40: pemba.iam.v1.CreateOrganizationResponse
-	(*DeleteOrganizationResponse)(nil),    // 41: pemba.iam.v1.DeleteOrganizationResponse
-	(*AddUserResponse)(nil),               // 42: pemba.iam.v1.AddUserResponse
-	(*GetUserResponse)(nil),               // 43: pemba.iam.v1.GetUserResponse
-	(*ListUsersResponse)(nil),             // 44: pemba.iam.v1.ListUsersResponse
-	(*RemoveUserResponse)(nil),            // 45: pemba.iam.v1.RemoveUserResponse
-	(*ListMappedMembersResponse)(nil),     // 46: pemba.iam.v1.ListMappedMembersResponse
-	(*GetIdentityProviderResponse)(nil),   // 47: pemba.iam.v1.GetIdentityProviderResponse
-	(*SetIdentityProviderResponse)(nil),   // 48: pemba.iam.v1.SetIdentityProviderResponse
-	(*CreateRoleResponse)(nil),            // 49: pemba.iam.v1.CreateRoleResponse
-	(*UpdateRoleResponse)(nil),            // 50: pemba.iam.v1.UpdateRoleResponse
-	(*DeleteRoleResponse)(nil),            // 51: pemba.iam.v1.DeleteRoleResponse
-	(*GetRoleResponse)(nil),               // 52: pemba.iam.v1.GetRoleResponse
-	(*ListRolesResponse)(nil),             // 53: pemba.iam.v1.ListRolesResponse
-	(*ListKindsResponse)(nil),             // 54: pemba.iam.v1.ListKindsResponse
-	(*RegisterResourceResponse)(nil),      // 55: pemba.iam.v1.RegisterResourceResponse
-	(*UpdateResourceResponse)(nil),        // 56: pemba.iam.v1.UpdateResourceResponse
-	(*UnregisterResourceResponse)(nil),    // 57: pemba.iam.v1.UnregisterResourceResponse
-	(*GetResourceResponse)(nil),           // 58: pemba.iam.v1.GetResourceResponse
-	(*ListResourcesResponse)(nil),         // 59: pemba.iam.v1.ListResourcesResponse
-	(*AddRegistrarResponse)(nil),          // 60: pemba.iam.v1.AddRegistrarResponse
-	(*RemoveRegistrarResponse)(nil),       // 61: pemba.iam.v1.RemoveRegistrarResponse
-	(*ListRegistrarsResponse)(nil),        // 62: pemba.iam.v1.ListRegistrarsResponse
-	(*SetQuotaLimitResponse)(nil),         // 63: pemba.iam.v1.SetQuotaLimitResponse
-	(*ListAccessBindingsResponse)(nil),    // 64: pemba.iam.v1.ListAccessBindingsResponse
-	(*SetAccessBindingsResponse)(nil),     // 65: pemba.iam.v1.SetAccessBindingsResponse
-	(*UpdateAccessBindingsResponse)(nil),  // 66: pemba.iam.v1.UpdateAccessBindingsResponse
-	(*AddKeyResponse)(nil),                // 67: pemba.iam.v1.AddKeyResponse
-	(*RotateSigningKeyResponse)(nil),      // 68: pemba.iam.v1.RotateSigningKeyResponse
-	(*GetCatalogueResponse)(nil),          // 69: pemba.iam.v1.GetCatalogueResponse
-	(*SetCatalogueResponse)(nil),          // 70: pemba.iam.v1.SetCatalogueResponse
-	(*WhyResponse)(nil),                   // 71: pemba.iam.v1.WhyResponse
-	(*WhoResponse)(nil),                   // 72: pemba.iam.v1.WhoResponse
-	(*WhatResponse)(nil),                  // 73: pemba.iam.v1.WhatResponse
-	(*GetCallerResponse)(nil),             // 74: pemba.iam.v1.GetCallerResponse
-	(*ListCallerGrantsResponse)(nil),      // 75: pemba.iam.v1.ListCallerGrantsResponse
-	(*ListCallerPermissionsResponse)(nil), // 76: pemba.iam.v1.ListCallerPermissionsResponse
-	(*ListGrantsResponse)(nil),            // 77: pemba.iam.v1.ListGrantsResponse
-	(*SearchSubjectsResponse)(nil),        // 78: pemba.iam.v1.SearchSubjectsResponse
-	(*ListAuditEventsResponse)(nil),       // 79: pemba.iam.v1.ListAuditEventsResponse
+	(*ResolveNameRequest)(nil),            // 39: pemba.iam.v1.ResolveNameRequest
+	(*ListAuditEventsRequest)(nil),        // 40: pemba.iam.v1.ListAuditEventsRequest
+	(*CreateOrganizationResponse)(nil),    // 41: pemba.iam.v1.CreateOrganizationResponse
+	(*DeleteOrganizationResponse)(nil),    // 42: pemba.iam.v1.DeleteOrganizationResponse
+	(*AddUserResponse)(nil),               // 43: pemba.iam.v1.AddUserResponse
+	(*GetUserResponse)(nil),               // 44: pemba.iam.v1.GetUserResponse
+	(*ListUsersResponse)(nil),             // 45: pemba.iam.v1.ListUsersResponse
+	(*RemoveUserResponse)(nil),            // 46: pemba.iam.v1.RemoveUserResponse
+	(*ListMappedMembersResponse)(nil),     // 47: pemba.iam.v1.ListMappedMembersResponse
+	(*GetIdentityProviderResponse)(nil),   // 48: pemba.iam.v1.GetIdentityProviderResponse
+	(*SetIdentityProviderResponse)(nil),   // 49: pemba.iam.v1.SetIdentityProviderResponse
+	(*CreateRoleResponse)(nil),            // 50: pemba.iam.v1.CreateRoleResponse
+	(*UpdateRoleResponse)(nil),            // 51: pemba.iam.v1.UpdateRoleResponse
+	(*DeleteRoleResponse)(nil),            // 52: pemba.iam.v1.DeleteRoleResponse
+	(*GetRoleResponse)(nil),               // 53: pemba.iam.v1.GetRoleResponse
+	(*ListRolesResponse)(nil),             // 54: pemba.iam.v1.ListRolesResponse
+	(*ListKindsResponse)(nil),             // 55: pemba.iam.v1.ListKindsResponse
+	(*RegisterResourceResponse)(nil),      // 56: pemba.iam.v1.RegisterResourceResponse
+	(*UpdateResourceResponse)(nil),        // 57: pemba.iam.v1.UpdateResourceResponse
+	(*UnregisterResourceResponse)(nil),    // 58: pemba.iam.v1.UnregisterResourceResponse
+	(*GetResourceResponse)(nil),           // 59: pemba.iam.v1.GetResourceResponse
+	(*ListResourcesResponse)(nil),         // 60: pemba.iam.v1.ListResourcesResponse
+	(*AddRegistrarResponse)(nil),          // 61: pemba.iam.v1.AddRegistrarResponse
+	(*RemoveRegistrarResponse)(nil),       // 62: pemba.iam.v1.RemoveRegistrarResponse
+	(*ListRegistrarsResponse)(nil),        // 63: pemba.iam.v1.ListRegistrarsResponse
+	(*SetQuotaLimitResponse)(nil),         // 64: pemba.iam.v1.SetQuotaLimitResponse
+	(*ListAccessBindingsResponse)(nil),    // 65: pemba.iam.v1.ListAccessBindingsResponse
+	(*SetAccessBindingsResponse)(nil),     // 66: pemba.iam.v1.SetAccessBindingsResponse
+	(*UpdateAccessBindingsResponse)(nil),  // 67: pemba.iam.v1.UpdateAccessBindingsResponse
+	(*AddKeyResponse)(nil),                // 68: pemba.iam.v1.AddKeyResponse
+	(*RotateSigningKeyResponse)(nil),      // 69: pemba.iam.v1.RotateSigningKeyResponse
+	(*GetCatalogueResponse)(nil),          // 70: pemba.iam.v1.GetCatalogueResponse
+	(*SetCatalogueResponse)(nil),          // 71: pemba.iam.v1.SetCatalogueResponse
+	(*WhyResponse)(nil),                   // 72: pemba.iam.v1.WhyResponse
+	(*WhoResponse)(nil),                   // 73: pemba.iam.v1.WhoResponse
+	(*WhatResponse)(nil),                  // 74: pemba.iam.v1.WhatResponse
+	(*GetCallerResponse)(nil),             // 75: pemba.iam.v1.GetCallerResponse
+	(*ListCallerGrantsResponse)(nil),      // 76: pemba.iam.v1.ListCallerGrantsResponse
+	(*ListCallerPermissionsResponse)(nil), // 77: pemba.iam.v1.ListCallerPermissionsResponse
+	(*ListGrantsResponse)(nil),            // 78: pemba.iam.v1.ListGrantsResponse
+	(*SearchSubjectsResponse)(nil),        // 79: pemba.iam.v1.SearchSubjectsResponse
+	(*ResolveNameResponse)(nil),           // 80: pemba.iam.v1.ResolveNameResponse
+	(*ListAuditEventsResponse)(nil),       // 81: pemba.iam.v1.ListAuditEventsResponse
 }
 var file_pemba_iam_v1_admin_service_proto_depIdxs = []int32{
 	0,  // 0: pemba.iam.v1.AdminService.CreateOrganization:input_type -> pemba.iam.v1.CreateOrganizationRequest
@@ -194,49 +197,51 @@ var file_pemba_iam_v1_admin_service_proto_depIdxs = []int32{
 	36, // 36: pemba.iam.v1.AdminService.ListCallerPermissions:input_type -> pemba.iam.v1.ListCallerPermissionsRequest
 	37, // 37: pemba.iam.v1.AdminService.ListGrants:input_type -> pemba.iam.v1.ListGrantsRequest
 	38, // 38: pemba.iam.v1.AdminService.SearchSubjects:input_type -> pemba.iam.v1.SearchSubjectsRequest
-	39, // 39: pemba.iam.v1.AdminService.ListAuditEvents:input_type -> pemba.iam.v1.ListAuditEventsRequest
-	40, // 40: pemba.iam.v1.AdminService.CreateOrganization:output_type -> pemba.iam.v1.CreateOrganizationResponse
-	41, // 41: pemba.iam.v1.AdminService.DeleteOrganization:output_type -> pemba.iam.v1.DeleteOrganizationResponse
-	42, // 42: pemba.iam.v1.AdminService.AddUser:output_type -> pemba.iam.v1.AddUserResponse
-	43, // 43: pemba.iam.v1.AdminService.GetUser:output_type -> pemba.iam.v1.GetUserResponse
-	44, // 44: pemba.iam.v1.AdminService.ListUsers:output_type -> pemba.iam.v1.ListUsersResponse
-	45, // 45: pemba.iam.v1.AdminService.RemoveUser:output_type -> pemba.iam.v1.RemoveUserResponse
-	46, // 46: pemba.iam.v1.AdminService.ListMappedMembers:output_type -> pemba.iam.v1.ListMappedMembersResponse
-	47, // 47: pemba.iam.v1.AdminService.GetIdentityProvider:output_type -> pemba.iam.v1.GetIdentityProviderResponse
-	48, // 48: pemba.iam.v1.AdminService.SetIdentityProvider:output_type -> pemba.iam.v1.SetIdentityProviderResponse
-	49, // 49: pemba.iam.v1.AdminService.CreateRole:output_type -> pemba.iam.v1.CreateRoleResponse
-	50, // 50: pemba.iam.v1.AdminService.UpdateRole:output_type -> pemba.iam.v1.UpdateRoleResponse
-	51, // 51: pemba.iam.v1.AdminService.DeleteRole:output_type -> pemba.iam.v1.DeleteRoleResponse
-	52, // 52: pemba.iam.v1.AdminService.GetRole:output_type -> pemba.iam.v1.GetRoleResponse
-	53, // 53: pemba.iam.v1.AdminService.ListRoles:output_type -> pemba.iam.v1.ListRolesResponse
-	54, // 54: pemba.iam.v1.AdminService.ListKinds:output_type -> pemba.iam.v1.ListKindsResponse
-	55, // 55: pemba.iam.v1.AdminService.RegisterResource:output_type -> pemba.iam.v1.RegisterResourceResponse
-	56, // 56: pemba.iam.v1.AdminService.UpdateResource:output_type -> pemba.iam.v1.UpdateResourceResponse
-	57, // 57: pemba.iam.v1.AdminService.UnregisterResource:output_type -> pemba.iam.v1.UnregisterResourceResponse
-	58, // 58: pemba.iam.v1.AdminService.GetResource:output_type -> pemba.iam.v1.GetResourceResponse
-	59, // 59: pemba.iam.v1.AdminService.ListResources:output_type -> pemba.iam.v1.ListResourcesResponse
-	60, // 60: pemba.iam.v1.AdminService.AddRegistrar:output_type -> pemba.iam.v1.AddRegistrarResponse
-	61, // 61: pemba.iam.v1.AdminService.RemoveRegistrar:output_type -> pemba.iam.v1.RemoveRegistrarResponse
-	62, // 62: pemba.iam.v1.AdminService.ListRegistrars:output_type -> pemba.iam.v1.ListRegistrarsResponse
-	63, // 63: pemba.iam.v1.AdminService.SetQuotaLimit:output_type -> pemba.iam.v1.SetQuotaLimitResponse
-	64, // 64: pemba.iam.v1.AdminService.ListAccessBindings:output_type -> pemba.iam.v1.ListAccessBindingsResponse
-	65, // 65: pemba.iam.v1.AdminService.SetAccessBindings:output_type -> pemba.iam.v1.SetAccessBindingsResponse
-	66, // 66: pemba.iam.v1.AdminService.UpdateAccessBindings:output_type -> pemba.iam.v1.UpdateAccessBindingsResponse
-	67, // 67: pemba.iam.v1.AdminService.AddKey:output_type -> pemba.iam.v1.AddKeyResponse
-	68, // 68: pemba.iam.v1.AdminService.RotateSigningKey:output_type -> pemba.iam.v1.RotateSigningKeyResponse
-	69, // 69: pemba.iam.v1.AdminService.GetCatalogue:output_type -> pemba.iam.v1.GetCatalogueResponse
-	70, // 70: pemba.iam.v1.AdminService.SetCatalogue:output_type -> pemba.iam.v1.SetCatalogueResponse
-	71, // 71: pemba.iam.v1.AdminService.Why:output_type -> pemba.iam.v1.WhyResponse
-	72, // 72: pemba.iam.v1.AdminService.Who:output_type -> pemba.iam.v1.WhoResponse
-	73, // 73: pemba.iam.v1.AdminService.What:output_type -> pemba.iam.v1.WhatResponse
-	74, // 74: pemba.iam.v1.AdminService.GetCaller:output_type -> pemba.iam.v1.GetCallerResponse
-	75, // 75: pemba.iam.v1.AdminService.ListCallerGrants:output_type -> pemba.iam.v1.ListCallerGrantsResponse
-	76, // 76: pemba.iam.v1.AdminService.ListCallerPermissions:output_type -> pemba.iam.v1.ListCallerPermissionsResponse
-	77, // 77: pemba.iam.v1.AdminService.ListGrants:output_type -> pemba.iam.v1.ListGrantsResponse
-	78, // 78: pemba.iam.v1.AdminService.SearchSubjects:output_type -> pemba.iam.v1.SearchSubjectsResponse
-	79, // 79: pemba.iam.v1.AdminService.ListAuditEvents:output_type -> pemba.iam.v1.ListAuditEventsResponse
-	40, // [40:80] is the sub-list for method output_type
-	0,  // [0:40] is the sub-list for method input_type
+	39, // 39: pemba.iam.v1.AdminService.ResolveName:input_type -> pemba.iam.v1.ResolveNameRequest
+	40, // 40: pemba.iam.v1.AdminService.ListAuditEvents:input_type -> pemba.iam.v1.ListAuditEventsRequest
+	41, // 41: pemba.iam.v1.AdminService.CreateOrganization:output_type -> pemba.iam.v1.CreateOrganizationResponse
+	42, // 42: pemba.iam.v1.AdminService.DeleteOrganization:output_type -> pemba.iam.v1.DeleteOrganizationResponse
+	43, // 43: pemba.iam.v1.AdminService.AddUser:output_type -> pemba.iam.v1.AddUserResponse
+	44, // 44: pemba.iam.v1.AdminService.GetUser:output_type -> pemba.iam.v1.GetUserResponse
+	45, // 45: pemba.iam.v1.AdminService.ListUsers:output_type -> pemba.iam.v1.ListUsersResponse
+	46, // 46: pemba.iam.v1.AdminService.RemoveUser:output_type -> pemba.iam.v1.RemoveUserResponse
+	47, // 47: pemba.iam.v1.AdminService.ListMappedMembers:output_type -> pemba.iam.v1.ListMappedMembersResponse
+	48, // 48: pemba.iam.v1.AdminService.GetIdentityProvider:output_type -> pemba.iam.v1.GetIdentityProviderResponse
+	49, // 49: pemba.iam.v1.AdminService.SetIdentityProvider:output_type -> pemba.iam.v1.SetIdentityProviderResponse
+	50, // 50: pemba.iam.v1.AdminService.CreateRole:output_type -> pemba.iam.v1.CreateRoleResponse
+	51, // 51: pemba.iam.v1.AdminService.UpdateRole:output_type -> pemba.iam.v1.UpdateRoleResponse
+	52, // 52: pemba.iam.v1.AdminService.DeleteRole:output_type -> pemba.iam.v1.DeleteRoleResponse
+	53, // 53: pemba.iam.v1.AdminService.GetRole:output_type -> pemba.iam.v1.GetRoleResponse
+	54, // 54: pemba.iam.v1.AdminService.ListRoles:output_type -> pemba.iam.v1.ListRolesResponse
+	55, // 55: pemba.iam.v1.AdminService.ListKinds:output_type -> pemba.iam.v1.ListKindsResponse
+	56, // 56: pemba.iam.v1.AdminService.RegisterResource:output_type -> pemba.iam.v1.RegisterResourceResponse
+	57, // 57: pemba.iam.v1.AdminService.UpdateResource:output_type -> pemba.iam.v1.UpdateResourceResponse
+	58, // 58: pemba.iam.v1.AdminService.UnregisterResource:output_type -> pemba.iam.v1.UnregisterResourceResponse
+	59, // 59: pemba.iam.v1.AdminService.GetResource:output_type -> pemba.iam.v1.GetResourceResponse
+	60, // 60: pemba.iam.v1.AdminService.ListResources:output_type -> pemba.iam.v1.ListResourcesResponse
+	61, // 61: pemba.iam.v1.AdminService.AddRegistrar:output_type -> pemba.iam.v1.AddRegistrarResponse
+	62, // 62: pemba.iam.v1.AdminService.RemoveRegistrar:output_type -> pemba.iam.v1.RemoveRegistrarResponse
+	63, // 63: pemba.iam.v1.AdminService.ListRegistrars:output_type -> pemba.iam.v1.ListRegistrarsResponse
+	64, // 64: pemba.iam.v1.AdminService.SetQuotaLimit:output_type -> pemba.iam.v1.SetQuotaLimitResponse
+	65, // 65: pemba.iam.v1.AdminService.ListAccessBindings:output_type -> pemba.iam.v1.ListAccessBindingsResponse
+	66, // 66: pemba.iam.v1.AdminService.SetAccessBindings:output_type -> pemba.iam.v1.SetAccessBindingsResponse
+	67, // 67: pemba.iam.v1.AdminService.UpdateAccessBindings:output_type -> pemba.iam.v1.UpdateAccessBindingsResponse
+	68, // 68: pemba.iam.v1.AdminService.AddKey:output_type -> pemba.iam.v1.AddKeyResponse
+	69, // 69: pemba.iam.v1.AdminService.RotateSigningKey:output_type -> pemba.iam.v1.RotateSigningKeyResponse
+	70, // 70: pemba.iam.v1.AdminService.GetCatalogue:output_type -> pemba.iam.v1.GetCatalogueResponse
+	71, // 71: pemba.iam.v1.AdminService.SetCatalogue:output_type -> pemba.iam.v1.SetCatalogueResponse
+	72, // 72: pemba.iam.v1.AdminService.Why:output_type -> pemba.iam.v1.WhyResponse
+	73, // 73: pemba.iam.v1.AdminService.Who:output_type -> pemba.iam.v1.WhoResponse
+	74, // 74: pemba.iam.v1.AdminService.What:output_type -> pemba.iam.v1.WhatResponse
+	75, // 75: pemba.iam.v1.AdminService.GetCaller:output_type -> pemba.iam.v1.GetCallerResponse
+	76, // 76: pemba.iam.v1.AdminService.ListCallerGrants:output_type -> pemba.iam.v1.ListCallerGrantsResponse
+	77, // 77: pemba.iam.v1.AdminService.ListCallerPermissions:output_type -> pemba.iam.v1.ListCallerPermissionsResponse
+	78, // 78: pemba.iam.v1.AdminService.ListGrants:output_type -> pemba.iam.v1.ListGrantsResponse
+	79, // 79: pemba.iam.v1.AdminService.SearchSubjects:output_type -> pemba.iam.v1.SearchSubjectsResponse
+	80, // 80: pemba.iam.v1.AdminService.ResolveName:output_type -> pemba.iam.v1.ResolveNameResponse
+	81, // 81: pemba.iam.v1.AdminService.ListAuditEvents:output_type -> pemba.iam.v1.ListAuditEventsResponse
+	41, // [41:82] is the sub-list for method output_type
+	0,  // [0:41] is the sub-list for method input_type
 	0,  // [0:0] is the sub-list for extension type_name
 	0,  // [0:0] is the sub-list for extension extendee
 	0,  // [0:0] is the sub-list for field type_name

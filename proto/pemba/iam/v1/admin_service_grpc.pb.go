@@ -58,6 +58,7 @@ const (
 	AdminService_ListCallerPermissions_FullMethodName = "/pemba.iam.v1.AdminService/ListCallerPermissions"
 	AdminService_ListGrants_FullMethodName            = "/pemba.iam.v1.AdminService/ListGrants"
 	AdminService_SearchSubjects_FullMethodName        = "/pemba.iam.v1.AdminService/SearchSubjects"
+	AdminService_ResolveName_FullMethodName           = "/pemba.iam.v1.AdminService/ResolveName"
 	AdminService_ListAuditEvents_FullMethodName       = "/pemba.iam.v1.AdminService/ListAuditEvents"
 )
 
@@ -192,6 +193,10 @@ type AdminServiceClient interface {
 	// SearchSubjects finds users, groups and service accounts of an organization. For callers
 	// who have a permission updateAccessBindings on it or on something in it.
 	SearchSubjects(ctx context.Context, in *SearchSubjectsRequest, opts ...grpc.CallOption) (*SearchSubjectsResponse, error)
+	// ResolveName returns the ID of a resource, a custom role or a user. For all authenticated
+	// callers. It finds only what the caller has permissions on or can see in other lists. It
+	// fails with NOT_FOUND if nothing matches, and with INVALID_ARGUMENT if several things do.
+	ResolveName(ctx context.Context, in *ResolveNameRequest, opts ...grpc.CallOption) (*ResolveNameResponse, error)
 	// ListAuditEvents lists changes and refused calls. It returns events of resources on which
 	// the caller has the permission audit-trails.events.list. For a deleted resource, its
 	// nearest parent that still exists counts. Events that concern all organizations, such as
@@ -597,6 +602,16 @@ func (c *adminServiceClient) SearchSubjects(ctx context.Context, in *SearchSubje
 	return out, nil
 }
 
+func (c *adminServiceClient) ResolveName(ctx context.Context, in *ResolveNameRequest, opts ...grpc.CallOption) (*ResolveNameResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ResolveNameResponse)
+	err := c.cc.Invoke(ctx, AdminService_ResolveName_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminServiceClient) ListAuditEvents(ctx context.Context, in *ListAuditEventsRequest, opts ...grpc.CallOption) (*ListAuditEventsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListAuditEventsResponse)
@@ -738,6 +753,10 @@ type AdminServiceServer interface {
 	// SearchSubjects finds users, groups and service accounts of an organization. For callers
 	// who have a permission updateAccessBindings on it or on something in it.
 	SearchSubjects(context.Context, *SearchSubjectsRequest) (*SearchSubjectsResponse, error)
+	// ResolveName returns the ID of a resource, a custom role or a user. For all authenticated
+	// callers. It finds only what the caller has permissions on or can see in other lists. It
+	// fails with NOT_FOUND if nothing matches, and with INVALID_ARGUMENT if several things do.
+	ResolveName(context.Context, *ResolveNameRequest) (*ResolveNameResponse, error)
 	// ListAuditEvents lists changes and refused calls. It returns events of resources on which
 	// the caller has the permission audit-trails.events.list. For a deleted resource, its
 	// nearest parent that still exists counts. Events that concern all organizations, such as
@@ -869,6 +888,9 @@ func (UnimplementedAdminServiceServer) ListGrants(context.Context, *ListGrantsRe
 }
 func (UnimplementedAdminServiceServer) SearchSubjects(context.Context, *SearchSubjectsRequest) (*SearchSubjectsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SearchSubjects not implemented")
+}
+func (UnimplementedAdminServiceServer) ResolveName(context.Context, *ResolveNameRequest) (*ResolveNameResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ResolveName not implemented")
 }
 func (UnimplementedAdminServiceServer) ListAuditEvents(context.Context, *ListAuditEventsRequest) (*ListAuditEventsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListAuditEvents not implemented")
@@ -1596,6 +1618,24 @@ func _AdminService_SearchSubjects_Handler(srv interface{}, ctx context.Context, 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_ResolveName_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ResolveNameRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).ResolveName(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_ResolveName_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).ResolveName(ctx, req.(*ResolveNameRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _AdminService_ListAuditEvents_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListAuditEventsRequest)
 	if err := dec(in); err != nil {
@@ -1776,6 +1816,10 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SearchSubjects",
 			Handler:    _AdminService_SearchSubjects_Handler,
+		},
+		{
+			MethodName: "ResolveName",
+			Handler:    _AdminService_ResolveName_Handler,
 		},
 		{
 			MethodName: "ListAuditEvents",

@@ -820,6 +820,110 @@ func (x *SearchSubjectsResponse) GetNextPageToken() string {
 	return ""
 }
 
+// ResolveNameRequest contains a name.
+type ResolveNameRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The kind of an organization, cloud, folder, service account, group, role, federation or
+	// workload identity federation. For users, it is "userAccount", "federatedUser", or "user" for
+	// both. Required.
+	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// A path such as "acme/shop/production", or the login of a user account. The leading parts of a
+	// path may be left out. A text that has the form of an ID is returned as it is. Required.
+	Name          string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResolveNameRequest) Reset() {
+	*x = ResolveNameRequest{}
+	mi := &file_pemba_iam_v1_directory_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResolveNameRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResolveNameRequest) ProtoMessage() {}
+
+func (x *ResolveNameRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_iam_v1_directory_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResolveNameRequest.ProtoReflect.Descriptor instead.
+func (*ResolveNameRequest) Descriptor() ([]byte, []int) {
+	return file_pemba_iam_v1_directory_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *ResolveNameRequest) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *ResolveNameRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+// ResolveNameResponse contains an ID.
+type ResolveNameResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// ID of the only match.
+	Id            string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResolveNameResponse) Reset() {
+	*x = ResolveNameResponse{}
+	mi := &file_pemba_iam_v1_directory_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResolveNameResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResolveNameResponse) ProtoMessage() {}
+
+func (x *ResolveNameResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_iam_v1_directory_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResolveNameResponse.ProtoReflect.Descriptor instead.
+func (*ResolveNameResponse) Descriptor() ([]byte, []int) {
+	return file_pemba_iam_v1_directory_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *ResolveNameResponse) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
 var File_pemba_iam_v1_directory_proto protoreflect.FileDescriptor
 
 const file_pemba_iam_v1_directory_proto_rawDesc = "" +
@@ -878,7 +982,12 @@ const file_pemba_iam_v1_directory_proto_rawDesc = "" +
 	"page_token\x18\x04 \x01(\tR\tpageToken\"x\n" +
 	"\x16SearchSubjectsResponse\x126\n" +
 	"\bsubjects\x18\x01 \x03(\v2\x1a.pemba.iam.v1.NamedSubjectR\bsubjects\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageTokenB<Z:github.com/pemba-authz/pemba/proto/pemba/iam/v1;pembaiamv1b\x06proto3"
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"<\n" +
+	"\x12ResolveNameRequest\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"%\n" +
+	"\x13ResolveNameResponse\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02idB<Z:github.com/pemba-authz/pemba/proto/pemba/iam/v1;pembaiamv1b\x06proto3"
 
 var (
 	file_pemba_iam_v1_directory_proto_rawDescOnce sync.Once
@@ -892,7 +1001,7 @@ func file_pemba_iam_v1_directory_proto_rawDescGZIP() []byte {
 	return file_pemba_iam_v1_directory_proto_rawDescData
 }
 
-var file_pemba_iam_v1_directory_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_pemba_iam_v1_directory_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_pemba_iam_v1_directory_proto_goTypes = []any{
 	(*NamedResource)(nil),                 // 0: pemba.iam.v1.NamedResource
 	(*NamedSubject)(nil),                  // 1: pemba.iam.v1.NamedSubject
@@ -907,23 +1016,25 @@ var file_pemba_iam_v1_directory_proto_goTypes = []any{
 	(*ListGrantsResponse)(nil),            // 10: pemba.iam.v1.ListGrantsResponse
 	(*SearchSubjectsRequest)(nil),         // 11: pemba.iam.v1.SearchSubjectsRequest
 	(*SearchSubjectsResponse)(nil),        // 12: pemba.iam.v1.SearchSubjectsResponse
-	(*Resource)(nil),                      // 13: pemba.iam.v1.Resource
-	(*Subject)(nil),                       // 14: pemba.iam.v1.Subject
-	(*timestamppb.Timestamp)(nil),         // 15: google.protobuf.Timestamp
-	(*Caller)(nil),                        // 16: pemba.iam.v1.Caller
+	(*ResolveNameRequest)(nil),            // 13: pemba.iam.v1.ResolveNameRequest
+	(*ResolveNameResponse)(nil),           // 14: pemba.iam.v1.ResolveNameResponse
+	(*Resource)(nil),                      // 15: pemba.iam.v1.Resource
+	(*Subject)(nil),                       // 16: pemba.iam.v1.Subject
+	(*timestamppb.Timestamp)(nil),         // 17: google.protobuf.Timestamp
+	(*Caller)(nil),                        // 18: pemba.iam.v1.Caller
 }
 var file_pemba_iam_v1_directory_proto_depIdxs = []int32{
-	13, // 0: pemba.iam.v1.NamedResource.resource:type_name -> pemba.iam.v1.Resource
-	14, // 1: pemba.iam.v1.NamedSubject.subject:type_name -> pemba.iam.v1.Subject
+	15, // 0: pemba.iam.v1.NamedResource.resource:type_name -> pemba.iam.v1.Resource
+	16, // 1: pemba.iam.v1.NamedSubject.subject:type_name -> pemba.iam.v1.Subject
 	0,  // 2: pemba.iam.v1.NamedSubject.parent:type_name -> pemba.iam.v1.NamedResource
 	1,  // 3: pemba.iam.v1.NamedGrant.subject:type_name -> pemba.iam.v1.NamedSubject
 	0,  // 4: pemba.iam.v1.NamedGrant.resource_path:type_name -> pemba.iam.v1.NamedResource
-	15, // 5: pemba.iam.v1.NamedGrant.expires_at:type_name -> google.protobuf.Timestamp
-	16, // 6: pemba.iam.v1.GetCallerResponse.caller:type_name -> pemba.iam.v1.Caller
+	17, // 5: pemba.iam.v1.NamedGrant.expires_at:type_name -> google.protobuf.Timestamp
+	18, // 6: pemba.iam.v1.GetCallerResponse.caller:type_name -> pemba.iam.v1.Caller
 	0,  // 7: pemba.iam.v1.GetCallerResponse.organizations:type_name -> pemba.iam.v1.NamedResource
 	2,  // 8: pemba.iam.v1.ListCallerGrantsResponse.grants:type_name -> pemba.iam.v1.NamedGrant
-	13, // 9: pemba.iam.v1.ListCallerPermissionsRequest.resource:type_name -> pemba.iam.v1.Resource
-	13, // 10: pemba.iam.v1.ListGrantsRequest.resource:type_name -> pemba.iam.v1.Resource
+	15, // 9: pemba.iam.v1.ListCallerPermissionsRequest.resource:type_name -> pemba.iam.v1.Resource
+	15, // 10: pemba.iam.v1.ListGrantsRequest.resource:type_name -> pemba.iam.v1.Resource
 	2,  // 11: pemba.iam.v1.ListGrantsResponse.grants:type_name -> pemba.iam.v1.NamedGrant
 	1,  // 12: pemba.iam.v1.SearchSubjectsResponse.subjects:type_name -> pemba.iam.v1.NamedSubject
 	13, // [13:13] is the sub-list for method output_type
@@ -945,7 +1056,7 @@ func file_pemba_iam_v1_directory_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_iam_v1_directory_proto_rawDesc), len(file_pemba_iam_v1_directory_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   13,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,166 @@
+package iamcmd
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/iam"
+	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+)
+
+// shortKinds maps the abbreviations that the command line accepts to the full names of resource kinds. In capitals,
+// they are the placeholders for a resource of that kind.
+var shortKinds = map[string]string{
+	"organization": iam.OrganizationKind, "cloud": iam.CloudKind, "folder": iam.FolderKind, "account": iam.ServiceAccountKind,
+	"group": iam.GroupKind, "role": iam.RoleKind, "federation": iam.FederationKind, "workload-federation": iam.WorkloadFederationKind,
+}
+
+// subjectKinds maps the types of subjects to the kinds under which the server finds their names.
+var subjectKinds = map[string]string{
+	string(iam.ServiceAccount): iam.ServiceAccountKind, string(iam.GroupSubject): iam.GroupKind,
+	string(iam.UserAccount): string(iam.UserAccount), string(iam.FederatedUser): string(iam.FederatedUser),
+}
+
+var primitiveRoles = []string{"auditor", "viewer", "editor", "admin"}
+
+// A resolver asks the server for the ID that belongs to a name. Its methods replace the names in a command line by
+// IDs, so commands deal only with IDs. They leave malformed text unchanged, for the command to report.
+type resolver func(kind, name string) (id string, err error)
+
+// newResolver returns a resolver that calls s with the IAM token in ctx.
+func newResolver(ctx context.Context, s *cli.Servers) resolver {
+	return func(kind, name string) (string, error) {
+		r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ResolveName, &iamv1.ResolveNameRequest{Kind: kind, Name: name})
+		return r.GetId(), err
+	}
+}
+
+// commandLine replaces the names in args and in the flags of cmd. The placeholders in the help say what they name.
+func (r resolver) commandLine(cmd *cobra.Command, args []string) error {
+	var err error
+	for i := range args {
+		args[i], err = r.value(placeholderAt(cmd.Use, i), args[i])
+		if err != nil {
+			return err
+		}
+	}
+	cmd.Flags().Visit(func(f *pflag.Flag) {
+		if err == nil {
+			err = r.flag(f)
+		}
+	})
+	return err
+}
+
+// placeholderAt returns the placeholder of argument i in a synopsis such as "add RESOURCE ROLE SUBJECT...". The last
+// placeholder before the flags also applies to further arguments.
+func placeholderAt(synopsis string, i int) string {
+	placeholder := ""
+	for position, word := range strings.Fields(synopsis)[1:] {
+		word = strings.TrimLeft(word, "[")
+		if position > i || strings.HasPrefix(word, "-") {
+			break
+		}
+		word, _, _ = strings.Cut(word, "[")
+		placeholder = strings.TrimRight(word, ".]")
+	}
+	return placeholder
+}
+
+func (r resolver) flag(f *pflag.Flag) error {
+	placeholder, _ := pflag.UnquoteUsage(f)
+	text := f.Value.String()
+	resolved, err := r.value(placeholder, text)
+	if err != nil {
+		return fmt.Errorf("--%s: %w", f.Name, err)
+	}
+	if resolved == text {
+		return nil
+	}
+	// A StrictValue would report a repeated flag.
+	if strict, ok := f.Value.(*cli.StrictValue); ok {
+		return strict.Value.Set(resolved)
+	}
+	return f.Value.Set(resolved)
+}
+
+// value replaces the names in one argument or flag.
+func (r resolver) value(placeholder, text string) (string, error) {
+	short := strings.ToLower(placeholder)
+	switch {
+	case placeholder == "RESOURCE" || placeholder == "PARENT":
+		return r.resources(text)
+	case placeholder == "SUBJECT":
+		return r.subject(text)
+	case placeholder == "USER":
+		return r.single(iam.UserKind, short, text)
+	case placeholder == "ROLE" || placeholder == "PERMISSION":
+		// The names of custom roles have no dots. Permissions and all predefined roles but the primitive ones do.
+		if slices.Contains(primitiveRoles, text) || strings.Contains(text, ".") && !strings.Contains(text, "/") {
+			return text, nil
+		}
+		return r.single(iam.RoleKind, "role", text)
+	case shortKinds[short] != "":
+		return r.single(shortKinds[short], short, text)
+	}
+	return text, nil
+}
+
+// single returns the ID of something whose kind is known. It may also be written as a resource or as a subject.
+func (r resolver) single(kind, short, text string) (string, error) {
+	typ, name, _ := strings.Cut(text, ":")
+	isUser := typ == string(iam.UserAccount) || typ == string(iam.FederatedUser)
+	if subjectKinds[typ] == kind || kind == iam.UserKind && isUser {
+		return r.id(subjectKinds[typ], name)
+	}
+	prefix, name, hasPrefix := strings.Cut(text, "/")
+	if hasPrefix && (prefix == kind || prefix == short) {
+		return r.id(kind, name)
+	}
+	return r.id(kind, text)
+}
+
+func (r resolver) id(kind, name string) (string, error) {
+	if name == "" || iam.IsID(name) {
+		return name, nil
+	}
+	return r(kind, name)
+}
+
+// resources replaces the names in KIND/NAME[,KIND/NAME...].
+func (r resolver) resources(text string) (string, error) {
+	items := strings.Split(text, ",")
+	for i, item := range items {
+		resource, err := parseResource(item)
+		if err != nil || !iam.HasNames(resource.GetKind()) {
+			continue
+		}
+		resource.Id, err = r.id(resource.GetKind(), resource.GetId())
+		if err != nil {
+			return "", err
+		}
+		items[i] = resourceText(resource)
+	}
+	return strings.Join(items, ","), nil
+}
+
+// subject replaces the name in TYPE:NAME, or in [system:]group:SCOPE:NAME:users.
+func (r resolver) subject(text string) (string, error) {
+	parts := strings.Split(strings.TrimPrefix(text, "system:"), ":")
+	if len(parts) == 4 && parts[0] == "group" && parts[3] == "users" && (parts[1] == "organization" || parts[1] == "federation") {
+		id, err := r.id(shortKinds[parts[1]], parts[2])
+		return "system:group:" + parts[1] + ":" + id + ":users", err
+	}
+	typ, name, hasType := strings.Cut(text, ":")
+	if !hasType || subjectKinds[typ] == "" {
+		return text, nil
+	}
+	id, err := r.id(subjectKinds[typ], name)
+	return typ + ":" + id, err
+}
