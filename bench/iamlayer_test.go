@@ -14,7 +14,7 @@ import (
 
 // iamPlan returns the population for the IAM benchmarks. The default is a million
 // resources and a million bindings. PEMBA_BENCH_IAM overrides fields in JSON:
-// {"Seed":2,"Resources":100000,"Bindings":300000,"Custom":1000}.
+// {"Seed":2,"Resources":100000,"Bindings":300000}.
 func iamPlan(b *testing.B) (p iamload.Plan) {
 	b.Helper()
 	if text := os.Getenv("PEMBA_BENCH_IAM"); text != "" {
@@ -87,18 +87,14 @@ func BenchmarkIAMLayerInstructions(b *testing.B) {
 }
 
 // BenchmarkIAMSchema parses, validates and compiles the catalogue's schema, as every
-// node does after a change of a custom role.
+// node does after a change of the catalogue.
 func BenchmarkIAMSchema(b *testing.B) {
-	for name, custom := range map[string]int{"Catalogue": 0, "Custom1000": 1000} {
-		b.Run(name, func(b *testing.B) {
-			text := iamload.New(iamload.Plan{Custom: custom}).Schema()
-			syms := store.New(store.Options{}).Symbols()
-			b.ReportAllocs()
-			b.SetBytes(int64(len(text)))
-			for b.Loop() {
-				compileIAM(b, text, syms)
-			}
-		})
+	text := iamload.New(iamload.Plan{}).Schema()
+	syms := store.New(store.Options{}).Symbols()
+	b.ReportAllocs()
+	b.SetBytes(int64(len(text)))
+	for b.Loop() {
+		compileIAM(b, text, syms)
 	}
 }
 

@@ -162,9 +162,9 @@ var limitSections = []struct {
 		{"results on a page", "{internal/iam.DefaultPage} by default, at most {internal/iam.MaxPage}", "the field `page_size`", InvalidField},
 		{"a request to the vendor's API", "{bytes internal/api/iam.maxRequest}", fixed, TooLong},
 		{"a request to `AdminService`", "{bytes internal/api/iam.maxAdminRequest}", fixed, TooLong},
-		{"custom roles", "{internal/iam.MaxCustomRoles} in an organization, {internal/iam.maxAllCustomRoles} in total", fixed, TooManyRoles},
+		{"custom roles", "{internal/iam.MaxCustomRoles} in an organization", fixed, TooManyRoles},
 		{"permissions of a custom role", "{internal/iam.MaxRolePermissions}", fixed, InvalidField},
-		{"permissions of all custom roles", "{internal/iam.maxOrganizationGrants} in an organization, {internal/iam.maxAllGrants} in total", fixed, TooManyGrants},
+		{"permissions of all custom roles", "{internal/iam.maxOrganizationGrants} in an organization", fixed, TooManyGrants},
 		{"the catalogue",
 			"{bytes internal/iam/catalogue.maxSource} of text, {internal/iam/catalogue.maxRoles} roles, {internal/iam/catalogue.maxKinds} kinds, " +
 				"{internal/iam/catalogue.maxPermissions} permissions, {internal/iam/catalogue.maxScopes} scopes",

@@ -5,13 +5,12 @@ import (
 	"iter"
 	"sync/atomic"
 
-	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
 // A Row names a relation whose subjects are plain objects of one type. It caches the store's symbols
-// for these names, so that ReservedView.First is fast. Do not copy a Row after its first use.
+// for these names, so that the methods of ReservedView that take a Row are fast. Do not copy a Row after its first use.
 type Row struct {
 	Type, Relation, SubjectType string
 
@@ -20,9 +19,9 @@ type Row struct {
 
 // rowSymbols holds the names of a Row as resolved in one symbol table.
 type rowSymbols struct {
-	symbols *store.Symbols
-	typ     store.Sym
-	shape   store.ShapeID
+	symbols          *store.Symbols
+	typ, subjectType store.Sym
+	shape            store.ShapeID
 }
 
 // resolve returns the row's symbols in table. A name that the table lacks has the symbol 0.
@@ -30,8 +29,8 @@ func (r *Row) resolve(table *store.Symbols) *rowSymbols {
 	if cached := r.symbols.Load(); cached != nil && cached.symbols == table {
 		return cached
 	}
-	row := &rowSymbols{symbols: table, typ: table.Lookup(r.Type)}
-	row.shape = table.LookupShape(store.Shape{Type: row.typ, Relation: table.Lookup(r.Relation), SubjectType: table.Lookup(r.SubjectType)})
+	row := &rowSymbols{symbols: table, typ: table.Lookup(r.Type), subjectType: table.Lookup(r.SubjectType)}
+	row.shape = table.LookupShape(store.Shape{Type: row.typ, Relation: table.Lookup(r.Relation), SubjectType: row.subjectType})
 	if row.shape != 0 {
 		// Cache only a complete result, because the table may gain the missing names later.
 		r.symbols.Store(row)
@@ -48,16 +47,97 @@ func (v *ReservedView) First(r *Row, id string) (subject string, found, named bo
 	if object == 0 {
 		return "", false, false
 	}
-	if row.shape == 0 || !v.view.MayHave(object, row.shape) {
+	first := v.first(object, row.shape)
+	if first == 0 {
 		return "", false, true
 	}
-	for it := v.view.Forward(object, row.shape); it.Next(); {
-		if f := it.Version(); f.Expires == 0 || f.Expires > v.Time {
-			_, subject = v.view.ObjectName(f.Subject)
-			return subject, true, true
+	_, subject = v.view.ObjectName(first)
+	return subject, true, true
+}
+
+// first returns the subject of an unexpired tuple with this object and shape, or 0 if there is none.
+func (v *ReservedView) first(object store.ObjectID, shape store.ShapeID) store.ObjectID {
+	if shape == 0 || !v.view.MayHave(object, shape) {
+		return 0
+	}
+	for it := v.view.Forward(object, shape); it.Next(); {
+		if f := it.Version(); v.isUnexpired(f.Expires) {
+			return f.Subject
 		}
 	}
-	return "", false, true
+	return 0
+}
+
+func (v *ReservedView) isUnexpired(expires int64) bool { return expires == 0 || expires > v.Time }
+
+// AnyOnPath reports whether test returns true for an object on a path. The path begins at the object with this ID, follows
+// the relation parent, and has at most maxLength objects. AnyOnPath may skip objects without tuples in the relation r.
+// It allocates nothing.
+func (v *ReservedView) AnyOnPath(parent *Row, id string, maxLength int, r *Row, test func(id string) bool) bool {
+	symbols := v.view.Symbols()
+	row := r.resolve(symbols)
+	if row.shape == 0 {
+		return false
+	}
+	parentShape := parent.resolve(symbols).shape
+	object := v.view.FindObject(row.typ, id)
+	for n := 0; object != 0 && n < maxLength; n++ {
+		if v.view.MayHave(object, row.shape) {
+			_, objectID := v.view.ObjectName(object)
+			if test(objectID) {
+				return true
+			}
+		}
+		object = v.first(object, parentShape)
+	}
+	return false
+}
+
+// ObjectsOf stores in ids the IDs of the objects that have the subject with this ID in the relation r, and returns that
+// part of ids. It ignores expired tuples. If ids is too short, it returns false. It allocates nothing.
+func (v *ReservedView) ObjectsOf(r *Row, subjectID string, ids []string) (objects []string, complete bool) {
+	row := r.resolve(v.view.Symbols())
+	subject := v.view.FindObject(row.subjectType, subjectID)
+	if row.shape == 0 || subject == 0 {
+		return nil, true
+	}
+	n := 0
+	for it := v.view.Reverse(subject, row.shape); it.Next(); {
+		f := it.Version()
+		if !v.isUnexpired(f.Expires) {
+			continue
+		}
+		if n == len(ids) {
+			return nil, false
+		}
+		_, ids[n] = v.view.ObjectName(f.Object)
+		n++
+	}
+	return ids[:n], true
+}
+
+// Reaches reports whether the object with this ID has a subject in the relation first that in turn has the subject
+// subjectID in the relation second. It ignores expired tuples, allocates nothing, and does not keep its arguments.
+func (v *ReservedView) Reaches(id string, first, second *Row, subjectID string) bool {
+	symbols := v.view.Symbols()
+	from := first.resolve(symbols)
+	object := v.view.FindObject(from.typ, id)
+	if from.shape == 0 || object == 0 {
+		return false
+	}
+	to := second.resolve(symbols)
+	subject := v.view.FindObject(to.subjectType, subjectID)
+	if to.shape == 0 || subject == 0 {
+		return false
+	}
+	for it := v.view.Forward(object, from.shape); it.Next(); {
+		step := it.Version()
+		last, found := v.view.Find(step.Subject, to.shape, subject)
+		if found && v.isUnexpired(step.Expires) && v.isUnexpired(last.Expires) {
+			return true
+		}
+	}
+	return false
 }
 
 // StateID returns a number that identifies the view's data. Within this process, views with the same
@@ -107,30 +187,4 @@ func (v *ReservedView) CheckSet(ctx context.Context, object tuple.Object, permis
 		q.Subject, q.Implied = subjects[0], subjects[1:]
 	}
 	return v.check(ctx, &q, nil)
-}
-
-// SubjectsOf returns the IDs of the subjects of a type that are allowed a permission on an object. If
-// relation is set, the subjects are the usersets with this relation.
-func (v *ReservedView) SubjectsOf(ctx context.Context, object tuple.Object, permission, typ, relation string) ([]string, error) {
-	t := &task{scheduler: v.service.scheduler}
-	defer t.release()
-	q := graph.SubjectsQuestion{
-		Object: object, Permission: permission, Type: typ, Relation: relation, Now: v.Time, Limits: v.service.opts.Limits, Scheduler: v.taskOr(t),
-	}
-	var ids []string
-	var failed error
-	_, err := v.graph.ListSubjects(ctx, v.view, &q, func(l graph.Listed) bool {
-		if l.Err != nil {
-			failed = questionError(l.Err)
-			return false
-		}
-		if l.Decision == Allowed {
-			ids = append(ids, l.ID)
-		}
-		return true
-	})
-	if err != nil {
-		return nil, listError(err)
-	}
-	return ids, failed
 }

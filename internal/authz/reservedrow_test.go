@@ -65,17 +65,6 @@ func TestReservedView_TuplesOfAreThoseOfTuples(t *testing.T) {
 	}
 }
 
-func TestReservedView_SubjectsOfAreWhoIsAllowed(t *testing.T) {
-	v := newRowTenant(t)
-	ids, err := v.SubjectsOf(t.Context(), tuple.Object{Type: "thing", ID: "a"}, "editor", "user", "")
-	if diff := cmp.Diff([]string{"bob"}, ids); diff != "" || err != nil {
-		t.Error(diff, err)
-	}
-	if _, err := v.SubjectsOf(t.Context(), tuple.Object{Type: "thing", ID: "a"}, "owner", "user", ""); err == nil {
-		t.Error("an unknown permission lists nobody")
-	}
-}
-
 func TestReservedView_CheckSetAsksForAll(t *testing.T) {
 	v := newRowTenant(t)
 	for want, set := range map[Decision][]tuple.Subject{

@@ -1,9 +1,11 @@
 package iam
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
+	"maps"
 	"slices"
 	"strings"
 
@@ -55,8 +57,7 @@ func (s *Service) Why(ctx context.Context, call *Call, who Subject, name string,
 	if err := s.authorizeAccessQuery(ctx, v, caller, who, resource); err != nil {
 		return nil, err
 	}
-	asked, err := s.schemaName(v, name)
-	if err != nil {
+	if _, err := s.schemaName(v, name); err != nil {
 		return nil, err
 	}
 	m, err := s.memberships(v, who)
@@ -64,11 +65,9 @@ func (s *Service) Why(ctx context.Context, call *Call, who Subject, name string,
 		return nil, err
 	}
 	out := &Reasons{Token: v.Token}
-	answer, err := v.CheckSet(ctx, resource.object(), asked, m.subjects())
-	if err != nil {
+	if out.Allowed, err = holds(ctx, v, m.subjects(), name, resource); err != nil {
 		return nil, err
 	}
-	out.Allowed = answer.Decision == authz.Allowed
 	if out.Path, err = pathOf(v, resource); err != nil {
 		return nil, err
 	}
@@ -106,6 +105,9 @@ func (s *Service) roleGrants(v *authz.ReservedView, role, name string) (bool, er
 	if role == name {
 		return true, nil
 	}
+	if isCustomRole(role) {
+		return v.Has(grantsTuple(role, name).Key()), nil
+	}
 	r, err := s.roleAt(v, role)
 	if err != nil || r == nil {
 		return false, err
@@ -122,8 +124,8 @@ func (s *Service) roleGrants(v *authz.ReservedView, role, name string) (bool, er
 }
 
 // Who lists the subjects that have a permission or a role on a resource: users,
-// service accounts, groups and system groups. It returns only subjects with bindings
-// of their own; members of a listed group are not expanded.
+// service accounts, groups and system groups. It also lists the members of groups,
+// but not those of system groups.
 func (s *Service) Who(ctx context.Context, call *Call, name string, resource Resource, p Page) ([]Subject, string, error) {
 	l, err := s.list(ctx, call, p, "who "+name+" "+resource.String())
 	if err != nil {
@@ -132,11 +134,10 @@ func (s *Service) Who(ctx context.Context, call *Call, name string, resource Res
 	if err := l.authorizeAction(ctx, resource, "listAccessBindings"); err != nil {
 		return nil, "", err
 	}
-	asked, err := s.schemaName(l.view, name)
-	if err != nil {
+	if _, err := s.schemaName(l.view, name); err != nil {
 		return nil, "", err
 	}
-	all, err := grantedSubjects(ctx, l.view, asked, resource)
+	all, err := s.grantedSubjects(ctx, l.view, name, resource)
 	if err != nil {
 		return nil, "", err
 	}
@@ -144,27 +145,42 @@ func (s *Service) Who(ctx context.Context, call *Call, name string, resource Res
 	return all[from:to], next, nil
 }
 
-// subjectTypes are the types of subjects that a binding can name.
-var subjectTypes = []tuple.Subject{
-	{Type: "iam." + string(UserAccount)}, {Type: "iam." + string(FederatedUser)}, {Type: "iam." + string(ServiceAccount)},
-	{Type: groupType, Relation: memberRelation}, {Type: "iam." + string(System)},
-}
+// subjectTypes are the types of subjects that a binding can name, in the order in which Who lists them.
+var subjectTypes = []SubjectType{UserAccount, FederatedUser, ServiceAccount, GroupSubject, System}
 
 // grantedSubjects returns the subjects of the bindings that grant a permission or role on a
-// resource. The argument asked is the schema's name for that permission or role.
-func grantedSubjects(ctx context.Context, v *authz.ReservedView, asked string, resource Resource) ([]Subject, error) {
-	var all []Subject
-	for _, t := range subjectTypes {
-		ids, err := v.SubjectsOf(ctx, resource.object(), asked, t.Type, t.Relation)
-		if err != nil {
-			return nil, err
-		}
-		slices.Sort(ids)
-		for _, id := range ids {
-			all = append(all, subjectOf(tuple.Subject{Type: t.Type, ID: id, Relation: t.Relation}))
+// resource, and the members of the groups among them. They are sorted by type and ID.
+func (s *Service) grantedSubjects(ctx context.Context, v *authz.ReservedView, name string, resource Resource) ([]Subject, error) {
+	path, err := pathOf(v, resource)
+	if err != nil {
+		return nil, err
+	}
+	found := map[Subject]bool{}
+	for _, r := range path {
+		for _, b := range bindingsOn(v, r) {
+			if err := authz.Yield(ctx); err != nil {
+				return nil, err
+			}
+			grants, err := s.roleGrants(v, b.RoleID, name)
+			if err != nil {
+				return nil, err
+			}
+			if !grants || found[b.Subject] {
+				continue
+			}
+			found[b.Subject] = true
+			if b.Subject.Type != GroupSubject {
+				continue
+			}
+			members := tuple.Filter{Type: groupType, ID: b.Subject.ID, Relation: memberRelation}
+			if err := scan(ctx, v, members, func(t tuple.Tuple) { found[subjectOf(t.Subject)] = true }); err != nil {
+				return nil, err
+			}
 		}
 	}
-	return all, nil
+	return slices.SortedFunc(maps.Keys(found), func(a, b Subject) int {
+		return cmp.Or(cmp.Compare(slices.Index(subjectTypes, a.Type), slices.Index(subjectTypes, b.Type)), cmp.Compare(a.ID, b.ID))
+	}), nil
 }
 
 // What lists the bindings that apply to a subject on a resource, including inherited

@@ -199,11 +199,11 @@ func (s *Service) decide(ctx context.Context, v *authz.ReservedView, c *Caller, 
 				return -1, err
 			}
 		}
-		a, err := v.CheckSet(ctx, o, name, c.identities())
+		allowed, err := holdsOn(ctx, v, c.identities(), permission, name, o)
 		if err != nil {
 			return -1, err
 		}
-		if a.Decision == authz.Allowed {
+		if allowed {
 			return i, nil
 		}
 		if stored {

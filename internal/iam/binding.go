@@ -46,13 +46,20 @@ func compareBindings(a, b Binding) int {
 	return cmp.Or(cmp.Compare(a.RoleID, b.RoleID), cmp.Compare(a.Subject.Type, b.Subject.Type), cmp.Compare(a.Subject.ID, b.Subject.ID))
 }
 
-// tuple returns the tuple that stores the binding.
+// tuple returns the tuple that stores the binding. For a custom role, change.add and change.remove also write its other tuples.
 func (b BindingAt) tuple() tuple.Tuple {
+	if isCustomRole(b.RoleID) {
+		return b.customTuples()[0]
+	}
 	return tuple.Tuple{Object: b.Resource.object(), Relation: catalogue.RelationOf(b.RoleID), Subject: b.Subject.tuple(), Expires: b.ExpiresAt}
 }
 
-// bindingOf converts a tuple of a role relation back to a binding.
+// bindingOf converts a tuple of a role relation back to a binding. Always use it to read such a tuple, whose object or
+// subject need not be that of the binding.
 func bindingOf(t tuple.Tuple) BindingAt {
+	if isCustomBinding(t) {
+		return customBindingOf(t)
+	}
 	return BindingAt{resourceOf(t.Object.ID), Binding{RoleID: roleOf(t.Relation), Subject: subjectOf(t.Subject), ExpiresAt: t.Expires}}
 }
 

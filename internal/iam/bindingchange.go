@@ -315,7 +315,7 @@ func (b *bindingsChange) finish() error {
 
 // role returns a role of the catalogue or of the resource's organization.
 func (b *bindingsChange) role(id string) (*Role, error) {
-	r, err := b.c.s.roleAt(b.c.view, id)
+	r, err := b.c.roleAt(id)
 	if err != nil {
 		return nil, err
 	}

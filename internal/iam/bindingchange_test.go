@@ -34,7 +34,7 @@ func newSampleOrg(t testing.TB, strict bool) *sampleOrg {
 	p := newFixture(t, strict)
 	w := &sampleOrg{fixture: p}
 	w.org = p.addOrganization("org")
-	p.put(organizationsKey, []string{"org"})
+	p.put(initializedKey, Initialized{OrganizationID: "org"})
 	p.records = append(p.records, authz.RecordUpdate{Key: masterKey, Value: []byte(p.config.Master.Fingerprint())})
 	w.cloud = p.addCloud("cloud", w.org)
 	w.folder = p.addFolder("folder", w.cloud)

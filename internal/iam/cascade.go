@@ -46,7 +46,9 @@ func (w *cascade) removeTuples(f tuple.Filter, keep string) bool {
 		if w.isFull() {
 			return false
 		}
-		w.removed[t.Key()] = true
+		for _, stored := range storedWith(t) {
+			w.removed[stored.Key()] = true
+		}
 		w.c.remove(t)
 	}
 	return true

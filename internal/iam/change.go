@@ -143,7 +143,8 @@ func (c *change) callerHas(name string, resource Resource) (bool, error) {
 		return false, err
 	}
 	c.requireTuples(binding.keys)
-	return true, nil
+	_, err = c.roleAt(binding.RoleID)
+	return err == nil, err
 }
 
 // load reads a record and makes the commit fail if the record has changed or
@@ -167,14 +168,18 @@ func (c *change) drop(key string) {
 
 // add writes a tuple. The tuple may already exist.
 func (c *change) add(t tuple.Tuple) {
-	c.write.Updates = append(c.write.Updates, authz.Update{Op: authz.Touch, Tuple: t})
+	for _, stored := range storedWith(t) {
+		c.write.Updates = append(c.write.Updates, authz.Update{Op: authz.Touch, Tuple: stored})
+	}
 	c.count(t, 1)
 }
 
 // remove deletes a tuple, whatever its expiry. The tuple may be missing.
 func (c *change) remove(t tuple.Tuple) {
 	t.Expires = 0
-	c.write.Updates = append(c.write.Updates, authz.Update{Op: authz.Delete, Tuple: t})
+	for _, stored := range storedWith(t) {
+		c.write.Updates = append(c.write.Updates, authz.Update{Op: authz.Delete, Tuple: stored})
+	}
 	c.count(t, -1)
 }
 

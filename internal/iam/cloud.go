@@ -121,8 +121,8 @@ func (s *Service) Cloud(ctx context.Context, call *Call, id string) (*Cloud, err
 	return &c, nil
 }
 
-// Clouds lists the clouds that the caller may get, sorted by name. If organizationID or name
-// is not empty, it lists only the clouds in that organization or with that name.
+// Clouds lists the clouds that the caller may get, sorted by name. It lists those in the given organization or,
+// if organizationID is empty, in the caller's own organizations. If name is not empty, it selects the clouds with that name.
 func (s *Service) Clouds(ctx context.Context, call *Call, organizationID, name string, p Page) ([]*Cloud, string, error) {
 	l, err := s.list(ctx, call, p, "clouds "+organizationID+" "+name)
 	if err != nil {
@@ -130,7 +130,8 @@ func (s *Service) Clouds(ctx context.Context, call *Call, organizationID, name s
 	}
 	organizations := []string{organizationID}
 	if organizationID == "" {
-		if _, err := load(l.view, organizationsKey, &organizations); err != nil {
+		organizations, err = organizationsOfSubject(l.view, l.caller.Subject)
+		if err != nil {
 			return nil, "", err
 		}
 	} else if _, ok := l.current.Record(organizationKey(organizationID)); !ok {

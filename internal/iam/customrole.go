@@ -2,7 +2,6 @@ package iam
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -12,22 +11,27 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
 
-// Limits of custom roles. All custom roles are part of the one schema of the IAM,
-// which is recompiled whenever one changes; a schema that is too large would disable
-// the IAM.
+// Limits of custom roles. None of them is shared between organizations.
 const (
 	// MaxCustomRoles limits the custom roles of one organization.
 	MaxCustomRoles = 2000
-	// maxAllCustomRoles limits the custom roles of all organizations together.
-	maxAllCustomRoles = 5000
 	// MaxRolePermissions limits the permissions of one custom role.
 	MaxRolePermissions = 1000
-
-	// maxAllGrants limits the total number of permissions in all custom roles.
-	maxAllGrants = catalogue.MaxCustomGrants
-	// maxOrganizationGrants limits that total within one organization.
-	maxOrganizationGrants = maxAllGrants / 4
+	// maxOrganizationGrants limits the total number of permissions in the custom roles of one organization.
+	maxOrganizationGrants = 50_000
 )
+
+// roleTotals is the record that counts the custom roles of one organization. Every change that creates or deletes one of
+// these roles, or changes its permissions, writes the record. A change that relies on any number of them therefore
+// needs only one requirement. See change.roleAt.
+type roleTotals struct {
+	Roles       int `json:"roles"`
+	Permissions int `json:"permissions"`
+	// Operation is the ID of the last such change, so that each of them writes a different value.
+	Operation string `json:"operation"`
+}
+
+func roleTotalsKey(organization string) string { return "custom-roles/" + organization }
 
 // FieldPermissions is a field of RoleUpdate.
 const FieldPermissions = "permissions"
@@ -61,7 +65,7 @@ func (s *Service) CreateRole(ctx context.Context, call *Call, organizationID, na
 			return err
 		}
 		created := r
-		created.ID = credential.NewID(roleIDPrefix)
+		created.ID = credential.NewID(catalogue.CustomRolePrefix)
 		created.CreatedAt = c.view.Time
 		if err := c.setPermissions(&created, permissions); err != nil {
 			return err
@@ -69,9 +73,8 @@ func (s *Service) CreateRole(ctx context.Context, call *Call, organizationID, na
 		if err := c.claimName(organization, RoleKind, name, created.ID); err != nil {
 			return err
 		}
-		if err := c.addRoleID(&created); err != nil {
-			return err
-		}
+		c.add(created.listEntry())
+		c.add(grantsTuple(created.ID, created.ID))
 		c.putRole(&created)
 		return nil
 	})
@@ -111,37 +114,37 @@ func (s *Service) UpdateRole(ctx context.Context, call *Call, u RoleUpdate) (*Op
 // DeleteRole deletes a custom role. It fails while the role is granted to any
 // subject.
 func (s *Service) DeleteRole(ctx context.Context, call *Call, id string) (*Operation, error) {
-	op, err := s.change(ctx, call, "DeleteRole", "Delete role", func(c *change) error {
+	return s.change(ctx, call, "DeleteRole", "Delete role", func(c *change) error {
 		r, organization, err := c.customRole(id, "iam.roles.delete")
 		if err != nil {
 			return err
 		}
-		ids, err := c.customRoleIDs()
-		if err != nil {
+		for range c.view.Tuples(bindingsOfRole(id)) {
+			return newError(apierr.RoleInUse, fmt.Sprintf("role %s still has access bindings", id),
+				"remove its access bindings first; \"pemba iam binding list\" shows those of a resource")
+		}
+		if err := c.countRoles(organization.ID, -1, -len(r.Permissions)); err != nil {
 			return err
 		}
-		if _, err := c.countRoles(organization.ID, -1); err != nil {
-			return err
-		}
-		if err := c.countGrants(-len(r.Permissions)); err != nil {
-			return err
-		}
-		c.releaseName(organization, RoleKind, r.Name)
-		c.drop(roleKey(id))
-		c.put(customRolesKey, slices.DeleteFunc(ids, func(other string) bool { return other == id }))
-		c.write.WriteSchema = true
+		c.dropRole(r)
 		c.write.Revokes = true
-		c.write.RemovedRelations = append(c.write.RemovedRelations, authz.Relation{Type: resourceType, Name: catalogue.RelationOf(id)})
 		c.op.Resource = r.resource()
 		c.op.Parent = organization
 		c.op.Above = []Resource{organization}
 		return nil
 	})
-	if isSchemaInUse(err) {
-		return nil, newError(apierr.RoleInUse, fmt.Sprintf("role %s still has access bindings", id),
-			"remove its access bindings first; \"pemba iam binding list\" shows those of a resource")
+}
+
+// dropRole deletes a custom role. It makes the commit fail if the role has a binding by then.
+func (c *change) dropRole(r *Role) {
+	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.NoTuple, Filter: bindingsOfRole(r.ID)})
+	c.releaseName(Resource{OrganizationKind, r.OrganizationID}, RoleKind, r.Name)
+	c.drop(roleKey(r.ID))
+	c.remove(r.listEntry())
+	c.remove(grantsTuple(r.ID, r.ID))
+	for _, p := range r.Permissions {
+		c.remove(grantsTuple(r.ID, p))
 	}
-	return op, err
 }
 
 // check validates the name and the description of a new role.
@@ -175,65 +178,54 @@ func (c *change) customRole(id, permission string) (*Role, Resource, error) {
 	return &r, organization, c.require(permission, organization)
 }
 
-// putRole writes a custom role, has the schema regenerated, and makes the role the result of the
-// operation.
+// putRole writes the record of a custom role, and makes the role the result of the operation.
 func (c *change) putRole(r *Role) {
 	c.put(roleKey(r.ID), r)
-	c.write.WriteSchema = true
 	c.op.Resource = r.resource()
 	c.op.Parent = Resource{OrganizationKind, r.OrganizationID}
 	c.op.Role = r
 }
 
-// customRoleIDs returns the IDs of all custom roles and requires that they are
-// unchanged at commit.
-func (c *change) customRoleIDs() (ids []string, err error) {
-	_, err = c.load(customRolesKey, &ids)
-	return ids, err
+// roleAt works like Service.roleAt at the change's view. For a custom role, it makes the commit fail if the role has been
+// deleted or has other permissions by then. The commit always fails if the catalogue has changed.
+func (c *change) roleAt(id string) (*Role, error) {
+	r, err := c.s.roleAt(c.view, id)
+	if err != nil || r == nil || r.OrganizationID == "" {
+		return r, err
+	}
+	key := roleTotalsKey(r.OrganizationID)
+	if !slices.ContainsFunc(c.write.Require, func(required authz.Requirement) bool { return required.Record == key }) {
+		c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: key})
+	}
+	return r, nil
 }
 
-// addRoleID adds a new role to the list of all custom roles.
-func (c *change) addRoleID(r *Role) error {
-	ids, err := c.customRoleIDs()
-	if err != nil {
+// countRoles adds to the numbers of an organization's custom roles and of their permissions. It refuses an increase
+// beyond a limit.
+func (c *change) countRoles(organization string, roles, permissions int) error {
+	var before roleTotals
+	if _, err := c.load(roleTotalsKey(organization), &before); err != nil {
 		return err
 	}
-	if len(ids) >= maxAllCustomRoles {
-		return tooManyRoles("all organizations", maxAllCustomRoles)
+	after := roleTotals{Roles: before.Roles + roles, Permissions: before.Permissions + permissions, Operation: c.op.ID}
+	if roles > 0 && after.Roles > MaxCustomRoles {
+		return &Error{Reason: apierr.TooManyRoles,
+			Message: fmt.Sprintf("the organization %s can have at most %d custom roles", organization, MaxCustomRoles), Fix: "delete unused roles",
+			Err: &LimitError{Name: "iam.roles.count", Limit: MaxCustomRoles, Usage: int64(before.Roles), Required: int64(after.Roles)}}
 	}
-	n, err := c.countRoles(r.OrganizationID, 1)
-	if err != nil {
-		return err
+	if permissions > 0 && after.Permissions > maxOrganizationGrants {
+		return &Error{Reason: apierr.TooManyGrants,
+			Message: fmt.Sprintf("the custom roles of the organization %s together would have %d permissions; the limit is %d",
+				organization, after.Permissions, maxOrganizationGrants),
+			Fix: "delete unused roles, or use predefined roles",
+			Err: &LimitError{Name: "iam.rolePermissions.count", Limit: maxOrganizationGrants, Usage: int64(before.Permissions), Required: int64(after.Permissions)}}
 	}
-	if n > MaxCustomRoles {
-		return tooManyRoles("the organization "+r.OrganizationID, MaxCustomRoles)
-	}
-	c.put(customRolesKey, append(ids, r.ID))
+	c.put(roleTotalsKey(organization), after)
 	return nil
 }
 
-// roleCountKey returns the key of the record that counts an organization's custom roles.
-func roleCountKey(organization string) string { return "custom-roles/" + organization }
-
-// countRoles adds delta to the number of an organization's custom roles and returns the sum.
-func (c *change) countRoles(organization string, delta int) (n int, err error) {
-	key := roleCountKey(organization)
-	if _, err := c.load(key, &n); err != nil {
-		return 0, err
-	}
-	n += delta
-	c.put(key, n)
-	return n, nil
-}
-
-func tooManyRoles(where string, limit int) *Error {
-	return &Error{Reason: apierr.TooManyRoles,
-		Message: fmt.Sprintf("%s can have at most %d custom roles", where, limit), Fix: "delete unused roles",
-		Err: &LimitError{Name: "iam.roles.count", Limit: int64(limit), Usage: int64(limit), Required: int64(limit) + 1}}
-}
-
-// setPermissions sets the permissions of r. New permissions must be in the catalogue, and
-// the caller must have them on the organization.
+// setPermissions sets the permissions of r, and counts r as a new role if it has none yet. New permissions
+// must be in the catalogue, and the caller must have them on the organization.
 func (c *change) setPermissions(r *Role, permissions []string) error {
 	if len(permissions) == 0 || len(permissions) > MaxRolePermissions {
 		return invalid(FieldPermissions, "", fmt.Sprintf("a role must have 1 to %d permissions", MaxRolePermissions), "correct the list, or create several roles")
@@ -256,73 +248,26 @@ func (c *change) setPermissions(r *Role, permissions []string) error {
 	if err := c.requireAllPermissions(added, Resource{OrganizationKind, r.OrganizationID}); err != nil {
 		return err
 	}
-	oldCount := len(r.Permissions)
-	if len(sorted) > oldCount {
-		if err := c.checkOrganizationGrants(r.OrganizationID, len(sorted)-oldCount); err != nil {
-			return err
-		}
+	newRoles := 0
+	if len(r.Permissions) == 0 {
+		newRoles = 1
 	}
+	if err := c.countRoles(r.OrganizationID, newRoles, len(sorted)-len(r.Permissions)); err != nil {
+		return err
+	}
+	before := r.Permissions
 	r.Permissions = sorted
+	for _, p := range before {
+		if !r.hasPermission(p) {
+			c.remove(grantsTuple(r.ID, p))
+		}
+	}
+	for _, p := range added {
+		c.add(grantsTuple(r.ID, p))
+	}
 	c.write.Revokes = len(added) == 0
-	return c.countGrants(len(sorted) - oldCount)
-}
-
-// checkOrganizationGrants returns an error if adding this many permissions would take an
-// organization's custom roles over maxOrganizationGrants. It adds no requirements to the commit,
-// because countGrants already detects concurrent changes of any role's permissions.
-func (c *change) checkOrganizationGrants(organization string, added int) error {
-	var all int
-	// If all organizations together stay within the limit, the roles need not be read.
-	if _, err := load(c.view, grantCountKey, &all); err != nil || all+added <= maxOrganizationGrants {
-		return err
+	if len(added) > 0 {
+		c.write.Counts = append(c.write.Counts, authz.Count{Record: roleEditsKey, Add: 1})
 	}
-	var ids []string
-	if _, err := load(c.view, customRolesKey, &ids); err != nil {
-		return err
-	}
-	n := added
-	for _, id := range ids {
-		var r Role
-		if _, err := load(c.view, roleKey(id), &r); err != nil {
-			return err
-		}
-		if r.OrganizationID == organization {
-			n += len(r.Permissions)
-		}
-	}
-	if n <= maxOrganizationGrants {
-		return nil
-	}
-	return &Error{Reason: apierr.TooManyGrants,
-		Message: fmt.Sprintf("the custom roles of the organization %s together would have %d permissions; the limit is %d", organization, n, maxOrganizationGrants),
-		Fix:     "delete unused roles, or use predefined roles",
-		Err:     &LimitError{Name: "iam.rolePermissions.count", Limit: maxOrganizationGrants, Usage: int64(n - added), Required: int64(n)}}
-}
-
-// grantCountKey is the key of the record that counts the permissions in all custom roles.
-const grantCountKey = "custom-grants"
-
-// countGrants adds delta to the number of permissions in all custom roles. It rejects an
-// increase beyond maxAllGrants.
-func (c *change) countGrants(delta int) error {
-	var n int
-	if _, err := c.load(grantCountKey, &n); err != nil {
-		return err
-	}
-	n += delta
-	if delta > 0 && n > maxAllGrants {
-		return &Error{Reason: apierr.TooManyGrants,
-			Message: fmt.Sprintf("all custom roles together would have %d permissions; the limit is %d", n, maxAllGrants),
-			Fix:     "delete unused roles, or use predefined roles",
-			Err:     &LimitError{Name: "iam.rolePermissions.count", Limit: maxAllGrants, Usage: int64(n - delta), Required: int64(n)}}
-	}
-	c.put(grantCountKey, n)
 	return nil
-}
-
-// isSchemaInUse reports whether a change failed because it removes a relation from the schema
-// that stored tuples still use.
-func isSchemaInUse(err error) bool {
-	var e *Error
-	return errors.As(err, &e) && e.Reason == apierr.SchemaOrphansTuples
 }

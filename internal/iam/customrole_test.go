@@ -85,7 +85,7 @@ func TestCreateRole_RefusesAnInvalidRole(t *testing.T) {
 
 func TestCreateRole_LimitPerOrganization(t *testing.T) {
 	w := newSampleOrg(t, false)
-	w.put(roleCountKey("org"), MaxCustomRoles-1)
+	w.put(roleTotalsKey("org"), roleTotals{Roles: MaxCustomRoles - 1})
 	w.commit(false)
 	r, err := w.role(w.orgOwner, "last", "compute.instances.start")
 	if err != nil {
@@ -100,16 +100,12 @@ func TestCreateRole_LimitPerOrganization(t *testing.T) {
 	w.refused(err, "")
 }
 
-func TestCreateRole_LeavesPermissionsForOtherOrganizations(t *testing.T) {
-	for organization, want := range map[string]string{"org": "TOO_MANY_GRANTS", "other": ""} {
-		w := newSampleOrg(t, false)
-		w.put(roleKey("large"), &Role{ID: "large", OrganizationID: organization, Permissions: slices.Repeat([]string{"p"}, maxOrganizationGrants)})
-		w.put(customRolesKey, []string{"large"})
-		w.put(grantCountKey, maxOrganizationGrants)
-		w.commit(false)
-		_, err := w.role(w.orgOwner, "more", "compute.instances.start")
-		w.refused(err, want)
-	}
+func TestCreateRole_OtherOrganizationsUseUpNothing(t *testing.T) {
+	w := newSampleOrg(t, false)
+	w.put(roleTotalsKey("other"), roleTotals{Roles: MaxCustomRoles, Permissions: maxOrganizationGrants})
+	w.commit(false)
+	_, err := w.role(w.orgOwner, "more", "compute.instances.start")
+	w.refused(err, "")
 }
 
 func TestUpdateRole_CountsForAllWhoHaveIt(t *testing.T) {
@@ -204,11 +200,9 @@ func TestRoles_ListsTheCatalogueAndOnesOwn(t *testing.T) {
 	w.refused(err, "PERMISSION_DENIED")
 }
 
-// All organizations share one schema, so the custom roles of one organization must not make it
-// larger than the engine allows.
 func TestCreateRole_LimitOfAllPermissions(t *testing.T) {
 	w := newSampleOrg(t, false)
-	w.put(grantCountKey, maxAllGrants-2)
+	w.put(roleTotalsKey("org"), roleTotals{Permissions: maxOrganizationGrants - 2})
 	w.commit(false)
 	r, err := w.role(w.orgOwner, "last", "compute.instances.start")
 	if err != nil {

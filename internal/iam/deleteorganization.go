@@ -2,11 +2,9 @@ package iam
 
 import (
 	"context"
-	"slices"
 
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
-	"github.com/pemba-authz/pemba/internal/iam/catalogue"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -66,12 +64,12 @@ func (w *cascade) deleteOrganization(r Resource) (gone bool, err error) {
 	if gone, err := w.deleteRoles(r); err != nil || !gone {
 		return false, err
 	}
-	var ids []string
-	if _, err := c.load(organizationsKey, &ids); err != nil {
-		return false, err
+	// Without this requirement, two nodes could both subtract the organization.
+	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: organizationKey(r.ID)})
+	if _, exists := c.view.Record(organizationKey(r.ID)); exists {
+		c.countOrganizations(-1)
 	}
-	c.put(organizationsKey, slices.DeleteFunc(ids, func(id string) bool { return id == r.ID }))
-	for _, key := range []string{organizationKey(r.ID), cloudsKey(r.ID), roleCountKey(r.ID), departuresKey(r.ID)} {
+	for _, key := range []string{organizationKey(r.ID), cloudsKey(r.ID), roleTotalsKey(r.ID), departuresKey(r.ID)} {
 		c.drop(key)
 	}
 	c.dropLimits(r)
@@ -105,31 +103,21 @@ func (w *cascade) deleteMember(t tuple.Tuple) error {
 // true only if earlier commands have already deleted all of them.
 func (w *cascade) deleteRoles(organization Resource) (gone bool, err error) {
 	c := w.c
-	ids, err := c.customRoleIDs()
+	ids, err := customRoleIDs(c.ctx, c.view, organization.ID)
 	if err != nil {
 		return false, err
 	}
-	var kept []string
-	grants := 0
 	for _, id := range ids {
+		before := len(c.write.Updates)
+		// A binding is left only if it was added while its resource was being deleted. It must go in an earlier command than its role.
+		if w.isFull() || !w.removeTuples(bindingsOfRole(id), "") || len(c.write.Updates) > before {
+			break
+		}
 		var r Role
-		if _, err := load(c.view, roleKey(id), &r); err != nil {
+		if _, err := c.load(roleKey(id), &r); err != nil {
 			return false, err
 		}
-		if r.OrganizationID != organization.ID || w.isFull() {
-			kept = append(kept, id)
-			continue
-		}
-		c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: roleKey(id)})
-		c.write.RemovedRelations = append(c.write.RemovedRelations, authz.Relation{Type: resourceType, Name: catalogue.RelationOf(id)})
-		c.drop(roleKey(id))
-		c.releaseName(organization, RoleKind, r.Name)
-		grants += len(r.Permissions)
+		c.dropRole(&r)
 	}
-	if len(kept) == len(ids) {
-		return true, nil
-	}
-	c.put(customRolesKey, kept)
-	c.write.WriteSchema = true
-	return false, c.countGrants(-grants)
+	return len(ids) == 0, nil
 }

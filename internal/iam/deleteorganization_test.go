@@ -29,7 +29,7 @@ func deleteFullOrganization(t *testing.T) {
 	s.give("viewer", ann, s.folder())
 	made, owner := s.newOrganization("globex")
 	gone := []string{made.OrganizationID, made.CloudID, made.FolderID, made.AccountID, made.KeyID}
-	records := []string{organizationKey(made.OrganizationID), cloudsKey(made.OrganizationID), roleCountKey(made.OrganizationID)}
+	records := []string{organizationKey(made.OrganizationID), cloudsKey(made.OrganizationID), roleTotalsKey(made.OrganizationID)}
 	s.within(made, owner, func() {
 		bob := s.newUser("bob")
 		s.newUser("ann") // her existing account joins this organization
@@ -44,7 +44,11 @@ func deleteFullOrganization(t *testing.T) {
 		s.give(OrganizationOwner, ann, s.organization())
 		s.give("viewer", group.subject(), s.folder())
 		s.give("viewer", staff.users(), s.cloud())
-		gone = append(gone, bob.ID, account.ID, group.ID, staff.ID, eve.ID, cloud.ID)
+		// This is what remains if a role is granted on a resource while that is being deleted.
+		s.storeMany(1, func(c *change, id string) {
+			c.add(BindingAt{Resource{"compute.disk", id}, Binding{RoleID: role.ID, Subject: Subject{System, AllUsers}}}.tuple())
+		})
+		gone = append(gone, role.ID, bob.ID, account.ID, group.ID, staff.ID, eve.ID, cloud.ID)
 		records = append(records, userKey(bob.ID), accountKey(account.ID), groupKey(group.ID), federationKey(staff.ID),
 			userKey(eve.ID), roleKey(role.ID), cloudKey(cloud.ID),
 			nameKey(s.organization(), GroupKind, "crew"), nameKey(s.organization(), RoleKind, "mine"), nameKey(s.organization(), CloudKind, "second"))
@@ -61,9 +65,8 @@ func deleteFullOrganization(t *testing.T) {
 			t.Errorf("the record %s still exists, want it deleted", key)
 		}
 	}
-	var grants int
-	if _, err := load(v, grantCountKey, &grants); err != nil || grants != 0 {
-		t.Error(grants, err)
+	if count, _ := numberAt(v, organizationCountKey); count != 1 {
+		t.Errorf("got %d organizations, want 1", count)
 	}
 	if !slices.ContainsFunc(s.operationsOn(s.organization()), func(o *Operation) bool { return o.ID == op.ID }) {
 		t.Error("operators do not see the deletion")

@@ -68,11 +68,12 @@ func (m membership) effectiveBindings(v *authz.ReservedView, path []Resource) it
 				above = append(above, path[i-1].parentTuple(resource).Key())
 			}
 			for _, t := range m.bindingsOn(v, resource) {
+				b := bindingOf(t)
 				keys := append(slices.Clip(above), t.Key())
-				if group := m[t.Subject]; group != nil {
+				if group := m[b.Subject.tuple()]; group != nil {
 					keys = append(keys, *group)
 				}
-				if !yield(effectiveBinding{bindingOf(t), keys}) {
+				if !yield(effectiveBinding{b, keys}) {
 					return
 				}
 			}
@@ -85,7 +86,11 @@ func (m membership) effectiveBindings(v *authz.ReservedView, path []Resource) it
 func (m membership) bindingsOn(v *authz.ReservedView, resource Resource) []tuple.Tuple {
 	var out []tuple.Tuple
 	for t := range v.TuplesOf(resource.object(), isRole) {
-		if _, applies := m[t.Subject]; applies {
+		who := t.Subject
+		if isCustomBinding(t) {
+			who = customBindingOf(t).Subject.tuple()
+		}
+		if _, applies := m[who]; applies {
 			out = append(out, t)
 		}
 	}

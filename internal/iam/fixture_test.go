@@ -66,7 +66,9 @@ func (p *fixture) below(r, parent Resource) {
 }
 
 func (p *fixture) grant(role string, who Subject, on Resource) {
-	p.updates = append(p.updates, authz.Update{Op: authz.Touch, Tuple: BindingAt{on, Binding{RoleID: role, Subject: who}}.tuple()})
+	for _, t := range storedWith(BindingAt{on, Binding{RoleID: role, Subject: who}}.tuple()) {
+		p.updates = append(p.updates, authz.Update{Op: authz.Touch, Tuple: t})
+	}
 }
 
 // commit writes everything added since the last call.
@@ -120,6 +122,16 @@ func (p *fixture) addGroup(id string, in Resource, members ...Subject) Subject {
 		p.updates = append(p.updates, authz.Update{Op: authz.Touch, Tuple: memberOf(id, m)})
 	}
 	return Subject{GroupSubject, id}
+}
+
+// addCustomRole adds a custom role with one permission, and returns its ID.
+func (p *fixture) addCustomRole(id string, in Resource, permission string) string {
+	r := &Role{ID: id, OrganizationID: in.ID, Name: id, Permissions: []string{permission}}
+	p.put(roleKey(id), r)
+	for _, t := range []tuple.Tuple{r.listEntry(), grantsTuple(id, id), grantsTuple(id, permission)} {
+		p.updates = append(p.updates, authz.Update{Op: authz.Touch, Tuple: t})
+	}
+	return id
 }
 
 // as returns a Call that is authenticated as the given subject.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/iam/catalogue"
 )
 
 // UserKind selects both user accounts and federated users in ResolveName.
@@ -28,8 +29,9 @@ var nameScopes = map[string][]string{
 	FolderKind: {CloudKind}, ServiceAccountKind: {CloudKind}, WorkloadFederationKind: {CloudKind, FolderKind},
 }
 
-var generatedID = regexp.MustCompile(
-	"^(" + strings.Join([]string{organizationIDPrefix, containerIDPrefix, iamIDPrefix, roleIDPrefix, workloadFederationIDPrefix}, "|") + ")[0-9a-v]{17}$")
+var generatedID = regexp.MustCompile("^(" +
+	strings.Join([]string{organizationIDPrefix, containerIDPrefix, iamIDPrefix, catalogue.CustomRolePrefix, workloadFederationIDPrefix}, "|") +
+	")[0-9a-v]{17}$")
 
 // HasNames reports whether resources of a kind have names. Those of other services have only IDs.
 func HasNames(kind string) bool {

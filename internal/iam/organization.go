@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/internal/authz"
 )
 
 // Organization is the root of the hierarchy: it contains clouds, groups and users.
@@ -29,8 +30,25 @@ type OrganizationUpdate struct {
 	Fields []string
 }
 
-// maxOrganizations limits the number of organizations, because a single record lists them all.
-const maxOrganizations = 1000
+// maxOrganizations limits the number of organizations. Concurrent creations do not conflict, so they can exceed it by a few.
+const maxOrganizations = 100_000
+
+// countOrganizations adds delta to the number of all organizations.
+func (c *change) countOrganizations(delta int64) {
+	c.write.Counts = append(c.write.Counts, authz.Count{Record: organizationCountKey, Add: delta})
+}
+
+// organizationsOfSubject returns the IDs of the organizations that a user or service account belongs to. In other
+// organizations, only the bindings of public groups apply to it.
+func organizationsOfSubject(v *authz.ReservedView, who Subject) ([]string, error) {
+	if who.Type == ServiceAccount {
+		path, err := pathOf(v, Resource{ServiceAccountKind, who.ID})
+		return organizationsOf(path, nil), err
+	}
+	var u User
+	_, err := load(v, userKey(who.ID), &u)
+	return u.Organizations, err
+}
 
 // CreateOrganization creates an organization with a cloud, a folder, and a service account that
 // owns them and has an authorized key. The caller must be an operator, that is, an owner of the
@@ -48,20 +66,14 @@ func (s *Service) CreateOrganization(ctx context.Context, call *Call, r Initiali
 		if err := c.authorizeActAs(c.caller.Subject); err != nil {
 			return err
 		}
-		var ids []string
-		if _, err := c.load(organizationsKey, &ids); err != nil {
-			return err
-		}
-		if len(ids) >= maxOrganizations {
+		count, _ := numberAt(c.view, organizationCountKey)
+		if count >= maxOrganizations {
 			return &Error{Reason: apierr.TooManyOrganizations,
-				Message: fmt.Sprintf("there are %d organizations, the maximum", len(ids)), Fix: "delete unused organizations",
-				Err: &LimitError{Name: "organization-manager.organizations.count", Limit: maxOrganizations, Usage: int64(len(ids)), Required: int64(len(ids)) + 1}}
+				Message: fmt.Sprintf("there are %d organizations, the maximum", count), Fix: "delete unused organizations",
+				Err: &LimitError{Name: "organization-manager.organizations.count", Limit: maxOrganizations, Usage: count, Required: count + 1}}
 		}
-		if c.op.Initialized, err = c.addOrganization(&r, bits); err != nil {
-			return err
-		}
-		c.put(organizationsKey, append(ids, c.op.Initialized.OrganizationID))
-		return nil
+		c.op.Initialized, err = c.addOrganization(&r, bits)
+		return err
 	})
 }
 
@@ -74,15 +86,15 @@ func (s *Service) Organization(ctx context.Context, call *Call, id string) (*Org
 	return &o, nil
 }
 
-// Organizations lists the organizations that the caller may get, by name. If name is
+// Organizations lists the organizations that the caller belongs to and may get, by name. If name is
 // set, it returns only the one with that name.
 func (s *Service) Organizations(ctx context.Context, call *Call, name string, p Page) ([]*Organization, string, error) {
 	l, err := s.list(ctx, call, p, "organizations "+name)
 	if err != nil {
 		return nil, "", err
 	}
-	var ids []string
-	if _, err := load(l.view, organizationsKey, &ids); err != nil {
+	ids, err := organizationsOfSubject(l.view, l.caller.Subject)
+	if err != nil {
 		return nil, "", err
 	}
 	return visiblePageByName[Organization](ctx, l, getOrganization, OrganizationKind, ids, name)

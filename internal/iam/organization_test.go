@@ -44,9 +44,8 @@ func TestCreateOrganization_IsSafeToRepeat(t *testing.T) {
 	if diff := cmp.Diff(first.Initialized, again.Initialized); diff != "" {
 		t.Error(diff)
 	}
-	var ids []string
-	if _, err := load(s.now(), organizationsKey, &ids); err != nil || len(ids) != 2 {
-		t.Error(ids, err)
+	if count, _ := numberAt(s.now(), organizationCountKey); count != 2 {
+		t.Errorf("got %d organizations, want 2", count)
 	}
 }
 

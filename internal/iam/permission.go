@@ -6,6 +6,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/catalogue"
+	"github.com/pemba-authz/pemba/tuple"
 )
 
 // allows reports whether the caller has a permission, or a role, on a resource.
@@ -17,11 +18,28 @@ func (c *Caller) allows(ctx context.Context, v *authz.ReservedView, name string,
 	if revoked, err := c.isRevokedOn(v, resource); err != nil || revoked {
 		return false, err
 	}
-	a, err := v.CheckSet(ctx, resource.object(), catalogue.NameOf(name), c.identities())
-	if err != nil {
-		return false, err
+	return holds(ctx, v, c.identities(), name, resource)
+}
+
+// holds reports whether a binding gives a permission or role on a resource to one of the identities, or to a group of
+// identities[0]. The name must be in the catalogue or be the ID of a custom role.
+func holds(ctx context.Context, v *authz.ReservedView, identities []tuple.Subject, name string, resource Resource) (bool, error) {
+	return holdsOn(ctx, v, identities, name, catalogue.NameOf(name), resource.object())
+}
+
+// holdsOn implements holds for callers that already have the resource's object and inSchema, the schema's form of name.
+// The engine decides for the roles of the catalogue. It does not know the custom roles.
+func holdsOn(ctx context.Context, v *authz.ReservedView, identities []tuple.Subject, name, inSchema string, o tuple.Object) (bool, error) {
+	if !isCustomRole(name) {
+		a, err := v.CheckSet(ctx, o, inSchema, identities)
+		if err != nil {
+			return false, err
+		}
+		if a.Decision == authz.Allowed {
+			return true, nil
+		}
 	}
-	return a.Decision == authz.Allowed, nil
+	return holdsByCustomRole(v, identities, name, o.ID), nil
 }
 
 // requirePermission returns an error if the caller lacks a permission.
@@ -37,8 +55,8 @@ func (c *Caller) requirePermission(ctx context.Context, v *authz.ReservedView, p
 }
 
 // grantingBinding returns a binding that gives the caller a permission or role on a resource, or
-// nil if the engine denies it. The decision stays valid as long as the binding's tuples exist,
-// whatever else changes, because the IAM's schema has no exclusions.
+// nil if there is none. The decision stays valid as long as the binding's tuples exist and its role is
+// unchanged, because the IAM's schema has no exclusions.
 func (s *Service) grantingBinding(ctx context.Context, v *authz.ReservedView, c *Caller, name string, resource Resource) (*effectiveBinding, error) {
 	if ok, err := c.allows(ctx, v, name, resource); err != nil || !ok {
 		return nil, err

@@ -171,7 +171,12 @@ func (l *randomWorld) grantAnyhow() {
 }
 
 func (l *randomWorld) someBinding() BindingAt {
-	return BindingAt{one(l.rand, l.resources), Binding{RoleID: one(l.rand, l.roles), Subject: one(l.rand, l.grantees)}}
+	// Custom roles are decided differently from the others, so they get a large share of the bindings.
+	roles := l.roles
+	if l.rand.IntN(3) == 0 {
+		roles = l.roles[len(l.roles)-3:]
+	}
+	return BindingAt{one(l.rand, l.resources), Binding{RoleID: one(l.rand, roles), Subject: one(l.rand, l.grantees)}}
 }
 
 func (l *randomWorld) changeRole() {

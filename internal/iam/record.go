@@ -9,13 +9,12 @@ import (
 
 // Keys of the tenant's records. Values are JSON unless noted otherwise.
 const (
-	organizationsKey = "organizations" // IDs of all organizations
-	customRolesKey   = "custom-roles"  // IDs of all custom roles
-	catalogueKey     = "catalogue"     // gzip-compressed source text
-	masterKey        = "master"        // fingerprint of the master key that seals the secrets
-	signingKey       = "signing"       // keyringRecord
-	dataKeyKey       = "data-key"      // dataKeyRecord
-	restoredKey      = "restored"      // ID of the cluster, if it was restored from a backup; see restore.go
+	organizationCountKey = "organization-count" // counter of all organizations
+	catalogueKey         = "catalogue"          // gzip-compressed source text
+	masterKey            = "master"             // fingerprint of the master key that seals the secrets
+	signingKey           = "signing"            // keyringRecord
+	dataKeyKey           = "data-key"           // dataKeyRecord
+	restoredKey          = "restored"           // ID of the cluster, if it was restored from a backup; see restore.go
 )
 
 func organizationKey(id string) string { return "organization/" + id }

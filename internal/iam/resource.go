@@ -28,7 +28,6 @@ const (
 	organizationIDPrefix       = "bpf" // organizations and their federations
 	containerIDPrefix          = "b1g" // clouds and folders
 	iamIDPrefix                = "aje" // service accounts, users, groups and operations
-	roleIDPrefix               = "cr0"
 	tokenIDPrefix              = "ajt"
 	workloadFederationIDPrefix = "ajo"
 )

@@ -117,7 +117,7 @@ func (s *Service) Role(ctx context.Context, call *Call, id string) (*Role, error
 const getOrganization = "organization-manager.organizations.get"
 
 // Roles lists the roles that match f. The catalogue's roles come first, sorted by ID. They are
-// followed by the custom roles of the organizations that the caller may get, sorted by name.
+// followed by the custom roles of the organizations that the caller belongs to and may get, sorted by name.
 func (s *Service) Roles(ctx context.Context, call *Call, f RoleFilter, p Page) ([]*Role, string, error) {
 	shipped := ""
 	if f.Shipped {
@@ -155,32 +155,38 @@ func (s *Service) Roles(ctx context.Context, call *Call, f RoleFilter, p Page) (
 
 // customRoles returns the selected custom roles that the caller may get.
 func (l *listing) customRoles(ctx context.Context, f *RoleFilter) ([]*Role, error) {
-	var ids []string
-	if _, err := load(l.view, customRolesKey, &ids); err != nil {
-		return nil, err
+	organizations := []string{f.OrganizationID}
+	if f.OrganizationID == "" {
+		var err error
+		organizations, err = organizationsOfSubject(l.view, l.caller.Subject)
+		if err != nil {
+			return nil, err
+		}
 	}
 	var out []*Role
-	canGet := map[string]bool{}
-	for _, id := range ids {
-		if err := authz.Yield(ctx); err != nil {
+	for _, organization := range organizations {
+		canGet, err := l.caller.allows(ctx, l.current, getOrganization, Resource{OrganizationKind, organization})
+		if err != nil {
 			return nil, err
 		}
-		var r Role
-		if found, err := load(l.view, roleKey(id), &r); err != nil {
-			return nil, err
-		} else if !found || !f.selects(&r) {
+		if !canGet {
 			continue
 		}
-		ok, checked := canGet[r.OrganizationID]
-		if !checked {
-			var err error
-			if ok, err = l.caller.allows(ctx, l.current, getOrganization, Resource{OrganizationKind, r.OrganizationID}); err != nil {
+		ids, err := customRoleIDs(ctx, l.view, organization)
+		if err != nil {
+			return nil, err
+		}
+		for _, id := range ids {
+			if err := authz.Yield(ctx); err != nil {
 				return nil, err
 			}
-			canGet[r.OrganizationID] = ok
-		}
-		if ok {
-			out = append(out, &r)
+			r, err := l.s.roleAt(l.view, id)
+			if err != nil {
+				return nil, err
+			}
+			if r != nil && f.selects(r) {
+				out = append(out, r)
+			}
 		}
 	}
 	slices.SortFunc(out, func(a, b *Role) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })

@@ -16,7 +16,7 @@ type schemaNames struct {
 	checkedAt atomic.Uint64
 }
 
-// schemaName returns the name that a permission or role has in the schema. Any other name is an
+// schemaName returns the name that a permission or role has in the schema, or "" for a custom role. Any other name is an
 // error, so that callers cannot query the schema's internal relations.
 func (s *Service) schemaName(v *authz.ReservedView, name string) (string, error) {
 	names, err := s.namesAt(v)
@@ -27,7 +27,7 @@ func (s *Service) schemaName(v *authz.ReservedView, name string) (string, error)
 		return inSchema, nil
 	}
 	if _, custom := v.Record(roleKey(name)); custom {
-		return catalogue.NameOf(name), nil
+		return "", nil
 	}
 	return "", &Error{Reason: apierr.UnknownPermission, Field: "permission", Value: name,
 		Message: "unknown permission or role", Fix: "use a permission or a role from the catalogue"}

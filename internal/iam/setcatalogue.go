@@ -18,7 +18,6 @@ const (
 	maxZipped = 900 << 10
 
 	// maxCatalogueSchema is the maximum size of the schema of a catalogue, in bytes.
-	// The same amount is reserved for custom roles.
 	maxCatalogueSchema = 8 << 20
 )
 
@@ -92,11 +91,10 @@ func (s *Service) SetCatalogue(ctx context.Context, call *Call, source []byte) (
 // change fails if next lacks a role that is granted or a permission that a custom role uses.
 func (c *change) replaceCatalogue(current, next *catalogue.Catalogue, zipped []byte) error {
 	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: catalogueKey})
-	custom, err := c.checkCustomRoles(next)
-	if err != nil {
+	if err := c.requireRemovedPermissionsUnused(current, next); err != nil {
 		return err
 	}
-	if err := c.s.checkCompiles(c.ctx, next, custom); err != nil {
+	if err := c.s.checkCompiles(c.ctx, next); err != nil {
 		return err
 	}
 	for _, r := range current.Roles() {
@@ -118,15 +116,15 @@ func newCatalogue(source []byte) (*catalogue.Catalogue, error) {
 	return next, checkRequiredEntries(next)
 }
 
-// checkCompiles refuses a catalogue whose schema, including the existing custom roles,
-// does not compile or leaves too little room for more custom roles. Such a schema
+// checkCompiles refuses a catalogue whose schema is too large or does not compile. Such a schema
 // would disable the IAM.
-func (s *Service) checkCompiles(ctx context.Context, next *catalogue.Catalogue, custom []catalogue.CustomRole) error {
-	if n := len(next.Schema(nil)); n > maxCatalogueSchema {
+func (s *Service) checkCompiles(ctx context.Context, next *catalogue.Catalogue) error {
+	text := next.Schema()
+	if n := len(text); n > maxCatalogueSchema {
 		return invalid("catalogue", "", fmt.Sprintf("the schema of the catalogue has %d bytes; the limit is %d", n, maxCatalogueSchema),
 			"use fewer roles and permissions, or permissions that more roles share")
 	}
-	err := s.tenant.CheckSchema(ctx, next.Schema(custom))
+	err := s.tenant.CheckSchema(ctx, text)
 	var e *Error
 	if errors.As(err, &e) && e.Code() == apierr.CodeInvalidArgument {
 		return invalid("catalogue", "", "the catalogue does not compile: "+err.Error(), "use fewer roles and permissions")
@@ -186,29 +184,4 @@ func checkRequiredEntries(c *catalogue.Catalogue) error {
 		}
 	}
 	return nil
-}
-
-// checkCustomRoles returns all custom roles, after checking that they are compatible with the
-// catalogue next. That catalogue must have all their permissions and must not reuse their IDs.
-func (c *change) checkCustomRoles(next *catalogue.Catalogue) ([]catalogue.CustomRole, error) {
-	var ids []string
-	if _, err := c.load(customRolesKey, &ids); err != nil {
-		return nil, err
-	}
-	var all []catalogue.CustomRole
-	for _, id := range ids {
-		var r Role
-		if found, err := load(c.view, roleKey(id), &r); err != nil || !found {
-			return nil, internalError("read a custom role", fmt.Errorf("custom role %s: found %v: %w", id, found, err))
-		}
-		if _, taken := next.Role(id); taken {
-			return nil, newError(apierr.RoleTaken, fmt.Sprintf("the catalogue has a role %s, but this is the ID of a custom role", id), "use another ID")
-		}
-		if i := slices.IndexFunc(r.Permissions, func(p string) bool { return !next.HasPermission(p) }); i >= 0 {
-			return nil, newError(apierr.PermissionInUse, fmt.Sprintf("the catalogue lacks permission %s, which custom role %s has", r.Permissions[i], id),
-				"keep it, or remove it from the role first")
-		}
-		all = append(all, catalogue.CustomRole{ID: id, Permissions: r.Permissions})
-	}
-	return all, nil
 }

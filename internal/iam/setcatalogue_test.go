@@ -1,8 +1,6 @@
 package iam
 
 import (
-	"fmt"
-	"math/rand/v2"
 	"strings"
 	"testing"
 
@@ -88,33 +86,4 @@ func TestSetCatalogue_IsReadForItsOperatorOnly(t *testing.T) {
 	s.refuses("NO_TOKEN", err)
 	_, err = s.SetCatalogue(t.Context(), s.as(s.newAccount("editor", s.folder(), "editor")), []byte("nonsense"))
 	s.refuses("PERMISSION_DENIED", err)
-}
-
-// A catalogue that the engine cannot compile would disable the IAM.
-func TestSetCatalogue_RefusesWhatDoesNotCompile(t *testing.T) {
-	if testing.Short() {
-		t.Skip("generates a schema of over 16 MiB")
-	}
-	s := newTestIAM(t)
-	if err := s.checkCompiles(t.Context(), catalogue.Shipped(), nil); err != nil {
-		t.Fatal(err)
-	}
-	// Every permission has a different set of custom roles, so the schema exceeds
-	// the limit.
-	const seed = 1
-	dice := rand.New(rand.NewPCG(seed, seed))
-	var custom []catalogue.CustomRole
-	for i := range 900 {
-		r := catalogue.CustomRole{ID: fmt.Sprintf("cr0%017d", i)}
-		for _, p := range catalogue.Shipped().Permissions() {
-			if dice.IntN(2) == 0 {
-				r.Permissions = append(r.Permissions, p)
-			}
-		}
-		custom = append(custom, r)
-	}
-	e := s.refusal("INVALID_FIELD", s.checkCompiles(t.Context(), catalogue.Shipped(), custom))
-	if !strings.Contains(e.Message, "the catalogue does not compile") {
-		t.Error(e)
-	}
 }

@@ -67,15 +67,15 @@ func (c *change) master() (*credential.MasterKey, error) {
 // firstOrganization returns the organization that was created first. Its owners are
 // the operators: they administer what all organizations share.
 func firstOrganization(v *authz.ReservedView) (Resource, error) {
-	var ids []string
-	found, err := load(v, organizationsKey, &ids)
+	var first Initialized
+	found, err := load(v, initializedKey, &first)
 	if err != nil {
 		return Resource{}, err
 	}
-	if !found || len(ids) == 0 {
+	if !found {
 		return Resource{}, notInitialized()
 	}
-	return Resource{OrganizationKind, ids[0]}, nil
+	return Resource{OrganizationKind, first.OrganizationID}, nil
 }
 
 // requireOperator returns an error unless the caller is an operator, that is, an owner of the first

@@ -33,7 +33,7 @@ func (c *change) authorizeGrant(r *Role, resource Resource) error {
 // restrictedRole returns the role with this ID if authorizeGrant restricts who can grant it. It
 // returns nil if anybody who may change bindings can grant the role.
 func (c *change) restrictedRole(id string) (*Role, error) {
-	r, err := c.s.roleAt(c.view, id)
+	r, err := c.roleAt(id)
 	if err != nil || r == nil || r.owner || c.s.config.Strict {
 		return r, err
 	}
@@ -80,7 +80,7 @@ func (c *change) requireAllPermissions(permissions []string, resource Resource) 
 		for i := range bindings {
 			r, ok := roles[bindings[i].RoleID]
 			if !ok {
-				if r, err = c.s.roleAt(c.view, bindings[i].RoleID); err != nil {
+				if r, err = c.roleAt(bindings[i].RoleID); err != nil {
 					return err
 				}
 				roles[bindings[i].RoleID] = r

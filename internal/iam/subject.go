@@ -62,8 +62,8 @@ func (s Subject) check(field string) error {
 	switch {
 	case s.ID == "":
 		return invalid(field+".id", "", "the ID of the subject is missing", "set it to the ID of the subject")
-	case len(s.ID) > maxSubjectID || !tuple.ValidID(s.ID):
-		return invalid(field+".id", s.ID, "invalid ID", "use at most 100 bytes, without spaces and '#'")
+	case len(s.ID) > maxSubjectID || !tuple.ValidID(s.ID) || strings.Contains(s.ID, "/"):
+		return invalid(field+".id", s.ID, "invalid ID", "use at most 100 bytes, without spaces, '#' and '/'")
 	}
 	if s.Type == System {
 		if _, _, ok := s.systemGroup(); !ok && s.ID != AllUsers && s.ID != AllAuthenticatedUsers {

@@ -2,7 +2,6 @@ package iam
 
 import (
 	"context"
-	"errors"
 
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/catalogue"
@@ -66,24 +65,13 @@ func (c *change) updatedCatalogue(current *catalogue.Catalogue, edited bool) ([]
 		return catalogue.Complete(source, builtInKinds, neededPermissions())
 	}
 
-	// Collect the roles that have at least one binding, and the permissions of all custom roles.
-	var granted, permissions []string
+	// Collect the roles that have at least one binding.
+	var granted []string
 	for _, r := range current.Roles() {
 		for range c.view.Tuples(tuple.Filter{Type: resourceType, Relation: catalogue.RelationOf(r.ID)}) {
 			granted = append(granted, r.ID)
 			break
 		}
 	}
-	var custom []string
-	if _, err := c.load(customRolesKey, &custom); err != nil {
-		return nil, err
-	}
-	for _, id := range custom {
-		var r Role
-		if found, err := load(c.view, roleKey(id), &r); err != nil || !found {
-			return nil, internalError("read a custom role", errors.Join(err, errors.New(id)))
-		}
-		permissions = append(permissions, r.Permissions...)
-	}
-	return current.Update(granted, permissions), nil
+	return current.Update(granted, usedPermissions(c.view, current)), nil
 }

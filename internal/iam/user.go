@@ -442,6 +442,8 @@ func (w *cascade) removeSubjectFrom(organization Resource, who Subject) (gone bo
 			resource := resourceOf(t.Object.ID)
 			if kind == groupType {
 				resource = Resource{GroupKind, t.Object.ID}
+			} else if isRole(t.Relation) {
+				resource = bindingOf(t).Resource
 			}
 			top, _, err := organizationAbove(w.c.view, resource)
 			if err != nil {

@@ -26,7 +26,7 @@ type Catalogue struct {
 	scopeOf     map[string]*Scope
 	// defaults holds the permissions of all default scopes.
 	defaults bits
-	// base is the part of the schema that does not depend on custom roles.
+	// base is the classes of the schema.
 	base *base
 }
 
@@ -64,13 +64,6 @@ type Kind struct {
 	// NodeAccount says whether the resource's nodes run as a separate service account, as those of
 	// a Kubernetes cluster do.
 	NodeAccount AccountUse
-}
-
-// A CustomRole is a role that an organization defines.
-type CustomRole struct {
-	ID string
-	// Permissions may be in any order. Entries that are not in the catalogue grant nothing.
-	Permissions []string
 }
 
 // Shipped returns the built-in catalogue.

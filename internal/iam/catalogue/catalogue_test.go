@@ -26,7 +26,7 @@ func TestShipped_IsItsOwnSource(t *testing.T) {
 		t.Error(diff)
 	}
 
-	if c.Schema(nil) != again.Schema(nil) {
+	if c.Schema() != again.Schema() {
 		t.Error("the schemas differ")
 	}
 }

@@ -18,14 +18,15 @@ const (
 	// classPrefix begins the names of classes. A class is an expression in the schema that all
 	// permissions with the same set of roles share.
 	classPrefix = "c."
-	// customPrefix begins the names of classes that include custom roles.
-	customPrefix = "k."
+
+	// CustomRolePrefix begins the ID of every custom role, and of no role in a catalogue.
+	CustomRolePrefix = "cr0"
 )
 
 // reservedWords cannot be role IDs. They are the relations of iam.resource and the words that are,
 // or may become, keywords of the schema language.
 var reservedWords = []string{
-	"parent", "user", "account",
+	"parent", "user", "account", "custom",
 	"all", "and", "any", "caveat", "definition", "expiration", "import", "nil", "not", "or",
 	"partial", "permission", "relation", "self", "this", "use", "with",
 }
@@ -54,7 +55,7 @@ func validKind(k string) bool {
 }
 
 func isReserved(name string) bool {
-	return strings.HasPrefix(name, rolePrefix) || strings.HasPrefix(name, classPrefix) || strings.HasPrefix(name, customPrefix)
+	return strings.HasPrefix(name, rolePrefix) || strings.HasPrefix(name, classPrefix) || strings.HasPrefix(name, CustomRolePrefix)
 }
 
 func validWords(s string) bool {

@@ -18,7 +18,7 @@ const (
 	maxSelectors   = 10_000    // selectors in the whole [grants] or [scopes] section
 	maxDescription = 1_000     // bytes
 	maxGranted     = 2_000_000 // sum of the permissions of all roles
-	maxBase        = 6 << 20   // bytes of the schema without custom roles
+	maxBase        = 6 << 20   // bytes of the schema's classes
 	maxScopes      = 1_000
 	maxScopeID     = 256 // bytes
 )

@@ -187,7 +187,7 @@ func TestParse_RolesOfTheSameHoldersShareAClass(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	text := c.Schema(nil)
+	text := c.Schema()
 	for _, want := range []string{
 		"\trelation r.a.owner" + holderTypes,
 		"\tpermission c.x0 = r.a.mystery + parent->c.x0\n",
@@ -213,8 +213,8 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			return
 		}
-		text := c.Schema([]CustomRole{{ID: "mine", Permissions: c.Permissions()}})
-		if text != c.Schema([]CustomRole{{ID: "mine", Permissions: c.Permissions()}}) {
+		text := c.Schema()
+		if text != c.Schema() {
 			t.Error("the schema is not the same twice")
 		}
 		if len(text) < 1<<20 {

@@ -36,7 +36,7 @@ func (p *parser) role(r row) (*Role, error) {
 	switch {
 	case !ValidRoleID(role.ID):
 		return nil, r.errorf("%.100q is not a role ID; use words with dots between, at most %d bytes, of letters, digits and '-', that do not "+
-			"begin with %q, %q or %q", role.ID, MaxRoleID, rolePrefix, classPrefix, customPrefix)
+			"begin with %q, %q or %q", role.ID, MaxRoleID, rolePrefix, classPrefix, CustomRolePrefix)
 	case p.cat.roleOf[role.ID] != nil:
 		return nil, r.errorf("duplicate role %s", role.ID)
 	case p.cat.HasPermission(role.ID):

@@ -1,7 +1,6 @@
 package catalogue
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -11,96 +10,19 @@ import (
 )
 
 func TestSchema_CompilesAndStaysSmall(t *testing.T) {
-	text := Shipped().Schema(nil)
+	text := Shipped().Schema()
 	if len(text) > 800_000 {
 		t.Errorf("%d bytes", len(text))
 	}
 	compile(t, text, store.New(store.Options{}).Symbols())
 }
 
-func TestSchema_WithAThousandCustomRolesCompiles(t *testing.T) {
-	text := Shipped().Schema(customRoles(rand.New(rand.NewPCG(1, 1)), 1000, 50))
-	if len(text) > 3_000_000 {
-		t.Errorf("%d bytes", len(text))
-	}
-	compile(t, text, store.New(store.Options{}).Symbols())
-}
-
-func TestSchema_WithAllThatCustomRolesMayHaveIsOneThatTheEngineTakes(t *testing.T) {
-	const roles = 5000
-	text := Shipped().Schema(customRoles(rand.New(rand.NewPCG(3, 3)), roles, MaxCustomGrants/roles))
-	if len(text) > 8<<20 {
-		t.Errorf("%d bytes", len(text))
-	}
-}
-
-// customRoles returns n roles with random permissions of the shipped catalogue.
-func customRoles(rng *rand.Rand, n, permissions int) []CustomRole {
-	all := Shipped().Permissions()
-	out := make([]CustomRole, n)
-	for i := range out {
-		out[i].ID = fmt.Sprintf("aje%017d", i)
-		for range permissions {
-			out[i].Permissions = append(out[i].Permissions, all[rng.IntN(len(all))])
-		}
-	}
-	return out
-}
-
-func TestSchema_DoesNotDependOnTheOrderOfCustomRoles(t *testing.T) {
-	rng := rand.New(rand.NewPCG(2, 2))
-	custom := customRoles(rng, 20, 30)
-	want := Shipped().Schema(custom)
-	given := slices.Clone(custom)
-	rng.Shuffle(len(custom), func(i, j int) { custom[i], custom[j] = custom[j], custom[i] })
-	for i := range custom {
-		custom[i].Permissions = slices.Clone(custom[i].Permissions)
-		slices.Reverse(custom[i].Permissions)
-	}
-	if Shipped().Schema(custom) != want {
-		t.Error("the schema depends on the order")
-	}
-	slices.SortFunc(custom, func(a, b CustomRole) int { return strings.Compare(a.ID, b.ID) })
-	if custom[0].ID != given[0].ID {
-		t.Error("roles were changed")
-	}
-}
-
-func TestSchema_LeavesOutCustomRolesThatCannotBe(t *testing.T) {
-	for _, id := range []string{"", "parent", "user", "nil", "relation", "r.admin", "c.x1", "k.x1", "Upper", "under_score", "a b", "x\npermission admin",
-		"admin", "compute.editor", "compute.instances.get", "a.", "-a", strings.Repeat("a", MaxRoleID+1)} {
-		custom := []CustomRole{{ID: id, Permissions: []string{"iam.serviceAccounts.createToken"}}}
-		if Shipped().Schema(custom) != Shipped().Schema(nil) {
-			t.Errorf("custom role %q changes the schema", id)
-		}
-	}
-}
-
-func TestSchema_CustomRoleGrantsItsPermissionsOnly(t *testing.T) {
-	w := newWorld(t, Shipped().Schema([]CustomRole{
-		{ID: "ops", Permissions: []string{"compute.instances.start", "compute.instances.stop", "no.such.permission"}},
-		{ID: "acme.starter", Permissions: []string{"compute.instances.start", "organization-manager.organizations.create"}},
-	}))
-	w.write("iam.resource:compute.instance/i", "parent", "iam.resource:resource-manager.folder/f")
-	w.bind("ops", "resource-manager.folder/f", "iam.userAccount:ann")
-	w.bind("acme.starter", "compute.instance/i", "iam.userAccount:bob")
-	for _, q := range []struct {
-		name, on, who string
-		want          bool
-	}{
-		{"compute.instances.start", "compute.instance/i", "ann", true},
-		{"compute.instances.stop", "compute.instance/i", "ann", true},
-		{"ops", "compute.instance/i", "ann", true},
-		{"compute.instances.get", "compute.instance/i", "ann", false},
-		{"acme.starter", "compute.instance/i", "ann", false},
-		{"compute.instances.start", "compute.instance/i", "bob", true},
-		{"compute.instances.start", "resource-manager.folder/f", "bob", false},
-		{"compute.instances.stop", "compute.instance/i", "bob", false},
-		{"organization-manager.organizations.create", "compute.instance/i", "bob", true},
-		{"editor", "compute.instance/i", "bob", false},
-	} {
-		if got := w.allowed(q.name, q.on, "iam.userAccount:"+q.who); got != q.want {
-			t.Errorf("%s: %s on %s: %v", q.who, q.name, q.on, got)
+// A role of the catalogue must not take a name that the schema uses, or one that a custom role could have.
+func TestValidRoleID_RefusesReservedNames(t *testing.T) {
+	for _, id := range []string{"", "parent", "user", "custom", "nil", "relation", "r.admin", "c.x1", CustomRolePrefix + "abc", "Upper", "under_score",
+		"a b", "x\npermission admin", "a.", "-a", strings.Repeat("a", MaxRoleID+1)} {
+		if ValidRoleID(id) {
+			t.Errorf("ValidRoleID(%q) = true, want false", id)
 		}
 	}
 }
@@ -108,7 +30,7 @@ func TestSchema_CustomRoleGrantsItsPermissionsOnly(t *testing.T) {
 // A role can be checked like a permission. The check also succeeds for holders of a role that
 // includes it.
 func TestSchema_RoleIsAskedLikeAPermission(t *testing.T) {
-	w := newWorld(t, Shipped().Schema(nil))
+	w := newWorld(t, Shipped().Schema())
 	w.write("iam.resource:resource-manager.folder/f", "parent", "iam.resource:resource-manager.cloud/c")
 	w.bind("resource-manager.clouds.owner", "resource-manager.cloud/c", "iam.userAccount:ann")
 	w.bind("admin", "resource-manager.cloud/c", "iam.userAccount:bob")
@@ -131,7 +53,7 @@ func TestSchema_RoleIsAskedLikeAPermission(t *testing.T) {
 }
 
 func TestSchema_TakesSystemAndPublicGroupsAsSubjects(t *testing.T) {
-	w := newWorld(t, Shipped().Schema(nil))
+	w := newWorld(t, Shipped().Schema())
 	w.bind("compute.images.user", "resource-manager.folder/f", "iam.system:allAuthenticatedUsers")
 	w.bind("viewer", "organization-manager.organization/o", "iam.system:group:organization:o:users")
 	if !w.allowed("compute.images.use", "resource-manager.folder/f", "iam.userAccount:ann", "iam.system:allUsers", "iam.system:allAuthenticatedUsers") {
@@ -158,16 +80,11 @@ func TestSchema_AgreesWithTheCatalogue(t *testing.T) {
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, seed))
 	c := Shipped()
-	custom := customRoles(rng, 40, 60)
-	w := newWorld(t, c.Schema(custom))
+	w := newWorld(t, c.Schema())
 	grants := map[string][]string{}
 	var ids []string
 	for _, r := range c.Roles() {
 		grants[r.ID] = r.Permissions
-		ids = append(ids, r.ID)
-	}
-	for _, r := range custom {
-		grants[r.ID] = slices.Sorted(slices.Values(r.Permissions))
 		ids = append(ids, r.ID)
 	}
 	path := []string{"organization-manager.organization/o", "resource-manager.cloud/c", "resource-manager.folder/f", "iam.serviceAccount/s"}
@@ -201,19 +118,6 @@ func TestSchema_AgreesWithTheCatalogue(t *testing.T) {
 	}
 	if counts[true] < 100 || counts[false] < 100 {
 		t.Errorf("%d allowed, %d denied: too few of one kind to tell", counts[true], counts[false])
-	}
-}
-
-func BenchmarkSchema(b *testing.B) {
-	for _, n := range []int{0, 1000} {
-		b.Run(fmt.Sprint(n), func(b *testing.B) {
-			custom := customRoles(rand.New(rand.NewPCG(1, 1)), n, 50)
-			c := Shipped()
-			b.ReportAllocs()
-			for b.Loop() {
-				c.Schema(custom)
-			}
-		})
 	}
 }
 

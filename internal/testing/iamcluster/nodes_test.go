@@ -352,8 +352,7 @@ func TestRestart_FromASnapshotKeepsEverything(t *testing.T) {
 	})
 }
 
-// A custom role that is created on one node is compiled on the others before the
-// first request needs it.
+// A custom role that is created on one node is in force on the others too.
 func TestCustomRole_CountsOnAllNodes(t *testing.T) {
 	withCluster(t, func(t *testing.T, w *fixture) {
 		for _, m := range w.nodes {

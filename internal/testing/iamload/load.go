@@ -1,7 +1,6 @@
 package iamload
 
 import (
-	"fmt"
 	"iter"
 	"math"
 	"math/rand/v2"
@@ -16,7 +15,6 @@ import (
 // for concurrent use.
 type Load struct {
 	plan   Plan
-	custom []catalogue.CustomRole
 	schema string
 	kinds  []*catalogue.Kind // the kinds of resources that a folder can contain
 	roles  []role            // sorted from most to least common
@@ -29,21 +27,13 @@ type role struct {
 	allowedOn   func(kind string) bool
 }
 
-// New returns the load that p describes. Its predefined roles come from the shipped catalogue.
+// New returns the load that p describes. Its roles come from the shipped catalogue.
 func New(p Plan) *Load {
 	l := &Load{plan: p.withDefaults()}
 	c := catalogue.Shipped()
 	random := l.plan.randomFor('r', 0)
 	for _, r := range c.Roles() {
 		l.roles = append(l.roles, role{relation: catalogue.RelationOf(r.ID), permissions: r.Permissions, allowedOn: r.AllowedOn})
-	}
-	for i := range l.plan.Custom {
-		r := catalogue.CustomRole{ID: fmt.Sprintf("org%d.custom%d", i%l.plan.Organizations, i)}
-		for range l.plan.CustomPermissions {
-			r.Permissions = append(r.Permissions, c.Permissions()[random.IntN(len(c.Permissions()))])
-		}
-		l.custom = append(l.custom, r)
-		l.roles = append(l.roles, role{relation: catalogue.RelationOf(r.ID), permissions: r.Permissions, allowedOn: func(string) bool { return true }})
 	}
 	l.rank(random)
 	for _, k := range c.Kinds() {
@@ -52,7 +42,7 @@ func New(p Plan) *Load {
 		}
 	}
 	random.Shuffle(len(l.kinds), func(i, j int) { l.kinds[i], l.kinds[j] = l.kinds[j], l.kinds[i] })
-	l.schema = c.Schema(l.custom)
+	l.schema = c.Schema()
 	return l
 }
 
@@ -80,7 +70,7 @@ func (l *Load) drawRole(random *rand.Rand) *role {
 	return &l.roles[min(i, len(l.roles)-1)]
 }
 
-// Schema returns the IAM's schema, including the custom roles.
+// Schema returns the IAM's schema.
 func (l *Load) Schema() string { return l.schema }
 
 const (

@@ -12,7 +12,7 @@ import (
 )
 
 var small = Plan{
-	Organizations: 3, Clouds: 9, Folders: 60, Resources: 2000, Bindings: 6000, Users: 300, Groups: 40, Custom: 30, CustomPermissions: 20,
+	Organizations: 3, Clouds: 9, Folders: 60, Resources: 2000, Bindings: 6000, Users: 300, Groups: 40,
 }
 
 func TestLoad_IsDeterministic(t *testing.T) {

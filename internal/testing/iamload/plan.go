@@ -21,27 +21,21 @@ type Plan struct {
 
 	// Users counts user accounts, service accounts and federated users. The default is 100,000.
 	Users int
-	// Custom is the number of custom roles. The default is none.
-	Custom int
-	// CustomPermissions is the number of permissions in each custom role. The default is 50.
-	CustomPermissions int
 	// Skew is the exponent of the Zipf distribution from which roles are drawn. The default is 1.1.
 	Skew float64
 }
 
 func (p Plan) withDefaults() Plan {
 	return Plan{
-		Seed:              cmp.Or(p.Seed, 1),
-		Organizations:     cmp.Or(p.Organizations, 10),
-		Clouds:            cmp.Or(p.Clouds, 100),
-		Folders:           cmp.Or(p.Folders, 10_000),
-		Resources:         cmp.Or(p.Resources, 1_000_000),
-		Bindings:          cmp.Or(p.Bindings, 1_000_000),
-		Users:             cmp.Or(p.Users, 100_000),
-		Groups:            cmp.Or(p.Groups, 5_000),
-		Custom:            p.Custom,
-		CustomPermissions: cmp.Or(p.CustomPermissions, 50),
-		Skew:              cmp.Or(p.Skew, 1.1),
+		Seed:          cmp.Or(p.Seed, 1),
+		Organizations: cmp.Or(p.Organizations, 10),
+		Clouds:        cmp.Or(p.Clouds, 100),
+		Folders:       cmp.Or(p.Folders, 10_000),
+		Resources:     cmp.Or(p.Resources, 1_000_000),
+		Bindings:      cmp.Or(p.Bindings, 1_000_000),
+		Users:         cmp.Or(p.Users, 100_000),
+		Groups:        cmp.Or(p.Groups, 5_000),
+		Skew:          cmp.Or(p.Skew, 1.1),
 	}
 }
 

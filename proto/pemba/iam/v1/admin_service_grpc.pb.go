@@ -117,7 +117,7 @@ type AdminServiceClient interface {
 	// GetRole returns a role with its permissions.
 	GetRole(ctx context.Context, in *GetRoleRequest, opts ...grpc.CallOption) (*GetRoleResponse, error)
 	// ListRoles lists the predefined roles, and the custom roles of organizations that the
-	// caller may view.
+	// caller belongs to and may view.
 	ListRoles(ctx context.Context, in *ListRolesRequest, opts ...grpc.CallOption) (*ListRolesResponse, error)
 	// ListKinds lists the kinds of resources.
 	ListKinds(ctx context.Context, in *ListKindsRequest, opts ...grpc.CallOption) (*ListKindsResponse, error)
@@ -677,7 +677,7 @@ type AdminServiceServer interface {
 	// GetRole returns a role with its permissions.
 	GetRole(context.Context, *GetRoleRequest) (*GetRoleResponse, error)
 	// ListRoles lists the predefined roles, and the custom roles of organizations that the
-	// caller may view.
+	// caller belongs to and may view.
 	ListRoles(context.Context, *ListRolesRequest) (*ListRolesResponse, error)
 	// ListKinds lists the kinds of resources.
 	ListKinds(context.Context, *ListKindsRequest) (*ListKindsResponse, error)

@@ -585,7 +585,7 @@ func (x *GetRoleResponse) GetRole() *Role {
 type ListRolesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// If set, only the custom roles of this organization are listed. By default, the list has the
-	// predefined roles and the custom roles of all organizations that the caller may view.
+	// predefined roles and the custom roles of the organizations that the caller belongs to and may view.
 	OrganizationId string `protobuf:"bytes,1,opt,name=organization_id,json=organizationId,proto3" json:"organization_id,omitempty"`
 	// Maximum number of roles, up to 1,000. The default is 100.
 	PageSize int64 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
