@@ -529,6 +529,9 @@ const (
 	// ReasonImpersonationChain has the code PERMISSION_DENIED. A token from impersonation cannot
 	// create credentials or act as another account. Use the caller's own token.
 	ReasonImpersonationChain Reason = "IMPERSONATION_CHAIN"
+	// ReasonAccountHasScopes has the code PERMISSION_DENIED. The service account has scopes, so
+	// only operators may create credentials for it or act as it. Ask an operator.
+	ReasonAccountHasScopes Reason = "ACCOUNT_HAS_SCOPES"
 	// ReasonNotRegistrar has the code PERMISSION_DENIED. The caller may not register resources of
 	// this service. Have an administrator make it a registrar of the service.
 	ReasonNotRegistrar Reason = "NOT_REGISTRAR"

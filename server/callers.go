@@ -13,12 +13,15 @@ import (
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/iam"
 )
 
 // callers authenticates clients and finds their rights.
 type callers struct {
 	table  *reloader[callerTable]
 	tokens *idTokens // nil if ID tokens are not accepted
+	// iam verifies IAM tokens. It is nil if the node has no IAM.
+	iam *iam.Service
 	// now returns the time with which expiries are compared.
 	now func() time.Time
 }
@@ -71,10 +74,12 @@ func (c *callers) reload(isPeriodic bool, record func(change string)) {
 }
 
 // authenticator returns the function that authenticates clients, or nil if clients need no key.
-func (c *callers) authenticator() guard.Authenticator {
+// service is the node's IAM, if it has one.
+func (c *callers) authenticator(service *iam.Service) guard.Authenticator {
 	if c == nil {
 		return nil
 	}
+	c.iam = service
 	return c.find
 }
 
@@ -83,12 +88,12 @@ var (
 		Fix: `use a new key, or change "expires=" in the server's keys file`}
 	errBrokenKeysFile = &authz.Error{Reason: apierr.UnlistedCaller, Message: "the server's keys file is broken, and the line for this ID token has changed",
 		Fix: "fix the line that the server's log names"}
-	errIAMToken = &authz.Error{Reason: guard.ErrWrongKey.Reason, Message: "an IAM token is not a key of this server",
-		Fix: `IAM tokens are for the IAM's API; for all others, "pemba key create" creates a key`}
+	errIAMToken = &authz.Error{Reason: guard.ErrWrongKey.Reason, Message: "this node has no IAM, so it accepts no IAM token",
+		Fix: `start it with --iam-master-key-file, or send a key; "pemba key create" creates one`}
 )
 
-// find implements guard.Authenticator. It identifies the caller by the bearer token, which is a key
-// or an ID token. Without a token, it uses the name of the client certificate.
+// find implements guard.Authenticator. It identifies the caller by the bearer token, which is a key,
+// an IAM token or an ID token. Without a token, it uses the name of the client certificate.
 func (c *callers) find(ctx context.Context, token, certificate string) (guard.Caller, error) {
 	table := c.table.current()
 	var client guard.Caller
@@ -96,6 +101,9 @@ func (c *callers) find(ctx context.Context, token, certificate string) (guard.Ca
 	switch {
 	case token != "":
 		client, ok = table.verify(token)
+		if !ok && strings.HasPrefix(token, "t1.") {
+			return c.findByIAMToken(token)
+		}
 		if !ok {
 			var err error
 			client, err = c.findByIDToken(ctx, table, token)
@@ -118,14 +126,32 @@ func (c *callers) find(ctx context.Context, token, certificate string) (guard.Ca
 	return client, nil
 }
 
+// findByIAMToken returns the caller of an IAM token, with the scopes of its service account. A refused
+// token gets the reasons of a refused key. So a service that passes a user's token to Authorize can tell
+// which of the two tokens is at fault.
+func (c *callers) findByIAMToken(token string) (guard.Caller, error) {
+	if c.iam == nil {
+		return guard.Caller{}, errIAMToken
+	}
+	account, rights, err := c.iam.TokenRights(token)
+	if e, ok := errors.AsType[*authz.Error](err); ok && e.Code() == apierr.CodeUnauthenticated {
+		reason := apierr.WrongKey
+		if e.Reason == apierr.TokenExpired {
+			reason = apierr.ExpiredKey
+		}
+		return guard.Caller{}, &authz.Error{Reason: reason, Message: "the IAM token cannot be used in place of a key: " + e.Message, Fix: e.Fix}
+	}
+	if err != nil {
+		return guard.Caller{}, err
+	}
+	return guard.Caller{Name: account.AuditName(), Credential: guard.CredentialIAMToken, Expires: time.Unix(account.ExpiresAt, 0), Rights: rights}, nil
+}
+
 // findByIDToken verifies an ID token and returns its caller, with the rights of the first matching
 // line of the keys file. An ID token begins with "ey", the base64 encoding of the start of a JSON
-// object. An IAM token begins with "t1." and is refused with an error that explains the mix-up.
+// object.
 func (c *callers) findByIDToken(ctx context.Context, table *callerTable, token string) (guard.Caller, error) {
-	switch {
-	case strings.HasPrefix(token, "t1."):
-		return guard.Caller{}, errIAMToken
-	case c.tokens == nil || !strings.HasPrefix(token, "ey"):
+	if c.tokens == nil || !strings.HasPrefix(token, "ey") {
 		return guard.Caller{}, guard.ErrWrongKey
 	}
 	claims, err := c.tokens.verify(ctx, token)

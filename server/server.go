@@ -374,7 +374,7 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 		Log:           s.log,
 		TLS:           tlsConfig(s.tls),
 		ClientCAs:     clientCAs(s.tls),
-		Authenticator: s.callers.authenticator(),
+		Authenticator: s.callers.authenticator(iamLayer.Service),
 		Scheduler:     service.Scheduler(),
 		HasTenant: func(name string) bool {
 			_, exists := node.Store().Tenant(name)

@@ -523,6 +523,9 @@ const (
 	// ImpersonationChain has the code PERMISSION_DENIED. A token from impersonation cannot create
 	// credentials or act as another account. Use the caller's own token.
 	ImpersonationChain Reason = "IMPERSONATION_CHAIN"
+	// AccountHasScopes has the code PERMISSION_DENIED. The service account has scopes, so only
+	// operators may create credentials for it or act as it. Ask an operator.
+	AccountHasScopes Reason = "ACCOUNT_HAS_SCOPES"
 	// NotRegistrar has the code PERMISSION_DENIED. The caller may not register resources of this
 	// service. Have an administrator make it a registrar of the service.
 	NotRegistrar Reason = "NOT_REGISTRAR"

@@ -349,6 +349,8 @@ var sections = []Section{
 			"The caller lacks the permission that the metadata names. Grant a role with this permission on the resource or on one of its parents."},
 		{"IMPERSONATION_CHAIN", CodePermissionDenied,
 			"A token from impersonation cannot create credentials or act as another account. Use the caller's own token."},
+		{"ACCOUNT_HAS_SCOPES", CodePermissionDenied,
+			"The service account has scopes, so only operators may create credentials for it or act as it. Ask an operator."},
 		{"NOT_REGISTRAR", CodePermissionDenied,
 			"The caller may not register resources of this service. Have an administrator make it a registrar of the service."},
 	}},

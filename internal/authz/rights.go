@@ -64,6 +64,9 @@ type Rights struct {
 	// Tenants, unless it is nil, restricts the caller to these tenants. Each element is a name or a
 	// pattern "PREFIX*". Patterns never match reserved tenants.
 	Tenants []string
+	// AsksIAM lets the caller use the IAM's own front door although Tenants does not name its reserved
+	// tenant. Unlike that name, it does not reveal the IAM's audit trail.
+	AsksIAM bool
 	// Default, if set, is the tenant that takes the place of DefaultTenant for this caller.
 	Default string
 	// Expires, unless it is zero, is when the rights end.
@@ -72,6 +75,15 @@ type Rights struct {
 	Rate *Limit
 	// Reads, if set, limits the tuples read per second.
 	Reads *Limit
+}
+
+// Equal reports whether r and other allow the same and share their limits.
+func (r *Rights) Equal(other *Rights) bool {
+	if r == nil || other == nil {
+		return r == other
+	}
+	return r.Scopes == other.Scopes && slices.Equal(r.Tenants, other.Tenants) && r.AsksIAM == other.AsksIAM && r.Default == other.Default &&
+		r.Expires.Equal(other.Expires) && r.Rate == other.Rate && r.Reads == other.Reads
 }
 
 // May reports whether the caller has all of the scopes.
@@ -87,8 +99,12 @@ func (r *Rights) requireIn(tenant string, need Scopes, what string) error {
 		return nil
 	}
 	missing := strings.Join((need &^ r.Scopes).Names(), ", ")
+	fix := `use another key, or add the scope to "may=" in the server's keys file`
+	if r.AsksIAM {
+		fix = `have an operator add the scope with "pemba iam scope set"`
+	}
 	return &Error{Reason: apierr.MissingScope, Message: fmt.Sprintf("%s requires the scope %s, which the caller does not have", what, missing),
-		Fix: `use another key, or add the scope to "may=" in the server's keys file`, Metadata: map[string]string{"scope": missing}, Tenant: tenant}
+		Fix: fix, Metadata: map[string]string{"scope": missing}, Tenant: tenant}
 }
 
 // Reaches reports whether the caller may use a tenant. If not, the tenant appears not to exist.

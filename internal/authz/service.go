@@ -192,6 +192,8 @@ func (s *Service) tenantName(ctx context.Context, name string) (string, error) {
 		name = rights.Default
 	}
 	switch {
+	case name == s.reservedName && rights != nil && rights.AsksIAM:
+		return name, nil
 	case name == s.reservedName, strings.HasPrefix(name, hiddenPrefix):
 		// The name is this Service's own reserved tenant, or the result of an earlier call.
 	case strings.HasPrefix(name, "_"):

@@ -19,6 +19,8 @@ type Account struct {
 	// ExpiresAt is the time in Unix nanoseconds from which the account can no longer
 	// authenticate. Zero means that the account does not expire.
 	ExpiresAt int64 `json:"expiresAt,omitempty"`
+	// Scopes is what an operator has allowed the account outside the IAM.
+	Scopes ScopeGrant `json:"scopes,omitzero"`
 }
 
 func (a *Account) resource() Resource { return Resource{ServiceAccountKind, a.ID} }
@@ -84,6 +86,16 @@ func (c *change) putAccount(a *Account) {
 		c.put(disabledKey(a.ID), disabledRecord{Suspended: a.Suspended, ExpiresAt: a.ExpiresAt})
 	} else {
 		c.drop(disabledKey(a.ID))
+	}
+}
+
+// dropAccount deletes the records of an account, its name and its scopes.
+func (c *change) dropAccount(a *Account) {
+	c.drop(accountKey(a.ID))
+	c.drop(disabledKey(a.ID))
+	c.releaseName(Resource{CloudKind, a.CloudID}, ServiceAccountKind, a.Name)
+	if !a.Scopes.IsZero() {
+		c.remove(a.scopesEntry())
 	}
 }
 
@@ -233,9 +245,7 @@ func (s *Service) DeleteAccount(ctx context.Context, call *Call, id string) (*Op
 		if err := c.requireUnused(a); err != nil {
 			return err
 		}
-		c.releaseName(Resource{CloudKind, a.CloudID}, ServiceAccountKind, a.Name)
-		c.drop(accountKey(id))
-		c.drop(disabledKey(id))
+		c.dropAccount(a)
 		c.op.Resource = a.resource()
 		return c.removeReferences(a.resource(), a.subject())
 	})

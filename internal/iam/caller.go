@@ -49,6 +49,16 @@ type Caller struct {
 	validUntil int64
 	// usedAt is the last time of use that was reported to lastUses, in Unix nanoseconds.
 	usedAt atomic.Int64
+	// rights caches the result of TokenRights. It comes from the account's record, which is in dependsOn.
+	rights atomic.Pointer[authz.Rights]
+}
+
+// AuditName returns the name of the caller in the audit trail.
+func (c *Caller) AuditName() string {
+	if c.Impersonator == (Subject{}) {
+		return c.Subject.String()
+	}
+	return c.Subject.String() + " impersonated by " + c.Impersonator.String()
 }
 
 // IsAnonymous reports whether the call carries no authentication.

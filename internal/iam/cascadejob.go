@@ -133,9 +133,7 @@ func (w *cascade) deleteAccount(r Resource) (gone bool, err error) {
 	if found, err := c.load(accountKey(r.ID), &a); err != nil {
 		return false, err
 	} else if found {
-		c.drop(accountKey(r.ID))
-		c.drop(disabledKey(r.ID))
-		c.releaseName(Resource{CloudKind, a.CloudID}, ServiceAccountKind, a.Name)
+		c.dropAccount(&a)
 		c.recheckLater(r, who)
 	}
 	return w.removeAll(r, who), nil

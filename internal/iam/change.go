@@ -112,10 +112,7 @@ func (c *change) withCaller(caller *Caller) *change {
 
 // auditCaller returns the change's caller for the audit log.
 func (c *change) auditCaller() authz.Caller {
-	name := c.caller.Subject.String()
-	if c.caller.Impersonator != (Subject{}) {
-		name += " impersonated by " + c.caller.Impersonator.String()
-	}
+	name := c.caller.AuditName()
 	if c.user != nil {
 		name += " for " + c.user.Subject.String()
 	}

@@ -139,6 +139,7 @@ func ownerBindings(v *authz.ReservedView, who Subject) iter.Seq[BindingAt] {
 //   - A token obtained by impersonation is always refused, because a key created with it would
 //     stay valid after the token is revoked.
 //   - Otherwise, accounts and users may act as themselves.
+//   - If the account has scopes, the caller must be an operator.
 //   - If the account may register the resources of a service, the caller must be allowed to, too.
 //   - If the account or one of its groups has an owner role, or permissions reserved for owners,
 //     the caller must have the same role or permissions.
@@ -150,7 +151,10 @@ func (c *change) authorizeActAs(account Subject) error {
 	if account == c.caller.Subject {
 		return nil
 	}
-	if account.Type == ServiceAccount { // users cannot be registrars
+	if account.Type == ServiceAccount { // users have no scopes and cannot be registrars
+		if err := c.requireOperatorForScopes(account); err != nil {
+			return err
+		}
 		if err := c.requireRegistrarRightsOf(account); err != nil {
 			return err
 		}

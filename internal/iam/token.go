@@ -149,7 +149,11 @@ func (s *Service) mint(v *authz.ReservedView, c credential.Claims, until int64) 
 	if c.ID != "" {
 		c.ID += tokenIDSeparator
 	}
-	c.ID += credential.NewID(tokenIDPrefix)
+	prefix, err := tokenIDPrefixFor(v, &c)
+	if err != nil {
+		return "", 0, "", err
+	}
+	c.ID += credential.NewID(prefix)
 	ring, err := s.keyring(v)
 	if err != nil {
 		return "", 0, "", err

@@ -11,12 +11,12 @@ import (
 	"github.com/pemba-authz/pemba/internal/work"
 )
 
-// An Authenticator identifies the sender of a request. It gets either a bearer token, which is a key or
+// An Authenticator identifies the sender of a request. It gets either a bearer token, such as a key or
 // an ID token, or the name in the client's certificate. The other argument is "", and both are "" if
 // the request has no credentials. Its errors are of type *authz.Error, such as ErrNoKey.
 //
 // An Authenticator must be safe for concurrent use, and its running time must not reveal which part of
-// a key is right. It must return the same Rights pointer for a caller until that caller's rights change.
+// a key is right. It must return Equal Rights for a caller until that caller's rights change.
 type Authenticator func(ctx context.Context, token, certificate string) (Caller, error)
 
 // Keys returns an Authenticator that requires a key, and allows everything to callers that have one.
@@ -60,7 +60,11 @@ func (c *call) authorize() (err error) {
 // rights have changed.
 func (c *call) reauthorize() error {
 	client, err := c.authenticate()
-	if err != nil || client.Rights == c.caller.Rights {
+	if err != nil && c.caller.Credential == CredentialIAMToken && DomainError(err).Reason == apierr.ExpiredKey {
+		// Clients renew IAM tokens regularly, so they can resume the stream.
+		return errTokenEnded
+	}
+	if err != nil || client.Rights.Equal(c.caller.Rights) {
 		return err
 	}
 	if err := client.Rights.Require(c.method.Scopes, c.method.Name); err != nil {
@@ -113,6 +117,8 @@ var (
 
 	errRightsChanged = &authz.Error{Reason: apierr.RightsChanged, Message: "what the caller may do has changed",
 		Fix: "open the stream again"}
+	errTokenEnded = &authz.Error{Reason: apierr.RightsChanged, Message: "the IAM token of the stream has expired",
+		Fix: "open the stream again with a new token"}
 )
 
 // authenticate passes the request's bearer token to the Authenticator. If the request has no

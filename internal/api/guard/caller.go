@@ -23,9 +23,9 @@ const cheapOnlyHeader = "pemba-cheap-only"
 type Caller struct {
 	// Name identifies the caller in the audit trail. It is empty if the caller has no credentials.
 	Name string
-	// Credential is CredentialKey, CredentialCertificate or CredentialIDToken.
+	// Credential is CredentialKey, CredentialCertificate, CredentialIDToken or CredentialIAMToken.
 	Credential string
-	// Expires is when the certificate or the ID token expires. It is zero for a key.
+	// Expires is when the certificate or the token expires. It is zero for a key.
 	Expires time.Time
 	// Rights says what the caller may do. If it is nil, the caller may do everything.
 	Rights *authz.Rights
@@ -36,6 +36,7 @@ const (
 	CredentialKey         = "key"
 	CredentialCertificate = "certificate"
 	CredentialIDToken     = "ID token"
+	CredentialIAMToken    = "IAM token"
 )
 
 // A callerID identifies the owner of a share. It is interned, because every call looks it up in maps.

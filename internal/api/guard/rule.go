@@ -67,7 +67,7 @@ const (
 type Auth uint8
 
 const (
-	// AuthKey requires a key, a certificate or an ID token, if the server has a Config.Authenticator.
+	// AuthKey requires a key, a certificate, an ID token or an IAM token with scopes, if the server has a Config.Authenticator.
 	AuthKey Auth = iota
 	// AuthFrontDoor leaves authentication to the handler. Callers count as anonymous unless the
 	// front door's Subject function verifies them.

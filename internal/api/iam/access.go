@@ -18,7 +18,7 @@ const (
 )
 
 // An accessServer implements pemba.iam.v1.AccessService. Its callers are the services of a cloud,
-// which authenticate with one of the server's API keys instead of an IAM token.
+// which authenticate with one of the server's API keys or with an IAM token that has scopes.
 type accessServer struct {
 	pb.UnimplementedAccessServiceServer
 	interceptor *interceptor

@@ -240,6 +240,8 @@ func (w *accessWorld) request(t *testing.T, name string, d protoreflect.MessageD
 			value = []proto.Message{w.cloud()}
 		case f.Name() == "fields" && strings.HasSuffix(name, "/UpdateRole"):
 			value = []string{"permissions"}
+		case f.Name() == "scopes" && strings.HasSuffix(name, "/SetAccountScopes"):
+			value = []string{"check"}
 		case f.Name() == "fields":
 			value = []string{"service_account_id"}
 		case f.Name() == "resource_id":

@@ -57,6 +57,8 @@ func (ic *interceptor) adminService() Mounted {
 		rpc("AddRegistrar", admin.addRegistrar),
 		rpc("RemoveRegistrar", admin.removeRegistrar),
 		rpc("ListRegistrars", admin.listRegistrars),
+		rpc("SetAccountScopes", admin.setAccountScopes),
+		rpc("ListAccountScopes", admin.listAccountScopes),
 		rpc("SetQuotaLimit", admin.setQuotaLimit),
 
 		rpc("ListAccessBindings", admin.listAccessBindings),

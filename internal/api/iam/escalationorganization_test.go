@@ -38,6 +38,12 @@ func TestEscalation_ByTheOwnerOfAnotherOrganization(t *testing.T) {
 		{"makes its own account a registrar", func(ctx context.Context) error {
 			return errorOf(w.admin.AddRegistrar(ctx, &pb.AddRegistrarRequest{Registrar: &pb.Registrar{Service: "compute", ServiceAccountId: there.account}}))
 		}, w.ctx, there.ctx, core.OrganizationOwner, w.organization()},
+		{"gives its own account scopes", func(ctx context.Context) error {
+			return errorOf(w.admin.SetAccountScopes(ctx, &pb.SetAccountScopesRequest{ServiceAccountId: there.account, Scopes: []string{"check"}}))
+		}, w.ctx, there.ctx, core.OrganizationOwner, w.organization()},
+		{"lists all accounts with scopes", func(ctx context.Context) error {
+			return errorOf(w.admin.ListAccountScopes(ctx, &pb.ListAccountScopesRequest{}))
+		}, w.ctx, there.ctx, core.OrganizationOwner, w.organization()},
 		{"lists registrars", func(ctx context.Context) error {
 			return errorOf(w.admin.ListRegistrars(ctx, &pb.ListRegistrarsRequest{}))
 		}, w.ctx, there.ctx, core.OrganizationOwner, w.organization()},
@@ -55,6 +61,13 @@ func TestEscalation_ByTheOwnerOfAnotherOrganization(t *testing.T) {
 			return errorOf(w.admin.ListUsers(ctx, &pb.ListUsersRequest{OrganizationId: w.OrganizationID}))
 		}, w.ctx, there.ctx, "organization-manager.users.list", w.organization()},
 	})
+	must(w.admin.SetAccountScopes(w.ctx, &pb.SetAccountScopesRequest{ServiceAccountId: w.robot, Scopes: []string{"check"}}))(t)
+	_, err := w.admin.ListAccountScopes(there.ctx, &pb.ListAccountScopesRequest{OrganizationId: w.OrganizationID})
+	wantDenied(t, err, "iam.serviceAccounts.list", w.organization())
+	scoped := must(w.admin.ListAccountScopes(there.ctx, &pb.ListAccountScopesRequest{OrganizationId: there.organization}))(t).GetAccounts()
+	if len(scoped) != 1 || scoped[0].GetServiceAccountId() != there.account {
+		t.Errorf("listed %v, want only the account of the caller's organization", scoped)
+	}
 	// Conversely, an operator has no role in the other organization.
 	wantDenied(t, errorOf(w.folders.Get(w.ctx, &resv1.GetFolderRequest{FolderId: there.folder})), folders+"get", resource(core.FolderKind, there.folder))
 	if got := must(w.orgs.List(there.ctx, &orgv1.ListOrganizationsRequest{}))(t).GetOrganizations(); len(got) != 1 || got[0].GetId() != there.organization {

@@ -64,8 +64,8 @@ type WhoAmIResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the caller in the audit trail. It is empty if the server does not know the caller.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// How the caller has authenticated: "key", "certificate" or "ID token". It is empty if the server
-	// does not require authentication.
+	// How the caller has authenticated: "key", "certificate", "ID token" or "IAM token". It is empty if
+	// the server does not require authentication.
 	Credential string `protobuf:"bytes,2,opt,name=credential,proto3" json:"credential,omitempty"`
 	// What the caller may do: check, read, write, schema, watch, tenant, cluster, backup, audit.
 	Scopes []string `protobuf:"bytes,3,rep,name=scopes,proto3" json:"scopes,omitempty"`

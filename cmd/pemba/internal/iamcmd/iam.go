@@ -60,7 +60,7 @@ that you may see matches. Where a command expects one kind, you can leave out th
 	cli.AddGroup(cmd, "Your services:",
 		newAuthorizeCommand(env), newAuthenticateCommand(env), newResourceCommand(env), newKindsCommand(env))
 	cli.AddGroup(cmd, "For operators:",
-		newRegistrarCommand(env), newCatalogueCommand(env), newRotateCommand(env))
+		newRegistrarCommand(env), newScopeCommand(env), newCatalogueCommand(env), newRotateCommand(env))
 	addShortExamples(cmd)
 	return cmd
 }

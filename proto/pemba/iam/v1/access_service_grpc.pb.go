@@ -30,8 +30,10 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // AccessService checks access for your services on every request: who is the caller,
-// and do they have this permission on this resource? Services authenticate with a server
-// key, as for pemba.v1. The token or subject in the message is that of their caller.
+// and do they have this permission on this resource? Services authenticate as for pemba.v1:
+// with a server key, or with the IAM token of an account that has the scope check. If that
+// fails, the reason is NO_KEY, WRONG_KEY or EXPIRED_KEY. The token or subject in the message
+// is that of their caller.
 //
 // Denied is a decision, not an error. Errors are those of pemba.v1 (see pemba.v1.Error)
 // and
@@ -110,8 +112,10 @@ func (c *accessServiceClient) VerifyChunks(ctx context.Context, in *VerifyChunks
 // for forward compatibility.
 //
 // AccessService checks access for your services on every request: who is the caller,
-// and do they have this permission on this resource? Services authenticate with a server
-// key, as for pemba.v1. The token or subject in the message is that of their caller.
+// and do they have this permission on this resource? Services authenticate as for pemba.v1:
+// with a server key, or with the IAM token of an account that has the scope check. If that
+// fails, the reason is NO_KEY, WRONG_KEY or EXPIRED_KEY. The token or subject in the message
+// is that of their caller.
 //
 // Denied is a decision, not an error. Errors are those of pemba.v1 (see pemba.v1.Error)
 // and

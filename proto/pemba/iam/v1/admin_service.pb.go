@@ -24,7 +24,7 @@ var File_pemba_iam_v1_admin_service_proto protoreflect.FileDescriptor
 
 const file_pemba_iam_v1_admin_service_proto_rawDesc = "" +
 	"\n" +
-	" pemba/iam/v1/admin_service.proto\x12\fpemba.iam.v1\x1a\x18pemba/iam/v1/audit.proto\x1a\x1apemba/iam/v1/binding.proto\x1a\x1cpemba/iam/v1/catalogue.proto\x1a\x1cpemba/iam/v1/directory.proto\x1a\x16pemba/iam/v1/key.proto\x1a\x1fpemba/iam/v1/organization.proto\x1a\x1bpemba/iam/v1/provider.proto\x1a\x18pemba/iam/v1/quota.proto\x1a\x1cpemba/iam/v1/registrar.proto\x1a\x1bpemba/iam/v1/resource.proto\x1a\x17pemba/iam/v1/role.proto\x1a\x17pemba/iam/v1/user.proto\x1a\x16pemba/iam/v1/why.proto2\xb9\x1c\n" +
+	" pemba/iam/v1/admin_service.proto\x12\fpemba.iam.v1\x1a\x18pemba/iam/v1/audit.proto\x1a\x1apemba/iam/v1/binding.proto\x1a\x1cpemba/iam/v1/catalogue.proto\x1a\x1cpemba/iam/v1/directory.proto\x1a\x16pemba/iam/v1/key.proto\x1a\x1fpemba/iam/v1/organization.proto\x1a\x1bpemba/iam/v1/provider.proto\x1a\x18pemba/iam/v1/quota.proto\x1a\x1cpemba/iam/v1/registrar.proto\x1a\x1bpemba/iam/v1/resource.proto\x1a\x17pemba/iam/v1/role.proto\x1a\x18pemba/iam/v1/scope.proto\x1a\x17pemba/iam/v1/user.proto\x1a\x16pemba/iam/v1/why.proto2\x82\x1e\n" +
 	"\fAdminService\x12g\n" +
 	"\x12CreateOrganization\x12'.pemba.iam.v1.CreateOrganizationRequest\x1a(.pemba.iam.v1.CreateOrganizationResponse\x12g\n" +
 	"\x12DeleteOrganization\x12'.pemba.iam.v1.DeleteOrganizationRequest\x1a(.pemba.iam.v1.DeleteOrganizationResponse\x12F\n" +
@@ -52,7 +52,9 @@ const file_pemba_iam_v1_admin_service_proto_rawDesc = "" +
 	"\rListResources\x12\".pemba.iam.v1.ListResourcesRequest\x1a#.pemba.iam.v1.ListResourcesResponse\x12U\n" +
 	"\fAddRegistrar\x12!.pemba.iam.v1.AddRegistrarRequest\x1a\".pemba.iam.v1.AddRegistrarResponse\x12^\n" +
 	"\x0fRemoveRegistrar\x12$.pemba.iam.v1.RemoveRegistrarRequest\x1a%.pemba.iam.v1.RemoveRegistrarResponse\x12[\n" +
-	"\x0eListRegistrars\x12#.pemba.iam.v1.ListRegistrarsRequest\x1a$.pemba.iam.v1.ListRegistrarsResponse\x12X\n" +
+	"\x0eListRegistrars\x12#.pemba.iam.v1.ListRegistrarsRequest\x1a$.pemba.iam.v1.ListRegistrarsResponse\x12a\n" +
+	"\x10SetAccountScopes\x12%.pemba.iam.v1.SetAccountScopesRequest\x1a&.pemba.iam.v1.SetAccountScopesResponse\x12d\n" +
+	"\x11ListAccountScopes\x12&.pemba.iam.v1.ListAccountScopesRequest\x1a'.pemba.iam.v1.ListAccountScopesResponse\x12X\n" +
 	"\rSetQuotaLimit\x12\".pemba.iam.v1.SetQuotaLimitRequest\x1a#.pemba.iam.v1.SetQuotaLimitResponse\x12g\n" +
 	"\x12ListAccessBindings\x12'.pemba.iam.v1.ListAccessBindingsRequest\x1a(.pemba.iam.v1.ListAccessBindingsResponse\x12d\n" +
 	"\x11SetAccessBindings\x12&.pemba.iam.v1.SetAccessBindingsRequest\x1a'.pemba.iam.v1.SetAccessBindingsResponse\x12m\n" +
@@ -97,65 +99,69 @@ var file_pemba_iam_v1_admin_service_proto_goTypes = []any{
 	(*AddRegistrarRequest)(nil),           // 20: pemba.iam.v1.AddRegistrarRequest
 	(*RemoveRegistrarRequest)(nil),        // 21: pemba.iam.v1.RemoveRegistrarRequest
 	(*ListRegistrarsRequest)(nil),         // 22: pemba.iam.v1.ListRegistrarsRequest
-	(*SetQuotaLimitRequest)(nil),          // 23: pemba.iam.v1.SetQuotaLimitRequest
-	(*ListAccessBindingsRequest)(nil),     // 24: pemba.iam.v1.ListAccessBindingsRequest
-	(*SetAccessBindingsRequest)(nil),      // 25: pemba.iam.v1.SetAccessBindingsRequest
-	(*UpdateAccessBindingsRequest)(nil),   // 26: pemba.iam.v1.UpdateAccessBindingsRequest
-	(*AddKeyRequest)(nil),                 // 27: pemba.iam.v1.AddKeyRequest
-	(*RotateSigningKeyRequest)(nil),       // 28: pemba.iam.v1.RotateSigningKeyRequest
-	(*GetCatalogueRequest)(nil),           // 29: pemba.iam.v1.GetCatalogueRequest
-	(*SetCatalogueRequest)(nil),           // 30: pemba.iam.v1.SetCatalogueRequest
-	(*WhyRequest)(nil),                    // 31: pemba.iam.v1.WhyRequest
-	(*WhoRequest)(nil),                    // 32: pemba.iam.v1.WhoRequest
-	(*WhatRequest)(nil),                   // 33: pemba.iam.v1.WhatRequest
-	(*GetCallerRequest)(nil),              // 34: pemba.iam.v1.GetCallerRequest
-	(*ListCallerGrantsRequest)(nil),       // 35: pemba.iam.v1.ListCallerGrantsRequest
-	(*ListCallerPermissionsRequest)(nil),  // 36: pemba.iam.v1.ListCallerPermissionsRequest
-	(*ListGrantsRequest)(nil),             // 37: pemba.iam.v1.ListGrantsRequest
-	(*SearchSubjectsRequest)(nil),         // 38: pemba.iam.v1.SearchSubjectsRequest
-	(*ResolveNameRequest)(nil),            // 39: pemba.iam.v1.ResolveNameRequest
-	(*ListAuditEventsRequest)(nil),        // 40: pemba.iam.v1.ListAuditEventsRequest
-	(*CreateOrganizationResponse)(nil),    // 41: pemba.iam.v1.CreateOrganizationResponse
-	(*DeleteOrganizationResponse)(nil),    // 42: pemba.iam.v1.DeleteOrganizationResponse
-	(*AddUserResponse)(nil),               // 43: pemba.iam.v1.AddUserResponse
-	(*GetUserResponse)(nil),               // 44: pemba.iam.v1.GetUserResponse
-	(*ListUsersResponse)(nil),             // 45: pemba.iam.v1.ListUsersResponse
-	(*RemoveUserResponse)(nil),            // 46: pemba.iam.v1.RemoveUserResponse
-	(*ListMappedMembersResponse)(nil),     // 47: pemba.iam.v1.ListMappedMembersResponse
-	(*GetIdentityProviderResponse)(nil),   // 48: pemba.iam.v1.GetIdentityProviderResponse
-	(*SetIdentityProviderResponse)(nil),   // 49: pemba.iam.v1.SetIdentityProviderResponse
-	(*CreateRoleResponse)(nil),            // 50: pemba.iam.v1.CreateRoleResponse
-	(*UpdateRoleResponse)(nil),            // 51: pemba.iam.v1.UpdateRoleResponse
-	(*DeleteRoleResponse)(nil),            // 52: pemba.iam.v1.DeleteRoleResponse
-	(*GetRoleResponse)(nil),               // 53: pemba.iam.v1.GetRoleResponse
-	(*ListRolesResponse)(nil),             // 54: pemba.iam.v1.ListRolesResponse
-	(*ListKindsResponse)(nil),             // 55: pemba.iam.v1.ListKindsResponse
-	(*RegisterResourceResponse)(nil),      // 56: pemba.iam.v1.RegisterResourceResponse
-	(*UpdateResourceResponse)(nil),        // 57: pemba.iam.v1.UpdateResourceResponse
-	(*UnregisterResourceResponse)(nil),    // 58: pemba.iam.v1.UnregisterResourceResponse
-	(*GetResourceResponse)(nil),           // 59: pemba.iam.v1.GetResourceResponse
-	(*ListResourcesResponse)(nil),         // 60: pemba.iam.v1.ListResourcesResponse
-	(*AddRegistrarResponse)(nil),          // 61: pemba.iam.v1.AddRegistrarResponse
-	(*RemoveRegistrarResponse)(nil),       // 62: pemba.iam.v1.RemoveRegistrarResponse
-	(*ListRegistrarsResponse)(nil),        // 63: pemba.iam.v1.ListRegistrarsResponse
-	(*SetQuotaLimitResponse)(nil),         // 64: pemba.iam.v1.SetQuotaLimitResponse
-	(*ListAccessBindingsResponse)(nil),    // 65: pemba.iam.v1.ListAccessBindingsResponse
-	(*SetAccessBindingsResponse)(nil),     // 66: pemba.iam.v1.SetAccessBindingsResponse
-	(*UpdateAccessBindingsResponse)(nil),  // 67: pemba.iam.v1.UpdateAccessBindingsResponse
-	(*AddKeyResponse)(nil),                // 68: pemba.iam.v1.AddKeyResponse
-	(*RotateSigningKeyResponse)(nil),      // 69: pemba.iam.v1.RotateSigningKeyResponse
-	(*GetCatalogueResponse)(nil),          // 70: pemba.iam.v1.GetCatalogueResponse
-	(*SetCatalogueResponse)(nil),          // 71: pemba.iam.v1.SetCatalogueResponse
-	(*WhyResponse)(nil),                   // 72: pemba.iam.v1.WhyResponse
-	(*WhoResponse)(nil),                   // 73: pemba.iam.v1.WhoResponse
-	(*WhatResponse)(nil),                  // 74: pemba.iam.v1.WhatResponse
-	(*GetCallerResponse)(nil),             // 75: pemba.iam.v1.GetCallerResponse
-	(*ListCallerGrantsResponse)(nil),      // 76: pemba.iam.v1.ListCallerGrantsResponse
-	(*ListCallerPermissionsResponse)(nil), // 77: pemba.iam.v1.ListCallerPermissionsResponse
-	(*ListGrantsResponse)(nil),            // 78: pemba.iam.v1.ListGrantsResponse
-	(*SearchSubjectsResponse)(nil),        // 79: pemba.iam.v1.SearchSubjectsResponse
-	(*ResolveNameResponse)(nil),           // 80: pemba.iam.v1.ResolveNameResponse
-	(*ListAuditEventsResponse)(nil),       // 81: pemba.iam.v1.ListAuditEventsResponse
+	(*SetAccountScopesRequest)(nil),       // 23: pemba.iam.v1.SetAccountScopesRequest
+	(*ListAccountScopesRequest)(nil),      // 24: pemba.iam.v1.ListAccountScopesRequest
+	(*SetQuotaLimitRequest)(nil),          // 25: pemba.iam.v1.SetQuotaLimitRequest
+	(*ListAccessBindingsRequest)(nil),     // 26: pemba.iam.v1.ListAccessBindingsRequest
+	(*SetAccessBindingsRequest)(nil),      // 27: pemba.iam.v1.SetAccessBindingsRequest
+	(*UpdateAccessBindingsRequest)(nil),   // 28: pemba.iam.v1.UpdateAccessBindingsRequest
+	(*AddKeyRequest)(nil),                 // 29: pemba.iam.v1.AddKeyRequest
+	(*RotateSigningKeyRequest)(nil),       // 30: pemba.iam.v1.RotateSigningKeyRequest
+	(*GetCatalogueRequest)(nil),           // 31: pemba.iam.v1.GetCatalogueRequest
+	(*SetCatalogueRequest)(nil),           // 32: pemba.iam.v1.SetCatalogueRequest
+	(*WhyRequest)(nil),                    // 33: pemba.iam.v1.WhyRequest
+	(*WhoRequest)(nil),                    // 34: pemba.iam.v1.WhoRequest
+	(*WhatRequest)(nil),                   // 35: pemba.iam.v1.WhatRequest
+	(*GetCallerRequest)(nil),              // 36: pemba.iam.v1.GetCallerRequest
+	(*ListCallerGrantsRequest)(nil),       // 37: pemba.iam.v1.ListCallerGrantsRequest
+	(*ListCallerPermissionsRequest)(nil),  // 38: pemba.iam.v1.ListCallerPermissionsRequest
+	(*ListGrantsRequest)(nil),             // 39: pemba.iam.v1.ListGrantsRequest
+	(*SearchSubjectsRequest)(nil),         // 40: pemba.iam.v1.SearchSubjectsRequest
+	(*ResolveNameRequest)(nil),            // 41: pemba.iam.v1.ResolveNameRequest
+	(*ListAuditEventsRequest)(nil),        // 42: pemba.iam.v1.ListAuditEventsRequest
+	(*CreateOrganizationResponse)(nil),    // 43: pemba.iam.v1.CreateOrganizationResponse
+	(*DeleteOrganizationResponse)(nil),    // 44: pemba.iam.v1.DeleteOrganizationResponse
+	(*AddUserResponse)(nil),               // 45: pemba.iam.v1.AddUserResponse
+	(*GetUserResponse)(nil),               // 46: pemba.iam.v1.GetUserResponse
+	(*ListUsersResponse)(nil),             // 47: pemba.iam.v1.ListUsersResponse
+	(*RemoveUserResponse)(nil),            // 48: pemba.iam.v1.RemoveUserResponse
+	(*ListMappedMembersResponse)(nil),     // 49: pemba.iam.v1.ListMappedMembersResponse
+	(*GetIdentityProviderResponse)(nil),   // 50: pemba.iam.v1.GetIdentityProviderResponse
+	(*SetIdentityProviderResponse)(nil),   // 51: pemba.iam.v1.SetIdentityProviderResponse
+	(*CreateRoleResponse)(nil),            // 52: pemba.iam.v1.CreateRoleResponse
+	(*UpdateRoleResponse)(nil),            // 53: pemba.iam.v1.UpdateRoleResponse
+	(*DeleteRoleResponse)(nil),            // 54: pemba.iam.v1.DeleteRoleResponse
+	(*GetRoleResponse)(nil),               // 55: pemba.iam.v1.GetRoleResponse
+	(*ListRolesResponse)(nil),             // 56: pemba.iam.v1.ListRolesResponse
+	(*ListKindsResponse)(nil),             // 57: pemba.iam.v1.ListKindsResponse
+	(*RegisterResourceResponse)(nil),      // 58: pemba.iam.v1.RegisterResourceResponse
+	(*UpdateResourceResponse)(nil),        // 59: pemba.iam.v1.UpdateResourceResponse
+	(*UnregisterResourceResponse)(nil),    // 60: pemba.iam.v1.UnregisterResourceResponse
+	(*GetResourceResponse)(nil),           // 61: pemba.iam.v1.GetResourceResponse
+	(*ListResourcesResponse)(nil),         // 62: pemba.iam.v1.ListResourcesResponse
+	(*AddRegistrarResponse)(nil),          // 63: pemba.iam.v1.AddRegistrarResponse
+	(*RemoveRegistrarResponse)(nil),       // 64: pemba.iam.v1.RemoveRegistrarResponse
+	(*ListRegistrarsResponse)(nil),        // 65: pemba.iam.v1.ListRegistrarsResponse
+	(*SetAccountScopesResponse)(nil),      // 66: pemba.iam.v1.SetAccountScopesResponse
+	(*ListAccountScopesResponse)(nil),     // 67: pemba.iam.v1.ListAccountScopesResponse
+	(*SetQuotaLimitResponse)(nil),         // 68: pemba.iam.v1.SetQuotaLimitResponse
+	(*ListAccessBindingsResponse)(nil),    // 69: pemba.iam.v1.ListAccessBindingsResponse
+	(*SetAccessBindingsResponse)(nil),     // 70: pemba.iam.v1.SetAccessBindingsResponse
+	(*UpdateAccessBindingsResponse)(nil),  // 71: pemba.iam.v1.UpdateAccessBindingsResponse
+	(*AddKeyResponse)(nil),                // 72: pemba.iam.v1.AddKeyResponse
+	(*RotateSigningKeyResponse)(nil),      // 73: pemba.iam.v1.RotateSigningKeyResponse
+	(*GetCatalogueResponse)(nil),          // 74: pemba.iam.v1.GetCatalogueResponse
+	(*SetCatalogueResponse)(nil),          // 75: pemba.iam.v1.SetCatalogueResponse
+	(*WhyResponse)(nil),                   // 76: pemba.iam.v1.WhyResponse
+	(*WhoResponse)(nil),                   // 77: pemba.iam.v1.WhoResponse
+	(*WhatResponse)(nil),                  // 78: pemba.iam.v1.WhatResponse
+	(*GetCallerResponse)(nil),             // 79: pemba.iam.v1.GetCallerResponse
+	(*ListCallerGrantsResponse)(nil),      // 80: pemba.iam.v1.ListCallerGrantsResponse
+	(*ListCallerPermissionsResponse)(nil), // 81: pemba.iam.v1.ListCallerPermissionsResponse
+	(*ListGrantsResponse)(nil),            // 82: pemba.iam.v1.ListGrantsResponse
+	(*SearchSubjectsResponse)(nil),        // 83: pemba.iam.v1.SearchSubjectsResponse
+	(*ResolveNameResponse)(nil),           // 84: pemba.iam.v1.ResolveNameResponse
+	(*ListAuditEventsResponse)(nil),       // 85: pemba.iam.v1.ListAuditEventsResponse
 }
 var file_pemba_iam_v1_admin_service_proto_depIdxs = []int32{
 	0,  // 0: pemba.iam.v1.AdminService.CreateOrganization:input_type -> pemba.iam.v1.CreateOrganizationRequest
@@ -181,67 +187,71 @@ var file_pemba_iam_v1_admin_service_proto_depIdxs = []int32{
 	20, // 20: pemba.iam.v1.AdminService.AddRegistrar:input_type -> pemba.iam.v1.AddRegistrarRequest
 	21, // 21: pemba.iam.v1.AdminService.RemoveRegistrar:input_type -> pemba.iam.v1.RemoveRegistrarRequest
 	22, // 22: pemba.iam.v1.AdminService.ListRegistrars:input_type -> pemba.iam.v1.ListRegistrarsRequest
-	23, // 23: pemba.iam.v1.AdminService.SetQuotaLimit:input_type -> pemba.iam.v1.SetQuotaLimitRequest
-	24, // 24: pemba.iam.v1.AdminService.ListAccessBindings:input_type -> pemba.iam.v1.ListAccessBindingsRequest
-	25, // 25: pemba.iam.v1.AdminService.SetAccessBindings:input_type -> pemba.iam.v1.SetAccessBindingsRequest
-	26, // 26: pemba.iam.v1.AdminService.UpdateAccessBindings:input_type -> pemba.iam.v1.UpdateAccessBindingsRequest
-	27, // 27: pemba.iam.v1.AdminService.AddKey:input_type -> pemba.iam.v1.AddKeyRequest
-	28, // 28: pemba.iam.v1.AdminService.RotateSigningKey:input_type -> pemba.iam.v1.RotateSigningKeyRequest
-	29, // 29: pemba.iam.v1.AdminService.GetCatalogue:input_type -> pemba.iam.v1.GetCatalogueRequest
-	30, // 30: pemba.iam.v1.AdminService.SetCatalogue:input_type -> pemba.iam.v1.SetCatalogueRequest
-	31, // 31: pemba.iam.v1.AdminService.Why:input_type -> pemba.iam.v1.WhyRequest
-	32, // 32: pemba.iam.v1.AdminService.Who:input_type -> pemba.iam.v1.WhoRequest
-	33, // 33: pemba.iam.v1.AdminService.What:input_type -> pemba.iam.v1.WhatRequest
-	34, // 34: pemba.iam.v1.AdminService.GetCaller:input_type -> pemba.iam.v1.GetCallerRequest
-	35, // 35: pemba.iam.v1.AdminService.ListCallerGrants:input_type -> pemba.iam.v1.ListCallerGrantsRequest
-	36, // 36: pemba.iam.v1.AdminService.ListCallerPermissions:input_type -> pemba.iam.v1.ListCallerPermissionsRequest
-	37, // 37: pemba.iam.v1.AdminService.ListGrants:input_type -> pemba.iam.v1.ListGrantsRequest
-	38, // 38: pemba.iam.v1.AdminService.SearchSubjects:input_type -> pemba.iam.v1.SearchSubjectsRequest
-	39, // 39: pemba.iam.v1.AdminService.ResolveName:input_type -> pemba.iam.v1.ResolveNameRequest
-	40, // 40: pemba.iam.v1.AdminService.ListAuditEvents:input_type -> pemba.iam.v1.ListAuditEventsRequest
-	41, // 41: pemba.iam.v1.AdminService.CreateOrganization:output_type -> pemba.iam.v1.CreateOrganizationResponse
-	42, // 42: pemba.iam.v1.AdminService.DeleteOrganization:output_type -> pemba.iam.v1.DeleteOrganizationResponse
-	43, // 43: pemba.iam.v1.AdminService.AddUser:output_type -> pemba.iam.v1.AddUserResponse
-	44, // 44: pemba.iam.v1.AdminService.GetUser:output_type -> pemba.iam.v1.GetUserResponse
-	45, // 45: pemba.iam.v1.AdminService.ListUsers:output_type -> pemba.iam.v1.ListUsersResponse
-	46, // 46: pemba.iam.v1.AdminService.RemoveUser:output_type -> pemba.iam.v1.RemoveUserResponse
-	47, // 47: pemba.iam.v1.AdminService.ListMappedMembers:output_type -> pemba.iam.v1.ListMappedMembersResponse
-	48, // 48: pemba.iam.v1.AdminService.GetIdentityProvider:output_type -> pemba.iam.v1.GetIdentityProviderResponse
-	49, // 49: pemba.iam.v1.AdminService.SetIdentityProvider:output_type -> pemba.iam.v1.SetIdentityProviderResponse
-	50, // 50: pemba.iam.v1.AdminService.CreateRole:output_type -> pemba.iam.v1.CreateRoleResponse
-	51, // 51: pemba.iam.v1.AdminService.UpdateRole:output_type -> pemba.iam.v1.UpdateRoleResponse
-	52, // 52: pemba.iam.v1.AdminService.DeleteRole:output_type -> pemba.iam.v1.DeleteRoleResponse
-	53, // 53: pemba.iam.v1.AdminService.GetRole:output_type -> pemba.iam.v1.GetRoleResponse
-	54, // 54: pemba.iam.v1.AdminService.ListRoles:output_type -> pemba.iam.v1.ListRolesResponse
-	55, // 55: pemba.iam.v1.AdminService.ListKinds:output_type -> pemba.iam.v1.ListKindsResponse
-	56, // 56: pemba.iam.v1.AdminService.RegisterResource:output_type -> pemba.iam.v1.RegisterResourceResponse
-	57, // 57: pemba.iam.v1.AdminService.UpdateResource:output_type -> pemba.iam.v1.UpdateResourceResponse
-	58, // 58: pemba.iam.v1.AdminService.UnregisterResource:output_type -> pemba.iam.v1.UnregisterResourceResponse
-	59, // 59: pemba.iam.v1.AdminService.GetResource:output_type -> pemba.iam.v1.GetResourceResponse
-	60, // 60: pemba.iam.v1.AdminService.ListResources:output_type -> pemba.iam.v1.ListResourcesResponse
-	61, // 61: pemba.iam.v1.AdminService.AddRegistrar:output_type -> pemba.iam.v1.AddRegistrarResponse
-	62, // 62: pemba.iam.v1.AdminService.RemoveRegistrar:output_type -> pemba.iam.v1.RemoveRegistrarResponse
-	63, // 63: pemba.iam.v1.AdminService.ListRegistrars:output_type -> pemba.iam.v1.ListRegistrarsResponse
-	64, // 64: pemba.iam.v1.AdminService.SetQuotaLimit:output_type -> pemba.iam.v1.SetQuotaLimitResponse
-	65, // 65: pemba.iam.v1.AdminService.ListAccessBindings:output_type -> pemba.iam.v1.ListAccessBindingsResponse
-	66, // 66: pemba.iam.v1.AdminService.SetAccessBindings:output_type -> pemba.iam.v1.SetAccessBindingsResponse
-	67, // 67: pemba.iam.v1.AdminService.UpdateAccessBindings:output_type -> pemba.iam.v1.UpdateAccessBindingsResponse
-	68, // 68: pemba.iam.v1.AdminService.AddKey:output_type -> pemba.iam.v1.AddKeyResponse
-	69, // 69: pemba.iam.v1.AdminService.RotateSigningKey:output_type -> pemba.iam.v1.RotateSigningKeyResponse
-	70, // 70: pemba.iam.v1.AdminService.GetCatalogue:output_type -> pemba.iam.v1.GetCatalogueResponse
-	71, // 71: pemba.iam.v1.AdminService.SetCatalogue:output_type -> pemba.iam.v1.SetCatalogueResponse
-	72, // 72: pemba.iam.v1.AdminService.Why:output_type -> pemba.iam.v1.WhyResponse
-	73, // 73: pemba.iam.v1.AdminService.Who:output_type -> pemba.iam.v1.WhoResponse
-	74, // 74: pemba.iam.v1.AdminService.What:output_type -> pemba.iam.v1.WhatResponse
-	75, // 75: pemba.iam.v1.AdminService.GetCaller:output_type -> pemba.iam.v1.GetCallerResponse
-	76, // 76: pemba.iam.v1.AdminService.ListCallerGrants:output_type -> pemba.iam.v1.ListCallerGrantsResponse
-	77, // 77: pemba.iam.v1.AdminService.ListCallerPermissions:output_type -> pemba.iam.v1.ListCallerPermissionsResponse
-	78, // 78: pemba.iam.v1.AdminService.ListGrants:output_type -> pemba.iam.v1.ListGrantsResponse
-	79, // 79: pemba.iam.v1.AdminService.SearchSubjects:output_type -> pemba.iam.v1.SearchSubjectsResponse
-	80, // 80: pemba.iam.v1.AdminService.ResolveName:output_type -> pemba.iam.v1.ResolveNameResponse
-	81, // 81: pemba.iam.v1.AdminService.ListAuditEvents:output_type -> pemba.iam.v1.ListAuditEventsResponse
-	41, // [41:82] is the sub-list for method output_type
-	0,  // [0:41] is the sub-list for method input_type
+	23, // 23: pemba.iam.v1.AdminService.SetAccountScopes:input_type -> pemba.iam.v1.SetAccountScopesRequest
+	24, // 24: pemba.iam.v1.AdminService.ListAccountScopes:input_type -> pemba.iam.v1.ListAccountScopesRequest
+	25, // 25: pemba.iam.v1.AdminService.SetQuotaLimit:input_type -> pemba.iam.v1.SetQuotaLimitRequest
+	26, // 26: pemba.iam.v1.AdminService.ListAccessBindings:input_type -> pemba.iam.v1.ListAccessBindingsRequest
+	27, // 27: pemba.iam.v1.AdminService.SetAccessBindings:input_type -> pemba.iam.v1.SetAccessBindingsRequest
+	28, // 28: pemba.iam.v1.AdminService.UpdateAccessBindings:input_type -> pemba.iam.v1.UpdateAccessBindingsRequest
+	29, // 29: pemba.iam.v1.AdminService.AddKey:input_type -> pemba.iam.v1.AddKeyRequest
+	30, // 30: pemba.iam.v1.AdminService.RotateSigningKey:input_type -> pemba.iam.v1.RotateSigningKeyRequest
+	31, // 31: pemba.iam.v1.AdminService.GetCatalogue:input_type -> pemba.iam.v1.GetCatalogueRequest
+	32, // 32: pemba.iam.v1.AdminService.SetCatalogue:input_type -> pemba.iam.v1.SetCatalogueRequest
+	33, // 33: pemba.iam.v1.AdminService.Why:input_type -> pemba.iam.v1.WhyRequest
+	34, // 34: pemba.iam.v1.AdminService.Who:input_type -> pemba.iam.v1.WhoRequest
+	35, // 35: pemba.iam.v1.AdminService.What:input_type -> pemba.iam.v1.WhatRequest
+	36, // 36: pemba.iam.v1.AdminService.GetCaller:input_type -> pemba.iam.v1.GetCallerRequest
+	37, // 37: pemba.iam.v1.AdminService.ListCallerGrants:input_type -> pemba.iam.v1.ListCallerGrantsRequest
+	38, // 38: pemba.iam.v1.AdminService.ListCallerPermissions:input_type -> pemba.iam.v1.ListCallerPermissionsRequest
+	39, // 39: pemba.iam.v1.AdminService.ListGrants:input_type -> pemba.iam.v1.ListGrantsRequest
+	40, // 40: pemba.iam.v1.AdminService.SearchSubjects:input_type -> pemba.iam.v1.SearchSubjectsRequest
+	41, // 41: pemba.iam.v1.AdminService.ResolveName:input_type -> pemba.iam.v1.ResolveNameRequest
+	42, // 42: pemba.iam.v1.AdminService.ListAuditEvents:input_type -> pemba.iam.v1.ListAuditEventsRequest
+	43, // 43: pemba.iam.v1.AdminService.CreateOrganization:output_type -> pemba.iam.v1.CreateOrganizationResponse
+	44, // 44: pemba.iam.v1.AdminService.DeleteOrganization:output_type -> pemba.iam.v1.DeleteOrganizationResponse
+	45, // 45: pemba.iam.v1.AdminService.AddUser:output_type -> pemba.iam.v1.AddUserResponse
+	46, // 46: pemba.iam.v1.AdminService.GetUser:output_type -> pemba.iam.v1.GetUserResponse
+	47, // 47: pemba.iam.v1.AdminService.ListUsers:output_type -> pemba.iam.v1.ListUsersResponse
+	48, // 48: pemba.iam.v1.AdminService.RemoveUser:output_type -> pemba.iam.v1.RemoveUserResponse
+	49, // 49: pemba.iam.v1.AdminService.ListMappedMembers:output_type -> pemba.iam.v1.ListMappedMembersResponse
+	50, // 50: pemba.iam.v1.AdminService.GetIdentityProvider:output_type -> pemba.iam.v1.GetIdentityProviderResponse
+	51, // 51: pemba.iam.v1.AdminService.SetIdentityProvider:output_type -> pemba.iam.v1.SetIdentityProviderResponse
+	52, // 52: pemba.iam.v1.AdminService.CreateRole:output_type -> pemba.iam.v1.CreateRoleResponse
+	53, // 53: pemba.iam.v1.AdminService.UpdateRole:output_type -> pemba.iam.v1.UpdateRoleResponse
+	54, // 54: pemba.iam.v1.AdminService.DeleteRole:output_type -> pemba.iam.v1.DeleteRoleResponse
+	55, // 55: pemba.iam.v1.AdminService.GetRole:output_type -> pemba.iam.v1.GetRoleResponse
+	56, // 56: pemba.iam.v1.AdminService.ListRoles:output_type -> pemba.iam.v1.ListRolesResponse
+	57, // 57: pemba.iam.v1.AdminService.ListKinds:output_type -> pemba.iam.v1.ListKindsResponse
+	58, // 58: pemba.iam.v1.AdminService.RegisterResource:output_type -> pemba.iam.v1.RegisterResourceResponse
+	59, // 59: pemba.iam.v1.AdminService.UpdateResource:output_type -> pemba.iam.v1.UpdateResourceResponse
+	60, // 60: pemba.iam.v1.AdminService.UnregisterResource:output_type -> pemba.iam.v1.UnregisterResourceResponse
+	61, // 61: pemba.iam.v1.AdminService.GetResource:output_type -> pemba.iam.v1.GetResourceResponse
+	62, // 62: pemba.iam.v1.AdminService.ListResources:output_type -> pemba.iam.v1.ListResourcesResponse
+	63, // 63: pemba.iam.v1.AdminService.AddRegistrar:output_type -> pemba.iam.v1.AddRegistrarResponse
+	64, // 64: pemba.iam.v1.AdminService.RemoveRegistrar:output_type -> pemba.iam.v1.RemoveRegistrarResponse
+	65, // 65: pemba.iam.v1.AdminService.ListRegistrars:output_type -> pemba.iam.v1.ListRegistrarsResponse
+	66, // 66: pemba.iam.v1.AdminService.SetAccountScopes:output_type -> pemba.iam.v1.SetAccountScopesResponse
+	67, // 67: pemba.iam.v1.AdminService.ListAccountScopes:output_type -> pemba.iam.v1.ListAccountScopesResponse
+	68, // 68: pemba.iam.v1.AdminService.SetQuotaLimit:output_type -> pemba.iam.v1.SetQuotaLimitResponse
+	69, // 69: pemba.iam.v1.AdminService.ListAccessBindings:output_type -> pemba.iam.v1.ListAccessBindingsResponse
+	70, // 70: pemba.iam.v1.AdminService.SetAccessBindings:output_type -> pemba.iam.v1.SetAccessBindingsResponse
+	71, // 71: pemba.iam.v1.AdminService.UpdateAccessBindings:output_type -> pemba.iam.v1.UpdateAccessBindingsResponse
+	72, // 72: pemba.iam.v1.AdminService.AddKey:output_type -> pemba.iam.v1.AddKeyResponse
+	73, // 73: pemba.iam.v1.AdminService.RotateSigningKey:output_type -> pemba.iam.v1.RotateSigningKeyResponse
+	74, // 74: pemba.iam.v1.AdminService.GetCatalogue:output_type -> pemba.iam.v1.GetCatalogueResponse
+	75, // 75: pemba.iam.v1.AdminService.SetCatalogue:output_type -> pemba.iam.v1.SetCatalogueResponse
+	76, // 76: pemba.iam.v1.AdminService.Why:output_type -> pemba.iam.v1.WhyResponse
+	77, // 77: pemba.iam.v1.AdminService.Who:output_type -> pemba.iam.v1.WhoResponse
+	78, // 78: pemba.iam.v1.AdminService.What:output_type -> pemba.iam.v1.WhatResponse
+	79, // 79: pemba.iam.v1.AdminService.GetCaller:output_type -> pemba.iam.v1.GetCallerResponse
+	80, // 80: pemba.iam.v1.AdminService.ListCallerGrants:output_type -> pemba.iam.v1.ListCallerGrantsResponse
+	81, // 81: pemba.iam.v1.AdminService.ListCallerPermissions:output_type -> pemba.iam.v1.ListCallerPermissionsResponse
+	82, // 82: pemba.iam.v1.AdminService.ListGrants:output_type -> pemba.iam.v1.ListGrantsResponse
+	83, // 83: pemba.iam.v1.AdminService.SearchSubjects:output_type -> pemba.iam.v1.SearchSubjectsResponse
+	84, // 84: pemba.iam.v1.AdminService.ResolveName:output_type -> pemba.iam.v1.ResolveNameResponse
+	85, // 85: pemba.iam.v1.AdminService.ListAuditEvents:output_type -> pemba.iam.v1.ListAuditEventsResponse
+	43, // [43:86] is the sub-list for method output_type
+	0,  // [0:43] is the sub-list for method input_type
 	0,  // [0:0] is the sub-list for extension type_name
 	0,  // [0:0] is the sub-list for extension extendee
 	0,  // [0:0] is the sub-list for field type_name
@@ -263,6 +273,7 @@ func file_pemba_iam_v1_admin_service_proto_init() {
 	file_pemba_iam_v1_registrar_proto_init()
 	file_pemba_iam_v1_resource_proto_init()
 	file_pemba_iam_v1_role_proto_init()
+	file_pemba_iam_v1_scope_proto_init()
 	file_pemba_iam_v1_user_proto_init()
 	file_pemba_iam_v1_why_proto_init()
 	type x struct{}

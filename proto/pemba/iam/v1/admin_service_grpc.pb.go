@@ -42,6 +42,8 @@ const (
 	AdminService_AddRegistrar_FullMethodName          = "/pemba.iam.v1.AdminService/AddRegistrar"
 	AdminService_RemoveRegistrar_FullMethodName       = "/pemba.iam.v1.AdminService/RemoveRegistrar"
 	AdminService_ListRegistrars_FullMethodName        = "/pemba.iam.v1.AdminService/ListRegistrars"
+	AdminService_SetAccountScopes_FullMethodName      = "/pemba.iam.v1.AdminService/SetAccountScopes"
+	AdminService_ListAccountScopes_FullMethodName     = "/pemba.iam.v1.AdminService/ListAccountScopes"
 	AdminService_SetQuotaLimit_FullMethodName         = "/pemba.iam.v1.AdminService/SetQuotaLimit"
 	AdminService_ListAccessBindings_FullMethodName    = "/pemba.iam.v1.AdminService/ListAccessBindings"
 	AdminService_SetAccessBindings_FullMethodName     = "/pemba.iam.v1.AdminService/SetAccessBindings"
@@ -146,6 +148,12 @@ type AdminServiceClient interface {
 	RemoveRegistrar(ctx context.Context, in *RemoveRegistrarRequest, opts ...grpc.CallOption) (*RemoveRegistrarResponse, error)
 	// ListRegistrars lists the registrars of all services. For operators.
 	ListRegistrars(ctx context.Context, in *ListRegistrarsRequest, opts ...grpc.CallOption) (*ListRegistrarsResponse, error)
+	// SetAccountScopes lets the IAM tokens of a service account take the place of a server key.
+	// For operators. Afterwards, only they can create credentials for the account or act as it.
+	SetAccountScopes(ctx context.Context, in *SetAccountScopesRequest, opts ...grpc.CallOption) (*SetAccountScopesResponse, error)
+	// ListAccountScopes lists the service accounts that have scopes. It takes the permission
+	// iam.serviceAccounts.list on the organization.
+	ListAccountScopes(ctx context.Context, in *ListAccountScopesRequest, opts ...grpc.CallOption) (*ListAccountScopesResponse, error)
 	// SetQuotaLimit limits how many resources of a kind a cloud or an organization can
 	// contain. For operators.
 	SetQuotaLimit(ctx context.Context, in *SetQuotaLimitRequest, opts ...grpc.CallOption) (*SetQuotaLimitResponse, error)
@@ -442,6 +450,26 @@ func (c *adminServiceClient) ListRegistrars(ctx context.Context, in *ListRegistr
 	return out, nil
 }
 
+func (c *adminServiceClient) SetAccountScopes(ctx context.Context, in *SetAccountScopesRequest, opts ...grpc.CallOption) (*SetAccountScopesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetAccountScopesResponse)
+	err := c.cc.Invoke(ctx, AdminService_SetAccountScopes_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) ListAccountScopes(ctx context.Context, in *ListAccountScopesRequest, opts ...grpc.CallOption) (*ListAccountScopesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListAccountScopesResponse)
+	err := c.cc.Invoke(ctx, AdminService_ListAccountScopes_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminServiceClient) SetQuotaLimit(ctx context.Context, in *SetQuotaLimitRequest, opts ...grpc.CallOption) (*SetQuotaLimitResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SetQuotaLimitResponse)
@@ -706,6 +734,12 @@ type AdminServiceServer interface {
 	RemoveRegistrar(context.Context, *RemoveRegistrarRequest) (*RemoveRegistrarResponse, error)
 	// ListRegistrars lists the registrars of all services. For operators.
 	ListRegistrars(context.Context, *ListRegistrarsRequest) (*ListRegistrarsResponse, error)
+	// SetAccountScopes lets the IAM tokens of a service account take the place of a server key.
+	// For operators. Afterwards, only they can create credentials for the account or act as it.
+	SetAccountScopes(context.Context, *SetAccountScopesRequest) (*SetAccountScopesResponse, error)
+	// ListAccountScopes lists the service accounts that have scopes. It takes the permission
+	// iam.serviceAccounts.list on the organization.
+	ListAccountScopes(context.Context, *ListAccountScopesRequest) (*ListAccountScopesResponse, error)
 	// SetQuotaLimit limits how many resources of a kind a cloud or an organization can
 	// contain. For operators.
 	SetQuotaLimit(context.Context, *SetQuotaLimitRequest) (*SetQuotaLimitResponse, error)
@@ -840,6 +874,12 @@ func (UnimplementedAdminServiceServer) RemoveRegistrar(context.Context, *RemoveR
 }
 func (UnimplementedAdminServiceServer) ListRegistrars(context.Context, *ListRegistrarsRequest) (*ListRegistrarsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListRegistrars not implemented")
+}
+func (UnimplementedAdminServiceServer) SetAccountScopes(context.Context, *SetAccountScopesRequest) (*SetAccountScopesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetAccountScopes not implemented")
+}
+func (UnimplementedAdminServiceServer) ListAccountScopes(context.Context, *ListAccountScopesRequest) (*ListAccountScopesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListAccountScopes not implemented")
 }
 func (UnimplementedAdminServiceServer) SetQuotaLimit(context.Context, *SetQuotaLimitRequest) (*SetQuotaLimitResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetQuotaLimit not implemented")
@@ -1330,6 +1370,42 @@ func _AdminService_ListRegistrars_Handler(srv interface{}, ctx context.Context, 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_SetAccountScopes_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetAccountScopesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).SetAccountScopes(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_SetAccountScopes_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).SetAccountScopes(ctx, req.(*SetAccountScopesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_ListAccountScopes_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListAccountScopesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).ListAccountScopes(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_ListAccountScopes_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).ListAccountScopes(ctx, req.(*ListAccountScopesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _AdminService_SetQuotaLimit_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(SetQuotaLimitRequest)
 	if err := dec(in); err != nil {
@@ -1752,6 +1828,14 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListRegistrars",
 			Handler:    _AdminService_ListRegistrars_Handler,
+		},
+		{
+			MethodName: "SetAccountScopes",
+			Handler:    _AdminService_SetAccountScopes_Handler,
+		},
+		{
+			MethodName: "ListAccountScopes",
+			Handler:    _AdminService_ListAccountScopes_Handler,
 		},
 		{
 			MethodName: "SetQuotaLimit",

@@ -1,0 +1,91 @@
+package iamcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+)
+
+func newScopeCommand(env *cli.Env) *cobra.Command {
+	return resourceGroup("scope", "Let service accounts use their IAM tokens in place of a server key",
+		newScopeListCommand(env), newScopeSetCommand(env), newScopeRemoveCommand(env))
+}
+
+func newScopeListCommand(env *cli.Env) *cobra.Command {
+	request := &iamv1.ListAccountScopesRequest{}
+	cmd := authenticatedCommand(env, &cobra.Command{
+		Use: "list", Short: "List the service accounts that have scopes", Example: "  pemba iam scope list", Args: cli.ExactArgs(0),
+	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
+		return printRows(env.IO, "ACCOUNT NAME SCOPES TENANTS", func(token string) ([]*iamv1.AccountScopes, string, error) {
+			request.PageToken = token
+			r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListAccountScopes, request)
+			return r.GetAccounts(), r.GetNextPageToken(), err
+		}, func(a *iamv1.AccountScopes) []string {
+			tenants := cmp.Or(strings.Join(a.GetTenants(), ","), "-")
+			return []string{"serviceAccount:" + a.GetServiceAccountId(), a.GetName(), strings.Join(a.GetScopes(), ","), tenants}
+		})
+	})
+	cmd.Flags().StringVar(&request.OrganizationId, "organization", "", "list only the accounts of this `ORGANIZATION`; required unless you are an operator")
+	return cmd
+}
+
+func newScopeSetCommand(env *cli.Env) *cobra.Command {
+	request := &iamv1.SetAccountScopesRequest{}
+	cmd := authenticatedCommand(env, &cobra.Command{
+		Use: "set ACCOUNT --may SCOPES", Short: "Replace the scopes and tenants of a service account",
+		Long: `Replace the scopes and tenants of a service account. Its IAM tokens then work wherever a
+server key with these restrictions does. The scope check also allows Authenticate and
+Authorize, for all organizations. Users and groups cannot have scopes, because services
+receive their tokens and could replay them.
+
+Only operators, the owners of the first organization, may do this. Afterwards, only they
+can create credentials for the account or act as it. The command lists the credentials
+that exist already, and the resources that run as the account. Delete those that you do
+not know.`,
+		Example: "  pemba iam scope set serviceAccount:docs --may check,write --tenants docs",
+		Args:    cli.ExactArgs(1),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		if len(request.GetScopes()) == 0 {
+			return errors.New(`--may is missing; name the scopes, or use "pemba iam scope remove"`)
+		}
+		return setScopes(ctx, env.IO, s, args[0], request)
+	})
+	cmd.Flags().StringSliceVar(&request.Scopes, "may", nil, "`SCOPES` of the account: some of check,read,write,schema,watch,tenant,audit")
+	cmd.Flags().StringSliceVar(&request.Tenants, "tenants", nil, "`TENANTS` in which the scopes apply, by name (default none)")
+	return cmd
+}
+
+func newScopeRemoveCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{
+		Use: "remove ACCOUNT", Short: "Take all scopes away from a service account",
+		Example: "  pemba iam scope remove serviceAccount:docs", Args: cli.ExactArgs(1),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		return setScopes(ctx, env.IO, s, args[0], &iamv1.SetAccountScopesRequest{})
+	})
+}
+
+// setScopes sends request for a service account, and prints the account's credentials.
+func setScopes(ctx context.Context, stdio *cli.IO, s *cli.Servers, accountID string, request *iamv1.SetAccountScopesRequest) error {
+	request.ServiceAccountId = accountID
+	reply, err := callMutation(ctx, s, "setting the scopes", newAdmin, iamv1.AdminServiceClient.SetAccountScopes, request)
+	if err != nil || stdio.JSON || len(reply.GetCredentials()) == 0 {
+		return printChange(stdio, reply, err)
+	}
+	var text strings.Builder
+	text.WriteString("These credentials and resources can use the scopes. Delete those that you do not know:\n")
+	for _, r := range reply.GetCredentials() {
+		fmt.Fprintf(&text, "  %s/%s\n", r.GetKind(), r.GetId())
+	}
+	if reply.GetOmittedCount() > 0 {
+		fmt.Fprintf(&text, "  and %d more\n", reply.GetOmittedCount())
+	}
+	_, err = fmt.Fprint(stdio.Out, text.String())
+	return err
+}
