@@ -80,6 +80,9 @@ type SearchPage[Row any] struct {
 
 	// Conditional counts the rows that were left out because the request lacked caveat parameters.
 	Conditional int
+	// Invalid counts the rows that were left out because no tuple can have their ID, for example one
+	// with a space. See tuple.ValidID.
+	Invalid int
 	// Token is the consistency token of the revision at which the rows were checked. It is empty if
 	// there were no rows to check.
 	Token string
@@ -92,7 +95,8 @@ type SearchPage[Row any] struct {
 // checked, and all at the same revision. An allowed row can be missed if one of its r.Through columns
 // disagrees with the stored tuple.
 //
-// Search fails if any row up to the end of the page cannot be decided. It wraps the errors of r.Rows and s.
+// Rows whose ID no tuple can have are left out. Search fails if another row up to the end of the page
+// cannot be decided. It wraps the errors of r.Rows and s.
 func Search[Row any](ctx context.Context, s Searcher, r SearchRequest[Row]) (SearchPage[Row], error) {
 	if r.Rows == nil || r.ID == nil || r.PageSize <= 0 || r.MaxChecks < 0 {
 		return SearchPage[Row]{}, errors.New("search: set Rows, ID and a positive PageSize; MaxChecks must not be negative")
@@ -144,7 +148,9 @@ func Search[Row any](ctx context.Context, s Searcher, r SearchRequest[Row]) (Sea
 			break
 		}
 		// Check all rows at the same revision.
-		r.Consistency = Exactly(page.Token)
+		if page.Token != "" {
+			r.Consistency = Exactly(page.Token)
+		}
 	}
 	return page, nil
 }
@@ -155,24 +161,38 @@ func (r *SearchRequest[Row]) check(ctx context.Context, s Searcher, rows []Row, 
 	if len(rows) == 0 {
 		return 0, nil
 	}
-	batch := BatchRequest{Tenant: r.Tenant, Questions: make([]Question, len(rows)), Contextual: r.Contextual, Consistency: r.Consistency}
+	batch := BatchRequest{Tenant: r.Tenant, Contextual: r.Contextual, Consistency: r.Consistency}
+	isValid := make([]bool, len(rows))
 	for i, row := range rows {
-		batch.Questions[i] = Question{Object: tuple.Object{Type: r.Type, ID: r.ID(row)}, Permission: r.Permission, Subject: r.Subject, Context: r.Context}
+		id := r.ID(row)
+		isValid[i] = tuple.ValidID(id)
+		if isValid[i] {
+			object := tuple.Object{Type: r.Type, ID: id}
+			batch.Questions = append(batch.Questions, Question{Object: object, Permission: r.Permission, Subject: r.Subject, Context: r.Context})
+		}
 	}
-	answer, err := s.BatchCheck(ctx, batch)
-	if err != nil {
-		return 0, fmt.Errorf("check rows: %w", err)
+	var answer BatchAnswer
+	if len(batch.Questions) > 0 {
+		answer, err = s.BatchCheck(ctx, batch)
+		if err != nil {
+			return 0, fmt.Errorf("check rows: %w", err)
+		}
+		page.Token = answer.Token
 	}
-	page.Token = answer.Token
-	for ; used < len(rows) && len(page.Rows) < r.PageSize; used++ {
-		switch result := answer.Results[used]; {
+	for answered := 0; used < len(rows) && len(page.Rows) < r.PageSize; used++ {
+		if !isValid[used] {
+			page.Invalid++
+			continue
+		}
+		switch result := answer.Results[answered]; {
 		case result.Err != nil:
-			return 0, fmt.Errorf("check %s: %w", batch.Questions[used].Object, result.Err)
+			return 0, fmt.Errorf("check %s: %w", batch.Questions[answered].Object, result.Err)
 		case result.Decision == Allowed:
 			page.Rows = append(page.Rows, rows[used])
 		case result.Decision == Conditional:
 			page.Conditional++
 		}
+		answered++
 	}
 	last := rows[used-1]
 	page.Next = &last

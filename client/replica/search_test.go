@@ -148,6 +148,23 @@ func TestSearch_UsesOneView(t *testing.T) {
 	}
 }
 
+func TestSearch_LeavesOutRowsWithInvalidIDs(t *testing.T) {
+	table, tuples := tenRows()
+	w := newWorld(t, tuples...)
+	// The first round reads only invalid rows, and one more follows between the allowed ones.
+	for i, id := range []string{"", "*", "a b", "a#b"} {
+		table[i].id = id
+	}
+	table[8].id, table[8].day, table[9].day = "\xff", 1, 2
+	want := []row{table[7], table[9]}
+	for _, searcher := range []client.Searcher{w.Client, w.open(Config{})} {
+		page, err := client.Search(within(t), searcher, searchIn(table, "ann", client.Latest()))
+		if err != nil || !slices.Equal(page.Rows, want) || page.Invalid != 5 {
+			t.Errorf("got %+v, %v; want the rows %v and 5 invalid ones", page, err, want)
+		}
+	}
+}
+
 func TestSearch_FailsClosed(t *testing.T) {
 	table, tuples := tenRows()
 	w := newWorld(t, append(tuples, "document:d6#viewer@user:ann[adult]")...)

@@ -43,6 +43,8 @@ def search(db, user, size, after=None, max_checks=20_000):
         answer = call("BatchCheck", {"items": items, "consistency": view})
         view, max_checks = {"exactly": answer["token"]}, max_checks - len(rows)
         for after, result in zip(rows, answer["results"]):
+            if result.get("error") and result["error"]["field"].endswith("object.id"):
+                continue  # no tuple can have this ID, so nobody may view the row
             if result.get("error"):
                 raise RuntimeError(result["error"]["message"])
             if result["decision"] == "DECISION_ALLOWED":
