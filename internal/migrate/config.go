@@ -38,6 +38,9 @@ type Reporter interface {
 	// Retrying reports a temporary failure of the source or of the cluster.
 	Retrying(err error)
 
+	// Warning reports a way in which pemba may decide differently from the source.
+	Warning(text string)
+
 	// Unsafe reports that changes of the source are about to be written without a safe order.
 	Unsafe(hazards []bulk.Hazard)
 }

@@ -80,6 +80,9 @@ func (s *spiceDBSource) snapshot(ctx context.Context) (*snapshot, error) {
 	if revision.GetToken() == "" {
 		return nil, fmt.Errorf("%s does not say at which revision it has read the schema; upgrade it", s.addr)
 	}
+	for _, warning := range wildcardWarnings(reply.GetSchemaText()) {
+		s.config.Reporter.Warning(warning)
+	}
 	return &snapshot{
 		id: fmt.Sprintf("spicedb-%.16x", sha256.Sum256([]byte(s.addr))), schema: reply.GetSchemaText(),
 		position: revision.GetToken(), tuples: s.export(ctx, revision),

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"testing"
 	"time"
 
@@ -22,6 +23,7 @@ type silentReporter struct{ following func() }
 func (r silentReporter) NewCounter(string) Counter { return r }
 func (r silentReporter) Following()                { r.following() }
 func (silentReporter) Copied(string, uint64, bool) {}
+func (silentReporter) Warning(string)              {}
 func (silentReporter) Comparing()                  {}
 func (silentReporter) Retrying(error)              {}
 func (silentReporter) Unsafe([]bulk.Hazard)        {}
@@ -86,5 +88,36 @@ func TestFromSpiceDB_AppliesTheLastChangesAfterItsContextEnds(t *testing.T) {
 	result, err := FromSpiceDB(ctx, c, source, "copy", Config{Follow: true, Timeout: time.Minute, Reporter: reporter})
 	if err != nil || result.Changes != 2 || result.Differences != 0 {
 		t.Errorf("got %+v, %v; want 2 changes and no differences", result, err)
+	}
+}
+
+// warningCollector keeps the warnings of a move.
+type warningCollector struct {
+	silentReporter
+	warnings []string
+}
+
+func (c *warningCollector) Warning(text string) { c.warnings = append(c.warnings, text) }
+
+func TestFromSpiceDB_WarnsOfWildcardsOfTypesWithRelations(t *testing.T) {
+	c, source := openSource(t)
+	const schemaText = `definition user {}
+		definition team { relation member: user }
+		definition doc {
+			relation viewer: user | user:* | team:* | team#member
+			relation banned: user:* | team:*
+			permission view = viewer - banned
+		}`
+	if _, err := c.WriteSchema(t.Context(), client.WriteSchemaRequest{Schema: schemaText}); err != nil {
+		t.Fatal(err)
+	}
+	collector := &warningCollector{}
+	if _, err := FromSpiceDB(t.Context(), c, source, "copy", Config{Timeout: time.Minute, Reporter: collector}); err != nil {
+		t.Fatal(err)
+	}
+	const difference = " accepts team:*, which SpiceDB also matches with a subject such as team:ID#member, and pemba does not; checks of such subjects "
+	want := []string{"doc#viewer" + difference + "may be denied", "doc#banned" + difference + "may escape a ban, and be allowed"}
+	if !slices.Equal(collector.warnings, want) {
+		t.Errorf("got the warnings %q, want %q", collector.warnings, want)
 	}
 }

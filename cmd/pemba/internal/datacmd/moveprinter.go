@@ -37,6 +37,8 @@ func (p *movePrinter) Retrying(err error) {
 	fmt.Fprintf(p.stdio.Err, "warning: %s; trying again\n", cli.FormatError(p.client.WrapError(err)))
 }
 
+func (p *movePrinter) Warning(text string) { fmt.Fprintln(p.stdio.Err, "warning: "+text) }
+
 func (p *movePrinter) Unsafe(hazards []bulk.Hazard) { cli.WarnOfHazards(p.stdio, hazards...) }
 
 // finish prints the result of a move, or explains its error. It returns the error of the command, which
