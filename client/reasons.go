@@ -399,9 +399,14 @@ const (
 	// ReasonTooManyMatches has the code INVALID_ARGUMENT. The filter of a deletion matches more
 	// tuples than its limit. Raise the limit, or allow partial deletions.
 	ReasonTooManyMatches Reason = "TOO_MANY_MATCHES"
-	// ReasonNotAtomic has the code INVALID_ARGUMENT. A deletion with preconditions does not fit
-	// into one write. Narrow the filter, or omit the preconditions.
+	// ReasonNotAtomic has the code INVALID_ARGUMENT. A deletion needs several writes, and would
+	// delete a tuple that one of its preconditions requires. Narrow the filter, or require another
+	// tuple.
 	ReasonNotAtomic Reason = "NOT_ATOMIC"
+	// ReasonPartlyDeleted has the code FAILED_PRECONDITION. A deletion with preconditions has
+	// failed after its first write. The metadata has the number of deleted tuples and the cause.
+	// Repeat the deletion to delete the rest.
+	ReasonPartlyDeleted Reason = "PARTLY_DELETED"
 	// ReasonConflict has the code ABORTED. Tuples that match the filter of a deletion kept being
 	// written, so nothing was deleted. Try again later.
 	ReasonConflict Reason = "CONFLICT"

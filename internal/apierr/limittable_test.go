@@ -129,7 +129,7 @@ var limitSections = []struct {
 		{"filters in a reflection of the schema", "{internal/api/spicedb.maxSchemaFilters}", fixed, TooMany},
 		{"levels in the tree of an expansion", "{internal/api/spicedb.maxLevels}", fixed, DepthLimit},
 		{"nodes in the tree of an expansion", "{internal/api/spicedb.maxTreeNodes}", fixed, NodesLimit},
-		{"an expansion, a reflection of the schema, or a wildcard with its excluded subjects",
+		{"an expansion, a reflection or comparison of the schema, or a wildcard with its excluded subjects",
 			"{bytes internal/api/spicedb.maxMessageBytes}", fixed, ResponseTooLarge},
 	}},
 	{"OpenFGA's API and AuthZEN", "Clients see OpenFGA's [error codes](../openfga.md#errors). Over gRPC, the details have the reason.", []limit{

@@ -397,9 +397,13 @@ const (
 	// TooManyMatches has the code INVALID_ARGUMENT. The filter of a deletion matches more tuples
 	// than its limit. Raise the limit, or allow partial deletions.
 	TooManyMatches Reason = "TOO_MANY_MATCHES"
-	// NotAtomic has the code INVALID_ARGUMENT. A deletion with preconditions does not fit into one
-	// write. Narrow the filter, or omit the preconditions.
+	// NotAtomic has the code INVALID_ARGUMENT. A deletion needs several writes, and would delete a
+	// tuple that one of its preconditions requires. Narrow the filter, or require another tuple.
 	NotAtomic Reason = "NOT_ATOMIC"
+	// PartlyDeleted has the code FAILED_PRECONDITION. A deletion with preconditions has failed
+	// after its first write. The metadata has the number of deleted tuples and the cause. Repeat
+	// the deletion to delete the rest.
+	PartlyDeleted Reason = "PARTLY_DELETED"
 	// Conflict has the code ABORTED. Tuples that match the filter of a deletion kept being written,
 	// so nothing was deleted. Try again later.
 	Conflict Reason = "CONFLICT"

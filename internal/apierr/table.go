@@ -266,7 +266,10 @@ var sections = []Section{
 		{"TOO_MANY_MATCHES", CodeInvalidArgument,
 			"The filter of a deletion matches more tuples than its limit. Raise the limit, or allow partial deletions."},
 		{"NOT_ATOMIC", CodeInvalidArgument,
-			"A deletion with preconditions does not fit into one write. Narrow the filter, or omit the preconditions."},
+			"A deletion needs several writes, and would delete a tuple that one of its preconditions requires. Narrow the filter, or require another tuple."},
+		{"PARTLY_DELETED", CodeFailedPrecondition,
+			"A deletion with preconditions has failed after its first write. The metadata has the number of deleted tuples and the cause. " +
+				"Repeat the deletion to delete the rest."},
 		{"CONFLICT", CodeAborted,
 			"Tuples that match the filter of a deletion kept being written, so nothing was deleted. Try again later."},
 		{"MISSING_CONTEXT", CodeInvalidArgument,

@@ -1,6 +1,7 @@
 package authz
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -28,6 +29,7 @@ func TestDeleteMatching_WithLimitAndPreconditions(t *testing.T) {
 	ban := tuple.Filter{Type: "doc", ID: "b", Relation: "banned"}
 	holds, fails := []Precondition{{Kind: TuplesMatch, Filter: ban}}, []Precondition{{Kind: TuplesAbsent, Filter: ban}}
 	four := tuple.Filter{IDPrefix: "a"}
+	deleted := []Precondition{{Kind: TuplesMatch, Filter: tuple.Filter{Type: "doc", ID: "a2"}}}
 	for i, c := range []struct {
 		request  DeleteMatchingRequest
 		deleted  int
@@ -38,7 +40,10 @@ func TestDeleteMatching_WithLimitAndPreconditions(t *testing.T) {
 		{DeleteMatchingRequest{Filter: four, Limit: 4, Strict: true}, 4, true, ""},
 		{DeleteMatchingRequest{Filter: four, Limit: 3, Preconditions: holds}, 3, false, ""},
 		{DeleteMatchingRequest{Filter: four, Limit: 3, Preconditions: fails}, 0, false, "PRECONDITION_FAILED"},
-		{DeleteMatchingRequest{Filter: four, Preconditions: holds}, 0, false, "NOT_ATOMIC"},
+		{DeleteMatchingRequest{Filter: four, Preconditions: holds}, 4, true, ""},
+		{DeleteMatchingRequest{Filter: four, Preconditions: fails}, 0, false, "PRECONDITION_FAILED"},
+		{DeleteMatchingRequest{Filter: four, Preconditions: deleted}, 0, false, "NOT_ATOMIC"},
+		{DeleteMatchingRequest{Filter: tuple.Filter{ID: "a2"}, Preconditions: deleted}, 1, true, ""},
 		{DeleteMatchingRequest{Filter: tuple.Filter{ID: "a1"}, Preconditions: holds}, 3, true, ""},
 		{DeleteMatchingRequest{Filter: tuple.Filter{ID: "none"}, Preconditions: fails}, 0, false, "PRECONDITION_FAILED"},
 		{DeleteMatchingRequest{Filter: four, Limit: 1, Preconditions: []Precondition{{Kind: TuplesMatch, Filter: four}}}, 0, false, "INVALID_FIELD"},
@@ -50,6 +55,22 @@ func TestDeleteMatching_WithLimitAndPreconditions(t *testing.T) {
 		if reason != c.reason || int(got.Deleted) != c.deleted || got.Complete != c.complete || len(w.all()) != 5-c.deleted {
 			t.Errorf("%d: %+v, %q; left are %v", i, got, reason, w.all())
 		}
+	}
+}
+
+func TestDeleteMatching_StopsWhenItLosesItsLock(t *testing.T) {
+	w := newWorld(t)
+	deleteAtOnce(t, 3)
+	w.touch("doc:a#viewer@user:1", "doc:a#viewer@user:2", "doc:a#viewer@user:3", "doc:a#viewer@user:4")
+	unlocked := Precondition{Kind: TuplesAbsent, Filter: tuple.Filter{Type: "doc", ID: "lock"}}
+	request := DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc", ID: "a"}, Preconditions: []Precondition{unlocked}}
+	err := w.DeleteMatching(t.Context(), ann, request, func(Deletion) error {
+		w.touch("doc:lock#viewer@user:other")
+		return nil
+	})
+	e, ok := errors.AsType[*Error](err)
+	if !ok || e.Reason != "PARTLY_DELETED" || e.Metadata["deleted"] != "3" || e.Metadata["cause"] != "PRECONDITION_FAILED" || len(w.all()) != 2 {
+		t.Errorf("got %#v with %v left; want PARTLY_DELETED after 3 tuples", err, w.all())
 	}
 }
 
