@@ -257,24 +257,22 @@ func (t TypeRestriction) withoutPositions() TypeRestriction {
 	return t
 }
 
+// TypesOnlyIn returns the subject types that the relation a accepts and b does not. They may belong to
+// different schemas.
+func TypesOnlyIn(a, b *Relation) []TypeRestriction {
+	inB := map[TypeRestriction]bool{}
+	for _, t := range b.Types {
+		inB[t.withoutPositions()] = true
+	}
+	return slices.DeleteFunc(slices.Clone(a.Types), func(t TypeRestriction) bool { return inB[t.withoutPositions()] })
+}
+
 // kindsOf compares the subject types that two versions of a relation accept.
 func (d *differ) kindsOf(old, new *Relation) kindChange {
-	inOld, inNew := map[TypeRestriction]bool{}, map[TypeRestriction]bool{}
-	for _, t := range old.Types {
-		inOld[t.withoutPositions()] = true
-	}
-	var k kindChange
-	for _, t := range new.Types {
-		inNew[t.withoutPositions()] = true
-		if !inOld[t.withoutPositions()] {
-			k.added = append(k.added, t)
-		} else if t.Caveat != "" && !d.sameCaveat(t.Caveat) {
+	k := kindChange{added: TypesOnlyIn(new, old), removed: TypesOnlyIn(old, new)}
+	for _, t := range TypesOnlyIn(new, &Relation{Types: k.added}) {
+		if t.Caveat != "" && !d.sameCaveat(t.Caveat) {
 			k.caveatChanged = append(k.caveatChanged, t)
-		}
-	}
-	for _, t := range old.Types {
-		if !inNew[t.withoutPositions()] {
-			k.removed = append(k.removed, t)
 		}
 	}
 	return k
@@ -303,7 +301,13 @@ func (d *differ) compareCaveats() {
 // order of parameters, white space and comments.
 func (d *differ) sameCaveat(name string) bool {
 	a, b := d.old.caveats[name], d.new.caveats[name]
-	return a.OpenFGA == b.OpenFGA && maps.Equal(paramTypes(a), paramTypes(b)) && slices.Equal(celTokens(a.Body), celTokens(b.Body))
+	return maps.Equal(paramTypes(a), paramTypes(b)) && a.HasSameBody(b)
+}
+
+// HasSameBody reports whether two caveats have the same dialect and, except for white space and comments,
+// the same expression.
+func (c *Caveat) HasSameBody(other *Caveat) bool {
+	return c.OpenFGA == other.OpenFGA && slices.Equal(celTokens(c.Body), celTokens(other.Body))
 }
 
 func paramTypes(c *Caveat) map[string]string {

@@ -54,6 +54,7 @@ const (
 
 // Dependencies records which tuples can give or take away which permissions. It is immutable.
 type Dependencies struct {
+	schema       *Schema
 	uses, usedBy map[vertex][]dependency
 	polarity     map[vertex]Polarity
 	// checked lists the vertices that applications are assumed to check. These are all permissions,
@@ -81,7 +82,7 @@ type dependency struct {
 func NewDependencies(s *Schema) *Dependencies { return newDependencies(pace.Unpaced(), s) }
 
 func newDependencies(pacer *pace.Pacer, s *Schema) *Dependencies {
-	d := &Dependencies{uses: map[vertex][]dependency{}, usedBy: map[vertex][]dependency{}}
+	d := &Dependencies{schema: s, uses: map[vertex][]dependency{}, usedBy: map[vertex][]dependency{}}
 	permissions := map[vertex]Polarity{}
 	var relations []vertex
 	for _, def := range s.Definitions {

@@ -56,6 +56,33 @@ func (s *experimentalServer) ExperimentalReflectSchema(
 	}, reply)
 }
 
+func (s *experimentalServer) ExperimentalDiffSchema(
+	ctx context.Context, r *v1.ExperimentalDiffSchemaRequest,
+) (*v1.ExperimentalDiffSchemaResponse, error) {
+	reply := &v1.ExperimentalDiffSchemaResponse{}
+	return reply, forward(r, &v1.DiffSchemaRequest{}, func(r *v1.DiffSchemaRequest) (*v1.DiffSchemaResponse, error) {
+		return s.schemas.DiffSchema(ctx, r)
+	}, reply)
+}
+
+func (s *experimentalServer) ExperimentalComputablePermissions(
+	ctx context.Context, r *v1.ExperimentalComputablePermissionsRequest,
+) (*v1.ExperimentalComputablePermissionsResponse, error) {
+	reply := &v1.ExperimentalComputablePermissionsResponse{}
+	return reply, forward(r, &v1.ComputablePermissionsRequest{}, func(r *v1.ComputablePermissionsRequest) (*v1.ComputablePermissionsResponse, error) {
+		return s.schemas.ComputablePermissions(ctx, r)
+	}, reply)
+}
+
+func (s *experimentalServer) ExperimentalDependentRelations(
+	ctx context.Context, r *v1.ExperimentalDependentRelationsRequest,
+) (*v1.ExperimentalDependentRelationsResponse, error) {
+	reply := &v1.ExperimentalDependentRelationsResponse{}
+	return reply, forward(r, &v1.DependentRelationsRequest{}, func(r *v1.DependentRelationsRequest) (*v1.DependentRelationsResponse, error) {
+		return s.schemas.DependentRelations(ctx, r)
+	}, reply)
+}
+
 func (s *experimentalServer) BulkExportRelationships(
 	r *v1.BulkExportRelationshipsRequest, stream grpc.ServerStreamingServer[v1.BulkExportRelationshipsResponse],
 ) error {

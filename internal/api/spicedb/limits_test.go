@@ -195,7 +195,7 @@ func TestLimits_OfTracesAndTrees(t *testing.T) {
 	}
 	acceptedByClients(t, harness.Must(expand("26"))) // 20 documents with 2 levels each
 	_, err := expand("25")
-	wantError(t, err, codes.ResourceExhausted, "MAXIMUM_DEPTH_EXCEEDED")
+	wantError(t, err, codes.FailedPrecondition, "MAXIMUM_DEPTH_EXCEEDED")
 
 	// Each document doubles the tree.
 	var diamonds string

@@ -49,16 +49,21 @@ func (s *schemaServer) WriteSchema(ctx context.Context, r *v1.WriteSchemaRequest
 	return &v1.WriteSchemaResponse{WrittenAt: &v1.ZedToken{Token: token}}, nil
 }
 
+// evaluator returns an evaluator for the caller's tenant, at the requested consistency.
+func (s *schemaServer) evaluator(ctx context.Context, requested *v1.Consistency) (authz.Evaluator, error) {
+	tenant, consistency, err := s.tenantAndConsistency(ctx, requested)
+	if err != nil {
+		return authz.Evaluator{}, err
+	}
+	return s.service.Evaluator(ctx, tenant, authz.ModelSelector{}, consistency)
+}
+
 func (s *schemaServer) ReflectSchema(ctx context.Context, r *v1.ReflectSchemaRequest) (*v1.ReflectSchemaResponse, error) {
 	filters := schemaFilters(r.GetOptionalFilters())
 	if err := filters.validate(); err != nil {
 		return nil, err
 	}
-	tenant, consistency, err := s.tenantAndConsistency(ctx, r.GetConsistency())
-	if err != nil {
-		return nil, err
-	}
-	evaluator, err := s.service.Evaluator(ctx, tenant, authz.ModelSelector{}, consistency)
+	evaluator, err := s.evaluator(ctx, r.GetConsistency())
 	if err != nil {
 		return nil, schemaNotFound(err)
 	}
@@ -136,16 +141,22 @@ func (fs schemaFilters) selectsMember(name string, field func(*v1.ReflectionSche
 func reflectDefinition(d *schema.Definition, filters schemaFilters) *v1.ReflectionDefinition {
 	out := &v1.ReflectionDefinition{Name: d.Name, Comment: strings.Join(d.Doc, "\n")}
 	for _, r := range d.Relations {
-		comment := strings.Join(r.Doc, "\n")
 		switch {
 		case r.IsPermission() && filters.selectsMember(r.Name, (*v1.ReflectionSchemaFilter).GetOptionalPermissionNameFilter):
-			out.Permissions = append(out.Permissions, &v1.ReflectionPermission{Name: r.Name, Comment: comment, ParentDefinitionName: d.Name})
+			out.Permissions = append(out.Permissions, reflectPermission(d.Name, r))
 		case !r.IsPermission() && filters.selectsMember(r.Name, (*v1.ReflectionSchemaFilter).GetOptionalRelationNameFilter):
-			out.Relations = append(out.Relations,
-				&v1.ReflectionRelation{Name: r.Name, Comment: comment, ParentDefinitionName: d.Name, SubjectTypes: reflectTypes(r.Types)})
+			out.Relations = append(out.Relations, reflectRelation(d.Name, r))
 		}
 	}
 	return out
+}
+
+func reflectPermission(typ string, r *schema.Relation) *v1.ReflectionPermission {
+	return &v1.ReflectionPermission{Name: r.Name, Comment: strings.Join(r.Doc, "\n"), ParentDefinitionName: typ}
+}
+
+func reflectRelation(typ string, r *schema.Relation) *v1.ReflectionRelation {
+	return &v1.ReflectionRelation{Name: r.Name, Comment: strings.Join(r.Doc, "\n"), ParentDefinitionName: typ, SubjectTypes: reflectTypes(r.Types)}
 }
 
 func reflectTypes(types []schema.TypeRestriction) (out []*v1.ReflectionTypeReference) {

@@ -74,9 +74,9 @@ var (
 		"ReadSchema":            rule(guard.KindCheck, authz.ScopeRead),
 		"ReflectSchema":         rule(guard.KindRead, authz.ScopeRead),
 		"WriteSchema":           rule(guard.KindWrite, authz.ScopeSchema),
-		"DiffSchema":            rule(guard.KindCheck, authz.ScopeRead),
-		"ComputablePermissions": rule(guard.KindCheck, authz.ScopeRead),
-		"DependentRelations":    rule(guard.KindCheck, authz.ScopeRead),
+		"DiffSchema":            rule(guard.KindRead, authz.ScopeRead),
+		"ComputablePermissions": rule(guard.KindRead, authz.ScopeRead),
+		"DependentRelations":    rule(guard.KindRead, authz.ScopeRead),
 	}
 
 	watchRules = guard.Rules{"Watch": rule(guard.KindLongStream, authz.ScopeWatch)}

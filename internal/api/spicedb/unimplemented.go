@@ -18,39 +18,7 @@ func unimplemented(feature, alternative string) error {
 	return cmp.Or(detailed, st).Err()
 }
 
-var (
-	errNoDiff         = unimplemented("DiffSchema", `use "pemba schema diff"`)
-	errNoDependencies = unimplemented("ComputablePermissions and DependentRelations", "read the schema instead")
-	errNoCounters     = unimplemented("relationship counters", "count the results of ExportBulkRelationships")
-)
-
-func (*schemaServer) DiffSchema(context.Context, *v1.DiffSchemaRequest) (*v1.DiffSchemaResponse, error) {
-	return nil, errNoDiff
-}
-
-func (*schemaServer) ComputablePermissions(context.Context, *v1.ComputablePermissionsRequest) (*v1.ComputablePermissionsResponse, error) {
-	return nil, errNoDependencies
-}
-
-func (*schemaServer) DependentRelations(context.Context, *v1.DependentRelationsRequest) (*v1.DependentRelationsResponse, error) {
-	return nil, errNoDependencies
-}
-
-func (*experimentalServer) ExperimentalDiffSchema(context.Context, *v1.ExperimentalDiffSchemaRequest) (*v1.ExperimentalDiffSchemaResponse, error) {
-	return nil, errNoDiff
-}
-
-func (*experimentalServer) ExperimentalComputablePermissions(
-	context.Context, *v1.ExperimentalComputablePermissionsRequest,
-) (*v1.ExperimentalComputablePermissionsResponse, error) {
-	return nil, errNoDependencies
-}
-
-func (*experimentalServer) ExperimentalDependentRelations(
-	context.Context, *v1.ExperimentalDependentRelationsRequest,
-) (*v1.ExperimentalDependentRelationsResponse, error) {
-	return nil, errNoDependencies
-}
+var errNoCounters = unimplemented("relationship counters", "count the results of ExportBulkRelationships")
 
 func (*experimentalServer) ExperimentalCountRelationships(
 	context.Context, *v1.ExperimentalCountRelationshipsRequest,

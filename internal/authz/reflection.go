@@ -1,0 +1,104 @@
+package authz
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/store"
+)
+
+// A SchemaComparison holds two schemas and their differences. Nobody may change them.
+type SchemaComparison struct {
+	// Old is the schema in force. It is empty if the tenant has none.
+	Old, New *schema.Schema
+	Changes  []Change
+	// Token is the consistency token of the view that has Old.
+	Token string
+}
+
+// CompareSchema compares the schema in force with the one in source, and passes the result to visit. Unlike
+// DiffSchema, it reads no tuples. The memory of the new schema is reserved only until visit returns.
+func (s *Service) CompareSchema(ctx context.Context, tenant, source string, c Consistency, visit func(*SchemaComparison) error) error {
+	v, err := s.view(ctx, tenant, c)
+	if err != nil {
+		return err
+	}
+	comparison := &SchemaComparison{Old: &schema.Schema{}, Token: s.token(v)}
+	if _, _, hasSchema := v.Record(store.SchemaRecord); hasSchema {
+		current, _, err := s.graphOf(ctx, v)
+		if err != nil {
+			return err
+		}
+		comparison.Old = current.Schema()
+	}
+	compiled, err := s.compileStandalone(ctx, source, schema.MaxSource)
+	if err != nil {
+		return err
+	}
+	defer compiled.release()
+	comparison.New = compiled.graph.Schema()
+	t := &task{scheduler: s.scheduler}
+	comparison.Changes, err = schema.Diff(t.pauser(ctx), comparison.Old, comparison.New)
+	t.release()
+	if err != nil {
+		return contextError(err)
+	}
+	return visit(comparison)
+}
+
+// Inputs returns the relations and permissions from which a permission is computed. See schema.Dependencies.Inputs.
+// Errors have type *Error.
+func (ev *Evaluator) Inputs(ctx context.Context, typ, permission string) ([]schema.Reference, error) {
+	r, err := ev.relation(typ, permission)
+	if err != nil {
+		return nil, err
+	}
+	if r.Rewrite == nil {
+		return nil, &Error{Reason: apierr.InvalidField, Field: "permission", Value: permission,
+			Message: fmt.Sprintf("%s#%s is not a permission", typ, permission), Fix: "name a permission instead of a relation"}
+	}
+	return ev.references(ctx, (*schema.Dependencies).Inputs, typ, permission)
+}
+
+// Dependents returns the relations and permissions that depend on a relation or permission. If name is
+// empty, it returns those that depend on a subject of the type. Errors have type *Error.
+func (ev *Evaluator) Dependents(ctx context.Context, typ, name string) ([]schema.Reference, error) {
+	if name != "" || ev.Schema().Definition(typ) == nil {
+		if _, err := ev.relation(typ, name); err != nil {
+			return nil, err
+		}
+	}
+	return ev.references(ctx, (*schema.Dependencies).Dependents, typ, name)
+}
+
+// relation returns a relation or permission of the schema, or the error for an unknown name.
+func (ev *Evaluator) relation(typ, name string) (*schema.Relation, error) {
+	d := ev.Schema().Definition(typ)
+	if d == nil {
+		return nil, unknownError(&schema.UnknownError{Field: "type", Value: typ, Hint: ev.Schema().SuggestType(typ)})
+	}
+	r := d.Relation(name)
+	if r == nil {
+		return nil, unknownError(&schema.UnknownError{Field: "relation", Value: name, Type: typ, Hint: d.SuggestRelation(name)})
+	}
+	return r, nil
+}
+
+// A referenceSearch is the method Inputs or Dependents of schema.Dependencies.
+type referenceSearch func(d *schema.Dependencies, pause schema.Pauser, typ, name string) ([]schema.Reference, error)
+
+// references runs a search under the scheduler.
+func (ev *Evaluator) references(ctx context.Context, search referenceSearch, typ, name string) ([]schema.Reference, error) {
+	if err := ev.service.prepareDependencies(ctx, ev.graph); err != nil {
+		return nil, contextError(err)
+	}
+	t := &task{scheduler: ev.service.scheduler}
+	defer t.release()
+	found, err := search(ev.graph.Dependencies(), t.pauser(ctx), typ, name)
+	if err != nil {
+		return nil, contextError(err)
+	}
+	return found, nil
+}
