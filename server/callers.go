@@ -158,10 +158,11 @@ func (c *callers) findByIDToken(ctx context.Context, table *callerTable, token s
 	if err != nil {
 		return guard.Caller{}, err
 	}
-	if len(claims.Subject) > maxSubject || strings.ContainsFunc(claims.Subject, func(r rune) bool { return !unicode.IsPrint(r) }) {
-		return guard.Caller{}, invalidIDToken(errors.New("its subject is not a name of up to 255 printable characters"))
+	name := c.tokens.config.callerName(claims)
+	if len(name) > maxSubject || strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsPrint(r) }) {
+		return guard.Caller{}, invalidIDToken(errors.New("its subject or name is not a text of up to 255 printable characters"))
 	}
-	client := guard.Caller{Name: "oidc:" + claims.Subject, Credential: guard.CredentialIDToken, Expires: claims.Expiry}
+	client := guard.Caller{Name: "oidc:" + name, Credential: guard.CredentialIDToken, Expires: claims.Expiry}
 	// The first line that matches decides, also if it refuses the token: a later one may allow more.
 	var line callerLine
 	var unverified error
@@ -184,7 +185,7 @@ func (c *callers) findByIDToken(ctx context.Context, table *callerTable, token s
 	case unverified != nil:
 		return client, invalidIDToken(errors.Unwrap(unverified))
 	case line.rights == nil:
-		return client, unlistedCallerError("the ID token of", claims.Subject, "oidc:CLAIM=VALUE")
+		return client, unlistedCallerError("the ID token of", name, "oidc:CLAIM=VALUE")
 	}
 	client.Rights = line.rights
 	return client, nil

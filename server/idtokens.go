@@ -6,10 +6,14 @@ import (
 	"fmt"
 	"log/slog"
 	"net/url"
+	"os"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/api/console"
+	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/oidc"
@@ -22,12 +26,21 @@ type OIDCConfig struct {
 	// Issuer is the URL of the issuer. It may have a private address.
 	Issuer string
 
-	// Audience must be one of the token's audiences.
+	// Audience must be one of the token's audiences. It is also the OAuth client ID with which people
+	// sign in to the console.
 	Audience string
 
 	// Clients lists the OAuth client IDs to which a token may have been issued. Audience is always
 	// accepted as a client ID.
 	Clients []string
+
+	// ClientSecretFile names a file with the secret of the console's client. By default, that is a
+	// public client.
+	ClientSecretFile string
+
+	// NameClaim is the claim that names a caller in the audit trail, such as "email". If it is empty,
+	// or a token has no verified text in that claim, the token's subject is the name.
+	NameClaim string
 }
 
 // maxTokenBytes returns the size of the largest ID token that clients may send.
@@ -42,6 +55,9 @@ func (c *OIDCConfig) validate(keysFile string) error {
 	if c.Issuer == "" && c.Audience == "" {
 		if len(c.Clients) > 0 {
 			return errors.New("--oidc-clients requires --oidc-issuer and --oidc-audience")
+		}
+		if c.ClientSecretFile != "" || c.NameClaim != "" {
+			return errors.New("--oidc-client-secret-file and --oidc-name-claim require --oidc-issuer and --oidc-audience")
 		}
 		return nil
 	}
@@ -58,7 +74,37 @@ func (c *OIDCConfig) validate(keysFile string) error {
 	if err != nil || u.Host == "" || u.Scheme != "https" && !(u.Scheme == "http" && system.IsLoopback(u.Hostname())) {
 		return fmt.Errorf("--oidc-issuer %q: expected an https URL, for example https://login.example.com", c.Issuer)
 	}
-	return nil
+	_, err = c.consoleClient()
+	return err
+}
+
+// consoleClient returns the OAuth client of the console. It reads the file with the secret.
+func (c *OIDCConfig) consoleClient() (oidc.Client, error) {
+	if c.ClientSecretFile == "" {
+		return oidc.Client{ID: c.Audience}, nil
+	}
+	text, err := os.ReadFile(c.ClientSecretFile)
+	if err != nil {
+		return oidc.Client{}, fmt.Errorf("--oidc-client-secret-file: %w", err)
+	}
+	secret := strings.TrimSpace(string(text))
+	if secret == "" {
+		return oidc.Client{}, fmt.Errorf("--oidc-client-secret-file: %s is empty", c.ClientSecretFile)
+	}
+	return oidc.Client{ID: c.Audience, Secret: secret}, nil
+}
+
+// callerName returns the name of the caller whose token has these claims, without the prefix "oidc:".
+func (c *OIDCConfig) callerName(claims *oidc.Claims) string {
+	if c.NameClaim == "" {
+		return claims.Subject
+	}
+	value, err := claims.Lookup(c.NameClaim)
+	name, _ := value.(string) // Other values are no names.
+	if err != nil || name == "" {
+		return claims.Subject
+	}
+	return name
 }
 
 // idTokens verifies ID tokens. Verification takes much longer than a permission check, so valid
@@ -110,6 +156,17 @@ func newIDTokens(log *slog.Logger, c OIDCConfig) *idTokens {
 	config.TokenTime = func() time.Time { return t.now() }
 	t.verifier = oidc.New(config)
 	return t
+}
+
+// registerSignIn lets people sign in to the console at the issuer.
+func (t *idTokens) registerSignIn(server *guard.Server) error {
+	client, err := t.config.consoleClient()
+	if err != nil {
+		return err
+	}
+	signIn := &console.SignIn{Issuer: t.config.Issuer, Verifier: t.verifier, Client: client, Log: t.log}
+	signIn.Register(server)
+	return nil
 }
 
 // verify verifies token and returns its claims. The claims are shared and must not be modified.

@@ -407,6 +407,11 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 	openfga.Register(guardServer, openfga.Config{Service: service, ListLimit: c.OpenFGAListLimit})
 	authzen.Register(guardServer, authzen.Config{Service: service, PublicURL: c.publicURL()})
 	console.Register(guardServer)
+	if c.OIDC.Issuer != "" {
+		if err := s.callers.tokens.registerSignIn(guardServer); err != nil {
+			return err
+		}
+	}
 	if c.Playground != nil {
 		c.Playground.Register(guardServer, service)
 	}

@@ -3,19 +3,18 @@ package authz
 import (
 	"cmp"
 	"context"
-	"slices"
-	"strings"
 
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// A CompleteRequest asks for the objects whose ID begins with Prefix.
+// A CompleteRequest asks for the objects whose ID matches Query.
 type CompleteRequest struct {
 	Tenant string
 	// Type limits the search to one object type. By default it covers all types of the schema.
-	Type   string
-	Prefix string
+	Type string
+	// Query has up to maxQueryWords words, separated by spaces. An ID must contain all of them, in any case.
+	Query string
 	// Limit is the maximum number of objects. It must be at least 1.
 	Limit       int
 	Consistency Consistency
@@ -26,7 +25,7 @@ type CompleteRequest struct {
 
 // A Completion lists objects that occur in a stored tuple, as its object or as its subject.
 type Completion struct {
-	// Objects is sorted by ID and then by type.
+	// Objects holds the best matches, sorted by matchRank, ID and type.
 	Objects []tuple.Object
 	// HasMore reports that more objects match than the limit allows.
 	HasMore bool
@@ -35,16 +34,23 @@ type Completion struct {
 	Token       string
 }
 
-// maxCompleteVersions limits the tuple versions that one completion reads. The store has no index
-// of prefixes, which would cost every tenant memory for a feature that only interactive users need.
-const maxCompleteVersions = 1 << 22
+const (
+	// maxCompleteVersions limits the tuple versions that one completion reads. The store has no index
+	// of texts, which would cost every tenant memory for a feature that only interactive users need.
+	maxCompleteVersions = 1 << 22
+	// bytesPerVersion is the number of bytes of an ID whose comparison counts as reading one more version.
+	bytesPerVersion = 32
+	// versionsPerRead is the number of scanned tuple versions that are charged as one tuple read.
+	versionsPerRead = 16
+)
 
-// versionsPerRead is the number of scanned tuple versions that are charged as one tuple read.
-const versionsPerRead = 16
-
-// CompleteID returns objects whose ID begins with r.Prefix. It looks for exact matches first, so
-// they are found even if the search for longer IDs is cut short.
+// CompleteID returns the objects whose IDs match r.Query best. It looks up the IDs that equal the
+// query first, so they are found even if the search for others is cut short.
 func (s *Service) CompleteID(ctx context.Context, r CompleteRequest) (*Completion, error) {
+	matches, err := newIDMatches(r.Query, r.Limit)
+	if err != nil {
+		return nil, err
+	}
 	v, err := s.view(ctx, r.Tenant, r.Consistency)
 	if err != nil {
 		return nil, err
@@ -64,22 +70,21 @@ func (s *Service) CompleteID(ctx context.Context, r CompleteRequest) (*Completio
 	out := &Completion{Token: s.token(v)}
 	versions := 0
 	defer func() { spendReads(ctx, versions/versionsPerRead) }()
-	add := func(o tuple.Object) {
-		out.HasMore = len(out.Objects) == r.Limit
-		if !out.HasMore {
-			out.Objects = append(out.Objects, o)
+	// spend counts the work of n versions, and reports whether the search may continue.
+	spend := func(n int) bool {
+		if err != nil || out.IsTruncated {
+			return false
 		}
-	}
-	keepGoing := func() bool {
-		versions += store.ScanStep
-		err = t.Pause(ctx)
-		if !out.HasMore && versions >= cmp.Or(r.maxVersions, maxCompleteVersions) {
-			out.IsTruncated = true
+		versions += n
+		if versions%store.ScanStep < n {
+			err = t.Pause(ctx)
+			out.IsTruncated = versions >= cmp.Or(r.maxVersions, maxCompleteVersions)
 		}
-		return err == nil && !out.HasMore && !out.IsTruncated
+		return err == nil && !out.IsTruncated
 	}
+	keepGoing := func() bool { return spend(store.ScanStep) }
 
-	// Collect the types to search, and the objects whose ID equals the prefix.
+	// Collect the types to search, and the objects whose ID equals the query.
 	var names []string
 	var types []store.Sym
 	for _, d := range g.Schema().Definitions {
@@ -88,21 +93,25 @@ func (s *Service) CompleteID(ctx context.Context, r CompleteRequest) (*Completio
 		}
 		names = append(names, d.Name)
 		types = append(types, v.Symbols().Lookup(d.Name))
-		if o := (tuple.Object{Type: d.Name, ID: r.Prefix}); tuple.ValidID(o.ID) && o.ID != tuple.Wildcard && isNamed(v, o, keepGoing) {
-			add(o)
+		if o := (tuple.Object{Type: d.Name, ID: r.Query}); tuple.ValidID(o.ID) && isNamed(v, o, keepGoing) {
+			matches.consider(o)
 		}
 	}
 
-	// Scan for longer IDs.
+	// Scan for the other IDs.
 	v.Objects(types, keepGoing, func(typ int, n store.ObjectID) {
-		if _, id := v.ObjectName(n); len(id) > len(r.Prefix) && strings.HasPrefix(id, r.Prefix) {
-			add(tuple.Object{Type: names[typ], ID: id})
+		_, id := v.ObjectName(n)
+		if id != r.Query && spend(len(id)/bytesPerVersion) {
+			matches.consider(tuple.Object{Type: names[typ], ID: id})
 		}
 	})
 	if err != nil {
 		return nil, contextError(err)
 	}
-	slices.SortFunc(out.Objects, func(a, b tuple.Object) int { return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Type, b.Type)) })
+	for _, m := range matches.best {
+		out.Objects = append(out.Objects, m.object)
+	}
+	out.HasMore = matches.hasMore
 	return out, nil
 }
 

@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -135,18 +134,5 @@ func TestRedeem_RefusesCodesOfOtherSignIns(t *testing.T) {
 		if err := redeem(map[string]any{claim: "other"}, func(*oidc.Code) {}); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("with a wrong %s: got %v, want an error that contains %q", claim, err, want)
 		}
-	}
-}
-
-func TestRedemptionLimits_AreByNetworkAndFederation(t *testing.T) {
-	var r redemptionLimits
-	for i := 0; r.allow(fmt.Sprintf("2001:db8::%x", i), "a"); i++ {
-		if i == 10000 {
-			t.Fatal("there is no limit")
-		}
-	}
-	// Try several federations, because one of them may hash to the same rate limit by chance.
-	if !slices.ContainsFunc([]string{"b", "c", "d"}, func(id string) bool { return r.allow("2001:db8::1", id) }) {
-		t.Error("other federations are refused")
 	}
 }

@@ -74,7 +74,7 @@ type Service struct {
 
 	operations  operationLimit
 	revocations revocationLimit
-	redemptions redemptionLimits
+	redemptions authz.RedemptionLimits
 	// signInLog limits how often ConsoleSignIn, which anybody can call, writes to the log.
 	signInLog authz.Rights
 

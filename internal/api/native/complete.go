@@ -16,21 +16,21 @@ const (
 	maxCompletions     = 100
 )
 
-// CompleteId returns stored objects of a type whose IDs start with a prefix, for autocompletion.
+// CompleteId returns stored objects of a type whose IDs match a query, for search boxes.
 func (s *tupleServer) CompleteId(ctx context.Context, r *pembav1.CompleteIdRequest) (*pembav1.CompleteIdResponse, error) {
 	limit := cmp.Or(int(r.GetLimit()), defaultCompletions)
 	if limit > maxCompletions {
 		return nil, invalid("limit", strconv.Itoa(limit), "ask for at most 100 objects")
 	}
-	if n := len(r.GetIdPrefix()); n > tuple.MaxIDLen {
-		return nil, tooLong("id_prefix", n, tuple.MaxIDLen)
+	if n := len(r.GetQuery()); n > tuple.MaxIDLen {
+		return nil, tooLong("query", n, tuple.MaxIDLen)
 	}
 	consistency, err := consistencyOf(r.GetConsistency())
 	if err != nil {
 		return nil, err
 	}
 	c, err := s.service.CompleteID(ctx, authz.CompleteRequest{
-		Tenant: r.GetTenant(), Type: r.GetType(), Prefix: r.GetIdPrefix(), Limit: limit, Consistency: consistency,
+		Tenant: r.GetTenant(), Type: r.GetType(), Query: r.GetQuery(), Limit: limit, Consistency: consistency,
 	})
 	if err != nil {
 		return nil, withConsistencyField(err, consistency)

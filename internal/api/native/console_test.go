@@ -62,11 +62,11 @@ func TestPreviewWrite_ShowsTheEffectAndWritesNothing(t *testing.T) {
 func TestCompleteId_FindsBothSidesOfTuples(t *testing.T) {
 	f := openWith(t, "doc:anna#viewer@user:*", "doc:b#viewer@group:an#member", "doc:b#owner@user:anne", "doc:b#owner@user:ann")
 	for want, r := range map[string]*pembav1.CompleteIdRequest{
-		"[group:an user:ann doc:anna user:anne] false":       {IdPrefix: "an"},
+		"[group:an user:ann doc:anna user:anne] false":       {Query: "an"},
 		"[group:an user:ann doc:anna user:anne doc:b] false": {},
 		"[user:ann user:anne] false":                         {Type: "user", Limit: 2},
-		"[user:ann] true":                                    {IdPrefix: "ann", Limit: 1},
-		"[] false":                                           {IdPrefix: "*"},
+		"[user:ann] true":                                    {Query: "ann", Limit: 1},
+		"[] false":                                           {Query: "*"},
 	} {
 		r.Consistency = latest()
 		reply, err := f.tuples.CompleteId(deadline(t), r)

@@ -53,7 +53,7 @@ var jsonRequests = map[string]string{
 		`"relation": "viewer", "subject": {"type": "user", "id": "x"}}}]}`,
 	"TupleService/PreviewWrite": `{"updates": [{"operation": "OPERATION_TOUCH", "tuple": {"object": {"type": "doc", "id": "a"}, ` +
 		`"relation": "viewer", "subject": {"type": "user", "id": "x"}}}]}`,
-	"TupleService/CompleteId":      `{"idPrefix": "a"}`,
+	"TupleService/CompleteId":      `{"query": "a"}`,
 	"SchemaService/ValidateSchema": `{"schema": "definition a { relation b: c }"}`,
 	"TupleService/ReadChanges":     `{"from": "no token"}`,
 	"TupleService/Export":          ``,

@@ -46,7 +46,7 @@ var plan = []row{
 	{"internal/api/authzen", 7, []string{"internal/authz", "tuple", "internal/api/guard", "internal/api/openfga"}},
 	// This API serves other nodes, not clients.
 	{"internal/api/node", 7, []string{"internal/audit", "cluster", "cluster/member", "store", "proto"}},
-	{"internal/api/console", 7, []string{"internal/authz", "internal/validationfile", "internal/api/guard", "internal/work"}},
+	{"internal/api/console", 7, []string{"internal/authz", "internal/validationfile", "internal/api/guard", "internal/oidc", "internal/work"}},
 	{"internal/api", 7, []string{
 		"internal/audit", "internal/authz", "internal/backup", "internal/iam", "tuple", "proto", "internal/telemetry", "internal/api/guard", "cluster/member",
 		"internal/work",

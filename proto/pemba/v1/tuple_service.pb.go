@@ -697,15 +697,16 @@ func (x *PreviewWriteResponse) GetToken() string {
 	return ""
 }
 
-// CompleteIdRequest is the prefix of an ID to complete.
+// CompleteIdRequest is a part of an ID to search for.
 type CompleteIdRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the tenant. The default is "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	// Type of the objects. If it is empty, all types of the schema are searched.
 	Type string `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
-	// The prefix, up to 1,024 bytes. It is case-sensitive. An empty prefix matches every ID.
-	IdPrefix string `protobuf:"bytes,3,opt,name=id_prefix,json=idPrefix,proto3" json:"id_prefix,omitempty"`
+	// Up to four words with up to 1,024 bytes in total, separated by spaces. An ID matches if it
+	// contains every word, ignoring case. An empty query matches every ID.
+	Query string `protobuf:"bytes,3,opt,name=query,proto3" json:"query,omitempty"`
 	// Maximum number of objects, up to 100. The default is 20.
 	Limit uint32 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
 	// Selects the revision to read. The default is any.
@@ -758,9 +759,9 @@ func (x *CompleteIdRequest) GetType() string {
 	return ""
 }
 
-func (x *CompleteIdRequest) GetIdPrefix() string {
+func (x *CompleteIdRequest) GetQuery() string {
 	if x != nil {
-		return x.IdPrefix
+		return x.Query
 	}
 	return ""
 }
@@ -779,15 +780,17 @@ func (x *CompleteIdRequest) GetConsistency() *Consistency {
 	return nil
 }
 
-// CompleteIdResponse has objects whose ID begins with the prefix.
+// CompleteIdResponse has the objects that match the query best.
 type CompleteIdResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Objects that a stored tuple names as its object or subject, even if the tuple has expired. They
-	// are sorted by ID and type. An object whose whole ID equals the prefix is always found.
+	// Objects that a stored tuple names as its object or subject, even if the tuple has expired. IDs
+	// that equal the query come first, then those that begin with it, and then the others. An object
+	// whose ID equals the query, including its case, is always found.
 	Objects []*Object `protobuf:"bytes,1,rep,name=objects,proto3" json:"objects,omitempty"`
 	// True if more objects match than the limit allows.
 	More bool `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
-	// True if the search was cut short: it reads only the oldest four million versions of tuples.
+	// True if the search was cut short: it reads only the oldest four million versions of tuples,
+	// and fewer if IDs are long. Further objects may match, even if none was found.
 	Truncated bool `protobuf:"varint,3,opt,name=truncated,proto3" json:"truncated,omitempty"`
 	// Token of the revision that was read.
 	Token         string `protobuf:"bytes,4,opt,name=token,proto3" json:"token,omitempty"`
@@ -2289,11 +2292,11 @@ const file_pemba_v1_tuple_service_proto_rawDesc = "" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x1a\n" +
 	"\bcomplete\x18\x03 \x01(\bR\bcomplete\x12+\n" +
 	"\x11unchanged_updates\x18\x04 \x03(\rR\x10unchangedUpdates\x12\x14\n" +
-	"\x05token\x18\x05 \x01(\tR\x05token\"\xab\x01\n" +
+	"\x05token\x18\x05 \x01(\tR\x05token\"\xa4\x01\n" +
 	"\x11CompleteIdRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
-	"\x04type\x18\x02 \x01(\tR\x04type\x12\x1b\n" +
-	"\tid_prefix\x18\x03 \x01(\tR\bidPrefix\x12\x14\n" +
+	"\x04type\x18\x02 \x01(\tR\x04type\x12\x14\n" +
+	"\x05query\x18\x03 \x01(\tR\x05query\x12\x14\n" +
 	"\x05limit\x18\x04 \x01(\rR\x05limit\x127\n" +
 	"\vconsistency\x18\x05 \x01(\v2\x15.pemba.v1.ConsistencyR\vconsistency\"\x88\x01\n" +
 	"\x12CompleteIdResponse\x12*\n" +

@@ -45,7 +45,7 @@ type TupleServiceClient interface {
 	// PreviewWrite says who would gain and lose access through some updates, at the latest revision.
 	// It writes nothing, and compares for up to two seconds.
 	PreviewWrite(ctx context.Context, in *PreviewWriteRequest, opts ...grpc.CallOption) (*PreviewWriteResponse, error)
-	// CompleteId finds the objects and subjects of stored tuples whose ID has a prefix, for search
+	// CompleteId finds the objects and subjects of stored tuples whose ID contains a text, for search
 	// boxes. It reads at most four million tuples, and says so if it stops early.
 	CompleteId(ctx context.Context, in *CompleteIdRequest, opts ...grpc.CallOption) (*CompleteIdResponse, error)
 	// Read streams the tuples that match a filter, at one revision and in a stable order.
@@ -274,7 +274,7 @@ type TupleServiceServer interface {
 	// PreviewWrite says who would gain and lose access through some updates, at the latest revision.
 	// It writes nothing, and compares for up to two seconds.
 	PreviewWrite(context.Context, *PreviewWriteRequest) (*PreviewWriteResponse, error)
-	// CompleteId finds the objects and subjects of stored tuples whose ID has a prefix, for search
+	// CompleteId finds the objects and subjects of stored tuples whose ID contains a text, for search
 	// boxes. It reads at most four million tuples, and says so if it stops early.
 	CompleteId(context.Context, *CompleteIdRequest) (*CompleteIdResponse, error)
 	// Read streams the tuples that match a filter, at one revision and in a stable order.

@@ -1,17 +1,12 @@
-// Starts a node with an IAM, and an identity provider from the npm package oidc-provider.
+// Starts a node with an IAM, and an identity provider.
 
 import type { Page } from "@playwright/test";
-import { once } from "node:events";
 import { mkdtempSync, readFileSync, writeFileSync } from "node:fs";
-import { createServer } from "node:http";
-import type { AddressInfo } from "node:net";
 import { join } from "node:path";
-// @ts-expect-error: the package has no types
-import Provider from "oidc-provider";
 import { expect, pemba, serveIn, startProxy } from "./harness";
+import { markup, startProvider } from "./provider";
 
-/** A string that would break a page that rendered it as HTML. */
-export const markup = `<img src=x onerror=alert(1)>"'&amp;`;
+export { markup };
 
 const organization = (issuer: string) => `
 organizations:
@@ -67,10 +62,8 @@ export type Cloud = Awaited<ReturnType<typeof startCloud>>;
 export async function startCloud(parent: string) {
   const dir = mkdtempSync(join(parent, "iam-"));
   const file = (name: string, text: string) => (writeFileSync(join(dir, name), text, { mode: 0o600 }), join(dir, name));
-  const listener = createServer().listen(0, "127.0.0.1");
-  await once(listener, "listening");
-  // Use localhost, so that the browser treats the provider as a different site than the console.
-  const host = `localhost:${(listener.address() as AddressInfo).port}`;
+  const provider = await startProvider();
+  const { host, visitProvider } = provider;
   const [keys, key, owner] = ["keys", "key", "owner.json"].map((name) => join(dir, name));
   // The server requires this key, but the pages are never given it.
   pemba(["key", "create", "admin", "--keys-file", keys, "--out", key]);
@@ -90,36 +83,9 @@ export async function startCloud(parent: string) {
     iam("federation", "add", federation, ...Array.from({ length: 1000 }, (_, j) => `staff-${i * 1000 + j}@example.com`));
   const folders = iam("folder", "list", idIn(iam("cloud", "list"), "shop"));
 
-  const provider = new Provider(`http://${host}`, {
-    clients: [{ client_id: "web", client_secret: "open sesame", redirect_uris: [`${proxy.url}callback/${federation}`] }],
-    claims: { email: ["email", "email_verified"] },
-    cookies: { keys: ["test"] },
-    ttl: { AccessToken: 3600, Grant: 3600, IdToken: 3600, Interaction: 3600, Session: 3600 },
-    features: { devInteractions: { enabled: false } }, // the built-in forms load fonts from another host
-    findAccount: (_: unknown, sub: string) => ({
-      accountId: sub,
-      claims: () => ({ sub, email: `${sub}@example.com`, email_verified: true }),
-    }),
-  });
-  const handle = provider.callback();
-  listener.on("request", async (request, response) => {
-    const url = new URL(request.url!, `http://${host}`);
-    if (!url.pathname.startsWith("/interaction/")) return handle(request, response);
-    const accountId = url.searchParams.get("login");
-    if (accountId === null) return response.setHeader("Content-Type", "text/html").end("<form><input name=login aria-label=Login></form>");
-    if (!accountId) return provider.interactionFinished(request, response, { error: "access_denied", error_description: markup });
-    const grant = new provider.Grant({ accountId, clientId: "web" });
-    grant.addOIDCScope("openid email profile");
-    await provider.interactionFinished(request, response, { login: { accountId }, consent: { grantId: await grant.save() } });
-  });
+  provider.serve({ client_secret: "open sesame", redirect_uris: [`${proxy.url}callback/${federation}`] });
 
   const link = `${proxy.url}#/iam?federation=${federation}`;
-  /** Goes to the identity provider and fills in its form. If login is "", it refuses the sign-in. */
-  async function visitProvider(page: Page, login: string) {
-    await page.getByRole("button", { name: "Sign in with your identity provider" }).click();
-    await page.getByLabel("Login", { exact: true }).fill(login);
-    await page.keyboard.press("Enter");
-  }
   return {
     server,
     iam,
@@ -138,7 +104,7 @@ export async function startCloud(parent: string) {
       await expect(page.getByText(`You are signed in as ${login}@example.com`)).toBeVisible();
     },
     async stop() {
-      listener.close().closeAllConnections();
+      provider.stop();
       proxy.stop();
       await server.stop();
     },

@@ -88,7 +88,7 @@ function SignedInPages({ expiresAt, error }: { expiresAt: number; error: unknown
   return (
     <SignInContext value={() => setAsking(true)}>
       <ShowSecretContext value={setSecret}>
-        <div className="page iam-notices">
+        <div className="page notices">
           <ErrorAlert error={error} />
           {expired === expiresAt && (
             <Alert tone="warn">

@@ -104,7 +104,9 @@ export function Callback({ onError }: { onError: (error: unknown) => void }) {
   const [response] = useSearchParams();
   const navigate = useNavigate();
   useEffect(() => {
-    void finishSignIn(federation!, response).then(({ returnTo, error }) => (onError(error), navigate(returnTo, { replace: true })));
+    void finishSignIn(federation!, response).then(
+      ({ returnTo = "/iam", error }) => (onError(error), navigate(returnTo, { replace: true })),
+    );
   }, [federation, response]);
   return <Loading label="Signing in" />;
 }

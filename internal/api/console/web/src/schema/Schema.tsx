@@ -10,6 +10,7 @@ import { SchemaChange_Kind as Kind, type DiffSchemaResponse } from "../gen/pemba
 import { changeSchema } from "../play/file";
 import { Impact } from "../tuples/Impact";
 import { Command } from "../tuples/parts";
+import { ReasonField, withReason } from "../tuples/reason";
 import { Button, download } from "../ui/Button";
 import { FormDialog } from "../ui/Dialog";
 import { Badge, Page, Tabs, type Tone } from "../ui/layout";
@@ -265,11 +266,12 @@ function ApplyDialog({
 }) {
   const { tenant, isPlayground } = useSession();
   const [seconds, setSeconds] = useState(short);
+  const [reason, setReason] = useState("");
   const diff = useDiff(schema, seconds);
   const write = useMutation({
     async mutationFn() {
       if (isPlayground) changeSchema(schema);
-      else await api.schemas.writeSchema({ tenant, schema, ifUnchangedSince: diff.data!.token });
+      else await api.schemas.writeSchema({ tenant, schema, ifUnchangedSince: diff.data!.token }, withReason(reason));
     },
     onSuccess: () => (
       queries.setQueryData(["engine", tenant, "schema"], schema),
@@ -293,6 +295,7 @@ function ApplyDialog({
       <h3>Effect on access</h3>
       <Comparison query={diff} onLonger={seconds < long ? () => setSeconds(long) : undefined} />
       {diff.data && <Differences diff={diff.data} />}
+      {!isPlayground && <ReasonField value={reason} onChange={setReason} />}
     </FormDialog>
   );
 }

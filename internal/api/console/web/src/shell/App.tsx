@@ -2,7 +2,7 @@
 
 import { FileCode, FlaskConical, List, MessageCircleQuestion, ScrollText, SearchX, Server, Users, type LucideIcon } from "lucide-react";
 import type { ComponentType } from "react";
-import { Link, Navigate, Route, Routes, useMatch } from "react-router";
+import { Link, Navigate, Route, Routes, useLocation, useMatch } from "react-router";
 import { SessionProvider, useSession, type Scope } from "../api/session";
 import { IamNavigation, IamPages, IamTools } from "../iam/Iam";
 import { Access } from "../pages/Access";
@@ -18,6 +18,7 @@ import { Empty } from "../ui/states";
 import { Gate, Requires } from "./Gate";
 import { NavGroup, NavItem } from "./Navigation";
 import { Shell } from "./Shell";
+import { Callback } from "./SignIn";
 import { Tools } from "./Tools";
 
 interface Entry {
@@ -51,6 +52,7 @@ export const App = () => (
 
 function Pages() {
   const { identity, isPlayground, can, href } = useSession();
+  const { state } = useLocation();
   const isIam = useMatch("iam/*");
   const pages = entries.filter((e) => e.path !== "play" || isPlayground || !identity.data);
   const usable = pages.filter((e) => e.nav && (identity.data ? e.scopes.some(can) : e.path !== "play"));
@@ -77,8 +79,9 @@ function Pages() {
     >
       <Routes>
         <Route path="iam/*" element={<IamPages />} />
+        <Route path="callback" element={<Callback />} />
         <Route element={<Gate />}>
-          <Route index element={<Navigate replace to={href(usable[0]?.path ?? "ask")} />} />
+          <Route index element={<Navigate replace state={state} to={href(usable[0]?.path ?? "ask")} />} />
           {pages.map(({ path, page: Content, ...needs }) => (
             <Route
               key={path}

@@ -1,20 +1,22 @@
-// Guards for the pages that use an API key. They check that there is a key, that it has the right scopes, and that a schema exists.
+// Guards for the pages that use a key or an ID token. They check that there is one, that it has the right scopes, and that a schema exists.
 
+import { timestampMs } from "@bufbuild/protobuf/wkt";
 import { Code } from "@connectrpc/connect";
 import { useMutation } from "@tanstack/react-query";
 import { FileCode, Lock } from "lucide-react";
-import { useState, type ReactNode } from "react";
-import { Link, Outlet } from "react-router";
-import { key, refresh } from "../api/engine";
-import { identify, useSession, type Scope } from "../api/session";
-import { failureOf, queries } from "../api/transport";
+import { useEffect, useState, type ReactNode } from "react";
+import { Link, Outlet, useLocation } from "react-router";
+import { key } from "../api/engine";
+import { useSession, type Scope } from "../api/session";
+import { failureOf } from "../api/transport";
 import { Command } from "../tuples/parts";
 import { Button } from "../ui/Button";
 import { Dialog } from "../ui/Dialog";
 import { Form, TextField } from "../ui/fields";
 import { Card, Page } from "../ui/layout";
-import { Alert, Empty, ErrorAlert, Loaded, SignInContext } from "../ui/states";
+import { Alert, Empty, ErrorAlert, Loaded, Loading, SignInContext } from "../ui/states";
 import { sentence } from "../ui/text";
+import { adopt, ProviderButton, SignInError, useProvider } from "./SignIn";
 
 /** Shows the page once the server has identified the caller. Entering a new key does not reset the page. */
 export function Gate() {
@@ -23,10 +25,11 @@ export function Gate() {
   if (identity.data) {
     return (
       <SignInContext value={() => setAsking(true)}>
+        <Notices onSignIn={() => setAsking(true)} />
         <Outlet key={tenant} />
         {isAsking && (
-          <Dialog title="Enter a key" onClose={() => setAsking(false)}>
-            <KeyForm onDone={() => setAsking(false)} />
+          <Dialog title="Sign in again" onClose={() => setAsking(false)}>
+            <SignInForms onDone={() => setAsking(false)} />
           </Dialog>
         )}
       </SignInContext>
@@ -36,26 +39,66 @@ export function Gate() {
   if (!needsKey) return <Page title="Console">{<Loaded query={identity}>{() => null}</Loaded>}</Page>;
   return (
     <div className="narrow">
-      <Page title="Sign in" description="This server requires a key.">
+      <Page title="Sign in" description="This server needs to know who you are.">
         <Card>
-          <KeyForm rejection={key.get() ? identity.error : undefined} />
+          <SignInError />
+          <SignInForms rejection={key.get() ? identity.error : undefined} />
         </Card>
       </Page>
     </div>
   );
 }
 
-export function KeyForm({ rejection, onDone }: { rejection?: unknown; onDone?: () => void }) {
+/** Says that a sign-in has failed or expired. The page below stays, so that nothing that was typed is lost. */
+function Notices({ onSignIn }: { onSignIn: () => void }) {
+  const { expireTime } = useSession().identity.data!.caller;
+  const expiresAt = expireTime ? timestampMs(expireTime) : Infinity;
+  const [expired, setExpired] = useState(0);
+  useEffect(() => {
+    const delay = expiresAt - Date.now();
+    // A longer delay would overflow, and the timer would fire at once.
+    if (delay >= 2 ** 31) return;
+    const timer = setTimeout(() => setExpired(expiresAt), delay);
+    return () => clearTimeout(timer);
+  }, [expiresAt]);
+  if (!useLocation().state?.signInError && expired !== expiresAt) return null;
+  return (
+    <div className="page notices">
+      <SignInError />
+      {expired === expiresAt && (
+        <Alert tone="warn">
+          <p>Your sign-in has expired.</p>
+          <Button onPress={onSignIn}>Sign in again</Button>
+        </Alert>
+      )}
+    </div>
+  );
+}
+
+interface FormProps {
+  /** The error with which the server has refused the credential of this tab. */
+  rejection?: unknown;
+  onDone?: () => void;
+}
+
+/** Offers the server's identity provider, if it has one, and a field for a key. */
+export function SignInForms({ rejection, onDone }: FormProps) {
+  const provider = useProvider();
+  if (provider.isPending) return <Loading />;
+  if (provider.data === null) return <KeyForm {...{ rejection, onDone }} isPrimary />;
+  return (
+    <div className="stack">
+      <ErrorAlert error={rejection} />
+      {provider.data ? <ProviderButton provider={provider.data} /> : <ErrorAlert error={provider.error} />}
+      <p className="divider">or</p>
+      <KeyForm onDone={onDone} />
+    </div>
+  );
+}
+
+function KeyForm({ rejection, onDone, isPrimary }: FormProps & { isPrimary?: boolean }) {
   const [text, setText] = useState("");
-  const signIn = useMutation({
-    mutationFn: identify,
-    onSuccess(identity, entered) {
-      key.set(entered);
-      queries.setQueryData(["identity"], identity);
-      refresh();
-      onDone?.();
-    },
-  });
+  const signIn = useMutation({ mutationFn: adopt, onSuccess: onDone });
   const error = signIn.isIdle ? rejection : signIn.error;
   const isRejected = Boolean(error) && failureOf(error).code === Code.Unauthenticated;
   const validate = (text: string) =>
@@ -65,7 +108,7 @@ export function KeyForm({ rejection, onDone }: { rejection?: unknown; onDone?: (
       <TextField
         label="Key"
         type="password"
-        autoFocus
+        autoFocus={isPrimary}
         value={text}
         onChange={setText}
         validate={validate}
@@ -76,7 +119,7 @@ export function KeyForm({ rejection, onDone }: { rejection?: unknown; onDone?: (
       ) : (
         <ErrorAlert error={error} />
       )}
-      <Button type="submit" variant="primary" isPending={signIn.isPending}>
+      <Button type="submit" variant={isPrimary ? "primary" : undefined} isPending={signIn.isPending}>
         Use the key
       </Button>
     </Form>
@@ -89,7 +132,7 @@ export function Requires({ title, scopes, schema, children }: { title: string; s
   if (!scopes.some(session.can)) {
     return (
       <Page title={title}>
-        <Empty icon={Lock} title="Your key may not use this page.">
+        <Empty icon={Lock} title="You may not use this page.">
           It needs the scope {scopes.join(" or ")}.
         </Empty>
       </Page>

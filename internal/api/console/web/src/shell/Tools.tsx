@@ -1,13 +1,13 @@
 // The bar above the pages that use an API key. It has the search field, the choice of tenant and the caller's name.
 
-import { KeyRound, Search as SearchIcon } from "lucide-react";
+import { KeyRound, Search as SearchIcon, UserRound } from "lucide-react";
 import { useState } from "react";
 import { useLocation, useNavigate } from "react-router";
 import { api, key } from "../api/engine";
 import { useSession } from "../api/session";
 import { failureOf } from "../api/transport";
 import { IdField, NameField } from "../tuples/fields";
-import { parseParts } from "../tuples/names";
+import { searchOf } from "../tuples/names";
 import { Button } from "../ui/Button";
 import { Dialog } from "../ui/Dialog";
 import { Form, Select, type Option } from "../ui/fields";
@@ -15,7 +15,8 @@ import { useFields } from "../ui/hooks";
 import { Facts } from "../ui/layout";
 import { shorten, Time, visible } from "../ui/text";
 import { toast } from "../ui/Toast";
-import { KeyForm } from "./Gate";
+import { SignInForms } from "./Gate";
+import { signOut } from "./SignIn";
 
 export function Tools() {
   const { identity, can } = useSession();
@@ -34,11 +35,16 @@ function Search() {
   const navigate = useNavigate();
   const [text, setText] = useState("");
   async function open(name: string) {
-    const parts = parseParts(name);
-    // A colon does not prove that the name begins with a type, because IDs may contain colons too.
-    const hasType = name.includes(":") && types.some((t) => t.name === parts.type);
-    const found = hasType ? parts : (await api.tuples.completeId({ tenant, idPrefix: name, limit: 1 })).objects[0];
-    if (!found) return toast("No suggestion matches. Enter the whole ID as type:id.");
+    const { type, query } = searchOf(types, name);
+    let found = { type, id: query };
+    if (query) {
+      const { objects, more, truncated } = await api.tuples.completeId({ tenant, type, query, limit: 1 });
+      const [best] = objects;
+      // Do not guess among several people. A name with its type needs no stored tuple.
+      if (best && (best.id.toLowerCase() === query.toLowerCase() || !(more || truncated || type))) found = best;
+      else if (!type && truncated) return toast("The search was cut short. Enter the whole ID as type:id.");
+      else if (!type) return toast(best ? "Several IDs match. Choose one of the suggestions." : "No stored ID contains this.");
+    }
     document.querySelector("main")!.focus();
     setText("");
     navigate(found.id ? href("object", { id: `${found.type}:${found.id}` }) : href("tuples", { object: found.type }));
@@ -87,15 +93,16 @@ function Caller() {
   const { caller } = useSession().identity.data!;
   const [dialog, setDialog] = useState<"about" | "key">();
   const close = () => setDialog(undefined);
+  const isPerson = caller.credential === "ID token";
   return (
     <div className="caller">
-      <Button variant="quiet" icon={KeyRound} onPress={() => setDialog("about")}>
-        <span>{shorten(visible(caller.name), 24) || "Key"}</span>
+      <Button variant="quiet" icon={isPerson ? UserRound : KeyRound} onPress={() => setDialog("about")}>
+        <span>{shorten(visible(isPerson ? caller.name.replace(/^oidc:/, "") : caller.name), 24) || "Key"}</span>
       </Button>
       {dialog && (
-        <Dialog title={dialog === "key" ? "Enter a key" : "Your key"} onClose={close}>
+        <Dialog title={dialog === "key" ? "Sign in" : isPerson ? "Your sign-in" : "Your key"} onClose={close}>
           {dialog === "key" ? (
-            <KeyForm onDone={close} />
+            <SignInForms onDone={close} />
           ) : (
             <>
               <Facts
@@ -107,8 +114,8 @@ function Caller() {
                 }}
               />
               <div className="dialog-actions">
-                <Button onPress={() => setDialog("key")}>Use another key</Button>
-                {key.get() && <Button onPress={() => (key.set(undefined), location.reload())}>Sign out</Button>}
+                <Button onPress={() => setDialog("key")}>{isPerson ? "Use a key" : "Use another key"}</Button>
+                {key.get() && <Button onPress={signOut}>Sign out</Button>}
               </div>
             </>
           )}

@@ -5,7 +5,7 @@ import { timestampFromDate } from "@bufbuild/protobuf/wkt";
 import { Code } from "@connectrpc/connect";
 import { useMutation } from "@tanstack/react-query";
 import { Plus } from "lucide-react";
-import { useRef, useState } from "react";
+import { useRef, useState, type ReactNode } from "react";
 import { v7 as uuid } from "uuid";
 import { api, exactly, refresh } from "../api/engine";
 import { useRead, useSession } from "../api/session";
@@ -25,6 +25,7 @@ import { Impact } from "./Impact";
 import { ManagedNotice, useManaged } from "./managed";
 import { keyOf, parseObject, parseParts, parseSubject, relationsOf, tupleText } from "./names";
 import { Command, TupleLine } from "./parts";
+import { ReasonField, withReason } from "./reason";
 
 export interface Change {
   add: Tuple[];
@@ -37,12 +38,15 @@ export const ChangeLines = ({ change }: { change: Change }) => (
   </div>
 );
 
-export const ChangeCommands = ({ change }: { change: Change }) => (
-  <div className="stack tight">
-    {change.delete.length > 0 && <Command words={["tuple", "delete", ...change.delete.map(keyOf)]} />}
-    {change.add.length > 0 && <Command words={["tuple", "write", ...change.add.map(tupleText)]} />}
-  </div>
-);
+export function ChangeCommands({ change, reason = "" }: { change: Change; reason?: string }) {
+  const flags = reason.trim() ? ["--reason", reason.trim()] : [];
+  return (
+    <div className="stack tight">
+      {change.delete.length > 0 && <Command words={["tuple", "delete", ...change.delete.map(keyOf), ...flags]} />}
+      {change.add.length > 0 && <Command words={["tuple", "write", ...change.add.map(tupleText), ...flags]} />}
+    </div>
+  );
+}
 
 // After an error with one of these codes, the write may still have been applied.
 const uncertain = [Code.Unknown, Code.Unavailable, Code.DeadlineExceeded, Code.Internal];
@@ -55,8 +59,20 @@ async function readStored(tenant: string, tuple: Tuple, token: string, options: 
   return parts.flatMap((p) => p.tuples).filter((t) => keyOf(t) === keyOf(tuple));
 }
 
+interface DialogProps {
+  change: Change;
+  /** The token at which the change was planned. Its tuples must not have changed since. The default is the token of the preview. */
+  plannedAt?: string;
+  initialReason?: string;
+  onClose: () => void;
+  onDone?: () => void;
+  /** Notes to show below the tuples. */
+  children?: ReactNode;
+}
+
 /** Previews the effect of a change and applies it after confirmation. In the playground, it edits the validation file instead. */
-export function ChangeDialog({ change, onClose, onDone = onClose }: { change: Change; onClose: () => void; onDone?: () => void }) {
+export function ChangeDialog({ change, plannedAt, initialReason = "", onClose, onDone = onClose, children }: DialogProps) {
+  const [reason, setReason] = useState(initialReason);
   const { tenant, isPlayground } = useSession();
   const managed = useManaged()([...change.delete, ...change.add]);
   const updates = [
@@ -74,10 +90,11 @@ export function ChangeDialog({ change, onClose, onDone = onClose }: { change: Ch
   const write = useMutation({
     async mutationFn() {
       if (isPlayground) return changeTuples(change);
-      const preconditions = (["schemaUnchanged", "updatesUnchanged"] as const).map((c) => ({
-        condition: { case: c, value: preview.data!.token },
-      }));
-      await api.tuples.write((attempt.current ??= { tenant, updates, preconditions, requestId: uuid() }));
+      const preconditions = [
+        { condition: { case: "schemaUnchanged", value: preview.data!.token } as const },
+        { condition: { case: "updatesUnchanged", value: plannedAt ?? preview.data!.token } as const },
+      ];
+      await api.tuples.write((attempt.current ??= { tenant, updates, preconditions, requestId: uuid() }), withReason(reason));
     },
     onSuccess() {
       const parts = [
@@ -109,6 +126,7 @@ export function ChangeDialog({ change, onClose, onDone = onClose }: { change: Ch
       <div className="well">
         <ChangeLines change={change} />
       </div>
+      {children}
       <ManagedNotice managed={managed} />
       {preview.data?.replaced.map((t) => (
         <Alert key={keyOf(t)} tone="warn">
@@ -123,10 +141,13 @@ export function ChangeDialog({ change, onClose, onDone = onClose }: { change: Ch
         }
       </Loaded>
       {!isPlayground && !managed.length && (
-        <details>
-          <summary>As a command</summary>
-          <ChangeCommands change={change} />
-        </details>
+        <>
+          <ReasonField value={reason} onChange={setReason} isDisabled={write.isError && Boolean(attempt.current)} />
+          <details>
+            <summary>As a command</summary>
+            <ChangeCommands change={change} reason={reason} />
+          </details>
+        </>
       )}
       {write.isError && attempt.current && (
         <Alert tone="warn">It is unknown whether the change was made. It is safe to apply it again.</Alert>

@@ -8,13 +8,15 @@ import { failureOf } from "../api/transport";
 import { ComboField, type FieldProps, type Option } from "../ui/fields";
 import { useDebounced } from "../ui/hooks";
 import { Stored } from "../ui/stored";
-import { nameOf, parseObject, parseParts, parseSubject, relationsOf, usersetsOf } from "./names";
+import { nameOf, parseObject, parseParts, parseSubject, relationsOf, searchOf, usersetsOf } from "./names";
 
 const recent = (tenant: string) => new Stored<string[]>(`recent-${tenant}`, "localStorage");
 
 /** Adds names to the five recently used ones, which empty fields suggest. */
 export const remember = (tenant: string, ...names: string[]) =>
   recent(tenant).set([...new Set([...names, ...(recent(tenant).get() ?? [])])].slice(0, 5));
+
+const cutShort = "The search was cut short, so IDs may be missing. Enter the whole ID.";
 
 type IdProps = FieldProps & {
   /** Also accept type:id#relation. */
@@ -24,7 +26,7 @@ type IdProps = FieldProps & {
   onChoose?: (value: string) => void;
 };
 
-/** A field for type:id. It completes types, and stored IDs with or without their type. */
+/** A field for type:id. It completes types, and finds stored IDs by a part, with or without their type. */
 export function IdField({ subject, partial, ...props }: IdProps) {
   const { tenant, types, can } = useSession();
   const [isFocused, setFocused] = useState(false);
@@ -32,35 +34,39 @@ export function IdField({ subject, partial, ...props }: IdProps) {
   const settled = useDebounced(text, 120);
   const stored = useRead(
     ["complete", settled],
-    (tenant, options) => {
-      const { type, id } = parseParts(settled);
-      const request = types.some((t) => settled.startsWith(t.name + ":")) ? { type, idPrefix: id } : { idPrefix: settled.split("#")[0] };
-      return api.tuples.completeId({ tenant, ...request, limit: 10 }, options);
-    },
+    (tenant, options) => api.tuples.completeId({ tenant, ...searchOf(types, settled), limit: 10 }, options),
     { enabled: isFocused && settled !== "" && can("read"), placeholderData: keepPreviousData },
   );
+  // The stored objects may belong to an earlier text, so match them again. Upper case is the same for all forms of a letter.
+  const { type, query } = searchOf(types, text);
+  const words = query.toUpperCase().split(" ");
+  const relation = text.includes("#") ? text.slice(text.indexOf("#")) : "";
   const found = (stored.data?.objects ?? []).flatMap((o) => {
+    if (!text || (type && o.type !== type) || !words.every((word) => o.id.toUpperCase().includes(word))) return [];
     const usersets = subject ? usersetsOf(types, o.type).map((kind) => nameOf({ ...parseParts(kind), id: o.id })) : [];
-    return [...usersets, nameOf(o)].filter((name) => text && (name.startsWith(text) || o.id.startsWith(text)));
+    return [...usersets, nameOf(o)].filter((name) => name.includes(relation));
   });
   const options: Option[] = [
     ...(text ? [] : (recent(tenant).get() ?? []))
       .filter((name) => subject || parseObject(name))
       .map((value) => ({ value, detail: "recent" })),
-    ...types.filter((t) => t.name.startsWith(text)).map((t) => ({ value: t.name + ":", detail: "type" })),
+    ...types.filter((t) => t.name.toLowerCase().startsWith(text.toLowerCase())).map((t) => ({ value: t.name + ":", detail: "type" })),
     ...found.map((value) => ({ value })),
   ];
-  let empty = "No stored ID begins with this. Case matters.";
+  let empty = "No stored ID contains this.";
   if (!can("read")) empty = "Suggestions need the scope read.";
   else if (!text) empty = "Enter type:id.";
   else if (settled !== text || stored.isFetching) empty = "Searching…";
   else if (stored.error) empty = `No suggestions: ${failureOf(stored.error).message}`;
-  else if (stored.data?.truncated) empty = "The search was cut short. Enter the whole ID.";
+  else if (stored.data?.truncated) empty = cutShort;
+  let note = "";
+  if (text && stored.data?.truncated) note = cutShort;
+  else if (text && stored.data?.more) note = "More IDs match. Keep typing.";
   const validate = (value: string) => {
     if (partial || (!value && !props.isRequired) || (subject ? parseSubject : parseObject)(value.trim())) return;
     return `Write it as type:id${subject ? " or type:id#relation" : ""}.`;
   };
-  return <ComboField placeholder="type:id" {...props} {...{ options, empty, validate }} onFocusChange={setFocused} />;
+  return <ComboField placeholder="type:id" {...props} {...{ options, empty, note, validate }} onFocusChange={setFocused} />;
 }
 
 /** A field that suggests the options that match its text. If the text equals an option, it suggests all options. */

@@ -28,6 +28,13 @@ export function parseObject(text: string) {
   return type && id && !text.includes("#") ? { type, id } : undefined;
 }
 
+/** Splits a text of a search field. A colon does not prove that the text begins with a type, because IDs may contain colons too. */
+export function searchOf(types: ObjectType[], text: string) {
+  const [name] = text.split("#");
+  const type = [name, name.toLowerCase()].flatMap((n) => types.filter((t) => n.startsWith(t.name + ":")))[0]?.name;
+  return type ? { type, query: name.slice(type.length + 1) } : { type: "", query: name };
+}
+
 export const nameOf = ({ type, id, relation }: Named) => `${type}:${id}` + (relation ? "#" + relation : "");
 
 export const keyOf = (tuple: Tuple) => `${nameOf(tuple.object!)}#${tuple.relation}@${nameOf(tuple.subject!)}`;

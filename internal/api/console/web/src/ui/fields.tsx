@@ -91,6 +91,8 @@ type ComboProps = FieldProps & {
   options: Option[];
   /** The text that the list shows if there are no options. */
   empty?: string;
+  /** The text that the list shows below its options. */
+  note?: string;
   onChoose?: (value: string) => void;
   onFocusChange?: (isFocused: boolean) => void;
 };
@@ -106,6 +108,7 @@ export function ComboField({
   placeholder,
   options,
   empty = "No suggestions",
+  note,
   onChoose,
   ...props
 }: ComboProps) {
@@ -162,6 +165,7 @@ export function ComboField({
                 ))}
             </div>
             {list.isOpen && !hasOptions && <p className="option muted">{empty}</p>}
+            {hasOptions && note && <p className="option muted">{note}</p>}
           </div>
         </div>
       </Frame>

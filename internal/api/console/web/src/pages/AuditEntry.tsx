@@ -1,0 +1,168 @@
+// One entry of the audit trail: its row in the table, and the dialog that shows all of it.
+
+import { toJsonString } from "@bufbuild/protobuf";
+import { Download, Undo2 } from "lucide-react";
+import { useState } from "react";
+import { api } from "../api/engine";
+import { useRead, useSession } from "../api/session";
+import { AuditRecordSchema, AuditRecord_Kind as Kind, type AuditRecord } from "../gen/pemba/v1/audit_service_pb";
+import { tupleText } from "../tuples/names";
+import { TupleLine } from "../tuples/parts";
+import { Button, download } from "../ui/Button";
+import { Dialog } from "../ui/Dialog";
+import { Badge, Facts, type Tone } from "../ui/layout";
+import { Pager } from "../ui/Pager";
+import { Alert, Loaded } from "../ui/states";
+import { count, Lines, Name, number, sentence, Time, visible } from "../ui/text";
+import { UndoDialog } from "./AuditUndo";
+
+const kinds: Record<Kind, [Tone, string]> = {
+  [Kind.UNSPECIFIED]: ["neutral", "Other"],
+  [Kind.WRITE]: ["info", "Write"],
+  [Kind.CREATE_TENANT]: ["good", "Tenant created"],
+  [Kind.DELETE_TENANT]: ["bad", "Tenant deleted"],
+  [Kind.RECOVER]: ["warn", "Recovery"],
+  [Kind.REFUSED]: ["bad", "Refused"],
+  [Kind.GAP]: ["warn", "Records missing"],
+  [Kind.REPLICATE]: ["neutral", "Replica"],
+  [Kind.KEYS_FILE]: ["neutral", "Keys file"],
+  [Kind.EXPORT]: ["neutral", "Export"],
+  [Kind.BACKUP]: ["neutral", "Backup"],
+  [Kind.CREDENTIAL]: ["neutral", "Credential"],
+  [Kind.TIME_CHANGE]: ["warn", "Time changed"],
+  [Kind.SNAPSHOT]: ["neutral", "Snapshot"],
+};
+
+export function EventBadge({ kind }: { kind: Kind }) {
+  const [tone, text] = kinds[kind] ?? kinds[Kind.UNSPECIFIED];
+  return <Badge tone={tone}>{text}</Badge>;
+}
+
+/** Shows the reason and the content of an entry. */
+export function Details({ record: r }: { record: AuditRecord }) {
+  // Links lead into the current tenant, so only its records get links.
+  const isHere = r.tenant === useSession().tenant;
+  const recordKeys = r.recordKeys.filter((key) => key !== "metadata" && !(key === "schema" && r.schema));
+  const more = [
+    r.moreDeleted && `${count(r.moreDeleted, "more tuple")} deleted`,
+    r.moreWritten && `${count(r.moreWritten, "more tuple")} written`,
+  ].filter(Boolean);
+  return (
+    <div className="stack tight">
+      {r.reason && (
+        <p>
+          <span className="muted">Reason:</span> <bdi>{visible(r.reason)}</bdi>
+        </p>
+      )}
+      {(
+        [
+          ["delete", r.deleted],
+          ["add", r.written],
+        ] as const
+      ).flatMap(([change, tuples]) =>
+        tuples.map((t, i) =>
+          isHere ? (
+            <TupleLine key={change + i} tuple={t} change={change} />
+          ) : (
+            <Name key={change + i} max={120}>{`${change} ${tupleText(t)}`}</Name>
+          ),
+        ),
+      )}
+      {more.length > 0 && <p className="muted">{more.join(", ")} by the same request</p>}
+      {r.schema && (
+        <details>
+          <summary>New schema</summary>
+          <Lines>{r.schema}</Lines>
+        </details>
+      )}
+      {recordKeys.length > 0 && !r.written.length && (
+        <p className="muted">
+          Internal records: <Name max={160}>{recordKeys.join(" ")}</Name>
+        </p>
+      )}
+      {r.refused && (
+        <p>
+          <Name max={80}>{r.refused.method}</Name> {r.refused.count > 1 && `${count(r.refused.count, "time")}. `}
+          <span className="muted">{sentence(r.refused.message)}</span>
+        </p>
+      )}
+      {r.timeChange && <p>{sentence(r.timeChange)}</p>}
+      {r.keysFile && <p>{visible(r.keysFile.message)}</p>}
+      {r.kind === Kind.GAP && <p>{`Revisions ${r.afterRevision + 1n} to ${r.revision}`}</p>}
+    </div>
+  );
+}
+
+/** Returns the entry with all its tuples, of which summary may have only some. */
+async function readEntry(summary: AuditRecord, options: { signal: AbortSignal }) {
+  if (!summary.moreDeleted && !summary.moreWritten) return summary;
+  const { tenant, caller, time } = summary;
+  const nanos = time!.nanos + 1;
+  const until = { seconds: time!.seconds + BigInt(Math.floor(nanos / 1e9)), nanos: nanos % 1e9 };
+  for await (const { records } of api.audit.readAuditTrail({ tenant, caller, since: time, until }, options)) {
+    const entry = records.find((r) => r.id === summary.id);
+    if (entry) return entry;
+  }
+  throw new Error("The audit trail no longer has this entry.");
+}
+
+/** Shows a whole entry, and offers to export and to undo it. */
+export function EntryDialog({ summary, onClose }: { summary: AuditRecord; onClose: () => void }) {
+  const query = useRead(["audit entry", summary.id], (_, options) => readEntry(summary, options));
+  const [isUndoing, setUndoing] = useState(false);
+  if (isUndoing && query.data) return <UndoDialog entry={query.data} onClose={() => setUndoing(false)} onDone={onClose} />;
+  return (
+    <Dialog wide title="Entry of the audit trail" onClose={onClose}>
+      <Loaded query={query}>{(entry) => <Entry entry={entry} onUndo={() => setUndoing(true)} />}</Loaded>
+    </Dialog>
+  );
+}
+
+const tuplesPerPage = 50;
+
+function Entry({ entry: r, onUndo }: { entry: AuditRecord; onUndo: () => void }) {
+  const { tenant, can } = useSession();
+  const [index, setIndex] = useState(0);
+  const total = r.deleted.length + r.written.length;
+  const [start, end] = [index * tuplesPerPage, (index + 1) * tuplesPerPage];
+  const [writtenStart, writtenEnd] = [start, end].map((n) => Math.max(n - r.deleted.length, 0));
+  const save = () => download(`audit-${r.id}.json`, toJsonString(AuditRecordSchema, r, { prettySpaces: 2 }) + "\n", "application/json");
+  return (
+    <div className="stack">
+      <Facts
+        facts={{
+          Event: <EventBadge kind={r.kind} />,
+          Time: <Time value={r.time} />,
+          Caller: visible(r.caller) || "–",
+          Address: visible(r.address) || "–",
+          Tenant: visible(r.tenant) || "–",
+          ID: <Name>{r.id}</Name>,
+          ...(r.requestId && { "Request ID": <Name>{r.requestId}</Name> }),
+          ...(r.refused && { Node: <Name>{r.refused.nodeId}</Name>, Error: <Name>{r.refused.reason}</Name> }),
+          ...(total > 0 && { Tuples: `${number(r.deleted.length)} deleted, ${number(r.written.length)} written` }),
+        }}
+      />
+      {r.contextsOmitted && <Alert tone="warn">The caveat contexts of the deleted tuples were too large to record.</Alert>}
+      <div className="well">
+        <Details record={{ ...r, deleted: r.deleted.slice(start, end), written: r.written.slice(writtenStart, writtenEnd) }} />
+      </div>
+      <Pager index={index} hasNext={end < total} isPending={false} go={setIndex} />
+      {r.metadataJson && (
+        <>
+          <h3>{r.metadataCut ? "Metadata (only the first 4 KiB were recorded)" : "Metadata"}</h3>
+          <Lines>{r.metadataJson}</Lines>
+        </>
+      )}
+      <div className="dialog-actions">
+        <Button icon={Download} onPress={save}>
+          Download as JSON
+        </Button>
+        {total > 0 && r.tenant === tenant && can("read") && can("write") && (
+          <Button icon={Undo2} onPress={onUndo}>
+            Undo
+          </Button>
+        )}
+      </div>
+    </div>
+  );
+}

@@ -1,0 +1,123 @@
+// Undoing the changes of tuples in one entry of the audit trail.
+
+import { equals } from "@bufbuild/protobuf";
+import { api } from "../api/engine";
+import { useRead } from "../api/session";
+import type { AuditRecord } from "../gen/pemba/v1/audit_service_pb";
+import { TupleSchema, type Tuple, type TupleDifference } from "../gen/pemba/v1/tuple_pb";
+import { ChangeDialog, type Change } from "../tuples/Change";
+import { keyOf } from "../tuples/names";
+import { Command, TupleKey } from "../tuples/parts";
+import { Dialog } from "../ui/Dialog";
+import { Alert, Loaded } from "../ui/states";
+import { count, utc } from "../ui/text";
+
+/** The number of updates that the server can preview. */
+const maxUpdates = 100;
+
+/** What an entry did to one tuple. A form is absent if the tuple did not exist. */
+type Difference = { old?: Tuple; new?: Tuple };
+
+function differencesOf(entry: AuditRecord) {
+  const differences = new Map<string, Difference>(entry.deleted.map((old) => [keyOf(old), { old }]));
+  for (const tuple of entry.written) differences.set(keyOf(tuple), { ...differences.get(keyOf(tuple)), new: tuple });
+  return differences;
+}
+
+/** Returns a filter that matches at least these tuples, so that the server sends fewer changes. */
+function filterOf(tuples: Tuple[]) {
+  const common = (side: "object" | "subject") => {
+    const { type, id } = tuples[0][side]!;
+    return id !== "*" && tuples.every((t) => t[side]!.type === type && t[side]!.id === id) ? { type, id } : undefined;
+  };
+  const subject = common("subject");
+  return common("object") ?? (subject && { subject });
+}
+
+const isSame = (a?: Tuple, b?: Tuple) => (a && b ? equals(TupleSchema, a, b) : a === b);
+
+/**
+ * Returns the change that reverts an entry, and the tuples that it skips because other writes have changed them too. It fails
+ * if some later changes are unknown. It reads from before the entry, because several writes can share a revision.
+ */
+async function plan(entry: AuditRecord, options: { signal: AbortSignal }) {
+  const differences = differencesOf(entry);
+  const history = new Map<string, TupleDifference[]>([...differences.keys()].map((key) => [key, []]));
+  const request = { tenant: entry.tenant, from: entry.tokenBefore, filter: filterOf([...entry.deleted, ...entry.written]) };
+  let token = "";
+  let hasNewSchema = false;
+  for await (const part of api.tuples.readChanges(request, options)) {
+    for (const d of part.changes) history.get(keyOf((d.new ?? d.old)!))?.push(d);
+    token = part.token;
+    hasNewSchema ||= part.schemaChanged;
+  }
+  const change: Change = { add: [], delete: [] };
+  const skipped: Tuple[] = [];
+  for (const [key, d] of differences) {
+    const changes = history.get(key)!;
+    if (changes.length !== 1 || !isSame(changes[0].old, d.old) || !isSame(changes[0].new, d.new)) skipped.push((d.new ?? d.old)!);
+    else if (d.old) change.add.push(d.old);
+    else change.delete.push(d.new!);
+  }
+  return { change, skipped, token, hasNewSchema };
+}
+
+/** Says why an entry cannot be undone here, or returns undefined if it can. */
+function obstacleOf(entry: AuditRecord) {
+  if (entry.contextsOmitted)
+    return "The entry lacks the caveat contexts of its tuples. Without them, the tuples could grant more than before.";
+  if (!entry.tokenBefore) return "The tenant has been created or restored since this entry, so the later changes are unknown.";
+  if (entry.schema) return "The entry also changed the schema. Change the schema back first, and then the tuples.";
+  if (differencesOf(entry).size <= maxUpdates) return undefined;
+  return (
+    <div className="stack tight">
+      <p>
+        The console can preview at most {maxUpdates} tuples. This command reverts the entry, with any other writes of its revision. It shows
+        its plan first.
+      </p>
+      <Command words={["tuple", "undo", entry.tokenBefore, entry.tokenAfter]} />
+    </div>
+  );
+}
+
+/** Plans the undo of an entry, which must have all its tuples, and shows it in the usual preview. */
+export function UndoDialog({ entry, onClose, onDone }: { entry: AuditRecord; onClose: () => void; onDone: () => void }) {
+  const obstacle = obstacleOf(entry);
+  const query = useRead(["undo", entry.id], (_, options) => plan(entry, options), { enabled: !obstacle });
+  const { data } = query;
+  if (!data || !(data.change.add.length + data.change.delete.length)) {
+    return (
+      <Dialog wide title="Undo the entry" onClose={onClose}>
+        {obstacle ? (
+          <Alert tone="warn">{obstacle}</Alert>
+        ) : (
+          <Loaded query={query} label="Looking for later changes">
+            {() => <Alert>There is nothing to undo, because each tuple of this entry has been changed again since.</Alert>}
+          </Loaded>
+        )}
+      </Dialog>
+    );
+  }
+  const initialReason = `Undo of entry ${entry.id} from ${utc(entry.time!)}`;
+  return (
+    <ChangeDialog change={data.change} plannedAt={data.token} {...{ initialReason, onClose, onDone }}>
+      {data.skipped.length > 0 && (
+        <Alert tone="warn">
+          <p>
+            This undoes only a part of the entry. It leaves out {count(data.skipped.length, "tuple")} that other writes have changed since:
+          </p>
+          {data.skipped.map((t) => (
+            <p key={keyOf(t)}>
+              <TupleKey tuple={t} />
+            </p>
+          ))}
+        </Alert>
+      )}
+      {data.hasNewSchema && <Alert tone="warn">The schema has changed since this entry, so its tuples may now mean something else.</Alert>}
+      <p className="muted">
+        A write that changes nothing leaves no trace. If somebody has since repeated this deletion or ban on purpose, the undo reverts that
+        too.
+      </p>
+    </ChangeDialog>
+  );
+}

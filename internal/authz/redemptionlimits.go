@@ -1,0 +1,45 @@
+package authz
+
+import (
+	"hash/maphash"
+	"net/netip"
+	"sync"
+
+	"github.com/pemba-authz/pemba/internal/apierr"
+)
+
+// maxRedemptions is how many codes one address may send per second for one provider.
+const maxRedemptions = 10
+
+// redemptionSlots is the number of rate limits among which senders are distributed.
+const redemptionSlots = 1024
+
+// RedemptionLimits limits the rate of sign-ins to the console, so that anonymous callers cannot
+// flood an issuer through this server. Senders are hashed into a fixed number of rate limits,
+// so some of them share a limit. The zero value is ready to use.
+type RedemptionLimits struct {
+	once   sync.Once
+	seed   maphash.Seed
+	limits []Rights
+}
+
+// Admit returns an error unless a client address may send another authorization code for the named
+// provider now. It is safe for concurrent use.
+func (r *RedemptionLimits) Admit(address, provider string) error {
+	r.once.Do(func() {
+		r.seed = maphash.MakeSeed()
+		r.limits = make([]Rights, redemptionSlots)
+		for i := range r.limits {
+			r.limits[i].Rate = NewLimit(maxRedemptions)
+		}
+	})
+	// An IPv6 host can usually choose any address in its /64 network, so limit the network.
+	if ip, err := netip.ParseAddr(address); err == nil && ip.Unmap().Is6() {
+		address = netip.PrefixFrom(ip, 64).Masked().String()
+	}
+	slot := maphash.String(r.seed, address+" "+provider) % uint64(len(r.limits))
+	if r.limits[slot].Admit() != nil {
+		return &Error{Reason: apierr.TooManySignIns, Message: "there are too many sign-ins from this address", Fix: "try again in a few seconds"}
+	}
+	return nil
+}
