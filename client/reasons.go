@@ -444,10 +444,10 @@ const (
 // The request is wrong (IAM).
 const (
 	// ReasonUnknownKind has the code INVALID_ARGUMENT. The catalogue does not have this kind of
-	// resource. Correct the name, or add the kind to the catalogue.
+	// resource. Correct the name, or have an operator declare the kind in a service.
 	ReasonUnknownKind Reason = "UNKNOWN_KIND"
 	// ReasonUnknownPermission has the code INVALID_ARGUMENT. The catalogue does not have this
-	// permission. Correct the name, or add the permission to the catalogue.
+	// permission. Correct the name, or have an operator declare the permission in a service.
 	ReasonUnknownPermission Reason = "UNKNOWN_PERMISSION"
 	// ReasonUnknownSubject has the code INVALID_ARGUMENT. A change names a subject that does not
 	// exist in the organization. Check the type and the ID of the subject.
@@ -636,14 +636,21 @@ const (
 	// federation belong to different organizations. Create a federation in the organization of the
 	// account.
 	ReasonOtherOrganization Reason = "OTHER_ORGANIZATION"
+	// ReasonKindInUse has the code FAILED_PRECONDITION. The kind still has resources. Keep it, or
+	// unregister them first.
+	ReasonKindInUse Reason = "KIND_IN_USE"
+	// ReasonServiceChanged has the code FAILED_PRECONDITION. The declaration of the service has
+	// changed since it was read. Review that change and try again.
+	ReasonServiceChanged Reason = "SERVICE_CHANGED"
 	// ReasonRoleInUse has the code FAILED_PRECONDITION. The role still has access bindings. Remove
 	// them first.
 	ReasonRoleInUse Reason = "ROLE_IN_USE"
 	// ReasonRoleTaken has the code FAILED_PRECONDITION. The new catalogue has a role with the ID of
 	// a custom role. Give the role another ID.
 	ReasonRoleTaken Reason = "ROLE_TAKEN"
-	// ReasonPermissionInUse has the code FAILED_PRECONDITION. The new catalogue lacks a permission
-	// that a custom role has. Keep the permission, or remove it from the role first.
+	// ReasonPermissionInUse has the code FAILED_PRECONDITION. The new declaration of a service
+	// lacks a permission that a custom role has. Keep the permission, or remove it from the role
+	// first.
 	ReasonPermissionInUse Reason = "PERMISSION_IN_USE"
 	// ReasonFederationHasUsers has the code FAILED_PRECONDITION. The setting cannot change once the
 	// federation has users. Create another federation.

@@ -91,7 +91,6 @@ func TestStrict_RefusesIgnoredInput(t *testing.T) {
 		"key create a --out --may=check":                                 "the value is missing",
 		"iam folder update a --labels a=1 --labels b=2,a=3":              `the key "a" is repeated`,
 		"iam kinds --iam-token a --iam-login-file b":                     "--iam-login-file has no effect",
-		"iam catalogue read --shipped --addr a:1":                        "--addr has no effect with --shipped",
 		"audit --data-dir a --key b":                                     "--key has no effect with --data-dir",
 		"schema diff a b --tenant c":                                     "--tenant has no effect with two files",
 		"check - view user:ann":                                          "takes 1 argument, got 3",

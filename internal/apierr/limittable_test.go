@@ -165,9 +165,12 @@ var limitSections = []struct {
 		{"custom roles", "{internal/iam.MaxCustomRoles} in an organization", fixed, TooManyRoles},
 		{"permissions of a custom role", "{internal/iam.MaxRolePermissions}", fixed, InvalidField},
 		{"permissions of all custom roles", "{internal/iam.maxOrganizationGrants} in an organization", fixed, TooManyGrants},
-		{"the catalogue",
-			"{bytes internal/iam/catalogue.maxSource} of text, {internal/iam/catalogue.maxRoles} roles, {internal/iam/catalogue.maxKinds} kinds, " +
-				"{internal/iam/catalogue.maxPermissions} permissions, {internal/iam/catalogue.maxScopes} scopes",
+		{"a service that you declare",
+			"{internal/iam/catalogue.maxServicePermissions} permissions, {internal/iam/catalogue.maxServiceRoles} roles",
+			fixed, InvalidField},
+		{"all services that you declare",
+			"{internal/iam/catalogue.maxDeclaredPermissions} permissions, {internal/iam/catalogue.maxDeclaredRoles} roles, " +
+				"{bytes internal/iam/catalogue.maxDeclaredBytes} of declarations",
 			fixed, InvalidField},
 		{"registrars of a service", "{internal/iam.maxRegistrars}", fixed, TooManyRegistrars},
 		{"tenants of a service account with scopes", "{internal/iam.maxScopeTenants}", fixed, InvalidField},

@@ -441,10 +441,10 @@ const (
 // The request is wrong (IAM).
 const (
 	// UnknownKind has the code INVALID_ARGUMENT. The catalogue does not have this kind of resource.
-	// Correct the name, or add the kind to the catalogue.
+	// Correct the name, or have an operator declare the kind in a service.
 	UnknownKind Reason = "UNKNOWN_KIND"
 	// UnknownPermission has the code INVALID_ARGUMENT. The catalogue does not have this permission.
-	// Correct the name, or add the permission to the catalogue.
+	// Correct the name, or have an operator declare the permission in a service.
 	UnknownPermission Reason = "UNKNOWN_PERMISSION"
 	// UnknownSubject has the code INVALID_ARGUMENT. A change names a subject that does not exist in
 	// the organization. Check the type and the ID of the subject.
@@ -626,14 +626,20 @@ const (
 	// OtherOrganization has the code FAILED_PRECONDITION. The service account and the federation
 	// belong to different organizations. Create a federation in the organization of the account.
 	OtherOrganization Reason = "OTHER_ORGANIZATION"
+	// KindInUse has the code FAILED_PRECONDITION. The kind still has resources. Keep it, or
+	// unregister them first.
+	KindInUse Reason = "KIND_IN_USE"
+	// ServiceChanged has the code FAILED_PRECONDITION. The declaration of the service has changed
+	// since it was read. Review that change and try again.
+	ServiceChanged Reason = "SERVICE_CHANGED"
 	// RoleInUse has the code FAILED_PRECONDITION. The role still has access bindings. Remove them
 	// first.
 	RoleInUse Reason = "ROLE_IN_USE"
 	// RoleTaken has the code FAILED_PRECONDITION. The new catalogue has a role with the ID of a
 	// custom role. Give the role another ID.
 	RoleTaken Reason = "ROLE_TAKEN"
-	// PermissionInUse has the code FAILED_PRECONDITION. The new catalogue lacks a permission that a
-	// custom role has. Keep the permission, or remove it from the role first.
+	// PermissionInUse has the code FAILED_PRECONDITION. The new declaration of a service lacks a
+	// permission that a custom role has. Keep the permission, or remove it from the role first.
 	PermissionInUse Reason = "PERMISSION_IN_USE"
 	// FederationHasUsers has the code FAILED_PRECONDITION. The setting cannot change once the
 	// federation has users. Create another federation.

@@ -62,7 +62,7 @@ func TestInitialize_ResumesAfterACrash(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := s.initializeSchema(t.Context(), authz.Caller{}, &v); err != nil {
+			if err := s.initializeSchema(t.Context(), authz.Caller{}, &v, &InitializeRequest{}); err != nil {
 				t.Fatal(err)
 			}
 		},

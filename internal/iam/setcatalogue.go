@@ -2,39 +2,25 @@ package iam
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/catalogue"
+	"github.com/pemba-authz/pemba/tuple"
 )
 
-const (
-	// maxZipped is the maximum size of a compressed catalogue, which must fit into
-	// one command.
-	maxZipped = 900 << 10
-
-	// maxCatalogueSchema is the maximum size of the schema of a catalogue, in bytes.
-	maxCatalogueSchema = 8 << 20
-)
-
-// Catalogue returns the source of the current catalogue.
+// Catalogue returns the source of the current catalogue. The result is shared: do not change it.
 func (s *Service) Catalogue(ctx context.Context, call *Call) (source []byte, err error) {
 	v, _, err := s.read(ctx, call)
 	if err != nil {
 		return nil, err
 	}
-	record, ok := v.Record(catalogueKey)
-	if !ok {
-		return nil, notInitialized()
+	c, err := s.catalogueAt(v)
+	if err != nil {
+		return nil, err
 	}
-	if source, err = unzip(record); err != nil {
-		return nil, internalError("read the catalogue", err)
-	}
-	return source, nil
+	return c.Source(), nil
 }
 
 // Kinds lists the kinds of resources in the current catalogue by ID. The result is
@@ -51,31 +37,14 @@ func (s *Service) Kinds(ctx context.Context, call *Call) ([]*catalogue.Kind, err
 	return c.Kinds(), nil
 }
 
-// SetCatalogue replaces the catalogue of kinds, permissions and roles for all
-// organizations. Roles that are granted and permissions that custom roles use cannot
-// be removed. The caller must be an operator.
-func (s *Service) SetCatalogue(ctx context.Context, call *Call, source []byte) (*Operation, error) {
-	if len(source) > maxCatalogue {
-		return nil, invalid("catalogue", "", fmt.Sprintf("the catalogue is larger than %d bytes", maxCatalogue), "make it smaller")
-	}
-	// Check the permission first: parsing a catalogue is expensive.
-	precheck, err := s.begin(ctx, call)
-	if err != nil {
-		return nil, err
-	}
-	precheck.op = &Operation{}
-	if err := precheck.requireOperator(); err != nil {
-		return nil, err
-	}
-	next, err := newCatalogue(source)
-	if err != nil {
-		return nil, err
-	}
-	zipped := zip(source)
-	if len(zipped) > maxZipped {
-		return nil, invalid("catalogue", "", fmt.Sprintf("the compressed catalogue has %d bytes; the limit is %d", len(zipped), maxZipped), "make it smaller")
-	}
-	return s.change(ctx, call, "SetCatalogue", "Set the catalogue of roles", func(c *change) error {
+// SetService declares a service for all organizations, or replaces its declaration. An empty declaration
+// deletes the service and its registrars. The caller must be an operator.
+//
+// declared.Version must be the service's current version, or 0 for a new service. Kinds that have resources,
+// roles that are granted and permissions that custom roles have cannot be removed.
+func (s *Service) SetService(ctx context.Context, call *Call, declared catalogue.Service) (*Operation, error) {
+	return s.change(ctx, call, "SetService", "Set service", func(c *change) error {
+		// Check the permission first, because parsing a catalogue is expensive.
 		if err := c.requireOperator(); err != nil {
 			return err
 		}
@@ -83,105 +52,122 @@ func (s *Service) SetCatalogue(ctx context.Context, call *Call, source []byte) (
 		if err != nil {
 			return err
 		}
-		return c.replaceCatalogue(current, next, zipped)
+		if declared.IsEmpty() && declared.Version == 0 {
+			return invalid("kinds", "", "a new service needs at least one kind", "declare its kinds, or send its version to delete it")
+		}
+		previous := current.Service(declared.Name)
+		if previous.DeclaresSame(declared) {
+			return nil
+		}
+		if previous.Version != declared.Version {
+			return newError(apierr.ServiceChanged,
+				fmt.Sprintf("the service %.100q has version %d, but this change is based on version %d", declared.Name, previous.Version, declared.Version),
+				"somebody else has changed it; review that change and try again")
+		}
+		next, err := current.WithService(declared)
+		if err != nil {
+			return invalid("service", "", err.Error(), "correct the declaration")
+		}
+		if err := c.requireRemovedUnused(current, next); err != nil {
+			return err
+		}
+		if declared.IsEmpty() {
+			// A later service of the same name must not inherit the registrars.
+			registrars, err := c.registrars()
+			if err != nil {
+				return err
+			}
+			delete(registrars, declared.Name)
+			c.put(registrarsKey, registrars)
+		}
+		return c.replaceCatalogue(current, next)
 	})
 }
 
-// replaceCatalogue replaces the current catalogue with next, whose compressed source is zipped. The
-// change fails if next lacks a role that is granted or a permission that a custom role uses.
-func (c *change) replaceCatalogue(current, next *catalogue.Catalogue, zipped []byte) error {
-	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: catalogueKey})
-	if err := c.requireRemovedPermissionsUnused(current, next); err != nil {
-		return err
-	}
-	if err := c.s.checkCompiles(c.ctx, next); err != nil {
-		return err
+// catalogueUse records which kinds and roles are in use, with one resource as an example for each.
+type catalogueUse struct {
+	kinds map[string]Resource
+	// relations is indexed by catalogue.RelationOf.
+	relations map[string]Resource
+}
+
+// catalogueUseAt finds the kinds that have resources and the roles that are granted. It reads all tuples of the IAM.
+// Expired bindings count while they are stored, because the store does not remove a relation that has any tuple.
+func catalogueUseAt(ctx context.Context, v *authz.ReservedView) (catalogueUse, error) {
+	used := catalogueUse{kinds: map[string]Resource{}, relations: map[string]Resource{}}
+	err := scan(ctx, withExpired(v), tuple.Filter{Type: resourceType}, func(t tuple.Tuple) {
+		r := resourceOf(t.Object.ID)
+		used.relations[t.Relation] = r
+		if t.Relation == parentRelation {
+			used.kinds[r.Kind] = r
+		}
+	})
+	return used, err
+}
+
+// removedEntries returns the IDs of the kinds and roles of current that next lacks.
+func removedEntries(current, next *catalogue.Catalogue) (kinds, roles []string) {
+	for _, k := range current.Kinds() {
+		if _, stays := next.Kind(k.ID); !stays {
+			kinds = append(kinds, k.ID)
+		}
 	}
 	for _, r := range current.Roles() {
 		if _, stays := next.Role(r.ID); !stays {
-			c.write.RemovedRelations = append(c.write.RemovedRelations, authz.Relation{Type: resourceType, Name: catalogue.RelationOf(r.ID)})
+			roles = append(roles, r.ID)
 		}
 	}
-	c.putBytes(catalogueKey, zipped)
-	c.write.WriteSchema = true
+	return kinds, roles
+}
+
+// requireRemovedUnused returns an error if next lacks a kind that has resources or a role that is granted.
+func (c *change) requireRemovedUnused(current, next *catalogue.Catalogue) error {
+	kinds, roles := removedEntries(current, next)
+	if len(kinds)+len(roles) == 0 {
+		return nil
+	}
+	used, err := catalogueUseAt(c.ctx, c.view)
+	if err != nil {
+		return err
+	}
+	for _, id := range kinds {
+		if r, inUse := used.kinds[id]; inUse {
+			return newError(apierr.KindInUse, fmt.Sprintf("the kind %s still has resources, such as %s", id, r), "keep the kind, or unregister them first")
+		}
+	}
+	for _, id := range roles {
+		if r, inUse := used.relations[catalogue.RelationOf(id)]; inUse {
+			return newError(apierr.RoleInUse, fmt.Sprintf("the role %s is still granted, for example on %s", id, r),
+				"keep the role, or remove its access bindings first; a temporary one counts until a day after its expiry")
+		}
+	}
 	return nil
 }
 
-// newCatalogue parses a catalogue and checks its limits.
-func newCatalogue(source []byte) (*catalogue.Catalogue, error) {
-	next, err := catalogue.Parse(source)
-	if err != nil {
-		return nil, invalid("catalogue", "", err.Error(), "correct it there")
-	}
-	return next, checkRequiredEntries(next)
-}
+// registrationsKey returns the key of the record that counts how often a resource of a kind has been registered.
+// The removal of a kind requires that this record is unchanged, so that it conflicts with a concurrent registration.
+func registrationsKey(kind string) string { return "registrations/" + kind }
 
-// checkCompiles refuses a catalogue whose schema is too large or does not compile. Such a schema
-// would disable the IAM.
-func (s *Service) checkCompiles(ctx context.Context, next *catalogue.Catalogue) error {
-	text := next.Schema()
-	if n := len(text); n > maxCatalogueSchema {
-		return invalid("catalogue", "", fmt.Sprintf("the schema of the catalogue has %d bytes; the limit is %d", n, maxCatalogueSchema),
-			"use fewer roles and permissions, or permissions that more roles share")
+// replaceCatalogue replaces the current catalogue with next. The caller must have made sure that the kinds
+// and roles that next lacks are unused at the change's view. The commit fails if one is in use by then.
+func (c *change) replaceCatalogue(current, next *catalogue.Catalogue) error {
+	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: catalogueKey})
+	// A schema that does not compile would disable the IAM.
+	if err := c.s.tenant.CheckSchema(c.ctx, next.Schema()); err != nil {
+		return err
 	}
-	err := s.tenant.CheckSchema(ctx, text)
-	var e *Error
-	if errors.As(err, &e) && e.Code() == apierr.CodeInvalidArgument {
-		return invalid("catalogue", "", "the catalogue does not compile: "+err.Error(), "use fewer roles and permissions")
+	kinds, roles := removedEntries(current, next)
+	for _, id := range kinds {
+		c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: registrationsKey(id)})
+		c.drop(registrationsKey(id))
 	}
-	return err
-}
-
-// extraPermissions are the permissions that this package checks in addition to the permissions on
-// its own kinds of resources. Every catalogue must contain them.
-var extraPermissions = []string{
-	"iam.roles.create", "iam.roles.update", "iam.roles.delete",
-	"iam.refreshTokens.list", "iam.refreshTokens.revoke",
-	"organization-manager.users.create", "organization-manager.users.list", "organization-manager.users.delete",
-	"iam.quotas.get", "resource-manager.quotas.get", "quota-manager.quotaLimits.get",
-	listEvents,
-}
-
-// neededPermissions returns the permissions that every catalogue must contain. These are
-// extraPermissions and the built-in permissions on the kinds in builtInKinds.
-func neededPermissions() []string {
-	all := slices.Clone(extraPermissions)
-	for _, k := range builtInKinds {
-		kind, ok := catalogue.Shipped().Kind(k)
-		for _, p := range catalogue.Shipped().Permissions() {
-			if ok && strings.HasPrefix(p, kind.Permissions+".") {
-				all = append(all, p)
-			}
-		}
+	for _, id := range roles {
+		c.write.RemovedRelations = append(c.write.RemovedRelations, authz.Relation{Type: resourceType, Name: catalogue.RelationOf(id)})
 	}
-	return all
-}
-
-// checkRequiredEntries rejects a catalogue that lacks a kind, permission or role that this package
-// needs.
-func checkRequiredEntries(c *catalogue.Catalogue) error {
-	lacks := func(what string) error {
-		return invalid("catalogue", "", "it lacks "+what+", which the IAM itself needs", "keep it as in the default catalogue")
+	if err := c.requireRemovedPermissionsUnused(current, next); err != nil {
+		return err
 	}
-	for _, k := range builtInKinds {
-		kind, ok := c.Kind(k)
-		if !ok {
-			return lacks("the kind " + k)
-		}
-		shipped, _ := catalogue.Shipped().Kind(k)
-		if shipped != nil && kind.Permissions != shipped.Permissions {
-			return lacks("the prefix " + shipped.Permissions + " of the kind " + k)
-		}
-	}
-	for _, p := range neededPermissions() {
-		if !c.HasPermission(p) {
-			return lacks("the permission " + p)
-		}
-	}
-	for _, id := range []string{CloudOwner, OrganizationOwner} {
-		if r, ok := c.Role(id); !ok || !r.Owner {
-			return lacks("the owners' role " + id)
-		}
-	}
+	c.putBytes(catalogueKey, zip(next.Source()))
+	c.write.WriteSchema = true
 	return nil
 }

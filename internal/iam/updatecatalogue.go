@@ -2,15 +2,15 @@ package iam
 
 import (
 	"context"
+	"maps"
+	"slices"
 
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/catalogue"
-	"github.com/pemba-authz/pemba/tuple"
 )
 
-// updateCatalogue upgrades the stored role catalogue once all nodes have a newer built-in one. It
-// keeps the roles that are granted and the permissions that custom roles use. If an operator has
-// written the stored catalogue, it only adds the kinds and permissions that the IAM itself needs.
+// updateCatalogue upgrades the stored role catalogue once all nodes have a newer shipped one. It keeps
+// the declared services, and the kinds, roles and permissions that are in use.
 func (s *Service) updateCatalogue(ctx context.Context) error {
 	v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
 	if err != nil {
@@ -20,8 +20,7 @@ func (s *Service) updateCatalogue(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	edited := current.Number() == 0
-	if current.Number() >= catalogue.Number || edited && checkRequiredEntries(current) == nil {
+	if current.Number() >= catalogue.Number {
 		return nil
 	}
 	if oldest := s.config.OldestCatalogue; oldest != nil && oldest(ctx) < catalogue.Number {
@@ -29,15 +28,11 @@ func (s *Service) updateCatalogue(ctx context.Context) error {
 		return nil
 	}
 	c := s.systemChange(ctx, v)
-	source, err := c.updatedCatalogue(current, edited)
+	next, err := c.updatedCatalogue(current)
 	if err != nil {
 		return err
 	}
-	next, err := newCatalogue(source)
-	if err != nil {
-		return err
-	}
-	if err := c.replaceCatalogue(current, next, zip(source)); err != nil {
+	if err := c.replaceCatalogue(current, next); err != nil {
 		return err
 	}
 	c.setEvent(&Event{Kind: updateCatalogueEvent})
@@ -53,25 +48,17 @@ func (s *Service) updateCatalogue(ctx context.Context) error {
 	return nil
 }
 
-// updatedCatalogue returns the source of the catalogue that replaces the current one. The flag edited
-// says that an operator has written the current catalogue.
-func (c *change) updatedCatalogue(current *catalogue.Catalogue, edited bool) ([]byte, error) {
-	if edited {
-		record, _ := c.view.Record(catalogueKey)
-		source, err := unzip(record)
-		if err != nil {
-			return nil, internalError("read the catalogue", err)
-		}
-		return catalogue.Complete(source, builtInKinds, neededPermissions())
+// updatedCatalogue returns the catalogue that replaces the current one.
+func (c *change) updatedCatalogue(current *catalogue.Catalogue) (*catalogue.Catalogue, error) {
+	used, err := catalogueUseAt(c.ctx, c.view)
+	if err != nil {
+		return nil, err
 	}
-
-	// Collect the roles that have at least one binding.
-	var granted []string
+	keep := catalogue.InUse{Kinds: slices.Sorted(maps.Keys(used.kinds)), Permissions: usedPermissions(c.view, current)}
 	for _, r := range current.Roles() {
-		for range c.view.Tuples(tuple.Filter{Type: resourceType, Relation: catalogue.RelationOf(r.ID)}) {
-			granted = append(granted, r.ID)
-			break
+		if _, granted := used.relations[catalogue.RelationOf(r.ID)]; granted {
+			keep.Roles = append(keep.Roles, r.ID)
 		}
 	}
-	return current.Update(granted, usedPermissions(c.view, current)), nil
+	return current.Update(keep)
 }

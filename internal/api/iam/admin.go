@@ -18,8 +18,8 @@ func Own(c Config) []Mounted {
 }
 
 // maxAdminRequest limits the size of AdminService requests, which are read before the caller is
-// authenticated. The largest valid request carries a catalogue of 4 MiB.
-const maxAdminRequest = 4<<20 + 64<<10
+// authenticated. The largest valid request declares a service of 512 KiB.
+const maxAdminRequest = 1 << 20
 
 // OwnWithout returns the pemba.iam.v1 services for a node on which the IAM is not enabled. The only
 // one is SetupService, which answers with an error that explains how to enable the IAM.
@@ -68,7 +68,7 @@ func (ic *interceptor) adminService() Mounted {
 		rpc("AddKey", admin.addKey),
 		rpc("RotateSigningKey", admin.rotateSigningKey),
 		rpc("GetCatalogue", admin.getCatalogue),
-		rpc("SetCatalogue", admin.setCatalogue),
+		rpc("SetService", admin.setService),
 		rpc("ListAuditEvents", admin.listAuditEvents),
 
 		rpc("Why", admin.why),

@@ -226,17 +226,27 @@ func TestAdmin_TokensOutliveARotation(t *testing.T) {
 	must(s.admin.ListKinds(s.as(t, s.token(t, s.key)), &pb.ListKindsRequest{}))(t)
 }
 
-func TestAdmin_CatalogueComesBackAsItWas(t *testing.T) {
-	s := openAdminSite(t)
-	was := must(s.admin.GetCatalogue(s.ctx, &pb.GetCatalogueRequest{}))(t).GetSource()
-	must(s.admin.SetCatalogue(s.ctx, &pb.SetCatalogueRequest{Source: was}))(t)
-	is := must(s.admin.GetCatalogue(s.ctx, &pb.GetCatalogueRequest{}))(t).GetSource()
-	if len(was) == 0 || string(was) != string(is) {
-		t.Errorf("got %d bytes, then %d, want the same non-empty catalogue", len(was), len(is))
+// notesService returns a request that declares a small service.
+func notesService() *pb.SetServiceRequest {
+	return &pb.SetServiceRequest{
+		Name:  "notes",
+		Kinds: map[string]*pb.ServiceKind{"notes.entry": {Plural: "entries", Parents: []string{core.CloudKind}, Actions: map[string]string{"read": "none"}}},
+		Roles: map[string]*pb.ServiceRole{
+			"notes.reader": {Description: "reads", Permissions: []string{"notes.entries.read"}},
+			"notes.guest":  {Includes: []string{"notes.reader"}},
+		},
 	}
-	_, err := s.admin.SetCatalogue(s.ctx, &pb.SetCatalogueRequest{Source: []byte("nonsense")})
-	if status.Code(err) != codes.InvalidArgument {
-		t.Error(err)
+}
+
+func TestAdmin_CatalogueHasDeclaredServices(t *testing.T) {
+	s := openAdminSite(t)
+	must(s.admin.SetService(s.ctx, notesService()))(t)
+	source := must(s.admin.GetCatalogue(s.ctx, &pb.GetCatalogueRequest{}))(t).GetSource()
+	_, got, _ := strings.Cut(string(source), "[services]\n")
+	want := `{"name":"notes","version":1,"kinds":{"notes.entry":{"plural":"entries","parents":["resource-manager.cloud"],"actions":{"read":"none"}}},` +
+		`"roles":{"notes.guest":{"includes":["notes.reader"]},"notes.reader":{"description":"reads","permissions":["notes.entries.read"]}}}` + "\n"
+	if got != want {
+		t.Errorf("got the services %s, want %s", got, want)
 	}
 	kinds := must(s.admin.ListKinds(s.ctx, &pb.ListKindsRequest{}))(t).GetKinds()
 	i := slices.IndexFunc(kinds, func(k *pb.Kind) bool { return k.GetId() == "compute.instance" })
@@ -279,10 +289,10 @@ func TestAdmin_ReportsWhyWhoAndWhat(t *testing.T) {
 // The size of requests must be limited, because they are read before the caller is authenticated.
 func TestAdmin_RequestsAreOfABoundedSize(t *testing.T) {
 	s := openAdminSite(t)
-	_, err := s.admin.SetCatalogue(deadline(t), &pb.SetCatalogueRequest{Source: make([]byte, maxAdminRequest)})
+	_, err := s.admin.SetService(deadline(t), &pb.SetServiceRequest{Name: strings.Repeat("x", maxAdminRequest)})
 	if code := status.Code(err); code != codes.InvalidArgument {
 		t.Error(err)
 	}
-	_, err = s.admin.SetCatalogue(deadline(t), &pb.SetCatalogueRequest{Source: make([]byte, maxAdminRequest-100)})
+	_, err = s.admin.SetService(deadline(t), &pb.SetServiceRequest{Name: strings.Repeat("x", maxAdminRequest-100)})
 	refused(t, err, "Unauthenticated NO_TOKEN")
 }

@@ -35,9 +35,18 @@ func (admin adminServer) getCatalogue(ctx context.Context, call *core.Call, _ *p
 	return &pb.GetCatalogueResponse{Source: source}, nil
 }
 
-func (admin adminServer) setCatalogue(ctx context.Context, call *core.Call, r *pb.SetCatalogueRequest) (*pb.SetCatalogueResponse, error) {
-	op, err := admin.iam.SetCatalogue(ctx, call, r.GetSource())
-	return responseOf(op, err, func(op *core.Operation) *pb.SetCatalogueResponse {
-		return &pb.SetCatalogueResponse{OperationId: op.ID}
+func (admin adminServer) setService(ctx context.Context, call *core.Call, r *pb.SetServiceRequest) (*pb.SetServiceResponse, error) {
+	declared := catalogue.Service{
+		Name: r.GetName(), Version: r.GetVersion(), Kinds: map[string]catalogue.ServiceKind{}, Roles: map[string]catalogue.ServiceRole{},
+	}
+	for id, k := range r.GetKinds() {
+		declared.Kinds[id] = catalogue.ServiceKind{Plural: k.GetPlural(), Parents: k.GetParents(), Actions: k.GetActions()}
+	}
+	for id, role := range r.GetRoles() {
+		declared.Roles[id] = catalogue.ServiceRole{Description: role.GetDescription(), Includes: role.GetIncludes(), Permissions: role.GetPermissions()}
+	}
+	op, err := admin.iam.SetService(ctx, call, declared)
+	return responseOf(op, err, func(op *core.Operation) *pb.SetServiceResponse {
+		return &pb.SetServiceResponse{OperationId: op.ID}
 	})
 }

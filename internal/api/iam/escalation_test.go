@@ -208,7 +208,6 @@ func TestEscalation_ByRolesAndTheRest(t *testing.T) {
 		&pb.CreateRoleRequest{OrganizationId: w.OrganizationID, Name: "mine", Permissions: []string{"compute.instances.get"}}))(t).GetRole().GetId()
 	wrecker := must(w.admin.CreateRole(w.ctx,
 		&pb.CreateRoleRequest{OrganizationId: w.OrganizationID, Name: "wrecker", Permissions: []string{"resource-manager.clouds.delete"}}))(t).GetRole().GetId()
-	source := must(w.admin.GetCatalogue(w.ctx, &pb.GetCatalogueRequest{}))(t).GetSource()
 	folder := response[*resv1.Folder](t, must(w.folders.Create(w.ctx, &resv1.CreateFolderRequest{CloudId: w.CloudID, Name: "doomed"}))(t)).GetId()
 	deletion := must(w.folders.Delete(w.ctx, &resv1.DeleteFolderRequest{FolderId: folder}))(t)
 	cloud := response[*resv1.Cloud](t, must(w.clouds.Create(w.ctx, &resv1.CreateCloudRequest{OrganizationId: w.OrganizationID, Name: "doomed"}))(t)).GetId()
@@ -231,8 +230,8 @@ func TestEscalation_ByRolesAndTheRest(t *testing.T) {
 		{"an admin of a cloud makes roles of the organization", func(ctx context.Context) error {
 			return errorOf(w.admin.CreateRole(ctx, &pb.CreateRoleRequest{OrganizationId: w.OrganizationID, Name: "own", Permissions: []string{"compute.instances.get"}}))
 		}, w.ctx, admin, "iam.roles.create", w.organization()},
-		{"who is no operator replaces the catalogue", func(ctx context.Context) error {
-			return errorOf(w.admin.SetCatalogue(ctx, &pb.SetCatalogueRequest{Source: source}))
+		{"who is no operator declares a service", func(ctx context.Context) error {
+			return errorOf(w.admin.SetService(ctx, notesService()))
 		}, w.ctx, orgAdmin, core.OrganizationOwner, w.organization()},
 		{"who is no operator rotates the signing key", func(ctx context.Context) error {
 			return errorOf(w.admin.RotateSigningKey(ctx, &pb.RotateSigningKeyRequest{}))

@@ -19,7 +19,6 @@ func TestEscalation_ByTheOwnerOfAnotherOrganization(t *testing.T) {
 	there := w.neighbour(t)
 	_, public := sharedKey()
 	doomed := must(w.admin.CreateOrganization(w.ctx, &pb.CreateOrganizationRequest{Name: "doomed", PublicKey: public}))(t).GetOrganizationId()
-	source := must(w.admin.GetCatalogue(w.ctx, &pb.GetCatalogueRequest{}))(t).GetSource()
 	vm := &pb.RegisterResourceRequest{Resource: resource("compute.instance", "vm"), Parent: resource(core.FolderKind, there.folder)}
 	refused(t, errorOf(w.admin.RegisterResource(there.ctx, vm)), "PermissionDenied NOT_REGISTRAR")
 	w.run(t, []attempt{
@@ -29,8 +28,8 @@ func TestEscalation_ByTheOwnerOfAnotherOrganization(t *testing.T) {
 		{"deletes organizations", func(ctx context.Context) error {
 			return errorOf(w.admin.DeleteOrganization(ctx, &pb.DeleteOrganizationRequest{OrganizationId: doomed}))
 		}, w.ctx, there.ctx, core.OrganizationOwner, w.organization()},
-		{"replaces the catalogue", func(ctx context.Context) error {
-			return errorOf(w.admin.SetCatalogue(ctx, &pb.SetCatalogueRequest{Source: source}))
+		{"declares a service", func(ctx context.Context) error {
+			return errorOf(w.admin.SetService(ctx, notesService()))
 		}, w.ctx, there.ctx, core.OrganizationOwner, w.organization()},
 		{"rotates the signing key", func(ctx context.Context) error {
 			return errorOf(w.admin.RotateSigningKey(ctx, &pb.RotateSigningKeyRequest{}))

@@ -34,7 +34,7 @@ func (s *setupServer) Initialize(ctx context.Context, r *pb.InitializeRequest) (
 	}
 	created, err := s.interceptor.iam.Initialize(ctx, authz.Caller{Name: "setup", Address: guard.AuditCaller(ctx).Address}, core.InitializeRequest{
 		OrganizationName: r.GetOrganizationName(), CloudName: r.GetCloudName(), FolderName: r.GetFolderName(),
-		AccountName: r.GetServiceAccountName(), PublicPEM: r.GetPublicKey(),
+		AccountName: r.GetServiceAccountName(), PublicPEM: r.GetPublicKey(), Minimal: r.GetMinimal(),
 	})
 	if err != nil {
 		return earlierResponse(err)

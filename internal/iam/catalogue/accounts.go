@@ -15,9 +15,6 @@ const (
 
 var accountUses = map[string]AccountUse{"-": NoAccount, "optional": OptionalAccount, "required": RequiredAccount}
 
-// String returns the words that precede "account" in a sentence, such as "an optional".
-func (u AccountUse) String() string { return [...]string{"no", "an optional", "a required"}[u] }
-
 // accounts parses the section that says which kinds of resources run as a service account.
 func (p *parser) accounts() error {
 	c := p.cat

@@ -1,7 +1,6 @@
 package catalogue
 
 import (
-	"slices"
 	"strings"
 	"testing"
 )
@@ -22,9 +21,6 @@ func TestAccounts_SayWhichAKindTakes(t *testing.T) {
 	}
 	if k, _ := before.Kind("a.part"); k.Account != OptionalAccount || k.NodeAccount != NoAccount {
 		t.Errorf("without the section: %+v", k)
-	}
-	if got, want := before.Diff(c), "+ kind a.part has a required account and an optional account of its nodes"; !slices.Equal(got, []string{want}) {
-		t.Errorf("diff %q", got)
 	}
 }
 

@@ -1,12 +1,9 @@
 // Package catalogue defines the kinds of resources, the permissions and the roles of
-// the IAM, and what each role grants. It reads them from data (the files in data, or
-// an operator's text in the same format) and compiles them to a schema for the
-// engine.
+// the IAM, and what each role grants. It reads them from the files in data and from
+// the services that operators declare, and compiles them to a schema for the engine.
 package catalogue
 
 import (
-	"crypto/sha256"
-	"encoding/hex"
 	"slices"
 	"sync"
 )
@@ -14,8 +11,11 @@ import (
 // A Catalogue holds the parsed kinds, permissions, roles and scopes. It is immutable and safe for
 // concurrent use. Callers must not change the values that its methods return.
 type Catalogue struct {
+	source      []byte
 	number      int
-	roles       []*Role // sorted by ID
+	edition     Edition
+	services    map[string]Service // the declared services, by name
+	roles       []*Role            // sorted by ID
 	roleOf      map[string]*Role
 	kinds       []*Kind // sorted by ID
 	kindOf      map[string]*Kind
@@ -77,14 +77,11 @@ var shipped = sync.OnceValue(func() *Catalogue {
 	return c
 })
 
-// Number returns the version number of a built-in catalogue, or 0 if an operator wrote the catalogue.
+// Number returns the version number of the shipped catalogue that c was made from.
 func (c *Catalogue) Number() int { return c.number }
 
-// digestOf returns the SHA-256 of a text, in hex.
-func digestOf(source []byte) string {
-	sum := sha256.Sum256(source)
-	return hex.EncodeToString(sum[:])
-}
+// Source returns the text that c was parsed from.
+func (c *Catalogue) Source() []byte { return c.source }
 
 // Role returns the role with the given ID and reports whether it exists.
 func (c *Catalogue) Role(id string) (*Role, bool) {

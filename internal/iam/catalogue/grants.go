@@ -18,7 +18,10 @@ func (p *parser) grants() error {
 			return r.errorf("the role %s is a duplicate; write its grants in one row", r.fields[0])
 		}
 		words := r.list(1)
-		selectors += len(words)
+		if r.entry == "" {
+			// Declared services name only single permissions, and have limits of their own.
+			selectors += len(words)
+		}
 		if selectors > maxSelectors {
 			return r.errorf("more than %d words of grants; use tiers and \"*\"", maxSelectors)
 		}

@@ -24,9 +24,9 @@ const (
 )
 
 // Parse parses the text of a catalogue. The text begins with the line "catalogue 1". The sections
-// [kinds], [verbs], [roles] and [grants], and optionally [scopes] and [accounts], follow in any
-// order. The comments in ShippedSource describe the rows of each section. Errors name the line and
-// say how to fix it.
+// [kinds], [verbs], [roles] and [grants], and optionally [scopes], [accounts] and [shipped], follow in any
+// order, and [services] may come last. The comments in ShippedSource describe the rows of each section.
+// Errors name the line and say how to fix it. The caller must not change source afterwards.
 func Parse(source []byte) (*Catalogue, error) {
 	if len(source) > maxSource {
 		return nil, fmt.Errorf("catalogue: %d bytes, the limit is %d", len(source), maxSource)
@@ -38,8 +38,8 @@ func Parse(source []byte) (*Catalogue, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := parser{rows: rows, cat: &Catalogue{number: numberOf(source)}}
-	for _, step := range []func() error{p.verbs, p.kinds, p.accounts, p.roles, p.grants, p.inclusions, p.scopes} {
+	p := parser{rows: rows, cat: &Catalogue{source: source}}
+	for _, step := range []func() error{p.shipped, p.services, p.verbs, p.kinds, p.accounts, p.roles, p.grants, p.grantToOwners, p.inclusions, p.scopes} {
 		if err := step(); err != nil {
 			return nil, err
 		}
@@ -60,8 +60,8 @@ type parser struct {
 
 	// index maps a role's ID to its index in cat.roles. The slices below use the same indexes.
 	index map[string]int
-	// line holds the number of the line that declares each role.
-	line []int
+	// rowOf holds the row that declares each role.
+	rowOf []row
 	// direct holds the permissions that each role grants without its included roles.
 	direct []bits
 	// excluded holds the permissions that each role must not have. An entry may be nil.
@@ -81,7 +81,7 @@ func (p *parser) verbs() error {
 }
 
 // requiredActions lists the actions that every kind has.
-var requiredActions = []string{"get", "list", "listOperations", "create", "update", "delete", "use", "listAccessBindings", "updateAccessBindings"}
+var requiredActions = slices.Sorted(maps.Keys(standardActions))
 
 // kinds parses the kinds of resources. The permissions must have been parsed already.
 func (p *parser) kinds() error {

@@ -24,7 +24,7 @@ func (p *parser) roles() error {
 		p.index[role.ID] = i
 		c.roles = append(c.roles, role)
 		c.roleOf[role.ID] = role
-		p.line = append(p.line, r.line)
+		p.rowOf = append(p.rowOf, r)
 	}
 	return nil
 }
@@ -105,12 +105,12 @@ func (p *parser) inclusions() error {
 		roles[i].Known = roles[i].Known || all[i].len() > 0
 		for v := range p.excluded[i].all() {
 			if all[i].has(v) {
-				return row{line: p.line[i]}.errorf("%s must not have %s, which a role that it includes brings back", roles[i].ID, p.verbTable.names[v])
+				return p.rowOf[i].errorf("%s must not have %s, which a role that it includes brings back", roles[i].ID, p.verbTable.names[v])
 			}
 		}
 		granted += all[i].len()
 		if granted > maxGranted {
-			return row{line: p.line[i]}.errorf("the roles grant more than %d permissions taken together", maxGranted)
+			return p.rowOf[i].errorf("the roles grant more than %d permissions taken together", maxGranted)
 		}
 		roles[i].Permissions = make([]string, 0, all[i].len())
 		for v := range all[i].all() {
@@ -150,9 +150,9 @@ func (p *parser) inclusionOrder() ([]int, error) {
 			j, known := p.index[id]
 			switch {
 			case !known:
-				return row{line: p.line[i]}.errorf("%s includes %.100q, which is not a role", roles[i].ID, id)
+				return p.rowOf[i].errorf("%s includes %.100q, which is not a role", roles[i].ID, id)
 			case state[j] == visiting:
-				return row{line: p.line[i]}.errorf("%s includes %s, which includes it in turn; remove one of the inclusions", roles[i].ID, id)
+				return p.rowOf[i].errorf("%s includes %s, which includes it in turn; remove one of the inclusions", roles[i].ID, id)
 			case state[j] == unvisited:
 				if err := visit(j); err != nil {
 					return err

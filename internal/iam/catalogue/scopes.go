@@ -8,8 +8,8 @@ import (
 const (
 	scopesSection = "scopes"
 
-	// servicesScope is the only scope of a catalogue that has no [scopes] section. It contains the
-	// permissions of all services except those that manage access.
+	// servicesScope contains the permissions of all services except those that manage access. It is
+	// the only scope that has the declared services, and the only one if there is no [scopes] section.
 	servicesScope = "pemba.services"
 )
 
@@ -107,6 +107,12 @@ func isOutsideScopeID(r rune) bool {
 }
 
 func (p *parser) addScope(scope *Scope) {
+	if scope.ID == servicesScope {
+		// Patterns do not select the permissions that no primitive role has.
+		for _, i := range p.cat.declaredPermissions() {
+			scope.permissions.add(i)
+		}
+	}
 	p.cat.scopes = append(p.cat.scopes, scope)
 	p.cat.scopeOf[scope.ID] = scope
 	if scope.Default {

@@ -3,155 +3,171 @@ package catalogue
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
 )
 
-// Number is the version number of the built-in catalogue. Increase it whenever a file in the data
+// Number is the version number of the shipped catalogue. Increase it whenever a file in the data
 // directory changes. Clusters then replace their stored catalogue once all members are upgraded.
 const Number = 4
 
-// digestOfFirst is the digest of the built-in catalogue 1, which had no mark.
-const digestOfFirst = "d9d82999f4928581cc4ea65f1680012590ab44b2baba7cff5df5e5dce7446ed4"
+// shippedSection names the section whose only row has the number and the Edition of the shipped catalogue
+// that a source was made from. It is optional.
+const shippedSection = "shipped"
 
-// markPrefix begins the second line of a built-in catalogue. The line goes on with the catalogue's
-// number and the digest of all later lines. In a copy that an operator has edited, the digest no
-// longer matches.
-const markPrefix = "# shipped "
+// An Edition says which of the shipped services a catalogue has.
+type Edition string
 
-// ShippedSource returns the source of the built-in catalogue. Callers must not modify it.
+const (
+	// Full has all shipped services.
+	Full Edition = "full"
+	// Minimal has only the primitive roles and the services that the IAM itself needs.
+	Minimal Edition = "minimal"
+)
+
+// minimalServices holds the first words of all names in the edition Minimal. No declared service can have
+// these names, so package iam must depend on no others.
+var minimalServices = []string{
+	"auditor", "viewer", "editor", "admin", "iam", "resource-manager", "organization-manager", "quota-manager", "audit-trails",
+}
+
+// listFields holds, for each section, the indexes of the fields that list kinds, roles or selectors.
+var listFields = map[string][]int{"kinds": {2}, "roles": {1, 2}, "grants": {1}, scopesSection: {2}}
+
+// ShippedSource returns the source of the full shipped catalogue. Callers must not modify it.
 func ShippedSource() []byte { return shippedSource() }
 
-var shippedSource = sync.OnceValue(func() []byte { return marked(Number, shippedSections()) })
+var shippedSource = sync.OnceValue(func() []byte { return Full.Source() })
 
-var shippedSections = sync.OnceValue(func() []byte { return sectionsOf("kinds", "verbs", "roles", "grants", scopesSection, accountsSection) })
+// Source returns the source of this edition of the shipped catalogue.
+func (e Edition) Source() []byte { return e.sourceWithout(nil) }
 
-// sectionsOf concatenates the embedded data files of the named sections, each under its heading.
-func sectionsOf(names ...string) []byte {
-	var b bytes.Buffer
-	for _, name := range names {
-		text, err := data.ReadFile("data/" + name + ".tsv")
+// sourceWithout returns the source of the edition without the shipped services that have the names of
+// declared ones. No other row refers to them either, so that no shipped role or scope gains a permission
+// of a declared service by its name.
+func (e Edition) sourceWithout(declared map[string]Service) []byte {
+	isLeftOut := func(word string) bool {
+		service := serviceOf(strings.TrimPrefix(word, "-"))
+		_, isDeclared := declared[service]
+		return isDeclared || e == Minimal && validWord(service) && !slices.Contains(minimalServices, service)
+	}
+	source := fmt.Appendf(nil, "%s\n[%s]\n%d\t%s\n", firstLine, shippedSection, Number, e)
+	for _, section := range []string{"kinds", "verbs", "roles", "grants", scopesSection, accountsSection} {
+		text, err := data.ReadFile("data/" + section + ".tsv")
 		if err != nil {
 			panic(err) // only a wrong name can cause this, because the files are embedded
 		}
-		fmt.Fprintf(&b, "[%s]\n%s", name, text)
+		source = fmt.Appendf(source, "[%s]\n", section)
+		for line := range strings.Lines(string(text)) {
+			source = append(source, lineWithout(section, line, isLeftOut)...)
+		}
 	}
-	return b.Bytes()
+	return source
 }
 
-// marked prepends the two lines that mark sections as the built-in catalogue with this number.
-func marked(number int, sections []byte) []byte {
-	return fmt.Appendf(nil, "%s\n%s%d %s\n%s", firstLine, markPrefix, number, digestOf(sections), sections)
+// lineWithout returns a line of a section without the names that isLeftOut selects. It returns "" if the
+// line declares such a name, or a scope that has only such names.
+func lineWithout(section, line string, isLeftOut func(string) bool) string {
+	if line == "\n" || line[0] == '#' {
+		return line
+	}
+	r := row{fields: strings.Split(strings.TrimSuffix(line, "\n"), "\t")}
+	for _, i := range listFields[section] {
+		r.fields[i] = orDash(slices.DeleteFunc(r.list(i), isLeftOut))
+	}
+	isKept := !isLeftOut(r.fields[0])
+	if section == scopesSection {
+		isKept = r.list(2) != nil
+	}
+	if !isKept {
+		return ""
+	}
+	return strings.Join(r.fields, "\t") + "\n"
 }
 
-// numberOf returns the number of a built-in catalogue, and 0 for other sources.
-func numberOf(source []byte) int {
-	if digestOf(source) == digestOfFirst {
-		return 1
+// shipped parses the number and the edition.
+func (p *parser) shipped() error {
+	p.cat.edition = Full
+	for _, r := range p.rows[shippedSection] {
+		number, err := strconv.Atoi(r.fields[0])
+		edition := Edition(r.fields[1])
+		if err != nil || edition != Full && edition != Minimal {
+			return r.errorf("expected a number, and %q or %q", Full, Minimal)
+		}
+		p.cat.number = number
+		p.cat.edition = edition
 	}
-	rest, ok := bytes.CutPrefix(source, []byte(firstLine+"\n"+markPrefix))
-	if !ok {
-		return 0
-	}
-	mark, sections, _ := bytes.Cut(rest, []byte("\n"))
-	number, digest, _ := strings.Cut(string(mark), " ")
-	n, err := strconv.Atoi(number)
-	if err != nil || n < 1 || digest != digestOf(sections) {
-		return 0
-	}
-	return n
+	return nil
 }
 
-// Update returns the source of the built-in catalogue, extended by the given roles and permissions
-// of c, which are still in use. Only those that the built-in catalogue lacks are added. An added role
-// grants exactly what it grants in c, and no built-in role grants an added permission.
-func (c *Catalogue) Update(roles, permissions []string) []byte {
-	next := Shipped()
-	var added rowsToAdd
-	for _, id := range roles {
-		r, ok := c.roleOf[id]
-		if _, isBuiltIn := next.roleOf[id]; isBuiltIn || !ok {
+// InUse lists kinds that have resources, roles that are granted, and permissions that custom roles have.
+type InUse struct {
+	Kinds, Roles, Permissions []string
+}
+
+// Update returns the shipped catalogue of this program in the edition of c, with the declared services of c.
+// A shipped service that has the name of a declared one is left out.
+//
+// Whatever is in use and no longer shipped is copied from c. A copied role grants the shipped permissions
+// that it grants in c. No shipped role grants a copied permission, except the standard actions of a copied kind.
+func (c *Catalogue) Update(used InUse) (*Catalogue, error) {
+	source := c.edition.sourceWithout(c.services)
+	next, err := Parse(source)
+	if err != nil {
+		return nil, err
+	}
+	keep := func(section string, fields ...string) {
+		heading := "\n[" + section + "]\n"
+		source = bytes.Replace(source, []byte(heading), []byte(heading+strings.Join(fields, "\t")+"\n"), 1)
+	}
+	isGone := func(kind string) bool {
+		return c.isDeclared(kind) || next.kindOf[kind] == nil && !slices.Contains(used.Kinds, kind)
+	}
+	tierOf := map[string]string{}
+	for _, p := range used.Permissions {
+		tierOf[p] = "apart"
+	}
+	for _, id := range used.Roles {
+		r := c.roleOf[id]
+		if r == nil || next.roleOf[id] != nil || c.isDeclared(id) {
 			continue
 		}
 		// In a row, "*" stands for all kinds and "-" for no flag.
 		kinds := "*"
 		flag := "-"
 		if r.Kinds != nil {
-			known := slices.DeleteFunc(slices.Clone(r.Kinds), func(k string) bool { return next.kindOf[k] == nil })
-			kinds = orDash(known)
+			kinds = orDash(slices.DeleteFunc(slices.Clone(r.Kinds), isGone))
 		}
 		if r.Owner {
 			flag = "owner"
 		}
-		added.addRow("roles", id, "-", kinds, flag, r.Description)
-		added.addRow("grants", id, strings.Join(r.Permissions, " "))
-		permissions = append(permissions, r.Permissions...)
-	}
-	added.addPermissions(next, permissions)
-	return marked(Number, added.insertInto(shippedSections()))
-}
-
-// Complete adds the given kinds and permissions to source, unless it already has them. The kinds are
-// copied from the built-in catalogue. The added permissions belong to no tier, so no role grants them.
-func Complete(source []byte, kinds, permissions []string) ([]byte, error) {
-	c, err := Parse(source)
-	if err != nil {
-		return nil, err
-	}
-	var added rowsToAdd
-	for _, id := range kinds {
-		if k, ok := Shipped().kindOf[id]; ok && c.kindOf[id] == nil {
-			added.addRow("kinds", id, k.Permissions, orDash(k.Parents))
+		permissions := slices.DeleteFunc(slices.Clone(r.Permissions), c.isDeclared)
+		keep("roles", id, "-", kinds, flag, r.Description)
+		keep("grants", id, orDash(permissions))
+		for _, p := range permissions {
+			tierOf[p] = "apart"
 		}
 	}
-	added.addPermissions(c, permissions)
-	return added.insertInto(source), nil
-}
-
-// rowsToAdd collects the text of rows to insert into a source, indexed by the name of the section.
-type rowsToAdd map[string]*strings.Builder
-
-// addRow adds a row to a section. Empty fields are written as "-".
-func (t *rowsToAdd) addRow(section string, fields ...string) {
-	if *t == nil {
-		*t = rowsToAdd{}
-	}
-	if (*t)[section] == nil {
-		(*t)[section] = &strings.Builder{}
-	}
-	for i, f := range fields {
-		fields[i] = orDash(strings.Fields(f))
-	}
-	fmt.Fprintln((*t)[section], strings.Join(fields, "\t"))
-}
-
-// addPermissions adds a row for each of the permissions that c lacks. They belong to no tier.
-func (t *rowsToAdd) addPermissions(c *Catalogue, all []string) {
-	slices.Sort(all)
-	for _, p := range slices.Compact(all) {
-		if parts := strings.Split(p, "."); len(parts) == 3 && !c.HasPermission(p) {
-			t.addRow("verbs", parts[0], parts[1], "apart", parts[2])
+	for _, id := range used.Kinds {
+		k := c.kindOf[id]
+		if k == nil || next.kindOf[id] != nil || c.isDeclared(id) {
+			continue
+		}
+		keep("kinds", id, k.Permissions, orDash(slices.DeleteFunc(slices.Clone(k.Parents), isGone)))
+		for action, role := range standardActions {
+			tierOf[k.Permissions+"."+action] = tierOfRole[role]
 		}
 	}
-}
-
-// insertInto returns source with the collected rows inserted at the start of their sections.
-func (t rowsToAdd) insertInto(source []byte) []byte {
-	if len(t) == 0 {
-		return source
-	}
-	var out bytes.Buffer
-	for line := range bytes.Lines(source) {
-		out.Write(line)
-		if name, ok := strings.CutPrefix(strings.TrimRight(string(line), "\r\n"), "["); ok {
-			if rows := t[strings.TrimSuffix(name, "]")]; rows != nil {
-				out.WriteString(rows.String())
-			}
+	for _, p := range slices.Sorted(maps.Keys(tierOf)) {
+		if c.HasPermission(p) && !next.HasPermission(p) && !c.isDeclared(p) {
+			words := strings.Split(p, ".")
+			keep("verbs", words[0], words[1], tierOf[p], words[2])
 		}
 	}
-	return out.Bytes()
+	return Parse(slices.Concat(source, sectionOf(c.services)))
 }
 
 // orDash formats words as a field of a row, in which "-" stands for the empty list.

@@ -2,6 +2,7 @@ package catalogue
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,30 +14,9 @@ import (
 const digestOfData = "f46183349fe4071b15a064de56ad096bb34e0098f214b07ea4ce0d52110d0449"
 
 func TestNumber_IsIncreasedWithEveryChange(t *testing.T) {
-	if got := digestOf(shippedSections()); got != digestOfData {
+	_, sections, _ := bytes.Cut(ShippedSource(), []byte(Full+"\n"))
+	if got := fmt.Sprintf("%x", sha256.Sum256(sections)); got != digestOfData {
 		t.Errorf("the built-in catalogue has changed: increase Number and set digestOfData to %s", got)
-	}
-}
-
-func TestNumberOf_KnowsBuiltInCatalogues(t *testing.T) {
-	source := ShippedSource()
-	if n := numberOf(source); n != Number || Shipped().Number() != Number {
-		t.Errorf("number %d", n)
-	}
-	// Later catalogues have more sections, and these permissions.
-	later := strings.NewReplacer("audit-trails\tevents\taudit\tlist\n", "", " -audit-trails.events.list", "", " audit-trails.events.list", "",
-		" iam.*.listOperations", "")
-	first := []byte(later.Replace(fmt.Sprintf("%s\n%s", firstLine, sectionsOf("kinds", "verbs", "roles", "grants"))))
-	if n := numberOf(first); n != 1 {
-		t.Errorf("the first catalogue has number %d", n)
-	}
-	for name, s := range map[string][]byte{
-		"edited": bytes.Replace(source, []byte("viewer"), []byte("viewed"), 1), "empty": nil, "edited without a mark": append(first, '\n'),
-		"a mark only": []byte(firstLine + "\n" + markPrefix + "9\n"), "wrong digest": []byte(firstLine + "\n" + markPrefix + "9 00\n[kinds]\n"),
-	} {
-		if n := numberOf(s); n != 0 {
-			t.Errorf("%s: number %d", name, n)
-		}
 	}
 }
 
@@ -53,13 +33,10 @@ func TestUpdate_KeepsWhatIsUsed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if old.Number() != 0 {
-		t.Error("an edited catalogue counts as built in")
+	if same, err := old.Update(InUse{}); err != nil || !bytes.Equal(same.Source(), ShippedSource()) {
+		t.Errorf("without anything in use, the update is not the shipped catalogue (error: %v)", err)
 	}
-	if same := old.Update(nil, nil); !bytes.Equal(same, ShippedSource()) {
-		t.Error("without anything in use, the update is not the built-in catalogue")
-	}
-	next, err := Parse(old.Update([]string{"old.role", "viewer"}, []string{"old.things.get"}))
+	next, err := old.Update(InUse{Roles: []string{"old.role", "viewer"}, Permissions: []string{"old.things.get"}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,31 +47,5 @@ func TestUpdate_KeepsWhatIsUsed(t *testing.T) {
 	}
 	if admin, _ := next.Role("admin"); !next.HasPermission("old.things.get") || admin.Has("old.things.get") {
 		t.Error("a permission that is kept reaches other roles, or is lost")
-	}
-}
-
-func TestComplete_AddsWhatIsMissing(t *testing.T) {
-	const own = firstLine + "\n[kinds]\n[verbs]\niam\troles\tread\tget\n[roles]\nmine\t-\t*\t-\tours\n[grants]\nmine\tiam.roles.*\n"
-	source, err := Complete([]byte(own), []string{"resource-manager.cloud"}, []string{"iam.roles.get", "iam.roles.create"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if n := strings.Count(string(source), "\n") - strings.Count(own, "\n"); n != 2 || !strings.Contains(string(source), "[verbs]\niam\troles\tapart\tcreate\n") {
-		t.Errorf("%d lines are new:\n%s", n, source)
-	}
-}
-
-func TestDiff_NamesWhatHasChanged(t *testing.T) {
-	text := strings.Replace(string(ShippedSource()), "[roles]\n", "[roles]\nold.role\t-\t*\t-\tan old role\n", 1)
-	old, err := Parse([]byte(strings.Replace(text, "[grants]\n", "[grants]\nold.role\tcompute.disks.use\n", 1)))
-	if err != nil {
-		t.Fatal(err)
-	}
-	want := []string{"- role old.role grants compute.disks.use", "- role old.role on any resource"}
-	if got := old.Diff(Shipped()); !slices.Equal(got, want) {
-		t.Errorf("%q", got)
-	}
-	if got := Shipped().Diff(Shipped()); got != nil {
-		t.Errorf("%q", got)
 	}
 }

@@ -3,7 +3,6 @@ package catalogue
 import (
 	"embed"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 )
@@ -12,14 +11,16 @@ import (
 const firstLine = "catalogue 1"
 
 // sections maps the name of each section to the number of fields in its rows.
-var sections = map[string]int{"kinds": 3, "verbs": 4, "roles": 5, "grants": 2, scopesSection: 3, accountsSection: 3}
+var sections = map[string]int{"kinds": 3, "verbs": 4, "roles": 5, "grants": 2, scopesSection: 3, accountsSection: 3, shippedSection: 2, servicesSection: 1}
 
 //go:embed data/*.tsv
 var data embed.FS
 
 // A row is a line of a section, split at tabs.
 type row struct {
-	line   int
+	line int
+	// entry is set instead of line if the row was made from a Service. It is the ID of a kind or role there.
+	entry  string
 	fields []string
 }
 
@@ -32,6 +33,9 @@ func (r row) list(i int) []string {
 }
 
 func (r row) errorf(format string, args ...any) error {
+	if r.entry != "" {
+		return &ServiceError{r.entry, fmt.Sprintf(format, args...)}
+	}
 	return fmt.Errorf("catalogue, line %d: %s", r.line, fmt.Sprintf(format, args...))
 }
 
@@ -56,7 +60,7 @@ func splitSections(source []byte) (map[string][]row, error) {
 			section = strings.TrimSuffix(name, "]")
 			if _, known := sections[section]; !known || rows[section] != nil {
 				return nil, r.errorf("%.100q is not a section or is a duplicate; the sections are [kinds], [verbs], [roles], [grants], [scopes], "+
-					"[accounts], each once", line)
+					"[accounts], [shipped], [services], each once", line)
 			}
 			rows[section] = []row{}
 		case section == "":
@@ -72,8 +76,8 @@ func splitSections(source []byte) (map[string][]row, error) {
 			rows[section] = append(rows[section], r)
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(sections)) {
-		if rows[name] == nil && name != scopesSection && name != accountsSection {
+	for _, name := range []string{"grants", "kinds", "roles", "verbs"} {
+		if rows[name] == nil {
 			return nil, fmt.Errorf("catalogue: the section [%s] is missing", name)
 		}
 	}

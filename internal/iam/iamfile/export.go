@@ -16,8 +16,8 @@ import (
 const header = `# Written by "pemba iam export". "pemba iam apply" reads it.` + "\n"
 
 // Export returns a file that declares the named organizations and everything in them. Without
-// names, it exports all organizations that the caller may view. skipped describes the data that a
-// file cannot express, one sentence for each item.
+// names, it exports all organizations that the caller may view. For an operator, the file also has the
+// declared services. skipped describes the data that the file lacks, one sentence for each item.
 func Export(ctx context.Context, server Server, c *catalogue.Catalogue, names []string) (file []byte, skipped []string, err error) {
 	w := &exporter{tree: newTree(server), catalogue: c}
 	found := w.children(ctx, w.root, Organization)
@@ -30,6 +30,7 @@ func Export(ctx context.Context, server Server, c *catalogue.Catalogue, names []
 	for _, n := range found {
 		w.load(ctx, n)
 	}
+	services := w.services(ctx)
 	top := w.section(ctx, Organization, found)
 	switch {
 	case w.err != nil:
@@ -41,6 +42,7 @@ func Export(ctx context.Context, server Server, c *catalogue.Catalogue, names []
 	e := yaml.NewEncoder(out)
 	e.SetIndent(2)
 	document := mapping()
+	addEntry(document, Service.Section, services)
 	addEntry(document, Organization.Section, top)
 	if err := e.Encode(document); err != nil {
 		return nil, nil, err

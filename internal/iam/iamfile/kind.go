@@ -137,6 +137,17 @@ var (
 		},
 		Create: "iam.workloadIdentityFederations.create", Update: "iam.workloadIdentityFederations.update", Delete: "iam.workloadIdentityFederations.delete",
 	}
+
+	// Service, ServiceKind and ServiceRole declare a catalogue.Service. Only operators may change them.
+	Service     = &Kind{Section: "services", Noun: "service", Children: []*Kind{ServiceKind, ServiceRole}}
+	ServiceKind = &Kind{
+		Section: "kinds", Noun: "kind",
+		Fields: []Field{{Name: "plural", Empty: ""}, {Name: "parents", Empty: []string(nil), AnyOrder: true}, {Name: "actions", Empty: map[string]string(nil)}},
+	}
+	ServiceRole = &Kind{
+		Section: "roles", Noun: "role",
+		Fields: []Field{description, {Name: "includes", Empty: []string(nil), AnyOrder: true}, {Name: "permissions", Empty: []string(nil), AnyOrder: true}},
+	}
 )
 
 // levels are the kinds that can appear at the top of a file. An entry of levels[i] is named there by

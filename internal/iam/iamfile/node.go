@@ -59,9 +59,10 @@ func (n *Node) normalize(k *Kind, name string) string {
 	return name
 }
 
-// Path returns the names from the organization down to n, separated by slashes.
+// Path returns the names from the organization down to n, separated by slashes. The names of a service's
+// kinds and roles already begin with the name of the service.
 func (n *Node) Path() string {
-	if n.Parent == nil || n.Parent.Kind == nil {
+	if n.Parent == nil || n.Parent.Kind == nil || n.Parent.Kind == Service {
 		return n.Name
 	}
 	return n.Parent.Path() + "/" + n.Name

@@ -73,9 +73,13 @@ func (p *parser) syntaxError(err error) {
 func (p *parser) document(n *yaml.Node) []*Declaration {
 	var all []*Declaration
 	p.keys(n, func(key, value *yaml.Node) {
+		if key.Value == Service.Section {
+			all = append(all, p.section(Service, 1, value)...)
+			return
+		}
 		level := slices.IndexFunc(levels, func(k *Kind) bool { return k.Section == key.Value })
 		if level < 0 {
-			p.errorAt(key.Line, "unknown field %q; a file begins with organizations, clouds or folders", key.Value)
+			p.errorAt(key.Line, "unknown field %q; a file begins with organizations, clouds, folders or services", key.Value)
 			return
 		}
 		all = append(all, p.section(levels[level], level+1, value)...)
@@ -153,6 +157,10 @@ func (p *parser) section(k *Kind, parts int, n *yaml.Node) []*Declaration {
 
 // checkName reports whether name is valid for the kind. If not, it records an error.
 func (p *parser) checkName(k *Kind, name string, line int) bool {
+	if Service.contains(k) {
+		// Package catalogue checks these names when the plan is made.
+		return true
+	}
 	// Apart from users, roles are the only entries that are not resources.
 	kind := cmp.Or(k.Resource, iam.RoleKind)
 	if k.IsList {

@@ -10,7 +10,7 @@ import (
 func TestParse_NamesEveryErrorWithItsLine(t *testing.T) {
 	for _, c := range []struct{ name, file, want string }{
 		{"no YAML", "organizations: [", "f:1: not YAML: did not find expected node content"},
-		{"unknown section", "accounts: {}", `f:1: unknown field "accounts"; a file begins with organizations, clouds or folders`},
+		{"unknown section", "accounts: {}", `f:1: unknown field "accounts"; a file begins with organizations, clouds, folders or services`},
 		{"unknown field", "clouds:\n  acme/prod:\n    titel: x",
 			`f:3: unknown field "titel"; use description, labels, quotas, folders, bindings, authoritative_roles`},
 		{"duplicate name", "organizations:\n  acme:\n    clouds:\n      a:\n      b:\n      a:", `f:6: duplicate name "a"; the first is in line 4`},
@@ -41,7 +41,7 @@ func TestParse_NamesEveryErrorWithItsLine(t *testing.T) {
 				`f:2: cloud b: quota iam.serviceAccounts.count: expected a number or none, not "many"` + "\n" +
 				"f:2: cloud b: quota resource-manager.clouds.count: " +
 				"the quota resource-manager.clouds.count belongs to another kind of resource: use a organization-manager.organization"},
-		{"second document", "clouds: {}\n---\nfolder: {}", `f:3: unknown field "folder"; a file begins with organizations, clouds or folders`},
+		{"second document", "clouds: {}\n---\nfolder: {}", `f:3: unknown field "folder"; a file begins with organizations, clouds, folders or services`},
 		{"all of them", "clouds:\n  a/b: {x: 1}\n  c: {}",
 			`f:2: unknown field "x"; use description, labels, quotas, folders, bindings, authoritative_roles` + "\n" +
 				`f:3: "c": write the name of the cloud here as ORGANIZATION/NAME`},

@@ -20,7 +20,22 @@ func (p *planner) missing(ctx context.Context) (MissingPermissions, error) {
 	seen := map[requirement]bool{}
 	var missing MissingPermissions
 	for _, s := range p.Steps {
+		if s.Action == SetService {
+			isOperator, err := p.server.Allows(ctx, Operator, s.Node)
+			if err != nil {
+				return nil, err
+			}
+			if !isOperator && !seen[requirement{Operator, s.Node}] {
+				missing = append(missing, &Denied{Operator, s.Node})
+			}
+			seen[requirement{Operator, s.Node}] = true
+			continue
+		}
 		for _, needed := range s.requirements(p.Catalogue) {
+			if p.Catalogue.HasPermission(needed.name) && !p.serverCatalogue.HasPermission(needed.name) {
+				// The server cannot answer for a permission that this plan declares.
+				continue
+			}
 			needed.node = nearestExisting(needed.node)
 			if needed.node == nil || seen[needed] {
 				continue

@@ -13,6 +13,7 @@ import (
 
 // Options configure NewPlan.
 type Options struct {
+	// Catalogue is the server's catalogue. The planner adds the services of the files to its copy of this field.
 	Catalogue *catalogue.Catalogue
 
 	// Caller is the subject that will carry out the plan.
@@ -58,6 +59,9 @@ type planner struct {
 	Plan
 	errs Errors
 
+	// serverCatalogue is the catalogue before the plan changes any service.
+	serverCatalogue *catalogue.Catalogue
+
 	// declared lists the nodes that files declare, each before its children.
 	declared []*Node
 
@@ -76,10 +80,18 @@ type planner struct {
 // differences. The error has the type Errors if the files are wrong. It has the type
 // MissingPermissions if the caller may not read the declared data or make the changes.
 func NewPlan(ctx context.Context, server Server, files []*Declaration, o Options) (*Plan, error) {
-	p := &planner{tree: newTree(server), Options: o, referenced: map[*Node]Position{}, owners: map[*Node]map[string]bool{}}
+	p := &planner{tree: newTree(server), Options: o, serverCatalogue: o.Catalogue, referenced: map[*Node]Position{}, owners: map[*Node]map[string]bool{}}
+	serviceRemovals := p.changeServices(ctx, files)
+	if len(p.errs) > 0 {
+		// Every use of a wrong service would be reported as another mistake.
+		return nil, p.problem(ctx)
+	}
 	// Declarations with shorter paths come first, because they may be the parents of the others.
 	slices.SortStableFunc(files, func(a, b *Declaration) int { return cmp.Compare(len(a.Path), len(b.Path)) })
 	for _, d := range files {
+		if d.Kind == Service {
+			continue
+		}
 		if parent := p.parentOf(ctx, d); parent != nil {
 			p.declare(ctx, parent, d)
 		}
@@ -97,6 +109,7 @@ func NewPlan(ctx context.Context, server Server, files []*Declaration, o Options
 	}
 	p.Steps = append(p.Steps, lateSteps...)
 	p.prune(ctx)
+	p.Steps = append(p.Steps, serviceRemovals...)
 	return &p.Plan, p.problem(ctx)
 }
 

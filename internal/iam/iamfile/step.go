@@ -7,13 +7,15 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+
+	"github.com/pemba-authz/pemba/internal/iam/catalogue"
 )
 
 // An Action is the kind of change that a Step makes.
 type Action string
 
-// These are the actions. A plan first creates and updates nodes, then changes members, credentials
-// and mappings, then changes access bindings, and finally deletes nodes.
+// These are the actions. A plan first creates and updates services and other nodes, then changes members,
+// credentials and mappings, then changes access bindings, and finally deletes nodes.
 const (
 	Create Action = "create"
 	Update Action = "update"
@@ -28,6 +30,8 @@ const (
 	// Bind grants and revokes roles.
 	Bind   Action = "bindings"
 	Delete Action = "delete"
+	// SetService replaces the declaration of a service.
+	SetService Action = "service"
 )
 
 // A Step is one change to a node. Action determines which of the other fields are set.
@@ -49,6 +53,10 @@ type Step struct {
 
 	// Mapping is set for the action MapGroups.
 	Mapping *MappingChange
+
+	// Service is set for the action SetService. parts describes how it differs from the one that it replaces.
+	Service catalogue.Service
+	parts   []*Step
 }
 
 // maxDeltas is the largest number of members or access bindings that one request may change.
@@ -75,6 +83,10 @@ func (s *Step) Lines() []string {
 		}
 		for _, who := range s.RemoveMembers {
 			line("remove %s from %s", who.textIn(s.Node), s.Node)
+		}
+	case SetService:
+		for _, part := range s.parts {
+			out = append(out, part.Lines()...)
 		}
 	case MapGroups:
 		return s.Mapping.lines(s.Node)

@@ -55,6 +55,9 @@ type Denied struct {
 const Operator = "operator"
 
 func (d *Denied) Error() string {
+	if d.Permission == Operator && d.On.Kind == Service {
+		return fmt.Sprintf("the right to change %s, which only operators have: the owners of the first organization", d.On)
+	}
 	if d.Permission == Operator {
 		return "the right to set quotas, which only operators have: the owners of the first organization"
 	}

@@ -29,9 +29,9 @@ func newApplyCommand(env *cli.Env) *cobra.Command {
 	cmd := authenticatedCommand(env, &cobra.Command{
 		Use: "apply FILE...", Short: "Change the IAM so that it has what YAML files declare",
 		Long: `Change the IAM so that it has what YAML files declare: clouds, folders, service accounts,
-groups, users, roles, access bindings and more. It prints the changes and asks before it
-makes them. What the files do not mention stays, unless --prune is set. "pemba iam export"
-writes such a file. "-" reads standard input.
+groups, users, roles, access bindings, your own services and more. It prints the changes
+and asks before it makes them. What the files do not mention stays, unless --prune is set.
+"pemba iam export" writes such a file. "-" reads standard input.
 
 With --dry-run, it only prints the changes. The exit status is then 0 if there are none,
 1 if there are some, and 2 on an error. You then need permissions only to read.

@@ -2,7 +2,6 @@ package iamcmd
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -12,35 +11,20 @@ import (
 )
 
 func newCatalogueCommand(env *cli.Env) *cobra.Command {
-	cmd := cli.Group("catalogue", "Manage the catalogue of roles, permissions and resource kinds")
-	cmd.AddCommand(newCatalogueReadCommand(env), newCatalogueDiffCommand(env), newCatalogueWriteCommand(env))
-	return cmd
-}
-
-func newCatalogueReadCommand(env *cli.Env) *cobra.Command {
-	shipped := false
-	cmd := authenticatedCommand(env, &cobra.Command{Use: "read", Short: "Print the catalogue", Args: cli.ExactArgs(0)},
-		func(ctx context.Context, s *cli.Servers, _ []string) error {
-			source, err := readCatalogue(ctx, s)
-			if err != nil {
-				return err
-			}
-			_, err = env.Out.Write(source)
-			return err
-		})
-	fromServer := cmd.RunE
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if !shipped {
-			return fromServer(cmd, args)
-		}
-		if err := cli.RefuseFlags(cmd, "with --shipped", cli.ConnectionFlags...); err != nil {
+	return authenticatedCommand(env, &cobra.Command{
+		Use: "catalogue", Short: "Print all resource kinds, permissions, roles and scopes",
+		Long: `Print the catalogue of all resource kinds, permissions, roles and scopes of API keys.
+To add your own service to it, use "pemba iam apply".`,
+		Example: "  pemba iam catalogue | grep compute.instances",
+		Args:    cli.ExactArgs(0),
+	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
+		source, err := readCatalogue(ctx, s)
+		if err != nil {
 			return err
 		}
-		_, err := env.Out.Write(catalogue.ShippedSource())
+		_, err = env.Out.Write(source)
 		return err
-	}
-	cmd.Flags().BoolVar(&shipped, "shipped", false, "print the catalogue that this program contains, without asking a server")
-	return cmd
+	})
 }
 
 // readCatalogue returns the source text of the cluster's catalogue.
@@ -49,41 +33,15 @@ func readCatalogue(ctx context.Context, s *cli.Servers) ([]byte, error) {
 	return r.GetSource(), err
 }
 
-func newCatalogueDiffCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{
-		Use: "diff", Short: "Compare the catalogue with the one that this program contains",
-		Long: `Compare the cluster's catalogue with the one that this program contains. Lines with "-" are
-only in the cluster, lines with "+" only in this program.`,
-		Args: cli.ExactArgs(0),
-	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
-		source, err := readCatalogue(ctx, s)
-		if err != nil {
-			return err
-		}
-		current, err := catalogue.Parse(source)
-		if err != nil {
-			return err
-		}
-		for _, line := range current.Diff(catalogue.Shipped()) {
-			fmt.Fprintln(env.Out, line)
-		}
-		return nil
-	})
-}
-
-func newCatalogueWriteCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{
-		Use: "write FILE", Short: "Replace the catalogue",
-		Long: `Replace the catalogue with a file in the format of "pemba iam catalogue read"; "-" reads
-standard input. It must contain every role that is granted somewhere. Only owners of
-the first organization may do this.`,
-		Args: cli.ExactArgs(1),
-	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		source, err := env.ReadFile(args[0])
-		if err != nil {
-			return err
-		}
-		reply, err := callMutation(ctx, s, "replacing the catalogue", newAdmin, iamv1.AdminServiceClient.SetCatalogue, &iamv1.SetCatalogueRequest{Source: source})
-		return printChange(env.IO, reply, err)
-	})
+// setService replaces the declaration of a service.
+func (f fileServer) setService(ctx context.Context, s catalogue.Service) error {
+	r := &iamv1.SetServiceRequest{Name: s.Name, Version: s.Version, Kinds: map[string]*iamv1.ServiceKind{}, Roles: map[string]*iamv1.ServiceRole{}}
+	for id, k := range s.Kinds {
+		r.Kinds[id] = &iamv1.ServiceKind{Plural: k.Plural, Parents: k.Parents, Actions: k.Actions}
+	}
+	for id, role := range s.Roles {
+		r.Roles[id] = &iamv1.ServiceRole{Description: role.Description, Includes: role.Includes, Permissions: role.Permissions}
+	}
+	_, err := callMutation(ctx, f.Servers, "changing the service "+s.Name, newAdmin, iamv1.AdminServiceClient.SetService, r)
+	return err
 }

@@ -23,9 +23,6 @@ api-key list --account ci
 api-key scopes
 api-key update aja0123456789abcdefg --expires-at 2030-01-31T00:00:00Z
 authenticate - < token.txt
-catalogue diff
-catalogue read > catalogue.txt
-catalogue write catalogue.txt
 cloud create shop --organization acme
 cloud delete acme/shop
 cloud get acme/shop

@@ -51,6 +51,8 @@ func (f fileServer) applyStep(ctx context.Context, step *iamfile.Step) error {
 		}
 	case iamfile.Delete:
 		err = f.delete(ctx, n)
+	case iamfile.SetService:
+		err = f.setService(ctx, step.Service)
 	case iamfile.Members:
 		err = f.changeMembers(ctx, step)
 	case iamfile.MapGroups:

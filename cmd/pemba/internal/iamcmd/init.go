@@ -69,6 +69,7 @@ If the server requires keys, the command needs one: $PEMBA_KEY_FILE or $PEMBA_KE
 	cmd.Flags().StringVar(&r.CloudName, "cloud", "", "`NAME` of the cloud")
 	cmd.Flags().StringVar(&r.FolderName, "folder", "", "`NAME` of the folder")
 	cmd.Flags().StringVar(&r.ServiceAccountName, "account", "", "`NAME` of the service account")
+	cmd.Flags().BoolVar(&r.Minimal, "minimal", false, "leave out Yandex Cloud's other services, so that yours can have names such as billing")
 	cmd.Flags().Var(&bits, "bits", "size of the key: 2048 or 4096")
 	return requireFlags(cmd, "key-file")
 }

@@ -24,7 +24,7 @@ var File_pemba_iam_v1_admin_service_proto protoreflect.FileDescriptor
 
 const file_pemba_iam_v1_admin_service_proto_rawDesc = "" +
 	"\n" +
-	" pemba/iam/v1/admin_service.proto\x12\fpemba.iam.v1\x1a\x18pemba/iam/v1/audit.proto\x1a\x1apemba/iam/v1/binding.proto\x1a\x1cpemba/iam/v1/catalogue.proto\x1a\x1cpemba/iam/v1/directory.proto\x1a\x16pemba/iam/v1/key.proto\x1a\x1fpemba/iam/v1/organization.proto\x1a\x1bpemba/iam/v1/provider.proto\x1a\x18pemba/iam/v1/quota.proto\x1a\x1cpemba/iam/v1/registrar.proto\x1a\x1bpemba/iam/v1/resource.proto\x1a\x17pemba/iam/v1/role.proto\x1a\x18pemba/iam/v1/scope.proto\x1a\x17pemba/iam/v1/user.proto\x1a\x16pemba/iam/v1/why.proto2\x82\x1e\n" +
+	" pemba/iam/v1/admin_service.proto\x12\fpemba.iam.v1\x1a\x18pemba/iam/v1/audit.proto\x1a\x1apemba/iam/v1/binding.proto\x1a\x1cpemba/iam/v1/catalogue.proto\x1a\x1cpemba/iam/v1/directory.proto\x1a\x16pemba/iam/v1/key.proto\x1a\x1fpemba/iam/v1/organization.proto\x1a\x1bpemba/iam/v1/provider.proto\x1a\x18pemba/iam/v1/quota.proto\x1a\x1cpemba/iam/v1/registrar.proto\x1a\x1bpemba/iam/v1/resource.proto\x1a\x17pemba/iam/v1/role.proto\x1a\x18pemba/iam/v1/scope.proto\x1a\x17pemba/iam/v1/user.proto\x1a\x16pemba/iam/v1/why.proto2\xfc\x1d\n" +
 	"\fAdminService\x12g\n" +
 	"\x12CreateOrganization\x12'.pemba.iam.v1.CreateOrganizationRequest\x1a(.pemba.iam.v1.CreateOrganizationResponse\x12g\n" +
 	"\x12DeleteOrganization\x12'.pemba.iam.v1.DeleteOrganizationRequest\x1a(.pemba.iam.v1.DeleteOrganizationResponse\x12F\n" +
@@ -61,8 +61,9 @@ const file_pemba_iam_v1_admin_service_proto_rawDesc = "" +
 	"\x14UpdateAccessBindings\x12).pemba.iam.v1.UpdateAccessBindingsRequest\x1a*.pemba.iam.v1.UpdateAccessBindingsResponse\x12C\n" +
 	"\x06AddKey\x12\x1b.pemba.iam.v1.AddKeyRequest\x1a\x1c.pemba.iam.v1.AddKeyResponse\x12a\n" +
 	"\x10RotateSigningKey\x12%.pemba.iam.v1.RotateSigningKeyRequest\x1a&.pemba.iam.v1.RotateSigningKeyResponse\x12U\n" +
-	"\fGetCatalogue\x12!.pemba.iam.v1.GetCatalogueRequest\x1a\".pemba.iam.v1.GetCatalogueResponse\x12U\n" +
-	"\fSetCatalogue\x12!.pemba.iam.v1.SetCatalogueRequest\x1a\".pemba.iam.v1.SetCatalogueResponse\x12:\n" +
+	"\fGetCatalogue\x12!.pemba.iam.v1.GetCatalogueRequest\x1a\".pemba.iam.v1.GetCatalogueResponse\x12O\n" +
+	"\n" +
+	"SetService\x12\x1f.pemba.iam.v1.SetServiceRequest\x1a .pemba.iam.v1.SetServiceResponse\x12:\n" +
 	"\x03Why\x12\x18.pemba.iam.v1.WhyRequest\x1a\x19.pemba.iam.v1.WhyResponse\x12:\n" +
 	"\x03Who\x12\x18.pemba.iam.v1.WhoRequest\x1a\x19.pemba.iam.v1.WhoResponse\x12=\n" +
 	"\x04What\x12\x19.pemba.iam.v1.WhatRequest\x1a\x1a.pemba.iam.v1.WhatResponse\x12L\n" +
@@ -108,7 +109,7 @@ var file_pemba_iam_v1_admin_service_proto_goTypes = []any{
 	(*AddKeyRequest)(nil),                 // 29: pemba.iam.v1.AddKeyRequest
 	(*RotateSigningKeyRequest)(nil),       // 30: pemba.iam.v1.RotateSigningKeyRequest
 	(*GetCatalogueRequest)(nil),           // 31: pemba.iam.v1.GetCatalogueRequest
-	(*SetCatalogueRequest)(nil),           // 32: pemba.iam.v1.SetCatalogueRequest
+	(*SetServiceRequest)(nil),             // 32: pemba.iam.v1.SetServiceRequest
 	(*WhyRequest)(nil),                    // 33: pemba.iam.v1.WhyRequest
 	(*WhoRequest)(nil),                    // 34: pemba.iam.v1.WhoRequest
 	(*WhatRequest)(nil),                   // 35: pemba.iam.v1.WhatRequest
@@ -151,7 +152,7 @@ var file_pemba_iam_v1_admin_service_proto_goTypes = []any{
 	(*AddKeyResponse)(nil),                // 72: pemba.iam.v1.AddKeyResponse
 	(*RotateSigningKeyResponse)(nil),      // 73: pemba.iam.v1.RotateSigningKeyResponse
 	(*GetCatalogueResponse)(nil),          // 74: pemba.iam.v1.GetCatalogueResponse
-	(*SetCatalogueResponse)(nil),          // 75: pemba.iam.v1.SetCatalogueResponse
+	(*SetServiceResponse)(nil),            // 75: pemba.iam.v1.SetServiceResponse
 	(*WhyResponse)(nil),                   // 76: pemba.iam.v1.WhyResponse
 	(*WhoResponse)(nil),                   // 77: pemba.iam.v1.WhoResponse
 	(*WhatResponse)(nil),                  // 78: pemba.iam.v1.WhatResponse
@@ -196,7 +197,7 @@ var file_pemba_iam_v1_admin_service_proto_depIdxs = []int32{
 	29, // 29: pemba.iam.v1.AdminService.AddKey:input_type -> pemba.iam.v1.AddKeyRequest
 	30, // 30: pemba.iam.v1.AdminService.RotateSigningKey:input_type -> pemba.iam.v1.RotateSigningKeyRequest
 	31, // 31: pemba.iam.v1.AdminService.GetCatalogue:input_type -> pemba.iam.v1.GetCatalogueRequest
-	32, // 32: pemba.iam.v1.AdminService.SetCatalogue:input_type -> pemba.iam.v1.SetCatalogueRequest
+	32, // 32: pemba.iam.v1.AdminService.SetService:input_type -> pemba.iam.v1.SetServiceRequest
 	33, // 33: pemba.iam.v1.AdminService.Why:input_type -> pemba.iam.v1.WhyRequest
 	34, // 34: pemba.iam.v1.AdminService.Who:input_type -> pemba.iam.v1.WhoRequest
 	35, // 35: pemba.iam.v1.AdminService.What:input_type -> pemba.iam.v1.WhatRequest
@@ -239,7 +240,7 @@ var file_pemba_iam_v1_admin_service_proto_depIdxs = []int32{
 	72, // 72: pemba.iam.v1.AdminService.AddKey:output_type -> pemba.iam.v1.AddKeyResponse
 	73, // 73: pemba.iam.v1.AdminService.RotateSigningKey:output_type -> pemba.iam.v1.RotateSigningKeyResponse
 	74, // 74: pemba.iam.v1.AdminService.GetCatalogue:output_type -> pemba.iam.v1.GetCatalogueResponse
-	75, // 75: pemba.iam.v1.AdminService.SetCatalogue:output_type -> pemba.iam.v1.SetCatalogueResponse
+	75, // 75: pemba.iam.v1.AdminService.SetService:output_type -> pemba.iam.v1.SetServiceResponse
 	76, // 76: pemba.iam.v1.AdminService.Why:output_type -> pemba.iam.v1.WhyResponse
 	77, // 77: pemba.iam.v1.AdminService.Who:output_type -> pemba.iam.v1.WhoResponse
 	78, // 78: pemba.iam.v1.AdminService.What:output_type -> pemba.iam.v1.WhatResponse

@@ -51,7 +51,7 @@ const (
 	AdminService_AddKey_FullMethodName                = "/pemba.iam.v1.AdminService/AddKey"
 	AdminService_RotateSigningKey_FullMethodName      = "/pemba.iam.v1.AdminService/RotateSigningKey"
 	AdminService_GetCatalogue_FullMethodName          = "/pemba.iam.v1.AdminService/GetCatalogue"
-	AdminService_SetCatalogue_FullMethodName          = "/pemba.iam.v1.AdminService/SetCatalogue"
+	AdminService_SetService_FullMethodName            = "/pemba.iam.v1.AdminService/SetService"
 	AdminService_Why_FullMethodName                   = "/pemba.iam.v1.AdminService/Why"
 	AdminService_Who_FullMethodName                   = "/pemba.iam.v1.AdminService/Who"
 	AdminService_What_FullMethodName                  = "/pemba.iam.v1.AdminService/What"
@@ -174,9 +174,11 @@ type AdminServiceClient interface {
 	RotateSigningKey(ctx context.Context, in *RotateSigningKeyRequest, opts ...grpc.CallOption) (*RotateSigningKeyResponse, error)
 	// GetCatalogue returns the catalogue of roles, permissions and kinds.
 	GetCatalogue(ctx context.Context, in *GetCatalogueRequest, opts ...grpc.CallOption) (*GetCatalogueResponse, error)
-	// SetCatalogue replaces the catalogue. It must contain every role that has access
-	// bindings. For owners of the first organization.
-	SetCatalogue(ctx context.Context, in *SetCatalogueRequest, opts ...grpc.CallOption) (*SetCatalogueResponse, error)
+	// SetService declares the kinds, permissions and roles of one of your services for all
+	// organizations, or replaces its declaration. Kinds that have resources, roles that are
+	// granted and permissions that custom roles have cannot be removed. For owners of the
+	// first organization.
+	SetService(ctx context.Context, in *SetServiceRequest, opts ...grpc.CallOption) (*SetServiceResponse, error)
 	// Why returns the access bindings that give a subject a permission or a role on a
 	// resource. For other subjects than the caller: permission listAccessBindings on the
 	// resource.
@@ -540,10 +542,10 @@ func (c *adminServiceClient) GetCatalogue(ctx context.Context, in *GetCatalogueR
 	return out, nil
 }
 
-func (c *adminServiceClient) SetCatalogue(ctx context.Context, in *SetCatalogueRequest, opts ...grpc.CallOption) (*SetCatalogueResponse, error) {
+func (c *adminServiceClient) SetService(ctx context.Context, in *SetServiceRequest, opts ...grpc.CallOption) (*SetServiceResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(SetCatalogueResponse)
-	err := c.cc.Invoke(ctx, AdminService_SetCatalogue_FullMethodName, in, out, cOpts...)
+	out := new(SetServiceResponse)
+	err := c.cc.Invoke(ctx, AdminService_SetService_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -760,9 +762,11 @@ type AdminServiceServer interface {
 	RotateSigningKey(context.Context, *RotateSigningKeyRequest) (*RotateSigningKeyResponse, error)
 	// GetCatalogue returns the catalogue of roles, permissions and kinds.
 	GetCatalogue(context.Context, *GetCatalogueRequest) (*GetCatalogueResponse, error)
-	// SetCatalogue replaces the catalogue. It must contain every role that has access
-	// bindings. For owners of the first organization.
-	SetCatalogue(context.Context, *SetCatalogueRequest) (*SetCatalogueResponse, error)
+	// SetService declares the kinds, permissions and roles of one of your services for all
+	// organizations, or replaces its declaration. Kinds that have resources, roles that are
+	// granted and permissions that custom roles have cannot be removed. For owners of the
+	// first organization.
+	SetService(context.Context, *SetServiceRequest) (*SetServiceResponse, error)
 	// Why returns the access bindings that give a subject a permission or a role on a
 	// resource. For other subjects than the caller: permission listAccessBindings on the
 	// resource.
@@ -902,8 +906,8 @@ func (UnimplementedAdminServiceServer) RotateSigningKey(context.Context, *Rotate
 func (UnimplementedAdminServiceServer) GetCatalogue(context.Context, *GetCatalogueRequest) (*GetCatalogueResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetCatalogue not implemented")
 }
-func (UnimplementedAdminServiceServer) SetCatalogue(context.Context, *SetCatalogueRequest) (*SetCatalogueResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method SetCatalogue not implemented")
+func (UnimplementedAdminServiceServer) SetService(context.Context, *SetServiceRequest) (*SetServiceResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetService not implemented")
 }
 func (UnimplementedAdminServiceServer) Why(context.Context, *WhyRequest) (*WhyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Why not implemented")
@@ -1532,20 +1536,20 @@ func _AdminService_GetCatalogue_Handler(srv interface{}, ctx context.Context, de
 	return interceptor(ctx, in, info, handler)
 }
 
-func _AdminService_SetCatalogue_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(SetCatalogueRequest)
+func _AdminService_SetService_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetServiceRequest)
 	if err := dec(in); err != nil {
 		return nil, err
 	}
 	if interceptor == nil {
-		return srv.(AdminServiceServer).SetCatalogue(ctx, in)
+		return srv.(AdminServiceServer).SetService(ctx, in)
 	}
 	info := &grpc.UnaryServerInfo{
 		Server:     srv,
-		FullMethod: AdminService_SetCatalogue_FullMethodName,
+		FullMethod: AdminService_SetService_FullMethodName,
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(AdminServiceServer).SetCatalogue(ctx, req.(*SetCatalogueRequest))
+		return srv.(AdminServiceServer).SetService(ctx, req.(*SetServiceRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1866,8 +1870,8 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _AdminService_GetCatalogue_Handler,
 		},
 		{
-			MethodName: "SetCatalogue",
-			Handler:    _AdminService_SetCatalogue_Handler,
+			MethodName: "SetService",
+			Handler:    _AdminService_SetService_Handler,
 		},
 		{
 			MethodName: "Why",

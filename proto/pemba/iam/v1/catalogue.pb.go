@@ -279,7 +279,8 @@ func (*GetCatalogueRequest) Descriptor() ([]byte, []int) {
 // GetCatalogueResponse contains the catalogue.
 type GetCatalogueResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Text in the format of SetCatalogue.
+	// Text with sections of tab-separated rows, which its comments describe. The section
+	// [services] has one line of JSON for each declared service, with its version.
 	Source        []byte `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -322,29 +323,38 @@ func (x *GetCatalogueResponse) GetSource() []byte {
 	return nil
 }
 
-// SetCatalogueRequest contains a new catalogue.
-type SetCatalogueRequest struct {
+// SetServiceRequest contains the whole declaration of a service. A declaration without
+// kinds and roles deletes the service and its registrars.
+type SetServiceRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Required, up to 8 MiB.
-	Source        []byte `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"`
+	// The first word of the service's kinds, permissions and roles, such as "docs". It must
+	// not be the name of a shipped service. Required.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Version of the declaration that this one replaces, or 0 for a new service. If the
+	// service has another version, the call fails with the reason SERVICE_CHANGED.
+	Version int64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	// The kinds by their IDs, such as "docs.document".
+	Kinds map[string]*ServiceKind `protobuf:"bytes,3,rep,name=kinds,proto3" json:"kinds,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The roles by their IDs, such as "docs.reader".
+	Roles         map[string]*ServiceRole `protobuf:"bytes,4,rep,name=roles,proto3" json:"roles,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *SetCatalogueRequest) Reset() {
-	*x = SetCatalogueRequest{}
+func (x *SetServiceRequest) Reset() {
+	*x = SetServiceRequest{}
 	mi := &file_pemba_iam_v1_catalogue_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *SetCatalogueRequest) String() string {
+func (x *SetServiceRequest) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*SetCatalogueRequest) ProtoMessage() {}
+func (*SetServiceRequest) ProtoMessage() {}
 
-func (x *SetCatalogueRequest) ProtoReflect() protoreflect.Message {
+func (x *SetServiceRequest) ProtoReflect() protoreflect.Message {
 	mi := &file_pemba_iam_v1_catalogue_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -356,20 +366,171 @@ func (x *SetCatalogueRequest) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use SetCatalogueRequest.ProtoReflect.Descriptor instead.
-func (*SetCatalogueRequest) Descriptor() ([]byte, []int) {
+// Deprecated: Use SetServiceRequest.ProtoReflect.Descriptor instead.
+func (*SetServiceRequest) Descriptor() ([]byte, []int) {
 	return file_pemba_iam_v1_catalogue_proto_rawDescGZIP(), []int{5}
 }
 
-func (x *SetCatalogueRequest) GetSource() []byte {
+func (x *SetServiceRequest) GetName() string {
 	if x != nil {
-		return x.Source
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SetServiceRequest) GetVersion() int64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *SetServiceRequest) GetKinds() map[string]*ServiceKind {
+	if x != nil {
+		return x.Kinds
 	}
 	return nil
 }
 
-// SetCatalogueResponse means that the catalogue is replaced.
-type SetCatalogueResponse struct {
+func (x *SetServiceRequest) GetRoles() map[string]*ServiceRole {
+	if x != nil {
+		return x.Roles
+	}
+	return nil
+}
+
+// ServiceKind declares a resource kind and its permissions.
+type ServiceKind struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Second word of its permissions. The default is the second word of the kind and "s".
+	Plural string `protobuf:"bytes,1,opt,name=plural,proto3" json:"plural,omitempty"`
+	// Possible kinds of parents: the organization, the cloud, the folder, or kinds of the
+	// same service. The default is "resource-manager.folder".
+	Parents []string `protobuf:"bytes,2,rep,name=parents,proto3" json:"parents,omitempty"`
+	// Maps the last word of a permission to the lowest primitive role that has it: "auditor",
+	// "viewer", "editor", "admin" or "none". It adds to the standard actions and overrides them.
+	Actions       map[string]string `protobuf:"bytes,3,rep,name=actions,proto3" json:"actions,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ServiceKind) Reset() {
+	*x = ServiceKind{}
+	mi := &file_pemba_iam_v1_catalogue_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ServiceKind) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ServiceKind) ProtoMessage() {}
+
+func (x *ServiceKind) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_iam_v1_catalogue_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ServiceKind.ProtoReflect.Descriptor instead.
+func (*ServiceKind) Descriptor() ([]byte, []int) {
+	return file_pemba_iam_v1_catalogue_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *ServiceKind) GetPlural() string {
+	if x != nil {
+		return x.Plural
+	}
+	return ""
+}
+
+func (x *ServiceKind) GetParents() []string {
+	if x != nil {
+		return x.Parents
+	}
+	return nil
+}
+
+func (x *ServiceKind) GetActions() map[string]string {
+	if x != nil {
+		return x.Actions
+	}
+	return nil
+}
+
+// ServiceRole declares a role.
+type ServiceRole struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What the role is for.
+	Description string `protobuf:"bytes,1,opt,name=description,proto3" json:"description,omitempty"`
+	// Roles of the same service that it includes.
+	Includes []string `protobuf:"bytes,2,rep,name=includes,proto3" json:"includes,omitempty"`
+	// Permissions of the same service that it grants.
+	Permissions   []string `protobuf:"bytes,3,rep,name=permissions,proto3" json:"permissions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ServiceRole) Reset() {
+	*x = ServiceRole{}
+	mi := &file_pemba_iam_v1_catalogue_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ServiceRole) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ServiceRole) ProtoMessage() {}
+
+func (x *ServiceRole) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_iam_v1_catalogue_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ServiceRole.ProtoReflect.Descriptor instead.
+func (*ServiceRole) Descriptor() ([]byte, []int) {
+	return file_pemba_iam_v1_catalogue_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *ServiceRole) GetDescription() string {
+	if x != nil {
+		return x.Description
+	}
+	return ""
+}
+
+func (x *ServiceRole) GetIncludes() []string {
+	if x != nil {
+		return x.Includes
+	}
+	return nil
+}
+
+func (x *ServiceRole) GetPermissions() []string {
+	if x != nil {
+		return x.Permissions
+	}
+	return nil
+}
+
+// SetServiceResponse means that the declaration is in force.
+type SetServiceResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// ID of the operation.
 	OperationId   string `protobuf:"bytes,1,opt,name=operation_id,json=operationId,proto3" json:"operation_id,omitempty"`
@@ -377,21 +538,21 @@ type SetCatalogueResponse struct {
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *SetCatalogueResponse) Reset() {
-	*x = SetCatalogueResponse{}
-	mi := &file_pemba_iam_v1_catalogue_proto_msgTypes[6]
+func (x *SetServiceResponse) Reset() {
+	*x = SetServiceResponse{}
+	mi := &file_pemba_iam_v1_catalogue_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *SetCatalogueResponse) String() string {
+func (x *SetServiceResponse) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*SetCatalogueResponse) ProtoMessage() {}
+func (*SetServiceResponse) ProtoMessage() {}
 
-func (x *SetCatalogueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_iam_v1_catalogue_proto_msgTypes[6]
+func (x *SetServiceResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_iam_v1_catalogue_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -402,12 +563,12 @@ func (x *SetCatalogueResponse) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use SetCatalogueResponse.ProtoReflect.Descriptor instead.
-func (*SetCatalogueResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_iam_v1_catalogue_proto_rawDescGZIP(), []int{6}
+// Deprecated: Use SetServiceResponse.ProtoReflect.Descriptor instead.
+func (*SetServiceResponse) Descriptor() ([]byte, []int) {
+	return file_pemba_iam_v1_catalogue_proto_rawDescGZIP(), []int{8}
 }
 
-func (x *SetCatalogueResponse) GetOperationId() string {
+func (x *SetServiceResponse) GetOperationId() string {
 	if x != nil {
 		return x.OperationId
 	}
@@ -430,10 +591,32 @@ const file_pemba_iam_v1_catalogue_proto_rawDesc = "" +
 	"\x05kinds\x18\x01 \x03(\v2\x12.pemba.iam.v1.KindR\x05kinds\"\x15\n" +
 	"\x13GetCatalogueRequest\".\n" +
 	"\x14GetCatalogueResponse\x12\x16\n" +
-	"\x06source\x18\x01 \x01(\fR\x06source\"-\n" +
-	"\x13SetCatalogueRequest\x12\x16\n" +
-	"\x06source\x18\x01 \x01(\fR\x06source\"9\n" +
-	"\x14SetCatalogueResponse\x12!\n" +
+	"\x06source\x18\x01 \x01(\fR\x06source\"\xef\x02\n" +
+	"\x11SetServiceRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x03R\aversion\x12@\n" +
+	"\x05kinds\x18\x03 \x03(\v2*.pemba.iam.v1.SetServiceRequest.KindsEntryR\x05kinds\x12@\n" +
+	"\x05roles\x18\x04 \x03(\v2*.pemba.iam.v1.SetServiceRequest.RolesEntryR\x05roles\x1aS\n" +
+	"\n" +
+	"KindsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12/\n" +
+	"\x05value\x18\x02 \x01(\v2\x19.pemba.iam.v1.ServiceKindR\x05value:\x028\x01\x1aS\n" +
+	"\n" +
+	"RolesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12/\n" +
+	"\x05value\x18\x02 \x01(\v2\x19.pemba.iam.v1.ServiceRoleR\x05value:\x028\x01\"\xbd\x01\n" +
+	"\vServiceKind\x12\x16\n" +
+	"\x06plural\x18\x01 \x01(\tR\x06plural\x12\x18\n" +
+	"\aparents\x18\x02 \x03(\tR\aparents\x12@\n" +
+	"\aactions\x18\x03 \x03(\v2&.pemba.iam.v1.ServiceKind.ActionsEntryR\aactions\x1a:\n" +
+	"\fActionsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"m\n" +
+	"\vServiceRole\x12 \n" +
+	"\vdescription\x18\x01 \x01(\tR\vdescription\x12\x1a\n" +
+	"\bincludes\x18\x02 \x03(\tR\bincludes\x12 \n" +
+	"\vpermissions\x18\x03 \x03(\tR\vpermissions\"7\n" +
+	"\x12SetServiceResponse\x12!\n" +
 	"\foperation_id\x18\x01 \x01(\tR\voperationId*]\n" +
 	"\n" +
 	"AccountUse\x12\x1b\n" +
@@ -454,7 +637,7 @@ func file_pemba_iam_v1_catalogue_proto_rawDescGZIP() []byte {
 }
 
 var file_pemba_iam_v1_catalogue_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_pemba_iam_v1_catalogue_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_pemba_iam_v1_catalogue_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_pemba_iam_v1_catalogue_proto_goTypes = []any{
 	(AccountUse)(0),              // 0: pemba.iam.v1.AccountUse
 	(*Kind)(nil),                 // 1: pemba.iam.v1.Kind
@@ -462,18 +645,28 @@ var file_pemba_iam_v1_catalogue_proto_goTypes = []any{
 	(*ListKindsResponse)(nil),    // 3: pemba.iam.v1.ListKindsResponse
 	(*GetCatalogueRequest)(nil),  // 4: pemba.iam.v1.GetCatalogueRequest
 	(*GetCatalogueResponse)(nil), // 5: pemba.iam.v1.GetCatalogueResponse
-	(*SetCatalogueRequest)(nil),  // 6: pemba.iam.v1.SetCatalogueRequest
-	(*SetCatalogueResponse)(nil), // 7: pemba.iam.v1.SetCatalogueResponse
+	(*SetServiceRequest)(nil),    // 6: pemba.iam.v1.SetServiceRequest
+	(*ServiceKind)(nil),          // 7: pemba.iam.v1.ServiceKind
+	(*ServiceRole)(nil),          // 8: pemba.iam.v1.ServiceRole
+	(*SetServiceResponse)(nil),   // 9: pemba.iam.v1.SetServiceResponse
+	nil,                          // 10: pemba.iam.v1.SetServiceRequest.KindsEntry
+	nil,                          // 11: pemba.iam.v1.SetServiceRequest.RolesEntry
+	nil,                          // 12: pemba.iam.v1.ServiceKind.ActionsEntry
 }
 var file_pemba_iam_v1_catalogue_proto_depIdxs = []int32{
-	0, // 0: pemba.iam.v1.Kind.service_account:type_name -> pemba.iam.v1.AccountUse
-	0, // 1: pemba.iam.v1.Kind.node_service_account:type_name -> pemba.iam.v1.AccountUse
-	1, // 2: pemba.iam.v1.ListKindsResponse.kinds:type_name -> pemba.iam.v1.Kind
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	0,  // 0: pemba.iam.v1.Kind.service_account:type_name -> pemba.iam.v1.AccountUse
+	0,  // 1: pemba.iam.v1.Kind.node_service_account:type_name -> pemba.iam.v1.AccountUse
+	1,  // 2: pemba.iam.v1.ListKindsResponse.kinds:type_name -> pemba.iam.v1.Kind
+	10, // 3: pemba.iam.v1.SetServiceRequest.kinds:type_name -> pemba.iam.v1.SetServiceRequest.KindsEntry
+	11, // 4: pemba.iam.v1.SetServiceRequest.roles:type_name -> pemba.iam.v1.SetServiceRequest.RolesEntry
+	12, // 5: pemba.iam.v1.ServiceKind.actions:type_name -> pemba.iam.v1.ServiceKind.ActionsEntry
+	7,  // 6: pemba.iam.v1.SetServiceRequest.KindsEntry.value:type_name -> pemba.iam.v1.ServiceKind
+	8,  // 7: pemba.iam.v1.SetServiceRequest.RolesEntry.value:type_name -> pemba.iam.v1.ServiceRole
+	8,  // [8:8] is the sub-list for method output_type
+	8,  // [8:8] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_pemba_iam_v1_catalogue_proto_init() }
@@ -487,7 +680,7 @@ func file_pemba_iam_v1_catalogue_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_iam_v1_catalogue_proto_rawDesc), len(file_pemba_iam_v1_catalogue_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   7,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

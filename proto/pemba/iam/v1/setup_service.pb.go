@@ -35,7 +35,10 @@ type InitializeRequest struct {
 	ServiceAccountName string `protobuf:"bytes,4,opt,name=service_account_name,json=serviceAccountName,proto3" json:"service_account_name,omitempty"`
 	// Public key of the service account in PEM format. The private key never leaves the
 	// client. Required.
-	PublicKey     string `protobuf:"bytes,5,opt,name=public_key,json=publicKey,proto3" json:"public_key,omitempty"`
+	PublicKey string `protobuf:"bytes,5,opt,name=public_key,json=publicKey,proto3" json:"public_key,omitempty"`
+	// Leaves Yandex Cloud's other services, such as "billing" and "storage", out of the
+	// catalogue, so that your services can have these names. It cannot be changed later.
+	Minimal       bool `protobuf:"varint,6,opt,name=minimal,proto3" json:"minimal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -103,6 +106,13 @@ func (x *InitializeRequest) GetPublicKey() string {
 		return x.PublicKey
 	}
 	return ""
+}
+
+func (x *InitializeRequest) GetMinimal() bool {
+	if x != nil {
+		return x.Minimal
+	}
+	return false
 }
 
 // InitializeResponse contains the IDs of the new resources.
@@ -201,7 +211,7 @@ var File_pemba_iam_v1_setup_service_proto protoreflect.FileDescriptor
 
 const file_pemba_iam_v1_setup_service_proto_rawDesc = "" +
 	"\n" +
-	" pemba/iam/v1/setup_service.proto\x12\fpemba.iam.v1\"\xd1\x01\n" +
+	" pemba/iam/v1/setup_service.proto\x12\fpemba.iam.v1\"\xeb\x01\n" +
 	"\x11InitializeRequest\x12+\n" +
 	"\x11organization_name\x18\x01 \x01(\tR\x10organizationName\x12\x1d\n" +
 	"\n" +
@@ -210,7 +220,8 @@ const file_pemba_iam_v1_setup_service_proto_rawDesc = "" +
 	"folderName\x120\n" +
 	"\x14service_account_name\x18\x04 \x01(\tR\x12serviceAccountName\x12\x1d\n" +
 	"\n" +
-	"public_key\x18\x05 \x01(\tR\tpublicKey\"\xd0\x01\n" +
+	"public_key\x18\x05 \x01(\tR\tpublicKey\x12\x18\n" +
+	"\aminimal\x18\x06 \x01(\bR\aminimal\"\xd0\x01\n" +
 	"\x12InitializeResponse\x12'\n" +
 	"\x0forganization_id\x18\x01 \x01(\tR\x0eorganizationId\x12\x19\n" +
 	"\bcloud_id\x18\x02 \x01(\tR\acloudId\x12\x1b\n" +

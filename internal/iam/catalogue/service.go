@@ -1,0 +1,307 @@
+package catalogue
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"unicode"
+)
+
+// servicesSection names the section that has one Service on each line, as JSON. It is optional, and it is
+// the last section of a source.
+const servicesSection = "services"
+
+// These limits leave half of the parser's limits to the shipped catalogue, so that every update of it fits.
+const (
+	maxServicePermissions  = 1_000 // in one service
+	maxServiceRoles        = 100   // in one service
+	maxDeclaredPermissions = maxPermissions / 2
+	maxDeclaredRoles       = maxRoles / 2
+	maxDeclaredBytes       = 512 << 10 // the section [services]
+)
+
+const (
+	folderKind        = "resource-manager.folder"
+	organizationOwner = "organization-manager.organizations.owner"
+)
+
+// containerKinds are the only shipped kinds that a Service can refer to.
+var containerKinds = []string{"organization-manager.organization", "resource-manager.cloud", folderKind}
+
+// tierOfRole maps each primitive role to the tier that it adds to the roles below it.
+var tierOfRole = map[string]string{"auditor": "audit", "viewer": "read", "editor": "edit", "admin": "admin", "none": "apart"}
+
+// standardActions maps the actions that every kind has to the lowest primitive role that has them by default.
+var standardActions = map[string]string{
+	"get": "auditor", "list": "auditor", "listOperations": "auditor", "listAccessBindings": "auditor",
+	"create": "editor", "update": "editor", "delete": "editor", "use": "editor",
+	"updateAccessBindings": "admin",
+}
+
+// A Service is a service that an operator has declared. It owns all kinds, permissions and roles that begin
+// with its name and a dot. It can refer to no others, except to organizations, clouds and folders as parents.
+type Service struct {
+	Name string `json:"name"`
+	// Version counts the changes of the service. It is 0 for a service that does not exist yet.
+	Version int64 `json:"version"`
+	// Kinds and Roles are indexed by their IDs, such as "docs.document" and "docs.reader".
+	Kinds map[string]ServiceKind `json:"kinds,omitempty"`
+	Roles map[string]ServiceRole `json:"roles,omitempty"`
+}
+
+// A ServiceKind declares a kind of resource and its permissions.
+type ServiceKind struct {
+	// Plural is the second word of the kind's permissions. The default is the kind's second word and "s".
+	Plural string `json:"plural,omitempty"`
+	// Parents lists the kinds that can contain this one. The default is a folder.
+	Parents []string `json:"parents,omitempty"`
+	// Actions maps the last word of a permission to the lowest primitive role that has it, or to "none".
+	// It adds to the standard actions and overrides them.
+	Actions map[string]string `json:"actions,omitempty"`
+}
+
+// A ServiceRole declares a role. It can be granted on organizations, clouds, folders and the service's kinds.
+type ServiceRole struct {
+	Description string   `json:"description,omitempty"`
+	Includes    []string `json:"includes,omitempty"`
+	Permissions []string `json:"permissions,omitempty"`
+}
+
+// A ServiceError is a mistake in a Service.
+type ServiceError struct {
+	// Entry is the ID of the kind or role that is wrong, or the name of the service.
+	Entry string
+	Text  string
+}
+
+func (e *ServiceError) Error() string { return fmt.Sprintf("%.100s: %s", e.Entry, e.Text) }
+
+// IsEmpty reports whether s declares nothing.
+func (s Service) IsEmpty() bool { return len(s.Kinds)+len(s.Roles) == 0 }
+
+// DeclaresSame reports whether s and other differ at most in their versions.
+func (s Service) DeclaresSame(other Service) bool {
+	other.Version = s.Version
+	return bytes.Equal(s.line(), other.line())
+}
+
+// line returns the row of s in the section [services].
+func (s Service) line() []byte {
+	text, _ := json.Marshal(s) // strings, and maps and slices of them, can always be encoded
+	return append(text, '\n')
+}
+
+// Services returns the declared services, sorted by name.
+func (c *Catalogue) Services() []Service {
+	return slices.SortedFunc(maps.Values(c.services), func(a, b Service) int { return strings.Compare(a.Name, b.Name) })
+}
+
+// Service returns the declared service with this name. If there is none, the result is empty and has version 0.
+func (c *Catalogue) Service(name string) Service {
+	s := c.services[name]
+	s.Name = name
+	return s
+}
+
+// WithService returns a catalogue in which s replaces the declared service of the same name, with the next
+// version. An empty s removes that service. Mistakes in s have the type *ServiceError.
+func (c *Catalogue) WithService(s Service) (*Catalogue, error) {
+	services := maps.Clone(c.services)
+	s.Version = services[s.Name].Version + 1
+	services[s.Name] = s
+	if s.IsEmpty() {
+		delete(services, s.Name)
+	}
+	declared := sectionOf(services)
+	tooMuch := func(limit int, what string) error {
+		return &ServiceError{s.Name, fmt.Sprintf("all services together can have at most %d %s; remove some", limit, what)}
+	}
+	if len(declared) > maxDeclaredBytes {
+		return nil, tooMuch(maxDeclaredBytes, "bytes of declarations")
+	}
+	shipped, _, _ := bytes.Cut(c.source, []byte("\n["+servicesSection+"]\n"))
+	next, err := Parse(slices.Concat(shipped, declared))
+	if err != nil {
+		return nil, err
+	}
+	roles := 0
+	for _, declared := range services {
+		roles += len(declared.Roles)
+	}
+	switch size := len(next.base.names); {
+	case roles > maxDeclaredRoles:
+		return nil, tooMuch(maxDeclaredRoles, "roles")
+	case len(next.declaredPermissions()) > maxDeclaredPermissions:
+		return nil, tooMuch(maxDeclaredPermissions, "permissions")
+	case size > maxBase/2 && size > len(c.base.names):
+		return nil, tooMuch(maxBase/2, "bytes of schema")
+	}
+	return next, nil
+}
+
+// sectionOf returns the text that ends a source with these services. It is empty if there are none.
+func sectionOf(services map[string]Service) []byte {
+	if len(services) == 0 {
+		return nil
+	}
+	text := []byte("\n[" + servicesSection + "]\n")
+	for _, name := range slices.Sorted(maps.Keys(services)) {
+		text = append(text, services[name].line()...)
+	}
+	return text
+}
+
+// isDeclared reports whether a kind, permission or role belongs to a declared service.
+func (c *Catalogue) isDeclared(id string) bool {
+	_, declared := c.services[serviceOf(id)]
+	return declared
+}
+
+// declaredPermissions returns the indexes of the permissions of all declared services.
+func (c *Catalogue) declaredPermissions() []int {
+	var indexes []int
+	for i, p := range c.permissions {
+		if c.isDeclared(p) {
+			indexes = append(indexes, i)
+		}
+	}
+	return indexes
+}
+
+// serviceOf returns the first word of a kind, permission, role or selector.
+func serviceOf(id string) string {
+	end := strings.IndexAny(id, ".@")
+	if end < 0 {
+		return id
+	}
+	return id[:end]
+}
+
+// services parses the declared services, and adds their rows to the other sections.
+func (p *parser) services() error {
+	p.cat.services = map[string]Service{}
+	taken := map[string]bool{}
+	for _, r := range slices.Concat(p.rows["verbs"], p.rows["kinds"], p.rows["roles"]) {
+		taken[serviceOf(r.fields[0])] = true
+	}
+	for _, r := range p.rows[servicesSection] {
+		var s Service
+		if err := json.Unmarshal([]byte(r.fields[0]), &s); err != nil {
+			return r.errorf("not a service: %v", err)
+		}
+		service := row{entry: cmp.Or(s.Name, `""`)}
+		switch {
+		case !validWord(s.Name) || s.Name != strings.ToLower(s.Name) || isReserved(s.Name+"."):
+			return service.errorf("this cannot be the name of a service; use a word of lower-case letters, digits and '-'")
+		case taken[s.Name]:
+			return service.errorf(`the shipped catalogue has this name, and cannot be changed; use another name ("pemba iam init --minimal" leaves most names free)`)
+		case len(s.Kinds) == 0:
+			return service.errorf("a service needs at least one kind")
+		case len(s.Roles) > maxServiceRoles:
+			return service.errorf("a service can have at most %d roles", maxServiceRoles)
+		}
+		permissions, err := p.addKinds(s)
+		if err != nil {
+			return err
+		}
+		if len(permissions) > maxServicePermissions {
+			return service.errorf("a service can have at most %d permissions", maxServicePermissions)
+		}
+		if err := p.addRoles(s, permissions); err != nil {
+			return err
+		}
+		p.cat.services[s.Name] = s
+	}
+	return nil
+}
+
+// addRow adds a row for a kind or role of a declared service to a section.
+func (p *parser) addRow(section string, entry row, fields ...string) {
+	entry.fields = fields
+	p.rows[section] = append(p.rows[section], entry)
+}
+
+// addKinds adds the rows of the kinds and permissions of s, and returns the set of these permissions.
+func (p *parser) addKinds(s Service) (map[string]bool, error) {
+	permissions := map[string]bool{}
+	for _, id := range slices.Sorted(maps.Keys(s.Kinds)) {
+		kind := s.Kinds[id]
+		entry := row{entry: cmp.Or(id, s.Name)}
+		name, isOwn := strings.CutPrefix(id, s.Name+".")
+		if !isOwn || !validWord(name) {
+			return nil, entry.errorf("write a kind of this service as %s.NAME, with a name of letters, digits and '-'", s.Name)
+		}
+		for _, parent := range kind.Parents {
+			_, isOwn := s.Kinds[parent]
+			if !isOwn && !slices.Contains(containerKinds, parent) {
+				return nil, entry.errorf("%.100q cannot be a parent; use a kind of this service, or %s", parent, strings.Join(containerKinds, ", "))
+			}
+		}
+		plural := cmp.Or(kind.Plural, name+"s")
+		prefix := s.Name + "." + plural
+		p.addRow("kinds", entry, id, prefix, cmp.Or(strings.Join(kind.Parents, " "), folderKind))
+
+		actions := maps.Clone(standardActions)
+		maps.Copy(actions, kind.Actions)
+		if actions["updateAccessBindings"] != "admin" {
+			return nil, entry.errorf("among the primitive roles, only admin grants roles; remove the action updateAccessBindings")
+		}
+		for _, action := range slices.Sorted(maps.Keys(actions)) {
+			tier, known := tierOfRole[actions[action]]
+			switch {
+			case !validWord(action):
+				return nil, entry.errorf("%.100q cannot be an action; use a word of letters, digits and '-'", action)
+			case !known:
+				return nil, entry.errorf("the action %s has %.100q; use auditor, viewer, editor, admin or none", action, actions[action])
+			}
+			p.addRow("verbs", entry, s.Name, plural, tier, action)
+			permissions[prefix+"."+action] = true
+		}
+	}
+	return permissions, nil
+}
+
+// addRoles adds the rows of the roles of s. permissions is the set of the service's permissions.
+func (p *parser) addRoles(s Service, permissions map[string]bool) error {
+	kinds := strings.Join(containerKinds, " ") + " " + s.Name + ".*"
+	for _, id := range slices.Sorted(maps.Keys(s.Roles)) {
+		role := s.Roles[id]
+		entry := row{entry: cmp.Or(id, s.Name)}
+		if !strings.HasPrefix(id, s.Name+".") {
+			return entry.errorf("write a role of this service as %s.NAME", s.Name)
+		}
+		if strings.ContainsFunc(role.Description, unicode.IsControl) {
+			return entry.errorf("write the description on one line")
+		}
+		for _, included := range role.Includes {
+			if _, isOwn := s.Roles[included]; !isOwn {
+				return entry.errorf("%.100q is not a role of this service; a role can include no others", included)
+			}
+		}
+		for _, permission := range role.Permissions {
+			if !permissions[permission] {
+				return entry.errorf("%.100q is not a permission of this service; declare its action, or use a custom role to combine services", permission)
+			}
+		}
+		p.addRow("roles", entry, id, orDash(role.Includes), kinds, "-", role.Description)
+		p.addRow("grants", entry, id, orDash(role.Permissions))
+	}
+	return nil
+}
+
+// grantToOwners gives all permissions of the declared services to the owners of organizations. Otherwise
+// nobody could put a permission that no primitive role has into a custom role, or grant it in strict mode.
+func (p *parser) grantToOwners() error {
+	owner, exists := p.index[organizationOwner]
+	if !exists {
+		return nil
+	}
+	for _, i := range p.cat.declaredPermissions() {
+		p.direct[owner].add(i)
+	}
+	return nil
+}
