@@ -41,7 +41,7 @@ func TestExpired_AreDeletedAfterTheRetention(t *testing.T) {
 			}
 		}
 		<-time.After(19 * time.Second)
-		stored(many + 3)
+		stored(many + 2)
 		propose(t, n, write(7))
 		propose(t, n, expiring(DefaultTenant, 8, 9, soon.Add(time.Hour)))
 		l.stop(first) // the next leader continues

@@ -414,7 +414,7 @@ var sections = []Section{
 		{"LAST_OWNER", CodeFailedPrecondition,
 			"The change would leave a resource without an owner. Add another owner first."},
 		{"OTHER_FOLDER", CodeFailedPrecondition,
-			"The service account is not in the same folder as the resource. Use a service account in that folder."},
+			"A resource and its service account must be in the same folder. Use an account in that folder, or remove it before a move."},
 		{"OTHER_ORGANIZATION", CodeFailedPrecondition,
 			"The service account and the federation belong to different organizations. Create a federation in the organization of the account."},
 		{"KIND_IN_USE", CodeFailedPrecondition,

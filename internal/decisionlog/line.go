@@ -22,7 +22,7 @@ const (
 	KindCheck Kind = iota
 	// KindList is a list request. Its Line has the types and relations of the request, but no IDs.
 	KindList
-	// KindIAM is a request to the IAM layer. Its object and subject are not parsed.
+	// KindIAM is a request to the IAM layer. Its Line has a Path instead of an Object.
 	KindIAM
 	// KindMalformed is a failed check whose request cannot be parsed.
 	KindMalformed
@@ -45,6 +45,8 @@ type Line struct {
 	Token       string
 	Consistency string
 
+	// Path holds the resource of a KindIAM line and then its ancestors, each as KIND/ID.
+	Path       []string
 	Object     tuple.Object
 	Permission string
 	Subject    tuple.Subject
@@ -70,7 +72,7 @@ type fields struct {
 	Caller, Tenant, Model, Token, Consistency string
 	List, Type, Object, Permission, Subject   string
 	Context                                   json.RawMessage
-	Contextual                                []string
+	Ancestors, Contextual                     []string
 	ContextOmitted                            bool `json:"context_omitted"`
 	Decision, Error                           string
 	Share                                     float64
@@ -107,6 +109,8 @@ func Parse(text string) (Line, error) {
 		l.Kind = KindDropped
 	case strings.HasPrefix(f.Tenant, "_"):
 		l.Kind = KindIAM
+		l.Path = append([]string{f.Object}, f.Ancestors...)
+		l.Subject.Type, l.Subject.ID, _ = strings.Cut(f.Subject, ":")
 	case f.List != "":
 		l.Kind = KindList
 		// A list names either an object or a subject. f.Type describes the other side.

@@ -25,6 +25,9 @@ type Reasons struct {
 	// Bindings are the bindings that grant the access, starting with those nearest to the
 	// resource. Each names either the subject itself or one of its groups.
 	Bindings []BindingAt
+	// SmallestRoles suggests roles that would give the access, the smallest first. It is set only if the
+	// access is denied and the caller may list the resource's bindings.
+	SmallestRoles []SuggestedRole
 	// Token is the consistency token of the view that was read.
 	Token string
 }
@@ -57,6 +60,32 @@ func (s *Service) Why(ctx context.Context, call *Call, who Subject, name string,
 	if err := s.authorizeAccessQuery(ctx, v, caller, who, resource); err != nil {
 		return nil, err
 	}
+	out, err := s.reasons(ctx, v, who, name, resource)
+	if err != nil || out.Allowed {
+		return out, err
+	}
+	permission, err := s.permissionOn(v, resource, "listAccessBindings")
+	if err != nil {
+		return nil, err
+	}
+	mayList, err := caller.allows(ctx, v, permission, resource)
+	if err != nil {
+		return nil, err
+	}
+	if mayList {
+		return out, s.suggestRoles(ctx, v, v, caller, who, name, out)
+	}
+	// The caller asks about themselves. The resource may belong to another organization, so reveal its
+	// ancestors only to a caller with a role on it.
+	for range membershipOf(v, caller.identities()).effectiveBindings(v, out.Path) {
+		return out, nil
+	}
+	out.Path = out.Path[:1]
+	return out, nil
+}
+
+// reasons answers Why at a view, without checking who asks.
+func (s *Service) reasons(ctx context.Context, v *authz.ReservedView, who Subject, name string, resource Resource) (*Reasons, error) {
 	if _, err := s.schemaName(v, name); err != nil {
 		return nil, err
 	}
@@ -71,18 +100,12 @@ func (s *Service) Why(ctx context.Context, call *Call, who Subject, name string,
 	if out.Path, err = pathOf(v, resource); err != nil {
 		return nil, err
 	}
-	hasRole := false
 	for binding := range m.effectiveBindings(v, out.Path) {
-		hasRole = true
 		if ok, err := s.roleGrants(v, binding.RoleID, name); err != nil {
 			return nil, err
 		} else if ok {
 			out.Bindings = append(out.Bindings, binding.BindingAt)
 		}
-	}
-	// The resource may belong to another organization, so do not reveal its ancestors.
-	if !hasRole && who == caller.Subject {
-		out.Path = out.Path[:min(len(out.Path), 1)]
 	}
 	if hasBindings := len(out.Bindings) > 0; out.Allowed != hasBindings {
 		return nil, internalError("explain a decision", fmt.Errorf("%s has %s on %s: %v, by %d bindings", who, name, resource, out.Allowed, len(out.Bindings)))

@@ -24,6 +24,11 @@ type fixture struct {
 
 func newFixture(t testing.TB, strict bool) *fixture {
 	t.Helper()
+	return newFixtureWith(t, strict, authz.Options{})
+}
+
+func newFixtureWith(t testing.TB, strict bool, options authz.Options) *fixture {
+	t.Helper()
 	quiet := slog.New(slog.NewTextHandler(io.Discard, nil))
 	node, err := cluster.Open(t.Context(), cluster.Config{DataDir: t.TempDir(), MinFreeDisk: -1, Logger: quiet})
 	if err != nil {
@@ -42,7 +47,7 @@ func newFixture(t testing.TB, strict bool) *fixture {
 			t.Error(err)
 		}
 	})
-	s := New(Config{Service: authz.New(node, checker, authz.Options{}), Master: credential.NewMasterKey(), Strict: strict, Log: quiet})
+	s := New(Config{Service: authz.New(node, checker, options), Master: credential.NewMasterKey(), Strict: strict, Log: quiet})
 	p := &fixture{Service: s, t: t}
 	if err := s.tenant.Create(t.Context(), authz.Caller{Name: "test"}); err != nil {
 		t.Fatal(err)

@@ -3,6 +3,7 @@ package iam
 import (
 	"context"
 	"fmt"
+	"iter"
 
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
@@ -57,6 +58,30 @@ func children(ctx context.Context, v *authz.ReservedView, r Resource, kind strin
 		}
 	})
 	return ids, err
+}
+
+// subtree yields r and its descendants, parents first, or an error as its last element. It omits what is
+// below a resource for which enters returns false. It lets other requests run, and ends with ctx.
+func subtree(ctx context.Context, v *authz.ReservedView, r Resource, enters func(Resource) bool) iter.Seq2[Resource, error] {
+	return func(yield func(Resource, error) bool) {
+		var visit func(r Resource) (more bool)
+		visit = func(r Resource) bool {
+			err := authz.Yield(ctx)
+			if !yield(r, err) || err != nil {
+				return false
+			}
+			if !enters(r) {
+				return true
+			}
+			for t := range v.Tuples(tuple.Filter{Type: resourceType, Relation: parentRelation, SubjectType: resourceType, SubjectID: r.String()}) {
+				if !visit(resourceOf(t.Object.ID)) {
+					return false
+				}
+			}
+			return true
+		}
+		visit(r)
+	}
 }
 
 // activeOrganization loads an organization and returns an error if it is being deleted or is

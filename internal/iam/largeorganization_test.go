@@ -102,6 +102,9 @@ func TestLargeOrganization_CallsEndWithTheirRequest(t *testing.T) {
 		"SubjectBindings": func(ctx context.Context) error {
 			return errorOfList(s.SubjectBindings(ctx, owner, robot.ID, w.OrganizationID, page))
 		},
+		"AllowedResources": func(ctx context.Context) error {
+			return errorOfList(s.AllowedResources(ctx, owner, AllowedQuery{w.root(), "viewer", "compute.disk", w.organization()}, page))
+		},
 		"CreateKey": func(ctx context.Context) error { return s.authorizeCreateKey(ctx, owner, robot.ID) },
 	} {
 		whole := cancelAfter(t, 1<<30)

@@ -3,9 +3,12 @@ package iam
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	gocmp "github.com/google/go-cmp/cmp"
 
@@ -17,7 +20,10 @@ import (
 type randomWorld struct {
 	*fixture
 	*oracle
-	rand      *rand.Rand
+	rand  *rand.Rand
+	clock *atomic.Int64 // Unix nanoseconds
+	// seen counts the changes and answers of each sort, to show that the test has met them.
+	seen      map[string]int
 	superuser Subject // may change everything
 	resources []Resource
 	subjects  []Subject // subjects that can call
@@ -29,7 +35,13 @@ type randomWorld struct {
 
 func newLand(t *testing.T, seed uint64) *randomWorld {
 	t.Logf("seed %d", seed)
-	l := &randomWorld{fixture: newFixture(t, false), oracle: newOracle(catalogue.Shipped()), rand: rand.New(rand.NewPCG(seed, 1))}
+	// The clock is ahead of the node's, so that it alone decides what has expired.
+	clock := new(atomic.Int64)
+	clock.Store(time.Now().Add(24 * time.Hour).UnixNano())
+	l := &randomWorld{
+		fixture: newFixtureWith(t, false, authz.Options{Now: clock.Load}), oracle: newOracle(catalogue.Shipped()),
+		rand: rand.New(rand.NewPCG(seed, 1)), clock: clock, seen: map[string]int{},
+	}
 	l.roles = []string{
 		"auditor", "viewer", "editor", "admin", "iam.serviceAccounts.user", "iam.serviceAccounts.admin", "iam.serviceAccounts.keyAdmin",
 		"iam.serviceAccounts.tokenCreator", "iam.editor", "iam.admin", "resource-manager.editor", "resource-manager.clouds.member", CloudOwner,
@@ -88,7 +100,7 @@ func (l *randomWorld) plantHierarchy() {
 			cloud := l.add(l.addCloud(fmt.Sprintf("c%d%d", o, c), org), org)
 			for f := range 1 + l.rand.IntN(3) {
 				folder := l.add(l.addFolder(fmt.Sprintf("f%d%d%d", o, c, f), cloud), cloud)
-				for i := range l.rand.IntN(4) {
+				for i := range 1 + l.rand.IntN(3) {
 					vm := l.add(Resource{"compute.instance", fmt.Sprintf("vm%s-%d", folder.ID, i)}, folder)
 					l.below(vm, folder)
 					// Sometimes add a level below the instance.
@@ -122,6 +134,7 @@ func (l *randomWorld) plantSubjects() {
 			l.bindings[BindingAt{r, Binding{RoleID: role, Subject: l.superuser}}] = true
 		}
 	}
+	l.put(registrarsKey, map[string][]string{"compute": {l.superuser.ID}})
 	for i, u := range []User{
 		{Type: UserAccount, Organizations: []string{"o0"}}, {Type: UserAccount, Organizations: []string{"o0", "o1"}}, {Type: UserAccount},
 		{Type: FederatedUser, Organizations: []string{"o0"}, FederationID: "fed"}, {Type: FederatedUser, Organizations: []string{"o1"}, FederationID: "fed1"},
@@ -146,7 +159,7 @@ func (l *randomWorld) plantSubjects() {
 // change makes a random change, through the service where possible, and updates the
 // oracle if it succeeds.
 func (l *randomWorld) change() {
-	switch l.rand.IntN(12) {
+	switch l.rand.IntN(24) {
 	case 0:
 		l.changeRole()
 	case 1, 2, 3:
@@ -156,6 +169,15 @@ func (l *randomWorld) change() {
 	case 5, 6, 7:
 		l.grantAnyhow()
 		l.commit(false)
+	case 8, 9, 10:
+		l.clock.Add(int64(time.Hour) * one(l.rand, []int64{1, 1, 2, 3, 23}))
+		before := len(l.bindings)
+		l.expire(l.clock.Load())
+		l.seen["expired"] += before - len(l.bindings)
+	case 11, 12, 13:
+		l.move()
+	case 14:
+		l.setBindings()
 	default:
 		l.updateBindings()
 	}
@@ -164,9 +186,45 @@ func (l *randomWorld) change() {
 // grantAnyhow writes a binding directly, even if the service would refuse it. Such bindings exist
 // in practice, for example after a role's kinds have changed.
 func (l *randomWorld) grantAnyhow() {
-	if b := l.someBinding(); !l.bindings[b] {
-		l.fixture.grant(b.RoleID, b.Subject, b.Resource)
-		l.bindings[b] = true
+	b := l.someBinding()
+	if _, exists := l.stored(b); exists {
+		return
+	}
+	if b.RoleID != CloudOwner && b.RoleID != OrganizationOwner {
+		b.ExpiresAt = l.someExpiry()
+	}
+	for _, t := range storedWith(b.tuple()) {
+		l.updates = append(l.updates, authz.Update{Op: authz.Touch, Tuple: t})
+	}
+	l.bind(b)
+}
+
+// someExpiry returns 0 or a time in the next hours.
+func (l *randomWorld) someExpiry() int64 {
+	if l.rand.IntN(2) == 0 {
+		return 0
+	}
+	return l.clock.Load() + int64(time.Hour)*one(l.rand, []int64{1, 2, 5, 30})
+}
+
+// ofKind returns the resources of a kind.
+func (l *randomWorld) ofKind(kind string) []Resource {
+	return slices.DeleteFunc(slices.Clone(l.resources), func(r Resource) bool { return r.Kind != kind })
+}
+
+// move moves a random instance or disk to a random folder, which must succeed within an organization.
+func (l *randomWorld) move() {
+	movable := append(l.ofKind("compute.instance"), l.ofKind("compute.disk")...)
+	r, to := one(l.rand, movable), one(l.rand, l.ofKind(FolderKind))
+	_, err := l.Move(l.t.Context(), l.as(l.superuser), r, to.ID)
+	want := "INVALID_FIELD"
+	if l.isAtOrBelow(r, l.parents[l.parents[to]]) {
+		want = ""
+		l.parents[r] = to
+		l.seen["moved"]++
+	}
+	if reason(err) != want {
+		l.t.Fatalf("move %s to %s: got %v, want the reason %q", r, to, err, want)
 	}
 }
 
@@ -202,47 +260,52 @@ func (l *randomWorld) changeMember() {
 
 func (l *randomWorld) updateBindings() {
 	b := l.someBinding()
-	delta := BindingDelta{Binding: b.Binding}
-	if old := l.sorted(); l.rand.IntN(3) == 0 {
-		b = one(l.rand, old)
-		delta = BindingDelta{Remove: true, Binding: b.Binding}
+	isExisting := l.rand.IntN(2) == 0
+	if isExisting {
+		b = one(l.rand, l.sorted())
 	}
-	if delta.Binding.Subject == l.superuser {
+	b.ExpiresAt = l.someExpiry()
+	delta := BindingDelta{Remove: isExisting && l.rand.IntN(2) == 0, Binding: b.Binding}
+	if b.Subject == l.superuser {
 		return
 	}
-	op, err := l.UpdateBindings(l.t.Context(), l.as(l.superuser), b.Resource, []BindingDelta{delta})
-	l.applyOperation(b.Resource, op, err)
+	_, err := l.UpdateBindings(l.t.Context(), l.as(l.superuser), b.Resource, []BindingDelta{delta})
+	switch {
+	case l.isRefused(err):
+	case delta.Remove:
+		l.revoke(b)
+	default:
+		l.bind(b)
+	}
 }
 
+// setBindings writes back most bindings of a resource as a client of the vendor's API does, without
+// expiries. It adds a new binding, or one that has expired.
 func (l *randomWorld) setBindings() {
-	on := one(l.rand, l.resources)
-	var keep []Binding
+	added := l.someBinding()
+	if len(l.expired) > 0 && l.rand.IntN(2) == 0 {
+		added = one(l.rand, slices.SortedFunc(maps.Keys(l.expired), compareBindingsAt))
+	}
+	wanted := []Binding{added.Binding}
 	for _, b := range l.sorted() {
-		if b.Resource == on && (b.Subject == l.superuser || l.rand.IntN(4) != 0) {
-			keep = append(keep, b.Binding)
+		if b.Resource == added.Resource && (b.Subject == l.superuser || l.rand.IntN(4) != 0) {
+			wanted = append(wanted, b.key())
 		}
 	}
-	op, err := l.SetBindings(l.t.Context(), l.as(l.superuser), on, append(keep, l.someBinding().Binding))
-	l.applyOperation(on, op, err)
+	_, err := l.SetBindings(l.t.Context(), l.as(l.superuser), added.Resource, wanted)
+	if !l.isRefused(err) {
+		l.replace(added.Resource, wanted, l.clock.Load())
+	}
 }
 
-// applyOperation updates the oracle with an operation. Refusals that random roles and subjects
-// can cause are ignored.
-func (l *randomWorld) applyOperation(on Resource, op *Operation, err error) {
+// isRefused reports whether err is a refusal that random roles and subjects can cause. Other errors fail the test.
+func (l *randomWorld) isRefused(err error) bool {
 	l.t.Helper()
-	if err != nil {
-		if !slices.Contains([]string{"ROLE_NOT_FOR_KIND", "ROLE_NOT_FOUND", "UNKNOWN_SUBJECT", "LAST_OWNER", "PERMISSION_DENIED", "INVALID_FIELD"}, reason(err)) {
-			l.t.Fatal(err)
-		}
-		return
+	expected := []string{"", "ROLE_NOT_FOR_KIND", "ROLE_NOT_FOUND", "UNKNOWN_SUBJECT", "LAST_OWNER", "PERMISSION_DENIED", "INVALID_FIELD"}
+	if !slices.Contains(expected, reason(err)) {
+		l.t.Fatal(err)
 	}
-	for _, d := range op.Deltas {
-		if b := (BindingAt{on, d.Binding}); d.Remove {
-			delete(l.bindings, b)
-		} else {
-			l.bindings[b] = true
-		}
-	}
+	return err != nil
 }
 
 func (l *randomWorld) sorted() []BindingAt {
@@ -333,8 +396,60 @@ func (l *randomWorld) askWhy() {
 	}
 }
 
+// askList compares all pages of a random list of allowed resources with the oracle.
+func (l *randomWorld) askList() {
+	l.t.Helper()
+	who, name, on := l.someQuestion()
+	q := AllowedQuery{Subject: cmp.Or(who, Subject{System, AllUsers}), Permission: name, Kind: on.Kind, Within: on}
+	for l.parents[q.Within] != (Resource{}) && l.rand.IntN(8) != 0 {
+		q.Within = l.parents[q.Within]
+	}
+	want := slices.DeleteFunc(l.ofKind(q.Kind), func(r Resource) bool {
+		return !l.isAtOrBelow(r, q.Within) || len(l.grantingBindings(who, name, r)) == 0
+	})
+	got := allAllowed(l.t, l.Service, l.as(l.superuser), q, 1+l.rand.Int64N(3))
+	if diff := gocmp.Diff(sortedTexts(want), got); diff != "" {
+		l.t.Fatalf("%+v (-want +got):\n%s", q, diff)
+	}
+	l.seen["listed"] += len(got)
+}
+
+// askSmallestRoles checks that each suggested role would allow a denied request, and that no role that can be
+// granted there is smaller than the first.
+func (l *randomWorld) askSmallestRoles() {
+	l.t.Helper()
+	who, name, on := l.someQuestion()
+	why, err := l.Why(l.t.Context(), l.as(l.superuser), cmp.Or(who, Subject{System, AllUsers}), name, on)
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	var sizes []int
+	for _, r := range l.catalogue.Roles() {
+		fits := r.Kinds == nil || slices.ContainsFunc(why.Path, func(p Resource) bool { return slices.Contains(r.Kinds, p.Kind) })
+		if fits && !(r.Owner && who == Subject{}) && l.gives(r.ID, name) {
+			sizes = append(sizes, len(r.Permissions))
+		}
+	}
+	for id, permissions := range l.custom {
+		if l.isAtOrBelow(on, Resource{OrganizationKind, "o0"}) && l.gives(id, name) {
+			sizes = append(sizes, len(permissions))
+		}
+	}
+	wantsRoles := len(l.grantingBindings(who, name, on)) == 0 && len(sizes) > 0
+	if wantsRoles != (len(why.SmallestRoles) > 0) {
+		l.t.Fatalf("%v %s %v: got %d suggested roles, want some: %v", who, name, on, len(why.SmallestRoles), wantsRoles)
+	}
+	for i, s := range why.SmallestRoles {
+		if !l.gives(s.Role.ID, name) || !l.isAtOrBelow(on, s.On) || i == 0 && len(l.permissionsOf(s.Role.ID)) != slices.Min(sizes) {
+			l.t.Fatalf("%v %s %v: got the role %s on %s at position %d, want one that allows it; the smallest has %d permissions",
+				who, name, on, s.Role.ID, s.On, i, slices.Min(sizes))
+		}
+		l.seen["suggested"]++
+	}
+}
+
 // The service makes the same decisions as the oracle for random hierarchies, groups and custom
-// roles, and continues to do so after random changes.
+// roles, and continues to do so after random changes, moves and expiries. So do its lists and explanations.
 func TestProperty_AccessIsThatOfTheOracle(t *testing.T) {
 	worlds, rounds := uint64(4), 30
 	if testing.Short() {
@@ -343,8 +458,12 @@ func TestProperty_AccessIsThatOfTheOracle(t *testing.T) {
 	for seed := range worlds {
 		l := newLand(t, seed)
 		allowed, denied := 0, 0
-		// Continue until there are enough allowed and denied answers for the test to be meaningful.
-		for round := 0; round < rounds || min(allowed, denied) < 50; round++ {
+		// Continue until there are enough answers and changes of each sort for the test to be meaningful.
+		isMeaningful := func() bool {
+			return min(allowed, denied, l.seen["listed"]) >= 50 && min(l.seen["moved"], l.seen["expired"], l.seen["suggested"]) >= 3
+		}
+		for round := 0; round < rounds || !isMeaningful(); round++ {
+			l.change()
 			l.change()
 			for range 60 {
 				if l.ask() {
@@ -354,7 +473,11 @@ func TestProperty_AccessIsThatOfTheOracle(t *testing.T) {
 				}
 			}
 			l.askWhy()
+			l.askSmallestRoles()
+			for range 10 {
+				l.askList()
+			}
 		}
-		t.Logf("%d bindings, %d allowed, %d denied", len(l.bindings), allowed, denied)
+		t.Logf("%d bindings, %d allowed, %d denied, %v", len(l.bindings), allowed, denied, l.seen)
 	}
 }

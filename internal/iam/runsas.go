@@ -80,6 +80,9 @@ func (s *Service) UpdateResource(ctx context.Context, call *Call, r Resource, ac
 // setAccounts changes the accounts that r runs as from old to next. The path must contain the
 // resource's ancestors.
 func (c *change) setAccounts(kind *catalogue.Kind, r Resource, path []Resource, old, next RunsAs) error {
+	if next != old && next != (RunsAs{}) {
+		c.announceAccount(r, path)
+	}
 	if err := c.setAccount(kind.Account, r, path, FieldAccount, accountRelation, old.AccountID, next.AccountID); err != nil {
 		return err
 	}

@@ -13,8 +13,8 @@ import (
 
 const (
 	// revivalGuard is how long after its expiry SetBindings refuses to grant a binding again without an expiry.
-	// The cluster keeps the expired tuple for that long.
-	revivalGuard = authz.ReservedExpiredRetention
+	// It relies on the expired tuple, so it must not exceed cluster.ReservedExpiredRetention.
+	revivalGuard = 24 * time.Hour
 	// maxStoredBindings limits the bindings on one resource including the expired ones, which checks must skip.
 	maxStoredBindings = 4 * MaxBindings
 	// LastExpiryYear is the last year in which a binding can expire.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/internal/iam/catalogue"
 )
 
@@ -56,6 +57,9 @@ func TestTemporary_EndsAtItsExpiry(t *testing.T) {
 }
 
 func TestTemporary_IsKeptByCallsWithoutAnExpiry(t *testing.T) {
+	if revivalGuard > cluster.ReservedExpiredRetention {
+		t.Errorf("the cluster keeps expired bindings for %v, want at least %v", cluster.ReservedExpiredRetention, revivalGuard)
+	}
 	s := newTestIAM(t)
 	ann := s.newUser("ann")
 	plain := Binding{RoleID: "viewer", Subject: ann}

@@ -62,6 +62,18 @@ func (admin adminServer) updateResource(ctx context.Context, call *core.Call, r 
 	})
 }
 
+func (admin adminServer) moveResource(ctx context.Context, call *core.Call, r *pb.MoveResourceRequest) (*pb.MoveResourceResponse, error) {
+	resource, err := requireResource("resource", r.GetResource())
+	if err != nil {
+		return nil, err
+	}
+	if err := actFor(call, r.GetUserIamToken()); err != nil {
+		return nil, err
+	}
+	op, err := admin.iam.Move(ctx, call, resource, r.GetFolderId())
+	return responseOf(op, err, func(op *core.Operation) *pb.MoveResourceResponse { return &pb.MoveResourceResponse{OperationId: op.ID} })
+}
+
 func (admin adminServer) unregisterResource(ctx context.Context, call *core.Call, r *pb.UnregisterResourceRequest) (*pb.UnregisterResourceResponse, error) {
 	resource, err := requireResource("resource", r.GetResource())
 	if err != nil {

@@ -29,11 +29,27 @@ func (admin adminServer) why(ctx context.Context, call *core.Call, r *pb.WhyRequ
 	if err != nil {
 		return nil, err
 	}
-	why, err := admin.iam.Why(ctx, call, who, r.GetPermission(), resource)
+	var why *core.Reasons
+	switch d := r.GetDecision(); {
+	case d == nil:
+		why, err = admin.iam.Why(ctx, call, who, r.GetPermission(), resource)
+	case d.GetToken() == "" || d.GetTime() == nil:
+		err = invalid("decision", "the token or the time is missing", "copy both from the line of the decision log")
+	default:
+		action := core.Action{Permission: r.GetPermission(), Path: append([]core.Resource{resource}, mapSlice(d.GetAncestors(), coreResource)...)}
+		why, err = admin.iam.WhyDecided(ctx, call, core.PastDecision{Subject: who, Action: action, Token: d.GetToken(), Time: timeOf(d.GetTime())})
+	}
 	if err != nil {
 		return nil, err
 	}
-	return &pb.WhyResponse{Allowed: why.Allowed, Grants: mapSlice(why.Bindings, pbGrant), ResourcePath: pbResources(why.Path)}, nil
+	return &pb.WhyResponse{
+		Allowed: why.Allowed, Grants: mapSlice(why.Bindings, pbGrant), ResourcePath: pbResources(why.Path),
+		SmallestRoles: mapSlice(why.SmallestRoles, pbSuggestedRole),
+	}, nil
+}
+
+func pbSuggestedRole(s core.SuggestedRole) *pb.SuggestedRole {
+	return &pb.SuggestedRole{RoleId: s.Role.ID, RoleName: s.Role.Name, PermissionCount: int32(len(s.Role.Permissions)), Resource: pbResource(s.On)}
 }
 
 // who lists the subjects that have a permission on a resource.
@@ -64,4 +80,20 @@ func (admin adminServer) what(ctx context.Context, call *core.Call, r *pb.WhatRe
 		return nil, err
 	}
 	return &pb.WhatResponse{Grants: mapSlice(grants, pbGrant), NextPageToken: next}, nil
+}
+
+func (admin adminServer) listAllowedResources(
+	ctx context.Context, call *core.Call, r *pb.ListAllowedResourcesRequest,
+) (*pb.ListAllowedResourcesResponse, error) {
+	parent, err := requireResource("parent", r.GetParent())
+	if err != nil {
+		return nil, err
+	}
+	who, err := admin.subjectOrCaller(ctx, call, r.GetSubject())
+	if err != nil {
+		return nil, err
+	}
+	query := core.AllowedQuery{Subject: who, Permission: r.GetPermission(), Kind: r.GetKind(), Within: parent}
+	resources, next, err := admin.iam.AllowedResources(ctx, call, query, pageIn(r))
+	return &pb.ListAllowedResourcesResponse{Resources: pbResources(resources), NextPageToken: next}, err
 }

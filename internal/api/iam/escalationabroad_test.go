@@ -1,12 +1,14 @@
 package iam
 
 import (
+	"context"
 	"strings"
 	"testing"
 
 	iamv1 "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1"
 	orgv1 "github.com/yandex-cloud/go-genproto/yandex/cloud/organizationmanager/v1"
 	resv1 "github.com/yandex-cloud/go-genproto/yandex/cloud/resourcemanager/v1"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	core "github.com/pemba-authz/pemba/internal/iam"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
@@ -222,4 +224,56 @@ func TestEscalation_ByPageTokens(t *testing.T) {
 		"InvalidArgument INVALID_FIELD")
 	must(w.bind(w.ctx, w.folder(), minusBinding("viewer", "serviceAccount", reader)))(t)
 	wantDenied(t, next(token), accounts+"list", w.folder())
+}
+
+// A move gives nobody a resource of another folder or organization, and the questions about access reveal none.
+func TestEscalation_ByMovesAndLists(t *testing.T) {
+	w := openStage(t, false)
+	there := w.neighbour(t)
+	created := must(w.folders.Create(w.ctx, &resv1.CreateFolderRequest{CloudId: w.CloudID, Name: "second"}))(t)
+	second := resource(core.FolderKind, response[*resv1.Folder](t, created).GetId())
+	vm := resource("compute.instance", w.registered(t, "compute.instance"))
+	thief, thiefContext := w.accountWith(t, "thief", roleGrant{"admin", second})
+	thiefToken := w.token(t, w.newKey(t, thief))
+	_, registrar := w.computeRegistrar(t, "computer", roleGrant{"admin", w.cloud()})
+	move := func(ctx context.Context, folder, userToken string) error {
+		return errorOf(w.admin.MoveResource(ctx, &pb.MoveResourceRequest{Resource: vm, FolderId: folder, UserIamToken: userToken}))
+	}
+	refused(t, move(thiefContext, second.GetId(), ""), "PermissionDenied NOT_REGISTRAR")
+	refused(t, move(there.ctx, there.folder, ""), "PermissionDenied NOT_REGISTRAR")
+	wantDenied(t, move(registrar, second.GetId(), thiefToken), folders+updateOfBindings, w.folder())
+	wantDenied(t, move(registrar, there.folder, ""), folders+updateOfBindings, resource(core.FolderKind, there.folder))
+	must(w.bind(there.ctx, resource(core.FolderKind, there.folder), plusBinding("admin", "system", "allAuthenticatedUsers")))(t)
+	refused(t, move(registrar, there.folder, ""), "InvalidArgument INVALID_FIELD")
+
+	owner := &pb.Subject{Type: "serviceAccount", Id: w.AccountID}
+	const listBindings = "compute.instances.listAccessBindings"
+	decision := must(w.access.Authorize(w.service, &pb.AuthorizeRequest{
+		Identity: &pb.AuthorizeRequest_Subject{Subject: owner}, Permission: "viewer", ResourcePath: []*pb.Resource{vm}, Consistency: latestView(),
+	}))(t)
+	past := &pb.PastDecision{Token: decision.GetToken(), Time: timestamppb.Now()}
+	for _, ctx := range []context.Context{thiefContext, there.ctx} {
+		list := &pb.ListAllowedResourcesRequest{Permission: "viewer", Kind: vm.GetKind(), Parent: w.organization()}
+		if got := must(w.admin.ListAllowedResources(ctx, list))(t); len(got.GetResources()) > 0 {
+			t.Errorf("got the list %v, want an empty one", got)
+		}
+		list.Subject = owner
+		wantDenied(t, errorOf(w.admin.ListAllowedResources(ctx, list)), listBindings, w.organization())
+		why := &pb.WhyRequest{Permission: "viewer", Resource: vm}
+		if got := must(w.admin.Why(ctx, why))(t); len(got.GetSmallestRoles()) > 0 || len(got.GetResourcePath()) != 1 {
+			t.Errorf("got %v, want neither roles nor ancestors", got)
+		}
+		why.Decision = past
+		wantDenied(t, errorOf(w.admin.Why(ctx, why)), listBindings, vm)
+	}
+
+	// The admin of the new folder does not learn who had access in the old one.
+	if err := move(registrar, second.GetId(), ""); err != nil {
+		t.Fatal(err)
+	}
+	why := &pb.WhyRequest{Subject: owner, Permission: "viewer", Resource: vm, Decision: past}
+	wantDenied(t, errorOf(w.admin.Why(thiefContext, why)), listBindings, vm)
+	if got := must(w.admin.Why(w.ctx, why))(t); got.GetResourcePath()[1].GetId() != w.FolderID {
+		t.Errorf("got %v, want the path of the past decision", got)
+	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/iam/iamfile"
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
@@ -48,7 +49,8 @@ func namedGrantCells(g *iamv1.NamedGrant) []string {
 	if g.GetRoleName() != "" {
 		role += "(" + g.GetRoleName() + ")"
 	}
-	return []string{role, subjectText(g.GetSubject().GetSubject()), cmp.Or(g.GetSubject().GetName(), "-"), resourceText(resource), strings.Join(names, "/")}
+	place := iamfile.WithExpiry(strings.Join(names, "/"), expiryNanos(g.GetExpiresAt()))
+	return []string{role, subjectText(g.GetSubject().GetSubject()), cmp.Or(g.GetSubject().GetName(), "-"), resourceText(resource), place}
 }
 
 // printPermissions prints the permissions of the caller on a resource that begin with prefix.

@@ -13,7 +13,8 @@ import (
 
 func newResourceCommand(env *cli.Env) *cobra.Command {
 	return resourceGroup("resource", "Register resources of your services",
-		newResourceListCommand(env), newResourceGetCommand(env), newResourceRegisterCommand(env), newResourceUpdateCommand(env), newResourceUnregisterCommand(env))
+		newResourceListCommand(env), newResourceGetCommand(env), newResourceRegisterCommand(env), newResourceUpdateCommand(env),
+		newResourceMoveCommand(env), newResourceUnregisterCommand(env))
 }
 
 func newResourceListCommand(env *cli.Env) *cobra.Command {
@@ -114,6 +115,30 @@ func newResourceUpdateCommand(env *cli.Env) *cobra.Command {
 	cmd.Flags().StringVar(&r.ServiceAccountId, "account", "", "the service `ACCOUNT` that it runs as; empty = none")
 	cmd.Flags().StringVar(&r.NodeServiceAccountId, "node-account", "", "the service `ACCOUNT` that the nodes of a cluster run as; empty = none")
 	return cmd
+}
+
+func newResourceMoveCommand(env *cli.Env) *cobra.Command {
+	var folder string
+	cmd := authenticatedCommand(env, &cobra.Command{
+		Use: "move RESOURCE --to FOLDER", Short: "Move a resource to another folder, with its access bindings",
+		Long: `Move a registered resource and its descendants to another folder of its organization. They
+keep their own access bindings, and inherit those of the new folder instead of the old one.
+The caller must be a registrar of the service or an operator, and must be allowed to manage
+access in both folders. A resource cannot be moved while it or a descendant runs as a
+service account.`,
+		Example: "  pemba iam resource move compute.disk/d1 --to acme/shop/staging",
+		Args:    cli.ExactArgs(1),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		resource, err := parseResource(args[0])
+		if err != nil {
+			return err
+		}
+		reply, err := callMutation(ctx, s, "moving the resource", newAdmin, iamv1.AdminServiceClient.MoveResource,
+			&iamv1.MoveResourceRequest{Resource: resource, FolderId: folder})
+		return printChange(env.IO, reply, err)
+	})
+	cmd.Flags().StringVar(&folder, "to", "", "the new `FOLDER`")
+	return requireFlags(cmd, "to")
 }
 
 func newResourceUnregisterCommand(env *cli.Env) *cobra.Command {

@@ -29,22 +29,39 @@ func grantCells(g *iamv1.Grant) []string {
 
 func newWhyCommand(env *cli.Env) *cobra.Command {
 	o := &authorizeOptions{}
+	var line string
 	cmd := &cobra.Command{
 		Use: "why RESOURCE[,PARENT...] PERMISSION [SUBJECT]", Short: "Print the access bindings that give a subject a permission or a role",
 		Long: `Print every access binding that gives a subject a permission or a role on a resource,
 nearest first: the role, the subject and the resource of the binding. Without SUBJECT, it
 is the caller; system:allUsers is an anonymous caller. If a resource is not registered,
-add its parents. The exit status is 1 if there is no such access binding.
+add its parents. The exit status is 1 if there is no such access binding. If you may list
+the access bindings of the resource, it then names the smallest roles that would allow it.
+
+--line explains a line of a decision log instead, at the revision and the time of that
+decision. This works within the history retention.
 
 With --token, it explains the answer that a service gets for this IAM token or API key,
 including the scopes of the key. If the server requires keys, it then needs one.`,
 		Example: `  pemba iam why folder/acme/shop/production compute.instances.start serviceAccount:ci
-  pemba iam why compute.disk/d1,folder/acme/shop/production compute.disks.get --token "$TOKEN"`,
-		Args: betweenArgs(2, 3),
+  pemba iam why compute.disk/d1,folder/acme/shop/production compute.disks.get --token "$TOKEN"
+  pemba iam why --line "$(tail -n 1 decisions.log)"`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			switch {
+			case line == "":
+				return betweenArgs(2, 3)(cmd, args)
+			case len(args) > 0:
+				return cli.UsageError(cmd, "--line has the question, so omit the arguments; put the line in single quotes")
+			}
+			return cli.RefuseFlags(cmd, "with --line", "token")
+		},
 	}
 	serverKeyCommand(env, cmd, func(ctx context.Context, s *cli.Servers, args []string) error {
 		if err := o.identity.resolver(ctx, env).commandLine(cmd, args); err != nil {
 			return err
+		}
+		if line != "" {
+			return o.identity.call(ctx, env, func(ctx context.Context, s *cli.Servers) error { return runWhyLine(ctx, env.IO, s, line) })
 		}
 		if o.token != "" {
 			return o.run(ctx, env.IO, s, args, &iamv1.AuthorizeRequest{Explain: true})
@@ -52,6 +69,7 @@ including the scopes of the key. If the server requires keys, it then needs one.
 		return o.identity.call(ctx, env, func(ctx context.Context, s *cli.Servers) error { return runWhy(ctx, env.IO, s, args) })
 	})
 	o.identity.add(cmd)
+	cmd.Flags().StringVar(&line, "line", "", "explain the decision in this `LINE` of a decision log; \"-\" reads it from standard input")
 	cmd.Flags().StringVar(&o.token, "token", "", "IAM `TOKEN` or API key to ask about; \"-\" reads it from standard input")
 	return cmd
 }
@@ -88,7 +106,7 @@ func printWhy(stdio *cli.IO, r *iamv1.WhyResponse) error {
 	case stdio.JSON:
 		err = cli.PrintMessage(stdio.Out, r)
 	case !r.GetAllowed():
-		_, err = fmt.Fprintln(stdio.Out, "no access binding grants it")
+		_, err = fmt.Fprintln(stdio.Out, denialText(r.GetSmallestRoles()))
 	default:
 		err = printGrants(stdio, r.GetGrants())
 	}
@@ -137,20 +155,30 @@ permission or role.`,
 
 func newWhatCommand(env *cli.Env) *cobra.Command {
 	var permissions bool
-	var prefix string
+	var prefix, kind, permission string
 	cmd := &cobra.Command{
 		Use: "what [RESOURCE [SUBJECT]]", Short: "Print your roles everywhere, or the roles of a subject on a resource",
 		Long: `Print the access bindings that apply to a subject on a resource, nearest first: the role,
 the subject and the resource of the binding. Without SUBJECT, it is the caller. Without
-RESOURCE, print your access bindings and those of your groups in all organizations.`,
+RESOURCE, print your access bindings and those of your groups in all organizations.
+
+With --kind and --permission, print the registered resources of that kind in RESOURCE on
+which the subject has the permission.`,
 		Example: `  pemba iam what
   pemba iam what folder/acme/shop/production userAccount:ann@example.com
-  pemba iam what folder/acme/shop/production --permissions --prefix compute.instances.`,
+  pemba iam what folder/acme/shop/production --permissions --prefix compute.instances.
+  pemba iam what organization/acme userAccount:ann@example.com --kind compute.instance --permission compute.instances.start`,
 		Args: betweenArgs(0, 2),
 	}
 	cmd.Flags().BoolVar(&permissions, "permissions", false, "print your permissions on the resource and everything below it, instead of roles")
 	cmd.Flags().StringVar(&prefix, "prefix", "", "with --permissions: only those that begin with this `TEXT`")
+	cmd.Flags().StringVar(&kind, "kind", "", "print the resources of this `KIND` on which the subject has --permission")
+	cmd.Flags().StringVar(&permission, "permission", "", "with --kind: the `PERMISSION` or role")
 	return authenticatedCommand(env, cmd, func(ctx context.Context, s *cli.Servers, args []string) error {
+		listsResources := cmd.Flags().Changed("kind") || cmd.Flags().Changed("permission")
+		if listsResources && (kind == "" || permission == "" || permissions || len(args) == 0) {
+			return cli.UsageError(cmd, "a list of resources needs RESOURCE, --kind and --permission, and takes no --permissions")
+		}
 		if permissions && len(args) != 1 {
 			return cli.UsageError(cmd, "--permissions prints your own permissions, so it needs RESOURCE and takes no SUBJECT")
 		}
@@ -170,6 +198,13 @@ RESOURCE, print your access bindings and those of your groups in all organizatio
 		subject, err := optionalSubject(args[1:])
 		if err != nil {
 			return err
+		}
+		if listsResources {
+			return printRows(env.IO, "", func(token string) ([]*iamv1.Resource, string, error) {
+				r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListAllowedResources,
+					&iamv1.ListAllowedResourcesRequest{Subject: subject, Permission: permission, Kind: kind, Parent: resource, PageSize: pageSize, PageToken: token})
+				return r.GetResources(), r.GetNextPageToken(), err
+			}, func(r *iamv1.Resource) []string { return []string{resourceText(r)} })
 		}
 		return printRows(env.IO, "ROLE TO ON", func(token string) ([]*iamv1.Grant, string, error) {
 			r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.What,

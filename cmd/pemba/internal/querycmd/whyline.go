@@ -6,8 +6,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"io"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -23,30 +21,14 @@ import (
 // recordedCheck parses a line of a decision log, and fails unless it is a check that can be explained.
 // If text is "-", it reads the line from standard input.
 func recordedCheck(ctx context.Context, stdio *cli.IO, text string) (decisionlog.Line, error) {
-	if text == "-" {
-		in, err := stdio.Open(ctx, "-")
-		if err != nil {
-			return decisionlog.Line{}, err
-		}
-		defer in.Close()
-		data, err := io.ReadAll(io.LimitReader(in, decisionlog.MaxLine))
-		if err != nil {
-			return decisionlog.Line{}, err
-		}
-		text = string(data)
-	}
-	text = strings.TrimSpace(text)
-	if !strings.HasPrefix(text, "{") || strings.Contains(text, "}\n") {
-		return decisionlog.Line{}, errors.New(`expected one line of a decision log, such as {"time":...}`)
-	}
-	line, err := decisionlog.Parse(text)
+	line, err := cli.ReadDecisionLine(ctx, stdio, text)
 	if err != nil {
 		return line, err
 	}
 	failedEarly := line.Token == "" && line.Error != ""
 	switch {
 	case line.Kind == decisionlog.KindIAM:
-		err = errors.New(`this is a question to the IAM; use "pemba iam why"`)
+		err = errors.New(`this is a question to the IAM; use "pemba iam why --line"`)
 	case line.Kind == decisionlog.KindMalformed || failedEarly:
 		err = fmt.Errorf("the request failed with %s before anything was decided", cli.OneLine(line.Error))
 	case line.Kind != decisionlog.KindCheck:

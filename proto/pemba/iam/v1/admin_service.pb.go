@@ -24,7 +24,7 @@ var File_pemba_iam_v1_admin_service_proto protoreflect.FileDescriptor
 
 const file_pemba_iam_v1_admin_service_proto_rawDesc = "" +
 	"\n" +
-	" pemba/iam/v1/admin_service.proto\x12\fpemba.iam.v1\x1a\x18pemba/iam/v1/audit.proto\x1a\x1apemba/iam/v1/binding.proto\x1a\x1cpemba/iam/v1/catalogue.proto\x1a\x1cpemba/iam/v1/directory.proto\x1a\x16pemba/iam/v1/key.proto\x1a\x1fpemba/iam/v1/organization.proto\x1a\x1bpemba/iam/v1/provider.proto\x1a\x18pemba/iam/v1/quota.proto\x1a\x1cpemba/iam/v1/registrar.proto\x1a\x1bpemba/iam/v1/resource.proto\x1a\x17pemba/iam/v1/role.proto\x1a\x18pemba/iam/v1/scope.proto\x1a\x17pemba/iam/v1/user.proto\x1a\x16pemba/iam/v1/why.proto2\xfc\x1d\n" +
+	" pemba/iam/v1/admin_service.proto\x12\fpemba.iam.v1\x1a\x18pemba/iam/v1/audit.proto\x1a\x1apemba/iam/v1/binding.proto\x1a\x1cpemba/iam/v1/catalogue.proto\x1a\x1cpemba/iam/v1/directory.proto\x1a\x16pemba/iam/v1/key.proto\x1a\x1fpemba/iam/v1/organization.proto\x1a\x1bpemba/iam/v1/provider.proto\x1a\x18pemba/iam/v1/quota.proto\x1a\x1cpemba/iam/v1/registrar.proto\x1a\x1bpemba/iam/v1/resource.proto\x1a\x17pemba/iam/v1/role.proto\x1a\x18pemba/iam/v1/scope.proto\x1a\x17pemba/iam/v1/user.proto\x1a\x16pemba/iam/v1/why.proto2\xc2\x1f\n" +
 	"\fAdminService\x12g\n" +
 	"\x12CreateOrganization\x12'.pemba.iam.v1.CreateOrganizationRequest\x1a(.pemba.iam.v1.CreateOrganizationResponse\x12g\n" +
 	"\x12DeleteOrganization\x12'.pemba.iam.v1.DeleteOrganizationRequest\x1a(.pemba.iam.v1.DeleteOrganizationResponse\x12F\n" +
@@ -46,7 +46,8 @@ const file_pemba_iam_v1_admin_service_proto_rawDesc = "" +
 	"\tListRoles\x12\x1e.pemba.iam.v1.ListRolesRequest\x1a\x1f.pemba.iam.v1.ListRolesResponse\x12L\n" +
 	"\tListKinds\x12\x1e.pemba.iam.v1.ListKindsRequest\x1a\x1f.pemba.iam.v1.ListKindsResponse\x12a\n" +
 	"\x10RegisterResource\x12%.pemba.iam.v1.RegisterResourceRequest\x1a&.pemba.iam.v1.RegisterResourceResponse\x12[\n" +
-	"\x0eUpdateResource\x12#.pemba.iam.v1.UpdateResourceRequest\x1a$.pemba.iam.v1.UpdateResourceResponse\x12g\n" +
+	"\x0eUpdateResource\x12#.pemba.iam.v1.UpdateResourceRequest\x1a$.pemba.iam.v1.UpdateResourceResponse\x12U\n" +
+	"\fMoveResource\x12!.pemba.iam.v1.MoveResourceRequest\x1a\".pemba.iam.v1.MoveResourceResponse\x12g\n" +
 	"\x12UnregisterResource\x12'.pemba.iam.v1.UnregisterResourceRequest\x1a(.pemba.iam.v1.UnregisterResourceResponse\x12R\n" +
 	"\vGetResource\x12 .pemba.iam.v1.GetResourceRequest\x1a!.pemba.iam.v1.GetResourceResponse\x12X\n" +
 	"\rListResources\x12\".pemba.iam.v1.ListResourcesRequest\x1a#.pemba.iam.v1.ListResourcesResponse\x12U\n" +
@@ -66,7 +67,8 @@ const file_pemba_iam_v1_admin_service_proto_rawDesc = "" +
 	"SetService\x12\x1f.pemba.iam.v1.SetServiceRequest\x1a .pemba.iam.v1.SetServiceResponse\x12:\n" +
 	"\x03Why\x12\x18.pemba.iam.v1.WhyRequest\x1a\x19.pemba.iam.v1.WhyResponse\x12:\n" +
 	"\x03Who\x12\x18.pemba.iam.v1.WhoRequest\x1a\x19.pemba.iam.v1.WhoResponse\x12=\n" +
-	"\x04What\x12\x19.pemba.iam.v1.WhatRequest\x1a\x1a.pemba.iam.v1.WhatResponse\x12L\n" +
+	"\x04What\x12\x19.pemba.iam.v1.WhatRequest\x1a\x1a.pemba.iam.v1.WhatResponse\x12m\n" +
+	"\x14ListAllowedResources\x12).pemba.iam.v1.ListAllowedResourcesRequest\x1a*.pemba.iam.v1.ListAllowedResourcesResponse\x12L\n" +
 	"\tGetCaller\x12\x1e.pemba.iam.v1.GetCallerRequest\x1a\x1f.pemba.iam.v1.GetCallerResponse\x12a\n" +
 	"\x10ListCallerGrants\x12%.pemba.iam.v1.ListCallerGrantsRequest\x1a&.pemba.iam.v1.ListCallerGrantsResponse\x12p\n" +
 	"\x15ListCallerPermissions\x12*.pemba.iam.v1.ListCallerPermissionsRequest\x1a+.pemba.iam.v1.ListCallerPermissionsResponse\x12O\n" +
@@ -94,75 +96,79 @@ var file_pemba_iam_v1_admin_service_proto_goTypes = []any{
 	(*ListKindsRequest)(nil),              // 14: pemba.iam.v1.ListKindsRequest
 	(*RegisterResourceRequest)(nil),       // 15: pemba.iam.v1.RegisterResourceRequest
 	(*UpdateResourceRequest)(nil),         // 16: pemba.iam.v1.UpdateResourceRequest
-	(*UnregisterResourceRequest)(nil),     // 17: pemba.iam.v1.UnregisterResourceRequest
-	(*GetResourceRequest)(nil),            // 18: pemba.iam.v1.GetResourceRequest
-	(*ListResourcesRequest)(nil),          // 19: pemba.iam.v1.ListResourcesRequest
-	(*AddRegistrarRequest)(nil),           // 20: pemba.iam.v1.AddRegistrarRequest
-	(*RemoveRegistrarRequest)(nil),        // 21: pemba.iam.v1.RemoveRegistrarRequest
-	(*ListRegistrarsRequest)(nil),         // 22: pemba.iam.v1.ListRegistrarsRequest
-	(*SetAccountScopesRequest)(nil),       // 23: pemba.iam.v1.SetAccountScopesRequest
-	(*ListAccountScopesRequest)(nil),      // 24: pemba.iam.v1.ListAccountScopesRequest
-	(*SetQuotaLimitRequest)(nil),          // 25: pemba.iam.v1.SetQuotaLimitRequest
-	(*ListAccessBindingsRequest)(nil),     // 26: pemba.iam.v1.ListAccessBindingsRequest
-	(*SetAccessBindingsRequest)(nil),      // 27: pemba.iam.v1.SetAccessBindingsRequest
-	(*UpdateAccessBindingsRequest)(nil),   // 28: pemba.iam.v1.UpdateAccessBindingsRequest
-	(*AddKeyRequest)(nil),                 // 29: pemba.iam.v1.AddKeyRequest
-	(*RotateSigningKeyRequest)(nil),       // 30: pemba.iam.v1.RotateSigningKeyRequest
-	(*GetCatalogueRequest)(nil),           // 31: pemba.iam.v1.GetCatalogueRequest
-	(*SetServiceRequest)(nil),             // 32: pemba.iam.v1.SetServiceRequest
-	(*WhyRequest)(nil),                    // 33: pemba.iam.v1.WhyRequest
-	(*WhoRequest)(nil),                    // 34: pemba.iam.v1.WhoRequest
-	(*WhatRequest)(nil),                   // 35: pemba.iam.v1.WhatRequest
-	(*GetCallerRequest)(nil),              // 36: pemba.iam.v1.GetCallerRequest
-	(*ListCallerGrantsRequest)(nil),       // 37: pemba.iam.v1.ListCallerGrantsRequest
-	(*ListCallerPermissionsRequest)(nil),  // 38: pemba.iam.v1.ListCallerPermissionsRequest
-	(*ListGrantsRequest)(nil),             // 39: pemba.iam.v1.ListGrantsRequest
-	(*SearchSubjectsRequest)(nil),         // 40: pemba.iam.v1.SearchSubjectsRequest
-	(*ResolveNameRequest)(nil),            // 41: pemba.iam.v1.ResolveNameRequest
-	(*ListAuditEventsRequest)(nil),        // 42: pemba.iam.v1.ListAuditEventsRequest
-	(*CreateOrganizationResponse)(nil),    // 43: pemba.iam.v1.CreateOrganizationResponse
-	(*DeleteOrganizationResponse)(nil),    // 44: pemba.iam.v1.DeleteOrganizationResponse
-	(*AddUserResponse)(nil),               // 45: pemba.iam.v1.AddUserResponse
-	(*GetUserResponse)(nil),               // 46: pemba.iam.v1.GetUserResponse
-	(*ListUsersResponse)(nil),             // 47: pemba.iam.v1.ListUsersResponse
-	(*RemoveUserResponse)(nil),            // 48: pemba.iam.v1.RemoveUserResponse
-	(*ListMappedMembersResponse)(nil),     // 49: pemba.iam.v1.ListMappedMembersResponse
-	(*GetIdentityProviderResponse)(nil),   // 50: pemba.iam.v1.GetIdentityProviderResponse
-	(*SetIdentityProviderResponse)(nil),   // 51: pemba.iam.v1.SetIdentityProviderResponse
-	(*CreateRoleResponse)(nil),            // 52: pemba.iam.v1.CreateRoleResponse
-	(*UpdateRoleResponse)(nil),            // 53: pemba.iam.v1.UpdateRoleResponse
-	(*DeleteRoleResponse)(nil),            // 54: pemba.iam.v1.DeleteRoleResponse
-	(*GetRoleResponse)(nil),               // 55: pemba.iam.v1.GetRoleResponse
-	(*ListRolesResponse)(nil),             // 56: pemba.iam.v1.ListRolesResponse
-	(*ListKindsResponse)(nil),             // 57: pemba.iam.v1.ListKindsResponse
-	(*RegisterResourceResponse)(nil),      // 58: pemba.iam.v1.RegisterResourceResponse
-	(*UpdateResourceResponse)(nil),        // 59: pemba.iam.v1.UpdateResourceResponse
-	(*UnregisterResourceResponse)(nil),    // 60: pemba.iam.v1.UnregisterResourceResponse
-	(*GetResourceResponse)(nil),           // 61: pemba.iam.v1.GetResourceResponse
-	(*ListResourcesResponse)(nil),         // 62: pemba.iam.v1.ListResourcesResponse
-	(*AddRegistrarResponse)(nil),          // 63: pemba.iam.v1.AddRegistrarResponse
-	(*RemoveRegistrarResponse)(nil),       // 64: pemba.iam.v1.RemoveRegistrarResponse
-	(*ListRegistrarsResponse)(nil),        // 65: pemba.iam.v1.ListRegistrarsResponse
-	(*SetAccountScopesResponse)(nil),      // 66: pemba.iam.v1.SetAccountScopesResponse
-	(*ListAccountScopesResponse)(nil),     // 67: pemba.iam.v1.ListAccountScopesResponse
-	(*SetQuotaLimitResponse)(nil),         // 68: pemba.iam.v1.SetQuotaLimitResponse
-	(*ListAccessBindingsResponse)(nil),    // 69: pemba.iam.v1.ListAccessBindingsResponse
-	(*SetAccessBindingsResponse)(nil),     // 70: pemba.iam.v1.SetAccessBindingsResponse
-	(*UpdateAccessBindingsResponse)(nil),  // 71: pemba.iam.v1.UpdateAccessBindingsResponse
-	(*AddKeyResponse)(nil),                // 72: pemba.iam.v1.AddKeyResponse
-	(*RotateSigningKeyResponse)(nil),      // 73: pemba.iam.v1.RotateSigningKeyResponse
-	(*GetCatalogueResponse)(nil),          // 74: pemba.iam.v1.GetCatalogueResponse
-	(*SetServiceResponse)(nil),            // 75: pemba.iam.v1.SetServiceResponse
-	(*WhyResponse)(nil),                   // 76: pemba.iam.v1.WhyResponse
-	(*WhoResponse)(nil),                   // 77: pemba.iam.v1.WhoResponse
-	(*WhatResponse)(nil),                  // 78: pemba.iam.v1.WhatResponse
-	(*GetCallerResponse)(nil),             // 79: pemba.iam.v1.GetCallerResponse
-	(*ListCallerGrantsResponse)(nil),      // 80: pemba.iam.v1.ListCallerGrantsResponse
-	(*ListCallerPermissionsResponse)(nil), // 81: pemba.iam.v1.ListCallerPermissionsResponse
-	(*ListGrantsResponse)(nil),            // 82: pemba.iam.v1.ListGrantsResponse
-	(*SearchSubjectsResponse)(nil),        // 83: pemba.iam.v1.SearchSubjectsResponse
-	(*ResolveNameResponse)(nil),           // 84: pemba.iam.v1.ResolveNameResponse
-	(*ListAuditEventsResponse)(nil),       // 85: pemba.iam.v1.ListAuditEventsResponse
+	(*MoveResourceRequest)(nil),           // 17: pemba.iam.v1.MoveResourceRequest
+	(*UnregisterResourceRequest)(nil),     // 18: pemba.iam.v1.UnregisterResourceRequest
+	(*GetResourceRequest)(nil),            // 19: pemba.iam.v1.GetResourceRequest
+	(*ListResourcesRequest)(nil),          // 20: pemba.iam.v1.ListResourcesRequest
+	(*AddRegistrarRequest)(nil),           // 21: pemba.iam.v1.AddRegistrarRequest
+	(*RemoveRegistrarRequest)(nil),        // 22: pemba.iam.v1.RemoveRegistrarRequest
+	(*ListRegistrarsRequest)(nil),         // 23: pemba.iam.v1.ListRegistrarsRequest
+	(*SetAccountScopesRequest)(nil),       // 24: pemba.iam.v1.SetAccountScopesRequest
+	(*ListAccountScopesRequest)(nil),      // 25: pemba.iam.v1.ListAccountScopesRequest
+	(*SetQuotaLimitRequest)(nil),          // 26: pemba.iam.v1.SetQuotaLimitRequest
+	(*ListAccessBindingsRequest)(nil),     // 27: pemba.iam.v1.ListAccessBindingsRequest
+	(*SetAccessBindingsRequest)(nil),      // 28: pemba.iam.v1.SetAccessBindingsRequest
+	(*UpdateAccessBindingsRequest)(nil),   // 29: pemba.iam.v1.UpdateAccessBindingsRequest
+	(*AddKeyRequest)(nil),                 // 30: pemba.iam.v1.AddKeyRequest
+	(*RotateSigningKeyRequest)(nil),       // 31: pemba.iam.v1.RotateSigningKeyRequest
+	(*GetCatalogueRequest)(nil),           // 32: pemba.iam.v1.GetCatalogueRequest
+	(*SetServiceRequest)(nil),             // 33: pemba.iam.v1.SetServiceRequest
+	(*WhyRequest)(nil),                    // 34: pemba.iam.v1.WhyRequest
+	(*WhoRequest)(nil),                    // 35: pemba.iam.v1.WhoRequest
+	(*WhatRequest)(nil),                   // 36: pemba.iam.v1.WhatRequest
+	(*ListAllowedResourcesRequest)(nil),   // 37: pemba.iam.v1.ListAllowedResourcesRequest
+	(*GetCallerRequest)(nil),              // 38: pemba.iam.v1.GetCallerRequest
+	(*ListCallerGrantsRequest)(nil),       // 39: pemba.iam.v1.ListCallerGrantsRequest
+	(*ListCallerPermissionsRequest)(nil),  // 40: pemba.iam.v1.ListCallerPermissionsRequest
+	(*ListGrantsRequest)(nil),             // 41: pemba.iam.v1.ListGrantsRequest
+	(*SearchSubjectsRequest)(nil),         // 42: pemba.iam.v1.SearchSubjectsRequest
+	(*ResolveNameRequest)(nil),            // 43: pemba.iam.v1.ResolveNameRequest
+	(*ListAuditEventsRequest)(nil),        // 44: pemba.iam.v1.ListAuditEventsRequest
+	(*CreateOrganizationResponse)(nil),    // 45: pemba.iam.v1.CreateOrganizationResponse
+	(*DeleteOrganizationResponse)(nil),    // 46: pemba.iam.v1.DeleteOrganizationResponse
+	(*AddUserResponse)(nil),               // 47: pemba.iam.v1.AddUserResponse
+	(*GetUserResponse)(nil),               // 48: pemba.iam.v1.GetUserResponse
+	(*ListUsersResponse)(nil),             // 49: pemba.iam.v1.ListUsersResponse
+	(*RemoveUserResponse)(nil),            // 50: pemba.iam.v1.RemoveUserResponse
+	(*ListMappedMembersResponse)(nil),     // 51: pemba.iam.v1.ListMappedMembersResponse
+	(*GetIdentityProviderResponse)(nil),   // 52: pemba.iam.v1.GetIdentityProviderResponse
+	(*SetIdentityProviderResponse)(nil),   // 53: pemba.iam.v1.SetIdentityProviderResponse
+	(*CreateRoleResponse)(nil),            // 54: pemba.iam.v1.CreateRoleResponse
+	(*UpdateRoleResponse)(nil),            // 55: pemba.iam.v1.UpdateRoleResponse
+	(*DeleteRoleResponse)(nil),            // 56: pemba.iam.v1.DeleteRoleResponse
+	(*GetRoleResponse)(nil),               // 57: pemba.iam.v1.GetRoleResponse
+	(*ListRolesResponse)(nil),             // 58: pemba.iam.v1.ListRolesResponse
+	(*ListKindsResponse)(nil),             // 59: pemba.iam.v1.ListKindsResponse
+	(*RegisterResourceResponse)(nil),      // 60: pemba.iam.v1.RegisterResourceResponse
+	(*UpdateResourceResponse)(nil),        // 61: pemba.iam.v1.UpdateResourceResponse
+	(*MoveResourceResponse)(nil),          // 62: pemba.iam.v1.MoveResourceResponse
+	(*UnregisterResourceResponse)(nil),    // 63: pemba.iam.v1.UnregisterResourceResponse
+	(*GetResourceResponse)(nil),           // 64: pemba.iam.v1.GetResourceResponse
+	(*ListResourcesResponse)(nil),         // 65: pemba.iam.v1.ListResourcesResponse
+	(*AddRegistrarResponse)(nil),          // 66: pemba.iam.v1.AddRegistrarResponse
+	(*RemoveRegistrarResponse)(nil),       // 67: pemba.iam.v1.RemoveRegistrarResponse
+	(*ListRegistrarsResponse)(nil),        // 68: pemba.iam.v1.ListRegistrarsResponse
+	(*SetAccountScopesResponse)(nil),      // 69: pemba.iam.v1.SetAccountScopesResponse
+	(*ListAccountScopesResponse)(nil),     // 70: pemba.iam.v1.ListAccountScopesResponse
+	(*SetQuotaLimitResponse)(nil),         // 71: pemba.iam.v1.SetQuotaLimitResponse
+	(*ListAccessBindingsResponse)(nil),    // 72: pemba.iam.v1.ListAccessBindingsResponse
+	(*SetAccessBindingsResponse)(nil),     // 73: pemba.iam.v1.SetAccessBindingsResponse
+	(*UpdateAccessBindingsResponse)(nil),  // 74: pemba.iam.v1.UpdateAccessBindingsResponse
+	(*AddKeyResponse)(nil),                // 75: pemba.iam.v1.AddKeyResponse
+	(*RotateSigningKeyResponse)(nil),      // 76: pemba.iam.v1.RotateSigningKeyResponse
+	(*GetCatalogueResponse)(nil),          // 77: pemba.iam.v1.GetCatalogueResponse
+	(*SetServiceResponse)(nil),            // 78: pemba.iam.v1.SetServiceResponse
+	(*WhyResponse)(nil),                   // 79: pemba.iam.v1.WhyResponse
+	(*WhoResponse)(nil),                   // 80: pemba.iam.v1.WhoResponse
+	(*WhatResponse)(nil),                  // 81: pemba.iam.v1.WhatResponse
+	(*ListAllowedResourcesResponse)(nil),  // 82: pemba.iam.v1.ListAllowedResourcesResponse
+	(*GetCallerResponse)(nil),             // 83: pemba.iam.v1.GetCallerResponse
+	(*ListCallerGrantsResponse)(nil),      // 84: pemba.iam.v1.ListCallerGrantsResponse
+	(*ListCallerPermissionsResponse)(nil), // 85: pemba.iam.v1.ListCallerPermissionsResponse
+	(*ListGrantsResponse)(nil),            // 86: pemba.iam.v1.ListGrantsResponse
+	(*SearchSubjectsResponse)(nil),        // 87: pemba.iam.v1.SearchSubjectsResponse
+	(*ResolveNameResponse)(nil),           // 88: pemba.iam.v1.ResolveNameResponse
+	(*ListAuditEventsResponse)(nil),       // 89: pemba.iam.v1.ListAuditEventsResponse
 }
 var file_pemba_iam_v1_admin_service_proto_depIdxs = []int32{
 	0,  // 0: pemba.iam.v1.AdminService.CreateOrganization:input_type -> pemba.iam.v1.CreateOrganizationRequest
@@ -182,77 +188,81 @@ var file_pemba_iam_v1_admin_service_proto_depIdxs = []int32{
 	14, // 14: pemba.iam.v1.AdminService.ListKinds:input_type -> pemba.iam.v1.ListKindsRequest
 	15, // 15: pemba.iam.v1.AdminService.RegisterResource:input_type -> pemba.iam.v1.RegisterResourceRequest
 	16, // 16: pemba.iam.v1.AdminService.UpdateResource:input_type -> pemba.iam.v1.UpdateResourceRequest
-	17, // 17: pemba.iam.v1.AdminService.UnregisterResource:input_type -> pemba.iam.v1.UnregisterResourceRequest
-	18, // 18: pemba.iam.v1.AdminService.GetResource:input_type -> pemba.iam.v1.GetResourceRequest
-	19, // 19: pemba.iam.v1.AdminService.ListResources:input_type -> pemba.iam.v1.ListResourcesRequest
-	20, // 20: pemba.iam.v1.AdminService.AddRegistrar:input_type -> pemba.iam.v1.AddRegistrarRequest
-	21, // 21: pemba.iam.v1.AdminService.RemoveRegistrar:input_type -> pemba.iam.v1.RemoveRegistrarRequest
-	22, // 22: pemba.iam.v1.AdminService.ListRegistrars:input_type -> pemba.iam.v1.ListRegistrarsRequest
-	23, // 23: pemba.iam.v1.AdminService.SetAccountScopes:input_type -> pemba.iam.v1.SetAccountScopesRequest
-	24, // 24: pemba.iam.v1.AdminService.ListAccountScopes:input_type -> pemba.iam.v1.ListAccountScopesRequest
-	25, // 25: pemba.iam.v1.AdminService.SetQuotaLimit:input_type -> pemba.iam.v1.SetQuotaLimitRequest
-	26, // 26: pemba.iam.v1.AdminService.ListAccessBindings:input_type -> pemba.iam.v1.ListAccessBindingsRequest
-	27, // 27: pemba.iam.v1.AdminService.SetAccessBindings:input_type -> pemba.iam.v1.SetAccessBindingsRequest
-	28, // 28: pemba.iam.v1.AdminService.UpdateAccessBindings:input_type -> pemba.iam.v1.UpdateAccessBindingsRequest
-	29, // 29: pemba.iam.v1.AdminService.AddKey:input_type -> pemba.iam.v1.AddKeyRequest
-	30, // 30: pemba.iam.v1.AdminService.RotateSigningKey:input_type -> pemba.iam.v1.RotateSigningKeyRequest
-	31, // 31: pemba.iam.v1.AdminService.GetCatalogue:input_type -> pemba.iam.v1.GetCatalogueRequest
-	32, // 32: pemba.iam.v1.AdminService.SetService:input_type -> pemba.iam.v1.SetServiceRequest
-	33, // 33: pemba.iam.v1.AdminService.Why:input_type -> pemba.iam.v1.WhyRequest
-	34, // 34: pemba.iam.v1.AdminService.Who:input_type -> pemba.iam.v1.WhoRequest
-	35, // 35: pemba.iam.v1.AdminService.What:input_type -> pemba.iam.v1.WhatRequest
-	36, // 36: pemba.iam.v1.AdminService.GetCaller:input_type -> pemba.iam.v1.GetCallerRequest
-	37, // 37: pemba.iam.v1.AdminService.ListCallerGrants:input_type -> pemba.iam.v1.ListCallerGrantsRequest
-	38, // 38: pemba.iam.v1.AdminService.ListCallerPermissions:input_type -> pemba.iam.v1.ListCallerPermissionsRequest
-	39, // 39: pemba.iam.v1.AdminService.ListGrants:input_type -> pemba.iam.v1.ListGrantsRequest
-	40, // 40: pemba.iam.v1.AdminService.SearchSubjects:input_type -> pemba.iam.v1.SearchSubjectsRequest
-	41, // 41: pemba.iam.v1.AdminService.ResolveName:input_type -> pemba.iam.v1.ResolveNameRequest
-	42, // 42: pemba.iam.v1.AdminService.ListAuditEvents:input_type -> pemba.iam.v1.ListAuditEventsRequest
-	43, // 43: pemba.iam.v1.AdminService.CreateOrganization:output_type -> pemba.iam.v1.CreateOrganizationResponse
-	44, // 44: pemba.iam.v1.AdminService.DeleteOrganization:output_type -> pemba.iam.v1.DeleteOrganizationResponse
-	45, // 45: pemba.iam.v1.AdminService.AddUser:output_type -> pemba.iam.v1.AddUserResponse
-	46, // 46: pemba.iam.v1.AdminService.GetUser:output_type -> pemba.iam.v1.GetUserResponse
-	47, // 47: pemba.iam.v1.AdminService.ListUsers:output_type -> pemba.iam.v1.ListUsersResponse
-	48, // 48: pemba.iam.v1.AdminService.RemoveUser:output_type -> pemba.iam.v1.RemoveUserResponse
-	49, // 49: pemba.iam.v1.AdminService.ListMappedMembers:output_type -> pemba.iam.v1.ListMappedMembersResponse
-	50, // 50: pemba.iam.v1.AdminService.GetIdentityProvider:output_type -> pemba.iam.v1.GetIdentityProviderResponse
-	51, // 51: pemba.iam.v1.AdminService.SetIdentityProvider:output_type -> pemba.iam.v1.SetIdentityProviderResponse
-	52, // 52: pemba.iam.v1.AdminService.CreateRole:output_type -> pemba.iam.v1.CreateRoleResponse
-	53, // 53: pemba.iam.v1.AdminService.UpdateRole:output_type -> pemba.iam.v1.UpdateRoleResponse
-	54, // 54: pemba.iam.v1.AdminService.DeleteRole:output_type -> pemba.iam.v1.DeleteRoleResponse
-	55, // 55: pemba.iam.v1.AdminService.GetRole:output_type -> pemba.iam.v1.GetRoleResponse
-	56, // 56: pemba.iam.v1.AdminService.ListRoles:output_type -> pemba.iam.v1.ListRolesResponse
-	57, // 57: pemba.iam.v1.AdminService.ListKinds:output_type -> pemba.iam.v1.ListKindsResponse
-	58, // 58: pemba.iam.v1.AdminService.RegisterResource:output_type -> pemba.iam.v1.RegisterResourceResponse
-	59, // 59: pemba.iam.v1.AdminService.UpdateResource:output_type -> pemba.iam.v1.UpdateResourceResponse
-	60, // 60: pemba.iam.v1.AdminService.UnregisterResource:output_type -> pemba.iam.v1.UnregisterResourceResponse
-	61, // 61: pemba.iam.v1.AdminService.GetResource:output_type -> pemba.iam.v1.GetResourceResponse
-	62, // 62: pemba.iam.v1.AdminService.ListResources:output_type -> pemba.iam.v1.ListResourcesResponse
-	63, // 63: pemba.iam.v1.AdminService.AddRegistrar:output_type -> pemba.iam.v1.AddRegistrarResponse
-	64, // 64: pemba.iam.v1.AdminService.RemoveRegistrar:output_type -> pemba.iam.v1.RemoveRegistrarResponse
-	65, // 65: pemba.iam.v1.AdminService.ListRegistrars:output_type -> pemba.iam.v1.ListRegistrarsResponse
-	66, // 66: pemba.iam.v1.AdminService.SetAccountScopes:output_type -> pemba.iam.v1.SetAccountScopesResponse
-	67, // 67: pemba.iam.v1.AdminService.ListAccountScopes:output_type -> pemba.iam.v1.ListAccountScopesResponse
-	68, // 68: pemba.iam.v1.AdminService.SetQuotaLimit:output_type -> pemba.iam.v1.SetQuotaLimitResponse
-	69, // 69: pemba.iam.v1.AdminService.ListAccessBindings:output_type -> pemba.iam.v1.ListAccessBindingsResponse
-	70, // 70: pemba.iam.v1.AdminService.SetAccessBindings:output_type -> pemba.iam.v1.SetAccessBindingsResponse
-	71, // 71: pemba.iam.v1.AdminService.UpdateAccessBindings:output_type -> pemba.iam.v1.UpdateAccessBindingsResponse
-	72, // 72: pemba.iam.v1.AdminService.AddKey:output_type -> pemba.iam.v1.AddKeyResponse
-	73, // 73: pemba.iam.v1.AdminService.RotateSigningKey:output_type -> pemba.iam.v1.RotateSigningKeyResponse
-	74, // 74: pemba.iam.v1.AdminService.GetCatalogue:output_type -> pemba.iam.v1.GetCatalogueResponse
-	75, // 75: pemba.iam.v1.AdminService.SetService:output_type -> pemba.iam.v1.SetServiceResponse
-	76, // 76: pemba.iam.v1.AdminService.Why:output_type -> pemba.iam.v1.WhyResponse
-	77, // 77: pemba.iam.v1.AdminService.Who:output_type -> pemba.iam.v1.WhoResponse
-	78, // 78: pemba.iam.v1.AdminService.What:output_type -> pemba.iam.v1.WhatResponse
-	79, // 79: pemba.iam.v1.AdminService.GetCaller:output_type -> pemba.iam.v1.GetCallerResponse
-	80, // 80: pemba.iam.v1.AdminService.ListCallerGrants:output_type -> pemba.iam.v1.ListCallerGrantsResponse
-	81, // 81: pemba.iam.v1.AdminService.ListCallerPermissions:output_type -> pemba.iam.v1.ListCallerPermissionsResponse
-	82, // 82: pemba.iam.v1.AdminService.ListGrants:output_type -> pemba.iam.v1.ListGrantsResponse
-	83, // 83: pemba.iam.v1.AdminService.SearchSubjects:output_type -> pemba.iam.v1.SearchSubjectsResponse
-	84, // 84: pemba.iam.v1.AdminService.ResolveName:output_type -> pemba.iam.v1.ResolveNameResponse
-	85, // 85: pemba.iam.v1.AdminService.ListAuditEvents:output_type -> pemba.iam.v1.ListAuditEventsResponse
-	43, // [43:86] is the sub-list for method output_type
-	0,  // [0:43] is the sub-list for method input_type
+	17, // 17: pemba.iam.v1.AdminService.MoveResource:input_type -> pemba.iam.v1.MoveResourceRequest
+	18, // 18: pemba.iam.v1.AdminService.UnregisterResource:input_type -> pemba.iam.v1.UnregisterResourceRequest
+	19, // 19: pemba.iam.v1.AdminService.GetResource:input_type -> pemba.iam.v1.GetResourceRequest
+	20, // 20: pemba.iam.v1.AdminService.ListResources:input_type -> pemba.iam.v1.ListResourcesRequest
+	21, // 21: pemba.iam.v1.AdminService.AddRegistrar:input_type -> pemba.iam.v1.AddRegistrarRequest
+	22, // 22: pemba.iam.v1.AdminService.RemoveRegistrar:input_type -> pemba.iam.v1.RemoveRegistrarRequest
+	23, // 23: pemba.iam.v1.AdminService.ListRegistrars:input_type -> pemba.iam.v1.ListRegistrarsRequest
+	24, // 24: pemba.iam.v1.AdminService.SetAccountScopes:input_type -> pemba.iam.v1.SetAccountScopesRequest
+	25, // 25: pemba.iam.v1.AdminService.ListAccountScopes:input_type -> pemba.iam.v1.ListAccountScopesRequest
+	26, // 26: pemba.iam.v1.AdminService.SetQuotaLimit:input_type -> pemba.iam.v1.SetQuotaLimitRequest
+	27, // 27: pemba.iam.v1.AdminService.ListAccessBindings:input_type -> pemba.iam.v1.ListAccessBindingsRequest
+	28, // 28: pemba.iam.v1.AdminService.SetAccessBindings:input_type -> pemba.iam.v1.SetAccessBindingsRequest
+	29, // 29: pemba.iam.v1.AdminService.UpdateAccessBindings:input_type -> pemba.iam.v1.UpdateAccessBindingsRequest
+	30, // 30: pemba.iam.v1.AdminService.AddKey:input_type -> pemba.iam.v1.AddKeyRequest
+	31, // 31: pemba.iam.v1.AdminService.RotateSigningKey:input_type -> pemba.iam.v1.RotateSigningKeyRequest
+	32, // 32: pemba.iam.v1.AdminService.GetCatalogue:input_type -> pemba.iam.v1.GetCatalogueRequest
+	33, // 33: pemba.iam.v1.AdminService.SetService:input_type -> pemba.iam.v1.SetServiceRequest
+	34, // 34: pemba.iam.v1.AdminService.Why:input_type -> pemba.iam.v1.WhyRequest
+	35, // 35: pemba.iam.v1.AdminService.Who:input_type -> pemba.iam.v1.WhoRequest
+	36, // 36: pemba.iam.v1.AdminService.What:input_type -> pemba.iam.v1.WhatRequest
+	37, // 37: pemba.iam.v1.AdminService.ListAllowedResources:input_type -> pemba.iam.v1.ListAllowedResourcesRequest
+	38, // 38: pemba.iam.v1.AdminService.GetCaller:input_type -> pemba.iam.v1.GetCallerRequest
+	39, // 39: pemba.iam.v1.AdminService.ListCallerGrants:input_type -> pemba.iam.v1.ListCallerGrantsRequest
+	40, // 40: pemba.iam.v1.AdminService.ListCallerPermissions:input_type -> pemba.iam.v1.ListCallerPermissionsRequest
+	41, // 41: pemba.iam.v1.AdminService.ListGrants:input_type -> pemba.iam.v1.ListGrantsRequest
+	42, // 42: pemba.iam.v1.AdminService.SearchSubjects:input_type -> pemba.iam.v1.SearchSubjectsRequest
+	43, // 43: pemba.iam.v1.AdminService.ResolveName:input_type -> pemba.iam.v1.ResolveNameRequest
+	44, // 44: pemba.iam.v1.AdminService.ListAuditEvents:input_type -> pemba.iam.v1.ListAuditEventsRequest
+	45, // 45: pemba.iam.v1.AdminService.CreateOrganization:output_type -> pemba.iam.v1.CreateOrganizationResponse
+	46, // 46: pemba.iam.v1.AdminService.DeleteOrganization:output_type -> pemba.iam.v1.DeleteOrganizationResponse
+	47, // 47: pemba.iam.v1.AdminService.AddUser:output_type -> pemba.iam.v1.AddUserResponse
+	48, // 48: pemba.iam.v1.AdminService.GetUser:output_type -> pemba.iam.v1.GetUserResponse
+	49, // 49: pemba.iam.v1.AdminService.ListUsers:output_type -> pemba.iam.v1.ListUsersResponse
+	50, // 50: pemba.iam.v1.AdminService.RemoveUser:output_type -> pemba.iam.v1.RemoveUserResponse
+	51, // 51: pemba.iam.v1.AdminService.ListMappedMembers:output_type -> pemba.iam.v1.ListMappedMembersResponse
+	52, // 52: pemba.iam.v1.AdminService.GetIdentityProvider:output_type -> pemba.iam.v1.GetIdentityProviderResponse
+	53, // 53: pemba.iam.v1.AdminService.SetIdentityProvider:output_type -> pemba.iam.v1.SetIdentityProviderResponse
+	54, // 54: pemba.iam.v1.AdminService.CreateRole:output_type -> pemba.iam.v1.CreateRoleResponse
+	55, // 55: pemba.iam.v1.AdminService.UpdateRole:output_type -> pemba.iam.v1.UpdateRoleResponse
+	56, // 56: pemba.iam.v1.AdminService.DeleteRole:output_type -> pemba.iam.v1.DeleteRoleResponse
+	57, // 57: pemba.iam.v1.AdminService.GetRole:output_type -> pemba.iam.v1.GetRoleResponse
+	58, // 58: pemba.iam.v1.AdminService.ListRoles:output_type -> pemba.iam.v1.ListRolesResponse
+	59, // 59: pemba.iam.v1.AdminService.ListKinds:output_type -> pemba.iam.v1.ListKindsResponse
+	60, // 60: pemba.iam.v1.AdminService.RegisterResource:output_type -> pemba.iam.v1.RegisterResourceResponse
+	61, // 61: pemba.iam.v1.AdminService.UpdateResource:output_type -> pemba.iam.v1.UpdateResourceResponse
+	62, // 62: pemba.iam.v1.AdminService.MoveResource:output_type -> pemba.iam.v1.MoveResourceResponse
+	63, // 63: pemba.iam.v1.AdminService.UnregisterResource:output_type -> pemba.iam.v1.UnregisterResourceResponse
+	64, // 64: pemba.iam.v1.AdminService.GetResource:output_type -> pemba.iam.v1.GetResourceResponse
+	65, // 65: pemba.iam.v1.AdminService.ListResources:output_type -> pemba.iam.v1.ListResourcesResponse
+	66, // 66: pemba.iam.v1.AdminService.AddRegistrar:output_type -> pemba.iam.v1.AddRegistrarResponse
+	67, // 67: pemba.iam.v1.AdminService.RemoveRegistrar:output_type -> pemba.iam.v1.RemoveRegistrarResponse
+	68, // 68: pemba.iam.v1.AdminService.ListRegistrars:output_type -> pemba.iam.v1.ListRegistrarsResponse
+	69, // 69: pemba.iam.v1.AdminService.SetAccountScopes:output_type -> pemba.iam.v1.SetAccountScopesResponse
+	70, // 70: pemba.iam.v1.AdminService.ListAccountScopes:output_type -> pemba.iam.v1.ListAccountScopesResponse
+	71, // 71: pemba.iam.v1.AdminService.SetQuotaLimit:output_type -> pemba.iam.v1.SetQuotaLimitResponse
+	72, // 72: pemba.iam.v1.AdminService.ListAccessBindings:output_type -> pemba.iam.v1.ListAccessBindingsResponse
+	73, // 73: pemba.iam.v1.AdminService.SetAccessBindings:output_type -> pemba.iam.v1.SetAccessBindingsResponse
+	74, // 74: pemba.iam.v1.AdminService.UpdateAccessBindings:output_type -> pemba.iam.v1.UpdateAccessBindingsResponse
+	75, // 75: pemba.iam.v1.AdminService.AddKey:output_type -> pemba.iam.v1.AddKeyResponse
+	76, // 76: pemba.iam.v1.AdminService.RotateSigningKey:output_type -> pemba.iam.v1.RotateSigningKeyResponse
+	77, // 77: pemba.iam.v1.AdminService.GetCatalogue:output_type -> pemba.iam.v1.GetCatalogueResponse
+	78, // 78: pemba.iam.v1.AdminService.SetService:output_type -> pemba.iam.v1.SetServiceResponse
+	79, // 79: pemba.iam.v1.AdminService.Why:output_type -> pemba.iam.v1.WhyResponse
+	80, // 80: pemba.iam.v1.AdminService.Who:output_type -> pemba.iam.v1.WhoResponse
+	81, // 81: pemba.iam.v1.AdminService.What:output_type -> pemba.iam.v1.WhatResponse
+	82, // 82: pemba.iam.v1.AdminService.ListAllowedResources:output_type -> pemba.iam.v1.ListAllowedResourcesResponse
+	83, // 83: pemba.iam.v1.AdminService.GetCaller:output_type -> pemba.iam.v1.GetCallerResponse
+	84, // 84: pemba.iam.v1.AdminService.ListCallerGrants:output_type -> pemba.iam.v1.ListCallerGrantsResponse
+	85, // 85: pemba.iam.v1.AdminService.ListCallerPermissions:output_type -> pemba.iam.v1.ListCallerPermissionsResponse
+	86, // 86: pemba.iam.v1.AdminService.ListGrants:output_type -> pemba.iam.v1.ListGrantsResponse
+	87, // 87: pemba.iam.v1.AdminService.SearchSubjects:output_type -> pemba.iam.v1.SearchSubjectsResponse
+	88, // 88: pemba.iam.v1.AdminService.ResolveName:output_type -> pemba.iam.v1.ResolveNameResponse
+	89, // 89: pemba.iam.v1.AdminService.ListAuditEvents:output_type -> pemba.iam.v1.ListAuditEventsResponse
+	45, // [45:90] is the sub-list for method output_type
+	0,  // [0:45] is the sub-list for method input_type
 	0,  // [0:0] is the sub-list for extension type_name
 	0,  // [0:0] is the sub-list for extension extendee
 	0,  // [0:0] is the sub-list for field type_name

@@ -36,6 +36,7 @@ const (
 	AdminService_ListKinds_FullMethodName             = "/pemba.iam.v1.AdminService/ListKinds"
 	AdminService_RegisterResource_FullMethodName      = "/pemba.iam.v1.AdminService/RegisterResource"
 	AdminService_UpdateResource_FullMethodName        = "/pemba.iam.v1.AdminService/UpdateResource"
+	AdminService_MoveResource_FullMethodName          = "/pemba.iam.v1.AdminService/MoveResource"
 	AdminService_UnregisterResource_FullMethodName    = "/pemba.iam.v1.AdminService/UnregisterResource"
 	AdminService_GetResource_FullMethodName           = "/pemba.iam.v1.AdminService/GetResource"
 	AdminService_ListResources_FullMethodName         = "/pemba.iam.v1.AdminService/ListResources"
@@ -55,6 +56,7 @@ const (
 	AdminService_Why_FullMethodName                   = "/pemba.iam.v1.AdminService/Why"
 	AdminService_Who_FullMethodName                   = "/pemba.iam.v1.AdminService/Who"
 	AdminService_What_FullMethodName                  = "/pemba.iam.v1.AdminService/What"
+	AdminService_ListAllowedResources_FullMethodName  = "/pemba.iam.v1.AdminService/ListAllowedResources"
 	AdminService_GetCaller_FullMethodName             = "/pemba.iam.v1.AdminService/GetCaller"
 	AdminService_ListCallerGrants_FullMethodName      = "/pemba.iam.v1.AdminService/ListCallerGrants"
 	AdminService_ListCallerPermissions_FullMethodName = "/pemba.iam.v1.AdminService/ListCallerPermissions"
@@ -132,6 +134,11 @@ type AdminServiceClient interface {
 	// UpdateResource changes the service accounts that a resource runs as. Its access bindings
 	// stay. For the same callers as RegisterResource.
 	UpdateResource(ctx context.Context, in *UpdateResourceRequest, opts ...grpc.CallOption) (*UpdateResourceResponse, error)
+	// MoveResource puts a resource into another folder of its organization, with its access bindings and
+	// its descendants. None of them may run as a service account. For the same callers as
+	// RegisterResource. The user, or else the caller, needs the permission
+	// resource-manager.folders.updateAccessBindings on both folders.
+	MoveResource(ctx context.Context, in *MoveResourceRequest, opts ...grpc.CallOption) (*MoveResourceResponse, error)
 	// UnregisterResource removes a resource and the access bindings on it. For the same
 	// callers as RegisterResource.
 	UnregisterResource(ctx context.Context, in *UnregisterResourceRequest, opts ...grpc.CallOption) (*UnregisterResourceResponse, error)
@@ -189,6 +196,9 @@ type AdminServiceClient interface {
 	// What lists the access bindings that apply to a subject on a resource. To ask about another
 	// subject, the caller needs the permission listAccessBindings on the resource.
 	What(ctx context.Context, in *WhatRequest, opts ...grpc.CallOption) (*WhatResponse, error)
+	// ListAllowedResources lists the resources of a kind on which a subject has a permission. To ask about
+	// another subject, the caller needs that kind's permission listAccessBindings on the parent.
+	ListAllowedResources(ctx context.Context, in *ListAllowedResourcesRequest, opts ...grpc.CallOption) (*ListAllowedResourcesResponse, error)
 	// GetCaller returns who the caller is. For all authenticated callers.
 	GetCaller(ctx context.Context, in *GetCallerRequest, opts ...grpc.CallOption) (*GetCallerResponse, error)
 	// ListCallerGrants lists where the caller has roles: their access bindings and those of
@@ -392,6 +402,16 @@ func (c *adminServiceClient) UpdateResource(ctx context.Context, in *UpdateResou
 	return out, nil
 }
 
+func (c *adminServiceClient) MoveResource(ctx context.Context, in *MoveResourceRequest, opts ...grpc.CallOption) (*MoveResourceResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(MoveResourceResponse)
+	err := c.cc.Invoke(ctx, AdminService_MoveResource_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminServiceClient) UnregisterResource(ctx context.Context, in *UnregisterResourceRequest, opts ...grpc.CallOption) (*UnregisterResourceResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(UnregisterResourceResponse)
@@ -582,6 +602,16 @@ func (c *adminServiceClient) What(ctx context.Context, in *WhatRequest, opts ...
 	return out, nil
 }
 
+func (c *adminServiceClient) ListAllowedResources(ctx context.Context, in *ListAllowedResourcesRequest, opts ...grpc.CallOption) (*ListAllowedResourcesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListAllowedResourcesResponse)
+	err := c.cc.Invoke(ctx, AdminService_ListAllowedResources_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminServiceClient) GetCaller(ctx context.Context, in *GetCallerRequest, opts ...grpc.CallOption) (*GetCallerResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetCallerResponse)
@@ -720,6 +750,11 @@ type AdminServiceServer interface {
 	// UpdateResource changes the service accounts that a resource runs as. Its access bindings
 	// stay. For the same callers as RegisterResource.
 	UpdateResource(context.Context, *UpdateResourceRequest) (*UpdateResourceResponse, error)
+	// MoveResource puts a resource into another folder of its organization, with its access bindings and
+	// its descendants. None of them may run as a service account. For the same callers as
+	// RegisterResource. The user, or else the caller, needs the permission
+	// resource-manager.folders.updateAccessBindings on both folders.
+	MoveResource(context.Context, *MoveResourceRequest) (*MoveResourceResponse, error)
 	// UnregisterResource removes a resource and the access bindings on it. For the same
 	// callers as RegisterResource.
 	UnregisterResource(context.Context, *UnregisterResourceRequest) (*UnregisterResourceResponse, error)
@@ -777,6 +812,9 @@ type AdminServiceServer interface {
 	// What lists the access bindings that apply to a subject on a resource. To ask about another
 	// subject, the caller needs the permission listAccessBindings on the resource.
 	What(context.Context, *WhatRequest) (*WhatResponse, error)
+	// ListAllowedResources lists the resources of a kind on which a subject has a permission. To ask about
+	// another subject, the caller needs that kind's permission listAccessBindings on the parent.
+	ListAllowedResources(context.Context, *ListAllowedResourcesRequest) (*ListAllowedResourcesResponse, error)
 	// GetCaller returns who the caller is. For all authenticated callers.
 	GetCaller(context.Context, *GetCallerRequest) (*GetCallerResponse, error)
 	// ListCallerGrants lists where the caller has roles: their access bindings and those of
@@ -861,6 +899,9 @@ func (UnimplementedAdminServiceServer) RegisterResource(context.Context, *Regist
 func (UnimplementedAdminServiceServer) UpdateResource(context.Context, *UpdateResourceRequest) (*UpdateResourceResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method UpdateResource not implemented")
 }
+func (UnimplementedAdminServiceServer) MoveResource(context.Context, *MoveResourceRequest) (*MoveResourceResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method MoveResource not implemented")
+}
 func (UnimplementedAdminServiceServer) UnregisterResource(context.Context, *UnregisterResourceRequest) (*UnregisterResourceResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method UnregisterResource not implemented")
 }
@@ -917,6 +958,9 @@ func (UnimplementedAdminServiceServer) Who(context.Context, *WhoRequest) (*WhoRe
 }
 func (UnimplementedAdminServiceServer) What(context.Context, *WhatRequest) (*WhatResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method What not implemented")
+}
+func (UnimplementedAdminServiceServer) ListAllowedResources(context.Context, *ListAllowedResourcesRequest) (*ListAllowedResourcesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListAllowedResources not implemented")
 }
 func (UnimplementedAdminServiceServer) GetCaller(context.Context, *GetCallerRequest) (*GetCallerResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetCaller not implemented")
@@ -1266,6 +1310,24 @@ func _AdminService_UpdateResource_Handler(srv interface{}, ctx context.Context, 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_MoveResource_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(MoveResourceRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).MoveResource(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_MoveResource_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).MoveResource(ctx, req.(*MoveResourceRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _AdminService_UnregisterResource_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(UnregisterResourceRequest)
 	if err := dec(in); err != nil {
@@ -1608,6 +1670,24 @@ func _AdminService_What_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_ListAllowedResources_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListAllowedResourcesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).ListAllowedResources(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_ListAllowedResources_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).ListAllowedResources(ctx, req.(*ListAllowedResourcesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _AdminService_GetCaller_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(GetCallerRequest)
 	if err := dec(in); err != nil {
@@ -1810,6 +1890,10 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _AdminService_UpdateResource_Handler,
 		},
 		{
+			MethodName: "MoveResource",
+			Handler:    _AdminService_MoveResource_Handler,
+		},
+		{
 			MethodName: "UnregisterResource",
 			Handler:    _AdminService_UnregisterResource_Handler,
 		},
@@ -1884,6 +1968,10 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "What",
 			Handler:    _AdminService_What_Handler,
+		},
+		{
+			MethodName: "ListAllowedResources",
+			Handler:    _AdminService_ListAllowedResources_Handler,
 		},
 		{
 			MethodName: "GetCaller",

@@ -354,6 +354,117 @@ func (x *UpdateResourceResponse) GetOperationId() string {
 	return ""
 }
 
+// MoveResourceRequest names a registered resource and its new folder.
+type MoveResourceRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Required.
+	Resource *Resource `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
+	// ID of a folder in the same organization. Required.
+	FolderId string `protobuf:"bytes,2,opt,name=folder_id,json=folderId,proto3" json:"folder_id,omitempty"`
+	// IAM token of the user for whom a service calls, up to 4,096 bytes. Then the user, not the
+	// service, must be allowed to manage access in both folders.
+	UserIamToken  string `protobuf:"bytes,3,opt,name=user_iam_token,json=userIamToken,proto3" json:"user_iam_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MoveResourceRequest) Reset() {
+	*x = MoveResourceRequest{}
+	mi := &file_pemba_iam_v1_resource_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MoveResourceRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MoveResourceRequest) ProtoMessage() {}
+
+func (x *MoveResourceRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_iam_v1_resource_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MoveResourceRequest.ProtoReflect.Descriptor instead.
+func (*MoveResourceRequest) Descriptor() ([]byte, []int) {
+	return file_pemba_iam_v1_resource_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *MoveResourceRequest) GetResource() *Resource {
+	if x != nil {
+		return x.Resource
+	}
+	return nil
+}
+
+func (x *MoveResourceRequest) GetFolderId() string {
+	if x != nil {
+		return x.FolderId
+	}
+	return ""
+}
+
+func (x *MoveResourceRequest) GetUserIamToken() string {
+	if x != nil {
+		return x.UserIamToken
+	}
+	return ""
+}
+
+// MoveResourceResponse means that the resource is in the folder.
+type MoveResourceResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// ID of the operation.
+	OperationId   string `protobuf:"bytes,1,opt,name=operation_id,json=operationId,proto3" json:"operation_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MoveResourceResponse) Reset() {
+	*x = MoveResourceResponse{}
+	mi := &file_pemba_iam_v1_resource_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MoveResourceResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MoveResourceResponse) ProtoMessage() {}
+
+func (x *MoveResourceResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_iam_v1_resource_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MoveResourceResponse.ProtoReflect.Descriptor instead.
+func (*MoveResourceResponse) Descriptor() ([]byte, []int) {
+	return file_pemba_iam_v1_resource_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *MoveResourceResponse) GetOperationId() string {
+	if x != nil {
+		return x.OperationId
+	}
+	return ""
+}
+
 // UnregisterResourceRequest names a resource.
 type UnregisterResourceRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -365,7 +476,7 @@ type UnregisterResourceRequest struct {
 
 func (x *UnregisterResourceRequest) Reset() {
 	*x = UnregisterResourceRequest{}
-	mi := &file_pemba_iam_v1_resource_proto_msgTypes[5]
+	mi := &file_pemba_iam_v1_resource_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -377,7 +488,7 @@ func (x *UnregisterResourceRequest) String() string {
 func (*UnregisterResourceRequest) ProtoMessage() {}
 
 func (x *UnregisterResourceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_iam_v1_resource_proto_msgTypes[5]
+	mi := &file_pemba_iam_v1_resource_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -390,7 +501,7 @@ func (x *UnregisterResourceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnregisterResourceRequest.ProtoReflect.Descriptor instead.
 func (*UnregisterResourceRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_iam_v1_resource_proto_rawDescGZIP(), []int{5}
+	return file_pemba_iam_v1_resource_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *UnregisterResourceRequest) GetResource() *Resource {
@@ -411,7 +522,7 @@ type UnregisterResourceResponse struct {
 
 func (x *UnregisterResourceResponse) Reset() {
 	*x = UnregisterResourceResponse{}
-	mi := &file_pemba_iam_v1_resource_proto_msgTypes[6]
+	mi := &file_pemba_iam_v1_resource_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -423,7 +534,7 @@ func (x *UnregisterResourceResponse) String() string {
 func (*UnregisterResourceResponse) ProtoMessage() {}
 
 func (x *UnregisterResourceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_iam_v1_resource_proto_msgTypes[6]
+	mi := &file_pemba_iam_v1_resource_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -436,7 +547,7 @@ func (x *UnregisterResourceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnregisterResourceResponse.ProtoReflect.Descriptor instead.
 func (*UnregisterResourceResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_iam_v1_resource_proto_rawDescGZIP(), []int{6}
+	return file_pemba_iam_v1_resource_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *UnregisterResourceResponse) GetOperationId() string {
@@ -457,7 +568,7 @@ type GetResourceRequest struct {
 
 func (x *GetResourceRequest) Reset() {
 	*x = GetResourceRequest{}
-	mi := &file_pemba_iam_v1_resource_proto_msgTypes[7]
+	mi := &file_pemba_iam_v1_resource_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -469,7 +580,7 @@ func (x *GetResourceRequest) String() string {
 func (*GetResourceRequest) ProtoMessage() {}
 
 func (x *GetResourceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_iam_v1_resource_proto_msgTypes[7]
+	mi := &file_pemba_iam_v1_resource_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -482,7 +593,7 @@ func (x *GetResourceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetResourceRequest.ProtoReflect.Descriptor instead.
 func (*GetResourceRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_iam_v1_resource_proto_rawDescGZIP(), []int{7}
+	return file_pemba_iam_v1_resource_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GetResourceRequest) GetResource() *Resource {
@@ -503,7 +614,7 @@ type GetResourceResponse struct {
 
 func (x *GetResourceResponse) Reset() {
 	*x = GetResourceResponse{}
-	mi := &file_pemba_iam_v1_resource_proto_msgTypes[8]
+	mi := &file_pemba_iam_v1_resource_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -515,7 +626,7 @@ func (x *GetResourceResponse) String() string {
 func (*GetResourceResponse) ProtoMessage() {}
 
 func (x *GetResourceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_iam_v1_resource_proto_msgTypes[8]
+	mi := &file_pemba_iam_v1_resource_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -528,7 +639,7 @@ func (x *GetResourceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetResourceResponse.ProtoReflect.Descriptor instead.
 func (*GetResourceResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_iam_v1_resource_proto_rawDescGZIP(), []int{8}
+	return file_pemba_iam_v1_resource_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GetResourceResponse) GetResource() *PlacedResource {
@@ -555,7 +666,7 @@ type ListResourcesRequest struct {
 
 func (x *ListResourcesRequest) Reset() {
 	*x = ListResourcesRequest{}
-	mi := &file_pemba_iam_v1_resource_proto_msgTypes[9]
+	mi := &file_pemba_iam_v1_resource_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -567,7 +678,7 @@ func (x *ListResourcesRequest) String() string {
 func (*ListResourcesRequest) ProtoMessage() {}
 
 func (x *ListResourcesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_iam_v1_resource_proto_msgTypes[9]
+	mi := &file_pemba_iam_v1_resource_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -580,7 +691,7 @@ func (x *ListResourcesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResourcesRequest.ProtoReflect.Descriptor instead.
 func (*ListResourcesRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_iam_v1_resource_proto_rawDescGZIP(), []int{9}
+	return file_pemba_iam_v1_resource_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ListResourcesRequest) GetParent() *Resource {
@@ -624,7 +735,7 @@ type ListResourcesResponse struct {
 
 func (x *ListResourcesResponse) Reset() {
 	*x = ListResourcesResponse{}
-	mi := &file_pemba_iam_v1_resource_proto_msgTypes[10]
+	mi := &file_pemba_iam_v1_resource_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -636,7 +747,7 @@ func (x *ListResourcesResponse) String() string {
 func (*ListResourcesResponse) ProtoMessage() {}
 
 func (x *ListResourcesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_iam_v1_resource_proto_msgTypes[10]
+	mi := &file_pemba_iam_v1_resource_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -649,7 +760,7 @@ func (x *ListResourcesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResourcesResponse.ProtoReflect.Descriptor instead.
 func (*ListResourcesResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_iam_v1_resource_proto_rawDescGZIP(), []int{10}
+	return file_pemba_iam_v1_resource_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ListResourcesResponse) GetResources() []*PlacedResource {
@@ -691,6 +802,12 @@ const file_pemba_iam_v1_resource_proto_rawDesc = "" +
 	"\x17node_service_account_id\x18\x04 \x01(\tR\x14nodeServiceAccountId\x12$\n" +
 	"\x0euser_iam_token\x18\x05 \x01(\tR\fuserIamToken\";\n" +
 	"\x16UpdateResourceResponse\x12!\n" +
+	"\foperation_id\x18\x01 \x01(\tR\voperationId\"\x8c\x01\n" +
+	"\x13MoveResourceRequest\x122\n" +
+	"\bresource\x18\x01 \x01(\v2\x16.pemba.iam.v1.ResourceR\bresource\x12\x1b\n" +
+	"\tfolder_id\x18\x02 \x01(\tR\bfolderId\x12$\n" +
+	"\x0euser_iam_token\x18\x03 \x01(\tR\fuserIamToken\"9\n" +
+	"\x14MoveResourceResponse\x12!\n" +
 	"\foperation_id\x18\x01 \x01(\tR\voperationId\"O\n" +
 	"\x19UnregisterResourceRequest\x122\n" +
 	"\bresource\x18\x01 \x01(\v2\x16.pemba.iam.v1.ResourceR\bresource\"?\n" +
@@ -722,37 +839,40 @@ func file_pemba_iam_v1_resource_proto_rawDescGZIP() []byte {
 	return file_pemba_iam_v1_resource_proto_rawDescData
 }
 
-var file_pemba_iam_v1_resource_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_pemba_iam_v1_resource_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_pemba_iam_v1_resource_proto_goTypes = []any{
 	(*PlacedResource)(nil),             // 0: pemba.iam.v1.PlacedResource
 	(*RegisterResourceRequest)(nil),    // 1: pemba.iam.v1.RegisterResourceRequest
 	(*RegisterResourceResponse)(nil),   // 2: pemba.iam.v1.RegisterResourceResponse
 	(*UpdateResourceRequest)(nil),      // 3: pemba.iam.v1.UpdateResourceRequest
 	(*UpdateResourceResponse)(nil),     // 4: pemba.iam.v1.UpdateResourceResponse
-	(*UnregisterResourceRequest)(nil),  // 5: pemba.iam.v1.UnregisterResourceRequest
-	(*UnregisterResourceResponse)(nil), // 6: pemba.iam.v1.UnregisterResourceResponse
-	(*GetResourceRequest)(nil),         // 7: pemba.iam.v1.GetResourceRequest
-	(*GetResourceResponse)(nil),        // 8: pemba.iam.v1.GetResourceResponse
-	(*ListResourcesRequest)(nil),       // 9: pemba.iam.v1.ListResourcesRequest
-	(*ListResourcesResponse)(nil),      // 10: pemba.iam.v1.ListResourcesResponse
-	(*Resource)(nil),                   // 11: pemba.iam.v1.Resource
+	(*MoveResourceRequest)(nil),        // 5: pemba.iam.v1.MoveResourceRequest
+	(*MoveResourceResponse)(nil),       // 6: pemba.iam.v1.MoveResourceResponse
+	(*UnregisterResourceRequest)(nil),  // 7: pemba.iam.v1.UnregisterResourceRequest
+	(*UnregisterResourceResponse)(nil), // 8: pemba.iam.v1.UnregisterResourceResponse
+	(*GetResourceRequest)(nil),         // 9: pemba.iam.v1.GetResourceRequest
+	(*GetResourceResponse)(nil),        // 10: pemba.iam.v1.GetResourceResponse
+	(*ListResourcesRequest)(nil),       // 11: pemba.iam.v1.ListResourcesRequest
+	(*ListResourcesResponse)(nil),      // 12: pemba.iam.v1.ListResourcesResponse
+	(*Resource)(nil),                   // 13: pemba.iam.v1.Resource
 }
 var file_pemba_iam_v1_resource_proto_depIdxs = []int32{
-	11, // 0: pemba.iam.v1.PlacedResource.resource:type_name -> pemba.iam.v1.Resource
-	11, // 1: pemba.iam.v1.PlacedResource.parent:type_name -> pemba.iam.v1.Resource
-	11, // 2: pemba.iam.v1.RegisterResourceRequest.resource:type_name -> pemba.iam.v1.Resource
-	11, // 3: pemba.iam.v1.RegisterResourceRequest.parent:type_name -> pemba.iam.v1.Resource
-	11, // 4: pemba.iam.v1.UpdateResourceRequest.resource:type_name -> pemba.iam.v1.Resource
-	11, // 5: pemba.iam.v1.UnregisterResourceRequest.resource:type_name -> pemba.iam.v1.Resource
-	11, // 6: pemba.iam.v1.GetResourceRequest.resource:type_name -> pemba.iam.v1.Resource
-	0,  // 7: pemba.iam.v1.GetResourceResponse.resource:type_name -> pemba.iam.v1.PlacedResource
-	11, // 8: pemba.iam.v1.ListResourcesRequest.parent:type_name -> pemba.iam.v1.Resource
-	0,  // 9: pemba.iam.v1.ListResourcesResponse.resources:type_name -> pemba.iam.v1.PlacedResource
-	10, // [10:10] is the sub-list for method output_type
-	10, // [10:10] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	13, // 0: pemba.iam.v1.PlacedResource.resource:type_name -> pemba.iam.v1.Resource
+	13, // 1: pemba.iam.v1.PlacedResource.parent:type_name -> pemba.iam.v1.Resource
+	13, // 2: pemba.iam.v1.RegisterResourceRequest.resource:type_name -> pemba.iam.v1.Resource
+	13, // 3: pemba.iam.v1.RegisterResourceRequest.parent:type_name -> pemba.iam.v1.Resource
+	13, // 4: pemba.iam.v1.UpdateResourceRequest.resource:type_name -> pemba.iam.v1.Resource
+	13, // 5: pemba.iam.v1.MoveResourceRequest.resource:type_name -> pemba.iam.v1.Resource
+	13, // 6: pemba.iam.v1.UnregisterResourceRequest.resource:type_name -> pemba.iam.v1.Resource
+	13, // 7: pemba.iam.v1.GetResourceRequest.resource:type_name -> pemba.iam.v1.Resource
+	0,  // 8: pemba.iam.v1.GetResourceResponse.resource:type_name -> pemba.iam.v1.PlacedResource
+	13, // 9: pemba.iam.v1.ListResourcesRequest.parent:type_name -> pemba.iam.v1.Resource
+	0,  // 10: pemba.iam.v1.ListResourcesResponse.resources:type_name -> pemba.iam.v1.PlacedResource
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_pemba_iam_v1_resource_proto_init() }
@@ -767,7 +887,7 @@ func file_pemba_iam_v1_resource_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_iam_v1_resource_proto_rawDesc), len(file_pemba_iam_v1_resource_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -9,6 +9,7 @@ package pembaiamv1
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -29,7 +30,10 @@ type WhyRequest struct {
 	// A permission or the ID of a role. Required.
 	Permission string `protobuf:"bytes,2,opt,name=permission,proto3" json:"permission,omitempty"`
 	// Required.
-	Resource      *Resource `protobuf:"bytes,3,opt,name=resource,proto3" json:"resource,omitempty"`
+	Resource *Resource `protobuf:"bytes,3,opt,name=resource,proto3" json:"resource,omitempty"`
+	// Explains a past decision instead of the present state. The caller then needs the permission
+	// listAccessBindings even to ask about themselves.
+	Decision      *PastDecision `protobuf:"bytes,4,opt,name=decision,proto3" json:"decision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -85,6 +89,152 @@ func (x *WhyRequest) GetResource() *Resource {
 	return nil
 }
 
+func (x *WhyRequest) GetDecision() *PastDecision {
+	if x != nil {
+		return x.Decision
+	}
+	return nil
+}
+
+// PastDecision holds the remaining fields of a line of the decision log. The decision must be within the
+// history retention.
+type PastDecision struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Consistency token of the decision. Required.
+	Token string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	// Time of the decision. Required.
+	Time *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
+	// The rest of the request's path. If the resource was not registered, the response is about the first
+	// ancestor that was.
+	Ancestors     []*Resource `protobuf:"bytes,3,rep,name=ancestors,proto3" json:"ancestors,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PastDecision) Reset() {
+	*x = PastDecision{}
+	mi := &file_pemba_iam_v1_why_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PastDecision) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PastDecision) ProtoMessage() {}
+
+func (x *PastDecision) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_iam_v1_why_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PastDecision.ProtoReflect.Descriptor instead.
+func (*PastDecision) Descriptor() ([]byte, []int) {
+	return file_pemba_iam_v1_why_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *PastDecision) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
+}
+
+func (x *PastDecision) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *PastDecision) GetAncestors() []*Resource {
+	if x != nil {
+		return x.Ancestors
+	}
+	return nil
+}
+
+// SuggestedRole is a role that would allow a denied request.
+type SuggestedRole struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A role of the catalogue or a custom one.
+	RoleId string `protobuf:"bytes,1,opt,name=role_id,json=roleId,proto3" json:"role_id,omitempty"`
+	// Name of a custom role. It is empty for other roles.
+	RoleName string `protobuf:"bytes,2,opt,name=role_name,json=roleName,proto3" json:"role_name,omitempty"`
+	// Number of permissions that the role gives.
+	PermissionCount int32 `protobuf:"varint,3,opt,name=permission_count,json=permissionCount,proto3" json:"permission_count,omitempty"`
+	// The resource or, if the role cannot be granted there, the nearest parent on which it can.
+	Resource      *Resource `protobuf:"bytes,4,opt,name=resource,proto3" json:"resource,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SuggestedRole) Reset() {
+	*x = SuggestedRole{}
+	mi := &file_pemba_iam_v1_why_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SuggestedRole) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SuggestedRole) ProtoMessage() {}
+
+func (x *SuggestedRole) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_iam_v1_why_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SuggestedRole.ProtoReflect.Descriptor instead.
+func (*SuggestedRole) Descriptor() ([]byte, []int) {
+	return file_pemba_iam_v1_why_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *SuggestedRole) GetRoleId() string {
+	if x != nil {
+		return x.RoleId
+	}
+	return ""
+}
+
+func (x *SuggestedRole) GetRoleName() string {
+	if x != nil {
+		return x.RoleName
+	}
+	return ""
+}
+
+func (x *SuggestedRole) GetPermissionCount() int32 {
+	if x != nil {
+		return x.PermissionCount
+	}
+	return 0
+}
+
+func (x *SuggestedRole) GetResource() *Resource {
+	if x != nil {
+		return x.Resource
+	}
+	return nil
+}
+
 // WhyResponse contains the access bindings.
 type WhyResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -94,14 +244,17 @@ type WhyResponse struct {
 	// belongs to the subject or to one of the subject's groups.
 	Grants []*Grant `protobuf:"bytes,2,rep,name=grants,proto3" json:"grants,omitempty"`
 	// The resource and all its parents.
-	ResourcePath  []*Resource `protobuf:"bytes,3,rep,name=resource_path,json=resourcePath,proto3" json:"resource_path,omitempty"`
+	ResourcePath []*Resource `protobuf:"bytes,3,rep,name=resource_path,json=resourcePath,proto3" json:"resource_path,omitempty"`
+	// After a denial, up to three roles that would give the permission, the smallest first. It is empty
+	// unless the caller may list the resource's access bindings.
+	SmallestRoles []*SuggestedRole `protobuf:"bytes,4,rep,name=smallest_roles,json=smallestRoles,proto3" json:"smallest_roles,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WhyResponse) Reset() {
 	*x = WhyResponse{}
-	mi := &file_pemba_iam_v1_why_proto_msgTypes[1]
+	mi := &file_pemba_iam_v1_why_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -113,7 +266,7 @@ func (x *WhyResponse) String() string {
 func (*WhyResponse) ProtoMessage() {}
 
 func (x *WhyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_iam_v1_why_proto_msgTypes[1]
+	mi := &file_pemba_iam_v1_why_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -126,7 +279,7 @@ func (x *WhyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyResponse.ProtoReflect.Descriptor instead.
 func (*WhyResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_iam_v1_why_proto_rawDescGZIP(), []int{1}
+	return file_pemba_iam_v1_why_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *WhyResponse) GetAllowed() bool {
@@ -150,6 +303,13 @@ func (x *WhyResponse) GetResourcePath() []*Resource {
 	return nil
 }
 
+func (x *WhyResponse) GetSmallestRoles() []*SuggestedRole {
+	if x != nil {
+		return x.SmallestRoles
+	}
+	return nil
+}
+
 // WhoRequest selects a permission and a resource.
 type WhoRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -167,7 +327,7 @@ type WhoRequest struct {
 
 func (x *WhoRequest) Reset() {
 	*x = WhoRequest{}
-	mi := &file_pemba_iam_v1_why_proto_msgTypes[2]
+	mi := &file_pemba_iam_v1_why_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -179,7 +339,7 @@ func (x *WhoRequest) String() string {
 func (*WhoRequest) ProtoMessage() {}
 
 func (x *WhoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_iam_v1_why_proto_msgTypes[2]
+	mi := &file_pemba_iam_v1_why_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -192,7 +352,7 @@ func (x *WhoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoRequest.ProtoReflect.Descriptor instead.
 func (*WhoRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_iam_v1_why_proto_rawDescGZIP(), []int{2}
+	return file_pemba_iam_v1_why_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *WhoRequest) GetPermission() string {
@@ -237,7 +397,7 @@ type WhoResponse struct {
 
 func (x *WhoResponse) Reset() {
 	*x = WhoResponse{}
-	mi := &file_pemba_iam_v1_why_proto_msgTypes[3]
+	mi := &file_pemba_iam_v1_why_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -249,7 +409,7 @@ func (x *WhoResponse) String() string {
 func (*WhoResponse) ProtoMessage() {}
 
 func (x *WhoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_iam_v1_why_proto_msgTypes[3]
+	mi := &file_pemba_iam_v1_why_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -262,7 +422,7 @@ func (x *WhoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoResponse.ProtoReflect.Descriptor instead.
 func (*WhoResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_iam_v1_why_proto_rawDescGZIP(), []int{3}
+	return file_pemba_iam_v1_why_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *WhoResponse) GetSubjects() []*Subject {
@@ -296,7 +456,7 @@ type WhatRequest struct {
 
 func (x *WhatRequest) Reset() {
 	*x = WhatRequest{}
-	mi := &file_pemba_iam_v1_why_proto_msgTypes[4]
+	mi := &file_pemba_iam_v1_why_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -308,7 +468,7 @@ func (x *WhatRequest) String() string {
 func (*WhatRequest) ProtoMessage() {}
 
 func (x *WhatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_iam_v1_why_proto_msgTypes[4]
+	mi := &file_pemba_iam_v1_why_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -321,7 +481,7 @@ func (x *WhatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhatRequest.ProtoReflect.Descriptor instead.
 func (*WhatRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_iam_v1_why_proto_rawDescGZIP(), []int{4}
+	return file_pemba_iam_v1_why_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *WhatRequest) GetSubject() *Subject {
@@ -366,7 +526,7 @@ type WhatResponse struct {
 
 func (x *WhatResponse) Reset() {
 	*x = WhatResponse{}
-	mi := &file_pemba_iam_v1_why_proto_msgTypes[5]
+	mi := &file_pemba_iam_v1_why_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -378,7 +538,7 @@ func (x *WhatResponse) String() string {
 func (*WhatResponse) ProtoMessage() {}
 
 func (x *WhatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_iam_v1_why_proto_msgTypes[5]
+	mi := &file_pemba_iam_v1_why_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -391,7 +551,7 @@ func (x *WhatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhatResponse.ProtoReflect.Descriptor instead.
 func (*WhatResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_iam_v1_why_proto_rawDescGZIP(), []int{5}
+	return file_pemba_iam_v1_why_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *WhatResponse) GetGrants() []*Grant {
@@ -408,22 +568,179 @@ func (x *WhatResponse) GetNextPageToken() string {
 	return ""
 }
 
+// ListAllowedResourcesRequest selects a subject, a permission and a kind of resource.
+type ListAllowedResourcesRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The subject. The default is the caller.
+	Subject *Subject `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
+	// A permission or the ID of a role. Required.
+	Permission string `protobuf:"bytes,2,opt,name=permission,proto3" json:"permission,omitempty"`
+	// Required.
+	Kind string `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The organization, cloud, folder or other resource to search, on all levels. Required.
+	Parent *Resource `protobuf:"bytes,4,opt,name=parent,proto3" json:"parent,omitempty"`
+	// Maximum number of resources, up to 1,000. The default is 100.
+	PageSize int64 `protobuf:"varint,5,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// The next_page_token of the previous page. Leave it empty for the first page.
+	PageToken     string `protobuf:"bytes,6,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListAllowedResourcesRequest) Reset() {
+	*x = ListAllowedResourcesRequest{}
+	mi := &file_pemba_iam_v1_why_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListAllowedResourcesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListAllowedResourcesRequest) ProtoMessage() {}
+
+func (x *ListAllowedResourcesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_iam_v1_why_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListAllowedResourcesRequest.ProtoReflect.Descriptor instead.
+func (*ListAllowedResourcesRequest) Descriptor() ([]byte, []int) {
+	return file_pemba_iam_v1_why_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *ListAllowedResourcesRequest) GetSubject() *Subject {
+	if x != nil {
+		return x.Subject
+	}
+	return nil
+}
+
+func (x *ListAllowedResourcesRequest) GetPermission() string {
+	if x != nil {
+		return x.Permission
+	}
+	return ""
+}
+
+func (x *ListAllowedResourcesRequest) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *ListAllowedResourcesRequest) GetParent() *Resource {
+	if x != nil {
+		return x.Parent
+	}
+	return nil
+}
+
+func (x *ListAllowedResourcesRequest) GetPageSize() int64 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListAllowedResourcesRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+// ListAllowedResourcesResponse is a page of resources.
+type ListAllowedResourcesResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Each once, in no particular order. Resources that are not registered are never listed.
+	Resources []*Resource `protobuf:"bytes,1,rep,name=resources,proto3" json:"resources,omitempty"`
+	// Token of the next page. It is empty on the last page.
+	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListAllowedResourcesResponse) Reset() {
+	*x = ListAllowedResourcesResponse{}
+	mi := &file_pemba_iam_v1_why_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListAllowedResourcesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListAllowedResourcesResponse) ProtoMessage() {}
+
+func (x *ListAllowedResourcesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_iam_v1_why_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListAllowedResourcesResponse.ProtoReflect.Descriptor instead.
+func (*ListAllowedResourcesResponse) Descriptor() ([]byte, []int) {
+	return file_pemba_iam_v1_why_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ListAllowedResourcesResponse) GetResources() []*Resource {
+	if x != nil {
+		return x.Resources
+	}
+	return nil
+}
+
+func (x *ListAllowedResourcesResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
 var File_pemba_iam_v1_why_proto protoreflect.FileDescriptor
 
 const file_pemba_iam_v1_why_proto_rawDesc = "" +
 	"\n" +
-	"\x16pemba/iam/v1/why.proto\x12\fpemba.iam.v1\x1a\x19pemba/iam/v1/access.proto\"\x91\x01\n" +
+	"\x16pemba/iam/v1/why.proto\x12\fpemba.iam.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19pemba/iam/v1/access.proto\"\xc9\x01\n" +
 	"\n" +
 	"WhyRequest\x12/\n" +
 	"\asubject\x18\x01 \x01(\v2\x15.pemba.iam.v1.SubjectR\asubject\x12\x1e\n" +
 	"\n" +
 	"permission\x18\x02 \x01(\tR\n" +
 	"permission\x122\n" +
-	"\bresource\x18\x03 \x01(\v2\x16.pemba.iam.v1.ResourceR\bresource\"\x91\x01\n" +
+	"\bresource\x18\x03 \x01(\v2\x16.pemba.iam.v1.ResourceR\bresource\x126\n" +
+	"\bdecision\x18\x04 \x01(\v2\x1a.pemba.iam.v1.PastDecisionR\bdecision\"\x8a\x01\n" +
+	"\fPastDecision\x12\x14\n" +
+	"\x05token\x18\x01 \x01(\tR\x05token\x12.\n" +
+	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x124\n" +
+	"\tancestors\x18\x03 \x03(\v2\x16.pemba.iam.v1.ResourceR\tancestors\"\xa4\x01\n" +
+	"\rSuggestedRole\x12\x17\n" +
+	"\arole_id\x18\x01 \x01(\tR\x06roleId\x12\x1b\n" +
+	"\trole_name\x18\x02 \x01(\tR\broleName\x12)\n" +
+	"\x10permission_count\x18\x03 \x01(\x05R\x0fpermissionCount\x122\n" +
+	"\bresource\x18\x04 \x01(\v2\x16.pemba.iam.v1.ResourceR\bresource\"\xd5\x01\n" +
 	"\vWhyResponse\x12\x18\n" +
 	"\aallowed\x18\x01 \x01(\bR\aallowed\x12+\n" +
 	"\x06grants\x18\x02 \x03(\v2\x13.pemba.iam.v1.GrantR\x06grants\x12;\n" +
-	"\rresource_path\x18\x03 \x03(\v2\x16.pemba.iam.v1.ResourceR\fresourcePath\"\x9c\x01\n" +
+	"\rresource_path\x18\x03 \x03(\v2\x16.pemba.iam.v1.ResourceR\fresourcePath\x12B\n" +
+	"\x0esmallest_roles\x18\x04 \x03(\v2\x1b.pemba.iam.v1.SuggestedRoleR\rsmallestRoles\"\x9c\x01\n" +
 	"\n" +
 	"WhoRequest\x12\x1e\n" +
 	"\n" +
@@ -444,6 +761,19 @@ const file_pemba_iam_v1_why_proto_rawDesc = "" +
 	"page_token\x18\x04 \x01(\tR\tpageToken\"c\n" +
 	"\fWhatResponse\x12+\n" +
 	"\x06grants\x18\x01 \x03(\v2\x13.pemba.iam.v1.GrantR\x06grants\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xee\x01\n" +
+	"\x1bListAllowedResourcesRequest\x12/\n" +
+	"\asubject\x18\x01 \x01(\v2\x15.pemba.iam.v1.SubjectR\asubject\x12\x1e\n" +
+	"\n" +
+	"permission\x18\x02 \x01(\tR\n" +
+	"permission\x12\x12\n" +
+	"\x04kind\x18\x03 \x01(\tR\x04kind\x12.\n" +
+	"\x06parent\x18\x04 \x01(\v2\x16.pemba.iam.v1.ResourceR\x06parent\x12\x1b\n" +
+	"\tpage_size\x18\x05 \x01(\x03R\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x06 \x01(\tR\tpageToken\"|\n" +
+	"\x1cListAllowedResourcesResponse\x124\n" +
+	"\tresources\x18\x01 \x03(\v2\x16.pemba.iam.v1.ResourceR\tresources\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageTokenB<Z:github.com/pemba-authz/pemba/proto/pemba/iam/v1;pembaiamv1b\x06proto3"
 
 var (
@@ -458,33 +788,46 @@ func file_pemba_iam_v1_why_proto_rawDescGZIP() []byte {
 	return file_pemba_iam_v1_why_proto_rawDescData
 }
 
-var file_pemba_iam_v1_why_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_pemba_iam_v1_why_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_pemba_iam_v1_why_proto_goTypes = []any{
-	(*WhyRequest)(nil),   // 0: pemba.iam.v1.WhyRequest
-	(*WhyResponse)(nil),  // 1: pemba.iam.v1.WhyResponse
-	(*WhoRequest)(nil),   // 2: pemba.iam.v1.WhoRequest
-	(*WhoResponse)(nil),  // 3: pemba.iam.v1.WhoResponse
-	(*WhatRequest)(nil),  // 4: pemba.iam.v1.WhatRequest
-	(*WhatResponse)(nil), // 5: pemba.iam.v1.WhatResponse
-	(*Subject)(nil),      // 6: pemba.iam.v1.Subject
-	(*Resource)(nil),     // 7: pemba.iam.v1.Resource
-	(*Grant)(nil),        // 8: pemba.iam.v1.Grant
+	(*WhyRequest)(nil),                   // 0: pemba.iam.v1.WhyRequest
+	(*PastDecision)(nil),                 // 1: pemba.iam.v1.PastDecision
+	(*SuggestedRole)(nil),                // 2: pemba.iam.v1.SuggestedRole
+	(*WhyResponse)(nil),                  // 3: pemba.iam.v1.WhyResponse
+	(*WhoRequest)(nil),                   // 4: pemba.iam.v1.WhoRequest
+	(*WhoResponse)(nil),                  // 5: pemba.iam.v1.WhoResponse
+	(*WhatRequest)(nil),                  // 6: pemba.iam.v1.WhatRequest
+	(*WhatResponse)(nil),                 // 7: pemba.iam.v1.WhatResponse
+	(*ListAllowedResourcesRequest)(nil),  // 8: pemba.iam.v1.ListAllowedResourcesRequest
+	(*ListAllowedResourcesResponse)(nil), // 9: pemba.iam.v1.ListAllowedResourcesResponse
+	(*Subject)(nil),                      // 10: pemba.iam.v1.Subject
+	(*Resource)(nil),                     // 11: pemba.iam.v1.Resource
+	(*timestamppb.Timestamp)(nil),        // 12: google.protobuf.Timestamp
+	(*Grant)(nil),                        // 13: pemba.iam.v1.Grant
 }
 var file_pemba_iam_v1_why_proto_depIdxs = []int32{
-	6, // 0: pemba.iam.v1.WhyRequest.subject:type_name -> pemba.iam.v1.Subject
-	7, // 1: pemba.iam.v1.WhyRequest.resource:type_name -> pemba.iam.v1.Resource
-	8, // 2: pemba.iam.v1.WhyResponse.grants:type_name -> pemba.iam.v1.Grant
-	7, // 3: pemba.iam.v1.WhyResponse.resource_path:type_name -> pemba.iam.v1.Resource
-	7, // 4: pemba.iam.v1.WhoRequest.resource:type_name -> pemba.iam.v1.Resource
-	6, // 5: pemba.iam.v1.WhoResponse.subjects:type_name -> pemba.iam.v1.Subject
-	6, // 6: pemba.iam.v1.WhatRequest.subject:type_name -> pemba.iam.v1.Subject
-	7, // 7: pemba.iam.v1.WhatRequest.resource:type_name -> pemba.iam.v1.Resource
-	8, // 8: pemba.iam.v1.WhatResponse.grants:type_name -> pemba.iam.v1.Grant
-	9, // [9:9] is the sub-list for method output_type
-	9, // [9:9] is the sub-list for method input_type
-	9, // [9:9] is the sub-list for extension type_name
-	9, // [9:9] is the sub-list for extension extendee
-	0, // [0:9] is the sub-list for field type_name
+	10, // 0: pemba.iam.v1.WhyRequest.subject:type_name -> pemba.iam.v1.Subject
+	11, // 1: pemba.iam.v1.WhyRequest.resource:type_name -> pemba.iam.v1.Resource
+	1,  // 2: pemba.iam.v1.WhyRequest.decision:type_name -> pemba.iam.v1.PastDecision
+	12, // 3: pemba.iam.v1.PastDecision.time:type_name -> google.protobuf.Timestamp
+	11, // 4: pemba.iam.v1.PastDecision.ancestors:type_name -> pemba.iam.v1.Resource
+	11, // 5: pemba.iam.v1.SuggestedRole.resource:type_name -> pemba.iam.v1.Resource
+	13, // 6: pemba.iam.v1.WhyResponse.grants:type_name -> pemba.iam.v1.Grant
+	11, // 7: pemba.iam.v1.WhyResponse.resource_path:type_name -> pemba.iam.v1.Resource
+	2,  // 8: pemba.iam.v1.WhyResponse.smallest_roles:type_name -> pemba.iam.v1.SuggestedRole
+	11, // 9: pemba.iam.v1.WhoRequest.resource:type_name -> pemba.iam.v1.Resource
+	10, // 10: pemba.iam.v1.WhoResponse.subjects:type_name -> pemba.iam.v1.Subject
+	10, // 11: pemba.iam.v1.WhatRequest.subject:type_name -> pemba.iam.v1.Subject
+	11, // 12: pemba.iam.v1.WhatRequest.resource:type_name -> pemba.iam.v1.Resource
+	13, // 13: pemba.iam.v1.WhatResponse.grants:type_name -> pemba.iam.v1.Grant
+	10, // 14: pemba.iam.v1.ListAllowedResourcesRequest.subject:type_name -> pemba.iam.v1.Subject
+	11, // 15: pemba.iam.v1.ListAllowedResourcesRequest.parent:type_name -> pemba.iam.v1.Resource
+	11, // 16: pemba.iam.v1.ListAllowedResourcesResponse.resources:type_name -> pemba.iam.v1.Resource
+	17, // [17:17] is the sub-list for method output_type
+	17, // [17:17] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_pemba_iam_v1_why_proto_init() }
@@ -499,7 +842,7 @@ func file_pemba_iam_v1_why_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_iam_v1_why_proto_rawDesc), len(file_pemba_iam_v1_why_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -287,6 +287,30 @@ test("the admin of one folder grants roles there, once, also if the server fails
   await expect(row(page, "Granted storage.viewer to paul")).toHaveCount(1);
 });
 
+test("an owner learns which role is missing, and grants it for two hours", async ({ page, cloud }) => {
+  await cloud.signIn(page, "ann");
+  await open(page, "staging");
+  await tab(page, "Check access");
+  await choose(page, "Subject", "paul@example.com");
+  await choose(page, "Permission", "iam.apiKeys.create");
+  await press(page, "Check");
+  await expect(page.getByRole("button", { name: "iam.serviceAccounts.apiKeyAdmin" })).toBeVisible();
+
+  await tab(page, "Access bindings");
+  await press(page, "Grant roles");
+  await choose(page, "Subjects", "paul@example.com");
+  await chooseRole(page, "iam.serviceAccounts.apiKeyAdmin");
+  await page.getByRole("button", { name: "Duration" }).click();
+  await page.getByRole("option", { name: "2 hours" }).click();
+  await press(page, "Grant");
+  await expect(dialog(page)).toContainText("lets its holder grant roles or create keys");
+  await press(page, "Done");
+  await expect(row(page, "apiKeyAdmin")).toContainText("UTC");
+  await press(page, "Revoke iam.serviceAccounts.apiKeyAdmin from paul@example.com");
+  await press(dialog(page), "Revoke");
+  await expect(row(page, "apiKeyAdmin")).toHaveCount(0);
+});
+
 test("responses that belong to no sign-in of the tab are refused", async ({ page, cloud }) => {
   const redeemed: string[] = [];
   page.on("request", (r) => r.url().endsWith("/oauth/token") && redeemed.push(r.url()));

@@ -1,14 +1,16 @@
 // Components that list, grant and revoke the access bindings of a resource or a subject.
 
+import { timestampFromMs, type Timestamp } from "@bufbuild/protobuf/wkt";
 import { useQuery } from "@tanstack/react-query";
 import { Plus, ShieldOff } from "lucide-react";
+import { useState } from "react";
 import { AccessBindingDelta_Action as Action } from "../gen/pemba/iam/v1/access_pb";
 import { Button } from "../ui/Button";
-import { FormDialog } from "../ui/Dialog";
+import { Dialog, FormDialog } from "../ui/Dialog";
 import { Select } from "../ui/fields";
 import { Badge, Card } from "../ui/layout";
 import { Alert, Empty, ErrorState, Loaded, Loading } from "../ui/states";
-import { count, visible } from "../ui/text";
+import { count, sentence, Time, visible } from "../ui/text";
 import { admin, restPages, useWrite, type Once, type Pages } from "./api";
 import { List, RemoveButton } from "./List";
 import { useFormDialog, usePlace, type FormDialogState } from "./place";
@@ -22,14 +24,15 @@ interface Binding {
   roleName?: string;
   subject: Subject;
   on: Resource & { name?: string };
+  expiresAt?: Timestamp;
 }
 
 const bindingKey = (b: Binding) => `${b.on.id} ${b.roleId} ${subjectKey(b.subject)}`;
 
 /** Adds or removes access bindings. It sends only the difference, so that it does not overwrite concurrent changes. */
-function change(action: Action, on: Resource, subjects: Subject[], roleIds: string[], once: Once) {
+function change(action: Action, on: Resource, subjects: Subject[], roleIds: string[], once: Once, expiresAt?: Timestamp) {
   const accessBindingDeltas = subjects.flatMap(({ type, id }) =>
-    roleIds.map((roleId) => ({ action, accessBinding: { roleId, subject: { type, id } } })),
+    roleIds.map((roleId) => ({ action, accessBinding: { roleId, subject: { type, id }, expiresAt } })),
   );
   return admin.updateAccessBindings({ resource: only(on), accessBindingDeltas }, once);
 }
@@ -44,7 +47,13 @@ export function ResourceBindings() {
   const pages: Pages<Binding> = async (page) => {
     const { grants, nextPageToken } = await admin.listGrants({ resource: only(resource), ...page });
     return [
-      grants.map((g) => ({ roleId: g.roleId, roleName: g.roleName, subject: subjectOf(g.subject!), on: named(g.resourcePath[0]) })),
+      grants.map((g) => ({
+        roleId: g.roleId,
+        roleName: g.roleName,
+        subject: subjectOf(g.subject!),
+        on: named(g.resourcePath[0]),
+        expiresAt: g.expiresAt,
+      })),
       nextPageToken,
     ];
   };
@@ -79,6 +88,7 @@ export function ResourceBindings() {
                 </span>
               ),
           },
+          { header: "Expires", cell: (b) => <Time value={b.expiresAt} absent="Never" /> },
           mayGrant && { header: "Actions", align: "actions", cell: (b) => isSame(b.on, resource) && <Revoke binding={b} /> },
         ]}
       />
@@ -171,21 +181,36 @@ const GrantButton = ({ onPress }: { onPress: () => void }) => (
   </Button>
 );
 
-const emptyGrant = { subjects: [] as Subject[], roles: [] as string[], target: "" };
+const emptyGrant = { subjects: [] as Subject[], roles: [] as string[], target: "", hours: "0" };
+
+const durations = [
+  { value: "0", label: "Unlimited" },
+  { value: "1", label: "1 hour" },
+  { value: "2", label: "2 hours" },
+  { value: "8", label: "8 hours" },
+  { value: "24", label: "1 day" },
+  { value: "168", label: "7 days" },
+  { value: "720", label: "30 days" },
+];
+
+/** Returns the time at which this number of hours has passed, in milliseconds. It returns 0 for "0". */
+const endAfter = (hours: string) => Number(hours) && Math.round(Date.now() / 1000 + Number(hours) * 3600) * 1000;
 
 function GrantDialog({ form, targets, to }: { form: FormDialogState<typeof emptyGrant>; targets: Named[]; to?: Subject }) {
   const { organization } = usePlace();
   const { subjects, roles } = form.values;
   const roleList = useQuery(allRoles);
   const on = targets.find((r) => r.id === form.values.target) ?? targets[0];
+  const [warnings, setWarnings] = useState<string[]>([]);
   const grant = useWrite(
-    (input: { on: Resource; subjects: Subject[]; roles: string[] }, once) =>
-      change(Action.ADD, input.on, input.subjects, input.roles, once),
-    ({ effectiveDeltas: added }) => (
-      form.close(),
+    (input: { on: Resource; subjects: Subject[]; roles: string[]; end: number }, once) =>
+      change(Action.ADD, input.on, input.subjects, input.roles, once, input.end ? timestampFromMs(input.end) : undefined),
+    ({ effectiveDeltas: added, warnings }) => (
+      warnings.length ? setWarnings(warnings) : form.close(),
       added.length ? `Added ${count(added.length, "access binding")}.` : "These roles were already granted."
     ),
   );
+  if (warnings.length) return <Warnings warnings={warnings} onClose={form.close} />;
   return (
     <FormDialog
       wide
@@ -194,7 +219,7 @@ function GrantDialog({ form, targets, to }: { form: FormDialogState<typeof empty
       isDisabled={!subjects.length || !roles.length}
       mutation={grant}
       onClose={form.close}
-      onSubmit={() => grant.run({ on, subjects, roles })}
+      onSubmit={() => grant.run({ on, subjects, roles, end: endAfter(form.values.hours) })}
     >
       {to ? (
         <Select
@@ -206,6 +231,7 @@ function GrantDialog({ form, targets, to }: { form: FormDialogState<typeof empty
       ) : (
         <SubjectPicker label="Subjects" {...form.field("subjects")} />
       )}
+      <Select label="Duration" {...form.field("hours")} options={durations} />
       {subjects.some(isPublic) && <Alert tone="warn">This gives access to people outside your organization.</Alert>}
       <Loaded query={roleList}>
         {(all) => (
@@ -220,6 +246,24 @@ function GrantDialog({ form, targets, to }: { form: FormDialogState<typeof empty
     </FormDialog>
   );
 }
+
+/** Shows what the server has to say about roles that it has just granted. */
+const Warnings = ({ warnings, onClose }: { warnings: string[]; onClose: () => void }) => (
+  <Dialog title="The roles are granted, with warnings" onClose={onClose}>
+    <div className="stack">
+      {warnings.map((text) => (
+        <Alert key={text} tone="warn">
+          {sentence(text)}
+        </Alert>
+      ))}
+      <div className="dialog-actions">
+        <Button variant="primary" onPress={onClose}>
+          Done
+        </Button>
+      </div>
+    </div>
+  </Dialog>
+);
 
 function RevokeIfAllowed({ binding }: { binding: Binding }) {
   const { data } = useQuery({ queryKey: ["iam", "may grant", binding.on.id], queryFn: () => mayGrantOn(binding.on) });

@@ -87,7 +87,7 @@ export function Events() {
 }
 
 type Holder = { subject_type: string; subject_id: string };
-type Delta = Holder & { action: string; access_binding?: Holder & { role_id: string } };
+type Delta = Holder & { action: string; access_binding?: Holder & { role_id: string }; expires_at?: string };
 const maxDeltas = 3;
 
 function Summary({ event }: { event: AuditEvent }) {
@@ -110,7 +110,7 @@ function Summary({ event }: { event: AuditEvent }) {
       </span>
       {typeof about === "string" && <p className="muted">{visible(about)}</p>}
       {event.error && <p className="muted">{sentence(event.error.message)}</p>}
-      {deltas.slice(0, maxDeltas).map(({ action, access_binding: binding, ...member }, i) => {
+      {deltas.slice(0, maxDeltas).map(({ action, access_binding: binding, expires_at: end, ...member }, i) => {
         const who = <SubjectName subject={subjectIn((binding ?? member).subject_type, (binding ?? member).subject_id)} />;
         const isAdded = action === "ADD";
         return (
@@ -118,6 +118,7 @@ function Summary({ event }: { event: AuditEvent }) {
             {binding ? (
               <>
                 {isAdded ? "Granted" : "Revoked"} <RoleButton id={binding.role_id} /> {isAdded ? "to" : "from"} {who}
+                {isAdded && end && ` until ${end.slice(0, 19).replace("T", " ")} UTC`}
               </>
             ) : (
               <>

@@ -3,12 +3,13 @@ import { ShieldQuestionMark } from "lucide-react";
 import type { ReactNode } from "react";
 import { useSearchParams } from "react-router";
 import type { Grant } from "../gen/pemba/iam/v1/access_pb";
+import type { SuggestedRole } from "../gen/pemba/iam/v1/why_pb";
 import { Button } from "../ui/Button";
 import { ComboField, Form } from "../ui/fields";
 import { Card } from "../ui/layout";
 import { Alert, Empty, Loaded } from "../ui/states";
 import { useDraft } from "../ui/stored";
-import { count, Name } from "../ui/text";
+import { count, Name, Time } from "../ui/text";
 import { admin, readAll } from "./api";
 import { usePlace } from "./place";
 import { isSame, nounOf, only, ResourceLink } from "./resource";
@@ -27,10 +28,11 @@ export function Why() {
   const answer = useQuery({
     queryKey: ["iam", "why", resource.id, asked],
     enabled: !!asked.subject,
-    async queryFn() {
+    async queryFn(): Promise<Reasons> {
       const question = { subject: asked.subject, resource: only(resource) };
-      if (asked.permission) return (await admin.why({ ...question, permission: asked.permission })).grants;
-      return readAll((page) => admin.what({ ...question, ...page }).then((r) => [r.grants, r.nextPageToken]));
+      if (asked.permission) return admin.why({ ...question, permission: asked.permission });
+      const grants = await readAll((page) => admin.what({ ...question, ...page }).then((r) => [r.grants, r.nextPageToken]));
+      return { grants, smallestRoles: [] };
     },
   });
   function ask() {
@@ -62,7 +64,7 @@ export function Why() {
         </Button>
       </Form>
       {asked.subject ? (
-        <Loaded query={answer}>{(grants) => <Answer subject={asked.subject!} permission={asked.permission} grants={grants} />}</Loaded>
+        <Loaded query={answer}>{(reasons) => <Answer subject={asked.subject!} permission={asked.permission} {...reasons} />}</Loaded>
       ) : (
         <Empty icon={ShieldQuestionMark} title="Choose a user, a group or a service account." />
       )}
@@ -70,7 +72,9 @@ export function Why() {
   );
 }
 
-function Answer({ subject, permission, grants }: { subject: Subject; permission: string; grants: Grant[] }) {
+type Reasons = { grants: Grant[]; smallestRoles: SuggestedRole[] };
+
+function Answer({ subject, permission, grants, smallestRoles }: { subject: Subject; permission: string } & Reasons) {
   const { resource, path } = usePlace();
   const who = <SubjectName subject={subject} />;
   const what = permission ? <Name max={100}>{permission}</Name> : "access";
@@ -87,6 +91,12 @@ function Answer({ subject, permission, grants }: { subject: Subject; permission:
           </Alert>
         )}
       </div>
+      {smallestRoles.length > 0 && <p>The smallest roles that would allow it:</p>}
+      {smallestRoles.map((r) => (
+        <p key={r.roleId}>
+          <RoleButton id={r.roleId} name={r.roleName} /> on the {nounOf(r.resource!.kind)}, with {count(r.permissionCount, "permission")}
+        </p>
+      ))}
       {grants.map(({ accessBinding, resource: on }, i) => {
         const { type, id } = accessBinding!.subject!;
         return (
@@ -102,6 +112,11 @@ function Answer({ subject, permission, grants }: { subject: Subject; permission:
             <Step label="has the role">
               <RoleButton id={accessBinding!.roleId} />
             </Step>
+            {accessBinding!.expiresAt && (
+              <Step label="until">
+                <Time value={accessBinding!.expiresAt} />
+              </Step>
+            )}
             <Step label={`on the ${nounOf(on!.kind)}`}>
               <ResourceLink to={path.find((r) => isSame(r, on!)) ?? on!} tab="access" />
             </Step>

@@ -1,0 +1,82 @@
+package iamcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/internal/decisionlog"
+	"github.com/pemba-authz/pemba/internal/failover"
+	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+)
+
+// denialText says that no access binding grants a permission, and names the roles that would.
+func denialText(roles []*iamv1.SuggestedRole) string {
+	if len(roles) == 0 {
+		return "no access binding grants it"
+	}
+	lines := []string{"no access binding grants it; the smallest roles that would:"}
+	for _, r := range roles {
+		role := r.GetRoleId()
+		if r.GetRoleName() != "" {
+			role += " (" + r.GetRoleName() + ")"
+		}
+		lines = append(lines, fmt.Sprintf("  %s on %s; permissions: %d", role, resourceText(r.GetResource()), r.GetPermissionCount()))
+	}
+	return strings.Join(lines, "\n")
+}
+
+// runWhyLine implements "pemba iam why --line". It explains a recorded decision at its revision and time.
+func runWhyLine(ctx context.Context, stdio *cli.IO, s *cli.Servers, text string) error {
+	line, err := cli.ReadDecisionLine(ctx, stdio, text)
+	if err != nil {
+		return fmt.Errorf("--line: %w", err)
+	}
+	request, err := whyRequestOf(&line)
+	if err != nil {
+		return fmt.Errorf("--line: %w", err)
+	}
+	reply, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.Why, request)
+	if failover.Reason(err) == apierr.TokenTooOld {
+		return &cli.HintError{
+			Err: fmt.Errorf("the decision of %s is beyond the history retention (--history-retention), so it cannot be explained", line.Time.Format(time.RFC3339)),
+			Hint: fmt.Sprintf("ask about the present instead: pemba iam why %s %s %s",
+				cli.ShellWord(strings.Join(line.Path, ",")), cli.ShellWord(line.Permission), cli.ShellWord(subjectText(request.GetSubject()))),
+		}
+	}
+	if err != nil {
+		return err
+	}
+	if reply.GetAllowed() != (line.Decision == "allowed") {
+		fmt.Fprintf(stdio.Err, "pemba: warning: the recorded decision is %s, so the access bindings do not explain it; "+
+			"the scopes of an API key or a revoked login can also deny a request\n", cli.OneLine(line.Decision))
+	}
+	return printWhy(stdio, reply)
+}
+
+// whyRequestOf converts a line of a decision log to the request that explains it.
+func whyRequestOf(line *decisionlog.Line) (*iamv1.WhyRequest, error) {
+	switch {
+	case line.Kind != decisionlog.KindIAM:
+		return nil, errors.New(`this is not a question to the IAM; use "pemba why --line"`)
+	case line.Error != "":
+		return nil, fmt.Errorf("the request failed with %s before anything was decided", cli.OneLine(line.Error))
+	case line.Token == "" || line.Time.IsZero():
+		return nil, errors.New(`the line needs the fields "token" and "time"`)
+	}
+	var path []*iamv1.Resource
+	for _, text := range line.Path {
+		kind, id, _ := strings.Cut(text, "/")
+		path = append(path, &iamv1.Resource{Kind: kind, Id: id})
+	}
+	return &iamv1.WhyRequest{
+		Subject: &iamv1.Subject{Type: line.Subject.Type, Id: line.Subject.ID}, Permission: line.Permission, Resource: path[0],
+		Decision: &iamv1.PastDecision{Token: line.Token, Time: timestamppb.New(line.Time), Ancestors: path[1:]},
+	}, nil
+}

@@ -1,0 +1,171 @@
+package iam
+
+import (
+	"cmp"
+	"context"
+	"iter"
+	"slices"
+	"strings"
+)
+
+// AllowedQuery selects the resources of a kind on which a subject has a permission.
+type AllowedQuery struct {
+	Subject Subject
+	// Permission may also name a role.
+	Permission string
+	Kind       string
+	// Within limits the list to this resource and its descendants.
+	Within Resource
+}
+
+// maxSearchedGrants limits the bindings of a subject and its groups that one page of AllowedResources reads.
+// Other organizations can create any number of them, for example for the public groups.
+const maxSearchedGrants = 5000
+
+// AllowedResources lists the stored resources that q selects, in no particular order. Callers may ask about
+// themselves. To ask about another subject, they need permission to list the bindings of resources of
+// that kind on q.Within.
+//
+// The candidates come from the view of the first page, and each is then checked at the current view. So a
+// later page does not show a resource to which access has been revoked.
+func (s *Service) AllowedResources(ctx context.Context, call *Call, q AllowedQuery, p Page) ([]Resource, string, error) {
+	if err := q.Subject.check("subject"); err != nil {
+		return nil, "", err
+	}
+	l, err := s.list(ctx, call, p, strings.Join([]string{"allowed", q.Subject.String(), q.Permission, q.Kind, q.Within.String()}, " "))
+	if err != nil {
+		return nil, "", err
+	}
+	if err := l.authorizeAllowedQuery(ctx, &q); err != nil {
+		return nil, "", err
+	}
+	m, err := s.memberships(l.current, q.Subject)
+	if err != nil {
+		return nil, "", err
+	}
+	identities := m.subjects()
+	var page []Resource
+	position := -1
+	for r, err := range l.candidates(ctx, &q) {
+		if err != nil {
+			return nil, "", err
+		}
+		position++
+		if position < l.offset {
+			continue
+		}
+		isAllowed, err := holds(ctx, l.current, identities, q.Permission, r)
+		if err != nil {
+			return nil, "", err
+		}
+		if !isAllowed {
+			continue
+		}
+		// The resource may have been moved since the first page.
+		path, err := pathOf(l.current, r)
+		if err != nil {
+			return nil, "", err
+		}
+		if !slices.Contains(path, q.Within) {
+			continue
+		}
+		if len(page) == l.size {
+			return page, l.pageToken(position), nil
+		}
+		page = append(page, r)
+	}
+	return page, "", nil
+}
+
+// authorizeAllowedQuery returns an error unless q is valid and the caller may ask it. The permission that it
+// requires is inherited by every resource in the list, so the list reveals nothing that Why would not.
+func (l *listing) authorizeAllowedQuery(ctx context.Context, q *AllowedQuery) error {
+	known, err := l.s.catalogueAt(l.current)
+	if err != nil {
+		return err
+	}
+	kind, ok := known.Kind(q.Kind)
+	if !ok {
+		return invalid("kind", q.Kind, "unknown resource kind", "\"pemba iam kinds\" lists all kinds")
+	}
+	if _, err := l.s.schemaName(l.current, q.Permission); err != nil {
+		return err
+	}
+	if q.Subject != l.caller.Subject {
+		return l.requirePermission(ctx, kind.Permissions+".listAccessBindings", q.Within)
+	}
+	if !resourceExists(l.current, q.Within) {
+		return notFound(q.Within)
+	}
+	return l.caller.requireNotRevokedOn(l.current, q.Within)
+}
+
+// candidates yields resources of the kind q.Kind, including all that q selects, or an error as its last element.
+// The order is the same for all pages.
+func (l *listing) candidates(ctx context.Context, q *AllowedQuery) iter.Seq2[Resource, error] {
+	// A resource of the IAM itself is never below a registered resource, or below one of the same kind.
+	canContainKind := func(r Resource) bool {
+		return !slices.Contains(builtInKinds, q.Kind) || r.Kind != q.Kind && slices.Contains(builtInKinds, r.Kind)
+	}
+	return func(yield func(Resource, error) bool) {
+		roots, err := l.grantedRoots(ctx, q)
+		if err != nil {
+			yield(Resource{}, err)
+			return
+		}
+		for _, root := range roots {
+			for r, err := range subtree(ctx, l.view, root, canContainKind) {
+				if err == nil && r.Kind != q.Kind {
+					continue
+				}
+				if !yield(r, err) || err != nil {
+					return
+				}
+			}
+		}
+	}
+}
+
+// grantedRoots returns sorted resources whose subtrees do not overlap and contain all that q selects. They are
+// the highest resources with a binding that grants the permission. If the subject has more than
+// maxSearchedGrants bindings, the only root is q.Within.
+func (l *listing) grantedRoots(ctx context.Context, q *AllowedQuery) ([]Resource, error) {
+	m, err := l.s.memberships(l.view, q.Subject)
+	if err != nil {
+		return nil, err
+	}
+	isInherited, err := holds(ctx, l.view, m.subjects(), q.Permission, q.Within)
+	if err != nil || isInherited {
+		return []Resource{q.Within}, err
+	}
+	granted := map[Resource]bool{}
+	searched := 0
+	for g, err := range m.grants(ctx, l.view) {
+		if err != nil {
+			return nil, err
+		}
+		searched++
+		if searched > maxSearchedGrants {
+			return []Resource{q.Within}, nil
+		}
+		grantsPermission, err := l.s.roleGrants(l.view, g.RoleID, q.Permission)
+		if err != nil {
+			return nil, err
+		}
+		if grantsPermission {
+			granted[g.Resource] = true
+		}
+	}
+	var roots []Resource
+	for r := range granted {
+		path, err := pathOf(l.view, r)
+		if err != nil {
+			return nil, err
+		}
+		if slices.Contains(path, q.Within) && !slices.ContainsFunc(path[1:], func(above Resource) bool { return granted[above] }) {
+			roots = append(roots, r)
+		}
+	}
+	slices.SortFunc(roots, func(a, b Resource) int { return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.ID, b.ID)) })
+	return roots, nil
+}
