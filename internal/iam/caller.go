@@ -133,7 +133,7 @@ func (s *Service) callerOfClaims(v *authz.ReservedView, key callerKey, claims *c
 		return nil, err
 	}
 	if c.Subject.Type != UserAccount {
-		path, _, err := homeOf(v, c.Subject, "")
+		path, err := homeOf(v, c.Subject, "")
 		if err != nil {
 			return nil, err
 		}

@@ -34,6 +34,8 @@ type change struct {
 	requiredTuples map[tuple.Key]bool
 	// organizations holds the IDs of the organizations that the change's event concerns. See commit.
 	organizations []string
+	// sharedUser is the user account whose sign-in or token the change stores, if organizations share it. See payers.
+	sharedUser Subject
 	// operationBytes is the approximate stored size of op.
 	operationBytes int64
 	// reportedUsers is the number of users in op that the audit events of earlier batches of

@@ -113,14 +113,18 @@ func checkEventTime(field string, t time.Time) error {
 	return invalid(field, t.Format(time.RFC3339), "the time is out of range", "use a time between 1970 and 2261, or none")
 }
 
-// prepareEventReader sets r.firstOrganization. If the query names an existing resource, it also checks
-// that the caller may list that resource's events.
+// prepareEventReader sets r.firstOrganization and r.isOperator. If the query names an existing resource, it also
+// checks that the caller may list that resource's events.
 func (s *Service) prepareEventReader(r *eventReader) error {
 	first, err := firstOrganization(r.view)
 	if err != nil {
 		return err
 	}
 	r.firstOrganization = first
+	r.isOperator, err = r.caller.allows(r.ctx, r.view, OrganizationOwner, first)
+	if err != nil {
+		return err
+	}
 	if r.resource == (Resource{}) || !resourceExists(r.view, r.resource) {
 		return nil
 	}
@@ -136,6 +140,8 @@ type eventReader struct {
 	resource Resource
 	// firstOrganization is the organization to which events without a path belong.
 	firstOrganization Resource
+	// isOperator is true if the caller may see personal events.
+	isOperator bool
 
 	subjectID string
 
@@ -174,7 +180,7 @@ func (r *eventReader) selects(record *audit.Record) bool {
 	return ok
 }
 
-// eventIn decodes the event of a record, or returns nil if there is none. It gives every event
+// eventIn decodes the event of a record, or returns nil if there is none or it is hidden. It gives every event
 // a path. An event that several organizations share gets the path of one of them, as chosen by
 // narrowToOrganization. Any other event without a path is assigned to the first organization.
 func (r *eventReader) eventIn(record *audit.Record) (*Event, error) {
@@ -184,6 +190,9 @@ func (r *eventReader) eventIn(record *audit.Record) (*Event, error) {
 	var e Event
 	if err := json.Unmarshal(record.Event, &e); err != nil {
 		return nil, internalError("read the event "+record.ID, err)
+	}
+	if e.Personal && !r.isOperator {
+		return nil, nil
 	}
 	if len(e.Organizations) > 0 {
 		return r.narrowToOrganization(&e)

@@ -278,9 +278,9 @@ func TestEvents_OfAnotherOrganizationAreHidden(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := typesOf(s.events(there, Resource{})); !slices.Equal(got, []string{
-		"resourcemanager.CreateFolder", "organizationmanager.CreateMembership", "iam.RevokeIamToken",
+		"resourcemanager.CreateFolder", "organizationmanager.CreateMembership",
 	}) {
-		t.Errorf("the other organization sees %q, want only its own three events", got)
+		t.Errorf("the other organization sees %q, want only its own two events", got)
 	}
 	check := func(when string) {
 		t.Helper()

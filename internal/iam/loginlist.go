@@ -11,7 +11,8 @@ import (
 
 // Logins lists the logins of a user, oldest first. An empty userID means the caller. To list the
 // logins of another user, the caller needs the permission iam.refreshTokens.list on one of that
-// user's organizations, and sees only the logins that are valid there. Operators see all logins.
+// user's organizations, and sees only the logins that began while the user belonged to no other, and that are
+// valid there. Operators see all logins. Only they and the user see when a user account's login was last used.
 func (s *Service) Logins(ctx context.Context, call *Call, userID string, p Page) ([]*Login, string, error) {
 	l, err := s.list(ctx, call, p, "logins "+userID)
 	if err != nil {
@@ -37,7 +38,13 @@ func (s *Service) Logins(ctx context.Context, call *Call, userID string, p Page)
 	if err != nil {
 		return nil, "", err
 	}
-	all = slices.DeleteFunc(all, scope.excludes)
+	all = slices.DeleteFunc(all, func(login *Login) bool { return !scope.shows(login) })
+	for _, login := range all {
+		if !scope.everywhere && login.FederationID == "" {
+			// The user may have joined another organization since the sign-in, and used the login there.
+			login.LastUsedAt = 0
+		}
+	}
 	from, to, next := l.pageBounds(len(all))
 	return all[from:to], next, nil
 }
@@ -55,7 +62,7 @@ type LoginFilter struct {
 }
 
 // RevokeLogins ends the selected logins, which invalidates their refresh tokens and IAM tokens.
-// The operation lists their IDs.
+// The operation lists the IDs of those that its readers may know of.
 //
 // If the caller is the user, an operator or the holder of the refresh token, the logins end
 // everywhere. Otherwise they end only in the user's organizations on which the caller has the
@@ -84,20 +91,35 @@ func (s *Service) RevokeLogins(ctx context.Context, call *Call, f LoginFilter) (
 			return noLogin()
 		}
 
-		// Record the operation in those organizations, and end the logins.
-		if len(scope.organizations) == 1 {
-			c.op.Resource = Resource{OrganizationKind, scope.organizations[0]}
-		} else {
-			c.op.Organizations = scope.organizations
-		}
-		c.write.Revokes = true
 		c.op.SubjectIDs = []string{userID}
+		c.describeRevocation(&u, selected, scope, f.ID != "")
+		c.write.Revokes = true
 		for _, l := range selected {
 			c.revokeLogin(l, &u, scope)
-			c.op.LoginIDs = append(c.op.LoginIDs, l.ID)
 		}
 		return nil
 	})
+}
+
+// describeRevocation decides which organizations see the operation that revokes logins of u, and which of the logins it
+// lists. The flag isByID says that the caller has named the only login by its ID.
+func (c *change) describeRevocation(u *User, logins []*Login, scope loginScope, isByID bool) {
+	only := u.onlyOrganization()
+	concernsOthers := only == "" || slices.ContainsFunc(logins, func(l *Login) bool { return l.OrganizationID != only })
+	switch {
+	case scope.everywhere && concernsOthers:
+		c.op.Personal = true
+	case len(scope.organizations) == 1:
+		c.op.Resource = Resource{OrganizationKind, scope.organizations[0]}
+	default:
+		c.op.Organizations = scope.organizations
+	}
+	for _, l := range logins {
+		// Otherwise an organization could find out when a user signs in, by revoking the user's logins again and again.
+		if scope.everywhere || isByID || slices.Equal(scope.organizations, []string{l.OrganizationID}) {
+			c.op.LoginIDs = append(c.op.LoginIDs, l.ID)
+		}
+	}
 }
 
 func noLogin() *Error {

@@ -3,6 +3,7 @@ package iam
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -80,8 +81,13 @@ func (w *twoCompanies) seenByA(ann Subject) string {
 	}
 	seen := []any{u, must(w.UserByLogin(ctx, owner, "ann"))(w.t), users, bindings}
 	for _, l := range logins {
-		seen = append(seen, l.ID, l.ExpiresAt)
+		seen = append(seen, l.ID, l.ExpiresAt, l.LastUsedAt)
 	}
+	operations, _, err := w.Operations(ctx, owner, Resource{OrganizationKind, w.a.OrganizationID}, Page{})
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	seen = append(seen, operations)
 	for _, e := range w.events(owner, Resource{}) {
 		seen = append(seen, e.Event)
 	}
@@ -113,11 +119,7 @@ func TestTwoOrganizations_OneChangesNothingInTheOther(t *testing.T) {
 			func(string) { add(); leave(); add() },
 			func(string) { w.done(w.DeleteOrganization(ctx, w.owner, b.OrganizationID, w.clock.Load())) },
 		} {
-			events := len(w.events(w.a.owner, Resource{OrganizationKind, w.a.OrganizationID}))
 			session := w.signIn("ann")
-			if after := w.events(w.a.owner, Resource{OrganizationKind, w.a.OrganizationID}); len(after) != events+1 || after[events].Kind != loginEvent {
-				t.Fatalf("%d: the employer does not see the sign-in", i)
-			}
 			before, login := w.seenByA(ann), loginOf(session.RefreshToken)
 			attack(login)
 			if diff := cmp.Diff(before, w.seenByA(ann)); diff != "" || !strings.Contains(before, "ann@employer.test") {
@@ -189,6 +191,97 @@ func TestRevokeLogins_InOneOrganization(t *testing.T) {
 	if !w.hasEnded(session) {
 		t.Error("an operator cannot revoke")
 	}
-	must(w.Operation(ctx, w.a.owner, op.ID))(t)
+	must(w.Operation(ctx, w.owner, op.ID))(t)
 	w.seenByA(ann)
+}
+
+// Whichever organization has added the user first, the other learns nothing about what she does elsewhere.
+func TestSharedUser_IsSeenOnlyInEachOrganization(t *testing.T) {
+	for _, aIsFirst := range []bool{false, true} {
+		w := newTwoCompanies(t)
+		ctx := t.Context()
+		companies := []company{w.b, w.a}
+		if aIsFirst {
+			slices.Reverse(companies)
+		}
+		ann := w.hire(companies[0], "")
+		early := w.signIn("ann")
+		w.hire(companies[1], "")
+		logins, _, err := w.Logins(ctx, w.a.owner, ann.ID, Page{})
+		if err != nil || (len(logins) == 1) != aIsFirst {
+			t.Errorf("a is first: %v; it sees the earlier logins %v, %v", aIsFirst, logins, err)
+		}
+		auditor := w.as(w.newAccount("auditor", w.folder()))
+		w.give("admin", must(w.whoIs(auditor.Token))(t), w.organization())
+		memory := func() int64 { return w.tenant.OwnerSize(Resource{OrganizationKind, w.a.OrganizationID}.String()) }
+		// Make company a the smallest, which would pay for what she does.
+		for i := range 5 {
+			w.done(w.CreateFolder(ctx, w.b.owner, w.b.CloudID, About{Name: fmt.Sprint("f", i)}))
+		}
+		before, memoryBefore, firstBefore := w.seenByA(ann), memory(), len(w.events(auditor, Resource{}))
+
+		session := w.signIn("ann")
+		call := &Call{Token: session.Token}
+		must(w.refresh(early.RefreshToken))(t)
+		w.writeLastUses(ctx)
+		w.done(w.CreateAccount(ctx, call, w.b.FolderID, About{Name: "robot"}, 0))
+		if _, _, err := w.RevokeToken(ctx, &Call{}, early.Token); err != nil {
+			t.Fatal(err)
+		}
+		if got := memory(); got != memoryBefore {
+			t.Errorf("the memory of the organization is %d, want %d", got, memoryBefore)
+		}
+		var hidden []*Operation
+		for _, by := range []*Call{call, w.owner} {
+			hidden = append(hidden, w.done(w.RevokeLogins(ctx, by, LoginFilter{ID: loginOf(w.signIn("ann").RefreshToken)})))
+		}
+		if diff := cmp.Diff(before, w.seenByA(ann)); diff != "" {
+			t.Errorf("a is first: %v; %s", aIsFirst, diff)
+		}
+		for _, op := range hidden {
+			_, err := w.Operation(ctx, w.a.owner, op.ID)
+			w.refuses("OPERATION_NOT_FOUND", err)
+		}
+		if got := len(w.events(auditor, Resource{})); got != firstBefore {
+			t.Errorf("an admin of the first organization sees %d events, want %d", got, firstBefore)
+		}
+		isSignIn := func(e *RecordedEvent) bool {
+			return e.Kind == loginEvent && slices.Contains(e.Logins, loginOf(session.RefreshToken))
+		}
+		if !slices.ContainsFunc(w.events(w.owner, Resource{}), isSignIn) {
+			t.Error("operators do not see the sign-in")
+		}
+
+		// A refusal that names no resource is hers alone, too.
+		refusal := &Event{Subject: ann}
+		if err := refusal.locateRefusal(w.now(), call, loginEnded()); err != nil || !refusal.Personal || len(refusal.Path) > 0 {
+			t.Errorf("got the refusal %+v, %v; want a personal one", refusal, err)
+		}
+
+		// The organization can end her logins without learning of them.
+		op := w.done(w.RevokeLogins(ctx, w.a.owner, LoginFilter{UserID: ann.ID}))
+		if slices.Contains(op.LoginIDs, loginOf(session.RefreshToken)) || w.works(session.Token, w.a) || !w.works(session.Token, w.b) {
+			t.Errorf("the revocation lists %v; want it to end her login in one organization without naming it", op.LoginIDs)
+		}
+	}
+}
+
+func TestUser_OfOneOrganizationIsSeenThere(t *testing.T) {
+	w := newTwoCompanies(t)
+	ctx := t.Context()
+	ann := w.hire(w.a, "")
+	session := w.signIn("ann")
+	logins, _, err := w.Logins(ctx, w.a.owner, ann.ID, Page{})
+	if err != nil || len(logins) != 1 {
+		t.Errorf("got the logins %v, %v; want one", logins, err)
+	}
+	w.done(w.RevokeLogins(ctx, &Call{Token: session.Token}, LoginFilter{}))
+	events := w.events(w.a.owner, Resource{})
+	var got []string
+	for _, e := range events[len(events)-2:] {
+		got = append(got, e.Kind)
+	}
+	if diff := cmp.Diff([]string{loginEvent, "RevokeRefreshToken"}, got); diff != "" {
+		t.Error(diff)
+	}
 }

@@ -61,17 +61,26 @@ func (c *change) commitAs(by authz.Caller, payer Resource) (token string, err er
 // one that its event concerns, or else that of its caller. A user account may belong to several. The first
 // one with room pays, because any organization can add any user account, and must not be able to block
 // the account by being full.
+//
+// The sign-ins of such an account are charged to the first organization before any other, whose usage of memory would
+// show when they happen.
 func (c *change) payers() ([]string, error) {
 	ids := c.organizations
-	if len(ids) == 0 && c.caller.Subject != (Subject{}) {
-		path, shared, err := homeOf(c.view, c.caller.Subject, "")
+	who := cmp.Or(c.sharedUser, c.caller.Subject)
+	if len(ids) == 0 && who != (Subject{}) {
+		var err error
+		ids, err = organizationsOfSubject(c.view, who)
 		if err != nil {
 			return nil, err
 		}
-		ids = organizationsOf(path, shared)
 	}
 	sizeOf := func(id string) int64 { return c.s.tenant.OwnerSize(Resource{OrganizationKind, id}.String()) }
-	return slices.SortedFunc(slices.Values(ids), func(a, b string) int { return cmp.Compare(sizeOf(a), sizeOf(b)) }), nil
+	ids = slices.SortedFunc(slices.Values(ids), func(a, b string) int { return cmp.Compare(sizeOf(a), sizeOf(b)) })
+	if c.sharedUser == (Subject{}) {
+		return ids, nil
+	}
+	first, err := firstOrganization(c.view)
+	return append([]string{first.ID}, ids...), err
 }
 
 // organizationsOf returns the ID of the organization at the end of path or, if there is none, shared.

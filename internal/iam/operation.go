@@ -38,6 +38,8 @@ type Operation struct {
 	// Organizations is set instead of Resource if the change concerns several organizations,
 	// which must not learn about each other.
 	Organizations []string `json:"organizations,omitempty"`
+	// Personal is set instead of Resource if no organization may learn about the change. See Event.Personal.
+	Personal bool `json:"personal,omitempty"`
 
 	// Above lists the ancestors of the resource that the operation deletes, nearest first. They
 	// are stored here because the hierarchy no longer shows them after the deletion.
@@ -196,6 +198,8 @@ func (s *Service) authorizeGetOperation(ctx context.Context, v *authz.ReservedVi
 	switch {
 	case op.CreatedBy == caller.Subject.ID:
 		return caller.requireNotRevokedOn(v, op.scope(v))
+	case op.Personal:
+		return noOperation(op.ID)
 	case len(op.Organizations) == 0:
 		return s.authorizeListOperations(ctx, v, caller, op)
 	}

@@ -72,7 +72,8 @@ func (e *Event) locateRefusal(v *authz.ReservedView, call *Call, refused *Error)
 		}
 	}
 	if e.Subject != (Subject{}) {
-		e.Path, e.Organizations, err = homeOf(v, e.Subject, "")
+		e.Path, err = homeOf(v, e.Subject, "")
+		e.Personal = len(e.Path) == 0
 	}
 	return err
 }

@@ -42,6 +42,14 @@ func (u *User) Subject() Subject { return Subject{u.Type, u.ID} }
 // Name returns the user's login as it was given.
 func (u *User) Name() string { return cmp.Or(u.GivenLogin, u.Login) }
 
+// onlyOrganization returns the ID of the user's organization, or "" if the user belongs to several.
+func (u *User) onlyOrganization() string {
+	if len(u.Organizations) != 1 {
+		return ""
+	}
+	return u.Organizations[0]
+}
+
 // setLogin sets the login of a user of a federation.
 func (u *User) setLogin(f *Federation, name string) {
 	u.Login = f.nameID(name)
@@ -265,10 +273,7 @@ func (c *Caller) emailOf(v *authz.ReservedView, u *User) (string, error) {
 	if u.Type == FederatedUser {
 		return u.Email, nil
 	}
-	path, callerOrganizations, err := homeOf(v, c.Subject, "")
-	if len(path) > 0 {
-		callerOrganizations = []string{path[len(path)-1].ID}
-	}
+	callerOrganizations, err := organizationsOfSubject(v, c.Subject)
 	var emails []string
 	for _, id := range callerOrganizations {
 		if slices.Contains(u.Organizations, id) {
