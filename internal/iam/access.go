@@ -262,7 +262,7 @@ func (l *listing) visibleGrants(ctx context.Context, m membership, who Subject) 
 		}
 	}
 	canList := map[string]bool{}
-	return l.sortedGrants(ctx, m, func(organization string) (ok bool, err error) {
+	return l.sortedGrants(ctx, m.grants(ctx, l.view), func(organization string) (ok bool, err error) {
 		if slices.Contains(l.caller.revokedIn, organization) {
 			return false, nil
 		}
@@ -286,18 +286,11 @@ type grant struct {
 	organization string
 }
 
-// grants yields all bindings of m's subjects, or an error as its last element. Those of the public groups come last,
-// because any organization can create any number of them.
+// grants yields all bindings of m's subjects, or an error as its last element. If m has a public group, that includes
+// bindings of all organizations.
 func (m membership) grants(ctx context.Context, v *authz.ReservedView) iter.Seq2[grant, error] {
-	isPublic := func(who tuple.Subject) bool { return who == allUsers || who == authenticated }
-	subjects := slices.DeleteFunc(m.subjects(), isPublic)
-	for who := range m {
-		if isPublic(who) {
-			subjects = append(subjects, who)
-		}
-	}
 	return func(yield func(grant, error) bool) {
-		for _, who := range subjects {
+		for who := range m {
 			for t := range v.Tuples(tuple.Filter{Type: resourceType, SubjectType: who.Type, SubjectID: who.ID, SubjectRelation: relationFilter(who)}) {
 				if err := authz.Yield(ctx); err != nil {
 					yield(grant{}, err)
@@ -316,14 +309,55 @@ func (m membership) grants(ctx context.Context, v *authz.ReservedView) iter.Seq2
 	}
 }
 
-// sortedGrants returns the bindings of m's subjects in the organizations that selects accepts, ordered by resource.
+// maxScannedPublic is the highest number of the public bindings of all organizations that grantsCovering reads.
+const maxScannedPublic = 1000
+
+// grantsCovering yields the bindings of m's subjects in one organization, and possibly others, or an error as its last element.
+// If the cluster has many public bindings, it visits the organization's resources instead of reading them all.
+func (m membership) grantsCovering(ctx context.Context, v *authz.ReservedView, organization Resource) iter.Seq2[grant, error] {
+	if !hasManyPublicBindings(v) {
+		return m.grants(ctx, v)
+	}
+	return func(yield func(grant, error) bool) {
+		for pending := []Resource{organization}; len(pending) > 0; {
+			r := pending[len(pending)-1]
+			pending = pending[:len(pending)-1]
+			for _, t := range m.bindingsOn(v, r) {
+				if !yield(grant{bindingOf(t), organization.ID}, nil) {
+					return
+				}
+			}
+			below := tuple.Filter{Type: resourceType, Relation: parentRelation, SubjectType: resourceType, SubjectID: r.String()}
+			err := scan(ctx, v, below, func(t tuple.Tuple) { pending = append(pending, resourceOf(t.Object.ID)) })
+			if err := cmp.Or(err, authz.Yield(ctx)); err != nil {
+				yield(grant{}, err)
+				return
+			}
+		}
+	}
+}
+
+func hasManyPublicBindings(v *authz.ReservedView) bool {
+	n := 0
+	for _, id := range []string{AllUsers, AllAuthenticatedUsers} {
+		for range withExpired(v).Tuples(grantedTo(Subject{System, id})) {
+			n++
+			if n > maxScannedPublic {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// sortedGrants returns the grants in the organizations that selects accepts, ordered by resource.
 // They count against the memory for large questions, because they can take more than they do in the store.
-func (l *listing) sortedGrants(ctx context.Context, m membership, selects func(organization string) (bool, error)) ([]BindingAt, error) {
+func (l *listing) sortedGrants(ctx context.Context, grants iter.Seq2[grant, error], selects func(organization string) (bool, error)) ([]BindingAt, error) {
 	const bindingBytes, bindingsPerRaise = 256, 1024
 	lease := l.s.tenant.Scheduler().Memory.Lease(work.Of(ctx).Owner())
 	defer lease.Release()
 	var out []BindingAt
-	for g, err := range m.grants(ctx, l.view) {
+	for g, err := range grants {
 		if err != nil {
 			return nil, err
 		}
@@ -375,7 +409,8 @@ func (s *Service) SubjectBindings(ctx context.Context, call *Call, subjectID, or
 	if err != nil {
 		return nil, "", err
 	}
-	all, err := l.sortedGrants(ctx, m, func(organization string) (bool, error) { return organization == organizationID, nil })
+	grants := m.grantsCovering(ctx, l.view, Resource{OrganizationKind, organizationID})
+	all, err := l.sortedGrants(ctx, grants, func(organization string) (bool, error) { return organization == organizationID, nil })
 	if err != nil {
 		return nil, "", err
 	}

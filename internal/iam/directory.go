@@ -167,7 +167,15 @@ func (s *Service) SearchSubjects(ctx context.Context, call *Call, organization, 
 // authorizeSubjectSearch returns an error unless the caller may grant roles on at least one
 // resource in an organization. The error does not reveal whether the organization exists.
 func (s *Service) authorizeSubjectSearch(ctx context.Context, v *authz.ReservedView, caller *Caller, organization string) error {
-	for g, err := range membershipOf(v, caller.identities()).grants(ctx, v) {
+	const manage = "organization-manager.organizations.updateAccessBindings"
+	if ok, err := caller.allows(ctx, v, manage, Resource{OrganizationKind, organization}); err != nil || ok {
+		return err
+	}
+	// Public bindings below the organization do not count, because finding them means reading those of all organizations.
+	m := membershipOf(v, caller.identities())
+	delete(m, allUsers)
+	delete(m, authenticated)
+	for g, err := range m.grants(ctx, v) {
 		if err != nil {
 			return err
 		}
@@ -179,7 +187,7 @@ func (s *Service) authorizeSubjectSearch(ctx context.Context, v *authz.ReservedV
 			return err
 		}
 	}
-	e := denied(caller.Subject, "organization-manager.organizations.updateAccessBindings", Resource{OrganizationKind, organization})
+	e := denied(caller.Subject, manage, Resource{OrganizationKind, organization})
 	e.Fix = "only those who may grant roles on the organization or on something in it can search its subjects"
 	return e
 }

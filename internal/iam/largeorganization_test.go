@@ -3,6 +3,7 @@ package iam
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"testing"
 
@@ -136,5 +137,16 @@ func TestLargeOrganization_PublicBindingsDoNotSlowTheSearchesOfOthers(t *testing
 	})
 	if _, _, err := s.SearchSubjects(cancelAfter(t, n/10), s.owner, s.OrganizationID, "a", Page{}); err != nil {
 		t.Errorf("got %v, want success within %d pauses", err, n/10)
+	}
+	robot := s.newAccount("robot", s.folder(), "viewer")
+	_, _, err := s.SearchSubjects(cancelAfter(t, n/10), s.as(robot), s.OrganizationID, "a", Page{})
+	s.refuses("PERMISSION_DENIED", err)
+
+	public := Subject{System, AllAuthenticatedUsers}
+	s.give("auditor", public, s.cloud())
+	got, _, err := s.SubjectBindings(cancelAfter(t, n/10), s.owner, robot.ID, s.OrganizationID, Page{})
+	want := []BindingAt{{s.cloud(), Binding{RoleID: "auditor", Subject: public}}, {s.folder(), Binding{RoleID: "viewer", Subject: robot}}}
+	if err != nil || !slices.Equal(got, want) {
+		t.Errorf("got %v, %v; want %v within %d pauses", got, err, want, n/10)
 	}
 }
