@@ -629,8 +629,8 @@ const (
 	// ReasonLastOwner has the code FAILED_PRECONDITION. The change would leave a resource without
 	// an owner. Add another owner first.
 	ReasonLastOwner Reason = "LAST_OWNER"
-	// ReasonOtherFolder has the code FAILED_PRECONDITION. The service account is not in the same
-	// folder as the resource. Use a service account in that folder.
+	// ReasonOtherFolder has the code FAILED_PRECONDITION. A resource and its service account must
+	// be in the same folder. Use an account in that folder, or remove it before a move.
 	ReasonOtherFolder Reason = "OTHER_FOLDER"
 	// ReasonOtherOrganization has the code FAILED_PRECONDITION. The service account and the
 	// federation belong to different organizations. Create a federation in the organization of the
