@@ -21,8 +21,8 @@ type APIKey struct {
 	AccountID   string `json:"accountId"`
 	CreatedAt   int64  `json:"createdAt"` // Unix nanoseconds
 	Description string `json:"description,omitempty"`
-	// Scopes limit the permissions that the key can be used for. If there are none, the
-	// default scopes of the role catalogue apply.
+	// Scopes limit the permissions that the key can be used for. A request without scopes gets the
+	// default scopes of the catalogue. They are stored, so that clients see them and updates do not widen them.
 	Scopes []string `json:"scopes,omitempty"`
 	// ExpiresAt is the expiry time in Unix nanoseconds, or 0 if the key does not expire.
 	ExpiresAt int64 `json:"expiresAt,omitempty"`
@@ -68,7 +68,8 @@ func (s *Service) CreateAPIKey(ctx context.Context, call *Call, k APIKey) (creat
 		if err != nil {
 			return err
 		}
-		if err := c.checkScopes(k.Scopes); err != nil {
+		scopes, err := c.resolveScopes(k.Scopes)
+		if err != nil {
 			return err
 		}
 		if err := c.checkExpiry(k.ExpiresAt); err != nil {
@@ -76,6 +77,7 @@ func (s *Service) CreateAPIKey(ctx context.Context, call *Call, k APIKey) (creat
 		}
 		k := k
 		k.ID = id
+		k.Scopes = scopes
 		k.AccountID = a.ID
 		k.CreatedAt = c.view.Time
 		k.Masked = credential.MaskSecret(secret)
@@ -97,21 +99,29 @@ func (s *Service) CreateAPIKey(ctx context.Context, call *Call, k APIKey) (creat
 	return op.APIKey, secret, nil
 }
 
-// checkScopes refuses scopes that the catalogue does not have.
-func (c *change) checkScopes(scopes []string) error {
+// resolveScopes returns the requested scopes, or the default ones if there are none. It refuses scopes that
+// the catalogue does not have.
+func (c *change) resolveScopes(scopes []string) ([]string, error) {
+	const fix = `"pemba iam api-key scopes" lists all scopes`
 	if len(scopes) > maxScopes {
-		return invalid("scopes", "", fmt.Sprintf("there are %d scopes; the limit is %d", len(scopes), maxScopes), "use fewer")
+		return nil, invalid("scopes", "", fmt.Sprintf("there are %d scopes; the limit is %d", len(scopes), maxScopes), "use fewer")
 	}
 	known, err := c.s.catalogueAt(c.view)
 	if err != nil {
-		return err
+		return nil, err
+	}
+	if len(scopes) == 0 {
+		scopes = known.DefaultScopes()
+	}
+	if len(scopes) == 0 {
+		return nil, invalid("scopes", "", "the key needs a scope, because the minimal catalogue has no default ones", fix)
 	}
 	for i, id := range scopes {
 		if !known.HasScope(id) {
-			return invalid(fmt.Sprintf("scopes[%d]", i), id, "unknown scope", `"pemba iam api-key scopes" lists all scopes`)
+			return nil, invalid(fmt.Sprintf("scopes[%d]", i), id, "unknown scope", fix)
 		}
 	}
-	return nil
+	return scopes, nil
 }
 
 // APIKeyScopes lists the scopes that API keys can have.
@@ -174,13 +184,16 @@ func (s *Service) UpdateAPIKey(ctx context.Context, call *Call, u APIKeyUpdate) 
 			k.Description = u.Description
 		}
 		if slices.Contains(u.Fields, FieldScopes) && !slices.Equal(k.Scopes, u.Scopes) {
-			if err := c.checkScopes(u.Scopes); err != nil {
+			scopes, err := c.resolveScopes(u.Scopes)
+			if err != nil {
 				return err
 			}
-			if err := c.authorizeActAs(Subject{ServiceAccount, k.AccountID}); err != nil {
-				return err
+			if !slices.Equal(k.Scopes, scopes) {
+				if err := c.authorizeActAs(Subject{ServiceAccount, k.AccountID}); err != nil {
+					return err
+				}
 			}
-			k.Scopes = u.Scopes
+			k.Scopes = scopes
 		}
 		if slices.Contains(u.Fields, FieldExpiresAt) && k.ExpiresAt != u.ExpiresAt {
 			if err := c.checkExpiry(u.ExpiresAt); err != nil {

@@ -136,6 +136,13 @@ func TestAPIKey_EndsWithItsAccount(t *testing.T) {
 	}
 }
 
+func TestCreateAPIKey_NeedsAScopeIfThereIsNoDefault(t *testing.T) {
+	s := newMinimalIAM(t)
+	_, _, err := s.CreateAPIKey(t.Context(), s.owner, APIKey{})
+	s.refuses("INVALID_FIELD", err)
+	s.newAPIKey(s.root(), "pemba.services")
+}
+
 func TestAPIKeyScopes_AreThoseOfTheCatalogue(t *testing.T) {
 	s := newTestIAM(t)
 	var all []string

@@ -29,7 +29,7 @@ type Caller struct {
 	SessionName string
 
 	// scoped is true if the caller used an API key, which is valid only for the permissions
-	// in its scopes. If scopes is empty, the default scopes apply.
+	// in its scopes.
 	scoped bool
 	scopes []string
 

@@ -123,6 +123,16 @@ func TestListAuditEvents_NamesTheSubjectOfARevokedToken(t *testing.T) {
 	}
 }
 
+func TestListAuditEvents_NamesACallWithAnInvalidHeader(t *testing.T) {
+	w := openStage(t, false)
+	ctx := metadata.AppendToOutgoingContext(deadline(t), "authorization", "")
+	refused(t, errorOf(w.folders.Get(ctx, &resv1.GetFolderRequest{FolderId: w.FolderID})), "Unauthenticated INVALID_AUTHORIZATION")
+	all := w.auditEvents(t, w.ctx, w.organization())
+	if got, want := all[len(all)-1]["event_type"], "yandex.cloud.audit.resourcemanager.GetFolder"; got != want {
+		t.Errorf("got the event type %q, want %q", got, want)
+	}
+}
+
 func TestListAuditEvents_OfAnotherOrganizationAreRefused(t *testing.T) {
 	w := openStage(t, false)
 	there := w.neighbour(t)

@@ -30,6 +30,10 @@ func TestAPIKeys_Lifecycle(t *testing.T) {
 	if key.GetServiceAccountId() != id || key.GetDescription() != "first" || key.GetCreatedAt() == nil || !key.GetExpiresAt().AsTime().Equal(until.AsTime()) {
 		t.Errorf("made %v, want the fields of the request", key)
 	}
+	// Without a list of scopes, Terraform plans to read one again in every run.
+	if !slices.Contains(key.GetScopes(), "yc.monitoring.manage") {
+		t.Errorf("got the scopes %q, want the default ones", key.GetScopes())
+	}
 	// Secret scanners recognize API keys by this pattern.
 	if !regexp.MustCompile(`^AQVN[A-Za-z0-9_-]{35,38}$`).MatchString(made.GetSecret()) {
 		t.Errorf("secret %s, want AQVN and 35 to 38 more characters", made.GetSecret())

@@ -126,6 +126,8 @@ func (ic *interceptor) subject(ctx context.Context) (subject, group string) {
 // fullMethod has the form "/SERVICE/METHOD".
 func (ic *interceptor) serve(ctx context.Context, fullMethod string, m *method, decode func(any) error) (any, error) {
 	in := readMetadata(ctx)
+	// The method names the audit event, also of a call that is refused because of its metadata.
+	in.call.Method = fullMethod
 	answer, err := ic.answer(ctx, fullMethod, m, &in, decode)
 	headers := metadata.Pairs(requestIDHeader, in.call.RequestID)
 	if in.call.Seen != "" {
@@ -169,7 +171,6 @@ func (ic *interceptor) answer(ctx context.Context, fullMethod string, m *method,
 	if in.call.Idempotency != "" {
 		in.call.Request = digest(fullMethod, r)
 	}
-	in.call.Method = fullMethod
 	in.call.Parameters = func() []byte { return parametersOf(r, m.hasSecrets) }
 	return m.handle(ctx, &in.call, r)
 }

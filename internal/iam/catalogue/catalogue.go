@@ -24,8 +24,6 @@ type Catalogue struct {
 	ownersOnly  []string
 	scopes      []*Scope // sorted by ID
 	scopeOf     map[string]*Scope
-	// defaults holds the permissions of all default scopes.
-	defaults bits
 	// base is the classes of the schema.
 	base *base
 }

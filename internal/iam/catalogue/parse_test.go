@@ -189,7 +189,7 @@ func TestParse_RolesOfTheSameHoldersShareAClass(t *testing.T) {
 	}
 	text := c.Schema()
 	for _, want := range []string{
-		"\trelation r.a.owner" + holderTypes,
+		"\trelation r.a.owner: " + holderTypes,
 		"\tpermission c.x0 = r.a.mystery + parent->c.x0\n",
 		"\tpermission c.x3 = r.a.owner + r.a.parts.editor + r.a.viewer + parent->c.x3\n",
 		"\tpermission a.viewer = c.x3\n\tpermission a.parts.create = c.x2\n",

@@ -16,7 +16,7 @@ const (
 // A Scope is a set of permissions for which API keys can be used.
 type Scope struct {
 	ID string
-	// Default says that the scope applies to API keys that list no scopes.
+	// Default says that the scope is given to API keys that are created without scopes.
 	Default bool
 
 	permissions bits
@@ -28,15 +28,23 @@ func (c *Catalogue) Scopes() []*Scope { return c.scopes }
 // HasScope reports whether the catalogue has a scope.
 func (c *Catalogue) HasScope(id string) bool { return c.scopeOf[id] != nil }
 
-// InScope reports whether an API key with these scopes can be used for a permission. An empty list
-// stands for the default scopes. Unknown scopes allow nothing, and the ID of a role is never in scope.
+// DefaultScopes returns the IDs of the scopes that have the flag Default, sorted.
+func (c *Catalogue) DefaultScopes() []string {
+	var ids []string
+	for _, scope := range c.scopes {
+		if scope.Default {
+			ids = append(ids, scope.ID)
+		}
+	}
+	return ids
+}
+
+// InScope reports whether an API key with these scopes can be used for a permission. Unknown scopes
+// allow nothing, and the ID of a role is never in scope.
 func (c *Catalogue) InScope(scopes []string, permission string) bool {
 	i, ok := c.indexOf[permission]
 	if !ok {
 		return false
-	}
-	if len(scopes) == 0 {
-		return c.defaults.has(i)
 	}
 	return slices.ContainsFunc(scopes, func(id string) bool {
 		scope := c.scopeOf[id]
@@ -67,7 +75,6 @@ func isManaging(permission string) bool {
 func (p *parser) scopes() error {
 	c := p.cat
 	c.scopeOf = map[string]*Scope{}
-	c.defaults = newBits(len(c.permissions))
 	words := 0
 	if p.rows[scopesSection] == nil {
 		p.addScope(&Scope{ID: servicesScope, Default: true, permissions: p.allServices()})
@@ -115,9 +122,6 @@ func (p *parser) addScope(scope *Scope) {
 	}
 	p.cat.scopes = append(p.cat.scopes, scope)
 	p.cat.scopeOf[scope.ID] = scope
-	if scope.Default {
-		p.cat.defaults.addAll(scope.permissions)
-	}
 }
 
 // allServices returns the permissions of servicesScope.

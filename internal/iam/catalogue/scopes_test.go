@@ -15,7 +15,7 @@ func TestScopes_LimitWhatKeysAreFor(t *testing.T) {
 		scopes, permission string
 		want               bool
 	}{
-		{"", "a.things.get", true}, {"", "a.parts.create", false}, {"", "a.viewer", false}, {"", "none", false},
+		{"read", "a.things.get", true}, {"read", "a.parts.create", false}, {"read", "a.viewer", false}, {"read", "none", false}, {"", "a.things.get", false},
 		{"parts", "a.parts.create", true}, {"parts", "a.parts.delete", false}, {"parts", "a.things.get", false},
 		{"parts read", "a.things.get", true}, {"gone", "a.things.get", false},
 	} {
@@ -28,7 +28,6 @@ func TestScopes_LimitWhatKeysAreFor(t *testing.T) {
 	}
 }
 
-// A catalogue that an operator writes may have no scopes.
 func TestScopes_WithoutSectionAllServicesAreInScope(t *testing.T) {
 	c, err := Parse([]byte(strings.Replace(small, "[roles]\n", "iam\tkeys\tedit\tcreate\n[roles]\n", 1)))
 	if err != nil {
@@ -37,7 +36,7 @@ func TestScopes_WithoutSectionAllServicesAreInScope(t *testing.T) {
 	if len(c.Scopes()) != 1 || !c.HasScope("pemba.services") {
 		t.Errorf("%+v", c.Scopes())
 	}
-	if !c.InScope(nil, "a.parts.create") || c.InScope(nil, "iam.keys.create") || c.InScope([]string{"pemba.services"}, "iam.keys.create") {
+	if !c.InScope(c.DefaultScopes(), "a.parts.create") || c.InScope([]string{"pemba.services"}, "iam.keys.create") {
 		t.Error("wrong permissions")
 	}
 }

@@ -39,12 +39,7 @@ func newAPIKeyListCommand(env *cli.Env) *cobra.Command {
 	return cmd
 }
 
-func scopesText(k *iampb.ApiKey) string {
-	if len(k.GetScopes()) == 0 {
-		return "default"
-	}
-	return strings.Join(k.GetScopes(), ",")
-}
+func scopesText(k *iampb.ApiKey) string { return strings.Join(k.GetScopes(), ",") }
 
 // apiKeyFields returns the names and values that printFields shows for an API key.
 func apiKeyFields(k *iampb.ApiKey) []string {
