@@ -93,7 +93,14 @@ test("lists name groups, have pages, and become CSV", async ({ page, visit }) =>
   const first = await page.getByRole("cell").first().textContent();
   await page.getByRole("button", { name: "Next" }).click();
   await expect(page.getByRole("cell").first()).not.toHaveText(first!);
-  await page.getByRole("searchbox").fill("ada.adler1");
+  const search = page.getByRole("combobox", { name: "Search this list" });
+  await search.fill("ADLER19 ada");
+  await expect(page.getByRole("option")).toHaveText("ada.adler19");
+  await review(page, "access-search");
+  await page.getByRole("option").click();
+  await expect(page.getByRole("heading", { name: "1 subject" })).toBeVisible();
+  await search.fill("ada.adler1");
+  await search.blur();
   await expect(page.getByRole("heading", { name: "11 subjects" })).toBeVisible();
   const csv = (await downloaded(page, "Download CSV")).split("\r\n");
   expect([csv.length, csv[0]]).toEqual([13, "subject,decision,missing_context"]);
@@ -205,10 +212,13 @@ test("preview a schema change", async ({ page, visit, company }) => {
   await expect(page.locator(".impact")).toContainText("user:mallory on document:salaries");
   await review(page, "schema-changes");
   expect(await downloaded(page, "Download")).not.toContain("- banned");
+  const reviewedAt = new Date(Date.now() - 1000).toISOString();
   await page.getByRole("button", { name: "Review and apply" }).click();
   await expect(page.getByRole("dialog")).toContainText("2 gained");
+  await page.getByLabel("Reason").fill("Bans end");
   await page.getByRole("button", { name: "Apply", exact: true }).click();
   await expect(page.getByText("You have applied the schema.")).toBeVisible();
+  await expect.poll(() => company.run(["audit", "--tenant", "default", "--since", reviewedAt])).toContain("reason Bans end");
   expect(company.run(["check", "document:salaries", "view", "user:mallory"])).toContain("allowed");
   company.run(["schema", "write", "-", "--allow", "wider,narrower,removed"], schema);
 

@@ -26,6 +26,11 @@ test("a person signs in, deletes a tuple with a reason, and undoes that", async 
   await review(page, "search-parts");
   await page.keyboard.press("Enter");
   await expect(page.getByText("Several IDs match.")).toBeVisible();
+  // Only millions of tuples would make the server stop early.
+  const cutShort = { objects: [{ type: "user", id: "mia.rossi" }], truncated: true };
+  await page.route("**/CompleteId", (route) => route.fulfill({ json: cutShort }), { times: 1 });
+  await page.getByRole("combobox", { name: "Search for an ID" }).fill("mia");
+  await expect(page.getByText("The search was cut short")).toBeVisible();
   await page.getByRole("combobox", { name: "Search for an ID" }).fill("Mia Rossi");
   await page.keyboard.press("Enter");
   await expect(page).toHaveURL(/object\?id=user:mia.rossi$/);
@@ -90,6 +95,18 @@ test("a large entry opens completely, and is not undone in part", async ({ page,
   await press(page, "Undo");
   await expect(dialog).toContainText("pemba tuple undo");
   await review(page, "audit-undo-large");
+
+  const key = JSON.parse(await page.evaluate(() => sessionStorage["pemba-key"]));
+  const tuple = { object: { type: "team", id: "t" }, relation: "member", subject: { type: "user", id: "synced" } };
+  await page.request.post(`http://${office.addr}/pemba.v1.TupleService/Write`, {
+    headers: { Authorization: `Bearer ${key}` },
+    data: { updates: [{ operation: "OPERATION_TOUCH", tuple }], metadataJson: JSON.stringify({ job: "nightly", log: "x ".repeat(3000) }) },
+    failOnStatusCode: true,
+  });
+  await page.reload();
+  await openEntry(page, "synced");
+  await expect(dialog).toContainText('only the first 4 KiB were recorded){"job":"nightly"');
+  await review(page, "audit-metadata");
 });
 
 test("a sign-in can be refused, can expire, and ends with signing out", async ({ page, office }) => {

@@ -42,7 +42,7 @@ export function EventBadge({ kind }: { kind: Kind }) {
 export function Details({ record: r }: { record: AuditRecord }) {
   // Links lead into the current tenant, so only its records get links.
   const isHere = r.tenant === useSession().tenant;
-  const recordKeys = r.recordKeys.filter((key) => key !== "metadata" && !(key === "schema" && r.schema));
+  const recordKeys = r.recordKeys.filter((key) => key !== "metadata");
   const more = [
     r.moreDeleted && `${count(r.moreDeleted, "more tuple")} deleted`,
     r.moreWritten && `${count(r.moreWritten, "more tuple")} written`,
@@ -75,7 +75,7 @@ export function Details({ record: r }: { record: AuditRecord }) {
           <Lines>{r.schema}</Lines>
         </details>
       )}
-      {recordKeys.length > 0 && !r.written.length && (
+      {recordKeys.length > 0 && !r.written.length && !r.schema && (
         <p className="muted">
           Internal records: <Name max={160}>{recordKeys.join(" ")}</Name>
         </p>
@@ -126,6 +126,7 @@ function Entry({ entry: r, onUndo }: { entry: AuditRecord; onUndo: () => void })
   const total = r.deleted.length + r.written.length;
   const [start, end] = [index * tuplesPerPage, (index + 1) * tuplesPerPage];
   const [writtenStart, writtenEnd] = [start, end].map((n) => Math.max(n - r.deleted.length, 0));
+  const [deleted, written] = [r.deleted.slice(start, end), r.written.slice(writtenStart, writtenEnd)];
   const save = () => download(`audit-${r.id}.json`, toJsonString(AuditRecordSchema, r, { prettySpaces: 2 }) + "\n", "application/json");
   return (
     <div className="stack">
@@ -143,9 +144,13 @@ function Entry({ entry: r, onUndo }: { entry: AuditRecord; onUndo: () => void })
         }}
       />
       {r.contextsOmitted && <Alert tone="warn">The caveat contexts of the deleted tuples were too large to record.</Alert>}
-      <div className="well">
-        <Details record={{ ...r, deleted: r.deleted.slice(start, end), written: r.written.slice(writtenStart, writtenEnd) }} />
-      </div>
+      <Details record={{ ...r, deleted, written }} />
+      {total > 0 && (
+        <details>
+          <summary>As text, with whole IDs and contexts</summary>
+          <Lines>{[...deleted.map((t) => "- " + tupleText(t)), ...written.map((t) => "+ " + tupleText(t))].join("\n")}</Lines>
+        </details>
+      )}
       <Pager index={index} hasNext={end < total} isPending={false} go={setIndex} />
       {r.metadataJson && (
         <>

@@ -9,12 +9,12 @@ import { usePages, useRead, useSession } from "../api/session";
 import { collect, failureOf } from "../api/transport";
 import { Decision, type ListedObject, type ListedSubject } from "../gen/pemba/v1/permission_pb";
 import { Button, download } from "../ui/Button";
-import { TextField } from "../ui/fields";
 import { useDebounced } from "../ui/hooks";
 import { Card, Table } from "../ui/layout";
 import { Pager } from "../ui/Pager";
 import { Empty, ErrorAlert, Loaded } from "../ui/states";
 import { count, Name, number, sentence, visible } from "../ui/text";
+import { IdField } from "./fields";
 import { nameOf, parseParts, type Named } from "./names";
 import { DecisionBadge, Id } from "./parts";
 
@@ -69,7 +69,7 @@ export function AccessList({ listing }: { listing: Listing }) {
   const askOf = (row: Named) => href("ask", { subject: nameOf(pairOf(row).subject), permission, object: nameOf(pairOf(row).object) });
   const nothing = idPrefix ? (
     <Empty icon={SearchX} title="No ID in this list begins with this text.">
-      Case matters. Clear the search to see all.
+      To find an ID by another part or in another case, choose one of the suggestions.
     </Empty>
   ) : (
     <Empty
@@ -96,11 +96,11 @@ export function AccessList({ listing }: { listing: Listing }) {
       title={<span aria-live="polite">{(!total.error && total.data) || (listing.object ? "Subjects" : "Objects")}</span>}
       actions={
         <>
-          <TextField
-            label="Search by the beginning of the ID"
+          <IdField
+            label="Search this list"
             hideLabel
-            type="search"
-            placeholder="ID begins with…"
+            ofType={parseParts(kind).type}
+            placeholder="Search this list"
             value={search}
             onChange={setSearch}
           />

@@ -23,39 +23,43 @@ type IdProps = FieldProps & {
   subject?: boolean;
   /** Also accept a type alone. */
   partial?: boolean;
+  /** Accept the IDs of this type, which are written without it. */
+  ofType?: string;
   onChoose?: (value: string) => void;
 };
 
 /** A field for type:id. It completes types, and finds stored IDs by a part, with or without their type. */
-export function IdField({ subject, partial, ...props }: IdProps) {
+export function IdField({ subject, partial, ofType, ...props }: IdProps) {
   const { tenant, types, can } = useSession();
   const [isFocused, setFocused] = useState(false);
   const text = props.value.trim();
   const settled = useDebounced(text, 120);
+  const split = (text: string) => (ofType ? { type: ofType, query: text } : searchOf(types, text));
   const stored = useRead(
-    ["complete", settled],
-    (tenant, options) => api.tuples.completeId({ tenant, ...searchOf(types, settled), limit: 10 }, options),
+    ["complete", split(settled)],
+    (tenant, options) => api.tuples.completeId({ tenant, ...split(settled), limit: 10 }, options),
     { enabled: isFocused && settled !== "" && can("read"), placeholderData: keepPreviousData },
   );
   // The stored objects may belong to an earlier text, so match them again. Upper case is the same for all forms of a letter.
-  const { type, query } = searchOf(types, text);
+  const { type, query } = split(text);
   const words = query.toUpperCase().split(" ");
   const relation = text.includes("#") ? text.slice(text.indexOf("#")) : "";
   const found = (stored.data?.objects ?? []).flatMap((o) => {
     if (!text || (type && o.type !== type) || !words.every((word) => o.id.toUpperCase().includes(word))) return [];
+    if (ofType) return [o.id];
     const usersets = subject ? usersetsOf(types, o.type).map((kind) => nameOf({ ...parseParts(kind), id: o.id })) : [];
     return [...usersets, nameOf(o)].filter((name) => name.includes(relation));
   });
-  const options: Option[] = [
+  const others: Option[] = [
     ...(text ? [] : (recent(tenant).get() ?? []))
       .filter((name) => subject || parseObject(name))
       .map((value) => ({ value, detail: "recent" })),
     ...types.filter((t) => t.name.toLowerCase().startsWith(text.toLowerCase())).map((t) => ({ value: t.name + ":", detail: "type" })),
-    ...found.map((value) => ({ value })),
   ];
+  const options = [...(ofType ? [] : others), ...found.map((value) => ({ value }))];
   let empty = "No stored ID contains this.";
   if (!can("read")) empty = "Suggestions need the scope read.";
-  else if (!text) empty = "Enter type:id.";
+  else if (!text) empty = ofType ? "Enter a part of an ID." : "Enter type:id.";
   else if (settled !== text || stored.isFetching) empty = "Searching…";
   else if (stored.error) empty = `No suggestions: ${failureOf(stored.error).message}`;
   else if (stored.data?.truncated) empty = cutShort;
@@ -63,7 +67,7 @@ export function IdField({ subject, partial, ...props }: IdProps) {
   if (text && stored.data?.truncated) note = cutShort;
   else if (text && stored.data?.more) note = "More IDs match. Keep typing.";
   const validate = (value: string) => {
-    if (partial || (!value && !props.isRequired) || (subject ? parseSubject : parseObject)(value.trim())) return;
+    if (partial || ofType || (!value && !props.isRequired) || (subject ? parseSubject : parseObject)(value.trim())) return;
     return `Write it as type:id${subject ? " or type:id#relation" : ""}.`;
   };
   return <ComboField placeholder="type:id" {...props} {...{ options, empty, note, validate }} onFocusChange={setFocused} />;
