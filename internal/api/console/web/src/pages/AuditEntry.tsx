@@ -129,7 +129,7 @@ function Entry({ entry: r, onUndo }: { entry: AuditRecord; onUndo: () => void })
   const [deleted, written] = [r.deleted.slice(start, end), r.written.slice(writtenStart, writtenEnd)];
   const save = () => download(`audit-${r.id}.json`, toJsonString(AuditRecordSchema, r, { prettySpaces: 2 }) + "\n", "application/json");
   return (
-    <div className="stack">
+    <div className="stack audit-entry">
       <Facts
         facts={{
           Event: <EventBadge kind={r.kind} />,

@@ -93,7 +93,12 @@ export function AccessList({ listing }: { listing: Listing }) {
   );
   return (
     <Card
-      title={<span aria-live="polite">{(!total.error && total.data) || (listing.object ? "Subjects" : "Objects")}</span>}
+      title={
+        <span aria-live="polite">
+          {(!total.error && total.data) || (listing.object ? "Subjects" : "Objects")}
+          {idPrefix && ` beginning with “${visible(idPrefix)}”`}
+        </span>
+      }
       actions={
         <>
           <IdField

@@ -120,5 +120,6 @@ function notesOf({ tuple, expired, caveat, written }: Step, audit?: { since?: Ti
   }
   if (written) notes.push(`written ${utc(written.time!)}` + (written.caller && ` by ${written.caller}`));
   else if (audit) notes.push(audit.since ? `written before ${utc(audit.since)}` : "written at an unknown time");
+  if (written?.reason) notes.push(`reason: ${written.reason}`);
   return notes.join("; ");
 }
