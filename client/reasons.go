@@ -645,9 +645,6 @@ const (
 	// ReasonRoleInUse has the code FAILED_PRECONDITION. The role still has access bindings. Remove
 	// them first.
 	ReasonRoleInUse Reason = "ROLE_IN_USE"
-	// ReasonRoleTaken has the code FAILED_PRECONDITION. The new catalogue has a role with the ID of
-	// a custom role. Give the role another ID.
-	ReasonRoleTaken Reason = "ROLE_TAKEN"
 	// ReasonPermissionInUse has the code FAILED_PRECONDITION. The new declaration of a service
 	// lacks a permission that a custom role has. Keep the permission, or remove it from the role
 	// first.

@@ -635,9 +635,6 @@ const (
 	// RoleInUse has the code FAILED_PRECONDITION. The role still has access bindings. Remove them
 	// first.
 	RoleInUse Reason = "ROLE_IN_USE"
-	// RoleTaken has the code FAILED_PRECONDITION. The new catalogue has a role with the ID of a
-	// custom role. Give the role another ID.
-	RoleTaken Reason = "ROLE_TAKEN"
 	// PermissionInUse has the code FAILED_PRECONDITION. The new declaration of a service lacks a
 	// permission that a custom role has. Keep the permission, or remove it from the role first.
 	PermissionInUse Reason = "PERMISSION_IN_USE"

@@ -423,8 +423,6 @@ var sections = []Section{
 			"The declaration of the service has changed since it was read. Review that change and try again."},
 		{"ROLE_IN_USE", CodeFailedPrecondition,
 			"The role still has access bindings. Remove them first."},
-		{"ROLE_TAKEN", CodeFailedPrecondition,
-			"The new catalogue has a role with the ID of a custom role. Give the role another ID."},
 		{"PERMISSION_IN_USE", CodeFailedPrecondition,
 			"The new declaration of a service lacks a permission that a custom role has. Keep the permission, or remove it from the role first."},
 		{"FEDERATION_HAS_USERS", CodeFailedPrecondition,
