@@ -15,8 +15,8 @@ import (
 // NewSyncCommand returns "pemba sync".
 func NewSyncCommand(env *cli.Env) *cobra.Command {
 	cmd := cli.Group("sync", "Manage the syncs that copy tuples from a database")
-	cmd.AddCommand(newDiffCommand(env), newRunCommand(env), newFollowCommand(env))
-	cmd.AddCommand(newSQLCommand(env), newListCommand(env), newReleaseCommand(env), newResumeCommand(env))
+	cmd.AddCommand(newDiffCommand(env), env.AddReasonFlag(newRunCommand(env)), newFollowCommand(env))
+	cmd.AddCommand(newSQLCommand(env), newListCommand(env), env.AddReasonFlag(newReleaseCommand(env)), env.AddReasonFlag(newResumeCommand(env)))
 	return cmd
 }
 
