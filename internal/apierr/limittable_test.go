@@ -160,7 +160,7 @@ var limitSections = []struct {
 		{"changes of group members in a call", "{internal/iam.MaxMemberDeltas}", fixed, InvalidField},
 		{"questions in a call of `BulkAuthorize`", "{internal/iam.MaxActions}", fixed, InvalidField},
 		{"results on a page", "{internal/iam.DefaultPage} by default, at most {internal/iam.MaxPage}", "the field `page_size`", InvalidField},
-		{"a request to the vendor's API", "{bytes internal/api/iam.maxRequest}", fixed, TooLong},
+		{"a request to Yandex Cloud's API", "{bytes internal/api/iam.maxRequest}", fixed, TooLong},
 		{"a request to `AdminService`", "{bytes internal/api/iam.maxAdminRequest}", fixed, TooLong},
 		{"custom roles", "{internal/iam.MaxCustomRoles} in an organization", fixed, TooManyRoles},
 		{"permissions of a custom role", "{internal/iam.MaxRolePermissions}", fixed, InvalidField},

@@ -58,3 +58,12 @@ func TestText_HoldsNothingOfOneMachine(t *testing.T) {
 		}
 	})
 }
+
+func TestText_NamesYandexCloudInTheIAMsDocs(t *testing.T) {
+	vendor := regexp.MustCompile(`\bvendor\b`)
+	sources(t, func(file string) {
+		if path.Ext(file) == ".md" && strings.Contains(file, "iam") && vendor.MatchString(read(t, file)) {
+			t.Errorf(`%s: write "Yandex Cloud" instead of "the vendor"`, file)
+		}
+	})
+}

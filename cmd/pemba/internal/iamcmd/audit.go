@@ -19,7 +19,7 @@ func newAuditCommand(env *cli.Env) *cobra.Command {
 		Use: "audit", Short: "Print who has changed what, and which calls were refused",
 		Long: `Print changes and refused calls, oldest first. You see the events of resources on which you
 have the permission audit-trails.events.list, for example with the role auditor. With
---json, the output has the format of the vendor's audit logs.`,
+--json, the output has the format of Yandex Cloud's audit logs.`,
 		Example: "  pemba iam audit --on folder/acme/shop/production --since 168h",
 		Args:    cli.ExactArgs(0),
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {

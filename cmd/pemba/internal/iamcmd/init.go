@@ -39,7 +39,7 @@ func newInitCommand(env *cli.Env) *cobra.Command {
 		Use: "init --key-file FILE", Short: "Create the first organization, cloud, folder and service account",
 		Long: `Create the first organization, cloud and folder, and a service account that owns them.
 The key of this account is created on this machine and written to a new file that only
-you can read; the server gets the public key. The vendor's tools accept this key file.
+you can read; the server gets the public key. Yandex Cloud's tools accept this key file.
 If the server requires keys, the command needs one: $PEMBA_KEY_FILE or $PEMBA_KEY.`,
 		Example: "  pemba iam init --key-file owner.json --organization acme",
 		Args:    cli.ExactArgs(0),

@@ -60,7 +60,7 @@ func newKeyCreateCommand(env *cli.Env) *cobra.Command {
 	cmd := authenticatedCommand(env, &cobra.Command{
 		Use: "create [--account ACCOUNT] --out FILE", Short: "Create a key for a service account; print its ID",
 		Long: `Create a key for a service account. It is created on this machine and written to a new
-file that only you can read; the server gets the public key. The vendor's tools accept
+file that only you can read; the server gets the public key. Yandex Cloud's tools accept
 this key file.`,
 		Example: "  pemba iam key create --account ci --out ci.json",
 		Args:    cli.ExactArgs(0),

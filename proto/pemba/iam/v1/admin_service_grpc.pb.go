@@ -70,9 +70,9 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// AdminService adds what the vendor's public API lacks. Callers authenticate with an IAM
+// AdminService adds what Yandex Cloud's public API lacks. Callers authenticate with an IAM
 // token, "authorization: Bearer TOKEN". The description of a method has the permission
-// that they need. The rest is as in the vendor's API: with an "idempotency-key", it is
+// that they need. The rest is as in Yandex Cloud's API: with an "idempotency-key", it is
 // safe to repeat a change. Reads are linearizable unless the header "pemba-consistency" is
 // "any" or "at-least TOKEN". Every response has the header "pemba-consistency-token".
 type AdminServiceClient interface {
@@ -82,7 +82,7 @@ type AdminServiceClient interface {
 	CreateOrganization(ctx context.Context, in *CreateOrganizationRequest, opts ...grpc.CallOption) (*CreateOrganizationResponse, error)
 	// DeleteOrganization deletes an organization with everything in it, and the users who
 	// belong to no other. Until the deletion starts, operators can cancel the operation with
-	// the vendor's OperationService. The first organization cannot be deleted. For operators.
+	// Yandex Cloud's OperationService. The first organization cannot be deleted. For operators.
 	DeleteOrganization(ctx context.Context, in *DeleteOrganizationRequest, opts ...grpc.CallOption) (*DeleteOrganizationResponse, error)
 	// AddUser adds a user to an organization as a subject. An identity provider keeps
 	// passwords and profiles. If the login belongs to a user account of another organization,
@@ -686,9 +686,9 @@ func (c *adminServiceClient) ListAuditEvents(ctx context.Context, in *ListAuditE
 // All implementations must embed UnimplementedAdminServiceServer
 // for forward compatibility.
 //
-// AdminService adds what the vendor's public API lacks. Callers authenticate with an IAM
+// AdminService adds what Yandex Cloud's public API lacks. Callers authenticate with an IAM
 // token, "authorization: Bearer TOKEN". The description of a method has the permission
-// that they need. The rest is as in the vendor's API: with an "idempotency-key", it is
+// that they need. The rest is as in Yandex Cloud's API: with an "idempotency-key", it is
 // safe to repeat a change. Reads are linearizable unless the header "pemba-consistency" is
 // "any" or "at-least TOKEN". Every response has the header "pemba-consistency-token".
 type AdminServiceServer interface {
@@ -698,7 +698,7 @@ type AdminServiceServer interface {
 	CreateOrganization(context.Context, *CreateOrganizationRequest) (*CreateOrganizationResponse, error)
 	// DeleteOrganization deletes an organization with everything in it, and the users who
 	// belong to no other. Until the deletion starts, operators can cancel the operation with
-	// the vendor's OperationService. The first organization cannot be deleted. For operators.
+	// Yandex Cloud's OperationService. The first organization cannot be deleted. For operators.
 	DeleteOrganization(context.Context, *DeleteOrganizationRequest) (*DeleteOrganizationResponse, error)
 	// AddUser adds a user to an organization as a subject. An identity provider keeps
 	// passwords and profiles. If the login belongs to a user account of another organization,

@@ -193,12 +193,12 @@ func (x *ListAuditEventsResponse) GetMissingMembers() []string {
 }
 
 // AuditEvent is a change or a refused call. With the field names of this file, its JSON form
-// is that of the vendor's audit logs.
+// is that of Yandex Cloud's audit logs.
 type AuditEvent struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Unique in the cluster.
 	EventId string `protobuf:"bytes,1,opt,name=event_id,json=eventId,proto3" json:"event_id,omitempty"`
-	// Service of the vendor that the event belongs to, such as "iam".
+	// Service of Yandex Cloud that the event belongs to, such as "iam".
 	EventSource string `protobuf:"bytes,2,opt,name=event_source,json=eventSource,proto3" json:"event_source,omitempty"`
 	// Such as "yandex.cloud.audit.iam.CreateServiceAccount".
 	EventType string `protobuf:"bytes,3,opt,name=event_type,json=eventType,proto3" json:"event_type,omitempty"`
@@ -462,7 +462,7 @@ type AuditTokenInfo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// ID of the token.
 	IamTokenId string `protobuf:"bytes,1,opt,name=iam_token_id,json=iamTokenId,proto3" json:"iam_token_id,omitempty"`
-	// ID of the key or refresh token that the token was created with. The vendor has no such
+	// ID of the key or refresh token that the token was created with. Yandex Cloud has no such
 	// field.
 	KeyId string `protobuf:"bytes,2,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`
 	// Who created the token, if it was not the subject itself.

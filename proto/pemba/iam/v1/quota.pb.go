@@ -26,7 +26,7 @@ type SetQuotaLimitRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The cloud or organization whose resources the quota counts. Required.
 	Resource *Resource `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
-	// ID of the quota, for example iam.serviceAccounts.count. The vendor's
+	// ID of the quota, for example iam.serviceAccounts.count. Yandex Cloud's
 	// QuotaLimitService lists them. Required.
 	QuotaId string `protobuf:"bytes,2,opt,name=quota_id,json=quotaId,proto3" json:"quota_id,omitempty"`
 	// Maximum number of resources. If it is not set, there is no limit. Nothing is deleted if there
