@@ -13,8 +13,8 @@ import (
 )
 
 // A CandidatesRequest asks for a filter with which a database can find the objects of a Type on which
-// a Subject may have a Permission. Tenant, Context, Contextual and Consistency have the same meaning as
-// in a [CheckRequest].
+// a Subject may have a Permission. Tenant, Context, Contextual, ContextualOnly and Consistency have the same
+// meaning as in a [CheckRequest].
 type CandidatesRequest struct {
 	Tenant     string
 	Type       string
@@ -22,10 +22,11 @@ type CandidatesRequest struct {
 	Subject    tuple.Subject
 	// Through lists the relations of Type that the application also stores as columns, such as
 	// "folder". Candidates are expressed through these relations where possible.
-	Through     []string
-	Context     map[string]any
-	Contextual  []tuple.Tuple
-	Consistency Consistency
+	Through        []string
+	Context        map[string]any
+	Contextual     []tuple.Tuple
+	ContextualOnly string
+	Consistency    Consistency
 	// Limit is the number of candidates above which the result is TooMany. The default is 10,000, and
 	// the maximum is 100,000.
 	Limit int
@@ -68,7 +69,7 @@ func (c *Client) ListCandidates(ctx context.Context, r CandidatesRequest) (found
 	limit := cmp.Or(min(max(r.Limit, 0), math.MaxInt32), defaultMaxCandidates)
 	request := &pb.ListObjectsRequest{
 		Tenant: c.tenant(r.Tenant), Type: r.Type, Permission: r.Permission, Subject: subjectMessage(r.Subject), Through: r.Through,
-		ContextJson: contextJSON, ContextualTuples: tupleMessages(r.Contextual), Limit: uint32(limit),
+		ContextJson: contextJSON, ContextualTuples: tupleMessages(r.Contextual), ContextualOnly: r.ContextualOnly, Limit: uint32(limit),
 	}
 	stream := &failover.Stream[pb.ListObjectsResponse]{IdleTimeout: c.config.Timeout}
 	stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[pb.ListObjectsResponse], error) {

@@ -20,6 +20,9 @@ type CheckRequest struct {
 	Context map[string]any
 	// Contextual holds tuples that this request treats as if they were stored.
 	Contextual []tuple.Tuple
+	// ContextualOnly names a relation, as TYPE#RELATION, whose tuples exist only in Contextual. The request
+	// fails if that relation can take access away, or has a stored tuple for Subject. Package iam sets it.
+	ContextualOnly string
 	// Consistency says how recent the data must be. The zero value accepts any revision, unless
 	// Config.ReadYourWrites is set.
 	Consistency Consistency
@@ -59,6 +62,7 @@ func (c *Client) checkMessage(r *CheckRequest, consistency Consistency) (*pb.Che
 	m.request.Permission = r.Permission
 	m.request.Subject = &m.subject
 	m.request.ContextualTuples = tupleMessages(r.Contextual)
+	m.request.ContextualOnly = r.ContextualOnly
 	m.request.Consistency = consistency.message()
 	var err error
 	m.request.ContextJson, err = contextText("context_json", r.Context)
@@ -148,12 +152,13 @@ type Question struct {
 }
 
 // A BatchRequest contains up to 1,000 checks, which are all answered at the same revision and time.
-// Tenant, Contextual and Consistency apply to all of them, and have the same meaning as in a [CheckRequest].
+// Tenant, Contextual, ContextualOnly and Consistency apply to all of them, and have the same meaning as in a [CheckRequest].
 type BatchRequest struct {
-	Tenant      string
-	Questions   []Question
-	Contextual  []tuple.Tuple
-	Consistency Consistency
+	Tenant         string
+	Questions      []Question
+	Contextual     []tuple.Tuple
+	ContextualOnly string
+	Consistency    Consistency
 }
 
 // A BatchAnswer contains one result for each question, in the same order. Token identifies the revision
@@ -202,7 +207,7 @@ func (c *Client) BatchCheck(ctx context.Context, r BatchRequest) (BatchAnswer, e
 func (c *Client) batchMessage(r *BatchRequest, consistency Consistency) (*pb.BatchCheckRequest, error) {
 	m := &pb.BatchCheckRequest{
 		Tenant: c.tenant(r.Tenant), ContextualTuples: tupleMessages(r.Contextual), Consistency: consistency.message(),
-		Items: make([]*pb.BatchCheckItem, len(r.Questions)),
+		Items: make([]*pb.BatchCheckItem, len(r.Questions)), ContextualOnly: r.ContextualOnly,
 	}
 	for i, q := range r.Questions {
 		contextJSON, err := contextText("items.context_json", q.Context)

@@ -25,17 +25,18 @@ type Page struct {
 }
 
 // A ListObjectsRequest asks for the objects of a Type on which a Subject has a Permission. Tenant,
-// Context, Contextual and Consistency have the same meaning as in a [CheckRequest].
+// Context, Contextual, ContextualOnly and Consistency have the same meaning as in a [CheckRequest].
 type ListObjectsRequest struct {
 	Tenant     string
 	Type       string
 	Permission string
 	Subject    tuple.Subject
 	// IDPrefix restricts the list to the IDs that begin with it.
-	IDPrefix    string
-	Context     map[string]any
-	Contextual  []tuple.Tuple
-	Consistency Consistency
+	IDPrefix       string
+	Context        map[string]any
+	Contextual     []tuple.Tuple
+	ContextualOnly string
+	Consistency    Consistency
 	// Limit is the maximum number of results. If it is 0, there is no limit.
 	Limit int
 	// Cursor is the Page.Cursor of an earlier page of the same request. The list then continues at that
@@ -96,7 +97,7 @@ func (c *Client) ListObjects(ctx context.Context, r ListObjectsRequest) iter.Seq
 		open: func(ctx context.Context, conn *grpc.ClientConn, position listPosition) (grpc.ServerStreamingClient[pb.ListObjectsResponse], error) {
 			return pb.NewPermissionServiceClient(conn).ListObjects(ctx, &pb.ListObjectsRequest{
 				Tenant: c.tenant(r.Tenant), Type: r.Type, Permission: r.Permission, Subject: subjectMessage(r.Subject),
-				ContextJson: contextJSON, ContextualTuples: tupleMessages(r.Contextual), IdPrefix: r.IDPrefix,
+				ContextJson: contextJSON, ContextualTuples: tupleMessages(r.Contextual), ContextualOnly: r.ContextualOnly, IdPrefix: r.IDPrefix,
 				Consistency: position.consistency.message(), Limit: position.limit, Cursor: position.cursor,
 			})
 		},

@@ -10,12 +10,13 @@ import (
 // A ListPermissionsRequest asks what a Subject may do with an Object. Its fields have the same meaning as
 // in a [CheckRequest].
 type ListPermissionsRequest struct {
-	Tenant      string
-	Object      tuple.Object
-	Subject     tuple.Subject
-	Context     map[string]any
-	Contextual  []tuple.Tuple
-	Consistency Consistency
+	Tenant         string
+	Object         tuple.Object
+	Subject        tuple.Subject
+	Context        map[string]any
+	Contextual     []tuple.Tuple
+	ContextualOnly string
+	Consistency    Consistency
 }
 
 // ListPermissions returns the permissions that a subject has on an object, in the order of the schema.
@@ -30,7 +31,7 @@ func (c *Client) ListPermissions(ctx context.Context, r ListPermissionsRequest) 
 	err = c.withWriteToken(r.Tenant, r.Consistency, func(consistency Consistency) error {
 		reply, err := c.read(ctx, pb.PermissionService_ListPermissions_FullMethodName, &pb.ListPermissionsRequest{
 			Tenant: c.tenant(r.Tenant), Object: objectMessage(r.Object), Subject: subjectMessage(r.Subject),
-			ContextJson: contextJSON, ContextualTuples: tupleMessages(r.Contextual), Consistency: consistency.message(),
+			ContextJson: contextJSON, ContextualTuples: tupleMessages(r.Contextual), ContextualOnly: r.ContextualOnly, Consistency: consistency.message(),
 		}, new(pb.ListPermissionsResponse))
 		if err != nil {
 			return err

@@ -154,6 +154,10 @@ const (
 	// ReasonUnknownSchemaVersion has the code NOT_FOUND. The schema history has no version with
 	// this number. "pemba schema history" shows the versions that it has.
 	ReasonUnknownSchemaVersion Reason = "UNKNOWN_SCHEMA_VERSION"
+	// ReasonNotContextualOnly has the code FAILED_PRECONDITION. The relation in contextual_only can
+	// take access away, is not a plain relation, or has a stored tuple. Change the schema, or
+	// delete the tuple.
+	ReasonNotContextualOnly Reason = "NOT_CONTEXTUAL_ONLY"
 	// ReasonNoSchema has the code FAILED_PRECONDITION. The tenant has no schema. Write one first.
 	ReasonNoSchema Reason = "NO_SCHEMA"
 	// ReasonTupleExists has the code ALREADY_EXISTS. A tuple that the write creates exists already.
@@ -680,6 +684,9 @@ const (
 	// ReasonTooManySigningKeys has the code FAILED_PRECONDITION. Too many recent signing keys are
 	// still needed to verify tokens. Wait until the oldest one expires.
 	ReasonTooManySigningKeys Reason = "TOO_MANY_SIGNING_KEYS"
+	// ReasonTooManyGroups has the code FAILED_PRECONDITION. The caller is in too many groups of the
+	// organization to return them all. Remove it from some.
+	ReasonTooManyGroups Reason = "TOO_MANY_GROUPS"
 	// ReasonTooManyBindingsToCompare has the code FAILED_PRECONDITION. A group or account has too
 	// many access bindings to check whether the caller has the same permissions. Distribute them
 	// over several groups or accounts.

@@ -45,7 +45,7 @@ func (d *dataset) candidates(ctx context.Context, q *client.CandidatesRequest, c
 	}
 	a, err := d.reader.ListCandidates(ctx, authz.ListObjectsRequest{
 		Tenant: d.tenant, Type: q.Type, Permission: q.Permission, Subject: question.Subject, Context: question.Context, Contextual: contextual,
-		Consistency: consistency, Limit: max(q.Limit, 0),
+		ContextualOnly: authz.ContextualOnly(q.ContextualOnly), Consistency: consistency, Limit: max(q.Limit, 0),
 	}, q.Through)
 	switch {
 	case err != nil:

@@ -63,7 +63,9 @@ func (d *dataset) check(ctx context.Context, q *client.CheckRequest, consistency
 	if !ok {
 		return answer, false
 	}
-	a, err := d.reader.Check(ctx, authz.CheckRequest{Tenant: d.tenant, Question: question, Contextual: contextual, Consistency: consistency})
+	a, err := d.reader.Check(ctx, authz.CheckRequest{
+		Tenant: d.tenant, Question: question, Contextual: contextual, ContextualOnly: authz.ContextualOnly(q.ContextualOnly), Consistency: consistency,
+	})
 	if err != nil {
 		return answer, false
 	}
@@ -114,6 +116,7 @@ func (d *dataset) batch(ctx context.Context, q *client.BatchRequest, consistency
 		return answer, false
 	}
 	request := authz.BatchRequest{Tenant: d.tenant, Questions: make([]authz.Question, len(q.Questions)), Consistency: consistency}
+	request.ContextualOnly = authz.ContextualOnly(q.ContextualOnly)
 	for i, question := range q.Questions {
 		// The contextual tuples belong to the whole batch, so convert them only once.
 		var contextual []tuple.Tuple

@@ -30,7 +30,7 @@ func (r *Replica) ListObjects(ctx context.Context, q client.ListObjectsRequest) 
 		return collect(ctx, func() (*authz.List, error) {
 			return d.reader.ListObjects(ctx, authz.ListObjectsRequest{
 				Tenant: d.tenant, Type: q.Type, Permission: q.Permission, Subject: question.Subject, Context: question.Context, Contextual: contextual,
-				Consistency: consistency, Prefix: q.IDPrefix, Limit: max(q.Limit, 0),
+				ContextualOnly: authz.ContextualOnly(q.ContextualOnly), Consistency: consistency, Prefix: q.IDPrefix, Limit: max(q.Limit, 0),
 			})
 		})
 	}

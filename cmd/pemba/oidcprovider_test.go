@@ -16,6 +16,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // An oidcProvider is a server of the IAM together with an identity provider, the npm package oidc-provider.
@@ -231,4 +233,73 @@ func TestOIDCProvider_GivesGroups(t *testing.T) {
 	if members := p.asOwner("group", "members", group); members != "" {
 		t.Error(members)
 	}
+}
+
+// The service of examples/documents shares a document with a group whose members come from the provider.
+func TestOIDCProvider_GroupsShareDocuments(t *testing.T) {
+	p := startOIDCProvider(t)
+	dir := t.TempDir()
+	declaration, keyFile := filepath.Join(dir, "iam.yaml"), filepath.Join(dir, "docs.json")
+	text := strings.Replace(readSource(t, "../../examples/documents/iam.yaml"), "acme:", "default:", 1)
+	if err := os.WriteFile(declaration, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	p.asOwner("apply", declaration, "--yes")
+	p.asOwner("registrar", "add", "docs", "serviceAccount:docs")
+	p.asOwner("scope", "set", "serviceAccount:docs", "--may", "check,write", "--tenants", "docs")
+	p.asOwner("key", "create", "--account", "docs", "--out", keyFile)
+	for _, args := range [][]string{{"tenant", "create", "docs"}, {"schema", "write", "../../examples/documents/schema.zed", "--tenant", "docs"}} {
+		if status, _, stderr := pemba("", append(args, "--addr", p.server.addr, "--key", p.server.key)...); status != 0 {
+			t.Fatal(stderr)
+		}
+	}
+	service := startDocuments(t, p.server.addr, "-key-file", keyFile, "-organization", p.organization)
+	request := func(token, method, path string) string {
+		t.Helper()
+		r := harness.Must(http.NewRequestWithContext(t.Context(), method, service+path, strings.NewReader("the plan")))
+		r.Header.Set("Authorization", "Bearer "+token)
+		reply := harness.Must(http.DefaultClient.Do(r))
+		defer reply.Body.Close()
+		return strings.TrimSpace(string(harness.Must(io.ReadAll(reply.Body))))
+	}
+	staff, group := p.federation("public"), p.asOwner("group", "create", "engineers", "--organization", p.organization)
+	p.asOwner("group-mapping", "add", staff, group, "engineering")
+	owner := p.asOwner("token")
+	document := "/documents/" + request(owner, http.MethodPost, "/folders/"+p.asOwner("folder", "create", "drafts", "--cloud", "office")+"/documents")
+	request(owner, http.MethodPut, document+"/groups/"+group)
+
+	signIn := func(groups string) (token string) {
+		p.setAnn(`{"email": "ann@example.com", "email_verified": true, "groups": ` + groups + `}`)
+		p.mustSignIn("--federation", staff)
+		return iamOutput(t, p.server, "token", "--iam-login-file", p.login)
+	}
+	expect := func(when, token, want string) {
+		t.Helper()
+		if got := request(token, http.MethodGet, document); got != want {
+			t.Errorf("%s: got %q, want %q", when, got, want)
+		}
+	}
+	first := signIn(`["engineering"]`)
+	expect("as a member", first, "the plan")
+	expect("after the removal at the provider", signIn(`["chess"]`), "access denied")
+	expect("with a token from before the removal", first, "access denied")
+}
+
+// startDocuments builds and starts examples/documents, and returns its URL.
+func startDocuments(t *testing.T, pembaAddr string, args ...string) string {
+	t.Helper()
+	binary := filepath.Join(t.TempDir(), "documents")
+	if output, err := exec.Command("go", "build", "-o", binary, "../../examples/documents").CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, output)
+	}
+	cmd := exec.CommandContext(t.Context(), binary, append(args, "-addr", "127.0.0.1:0")...)
+	cmd.Env = append(os.Environ(), "PEMBA_ADDR="+pembaAddr)
+	cmd.Stderr = os.Stderr
+	stdout := harness.Must(cmd.StdoutPipe())
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = cmd.Wait() }) // it has been killed
+	line := harness.Must(bufio.NewReader(stdout).ReadString('\n'))
+	return strings.TrimSpace(strings.TrimPrefix(line, "documents on "))
 }

@@ -3,26 +3,21 @@ package main
 import (
 	"context"
 	"crypto/tls"
-	"fmt"
+	"errors"
 	"strings"
+	"time"
 
-	"github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1"
-	"github.com/yandex-cloud/go-sdk/v2"
+	yciam "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1"
 	"github.com/yandex-cloud/go-sdk/v2/credentials"
-	"github.com/yandex-cloud/go-sdk/v2/pkg/endpoints"
 	"github.com/yandex-cloud/go-sdk/v2/pkg/iamkey"
-	"github.com/yandex-cloud/go-sdk/v2/pkg/options"
-	iamsdk "github.com/yandex-cloud/go-sdk/v2/services/iam/v1"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	transport "google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/client/iam"
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
-	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
 // config says how to reach pemba.
@@ -31,92 +26,43 @@ type config struct {
 	TLS   bool
 	// KeyFile is the path of the key file of this service's own service account.
 	KeyFile string
-	// ServerKey is the key that pemba requires for calls of AccessService, if it requires one.
-	ServerKey string
 }
 
-// iamClient wraps the calls that this service makes to pemba's IAM.
+// iamClient wraps the calls that this service makes to pemba's IAM, all as the service's account.
 type iamClient struct {
-	config config
-
-	// conn and access serve access checks, which authenticate with the server key.
-	conn   *grpc.ClientConn
-	access iamv1.AccessServiceClient
-
-	// sdk and admin serve all other calls, which authenticate as this service's account.
-	sdk   *ycsdk.SDK
+	*iam.Client
 	admin iamv1.AdminServiceClient
+	keys  yciam.KeyServiceClient
 }
 
 func connect(ctx context.Context, c config) (*iamClient, error) {
-	creds, err := credentials.ServiceAccountKeyFile(c.KeyFile)
-	if err != nil {
-		return nil, fmt.Errorf("read the key file: %w", err)
-	}
-	i := &iamClient{config: c}
-	i.sdk, err = i.newSDK(ctx, creds)
-	if err != nil {
-		return nil, err
-	}
-	adminConn, err := i.sdk.GetConnection(ctx, "pemba.iam.v1.AdminService.RegisterResource")
-	if err != nil {
-		return nil, err
-	}
-	i.conn, err = grpc.NewClient(c.Pemba, grpc.WithTransportCredentials(c.transport()))
-	if err != nil {
-		return nil, err
-	}
-	i.admin = iamv1.NewAdminServiceClient(adminConn)
-	i.access = iamv1.NewAccessServiceClient(i.conn)
-	return i, nil
-}
-
-func (c config) transport() transport.TransportCredentials {
+	// The server can take several seconds to generate a key.
+	cluster := client.Config{Addrs: []string{c.Pemba}, Timeout: time.Minute}
 	if c.TLS {
-		return transport.NewTLS(&tls.Config{})
+		cluster.TLS = &tls.Config{}
 	}
-	return insecure.NewCredentials()
-}
-
-// newSDK returns an SDK that calls pemba with creds. The SDK obtains and renews IAM tokens by itself.
-func (i *iamClient) newSDK(ctx context.Context, creds credentials.Credentials) (*ycsdk.SDK, error) {
-	resolver := endpoints.NewSingleEndpointResolver(i.config.Pemba, grpc.WithTransportCredentials(i.config.transport()))
-	all := []options.Option{options.WithCredentials(creds), options.WithEndpointsResolver(resolver)}
-	if !i.config.TLS {
-		all = append(all, options.WithPlaintext())
+	pemba, err := iam.Dial(ctx, iam.Config{Client: cluster, KeyFile: c.KeyFile})
+	if err != nil {
+		return nil, err
 	}
-	return ycsdk.Build(ctx, all...)
-}
-
-func (i *iamClient) close() {
-	_ = i.sdk.Shutdown(context.Background())
-	_ = i.conn.Close()
+	return &iamClient{Client: pemba, admin: iamv1.NewAdminServiceClient(pemba.Conn()), keys: yciam.NewKeyServiceClient(pemba.Conn())}, nil
 }
 
 // authorize returns an error unless the owner of token has permission on path[0]. The path lists
 // the resource and its ancestors up to a folder. Take it from this service's own records, not from
 // the caller.
-func (i *iamClient) authorize(ctx context.Context, token, permission string, path ...*iamv1.Resource) error {
-	if token == "" {
-		return status.Error(codes.Unauthenticated, `send an IAM token: "authorization: Bearer TOKEN"`)
-	}
-	if i.config.ServerKey != "" {
-		ctx = metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+i.config.ServerKey)
-	}
-	answer, err := i.access.Authorize(ctx, &iamv1.AuthorizeRequest{
-		Identity: &iamv1.AuthorizeRequest_IamToken{IamToken: token}, Permission: permission, ResourcePath: path,
-	})
-	reason := infoOf(err).GetReason()
+func (i *iamClient) authorize(ctx context.Context, token, permission string, path ...iam.Resource) error {
+	answer, err := i.Authorize(ctx, iam.AuthorizeRequest{Token: token, Permission: permission, Path: path})
 	switch {
-	case reason == "NO_KEY" || reason == "WRONG_KEY":
-		// pemba has rejected this service's server key, which is not the caller's fault.
+	case errors.Is(err, iam.ErrUnauthenticated):
+		return status.Error(codes.Unauthenticated, err.Error())
+	case status.Code(err) == codes.Unauthenticated || status.Code(err) == codes.PermissionDenied:
+		// pemba has refused this service, which is not the caller's fault.
 		return notSetUp(err)
 	case err != nil:
 		return err
-	case answer.GetDecision() != pembav1.Decision_DECISION_ALLOWED:
-		subject := answer.GetCaller().GetSubject()
-		return status.Errorf(codes.PermissionDenied, "%s:%s lacks the permission %s on %s/%s",
-			subject.GetType(), subject.GetId(), permission, path[0].GetKind(), path[0].GetId())
+	case !answer.Allowed:
+		return status.Errorf(codes.PermissionDenied, "%s lacks the permission %s on %s/%s", answer.Subject, permission, path[0].Kind, path[0].ID)
 	}
 	return nil
 }
@@ -125,7 +71,7 @@ func (i *iamClient) authorize(ctx context.Context, token, permission string, pat
 // pemba checks that this service may register groups and that the user may use the account.
 func (i *iamClient) register(ctx context.Context, id, folderID, accountID, userToken string) error {
 	_, err := i.admin.RegisterResource(ctx, &iamv1.RegisterResourceRequest{
-		Resource: groupResource(id), Parent: folderResource(folderID), ServiceAccountId: accountID, UserIamToken: userToken,
+		Resource: message(groupResource(id)), Parent: message(iam.Folder(folderID)), ServiceAccountId: accountID, UserIamToken: userToken,
 	})
 	return registrationError(err)
 }
@@ -134,20 +80,20 @@ func (i *iamClient) register(ctx context.Context, id, folderID, accountID, userT
 // the user may use that account.
 func (i *iamClient) changeAccount(ctx context.Context, id, accountID, userToken string) error {
 	_, err := i.admin.UpdateResource(ctx, &iamv1.UpdateResourceRequest{
-		Resource: groupResource(id), ServiceAccountId: accountID, Fields: []string{"service_account_id"}, UserIamToken: userToken,
+		Resource: message(groupResource(id)), ServiceAccountId: accountID, Fields: []string{"service_account_id"}, UserIamToken: userToken,
 	})
 	return registrationError(err)
 }
 
 // unregister removes a group from pemba. It succeeds if the group is not registered.
 func (i *iamClient) unregister(ctx context.Context, id string) error {
-	_, err := i.admin.UnregisterResource(ctx, &iamv1.UnregisterResourceRequest{Resource: groupResource(id)})
+	_, err := i.admin.UnregisterResource(ctx, &iamv1.UnregisterResourceRequest{Resource: message(groupResource(id))})
 	return unlessNotFound(err)
 }
 
 // createKey creates a key with which a group can sign in as its service account.
 func (i *iamClient) createKey(ctx context.Context, groupID, accountID string) (*iamkey.Key, error) {
-	created, err := iamsdk.NewKeyClient(i.sdk).Create(ctx, &iam.CreateKeyRequest{ServiceAccountId: accountID, Description: "instance group " + groupID})
+	created, err := i.keys.Create(ctx, &yciam.CreateKeyRequest{ServiceAccountId: accountID, Description: "instance group " + groupID})
 	if err != nil {
 		return nil, err
 	}
@@ -156,10 +102,7 @@ func (i *iamClient) createKey(ctx context.Context, groupID, accountID string) (*
 
 // deleteKey deletes a key of a service account. It succeeds if the key does not exist.
 func (i *iamClient) deleteKey(ctx context.Context, id string) error {
-	op, err := iamsdk.NewKeyClient(i.sdk).Delete(ctx, &iam.DeleteKeyRequest{KeyId: id})
-	if err == nil {
-		_, err = op.Wait(ctx)
-	}
+	_, err := i.keys.Delete(ctx, &yciam.DeleteKeyRequest{KeyId: id})
 	return unlessNotFound(err)
 }
 
@@ -169,24 +112,24 @@ func (i *iamClient) tokenOf(ctx context.Context, key *iamkey.Key) (string, error
 	if err != nil {
 		return "", err
 	}
-	sdk, err := i.newSDK(ctx, creds)
+	request, err := creds.IAMTokenRequest()
 	if err != nil {
 		return "", err
 	}
-	defer func() { _ = sdk.Shutdown(context.WithoutCancel(ctx)) }()
-	token, err := sdk.CreateIAMToken(ctx)
-	if err != nil {
-		return "", err
-	}
-	return token.GetIamToken(), nil
+	token, err := yciam.NewIamTokenServiceClient(i.Conn()).Create(ctx,
+		&yciam.CreateIamTokenRequest{Identity: &yciam.CreateIamTokenRequest_Jwt{Jwt: request.Token}})
+	return token.GetIamToken(), err
 }
 
 // registrationError converts the error of a registration to an error for the user. If pemba has
 // refused this service rather than the user, the result says that the service is not set up.
 func registrationError(err error) error {
-	info := infoOf(err)
-	refused := status.Code(err) == codes.Unauthenticated && info.GetMetadata()["field"] != "user_iam_token"
-	if refused || info.GetReason() == "NOT_REGISTRAR" {
+	e, ok := errors.AsType[*client.Error](err)
+	if !ok {
+		return err
+	}
+	info := infoOf(e.Cause)
+	if e.Reason == client.ReasonNotRegistrar || e.Code == codes.Unauthenticated && info.GetMetadata()["field"] != "user_iam_token" {
 		return notSetUp(err)
 	}
 	return err
@@ -213,13 +156,11 @@ func unlessNotFound(err error) error {
 	return err
 }
 
-func folderResource(id string) *iamv1.Resource {
-	return &iamv1.Resource{Kind: "resource-manager.folder", Id: id}
+func groupResource(id string) iam.Resource {
+	return iam.Resource{Kind: "compute.instanceGroup", ID: id}
 }
 
-func groupResource(id string) *iamv1.Resource {
-	return &iamv1.Resource{Kind: "compute.instanceGroup", Id: id}
-}
+func message(r iam.Resource) *iamv1.Resource { return &iamv1.Resource{Kind: r.Kind, Id: r.ID} }
 
 // callerToken returns the IAM token of the incoming request, or "" if the request has none.
 func callerToken(ctx context.Context) string {

@@ -23,7 +23,6 @@ func main() {
 	flag.StringVar(&c.KeyFile, "key-file", "", "key file of this service's account")
 	flag.BoolVar(&c.TLS, "tls", false, "connect to pemba with TLS")
 	flag.Parse()
-	c.ServerKey = os.Getenv("PEMBA_KEY")
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
 	listener, err := net.Listen("tcp", *addr)
@@ -42,7 +41,7 @@ func serve(ctx context.Context, listener net.Listener, c config) error {
 	if err != nil {
 		return err
 	}
-	defer iam.close()
+	defer iam.Close()
 	s := newService(ctx, iam)
 	server := grpc.NewServer()
 	instancegroup.RegisterInstanceGroupServiceServer(server, s)

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+	"github.com/pemba-authz/pemba/client/iam"
 )
 
 // operations runs changes in the background. It implements OperationService, which clients poll to
@@ -30,12 +30,12 @@ type operations struct {
 
 type groupOperation struct {
 	*operation.Operation
-	path []*iamv1.Resource // the group and its folder, used to authorize Get
+	path []iam.Resource // the group and its folder, used to authorize Get
 }
 
 // start runs do in the background and returns a new operation, which is done when do returns.
 func (o *operations) start(
-	description string, path []*iamv1.Resource, metadata proto.Message, do func(ctx context.Context) (proto.Message, error),
+	description string, path []iam.Resource, metadata proto.Message, do func(ctx context.Context) (proto.Message, error),
 ) *operation.Operation {
 	packed := pack(metadata)
 	now := timestamppb.Now()

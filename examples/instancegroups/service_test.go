@@ -39,6 +39,7 @@ func newSite(t *testing.T) *site {
 	// Set up the service's account as README.md describes.
 	service := s.account("instance-groups", s.FolderID)
 	s.command("registrar", "add", "compute", "serviceAccount:"+service)
+	s.command("scope", "set", "serviceAccount:"+service, "--may", "check")
 	s.grant("cloud/"+s.CloudID, "iam.serviceAccounts.authorizedKeyAdmin", service)
 
 	s.user, s.runner = s.account("ann", s.FolderID), s.account("runner", s.FolderID)

@@ -174,6 +174,7 @@ var limitSections = []struct {
 			fixed, InvalidField},
 		{"registrars of a service", "{internal/iam.maxRegistrars}", fixed, TooManyRegistrars},
 		{"tenants of a service account with scopes", "{internal/iam.maxScopeTenants}", fixed, InvalidField},
+		{"groups that `Authenticate` returns", "{internal/iam.maxCallerGroups}", fixed, TooManyGroups},
 		{"scopes of an API key", "{internal/iam.maxScopes}", fixed, InvalidField},
 		{"federated credentials of a service account, or of a workload identity federation", "{internal/iam.maxFederatedCredentials}", fixed, TooManyCredentials},
 		{"audiences of a workload identity federation", "{internal/iam.maxAudiences}, with {internal/iam.maxAudience} characters each", fixed, InvalidField},

@@ -154,6 +154,10 @@ const (
 	// UnknownSchemaVersion has the code NOT_FOUND. The schema history has no version with this
 	// number. "pemba schema history" shows the versions that it has.
 	UnknownSchemaVersion Reason = "UNKNOWN_SCHEMA_VERSION"
+	// NotContextualOnly has the code FAILED_PRECONDITION. The relation in contextual_only can take
+	// access away, is not a plain relation, or has a stored tuple. Change the schema, or delete the
+	// tuple.
+	NotContextualOnly Reason = "NOT_CONTEXTUAL_ONLY"
 	// NoSchema has the code FAILED_PRECONDITION. The tenant has no schema. Write one first.
 	NoSchema Reason = "NO_SCHEMA"
 	// TupleExists has the code ALREADY_EXISTS. A tuple that the write creates exists already. Touch
@@ -669,6 +673,9 @@ const (
 	// TooManySigningKeys has the code FAILED_PRECONDITION. Too many recent signing keys are still
 	// needed to verify tokens. Wait until the oldest one expires.
 	TooManySigningKeys Reason = "TOO_MANY_SIGNING_KEYS"
+	// TooManyGroups has the code FAILED_PRECONDITION. The caller is in too many groups of the
+	// organization to return them all. Remove it from some.
+	TooManyGroups Reason = "TOO_MANY_GROUPS"
 	// TooManyBindingsToCompare has the code FAILED_PRECONDITION. A group or account has too many
 	// access bindings to check whether the caller has the same permissions. Distribute them over
 	// several groups or accounts.

@@ -105,6 +105,8 @@ var sections = []Section{
 			`The tenant has no such sync. "pemba sync list" shows its syncs.`},
 		{"UNKNOWN_SCHEMA_VERSION", CodeNotFound,
 			`The schema history has no version with this number. "pemba schema history" shows the versions that it has.`},
+		{"NOT_CONTEXTUAL_ONLY", CodeFailedPrecondition,
+			"The relation in contextual_only can take access away, is not a plain relation, or has a stored tuple. Change the schema, or delete the tuple."},
 		{"NO_SCHEMA", CodeFailedPrecondition,
 			"The tenant has no schema. Write one first."},
 		{"TUPLE_EXISTS", CodeAlreadyExists,
@@ -445,6 +447,8 @@ var sections = []Section{
 			"Too many operations are waiting for the same deletion or removal of members. Wait until they have finished."},
 		{"TOO_MANY_SIGNING_KEYS", CodeFailedPrecondition,
 			"Too many recent signing keys are still needed to verify tokens. Wait until the oldest one expires."},
+		{"TOO_MANY_GROUPS", CodeFailedPrecondition,
+			"The caller is in too many groups of the organization to return them all. Remove it from some."},
 		{"TOO_MANY_BINDINGS_TO_COMPARE", CodeFailedPrecondition,
 			"A group or account has too many access bindings to check whether the caller has the same permissions. " +
 				"Distribute them over several groups or accounts."},

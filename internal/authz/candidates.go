@@ -47,7 +47,11 @@ func (s *Service) ListCandidates(ctx context.Context, r ListObjectsRequest, thro
 	}
 	entry := r.entry("candidates")
 	var ev Evaluator
-	if err := ev.open(ctx, s, r.Tenant, ModelSelector{}, r.Consistency); err != nil {
+	err := ev.open(ctx, s, r.Tenant, ModelSelector{}, r.Consistency)
+	if err == nil {
+		err = r.ContextualOnly.verify(ev.graph, ev.view, r.Subject)
+	}
+	if err != nil {
 		ev.recordList(ctx, &entry, err)
 		return nil, err
 	}

@@ -46,8 +46,9 @@ type CheckRequest struct {
 	Model  ModelSelector
 	Question
 	// Contextual holds tuples that exist only for this request.
-	Contextual  []tuple.Tuple
-	Consistency Consistency
+	Contextual     []tuple.Tuple
+	ContextualOnly ContextualOnly
+	Consistency    Consistency
 }
 
 // A CheckAnswer is an answer together with the view and the time that it is based on.
@@ -63,7 +64,11 @@ type CheckAnswer struct {
 // Errors have type *Error.
 func (s *Service) Check(ctx context.Context, r CheckRequest) (CheckAnswer, error) {
 	var ev Evaluator
-	if err := ev.open(ctx, s, r.Tenant, r.Model, r.Consistency); err != nil {
+	err := ev.open(ctx, s, r.Tenant, r.Model, r.Consistency)
+	if err == nil && r.ContextualOnly != "" {
+		err = r.ContextualOnly.verify(ev.graph, ev.view, r.Subject)
+	}
+	if err != nil {
 		ev.recordCheck(ctx, &r.Question, r.Contextual, &Answer{}, err)
 		return CheckAnswer{}, err
 	}
@@ -85,6 +90,7 @@ type BatchRequest struct {
 	// the contextual tuples of each question at the question's index, and Contextual is ignored.
 	Contextual     []tuple.Tuple
 	ContextualEach [][]tuple.Tuple
+	ContextualOnly ContextualOnly
 
 	// Buffer is optional memory for BatchAnswer.Results. If it has room for a result to every
 	// question, BatchCheck allocates no results.
@@ -138,7 +144,11 @@ type BatchAnswer struct {
 // The batch is scheduled as a whole. If it is cancelled or refused, its remaining questions get that error.
 func (s *Service) BatchCheck(ctx context.Context, r BatchRequest) (BatchAnswer, error) {
 	var ev Evaluator
-	if err := ev.open(ctx, s, r.Tenant, r.Model, r.Consistency); err != nil {
+	err := ev.open(ctx, s, r.Tenant, r.Model, r.Consistency)
+	if err == nil {
+		err = r.ContextualOnly.verifyBatch(ev.graph, ev.view, r.Questions)
+	}
+	if err != nil {
 		ev.recordFailures(ctx, &r, 0, err)
 		return BatchAnswer{}, err
 	}

@@ -18,9 +18,10 @@ type ListObjectsRequest struct {
 	Type, Permission string
 	Subject          tuple.Subject
 	// Implied holds further subjects that Subject counts as, such as system groups.
-	Implied    []tuple.Subject
-	Context    map[string]any
-	Contextual []tuple.Tuple
+	Implied        []tuple.Subject
+	Context        map[string]any
+	Contextual     []tuple.Tuple
+	ContextualOnly ContextualOnly
 	// Consistency is ignored if Cursor is set.
 	Consistency Consistency
 	// Prefix selects the objects whose ID begins with it.
@@ -98,6 +99,11 @@ func (s *Service) ListObjects(ctx context.Context, r ListObjectsRequest) (*List,
 	}
 	l, err := s.list(ctx, r.Tenant, r.Model, r.Consistency, r.Cursor, d, r.entry("objects"))
 	if err != nil {
+		return nil, err
+	}
+	if err := r.ContextualOnly.verify(l.page.graph, l.page.view, r.Subject); err != nil {
+		entry := r.entry("objects")
+		l.origin.recordList(ctx, &entry, err)
 		return nil, err
 	}
 	return l.askObjects(r), nil

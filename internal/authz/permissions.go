@@ -112,7 +112,11 @@ func withoutDenied(names []string, results []BatchResult) []ListedPermission {
 // list as failed.
 func (s *Service) permissionsEvaluator(ctx context.Context, r *CheckRequest) (*Evaluator, error) {
 	ev := &Evaluator{}
-	if err := ev.open(ctx, s, r.Tenant, r.Model, r.Consistency); err != nil {
+	err := ev.open(ctx, s, r.Tenant, r.Model, r.Consistency)
+	if err == nil {
+		err = r.ContextualOnly.verify(ev.graph, ev.view, r.Subject)
+	}
+	if err != nil {
 		entry := permissionsEntry(&r.Question, r.Contextual)
 		ev.recordList(ctx, &entry, err)
 		return nil, err

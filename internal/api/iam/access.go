@@ -35,9 +35,10 @@ func (ic *interceptor) accessService() Mounted {
 	}}
 }
 
-// Authenticate returns the subject to whom an IAM token, an API key or a request signature belongs.
+// Authenticate returns the subject to whom an IAM token, an API key or a request signature belongs. If the
+// request names an organization, it also returns the subject's groups there.
 func (s *accessServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
-	authenticate, err := s.authentication(r)
+	signature, err := checkCredential(r)
 	if err != nil {
 		return nil, err
 	}
@@ -45,34 +46,42 @@ func (s *accessServer) Authenticate(ctx context.Context, r *pb.AuthenticateReque
 	if err != nil {
 		return nil, err
 	}
-	c, err := authenticate(ctx, consistency)
+	var c *core.Caller
+	var groups []*core.Group
+	switch iam := s.interceptor.iam; {
+	case r.GetOrganizationId() != "":
+		c, groups, err = iam.AuthenticateIn(ctx, r.GetOrganizationId(), r.GetIamToken(), signature, consistency)
+	case signature != nil:
+		c, err = iam.AuthenticateSignature(ctx, signature, consistency)
+	case r.GetApiKey() != "":
+		c, err = iam.AuthenticateAPIKey(ctx, r.GetApiKey(), consistency)
+	default:
+		c, err = iam.Authenticate(ctx, r.GetIamToken(), consistency)
+	}
 	if err != nil {
 		return nil, accessError(err, consistency)
 	}
-	return &pb.AuthenticateResponse{Caller: pbCaller(c)}, nil
+	return &pb.AuthenticateResponse{Caller: pbCaller(c), Groups: mapSlice(groups, func(g *core.Group) *pb.CallerGroup {
+		return &pb.CallerGroup{Id: g.ID, Name: g.Name}
+	})}, nil
 }
 
-// authentication validates the one credential in r and returns the function that authenticates it.
-func (s *accessServer) authentication(r *pb.AuthenticateRequest) (func(context.Context, authz.Consistency) (*core.Caller, error), error) {
+// checkCredential validates the one credential in r. If that is a signature, it returns the signature.
+func checkCredential(r *pb.AuthenticateRequest) (*core.Signature, error) {
 	token, apiKey, signature := r.GetIamToken(), r.GetApiKey(), r.GetSignature()
 	switch {
 	case apiKey != "" && (token != "" || signature != nil):
 		return nil, invalid("api_key", "another identity is set, too", "send only one of them")
 	case token != "" && signature != nil:
 		return nil, invalid("signature", "iam_token is set, too", "send only one of them")
+	case apiKey != "" && r.GetOrganizationId() != "":
+		return nil, invalid("api_key", "an API key has no groups, because they would bypass its scopes", "send an IAM token, or leave out organization_id")
 	case signature != nil:
-		parsed, err := signatureOf(signature)
-		return func(ctx context.Context, at authz.Consistency) (*core.Caller, error) {
-			return s.interceptor.iam.AuthenticateSignature(ctx, parsed, at)
-		}, err
+		return signatureOf(signature)
 	case apiKey != "":
-		return func(ctx context.Context, at authz.Consistency) (*core.Caller, error) {
-			return s.interceptor.iam.AuthenticateAPIKey(ctx, apiKey, at)
-		}, checkAPIKey(apiKey)
+		return nil, checkAPIKey(apiKey)
 	}
-	return func(ctx context.Context, at authz.Consistency) (*core.Caller, error) {
-		return s.interceptor.iam.Authenticate(ctx, token, at)
-	}, checkToken(token)
+	return nil, checkToken(token)
 }
 
 // Authorize reports whether a subject has a permission on a resource.

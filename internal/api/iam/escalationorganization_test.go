@@ -56,6 +56,9 @@ func TestEscalation_ByTheOwnerOfAnotherOrganization(t *testing.T) {
 		{"renames the first organization", func(ctx context.Context) error {
 			return errorOf(w.orgs.Update(ctx, &orgv1.UpdateOrganizationRequest{OrganizationId: w.OrganizationID, Description: "x", UpdateMask: mask("description")}))
 		}, w.ctx, there.ctx, "organization-manager.organizations.update", w.organization()},
+		{"lists the groups of an account", func(ctx context.Context) error {
+			return errorOf(w.groups.ListEffective(ctx, &orgv1.ListEffectiveRequest{SubjectId: w.robot, OrganizationId: w.OrganizationID}))
+		}, w.ctx, there.ctx, "organization-manager.groups.listMembers", w.organization()},
 		{"lists users", func(ctx context.Context) error {
 			return errorOf(w.admin.ListUsers(ctx, &pb.ListUsersRequest{OrganizationId: w.OrganizationID}))
 		}, w.ctx, there.ctx, "organization-manager.users.list", w.organization()},

@@ -12,10 +12,7 @@ import (
 	core "github.com/pemba-authz/pemba/internal/iam"
 )
 
-const (
-	noExternalGroups = "groups of external directories are not supported"
-	noEffective      = "listing the groups of a subject is not supported; AccessAnalyzerService lists the access bindings that the subject has through groups"
-)
+const noExternalGroups = "groups of external directories are not supported"
 
 // groupService serves organizationmanager.v1.GroupService.
 type groupService struct{ *interceptor }
@@ -23,10 +20,10 @@ type groupService struct{ *interceptor }
 func (s groupService) mounted() Mounted {
 	methods := append(s.bindings(core.GroupKind),
 		rpc("Get", s.get), rpc("List", s.list), rpc("Create", s.create), rpc("Update", s.update), rpc("Delete", s.delete),
-		rpc("ListOperations", s.listOperations), rpc("ListMembers", s.listMembers), rpc("UpdateMembers", s.updateMembers))
+		rpc("ListOperations", s.listOperations), rpc("ListMembers", s.listMembers), rpc("UpdateMembers", s.updateMembers),
+		rpc("ListEffective", s.listEffective))
 	methods = append(methods, unsupported(noExternalGroups, "ResolveExternal", "ListExternal", "CreateExternal", "ConvertToExternal", "ConvertAllToBasic")...)
-	return s.service("yandex.cloud.organizationmanager.v1.GroupService", "yandex/cloud/organizationmanager/v1/group_service.proto",
-		append(methods, unsupported(noEffective, "ListEffective")...)...)
+	return s.service("yandex.cloud.organizationmanager.v1.GroupService", "yandex/cloud/organizationmanager/v1/group_service.proto", methods...)
 }
 
 func (s groupService) get(ctx context.Context, call *core.Call, r *orgv1.GetGroupRequest) (*orgv1.Group, error) {
@@ -76,6 +73,17 @@ func (s groupService) listMembers(ctx context.Context, call *core.Call, r *orgv1
 		}),
 		NextPageToken: next,
 	}, err
+}
+
+func (s groupService) listEffective(ctx context.Context, call *core.Call, r *orgv1.ListEffectiveRequest) (*orgv1.ListEffectiveResponse, error) {
+	filter, err := groupFilter(r.GetFilter())
+	if err != nil {
+		return nil, err
+	}
+	found, next, err := s.iam.SubjectGroups(ctx, call, r.GetSubjectId(), r.GetOrganizationId(), filter, pageIn(r))
+	return &orgv1.ListEffectiveResponse{NextPageToken: next, GroupMembershipInfo: mapSlice(found, func(g *core.Group) *orgv1.GroupMembershipInfo {
+		return &orgv1.GroupMembershipInfo{GroupId: g.ID, GroupName: g.Name}
+	})}, err
 }
 
 // updateMembers adds members to a group and removes members from it. The request has only their IDs,

@@ -1,6 +1,7 @@
 package iam
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/yandex-cloud/go-genproto/yandex/cloud/access"
@@ -9,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	core "github.com/pemba-authz/pemba/internal/iam"
+	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
 // group creates a group and returns its ID.
@@ -117,8 +119,6 @@ func TestGroups_OfOtherDirectoriesAreUnimplemented(t *testing.T) {
 	s := open(t)
 	_, err := s.groups.CreateExternal(s.ctx, nil)
 	refused(t, err, "Unimplemented")
-	_, err = s.groups.ListEffective(s.ctx, nil)
-	refused(t, err, "Unimplemented")
 }
 
 func TestUsers_AreShownToWhoeverHasAuthenticated(t *testing.T) {
@@ -159,4 +159,51 @@ func TestUsers_WithoutSubjectTheMembershipIsTheCallers(t *testing.T) {
 	_, err := s.members.DeleteMembership(s.ctx, &orgv1.DeleteMembershipRequest{OrganizationId: s.OrganizationID})
 	// A service account has no membership in an organization.
 	refused(t, err, "NotFound RESOURCE_NOT_FOUND")
+}
+
+func TestGroups_OfASubject(t *testing.T) {
+	w := openStage(t, false)
+	var ids []string
+	for _, name := range []string{"dev-web", "dev-db", "ops"} {
+		ids = append(ids, w.group(t, name))
+		if err := w.join(w.ctx, ids[len(ids)-1], w.robot); err != nil {
+			t.Fatal(err)
+		}
+	}
+	w.group(t, "dev-other")
+	for filter, want := range map[string]string{
+		"":                    "dev-db dev-web ops",
+		`name = 'ops'`:        "ops",
+		`name="dev"`:          "",
+		`name contains 'dev'`: "dev-db dev-web",
+		`name contains 'dev' AND name contains 'web'`: "dev-web",
+		`id IN ('` + ids[0] + `', "` + ids[2] + `")`:  "dev-web ops",
+	} {
+		var got []string
+		for r := (&orgv1.ListEffectiveRequest{SubjectId: w.robot, Filter: filter, PageSize: 2}); ; {
+			page := must(w.groups.ListEffective(w.robotContext, r))(t)
+			for _, g := range page.GetGroupMembershipInfo() {
+				got = append(got, g.GetGroupName())
+			}
+			r.PageToken = page.GetNextPageToken()
+			if r.PageToken == "" {
+				break
+			}
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("%s: got %q, want %q", filter, got, want)
+		}
+	}
+	for _, filter := range []string{"name", `name = 'a' OR name = 'b'`, `description = 'a'`, `name = 'a' AND `, `id IN ()`} {
+		refused(t, errorOf(w.groups.ListEffective(w.ctx, &orgv1.ListEffectiveRequest{SubjectId: w.robot, Filter: filter})), "InvalidArgument INVALID_FIELD")
+	}
+
+	request := &pb.AuthenticateRequest{IamToken: w.token(t, w.newKey(t, w.robot)), OrganizationId: w.OrganizationID}
+	if got := must(w.access.Authenticate(w.service, request))(t).GetGroups(); len(got) != 3 || got[0].GetId() != ids[1] {
+		t.Errorf("Authenticate: got %v, want 3 groups, beginning with dev-db", got)
+	}
+	request.IamToken = ""
+	refused(t, errorOf(w.access.Authenticate(w.service, request)), "InvalidArgument MISSING_FIELD")
+	request.ApiKey = must(iamv1.NewApiKeyServiceClient(w.conn).Create(w.ctx, &iamv1.CreateApiKeyRequest{ServiceAccountId: w.robot}))(t).GetSecret()
+	refused(t, errorOf(w.access.Authenticate(w.service, request)), "InvalidArgument INVALID_FIELD")
 }

@@ -51,6 +51,7 @@ func (s *permissionServer) BatchCheck(ctx context.Context, r *pembav1.BatchCheck
 	ctx, span := s.tracer.Part(ctx, "check")
 	answer, err := s.service.BatchCheck(ctx, authz.BatchRequest{
 		Tenant: r.GetTenant(), Questions: buffer.questions, Contextual: contextual, Consistency: consistency, Buffer: buffer.results,
+		ContextualOnly: authz.ContextualOnly(r.GetContextualOnly()),
 	})
 	if span.Traced() {
 		traceBatch(span, &answer, err)

@@ -40,6 +40,7 @@ func checkRequestOf(ctx context.Context, r *pembav1.CheckRequest) (request authz
 	if err != nil {
 		return request, err
 	}
+	request.ContextualOnly = authz.ContextualOnly(r.GetContextualOnly())
 	request.Contextual, err = contextualTuplesOf(ctx, r.GetContextualTuples())
 	if err != nil {
 		return request, err

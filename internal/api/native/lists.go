@@ -51,6 +51,7 @@ func listObjectsOf(ctx context.Context, r *pembav1.ListObjectsRequest) (request 
 	if err != nil {
 		return request, err
 	}
+	request.ContextualOnly = authz.ContextualOnly(r.GetContextualOnly())
 	request.Contextual, err = contextualTuplesOf(ctx, r.GetContextualTuples())
 	if err != nil {
 		return request, err

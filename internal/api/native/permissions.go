@@ -26,6 +26,7 @@ func (s *permissionServer) ListPermissions(ctx context.Context, r *pembav1.ListP
 	if err != nil {
 		return nil, err
 	}
+	request.ContextualOnly = authz.ContextualOnly(r.GetContextualOnly())
 	request.Contextual, err = contextualTuplesOf(ctx, r.GetContextualTuples())
 	if err != nil {
 		return nil, err

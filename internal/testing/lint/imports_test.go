@@ -76,6 +76,7 @@ var plan = []row{
 	{"tuple", 0, nil},
 	{"client/pembatest", 9, []string{everything}}, // runs a whole server inside an application's tests
 	{"client/bulk", 9, []string{"client", "tuple"}},
+	{"client/iam", 9, []string{"client", "proto", "tuple", "internal/failover", "internal/iam/credential"}},
 	{"client/replica", 9, []string{"internal/authz", "check", "client", "store", "tuple", "internal/decisionlog", "internal/system/stripe"}},
 	{"client", 1, []string{"proto", "tuple", "internal/failover", "internal/consistencytoken", "internal/system"}},
 	{"internal/failover", 1, []string{"proto"}},
@@ -120,10 +121,11 @@ var homes = []home{
 	{"github.com/hashicorp/raft-boltdb", []string{"cluster", "bench"}},
 	{"github.com/hashicorp/go-hclog", []string{"cluster", "bench"}},
 	{"go.etcd.io/bbolt", []string{"cluster", "bench"}},
-	{"github.com/go-jose/go-jose", []string{"internal/oidc"}},                                        // verifies OpenID Connect ID tokens
-	{"golang.org/x/oauth2", []string{"cmd", "internal/oidc"}},                                        // signs users in at an identity provider
-	{"github.com/golang-jwt/jwt", []string{"internal/iam"}},                                          // signs and verifies the JWTs of service accounts
-	{"github.com/yandex-cloud/go-genproto", []string{"internal/api/iam", "cmd", "internal/testing"}}, // defines Yandex Cloud's API
+	{"github.com/go-jose/go-jose", []string{"internal/oidc"}}, // verifies OpenID Connect ID tokens
+	{"golang.org/x/oauth2", []string{"cmd", "internal/oidc"}}, // signs users in at an identity provider
+	{"github.com/golang-jwt/jwt", []string{"internal/iam"}},   // signs and verifies the JWTs of service accounts
+	// Yandex Cloud's API.
+	{"github.com/yandex-cloud/go-genproto", []string{"internal/api/iam", "client/iam", "cmd", "internal/testing"}},
 	{"cel.dev/cel-go", []string{"schema"}},
 	{"github.com/dgraph-io/ristretto", []string{"check"}},
 	{"connectrpc.com/vanguard", []string{"internal/api/guard"}},                       // serves gRPC services as REST and JSON

@@ -638,9 +638,11 @@ type ListObjectsRequest struct {
 	// Up to 32 relations of the type that the application stores as columns. If there are any, the
 	// response has candidates instead of objects, and cursor and count_only must be absent. The field
 	// limit then caps the number of candidates. Its default is 10,000, and its maximum is 100,000.
-	Through       []string `protobuf:"bytes,12,rep,name=through,proto3" json:"through,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Through []string `protobuf:"bytes,12,rep,name=through,proto3" json:"through,omitempty"`
+	// See CheckRequest.contextual_only.
+	ContextualOnly string `protobuf:"bytes,13,opt,name=contextual_only,json=contextualOnly,proto3" json:"contextual_only,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ListObjectsRequest) Reset() {
@@ -755,6 +757,13 @@ func (x *ListObjectsRequest) GetThrough() []string {
 		return x.Through
 	}
 	return nil
+}
+
+func (x *ListObjectsRequest) GetContextualOnly() string {
+	if x != nil {
+		return x.ContextualOnly
+	}
+	return ""
 }
 
 // ListObjectsResponse is one part of a list.
@@ -1351,9 +1360,11 @@ type ListPermissionsRequest struct {
 	// See CheckRequest.contextual_tuples.
 	ContextualTuples []*Tuple `protobuf:"bytes,5,rep,name=contextual_tuples,json=contextualTuples,proto3" json:"contextual_tuples,omitempty"`
 	// Selects the revision to read. The default is any.
-	Consistency   *Consistency `protobuf:"bytes,6,opt,name=consistency,proto3" json:"consistency,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Consistency *Consistency `protobuf:"bytes,6,opt,name=consistency,proto3" json:"consistency,omitempty"`
+	// See CheckRequest.contextual_only.
+	ContextualOnly string `protobuf:"bytes,7,opt,name=contextual_only,json=contextualOnly,proto3" json:"contextual_only,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ListPermissionsRequest) Reset() {
@@ -1426,6 +1437,13 @@ func (x *ListPermissionsRequest) GetConsistency() *Consistency {
 		return x.Consistency
 	}
 	return nil
+}
+
+func (x *ListPermissionsRequest) GetContextualOnly() string {
+	if x != nil {
+		return x.ContextualOnly
+	}
+	return ""
 }
 
 // ListPermissionsResponse is what a subject may do with an object.
@@ -2817,9 +2835,13 @@ type CheckRequest struct {
 	// Up to 100.
 	ContextualTuples []*Tuple `protobuf:"bytes,6,rep,name=contextual_tuples,json=contextualTuples,proto3" json:"contextual_tuples,omitempty"`
 	// Selects the revision to read. The default is any.
-	Consistency   *Consistency `protobuf:"bytes,7,opt,name=consistency,proto3" json:"consistency,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Consistency *Consistency `protobuf:"bytes,7,opt,name=consistency,proto3" json:"consistency,omitempty"`
+	// A relation, as TYPE#RELATION, whose tuples exist only as contextual tuples, such as the groups
+	// in a token. The request fails with NOT_CONTEXTUAL_ONLY if that relation can take access away,
+	// allows wildcards or usersets, or has a stored tuple for the subject. Explain ignores this field.
+	ContextualOnly string `protobuf:"bytes,8,opt,name=contextual_only,json=contextualOnly,proto3" json:"contextual_only,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *CheckRequest) Reset() {
@@ -2899,6 +2921,13 @@ func (x *CheckRequest) GetConsistency() *Consistency {
 		return x.Consistency
 	}
 	return nil
+}
+
+func (x *CheckRequest) GetContextualOnly() string {
+	if x != nil {
+		return x.ContextualOnly
+	}
+	return ""
 }
 
 // CheckResponse is the result of one check.
@@ -2993,9 +3022,11 @@ type BatchCheckRequest struct {
 	// See CheckRequest.contextual_tuples. Up to 100 for all checks.
 	ContextualTuples []*Tuple `protobuf:"bytes,3,rep,name=contextual_tuples,json=contextualTuples,proto3" json:"contextual_tuples,omitempty"`
 	// Selects the revision for all checks. The default is any.
-	Consistency   *Consistency `protobuf:"bytes,4,opt,name=consistency,proto3" json:"consistency,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Consistency *Consistency `protobuf:"bytes,4,opt,name=consistency,proto3" json:"consistency,omitempty"`
+	// See CheckRequest.contextual_only.
+	ContextualOnly string `protobuf:"bytes,5,opt,name=contextual_only,json=contextualOnly,proto3" json:"contextual_only,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *BatchCheckRequest) Reset() {
@@ -3054,6 +3085,13 @@ func (x *BatchCheckRequest) GetConsistency() *Consistency {
 		return x.Consistency
 	}
 	return nil
+}
+
+func (x *BatchCheckRequest) GetContextualOnly() string {
+	if x != nil {
+		return x.ContextualOnly
+	}
+	return ""
 }
 
 // BatchCheckItem is one check of a batch; see CheckRequest.
@@ -3796,7 +3834,7 @@ const file_pemba_v1_permission_proto_rawDesc = "" +
 	"\x05check\x18\x02 \x01(\v2\x17.pemba.v1.CheckResponseH\x00R\x05check\x124\n" +
 	"\x05batch\x18\x03 \x01(\v2\x1c.pemba.v1.BatchCheckResponseH\x00R\x05batch\x12'\n" +
 	"\x05error\x18\x04 \x01(\v2\x0f.pemba.v1.ErrorH\x00R\x05errorB\b\n" +
-	"\x06answer\"\xab\x03\n" +
+	"\x06answer\"\xd4\x03\n" +
 	"\x12ListObjectsRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\tR\x04type\x12\x1e\n" +
@@ -3813,7 +3851,8 @@ const file_pemba_v1_permission_proto_rawDesc = "" +
 	" \x01(\tR\x06cursor\x12\x1d\n" +
 	"\n" +
 	"count_only\x18\v \x01(\bR\tcountOnly\x12\x18\n" +
-	"\athrough\x18\f \x03(\tR\athrough\"\x87\x03\n" +
+	"\athrough\x18\f \x03(\tR\athrough\x12'\n" +
+	"\x0fcontextual_only\x18\r \x01(\tR\x0econtextualOnly\"\x87\x03\n" +
 	"\x13ListObjectsResponse\x120\n" +
 	"\aobjects\x18\x01 \x03(\v2\x16.pemba.v1.ListedObjectR\aobjects\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12\x14\n" +
@@ -3864,14 +3903,15 @@ const file_pemba_v1_permission_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12.\n" +
 	"\bdecision\x18\x02 \x01(\x0e2\x12.pemba.v1.DecisionR\bdecision\x12'\n" +
 	"\x0fmissing_context\x18\x03 \x03(\tR\x0emissingContext\x12%\n" +
-	"\x05error\x18\x04 \x01(\v2\x0f.pemba.v1.ErrorR\x05error\"\xa1\x02\n" +
+	"\x05error\x18\x04 \x01(\v2\x0f.pemba.v1.ErrorR\x05error\"\xca\x02\n" +
 	"\x16ListPermissionsRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12(\n" +
 	"\x06object\x18\x02 \x01(\v2\x10.pemba.v1.ObjectR\x06object\x12+\n" +
 	"\asubject\x18\x03 \x01(\v2\x11.pemba.v1.SubjectR\asubject\x12!\n" +
 	"\fcontext_json\x18\x04 \x01(\tR\vcontextJson\x12<\n" +
 	"\x11contextual_tuples\x18\x05 \x03(\v2\x0f.pemba.v1.TupleR\x10contextualTuples\x127\n" +
-	"\vconsistency\x18\x06 \x01(\v2\x15.pemba.v1.ConsistencyR\vconsistency\"\xae\x01\n" +
+	"\vconsistency\x18\x06 \x01(\v2\x15.pemba.v1.ConsistencyR\vconsistency\x12'\n" +
+	"\x0fcontextual_only\x18\a \x01(\tR\x0econtextualOnly\"\xae\x01\n" +
 	"\x17ListPermissionsResponse\x12<\n" +
 	"\vpermissions\x18\x01 \x03(\v2\x1a.pemba.v1.ListedPermissionR\vpermissions\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12?\n" +
@@ -4085,7 +4125,7 @@ const file_pemba_v1_permission_proto_rawDesc = "" +
 	"\x0fOUTCOME_ALLOWED\x10\x04\"2\n" +
 	"\x04Work\x12\x14\n" +
 	"\x05steps\x18\x01 \x01(\x05R\x05steps\x12\x14\n" +
-	"\x05reads\x18\x02 \x01(\x05R\x05reads\"\xb7\x02\n" +
+	"\x05reads\x18\x02 \x01(\x05R\x05reads\"\xe0\x02\n" +
 	"\fCheckRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12(\n" +
 	"\x06object\x18\x02 \x01(\v2\x10.pemba.v1.ObjectR\x06object\x12\x1e\n" +
@@ -4095,18 +4135,20 @@ const file_pemba_v1_permission_proto_rawDesc = "" +
 	"\asubject\x18\x04 \x01(\v2\x11.pemba.v1.SubjectR\asubject\x12!\n" +
 	"\fcontext_json\x18\x05 \x01(\tR\vcontextJson\x12<\n" +
 	"\x11contextual_tuples\x18\x06 \x03(\v2\x0f.pemba.v1.TupleR\x10contextualTuples\x127\n" +
-	"\vconsistency\x18\a \x01(\v2\x15.pemba.v1.ConsistencyR\vconsistency\"\xe3\x01\n" +
+	"\vconsistency\x18\a \x01(\v2\x15.pemba.v1.ConsistencyR\vconsistency\x12'\n" +
+	"\x0fcontextual_only\x18\b \x01(\tR\x0econtextualOnly\"\xe3\x01\n" +
 	"\rCheckResponse\x12.\n" +
 	"\bdecision\x18\x01 \x01(\x0e2\x12.pemba.v1.DecisionR\bdecision\x12'\n" +
 	"\x0fmissing_context\x18\x02 \x03(\tR\x0emissingContext\x12\"\n" +
 	"\x04work\x18\x03 \x01(\v2\x0e.pemba.v1.WorkR\x04work\x12\x14\n" +
 	"\x05token\x18\x04 \x01(\tR\x05token\x12?\n" +
-	"\rdecision_time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\fdecisionTime\"\xd2\x01\n" +
+	"\rdecision_time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\fdecisionTime\"\xfb\x01\n" +
 	"\x11BatchCheckRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12.\n" +
 	"\x05items\x18\x02 \x03(\v2\x18.pemba.v1.BatchCheckItemR\x05items\x12<\n" +
 	"\x11contextual_tuples\x18\x03 \x03(\v2\x0f.pemba.v1.TupleR\x10contextualTuples\x127\n" +
-	"\vconsistency\x18\x04 \x01(\v2\x15.pemba.v1.ConsistencyR\vconsistency\"\xaa\x01\n" +
+	"\vconsistency\x18\x04 \x01(\v2\x15.pemba.v1.ConsistencyR\vconsistency\x12'\n" +
+	"\x0fcontextual_only\x18\x05 \x01(\tR\x0econtextualOnly\"\xaa\x01\n" +
 	"\x0eBatchCheckItem\x12(\n" +
 	"\x06object\x18\x01 \x01(\v2\x10.pemba.v1.ObjectR\x06object\x12\x1e\n" +
 	"\n" +

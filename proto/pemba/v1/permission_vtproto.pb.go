@@ -261,6 +261,13 @@ func (m *ListObjectsRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.ContextualOnly) > 0 {
+		i -= len(m.ContextualOnly)
+		copy(dAtA[i:], m.ContextualOnly)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ContextualOnly)))
+		i--
+		dAtA[i] = 0x6a
+	}
 	if len(m.Through) > 0 {
 		for iNdEx := len(m.Through) - 1; iNdEx >= 0; iNdEx-- {
 			i -= len(m.Through[iNdEx])
@@ -893,6 +900,13 @@ func (m *ListPermissionsRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if len(m.ContextualOnly) > 0 {
+		i -= len(m.ContextualOnly)
+		copy(dAtA[i:], m.ContextualOnly)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ContextualOnly)))
+		i--
+		dAtA[i] = 0x3a
 	}
 	if m.Consistency != nil {
 		size, err := m.Consistency.MarshalToSizedBufferVT(dAtA[:i])
@@ -2699,6 +2713,13 @@ func (m *CheckRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.ContextualOnly) > 0 {
+		i -= len(m.ContextualOnly)
+		copy(dAtA[i:], m.ContextualOnly)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ContextualOnly)))
+		i--
+		dAtA[i] = 0x42
+	}
 	if m.Consistency != nil {
 		size, err := m.Consistency.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -2868,6 +2889,13 @@ func (m *BatchCheckRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if len(m.ContextualOnly) > 0 {
+		i -= len(m.ContextualOnly)
+		copy(dAtA[i:], m.ContextualOnly)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ContextualOnly)))
+		i--
+		dAtA[i] = 0x2a
 	}
 	if m.Consistency != nil {
 		size, err := m.Consistency.MarshalToSizedBufferVT(dAtA[:i])
@@ -3448,6 +3476,10 @@ func (m *ListObjectsRequest) SizeVT() (n int) {
 			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
 	}
+	l = len(m.ContextualOnly)
+	if l > 0 {
+		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -3698,6 +3730,10 @@ func (m *ListPermissionsRequest) SizeVT() (n int) {
 	}
 	if m.Consistency != nil {
 		l = m.Consistency.SizeVT()
+		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	l = len(m.ContextualOnly)
+	if l > 0 {
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
 	n += len(m.unknownFields)
@@ -4436,6 +4472,10 @@ func (m *CheckRequest) SizeVT() (n int) {
 		l = m.Consistency.SizeVT()
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
+	l = len(m.ContextualOnly)
+	if l > 0 {
+		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -4495,6 +4535,10 @@ func (m *BatchCheckRequest) SizeVT() (n int) {
 	}
 	if m.Consistency != nil {
 		l = m.Consistency.SizeVT()
+		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	l = len(m.ContextualOnly)
+	if l > 0 {
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
 	n += len(m.unknownFields)
@@ -5348,6 +5392,42 @@ func (m *ListObjectsRequest) UnmarshalVTUnsafe(dAtA []byte) error {
 				stringValue = unsafe.String(&dAtA[iNdEx], intStringLen)
 			}
 			m.Through = append(m.Through, stringValue)
+			iNdEx = postIndex
+		case 13:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ContextualOnly", wireType)
+			}
+			var stringLen uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				stringLen |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			var stringValue string
+			if intStringLen > 0 {
+				stringValue = unsafe.String(&dAtA[iNdEx], intStringLen)
+			}
+			m.ContextualOnly = stringValue
 			iNdEx = postIndex
 		default:
 			iNdEx = preIndex
@@ -7134,6 +7214,42 @@ func (m *ListPermissionsRequest) UnmarshalVTUnsafe(dAtA []byte) error {
 			if err := m.Consistency.UnmarshalVTUnsafe(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
+			iNdEx = postIndex
+		case 7:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ContextualOnly", wireType)
+			}
+			var stringLen uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				stringLen |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			var stringValue string
+			if intStringLen > 0 {
+				stringValue = unsafe.String(&dAtA[iNdEx], intStringLen)
+			}
+			m.ContextualOnly = stringValue
 			iNdEx = postIndex
 		default:
 			iNdEx = preIndex
@@ -12157,6 +12273,42 @@ func (m *CheckRequest) UnmarshalVTUnsafe(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 8:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ContextualOnly", wireType)
+			}
+			var stringLen uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				stringLen |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			var stringValue string
+			if intStringLen > 0 {
+				stringValue = unsafe.String(&dAtA[iNdEx], intStringLen)
+			}
+			m.ContextualOnly = stringValue
+			iNdEx = postIndex
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -12575,6 +12727,42 @@ func (m *BatchCheckRequest) UnmarshalVTUnsafe(dAtA []byte) error {
 			if err := m.Consistency.UnmarshalVTUnsafe(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
+			iNdEx = postIndex
+		case 5:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ContextualOnly", wireType)
+			}
+			var stringLen uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				stringLen |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			var stringValue string
+			if intStringLen > 0 {
+				stringValue = unsafe.String(&dAtA[iNdEx], intStringLen)
+			}
+			m.ContextualOnly = stringValue
 			iNdEx = postIndex
 		default:
 			iNdEx = preIndex

@@ -72,7 +72,7 @@ func (x BulkAuthorizeRequest_ResultFilter) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use BulkAuthorizeRequest_ResultFilter.Descriptor instead.
 func (BulkAuthorizeRequest_ResultFilter) EnumDescriptor() ([]byte, []int) {
-	return file_pemba_iam_v1_access_service_proto_rawDescGZIP(), []int{6, 0}
+	return file_pemba_iam_v1_access_service_proto_rawDescGZIP(), []int{7, 0}
 }
 
 // AuthenticateRequest contains an IAM token, an API key or a signature: exactly one of them.
@@ -85,9 +85,12 @@ type AuthenticateRequest struct {
 	// Without "Api-Key". Up to 256 bytes.
 	ApiKey string `protobuf:"bytes,3,opt,name=api_key,json=apiKey,proto3" json:"api_key,omitempty"`
 	// The signature of a request that was signed with an AWS-compatible key.
-	Signature     *Signature `protobuf:"bytes,4,opt,name=signature,proto3" json:"signature,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Signature *Signature `protobuf:"bytes,4,opt,name=signature,proto3" json:"signature,omitempty"`
+	// Asks for the caller's groups in this organization. The request then fails for an API key, whose
+	// scopes the groups would bypass, and with LOGIN_ENDED for a login that the organization has revoked.
+	OrganizationId string `protobuf:"bytes,5,opt,name=organization_id,json=organizationId,proto3" json:"organization_id,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *AuthenticateRequest) Reset() {
@@ -148,11 +151,22 @@ func (x *AuthenticateRequest) GetSignature() *Signature {
 	return nil
 }
 
+func (x *AuthenticateRequest) GetOrganizationId() string {
+	if x != nil {
+		return x.OrganizationId
+	}
+	return ""
+}
+
 // AuthenticateResponse describes the owner of the token or key.
 type AuthenticateResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Always set.
-	Caller        *Caller `protobuf:"bytes,1,opt,name=caller,proto3" json:"caller,omitempty"`
+	Caller *Caller `protobuf:"bytes,1,opt,name=caller,proto3" json:"caller,omitempty"`
+	// All groups of the organization that the caller is a member of, sorted by name, and without system
+	// groups. With more than 1,000, the request fails with TOO_MANY_GROUPS. It is empty if the request
+	// names no organization.
+	Groups        []*CallerGroup `protobuf:"bytes,2,rep,name=groups,proto3" json:"groups,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -194,6 +208,68 @@ func (x *AuthenticateResponse) GetCaller() *Caller {
 	return nil
 }
 
+func (x *AuthenticateResponse) GetGroups() []*CallerGroup {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+// CallerGroup is a group that the caller is a member of.
+type CallerGroup struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// ID of the group. It is never reused.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// Name of the group. It can change, so do not base decisions on it.
+	Name          string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CallerGroup) Reset() {
+	*x = CallerGroup{}
+	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CallerGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CallerGroup) ProtoMessage() {}
+
+func (x *CallerGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CallerGroup.ProtoReflect.Descriptor instead.
+func (*CallerGroup) Descriptor() ([]byte, []int) {
+	return file_pemba_iam_v1_access_service_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *CallerGroup) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *CallerGroup) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
 // AuthorizeRequest is one check.
 type AuthorizeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -223,7 +299,7 @@ type AuthorizeRequest struct {
 
 func (x *AuthorizeRequest) Reset() {
 	*x = AuthorizeRequest{}
-	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[2]
+	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -235,7 +311,7 @@ func (x *AuthorizeRequest) String() string {
 func (*AuthorizeRequest) ProtoMessage() {}
 
 func (x *AuthorizeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[2]
+	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -248,7 +324,7 @@ func (x *AuthorizeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthorizeRequest.ProtoReflect.Descriptor instead.
 func (*AuthorizeRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_iam_v1_access_service_proto_rawDescGZIP(), []int{2}
+	return file_pemba_iam_v1_access_service_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *AuthorizeRequest) GetIdentity() isAuthorizeRequest_Identity {
@@ -381,7 +457,7 @@ type Anonymous struct {
 
 func (x *Anonymous) Reset() {
 	*x = Anonymous{}
-	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[3]
+	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -393,7 +469,7 @@ func (x *Anonymous) String() string {
 func (*Anonymous) ProtoMessage() {}
 
 func (x *Anonymous) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[3]
+	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -406,7 +482,7 @@ func (x *Anonymous) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Anonymous.ProtoReflect.Descriptor instead.
 func (*Anonymous) Descriptor() ([]byte, []int) {
-	return file_pemba_iam_v1_access_service_proto_rawDescGZIP(), []int{3}
+	return file_pemba_iam_v1_access_service_proto_rawDescGZIP(), []int{4}
 }
 
 // AuthorizeResponse is the result of one check.
@@ -430,7 +506,7 @@ type AuthorizeResponse struct {
 
 func (x *AuthorizeResponse) Reset() {
 	*x = AuthorizeResponse{}
-	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[4]
+	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -442,7 +518,7 @@ func (x *AuthorizeResponse) String() string {
 func (*AuthorizeResponse) ProtoMessage() {}
 
 func (x *AuthorizeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[4]
+	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -455,7 +531,7 @@ func (x *AuthorizeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthorizeResponse.ProtoReflect.Descriptor instead.
 func (*AuthorizeResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_iam_v1_access_service_proto_rawDescGZIP(), []int{4}
+	return file_pemba_iam_v1_access_service_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *AuthorizeResponse) GetDecision() v1.Decision {
@@ -511,7 +587,7 @@ type MissingScope struct {
 
 func (x *MissingScope) Reset() {
 	*x = MissingScope{}
-	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[5]
+	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -523,7 +599,7 @@ func (x *MissingScope) String() string {
 func (*MissingScope) ProtoMessage() {}
 
 func (x *MissingScope) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[5]
+	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -536,7 +612,7 @@ func (x *MissingScope) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingScope.ProtoReflect.Descriptor instead.
 func (*MissingScope) Descriptor() ([]byte, []int) {
-	return file_pemba_iam_v1_access_service_proto_rawDescGZIP(), []int{5}
+	return file_pemba_iam_v1_access_service_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *MissingScope) GetAnyOf() []string {
@@ -577,7 +653,7 @@ type BulkAuthorizeRequest struct {
 
 func (x *BulkAuthorizeRequest) Reset() {
 	*x = BulkAuthorizeRequest{}
-	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[6]
+	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -589,7 +665,7 @@ func (x *BulkAuthorizeRequest) String() string {
 func (*BulkAuthorizeRequest) ProtoMessage() {}
 
 func (x *BulkAuthorizeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[6]
+	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -602,7 +678,7 @@ func (x *BulkAuthorizeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BulkAuthorizeRequest.ProtoReflect.Descriptor instead.
 func (*BulkAuthorizeRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_iam_v1_access_service_proto_rawDescGZIP(), []int{6}
+	return file_pemba_iam_v1_access_service_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *BulkAuthorizeRequest) GetIdentity() isBulkAuthorizeRequest_Identity {
@@ -744,7 +820,7 @@ type Action struct {
 
 func (x *Action) Reset() {
 	*x = Action{}
-	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[7]
+	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -756,7 +832,7 @@ func (x *Action) String() string {
 func (*Action) ProtoMessage() {}
 
 func (x *Action) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[7]
+	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -769,7 +845,7 @@ func (x *Action) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Action.ProtoReflect.Descriptor instead.
 func (*Action) Descriptor() ([]byte, []int) {
-	return file_pemba_iam_v1_access_service_proto_rawDescGZIP(), []int{7}
+	return file_pemba_iam_v1_access_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Action) GetPermission() string {
@@ -799,7 +875,7 @@ type Matrix struct {
 
 func (x *Matrix) Reset() {
 	*x = Matrix{}
-	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[8]
+	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -811,7 +887,7 @@ func (x *Matrix) String() string {
 func (*Matrix) ProtoMessage() {}
 
 func (x *Matrix) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[8]
+	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -824,7 +900,7 @@ func (x *Matrix) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Matrix.ProtoReflect.Descriptor instead.
 func (*Matrix) Descriptor() ([]byte, []int) {
-	return file_pemba_iam_v1_access_service_proto_rawDescGZIP(), []int{8}
+	return file_pemba_iam_v1_access_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Matrix) GetPermissions() []string {
@@ -852,7 +928,7 @@ type ResourcePath struct {
 
 func (x *ResourcePath) Reset() {
 	*x = ResourcePath{}
-	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[9]
+	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -864,7 +940,7 @@ func (x *ResourcePath) String() string {
 func (*ResourcePath) ProtoMessage() {}
 
 func (x *ResourcePath) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[9]
+	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -877,7 +953,7 @@ func (x *ResourcePath) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourcePath.ProtoReflect.Descriptor instead.
 func (*ResourcePath) Descriptor() ([]byte, []int) {
-	return file_pemba_iam_v1_access_service_proto_rawDescGZIP(), []int{9}
+	return file_pemba_iam_v1_access_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ResourcePath) GetPath() []*Resource {
@@ -904,7 +980,7 @@ type BulkAuthorizeResponse struct {
 
 func (x *BulkAuthorizeResponse) Reset() {
 	*x = BulkAuthorizeResponse{}
-	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[10]
+	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -916,7 +992,7 @@ func (x *BulkAuthorizeResponse) String() string {
 func (*BulkAuthorizeResponse) ProtoMessage() {}
 
 func (x *BulkAuthorizeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[10]
+	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -929,7 +1005,7 @@ func (x *BulkAuthorizeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BulkAuthorizeResponse.ProtoReflect.Descriptor instead.
 func (*BulkAuthorizeResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_iam_v1_access_service_proto_rawDescGZIP(), []int{10}
+	return file_pemba_iam_v1_access_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *BulkAuthorizeResponse) GetAllowed() bool {
@@ -981,7 +1057,7 @@ type ActionResult struct {
 
 func (x *ActionResult) Reset() {
 	*x = ActionResult{}
-	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[11]
+	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -993,7 +1069,7 @@ func (x *ActionResult) String() string {
 func (*ActionResult) ProtoMessage() {}
 
 func (x *ActionResult) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[11]
+	mi := &file_pemba_iam_v1_access_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1006,7 +1082,7 @@ func (x *ActionResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActionResult.ProtoReflect.Descriptor instead.
 func (*ActionResult) Descriptor() ([]byte, []int) {
-	return file_pemba_iam_v1_access_service_proto_rawDescGZIP(), []int{11}
+	return file_pemba_iam_v1_access_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ActionResult) GetIndex() uint32 {
@@ -1055,14 +1131,19 @@ var File_pemba_iam_v1_access_service_proto protoreflect.FileDescriptor
 
 const file_pemba_iam_v1_access_service_proto_rawDesc = "" +
 	"\n" +
-	"!pemba/iam/v1/access_service.proto\x12\fpemba.iam.v1\x1a\x19pemba/iam/v1/access.proto\x1a\x1cpemba/iam/v1/signature.proto\x1a\x1apemba/v1/consistency.proto\x1a\x19pemba/v1/permission.proto\"\xbb\x01\n" +
+	"!pemba/iam/v1/access_service.proto\x12\fpemba.iam.v1\x1a\x19pemba/iam/v1/access.proto\x1a\x1cpemba/iam/v1/signature.proto\x1a\x1apemba/v1/consistency.proto\x1a\x19pemba/v1/permission.proto\"\xe4\x01\n" +
 	"\x13AuthenticateRequest\x12\x1b\n" +
 	"\tiam_token\x18\x01 \x01(\tR\biamToken\x127\n" +
 	"\vconsistency\x18\x02 \x01(\v2\x15.pemba.v1.ConsistencyR\vconsistency\x12\x17\n" +
 	"\aapi_key\x18\x03 \x01(\tR\x06apiKey\x125\n" +
-	"\tsignature\x18\x04 \x01(\v2\x17.pemba.iam.v1.SignatureR\tsignature\"D\n" +
+	"\tsignature\x18\x04 \x01(\v2\x17.pemba.iam.v1.SignatureR\tsignature\x12'\n" +
+	"\x0forganization_id\x18\x05 \x01(\tR\x0eorganizationId\"w\n" +
 	"\x14AuthenticateResponse\x12,\n" +
-	"\x06caller\x18\x01 \x01(\v2\x14.pemba.iam.v1.CallerR\x06caller\"\xad\x03\n" +
+	"\x06caller\x18\x01 \x01(\v2\x14.pemba.iam.v1.CallerR\x06caller\x121\n" +
+	"\x06groups\x18\x02 \x03(\v2\x19.pemba.iam.v1.CallerGroupR\x06groups\"1\n" +
+	"\vCallerGroup\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"\xad\x03\n" +
 	"\x10AuthorizeRequest\x12\x1d\n" +
 	"\tiam_token\x18\x01 \x01(\tH\x00R\biamToken\x121\n" +
 	"\asubject\x18\x02 \x01(\v2\x15.pemba.iam.v1.SubjectH\x00R\asubject\x127\n" +
@@ -1148,74 +1229,76 @@ func file_pemba_iam_v1_access_service_proto_rawDescGZIP() []byte {
 }
 
 var file_pemba_iam_v1_access_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_pemba_iam_v1_access_service_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_pemba_iam_v1_access_service_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_pemba_iam_v1_access_service_proto_goTypes = []any{
 	(BulkAuthorizeRequest_ResultFilter)(0), // 0: pemba.iam.v1.BulkAuthorizeRequest.ResultFilter
 	(*AuthenticateRequest)(nil),            // 1: pemba.iam.v1.AuthenticateRequest
 	(*AuthenticateResponse)(nil),           // 2: pemba.iam.v1.AuthenticateResponse
-	(*AuthorizeRequest)(nil),               // 3: pemba.iam.v1.AuthorizeRequest
-	(*Anonymous)(nil),                      // 4: pemba.iam.v1.Anonymous
-	(*AuthorizeResponse)(nil),              // 5: pemba.iam.v1.AuthorizeResponse
-	(*MissingScope)(nil),                   // 6: pemba.iam.v1.MissingScope
-	(*BulkAuthorizeRequest)(nil),           // 7: pemba.iam.v1.BulkAuthorizeRequest
-	(*Action)(nil),                         // 8: pemba.iam.v1.Action
-	(*Matrix)(nil),                         // 9: pemba.iam.v1.Matrix
-	(*ResourcePath)(nil),                   // 10: pemba.iam.v1.ResourcePath
-	(*BulkAuthorizeResponse)(nil),          // 11: pemba.iam.v1.BulkAuthorizeResponse
-	(*ActionResult)(nil),                   // 12: pemba.iam.v1.ActionResult
-	(*v1.Consistency)(nil),                 // 13: pemba.v1.Consistency
-	(*Signature)(nil),                      // 14: pemba.iam.v1.Signature
-	(*Caller)(nil),                         // 15: pemba.iam.v1.Caller
-	(*Subject)(nil),                        // 16: pemba.iam.v1.Subject
-	(*Resource)(nil),                       // 17: pemba.iam.v1.Resource
-	(v1.Decision)(0),                       // 18: pemba.v1.Decision
-	(*Grant)(nil),                          // 19: pemba.iam.v1.Grant
-	(*VerifyChunksRequest)(nil),            // 20: pemba.iam.v1.VerifyChunksRequest
-	(*VerifyChunksResponse)(nil),           // 21: pemba.iam.v1.VerifyChunksResponse
+	(*CallerGroup)(nil),                    // 3: pemba.iam.v1.CallerGroup
+	(*AuthorizeRequest)(nil),               // 4: pemba.iam.v1.AuthorizeRequest
+	(*Anonymous)(nil),                      // 5: pemba.iam.v1.Anonymous
+	(*AuthorizeResponse)(nil),              // 6: pemba.iam.v1.AuthorizeResponse
+	(*MissingScope)(nil),                   // 7: pemba.iam.v1.MissingScope
+	(*BulkAuthorizeRequest)(nil),           // 8: pemba.iam.v1.BulkAuthorizeRequest
+	(*Action)(nil),                         // 9: pemba.iam.v1.Action
+	(*Matrix)(nil),                         // 10: pemba.iam.v1.Matrix
+	(*ResourcePath)(nil),                   // 11: pemba.iam.v1.ResourcePath
+	(*BulkAuthorizeResponse)(nil),          // 12: pemba.iam.v1.BulkAuthorizeResponse
+	(*ActionResult)(nil),                   // 13: pemba.iam.v1.ActionResult
+	(*v1.Consistency)(nil),                 // 14: pemba.v1.Consistency
+	(*Signature)(nil),                      // 15: pemba.iam.v1.Signature
+	(*Caller)(nil),                         // 16: pemba.iam.v1.Caller
+	(*Subject)(nil),                        // 17: pemba.iam.v1.Subject
+	(*Resource)(nil),                       // 18: pemba.iam.v1.Resource
+	(v1.Decision)(0),                       // 19: pemba.v1.Decision
+	(*Grant)(nil),                          // 20: pemba.iam.v1.Grant
+	(*VerifyChunksRequest)(nil),            // 21: pemba.iam.v1.VerifyChunksRequest
+	(*VerifyChunksResponse)(nil),           // 22: pemba.iam.v1.VerifyChunksResponse
 }
 var file_pemba_iam_v1_access_service_proto_depIdxs = []int32{
-	13, // 0: pemba.iam.v1.AuthenticateRequest.consistency:type_name -> pemba.v1.Consistency
-	14, // 1: pemba.iam.v1.AuthenticateRequest.signature:type_name -> pemba.iam.v1.Signature
-	15, // 2: pemba.iam.v1.AuthenticateResponse.caller:type_name -> pemba.iam.v1.Caller
-	16, // 3: pemba.iam.v1.AuthorizeRequest.subject:type_name -> pemba.iam.v1.Subject
-	4,  // 4: pemba.iam.v1.AuthorizeRequest.anonymous:type_name -> pemba.iam.v1.Anonymous
-	14, // 5: pemba.iam.v1.AuthorizeRequest.signature:type_name -> pemba.iam.v1.Signature
-	17, // 6: pemba.iam.v1.AuthorizeRequest.resource_path:type_name -> pemba.iam.v1.Resource
-	13, // 7: pemba.iam.v1.AuthorizeRequest.consistency:type_name -> pemba.v1.Consistency
-	18, // 8: pemba.iam.v1.AuthorizeResponse.decision:type_name -> pemba.v1.Decision
-	15, // 9: pemba.iam.v1.AuthorizeResponse.caller:type_name -> pemba.iam.v1.Caller
-	17, // 10: pemba.iam.v1.AuthorizeResponse.resource_path:type_name -> pemba.iam.v1.Resource
-	19, // 11: pemba.iam.v1.AuthorizeResponse.grant:type_name -> pemba.iam.v1.Grant
-	6,  // 12: pemba.iam.v1.AuthorizeResponse.missing_scope:type_name -> pemba.iam.v1.MissingScope
-	16, // 13: pemba.iam.v1.BulkAuthorizeRequest.subject:type_name -> pemba.iam.v1.Subject
-	4,  // 14: pemba.iam.v1.BulkAuthorizeRequest.anonymous:type_name -> pemba.iam.v1.Anonymous
-	14, // 15: pemba.iam.v1.BulkAuthorizeRequest.signature:type_name -> pemba.iam.v1.Signature
-	8,  // 16: pemba.iam.v1.BulkAuthorizeRequest.actions:type_name -> pemba.iam.v1.Action
-	9,  // 17: pemba.iam.v1.BulkAuthorizeRequest.matrix:type_name -> pemba.iam.v1.Matrix
-	0,  // 18: pemba.iam.v1.BulkAuthorizeRequest.result_filter:type_name -> pemba.iam.v1.BulkAuthorizeRequest.ResultFilter
-	13, // 19: pemba.iam.v1.BulkAuthorizeRequest.consistency:type_name -> pemba.v1.Consistency
-	17, // 20: pemba.iam.v1.Action.resource_path:type_name -> pemba.iam.v1.Resource
-	10, // 21: pemba.iam.v1.Matrix.resource_paths:type_name -> pemba.iam.v1.ResourcePath
-	17, // 22: pemba.iam.v1.ResourcePath.path:type_name -> pemba.iam.v1.Resource
-	12, // 23: pemba.iam.v1.BulkAuthorizeResponse.results:type_name -> pemba.iam.v1.ActionResult
-	15, // 24: pemba.iam.v1.BulkAuthorizeResponse.caller:type_name -> pemba.iam.v1.Caller
-	18, // 25: pemba.iam.v1.ActionResult.decision:type_name -> pemba.v1.Decision
-	17, // 26: pemba.iam.v1.ActionResult.resource_path:type_name -> pemba.iam.v1.Resource
-	19, // 27: pemba.iam.v1.ActionResult.grant:type_name -> pemba.iam.v1.Grant
-	6,  // 28: pemba.iam.v1.ActionResult.missing_scope:type_name -> pemba.iam.v1.MissingScope
-	1,  // 29: pemba.iam.v1.AccessService.Authenticate:input_type -> pemba.iam.v1.AuthenticateRequest
-	3,  // 30: pemba.iam.v1.AccessService.Authorize:input_type -> pemba.iam.v1.AuthorizeRequest
-	7,  // 31: pemba.iam.v1.AccessService.BulkAuthorize:input_type -> pemba.iam.v1.BulkAuthorizeRequest
-	20, // 32: pemba.iam.v1.AccessService.VerifyChunks:input_type -> pemba.iam.v1.VerifyChunksRequest
-	2,  // 33: pemba.iam.v1.AccessService.Authenticate:output_type -> pemba.iam.v1.AuthenticateResponse
-	5,  // 34: pemba.iam.v1.AccessService.Authorize:output_type -> pemba.iam.v1.AuthorizeResponse
-	11, // 35: pemba.iam.v1.AccessService.BulkAuthorize:output_type -> pemba.iam.v1.BulkAuthorizeResponse
-	21, // 36: pemba.iam.v1.AccessService.VerifyChunks:output_type -> pemba.iam.v1.VerifyChunksResponse
-	33, // [33:37] is the sub-list for method output_type
-	29, // [29:33] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	14, // 0: pemba.iam.v1.AuthenticateRequest.consistency:type_name -> pemba.v1.Consistency
+	15, // 1: pemba.iam.v1.AuthenticateRequest.signature:type_name -> pemba.iam.v1.Signature
+	16, // 2: pemba.iam.v1.AuthenticateResponse.caller:type_name -> pemba.iam.v1.Caller
+	3,  // 3: pemba.iam.v1.AuthenticateResponse.groups:type_name -> pemba.iam.v1.CallerGroup
+	17, // 4: pemba.iam.v1.AuthorizeRequest.subject:type_name -> pemba.iam.v1.Subject
+	5,  // 5: pemba.iam.v1.AuthorizeRequest.anonymous:type_name -> pemba.iam.v1.Anonymous
+	15, // 6: pemba.iam.v1.AuthorizeRequest.signature:type_name -> pemba.iam.v1.Signature
+	18, // 7: pemba.iam.v1.AuthorizeRequest.resource_path:type_name -> pemba.iam.v1.Resource
+	14, // 8: pemba.iam.v1.AuthorizeRequest.consistency:type_name -> pemba.v1.Consistency
+	19, // 9: pemba.iam.v1.AuthorizeResponse.decision:type_name -> pemba.v1.Decision
+	16, // 10: pemba.iam.v1.AuthorizeResponse.caller:type_name -> pemba.iam.v1.Caller
+	18, // 11: pemba.iam.v1.AuthorizeResponse.resource_path:type_name -> pemba.iam.v1.Resource
+	20, // 12: pemba.iam.v1.AuthorizeResponse.grant:type_name -> pemba.iam.v1.Grant
+	7,  // 13: pemba.iam.v1.AuthorizeResponse.missing_scope:type_name -> pemba.iam.v1.MissingScope
+	17, // 14: pemba.iam.v1.BulkAuthorizeRequest.subject:type_name -> pemba.iam.v1.Subject
+	5,  // 15: pemba.iam.v1.BulkAuthorizeRequest.anonymous:type_name -> pemba.iam.v1.Anonymous
+	15, // 16: pemba.iam.v1.BulkAuthorizeRequest.signature:type_name -> pemba.iam.v1.Signature
+	9,  // 17: pemba.iam.v1.BulkAuthorizeRequest.actions:type_name -> pemba.iam.v1.Action
+	10, // 18: pemba.iam.v1.BulkAuthorizeRequest.matrix:type_name -> pemba.iam.v1.Matrix
+	0,  // 19: pemba.iam.v1.BulkAuthorizeRequest.result_filter:type_name -> pemba.iam.v1.BulkAuthorizeRequest.ResultFilter
+	14, // 20: pemba.iam.v1.BulkAuthorizeRequest.consistency:type_name -> pemba.v1.Consistency
+	18, // 21: pemba.iam.v1.Action.resource_path:type_name -> pemba.iam.v1.Resource
+	11, // 22: pemba.iam.v1.Matrix.resource_paths:type_name -> pemba.iam.v1.ResourcePath
+	18, // 23: pemba.iam.v1.ResourcePath.path:type_name -> pemba.iam.v1.Resource
+	13, // 24: pemba.iam.v1.BulkAuthorizeResponse.results:type_name -> pemba.iam.v1.ActionResult
+	16, // 25: pemba.iam.v1.BulkAuthorizeResponse.caller:type_name -> pemba.iam.v1.Caller
+	19, // 26: pemba.iam.v1.ActionResult.decision:type_name -> pemba.v1.Decision
+	18, // 27: pemba.iam.v1.ActionResult.resource_path:type_name -> pemba.iam.v1.Resource
+	20, // 28: pemba.iam.v1.ActionResult.grant:type_name -> pemba.iam.v1.Grant
+	7,  // 29: pemba.iam.v1.ActionResult.missing_scope:type_name -> pemba.iam.v1.MissingScope
+	1,  // 30: pemba.iam.v1.AccessService.Authenticate:input_type -> pemba.iam.v1.AuthenticateRequest
+	4,  // 31: pemba.iam.v1.AccessService.Authorize:input_type -> pemba.iam.v1.AuthorizeRequest
+	8,  // 32: pemba.iam.v1.AccessService.BulkAuthorize:input_type -> pemba.iam.v1.BulkAuthorizeRequest
+	21, // 33: pemba.iam.v1.AccessService.VerifyChunks:input_type -> pemba.iam.v1.VerifyChunksRequest
+	2,  // 34: pemba.iam.v1.AccessService.Authenticate:output_type -> pemba.iam.v1.AuthenticateResponse
+	6,  // 35: pemba.iam.v1.AccessService.Authorize:output_type -> pemba.iam.v1.AuthorizeResponse
+	12, // 36: pemba.iam.v1.AccessService.BulkAuthorize:output_type -> pemba.iam.v1.BulkAuthorizeResponse
+	22, // 37: pemba.iam.v1.AccessService.VerifyChunks:output_type -> pemba.iam.v1.VerifyChunksResponse
+	34, // [34:38] is the sub-list for method output_type
+	30, // [30:34] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_pemba_iam_v1_access_service_proto_init() }
@@ -1225,14 +1308,14 @@ func file_pemba_iam_v1_access_service_proto_init() {
 	}
 	file_pemba_iam_v1_access_proto_init()
 	file_pemba_iam_v1_signature_proto_init()
-	file_pemba_iam_v1_access_service_proto_msgTypes[2].OneofWrappers = []any{
+	file_pemba_iam_v1_access_service_proto_msgTypes[3].OneofWrappers = []any{
 		(*AuthorizeRequest_IamToken)(nil),
 		(*AuthorizeRequest_Subject)(nil),
 		(*AuthorizeRequest_Anonymous)(nil),
 		(*AuthorizeRequest_ApiKey)(nil),
 		(*AuthorizeRequest_Signature)(nil),
 	}
-	file_pemba_iam_v1_access_service_proto_msgTypes[6].OneofWrappers = []any{
+	file_pemba_iam_v1_access_service_proto_msgTypes[7].OneofWrappers = []any{
 		(*BulkAuthorizeRequest_IamToken)(nil),
 		(*BulkAuthorizeRequest_Subject)(nil),
 		(*BulkAuthorizeRequest_Anonymous)(nil),
@@ -1245,7 +1328,7 @@ func file_pemba_iam_v1_access_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_iam_v1_access_service_proto_rawDesc), len(file_pemba_iam_v1_access_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   12,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -46,7 +46,8 @@ const (
 //     PATH_CONTRADICTS;
 //   - IAM_NOT_INITIALIZED (FAILED_PRECONDITION): see SetupService.
 type AccessServiceClient interface {
-	// Authenticate returns the owner of an IAM token, an API key or a signature.
+	// Authenticate returns the owner of an IAM token, an API key or a signature, and its
+	// groups in one organization.
 	Authenticate(ctx context.Context, in *AuthenticateRequest, opts ...grpc.CallOption) (*AuthenticateResponse, error)
 	// Authorize checks whether a caller has a permission on a resource.
 	Authorize(ctx context.Context, in *AuthorizeRequest, opts ...grpc.CallOption) (*AuthorizeResponse, error)
@@ -128,7 +129,8 @@ func (c *accessServiceClient) VerifyChunks(ctx context.Context, in *VerifyChunks
 //     PATH_CONTRADICTS;
 //   - IAM_NOT_INITIALIZED (FAILED_PRECONDITION): see SetupService.
 type AccessServiceServer interface {
-	// Authenticate returns the owner of an IAM token, an API key or a signature.
+	// Authenticate returns the owner of an IAM token, an API key or a signature, and its
+	// groups in one organization.
 	Authenticate(context.Context, *AuthenticateRequest) (*AuthenticateResponse, error)
 	// Authorize checks whether a caller has a permission on a resource.
 	Authorize(context.Context, *AuthorizeRequest) (*AuthorizeResponse, error)

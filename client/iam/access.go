@@ -1,0 +1,123 @@
+package iam
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"google.golang.org/grpc/codes"
+
+	"github.com/pemba-authz/pemba/client"
+	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// ErrUnauthenticated is wrapped by the errors that say that the token of the service's caller is missing
+// or not valid. It never concerns the service's own credential.
+var ErrUnauthenticated = errors.New("the caller is not authenticated")
+
+// A Subject is a user or a service account. Type is userAccount, federatedUser or serviceAccount.
+type Subject struct{ Type, ID string }
+
+// String returns TYPE:ID.
+func (s Subject) String() string { return s.Type + ":" + s.ID }
+
+func subjectFrom(s *pb.Subject) Subject { return Subject{s.GetType(), s.GetId()} }
+
+// A Resource is what roles are granted on. Kind is a full name, such as "compute.instance".
+type Resource struct{ Kind, ID string }
+
+// Folder returns the folder with the given ID.
+func Folder(id string) Resource { return Resource{"resource-manager.folder", id} }
+
+// Authenticate returns the owner of an IAM token, with all its groups in Config.Organization. It refuses
+// API keys, and logins that the organization has revoked. Errors wrap a *client.Error or ErrUnauthenticated,
+// or both.
+func (c *Client) Authenticate(ctx context.Context, token string) (*Caller, error) {
+	if token == "" {
+		return nil, ErrUnauthenticated
+	}
+	reply, err := c.access.Authenticate(ctx, &pb.AuthenticateRequest{
+		IamToken: token, OrganizationId: c.config.Organization, Consistency: consistencyMessage(c.config.Consistency),
+	})
+	if err != nil {
+		return nil, accessError("authenticate", err)
+	}
+	caller := &Caller{Subject: subjectFrom(reply.GetCaller().GetSubject()), Impersonator: subjectFrom(reply.GetCaller().GetImpersonator()), client: c}
+	caller.token = func() string { return token }
+	for _, g := range reply.GetGroups() {
+		caller.Groups = append(caller.Groups, Group{g.GetId(), g.GetName()})
+	}
+	return caller, nil
+}
+
+// An AuthorizeRequest asks whether the owner of Token has Permission on Path[0].
+type AuthorizeRequest struct {
+	Token      string
+	Permission string
+	// Path is the resource, followed by its ancestors up to one that the IAM knows, usually a folder. Take
+	// the ancestors from the service's own records, never from the caller.
+	Path []Resource
+	// Consistency replaces Config.Consistency unless it is zero.
+	Consistency client.Consistency
+}
+
+// An Answer is the result of Authorize.
+type Answer struct {
+	Allowed bool
+	// Subject is the owner of the token.
+	Subject Subject
+}
+
+// Authorize authenticates a token and checks a permission of the IAM, in one call. A denial is not an
+// error. Errors are as for Authenticate.
+func (c *Client) Authorize(ctx context.Context, r AuthorizeRequest) (Answer, error) {
+	if r.Token == "" {
+		return Answer{}, ErrUnauthenticated
+	}
+	if r.Consistency == (client.Consistency{}) {
+		r.Consistency = c.config.Consistency
+	}
+	request := &pb.AuthorizeRequest{
+		Identity: &pb.AuthorizeRequest_IamToken{IamToken: r.Token}, Permission: r.Permission, Consistency: consistencyMessage(r.Consistency),
+	}
+	for _, resource := range r.Path {
+		request.ResourcePath = append(request.ResourcePath, &pb.Resource{Kind: resource.Kind, Id: resource.ID})
+	}
+	reply, err := c.access.Authorize(ctx, request)
+	if err != nil {
+		return Answer{}, accessError("authorize", err)
+	}
+	decision := reply.GetDecision()
+	if decision != pembav1.Decision_DECISION_ALLOWED && decision != pembav1.Decision_DECISION_DENIED {
+		return Answer{}, &client.Error{Code: codes.Internal, Reason: client.ReasonNoDecision, Message: "the server's response has no known decision"}
+	}
+	return Answer{Allowed: decision == pembav1.Decision_DECISION_ALLOWED, Subject: subjectFrom(reply.GetCaller().GetSubject())}, nil
+}
+
+// callerReasons are the reasons for which AccessService refuses the token of a caller.
+var callerReasons = []client.Reason{
+	client.ReasonInvalidToken, client.ReasonTokenExpired, client.ReasonTokenRevoked, client.ReasonKeyDeleted, client.ReasonLoginEnded,
+	client.ReasonAccountDeleted, client.ReasonAccountSuspended, client.ReasonAccountExpired, client.ReasonFederationDisabled,
+}
+
+// accessError wraps an error of AccessService, and adds ErrUnauthenticated if the caller's token is at fault.
+func accessError(action string, err error) error {
+	if e, ok := errors.AsType[*client.Error](err); ok && (slices.Contains(callerReasons, e.Reason) || e.Field == "iam_token") {
+		return fmt.Errorf("%w: %w", ErrUnauthenticated, err)
+	}
+	return fmt.Errorf("%s: %w", action, err)
+}
+
+func consistencyMessage(c client.Consistency) *pembav1.Consistency {
+	switch c {
+	case client.Latest():
+		return &pembav1.Consistency{Level: &pembav1.Consistency_Latest{Latest: &pembav1.Consistency_LatestLevel{}}}
+	case client.AtLeast(c.Token()):
+		return &pembav1.Consistency{Level: &pembav1.Consistency_AtLeast{AtLeast: c.Token()}}
+	case client.Exactly(c.Token()):
+		return &pembav1.Consistency{Level: &pembav1.Consistency_Exactly{Exactly: c.Token()}}
+	}
+	return nil
+}

@@ -1,0 +1,158 @@
+package iam
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// These are the names that the service's schema must define. Users and service accounts have one type,
+// because their IDs are distinct.
+const (
+	SubjectType    = "iam_subject"
+	GroupType      = "iam_group"
+	MemberRelation = "member"
+)
+
+// MaxGroups is the number of groups above which the questions of a Caller fail. It is the server's limit
+// on contextual tuples, so further contextual tuples count against it.
+const MaxGroups = 100
+
+// A Group is a group of the IAM. Tuples name it by its ID, because a name can be given to another group.
+type Group struct{ ID, Name string }
+
+// Members returns the subject that stands for the members of the group with the given ID.
+func Members(groupID string) tuple.Subject {
+	return tuple.Subject{Type: GroupType, ID: groupID, Relation: MemberRelation}
+}
+
+// A Caller is the owner of an IAM token. It holds the groups of the time of Authenticate, so use it for one
+// request only. It is safe for concurrent use.
+//
+// Its questions are those of client.Client, asked for this subject and with its memberships. Leave their
+// Subject empty. They fail if the caller has more than MaxGroups groups, if a stored or a contextual tuple
+// claims a membership, or if a membership can take access away in the schema that answers the question.
+// A Caller is a client.Checker and a client.Searcher.
+type Caller struct {
+	Subject Subject
+	// Impersonator is the subject that has obtained the token to act as Subject. It is usually zero.
+	Impersonator Subject
+	// Groups holds all groups of the subject in Config.Organization, sorted by name.
+	Groups []Group
+
+	client *Client
+	// token returns the IAM token. It is a function so that printing a Caller does not reveal the token.
+	token func() string
+}
+
+// Token returns the caller's IAM token, for example for RegisterResourceRequest.UserIamToken.
+func (c *Caller) Token() string { return c.token() }
+
+// TupleSubject returns the caller as a subject of the service's schema.
+func (c *Caller) TupleSubject() tuple.Subject {
+	return tuple.Subject{Type: SubjectType, ID: c.Subject.ID}
+}
+
+// Authorize reports whether the caller has a permission of the IAM on path[0]. See AuthorizeRequest.
+func (c *Caller) Authorize(ctx context.Context, permission string, path ...Resource) (bool, error) {
+	answer, err := c.client.Authorize(ctx, AuthorizeRequest{Token: c.token(), Permission: permission, Path: path})
+	return answer.Allowed, err
+}
+
+// Complete makes a question one about the caller. Its arguments point to the request's fields Subject,
+// Contextual and ContextualOnly. The questions of a Caller use it; call it yourself to ask a replica.
+func (c *Caller) Complete(subject *tuple.Subject, contextual *[]tuple.Tuple, contextualOnly *string) error {
+	if err := c.setSubject(subject); err != nil {
+		return err
+	}
+	return c.addMemberships(contextual, contextualOnly)
+}
+
+func (c *Caller) setSubject(subject *tuple.Subject) error {
+	if *subject != (tuple.Subject{}) && *subject != c.TupleSubject() {
+		return fmt.Errorf("the question is about %s, but the groups are those of %s; leave its Subject empty", subject, c.TupleSubject())
+	}
+	*subject = c.TupleSubject()
+	return nil
+}
+
+// addMemberships does not modify the elements of *contextual, which belong to the application.
+func (c *Caller) addMemberships(contextual *[]tuple.Tuple, contextualOnly *string) error {
+	const relation = GroupType + "#" + MemberRelation
+	isMembership := func(t tuple.Tuple) bool { return t.Object.Type == GroupType && t.Relation == MemberRelation }
+	switch {
+	case c.client.config.Organization == "":
+		return errors.New("the caller's groups are unknown; set Config.Organization")
+	case len(c.Groups) > MaxGroups:
+		return fmt.Errorf("%s is in %d groups, and a question can carry %d; remove it from some", c.Subject, len(c.Groups), MaxGroups)
+	case slices.ContainsFunc(*contextual, isMembership):
+		return errors.New("a contextual tuple has the relation " + relation + ", but memberships come only from the IAM; leave it out")
+	case *contextualOnly != "" && *contextualOnly != relation:
+		return errors.New("the question has a ContextualOnly other than " + relation + "; leave it empty")
+	}
+	all := slices.Clip(*contextual)
+	for _, g := range c.Groups {
+		all = append(all, tuple.Tuple{Object: tuple.Object{Type: GroupType, ID: g.ID}, Relation: MemberRelation, Subject: c.TupleSubject()})
+	}
+	*contextual = all
+	*contextualOnly = relation
+	return nil
+}
+
+// Allowed reports whether the caller has a permission on an object of the service's schema.
+func (c *Caller) Allowed(ctx context.Context, object tuple.Object, permission string) (bool, error) {
+	answer, err := c.Check(ctx, client.CheckRequest{Object: object, Permission: permission})
+	return err == nil && answer.Allowed(), err
+}
+
+// Check is client.Client.Check for the caller.
+func (c *Caller) Check(ctx context.Context, r client.CheckRequest) (client.Answer, error) {
+	if err := c.Complete(&r.Subject, &r.Contextual, &r.ContextualOnly); err != nil {
+		return client.Answer{}, err
+	}
+	return c.client.pemba.Check(ctx, r)
+}
+
+// BatchCheck is client.Client.BatchCheck for the caller.
+func (c *Caller) BatchCheck(ctx context.Context, r client.BatchRequest) (client.BatchAnswer, error) {
+	r.Questions = slices.Clone(r.Questions)
+	for i := range r.Questions {
+		if err := c.setSubject(&r.Questions[i].Subject); err != nil {
+			return client.BatchAnswer{}, err
+		}
+	}
+	if err := c.addMemberships(&r.Contextual, &r.ContextualOnly); err != nil {
+		return client.BatchAnswer{}, err
+	}
+	return c.client.pemba.BatchCheck(ctx, r)
+}
+
+// ListObjects is client.Client.ListObjects for the caller. A cursor is valid only while the caller's groups
+// stay the same.
+func (c *Caller) ListObjects(ctx context.Context, r client.ListObjectsRequest) iter.Seq2[client.Listed, error] {
+	if err := c.Complete(&r.Subject, &r.Contextual, &r.ContextualOnly); err != nil {
+		return func(yield func(client.Listed, error) bool) { yield(client.Listed{}, err) }
+	}
+	return c.client.pemba.ListObjects(ctx, r)
+}
+
+// ListCandidates is client.Client.ListCandidates for the caller.
+func (c *Caller) ListCandidates(ctx context.Context, r client.CandidatesRequest) (client.Candidates, error) {
+	if err := c.Complete(&r.Subject, &r.Contextual, &r.ContextualOnly); err != nil {
+		return client.Candidates{}, err
+	}
+	return c.client.pemba.ListCandidates(ctx, r)
+}
+
+// ListPermissions is client.Client.ListPermissions for the caller.
+func (c *Caller) ListPermissions(ctx context.Context, r client.ListPermissionsRequest) ([]client.Listed, error) {
+	if err := c.Complete(&r.Subject, &r.Contextual, &r.ContextualOnly); err != nil {
+		return nil, err
+	}
+	return c.client.pemba.ListPermissions(ctx, r)
+}

@@ -1,0 +1,119 @@
+package iam
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/internal/iam/credential"
+	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+)
+
+// Config configures a Client.
+type Config struct {
+	// Client says how to reach the cluster. Set its Key only if there is no KeyFile.
+	Client client.Config
+
+	// KeyFile is the path of the key file of the service's account. The Client exchanges the key for IAM
+	// tokens, and renews them. If the cluster requires keys, the account needs the scope check.
+	KeyFile string
+
+	// Organization is the ID of the organization whose groups count. Without it, a Caller has no groups
+	// and answers only Authorize.
+	Organization string
+
+	// Consistency says which changes of the IAM's data Authenticate and Authorize see, such as revocations
+	// and changes of groups. The default is client.Any.
+	Consistency client.Consistency
+}
+
+// A Client asks the IAM about the callers of a service. It fails over between the servers of the cluster,
+// and is safe for concurrent use.
+type Client struct {
+	config Config
+	pemba  *client.Client
+	access pb.AccessServiceClient
+	tokens *tokenSource
+}
+
+// Dial returns a Client. With a KeyFile, it fails unless it gets a first IAM token. Close the Client after use.
+func Dial(ctx context.Context, config Config) (*Client, error) {
+	c := &Client{config: config, tokens: newTokenSource()}
+	var err error
+	if config.KeyFile != "" {
+		config.Client, err = c.useKeyFile()
+		if err != nil {
+			return nil, err
+		}
+	}
+	c.pemba, err = client.Dial(config.Client)
+	if err != nil {
+		return nil, err
+	}
+	c.access = pb.NewAccessServiceClient(c.pemba.RetryingConn())
+	c.tokens.conn = c.pemba.RetryingConn()
+	if config.KeyFile == "" {
+		return c, nil
+	}
+	if _, err := c.tokens.current(ctx); err != nil {
+		return nil, errors.Join(fmt.Errorf("sign in with %s: %w", config.KeyFile, err), c.Close())
+	}
+	return c, nil
+}
+
+// useKeyFile reads the key file, and returns a configuration whose calls carry the account's IAM token.
+func (c *Client) useKeyFile() (client.Config, error) {
+	config := c.config.Client
+	if config.Key != "" {
+		return config, errors.New("dial: both Client.Key and KeyFile are set; use only one of them")
+	}
+	text, err := os.ReadFile(c.config.KeyFile)
+	if err != nil {
+		return config, fmt.Errorf("read the key file: %w", err)
+	}
+	c.tokens.key, err = credential.ParseKeyFile(text)
+	if err != nil {
+		return config, fmt.Errorf("%s: %w", c.config.KeyFile, err)
+	}
+	config.Key = keyPlaceholder
+	if config.Merge == client.MergeAuto && len(config.DialOptions) == 0 {
+		// The interceptors below do not need to see each check.
+		config.Merge = client.MergeAlways
+	}
+	config.DialOptions = append(slices.Clip(config.DialOptions),
+		grpc.WithChainUnaryInterceptor(c.tokens.interceptUnary), grpc.WithChainStreamInterceptor(c.tokens.interceptStream))
+	return config, nil
+}
+
+// Close closes the connections. Calls in flight fail.
+func (c *Client) Close() error {
+	err := c.pemba.Close()
+	c.tokens.close()
+	return err
+}
+
+// Pemba returns a client for the service's own tenants, for example to write tuples. It uses the
+// connections and the credential of c, and is closed with c.
+func (c *Client) Pemba() *client.Client { return c.pemba }
+
+// Conn returns a connection for the generated stubs of AdminService and of Yandex Cloud's API, for example
+// to register resources. It needs a KeyFile. Calls fail over, and have an idempotency key, so that a
+// repeated change takes effect once. Their errors are of type *client.Error.
+func (c *Client) Conn() grpc.ClientConnInterface { return idempotentConn{c.pemba.RetryingConn()} }
+
+type idempotentConn struct{ grpc.ClientConnInterface }
+
+func (c idempotentConn) Invoke(ctx context.Context, method string, request, reply any, options ...grpc.CallOption) error {
+	const header = "idempotency-key"
+	if md, _ := metadata.FromOutgoingContext(ctx); len(md[header]) == 0 {
+		ctx = metadata.AppendToOutgoingContext(ctx, header, rand.Text())
+	}
+	return c.ClientConnInterface.Invoke(ctx, method, request, reply, options...)
+}

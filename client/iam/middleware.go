@@ -1,0 +1,184 @@
+package iam
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net/http"
+	"strings"
+	"unicode/utf8"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"github.com/pemba-authz/pemba/client"
+)
+
+type callerKey struct{}
+
+// CallerOf returns the caller that the middleware has authenticated for the request of ctx, or nil if there is none.
+func CallerOf(ctx context.Context) *Caller {
+	caller, _ := ctx.Value(callerKey{}).(*Caller)
+	return caller
+}
+
+// Require returns a handler that authenticates the request's bearer token, and calls next only if allow
+// returns true. next gets the caller from CallerOf. Other requests get one of these statuses:
+//
+//   - 401 if the token is missing or not valid.
+//   - 403 if allow returns false.
+//   - 400 if the server has refused the ID of an object or a resource.
+//   - 503 after any other error, which is logged with slog.
+func (c *Client) Require(allow func(*http.Request, *Caller) (bool, error), next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		caller, err := c.Authenticate(r.Context(), bearer(r.Header.Values("Authorization")))
+		isAllowed := false
+		if err == nil {
+			r = r.WithContext(context.WithValue(r.Context(), callerKey{}, caller))
+			isAllowed, err = allow(r, caller)
+		}
+		refused := refusalOf(r.Context(), isAllowed, err)
+		if refused == nil {
+			next.ServeHTTP(w, r)
+			return
+		}
+		if refused.code == codes.Unauthenticated {
+			w.Header().Set("WWW-Authenticate", "Bearer")
+		}
+		http.Error(w, refused.message, refused.httpStatus)
+	})
+}
+
+// bearer returns the token in the only authorization header, or "" if there is none.
+func bearer(headers []string) string {
+	if len(headers) != 1 || !utf8.ValidString(headers[0]) {
+		return ""
+	}
+	scheme, token, _ := strings.Cut(headers[0], " ")
+	if !strings.EqualFold(scheme, "Bearer") {
+		return ""
+	}
+	return token
+}
+
+// A refusal is the response to a request that may not proceed.
+type refusal struct {
+	code       codes.Code
+	httpStatus int
+	message    string
+}
+
+// refusalOf classifies the results of authenticating and authorizing a request. It returns nil if the
+// request may proceed.
+func refusalOf(ctx context.Context, isAllowed bool, err error) *refusal {
+	e, isRemote := errors.AsType[*client.Error](err)
+	switch {
+	case err == nil && isAllowed:
+		return nil
+	case err == nil:
+		return &refusal{codes.PermissionDenied, http.StatusForbidden, "access denied"}
+	case errors.Is(err, ErrUnauthenticated):
+		return &refusal{codes.Unauthenticated, http.StatusUnauthorized, "send a valid IAM token"}
+	case isRemote && e.Code == codes.InvalidArgument && strings.HasSuffix(e.Field, ".id"):
+		return &refusal{codes.InvalidArgument, http.StatusBadRequest, "the ID is not valid"}
+	}
+	if ctx.Err() != context.Canceled {
+		slog.ErrorContext(ctx, "access cannot be decided", "err", err)
+	}
+	return &refusal{codes.Unavailable, http.StatusServiceUnavailable, "access cannot be decided now"}
+}
+
+// statusOf is refusalOf for gRPC.
+func statusOf(ctx context.Context, isAllowed bool, err error) error {
+	if refused := refusalOf(ctx, isAllowed, err); refused != nil {
+		return status.Error(refused.code, refused.message)
+	}
+	return nil
+}
+
+// Rules maps the full name of each method of a gRPC server, such as "/docs.v1.DocumentService/Get", to the
+// rule that protects it. Calls of methods without a rule are refused.
+type Rules map[string]Rule
+
+// A Rule says who may call a gRPC method. The zero Rule refuses every call.
+type Rule struct {
+	// Allow decides about a request of an authenticated caller. For a client-streaming method, request is
+	// nil, and the method must check each message itself. A stream is checked only when it starts.
+	Allow func(ctx context.Context, caller *Caller, request any) (bool, error)
+
+	// Public allows every call without a token if there is no Allow.
+	Public bool
+}
+
+// UnaryInterceptor returns an interceptor that lets a call proceed only if its rule allows it. The method
+// gets the caller from CallerOf. Other calls end with UNAUTHENTICATED, PERMISSION_DENIED, INVALID_ARGUMENT
+// or UNAVAILABLE, in the cases that Require lists.
+func (c *Client) UnaryInterceptor(rules Rules) grpc.UnaryServerInterceptor {
+	return func(ctx context.Context, request any, info *grpc.UnaryServerInfo, method grpc.UnaryHandler) (any, error) {
+		ctx, authorize, err := c.admit(ctx, rules[info.FullMethod])
+		if err == nil {
+			err = authorize(request)
+		}
+		if err != nil {
+			return nil, err
+		}
+		return method(ctx, request)
+	}
+}
+
+// StreamInterceptor is UnaryInterceptor for streams. A server-streaming call is checked when its request
+// arrives, and a client-streaming call before any message.
+func (c *Client) StreamInterceptor(rules Rules) grpc.StreamServerInterceptor {
+	return func(service any, stream grpc.ServerStream, info *grpc.StreamServerInfo, method grpc.StreamHandler) error {
+		ctx, authorize, err := c.admit(stream.Context(), rules[info.FullMethod])
+		if err == nil && info.IsClientStream {
+			err = authorize(nil)
+			authorize = allowAll
+		}
+		if err != nil {
+			return err
+		}
+		// The generated code of a server-streaming method receives the only request before it calls the method.
+		return method(service, &checkedStream{ServerStream: stream, ctx: ctx, authorize: authorize})
+	}
+}
+
+func allowAll(any) error { return nil }
+
+// admit authenticates a gRPC call. It returns the method's context, and a function that applies the rule
+// to a request. All errors are statuses.
+func (c *Client) admit(ctx context.Context, rule Rule) (context.Context, func(request any) error, error) {
+	switch {
+	case rule.Allow == nil && rule.Public:
+		return ctx, allowAll, nil
+	case rule.Allow == nil:
+		return nil, nil, status.Error(codes.PermissionDenied, "there is no rule for this method")
+	}
+	caller, err := c.Authenticate(ctx, bearer(metadata.ValueFromIncomingContext(ctx, "authorization")))
+	if err != nil {
+		return nil, nil, statusOf(ctx, false, err)
+	}
+	ctx = context.WithValue(ctx, callerKey{}, caller)
+	return ctx, func(request any) error {
+		isAllowed, err := rule.Allow(ctx, caller, request)
+		return statusOf(ctx, isAllowed, err)
+	}, nil
+}
+
+// A checkedStream has the caller in its context, and fails a receive unless authorize accepts the message.
+type checkedStream struct {
+	grpc.ServerStream
+	ctx       context.Context
+	authorize func(request any) error
+}
+
+func (s *checkedStream) Context() context.Context { return s.ctx }
+
+func (s *checkedStream) RecvMsg(message any) error {
+	if err := s.ServerStream.RecvMsg(message); err != nil {
+		return err
+	}
+	return s.authorize(message)
+}

@@ -1,0 +1,202 @@
+package iam
+
+import (
+	"context"
+	"strings"
+	"sync"
+	"time"
+
+	iamv1 "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1"
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/internal/failover"
+	"github.com/pemba-authz/pemba/internal/iam/credential"
+)
+
+const (
+	// keyPlaceholder is the client's key, which the interceptors replace by the current token. With a key,
+	// the client refuses plaintext to other machines, and replaces a forwarded authorization header.
+	keyPlaceholder = "IAM token"
+
+	// renewAfter is the age at which a token is renewed. The rest of its 12 hours bridges outages.
+	renewAfter = time.Hour
+	// renewalPause is the minimum time between two renewals that failures have caused.
+	renewalPause = time.Second
+)
+
+// A tokenSource keeps an IAM token of the service's account. A call that finds the token old starts a
+// renewal in the background, and waits for it only if there is no valid token.
+type tokenSource struct {
+	// key and conn are set before the first call.
+	key  *credential.KeyFile
+	conn grpc.ClientConnInterface
+	now  func() time.Time
+
+	// mu guards the fields below.
+	mu sync.Mutex
+	// token is empty if there is none. err is then the error of the last renewal, if that has failed.
+	token string
+	err   error
+	// expiresAt is when token expires, renewAt is when the next renewal is due, and discardedAt is when a
+	// refused token was last discarded.
+	expiresAt, renewAt, discardedAt time.Time
+	// renewed is closed while no renewal is in progress.
+	renewed    chan struct{}
+	isRenewing bool
+}
+
+func newTokenSource() *tokenSource {
+	s := &tokenSource{now: time.Now, renewed: make(chan struct{})}
+	close(s.renewed)
+	return s
+}
+
+// close waits for a renewal in progress, which fails once the connections are closed.
+func (s *tokenSource) close() {
+	s.mu.Lock()
+	renewed := s.renewed
+	s.mu.Unlock()
+	<-renewed
+}
+
+// current returns a token that has not expired.
+func (s *tokenSource) current(ctx context.Context) (string, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := s.now()
+	if !now.Before(s.expiresAt) {
+		s.token = ""
+	}
+	if !s.isRenewing && !now.Before(s.renewAt) {
+		s.isRenewing = true
+		s.renewed = make(chan struct{})
+		go s.renew()
+	}
+	for s.token == "" && s.isRenewing && ctx.Err() == nil {
+		renewed := s.renewed
+		s.mu.Unlock()
+		select {
+		case <-renewed:
+		case <-ctx.Done():
+		}
+		s.mu.Lock()
+	}
+	switch {
+	case s.token != "":
+		return s.token, nil
+	case ctx.Err() != nil:
+		return "", status.FromContextError(ctx.Err()).Err()
+	}
+	return "", signInError(s.err)
+}
+
+// renew exchanges the key for a new token. If that fails, the old token stays in use.
+func (s *tokenSource) renew() {
+	var reply *iamv1.CreateIamTokenResponse
+	jwt, err := s.key.Assertion(time.Now(), credential.VendorAudience)
+	if err == nil {
+		reply, err = iamv1.NewIamTokenServiceClient(s.conn).Create(context.Background(),
+			&iamv1.CreateIamTokenRequest{Identity: &iamv1.CreateIamTokenRequest_Jwt{Jwt: jwt}})
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := s.now()
+	s.err = err
+	s.renewAt = now.Add(renewalPause)
+	if err == nil {
+		s.token = reply.GetIamToken()
+		s.expiresAt = reply.GetExpiresAt().AsTime()
+		// The token of an account that is about to expire lives less than 12 hours.
+		s.renewAt = now.Add(max(min(renewAfter, s.expiresAt.Sub(now)/2), renewalPause))
+	}
+	s.isRenewing = false
+	close(s.renewed)
+}
+
+// signInError returns the status of a call for which there is no token. Unless the cause is temporary, it
+// has the reason WRONG_KEY, so that nobody mistakes it for a fault of the caller's token.
+func signInError(cause error) error {
+	message := "the service has no valid IAM token"
+	if cause != nil {
+		message += ": " + cause.Error()
+	}
+	if cause == nil || client.IsTemporary(cause) || status.Code(cause) == codes.DeadlineExceeded {
+		return status.Error(codes.Unavailable, message)
+	}
+	detailed, err := status.New(codes.Unauthenticated, message).WithDetails(&errdetails.ErrorInfo{Reason: string(client.ReasonWrongKey)})
+	if err != nil {
+		return err
+	}
+	return detailed.Err()
+}
+
+// discard drops a token that a server has refused, as all servers do after a restore. It reports
+// whether a call can expect another token.
+func (s *tokenSource) discard(token string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := s.now()
+	if s.token == token && now.Sub(s.discardedAt) >= renewalPause {
+		s.token = ""
+		s.renewAt = now
+		s.discardedAt = now
+	}
+	return s.token != token
+}
+
+// withToken replaces the placeholder in the metadata of ctx by the current token, and returns that
+// token. It leaves the calls alone that need none: health checks and the exchange itself.
+func (s *tokenSource) withToken(ctx context.Context, method string) (context.Context, string, error) {
+	md, _ := metadata.FromOutgoingContext(ctx) // md is a copy
+	if len(md["authorization"]) == 0 || method == iamv1.IamTokenService_Create_FullMethodName {
+		return ctx, "", nil
+	}
+	token, err := s.current(ctx)
+	md.Set("authorization", "Bearer "+token)
+	return metadata.NewOutgoingContext(ctx, md), token, err
+}
+
+// interceptUnary sends a call with the current token. If the server refuses that token, the call has had
+// no effect, and is sent once more with a new one.
+func (s *tokenSource) interceptUnary(
+	ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption,
+) error {
+	for isRepeat := false; ; isRepeat = true {
+		ctx, token, err := s.withToken(ctx, method)
+		if err != nil {
+			return err
+		}
+		err = invoke(ctx, method, request, reply, conn, options...)
+		if isRepeat || token == "" || !refusesToken(method, err) || !s.discard(token) {
+			return err
+		}
+	}
+}
+
+// refusesToken reports whether the error of a method may be about the service's own token.
+func refusesToken(method string, err error) bool {
+	if status.Code(err) != codes.Unauthenticated {
+		return false
+	}
+	return !strings.HasPrefix(method, "/pemba.iam.v1.AccessService/") || isAboutService(client.Reason(failover.Reason(err)))
+}
+
+// isAboutService reports whether a reason with the code UNAUTHENTICATED concerns the service's own credential.
+func isAboutService(r client.Reason) bool {
+	return r == client.ReasonNoKey || r == client.ReasonWrongKey || r == client.ReasonExpiredKey
+}
+
+func (s *tokenSource) interceptStream(
+	ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, options ...grpc.CallOption,
+) (grpc.ClientStream, error) {
+	ctx, _, err := s.withToken(ctx, method)
+	if err != nil {
+		return nil, err
+	}
+	return open(ctx, desc, conn, method, options...)
+}

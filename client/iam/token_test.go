@@ -1,0 +1,55 @@
+package iam
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	iamv1 "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
+)
+
+// advance sets the clock of the token source ahead. No call may be in progress.
+func (w *world) advance(d time.Duration) {
+	w.tokens.mu.Lock()
+	defer w.tokens.mu.Unlock()
+	w.tokens.now = func() time.Time { return time.Now().Add(d) }
+}
+
+func TestToken_IsRenewedWhenOldOrRefused(t *testing.T) {
+	w, ctx := openWorld(t), t.Context()
+	_, user := w.newAccount("ann")
+	first := harness.Must(w.tokens.current(ctx))
+	w.advance(2 * time.Hour)
+	if got := harness.Must(w.tokens.current(ctx)); got != first {
+		t.Error("a call has waited for a renewal although the old token is valid")
+	}
+	w.tokens.close() // waits for the renewal
+	second := harness.Must(w.tokens.current(ctx))
+	if second == first {
+		t.Fatal("an old token is not renewed")
+	}
+
+	harness.Must(iamv1.NewIamTokenServiceClient(w.Conn()).Revoke(ctx, &iamv1.RevokeIamTokenRequest{IamToken: second}))
+	forwarding := metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+user)
+	if _, err := w.Authenticate(forwarding, user); err != nil {
+		t.Errorf("after the service's token was revoked: got %v, want a new token", err)
+	}
+
+	// The token's own fault must not be reported as that of the caller.
+	harness.Must(iamv1.NewKeyServiceClient(w.Conn()).Delete(ctx, &iamv1.DeleteKeyRequest{KeyId: w.created.GetKeyId()}))
+	w.advance(2*time.Hour + time.Minute)
+	_, err := w.Authenticate(ctx, user)
+	if e, ok := errors.AsType[*client.Error](err); !ok || e.Reason != client.ReasonWrongKey || errors.Is(err, ErrUnauthenticated) {
+		t.Errorf("after the service's key was deleted: got %v, want WRONG_KEY", err)
+	}
+	config := w.config
+	config.Client.Addrs = []string{"192.0.2.1:50051"}
+	if _, err := Dial(ctx, config); err == nil || !strings.Contains(err.Error(), "without TLS") {
+		t.Errorf("plaintext to another machine: got %v, want a refusal", err)
+	}
+}

@@ -1,0 +1,133 @@
+package main
+
+import (
+	"crypto/rand"
+	"fmt"
+	"io"
+	"log"
+	"net/http"
+	"strings"
+	"sync"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/client/iam"
+	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// kind is the kind of a document in the IAM. iam.yaml declares it.
+const kind = "docs.document"
+
+// A service keeps documents in memory. The IAM knows their folders, and the tenant docs knows with whom
+// they are shared.
+type service struct {
+	pemba *iam.Client
+
+	mu    sync.Mutex
+	texts map[string]string // maps IDs to texts; guarded by mu
+}
+
+func newService(pemba *iam.Client) http.Handler {
+	s := &service{pemba: pemba, texts: map[string]string{}}
+	mux := http.NewServeMux()
+	mux.Handle("POST /folders/{folder}/documents", pemba.Require(canCreate, http.HandlerFunc(s.create)))
+	mux.Handle("GET /documents/{id}", pemba.Require(canRead, http.HandlerFunc(s.read)))
+	mux.Handle("PUT /documents/{id}/groups/{group}", pemba.Require(canShare, s.share(client.Touch)))
+	mux.Handle("DELETE /documents/{id}/groups/{group}", pemba.Require(canShare, s.share(client.Delete)))
+	mux.Handle("GET /shared", pemba.Require(isAnybody, http.HandlerFunc(listShared)))
+	return mux
+}
+
+func canCreate(r *http.Request, caller *iam.Caller) (bool, error) {
+	return caller.Authorize(r.Context(), "docs.documents.create", iam.Folder(r.PathValue("folder")))
+}
+
+func canShare(r *http.Request, caller *iam.Caller) (bool, error) {
+	return caller.Authorize(r.Context(), "docs.documents.share", iam.Resource{Kind: kind, ID: r.PathValue("id")})
+}
+
+// canRead allows callers who have a role for the document, and those with whom it is shared.
+func canRead(r *http.Request, caller *iam.Caller) (bool, error) {
+	id := r.PathValue("id")
+	hasRole, err := caller.Authorize(r.Context(), "docs.documents.read", iam.Resource{Kind: kind, ID: id})
+	if hasRole || err != nil {
+		return hasRole, err
+	}
+	return caller.Allowed(r.Context(), tuple.Object{Type: "document", ID: id}, "view")
+}
+
+func isAnybody(*http.Request, *iam.Caller) (bool, error) { return true, nil }
+
+// create stores the body of the request as a new document, and responds with its ID.
+func (s *service) create(w http.ResponseWriter, r *http.Request) {
+	text, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 64<<10))
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	// IDs are never reused, so a new document cannot inherit the tuples of an old one.
+	id := strings.ToLower(rand.Text())
+	folder := iam.Folder(r.PathValue("folder"))
+	_, err = iamv1.NewAdminServiceClient(s.pemba.Conn()).RegisterResource(r.Context(), &iamv1.RegisterResourceRequest{
+		Resource: &iamv1.Resource{Kind: kind, Id: id}, Parent: &iamv1.Resource{Kind: folder.Kind, Id: folder.ID},
+	})
+	if err != nil {
+		fail(w, err)
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.texts[id] = string(text)
+	fmt.Fprintln(w, id)
+}
+
+func (s *service) read(w http.ResponseWriter, r *http.Request) {
+	s.mu.Lock()
+	text, ok := s.texts[r.PathValue("id")]
+	s.mu.Unlock()
+	if !ok {
+		http.NotFound(w, r)
+		return
+	}
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	fmt.Fprintln(w, text)
+}
+
+// share returns a handler that writes or deletes the tuple that shares a document with a group.
+func (s *service) share(op client.Op) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !tuple.ValidID(r.PathValue("group")) {
+			http.Error(w, "the ID of the group is not valid", http.StatusBadRequest)
+			return
+		}
+		document := tuple.Object{Type: "document", ID: r.PathValue("id")}
+		sharing := tuple.Tuple{Object: document, Relation: "viewer", Subject: iam.Members(r.PathValue("group"))}
+		_, err := s.pemba.Pemba().Write(r.Context(), client.WriteRequest{Updates: []client.Update{{Op: op, Tuple: sharing}}})
+		if err != nil {
+			fail(w, err)
+		}
+	})
+}
+
+// listShared responds with the IDs of the documents that are shared with the caller.
+func listShared(w http.ResponseWriter, r *http.Request) {
+	var ids strings.Builder
+	for document, err := range iam.CallerOf(r.Context()).ListObjects(r.Context(), client.ListObjectsRequest{Type: "document", Permission: "view"}) {
+		if err == nil {
+			err = document.Err
+		}
+		if err != nil {
+			fail(w, err)
+			return
+		}
+		if document.Decision == client.Allowed {
+			fmt.Fprintln(&ids, document.ID)
+		}
+	}
+	fmt.Fprint(w, ids.String())
+}
+
+func fail(w http.ResponseWriter, err error) {
+	log.Print(err)
+	http.Error(w, "try again later", http.StatusServiceUnavailable)
+}
