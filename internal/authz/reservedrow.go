@@ -3,6 +3,7 @@ package authz
 import (
 	"context"
 	"iter"
+	"slices"
 	"sync/atomic"
 
 	"github.com/pemba-authz/pemba/store"
@@ -22,37 +23,44 @@ type rowSymbols struct {
 	symbols          *store.Symbols
 	typ, subjectType store.Sym
 	shape            store.ShapeID
+	// stateID identifies the view that resolved the names.
+	stateID uint64
 }
 
-// resolve returns the row's symbols in table. A name that the table lacks has the symbol 0.
-func (r *Row) resolve(table *store.Symbols) *rowSymbols {
-	if cached := r.symbols.Load(); cached != nil && cached.symbols == table {
+// resolve returns the symbols of r. A name that the store lacks has the symbol 0.
+func (v *ReservedView) resolve(r *Row) *rowSymbols {
+	table := v.view.Symbols()
+	cached := r.symbols.Load()
+	// The table may gain the missing names later, so an incomplete result is valid only for the same data.
+	if cached != nil && cached.symbols == table && (cached.shape != 0 || cached.stateID != 0 && cached.stateID == v.StateID()) {
 		return cached
 	}
-	row := &rowSymbols{symbols: table, typ: table.Lookup(r.Type), subjectType: table.Lookup(r.SubjectType)}
+	row := &rowSymbols{symbols: table, typ: table.Lookup(r.Type), subjectType: table.Lookup(r.SubjectType), stateID: v.StateID()}
 	row.shape = table.LookupShape(store.Shape{Type: row.typ, Relation: table.Lookup(r.Relation), SubjectType: row.subjectType})
-	if row.shape != 0 {
-		// Cache only a complete result, because the table may gain the missing names later.
-		r.symbols.Store(row)
-	}
+	r.symbols.Store(row)
 	return row
 }
 
-// First returns the ID of an unexpired subject that the object with this ID has in the relation r. It
-// is meant for relations with at most one subject. named reports whether the object occurs in any
-// tuple. First allocates nothing, and its cost does not depend on the number of relations.
-func (v *ReservedView) First(r *Row, id string) (subject string, found, named bool) {
-	row := r.resolve(v.view.Symbols())
-	object := v.view.FindObject(row.typ, id)
-	if object == 0 {
-		return "", false, false
-	}
-	first := v.first(object, row.shape)
+// An Object is an object that a view has looked up. It is valid only with that view.
+type Object struct{ id store.ObjectID }
+
+// IsNamed reports whether the object occurs in any tuple.
+func (o Object) IsNamed() bool { return o.id != 0 }
+
+// Find looks up the object with this ID and the type of r.
+func (v *ReservedView) Find(r *Row, id string) Object {
+	return Object{v.view.FindObject(v.resolve(r).typ, id)}
+}
+
+// First returns the ID of an unexpired subject that an object has in the relation r. It is meant for relations with at
+// most one subject. First allocates nothing, and its cost does not depend on the number of relations.
+func (v *ReservedView) First(r *Row, o Object) (subject string, found bool) {
+	first := v.first(o.id, v.resolve(r).shape)
 	if first == 0 {
-		return "", false, true
+		return "", false
 	}
 	_, subject = v.view.ObjectName(first)
-	return subject, true, true
+	return subject, true
 }
 
 // first returns the subject of an unexpired tuple with this object and shape, or 0 if there is none.
@@ -70,21 +78,26 @@ func (v *ReservedView) first(object store.ObjectID, shape store.ShapeID) store.O
 
 func (v *ReservedView) isUnexpired(expires int64) bool { return expires == 0 || expires > v.Time }
 
-// AnyOnPath reports whether test returns true for an object on a path. The path begins at the object with this ID, follows
-// the relation parent, and has at most maxLength objects. AnyOnPath may skip objects without tuples in the relation r.
-// It allocates nothing.
-func (v *ReservedView) AnyOnPath(parent *Row, id string, maxLength int, r *Row, test func(id string) bool) bool {
-	symbols := v.view.Symbols()
-	row := r.resolve(symbols)
-	if row.shape == 0 {
+// AnyOnPath visits the object o and those that follow it in the relation parent, at most maxLength in all. For each of the
+// rows in which such an object may have tuples, it calls test with the object's ID and the row's index. It stops and
+// returns true as soon as test does. With up to four rows, it allocates nothing.
+func (v *ReservedView) AnyOnPath(o Object, parent *Row, maxLength int, rows []Row, test func(id string, row int) bool) bool {
+	shapes := make([]store.ShapeID, 0, 4)
+	for i := range rows {
+		shapes = append(shapes, v.resolve(&rows[i]).shape)
+	}
+	if slices.Max(shapes) == 0 {
 		return false
 	}
-	parentShape := parent.resolve(symbols).shape
-	object := v.view.FindObject(row.typ, id)
+	parentShape := v.resolve(parent).shape
+	object := o.id
 	for n := 0; object != 0 && n < maxLength; n++ {
-		if v.view.MayHave(object, row.shape) {
-			_, objectID := v.view.ObjectName(object)
-			if test(objectID) {
+		for i, shape := range shapes {
+			if shape == 0 || !v.view.MayHave(object, shape) {
+				continue
+			}
+			_, id := v.view.ObjectName(object)
+			if test(id, i) {
 				return true
 			}
 		}
@@ -96,7 +109,7 @@ func (v *ReservedView) AnyOnPath(parent *Row, id string, maxLength int, r *Row, 
 // ObjectsOf stores in ids the IDs of the objects that have the subject with this ID in the relation r, and returns that
 // part of ids. It ignores expired tuples. If ids is too short, it returns false. It allocates nothing.
 func (v *ReservedView) ObjectsOf(r *Row, subjectID string, ids []string) (objects []string, complete bool) {
-	row := r.resolve(v.view.Symbols())
+	row := v.resolve(r)
 	subject := v.view.FindObject(row.subjectType, subjectID)
 	if row.shape == 0 || subject == 0 {
 		return nil, true
@@ -119,13 +132,12 @@ func (v *ReservedView) ObjectsOf(r *Row, subjectID string, ids []string) (object
 // Reaches reports whether the object with this ID has a subject in the relation first that in turn has the subject
 // subjectID in the relation second. It ignores expired tuples, allocates nothing, and does not keep its arguments.
 func (v *ReservedView) Reaches(id string, first, second *Row, subjectID string) bool {
-	symbols := v.view.Symbols()
-	from := first.resolve(symbols)
+	from := v.resolve(first)
 	object := v.view.FindObject(from.typ, id)
 	if from.shape == 0 || object == 0 {
 		return false
 	}
-	to := second.resolve(symbols)
+	to := v.resolve(second)
 	subject := v.view.FindObject(to.subjectType, subjectID)
 	if to.shape == 0 || subject == 0 {
 		return false

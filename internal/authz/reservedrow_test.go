@@ -38,7 +38,9 @@ func TestReservedView_FirstFindsALiveTuple(t *testing.T) {
 		{row("thing", "r.none"), "a", "", false, true},
 		{row("nothing", "r.viewer"), "a", "", false, false},
 	} {
-		if subject, found, named := v.First(c.row, c.id); subject != c.want || found != c.found || named != c.named {
+		o := v.Find(c.row, c.id)
+		subject, found := v.First(c.row, o)
+		if named := o.IsNamed(); subject != c.want || found != c.found || named != c.named {
 			t.Errorf("%s %s: %q %v %v", c.row.Relation, c.id, subject, found, named)
 		}
 	}
@@ -85,7 +87,20 @@ func TestReservedView_FirstReadsItsOwnView(t *testing.T) {
 	l := newReservedTenant(t, newWorld(t))
 	old := reservedView(t, l)
 	commit(t, l, ReservedWrite{At: old, Updates: updates(t, Touch, "thing:a#r.viewer@user:ann")})
-	if _, found, _ := old.First(&Row{Type: "thing", Relation: "r.viewer", SubjectType: "user"}, "a"); found {
+	row := &Row{Type: "thing", Relation: "r.viewer", SubjectType: "user"}
+	if _, found := old.First(row, old.Find(row, "a")); found {
 		t.Error("a view shows what came after it")
+	}
+}
+
+func TestReservedView_RowFindsNamesThatAppearLater(t *testing.T) {
+	l := newReservedTenant(t, newWorld(t))
+	row := &Row{Type: "thing", Relation: "r.viewer", SubjectType: "user"}
+	old := reservedView(t, l)
+	old.Find(row, "a")
+	commit(t, l, ReservedWrite{At: old, Updates: updates(t, Touch, "thing:a#r.viewer@user:ann")})
+	v := reservedView(t, l)
+	if got, _ := v.First(row, v.Find(row, "a")); got != "ann" {
+		t.Errorf("got %q, want ann", got)
 	}
 }

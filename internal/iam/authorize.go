@@ -178,14 +178,15 @@ func (s *Service) decide(ctx context.Context, v *authz.ReservedView, c *Caller, 
 	// of that element covers all its ancestors.
 	for i, r := range path {
 		o := r.object()
-		parent, hasParent, isMentioned := v.First(&parentRow, o.ID)
+		found := v.Find(&parentRow, o.ID)
 		// A resource that no tuple mentions has no bindings.
-		if !isMentioned {
+		if !found.IsNamed() {
 			if !tuple.ValidID(r.ID) {
 				return -1, atField(fmt.Sprintf("resource_path[%d]", i), notAnID(r.ID))
 			}
 			continue
 		}
+		parent, hasParent := v.First(&parentRow, found)
 		stored := hasParent || r.Kind == OrganizationKind
 		if stored {
 			if err := checkHierarchy(v, path, i, parent); err != nil {
@@ -199,7 +200,7 @@ func (s *Service) decide(ctx context.Context, v *authz.ReservedView, c *Caller, 
 				return -1, err
 			}
 		}
-		allowed, err := holdsOn(ctx, v, c.identities(), permission, name, o)
+		allowed, err := holdsOn(ctx, v, c.identities(), permission, name, o, found)
 		if err != nil {
 			return -1, err
 		}
@@ -228,7 +229,7 @@ func checkHierarchy(v *authz.ReservedView, path []Resource, i int, parent string
 				Fix:     "omit the parents of the first stored resource"}
 		}
 		if k+1 < len(path) {
-			parent, _, _ = v.First(&parentRow, parent)
+			parent, _ = v.First(&parentRow, v.Find(&parentRow, parent))
 		}
 	}
 	return nil

@@ -16,17 +16,24 @@ import (
 //	iam.resource:ROLE/KIND/ID#r.custom@SUBJECT              by subject
 //	iam.holder:SUBJECT/KIND/ID#role@iam.role:ROLE           by subject and resource, and by role
 //
-// The IDs of roles and subjects contain no '/'.
+// The IDs of roles and subjects contain no '/'. For groups and system groups, other types take the place of iam.grant,
+// so that a decision can skip the sorts of subjects that have no binding on a resource.
 const (
-	customRelation = rolePrefix + "custom"
-	grantType      = "iam.grant"
-	holderType     = "iam.holder"
-	roleRelation   = "role"
-	roleType       = "iam.role"
+	customRelation  = rolePrefix + "custom"
+	grantType       = "iam.grant"
+	groupGrantType  = "iam.groupGrant"
+	systemGrantType = "iam.systemGrant"
+	holderType      = "iam.holder"
+	roleRelation    = "role"
+	roleType        = "iam.role"
 )
 
 var (
-	customRow = authz.Row{Type: resourceType, Relation: customRelation, SubjectType: grantType}
+	grantRows = [...]authz.Row{
+		{Type: resourceType, Relation: customRelation, SubjectType: grantType},
+		{Type: resourceType, Relation: customRelation, SubjectType: groupGrantType},
+		{Type: resourceType, Relation: customRelation, SubjectType: systemGrantType},
+	}
 	holderRow = authz.Row{Type: holderType, Relation: roleRelation, SubjectType: roleType}
 	// memberRows describes the members of groups, for each type of member.
 	memberRows = [...]authz.Row{
@@ -44,7 +51,7 @@ func (b BindingAt) customTuples() []tuple.Tuple {
 	resource := b.Resource.String()
 	subject := b.Subject.String()
 	all := []tuple.Tuple{
-		{Object: b.Resource.object(), Relation: customRelation, Subject: tuple.Subject{Type: grantType, ID: b.RoleID + "/" + subject}},
+		{Object: b.Resource.object(), Relation: customRelation, Subject: tuple.Subject{Type: grantTypeOf(b.Subject.Type), ID: b.RoleID + "/" + subject}},
 		{Object: tuple.Object{Type: resourceType, ID: b.RoleID + "/" + resource}, Relation: customRelation, Subject: b.Subject.tuple()},
 		{Object: tuple.Object{Type: holderType, ID: subject + "/" + resource}, Relation: roleRelation, Subject: tuple.Subject{Type: roleType, ID: b.RoleID}},
 	}
@@ -52,6 +59,22 @@ func (b BindingAt) customTuples() []tuple.Tuple {
 		all[i].Expires = b.ExpiresAt
 	}
 	return all
+}
+
+// grantTypeOf returns the type of the tuple's subject in the first tuple of a binding.
+func grantTypeOf(t SubjectType) string {
+	switch t {
+	case GroupSubject:
+		return groupGrantType
+	case System:
+		return systemGrantType
+	}
+	return grantType
+}
+
+// isGrant reports whether t is the first tuple of a custom role's binding, whose object is the resource.
+func isGrant(t tuple.Tuple) bool {
+	return t.Subject.Type == grantType || t.Subject.Type == groupGrantType || t.Subject.Type == systemGrantType
 }
 
 // isCustomBinding reports whether t is one of the tuples that store a binding of a custom role.
@@ -63,7 +86,7 @@ func isCustomBinding(t tuple.Tuple) bool {
 func customBindingOf(t tuple.Tuple) BindingAt {
 	var resource, role, subject string
 	switch {
-	case t.Subject.Type == grantType:
+	case isGrant(t):
 		resource = t.Object.ID
 		role, subject, _ = strings.Cut(t.Subject.ID, "/")
 	case t.Object.Type == holderType:
@@ -90,29 +113,36 @@ func bindingsOfRole(id string) tuple.Filter {
 	return tuple.Filter{Type: holderType, Relation: roleRelation, SubjectType: roleType, SubjectID: id}
 }
 
-// maxListedGroups is the highest number of a subject's groups that holdsByCustomRole looks up one by one.
+// maxListedGroups is the highest number of a subject's groups that a decision looks up one by one.
 const maxListedGroups = 64
 
-// holdsByCustomRole reports whether a custom role gives a permission or role on a resource, whose ID has the form KIND/ID.
+// holdsByCustomRole reports whether a custom role gives a permission or role on a resource.
 // The role may be granted on the resource or an ancestor, to one of the identities or to a group of identities[0].
 //
-// It makes one lookup for each identity and group, on those levels that have bindings of custom roles. So its cost
+// It makes at most one lookup for each identity and group on each level of the hierarchy. So its cost
 // does not depend on the number of roles, or on other organizations.
-func holdsByCustomRole(v *authz.ReservedView, identities []tuple.Subject, name, resource string) bool {
-	return v.AnyOnPath(&parentRow, resource, maxLevels, &customRow, func(level string) bool {
-		for _, who := range identities {
-			if isHolder(v, subjectOf(who), name, level) {
+func holdsByCustomRole(v *authz.ReservedView, identities []tuple.Subject, name string, resource authz.Object) bool {
+	return v.AnyOnPath(resource, &parentRow, maxLevels, grantRows[:], func(level string, row int) bool {
+		granted := grantRows[row].SubjectType
+		for _, t := range identities {
+			who := subjectOf(t)
+			if grantTypeOf(who.Type) == granted && isHolder(v, who, name, level) {
 				return true
 			}
 		}
-		var buffer [maxListedGroups]string
-		for _, id := range candidateGroups(v, identities[0], level, buffer[:]) {
-			if isHolder(v, Subject{GroupSubject, id}, name, level) {
-				return true
-			}
-		}
-		return false
+		return granted == groupGrantType && isHolderByGroup(v, identities[0], name, level)
 	})
+}
+
+// isHolderByGroup reports whether isHolder is true for a group that contains member.
+func isHolderByGroup(v *authz.ReservedView, member tuple.Subject, name, resource string) bool {
+	var buffer [maxListedGroups]string
+	for _, id := range candidateGroups(v, member, resource, buffer[:]) {
+		if isHolder(v, Subject{GroupSubject, id}, name, resource) {
+			return true
+		}
+	}
+	return false
 }
 
 // isHolder reports whether who itself has a custom role on the resource itself that gives the permission or role name.

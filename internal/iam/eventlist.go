@@ -409,7 +409,7 @@ func (r *eventReader) addChange(e *RecordedEvent, t tuple.Tuple, removed bool) e
 	case t.Relation == parentRelation && removed && resource != e.Path[0]:
 		e.Deleted = append(e.Deleted, resource)
 		return nil
-	case !isRole(t.Relation), t.Relation == customRelation && t.Subject.Type != grantType:
+	case !isRole(t.Relation), t.Relation == customRelation && !isGrant(t):
 		// Of the tuples of a custom role's binding, report only the one whose object is the resource.
 		return nil
 	}

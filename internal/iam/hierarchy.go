@@ -15,7 +15,7 @@ const maxLevels = 16
 
 // parentOf returns the parent of a resource.
 func parentOf(v *authz.ReservedView, r Resource) (Resource, bool) {
-	parent, found, _ := v.First(&parentRow, r.String())
+	parent, found := v.First(&parentRow, v.Find(&parentRow, r.String()))
 	return resourceOf(parent), found
 }
 

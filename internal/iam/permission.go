@@ -24,12 +24,13 @@ func (c *Caller) allows(ctx context.Context, v *authz.ReservedView, name string,
 // holds reports whether a binding gives a permission or role on a resource to one of the identities, or to a group of
 // identities[0]. The name must be in the catalogue or be the ID of a custom role.
 func holds(ctx context.Context, v *authz.ReservedView, identities []tuple.Subject, name string, resource Resource) (bool, error) {
-	return holdsOn(ctx, v, identities, name, catalogue.NameOf(name), resource.object())
+	o := resource.object()
+	return holdsOn(ctx, v, identities, name, catalogue.NameOf(name), o, v.Find(&parentRow, o.ID))
 }
 
-// holdsOn implements holds for callers that already have the resource's object and inSchema, the schema's form of name.
+// holdsOn implements holds for callers that already have inSchema, the schema's form of name, and have found the resource o.
 // The engine decides for the roles of the catalogue. It does not know the custom roles.
-func holdsOn(ctx context.Context, v *authz.ReservedView, identities []tuple.Subject, name, inSchema string, o tuple.Object) (bool, error) {
+func holdsOn(ctx context.Context, v *authz.ReservedView, identities []tuple.Subject, name, inSchema string, o tuple.Object, found authz.Object) (bool, error) {
 	if !isCustomRole(name) {
 		a, err := v.CheckSet(ctx, o, inSchema, identities)
 		if err != nil {
@@ -39,7 +40,7 @@ func holdsOn(ctx context.Context, v *authz.ReservedView, identities []tuple.Subj
 			return true, nil
 		}
 	}
-	return holdsByCustomRole(v, identities, name, o.ID), nil
+	return holdsByCustomRole(v, identities, name, found), nil
 }
 
 // requirePermission returns an error if the caller lacks a permission.

@@ -22,12 +22,15 @@ definition iam.resource {
 	relation user: iam.userAccount | iam.federatedUser
 	relation account: iam.serviceAccount
 	relation c.node_account: iam.serviceAccount
-	relation r.custom: iam.grant | iam.grant with expiration | ` + holderTypes
+	relation r.custom: iam.grant | iam.groupGrant | iam.systemGrant | ` +
+	"iam.grant with expiration | iam.groupGrant with expiration | iam.systemGrant with expiration | " + holderTypes
 
 // tail ends the schema. It closes iam.resource and defines the types that store custom roles and
 // their bindings, a resource's operations and the expiry of records. No permission refers to these types.
 const tail = `}
 definition iam.grant {}
+definition iam.groupGrant {}
+definition iam.systemGrant {}
 definition iam.holder {
 	relation role: iam.role | iam.role with expiration
 }
