@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -71,9 +72,15 @@ func (rt *ReservedTenant) Follow(ctx context.Context) {
 }
 
 // isReady reports whether the schema at v is compiled.
-func (rt *ReservedTenant) isReady(v store.View) bool {
+func (rt *ReservedTenant) isReady(v store.View) bool { return rt.compiledGraph(v) != nil }
+
+// compiledGraph returns the schema at v, or nil if there is none or it is not compiled yet.
+func (rt *ReservedTenant) compiledGraph(v store.View) *graph.Graph {
 	source, _, ok := v.Record(store.SchemaRecord)
-	return ok && rt.graphs.find(source) != nil
+	if !ok {
+		return nil
+	}
+	return rt.graphs.find(source)
 }
 
 // viewBefore returns the last view before v's schema was written, as a substitute for v. It does so

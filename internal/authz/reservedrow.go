@@ -96,6 +96,10 @@ func (v *ReservedView) AnyOnPath(o Object, parent *Row, maxLength int, rows []Ro
 			if shape == 0 || !v.view.MayHave(object, shape) {
 				continue
 			}
+			// MayHave can be wrong, and test costs much more than finding out.
+			if it := v.view.Forward(object, shape); !it.Next() {
+				continue
+			}
 			_, id := v.view.ObjectName(object)
 			if test(id, i) {
 				return true
