@@ -255,6 +255,7 @@ func (b *bindingsChange) add(binding Binding) error {
 	}
 	if !exists || old != binding.ExpiresAt {
 		b.c.op.Deltas = append(b.c.op.Deltas, BindingDelta{Binding: binding})
+		return b.c.warnOfExposure(BindingAt{b.resource, binding}, b.organization)
 	}
 	return nil
 }

@@ -96,6 +96,9 @@ func TestLargeOrganization_CallsEndWithTheirRequest(t *testing.T) {
 			return errorOfList(s.FederationUsers(ctx, owner, w.Federation.ID, "", page))
 		},
 		"GroupMembers": func(ctx context.Context) error { return errorOfList(s.GroupMembers(ctx, owner, group.ID, page)) },
+		"Review": func(ctx context.Context) error {
+			return errorOfList(s.Review(ctx, owner, ReviewQuery{OrganizationID: w.OrganizationID, Page: page}))
+		},
 		"SearchSubjects": func(ctx context.Context) error {
 			return errorOfList(s.SearchSubjects(ctx, owner, w.OrganizationID, "a", page))
 		},

@@ -82,6 +82,7 @@ func (ic *interceptor) adminService() Mounted {
 		rpc("ListGrants", admin.listGrants),
 		rpc("SearchSubjects", admin.searchSubjects),
 		rpc("ResolveName", admin.resolveName),
+		rpc("ListFindings", admin.listFindings),
 	)
 }
 

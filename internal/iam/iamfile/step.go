@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pemba-authz/pemba/internal/iam"
 	"github.com/pemba-authz/pemba/internal/iam/catalogue"
 )
 
@@ -100,6 +101,20 @@ func (s *Step) Lines() []string {
 		}
 		for _, g := range s.Revoke {
 			line("revoke %s on %s from %s", g.Role, s.Node, g.Subject.textIn(s.Node))
+		}
+	}
+	return out
+}
+
+// Warnings has a sentence for each role that the step grants to a service account outside its folder. It is for showing
+// a plan. When the step is carried out, the server's warning also names who can act as the account.
+func (s *Step) Warnings() []string {
+	var out []string
+	for _, g := range s.Grant {
+		account := g.Subject.Node
+		isOwnerRole := g.Role.ID == iam.CloudOwner || g.Role.ID == iam.OrganizationOwner
+		if account != nil && account.Kind == Account && !s.Node.isIn(account.Parent) && !isOwnerRole {
+			out = append(out, fmt.Sprintf("%s gets %s on %s, outside its folder; the editors of %s can act as it", account, g.Role, s.Node, account.Parent))
 		}
 	}
 	return out

@@ -42,7 +42,7 @@ bindings and the last owners always stay.`,
 		Example: "  pemba iam apply acme.yaml --dry-run",
 		Args:    cobra.MatchAll(cli.MinArgs(1), cli.OneStdin),
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
-		return runApply(ctx, env.IO, fileServer{s}, files, o)
+		return runApply(ctx, env.IO, fileServer{s, env.IO}, files, o)
 	})
 	// Parse the files before connecting, so that mistakes are reported even without a server.
 	onServer := cmd.RunE
@@ -132,6 +132,11 @@ func runApply(ctx context.Context, stdio *cli.IO, f fileServer, files []*iamfile
 		return reportErrors(stdio, err)
 	}
 	changes, err := printPlan(stdio, plan)
+	if o.dryRun || !o.yes {
+		for _, step := range plan.Steps {
+			printWarnings(stdio, step.Warnings())
+		}
+	}
 	switch {
 	case err != nil || changes == 0:
 		return err

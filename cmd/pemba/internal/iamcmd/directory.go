@@ -36,20 +36,23 @@ func newWhoamiCommand(env *cli.Env) *cobra.Command {
 
 const namedGrantColumns = "ROLE TO NAME ON PATH"
 
-// namedGrantCells returns the row of the table for an access binding. The path of its resource is
-// printed from the organization down.
-func namedGrantCells(g *iamv1.NamedGrant) []string {
-	var resource *iamv1.Resource
+// pathText formats a resource and its parents from the organization down, such as acme/shop/production.
+func pathText(path []*iamv1.NamedResource) string {
 	var names []string
-	for _, r := range slices.Backward(g.GetResourcePath()) {
-		resource = r.GetResource()
-		names = append(names, cmp.Or(r.GetName(), resource.GetId()))
+	for _, r := range slices.Backward(path) {
+		names = append(names, cmp.Or(r.GetName(), r.GetResource().GetId()))
 	}
+	return strings.Join(names, "/")
+}
+
+// namedGrantCells returns the row of the table for an access binding.
+func namedGrantCells(g *iamv1.NamedGrant) []string {
+	resource := g.GetResourcePath()[0].GetResource() // the path is never empty
 	role := g.GetRoleId()
 	if g.GetRoleName() != "" {
 		role += "(" + g.GetRoleName() + ")"
 	}
-	place := iamfile.WithExpiry(strings.Join(names, "/"), expiryNanos(g.GetExpiresAt()))
+	place := iamfile.WithExpiry(pathText(g.GetResourcePath()), expiryNanos(g.GetExpiresAt()))
 	return []string{role, subjectText(g.GetSubject().GetSubject()), cmp.Or(g.GetSubject().GetName(), "-"), resourceText(resource), place}
 }
 

@@ -301,7 +301,8 @@ func (f fileServer) changeBindings(ctx context.Context, step *iamfile.Step) erro
 	for _, g := range step.Revoke {
 		add(iamv1.AccessBindingDelta_ACTION_REMOVE, g)
 	}
-	_, err := callMutation(ctx, f.Servers, "changing the access bindings on "+step.Node.String(), newAdmin, iamv1.AdminServiceClient.UpdateAccessBindings, r)
+	reply, err := callMutation(ctx, f.Servers, "changing the access bindings on "+step.Node.String(), newAdmin, iamv1.AdminServiceClient.UpdateAccessBindings, r)
+	printWarnings(f.stdio, reply.GetWarnings())
 	return cli.WithInputs(err, stepInput(step))
 }
 

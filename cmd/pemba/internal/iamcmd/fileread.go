@@ -26,7 +26,12 @@ import (
 
 // A fileServer sends the requests of "pemba iam apply" and "pemba iam export". It implements
 // iamfile.Server for reading, and applies the steps of a plan.
-type fileServer struct{ *cli.Servers }
+type fileServer struct {
+	*cli.Servers
+
+	// stdio receives the warnings of the server.
+	stdio *cli.IO
+}
 
 // missingPermission converts an error that names a missing permission to an *iamfile.Denied. It
 // returns other errors unchanged.

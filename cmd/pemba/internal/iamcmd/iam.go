@@ -49,7 +49,7 @@ that you may see matches. Where a command expects one kind, you can leave out th
 	cli.AddGroup(cmd, "Grant access:",
 		newBindingCommand(env), newRoleCommand(env), newSearchCommand(env), newApplyCommand(env), newExportCommand(env))
 	cli.AddGroup(cmd, "Understand access:",
-		newWhyCommand(env), newWhoCommand(env), newWhatCommand(env), newAuditCommand(env))
+		newWhyCommand(env), newWhoCommand(env), newWhatCommand(env), newReviewCommand(env), newAuditCommand(env))
 	cli.AddGroup(cmd, "Organizations, clouds and folders:",
 		newOrganizationCommand(env), newCloudCommand(env), newFolderCommand(env), newQuotaCommand(env), newOperationCommand(env))
 	cli.AddGroup(cmd, "People:",

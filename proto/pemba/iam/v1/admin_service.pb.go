@@ -24,7 +24,7 @@ var File_pemba_iam_v1_admin_service_proto protoreflect.FileDescriptor
 
 const file_pemba_iam_v1_admin_service_proto_rawDesc = "" +
 	"\n" +
-	" pemba/iam/v1/admin_service.proto\x12\fpemba.iam.v1\x1a\x18pemba/iam/v1/audit.proto\x1a\x1apemba/iam/v1/binding.proto\x1a\x1cpemba/iam/v1/catalogue.proto\x1a\x1cpemba/iam/v1/directory.proto\x1a\x16pemba/iam/v1/key.proto\x1a\x1fpemba/iam/v1/organization.proto\x1a\x1bpemba/iam/v1/provider.proto\x1a\x18pemba/iam/v1/quota.proto\x1a\x1cpemba/iam/v1/registrar.proto\x1a\x1bpemba/iam/v1/resource.proto\x1a\x17pemba/iam/v1/role.proto\x1a\x18pemba/iam/v1/scope.proto\x1a\x17pemba/iam/v1/user.proto\x1a\x16pemba/iam/v1/why.proto2\xc2\x1f\n" +
+	" pemba/iam/v1/admin_service.proto\x12\fpemba.iam.v1\x1a\x18pemba/iam/v1/audit.proto\x1a\x1apemba/iam/v1/binding.proto\x1a\x1cpemba/iam/v1/catalogue.proto\x1a\x1cpemba/iam/v1/directory.proto\x1a\x16pemba/iam/v1/key.proto\x1a\x1fpemba/iam/v1/organization.proto\x1a\x1bpemba/iam/v1/provider.proto\x1a\x18pemba/iam/v1/quota.proto\x1a\x1cpemba/iam/v1/registrar.proto\x1a\x1bpemba/iam/v1/resource.proto\x1a\x19pemba/iam/v1/review.proto\x1a\x17pemba/iam/v1/role.proto\x1a\x18pemba/iam/v1/scope.proto\x1a\x17pemba/iam/v1/user.proto\x1a\x16pemba/iam/v1/why.proto2\x99 \n" +
 	"\fAdminService\x12g\n" +
 	"\x12CreateOrganization\x12'.pemba.iam.v1.CreateOrganizationRequest\x1a(.pemba.iam.v1.CreateOrganizationResponse\x12g\n" +
 	"\x12DeleteOrganization\x12'.pemba.iam.v1.DeleteOrganizationRequest\x1a(.pemba.iam.v1.DeleteOrganizationResponse\x12F\n" +
@@ -75,7 +75,8 @@ const file_pemba_iam_v1_admin_service_proto_rawDesc = "" +
 	"\n" +
 	"ListGrants\x12\x1f.pemba.iam.v1.ListGrantsRequest\x1a .pemba.iam.v1.ListGrantsResponse\x12[\n" +
 	"\x0eSearchSubjects\x12#.pemba.iam.v1.SearchSubjectsRequest\x1a$.pemba.iam.v1.SearchSubjectsResponse\x12R\n" +
-	"\vResolveName\x12 .pemba.iam.v1.ResolveNameRequest\x1a!.pemba.iam.v1.ResolveNameResponse\x12^\n" +
+	"\vResolveName\x12 .pemba.iam.v1.ResolveNameRequest\x1a!.pemba.iam.v1.ResolveNameResponse\x12U\n" +
+	"\fListFindings\x12!.pemba.iam.v1.ListFindingsRequest\x1a\".pemba.iam.v1.ListFindingsResponse\x12^\n" +
 	"\x0fListAuditEvents\x12$.pemba.iam.v1.ListAuditEventsRequest\x1a%.pemba.iam.v1.ListAuditEventsResponseB<Z:github.com/pemba-authz/pemba/proto/pemba/iam/v1;pembaiamv1b\x06proto3"
 
 var file_pemba_iam_v1_admin_service_proto_goTypes = []any{
@@ -123,52 +124,54 @@ var file_pemba_iam_v1_admin_service_proto_goTypes = []any{
 	(*ListGrantsRequest)(nil),             // 41: pemba.iam.v1.ListGrantsRequest
 	(*SearchSubjectsRequest)(nil),         // 42: pemba.iam.v1.SearchSubjectsRequest
 	(*ResolveNameRequest)(nil),            // 43: pemba.iam.v1.ResolveNameRequest
-	(*ListAuditEventsRequest)(nil),        // 44: pemba.iam.v1.ListAuditEventsRequest
-	(*CreateOrganizationResponse)(nil),    // 45: pemba.iam.v1.CreateOrganizationResponse
-	(*DeleteOrganizationResponse)(nil),    // 46: pemba.iam.v1.DeleteOrganizationResponse
-	(*AddUserResponse)(nil),               // 47: pemba.iam.v1.AddUserResponse
-	(*GetUserResponse)(nil),               // 48: pemba.iam.v1.GetUserResponse
-	(*ListUsersResponse)(nil),             // 49: pemba.iam.v1.ListUsersResponse
-	(*RemoveUserResponse)(nil),            // 50: pemba.iam.v1.RemoveUserResponse
-	(*ListMappedMembersResponse)(nil),     // 51: pemba.iam.v1.ListMappedMembersResponse
-	(*GetIdentityProviderResponse)(nil),   // 52: pemba.iam.v1.GetIdentityProviderResponse
-	(*SetIdentityProviderResponse)(nil),   // 53: pemba.iam.v1.SetIdentityProviderResponse
-	(*CreateRoleResponse)(nil),            // 54: pemba.iam.v1.CreateRoleResponse
-	(*UpdateRoleResponse)(nil),            // 55: pemba.iam.v1.UpdateRoleResponse
-	(*DeleteRoleResponse)(nil),            // 56: pemba.iam.v1.DeleteRoleResponse
-	(*GetRoleResponse)(nil),               // 57: pemba.iam.v1.GetRoleResponse
-	(*ListRolesResponse)(nil),             // 58: pemba.iam.v1.ListRolesResponse
-	(*ListKindsResponse)(nil),             // 59: pemba.iam.v1.ListKindsResponse
-	(*RegisterResourceResponse)(nil),      // 60: pemba.iam.v1.RegisterResourceResponse
-	(*UpdateResourceResponse)(nil),        // 61: pemba.iam.v1.UpdateResourceResponse
-	(*MoveResourceResponse)(nil),          // 62: pemba.iam.v1.MoveResourceResponse
-	(*UnregisterResourceResponse)(nil),    // 63: pemba.iam.v1.UnregisterResourceResponse
-	(*GetResourceResponse)(nil),           // 64: pemba.iam.v1.GetResourceResponse
-	(*ListResourcesResponse)(nil),         // 65: pemba.iam.v1.ListResourcesResponse
-	(*AddRegistrarResponse)(nil),          // 66: pemba.iam.v1.AddRegistrarResponse
-	(*RemoveRegistrarResponse)(nil),       // 67: pemba.iam.v1.RemoveRegistrarResponse
-	(*ListRegistrarsResponse)(nil),        // 68: pemba.iam.v1.ListRegistrarsResponse
-	(*SetAccountScopesResponse)(nil),      // 69: pemba.iam.v1.SetAccountScopesResponse
-	(*ListAccountScopesResponse)(nil),     // 70: pemba.iam.v1.ListAccountScopesResponse
-	(*SetQuotaLimitResponse)(nil),         // 71: pemba.iam.v1.SetQuotaLimitResponse
-	(*ListAccessBindingsResponse)(nil),    // 72: pemba.iam.v1.ListAccessBindingsResponse
-	(*SetAccessBindingsResponse)(nil),     // 73: pemba.iam.v1.SetAccessBindingsResponse
-	(*UpdateAccessBindingsResponse)(nil),  // 74: pemba.iam.v1.UpdateAccessBindingsResponse
-	(*AddKeyResponse)(nil),                // 75: pemba.iam.v1.AddKeyResponse
-	(*RotateSigningKeyResponse)(nil),      // 76: pemba.iam.v1.RotateSigningKeyResponse
-	(*GetCatalogueResponse)(nil),          // 77: pemba.iam.v1.GetCatalogueResponse
-	(*SetServiceResponse)(nil),            // 78: pemba.iam.v1.SetServiceResponse
-	(*WhyResponse)(nil),                   // 79: pemba.iam.v1.WhyResponse
-	(*WhoResponse)(nil),                   // 80: pemba.iam.v1.WhoResponse
-	(*WhatResponse)(nil),                  // 81: pemba.iam.v1.WhatResponse
-	(*ListAllowedResourcesResponse)(nil),  // 82: pemba.iam.v1.ListAllowedResourcesResponse
-	(*GetCallerResponse)(nil),             // 83: pemba.iam.v1.GetCallerResponse
-	(*ListCallerGrantsResponse)(nil),      // 84: pemba.iam.v1.ListCallerGrantsResponse
-	(*ListCallerPermissionsResponse)(nil), // 85: pemba.iam.v1.ListCallerPermissionsResponse
-	(*ListGrantsResponse)(nil),            // 86: pemba.iam.v1.ListGrantsResponse
-	(*SearchSubjectsResponse)(nil),        // 87: pemba.iam.v1.SearchSubjectsResponse
-	(*ResolveNameResponse)(nil),           // 88: pemba.iam.v1.ResolveNameResponse
-	(*ListAuditEventsResponse)(nil),       // 89: pemba.iam.v1.ListAuditEventsResponse
+	(*ListFindingsRequest)(nil),           // 44: pemba.iam.v1.ListFindingsRequest
+	(*ListAuditEventsRequest)(nil),        // 45: pemba.iam.v1.ListAuditEventsRequest
+	(*CreateOrganizationResponse)(nil),    // 46: pemba.iam.v1.CreateOrganizationResponse
+	(*DeleteOrganizationResponse)(nil),    // 47: pemba.iam.v1.DeleteOrganizationResponse
+	(*AddUserResponse)(nil),               // 48: pemba.iam.v1.AddUserResponse
+	(*GetUserResponse)(nil),               // 49: pemba.iam.v1.GetUserResponse
+	(*ListUsersResponse)(nil),             // 50: pemba.iam.v1.ListUsersResponse
+	(*RemoveUserResponse)(nil),            // 51: pemba.iam.v1.RemoveUserResponse
+	(*ListMappedMembersResponse)(nil),     // 52: pemba.iam.v1.ListMappedMembersResponse
+	(*GetIdentityProviderResponse)(nil),   // 53: pemba.iam.v1.GetIdentityProviderResponse
+	(*SetIdentityProviderResponse)(nil),   // 54: pemba.iam.v1.SetIdentityProviderResponse
+	(*CreateRoleResponse)(nil),            // 55: pemba.iam.v1.CreateRoleResponse
+	(*UpdateRoleResponse)(nil),            // 56: pemba.iam.v1.UpdateRoleResponse
+	(*DeleteRoleResponse)(nil),            // 57: pemba.iam.v1.DeleteRoleResponse
+	(*GetRoleResponse)(nil),               // 58: pemba.iam.v1.GetRoleResponse
+	(*ListRolesResponse)(nil),             // 59: pemba.iam.v1.ListRolesResponse
+	(*ListKindsResponse)(nil),             // 60: pemba.iam.v1.ListKindsResponse
+	(*RegisterResourceResponse)(nil),      // 61: pemba.iam.v1.RegisterResourceResponse
+	(*UpdateResourceResponse)(nil),        // 62: pemba.iam.v1.UpdateResourceResponse
+	(*MoveResourceResponse)(nil),          // 63: pemba.iam.v1.MoveResourceResponse
+	(*UnregisterResourceResponse)(nil),    // 64: pemba.iam.v1.UnregisterResourceResponse
+	(*GetResourceResponse)(nil),           // 65: pemba.iam.v1.GetResourceResponse
+	(*ListResourcesResponse)(nil),         // 66: pemba.iam.v1.ListResourcesResponse
+	(*AddRegistrarResponse)(nil),          // 67: pemba.iam.v1.AddRegistrarResponse
+	(*RemoveRegistrarResponse)(nil),       // 68: pemba.iam.v1.RemoveRegistrarResponse
+	(*ListRegistrarsResponse)(nil),        // 69: pemba.iam.v1.ListRegistrarsResponse
+	(*SetAccountScopesResponse)(nil),      // 70: pemba.iam.v1.SetAccountScopesResponse
+	(*ListAccountScopesResponse)(nil),     // 71: pemba.iam.v1.ListAccountScopesResponse
+	(*SetQuotaLimitResponse)(nil),         // 72: pemba.iam.v1.SetQuotaLimitResponse
+	(*ListAccessBindingsResponse)(nil),    // 73: pemba.iam.v1.ListAccessBindingsResponse
+	(*SetAccessBindingsResponse)(nil),     // 74: pemba.iam.v1.SetAccessBindingsResponse
+	(*UpdateAccessBindingsResponse)(nil),  // 75: pemba.iam.v1.UpdateAccessBindingsResponse
+	(*AddKeyResponse)(nil),                // 76: pemba.iam.v1.AddKeyResponse
+	(*RotateSigningKeyResponse)(nil),      // 77: pemba.iam.v1.RotateSigningKeyResponse
+	(*GetCatalogueResponse)(nil),          // 78: pemba.iam.v1.GetCatalogueResponse
+	(*SetServiceResponse)(nil),            // 79: pemba.iam.v1.SetServiceResponse
+	(*WhyResponse)(nil),                   // 80: pemba.iam.v1.WhyResponse
+	(*WhoResponse)(nil),                   // 81: pemba.iam.v1.WhoResponse
+	(*WhatResponse)(nil),                  // 82: pemba.iam.v1.WhatResponse
+	(*ListAllowedResourcesResponse)(nil),  // 83: pemba.iam.v1.ListAllowedResourcesResponse
+	(*GetCallerResponse)(nil),             // 84: pemba.iam.v1.GetCallerResponse
+	(*ListCallerGrantsResponse)(nil),      // 85: pemba.iam.v1.ListCallerGrantsResponse
+	(*ListCallerPermissionsResponse)(nil), // 86: pemba.iam.v1.ListCallerPermissionsResponse
+	(*ListGrantsResponse)(nil),            // 87: pemba.iam.v1.ListGrantsResponse
+	(*SearchSubjectsResponse)(nil),        // 88: pemba.iam.v1.SearchSubjectsResponse
+	(*ResolveNameResponse)(nil),           // 89: pemba.iam.v1.ResolveNameResponse
+	(*ListFindingsResponse)(nil),          // 90: pemba.iam.v1.ListFindingsResponse
+	(*ListAuditEventsResponse)(nil),       // 91: pemba.iam.v1.ListAuditEventsResponse
 }
 var file_pemba_iam_v1_admin_service_proto_depIdxs = []int32{
 	0,  // 0: pemba.iam.v1.AdminService.CreateOrganization:input_type -> pemba.iam.v1.CreateOrganizationRequest
@@ -215,54 +218,56 @@ var file_pemba_iam_v1_admin_service_proto_depIdxs = []int32{
 	41, // 41: pemba.iam.v1.AdminService.ListGrants:input_type -> pemba.iam.v1.ListGrantsRequest
 	42, // 42: pemba.iam.v1.AdminService.SearchSubjects:input_type -> pemba.iam.v1.SearchSubjectsRequest
 	43, // 43: pemba.iam.v1.AdminService.ResolveName:input_type -> pemba.iam.v1.ResolveNameRequest
-	44, // 44: pemba.iam.v1.AdminService.ListAuditEvents:input_type -> pemba.iam.v1.ListAuditEventsRequest
-	45, // 45: pemba.iam.v1.AdminService.CreateOrganization:output_type -> pemba.iam.v1.CreateOrganizationResponse
-	46, // 46: pemba.iam.v1.AdminService.DeleteOrganization:output_type -> pemba.iam.v1.DeleteOrganizationResponse
-	47, // 47: pemba.iam.v1.AdminService.AddUser:output_type -> pemba.iam.v1.AddUserResponse
-	48, // 48: pemba.iam.v1.AdminService.GetUser:output_type -> pemba.iam.v1.GetUserResponse
-	49, // 49: pemba.iam.v1.AdminService.ListUsers:output_type -> pemba.iam.v1.ListUsersResponse
-	50, // 50: pemba.iam.v1.AdminService.RemoveUser:output_type -> pemba.iam.v1.RemoveUserResponse
-	51, // 51: pemba.iam.v1.AdminService.ListMappedMembers:output_type -> pemba.iam.v1.ListMappedMembersResponse
-	52, // 52: pemba.iam.v1.AdminService.GetIdentityProvider:output_type -> pemba.iam.v1.GetIdentityProviderResponse
-	53, // 53: pemba.iam.v1.AdminService.SetIdentityProvider:output_type -> pemba.iam.v1.SetIdentityProviderResponse
-	54, // 54: pemba.iam.v1.AdminService.CreateRole:output_type -> pemba.iam.v1.CreateRoleResponse
-	55, // 55: pemba.iam.v1.AdminService.UpdateRole:output_type -> pemba.iam.v1.UpdateRoleResponse
-	56, // 56: pemba.iam.v1.AdminService.DeleteRole:output_type -> pemba.iam.v1.DeleteRoleResponse
-	57, // 57: pemba.iam.v1.AdminService.GetRole:output_type -> pemba.iam.v1.GetRoleResponse
-	58, // 58: pemba.iam.v1.AdminService.ListRoles:output_type -> pemba.iam.v1.ListRolesResponse
-	59, // 59: pemba.iam.v1.AdminService.ListKinds:output_type -> pemba.iam.v1.ListKindsResponse
-	60, // 60: pemba.iam.v1.AdminService.RegisterResource:output_type -> pemba.iam.v1.RegisterResourceResponse
-	61, // 61: pemba.iam.v1.AdminService.UpdateResource:output_type -> pemba.iam.v1.UpdateResourceResponse
-	62, // 62: pemba.iam.v1.AdminService.MoveResource:output_type -> pemba.iam.v1.MoveResourceResponse
-	63, // 63: pemba.iam.v1.AdminService.UnregisterResource:output_type -> pemba.iam.v1.UnregisterResourceResponse
-	64, // 64: pemba.iam.v1.AdminService.GetResource:output_type -> pemba.iam.v1.GetResourceResponse
-	65, // 65: pemba.iam.v1.AdminService.ListResources:output_type -> pemba.iam.v1.ListResourcesResponse
-	66, // 66: pemba.iam.v1.AdminService.AddRegistrar:output_type -> pemba.iam.v1.AddRegistrarResponse
-	67, // 67: pemba.iam.v1.AdminService.RemoveRegistrar:output_type -> pemba.iam.v1.RemoveRegistrarResponse
-	68, // 68: pemba.iam.v1.AdminService.ListRegistrars:output_type -> pemba.iam.v1.ListRegistrarsResponse
-	69, // 69: pemba.iam.v1.AdminService.SetAccountScopes:output_type -> pemba.iam.v1.SetAccountScopesResponse
-	70, // 70: pemba.iam.v1.AdminService.ListAccountScopes:output_type -> pemba.iam.v1.ListAccountScopesResponse
-	71, // 71: pemba.iam.v1.AdminService.SetQuotaLimit:output_type -> pemba.iam.v1.SetQuotaLimitResponse
-	72, // 72: pemba.iam.v1.AdminService.ListAccessBindings:output_type -> pemba.iam.v1.ListAccessBindingsResponse
-	73, // 73: pemba.iam.v1.AdminService.SetAccessBindings:output_type -> pemba.iam.v1.SetAccessBindingsResponse
-	74, // 74: pemba.iam.v1.AdminService.UpdateAccessBindings:output_type -> pemba.iam.v1.UpdateAccessBindingsResponse
-	75, // 75: pemba.iam.v1.AdminService.AddKey:output_type -> pemba.iam.v1.AddKeyResponse
-	76, // 76: pemba.iam.v1.AdminService.RotateSigningKey:output_type -> pemba.iam.v1.RotateSigningKeyResponse
-	77, // 77: pemba.iam.v1.AdminService.GetCatalogue:output_type -> pemba.iam.v1.GetCatalogueResponse
-	78, // 78: pemba.iam.v1.AdminService.SetService:output_type -> pemba.iam.v1.SetServiceResponse
-	79, // 79: pemba.iam.v1.AdminService.Why:output_type -> pemba.iam.v1.WhyResponse
-	80, // 80: pemba.iam.v1.AdminService.Who:output_type -> pemba.iam.v1.WhoResponse
-	81, // 81: pemba.iam.v1.AdminService.What:output_type -> pemba.iam.v1.WhatResponse
-	82, // 82: pemba.iam.v1.AdminService.ListAllowedResources:output_type -> pemba.iam.v1.ListAllowedResourcesResponse
-	83, // 83: pemba.iam.v1.AdminService.GetCaller:output_type -> pemba.iam.v1.GetCallerResponse
-	84, // 84: pemba.iam.v1.AdminService.ListCallerGrants:output_type -> pemba.iam.v1.ListCallerGrantsResponse
-	85, // 85: pemba.iam.v1.AdminService.ListCallerPermissions:output_type -> pemba.iam.v1.ListCallerPermissionsResponse
-	86, // 86: pemba.iam.v1.AdminService.ListGrants:output_type -> pemba.iam.v1.ListGrantsResponse
-	87, // 87: pemba.iam.v1.AdminService.SearchSubjects:output_type -> pemba.iam.v1.SearchSubjectsResponse
-	88, // 88: pemba.iam.v1.AdminService.ResolveName:output_type -> pemba.iam.v1.ResolveNameResponse
-	89, // 89: pemba.iam.v1.AdminService.ListAuditEvents:output_type -> pemba.iam.v1.ListAuditEventsResponse
-	45, // [45:90] is the sub-list for method output_type
-	0,  // [0:45] is the sub-list for method input_type
+	44, // 44: pemba.iam.v1.AdminService.ListFindings:input_type -> pemba.iam.v1.ListFindingsRequest
+	45, // 45: pemba.iam.v1.AdminService.ListAuditEvents:input_type -> pemba.iam.v1.ListAuditEventsRequest
+	46, // 46: pemba.iam.v1.AdminService.CreateOrganization:output_type -> pemba.iam.v1.CreateOrganizationResponse
+	47, // 47: pemba.iam.v1.AdminService.DeleteOrganization:output_type -> pemba.iam.v1.DeleteOrganizationResponse
+	48, // 48: pemba.iam.v1.AdminService.AddUser:output_type -> pemba.iam.v1.AddUserResponse
+	49, // 49: pemba.iam.v1.AdminService.GetUser:output_type -> pemba.iam.v1.GetUserResponse
+	50, // 50: pemba.iam.v1.AdminService.ListUsers:output_type -> pemba.iam.v1.ListUsersResponse
+	51, // 51: pemba.iam.v1.AdminService.RemoveUser:output_type -> pemba.iam.v1.RemoveUserResponse
+	52, // 52: pemba.iam.v1.AdminService.ListMappedMembers:output_type -> pemba.iam.v1.ListMappedMembersResponse
+	53, // 53: pemba.iam.v1.AdminService.GetIdentityProvider:output_type -> pemba.iam.v1.GetIdentityProviderResponse
+	54, // 54: pemba.iam.v1.AdminService.SetIdentityProvider:output_type -> pemba.iam.v1.SetIdentityProviderResponse
+	55, // 55: pemba.iam.v1.AdminService.CreateRole:output_type -> pemba.iam.v1.CreateRoleResponse
+	56, // 56: pemba.iam.v1.AdminService.UpdateRole:output_type -> pemba.iam.v1.UpdateRoleResponse
+	57, // 57: pemba.iam.v1.AdminService.DeleteRole:output_type -> pemba.iam.v1.DeleteRoleResponse
+	58, // 58: pemba.iam.v1.AdminService.GetRole:output_type -> pemba.iam.v1.GetRoleResponse
+	59, // 59: pemba.iam.v1.AdminService.ListRoles:output_type -> pemba.iam.v1.ListRolesResponse
+	60, // 60: pemba.iam.v1.AdminService.ListKinds:output_type -> pemba.iam.v1.ListKindsResponse
+	61, // 61: pemba.iam.v1.AdminService.RegisterResource:output_type -> pemba.iam.v1.RegisterResourceResponse
+	62, // 62: pemba.iam.v1.AdminService.UpdateResource:output_type -> pemba.iam.v1.UpdateResourceResponse
+	63, // 63: pemba.iam.v1.AdminService.MoveResource:output_type -> pemba.iam.v1.MoveResourceResponse
+	64, // 64: pemba.iam.v1.AdminService.UnregisterResource:output_type -> pemba.iam.v1.UnregisterResourceResponse
+	65, // 65: pemba.iam.v1.AdminService.GetResource:output_type -> pemba.iam.v1.GetResourceResponse
+	66, // 66: pemba.iam.v1.AdminService.ListResources:output_type -> pemba.iam.v1.ListResourcesResponse
+	67, // 67: pemba.iam.v1.AdminService.AddRegistrar:output_type -> pemba.iam.v1.AddRegistrarResponse
+	68, // 68: pemba.iam.v1.AdminService.RemoveRegistrar:output_type -> pemba.iam.v1.RemoveRegistrarResponse
+	69, // 69: pemba.iam.v1.AdminService.ListRegistrars:output_type -> pemba.iam.v1.ListRegistrarsResponse
+	70, // 70: pemba.iam.v1.AdminService.SetAccountScopes:output_type -> pemba.iam.v1.SetAccountScopesResponse
+	71, // 71: pemba.iam.v1.AdminService.ListAccountScopes:output_type -> pemba.iam.v1.ListAccountScopesResponse
+	72, // 72: pemba.iam.v1.AdminService.SetQuotaLimit:output_type -> pemba.iam.v1.SetQuotaLimitResponse
+	73, // 73: pemba.iam.v1.AdminService.ListAccessBindings:output_type -> pemba.iam.v1.ListAccessBindingsResponse
+	74, // 74: pemba.iam.v1.AdminService.SetAccessBindings:output_type -> pemba.iam.v1.SetAccessBindingsResponse
+	75, // 75: pemba.iam.v1.AdminService.UpdateAccessBindings:output_type -> pemba.iam.v1.UpdateAccessBindingsResponse
+	76, // 76: pemba.iam.v1.AdminService.AddKey:output_type -> pemba.iam.v1.AddKeyResponse
+	77, // 77: pemba.iam.v1.AdminService.RotateSigningKey:output_type -> pemba.iam.v1.RotateSigningKeyResponse
+	78, // 78: pemba.iam.v1.AdminService.GetCatalogue:output_type -> pemba.iam.v1.GetCatalogueResponse
+	79, // 79: pemba.iam.v1.AdminService.SetService:output_type -> pemba.iam.v1.SetServiceResponse
+	80, // 80: pemba.iam.v1.AdminService.Why:output_type -> pemba.iam.v1.WhyResponse
+	81, // 81: pemba.iam.v1.AdminService.Who:output_type -> pemba.iam.v1.WhoResponse
+	82, // 82: pemba.iam.v1.AdminService.What:output_type -> pemba.iam.v1.WhatResponse
+	83, // 83: pemba.iam.v1.AdminService.ListAllowedResources:output_type -> pemba.iam.v1.ListAllowedResourcesResponse
+	84, // 84: pemba.iam.v1.AdminService.GetCaller:output_type -> pemba.iam.v1.GetCallerResponse
+	85, // 85: pemba.iam.v1.AdminService.ListCallerGrants:output_type -> pemba.iam.v1.ListCallerGrantsResponse
+	86, // 86: pemba.iam.v1.AdminService.ListCallerPermissions:output_type -> pemba.iam.v1.ListCallerPermissionsResponse
+	87, // 87: pemba.iam.v1.AdminService.ListGrants:output_type -> pemba.iam.v1.ListGrantsResponse
+	88, // 88: pemba.iam.v1.AdminService.SearchSubjects:output_type -> pemba.iam.v1.SearchSubjectsResponse
+	89, // 89: pemba.iam.v1.AdminService.ResolveName:output_type -> pemba.iam.v1.ResolveNameResponse
+	90, // 90: pemba.iam.v1.AdminService.ListFindings:output_type -> pemba.iam.v1.ListFindingsResponse
+	91, // 91: pemba.iam.v1.AdminService.ListAuditEvents:output_type -> pemba.iam.v1.ListAuditEventsResponse
+	46, // [46:92] is the sub-list for method output_type
+	0,  // [0:46] is the sub-list for method input_type
 	0,  // [0:0] is the sub-list for extension type_name
 	0,  // [0:0] is the sub-list for extension extendee
 	0,  // [0:0] is the sub-list for field type_name
@@ -283,6 +288,7 @@ func file_pemba_iam_v1_admin_service_proto_init() {
 	file_pemba_iam_v1_quota_proto_init()
 	file_pemba_iam_v1_registrar_proto_init()
 	file_pemba_iam_v1_resource_proto_init()
+	file_pemba_iam_v1_review_proto_init()
 	file_pemba_iam_v1_role_proto_init()
 	file_pemba_iam_v1_scope_proto_init()
 	file_pemba_iam_v1_user_proto_init()

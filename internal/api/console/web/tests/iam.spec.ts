@@ -202,9 +202,54 @@ test("an owner sees why somebody has access, and manages users, groups and quota
   await press(page, "Close");
   await tab(page, "Events");
   await expect(row(page, "Added noor@example.com")).toContainText("ann@example.com");
+  await page.getByLabel("Contains").fill("create folder");
+  await expect(row(page, "warehouse")).toHaveCount(1);
+  await expect(row(page, "Added noor@example.com")).toHaveCount(0);
+  await choose(page, "By", "ann@example.com");
+  await expect(page.getByText("No events match the filters")).toBeVisible();
+  await page.getByLabel("Contains").fill("");
+  await page.getByRole("button", { name: "Period" }).click();
+  await page.getByRole("option", { name: "Last hour" }).click();
+  await expect(row(page, "Added noor@example.com")).toHaveCount(1);
+  await expect(row(page, "warehouse")).toHaveCount(0);
   await review(page, "iam-events");
+  await page.getByRole("button", { name: "Outcome" }).click();
+  await page.getByRole("option", { name: "Refused calls" }).click();
+  await expect(row(page, "Added noor@example.com")).toHaveCount(0);
   await open(page, "Roles");
   await review(page, "iam-roles");
+});
+
+test("a dangerous grant causes a warning, and the review lists it", async ({ page, cloud }) => {
+  await cloud.signIn(page, "ann");
+  await open(page, "acme");
+  await tab(page, "Review");
+  await expect(page.getByText("Nothing found")).toBeVisible();
+
+  cloud.iam("account", "create", "terraform", "--folder", "staging");
+  cloud.iam("binding", "add", "folder/fleet", "storage.viewer", "system:allUsers");
+  await tab(page, "Access bindings");
+  await press(page, "Grant roles");
+  await choose(page, "Subjects", "terraform");
+  await chooseRole(page, "compute.admin");
+  await press(page, "Grant");
+  await expect(dialog(page)).toContainText(/outside its folder.*group:developers.*fiona@example.com/);
+  await page.keyboard.press("Escape");
+
+  await page.route("**/ListFindings", (route) => route.abort());
+  await tab(page, "Review");
+  await expect(page.getByRole("button", { name: "Try again" })).toBeVisible();
+  await expect(page.getByText("Nothing found")).toHaveCount(0);
+  await page.unroute("**/ListFindings");
+  await press(page, "Try again");
+  await expect(row(page, "Exposed account")).toContainText(/terraform.*compute.admin on acme.*group:developers/);
+  await expect(row(page, "Public binding")).toContainText("fleet");
+  await review(page, "iam-review");
+  await open(page, "terraform", page.getByRole("table"));
+  await expect(row(page, "compute.admin")).toContainText("acme");
+
+  cloud.iam("account", "delete", "terraform");
+  cloud.iam("binding", "remove", "folder/fleet", "storage.viewer", "system:allUsers");
 });
 
 test("a viewer can change nothing, and markup stays text", async ({ page, cloud }) => {

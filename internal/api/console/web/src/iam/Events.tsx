@@ -1,10 +1,12 @@
 import { toJsonString } from "@bufbuild/protobuf";
+import { timestampFromMs } from "@bufbuild/protobuf/wkt";
 import { useInfiniteQuery } from "@tanstack/react-query";
 import { History } from "lucide-react";
-import { useState } from "react";
+import { useEffect, useState } from "react";
 import { AuditEventSchema, type AuditEvent } from "../gen/pemba/iam/v1/audit_pb";
 import { Button } from "../ui/Button";
 import { Dialog } from "../ui/Dialog";
+import { Select, TextField } from "../ui/fields";
 import { Badge, Card, More, Table } from "../ui/layout";
 import { Alert, Empty, Loaded } from "../ui/states";
 import { Lines, number, sentence, Time, visible } from "../ui/text";
@@ -13,7 +15,7 @@ import { Status } from "./Children";
 import { usePlace } from "./place";
 import { kinds, nounOf, only, ResourceLink } from "./resource";
 import { RoleButton } from "./roles";
-import { SubjectLink, SubjectName, type Subject } from "./subject";
+import { SubjectLink, SubjectName, SubjectPicker, type Subject } from "./subject";
 
 const subjectTypes: Record<string, string> = {
   YANDEX_PASSPORT_USER_ACCOUNT: "userAccount",
@@ -36,16 +38,50 @@ function titleOf({ eventType }: AuditEvent) {
   return visible(name.replace(/(?<=.)[A-Z]/g, (c) => " " + c.toLowerCase()).replace(/\b(api|iam)\b/g, (word) => word.toUpperCase()));
 }
 
+const periods = [
+  { value: "all", label: "Any time" },
+  { value: "1", label: "Last hour" },
+  { value: "24", label: "Last 24 hours" },
+  { value: "168", label: "Last 7 days" },
+];
+const outcomes = [
+  { value: "all", label: "All events" },
+  { value: "changes", label: "Changes" },
+  { value: "refused", label: "Refused calls" },
+];
+const step = 50;
+
 /** The changes and the refused calls in the page's resource, newest first. */
 export function Events() {
   const { resource } = usePlace();
   const [shown, show] = useState<AuditEvent>();
+  const [by, setBy] = useState<Subject[]>([]);
+  const [period, setPeriod] = useState<{ hours: string; since?: number }>({ hours: "all" });
+  const [outcome, setOutcome] = useState("all");
+  const [text, setText] = useState("");
+  const request = { subjectId: by[0]?.id, since: period.since ? timestampFromMs(period.since) : undefined, newestFirst: true };
   const query = useInfiniteQuery({
-    queryKey: ["iam", "events", resource.id],
-    queryFn: ({ pageParam }) => admin.listAuditEvents({ resource: only(resource), newestFirst: true, pageSize: 50n, pageToken: pageParam }),
+    queryKey: ["iam", "events", resource.id, request.subjectId, period.since],
+    queryFn: ({ pageParam }) =>
+      admin.listAuditEvents({ ...request, resource: only(resource), pageSize: BigInt(step), pageToken: pageParam }),
     initialPageParam: "",
     getNextPageParam: (page) => page.nextPageToken || undefined,
   });
+  // The server filters by subject and time. The other filters need further pages, until enough events match.
+  const part = text.trim().toLowerCase();
+  const contains = (e: AuditEvent) => `${titleOf(e)} ${toJsonString(AuditEventSchema, e)}`.toLowerCase().includes(part);
+  const rows = (query.data?.pages.flatMap((p) => p.events) ?? []).filter(
+    (e) => (outcome === "all" || (outcome === "refused") === !!e.error) && (!part || contains(e)),
+  );
+  const isFiltered = !!(part || by.length || period.since || outcome !== "all");
+  const needsMore = isFiltered && query.hasNextPage && rows.length < step && query.data!.pages.length < 40 && !query.error;
+  useEffect(() => void (needsMore && !query.isFetching && query.fetchNextPage()), [needsMore, query.isFetching, query.data]);
+  const choosePeriod = (hours: string) => setPeriod({ hours, since: hours === "all" ? undefined : Date.now() - Number(hours) * 3_600_000 });
+  const nothing = query.hasNextPage
+    ? "No recent events. There may be older ones."
+    : isFiltered
+      ? "No events match the filters."
+      : "There are no events.";
   const details = (e: AuditEvent) => (
     <Button small variant="quiet" aria-label={`Details: ${titleOf(e)}`} onPress={() => show(e)}>
       Details
@@ -53,6 +89,12 @@ export function Events() {
   );
   return (
     <Card title="Events" description={`Changes and refused calls in this ${nounOf(resource.kind)}, newest first.`}>
+      <div className="fields why">
+        <TextField label="Contains" placeholder="Event, name, role or ID" value={text} onChange={setText} />
+        <SubjectPicker label="By" noGroups value={by} onChange={(chosen) => setBy(chosen.slice(-1))} />
+        <Select label="Outcome" options={outcomes} value={outcome} onChange={setOutcome} />
+        <Select label="Period" options={periods} value={period.hours} onChange={choosePeriod} />
+      </div>
       <Loaded query={query}>
         {({ pages }) => (
           <>
@@ -61,10 +103,8 @@ export function Events() {
             )}
             <Table
               label="Events"
-              rows={pages.flatMap((p) => p.events)}
-              empty={
-                <Empty icon={History} title={query.hasNextPage ? "No recent events. There may be older ones." : "There are no events."} />
-              }
+              rows={rows}
+              empty={<Empty icon={History} title={nothing} />}
               columns={[
                 { header: "Time", cell: (e) => <Time value={e.eventTime} /> },
                 { header: "Event", cell: (e) => <Summary event={e} /> },

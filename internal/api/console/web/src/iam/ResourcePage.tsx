@@ -16,6 +16,7 @@ import { Confirm, When } from "./List";
 import { loadPlace, PlaceContext, useFormDialog, usePlace, type Place } from "./place";
 import { Quotas } from "./Quotas";
 import { ACCOUNT, apiOf, CLOUD, FOLDER, GROUP, nounOf, ORGANIZATION, pageOf, ResourceLink } from "./resource";
+import { Review, reviewPermissions } from "./Review";
 import { currentPath } from "./Tree";
 import { Federations, Members, Users } from "./Users";
 import { Why } from "./Why";
@@ -79,6 +80,7 @@ function tabsOf({ resource: { kind }, may }: Place) {
       (organization || cloud) && (may("resource-manager.quotas.get") || (cloud && may("iam.quotas.get"))),
       <Quotas />,
     ),
+    tab("review", "Review", organization && reviewPermissions.every(may), <Review />),
     tab("events", "Events", may("audit-trails.events.list"), <Events />),
   ].flat();
 }

@@ -1,0 +1,87 @@
+package iamcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/iam"
+	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+)
+
+func newReviewCommand(env *cli.Env) *cobra.Command {
+	var maxAge, maxIdle time.Duration
+	cmd := &cobra.Command{
+		Use: "review [ORGANIZATION...]", Short: "Find dangerous grants, and keys that are old or unused",
+		Long: `Review organizations, by default all in which you have a role. It lists service accounts
+with roles outside their folder and who can act as them, accounts with scopes, public
+access bindings, and keys that are old or unused. You must be allowed to read all accounts,
+keys and access bindings, for example with the role auditor on the organization.
+
+The exit status is 0 if it finds nothing, 1 if it finds something, and 2 if the review is
+incomplete.`,
+		Example: "  pemba iam review acme --max-key-age 4320h",
+	}
+	cmd.Flags().DurationVar(&maxAge, "max-key-age", iam.DefaultMaxKeyAge, "list keys that were created more than this `DURATION` ago")
+	cmd.Flags().DurationVar(&maxIdle, "max-key-idle", iam.DefaultMaxKeyIdle, "list keys that have not been used for this `DURATION`")
+	return authenticatedCommand(env, cmd, func(ctx context.Context, s *cli.Servers, organizations []string) error {
+		if maxAge <= 0 || maxIdle <= 0 {
+			return cli.UsageError(cmd, "--max-key-age and --max-key-idle must be greater than 0")
+		}
+		request := &iamv1.ListFindingsRequest{MaxKeyAge: durationpb.New(maxAge), MaxKeyIdle: durationpb.New(maxIdle)}
+		findings, incomplete := readFindings(ctx, s, organizations, request)
+		err := printRows(env.IO, "FINDING WHERE DETAILS", func(string) ([]*iamv1.Finding, string, error) { return findings, "", nil }, findingCells)
+		switch {
+		case incomplete != nil:
+			return fmt.Errorf("the review is incomplete: %w", incomplete)
+		case err != nil:
+			return err
+		case len(findings) > 0:
+			return cli.ExitStatus(cli.ExitNo)
+		case !env.IO.JSON:
+			_, err = fmt.Fprintln(env.Out, "nothing found")
+		}
+		return err
+	})
+}
+
+// readFindings reviews the organizations with the given IDs, or all in which the caller has a role. It also returns
+// the findings that it has read before an error.
+func readFindings(ctx context.Context, s *cli.Servers, organizations []string, request *iamv1.ListFindingsRequest) ([]*iamv1.Finding, error) {
+	if len(organizations) == 0 {
+		self, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.GetCaller, &iamv1.GetCallerRequest{})
+		if err != nil {
+			return nil, err
+		}
+		for _, o := range self.GetOrganizations() {
+			organizations = append(organizations, o.GetResource().GetId())
+		}
+	}
+	if len(organizations) == 0 {
+		return nil, errors.New("you have no role in any organization; ask for the role auditor on one")
+	}
+	var all []*iamv1.Finding
+	for _, id := range organizations {
+		request.OrganizationId = id
+		for isFirst := true; isFirst || request.GetPageToken() != ""; isFirst = false {
+			page, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListFindings, request)
+			if err != nil {
+				return all, err
+			}
+			all = append(all, page.GetFindings()...)
+			request.PageToken = page.GetNextPageToken()
+		}
+	}
+	return all, nil
+}
+
+func findingCells(f *iamv1.Finding) []string {
+	kind := strings.ReplaceAll(strings.TrimPrefix(f.GetKind().String(), "KIND_"), "_", "-")
+	return []string{strings.ToLower(kind), pathText(f.GetResourcePath()), f.GetDescription()}
+}
