@@ -64,7 +64,8 @@ run resource register compute.instanceGroup/web --in "folder/$folder" --account 
 refused account delete "$runner"
 
 step "What a service asks on each request: may this caller do this here?"
-run authorize compute.instanceGroup/web compute.instanceGroups.update "serviceAccount:$deployer" --explain
+run authorize compute.instanceGroup/web compute.instanceGroups.update "serviceAccount:$deployer"
+run why compute.instanceGroup/web compute.instanceGroups.update "serviceAccount:$deployer"
 run authorize "compute.instance/web-1,folder/$folder" compute.instances.create "serviceAccount:$runner"
 run authorize "folder/$folder" resource-manager.folders.updateAccessBindings "serviceAccount:$deployer"
 

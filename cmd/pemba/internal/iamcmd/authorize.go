@@ -41,7 +41,11 @@ status is 0 if allowed, 1 if denied, and 2 on an error, such as a revoked token.
 		if err := o.identity.resolver(ctx, env).commandLine(cmd, args); err != nil {
 			return err
 		}
-		return o.run(ctx, env.IO, s, args, &iamv1.AuthorizeRequest{})
+		consistency, err := o.Message()
+		if err != nil {
+			return err
+		}
+		return o.run(ctx, env.IO, s, args, &iamv1.AuthorizeRequest{Consistency: consistency})
 	})
 	o.identity.add(cmd)
 	cmd.Flags().StringVar(&o.token, "token", "", "IAM `TOKEN` or API key of the caller; \"-\" reads it from standard input")
@@ -68,11 +72,6 @@ func (o *authorizeOptions) run(ctx context.Context, stdio *cli.IO, s *cli.Server
 // complete fills in r from the flags and the arguments RESOURCE[,PARENT...] PERMISSION [SUBJECT].
 func (o *authorizeOptions) complete(r *iamv1.AuthorizeRequest, args []string) error {
 	r.Permission = args[1]
-	var err error
-	r.Consistency, err = o.Message()
-	if err != nil {
-		return err
-	}
 	for text := range strings.SplitSeq(args[0], ",") {
 		resource, err := parseResource(text)
 		if err != nil {

@@ -64,7 +64,7 @@ including the scopes of the key. If the server requires keys, it then needs one.
 			return o.identity.call(ctx, env, func(ctx context.Context, s *cli.Servers) error { return runWhyLine(ctx, env.IO, s, line) })
 		}
 		if o.token != "" {
-			return o.run(ctx, env.IO, s, args, &iamv1.AuthorizeRequest{Explain: true})
+			return o.run(ctx, env.IO, s, args, &iamv1.AuthorizeRequest{Explain: true, Consistency: cli.Latest()})
 		}
 		return o.identity.call(ctx, env, func(ctx context.Context, s *cli.Servers) error { return runWhy(ctx, env.IO, s, args) })
 	})

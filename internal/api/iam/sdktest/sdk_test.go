@@ -232,7 +232,7 @@ func TestSDK_APIKeysLiveAndDie(t *testing.T) {
 	// This is the check that a service makes for a caller who presents the API key.
 	may := func(permission string) string {
 		text, _ := exec.Command(pemba, "iam", "authorize", "folder/"+c.FolderID, permission, "--token",
-			made.Secret, "--explain", "--latest", "--addr", c.addr).CombinedOutput()
+			made.Secret, "--latest", "--addr", c.addr).CombinedOutput()
 		first, _, _ := strings.Cut(string(text), "\n")
 		return first
 	}

@@ -63,6 +63,7 @@ const (
 	AdminService_ListGrants_FullMethodName            = "/pemba.iam.v1.AdminService/ListGrants"
 	AdminService_SearchSubjects_FullMethodName        = "/pemba.iam.v1.AdminService/SearchSubjects"
 	AdminService_ResolveName_FullMethodName           = "/pemba.iam.v1.AdminService/ResolveName"
+	AdminService_ListFindings_FullMethodName          = "/pemba.iam.v1.AdminService/ListFindings"
 	AdminService_ListAuditEvents_FullMethodName       = "/pemba.iam.v1.AdminService/ListAuditEvents"
 )
 
@@ -217,6 +218,11 @@ type AdminServiceClient interface {
 	// callers. It finds only what the caller has permissions on or can see in other lists. It
 	// fails with NOT_FOUND if nothing matches, and with INVALID_ARGUMENT if several things do.
 	ResolveName(ctx context.Context, in *ResolveNameRequest, opts ...grpc.CallOption) (*ResolveNameResponse, error)
+	// ListFindings reviews an organization. It lists service accounts with roles outside their
+	// folder or with scopes, public access bindings, and keys that are old or unused. The caller
+	// must be allowed to list the access bindings, service accounts and keys of the whole
+	// organization, for example with the role auditor.
+	ListFindings(ctx context.Context, in *ListFindingsRequest, opts ...grpc.CallOption) (*ListFindingsResponse, error)
 	// ListAuditEvents lists changes and refused calls. It returns events of resources on which
 	// the caller has the permission audit-trails.events.list. For a deleted resource, its
 	// nearest parent that still exists counts. Events that concern all organizations, such as
@@ -672,6 +678,16 @@ func (c *adminServiceClient) ResolveName(ctx context.Context, in *ResolveNameReq
 	return out, nil
 }
 
+func (c *adminServiceClient) ListFindings(ctx context.Context, in *ListFindingsRequest, opts ...grpc.CallOption) (*ListFindingsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListFindingsResponse)
+	err := c.cc.Invoke(ctx, AdminService_ListFindings_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminServiceClient) ListAuditEvents(ctx context.Context, in *ListAuditEventsRequest, opts ...grpc.CallOption) (*ListAuditEventsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListAuditEventsResponse)
@@ -833,6 +849,11 @@ type AdminServiceServer interface {
 	// callers. It finds only what the caller has permissions on or can see in other lists. It
 	// fails with NOT_FOUND if nothing matches, and with INVALID_ARGUMENT if several things do.
 	ResolveName(context.Context, *ResolveNameRequest) (*ResolveNameResponse, error)
+	// ListFindings reviews an organization. It lists service accounts with roles outside their
+	// folder or with scopes, public access bindings, and keys that are old or unused. The caller
+	// must be allowed to list the access bindings, service accounts and keys of the whole
+	// organization, for example with the role auditor.
+	ListFindings(context.Context, *ListFindingsRequest) (*ListFindingsResponse, error)
 	// ListAuditEvents lists changes and refused calls. It returns events of resources on which
 	// the caller has the permission audit-trails.events.list. For a deleted resource, its
 	// nearest parent that still exists counts. Events that concern all organizations, such as
@@ -979,6 +1000,9 @@ func (UnimplementedAdminServiceServer) SearchSubjects(context.Context, *SearchSu
 }
 func (UnimplementedAdminServiceServer) ResolveName(context.Context, *ResolveNameRequest) (*ResolveNameResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ResolveName not implemented")
+}
+func (UnimplementedAdminServiceServer) ListFindings(context.Context, *ListFindingsRequest) (*ListFindingsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListFindings not implemented")
 }
 func (UnimplementedAdminServiceServer) ListAuditEvents(context.Context, *ListAuditEventsRequest) (*ListAuditEventsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListAuditEvents not implemented")
@@ -1796,6 +1820,24 @@ func _AdminService_ResolveName_Handler(srv interface{}, ctx context.Context, dec
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_ListFindings_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListFindingsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).ListFindings(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_ListFindings_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).ListFindings(ctx, req.(*ListFindingsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _AdminService_ListAuditEvents_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListAuditEventsRequest)
 	if err := dec(in); err != nil {
@@ -1996,6 +2038,10 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ResolveName",
 			Handler:    _AdminService_ResolveName_Handler,
+		},
+		{
+			MethodName: "ListFindings",
+			Handler:    _AdminService_ListFindings_Handler,
 		},
 		{
 			MethodName: "ListAuditEvents",
