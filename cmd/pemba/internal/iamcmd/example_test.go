@@ -28,7 +28,7 @@ func commandsBelow(cmd *cobra.Command) []*cobra.Command {
 
 var (
 	// exampleCall matches the arguments of a call, up to where the shell ends it.
-	exampleCall = regexp.MustCompile(`pemba iam ([^\n|<>)]*)`)
+	exampleCall = regexp.MustCompile(`pemba iam ((?:"[^"]*"|[^\n|<>)])*)`)
 	exampleWord = regexp.MustCompile(`"[^"]*"|'[^']*'|\S+`)
 )
 
