@@ -45,3 +45,9 @@ func Writes(tuples ...tuple.Tuple) []Override {
 	}
 	return overrides
 }
+
+// HasShape reports whether the schema allows a tuple with the key k, with some caveat and expiry. Other tuples
+// have no effect, and cannot be hidden.
+func (g *Graph) HasShape(k tuple.Key) bool {
+	return g.shapeOf(k.Object.Type, k.Relation, k.Subject) != nil
+}

@@ -116,6 +116,8 @@ func workInputs(bulk int) map[string][]string {
 		"objects":      {`{"tenant":"TENANT","type":"doc","permission":"view","subject":` + ann + `,` + salt + `,` + contextual + `}`},
 		"subjects":     {`{"tenant":"TENANT","object":` + docA + `,"permission":"view","subjectType":"user",` + salt + `,` + contextual + `}`},
 		"expand":       {`{"tenant":"TENANT","object":` + docA + `,"permission":"view",` + contextual + `}`},
+		"review":       {`{"tenant":"TENANT","target":` + docA + `,"authors":true}`, `{"tenant":"TENANT","target":` + ann + `,"csv":true}`},
+		"offboarding":  {`{"tenant":"TENANT","subject":` + ann + `}`},
 		"updates":      {`{"tenant":"TENANT",` + updates + `}`},
 		"tenant":       {`{"tenant":"TENANT"}`, `{"tenant":"wide"}`},
 		"schema":       withSchemas(`{"tenant":"wide","schema":SCHEMA}`),

@@ -37,6 +37,17 @@ type edge struct {
 	via string
 	// isArrow is set if an arrow follows those tuples. Otherwise they name the used member as a userset.
 	isArrow bool
+	// isNegated is set if the used member is on the right side of an odd number of exclusions.
+	isNegated bool
+}
+
+// filter selects the tuples of e.via that lead to the used atom.
+func (e *edge) filter(used atomKey) tuple.Filter {
+	f := tuple.Filter{Type: e.user.Type, Relation: e.via, SubjectType: used.object.Type, SubjectID: used.object.ID}
+	if !e.isArrow {
+		f.SubjectRelation = used.name
+	}
+	return f
 }
 
 // reader is a part of a member's expression that reads tuples.
@@ -46,6 +57,8 @@ type reader struct {
 	target string
 	// isAll is set if the arrow is .all().
 	isAll bool
+	// isNegated is set if the tuples are read on the right side of an odd number of exclusions.
+	isNegated bool
 }
 
 // A cause is a set of tuples through which the change may alter the result of a member's own expression.
@@ -77,7 +90,7 @@ func newModel(ctx context.Context, v store.View, q *Question) (*model, error) {
 					return nil, err
 				}
 				member := Member{d.Name, r.Name}
-				m.addEdges(m.sides[i], member, m.sides[i].body(member), added)
+				m.addEdges(m.sides[i], member, m.sides[i].body(member), false, added)
 			}
 		}
 	}
@@ -120,9 +133,11 @@ type relationReader struct {
 	reader   reader
 }
 
-// addEdges records the members that e uses and the relations that it reads. e is part of user's expression.
-func (m *model) addEdges(s *side, user Member, e schema.Expr, added addedSet) {
+// addEdges records the members that e uses and the relations that it reads. e is part of user's expression,
+// and isNegated says whether it is on the right side of an odd number of exclusions.
+func (m *model) addEdges(s *side, user Member, e schema.Expr, isNegated bool, added addedSet) {
 	use := func(e edge) {
+		e.isNegated = isNegated
 		if !added.edges[e] && s.relations[e.used] != nil {
 			added.edges[e] = true
 			m.uses[user] = append(m.uses[user], e)
@@ -130,6 +145,7 @@ func (m *model) addEdges(s *side, user Member, e schema.Expr, added addedSet) {
 		}
 	}
 	read := func(relation Member, r reader) {
+		r.isNegated = isNegated
 		if key := (relationReader{relation, r}); !added.readers[key] {
 			added.readers[key] = true
 			m.readers[relation] = append(m.readers[relation], r)
@@ -149,9 +165,12 @@ func (m *model) addEdges(s *side, user Member, e schema.Expr, added addedSet) {
 		for _, t := range s.relations[tupleset].Types {
 			use(edge{used: Member{t.Type, e.Target}, user: user, via: e.Tupleset, isArrow: true})
 		}
+	case *schema.Exclusion:
+		m.addEdges(s, user, e.Base, isNegated, added)
+		m.addEdges(s, user, e.Minus, !isNegated, added)
 	default:
 		for _, c := range schema.Children(e) {
-			m.addEdges(s, user, c, added)
+			m.addEdges(s, user, c, isNegated, added)
 		}
 	}
 }

@@ -326,11 +326,7 @@ func (s *search) expand(a *atom) []*atom {
 			add(a.object, e.user.Name)
 			continue
 		}
-		f := tuple.Filter{Type: e.user.Type, Relation: e.via, SubjectType: a.object.Type, SubjectID: a.object.ID}
-		if !e.isArrow {
-			f.SubjectRelation = a.name
-		}
-		s.scan(f, func(t tuple.Tuple) { add(t.Object, e.user.Name) })
+		s.scan(e.filter(a.atomKey), func(t tuple.Tuple) { add(t.Object, e.user.Name) })
 	}
 	return a.dependents
 }

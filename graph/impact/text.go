@@ -185,13 +185,13 @@ func (a *Accesses) subjectsText() string {
 	case a.HasWildcard && a.SubjectType == "":
 		return "any number of subjects"
 	case a.HasWildcard:
-		return "all " + plural(a.SubjectType)
+		return "all " + Plural(a.SubjectType)
 	case a.Subjects == 1:
 		return a.Sample[0].Subject.String()
 	case a.SubjectType == "":
 		return graph.Thousands(a.Subjects) + " subjects"
 	}
-	return graph.Thousands(a.Subjects) + " " + plural(a.SubjectType)
+	return graph.Thousands(a.Subjects) + " " + Plural(a.SubjectType)
 }
 
 // objectsText describes the objects, as in "page:home" or "some of 12 pages".
@@ -199,15 +199,15 @@ func (a *Accesses) objectsText() string {
 	if a.Objects == 1 {
 		return a.Sample[0].Object.String()
 	}
-	text := graph.Thousands(a.Objects) + " " + plural(a.Sample[0].Object.Type)
+	text := graph.Thousands(a.Objects) + " " + Plural(a.Sample[0].Object.Type)
 	if !a.HasWildcard && a.Count < a.Objects*a.Subjects {
 		return "some of " + text
 	}
 	return text
 }
 
-// plural returns the regular English plural of a type name.
-func plural(noun string) string {
+// Plural returns the regular English plural of a type name.
+func Plural(noun string) string {
 	if stem, ok := strings.CutSuffix(noun, "y"); ok && !strings.ContainsAny(stem[max(len(stem)-1, 0):], "aeiou") {
 		return stem + "ies"
 	}

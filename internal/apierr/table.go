@@ -101,6 +101,8 @@ var sections = []Section{
 			"Another sync manages one of the shapes. Remove the shape from one of the syncs, or release the other sync."},
 		{"SYNC_SOURCE_CHANGED", CodeFailedPrecondition,
 			"The sync last copied from another database. Connect to the right database, or confirm that the sync has moved."},
+		{"UNKNOWN_OBJECT", CodeNotFound,
+			"The object or subject of a review or an offboarding appears in no tuple. Check its spelling."},
 		{"UNKNOWN_SYNC", CodeNotFound,
 			`The tenant has no such sync. "pemba sync list" shows its syncs.`},
 		{"UNKNOWN_SCHEMA_VERSION", CodeNotFound,

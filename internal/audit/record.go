@@ -216,7 +216,7 @@ func appendChange(dst []byte, e *store.Effect) []byte {
 	if hasOmitted {
 		dst = append(dst, `,"contexts_omitted":true`...)
 	}
-	dst = appendTuples(dst, `,"written":[`, e.Written, false)
+	dst = appendTuples(dst, writtenStart, e.Written, false)
 	dst = appendRecords(dst, c.Records, strings.HasPrefix(c.Tenant, "_"))
 	if kind == TimeChange {
 		dst = appendText(append(dst, `,"message":`...), c.TimeChange.String())

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/pemba-authz/pemba/store"
@@ -13,18 +12,23 @@ import (
 )
 
 // Written finds the change that last wrote each of tuples, at or before revision, in the given
-// incarnation of tenant. found is parallel to tuples.
+// incarnation of tenant. found is parallel to tuples. Its records say who made the change, when and why,
+// but not what it changed.
 //
-// The search goes from newer to older changes. It stops when it has found all tuples, reaches a gap or
-// the beginning of the trail, or shouldContinue returns false. since is the time back to which it has
-// searched. If found[i] is nil, tuples[i] was written before since, or at an unknown time if since is zero.
+// The search reads each change once, from newer to older ones. It stops when it has found all tuples, reaches
+// a gap or the beginning of the trail, or shouldContinue returns false. since is the time back to which
+// it has searched. If found[i] is nil, tuples[i] was written before since, or at an unknown time if since is zero.
 func (t *Trail) Written(ctx context.Context, tenant string, incarnation, revision uint64, tuples []tuple.Tuple,
 	shouldContinue func() bool) (found []*Record, since time.Time, err error) {
 	if err := t.changes.await(ctx, revision); err != nil {
 		return nil, since, err
 	}
-	found = make([]*Record, len(tuples))
-	for until := revision; slices.Contains(found, nil); {
+	search := &writeSearch{tenant: tenant, incarnation: incarnation, wanted: map[string][]int{}, found: make([]*Record, len(tuples))}
+	for i, tp := range tuples {
+		quoted := string(appendText(nil, tp.String()))
+		search.wanted[quoted] = append(search.wanted[quoted], i)
+	}
+	for until := revision; len(search.wanted) > 0; {
 		p, err := t.changes.part(until, true)
 		if err != nil {
 			return nil, since, err
@@ -33,53 +37,83 @@ func (t *Trail) Written(ctx context.Context, tenant string, incarnation, revisio
 			// The trail begins here, or has a gap.
 			break
 		}
-		for i, tp := range tuples {
-			if found[i] != nil {
-				continue
+		for lines := p.Lines; len(lines) > 0 && len(search.wanted) > 0; {
+			start := bytes.LastIndexByte(lines[:len(lines)-1], '\n') + 1
+			_, written, hasWritten := bytes.Cut(lines[start:], []byte(writtenStart))
+			if hasWritten && !shouldContinue() {
+				return search.found, since, nil
 			}
-			if !shouldContinue() {
-				return found, since, nil
-			}
-			found[i], err = lastWrite(p.Lines, tenant, incarnation, tp.String())
-			if err != nil {
+			if err := search.addLine(lines[start:], written); err != nil {
 				return nil, since, err
 			}
+			lines = lines[:start]
 		}
 		if first := firstTime(p.Lines); !first.IsZero() {
 			since = first
 		}
 		until = p.After
 	}
-	return found, since, nil
+	return search.found, since, nil
 }
 
-// lastWrite returns the last record in lines that wrote the tuple with the given text, or nil if there
-// is none. To save time, it decodes only the lines that contain the text.
-func lastWrite(lines []byte, tenant string, incarnation uint64, text string) (*Record, error) {
-	quoted := appendText(nil, text)
-	if !bytes.Contains(lines, quoted) { // faster than LastIndex
-		return nil, nil
+// writtenStart precedes the written tuples in a line. It cannot occur inside a JSON string, whose quotes are escaped.
+const writtenStart = `,"written":[`
+
+// A writeSearch is the state of Trail.Written.
+type writeSearch struct {
+	tenant      string
+	incarnation uint64
+	// wanted maps each tuple that has not been found, as a JSON string, to its indexes in found.
+	wanted map[string][]int
+	found  []*Record
+}
+
+// addLine looks for the wanted tuples in written, which is the part of line after writtenStart. To save time,
+// it decodes the line only if it has one of them.
+func (s *writeSearch) addLine(line, written []byte) error {
+	var matches []string
+	for len(written) > 0 && written[0] == '"' {
+		quoted := written[:stringLen(written)]
+		if s.wanted[string(quoted)] != nil {
+			matches = append(matches, string(quoted))
+		}
+		written = bytes.TrimPrefix(written[len(quoted):], []byte{','})
 	}
-	for {
-		offset := bytes.LastIndex(lines, quoted)
-		if offset < 0 {
-			return nil, nil
-		}
-		start := bytes.LastIndexByte(lines[:offset], '\n') + 1
-		end := offset + bytes.IndexByte(lines[offset:], '\n')
-		r := &Record{}
-		if err := json.Unmarshal(lines[start:end], r); err != nil {
-			return nil, fmt.Errorf("read the audit trail: %w", err)
-		}
-		// A tenant's incarnation is the revision that created it. Earlier records belong to the tenant only
-		// if they come from its restore, under a temporary name. The plain name was then another tenant's.
-		name := tenant
-		if r.Revision < incarnation {
-			name = store.RestoringPrefix + tenant
-		}
-		if r.Tenant == name && slices.Contains(r.Written, text) {
-			return r, nil
-		}
-		lines = lines[:start]
+	if len(matches) == 0 {
+		return nil
 	}
+	r := &Record{}
+	if err := json.Unmarshal(line, r); err != nil {
+		return fmt.Errorf("read the audit trail: %w", err)
+	}
+	// A tenant's incarnation is the revision that created it. Earlier records belong to the tenant only
+	// if they come from its restore, under a temporary name. The plain name was then another tenant's.
+	name := s.tenant
+	if r.Revision < s.incarnation {
+		name = store.RestoringPrefix + s.tenant
+	}
+	if r.Tenant != name {
+		return nil
+	}
+	brief := &Record{ID: r.ID, Kind: r.Kind, Time: r.Time, Revision: r.Revision, Tenant: r.Tenant, Caller: r.Caller, Reason: r.Reason}
+	for _, quoted := range matches {
+		for _, i := range s.wanted[quoted] {
+			s.found[i] = brief
+		}
+		delete(s.wanted, quoted)
+	}
+	return nil
+}
+
+// stringLen returns the length of the JSON string with which text begins, including its quotes.
+func stringLen(text []byte) int {
+	for i := 1; i < len(text); i++ {
+		switch text[i] {
+		case '\\':
+			i++
+		case '"':
+			return i + 1
+		}
+	}
+	return len(text)
 }

@@ -106,25 +106,34 @@ func auditError(ctx context.Context, err error) *Error {
 	return contextError(err)
 }
 
-// maxSearchTime limits the time that addWritten searches the audit trail.
+// maxSearchTime limits the time that findWritten searches the audit trail.
 const maxSearchTime = 30 * time.Second
 
-// addWritten looks up when and by whom each stored tuple in e.Why was written, and adds the results
-// to e. t is the task of the question.
-func (s *Service) addWritten(ctx context.Context, v store.View, t *task, e *Explained) error {
-	tuples := e.Why.Stored()
+// findWritten returns the results of audit.Trail.Written for tuples of v. t is the task of the request.
+func (s *Service) findWritten(ctx context.Context, v store.View, t *task, tuples []tuple.Tuple) ([]*audit.Record, time.Time, error) {
 	// Give up the slot, because the audit trail may wait for the state machine.
 	t.release()
 	endRead, err := s.beginAuditRead(ctx)
 	if err != nil {
-		return err
+		return nil, time.Time{}, err
 	}
 	defer endRead()
 	search, cancel := context.WithTimeout(ctx, beforeDeadline(ctx, maxSearchTime))
 	defer cancel()
 	records, since, err := s.node.Written(ctx, v.Tenant(), v.Incarnation(), v.Revision(), tuples, func() bool { return t.Pause(search) == nil })
 	if err != nil {
-		return auditError(ctx, err)
+		return nil, time.Time{}, auditError(ctx, err)
+	}
+	return records, since, nil
+}
+
+// addWritten looks up when and by whom each stored tuple in e.Why was written, and adds the results
+// to e. t is the task of the question.
+func (s *Service) addWritten(ctx context.Context, v store.View, t *task, e *Explained) error {
+	tuples := e.Why.Stored()
+	records, since, err := s.findWritten(ctx, v, t, tuples)
+	if err != nil {
+		return err
 	}
 	e.AuditSince = since
 	e.Written = map[tuple.Key]*audit.Record{}

@@ -83,18 +83,23 @@ func (s *Service) ListActions(ctx context.Context, r CheckRequest, after string)
 
 // actionsOf returns the sorted names of the actions on a type.
 func actionsOf(s *schema.Schema, typ string) []string {
-	var names []string
-	switch definition := s.Definition(typ); {
-	case definition == nil:
-		// An unknown type has no actions.
-	case s.IsOpenFGA():
-		for _, r := range definition.Relations {
-			names = append(names, r.Name)
-		}
-	default:
-		names = definition.Permissions()
+	definition := s.Definition(typ)
+	if definition == nil {
+		return nil
 	}
-	return slices.Sorted(slices.Values(names))
+	return slices.Sorted(slices.Values(actionsOfDefinition(s, definition)))
+}
+
+// actionsOfDefinition returns the names of the actions on a type of s, in the order of the schema.
+func actionsOfDefinition(s *schema.Schema, d *schema.Definition) []string {
+	if !s.IsOpenFGA() {
+		return d.Permissions()
+	}
+	var names []string
+	for _, r := range d.Relations {
+		names = append(names, r.Name)
+	}
+	return names
 }
 
 // withoutDenied pairs each name with the result at its index, and leaves out the denied ones.

@@ -19,7 +19,7 @@ import (
 var jsonServices = []*grpc.ServiceDesc{
 	&pembav1.PermissionService_ServiceDesc, &pembav1.TupleService_ServiceDesc, &pembav1.SchemaService_ServiceDesc,
 	&pembav1.TenantService_ServiceDesc, &pembav1.ClusterService_ServiceDesc, &pembav1.AuditService_ServiceDesc,
-	&pembav1.CallerService_ServiceDesc, &pembav1.SyncService_ServiceDesc,
+	&pembav1.CallerService_ServiceDesc, &pembav1.SyncService_ServiceDesc, &pembav1.ReviewService_ServiceDesc,
 }
 
 // streamResponses maps the URL path of each streaming method to the type of its response message.

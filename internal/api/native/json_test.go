@@ -44,6 +44,9 @@ var jsonRequests = map[string]string{
 	"PermissionService/ListPermissions": `{"object": {"type": "doc", "id": "a"}, ` + anna + `}`,
 	"PermissionService/Expand":          `{` + aQuestion + `}`,
 	"PermissionService/Explain":         `{"check": {` + aQuestion + `, ` + anna + `}}`,
+	"ReviewService/Review":              `{"target": {"type": "doc", "id": "none"}}`,
+	"ReviewService/PreviewOffboarding":  `{"subject": {"type": "user", "id": "none"}}`,
+	"ReviewService/Offboard":            `{"plan": "other", ` + anna + `}`,
 	"CallerService/WhoAmI":              ``,
 	"TupleService/Write": `{"updates": [{"operation": "OPERATION_TOUCH", "tuple": {"object": {"type": "doc", "id": "a"}, "relation": "owner", ` +
 		anna + `}}]}`,

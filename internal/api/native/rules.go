@@ -67,6 +67,13 @@ var (
 		"ResumeSync":   {Kind: guard.KindWrite, Scopes: authz.ScopeSchema, Tenant: "tenant"},
 	}
 
+	reviewRules = guard.Rules{
+		"Review":             {Kind: guard.KindRead, Scopes: authz.ScopeRead | authz.ScopeCheck, Tenant: "tenant"},
+		"PreviewOffboarding": {Kind: guard.KindRead, Scopes: authz.ScopeRead | authz.ScopeCheck, Tenant: "tenant"},
+		// Offboard is limited like a read, because it holds a view of the data while it runs.
+		"Offboard": {Kind: guard.KindRead, Scopes: authz.ScopeRead | authz.ScopeCheck | authz.ScopeWrite, Tenant: "tenant"},
+	}
+
 	clusterRules = guard.Rules{
 		// Discover needs no API key, because a node that is looking for its cluster has none.
 		"Discover":           {Kind: guard.KindCheck, Auth: guard.AuthProbe, MaxRequestBytes: 1 << 10},

@@ -26,6 +26,7 @@ func Register(server *guard.Server, c Config) {
 		guard.Service{Desc: &pembav1.SchemaService_ServiceDesc, Impl: &schemaServer{base: b}, Rules: schemaRules, Status: statusOf},
 		guard.Service{Desc: &pembav1.TenantService_ServiceDesc, Impl: &tenantServer{base: b}, Rules: tenantRules, Status: statusOf},
 		guard.Service{Desc: &pembav1.SyncService_ServiceDesc, Impl: &syncServer{base: b}, Rules: syncRules, Status: statusOf},
+		guard.Service{Desc: &pembav1.ReviewService_ServiceDesc, Impl: &reviewServer{base: b}, Rules: reviewRules, Status: statusOf},
 		guard.Service{Desc: &pembav1.ClusterService_ServiceDesc, Impl: cluster, Rules: clusterRules, Status: statusOf},
 		guard.Service{Desc: &pembav1.AuditService_ServiceDesc, Impl: &auditServer{base: b}, Rules: auditRules, Status: statusOf},
 		guard.Service{Desc: &pembav1.CallerService_ServiceDesc, Impl: callerServer{}, Rules: callerRules},

@@ -68,6 +68,7 @@ var plan = []row{
 	{"internal/backup", 2, []string{"store", "internal/system"}},
 	{"graph/impact", 2, []string{"graph", "schema", "store", "tuple"}},
 	{"graph/reason", 2, []string{"graph", "schema", "store", "tuple"}},
+	{"graph/review", 2, []string{"graph", "schema", "store", "tuple"}},
 	{"graph", 2, []string{"schema", "store", "tuple", "internal/system/pace", "internal/system/prefetch"}},
 	{"internal/decisionlog", 1, []string{"tuple"}},
 	{"schema/generate", 1, []string{"schema"}},

@@ -5,6 +5,7 @@ import { AuditService } from "../gen/pemba/v1/audit_service_pb";
 import { CallerService } from "../gen/pemba/v1/caller_service_pb";
 import { ClusterService } from "../gen/pemba/v1/cluster_service_pb";
 import { PermissionService } from "../gen/pemba/v1/permission_pb";
+import { ReviewService } from "../gen/pemba/v1/review_service_pb";
 import { SchemaService } from "../gen/pemba/v1/schema_service_pb";
 import { SyncService } from "../gen/pemba/v1/sync_service_pb";
 import { TenantService } from "../gen/pemba/v1/tenant_service_pb";
@@ -26,6 +27,7 @@ export const api = {
   caller: createClient(CallerService, engine),
   cluster: createClient(ClusterService, engine),
   permissions: createClient(PermissionService, engine),
+  reviews: createClient(ReviewService, engine),
   schemas: createClient(SchemaService, engine),
   syncs: createClient(SyncService, engine),
   tenants: createClient(TenantService, engine),

@@ -1,5 +1,6 @@
 // How the console reaches the server, and what its errors mean.
 
+import { create, merge, type DescMessage, type MessageShape } from "@bufbuild/protobuf";
 import { Code, ConnectError, type Interceptor } from "@connectrpc/connect";
 import { createConnectTransport } from "@connectrpc/connect-web";
 import { QueryClient } from "@tanstack/react-query";
@@ -37,6 +38,20 @@ export async function collect<T>(stream: AsyncIterable<T>): Promise<T[]> {
   const messages = [];
   for await (const message of stream) messages.push(message);
   return messages;
+}
+
+/** Merges all messages of a stream into one. After each message, it calls onPart with that message and the result so far. */
+export async function merged<Schema extends DescMessage, M extends MessageShape<Schema> = MessageShape<Schema>>(
+  schema: Schema,
+  stream: AsyncIterable<M>,
+  onPart?: (part: M, whole: MessageShape<Schema>) => void,
+) {
+  const whole = create(schema);
+  for await (const part of stream) {
+    merge(schema, whole, part);
+    onPart?.(part, whole);
+  }
+  return whole;
 }
 
 /** Returns the details of an error. Its reason is a reason of pemba.v1.Error, or "" if the server sent none. */

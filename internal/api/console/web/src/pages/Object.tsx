@@ -1,7 +1,8 @@
 // The page of one object shows its tuples, who has access to it, what it has access to, and its changes.
 
+import { ClipboardCheck } from "lucide-react";
 import { useEffect, useState } from "react";
-import { Link } from "react-router";
+import { Link, useNavigate } from "react-router";
 import { api, latest } from "../api/engine";
 import { useQuestion, useRead, useSession } from "../api/session";
 import { failureOf } from "../api/transport";
@@ -22,9 +23,10 @@ import {
   usualPermissionOf,
   type Named,
 } from "../tuples/names";
+import { Offboard } from "../tuples/Offboard";
 import { colourOf, Id, TupleLine } from "../tuples/parts";
 import { TupleTable } from "../tuples/TupleTable";
-import { CopyButton } from "../ui/Button";
+import { Button, CopyButton } from "../ui/Button";
 import { Select } from "../ui/fields";
 import { Card, Page, Table, Tabs } from "../ui/layout";
 import { Pager } from "../ui/Pager";
@@ -47,7 +49,7 @@ export function ObjectPage() {
   );
   const choice = { ...question, onChange: (chosen: Partial<typeof question>) => go({ ...question, ...chosen }) };
   return (
-    <Page title={shorten(id) || "Object"} heading={heading} actions={object && <CopyButton text={id}>Copy ID</CopyButton>}>
+    <Page title={shorten(id) || "Object"} heading={heading} actions={object && <Actions key={id} object={object} />}>
       <Loaded query={schema}>
         {() =>
           object && isKnown ? (
@@ -83,6 +85,25 @@ export function ObjectPage() {
         }
       </Loaded>
     </Page>
+  );
+}
+
+function Actions({ object }: { object: Named }) {
+  const { types, can, href, isPlayground } = useSession();
+  const navigate = useNavigate();
+  const id = nameOf(object);
+  // Folders and the like are subjects too, but only people and machines are offboarded.
+  const isPerson = subjectTypesOf(types).some((type, i) => type === object.type && (i === 0 || !relationsOf(types, type).length));
+  return (
+    <>
+      <CopyButton text={id}>Copy ID</CopyButton>
+      {can("check") && (
+        <Button icon={ClipboardCheck} onPress={() => void navigate(href("review", { id, as: isPerson ? "subject" : "" }))}>
+          Review
+        </Button>
+      )}
+      {isPerson && can("check") && can("write") && !isPlayground && <Offboard subject={object} />}
+    </>
   );
 }
 

@@ -1,6 +1,17 @@
 // The pages and their navigation.
 
-import { FileCode, FlaskConical, List, MessageCircleQuestion, ScrollText, SearchX, Server, Users, type LucideIcon } from "lucide-react";
+import {
+  ClipboardCheck,
+  FileCode,
+  FlaskConical,
+  List,
+  MessageCircleQuestion,
+  ScrollText,
+  SearchX,
+  Server,
+  Users,
+  type LucideIcon,
+} from "lucide-react";
 import type { ComponentType } from "react";
 import { Link, Navigate, Route, Routes, useLocation, useMatch } from "react-router";
 import { SessionProvider, useSession, type Scope } from "../api/session";
@@ -10,6 +21,7 @@ import { Ask } from "../pages/Ask";
 import { Audit } from "../pages/Audit";
 import { Cluster } from "../pages/Cluster";
 import { ObjectPage } from "../pages/Object";
+import { Review } from "../pages/Review";
 import { Tuples } from "../pages/Tuples";
 import { Play } from "../play/Play";
 import { Schema } from "../schema/Schema";
@@ -37,6 +49,7 @@ const entries: Entry[] = [
   { path: "play", title: "Playground", page: Play, scopes: ["schema"], nav: ["Model", FlaskConical] },
   { path: "ask", title: "Ask", page: Ask, scopes: ["read", "check"], schema: true, nav: ["Explore", MessageCircleQuestion] },
   { path: "access", title: "Access", page: Access, scopes: ["check"], schema: true, nav: ["Explore", Users] },
+  { path: "review", title: "Review", page: Review, scopes: ["check"], schema: true, nav: ["Explore", ClipboardCheck] },
   { path: "tuples", title: "Tuples", page: Tuples, scopes: ["read"], schema: true, nav: ["Model", List] },
   { path: "schema", title: "Schema", page: Schema, scopes: ["read"], nav: ["Model", FileCode] },
   { path: "object", title: "Object", page: ObjectPage, scopes: ["read"], schema: true },

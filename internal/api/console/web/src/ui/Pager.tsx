@@ -1,4 +1,5 @@
 import { ChevronLeft, ChevronRight } from "lucide-react";
+import { useState } from "react";
 import { Button } from "./Button";
 
 /** Moves between the pages of a list, if it has several. The index counts from 0. */
@@ -27,4 +28,13 @@ export function Pager({
       </Button>
     </div>
   );
+}
+
+/** Returns one page of items, and the Pager that chooses it. Other items begin at their first page. */
+export function usePaged<T>(items: T[], size: number) {
+  const [chosen, choose] = useState({ items, index: 0 });
+  const index = chosen.items === items ? chosen.index : 0;
+  const end = (index + 1) * size;
+  const pager = <Pager index={index} hasNext={end < items.length} isPending={false} go={(index) => choose({ items, index })} />;
+  return [items.slice(end - size, end), pager] as const;
 }

@@ -1,0 +1,86 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/pemba-authz/pemba/graph"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// reviewTimeout is how long a server may need for the next message about a review or an offboarding.
+const reviewTimeout = 90 * time.Second
+
+// StreamReview calls a method of the ReviewService and passes its messages to handle. It does not repeat the call
+// once a message has arrived.
+func StreamReview[Q, R any](ctx context.Context, s *Servers,
+	method func(pb.ReviewServiceClient, context.Context, *Q, ...grpc.CallOption) (grpc.ServerStreamingClient[R], error), request *Q, handle func(*R),
+) error {
+	stream := &Stream[pb.ReviewServiceClient, Q, R]{
+		Client: pb.NewReviewServiceClient, Method: method, NextRequest: func() *Q { return request },
+		Handle: func(part *R) error {
+			handle(part)
+			return nil
+		},
+		Retry: RetryUntilReceived, IdleTimeout: max(s.Timeout, reviewTimeout),
+	}
+	return stream.Run(ctx, s)
+}
+
+// maxIndirectLines limits the lines about groups and other objects that PrintSummary prints for each permission.
+const maxIndirectLines = 10
+
+// PrintSummary prints the summary of a review. It marks direct grants with "*", and wildcards, their exceptions and
+// failures with "!". The caller must check w for errors.
+func PrintSummary(w io.Writer, r *pb.ReviewResponse) {
+	lines := r.GetSummary()
+	for len(lines) > 0 {
+		heading := lines[0].GetPermission()
+		if r.GetIsSubject() {
+			heading = lines[0].GetType() + "#" + heading
+		}
+		fmt.Fprintln(w, heading)
+		n, indirect := 0, 0
+		for ; n < len(lines) && lines[n].GetPermission() == lines[0].GetPermission() && lines[n].GetType() == lines[0].GetType(); n++ {
+			mark := "!"
+			switch lines[n].GetKind() {
+			case pb.ReviewLine_KIND_DIRECT:
+				mark = "*"
+			case pb.ReviewLine_KIND_INDIRECT:
+				mark = " "
+				indirect++
+			}
+			if notes := notesOf(lines[n]); indirect <= maxIndirectLines || notes != "" {
+				fmt.Fprintf(w, "  %s %s%s\n", mark, lines[n].GetText(), notes)
+			}
+		}
+		if indirect > maxIndirectLines {
+			fmt.Fprintf(w, "    ... of %s groups and objects in all\n", graph.Thousands(indirect))
+		}
+		lines = lines[n:]
+	}
+}
+
+// notesOf returns a text such as " (2 conditional, 1 expiring)", or "" if the line has neither.
+func notesOf(line *pb.ReviewLine) string {
+	var notes []string
+	for i, n := range []uint32{line.GetConditionalCount(), line.GetExpiringCount()} {
+		switch word := []string{"conditional", "expiring"}[i]; n {
+		case 0:
+			// There is nothing to note.
+		case line.GetRowCount():
+			notes = append(notes, word)
+		default:
+			notes = append(notes, graph.Thousands(int(n))+" "+word)
+		}
+	}
+	if len(notes) == 0 {
+		return ""
+	}
+	return " (" + strings.Join(notes, ", ") + ")"
+}

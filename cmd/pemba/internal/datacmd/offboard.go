@@ -1,0 +1,148 @@
+package datacmd
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pemba-authz/pemba/client/bulk"
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/internal/failover"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+func newTupleOffboardCommand(env *cli.Env) *cobra.Command {
+	o := &offboarding{env: env}
+	o.cmd = env.TenantCommand(&cobra.Command{
+		Use:   "offboard SUBJECT",
+		Short: "Delete the tuples of a subject without giving anybody access; list what remains",
+		Long: `Delete the tuples whose subject is exactly SUBJECT. The command shows a preview and asks before
+it writes. If the schema or the tuples to delete change after the preview, nothing is deleted.
+
+It keeps bans, the tuples that a sync manages, and every tuple whose deletion may give somebody
+access, such as the membership in a group that is banned from a public document. It lists them,
+the access that remains, and the objects that lose their last owner. An owner is the subject of
+a relation with "owner" in its name. Last, it prints the command that undoes the deletion.
+
+The exit status is 1 if the subject still has any access, for example through a wildcard, or if
+that could not be ruled out. The command needs the scopes read, check and write.`,
+		Example: `  pemba tuple offboard user:mia --dry-run
+  pemba tuple offboard user:mia --reason 'left the company, HR-1042' --yes`,
+		Args: cli.ExactArgs(1),
+	}, o.run)
+	o.cmd.Flags().BoolVar(&o.yes, "yes", false, "delete without asking")
+	o.cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, "print the whole preview, and delete nothing; needs no scope write")
+	return env.AddReasonFlag(o.cmd)
+}
+
+// offboarding is "pemba tuple offboard" with its flags.
+type offboarding struct {
+	env         *cli.Env
+	cmd         *cobra.Command
+	yes, dryRun bool
+}
+
+func (o *offboarding) run(ctx context.Context, s *cli.Servers, args []string) error {
+	subject, err := tuple.ParseSubject(args[0])
+	if err != nil {
+		return err
+	}
+	preview := &pb.Offboarding{}
+	request := &pb.PreviewOffboardingRequest{Tenant: o.env.Tenant, Subject: cli.SubjectMessage(subject)}
+	err = cli.StreamReview(ctx, s, pb.ReviewServiceClient.PreviewOffboarding, request, func(part *pb.PreviewOffboardingResponse) {
+		proto.Merge(preview, part.GetOffboarding())
+	})
+	if err != nil {
+		return err
+	}
+	if o.dryRun || len(preview.GetDeleted()) == 0 {
+		return o.finish(preview, "to delete")
+	}
+	if !o.yes {
+		printOffboarding(o.env.Err, preview, "to delete", maxPlanLines)
+		if err := o.env.Confirm(ctx, fmt.Sprintf("Delete %s? [y/N] ", cli.TuplesText(len(preview.GetDeleted())))); err != nil {
+			return err
+		}
+	}
+	undoHint := func(from, to string) string {
+		return o.env.UndoHint(o.cmd, from, to, "--filter", cli.ShellWord("@"+subject.String()), "--only", deletedTuple)
+	}
+	result := &pb.Offboarding{}
+	confirmation := &pb.OffboardRequest{Tenant: o.env.Tenant, Subject: request.GetSubject(), Plan: preview.GetPlan()}
+	err = cli.StreamReview(ctx, s, pb.ReviewServiceClient.Offboard, confirmation, func(part *pb.OffboardResponse) { proto.Merge(result, part.GetOffboarding()) })
+	if err != nil {
+		hint := "repeat the command to see what is left; if tuples were deleted, " + undoHint(preview.GetStartToken(), bulk.Now)
+		if failover.Reason(err) == apierr.MissingScope {
+			return err
+		}
+		return &cli.HintError{Err: err, Hint: hint, OnSignal: true}
+	}
+	err = o.finish(result, "deleted")
+	fmt.Fprintln(o.env.Err, undoHint(result.GetStartToken(), result.GetRemaining().GetToken()))
+	return err
+}
+
+// finish prints an offboarding to standard output. It returns the exit status as an error if access may remain.
+func (o *offboarding) finish(result *pb.Offboarding, deletedHeading string) error {
+	out := bufio.NewWriter(o.env.Out)
+	if o.env.JSON {
+		if err := cli.PrintMessage(out, result); err != nil {
+			return err
+		}
+	} else {
+		printOffboarding(out, result, deletedHeading, math.MaxInt)
+	}
+	if err := out.Flush(); err != nil {
+		return err
+	}
+	if remaining := result.GetRemaining(); len(remaining.GetRows()) > 0 || remaining.GetIncomplete() != "" {
+		return cli.ExitStatus(cli.ExitNo)
+	}
+	return nil
+}
+
+// printOffboarding prints an offboarding, with at most limit lines for each list. The caller must check w for errors.
+func printOffboarding(w io.Writer, o *pb.Offboarding, deletedHeading string, limit int) {
+	printList := func(heading string, n int, line func(i int) string) {
+		fmt.Fprintf(w, "%s: %d\n", heading, n)
+		for i := range min(n, limit) {
+			fmt.Fprintln(w, "  "+line(i))
+		}
+		if n > limit {
+			fmt.Fprintf(w, "  ... and %d more, which --dry-run prints\n", n-limit)
+		}
+	}
+	printList("tuples "+deletedHeading, len(o.GetDeleted()), func(i int) string { return cli.TupleFrom(o.GetDeleted()[i]).String() })
+	printList("tuples kept", len(o.GetKept()), func(i int) string {
+		return cli.TupleFrom(o.GetKept()[i].GetTuple()).String() + ": " + o.GetKept()[i].GetWhy()
+	})
+	printList("objects that lose their last owner", len(o.GetOwnerless()), func(i int) string {
+		return o.GetOwnerless()[i].GetType() + ":" + o.GetOwnerless()[i].GetId()
+	})
+	remaining := o.GetRemaining()
+	heading := "access that remains"
+	if remaining.GetIncomplete() != "" {
+		fmt.Fprintf(w, "warning: the list of remaining access is incomplete: %s\n", remaining.GetIncomplete())
+		heading += ", at least"
+	}
+	printList(heading, len(remaining.GetRows()), func(i int) string {
+		row := remaining.GetRows()[i]
+		var ways []string
+		for _, p := range row.GetPaths() {
+			ways = append(ways, p.GetVia())
+		}
+		if row.GetNote() != "" {
+			ways = append(ways, cli.OneLine(row.GetNote()))
+		}
+		return fmt.Sprintf("%s on %s:%s: %s", row.GetPermission(), row.GetObject().GetType(), row.GetObject().GetId(), strings.Join(slices.Compact(ways), "; "))
+	})
+}

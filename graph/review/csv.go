@@ -1,0 +1,263 @@
+package review
+
+import (
+	"bytes"
+	"encoding/csv"
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// A Header describes a review in the first lines of its CSV file.
+type Header struct {
+	// Status is Complete, or begins with "incomplete" and says why.
+	Status string `json:"status"`
+	// Review is "object ID" or "subject ID".
+	Review string `json:"review"`
+	// Permission is the name of the reviewed permission, or "(all)".
+	Permission string `json:"permission"`
+	Tenant     string `json:"tenant"`
+	Token      string `json:"token"`
+	Time       string `json:"time"`
+	// Authors says for which tuples the file has authors.
+	Authors string `json:"authors"`
+	// Rows is the number of rows. It reveals a file that has lost some.
+	Rows string `json:"rows"`
+}
+
+// Complete is the status of a complete review.
+const Complete = "complete"
+
+// A field is a named cell of a CSV file.
+type field struct {
+	name  string
+	value *string
+}
+
+func (h *Header) fields() []field {
+	return []field{{"# status", &h.Status}, {"# review", &h.Review}, {"# permission", &h.Permission}, {"# tenant", &h.Tenant},
+		{"# token", &h.Token}, {"# time", &h.Time}, {"# authors", &h.Authors}, {"# rows", &h.Rows}}
+}
+
+// A Record is a row as text. Via, Paths and the fields from GrantingTuple on have one part for each path,
+// separated by PathSeparator.
+type Record struct {
+	Subject    string `json:"subject"`
+	Permission string `json:"permission"`
+	Object     string `json:"object"`
+	// Decision is allowed, conditional, denied or failed.
+	Decision string `json:"decision"`
+	Note     string `json:"note"`
+	Expires  string `json:"expires"`
+	Via      string `json:"via"`
+	Paths    string `json:"paths"`
+	// GrantingTuple is the first tuple of a path, which names the subject. Author, Time and Reason describe its write.
+	GrantingTuple string `json:"granting_tuple"`
+	Author        string `json:"author"`
+	Time          string `json:"time"`
+	Reason        string `json:"reason"`
+}
+
+// PathSeparator separates the paths in a field of a Record.
+const PathSeparator = " | "
+
+// MorePaths is the last part of Record.Via and Record.Paths if there may be further paths.
+const MorePaths = "and perhaps more"
+
+func (r *Record) fields() []field {
+	return []field{{"subject", &r.Subject}, {"permission", &r.Permission}, {"object", &r.Object}, {"decision", &r.Decision},
+		{"note", &r.Note}, {"expires", &r.Expires}, {"via", &r.Via}, {"paths", &r.Paths},
+		{"granting_tuple", &r.GrantingTuple}, {"author", &r.Author}, {"time", &r.Time}, {"reason", &r.Reason}}
+}
+
+// A Write says who wrote a tuple, when and why. It is the zero value if that is not known.
+type Write struct {
+	Author, Reason string
+	// Time is in Unix nanoseconds.
+	Time int64
+}
+
+// WriteCSV writes the review as a CSV file. It fills in h.Status and h.Rows. writes is parallel to r.Tuples. No cell
+// is a formula. WriteCSV returns the first error of w.
+func (r *Review) WriteCSV(w io.Writer, h Header, writes []Write) error {
+	h.Status, h.Rows = Complete, strconv.Itoa(len(r.Rows))
+	if r.Incomplete != "" {
+		h.Status = "incomplete: " + r.Incomplete
+	}
+	var lines [][]string
+	var columns []string
+	for _, f := range h.fields() {
+		lines = append(lines, []string{f.name, escape(*f.value)})
+	}
+	for _, f := range new(Record).fields() {
+		columns = append(columns, f.name)
+	}
+	out := csv.NewWriter(w)
+	if err := out.WriteAll(append(lines, columns)); err != nil {
+		return err
+	}
+	for i := range r.Rows {
+		record := r.record(&r.Rows[i], writes)
+		for j, f := range record.fields() {
+			columns[j] = escape(*f.value)
+		}
+		if err := out.Write(columns); err != nil {
+			return err
+		}
+	}
+	out.Flush()
+	return out.Error()
+}
+
+// maxShownContext is the length in bytes above which a file omits the context of a tuple, which many rows may repeat.
+const maxShownContext = 256
+
+func tupleText(t tuple.Tuple) string {
+	if len(t.Context) > maxShownContext {
+		t.Context = tuple.OmittedContext
+	}
+	return t.String()
+}
+
+func (r *Review) record(row *Row, writes []Write) Record {
+	out := Record{Subject: row.Subject.String(), Permission: row.Permission, Object: row.Object.String(), Decision: row.Outcome.String(), Note: row.Note}
+	if expires := row.Expires(); expires != 0 {
+		out.Expires = tuple.FormatTime(expires)
+	}
+	var via, paths, granting, authors, times, reasons []string
+	for _, p := range row.Paths {
+		var texts []string
+		for _, i := range p.Tuples {
+			texts = append(texts, tupleText(r.Tuples[i]))
+		}
+		var first, written string
+		var write Write
+		if len(texts) > 0 {
+			first, write = texts[0], writes[p.Tuples[0]]
+		}
+		if write.Time != 0 {
+			written = tuple.FormatTime(write.Time - write.Time%1e9)
+		}
+		via, paths, granting = append(via, p.Via), append(paths, strings.Join(texts, " > ")), append(granting, first)
+		authors, times, reasons = append(authors, write.Author), append(times, written), append(reasons, write.Reason)
+	}
+	if row.HasMorePaths {
+		via, paths = append(via, MorePaths), append(paths, MorePaths)
+	}
+	out.Via, out.Paths, out.GrantingTuple = strings.Join(via, PathSeparator), strings.Join(paths, PathSeparator), strings.Join(granting, PathSeparator)
+	out.Author, out.Time, out.Reason = joinParts(authors), joinParts(times), joinParts(reasons)
+	return out
+}
+
+// joinParts joins one text for each path. It writes "?" for a missing text, unless all are missing. It keeps
+// the texts from containing the separator, which would attribute a path to another author.
+func joinParts(parts []string) string {
+	if strings.Join(parts, "") == "" {
+		return ""
+	}
+	for i, part := range parts {
+		parts[i] = strings.ReplaceAll(part, "|", "¦")
+		if part == "" {
+			parts[i] = "?"
+		}
+	}
+	return strings.Join(parts, PathSeparator)
+}
+
+// A spreadsheet takes a cell for a formula if it begins with one of "=+-@", also after spaces or quotes or in their
+// full-width forms. In many countries, it also begins a new cell after a semicolon.
+var (
+	formulaStart = regexp.MustCompile(`(^|[;\t\r\n])([=+\-@＝＋－＠'"\s\p{Z}])`)
+	escapedStart = regexp.MustCompile(`(^|[;\t\r\n])'`)
+)
+
+// escape inserts an apostrophe wherever a formula could begin.
+func escape(cell string) string {
+	if cell == "" || 'a' <= cell[0] && cell[0] <= 'z' && !strings.ContainsAny(cell, ";\t\r\n") {
+		// This is the usual case, and much faster than the regular expression.
+		return cell
+	}
+	return formulaStart.ReplaceAllString(cell, "$1'$2")
+}
+
+// unescape reverses escape.
+func unescape(cell string) string {
+	if !strings.Contains(cell, "'") {
+		return cell
+	}
+	return escapedStart.ReplaceAllString(cell, "$1")
+}
+
+// A File is the content of a CSV file.
+type File struct {
+	Header
+	Records []Record
+}
+
+// ParseCSV reads a file that WriteCSV has written. It accepts the changes that a spreadsheet and a reviewer make: a byte
+// order mark, semicolons as separators, further columns, and another order of rows and columns. It refuses a file that has
+// gained or lost rows.
+func ParseCSV(data []byte) (*File, error) {
+	data = bytes.TrimPrefix(data, []byte("\ufeff"))
+	in := csv.NewReader(bytes.NewReader(data))
+	in.FieldsPerRecord = -1
+	if bytes.HasPrefix(data, []byte("# status;")) {
+		in.Comma = ';'
+	}
+	lines, err := in.ReadAll()
+	if err != nil {
+		return nil, err
+	}
+	lines = slices.DeleteFunc(lines, func(cells []string) bool {
+		return !slices.ContainsFunc(cells, func(cell string) bool { return cell != "" })
+	})
+	f := &File{}
+	for _, want := range f.fields() {
+		if len(lines) < 2 || len(lines[0]) < 2 || lines[0][0] != want.name {
+			return nil, fmt.Errorf("the file does not begin like a review: the line %q is missing", want.name)
+		}
+		*want.value = unescape(lines[0][1])
+		lines = lines[1:]
+	}
+	f.Records = make([]Record, len(lines)-1)
+	if n := strconv.Itoa(len(f.Records)); n != f.Rows {
+		return nil, fmt.Errorf("the file has %s rows, but its review had %s", n, f.Rows)
+	}
+	seen := map[rowKey]bool{}
+	for i, cells := range lines[1:] {
+		r := &f.Records[i]
+		err := r.parse(lines[0], cells)
+		if err == nil && seen[r.key()] {
+			err = errors.New("an earlier row has the same subject, permission and object")
+		}
+		if err != nil {
+			return nil, fmt.Errorf("row %d: %w", i+1, err)
+		}
+		seen[r.key()] = true
+	}
+	return f, nil
+}
+
+// parse sets r from cells, whose names are columns.
+func (r *Record) parse(columns, cells []string) error {
+	for _, want := range r.fields() {
+		i := slices.Index(columns, want.name)
+		if i < 0 || i >= len(cells) {
+			return fmt.Errorf("the column %q is missing", want.name)
+		}
+		*want.value = unescape(cells[i])
+	}
+	for o := graph.OutcomeDenied; o <= graph.OutcomeAllowed; o++ {
+		if r.Decision == o.String() {
+			return nil
+		}
+	}
+	return fmt.Errorf("%q is not a decision", r.Decision)
+}

@@ -1,0 +1,86 @@
+package review
+
+import (
+	"context"
+	"slices"
+
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// peerReadsPerRow limits the reads of findPeers, so that it costs less than the searches for paths that it saves.
+const peerReadsPerRow = 20
+
+// findPeers divides the subjects below the reviewed object into classes of peers, which are numbered from 1. Peers
+// are named by the same tuples, apart from their own ID, so they have the same paths. The members of a team usually are
+// peers. A subject without a class has no peer. After maxReads reads, findPeers gives up and returns no classes.
+func (b *builder) findPeers(ctx context.Context, maxReads int) (classes map[tuple.Subject]int, err error) {
+	// A step leads from a class to the class of those subjects that also have the tuple.
+	type step struct {
+		class int
+		tuple tuple.Tuple
+	}
+	classes, steps := map[tuple.Subject]int{}, map[step]int{}
+	// unique holds the objects through which a path may lead.
+	unique := []tuple.Object{b.Target.Object()}
+	queue, isQueued := []tuple.Object{b.Target.Object()}, map[tuple.Object]bool{b.Target.Object(): true}
+	// The memory of the search is free again when it ends.
+	defer func(bytes int) { b.bytes = bytes }(b.bytes)
+	reads := 0
+	canContinue := func() bool {
+		reads++
+		b.out.Reads++
+		if err == nil && reads%256 == 0 {
+			err = b.pause(ctx)
+		}
+		return err == nil && reads <= maxReads
+	}
+	for i := 0; i < len(queue) && canContinue(); i++ {
+		b.view.Scan(tuple.Filter{Type: queue[i].Type, ID: queue[i].ID}, nil, canContinue, func(t tuple.Tuple) bool {
+			subject := t.Subject
+			if !subject.IsWildcard() && !isQueued[subject.Object()] {
+				isQueued[subject.Object()] = true
+				queue = append(queue, subject.Object())
+			}
+			if unique[len(unique)-1] != t.Object {
+				unique = append(unique, t.Object)
+			}
+			if subject.Relation != "" {
+				unique = append(unique, subject.Object())
+			} else if !subject.IsWildcard() {
+				t.Subject.ID = ""
+				next := step{classes[subject], t}
+				if steps[next] == 0 {
+					steps[next] = len(steps) + 1
+				}
+				classes[subject] = steps[next]
+			}
+			err = b.grow(tupleBytes)
+			return canContinue()
+		})
+	}
+	if !canContinue() {
+		return nil, err
+	}
+	for _, o := range unique {
+		delete(classes, tuple.Subject{Type: o.Type, ID: o.ID})
+	}
+	return classes, nil
+}
+
+// copyPaths gives a row the paths of a peer.
+func (b *builder) copyPaths(row, peer *Row) error {
+	row.Paths, row.HasMorePaths = slices.Clone(peer.Paths), peer.HasMorePaths
+	size := 0
+	for i := range row.Paths {
+		p := &row.Paths[i]
+		p.Tuples = slices.Clone(p.Tuples)
+		for j, index := range p.Tuples {
+			if t := b.out.Tuples[index]; t.Subject == peer.Subject {
+				t.Subject = row.Subject
+				p.Tuples[j] = b.indexOf(&t)
+			}
+		}
+		size += p.bytes()
+	}
+	return b.grow(size)
+}

@@ -1,0 +1,168 @@
+// The button and the dialogs that offboard a subject.
+
+import { useMutation } from "@tanstack/react-query";
+import { UserX } from "lucide-react";
+import { useState, type ReactNode } from "react";
+import { Link } from "react-router";
+import { api, refresh } from "../api/engine";
+import { useRead, useSession } from "../api/session";
+import { failureOf, merged } from "../api/transport";
+import { OffboardResponseSchema, PreviewOffboardingResponseSchema, type Offboarding } from "../gen/pemba/v1/review_service_pb";
+import { Button } from "../ui/Button";
+import { Dialog, FormDialog } from "../ui/Dialog";
+import { usePaged } from "../ui/Pager";
+import { Alert, Loaded } from "../ui/states";
+import { count, Name, sentence, visible } from "../ui/text";
+import { nameOf, type Named } from "./names";
+import { Command, Id, TupleLine } from "./parts";
+import { ReasonField, withReason } from "./reason";
+import { Incomplete, Summary } from "./Summary";
+
+export function Offboard({ subject }: { subject: Named }) {
+  const [step, setStep] = useState<"preview" | Offboarding>();
+  const close = () => setStep(undefined);
+  return (
+    <>
+      <Button icon={UserX} onPress={() => setStep("preview")}>
+        Offboard
+      </Button>
+      {step === "preview" && <Preview subject={subject} onClose={close} onDone={(result) => (setStep(result), refresh())} />}
+      {typeof step === "object" && (
+        <Dialog wide title={`Result for ${visible(nameOf(subject))}`} onClose={close}>
+          <div className="stack">
+            <Report offboarding={step} subject={subject} isDone />
+            <Undo subject={subject} from={step.startToken} to={step.remaining!.token} />
+            <div className="dialog-actions">
+              <Button onPress={close}>Done</Button>
+            </div>
+          </div>
+        </Dialog>
+      )}
+    </>
+  );
+}
+
+function Preview({ subject, onClose, onDone }: { subject: Named; onClose: () => void; onDone: (result: Offboarding) => void }) {
+  const { tenant } = useSession();
+  const [reason, setReason] = useState("");
+  const preview = useRead(
+    ["offboarding", subject],
+    async (tenant, options) =>
+      (await merged(PreviewOffboardingResponseSchema, api.reviews.previewOffboarding({ tenant, subject }, options))).offboarding!,
+  );
+  const offboard = useMutation({
+    mutationFn: ({ plan }: Offboarding) =>
+      merged(OffboardResponseSchema, api.reviews.offboard({ tenant, subject, plan }, withReason(reason))),
+    onSuccess: (result) => onDone(result.offboarding!),
+    // The tuples may have changed, or a part of them may have been deleted.
+    onError: refresh,
+  });
+  const n = preview.data?.deleted.length;
+  return (
+    <FormDialog
+      wide
+      danger
+      title={`Offboard ${visible(nameOf(subject))}`}
+      action={n ? `Delete ${count(n, "tuple")}` : "Delete"}
+      isDisabled={!n || !preview.isSuccess || preview.isFetching}
+      mutation={offboard}
+      onSubmit={() => offboard.mutate(preview.data!)}
+      onClose={onClose}
+    >
+      <Loaded query={preview} label="Planning">
+        {(offboarding) => <Report offboarding={offboarding} subject={subject} />}
+      </Loaded>
+      <ReasonField value={reason} onChange={setReason} />
+      {offboard.isError && failureOf(offboard.error).metadata.deleted !== "0" && (
+        <>
+          <Alert tone="warn">Some tuples may have been deleted. The preview shows what is left.</Alert>
+          <Undo subject={subject} from={offboard.variables.startToken} to="now" />
+        </>
+      )}
+    </FormDialog>
+  );
+}
+
+function Undo({ subject, from, to }: { subject: Named; from: string; to: string }) {
+  const { can, href } = useSession();
+  return (
+    <div className="stack tight">
+      <h3>To undo this</h3>
+      {can("audit") && (
+        <p>
+          Open its entry in the <Link to={href("audit")}>audit trail</Link>, or run this command.
+        </p>
+      )}
+      <Command words={["tuple", "undo", from, to, "--filter", "@" + nameOf(subject), "--only", "deleted"]} />
+    </div>
+  );
+}
+
+/** Shows what remains first, because that needs attention, and then the deleted tuples. */
+function Report({ offboarding, subject, isDone }: { offboarding: Offboarding; subject: Named; isDone?: boolean }) {
+  const { deleted, kept, ownerless } = offboarding;
+  const remaining = offboarding.remaining!;
+  const name = visible(nameOf(subject));
+  return (
+    <>
+      <Incomplete review={remaining} />
+      {remaining.rows.length > 0 && (
+        <Alert tone="warn">
+          <b>
+            {name} {isDone ? "still has" : "will still have"} access.
+          </b>{" "}
+          Offboarding does not remove what is listed here.
+        </Alert>
+      )}
+      {remaining.rows.length > 0 ? (
+        <Summary review={remaining} />
+      ) : (
+        !remaining.incomplete && (
+          <Alert tone="good">
+            {name} {isDone ? "has" : "will have"} no access left. Nobody gains access.
+          </Alert>
+        )
+      )}
+      {remaining.summary.some((line) => line.rowCount > 1) && (
+        <List title={count(remaining.rows.length, "remaining permission")} items={remaining.rows} inline>
+          {(row) => (
+            <>
+              <Name>{row.permission}</Name> on <Id of={row.object!} />
+            </>
+          )}
+        </List>
+      )}
+      <List title={`${count(ownerless.length, "object")} left without an owner`} items={ownerless} inline>
+        {(object) => <Id of={object} />}
+      </List>
+      <List title={`${count(kept.length, "tuple")} kept`} items={kept}>
+        {({ tuple, why }) => (
+          <>
+            <TupleLine tuple={tuple!} />
+            <span className="muted">{sentence(why)}</span>
+          </>
+        )}
+      </List>
+      <List title={`${count(deleted.length, "tuple")} ${isDone ? "deleted" : "to delete"}`} items={deleted}>
+        {(tuple) => <TupleLine tuple={tuple} />}
+      </List>
+      {!deleted.length && <Alert>There is no tuple that offboarding can delete.</Alert>}
+    </>
+  );
+}
+
+function List<T>({ title, items, inline, children }: { title: string; items: T[]; inline?: boolean; children: (item: T) => ReactNode }) {
+  const [page, pager] = usePaged(items, 10);
+  if (!items.length) return null;
+  return (
+    <div className="stack tight">
+      <h3>{title}</h3>
+      <div className={inline ? "well reach" : "well stack tight"}>
+        {page.map((item, i) => (
+          <div key={i}>{children(item)}</div>
+        ))}
+      </div>
+      <div className="list-pager">{pager}</div>
+    </div>
+  );
+}

@@ -1,0 +1,84 @@
+// The summary of a review, which counts its rows by permission and path.
+
+import { useState } from "react";
+import * as Aria from "react-aria-components";
+import { Decision } from "../gen/pemba/v1/permission_pb";
+import { ReviewLine_Kind as Kind, type ReviewLine, type ReviewResponse, type ReviewRow } from "../gen/pemba/v1/review_service_pb";
+import { Button } from "../ui/Button";
+import { Badge, Table, type Tone } from "../ui/layout";
+import { Alert } from "../ui/states";
+import { count, Name, number, visible } from "../ui/text";
+
+/** Warns if a review was cut short or has rows without a decision. */
+export const Incomplete = ({ review }: { review: ReviewResponse }) =>
+  review.incomplete && (
+    <Alert tone="bad">
+      <b>This list is incomplete:</b> {visible(review.incomplete)}. There may be more access than it shows.
+    </Alert>
+  );
+
+/** Reports whether a line of the summary counts a row. */
+export const isCountedIn = (line: ReviewLine, row: ReviewRow, { isSubject }: ReviewResponse) =>
+  row.permission === line.permission &&
+  (isSubject ? row.object : row.subject)!.type === line.type &&
+  (line.via
+    ? row.paths.some((p) => p.via === line.via)
+    : !row.paths.length && (row.decision === Decision.DENIED) === (line.kind === Kind.EXCEPTION));
+
+const marks: Partial<Record<Kind, [Tone, string]>> = {
+  [Kind.UNKNOWN]: ["bad", "Unknown"],
+  [Kind.WILDCARD]: ["warn", "Wildcard"],
+  [Kind.EXCEPTION]: ["neutral", "Exception"],
+  [Kind.DIRECT]: ["info", "Direct"],
+};
+
+/** The number of lines of each permission that are shown at first. Lines with a mark are always shown. */
+const firstLines = 5;
+
+export function Summary({ review, onChoose }: { review: ReviewResponse; onChoose?: (line: ReviewLine) => void }) {
+  const [isOpen, setOpen] = useState(false);
+  const nameOf = (line?: ReviewLine) => line && (review.isSubject ? `${line.type}#${line.permission}` : line.permission);
+  const lines = review.summary.filter(
+    (line, i) =>
+      isOpen || marks[line.kind] || line.conditionalCount || line.expiringCount || nameOf(review.summary[i - firstLines]) !== nameOf(line),
+  );
+  const share = (line: ReviewLine, n: number, word: string) =>
+    n > 0 && <Badge tone="warn">{n === line.rowCount ? word : `${number(n)} ${word.toLowerCase()}`}</Badge>;
+  return (
+    <>
+      <Table
+        label="Summary"
+        rows={Object.values(Object.groupBy(lines, (line) => "#" + nameOf(line))) as ReviewLine[][]}
+        columns={[
+          { header: "Permission", cell: ([line]) => <Name>{nameOf(line)!}</Name> },
+          {
+            header: "Access",
+            cell: (group) => (
+              <div className="stack tight">
+                {group.map((line, i) => (
+                  <div key={i} className="row">
+                    {onChoose ? (
+                      <Aria.Button className="summary-line" onPress={() => onChoose(line)}>
+                        {visible(line.text)}
+                      </Aria.Button>
+                    ) : (
+                      <span>{visible(line.text)}</span>
+                    )}
+                    {marks[line.kind] && <Badge tone={marks[line.kind]![0]}>{marks[line.kind]![1]}</Badge>}
+                    {share(line, line.conditionalCount, "Conditional")}
+                    {share(line, line.expiringCount, "Expiring")}
+                  </div>
+                ))}
+              </div>
+            ),
+          },
+        ]}
+      />
+      {lines.length < review.summary.length && (
+        <div className="more">
+          <Button onPress={() => setOpen(true)}>Show {count(review.summary.length - lines.length, "more line")}</Button>
+        </div>
+      )}
+    </>
+  );
+}

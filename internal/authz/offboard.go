@@ -1,0 +1,335 @@
+package authz
+
+import (
+	"cmp"
+	"context"
+	"encoding/hex"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/graph/impact"
+	"github.com/pemba-authz/pemba/graph/review"
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+const (
+	// maxOffboardedTuples limits the tuples of a subject that is offboarded.
+	maxOffboardedTuples = 250_000
+	// maxRiskReads limits one search for the deletions that give access, and maxPlanTime all of them together.
+	maxRiskReads = 20_000_000
+	maxPlanTime  = 30 * time.Second
+	// offboardedTupleBytes estimates the memory for one tuple of a plan, without its IDs and context.
+	offboardedTupleBytes = 1024
+)
+
+// An OffboardRequest names the subject whose tuples are to be deleted.
+type OffboardRequest struct {
+	Tenant  string
+	Subject tuple.Subject
+	// Plan is the Offboarding.Plan of a preview. PreviewOffboarding ignores it.
+	Plan string
+}
+
+// An Offboarding describes the deletion of a subject's tuples. It is valid only during the call that it is passed to.
+type Offboarding struct {
+	// Plan identifies the schema and the deleted tuples.
+	Plan string
+	// Start is the token of the view before the deletion.
+	Start   string
+	Deleted []tuple.Tuple
+	Kept    []KeptTuple
+	// Ownerless lists the objects that lose their last owner.
+	Ownerless []tuple.Object
+	// Remaining is the subject's access without the deleted tuples. After Offboard, its token is that of a view without them.
+	Remaining *Review
+
+	// batches divides Deleted into writes.
+	batches [][]tuple.Tuple
+}
+
+// A KeptTuple is a tuple of the subject that an offboarding does not delete.
+type KeptTuple struct {
+	tuple.Tuple
+	// Why gives the reason in words.
+	Why string
+}
+
+var keptTexts = map[impact.Risk]string{
+	impact.RiskBan:     "it is a ban",
+	impact.RiskGain:    "deleting it may lift a ban and give access",
+	impact.RiskUnknown: "there are too many tuples to tell whether deleting it gives access",
+}
+
+// PreviewOffboarding calls use with what Offboard would do at the latest view, and returns the error of use.
+func (s *Service) PreviewOffboarding(ctx context.Context, r OffboardRequest, use func(*Offboarding) error) error {
+	return s.planOffboarding(ctx, r, func(ev *Evaluator, o *Offboarding, lease graph.Lease) error {
+		if unknown := ev.requireKnown(ctx, "subject", r.Subject); unknown != nil {
+			return unknown
+		}
+		var hidden []graph.Override
+		for _, t := range o.Deleted {
+			// A store may have tuples that its newest model does not allow.
+			if ev.graph.HasShape(t.Key()) {
+				hidden = append(hidden, graph.Hide(t.Key()))
+			}
+		}
+		return ev.reportOffboarding(ctx, r, o, hidden, lease, use)
+	})
+}
+
+// Offboard deletes the unexpired tuples whose subject is exactly r.Subject, calls use with the result, and returns the error
+// of use. It keeps managed tuples, bans, and the tuples whose deletion may give access under any model of the tenant.
+//
+// It plans again at the latest view, and deletes nothing unless the plan is still r.Plan. More than 10,000 tuples take
+// several writes. If Offboard fails between them, nobody has gained access, and a new preview shows what is left.
+func (s *Service) Offboard(ctx context.Context, by Caller, r OffboardRequest, use func(*Offboarding) error) error {
+	return s.planOffboarding(ctx, r, func(ev *Evaluator, o *Offboarding, lease graph.Lease) error {
+		if o.Plan != r.Plan {
+			return &Error{Reason: apierr.PreconditionFailed, Field: "plan", Value: r.Plan, Metadata: map[string]string{"deleted": "0"},
+				Message: "the schema or the tuples to delete have changed since the preview", Fix: "preview the offboarding again"}
+		}
+		// A holder of a slot must not wait for a write.
+		ev.task.release()
+		unchanged := []Precondition{{Kind: SchemaUnchanged, Since: o.Start}, {Kind: UpdatesUnchanged, Since: o.Start}}
+		after := Consistency{Mode: Exactly, Token: o.Start}
+		for _, batch := range o.batches {
+			request := WriteRequest{Tenant: r.Tenant, Preconditions: unchanged}
+			for _, t := range batch {
+				request.Updates = append(request.Updates, deletionOf(t))
+			}
+			result, err := s.write(ctx, by, request, ev.view.Incarnation())
+			if hasReason(err, apierr.PreconditionFailed) {
+				return &Error{Reason: apierr.PreconditionFailed, Message: "the schema or the tuples to delete have changed during the offboarding",
+					Fix: "preview the offboarding again", Err: err}
+			}
+			if err != nil {
+				return err
+			}
+			after.Token = result.Token
+		}
+		changed, err := s.Evaluator(ctx, r.Tenant, ModelSelector{}, after)
+		if err != nil {
+			return err
+		}
+		changed.task = ev.task
+		return changed.reportOffboarding(ctx, r, o, nil, lease, use)
+	})
+}
+
+// reportOffboarding adds to o the access that remains without the hidden tuples, and calls use with o.
+func (ev *Evaluator) reportOffboarding(
+	ctx context.Context, r OffboardRequest, o *Offboarding, hidden []graph.Override, lease graph.Lease, use func(*Offboarding) error,
+) error {
+	if err := ev.graph.PrepareDependencies(ev.task.pauser(ctx)); err != nil {
+		return err
+	}
+	request := ReviewRequest{Target: r.Subject, AsSubject: true}
+	// In an OpenFGA model every relation is an action, but being banned is no access.
+	permissions := slices.DeleteFunc(reviewedPermissions(ev.Schema(), request), func(p review.Permission) bool {
+		return ev.graph.Dependencies().Polarity(p.Type, p.Name) == schema.Denies
+	})
+	var err error
+	o.Remaining, err = ev.review(ctx, request, review.Question{Permissions: permissions, Overrides: hidden}, lease)
+	if err != nil {
+		return err
+	}
+	// A userset always contains itself. No deletion can change that.
+	o.Remaining.Rows = slices.DeleteFunc(o.Remaining.Rows, func(row review.Row) bool {
+		return row.Object == r.Subject.Object() && row.Permission == r.Subject.Relation
+	})
+	return use(o)
+}
+
+// planOffboarding plans an offboarding at the latest view. It calls use with that view, the plan, and an empty lease.
+func (s *Service) planOffboarding(ctx context.Context, r OffboardRequest, use func(*Evaluator, *Offboarding, graph.Lease) error) error {
+	ev, err := s.Evaluator(ctx, r.Tenant, ModelSelector{}, Consistency{Mode: Latest})
+	if err != nil {
+		return err
+	}
+	ev.task = &task{scheduler: s.scheduler}
+	defer ev.task.release()
+	planLease, reviewLease := ev.task.Lease(ctx), ev.task.Lease(ctx)
+	defer planLease.Release()
+	defer reviewLease.Release()
+	if err := ev.validateTarget("subject", r.Subject); err != nil {
+		return err
+	}
+	o := &Offboarding{Start: ev.Token}
+	tuples, err := ev.offboardedTuples(ctx, r.Subject, o, planLease)
+	if err != nil {
+		return err
+	}
+	risks, err := ev.risksOf(ctx, tuples)
+	if err != nil {
+		return err
+	}
+	o.divide(tuples, risks)
+	if err := ev.findOwnerless(ctx, o); err != nil {
+		return err
+	}
+	_, schemaRevision, _ := ev.view.Record(store.SchemaRecord)
+	d := newDigest("offboarding")
+	d.add(r.Subject.String(), fmt.Sprint(ev.view.Incarnation(), schemaRevision))
+	for _, t := range o.Deleted {
+		d.add(t.String())
+	}
+	sum := d.sum()
+	o.Plan = hex.EncodeToString(sum[:])
+	return use(&ev, o, reviewLease)
+}
+
+// scanLive yields the tuples that match f, until yield returns false. It leaves out those that have certainly expired.
+func (ev *Evaluator) scanLive(ctx context.Context, f tuple.Filter, yield func(tuple.Tuple) bool) error {
+	now := ev.service.reliableTime(ev.Time)
+	err := ev.task.yield(ctx)
+	keepScanning := func() bool {
+		err = cmp.Or(err, ev.task.yield(ctx))
+		return err == nil
+	}
+	reads := 1
+	ev.view.Scan(f, nil, keepScanning, func(t tuple.Tuple) bool {
+		reads++
+		return t.Expires != 0 && t.Expires <= now || yield(t)
+	})
+	spendReads(ctx, reads)
+	return err
+}
+
+// offboardedTuples returns the subject's tuples that no sync manages, sorted by object. It adds the others to o.Kept.
+func (ev *Evaluator) offboardedTuples(ctx context.Context, subject tuple.Subject, o *Offboarding, lease graph.Lease) ([]tuple.Tuple, error) {
+	var tuples []tuple.Tuple
+	var stopErr error
+	size, managed := 0, managersOf(ev.view)
+	filter := tuple.Filter{SubjectType: subject.Type, SubjectID: subject.ID, SubjectRelation: cmp.Or(subject.Relation, tuple.Plain)}
+	err := ev.scanLive(ctx, filter, func(t tuple.Tuple) bool {
+		if _, sync := managed.of(&Update{Op: Delete, Tuple: t}); sync != "" {
+			o.Kept = append(o.Kept, KeptTuple{t, fmt.Sprintf("the sync %q manages it, so remove it from the database", sync)})
+		} else {
+			tuples = append(tuples, t)
+		}
+		size += offboardedTupleBytes + 2*t.Size()
+		stopErr = lease.Raise(int64(size))
+		if len(tuples)+len(o.Kept) > maxOffboardedTuples {
+			stopErr = &Error{Reason: apierr.TooMany, Field: "subject", Value: subject.String(),
+				Message: fmt.Sprintf("the subject has more than %d tuples", maxOffboardedTuples), Fix: "first delete its largest relations by filter"}
+		}
+		return stopErr == nil
+	})
+	if err := cmp.Or(stopErr, err); err != nil {
+		return nil, contextError(err)
+	}
+	// The order of a scan may differ between nodes, but the plan must not.
+	slices.SortFunc(tuples, func(a, b tuple.Tuple) int {
+		return cmp.Or(strings.Compare(a.Object.Type, b.Object.Type), strings.Compare(a.Object.ID, b.Object.ID), strings.Compare(a.Relation, b.Relation))
+	})
+	return tuples, nil
+}
+
+// risksOf returns the risk of deleting each of the tuples, which is the highest under any model of the tenant.
+func (ev *Evaluator) risksOf(ctx context.Context, tuples []tuple.Tuple) ([]impact.Risk, error) {
+	ctx, cancel := context.WithTimeout(ctx, maxPlanTime)
+	defer cancel()
+	s := ev.service
+	source, _, _ := ev.view.Record(store.SchemaRecord)
+	sources := map[string][]byte{contentDigest(source): source}
+	for key := range ev.view.Records(modelKey) {
+		if err := ev.task.yield(ctx); err != nil {
+			return nil, err
+		}
+		value, _, _ := ev.view.Record(key)
+		sources[string(value[:digestLen])] = modelText(ev.view, key[len(modelKey):])
+	}
+	risks := make([]impact.Risk, len(tuples))
+	for isStable := false; !isStable; {
+		isStable = true
+		for _, digest := range slices.Sorted(maps.Keys(sources)) {
+			// A holder of a slot must not wait for a schema to be compiled.
+			ev.task.release()
+			g, err := s.graphOfText(ctx, ev.view, sources[digest])
+			if err == nil {
+				err = g.PrepareDependencies(ev.task.pauser(ctx))
+			}
+			if err != nil {
+				return nil, err
+			}
+			q := &impact.Question{Old: g, New: g, Now: s.reliableTime(ev.Time), Limits: s.opts.Limits, Scheduler: ev.task, Reads: maxRiskReads}
+			isModelStable, reads, err := impact.RaiseRisks(ctx, ev.view, q, tuples, risks)
+			spendReads(ctx, reads)
+			if err != nil {
+				return nil, questionError(err)
+			}
+			isStable = isStable && isModelStable
+		}
+	}
+	return risks, nil
+}
+
+// divide adds each tuple to o.Deleted or o.Kept, and fills o.batches. The tuples with impact.RiskOrder are deleted by the last
+// write, or are kept if they do not fit into one.
+func (o *Offboarding) divide(tuples []tuple.Tuple, risks []impact.Risk) {
+	var last []tuple.Tuple
+	for i, t := range tuples {
+		switch risks[i] {
+		case impact.RiskNone:
+			o.Deleted = append(o.Deleted, t)
+		case impact.RiskOrder:
+			last = append(last, t)
+		default:
+			o.Kept = append(o.Kept, KeptTuple{t, keptTexts[risks[i]]})
+		}
+	}
+	if lastWriteLen(last) == len(last) {
+		o.Deleted = append(o.Deleted, last...)
+	} else {
+		for _, t := range last {
+			o.Kept = append(o.Kept, KeptTuple{t, keptTexts[impact.RiskUnknown]})
+		}
+	}
+	for rest := o.Deleted; len(rest) > 0; {
+		start := len(rest) - lastWriteLen(rest)
+		o.batches = slices.Insert(o.batches, 0, rest[start:])
+		rest = rest[:start]
+	}
+}
+
+// lastWriteLen returns how many tuples from the end of the slice one write can delete.
+func lastWriteLen(tuples []tuple.Tuple) int {
+	room := updateBytes(nil)
+	for n := range tuples {
+		room -= deletionOf(tuples[len(tuples)-1-n]).Size()
+		if room < 0 || n == maxAtomicDeletes {
+			return n
+		}
+	}
+	return len(tuples)
+}
+
+// findOwnerless fills o.Ownerless. An owner is the subject of a relation with "owner" in its name.
+func (ev *Evaluator) findOwnerless(ctx context.Context, o *Offboarding) error {
+	seen := map[tuple.Object]bool{}
+	for _, t := range o.Deleted {
+		if !strings.Contains(t.Relation, "owner") || seen[t.Object] {
+			continue
+		}
+		hasOwner := false
+		err := ev.scanLive(ctx, tuple.Filter{Type: t.Object.Type, ID: t.Object.ID, Relation: t.Relation}, func(other tuple.Tuple) bool {
+			hasOwner = other.Subject != t.Subject
+			return !hasOwner
+		})
+		if err != nil {
+			return err
+		}
+		if !hasOwner {
+			seen[t.Object] = true
+			o.Ownerless = append(o.Ownerless, t.Object)
+		}
+	}
+	return nil
+}
