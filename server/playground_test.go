@@ -53,7 +53,8 @@ func TestPlayground_ChecksAndLoadsEachFile(t *testing.T) {
 	const assertions = "assertions:\n  assertTrue:\n    - doc:readme#viewer@user:ann\n    - doc:readme#viewer@user:ben\n"
 	failed := map[string]any{"line": 11., "column": 0., "text": "assertTrue doc:readme#viewer@user:ben: denied, not allowed",
 		"question": map[string]any{"subject": "user:ben", "permission": "viewer", "object": "doc:readme", "context": ""},
-		"reason":   "no: user:ben is not viewer of doc:readme\n  no path leads from user:ben to doc:readme#viewer\n  note          user:ben appears in no tuple\n"}
+		"reason": "no: user:ben does not have the relation viewer on doc:readme\n" +
+			"  no path leads from user:ben to doc:readme#viewer\n  note          user:ben appears in no tuple\n"}
 	type list = []any
 	for _, c := range []struct {
 		text string

@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -87,6 +88,17 @@ type Permission struct {
 // IsUnchanged reports whether the permission is known to stay as it is.
 func (p *Permission) IsUnchanged() bool {
 	return p.IsComplete && p.Gained.Count+p.Lost.Count+p.Uncertain.Count == 0
+}
+
+// Everybody is the number of subjects that a wildcard counts as.
+const Everybody = math.MaxInt32
+
+// Subjects returns the number of subjects in the largest of Gained, Lost and Uncertain.
+func (p *Permission) Subjects() int {
+	if p.Gained.HasWildcard || p.Lost.HasWildcard || p.Uncertain.HasWildcard {
+		return Everybody
+	}
+	return max(p.Gained.Subjects, p.Lost.Subjects, p.Uncertain.Subjects)
 }
 
 // Accesses summarizes a set of accesses, each of which is a pair of an object and a subject.

@@ -109,6 +109,19 @@ func IsVerb(permission string) bool { return slices.Contains(verbs, permission) 
 var verbs = strings.Fields(`access administer approve create delete destroy download edit erase export get inspect list manage move
 	open publish read share start stop transfer update upload use view write`)
 
+// Naming returns a phrase that fits into a sentence whatever the names are, such as "the relation blocked" or
+// "the permissions can_view and can_edit". It needs at least one name.
+func Naming(isRelation bool, names ...string) string {
+	kind := "the permission"
+	if isRelation {
+		kind = "the relation"
+	}
+	if len(names) > 1 {
+		kind += "s"
+	}
+	return kind + " " + joinNames(names)
+}
+
 // Summary returns the impact in one line, such as "38 users could view and edit page:home". It is empty if
 // nothing changes. If the result is incomplete, the line is a warning without numbers.
 func (r *Result) Summary() string {
@@ -116,7 +129,10 @@ func (r *Result) Summary() string {
 		return r.warning()
 	}
 	// A clause is the text before and after the names of the permissions.
-	type clause struct{ before, after string }
+	type clause struct {
+		before, after      string
+		isVerb, isRelation bool
+	}
 	var clauses []clause
 	names := map[clause][]string{}
 	for _, p := range r.Permissions {
@@ -125,15 +141,11 @@ func (r *Result) Summary() string {
 				continue
 			}
 			verb, preposition := [...]string{" would gain ", " would lose ", " may gain or lose "}[i], " on "
-			switch {
-			case a == &p.Uncertain:
-				// Uncertain accesses keep the general wording.
-			case p.IsRelation:
-				verb, preposition = [...]string{" would be ", " would no longer be "}[i], " of "
-			case IsVerb(p.Name):
+			isVerb := i != categoryUncertain && !p.IsRelation && IsVerb(p.Name)
+			if isVerb {
 				verb, preposition = [...]string{" could ", " could no longer "}[i], " "
 			}
-			c := clause{a.subjectsText() + verb, preposition + a.objectsText()}
+			c := clause{a.subjectsText() + verb, preposition + a.objectsText(), isVerb, p.IsRelation}
 			if names[c] == nil {
 				clauses = append(clauses, c)
 			}
@@ -152,7 +164,11 @@ func (r *Result) Summary() string {
 		default:
 			out.WriteString("; " + c.before)
 		}
-		out.WriteString(joinNames(names[c]) + c.after)
+		if c.isVerb {
+			out.WriteString(joinNames(names[c]) + c.after)
+		} else {
+			out.WriteString(Naming(c.isRelation, names[c]...) + c.after)
+		}
 	}
 	return out.String()
 }
@@ -185,34 +201,36 @@ func (a *Accesses) subjectsText() string {
 	case a.HasWildcard && a.SubjectType == "":
 		return "any number of subjects"
 	case a.HasWildcard:
-		return "all " + Plural(a.SubjectType)
+		return "all " + Plural(a.SubjectType, "subjects")
 	case a.Subjects == 1:
 		return a.Sample[0].Subject.String()
 	case a.SubjectType == "":
 		return graph.Thousands(a.Subjects) + " subjects"
 	}
-	return graph.Thousands(a.Subjects) + " " + Plural(a.SubjectType)
+	return graph.Thousands(a.Subjects) + " " + Plural(a.SubjectType, "subjects")
 }
 
-// objectsText describes the objects, as in "page:home" or "some of 12 pages".
+// objectsText describes the objects, as in "page:home" or "12 pages". If not every subject is affected on every
+// object, it says "a total of 12 pages".
 func (a *Accesses) objectsText() string {
 	if a.Objects == 1 {
 		return a.Sample[0].Object.String()
 	}
-	text := graph.Thousands(a.Objects) + " " + Plural(a.Sample[0].Object.Type)
+	text := graph.Thousands(a.Objects) + " " + Plural(a.Sample[0].Object.Type, "objects")
 	if !a.HasWildcard && a.Count < a.Objects*a.Subjects {
-		return "some of " + text
+		return "a total of " + text
 	}
 	return text
 }
 
-// Plural returns the regular English plural of a type name.
-func Plural(noun string) string {
-	if stem, ok := strings.CutSuffix(noun, "y"); ok && !strings.ContainsAny(stem[max(len(stem)-1, 0):], "aeiou") {
-		return stem + "ies"
+// Plural returns the plural of a type's name if that is a common noun. For any other name, such as staff or
+// acme/doc, it returns a phrase like "objects of type staff", which begins with general.
+func Plural(typ, general string) string {
+	if slices.Contains(nouns, typ) {
+		return typ + "s"
 	}
-	if slices.ContainsFunc([]string{"s", "x", "ch"}, func(end string) bool { return strings.HasSuffix(noun, end) }) {
-		return noun + "es"
-	}
-	return noun + "s"
+	return general + " of type " + typ
 }
+
+var nouns = strings.Fields(`account cloud customer doc document drive employee file folder group issue member note notebook
+	organization page project report resource role team tenant ticket user workspace`)

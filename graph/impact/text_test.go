@@ -50,10 +50,10 @@ func TestSummary_NamesOneAndCountsMany(t *testing.T) {
 		"":                                       {},
 		"user:ann could view and edit policy:p":  {Gained: some(1, 1, 1)},
 		"all users could view and edit policy:p": {Gained: all},
-		"1,200 users could view and edit 2 policies":            {Gained: some(2400, 2, 1200)},
-		"3 users could view and edit some of 2 policies":        {Gained: some(4, 2, 3)},
-		"user:ann may gain or lose view and edit on policy:p":   {Uncertain: some(1, 1, 1)},
-		"user:ann would no longer be view and edit of policy:p": {IsRelation: true, Lost: some(1, 1, 1)},
+		"1,200 users could view and edit 2 objects of type policy":            {Gained: some(2400, 2, 1200)},
+		"3 users could view and edit a total of 2 objects of type policy":     {Gained: some(4, 2, 3)},
+		"user:ann may gain or lose the permissions view and edit on policy:p": {Uncertain: some(1, 1, 1)},
+		"user:ann would lose the relations view and edit on policy:p":         {IsRelation: true, Lost: some(1, 1, 1)},
 	} {
 		p.IsComplete = true
 		r := &Result{Permissions: []Permission{p, p}}
@@ -63,7 +63,8 @@ func TestSummary_NamesOneAndCountsMany(t *testing.T) {
 		}
 	}
 	noun := &Result{Permissions: []Permission{{Member: Member{"policy", "membership"}, IsComplete: true, Gained: all, Lost: some(2, 2, 1)}}}
-	if got, want := noun.Summary(), "all users would gain membership on policy:p; user:ann would lose membership on 2 policies"; got != want {
+	want := "all users would gain the permission membership on policy:p; user:ann would lose the permission membership on 2 objects of type policy"
+	if got := noun.Summary(); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

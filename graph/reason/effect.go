@@ -1,7 +1,6 @@
 package reason
 
 import (
-	"math"
 	"slices"
 	"time"
 
@@ -17,7 +16,7 @@ type Effects struct {
 	Impact impact.Result
 
 	// OtherSubjects and OtherObjects count the subjects and the objects in Impact, apart from those of the
-	// question. A wildcard counts as Everybody. If Impact is incomplete, they are lower bounds.
+	// question. A wildcard counts as impact.Everybody. If Impact is incomplete, they are lower bounds.
 	OtherSubjects, OtherObjects int
 
 	// Permissions, Objects and Subjects are the parts of Impact that differ from the question in one respect.
@@ -46,9 +45,6 @@ type Names struct {
 }
 
 const maxNames = 20
-
-// Everybody is the number of subjects that a wildcard counts as.
-const Everybody = math.MaxInt32
 
 // size returns the number of changed accesses.
 func (e *Effects) size() int {
@@ -121,7 +117,7 @@ func (s *search) effects(changes []graph.Override) (e Effects) {
 	s.charge(result.Reads, err)
 	e.OtherSubjects, e.OtherObjects = len(subjects), len(objects)
 	if hasWildcard {
-		e.OtherSubjects = Everybody
+		e.OtherSubjects = impact.Everybody
 	}
 	e.Impact.Permissions = slices.DeleteFunc(result.Permissions, func(p impact.Permission) bool { return p.IsUnchanged() })
 	// An incomplete comparison makes the corresponding lists unknown.

@@ -71,7 +71,8 @@ func (r *Reason) FindRemedies(ctx context.Context, g *graph.Graph, v store.View,
 	for i := 0; i < len(found) && s.err == nil; i++ {
 		s.withShare(min(len(found)-i, 3), func() { r.Remedies = append(r.Remedies, Remedy{found[i], s.effects(found[i])}) })
 	}
-	slices.SortStableFunc(r.Remedies, s.compareHarm)
+	removesAccess := r.Decision == graph.Allowed
+	slices.SortStableFunc(r.Remedies, func(a, b Remedy) int { return slices.Compare(s.harm(a, removesAccess), s.harm(b, removesAccess)) })
 	r.Remedies = r.Remedies[:min(len(r.Remedies), maxRemedies)]
 	r.TotalReads += s.reads
 	if s.err != nil {
@@ -80,21 +81,24 @@ func (r *Reason) FindRemedies(ctx context.Context, g *graph.Graph, v store.View,
 	return s.err
 }
 
-// compareHarm orders remedies by their effect on other subjects, and then on other objects. Among equals, changes
-// of the subject's own tuples come first.
-func (s *search) compareHarm(a, b Remedy) int {
-	harm := func(m Remedy) []int {
-		subjects, objects := m.OtherSubjects, m.OtherObjects
-		if !m.Impact.IsComplete() {
-			objects = math.MaxInt
-			// The subject's own tuples rarely concern anybody else, so they count as harmless until that is seen.
-			if subjects > 0 || !s.allNameSubject(m.Changes...) {
-				subjects = math.MaxInt
-			}
+// harm returns the key by which remedies are sorted: their effect on other subjects, and then on other objects.
+// To remove access, the subject's own tuples come before any other change that affects equally many subjects,
+// because such a change also affects whoever joins a group later.
+func (s *search) harm(m Remedy, removesAccess bool) []int {
+	subjects, objects := m.OtherSubjects, m.OtherObjects
+	isOwn := s.allNameSubject(m.Changes...)
+	if !m.Impact.IsComplete() {
+		objects = math.MaxInt
+		// The subject's own tuples rarely concern anybody else, so they count as harmless until that is seen.
+		if subjects > 0 || !isOwn {
+			subjects = math.MaxInt
 		}
-		return []int{subjects, objects, s.breadth(m.Changes) / 2, m.size(), len(m.Changes)}
 	}
-	return slices.Compare(harm(a), harm(b))
+	changesGroup := 0
+	if removesAccess && !isOwn {
+		changesGroup = 1
+	}
+	return []int{subjects, changesGroup, objects, m.size(), len(m.Changes)}
 }
 
 // findOwn returns deletions that deny an allowed subject, of tuples that name the subject or, where that is not

@@ -10,7 +10,7 @@ import (
 // maxShown is the number of remedies in the text of a reason.
 const maxShown = 3
 
-// maxAligned is the length of the longest remedy that the effects of the others are aligned with.
+// maxAligned is the length of the longest remedy that has its effects on the same line.
 const maxAligned = 80
 
 // remedies adds the first remedies with their effects.
@@ -34,7 +34,12 @@ func (t *text) remedies(r *Reason) {
 		}
 	}
 	for i := range shown {
-		t.add("  %-*s    %s", width, shown[i].String(), shown[i].Text())
+		changes := shown[i].String()
+		if len(changes) > maxAligned {
+			t.add("  %s", changes)
+			changes = ""
+		}
+		t.add("  %-*s    %s", width, changes, shown[i].Text())
 	}
 }
 

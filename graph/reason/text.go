@@ -94,11 +94,9 @@ func kindOf(s tuple.Subject) string {
 // headline returns the answer as a sentence.
 func (r *Reason) headline() string {
 	can, cannot := "can "+r.Permission, "cannot "+r.Permission
-	switch {
-	case r.isRelation:
-		can, cannot = "is "+r.Permission+" of", "is not "+r.Permission+" of"
-	case !impact.IsVerb(r.Permission):
-		can, cannot = "has "+r.Permission+" on", "does not have "+r.Permission+" on"
+	if r.isRelation || !impact.IsVerb(r.Permission) {
+		named := impact.Naming(r.isRelation, r.Permission)
+		can, cannot = "has "+named+" on", "does not have "+named+" on"
 	}
 	statement := fmt.Sprintf("%s %s %s", r.subjects(), can, r.Object)
 	switch {

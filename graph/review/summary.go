@@ -141,10 +141,10 @@ func (r *Row) parts(typ string) []Line {
 
 // text returns the value of l.Text. example is one of the counted objects, and the wildcard if that is among them.
 func (l *Line) text(example tuple.Subject) string {
-	who := count(l.Rows, l.Type)
+	who := graph.Thousands(l.Rows) + " " + impact.Plural(l.Type, "IDs")
 	switch {
 	case example.IsWildcard():
-		who = "all " + impact.Plural(l.Type)
+		who = "all " + impact.Plural(l.Type, "subjects")
 	case l.Rows == 1:
 		who = example.String()
 	}
@@ -157,10 +157,10 @@ func (l *Line) text(example tuple.Subject) string {
 	return who + " " + l.Via
 }
 
-// count returns a text such as "1 row" or "1,251 users".
+// count returns a text such as "1 row" or "1,251 rows".
 func count(n int, noun string) string {
 	if n != 1 {
-		noun = impact.Plural(noun)
+		noun += "s"
 	}
 	return graph.Thousands(n) + " " + noun
 }

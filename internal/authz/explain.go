@@ -105,6 +105,7 @@ type (
 	Path        = reason.Path
 	Effect      = reason.Effect
 	Remedy      = reason.Remedy
+	UnknownID   = reason.Unknown
 )
 
 // These are the constants of the types above that front doors need.

@@ -8,8 +8,11 @@ import (
 
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/graph/impact"
+	"github.com/pemba-authz/pemba/graph/reason"
 	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
 )
 
 // An Impact says who gains and who loses access through a change. An AccessChange is one such gain
@@ -28,7 +31,13 @@ type WritePreview struct {
 	Impact Impact
 	// Unchanged holds the indexes of the updates that would have no effect.
 	Unchanged []int
-	Token     string
+	// LiftedBans holds the indexes of the updates that delete a tuple which can only take access away.
+	LiftedBans []int
+	// Kept holds examples of accesses that the subjects of deleted tuples keep in other ways.
+	Kept []reason.Kept
+	// Unknown holds the objects and subjects of written tuples that appear in no tuple yet.
+	Unknown []reason.Unknown
+	Token   string
 }
 
 // PreviewWrite validates updates as Write does, and compares who has access with and without them
@@ -60,18 +69,38 @@ func (s *Service) PreviewWrite(ctx context.Context, tenant string, updates []Upd
 			override = graph.Hide(override.Key())
 		}
 		q.Tuples = append(q.Tuples, override)
+		if u.Op != Delete {
+			out.addUnknown(ctx, v, override.Key())
+		}
 		if impact.IsNoop(v, override, now) {
 			out.Unchanged = append(out.Unchanged, i)
+		} else if u.Op == Delete && g.Dependencies().Polarity(override.Object.Type, override.Relation) == schema.Denies {
+			out.LiftedBans = append(out.LiftedBans, i)
 		}
 	}
 	t := &task{scheduler: s.scheduler}
 	defer t.release()
+	kept, reads, err := reason.FindKept(ctx, g, v, graph.Question{Overrides: q.Tuples, Now: now, Limits: s.opts.Limits, Scheduler: t})
+	spendReads(ctx, reads)
+	if err != nil {
+		return nil, questionError(err)
+	}
+	out.Kept = kept
 	out.Impact, err = s.compare(ctx, v, t, limit, q)
 	if err != nil {
 		return nil, err
 	}
 	out.Impact.Permissions = slices.DeleteFunc(out.Impact.Permissions, func(p impact.Permission) bool { return p.IsUnchanged() })
 	return out, nil
+}
+
+// addUnknown adds the object and the subject of key to p.Unknown, if they appear in no tuple.
+func (p *WritePreview) addUnknown(ctx context.Context, v store.View, key tuple.Key) {
+	for _, u := range reason.FindUnknown(ctx, v, &graph.Question{Object: key.Object, Subjects: []tuple.Subject{key.Subject}}) {
+		if u.ID != tuple.Wildcard && !slices.Contains(p.Unknown, u) {
+			p.Unknown = append(p.Unknown, u)
+		}
+	}
 }
 
 // compare searches for the impact of the change in q, and spends at most limit on it.

@@ -1,6 +1,7 @@
 package authz
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -32,5 +33,48 @@ func TestPreviewWrite_ReportsWhatChangesLater(t *testing.T) {
 		if got := p.Impact.String(); got != c.want {
 			t.Errorf("%s: got %q, want %q", c.tuple, got, c.want)
 		}
+	}
+}
+
+func TestPreviewWrite_SaysWhoKeepsAccessAndWhichBansAreLifted(t *testing.T) {
+	w := newWorld(t)
+	w.schema(docs)
+	const direct, first, second = "doc:a#viewer@user:mia", "group:x#member@user:mia", "group:y#member@user:mia"
+	w.touch(direct, first, second, "doc:a#viewer@group:x#member", "doc:a#viewer@group:y#member", "doc:a#banned@user:eve")
+	for _, c := range []struct {
+		deleted []string
+		want    string
+	}{
+		{[]string{direct}, "[] user:mia keeps the permission view on doc:a through 2 groups"},
+		{[]string{direct, first}, "[] user:mia keeps the permission view on doc:a through 1 group"},
+		{[]string{direct, first, second}, "[]"},
+		{[]string{"doc:a#banned@user:mia"}, "[]"}, // It does not exist, so it grants nothing.
+		{[]string{"doc:a#banned@user:ann", "doc:a#banned@user:eve"}, "[1]"},
+	} {
+		p, err := w.PreviewWrite(t.Context(), "", updates(t, Delete, c.deleted...), time.Minute)
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := fmt.Sprint(p.LiftedBans)
+		for _, kept := range p.Kept {
+			got += " " + kept.String()
+		}
+		if got != c.want {
+			t.Errorf("deleting %s: got %q, want %q", c.deleted, got, c.want)
+		}
+	}
+}
+
+func TestPreviewWrite_NamesUnknownIDs(t *testing.T) {
+	w := newWorld(t)
+	w.schema(docs)
+	w.touch("doc:a#viewer@user:mia")
+	written := updates(t, Touch, "doc:a#viewer@user:Mia", "doc:a#banned@user:Mia", "doc:new#viewer@user:mia")
+	p, err := w.PreviewWrite(t.Context(), "", written, time.Minute)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, want := fmt.Sprint(p.Unknown), "[user:Mia appears in no tuple, but user:mia does doc:new appears in no tuple]"; got != want {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

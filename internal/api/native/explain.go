@@ -204,10 +204,15 @@ func protoReason(e *authz.Explained) *pembav1.Reason {
 			Conditional: a.IsConditional,
 		})
 	}
-	for _, u := range e.Why.Unknown {
-		p.Unknown = append(p.Unknown, &pembav1.Reason_Unknown{Object: &pembav1.Object{Type: u.Type, Id: u.ID}, SimilarId: u.Similar})
-	}
+	p.Unknown = protoUnknown(e.Why.Unknown)
 	return p
+}
+
+func protoUnknown(all []authz.UnknownID) (out []*pembav1.Reason_Unknown) {
+	for _, u := range all {
+		out = append(out, &pembav1.Reason_Unknown{Object: &pembav1.Object{Type: u.Type, Id: u.ID}, SimilarId: u.Similar})
+	}
+	return out
 }
 
 // protoPaths converts paths of tuples. It adds who wrote each stored tuple, if e has that information.

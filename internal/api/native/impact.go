@@ -52,6 +52,20 @@ func (s *tupleServer) PreviewWrite(ctx context.Context, r *pembav1.PreviewWriteR
 	for _, i := range p.Unchanged {
 		reply.UnchangedUpdates = append(reply.UnchangedUpdates, uint32(i))
 	}
+	reply.Unknown = protoUnknown(p.Unknown)
+	for _, i := range p.LiftedBans {
+		reply.LiftedBans = append(reply.LiftedBans, uint32(i))
+		reply.Text += "warning: this lifts the ban " + write.Updates[i].Tuple.Key().String() + "\n"
+	}
+	for _, k := range p.Kept {
+		kept := &pembav1.KeptAccess{
+			Object: &pembav1.Object{Type: k.Object.Type, Id: k.Object.ID}, Permission: k.Permission,
+			Subject: &pembav1.Subject{Type: k.Subject.Type, Id: k.Subject.ID, Relation: k.Subject.Relation},
+			Text:    k.String(),
+		}
+		reply.Kept = append(reply.Kept, kept)
+		reply.Text += kept.Text + "\n"
+	}
 	return reply, nil
 }
 
@@ -60,7 +74,7 @@ func protoImpact(r *authz.Impact) []*pembav1.PermissionImpact {
 	for i, p := range r.Permissions {
 		single := authz.Impact{Permissions: r.Permissions[i : i+1]}
 		out = append(out, &pembav1.PermissionImpact{
-			Type: p.Type, Permission: p.Name, Complete: p.IsComplete, Text: single.Summary(),
+			Type: p.Type, Permission: p.Name, Complete: p.IsComplete, Text: single.Summary(), Subjects: clampInt32(p.Subjects()),
 			GainedCount: int64(p.Gained.Count), Gained: protoAccessChanges(p.Gained.Sample),
 			LostCount: int64(p.Lost.Count), Lost: protoAccessChanges(p.Lost.Sample),
 			UncertainCount: int64(p.Uncertain.Count), Uncertain: protoAccessChanges(p.Uncertain.Sample),

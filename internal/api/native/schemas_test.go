@@ -101,7 +101,7 @@ func TestDiffSchema_HasImpactOnRequest(t *testing.T) {
 	if i < 0 {
 		t.Fatalf("no impact on view: %v", got.GetImpact())
 	}
-	want := &pembav1.PermissionImpact{Type: "doc", Permission: "view", Complete: true,
+	want := &pembav1.PermissionImpact{Type: "doc", Permission: "view", Complete: true, Subjects: 1,
 		Text: "user:ann could no longer view doc:a", LostCount: 1, Lost: []*pembav1.AccessChange{{
 			Object: &pembav1.Object{Type: "doc", Id: "a"}, Subject: &pembav1.Subject{Type: "user", Id: "ann"}, Before: allowed, After: denied}}}
 	if diff := cmp.Diff(want, got.GetImpact().GetPermissions()[i], protocmp.Transform()); diff != "" {

@@ -2345,7 +2345,10 @@ type PermissionImpact struct {
 	Complete bool `protobuf:"varint,11,opt,name=complete,proto3" json:"complete,omitempty"`
 	// The same in one human-readable line, such as "38 users could view page:home". Empty if
 	// the permission is known not to change.
-	Text          string `protobuf:"bytes,12,opt,name=text,proto3" json:"text,omitempty"`
+	Text string `protobuf:"bytes,12,opt,name=text,proto3" json:"text,omitempty"`
+	// Number of subjects that gain access, lose it or are uncertain, whichever is largest. A wildcard
+	// counts as 2147483647. It is 0 unless complete is true.
+	Subjects      int32 `protobuf:"varint,13,opt,name=subjects,proto3" json:"subjects,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2448,6 +2451,13 @@ func (x *PermissionImpact) GetText() string {
 		return x.Text
 	}
 	return ""
+}
+
+func (x *PermissionImpact) GetSubjects() int32 {
+	if x != nil {
+		return x.Subjects
+	}
+	return 0
 }
 
 // AccessChange is a subject whose access to an object would change.
@@ -4018,7 +4028,7 @@ const file_pemba_v1_permission_proto_rawDesc = "" +
 	"\n" +
 	"lost_count\x18\x03 \x01(\x03R\tlostCount\x12\x12\n" +
 	"\x04lost\x18\x04 \x03(\tR\x04lost\x12\x1c\n" +
-	"\ttruncated\x18\x05 \x01(\bR\ttruncated\"\xf3\x02\n" +
+	"\ttruncated\x18\x05 \x01(\bR\ttruncated\"\x8f\x03\n" +
 	"\x10PermissionImpact\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x1e\n" +
 	"\n" +
@@ -4033,7 +4043,8 @@ const file_pemba_v1_permission_proto_rawDesc = "" +
 	"\tuncertain\x18\n" +
 	" \x03(\v2\x16.pemba.v1.AccessChangeR\tuncertain\x12\x1a\n" +
 	"\bcomplete\x18\v \x01(\bR\bcomplete\x12\x12\n" +
-	"\x04text\x18\f \x01(\tR\x04text\"\xbb\x01\n" +
+	"\x04text\x18\f \x01(\tR\x04text\x12\x1a\n" +
+	"\bsubjects\x18\r \x01(\x05R\bsubjects\"\xbb\x01\n" +
 	"\fAccessChange\x12(\n" +
 	"\x06object\x18\x01 \x01(\v2\x10.pemba.v1.ObjectR\x06object\x12+\n" +
 	"\asubject\x18\x02 \x01(\v2\x11.pemba.v1.SubjectR\asubject\x12*\n" +

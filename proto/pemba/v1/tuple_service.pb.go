@@ -137,7 +137,7 @@ func (x TupleChange_Operation) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TupleChange_Operation.Descriptor instead.
 func (TupleChange_Operation) EnumDescriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{26, 0}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{27, 0}
 }
 
 // WriteRequest is one atomic change.
@@ -627,7 +627,15 @@ type PreviewWriteResponse struct {
 	// Indexes of the updates without effect; see WriteCounts.unchanged.
 	UnchangedUpdates []uint32 `protobuf:"varint,4,rep,packed,name=unchanged_updates,json=unchangedUpdates,proto3" json:"unchanged_updates,omitempty"`
 	// Token of the revision that was read, for the preconditions of the write.
-	Token         string `protobuf:"bytes,5,opt,name=token,proto3" json:"token,omitempty"`
+	Token string `protobuf:"bytes,5,opt,name=token,proto3" json:"token,omitempty"`
+	// Indexes of the updates that lift a ban: they delete a tuple that can only take access away. That
+	// matters even if nobody gains access now.
+	LiftedBans []uint32 `protobuf:"varint,6,rep,packed,name=lifted_bans,json=liftedBans,proto3" json:"lifted_bans,omitempty"`
+	// Permissions that a deleted tuple gives its subject on its object, and that the subject keeps in
+	// other ways. These are up to 10 examples, so an empty list proves nothing.
+	Kept []*KeptAccess `protobuf:"bytes,7,rep,name=kept,proto3" json:"kept,omitempty"`
+	// Objects and subjects of written tuples that appear in no tuple yet. They are new or misspelled.
+	Unknown       []*Reason_Unknown `protobuf:"bytes,8,rep,name=unknown,proto3" json:"unknown,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -697,6 +705,101 @@ func (x *PreviewWriteResponse) GetToken() string {
 	return ""
 }
 
+func (x *PreviewWriteResponse) GetLiftedBans() []uint32 {
+	if x != nil {
+		return x.LiftedBans
+	}
+	return nil
+}
+
+func (x *PreviewWriteResponse) GetKept() []*KeptAccess {
+	if x != nil {
+		return x.Kept
+	}
+	return nil
+}
+
+func (x *PreviewWriteResponse) GetUnknown() []*Reason_Unknown {
+	if x != nil {
+		return x.Unknown
+	}
+	return nil
+}
+
+// KeptAccess is an access that remains although a tuple that grants it is deleted.
+type KeptAccess struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The object of the deleted tuple.
+	Object *Object `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
+	// The permission or relation that the subject keeps.
+	Permission string `protobuf:"bytes,2,opt,name=permission,proto3" json:"permission,omitempty"`
+	// The subject of the deleted tuple.
+	Subject *Subject `protobuf:"bytes,3,opt,name=subject,proto3" json:"subject,omitempty"`
+	// A human-readable sentence, such as "user:mia keeps the permission view on document:salaries
+	// through 2 groups".
+	Text          string `protobuf:"bytes,4,opt,name=text,proto3" json:"text,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeptAccess) Reset() {
+	*x = KeptAccess{}
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeptAccess) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeptAccess) ProtoMessage() {}
+
+func (x *KeptAccess) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeptAccess.ProtoReflect.Descriptor instead.
+func (*KeptAccess) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *KeptAccess) GetObject() *Object {
+	if x != nil {
+		return x.Object
+	}
+	return nil
+}
+
+func (x *KeptAccess) GetPermission() string {
+	if x != nil {
+		return x.Permission
+	}
+	return ""
+}
+
+func (x *KeptAccess) GetSubject() *Subject {
+	if x != nil {
+		return x.Subject
+	}
+	return nil
+}
+
+func (x *KeptAccess) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
 // CompleteIdRequest is a part of an ID to search for.
 type CompleteIdRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -717,7 +820,7 @@ type CompleteIdRequest struct {
 
 func (x *CompleteIdRequest) Reset() {
 	*x = CompleteIdRequest{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[7]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -729,7 +832,7 @@ func (x *CompleteIdRequest) String() string {
 func (*CompleteIdRequest) ProtoMessage() {}
 
 func (x *CompleteIdRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[7]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -742,7 +845,7 @@ func (x *CompleteIdRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteIdRequest.ProtoReflect.Descriptor instead.
 func (*CompleteIdRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{7}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *CompleteIdRequest) GetTenant() string {
@@ -800,7 +903,7 @@ type CompleteIdResponse struct {
 
 func (x *CompleteIdResponse) Reset() {
 	*x = CompleteIdResponse{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[8]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -812,7 +915,7 @@ func (x *CompleteIdResponse) String() string {
 func (*CompleteIdResponse) ProtoMessage() {}
 
 func (x *CompleteIdResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[8]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -825,7 +928,7 @@ func (x *CompleteIdResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteIdResponse.ProtoReflect.Descriptor instead.
 func (*CompleteIdResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{8}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *CompleteIdResponse) GetObjects() []*Object {
@@ -874,7 +977,7 @@ type OrderUpdatesRequest struct {
 
 func (x *OrderUpdatesRequest) Reset() {
 	*x = OrderUpdatesRequest{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[9]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -886,7 +989,7 @@ func (x *OrderUpdatesRequest) String() string {
 func (*OrderUpdatesRequest) ProtoMessage() {}
 
 func (x *OrderUpdatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[9]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -899,7 +1002,7 @@ func (x *OrderUpdatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrderUpdatesRequest.ProtoReflect.Descriptor instead.
 func (*OrderUpdatesRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{9}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *OrderUpdatesRequest) GetTenant() string {
@@ -941,7 +1044,7 @@ type OrderUpdatesResponse struct {
 
 func (x *OrderUpdatesResponse) Reset() {
 	*x = OrderUpdatesResponse{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[10]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -953,7 +1056,7 @@ func (x *OrderUpdatesResponse) String() string {
 func (*OrderUpdatesResponse) ProtoMessage() {}
 
 func (x *OrderUpdatesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[10]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -966,7 +1069,7 @@ func (x *OrderUpdatesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrderUpdatesResponse.ProtoReflect.Descriptor instead.
 func (*OrderUpdatesResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{10}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *OrderUpdatesResponse) GetUpdates() []*OrderedUpdate {
@@ -1007,7 +1110,7 @@ type OrderedUpdate struct {
 
 func (x *OrderedUpdate) Reset() {
 	*x = OrderedUpdate{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[11]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1019,7 +1122,7 @@ func (x *OrderedUpdate) String() string {
 func (*OrderedUpdate) ProtoMessage() {}
 
 func (x *OrderedUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[11]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1032,7 +1135,7 @@ func (x *OrderedUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrderedUpdate.ProtoReflect.Descriptor instead.
 func (*OrderedUpdate) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{11}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *OrderedUpdate) GetStep() uint32 {
@@ -1074,7 +1177,7 @@ type ReadChangesRequest struct {
 
 func (x *ReadChangesRequest) Reset() {
 	*x = ReadChangesRequest{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[12]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1086,7 +1189,7 @@ func (x *ReadChangesRequest) String() string {
 func (*ReadChangesRequest) ProtoMessage() {}
 
 func (x *ReadChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[12]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1099,7 +1202,7 @@ func (x *ReadChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadChangesRequest.ProtoReflect.Descriptor instead.
 func (*ReadChangesRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{12}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ReadChangesRequest) GetTenant() string {
@@ -1146,7 +1249,7 @@ type ReadChangesResponse struct {
 
 func (x *ReadChangesResponse) Reset() {
 	*x = ReadChangesResponse{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[13]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1158,7 +1261,7 @@ func (x *ReadChangesResponse) String() string {
 func (*ReadChangesResponse) ProtoMessage() {}
 
 func (x *ReadChangesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[13]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1171,7 +1274,7 @@ func (x *ReadChangesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadChangesResponse.ProtoReflect.Descriptor instead.
 func (*ReadChangesResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{13}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ReadChangesResponse) GetChanges() []*TupleDifference {
@@ -1216,7 +1319,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[14]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1228,7 +1331,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[14]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1241,7 +1344,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{14}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ReadRequest) GetTenant() string {
@@ -1295,7 +1398,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[15]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1307,7 +1410,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[15]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1320,7 +1423,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{15}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ReadResponse) GetTuples() []*Tuple {
@@ -1368,7 +1471,7 @@ type DeleteMatchingRequest struct {
 
 func (x *DeleteMatchingRequest) Reset() {
 	*x = DeleteMatchingRequest{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[16]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1380,7 +1483,7 @@ func (x *DeleteMatchingRequest) String() string {
 func (*DeleteMatchingRequest) ProtoMessage() {}
 
 func (x *DeleteMatchingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[16]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1393,7 +1496,7 @@ func (x *DeleteMatchingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteMatchingRequest.ProtoReflect.Descriptor instead.
 func (*DeleteMatchingRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{16}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DeleteMatchingRequest) GetTenant() string {
@@ -1460,7 +1563,7 @@ type DeleteMatchingResponse struct {
 
 func (x *DeleteMatchingResponse) Reset() {
 	*x = DeleteMatchingResponse{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[17]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1472,7 +1575,7 @@ func (x *DeleteMatchingResponse) String() string {
 func (*DeleteMatchingResponse) ProtoMessage() {}
 
 func (x *DeleteMatchingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[17]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1485,7 +1588,7 @@ func (x *DeleteMatchingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteMatchingResponse.ProtoReflect.Descriptor instead.
 func (*DeleteMatchingResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{17}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DeleteMatchingResponse) GetDeleted() uint64 {
@@ -1546,7 +1649,7 @@ type ImportRequest struct {
 
 func (x *ImportRequest) Reset() {
 	*x = ImportRequest{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[18]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1558,7 +1661,7 @@ func (x *ImportRequest) String() string {
 func (*ImportRequest) ProtoMessage() {}
 
 func (x *ImportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[18]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1571,7 +1674,7 @@ func (x *ImportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportRequest.ProtoReflect.Descriptor instead.
 func (*ImportRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{18}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ImportRequest) GetPart() isImportRequest_Part {
@@ -1638,7 +1741,7 @@ type ImportStart struct {
 
 func (x *ImportStart) Reset() {
 	*x = ImportStart{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[19]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1650,7 +1753,7 @@ func (x *ImportStart) String() string {
 func (*ImportStart) ProtoMessage() {}
 
 func (x *ImportStart) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[19]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1663,7 +1766,7 @@ func (x *ImportStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportStart.ProtoReflect.Descriptor instead.
 func (*ImportStart) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{19}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ImportStart) GetTenant() string {
@@ -1708,7 +1811,7 @@ type ImportBatch struct {
 
 func (x *ImportBatch) Reset() {
 	*x = ImportBatch{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[20]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1720,7 +1823,7 @@ func (x *ImportBatch) String() string {
 func (*ImportBatch) ProtoMessage() {}
 
 func (x *ImportBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[20]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1733,7 +1836,7 @@ func (x *ImportBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportBatch.ProtoReflect.Descriptor instead.
 func (*ImportBatch) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{20}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ImportBatch) GetSequence() uint64 {
@@ -1769,7 +1872,7 @@ type ImportResponse struct {
 
 func (x *ImportResponse) Reset() {
 	*x = ImportResponse{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[21]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1781,7 +1884,7 @@ func (x *ImportResponse) String() string {
 func (*ImportResponse) ProtoMessage() {}
 
 func (x *ImportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[21]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1794,7 +1897,7 @@ func (x *ImportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportResponse.ProtoReflect.Descriptor instead.
 func (*ImportResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{21}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ImportResponse) GetDurableSequence() uint64 {
@@ -1844,7 +1947,7 @@ type ExportRequest struct {
 
 func (x *ExportRequest) Reset() {
 	*x = ExportRequest{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[22]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1856,7 +1959,7 @@ func (x *ExportRequest) String() string {
 func (*ExportRequest) ProtoMessage() {}
 
 func (x *ExportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[22]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1869,7 +1972,7 @@ func (x *ExportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportRequest.ProtoReflect.Descriptor instead.
 func (*ExportRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{22}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ExportRequest) GetTenant() string {
@@ -1917,7 +2020,7 @@ type ExportResponse struct {
 
 func (x *ExportResponse) Reset() {
 	*x = ExportResponse{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[23]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1929,7 +2032,7 @@ func (x *ExportResponse) String() string {
 func (*ExportResponse) ProtoMessage() {}
 
 func (x *ExportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[23]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1942,7 +2045,7 @@ func (x *ExportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportResponse.ProtoReflect.Descriptor instead.
 func (*ExportResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{23}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ExportResponse) GetSchema() string {
@@ -1992,7 +2095,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[24]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2004,7 +2107,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[24]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2017,7 +2120,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{24}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *WatchRequest) GetTenant() string {
@@ -2067,7 +2170,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[25]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2079,7 +2182,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[25]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2092,7 +2195,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{25}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *WatchResponse) GetChanges() []*TupleChange {
@@ -2136,7 +2239,7 @@ type TupleChange struct {
 
 func (x *TupleChange) Reset() {
 	*x = TupleChange{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[26]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2148,7 +2251,7 @@ func (x *TupleChange) String() string {
 func (*TupleChange) ProtoMessage() {}
 
 func (x *TupleChange) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[26]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2161,7 +2264,7 @@ func (x *TupleChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TupleChange.ProtoReflect.Descriptor instead.
 func (*TupleChange) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{26}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *TupleChange) GetOperation() TupleChange_Operation {
@@ -2194,7 +2297,7 @@ type Precondition_RowUnchanged struct {
 
 func (x *Precondition_RowUnchanged) Reset() {
 	*x = Precondition_RowUnchanged{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[27]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2206,7 +2309,7 @@ func (x *Precondition_RowUnchanged) String() string {
 func (*Precondition_RowUnchanged) ProtoMessage() {}
 
 func (x *Precondition_RowUnchanged) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[27]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2286,13 +2389,25 @@ const file_pemba_v1_tuple_service_proto_rawDesc = "" +
 	"\tunchanged\x18\x04 \x01(\x04R\tunchanged\"Y\n" +
 	"\x13PreviewWriteRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12*\n" +
-	"\aupdates\x18\x02 \x03(\v2\x10.pemba.v1.UpdateR\aupdates\"\xc7\x01\n" +
+	"\aupdates\x18\x02 \x03(\v2\x10.pemba.v1.UpdateR\aupdates\"\xc6\x02\n" +
 	"\x14PreviewWriteResponse\x12<\n" +
 	"\vpermissions\x18\x01 \x03(\v2\x1a.pemba.v1.PermissionImpactR\vpermissions\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x1a\n" +
 	"\bcomplete\x18\x03 \x01(\bR\bcomplete\x12+\n" +
 	"\x11unchanged_updates\x18\x04 \x03(\rR\x10unchangedUpdates\x12\x14\n" +
-	"\x05token\x18\x05 \x01(\tR\x05token\"\xa4\x01\n" +
+	"\x05token\x18\x05 \x01(\tR\x05token\x12\x1f\n" +
+	"\vlifted_bans\x18\x06 \x03(\rR\n" +
+	"liftedBans\x12(\n" +
+	"\x04kept\x18\a \x03(\v2\x14.pemba.v1.KeptAccessR\x04kept\x122\n" +
+	"\aunknown\x18\b \x03(\v2\x18.pemba.v1.Reason.UnknownR\aunknown\"\x97\x01\n" +
+	"\n" +
+	"KeptAccess\x12(\n" +
+	"\x06object\x18\x01 \x01(\v2\x10.pemba.v1.ObjectR\x06object\x12\x1e\n" +
+	"\n" +
+	"permission\x18\x02 \x01(\tR\n" +
+	"permission\x12+\n" +
+	"\asubject\x18\x03 \x01(\v2\x11.pemba.v1.SubjectR\asubject\x12\x12\n" +
+	"\x04text\x18\x04 \x01(\tR\x04text\"\xa4\x01\n" +
 	"\x11CompleteIdRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\tR\x04type\x12\x14\n" +
@@ -2421,7 +2536,7 @@ func file_pemba_v1_tuple_service_proto_rawDescGZIP() []byte {
 }
 
 var file_pemba_v1_tuple_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_pemba_v1_tuple_service_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_pemba_v1_tuple_service_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_pemba_v1_tuple_service_proto_goTypes = []any{
 	(Update_Operation)(0),             // 0: pemba.v1.Update.Operation
 	(TupleChange_Operation)(0),        // 1: pemba.v1.TupleChange.Operation
@@ -2432,98 +2547,105 @@ var file_pemba_v1_tuple_service_proto_goTypes = []any{
 	(*WriteCounts)(nil),               // 6: pemba.v1.WriteCounts
 	(*PreviewWriteRequest)(nil),       // 7: pemba.v1.PreviewWriteRequest
 	(*PreviewWriteResponse)(nil),      // 8: pemba.v1.PreviewWriteResponse
-	(*CompleteIdRequest)(nil),         // 9: pemba.v1.CompleteIdRequest
-	(*CompleteIdResponse)(nil),        // 10: pemba.v1.CompleteIdResponse
-	(*OrderUpdatesRequest)(nil),       // 11: pemba.v1.OrderUpdatesRequest
-	(*OrderUpdatesResponse)(nil),      // 12: pemba.v1.OrderUpdatesResponse
-	(*OrderedUpdate)(nil),             // 13: pemba.v1.OrderedUpdate
-	(*ReadChangesRequest)(nil),        // 14: pemba.v1.ReadChangesRequest
-	(*ReadChangesResponse)(nil),       // 15: pemba.v1.ReadChangesResponse
-	(*ReadRequest)(nil),               // 16: pemba.v1.ReadRequest
-	(*ReadResponse)(nil),              // 17: pemba.v1.ReadResponse
-	(*DeleteMatchingRequest)(nil),     // 18: pemba.v1.DeleteMatchingRequest
-	(*DeleteMatchingResponse)(nil),    // 19: pemba.v1.DeleteMatchingResponse
-	(*ImportRequest)(nil),             // 20: pemba.v1.ImportRequest
-	(*ImportStart)(nil),               // 21: pemba.v1.ImportStart
-	(*ImportBatch)(nil),               // 22: pemba.v1.ImportBatch
-	(*ImportResponse)(nil),            // 23: pemba.v1.ImportResponse
-	(*ExportRequest)(nil),             // 24: pemba.v1.ExportRequest
-	(*ExportResponse)(nil),            // 25: pemba.v1.ExportResponse
-	(*WatchRequest)(nil),              // 26: pemba.v1.WatchRequest
-	(*WatchResponse)(nil),             // 27: pemba.v1.WatchResponse
-	(*TupleChange)(nil),               // 28: pemba.v1.TupleChange
-	(*Precondition_RowUnchanged)(nil), // 29: pemba.v1.Precondition.RowUnchanged
-	(*SyncFence)(nil),                 // 30: pemba.v1.SyncFence
-	(*Tuple)(nil),                     // 31: pemba.v1.Tuple
-	(*TupleFilter)(nil),               // 32: pemba.v1.TupleFilter
-	(*PermissionImpact)(nil),          // 33: pemba.v1.PermissionImpact
-	(*Consistency)(nil),               // 34: pemba.v1.Consistency
-	(*Object)(nil),                    // 35: pemba.v1.Object
-	(*TupleDifference)(nil),           // 36: pemba.v1.TupleDifference
-	(*ReplicateRequest)(nil),          // 37: pemba.v1.ReplicateRequest
-	(*ReplicateResponse)(nil),         // 38: pemba.v1.ReplicateResponse
+	(*KeptAccess)(nil),                // 9: pemba.v1.KeptAccess
+	(*CompleteIdRequest)(nil),         // 10: pemba.v1.CompleteIdRequest
+	(*CompleteIdResponse)(nil),        // 11: pemba.v1.CompleteIdResponse
+	(*OrderUpdatesRequest)(nil),       // 12: pemba.v1.OrderUpdatesRequest
+	(*OrderUpdatesResponse)(nil),      // 13: pemba.v1.OrderUpdatesResponse
+	(*OrderedUpdate)(nil),             // 14: pemba.v1.OrderedUpdate
+	(*ReadChangesRequest)(nil),        // 15: pemba.v1.ReadChangesRequest
+	(*ReadChangesResponse)(nil),       // 16: pemba.v1.ReadChangesResponse
+	(*ReadRequest)(nil),               // 17: pemba.v1.ReadRequest
+	(*ReadResponse)(nil),              // 18: pemba.v1.ReadResponse
+	(*DeleteMatchingRequest)(nil),     // 19: pemba.v1.DeleteMatchingRequest
+	(*DeleteMatchingResponse)(nil),    // 20: pemba.v1.DeleteMatchingResponse
+	(*ImportRequest)(nil),             // 21: pemba.v1.ImportRequest
+	(*ImportStart)(nil),               // 22: pemba.v1.ImportStart
+	(*ImportBatch)(nil),               // 23: pemba.v1.ImportBatch
+	(*ImportResponse)(nil),            // 24: pemba.v1.ImportResponse
+	(*ExportRequest)(nil),             // 25: pemba.v1.ExportRequest
+	(*ExportResponse)(nil),            // 26: pemba.v1.ExportResponse
+	(*WatchRequest)(nil),              // 27: pemba.v1.WatchRequest
+	(*WatchResponse)(nil),             // 28: pemba.v1.WatchResponse
+	(*TupleChange)(nil),               // 29: pemba.v1.TupleChange
+	(*Precondition_RowUnchanged)(nil), // 30: pemba.v1.Precondition.RowUnchanged
+	(*SyncFence)(nil),                 // 31: pemba.v1.SyncFence
+	(*Tuple)(nil),                     // 32: pemba.v1.Tuple
+	(*TupleFilter)(nil),               // 33: pemba.v1.TupleFilter
+	(*PermissionImpact)(nil),          // 34: pemba.v1.PermissionImpact
+	(*Reason_Unknown)(nil),            // 35: pemba.v1.Reason.Unknown
+	(*Object)(nil),                    // 36: pemba.v1.Object
+	(*Subject)(nil),                   // 37: pemba.v1.Subject
+	(*Consistency)(nil),               // 38: pemba.v1.Consistency
+	(*TupleDifference)(nil),           // 39: pemba.v1.TupleDifference
+	(*ReplicateRequest)(nil),          // 40: pemba.v1.ReplicateRequest
+	(*ReplicateResponse)(nil),         // 41: pemba.v1.ReplicateResponse
 }
 var file_pemba_v1_tuple_service_proto_depIdxs = []int32{
 	3,  // 0: pemba.v1.WriteRequest.updates:type_name -> pemba.v1.Update
 	4,  // 1: pemba.v1.WriteRequest.preconditions:type_name -> pemba.v1.Precondition
-	30, // 2: pemba.v1.WriteRequest.sync:type_name -> pemba.v1.SyncFence
+	31, // 2: pemba.v1.WriteRequest.sync:type_name -> pemba.v1.SyncFence
 	0,  // 3: pemba.v1.Update.operation:type_name -> pemba.v1.Update.Operation
-	31, // 4: pemba.v1.Update.tuple:type_name -> pemba.v1.Tuple
-	32, // 5: pemba.v1.Precondition.tuples_match:type_name -> pemba.v1.TupleFilter
-	32, // 6: pemba.v1.Precondition.tuples_absent:type_name -> pemba.v1.TupleFilter
-	29, // 7: pemba.v1.Precondition.row_unchanged:type_name -> pemba.v1.Precondition.RowUnchanged
+	32, // 4: pemba.v1.Update.tuple:type_name -> pemba.v1.Tuple
+	33, // 5: pemba.v1.Precondition.tuples_match:type_name -> pemba.v1.TupleFilter
+	33, // 6: pemba.v1.Precondition.tuples_absent:type_name -> pemba.v1.TupleFilter
+	30, // 7: pemba.v1.Precondition.row_unchanged:type_name -> pemba.v1.Precondition.RowUnchanged
 	6,  // 8: pemba.v1.WriteResponse.counts:type_name -> pemba.v1.WriteCounts
 	3,  // 9: pemba.v1.PreviewWriteRequest.updates:type_name -> pemba.v1.Update
-	33, // 10: pemba.v1.PreviewWriteResponse.permissions:type_name -> pemba.v1.PermissionImpact
-	34, // 11: pemba.v1.CompleteIdRequest.consistency:type_name -> pemba.v1.Consistency
-	35, // 12: pemba.v1.CompleteIdResponse.objects:type_name -> pemba.v1.Object
-	3,  // 13: pemba.v1.OrderUpdatesRequest.updates:type_name -> pemba.v1.Update
-	13, // 14: pemba.v1.OrderUpdatesResponse.updates:type_name -> pemba.v1.OrderedUpdate
-	32, // 15: pemba.v1.ReadChangesRequest.filter:type_name -> pemba.v1.TupleFilter
-	36, // 16: pemba.v1.ReadChangesResponse.changes:type_name -> pemba.v1.TupleDifference
-	32, // 17: pemba.v1.ReadRequest.filter:type_name -> pemba.v1.TupleFilter
-	34, // 18: pemba.v1.ReadRequest.consistency:type_name -> pemba.v1.Consistency
-	31, // 19: pemba.v1.ReadResponse.tuples:type_name -> pemba.v1.Tuple
-	32, // 20: pemba.v1.DeleteMatchingRequest.filter:type_name -> pemba.v1.TupleFilter
-	21, // 21: pemba.v1.ImportRequest.start:type_name -> pemba.v1.ImportStart
-	22, // 22: pemba.v1.ImportRequest.batch:type_name -> pemba.v1.ImportBatch
-	31, // 23: pemba.v1.ImportBatch.tuples:type_name -> pemba.v1.Tuple
-	6,  // 24: pemba.v1.ImportResponse.counts:type_name -> pemba.v1.WriteCounts
-	34, // 25: pemba.v1.ExportRequest.consistency:type_name -> pemba.v1.Consistency
-	32, // 26: pemba.v1.ExportRequest.filter:type_name -> pemba.v1.TupleFilter
-	31, // 27: pemba.v1.ExportResponse.tuples:type_name -> pemba.v1.Tuple
-	32, // 28: pemba.v1.WatchRequest.filter:type_name -> pemba.v1.TupleFilter
-	28, // 29: pemba.v1.WatchResponse.changes:type_name -> pemba.v1.TupleChange
-	1,  // 30: pemba.v1.TupleChange.operation:type_name -> pemba.v1.TupleChange.Operation
-	31, // 31: pemba.v1.TupleChange.tuple:type_name -> pemba.v1.Tuple
-	35, // 32: pemba.v1.Precondition.RowUnchanged.object:type_name -> pemba.v1.Object
-	2,  // 33: pemba.v1.TupleService.Write:input_type -> pemba.v1.WriteRequest
-	7,  // 34: pemba.v1.TupleService.PreviewWrite:input_type -> pemba.v1.PreviewWriteRequest
-	9,  // 35: pemba.v1.TupleService.CompleteId:input_type -> pemba.v1.CompleteIdRequest
-	16, // 36: pemba.v1.TupleService.Read:input_type -> pemba.v1.ReadRequest
-	18, // 37: pemba.v1.TupleService.DeleteMatching:input_type -> pemba.v1.DeleteMatchingRequest
-	20, // 38: pemba.v1.TupleService.Import:input_type -> pemba.v1.ImportRequest
-	11, // 39: pemba.v1.TupleService.OrderUpdates:input_type -> pemba.v1.OrderUpdatesRequest
-	14, // 40: pemba.v1.TupleService.ReadChanges:input_type -> pemba.v1.ReadChangesRequest
-	24, // 41: pemba.v1.TupleService.Export:input_type -> pemba.v1.ExportRequest
-	26, // 42: pemba.v1.TupleService.Watch:input_type -> pemba.v1.WatchRequest
-	37, // 43: pemba.v1.TupleService.Replicate:input_type -> pemba.v1.ReplicateRequest
-	5,  // 44: pemba.v1.TupleService.Write:output_type -> pemba.v1.WriteResponse
-	8,  // 45: pemba.v1.TupleService.PreviewWrite:output_type -> pemba.v1.PreviewWriteResponse
-	10, // 46: pemba.v1.TupleService.CompleteId:output_type -> pemba.v1.CompleteIdResponse
-	17, // 47: pemba.v1.TupleService.Read:output_type -> pemba.v1.ReadResponse
-	19, // 48: pemba.v1.TupleService.DeleteMatching:output_type -> pemba.v1.DeleteMatchingResponse
-	23, // 49: pemba.v1.TupleService.Import:output_type -> pemba.v1.ImportResponse
-	12, // 50: pemba.v1.TupleService.OrderUpdates:output_type -> pemba.v1.OrderUpdatesResponse
-	15, // 51: pemba.v1.TupleService.ReadChanges:output_type -> pemba.v1.ReadChangesResponse
-	25, // 52: pemba.v1.TupleService.Export:output_type -> pemba.v1.ExportResponse
-	27, // 53: pemba.v1.TupleService.Watch:output_type -> pemba.v1.WatchResponse
-	38, // 54: pemba.v1.TupleService.Replicate:output_type -> pemba.v1.ReplicateResponse
-	44, // [44:55] is the sub-list for method output_type
-	33, // [33:44] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	34, // 10: pemba.v1.PreviewWriteResponse.permissions:type_name -> pemba.v1.PermissionImpact
+	9,  // 11: pemba.v1.PreviewWriteResponse.kept:type_name -> pemba.v1.KeptAccess
+	35, // 12: pemba.v1.PreviewWriteResponse.unknown:type_name -> pemba.v1.Reason.Unknown
+	36, // 13: pemba.v1.KeptAccess.object:type_name -> pemba.v1.Object
+	37, // 14: pemba.v1.KeptAccess.subject:type_name -> pemba.v1.Subject
+	38, // 15: pemba.v1.CompleteIdRequest.consistency:type_name -> pemba.v1.Consistency
+	36, // 16: pemba.v1.CompleteIdResponse.objects:type_name -> pemba.v1.Object
+	3,  // 17: pemba.v1.OrderUpdatesRequest.updates:type_name -> pemba.v1.Update
+	14, // 18: pemba.v1.OrderUpdatesResponse.updates:type_name -> pemba.v1.OrderedUpdate
+	33, // 19: pemba.v1.ReadChangesRequest.filter:type_name -> pemba.v1.TupleFilter
+	39, // 20: pemba.v1.ReadChangesResponse.changes:type_name -> pemba.v1.TupleDifference
+	33, // 21: pemba.v1.ReadRequest.filter:type_name -> pemba.v1.TupleFilter
+	38, // 22: pemba.v1.ReadRequest.consistency:type_name -> pemba.v1.Consistency
+	32, // 23: pemba.v1.ReadResponse.tuples:type_name -> pemba.v1.Tuple
+	33, // 24: pemba.v1.DeleteMatchingRequest.filter:type_name -> pemba.v1.TupleFilter
+	22, // 25: pemba.v1.ImportRequest.start:type_name -> pemba.v1.ImportStart
+	23, // 26: pemba.v1.ImportRequest.batch:type_name -> pemba.v1.ImportBatch
+	32, // 27: pemba.v1.ImportBatch.tuples:type_name -> pemba.v1.Tuple
+	6,  // 28: pemba.v1.ImportResponse.counts:type_name -> pemba.v1.WriteCounts
+	38, // 29: pemba.v1.ExportRequest.consistency:type_name -> pemba.v1.Consistency
+	33, // 30: pemba.v1.ExportRequest.filter:type_name -> pemba.v1.TupleFilter
+	32, // 31: pemba.v1.ExportResponse.tuples:type_name -> pemba.v1.Tuple
+	33, // 32: pemba.v1.WatchRequest.filter:type_name -> pemba.v1.TupleFilter
+	29, // 33: pemba.v1.WatchResponse.changes:type_name -> pemba.v1.TupleChange
+	1,  // 34: pemba.v1.TupleChange.operation:type_name -> pemba.v1.TupleChange.Operation
+	32, // 35: pemba.v1.TupleChange.tuple:type_name -> pemba.v1.Tuple
+	36, // 36: pemba.v1.Precondition.RowUnchanged.object:type_name -> pemba.v1.Object
+	2,  // 37: pemba.v1.TupleService.Write:input_type -> pemba.v1.WriteRequest
+	7,  // 38: pemba.v1.TupleService.PreviewWrite:input_type -> pemba.v1.PreviewWriteRequest
+	10, // 39: pemba.v1.TupleService.CompleteId:input_type -> pemba.v1.CompleteIdRequest
+	17, // 40: pemba.v1.TupleService.Read:input_type -> pemba.v1.ReadRequest
+	19, // 41: pemba.v1.TupleService.DeleteMatching:input_type -> pemba.v1.DeleteMatchingRequest
+	21, // 42: pemba.v1.TupleService.Import:input_type -> pemba.v1.ImportRequest
+	12, // 43: pemba.v1.TupleService.OrderUpdates:input_type -> pemba.v1.OrderUpdatesRequest
+	15, // 44: pemba.v1.TupleService.ReadChanges:input_type -> pemba.v1.ReadChangesRequest
+	25, // 45: pemba.v1.TupleService.Export:input_type -> pemba.v1.ExportRequest
+	27, // 46: pemba.v1.TupleService.Watch:input_type -> pemba.v1.WatchRequest
+	40, // 47: pemba.v1.TupleService.Replicate:input_type -> pemba.v1.ReplicateRequest
+	5,  // 48: pemba.v1.TupleService.Write:output_type -> pemba.v1.WriteResponse
+	8,  // 49: pemba.v1.TupleService.PreviewWrite:output_type -> pemba.v1.PreviewWriteResponse
+	11, // 50: pemba.v1.TupleService.CompleteId:output_type -> pemba.v1.CompleteIdResponse
+	18, // 51: pemba.v1.TupleService.Read:output_type -> pemba.v1.ReadResponse
+	20, // 52: pemba.v1.TupleService.DeleteMatching:output_type -> pemba.v1.DeleteMatchingResponse
+	24, // 53: pemba.v1.TupleService.Import:output_type -> pemba.v1.ImportResponse
+	13, // 54: pemba.v1.TupleService.OrderUpdates:output_type -> pemba.v1.OrderUpdatesResponse
+	16, // 55: pemba.v1.TupleService.ReadChanges:output_type -> pemba.v1.ReadChangesResponse
+	26, // 56: pemba.v1.TupleService.Export:output_type -> pemba.v1.ExportResponse
+	28, // 57: pemba.v1.TupleService.Watch:output_type -> pemba.v1.WatchResponse
+	41, // 58: pemba.v1.TupleService.Replicate:output_type -> pemba.v1.ReplicateResponse
+	48, // [48:59] is the sub-list for method output_type
+	37, // [37:48] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_tuple_service_proto_init() }
@@ -2543,7 +2665,7 @@ func file_pemba_v1_tuple_service_proto_init() {
 		(*Precondition_SchemaUnchanged)(nil),
 		(*Precondition_UpdatesUnchanged)(nil),
 	}
-	file_pemba_v1_tuple_service_proto_msgTypes[18].OneofWrappers = []any{
+	file_pemba_v1_tuple_service_proto_msgTypes[19].OneofWrappers = []any{
 		(*ImportRequest_Start)(nil),
 		(*ImportRequest_Batch)(nil),
 	}
@@ -2553,7 +2675,7 @@ func file_pemba_v1_tuple_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_tuple_service_proto_rawDesc), len(file_pemba_v1_tuple_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   28,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -18,11 +18,13 @@ func NewWhyCommand(env *cli.Env) *cobra.Command {
 	cmd := env.TenantCommand(&cobra.Command{
 		Use:   "why OBJECT PERMISSION SUBJECT",
 		Short: "Explain in a few lines why a subject has a permission or not, and what would change that",
-		Long: `Print the reason for a decision in at most 12 lines: the path from the subject to the
-object, or what prevents access. The lines below it are the smallest changes that would
-lead to the opposite decision. Beside each is what else it would change, on objects of every
+		Long: `Print the reason for a decision in at most 12 lines: the paths from the subject to the
+object, or what prevents access. The lines below it are the smallest changes that would lead
+to the opposite decision, first those that affect the fewest other subjects.
+Beside each is what else it would change, on objects of every
 type. If that is too much to compare, there is a warning instead. Nothing is changed. The exit
-status is that of "pemba check". For everything that was evaluated, use "pemba check --explain".
+status is that of "pemba check". For all paths, up to 20, and everything that was evaluated,
+use "pemba check --explain".
 
 --line explains a line of a decision log instead, at the revision and the time of that decision.
 This works within the history retention.`,

@@ -85,6 +85,48 @@ test("the picture shows what blocks, what has expired and what is missing", asyn
   await expect(page.getByRole("heading", { name: "Allowed", exact: true })).toBeVisible();
 });
 
+test("all paths are shown, and the least harmful change comes first", async ({ page, visit, company }) => {
+  const own = ["document:salaries#viewer@user:mia", "team:payroll#member@user:mia", "team:auditors#member@user:mia"];
+  const others = ["folder:compensation#viewer@team:auditors#member", "document:budget#banned@user:eve"];
+  company.run(["tuple", "write", ...own, ...others]);
+  const dialog = page.getByRole("dialog");
+
+  await visit(ask("Mia"));
+  await expect(page.locator(".alert, .remedies").first()).toHaveText("user:Mia appears in no tuple. Did you mean user:mia?");
+  await expect(page.locator(".remedies > li").first()).toContainText("Gives access");
+  await expect(page.locator("main .good")).toHaveCount(0);
+  await review(page, "ask-misspelled");
+  await page.getByRole("button", { name: "Review" }).first().click();
+  await expect(dialog).toContainText("user:Mia appears in no tuple yet, but user:mia does.");
+  await dialog.getByRole("button", { name: "Cancel" }).click();
+  await page.locator(".alert").getByRole("link").click();
+  await expect(page.getByText("3 paths lead to this access. There are no others.")).toBeVisible();
+  await expect(page.locator(".grants .arrow")).toHaveText(["viewer", "viewer", "reader"]);
+  const deletions = page.locator(".remedies > li", { hasText: "delete" });
+  await expect(deletions.first().locator(".tuple")).toHaveText([/@user:mia/, /@user:mia/, /@user:mia/]);
+  await expect(deletions.first()).toContainText("Affects nobody else");
+  await expect(deletions.last().locator(".badge.bad")).toHaveText(/Affects \d\d other subjects/);
+  await review(page, "ask-paths");
+
+  await visit("access?list=objects&subject=user:mia&permission=view&type=document");
+  await expect(page.getByRole("row", { name: /salaries/ }).locator(".through")).toHaveText([/directly/, /team:auditors/, /team:payroll/]);
+  await review(page, "access-paths");
+
+  for (const [name, tuple, tone, text] of [
+    ["kept", own[0], "warn", "user:mia keeps the permission view on document:salaries through 2 groups"],
+    ["ban", others[1], "warn", "This lifts a ban"],
+    ["many", "document:welcome#folder@folder:handbook", "bad", "10,000 users could no longer view document:welcome"],
+  ]) {
+    await visit(`tuples?object=${tuple.split("#")[0]}`);
+    await page.getByRole("button", { name: `Delete ${tuple}` }).click();
+    await expect(dialog.locator(`.alert.${tone}`)).toContainText(text);
+    await expect(dialog.locator(".good")).toHaveCount(0);
+    await review(page, `change-${name}`);
+    await dialog.getByRole("button", { name: "Cancel" }).click();
+  }
+  company.run(["tuple", "delete", ...own, ...others]);
+});
+
 test("lists name groups, have pages, and become CSV", async ({ page, visit }) => {
   await visit("access?list=subjects&object=document:welcome&permission=view&type=user");
   await expect(page.getByRole("heading", { name: "10,000 subjects" })).toBeVisible();
@@ -165,6 +207,7 @@ test("add and delete a tuple, each after a preview", async ({ page, visit }) => 
   await dialog.getByRole("combobox", { name: "Subject" }).fill("user:zoe");
   await page.keyboard.press("Enter");
   await expect(dialog).toContainText("document#view1 gained");
+  await expect(dialog.locator(".badge.warn")).toHaveText("1 gained");
 
   // The response is lost. The second try has the same request ID, so its precondition does not fail.
   await page.route("**/Write", (route) => route.fetch().then(() => route.abort()), { times: 1 });

@@ -140,9 +140,16 @@ export async function downloaded(page: Page, button: string) {
   return readFileSync(await download.path(), "utf8");
 }
 
+/** Returns an editor. In the playground, it selects the editor's tab first. */
+export async function openEditor(page: Page, name: string) {
+  await page.locator(".editor").first().waitFor({ state: "attached" });
+  if (page.url().includes("#/play")) await page.getByRole("tab", { name, exact: true }).click();
+  return page.getByRole("textbox", { name, exact: true });
+}
+
 /** Replaces a part of the text in an editor. */
 export async function replace(page: Page, editor: string, old: string, text: string) {
-  const field = page.getByRole("textbox", { name: editor, exact: true });
+  const field = await openEditor(page, editor);
   await field.press("ControlOrMeta+a");
   // Read the text through the clipboard, because the DOM contains only the visible lines.
   await field.press("ControlOrMeta+c");

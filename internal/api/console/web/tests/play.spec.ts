@@ -3,7 +3,7 @@
 import type { Locator } from "@playwright/test";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { test as base, downloaded, expect, pemba, replace, review, start } from "./harness";
+import { test as base, downloaded, expect, openEditor, pemba, replace, review, start } from "./harness";
 
 const test = base.extend<{ state: Locator; choose: (file: string) => Promise<void> }>({
   state: async ({ page }, use) => {
@@ -21,14 +21,16 @@ const test = base.extend<{ state: Locator; choose: (file: string) => Promise<voi
 
 test("a newcomer writes a model, and the other pages work on it", async ({ page, state, choose }) => {
   const { keyboard } = page;
-  const editor = (name: string) => page.getByRole("textbox", { name, exact: true });
   await expect(state).toHaveText("All 3 assertions hold, 2 invariants proved");
   await review(page, "play");
+  await expect
+    .poll(async () => (await page.locator(".editor:visible").boundingBox())!.height)
+    .toBeGreaterThan(0.7 * page.viewportSize()!.height);
   await choose("new.yaml");
   await expect(state).toHaveText("No assertions");
-  await editor("Schema").press("ControlOrMeta+End");
+  await (await openEditor(page, "Schema")).press("ControlOrMeta+End");
   await keyboard.type("\ndefinition document {\nrelation reader: user\npermission view = reader");
-  await editor("Tuples").focus();
+  await (await openEditor(page, "Tuples")).focus();
   await keyboard.type("document:readme#rea");
   await page.getByRole("option", { name: "reader" }).click();
   await keyboard.type("@user:ben");
@@ -42,7 +44,7 @@ test("a newcomer writes a model, and the other pages work on it", async ({ page,
   await expect(page.getByRole("heading", { name: "Denied" })).toBeVisible();
   await page.goBack();
   await expect(state).toHaveText("The assertion holds");
-  await expect(editor("Tuples")).not.toContainText("user:ben");
+  await expect(await openEditor(page, "Tuples")).not.toContainText("user:ben");
 });
 
 test("a counterexample is loaded with one click", async ({ page, state }) => {
@@ -53,7 +55,7 @@ test("a counterexample is loaded with one click", async ({ page, state }) => {
   await page.getByRole("button", { name: "Load the counterexample" }).click();
   await expect(page.getByRole("heading", { name: "Allowed" })).toBeVisible();
   await page.goBack();
-  await expect(page.getByRole("textbox", { name: "Tuples", exact: true })).toContainText("note:note1#private@user:*");
+  await expect(await openEditor(page, "Tuples")).toContainText("note:note1#private@user:*");
 });
 
 test("a proof that does not cover cycles is counted separately", async ({ page, state }) => {
@@ -65,6 +67,7 @@ test("a proof that does not cover cycles is counted separately", async ({ page, 
 test("errors lead to their line, and no text is lost", async ({ page, state }) => {
   await replace(page, "Schema", "permission manage", "permission");
   await expect(state).toHaveText("1 error");
+  await openEditor(page, "Tuples");
   await page.reload();
   await page.getByRole("button", { name: "Schema, line 7" }).click();
   await expect(page.locator(".cm-focused .cm-activeLine")).toHaveText("permission = owner");
@@ -85,6 +88,12 @@ test("each example has a diagram, and is downloaded as a valid file", async ({ p
     await choose(name);
     await expect(page.locator(".node-name").getByText(type, { exact: true })).toBeVisible();
     await expect(state).toHaveText(/^All/);
+    const isWhole = (canvas: Element) => {
+      const outer = canvas.getBoundingClientRect();
+      const parts = [...canvas.querySelectorAll(".node, .edge")].map((e) => e.getBoundingClientRect());
+      return parts.every((r) => r.left >= outer.left && r.right <= outer.right && r.top >= outer.top && r.bottom <= outer.bottom);
+    };
+    await expect.poll(() => page.locator(".canvas").evaluate(isWhole), `the diagram of ${name} is not cut off`).toBe(true);
     writeFileSync(join(dir, name), await downloaded(page, "Download"));
     expect(pemba(["validate", join(dir, name)])).toMatch(/[1-9]\d* tuples, [1-9]\d* assertions/);
   }
@@ -92,4 +101,31 @@ test("each example has a diagram, and is downloaded as a valid file", async ({ p
   await page.locator(".node-name").getByText("image", { exact: true }).click();
   await expect(page.locator(".node", { hasText: "image" })).toContainText("folder");
   await review(page, "play-diagram-type");
+});
+
+test("a link restores the playground in another tab, and loses no text there", async ({ page, state, context }) => {
+  await replace(page, "Tuples", "user:ann", "user:zoë");
+  await expect(state).toHaveText("2 of 3 assertions fail");
+  await page.getByRole("tab", { name: "Diagram" }).click();
+  await page.getByRole("button", { name: "Copy link" }).click();
+  await expect(page.getByText("Copied.")).toBeVisible();
+  const link = await page.evaluate(() => navigator.clipboard.readText());
+  await expect(page).toHaveURL(link);
+  const text = await downloaded(page, "Download");
+
+  const other = await context.newPage();
+  await other.goto(link);
+  await expect(other.getByRole("textbox", { name: "Tuples", exact: true })).toContainText("user:zoë");
+  await expect(other.getByRole("tab", { name: "Diagram" })).toHaveAttribute("aria-selected", "true");
+  expect(await downloaded(other, "Download")).toBe(text);
+
+  await replace(other, "Tuples", "user:zoë", "user:mine");
+  await expect(other).not.toHaveURL(link);
+  await other.goto(link.slice(0, -9));
+  await expect(other.getByRole("alert")).toContainText("The link is incomplete");
+  await other.goto(link);
+  await expect(other.getByRole("textbox", { name: "Tuples", exact: true })).toContainText("user:zoë");
+  await other.getByRole("button", { name: "File" }).click();
+  await other.getByRole("option", { name: "from a link" }).first().click();
+  await expect(other.getByRole("textbox", { name: "Tuples", exact: true })).toContainText("user:mine");
 });

@@ -16,7 +16,7 @@ test("a new node leads to the first schema and the first tuple", async ({ page, 
   for (const text of ["document:1", "owner"]) await page.keyboard.type(text).then(() => page.keyboard.press("Tab"));
   await page.keyboard.type("user:ann\n");
   await page.getByRole("button", { name: "Apply" }).click();
-  await page.getByRole("link", { name: "Can user:ann view document:1?" }).click();
+  await page.getByRole("link", { name: "Does user:ann have the permission view on document:1?" }).click();
   await expect(page.getByRole("heading", { name: "Allowed", exact: true })).toBeVisible();
 
   await page.getByRole("button", { name: "Use dark colours" }).click();

@@ -8,7 +8,7 @@ import { Link } from "react-router";
 import { api, exactly, latest, refresh } from "../api/engine";
 import { useQuestion, useRead, useSession } from "../api/session";
 import { collect } from "../api/transport";
-import { Decision, ExplainResponseSchema, type ExplainResponse } from "../gen/pemba/v1/permission_pb";
+import { Decision, ExplainResponseSchema, type ExplainResponse, type Reason_Unknown } from "../gen/pemba/v1/permission_pb";
 import type { ObjectType } from "../gen/pemba/v1/schema_service_pb";
 import { AddTuple } from "../tuples/Change";
 import { IdField, RelationField, remember } from "../tuples/fields";
@@ -30,7 +30,7 @@ import { Form, TextField } from "../ui/fields";
 import { useFields } from "../ui/hooks";
 import { Card, Page } from "../ui/layout";
 import { Alert, Empty, ErrorAlert, Loaded } from "../ui/states";
-import { Lines, Name, sentence, utc, visible } from "../ui/text";
+import { count, Lines, Name, sentence, utc, visible } from "../ui/text";
 import { Remedies } from "./Remedies";
 
 type Question = Record<"subject" | "permission" | "object" | "context", string>;
@@ -114,7 +114,8 @@ function Start() {
             {questions.map((q) => (
               <Link key={q.object} className="button" to={href("ask", q)}>
                 <span>
-                  Can <Name max={32}>{q.subject}</Name> {q.permission} <Name max={32}>{q.object}</Name>?
+                  Does <Name max={32}>{q.subject}</Name> have {naming(types, q)} <b>{visible(q.permission)}</b> on{" "}
+                  <Name max={32}>{q.object}</Name>?
                 </span>
               </Link>
             ))}
@@ -166,6 +167,9 @@ function Answer({ question, addContext }: { question: Question; addContext: (mis
       {(e) => (
         <>
           <Banner question={question} explained={e} addContext={addContext} />
+          {e.reason?.unknown.map((unknown) => (
+            <UnknownHint key={nameOf(unknown.object!)} unknown={unknown} question={question} />
+          ))}
           {e.answer?.decision === Decision.DENIED && (
             <UsersetHint subject={question.subject} link={(subject) => ["ask", { ...question, subject }]} />
           )}
@@ -175,6 +179,31 @@ function Answer({ question, addContext }: { question: Question; addContext: (mis
         </>
       )}
     </Loaded>
+  );
+}
+
+/** Warns that the subject or the object of a question appears in no tuple, and offers another spelling if the server knows one. */
+function UnknownHint({ unknown: { object, similarId }, question }: { unknown: Reason_Unknown; question: Question }) {
+  const { href } = useSession();
+  const corrected = (name: string) => {
+    const parts = parseParts(name);
+    return parts.type === object!.type && parts.id === object!.id ? nameOf({ ...parts, id: similarId }) : name;
+  };
+  return (
+    <Alert tone="warn">
+      <Name>{nameOf(object!)}</Name> appears in no tuple.{" "}
+      {similarId ? (
+        <>
+          Did you mean{" "}
+          <Link to={href("ask", { ...question, subject: corrected(question.subject), object: corrected(question.object) })}>
+            <Name>{nameOf({ ...object!, id: similarId })}</Name>
+          </Link>
+          ?
+        </>
+      ) : (
+        "Check its spelling before you change anything."
+      )}
+    </Alert>
   );
 }
 
@@ -209,8 +238,7 @@ function Banner({
   const { decision = Decision.UNSPECIFIED, missingContext = [] } = e.answer ?? {};
   const { word, tone, icon: Icon } = decisions[decision];
   const [subject, object] = [parseParts(question.subject), parseParts(question.object)];
-  const isRelation = relationsOf(types, object.type).some((r) => r.name === question.permission && !r.permission);
-  const { verbs, preposition } = wordsFor(question.permission, isRelation);
+  const { verbs, preposition } = wordsFor(types, question);
   const banner = useRef<HTMLElement>(null);
   // Move the keyboard focus to the answer, unless the user is typing the next question.
   useEffect(() => {
@@ -256,11 +284,20 @@ function Banner({
 const commonVerbs = `access administer approve create delete destroy download edit erase export get inspect list manage move
   open publish read share start stop transfer update upload use view write`.split(/\s+/);
 
+type Asked = Pick<Question, "object" | "permission">;
+
+/** Returns the words before the name of a permission that make it fit into any sentence. */
+function naming(types: ObjectType[], { object, permission }: Asked) {
+  const isRelation = relationsOf(types, parseParts(object).type).some((r) => r.name === permission && !r.permission);
+  return isRelation ? "the relation" : "the permission";
+}
+
 /** Returns the words that turn a permission into a sentence: the verbs for allowed, denied and conditional, and a preposition. */
-function wordsFor(permission: string, isRelation: boolean) {
-  if (isRelation) return { verbs: ["is", "is not", "may be"], preposition: " of" };
-  if (commonVerbs.includes(permission)) return { verbs: ["can", "cannot", "may be able to"], preposition: "" };
-  return { verbs: ["has", "does not have", "may have"], preposition: " on" };
+function wordsFor(types: ObjectType[], question: Asked) {
+  const kind = naming(types, question);
+  const isVerb = kind === "the permission" && commonVerbs.includes(question.permission);
+  if (isVerb) return { verbs: ["can", "cannot", "may be able to"], preposition: "" };
+  return { verbs: ["has", "does not have", "may have"].map((verb) => `${verb} ${kind}`), preposition: " on" };
 }
 
 /** Returns a validation file with the schema, the question and only the tuples that it needs. */
@@ -277,6 +314,11 @@ async function testOf(tenant: string, { subject, permission, object, context }: 
   ].join("\n");
 }
 
+function describePaths(n: number, mayBeMore: boolean) {
+  if (mayBeMore) return `At least ${count(n, "path leads", "paths lead")} to this access. This page shows up to 20, the shortest first.`;
+  return n === 1 ? "This is the only path that leads to this access." : `${n} paths lead to this access. There are no others.`;
+}
+
 /** Draws the paths that explain an answer. On request, it also shows who wrote each tuple. */
 function Reason({ check, explained: e }: { check: Check; explained: ExplainResponse }) {
   const { can } = useSession();
@@ -288,11 +330,14 @@ function Reason({ check, explained: e }: { check: Check; explained: ExplainRespo
       api.permissions.explain({ check: { tenant, ...check, consistency: token ? exactly(token) : latest }, audit: true }, options),
     { enabled: isWanted },
   );
-  const { access } = (audited.data ?? e).reason!;
+  const { access, moreAccess } = (audited.data ?? e).reason!;
+  const isGranted = !e.error && decision !== Decision.DENIED;
   return (
     <Card
       title={decision === Decision.DENIED ? "Why not" : "Why"}
-      description={decision === Decision.DENIED && access.length > 0 && "These paths come nearest to giving access."}
+      description={
+        isGranted ? describePaths(access.length, moreAccess) : !e.error && access.length > 0 && "These paths come nearest to giving access."
+      }
       actions={
         can("audit") &&
         access.length > 0 && (
@@ -304,8 +349,15 @@ function Reason({ check, explained: e }: { check: Check; explained: ExplainRespo
     >
       <ErrorAlert error={audited.error} />
       {access.map((a, i) => (
-        <Picture key={i} access={a} target={check.object!} audit={audited.data && { since: audited.data.auditSince }} />
+        <Picture
+          key={i}
+          title={isGranted && access.length > 1 ? `Path ${i + 1}` : undefined}
+          access={a}
+          target={check.object!}
+          audit={audited.data && { since: audited.data.auditSince }}
+        />
       ))}
+      {moreAccess && <Alert tone="warn">There may be more paths than these. Removing these may not end the access.</Alert>}
       {!access.length && !e.error && (
         <p>
           No path of tuples leads from <Id of={check.subject!} /> to this permission on <Id of={check.object!} />.

@@ -1,16 +1,17 @@
 // Shows the smallest changes that would reverse an answer, and their side effects.
 
-import { Check as CheckIcon, TriangleAlert } from "lucide-react";
+import { TriangleAlert, Users } from "lucide-react";
 import { useState } from "react";
 import { api, exactly } from "../api/engine";
 import { useRead, useSession } from "../api/session";
 import type { Remedy } from "../gen/pemba/v1/permission_pb";
 import { ChangeCommands, ChangeDialog, ChangeLines } from "../tuples/Change";
+import { manySubjects } from "../tuples/Impact";
 import { ManagedNotice, useManaged } from "../tuples/managed";
 import { Button } from "../ui/Button";
 import { Badge, Card } from "../ui/layout";
 import { Loaded } from "../ui/states";
-import { visible } from "../ui/text";
+import { count, visible } from "../ui/text";
 import type { Check } from "./Ask";
 
 // The number of changes that are shown before the user asks for more.
@@ -31,7 +32,7 @@ export function Remedies({ check, token, isAllowed }: { check: Check; token: str
           <li key={i}>
             <div className="stack tight">
               <ChangeLines change={remedy} />
-              <Effects remedy={remedy} />
+              <Effects remedy={remedy} givesAccess={!isAllowed} />
               <ManagedNotice managed={managed} />
               {!can("write") && !managed.length && <ChangeCommands change={remedy} />}
             </div>
@@ -49,9 +50,8 @@ export function Remedies({ check, token, isAllowed }: { check: Check; token: str
     <Card
       title={isAllowed ? "To remove this access" : "To allow it"}
       description={
-        can("write")
-          ? "Each of these changes is enough."
-          : "Each of these changes is enough. Applying one needs a key with the scope write."
+        "Each of these changes is enough. Those that affect the fewest others come first." +
+        (can("write") ? "" : " Applying one needs a key with the scope write.")
       }
     >
       <Loaded query={query} label="Searching">
@@ -77,20 +77,33 @@ export function Remedies({ check, token, isAllowed }: { check: Check; token: str
   );
 }
 
-function Effects({ remedy: { impact, complete } }: { remedy: Remedy }) {
+// The number of subjects that a wildcard counts as.
+const everybody = 2 ** 31 - 1;
+
+function Effects({ remedy, givesAccess }: { remedy: Remedy; givesAccess: boolean }) {
+  const { impact, complete, otherSubjects } = remedy;
   const texts = impact.map((p) => p.text).filter(Boolean);
+  const others = otherSubjects === everybody ? "everybody" : (complete ? "" : "at least ") + count(otherSubjects, "other subject");
   return (
     <div className="effects">
-      {!complete && (
-        <Badge tone="warn" icon={TriangleAlert}>
-          Effects not fully known
-        </Badge>
-      )}
-      {complete && !impact.length && (
-        <Badge tone="good" icon={CheckIcon}>
-          No other effect
-        </Badge>
-      )}
+      <div className="row">
+        {otherSubjects > 0 && (
+          <Badge tone={otherSubjects >= manySubjects ? "bad" : "warn"} icon={Users}>
+            Affects {others}
+          </Badge>
+        )}
+        {givesAccess && (
+          <Badge tone="warn" icon={TriangleAlert}>
+            {remedy.delete.length ? "Lifts a ban" : "Gives access"}
+          </Badge>
+        )}
+        {!complete && (
+          <Badge tone="warn" icon={TriangleAlert}>
+            Effects not fully known
+          </Badge>
+        )}
+        {complete && !otherSubjects && <Badge>{impact.length ? "Affects nobody else" : "No other effect"}</Badge>}
+      </div>
       {texts.length > 0 && (
         <ul className="muted" aria-label="Other effects">
           {texts.map((text, i) => (

@@ -1,18 +1,19 @@
-// The Playground page edits a validation file, with its schema, tuples, assertions and invariants side by side.
+// The Playground page edits a validation file, with its schema, tuples, assertions and invariants.
 
-import { CircleCheck, Download, FileCode, ListChecks, Undo2 } from "lucide-react";
+import { CircleCheck, Download, FileCode, Link as LinkIcon, ListChecks, Undo2 } from "lucide-react";
 import { useEffect, useMemo, useRef, useState } from "react";
+import { flushSync } from "react-dom";
 import { Link, useNavigate } from "react-router";
 import { useSession } from "../api/session";
 import { Diagram } from "../schema/Diagram";
 import { Editor, type EditorHandle, type Mark } from "../schema/Editor";
 import { schemaLanguage, tupleLanguage } from "../schema/languages";
-import { Pane, Panes } from "../schema/Panes";
+import { Panes } from "../schema/Panes";
 import { FormatButton, Problem, useValidation } from "../schema/validation";
-import { Button, download } from "../ui/Button";
+import { Button, CopyButton, download } from "../ui/Button";
 import { Select } from "../ui/fields";
 import { Badge, Page, Tabs, type Tone } from "../ui/layout";
-import { Empty, ErrorAlert, Loading } from "../ui/states";
+import { Alert, Empty, ErrorAlert, Loading } from "../ui/states";
 import { count, Lines, visible } from "../ui/text";
 import {
   addCounterexample,
@@ -20,6 +21,7 @@ import {
   edit,
   files,
   isChanged,
+  isLinked,
   join,
   kept,
   load,
@@ -29,6 +31,7 @@ import {
   type Counterexample,
   type Outcome,
 } from "./file";
+import { useLink } from "./link";
 
 const parts = [
   { key: "schema", label: "Schema", language: schemaLanguage, placeholder: "definition user {}" },
@@ -79,20 +82,33 @@ export function Play() {
     [findings, validation.marks],
   );
   const editors = [useRef<EditorHandle>(null), useRef<EditorHandle>(null), useRef<EditorHandle>(null)];
-  const [tab, setTab] = useState<string>();
-  const [schema, tuples, assertions] = parts.map(({ key, ...part }, i) => (
-    <Pane key={key} title={part.label} actions={i === 0 && <FormatButton onPress={validation.format} />}>
-      <Editor
-        key={shown()} // another file gets a new editor, with its own undo history
-        ref={editors[i]}
-        {...part}
-        value={file[key]}
-        onChange={(text) => edit({ [key]: text })}
-        marks={marks[i]}
-        onFormat={i === 0 ? validation.format : undefined}
-      />
-    </Pane>
-  ));
+  const { tabs, setTabs, isBroken, url } = useLink();
+  const editorTabs = parts.map(({ key, ...part }, i) => ({
+    id: key,
+    label: part.label,
+    content: (
+      <>
+        {i === 0 && (
+          <div className="pane-action">
+            <FormatButton onPress={validation.format} />
+          </div>
+        )}
+        <Editor
+          key={shown()} // another file gets a new editor, with its own undo history
+          ref={editors[i]}
+          {...part}
+          value={file[key]}
+          onChange={(text) => edit({ [key]: text })}
+          marks={marks[i]}
+          onFormat={i === 0 ? validation.format : undefined}
+        />
+      </>
+    ),
+  }));
+  function goTo(finding: Finding) {
+    flushSync(() => setTabs({ ...tabs, editor: parts[finding.part].key }));
+    editors[finding.part].current!.goTo(finding);
+  }
   const [tone, summary] = summaryOf(outcome, findings);
   return (
     <Page
@@ -109,55 +125,57 @@ export function Play() {
       actions={
         <>
           {isChanged() && (
-            <Button icon={Undo2} onPress={() => edit(files[shown()])}>
+            <Button icon={Undo2} onPress={() => edit(files()[shown()])}>
               Undo all changes
             </Button>
           )}
           <Select
             label="File"
             hideLabel
-            options={files.map((f, i) => ({ value: String(i), label: visible(f.name) }))}
+            options={files().map((f, i) => ({ value: String(i), label: visible(f.name) + (isLinked(i) ? " (from a link)" : "") }))}
             value={String(shown())}
             onChange={(i) => open(Number(i))}
           />
+          <CopyButton icon={LinkIcon} text={url}>
+            Copy link
+          </CopyButton>
           <Button icon={Download} onPress={() => download(file.name.replace(/.*[\\/]/, ""), join(file).text, "application/yaml")}>
             Download
           </Button>
         </>
       }
     >
+      {isBroken && <Alert tone="bad">The link is incomplete or damaged, so its file was not opened. Ask for the link again.</Alert>}
       <div className="panes">
         <Panes name="play">
-          <Panes name="play-left" vertical>
-            {schema}
-            {tuples}
-          </Panes>
-          <Panes name="play-right" vertical>
-            {assertions}
-            <section className="pane">
-              <Tabs
-                label="About the file"
-                value={tab}
-                onChange={setTab}
-                tabs={[
-                  {
-                    id: "results",
-                    label: "Results",
-                    content: (
-                      <div className="pane-body stack" tabIndex={0}>
-                        {outcome ? (
-                          <Results outcome={outcome} findings={findings} goTo={(f) => editors[f.part].current!.goTo(f)} />
-                        ) : (
-                          <Loading />
-                        )}
-                      </div>
-                    ),
-                  },
-                  { id: "diagram", label: "Diagram", content: <Diagram types={validation.types} /> },
-                ]}
-              />
-            </section>
-          </Panes>
+          <section className="pane">
+            <Tabs
+              keepsAll
+              label="Parts of the file"
+              value={tabs.editor}
+              onChange={(editor) => setTabs({ ...tabs, editor })}
+              tabs={editorTabs}
+            />
+          </section>
+          <section className="pane">
+            <Tabs
+              label="About the file"
+              value={tabs.view}
+              onChange={(view) => setTabs({ ...tabs, view })}
+              tabs={[
+                {
+                  id: "results",
+                  label: "Results",
+                  content: (
+                    <div className="pane-body stack" tabIndex={0}>
+                      {outcome ? <Results outcome={outcome} findings={findings} goTo={goTo} /> : <Loading />}
+                    </div>
+                  ),
+                },
+                { id: "diagram", label: "Diagram", content: <Diagram types={validation.types} /> },
+              ]}
+            />
+          </section>
         </Panes>
       </div>
     </Page>

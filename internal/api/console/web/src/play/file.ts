@@ -34,7 +34,7 @@ export interface Result {
 export type Outcome = { file: File; result?: Result; error?: unknown };
 
 /** The example files that the playground offers. The array is empty if the node has no playground. */
-export let files: File[] = [];
+let examples: File[] = [];
 
 async function json(response: Response) {
   const body = await response.json().catch(() => undefined);
@@ -43,15 +43,22 @@ async function json(response: Response) {
   return body;
 }
 
-export const loadFiles = async () => (files = await json(await send("files.json")));
+export const loadFiles = async () => (examples = await json(await send("files.json")));
 
-/** The index of the file that is shown, and the user's edits. The edits are keyed by the original text of each file. */
-export const kept = new Stored<{ shown: number; changed: Record<string, File> }>("playground");
+/**
+ * The index of the file that is shown, the files that came from links, and the user's edits. The edits of an example are keyed
+ * by its original text.
+ */
+export const kept = new Stored<{ shown: number; linked?: File[]; changed: Record<string, File> }>("playground");
 
-export const shown = () => Math.min(kept.get()?.shown ?? 0, files.length - 1);
-const idOf = (index: number) => join(files[index]).text;
+/** Returns the examples and then the files from links, all without the user's edits. */
+export const files = () => [...examples, ...(kept.get()?.linked ?? [])];
+export const isLinked = (index: number) => index >= examples.length;
+export const shown = () => Math.min(kept.get()?.shown ?? 0, files().length - 1);
+const idOf = (index: number) => (isLinked(index) ? `link ${index - examples.length}` : join(examples[index]).text);
+const edited = (index: number) => kept.get()?.changed[idOf(index)] ?? files()[index];
 export const isChanged = () => Boolean(kept.get()?.changed[idOf(shown())]);
-export const current = () => kept.get()?.changed[idOf(shown())] ?? files[shown()];
+export const current = () => edited(shown());
 
 /** Returns the complete text of a file, and the line numbers at which its schema, its tuples and the rest begin. */
 export function join({ head, schema, tuples, rest }: File) {
@@ -71,12 +78,19 @@ export function open(index: number) {
   load();
 }
 
+/** Shows a file from a link. Unless the tab has the same text already, the file is added, so that no edit is lost. */
+export function openLinked(file: File) {
+  const same = files().findIndex((_, i) => edited(i).name === file.name && join(edited(i)).text === join(file).text);
+  if (same < 0) kept.set({ shown: 0, changed: {}, ...kept.get(), linked: [...(kept.get()?.linked ?? []), file] });
+  open(same < 0 ? files().length - 1 : same);
+}
+
 /** Changes parts of the current file. */
 export function edit(parts: Partial<File>) {
   const { [idOf(shown())]: _, ...changed } = kept.get()?.changed ?? {};
   const file = { ...current(), ...parts };
-  if (JSON.stringify(file) !== JSON.stringify(files[shown()])) changed[idOf(shown())] = file;
-  kept.set({ shown: shown(), changed });
+  if (JSON.stringify(file) !== JSON.stringify(files()[shown()])) changed[idOf(shown())] = file;
+  kept.set({ ...kept.get(), shown: shown(), changed });
   load();
 }
 

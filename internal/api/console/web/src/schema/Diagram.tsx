@@ -15,29 +15,32 @@ const maxTypes = 30;
 // With more types than this, only the selected type shows its relations.
 const maxDetailed = 7;
 const maxRows = 10;
-// The width of a letter, the height of a row and the height of a box's heading, in pixels.
-const [letter, row, head] = [7.3, 19, 30];
+// The number of steps by which the user can zoom in.
+const maxZoom = 6;
+// The width of a letter, the height of a row, the height of a box's heading and the margin of the diagram, in pixels.
+const [letter, row, head, margin] = [7.3, 19, 30, 12];
 
 const targetsOf = (type: ObjectType) => type.relations.flatMap((r) => r.subjectKinds.map((k) => k.type));
 
 export function Diagram({ types }: { types: ObjectType[] }) {
   const [chosen, choose] = useState("*");
-  const [zoom, setZoom] = useState(1);
+  const [zoom, setZoom] = useState(0);
   const focus = types.find((t) => t.name === chosen) ?? (types.length > maxTypes ? types.at(-1) : undefined);
   const near = focus
     ? [focus, ...types.filter((t) => t !== focus && (targetsOf(focus).includes(t.name) || targetsOf(t).includes(focus.name)))]
     : types;
-  const { nodes, edges, width, height } = useMemo(
+  const { nodes, edges, left, top, width, height } = useMemo(
     () => arrange(near.slice(0, maxTypes), (t) => (focus ? t === focus : types.length <= maxDetailed), focus),
     [types, focus],
   );
-  // Fit the diagram into its pane, but do not shrink it so far that it becomes illegible.
-  const fitted = `clamp(${0.65 * width}px, min(100cqw, ${(100 * width) / height}cqh), ${1.1 * width}px)`;
+  // The whole diagram fits into its pane until the user zooms in.
+  const fitted = `min(100cqw, ${(100 * width) / height}cqh, ${1.1 * width}px)`;
+  useLayoutEffect(() => setZoom(0), [focus?.name, types.length]);
   const canvas = useRef<HTMLDivElement>(null);
   useLayoutEffect(() => {
-    const { x, y } = focus ? nodes[0] : { x: width / 2, y: 0 };
+    const { x, y } = focus ? nodes[0] : { x: left + width / 2, y: top };
     const e = canvas.current;
-    e?.scrollTo((x / width) * e.scrollWidth - e.clientWidth / 2, (y / height) * e.scrollHeight - e.clientHeight / 2);
+    e?.scrollTo(((x - left) / width) * e.scrollWidth - e.clientWidth / 2, ((y - top) / height) * e.scrollHeight - e.clientHeight / 2);
   }, [width, zoom, focus?.name]);
   let legend = focus || types.length <= maxDetailed ? "○\u00a0relation  ●\u00a0permission" : "Choose a type to see its relations.";
   if (near.length > maxTypes) legend = `${maxTypes} of ${near.length} related types`;
@@ -48,8 +51,8 @@ export function Diagram({ types }: { types: ObjectType[] }) {
       <div className="row">
         <Select label="Type to show with its neighbours" hideLabel options={options} value={focus?.name ?? "*"} onChange={choose} />
         <p className="muted">{legend}</p>
-        <Button variant="quiet" icon={ZoomOut} aria-label="Zoom out" isDisabled={zoom <= 0.2} onPress={() => setZoom(zoom / 1.4)} />
-        <Button variant="quiet" icon={ZoomIn} aria-label="Zoom in" isDisabled={zoom >= 2} onPress={() => setZoom(zoom * 1.4)} />
+        <Button variant="quiet" icon={ZoomOut} aria-label="Zoom out" isDisabled={zoom === 0} onPress={() => setZoom(zoom - 1)} />
+        <Button variant="quiet" icon={ZoomIn} aria-label="Zoom in" isDisabled={zoom === maxZoom} onPress={() => setZoom(zoom + 1)} />
       </div>
       <div
         ref={canvas}
@@ -58,7 +61,7 @@ export function Diagram({ types }: { types: ObjectType[] }) {
         role="img"
         aria-label={`Diagram of the schema. ${edges.map((e) => `${e.from} has ${e.lines.join(", ")}: ${e.to}.`).join(" ")}`}
       >
-        <svg viewBox={`0 0 ${width} ${height}`} style={{ width: `calc(${zoom} * ${fitted})` }}>
+        <svg viewBox={`${left} ${top} ${width} ${height}`} style={{ width: `calc(${1.4 ** zoom} * ${fitted})` }}>
           <marker id="head" viewBox="0 0 8 8" refX="7" refY="4" markerWidth="7" markerHeight="7" orient="auto">
             <path d="M0 0 8 4 0 8z" />
           </marker>
@@ -113,7 +116,7 @@ function linesOf(from: ObjectType, to: ObjectType) {
 /** Computes the layout of the diagram. If focus is given, only the arrows of that type are included. */
 function arrange(types: ObjectType[], isDetailed: (type: ObjectType) => boolean, focus?: ObjectType) {
   type Box = Point & { width: number; height: number };
-  const graph = new graphlib.Graph().setGraph({ nodesep: 24, edgesep: 14, ranksep: 36, marginx: 12, marginy: 12 });
+  const graph = new graphlib.Graph().setGraph({ nodesep: 24, edgesep: 14, ranksep: 36 });
   const boxes = types.map((type, i) => {
     const rows = isDetailed(type) ? Math.min(type.relations.length, maxRows) : 0;
     const width = Math.max(widthOf([type.name, ...type.relations.slice(0, rows).map((r) => r.name)]) + (rows ? 38 : 24), 72);
@@ -143,8 +146,13 @@ function arrange(types: ObjectType[], isDetailed: (type: ObjectType) => boolean,
       return { from: type.name, to: type.name, lines: loop, isLabelled: isDetailed(type), points, x: x + room / 2 + 11, y };
     });
   const edges = [...links.map((link) => ({ ...link, ...(graph.edge(link.ends) as Point & { points: Point[] }) })), ...loops];
-  const { width, height } = graph.graph() as Box;
-  return { nodes, edges, height, width: Math.max(width, ...nodes.map((n) => n.x + n.width / 2 + n.room + 4)) };
+  // The size that dagre reports leaves out loops and the bends of arrows.
+  const labels = edges.filter((e) => e.isLabelled).map((e) => ({ x: e.x, y: e.y, width: widthOf(e.lines), height: e.lines.length * 14 }));
+  const corners = [...nodes, ...labels].flatMap((b) => [-0.5, 0.5].map((side) => ({ x: b.x + side * b.width, y: b.y + side * b.height })));
+  const points = [...corners, ...edges.flatMap((e) => e.points)];
+  const [xs, ys] = [points.map((p) => p.x), points.map((p) => p.y)];
+  const [left, top] = [Math.min(...xs) - margin, Math.min(...ys) - margin];
+  return { nodes, edges, left, top, width: Math.max(...xs) + margin - left, height: Math.max(...ys) + margin - top };
 }
 
 type Point = { x: number; y: number };

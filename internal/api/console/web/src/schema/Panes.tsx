@@ -11,21 +11,16 @@ const subscribe = (listener: () => void) => (
 );
 
 /** Shows the children as resizable panes. The browser remembers their sizes under the given name. */
-export function Panes({ name, vertical, children }: { name: string; vertical?: boolean; children: ReactNode[] }) {
+export function Panes({ name, children }: { name: string; children: ReactNode[] }) {
   const isNarrow = useSyncExternalStore(subscribe, () => narrow.matches);
   const layout = new Stored<Layout>(`panes-${name}`, "localStorage");
   if (isNarrow) return children.map((child, i) => <Fragment key={i}>{child}</Fragment>);
   return (
-    <Group
-      orientation={vertical ? "vertical" : "horizontal"}
-      defaultLayout={layout.get()}
-      onLayoutChanged={(sizes) => layout.set(sizes)}
-      disableCursor
-    >
+    <Group defaultLayout={layout.get()} onLayoutChanged={(sizes) => layout.set(sizes)} disableCursor>
       {children.map((child, i) => (
         <Fragment key={i}>
-          {i > 0 && <Separator className="separator" aria-label={vertical ? "Height of the panes" : "Width of the panes"} />}
-          <Panel id={`${name}-${i}`} minSize={vertical ? 110 : 240}>
+          {i > 0 && <Separator className="separator" aria-label="Width of the panes" />}
+          <Panel id={`${name}-${i}`} minSize={240}>
             {child}
           </Panel>
         </Fragment>

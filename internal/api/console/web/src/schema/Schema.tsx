@@ -241,8 +241,8 @@ function Differences({ diff: { orphans, changes } }: { diff: DiffSchemaResponse 
             <p>{visible(c.text)}</p>
             {c.before && c.after && (
               <div className="diff">
-                <del className="bad">− {visible(c.before)}</del>
-                <ins className="good">+ {visible(c.after)}</ins>
+                <del className="neutral">− {visible(c.before)}</del>
+                <ins className={kinds[c.kind][0]}>+ {visible(c.after)}</ins>
               </div>
             )}
             {c.effects.length > 0 && <p className="muted">Also changes: {visible(c.effects.join(", "))}</p>}

@@ -7,16 +7,17 @@ import { Link } from "react-router";
 import { api, exactly, latest } from "../api/engine";
 import { usePages, useRead, useSession } from "../api/session";
 import { collect, failureOf } from "../api/transport";
-import { Decision, type ListedObject, type ListedSubject } from "../gen/pemba/v1/permission_pb";
+import { Decision, type ListedObject, type ListedSubject, type Reason_Access } from "../gen/pemba/v1/permission_pb";
 import { Button, download } from "../ui/Button";
 import { useDebounced } from "../ui/hooks";
-import { Card, Table } from "../ui/layout";
+import { Badge, Card, Table } from "../ui/layout";
 import { Pager } from "../ui/Pager";
 import { Empty, ErrorAlert, Loaded } from "../ui/states";
 import { count, Name, number, sentence, visible } from "../ui/text";
 import { IdField } from "./fields";
 import { nameOf, parseParts, type Named } from "./names";
 import { DecisionBadge, Id } from "./parts";
+import { grantOf } from "./Picture";
 
 /** Describes a list, which is either for an object or for a subject. kind is the type of the rows, or type#relation for usersets. */
 export type Listing = { permission: string; kind: string } & (
@@ -153,7 +154,7 @@ function RowDecision({ row }: { row: Row }) {
   );
 }
 
-/** Shows the groups and objects through which a subject has access to an object. */
+/** Shows all paths, with the groups and objects through which a subject has access to an object. */
 function Through({ token, ...check }: { subject: Named; permission: string; object: Named; token: string }) {
   const { data, error } = useRead(["through", nameOf(check.subject), check.permission, nameOf(check.object), token], (tenant, options) => {
     const [subject, object] = [parseParts(nameOf(check.subject)), { type: check.object.type, id: check.object.id }];
@@ -164,31 +165,57 @@ function Through({ token, ...check }: { subject: Named; permission: string; obje
   });
   if (error) return <span className="muted">Unknown: {visible(failureOf(error).message)}</span>;
   if (!data) return <span aria-busy />;
-  return data.reason?.access[0]?.grantedBy.map(({ tuples }, i) => {
-    const steps = tuples.map((t) => t.tuple!);
-    const between = [...steps.filter((t) => t.subject!.id === "*").map((t) => t.subject!), ...steps.slice(0, -1).map((t) => t.object!)];
-    return (
-      <div key={i} className="through">
-        {!between.length && (
-          <span className="muted">
-            directly
-            {steps[0] && (
-              <>
-                , as <Name>{steps[0].relation}</Name>
-              </>
-            )}
-          </span>
-        )}
-        {between.slice(0, 3).map((o, i) => (
+  const { access = [], moreAccess } = data.reason ?? {};
+  const ways = access.map((way, i) => <Way key={i} way={way} />);
+  return (
+    <div className="ways">
+      {ways.slice(0, shownWays)}
+      {ways.length > shownWays && (
+        <details>
+          <summary>{count(ways.length - shownWays, "more path")}</summary>
+          {ways.slice(shownWays)}
+        </details>
+      )}
+      {moreAccess && <Badge tone="warn">There may be more paths</Badge>}
+    </div>
+  );
+}
+
+// The number of paths that a row shows before the user asks for more.
+const shownWays = 3;
+
+/** Shows one way of access on one line. It has several paths if an intersection needs them together. */
+function Way({ way }: { way: Reason_Access }) {
+  return (
+    <div className="through">
+      {way.grantedBy.map(({ tuples }, i) => {
+        const steps = tuples.map((t) => t.tuple!);
+        const between = [...steps.filter((t) => t.subject!.id === "*").map((t) => t.subject!), ...steps.slice(0, -1).map((t) => t.object!)];
+        return (
           <Fragment key={i}>
-            {i > 0 && <ChevronRight />}
-            <Id of={o} max={24} />
+            {i > 0 && <b>and</b>}
+            {between.slice(0, 3).map((o, i) => (
+              <Fragment key={i}>
+                {i > 0 && <ChevronRight />}
+                <Id of={o} max={24} />
+              </Fragment>
+            ))}
+            <span className="muted">
+              {!between.length && "directly"}
+              {between.length > 3 && `and ${between.length - 3} more`}
+              {steps.length > 0 && (
+                <>
+                  {" "}
+                  (<Name>{steps[grantOf(tuples)].relation}</Name>)
+                </>
+              )}
+            </span>
           </Fragment>
-        ))}
-        {between.length > 3 && <span className="muted">and {between.length - 3} more</span>}
-      </div>
-    );
-  });
+        );
+      })}
+      {way.conditional && <Badge tone="warn">conditional</Badge>}
+    </div>
+  );
 }
 
 /** Describes the counts of a list. */

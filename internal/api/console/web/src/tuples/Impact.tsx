@@ -1,23 +1,73 @@
 import { Link } from "react-router";
 import { useSession } from "../api/session";
-import type { AccessChange, PermissionImpact } from "../gen/pemba/v1/permission_pb";
+import type { AccessChange, PermissionImpact, Reason_Unknown } from "../gen/pemba/v1/permission_pb";
+import type { KeptAccess } from "../gen/pemba/v1/tuple_service_pb";
 import { Badge, type Tone } from "../ui/layout";
 import { Alert } from "../ui/states";
-import { Name, number, visible } from "../ui/text";
+import { count, Name, number, visible } from "../ui/text";
 import { nameOf } from "./names";
 import { decisions, Id } from "./parts";
 
-/** Shows who gains and loses access. It shows totals, or says that nothing changes, only if the comparison is complete. */
-export function Impact({ permissions, complete }: { permissions: PermissionImpact[]; complete: boolean }) {
+/** An effect on this many subjects gets an alert of its own. */
+export const manySubjects = 10;
+
+interface Props {
+  permissions: PermissionImpact[];
+  complete: boolean;
+  kept?: KeptAccess[];
+  liftedBans?: number[];
+  unknown?: Reason_Unknown[];
+}
+
+/**
+ * Shows who gains and loses access. It shows totals, or says that nothing changes, only if the comparison is complete.
+ * Nothing here is green: a gain is a risk, and a change without effect has rarely done what was meant.
+ */
+export function Impact({ permissions, complete, kept = [], liftedBans = [], unknown = [] }: Props) {
+  const { href } = useSession();
   const changed = permissions.filter((p) => !p.complete || p.gainedCount || p.lostCount || p.uncertainCount);
+  const [widest] = changed.toSorted((a, b) => b.subjects - a.subjects);
   return (
     <div className="impact">
+      {unknown.map(({ object, similarId }) => (
+        <Alert key={nameOf(object!)} tone="warn">
+          <Name>{nameOf(object!)}</Name> appears in no tuple yet
+          {similarId && (
+            <>
+              , but <Name>{nameOf({ ...object!, id: similarId })}</Name> does
+            </>
+          )}
+          . Check its spelling.
+        </Alert>
+      ))}
       {!complete && (
         <Alert tone="warn">
           <b>Inconclusive.</b> The comparison was cut short, so any number of subjects may gain or lose access.
         </Alert>
       )}
-      {complete && !changed.length && <Alert tone="good">Nobody gains or loses access now.</Alert>}
+      {widest?.subjects >= manySubjects && (
+        <Alert tone="bad">
+          <b>This affects many subjects:</b> {visible(widest.text)}.
+        </Alert>
+      )}
+      {liftedBans.length > 0 && (
+        <Alert tone="warn">
+          <b>This lifts {liftedBans.length === 1 ? "a ban" : count(liftedBans.length, "ban")}.</b> Access that is granted now or later will
+          no longer be blocked.
+        </Alert>
+      )}
+      {kept.length > 0 && (
+        <Alert tone="warn">
+          <b>This does not end the access.</b>
+          {kept.map(({ subject, permission, object, text }) => (
+            <p key={text}>
+              {visible(text)}.{" "}
+              <Link to={href("ask", { subject: nameOf(subject!), permission, object: nameOf(object!) })}>Show all paths</Link>
+            </p>
+          ))}
+        </Alert>
+      )}
+      {complete && !changed.length && !kept.length && <Alert>Nobody gains or loses access now.</Alert>}
       {changed.map((p) => (
         <Permission key={`${p.type}#${p.permission}`} impact={p} isOpen={changed.length === 1} />
       ))}
@@ -27,8 +77,8 @@ export function Impact({ permissions, complete }: { permissions: PermissionImpac
 
 function Permission({ impact: p, isOpen }: { impact: PermissionImpact; isOpen: boolean }) {
   const all: [Tone, string, bigint, AccessChange[]][] = [
-    ["bad", "lost", p.lostCount, p.lost],
-    ["good", "gained", p.gainedCount, p.gained],
+    ["info", "lost", p.lostCount, p.lost],
+    ["warn", "gained", p.gainedCount, p.gained],
     ["warn", "uncertain", p.uncertainCount, p.uncertain],
   ];
   const parts = all.filter(([, , , examples]) => examples.length);

@@ -5,19 +5,26 @@ import type { Timestamp } from "@bufbuild/protobuf/wkt";
 import { Ban } from "lucide-react";
 import { Fragment, useState } from "react";
 import { ExplainStep_Outcome as Outcome, type Reason_Access, type Reason_PathTuple } from "../gen/pemba/v1/permission_pb";
+import { Badge } from "../ui/layout";
 import { Alert } from "../ui/states";
 import { utc, visible } from "../ui/text";
 import { keyOf, parseParts, type Named } from "./names";
 import { Id, TupleKey } from "./parts";
 
 type Step = Reason_PathTuple;
+type Props = { title?: string; access: Reason_Access; target: Named; audit?: { since?: Timestamp } };
 
 /** Shows one path through which a subject has access, or would have it. If audit is set, it also says who wrote the tuples. */
-export function Picture({ access, target, audit }: { access: Reason_Access; target: Named; audit?: { since?: Timestamp } }) {
+export function Picture({ title, access, target, audit }: Props) {
   const steps = [...access.grantedBy, ...access.cancelledBy].flatMap((p) => p.tuples);
   const noted = [...new Map(steps.map((s) => [keyOf(s.tuple!), s]))].filter(([, step]) => notesOf(step, audit));
   return (
     <figure className="picture">
+      {title && (
+        <p className="picture-label">
+          {title} {access.conditional && <Badge tone="warn">conditional</Badge>}
+        </p>
+      )}
       {access.grantedBy.map((path, i) => (
         <Fragment key={i}>
           {i > 0 && <p className="picture-label">and</p>}
@@ -33,7 +40,7 @@ export function Picture({ access, target, audit }: { access: Reason_Access; targ
       {access.cancelledBy.map((path, i) => (
         <div key={i} className="blocked">
           <p className="picture-label">
-            <Ban /> Blocked by
+            <Ban /> {access.conditional ? "May be blocked by" : "Blocked by"}
           </p>
           {path.tuples.length ? <Path steps={path.tuples} /> : <p>An exclusion of the schema</p>}
         </div>
@@ -60,7 +67,7 @@ export function Picture({ access, target, audit }: { access: Reason_Access; targ
 const shapeOf = ({ tuple }: Step) => [tuple!.object!.type, tuple!.relation, tuple!.subject!.type, tuple!.subject!.relation].join(" ");
 
 /** Returns the index of the tuple that grants access. Earlier tuples are group memberships, and later ones only pass the access on. */
-function grantOf(steps: Step[]) {
+export function grantOf(steps: Step[]) {
   let grant = 0;
   for (let i = 1; i < steps.length && steps[i].tuple!.subject!.relation; i++) if (shapeOf(steps[i]) !== shapeOf(steps[i - 1])) grant = i;
   return grant;

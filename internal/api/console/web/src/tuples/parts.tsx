@@ -79,7 +79,7 @@ export const TupleKey = ({ tuple }: { tuple: Tuple }) => (
 export function TupleLine({ tuple, change }: { tuple: Tuple; change?: "add" | "delete" }) {
   return (
     <div className="tuple">
-      {change && <Badge tone={change === "add" ? "good" : "bad"}>{change}</Badge>}
+      {change && <Badge tone={change === "add" ? "info" : "neutral"}>{change}</Badge>}
       <span>
         <TupleKey tuple={tuple} /> <Conditions tuple={tuple} />
       </span>

@@ -143,8 +143,14 @@ export interface Tab {
   content: ReactNode;
 }
 
-/** Tabs. Only the content of the selected one is rendered; an unknown value selects the first. */
-export function Tabs(props: { label: string; tabs: (Tab | false)[]; value: string | undefined; onChange: (id: string) => void }) {
+/** Tabs. Only the content of the selected one is rendered, unless keepsAll is set. An unknown value selects the first. */
+export function Tabs(props: {
+  label: string;
+  tabs: (Tab | false)[];
+  value: string | undefined;
+  onChange: (id: string) => void;
+  keepsAll?: boolean;
+}) {
   const tabs = props.tabs.filter((t) => t !== false);
   const selected = tabs.find((t) => t.id === props.value) ?? tabs[0];
   return (
@@ -156,9 +162,11 @@ export function Tabs(props: { label: string; tabs: (Tab | false)[]; value: strin
           </Aria.Tab>
         ))}
       </Aria.TabList>
-      <Aria.TabPanel key={selected.id} id={selected.id} className="tab-panel">
-        {selected.content}
-      </Aria.TabPanel>
+      {(props.keepsAll ? tabs : [selected]).map((t) => (
+        <Aria.TabPanel key={t.id} id={t.id} className="tab-panel" shouldForceMount={props.keepsAll}>
+          {t.content}
+        </Aria.TabPanel>
+      ))}
     </Aria.Tabs>
   );
 }
