@@ -89,7 +89,7 @@ func serveAdmin(t testing.TB, engine *authz.Service, mounted []Mounted, recorded
 
 func dialOwn(t *testing.T, addr string) *adminSite {
 	t.Helper()
-	s := &adminSite{site: &site{}}
+	s := &adminSite{site: &site{known: map[string]string{}}}
 	s.dial(t, addr)
 	s.admin, s.access, s.setup = pb.NewAdminServiceClient(s.conn), pb.NewAccessServiceClient(s.conn), pb.NewSetupServiceClient(s.conn)
 	s.service = metadata.AppendToOutgoingContext(deadline(t), "authorization", "Bearer "+serviceKey)
