@@ -30,8 +30,8 @@ func TestRaiseRisks_NobodyGainsOnRandomWorlds(t *testing.T) {
 		own := slices.DeleteFunc(slices.Clone(stored), func(tp tuple.Tuple) bool { return tp.Subject != subject })
 		risks := make([]impact.Risk, len(own))
 		q := &impact.Question{Old: w.Graph, New: w.Graph, Now: random.Begin}
-		if seed%10 == 0 {
-			q.Reads = 1 + w.Rand.IntN(100)
+		if seed%5 == 0 {
+			q.Reads = 1 + w.Rand.IntN(20)
 		}
 		for isStable := false; !isStable; {
 			var err error
@@ -66,6 +66,7 @@ func TestRaiseRisks_NobodyGainsOnRandomWorlds(t *testing.T) {
 			}
 		}
 	})
+	t.Logf("tuples by risk: %v", counts)
 	for risk := impact.RiskNone; risk <= impact.RiskBan; risk++ {
 		if want := oracletest.MinCases(5); counts[risk] < want {
 			t.Errorf("%d tuples had the risk %d, want at least %d", counts[risk], risk, want)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -117,7 +118,8 @@ definition doc {
 	add(10, func(i int) string { return fmt.Sprintf("group:all#member@group:d%d#membership", i) })
 	add(400, func(i int) string { return fmt.Sprintf("group:d%d#member@group:t%d#membership", i%10, i) })
 	add(10_000, func(i int) string { return fmt.Sprintf("group:t%d#member@user:%d", i%400, i) })
-	add(2_500, func(i int) string { return fmt.Sprintf("group:t%d#member@user:%d", (4*i+13)%400, 4*i) })
+	random := rand.New(rand.NewPCG(1, 0))
+	add(2_500, func(i int) string { return fmt.Sprintf("group:t%d#member@user:%d", (4*i+1+random.IntN(399))%400, 4*i) })
 	add(29_000, func(i int) string { return fmt.Sprintf("doc:%d#folder@folder:handbook", i) })
 	add(29_000, func(i int) string { return fmt.Sprintf("doc:%d#owner@user:%d", i, i%10_000) })
 	add(29_000, func(i int) string { return fmt.Sprintf("doc:%d#viewer@user:%d", i, 7*i%10_000) })
