@@ -152,7 +152,7 @@ func (n *conformanceNode) methods() (all []guard.Method) {
 func (n *conformanceNode) call(m guard.Method, key, tenant string) (text string, failed bool) {
 	n.t.Helper()
 	if !m.IsRoute {
-		ctx := metadata.AppendToOutgoingContext(n.as(n.keys.of[key]), "pemba-reason", "ticket%2042")
+		ctx := metadata.AppendToOutgoingContext(n.as(n.keys.of[key]), "pemba-reason", "ticket%2042", "x-request-id", "order-4711")
 		if m.Tenant == guard.CallerTenant {
 			ctx = metadata.AppendToOutgoingContext(ctx, guard.TenantHeader, tenant)
 		}
@@ -180,6 +180,7 @@ func (n *conformanceNode) callRoute(m guard.Method, key, tenant string) *http.Re
 	}
 	r.Header.Set("Content-Type", "application/json")
 	r.Header.Set("Pemba-Reason", "ticket%2042")
+	r.Header.Set("X-Request-Id", "order-4711")
 	if m.Tenant == guard.CallerTenant {
 		r.Header.Set(guard.TenantHeader, tenant)
 	}
@@ -406,8 +407,8 @@ func TestConformance_ChangesNameTheirCaller(t *testing.T) {
 			continue
 		}
 		changed[routeOrName(m)] = true
-		if r.GetCaller() != "admin" || r.GetAddress() != "127.0.0.1" || r.GetReason() != "ticket 42" {
-			t.Errorf("%s does not name its caller and reason: %v", m.Name, r)
+		if r.GetCaller() != "admin" || r.GetAddress() != "127.0.0.1" || r.GetReason() != "ticket 42" || r.GetCorrelationId() != "order-4711" {
+			t.Errorf("%s does not name its caller, reason and correlation ID: %v", m.Name, r)
 		}
 		if m.Kind == guard.KindCheck || m.Scopes&(authz.ScopeWrite|authz.ScopeSchema|authz.ScopeTenant|authz.ScopeCluster) == 0 {
 			t.Errorf("%s has changed something, which its rule does not allow: %v", m.Name, r)

@@ -352,6 +352,7 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 		ForeignTokensLatest: c.ForeignTokens == "latest",
 		DecisionLog:         s.decisions,
 		Origin:              originOf,
+		CorrelationID:       guard.CorrelationID,
 		Retries:             retries,
 	})
 

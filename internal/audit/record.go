@@ -68,6 +68,8 @@ type Record struct {
 	// Address is the client's network address.
 	Address   string `json:"address,omitempty"`
 	RequestID string `json:"request_id,omitempty"`
+	// CorrelationID is the X-Request-Id of the request. A record that counts repeated calls has none.
+	CorrelationID string `json:"correlation_id,omitempty"`
 	// Reason is the caller's own explanation of a change. For a refused call, it is the reason of the error.
 	Reason string `json:"reason,omitempty"`
 
@@ -203,7 +205,8 @@ func appendChange(dst []byte, e *store.Effect) []byte {
 	dst = time.Unix(0, e.Time).UTC().AppendFormat(append(dst, `","time":"`...), time.RFC3339Nano)
 	dst = strconv.AppendUint(append(dst, `","revision":`...), e.Revision, 10)
 	for _, f := range [...]struct{ name, value string }{
-		{`,"tenant":`, c.Tenant}, {`,"caller":`, c.Actor}, {`,"address":`, c.Address}, {`,"request_id":`, c.RequestID}, {`,"reason":`, c.Reason},
+		{`,"tenant":`, c.Tenant}, {`,"caller":`, c.Actor}, {`,"address":`, c.Address}, {`,"request_id":`, c.RequestID},
+		{`,"correlation_id":`, c.CorrelationID}, {`,"reason":`, c.Reason},
 	} {
 		if f.value != "" {
 			dst = appendText(append(dst, f.name...), f.value)

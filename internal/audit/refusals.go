@@ -42,6 +42,8 @@ type Refusal struct {
 	Reason      string
 	// Message is the error message. Refusals that differ only in their messages are merged.
 	Message string
+	// CorrelationID is recorded only for the first of the refusals that are merged.
+	CorrelationID string
 }
 
 // A refusalKey holds the fields that must be equal for two refusals to be merged.
@@ -137,11 +139,12 @@ func (r *refusals) add(c *Refusal) {
 	}
 	record := Record{
 		Kind: c.Kind, Time: now, Tenant: c.Tenant, Incarnation: c.Incarnation, Caller: c.Caller, Address: c.Address, Event: c.Event,
-		Node: r.node, Method: c.Method, Code: c.Code, Reason: c.Reason, Message: c.Message, Count: 1,
+		Node: r.node, Method: c.Method, Code: c.Code, Reason: c.Reason, Message: c.Message, Count: 1, CorrelationID: c.CorrelationID,
 	}
 	r.write(record)
 	// From now on, the record counts only the repetitions.
 	record.Count = 0
+	record.CorrelationID = ""
 	r.repeats[key] = &record
 }
 
@@ -160,7 +163,7 @@ func (r *refusals) limit(c *Refusal) *Refusal {
 	default:
 		r.anonymous++
 		// Count two records: this one, and the one for its repetitions.
-		r.anonymousBytes += int64(2 * (recordBytes + len(c.Event) + len(c.Message)))
+		r.anonymousBytes += int64(2 * (recordBytes + len(c.Event) + len(c.Message) + len(c.CorrelationID)))
 	}
 	r.bySender[source]++
 	return c
@@ -195,7 +198,7 @@ func summaryOf(c *Refusal, source sender) *Refusal {
 	return summary
 }
 
-// recordBytes is the estimated size of a record's line, not counting its event and message.
+// recordBytes is the estimated size of a record's line, not counting its event, message and correlation ID.
 const recordBytes = 300
 
 // maxAnonymousBytes returns the space that anonymous callers may use in a burst, which is a quarter of

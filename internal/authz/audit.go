@@ -75,8 +75,22 @@ func (s *Service) isOfCurrentTenant(r *audit.Record) bool {
 }
 
 // recordCall adds to the audit trail a call that changes nothing but reveals much data.
-func (s *Service) recordCall(kind audit.Kind, by Caller, tenant, method string) {
-	s.node.Refused(audit.Refusal{Kind: kind, Call: audit.Call{Caller: by.Name, Tenant: tenant}, Address: by.Address, Method: method})
+func (s *Service) recordCall(ctx context.Context, kind audit.Kind, by Caller, tenant, method string) {
+	s.record(ctx, audit.Refusal{Kind: kind, Call: audit.Call{Caller: by.Name, Tenant: tenant}, Address: by.Address, Method: method})
+}
+
+// record adds a call to the audit trail, with the correlation ID of its request.
+func (s *Service) record(ctx context.Context, r audit.Refusal) {
+	r.CorrelationID = s.correlationID(ctx)
+	s.node.Refused(r)
+}
+
+// correlationID returns the correlation ID of the request that ctx belongs to, or "" if there is none.
+func (s *Service) correlationID(ctx context.Context) string {
+	if s.opts.CorrelationID == nil {
+		return ""
+	}
+	return s.opts.CorrelationID(ctx)
 }
 
 // addTokens adds to the record of a write the consistency tokens before and after it. It adds none

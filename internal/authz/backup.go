@@ -29,7 +29,7 @@ func (s *Service) Backup(ctx context.Context, by Caller) (*Backup, error) {
 	if capture.IsDropped() {
 		return nil, notReady()
 	}
-	s.recordCall(audit.Backup, by, "", "pemba.v1.ClusterService/Backup")
+	s.recordCall(ctx, audit.Backup, by, "", "pemba.v1.ClusterService/Backup")
 	return &Backup{Data: capture, Time: s.node.Now().UTC().Truncate(time.Second), Level: s.node.FeatureLevel()}, nil
 }
 

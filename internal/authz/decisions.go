@@ -171,6 +171,7 @@ func (ev *Evaluator) beginLines(ctx context.Context) *decisionlog.Batch {
 	if o.Origin != nil {
 		r.Caller, r.TraceID = o.Origin(ctx)
 	}
+	r.CorrelationID = ev.service.correlationID(ctx)
 	r.Owner = ev.ownerOfLines(ctx, &r)
 	return o.DecisionLog.Begin(&r)
 }

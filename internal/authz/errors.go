@@ -36,6 +36,8 @@ type Error struct {
 	// Tenant, if it is known, is the tenant of a request that lacks a scope. It is for the audit trail,
 	// and is never shown to clients.
 	Tenant string
+	// CorrelationID identifies the failed request. The guard sets it before a front door translates the error.
+	CorrelationID string
 	// Err is the cause of the error. It is never shown to clients.
 	Err error
 }

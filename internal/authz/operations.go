@@ -78,7 +78,7 @@ func (s *Service) TakeSnapshots(ctx context.Context, by Caller, r SnapshotReques
 	}
 	// Records are merged unless their events differ.
 	call := audit.Call{Caller: by.Name, Event: fmt.Appendf(nil, `{"node":%q,"all":%t,"force":%t}`, r.ID, r.All, r.Force)}
-	s.node.Refused(audit.Refusal{Kind: audit.Snapshot, Call: call, Address: by.Address, Method: "pemba.v1.ClusterService/TakeSnapshot", Message: message})
+	s.record(ctx, audit.Refusal{Kind: audit.Snapshot, Call: call, Address: by.Address, Method: "pemba.v1.ClusterService/TakeSnapshot", Message: message})
 	results, err := s.node.TakeSnapshots(ctx, r)
 	if err != nil {
 		return nil, operationError(err)

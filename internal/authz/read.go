@@ -88,7 +88,7 @@ func (s *Service) Export(ctx context.Context, by Caller, r ReadRequest) (*Readin
 	}
 	text, _, _ := reading.page.view.Record(store.SchemaRecord)
 	reading.Schema = string(text)
-	s.recordCall(audit.Export, by, reading.page.view.Tenant(), cmp.Or(r.Method, "pemba.v1.TupleService/Export"))
+	s.recordCall(ctx, audit.Export, by, reading.page.view.Tenant(), cmp.Or(r.Method, "pemba.v1.TupleService/Export"))
 	return reading, nil
 }
 

@@ -150,7 +150,7 @@ func (s *Service) OpenReplica(ctx context.Context, by Caller, r ReplicaRequest) 
 			return nil, err
 		}
 	}
-	s.recordCall(audit.Replica, by, name, "pemba.v1.TupleService/Replicate")
+	s.recordCall(ctx, audit.Replica, by, name, "pemba.v1.TupleService/Replicate")
 	rs.caughtUpAt.Store(time.Now().UnixNano())
 	s.replicas.add(rs)
 	return rs, nil

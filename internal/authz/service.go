@@ -58,6 +58,8 @@ type Options struct {
 	DecisionLog *decisionlog.Log
 	// Origin, if set, returns the caller and the trace ID of a request for the decision log.
 	Origin func(ctx context.Context) (caller, traceID string)
+	// CorrelationID, if set, returns the correlation ID of a request for the decision log and the audit trail.
+	CorrelationID func(ctx context.Context) string
 }
 
 // DefaultMaxStaleness is the default of Options.MaxStaleness.

@@ -41,6 +41,7 @@ func (s *Service) replicateOnce(ctx context.Context, c store.Command) (store.Out
 	ctx, cancel := limitWait(ctx)
 	defer cancel()
 	ctx, done := s.startSpan(ctx, "propose")
+	c.CorrelationID = s.correlationID(ctx)
 	out, err := s.node.Propose(ctx, c)
 	done(err)
 	return out, err
@@ -51,6 +52,7 @@ func (s *Service) replicateReserved(ctx context.Context, c store.Command) (store
 	ctx, cancel := limitWait(ctx)
 	defer cancel()
 	ctx, done := s.startSpan(ctx, "propose")
+	c.CorrelationID = s.correlationID(ctx)
 	out, err := s.node.ProposeReserved(ctx, c)
 	done(err)
 	return out, err

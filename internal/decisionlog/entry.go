@@ -14,13 +14,14 @@ import (
 
 // A Request holds the fields that all lines of one request share. Empty fields are omitted from the log.
 type Request struct {
-	Time        int64 // Unix nanoseconds
-	Caller      string
-	Tenant      string
-	Model       string
-	Token       string
-	Consistency string
-	TraceID     string
+	Time          int64 // Unix nanoseconds
+	Caller        string
+	Tenant        string
+	Model         string
+	Token         string
+	Consistency   string
+	TraceID       string
+	CorrelationID string
 	// Owner is not part of the lines. It says whose share of the log they use.
 	Owner Owner
 }
@@ -74,6 +75,7 @@ func (l *Log) Begin(r *Request) *Batch {
 	p = appendField(p, `,"model":"`, r.Model)
 	p = appendField(p, `,"token":"`, r.Token)
 	p = appendField(p, `,"consistency":"`, r.Consistency)
+	p = appendField(p, `,"correlation_id":"`, r.CorrelationID)
 	b.log = l
 	b.owner = unique.Make(r.Owner)
 	b.prefix = appendField(p, `,"trace_id":"`, r.TraceID)

@@ -19,9 +19,8 @@ import (
 )
 
 const (
-	accessPath      = "/access/v1/"
-	metadataPath    = "/.well-known/authzen-configuration"
-	requestIDHeader = "X-Request-Id"
+	accessPath   = "/access/v1/"
+	metadataPath = "/.well-known/authzen-configuration"
 )
 
 // standardJSON ignores unknown fields and writes no nulls, as the standard demands.
@@ -52,10 +51,11 @@ func newGateway(conn grpc.ClientConnInterface) http.Handler {
 	})
 }
 
-// returnRequestID copies the client's request ID, if it has sent one, to the response.
+// returnRequestID copies the client's request ID, if it has sent one, to the response. The standard
+// demands that also for an ID that the guard has replaced because it is not safe to log.
 func returnRequestID(w http.ResponseWriter, r *http.Request) {
-	if id := r.Header.Get(requestIDHeader); id != "" {
-		w.Header().Set(requestIDHeader, id)
+	if id := r.Header.Get(guard.CorrelationHeader); id != "" {
+		w.Header().Set(guard.CorrelationHeader, id)
 	}
 }
 

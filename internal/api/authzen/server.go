@@ -49,7 +49,9 @@ type server struct {
 // Register adds the AuthZEN service and its HTTP routes to a server.
 func Register(guarded *guard.Server, c Config) {
 	desc := &pb.AuthZenService_ServiceDesc
-	guarded.Register(guard.Service{Desc: desc, Impl: &server{Config: c}, Rules: rules, Status: openfga.Status, MaxRequestBytes: maxRequestBytes})
+	guarded.Register(guard.Service{
+		Desc: desc, Impl: &server{Config: c}, Rules: rules, Status: openfga.Status, IDPlacement: guard.IDInHeader, MaxRequestBytes: maxRequestBytes,
+	})
 	guarded.Gateway(guard.Gateway{
 		Services: []string{desc.ServiceName},
 		Patterns: map[string]guard.Auth{

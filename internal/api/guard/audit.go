@@ -40,6 +40,7 @@ func (c *call) record(ctx context.Context, e *authz.Error) {
 	caller := c.auditCaller()
 	r.Caller = cmp.Or(r.Caller, caller.Name)
 	r.Address = caller.Address
+	r.CorrelationID = c.correlationID()
 	c.server.Refused(r)
 }
 

@@ -66,6 +66,12 @@ func TestAudit_RecordsRefusedCalls(t *testing.T) {
 			want[i].Caller = "anonymous"
 		}
 	}
+	for i := range got {
+		if got[i].CorrelationID == "" {
+			t.Errorf("%s: got no correlation ID, want one", got[i].Method)
+		}
+		got[i].CorrelationID = ""
+	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
 	}

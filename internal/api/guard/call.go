@@ -57,6 +57,8 @@ type call struct {
 	caller Caller
 	// reason is the caller's reason for a change, or "". See reasonOf.
 	reason string
+	// correlation is not used in an inner call, which has the ID of its outer call.
+	correlation correlation
 	// pool and id say whose share the call uses. pool is nil until the caller has been authorized.
 	pool *pool
 	id   callerID
@@ -155,6 +157,7 @@ func (s *Server) newCall(ctx context.Context, m *method, p protocol) *call {
 // error. A bridge leaves metrics, traces and the log of slow requests to its inner call.
 func (c *call) begin() (context.Context, error) {
 	m := c.method
+	c.returnCorrelationID()
 	if m.isBridge {
 		return c.admit()
 	}

@@ -6,6 +6,8 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/pemba-authz/pemba/internal/authz"
 )
 
 // dispatch is the only way to a handler, in every protocol. It admits the call, runs the handler,
@@ -73,7 +75,14 @@ func (c *call) endRPC(ctx context.Context, err error) error {
 		return err
 	}
 	LogInternal(c.server.Log, err, "method", c.method.Name)
-	return c.method.status(c.withResumeToken(e))
+	return c.statusOf(e)
+}
+
+// statusOf converts an error to the gRPC status that ends the call, in the front door's format.
+func (c *call) statusOf(err *authz.Error) error {
+	e := *c.withResumeToken(err)
+	e.CorrelationID = c.correlationID()
+	return c.method.status(&e)
 }
 
 // endHTTP writes err, if there is one, and ends an HTTP request. If the response has already begun,

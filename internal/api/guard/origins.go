@@ -38,7 +38,7 @@ func (s *Server) allowOrigins(origins []string) {
 	s.http.Handler = cors.New(cors.Options{
 		AllowedOrigins: origins, AllowedMethods: []string{"GET", "POST", "PUT", "PATCH", "DELETE"}, AllowedHeaders: []string{"*"},
 		ExposedHeaders: []string{
-			"Grpc-Status", "Grpc-Message", "Grpc-Status-Details-Bin", "X-Request-Id", "Pemba-Consistency-Token", "Pemba-Truncated",
+			"Grpc-Status", "Grpc-Message", "Grpc-Status-Details-Bin", CorrelationHeader, "Pemba-Consistency-Token", "Pemba-Truncated",
 			"Openfga-Authorization-Model-Id", "Retry-After",
 		},
 		MaxAge: 3600, // seconds

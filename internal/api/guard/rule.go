@@ -122,6 +122,8 @@ type method struct {
 	status             func(*authz.Error) error
 	// isBare is the value of Service.Bare.
 	isBare bool
+	// idPlacement is the value of Service.IDPlacement.
+	idPlacement IDPlacement
 	// isUpload is true if the client sends a stream and gets one response.
 	isUpload bool
 	// isBridge is true for an HTTP route that leads to gRPC methods. See protocol.

@@ -27,6 +27,9 @@ type Service struct {
 	// anonymous.
 	Subject SubjectFunc
 
+	// IDPlacement says where gRPC clients get the correlation ID.
+	IDPlacement IDPlacement
+
 	// Bare turns off metrics, traces and the log of slow requests for this service. It also makes each
 	// message of a stream count against the caller's rate limit. It is meant for health, reflection and
 	// the baseline of benchmarks.
@@ -51,7 +54,7 @@ func (s *Server) wrapService(service Service) *grpc.ServiceDesc {
 		return s.addMethod(&method{
 			Method:  Method{Rule: rule, Name: desc.ServiceName + "/" + name, IsStream: isStream, ClientStreams: clientStreams},
 			service: desc.ServiceName, shortName: name, subject: service.Subject, status: service.Status, isBare: service.Bare,
-			path: "/" + desc.ServiceName + "/" + name, impl: service.Impl,
+			path: "/" + desc.ServiceName + "/" + name, impl: service.Impl, idPlacement: service.IDPlacement,
 		})
 	}
 	desc.Methods = slices.Clone(desc.Methods)

@@ -94,6 +94,9 @@ func (c *SlowCall) End(ctx context.Context, method string, code codes.Code) {
 	if tenant != "" {
 		fields = append(fields, "tenant", tenant)
 	}
+	if id := CorrelationID(ctx); id != "" {
+		fields = append(fields, "correlation_id", id)
+	}
 	if omitted > 0 {
 		fields = append(fields, "omitted", omitted)
 	}

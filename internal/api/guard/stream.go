@@ -197,7 +197,7 @@ func (c *call) abort(err *authz.Error) {
 		}
 		c.mu.Unlock()
 		if !hasEnded && c.protocol.hasTransport() {
-			_ = c.transport.WriteStatus(status.Convert(c.method.status(c.withResumeToken(err)))) // fails only if the client is gone
+			_ = c.transport.WriteStatus(status.Convert(c.statusOf(err))) // fails only if the client is gone
 		}
 	})
 }

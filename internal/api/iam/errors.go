@@ -60,10 +60,10 @@ func statusOf(err error, details ...protoadapt.MessageV1) *status.Status {
 	return guard.NewStatus(&e, domain, details...)
 }
 
-// status converts an error that does not pass through serve, and gives it a new request ID. These
+// status converts an error that does not pass through serve, and adds the request ID. These
 // are the refusals of package guard and the errors of AccessService and SetupService.
 func (ic *interceptor) status(e *authz.Error) error {
-	return statusOf(e, &errdetails.RequestInfo{RequestId: newRequestID()}).Err()
+	return statusOf(e, &errdetails.RequestInfo{RequestId: e.CorrelationID}).Err()
 }
 
 func withDetails(st *status.Status, details ...protoadapt.MessageV1) *status.Status {

@@ -109,7 +109,7 @@ func (ic *interceptor) service(name, file string, methods ...method) Mounted {
 			},
 		})
 	}
-	return Mounted{Desc: desc, Impl: ic, Rules: rules, Status: ic.status, Subject: ic.subject}
+	return Mounted{Desc: desc, Impl: ic, Rules: rules, Status: ic.status, Subject: ic.subject, IDPlacement: guard.IDInHeader}
 }
 
 // subject implements guard.SubjectFunc. It identifies the caller by the IAM token in the metadata.
@@ -129,14 +129,12 @@ func (ic *interceptor) serve(ctx context.Context, fullMethod string, m *method, 
 	// The method names the audit event, also of a call that is refused because of its metadata.
 	in.call.Method = fullMethod
 	answer, err := ic.answer(ctx, fullMethod, m, &in, decode)
-	headers := metadata.Pairs(requestIDHeader, in.call.RequestID)
 	if in.call.Seen != "" {
-		headers.Set(tokenHeader, in.call.Seen)
-	}
-	// Setting headers fails if gRPC has already answered, as it does for a request that is too
-	// large. That is worth a warning only if the call has succeeded.
-	if headerErr := grpc.SetHeader(ctx, headers); headerErr != nil && err == nil {
-		ic.log.Warn("cannot send headers", "method", fullMethod, "error", headerErr)
+		// Setting headers fails if gRPC has already answered, as it does for a request that is too
+		// large. That is worth a warning only if the call has succeeded.
+		if headerErr := grpc.SetHeader(ctx, metadata.Pairs(tokenHeader, in.call.Seen)); headerErr != nil && err == nil {
+			ic.log.Warn("cannot send headers", "method", fullMethod, "error", headerErr)
+		}
 	}
 	if err != nil {
 		if ic.iam != nil {

@@ -2,7 +2,6 @@ package iam
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"strings"
 
@@ -16,7 +15,6 @@ import (
 
 // These are the metadata keys of requests and responses.
 const (
-	requestIDHeader   = "x-request-id"
 	idempotencyHeader = "idempotency-key"
 	// consistencyHeader selects the consistency of a read: "any", "at-least TOKEN" or the default,
 	// "latest".
@@ -24,9 +22,6 @@ const (
 	// tokenHeader carries the consistency token of a response.
 	tokenHeader = "pemba-consistency-token"
 )
-
-// maxHeader limits the length of request IDs, idempotency keys and consistency tokens, in bytes.
-const maxHeader = 128
 
 // incoming holds the parsed metadata of a request.
 type incoming struct {
@@ -47,13 +42,10 @@ func (in *incoming) isUnauthenticated() bool {
 func readMetadata(ctx context.Context) incoming {
 	md, _ := metadata.FromIncomingContext(ctx)
 	in := incoming{call: core.Call{
-		RequestID: firstValue(md, requestIDHeader), UserAgent: firstValue(md, "user-agent"), Address: guard.AuditCaller(ctx).Address,
+		RequestID: guard.CorrelationID(ctx), UserAgent: firstValue(md, "user-agent"), Address: guard.AuditCaller(ctx).Address,
 		Idempotency: firstValue(md, idempotencyHeader),
 	}}
-	if !isPrintableID(in.call.RequestID) {
-		in.call.RequestID = newRequestID()
-	}
-	if key := in.call.Idempotency; key != "" && !isPrintableID(key) {
+	if key := in.call.Idempotency; key != "" && !guard.IsPrintableID(key) {
 		in.err = invalid(idempotencyHeader, "invalid idempotency key", "use up to 128 printable ASCII characters, for example a UUID")
 		return in
 	}
@@ -64,24 +56,11 @@ func readMetadata(ctx context.Context) incoming {
 	return in
 }
 
-func newRequestID() string { return strings.ToLower(rand.Text()) }
-
 func firstValue(md metadata.MD, key string) string {
 	if values := md.Get(key); len(values) > 0 {
 		return values[0]
 	}
 	return ""
-}
-
-// isPrintableID reports whether an ID from a client is safe to store and log. It must consist of 1 to
-// maxHeader printable ASCII characters other than space.
-func isPrintableID(id string) bool {
-	for i := range len(id) {
-		if id[i] <= ' ' || id[i] > '~' {
-			return false
-		}
-	}
-	return id != "" && len(id) <= maxHeader
 }
 
 // bearer returns the IAM token from the values of the authorization header. It returns "" if the
@@ -113,7 +92,7 @@ func (in *incoming) readConsistency(values []string) error {
 		in.call.Stale = true
 		in.call.Consistency = authz.Consistency{Mode: authz.Any}
 		return nil
-	case level == "at-least" && isPrintableID(token):
+	case level == "at-least" && guard.IsPrintableID(token):
 		in.call.Stale = true
 		in.call.Consistency = authz.Consistency{Mode: authz.AtLeast, Token: token}
 		return nil

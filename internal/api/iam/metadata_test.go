@@ -16,17 +16,6 @@ func with(pairs ...string) incoming {
 	return readMetadata(metadata.NewIncomingContext(context.Background(), metadata.Pairs(pairs...)))
 }
 
-func TestMetadata_RequestIDIsTheClientsIfItIsOne(t *testing.T) {
-	if in := with("x-request-id", "abc-1"); in.call.RequestID != "abc-1" {
-		t.Errorf("got %q, want abc-1", in.call.RequestID)
-	}
-	for _, id := range []string{"", "two words", strings.Repeat("x", 129), "tab\t"} {
-		if in := with("x-request-id", id); in.call.RequestID == id || len(in.call.RequestID) < 20 {
-			t.Errorf("%q: got %q, want one that the server made", id, in.call.RequestID)
-		}
-	}
-}
-
 func TestMetadata_Bearer(t *testing.T) {
 	if in := with("authorization", "bearer t1.x"); in.call.Token != "t1.x" || in.err != nil {
 		t.Errorf("got %q, %v, want t1.x", in.call.Token, in.err)

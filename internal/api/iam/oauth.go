@@ -82,7 +82,6 @@ func (ic *interceptor) serveToken(w http.ResponseWriter, r *http.Request) {
 	call.Token = ""
 	call.Stale = false
 	reply, err := ic.token(r, &call)
-	w.Header().Set(requestIDHeader, call.RequestID)
 	if err != nil {
 		e := tokenError(err)
 		if refused := refusedLogin(err, e); refused != nil {

@@ -53,12 +53,11 @@ func prepareREST(r *http.Request) {
 // refuse answers a REST request that is rejected before it reaches a method. The body is a
 // google.rpc.Status in JSON, the same as for an error from a method.
 func (ic *interceptor) refuse(w http.ResponseWriter, _ *http.Request, e *authz.Error) {
-	id := newRequestID()
+	id := w.Header().Get(guard.CorrelationHeader)
 	body, err := protojson.Marshal(statusOf(e, &errdetails.RequestInfo{RequestId: id}).Proto())
 	if err != nil {
 		ic.log.Error("cannot encode an error", "request", id, "error", err)
 	}
-	w.Header().Set(requestIDHeader, id)
 	guard.WriteHeader(w, e)
 	_, _ = w.Write(append(body, '\n')) // fails only if the client is gone
 }

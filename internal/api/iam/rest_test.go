@@ -238,7 +238,7 @@ func ask(t *testing.T, r *http.Request) (code int, body []byte) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got.Header.Get(requestIDHeader) == "" && got.StatusCode != http.StatusOK {
+	if got.Header.Get("X-Request-Id") == "" && got.StatusCode != http.StatusOK {
 		t.Errorf("%s %s: no request ID in %v", r.Method, r.URL, got.Header)
 	}
 	return got.StatusCode, body

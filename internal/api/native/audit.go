@@ -178,7 +178,7 @@ func protoRecord(r *audit.Record) *pembav1.AuditRecord {
 		Id: r.ID, Kind: auditKinds[r.Kind], Time: timestamppb.New(r.Time), Revision: r.Revision, Tenant: r.Tenant, Caller: r.Caller, Address: r.Address,
 		RequestId: r.RequestID, Deleted: protoTuples(r.Deleted), Written: protoTuples(r.Written), RecordKeys: r.Records, Schema: r.Schema, Event: r.Event,
 		AfterRevision: r.After, TokenBefore: r.TokenBefore, TokenAfter: r.TokenAfter,
-		MetadataJson: r.Metadata, MetadataCut: r.IsMetadataCut, ContextsOmitted: r.HasOmittedContexts,
+		MetadataJson: r.Metadata, MetadataCut: r.IsMetadataCut, ContextsOmitted: r.HasOmittedContexts, CorrelationId: r.CorrelationID,
 	}
 	// Only records that describe calls have a count.
 	if r.Count > 0 {

@@ -82,7 +82,7 @@ func Register(guarded *guard.Server, c Config) {
 	// OpenFGA declares UpdateStore, but does not implement it either.
 	desc.Methods = slices.DeleteFunc(slices.Clone(desc.Methods), func(m grpc.MethodDesc) bool { return m.MethodName == "UpdateStore" })
 	impl := &server{service: c.Service.Retrying(), listLimit: cmp.Or(c.ListLimit, DefaultListLimit)}
-	guarded.Register(guard.Service{Desc: &desc, Impl: impl, Rules: rules, Status: Status, MaxRequestBytes: maxRequestBytes})
+	guarded.Register(guard.Service{Desc: &desc, Impl: impl, Rules: rules, Status: Status, IDPlacement: guard.IDInHeader, MaxRequestBytes: maxRequestBytes})
 	guarded.Gateway(guard.Gateway{
 		Services: []string{desc.ServiceName}, Patterns: map[string]guard.Auth{"/stores": guard.AuthKey, "/stores/": guard.AuthKey},
 		Refuse: WriteError, MaxRequestBytes: maxRequestBytes,

@@ -390,8 +390,11 @@ type AuditRecord struct {
 	// True if the caveat contexts of the deleted tuples were too large to record, and have been
 	// replaced with a placeholder. These tuples must not be written back.
 	ContextsOmitted bool `protobuf:"varint,23,opt,name=contexts_omitted,json=contextsOmitted,proto3" json:"contexts_omitted,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The header "x-request-id" of the request, or the ID that the server has created in its place. It
+	// has up to 128 bytes, and need not be unique. A record that counts repeated calls has none.
+	CorrelationId string `protobuf:"bytes,24,opt,name=correlation_id,json=correlationId,proto3" json:"correlation_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AuditRecord) Reset() {
@@ -599,6 +602,13 @@ func (x *AuditRecord) GetContextsOmitted() bool {
 	return false
 }
 
+func (x *AuditRecord) GetCorrelationId() string {
+	if x != nil {
+		return x.CorrelationId
+	}
+	return ""
+}
+
 // KeysFileChange describes a change of the keys file of one node.
 type KeysFileChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -778,7 +788,7 @@ const file_pemba_v1_audit_service_proto_rawDesc = "" +
 	"\arecords\x18\x01 \x03(\v2\x15.pemba.v1.AuditRecordR\arecords\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12#\n" +
 	"\rmissing_nodes\x18\x03 \x03(\tR\fmissingNodes\x12\x1a\n" +
-	"\bcomplete\x18\x04 \x01(\bR\bcomplete\"\x85\t\n" +
+	"\bcomplete\x18\x04 \x01(\bR\bcomplete\"\xac\t\n" +
 	"\vAuditRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12.\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1a.pemba.v1.AuditRecord.KindR\x04kind\x12.\n" +
@@ -809,7 +819,8 @@ const file_pemba_v1_audit_service_proto_rawDesc = "" +
 	"\x06reason\x18\x12 \x01(\tR\x06reason\x12#\n" +
 	"\rmetadata_json\x18\x13 \x01(\tR\fmetadataJson\x12!\n" +
 	"\fmetadata_cut\x18\x16 \x01(\bR\vmetadataCut\x12)\n" +
-	"\x10contexts_omitted\x18\x17 \x01(\bR\x0fcontextsOmitted\"\x96\x02\n" +
+	"\x10contexts_omitted\x18\x17 \x01(\bR\x0fcontextsOmitted\x12%\n" +
+	"\x0ecorrelation_id\x18\x18 \x01(\tR\rcorrelationId\"\x96\x02\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +

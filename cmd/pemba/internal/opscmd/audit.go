@@ -282,7 +282,7 @@ func recordFrom(p *pb.AuditRecord) audit.Record {
 	r := audit.Record{
 		ID: p.GetId(), Kind: recordKinds[p.GetKind()], Time: p.GetTime().AsTime(), Revision: p.GetRevision(), Tenant: p.GetTenant(), Caller: p.GetCaller(),
 		Address: p.GetAddress(), RequestID: p.GetRequestId(), Records: p.GetRecordKeys(), Schema: p.GetSchema(), Event: p.GetEvent(), After: p.GetAfterRevision(),
-		TokenBefore: p.GetTokenBefore(), TokenAfter: p.GetTokenAfter(), Message: p.GetTimeChange(),
+		TokenBefore: p.GetTokenBefore(), TokenAfter: p.GetTokenAfter(), Message: p.GetTimeChange(), CorrelationID: p.GetCorrelationId(),
 		Reason: p.GetReason(), Metadata: p.GetMetadataJson(), IsMetadataCut: p.GetMetadataCut(), HasOmittedContexts: p.GetContextsOmitted(),
 	}
 	for _, t := range p.GetDeleted() {
