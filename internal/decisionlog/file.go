@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/pemba-authz/pemba/internal/system"
 )
 
 // DefaultSize and MinSize are the default and the minimum for the size argument of Open, in bytes.
@@ -15,9 +17,11 @@ const (
 	MinSize     = 64 << 10
 )
 
-// Open returns a Log that appends to the file name, with mode 0600. When the file reaches half of size
+// Open returns a Log that appends to the file name. When the file reaches half of size
 // bytes, it is renamed to name+".1" and a new file begins. A new file also begins if another program
 // renames or removes the current one. A pipe or a device is never rotated. The caller must close the Log.
+//
+// An existing file keeps its mode and group, and passes them on to its successors. The first file has mode 0600.
 func Open(name string, size int64, c Config) (*Log, error) {
 	if info, err := os.Stat(name); err == nil && !info.Mode().IsRegular() {
 		f, err := os.OpenFile(name, os.O_RDWR, 0) // O_WRONLY would wait for the reader of a pipe
@@ -49,21 +53,40 @@ type rotatingFile struct {
 	onRotate func()
 	// file is nil if the next write must open the file.
 	file *os.File
+	// previous describes the file that was last written to. It is nil before the first write.
+	previous fs.FileInfo
 	// isCut is true if a failed write has left the last line incomplete.
 	isCut bool
 }
 
 // open opens or creates the file, and repairs an incomplete last line.
 func (r *rotatingFile) open() (err error) {
+	_, err = os.Stat(r.name)
+	isNew := errors.Is(err, fs.ErrNotExist)
 	r.file, err = os.OpenFile(r.name, os.O_RDWR|os.O_APPEND|os.O_CREATE, 0o600)
 	if err != nil {
 		return err
 	}
-	err = errors.Join(r.file.Chmod(0o600), removeCutLine(r.file))
+	if isNew {
+		r.inheritPermissions()
+	}
+	err = removeCutLine(r.file)
 	if err != nil {
 		r.close()
 	}
 	return err
+}
+
+// inheritPermissions gives a new file the mode and the group of its predecessor, if it has one.
+func (r *rotatingFile) inheritPermissions() {
+	if r.previous != nil {
+		system.CopyPermissions(r.file, r.previous)
+		return
+	}
+	rotated, err := os.Lstat(r.name + ".1")
+	if err == nil && rotated.Mode().IsRegular() {
+		system.CopyPermissions(r.file, rotated)
+	}
 }
 
 func (r *rotatingFile) close() {
@@ -124,6 +147,7 @@ func (r *rotatingFile) writeOrRotate(lines []byte) (int, error) {
 	if err != nil {
 		return 0, err
 	}
+	r.previous = info
 	if wasOpen && !r.isCut && r.isMoved(info) {
 		r.close()
 		return 0, nil

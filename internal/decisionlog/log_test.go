@@ -211,7 +211,7 @@ func TestLog_StaysValidAfterAFullDisk(t *testing.T) {
 
 func TestOpen_RotatesWithinTheSize(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "log")
-	if err := os.WriteFile(name, []byte(`{"time":"2027-01`), 0o644); err != nil {
+	if err := os.WriteFile(name, []byte(`{"time":"2027-01`), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	next := 0

@@ -21,7 +21,7 @@ type OutputFile struct {
 }
 
 // CreateOutputFile opens an OutputFile. The caller must call Commit or Discard. A file that replaces
-// another keeps the permissions of the old file. A new file can be read only by its owner.
+// another keeps the mode and the group of the old file. A new file can be read only by its owner.
 func CreateOutputFile(name string) (*OutputFile, error) {
 	f := &OutputFile{name: name}
 	old, err := os.Lstat(name)
@@ -37,8 +37,7 @@ func CreateOutputFile(name string) (*OutputFile, error) {
 		return nil, f.WrapError(err)
 	}
 	if f.IsTemporary && old != nil {
-		// The error is ignored because some file systems have no permissions.
-		_ = f.Chmod(old.Mode().Perm())
+		CopyPermissions(f.File, old)
 	}
 	return f, nil
 }

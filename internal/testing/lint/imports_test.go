@@ -70,7 +70,7 @@ var plan = []row{
 	{"graph/reason", 2, []string{"graph", "schema", "store", "tuple"}},
 	{"graph/review", 2, []string{"graph", "schema", "store", "tuple"}},
 	{"graph", 2, []string{"schema", "store", "tuple", "internal/system/pace", "internal/system/prefetch"}},
-	{"internal/decisionlog", 1, []string{"tuple"}},
+	{"internal/decisionlog", 1, []string{"tuple", "internal/system"}},
 	{"schema/generate", 1, []string{"schema"}},
 	{"schema", 1, []string{"tuple", "internal/system/pace"}},
 	{"store", 1, []string{"tuple", "internal/system/prefetch"}},

@@ -1,0 +1,10 @@
+//go:build !unix
+
+package system
+
+import (
+	"io/fs"
+	"os"
+)
+
+func copyGroup(*os.File, fs.FileInfo) error { return nil }

@@ -1,0 +1,14 @@
+//go:build unix
+
+package system
+
+import (
+	"io/fs"
+	"os"
+	"syscall"
+)
+
+func copyGroup(f *os.File, old fs.FileInfo) error {
+	// On Unix, package os returns no other type.
+	return f.Chown(-1, int(old.Sys().(*syscall.Stat_t).Gid))
+}
