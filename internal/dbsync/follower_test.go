@@ -318,6 +318,29 @@ func TestFollower_NeedsAFlagForAnotherDatabase(t *testing.T) {
 	wantStored(t, s.c)
 }
 
+func TestFollower_TakesANewURLAfterAFailure(t *testing.T) {
+	s := newShop(t)
+	s.exec(`INSERT INTO bans VALUES ('a', 'eve')`)
+	// The file is missing, then half-written, and then complete.
+	urls := []string{"", "postgres://[", s.db.FollowerURL}
+	f := s.newFollower(FollowerConfig{RereadURL: func() string {
+		url := urls[0]
+		urls = urls[min(1, len(urls)-1):]
+		return url
+	}})
+	f.url = "postgres://nobody@127.0.0.1:1/none"
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer cancel()
+	running.Go(func() {
+		if err := f.Run(ctx); err != nil {
+			t.Errorf("the follower failed: %v", err)
+		}
+	})
+	s.await("doc:a#banned@user:eve")
+}
+
 func TestFollower_RefusesAWrongSetupAtTheStart(t *testing.T) {
 	s := newShop(t)
 	s.exec(`ALTER TABLE bans DISABLE TRIGGER USER`)

@@ -32,7 +32,6 @@ const (
 type openFGAClient struct {
 	// url is the base URL, without a final "/".
 	url  string
-	key  string
 	http *http.Client
 
 	// timeout limits one call, with its repetitions.
@@ -78,9 +77,6 @@ func (c *openFGAClient) callOnce(ctx context.Context, path string, request, resp
 		return err
 	}
 	r.Header.Set("Content-Type", "application/json")
-	if c.key != "" {
-		r.Header.Set("Authorization", "Bearer "+c.key)
-	}
 	reply, err := c.http.Do(r)
 	if err != nil {
 		return sourceUnavailableError{fmt.Errorf("%w; check the URL of the HTTP API, and --from-tls-ca", errors.Unwrap(err))}

@@ -21,10 +21,7 @@ type OpenFGA struct {
 	// URL is the base URL of the API.
 	URL string
 
-	// Key is sent as a bearer token. It is empty if the server needs no key.
-	Key string
-
-	// HTTP sends the requests. It is required.
+	// HTTP sends the requests, and adds the key if the server needs one. It is required.
 	HTTP *http.Client
 }
 
@@ -42,7 +39,7 @@ func FindStores(ctx context.Context, server OpenFGA, id string, config Config) (
 	if id != "" && !authz.ValidULID(id) {
 		return nil, fmt.Errorf("--store %q: expected the ID of a store, such as 01ARZ3NDEKTSV4RRFFQ69G5FAV", id)
 	}
-	source := &openFGAClient{url: strings.TrimSuffix(server.URL, "/"), key: server.Key, http: server.HTTP, timeout: config.Timeout}
+	source := &openFGAClient{url: strings.TrimSuffix(server.URL, "/"), http: server.HTTP, timeout: config.Timeout}
 	stores, err := source.stores(ctx, id)
 	if err != nil {
 		return nil, err

@@ -15,6 +15,7 @@ import (
 	v1 "github.com/authzed/authzed-go/proto/authzed/api/v1"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/pemba-authz/pemba/client"
@@ -36,7 +37,9 @@ type SpiceDB struct {
 // FromSpiceDB moves the schema and the tuples of a SpiceDB into a tenant, which must be new or have no
 // schema. Differences between both sides are part of the Result, and not an error.
 func FromSpiceDB(ctx context.Context, c *client.Client, server SpiceDB, tenant string, config Config) (Result, error) {
-	pool, err := failover.Open(failover.Config{Addrs: []string{server.Addr}, DialOptions: server.DialOptions})
+	options := append([]grpc.DialOption{grpc.WithChainUnaryInterceptor(invokeWithoutMetadata), grpc.WithChainStreamInterceptor(openWithoutMetadata)},
+		server.DialOptions...)
+	pool, err := failover.Open(failover.Config{Addrs: []string{server.Addr}, DialOptions: options})
 	if err != nil {
 		return Result{}, err
 	}
@@ -44,6 +47,21 @@ func FromSpiceDB(ctx context.Context, c *client.Client, server SpiceDB, tenant s
 	source := &spiceDBSource{addr: server.Addr, pool: pool, config: config, target: c, tenant: tenant}
 	m := &move{client: c, config: config, source: source, result: Result{Tenant: tenant}}
 	return m.run(ctx)
+}
+
+// invokeWithoutMetadata keeps the metadata of a move's context from the source. That metadata is meant for
+// pemba, such as the reason for the move.
+func invokeWithoutMetadata(
+	ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption,
+) error {
+	return invoke(metadata.NewOutgoingContext(ctx, nil), method, request, reply, conn, options...)
+}
+
+// openWithoutMetadata does for streams what invokeWithoutMetadata does for unary calls.
+func openWithoutMetadata(
+	ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, options ...grpc.CallOption,
+) (grpc.ClientStream, error) {
+	return open(metadata.NewOutgoingContext(ctx, nil), desc, conn, method, options...)
 }
 
 // spiceDBSource is a source that speaks authzed.api.v1.

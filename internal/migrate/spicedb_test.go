@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/client/bulk"
@@ -88,6 +89,27 @@ func TestFromSpiceDB_AppliesTheLastChangesAfterItsContextEnds(t *testing.T) {
 	result, err := FromSpiceDB(ctx, c, source, "copy", Config{Follow: true, Timeout: time.Minute, Reporter: reporter})
 	if err != nil || result.Changes != 2 || result.Differences != 0 {
 		t.Errorf("got %+v, %v; want 2 changes and no differences", result, err)
+	}
+}
+
+// reasonDetector fails a test if a call has a reason.
+type reasonDetector struct{ t *testing.T }
+
+func (d reasonDetector) GetRequestMetadata(ctx context.Context, _ ...string) (map[string]string, error) {
+	if md, _ := metadata.FromOutgoingContext(ctx); len(md["pemba-reason"]) > 0 {
+		d.t.Errorf("the source got the reason %q, want none", md["pemba-reason"])
+	}
+	return map[string]string{}, nil
+}
+
+func (reasonDetector) RequireTransportSecurity() bool { return false }
+
+func TestFromSpiceDB_KeepsTheReasonFromTheSource(t *testing.T) {
+	c, source := openSource(t)
+	source.DialOptions = append(source.DialOptions, grpc.WithPerRPCCredentials(reasonDetector{t}))
+	ctx := client.WithReason(t.Context(), "ticket 42")
+	if _, err := FromSpiceDB(ctx, c, source, "copy", Config{Timeout: time.Minute, Reporter: silentReporter{}}); err != nil {
+		t.Fatal(err)
 	}
 }
 

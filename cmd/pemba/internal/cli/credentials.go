@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"net"
 	"strings"
+	"sync/atomic"
+	"time"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
@@ -58,9 +60,9 @@ func (c *CredentialFlags) AddTLSFlags(cmd *cobra.Command) {
 }
 
 // dialOptions returns the gRPC options for TLS and the key. It fails if the key would be sent to one
-// of addrs in plaintext, as CheckTransport describes.
-func (c *CredentialFlags) dialOptions(addrs []string) ([]grpc.DialOption, error) {
-	key, err := c.readKey()
+// of addrs in plaintext, as CheckTransport describes. timeout is the value of --timeout.
+func (c *CredentialFlags) dialOptions(addrs []string, timeout time.Duration) ([]grpc.DialOption, error) {
+	keyOptions, err := c.keyOptions(timeout)
 	if err != nil {
 		return nil, err
 	}
@@ -73,13 +75,13 @@ func (c *CredentialFlags) dialOptions(addrs []string) ([]grpc.DialOption, error)
 		transport = credentials.NewTLS(config)
 	}
 	options := []grpc.DialOption{grpc.WithTransportCredentials(transport)}
-	if key == "" {
+	if len(keyOptions) == 0 {
 		return options, nil
 	}
 	if err := c.CheckTransport("key", addrs); err != nil {
 		return nil, err
 	}
-	return append(options, grpc.WithPerRPCCredentials(Bearer(key))), nil
+	return append(options, keyOptions...), nil
 }
 
 // CheckTransport returns an error if a secret would be sent in plaintext to an address that is not
@@ -94,24 +96,24 @@ func (c *CredentialFlags) CheckTransport(secret string, addrs []string) error {
 	return nil
 }
 
-// readKey returns the key, or "" if there is none. A key file takes precedence over a key in an
-// environment variable.
-func (c *CredentialFlags) readKey() (string, error) {
+// keyOptions returns the gRPC options that send the key, or none if there is no key. A key file takes
+// precedence over a key in an environment variable.
+func (c *CredentialFlags) keyOptions(timeout time.Duration) ([]grpc.DialOption, error) {
 	if c.KeyFile == "" {
-		return CheckKey("the key", strings.TrimSpace(c.Key))
+		key, err := CheckKey("the key", strings.TrimSpace(c.Key))
+		if err != nil || key == "" {
+			return nil, err
+		}
+		return []grpc.DialOption{grpc.WithPerRPCCredentials(Bearer(key))}, nil
 	}
 	if c.keyGiven {
-		return "", errors.New("use only one of --key and --key-file")
+		return nil, errors.New("use only one of --key and --key-file")
 	}
-	data, err := system.ReadFile(c.KeyFile)
+	file, err := openKeyFile(c.KeyFile, timeout)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
-	key := strings.TrimSpace(string(data))
-	if key == "" {
-		return "", fmt.Errorf("--key-file %s is empty", c.KeyFile)
-	}
-	return CheckKey(c.KeyFile, key)
+	return file.dialOptions(), nil
 }
 
 // CheckKey returns key if it can be sent in a header. It refuses spaces and other characters that
@@ -173,19 +175,43 @@ func (f TLSFlags) Config() (*tls.Config, error) {
 		}
 	}
 	if f.Cert != "" {
-		cert, err := system.ReadFile(f.Cert)
+		first, err := f.readCertificate()
 		if err != nil {
 			return nil, err
 		}
-		key, err := system.ReadFile(f.Key)
-		if err != nil {
-			return nil, err
-		}
-		pair, err := system.ParseCertificate(cert, key, f.Cert, f.Key)
-		if err != nil {
-			return nil, err
-		}
-		config.Certificates = []tls.Certificate{pair}
+		config.GetClientCertificate = f.rereadCertificate(first)
 	}
 	return config, nil
+}
+
+func (f TLSFlags) readCertificate() (tls.Certificate, error) {
+	cert, err := system.ReadFile(f.Cert)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	key, err := system.ReadFile(f.Key)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	return system.ParseCertificate(cert, key, f.Cert, f.Key)
+}
+
+// rereadCertificate returns a function that reads the certificate for each new connection. While the files
+// are missing or do not match, the last valid certificate stays in use.
+func (f TLSFlags) rereadCertificate(first tls.Certificate) func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+	var last atomic.Pointer[tls.Certificate]
+	last.Store(&first)
+	return func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		if IsRegularFile(f.Cert) && IsRegularFile(f.Key) {
+			if pair, err := f.readCertificate(); err == nil {
+				last.Store(&pair)
+			}
+		}
+		pair := last.Load()
+		if request.SupportsCertificate(pair) != nil {
+			// Package tls does the same with a fixed certificate: it sends none that the server cannot accept.
+			pair = &tls.Certificate{}
+		}
+		return pair, nil
+	}
 }

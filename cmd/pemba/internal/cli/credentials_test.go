@@ -20,7 +20,7 @@ func TestCredentials_TheKeyIsNotSentInPlaintext(t *testing.T) {
 		{"127.0.0.1:1", CredentialFlags{KeyFile: "no-such-file"}, false},
 		{"127.0.0.1:1", CredentialFlags{TLS: TLSFlags{Cert: "c"}}, false},
 	} {
-		if _, err := c.o.dialOptions([]string{"127.0.0.1:2", c.addr}); (err == nil) != c.fine {
+		if _, err := c.o.dialOptions([]string{"127.0.0.1:2", c.addr}, 0); (err == nil) != c.fine {
 			t.Errorf("%s %+v: %v", c.addr, c.o, err)
 		}
 	}

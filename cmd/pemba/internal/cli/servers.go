@@ -61,7 +61,7 @@ func (env *Env) Dial() (*Servers, error) {
 		s.Addrs = append(s.Addrs, addr)
 	}
 	var err error
-	s.Options, err = env.dialOptions(s.Addrs)
+	s.Options, err = env.dialOptions(s.Addrs, env.Timeout)
 	if err != nil {
 		return nil, err
 	}

@@ -2,12 +2,12 @@ package cli
 
 import (
 	"cmp"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
 	"net/http"
 	"net/url"
+	"time"
 
 	"github.com/spf13/cobra"
 )
@@ -29,56 +29,64 @@ func (s *SourceFlags) Add(cmd *cobra.Command) {
 	f.BoolVar(&c.insecure, "from-insecure", false, "allow sending the source's key without TLS to a non-loopback address")
 }
 
-// Credentials returns the key and the TLS configuration for the source at addr, which is HOST:PORT.
-// The key is empty if none was given, and the configuration is nil for plaintext.
-func (s *SourceFlags) Credentials(addr string) (key string, config *tls.Config, err error) {
-	c := &s.credentials
+// checkAddr returns an error if addr is not HOST:PORT, or if the key must not be sent there.
+func (s *SourceFlags) checkAddr(addr string) error {
 	if _, port, err := net.SplitHostPort(addr); err != nil || port == "" {
-		return "", nil, fmt.Errorf("source %q: expected HOST:PORT, for example spicedb.example.com:50051", addr)
+		return fmt.Errorf("source %q: expected HOST:PORT, for example spicedb.example.com:50051", addr)
 	}
-	if c.KeyFile != "" {
-		if c.CheckTransport("key", []string{addr}) != nil {
-			return "", nil, fmt.Errorf("refusing to send the key to %s without TLS; "+
-				"use --from-tls, --from-tls-ca or an https URL, or --from-insecure to send it in plaintext", addr)
-		}
-		key, err = c.readKey()
-		if err != nil {
-			return "", nil, fmt.Errorf("key of the source: %w", err)
-		}
+	if s.credentials.KeyFile != "" && s.credentials.CheckTransport("key", []string{addr}) != nil {
+		return fmt.Errorf("refusing to send the key to %s without TLS; "+
+			"use --from-tls, --from-tls-ca or an https URL, or --from-insecure to send it in plaintext", addr)
 	}
-	config, err = c.TLS.Config()
-	return key, config, err
+	return nil
 }
 
 // Dial returns the gRPC source at addr, which is HOST:PORT. It uses the timeout of env, but not its
 // credentials.
 func (s *SourceFlags) Dial(env *Env, addr string) (*Servers, error) {
-	if _, _, err := s.Credentials(addr); err != nil {
+	if err := s.checkAddr(addr); err != nil {
 		return nil, err
 	}
-	return (&Env{IO: env.IO, Addrs: addr, Timeout: env.Timeout, Dialer: env.Dialer, CredentialFlags: s.credentials}).Dial()
+	servers, err := (&Env{IO: env.IO, Addrs: addr, Timeout: env.Timeout, Dialer: env.Dialer, CredentialFlags: s.credentials}).Dial()
+	if err != nil {
+		return nil, fmt.Errorf("connect to the source: %w", err)
+	}
+	return servers, nil
 }
 
-// HTTPClient returns a client for the HTTP source at the URL base, and the key to send, which is
-// empty if none was given. The scheme of the URL decides whether TLS is used. The client does not
-// follow redirects.
-func (s *SourceFlags) HTTPClient(base string) (client *http.Client, key string, err error) {
+// HTTPClient returns a client for the HTTP source at the URL base. The client sends the source's key
+// with every request, and does not follow redirects. The scheme of the URL decides whether TLS is used.
+// timeout is the value of --timeout.
+func (s *SourceFlags) HTTPClient(base string, timeout time.Duration) (*http.Client, error) {
 	u, err := url.Parse(base)
 	if err != nil || !isPlainHTTPURL(u) {
-		return nil, "", errors.New("the source must be a URL without a user and a query, for example http://openfga.example.com:8080")
+		return nil, errors.New("the source must be a URL without a user and a query, for example http://openfga.example.com:8080")
 	}
 	s.credentials.TLS.requested = u.Scheme == "https"
 	if !s.credentials.TLS.requested && s.credentials.TLS.CA != "" {
-		return nil, "", errors.New("--from-tls-ca needs an https URL")
+		return nil, errors.New("--from-tls-ca needs an https URL")
 	}
 	// If the URL has no port, its scheme serves as the name of the port.
-	key, config, err := s.Credentials(net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), u.Scheme)))
+	if err := s.checkAddr(net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), u.Scheme))); err != nil {
+		return nil, err
+	}
+	config, err := s.credentials.TLS.Config()
+	if err != nil {
+		return nil, err
+	}
 	// Limit the connections, because a command may read thousands of stores at the same time.
 	const maxConns = 16
-	return &http.Client{
-		Transport:     &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: config, MaxConnsPerHost: maxConns, MaxIdleConnsPerHost: maxConns},
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}, key, err
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: config, MaxConnsPerHost: maxConns, MaxIdleConnsPerHost: maxConns}
+	client := &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	if s.credentials.KeyFile == "" {
+		return client, nil
+	}
+	file, err := openKeyFile(s.credentials.KeyFile, timeout)
+	if err != nil {
+		return nil, fmt.Errorf("key of the source: %w", err)
+	}
+	client.Transport = keyTransport{transport, file}
+	return client, nil
 }
 
 // isPlainHTTPURL reports whether u is an http or https URL with a host, and without a user, a query or

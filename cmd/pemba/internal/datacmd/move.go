@@ -82,12 +82,12 @@ func (o *moveOptions) run(ctx context.Context, env *cli.Env, c *cli.Client) erro
 // moveStores moves the stores of an OpenFGA. With several stores, it prints the error of each one that
 // fails, and returns a summary.
 func (o *moveOptions) moveStores(ctx context.Context, c *cli.Client, config migrate.Config, printer *movePrinter) error {
-	httpClient, key, err := o.HTTPClient(o.openfga)
+	httpClient, err := o.HTTPClient(o.openfga, config.Timeout)
 	if err != nil {
 		return err
 	}
 	defer httpClient.CloseIdleConnections()
-	stores, err := migrate.FindStores(ctx, migrate.OpenFGA{URL: o.openfga, Key: key, HTTP: httpClient}, o.store, config)
+	stores, err := migrate.FindStores(ctx, migrate.OpenFGA{URL: o.openfga, HTTP: httpClient}, o.store, config)
 	if err != nil {
 		return err
 	}

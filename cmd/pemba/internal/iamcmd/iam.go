@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -129,7 +128,7 @@ func serverKeyCommand(env *cli.Env, cmd *cobra.Command, run cli.RunFunc) *cobra.
 // used.
 func refuseAccountKey(file string) error {
 	// Do not read a pipe here, because it can be read only once.
-	if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() {
+	if !cli.IsRegularFile(file) {
 		return nil
 	}
 	data, err := system.ReadFile(file)

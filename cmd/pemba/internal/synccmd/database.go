@@ -62,6 +62,18 @@ func (d *databaseFlags) readURL() (string, error) {
 	return url, nil
 }
 
+// rereadURL returns the URL that the file has now. It returns "" if there is no such file, or if it cannot be read.
+func (d *databaseFlags) rereadURL() string {
+	if !cli.IsRegularFile(d.urlFile) {
+		return ""
+	}
+	url, err := d.readURL()
+	if err != nil {
+		return ""
+	}
+	return url
+}
+
 // addOverrideFlags adds the flags that confirm changes that are usually mistakes.
 func addOverrideFlags(cmd *cobra.Command, o *dbsync.Overrides) {
 	cmd.Flags().IntVar(&o.MaxDelete, "max-delete", 0, "let a comparison delete up to `N` tuples of each relation, even if that is more than 100 and 5 %")

@@ -67,7 +67,7 @@ func (f *followCommand) run(ctx context.Context, c *cli.Client, args []string) e
 	}
 	follower := dbsync.NewFollower(c.Client, dbsync.FollowerConfig{
 		File: file, DatabaseURL: url, MaxDelete: f.overrides.MaxDelete, AllowNewDatabase: f.overrides.AllowNewDatabase,
-		CompareEvery: f.compareEvery, Takeover: f.takeover, Log: log,
+		CompareEvery: f.compareEvery, Takeover: f.takeover, Log: log, RereadURL: f.database.rereadURL,
 	})
 	if f.adminAddr != "" {
 		stop, err := serveAdmin(f.adminAddr, newAdminHandler(file.Name, follower.Status), log)

@@ -1,0 +1,140 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/pemba-authz/pemba/internal/system"
+)
+
+const (
+	// rereadEvery is the age at which the content of a key file is read again.
+	rereadEvery = time.Second
+	// refusalPause is the pause before a request is repeated after its key was refused.
+	refusalPause = 250 * time.Millisecond
+)
+
+// A keyFile supplies the key or token in a file that may change while a command runs. It is safe for
+// concurrent use.
+//
+// The file and the server never change at the same instant, and a half-written key looks like any other.
+// So if the server refuses the key in the file, the last accepted key is tried again, and the reverse.
+type keyFile struct {
+	name string
+	// patience is how long requests are repeated while the server refuses all keys.
+	patience time.Duration
+
+	// mu guards the fields below.
+	mu sync.Mutex
+	// key is the key for the next request.
+	key string
+	// accepted is the last key that the server has accepted, and refused is the last one that it has refused.
+	accepted, refused string
+	readAt            time.Time
+	// refusedSince is the time of the first refusal after the last acceptance. It is zero if there is none.
+	refusedSince time.Time
+}
+
+// openKeyFile reads a key file for the first time.
+func openKeyFile(name string, patience time.Duration) (*keyFile, error) {
+	key, err := readKeyFile(name)
+	if err != nil {
+		return nil, err
+	}
+	return &keyFile{name: name, patience: patience, key: key, readAt: time.Now()}, nil
+}
+
+func readKeyFile(name string) (string, error) {
+	data, err := system.ReadFile(name)
+	if err != nil {
+		return "", err
+	}
+	key := strings.TrimSpace(string(data))
+	if key == "" {
+		return "", fmt.Errorf("--key-file %s is empty", name)
+	}
+	return CheckKey(name, key)
+}
+
+// IsRegularFile reports whether a file exists and can be read more than once, unlike a pipe.
+func IsRegularFile(name string) bool {
+	info, err := os.Stat(name)
+	return err == nil && info.Mode().IsRegular()
+}
+
+// current returns the key for a request.
+func (f *keyFile) current() string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if time.Since(f.readAt) >= rereadEvery {
+		f.rereadLocked()
+	}
+	return f.key
+}
+
+// rereadLocked takes the key from the file, unless the file has no key or one that was just refused.
+func (f *keyFile) rereadLocked() {
+	f.readAt = time.Now()
+	if !IsRegularFile(f.name) {
+		return
+	}
+	key, err := readKeyFile(f.name)
+	if err == nil && key != f.refused {
+		f.key = key
+	}
+}
+
+// accept notes that the server has accepted a key.
+func (f *keyFile) accept(key string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.accepted = key
+	f.refusedSince = time.Time{}
+}
+
+// refuse notes that the server has refused a key, and reports whether the request should be repeated.
+// A key that is wrong from the start is not tried again.
+func (f *keyFile) refuse(key string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.refused = key
+	f.key = cmp.Or(f.accepted, f.key)
+	f.rereadLocked()
+	if f.refusedSince.IsZero() {
+		f.refusedSince = time.Now()
+	}
+	return (f.accepted != "" || f.key != key) && time.Since(f.refusedSince) < f.patience
+}
+
+// A keyVerdict is what the answer to a request says about its key.
+type keyVerdict uint8
+
+const (
+	keyUnverified keyVerdict = iota
+	keyAccepted
+	keyRefused
+)
+
+// use calls send with the current key. It repeats the call while the key is refused and another may follow.
+func (f *keyFile) use(ctx context.Context, send func(key string) keyVerdict) {
+	for {
+		key := f.current()
+		verdict := send(key)
+		if verdict == keyAccepted {
+			f.accept(key)
+		}
+		if verdict != keyRefused || !f.refuse(key) {
+			return
+		}
+		select {
+		case <-time.After(refusalPause):
+		case <-ctx.Done():
+			return
+		}
+	}
+}

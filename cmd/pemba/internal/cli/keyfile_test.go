@@ -1,0 +1,205 @@
+package cli
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	health "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"github.com/pemba-authz/pemba/internal/failover"
+	"github.com/pemba-authz/pemba/internal/testing/testcerts"
+)
+
+// putKey writes a key file, or removes it if the key is "missing".
+func putKey(t *testing.T, name, key string) {
+	t.Helper()
+	err := os.WriteFile(name, []byte(key), 0o600)
+	if key == "missing" {
+		err = errors.Join(err, os.Remove(name))
+	}
+	if err != nil {
+		t.Error(err)
+	}
+}
+
+func TestKeyFile_SurvivesARotation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		name := filepath.Join(t.TempDir(), "key")
+		putKey(t, name, "first")
+		f, err := openKeyFile(name, time.Second)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, step := range []struct{ name, file, valid, wantSent string }{
+			{"a key that is wrong from the start", "first", "", "first"},
+			{"the first acceptance", "first", "first", "first"},
+			{"a missing file", "missing", "first", "first"},
+			{"an empty file", "", "first", "first"},
+			{"a half-written file", "sec", "first", "sec first"},
+			{"the file is still half-written", "sec", "first", "first"},
+			{"the file changes before the server", "second", "first", "second first"},
+			{"the server follows", "second", "second", "first second"},
+			{"both keys are valid", "third\n", "second third", "third"},
+			{"a revoked key", "third", "", "third third third third third"},
+		} {
+			putKey(t, name, step.file)
+			<-time.After(rereadEvery)
+			var sent []string
+			f.use(t.Context(), func(key string) keyVerdict {
+				sent = append(sent, key)
+				if slices.Contains(strings.Fields(step.valid), key) {
+					return keyAccepted
+				}
+				return keyRefused
+			})
+			if got := strings.Join(sent, " "); got != step.wantSent {
+				t.Errorf("%s: got requests with %q, want %q", step.name, got, step.wantSent)
+			}
+		}
+	})
+}
+
+// A rotatingServer accepts each key once. It then replaces the key, in its file too.
+type rotatingServer struct {
+	health.UnimplementedHealthServer
+	t    *testing.T
+	file string
+	// refusal is the code for a wrong key.
+	refusal  codes.Code
+	accepted atomic.Int64
+}
+
+func newRotatingServer(t *testing.T, refusal codes.Code) *rotatingServer {
+	s := &rotatingServer{t: t, file: filepath.Join(t.TempDir(), "key"), refusal: refusal}
+	putKey(t, s.file, s.key())
+	return s
+}
+
+func (s *rotatingServer) key() string { return "key" + strings.Repeat("x", int(s.accepted.Load())) }
+
+func (s *rotatingServer) admit(authorization ...string) error {
+	if !slices.Equal(authorization, []string{"Bearer " + s.key()}) {
+		return status.Error(s.refusal, "wrong key")
+	}
+	s.accepted.Add(1)
+	putKey(s.t, s.file, s.key())
+	return nil
+}
+
+func (s *rotatingServer) Check(ctx context.Context, _ *health.HealthCheckRequest) (*health.HealthCheckResponse, error) {
+	return &health.HealthCheckResponse{}, s.admit(metadata.ValueFromIncomingContext(ctx, "authorization")...)
+}
+
+func (s *rotatingServer) Watch(_ *health.HealthCheckRequest, stream health.Health_WatchServer) error {
+	if err := s.admit(metadata.ValueFromIncomingContext(stream.Context(), "authorization")...); err != nil {
+		return err
+	}
+	if err := stream.Send(&health.HealthCheckResponse{}); err != nil {
+		return err
+	}
+	return status.Error(s.refusal, "the key has been revoked")
+}
+
+func TestServers_ReadTheKeyFileAgain(t *testing.T) {
+	for _, refusal := range []codes.Code{codes.Unauthenticated, codes.PermissionDenied} {
+		source := newRotatingServer(t, refusal)
+		listener, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		server := grpc.NewServer()
+		health.RegisterHealthServer(server, source)
+		go func() { _ = server.Serve(listener) }() // returns when the server stops
+		defer server.Stop()
+		s, err := (&Env{Addrs: listener.Addr().String(), Timeout: time.Minute, CredentialFlags: CredentialFlags{KeyFile: source.file}}).Dial()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close()
+		messages := 0
+		watch := Stream[health.HealthClient, health.HealthCheckRequest, health.HealthCheckResponse]{
+			Client: health.NewHealthClient, Method: health.HealthClient.Watch, Retry: RetryForever,
+			NextRequest: func() *health.HealthCheckRequest { return &health.HealthCheckRequest{} },
+			Handle: func(*health.HealthCheckResponse) error {
+				messages++
+				if messages == 3 {
+					return failover.ErrStop
+				}
+				return nil
+			},
+		}
+		if err := watch.Run(t.Context(), s); err != nil {
+			t.Errorf("%s: a watch got %v after %d keys, want 3", refusal, err, messages)
+		}
+		if _, err := Call(t.Context(), s.Once, health.NewHealthClient, health.HealthClient.Check, &health.HealthCheckRequest{}); err != nil {
+			t.Errorf("%s: a unary call got %v, want no error", refusal, err)
+		}
+	}
+}
+
+func TestSourceFlags_ReadTheKeyFileAgain(t *testing.T) {
+	source := newRotatingServer(t, codes.Unauthenticated)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, err := io.ReadAll(r.Body)
+		if err != nil || string(body) != "{}" || source.admit(r.Header.Values("Authorization")...) != nil {
+			w.WriteHeader(http.StatusUnauthorized)
+		}
+	}))
+	defer server.Close()
+	client, err := (&SourceFlags{CredentialFlags{KeyFile: source.file}}).HTTPClient(server.URL, time.Minute)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.CloseIdleConnections()
+	for i := range 2 {
+		reply, err := client.Post(server.URL, "application/json", strings.NewReader("{}"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		reply.Body.Close()
+		if reply.StatusCode != http.StatusOK {
+			t.Errorf("request %d: got %s, want 200", i, reply.Status)
+		}
+	}
+}
+
+func TestTLSFlags_ReadTheCertificateAgain(t *testing.T) {
+	ca := testcerts.New(t)
+	var flags TLSFlags
+	flags.Cert, flags.Key = ca.Issue("first", 2)
+	nextCert, nextKey := ca.Issue("second", 3)
+	config, err := flags.Config()
+	if err != nil {
+		t.Fatal(err)
+	}
+	request := &tls.CertificateRequestInfo{Version: tls.VersionTLS13, SignatureSchemes: []tls.SignatureScheme{tls.ECDSAWithP256AndSHA256, tls.Ed25519}}
+	for _, step := range []struct {
+		from, to   string
+		wantSerial int64
+	}{{nextCert, flags.Cert, 2}, {nextKey, flags.Key, 3}, {flags.Key, nextKey, 3}} {
+		if err := os.Rename(step.from, step.to); err != nil {
+			t.Fatal(err)
+		}
+		got, err := config.GetClientCertificate(request)
+		if err != nil || got.Leaf == nil || got.Leaf.SerialNumber.Int64() != step.wantSerial {
+			t.Errorf("after %s became %s: got %v and %v, want the serial number %d", step.from, step.to, got.Leaf, err, step.wantSerial)
+		}
+	}
+}

@@ -1,0 +1,112 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"strings"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/pemba-authz/pemba/internal/failover"
+)
+
+// dialOptions returns the options with which a gRPC connection sends the current key with each call.
+func (f *keyFile) dialOptions() []grpc.DialOption {
+	return []grpc.DialOption{grpc.WithChainUnaryInterceptor(f.interceptUnary), grpc.WithChainStreamInterceptor(f.interceptStream)}
+}
+
+// verdictOf returns what the result of a gRPC method says about the key.
+func verdictOf(method string, err error) keyVerdict {
+	switch code := CodeOf(err); {
+	case err == nil, errors.Is(err, io.EOF):
+		return keyAccepted
+	case code == codes.Unauthenticated && !strings.Contains(method, ".iam."):
+		// The methods of the IAM also have this code for the credentials that they are asked about.
+		return keyRefused
+	case code == codes.PermissionDenied && failover.Reason(err) == "":
+		// SpiceDB has this code for a wrong key.
+		return keyRefused
+	}
+	return keyUnverified
+}
+
+func (f *keyFile) interceptUnary(
+	ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption,
+) (err error) {
+	f.use(ctx, func(key string) keyVerdict {
+		err = invoke(ctx, method, request, reply, conn, append([]grpc.CallOption{grpc.PerRPCCredentials(Bearer(key))}, options...)...)
+		return verdictOf(method, err)
+	})
+	return err
+}
+
+func (f *keyFile) interceptStream(
+	ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, options ...grpc.CallOption,
+) (grpc.ClientStream, error) {
+	key := f.current()
+	stream, err := open(ctx, desc, conn, method, append([]grpc.CallOption{grpc.PerRPCCredentials(Bearer(key))}, options...)...)
+	if err != nil {
+		return nil, err
+	}
+	return &keyStream{ClientStream: stream, file: f, method: method, key: key}, nil
+}
+
+// A keyStream is a stream that was opened with a key from a keyFile. Only its user knows how to resume it.
+// So while another key may follow, it reports a refusal with the code UNAVAILABLE, which makes the user do that.
+type keyStream struct {
+	grpc.ClientStream
+	file        *keyFile
+	method, key string
+	isAccepted  bool
+}
+
+func (s *keyStream) RecvMsg(into any) error {
+	err := s.ClientStream.RecvMsg(into)
+	switch verdict := verdictOf(s.method, err); {
+	case verdict == keyAccepted && !s.isAccepted:
+		s.isAccepted = true
+		s.file.accept(s.key)
+	case verdict == keyRefused && s.file.refuse(s.key):
+		temporary := failover.Status(err).Proto()
+		temporary.Code = int32(codes.Unavailable)
+		return status.ErrorProto(temporary)
+	}
+	return err
+}
+
+// A keyTransport sends HTTP requests with the current key of a keyFile. A request with a body needs GetBody.
+type keyTransport struct {
+	*http.Transport
+	file *keyFile
+}
+
+func (t keyTransport) RoundTrip(r *http.Request) (reply *http.Response, err error) {
+	t.file.use(r.Context(), func(key string) keyVerdict {
+		attempt := r.Clone(r.Context())
+		attempt.Header.Set("Authorization", "Bearer "+key)
+		if reply != nil {
+			reply.Body.Close()
+			reply = nil
+			if r.GetBody != nil {
+				attempt.Body, err = r.GetBody()
+			}
+		}
+		if err == nil {
+			reply, err = t.Transport.RoundTrip(attempt)
+		}
+		switch {
+		case err != nil:
+			return keyUnverified
+		case reply.StatusCode == http.StatusOK:
+			return keyAccepted
+		case reply.StatusCode == http.StatusUnauthorized, reply.StatusCode == http.StatusForbidden:
+			return keyRefused
+		}
+		return keyUnverified
+	})
+	return reply, err
+}
