@@ -51,6 +51,7 @@ def check_values():
     run("helm", "lint", "--strict", CHART)
     for wrong in ["replicas=2", "replica=3", "backup.to=/backups", "backup.every=1d", "restore.identitySecret=x", "tls.existingSecret=x,tls.extraNames={y}",
                   "tls.extraNames={10.0.0.1}", "resources.limit.memory=1Gi", "storage.size=0Gi", "podSecurityContext.runAsUser=0", "podSecurityContext.user=1",
+                  "affinity.node=1", r"commonLabels.app\.kubernetes\.io/name=x",
                   "syncs.a.file=f,syncs.a.keySecret=k", "syncs.a.file=f,syncs.a.keySecret=k,syncs.a.databaseSecret=d,syncs.a.replica=1"]:
         assert not succeeds("helm", "template", CHART, "--set", wrong), wrong
     rules = re.search(r"(?ms)^  groups:.*?(?=^---|\Z)", render("monitoring", "--set", "monitoring.enabled=true"))[0]
@@ -73,6 +74,46 @@ def check_all_features():
               "syncs.a.resources.limits.memory=2Gi", "syncs.b.file=f", "syncs.b.databaseSecret=d", "syncs.b.keySecret=k"]
     manifests = run("helm", "template", "all", CHART, "-n", "features", "--set", ",".join(values))
     run("kubectl", "apply", "--dry-run=server", "--validate=strict", "--warnings-as-errors", "-f", "-", stdin=manifests)
+
+
+def check_as_dependency():
+    """Renders the chart within a platform's chart, and lets the API server validate it."""
+    platform = WORK / "platform"
+    (platform / "charts").mkdir(parents=True)
+    shutil.copy(CHART, platform / "charts")
+    dependency = {"name": "pemba", "version": "*", "condition": "pemba.enabled"}
+    (platform / "Chart.yaml").write_text(json.dumps({"apiVersion": "v2", "name": "platform", "version": "1.0.0", "dependencies": [dependency]}))
+    assert not run("helm", "template", "shop", platform, "--set", "pemba.enabled=false").strip()
+
+    secure = {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}}
+    mounts = [{"name": "logs", "mountPath": "/logs"}]
+    extras = {"extraContainers": [{"name": "collector", "image": "c", "securityContext": secure, "volumeMounts": mounts}],
+              "extraInitContainers": [{"name": "prepare", "image": "p", "securityContext": secure}],
+              "extraVolumes": [{"name": "logs", "emptyDir": {}}], "extraVolumeMounts": mounts, "extraEnv": [{"name": "A", "value": "b"}]}
+    apart = {"topologyKey": "rack", "labelSelector": {"matchLabels": {"a": "b"}}}
+    required = "requiredDuringSchedulingIgnoredDuringExecution"
+    values = {"global": {"region": "north", "imageRegistry": "mirror.example.com", "imagePullSecrets": ["a", {"name": "b"}]},
+              "pemba": {"enabled": True, "nonvoters": 1, "tls": {"existingSecret": "t"}, "keys": {"lines": ["k"]},
+                        "image": {"repository": "images.example.com/team/pemba", "tag": "v1", "pullSecrets": ["a"]},
+                        "commonLabels": {"team": "authz"}, "commonAnnotations": {"owner": "ann"}, "affinity": {"podAntiAffinity": {required: [apart]}},
+                        "syncs": {"a": {"file": "f", "databaseSecret": "d", "keySecret": "k", **extras}}, **extras}}
+    template = ["helm", "template", "shop", platform, "-n", "features", "-f", "-"]
+    # The objects of operators cannot be validated here.
+    for text in run(*template, "--set", "pemba.monitoring.enabled=true,pemba.tls.existingSecret=", stdin=json.dumps(values)).split("\n---\n"):
+        assert "\n    team: authz" in text and "\n    owner: ann" in text, text
+    manifests = run(*template, stdin=json.dumps(values))
+    objects = json.loads(run("kubectl", "apply", "--dry-run=server", "--validate=strict", "--warnings-as-errors", "-o", "json", "-f", "-", stdin=manifests))
+    pods = {item["metadata"]["name"]: item["spec"]["template"] for item in objects["items"] if "template" in item.get("spec", {})}
+    assert sorted(pods) == ["shop-pemba", "shop-pemba-nonvoter", "shop-pemba-sync-a"], sorted(pods)
+    for name, pod in pods.items():
+        spec = pod["spec"]
+        main, collector = spec["containers"]
+        assert pod["metadata"]["labels"]["team"] == "authz" and pod["metadata"]["annotations"]["owner"] == "ann", pod
+        assert main["image"] == "mirror.example.com/team/pemba:v1" and spec["imagePullSecrets"] == [{"name": "a"}, {"name": "b"}], pod
+        assert collector["name"] == "collector" and spec["initContainers"][0]["name"] == "prepare", pod
+        assert mounts[0] in main["volumeMounts"] and extras["extraEnv"][0] in main["env"], pod
+        keys = [term["topologyKey"] for term in spec["affinity"]["podAntiAffinity"][required]]
+        assert keys == (["rack", "kubernetes.io/hostname"] if name == "shop-pemba" else ["rack"]), (name, keys)
 
 
 def create_secrets():
@@ -240,6 +281,7 @@ def check_compose():
 check_values()
 start_kubernetes()
 check_all_features()
+check_as_dependency()
 create_secrets()
 check_chart()
 check_compose()

@@ -1,9 +1,16 @@
 # docs/operations/deployment.md explains how to install, scale and restore.
 
+# As a dependency, the chart also takes "enabled" for the parent's condition. It has no default, so that tags work.
+# Of the global values, it uses global.imageRegistry and global.imagePullSecrets.
+
 # Prefix of all names. Default: the release's name, followed by "-pemba" unless it contains that.
 fullnameOverride: ""
 # DNS domain of the Kubernetes cluster.
 clusterDomain: cluster.local
+
+# For all objects and pods, except the claims of the StatefulSets, which an upgrade cannot change.
+commonLabels: {}
+commonAnnotations: {}
 
 image:
   # Where you have pushed the image.
@@ -76,6 +83,14 @@ syncs: {}
 #    replicas: 2
 #    # More arguments, such as --max-delete=5000.
 #    extraArgs: []
+#    # Default: the nodes' affinity.
+#    affinity: {}
+#    # Like the values of these names below, which apply only to the nodes.
+#    extraEnv: []
+#    extraVolumes: []
+#    extraVolumeMounts: []
+#    extraContainers: []
+#    extraInitContainers: []
 #    resources:
 #      requests: {cpu: 200m, memory: 256Mi}
 #      limits: {memory: 1Gi}
@@ -89,6 +104,9 @@ extraArgs: []
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
+# More containers in the pods of the nodes, such as a log collector. They need their own securityContext.
+extraContainers: []
+extraInitContainers: []
 
 # Kubernetes does not let an upgrade change these.
 storage:
@@ -106,6 +124,8 @@ spread:
   # "required" or "preferred": the same number of pods in each zone. "required" needs machines with a zone label.
   zones: preferred
 
+# The rule of spread.machines is added to its podAntiAffinity.
+affinity: {}
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""

@@ -41,10 +41,61 @@ app.kubernetes.io/name: pemba-sync
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
-{{- define "pemba.labels" -}}
-{{ include "pemba.selector" . }}
-app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
-app.kubernetes.io/managed-by: {{ .Release.Service }}
+{{/*
+The metadata of an object, except its name. The argument is a dict with the root context as "root", and optionally the
+object's own "labels" and "annotations". The chart's labels win over the common ones, because selectors depend on them.
+*/}}
+{{- define "pemba.metadata" -}}
+{{- $root := .root -}}
+{{- $chart := printf "%s-%s" $root.Chart.Name $root.Chart.Version | replace "+" "_" | trunc 63 | trimAll "-._" -}}
+{{- $release := dict "app.kubernetes.io/version" $root.Chart.AppVersion "app.kubernetes.io/managed-by" $root.Release.Service "helm.sh/chart" $chart -}}
+namespace: {{ $root.Release.Namespace | quote }}
+labels: {{- merge dict (.labels | default dict) (include "pemba.selector" $root | fromYaml) $release $root.Values.commonLabels | toYaml | nindent 2 }}
+{{- with merge dict (.annotations | default dict) $root.Values.commonAnnotations }}
+annotations: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end }}
+
+{{/* The image of the nodes and the followers. global.imageRegistry replaces the registry of image.repository. */}}
+{{- define "pemba.image" -}}
+{{- $repository := .Values.image.repository -}}
+{{- with (.Values.global | default dict).imageRegistry -}}
+{{- $repository = printf "%s/%s" (trimSuffix "/" .) (regexReplaceAll "^(localhost|[^/]*[.:][^/]*)/" $repository "") -}}
+{{- end -}}
+{{- printf "%s:%s" $repository (.Values.image.tag | default .Chart.AppVersion) | quote -}}
+{{- end }}
+
+{{/* The fields that the pods of the nodes and of the followers share. */}}
+{{- define "pemba.podSpec" -}}
+automountServiceAccountToken: false
+# A Service named pemba would otherwise set variables that begin with PEMBA_.
+enableServiceLinks: false
+{{- $secrets := list }}
+{{- range concat .Values.image.pullSecrets ((.Values.global | default dict).imagePullSecrets | default list) }}
+{{- $secrets = append $secrets (kindIs "string" . | ternary (dict "name" .) .) }}
+{{- end }}
+{{- with $secrets }}
+imagePullSecrets: {{- uniq . | toYaml | nindent 2 }}
+{{- end }}
+{{- with .Values.priorityClassName }}
+priorityClassName: {{ quote . }}
+{{- end }}
+nodeSelector: {{- toYaml .Values.nodeSelector | nindent 2 }}
+tolerations: {{- toYaml .Values.tolerations | nindent 2 }}
+{{- end }}
+
+{{/*
+The "affinity" of the argument, with one more rule that keeps the pods of its "selector" on different machines.
+"isRequired" says whether that rule is required or preferred.
+*/}}
+{{- define "pemba.affinity" -}}
+{{- $affinity := .affinity | default dict | deepCopy -}}
+{{- $rules := $affinity.podAntiAffinity | default dict -}}
+{{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (fromYaml .selector)) -}}
+{{- $kind := print (.isRequired | ternary "required" "preferred") "DuringSchedulingIgnoredDuringExecution" -}}
+{{- $rule := .isRequired | ternary $term (dict "weight" 100 "podAffinityTerm" $term) -}}
+{{- $_ := set $rules $kind (append (get $rules $kind | default list) $rule) -}}
+{{- set $affinity "podAntiAffinity" $rules | toYaml -}}
 {{- end }}
 
 {{/* Refuses values that would have no effect, or with which the nodes could not work. */}}
@@ -57,6 +108,9 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- if and $v.backup.encryptTo (not $v.backup.to) }}{{ fail "backup.encryptTo requires backup.to" }}{{ end -}}
 {{- if and (or $v.backup.existingClaim $v.backup.credentialsSecret) (not (or $v.backup.to $v.restore.from)) }}{{ fail "backup.existingClaim and backup.credentialsSecret require backup.to or restore.from" }}{{ end -}}
 {{- if and $v.restore.identitySecret (not $v.restore.from) }}{{ fail "restore.identitySecret requires restore.from" }}{{ end -}}
+{{- range $label := list "name" "instance" "component" -}}
+{{- if hasKey $v.commonLabels (print "app.kubernetes.io/" $label) }}{{ fail (printf "the chart selects pods by app.kubernetes.io/%s; remove it from commonLabels" $label) }}{{ end -}}
+{{- end -}}
 {{- range list $v.backup.to $v.restore.from -}}
 {{- if and (hasPrefix "/" .) (not $v.extraVolumeMounts) (not (and $v.backup.existingClaim (hasPrefix "/backups/" (print . "/")))) }}{{ fail (printf "%s is on no volume; use /backups with backup.existingClaim" .) }}{{ end -}}
 {{- end -}}

@@ -4,8 +4,7 @@ apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
   name: {{ include "pemba.name" . }}
-  namespace: {{ .Release.Namespace | quote }}
-  labels: {{- include "pemba.labels" . | nindent 4 }}
+  {{- include "pemba.metadata" (dict "root" $) | nindent 2 }}
 spec:
   secretName: {{ include "pemba.tlsSecret" . }}
   dnsNames: {{- include "pemba.dnsNames" . | nindent 4 }}
@@ -18,8 +17,7 @@ apiVersion: cert-manager.io/v1
 kind: Issuer
 metadata:
   name: {{ include "pemba.name" . }}-self-signed
-  namespace: {{ .Release.Namespace | quote }}
-  labels: {{- include "pemba.labels" . | nindent 4 }}
+  {{- include "pemba.metadata" (dict "root" $) | nindent 2 }}
 spec:
   selfSigned: {}
 ---
@@ -27,8 +25,7 @@ apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
   name: {{ include "pemba.name" . }}-ca
-  namespace: {{ .Release.Namespace | quote }}
-  labels: {{- include "pemba.labels" . | nindent 4 }}
+  {{- include "pemba.metadata" (dict "root" $) | nindent 2 }}
 spec:
   secretName: {{ $name }}-ca
   isCA: true
@@ -42,8 +39,7 @@ apiVersion: cert-manager.io/v1
 kind: Issuer
 metadata:
   name: {{ include "pemba.name" . }}-ca
-  namespace: {{ .Release.Namespace | quote }}
-  labels: {{- include "pemba.labels" . | nindent 4 }}
+  {{- include "pemba.metadata" (dict "root" $) | nindent 2 }}
 spec:
   ca: {secretName: {{ $name }}-ca}
 {{- end }}

@@ -3,8 +3,7 @@ apiVersion: v1
 kind: Secret
 metadata:
   name: {{ include "pemba.name" . }}-keys
-  namespace: {{ .Release.Namespace | quote }}
-  labels: {{- include "pemba.labels" . | nindent 4 }}
+  {{- include "pemba.metadata" (dict "root" $) | nindent 2 }}
 data:
   keys.txt: {{ print (join "\n" .Values.keys.lines) "\n" | b64enc }}
 {{- end }}

@@ -1,11 +1,10 @@
 {{- if .Values.monitoring.enabled }}
-{{- $labels := merge (include "pemba.labels" . | fromYaml) .Values.monitoring.labels }}
+{{- $labels := merge (include "pemba.selector" . | fromYaml) .Values.monitoring.labels }}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
   name: {{ include "pemba.name" . }}
-  namespace: {{ .Release.Namespace | quote }}
-  labels: {{- toYaml $labels | nindent 4 }}
+  {{- include "pemba.metadata" (dict "root" $ "labels" $labels) | nindent 2 }}
 spec:
   jobLabel: app.kubernetes.io/name
   targetLabels: [app.kubernetes.io/instance]
@@ -33,8 +32,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
   name: {{ include "pemba.name" . }}
-  namespace: {{ .Release.Namespace | quote }}
-  labels: {{- toYaml $labels | nindent 4 }}
+  {{- include "pemba.metadata" (dict "root" $ "labels" $labels) | nindent 2 }}
 spec: {{- toYaml $rules | nindent 2 }}
 {{- end }}
 {{- end }}

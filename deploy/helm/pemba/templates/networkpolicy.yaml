@@ -3,8 +3,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: {{ include "pemba.name" . }}
-  namespace: {{ .Release.Namespace | quote }}
-  labels: {{- include "pemba.labels" . | nindent 4 }}
+  {{- include "pemba.metadata" (dict "root" $) | nindent 2 }}
 spec:
   podSelector:
     matchLabels: {{- include "pemba.selector" . | nindent 6 }}
@@ -34,8 +33,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: {{ include "pemba.name" . }}-syncs
-  namespace: {{ .Release.Namespace | quote }}
-  labels: {{- include "pemba.labels" . | nindent 4 }}
+  {{- include "pemba.metadata" (dict "root" $) | nindent 2 }}
 spec:
   podSelector:
     matchLabels: {{- include "pemba.syncSelector" . | nindent 6 }}

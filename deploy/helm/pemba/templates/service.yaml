@@ -2,9 +2,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "pemba.name" . }}
-  namespace: {{ .Release.Namespace | quote }}
-  labels: {{- include "pemba.labels" . | nindent 4 }}
-  annotations: {{- toYaml .Values.service.annotations | nindent 4 }}
+  {{- include "pemba.metadata" (dict "root" $ "annotations" .Values.service.annotations) | nindent 2 }}
 spec:
   type: {{ .Values.service.type }}
   selector: {{- include "pemba.selector" . | nindent 4 }}

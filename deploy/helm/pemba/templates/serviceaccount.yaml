@@ -2,7 +2,5 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: {{ include "pemba.name" . }}
-  namespace: {{ .Release.Namespace | quote }}
-  labels: {{- include "pemba.labels" . | nindent 4 }}
-  annotations: {{- toYaml .Values.serviceAccount.annotations | nindent 4 }}
+  {{- include "pemba.metadata" (dict "root" $ "annotations" .Values.serviceAccount.annotations) | nindent 2 }}
 automountServiceAccountToken: false

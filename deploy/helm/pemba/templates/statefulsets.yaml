@@ -10,10 +10,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}-{{ $role }}s
-  namespace: {{ $.Release.Namespace | quote }}
-  labels:
-    {{- include "pemba.labels" $ | nindent 4 }}
-    app.kubernetes.io/component: {{ $role }}
+  {{- include "pemba.metadata" (dict "root" $ "labels" (fromYaml $selector)) | nindent 2 }}
 spec:
   clusterIP: None
   # Nodes must find each other to become ready.
@@ -28,8 +25,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: {{ $set }}
-  namespace: {{ $.Release.Namespace | quote }}
-  labels: {{- include "pemba.labels" $ | nindent 4 }}
+  {{- include "pemba.metadata" (dict "root" $) | nindent 2 }}
 spec:
   maxUnavailable: 1
   selector:
@@ -39,8 +35,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $set }}
-  namespace: {{ $.Release.Namespace | quote }}
-  labels: {{- include "pemba.labels" $ | nindent 4 }}
+  {{- include "pemba.metadata" (dict "root" $) | nindent 2 }}
 spec:
   serviceName: {{ $name }}-{{ $role }}s
   replicas: {{ $isVoter | ternary $v.replicas $v.nonvoters }}
@@ -51,45 +46,29 @@ spec:
     matchLabels: {{- $selector | nindent 6 }}
   template:
     metadata:
-      labels: {{- merge (fromYaml $selector) $v.podLabels | toYaml | nindent 8 }}
-      annotations: {{- toYaml $v.podAnnotations | nindent 8 }}
+      labels: {{- merge (fromYaml $selector) $v.podLabels $v.commonLabels | toYaml | nindent 8 }}
+      annotations: {{- merge dict $v.podAnnotations $v.commonAnnotations | toYaml | nindent 8 }}
     spec:
       serviceAccountName: {{ $name }}
-      automountServiceAccountToken: false
-      # A Service named pemba would otherwise set variables that begin with PEMBA_.
-      enableServiceLinks: false
+      {{- include "pemba.podSpec" $ | nindent 6 }}
       terminationGracePeriodSeconds: 30
-      {{- with $v.image.pullSecrets }}
-      imagePullSecrets:
-        {{- range . }}
-        - name: {{ quote . }}
-        {{- end }}
-      {{- end }}
-      {{- with $v.priorityClassName }}
-      priorityClassName: {{ quote . }}
-      {{- end }}
-      nodeSelector: {{- toYaml $v.nodeSelector | nindent 8 }}
-      tolerations: {{- toYaml $v.tolerations | nindent 8 }}
       securityContext:
         {{- $fixed := dict "runAsNonRoot" true "fsGroupChangePolicy" "OnRootMismatch" "seccompProfile" (dict "type" "RuntimeDefault") }}
         {{- mergeOverwrite $fixed ($v.podSecurityContext | default dict) | toYaml | nindent 8 }}
-      affinity:
-        podAntiAffinity:
-          {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (fromYaml $selector)) }}
-          {{- if and $isVoter (eq $v.spread.machines "required") }}
-          requiredDuringSchedulingIgnoredDuringExecution: {{- list $term | toYaml | nindent 12 }}
-          {{- else }}
-          preferredDuringSchedulingIgnoredDuringExecution: {{- list (dict "weight" 100 "podAffinityTerm" $term) | toYaml | nindent 12 }}
-          {{- end }}
+      {{- $isRequired := and $isVoter (eq $v.spread.machines "required") }}
+      affinity: {{- include "pemba.affinity" (dict "affinity" $v.affinity "selector" $selector "isRequired" $isRequired) | nindent 8 }}
       topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: {{ eq $v.spread.zones "required" | ternary "DoNotSchedule" "ScheduleAnyway" }}
           labelSelector:
             matchLabels: {{- $selector | nindent 14 }}
+      {{- with $v.extraInitContainers }}
+      initContainers: {{- toYaml . | nindent 8 }}
+      {{- end }}
       containers:
         - name: pemba
-          image: {{ printf "%s:%s" $v.image.repository ($v.image.tag | default $.Chart.AppVersion) | quote }}
+          image: {{ include "pemba.image" $ }}
           imagePullPolicy: {{ $v.image.pullPolicy }}
           args:
             - serve
@@ -184,6 +163,7 @@ spec:
             - {name: backups, mountPath: /backups}
             {{- end }}
             {{- with $v.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
+        {{- with $v.extraContainers }}{{ toYaml . | nindent 8 }}{{ end }}
       volumes:
         {{- range $volume, $secret := $secrets }}{{ if $secret }}
         - name: {{ $volume }}

@@ -3,7 +3,6 @@
 {{- $s := mergeOverwrite (dict "replicas" 2 "tenant" "default") $given }}
 {{- $name := printf "%s-sync-%s" (include "pemba.name" $) $sync }}
 {{- $selector := printf "%s\napp.kubernetes.io/component: %q" (include "pemba.syncSelector" $) $sync }}
-{{- $labels := merge (fromYaml $selector) (include "pemba.labels" $ | fromYaml) }}
 {{- $addresses := list }}
 {{- range until (max 1 $v.replicas | int) }}
 {{- $addresses = append $addresses (printf "%s-%d.%s:50051" (include "pemba.name" $) . (include "pemba.voters" $)) }}
@@ -13,8 +12,7 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ $name }}
-  namespace: {{ $.Release.Namespace | quote }}
-  labels: {{- toYaml $labels | nindent 4 }}
+  {{- include "pemba.metadata" (dict "root" $ "labels" (fromYaml $selector)) | nindent 2 }}
 data:
   sync.yaml: {{ toJson $s.file }}
 ---
@@ -22,46 +20,29 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: {{ $name }}
-  namespace: {{ $.Release.Namespace | quote }}
-  labels: {{- toYaml $labels | nindent 4 }}
+  {{- include "pemba.metadata" (dict "root" $ "labels" (fromYaml $selector)) | nindent 2 }}
 spec:
   replicas: {{ int $s.replicas }}
   selector:
     matchLabels: {{- $selector | nindent 6 }}
   template:
     metadata:
-      labels: {{- merge (fromYaml $selector) $v.podLabels | toYaml | nindent 8 }}
+      labels: {{- merge (fromYaml $selector) $v.podLabels $v.commonLabels | toYaml | nindent 8 }}
       {{- /* A follower reads its file only at the start, so a new file must replace the pods. */}}
-      annotations: {{- merge (dict "checksum/file" (sha256sum $s.file)) $v.podAnnotations | toYaml | nindent 8 }}
+      annotations: {{- merge (dict "checksum/file" (sha256sum $s.file)) $v.podAnnotations $v.commonAnnotations | toYaml | nindent 8 }}
     spec:
-      automountServiceAccountToken: false
-      # A Service named pemba would otherwise set variables that begin with PEMBA_.
-      enableServiceLinks: false
-      {{- with $v.image.pullSecrets }}
-      imagePullSecrets:
-        {{- range . }}
-        - name: {{ quote . }}
-        {{- end }}
-      {{- end }}
-      {{- with $v.priorityClassName }}
-      priorityClassName: {{ quote . }}
-      {{- end }}
-      nodeSelector: {{- toYaml $v.nodeSelector | nindent 8 }}
-      tolerations: {{- toYaml $v.tolerations | nindent 8 }}
+      {{- include "pemba.podSpec" $ | nindent 6 }}
       securityContext:
         {{- $fixed := dict "runAsNonRoot" true "seccompProfile" (dict "type" "RuntimeDefault") }}
         {{- mergeOverwrite $fixed ($v.podSecurityContext | default dict) | toYaml | nindent 8 }}
-      affinity:
-        podAntiAffinity:
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              podAffinityTerm:
-                topologyKey: kubernetes.io/hostname
-                labelSelector:
-                  matchLabels: {{- $selector | nindent 20 }}
+      {{- $affinity := hasKey $given "affinity" | ternary $given.affinity $v.affinity }}
+      affinity: {{- include "pemba.affinity" (dict "affinity" $affinity "selector" $selector "isRequired" false) | nindent 8 }}
+      {{- with $s.extraInitContainers }}
+      initContainers: {{- toYaml . | nindent 8 }}
+      {{- end }}
       containers:
         - name: follower
-          image: {{ printf "%s:%s" $v.image.repository ($v.image.tag | default $.Chart.AppVersion) | quote }}
+          image: {{ include "pemba.image" $ }}
           imagePullPolicy: {{ $v.image.pullPolicy }}
           args:
             - sync
@@ -77,6 +58,9 @@ spec:
             {{- range $s.extraArgs }}
             - {{ quote . }}
             {{- end }}
+          {{- with $s.extraEnv }}
+          env: {{- toYaml . | nindent 12 }}
+          {{- end }}
           ports:
             - {name: admin, containerPort: 9464}
           # A follower that waits for another one is ready, too.
@@ -98,6 +82,8 @@ spec:
             {{- range list "sync" "database" "key" "tls" }}
             - {name: {{ . }}, mountPath: /etc/pemba/{{ . }}, readOnly: true}
             {{- end }}
+            {{- with $s.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
+        {{- with $s.extraContainers }}{{ toYaml . | nindent 8 }}{{ end }}
       volumes:
         - name: sync
           configMap: {name: {{ $name }}}
@@ -111,14 +97,14 @@ spec:
             secretName: {{ include "pemba.tlsSecret" $ | quote }}
             defaultMode: 0440
             items: [{key: ca.crt, path: ca.crt}]
+        {{- with $s.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
 {{- if $v.monitoring.enabled }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
   name: {{ $name }}
-  namespace: {{ $.Release.Namespace | quote }}
-  labels: {{- merge (deepCopy $labels) $v.monitoring.labels | toYaml | nindent 4 }}
+  {{- include "pemba.metadata" (dict "root" $ "labels" (merge (fromYaml $selector) $v.monitoring.labels)) | nindent 2 }}
 spec:
   podTargetLabels: [app.kubernetes.io/instance]
   selector:
