@@ -37,7 +37,7 @@ func TestRead(t *testing.T) {
 
 		`{"list":"objects","type":"doc","permission":"view","subject":"user:ann"}`:         {"1: kind 1 doc: view user:"},
 		`{"list":"subjects","object":"doc:a","permission":"view","type":"group#member"}`:   {"1: kind 1 doc: view group:#member"},
-		`{"tenant":"_iam","object":"a.b/c","permission":"a.b.get","subject":"system:x"}`:   {"1: kind 2 : a.b.get :"},
+		`{"tenant":"_iam","object":"a.b/c","permission":"a.b.get","subject":"system:x"}`:   {"1: kind 2 : a.b.get system:x"},
 		`{"object":"doc","permission":"view","subject":"user:ann","error":"UNKNOWN_TYPE"}`: {"1: kind 3 : view :"},
 		`{"dropped":3}`: {"1: kind 4 :  :"},
 	} {
