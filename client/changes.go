@@ -47,9 +47,9 @@ type Difference struct{ Old, New tuple.Tuple }
 func (d Difference) Key() tuple.Key { return cmp.Or(d.Old, d.New).Key() }
 
 // ReadChanges yields the changes between two consistency tokens, each once, in at least one part.
-// Changes that are older than the history retention come from the audit trail, which needs the scope
-// "audit". If a server fails, ReadChanges resumes on another one. An error ends the sequence and is
-// an *Error. To revert changes, use package bulk.
+// Changes that are older than the history retention come from the audit trail. If a server fails,
+// ReadChanges resumes on another one. An error ends the sequence and is an *Error.
+// To revert changes, use package bulk.
 func (c *Client) ReadChanges(ctx context.Context, r ReadChangesRequest) iter.Seq2[ChangesPart, error] {
 	return func(yield func(ChangesPart, error) bool) {
 		resumeToken := r.From

@@ -440,8 +440,8 @@ const (
 	// ReasonOtherType has the code INVALID_ARGUMENT. The token of ReadChanges belongs to a request
 	// for another type. Send the type with which you received the token.
 	ReasonOtherType Reason = "OTHER_TYPE"
-	// ReasonStartTooOld has the code OUT_OF_RANGE. The start_time of ReadChanges is no longer in
-	// the history. Use a later time.
+	// ReasonStartTooOld has the code OUT_OF_RANGE. Neither the history nor the audit trail reaches
+	// back to the start_time of ReadChanges. Use a later time.
 	ReasonStartTooOld Reason = "START_TOO_OLD"
 	// ReasonHistoryMoved has the code UNAVAILABLE. The history was shortened during the request.
 	// Try again.

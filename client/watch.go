@@ -53,8 +53,8 @@ const watchIdleTimeout = 20 * time.Second
 
 // Watch yields complete revisions in order, without gaps, until ctx ends or the caller stops iterating.
 // After a failure it resumes, on another server if necessary. It ends with an *Error if it cannot
-// resume, for example because the token is too old or from another cluster, the tenant has been
-// deleted, or the key is invalid.
+// resume, for example because the token is older than the audit trail or from another cluster, the
+// tenant has been deleted, or the key is invalid.
 func (c *Client) Watch(ctx context.Context, r WatchRequest) iter.Seq2[Revision, error] {
 	return func(yield func(Revision, error) bool) {
 		resumeToken := r.From

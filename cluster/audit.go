@@ -46,11 +46,19 @@ func (n *Node) Written(
 }
 
 // AuditedWrites reads the writes of a tenant from the audit trail; see audit.Trail.Writes.
-func (n *Node) AuditedWrites(ctx context.Context, tenant string, after, until uint64) ([]audit.Record, uint64, error) {
+func (n *Node) AuditedWrites(ctx context.Context, q audit.WritesQuery) ([]audit.Record, uint64, error) {
 	if err := n.requireTrail(); err != nil {
 		return nil, 0, err
 	}
-	return n.disk.trail.Writes(ctx, tenant, after, until)
+	return n.disk.trail.Writes(ctx, q)
+}
+
+// AuditedRevisionBefore finds the revision of a time in the audit trail; see audit.Trail.RevisionBefore.
+func (n *Node) AuditedRevisionBefore(ctx context.Context, at time.Time) (uint64, error) {
+	if err := n.requireTrail(); err != nil {
+		return 0, err
+	}
+	return n.disk.trail.RevisionBefore(ctx, at)
 }
 
 // requireTrail returns ErrNoTrail if this node has no audit trail. It returns ErrDiverged while the node is

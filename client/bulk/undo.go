@@ -107,8 +107,7 @@ func Checkpoint(ctx context.Context, c *client.Client, tenant string) (token str
 }
 
 // NewUndo reads the changes that config selects. It writes nothing. Changes that are older than the
-// history retention come from the audit trail, which needs the scope "audit". It is an error if any
-// changes are missing there.
+// history retention come from the audit trail. It is an error if any changes are missing there.
 func NewUndo(ctx context.Context, c *client.Client, config UndoConfig) (*Undo, error) {
 	if config.From == "" || config.To == "" {
 		return nil, errors.New("an undo needs the consistency tokens before and after the change")

@@ -437,8 +437,8 @@ const (
 	// OtherType has the code INVALID_ARGUMENT. The token of ReadChanges belongs to a request for
 	// another type. Send the type with which you received the token.
 	OtherType Reason = "OTHER_TYPE"
-	// StartTooOld has the code OUT_OF_RANGE. The start_time of ReadChanges is no longer in the
-	// history. Use a later time.
+	// StartTooOld has the code OUT_OF_RANGE. Neither the history nor the audit trail reaches back
+	// to the start_time of ReadChanges. Use a later time.
 	StartTooOld Reason = "START_TOO_OLD"
 	// HistoryMoved has the code UNAVAILABLE. The history was shortened during the request. Try
 	// again.

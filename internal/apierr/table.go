@@ -293,7 +293,7 @@ var sections = []Section{
 		{"OTHER_TYPE", CodeInvalidArgument,
 			"The token of ReadChanges belongs to a request for another type. Send the type with which you received the token."},
 		{"START_TOO_OLD", CodeOutOfRange,
-			"The start_time of ReadChanges is no longer in the history. Use a later time."},
+			"Neither the history nor the audit trail reaches back to the start_time of ReadChanges. Use a later time."},
 		{"HISTORY_MOVED", CodeUnavailable,
 			"The history was shortened during the request. Try again."},
 	}},

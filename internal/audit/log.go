@@ -424,6 +424,11 @@ func (l *log) part(at uint64, newest bool) (p Part, err error) {
 		if err != nil {
 			return Part{}, l.noteDamage(s, err)
 		}
+		if s.after == 0 && len(data) == 0 && at > 0 && !newest {
+			// Fill covers the revisions before the beginning of the trail with an empty segment. A reader or
+			// another member that continues within it must not conclude that nothing was written.
+			return l.part(s.until, false)
+		}
 	}
 	p = Part{After: s.after, Until: s.until, followsDamage: followsDamage}
 	if newest {

@@ -63,6 +63,7 @@ type Trail struct {
 	refusals refusals
 	// applied is the result of AppliedAtOpen.
 	applied uint64
+	recent  recentParts
 
 	// line is a buffer that Changed reuses.
 	line []byte

@@ -2,11 +2,14 @@ package audit
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"sort"
+	"sync"
+	"time"
+	"weak"
 
 	"github.com/pemba-authz/pemba/internal/work"
 )
@@ -14,70 +17,151 @@ import (
 // ErrGap says that the trail lacks the records of some revisions.
 var ErrGap = errors.New("the audit trail does not have them")
 
-// Writes returns the next batch of a tenant's writes after the revision after, oldest first. The batch
-// covers the revisions in (after, next], where after < next <= until. The store must already have
-// applied the revision until.
+// writesBytes is the size of the lines at which a batch of writes ends with the current revision.
+const writesBytes = 32 << 10
+
+// A WritesQuery selects the writes of a tenant in the revisions (After, Until].
+type WritesQuery struct {
+	Tenant       string
+	After, Until uint64
+	// ClusterIncarnation is the incarnation of the cluster. The records of another incarnation count as a
+	// gap, because a recovery or a restore may have given their revisions to other changes.
+	ClusterIncarnation uint64
+}
+
+// Writes returns the next batch of the writes that q selects, oldest first. The batch covers the whole
+// revisions in (q.After, next], where q.After < next <= q.Until. It comes from one segment, and may be
+// empty. The store must already have applied the revision q.Until.
 //
-// If the revisions that directly follow after are missing, Writes returns ErrGap, or ErrFilling while
+// If the revisions that directly follow q.After are missing, Writes returns ErrGap, or ErrFilling while
 // other members may still supply them.
-func (t *Trail) Writes(ctx context.Context, tenant string, after, until uint64) (records []Record, next uint64, err error) {
-	if err := t.changes.await(ctx, until); err != nil {
+func (t *Trail) Writes(ctx context.Context, q WritesQuery) (records []Record, next uint64, err error) {
+	if err := t.changes.await(ctx, q.Until); err != nil {
 		return nil, 0, err
 	}
-	task := work.Of(ctx)
-	if err := task.Acquire(ctx); err != nil {
+	p, err := t.partAfter(ctx, q.After)
+	if err != nil {
 		return nil, 0, err
 	}
-	p, err := t.changes.part(after, false)
-	switch isMissing := p.After != after || p.Until <= after; {
-	case err != nil:
-		return nil, 0, err
-	case isMissing && t.isFilling.Load():
-		return nil, 0, ErrFilling
-	case isMissing:
-		return nil, 0, ErrGap
-	}
-	// Fill covers the revisions before the beginning of the trail with an empty segment. Such a segment
-	// does not prove that nothing was written.
-	if !hasRecord(p.Lines) {
-		if hasStarted, err := t.changes.hasRecordUpTo(after); err != nil || !hasStarted {
-			return nil, 0, cmp.Or(err, ErrGap)
+	next = min(p.Until, q.Until)
+	start := fmt.Appendf(nil, "%s%d-", lineStart, q.ClusterIncarnation)
+	field := appendText([]byte(`,"tenant":`), q.Tenant)
+	size := 0
+	for line := range bytes.Lines(p.Lines[offsetAfter(p.Lines, q.After):offsetAfter(p.Lines, next)]) {
+		if !bytes.HasPrefix(line, start) && bytes.HasPrefix(line, []byte(lineStart)) {
+			return nil, 0, ErrGap
 		}
-	}
-	next = min(p.Until, until)
-	field := appendText([]byte(`,"tenant":`), tenant)
-	for line := range bytes.Lines(p.Lines[:offsetAfter(p.Lines, next)]) {
 		if !bytes.Contains(line, field) { // faster than decoding
 			continue
 		}
-		if err := task.Pause(ctx); err != nil {
+		if size >= writesBytes {
+			// The line has a valid checksum, and so a position.
+			at, _, _ := positionOf(line)
+			if at.at > records[len(records)-1].Revision {
+				return records, at.at - 1, nil
+			}
+		}
+		if err := work.Of(ctx).Pause(ctx); err != nil {
 			return nil, 0, err
 		}
 		var r Record
 		if err := json.Unmarshal(line, &r); err != nil {
 			return nil, 0, fmt.Errorf("read the audit trail: %w", err)
 		}
-		if r.Kind == Write && r.Tenant == tenant {
+		if r.Kind == Write && r.Tenant == q.Tenant {
 			records = append(records, r)
+			size += len(line)
 		}
 	}
 	return records, next, nil
 }
 
-// hasRecord reports whether lines holds any record, and not only markers.
-func hasRecord(lines []byte) bool { return bytes.Contains(lines, []byte(lineStart)) }
-
-// hasRecordUpTo reports whether the oldest record is at or before a revision.
-func (l *log) hasRecordUpTo(revision uint64) (bool, error) {
-	for after := uint64(0); after < revision; {
-		p, err := l.part(after, false)
-		if err != nil || p.After == p.Until {
-			return false, err
-		}
-		if hasRecord(p.Lines[:offsetAfter(p.Lines, revision)]) {
-			return true, nil
-		}
-		after = p.Until
+// partAfter returns a part of the changes that includes the revision after+1. Its errors are those of Writes.
+func (t *Trail) partAfter(ctx context.Context, after uint64) (*Part, error) {
+	if err := work.Of(ctx).Acquire(ctx); err != nil {
+		return nil, err
 	}
-	return false, nil
+	if p := t.recent.find(after); p != nil {
+		return p, nil
+	}
+	// The flag is read first, because Fill may close the gap and clear the flag at any time.
+	wasFilling := t.isFilling.Load()
+	p, err := t.changes.part(after, false)
+	switch isMissing := p.After != after || p.Until <= after; {
+	case err != nil:
+		return nil, err
+	case isMissing && (wasFilling || t.isFilling.Load()):
+		return nil, ErrFilling
+	case isMissing:
+		return nil, ErrGap
+	}
+	t.recent.add(&p)
+	return &p, nil
+}
+
+// recentParts remembers the parts that Writes has read last, so that a segment is not decompressed again for
+// each batch. It keeps no memory alive: the garbage collector may free a part at any time.
+type recentParts struct {
+	// mu guards the other fields.
+	mu    sync.Mutex
+	parts [16]weak.Pointer[Part]
+	// next is the index of the part that add replaces.
+	next int
+}
+
+func (r *recentParts) add(p *Part) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.parts[r.next] = weak.Make(p)
+	r.next = (r.next + 1) % len(r.parts)
+}
+
+// find returns a part that includes the revision after+1, or nil if there is none.
+func (r *recentParts) find(after uint64) *Part {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, pointer := range r.parts {
+		if p := pointer.Value(); p != nil && p.After <= after && after < p.Until {
+			return p
+		}
+	}
+	return nil
+}
+
+// RevisionBefore returns the newest revision up to which the trail shows that all changes were made before the
+// time at, or 0 if there is none. If that time may lie in a gap, the revision is before the gap.
+func (t *Trail) RevisionBefore(ctx context.Context, at time.Time) (uint64, error) {
+	known := t.changes.endBefore(at)
+	for after := known; ; {
+		if err := work.Of(ctx).Acquire(ctx); err != nil {
+			return 0, err
+		}
+		p, err := t.changes.part(after, false)
+		if err != nil || p.After == p.Until {
+			return known, err
+		}
+		timeAt := func(revision uint64) time.Time { return lastTime(p.Lines[:offsetAfter(p.Lines, revision)]) }
+		earlier := sort.Search(int(p.Until-p.After), func(i int) bool { return !timeAt(p.After + uint64(i) + 1).Before(at) })
+		after = p.After + uint64(earlier)
+		// Only a record proves anything about the revisions before this part.
+		if !timeAt(after).IsZero() {
+			known = after
+		}
+		if after < p.Until {
+			return known, nil
+		}
+	}
+}
+
+// endBefore returns the last revision of the leading segments whose records are all older than at, or 0.
+func (l *log) endBefore(at time.Time) (revision uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, s := range l.segments {
+		if s.last.IsZero() || !s.last.Before(at) {
+			break
+		}
+		revision = s.until
+	}
+	return revision
 }

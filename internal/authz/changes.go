@@ -6,9 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/internal/apierr"
-	"github.com/pemba-authz/pemba/internal/audit"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -35,8 +33,8 @@ type Changes struct {
 }
 
 // ReadChanges passes the requested changes to yield, oldest first. It calls yield at least once.
-// Recent changes come from the store's history. Older ones come from the audit trail, for which the
-// caller needs ScopeAudit. If any change is in neither, the error has the reason CHANGES_UNAVAILABLE.
+// Recent changes come from the store's history. Older ones come from the audit trail. If any change
+// is in neither, the error has the reason CHANGES_UNAVAILABLE.
 func (s *Service) ReadChanges(ctx context.Context, r ChangesRequest, yield func(Changes) error) error {
 	v, err := s.view(ctx, r.Tenant, Consistency{Mode: Latest})
 	if err != nil {
@@ -100,7 +98,7 @@ func (s *Service) nextChanges(ctx context.Context, v store.View, after, until ui
 	if errors.Is(err, store.ErrHorizon) {
 		// Give up the slot, because the audit trail may wait for the state machine.
 		t.release()
-		return s.auditedChanges(ctx, v, after, max(min(until, s.node.Store().Horizon()), after+1))
+		return s.auditedChanges(ctx, v, after, until)
 	}
 	if err != nil {
 		return part, 0, s.viewError(err)
@@ -136,56 +134,15 @@ func (s *Service) historyChanges(v store.View, after, until uint64) (part Change
 
 // auditedChanges reads the changes in (after, next] from the audit trail, where next <= until.
 func (s *Service) auditedChanges(ctx context.Context, v store.View, after, until uint64) (part Changes, next uint64, err error) {
-	if err := RightsOf(ctx).requireIn(v.Tenant(), ScopeAudit, "reading changes that are older than the history"); err != nil {
-		return part, 0, err
-	}
-	endRead, err := s.beginAuditRead(ctx)
+	revisions, next, err := s.oldRevisions(ctx, v.Tenant(), after, until)
 	if err != nil {
 		return part, 0, err
 	}
-	defer endRead()
-	records, next, err := s.node.AuditedWrites(ctx, v.Tenant(), after, until)
-	if errors.Is(err, audit.ErrGap) || errors.Is(err, member.ErrNoTrail) {
-		return part, 0, changesUnavailable(fmt.Sprintf("the changes after revision %d are older than the history, and %v", after, err))
-	}
-	if err != nil {
-		return part, 0, auditError(ctx, err)
-	}
-	for i := range records {
-		part.Schema = part.Schema || records[i].Schema != ""
-		part.Tuples, err = appendDifferences(part.Tuples, &records[i])
-		if err != nil {
-			return part, 0, internal(fmt.Errorf("record %s of the audit trail: %w", records[i].ID, err))
-		}
+	for _, r := range revisions {
+		part.Schema = part.Schema || r.hasSchema
+		part.Tuples = append(part.Tuples, r.differences()...)
 	}
 	return part, next, nil
-}
-
-func changesUnavailable(message string) *Error {
-	return &Error{Reason: apierr.ChangesUnavailable, Message: message,
-		Fix: `restore the tenant from a backup under another name, and compare the two with "pemba tenant diff"`}
-}
-
-// appendDifferences appends the changes of an audit record to all. If the record both deletes and
-// writes a tuple, they count as one change.
-func appendDifferences(all []Difference, r *audit.Record) ([]Difference, error) {
-	index := make(map[tuple.Key]int, len(r.Deleted))
-	for i, text := range slices.Concat(r.Deleted, r.Written) {
-		t, err := tuple.ParseTuple(text)
-		position, isReplaced := index[t.Key()]
-		switch {
-		case err != nil:
-			return nil, err
-		case i < len(r.Deleted):
-			index[t.Key()] = len(all)
-			all = append(all, Difference{Old: &t})
-		case isReplaced:
-			all[position].New = &t
-		default:
-			all = append(all, Difference{New: &t})
-		}
-	}
-	return all, nil
 }
 
 // tuple returns the old version of the tuple if there is one, and otherwise the new version.

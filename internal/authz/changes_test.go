@@ -4,8 +4,10 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -50,8 +52,8 @@ func TestReadChanges_AreTheSameInHistoryAndAuditTrail(t *testing.T) {
 			t.Errorf("%v %s", err, diff)
 		}
 	}
-	if _, err := w.changes(WithRights(t.Context(), &Rights{Scopes: ScopeRead}), r); reasonOf(t, err) != "MISSING_SCOPE" {
-		t.Errorf("without the scope audit: %v", err)
+	if _, err := w.changes(WithRights(t.Context(), &Rights{Scopes: ScopeRead}), r); err != nil {
+		t.Errorf("without the scope audit: got %v, want no error", err)
 	}
 }
 
@@ -61,22 +63,32 @@ type lateTrail struct {
 	trail *audit.Trail
 }
 
-func (n lateTrail) AuditedWrites(ctx context.Context, tenant string, after, until uint64) ([]audit.Record, uint64, error) {
-	return n.trail.Writes(ctx, tenant, after, until)
+func (n lateTrail) AuditedWrites(ctx context.Context, q audit.WritesQuery) ([]audit.Record, uint64, error) {
+	return n.trail.Writes(ctx, q)
+}
+
+func (n lateTrail) AuditedRevisionBefore(ctx context.Context, at time.Time) (uint64, error) {
+	return n.trail.RevisionBefore(ctx, at)
+}
+
+// withLateTrail returns w as a node would serve it whose audit trail begins now, and that trail. The trail is
+// still filling.
+func (w *world) withLateTrail() (*world, *audit.Trail) {
+	trail := must[*audit.Trail](w.t)(audit.Open(w.t.TempDir(), audit.Options{Now: w.node.Now, Log: slog.New(slog.DiscardHandler)}))
+	w.t.Cleanup(func() { must[int](w.t)(0, trail.Close()) })
+	trail.Restored(w.node.Store().Revision())
+	trail.Applied(w.node.Store().Revision()+1, 1)
+	return &world{New(lateTrail{w.node, trail}, w.checker, Options{}), w.t}, trail
 }
 
 func TestReadChanges_RefusesAGap(t *testing.T) {
 	w := newWorld(t)
 	from, to := w.touch("doc:a#viewer@user:ann"), w.touch("doc:a#banned@user:ann")
 	w.forgetHistory(to)
-	trail, err := audit.Open(t.TempDir(), audit.Options{Log: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
+	late, trail := w.withLateTrail()
+	if got := drain(t, late.watch(WatchRequest{From: from})); !slices.Equal(got, []string{"AUDIT_INCOMPLETE"}) {
+		t.Errorf("watch: got %q, want AUDIT_INCOMPLETE", got)
 	}
-	defer trail.Close()
-	trail.Restored(w.node.Store().Revision())
-	trail.Applied(w.node.Store().Revision()+1, 1)
-	late := &world{New(lateTrail{w.node, trail}, w.checker, Options{}), t}
 	if _, err := late.changes(t.Context(), ChangesRequest{From: from, To: to}); reasonOf(t, err) != "AUDIT_INCOMPLETE" {
 		t.Errorf("while other members may have the records: %v", err)
 	}
@@ -85,6 +97,9 @@ func TestReadChanges_RefusesAGap(t *testing.T) {
 	}
 	if _, err := late.changes(t.Context(), ChangesRequest{From: from, To: to}); reasonOf(t, err) != "CHANGES_UNAVAILABLE" {
 		t.Error(err)
+	}
+	if got := drain(t, late.watch(WatchRequest{From: from})); !slices.Equal(got, []string{"TOKEN_TOO_OLD"}) {
+		t.Errorf("watch: got %q, want TOKEN_TOO_OLD", got)
 	}
 }
 
@@ -112,6 +127,12 @@ func TestAudit_OmitsLargeDeletedContexts(t *testing.T) {
 	w.forgetHistory(to.Token)
 	if _, err := w.changes(t.Context(), ChangesRequest{From: from}); reasonOf(t, err) != "CHANGES_UNAVAILABLE" {
 		t.Errorf("an undo would lose the contexts: %v", err)
+	}
+	if got := drain(t, w.watch(WatchRequest{From: from})); !slices.Equal(got, []string{"TOKEN_TOO_OLD"}) {
+		t.Errorf("watch: got %.60q, want TOKEN_TOO_OLD", got)
+	}
+	if got := drain(t, w.watch(WatchRequest{From: from, Filter: tuple.Filter{SubjectType: "user", SubjectID: "ann"}})); len(got) != 1 || got[0][0] != '+' {
+		t.Errorf("watch of other tuples: got %.60q, want one change", got)
 	}
 	page, err := w.Audit(t.Context(), audit.Query{NewestFirst: true, Limit: 1})
 	if err != nil {

@@ -62,7 +62,8 @@ type operator interface {
 	Written(
 		ctx context.Context, tenant string, incarnation, revision uint64, tuples []tuple.Tuple, shouldContinue func() bool,
 	) ([]*audit.Record, time.Time, error)
-	AuditedWrites(ctx context.Context, tenant string, after, until uint64) (records []audit.Record, next uint64, err error)
+	AuditedWrites(ctx context.Context, q audit.WritesQuery) (records []audit.Record, next uint64, err error)
+	AuditedRevisionBefore(ctx context.Context, at time.Time) (uint64, error)
 	Refused(r audit.Refusal)
 }
 

@@ -2,10 +2,13 @@ package authz
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/pemba-authz/pemba/internal/apierr"
@@ -16,6 +19,10 @@ import (
 // renewAfter is the age at which the token of an idle store is replaced, so that its revision stays
 // readable. If a quarter of the history retention is shorter, that applies instead.
 const renewAfter = time.Minute
+
+// maxPageTime is the time after which a page ends while it is searching the audit trail, even if it is still
+// empty. Otherwise a long search would miss its deadline in every attempt. Tests lower it.
+var maxPageTime = 2 * time.Second
 
 // StoreChanges asks for a page of the changes of a store.
 type StoreChanges struct {
@@ -46,14 +53,17 @@ type changeReader struct {
 	isInitial bool
 	// skip is the number of changes of revision+1 that have been read.
 	skip uint64
+	// hasReadTrail reports that this call has read changes from the audit trail.
+	hasReadTrail bool
 }
 
 // ReadStoreChanges returns changes of tuples, oldest first, up to the latest revision. If the request
 // has neither a token nor a start time, the result begins with the tuples that existed half the history
-// retention ago, presented as writes. The call fails if some of the changes are no longer known.
+// retention ago, presented as writes. Changes that are older than the history come from the audit trail,
+// and their deletions may have tuple.OmittedContext. The call fails if some of the changes are in neither.
 //
 // next continues after the last change. If there are no changes, next is r.Token, unless that token is
-// old enough to need renewal.
+// old enough to need renewal. If an empty page has a new token, more changes may follow.
 func (s *Service) ReadStoreChanges(ctx context.Context, r StoreChanges) (changes []TimedTuple, next string, err error) {
 	v, err := s.storeView(ctx, r.Store, Latest)
 	if err != nil {
@@ -72,7 +82,7 @@ func (s *Service) ReadStoreChanges(ctx context.Context, r StoreChanges) (changes
 	if err == nil && !c.isInitial {
 		err = c.readChanges(ctx)
 	}
-	if errors.Is(err, store.ErrHorizon) {
+	if errors.Is(err, store.ErrHorizon) || hasReason(err, apierr.ChangesUnavailable) {
 		return nil, "", changesTooOld(r)
 	}
 	if err != nil {
@@ -81,7 +91,7 @@ func (s *Service) ReadStoreChanges(ctx context.Context, r StoreChanges) (changes
 	// The difference is negative if the time has been set back.
 	age := now.Sub(time.Unix(0, c.page.now)).Abs()
 	isTokenFresh := age < renewAfter && (retention < 0 || age < retention/4)
-	if len(c.out.tuples) == 0 && (r.Token == "" || isTokenFresh) {
+	if len(c.out.tuples) == 0 && !c.hasReadTrail && (r.Token == "" || isTokenFresh) {
 		return nil, r.Token, nil
 	}
 	return c.out.tuples, c.token(now), nil
@@ -96,7 +106,7 @@ func (c *changeReader) begin(ctx context.Context, r StoreChanges, now time.Time,
 		var ok bool
 		c.revision, ok = c.latest.RevisionBefore(r.Start)
 		if !ok {
-			return store.ErrHorizon
+			return c.beginInTrail(ctx, r.Start.Truncate(time.Second))
 		}
 		return nil
 	}
@@ -115,10 +125,29 @@ func (c *changeReader) begin(ctx context.Context, r StoreChanges, now time.Time,
 	return nil
 }
 
-// changesTooOld returns the error for a request that needs changes from before the horizon.
+// beginInTrail sets the position for a start time that is older than the history.
+func (c *changeReader) beginInTrail(ctx context.Context, start time.Time) error {
+	err := c.service.readTrail(ctx, func(ctx context.Context) (err error) {
+		c.revision, err = c.service.node.AuditedRevisionBefore(ctx, start)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if _, _, isRestored := c.latest.Record(restoreRecord); isRestored && c.revision < c.latest.Incarnation() {
+		// The first tuples of a restored store are not among its changes.
+		return store.ErrHorizon
+	}
+	// Earlier revisions belong to other stores with the same ID.
+	c.revision = min(max(c.revision, c.latest.Incarnation()), c.latest.Revision())
+	return nil
+}
+
+// changesTooOld returns the error for a request that needs changes that are no longer known.
 func changesTooOld(r StoreChanges) *Error {
 	e := &Error{Reason: apierr.CursorTooOld, Field: "cursor", Value: r.Token,
-		Message: "some of the requested changes are older than the history retention", Fix: "start again without a token and a start time"}
+		Message: "some of the requested changes are in neither the history nor the audit trail",
+		Fix:     "discard your copy, and start again without a token and a start time"}
 	switch {
 	case r.Token != "":
 		// The error is already about the token.
@@ -150,10 +179,11 @@ func (c *changeReader) token(now time.Time) string {
 
 // resume sets c's position from r.Token.
 func (c *changeReader) resume(ctx context.Context, r StoreChanges) error {
-	if err := c.service.resumePage(ctx, r.Store, r.Token, &c.page); err != nil {
+	cur, err := c.service.awaitCursor(ctx, c.latest.Tenant(), r.Token, c.page.query)
+	if err != nil {
 		return err
 	}
-	position, ok := bytes.CutPrefix(c.page.position, c.typePrefix())
+	position, ok := bytes.CutPrefix(cur.position, c.typePrefix())
 	if !ok {
 		return cursorError(apierr.OtherType, r.Token, "the token belongs to a request for another type", "send the type with which you received it")
 	}
@@ -161,10 +191,23 @@ func (c *changeReader) resume(ctx context.Context, r StoreChanges) error {
 	if n <= 0 {
 		return internal(fmt.Errorf("token of changes has position %x", position))
 	}
-	c.revision, c.skip = c.page.view.Revision(), skip
-	c.page.position = position[n:]
+	c.revision, c.skip = cur.revision, skip
 	c.isInitial = n < len(position)
+	if c.isInitial {
+		// Only the initial tuples need a view, and so a revision within the history.
+		if err := c.service.resumePage(ctx, r.Store, r.Token, &c.page); err != nil {
+			return err
+		}
+	}
+	c.page.now, c.page.position = cur.now, position[n:]
 	return nil
+}
+
+// A timedRevision holds all creations and deletions of tuples in one revision.
+type timedRevision struct {
+	revision uint64
+	time     time.Time
+	changes  []TupleChange
 }
 
 // readChanges fills the page with changes. It advances to just before the first change that does not
@@ -172,16 +215,20 @@ func (c *changeReader) resume(ctx context.Context, r StoreChanges) error {
 func (c *changeReader) readChanges(ctx context.Context) error {
 	t := task{scheduler: c.service.scheduler}
 	defer t.release()
-	for until := c.latest.Revision(); c.revision < until; {
-		stepEnd := min(until, c.revision+watchStep)
-		revisions, next, err := c.service.node.Store().AllChanges(c.latest.Tenant(), c.latest.Incarnation(), c.revision, stepEnd, c.out.limit+1)
+	end := time.Now().Add(beforeDeadline(ctx, maxPageTime))
+	for c.revision < c.latest.Revision() && (!c.hasReadTrail || time.Now().Before(end)) {
+		revisions, next, err := c.fromHistory()
+		if errors.Is(err, store.ErrHorizon) {
+			t.release()
+			revisions, next, err = c.fromTrail(ctx)
+		}
 		if err != nil {
-			return c.service.viewError(err)
+			return err
 		}
 		for _, r := range revisions {
-			spendReads(ctx, len(r.Tuples))
-			if isFull, err := c.readRevision(r); isFull || err != nil {
-				return err
+			spendReads(ctx, len(r.changes))
+			if isFull := c.readRevision(r); isFull {
+				return nil
 			}
 		}
 		c.revision = next
@@ -192,23 +239,64 @@ func (c *changeReader) readChanges(ctx context.Context) error {
 	return nil
 }
 
-// readRevision adds the changes of a revision to the page, and reports whether any did not fit.
-func (c *changeReader) readRevision(r store.Revision) (isFull bool, err error) {
-	changedAt, ok := c.latest.ChangedAt(r.Revision)
-	if !ok {
-		return false, store.ErrHorizon
+// fromHistory reads the revisions in (c.revision, next] from the store's history.
+func (c *changeReader) fromHistory() (revisions []timedRevision, next uint64, err error) {
+	until := min(c.latest.Revision(), c.revision+watchStep)
+	all, next, err := c.service.node.Store().AllChanges(c.latest.Tenant(), c.latest.Incarnation(), c.revision, until, c.out.limit+1)
+	if err != nil {
+		return nil, 0, c.service.viewError(err)
 	}
-	for i := c.skip; i < uint64(len(r.Tuples)); i++ {
-		switch change := &r.Tuples[i]; {
+	for _, r := range all {
+		changedAt, ok := c.latest.ChangedAt(r.Revision)
+		if !ok {
+			return nil, 0, store.ErrHorizon
+		}
+		revisions = append(revisions, timedRevision{r.Revision, changedAt, r.Tuples})
+	}
+	return revisions, next, nil
+}
+
+// fromTrail reads the revisions in (c.revision, next] from the audit trail.
+func (c *changeReader) fromTrail(ctx context.Context) (revisions []timedRevision, next uint64, err error) {
+	c.hasReadTrail = true
+	all, next, err := c.service.oldRevisions(ctx, c.latest.Tenant(), c.revision, c.latest.Revision())
+	if err != nil {
+		return nil, 0, err
+	}
+	for _, r := range all {
+		revisions = append(revisions, timedRevision{r.revision, r.time.Truncate(time.Second), r.allChanges()})
+	}
+	return revisions, next, nil
+}
+
+// readRevision adds the changes of a revision to the page, and reports whether any did not fit.
+func (c *changeReader) readRevision(r timedRevision) (isFull bool) {
+	sortLeadingDeletions(r.changes)
+	for i := c.skip; i < uint64(len(r.changes)); i++ {
+		switch change := &r.changes[i]; {
 		case c.typ != "" && change.Tuple.Object.Type != c.typ:
 			// The change has another type than the requested one.
 		case c.out.isFull():
-			c.revision, c.skip = r.Revision-1, i
-			return true, nil
+			c.revision, c.skip = r.revision-1, i
+			return true
 		default:
-			c.out.add(TimedTuple{Tuple: change.Tuple, Time: changedAt, Deleted: change.Deleted})
+			c.out.add(TimedTuple{Tuple: change.Tuple, Time: r.time, Deleted: change.Deleted})
 		}
 	}
 	c.skip = 0
-	return false, nil
+	return false
+}
+
+// sortLeadingDeletions sorts the deletions at the beginning of a revision by key. The history and the audit
+// trail list them in different orders, but a token that points into a revision must mean the same in both.
+func sortLeadingDeletions(changes []TupleChange) {
+	n := 0
+	for n < len(changes) && changes[n].Deleted {
+		n++
+	}
+	slices.SortFunc(changes[:n], func(x, y TupleChange) int {
+		a, b := &x.Tuple, &y.Tuple
+		return cmp.Or(strings.Compare(a.Object.Type, b.Object.Type), strings.Compare(a.Object.ID, b.Object.ID), strings.Compare(a.Relation, b.Relation),
+			strings.Compare(a.Subject.Type, b.Subject.Type), strings.Compare(a.Subject.ID, b.Subject.ID), strings.Compare(a.Subject.Relation, b.Subject.Relation))
+	})
 }

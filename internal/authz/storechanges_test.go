@@ -113,6 +113,9 @@ func TestReadStoreChanges_NeverHasAGap(t *testing.T) {
 	w.pass(time.Second)
 	_, token = w.changes(StoreChanges{Limit: 10, Token: first})
 	w.forget()
+	late, trail := w.withLateTrail()
+	must[int](t)(0, trail.Fill(t.Context(), nil))
+	w.world = late
 	w.put("doc:b#viewer@user:ann")
 	want := []string{"00:01:01 doc:b#viewer@user:ann"}
 	got, _ = w.changes(StoreChanges{Limit: 10, Token: token})

@@ -2,6 +2,8 @@ package authz
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -23,7 +25,8 @@ type WatchRequest struct {
 	Filter tuple.Filter
 
 	// AnyOf, unless it is empty, further restricts the changes to tuples that at least one of its
-	// filters selects. The schema must have the names in these filters when the watch starts.
+	// filters selects. The schema must have the names in these filters when the watch starts. If that
+	// revision is older than the history, the newest schema must have them.
 	AnyOf []tuple.Filter
 }
 
@@ -83,7 +86,7 @@ const (
 // watchStep is the number of revisions that are read between two checks of the context. Tests lower it.
 var watchStep = uint64(4096)
 
-// Watch starts a watch of a tenant.
+// Watch starts a watch of a tenant. Changes that are older than the history come from the audit trail.
 func (s *Service) Watch(ctx context.Context, r WatchRequest) (*Watch, error) {
 	name, err := s.tenantName(ctx, r.Tenant)
 	if err != nil {
@@ -114,6 +117,9 @@ func (s *Service) Watch(ctx context.Context, r WatchRequest) (*Watch, error) {
 	w.readRevision = w.deliveredRevision
 	if len(r.AnyOf) > 0 {
 		ev, err := s.Evaluator(ctx, name, ModelSelector{}, Consistency{Mode: Exactly, Token: w.Token()})
+		if hasReason(err, apierr.TokenTooOld) {
+			ev, err = s.Evaluator(ctx, name, ModelSelector{}, Consistency{Mode: AtLeast, Token: w.Token()})
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -253,26 +259,95 @@ func (w *Watch) clearBuffer() {
 // read reads the requested changes of newly applied revisions into w.ready, and returns their memory in bytes.
 func (w *Watch) read(ctx context.Context) (size int, err error) {
 	s := w.service
-	err = s.readChanges(ctx, w.tenant, func() error {
+	var ready []store.Revision
+	var newest, next uint64
+	err = s.readChanges(ctx, w.tenant, func() (err error) {
+		newest = s.node.Store().Revision()
 		if _, current := s.clusterIncarnation(); current != w.clusterIncarnation {
-			return &Error{Reason: apierr.OldIncarnation, Field: "from", Message: "this cluster was restored",
-				Fix: "read again and watch from the token of that response"}
+			return &Error{Reason: apierr.OldIncarnation, Field: "from", Message: "this cluster was restored", Fix: restartWatch}
 		}
-		upTo := min(s.node.Store().Revision(), w.deliveredRevision+watchStep)
-		ready, next, err := s.node.Store().Changes(w.tenant, w.incarnation, w.deliveredRevision, upTo, maxBuffered)
+		ready, next, err = s.node.Store().Changes(w.tenant, w.incarnation, w.deliveredRevision, min(newest, w.deliveredRevision+watchStep), maxBuffered)
 		if err != nil {
 			return s.watchError(err)
 		}
 		for i := range ready {
 			ready[i].Tuples = w.requested(ready[i].Tuples)
-			for _, c := range ready[i].Tuples {
-				size += changeBytes + c.Tuple.Size()
-			}
 		}
-		w.ready, w.readRevision = ready, next
 		return nil
 	})
-	return size, err
+	if errors.Is(err, store.ErrHorizon) {
+		// This happens outside of readChanges, so that the tenant's other watches do not wait for the disk.
+		ready, next, err = w.readOld(ctx, newest)
+	}
+	if err != nil {
+		return 0, err
+	}
+	for _, r := range ready {
+		for _, c := range r.Tuples {
+			size += changeBytes + c.Tuple.Size()
+		}
+	}
+	w.ready, w.readRevision = ready, next
+	return size, nil
+}
+
+// readOld returns the requested changes in (w.deliveredRevision, next] from the audit trail, where next <= until.
+// It stops before a revision of which the trail lacks a part, and fails if that is the first one.
+func (w *Watch) readOld(ctx context.Context, until uint64) (ready []store.Revision, next uint64, err error) {
+	if until <= w.deliveredRevision {
+		// The horizon has moved since until was read.
+		return nil, w.deliveredRevision, nil
+	}
+	revisions, next, err := w.service.oldRevisions(ctx, w.tenant, w.deliveredRevision, until)
+	if hasReason(err, apierr.ChangesUnavailable) {
+		return nil, 0, watchTooOld(contextError(err).Message)
+	}
+	if err != nil {
+		return nil, 0, err
+	}
+	_, step := work.BeginStep(ctx)
+	defer step.End()
+	for _, old := range revisions {
+		r, lacking := w.revisionOf(&old)
+		switch {
+		case lacking == "":
+			ready = append(ready, r)
+		case len(ready) > 0:
+			return ready, r.Revision - 1, nil
+		default:
+			return nil, 0, watchTooOld(fmt.Sprintf("revision %d is older than the history, and %s too large for the audit trail", r.Revision, lacking))
+		}
+	}
+	return ready, next, nil
+}
+
+// revisionOf returns the requested changes of old. If the audit trail lacks a part of what the watch would
+// deliver, lacking describes that part.
+func (w *Watch) revisionOf(old *oldRevision) (r store.Revision, lacking string) {
+	r = store.Revision{Revision: old.revision, Schema: old.hasSchema, Metadata: []byte(old.metadata)}
+	for _, d := range old.differences() {
+		switch {
+		case !w.selects(d.tuple()):
+			// The watch has not asked for this change.
+		case d.New != nil:
+			r.Tuples = append(r.Tuples, TupleChange{Tuple: *d.New})
+		case d.Old.Context == tuple.OmittedContext:
+			return r, "the contexts of its deleted tuples were"
+		default:
+			r.Tuples = append(r.Tuples, TupleChange{Deleted: true, Tuple: *d.Old})
+		}
+	}
+	if old.isMetadataCut && (r.Schema || len(r.Tuples) > 0) {
+		return r, "its metadata was"
+	}
+	return r, ""
+}
+
+// restartWatch is the fix of an error after which a watch cannot resume.
+const restartWatch = "read again and watch from the token of that response"
+
+func watchTooOld(message string) *Error {
+	return &Error{Reason: apierr.TokenTooOld, Message: message, Fix: restartWatch}
 }
 
 // requested returns the changes that the watch has asked for. The result keeps no others in memory.
@@ -303,7 +378,7 @@ func (c *core) watchError(err error) *Error {
 	e := c.viewError(err)
 	if e.Reason == apierr.TokenTooOld {
 		e.Message = "the changes since this token are no longer available"
-		e.Fix = "read again and watch from the token of that response"
+		e.Fix = restartWatch
 	}
 	return e
 }

@@ -72,7 +72,7 @@ var errorTable = tableOf(map[errorRow][]apierr.Reason{
 	},
 	{codes.Unavailable, 0}: {
 		apierr.NotReady, apierr.Stale, apierr.NoLeader, apierr.DiskFull, apierr.SchemaBusy,
-		apierr.ShuttingDown, apierr.RightsChanged, apierr.IssuerUnavailable,
+		apierr.ShuttingDown, apierr.RightsChanged, apierr.IssuerUnavailable, apierr.AuditIncomplete,
 	},
 	{codes.DeadlineExceeded, 0}: {
 		apierr.UnknownOutcome, apierr.RequestIDTooOld, apierr.DeadlineExceeded,

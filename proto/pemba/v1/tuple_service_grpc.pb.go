@@ -73,8 +73,7 @@ type TupleServiceClient interface {
 	OrderUpdates(ctx context.Context, in *OrderUpdatesRequest, opts ...grpc.CallOption) (*OrderUpdatesResponse, error)
 	// ReadChanges streams the changes of tuples between two tokens, oldest first, each with
 	// the tuple before and after it. Changes that are older than the history come from the
-	// audit trail, which needs the scope "audit". If any are missing there, the error has
-	// the reason CHANGES_UNAVAILABLE.
+	// audit trail. If any are missing there, the error has the reason CHANGES_UNAVAILABLE.
 	ReadChanges(ctx context.Context, in *ReadChangesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadChangesResponse], error)
 	// Export streams the schema and the tuples of a tenant at one revision, optionally only
 	// those that match a filter. Expired tuples are omitted.
@@ -302,8 +301,7 @@ type TupleServiceServer interface {
 	OrderUpdates(context.Context, *OrderUpdatesRequest) (*OrderUpdatesResponse, error)
 	// ReadChanges streams the changes of tuples between two tokens, oldest first, each with
 	// the tuple before and after it. Changes that are older than the history come from the
-	// audit trail, which needs the scope "audit". If any are missing there, the error has
-	// the reason CHANGES_UNAVAILABLE.
+	// audit trail. If any are missing there, the error has the reason CHANGES_UNAVAILABLE.
 	ReadChanges(*ReadChangesRequest, grpc.ServerStreamingServer[ReadChangesResponse]) error
 	// Export streams the schema and the tuples of a tenant at one revision, optionally only
 	// those that match a filter. Expired tuples are omitted.

@@ -28,7 +28,7 @@ gone, or writing a ban again, leaves no trace, so a revocation after TO may be u
 plan.
 
 The changes come from the history or, beyond it, from the audit trail. If some are missing
-there, nothing is written. The command needs the scopes read and write, and audit for the trail.
+there, nothing is written. The command needs the scopes read and write.
 
 ` + orderHelp,
 		Example: `  pemba tuple undo "$before" "$after" --dry-run
