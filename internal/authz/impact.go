@@ -51,7 +51,7 @@ func (s *Service) PreviewWrite(ctx context.Context, tenant string, updates []Upd
 	if err != nil {
 		return nil, err
 	}
-	if err := s.checkUpdates(ctx, g, updates); err != nil {
+	if err := s.checkUpdatesAt(ctx, v, g, updates); err != nil {
 		return nil, err
 	}
 	out := &WritePreview{Token: s.token(v)}
@@ -68,7 +68,13 @@ func (s *Service) PreviewWrite(ctx context.Context, tenant string, updates []Upd
 		case u.Op == Delete:
 			override = graph.Hide(override.Key())
 		}
-		q.Tuples = append(q.Tuples, override)
+		switch {
+		case !isStore(v) || checkUpdate(g, &u) == nil:
+			q.Tuples = append(q.Tuples, override)
+		case checkUpdate(g, &Update{Op: Delete, Tuple: u.Tuple}) == nil:
+			// The newest model cannot see this tuple, which may replace one that it sees.
+			q.Tuples = append(q.Tuples, graph.Hide(override.Key()))
+		}
 		if u.Op != Delete {
 			out.addUnknown(ctx, v, override.Key())
 		}

@@ -134,6 +134,22 @@ func modelAt(v store.View, id string) (m Model, previous string, ok bool) {
 	return m, string(value[2*digestLen:]), true
 }
 
+// olderModelTexts yields the texts of a store's models, newest first. It skips repetitions and the text of the newest model.
+func olderModelTexts(v store.View) iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		seen := map[string]bool{}
+		for id := modelIndexAt(v).newest; id != ""; {
+			value, _, _ := v.Record(modelKey + id)
+			digest := string(value[:digestLen])
+			if len(seen) > 0 && !seen[digest] && !yield(modelText(v, id)) {
+				return
+			}
+			seen[digest] = true
+			id = string(value[2*digestLen:])
+		}
+	}
+}
+
 // ModelsAt yields the models of the store that v shows, oldest first, each with its assertions.
 func ModelsAt(v store.View) iter.Seq2[Model, []byte] {
 	return func(yield func(Model, []byte) bool) {

@@ -77,11 +77,15 @@ func (s *Service) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 	if err != nil {
 		return nil, err
 	}
+	older, err := s.findOlderTuples(ctx, v, g, r.Updates)
+	if err != nil {
+		return nil, err
+	}
 	t := &task{scheduler: s.scheduler}
 	defer t.release()
 	changes := make([]schema.TupleChange, len(r.Updates))
 	now := s.timeOf(v)
-	check := updateCheck(v)
+	check := updateCheck(v, older)
 	for i, u := range r.Updates {
 		if err := t.yield(ctx); err != nil {
 			return nil, err
@@ -95,6 +99,9 @@ func (s *Service) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 		}
 		changes[i] = changeOf(u)
 		o := OrderedUpdate{Step: g.Dependencies().Step(changes[i])}
+		if step, isOlder := older[u.Tuple]; isOlder && u.Op != Delete && !hasRelation(g, u.Tuple) {
+			o.Step = step
+		}
 		if isConditional, isStored := stored[changes[i]]; isStored && u.Op == Touch {
 			old, exists := liveTuple(v, u.Tuple.Key(), now)
 			o.Replaces = exists && old != u.Tuple
@@ -107,6 +114,11 @@ func (s *Service) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 		return nil, err
 	}
 	return order, nil
+}
+
+// hasRelation reports whether g has the relation of t.
+func hasRelation(g *graph.Graph, t tuple.Tuple) bool {
+	return g.Schema().CheckFilter(tuple.Filter{Type: t.Object.Type, Relation: t.Relation}) == nil
 }
 
 // prepareDependencies does the work of the first call of g.Dependencies under the scheduler.

@@ -341,7 +341,7 @@ func TestStore_OtherAPIsUseTheNewestModel(t *testing.T) {
 	r := ask("doc:a", "view", "user:ann")
 	r.Tenant = w.id
 	w.want("check", "denied", w.decide(r))
-	_, err = w.Write(ctx, ann, WriteRequest{Tenant: w.id, Updates: updates(t, Touch, "doc:d#editor@user:ann")})
+	_, err = w.Write(ctx, ann, WriteRequest{Tenant: w.id, Updates: updates(t, Touch, "doc:d#owner@user:ann")})
 	w.want("write", "NOT_IN_SCHEMA updates[0].tuple.relation", outcomeOf(t, err))
 	deletion := updates(t, Delete, "doc:a#editor@user:ann")
 	must[*Order](t)(w.OrderUpdates(ctx, OrderRequest{Tenant: w.id, Updates: deletion}))

@@ -188,7 +188,8 @@ func (s *Service) ImportStore(ctx context.Context, by Caller, r StoreImport) (to
 	if len(updates) == 0 {
 		return "", nil
 	}
-	result, err := s.writeToStore(ctx, by, name, updates, func(store.View, *store.Command) error {
+	result, err := s.writeToStore(ctx, by, name, updates, func(v store.View, c *store.Command) error {
+		c.Records = copiedShapeRecords(v, updates)
 		return s.checkEach(ctx, nil, updates, checkImported)
 	})
 	return result.Token, storeWriteError(err, len(r.Deletes))

@@ -2082,7 +2082,8 @@ type WatchRequest struct {
 	// Name of the tenant. The default is "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	// A consistency token. Only changes after its revision are sent. If it is empty, the watch begins
-	// now, and the first message has the current token.
+	// now, and the first message has the current token. Changes that are older than the history come
+	// from the audit trail. If it lacks a change, or its context or metadata, the reason is TOKEN_TOO_OLD.
 	From string `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
 	// Up to 100 types. If there are any, only changes of tuples with objects of these types are sent.
 	ObjectTypes []string `protobuf:"bytes,3,rep,name=object_types,json=objectTypes,proto3" json:"object_types,omitempty"`
