@@ -67,6 +67,12 @@ func (n *Node) leader() (id, addr string) {
 	return string(i), string(a)
 }
 
+// HasLeader reports whether this node leads, or knows of a node that does.
+func (n *Node) HasLeader() bool {
+	id, _ := n.leader()
+	return id != ""
+}
+
 // hasPeers reports whether this node can forward requests to other members.
 func (n *Node) hasPeers() bool { return n.cfg.Peers != nil }
 

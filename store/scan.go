@@ -30,15 +30,21 @@ func (v View) Tuples(f tuple.Filter) iter.Seq[tuple.Tuple] {
 // If keepGoing is not nil, Scan calls it after every ScanStep tuple versions, whether or not they
 // match, and stops if it returns false.
 func (v View) Scan(f tuple.Filter, after *tuple.Key, keepGoing func() bool, yield func(tuple.Tuple) bool) (ok bool) {
-	ref := uint32(0)
-	if after != nil {
-		ref = v.position(f, *after)
-		if ref == 0 {
-			return false
-		}
+	ref, ok := v.startOf(f, after)
+	if ok {
+		v.scan(f, ref, &scanSink{yield: yield, keepGoing: keepGoing})
 	}
-	v.scan(f, ref, &scanSink{yield: yield, keepGoing: keepGoing})
-	return true
+	return ok
+}
+
+// startOf returns the reference of the version after which a scan resumes, or 0 if after is nil. ok is false
+// if v does not show that tuple or f does not match it.
+func (v View) startOf(f tuple.Filter, after *tuple.Key) (ref uint32, ok bool) {
+	if after == nil {
+		return 0, true
+	}
+	ref = v.position(f, *after)
+	return ref, ref != 0
 }
 
 // ScanStep is the number of tuple versions that Scan reads between two calls of keepGoing. Reading
@@ -82,15 +88,25 @@ func (v View) Stored(k tuple.Key) (t tuple.Tuple, ok bool) {
 // scan sends the tuples that match f to the sink. It resumes after the tuple version with the
 // reference after, or starts at the beginning if after is 0.
 func (v View) scan(f tuple.Filter, after uint32, sink *scanSink) {
+	obj, dir, hasRows := v.rowOwner(f)
+	if hasRows {
+		v.scanRows(obj, dir, f, after, sink)
+	} else {
+		v.scanAll(f, after, sink)
+	}
+}
+
+// rowOwner returns the object whose rows in the direction dir have all tuples that match f. ok is false if f
+// names neither an object nor a subject.
+func (v View) rowOwner(f tuple.Filter) (obj ObjectID, dir direction, ok bool) {
 	y := v.g.syms
 	switch {
 	case f.Type != "" && f.ID != "":
-		v.scanRows(v.FindObject(y.Lookup(f.Type), f.ID), forward, f, after, sink)
+		return v.FindObject(y.Lookup(f.Type), f.ID), forward, true
 	case f.SubjectType != "" && f.SubjectID != "":
-		v.scanRows(v.FindObject(y.Lookup(f.SubjectType), f.SubjectID), reverse, f, after, sink)
-	default:
-		v.scanAll(f, after, sink)
+		return v.FindObject(y.Lookup(f.SubjectType), f.SubjectID), reverse, true
 	}
+	return 0, forward, false
 }
 
 // scanRows scans obj's rows in the direction dir, ordered by the names in their shapes. This order is

@@ -150,3 +150,35 @@ func TestScanShapes_AgreesWithTheScan(t *testing.T) {
 		}
 	})
 }
+
+// A scan without a filter yields the oldest tuple first, so it is the reference for every filter.
+func TestScanByAge_PagesHaveTheOrderOfTheFullScan(t *testing.T) {
+	eachSeed(t, 40, func(t *testing.T, h *history) {
+		for rev := h.horizon(); rev <= h.last; rev += 1 + uint64(h.r.IntN(8)) {
+			for name, s := range h.stores {
+				v := must[View](t)(s.View("default", rev))
+				for _, f := range someFilters {
+					var got, want []tuple.Tuple
+					for stored := range v.Tuples(tuple.Filter{}) {
+						if f.Matches(stored) {
+							want = append(want, stored)
+						}
+					}
+					var after *tuple.Key
+					for isFull := true; isFull; {
+						end := len(got) + 1 + h.r.IntN(3)
+						v.ScanByAge(f, after, nil, func(next tuple.Tuple) bool {
+							got = append(got, next)
+							after = new(next.Key())
+							return len(got) < end
+						})
+						isFull = len(got) == end && end <= len(want)
+					}
+					if !slices.Equal(got, want) {
+						t.Fatalf("%s store, revision %d, filter %+v: got %v, want %v", name, rev, f, got, want)
+					}
+				}
+			}
+		}
+	})
+}

@@ -1,0 +1,71 @@
+package store
+
+import (
+	"slices"
+	"sort"
+
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// ScanByAge works like Scan, but yields the oldest tuple first for every filter. If f names an object or a
+// subject, it merges the rows of that object, so each tuple costs time in proportion to the number of rows.
+func (v View) ScanByAge(f tuple.Filter, after *tuple.Key, keepGoing func() bool, yield func(tuple.Tuple) bool) (ok bool) {
+	obj, dir, hasRows := v.rowOwner(f)
+	if !hasRows {
+		return v.Scan(f, after, keepGoing, yield)
+	}
+	start, ok := v.startOf(f, after)
+	if !ok {
+		return false
+	}
+	var rows []ascendingRow
+	for _, shape := range v.g.rowsOf(obj, dir, f) {
+		row := v.iter(obj, keyOf(shape, dir)).row
+		next := sort.Search(int(row.n), func(i int) bool { return row.at(int32(i)).ref() > start })
+		if next < int(row.n) {
+			rows = append(rows, ascendingRow{row, int32(next)})
+		}
+	}
+	sink := scanSink{yield: yield, keepGoing: keepGoing}
+	for steps := 0; len(rows) > 0; steps += len(rows) {
+		if steps >= ScanStep {
+			steps = 0
+			if !sink.shouldContinue() {
+				break
+			}
+		}
+		oldest := 0
+		for i := range rows {
+			if rows[i].ref() < rows[oldest].ref() {
+				oldest = i
+			}
+		}
+		row := &rows[oldest]
+		ref := row.ref()
+		if ref > v.limit {
+			break
+		}
+		row.next++
+		if row.next == row.postings.n {
+			rows = slices.Delete(rows, oldest, oldest+1)
+		}
+		version := v.g.versions.at(ref)
+		if v.g.hasEndedBy(version, v.rev) {
+			continue
+		}
+		t := v.Tuple(v.g.value(version))
+		if f.Matches(t) && !yield(t) {
+			break
+		}
+	}
+	return true
+}
+
+// An ascendingRow reads the postings of a row from the oldest to the newest.
+type ascendingRow struct {
+	postings postings
+	// next is the index of the oldest posting that has not been read. It is below postings.n.
+	next int32
+}
+
+func (r *ascendingRow) ref() uint32 { return r.postings.at(r.next).ref() }
