@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"iter"
 
@@ -29,11 +30,21 @@ type Tenant struct {
 // an error if the name is in use. After an error with ReasonUnknownOutcome, the tenant may or
 // may not have been created.
 func (c *Client) CreateTenant(ctx context.Context, name string) (token string, err error) {
+	return c.createTenant(ctx, &pb.CreateTenantRequest{Name: name})
+}
+
+// CreateStore works like CreateTenant, but creates an OpenFGA store. id is the name of its tenant, and
+// must be a ULID. If name is empty, the store is named like its ID.
+func (c *Client) CreateStore(ctx context.Context, id, name string) (token string, err error) {
+	return c.createTenant(ctx, &pb.CreateTenantRequest{Name: id, StoreName: cmp.Or(name, id)})
+}
+
+func (c *Client) createTenant(ctx context.Context, request *pb.CreateTenantRequest) (token string, err error) {
 	reply := new(pb.CreateTenantResponse)
-	if err := c.change(ctx, pb.TenantService_CreateTenant_FullMethodName, &pb.CreateTenantRequest{Name: name}, reply); err != nil {
+	if err := c.change(ctx, pb.TenantService_CreateTenant_FullMethodName, request, reply); err != nil {
 		return "", err
 	}
-	c.tokens.record(c.tenant(name), reply.GetToken())
+	c.tokens.record(c.tenant(request.GetName()), reply.GetToken())
 	return reply.GetToken(), nil
 }
 

@@ -12,6 +12,8 @@ import (
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/internal/api/console"
 	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/api/openfga"
+	"github.com/pemba-authz/pemba/internal/api/spicedb"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/system"
 	"github.com/pemba-authz/pemba/internal/system/gc"
@@ -62,6 +64,18 @@ type Config struct {
 	// default is 1,000.
 	OpenFGAListLimit int
 
+	// OpenFGABatchLimit is the maximum number of tuples in a write and of checks in a batch of OpenFGA's API,
+	// and of evaluations in a request of AuthZEN. The default is 1,000, and the maximum is 10,000.
+	OpenFGABatchLimit int
+
+	// OpenFGAChangesLimit is the largest page size of OpenFGA's ReadChanges. The default is 100, and the
+	// maximum is 10,000.
+	OpenFGAChangesLimit int
+
+	// SpiceDBContextLimit is the maximum size of a request's caveat context in SpiceDB's API, in bytes. The
+	// default is 64 KiB, and the maximum is 1 MiB.
+	SpiceDBContextLimit int
+
 	// AllowOrigins are the origins of web applications that may send requests from browsers,
 	// such as https://app.example.com. By default, no other origin is allowed.
 	AllowOrigins []string
@@ -103,6 +117,10 @@ type Config struct {
 	// and watches never use data older than 10 s.
 	MaxStaleness time.Duration
 
+	// FallBackToAny lets requests of OpenFGA's API and AuthZEN that name no consistency be answered from the
+	// node's own data while the node has no leader, within MaxStaleness. Such a response states the data's age.
+	FallBackToAny bool
+
 	// ForeignTokens decides how to answer an "at least" request whose consistency token comes from
 	// another cluster or from a write that was lost. With "error", the default, the request fails.
 	// With "latest", it reads the newest data.
@@ -124,6 +142,10 @@ type Config struct {
 	// an OpenFGA model. If the default tenant has no schema yet, the node writes them to that tenant before
 	// it becomes ready. An OpenFGA store file becomes a store instead, whose ID depends only on its name.
 	Load string
+
+	// StoreID optionally is a ULID. Before the node becomes ready, it creates an OpenFGA store with this ID,
+	// unless the store exists. Load must then be empty, or name a model or a store file, which goes into that store.
+	StoreID string
 
 	// AllowExternalFiles lets the file that Load names refer to files outside its directory.
 	AllowExternalFiles bool
@@ -218,6 +240,27 @@ const nodeIDChars = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456
 // a single node with a tiny limit would stop writes in the whole cluster.
 const minMemoryLimit = 1 << 20
 
+// checkLimit returns an error unless the value of a flag is 0, which selects its default, or at most highest.
+func checkLimit(flag string, value, highest int) error {
+	if value < 0 || value > highest {
+		return fmt.Errorf("%s %d: expected a number from 1 to %d", flag, value, highest)
+	}
+	return nil
+}
+
+func (c *Config) validateStoreID() error {
+	if c.StoreID == "" {
+		return nil
+	}
+	if c.Testing {
+		return errors.New("--store-id does not work with --testing, where each key has its own store")
+	}
+	if err := authz.CheckStoreID(c.StoreID); err != nil {
+		return fmt.Errorf("--store-id: %w", err)
+	}
+	return nil
+}
+
 // validate refuses an invalid configuration before anything is opened.
 func (c *Config) validate() error {
 	host, _, err := net.SplitHostPort(c.Addr)
@@ -241,6 +284,14 @@ func (c *Config) validate() error {
 	}
 	if c.OpenFGAListLimit < 0 {
 		return fmt.Errorf("--openfga-list-limit %d: expected a positive number", c.OpenFGAListLimit)
+	}
+	if err := cmp.Or(
+		checkLimit("--openfga-batch-limit", c.OpenFGABatchLimit, openfga.MaxItems),
+		checkLimit("--openfga-changes-limit", c.OpenFGAChangesLimit, openfga.MaxItems),
+		checkLimit("--spicedb-context-limit", c.SpiceDBContextLimit, spicedb.MaxContextLimit),
+		c.validateStoreID(),
+	); err != nil {
+		return err
 	}
 	for _, origin := range c.AllowOrigins {
 		if err := guard.CheckOrigin(origin); err != nil {

@@ -3,9 +3,11 @@ package server
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/system"
 	"github.com/pemba-authz/pemba/internal/validationfile"
@@ -13,7 +15,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// A policy holds the validated schema and tuples of the file that Config.Load names.
+// A policy holds the validated schema and tuples of the file that Config.Load names. With only
+// Config.StoreID, it has nothing but storeID.
 type policy struct {
 	file   string
 	schema string
@@ -24,8 +27,34 @@ type policy struct {
 	// storeName is set if the file is an OpenFGA store file.
 	storeName string
 
+	// storeID is the ID of the store that the policy is loaded into. It is empty for the default tenant.
+	storeID string
+
 	// isLoadStarted is set by the first call of Server.loadPolicy.
 	isLoadStarted bool
+}
+
+// policyOf returns what a node with the configuration c loads when it starts, or nil if that is nothing.
+func policyOf(log *slog.Logger, c *Config) (p *policy, err error) {
+	switch {
+	case c.Load == "" && c.StoreID == "":
+		return nil, nil
+	case c.Load == "":
+		return &policy{storeID: c.StoreID}, nil
+	}
+	p, err = readPolicy(log, c.Load, validationfile.Options{AllowExternalFiles: c.AllowExternalFiles})
+	switch {
+	case err != nil:
+		return nil, err
+	case c.StoreID != "" && p.model == nil:
+		return nil, fmt.Errorf("--store-id: %s is neither a model nor a store file of OpenFGA; remove the flag to load it into the default tenant", c.Load)
+	case c.StoreID != "":
+		p.storeID = c.StoreID
+	case p.storeName != "":
+		// All nodes, and each restart, derive the same ID, so there is only one such store.
+		p.storeID = authz.DeriveStoreID("load " + p.storeName)
+	}
+	return p, nil
 }
 
 // readPolicy reads and checks a file of any kind that has a schema. It logs the schema's warnings. Errors in the file's
@@ -57,8 +86,32 @@ func (p *policy) loadStore(ctx context.Context, service *authz.Service, by authz
 	return service.LoadStore(ctx, by, id, cmp.Or(p.storeName, "test"), authz.Model{Original: p.model, Schema: p.schema}, p.tuples)
 }
 
-// loadPolicy writes the policy if the default tenant has no schema yet. A store file becomes a store
-// instead. Later calls do nothing.
+// createStore creates the policy's store unless its ID is in use, and loads the model, if the policy has one. It
+// leaves a store alone that is being restored or copied.
+func (p *policy) createStore(ctx context.Context, service *authz.Service, by authz.Caller) (loaded bool, err error) {
+	_, err = service.CreateStoreWithID(ctx, by, p.storeID, cmp.Or(p.storeName, p.storeID))
+	loaded = err == nil
+	if hasReason(err, apierr.TenantExists) {
+		_, err = service.Store(ctx, p.storeID)
+	}
+	switch {
+	case hasReason(err, apierr.TenantRestoring):
+		return false, nil
+	case hasReason(err, apierr.UnknownTenant):
+		return false, errors.New("a tenant with this name exists, and is not a store; choose another --store-id")
+	case err != nil || p.model == nil:
+		return loaded, err
+	}
+	return p.loadStore(ctx, service, by, p.storeID)
+}
+
+func hasReason(err error, reason apierr.Reason) bool {
+	e, ok := errors.AsType[*authz.Error](err)
+	return ok && e.Reason == reason
+}
+
+// loadPolicy writes the policy to its store or to the default tenant, unless that already has a schema.
+// Later calls do nothing.
 func (s *Server) loadPolicy(ctx context.Context, service *authz.Service) error {
 	p := s.policy
 	if p == nil || p.isLoadStarted {
@@ -66,26 +119,26 @@ func (s *Server) loadPolicy(ctx context.Context, service *authz.Service) error {
 	}
 	p.isLoadStarted = true
 	by := authz.Caller{Name: "pemba serve --load"}
-	tenant := authz.DefaultTenant
-	if p.storeName != "" {
-		// All nodes, and each restart, derive the same ID, so there is only one such store.
-		tenant = authz.DeriveStoreID("load " + p.storeName)
-	}
+	tenant := cmp.Or(p.storeID, authz.DefaultTenant)
 	var loaded bool
 	err := retryTransient(ctx, func() (err error) {
-		if p.storeName != "" {
-			loaded, err = p.loadStore(ctx, service, by, tenant)
+		if p.storeID != "" {
+			loaded, err = p.createStore(ctx, service, by)
 		} else {
 			loaded, err = service.LoadTenant(ctx, by, tenant, p.schema, p.tuples)
 		}
 		return err
 	})
 	switch {
+	case err != nil && p.file == "":
+		return fmt.Errorf("create store %s: %w", tenant, err)
 	case err != nil:
 		return fmt.Errorf("load %s: %w", p.file, err)
+	case p.file == "":
+		s.log.Info("the store exists", "tenant", tenant, "created", loaded)
 	case loaded:
 		s.log.Info("loaded the schema and tuples", "file", p.file, "tuples", len(p.tuples), "tenant", tenant)
-	case p.storeName != "":
+	case p.storeID != "":
 		s.log.Info("did not load the file, because its store already has a model", "file", p.file, "tenant", tenant)
 	default:
 		s.log.Info(`did not load the file, because the default tenant already has a schema; "pemba schema write" replaces it, and writes no tuples`, "file", p.file)

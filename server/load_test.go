@@ -3,7 +3,9 @@ package server
 import (
 	"bytes"
 	"errors"
+	"io"
 	"log/slog"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -95,5 +97,54 @@ func TestLoad_AnInvalidFileStopsTheStart(t *testing.T) {
 	}
 	if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the data directory: %v", err)
+	}
+}
+
+const shopID = "01J0000000000000000000SH0P"
+
+func TestStoreID_CreatesTheStoreOnce(t *testing.T) {
+	const model = "model\n  schema 1.1\ntype user\n"
+	dir := t.TempDir()
+	// models starts a node on dir, and returns the models of the store.
+	models := func(load string) string {
+		t.Helper()
+		s, err := Open(t.Context(), Config{DataDir: dir, Log: discard, StoreID: shopID, Load: load})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close()
+		reply, err := http.Get("http://" + s.Addr() + "/stores/" + shopID + "/authorization-models")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer reply.Body.Close()
+		body, err := io.ReadAll(reply.Body)
+		if err != nil || reply.StatusCode != http.StatusOK {
+			t.Fatalf("got %s and the error %v, want the models of the store", body, err)
+		}
+		return string(body)
+	}
+	for i, step := range []struct {
+		load string
+		want int
+	}{{"", 0}, {"", 0}, {writePolicy(t, model), 1}, {writePolicy(t, model+"type other\n"), 1}} {
+		if got := strings.Count(models(step.load), "schema_version"); got != step.want {
+			t.Errorf("start %d: got %d models, want %d", i, got, step.want)
+		}
+	}
+	for want, c := range map[string]Config{
+		"use a ULID":         {StoreID: "shop"},
+		"is neither a model": {StoreID: shopID, Load: writePolicy(t, policyFile)},
+		"with --testing":     {StoreID: shopID, Testing: true},
+		"from 1 to 10000":    {OpenFGABatchLimit: 10_001},
+	} {
+		c.DataDir, c.Log = t.TempDir(), discard
+		s, err := Open(t.Context(), c)
+		if err == nil {
+			err = s.Close()
+		}
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want an error with %q", err, want)
+		}
 	}
 }

@@ -78,7 +78,7 @@ func TestPlayground_ChecksAndLoadsEachFile(t *testing.T) {
 	if status, got := s.play(t, strings.Replace(policyFile, "user:ann", "user:ben", 1)); status != http.StatusOK || s.views(t, "ann") || !s.views(t, "ben") {
 		t.Errorf("%d, %v: the default tenant does not have the tuples of the new file", status, got)
 	}
-	if status, got := s.play(t, policyFile+strings.Repeat("#", 1<<20)); status != http.StatusRequestEntityTooLarge || got["reason"] != "TOO_LONG" {
+	if status, got := s.play(t, policyFile+strings.Repeat("#", 4<<20)); status != http.StatusRequestEntityTooLarge || got["reason"] != "TOO_LONG" {
 		t.Errorf("%d, %v", status, got)
 	}
 	if status, got := s.play(t, policyFile+strings.Repeat("  doc:readme#viewer@user:ann\n", 10_000)); status != http.StatusOK ||

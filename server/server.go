@@ -28,7 +28,6 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 	"github.com/pemba-authz/pemba/internal/system"
 	"github.com/pemba-authz/pemba/internal/system/descriptors"
-	"github.com/pemba-authz/pemba/internal/validationfile"
 )
 
 // ErrFailed is wrapped by the error of Open or Close if the node cannot continue, for example because
@@ -226,9 +225,7 @@ func (s *Server) load() (err error) {
 	if err != nil {
 		return err
 	}
-	if c.Load != "" {
-		s.policy, err = readPolicy(s.log, c.Load, validationfile.Options{AllowExternalFiles: c.AllowExternalFiles})
-	}
+	s.policy, err = policyOf(s.log, c)
 	return err
 }
 
@@ -347,6 +344,7 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 		QuestionMemory:      func() int64 { return min(questionMemory(c.MemoryLimit, node.DataSize()), heap.questionRoom.Load()) },
 		Limits:              graph.Limits{Depth: c.MaxDepth},
 		MaxStaleness:        c.MaxStaleness,
+		FallBackToAny:       c.FallBackToAny,
 		ReportAge:           guard.ReportAge,
 		MinReplicaVersion:   c.MinReplicaVersion,
 		ForeignTokensLatest: c.ForeignTokens == "latest",
@@ -404,9 +402,11 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 	native.Register(guardServer, native.Config{
 		Service: service, Version: c.Version, BackupRecord: node.BackupRecord, Diagnose: diagnostics{c, m.metrics}.diagnose,
 	})
-	spicedb.Register(guardServer, spicedb.Config{Service: service, Version: c.Version})
-	openfga.Register(guardServer, openfga.Config{Service: service, ListLimit: c.OpenFGAListLimit})
-	authzen.Register(guardServer, authzen.Config{Service: service, PublicURL: c.publicURL()})
+	spicedb.Register(guardServer, spicedb.Config{Service: service, Version: c.Version, ContextLimit: c.SpiceDBContextLimit})
+	openfga.Register(guardServer, openfga.Config{
+		Service: service, ListLimit: c.OpenFGAListLimit, BatchLimit: c.OpenFGABatchLimit, ChangesLimit: c.OpenFGAChangesLimit,
+	})
+	authzen.Register(guardServer, authzen.Config{Service: service, PublicURL: c.publicURL(), BatchLimit: c.OpenFGABatchLimit})
 	console.Register(guardServer)
 	if c.OIDC.Issuer != "" {
 		if err := s.callers.tokens.registerSignIn(guardServer); err != nil {

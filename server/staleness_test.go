@@ -27,10 +27,11 @@ func TestMaxStaleness_HasLimits(t *testing.T) {
 }
 
 // One of two nodes is lost. After ten seconds, the other node still answers over gRPC and HTTP and
-// states the age of its data. A stream of checks has no way to state the age, so it fails.
+// states the age of its data. A stream of checks has no way to state the age, so it fails. Requests
+// of OpenFGA and AuthZEN that name no consistency are answered from the start of the outage.
 func TestMaxStaleness_AnswersCarryTheirAge(t *testing.T) {
 	t.Parallel() // it waits for ten seconds
-	first := open(t, Config{Load: writePolicy(t, policyFile), MaxStaleness: time.Hour, Cluster: ClusterConfig{RaftAddr: "127.0.0.1:0"}})
+	first := open(t, Config{Load: writePolicy(t, policyFile), MaxStaleness: time.Hour, FallBackToAny: true, Cluster: ClusterConfig{RaftAddr: "127.0.0.1:0"}})
 	other, err := Open(t.Context(),
 		Config{DataDir: t.TempDir(), Log: discard, NodeID: "n2", Cluster: ClusterConfig{RaftAddr: "127.0.0.1:0", Join: []string{first.Addr()}}})
 	if err != nil {
@@ -63,9 +64,50 @@ func TestMaxStaleness_AnswersCarryTheirAge(t *testing.T) {
 		}
 		return len(s.GetMembers()) == 2 && s.GetMembers()[0].GetVoter() && s.GetMembers()[1].GetVoter()
 	})
+	const store = "/stores/" + shopID
+	const key = `{"object": "doc:a", "relation": "viewer", "user": "user:ann"}`
+	if _, err := pb.NewTenantServiceClient(conn).CreateTenant(t.Context(), &pb.CreateTenantRequest{Name: shopID, StoreName: "shop"}); err != nil {
+		t.Fatal(err)
+	}
+	wantReply := func(path, body string, wantOK, wantAge bool) {
+		t.Helper()
+		verb := http.MethodPost
+		if body == "" {
+			verb = http.MethodGet
+		}
+		request, err := http.NewRequestWithContext(t.Context(), verb, "http://"+first.Addr()+path, strings.NewReader(body))
+		if err != nil {
+			t.Fatal(err)
+		}
+		request.Header.Set("Content-Type", "application/json")
+		reply, err := http.DefaultClient.Do(request)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer reply.Body.Close()
+		age := reply.Header.Get("Pemba-Data-Age")
+		if isOK := reply.StatusCode < http.StatusBadRequest; isOK != wantOK || (age != "") != wantAge {
+			t.Errorf("%s: got status %d and age %q, want success %v and an age %v", path, reply.StatusCode, age, wantOK, wantAge)
+		}
+	}
+	wantReply(store+"/authorization-models", `{"schema_version": "1.1", "type_definitions": [{"type": "user"}, {"type": "doc",
+		"relations": {"viewer": {"this": {}}}, "metadata": {"relations": {"viewer": {"directly_related_user_types": [{"type": "user"}]}}}}]}`, true, false)
 	if err := other.Close(); err != nil {
 		t.Fatal(err)
 	}
+	for path, body := range map[string]string{
+		store + "/check":                 `{"tuple_key": ` + key + `}`,
+		store + "/batch-check":           `{"checks": [{"correlation_id": "a", "tuple_key": ` + key + `}]}`,
+		store + "/streamed-list-objects": `{"type": "doc", "relation": "viewer", "user": "user:ann"}`,
+		store + "/read":                  `{}`,
+		store + "/authorization-models":  "",
+		store:                            "",
+		"/stores":                        "",
+		"/access/v1/evaluation":          `{"subject": {"type": "user", "id": "ann"}, "action": {"name": "viewer"}, "resource": {"type": "doc", "id": "readme"}}`,
+	} {
+		wantReply(path, body, true, true)
+	}
+	wantReply(store+"/check", `{"tuple_key": `+key+`, "consistency": "HIGHER_CONSISTENCY"}`, false, false)
 
 	question := &pb.CheckRequest{Object: &pb.Object{Type: "doc", Id: "readme"}, Permission: "viewer", Subject: &pb.Subject{Type: "user", Id: "ann"}}
 	client := pb.NewPermissionServiceClient(conn)

@@ -69,6 +69,7 @@ def check_all_features():
               "restore.identitySecret=r", "image.pullSecrets={p}", "storage.className=fast", "spread.machines=preferred", "spread.zones=required",
               "nodeSelector.a=b", "tolerations[0].operator=Exists", "priorityClassName=high", "podLabels.a=b", "podAnnotations.a=b", "podSecurityContext=null",
               "serviceAccount.annotations.a=b", "service.type=LoadBalancer", "networkPolicy.clients[0].podSelector.matchLabels.a=b", "extraArgs={--history-retention=2h}",
+              "store.id=01J0000000000000000000SH0P", "store.existingConfigMap=model",
               "extraEnv[0].name=A", "extraVolumes[0].name=x", "extraVolumes[0].configMap.name=x", "extraVolumeMounts[0].name=x", "extraVolumeMounts[0].mountPath=/x",
               "syncs.a.file=f", "syncs.a.databaseSecret=d", "syncs.a.keySecret=k", "syncs.a.tenant=t", "syncs.a.replicas=1", "syncs.a.extraArgs={--max-delete=5000}",
               "syncs.a.resources.limits.memory=2Gi", "syncs.b.file=f", "syncs.b.databaseSecret=d", "syncs.b.keySecret=k"]

@@ -29,6 +29,9 @@ const (
 	// AfterForeign is for callers whose token was issued by another system, before their data was
 	// moved here. It behaves as Latest does, and Service.ForeignTokens counts its uses.
 	AfterForeign
+	// LatestOrAny behaves as Latest does, but as Any while the node has no leader. Front doors get it only
+	// from Service.DefaultMode.
+	LatestOrAny
 )
 
 // Consistency is a mode and, for the modes AtLeast and Exactly, a consistency token.
@@ -51,6 +54,8 @@ func (s *Service) view(ctx context.Context, tenant string, c Consistency) (store
 		fallthrough
 	case Latest:
 		err = s.catchUp(ctx)
+	case LatestOrAny:
+		err = s.catchUpOrFallBack(ctx)
 	default:
 		return s.viewOfToken(ctx, name, c)
 	}

@@ -41,7 +41,7 @@ func (s *Service) Checks() map[string]uint64 {
 var outcomes = [...]decisionlog.Outcome{Denied: decisionlog.Denied, Conditional: decisionlog.Conditional, Allowed: decisionlog.Allowed}
 
 // modeNames maps each ConsistencyMode to its name in the decision log.
-var modeNames = [...]string{Any: "any", AtLeast: "at_least", Exactly: "exactly", Latest: "latest", AfterForeign: "latest"}
+var modeNames = [...]string{Any: "any", AtLeast: "at_least", Exactly: "exactly", Latest: "latest", AfterForeign: "latest", LatestOrAny: "latest_or_any"}
 
 // checkOutcome returns the outcome of a check that has decided d or failed with err.
 func checkOutcome(d Decision, err error) decisionlog.Outcome {

@@ -30,7 +30,7 @@ type Evaluator struct {
 }
 
 // A ModelSelector selects a model of an OpenFGA store. The zero value selects the schema in force
-// of any tenant. With every other value, the consistency must be Any or Latest, and a node that
+// of any tenant. With every other value, the consistency must have no token, and a node that
 // lacks the store or the model catches up before it reports an error.
 type ModelSelector struct {
 	// ID names the model. The default is the newest model.

@@ -15,11 +15,11 @@ import (
 
 // Limits of models, in bytes.
 const (
-	// MaxModelBytes limits Model.Original.
-	MaxModelBytes = 256 << 10
+	// MaxModelBytes limits Model.Original, which must fit into one command.
+	MaxModelBytes = store.MaxCommandBytes - 48<<10
 	// MaxAssertionBytes limits the assertions of one model.
 	MaxAssertionBytes = 256 << 10
-	// modelPageBytes ends a page of models, because gRPC clients refuse messages over 4 MiB.
+	// modelPageBytes limits a page of models, because gRPC clients refuse messages over 4 MiB.
 	modelPageBytes = 3 << 20
 )
 
@@ -62,7 +62,8 @@ func (s *Service) checkModel(ctx context.Context, m Model) (int64, error) {
 }
 
 // changeModels calls change at the latest view, and proposes the records that it has collected. If
-// another change of the models came first, changeModels starts again.
+// another change of the models came first, changeModels starts again. It also does so after it has
+// written the first part of a change that is too large for one command.
 func (s *Service) changeModels(ctx context.Context, by Caller, storeID string, change func(*modelChange) error) error {
 	for range maxModelAttempts {
 		v, err := s.storeView(ctx, storeID, Latest)
@@ -75,8 +76,16 @@ func (s *Service) changeModels(ctx context.Context, by Caller, storeID string, c
 		}
 		c := collected.command(by)
 		err = s.checkSchemaLimit(&c, collected.compiledSize)
-		if err == nil {
-			_, err = s.propose(ctx, c)
+		if err != nil {
+			return err
+		}
+		part, isPart := collected.firstPart(&c)
+		if isPart {
+			c = part.command(by)
+		}
+		_, err = s.propose(ctx, c)
+		if err == nil && isPart {
+			continue
 		}
 		if !hasReason(err, apierr.PreconditionFailed) && !hasReason(err, apierr.TokenTooOld) {
 			return err
@@ -113,9 +122,20 @@ func (s *Service) importModel(ctx context.Context, by Caller, storeID string, m 
 	})
 }
 
-// Model returns a model, from the latest data.
+// modelView returns a view of a store at DefaultMode. Only the latest data can show that a model does not
+// exist, so if the view lacks the model, it catches up and looks again.
+func (s *Service) modelView(ctx context.Context, storeID, model string) (store.View, error) {
+	mode := s.DefaultMode()
+	v, err := s.storeView(ctx, storeID, mode)
+	if err == nil && mode != Latest && modelText(v, model) == nil {
+		return s.storeView(ctx, storeID, Latest)
+	}
+	return v, err
+}
+
+// Model returns a model, at DefaultMode.
 func (s *Service) Model(ctx context.Context, storeID, id string) (Model, error) {
-	v, err := s.storeView(ctx, storeID, Latest)
+	v, err := s.modelView(ctx, storeID, id)
 	if err != nil {
 		return Model{}, err
 	}
@@ -126,10 +146,10 @@ func (s *Service) Model(ctx context.Context, storeID, id string) (Model, error) 
 	return m, nil
 }
 
-// Models returns up to limit models of a store, newest first, from the latest data. A page of large
+// Models returns up to limit models of a store, newest first, at DefaultMode. A page of large
 // models may be shorter. To get the next page, pass next as from. After the last page, next is empty.
 func (s *Service) Models(ctx context.Context, storeID, from string, limit int) (models []Model, next string, err error) {
-	v, err := s.storeView(ctx, storeID, Latest)
+	v, err := s.storeView(ctx, storeID, s.DefaultMode())
 	if err != nil {
 		return nil, "", err
 	}
@@ -141,15 +161,15 @@ func (s *Service) Models(ctx context.Context, storeID, from string, limit int) (
 		id = modelIndexAt(v).newest
 	}
 	for size := 0; id != ""; {
-		if len(models) == limit || size >= modelPageBytes {
-			return models, s.cursorOfKey(id, "models", storeID), nil
-		}
 		m, previous, ok := modelAt(v, id)
 		if !ok {
 			return nil, "", otherTenant("cursor", from)
 		}
-		models = append(models, m)
 		size += len(m.Original)
+		if len(models) == limit || size > modelPageBytes {
+			return models, s.cursorOfKey(id, "models", storeID), nil
+		}
+		models = append(models, m)
 		id = previous
 	}
 	return models, "", nil
@@ -177,10 +197,10 @@ func checkAssertions(data []byte) error {
 		Message: fmt.Sprintf("the assertions have %d bytes", len(data)), Fix: fmt.Sprintf("use at most %d", MaxAssertionBytes)}
 }
 
-// Assertions returns the assertions of a model from the latest data, or nil if it has none. The
+// Assertions returns the assertions of a model at DefaultMode, or nil if it has none. The
 // caller must not change the result.
 func (s *Service) Assertions(ctx context.Context, storeID, model string) ([]byte, error) {
-	v, err := s.storeView(ctx, storeID, Latest)
+	v, err := s.modelView(ctx, storeID, model)
 	if err != nil {
 		return nil, err
 	}
@@ -191,7 +211,7 @@ func (s *Service) Assertions(ctx context.Context, storeID, model string) ([]byte
 	return data, nil
 }
 
-// openModel is the part of open that selects a view of a store and one of its models. At Any, a
+// openModel is the part of open that selects a view of a store and one of its models. A
 // node that lacks the store or the model catches up and tries again.
 func (ev *Evaluator) openModel(ctx context.Context, m ModelSelector) error {
 	s := ev.service
@@ -201,7 +221,7 @@ func (ev *Evaluator) openModel(ctx context.Context, m ModelSelector) error {
 	}
 	g, id, err := s.modelGraph(ctx, v, m.ID)
 	if err != nil {
-		if ev.mode == Any && (hasReason(err, apierr.UnknownModel) || hasReason(err, apierr.NoModel)) {
+		if ev.mode != Latest && (hasReason(err, apierr.UnknownModel) || hasReason(err, apierr.NoModel)) {
 			ev.mode = Latest
 			return ev.openModel(ctx, m)
 		}

@@ -5,6 +5,8 @@ import (
 	"encoding/hex"
 	"fmt"
 	"iter"
+	"slices"
+	"strings"
 
 	"github.com/oklog/ulid/v2"
 
@@ -106,6 +108,19 @@ func (c *modelChange) command(by Caller) store.Command {
 		Records:       append(c.records, store.RecordUpdate{Key: modelsKey, Value: []byte(c.index.newest)}),
 		Preconditions: []store.Precondition{{Kind: store.PreRecordUnchanged, Record: modelsKey, Since: c.view.Revision()}},
 	}
+}
+
+// firstPart returns a change that writes only one content record of c, if whole, the command of c, is too large.
+// No model refers to that record yet, so the model still appears atomically. If the rest is never written, the
+// record stays unused until the same model is written again.
+func (c *modelChange) firstPart(whole *store.Command) (part *modelChange, ok bool) {
+	// The margin is for the fields that are set when the command is proposed.
+	const room = store.MaxCommandBytes - 8<<10
+	i := slices.IndexFunc(c.records, func(r store.RecordUpdate) bool { return strings.HasPrefix(r.Key, contentKey) })
+	if i < 0 || len(whole.Append(nil)) <= room {
+		return nil, false
+	}
+	return &modelChange{view: c.view, index: modelIndexAt(c.view), records: []store.RecordUpdate{c.records[i]}}, true
 }
 
 func contentDigest(content []byte) string {

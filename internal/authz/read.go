@@ -41,6 +41,8 @@ type Reading struct {
 	limit     int
 	// includeExpired makes Each yield expired tuples, too.
 	includeExpired bool
+	// isByAge makes Each yield the oldest tuple first. The selection must then be empty.
+	isByAge bool
 	// last is the key of the last tuple that was yielded. It is valid if hasLast is set.
 	last    tuple.Key
 	hasLast bool
@@ -142,7 +144,11 @@ func (r *Reading) Each(ctx context.Context, yield func(tuple.Tuple) bool) error 
 		}
 		return pauseErr == nil
 	}
-	found := r.selection.scan(r.page.view, r.filter, after, canContinue, func(t tuple.Tuple) bool {
+	scan := r.selection.scan
+	if r.isByAge {
+		scan = store.View.ScanByAge
+	}
+	found := scan(r.page.view, r.filter, after, canContinue, func(t tuple.Tuple) bool {
 		reads++
 		if !r.includeExpired && t.Expires != 0 && t.Expires <= r.page.now {
 			return true

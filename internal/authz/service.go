@@ -29,8 +29,10 @@ type Options struct {
 	MaxStaleness time.Duration
 	// ReportAge tells the caller of a question how old the data behind the answer is. It returns
 	// false if it cannot tell the caller. It is called only for data that is older than
-	// DefaultMaxStaleness. If it is nil, such questions are refused.
+	// DefaultMaxStaleness, and when LatestOrAny falls back. If it is nil, such questions are refused.
 	ReportAge func(ctx context.Context, age time.Duration) bool
+	// FallBackToAny makes Service.DefaultMode return LatestOrAny.
+	FallBackToAny bool
 	// ForeignTokensLatest changes AtLeast for tokens of lost writes and of other clusters. Instead of
 	// failing, such requests are answered at Latest.
 	ForeignTokensLatest bool

@@ -38,6 +38,7 @@ type Node interface {
 // operator holds the methods of a Node that a replica lacks. See cluster.Node for their meaning.
 type operator interface {
 	IsLeader() bool
+	HasLeader() bool
 	FeatureLevel() int
 	// Now returns the cluster's time.
 	Now() time.Time

@@ -15,6 +15,7 @@ import (
 
 	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -179,7 +180,7 @@ func TestWriteModel_IDsGrowAndContentIsStoredOnce(t *testing.T) {
 		return outcomeOf(t, err)
 	}
 	w.want("import", "ok", importFuture())
-	large := Model{Original: make([]byte, MaxModelBytes), Schema: firstModel + "\n//" + strings.Repeat("x", 50_000)}
+	large := Model{Original: make([]byte, 256<<10), Schema: firstModel + "\n//" + strings.Repeat("x", 50_000)}
 	must[string](t)(w.WriteModel(ctx, ann, w.id, large))
 	before := w.node.Store().OwnerSize(store.Owner{Tenant: w.id})
 	ids := make([]string, 20)
@@ -356,4 +357,22 @@ func TestStore_OtherAPIsUseTheNewestModel(t *testing.T) {
 func (w *storeWorld) forget() {
 	w.t.Helper()
 	must[store.Outcome](w.t)(w.propose(w.t.Context(), store.Command{Kind: store.KindHorizon, Horizon: w.node.Store().Revision()}))
+}
+
+// The largest model takes three commands. No model appears before the last one, and a page has room for only one.
+func TestWriteModel_AcceptsTheLargestModel(t *testing.T) {
+	w, ctx := newStoreWorld(t), t.Context()
+	for _, fill := range []string{"a", "b"} {
+		m := Model{Original: []byte(strings.Repeat(fill, MaxModelBytes)), Schema: firstModel + "\n//"}
+		m.Schema += strings.Repeat(fill, schema.MaxSource-len(m.Schema))
+		before := modelIndexAt(must[store.View](t)(w.latestView(w.id))).newest
+		m.ID = must[string](t)(w.WriteModel(ctx, ann, w.id, m))
+		previous := must[store.View](t)(w.node.Store().View(w.id, w.node.Store().Revision()-1))
+		w.want("newest model before the last command", before, modelIndexAt(previous).newest)
+		page, _, err := w.Models(ctx, w.id, "", 100)
+		if err != nil || len(page) != 1 || page[0].ID != m.ID || page[0].Schema != m.Schema || string(page[0].Original) != string(m.Original) {
+			t.Fatalf("got %d models and the error %v, want only the model that was written", len(page), err)
+		}
+	}
+	w.put("doc:a#editor@user:ann")
 }

@@ -57,7 +57,7 @@ func TestReadStore_HasTimesAndNeedsNoModel(t *testing.T) {
 	w.pass(90*time.Minute + 1500*time.Millisecond)
 	w.put("doc:a#editor@user:ann", "doc:a#editor@user:bob")
 	w.model(secondModel)
-	w.want("by relation", []string{"01:30:01 doc:a#editor@user:bob", "01:30:01 doc:a#editor@user:ann"},
+	w.want("by relation", []string{"01:30:01 doc:a#editor@user:ann", "01:30:01 doc:a#editor@user:bob"},
 		read(tuple.Filter{Type: "doc", ID: "a", Relation: "editor"}, 1))
 	w.forget()
 	w.pass(time.Second)

@@ -40,7 +40,7 @@ type StoreRead struct {
 	Store string
 	// Filter selects the tuples. The zero value selects all of them.
 	Filter tuple.Filter
-	// Mode is Any or Latest. It chooses the view of the first page, from which all later pages are read.
+	// Mode is a mode without a token. It chooses the view of the first page, from which all later pages are read.
 	Mode ConsistencyMode
 	// Token continues an earlier call, which has returned it as next.
 	Token string
@@ -48,8 +48,8 @@ type StoreRead struct {
 	Limit int
 }
 
-// ReadStore returns a page of stored tuples, whether or not a model allows them. After the last page,
-// next is empty.
+// ReadStore returns a page of stored tuples, oldest first, whether or not a model allows them. After the
+// last page, next is empty.
 func (s *Service) ReadStore(ctx context.Context, r StoreRead) (tuples []TimedTuple, next string, err error) {
 	if r.Filter != (tuple.Filter{}) {
 		if err := r.Filter.Validate(); err != nil {
@@ -84,6 +84,7 @@ func (s *Service) readPage(ctx context.Context, p *page, f tuple.Filter, out *ti
 	if err != nil {
 		return nil, err
 	}
+	reading.isByAge = true
 	err = reading.Each(ctx, func(t tuple.Tuple) bool {
 		if out.isFull() {
 			position = []byte(out.tuples[len(out.tuples)-1].Tuple.Key().String())

@@ -24,6 +24,11 @@ type Tenant struct {
 // CreateTenant creates an empty tenant and returns the token of its first view. It fails while a
 // tenant with that name is being restored, so that an application cannot take the name by mistake.
 func (s *Service) CreateTenant(ctx context.Context, by Caller, name string) (token string, err error) {
+	return s.createTenant(ctx, by, name, nil)
+}
+
+// createTenant works like CreateTenant, and gives the tenant its first records.
+func (s *Service) createTenant(ctx context.Context, by Caller, name string, records []store.RecordUpdate) (token string, err error) {
 	name, err = s.newTenantName(ctx, name)
 	if err != nil {
 		return "", err
@@ -34,7 +39,7 @@ func (s *Service) CreateTenant(ctx context.Context, by Caller, name string) (tok
 	if _, isRestoring := s.node.Store().Tenant(store.RestoringPrefix + name); isRestoring {
 		return "", s.unknownTenant(name)
 	}
-	out, err := s.propose(ctx, store.Command{Kind: store.KindCreateTenant, Tenant: name, Actor: by.Name, Address: by.Address, Reason: by.Reason})
+	out, err := s.propose(ctx, store.Command{Kind: store.KindCreateTenant, Tenant: name, Actor: by.Name, Address: by.Address, Reason: by.Reason, Records: records})
 	if err != nil {
 		return "", err
 	}

@@ -12,12 +12,16 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// CreateStore creates an OpenFGA store with a new ID, one model and the given tuples. The store answers no
+// NewStoreID returns an ID that no store has.
+func NewStoreID() string { return ulid.Make().String() }
+
+// CreateStore creates an OpenFGA store with an unused ID, one model and the given tuples. The store answers no
 // requests until it is complete. Nothing is compared, so the Result has only Tenant, Token and Tuples.
-func CreateStore(ctx context.Context, c *client.Client, name string, m authz.Model, tuples []tuple.Tuple, reporter Reporter) (Result, error) {
-	id := ulid.Make().String()
+func CreateStore(ctx context.Context, c *client.Client, id, name string, m authz.Model, tuples []tuple.Tuple, reporter Reporter) (Result, error) {
+	// The source is unique, so that the remains of an interrupted call are never mixed with other content.
+	source := "store-file:" + ulid.Make().String()
 	r := restore{client: c, reporter: reporter, request: &pb.BeginRestoreRequest{
-		Tenant: id, Source: "store-file", Store: &pb.Store{Name: name, CreateTime: timestamppb.Now()},
+		Tenant: id, Source: source, Store: &pb.Store{Name: name, CreateTime: timestamppb.Now()},
 	}}
 	if err := r.begin(ctx); err != nil {
 		return Result{}, err

@@ -67,6 +67,13 @@ restore:
   # A Secret with the identity.txt of age, for an encrypted archive.
   identitySecret: ""
 
+# An OpenFGA store whose ID your applications can have in their configuration. A node creates it at its start unless it exists.
+store:
+  # A ULID. Empty: no store.
+  id: ""
+  # A ConfigMap with a model or a self-contained store file, as store. It is loaded if the store has no model yet.
+  existingConfigMap: ""
+
 # A Deployment of "pemba sync follow" for each entry; see docs/guides/sync.md. Its pods share the nodes' image,
 # nodeSelector, tolerations, priorityClassName, podAnnotations, podLabels and podSecurityContext.
 syncs: {}

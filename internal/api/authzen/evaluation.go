@@ -23,7 +23,7 @@ func (s *server) Evaluation(ctx context.Context, r *pb.EvaluationRequest) (*pb.E
 		return nil, e
 	}
 	answer, err := s.Service.Check(ctx, authz.CheckRequest{
-		Tenant: tenantOf(ctx, r.GetStoreId()), Model: authz.ModelSelector{ID: modelOf(ctx)}, Question: q, Consistency: latest,
+		Tenant: tenantOf(ctx, r.GetStoreId()), Model: authz.ModelSelector{ID: modelOf(ctx)}, Question: q, Consistency: s.consistency(),
 	})
 	if err != nil && !isDenial(err) {
 		return nil, err
@@ -45,7 +45,7 @@ func (s *server) Evaluations(ctx context.Context, r *pb.EvaluationsRequest) (*pb
 		})
 		return &pb.EvaluationsResponse{Evaluations: []*pb.EvaluationResponse{single}}, err
 	}
-	items, err := withDefaults(r)
+	items, err := s.withDefaults(r)
 	if err != nil {
 		return nil, err
 	}
@@ -63,10 +63,10 @@ func (s *server) Evaluations(ctx context.Context, r *pb.EvaluationsRequest) (*pb
 }
 
 // withDefaults fills the missing parts of each item of r from the request's defaults.
-func withDefaults(r *pb.EvaluationsRequest) ([]*pb.EvaluationsItemRequest, error) {
+func (s *server) withDefaults(r *pb.EvaluationsRequest) ([]*pb.EvaluationsItemRequest, error) {
 	items := r.GetEvaluations()
-	if len(items) > maxItems {
-		return nil, openfga.TooMany("evaluations", len(items), maxItems)
+	if len(items) > s.BatchLimit {
+		return nil, openfga.TooMany("evaluations", len(items), s.BatchLimit)
 	}
 	for _, item := range items {
 		item.Subject = cmp.Or(item.GetSubject(), r.GetSubject())
@@ -141,7 +141,7 @@ func (s *server) evaluate(ctx context.Context, store string, items []*pb.Evaluat
 		}
 	}
 	batch, err := s.Service.BatchCheck(ctx, authz.BatchRequest{
-		Tenant: tenantOf(ctx, store), Model: authz.ModelSelector{ID: modelOf(ctx)}, Questions: questions, Consistency: latest,
+		Tenant: tenantOf(ctx, store), Model: authz.ModelSelector{ID: modelOf(ctx)}, Questions: questions, Consistency: s.consistency(),
 	})
 	if err != nil {
 		return nil, err

@@ -17,7 +17,7 @@ func (s *server) SubjectSearch(ctx context.Context, r *pb.SubjectSearchRequest) 
 		return nil, e
 	}
 	list, err := s.Service.ListSubjects(ctx, authz.ListSubjectsRequest{
-		Tenant: tenantOf(ctx, r.GetStoreId()), Model: authz.ModelSelector{ID: modelOf(ctx)}, Consistency: latest, Cursor: r.GetPage().GetToken(),
+		Tenant: tenantOf(ctx, r.GetStoreId()), Model: authz.ModelSelector{ID: modelOf(ctx)}, Consistency: s.consistency(), Cursor: r.GetPage().GetToken(),
 		Object: q.Object, Permission: q.Permission, Type: q.Subject.Type, Context: q.Context,
 	})
 	if err != nil {
@@ -37,7 +37,7 @@ func (s *server) ResourceSearch(ctx context.Context, r *pb.ResourceSearchRequest
 		return nil, e
 	}
 	list, err := s.Service.ListObjects(ctx, authz.ListObjectsRequest{
-		Tenant: tenantOf(ctx, r.GetStoreId()), Model: authz.ModelSelector{ID: modelOf(ctx)}, Consistency: latest, Cursor: r.GetPage().GetToken(),
+		Tenant: tenantOf(ctx, r.GetStoreId()), Model: authz.ModelSelector{ID: modelOf(ctx)}, Consistency: s.consistency(), Cursor: r.GetPage().GetToken(),
 		Type: q.Object.Type, Permission: q.Permission, Subject: q.Subject, Context: q.Context,
 	})
 	if err != nil {
@@ -93,7 +93,9 @@ func (s *server) ActionSearch(ctx context.Context, r *pb.ActionSearchRequest) (*
 	if e != nil {
 		return nil, e
 	}
-	request := authz.CheckRequest{Tenant: tenantOf(ctx, r.GetStoreId()), Model: authz.ModelSelector{ID: modelOf(ctx)}, Question: q, Consistency: latest}
+	request := authz.CheckRequest{
+		Tenant: tenantOf(ctx, r.GetStoreId()), Model: authz.ModelSelector{ID: modelOf(ctx)}, Question: q, Consistency: s.consistency(),
+	}
 	actions, err := s.Service.ListActions(ctx, request, r.GetPage().GetToken())
 	if err != nil {
 		return nil, err

@@ -10,10 +10,14 @@ import (
 	"net/url"
 
 	pb "github.com/openfga/api/proto/authzen/v1"
+	fga "github.com/openfga/api/proto/openfga/v1"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/api/openfga"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
@@ -23,10 +27,12 @@ type Config struct {
 	// PublicURL is the base of the endpoint URLs in the metadata document. If it is nil, the server
 	// does not offer that document.
 	PublicURL *url.URL
+	// BatchLimit is the maximum number of evaluations in a request. The default is openfga.DefaultBatchLimit.
+	BatchLimit int
 }
 
 const (
-	// maxItems limits the evaluations in one request and the results on one page.
+	// maxItems limits the results on one page.
 	maxItems = 1000
 	// maxRequestBytes limits the size of a request.
 	maxRequestBytes = 4 << 20
@@ -48,9 +54,10 @@ type server struct {
 
 // Register adds the AuthZEN service and its HTTP routes to a server.
 func Register(guarded *guard.Server, c Config) {
+	c.BatchLimit = cmp.Or(c.BatchLimit, openfga.DefaultBatchLimit)
 	desc := &pb.AuthZenService_ServiceDesc
 	guarded.Register(guard.Service{
-		Desc: desc, Impl: &server{Config: c}, Rules: rules, Status: openfga.Status, IDPlacement: guard.IDInHeader, MaxRequestBytes: maxRequestBytes,
+		Desc: desc, Impl: &server{Config: c}, Rules: rules, Status: statusOf, IDPlacement: guard.IDInHeader, MaxRequestBytes: maxRequestBytes,
 	})
 	guarded.Gateway(guard.Gateway{
 		Services: []string{desc.ServiceName},
@@ -75,7 +82,23 @@ func modelOf(ctx context.Context) string {
 	return cmp.Or(metadata.ValueFromIncomingContext(ctx, openfga.ModelHeader)...)
 }
 
-var latest = authz.Consistency{Mode: authz.Latest}
+// consistency returns the consistency of all requests, which cannot name one.
+func (s *server) consistency() authz.Consistency {
+	return authz.Consistency{Mode: s.Service.DefaultMode()}
+}
+
+// statusOf works like openfga.Status, but a missing or malformed field is INVALID_ARGUMENT, as in OpenFGA. The
+// gateway converts that code to validation_error.
+func statusOf(e *authz.Error) error {
+	err := openfga.Status(e)
+	isMalformed := e.Reason == apierr.MissingField || e.Reason == apierr.InvalidField
+	if !isMalformed || status.Code(err) != codes.Code(fga.ErrorCode_validation_error) {
+		return err
+	}
+	st := status.Convert(err).Proto()
+	st.Code = int32(codes.InvalidArgument)
+	return status.ErrorProto(st)
+}
 
 // GetConfiguration returns the metadata document, which lists the URLs of the endpoints. Callers need
 // no API key, so it does not reveal whether the store exists.

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// maxFileBytes limits the size of a validation file.
-	maxFileBytes = 1 << 20
+	// maxFileBytes limits the size of a validation file. It leaves room for tuples beside the largest schema.
+	maxFileBytes = 4 << 20
 	// maxTuples limits the tuples in a validation file to the number that fit into one write.
 	maxTuples = 10_000
 	// maxPlayTime limits the time for checking a validation file.

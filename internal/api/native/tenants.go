@@ -20,9 +20,14 @@ type tenantServer struct {
 	base
 }
 
-// CreateTenant creates a tenant.
-func (s *tenantServer) CreateTenant(ctx context.Context, r *pembav1.CreateTenantRequest) (*pembav1.CreateTenantResponse, error) {
-	token, err := s.service.CreateTenant(ctx, guard.AuditCaller(ctx), r.GetName())
+// CreateTenant creates a tenant, or an OpenFGA store with a chosen ID.
+func (s *tenantServer) CreateTenant(ctx context.Context, r *pembav1.CreateTenantRequest) (_ *pembav1.CreateTenantResponse, err error) {
+	var token string
+	if r.GetStoreName() == "" {
+		token, err = s.service.CreateTenant(ctx, guard.AuditCaller(ctx), r.GetName())
+	} else {
+		token, err = s.service.CreateStoreWithID(ctx, guard.AuditCaller(ctx), r.GetName(), r.GetStoreName())
+	}
 	if err != nil {
 		return nil, withFieldRenamed(err, "tenant", "name")
 	}

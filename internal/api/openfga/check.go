@@ -21,7 +21,7 @@ func (s *server) Check(ctx context.Context, r *fga.CheckRequest) (*fga.CheckResp
 	if e != nil {
 		return nil, e
 	}
-	model, consistency, err := modelAndConsistencyOf(r)
+	model, consistency, err := s.modelAndConsistencyOf(r)
 	if err != nil {
 		return nil, err
 	}
@@ -85,8 +85,8 @@ func (s *server) BatchCheck(ctx context.Context, r *fga.BatchCheckRequest) (*fga
 	if len(items) == 0 {
 		return nil, Missing("checks")
 	}
-	if len(items) > maxItems {
-		return nil, TooMany("checks", len(items), maxItems)
+	if len(items) > s.batchLimit {
+		return nil, TooMany("checks", len(items), s.batchLimit)
 	}
 
 	// Convert the checks. An invalid one gets its error at once and is left out of the batch.
@@ -114,7 +114,7 @@ func (s *server) BatchCheck(ctx context.Context, r *fga.BatchCheckRequest) (*fga
 			contextual = append(contextual, tuples)
 		}
 	}
-	model, consistency, err := modelAndConsistencyOf(r)
+	model, consistency, err := s.modelAndConsistencyOf(r)
 	if err != nil {
 		return nil, err
 	}

@@ -38,6 +38,13 @@ func startOpenFGA(t *testing.T) *openfgatest.Endpoint {
 	return e
 }
 
+// TestCompare_Edges confirms that the values which TestAnswers_AreThoseOfOpenFGA expects are OpenFGA's.
+func TestCompare_Edges(t *testing.T) {
+	theirs := startOpenFGA(t)
+	checkValidatorCodes(t, theirs)
+	checkReadOrder(t, theirs)
+}
+
 // TestCompare gives random models and acyclic data to pemba and to OpenFGA. They must accept the same
 // models and give the same answers; where a list of OpenFGA contradicts its own checks, these count.
 // PEMBA_SEED repeats a run, and PEMBA_MODELS is the number of valid models.

@@ -20,6 +20,7 @@ import (
 type errorCode int32
 
 const (
+	invalidArgument  = errorCode(codes.InvalidArgument)
 	exhausted        = errorCode(codes.ResourceExhausted)
 	conflict         = errorCode(codes.Aborted)
 	noKey            = errorCode(fga.AuthErrorCode_bearer_token_missing)
@@ -118,8 +119,8 @@ func (c errorCode) Error() string {
 	switch c {
 	case exhausted:
 		return fga.InternalErrorCode_resource_exhausted.String()
-	case conflict:
-		return codes.Aborted.String()
+	case conflict, invalidArgument:
+		return codes.Code(c).String()
 	}
 	i := int32(c)
 	return cmp.Or(fga.AuthErrorCode_name[i], fga.ErrorCode_name[i], fga.InternalErrorCode_name[i], fga.NotFoundErrorCode_name[i])

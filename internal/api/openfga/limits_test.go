@@ -2,11 +2,14 @@ package openfga_test
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	fga "github.com/openfga/api/proto/openfga/v1"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
 
@@ -51,5 +54,67 @@ condition known(names: map<bool>, name: string) {
 	})
 	if size := proto.Size(status.Convert(err).Proto()); err == nil || size > 4<<10 {
 		t.Errorf("got an error of %d bytes (%.100v), want an error of at most 4 KiB", size, err)
+	}
+}
+
+// A model of more than 1 MiB in each of its forms but the schema passes the readers of files and both protocols.
+func TestModels_CanBeLarge(t *testing.T) {
+	if testing.Short() {
+		t.Skip("parsing the model takes seconds")
+	}
+	var text strings.Builder
+	text.WriteString("type user\n")
+	for i := range 300 {
+		fmt.Fprintf(&text, "type service%d_resource\n  relations\n    define parent: [service0_resource]\n", i)
+		for p := range 40 {
+			fmt.Fprintf(&text, "    define permission_%d_of_resource: [user] or permission_%[1]d_of_resource from parent\n", p)
+		}
+	}
+	const store = "01J0000000000000000000SH0P"
+	file := filepath.Join(t.TempDir(), "model.fga")
+	harness.NoError(t, os.WriteFile(file, []byte("model\n  schema 1.1\n"+text.String()), 0o600))
+	e, _ := openfgatest.Open(t, server.Config{Load: file, StoreID: store})
+	loaded, err := e.API.ReadAuthorizationModels(t.Context(), &fga.ReadAuthorizationModelsRequest{StoreId: store})
+	harness.NoError(t, err)
+	request := &fga.WriteAuthorizationModelRequest{
+		StoreId: store, SchemaVersion: "1.1", TypeDefinitions: loaded.GetAuthorizationModels()[0].GetTypeDefinitions(),
+	}
+	if size := proto.Size(request); size < 1<<20 {
+		t.Fatalf("got a model of %d bytes, want at least 1 MiB", size)
+	}
+	for name, send := range openfgatest.Protocols {
+		request.TypeDefinitions = append(request.TypeDefinitions, &fga.TypeDefinition{Type: name})
+		body := protojson.MarshalOptions{UseProtoNames: true}.Format(request)
+		if r := send(e, "WriteAuthorizationModel", body, nil); r.Message != "" {
+			t.Errorf("%s: got %q, want no error", name, r.Message)
+		}
+	}
+}
+
+func TestFlags_RaiseTheLimits(t *testing.T) {
+	const limit = 1200
+	e, _ := openfgatest.Open(t, server.Config{OpenFGABatchLimit: limit, OpenFGAChangesLimit: limit})
+	store, _ := e.CreateStore(t.Context(), "type user\ntype doc\n  relations\n    define viewer: [user]")
+	const key = `{"object": "doc:%d", "relation": "viewer", "user": "user:ann"}`
+	for _, n := range []int{limit, limit + 1} {
+		list := func(format string) string {
+			items := make([]string, n)
+			for i := range items {
+				items[i] = strings.ReplaceAll(format, "%d", fmt.Sprint(i))
+			}
+			return "[" + strings.Join(items, ",") + "]"
+		}
+		for method, fields := range map[string]string{
+			"Write":       `"writes": {"on_duplicate": "ignore", "tuple_keys": ` + list(key) + `}`,
+			"BatchCheck":  `"checks": ` + list(`{"correlation_id": "%d", "tuple_key": `+key+`}`),
+			"ReadChanges": fmt.Sprintf(`"page_size": %d`, n),
+			"Evaluations": `"subject": {"type": "user", "id": "ann"}, "action": {"name": "viewer"}, "evaluations": ` +
+				list(`{"resource": {"type": "doc", "id": "%d"}}`),
+		} {
+			r := e.OverGRPC(method, fmt.Sprintf(`{"store_id": %q, %s}`, store, fields), nil)
+			if (r.Message == "") != (n == limit) {
+				t.Errorf("%s with %d items: got %q, want an error only above %d", method, n, r.Message, limit)
+			}
+		}
 	}
 }

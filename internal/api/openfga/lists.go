@@ -32,6 +32,10 @@ const streamBatch = 128
 
 // StreamedListObjects streams all objects with which a user has a relation.
 func (s *server) StreamedListObjects(r *fga.StreamedListObjectsRequest, stream fga.OpenFGAService_StreamedListObjectsServer) error {
+	return validatorError(stream.Context(), r, s.streamObjects(r, stream))
+}
+
+func (s *server) streamObjects(r *fga.StreamedListObjectsRequest, stream fga.OpenFGAService_StreamedListObjectsServer) error {
 	ctx := stream.Context()
 	list, err := s.listObjects(ctx, r)
 	if err != nil {
@@ -96,7 +100,7 @@ func (s *server) listObjects(ctx context.Context, r objectsMessage) (*authz.List
 	}
 	var err error
 	q.Tenant = r.GetStoreId()
-	q.Model, q.Consistency, err = modelAndConsistencyOf(r)
+	q.Model, q.Consistency, err = s.modelAndConsistencyOf(r)
 	if err != nil {
 		return nil, err
 	}
@@ -113,7 +117,7 @@ func (s *server) ListUsers(ctx context.Context, r *fga.ListUsersRequest) (*fga.L
 	}
 	var err error
 	q.Tenant = r.GetStoreId()
-	q.Model, q.Consistency, err = modelAndConsistencyOf(r)
+	q.Model, q.Consistency, err = s.modelAndConsistencyOf(r)
 	if err != nil {
 		return nil, err
 	}

@@ -24,18 +24,30 @@ type Config struct {
 	// ListLimit is the maximum number of results of ListObjects and ListUsers. The default is
 	// DefaultListLimit.
 	ListLimit int
+	// BatchLimit is the maximum number of tuples in a write, and of checks in a batch. The default is
+	// DefaultBatchLimit.
+	BatchLimit int
+	// ChangesLimit is the largest page size of ReadChanges. The default is DefaultChangesLimit.
+	ChangesLimit int
 }
 
-// DefaultListLimit is the default of Config.ListLimit.
-const DefaultListLimit = 1000
+// These are the defaults of the limits in Config.
+const (
+	DefaultListLimit    = 1000
+	DefaultBatchLimit   = 1000
+	DefaultChangesLimit = 100
+)
+
+// MaxItems is the highest value of Config.BatchLimit and Config.ChangesLimit. A larger write would not be atomic.
+const MaxItems = 10_000
 
 // These are the limits on requests.
 const (
-	maxItems        = 1000 // tuples in one write, or checks in one batch
-	maxContextual   = 100  // contextual tuples in one check or list
-	maxPageSize     = 100
+	maxContextual   = 100 // contextual tuples in one check or list
 	defaultPageSize = 50
 	maxRequestBytes = 4 << 20
+	// maxModelRequestBytes is higher, because a model is several times as long in JSON as in protobuf.
+	maxModelRequestBytes = 16 << 20
 )
 
 const (
@@ -64,7 +76,7 @@ var rules = guard.Rules{
 	"ReadAssertions":          storeRule(guard.KindRead, authz.ScopeRead),
 	"Write":                   storeRule(guard.KindWrite, authz.ScopeWrite),
 	"ReadChanges":             storeRule(guard.KindRead, authz.ScopeWatch),
-	"WriteAuthorizationModel": storeRule(guard.KindWrite, authz.ScopeSchema),
+	"WriteAuthorizationModel": {Kind: guard.KindWrite, Scopes: authz.ScopeSchema, Tenant: "store_id", MaxRequestBytes: maxModelRequestBytes},
 	"WriteAssertions":         storeRule(guard.KindWrite, authz.ScopeSchema),
 	"CreateStore":             {Kind: guard.KindWrite, Scopes: authz.ScopeTenant},
 	"DeleteStore":             storeRule(guard.KindWrite, authz.ScopeTenant),
@@ -72,8 +84,8 @@ var rules = guard.Rules{
 
 type server struct {
 	fga.UnimplementedOpenFGAServiceServer
-	service   *authz.Service
-	listLimit int
+	service                             *authz.Service
+	listLimit, batchLimit, changesLimit int
 }
 
 // Register adds the OpenFGA service and its HTTP routes to a server.
@@ -81,7 +93,13 @@ func Register(guarded *guard.Server, c Config) {
 	desc := fga.OpenFGAService_ServiceDesc
 	// OpenFGA declares UpdateStore, but does not implement it either.
 	desc.Methods = slices.DeleteFunc(slices.Clone(desc.Methods), func(m grpc.MethodDesc) bool { return m.MethodName == "UpdateStore" })
-	impl := &server{service: c.Service.Retrying(), listLimit: cmp.Or(c.ListLimit, DefaultListLimit)}
+	for i := range desc.Methods {
+		desc.Methods[i].Handler = withValidatorCode(desc.Methods[i].Handler)
+	}
+	impl := &server{
+		service: c.Service.Retrying(), listLimit: cmp.Or(c.ListLimit, DefaultListLimit),
+		batchLimit: cmp.Or(c.BatchLimit, DefaultBatchLimit), changesLimit: cmp.Or(c.ChangesLimit, DefaultChangesLimit),
+	}
 	guarded.Register(guard.Service{Desc: &desc, Impl: impl, Rules: rules, Status: Status, IDPlacement: guard.IDInHeader, MaxRequestBytes: maxRequestBytes})
 	guarded.Gateway(guard.Gateway{
 		Services: []string{desc.ServiceName}, Patterns: map[string]guard.Auth{"/stores": guard.AuthKey, "/stores/": guard.AuthKey},
@@ -106,11 +124,11 @@ type modelRequest interface {
 
 // modelAndConsistencyOf validates the store and model IDs of r, and returns the model and the
 // consistency that r asks for.
-func modelAndConsistencyOf(r modelRequest) (authz.ModelSelector, authz.Consistency, error) {
+func (s *server) modelAndConsistencyOf(r modelRequest) (authz.ModelSelector, authz.Consistency, error) {
 	if err := checkIDs(r.GetStoreId(), r.GetAuthorizationModelId()); err != nil {
 		return authz.ModelSelector{}, authz.Consistency{}, err
 	}
-	level, err := levelOf(r.GetConsistency())
+	level, err := s.levelOf(r.GetConsistency())
 	return selectModel(r.GetAuthorizationModelId()), authz.Consistency{Mode: level}, err
 }
 
@@ -124,18 +142,20 @@ func setModelHeader(ctx context.Context, id string) { setHeader(ctx, ModelHeader
 
 // evaluator returns an evaluator for the model and the consistency that r asks for.
 func (s *server) evaluator(ctx context.Context, r modelRequest) (authz.Evaluator, error) {
-	model, consistency, err := modelAndConsistencyOf(r)
+	model, consistency, err := s.modelAndConsistencyOf(r)
 	if err != nil {
 		return authz.Evaluator{}, err
 	}
 	return s.service.Evaluator(ctx, r.GetStoreId(), model, consistency)
 }
 
-func levelOf(c fga.ConsistencyPreference) (authz.ConsistencyMode, error) {
+func (s *server) levelOf(c fga.ConsistencyPreference) (authz.ConsistencyMode, error) {
 	switch c {
 	case fga.ConsistencyPreference_MINIMIZE_LATENCY:
 		return authz.Any, nil
-	case fga.ConsistencyPreference_UNSPECIFIED, fga.ConsistencyPreference_HIGHER_CONSISTENCY:
+	case fga.ConsistencyPreference_UNSPECIFIED:
+		return s.service.DefaultMode(), nil
+	case fga.ConsistencyPreference_HIGHER_CONSISTENCY:
 		return authz.Latest, nil
 	}
 	return 0, invalid("consistency", c.String(), "use MINIMIZE_LATENCY or HIGHER_CONSISTENCY")

@@ -17,7 +17,7 @@ func (s *server) Write(ctx context.Context, r *fga.WriteRequest) (*fga.WriteResp
 	if err := checkIDs(r.GetStoreId(), r.GetAuthorizationModelId()); err != nil {
 		return nil, err
 	}
-	w, e := writeOf(ctx, r)
+	w, e := s.writeOf(ctx, r)
 	if e != nil {
 		return nil, e
 	}
@@ -28,7 +28,7 @@ func (s *server) Write(ctx context.Context, r *fga.WriteRequest) (*fga.WriteResp
 	return &fga.WriteResponse{}, err
 }
 
-func writeOf(ctx context.Context, r *fga.WriteRequest) (w authz.StoreWrite, err *authz.Error) {
+func (s *server) writeOf(ctx context.Context, r *fga.WriteRequest) (w authz.StoreWrite, err *authz.Error) {
 	w.Store, w.Model = r.GetStoreId(), r.GetAuthorizationModelId()
 	writes, deletes := r.GetWrites().GetTupleKeys(), r.GetDeletes().GetTupleKeys()
 	switch n := len(writes) + len(deletes); {
@@ -38,8 +38,8 @@ func writeOf(ctx context.Context, r *fga.WriteRequest) (w authz.StoreWrite, err 
 		return w, Missing("deletes.tuple_keys")
 	case n == 0:
 		return w, withCode(Missing("writes or deletes"), emptyWrite)
-	case n > maxItems:
-		return w, TooMany("the write", n, maxItems)
+	case n > s.batchLimit:
+		return w, TooMany("the write", n, s.batchLimit)
 	}
 	w.IgnoreExisting, err = isIgnored("on_duplicate", r.GetWrites().GetOnDuplicate())
 	if err != nil {
@@ -79,7 +79,7 @@ func isIgnored(field, option string) (bool, *authz.Error) {
 	return option == "ignore", nil
 }
 
-// Read returns a page of stored tuples. It includes tuples that are not valid under any current model.
+// Read returns a page of stored tuples, oldest first. It includes tuples that are not valid under any current model.
 func (s *server) Read(ctx context.Context, r *fga.ReadRequest) (*fga.ReadResponse, error) {
 	if e := validate(r); e != nil {
 		return nil, e
@@ -88,7 +88,7 @@ func (s *server) Read(ctx context.Context, r *fga.ReadRequest) (*fga.ReadRespons
 	if e != nil {
 		return nil, e
 	}
-	level, err := levelOf(r.GetConsistency())
+	level, err := s.levelOf(r.GetConsistency())
 	if err != nil {
 		return nil, err
 	}
@@ -139,8 +139,8 @@ func (s *server) ReadChanges(ctx context.Context, r *fga.ReadChangesRequest) (*f
 		return nil, e
 	}
 	// Unlike the other requests, this message declares no maximum page size for validate to enforce.
-	if r.GetPageSize().GetValue() > maxPageSize {
-		return nil, withCode(invalid("page_size", fmt.Sprint(r.GetPageSize().GetValue()), fmt.Sprintf("use at most %d", maxPageSize)), invalidPageSize)
+	if int(r.GetPageSize().GetValue()) > s.changesLimit {
+		return nil, withCode(invalid("page_size", fmt.Sprint(r.GetPageSize().GetValue()), fmt.Sprintf("use at most %d", s.changesLimit)), invalidPageSize)
 	}
 	q := authz.StoreChanges{Store: r.GetStoreId(), Type: r.GetType(), Token: r.GetContinuationToken(), Limit: pageSizeOf(r.GetPageSize())}
 	if r.GetStartTime() != nil {

@@ -36,10 +36,13 @@ type violation interface {
 	Cause() error
 }
 
+// A validatable is a message that has a generated validator.
+type validatable interface{ Validate() error }
+
 // validate runs the generated validator of a request and converts its error. Checks, most lists and
 // writes do not use it, because its regular expressions take longer than a check. They are validated
 // while they are converted.
-func validate(r interface{ Validate() error }) *authz.Error {
+func validate(r validatable) *authz.Error {
 	var path []string
 	var last violation
 	// The violations form a chain from the outermost message to the field at fault.

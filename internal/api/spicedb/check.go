@@ -27,8 +27,8 @@ type checkMessage interface {
 	GetContext() *structpb.Struct
 }
 
-func questionOf(m checkMessage) (authz.Question, error) {
-	context, err := contextOf(m.GetContext())
+func (b *base) questionOf(m checkMessage) (authz.Question, error) {
+	context, err := b.contextOf(m.GetContext())
 	return authz.Question{Object: objectOf(m.GetResource()), Permission: m.GetPermission(), Subject: subjectOf(m.GetSubject()), Context: context}, err
 }
 
@@ -51,7 +51,7 @@ func wantsTrace(ctx context.Context, withTracing bool) bool {
 }
 
 func (s *permissionServer) CheckPermission(ctx context.Context, r *v1.CheckPermissionRequest) (*v1.CheckPermissionResponse, error) {
-	q, err := questionOf(r)
+	q, err := s.questionOf(r)
 	if err != nil {
 		return nil, err
 	}
@@ -117,7 +117,7 @@ func (s *permissionServer) checkBulk(ctx context.Context, r *v1.CheckBulkPermiss
 			}
 		}
 		var err error
-		questions[i], err = questionOf(item)
+		questions[i], err = s.questionOf(item)
 		if err != nil {
 			e := *guard.DomainError(err)
 			e.Field = elementPath("items", i)

@@ -18,17 +18,19 @@ import (
 
 // These limit the size and the nesting of the caveat context in a request.
 const (
-	maxContextBytes = 64 << 10
-	maxContextDepth = 32
+	// DefaultContextLimit is the default of Config.ContextLimit, and MaxContextLimit is its highest value.
+	DefaultContextLimit = 64 << 10
+	MaxContextLimit     = 1 << 20
+	maxContextDepth     = 32
 )
 
 // contextOf converts and validates the caveat context of a request. It returns nil if s is empty.
-func contextOf(s *structpb.Struct) (map[string]any, error) {
+func (b *base) contextOf(s *structpb.Struct) (map[string]any, error) {
 	if len(s.GetFields()) == 0 {
 		return nil, nil
 	}
-	if n := proto.Size(s); n > maxContextBytes {
-		return nil, &authz.Error{Reason: apierr.TooLong, Message: fmt.Sprintf("the context has %d bytes", n), Fix: fmt.Sprintf("the limit is %d", maxContextBytes)}
+	if n := proto.Size(s); n > b.contextLimit {
+		return nil, &authz.Error{Reason: apierr.TooLong, Message: fmt.Sprintf("the context has %d bytes", n), Fix: fmt.Sprintf("the limit is %d", b.contextLimit)}
 	}
 	if depthOf(structpb.NewStructValue(s)) > maxContextDepth {
 		return nil, invalid("context", "the context is nested too deeply", fmt.Sprintf("the limit is %d levels", maxContextDepth))

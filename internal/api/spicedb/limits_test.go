@@ -297,3 +297,15 @@ func TestProtoStruct_KeepsLargeIntegers(t *testing.T) {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
+
+func TestContextLimit_CanBeRaised(t *testing.T) {
+	large, err := structpb.NewStruct(map[string]any{"a": strings.Repeat("a", 2*DefaultContextLimit)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for limit, wantOK := range map[int]bool{DefaultContextLimit: false, MaxContextLimit: true} {
+		if _, err := (&base{contextLimit: limit}).contextOf(large); (err == nil) != wantOK {
+			t.Errorf("limit %d: got %v, want success %v", limit, err, wantOK)
+		}
+	}
+}

@@ -40,7 +40,7 @@ func (s *permissionServer) LookupResources(r *v1.LookupResourcesRequest, stream 
 		Tenant: s.begin(stream.Context()), Type: r.GetResourceObjectType(), Permission: r.GetPermission(),
 		Subject: subjectOf(r.GetSubject()), Limit: int(r.GetOptionalLimit()),
 	}
-	request.Context, err = contextOf(r.GetContext())
+	request.Context, err = s.contextOf(r.GetContext())
 	if err != nil {
 		return err
 	}
@@ -116,7 +116,7 @@ func (s *permissionServer) listSubjects(stream grpc.ServerStream, r *v1.LookupSu
 	if r.GetOptionalConcreteLimit() != 0 {
 		return nil, unimplemented("the limit of LookupSubjects", "omit it, and cancel the call when you have enough")
 	}
-	request.Context, err = contextOf(r.GetContext())
+	request.Context, err = s.contextOf(r.GetContext())
 	if err != nil {
 		return nil, err
 	}

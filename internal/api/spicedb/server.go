@@ -27,11 +27,14 @@ type Config struct {
 
 	// Checkpoints is the time between two checkpoints of a watch. The default is 5 seconds.
 	Checkpoints time.Duration
+
+	// ContextLimit is the maximum size of a request's caveat context, in bytes. The default is DefaultContextLimit.
+	ContextLimit int
 }
 
 // Register adds authzed.api.v1 and its HTTP routes to a server.
 func Register(server *guard.Server, c Config) {
-	b := base{service: c.Service.Retrying(), version: versionOf(c.Version), log: server.Log}
+	b := base{service: c.Service.Retrying(), version: versionOf(c.Version), log: server.Log, contextLimit: cmp.Or(c.ContextLimit, DefaultContextLimit)}
 	permissions, schemas := &permissionServer{base: b}, &schemaServer{base: b}
 	services := []guard.Service{
 		{Desc: &v1.PermissionsService_ServiceDesc, Impl: permissions, Rules: permissionRules},
@@ -101,6 +104,8 @@ type base struct {
 	service *authz.Service
 	version string // the value of versionHeader
 	log     *slog.Logger
+	// contextLimit is Config.ContextLimit, or its default.
+	contextLimit int
 }
 
 type permissionServer struct {

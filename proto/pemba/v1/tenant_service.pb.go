@@ -27,7 +27,10 @@ type CreateTenantRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// 1 to 64 letters, digits, "-", "_" and ".", the first of them a letter or a
 	// digit. Required.
-	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Makes the tenant an OpenFGA store with this name, of up to 256 bytes. The field name is then
+	// the store's ID, and must be a ULID.
+	StoreName     string `protobuf:"bytes,2,opt,name=store_name,json=storeName,proto3" json:"store_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -65,6 +68,13 @@ func (*CreateTenantRequest) Descriptor() ([]byte, []int) {
 func (x *CreateTenantRequest) GetName() string {
 	if x != nil {
 		return x.Name
+	}
+	return ""
+}
+
+func (x *CreateTenantRequest) GetStoreName() string {
+	if x != nil {
+		return x.StoreName
 	}
 	return ""
 }
@@ -1104,7 +1114,7 @@ type StoreModel struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// ID of the model, a ULID. Required.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// An openfga.v1.AuthorizationModel without its ID, at most 256 KiB. Required.
+	// An openfga.v1.AuthorizationModel without its ID, at most 2,000 KiB. Required.
 	Original []byte `protobuf:"bytes,2,opt,name=original,proto3" json:"original,omitempty"`
 	// The model in the schema language, as "pemba schema convert" prints it. Required.
 	Schema string `protobuf:"bytes,3,opt,name=schema,proto3" json:"schema,omitempty"`
@@ -1342,9 +1352,11 @@ var File_pemba_v1_tenant_service_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_tenant_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpemba/v1/tenant_service.proto\x12\bpemba.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14pemba/v1/tuple.proto\")\n" +
+	"\x1dpemba/v1/tenant_service.proto\x12\bpemba.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14pemba/v1/tuple.proto\"H\n" +
 	"\x13CreateTenantRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\",\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
+	"\n" +
+	"store_name\x18\x02 \x01(\tR\tstoreName\",\n" +
 	"\x14CreateTenantResponse\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\"P\n" +
 	"\x12ListTenantsRequest\x12\x1b\n" +

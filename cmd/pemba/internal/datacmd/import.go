@@ -39,7 +39,8 @@ func NewImportCommand(env *cli.Env) *cobra.Command {
                    A file with only relationships counts as tuples, and leaves the schema as it is.
   OpenFGA's files  A model is written like a schema, and tuples like other tuples. A store file
                    creates a new store if its tests pass, and the command prints the store's
-                   ID. With --tenant, it is written to that tenant like a validation file.
+                   ID, which --store can choose. With --tenant, the file is written to that
+                   tenant like a validation file.
 
 A change of the schema needs the same consent as with "pemba schema write"; see there for --allow.
 The tuples of a validation file are made for tests. So if the tenant already has tuples, the
@@ -75,10 +76,12 @@ continues after the last durable batch.
 	o.gate.AddFlags(cmd, cli.RiskTuples)
 	env.AddFileFlags(cmd)
 	env.AddReasonFlag(cmd)
+	move := new(moveOptions)
 	env.TenantCommand(cmd, func(ctx context.Context, s *cli.Servers, args []string) error {
+		o.store = move.store
 		return importFile(ctx, env, s, cmd, o, args[0])
 	})
-	new(moveOptions).add(env, cmd)
+	move.add(env, cmd)
 	return cmd
 }
 
@@ -88,6 +91,8 @@ type importOptions struct {
 	resume bool
 	batch  int
 	gate   cli.SchemaGate
+	// store is the ID of the store that a store file creates.
+	store string
 }
 
 // importInput is the content of a file of tuples or of a validation file.
@@ -117,12 +122,16 @@ func importFile(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Co
 	if err != nil {
 		return err
 	}
+	if file.Kind == validationfile.StoreFile && env.Tenant == "" {
+		return importStore(ctx, env, s, cmd, o, file)
+	}
+	if err := cli.RefuseFlags(cmd, "with --tenant, or with a file that is not a store file", "store"); err != nil {
+		return err
+	}
 	var in *importInput
 	switch {
 	case file.Kind == validationfile.SchemaFile || file.Kind == validationfile.ModelFile:
 		return importSchema(ctx, env, s, cmd, &o.gate, file)
-	case file.Kind == validationfile.StoreFile && env.Tenant == "":
-		return importStore(ctx, env, s, cmd, &o.gate, file)
 	case file.Kind == validationfile.TupleFile:
 		in, err = readTupleFile(ctx, name, data)
 	default:

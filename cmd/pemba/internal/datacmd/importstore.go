@@ -14,9 +14,16 @@ import (
 )
 
 // importStore creates a new store from an OpenFGA store file whose tests pass, and prints the store's ID.
-func importStore(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Command, gate *cli.SchemaGate, file *validationfile.File) error {
+func importStore(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Command, o *importOptions, file *validationfile.File) error {
 	if err := cli.RefuseFlags(cmd, "when a store file creates a new store", "id", "resume", "batch", "allow"); err != nil {
 		return err
+	}
+	id := o.store
+	if !cmd.Flags().Changed("store") {
+		id = migrate.NewStoreID()
+	}
+	if err := authz.CheckStoreID(id); err != nil {
+		return fmt.Errorf("--store: %w", err)
 	}
 	tested, err := file.Validate(ctx)
 	if err != nil {
@@ -29,7 +36,7 @@ func importStore(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.C
 		fmt.Fprintln(env.Err, "nothing was written, because the file has failures")
 		return cli.ExitStatus(cli.ExitNo)
 	}
-	if gate.DryRun {
+	if o.gate.DryRun {
 		return nil
 	}
 	c, err := env.NewClient(s, cli.Retrying)
@@ -38,7 +45,7 @@ func importStore(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.C
 	}
 	defer c.Close()
 	model := authz.Model{Original: file.Model, Schema: file.Schema.Text}
-	result, err := migrate.CreateStore(ctx, c.Client, file.StoreName, model, tested.Tuples, &movePrinter{stdio: env.IO, client: c})
+	result, err := migrate.CreateStore(ctx, c.Client, id, file.StoreName, model, tested.Tuples, &movePrinter{stdio: env.IO, client: c})
 	if failed, ok := errors.AsType[*migrate.StageError](err); ok {
 		return &cli.HintError{Err: c.WrapError(err), OnSignal: true, Hint: "remove the incomplete store with: " + deleteTenantCommand(failed.Tenant)}
 	}

@@ -36,7 +36,7 @@ type moveOptions struct {
 func (o *moveOptions) add(env *cli.Env, cmd *cobra.Command) {
 	cmd.Flags().StringVar(&o.spicedb, "from-spicedb", "", "copy from the SpiceDB at `HOST:PORT` (gRPC) instead of a file")
 	cmd.Flags().StringVar(&o.openfga, "from-openfga", "", "copy the stores of the OpenFGA at this `URL` (HTTP) instead of a file")
-	cmd.Flags().StringVar(&o.store, "store", "", "with --from-openfga: copy only the store with this `ID`")
+	cmd.Flags().StringVar(&o.store, "store", "", "`ID` of the only store that --from-openfga copies, or of the store that a store file creates")
 	cmd.Flags().BoolVar(&o.follow, "follow", false, "after the copy, apply the changes of the source until interrupted")
 	o.Add(cmd)
 	fileArgs, runFile := cmd.Args, cmd.RunE
@@ -50,7 +50,7 @@ func (o *moveOptions) add(env *cli.Env, cmd *cobra.Command) {
 		case o.openfga != "":
 			return cli.RefuseFlags(cmd, "with --from-openfga", "id", "resume", "batch", "allow", "dry-run", "from-spicedb", "from-tls", "tenant")
 		}
-		return cli.RefuseFlags(cmd, "with a server as the source", "id", "resume", "batch", "allow", "dry-run")
+		return cli.RefuseFlags(cmd, "with --from-spicedb", "id", "resume", "batch", "allow", "dry-run", "store")
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if !o.isSet() {

@@ -21,22 +21,34 @@ func NewTenantCommand(env *cli.Env) *cobra.Command {
 }
 
 func newTenantCreateCommand(env *cli.Env) *cobra.Command {
-	return env.ClusterCommand(&cobra.Command{
+	var storeName string
+	var cmd *cobra.Command
+	cmd = env.ClusterCommand(&cobra.Command{
 		Use:   "create NAME",
 		Short: "Create an empty tenant; print the consistency token",
 		Long: `Create an empty tenant, which has its own schema and tuples. Other commands select it with
 --tenant or $PEMBA_TENANT. A name has 1 to 64 letters, digits, "-", "_" and ".", and begins
-with a letter or a digit.`,
+with a letter or a digit.
+
+With --store-name, the tenant is an OpenFGA store, and NAME is the store's ID. It must be a ULID.`,
 		Example: `  pemba tenant create acme
-  pemba schema write --tenant acme schema.zed`,
+  pemba schema write --tenant acme schema.zed
+  pemba tenant create 01J0000000000000000000SH0P --store-name shop`,
 		Args: cli.ExactArgs(1),
-	}, env.WithClient(cli.FailFast, func(ctx context.Context, c *cli.Client, args []string) error {
-		token, err := c.CreateTenant(ctx, args[0])
+	}, env.WithClient(cli.FailFast, func(ctx context.Context, c *cli.Client, args []string) (err error) {
+		var token string
+		if cmd.Flags().Changed("store-name") {
+			token, err = c.CreateStore(ctx, args[0], storeName)
+		} else {
+			token, err = c.CreateTenant(ctx, args[0])
+		}
 		if err != nil {
 			return c.WrapWriteError(err, "it is unknown whether the tenant was created; creating it again is safe")
 		}
 		return cli.PrintToken(env.IO, token)
 	}))
+	cmd.Flags().StringVar(&storeName, "store-name", "", "create an OpenFGA store with this `TEXT` as its name")
+	return cmd
 }
 
 func newTenantListCommand(env *cli.Env) *cobra.Command {

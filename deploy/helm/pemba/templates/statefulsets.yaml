@@ -115,6 +115,12 @@ spec:
             {{- with $v.backup.encryptTo }}
             - {{ print "--backup-encrypt-to=" (join "," .) | quote }}
             {{- end }}
+            {{- with $v.store.id }}
+            - --store-id={{ . }}
+            {{- end }}
+            {{- if $v.store.existingConfigMap }}
+            - --load=/etc/pemba/store/store
+            {{- end }}
             {{- with $v.trustedProxies }}
             - {{ print "--trusted-proxies=" (join "," .) | quote }}
             {{- end }}
@@ -162,6 +168,9 @@ spec:
             {{- if $v.backup.existingClaim }}
             - {name: backups, mountPath: /backups}
             {{- end }}
+            {{- if $v.store.existingConfigMap }}
+            - {name: store, mountPath: /etc/pemba/store, readOnly: true}
+            {{- end }}
             {{- with $v.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
         {{- with $v.extraContainers }}{{ toYaml . | nindent 8 }}{{ end }}
       volumes:
@@ -172,6 +181,10 @@ spec:
         {{- with $v.backup.existingClaim }}
         - name: backups
           persistentVolumeClaim: {claimName: {{ quote . }}}
+        {{- end }}
+        {{- with $v.store.existingConfigMap }}
+        - name: store
+          configMap: {name: {{ quote . }}}
         {{- end }}
         {{- with $v.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
   volumeClaimTemplates:
