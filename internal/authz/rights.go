@@ -100,7 +100,10 @@ func (r *Rights) requireIn(tenant string, need Scopes, what string) error {
 	}
 	missing := strings.Join((need &^ r.Scopes).Names(), ", ")
 	fix := `use another key, or add the scope to "may=" in the server's keys file`
-	if r.AsksIAM {
+	switch {
+	case r.AsksIAM && need&ClusterScopes != 0:
+		fix = "use a key of the server, because a service account cannot have this scope"
+	case r.AsksIAM:
 		fix = `have an operator add the scope with "pemba iam scope set"`
 	}
 	return &Error{Reason: apierr.MissingScope, Message: fmt.Sprintf("%s requires the scope %s, which the caller does not have", what, missing),

@@ -54,7 +54,8 @@ func (s *Service) CreateEphemeralKey(ctx context.Context, call *Call, r Ephemera
 	}
 	claims := credential.Claims{ID: caller.TokenID, SubjectType: string(caller.Subject.Type), SubjectID: caller.Subject.ID, KeyID: caller.KeyID}
 	if r.AccountID == "" || r.AccountID == caller.Subject.ID {
-		err = s.systemChange(ctx, v).withCaller(caller).authorizeActAs(caller.Subject)
+		// The key ends with the caller's token and has no scopes, so an account with scopes may create it, too.
+		err = s.systemChange(ctx, v).withCaller(caller).requireNoImpersonation(caller.Subject.String())
 	} else {
 		claims, err = s.impersonate(ctx, v, caller, r.AccountID)
 	}

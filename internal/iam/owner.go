@@ -138,8 +138,8 @@ func ownerBindings(v *authz.ReservedView, who Subject) iter.Seq[BindingAt] {
 //
 //   - A token obtained by impersonation is always refused, because a key created with it would
 //     stay valid after the token is revoked.
+//   - If the account has scopes, the caller must be an operator, even if it is that account.
 //   - Otherwise, accounts and users may act as themselves.
-//   - If the account has scopes, the caller must be an operator.
 //   - If the account may register the resources of a service, the caller must be allowed to, too.
 //   - If the account or one of its groups has an owner role, or permissions reserved for owners,
 //     the caller must have the same role or permissions.
@@ -148,13 +148,13 @@ func (c *change) authorizeActAs(account Subject) error {
 	if err := c.requireNoImpersonation(account.String()); err != nil {
 		return err
 	}
+	if err := c.requireOperatorForScopes(account); err != nil {
+		return err
+	}
 	if account == c.caller.Subject {
 		return nil
 	}
-	if account.Type == ServiceAccount { // users have no scopes and cannot be registrars
-		if err := c.requireOperatorForScopes(account); err != nil {
-			return err
-		}
+	if account.Type == ServiceAccount { // users cannot be registrars
 		if err := c.requireRegistrarRightsOf(account); err != nil {
 			return err
 		}

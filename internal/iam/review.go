@@ -150,8 +150,11 @@ func (r *review) examineAccount(ctx context.Context, id string) error {
 		return err
 	}
 	if !a.Scopes.IsZero() {
-		r.findings = append(r.findings, Finding{Kind: ScopedAccount, Path: path,
-			Description: fmt.Sprintf("its tokens have the scopes %s in the tenants %s", strings.Join(a.Scopes.Names, ", "), listText(a.Scopes.Tenants))})
+		description := "its tokens have the scopes " + strings.Join(a.Scopes.Names, ", ")
+		if len(a.Scopes.Tenants) > 0 {
+			description += " in the tenants " + listText(a.Scopes.Tenants)
+		}
+		r.findings = append(r.findings, Finding{Kind: ScopedAccount, Path: path, Description: description})
 	}
 	for _, k := range []struct{ kind, noun string }{{KeyKind, "authorized key"}, {APIKeyKind, "API key"}, {AccessKeyKind, "static access key"}} {
 		ids, err := children(ctx, r.view, a.resource(), k.kind)

@@ -235,6 +235,9 @@ func (l *listing) authorizeScopeList(ctx context.Context, organizationID string)
 // requireOperatorForScopes returns an error if an account has scopes and the caller is not an operator.
 // It makes the commit fail if the account gets scopes in the meantime.
 func (c *change) requireOperatorForScopes(account Subject) error {
+	if account.Type != ServiceAccount {
+		return nil
+	}
 	var a Account
 	if _, err := c.load(accountKey(account.ID), &a); err != nil || a.Scopes.IsZero() {
 		return err
@@ -252,14 +255,26 @@ func (c *change) requireOperatorForScopes(account Subject) error {
 		Metadata: map[string]string{"subject": c.caller.Subject.String()}}
 }
 
-// scopedTokenIDPrefix replaces tokenIDPrefix in a token that was obtained by impersonating an account
-// with scopes, which only operators can do. Other tokens from impersonation never have scopes, because
-// SetAccountScopes cannot list them.
+// isUntraceable reports whether the credentials of a token's account do not show who can have obtained the
+// token. Impersonation leaves no credential, and the editors of a workload federation can make it trust
+// their own keys for a moment. Such a token has scopes only if the account had some when it was issued.
+func isUntraceable(c *credential.Claims) bool {
+	return c.ImpersonatorID != "" || strings.HasPrefix(c.KeyID, federatedCredentialPrefix)
+}
+
+// scopedTokenIDPrefix replaces tokenIDPrefix in an untraceable token of an account that has scopes.
 const scopedTokenIDPrefix = "aju"
+
+// hasScopedPrefix reports whether a token's own ID has scopedTokenIDPrefix. After impersonation, that is
+// the part after the ID of the requesting token.
+func hasScopedPrefix(tokenID string) bool {
+	own := tokenID[strings.LastIndex(tokenID, tokenIDSeparator)+1:]
+	return strings.HasPrefix(own, scopedTokenIDPrefix)
+}
 
 // tokenIDPrefixFor returns the prefix for the ID of a new token with the given claims.
 func tokenIDPrefixFor(v *authz.ReservedView, c *credential.Claims) (string, error) {
-	if c.ImpersonatorID == "" {
+	if !isUntraceable(c) {
 		return tokenIDPrefix, nil
 	}
 	g, err := scopesOf(v, Subject{SubjectType(c.SubjectType), c.SubjectID})
@@ -280,7 +295,7 @@ func (s *Service) TokenRights(token string) (*Caller, *authz.Rights, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	c, _, err := s.callerOfToken(&v, token)
+	c, claims, err := s.callerOfToken(&v, token)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -294,8 +309,8 @@ func (s *Service) TokenRights(token string) (*Caller, *authz.Rights, error) {
 	case g.IsZero():
 		return nil, nil, newError(apierr.InvalidToken, c.Subject.String()+" has no scopes",
 			`use a key, or have an operator give a service account scopes with "pemba iam scope set"`)
-	case c.Impersonator != (Subject{}) && !strings.Contains(c.TokenID, tokenIDSeparator+scopedTokenIDPrefix):
-		return nil, nil, newError(apierr.InvalidToken, "it was obtained by impersonation before the account had scopes", "get a new one")
+	case isUntraceable(claims) && !hasScopedPrefix(claims.ID):
+		return nil, nil, newError(apierr.InvalidToken, "it was issued before the account had scopes", "get a new one")
 	}
 	r := g.rights()
 	c.rights.Store(r)

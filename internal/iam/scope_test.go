@@ -99,7 +99,7 @@ func TestScopes_AreOnlyForServiceAccountsAndByName(t *testing.T) {
 	s.wantRights("a user", s.as(ann), "INVALID_TOKEN")
 }
 
-// Not even the owner of the account's cloud, or another account with the same scopes, can act as it.
+// Not even the owner of the account's cloud, another account with the same scopes, or the account itself can act as it.
 func TestActAs_ScopesRequireAnOperator(t *testing.T) {
 	w := newSampleOrg(t, false)
 	service := w.target("service")
@@ -121,6 +121,31 @@ func TestActAs_ScopesRequireAnOperator(t *testing.T) {
 	for what, err := range w.takeovers(w.as(w.orgOwner), service) {
 		w.refused(atField(what, err), "")
 	}
+
+	_, err := w.AddKey(t.Context(), w.as(w.admin), w.admin.ID, "", otherKeys().public)
+	w.refused(err, "ACCOUNT_HAS_SCOPES")
+	_, err = w.CreateEphemeralKey(t.Context(), w.as(w.admin), EphemeralKeyRequest{SessionName: "own"})
+	w.refused(err, "")
+}
+
+// The editors of a federation could have made it trust their own keys, and have undone that.
+func TestScopes_AreNotForEarlierTokensOfWorkloads(t *testing.T) {
+	w := newWorkloads(t)
+	early := &Call{Token: w.exchange()}
+	w.setScopes(w.account, checksShop)
+	late := &Call{Token: w.exchange()}
+	w.wantRights("exchanged before the grant", early, "INVALID_TOKEN")
+	w.wantRights("exchanged after the grant", late, "")
+
+	// The ID of a token from impersonation begins with that of the requesting token, which has scopes here.
+	other := w.newAccount("other", w.folder())
+	w.give("iam.serviceAccounts.tokenCreator", w.account, w.folder())
+	token, _, _, err := w.CreateTokenFor(t.Context(), late, other.ID)
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.setScopes(other, checksShop)
+	w.wantRights("impersonated by the workload before the grant", &Call{Token: token}, "INVALID_TOKEN")
 }
 
 func TestScopes_TheGrantListsOrExcludesEarlierCredentials(t *testing.T) {
