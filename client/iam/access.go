@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"unicode/utf8"
 
 	"google.golang.org/grpc/codes"
 
@@ -35,7 +36,7 @@ func Folder(id string) Resource { return Resource{"resource-manager.folder", id}
 // API keys, and logins that the organization has revoked. Errors wrap a *client.Error or ErrUnauthenticated,
 // or both.
 func (c *Client) Authenticate(ctx context.Context, token string) (*Caller, error) {
-	if token == "" {
+	if token == "" || !utf8.ValidString(token) {
 		return nil, ErrUnauthenticated
 	}
 	reply, err := c.access.Authenticate(ctx, &pb.AuthenticateRequest{
@@ -73,7 +74,7 @@ type Answer struct {
 // Authorize authenticates a token and checks a permission of the IAM, in one call. A denial is not an
 // error. Errors are as for Authenticate.
 func (c *Client) Authorize(ctx context.Context, r AuthorizeRequest) (Answer, error) {
-	if r.Token == "" {
+	if r.Token == "" || !utf8.ValidString(r.Token) {
 		return Answer{}, ErrUnauthenticated
 	}
 	if r.Consistency == (client.Consistency{}) {
@@ -83,6 +84,9 @@ func (c *Client) Authorize(ctx context.Context, r AuthorizeRequest) (Answer, err
 		Identity: &pb.AuthorizeRequest_IamToken{IamToken: r.Token}, Permission: r.Permission, Consistency: consistencyMessage(r.Consistency),
 	}
 	for _, resource := range r.Path {
+		if !utf8.ValidString(resource.ID) {
+			return Answer{}, encodingError("resource_path.id")
+		}
 		request.ResourcePath = append(request.ResourcePath, &pb.Resource{Kind: resource.Kind, Id: resource.ID})
 	}
 	reply, err := c.access.Authorize(ctx, request)
@@ -94,6 +98,12 @@ func (c *Client) Authorize(ctx context.Context, r AuthorizeRequest) (Answer, err
 		return Answer{}, &client.Error{Code: codes.Internal, Reason: client.ReasonNoDecision, Message: "the server's response has no known decision"}
 	}
 	return Answer{Allowed: decision == pembav1.Decision_DECISION_ALLOWED, Subject: subjectFrom(reply.GetCaller().GetSubject())}, nil
+}
+
+// encodingError returns the error for an ID that is not valid UTF-8, as one from a URL can be. A server
+// could not decode such a request, and its error would look like an outage.
+func encodingError(field string) error {
+	return &client.Error{Code: codes.InvalidArgument, Reason: client.ReasonInvalidField, Field: field, Message: "the ID is not valid UTF-8"}
 }
 
 // callerReasons are the reasons for which AccessService refuses the token of a caller.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"unicode/utf8"
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/tuple"
@@ -112,6 +113,9 @@ func (c *Caller) Allowed(ctx context.Context, object tuple.Object, permission st
 
 // Check is client.Client.Check for the caller.
 func (c *Caller) Check(ctx context.Context, r client.CheckRequest) (client.Answer, error) {
+	if !utf8.ValidString(r.Object.ID) {
+		return client.Answer{}, encodingError("object.id")
+	}
 	if err := c.Complete(&r.Subject, &r.Contextual, &r.ContextualOnly); err != nil {
 		return client.Answer{}, err
 	}

@@ -2,13 +2,18 @@ package iam
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	orgv1 "github.com/yandex-cloud/go-genproto/yandex/cloud/organizationmanager/v1"
 
 	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/client/replica"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -84,7 +89,11 @@ func TestCaller_RefusesASchemaFromTheMomentItIsUnsafe(t *testing.T) {
 	caller := w.caller(token)
 	banGroups := strings.Replace(documents, "banned: iam_subject", "banned: iam_group#member", 1)
 	banByArrow := strings.NewReplacer("banned: iam_subject", "banned: iam_group", "- banned", "- blocked\npermission blocked = banned->member").Replace(documents)
+	banNested := strings.Replace(documents, "banned: iam_subject", "banned: team#member", 1) + "\ndefinition team { relation member: iam_group#member }"
+	banByAll := strings.NewReplacer("banned: iam_subject", "banned: iam_group", "- banned", "- (viewer & banned.all(member))").Replace(documents)
 	for schema, want := range map[string]string{
+		groupTypes + banNested:  "can take access away",
+		groupTypes + banByAll:   "can take access away",
 		groupTypes + banGroups:  "can take access away",
 		groupTypes + banByArrow: "can take access away",
 		strings.Replace(groupTypes, "member: iam_subject", "member: iam_subject | iam_subject:*", 1) + documents:    "without wildcards and usersets",
@@ -110,4 +119,52 @@ func TestCaller_NeverAsksWithAPartOfItsGroups(t *testing.T) {
 	wantAnswers(t, "above the limit", caller, "is in 101 groups")
 	w.config.Organization = ""
 	wantAnswers(t, "without an organization", w.caller(token), "set Config.Organization")
+}
+
+func TestContextualOnly_AppliesToReplicasAndExplanations(t *testing.T) {
+	w, ctx := openWorld(t), t.Context()
+	w.setScopes("check", "read", "write", "schema", "watch")
+	ann, token := w.newAccount("ann")
+	w.write(client.Touch, "document:plan#viewer@"+Members(w.newGroup("staff", ann)).String())
+	q := client.CheckRequest{Object: plan, Permission: "view"}
+	check(t, w.caller(token).Complete(&q.Subject, &q.Contextual, &q.ContextualOnly))
+
+	// expect asks a new replica, which has all earlier changes. want is "" or a part of the error.
+	expect := func(when, want string) {
+		t.Helper()
+		r := harness.Must(replica.Open(ctx, w.Pemba(), replica.Config{Permissions: []string{"document#view"}, MaxStaleness: time.Hour}))
+		defer func() { check(t, r.Close()) }()
+		check(t, r.Wait(ctx))
+		errs := map[string]error{}
+		var answer client.Answer
+		answer, errs["Check"] = r.Check(ctx, q)
+		if answer.Allowed() != (want == "") {
+			t.Errorf("%s: got %v, want %q", when, answer, want)
+		}
+		_, errs["BatchCheck"] = r.BatchCheck(ctx, client.BatchRequest{
+			Questions: []client.Question{{Object: plan, Permission: "view", Subject: q.Subject}}, Contextual: q.Contextual, ContextualOnly: q.ContextualOnly,
+		})
+		_, errs["ListCandidates"] = r.ListCandidates(ctx, client.CandidatesRequest{
+			Type: plan.Type, Permission: "view", Subject: q.Subject, Contextual: q.Contextual, ContextualOnly: q.ContextualOnly,
+		})
+		list := client.ListObjectsRequest{Type: plan.Type, Permission: "view", Subject: q.Subject, Contextual: q.Contextual, ContextualOnly: q.ContextualOnly}
+		errs["ListObjects"] = errors.New("the list is empty")
+		for _, err := range r.ListObjects(ctx, list) {
+			errs["ListObjects"] = err
+		}
+		_, errs["Explain"] = pembav1.NewPermissionServiceClient(w.Conn()).Explain(ctx, &pembav1.ExplainRequest{Check: &pembav1.CheckRequest{
+			Object: &pembav1.Object{Type: plan.Type, Id: plan.ID}, Permission: "view",
+			Subject: &pembav1.Subject{Type: SubjectType, Id: ann}, ContextualOnly: q.ContextualOnly,
+		}})
+		for question, err := range errs {
+			if (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
+				t.Errorf("%s, %s: got %v, want %q", when, question, err, want)
+			}
+		}
+	}
+	expect("as a member", "")
+	w.write(client.Touch, q.Contextual[0].String())
+	expect("with a stored membership", "is stored")
+	w.writeSchema(groupTypes + strings.Replace(documents, "banned: iam_subject", "banned: iam_group#member", 1))
+	expect("with a ban on groups", "can take access away")
 }

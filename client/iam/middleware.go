@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"net/http"
 	"strings"
-	"unicode/utf8"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -29,7 +28,7 @@ func CallerOf(ctx context.Context) *Caller {
 //
 //   - 401 if the token is missing or not valid.
 //   - 403 if allow returns false.
-//   - 400 if the server has refused the ID of an object or a resource.
+//   - 400 if the ID of an object or a resource is not valid.
 //   - 503 after any other error, which is logged with slog.
 func (c *Client) Require(allow func(*http.Request, *Caller) (bool, error), next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -53,7 +52,7 @@ func (c *Client) Require(allow func(*http.Request, *Caller) (bool, error), next 
 
 // bearer returns the token in the only authorization header, or "" if there is none.
 func bearer(headers []string) string {
-	if len(headers) != 1 || !utf8.ValidString(headers[0]) {
+	if len(headers) != 1 {
 		return ""
 	}
 	scheme, token, _ := strings.Cut(headers[0], " ")

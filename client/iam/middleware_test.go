@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/tuple"
 )
 
 func TestMiddleware_AdmitsOnlyWhatIsAllowed(t *testing.T) {
@@ -69,6 +70,13 @@ func TestMiddleware_AdmitsOnlyWhatIsAllowed(t *testing.T) {
 	expect("a malformed ID", owner, "a b#", http.StatusBadRequest, codes.InvalidArgument)
 	for _, header := range []string{"", "Bearer t1.x.y", "Api-Key " + apiKey, "Bearer " + apiKey} {
 		expect("the header "+header, header, folder, http.StatusUnauthorized, codes.Unauthenticated)
+	}
+	_, authorizeErr := w.caller(token).Authorize(ctx, "resource-manager.folders.get", Folder("\xff"))
+	_, checkErr := w.caller(token).Allowed(ctx, tuple.Object{Type: plan.Type, ID: "\xff"}, "view")
+	for _, err := range []error{authorizeErr, checkErr} {
+		if got := statusOf(ctx, false, err); status.Code(got) != codes.InvalidArgument {
+			t.Errorf("an ID that is not UTF-8: got %v from %v, want InvalidArgument", got, err)
+		}
 	}
 	_, err := remote.List(metadata.AppendToOutgoingContext(ctx, "authorization", owner), &healthpb.HealthListRequest{})
 	if status.Code(err) != codes.PermissionDenied {

@@ -69,8 +69,10 @@ func (s *tokenSource) current(ctx context.Context) (string, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := s.now()
-	if !now.Before(s.expiresAt) {
+	if s.token != "" && !now.Before(s.expiresAt) {
+		// renewAt can still be ahead, because the monotonic clock stops while a machine is suspended.
 		s.token = ""
+		s.renewAt = now
 	}
 	if !s.isRenewing && !now.Before(s.renewAt) {
 		s.isRenewing = true

@@ -34,7 +34,16 @@ func TestToken_IsRenewedWhenOldOrRefused(t *testing.T) {
 		t.Fatal("an old token is not renewed")
 	}
 
-	harness.Must(iamv1.NewIamTokenServiceClient(w.Conn()).Revoke(ctx, &iamv1.RevokeIamTokenRequest{IamToken: second}))
+	// After a suspension of the machine, the token has expired although no renewal is due.
+	w.tokens.mu.Lock()
+	w.tokens.expiresAt = time.Now()
+	w.tokens.mu.Unlock()
+	third, err := w.tokens.current(ctx)
+	if err != nil || third == second {
+		t.Fatalf("after the token has expired: got %v, want a new token", err)
+	}
+
+	harness.Must(iamv1.NewIamTokenServiceClient(w.Conn()).Revoke(ctx, &iamv1.RevokeIamTokenRequest{IamToken: third}))
 	forwarding := metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+user)
 	if _, err := w.Authenticate(forwarding, user); err != nil {
 		t.Errorf("after the service's token was revoked: got %v, want a new token", err)
@@ -43,7 +52,7 @@ func TestToken_IsRenewedWhenOldOrRefused(t *testing.T) {
 	// The token's own fault must not be reported as that of the caller.
 	harness.Must(iamv1.NewKeyServiceClient(w.Conn()).Delete(ctx, &iamv1.DeleteKeyRequest{KeyId: w.created.GetKeyId()}))
 	w.advance(2*time.Hour + time.Minute)
-	_, err := w.Authenticate(ctx, user)
+	_, err = w.Authenticate(ctx, user)
 	if e, ok := errors.AsType[*client.Error](err); !ok || e.Reason != client.ReasonWrongKey || errors.Is(err, ErrUnauthenticated) {
 		t.Errorf("after the service's key was deleted: got %v, want WRONG_KEY", err)
 	}

@@ -181,6 +181,9 @@ func (s *Service) Explain(ctx context.Context, r ExplainRequest) (*Explained, er
 	if err == nil && r.Model.ID != "" {
 		g, _, err = s.modelGraph(ctx, v, r.Model.ID)
 	}
+	if err == nil {
+		err = r.ContextualOnly.verify(g, v, r.Subject)
+	}
 	if err != nil {
 		return nil, err
 	}
