@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/pemba-authz/pemba/internal/apierr"
-	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -64,10 +63,15 @@ func (w *cascade) deleteOrganization(r Resource) (gone bool, err error) {
 	if gone, err := w.deleteRoles(r); err != nil || !gone {
 		return false, err
 	}
-	// Without this requirement, two nodes could both subtract the organization.
-	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: organizationKey(r.ID)})
-	if _, exists := c.view.Record(organizationKey(r.ID)); exists {
+	// The commit requires the record to be unchanged, so two nodes cannot both subtract the organization.
+	var o Organization
+	exists, err := c.load(organizationKey(r.ID), &o)
+	if err != nil {
+		return false, err
+	}
+	if exists {
 		c.countOrganizations(-1)
+		c.releaseName(allOrganizations, OrganizationKind, o.Name)
 	}
 	for _, key := range []string{organizationKey(r.ID), cloudsKey(r.ID), roleTotalsKey(r.ID), departuresKey(r.ID)} {
 		c.drop(key)

@@ -99,6 +99,10 @@ func TestLargeOrganization_CallsEndWithTheirRequest(t *testing.T) {
 		"Review": func(ctx context.Context) error {
 			return errorOfList(s.Review(ctx, owner, ReviewQuery{OrganizationID: w.OrganizationID, Page: page}))
 		},
+		"ResolveName": func(ctx context.Context) error {
+			_, err := s.ResolveName(ctx, owner, ServiceAccountKind, "robot")
+			return err
+		},
 		"SearchSubjects": func(ctx context.Context) error {
 			return errorOfList(s.SearchSubjects(ctx, owner, w.OrganizationID, "a", page))
 		},

@@ -46,9 +46,9 @@ func IsID(text string) bool { return generatedID.MatchString(text) }
 // ResolveName returns the ID of the one resource or user that has a name. The argument kind is a kind for which
 // HasNames is true, UserAccount, FederatedUser or UserKind.
 //
-// A name is a path such as acme/shop/production. Its leading parts may be left out, and may be IDs. The name of a
-// service account may omit the folder. A user account is named by its login alone. An ID, which includes that of a
-// role in the catalogue, is returned as it is.
+// A name is a path such as acme/shop/production, whose leading parts may be IDs. A caller with roles in only one
+// organization may leave out the leading parts, and the folder of a service account. A user account is named by its
+// login alone. An ID, which includes that of a role in the catalogue, is returned as it is.
 //
 // Only what the caller may see can match, so a hidden resource gives the same error as a missing one. More than one
 // match is an error.
@@ -323,7 +323,12 @@ func (n *nameSearch) isShownByGrants(ctx context.Context, organization, r Resour
 // result returns the ID of the only match.
 func (n *nameSearch) result(kind string) (string, error) {
 	if len(n.matches) == 1 {
-		return n.matches[0][0].ID, nil
+		path := n.matches[0]
+		if len(n.grants) > 1 && !n.isWholePath(path) {
+			return "", invalid("name", n.name, fmt.Sprintf("you have roles in several organizations, so the name %q needs its whole path", n.name),
+				"its only match is "+pathText(path))
+		}
+		return path[0].ID, nil
 	}
 	if len(n.matches) == 0 {
 		return "", &Error{Reason: apierr.ResourceNotFound, Field: "name", Value: n.name,
@@ -337,6 +342,13 @@ func (n *nameSearch) result(kind string) (string, error) {
 	listed := strings.Join(texts[:min(len(texts), maxListedMatches)], ", ")
 	return "", invalid("name", n.name, fmt.Sprintf("the name %q is ambiguous; its %d matches include %s", n.name, len(texts), listed),
 		"use a longer path or the ID")
+}
+
+// isWholePath reports whether the name can only mean the given match, whatever other organizations create. Any of them can
+// give the caller a role, and would otherwise receive the commands with a short name that is missing or hidden elsewhere.
+func (n *nameSearch) isWholePath(match []NamedResource) bool {
+	parts := strings.Split(n.name, "/")
+	return len(parts) >= len(match) || IsID(parts[0]) || match[0].Kind == string(UserAccount)
 }
 
 // namedPath returns a resource and its ancestors with their names, the resource first.

@@ -21,6 +21,10 @@ type Organization struct {
 
 func (o *Organization) resource() Resource { return Resource{OrganizationKind, o.ID} }
 
+// allOrganizations is the scope in which the names of organizations are unique. Any organization can give a role to any
+// user account. Under the name of the user's own organization, it would receive that user's commands and files.
+var allOrganizations = Resource{"organizations", "all"}
+
 // OrganizationUpdate changes the named fields of an organization.
 type OrganizationUpdate struct {
 	ID string
@@ -122,7 +126,11 @@ func (s *Service) UpdateOrganization(ctx context.Context, call *Call, u Organiza
 		if o.Status == Deleting {
 			return beingDeleted(o.resource())
 		}
+		name := o.Name
 		o.update(u.About, u.Fields)
+		if err := c.rename(allOrganizations, OrganizationKind, name, o.Name, o.ID); err != nil {
+			return err
+		}
 		if slices.Contains(u.Fields, FieldTitle) {
 			o.Title = u.Title
 		}

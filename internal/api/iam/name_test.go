@@ -142,8 +142,4 @@ func TestResolveName_ShowsNothingOfOtherOrganizations(t *testing.T) {
 	w.wantName(t, w.ctx, core.FolderKind, "two/default/default", noMatch)
 	w.wantName(t, w.ctx, core.CloudKind, b.organization+"/default", noMatch)
 	w.wantName(t, w.ctx, "userAccount", "stranger", noMatch)
-	// An organization cannot attract the calls of strangers by taking the name of theirs.
-	w.renameOrganization(t, w.ctx, w.OrganizationID, "acme")
-	w.renameOrganization(t, b.ctx, b.organization, "acme")
-	w.wantName(t, w.ctx, core.OrganizationKind, "acme", w.OrganizationID)
 }

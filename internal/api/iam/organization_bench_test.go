@@ -24,7 +24,8 @@ func (a *authorizeFixture) createOrganizations(b *testing.B, n int) []*core.Init
 	for first := range clients {
 		all.Go(func() {
 			for i := first; i < len(created); i += clients {
-				op, err := a.iam.CreateOrganization(b.Context(), &core.Call{Token: a.message.GetIamToken()}, core.InitializeRequest{PublicPEM: public})
+				request := core.InitializeRequest{OrganizationName: fmt.Sprint("customer-", i), PublicPEM: public}
+				op, err := a.iam.CreateOrganization(b.Context(), &core.Call{Token: a.message.GetIamToken()}, request)
 				if err != nil {
 					b.Error(err)
 					return

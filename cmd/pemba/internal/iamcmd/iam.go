@@ -41,8 +41,8 @@ custom roles also have names, which you can use instead of their IDs:
   account/acme/shop/production/ci   group:acme/developers
   role/acme/deployer                system:group:organization:acme:users
 
-You can leave out the first parts of a path, as in folder/production, if only one thing
-that you may see matches. Where a command expects one kind, you can leave out the kind.`
+If you have roles in only one organization, you can leave out the first parts of a path,
+as in folder/production. Where a command expects one kind, you can leave out the kind.`
 	cli.AddGroup(cmd, "Set up and sign in:",
 		newMasterKeyCommand(env.IO), newInitCommand(env), newLoginCommand(env), newLogoutCommand(env), newWhoamiCommand(env), newTokenCommand(env))
 	cli.AddGroup(cmd, "Grant access:",
