@@ -36,6 +36,8 @@ type change struct {
 	organizations []string
 	// sharedUser is the user account whose sign-in or token the change stores, if organizations share it. See payers.
 	sharedUser Subject
+	// newPath is set by a move. See Event.NewPath.
+	newPath []Resource
 	// operationBytes is the approximate stored size of op.
 	operationBytes int64
 	// reportedUsers is the number of users in op that the audit events of earlier batches of

@@ -166,10 +166,7 @@ func (r *eventReader) selects(record *audit.Record) bool {
 	if r.subjectID != "" && r.subjectID != e.Subject.ID && r.subjectID != e.Impersonator.ID {
 		return false
 	}
-	resource, ok, err := scopeOf(r.view, e.Path)
-	if ok && err == nil {
-		ok, err = r.canSee(resource)
-	}
+	ok, err := r.canSeePath(e.Path)
 	if err != nil {
 		r.err = cmp.Or(r.err, err)
 		return false
@@ -197,10 +194,24 @@ func (r *eventReader) eventIn(record *audit.Record) (*Event, error) {
 	if len(e.Organizations) > 0 {
 		return r.narrowToOrganization(&e)
 	}
+	if len(e.NewPath) > 0 {
+		return r.narrowToFolder(&e)
+	}
 	if len(e.Path) == 0 {
 		e.Path = []Resource{r.firstOrganization}
 	}
 	return &e, nil
+}
+
+// narrowToFolder gives the event of a move one path. That is the old one if it matches the query and the caller
+// may see its events, and otherwise the new one.
+func (r *eventReader) narrowToFolder(e *Event) (*Event, error) {
+	seesOld, err := r.canSeePath(e.Path)
+	if !seesOld || r.resource != (Resource{}) && !slices.Contains(e.Path, r.resource) {
+		e.Path = e.NewPath
+	}
+	e.NewPath = nil
+	return e, err
 }
 
 // narrowToOrganization rewrites an event that several organizations share, so that it names only
@@ -264,6 +275,15 @@ func scopeOf(v *authz.ReservedView, path []Resource) (Resource, bool, error) {
 		}
 	}
 	return Resource{}, false, nil
+}
+
+// canSeePath reports whether the caller may read the events that have the given path.
+func (r *eventReader) canSeePath(path []Resource) (bool, error) {
+	resource, ok, err := scopeOf(r.view, path)
+	if err != nil || !ok {
+		return false, err
+	}
+	return r.canSee(resource)
 }
 
 // canSee reports whether a resource exists and the caller may read its events.

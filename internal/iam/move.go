@@ -68,6 +68,7 @@ func (c *change) move(r, to Resource) error {
 	}
 	c.remove(r.parentTuple(path[1]))
 	c.add(r.parentTuple(to))
+	c.newPath = append([]Resource{r}, destination...)
 	return nil
 }
 

@@ -2,6 +2,7 @@ package iam
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 )
@@ -147,4 +148,29 @@ func TestMove_ConflictsWithConcurrentChanges(t *testing.T) {
 	}
 	wantConflict("the resource is being unregistered", commit)
 	w.refuses("BEING_DELETED", w.move(w.registry, w.second))
+}
+
+func TestMove_IsInTheEventsOfBothFolders(t *testing.T) {
+	w := newMoveWorld(t)
+	third := w.newFolder("third")
+	w.done(w.Move(t.Context(), w.owner, w.registry, w.second.ID))
+	for folder, want := range map[Resource][]Resource{w.folder(): {w.folder()}, w.second: {w.second}, third: nil} {
+		auditor := w.newUser("auditor-" + folder.ID)
+		w.give("admin", auditor, folder)
+		for call, q := range map[*Call]EventQuery{w.owner: {On: folder}, w.as(auditor): {}} {
+			page, err := w.Events(t.Context(), call, q)
+			if err != nil {
+				t.Fatal(err)
+			}
+			var got []Resource
+			for _, e := range page.Events {
+				if e.Kind == "MoveResource" {
+					got = append(got, e.Path[1])
+				}
+			}
+			if !slices.Equal(got, want) {
+				t.Errorf("%s, query %v: got moves in %v, want %v", folder, q.On, got, want)
+			}
+		}
+	}
 }
