@@ -11,7 +11,7 @@ import { Select } from "../ui/fields";
 import { Badge, Card } from "../ui/layout";
 import { Alert, Empty, ErrorState, Loaded, Loading } from "../ui/states";
 import { count, sentence, Time, visible } from "../ui/text";
-import { admin, restPages, useWrite, type Once, type Pages } from "./api";
+import { admin, readAll, restPages, useWrite, type Once, type Pages } from "./api";
 import { List, RemoveButton } from "./List";
 import { useFormDialog, usePlace, type FormDialogState } from "./place";
 import { isAllowed, isSame, named, nounOf, only, prefixOf, ResourceLink, type Named, type Resource } from "./resource";
@@ -147,11 +147,25 @@ export function SubjectBindings({ subject, fallback }: { subject: Subject; fallb
             header: "Through",
             cell: (b) => (b.subject.id === subject.id ? <span className="muted">Directly</span> : <SubjectLink subject={b.subject} />),
           },
+          { header: "Expires", cell: (b) => <Expiry binding={b} of={subject} /> },
           { header: "Actions", align: "actions", cell: (b) => b.subject.id === subject.id && <RevokeIfAllowed binding={b} /> },
         ]}
       />
     </>
   );
+}
+
+/** Shows when a binding of a subject or of one of its groups expires. It asks separately, because Yandex Cloud's list has no expiries. */
+function Expiry({ binding, of: { type, id } }: { binding: Binding; of: Subject }) {
+  const resource = only(binding.on);
+  const { data } = useQuery({
+    queryKey: ["iam", "expiries", id, resource.kind, resource.id],
+    queryFn: () => readAll((page) => admin.what({ subject: { type, id }, resource, ...page }).then((r) => [r.grants, r.nextPageToken])),
+  });
+  const found = data?.find(
+    ({ resource: on, accessBinding: b }) => isSame(on!, resource) && b!.roleId === binding.roleId && b!.subject!.id === binding.subject.id,
+  );
+  return found && <Time value={found.accessBinding!.expiresAt} absent="Never" />;
 }
 
 /** The roles of the page's service account or group, which can be granted on the resources above it. */
