@@ -15,18 +15,18 @@ import (
 
 const header = `# Written by "pemba iam export". "pemba iam apply" reads it.` + "\n"
 
-// Export returns a file that declares the named organizations and everything in them. Without
-// names, it exports all organizations that the caller may view. For an operator, the file also has the
+// Export returns a file that declares the organizations with the given IDs and everything in them. Without
+// IDs, it exports all organizations that the caller may view. For an operator, the file also has the
 // declared services. skipped describes the data that the file lacks, one sentence for each item.
-func Export(ctx context.Context, server Server, c *catalogue.Catalogue, names []string) (file []byte, skipped []string, err error) {
+func Export(ctx context.Context, server Server, c *catalogue.Catalogue, ids []string) (file []byte, skipped []string, err error) {
 	w := &exporter{tree: newTree(server), catalogue: c}
 	found := w.children(ctx, w.root, Organization)
-	for _, name := range names {
-		if w.find(ctx, w.root, Organization, name) == nil && w.err == nil {
-			return nil, nil, fmt.Errorf("there is no organization %q that you may view", name)
+	for _, id := range ids {
+		if w.byID[id] == nil && w.err == nil {
+			return nil, nil, fmt.Errorf("there is no organization %s that you may view", id)
 		}
 	}
-	found = slices.DeleteFunc(slices.Clone(found), func(n *Node) bool { return len(names) > 0 && !slices.Contains(names, n.Name) })
+	found = slices.DeleteFunc(slices.Clone(found), func(n *Node) bool { return len(ids) > 0 && !slices.Contains(ids, n.ID) })
 	for _, n := range found {
 		w.load(ctx, n)
 	}

@@ -12,9 +12,9 @@ import (
 
 func newExportCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, &cobra.Command{
-		Use: "export [NAME...]", Short: "Print a YAML file for \"pemba iam apply\" that declares what organizations have",
-		Long: `Print a YAML file for "pemba iam apply" that declares what the organizations with these
-names have, or all that the caller may view. For an operator, it also declares your services.
+		Use: "export [ORGANIZATION...]", Short: "Print a YAML file for \"pemba iam apply\" that declares what organizations have",
+		Long: `Print a YAML file for "pemba iam apply" that declares what the given organizations
+have, or all that the caller may view. For an operator, it also declares your services.
 The file contains no keys and no resources of your services, so it is no backup. What it
 cannot declare is listed on standard error.`,
 		Example: "  pemba iam export acme > acme.yaml",

@@ -1,6 +1,7 @@
 package iamcmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -200,6 +201,7 @@ which the subject has the permission.`,
 			return err
 		}
 		if listsResources {
+			kind = cmp.Or(shortKinds[kind], kind)
 			return printRows(env.IO, "", func(token string) ([]*iamv1.Resource, string, error) {
 				r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListAllowedResources,
 					&iamv1.ListAllowedResourcesRequest{Subject: subject, Permission: permission, Kind: kind, Parent: resource, PageSize: pageSize, PageToken: token})
