@@ -197,14 +197,12 @@ func (c *change) recheckLater(r Resource, who Subject) {
 
 // requireUnused returns an error if a resource, such as a virtual machine, runs as the account.
 func (c *change) requireUnused(a *Account) error {
-	for _, relation := range []string{accountRelation, nodeAccountRelation} {
-		f := grantedTo(Subject{ServiceAccount, a.ID})
-		f.Relation = relation
-		for t := range c.view.Tuples(f) {
-			e := newError(apierr.AccountInUse, fmt.Sprintf("%s runs as the service account %s", resourceOf(t.Object.ID), a.ID), "change or delete it first")
-			e.Metadata = map[string]string{"resource": t.Object.ID}
-			return e
-		}
+	if r, isInUse := resourceRunningAs(c.view, a); isInUse {
+		e := newError(apierr.AccountInUse, fmt.Sprintf("%s runs as the service account %s", r, a.ID), "change or delete it first")
+		e.Metadata = map[string]string{"resource": r.String()}
+		return e
+	}
+	for _, f := range runsAsFilters(a) {
 		c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.NoTuple, Filter: f})
 	}
 	return nil

@@ -26,15 +26,24 @@ var permissionsToActAs = []string{
 // permissionsToSignIn lists the same for a workload federation. Whoever changes its keys can sign in as its accounts.
 var permissionsToSignIn = []string{"iam.workloadIdentityFederations.update", "iam.workloadIdentityFederations.updateAccessBindings"}
 
+const listAccountBindings = "iam.serviceAccounts.listAccessBindings"
+
 // maxListed limits the subjects or roles that one sentence lists.
 const maxListed = 10
 
-// isExposed reports whether b gives an account access outside its folder. The roles of owners are never exposed, nor
-// are any roles of an organization's owner, because only those who have the same role can act as such an account.
+// isExposed reports whether b gives an account access outside its folder. Only those who have the same role can create
+// credentials for an owner. So the roles of owners, and all roles of an organization's owner, are exposed only if
+// a resource runs as the account.
 func (s *Service) isExposed(ctx context.Context, v *authz.ReservedView, a *Account, b BindingAt) (bool, error) {
 	path, err := pathOf(v, b.Resource)
-	if err != nil || b.RoleID == ownerRoleOf(b.Resource.Kind) || slices.Contains(path, Resource{FolderKind, a.FolderID}) {
+	if err != nil || slices.Contains(path, Resource{FolderKind, a.FolderID}) {
 		return false, err
+	}
+	if _, isInUse := resourceRunningAs(v, a); isInUse {
+		return true, nil
+	}
+	if b.RoleID == ownerRoleOf(b.Resource.Kind) {
+		return false, nil
 	}
 	caller, err := s.assumedCaller(v, a.subject())
 	if err != nil {
@@ -50,13 +59,47 @@ func (s *Service) assumedCaller(v *authz.ReservedView, who Subject) (*Caller, er
 	return &Caller{Subject: who, subjects: append([]tuple.Subject{who.tuple()}, implied...)}, err
 }
 
-// actorsOf returns the subjects that can act as an account, sorted by name. It does not expand groups.
-func (s *Service) actorsOf(ctx context.Context, v *authz.ReservedView, a *Account, organization string) ([]NamedSubject, error) {
+// actorsOf returns the subjects that can act as an account, sorted by name. If one of them is a service account whose
+// bindings the caller may list, those who can act as that account are included too. It does not expand groups.
+func (s *Service) actorsOf(ctx context.Context, v *authz.ReservedView, caller *Caller, a *Account, organization string) ([]NamedSubject, error) {
+	var actors []NamedSubject
+	known := map[Subject]bool{a.subject(): true}
+	for pending := []Subject{a.subject()}; len(pending) > 0; pending = pending[1:] {
+		direct, err := s.directActors(ctx, v, pending[0], known)
+		if err != nil {
+			return nil, err
+		}
+		for _, who := range direct {
+			known[who] = true
+			named, err := nameSubject(v, who, organization)
+			if err != nil {
+				return nil, err
+			}
+			actors = append(actors, named)
+			if who.Type != ServiceAccount {
+				continue
+			}
+			seesBindings, err := caller.allows(ctx, v, listAccountBindings, Resource{ServiceAccountKind, who.ID})
+			if err != nil {
+				return nil, err
+			}
+			if seesBindings {
+				pending = append(pending, who)
+			}
+		}
+	}
+	slices.SortFunc(actors, func(a, b NamedSubject) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
+	return actors, nil
+}
+
+// directActors returns the subjects whose own bindings let them act as an account, except those in known.
+func (s *Service) directActors(ctx context.Context, v *authz.ReservedView, account Subject, known map[Subject]bool) ([]Subject, error) {
+	resource := Resource{ServiceAccountKind, account.ID}
 	candidates := map[Subject]bool{}
-	if err := s.addHolders(ctx, v, candidates, a.resource(), permissionsToActAs); err != nil {
+	if err := s.addHolders(ctx, v, candidates, resource, permissionsToActAs); err != nil {
 		return nil, err
 	}
-	credentials, err := children(ctx, v, a.resource(), FederatedCredentialKind)
+	credentials, err := children(ctx, v, resource, FederatedCredentialKind)
 	if err != nil {
 		return nil, err
 	}
@@ -69,23 +112,19 @@ func (s *Service) actorsOf(ctx context.Context, v *authz.ReservedView, a *Accoun
 			return nil, err
 		}
 	}
-	delete(candidates, a.subject())
-	var actors []NamedSubject
+	var actors []Subject
 	for who := range candidates {
-		isAllowed, err := s.passesActAs(ctx, v, who, a)
-		if err != nil {
-			return nil, err
-		}
-		if !isAllowed {
+		if known[who] {
 			continue
 		}
-		named, err := nameSubject(v, who, organization)
+		isAllowed, err := s.passesActAs(ctx, v, who, account)
 		if err != nil {
 			return nil, err
 		}
-		actors = append(actors, named)
+		if isAllowed {
+			actors = append(actors, who)
+		}
 	}
-	slices.SortFunc(actors, func(a, b NamedSubject) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
 	return actors, nil
 }
 
@@ -119,12 +158,12 @@ func (s *Service) addHolders(ctx context.Context, v *authz.ReservedView, holders
 }
 
 // passesActAs reports whether the rules of authorizeActAs, which protect some accounts, let who act as an account.
-func (s *Service) passesActAs(ctx context.Context, v *authz.ReservedView, who Subject, a *Account) (bool, error) {
+func (s *Service) passesActAs(ctx context.Context, v *authz.ReservedView, who, account Subject) (bool, error) {
 	caller, err := s.assumedCaller(v, who)
 	if err != nil {
 		return false, err
 	}
-	err = s.systemChange(ctx, v).withCaller(caller).authorizeActAs(a.subject())
+	err = s.systemChange(ctx, v).withCaller(caller).authorizeActAs(account)
 	refusal, ok := errors.AsType[*Error](err)
 	if ok && (refusal.Reason.Code() == apierr.CodePermissionDenied || refusal.Reason == apierr.TooManyBindingsToCompare) {
 		return false, nil
@@ -133,13 +172,16 @@ func (s *Service) passesActAs(ctx context.Context, v *authz.ReservedView, who Su
 }
 
 // actorsText says in a clause who can act as an account.
-func actorsText(actors []NamedSubject) string {
-	if len(actors) == 0 {
-		return "nobody else can act as it now"
-	}
+func actorsText(v *authz.ReservedView, a *Account, actors []NamedSubject) string {
 	var texts []string
 	for _, who := range actors {
 		texts = append(texts, string(who.Type)+":"+cmp.Or(who.Name, who.ID))
+	}
+	if _, isInUse := resourceRunningAs(v, a); isInUse {
+		texts = slices.Insert(texts, 0, "whoever controls a resource that runs as it")
+	}
+	if len(texts) == 0 {
+		return "nobody else can act as it now"
 	}
 	return "these can act as it: " + listText(texts)
 }
@@ -206,20 +248,19 @@ func (c *change) warnOfAccount(a *Account, b BindingAt, organization string) err
 	if err != nil {
 		return err
 	}
-	seesBindings, err := c.caller.allows(c.ctx, c.view, "iam.serviceAccounts.listAccessBindings", a.resource())
+	seesBindings, err := c.caller.allows(c.ctx, c.view, listAccountBindings, a.resource())
 	if err != nil {
 		return err
 	}
 	who := "the editors of that folder can act as it, but you may not list them"
 	if seesBindings {
-		actors, err := c.s.actorsOf(c.ctx, c.view, a, organization)
+		actors, err := c.s.actorsOf(c.ctx, c.view, c.caller, a, organization)
 		if err != nil {
 			return err
 		}
-		who = actorsText(actors)
+		who = actorsText(c.view, a, actors)
 	}
-	c.warn("service account %s gets %s, outside its folder, and so does everybody who can act as it; %s; %s", a.Name, role, who, ownFolderAdvice)
+	c.warn("service account %s gets %s, outside its folder, and so does everybody who can act as it; %s; keep such an account in a folder of its own",
+		a.Name, role, who)
 	return nil
 }
-
-const ownFolderAdvice = "keep such an account in a folder of its own"

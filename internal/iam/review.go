@@ -57,7 +57,7 @@ type ReviewQuery struct {
 
 // reviewPermissions lets a caller read everything that a review reports.
 var reviewPermissions = []string{
-	listOrganizationBindings, "iam.serviceAccounts.list", "iam.serviceAccounts.listAccessBindings", "iam.keys.list", "iam.apiKeys.list", "iam.accessKeys.list",
+	listOrganizationBindings, "iam.serviceAccounts.list", listAccountBindings, "iam.keys.list", "iam.apiKeys.list", "iam.accessKeys.list",
 }
 
 // Review returns one page of the dangerous grants and the stale keys of an organization, and the token of the next
@@ -194,12 +194,12 @@ func (r *review) examineRoles(ctx context.Context, a *Account, path []NamedResou
 	if len(roles) == 0 {
 		return nil
 	}
-	actors, err := r.s.actorsOf(ctx, r.view, a, r.organization)
+	actors, err := r.s.actorsOf(ctx, r.view, r.caller, a, r.organization)
 	if err != nil {
 		return err
 	}
 	r.findings = append(r.findings, Finding{Kind: ExposedAccount, Path: path, Actors: actors,
-		Description: fmt.Sprintf("outside its folder, it has %s; %s", listText(slices.Compact(roles)), actorsText(actors))})
+		Description: fmt.Sprintf("outside its folder, it has %s; %s", listText(slices.Compact(roles)), actorsText(r.view, a, actors))})
 	return nil
 }
 

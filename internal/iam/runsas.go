@@ -45,6 +45,24 @@ func accountsOf(v *authz.ReservedView, r Resource) RunsAs {
 	return RunsAs{first(accountRelation), first(nodeAccountRelation)}
 }
 
+// resourceRunningAs returns one of the resources that run as an account, if there are any.
+func resourceRunningAs(v *authz.ReservedView, a *Account) (Resource, bool) {
+	for _, f := range runsAsFilters(a) {
+		for t := range v.Tuples(f) {
+			return resourceOf(t.Object.ID), true
+		}
+	}
+	return Resource{}, false
+}
+
+// runsAsFilters returns filters for the tuples that make resources run as an account.
+func runsAsFilters(a *Account) []tuple.Filter {
+	own, ofNodes := grantedTo(a.subject()), grantedTo(a.subject())
+	own.Relation = accountRelation
+	ofNodes.Relation = nodeAccountRelation
+	return []tuple.Filter{own, ofNodes}
+}
+
 // UpdateResource changes the service accounts that a resource runs as, and keeps its access
 // bindings. The list fields selects what to change: FieldAccount, FieldNodeAccount or both.
 func (s *Service) UpdateResource(ctx context.Context, call *Call, r Resource, accounts RunsAs, fields []string) (*Operation, error) {

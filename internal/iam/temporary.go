@@ -83,10 +83,11 @@ func (b *bindingsChange) expiryFor(binding Binding, r *Role) (int64, error) {
 	return binding.ExpiresAt, nil
 }
 
-// lastingPermissions create credentials or memberships, which do not expire with the role that has allowed them.
+// lastingPermissions create credentials, memberships or ways to sign in, which do not expire with the role that has allowed them.
 var lastingPermissions = []string{
 	"iam.keys.create", "iam.apiKeys.create", "iam.accessKeys.create", "iam.federatedCredentials.create", "iam.serviceAccounts.createToken",
 	"iam.roles.update", "organization-manager.groups.updateMembers", "organization-manager.groupMappings.updateItems",
+	"iam.serviceAccounts.use", "iam.workloadIdentityFederations.update", "organization-manager.federations.update",
 }
 
 // outlastsExpiry reports whether the holder of a permission can use it to keep access after losing it.

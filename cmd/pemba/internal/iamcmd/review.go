@@ -51,8 +51,8 @@ incomplete.`,
 	})
 }
 
-// readFindings reviews the organizations with the given IDs, or all in which the caller has a role. It also returns
-// the findings that it has read before an error.
+// readFindings reviews the organizations with the given IDs, or all in which the caller has a role. An error in one
+// organization does not hide the findings of the others, so it may return both findings and an error.
 func readFindings(ctx context.Context, s *cli.Servers, organizations []string, request *iamv1.ListFindingsRequest) ([]*iamv1.Finding, error) {
 	if len(organizations) == 0 {
 		self, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.GetCaller, &iamv1.GetCallerRequest{})
@@ -67,18 +67,21 @@ func readFindings(ctx context.Context, s *cli.Servers, organizations []string, r
 		return nil, errors.New("you have no role in any organization; ask for the role auditor on one")
 	}
 	var all []*iamv1.Finding
+	var failures []error
 	for _, id := range organizations {
 		request.OrganizationId = id
+		request.PageToken = ""
 		for isFirst := true; isFirst || request.GetPageToken() != ""; isFirst = false {
 			page, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListFindings, request)
 			if err != nil {
-				return all, err
+				failures = append(failures, err)
+				break
 			}
 			all = append(all, page.GetFindings()...)
 			request.PageToken = page.GetNextPageToken()
 		}
 	}
-	return all, nil
+	return all, errors.Join(failures...)
 }
 
 func findingCells(f *iamv1.Finding) []string {
