@@ -83,7 +83,7 @@ func (s *Service) RegisterSync(ctx context.Context, by Caller, r RegisterSyncReq
 		if err != nil {
 			return "", "", err
 		}
-		change.replaces = fenceIn(earlier, r.Name)
+		change.unchangedSince = earlier.Revision()
 	}
 	token, err = s.changeSync(ctx, by, change)
 	if err != nil {
@@ -204,8 +204,8 @@ type syncChange struct {
 	action string
 	// fence is the new value of the sync's fence record. If it is empty, the record is deleted.
 	fence []byte
-	// replaces is the fence that the sync must still have. If it is zero, the change replaces any fence.
-	replaces SyncFence
+	// unchangedSince is a revision after which the sync's fence must not have changed. Zero sets no condition.
+	unchangedSince uint64
 	// edit changes the tenant's syncs, or refuses the change. It may be called several times.
 	edit func(syncTable) error
 }
@@ -236,6 +236,9 @@ func (s *Service) changeSync(ctx context.Context, by Caller, change syncChange) 
 			return s.tokenAt(c.Incarnation, out.Revision), nil
 		case out.Code != store.CodePrecondition && out.Code != store.CodeHorizon:
 			return "", outcomeError(out, &c)
+		case c.Preconditions[out.Index].Record == fenceKey(change.name):
+			return "", &Error{Reason: apierr.SyncFenced, Field: "unchanged_since",
+				Message: fmt.Sprintf("the sync %q may have registered or written since this token", change.name), Fix: "compare all tuples again"}
 		}
 	}
 	return "", &Error{Reason: apierr.SchemaBusy, Message: "the syncs of the tenant keep changing", Fix: "try again later"}
@@ -268,12 +271,9 @@ func (change *syncChange) command(v store.View, by Caller) (store.Command, error
 		// A full store must accept revocations, and they may need a registration or a release first.
 		Revokes: true,
 	}
-	if change.replaces != (SyncFence{}) {
-		if fenceIn(v, change.name) != change.replaces {
-			return store.Command{}, &Error{Reason: apierr.SyncFenced, Field: "unchanged_since",
-				Message: fmt.Sprintf("the sync %q has registered or written since this token", change.name), Fix: "compare all tuples again"}
-		}
-		c.Preconditions = append(c.Preconditions, store.Precondition{Kind: store.PreRecordUnchanged, Record: fenceKey(change.name), Since: v.Revision()})
+	if change.unchangedSince != 0 {
+		// Comparing values would miss a registration that a release has deleted again.
+		c.Preconditions = append(c.Preconditions, store.Precondition{Kind: store.PreRecordUnchanged, Record: fenceKey(change.name), Since: change.unchangedSince})
 	}
 	if !slices.Equal(before, after) {
 		c.Records = append(c.Records,

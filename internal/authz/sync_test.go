@@ -106,6 +106,16 @@ func TestSync_AConditionalRegistrationLosesARace(t *testing.T) {
 	w.wantReason(err, "SYNC_FENCED")
 }
 
+func TestSync_AConditionalRegistrationNoticesOneThatWasReleased(t *testing.T) {
+	w := newWorld(t)
+	_, token, err := w.ListSyncs(t.Context(), "")
+	w.wantReason(err, "")
+	w.wantReason(w.writeAs(w.register(), Delete, "doc:a#viewer@user:ann"), "")
+	w.wantReason(w.ReleaseSync(t.Context(), ann, "", "shop"), "")
+	_, _, err = w.RegisterSync(t.Context(), ann, RegisterSyncRequest{Name: "shop", Source: "main", UnchangedSince: token})
+	w.wantReason(err, "SYNC_FENCED")
+}
+
 func TestSync_ReleaseAndResume(t *testing.T) {
 	w := newWorld(t)
 	fence := w.register()

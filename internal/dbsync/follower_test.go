@@ -207,6 +207,27 @@ func TestFollower_TakesNoMarkOfAWholeRelationForAConfirmation(t *testing.T) {
 	wantStored(t, s.c, "doc:a#banned@user:eve")
 }
 
+func TestFollower_HoldsDeletionsBeyondAQueryThatFails(t *testing.T) {
+	s := newShop(t)
+	s.exec(`ALTER TABLE bans ADD level text DEFAULT '1'`)
+	s.file = harness.Must(syncfile.Parse("sync.yaml", []byte(strings.Replace(shopFile, "FROM bans", "FROM bans WHERE level::int > 0", 1))))
+	bans := numbered("doc:a#banned@user:%d", 200)
+	touch(t, s.c, bans...)
+	_, stop := s.follow(FollowerConfig{})
+	s.wantNoToken(HoldMaxDelete)
+
+	stop()
+	s.exec(`INSERT INTO bans (doc, who, level) VALUES ('b', 'eve', 'x')`)
+	_, stop = s.follow(FollowerConfig{})
+	s.wantNoToken(HoldSetup)
+
+	stop()
+	s.exec(`TRUNCATE bans`)
+	s.follow(FollowerConfig{})
+	s.wantNoToken(HoldMaxDelete)
+	wantStored(t, s.c, bans...)
+}
+
 func TestFollower_CountsNoDeletionOfATruncatedTable(t *testing.T) {
 	s := newShop(t)
 	s.exec(`INSERT INTO bans SELECT 'a', i FROM generate_series(1, 200) i`)

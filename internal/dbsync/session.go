@@ -154,7 +154,9 @@ func (s *session) round(ctx context.Context, isWhole bool) error {
 
 	outcome := postgres.Outcome{Fence: s.fence, Token: token}
 	if hold != 0 {
-		outcome = postgres.Outcome{Fence: s.fence, Obstacle: hold.String(), HoldsDeletions: hold&HoldMaxDelete != 0, Keep: comparison.marksToKeep(hold, marks)}
+		// A query that fails hides the deletions that wait, so it must not end their hold.
+		holdsDeletions := hold&HoldMaxDelete != 0 || round.HoldsDeletions && hold&HoldSetup != 0
+		outcome = postgres.Outcome{Fence: s.fence, Obstacle: hold.String(), HoldsDeletions: holdsDeletions, Keep: comparison.marksToKeep(hold, marks)}
 	}
 	if err := round.Finish(ctx, outcome); err != nil {
 		return err
