@@ -229,6 +229,29 @@ func TestUpdate_NeverChangesADeclaredName(t *testing.T) {
 	}
 }
 
+// Any shipped service may be new to a cluster that has declared its name. The update must fit without it.
+func TestUpdate_CanLeaveOutEachShippedService(t *testing.T) {
+	if testing.Short() {
+		t.Skip("parses the catalogue once for each service")
+	}
+	names := map[string]bool{}
+	for _, role := range Shipped().Roles() {
+		names[serviceOf(role.ID)] = true
+	}
+	for _, permission := range Shipped().Permissions() {
+		names[serviceOf(permission)] = true
+	}
+	for name := range names {
+		if slices.Contains(minimalServices, name) {
+			continue
+		}
+		declared := map[string]Service{name: {Name: name, Kinds: map[string]ServiceKind{name + ".thing": {}}}}
+		if _, err := Parse(slices.Concat(Full.sourceWithout(declared), sectionOf(declared))); err != nil {
+			t.Errorf("with the declared service %s: %v", name, err)
+		}
+	}
+}
+
 // A shipped selector that spans all services also selects permissions of declared services. It must also
 // select something in every edition, or else an update fails.
 func TestShipped_HasNoOtherSelectorsOverAllServices(t *testing.T) {
