@@ -49,7 +49,10 @@ type Login struct {
 
 	// RevokedIn lists the IDs of the organizations in which the login has been revoked. The
 	// login stays valid in the user's other organizations.
+	// Call applyRevocations to complete the stored list.
 	RevokedIn []string `json:"revokedIn,omitempty"`
+	// LastRevocation is the highest number in User.Revocations at sign-in.
+	LastRevocation int `json:"lastRevocation,omitempty"`
 
 	// LastUsedAt is the time of the last use in Unix nanoseconds, or 0 if none is recorded.
 	LastUsedAt int64 `json:"-"`
@@ -90,6 +93,10 @@ func (l *Login) subject() Subject {
 // loginsAt returns the logins of a user that have not ended by now, oldest first. To end logins, pass
 // v.ReliableTime, because a login that has ended only by a pending jump of the time may become valid again.
 func loginsAt(v *authz.ReservedView, userID string, now int64) ([]*Login, error) {
+	var u User
+	if _, err := load(v, userKey(userID), &u); err != nil {
+		return nil, err
+	}
 	var out []*Login
 	o := loginsOf(userID)
 	for t := range v.Tuples(tuple.Filter{Type: o.Type, ID: o.ID, Relation: holdsRelation}) {
@@ -109,6 +116,7 @@ func loginsAt(v *authz.ReservedView, userID string, now int64) ([]*Login, error)
 		if l.LastUsedAt, err = lastUse(v, l.ID); err != nil {
 			return nil, err
 		}
+		l.applyRevocations(&u)
 		out = append(out, &l)
 	}
 	slices.SortFunc(out, func(a, b *Login) int { return cmp.Or(cmp.Compare(a.CreatedAt, b.CreatedAt), cmp.Compare(a.ID, b.ID)) })
@@ -266,7 +274,7 @@ func (c *change) login(call *Call, federationID string, p *Provider, claims *oid
 	l := &Login{
 		ID: credential.NewID(loginPrefix), UserID: u.ID, FederationID: federationID, OrganizationID: u.onlyOrganization(),
 		Issuer: p.Issuer, ClientID: p.clientOf(claims), Restricted: p.Restricted, Restored: restoredClusterID(c.view),
-		UserAgent: shortText(call.UserAgent, maxUserAgent), CreatedAt: now, TimeEpoch: c.view.TimeEpoch(),
+		UserAgent: shortText(call.UserAgent, maxUserAgent), CreatedAt: now, TimeEpoch: c.view.TimeEpoch(), LastRevocation: u.lastRevocation(),
 	}
 	var token string
 	if call.codeVerifier == "" {
@@ -412,6 +420,12 @@ func (c *Caller) requireLogin(v *authz.ReservedView, id string) error {
 		c.validUntil = end
 	}
 	c.ExpiresAt = min(c.ExpiresAt, end/1e9)
+	// The caller already depends on this record. See requireUsable.
+	u, err := userAt(v, l.UserID)
+	if err != nil {
+		return err
+	}
+	l.applyRevocations(u)
 	c.revokedIn = l.RevokedIn
 	// A service account has a login only if a user impersonates it. Such a token ends when the
 	// login is revoked in the account's organization.

@@ -66,7 +66,8 @@ type LoginFilter struct {
 //
 // If the caller is the user, an operator or the holder of the refresh token, the logins end
 // everywhere. Otherwise they end only in the user's organizations on which the caller has the
-// permission iam.refreshTokens.revoke.
+// permission iam.refreshTokens.revoke. If the user belongs to several organizations, f.ClientID and
+// f.UserAgent narrow only the logins that the caller can see, and the hidden ones all end there.
 func (s *Service) RevokeLogins(ctx context.Context, call *Call, f LoginFilter) (*Operation, error) {
 	return s.change(ctx, call, "RevokeRefreshToken", "Revoke refresh tokens", func(c *change) error {
 		userID, selected, err := c.selectLogins(&f)
@@ -86,6 +87,9 @@ func (s *Service) RevokeLogins(ctx context.Context, call *Call, f LoginFilter) (
 				return err
 			}
 		}
+		for _, l := range selected {
+			l.applyRevocations(&u)
+		}
 		selected = slices.DeleteFunc(selected, scope.excludes)
 		if len(selected) == 0 && f.ID != "" {
 			return noLogin()
@@ -94,6 +98,10 @@ func (s *Service) RevokeLogins(ctx context.Context, call *Call, f LoginFilter) (
 		c.op.SubjectIDs = []string{userID}
 		c.describeRevocation(&u, selected, scope, f.ID != "")
 		c.write.Revokes = true
+		if !scope.everywhere && f.ID == "" && u.onlyOrganization() == "" {
+			c.revokeUnnamedLogins(selected, &u, scope)
+			return nil
+		}
 		for _, l := range selected {
 			c.revokeLogin(l, &u, scope)
 		}

@@ -266,6 +266,36 @@ func TestSharedUser_IsSeenOnlyInEachOrganization(t *testing.T) {
 	}
 }
 
+// An organization can read its usage of memory to the byte, and can repeat a revocation at will.
+func TestSharedUser_ARevocationTakesTheSameMemoryAfterASignIn(t *testing.T) {
+	w := newTwoCompanies(t)
+	ctx := t.Context()
+	w.hire(w.b, "")
+	ann := w.hire(w.a, "")
+	revoke := func() (bytes int64) {
+		owner := Resource{OrganizationKind, w.a.OrganizationID}.String()
+		before := w.tenant.OwnerSize(owner)
+		w.done(w.RevokeLogins(ctx, w.a.owner, LoginFilter{UserID: ann.ID}))
+		return w.tenant.OwnerSize(owner) - before
+	}
+	revoke()
+	want := revoke()
+	session := w.signIn("ann")
+	if !w.works(session.Token, w.a) {
+		t.Error("a revocation has ended a later login")
+	}
+	if got := revoke(); got != want {
+		t.Errorf("the revocation takes %d bytes after a sign-in, want %d", got, want)
+	}
+	if w.works(session.Token, w.a) || !w.works(session.Token, w.b) {
+		t.Error("the login must work only in the other company")
+	}
+	w.done(w.RevokeLogins(ctx, w.b.owner, LoginFilter{UserID: ann.ID}))
+	if !w.hasEnded(session) {
+		t.Error("the login still exists after both companies have revoked it")
+	}
+}
+
 func TestUser_OfOneOrganizationIsSeenThere(t *testing.T) {
 	w := newTwoCompanies(t)
 	ctx := t.Context()

@@ -34,6 +34,10 @@ type User struct {
 	// of the remaining organizations to their addresses.
 	Email       string            `json:"email,omitempty"`
 	OtherEmails map[string]string `json:"otherEmails,omitempty"`
+
+	// Revocations maps the ID of an organization to the number of its last revocation of the logins that it cannot
+	// see. The numbers ascend over all organizations. An entry stays when the user leaves. See change.revokeUnnamedLogins.
+	Revocations map[string]int `json:"revocations,omitempty"`
 }
 
 // Subject returns the user as a subject.
@@ -114,7 +118,7 @@ func userTuple(resource Resource, who Subject) tuple.Tuple {
 }
 
 // AddUser adds a user to an organization. If a user account with the same login already exists in
-// another organization, that account joins this one too. The other organization sees no change.
+// another organization, that account joins this one too. From then on, neither sees the user's sign-ins.
 func (s *Service) AddUser(ctx context.Context, call *Call, organizationID string, u User) (*Operation, error) {
 	if err := checkID("organization_id", organizationID); err != nil {
 		return nil, err
@@ -203,6 +207,7 @@ func (u *User) seenFrom(organizationID string) *User {
 	seen.Organizations = nil
 	seen.Email = u.emailIn(organizationID)
 	seen.OtherEmails = nil
+	seen.Revocations = nil
 	if slices.Contains(u.Organizations, organizationID) {
 		seen.Organizations = []string{organizationID}
 	}
@@ -251,6 +256,7 @@ func (c *Caller) user(ctx context.Context, v *authz.ReservedView, id string) (*U
 		return nil, err
 	}
 	u.OtherEmails = nil
+	u.Revocations = nil
 	if u.Subject() == c.Subject {
 		return u, nil
 	}
@@ -425,12 +431,9 @@ func (c *change) leaveOrganization(u *User, organization Resource) error {
 	if err != nil {
 		return err
 	}
-	// Revoke the logins here, so that they do not work again if the user is added back.
-	for _, l := range logins {
-		c.revokeLogin(l, u, loginScope{organizations: []string{organization.ID}})
-	}
+	// Revoke the logins here, so that they do not work again if the user is added back. This also stores u.
+	c.revokeUnnamedLogins(logins, u, loginScope{organizations: []string{organization.ID}})
 	c.write.Revokes = true
-	c.put(userKey(u.ID), u)
 	c.remove(userTuple(organization, who))
 	c.put(departuresKey(organization.ID), c.op.ID)
 	c.saveJob(&deletion{Resource: organization, Subject: who, Operations: []string{c.op.ID}})
