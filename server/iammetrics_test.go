@@ -16,7 +16,7 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// newToken exchanges an assertion for an IAM token through the vendor's API, whose messages
+// newToken exchanges an assertion for an IAM token through Yandex Cloud's API, whose messages
 // only internal/api/iam imports.
 func newToken(ctx context.Context, t *testing.T, conn *grpc.ClientConn, jwt string) (string, error) {
 	t.Helper()

@@ -279,7 +279,7 @@ func (l *randomWorld) updateBindings() {
 	}
 }
 
-// setBindings writes back most bindings of a resource as a client of the vendor's API does, without
+// setBindings writes back most bindings of a resource as a client of Yandex Cloud's API does, without
 // expiries. It adds a new binding, or one that has expired.
 func (l *randomWorld) setBindings() {
 	added := l.someBinding()

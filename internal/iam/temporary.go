@@ -41,7 +41,7 @@ func (b *bindingsChange) requireSameExpiries() {
 	b.c.write.Require = append(b.c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: temporaryKey(b.resource)})
 }
 
-// staysExpired reports whether SetBindings must leave out a wanted binding. Clients of the vendor's API read
+// staysExpired reports whether SetBindings must leave out a wanted binding. Clients of Yandex Cloud's API read
 // the bindings, which they see without expiries, and write them back. If one expires in between, that must
 // not grant it for ever.
 func (b *bindingsChange) staysExpired(wanted Binding) bool {

@@ -46,7 +46,7 @@ func timeOrZero(t *timestamppb.Timestamp) time.Time {
 	return t.AsTime()
 }
 
-// pbEvent converts an event to a message that has the structure of the vendor's audit logs.
+// pbEvent converts an event to a message that has the structure of Yandex Cloud's audit logs.
 func pbEvent(e *core.RecordedEvent) *pb.AuditEvent {
 	source, _, _ := strings.Cut(strings.TrimPrefix(e.Type(), "yandex.cloud.audit."), ".")
 	out := &pb.AuditEvent{
@@ -95,7 +95,7 @@ func addRefusal(out *pb.AuditEvent, r *audit.Record) {
 	out.Error = &pb.AuditError{Code: int32(code), Message: r.Message, Details: []*structpb.Struct{structOf(map[string]any{"reason": r.Reason})}}
 }
 
-// pathOfEvent converts the path of an event. The vendor's format begins with the outermost resource.
+// pathOfEvent converts the path of an event. Yandex Cloud's format begins with the outermost resource.
 func pathOfEvent(e *core.RecordedEvent) *pb.AuditResourceMetadata {
 	if len(e.Path) == 0 {
 		return nil
@@ -124,7 +124,7 @@ func authenticationOf(e *core.RecordedEvent) *pb.AuditAuthentication {
 	return out
 }
 
-// auditType returns the name of a subject type in the vendor's audit logs.
+// auditType returns the name of a subject type in Yandex Cloud's audit logs.
 func auditType(t core.SubjectType) string {
 	return map[core.SubjectType]string{
 		core.UserAccount: "YANDEX_PASSPORT_USER_ACCOUNT", core.FederatedUser: "FEDERATED_USER_ACCOUNT", core.ServiceAccount: "SERVICE_ACCOUNT",

@@ -33,7 +33,7 @@ func ownClients(ctx context.Context, key, certificate string) (guard.Caller, err
 	return guard.Keys(func(key string) (string, bool) { return "shop", key == serviceKey })(ctx, key, certificate)
 }
 
-// An adminSite is a test server that serves pemba.iam.v1 in addition to the vendor's API.
+// An adminSite is a test server that serves pemba.iam.v1 in addition to Yandex Cloud's API.
 type adminSite struct {
 	*site
 	admin  pb.AdminServiceClient

@@ -29,7 +29,7 @@ func (ic *interceptor) bindings(kind string) []method {
 	}
 }
 
-// bindingOnlyService returns the vendor's service for k with only its access binding methods. The
+// bindingOnlyService returns Yandex Cloud's service for k with only its access binding methods. The
 // other methods of that service are implemented by the server that owns the resources.
 func (ic *interceptor) bindingOnlyService(k bindingOnlyKind) Mounted {
 	return ic.service("yandex.cloud."+k.service, "yandex/cloud/"+k.file, ic.bindings(k.kind)...)

@@ -9,7 +9,7 @@ import (
 	core "github.com/pemba-authz/pemba/internal/iam"
 )
 
-// noPolicies is the error message of policyMethods. The vendor's access policies deny actions that
+// noPolicies is the error message of policyMethods. Yandex Cloud's access policies deny actions that
 // roles would grant, and pemba does not implement them.
 const noPolicies = "access policies are not supported; an action is denied unless a role allows it"
 

@@ -42,7 +42,7 @@ func (ic *interceptor) statusError(method, requestID string, err error) error {
 	return &failure{status: statusOf(err, request), cause: err}
 }
 
-// statusOf converts err to a gRPC status that follows the conventions of the vendor's API. Only
+// statusOf converts err to a gRPC status that follows the conventions of Yandex Cloud's API. Only
 // INVALID_ARGUMENT names a field, an exceeded quota has QuotaFailure details, and any other
 // RESOURCE_EXHAUSTED error has a retry delay.
 func statusOf(err error, details ...protoadapt.MessageV1) *status.Status {

@@ -32,10 +32,10 @@ import (
 	"github.com/pemba-authz/pemba/internal/testing/testnode"
 )
 
-// audience is the audience that the vendor's SDKs put into their JWT assertions.
+// audience is the audience that Yandex Cloud's SDKs put into their JWT assertions.
 const audience = "https://iam.api.cloud.yandex.net/iam/v1/tokens"
 
-// A site is a test server that serves the vendor's API and has one organization. Its clients call as
+// A site is a test server that serves Yandex Cloud's API and has one organization. Its clients call as
 // the owner of that organization.
 type site struct {
 	*core.Initialized

@@ -16,7 +16,7 @@ import (
 	core "github.com/pemba-authz/pemba/internal/iam"
 )
 
-// An interceptor runs the steps that the methods of the vendor's API and of AdminService share. It
+// An interceptor runs the steps that the methods of Yandex Cloud's API and of AdminService share. It
 // reads the request metadata, validates the request against the rules in its .proto file, and sets
 // the response headers.
 type interceptor struct {

@@ -16,7 +16,7 @@ type bindingOnlyKind struct {
 }
 
 // A bindingsAnswer says which response and metadata messages an operation has that changes access
-// bindings. The vendor's services differ in this.
+// bindings. Yandex Cloud's services differ in this.
 type bindingsAnswer uint8
 
 const (
@@ -30,7 +30,7 @@ const (
 	projectResponse
 )
 
-// bindingOnlyKinds lists every service of the vendor's API that has access bindings, except the
+// bindingOnlyKinds lists every service of Yandex Cloud's API that has access bindings, except the
 // services that pemba implements completely.
 var bindingOnlyKinds = []bindingOnlyKind{
 	{"airflow.v1.ClusterService", "airflow/v1/cluster_service.proto", "managed-airflow.cluster", "managed-airflow", deltasResponse},

@@ -79,7 +79,7 @@ func bindingMethods(answer bindingsAnswer) map[string]declaredMethod {
 func TestGuardedKinds_AreAllServicesWithBindings(t *testing.T) {
 	want := declaredKinds(t)
 	if len(want) != 67 {
-		t.Errorf("the vendor's API has %d services with access bindings, want 67", len(want))
+		t.Errorf("Yandex Cloud's API has %d services with access bindings, want 67", len(want))
 	}
 	got := map[string]declaredBindings{}
 	for _, k := range bindingOnlyKinds {

@@ -106,7 +106,7 @@ func TestToken_ExchangesAndRefreshes(t *testing.T) {
 		t.Error(status, reply)
 	}
 
-	// The SDKs send the refresh token in the field that the vendor uses for its OAuth tokens.
+	// The SDKs send the refresh token in the field that Yandex Cloud uses for its OAuth tokens.
 	made := must(w.tokens.Create(deadline(t),
 		&iamv1.CreateIamTokenRequest{Identity: &iamv1.CreateIamTokenRequest_YandexPassportOauthToken{YandexPassportOauthToken: refreshToken}}))(t)
 	ctx = w.as(t, made.GetIamToken())

@@ -48,7 +48,7 @@ func protoOperation(op *core.Operation) (*operation.Operation, error) {
 		Id: op.ID, Description: op.Description, CreatedAt: protoTime(op.CreatedAt), CreatedBy: op.CreatedBy,
 		ModifiedAt: protoTime(op.ModifiedAt), Done: op.Done, Metadata: result.metadata,
 	}
-	// The vendor's message has no field for the impersonator, so the description names them.
+	// Yandex Cloud's message has no field for the impersonator, so the description names them.
 	if op.Impersonator != (core.Subject{}) {
 		out.Description += ", impersonated by " + op.Impersonator.String()
 	}

@@ -34,7 +34,7 @@ type outcome struct {
 type outcomeFunc func(op *core.Operation) (metadata, response proto.Message)
 
 // outcomes maps each kind of operation to the function that builds its messages. It covers all
-// operations of the vendor's API, and the operations of AdminService that finish later.
+// operations of Yandex Cloud's API, and the operations of AdminService that finish later.
 var outcomes = map[string]outcomeFunc{
 	"DeleteOrganization": func(op *core.Operation) (proto.Message, proto.Message) {
 		return &pb.DeleteOrganizationMetadata{OrganizationId: op.Resource.ID, DeleteAfter: protoTime(op.DeleteAfter)}, &emptypb.Empty{}

@@ -94,7 +94,7 @@ func encodeWithName(r proto.Message) []byte {
 }
 
 // parametersIn decodes a request that parametersOf has encoded, and returns it in the JSON form of
-// the vendor's audit logs. It returns nil if data is empty or cannot be decoded, for example because
+// Yandex Cloud's audit logs. It returns nil if data is empty or cannot be decoded, for example because
 // the message type no longer exists.
 func parametersIn(data []byte) *structpb.Struct {
 	name, encoded, _ := bytes.Cut(data, []byte{' '})

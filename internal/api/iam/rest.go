@@ -11,12 +11,12 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// restPaths lists the URL prefixes of the REST API, as the vendor's .proto files define them.
+// restPaths lists the URL prefixes of the REST API, as Yandex Cloud's .proto files define them.
 var restPaths = []string{
 	"/iam/", "/resource-manager/", "/organization-manager/", "/quota-manager/", "/operations/", "/endpoints", "/endpoints/",
 }
 
-// REST returns the configuration with which package guard serves the vendor's REST API. vendor is the
+// REST returns the configuration with which package guard serves Yandex Cloud's REST API. vendor is the
 // result of Vendor. Services of which pemba implements only the access bindings are left out.
 func REST(c Config, vendor []Mounted) guard.Transcoding {
 	c = c.withDefaults()
@@ -41,8 +41,8 @@ func isBindingOnly(service string) bool {
 	return slices.ContainsFunc(bindingOnlyKinds, func(k bindingOnlyKind) bool { return "yandex.cloud."+k.service == service })
 }
 
-// prepareREST makes the transcoder (vanguard) treat r as a REST request with a JSON body. Like the
-// vendor's server, it ignores the content type, because scripts often leave it at curl's default.
+// prepareREST makes the transcoder (vanguard) treat r as a REST request with a JSON body. Like
+// Yandex Cloud's server, it ignores the content type, because scripts often leave it at curl's default.
 func prepareREST(r *http.Request) {
 	r.Header.Set("Content-Type", "application/json")
 	r.Header.Del("Connect-Protocol-Version")

@@ -244,7 +244,7 @@ func ask(t *testing.T, r *http.Request) (code int, body []byte) {
 	return got.StatusCode, body
 }
 
-// httpCodes maps gRPC codes to the HTTP statuses that the vendor's REST API uses for them.
+// httpCodes maps gRPC codes to the HTTP statuses that Yandex Cloud's REST API uses for them.
 var httpCodes = map[codes.Code]int{
 	codes.OK: 200, codes.InvalidArgument: 400, codes.NotFound: 404, codes.AlreadyExists: 409, codes.PermissionDenied: 403, codes.ResourceExhausted: 429,
 	codes.FailedPrecondition: 400, codes.Unimplemented: 501, codes.Unavailable: 503, codes.Unauthenticated: 401,

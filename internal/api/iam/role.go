@@ -8,7 +8,7 @@ import (
 	core "github.com/pemba-authz/pemba/internal/iam"
 )
 
-// roleService serves iam.v1.RoleService. The vendor's Role message has no name, so the list filter
+// roleService serves iam.v1.RoleService. Yandex Cloud's Role message has no name, so the list filter
 // name="X" matches the role whose ID is X and the custom roles whose name is X.
 type roleService struct{ *interceptor }
 

@@ -10,8 +10,8 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// rules holds the constraints on the fields of a message type. They are read from the options in the
-// vendor's .proto files, so they are exactly the constraints that the vendor publishes.
+// rules holds the constraints on the fields of a message type. They are read from the options in
+// Yandex Cloud's .proto files, so they are exactly the constraints that it publishes.
 type rules struct {
 	fields []*fieldRules
 	// oneofs lists the oneof groups in which a field must be set.
@@ -128,7 +128,7 @@ func extension[T any](options proto.Message, x protoreflect.ExtensionType) T {
 	return value
 }
 
-// A pattern is a regular expression from the vendor's .proto files.
+// A pattern is a regular expression from Yandex Cloud's .proto files.
 type pattern struct {
 	*regexp.Regexp
 	// advice describes the texts that match in a sentence, for errors.

@@ -7,11 +7,11 @@ import (
 // latest requests a linearizable read, which sees every completed write.
 var latest = authz.Consistency{Mode: authz.Latest}
 
-// maxRequest limits the size of a request to the vendor's API, in bytes. A request with the maximum of
+// maxRequest limits the size of a request to Yandex Cloud's API, in bytes. A request with the maximum of
 // 1,000 access bindings takes at most 300 KB.
 const maxRequest = 1 << 20
 
-// Vendor returns the services of the vendor's public API that pemba implements. For the services in
+// Vendor returns the services of Yandex Cloud's public API that pemba implements. For the services in
 // bindingOnlyKinds, it implements only the access binding methods.
 func Vendor(c Config) []Mounted {
 	c = c.withDefaults()

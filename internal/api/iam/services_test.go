@@ -102,7 +102,7 @@ func kindOfOperation(m protoreflect.MethodDescriptor) string {
 }
 
 func TestOutcomes_AreWhatMethodsDeclare(t *testing.T) {
-	// DeleteOrganization belongs to AdminService, not to the vendor's API.
+	// DeleteOrganization belongs to AdminService, not to Yandex Cloud's API.
 	checked := map[string]bool{"DeleteOrganization": true}
 	for _, d := range completeServices(t) {
 		for i := range d.Methods().Len() {

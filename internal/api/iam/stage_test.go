@@ -122,7 +122,7 @@ func minusBinding(role, typ, id string) *pb.AccessBindingDelta {
 	return d
 }
 
-// vendorDeltas returns the vendor API's deltas that grant role to the service account id.
+// vendorDeltas returns the deltas of Yandex Cloud's API that grant role to the service account id.
 func vendorDeltas(role, id string) []*access.AccessBindingDelta {
 	return []*access.AccessBindingDelta{added(role, "serviceAccount", id)}
 }

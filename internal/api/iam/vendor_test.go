@@ -17,7 +17,7 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 )
 
-// vendorFiles returns the descriptors of the vendor's .proto files that mention access bindings. It
+// vendorFiles returns the descriptors of Yandex Cloud's .proto files that mention access bindings. It
 // reads them from the source of the generated Go code, so that the test need not link those packages.
 func vendorFiles(t *testing.T) []*descriptorpb.FileDescriptorProto {
 	t.Helper()

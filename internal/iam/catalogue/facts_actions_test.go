@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// A need is a row of the vendor's table "what roles do I need": the permissions for
+// A need is a row of Yandex Cloud's table "what roles do I need": the permissions for
 // an action, and the smallest roles that suffice.
 type need struct {
 	row  string
@@ -17,7 +17,7 @@ type need struct {
 	not string
 }
 
-// facts14 holds the rows of that table, under the vendor's row numbers. Rows 1 and 2 require no role.
+// facts14 holds the rows of that table, under Yandex Cloud's row numbers. Rows 1 and 2 require no role.
 // Row 10 requires a role instead of a permission, and TestFacts15_2_OnlyOwnersOwn covers it.
 var facts14 = []need{
 	{"3 view a service account", "iam.serviceAccounts.get iam.serviceAccounts.list iam.serviceAccounts.listOperations",

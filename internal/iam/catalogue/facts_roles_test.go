@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// A fact is what the vendor documents about a role: what it includes, grants, and
+// A fact is what Yandex Cloud documents about a role: what it includes, grants, and
 // must not grant.
 type fact struct {
 	role     string

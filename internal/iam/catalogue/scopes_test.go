@@ -61,7 +61,7 @@ func TestScopes_ErrorsSayWhatIsWrong(t *testing.T) {
 	}
 }
 
-// The default scopes are those that the vendor documents.
+// The default scopes are those that Yandex Cloud documents.
 func TestScopes_ShippedDefaults(t *testing.T) {
 	var got []string
 	for _, scope := range Shipped().Scopes() {

@@ -83,7 +83,7 @@ as a public client with PKCE and the redirect URI http://127.0.0.1/callback, wit
 		r.Name = args[0]
 		r.Description = meta.description
 		r.Labels = meta.labels
-		// The vendor's API requires SAML settings. They have no effect.
+		// Yandex Cloud's API requires SAML settings. They have no effect.
 		r.Issuer = provider.issuer
 		r.SsoUrl = provider.issuer
 		r.SsoBinding = samlpb.BindingType_REDIRECT

@@ -125,7 +125,7 @@ func (f fileServer) createInOrganization(ctx context.Context, n *iamfile.Node, a
 		op, err := callOperation(ctx, f.Servers, action, newFederations, samlpb.FederationServiceClient.Create, &samlpb.CreateFederationRequest{
 			OrganizationId: parentID, Name: n.Name, Description: description, Labels: labels,
 			AutoCreateAccountOnLogin: n.Bool("create_users"), CaseInsensitiveNameIds: n.Bool("ignore_case"), CookieMaxAge: loginAgeOf(n),
-			// The vendor's API requires SAML settings. They have no effect.
+			// Yandex Cloud's API requires SAML settings. They have no effect.
 			Issuer: cmp.Or(n.Text("issuer"), "none"), SsoUrl: cmp.Or(n.Text("issuer"), "none"), SsoBinding: samlpb.BindingType_REDIRECT,
 		})
 		return createdID(op, err, &samlpb.Federation{})
@@ -222,7 +222,7 @@ func (f fileServer) update(ctx context.Context, n *iamfile.Node, fields []string
 	return err
 }
 
-// federationFields maps the fields of a federation in a file to their names in the vendor's API. The
+// federationFields maps the fields of a federation in a file to their names in Yandex Cloud's API. The
 // fields that are missing here belong to the federation's identity provider.
 var federationFields = map[string]string{
 	"description": "description", "labels": "labels", "create_users": "auto_create_account_on_login", "ignore_case": "case_insensitive_name_ids",

@@ -119,7 +119,7 @@ func newGroupMemberCommand(env *cli.Env, verb, short string, action ompb.MemberD
 	})
 }
 
-// memberID returns the ID of a member that is written as ID or TYPE:ID. The vendor's API takes
+// memberID returns the ID of a member that is written as ID or TYPE:ID. Yandex Cloud's API takes
 // members without their types.
 func memberID(text string) (string, error) {
 	kind, id, ok := strings.Cut(text, ":")

@@ -9,7 +9,7 @@ import (
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// newAdmin creates a client of pemba's own service, which has the methods that the vendor's API lacks.
+// newAdmin creates a client of pemba's own service, which has the methods that Yandex Cloud's API lacks.
 var newAdmin = iamv1.NewAdminServiceClient
 
 func newUserCommand(env *cli.Env) *cobra.Command {

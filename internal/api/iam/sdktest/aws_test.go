@@ -98,7 +98,7 @@ func (s *storage) client(creds aws.CredentialsProvider, change changing) *s3.Cli
 	})
 }
 
-// awsKeys creates a static and an ephemeral access key for an account, using the vendor's SDK.
+// awsKeys creates a static and an ephemeral access key for an account, using Yandex Cloud's SDK.
 func awsKeys(t *testing.T, sdk *ycsdk.SDK, id string) map[string]aws.CredentialsProvider {
 	t.Helper()
 	static, err := awscompatibilitysdk.NewAccessKeyClient(sdk).Create(t.Context(), &awscompatibility.CreateAccessKeyRequest{ServiceAccountId: id})

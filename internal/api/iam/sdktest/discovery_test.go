@@ -65,7 +65,7 @@ func (c *cloud) discovered(t *testing.T) string {
 	return got.Address
 }
 
-// The vendor's Terraform provider finds the services through endpoint discovery, as this test does.
+// Yandex Cloud's Terraform provider finds the services through endpoint discovery, as this test does.
 func TestDiscovery_LeadsToTheNameInTheCertificate(t *testing.T) {
 	c := startTLS(t)
 	if got := c.discovered(t); got != c.addr {

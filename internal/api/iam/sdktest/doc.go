@@ -1,4 +1,4 @@
-// Package sdktest tests a real pemba server with the unmodified Go SDKs of the cloud vendor whose API
+// Package sdktest tests a real pemba server with the unmodified Go SDKs of Yandex Cloud, whose API
 // pemba implements. Only the SDKs' server address is changed. The package is a separate module, so
 // that the SDKs do not become dependencies of pemba.
 package sdktest

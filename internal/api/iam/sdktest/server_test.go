@@ -125,7 +125,7 @@ func output(t *testing.T, args ...string) []byte {
 	return out
 }
 
-// sdk returns a client of the vendor's SDK that authenticates with creds.
+// sdk returns a client of Yandex Cloud's SDK that authenticates with creds.
 func (c *cloud) sdk(t *testing.T, creds credentials.Credentials) *ycsdk.SDK {
 	t.Helper()
 	sdk, err := ycsdk.Build(t.Context(),
