@@ -38,7 +38,7 @@ var nativeBatchRoutes = []jsonRoute{
 var otherJSONRoutes = []jsonRoute{
 	{"a stream as plain JSON", pb.TupleService_Read_FullMethodName, contentType("application/json"), false, 200_000},
 	{"a stream of Connect", pb.TupleService_Read_FullMethodName, contentType("application/connect+json"), true, 200_000},
-	{"the IAM's JSON", "/pemba.iam.v1.AdminService/CreateOrganization", contentType("application/json"), false, 53_248},
+	{"the IAM's JSON", "/pemba.iam.v1.AdminService/CreateOrganization", contentType("application/json"), false, 13_107},
 	{"the IAM's REST", "/resource-manager/v1/folders", contentType("application/json"), false, 13_107},
 	{"the IAM's REST with a binary type", "/resource-manager/v1/folders", contentType("application/proto"), false, 13_107},
 	{"SpiceDB", "/v1/permissions/check", contentType("application/json"), false, 200_000},
