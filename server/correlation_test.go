@@ -46,7 +46,7 @@ func TestCorrelationID_IsWhereTheOriginalHasIt(t *testing.T) {
 	for _, test := range []struct{ method, ifSent, ifCreated string }{
 		{"/pemba.v1.PermissionService/Check", "trailer", ""},
 		{"/pemba.v1.TupleService/Write", "trailer", "trailer"},
-		{"/authzed.api.v1.PermissionsService/CheckPermission", "trailer", "trailer"},
+		{"/authzed.api.v1.PermissionsService/CheckPermission", "trailer", ""},
 		{"/authzed.api.v1.PermissionsService/ReadRelationships", "trailer", "trailer"},
 		{"/openfga.v1.OpenFGAService/Check", "header", "header"},
 		{"/openfga.v1.OpenFGAService/ListStores", "header", "header"},

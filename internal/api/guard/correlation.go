@@ -26,12 +26,10 @@ const (
 type IDPlacement uint8
 
 const (
-	// IDInTrailerExceptChecks is like IDInTrailer, but a check returns only an ID that its caller has sent.
-	// The same applies to all methods of a bare service.
-	IDInTrailerExceptChecks IDPlacement = iota
 	// IDInTrailer puts the ID into the trailer, so that gRPC and proxies can still retry a failed call.
-	// They never retry after a response header.
-	IDInTrailer
+	// They never retry after a response header. A check returns only an ID that its caller has sent,
+	// because a new one in each trailer costs a tenth of its time. So do the methods of a bare service.
+	IDInTrailer IDPlacement = iota
 	// IDInHeader puts the ID into the header. It is for APIs whose original does that.
 	IDInHeader
 )
@@ -76,7 +74,7 @@ func (c *call) returnCorrelationID() {
 		// The outer call has returned the ID.
 	case m.idPlacement == IDInHeader:
 		_ = grpc.SetHeader(c.Context, metadata.MD{correlationKey: {c.correlationID()}})
-	case m.idPlacement == IDInTrailer, m.Kind != KindCheck && !m.isBare, sentCorrelationID(c.Context) != "":
+	case m.Kind != KindCheck && !m.isBare, sentCorrelationID(c.Context) != "":
 		_ = grpc.SetTrailer(c.Context, metadata.MD{correlationKey: {c.correlationID()}})
 	}
 }

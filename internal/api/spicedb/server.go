@@ -45,7 +45,6 @@ func Register(server *guard.Server, c Config) {
 	var names []string
 	for _, s := range services {
 		s.Status = statusOf
-		s.IDPlacement = guard.IDInTrailer
 		server.Register(s)
 		names = append(names, s.Desc.ServiceName)
 	}
