@@ -22,30 +22,42 @@ type Kept struct {
 	isRelation bool
 }
 
-// maxKept limits the result of FindKept.
-const maxKept = 10
+const (
+	// maxKept limits the result of FindKept.
+	maxKept = 10
+	// maxKeptObjects limits the objects that FindKept examines for one deleted tuple.
+	maxKeptObjects = 20
+	// maxKeptCandidates limits the accesses that FindKept examines for all tuples together.
+	maxKeptCandidates = 300
+)
 
-// FindKept looks at each tuple that q.Overrides delete, and returns the permissions on its object that it gives
-// its subject and that the subject still has after all the overrides. It ignores the object, the permission and
-// the subjects of q. The search stops at maxKept results or maxFindReads reads, so an empty result proves nothing.
-// It returns the number of reads, and fails only if ctx or the scheduler ends it.
+// FindKept looks at each tuple that q.Overrides delete, and returns permissions that it gives its subject and that
+// the subject still has after all the overrides. It examines the tuple's object and the nearest objects that refer to
+// it, such as the documents of a group. It ignores the object, the permission and the subjects of q.
+//
+// The search is limited, so an empty result proves nothing. It returns the number of reads, and fails only if ctx or
+// the scheduler ends it.
 func FindKept(ctx context.Context, g *graph.Graph, v store.View, q graph.Question) (kept []Kept, reads int, err error) {
 	changes := q.Overrides
 	q.Overrides = nil
 	s := &search{ctx: ctx, graph: g, view: v, question: &q, budget: maxFindReads}
+	examined := 0
 	for _, deleted := range changes {
-		definition := g.Schema().Definition(deleted.Object.Type)
-		if deleted.Effect != graph.EffectHide || deleted.Subject.IsWildcard() || definition == nil {
+		if deleted.Effect != graph.EffectHide || deleted.Subject.IsWildcard() {
 			continue
 		}
-		hasPermissions := slices.ContainsFunc(definition.Relations, isComputed)
-		for _, relation := range definition.Relations {
-			k := Kept{Object: deleted.Object, Permission: relation.Name, Subject: deleted.Subject, isRelation: !relation.IsPermission()}
-			if s.budget <= 0 || len(kept) == maxKept || hasPermissions && !isComputed(relation) || slices.ContainsFunc(kept, k.isSameAccess) {
+		for _, k := range s.keptCandidates(deleted.Key()) {
+			if s.budget <= 0 || len(kept) == maxKept || examined == maxKeptCandidates {
+				return kept, s.reads, s.err
+			}
+			if slices.ContainsFunc(kept, k.isSameAccess) {
 				continue
 			}
+			examined++
 			q.Object, q.Permission, q.Subjects = k.Object, k.Permission, []tuple.Subject{k.Subject}
-			if before := s.grants(nil); !before.uses(deleted.Key()) {
+			// If some paths are not listed, the tuple may be on one of them.
+			before := s.grants(nil)
+			if !before.uses(deleted.Key()) && !before.HasMore {
 				continue
 			}
 			k.Grants = s.grants(changes)
@@ -55,6 +67,45 @@ func FindKept(ctx context.Context, g *graph.Graph, v store.View, q graph.Questio
 		}
 	}
 	return kept, s.reads, s.err
+}
+
+// keptCandidates returns accesses that a stored tuple may give its subject, without their grants. They are for the
+// permissions of an object, or for its relations if it has no permissions.
+func (s *search) keptCandidates(key tuple.Key) (candidates []Kept) {
+	if _, exists := s.view.Stored(key); !exists {
+		return nil
+	}
+	for _, object := range s.referringObjects(key.Object) {
+		definition := s.graph.Schema().Definition(object.Type)
+		if definition == nil {
+			continue
+		}
+		hasPermissions := slices.ContainsFunc(definition.Relations, isComputed)
+		for _, relation := range definition.Relations {
+			if isComputed(relation) || !hasPermissions {
+				candidates = append(candidates, Kept{Object: object, Permission: relation.Name, Subject: key.Subject, isRelation: !relation.IsPermission()})
+			}
+		}
+	}
+	return candidates
+}
+
+// referringObjects returns start and the objects to which a chain of tuples leads from it, the nearest first.
+// It returns at most maxKeptObjects.
+func (s *search) referringObjects(start tuple.Object) []tuple.Object {
+	objects := []tuple.Object{start}
+	canContinue := func() bool { return len(objects) < maxKeptObjects && s.budget > 0 }
+	keepScanning := func() bool { return s.charge(store.ScanStep, nil) && canContinue() }
+	for i := 0; i < len(objects) && canContinue(); i++ {
+		s.view.Scan(tuple.Filter{SubjectType: objects[i].Type, SubjectID: objects[i].ID}, nil, keepScanning, func(t tuple.Tuple) bool {
+			s.charge(1, nil)
+			if !slices.Contains(objects, t.Object) {
+				objects = append(objects, t.Object)
+			}
+			return canContinue()
+		})
+	}
+	return objects
 }
 
 func isComputed(r *schema.Relation) bool { return r.Rewrite != nil }

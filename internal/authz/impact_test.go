@@ -47,6 +47,7 @@ func TestPreviewWrite_SaysWhoKeepsAccessAndWhichBansAreLifted(t *testing.T) {
 	}{
 		{[]string{direct}, "[] user:mia keeps the permission view on doc:a through 2 groups"},
 		{[]string{direct, first}, "[] user:mia keeps the permission view on doc:a through 1 group"},
+		{[]string{first}, "[] user:mia keeps the permission view on doc:a through 2 other paths"},
 		{[]string{direct, first, second}, "[]"},
 		{[]string{"doc:a#banned@user:mia"}, "[]"}, // It does not exist, so it grants nothing.
 		{[]string{"doc:a#banned@user:ann", "doc:a#banned@user:eve"}, "[1]"},
@@ -61,6 +62,24 @@ func TestPreviewWrite_SaysWhoKeepsAccessAndWhichBansAreLifted(t *testing.T) {
 		}
 		if got != c.want {
 			t.Errorf("deleting %s: got %q, want %q", c.deleted, got, c.want)
+		}
+	}
+}
+
+func TestPreviewWrite_SaysWhoKeepsAccessThroughMorePathsThanAreListed(t *testing.T) {
+	w := newWorld(t)
+	w.schema(docs)
+	for i := range 21 {
+		w.touch(fmt.Sprintf("group:g%d#member@user:mia", i), fmt.Sprintf("doc:a#viewer@group:g%d#member", i))
+	}
+	for i := range 21 {
+		p, err := w.PreviewWrite(t.Context(), "", updates(t, Delete, fmt.Sprintf("group:g%d#member@user:mia", i)), time.Minute)
+		if err != nil {
+			t.Fatal(err)
+		}
+		const want = "user:mia keeps the permission view on doc:a through 20 groups"
+		if len(p.Kept) != 1 || p.Kept[0].String() != want {
+			t.Errorf("leaving group %d: got %v, want %q", i, p.Kept, want)
 		}
 	}
 }
