@@ -158,11 +158,11 @@ func (c *callers) findByIDToken(ctx context.Context, table *callerTable, token s
 	if err != nil {
 		return guard.Caller{}, err
 	}
-	name := c.tokens.config.callerName(claims)
+	prefix, name := c.tokens.config.callerName(claims)
 	if len(name) > maxSubject || strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsPrint(r) }) {
 		return guard.Caller{}, invalidIDToken(errors.New("its subject or name is not a text of up to 255 printable characters"))
 	}
-	client := guard.Caller{Name: "oidc:" + name, Credential: guard.CredentialIDToken, Expires: claims.Expiry}
+	client := guard.Caller{Name: prefix + name, Credential: guard.CredentialIDToken, Expires: claims.Expiry}
 	// The first line that matches decides, also if it refuses the token: a later one may allow more.
 	var line callerLine
 	var unverified error

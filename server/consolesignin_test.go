@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/oidc"
 	"github.com/pemba-authz/pemba/internal/oidc/oidctest"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -30,7 +31,7 @@ func TestConsoleSignIn_ReturnsOnlyTokensOfThisSignIn(t *testing.T) {
 		want string
 	}{
 		{name: "valid", want: "oidc:ann@example.com"},
-		{name: "unverified address", claim: "email_verified", value: false, want: "oidc:u1"},
+		{name: "unverified address", claim: "email_verified", value: false, want: "oidc-sub:u1"},
 		{name: "other audience", claim: "aud", value: "wiki", want: "INVALID_ID_TOKEN"},
 		{name: "other nonce", claim: "nonce", value: "x", want: "INVALID_ID_TOKEN"},
 		{name: "expired", claim: "exp", value: 1, want: "INVALID_ID_TOKEN"},
@@ -61,6 +62,20 @@ func TestConsoleSignIn_ReturnsOnlyTokensOfThisSignIn(t *testing.T) {
 	}
 	if got := slices.Compact(provider.Secrets()); !slices.Equal(got, []string{"open-sesame"}) {
 		t.Errorf("got the secrets %q, want that of the file", got)
+	}
+}
+
+func TestNameClaim_LetsNobodyAppearAsAnother(t *testing.T) {
+	config := OIDCConfig{Issuer: "https://login.example.com", Audience: "pemba", NameClaim: "email"}
+	prefix, name := config.callerName(&oidc.Claims{Subject: "ann@example.com"})
+	if got, want := prefix+name, "oidc-sub:ann@example.com"; got != want {
+		t.Errorf("a subject that looks like an address: got the name %q, want %q", got, want)
+	}
+	for claim, want := range map[string]bool{"email": true, "name": false, "nickname": false} {
+		config.NameClaim = claim
+		if err := config.validate("keys"); (err == nil) != want {
+			t.Errorf("claim %s: got the error %v, want it to be accepted: %v", claim, err, want)
+		}
 	}
 }
 

@@ -39,9 +39,12 @@ type OIDCConfig struct {
 	ClientSecretFile string
 
 	// NameClaim is the claim that names a caller in the audit trail, such as "email". If it is empty,
-	// or a token has no verified text in that claim, the token's subject is the name.
+	// the token's subject is the name. A token without a verified text in the claim is named "oidc-sub:SUBJECT".
 	NameClaim string
 }
+
+// displayNameClaims lists the standard claims that hold a person's name. They are not unique, and users can often edit them.
+var displayNameClaims = []string{"name", "given_name", "middle_name", "family_name", "nickname"}
 
 // maxTokenBytes returns the size of the largest ID token that clients may send.
 func (c *OIDCConfig) maxTokenBytes() int {
@@ -70,6 +73,9 @@ func (c *OIDCConfig) validate(keysFile string) error {
 	if keysFile == "" {
 		return errors.New(`--oidc-issuer requires --keys-file, whose lines "oidc:CLAIM=VALUE may=..." say who may do what`)
 	}
+	if slices.Contains(displayNameClaims, c.NameClaim) {
+		return fmt.Errorf("--oidc-name-claim %s: several people can have the same value; use a unique claim, such as email", c.NameClaim)
+	}
 	u, err := url.Parse(c.Issuer)
 	if err != nil || u.Host == "" || u.Scheme != "https" && !(u.Scheme == "http" && system.IsLoopback(u.Hostname())) {
 		return fmt.Errorf("--oidc-issuer %q: expected an https URL, for example https://login.example.com", c.Issuer)
@@ -94,17 +100,18 @@ func (c *OIDCConfig) consoleClient() (oidc.Client, error) {
 	return oidc.Client{ID: c.Audience, Secret: secret}, nil
 }
 
-// callerName returns the name of the caller whose token has these claims, without the prefix "oidc:".
-func (c *OIDCConfig) callerName(claims *oidc.Claims) string {
+// callerName returns the prefix and the rest of the name of the caller whose token has these claims. A subject
+// that replaces a missing name claim has its own prefix, because it may equal the name of somebody else.
+func (c *OIDCConfig) callerName(claims *oidc.Claims) (prefix, name string) {
 	if c.NameClaim == "" {
-		return claims.Subject
+		return "oidc:", claims.Subject
 	}
 	value, err := claims.Lookup(c.NameClaim)
-	name, _ := value.(string) // Other values are no names.
+	name, _ = value.(string) // Other values are no names.
 	if err != nil || name == "" {
-		return claims.Subject
+		return "oidc-sub:", claims.Subject
 	}
-	return name
+	return "oidc:", name
 }
 
 // idTokens verifies ID tokens. Verification takes much longer than a permission check, so valid

@@ -97,7 +97,7 @@ function Caller() {
   return (
     <div className="caller">
       <Button variant="quiet" icon={isPerson ? UserRound : KeyRound} onPress={() => setDialog("about")}>
-        <span>{shorten(visible(isPerson ? caller.name.replace(/^oidc:/, "") : caller.name), 24) || "Key"}</span>
+        <span>{shorten(visible(isPerson ? caller.name.replace(/^oidc(-sub)?:/, "") : caller.name), 24) || "Key"}</span>
       </Button>
       {dialog && (
         <Dialog title={dialog === "key" ? "Sign in" : isPerson ? "Your sign-in" : "Your key"} onClose={close}>
