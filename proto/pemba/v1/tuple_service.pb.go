@@ -631,8 +631,8 @@ type PreviewWriteResponse struct {
 	// Indexes of the updates that lift a ban: they delete a tuple that can only take access away. That
 	// matters even if nobody gains access now.
 	LiftedBans []uint32 `protobuf:"varint,6,rep,packed,name=lifted_bans,json=liftedBans,proto3" json:"lifted_bans,omitempty"`
-	// Permissions that a deleted tuple gives its subject on its object, and that the subject keeps in
-	// other ways. These are up to 10 examples, so an empty list proves nothing.
+	// Permissions that a deleted tuple gives its subject, and that the subject keeps in other ways.
+	// These are up to 10 examples, so an empty list proves nothing.
 	Kept []*KeptAccess `protobuf:"bytes,7,rep,name=kept,proto3" json:"kept,omitempty"`
 	// Objects and subjects of written tuples that appear in no tuple yet. They are new or misspelled.
 	Unknown       []*Reason_Unknown `protobuf:"bytes,8,rep,name=unknown,proto3" json:"unknown,omitempty"`
@@ -729,7 +729,7 @@ func (x *PreviewWriteResponse) GetUnknown() []*Reason_Unknown {
 // KeptAccess is an access that remains although a tuple that grants it is deleted.
 type KeptAccess struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The object of the deleted tuple.
+	// The object of the deleted tuple, or one that refers to it, such as a document of a group.
 	Object *Object `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
 	// The permission or relation that the subject keeps.
 	Permission string `protobuf:"bytes,2,opt,name=permission,proto3" json:"permission,omitempty"`

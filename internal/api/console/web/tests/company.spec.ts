@@ -115,7 +115,8 @@ test("all paths are shown, and the least harmful change comes first", async ({ p
   for (const [name, tuple, tone, text] of [
     ["kept", own[0], "warn", "user:mia keeps the permission view on document:salaries through 2 groups"],
     ["ban", others[1], "warn", "This lifts a ban"],
-    ["many", "document:welcome#folder@folder:handbook", "bad", "10,000 users could no longer view document:welcome"],
+    // The server stops a comparison after two seconds, so this one must be small.
+    ["many", "document:budget#folder@folder:compensation", "bad", "users could no longer view document:budget"],
   ]) {
     await visit(`tuples?object=${tuple.split("#")[0]}`);
     await page.getByRole("button", { name: `Delete ${tuple}` }).click();
@@ -287,7 +288,7 @@ test("the audit trail and the cluster", async ({ page, visit }) => {
 });
 
 test("a viewer can change nothing", async ({ page, visit, company }) => {
-  const controls = page.getByRole("button", { name: /Add|Delete|Review|apply|Who wrote/ });
+  const controls = page.getByRole("button", { name: /Add|Delete|Review…|Offboard|apply|Who wrote/ });
   await visit(ask("emma"), "viewer");
   await expect(page.locator(".remedies > li").first()).toContainText(
     `pemba tuple write 'document:salaries#banned@user:emma' --addr ${company.addr}`,

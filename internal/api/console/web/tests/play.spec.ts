@@ -3,6 +3,7 @@
 import type { Locator } from "@playwright/test";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { deflateSync } from "node:zlib";
 import { test as base, downloaded, expect, openEditor, pemba, replace, review, start } from "./harness";
 
 const test = base.extend<{ state: Locator; choose: (file: string) => Promise<void> }>({
@@ -128,4 +129,17 @@ test("a link restores the playground in another tab, and loses no text there", a
   await other.getByRole("button", { name: "File" }).click();
   await other.getByRole("option", { name: "from a link" }).first().click();
   await expect(other.getByRole("textbox", { name: "Tuples", exact: true })).toContainText("user:mine");
+});
+
+test("a link can neither fill the tab nor choose the type of a download", async ({ page, state }) => {
+  await expect(state).toHaveText(/^All/);
+  const address = page.url().split("#")[0];
+  const open = (name: string, head: string) =>
+    page.goto(`${address}#/play?file=${deflateSync(JSON.stringify([name, head, "definition user {}", "", ""])).toString("base64url")}`);
+  await open("large.yaml", "#".repeat(3 << 20));
+  await expect(page.getByRole("alert")).toContainText("too large");
+  await open("model.cmd", "# & calc\n");
+  await expect(state).toHaveText("No assertions");
+  const [download] = await Promise.all([page.waitForEvent("download"), page.getByRole("button", { name: "Download" }).click()]);
+  expect(download.suggestedFilename()).toBe("model.cmd.yaml");
 });

@@ -136,3 +136,30 @@ test("managed relations are read-only until their sync is released", async ({ pa
   await page.reload();
   await expect(page.getByRole("button", { name: "Delete" })).toHaveCount(2);
 });
+
+test("a wildcard has paths, and remedies and previews warn of side effects", async ({ page, serve }) => {
+  const server = await serve();
+  const schema = `definition user {}
+definition team {
+  relation member: user
+}
+definition page {
+  relation reader: user:* | team#member
+  relation banned: team#member
+  permission view = reader - banned
+}`;
+  server.run(["schema", "write", "-"], schema);
+  const tuples = ["page:a#reader@team:t#member", "page:b#reader@user:*", "page:b#banned@team:t#member", "team:t#member@user:mia"];
+  server.run(["tuple", "write", ...tuples]);
+  await page.goto(`${server.url}#/access?list=subjects&object=page:b&permission=view&type=user`);
+  await expect(page.locator(".through")).toContainText("(reader)");
+  await review(page, "access-wildcard");
+  await page.goto(`${server.url}#/ask?subject=user:mia&permission=view&object=page:a`);
+  await expect(page.locator(".remedies > li", { hasText: "#member@user:mia" })).toContainText("Gives other access");
+
+  // Only a large tenant or a busy server would cut the comparison short.
+  const lost = Array.from({ length: 20 }, (_, i) => ({ subject: { type: "user", id: `u${i}` }, object: { type: "page", id: "a" } }));
+  await page.route("**/PreviewWrite", (route) => route.fulfill({ json: { permissions: [{ type: "page", permission: "view", lost }] } }));
+  await page.getByRole("button", { name: "Review…" }).first().click();
+  await expect(page.getByRole("dialog").locator(".alert.bad")).toContainText("It has already found many");
+});

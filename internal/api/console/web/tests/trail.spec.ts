@@ -2,13 +2,13 @@
 
 import type { Page } from "@playwright/test";
 import { schema } from "./company";
-import { downloaded, expect, review } from "./harness";
-import { test, type Office } from "./people";
+import { downloaded, expect, review, type Server } from "./harness";
+import { test } from "./people";
 
 const press = (page: Page, name: string) => page.getByRole("button", { name, exact: true }).click();
 const openEntry = (page: Page, text: string) =>
   page.getByRole("row").filter({ hasText: text }).getByRole("button", { name: "Open" }).click();
-const stored = (office: Office) => office.run(["tuple", "read"]).trim().split("\n").sort();
+const stored = (server: Server) => server.run(["tuple", "read"]).trim().split("\n").sort();
 
 test("a person signs in, deletes a tuple with a reason, and undoes that", async ({ page, office }) => {
   const reason = "Mia has left – 100% sûr <b>HR-1042</b>";
@@ -81,6 +81,51 @@ test("an undo restores conditions, and leaves earlier tuples and later changes a
   await press(page, "Apply");
   await expect(page.getByRole("dialog")).toBeHidden();
   expect(stored(office)).toEqual([...original, early, late].sort());
+});
+
+test("an entry that is older than the history is undone, except for later changes", async ({ page, serve }) => {
+  const server = await serve("--history-retention", "1s");
+  const [guest, temp, late] = ["document:a#viewer@user:guest", "team:t#member@user:temp", "document:a#owner@user:late"];
+  server.run(["schema", "write", "-"], schema);
+  server.run(["tuple", "write", guest + '[from_office:{"network":"10.0.0.0/8"}]', temp + "[expiration:2099-01-01T00:00:00.123456789Z]"]);
+  const original = stored(server);
+  server.run(["tuple", "write", guest, temp, late, "--reason", "mistake"]);
+  server.run(["tuple", "delete", late]);
+  const token = server.run(["tuple", "write", late]).trim();
+  server.run(["tuple", "write", "team:u#member@user:other"]);
+  await expect(() => expect(() => server.run(["tuple", "read", "--at", token])).toThrow("no longer readable")).toPass({ timeout: 60_000 });
+
+  await page.goto(`${server.url}#/audit`);
+  await openEntry(page, "mistake");
+  await press(page, "Undo");
+  await expect(page.getByRole("dialog")).toContainText("It leaves out 1 tuple");
+  await press(page, "Apply");
+  await expect(page.getByRole("dialog")).toBeHidden();
+  expect(stored(server)).toEqual([...original, late, "team:u#member@user:other"].sort());
+});
+
+test("an undo is refused if later changes are unknown", async ({ page, serve }) => {
+  const server = await serve();
+  server.run(["schema", "write", "-"], schema);
+  server.run(["tuple", "write", "document:a#banned@user:eve", "--reason", "ban"]);
+  const dialog = page.getByRole("dialog");
+  async function expectRefusal(text: string) {
+    await page.goto("about:blank");
+    await page.goto(`${server.url}#/audit`);
+    await openEntry(page, "document:a");
+    await press(page, "Undo");
+    await expect(dialog.getByText(text)).toBeVisible();
+    await expect(dialog.getByRole("button", { name: "Apply" })).toHaveCount(0);
+  }
+
+  // The changes end before the server has sent all of them.
+  await page.route("**/ReadChanges", (route) => route.abort());
+  await expectRefusal("Try again");
+  await page.unrouteAll();
+
+  server.run(["tenant", "delete", "default", "--yes"]);
+  server.run(["tenant", "create", "default"]);
+  await expectRefusal("The tenant has been created or restored since");
 });
 
 test("a large entry opens completely, and is not undone in part", async ({ page, office }) => {

@@ -97,6 +97,11 @@ function Effects({ remedy, givesAccess }: { remedy: Remedy; givesAccess: boolean
             {remedy.delete.length ? "Lifts a ban" : "Gives access"}
           </Badge>
         )}
+        {!givesAccess && impact.some((p) => p.gained.length > 0) && (
+          <Badge tone="warn" icon={TriangleAlert}>
+            Gives other access
+          </Badge>
+        )}
         {!complete && (
           <Badge tone="warn" icon={TriangleAlert}>
             Effects not fully known

@@ -66,6 +66,12 @@ function findingsOf({ file, result }: Outcome): Finding[] {
   ];
 }
 
+/** Returns the name under which a file is saved. A link chooses both name and text, so the name must never be that of a program. */
+function downloadName(path: string) {
+  const name = path.split(/[\\/]/).at(-1)!;
+  return /\.ya?ml$/.test(name) ? name : name + ".yaml";
+}
+
 export function Play() {
   kept.use();
   const file = current();
@@ -139,13 +145,15 @@ export function Play() {
           <CopyButton icon={LinkIcon} text={url}>
             Copy link
           </CopyButton>
-          <Button icon={Download} onPress={() => download(file.name.replace(/.*[\\/]/, ""), join(file).text, "application/yaml")}>
+          <Button icon={Download} onPress={() => download(downloadName(file.name), join(file).text, "application/yaml")}>
             Download
           </Button>
         </>
       }
     >
-      {isBroken && <Alert tone="bad">The link is incomplete or damaged, so its file was not opened. Ask for the link again.</Alert>}
+      {isBroken && (
+        <Alert tone="bad">The link is incomplete, damaged or too large, so its file was not opened. Ask for the link again.</Alert>
+      )}
       <div className="panes">
         <Panes name="play">
           <section className="pane">

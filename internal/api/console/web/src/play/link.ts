@@ -6,8 +6,10 @@ import { useLocation, useNavigate, useSearchParams } from "react-router";
 import { useSession } from "../api/session";
 import { current, openLinked, type File } from "./file";
 
-// The limit on the bytes that a link may unpack to.
-const maxBytes = 16 << 20;
+// The limit on the bytes that a link may unpack to. The node accepts files of 1 MiB, and JSON can double their size.
+const maxBytes = 2 << 20;
+// The limit on the characters of a file's name.
+const maxName = 200;
 const sections = ["name", "head", "schema", "tuples", "rest"] as const;
 
 async function pack(file: File) {
@@ -28,7 +30,8 @@ async function unpack(text: string) {
   const stream = new Blob([new Uint8Array(base64Decode(text))]).stream().pipeThrough(new DecompressionStream("deflate"));
   const texts: unknown = await new Response(stream.pipeThrough(limit)).json();
   if (!Array.isArray(texts) || sections.some((_, i) => typeof texts[i] !== "string")) throw new Error("not a file");
-  return Object.fromEntries(sections.map((s, i) => [s, texts[i]])) as File;
+  const file = Object.fromEntries(sections.map((s, i) => [s, texts[i]])) as File;
+  return { ...file, name: file.name.slice(-maxName) };
 }
 
 /** Keeps the current file and the selected tabs in the address, and restores them from an address that came from elsewhere. */

@@ -4,6 +4,7 @@ import { useMutation } from "@tanstack/react-query";
 import { ChevronRight, Download, SearchX, UserX } from "lucide-react";
 import { Fragment, useState } from "react";
 import { Link } from "react-router";
+import { v4 as uuid } from "uuid";
 import { api, exactly, latest } from "../api/engine";
 import { usePages, useRead, useSession } from "../api/session";
 import { collect, failureOf } from "../api/transport";
@@ -50,6 +51,9 @@ export async function list(
 
 type Part = Awaited<ReturnType<typeof list>>;
 type Row = Part["rows"][number];
+
+/** An ID that no tuple names. Its paths are those of the wildcard. */
+const unnamedId = uuid();
 
 export function AccessList({ listing }: { listing: Listing }) {
   const { tenant, href, can } = useSession();
@@ -130,8 +134,9 @@ export function AccessList({ listing }: { listing: Listing }) {
               can("read") && {
                 header: "Through",
                 cell: (row) =>
-                  row.id !== "*" &&
-                  row.decision !== Decision.DENIED && <Through {...pairOf(row)} permission={permission} token={last.token} />,
+                  row.decision !== Decision.DENIED && (
+                    <Through {...pairOf(row.id === "*" ? { ...row, id: unnamedId } : row)} permission={permission} token={last.token} />
+                  ),
               },
               { header: "Reason", align: "actions", cell: (row) => row.id !== "*" && <Link to={askOf(row)}>Why?</Link> },
             ]}

@@ -27,6 +27,8 @@ export function Impact({ permissions, complete, kept = [], liftedBans = [], unkn
   const { href } = useSession();
   const changed = permissions.filter((p) => !p.complete || p.gainedCount || p.lostCount || p.uncertainCount);
   const [widest] = changed.toSorted((a, b) => b.subjects - a.subjects);
+  const examples = changed.flatMap((p) => [...p.gained, ...p.lost]);
+  const hasFoundMany = new Set(examples.map((e) => nameOf(e.subject!))).size >= manySubjects;
   return (
     <div className="impact">
       {unknown.map(({ object, similarId }) => (
@@ -41,8 +43,9 @@ export function Impact({ permissions, complete, kept = [], liftedBans = [], unkn
         </Alert>
       ))}
       {!complete && (
-        <Alert tone="warn">
+        <Alert tone={hasFoundMany ? "bad" : "warn"}>
           <b>Inconclusive.</b> The comparison was cut short, so any number of subjects may gain or lose access.
+          {hasFoundMany && " It has already found many."}
         </Alert>
       )}
       {widest?.subjects >= manySubjects && (
@@ -58,7 +61,7 @@ export function Impact({ permissions, complete, kept = [], liftedBans = [], unkn
       )}
       {kept.length > 0 && (
         <Alert tone="warn">
-          <b>This does not end the access.</b>
+          <b>This does not end all access.</b>
           {kept.map(({ subject, permission, object, text }) => (
             <p key={text}>
               {visible(text)}.{" "}
@@ -67,7 +70,7 @@ export function Impact({ permissions, complete, kept = [], liftedBans = [], unkn
           ))}
         </Alert>
       )}
-      {complete && !changed.length && !kept.length && <Alert>Nobody gains or loses access now.</Alert>}
+      {complete && !changed.length && !kept.length && <Alert>Nobody gains or loses access now. Whoever has access keeps it.</Alert>}
       {changed.map((p) => (
         <Permission key={`${p.type}#${p.permission}`} impact={p} isOpen={changed.length === 1} />
       ))}
