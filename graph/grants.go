@@ -32,7 +32,8 @@ type Grants struct {
 	// HasMore is set if grants may be missing, because a limit was reached or a branch has failed. List may
 	// then be empty although the subjects have access.
 	HasMore bool
-	// Reads counts the reads of both the check and the search for grants.
+	// Reads counts the reads of both the check and the search for grants. Building a grant counts as a read,
+	// because a few tuples can form very many paths.
 	Reads int
 }
 
@@ -65,7 +66,7 @@ func (g *Graph) Grants(ctx context.Context, v store.View, q *Question, limit int
 	s := &grantSearch{explainer: x, limit: limit, lists: map[atom][]Grant{}, steps: map[grantTuple]*Step{}}
 	list := s.ofAtom(atom{r.Program, r.Object})
 	s.hasMore = s.hasMore || !x.canContinue()
-	reads := a.Reads + x.w.reads
+	reads := a.Reads + x.w.reads + s.work/grantWork
 	if x.err != nil {
 		return Grants{Reads: reads}, fmt.Errorf("find grants: %w", x.err)
 	}

@@ -28,7 +28,7 @@ type Grants struct {
 }
 
 // FindGrants answers q and returns up to limit ways in which the subject has access. limit must be at least 1.
-// It costs as much as a few checks. If the check fails, it returns that error, and only Reads is set.
+// It usually costs as much as a few checks. If the check fails, it returns that error, and only Reads is set.
 func FindGrants(ctx context.Context, g *graph.Graph, v store.View, q *graph.Question, limit int) (Grants, error) {
 	found, err := g.Grants(ctx, v, q, limit)
 	if err != nil || found.Decision == graph.Denied {

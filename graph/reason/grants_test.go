@@ -147,8 +147,8 @@ definition document {
   permission either = viewer + (editor - viewer)
 }`
 
-// explainMia explains the permission of user:mia on document:d, with all ways and remedies.
-func explainMia(t *testing.T, permission string, tuples ...string) *reason.Reason {
+// askMia stores tuples, and returns a question about the permission of user:mia on document:d.
+func askMia(t *testing.T, permission string, tuples ...string) (*graph.Graph, store.View, *graph.Question) {
 	t.Helper()
 	parsed, err := schema.Parse(sharingSchema)
 	if err != nil {
@@ -172,6 +172,13 @@ func explainMia(t *testing.T, permission string, tuples ...string) *reason.Reaso
 	q := &graph.Question{
 		Object: tuple.Object{Type: "document", ID: "d"}, Permission: permission, Subjects: []tuple.Subject{{Type: "user", ID: "mia"}}, Now: random.Begin,
 	}
+	return g, v, q
+}
+
+// explainMia explains the question of askMia, with all ways and remedies.
+func explainMia(t *testing.T, permission string, tuples ...string) *reason.Reason {
+	t.Helper()
+	g, v, q := askMia(t, permission, tuples...)
 	r, err := reason.Explain(t.Context(), g, v, q)
 	if err == nil {
 		err = r.FindAllAccess(t.Context(), g, v, q)
@@ -183,6 +190,19 @@ func explainMia(t *testing.T, permission string, tuples ...string) *reason.Reaso
 		t.Fatal(err)
 	}
 	return r
+}
+
+func TestGrants_CountTheirWorkAsReads(t *testing.T) {
+	// Twelve groups that all contain each other have few tuples, but millions of paths.
+	tuples := []string{"document:d#viewer@group:g0#member", "group:g1#member@user:mia"}
+	for i := range 12 * 12 {
+		tuples = append(tuples, fmt.Sprintf("group:g%d#member@group:g%d#member", i/12, i%12))
+	}
+	g, v, q := askMia(t, "view", tuples...)
+	grants, err := reason.FindGrants(t.Context(), g, v, q, reason.MaxGrants)
+	if err != nil || !grants.HasMore || grants.Reads < 50_000 {
+		t.Errorf("got %d reads, HasMore %v and the error %v, want at least 50,000 reads and HasMore", grants.Reads, grants.HasMore, err)
+	}
 }
 
 func TestGrants_ListEachWayOnce(t *testing.T) {

@@ -55,13 +55,13 @@ func FindKept(ctx context.Context, g *graph.Graph, v store.View, q graph.Questio
 			}
 			examined++
 			q.Object, q.Permission, q.Subjects = k.Object, k.Permission, []tuple.Subject{k.Subject}
-			// If some paths are not listed, the tuple may be on one of them.
-			before := s.grants(nil)
-			if !before.uses(deleted.Key()) && !before.HasMore {
+			k.Grants = s.grants(changes)
+			if len(k.Access) == 0 {
 				continue
 			}
-			k.Grants = s.grants(changes)
-			if len(k.Access) > 0 {
+			// If some paths are not listed, the tuple may be on one of them.
+			before := s.grants(nil)
+			if before.uses(deleted.Key()) || before.HasMore {
 				kept = append(kept, k)
 			}
 		}
