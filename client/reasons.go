@@ -148,8 +148,8 @@ const (
 	// ReasonSyncSourceChanged has the code FAILED_PRECONDITION. The sync last copied from another
 	// database. Connect to the right database, or confirm that the sync has moved.
 	ReasonSyncSourceChanged Reason = "SYNC_SOURCE_CHANGED"
-	// ReasonUnknownObject has the code NOT_FOUND. The object or subject of a review or an
-	// offboarding appears in no tuple. Check its spelling.
+	// ReasonUnknownObject has the code NOT_FOUND. The object or subject of a review appears in no
+	// tuple. Check its spelling.
 	ReasonUnknownObject Reason = "UNKNOWN_OBJECT"
 	// ReasonUnknownSync has the code NOT_FOUND. The tenant has no such sync. "pemba sync list"
 	// shows its syncs.

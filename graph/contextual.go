@@ -163,6 +163,9 @@ func (s *SharedContextual) resolveObject(v store.View, sym store.Sym, object tup
 // maxUnpausedContext is the size of a contextual tuple's context, in bytes, that is validated without a pause.
 const maxUnpausedContext = 256
 
+// contextualPerPause is the number of contextual tuples and overrides that are resolved between two pauses.
+const contextualPerPause = 1024
+
 // resolveContextual validates the contextual tuples and the overrides of q, and adds them to r.
 func (g *Graph) resolveContextual(ctx context.Context, v store.View, q *Question, r *Resolved) error {
 	if limit := r.limits.Contextual; len(q.Contextual) > limit {
@@ -183,7 +186,8 @@ func (g *Graph) resolveContextual(ctx context.Context, v store.View, q *Question
 			return &ContextualError{Index: i, Err: err}
 		}
 		seen[o.Key()] = true
-		if len(o.Context) > maxUnpausedContext && r.Scheduler != nil {
+		needsPause := len(o.Context) > maxUnpausedContext || (i+1)%contextualPerPause == 0
+		if needsPause && r.Scheduler != nil {
 			if err := r.Scheduler.Pause(ctx); err != nil {
 				return err
 			}

@@ -223,6 +223,11 @@ func (d *Dependencies) Polarity(typ, relation string) Polarity {
 	return Grants
 }
 
+// IsOnlySubtracted reports whether a relation or permission is used, and only to take access away.
+func (d *Dependencies) IsOnlySubtracted(typ, name string) bool {
+	return d.polarity[vertex{member: member{typ, name}}] == Denies
+}
+
 func (c TupleChange) vertex() vertex {
 	return vertex{member: member{c.Type, c.Relation}, isStored: true}
 }

@@ -53,6 +53,11 @@ func RaiseRisks(ctx context.Context, v store.View, q *Question, tuples []tuple.T
 	}
 	isStable = true
 	for i, t := range tuples {
+		if i%perPause == perPause-1 {
+			if err := pause(ctx, q.Scheduler); err != nil {
+				return false, r.reads, err
+			}
+		}
 		if risks[i].IsSafe() && r.Old.HasShape(t.Key()) {
 			risks[i] = max(risks[i], r.riskOf(t))
 			isStable = isStable && risks[i].IsSafe()
@@ -95,7 +100,7 @@ func (r *removal) findNegations(tuples []tuple.Tuple, risks []Risk) {
 		}
 	}
 	for i, t := range tuples {
-		if !risks[i].IsSafe() || !r.Old.HasShape(t.Key()) || r.polarity(t) == schema.Denies || !r.spend(1) {
+		if !r.spend(1) || !risks[i].IsSafe() || !r.Old.HasShape(t.Key()) || r.polarity(t) == schema.Denies {
 			continue
 		}
 		r.subject = t.Subject
@@ -144,7 +149,7 @@ func (r *removal) checkNegations() {
 	if len(r.negated) == 0 || r.err != nil {
 		return
 	}
-	hidden := r.Old.ShareContextual(r.ctx, r.view, &graph.Question{Overrides: r.hidden, Limits: r.Limits})
+	hidden := r.Old.ShareContextual(r.ctx, r.view, &graph.Question{Overrides: r.hidden, Limits: r.Limits, Scheduler: r})
 	for key, work := range r.negated {
 		risk := RiskOrder
 		if r.mayRise(key, hidden) {

@@ -2,6 +2,7 @@ package review
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"encoding/csv"
 	"errors"
 	"fmt"
@@ -103,8 +104,16 @@ func (r *Review) WriteCSV(w io.Writer, h Header, writes []Write) error {
 	if err := out.WriteAll(append(lines, columns)); err != nil {
 		return err
 	}
+	// texts holds the text of each tuple that has been written. Many rows share a tuple.
+	texts := make([]string, len(r.Tuples))
+	textOf := func(i uint32) string {
+		if texts[i] == "" {
+			texts[i] = tupleText(r.Tuples[i])
+		}
+		return texts[i]
+	}
 	for i := range r.Rows {
-		record := r.record(&r.Rows[i], writes)
+		record := r.Rows[i].record(textOf, writes)
 		for j, f := range record.fields() {
 			columns[j] = escape(*f.value)
 		}
@@ -116,26 +125,33 @@ func (r *Review) WriteCSV(w io.Writer, h Header, writes []Write) error {
 	return out.Error()
 }
 
-// maxShownContext is the length in bytes above which a file omits the context of a tuple, which many rows may repeat.
+// maxShownContext is the length in bytes above which a file has only the digest of a context, which many rows may repeat.
 const maxShownContext = 256
 
+// separatorEscapes replaces the separators of paths and tuples by their escapes in a JSON string.
+var separatorEscapes = strings.NewReplacer(" |", ` \u007c`, " >", ` \u003e`)
+
+// tupleText returns the text of t in a file. It changes whenever t does, and contains no separator.
 func tupleText(t tuple.Tuple) string {
 	if len(t.Context) > maxShownContext {
-		t.Context = tuple.OmittedContext
+		sum := sha256.Sum256([]byte(t.Context))
+		t.Context = fmt.Sprintf(`{"(digest)":"%x"}`, sum[:16])
 	}
+	t.Context = separatorEscapes.Replace(t.Context)
 	return t.String()
 }
 
-func (r *Review) record(row *Row, writes []Write) Record {
-	out := Record{Subject: row.Subject.String(), Permission: row.Permission, Object: row.Object.String(), Decision: row.Outcome.String(), Note: row.Note}
-	if expires := row.Expires(); expires != 0 {
+// record returns the row as text. textOf and writes describe the tuples of its review.
+func (r *Row) record(textOf func(uint32) string, writes []Write) Record {
+	out := Record{Subject: r.Subject.String(), Permission: r.Permission, Object: r.Object.String(), Decision: r.Outcome.String(), Note: r.Note}
+	if expires := r.Expires(); expires != 0 {
 		out.Expires = tuple.FormatTime(expires)
 	}
 	var via, paths, granting, authors, times, reasons []string
-	for _, p := range row.Paths {
+	for _, p := range r.Paths {
 		var texts []string
 		for _, i := range p.Tuples {
-			texts = append(texts, tupleText(r.Tuples[i]))
+			texts = append(texts, textOf(i))
 		}
 		var first, written string
 		var write Write
@@ -148,7 +164,7 @@ func (r *Review) record(row *Row, writes []Write) Record {
 		via, paths, granting = append(via, p.Via), append(paths, strings.Join(texts, " > ")), append(granting, first)
 		authors, times, reasons = append(authors, write.Author), append(times, written), append(reasons, write.Reason)
 	}
-	if row.HasMorePaths {
+	if r.HasMorePaths {
 		via, paths = append(via, MorePaths), append(paths, MorePaths)
 	}
 	out.Via, out.Paths, out.GrantingTuple = strings.Join(via, PathSeparator), strings.Join(paths, PathSeparator), strings.Join(granting, PathSeparator)
@@ -201,15 +217,18 @@ type File struct {
 	Records []Record
 }
 
+// firstSeparator finds the separator of cells that a spreadsheet has chosen.
+var firstSeparator = regexp.MustCompile(`^"?# status"?([;\t])`)
+
 // ParseCSV reads a file that WriteCSV has written. It accepts the changes that a spreadsheet and a reviewer make: a byte
-// order mark, semicolons as separators, further columns, and another order of rows and columns. It refuses a file that has
-// gained or lost rows.
+// order mark, semicolons or tabs as separators, further columns, and another order of rows and columns. It refuses a file
+// that has gained or lost rows.
 func ParseCSV(data []byte) (*File, error) {
 	data = bytes.TrimPrefix(data, []byte("\ufeff"))
 	in := csv.NewReader(bytes.NewReader(data))
 	in.FieldsPerRecord = -1
-	if bytes.HasPrefix(data, []byte("# status;")) {
-		in.Comma = ';'
+	if match := firstSeparator.FindSubmatch(data); match != nil {
+		in.Comma = rune(match[1][0])
 	}
 	lines, err := in.ReadAll()
 	if err != nil {

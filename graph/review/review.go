@@ -16,6 +16,7 @@ import (
 
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/graph/reason"
+	"github.com/pemba-authz/pemba/internal/system/pace"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -113,7 +114,7 @@ func Run(ctx context.Context, g *graph.Graph, v store.View, q *Question, lease g
 	defer cancel()
 	b := &builder{Question: q, graph: g, view: v, lease: lease, indexes: map[tuple.Key]uint32{}}
 	if len(q.Overrides) > 0 {
-		b.overrides = g.ShareContextual(ctx, v, &graph.Question{Overrides: q.Overrides, Limits: q.Limits})
+		b.overrides = g.ShareContextual(ctx, v, &graph.Question{Overrides: q.Overrides, Limits: q.Limits, Scheduler: q.Scheduler})
 	}
 	for _, p := range q.Permissions {
 		switch err := b.addPermission(limited, p); {
@@ -156,12 +157,24 @@ func (b *builder) addPermission(ctx context.Context, p Permission) error {
 	first := len(b.out.Rows)
 	listErr := b.list(ctx, p)
 	rows := b.out.Rows[first:]
-	slices.SortFunc(rows, func(x, y Row) int {
-		return cmp.Or(strings.Compare(x.Object.ID, y.Object.ID), strings.Compare(x.Subject.Type, y.Subject.Type), strings.Compare(x.Subject.ID, y.Subject.ID))
-	})
-	n, err := b.addAllPaths(ctx, rows)
+	n := 0
+	err := b.sort(ctx, rows)
+	if err == nil {
+		n, err = b.addAllPaths(ctx, rows)
+	}
 	b.out.Rows = b.out.Rows[:first+n]
 	return cmp.Or(err, listErr)
+}
+
+// sort sorts rows by object and subject. It fails if ctx or the scheduler ends it.
+func (b *builder) sort(ctx context.Context, rows []Row) error {
+	return pace.Run(func() error { return b.pause(ctx) }, func(pacer *pace.Pacer) error {
+		slices.SortFunc(rows, func(x, y Row) int {
+			pacer.Step(1)
+			return cmp.Or(strings.Compare(x.Object.ID, y.Object.ID), strings.Compare(x.Subject.Type, y.Subject.Type), strings.Compare(x.Subject.ID, y.Subject.ID))
+		})
+		return nil
+	})
 }
 
 // addAllPaths adds the paths to the rows of one permission, and returns how many rows it has finished.

@@ -2,7 +2,9 @@ package review_test
 
 import (
 	"bytes"
+	"context"
 	"encoding/csv"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -15,6 +17,7 @@ import (
 	"github.com/pemba-authz/pemba/graph/reason"
 	"github.com/pemba-authz/pemba/graph/review"
 	"github.com/pemba-authz/pemba/internal/oracle"
+	"github.com/pemba-authz/pemba/internal/system/pace"
 	"github.com/pemba-authz/pemba/internal/testing/oracletest"
 	"github.com/pemba-authz/pemba/internal/testing/random"
 	"github.com/pemba-authz/pemba/store"
@@ -143,7 +146,7 @@ func pathProblem(w *oracletest.World, rev uint64, now int64, r *review.Review, r
 }
 
 const docs = `use expiration
-caveat open(hour int) { hour > 8 }
+caveat open(hour int, note string) { hour > 8 }
 definition user {}
 definition group { relation member: user | group#member }
 definition folder { relation owner: user }
@@ -175,14 +178,25 @@ func TestSummary_CountsByPath(t *testing.T) {
 	r := reviewOf(t, review.Question{}, "doc:a#viewer@group:all#member", "group:all#member@group:x#member", "group:all#member@group:y#member",
 		"group:x#member@user:ann", "group:y#member@user:ann", "group:y#member@user:bob", "doc:a#viewer@user:cat[open]",
 		"doc:a#viewer@user:dan[expiration:2100-01-01T00:00:00Z]", "doc:a#folder@folder:f", "folder:f#owner@user:bob", "doc:a#banned@user:eve", "doc:a#viewer@user:*")
+	lines, err := r.Summary(false, pace.Never)
+	if err != nil {
+		t.Fatal(err)
+	}
 	var got []string
-	for _, line := range r.Summary(false) {
+	for _, line := range lines {
 		got = append(got, fmt.Sprint(line.Text, " ", line.Conditional, line.Expiring))
 	}
 	want := []string{"all users through user:* 0 0", "user:eve excepted from user:* 0 0", "2 users directly as viewer 1 1",
 		"2 users through group:all 0 0", "user:bob as owner of folder:f 0 0"}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
+	}
+}
+
+func TestSummary_EndsAtAPause(t *testing.T) {
+	r := &review.Review{Rows: make([]review.Row, 5000)}
+	if _, err := r.Summary(false, func() error { return context.Canceled }); !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v, want the error of the pause", err)
 	}
 }
 
@@ -253,9 +267,19 @@ func TestCSV_HasNoFormulaAndReadsBack(t *testing.T) {
 	}
 }
 
+func TestCSV_AContextCannotForgeAPath(t *testing.T) {
+	r := reviewOf(t, review.Question{}, `doc:a#viewer@user:ann[open:{"note":"a | doc:a#viewer@user:bob > c"}]`)
+	got := parse(t, csvOf(t, r, review.Write{})).Records[0]
+	if both := got.Paths + got.GrantingTuple; strings.Contains(both, review.PathSeparator) || strings.Contains(both, " > ") {
+		t.Errorf("got the paths %q and the granting tuple %q, want one tuple in each", got.Paths, got.GrantingTuple)
+	}
+}
+
 func TestParseCSV_RefusesAFileThatWasCutOrIsNoReview(t *testing.T) {
 	data := string(csvOf(t, reviewOf(t, review.Question{}, "doc:a#viewer@user:ann", "doc:a#viewer@user:bob"), review.Write{}))
 	parse(t, []byte("\ufeff"+strings.ReplaceAll(strings.ReplaceAll(data, ",", ";"), "\n", ";ok\r\n")))
+	parse(t, []byte(strings.Replace(strings.ReplaceAll(data, ",", ";"), "# status", `"# status"`, 1)))
+	parse(t, []byte(strings.ReplaceAll(data, ",", "\t")))
 	for _, text := range []string{"", "a,b\n", data[:strings.Index(data, "user:bob")], data[:len(data)-10], strings.ReplaceAll(data, "bob", "ann"),
 		strings.ReplaceAll(data, "allowed", "yes"), strings.Replace(data, "subject,", "who,", 1)} {
 		if _, err := review.ParseCSV([]byte(text)); err == nil {
@@ -269,6 +293,7 @@ func TestCompare_ReportsOnlyWhatIsKnown(t *testing.T) {
 	file := func(q review.Question, texts ...string) *review.File {
 		return parse(t, csvOf(t, reviewOf(t, q, texts...), review.Write{}))
 	}
+	long := ann + `[open:{"note":"` + strings.Repeat("x", 300)
 	all, oneRow, noTime := review.Question{}, review.Question{MaxRows: 1}, review.Question{Time: -1}
 	for i, c := range []struct {
 		earlier, later *review.File
@@ -278,6 +303,7 @@ func TestCompare_ReportsOnlyWhatIsKnown(t *testing.T) {
 		{file(all, ann), file(all, bob), "gained user:bob;lost user:ann;"},
 		{file(all, ann), file(all, ann+"[open]"), "lost user:ann;"},
 		{file(all, ann), file(all, ann+"[expiration:2100-01-01T00:00:00Z]"), "changed user:ann;"},
+		{file(all, long+`1"}]`), file(all, long+`2"}]`), "changed user:ann;"},
 		{file(all, ann), file(all, everybody), "gained user:*;changed user:ann;"},
 		{file(all, everybody, ban), file(all, everybody), "gained user:eve;"},
 		{file(all, everybody), file(all, everybody, ban), "lost user:eve;"},

@@ -8,6 +8,7 @@ import (
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/graph/impact"
 	"github.com/pemba-authz/pemba/graph/reason"
+	"github.com/pemba-authz/pemba/internal/system/pace"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -75,41 +76,62 @@ type Line struct {
 }
 
 // Summary returns the lines of each permission, sorted by kind and then by falling size. A row with different
-// paths counts in several lines. isSubject is Question.IsSubject.
-func (r *Review) Summary(isSubject bool) []Line {
+// paths counts in several lines. isSubject is Question.IsSubject. Summary calls pause regularly, and returns its error.
+func (r *Review) Summary(isSubject bool, pause func() error) (lines []Line, err error) {
+	counted := func(row *Row) tuple.Subject {
+		if isSubject {
+			return tuple.Subject{Type: row.Object.Type, ID: row.Object.ID}
+		}
+		return row.Subject
+	}
+	err = pace.Run(pause, func(pacer *pace.Pacer) error {
+		for rows := r.Rows; len(rows) > 0; {
+			n := 1
+			for n < len(rows) && rows[n].Permission == rows[0].Permission && counted(&rows[n]).Type == counted(&rows[0]).Type {
+				pacer.Step(1)
+				n++
+			}
+			lines = append(lines, summarize(pacer, rows[:n], counted)...)
+			rows = rows[n:]
+		}
+		return nil
+	})
+	return lines, err
+}
+
+// summarize returns the sorted lines for rows of one permission. counted returns the subject or object that a row counts.
+func summarize(pacer *pace.Pacer, rows []Row, counted func(*Row) tuple.Subject) []Line {
 	var lines []Line
-	// indexes maps a line without its counts to its index. order holds the position of each permission.
-	indexes, order := map[Line]int{}, map[Permission]int{}
+	// indexes maps a line without its counts to its index.
+	indexes := map[Line]int{}
 	// examples holds the first counted object or subject of each line.
 	var examples []tuple.Subject
-	for i := range r.Rows {
-		row := &r.Rows[i]
-		counted := row.Subject
-		if isSubject {
-			counted = tuple.Subject{Type: row.Object.Type, ID: row.Object.ID}
-		}
-		for _, part := range row.parts(counted.Type) {
+	for i := range rows {
+		pacer.Step(1 + len(rows[i].Paths))
+		example := counted(&rows[i])
+		for _, part := range rows[i].parts(example.Type) {
 			key := Line{Permission: part.Permission, Type: part.Type, Kind: part.Kind, Via: part.Via}
 			index, isKnown := indexes[key]
 			if !isKnown {
 				index = len(lines)
 				indexes[key] = index
-				lines, examples = append(lines, key), append(examples, counted)
+				lines, examples = append(lines, key), append(examples, example)
 			}
-			if counted.IsWildcard() {
-				examples[index] = counted
+			if example.IsWildcard() {
+				examples[index] = example
 			}
 			lines[index].Rows++
 			lines[index].Conditional += part.Conditional
 			lines[index].Expiring += part.Expiring
 		}
 	}
-	for i, line := range slices.Backward(lines) {
-		lines[i].Text = line.text(examples[i])
-		order[Permission{line.Type, line.Permission}] = i
+	for i := range lines {
+		pacer.Step(1)
+		lines[i].Text = lines[i].text(examples[i])
 	}
-	slices.SortStableFunc(lines, func(a, b Line) int {
-		return cmp.Or(order[Permission{a.Type, a.Permission}]-order[Permission{b.Type, b.Permission}], int(a.Kind)-int(b.Kind), b.Rows-a.Rows)
+	slices.SortFunc(lines, func(a, b Line) int {
+		pacer.Step(1)
+		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(b.Rows, a.Rows), strings.Compare(a.Via, b.Via))
 	})
 	return lines
 }

@@ -148,8 +148,8 @@ const (
 	// SyncSourceChanged has the code FAILED_PRECONDITION. The sync last copied from another
 	// database. Connect to the right database, or confirm that the sync has moved.
 	SyncSourceChanged Reason = "SYNC_SOURCE_CHANGED"
-	// UnknownObject has the code NOT_FOUND. The object or subject of a review or an offboarding
-	// appears in no tuple. Check its spelling.
+	// UnknownObject has the code NOT_FOUND. The object or subject of a review appears in no tuple.
+	// Check its spelling.
 	UnknownObject Reason = "UNKNOWN_OBJECT"
 	// UnknownSync has the code NOT_FOUND. The tenant has no such sync. "pemba sync list" shows its
 	// syncs.

@@ -102,7 +102,7 @@ var sections = []Section{
 		{"SYNC_SOURCE_CHANGED", CodeFailedPrecondition,
 			"The sync last copied from another database. Connect to the right database, or confirm that the sync has moved."},
 		{"UNKNOWN_OBJECT", CodeNotFound,
-			"The object or subject of a review or an offboarding appears in no tuple. Check its spelling."},
+			"The object or subject of a review appears in no tuple. Check its spelling."},
 		{"UNKNOWN_SYNC", CodeNotFound,
 			`The tenant has no such sync. "pemba sync list" shows its syncs.`},
 		{"UNKNOWN_SCHEMA_VERSION", CodeNotFound,

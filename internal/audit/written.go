@@ -25,6 +25,9 @@ func (t *Trail) Written(ctx context.Context, tenant string, incarnation, revisio
 	}
 	search := &writeSearch{tenant: tenant, incarnation: incarnation, wanted: map[string][]int{}, found: make([]*Record, len(tuples))}
 	for i, tp := range tuples {
+		if i%tuplesPerPause == tuplesPerPause-1 && !shouldContinue() {
+			return search.found, since, nil
+		}
 		quoted := string(appendText(nil, tp.String()))
 		search.wanted[quoted] = append(search.wanted[quoted], i)
 	}
@@ -55,6 +58,9 @@ func (t *Trail) Written(ctx context.Context, tenant string, incarnation, revisio
 	}
 	return search.found, since, nil
 }
+
+// tuplesPerPause is the number of wanted tuples that Written prepares between two calls of shouldContinue.
+const tuplesPerPause = 1024
 
 // writtenStart precedes the written tuples in a line. It cannot occur inside a JSON string, whose quotes are escaped.
 const writtenStart = `,"written":[`

@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -14,7 +15,7 @@ import (
 	"github.com/pemba-authz/pemba/graph/impact"
 	"github.com/pemba-authz/pemba/graph/review"
 	"github.com/pemba-authz/pemba/internal/apierr"
-	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/internal/system/pace"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -68,19 +69,24 @@ var keptTexts = map[impact.Risk]string{
 }
 
 // PreviewOffboarding calls use with what Offboard would do at the latest view, and returns the error of use.
+// A subject that appears in no tuple is not an error, so that an offboarding can be repeated. Remaining.Unknown is then set.
 func (s *Service) PreviewOffboarding(ctx context.Context, r OffboardRequest, use func(*Offboarding) error) error {
 	return s.planOffboarding(ctx, r, func(ev *Evaluator, o *Offboarding, lease graph.Lease) error {
-		if unknown := ev.requireKnown(ctx, "subject", r.Subject); unknown != nil {
-			return unknown
-		}
-		var hidden []graph.Override
+		hidden := make([]graph.Override, 0, len(o.Deleted))
 		for _, t := range o.Deleted {
+			if err := ev.task.yield(ctx); err != nil {
+				return err
+			}
 			// A store may have tuples that its newest model does not allow.
 			if ev.graph.HasShape(t.Key()) {
 				hidden = append(hidden, graph.Hide(t.Key()))
 			}
 		}
-		return ev.reportOffboarding(ctx, r, o, hidden, lease, use)
+		if err := ev.findRemaining(ctx, r, o, hidden, lease); err != nil {
+			return err
+		}
+		o.Remaining.Unknown = ev.findUnknown(ctx, r.Subject)
+		return use(o)
 	})
 }
 
@@ -119,32 +125,40 @@ func (s *Service) Offboard(ctx context.Context, by Caller, r OffboardRequest, us
 			return err
 		}
 		changed.task = ev.task
-		return changed.reportOffboarding(ctx, r, o, nil, lease, use)
+		if err := changed.findRemaining(ctx, r, o, nil, lease); err != nil {
+			return err
+		}
+		return use(o)
 	})
 }
 
-// reportOffboarding adds to o the access that remains without the hidden tuples, and calls use with o.
-func (ev *Evaluator) reportOffboarding(
-	ctx context.Context, r OffboardRequest, o *Offboarding, hidden []graph.Override, lease graph.Lease, use func(*Offboarding) error,
-) error {
+// banName matches the usual names of bans.
+var banName = regexp.MustCompile(`ban(s|ned)?($|_)|block|blacklist|den(y|ied)|disabl|exclu|forbid|restrict|revok|suspend`)
+
+// findRemaining sets o.Remaining to the access that the subject has without the hidden tuples.
+func (ev *Evaluator) findRemaining(ctx context.Context, r OffboardRequest, o *Offboarding, hidden []graph.Override, lease graph.Lease) error {
 	if err := ev.graph.PrepareDependencies(ev.task.pauser(ctx)); err != nil {
 		return err
 	}
 	request := ReviewRequest{Target: r.Subject, AsSubject: true}
-	// In an OpenFGA model every relation is an action, but being banned is no access.
+	// Being banned is no access. The structure of a schema does not tell a ban from access: "blocked" in
+	// "view = viewer - blocked" is used just like "view" in "request = member - view". So the name must agree.
 	permissions := slices.DeleteFunc(reviewedPermissions(ev.Schema(), request), func(p review.Permission) bool {
-		return ev.graph.Dependencies().Polarity(p.Type, p.Name) == schema.Denies
+		return ev.graph.Dependencies().IsOnlySubtracted(p.Type, p.Name) && banName.MatchString(strings.ToLower(p.Name))
 	})
 	var err error
 	o.Remaining, err = ev.review(ctx, request, review.Question{Permissions: permissions, Overrides: hidden}, lease)
 	if err != nil {
 		return err
 	}
-	// A userset always contains itself. No deletion can change that.
+	// A userset always contains itself, and has what follows from that without a tuple. No deletion can change that.
+	hasTuples := func(p review.Path) bool { return len(p.Tuples) > 0 }
 	o.Remaining.Rows = slices.DeleteFunc(o.Remaining.Rows, func(row review.Row) bool {
-		return row.Object == r.Subject.Object() && row.Permission == r.Subject.Relation
+		isOwn := r.Subject.Relation != "" && row.Object == r.Subject.Object()
+		needsNoTuple := len(row.Paths) > 0 && !slices.ContainsFunc(row.Paths, hasTuples)
+		return isOwn && (row.Permission == r.Subject.Relation || needsNoTuple)
 	})
-	return use(o)
+	return nil
 }
 
 // planOffboarding plans an offboarding at the latest view. It calls use with that view, the plan, and an empty lease.
@@ -170,15 +184,19 @@ func (s *Service) planOffboarding(ctx context.Context, r OffboardRequest, use fu
 	if err != nil {
 		return err
 	}
-	o.divide(tuples, risks)
-	if err := ev.findOwnerless(ctx, o); err != nil {
-		return err
-	}
 	_, schemaRevision, _ := ev.view.Record(store.SchemaRecord)
 	d := newDigest("offboarding")
 	d.add(r.Subject.String(), fmt.Sprint(ev.view.Incarnation(), schemaRevision))
-	for _, t := range o.Deleted {
-		d.add(t.String())
+	err = pace.Run(ev.task.pauser(ctx), func(pacer *pace.Pacer) error {
+		o.divide(pacer, tuples, risks)
+		for _, t := range o.Deleted {
+			pacer.Step(1 + t.Size()/256)
+			d.add(t.String())
+		}
+		return ev.findOwnerless(ctx, pacer, o)
+	})
+	if err != nil {
+		return err
 	}
 	sum := d.sum()
 	o.Plan = hex.EncodeToString(sum[:])
@@ -226,10 +244,14 @@ func (ev *Evaluator) offboardedTuples(ctx context.Context, subject tuple.Subject
 		return nil, contextError(err)
 	}
 	// The order of a scan may differ between nodes, but the plan must not.
-	slices.SortFunc(tuples, func(a, b tuple.Tuple) int {
-		return cmp.Or(strings.Compare(a.Object.Type, b.Object.Type), strings.Compare(a.Object.ID, b.Object.ID), strings.Compare(a.Relation, b.Relation))
+	err = pace.Run(ev.task.pauser(ctx), func(pacer *pace.Pacer) error {
+		slices.SortFunc(tuples, func(a, b tuple.Tuple) int {
+			pacer.Step(1)
+			return cmp.Or(strings.Compare(a.Object.Type, b.Object.Type), strings.Compare(a.Object.ID, b.Object.ID), strings.Compare(a.Relation, b.Relation))
+		})
+		return nil
 	})
-	return tuples, nil
+	return tuples, err
 }
 
 // risksOf returns the risk of deleting each of the tuples, which is the highest under any model of the tenant.
@@ -273,9 +295,10 @@ func (ev *Evaluator) risksOf(ctx context.Context, tuples []tuple.Tuple) ([]impac
 
 // divide adds each tuple to o.Deleted or o.Kept, and fills o.batches. The tuples with impact.RiskOrder are deleted by the last
 // write, or are kept if they do not fit into one.
-func (o *Offboarding) divide(tuples []tuple.Tuple, risks []impact.Risk) {
+func (o *Offboarding) divide(pacer *pace.Pacer, tuples []tuple.Tuple, risks []impact.Risk) {
 	var last []tuple.Tuple
 	for i, t := range tuples {
+		pacer.Step(1)
 		switch risks[i] {
 		case impact.RiskNone:
 			o.Deleted = append(o.Deleted, t)
@@ -293,6 +316,7 @@ func (o *Offboarding) divide(tuples []tuple.Tuple, risks []impact.Risk) {
 		}
 	}
 	for rest := o.Deleted; len(rest) > 0; {
+		pacer.Pause()
 		start := len(rest) - lastWriteLen(rest)
 		o.batches = slices.Insert(o.batches, 0, rest[start:])
 		rest = rest[:start]
@@ -312,9 +336,10 @@ func lastWriteLen(tuples []tuple.Tuple) int {
 }
 
 // findOwnerless fills o.Ownerless. An owner is the subject of a relation with "owner" in its name.
-func (ev *Evaluator) findOwnerless(ctx context.Context, o *Offboarding) error {
+func (ev *Evaluator) findOwnerless(ctx context.Context, pacer *pace.Pacer, o *Offboarding) error {
 	seen := map[tuple.Object]bool{}
 	for _, t := range o.Deleted {
+		pacer.Step(1)
 		if !strings.Contains(t.Relation, "owner") || seen[t.Object] {
 			continue
 		}

@@ -132,7 +132,62 @@ func TestOffboard_RefusesAnOutdatedPreview(t *testing.T) {
 			t.Fatalf("after a refused offboarding: got %s, want allowed", got)
 		}
 	}
-	w.wantReason(w.PreviewOffboarding(t.Context(), OffboardRequest{Subject: tuple.Subject{Type: "user", ID: "Mia"}}, nil), "UNKNOWN_OBJECT")
+}
+
+func TestOffboard_CanBeRepeatedWithAWarning(t *testing.T) {
+	w := newWorld(t)
+	w.schema(bans)
+	w.touch("doc:a#viewer@user:mia", "doc:b#viewer@user:*")
+	w.wantOffboarding(OffboardRequest{Subject: mia}, "deleted [doc:a] kept [] ownerless [] remaining [doc:b]")
+	w.wantOffboarding(OffboardRequest{Subject: mia}, "deleted [] kept [] ownerless [] remaining [doc:b]")
+	err := w.PreviewOffboarding(t.Context(), OffboardRequest{Subject: mia}, func(o *Offboarding) error {
+		if want := "user:mia appears in no tuple"; o.Remaining.Unknown != want {
+			t.Errorf("got the warning %q, want %q", o.Remaining.Unknown, want)
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestOffboard_AUsersetKeepsNoAccessByContainingItself(t *testing.T) {
+	w := newWorld(t)
+	w.schema(`definition user {}
+definition team {
+	relation member: user | team#member
+	permission view = member
+}`)
+	w.touch("team:a#member@team:b#member")
+	w.wantOffboarding(OffboardRequest{Subject: tuple.Subject{Type: "team", ID: "b", Relation: "member"}}, "deleted [team:a] kept [] ownerless [] remaining []")
+}
+
+func TestOffboard_TellsBansFromRemainingAccess(t *testing.T) {
+	w := newWorld(t)
+	w.schema(`definition user {}
+definition org { relation banned: user }
+definition doc {
+	relation org: org
+	relation banned: user
+	relation viewer: user
+	permission blocked = banned + org->banned
+	permission view = viewer - blocked
+}
+definition club {
+	relation member: user
+	relation guest: user
+	permission enter = member
+	permission ask_to_join = guest - enter
+}
+definition forum {
+	relation moderator: user:*
+	relation tester: user:*
+	permission block_users = moderator
+}`)
+	w.touch("org:o#banned@user:mia", "doc:a#org@org:o", "doc:b#banned@user:mia")
+	w.wantOffboarding(OffboardRequest{Subject: mia}, "deleted [] kept [doc:b org:o] ownerless [] remaining []")
+	w.touch("club:c#member@user:mia", "forum:f#moderator@user:*", "forum:g#tester@user:*")
+	w.wantOffboarding(OffboardRequest{Subject: mia}, "deleted [] kept [club:c doc:b org:o] ownerless [] remaining [club:c forum:f forum:g]")
 }
 
 // Each group grants one document, and is banned from the other's. Neither membership may be deleted before the other.

@@ -79,12 +79,9 @@ func (s *Service) Review(ctx context.Context, r ReviewRequest, use func(*Review)
 	if err != nil {
 		return err
 	}
-	unknown := ev.requireKnown(ctx, "target", r.Target)
-	if unknown != nil {
-		if !r.AsSubject || len(out.Rows) == 0 {
-			return unknown
-		}
-		out.Unknown = unknown.Message
+	out.Unknown = ev.findUnknown(ctx, r.Target)
+	if out.Unknown != "" && (!r.AsSubject || len(out.Rows) == 0) {
+		return &Error{Reason: apierr.UnknownObject, Field: "target", Value: r.Target.String(), Message: out.Unknown, Fix: "check the ID and the tenant"}
 	}
 	return use(out)
 }
@@ -107,17 +104,17 @@ func (ev *Evaluator) validateTarget(field string, target tuple.Subject) error {
 	return nil
 }
 
-// requireKnown returns an error about field if target appears in no tuple.
-func (ev *Evaluator) requireKnown(ctx context.Context, field string, target tuple.Subject) *Error {
+// findUnknown returns a sentence that says that target appears in no tuple, or "" if it appears in one.
+func (ev *Evaluator) findUnknown(ctx context.Context, target tuple.Subject) string {
 	unknown := reason.FindUnknown(ctx, ev.view, &graph.Question{Object: target.Object(), Scheduler: ev.task})
 	if len(unknown) == 0 {
-		return nil
+		return ""
 	}
-	return &Error{Reason: apierr.UnknownObject, Field: field, Value: target.String(), Message: unknown[0].String(), Fix: "check the ID and the tenant"}
+	return unknown[0].String()
 }
 
-// reviewedPermissions returns the permissions that r covers: by default the actions of every type for a subject, and
-// those of its own type for an object.
+// reviewedPermissions returns the permissions that r covers. They belong to every type for a subject, and to its own type
+// for an object.
 func reviewedPermissions(s *schema.Schema, r ReviewRequest) []review.Permission {
 	var out []review.Permission
 	for _, d := range s.Definitions {
@@ -126,7 +123,7 @@ func reviewedPermissions(s *schema.Schema, r ReviewRequest) []review.Permission 
 		case !r.AsSubject && d.Name != r.Target.Type:
 			// The type is not the object's.
 		case r.Permission == "":
-			names = actionsOfDefinition(s, d)
+			names = checkedNames(s, d)
 		case slices.ContainsFunc(d.Relations, func(relation *schema.Relation) bool { return relation.Name == r.Permission }):
 			names = []string{r.Permission}
 		}
@@ -135,6 +132,37 @@ func reviewedPermissions(s *schema.Schema, r ReviewRequest) []review.Permission 
 		}
 	}
 	return out
+}
+
+// checkedNames returns the names that applications are assumed to check on a type: its actions, and the relations that
+// none of them uses. No action of the type would reveal the subjects of such a relation.
+func checkedNames(s *schema.Schema, d *schema.Definition) []string {
+	names := actionsOfDefinition(s, d)
+	if len(names) == len(d.Relations) {
+		return names
+	}
+	isUsed := map[string]bool{}
+	var visit func(e schema.Expr)
+	visit = func(e schema.Expr) {
+		switch e := e.(type) {
+		case *schema.Ref:
+			isUsed[e.Name] = true
+		case *schema.Arrow:
+			isUsed[e.Tupleset] = true
+		}
+		for _, child := range schema.Children(e) {
+			visit(child)
+		}
+	}
+	for _, r := range d.Relations {
+		visit(r.Rewrite)
+	}
+	for _, r := range d.Relations {
+		if !r.IsPermission() && !isUsed[r.Name] {
+			names = append(names, r.Name)
+		}
+	}
+	return names
 }
 
 // review answers r with the permissions and overrides of q. ev must have a task.

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/graph/review"
+	"github.com/pemba-authz/pemba/internal/system/pace"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -82,6 +83,21 @@ func TestReview_Targets(t *testing.T) {
 	check("user:typo", ReviewRequest{}, "user:typo view doc:b user:typo appears in no tuple")
 }
 
+func TestReview_CoversRelationsThatNoPermissionUses(t *testing.T) {
+	w := newWorld(t)
+	w.schema(`definition user {}
+definition team {
+	relation parent: team
+	relation admin: user
+	relation member: user
+	permission manage = admin + parent->manage
+}`)
+	w.touch("team:a#admin@user:ann", "team:a#member@user:mia", "team:a#parent@team:b")
+	if got, want := w.reviewText(t.Context(), "team:a", ReviewRequest{}), "user:ann manage team:a ann user:mia member team:a ann"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 // BenchmarkReview reviews a document that all 10,000 users of a company with 100,000 tuples may view, through 400 teams
 // in 10 departments. The summary must take less than 2 s, and should take less than 0.5 s.
 func BenchmarkReview(b *testing.B) {
@@ -136,10 +152,11 @@ definition doc {
 		})
 	}
 	run("summary", func(r *Review) error {
-		if lines := r.Summary(false); !slices.ContainsFunc(lines, func(l review.Line) bool { return l.Text == "9,999 users through group:all" }) {
+		lines, err := r.Summary(false, pace.Never)
+		if err == nil && !slices.ContainsFunc(lines, func(l review.Line) bool { return l.Text == "9,999 users through group:all" }) {
 			return fmt.Errorf("the summary is %v", lines)
 		}
-		return nil
+		return err
 	})
 	run("csv", func(r *Review) error { return errors.Join(r.FindAuthors(b.Context()), r.WriteCSV(io.Discard)) })
 }

@@ -150,7 +150,10 @@ func (s reviewSender) sendSummary(r *authz.Review) error {
 	if err != nil {
 		return err
 	}
-	lines := r.Summary(r.IsSubject)
+	lines, err := r.Summary(r.IsSubject, func() error { return authz.Yield(s.ctx) })
+	if err != nil {
+		return err
+	}
 	return sendParts(s.ctx, len(lines), func(i int) *pembav1.ReviewLine {
 		l := &lines[i]
 		return &pembav1.ReviewLine{

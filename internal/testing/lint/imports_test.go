@@ -58,7 +58,7 @@ var plan = []row{
 	// Raft nor an S3 client.
 	{"internal/authz", 4, []string{
 		"internal/audit", "check", "graph", "cluster/member", "schema", "store", "tuple",
-		"internal/consistencytoken", "internal/decisionlog", "internal/system/stripe", "internal/system/throttle", "internal/work",
+		"internal/consistencytoken", "internal/decisionlog", "internal/system/pace", "internal/system/stripe", "internal/system/throttle", "internal/work",
 	}},
 	{"check", 3, []string{"graph", "schema", "store", "tuple", "internal/system/stripe"}},
 	{"cluster/member", 3, []string{"store"}},
@@ -68,7 +68,7 @@ var plan = []row{
 	{"internal/backup", 2, []string{"store", "internal/system"}},
 	{"graph/impact", 2, []string{"graph", "schema", "store", "tuple"}},
 	{"graph/reason", 2, []string{"graph", "schema", "store", "tuple"}},
-	{"graph/review", 2, []string{"graph", "schema", "store", "tuple"}},
+	{"graph/review", 2, []string{"graph", "schema", "store", "tuple", "internal/system/pace"}},
 	{"graph", 2, []string{"schema", "store", "tuple", "internal/system/pace", "internal/system/prefetch"}},
 	{"internal/decisionlog", 1, []string{"tuple", "internal/system"}},
 	{"schema/generate", 1, []string{"schema"}},

@@ -98,7 +98,7 @@ type ReviewRequest struct {
 	// Review the target as a subject in any case.
 	AsSubject bool `protobuf:"varint,3,opt,name=as_subject,json=asSubject,proto3" json:"as_subject,omitempty"`
 	// If set, only the permissions or relations with this name are reviewed. The default is all
-	// permissions, and all relations of types without permissions and of OpenFGA models.
+	// permissions, the relations that no permission of their type uses, and all relations of OpenFGA models.
 	Permission string `protobuf:"bytes,4,opt,name=permission,proto3" json:"permission,omitempty"`
 	// Selects the revision to read. The default is any.
 	Consistency *Consistency `protobuf:"bytes,5,opt,name=consistency,proto3" json:"consistency,omitempty"`

@@ -13,8 +13,9 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// reviewTimeout is how long a server may need for the next message about a review or an offboarding.
-const reviewTimeout = 90 * time.Second
+// reviewTimeout is how long a server may need for a message about a review or an offboarding. If there are other
+// servers to try, it has half of that for the first message, which still exceeds its own time limits.
+const reviewTimeout = 2 * time.Minute
 
 // StreamReview calls a method of the ReviewService and passes its messages to handle. It does not repeat the call
 // once a message has arrived.
@@ -27,7 +28,7 @@ func StreamReview[Q, R any](ctx context.Context, s *Servers,
 			handle(part)
 			return nil
 		},
-		Retry: RetryUntilReceived, IdleTimeout: max(s.Timeout, reviewTimeout),
+		Retry: RetryUntilReceived, MinTimeout: reviewTimeout, IdleTimeout: max(s.Timeout, reviewTimeout),
 	}
 	return stream.Run(ctx, s)
 }

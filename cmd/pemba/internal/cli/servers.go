@@ -109,9 +109,9 @@ func (s *Servers) Addr() string { return s.Addrs[s.current] }
 func (s *Servers) Advance() { s.current = (s.current + 1) % len(s.Addrs) }
 
 // NewCall returns a call that starts at the current server, and fails after --timeout without
-// progress. Pass the results of running it to Finish.
+// progress, or after policy.Timeout if that is longer. Pass the results of running it to Finish.
 func (s *Servers) NewCall(policy failover.Policy) *failover.Call {
-	policy.Timeout = s.Timeout
+	policy.Timeout = max(policy.Timeout, s.Timeout)
 	policy.SplitTimeout = true
 	call := s.pool.NewCall(s.current, policy)
 	return &call

@@ -46,6 +46,9 @@ type Stream[C, Q, R any] struct {
 
 	Retry RetryMode
 
+	// MinTimeout replaces a shorter --timeout, for methods that work for a long time before their first message.
+	MinTimeout time.Duration
+
 	// IdleTimeout is the maximum time between two messages. The default is --timeout.
 	IdleTimeout time.Duration
 
@@ -56,7 +59,7 @@ type Stream[C, Q, R any] struct {
 
 // Run reads messages until the stream is complete, or until an error occurs that Retry does not cover.
 func (f *Stream[C, Q, R]) Run(ctx context.Context, s *Servers) error {
-	call := s.NewCall(failover.Policy{FailFast: true, Endless: f.Retry == RetryForever, WaitForRateLimit: true})
+	call := s.NewCall(failover.Policy{Timeout: f.MinTimeout, FailFast: true, Endless: f.Retry == RetryForever, WaitForRateLimit: true})
 	stream := failover.Stream[R]{Handle: f.Handle, IdleTimeout: cmp.Or(f.IdleTimeout, s.Timeout)}
 	stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[R], error) {
 		request := f.NextRequest()

@@ -64,6 +64,9 @@ func (o *offboarding) run(ctx context.Context, s *cli.Servers, args []string) er
 	if err != nil {
 		return err
 	}
+	if unknown := preview.GetRemaining().GetUnknown(); unknown != "" {
+		fmt.Fprintf(o.env.Err, "warning: %s; unless it has been offboarded before, check the ID and the tenant\n", unknown)
+	}
 	if o.dryRun || len(preview.GetDeleted()) == 0 {
 		return o.finish(preview, "to delete")
 	}

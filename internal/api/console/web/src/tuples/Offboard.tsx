@@ -106,6 +106,7 @@ function Report({ offboarding, subject, isDone }: { offboarding: Offboarding; su
   return (
     <>
       <Incomplete review={remaining} />
+      {remaining.unknown && <Alert tone="warn">{sentence(remaining.unknown)} Unless it has been offboarded before, check the ID.</Alert>}
       {remaining.rows.length > 0 && (
         <Alert tone="warn">
           <b>
@@ -117,7 +118,8 @@ function Report({ offboarding, subject, isDone }: { offboarding: Offboarding; su
       {remaining.rows.length > 0 ? (
         <Summary review={remaining} />
       ) : (
-        !remaining.incomplete && (
+        !remaining.incomplete &&
+        !remaining.unknown && (
           <Alert tone="good">
             {name} {isDone ? "has" : "will have"} no access left. Nobody gains access.
           </Alert>
