@@ -59,7 +59,7 @@ func (id *identity) checksum() (string, error) {
 // identityFormat is the format version of the whole data directory, including the log, the
 // snapshots and the audit trail. A node opens only directories of exactly this format. Raise it
 // whenever the format of one of these files changes without a feature level.
-const identityFormat = 5
+const identityFormat = 6
 
 // IdentityStore stores a node's identity: node.json, or a replacement for
 // tests. Save must be durable when it returns.

@@ -22,7 +22,7 @@ import (
 // In an encrypted archive, the body is an age file, and the first manifest omits the tenants.
 const (
 	magicStart  = "pemba backup "
-	format      = 3
+	format      = 4
 	trailer     = "pemba end "
 	hexSize     = 2 * sha256.Size
 	trailerSize = len(trailer) + hexSize + 1
