@@ -87,7 +87,10 @@ const maxEffectSteps = 500_000
 // Large schemas can take minutes. Diff therefore calls pause before each relation and each change.
 // pause may block, and may return an error to stop Diff. That is the only error that Diff returns.
 func Diff(pause func() error, old, new *Schema) ([]Change, error) {
-	d := &differ{pause: pause, old: newSide(old), new: newSide(new), dependents: map[member][]dependent{}, seeds: map[changeSource][]seed{}}
+	d := &differ{
+		pause: pause, old: newSide(old), new: newSide(new),
+		dependents: map[member][]dependent{}, seeds: map[changeSource][]seed{}, sameCaveats: map[string]bool{},
+	}
 	for _, def := range new.Definitions {
 		if err := d.compareDefinition(def); err != nil {
 			return nil, err
@@ -150,6 +153,8 @@ type differ struct {
 	dependents map[member][]dependent
 	// seeds maps the source of each change to the members that the change affects directly.
 	seeds map[changeSource][]seed
+	// sameCaveats holds the results of sameCaveat, because one relation can use a caveat thousands of times.
+	sameCaveats map[string]bool
 	// effects counts the steps of propagate, which maxEffectSteps limits.
 	effects int
 	// visits counts the steps of isAcyclic, which maxVisits limits.
@@ -300,8 +305,13 @@ func (d *differ) compareCaveats() {
 // sameCaveat reports whether both versions of a caveat are equal except for the
 // order of parameters, white space and comments.
 func (d *differ) sameCaveat(name string) bool {
-	a, b := d.old.caveats[name], d.new.caveats[name]
-	return maps.Equal(paramTypes(a), paramTypes(b)) && a.HasSameBody(b)
+	isSame, isKnown := d.sameCaveats[name]
+	if !isKnown {
+		a, b := d.old.caveats[name], d.new.caveats[name]
+		isSame = maps.Equal(paramTypes(a), paramTypes(b)) && a.HasSameBody(b)
+		d.sameCaveats[name] = isSame
+	}
+	return isSame
 }
 
 // HasSameBody reports whether two caveats have the same dialect and, except for white space and comments,

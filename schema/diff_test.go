@@ -341,3 +341,21 @@ func TestChange_PrintsOneLine(t *testing.T) {
 		t.Errorf("%q, want %q", got, want)
 	}
 }
+
+// Diff cannot pause within a relation, so it must not read a caveat again for each subject type.
+func TestDiff_ComparesACaveatOnce(t *testing.T) {
+	const uses = 200
+	allocations := func(terms int) float64 {
+		source := "caveat near(x int) { x in [" + strings.Repeat("1,", terms) + "1] }\n"
+		var types []string
+		for i := range uses {
+			source += fmt.Sprintf("definition type%d {}\n", i)
+			types = append(types, fmt.Sprintf("type%d with near", i))
+		}
+		s := valid(t, source+"definition doc { relation viewer: "+strings.Join(types, " | ")+" }")
+		return testing.AllocsPerRun(1, func() { diff(t, s, s) })
+	}
+	if got := allocations(500) - allocations(0); got > uses {
+		t.Errorf("a long caveat: got %v further allocations, want at most %d", got, uses)
+	}
+}
