@@ -148,7 +148,10 @@ func (l *log) repair(ctx context.Context, s *segment, members []Reader) error {
 func fetchAll(ctx context.Context, want Part, members []Reader) (lines []byte, isComplete bool) {
 	for want.After < want.Until {
 		part, _ := fetch(ctx, want, members)
-		if part.Lines == nil {
+		// An empty part at revision 0 may only say that the member's trail begins later. If records were
+		// appended to it, readers would conclude that nothing was written before them.
+		beginsLater := want.After == 0 && len(part.Lines) == 0 && part.Until < want.Until
+		if part.Lines == nil || beginsLater {
 			return nil, false
 		}
 		lines = append(lines, part.Lines...)

@@ -153,15 +153,15 @@ func (t *Trail) RevisionBefore(ctx context.Context, at time.Time) (uint64, error
 	}
 }
 
-// endBefore returns the last revision of the leading segments whose records are all older than at, or 0.
+// endBefore returns the last revision of the newest segment that ended before at, or 0. Earlier segments may have
+// later times, because an empty segment has the time at which it was saved.
 func (l *log) endBefore(at time.Time) (revision uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, s := range l.segments {
-		if s.last.IsZero() || !s.last.Before(at) {
-			break
+		if !s.last.IsZero() && s.last.Before(at) {
+			revision = s.until
 		}
-		revision = s.until
 	}
 	return revision
 }

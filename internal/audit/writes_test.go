@@ -100,3 +100,50 @@ func TestRevisionBefore_NeverSkipsAGap(t *testing.T) {
 		}
 	}
 }
+
+func TestWrites_ALateMemberRepairsNoFile(t *testing.T) {
+	late, early := open(t, t.TempDir(), Options{}), open(t, t.TempDir(), Options{})
+	defer closed(t, late)
+	defer closed(t, early)
+	late.Restored(2)
+	write(t, late, 3, 4)
+	mustFill(t, late)
+	write(t, early, 1, 2, 3, 4)
+	early.Restored(5)
+	mustFill(t, early)
+	if err := early.Sync(); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(early.changes.sealedName(&segment{until: 4}), []byte("damaged"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := writesAfter(t, early, 1, 4); !errors.Is(err, ErrFilling) {
+		t.Fatalf("before the repair: got %v, want ErrFilling", err)
+	}
+	if err := early.Repair(t.Context(), []Reader{late.ChangesPart}); err != nil {
+		t.Fatal(err)
+	}
+	if n, err := writesAfter(t, early, 1, 4); !errors.Is(err, ErrGap) {
+		t.Errorf("got %d of 3 records and %v, want ErrGap", n, err)
+	}
+}
+
+// The first segment of a member that joined late is empty, and has a later time than the segments after it.
+func TestRevisionBefore_ReadsNoEarlierSegments(t *testing.T) {
+	trail := open(t, t.TempDir(), Options{Now: func() time.Time { return time.Unix(100, 0) }})
+	defer closed(t, trail)
+	trail.Restored(2)
+	write(t, trail, 3, 4)
+	trail.Restored(6)
+	write(t, trail, 7, 8)
+	mustFill(t, trail)
+	if err := trail.Sync(); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Remove(trail.changes.sealedName(&segment{after: 2, until: 4})); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := trail.RevisionBefore(t.Context(), time.Unix(8, 0)); got != 7 || err != nil {
+		t.Errorf("got %d and %v, want 7", got, err)
+	}
+}
