@@ -15,8 +15,8 @@ import (
 )
 
 // olderTuples holds tuples that a store accepts although its newest model refuses them, so that whatever was
-// deleted or exported can be written again. The value is the step of a tuple in a change; see OrderUpdates.
-type olderTuples map[tuple.Tuple]schema.Step
+// deleted or exported can be written again.
+type olderTuples map[tuple.Tuple]bool
 
 // findOlderTuples returns the tuples among updates that g refuses, but that an older model allows or whose shape
 // was copied into the store. g is the schema of v. The result is empty unless v shows a complete store.
@@ -24,48 +24,114 @@ func (s *Service) findOlderTuples(ctx context.Context, v store.View, g *graph.Gr
 	if !isStore(v) || strings.HasPrefix(v.Tenant(), store.RestoringPrefix) {
 		return nil, nil
 	}
-	search := olderSearch{service: s, found: olderTuples{}, hasWrongContext: map[tuple.Tuple]bool{}}
+	search := olderSearch{service: s}
 	for _, u := range updates {
 		if u.Op != Delete {
 			search.refused = append(search.refused, u.Tuple)
 		}
 	}
-	if err := search.try(ctx, g, func(tuple.Tuple) {}); err != nil {
+	hasWrongContext := map[tuple.Tuple]bool{}
+	allows := func(model *graph.Graph, t tuple.Tuple) bool {
+		err := model.CheckTuple(t)
+		if refusal, ok := errors.AsType[*schema.NotAllowedError](err); ok && refusal.Field == "caveat.context" {
+			hasWrongContext[t] = true
+		}
+		return err == nil
+	}
+	if err := search.try(ctx, g, allows); err != nil || len(search.refused) == 0 {
 		return nil, err
 	}
-	if len(search.refused) == 0 {
-		return nil, nil
-	}
 	search.refused = slices.DeleteFunc(search.refused, func(t tuple.Tuple) bool { return checkImported(nil, &Update{Op: Touch, Tuple: t}) != nil })
-	for text := range olderModelTexts(v) {
-		if len(search.refused) == 0 {
-			break
-		}
-		if err := search.tryModel(ctx, v, text); err != nil {
-			return nil, err
-		}
+	found := olderTuples{}
+	err := search.tryOlderModels(ctx, v, func(model *graph.Graph, t tuple.Tuple) bool {
+		found[t] = allows(model, t)
+		return found[t]
+	})
+	if err != nil {
+		return nil, err
 	}
 	for _, t := range search.refused {
 		// A context that does not fit its condition is a mistake, which would make a ban invisible.
-		if _, _, isCopied := v.Record(copiedShapeKey(t)); isCopied && !search.hasWrongContext[t] {
-			search.found[t] = schema.StepGrant
+		_, _, isCopied := v.Record(copiedShapeKey(t))
+		found[t] = isCopied && !hasWrongContext[t]
+	}
+	return found, nil
+}
+
+// olderSteps holds the steps of changes to relations that only older models of a store have.
+type olderSteps map[schema.TupleChange]schema.Step
+
+// findOlderSteps orders each change that g cannot order by the newest model that has its relation. Otherwise
+// a ban of an older model would count as a grant. g is the schema of v.
+func (s *Service) findOlderSteps(ctx context.Context, v store.View, g *graph.Graph, changes []schema.TupleChange) (olderSteps, error) {
+	if !isStore(v) {
+		return nil, nil
+	}
+	search := olderSearch{service: s}
+	seen := map[tuple.Tuple]bool{}
+	for _, c := range changes {
+		if t := (tuple.Tuple{Object: tuple.Object{Type: c.Type}, Relation: c.Relation}); !seen[t] {
+			seen[t] = true
+			search.refused = append(search.refused, t)
 		}
 	}
-	return search.found, nil
+	if err := search.try(ctx, g, storesRelation); err != nil {
+		return nil, err
+	}
+	steps := olderSteps{}
+	err := search.tryOlderModels(ctx, v, func(model *graph.Graph, t tuple.Tuple) bool {
+		if !storesRelation(model, t) {
+			return false
+		}
+		for _, op := range []Op{Touch, Delete} {
+			c := changeOf(Update{Op: op, Tuple: t})
+			steps[c] = model.Dependencies().Step(c)
+		}
+		return true
+	})
+	return steps, err
 }
 
-// An olderSearch holds the state of findOlderTuples.
+// storesRelation reports whether g allows any tuples with the object type and the relation of t.
+func storesRelation(g *graph.Graph, t tuple.Tuple) bool {
+	d := g.Schema().Definition(t.Object.Type)
+	if d == nil {
+		return false
+	}
+	r := d.Relation(t.Relation)
+	return r != nil && len(r.Types) > 0
+}
+
+// step returns the step of c. g is the newest model.
+func (o olderSteps) step(g *graph.Graph, c schema.TupleChange) schema.Step {
+	if step, ok := o[c]; ok {
+		return step
+	}
+	return g.Dependencies().Step(c)
+}
+
+// An olderSearch looks for a model that accepts each of some tuples.
 type olderSearch struct {
 	service *Service
-	// refused holds the tuples that no model has allowed so far.
+	// refused holds the tuples that no model has accepted so far.
 	refused []tuple.Tuple
-	// hasWrongContext holds the tuples that some model has refused only because of their context.
-	hasWrongContext map[tuple.Tuple]bool
-	found           olderTuples
 }
 
-// tryModel moves the tuples that an older model allows from o.refused to o.found.
-func (o *olderSearch) tryModel(ctx context.Context, v store.View, text []byte) error {
+// tryOlderModels calls try with the older models of v, newest first, until no tuple is left.
+func (o *olderSearch) tryOlderModels(ctx context.Context, v store.View, accepts func(*graph.Graph, tuple.Tuple) bool) error {
+	for text := range olderModelTexts(v) {
+		if len(o.refused) == 0 {
+			break
+		}
+		if err := o.tryModel(ctx, v, text, accepts); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// tryModel compiles an older model, and calls try with it.
+func (o *olderSearch) tryModel(ctx context.Context, v store.View, text []byte, accepts func(*graph.Graph, tuple.Tuple) bool) error {
 	isNamed, err := o.isAnyNamedIn(ctx, text)
 	if err != nil || !isNamed {
 		return err
@@ -77,7 +143,7 @@ func (o *olderSearch) tryModel(ctx context.Context, v store.View, text []byte) e
 	if err != nil {
 		return err
 	}
-	return o.try(ctx, g, func(t tuple.Tuple) { o.found[t] = g.Dependencies().Step(changeOf(Update{Op: Touch, Tuple: t})) })
+	return o.try(ctx, g, accepts)
 }
 
 // isAnyNamedIn reports whether text contains the relation of a refused tuple. It keeps a misspelled relation
@@ -99,8 +165,8 @@ func (o *olderSearch) isAnyNamedIn(ctx context.Context, text []byte) (bool, erro
 	return false, nil
 }
 
-// try removes the tuples that g allows from o.refused, and passes them to allowed.
-func (o *olderSearch) try(ctx context.Context, g *graph.Graph, allowed func(tuple.Tuple)) error {
+// try removes the tuples that g accepts from o.refused.
+func (o *olderSearch) try(ctx context.Context, g *graph.Graph, accepts func(*graph.Graph, tuple.Tuple) bool) error {
 	t := &task{scheduler: o.service.scheduler}
 	defer t.release()
 	remaining := o.refused[:0]
@@ -110,14 +176,8 @@ func (o *olderSearch) try(ctx context.Context, g *graph.Graph, allowed func(tupl
 				return err
 			}
 		}
-		err := g.CheckTuple(candidate)
-		if err == nil {
-			allowed(candidate)
-			continue
-		}
-		remaining = append(remaining, candidate)
-		if refusal, ok := errors.AsType[*schema.NotAllowedError](err); ok && refusal.Field == "caveat.context" {
-			o.hasWrongContext[candidate] = true
+		if !accepts(g, candidate) {
+			remaining = append(remaining, candidate)
 		}
 	}
 	o.refused = remaining
@@ -126,7 +186,7 @@ func (o *olderSearch) try(ctx context.Context, g *graph.Graph, allowed func(tupl
 
 // check is like checkStoreUpdate, but also accepts the tuples in o.
 func (o olderTuples) check(g *graph.Graph, u *Update) error {
-	if _, ok := o[u.Tuple]; ok {
+	if o[u.Tuple] {
 		return nil
 	}
 	return checkStoreUpdate(g, u)

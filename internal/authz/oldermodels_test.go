@@ -90,3 +90,26 @@ func TestPreviewWrite_ShowsThatATupleOfAnOlderModelReplacesAGrant(t *testing.T) 
 		t.Errorf("got %+v, want a loss of access", preview)
 	}
 }
+
+func TestOrderUpdates_DeletesTheBansOfAnOlderModelLast(t *testing.T) {
+	w := newStoreWorld(t)
+	w.model(banningModel)
+	w.model(firstModel)
+	deletions := updates(t, Delete, "doc:a#viewer@user:mal", "doc:a#barred@user:mal")
+	order := must[*Order](t)(w.OrderUpdates(t.Context(), OrderRequest{Tenant: w.id, Updates: deletions}))
+	w.want("steps", []schema.Step{schema.StepRevoke, schema.StepGrant}, []schema.Step{order.Updates[0].Step, order.Updates[1].Step})
+}
+
+func TestDeleteMatching_DeletesTheBansOfAnOlderModelLast(t *testing.T) {
+	w := newStoreWorld(t)
+	deleteAtOnce(t, 2)
+	old := w.model(banningModel)
+	w.put("doc:a#barred@user:mal", "doc:a#barred@user:eve", "doc:a#viewer@user:ann", "doc:a#viewer@user:mal", "doc:a#viewer@user:eve")
+	w.model(firstModel)
+	err := w.DeleteMatching(t.Context(), ann, DeleteMatchingRequest{Tenant: w.id, Filter: tuple.Filter{Type: "doc", ID: "a"}}, func(Deletion) error {
+		w.want("mal", "denied", w.decideBy(old, "doc:a", "user:mal", ""))
+		w.want("eve", "denied", w.decideBy(old, "doc:a", "user:eve", ""))
+		return nil
+	})
+	must[int](t)(0, err)
+}

@@ -98,10 +98,7 @@ func (s *Service) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 			return nil, tupleError(err).underField(fmt.Sprintf("updates[%d].tuple", i))
 		}
 		changes[i] = changeOf(u)
-		o := OrderedUpdate{Step: g.Dependencies().Step(changes[i])}
-		if step, isOlder := older[u.Tuple]; isOlder && u.Op != Delete && !hasRelation(g, u.Tuple) {
-			o.Step = step
-		}
+		var o OrderedUpdate
 		if isConditional, isStored := stored[changes[i]]; isStored && u.Op == Touch {
 			old, exists := liveTuple(v, u.Tuple.Key(), now)
 			o.Replaces = exists && old != u.Tuple
@@ -113,12 +110,15 @@ func (s *Service) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 	if err != nil {
 		return nil, err
 	}
+	t.release()
+	steps, err := s.findOlderSteps(ctx, v, g, changes)
+	if err != nil {
+		return nil, err
+	}
+	for i, c := range changes {
+		order.Updates[i].Step = steps.step(g, c)
+	}
 	return order, nil
-}
-
-// hasRelation reports whether g has the relation of t.
-func hasRelation(g *graph.Graph, t tuple.Tuple) bool {
-	return g.Schema().CheckFilter(tuple.Filter{Type: t.Object.Type, Relation: t.Relation}) == nil
 }
 
 // prepareDependencies does the work of the first call of g.Dependencies under the scheduler.
