@@ -28,7 +28,7 @@ func TestMaxStaleness_HasLimits(t *testing.T) {
 
 // One of two nodes is lost. After ten seconds, the other node still answers over gRPC and HTTP and
 // states the age of its data. A stream of checks has no way to state the age, so it fails. Requests
-// of OpenFGA and AuthZEN that name no consistency are answered from the start of the outage.
+// of OpenFGA and AuthZEN that name no consistency are answered as soon as the node has no leader.
 func TestMaxStaleness_AnswersCarryTheirAge(t *testing.T) {
 	t.Parallel() // it waits for ten seconds
 	first := open(t, Config{Load: writePolicy(t, policyFile), MaxStaleness: time.Hour, FallBackToAny: true, Cluster: ClusterConfig{RaftAddr: "127.0.0.1:0"}})
@@ -66,10 +66,12 @@ func TestMaxStaleness_AnswersCarryTheirAge(t *testing.T) {
 	})
 	const store = "/stores/" + shopID
 	const key = `{"object": "doc:a", "relation": "viewer", "user": "user:ann"}`
-	if _, err := pb.NewTenantServiceClient(conn).CreateTenant(t.Context(), &pb.CreateTenantRequest{Name: shopID, StoreName: "shop"}); err != nil {
-		t.Fatal(err)
-	}
-	wantReply := func(path, body string, wantOK, wantAge bool) {
+	// On a busy machine, an election can interrupt each step of the setup.
+	until("there is no store", func(ctx context.Context) bool {
+		_, err := pb.NewTenantServiceClient(conn).CreateTenant(ctx, &pb.CreateTenantRequest{Name: shopID, StoreName: "shop"})
+		return err == nil || status.Code(err) == codes.AlreadyExists
+	})
+	send := func(path, body string) (isOK, hasAge bool) {
 		t.Helper()
 		verb := http.MethodPost
 		if body == "" {
@@ -85,16 +87,23 @@ func TestMaxStaleness_AnswersCarryTheirAge(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer reply.Body.Close()
-		age := reply.Header.Get("Pemba-Data-Age")
-		if isOK := reply.StatusCode < http.StatusBadRequest; isOK != wantOK || (age != "") != wantAge {
-			t.Errorf("%s: got status %d and age %q, want success %v and an age %v", path, reply.StatusCode, age, wantOK, wantAge)
-		}
+		return reply.StatusCode < http.StatusBadRequest, reply.Header.Get("Pemba-Data-Age") != ""
 	}
-	wantReply(store+"/authorization-models", `{"schema_version": "1.1", "type_definitions": [{"type": "user"}, {"type": "doc",
-		"relations": {"viewer": {"this": {}}}, "metadata": {"relations": {"viewer": {"directly_related_user_types": [{"type": "user"}]}}}}]}`, true, false)
+	untilAnswered := func(path, body string) {
+		t.Helper()
+		until("there is no answer for "+path, func(context.Context) bool {
+			isOK, _ := send(path, body)
+			return isOK
+		})
+	}
+	const latestCheck = `{"tuple_key": ` + key + `, "consistency": "HIGHER_CONSISTENCY"}`
+	untilAnswered(store+"/authorization-models", `{"schema_version": "1.1", "type_definitions": [{"type": "user"}, {"type": "doc",
+		"relations": {"viewer": {"this": {}}}, "metadata": {"relations": {"viewer": {"directly_related_user_types": [{"type": "user"}]}}}}]}`)
+	untilAnswered(store+"/check", latestCheck)
 	if err := other.Close(); err != nil {
 		t.Fatal(err)
 	}
+	untilAnswered(store, "")
 	for path, body := range map[string]string{
 		store + "/check":                 `{"tuple_key": ` + key + `}`,
 		store + "/batch-check":           `{"checks": [{"correlation_id": "a", "tuple_key": ` + key + `}]}`,
@@ -105,9 +114,13 @@ func TestMaxStaleness_AnswersCarryTheirAge(t *testing.T) {
 		"/stores":                        "",
 		"/access/v1/evaluation":          `{"subject": {"type": "user", "id": "ann"}, "action": {"name": "viewer"}, "resource": {"type": "doc", "id": "readme"}}`,
 	} {
-		wantReply(path, body, true, true)
+		if isOK, hasAge := send(path, body); !isOK || !hasAge {
+			t.Errorf("%s: got success %v and an age %v, want both", path, isOK, hasAge)
+		}
 	}
-	wantReply(store+"/check", `{"tuple_key": `+key+`, "consistency": "HIGHER_CONSISTENCY"}`, false, false)
+	if isOK, hasAge := send(store+"/check", latestCheck); isOK || hasAge {
+		t.Errorf("HIGHER_CONSISTENCY: got success %v and an age %v, want neither", isOK, hasAge)
+	}
 
 	question := &pb.CheckRequest{Object: &pb.Object{Type: "doc", Id: "readme"}, Permission: "viewer", Subject: &pb.Subject{Type: "user", Id: "ann"}}
 	client := pb.NewPermissionServiceClient(conn)

@@ -16,6 +16,9 @@ const (
 	leaderPollInterval = 100 * time.Millisecond
 )
 
+// errLostLeader says that the node has no leader. member.ErrNotLeader can also mean that the leader is slow.
+var errLostLeader = errors.New("the node has lost its leader")
+
 // DefaultMode returns the mode for requests that name none, in the APIs whose clients expect to read their
 // own writes. It is Latest unless Options.FallBackToAny is set.
 func (s *Service) DefaultMode() ConsistencyMode {
@@ -35,7 +38,7 @@ func (s *Service) catchUpOrFallBack(ctx context.Context) error {
 	if err == nil {
 		return nil
 	}
-	if !errors.Is(err, member.ErrNotLeader) {
+	if !errors.Is(err, errLostLeader) {
 		return nodeError(err)
 	}
 	switch age := s.node.LastContact(); {
@@ -44,16 +47,16 @@ func (s *Service) catchUpOrFallBack(ctx context.Context) error {
 	case age > s.opts.MaxStaleness:
 		return stale(s.opts.MaxStaleness)
 	case s.opts.ReportAge == nil || !s.opts.ReportAge(ctx, age):
-		return nodeError(err)
+		return nodeError(member.ErrNotLeader)
 	}
 	return nil
 }
 
-// readIndexWhileLed works like readIndex, but returns member.ErrNotLeader as soon as the node has lost its
-// leader, instead of waiting for a new one. A slow leader is still a leader, so there is no timeout.
+// readIndexWhileLed works like readIndex, but returns errLostLeader as soon as the node has lost its
+// leader, instead of waiting for a new one. A leader that does not answer in time is still a leader.
 func (s *Service) readIndexWhileLed(ctx context.Context) error {
 	if s.hasLostLeader() {
-		return member.ErrNotLeader
+		return errLostLeader
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -63,15 +66,18 @@ func (s *Service) readIndexWhileLed(ctx context.Context) error {
 		case ctx.Err() != nil:
 			// The wait is over.
 		case s.hasLostLeader():
-			cancel(member.ErrNotLeader)
+			cancel(errLostLeader)
 		default:
 			time.AfterFunc(leaderPollInterval, poll)
 		}
 	}
 	defer time.AfterFunc(leaderPollInterval, poll).Stop()
 	err := s.readIndex(ctx)
-	if err != nil && errors.Is(context.Cause(ctx), member.ErrNotLeader) {
-		return member.ErrNotLeader
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(context.Cause(ctx), errLostLeader), errors.Is(err, member.ErrNotLeader) && s.hasLostLeader():
+		return errLostLeader
 	}
 	return err
 }

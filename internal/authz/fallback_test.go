@@ -7,14 +7,16 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
-// A cutOffNode is a node whose read index rounds fail only when their context ends.
+// A cutOffNode is a node whose read index rounds fail when their context ends, or at once if givesUp is set.
 type cutOffNode struct {
 	Node
 	age       time.Duration
 	hasLeader atomic.Bool
+	givesUp   bool
 	// waiting is called when a round begins.
 	waiting func()
 }
@@ -23,6 +25,9 @@ func (n *cutOffNode) LastContact() time.Duration { return n.age }
 func (n *cutOffNode) HasLeader() bool            { return n.hasLeader.Load() }
 
 func (n *cutOffNode) ReadIndex(ctx context.Context) (uint64, error) {
+	if n.givesUp {
+		return 0, member.ErrNotLeader
+	}
 	n.waiting()
 	<-ctx.Done()
 	return 0, context.Cause(ctx)
@@ -35,9 +40,9 @@ func TestDefaultMode_FallsBackOnlyWithoutALeader(t *testing.T) {
 	w.put("doc:a#viewer@user:ann")
 	const waits = string(apierr.Canceled)
 	for name, c := range map[string]struct {
-		isOff, hasLeader, losesLeader, hasNoHeaders, isLatest bool
-		age                                                   time.Duration
-		store, model, want                                    string
+		isOff, hasLeader, losesLeader, givesUp, hasNoHeaders, isLatest bool
+		age                                                            time.Duration
+		store, model, want                                             string
 	}{
 		"no leader":               {age: 3 * time.Second, want: "ok [3s]"},
 		"no leader for long":      {age: time.Minute, want: "ok [1m0s]"},
@@ -47,6 +52,7 @@ func TestDefaultMode_FallsBackOnlyWithoutALeader(t *testing.T) {
 		"the setting is off":      {age: 3 * time.Second, isOff: true, want: waits + " []"},
 		"latest":                  {age: 3 * time.Second, isLatest: true, want: waits + " []"},
 		"a slow leader":           {age: 3 * time.Second, hasLeader: true, want: waits + " []"},
+		"the search gives up":     {age: 6 * time.Second, hasLeader: true, givesUp: true, want: "NO_LEADER []"},
 		"a transfer":              {age: fallBackAfter / 2, want: waits + " []"},
 		"a store that may be new": {age: 3 * time.Second, store: DeriveStoreID("new"), want: waits + " [3s]"},
 		"a model that may be new": {age: 3 * time.Second, model: DeriveStoreID("new"), want: waits + " [3s]"},
@@ -54,7 +60,7 @@ func TestDefaultMode_FallsBackOnlyWithoutALeader(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			node := &cutOffNode{Node: w.node, age: c.age, waiting: cancel}
+			node := &cutOffNode{Node: w.node, age: c.age, givesUp: c.givesUp, waiting: cancel}
 			node.hasLeader.Store(c.hasLeader)
 			if c.losesLeader {
 				node.waiting = func() { node.hasLeader.Store(false) }
