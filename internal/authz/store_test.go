@@ -376,3 +376,23 @@ func TestWriteModel_AcceptsTheLargestModel(t *testing.T) {
 	}
 	w.put("doc:a#editor@user:ann")
 }
+
+// A fullNode refuses all commands, as a cluster does whose memory or disks are full.
+type fullNode struct{ Node }
+
+func (fullNode) Propose(context.Context, store.Command) (store.Outcome, error) {
+	return store.Outcome{}, errors.New("the cluster is full")
+}
+
+// A node makes these calls at each start, so they must not fail in a cluster that can still answer checks.
+func TestLoadStore_NeedsNoWriteIfTheStoreExists(t *testing.T) {
+	w, ctx := newStoreWorld(t), t.Context()
+	w.model(firstModel)
+	s := New(fullNode{w.node}, w.checker, Options{})
+	_, err := s.CreateStoreWithID(ctx, ann, w.id, "shop")
+	w.want("creation", "TENANT_EXISTS", strings.Fields(outcomeOf(t, err))[0])
+	loaded, err := s.LoadStore(ctx, ann, w.id, "shop", Model{Original: []byte("original"), Schema: secondModel}, nil)
+	if loaded || err != nil {
+		t.Errorf("got %v and the error %v, want false and no error", loaded, err)
+	}
+}

@@ -39,7 +39,12 @@ func (s *Service) createTenant(ctx context.Context, by Caller, name string, reco
 	if _, isRestoring := s.node.Store().Tenant(store.RestoringPrefix + name); isRestoring {
 		return "", s.unknownTenant(name)
 	}
-	out, err := s.propose(ctx, store.Command{Kind: store.KindCreateTenant, Tenant: name, Actor: by.Name, Address: by.Address, Reason: by.Reason, Records: records})
+	c := store.Command{Kind: store.KindCreateTenant, Tenant: name, Actor: by.Name, Address: by.Address, Reason: by.Reason, Records: records}
+	if _, exists := s.node.Store().Tenant(name); exists {
+		// A full cluster would refuse the command for another reason, and a node with a store to load could not start.
+		return "", outcomeError(store.Outcome{Code: store.CodeTenantExists}, &c)
+	}
+	out, err := s.propose(ctx, c)
 	if err != nil {
 		return "", err
 	}
