@@ -121,14 +121,21 @@ const (
 )
 
 // use calls send with the current key. It repeats the call while the key is refused and another may follow.
+//
+// Each request has its own limit, because a server may refuse one request and accept others with the same key.
+// It ends before the deadline of ctx, so that the caller reports the refusal instead of a timeout, which it would retry.
 func (f *keyFile) use(ctx context.Context, send func(key string) keyVerdict) {
+	end := time.Now().Add(f.patience)
+	if deadline, ok := ctx.Deadline(); ok && deadline.Add(-2*refusalPause).Before(end) {
+		end = deadline.Add(-2 * refusalPause)
+	}
 	for {
 		key := f.current()
 		verdict := send(key)
 		if verdict == keyAccepted {
 			f.accept(key)
 		}
-		if verdict != keyRefused || !f.refuse(key) {
+		if verdict != keyRefused || !f.refuse(key) || !time.Now().Before(end) {
 			return
 		}
 		select {

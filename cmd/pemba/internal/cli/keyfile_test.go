@@ -76,6 +76,26 @@ func TestKeyFile_SurvivesARotation(t *testing.T) {
 	})
 }
 
+// A source may refuse one store and serve the others, so acceptances must not prolong the refused request.
+func TestKeyFile_ReportsARefusalWhileOtherRequestsSucceed(t *testing.T) {
+	for _, timeout := range []time.Duration{10 * time.Second, time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			const patience = 10 * time.Second
+			f := &keyFile{name: filepath.Join(t.TempDir(), "missing"), patience: patience, key: "key"}
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
+			defer cancel()
+			start := time.Now()
+			f.use(ctx, func(key string) keyVerdict {
+				f.accept(key)
+				return keyRefused
+			})
+			if took := time.Since(start); took > patience || took >= timeout {
+				t.Errorf("timeout %v: got the refusal after %v, want it within %v and before the timeout", timeout, took, patience)
+			}
+		})
+	}
+}
+
 // A rotatingServer accepts each key once. It then replaces the key, in its file too.
 type rotatingServer struct {
 	health.UnimplementedHealthServer
