@@ -217,6 +217,7 @@ func (i *Import) submit(ctx context.Context, b *importBatch) error {
 	}
 	progress := i.recordCommand(b.value, store.Precondition{Kind: store.PreRecordEquals, Record: i.key, Value: b.before})
 	c.Records, c.Preconditions = append(c.Records, progress.Records...), progress.Preconditions
+	c.CorrelationID = i.service.correlationID(ctx)
 	b.command = c
 	b.pending, err = i.service.node.Submit(ctx, c)
 	if err != nil {

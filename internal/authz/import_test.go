@@ -11,6 +11,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -116,6 +118,30 @@ func TestImport_KilledAtEveryBoundaryResumes(t *testing.T) {
 		if at, _ := third.Progress(); at != 0 {
 			t.Errorf("a finished import is remembered at %d", at)
 		}
+	}
+}
+
+// A submitRecorder is a node that notes the correlation IDs of the submitted commands.
+type submitRecorder struct {
+	Node
+	ids chan string
+}
+
+func (n submitRecorder) Submit(ctx context.Context, c store.Command) (member.Pending, error) {
+	n.ids <- c.CorrelationID
+	return n.Node.Submit(ctx, c)
+}
+
+func TestImport_BatchesHaveTheCorrelationID(t *testing.T) {
+	w := newWorld(t)
+	node := submitRecorder{w.node, make(chan string, 1)}
+	s := New(node, w.checker, Options{CorrelationID: func(context.Context) string { return "order-4711" }})
+	i := must[*Import](t)(s.Import(t.Context(), ann, ImportRequest{ID: "load"}))
+	if err := feed(t.Context(), t, i, 1, 1); err != nil {
+		t.Fatal(err)
+	}
+	if got := <-node.ids; got != "order-4711" {
+		t.Errorf("got the correlation ID %q, want order-4711", got)
 	}
 }
 
