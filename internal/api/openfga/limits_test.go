@@ -82,12 +82,14 @@ func TestModels_CanBeLarge(t *testing.T) {
 	if size := proto.Size(request); size < 1<<20 {
 		t.Fatalf("got a model of %d bytes, want at least 1 MiB", size)
 	}
-	for name, send := range openfgatest.Protocols {
-		request.TypeDefinitions = append(request.TypeDefinitions, &fga.TypeDefinition{Type: name})
-		body := protojson.MarshalOptions{UseProtoNames: true}.Format(request)
-		if r := send(e, "WriteAuthorizationModel", body, nil); r.Message != "" {
-			t.Errorf("%s: got %q, want no error", name, r.Message)
-		}
+	// Both requests have deadlines, because the server's default may be too short on a busy machine.
+	request.TypeDefinitions = append(request.TypeDefinitions, &fga.TypeDefinition{Type: "grpc"})
+	_, err = e.API.WriteAuthorizationModel(harness.Context(t), request)
+	harness.NoError(t, err)
+	request.TypeDefinitions = append(request.TypeDefinitions, &fga.TypeDefinition{Type: "http"})
+	body := protojson.MarshalOptions{UseProtoNames: true}.Format(request)
+	if r := e.OverHTTP("WriteAuthorizationModel", body, map[string]string{"Grpc-Timeout": "5M"}); r.Message != "" {
+		t.Errorf("over HTTP: got %q, want no error", r.Message)
 	}
 }
 
