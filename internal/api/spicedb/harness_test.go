@@ -3,6 +3,7 @@ package spicedb
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"strings"
 	"sync/atomic"
@@ -88,11 +89,13 @@ func newClients() guard.Authenticator {
 		"check":      {Scopes: authz.ScopeCheck},
 		"schema":     {Scopes: authz.ScopeSchema},
 	}
+	var changes atomic.Int64
 	return func(_ context.Context, key, _ string) (guard.Caller, error) {
 		if r, ok := rights[key]; ok {
 			return guard.Caller{Name: key, Credential: guard.CredentialKey, Rights: r}, nil
 		} else if key == "changing" {
-			return guard.Caller{Name: key, Credential: guard.CredentialKey, Rights: &authz.Rights{Scopes: authz.AllScopes}}, nil
+			changed := &authz.Rights{Scopes: authz.AllScopes, Tenants: []string{"default", fmt.Sprint("tenant", changes.Add(1))}}
+			return guard.Caller{Name: key, Credential: guard.CredentialKey, Rights: changed}, nil
 		} else if key == "" {
 			return guard.Caller{}, guard.ErrNoKey
 		}
