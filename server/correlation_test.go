@@ -48,9 +48,9 @@ func TestCorrelationID_IsWhereTheOriginalHasIt(t *testing.T) {
 		{"/pemba.v1.TupleService/Write", "trailer", "trailer"},
 		{"/authzed.api.v1.PermissionsService/CheckPermission", "trailer", ""},
 		{"/authzed.api.v1.PermissionsService/ReadRelationships", "trailer", "trailer"},
-		{"/openfga.v1.OpenFGAService/Check", "header", "header"},
-		{"/openfga.v1.OpenFGAService/ListStores", "header", "header"},
-		{"/authzen.v1.AuthZenService/Evaluation", "header", "header"},
+		{"/openfga.v1.OpenFGAService/Check", "header", ""},
+		{"/openfga.v1.OpenFGAService/Write", "header", "header"},
+		{"/authzen.v1.AuthZenService/Evaluation", "header", ""},
 		{"/yandex.cloud.iam.v1.ServiceAccountService/Get", "header", "header"},
 		{"/pemba.iam.v1.AccessService/Authorize", "trailer", ""},
 	} {

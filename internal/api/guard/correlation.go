@@ -30,8 +30,10 @@ const (
 	// They never retry after a response header. A check returns only an ID that its caller has sent,
 	// because a new one in each trailer costs a tenth of its time. So do the methods of a bare service.
 	IDInTrailer IDPlacement = iota
-	// IDInHeader puts the ID into the header. It is for APIs whose original does that.
+	// IDInHeader is like IDInTrailer, but uses the header. It is for APIs whose original does that.
 	IDInHeader
+	// IDAlwaysInHeader is like IDInHeader, but also returns the ID that the server creates for a check.
+	IDAlwaysInHeader
 )
 
 // A correlation holds the correlation ID of a request. Most checks need none, so it is found on first use.
@@ -72,10 +74,12 @@ func (c *call) returnCorrelationID() {
 		c.http.Header().Set(CorrelationHeader, c.correlationID())
 	case c.protocol.isInner():
 		// The outer call has returned the ID.
-	case m.idPlacement == IDInHeader:
-		_ = grpc.SetHeader(c.Context, metadata.MD{correlationKey: {c.correlationID()}})
-	case m.Kind != KindCheck && !m.isBare, sentCorrelationID(c.Context) != "":
+	case (m.Kind == KindCheck || m.isBare) && m.idPlacement != IDAlwaysInHeader && sentCorrelationID(c.Context) == "":
+		// A new ID would cost too much; see IDInTrailer.
+	case m.idPlacement == IDInTrailer:
 		_ = grpc.SetTrailer(c.Context, metadata.MD{correlationKey: {c.correlationID()}})
+	default:
+		_ = grpc.SetHeader(c.Context, metadata.MD{correlationKey: {c.correlationID()}})
 	}
 }
 

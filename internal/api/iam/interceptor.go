@@ -109,7 +109,7 @@ func (ic *interceptor) service(name, file string, methods ...method) Mounted {
 			},
 		})
 	}
-	return Mounted{Desc: desc, Impl: ic, Rules: rules, Status: ic.status, Subject: ic.subject, IDPlacement: guard.IDInHeader}
+	return Mounted{Desc: desc, Impl: ic, Rules: rules, Status: ic.status, Subject: ic.subject, IDPlacement: guard.IDAlwaysInHeader}
 }
 
 // subject implements guard.SubjectFunc. It identifies the caller by the IAM token in the metadata.
