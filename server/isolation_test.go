@@ -73,6 +73,8 @@ func TestSim_Isolation(t *testing.T) {
 		"caveats that are slow to compile":      {"pemba.v1.SchemaService/ValidateSchema", inputs["draft"][2], 10, shopKeys},
 		"lists that evaluate expensive caveats": {listMethod, inputs["objects"][0], 10, shopKeys},
 		"large writes":                          {writeMethod, `{"tenant":"shop","updates":` + array(3000, touchViewers) + `}`, 16, shopKeys},
+		"reviews":                               {"pemba.v1.ReviewService/Review", inputs["review"][0], 10, shopKeys},
+		"previews of an offboarding":            {"pemba.v1.ReviewService/PreviewOffboarding", inputs["offboarding"][0], 10, shopKeys},
 	}
 	if _, err := n.send(n.keys.of["other"], "/"+writeMethod, n.parse(writeMethod, guarded)); err != nil {
 		t.Fatalf("a write with preconditions: got %v, want success", err)
