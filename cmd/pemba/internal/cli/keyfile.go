@@ -26,8 +26,8 @@ const (
 // So if the server refuses the key in the file, the last accepted key is tried again, and the reverse.
 type keyFile struct {
 	name string
-	// patience is how long requests are repeated while the server refuses all keys.
-	patience time.Duration
+	// retryTimeout is how long requests are repeated while the server refuses all keys.
+	retryTimeout time.Duration
 
 	// mu guards the fields below.
 	mu sync.Mutex
@@ -41,12 +41,12 @@ type keyFile struct {
 }
 
 // openKeyFile reads a key file for the first time.
-func openKeyFile(name string, patience time.Duration) (*keyFile, error) {
+func openKeyFile(name string, retryTimeout time.Duration) (*keyFile, error) {
 	key, err := readKeyFile(name)
 	if err != nil {
 		return nil, err
 	}
-	return &keyFile{name: name, patience: patience, key: key, readAt: time.Now()}, nil
+	return &keyFile{name: name, retryTimeout: retryTimeout, key: key, readAt: time.Now()}, nil
 }
 
 func readKeyFile(name string) (string, error) {
@@ -108,7 +108,7 @@ func (f *keyFile) refuse(key string) bool {
 	if f.refusedSince.IsZero() {
 		f.refusedSince = time.Now()
 	}
-	return (f.accepted != "" || f.key != key) && time.Since(f.refusedSince) < f.patience
+	return (f.accepted != "" || f.key != key) && time.Since(f.refusedSince) < f.retryTimeout
 }
 
 // A keyVerdict is what the answer to a request says about its key.
@@ -125,7 +125,7 @@ const (
 // Each request has its own limit, because a server may refuse one request and accept others with the same key.
 // It ends before the deadline of ctx, so that the caller reports the refusal instead of a timeout, which it would retry.
 func (f *keyFile) use(ctx context.Context, send func(key string) keyVerdict) {
-	end := time.Now().Add(f.patience)
+	end := time.Now().Add(f.retryTimeout)
 	if deadline, ok := ctx.Deadline(); ok && deadline.Add(-2*refusalPause).Before(end) {
 		end = deadline.Add(-2 * refusalPause)
 	}

@@ -80,8 +80,8 @@ func TestKeyFile_SurvivesARotation(t *testing.T) {
 func TestKeyFile_ReportsARefusalWhileOtherRequestsSucceed(t *testing.T) {
 	for _, timeout := range []time.Duration{10 * time.Second, time.Hour} {
 		synctest.Test(t, func(t *testing.T) {
-			const patience = 10 * time.Second
-			f := &keyFile{name: filepath.Join(t.TempDir(), "missing"), patience: patience, key: "key"}
+			const retryTimeout = 10 * time.Second
+			f := &keyFile{name: filepath.Join(t.TempDir(), "missing"), retryTimeout: retryTimeout, key: "key"}
 			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
 			start := time.Now()
@@ -89,8 +89,8 @@ func TestKeyFile_ReportsARefusalWhileOtherRequestsSucceed(t *testing.T) {
 				f.accept(key)
 				return keyRefused
 			})
-			if took := time.Since(start); took > patience || took >= timeout {
-				t.Errorf("timeout %v: got the refusal after %v, want it within %v and before the timeout", timeout, took, patience)
+			if took := time.Since(start); took > retryTimeout || took >= timeout {
+				t.Errorf("timeout %v: got the refusal after %v, want it within %v and before the timeout", timeout, took, retryTimeout)
 			}
 		})
 	}
