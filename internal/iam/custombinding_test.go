@@ -235,7 +235,7 @@ func TestAuthorize_AllocatesLittleWithCustomRoles(t *testing.T) {
 	}
 }
 
-// An organization cannot put itself into the lists of strangers, and a list need not read all organizations.
+// An organization cannot appear in the lists of callers who do not belong to it, so a list need not read all organizations.
 func TestLists_ReadOnlyTheCallersOrganizations(t *testing.T) {
 	w := newSampleOrg(t, false)
 	other := w.addOrganization("other")

@@ -15,13 +15,19 @@ import (
 // the last section of a source.
 const servicesSection = "services"
 
-// These limits leave half of the parser's limits to the shipped catalogue, so that every update of it fits.
+// These constants limit the permissions and the roles of one service.
 const (
-	maxServicePermissions  = 1_000 // in one service
-	maxServiceRoles        = 100   // in one service
+	maxServicePermissions = 1_000
+	maxServiceRoles       = 100
+)
+
+// These constants limit all declared services together. They leave half of the parser's limits to the shipped
+// catalogue, so that every update of it fits.
+const (
 	maxDeclaredPermissions = maxPermissions / 2
 	maxDeclaredRoles       = maxRoles / 2
-	maxDeclaredBytes       = 512 << 10 // the section [services]
+	// maxDeclaredBytes limits the size of the section [services].
+	maxDeclaredBytes = 512 << 10
 )
 
 const (
