@@ -8,6 +8,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -17,21 +18,24 @@ import (
 )
 
 const (
-	// drawTuples limits the tuples that a Draw reads to find objects, and again for each type of
-	// subject.
-	drawTuples = 1_000_000
+	// minDrawn and maxDrawn limit the number of questions. A Draw may always cost as much as minDrawn
+	// checks, so that even the shortest run gets questions.
+	minDrawn, maxDrawn = 100, 100_000
+	// resultsPerCheck is the number of read tuples or listed subjects that cost about as much as a check.
+	resultsPerCheck = 20
 	// drawLists limits the number of objects whose subjects are listed.
 	drawLists = 2000
 	// drawProbes is the number of objects for which every type of subject is tried. Later lists use
 	// only the types that have had results.
-	drawProbes = 100
+	drawProbes = 20
 	// drawSubjects limits the subjects that are taken from each list.
 	drawSubjects = 100
-	// drawQuestions limits the number of questions.
-	drawQuestions = 100_000
 )
 
 // A Draw generates questions about one permission from the tuples of a tenant. It writes nothing.
+//
+// Listing the subjects of an object yields allowed questions. If that list is complete, all other
+// subjects are denied. So only objects with a wildcard or with very many subjects need checks.
 type Draw struct {
 	Conn             grpc.ClientConnInterface
 	Tenant           string
@@ -39,46 +43,65 @@ type Draw struct {
 	// Allowed is the desired share of allowed questions, from 0 to 1.
 	Allowed float64
 	Seed    uint64
+
+	// Checks and Time describe the run that will ask the questions. The Draw costs the server no more
+	// than this number of checks, and sends one request at a time for at most half of Time. Checks is
+	// zero if it is unknown.
+	Checks int
+	Time   time.Duration
 }
 
-// Lines returns the questions in random order. Candidates come from ListSubjects and from random
-// pairs of object and subject, and a batch check sorts them into allowed and other questions.
-// isMixed is false if the desired share cannot be met, because all questions are of one kind.
+// A drawing is a Draw in progress.
+type drawing struct {
+	Draw
+	random *rand.Rand
+	start  time.Time
+	// spent is the cost of the requests so far, in checks.
+	spent float64
+
+	allowed, others []Question
+	seen            map[Question]bool
+	// isListed has the questions, without the subject's ID, for which all subjects have been listed.
+	isListed map[Question]bool
+}
+
+// Lines returns the questions in random order. isMixed is false if the desired share cannot be met,
+// because all questions that were found are of one kind.
 func (d Draw) Lines(ctx context.Context) (lines []decisionlog.Line, isMixed bool, err error) {
-	random := newRandom(d.Seed)
-	candidates, err := d.candidates(ctx, random)
-	if err != nil {
-		return nil, false, err
+	if d.Checks == 0 {
+		d.Checks = maxDrawn
 	}
-	allowed, others, err := d.classify(ctx, candidates)
-	if err != nil {
+	d.Checks = min(max(d.Checks, minDrawn), maxDrawn)
+	w := &drawing{Draw: d, random: newRandom(d.Seed), start: time.Now(), seen: map[Question]bool{}, isListed: map[Question]bool{}}
+	if err := w.collect(ctx); err != nil {
 		return nil, false, err
 	}
 	share := d.Allowed
-	if len(allowed) == 0 {
+	if len(w.allowed) == 0 {
 		share = 0
-	} else if len(others) == 0 {
+	} else if len(w.others) == 0 {
 		share = 1
 	}
 	// Choose the largest number of questions that reaches the share without repeating any.
-	n := float64(drawQuestions)
+	n := float64(d.Checks)
 	if share > 0 {
-		n = min(n, float64(len(allowed))/share)
+		n = min(n, float64(len(w.allowed))/share)
 	}
 	if share < 1 {
-		n = min(n, float64(len(others))/(1-share))
+		n = min(n, float64(len(w.others))/(1-share))
 	}
 	// In a small tenant, repeat questions so that the share can still be met.
-	n = math.Floor(max(n, 100))
+	n = math.Floor(max(n, minDrawn))
+	shuffle(w.random, w.allowed)
 	for i := range int(n) {
-		from := others
+		from := w.others
 		if float64(i) < math.Round(n*share) {
-			from = allowed
+			from = w.allowed
 		}
 		q := from[i%len(from)]
 		lines = append(lines, decisionlog.Line{Object: q.Object, Permission: q.Permission, Subject: q.Subject})
 	}
-	shuffle(random, lines)
+	shuffle(w.random, lines)
 	return lines, share == d.Allowed, nil
 }
 
@@ -86,61 +109,125 @@ func shuffle[T any](random *rand.Rand, s []T) {
 	random.Shuffle(len(s), func(i, k int) { s[i], s[k] = s[k], s[i] })
 }
 
-// candidates returns at least one question, without duplicates.
-func (d Draw) candidates(ctx context.Context, random *rand.Rand) ([]Question, error) {
-	objects, err := d.readIDs(ctx, &pb.TupleFilter{Type: d.Type}, func(t *pb.Tuple) string { return t.GetObject().GetId() })
+// hasSpent reports whether the drawing has used up the given share of its checks or of its time.
+func (w *drawing) hasSpent(share float64) bool {
+	isLate := time.Since(w.start).Seconds() > share*w.Time.Seconds()/2
+	return w.spent >= share*float64(w.Checks) || isLate && w.spent >= share*minDrawn
+}
+
+// These are the shares of the budget at which the steps of a drawing end.
+const objectsShare, listsShare, subjectsShare, checksShare = 0.2, 0.6, 0.8, 1.0
+
+// collect finds at least one question.
+func (w *drawing) collect(ctx context.Context) error {
+	objects, err := w.readIDs(ctx, &pb.TupleFilter{Type: w.Type}, objectsShare, func(t *pb.Tuple) string { return t.GetObject().GetId() })
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if len(objects) == 0 {
-		return nil, fmt.Errorf("no tuple has an object of type %s", d.Type)
+		return fmt.Errorf("no tuple has an object of type %s", w.Type)
 	}
-	shuffle(random, objects)
-	var all []Question
-	seen := map[Question]bool{}
-	add := func(object string, subject tuple.Subject) {
-		q := Question{Object: tuple.Object{Type: d.Type, ID: object}, Permission: d.Permission, Subject: subject}
-		if !seen[q] {
-			seen[q] = true
-			all = append(all, q)
-		}
-	}
-	// Listed subjects give questions that are likely to be allowed.
-	types, err := d.listSubjects(ctx, objects[:min(len(objects), drawLists)], add)
+	shuffle(w.random, objects)
+	objects, types, err := w.addListed(ctx, objects[:min(len(objects), drawLists)])
 	if err != nil {
-		return nil, err
+		return err
 	}
-	// Random pairs give questions that are likely to be denied.
 	var subjects []tuple.Subject
-	for _, typ := range types {
-		ids, err := d.readIDs(ctx, &pb.TupleFilter{Subject: &pb.SubjectFilter{Type: typ}}, func(t *pb.Tuple) string { return t.GetSubject().GetId() })
+	for i, typ := range types {
+		share := listsShare + (subjectsShare-listsShare)*float64(i+1)/float64(len(types))
+		ids, err := w.readIDs(ctx, &pb.TupleFilter{Subject: &pb.SubjectFilter{Type: typ}}, share, func(t *pb.Tuple) string { return t.GetSubject().GetId() })
 		if err != nil {
-			return nil, err
+			return err
 		}
 		for _, id := range ids {
 			subjects = append(subjects, tuple.Subject{Type: typ, ID: id})
 		}
 	}
 	if len(subjects) == 0 {
-		return nil, errors.New("no tuple names a single subject")
+		return errors.New("no tuple names a single subject")
 	}
-	for range min(drawQuestions, 4*len(objects)*len(subjects)) {
-		add(objects[random.IntN(len(objects))], subjects[random.IntN(len(subjects))])
-	}
-	shuffle(random, all)
-	return all, nil
+	return w.addPairs(ctx, objects, subjects)
 }
 
-// listSubjects calls add for subjects that may have the permission on one of the objects, and returns
-// the types of these subjects. If it finds no subject, it returns every type that the schema allows
-// as a subject.
-func (d Draw) listSubjects(ctx context.Context, objects []string, add func(string, tuple.Subject)) ([]string, error) {
-	described, err := pb.NewSchemaServiceClient(d.Conn).DescribeSchema(ctx, &pb.DescribeSchemaRequest{Tenant: d.Tenant})
+func (w *drawing) question(object string, subject tuple.Subject) Question {
+	return Question{Object: tuple.Object{Type: w.Type, ID: object}, Permission: w.Permission, Subject: subject}
+}
+
+func (w *drawing) add(q Question, d pb.Decision) {
+	w.seen[q] = true
+	if d == pb.Decision_DECISION_ALLOWED {
+		w.allowed = append(w.allowed, q)
+	} else {
+		w.others = append(w.others, q)
+	}
+}
+
+// addPairs adds random pairs of an object and a subject, most of which are denied.
+func (w *drawing) addPairs(ctx context.Context, objects []string, subjects []tuple.Subject) error {
+	for range min(4*w.Checks, 10*len(objects)*len(subjects)) {
+		if float64(len(w.allowed)) >= w.Allowed*float64(w.Checks) && float64(len(w.others)) >= (1-w.Allowed)*float64(w.Checks) {
+			break
+		}
+		q := w.question(objects[w.random.IntN(len(objects))], subjects[w.random.IntN(len(subjects))])
+		switch {
+		case w.seen[q]:
+		case w.isListed[w.question(q.Object.ID, tuple.Subject{Type: q.Subject.Type})]:
+			w.add(q, pb.Decision_DECISION_DENIED)
+		case !w.hasSpent(checksShare) || len(w.seen) == 0:
+			// In a batch, a question that cannot be decided does not fail the request.
+			answer, err := pb.NewPermissionServiceClient(w.Conn).BatchCheck(ctx, newBatchMessage([]Question{q}, w.Tenant))
+			if err != nil {
+				return err
+			}
+			if len(answer.GetResults()) != 1 {
+				return fmt.Errorf("%d results for a batch of 1", len(answer.GetResults()))
+			}
+			w.spent++
+			w.add(q, answer.GetResults()[0].GetDecision())
+		}
+	}
+	return nil
+}
+
+// addListed lists the subjects of as many objects as the budget allows, and of at least one.
+// It returns these objects and the types of their subjects. If it finds no subject, it returns every
+// type that the schema allows as a subject.
+func (w *drawing) addListed(ctx context.Context, objects []string) (listed, types []string, err error) {
+	types, err = w.subjectTypes(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	var found []string
+	for i, id := range objects {
+		if i > 0 && w.hasSpent(listsShare) {
+			break
+		}
+		if i >= drawProbes && len(found) > 0 {
+			types = found
+		}
+		for _, typ := range types {
+			n, err := w.listSubjects(ctx, id, typ)
+			if err != nil {
+				return nil, nil, err
+			}
+			if n > 0 && !slices.Contains(found, typ) {
+				found = append(found, typ)
+			}
+		}
+		listed = append(listed, id)
+	}
+	if len(found) == 0 {
+		return listed, types, nil
+	}
+	return listed, found, nil
+}
+
+// subjectTypes returns the types that the schema allows as single subjects.
+func (w *drawing) subjectTypes(ctx context.Context) (types []string, err error) {
+	described, err := pb.NewSchemaServiceClient(w.Conn).DescribeSchema(ctx, &pb.DescribeSchemaRequest{Tenant: w.Tenant})
 	if err != nil {
 		return nil, err
 	}
-	// Collect the types that the schema allows as single subjects.
-	var types, found []string
 	for _, t := range described.GetTypes() {
 		for _, r := range t.GetRelations() {
 			for _, kind := range r.GetSubjectKinds() {
@@ -150,83 +237,68 @@ func (d Draw) listSubjects(ctx context.Context, objects []string, add func(strin
 			}
 		}
 	}
-	for i, id := range objects {
-		if i >= drawProbes && len(found) > 0 {
-			types = found
-		}
-		for _, typ := range types {
-			stream, err := pb.NewPermissionServiceClient(d.Conn).ListSubjects(ctx, &pb.ListSubjectsRequest{
-				Tenant: d.Tenant, Object: &pb.Object{Type: d.Type, Id: id}, Permission: d.Permission, SubjectType: typ, Limit: drawSubjects,
-			})
-			err = receiveAll(stream, err, func(m *pb.ListSubjectsResponse) {
-				for _, s := range m.GetSubjects() {
-					if !slices.Contains(found, typ) {
-						found = append(found, typ)
-					}
-					if s.GetId() != "*" {
-						add(id, tuple.Subject{Type: typ, ID: s.GetId()})
-					}
-				}
-			})
-			if err != nil {
-				return nil, err
-			}
-		}
-	}
-	if len(found) == 0 {
-		return types, nil
-	}
-	return found, nil
+	return types, nil
 }
 
-// readIDs returns the distinct IDs in the tuples that match, without the wildcard.
-func (d Draw) readIDs(ctx context.Context, filter *pb.TupleFilter, idOf func(*pb.Tuple) string) (ids []string, err error) {
+// listSubjects adds a question for each subject of type typ that has the permission on object, and
+// returns the length of the list.
+func (w *drawing) listSubjects(ctx context.Context, object, typ string) (n int, err error) {
+	stream, err := pb.NewPermissionServiceClient(w.Conn).ListSubjects(ctx, &pb.ListSubjectsRequest{
+		Tenant: w.Tenant, Object: &pb.Object{Type: w.Type, Id: object}, Permission: w.Permission, SubjectType: typ, Limit: drawSubjects,
+	})
+	if err != nil {
+		return 0, err
+	}
+	hasWildcard := false
+	err = receiveWhile(stream, func(m *pb.ListSubjectsResponse) bool {
+		for _, s := range m.GetSubjects() {
+			n++
+			if s.GetId() == "*" {
+				hasWildcard = true
+			} else {
+				w.add(w.question(object, tuple.Subject{Type: typ, ID: s.GetId()}), s.GetDecision())
+			}
+		}
+		return true
+	})
+	w.spent += 1 + float64(n)/resultsPerCheck
+	w.isListed[w.question(object, tuple.Subject{Type: typ})] = n < drawSubjects && !hasWildcard
+	return n, err
+}
+
+// readIDs returns the distinct IDs in the tuples that match, without the wildcard. It stops when the
+// given share of the budget is spent.
+func (w *drawing) readIDs(ctx context.Context, filter *pb.TupleFilter, share float64, idOf func(*pb.Tuple) string) (ids []string, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	limit := resultsPerCheck * max(1, share*float64(w.Checks)-w.spent)
+	stream, err := pb.NewTupleServiceClient(w.Conn).Read(ctx, &pb.ReadRequest{Tenant: w.Tenant, Filter: filter, Limit: uint32(limit)})
+	if err != nil {
+		return nil, err
+	}
 	seen := map[string]bool{"*": true}
-	stream, err := pb.NewTupleServiceClient(d.Conn).Read(ctx, &pb.ReadRequest{Tenant: d.Tenant, Filter: filter, Limit: drawTuples})
-	err = receiveAll(stream, err, func(m *pb.ReadResponse) {
+	err = receiveWhile(stream, func(m *pb.ReadResponse) bool {
 		for _, t := range m.GetTuples() {
 			if id := idOf(t); !seen[id] {
 				seen[id] = true
 				ids = append(ids, id)
 			}
 		}
+		w.spent += float64(len(m.GetTuples())) / resultsPerCheck
+		return len(ids) == 0 || !w.hasSpent(share)
 	})
 	return ids, err
 }
 
-// receiveAll calls visit for each message of a stream. err is the error from opening the stream, and
-// is returned if it is not nil.
-func receiveAll[M any](stream grpc.ServerStreamingClient[M], err error, visit func(*M)) error {
-	for err == nil {
-		var m *M
-		m, err = stream.Recv()
-		if err == nil {
-			visit(m)
+// receiveWhile calls visit for each message of a stream, until the stream ends or visit returns false.
+func receiveWhile[M any](stream grpc.ServerStreamingClient[M], visit func(*M) bool) error {
+	for {
+		m, err := stream.Recv()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil || !visit(m) {
+			return err
 		}
 	}
-	if errors.Is(err, io.EOF) {
-		return nil
-	}
-	return err
-}
-
-// classify asks the server and splits the questions into the allowed ones and all others.
-func (d Draw) classify(ctx context.Context, questions []Question) (allowed, others []Question, err error) {
-	for batch := range slices.Chunk(questions, 500) {
-		answer, err := pb.NewPermissionServiceClient(d.Conn).BatchCheck(ctx, newBatchMessage(batch, d.Tenant))
-		if err != nil {
-			return nil, nil, err
-		}
-		if len(answer.GetResults()) != len(batch) {
-			return nil, nil, fmt.Errorf("%d results for a batch of %d", len(answer.GetResults()), len(batch))
-		}
-		for i, result := range answer.GetResults() {
-			if result.GetDecision() == pb.Decision_DECISION_ALLOWED {
-				allowed = append(allowed, batch[i])
-			} else {
-				others = append(others, batch[i])
-			}
-		}
-	}
-	return allowed, others, nil
 }

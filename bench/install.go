@@ -26,12 +26,16 @@ type Installed struct {
 	MemoryAfter  int64 `json:"memory_after,omitempty"`
 }
 
-// Install writes the schema of p and imports its tuples. Existing tuples are
-// replaced.
+// Install replaces the tenant's schema with that of p and imports the tuples. Use it only on a server
+// that has no other data, and Tenant.Load otherwise.
 func (p *Population) Install(ctx context.Context, conn grpc.ClientConnInterface, tenant string) (Installed, error) {
 	if err := p.writeSchema(ctx, conn, tenant); err != nil {
 		return Installed{}, err
 	}
+	return p.importTuples(ctx, conn, tenant)
+}
+
+func (p *Population) importTuples(ctx context.Context, conn grpc.ClientConnInterface, tenant string) (Installed, error) {
 	start := time.Now()
 	if err := p.send(ctx, conn, tenant); err != nil {
 		return Installed{}, fmt.Errorf("import the population: %w", err)

@@ -98,6 +98,14 @@ func (l *Load) validate() error {
 
 func (l *Load) batch() int { return l.batchOf(l.Op) }
 
+// ChecksPerRequest returns the number of questions in each request of l.Op.
+func (l *Load) ChecksPerRequest() int {
+	if l.Op == Batch || l.Op == Stream {
+		return l.batch()
+	}
+	return 1
+}
+
 func (l *Load) batchOf(op Op) int {
 	if l.Batch > 0 {
 		return l.Batch

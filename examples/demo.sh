@@ -39,7 +39,7 @@ start() {
 step "Start a node in a temporary directory"
 start 127.0.0.1:0
 
-step "Load the cloud example, and $tuples generated tuples beside it"
+step "Load the cloud example, and $tuples generated tuples in a tenant of their own"
 run import "$here/cloud.yaml"
 run bench --load-only --tuples "$tuples"
 run cluster status

@@ -99,10 +99,11 @@ Otherwise --workload selects the kind of generated data:
   nested   documents shared with groups, --depth levels deep, with --members users
 
 A sample of the answers is compared with an independent reference implementation; a
-wrong answer is an error. --load writes the schema and the tuples first, unless the
-tenant has another schema. --spawn
-starts a server in a temporary directory, loads the data, and stops it at the end.
-With --nodes 3 it starts a cluster, and --kill-leader shows what a failover costs.`,
+wrong answer is an error. Generated data and test writes go to the tenant "bench", or
+to --tenant. --load creates that tenant and fills it first. A tenant with other data
+is refused. --spawn starts a server in a temporary directory, loads the data, and
+stops it at the end. With --nodes 3 it starts a cluster, and --kill-leader shows what
+a failover costs.`,
 		Example: `  pemba bench --spawn --callers 1,64
   pemba bench --load --op check,batch,stream --compare=false
   pemba bench --op mixed --mix check=95,list=4,write=1 --rate 5000 --duration 30s
@@ -121,6 +122,8 @@ With --nodes 3 it starts a cluster, and --kill-leader shows what a failover cost
 		},
 	})
 	o.addFlags(cmd)
+	tenant := cmd.Flags().Lookup("tenant")
+	tenant.Usage = strings.Replace(tenant.Usage, "the default tenant", benchTenant+" for generated data, otherwise the default tenant", 1)
 	return cmd
 }
 
@@ -215,8 +218,8 @@ func (o *benchOptions) addFlags(cmd *cobra.Command) {
 	f.StringVar(&o.dist, "dist", "uniform", "how often questions repeat: `uniform` (never) or zipf")
 	f.Float64Var(&o.zipf, "zipf", 1.1, "with --dist zipf: the exponent, greater than 1")
 	f.IntVar(&o.verify, "verify", 1000, "number of answers of each operation to compare with the reference")
-	f.BoolVar(&o.load, "load", false, "write the schema and the tuples of the workload first")
-	f.BoolVar(&o.loadOnly, "load-only", false, "write the schema and the tuples of the workload, and measure nothing")
+	f.BoolVar(&o.load, "load", false, "first write the workload to a tenant of its own")
+	f.BoolVar(&o.loadOnly, "load-only", false, "write the workload to a tenant of its own, and measure nothing")
 	f.BoolVar(&o.spawn, "spawn", false, "start a server and measure it")
 	f.Var(&o.cacheSize, "cache-size", "with --spawn: size of the server's cache; 0 = no cache")
 	f.IntVar(&o.nodes, "nodes", 1, "with --spawn: number of nodes, 1 to 7")

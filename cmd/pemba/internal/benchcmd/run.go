@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 
 	"github.com/pemba-authz/pemba/bench"
 	"github.com/pemba-authz/pemba/client"
@@ -77,17 +76,12 @@ func runBench(ctx context.Context, env *cli.Env, o *benchOptions) (err error) {
 	if err := b.dial(); err != nil {
 		return err
 	}
-	if o.load || o.loadOnly || o.spawn {
-		if err := b.install(ctx); err != nil {
+	if b.population != nil {
+		if err := b.prepareTenant(ctx); err != nil {
 			return err
 		}
 	}
 	report, err := b.measure(ctx)
-	var refused *cli.RemoteError
-	reliesOnEarlierLoad := b.population != nil && b.installed == nil
-	if reliesOnEarlierLoad && errors.As(err, &refused) && refused.Status.Code() != codes.Unavailable {
-		return &cli.HintError{Err: err, Hint: "the server needs the schema and tuples of the workload: add --load, or --spawn to measure a temporary server"}
-	}
 	if err != nil {
 		return err
 	}
@@ -144,45 +138,6 @@ func (b *benchRun) close() {
 		_ = c.Close()
 	}
 	b.spawned.stop()
-}
-
-// install writes the workload's schema and tuples, and prints how long that took.
-func (b *benchRun) install(ctx context.Context) error {
-	if err := b.requireNoOtherSchema(ctx); err != nil {
-		return err
-	}
-	before := b.spawned.resident()
-	installed, err := b.population.Install(ctx, b.conns[0], b.env.Tenant)
-	if err != nil {
-		return remoteError(b.addrs[0], err)
-	}
-	installed.MemoryBefore = before
-	installed.MemoryAfter = b.spawned.resident()
-	b.installed = &installed
-	fmt.Fprintf(b.env.Err, "loaded %d tuples in %.2f s, %.0f per second", installed.Tuples, installed.Seconds, installed.PerSecond)
-	if grown := installed.MemoryAfter - before; grown > 0 {
-		fmt.Fprintf(b.env.Err, ", %d bytes of memory per tuple", grown/int64(installed.Tuples))
-	}
-	fmt.Fprintln(b.env.Err)
-	return nil
-}
-
-// requireNoOtherSchema returns an error if the workload's schema would change what the tenant's schema
-// declares. Such a tenant probably belongs to an application.
-func (b *benchRun) requireNoOtherSchema(ctx context.Context) error {
-	source, err := b.population.Schema()
-	if err != nil {
-		return err
-	}
-	request := &pb.DiffSchemaRequest{Tenant: b.env.Tenant, Schema: source, Consistency: cli.Latest()}
-	diff, err := pb.NewSchemaServiceClient(b.conns[0]).DiffSchema(ctx, request)
-	if err != nil {
-		return remoteError(b.addrs[0], fmt.Errorf("compare the schemas: %w", err))
-	}
-	if len(diff.GetEffects()) > 0 {
-		return errors.New(`the tenant has another schema, which the workload would replace; create a tenant with "pemba tenant create", and use --tenant`)
-	}
-	return nil
 }
 
 // measure prepares the questions, runs the measurements, and returns the report.

@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"text/tabwriter"
+	"time"
 
 	"github.com/pemba-authz/pemba/bench"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
@@ -38,13 +40,14 @@ func (b *benchRun) traffic(ctx context.Context, seed uint64) (*bench.Questions, 
 	for _, p := range o.permissions {
 		fmt.Fprintf(b.env.Err, "drawing questions about %s from the stored tuples\n", p)
 		d := bench.Draw{Conn: b.conns[0], Tenant: b.env.Tenant, Allowed: o.plan.Allowed, Seed: seed}
+		d.Checks, d.Time = o.runSize()
 		d.Type, d.Permission, _ = strings.Cut(p, "#")
 		lines, isMixed, err := d.Lines(ctx)
 		if err != nil {
 			return nil, remoteError(b.addrs[0], fmt.Errorf("--permission %s: %w", p, err))
 		}
 		if !isMixed {
-			b.warn(fmt.Sprintf("%s: either all or none of the questions are allowed, so --allowed has no effect", p))
+			b.warn(fmt.Sprintf("%s: either all or none of the drawn questions are allowed, so --allowed has no effect", p))
 		}
 		drawn = append(drawn, lines)
 		longest = max(longest, len(lines))
@@ -57,6 +60,22 @@ func (b *benchRun) traffic(ctx context.Context, seed uint64) (*bench.Questions, 
 		}
 	}
 	return bench.NewTraffic(all)
+}
+
+// runSize returns the number of checks that the runs will send about each --permission, and each
+// permission's share of their time. checks is zero if it depends on the server's speed.
+func (o *benchOptions) runSize() (checks int, duration time.Duration) {
+	if o.bound.P99 > 0 {
+		// A capacity search makes at least two runs.
+		return 0, 2 * o.duration / time.Duration(len(o.permissions))
+	}
+	perOp := o.duration * time.Duration(o.rounds*len(o.callers)) / time.Duration(len(o.permissions))
+	for _, op := range o.ops {
+		load := bench.Load{Op: bench.Op(op), Batch: o.batch}
+		checks += int(math.Ceil(o.rate*perOp.Seconds())) * load.ChecksPerRequest()
+		duration += perOp
+	}
+	return checks, duration
 }
 
 // readChecks returns the checks in --questions.

@@ -1,0 +1,92 @@
+package bench
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// A meteredConn adds up the cost of the requests that pass through it, in checks.
+type meteredConn struct {
+	*grpc.ClientConn
+	cost float64
+}
+
+func (c *meteredConn) Invoke(ctx context.Context, method string, request, reply any, options ...grpc.CallOption) error {
+	if batch, ok := request.(*pb.BatchCheckRequest); ok {
+		c.cost += float64(len(batch.GetItems()))
+	}
+	return c.ClientConn.Invoke(ctx, method, request, reply, options...)
+}
+
+func (c *meteredConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption) (grpc.ClientStream, error) {
+	if strings.HasSuffix(method, "ListSubjects") {
+		c.cost++
+	}
+	stream, err := c.ClientConn.NewStream(ctx, desc, method, options...)
+	return meteredStream{stream, c}, err
+}
+
+type meteredStream struct {
+	grpc.ClientStream
+	conn *meteredConn
+}
+
+func (s meteredStream) RecvMsg(m any) error {
+	err := s.ClientStream.RecvMsg(m)
+	switch m := m.(type) {
+	case *pb.ReadResponse:
+		s.conn.cost += float64(len(m.GetTuples())) / resultsPerCheck
+	case *pb.ListSubjectsResponse:
+		s.conn.cost += float64(len(m.GetSubjects())) / resultsPerCheck
+	}
+	return err
+}
+
+func TestDraw_MeetsTheShareAndCostsNoMoreThanTheRun(t *testing.T) {
+	// The lists of docs are mostly complete. Those of nested are too long, so its pairs need checks.
+	for _, workload := range []string{Docs, Nested} {
+		p, err := Plan{Workload: workload, Tuples: 10_000, Seed: 1}.Population()
+		harness.NoError(t, err)
+		conn := serve(t, p, 0, 1)[0]
+		q := p.Questions(1, 0).Source().Next()
+		for _, run := range []struct {
+			checks  int
+			time    time.Duration
+			maxCost float64
+		}{
+			{checks: 400, time: time.Hour, maxCost: 400},
+			// The time is over at once, so only the first read is larger than the minimum allows.
+			{time: time.Nanosecond, maxCost: minDrawn + 200},
+		} {
+			t.Run(fmt.Sprint(workload, run), func(t *testing.T) {
+				metered := &meteredConn{ClientConn: conn}
+				d := Draw{Conn: metered, Type: q.Object.Type, Permission: q.Permission, Allowed: 0.4, Seed: 1, Checks: run.checks, Time: run.time}
+				lines, _, err := d.Lines(t.Context())
+				harness.NoError(t, err)
+				if metered.cost > run.maxCost+1 {
+					t.Errorf("the draw cost %.0f checks, want at most %.0f", metered.cost, run.maxCost)
+				}
+				if run.checks == 0 {
+					return
+				}
+				questions, err := NewTraffic(lines)
+				harness.NoError(t, err)
+				load := Load{Conns: []*grpc.ClientConn{conn}, Op: Check, Callers: 1, Requests: int64(len(lines)), Questions: questions}
+				r, err := load.Run(t.Context())
+				harness.NoError(t, err)
+				if math.Abs(r.AllowedShare-0.4) > 0.01 {
+					t.Errorf("%.2f of %d questions are allowed, want 0.40", r.AllowedShare, len(lines))
+				}
+			})
+		}
+	}
+}

@@ -1,0 +1,123 @@
+package bench
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+
+	"google.golang.org/grpc"
+
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/internal/failover"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// These errors say why a Tenant cannot be used.
+var (
+	// ErrNotLoaded means that the tenant does not exist or has no schema.
+	ErrNotLoaded = errors.New("it has no generated data")
+	// ErrOtherPlan means that the tenant holds the population of another Plan.
+	ErrOtherPlan = errors.New("it was generated with other settings")
+	// ErrOtherData means that the tenant's schema was not written by Tenant.Load.
+	ErrOtherData = errors.New("it has data that the benchmark did not generate")
+)
+
+// A Tenant holds one population on a server that may also hold live data. The first line of its
+// schema is a comment that names the tenant and the Plan. The schema alone would not show whose
+// tenant it is, because an application may use the same one.
+type Tenant struct {
+	Conn       grpc.ClientConnInterface
+	Name       string
+	Population *Population
+}
+
+// Load creates the tenant if it does not exist, and writes the population. It is safe to repeat. If
+// the tenant holds anything else, Load changes nothing and returns ErrOtherPlan or ErrOtherData.
+func (t Tenant) Load(ctx context.Context) (Installed, error) {
+	err := t.RequireLoaded(ctx)
+	if errors.Is(err, ErrNotLoaded) {
+		err = t.claim(ctx)
+	}
+	if err != nil {
+		return Installed{}, err
+	}
+	return t.Population.importTuples(ctx, t.Conn, t.Name)
+}
+
+// RequireLoaded returns nil if Load has claimed the tenant for this population. Otherwise it returns
+// ErrNotLoaded, ErrOtherPlan, ErrOtherData or the error of the request.
+func (t Tenant) RequireLoaded(ctx context.Context) error {
+	want, err := t.schema()
+	if err != nil {
+		return err
+	}
+	stored, err := pb.NewSchemaServiceClient(t.Conn).ReadSchema(ctx, &pb.ReadSchemaRequest{Tenant: t.Name, Consistency: latest()})
+	if reason := failover.Reason(err); reason == apierr.UnknownTenant || reason == apierr.NoSchema {
+		return ErrNotLoaded
+	}
+	if err != nil {
+		return fmt.Errorf("read the schema: %w", err)
+	}
+	if stored.GetSchema() == want {
+		return nil
+	}
+	firstLine, _, _ := strings.Cut(stored.GetSchema(), "\n")
+	plan, isMarked := strings.CutPrefix(firstLine, t.mark())
+	if isMarked && !strings.HasPrefix(want, firstLine+"\n") {
+		return fmt.Errorf("%w: %s", ErrOtherPlan, plan)
+	}
+	return ErrOtherData
+}
+
+// claim writes the schema to a tenant that has none, and creates the tenant first if necessary.
+func (t Tenant) claim(ctx context.Context) error {
+	source, err := t.schema()
+	if err != nil {
+		return err
+	}
+	schemas := pb.NewSchemaServiceClient(t.Conn)
+	// Unlike ReadSchema, DiffSchema returns a token for a tenant without a schema.
+	request := &pb.DiffSchemaRequest{Tenant: t.Name, Schema: source, Consistency: latest()}
+	diff, err := schemas.DiffSchema(ctx, request)
+	token := diff.GetToken()
+	if failover.Reason(err) == apierr.UnknownTenant {
+		var created *pb.CreateTenantResponse
+		created, err = pb.NewTenantServiceClient(t.Conn).CreateTenant(ctx, &pb.CreateTenantRequest{Name: t.Name})
+		token = created.GetToken()
+	}
+	if err != nil {
+		return fmt.Errorf("create the tenant: %w", err)
+	}
+	// Somebody else may write a schema at the same time. This read finds one that is older than the
+	// token, and the token protects one that is newer.
+	if err := t.RequireLoaded(ctx); !errors.Is(err, ErrNotLoaded) {
+		return err
+	}
+	if _, err := schemas.WriteSchema(ctx, &pb.WriteSchemaRequest{Tenant: t.Name, Schema: source, IfUnchangedSince: token}); err != nil {
+		return fmt.Errorf("write the schema: %w", err)
+	}
+	return nil
+}
+
+// mark returns the beginning of the schema's first line. It has the tenant's name, so that a copy of
+// the schema does not mark another tenant.
+func (t Tenant) mark() string { return "// pemba bench generated the tenant " + t.Name + " from " }
+
+// schema returns the schema of the population, after the line that marks the tenant.
+func (t Tenant) schema() (string, error) {
+	plan, err := json.Marshal(t.Population.Plan())
+	if err != nil {
+		return "", err
+	}
+	source, err := t.Population.Schema()
+	if err != nil {
+		return "", err
+	}
+	return t.mark() + string(plan) + "\n\n" + source, nil
+}
+
+func latest() *pb.Consistency {
+	return &pb.Consistency{Level: &pb.Consistency_Latest{Latest: &pb.Consistency_LatestLevel{}}}
+}
