@@ -35,6 +35,18 @@ func Start(dir string, settings ...string) (*Server, error) {
 
 // Create creates a database in dir without starting its server.
 func Create(dir string) (*Server, error) {
+	s, err := Prepare(dir)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := s.run("pg_ctl", "initdb", "-D", "postgres", "-o", "-U bench -A trust --no-locale -E UTF8 --no-sync"); err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// Prepare finds PostgreSQL's programs and gives dir to the server's user. It creates no database.
+func Prepare(dir string) (*Server, error) {
 	ctl, err := exec.LookPath("pg_ctl")
 	if err != nil {
 		// Debian does not put pg_ctl in the PATH.
@@ -54,11 +66,7 @@ func Create(dir string) (*Server, error) {
 			return nil, err
 		}
 	}
-	s := &Server{dir, filepath.Dir(ctl)}
-	if _, err := s.run("pg_ctl", "initdb", "-D", "postgres", "-o", "-U bench -A trust --no-locale -E UTF8 --no-sync"); err != nil {
-		return nil, err
-	}
-	return s, nil
+	return &Server{dir, filepath.Dir(ctl)}, nil
 }
 
 // unprivileged is the user and group ID of "nobody". PostgreSQL refuses to run as root, so root runs

@@ -36,8 +36,8 @@ var databases atomic.Int64
 // NewDatabase creates a database, which lasts as long as the server.
 func (s *Server) NewDatabase(tb testing.TB) *Database {
 	tb.Helper()
-	d := s.database(fmt.Sprint("test", databases.Add(1)), s.port)
-	admin := url(superuser, s.port, "postgres")
+	d := s.database(fmt.Sprint("test", databases.Add(1)), s.Addr())
+	admin := s.adminURL()
 	Query(tb, admin, fmt.Sprintf("CREATE ROLE %s LOGIN; CREATE ROLE %s LOGIN; CREATE ROLE %s LOGIN", d.OwnerRole, d.AppRole, d.FollowerRole))
 	// Copying template1 can fail while autovacuum is connected to it.
 	Query(tb, admin, fmt.Sprintf("CREATE DATABASE %s OWNER %s TEMPLATE template0", d.Name, d.OwnerRole))
@@ -46,13 +46,18 @@ func (s *Server) NewDatabase(tb testing.TB) *Database {
 	return d
 }
 
-func (s *Server) database(name string, port int) *Database {
+func (s *Server) database(name, hosts string) *Database {
 	d := &Database{Name: name, OwnerRole: name + "_owner", AppRole: name + "_app", FollowerRole: name + "_follower", server: s}
-	d.OwnerURL = url(d.OwnerRole, port, name)
-	d.AppURL = url(d.AppRole, port, name)
-	d.FollowerURL = url(d.FollowerRole, port, name)
-	d.SuperuserURL = url(superuser, port, name)
+	d.OwnerURL = url(d.OwnerRole, hosts, name)
+	d.AppURL = url(d.AppRole, hosts, name)
+	d.FollowerURL = url(d.FollowerRole, hosts, name)
+	d.SuperuserURL = url(superuser, hosts, name)
 	return d
+}
+
+// At returns the same database with URLs that list the given addresses, such as those of a Proxy or of standbys.
+func (d *Database) At(addrs ...string) *Database {
+	return d.server.database(d.Name, strings.Join(addrs, ","))
 }
 
 // Exec runs statements as the owner.
@@ -83,7 +88,7 @@ func (d *Database) ThroughPgBouncer(tb testing.TB) *Database {
 		program = "/usr/sbin/pgbouncer"
 	}
 	port := freeport.Ten()
-	pooled := d.server.database(d.Name, port)
+	pooled := d.At(loopback(port))
 	dir := filepath.Join(d.server.dir, fmt.Sprint("pgbouncer", port))
 	check(tb, os.MkdirAll(dir, 0o755))
 	users := fmt.Sprintf("%q \"\"\n%q \"\"\n%q \"\"\n%q \"\"\n", d.OwnerRole, d.AppRole, d.FollowerRole, superuser)

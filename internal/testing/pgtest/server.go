@@ -1,7 +1,7 @@
 //go:build unix
 
-// Package pgtest runs real PostgreSQL servers and PgBouncer for tests. Tests that use it have the build tag
-// "external". No process outlives the test binary, even if that is killed.
+// Package pgtest runs real PostgreSQL servers, standbys and PgBouncer for tests, and injects their faults. Tests
+// that use it have the build tag "external". No process outlives the test binary, even if that is killed.
 package pgtest
 
 import (
@@ -16,6 +16,7 @@ import (
 
 	"github.com/pemba-authz/pemba/bench/postgres"
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // A Server is a PostgreSQL server on a loopback port. NewDatabase is safe for concurrent use, but Kill,
@@ -43,8 +44,12 @@ func Start(tb testing.TB, settings ...string) *Server {
 	tb.Helper()
 	s, err := start(settings)
 	check(tb, err)
-	tb.Cleanup(func() { check(tb, errors.Join(s.process.stop(syscall.SIGQUIT), os.RemoveAll(s.dir))) })
+	s.removeAtEnd(tb)
 	return s
+}
+
+func (s *Server) removeAtEnd(tb testing.TB) {
+	tb.Cleanup(func() { check(tb, errors.Join(s.process.stop(syscall.SIGQUIT), os.RemoveAll(s.dir))) })
 }
 
 func start(settings []string) (*Server, error) {
@@ -53,7 +58,7 @@ func start(settings []string) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	defaults := []string{"fsync=off", "shared_buffers=32MB", "max_connections=200", "dynamic_shared_memory_type=mmap"}
+	defaults := []string{"fsync=off", "shared_buffers=32MB", "max_connections=200", "dynamic_shared_memory_type=mmap", "wal_retrieve_retry_interval=20ms"}
 	s := &Server{dir: dir, port: freeport.Ten(), settings: append(defaults, settings...)}
 	s.installation, err = postgres.Create(dir)
 	if err == nil {
@@ -70,7 +75,7 @@ func (s *Server) run() error {
 	for _, setting := range s.settings {
 		args = append(args, "-c", setting)
 	}
-	p, err := startProcess(s.installation.Command("postgres", args...), s.dir, url(superuser, s.port, "postgres"))
+	p, err := startProcess(s.installation.Command("postgres", args...), s.dir, s.adminURL())
 	if err != nil {
 		return err
 	}
@@ -83,8 +88,37 @@ const superuser = "bench"
 // Password is part of every URL, so that tests can search their output for it. The servers ignore it.
 const Password = "pgtest-secret"
 
-func url(role string, port int, database string) string {
-	return fmt.Sprintf("postgres://%s:%s@127.0.0.1:%d/%s?sslmode=disable", role, Password, port, database)
+// url returns the URL of a database. hosts is a list of addresses, separated by commas.
+func url(role, hosts, database string) string {
+	return fmt.Sprintf("postgres://%s:%s@%s/%s?sslmode=disable", role, Password, hosts, database)
+}
+
+func loopback(port int) string { return fmt.Sprint("127.0.0.1:", port) }
+
+// Addr returns the server's address, which stays the same after restarts.
+func (s *Server) Addr() string { return loopback(s.port) }
+
+func (s *Server) adminURL() string { return url(superuser, s.Addr(), "postgres") }
+
+// Query runs statements as the superuser in the database "postgres", and returns their rows like the function Query.
+func (s *Server) Query(tb testing.TB, statements string) string {
+	tb.Helper()
+	return Query(tb, s.adminURL(), statements)
+}
+
+// Await repeats a query like Query until it returns want.
+func (s *Server) Await(tb testing.TB, query, want string) {
+	tb.Helper()
+	harness.Eventually(tb, fmt.Sprintf("%q from %s", want, query), func() bool { return s.Query(tb, query) == want })
+}
+
+// Set changes a setting that needs no restart, and waits until the server has read it. The value must be
+// written as SHOW prints it. The settings that were passed to Start cannot be changed.
+func (s *Server) Set(tb testing.TB, name, value string) {
+	tb.Helper()
+	s.Query(tb, fmt.Sprintf("ALTER SYSTEM SET %s = '%s'", name, value))
+	s.Query(tb, "SELECT pg_reload_conf()")
+	s.Await(tb, "SHOW "+name, value)
 }
 
 // Kill ends all processes of the server with SIGKILL.
@@ -109,9 +143,15 @@ func (s *Server) Restart(tb testing.TB) {
 // RestartAsStandby restarts the server as a read-only standby without a primary.
 func (s *Server) RestartAsStandby(tb testing.TB) {
 	tb.Helper()
+	s.markAsStandby(tb)
+	s.Restart(tb)
+}
+
+// markAsStandby makes the server start as a standby.
+func (s *Server) markAsStandby(tb testing.TB) {
+	tb.Helper()
 	check(tb, os.WriteFile(s.dir+"/postgres/standby.signal", nil, 0o666))
 	check(tb, os.Chmod(s.dir+"/postgres/standby.signal", 0o666))
-	s.Restart(tb)
 }
 
 // Pause stops all processes of the server with SIGSTOP.
