@@ -13,13 +13,11 @@ import (
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 )
 
-const iamPageOfDocs = "../../docs/guides/iam.md"
-
 // TestIAMDocs_TheirCodeIsTested checks that the code on the pages is the same as code that is compiled and run.
 func TestIAMDocs_TheirCodeIsTested(t *testing.T) {
 	const services, example = "../../docs/guides/iam-services.md", "../../examples/documents/"
 	for _, c := range []struct{ page, language, source string }{
-		{iamPageOfDocs, "go", readSource(t, "../../internal/api/iam/sdktest/example_test.go")},
+		{"../../docs/guides/iam-api.md", "go", readSource(t, "../../internal/api/iam/sdktest/example_test.go")},
 		{services, "go", readSource(t, example+"main.go") + readSource(t, example+"service.go")},
 		{services, "python", readSource(t, example+"can_read.py")},
 	} {
@@ -41,7 +39,9 @@ func TestIAMDocs_FlagsAndVariablesExist(t *testing.T) {
 		flags[f.Name] = true
 		usages += f.Usage + "\n"
 	})
-	for _, page := range []string{iamPageOfDocs, "../../docs/guides/iam-sign-in.md", "../../docs/reference/iam.md"} {
+	for _, name := range []string{"guides/iam", "guides/iam-api", "guides/iam-authorize", "guides/iam-credentials", "guides/iam-organizations",
+		"guides/iam-review", "guides/iam-roles", "guides/iam-sign-in", "reference/iam"} {
+		page := "../../docs/" + name + ".md"
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)

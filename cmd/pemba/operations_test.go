@@ -21,11 +21,19 @@ import (
 )
 
 const (
-	operations = "../../docs/operations/cluster.md"
 	runbook    = "../../docs/operations/runbook.md"
 	alerts     = "../../deploy/prometheus/pemba.rules.yml"
 	alertTests = "../../deploy/prometheus/pemba.test.yml"
 )
+
+// clusterPages returns the pages about running a cluster.
+func clusterPages() []string {
+	var paths []string
+	for _, name := range []string{"cluster", "configuration", "certificates", "nodes", "upgrades", "failures", "monitoring", "sizing"} {
+		paths = append(paths, "../../docs/operations/"+name+".md")
+	}
+	return paths
+}
 
 // blocks returns the code blocks of a language in a page.
 func blocks(t *testing.T, page, language string) []string {
@@ -63,8 +71,9 @@ func TestDocs_FlagsAndVariablesExist(t *testing.T) {
 			variables[cli.EnvName(f.Name)] = true
 		}
 	})
-	for _, page := range []string{operations, "../../docs/operations/backup.md",
-		"../../deploy/helm/pemba/templates/statefulsets.yaml", "../../deploy/helm/pemba/templates/syncs.yaml", "../../deploy/compose/compose.yaml"} {
+	files := append(clusterPages(), "../../docs/operations/backup.md",
+		"../../deploy/helm/pemba/templates/statefulsets.yaml", "../../deploy/helm/pemba/templates/syncs.yaml", "../../deploy/compose/compose.yaml")
+	for _, page := range files {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)
@@ -94,7 +103,7 @@ func TestOperations_MetricsExist(t *testing.T) {
 	for !strings.Contains(served, "pemba_backup_size_bytes") {
 		_, served = s.get(t, "/metrics")
 	}
-	for _, file := range []string{operations, runbook, alerts, "../../deploy/grafana/pemba.json"} {
+	for _, file := range append(clusterPages(), runbook, alerts, "../../deploy/grafana/pemba.json") {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)

@@ -113,7 +113,7 @@ func settingReference(t *testing.T) string {
 			byDefault, tableCell(strings.TrimSuffix(usage, " [$"+variable+"]")))
 	})
 	text := "Flags override variables, and variables override the YAML file that `--config` or `PEMBA_CONFIG` names.\n" +
-		"[Configuration](../operations/cluster.md#configuration) has the rules and an example.\n"
+		"[Configuration](../operations/configuration.md) has the rules and an example.\n"
 	for _, position := range slices.Sorted(maps.Keys(tables)) {
 		text += tables[position]
 	}
@@ -196,7 +196,7 @@ func metricReference(t *testing.T) string {
 		}
 	}
 	text := "A node serves these metrics at `/metrics` of its admin port, with Prometheus's usual `go_*` and `process_*`. Those of TLS, keys, backups\n" +
-		"and the IAM appear only if it uses them. [Monitoring](../operations/cluster.md#monitoring) says which values are normal.\n" +
+		"and the IAM appear only if it uses them. [Monitoring](../operations/monitoring.md) says which values are normal.\n" +
 		"The followers of a sync have [metrics of their own](../guides/sync.md#metrics).\n\n" +
 		"| metric | type | labels | meaning |\n|---|---|---|---|\n"
 	for _, name := range slices.Sorted(maps.Keys(rows)) {

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 )
 
-// createRobot is the SDK example from docs/guides/iam.md.
+// createRobot is the SDK example from docs/guides/iam-api.md.
 func createRobot(ctx context.Context, addr, folder string) error {
 	creds, err := credentials.ServiceAccountKeyFile("owner.json")
 	if err != nil {
