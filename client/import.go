@@ -34,6 +34,9 @@ type ImportRequest struct {
 	// Restoring must be set if the tenant is being restored. See TenantService.BeginRestore.
 	Restoring bool
 
+	// AllowOlderModels is as in WriteRequest.
+	AllowOlderModels bool
+
 	// Batches yields the tuples, except the first skip of them, which are already durable. Each
 	// batch is one atomic write of 1 to 10,000 tuples with different keys. Import calls Batches at
 	// most once, reads the sequence in another goroutine, and waits for it before it returns. ctx
@@ -180,7 +183,7 @@ func (im *importer) start(stream importStream) (*pb.ImportResponse, error) {
 	// An import that starts at the beginning keeps saying so until one of its own batches is
 	// durable. Until then, the progress under this ID may be that of another import.
 	r := im.request
-	start := &pb.ImportStart{Tenant: r.Tenant, ImportId: r.ID, Resume: r.Resume || im.hasWritten, Restoring: r.Restoring}
+	start := &pb.ImportStart{Tenant: r.Tenant, ImportId: r.ID, Resume: r.Resume || im.hasWritten, Restoring: r.Restoring, AllowOlderModels: r.AllowOlderModels}
 	err := stream.Send(&pb.ImportRequest{Part: &pb.ImportRequest_Start{Start: start}})
 	// After io.EOF, Recv returns the reason.
 	if err != nil && !errors.Is(err, io.EOF) {

@@ -19,6 +19,9 @@ type OrderRequest struct {
 
 	// Schema is the schema that will be written before the updates. It is empty if the schema stays.
 	Schema string
+
+	// AllowOlderModels is as in WriteRequest.
+	AllowOlderModels bool
 }
 
 // An Order says in which order to make a change so that no subject gains access temporarily.
@@ -51,7 +54,7 @@ type OrderedUpdate struct {
 // OrderUpdates validates updates and says in which order to write them. It writes nothing. Most
 // programs should use package bulk, which calls OrderUpdates and follows the order.
 func (c *Client) OrderUpdates(ctx context.Context, r OrderRequest) (Order, error) {
-	request := &pb.OrderUpdatesRequest{Tenant: c.tenant(r.Tenant), Updates: updateMessages(r.Updates), Schema: r.Schema}
+	request := &pb.OrderUpdatesRequest{Tenant: c.tenant(r.Tenant), Updates: updateMessages(r.Updates), Schema: r.Schema, AllowOlderModels: r.AllowOlderModels}
 	reply := new(pb.OrderUpdatesResponse)
 	if err := c.query(ctx, pb.TupleService_OrderUpdates_FullMethodName, request, reply); err != nil {
 		return Order{}, err

@@ -85,6 +85,11 @@ type WriteRequest struct {
 	// the sync's current registration, the write fails with ReasonSyncFenced. See Client.RegisterSync.
 	Sync SyncFence
 
+	// AllowOlderModels makes an OpenFGA store also accept the tuples that only an older model allows, or
+	// whose kind was copied into it. Set it to restore tuples that were deleted or exported. Such a tuple
+	// has no effect under the newest model, even if it is a ban. Deletions do not need it.
+	AllowOlderModels bool
+
 	// WaitForRateLimit makes Write wait, until its timeout, while the caller is over its rate limit.
 	// By default, Write fails at once.
 	WaitForRateLimit bool
@@ -135,6 +140,7 @@ func (c *Client) Write(ctx context.Context, r WriteRequest) (WriteResult, error)
 
 func (c *Client) writeMessage(r *WriteRequest) *pb.WriteRequest {
 	m := &pb.WriteRequest{Tenant: c.tenant(r.Tenant), RequestId: r.RequestID, MetadataJson: r.Metadata, Updates: updateMessages(r.Updates)}
+	m.AllowOlderModels = r.AllowOlderModels
 	for _, p := range r.Preconditions {
 		m.Preconditions = append(m.Preconditions, p.message)
 	}

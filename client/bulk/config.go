@@ -41,6 +41,9 @@ type Config struct {
 	// then have access that they have neither before nor after the change.
 	AllowUnsafe bool
 
+	// AllowOlderModels is as in client.WriteRequest. The plan of an Undo always sets it.
+	AllowOlderModels bool
+
 	// Progress, if set, is called when a server reports durable updates. It runs in the goroutine
 	// that called Write or Import.
 	Progress func(Progress)

@@ -67,7 +67,7 @@ func (p *Plan) Import(ctx context.Context, config ImportConfig) (Result, error) 
 	}
 	var sent sentBatches
 	imported, err := p.client.Import(ctx, client.ImportRequest{
-		Tenant: p.config.Tenant, ID: id, Resume: config.Resume, Restoring: config.Restoring,
+		Tenant: p.config.Tenant, ID: id, Resume: config.Resume, Restoring: config.Restoring, AllowOlderModels: p.config.AllowOlderModels,
 		Batches: func(ctx context.Context, skip uint64) iter.Seq2[[]tuple.Tuple, error] {
 			return p.importBatches(ctx, skip, &sent)
 		},

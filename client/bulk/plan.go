@@ -148,7 +148,7 @@ func (p *Plan) order(ctx context.Context, s *survey) error {
 
 // askOrder has the server validate and order a batch. The error is a *BatchError.
 func (p *Plan) askOrder(ctx context.Context, batch []Update) (client.Order, error) {
-	request := client.OrderRequest{Tenant: p.config.Tenant, Updates: clientUpdates(batch), Schema: p.config.Schema}
+	request := client.OrderRequest{Tenant: p.config.Tenant, Updates: clientUpdates(batch), Schema: p.config.Schema, AllowOlderModels: p.config.AllowOlderModels}
 	order, err := p.client.OrderUpdates(ctx, request)
 	if err != nil {
 		return client.Order{}, &BatchError{Batch: batch, Err: err}

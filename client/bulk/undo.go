@@ -158,6 +158,7 @@ func (u *Undo) Plan(ctx context.Context, config Config) (*Plan, error) {
 		return nil, fmt.Errorf("the changes were not read from tenant %q", config.Tenant)
 	}
 	config.Tenant = u.config.Tenant
+	config.AllowOlderModels = true
 	// The source must stay the same while the plan is written, although more changes become superseded.
 	pending := slices.DeleteFunc(slices.Clone(u.changes), func(c *Change) bool { return c.IsSuperseded })
 	source := func(yield func(Update, error) bool) {

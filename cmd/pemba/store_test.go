@@ -6,6 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -233,6 +234,72 @@ func TestStore_ToolsUseTheNewestModel(t *testing.T) {
 	s.model(olderModel)
 	if !isViewer("bob") || !isViewer("dan") {
 		t.Error("the replica lacks tuples that were invisible")
+	}
+}
+
+func TestStore_OnlyRestoringCommandsWriteTuplesOfOlderModels(t *testing.T) {
+	t.Parallel()
+	s := newFGAStore(t, openServer(t), "shop")
+	older, _ := s.withTwoModels()
+	run := func(args ...string) (stdout, stderr string) {
+		t.Helper()
+		status, stdout, stderr := pemba("", append(args, "--tenant", s.id, "--addr", s.addr, "--timeout", "1m")...)
+		if status != cli.ExitOK {
+			t.Fatalf("%v: status %d, want %d:\n%s%s", args, status, cli.ExitOK, stdout, stderr)
+		}
+		return stdout, stderr
+	}
+	file := func(text string) string {
+		name := filepath.Join(t.TempDir(), "tuples")
+		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return name
+	}
+	wantViewers := func(after, want string) {
+		t.Helper()
+		if got := s.viewers(older); got != want {
+			t.Errorf("viewers after %s: got %q, want %q", after, got, want)
+		}
+	}
+	const editor = "doc:a#editor@user:bob"
+	export, _ := run("tuple", "export", "--latest")
+	_, hint := run("tuple", "delete", "--filter", "doc:a")
+	wantViewers("the deletion", "")
+	_, undo, _ := strings.Cut(hint, "tuple undo ")
+	tokens := strings.Fields(undo)
+	run("tuple", "undo", tokens[0], tokens[1], "--yes", "--batch", "1")
+	wantViewers("the undo", "ann bob cat")
+
+	run("tuple", "delete", editor)
+	run("import", file(export), "--batch", "1")
+	wantViewers("the import of the export", "ann bob cat")
+
+	for _, args := range [][]string{{"tuple", "write", editor}, {"import", file(editor + "\n")}, {"import", file(export + editor + "\n")}} {
+		run("tuple", "delete", editor)
+		expectCommand(t, s.addr, cli.ExitError, "use --allow-older-models", append(args, "--tenant", s.id)...)
+		wantViewers(fmt.Sprint(args), "ann cat")
+		run(append(args, "--allow-older-models")...)
+		wantViewers(fmt.Sprint(args, " with the flag"), "ann bob cat")
+	}
+}
+
+// The console's undo previews its change first.
+func TestStore_PreviewsATupleOfAnOlderModelOnlyOnRequest(t *testing.T) {
+	t.Parallel()
+	s := newFGAStore(t, openServer(t), "shop")
+	s.withTwoModels()
+	const editor = `{"object":{"type":"doc","id":"a"},"relation":"editor","subject":{"type":"user","id":"dan"}}`
+	for allowOlderModels, want := range map[bool]int{false: http.StatusBadRequest, true: http.StatusOK} {
+		body := fmt.Sprintf(`{"tenant":%q,"updates":[{"operation":"OPERATION_TOUCH","tuple":%s}],"allow_older_models":%t}`, s.id, editor, allowOlderModels)
+		response, err := http.Post("http://"+s.addr+"/pemba.v1.TupleService/PreviewWrite", "application/json", strings.NewReader(body))
+		if err != nil {
+			t.Fatal(err)
+		}
+		response.Body.Close()
+		if response.StatusCode != want {
+			t.Errorf("%s: got the status %d, want %d", body, response.StatusCode, want)
+		}
 	}
 }
 

@@ -25,6 +25,14 @@ type (
 // maxImpactExamples limits the examples of gains, and those of losses, for each permission.
 const maxImpactExamples = 20
 
+// A PreviewRequest describes a write to preview.
+type PreviewRequest struct {
+	Tenant  string
+	Updates []Update
+	// AllowOlderModels is as in WriteRequest.
+	AllowOlderModels bool
+}
+
 // A WritePreview describes what a write would change.
 type WritePreview struct {
 	// Impact omits the permissions that are known not to change.
@@ -42,8 +50,8 @@ type WritePreview struct {
 
 // PreviewWrite validates updates as Write does, and compares who has access with and without them
 // at the latest view. It spends at most limit on the comparison, and writes nothing.
-func (s *Service) PreviewWrite(ctx context.Context, tenant string, updates []Update, limit time.Duration) (*WritePreview, error) {
-	v, err := s.view(ctx, tenant, Consistency{Mode: Latest})
+func (s *Service) PreviewWrite(ctx context.Context, r PreviewRequest, limit time.Duration) (*WritePreview, error) {
+	v, err := s.view(ctx, r.Tenant, Consistency{Mode: Latest})
 	if err != nil {
 		return nil, err
 	}
@@ -51,13 +59,21 @@ func (s *Service) PreviewWrite(ctx context.Context, tenant string, updates []Upd
 	if err != nil {
 		return nil, err
 	}
-	if err := s.checkUpdatesAt(ctx, v, g, updates); err != nil {
+	if err := s.checkUpdatesAt(ctx, v, g, r.Updates, r.AllowOlderModels); err != nil {
+		return nil, err
+	}
+	changes := make([]schema.TupleChange, len(r.Updates))
+	for i, u := range r.Updates {
+		changes[i] = changeOf(u)
+	}
+	steps, err := s.findOlderSteps(ctx, v, g, changes)
+	if err != nil {
 		return nil, err
 	}
 	out := &WritePreview{Token: s.token(v)}
 	q := impact.Question{Old: g, New: g}
 	now := s.timeOf(v)
-	for i, u := range updates {
+	for i, u := range r.Updates {
 		override := graph.Override{Tuple: u.Tuple, Effect: graph.EffectWrite}
 		switch _, exists := liveTuple(v, override.Key(), now); {
 		case u.Op == Replace:
@@ -80,7 +96,7 @@ func (s *Service) PreviewWrite(ctx context.Context, tenant string, updates []Upd
 		}
 		if impact.IsNoop(v, override, now) {
 			out.Unchanged = append(out.Unchanged, i)
-		} else if u.Op == Delete && g.Dependencies().Polarity(override.Object.Type, override.Relation) == schema.Denies {
+		} else if u.Op == Delete && steps.step(g, changes[i]) == schema.StepGrant {
 			out.LiftedBans = append(out.LiftedBans, i)
 		}
 	}

@@ -31,6 +31,8 @@ type ImportRequest struct {
 
 	// Restoring says that Tenant is being restored; see BeginRestore.
 	Restoring bool
+	// AllowOlderModels is as in WriteRequest.
+	AllowOlderModels bool
 }
 
 // An Import writes batches of tuples in order. One goroutine calls Add and then Close, and another
@@ -49,6 +51,8 @@ type Import struct {
 	key string
 	// resumable reports that the caller has given an ID.
 	resumable bool
+	// allowOlderModels is ImportRequest.AllowOlderModels.
+	allowOlderModels bool
 	// nonce distinguishes this run from other runs with the same ID.
 	nonce [16]byte
 
@@ -100,6 +104,7 @@ func (s *Service) Import(ctx context.Context, by Caller, r ImportRequest) (*Impo
 		return nil, err
 	}
 	i := &Import{service: s, by: by, tenant: name, incarnation: v.Incarnation(), inFlight: make(chan *importBatch, importWindow)}
+	i.allowOlderModels = r.AllowOlderModels
 	i.resumable = r.ID != ""
 	if !i.resumable {
 		if r.Resume {
@@ -228,7 +233,7 @@ func (i *Import) submit(ctx context.Context, b *importBatch) error {
 
 // commandOf validates b against this node's schema and the tenant's limit, and returns its command.
 func (i *Import) commandOf(ctx context.Context, b *importBatch) (store.Command, error) {
-	c, err := i.service.writeCommand(ctx, i.tenant, i.by, WriteRequest{Updates: b.updates})
+	c, err := i.service.writeCommand(ctx, i.tenant, i.by, WriteRequest{Updates: b.updates, AllowOlderModels: i.allowOlderModels})
 	if err == nil {
 		err = i.service.checkTenantLimit(&c)
 	}

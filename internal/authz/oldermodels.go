@@ -2,7 +2,9 @@ package authz
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"slices"
@@ -14,8 +16,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// olderTuples holds tuples that a store accepts although its newest model refuses them, so that whatever was
-// deleted or exported can be written again.
+// olderTuples holds tuples that the newest model of a store refuses, but that the store accepts on request, so that
+// whatever was deleted or exported can be written again. See WriteRequest.AllowOlderModels.
 type olderTuples map[tuple.Tuple]bool
 
 // findOlderTuples returns the tuples among updates that g refuses, but that an older model allows or whose shape
@@ -47,13 +49,13 @@ func (s *Service) findOlderTuples(ctx context.Context, v store.View, g *graph.Gr
 		found[t] = allows(model, t)
 		return found[t]
 	})
-	if err != nil {
-		return nil, err
+	if err != nil || len(search.refused) == 0 {
+		return found, err
 	}
+	copied := copiedShapes(v)
 	for _, t := range search.refused {
 		// A context that does not fit its condition is a mistake, which would make a ban invisible.
-		_, _, isCopied := v.Record(copiedShapeKey(t))
-		found[t] = isCopied && !hasWrongContext[t]
+		found[t] = copied[shapeDigestOf(t)] && !hasWrongContext[t]
 	}
 	return found, nil
 }
@@ -108,6 +110,18 @@ func (o olderSteps) step(g *graph.Graph, c schema.TupleChange) schema.Step {
 		return step
 	}
 	return g.Dependencies().Step(c)
+}
+
+// addUnsafe adds the relations that can both give access and take it away under their older model to unsafe, which
+// is the result of schema.Dependencies.Unsafe for the newest model.
+func (o olderSteps) addUnsafe(unsafe []string) []string {
+	for c, step := range o {
+		if step == schema.StepMixed {
+			unsafe = append(unsafe, c.Type+"#"+c.Relation)
+		}
+	}
+	slices.Sort(unsafe)
+	return slices.Compact(unsafe)
 }
 
 // An olderSearch looks for a model that accepts each of some tuples.
@@ -184,41 +198,75 @@ func (o *olderSearch) try(ctx context.Context, g *graph.Graph, accepts func(*gra
 	return nil
 }
 
-// check is like checkStoreUpdate, but also accepts the tuples in o.
-func (o olderTuples) check(g *graph.Graph, u *Update) error {
+// accept is like checkStoreUpdate, but also accepts the tuples in o.
+func (o olderTuples) accept(g *graph.Graph, u *Update) error {
 	if o[u.Tuple] {
 		return nil
 	}
 	return checkStoreUpdate(g, u)
 }
 
-// maxCopiedShapes limits the shapes that one write adds to the records of its store.
-const maxCopiedShapes = store.MaxRecords - 10
-
-// copiedShapeKey returns the key of the record that exists if a tuple with t's shape and caveat was copied into a store.
-func copiedShapeKey(t tuple.Tuple) string {
-	shape := fmt.Appendf(nil, "%q %q %q %q %t %q", t.Object.Type, t.Relation, t.Subject.Type, t.Subject.Relation, t.Subject.IsWildcard(), t.Caveat)
-	return "openfga/shape/" + contentDigest(shape)[:32]
+// refuse is like checkStoreUpdate, but its error for a tuple in o says how to write that tuple.
+func (o olderTuples) refuse(g *graph.Graph, u *Update) error {
+	err := checkStoreUpdate(g, u)
+	refusal, ok := errors.AsType[*schema.NotAllowedError](err)
+	if !ok || !o[u.Tuple] {
+		return err
+	}
+	explained := *refusal
+	explained.Hint = cmp.Or(refusal.Hint, "change the tuple or the model") +
+		"; an older model allows the tuple, or its kind was copied into the store, but it has no effect under the newest model" +
+		"; to write it anyway, use --allow-older-models, or set allow_older_models in the API pemba.v1"
+	return &explained
 }
 
-// copiedShapeRecords returns the records to write with updates that copy a store. A copy may have tuples that no
-// model allows, and these records let the store accept them again after a deletion.
-func copiedShapeRecords(v store.View, updates []Update) (records []store.RecordUpdate) {
+// copiedShapesKey begins the keys of the records that list the shapes that were copied into a store. The rest of a
+// key is the digest of the value, which is a sequence of shapeDigests.
+const copiedShapesKey = "openfga/shapes/"
+
+// A shapeDigest identifies the shape and the caveat of a tuple.
+type shapeDigest [16]byte
+
+func shapeDigestOf(t tuple.Tuple) shapeDigest {
+	shape := fmt.Appendf(nil, "%q %q %q %q %t %q", t.Object.Type, t.Relation, t.Subject.Type, t.Subject.Relation, t.Subject.IsWildcard(), t.Caveat)
+	sum := sha256.Sum256(shape)
+	return shapeDigest(sum[:])
+}
+
+// copiedShapes returns the shapes that were copied into the store that v shows.
+func copiedShapes(v store.View) map[shapeDigest]bool {
+	shapes := map[shapeDigest]bool{}
+	for _, list := range v.Records(copiedShapesKey) {
+		for digest := range slices.Chunk(list, len(shapeDigest{})) {
+			shapes[shapeDigest(digest)] = true
+		}
+	}
+	return shapes
+}
+
+// copiedShapeRecords returns the records to write with updates that copy a store: one that lists all new shapes, or
+// none. A copy may have tuples that no model allows, and the list lets the store accept them again after a deletion.
+func copiedShapeRecords(v store.View, updates []Update) []store.RecordUpdate {
+	copied := copiedShapes(v)
 	seen := map[tuple.Tuple]bool{}
+	var list []byte
 	for _, u := range updates {
 		shape := u.Tuple
 		shape.Object.ID, shape.Context = "", ""
 		if !shape.Subject.IsWildcard() {
 			shape.Subject.ID = ""
 		}
-		if u.Op == Delete || seen[shape] || len(records) == maxCopiedShapes {
+		if u.Op == Delete || seen[shape] {
 			continue
 		}
 		seen[shape] = true
-		key := copiedShapeKey(shape)
-		if _, _, exists := v.Record(key); !exists {
-			records = append(records, store.RecordUpdate{Key: key, Value: []byte{1}})
+		digest := shapeDigestOf(shape)
+		if !copied[digest] {
+			list = append(list, digest[:]...)
 		}
 	}
-	return records
+	if len(list) == 0 {
+		return nil
+	}
+	return []store.RecordUpdate{{Key: copiedShapesKey + contentDigest(list), Value: list}}
 }

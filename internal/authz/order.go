@@ -21,6 +21,8 @@ type OrderRequest struct {
 	Updates []Update
 	// Schema, if set, is a new schema that will be written before the updates.
 	Schema string
+	// AllowOlderModels is as in WriteRequest.
+	AllowOlderModels bool
 }
 
 // An Order says how to make a change so that no subject gains access temporarily. That is guaranteed
@@ -85,7 +87,7 @@ func (s *Service) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 	defer t.release()
 	changes := make([]schema.TupleChange, len(r.Updates))
 	now := s.timeOf(v)
-	check := updateCheck(v, older)
+	check := updateCheck(v, older, r.AllowOlderModels)
 	for i, u := range r.Updates {
 		if err := t.yield(ctx); err != nil {
 			return nil, err
@@ -115,6 +117,7 @@ func (s *Service) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 	if err != nil {
 		return nil, err
 	}
+	order.Unsafe = steps.addUnsafe(order.Unsafe)
 	for i, c := range changes {
 		order.Updates[i].Step = steps.step(g, c)
 	}

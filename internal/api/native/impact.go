@@ -44,7 +44,8 @@ func (s *tupleServer) PreviewWrite(ctx context.Context, r *pembav1.PreviewWriteR
 	if err != nil {
 		return nil, err
 	}
-	p, err := s.service.PreviewWrite(ctx, r.GetTenant(), write.Updates, defaultImpactTime)
+	request := authz.PreviewRequest{Tenant: r.GetTenant(), Updates: write.Updates, AllowOlderModels: r.GetAllowOlderModels()}
+	p, err := s.service.PreviewWrite(ctx, request, defaultImpactTime)
 	if err != nil {
 		return nil, err
 	}

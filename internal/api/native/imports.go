@@ -61,7 +61,7 @@ func (s *tupleServer) startImport(ctx context.Context, stream importStream) (*au
 		return nil, missing("start", "the first message of an import must be a start")
 	}
 	run, err := s.service.Import(ctx, guard.AuditCaller(ctx), authz.ImportRequest{
-		Tenant: start.GetTenant(), ID: start.GetImportId(), Resume: start.GetResume(), Restoring: start.GetRestoring(),
+		Tenant: start.GetTenant(), ID: start.GetImportId(), Resume: start.GetResume(), Restoring: start.GetRestoring(), AllowOlderModels: start.GetAllowOlderModels(),
 	})
 	if err != nil {
 		return nil, withFieldPrefix("start", err)

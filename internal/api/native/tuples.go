@@ -42,7 +42,8 @@ func (s *tupleServer) OrderUpdates(ctx context.Context, r *pembav1.OrderUpdatesR
 	if err != nil {
 		return nil, err
 	}
-	order, err := s.service.OrderUpdates(ctx, authz.OrderRequest{Tenant: r.GetTenant(), Updates: write.Updates, Schema: r.GetSchema()})
+	request := authz.OrderRequest{Tenant: r.GetTenant(), Updates: write.Updates, Schema: r.GetSchema(), AllowOlderModels: r.GetAllowOlderModels()}
+	order, err := s.service.OrderUpdates(ctx, request)
 	if err != nil {
 		return nil, err
 	}
@@ -54,7 +55,7 @@ func (s *tupleServer) OrderUpdates(ctx context.Context, r *pembav1.OrderUpdatesR
 }
 
 func writeRequestOf(ctx context.Context, r *pembav1.WriteRequest) (authz.WriteRequest, error) {
-	request := authz.WriteRequest{Tenant: r.GetTenant(), RequestID: r.GetRequestId(), Metadata: r.GetMetadataJson()}
+	request := authz.WriteRequest{Tenant: r.GetTenant(), RequestID: r.GetRequestId(), Metadata: r.GetMetadataJson(), AllowOlderModels: r.GetAllowOlderModels()}
 	switch updates, preconditions := len(r.GetUpdates()), len(r.GetPreconditions()); {
 	case updates == 0:
 		return request, missing("updates", "send at least one update")

@@ -160,9 +160,14 @@ type WriteRequest struct {
 	MetadataJson string `protobuf:"bytes,5,opt,name=metadata_json,json=metadataJson,proto3" json:"metadata_json,omitempty"`
 	// Set by a sync, which may then also write the shapes that it manages. If the fence is not the
 	// next one, nothing is written and the error has the reason SYNC_FENCED. See SyncService.
-	Sync          *SyncFence `protobuf:"bytes,6,opt,name=sync,proto3" json:"sync,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Sync *SyncFence `protobuf:"bytes,6,opt,name=sync,proto3" json:"sync,omitempty"`
+	// In an OpenFGA store, also accept the tuples that only an older model allows, or whose kind was
+	// copied into the store. Set it to restore tuples that were deleted or exported. Such a tuple has
+	// no effect under the newest model, even if it is a ban. Deletions do not need this field, and
+	// other tenants ignore it.
+	AllowOlderModels bool `protobuf:"varint,7,opt,name=allow_older_models,json=allowOlderModels,proto3" json:"allow_older_models,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *WriteRequest) Reset() {
@@ -235,6 +240,13 @@ func (x *WriteRequest) GetSync() *SyncFence {
 		return x.Sync
 	}
 	return nil
+}
+
+func (x *WriteRequest) GetAllowOlderModels() bool {
+	if x != nil {
+		return x.AllowOlderModels
+	}
+	return false
 }
 
 // Update is one change of one tuple.
@@ -566,9 +578,11 @@ type PreviewWriteRequest struct {
 	// Name of the tenant. The default is "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	// 1 to 100 updates. They are validated as in a write. OPERATION_REPLACE is not allowed.
-	Updates       []*Update `protobuf:"bytes,2,rep,name=updates,proto3" json:"updates,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Updates []*Update `protobuf:"bytes,2,rep,name=updates,proto3" json:"updates,omitempty"`
+	// See WriteRequest.allow_older_models.
+	AllowOlderModels bool `protobuf:"varint,3,opt,name=allow_older_models,json=allowOlderModels,proto3" json:"allow_older_models,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *PreviewWriteRequest) Reset() {
@@ -613,6 +627,13 @@ func (x *PreviewWriteRequest) GetUpdates() []*Update {
 		return x.Updates
 	}
 	return nil
+}
+
+func (x *PreviewWriteRequest) GetAllowOlderModels() bool {
+	if x != nil {
+		return x.AllowOlderModels
+	}
+	return false
 }
 
 // PreviewWriteResponse is what a write would change.
@@ -970,9 +991,11 @@ type OrderUpdatesRequest struct {
 	Updates []*Update `protobuf:"bytes,2,rep,name=updates,proto3" json:"updates,omitempty"`
 	// The schema that will be written before the updates, if any. Setting it needs the scope
 	// "schema".
-	Schema        string `protobuf:"bytes,3,opt,name=schema,proto3" json:"schema,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Schema string `protobuf:"bytes,3,opt,name=schema,proto3" json:"schema,omitempty"`
+	// See WriteRequest.allow_older_models.
+	AllowOlderModels bool `protobuf:"varint,4,opt,name=allow_older_models,json=allowOlderModels,proto3" json:"allow_older_models,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *OrderUpdatesRequest) Reset() {
@@ -1024,6 +1047,13 @@ func (x *OrderUpdatesRequest) GetSchema() string {
 		return x.Schema
 	}
 	return ""
+}
+
+func (x *OrderUpdatesRequest) GetAllowOlderModels() bool {
+	if x != nil {
+		return x.AllowOlderModels
+	}
+	return false
 }
 
 // OrderUpdatesResponse is the order of a change.
@@ -1734,9 +1764,11 @@ type ImportStart struct {
 	// again.
 	Resume bool `protobuf:"varint,3,opt,name=resume,proto3" json:"resume,omitempty"`
 	// Write to a tenant that is being restored; see TenantService.BeginRestore.
-	Restoring     bool `protobuf:"varint,4,opt,name=restoring,proto3" json:"restoring,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Restoring bool `protobuf:"varint,4,opt,name=restoring,proto3" json:"restoring,omitempty"`
+	// See WriteRequest.allow_older_models.
+	AllowOlderModels bool `protobuf:"varint,5,opt,name=allow_older_models,json=allowOlderModels,proto3" json:"allow_older_models,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ImportStart) Reset() {
@@ -1793,6 +1825,13 @@ func (x *ImportStart) GetResume() bool {
 func (x *ImportStart) GetRestoring() bool {
 	if x != nil {
 		return x.Restoring
+	}
+	return false
+}
+
+func (x *ImportStart) GetAllowOlderModels() bool {
+	if x != nil {
+		return x.AllowOlderModels
 	}
 	return false
 }
@@ -2351,7 +2390,7 @@ var File_pemba_v1_tuple_service_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_tuple_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1cpemba/v1/tuple_service.proto\x12\bpemba.v1\x1a\x1apemba/v1/consistency.proto\x1a\x19pemba/v1/permission.proto\x1a\x18pemba/v1/replicate.proto\x1a\x1bpemba/v1/sync_service.proto\x1a\x14pemba/v1/tuple.proto\"\xfd\x01\n" +
+	"\x1cpemba/v1/tuple_service.proto\x12\bpemba.v1\x1a\x1apemba/v1/consistency.proto\x1a\x19pemba/v1/permission.proto\x1a\x18pemba/v1/replicate.proto\x1a\x1bpemba/v1/sync_service.proto\x1a\x14pemba/v1/tuple.proto\"\xab\x02\n" +
 	"\fWriteRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12*\n" +
 	"\aupdates\x18\x02 \x03(\v2\x10.pemba.v1.UpdateR\aupdates\x12<\n" +
@@ -2359,7 +2398,8 @@ const file_pemba_v1_tuple_service_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\x04 \x01(\tR\trequestId\x12#\n" +
 	"\rmetadata_json\x18\x05 \x01(\tR\fmetadataJson\x12'\n" +
-	"\x04sync\x18\x06 \x01(\v2\x13.pemba.v1.SyncFenceR\x04sync\"\xe9\x01\n" +
+	"\x04sync\x18\x06 \x01(\v2\x13.pemba.v1.SyncFenceR\x04sync\x12,\n" +
+	"\x12allow_older_models\x18\a \x01(\bR\x10allowOlderModels\"\xe9\x01\n" +
 	"\x06Update\x128\n" +
 	"\toperation\x18\x01 \x01(\x0e2\x1a.pemba.v1.Update.OperationR\toperation\x12%\n" +
 	"\x05tuple\x18\x02 \x01(\v2\x0f.pemba.v1.TupleR\x05tuple\"~\n" +
@@ -2387,10 +2427,11 @@ const file_pemba_v1_tuple_service_proto_rawDesc = "" +
 	"\acreated\x18\x01 \x01(\x04R\acreated\x12\x18\n" +
 	"\achanged\x18\x02 \x01(\x04R\achanged\x12\x18\n" +
 	"\adeleted\x18\x03 \x01(\x04R\adeleted\x12\x1c\n" +
-	"\tunchanged\x18\x04 \x01(\x04R\tunchanged\"Y\n" +
+	"\tunchanged\x18\x04 \x01(\x04R\tunchanged\"\x87\x01\n" +
 	"\x13PreviewWriteRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12*\n" +
-	"\aupdates\x18\x02 \x03(\v2\x10.pemba.v1.UpdateR\aupdates\"\xc6\x02\n" +
+	"\aupdates\x18\x02 \x03(\v2\x10.pemba.v1.UpdateR\aupdates\x12,\n" +
+	"\x12allow_older_models\x18\x03 \x01(\bR\x10allowOlderModels\"\xc6\x02\n" +
 	"\x14PreviewWriteResponse\x12<\n" +
 	"\vpermissions\x18\x01 \x03(\v2\x1a.pemba.v1.PermissionImpactR\vpermissions\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x1a\n" +
@@ -2419,11 +2460,12 @@ const file_pemba_v1_tuple_service_proto_rawDesc = "" +
 	"\aobjects\x18\x01 \x03(\v2\x10.pemba.v1.ObjectR\aobjects\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x1c\n" +
 	"\ttruncated\x18\x03 \x01(\bR\ttruncated\x12\x14\n" +
-	"\x05token\x18\x04 \x01(\tR\x05token\"q\n" +
+	"\x05token\x18\x04 \x01(\tR\x05token\"\x9f\x01\n" +
 	"\x13OrderUpdatesRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12*\n" +
 	"\aupdates\x18\x02 \x03(\v2\x10.pemba.v1.UpdateR\aupdates\x12\x16\n" +
-	"\x06schema\x18\x03 \x01(\tR\x06schema\"\x9b\x01\n" +
+	"\x06schema\x18\x03 \x01(\tR\x06schema\x12,\n" +
+	"\x12allow_older_models\x18\x04 \x01(\bR\x10allowOlderModels\"\x9b\x01\n" +
 	"\x14OrderUpdatesResponse\x121\n" +
 	"\aupdates\x18\x01 \x03(\v2\x17.pemba.v1.OrderedUpdateR\aupdates\x12)\n" +
 	"\x10unsafe_relations\x18\x02 \x03(\tR\x0funsafeRelations\x12%\n" +
@@ -2469,12 +2511,13 @@ const file_pemba_v1_tuple_service_proto_rawDesc = "" +
 	"\rImportRequest\x12-\n" +
 	"\x05start\x18\x01 \x01(\v2\x15.pemba.v1.ImportStartH\x00R\x05start\x12-\n" +
 	"\x05batch\x18\x02 \x01(\v2\x15.pemba.v1.ImportBatchH\x00R\x05batchB\x06\n" +
-	"\x04part\"x\n" +
+	"\x04part\"\xa6\x01\n" +
 	"\vImportStart\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x1b\n" +
 	"\timport_id\x18\x02 \x01(\tR\bimportId\x12\x16\n" +
 	"\x06resume\x18\x03 \x01(\bR\x06resume\x12\x1c\n" +
-	"\trestoring\x18\x04 \x01(\bR\trestoring\"R\n" +
+	"\trestoring\x18\x04 \x01(\bR\trestoring\x12,\n" +
+	"\x12allow_older_models\x18\x05 \x01(\bR\x10allowOlderModels\"R\n" +
 	"\vImportBatch\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12'\n" +
 	"\x06tuples\x18\x02 \x03(\v2\x0f.pemba.v1.TupleR\x06tuples\"\x9c\x01\n" +

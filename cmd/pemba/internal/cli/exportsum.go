@@ -19,6 +19,17 @@ const (
 	exportEnd   = "// end of pemba export: "
 )
 
+// IsExport reports whether data begins and ends like an export in text form. It reports false if data cannot be
+// read. FileLines verifies the lines in between.
+func IsExport(data *io.SectionReader) bool {
+	// The first and the last line of an export are shorter than this.
+	const maxLineBytes = 256
+	head, headErr := io.ReadAll(io.NewSectionReader(data, 0, maxLineBytes))
+	tail, tailErr := io.ReadAll(io.NewSectionReader(data, max(data.Size()-maxLineBytes, 0), maxLineBytes))
+	lines := strings.Split(strings.TrimSpace(string(tail)), "\n")
+	return headErr == nil && tailErr == nil && strings.HasPrefix(string(head), ExportBegin) && strings.HasPrefix(lines[len(lines)-1], exportEnd)
+}
+
 // An exportSum counts and hashes the tuples that are written to it, one on each line.
 type exportSum struct {
 	tuples int

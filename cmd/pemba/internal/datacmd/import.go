@@ -51,7 +51,7 @@ applies to --resume, which starts from the beginning if there is nothing to resu
 
 All input is read before the first tuple is written; large standard input is copied to a
 temporary file in $TMPDIR. Truncated input is refused: an export without its last line, or
-a last line without a newline.
+a last line without a newline. An unedited export in text form implies --allow-older-models.
 
 ` + orderHelp + `
 There is also a warning if a validation file changes the schema of a tenant that has tuples.
@@ -73,6 +73,7 @@ continues after the last durable batch.
 	cmd.Flags().StringVar(&o.id, "id", "", "ID of the import, for --resume (default: derived from the input)")
 	cmd.Flags().BoolVar(&o.resume, "resume", false, "continue behind the last durable batch of the import with this ID")
 	cmd.Flags().IntVar(&o.batch, "batch", defaultBatch, "tuples per atomic write, 1 to 10,000")
+	addOlderModelsFlag(cmd, &o.allowOlderModels)
 	o.gate.AddFlags(cmd, cli.RiskTuples)
 	env.AddFileFlags(cmd)
 	env.AddReasonFlag(cmd)
@@ -93,6 +94,8 @@ type importOptions struct {
 	gate   cli.SchemaGate
 	// store is the ID of the store that a store file creates.
 	store string
+
+	allowOlderModels bool
 }
 
 // importInput is the content of a file of tuples or of a validation file.
@@ -106,6 +109,9 @@ type importInput struct {
 	// schema is written before the tuples. It is empty for a file of tuples.
 	schema string
 	tuples inputs
+
+	// isExport reports that the file is an export in text form.
+	isExport bool
 
 	// comparedAt is the token at which the gate has compared schema with the tenant's.
 	comparedAt string
@@ -160,7 +166,7 @@ func importFile(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Co
 }
 
 func importSchema(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Command, gate *cli.SchemaGate, file *validationfile.File) error {
-	if err := cli.RefuseFlags(cmd, "with a schema file", "id", "resume", "batch"); err != nil {
+	if err := cli.RefuseFlags(cmd, "with a schema file", "id", "resume", "batch", "allow-older-models"); err != nil {
 		return err
 	}
 	return gate.Write(ctx, env, s, file)
@@ -201,7 +207,7 @@ func readTupleFile(ctx context.Context, name string, data *io.SectionReader) (*i
 	if name == "-" {
 		nameInErrors = ""
 	}
-	return &importInput{name: name, digest: digest.Sum(nil), tuples: cli.FileLines(ctx, data, nameInErrors)}, nil
+	return &importInput{name: name, digest: digest.Sum(nil), tuples: cli.FileLines(ctx, data, nameInErrors), isExport: cli.IsExport(data)}, nil
 }
 
 // importTuples imports the schema and the tuples of in, and prints the result.
@@ -210,6 +216,7 @@ func importTuples(ctx context.Context, env *cli.Env, c *cli.Client, cmd *cobra.C
 	var progress *cli.Progress
 	plan, err := bulk.NewPlan(ctx, c.Client, parseUpdates(in.tuples, client.Touch), bulk.Config{
 		BatchSize: o.batch, Schema: in.schema, SchemaUnchangedSince: in.comparedAt, AllowUnsafe: true,
+		AllowOlderModels: o.allowOlderModels || in.isExport,
 		Progress: func(p bulk.Progress) {
 			progress.Begin(int64(p.Resumed))
 			progress.Show(int64(p.Written))

@@ -44,7 +44,8 @@ one. Both are read at the same revision. Each line is a difference:
 With --only, the command prints just the tuples, as input for "pemba tuple write" and "pemba
 tuple delete": deleted tuples, changed tuples as they were in OLD, or added tuples. Read them
 first: they include what was deleted or added on purpose, and lack bans that were written after
-the backup and deleted since. To revert a wrong change, prefer "pemba tuple undo".`,
+the backup and deleted since. To revert a wrong change, prefer "pemba tuple undo". In an
+OpenFGA store, "pemba tuple write" may need --allow-older-models.`,
 		Example: `  pemba tenant diff shop-old shop
   pemba tenant diff shop-old shop --only deleted | pemba tuple write - --tenant shop
   pemba tenant diff shop-old shop --only added | pemba tuple delete - --tenant shop`,

@@ -22,6 +22,14 @@ type writeOptions struct {
 
 	// unchangedSince is the value of --if-unchanged-since.
 	unchangedSince string
+
+	allowOlderModels bool
+}
+
+// addOlderModelsFlag adds the flag that sets bulk.Config.AllowOlderModels.
+func addOlderModelsFlag(cmd *cobra.Command, value *bool) {
+	cmd.Flags().BoolVar(value, "allow-older-models", false,
+		"in an OpenFGA store, also accept tuples that only an older model allows; they have no effect under the newest model")
 }
 
 func (o *writeOptions) add(env *cli.Env, cmd *cobra.Command) {
@@ -33,7 +41,7 @@ func (o *writeOptions) add(env *cli.Env, cmd *cobra.Command) {
 
 // config translates the flags. It allows an unsafe order, because the command warns of it instead.
 func (o *writeOptions) config(stdio *cli.IO) bulk.Config {
-	config := bulk.Config{BatchSize: o.batch, AllowUnsafe: true}
+	config := bulk.Config{BatchSize: o.batch, AllowUnsafe: true, AllowOlderModels: o.allowOlderModels}
 	if o.op == client.Replace {
 		// A replacement must be one atomic write, so allow the largest batch.
 		config.BatchSize = bulk.MaxBatchSize

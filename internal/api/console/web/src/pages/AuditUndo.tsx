@@ -51,7 +51,7 @@ async function plan(entry: AuditRecord, options: { signal: AbortSignal }) {
     token = part.token;
     hasNewSchema ||= part.schemaChanged;
   }
-  const change: Change = { add: [], delete: [] };
+  const change: Change = { add: [], delete: [], allowOlderModels: true };
   const skipped: Tuple[] = [];
   for (const [key, d] of differences) {
     const changes = history.get(key)!;

@@ -30,6 +30,8 @@ import { ReasonField, withReason } from "./reason";
 export interface Change {
   add: Tuple[];
   delete: Tuple[];
+  /** Lets an OpenFGA store accept tuples that only an older model allows. It is for changes that restore tuples. */
+  allowOlderModels?: boolean;
 }
 
 export const ChangeLines = ({ change }: { change: Change }) => (
@@ -40,10 +42,11 @@ export const ChangeLines = ({ change }: { change: Change }) => (
 
 export function ChangeCommands({ change, reason = "" }: { change: Change; reason?: string }) {
   const flags = reason.trim() ? ["--reason", reason.trim()] : [];
+  const writeFlags = change.allowOlderModels ? ["--allow-older-models", ...flags] : flags;
   return (
     <div className="stack tight">
       {change.delete.length > 0 && <Command words={["tuple", "delete", ...change.delete.map(keyOf), ...flags]} />}
-      {change.add.length > 0 && <Command words={["tuple", "write", ...change.add.map(tupleText), ...flags]} />}
+      {change.add.length > 0 && <Command words={["tuple", "write", ...change.add.map(tupleText), ...writeFlags]} />}
     </div>
   );
 }
@@ -79,8 +82,9 @@ export function ChangeDialog({ change, plannedAt, initialReason = "", onClose, o
     ...change.delete.map(({ object, relation, subject }) => ({ operation: Update_Operation.DELETE, tuple: { object, relation, subject } })),
     ...change.add.map((tuple) => ({ operation: Update_Operation.TOUCH, tuple })),
   ];
-  const preview = useRead(["preview", change.delete.map(keyOf), change.add.map(tupleText)], async (tenant, options) => {
-    const p = await api.tuples.previewWrite({ tenant, updates }, options);
+  const { allowOlderModels } = change;
+  const preview = useRead(["preview", change.delete.map(keyOf), change.add.map(tupleText), allowOlderModels], async (tenant, options) => {
+    const p = await api.tuples.previewWrite({ tenant, updates, allowOlderModels }, options);
     const added = change.add.filter((_, i) => !p.unchangedUpdates.includes(change.delete.length + i));
     const stored = await Promise.all(added.map((t) => readStored(tenant, t, p.token, options)));
     return { ...p, replaced: stored.flat() };
@@ -94,7 +98,8 @@ export function ChangeDialog({ change, plannedAt, initialReason = "", onClose, o
         { condition: { case: "schemaUnchanged", value: preview.data!.token } as const },
         { condition: { case: "updatesUnchanged", value: plannedAt ?? preview.data!.token } as const },
       ];
-      await api.tuples.write((attempt.current ??= { tenant, updates, preconditions, requestId: uuid() }), withReason(reason));
+      attempt.current ??= { tenant, updates, preconditions, allowOlderModels, requestId: uuid() };
+      await api.tuples.write(attempt.current, withReason(reason));
     },
     onSuccess() {
       const parts = [
