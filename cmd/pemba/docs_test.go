@@ -138,7 +138,8 @@ func TestDocs_CommandsPrintWhatThePagesSay(t *testing.T) {
 			continue
 		}
 		t.Run(strings.ReplaceAll(strings.TrimPrefix(page, "../../docs/"), "/", "-"), func(t *testing.T) {
-			if testing.Short() && (len(commands) > 10 || runsProgram(commands, "pemba bench")) {
+			isRecipe := strings.Contains(page, "/recipes/")
+			if testing.Short() && (isRecipe || len(commands) > 10 || runsProgram(commands, "pemba bench")) {
 				t.Skip("starts many processes, or runs a benchmark")
 			}
 			t.Parallel()
@@ -255,7 +256,7 @@ func TestDocs_IndexHasEachPageOnce(t *testing.T) {
 	}
 }
 
-var example = regexp.MustCompile(`\.\./examples/((?:notes/)?\w+\.yaml)`)
+var example = regexp.MustCompile(`\.\./examples/((?:notes/|recipes/)?[\w-]+\.yaml)`)
 
 // exampleLines returns the lines of the schema in the first example that a page names. The result is
 // empty if the page names no example.
@@ -296,6 +297,26 @@ func TestDocs_SchemasAreTheExamples(t *testing.T) {
 				inside = line == "```zed"
 			case inside && !isPresent[line]:
 				t.Errorf("%s:%d: not in the schema of the example: %s", page, i+1, line)
+			}
+		}
+	}
+}
+
+// A reader copies a recipe from its page, so the page must show the whole schema and all the invariants
+// that pemba has proved for it.
+func TestDocs_RecipesShowTheirFiles(t *testing.T) {
+	for _, name := range recipeFiles(t) {
+		text := readSource(t, name)
+		file, err := validationfile.Parse(name, []byte(text))
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, invariants, _ := strings.Cut(text, "\nnever:")
+		page := "../../docs/recipes/" + strings.TrimSuffix(filepath.Base(name), ".yaml") + ".md"
+		for language, want := range map[string]string{"zed": file.Schema.Text + "\n", "yaml": "never:" + invariants} {
+			got := strings.Join(blocks(t, page, language), "")
+			if diff := cmp.Diff(want, got); diff != "" {
+				t.Errorf("%s differs from %s (-the file +the page):\n%s", page, name, diff)
 			}
 		}
 	}

@@ -23,6 +23,28 @@ func TestExamples_AreValid(t *testing.T) {
 	}
 }
 
+// recipeFiles returns the paths of the validation files that docs/recipes explains.
+func recipeFiles(t *testing.T) []string {
+	t.Helper()
+	files, err := filepath.Glob("../../examples/recipes/*.yaml")
+	if err != nil || len(files) == 0 {
+		t.Fatalf("got %d recipes and the error %v, want some recipes", len(files), err)
+	}
+	return files
+}
+
+// People copy recipes, so each must have no warnings, a test for every operand, and proofs that also hold
+// for data with cycles.
+func TestExamples_RecipesAreProvedAndCovered(t *testing.T) {
+	for _, file := range recipeFiles(t) {
+		status, out, stderr := pemba("", "validate", "--fail-on-warn", "--min-coverage", "100", file)
+		proved := strings.Count(out, ": proved\n")
+		if status != cli.ExitOK || proved == 0 || proved != strings.Count(out, ": never ") {
+			t.Errorf("got status %d and %s%s, want a valid file whose invariants are all proved", status, out, stderr)
+		}
+	}
+}
+
 // If a permission had only assertTrue, a schema that allowed it to everybody would pass.
 func TestExamples_SaaSAssertsEveryPermissionBothWays(t *testing.T) {
 	f, err := validationfile.Parse("saas.yaml", []byte(examples.SaaS))
