@@ -13,7 +13,7 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// BenchmarkPlainStub measures a check through the generated stub, with the key sent in gRPC's
+// BenchmarkPlainStub measures a check through the generated stub, with the same headers sent in gRPC's
 // standard way. BenchmarkClient measures the same check through this package, with three servers.
 // Compare their allocations, which include the server's.
 func BenchmarkPlainStub(b *testing.B) {
@@ -40,7 +40,7 @@ func plainStub(b testing.TB) pb.PermissionServiceClient {
 type bearer struct{}
 
 func (bearer) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
-	return map[string]string{"authorization": "Bearer pk1_x"}, nil
+	return map[string]string{"authorization": "Bearer pk1_x", "pemba-tenant": "default"}, nil
 }
 
 func (bearer) RequireTransportSecurity() bool { return false }

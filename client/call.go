@@ -76,7 +76,7 @@ func (c *Client) finalError(ctx context.Context, e *Error) error {
 func (c *Client) attempt(ctx context.Context, call *failover.Call, s *failover.Server,
 	method string, in, out proto.Message) (proto.Message, *failover.Server, error) {
 	if len(c.pool.Servers) == 1 || c.config.HedgeAfter < 0 {
-		err := s.Conn.Invoke(c.withKey(ctx), method, in, out, staticMethod...)
+		err := s.Conn.Invoke(c.headers.forRequest(ctx, in), method, in, out, staticMethod...)
 		c.pool.RecordRead(ctx, s, err == nil)
 		return out, s, err
 	}
@@ -85,7 +85,7 @@ func (c *Client) attempt(ctx context.Context, call *failover.Call, s *failover.S
 	defer cancel()
 	h := c.newHedge()
 	h.start(hedgedRead{ctx: outer, server: s, other: call.Next(), method: method, in: in, out: out, replyType: out.ProtoReflect().Type(), cancel: cancel})
-	err := s.Conn.Invoke(c.withKey(ctx), method, in, out, staticMethod...)
+	err := s.Conn.Invoke(c.headers.forRequest(ctx, in), method, in, out, staticMethod...)
 	if h.end() {
 		c.hedges.Put(h)
 		c.pool.RecordRead(outer, s, err == nil)
@@ -94,18 +94,18 @@ func (c *Client) attempt(ctx context.Context, call *failover.Call, s *failover.S
 	return h.result(err, call)
 }
 
-// runStream receives the messages of a stream and resumes it on another server after a failure. An
-// endless stream, such as a watch, is retried until ctx ends. Any other stream fails once no message
-// has arrived for its IdleTimeout. The error is an *Error.
-func runStream[R any](ctx context.Context, c *Client, stream *failover.Stream[R], endless bool) error {
-	return runStreamWithPolicy(ctx, c, stream, failover.Policy{Endless: endless, WaitForRateLimit: endless})
+// runStream receives the messages of a stream about tenant, and resumes it on another server after a
+// failure. An endless stream, such as a watch, is retried until ctx ends. Any other stream fails once
+// no message has arrived for its IdleTimeout. The error is an *Error.
+func runStream[R any](ctx context.Context, c *Client, tenant string, stream *failover.Stream[R], endless bool) error {
+	return runStreamWithPolicy(ctx, c, tenant, stream, failover.Policy{Endless: endless, WaitForRateLimit: endless})
 }
 
 // runStreamWithPolicy receives the messages of a stream under the given policy, whose Timeout it
 // sets to the stream's IdleTimeout. The error is an *Error.
-func runStreamWithPolicy[R any](ctx context.Context, c *Client, stream *failover.Stream[R], policy failover.Policy) error {
+func runStreamWithPolicy[R any](ctx context.Context, c *Client, tenant string, stream *failover.Stream[R], policy failover.Policy) error {
 	policy.Timeout = stream.IdleTimeout
 	call := c.pool.NewCall(c.firstServer(), c.policy(policy))
-	s, err := stream.Run(c.withKey(ctx), &call)
+	s, err := stream.Run(c.headers.forTenant(ctx, c.tenant(tenant)), &call)
 	return c.callError(ctx, s, err)
 }

@@ -96,7 +96,7 @@ func (c *Client) ListCandidates(ctx context.Context, r CandidatesRequest) (found
 	}
 	err = c.withWriteToken(r.Tenant, r.Consistency, func(consistency Consistency) error {
 		request.Consistency = consistency.message()
-		return runStream(ctx, c, stream, false)
+		return runStream(ctx, c, r.Tenant, stream, false)
 	})
 	switch {
 	case err != nil:

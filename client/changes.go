@@ -77,7 +77,7 @@ func (c *Client) ReadChanges(ctx context.Context, r ReadChangesRequest) iter.Seq
 			part = ChangesPart{}
 			return nil
 		}
-		if err := runStreamWithPolicy(ctx, c, stream, failover.Policy{WaitForRateLimit: true}); err != nil {
+		if err := runStreamWithPolicy(ctx, c, r.Tenant, stream, failover.Policy{WaitForRateLimit: true}); err != nil {
 			yield(ChangesPart{}, err)
 		}
 	}

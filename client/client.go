@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/metadata"
 
 	"github.com/pemba-authz/pemba/internal/failover"
 )
@@ -16,10 +15,9 @@ import (
 // A Client sends requests to one pemba cluster, and fails over between its servers. It is safe for
 // concurrent use.
 type Client struct {
-	config Config
-	pool   *failover.Pool
-	// metadata holds the authorization header, or is nil if there is no key.
-	metadata metadata.MD
+	config  Config
+	pool    *failover.Pool
+	headers headers
 	// merging is true if concurrent checks share calls, which batcher arranges.
 	merging bool
 	batcher *batcher
@@ -38,10 +36,7 @@ func Dial(config Config) (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("dial: %w", err)
 	}
-	c := &Client{config: config, merging: config.merges()}
-	if config.Key != "" {
-		c.metadata = metadata.Pairs("authorization", "Bearer "+config.Key)
-	}
+	c := &Client{config: config, headers: newHeaders(config), merging: config.merges()}
 	c.pool, err = failover.Open(failover.Config{Addrs: config.Addrs, DialOptions: config.dialOptions(), Monitor: !config.InOrder})
 	if err != nil {
 		return nil, err
@@ -65,23 +60,10 @@ func (c *Client) tenant(named string) string {
 	if named == "" {
 		named = c.config.Tenant
 	}
-	if named == "default" {
+	if named == failover.DefaultTenant {
 		return ""
 	}
 	return named
-}
-
-// withKey adds the Client's key to the outgoing metadata of ctx. It replaces any authorization header
-// that is already there, such as a token that the application forwards to other services.
-func (c *Client) withKey(ctx context.Context) context.Context {
-	if c.metadata == nil {
-		return ctx
-	}
-	if md, ok := metadata.FromOutgoingContext(ctx); ok { // md is a copy
-		md.Set("authorization", c.metadata["authorization"]...)
-		return metadata.NewOutgoingContext(ctx, md)
-	}
-	return metadata.NewOutgoingContext(ctx, c.metadata) // shares the map
 }
 
 // firstServer returns the index of the server that a read tries first.
@@ -97,15 +79,16 @@ func (c *Client) isConnected() bool { return c.pool.Pick(int(c.start.Load())).Is
 
 // Conn returns a connection for generated gRPC stubs, to call methods that this package does not wrap.
 // Each call carries the Client's key and goes to the healthiest server. Calls are not retried.
+// Unary calls also name their tenant in the header pemba-tenant, for proxies; streams do not.
 func (c *Client) Conn() grpc.ClientConnInterface { return anyServer{c} }
 
 // anyServer is a grpc.ClientConnInterface that sends each call to the best available server.
 type anyServer struct{ client *Client }
 
 func (a anyServer) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
-	return a.client.pool.Pick(a.client.firstServer()).Conn.Invoke(a.client.withKey(ctx), method, args, reply, opts...)
+	return a.client.pool.Pick(a.client.firstServer()).Conn.Invoke(a.client.headers.forRequest(ctx, args), method, args, reply, opts...)
 }
 
 func (a anyServer) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-	return a.client.pool.Pick(a.client.firstServer()).Conn.NewStream(a.client.withKey(ctx), desc, method, opts...)
+	return a.client.pool.Pick(a.client.firstServer()).Conn.NewStream(a.client.headers.add(ctx, ""), desc, method, opts...)
 }

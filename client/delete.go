@@ -117,7 +117,7 @@ func (d *deleter) run(ctx context.Context) error {
 			call.Stop()
 		}
 	}
-	s, err := stream.Run(c.withKey(ctx), &call)
+	s, err := stream.Run(c.headers.forTenant(ctx, r.Tenant), &call)
 	return c.callError(ctx, s, err)
 }
 

@@ -122,7 +122,7 @@ func (h *hedge) run() {
 	var reply proto.Message
 	err := c.secondAttempt(ctx, call.server, func(ctx context.Context) error {
 		reply = call.replyType.New().Interface()
-		if err := call.other.Conn.Invoke(c.withKey(ctx), call.method, call.in, reply, staticMethod...); err != nil {
+		if err := call.other.Conn.Invoke(c.headers.forRequest(ctx, call.in), call.method, call.in, reply, staticMethod...); err != nil {
 			return err
 		}
 		// A batch with an item that was too expensive is no answer, unless the caller has asked for cheap

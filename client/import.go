@@ -134,7 +134,7 @@ func (im *importer) run(ctx context.Context) error {
 	call := c.pool.NewCall(int(c.start.Load()), policy)
 	s, err := call.Run(ctx, func(s *failover.Server) (*failover.Server, error) {
 		durableBefore := im.result.Durable
-		err := im.attempt(c.withKey(ctx), s.Conn, call.AttemptTimeout(ctx, s))
+		err := im.attempt(c.headers.forTenant(ctx, im.request.Tenant), s.Conn, call.AttemptTimeout(ctx, s))
 		if failover.IsTemporary(err) && im.isAllDurable() {
 			return s, nil
 		}

@@ -278,6 +278,6 @@ func (l *listStream[R, T]) run(ctx context.Context, c *Client, consistency Consi
 		}
 		return nil
 	}
-	err = runStreamWithPolicy(ctx, c, stream, failover.Policy{WaitForRateLimit: l.waitForRateLimit})
+	err = runStreamWithPolicy(ctx, c, l.tenant, stream, failover.Policy{WaitForRateLimit: l.waitForRateLimit})
 	return started, err
 }

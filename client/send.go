@@ -45,7 +45,7 @@ func (c *Client) send(ctx context.Context, u *unaryCall, options ...grpc.CallOpt
 		defer cancel()
 		// gRPC sets the address of the peer only if the request was sent on a connection.
 		var sentTo peer.Peer
-		err := s.Conn.Invoke(c.withKey(ctx), u.method, u.request, u.reply, slices.Concat(options, []grpc.CallOption{grpc.Peer(&sentTo)})...)
+		err := s.Conn.Invoke(c.headers.forRequest(ctx, u.request), u.method, u.request, u.reply, slices.Concat(options, []grpc.CallOption{grpc.Peer(&sentTo)})...)
 		if err != nil && sentTo.Addr != nil && failover.MayHaveApplied(err) {
 			u.mayHaveApplied = true
 		}

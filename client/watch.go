@@ -86,7 +86,7 @@ func (c *Client) Watch(ctx context.Context, r WatchRequest) iter.Seq2[Revision, 
 			}
 			return nil
 		}
-		if err := runStream(ctx, c, stream, true); err != nil {
+		if err := runStream(ctx, c, r.Tenant, stream, true); err != nil {
 			yield(Revision{}, err)
 		}
 	}

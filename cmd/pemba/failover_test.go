@@ -310,3 +310,28 @@ func TestWatch_RecoversFromASilentConnection(t *testing.T) {
 		execute(ctx, &cli.Env{IO: &cli.IO{Out: io.Discard, Err: io.Discard}, Dialer: dial}, []string{"tuple", "watch", "--addr", "127.0.0.1:1"})
 	})
 }
+
+func TestCommands_NameTheirTenantForProxies(t *testing.T) {
+	tenants := make(chan []string, 100)
+	s := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
+		tenants <- metadata.ValueFromIncomingContext(stream.Context(), "pemba-tenant")
+		return refused(codes.InvalidArgument, "")
+	}))
+	l := listen(t)
+	go func() { _ = s.Serve(l) }()
+	t.Cleanup(s.Stop)
+	for _, command := range []string{
+		"check doc:a view user:ann", "why doc:a view user:ann", "list objects doc view user:ann", "schema read",
+		"tuple write doc:a#viewer@user:ann", "tuple read doc", "tuple watch", "tuple export", "import -",
+	} {
+		_, _, stderr := pemba("doc:a#viewer@user:ann\n", append(strings.Fields(command), "--addr", l.Addr().String(), "--tenant", "shop", "--timeout", "1m")...)
+		if len(tenants) == 0 {
+			t.Errorf("%s: got no request (%s), want one", command, stderr)
+		}
+		for len(tenants) > 0 {
+			if got := strings.Join(<-tenants, ","); got != "shop" {
+				t.Errorf("%s: got the header pemba-tenant %q, want shop", command, got)
+			}
+		}
+	}
+}

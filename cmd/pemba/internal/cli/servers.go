@@ -168,13 +168,14 @@ func (s *Servers) invoke(ctx context.Context, policy failover.Policy, attempt at
 }
 
 // A peerRecorder is a connection that records whether a unary call was sent. If so, peer.Addr is set.
+// It also names the tenant of each call for proxies.
 type peerRecorder struct {
 	*grpc.ClientConn
 	peer peer.Peer
 }
 
 func (r *peerRecorder) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
-	return r.ClientConn.Invoke(ctx, method, args, reply, append(opts, grpc.Peer(&r.peer))...)
+	return r.ClientConn.Invoke(failover.WithTenantOf(ctx, args), method, args, reply, append(opts, grpc.Peer(&r.peer))...)
 }
 
 // WrapUnknownOutcome takes the error of a failed write. If an attempt may have taken effect, it puts

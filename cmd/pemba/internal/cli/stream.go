@@ -70,6 +70,7 @@ func (f *Stream[C, Q, R]) Run(ctx context.Context, s *Servers) error {
 		if f.LargeMessages {
 			options = append(options, grpc.MaxCallRecvMsgSize(1<<30))
 		}
+		ctx = failover.WithTenantOf(ctx, request)
 		return f.Method(f.Client(conn), ctx, request, options...)
 	}
 	stream.OnError = func(server *failover.Server, err error, received bool) {

@@ -1,6 +1,7 @@
 // Clients for the services of pemba.v1, the native API.
 
 import { createClient, type Interceptor } from "@connectrpc/connect";
+import { createAsyncIterable } from "@connectrpc/connect/protocol";
 import { AuditService } from "../gen/pemba/v1/audit_service_pb";
 import { CallerService } from "../gen/pemba/v1/caller_service_pb";
 import { ClusterService } from "../gen/pemba/v1/cluster_service_pb";
@@ -11,7 +12,7 @@ import { SyncService } from "../gen/pemba/v1/sync_service_pb";
 import { TenantService } from "../gen/pemba/v1/tenant_service_pb";
 import { TupleService } from "../gen/pemba/v1/tuple_service_pb";
 import { Stored } from "../ui/stored";
-import { queries, transport } from "./transport";
+import { collect, queries, transport } from "./transport";
 
 /** The API key that is sent to the server. Only this browser tab stores it. */
 export const key = new Stored<string>("key");
@@ -20,7 +21,18 @@ export const key = new Stored<string>("key");
 export const playground = { loading: Promise.resolve() };
 
 const wait: Interceptor = (next) => (request) => playground.loading.then(() => next(request));
-const engine = transport(() => key.get() ?? "", wait);
+
+/** Repeats the tenant of a request in the header pemba-tenant, so that a proxy can send it to the node that has this tenant in memory. */
+const nameTenant: Interceptor = (next) => async (request) => {
+  // A browser sends only one message, also to a method that answers with a stream.
+  const messages = request.stream ? await collect(request.message) : [request.message];
+  const { tenant, check } = messages[0] as { tenant?: string; check?: { tenant?: string } };
+  const name = tenant ?? check?.tenant;
+  if (name && /^[\w.-]{1,64}$/.test(name)) request.header.set("pemba-tenant", name);
+  return next(request.stream ? { ...request, message: createAsyncIterable(messages) } : request);
+};
+
+const engine = transport(() => key.get() ?? "", wait, nameTenant);
 
 export const api = {
   audit: createClient(AuditService, engine),

@@ -1,0 +1,56 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"maps"
+
+	"google.golang.org/grpc/metadata"
+
+	"github.com/pemba-authz/pemba/internal/failover"
+)
+
+// headers adds the Client's key and the tenant of a request to the outgoing metadata of calls. It is immutable.
+type headers struct {
+	// key holds the authorization header. It is empty if there is no key.
+	key metadata.MD
+	// tenant is the tenant of requests that name none, and keyAndTenant holds their headers. These
+	// requests share the map, so that they do not allocate one.
+	tenant       string
+	keyAndTenant metadata.MD
+}
+
+func newHeaders(config Config) headers {
+	h := headers{key: metadata.MD{}, tenant: cmp.Or(config.Tenant, failover.DefaultTenant)}
+	if config.Key != "" {
+		h.key.Set("authorization", "Bearer "+config.Key)
+	}
+	h.keyAndTenant = h.key.Copy()
+	failover.SetTenant(h.keyAndTenant, h.tenant)
+	return h
+}
+
+// forRequest adds the key to ctx, and the tenant if the request message has a field for it.
+func (h *headers) forRequest(ctx context.Context, request any) context.Context {
+	return h.add(ctx, failover.TenantOf(request))
+}
+
+// forTenant adds the key and the name of a tenant to ctx. As in requests, "" means the tenant "default".
+func (h *headers) forTenant(ctx context.Context, tenant string) context.Context {
+	return h.add(ctx, cmp.Or(tenant, failover.DefaultTenant))
+}
+
+// add adds the key to ctx, and tenant unless it is empty. They replace the headers of their names that
+// are already there, such as a token that the application forwards to other services.
+func (h *headers) add(ctx context.Context, tenant string) context.Context {
+	md, hasMetadata := metadata.FromOutgoingContext(ctx) // md is a copy
+	switch {
+	case !hasMetadata && tenant == h.tenant:
+		return metadata.NewOutgoingContext(ctx, h.keyAndTenant)
+	case !hasMetadata:
+		md = metadata.MD{}
+	}
+	maps.Copy(md, h.key)
+	failover.SetTenant(md, tenant)
+	return metadata.NewOutgoingContext(ctx, md)
+}

@@ -1,0 +1,108 @@
+package client
+
+import (
+	"context"
+	"iter"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"github.com/pemba-authz/pemba/internal/failover"
+	"github.com/pemba-authz/pemba/internal/testing/testserver"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// serveHeaders starts a server that refuses every call. The function returns the headers pemba-tenant
+// and authorization of the calls since its last use.
+func serveHeaders(t *testing.T) (addr string, received func() string) {
+	var mu sync.Mutex
+	var calls []string
+	s := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
+		method, _ := grpc.MethodFromServerStream(stream)
+		if !strings.HasPrefix(method, "/grpc.health.") {
+			md, _ := metadata.FromIncomingContext(stream.Context())
+			mu.Lock()
+			defer mu.Unlock()
+			calls = append(calls, strings.Join(append(md[failover.TenantHeader], md["authorization"]...), ", "))
+		}
+		return status.Error(codes.InvalidArgument, "refused")
+	}))
+	l := testserver.Listen(t)
+	go func() { _ = s.Serve(l) }()
+	t.Cleanup(s.Stop)
+	return l.Addr().String(), func() string {
+		mu.Lock()
+		defer mu.Unlock()
+		text := strings.Join(calls, "; ")
+		calls = nil
+		return text
+	}
+}
+
+func drain[T any](results iter.Seq2[T, error]) {
+	for range results {
+	}
+}
+
+func TestHeaders_NameTheTenantOfEveryKindOfCall(t *testing.T) {
+	addr, received := serveHeaders(t)
+	c := dial(t, Config{Addrs: []string{addr}, Key: "k", Tenant: "shop"})
+	// The server refuses every call, so the results do not matter.
+	calls := map[string]func(ctx context.Context, tenant string){
+		"Check": func(ctx context.Context, n string) { _, _ = c.Check(ctx, CheckRequest{Tenant: n}) },
+		"Explain": func(ctx context.Context, n string) {
+			_, _ = c.Explain(ctx, ExplainRequest{Check: CheckRequest{Tenant: n}})
+		},
+		"Write": func(ctx context.Context, n string) {
+			_, _ = c.Write(ctx, WriteRequest{Tenant: n, Updates: []Update{{Touch, parse(t, "doc:a#owner@user:ann")}}})
+		},
+		"DeleteMatching": func(ctx context.Context, n string) { _, _ = c.DeleteMatching(ctx, DeleteRequest{Tenant: n, All: true}) },
+		"Import": func(ctx context.Context, n string) {
+			none := func(context.Context, uint64) iter.Seq2[[]tuple.Tuple, error] {
+				return func(func([]tuple.Tuple, error) bool) {}
+			}
+			_, _ = c.Import(ctx, ImportRequest{Tenant: n, ID: "i", Batches: none})
+		},
+		"ListCandidates": func(ctx context.Context, n string) { _, _ = c.ListCandidates(ctx, CandidatesRequest{Tenant: n}) },
+		"ListObjects":    func(ctx context.Context, n string) { drain(c.ListObjects(ctx, ListObjectsRequest{Tenant: n})) },
+		"Export":         func(ctx context.Context, n string) { drain(c.Export(ctx, ExportRequest{Tenant: n})) },
+		"ReadChanges":    func(ctx context.Context, n string) { drain(c.ReadChanges(ctx, ReadChangesRequest{Tenant: n})) },
+		"Watch":          func(ctx context.Context, n string) { drain(c.Watch(ctx, WatchRequest{Tenant: n})) },
+		"Replicate":      func(ctx context.Context, n string) { drain(c.Replicate(ctx, ReplicateRequest{Tenant: n})) },
+	}
+	plain := within(t, time.Minute)
+	forwarding := metadata.AppendToOutgoingContext(plain, failover.TenantHeader, "forwarded", "authorization", "forwarded")
+	for name, call := range calls {
+		for tenant, want := range map[string]string{"": "shop, Bearer k", "blog": "blog, Bearer k", "default": "default, Bearer k"} {
+			for _, ctx := range []context.Context{plain, forwarding} {
+				call(ctx, tenant)
+				if got := received(); got != want {
+					t.Errorf("%s for the tenant %q: got the headers %q, want %q", name, tenant, got, want)
+				}
+			}
+		}
+	}
+}
+
+// The header selects the tenant of such requests in SpiceDB's API, which Conn can reach.
+func TestHeaders_LeaveRequestsWithoutATenantAlone(t *testing.T) {
+	addr, received := serveHeaders(t)
+	stub := pb.NewClusterServiceClient(dial(t, Config{Addrs: []string{addr}, Key: "k", Tenant: "shop"}).Conn())
+	ctx := within(t, time.Minute)
+	for want, ctx := range map[string]context.Context{
+		"Bearer k":       ctx,
+		"blog, Bearer k": metadata.AppendToOutgoingContext(ctx, failover.TenantHeader, "blog"),
+	} {
+		_, err := stub.Status(ctx, &pb.StatusRequest{})
+		if got := received(); got != want {
+			t.Errorf("got the headers %q (%v), want %q", got, err, want)
+		}
+	}
+}
