@@ -21,6 +21,9 @@ type Capacity struct {
 	Bound
 	// Rate is the highest rate that held, in requests per second. It is zero if no rate held.
 	Rate float64 `json:"rate"`
+	// FailedRate is the lowest rate that failed twice, and Exceeded says why. Both are zero if no rate failed.
+	FailedRate float64 `json:"failed_rate,omitempty"`
+	Exceeded   Excess  `json:"exceeded,omitempty"`
 	// Limit explains why the load generator was the bottleneck. It is empty if the server was.
 	Limit string `json:"generator_limit,omitempty"`
 	// Steps lists all runs of the search in order.
@@ -32,9 +35,20 @@ type Capacity struct {
 // A Step is one run of a search.
 type Step struct {
 	Result
-	// Exceeded is "latency", "errors" or "rate" if the run missed the bound, and empty otherwise.
-	Exceeded string `json:"exceeded,omitempty"`
+	// Exceeded is empty if the run stayed within the bound.
+	Exceeded Excess `json:"exceeded,omitempty"`
 }
+
+// An Excess says how a run missed a Bound.
+type Excess string
+
+// These are the ways to miss a bound.
+const (
+	ExcessLatency Excess = "latency"
+	ExcessErrors  Excess = "errors"
+	// ExcessRate means that more than 1 % of the requests were never sent.
+	ExcessRate Excess = "rate"
+)
 
 const (
 	// firstRate is the default rate at which the search starts, in requests per second.
@@ -49,16 +63,15 @@ const (
 )
 
 // exceeded returns the value of Step.Exceeded for a run with the result r.
-func (b Bound) exceeded(r *Result) string {
+func (b Bound) exceeded(r *Result) Excess {
 	errors := float64(r.Refused + r.Failed)
 	switch {
 	case errors > b.MaxErrors*(errors+float64(r.Requests)):
-		return "errors"
+		return ExcessErrors
 	case r.P99 > b.P99.Microseconds():
-		return "latency"
+		return ExcessLatency
 	case r.Unsent*100 > r.Requests:
-		// More than 1 % of the requests were never sent.
-		return "rate"
+		return ExcessRate
 	}
 	return ""
 }
@@ -89,6 +102,7 @@ func FindCapacity(ctx context.Context, load Load, bound Bound) (*Capacity, error
 		}
 		s.add(step)
 	}
+	c.FailedRate, c.Exceeded = s.failed.Offered, s.failed.Exceeded
 	best := s.failed
 	if len(s.held) > 0 {
 		best = s.held[len(s.held)-1]
@@ -156,7 +170,7 @@ func (c *Capacity) findLimit(ctx context.Context, load Load, failed *Step) error
 	switch busy := failed.GeneratorCores / float64(runtime.GOMAXPROCS(0)); {
 	case failed.Offered == 0:
 		c.Limit = "it cannot send at a higher rate"
-	case failed.Exceeded == "errors":
+	case failed.Exceeded == ExcessErrors:
 		// Refusals and failures are the server's doing.
 	case busy > 0.8:
 		c.Limit = fmt.Sprintf("it used %.0f %% of its processors; run it on a larger machine, or on several", 100*busy)

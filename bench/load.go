@@ -145,6 +145,7 @@ func (l *Load) Run(ctx context.Context) (Result, error) {
 
 	// Start the clock and run all callers. The first failure cancels the others.
 	cpu := usedCPU()
+	allBefore, busyBefore := MachineTimes()
 	sched := l.begin(ctx)
 	answerTimes.begin(sched.start, l.Duration)
 	stop := l.supervise(ctx, answerTimes, cancel)
@@ -159,6 +160,7 @@ func (l *Load) Run(ctx context.Context) (Result, error) {
 	wg.Wait()
 	stop()
 	cpu = usedCPU() - cpu
+	allAfter, busyAfter := MachineTimes()
 	if err := context.Cause(ctx); err != nil {
 		return Result{}, fmt.Errorf("run %s load: %w", l.Op, err)
 	}
@@ -171,6 +173,9 @@ func (l *Load) Run(ctx context.Context) (Result, error) {
 	r := l.summarize(sched, allStats, answerTimes)
 	r.costs = costs
 	r.GeneratorCores = cpu.Seconds() / max(r.Seconds, 1e-6)
+	if allAfter > allBefore {
+		r.MachineBusy = float64(busyAfter-busyBefore) / float64(allAfter-allBefore)
+	}
 	l.Questions.resumeAfter(&r)
 	if l.OnResult != nil {
 		l.OnResult(&r)

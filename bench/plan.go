@@ -49,6 +49,23 @@ type Plan struct {
 	Allowed float64 `json:"allowed,omitempty"`
 }
 
+// String describes p with all fields that are set.
+func (p Plan) String() string {
+	details := fmt.Sprint("seed ", p.Seed)
+	for _, f := range []struct {
+		name  string
+		value float64
+	}{
+		{"organizations", float64(p.Parts)}, {"depth", float64(p.Depth)}, {"width", float64(p.Width)}, {"members", float64(p.Members)},
+		{"skew", p.Skew}, {"allowed", p.Allowed},
+	} {
+		if f.value != 0 {
+			details += fmt.Sprintf(", %s %g", f.name, f.value)
+		}
+	}
+	return fmt.Sprintf("workload %s with %d tuples (%s)", p.Workload, p.Tuples, details)
+}
+
 // Population returns the population that p describes. It reduces parameters that are too large for
 // the number of tuples, so that small populations are possible.
 func (p Plan) Population() (*Population, error) {

@@ -2,6 +2,7 @@ package bench
 
 import (
 	"bufio"
+	"fmt"
 	"os"
 	"runtime"
 	"runtime/debug"
@@ -12,7 +13,10 @@ import (
 
 // A Report holds the results of a measurement and the conditions under which it was made.
 type Report struct {
-	Time time.Time `json:"time"`
+	// Summary is the outcome in one sentence. It describes the operation Op.
+	Summary string    `json:"summary,omitempty"`
+	Op      Op        `json:"op"`
+	Time    time.Time `json:"time"`
 	// Commit identifies the build of the load generator. A trailing "+" marks uncommitted changes.
 	Commit  string  `json:"commit"`
 	Machine Machine `json:"machine"`
@@ -38,13 +42,17 @@ type Report struct {
 	// KilledAt is when the leader was killed, in seconds after the start of the run.
 	KilledAt float64  `json:"leader_killed_at_s,omitempty"`
 	Series   []Series `json:"series,omitempty"`
+	// Changes and ChangedConditions are the results of Compare and Differences, if there is a baseline.
+	Changes           []Change `json:"changes,omitempty"`
+	ChangedConditions []string `json:"changed_conditions,omitempty"`
 }
 
 // Machine describes the machine of a measurement.
 type Machine struct {
-	OS       string `json:"os"`
-	Arch     string `json:"arch"`
-	CPU      string `json:"cpu"`
+	OS   string `json:"os"`
+	Arch string `json:"arch"`
+	CPU  string `json:"cpu"`
+	// CPUs is the number of processors that this process may use.
 	CPUs     int    `json:"cpus"`
 	MemoryMB int64  `json:"memory_mb"`
 	Go       string `json:"go"`
@@ -52,7 +60,7 @@ type Machine struct {
 
 // ThisMachine describes the current machine. Unknown fields are zero.
 func ThisMachine() Machine {
-	m := Machine{OS: runtime.GOOS, Arch: runtime.GOARCH, CPUs: runtime.NumCPU(), Go: runtime.Version()}
+	m := Machine{OS: runtime.GOOS, Arch: runtime.GOARCH, CPUs: runtime.GOMAXPROCS(0), Go: runtime.Version()}
 	m.CPU = procField("/proc/cpuinfo", "model name")
 	m.MemoryMB = procKilobytes("/proc/meminfo", "MemTotal") / 1024
 	return m
@@ -61,6 +69,23 @@ func ThisMachine() Machine {
 // ResidentMemory returns the resident memory of a process in bytes, or 0 if it is unknown.
 func ResidentMemory(pid int) int64 {
 	return procKilobytes("/proc/"+strconv.Itoa(pid)+"/status", "VmRSS") * 1024
+}
+
+// MachineTimes returns the processor time of the whole machine since it started, and the part of it
+// in which the processors were busy. Both are zero if they are unknown.
+func MachineTimes() (all, busy time.Duration) {
+	// The unit of /proc/stat is the same on all common architectures.
+	const tick = 10 * time.Millisecond
+	text, err := os.ReadFile("/proc/stat")
+	if err != nil {
+		return 0, 0
+	}
+	var user, nice, system, idle, ioWait, irq, softIRQ, steal time.Duration
+	if _, err := fmt.Sscanf(string(text), "cpu %d %d %d %d %d %d %d %d", &user, &nice, &system, &idle, &ioWait, &irq, &softIRQ, &steal); err != nil {
+		return 0, 0
+	}
+	busy = (user + nice + system + irq + softIRQ + steal) * tick
+	return busy + (idle+ioWait)*tick, busy
 }
 
 // procKilobytes reads a field such as "123 kB" from a file in /proc.

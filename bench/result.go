@@ -58,11 +58,15 @@ type Result struct {
 
 	// Failed counts the attempts that failed and were repeated because of Load.Retry.
 	Failed int64 `json:"failed,omitempty"`
+	// Rejected counts the checks of a user's own traffic that the server found invalid.
+	Rejected int64 `json:"rejected,omitempty"`
 	// Stall is the longest stall. It is nil unless the stall was much longer than a normal request.
 	Stall    *Stall     `json:"stall,omitempty"`
 	Timeline []Interval `json:"timeline,omitempty"`
 	// GeneratorCores is the number of processors that this process kept busy, or zero if unknown.
 	GeneratorCores float64 `json:"generator_cores,omitempty"`
+	// MachineBusy is the share of this machine's processor time that any program used, or zero if unknown.
+	MachineBusy float64 `json:"machine_busy,omitempty"`
 
 	// asked counts the questions that were answered, not including echoes.
 	asked int64
@@ -79,11 +83,17 @@ type Result struct {
 // Answers returns the sampled answers, for Population.Verify.
 func (r *Result) Answers() []Answered { return r.answers }
 
+// successShare returns the share of the attempts that got a valid answer.
+func (r *Result) successShare() float64 {
+	answered := float64(r.Requests) / float64(max(r.Requests+r.Refused+r.Failed, 1))
+	return answered * (1 - float64(r.Rejected)/float64(max(r.Items, 1)))
+}
+
 // result summarizes t for a run of a given duration.
 func (t *stats) result(callers int, took time.Duration) Result {
 	r := Result{
 		Op: t.op, Callers: callers,
-		Requests: t.requests, Items: t.items, Refused: t.refused, Failed: t.failed,
+		Requests: t.requests, Items: t.items, Refused: t.refused, Failed: t.failed, Rejected: t.rejected,
 		Seconds:        took.Seconds(),
 		PerSecond:      float64(t.requests) / took.Seconds(),
 		ItemsPerSecond: float64(t.items) / took.Seconds(),

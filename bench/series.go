@@ -14,7 +14,7 @@ type Series struct {
 	Op      Op  `json:"op"`
 	Callers int `json:"callers"`
 
-	// The following fields are medians over the rounds.
+	// The following fields are medians over the rounds, except that Max is their maximum.
 	PerSecond      float64 `json:"per_second"`
 	ItemsPerSecond float64 `json:"items_per_second"`
 	P50            float64 `json:"p50_us"`
@@ -25,6 +25,8 @@ type Series struct {
 	FirstP50       float64 `json:"first_result_p50_us,omitempty"`
 	FirstP99       float64 `json:"first_result_p99_us,omitempty"`
 	AllowedShare   float64 `json:"allowed_share,omitempty"`
+	GeneratorCores float64 `json:"generator_cores,omitempty"`
+	MachineBusy    float64 `json:"machine_busy,omitempty"`
 
 	// Against is the baseline operation of the two ratios, or empty if there is none.
 	Against Op `json:"against,omitempty"`
@@ -33,8 +35,11 @@ type Series struct {
 	Ratio    float64 `json:"ratio,omitempty"`
 	P99Ratio float64 `json:"p99_ratio,omitempty"`
 
-	Refused int64 `json:"refused,omitempty"`
-	Unsent  int64 `json:"unsent,omitempty"`
+	// The following counts are sums over the rounds.
+	Refused  int64 `json:"refused,omitempty"`
+	Failed   int64 `json:"failed,omitempty"`
+	Rejected int64 `json:"rejected,omitempty"`
+	Unsent   int64 `json:"unsent,omitempty"`
 	// Behind says that at least one round did not reach the requested rate.
 	Behind bool `json:"behind,omitempty"`
 	// Verified counts the answers that were compared with the reference evaluator.
@@ -53,6 +58,17 @@ func Summarize(rounds []Result) Series {
 	s := Series{Rounds: rounds}
 	s.summarize()
 	return s
+}
+
+// Errors returns the number of refused requests, failed attempts and invalid checks.
+func (s *Series) Errors() int64 { return s.Refused + s.Failed + s.Rejected }
+
+// Requests returns the number of answered requests in all rounds.
+func (s *Series) Requests() (n int64) {
+	for i := range s.Rounds {
+		n += s.Rounds[i].Requests
+	}
+	return n
 }
 
 // Quantile returns the latency, in microseconds, that the given share of all requests did not exceed.
@@ -145,15 +161,18 @@ func (s *Series) verify(p *Population) error {
 	return nil
 }
 
+// values returns one figure of each round.
+func (s *Series) values(figure func(*Result) float64) []float64 {
+	values := make([]float64, len(s.Rounds))
+	for i := range s.Rounds {
+		values[i] = figure(&s.Rounds[i])
+	}
+	return values
+}
+
 // summarize computes the medians of all rounds.
 func (s *Series) summarize() {
-	medianOf := func(f func(*Result) float64) float64 {
-		values := make([]float64, len(s.Rounds))
-		for i := range s.Rounds {
-			values[i] = f(&s.Rounds[i])
-		}
-		return median(values)
-	}
+	medianOf := func(f func(*Result) float64) float64 { return median(s.values(f)) }
 	s.Op = s.Rounds[0].Op
 	s.Callers = s.Rounds[0].Callers
 	s.Costs = sumCosts(s.Rounds)
@@ -163,8 +182,10 @@ func (s *Series) summarize() {
 	s.P90 = medianOf(func(r *Result) float64 { return float64(r.P90) })
 	s.P99 = medianOf(func(r *Result) float64 { return float64(r.P99) })
 	s.P999 = medianOf(func(r *Result) float64 { return float64(r.P999) })
-	s.Max = medianOf(func(r *Result) float64 { return float64(r.Max) })
+	s.Max = slices.Max(s.values(func(r *Result) float64 { return float64(r.Max) }))
 	s.AllowedShare = medianOf(func(r *Result) float64 { return r.AllowedShare })
+	s.GeneratorCores = medianOf(func(r *Result) float64 { return r.GeneratorCores })
+	s.MachineBusy = medianOf(func(r *Result) float64 { return r.MachineBusy })
 	if s.Rounds[0].First != nil {
 		s.FirstP50 = medianOf(func(r *Result) float64 { return float64(r.First.P50) })
 		s.FirstP99 = medianOf(func(r *Result) float64 { return float64(r.First.P99) })
@@ -172,6 +193,8 @@ func (s *Series) summarize() {
 	for i := range s.Rounds {
 		r := &s.Rounds[i]
 		s.Refused += r.Refused
+		s.Failed += r.Failed
+		s.Rejected += r.Rejected
 		s.Unsent += r.Unsent
 		s.Behind = s.Behind || r.Behind
 	}

@@ -38,6 +38,7 @@ type stats struct {
 	allowed  int64 // checks that were allowed
 	refused  int64 // requests refused for lack of capacity
 	failed   int64 // attempts that were repeated on another connection
+	rejected int64 // checks that failed with a tolerated error
 	sample   sample
 
 	// latency is the latency of the most recent answer.
@@ -92,6 +93,7 @@ func (t *stats) tolerates(code codes.Code) bool {
 
 // recordRejection records that one question of the most recent answer failed with a tolerated error.
 func (t *stats) recordRejection(q *Question, message string) {
+	t.rejected++
 	t.countDecision(pb.Decision_DECISION_UNSPECIFIED)
 	t.costs.record(q, t.latency, pb.Decision_DECISION_UNSPECIFIED, false, message)
 }
@@ -120,6 +122,7 @@ func (t *stats) merge(o *stats) {
 	t.allowed += o.allowed
 	t.refused += o.refused
 	t.failed += o.failed
+	t.rejected += o.rejected
 	t.sample.groups = append(t.sample.groups, o.sample.groups...)
 }
 

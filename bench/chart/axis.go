@@ -16,10 +16,13 @@ func (a Axis) scale(v float64) float64 {
 	return math.Log10(v)
 }
 
-// fit fits the axis to values. It returns a function that maps a value to a coordinate between from
+// fit fits the axis to values and to its marks. It returns a function that maps a value to a coordinate between from
 // and to, and the ticks to draw.
 func (a Axis) fit(values []float64, from, to float64) (func(float64) float64, []Tick) {
 	low, high := slices.Min(values), slices.Max(values)
+	for _, m := range a.Marks {
+		low, high = min(low, m.At), max(high, m.At)
+	}
 	ticks := slices.DeleteFunc(slices.Clone(a.Ticks), func(t Tick) bool { return t.At < low || t.At > high })
 	if a.Ticks == nil {
 		for _, v := range a.roundNumbers(low, high) {
@@ -35,11 +38,13 @@ func (a Axis) fit(values []float64, from, to float64) (func(float64) float64, []
 	}, ticks
 }
 
-// roundNumbers returns at least two ascending numbers that enclose low and high.
+// roundNumbers returns at least two ascending numbers that about enclose low and high.
 func (a Axis) roundNumbers(low, high float64) []float64 {
 	first := math.Pow(10, math.Floor(math.Log10(low)))
 	next := func(v float64) float64 { return 10 * v }
 	if a.IsLinear {
+		// The margins have room for a value just beyond the last number, such as 10.03 seconds.
+		high /= 1.02
 		step := 1.0
 		if high > 0 {
 			step = math.Pow(10, math.Floor(math.Log10(high))) / 10

@@ -1,54 +1,76 @@
 package chart
 
-// A Group is a labelled set of bars. It has one value for each of the names given to Bars.
+// Bars is a chart with groups of horizontal bars.
+type Bars struct {
+	Title string
+	// Names labels the bars within each group. A single name needs no legend and gets none.
+	Names  []string
+	Groups []Group
+	// Axis is logarithmic by default, and then starts at 1.
+	Axis Axis
+	// Format returns the text at the end of a bar.
+	Format func(float64) string
+}
+
+// A Group is a labelled set of bars. It has one value for each of Bars.Names.
 type Group struct {
 	Name   string
 	Values []float64
+	// Color is the index of the color of the first bar.
+	Color int
 }
 
-// Bars returns an SVG chart with groups of horizontal bars, on a logarithmic axis that starts at 1.
-// names labels the bars within each group.
-func Bars(title string, names []string, groups []Group) string {
+// SVG returns the drawing. There must be at least one value.
+func (c Bars) SVG() string {
 	// All sizes are in pixels.
 	const (
-		width            = 760.0
-		left, right, top = 130.0, 60.0, 56.0 // margins
-		bar              = 15.0              // the height of a bar
-		gap              = 10.0              // the space between groups
+		left, right = 150.0, 70.0 // margins
+		bar         = 17.0        // the height of a bar
+		gap         = 10.0        // the space between groups
 	)
-	values := []float64{1}
-	for _, g := range groups {
+	origin := 1.0
+	if c.Axis.IsLinear {
+		origin = 0
+	}
+	values := []float64{origin}
+	for _, g := range c.Groups {
 		for _, v := range g.Values {
-			values = append(values, max(v, 1))
+			values = append(values, max(v, origin))
 		}
 	}
-	step := bar*float64(len(names)) + gap
-	bottom := top + step*float64(len(groups))
-	b := begin(title, width, bottom+24)
+	top := 40.0
+	if len(c.Names) > 1 {
+		top += 20
+	}
+	step := bar*float64(len(c.Names)) + gap
+	bottom := top + step*float64(len(c.Groups))
+	b := begin(c.Title, width, bottom+40)
 
 	// Draw the axis.
-	x, ticks := Axis{}.fit(values, left, width-right)
+	x, ticks := c.Axis.fit(values, left, width-right)
 	for _, t := range ticks {
 		b.grid(x(t.At), top-4, x(t.At), bottom)
 		b.text(x(t.At), bottom+14, "middle", t.Text)
 	}
+	b.text((left+width-right)/2, bottom+32, "middle", c.Axis.Label)
 
-	// Draw the legend, allowing six pixels for each character.
-	legend := left
-	for i, name := range names {
-		b.bar(legend, 31, 11, 11, colors[i%len(colors)])
-		b.text(legend+16, 40, "start", name)
-		legend += 32 + 6*float64(len(name))
+	if len(c.Names) > 1 {
+		legend := left
+		for i, name := range c.Names {
+			b.bar(legend, 34, 11, 11, colors[i%len(colors)])
+			b.text(legend+16, 44, "start", name)
+			legend += 32 + characterWidth*float64(len(name))
+		}
 	}
 
 	// Draw the bars, each with its value at its end.
-	for k, g := range groups {
+	for k, g := range c.Groups {
 		y := top + step*float64(k)
 		b.text(left-8, y+(step-gap)/2+3, "end", g.Name)
 		for i, v := range g.Values {
-			end := x(max(v, 1))
-			b.bar(left, y+bar*float64(i), end-left, bar-2, colors[i%len(colors)])
-			b.text(end+5, y+bar*float64(i)+10, "start", Short(v))
+			end := x(max(v, origin))
+			b.bar(left, y+bar*float64(i), end-left, bar-2, colors[(g.Color+i)%len(colors)])
+			b.text(end+5, y+bar*float64(i)+12, "start", c.Format(v))
 		}
 	}
 	return b.end()

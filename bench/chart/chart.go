@@ -26,6 +26,8 @@ type Axis struct {
 	Scale func(float64) float64
 	// Ticks are the labels. If Ticks is nil, the axis gets round numbers and extends to them.
 	Ticks []Tick
+	// Marks are labelled lines across a Chart, such as a limit or an event.
+	Marks []Tick
 }
 
 // A Tick is a label on an axis.
@@ -39,12 +41,16 @@ type Tick struct {
 type Line struct {
 	Name   string
 	Points [][2]float64
+	// Labels, if not nil, has a text for each point.
+	Labels []string
 }
 
 const (
 	// The size of a chart and its margins are in pixels.
-	width, height            = 560.0, 320.0
-	left, right, top, bottom = 60.0, 24.0, 48.0, 62.0
+	width, height            = 760.0, 300.0
+	left, right, top, bottom = 60.0, 24.0, 56.0, 46.0
+	// characterWidth is the width that a legend allows for each character.
+	characterWidth = 6.5
 	// maxMarkers is the largest number of points for which a line marks each with a circle.
 	maxMarkers = 40
 )
@@ -66,58 +72,80 @@ func Percentiles() Axis {
 
 // SVG returns the drawing, or "" if there is no data.
 func (c Chart) SVG() string {
-	// Keep only the points that both axes can show.
 	var xs, ys []float64
-	lines := make([][][2]float64, len(c.Lines))
-	for i, l := range c.Lines {
+	for _, l := range c.Lines {
 		for _, p := range l.Points {
-			if sum := c.X.scale(p[0]) + c.Y.scale(p[1]); !math.IsInf(sum, 0) && !math.IsNaN(sum) {
+			if c.canShow(p) {
 				xs = append(xs, p[0])
 				ys = append(ys, p[1])
-				lines[i] = append(lines[i], p)
 			}
 		}
 	}
 	if len(xs) == 0 {
 		return ""
 	}
+	// A single line needs no legend, because the title names it.
+	hasLegend := len(c.Lines) > 1
 	b := begin(c.Title, width, height)
+	if hasLegend {
+		b = begin(c.Title, width, height+20)
+	}
 
-	// Draw the axes.
+	// Draw the axes and their marks.
 	x, xTicks := c.X.fit(xs, left, width-right)
 	y, yTicks := c.Y.fit(ys, height-bottom, top)
 	for _, t := range xTicks {
 		b.grid(x(t.At), top, x(t.At), height-bottom)
-		b.text(x(t.At), height-bottom+14, "middle", t.Text)
+		b.text(x(t.At), height-bottom+16, "middle", t.Text)
 	}
 	for _, t := range yTicks {
 		b.grid(left, y(t.At), width-right, y(t.At))
 		b.text(left-6, y(t.At)+4, "end", t.Text)
 	}
-	b.text(width-right, height-bottom+30, "end", c.X.Label)
-	b.text(12, top-10, "start", c.Y.Label)
+	b.text((left+width-right)/2, height-bottom+34, "middle", c.X.Label)
+	b.text(12, top-14, "start", c.Y.Label)
+	for _, m := range c.X.Marks {
+		b.mark(x(m.At), top, x(m.At), height-bottom)
+		b.text(x(m.At)-5, top+14, "end", m.Text)
+	}
+	for _, m := range c.Y.Marks {
+		b.mark(left, y(m.At), width-right, y(m.At))
+		b.text(left+5, y(m.At)-5, "start", m.Text)
+	}
 
-	// Draw each line and its entry in the legend, allowing six pixels for each character of its name.
+	// Draw each line and its entry in the legend.
 	legend := left
-	for i, points := range lines {
-		if len(points) == 0 {
-			continue
-		}
-		name, color := c.Lines[i].Name, colors[i%len(colors)]
-		stroke := fmt.Sprintf(`fill="none" stroke="%s" stroke-width="2" stroke-dasharray="%s"`, color, dashes[i%len(dashes)])
+	for i, l := range c.Lines {
+		color := colors[i%len(colors)]
+		stroke := fmt.Sprintf(`fill="none" stroke="%s" stroke-width="2" stroke-linejoin="round" stroke-dasharray="%s"`, color, dashes[i%len(dashes)])
 		var path []string
-		for _, p := range points {
+		for k, p := range l.Points {
+			if !c.canShow(p) {
+				continue
+			}
 			path = append(path, fmt.Sprintf("%.1f,%.1f", x(p[0]), y(p[1])))
-			if len(points) <= maxMarkers {
+			if len(l.Points) <= maxMarkers {
 				fmt.Fprintf(b, `<circle cx="%.1f" cy="%.1f" r="2.5" fill="%s"><title>%s: %s, %s</title></circle>`,
-					x(p[0]), y(p[1]), color, html.EscapeString(name), Short(p[0]), Short(p[1]))
+					x(p[0]), y(p[1]), color, html.EscapeString(l.Name), Short(p[0]), Short(p[1]))
+			}
+			if l.Labels != nil {
+				b.text(x(p[0])-6, y(p[1])-6, "end", l.Labels[k])
 			}
 		}
-		fmt.Fprintf(b, `<polyline points="%s" %s/><path d="M%g %gh22" %s/>`, strings.Join(path, " "), stroke, legend, height-14, stroke)
-		b.text(legend+28, height-10, "start", name)
-		legend += 44 + 6*float64(len(name))
+		fmt.Fprintf(b, `<polyline points="%s" %s/>`, strings.Join(path, " "), stroke)
+		if hasLegend && len(path) > 0 {
+			fmt.Fprintf(b, `<path d="M%g %gh22" %s/>`, legend, height+6, stroke)
+			b.text(legend+28, height+10, "start", l.Name)
+			legend += 44 + characterWidth*float64(len(l.Name))
+		}
 	}
 	return b.end()
+}
+
+// canShow reports whether both axes can show the point p.
+func (c Chart) canShow(p [2]float64) bool {
+	sum := c.X.scale(p[0]) + c.Y.scale(p[1])
+	return !math.IsInf(sum, 0) && !math.IsNaN(sum)
 }
 
 // Short formats a number with three significant digits and a suffix, such as "1.23k" or "45M".

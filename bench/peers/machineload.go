@@ -2,9 +2,10 @@ package main
 
 import (
 	"os"
-	"strconv"
 	"strings"
 	"time"
+
+	"github.com/pemba-authz/pemba/bench"
 )
 
 // machineLoad is the load on the machine from other programs.
@@ -35,33 +36,9 @@ func loadAverages() string {
 
 // readCPUTimes returns the processor times of the machine and of the given processes.
 func readCPUTimes(pids []int) cpuTimes {
-	text, err := os.ReadFile("/proc/stat")
-	if err != nil {
-		return cpuTimes{}
-	}
-	line, _, _ := strings.Cut(string(text), "\n")
-	fields := strings.Fields(line)
-	if len(fields) < 9 || fields[0] != "cpu" {
-		return cpuTimes{}
-	}
-	u := cpuTimes{known: true}
-	// The fields are user, nice, system, idle, iowait, irq, softirq and steal.
-	for i, f := range fields[1:9] {
-		ticks, err := strconv.ParseInt(f, 10, 64)
-		if err != nil {
-			return cpuTimes{}
-		}
-		u.all += time.Duration(ticks) * clockTick
-		if isIdle := i == 3 || i == 4; !isIdle {
-			u.busy += time.Duration(ticks) * clockTick
-		}
-	}
+	all, busy := bench.MachineTimes()
 	measured, err := processorTime(pids...)
-	if err != nil {
-		return cpuTimes{}
-	}
-	u.measured = measured
-	return u
+	return cpuTimes{all: all, busy: busy, measured: measured, known: all > 0 && err == nil}
 }
 
 // otherShareSince returns the share of processor time that other programs have used since the reading

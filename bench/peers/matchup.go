@@ -243,7 +243,7 @@ func (m *matchup) chart() (svg, text string) {
 		}
 	}
 	names := []string{"pemba", "OpenFGA on PostgreSQL, best configuration"}
-	svg = chart.Bars("Checks per second with the same OpenFGA client (logarithmic scale)", names, groups)
+	svg = chart.Bars{Title: "Checks per second with the same OpenFGA client (logarithmic scale)", Names: names, Groups: groups, Format: chart.Short}.SVG()
 	return svg, "Checks per second of pemba and OpenFGA." + text
 }
 

@@ -110,11 +110,8 @@ func (r *runner) verify() (int, error) {
 
 // figures summarizes the runs. There must be at least one.
 func (r *runner) figures(verified int) *figures {
-	requests := int64(0)
-	for i := range r.rounds {
-		requests += r.rounds[i].Requests
-	}
 	s := bench.Summarize(r.rounds)
+	requests := s.Requests()
 	f := &figures{
 		Requests:  requests,
 		PerSecond: s.PerSecond, Items: s.ItemsPerSecond, Allowed: s.AllowedShare, Refused: s.Refused,

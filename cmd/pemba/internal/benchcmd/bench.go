@@ -50,6 +50,10 @@ type benchOptions struct {
 	nodes      int
 	killLeader bool
 	out, html  string
+
+	// baseline is the name of a file with an earlier report.
+	baseline  string
+	tolerance float64
 }
 
 // NewBenchCommand returns the command "pemba bench".
@@ -74,8 +78,13 @@ over all of --addr. --op selects the operations:
 
 Several operations are measured in turn, in rounds, and the medians are printed.
 check, batch and stream are compared with their echo, which shows the cost of gRPC,
-and merged with check, unless --compare=false. Otherwise the first operation is the
-baseline. Ratios compare checks, results or tuples per second within one round.
+and merged with check, unless --compare=false. Other operations are compared with the
+first. Ratios compare checks, results or tuples per second within one round.
+
+The report begins with one sentence: the rate, the latency, the errors, and what was
+the limit. --html adds charts. --baseline compares the run with an earlier one. The
+exit status is then 1 if a figure is worse by more than both the noise and
+--tolerance, and 4 if a run has fewer than 3 rounds, so that the noise is unknown.
 
 By default, each caller sends its next request after the previous answer (closed
 loop). With --rate, requests start at fixed times, and latency is measured from
@@ -109,6 +118,7 @@ a failover costs.`,
   pemba bench --op mixed --mix check=95,list=4,write=1 --rate 5000 --duration 30s
   pemba bench --spawn --workload nested --depth 20 --tuples 1000000
   pemba bench --op check --dist zipf --json
+  pemba bench --spawn --baseline old.json --out new.json
   pemba bench --tenant shop --questions decisions.jsonl --p99 5ms --html report.html
   pemba bench --tenant shop --permission document#view --allowed 0.9
   pemba bench --spawn --nodes 3 --kill-leader --consistency latest --rate 2000`,
@@ -135,10 +145,13 @@ func (o *benchOptions) refuseIgnored(cmd *cobra.Command) (err error) {
 	if o.loadOnly {
 		err = cmp.Or(err, cli.RefuseFlags(cmd, "with --load-only",
 			"op", "compare", "callers", "rate", "duration", "rounds", "batch", "in-flight", "mix", "order", "dist", "verify", "out",
-			"html", "p99", "kill-leader", "consistency"))
+			"html", "baseline", "p99", "kill-leader", "consistency"))
 	}
 	if !slices.Contains(o.ops, "mixed") {
 		err = cmp.Or(err, cli.RefuseFlags(cmd, "without --op mixed", "mix"))
+	}
+	if o.baseline == "" {
+		err = cmp.Or(err, cli.RefuseFlags(cmd, "without --baseline", "tolerance"))
 	}
 	if !o.spawn {
 		err = cmp.Or(err, cli.RefuseFlags(cmd, "without --spawn", "nodes", "kill-leader"))
@@ -226,6 +239,8 @@ func (o *benchOptions) addFlags(cmd *cobra.Command) {
 	f.BoolVar(&o.killLeader, "kill-leader", false, "with --spawn --nodes 3: make one run, by default of 6s, and kill the leader after a third of it")
 	f.StringVar(&o.html, "html", "", "also write the report as a web page with charts to this `FILE`")
 	f.StringVar(&o.out, "out", "", "also write the report as JSON to this `FILE`")
+	f.StringVar(&o.baseline, "baseline", "", "compare with the report in this `FILE`, from --out; the exit status is 1 if this run is worse")
+	f.Float64Var(&o.tolerance, "tolerance", 0.05, "with --baseline: `share` by which a rate or a latency may be worse")
 }
 
 // validate checks the values of the flags. Ranges of floating-point numbers are negated as a whole, so
@@ -277,6 +292,8 @@ func (o *benchOptions) validateMode() error {
 		return fmt.Errorf("--kill-leader cannot measure --op %s, because a stream ends with its node; use check or batch", o.ops[0])
 	case !(o.bound.MaxErrors >= 0 && o.bound.MaxErrors < 1):
 		return fmt.Errorf("--max-errors %g: expected a share below 1, for example 0.001", o.bound.MaxErrors)
+	case !(o.tolerance >= 0 && o.tolerance <= 10):
+		return fmt.Errorf("--tolerance %g: expected a share, for example 0.05 for 5 %%", o.tolerance)
 	case o.usesExistingData() && !(o.plan.Allowed >= 0 && o.plan.Allowed <= 1):
 		return fmt.Errorf("--allowed %g: expected a share between 0 and 1", o.plan.Allowed)
 	}
@@ -311,7 +328,7 @@ func (o *benchOptions) skew() float64 {
 }
 
 // operations returns the operations to measure, without duplicates. With --compare, each is preceded
-// by its baseline.
+// by the operation that it is compared with.
 func (o *benchOptions) operations() []bench.Op {
 	var ops []bench.Op
 	add := func(op bench.Op) {

@@ -1,6 +1,7 @@
 package benchcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -55,6 +56,13 @@ func runBench(ctx context.Context, env *cli.Env, o *benchOptions) (err error) {
 	if err != nil {
 		return fmt.Errorf("--mix: %w", err)
 	}
+	var baseline *bench.Report
+	if o.baseline != "" {
+		baseline, err = readBaseline(o)
+		if err != nil {
+			return err
+		}
+	}
 	// Collect garbage rarely, so that the load generator's own collector does not distort the results.
 	gc.Tune(gc.MemoryLimit())
 	if !o.usesExistingData() {
@@ -71,7 +79,7 @@ func runBench(ctx context.Context, env *cli.Env, o *benchOptions) (err error) {
 			return err
 		}
 		env.Addrs = b.spawned.addrs()
-		b.server = "own process, cache " + o.cacheSize.String()
+		b.server = "started by the benchmark, cache " + o.cacheSize.String()
 	}
 	if err := b.dial(); err != nil {
 		return err
@@ -85,7 +93,11 @@ func runBench(ctx context.Context, env *cli.Env, o *benchOptions) (err error) {
 	if err != nil {
 		return err
 	}
-	return printReport(env.IO, o, report)
+	if baseline != nil {
+		report.Changes = report.Compare(baseline, o.tolerance)
+		report.ChangedConditions = report.Differences(baseline)
+	}
+	return cmp.Or(printReport(env.IO, o, report), baselineStatus(report))
 }
 
 // uses reports whether op is measured, alone or as part of a mix.
@@ -145,7 +157,7 @@ func (b *benchRun) measure(ctx context.Context) (_ *bench.Report, err error) {
 	o := b.options
 	report := &bench.Report{
 		Time: time.Now().UTC(), Commit: bench.Commit(), Machine: bench.ThisMachine(), Server: b.server, Addrs: b.addrs,
-		Order: o.order, Skew: o.skew(), Consistency: o.consistency,
+		Op: bench.Op(o.ops[0]), Order: o.order, Skew: o.skew(), Consistency: o.consistency,
 		Connections: o.connections, Rate: o.rate, Batch: o.batch, InFlight: o.inFlight, Mix: b.mix.String(), Installed: b.installed,
 	}
 	if report.Order == 0 {
@@ -176,6 +188,7 @@ func (b *benchRun) measure(ctx context.Context) (_ *bench.Report, err error) {
 		return nil, remoteError(strings.Join(b.addrs, ","), err)
 	}
 	report.AddTraffic(ctx, &load)
+	report.Summary = summary(report)
 	return report, requireDecisions(report.Series)
 }
 
@@ -276,7 +289,7 @@ func showProgress(stdio *cli.IO, load *bench.Load) {
 		if r.Offered > 0 {
 			offered = fmt.Sprintf(" of %.0f/s", r.Offered)
 		}
-		fmt.Fprintf(stdio.Err, "ran %s with %d callers: %.0f/s%s, p99 %s\n", r.Op, r.Callers, r.PerSecond, offered, timeText(float64(r.P99)))
+		fmt.Fprintf(stdio.Err, "ran %s with %d callers: %.0f/s%s, p99 %s\n", r.Op, r.Callers, r.PerSecond, offered, timeText(r.P99))
 	}
 }
 

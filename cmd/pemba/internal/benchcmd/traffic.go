@@ -4,12 +4,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"maps"
 	"math"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/pemba-authz/pemba/bench"
@@ -152,45 +150,4 @@ func requireDecisions(all []bench.Series) error {
 		}
 	}
 	return nil
-}
-
-func percent(part, whole int64) string {
-	return fmt.Sprintf("%.0f %%", 100*float64(part)/float64(whole))
-}
-
-// printTraffic prints the costs of the permissions and the most expensive questions.
-func printTraffic(out io.Writer, report *bench.Report) {
-	for _, s := range report.Series {
-		if len(s.Costs) == 0 {
-			continue
-		}
-		fmt.Fprintf(out, "\n%s, %d callers, by permission:\n", s.Op, s.Callers)
-		w := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
-		fmt.Fprintln(w, "permission\tchecks\tallowed\terrors\tcached\tp50\tp99\tmax\tmean reads\tmax reads\t")
-		for _, c := range s.Costs {
-			fmt.Fprintf(w, "%s\t%d\t%s\t%d\t%s\t%s\t%s\t%s\t%.1f\t%d\t\n", c.Permission, c.Checks, percent(c.Allowed, c.Checks), c.Errors, percent(c.Cached, c.Checks),
-				timeText(float64(c.P50)), timeText(float64(c.P99)), timeText(float64(c.Max)), c.MeanReads, c.MaxReads)
-		}
-		_ = w.Flush()
-		for _, c := range s.Costs {
-			if c.Errors > 0 {
-				fmt.Fprintf(out, "%d checks failed, such as %s\n", c.Errors, c.Error)
-			}
-		}
-	}
-	t := report.Traffic
-	if len(t.Expensive) > 0 {
-		fmt.Fprintln(out, "\nmost expensive questions:")
-	}
-	for _, e := range t.Expensive {
-		fmt.Fprintf(out, "%8d reads  %s\n", e.Reads, e.Question)
-	}
-	if t.UnknownReads > 0 {
-		fmt.Fprintf(out, "\nthe reads of %d cached questions are missing; explaining them needs the scope read, and stops after 10 s\n", t.UnknownReads)
-	}
-	fmt.Fprintf(out, "\n%d questions, %d of them distinct, were sent %.1f times", t.Questions, t.Distinct, t.Passes)
-	if t.Passes >= 2 {
-		fmt.Fprint(out, "; repeated questions measure the server's cache, so use more")
-	}
-	fmt.Fprintln(out)
 }

@@ -1,0 +1,194 @@
+package bench
+
+import (
+	"fmt"
+	"math"
+	"slices"
+)
+
+// A Verdict says what the change of a figure means.
+type Verdict string
+
+// These are the verdicts.
+const (
+	Better Verdict = "better"
+	Worse  Verdict = "worse"
+	// WithinNoise is a change that two runs of the same server may show too.
+	WithinNoise Verdict = "within the noise"
+	// Tolerated is a change that exceeds the noise, but not the tolerance.
+	Tolerated Verdict = "within the tolerance"
+	// NoiseUnknown means that one of the runs has fewer than MinRounds rounds.
+	NoiseUnknown Verdict = "noise unknown"
+)
+
+// MinRounds is the number of rounds that an estimate of the noise needs.
+const MinRounds = 3
+
+// errorTolerance is the tolerance for the share of successful requests.
+const errorTolerance = 0.001
+
+// A Figure names a quantity that Compare compares.
+type Figure string
+
+// These are the figures. Latencies are in microseconds, and FigureSuccess is a share from 0 to 1.
+const (
+	FigureRate    Figure = "requests/s"
+	FigureP50     Figure = "p50"
+	FigureP99     Figure = "p99"
+	FigureSuccess Figure = "successful requests"
+)
+
+// A Change compares one figure of a Series with the same figure in an earlier report.
+type Change struct {
+	Op      Op     `json:"op"`
+	Callers int    `json:"callers"`
+	Figure  Figure `json:"figure"`
+	// Before and After are medians over the rounds. For FigureSuccess they are means, because errors
+	// in a single round matter too.
+	Before float64 `json:"before"`
+	After  float64 `json:"after"`
+	// Noise is the share by which the larger of the two may exceed the smaller one by chance.
+	Noise   float64 `json:"noise"`
+	Verdict Verdict `json:"verdict"`
+}
+
+// Find returns the series of r with this operation and number of callers, or nil.
+func (r *Report) Find(op Op, callers int) *Series {
+	i := slices.IndexFunc(r.Series, func(s Series) bool { return s.Op == op && s.Callers == callers })
+	if i < 0 {
+		return nil
+	}
+	return &r.Series[i]
+}
+
+// Compare compares each series of r with the same series of before, if that has one. tolerance is the
+// share by which a rate or a latency may change and still be neither better nor worse.
+func (r *Report) Compare(before *Report, tolerance float64) (all []Change) {
+	for _, now := range r.Series {
+		old := before.Find(now.Op, now.Callers)
+		if old == nil {
+			continue
+		}
+		for _, f := range []struct {
+			figure         Figure
+			value          func(*Result) float64
+			center         func([]float64) float64
+			tolerance      float64
+			isHigherBetter bool
+		}{
+			{FigureRate, func(r *Result) float64 { return r.PerSecond }, median, tolerance, true},
+			{FigureP50, func(r *Result) float64 { return float64(r.P50) }, median, tolerance, false},
+			{FigureP99, func(r *Result) float64 { return float64(r.P99) }, median, tolerance, false},
+			{FigureSuccess, (*Result).successShare, mean, errorTolerance, true},
+		} {
+			if f.figure == FigureSuccess && old.Errors()+now.Errors() == 0 {
+				continue
+			}
+			a, b := old.values(f.value), now.values(f.value)
+			c := Change{Op: now.Op, Callers: now.Callers, Figure: f.figure, Before: f.center(a), After: f.center(b), Verdict: NoiseUnknown}
+			if min(len(a), len(b)) >= MinRounds {
+				c.Noise = noise(a, b)
+				c.Verdict = c.judge(f.tolerance, f.isHigherBetter)
+			}
+			all = append(all, c)
+		}
+	}
+	return all
+}
+
+func (c *Change) judge(tolerance float64, isHigherBetter bool) Verdict {
+	switch {
+	case max(c.Before, c.After) <= min(c.Before, c.After)*(1+c.Noise):
+		return WithinNoise
+	case math.Abs(c.After-c.Before) <= tolerance*c.Before:
+		return Tolerated
+	case (c.After > c.Before) == isHigherBetter:
+		return Better
+	}
+	return Worse
+}
+
+// noise returns the share by which a round of one run may exceed a round of the other if nothing has
+// changed: the 95 % prediction interval of the difference of their logarithms, with Welch's degrees of
+// freedom.
+//
+// A t-test would divide the variances by the number of rounds. That assumes independent rounds, but
+// the rounds of one run share the state of the machine and of the server's process. So a t-test calls
+// many runs of the same server different, and the more so the more rounds they have.
+func noise(a, b []float64) float64 {
+	a, b = withoutOutlier(a), withoutOutlier(b)
+	va, vb := logVariance(a), logVariance(b)
+	if va+vb == 0 {
+		return 0
+	}
+	degrees := (va + vb) * (va + vb) / (va*va/float64(len(a)-1) + vb*vb/float64(len(b)-1))
+	// This approximates the 97.5th percentile of Student's t within 2 %, from two degrees of freedom on.
+	t := 1.96 + 2.4/degrees + 4.4/(degrees*degrees)
+	return math.Expm1(t * math.Sqrt(va+vb))
+}
+
+// withoutOutlier drops a single round that is far from at least four others, such as one with a stall.
+// It does not move the median, but it would make the noise so large that it hides every change.
+func withoutOutlier(values []float64) []float64 {
+	const minOthers, varianceFactor = 4, 20
+	if len(values) <= minOthers {
+		return values
+	}
+	sorted := slices.Sorted(slices.Values(values))
+	for _, others := range [][]float64{sorted[1:], sorted[:len(sorted)-1]} {
+		if logVariance(values) > varianceFactor*logVariance(others) {
+			return others
+		}
+	}
+	return values
+}
+
+// logVariance returns the sample variance of the logarithms of at least two values.
+func logVariance(values []float64) float64 {
+	logs := make([]float64, len(values))
+	for i, v := range values {
+		logs[i] = math.Log(max(v, 1e-6))
+	}
+	center, sum := mean(logs), 0.0
+	for _, v := range logs {
+		sum += (v - center) * (v - center)
+	}
+	return sum / float64(len(logs)-1)
+}
+
+func mean(values []float64) float64 {
+	sum := 0.0
+	for _, v := range values {
+		sum += v
+	}
+	return sum / float64(max(len(values), 1))
+}
+
+// Differences lists the conditions in which r differs from before, each as "name: old, now new".
+func (r *Report) Differences(before *Report) (all []string) {
+	old := before.conditions()
+	for i, c := range r.conditions() {
+		if c.value != old[i].value {
+			all = append(all, fmt.Sprintf("%s: %v, now %v", c.name, old[i].value, c.value))
+		}
+	}
+	return all
+}
+
+// A condition is a setting that affects the figures of a report. Its value is comparable.
+type condition struct {
+	name  string
+	value any
+}
+
+func (r *Report) conditions() []condition {
+	data := "your own"
+	if r.Traffic == nil {
+		data = r.Population.String()
+	}
+	return []condition{
+		{"data", data}, {"consistency", r.Consistency}, {"rate", r.Rate}, {"batch", r.Batch}, {"requests in flight", r.InFlight}, {"mix", r.Mix},
+		{"Zipf exponent", r.Skew}, {"connections", r.Connections}, {"nodes", len(r.Addrs)}, {"server", r.Server},
+		{"load generator", fmt.Sprintf("%d processors (%s)", r.Machine.CPUs, r.Machine.CPU)},
+	}
+}

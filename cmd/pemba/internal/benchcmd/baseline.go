@@ -1,0 +1,122 @@
+package benchcmd
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"slices"
+
+	"github.com/pemba-authz/pemba/bench"
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/system"
+)
+
+// readBaseline reads the report of --baseline. It returns an error unless that report has every series
+// that will be measured, because a comparison that leaves some out must not pass.
+func readBaseline(o *benchOptions) (*bench.Report, error) {
+	data, err := os.ReadFile(o.baseline)
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", o.baseline, system.RootCause(err))
+	}
+	baseline := new(bench.Report)
+	if err := json.Unmarshal(data, baseline); err != nil {
+		return nil, fmt.Errorf(`%s is not a report of "pemba bench --out": %w`, o.baseline, err)
+	}
+	for _, op := range o.ops {
+		for _, callers := range o.callers {
+			if s := baseline.Find(bench.Op(op), callers); s == nil || len(s.Rounds) == 0 {
+				return nil, fmt.Errorf("%s has no results for %s; use the --op and --callers of that run", o.baseline, seriesName(bench.Op(op), callers))
+			}
+		}
+	}
+	return baseline, nil
+}
+
+// findChange returns the first change with the verdict v, or nil. It ignores echoes that only
+// accompany another operation.
+func findChange(r *bench.Report, v bench.Verdict) *bench.Change {
+	i := slices.IndexFunc(r.Changes, func(c bench.Change) bool { return c.Verdict == v && (!c.Op.IsEcho() || r.Op.IsEcho()) })
+	if i < 0 {
+		return nil
+	}
+	return &r.Changes[i]
+}
+
+// baselineStatus returns the exit status of a comparison as an error, or nil if nothing is worse.
+func baselineStatus(r *bench.Report) error {
+	switch {
+	case findChange(r, bench.Worse) != nil:
+		return cli.ExitStatus(cli.ExitNo)
+	case findChange(r, bench.NoiseUnknown) != nil:
+		return cli.ExitStatus(cli.ExitInconclusive)
+	}
+	return nil
+}
+
+// baselineSummary returns the outcome of the comparison as a sentence, or "" if there was none.
+func baselineSummary(r *bench.Report) string {
+	describe := func(c *bench.Change) string {
+		return fmt.Sprintf("%s of %s changed by %s, which exceeds the noise of %s.", c.Figure, c.Op, changeText(c), noiseText(c))
+	}
+	worse, better := findChange(r, bench.Worse), findChange(r, bench.Better)
+	switch {
+	case len(r.Changes) == 0:
+		return ""
+	case worse != nil:
+		return "This run is WORSE than the baseline: " + describe(worse)
+	case findChange(r, bench.NoiseUnknown) != nil:
+		return fmt.Sprintf("The comparison with the baseline is inconclusive: both runs need at least %d rounds to show their noise.", bench.MinRounds)
+	case better != nil:
+		return "This run is better than the baseline: " + describe(better)
+	case findChange(r, bench.Tolerated) != nil:
+		return "No difference from the baseline exceeds both the noise and the tolerance."
+	}
+	rate := findChange(r, bench.WithinNoise)
+	return fmt.Sprintf("No difference from the baseline exceeds the noise, which is %s for %s of %s.", noiseText(rate), rate.Figure, rate.Op)
+}
+
+func changeText(c *bench.Change) string {
+	if c.Before == 0 {
+		return "∞"
+	}
+	return fmt.Sprintf("%+.1f %%", 100*(c.After/c.Before-1))
+}
+
+// noiseText formats the noise in the direction of the change, so that the two can be compared.
+func noiseText(c *bench.Change) string {
+	switch {
+	case c.Verdict == bench.NoiseUnknown:
+		return ""
+	case c.After < c.Before:
+		return fmt.Sprintf("%.1f %%", 100*c.Noise/(1+c.Noise))
+	}
+	return fmt.Sprintf("%.1f %%", 100*c.Noise)
+}
+
+func baselineTable(r *bench.Report) table {
+	t := table{
+		Title:  "Compared with the baseline",
+		Header: []string{"operation", "callers", "figure", "baseline", "now", "change", "noise", "verdict"},
+		Legend: "The noise is how much two runs of the same server may differ, judging by the spread of their rounds. Longer rounds reduce it.",
+	}
+	hasEchoChanged := false
+	for i := range r.Changes {
+		c := &r.Changes[i]
+		format := timeText[float64]
+		switch c.Figure {
+		case bench.FigureRate:
+			format = count[float64]
+		case bench.FigureSuccess:
+			format = func(share float64) string { return fmt.Sprintf("%.2f %%", 100*share) }
+		}
+		t.add(string(c.Op), count(c.Callers), string(c.Figure), format(c.Before), format(c.After), changeText(c), noiseText(c), string(c.Verdict))
+		hasEchoChanged = hasEchoChanged || c.Op.IsEcho() && (c.Verdict == bench.Better || c.Verdict == bench.Worse)
+	}
+	if hasEchoChanged {
+		t.note("The echo has changed, although it decides nothing. So look for a cause in the machine, the network or gRPC.")
+	}
+	for _, difference := range r.ChangedConditions {
+		t.note("The runs differ in %s.", difference)
+	}
+	return t
+}

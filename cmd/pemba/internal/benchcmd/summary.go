@@ -1,0 +1,173 @@
+package benchcmd
+
+import (
+	"fmt"
+	"math"
+	"net"
+	"slices"
+
+	"github.com/pemba-authz/pemba/bench"
+	"github.com/pemba-authz/pemba/graph"
+)
+
+const (
+	// busyShare is the share of processor time above which the processors count as the limit.
+	busyShare = 0.8
+	// minGain is the factor by which more callers must raise the rate to count as a gain.
+	minGain = 1.1
+)
+
+// mainSeries returns the series that the summary describes: of those with the first operation of --op,
+// the one with the highest rate.
+func mainSeries(r *bench.Report) *bench.Series {
+	var best *bench.Series
+	for i := range r.Series {
+		if s := &r.Series[i]; s.Op == r.Op && (best == nil || s.PerSecond > best.PerSecond) {
+			best = s
+		}
+	}
+	return best
+}
+
+// callerSweep returns the series of the first operation of --op, by ascending number of callers.
+func callerSweep(r *bench.Report) []bench.Series {
+	all := slices.DeleteFunc(slices.Clone(r.Series), func(s bench.Series) bool { return s.Op != r.Op })
+	slices.SortStableFunc(all, func(a, b bench.Series) int { return a.Callers - b.Callers })
+	return all
+}
+
+// summary returns the sentence with which a report begins: the rate, the latency, the errors and the limit.
+func summary(r *bench.Report) string {
+	s := mainSeries(r)
+	rate := count(s.PerSecond) + " " + requestsName(s.Op) + " a second"
+	if s.Op == bench.Batch {
+		rate += " (" + count(s.ItemsPerSecond) + " checks)"
+	}
+	errors := "no errors"
+	if n := s.Errors(); n > 0 {
+		errors = plural(n, "error")
+	}
+	if s.Failed > 0 && s.Failed == s.Errors() {
+		errors += " (all retried)"
+	}
+	if r.Capacity != nil && r.Capacity.Rate > 0 {
+		rate = "up to " + rate
+	}
+	text := fmt.Sprintf("pemba answered %s with a p50 of %s, a p99 of %s and %s; the limit was %s", rate, timeText(s.P50), timeText(s.P99), errors, limit(r, s))
+	if r.KilledAt > 0 {
+		text += ", and after the leader was killed, the slowest request took " + timeText(slowestAfterKill(r))
+	}
+	return text + "."
+}
+
+// requestsName returns the plural noun for the requests of op.
+func requestsName(op bench.Op) string {
+	switch op {
+	case bench.Check, bench.Merged:
+		return "checks"
+	case bench.Batch:
+		return "batches"
+	case bench.ListObjects, bench.ListSubjects:
+		return "lists"
+	case bench.Write:
+		return "writes"
+	}
+	return "requests"
+}
+
+// limit says what kept the rate of s from being higher, as far as the measurements show it.
+func limit(r *bench.Report, s *bench.Series) string {
+	if r.Capacity != nil {
+		return capacityLimit(r.Capacity)
+	}
+	sweep := callerSweep(r)
+	switch {
+	case float64(s.Refused) > 0.01*float64(s.Requests()):
+		return "the server, which refused requests because of overload or a rate limit"
+	case r.Rate > 0 && (!s.Behind || s.PerSecond > 0.99*r.Rate):
+		return "the requested rate"
+	case s.GeneratorCores > busyShare*float64(r.Machine.CPUs):
+		return "the load generator, which kept its processors busy"
+	case s.MachineBusy > busyShare && sharesMachine(r):
+		return "this machine's " + plural(int64(r.Machine.CPUs), "processor") + ", which the server shares with the load generator"
+	case s.MachineBusy > busyShare:
+		return "the load generator's machine, whose processors were busy"
+	case len(sweep) > 1 && sweep[len(sweep)-1].PerSecond < minGain*sweep[len(sweep)-2].PerSecond:
+		return "the server or the network, because more callers did not raise the rate"
+	case len(sweep) > 1 || s.Callers == 1:
+		return "the number of callers, each of which waits for its answer"
+	}
+	return fmt.Sprintf("either the server or the number of callers (--callers %d,%d shows which)", s.Callers, 4*s.Callers)
+}
+
+func capacityLimit(c *bench.Capacity) string {
+	if c.Limit != "" {
+		return "the load generator, so the server may take more"
+	}
+	what := map[bench.Excess]string{
+		bench.ExcessLatency: "whose p99 exceeded " + c.P99.String(),
+		bench.ExcessErrors:  "which had too many errors",
+		bench.ExcessRate:    "which fell behind",
+	}[c.Exceeded]
+	if c.Rate == 0 {
+		return "the server, " + what + " even at this rate, so no rate held"
+	}
+	return fmt.Sprintf("the server, %s at %s a second", what, count(c.FailedRate))
+}
+
+// sharesMachine reports whether a server runs on the machine of the load generator.
+func sharesMachine(r *bench.Report) bool {
+	return slices.ContainsFunc(r.Addrs, func(addr string) bool {
+		host, _, _ := net.SplitHostPort(addr) // an invalid address gives no host, which is not local
+		return host == "localhost" || net.ParseIP(host).IsLoopback()
+	})
+}
+
+// slowestAfterKill returns the highest latency after the leader was killed, in microseconds.
+func slowestAfterKill(r *bench.Report) float64 {
+	run := &mainSeries(r).Rounds[0]
+	var before, after int64
+	for _, i := range run.Timeline {
+		if i.End > r.KilledAt {
+			after = max(after, i.Max)
+		} else {
+			before = max(before, i.Max)
+		}
+	}
+	// The timeline ends with the run's duration, so it lacks the requests that were still waiting then.
+	// The histogram rounds, so it may exceed the timeline a little.
+	if float64(run.Max) > 1.01*float64(before) {
+		after = max(after, run.Max)
+	}
+	return float64(after)
+}
+
+// count formats a rate or a number, such as 12,345.
+func count[N int | int64 | float64](n N) string { return graph.Thousands(int(math.Round(float64(n)))) }
+
+func plural(n int64, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return count(n) + " " + noun + "s"
+}
+
+func percent(share float64) string { return fmt.Sprintf("%.0f %%", 100*share) }
+
+// timeText formats a duration that is given in microseconds. The unit is always the millisecond, so
+// that the figures of a column can be compared at a glance.
+func timeText[N int64 | float64](us N) string {
+	switch ms := float64(us) / 1000; {
+	case ms < 10:
+		return fmt.Sprintf("%.2f ms", ms)
+	case ms < 100:
+		return fmt.Sprintf("%.1f ms", ms)
+	default:
+		return count(ms) + " ms"
+	}
+}
+
+// seriesName names a series in a note or a chart.
+func seriesName(op bench.Op, callers int) string {
+	return string(op) + ", " + plural(int64(callers), "caller")
+}

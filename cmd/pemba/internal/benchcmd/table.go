@@ -1,0 +1,214 @@
+package benchcmd
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/pemba-authz/pemba/bench"
+)
+
+// A table is one part of a report. The terminal and the web page show the same tables.
+type table struct {
+	Title string
+	// Header names the columns, and each row has one cell for each of them.
+	Header []string
+	Rows   [][]string
+	// Notes are sentences about this measurement.
+	Notes []string
+	// Legend explains the columns. Only the web page shows it.
+	Legend string
+}
+
+func (t *table) add(cells ...string) { t.Rows = append(t.Rows, cells) }
+
+func (t *table) note(format string, args ...any) {
+	t.Notes = append(t.Notes, fmt.Sprintf(format, args...))
+}
+
+func (t *table) dropEmptyColumns() {
+	for i := len(t.Header) - 1; i >= 0; i-- {
+		if slices.ContainsFunc(t.Rows, func(row []string) bool { return row[i] != "" }) {
+			continue
+		}
+		t.Header = slices.Delete(t.Header, i, i+1)
+		for k := range t.Rows {
+			t.Rows[k] = slices.Delete(t.Rows[k], i, i+1)
+		}
+	}
+}
+
+func (t *table) print(out io.Writer) error {
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
+	fmt.Fprintf(w, "\n%s\n", t.Title)
+	for _, row := range append([][]string{t.Header}, t.Rows...) {
+		fmt.Fprintf(w, "%s\t\n", strings.Join(row, "\t"))
+	}
+	for _, note := range t.Notes {
+		fmt.Fprintln(w, note)
+	}
+	return w.Flush()
+}
+
+// tables returns the tables of a report, without empty rows or columns.
+func tables(r *bench.Report) []table {
+	all := slices.Concat([]table{baselineTable(r), seriesTable(r), stepTable(r.Capacity)}, trafficTables(r))
+	all = slices.DeleteFunc(all, func(t table) bool { return len(t.Rows) == 0 })
+	for i := range all {
+		all[i].dropEmptyColumns()
+	}
+	return all
+}
+
+// echoExplanation accompanies each table and chart that shows an echo.
+const echoExplanation = "An echo sends the same messages to the same server, which answers without deciding anything. " +
+	"It shows what gRPC and the network cost by themselves."
+
+func hasEcho(r *bench.Report) bool {
+	return slices.ContainsFunc(r.Series, func(s bench.Series) bool { return s.Op.IsEcho() })
+}
+
+// seriesTable has one row for each series. A mixed series is followed by one row for each of its operations.
+func seriesTable(r *bench.Report) table {
+	t := table{
+		Title: "Results",
+		Header: []string{
+			"operation", "callers", "requests/s", "items/s", "p50", "p90", "p99", "p99.9", "max", "errors", "allowed", "first p50", "first p99", "relative rate",
+		},
+		Legend: "Callers send their requests at the same time. Rates and percentiles are medians over the rounds. Errors are refused requests, " +
+			"failed attempts and invalid checks. Verified answers were compared with those of an independent implementation.",
+	}
+	for i := range r.Series {
+		s := &r.Series[i]
+		t.add(seriesRow(s, "")...)
+		for k := range s.Parts {
+			t.add(seriesRow(&s.Parts[k], "of which ")...)
+		}
+		if notes := seriesNotes(s, r.Rate); len(notes) > 0 {
+			t.note("%s: %s.", seriesName(s.Op, s.Callers), strings.Join(notes, "; "))
+		}
+	}
+	if slices.ContainsFunc(r.Series, func(s bench.Series) bool { return s.ItemsPerSecond != s.PerSecond }) {
+		t.Legend += " Items are the checks of a batch, the results of a list, or the tuples of a write. “First” is the time to a list's first result."
+	}
+	if hasEcho(r) {
+		t.note(echoExplanation)
+	}
+	if s := mainSeries(r); s.MachineBusy > 0 {
+		t.note("All programs together kept this machine %s busy. The load generator used %.1f of its %d processors.",
+			percent(s.MachineBusy), s.GeneratorCores, r.Machine.CPUs)
+	}
+	return t
+}
+
+// seriesRow returns the cells of one series. Those that do not apply to it are empty.
+func seriesRow(s *bench.Series, prefix string) []string {
+	var items, allowed, firstP50, firstP99, ratio string
+	if s.ItemsPerSecond != s.PerSecond {
+		items = count(s.ItemsPerSecond)
+	}
+	if s.AllowedShare > 0 {
+		allowed = percent(s.AllowedShare)
+	}
+	if s.Rounds[0].First != nil {
+		firstP50, firstP99 = timeText(s.FirstP50), timeText(s.FirstP99)
+	}
+	if s.Against != "" {
+		ratio = fmt.Sprintf("%.2f × %s", s.Ratio, s.Against)
+	}
+	return []string{
+		prefix + string(s.Op), count(s.Callers), count(s.PerSecond), items,
+		timeText(s.P50), timeText(s.P90), timeText(s.P99), timeText(s.P999), timeText(s.Max), count(s.Errors()), allowed, firstP50, firstP99, ratio,
+	}
+}
+
+// seriesNotes returns what the row of a series does not show, such as a rate that was not reached.
+func seriesNotes(s *bench.Series, rate float64) (notes []string) {
+	if s.Behind && rate > 0 {
+		notes = append(notes, fmt.Sprintf("THE RATE OF %g/s WAS NOT REACHED in every round, and %s did not start", rate, plural(s.Unsent, "request")))
+	}
+	if s.Refused > 0 {
+		notes = append(notes, "the server refused "+plural(s.Refused, "request"))
+	}
+	if s.Failed > 0 {
+		notes = append(notes, plural(s.Failed, "failed attempt")+" had to be repeated")
+	}
+	for i, r := range s.Rounds {
+		if r.Stall != nil {
+			notes = append(notes, fmt.Sprintf("%s of round %d", stallText(r.Stall), i+1))
+		}
+	}
+	if s.Verified > 0 {
+		notes = append(notes, plural(int64(s.Verified), "answer")+" verified")
+	}
+	return notes
+}
+
+func stallText(s *bench.Stall) string {
+	return fmt.Sprintf("no answer for %s at %.2f s", timeText(s.Seconds*1e6), s.At)
+}
+
+// stepTable has one row for each run of a capacity search. It is empty if there was no search.
+func stepTable(c *bench.Capacity) table {
+	if c == nil {
+		return table{}
+	}
+	t := table{
+		Title:  "Search for the capacity",
+		Header: []string{"offered/s", "answered/s", "callers", "p50", "p99", "max", "errors", "outcome"},
+		Legend: "Each row is one run, in the order of the search. A rate must fail twice to count as too high, and the result must hold twice.",
+	}
+	if c.Limit != "" {
+		t.note("The load generator was the limit: %s.", c.Limit)
+	}
+	outcomes := map[bench.Excess]string{"": "held", bench.ExcessLatency: "too slow", bench.ExcessErrors: "too many errors", bench.ExcessRate: "fell behind"}
+	for _, s := range c.Steps {
+		t.add(count(s.Offered), count(s.PerSecond), count(s.Callers),
+			timeText(s.P50), timeText(s.P99), timeText(s.Max), count(s.Refused+s.Failed), outcomes[s.Exceeded])
+		if s.Stall != nil {
+			t.note("A run at %s/s got %s.", count(s.Offered), stallText(s.Stall))
+		}
+	}
+	return t
+}
+
+// trafficTables returns the costs of the permissions and the most expensive questions, if the
+// questions were about the user's own data.
+func trafficTables(r *bench.Report) []table {
+	traffic := r.Traffic
+	if traffic == nil {
+		return nil
+	}
+	const reads = "Reads count the lookups of tuples that a check takes without the cache."
+	var all []table
+	for _, s := range r.Series {
+		t := table{
+			Title:  "By permission: " + seriesName(s.Op, s.Callers),
+			Header: []string{"permission", "checks", "allowed", "errors", "cached", "p50", "p99", "max", "mean reads", "max reads"},
+			Legend: "“Cached” is the share of the checks that the server answered from its cache. " + reads,
+		}
+		for _, c := range s.Costs {
+			t.add(c.Permission, count(c.Checks), percent(float64(c.Allowed)/float64(c.Checks)), count(c.Errors), percent(float64(c.Cached)/float64(c.Checks)),
+				timeText(c.P50), timeText(c.P99), timeText(c.Max), fmt.Sprintf("%.1f", c.MeanReads), count(c.MaxReads))
+			if c.Errors > 0 {
+				t.note("%s failed, such as %s", plural(c.Errors, "check"), c.Error)
+			}
+		}
+		all = append(all, t)
+	}
+	expensive := table{Title: "Most expensive questions", Header: []string{"question", "reads"}, Legend: reads}
+	for _, e := range traffic.Expensive {
+		expensive.add(e.Question, count(e.Reads))
+	}
+	questions := table{Title: "Questions", Header: []string{"questions", "distinct", "times sent"}}
+	questions.add(count(traffic.Questions), count(traffic.Distinct), fmt.Sprintf("%.1f", traffic.Passes))
+	if traffic.Passes >= 2 {
+		questions.note("Repeated questions measure the server's cache, so use more of them.")
+	}
+	if traffic.UnknownReads > 0 {
+		questions.note("The reads of %d cached questions are missing. Explaining them needs the scope read, and stops after 10 s.", traffic.UnknownReads)
+	}
+	return append(all, expensive, questions)
+}
