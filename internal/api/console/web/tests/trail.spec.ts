@@ -175,3 +175,27 @@ test("a sign-in can be refused, can expire, and ends with signing out", async ({
   await press(page, "Sign in with your identity provider");
   await expect(page.getByLabel("Login", { exact: true })).toBeVisible();
 });
+
+test("an undo restores a tuple that only an older model of a store allows", async ({ page, serve }) => {
+  const server = await serve();
+  const post = async (path: string, data: object) => (await page.request.post(`http://${server.addr}/stores${path}`, { data })).json();
+  const { id } = await post("", { name: "shop" });
+  const writeModel = (relation: string) => {
+    const metadata = { relations: { [relation]: { directly_related_user_types: [{ type: "user" }] } } };
+    const doc = { type: "doc", relations: { [relation]: { this: {} } }, metadata };
+    return post(`/${id}/authorization-models`, { schema_version: "1.1", type_definitions: [{ type: "user" }, doc] });
+  };
+  const run = (...args: string[]) => server.run([...args, "--tenant", id]);
+  const ban = "doc:a#barred@user:mal";
+  await writeModel("barred");
+  run("tuple", "write", ban);
+  await writeModel("banned");
+  run("tuple", "delete", ban, "--reason", "mistake");
+
+  await page.goto(`${server.url}#/audit?tenant=${id}`);
+  await openEntry(page, "mistake");
+  await press(page, "Undo");
+  await press(page, "Apply");
+  await expect(page.getByRole("dialog")).toBeHidden();
+  expect(run("tuple", "read").trim()).toBe(ban);
+});
