@@ -21,10 +21,10 @@ var (
 // sends if a variable is unset. Protobuf's binary format cannot tell an empty field from an omitted
 // one, but JSON can.
 func (c jsonCodec) Unmarshal(text []byte, m proto.Message) error {
-	if err := c.JSONCodec.Unmarshal(text, m); err != nil {
-		return err
-	}
 	d := m.ProtoReflect().Descriptor()
+	if err := c.JSONCodec.Unmarshal(text, m); err != nil {
+		return explainJSON(text, d, err)
+	}
 	// In these requests, an empty list in the filter would select more tuples.
 	hasFilter := d.Name() == "ReadRequest" || d.Name() == "DeleteMatchingRequest"
 	mayHaveEmptySelector := hasFilter || bytes.Contains(text, []byte(`""`))
@@ -51,10 +51,7 @@ func findEmptySelector(value any, d protoreflect.MessageDescriptor) error {
 	}
 	object, _ := value.(map[string]any)
 	for name, value := range object {
-		f := d.Fields().ByJSONName(name)
-		if f == nil {
-			f = d.Fields().ByTextName(name)
-		}
+		f := fieldOf(d, name)
 		switch {
 		case f == nil: // name is a key of a map, not a field
 		case f.Message() != nil:
@@ -62,7 +59,7 @@ func findEmptySelector(value any, d protoreflect.MessageDescriptor) error {
 				return err
 			}
 		case isEmpty(value) && (slices.Contains(selectors, f.Name()) || slices.Contains(filters, d.Name())):
-			return fmt.Errorf("empty field %q", name)
+			return jsonError("", fmt.Sprintf("empty field %q", name), "give it a value, or omit it")
 		}
 	}
 	return nil

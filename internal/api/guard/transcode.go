@@ -183,7 +183,7 @@ type translation struct {
 	// errorStatus and errorBody are vanguard's error response. errorStatus is 0 if there is none.
 	errorStatus int
 	errorBody   bytes.Buffer
-	// readErr is the error that vanguard has returned for the translated body.
+	// readErr is the error of reading or decoding the body.
 	readErr error
 }
 
@@ -217,18 +217,16 @@ func (t *translation) FlushError() error {
 	return t.exchange.FlushError()
 }
 
-// refuse records that the request cannot be decoded, in the same way as an error that vanguard writes.
-func (t *translation) refuse(err error) {
-	t.errorStatus = http.StatusBadRequest
-	t.errorBody.WriteString(err.Error())
-}
-
 // callTranscoded passes a request that vanguard has translated to the gRPC server. vanguard translates
 // the body while it is read, and may write an error meanwhile. gRPC would read in one goroutine and
 // write in another, so callTranscoded reads the whole body first.
 func (s *Server) callTranscoded(w http.ResponseWriter, r *http.Request) {
 	t := translationOf(r)
 	message, err := io.ReadAll(r.Body)
+	if err == nil && t.errorStatus != 0 {
+		// If vanguard cannot decode the body, it reports EOF at first, and the codec's error on the next read.
+		_, err = r.Body.Read(make([]byte, 1))
+	}
 	_ = r.Body.Close() // returns vanguard's buffers
 	if err != nil || t.errorStatus != 0 {
 		t.readErr = err
@@ -252,6 +250,9 @@ func (t *translation) refusal() error {
 	if t.isForwarded {
 		return nil
 	}
+	if explained, ok := errors.AsType[*authz.Error](t.readErr); ok {
+		return explained
+	}
 	r := t.request
 	switch t.errorStatus {
 	case http.StatusNotFound:
@@ -268,22 +269,13 @@ func (t *translation) refusal() error {
 	return e
 }
 
-// safeErrorText matches the parts of vanguard's and protojson's errors that clients may see. It leaves out
-// the values that these errors quote, which may be secrets. Quotes may be escaped, because vanguard writes
-// its errors as JSON.
-var safeErrorText = regexp.MustCompile(`(?:\(line \d+:\d+\): )?` +
-	`(?:unknown field in field path|unknown field|duplicate field|empty field|invalid parameter) \\?"[^"\\]{1,100}\\?"` +
-	`|(?:\(line \d+:\d+\): )?invalid value for \w+ field \w+|\(line \d+:\d+\)|compressed requests are not supported|request should have no body`)
+// safeErrorText matches the parts of vanguard's errors that clients may see. It leaves out the values that
+// these errors quote, which may be secrets. Quotes may be escaped, because vanguard writes its errors as JSON.
+var safeErrorText = regexp.MustCompile(`(?:unknown field in field path|invalid parameter) \\?"[^"\\]{1,100}\\?"` +
+	`|compressed requests are not supported|request should have no body`)
 
 // errorText explains why vanguard has refused the request, without quoting any of its values.
 func (t *translation) errorText() string {
 	found := strings.ReplaceAll(safeErrorText.FindString(t.errorBody.String()), `\`, "")
-	// Only a position is left if protojson has quoted the text that it did not expect there.
-	if strings.HasSuffix(found, ")") {
-		found += ": not valid JSON, or not what the API expects here"
-	}
-	if strings.HasPrefix(found, "empty field") {
-		found += ": give it a value, or omit it"
-	}
 	return cmp.Or(found, "it is incomplete or not valid JSON")
 }

@@ -54,7 +54,7 @@ func (s *Server) servePlainJSON(t *translation, r *http.Request, m *method) {
 	text := t.body
 	if len(text) > 0 {
 		if err := unaryJSON.Unmarshal(text, request); err != nil {
-			t.refuse(err)
+			t.readErr = err
 			return
 		}
 	}

@@ -103,10 +103,7 @@ func (s fieldSearch) checkMessage(value any, d protoreflect.MessageDescriptor, i
 	isStrict = isStrict || s.policy.IsStrict(d)
 	object, _ := value.(map[string]any) // nil if the value is null
 	for _, name := range slices.Sorted(maps.Keys(object)) {
-		field := d.Fields().ByJSONName(name)
-		if field == nil {
-			field = d.Fields().ByTextName(name)
-		}
+		field := fieldOf(d, name)
 		var err error
 		if field != nil {
 			err = s.checkField(object[name], field, isStrict)
@@ -150,14 +147,10 @@ func (s fieldSearch) checkField(value any, field protoreflect.FieldDescriptor, i
 // checkEnumValue returns an error unless name is a value of the field's enum, or may be ignored. Ignoring
 // a misspelled consistency would answer from older data, which may lack a revocation.
 func checkEnumValue(name string, field protoreflect.FieldDescriptor, isStrict bool) error {
-	values := field.Enum().Values()
-	if values.ByName(protoreflect.Name(name)) != nil {
+	if field.Enum().Values().ByName(protoreflect.Name(name)) != nil {
 		return nil
 	}
-	known := make([]string, values.Len())
-	for i := range known {
-		known[i] = string(values.Get(i).Name())
-	}
+	known := enumNames(field.Enum())
 	hint := hintForName(strings.ToUpper(name), known)
 	if hint == "" && !isStrict {
 		return nil
@@ -225,6 +218,22 @@ func hintForName(name string, known []string) string {
 		}
 	}
 	return ""
+}
+
+// fieldOf returns the field of d that a JSON key names, or nil if there is none.
+func fieldOf(d protoreflect.MessageDescriptor, key string) protoreflect.FieldDescriptor {
+	if field := d.Fields().ByJSONName(key); field != nil {
+		return field
+	}
+	return d.Fields().ByTextName(key)
+}
+
+func enumNames(d protoreflect.EnumDescriptor) []string {
+	names := make([]string, d.Values().Len())
+	for i := range names {
+		names[i] = string(d.Values().Get(i).Name())
+	}
+	return names
 }
 
 func fieldNames(d protoreflect.MessageDescriptor) []string {

@@ -72,6 +72,10 @@ func TestJSON_ServesEveryMethodOfTheOwnAPI(t *testing.T) {
 	})
 
 	md, _ := metadata.FromOutgoingContext(w.service)
+	_, refusal := post("/pemba.iam.v1.AccessService/Authorize", `{"resourcePath": ["folder/a"]}`, md)
+	if want := `\"resourcePath[0]\" must be an object, not a string`; !strings.Contains(string(refusal), want) {
+		t.Errorf("got %s, want an error with %s", refusal, want)
+	}
 	question := `{"subject": {"type": "serviceAccount", "id": "` + w.AccountID + `"}, "permission": "compute.instances.get",
 		"resourcePath": [{"kind": "resource-manager.folder", "id": "` + w.FolderID + `"}]}`
 	if code, body := post(pb.AccessService_Authorize_FullMethodName, question, md); code != http.StatusOK || !strings.Contains(string(body), "DECISION_ALLOWED") {

@@ -387,7 +387,8 @@ func TestREST_RefusesBadInput(t *testing.T) {
 	}{
 		{"POST", "/iam/v1/tokens", `{"jwt": `, 400, "MALFORMED_REQUEST"},
 		{"POST", "/iam/v1/tokens", `{"jwt": "x", "token": "secret"}`, 400, `unknown field \"token\"`},
-		{"POST", "/iam/v1/serviceAccounts", `{"folderId": 5}`, 400, "invalid value for string field folderId"},
+		{"POST", "/iam/v1/serviceAccounts", `{"folderId": 5}`, 400, `\"folderId\" must be a string, not a number`},
+		{"POST", "/iam/v1/keys", `{"keyAlgorithm": "rsa2048"}`, 400, `did you mean \"RSA_2048\"?`},
 		{"GET", "/iam/v1/serviceAccounts?folder=x", "", 400, `\"folder\"`},
 		{"GET", "/iam/v1/roles?pageSize=many", "", 400, `\"page_size\"`},
 		{"GET", "/iam/v1/nothing", "", 404, "UNKNOWN_PATH"},

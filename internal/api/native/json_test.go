@@ -396,7 +396,8 @@ func TestJSON_RefusesBadInput(t *testing.T) {
 	}{
 		{"POST", "PermissionService/Check", `{"consistncy": {"latest": {}}}`, "right", 400, `unknown field \"consistncy\"`},
 		{"POST", "PermissionService/Check", `{`, "right", 400, `{"code":"invalid_argument"`},
-		{"POST", "TupleService/Read", `{"fillter": 1}`, "right", 400, `{"code":"invalid_argument"`},
+		{"POST", "PermissionService/Check", `{"object": "doc:a"}`, "right", 400, `\"object\" must be an object, not a string: its fields are type, id`},
+		{"POST", "TupleService/Read", `{"fillter": 1}`, "right", 400, `did you mean \"filter\"?`},
 		{"POST", "TupleService/Read", `{}`, "wrong", 401, `{"code":"unauthenticated"`},
 		{"POST", "PermissionService/Check", `{`, "", 401, `{"code":"unauthenticated"`},
 		{"POST", "PermissionService/Chekc", `{}`, "right", 404, `{"code":"not_found"`},

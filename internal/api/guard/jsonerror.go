@@ -1,0 +1,235 @@
+package guard
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+)
+
+// maxExplainedDepth limits how deep explainJSON follows nested messages, because each level reads its
+// part of the text again.
+const maxExplainedDepth = 8
+
+// explainJSON returns the error for a request of type d that protojson has refused with cause. The
+// error names the field, and says what the API expects there. It quotes names, but never a value,
+// which may be a secret.
+//
+// protojson alone decides what is valid. explainJSON only looks up the position in its error.
+func explainJSON(text []byte, d protoreflect.MessageDescriptor, cause error) *authz.Error {
+	var whole json.RawMessage
+	syntax, isSyntaxError := errors.AsType[*json.SyntaxError](json.Unmarshal(text, &whole))
+	if isSyntaxError {
+		line, column := positionAt(text, int(syntax.Offset)-1)
+		return jsonError("", fmt.Sprintf("it is not valid JSON at line %d, column %d", line, column), "check the quotes, commas and brackets there")
+	}
+	offset, found := offsetOf(text, cause)
+	if !found {
+		return malformed("it is not what the API expects")
+	}
+	leadingSpace := len(text) - len(bytes.TrimLeft(text, " \t\r\n"))
+	return jsonFault{value: whole, offset: offset - leadingSpace}.inMessage(d)
+}
+
+// jsonError returns the error for a problem in the field with the given path, which may be empty.
+func jsonError(path, problem, fix string) *authz.Error {
+	e := malformed(problem)
+	e.Field = path
+	e.Fix = cmp.Or(fix, e.Fix)
+	return e
+}
+
+// positionAt returns the line and the column of the byte at offset. Both count from 1.
+func positionAt(text []byte, offset int) (line, column int) {
+	before := text[:max(offset, 0)]
+	lineStart := bytes.LastIndexByte(before, '\n') + 1
+	return bytes.Count(before, []byte("\n")) + 1, utf8.RuneCount(before[lineStart:]) + 1
+}
+
+var protojsonPosition = regexp.MustCompile(`\(line (\d+):(\d+)\)`)
+
+// offsetOf returns the offset in text of the position that an error of protojson names.
+func offsetOf(text []byte, cause error) (offset int, found bool) {
+	match := protojsonPosition.FindStringSubmatch(cause.Error())
+	if match == nil {
+		return 0, false
+	}
+	line, lineErr := strconv.Atoi(match[1])
+	column, columnErr := strconv.Atoi(match[2])
+	if lineErr != nil || columnErr != nil {
+		return 0, false
+	}
+	for range line - 1 {
+		offset += bytes.IndexByte(text[offset:], '\n') + 1
+	}
+	for range column - 1 {
+		_, size := utf8.DecodeRune(text[offset:])
+		offset += size
+	}
+	return offset, true
+}
+
+// A jsonFault is a JSON value that contains the position of an error.
+type jsonFault struct {
+	// value is valid JSON without surrounding space.
+	value json.RawMessage
+	// offset is the position of the error within value. It is negative if the error is in the value's key.
+	offset int
+	// path leads from the request to the value, as in "updates[2].tuple". It is empty for the request itself.
+	path string
+	// depth is the number of messages around the value.
+	depth int
+}
+
+// child returns the member of an object, or the element of a list, that contains the error. Its path
+// is not set. For an object, keys has the keys up to that of the child. For a list, it has as many
+// empty strings. If the error is not inside an object or list, keys is empty.
+func (f jsonFault) child() (child jsonFault, keys []string) {
+	decoder := json.NewDecoder(bytes.NewReader(f.value))
+	opening, err := decoder.Token()
+	isObject := opening == json.Delim('{')
+	if err != nil || f.offset <= 0 || !isObject && opening != json.Delim('[') {
+		return jsonFault{}, nil
+	}
+	for decoder.More() {
+		key := ""
+		if isObject {
+			token, _ := decoder.Token() // if this fails, so does Decode
+			key, _ = token.(string)
+		}
+		keys = append(keys, key)
+		if decoder.Decode(&child.value) != nil {
+			break
+		}
+		end := int(decoder.InputOffset())
+		if f.offset < end {
+			child.offset = f.offset - (end - len(child.value))
+			child.depth = f.depth
+			return child, keys
+		}
+	}
+	return jsonFault{}, nil
+}
+
+// inMessage explains the error in a value that should be a message of type d.
+func (f jsonFault) inMessage(d protoreflect.MessageDescriptor) *authz.Error {
+	if form, isSpecial := wellKnownForms[d.FullName()]; isSpecial {
+		return f.mismatch(form, "")
+	}
+	if f.value[0] != '{' {
+		return f.mismatch(jsonForm{text: "an object"}, listFields(d))
+	}
+	child, keys := f.child()
+	if len(keys) == 0 || f.depth == maxExplainedDepth {
+		return jsonError(f.path, f.name()+" has invalid content", "")
+	}
+	key := keys[len(keys)-1]
+	field := fieldOf(d, key)
+	child.path = strings.TrimPrefix(f.path+"."+Truncate(key, MaxQuoted), ".")
+	child.depth++
+	switch {
+	case field == nil:
+		fix := cmp.Or(hintForName(key, jsonNames(d)), hintForField(key, d), listFields(d))
+		return jsonError(child.path, fmt.Sprintf("unknown field %q in %s", Truncate(key, MaxQuoted), f.name()), fix)
+	case child.offset < 0:
+		return child.conflict(field, keys[:len(keys)-1])
+	case field.IsList():
+		return child.inList(field)
+	case field.IsMap():
+		return child.inMap(field)
+	}
+	return child.inElement(field)
+}
+
+// conflict explains why a known field cannot follow the earlier keys of its object.
+func (f jsonFault) conflict(field protoreflect.FieldDescriptor, earlier []string) *authz.Error {
+	rival := ""
+	for _, key := range earlier {
+		other := fieldOf(field.ContainingMessage(), key)
+		if other == field {
+			return jsonError(f.path, f.name()+" appears twice", "send it once")
+		}
+		if other != nil && other.ContainingOneof() != nil && other.ContainingOneof() == field.ContainingOneof() {
+			rival = key
+		}
+	}
+	return jsonError(f.path, fmt.Sprintf("%s cannot be combined with %q", f.name(), rival), "send only one of them")
+}
+
+// inList explains the error in the value of a repeated field.
+func (f jsonFault) inList(field protoreflect.FieldDescriptor) *authz.Error {
+	child, keys := f.child()
+	if f.value[0] != '[' || len(keys) == 0 {
+		return f.mismatch(jsonForm{text: "a list"}, "put its elements in square brackets, even if there is only one")
+	}
+	child.path = fmt.Sprintf("%s[%d]", f.path, len(keys)-1)
+	return child.inElement(field)
+}
+
+// inMap explains the error in the value of a map field.
+func (f jsonFault) inMap(field protoreflect.FieldDescriptor) *authz.Error {
+	child, keys := f.child()
+	if f.value[0] != '{' || len(keys) == 0 {
+		return f.mismatch(jsonForm{text: "an object"}, `write it as {"KEY": VALUE}`)
+	}
+	child.path = f.path + "." + Truncate(keys[len(keys)-1], MaxQuoted)
+	if child.offset < 0 {
+		return jsonError(child.path, "the key of "+child.name()+" is invalid or appears twice", "")
+	}
+	return child.inElement(field.MapValue())
+}
+
+// inElement explains the error in a single value of a field.
+func (f jsonFault) inElement(field protoreflect.FieldDescriptor) *authz.Error {
+	if field.Message() != nil {
+		return f.inMessage(field.Message())
+	}
+	if field.Enum() == nil {
+		return f.mismatch(scalarForm(field.Kind()), "")
+	}
+	names := enumNames(field.Enum())
+	hint := ""
+	var name string
+	if json.Unmarshal(f.value, &name) == nil {
+		hint = hintForName(strings.ToUpper(name), names)
+	}
+	return f.mismatch(jsonForm{"one of " + strings.Join(names, ", "), []jsonType{jsonString, jsonNumber}}, hint)
+}
+
+// mismatch returns the error for a value that does not have the wanted form.
+func (f jsonFault) mismatch(want jsonForm, fix string) *authz.Error {
+	return jsonError(f.path, f.name()+" must be "+want.insteadOf(jsonTypeOf(f.value)), fix)
+}
+
+// name returns how a message refers to the value.
+func (f jsonFault) name() string {
+	if f.path == "" {
+		return "the body"
+	}
+	return strconv.Quote(f.path)
+}
+
+// listFields returns advice that lists the fields of d.
+func listFields(d protoreflect.MessageDescriptor) string {
+	if d.Fields().Len() == 0 {
+		return "it has no fields, so write {}"
+	}
+	return "its fields are " + strings.Join(jsonNames(d), ", ")
+}
+
+func jsonNames(d protoreflect.MessageDescriptor) []string {
+	names := make([]string, d.Fields().Len())
+	for i := range names {
+		names[i] = d.Fields().Get(i).JSONName()
+	}
+	return names
+}
