@@ -153,6 +153,7 @@ integration-aws: build
 integration-node: $(TOOLS)/nodetest/node_modules examples/sharing/node_modules
 	npm --prefix examples/sharing --silent run build
 	NODE_MODULES=$(CURDIR)/$< $(GO) $(EXTERNAL) ./internal/testing/nodetest
+	$(GO) $(EXTERNAL) -run TypeScriptTutorial ./cmd/pemba
 
 integration-openfga: $(TOOLS)/fga $(TOOLS)/openfga $(TOOLS)/openfgatest/node_modules
 	FGA_BINARY=$(CURDIR)/$(TOOLS)/fga OPENFGA_BINARY=$(CURDIR)/$(TOOLS)/openfga NODE_MODULES=$(CURDIR)/$(TOOLS)/openfgatest/node_modules PEMBA_SEED=$(SEED) \

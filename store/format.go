@@ -26,7 +26,7 @@ func CheckFormat(found, supported int) error {
 	case found < supported:
 		return fmt.Errorf("%w (format %d; this version supports only format %d); to move the data, run the earlier version, "+
 			`export each tenant with "pemba tuple export --latest --out FILE --schema-file FILE", and load both files into a new `+
-			`cluster with "pemba import" (see "Moving to another format" in docs/operations/backup.md)`, ErrOlderVersion, found, supported)
+			`cluster with "pemba import"`, ErrOlderVersion, found, supported)
 	case found > supported:
 		return fmt.Errorf("%w (format %d; this version supports only format %d); use that version", ErrNewerVersion, found, supported)
 	}

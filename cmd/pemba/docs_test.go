@@ -17,6 +17,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/validationfile"
 )
 
+const typeScriptTutorial = "../../docs/getting-started/tutorial-typescript.md"
+
 // pages returns the pages of the documentation.
 func pages(t *testing.T) []string {
 	t.Helper()
@@ -142,23 +144,32 @@ func TestDocs_CommandsPrintWhatThePagesSay(t *testing.T) {
 			if testing.Short() && (isRecipe || len(commands) > 10 || runsProgram(commands, "pemba bench")) {
 				t.Skip("starts many processes, or runs a benchmark")
 			}
+			if page == typeScriptTutorial {
+				t.Skip(`it needs npm packages; run "make integration ONLY=node"`)
+			}
 			t.Parallel()
 			for _, program := range []string{"curl", "openssl", "python3"} {
 				if runsProgram(commands, program) && isMissing(program) {
 					t.Skip("it needs " + program)
 				}
 			}
-			addr := ""
-			if !runsProgram(commands, "pemba serve") {
-				addr = serveForTest(t)
-			}
-			for i, got := range runAll(t, commands, addr) {
-				if c := commands[i]; !matches(c.prints, got) {
-					diff := cmp.Diff(strings.Join(c.prints, "\n")+"\n", got)
-					t.Errorf("%s:%d: $ %s\n(-the page +what it prints)\n%s", page, c.line, c.command, diff)
-				}
-			}
+			runPage(t, page, commands)
 		})
+	}
+}
+
+// runPage runs the commands of a page, and compares their output with what the page shows.
+func runPage(t *testing.T, page string, commands []docCommand) {
+	t.Helper()
+	addr := ""
+	if !runsProgram(commands, "pemba serve") {
+		addr = serveForTest(t)
+	}
+	for i, got := range runAll(t, commands, addr) {
+		if c := commands[i]; !matches(c.prints, got) {
+			diff := cmp.Diff(strings.Join(c.prints, "\n")+"\n", got)
+			t.Errorf("%s:%d: $ %s\n(-the page +what it prints)\n%s", page, c.line, c.command, diff)
+		}
 	}
 }
 
@@ -256,7 +267,7 @@ func TestDocs_IndexHasEachPageOnce(t *testing.T) {
 	}
 }
 
-var example = regexp.MustCompile(`\.\./examples/((?:notes/|recipes/)?[\w-]+\.yaml)`)
+var example = regexp.MustCompile(`\.\./examples/((?:notes/|recipes/|sharing/)?[\w-]+\.yaml)`)
 
 // exampleLines returns the lines of the schema in the first example that a page names. The result is
 // empty if the page names no example.
@@ -349,6 +360,26 @@ func TestDocs_GoCodeOfTheTutorialIsTheExample(t *testing.T) {
 	}
 	if len(blocks) == 0 {
 		t.Error("the tutorial has no Go code")
+	}
+}
+
+// The code in the other tutorials must be copied from the example that their commands run.
+func TestDocs_CodeOfTheOtherTutorialsIsTheExample(t *testing.T) {
+	const sharing = "../../examples/sharing/"
+	for _, c := range []struct{ page, language, service, test string }{
+		{"../../docs/getting-started/tutorial-python.md", "python", "service.py", "test_service.py"},
+		{typeScriptTutorial, "ts", "service.ts", "service.test.ts"},
+	} {
+		source := readSource(t, sharing+c.service) + readSource(t, sharing+c.test)
+		found := blocks(t, c.page, c.language)
+		if len(found) == 0 {
+			t.Errorf("got no block of %s in %s, want some", c.language, c.page)
+		}
+		for _, code := range found {
+			if !strings.Contains(source, code) {
+				t.Errorf("%s: not in examples/sharing:\n%s", c.page, code)
+			}
+		}
 	}
 }
 

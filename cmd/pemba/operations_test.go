@@ -29,7 +29,7 @@ const (
 // clusterPages returns the pages about running a cluster.
 func clusterPages() []string {
 	var paths []string
-	for _, name := range []string{"cluster", "configuration", "certificates", "nodes", "upgrades", "failures", "monitoring", "sizing"} {
+	for _, name := range []string{"cluster", "configuration", "certificates", "nodes", "upgrades", "failures", "monitoring", "sizing", "production"} {
 		paths = append(paths, "../../docs/operations/"+name+".md")
 	}
 	return paths

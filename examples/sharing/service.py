@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """A service that shares documents. It calls pemba's JSON API with the standard library.
 
-docs/clients.md explains it, and policy.yaml has its schema.
+Usage: service.py [HOST:PORT]. docs/getting-started/tutorial-python.md explains it,
+and policy.yaml has its schema.
 """
 import json
 import os
@@ -124,8 +125,12 @@ class Handler(BaseHTTPRequestHandler):
 
     do_GET = do_PUT = do_DELETE = respond
 
+    def log_request(self, *_):
+        """Keeps the terminal free of a line for each request."""
+
 
 if __name__ == "__main__":
-    server = ThreadingHTTPServer(("127.0.0.1", int(os.environ.get("PORT", 8080))), Handler)
-    print(f"http://127.0.0.1:{server.server_port}", flush=True)
+    host, port = (sys.argv[1] if len(sys.argv) > 1 else "127.0.0.1:8080").split(":")
+    server = ThreadingHTTPServer((host, int(port)), Handler)
+    print(f"http://{host}:{server.server_port}", flush=True)
     server.serve_forever()

@@ -1,12 +1,13 @@
 // A service that shares documents. It calls pemba with SpiceDB's SDK, whose types make a misspelled
-// field an error. docs/clients.md explains it, and policy.yaml has its schema.
-import { readFileSync } from "node:fs";
+// field an error. docs/getting-started/tutorial-typescript.md explains it, and policy.yaml has its schema.
+import { readFileSync, realpathSync } from "node:fs";
 import { createServer, STATUS_CODES } from "node:http";
 import type { AddressInfo } from "node:net";
+import { fileURLToPath } from "node:url";
 import { protobuf, v1 } from "@authzed/authzed-node";
 import { Metadata } from "@grpc/grpc-js";
 
-const { PEMBA_ADDR = "127.0.0.1:50051", PEMBA_KEY = "none", PEMBA_TLS_CA, PORT = "8080" } = process.env;
+const { PEMBA_ADDR = "127.0.0.1:50051", PEMBA_KEY = "none", PEMBA_TLS_CA } = process.env;
 const pemba = (
   PEMBA_TLS_CA
     ? v1.NewClientWithCustomCert(PEMBA_KEY, PEMBA_ADDR, readFileSync(PEMBA_TLS_CA))
@@ -56,7 +57,7 @@ async function visibleDocuments(user: string, address: string): Promise<string[]
 }
 
 // Returns the status and the body of a response. An exception means that there is no answer, never "denied".
-async function route(method: string, path: string[], user: string, address: string): Promise<[number, object?]> {
+export async function route(method: string, path: string[], user: string, address: string): Promise<[number, object?]> {
   if (!ID.test(user)) return [401];
   if (!path.every((part) => ID.test(part))) return [400];
   const [collection, document, relation, reader] = path;
@@ -81,4 +82,9 @@ const server = createServer(async (request, response) => {
   response.writeHead(status, { "Content-Type": "application/json" });
   response.end(JSON.stringify(body ?? { error: STATUS_CODES[status] }) + "\n");
 });
-server.listen(Number(PORT), "127.0.0.1", () => console.log(`http://127.0.0.1:${(server.address() as AddressInfo).port}`));
+
+// Listen only if this file runs as a program, and not when a test imports it.
+if (realpathSync(process.argv[1]) === fileURLToPath(import.meta.url)) {
+  const [host, port] = (process.argv[2] ?? "127.0.0.1:8080").split(":");
+  server.listen(Number(port), host, () => console.log(`http://${host}:${(server.address() as AddressInfo).port}`));
+}

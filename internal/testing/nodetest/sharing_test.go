@@ -83,8 +83,8 @@ func startService(t *testing.T, command []string, pemba string) service {
 		t.Fatal(err)
 	}
 	defer log.Close()
-	cmd := exec.CommandContext(t.Context(), command[0], command[1:]...)
-	cmd.Dir, cmd.Stderr, cmd.Env = sharing, log, append(os.Environ(), "PORT=0", "PEMBA_ADDR="+pemba)
+	cmd := exec.CommandContext(t.Context(), command[0], command[1], "127.0.0.1:0")
+	cmd.Dir, cmd.Stderr, cmd.Env = sharing, log, append(os.Environ(), "PEMBA_ADDR="+pemba)
 	out, err := cmd.StdoutPipe()
 	if err == nil {
 		err = cmd.Start()
