@@ -40,6 +40,23 @@ func explainJSON(text []byte, d protoreflect.MessageDescriptor, cause error) *au
 	return jsonFault{value: whole, offset: offset - leadingSpace}.inMessage(d)
 }
 
+// explainParameter returns the error for an unknown or invalid parameter in the URL of a REST request
+// of type d. The parameter's name is a path of fields, such as "filter.name".
+func explainParameter(name string, d protoreflect.MessageDescriptor) *authz.Error {
+	var field protoreflect.FieldDescriptor
+	for key := range strings.SplitSeq(name, ".") {
+		if d == nil {
+			return jsonError(name, fmt.Sprintf("unknown parameter %q", name), "")
+		}
+		field = fieldOf(d, key)
+		if field == nil {
+			return jsonError(name, fmt.Sprintf("unknown parameter %q", name), adviceForKey(key, d))
+		}
+		d = field.Message()
+	}
+	return jsonError(name, fmt.Sprintf("the parameter %q must be %s", name, formOf(field).text), "")
+}
+
 // jsonError returns the error for a problem in the field with the given path, which may be empty.
 func jsonError(path, problem, fix string) *authz.Error {
 	e := malformed(problem)
@@ -138,8 +155,7 @@ func (f jsonFault) inMessage(d protoreflect.MessageDescriptor) *authz.Error {
 	child.depth++
 	switch {
 	case field == nil:
-		fix := cmp.Or(hintForName(key, jsonNames(d)), hintForField(key, d), listFields(d))
-		return jsonError(child.path, fmt.Sprintf("unknown field %q in %s", Truncate(key, MaxQuoted), f.name()), fix)
+		return jsonError(child.path, fmt.Sprintf("unknown field %q in %s", Truncate(key, MaxQuoted), f.name()), adviceForKey(key, d))
 	case child.offset < 0:
 		return child.conflict(field, keys[:len(keys)-1])
 	case field.IsList():
@@ -193,16 +209,12 @@ func (f jsonFault) inElement(field protoreflect.FieldDescriptor) *authz.Error {
 	if field.Message() != nil {
 		return f.inMessage(field.Message())
 	}
-	if field.Enum() == nil {
-		return f.mismatch(scalarForm(field.Kind()), "")
-	}
-	names := enumNames(field.Enum())
 	hint := ""
 	var name string
-	if json.Unmarshal(f.value, &name) == nil {
-		hint = hintForName(strings.ToUpper(name), names)
+	if field.Enum() != nil && json.Unmarshal(f.value, &name) == nil {
+		hint = hintForName(strings.ToUpper(name), enumNames(field.Enum()))
 	}
-	return f.mismatch(jsonForm{"one of " + strings.Join(names, ", "), []jsonType{jsonString, jsonNumber}}, hint)
+	return f.mismatch(formOf(field), hint)
 }
 
 // mismatch returns the error for a value that does not have the wanted form.
@@ -216,6 +228,11 @@ func (f jsonFault) name() string {
 		return "the body"
 	}
 	return strconv.Quote(f.path)
+}
+
+// adviceForKey returns advice for a key that names no field of d.
+func adviceForKey(key string, d protoreflect.MessageDescriptor) string {
+	return cmp.Or(hintForName(key, jsonNames(d)), hintForField(key, d), listFields(d))
 }
 
 // listFields returns advice that lists the fields of d.

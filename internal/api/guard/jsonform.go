@@ -2,6 +2,7 @@ package guard
 
 import (
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
@@ -54,6 +55,20 @@ func (f jsonForm) insteadOf(got jsonType) string {
 		return "an object with unique keys and valid values"
 	}
 	return f.text + ", not " + string(got)
+}
+
+// formOf returns the form of a single value of a field.
+func formOf(field protoreflect.FieldDescriptor) jsonForm {
+	if field.Enum() != nil {
+		return jsonForm{"one of " + strings.Join(enumNames(field.Enum()), ", "), []jsonType{jsonString, jsonNumber}}
+	}
+	if field.Message() == nil {
+		return scalarForm(field.Kind())
+	}
+	if form, isSpecial := wellKnownForms[field.Message().FullName()]; isSpecial {
+		return form
+	}
+	return jsonForm{text: string(jsonObject)}
 }
 
 // scalarForm returns the form of a field that is neither a message nor an enum.

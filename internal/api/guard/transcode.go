@@ -185,6 +185,8 @@ type translation struct {
 	errorBody   bytes.Buffer
 	// readErr is the error of reading or decoding the body.
 	readErr error
+	// refusedMethod is the method whose request vanguard could not translate, if it has got that far.
+	refusedMethod *method
 }
 
 func translationOf(r *http.Request) *translation { return &callOf(r.Context()).http.translation }
@@ -230,6 +232,7 @@ func (s *Server) callTranscoded(w http.ResponseWriter, r *http.Request) {
 	_ = r.Body.Close() // returns vanguard's buffers
 	if err != nil || t.errorStatus != 0 {
 		t.readErr = err
+		t.refusedMethod = s.methodAt(r.URL.Path)
 		return
 	}
 	if len(message) == 0 {
@@ -264,18 +267,27 @@ func (t *translation) refusal() error {
 		return &authz.Error{Reason: apierr.WrongMethod, Message: "this path does not support the HTTP method " + r.Method,
 			Fix: "use " + t.Header().Get("Allow")}
 	}
-	e := malformed(t.errorText())
+	e := t.explain()
 	e.Err = t.readErr
 	return e
 }
 
-// safeErrorText matches the parts of vanguard's errors that clients may see. It leaves out the values that
-// these errors quote, which may be secrets. Quotes may be escaped, because vanguard writes its errors as JSON.
-var safeErrorText = regexp.MustCompile(`(?:unknown field in field path|invalid parameter) \\?"[^"\\]{1,100}\\?"` +
-	`|compressed requests are not supported|request should have no body`)
+// These expressions match the parts of vanguard's errors that clients may see. They leave out the values that
+// the errors quote, which may be secrets. Quotes may be escaped, because vanguard writes its errors as JSON.
+var (
+	refusedParameter = regexp.MustCompile(`(?:unknown field in field path|invalid parameter) \\?"([^"\\]{1,100})\\?"`)
+	safeErrorText    = regexp.MustCompile(`compressed requests are not supported|request should have no body`)
+)
 
-// errorText explains why vanguard has refused the request, without quoting any of its values.
-func (t *translation) errorText() string {
-	found := strings.ReplaceAll(safeErrorText.FindString(t.errorBody.String()), `\`, "")
-	return cmp.Or(found, "it is incomplete or not valid JSON")
+// explain says why vanguard has refused the request, without quoting any of its values.
+func (t *translation) explain() *authz.Error {
+	text := t.errorBody.String()
+	match := refusedParameter.FindStringSubmatch(text)
+	if match == nil {
+		return malformed(cmp.Or(safeErrorText.FindString(text), "it is incomplete or not valid JSON"))
+	}
+	if t.refusedMethod == nil || t.refusedMethod.requestType == nil {
+		return malformed(fmt.Sprintf("invalid parameter %q", match[1]))
+	}
+	return explainParameter(match[1], t.refusedMethod.requestType.Descriptor())
 }

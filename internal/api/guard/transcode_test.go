@@ -74,14 +74,14 @@ func TestTranscode_RefusesMalformedRequests(t *testing.T) {
 			{"POST", "/json/do", "[]", "", 400, "the body must be an object, not a list"},
 			{"POST", "/json/do", "{} {}", "", 400, "not valid JSON at line 1, column 4"},
 			{"POST", "/json/do", `{"consistncy": "secret"}`, "", 400, `unknown field \"consistncy\"`},
-			{"POST", "/json/do?naem=secret", "{}", "", 400, `unknown field in field path \"naem\"`},
+			{"POST", "/json/do?naem=secret", "{}", "", 400, `unknown parameter \"naem\"`},
 			{"POST", "/json/do", zipped.String(), "gzip", 400, "compressed requests are not supported"},
 			{"POST", "/json/do", "{}", "br", 400, "MALFORMED_REQUEST"},
 			{"POST", "/json/do", strings.Repeat(" ", 1001), "", 413, "TOO_LONG"},
 			{"GET", "/json/do", "", "", 405, "use POST"},
 			{"HEAD", "/json/do", "", "", 405, ""},
 			{"POST", "/json/don't", "{}", "", 404, "UNKNOWN_PATH"},
-			{"GET", "/json/wait/secret", "", "", 400, `invalid parameter \"seconds\"`},
+			{"GET", "/json/wait/secret", "", "", 400, `parameter \"seconds\"`},
 			{"GET", "/json/wait/1", "{}", "", 400, "no body"},
 		} {
 			// Send each body with and without a Content-Length.

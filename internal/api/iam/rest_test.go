@@ -389,8 +389,8 @@ func TestREST_RefusesBadInput(t *testing.T) {
 		{"POST", "/iam/v1/tokens", `{"jwt": "x", "token": "secret"}`, 400, `unknown field \"token\"`},
 		{"POST", "/iam/v1/serviceAccounts", `{"folderId": 5}`, 400, `\"folderId\" must be a string, not a number`},
 		{"POST", "/iam/v1/keys", `{"keyAlgorithm": "rsa2048"}`, 400, `did you mean \"RSA_2048\"?`},
-		{"GET", "/iam/v1/serviceAccounts?folder=x", "", 400, `\"folder\"`},
-		{"GET", "/iam/v1/roles?pageSize=many", "", 400, `\"page_size\"`},
+		{"GET", "/iam/v1/serviceAccounts?folder=x", "", 400, `unknown parameter \"folder\": did you mean \"folderId\"?`},
+		{"GET", "/iam/v1/roles?pageSize=many", "", 400, `the parameter \"page_size\" must be a 64-bit integer`},
 		{"GET", "/iam/v1/nothing", "", 404, "UNKNOWN_PATH"},
 		// Of this service, pemba serves only the access bindings, and only over gRPC.
 		{"GET", "/compute/v1/instances", "", 404, "UNKNOWN_PATH"},
