@@ -61,7 +61,7 @@ func (a *applier) init(c *Command) Outcome {
 	if a.state.clusterID != "" {
 		return a.fail(CodeInvalid, 0, "the cluster "+a.state.clusterID+" exists")
 	}
-	a.state.clusterID = c.ClusterID
+	a.state.setClusterID(c.ClusterID)
 	a.state.secret = c.ClusterSecret
 	a.state.incarnation = 1
 	return a.createTenant(c)

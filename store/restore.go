@@ -52,7 +52,7 @@ func (s *Store) SetCluster(clusterID string, secret []byte) {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
 	next := *s.state.Load()
-	next.clusterID = clusterID
+	next.setClusterID(clusterID)
 	next.secret = secret
 	next.incarnation = 1
 	s.state.Store(&next)
@@ -337,7 +337,7 @@ func (l *loader) loadMeta(r *reader) error {
 	l.state.revision = r.uvarint()
 	l.state.horizon = r.uvarint()
 	l.state.time = r.varint()
-	l.state.clusterID = r.string()
+	l.state.setClusterID(r.string())
 	l.state.secret = r.clone()
 	l.state.incarnation = r.uvarint()
 	l.requests.floor = r.varint()

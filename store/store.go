@@ -56,6 +56,10 @@ type Options struct {
 	// FeatureLevel is the highest feature level of the commands that the store decodes and applies.
 	// It is never below the constant FeatureLevel. Only tests raise it, to simulate a later version.
 	FeatureLevel int
+	// Symbols is the result of Store.Symbols of another store. The two stores then use the same numbers for
+	// names, so they can share compiled schemas. No outcome depends on these numbers. By default a store has
+	// its own numbers.
+	Symbols *Symbols
 
 	// copyStep makes compactions deterministic in tests. If it is positive, each Apply copies this
 	// many elements, and no compaction runs in the background.
@@ -107,6 +111,8 @@ type state struct {
 	time      int64
 	clock     Clock
 	clusterID string
+	// clusterDigest is the ClusterDigest of clusterID, which every request needs.
+	clusterDigest [16]byte
 	// secret is the cluster's secret. See Store.Secret.
 	secret      []byte
 	incarnation uint64
@@ -142,7 +148,10 @@ func New(opts Options) *Store {
 	opts.MaxVersions = cmp.Or(opts.MaxVersions, maxVersions)
 	opts.MaxRequests = cmp.Or(opts.MaxRequests, maxRequests)
 	s := &Store{opts: opts, copyBudget: math.MaxInt64, active: map[*tenantState]struct{}{}}
-	s.syms.Store(newSymbols())
+	if opts.Symbols == nil {
+		opts.Symbols = newSymbols()
+	}
+	s.syms.Store(opts.Symbols)
 	s.signals.byTenant = map[string]*Signal{}
 	s.state.Store(&state{})
 	return s
@@ -165,6 +174,20 @@ func (s *Store) Time() int64 { return s.state.Load().time }
 func (s *Store) Cluster() (id string, incarnation uint64) {
 	st := s.state.Load()
 	return st.clusterID, st.incarnation
+}
+
+// Identity returns the ClusterDigest of the cluster's UUID and its incarnation, as consistency tokens
+// contain them. Both are zero before KindInit.
+func (s *Store) Identity() (digest [16]byte, incarnation uint64) {
+	st := s.state.Load()
+	return st.clusterDigest, st.incarnation
+}
+
+func (st *state) setClusterID(id string) {
+	st.clusterID = id
+	if id != "" {
+		st.clusterDigest = ClusterDigest(id)
+	}
 }
 
 // Secret returns the random bytes that were generated when the cluster was

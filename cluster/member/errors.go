@@ -42,6 +42,11 @@ var (
 	ErrLevel     = errors.New("not every member of the cluster supports this yet; upgrade all members")
 	// ErrDiverged means that the node has found its data to be wrong, and has not replaced it yet.
 	ErrDiverged = errors.New("the data of this node has diverged, and is being replaced")
+	// ErrNoDatabase means that the database has not confirmed a request. It takes the place of ErrNotLeader
+	// on a node that keeps its log in a database.
+	ErrNoDatabase = errors.New("the database is not available")
+	// ErrDamaged means that the stored data of one tenant cannot be read.
+	ErrDamaged = errors.New("the stored data of the tenant is damaged")
 	// ErrNoTrail is returned by nodes without an audit trail.
 	ErrNoTrail = errors.New("this node has no audit trail")
 )

@@ -11,6 +11,7 @@ import (
 	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/audit"
+	"github.com/pemba-authz/pemba/internal/consistencytoken"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -27,28 +28,58 @@ func (s *Service) Audit(ctx context.Context, q audit.Query) (*audit.Page, error)
 	defer endRead()
 	ctx, step := work.BeginStep(ctx)
 	defer step.End()
-	page, err := s.node.Audit(ctx, q)
+	page, err := s.cluster.Audit(ctx, q)
 	if errors.Is(err, audit.ErrPosition) {
 		return nil, &Error{Reason: apierr.InvalidField, Field: "from", Value: q.From, Message: err.Error(), Fix: "send what an earlier answer has returned"}
 	}
 	if err != nil {
 		return nil, auditError(ctx, err)
 	}
-	if rights := RightsOf(ctx); rights != nil && rights.Tenants != nil {
-		ctx, cancel := context.WithTimeout(ctx, auditWait)
-		defer cancel()
+	ctx, cancel := context.WithTimeout(ctx, auditWait)
+	defer cancel()
+	rights := RightsOf(ctx)
+	isLimited := rights != nil && rights.Tenants != nil
+	if isLimited {
 		// Catch up first, because this node may not know yet that a tenant was deleted.
 		if err := s.catchUp(ctx); err != nil {
 			return nil, err
 		}
+	}
+	tenants, err := s.tenantsOf(ctx, page.Records)
+	if err != nil {
+		return nil, err
+	}
+	if isLimited {
 		page.Records = slices.DeleteFunc(page.Records, func(r audit.Record) bool {
-			return r.Kind != audit.Gap && !(rights.Reaches(r.Tenant) && s.isOfCurrentTenant(&r))
+			t, exists := tenants[r.Tenant]
+			isClusterGap := r.Kind == audit.Gap && r.Tenant == ""
+			return !isClusterGap && !(rights.Reaches(r.Tenant) && exists && isOfTenant(&r, t))
 		})
 	}
 	for i := range page.Records {
-		s.addTokens(&page.Records[i])
+		if t, exists := tenants[page.Records[i].Tenant]; exists {
+			addTokens(&page.Records[i], t)
+		}
 	}
 	return page, nil
+}
+
+// tenantsOf describes the tenants that now have the names in the records.
+func (s *Service) tenantsOf(ctx context.Context, records []audit.Record) (map[string]member.Tenant, error) {
+	names := make([]string, len(records))
+	for i := range records {
+		names[i] = records[i].Tenant
+	}
+	slices.Sort(names)
+	found, err := s.opts.Directory.Describe(ctx, slices.Compact(names))
+	if err != nil {
+		return nil, nodeError(err)
+	}
+	tenants := make(map[string]member.Tenant, len(found))
+	for _, t := range found {
+		tenants[t.Name] = t
+	}
+	return tenants, nil
 }
 
 // maxAuditReads limits the reads of the audit trail that one owner has in progress, because each holds a
@@ -67,11 +98,10 @@ func (s *Service) beginAuditRead(ctx context.Context) (end func(), err error) {
 // auditWait limits the wait for a leader, because a stream of records has no deadline.
 const auditWait = 10 * time.Second
 
-// isOfCurrentTenant reports whether r is about the tenant that now has the name r.Tenant, and not
-// about a deleted one. The incarnation of a tenant is the revision of its first change.
-func (s *Service) isOfCurrentTenant(r *audit.Record) bool {
-	t, ok := s.node.Store().Tenant(r.Tenant)
-	return ok && max(r.Revision, r.Incarnation) >= t.Incarnation
+// isOfTenant reports whether r is about t, and not about a deleted tenant with the same name. The
+// incarnation of a tenant is the revision of its first change.
+func isOfTenant(r *audit.Record, t member.Tenant) bool {
+	return max(r.Revision, r.Incarnation) >= t.Incarnation
 }
 
 // recordCall adds to the audit trail a call that changes nothing but reveals much data.
@@ -82,7 +112,7 @@ func (s *Service) recordCall(ctx context.Context, kind audit.Kind, by Caller, te
 // record adds a call to the audit trail, with the correlation ID of its request.
 func (s *Service) record(ctx context.Context, r audit.Refusal) {
 	r.CorrelationID = s.correlationID(ctx)
-	s.node.Refused(r)
+	s.cluster.Refused(r)
 }
 
 // correlationID returns the correlation ID of the request that ctx belongs to, or "" if there is none.
@@ -95,14 +125,14 @@ func (s *Service) correlationID(ctx context.Context) string {
 
 // addTokens adds to the record of a write the consistency tokens before and after it. It adds none
 // if the tenant is deleted or reserved, or if the cluster has been restored since the write.
-func (s *Service) addTokens(r *audit.Record) {
-	_, incarnation := s.clusterIncarnation()
-	tenant, ok := s.node.Store().Tenant(r.Tenant)
-	if r.Kind != audit.Write || !ok || strings.HasPrefix(r.Tenant, "_") || r.Revision <= tenant.Incarnation || r.ClusterIncarnation() != incarnation {
+func addTokens(r *audit.Record, t member.Tenant) {
+	if r.Kind != audit.Write || strings.HasPrefix(r.Tenant, "_") || r.Revision <= t.Incarnation || r.ClusterIncarnation() != t.ClusterIncarnation {
 		return
 	}
-	r.TokenBefore = s.tokenAt(tenant.Incarnation, r.Revision-1)
-	r.TokenAfter = s.tokenAt(tenant.Incarnation, r.Revision)
+	p := consistencytoken.Position{Cluster: t.Cluster, Incarnation: t.ClusterIncarnation, Tenant: t.Incarnation, Revision: r.Revision}
+	r.TokenAfter = p.String()
+	p.Revision--
+	r.TokenBefore = p.String()
 }
 
 // auditError converts an error of the audit trail.
@@ -117,7 +147,7 @@ func auditError(ctx context.Context, err error) *Error {
 	case ctx.Err() != nil:
 		return contextError(ctx.Err())
 	}
-	return contextError(err)
+	return nodeError(err)
 }
 
 // maxSearchTime limits the time that findWritten searches the audit trail.
@@ -175,7 +205,7 @@ func (s *Service) addWritten(ctx context.Context, v store.View, t *task, e *Expl
 // Record adds to the audit trail a call about the reserved tenant that changed nothing.
 func (rt *ReservedTenant) Record(r audit.Refusal) {
 	r.Tenant = rt.tenant
-	rt.node.Refused(r)
+	rt.cluster.Refused(r)
 }
 
 // Audit reads the tenant's part of the audit trail.

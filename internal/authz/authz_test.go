@@ -204,11 +204,11 @@ func TestTokens_EachMisuseIsNamed(t *testing.T) {
 			t.Errorf("%.40q: %s, want %s", token, got, want)
 		}
 	}
-	if _, err := w.node.Propose(t.Context(), store.Command{Kind: store.KindHorizon, Horizon: p.Revision + 1}); err != nil {
+	if _, err := w.cluster.Propose(t.Context(), store.Command{Kind: store.KindHorizon, Horizon: p.Revision + 1}); err != nil {
 		t.Fatal(err)
 	}
 	w.touch("doc:a#viewer@user:bob")
-	if _, err := w.node.Propose(t.Context(), store.Command{Kind: store.KindHorizon, Horizon: p.Revision + 1}); err != nil {
+	if _, err := w.cluster.Propose(t.Context(), store.Command{Kind: store.KindHorizon, Horizon: p.Revision + 1}); err != nil {
 		t.Fatal(err)
 	}
 	r := ask("doc:a", "view", "user:ann")
@@ -439,7 +439,7 @@ func TestWrites_RaceWithSchemas(t *testing.T) {
 		}
 	})
 	wg.Wait()
-	v, err := w.node.Store().View(DefaultTenant, 0)
+	v, err := w.cluster.Store().View(DefaultTenant, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -479,7 +479,7 @@ func TestWrite_IsBoundToTheSchemaItWasValidatedAgainst(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.schema(strings.Replace(docs, "user:* |", "", 1))
-	out, err := w.node.Propose(t.Context(), c)
+	out, err := w.cluster.Propose(t.Context(), c)
 	if err != nil || out.Code != store.CodeSchemaChanged {
 		t.Fatalf("%v %v", out, err)
 	}

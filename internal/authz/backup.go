@@ -30,7 +30,7 @@ func (s *Service) Backup(ctx context.Context, by Caller) (*Backup, error) {
 		return nil, notReady()
 	}
 	s.recordCall(ctx, audit.Backup, by, "", "pemba.v1.ClusterService/Backup")
-	return &Backup{Data: capture, Time: s.node.Now().UTC().Truncate(time.Second), Level: s.node.FeatureLevel()}, nil
+	return &Backup{Data: capture, Time: s.node.Now().UTC().Truncate(time.Second), Level: s.cluster.FeatureLevel()}, nil
 }
 
 // WriteError converts an error of writing b.Data for the caller of Backup. If the node has discarded the

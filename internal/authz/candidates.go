@@ -35,6 +35,7 @@ type Candidates struct {
 // graph.ListCandidates for the meaning of through. If there are more than r.Limit candidates (by
 // default 10,000), the answer has TooMany set. The answer has no pages, so r.Cursor must be empty.
 func (s *Service) ListCandidates(ctx context.Context, r ListObjectsRequest, through []string) (*Candidates, error) {
+	s = s.open(ctx, r.Tenant)
 	switch {
 	case r.Cursor != "":
 		return nil, &Error{Reason: apierr.InvalidField, Field: "cursor", Message: "candidates have no pages", Fix: "omit the cursor, or through"}

@@ -36,6 +36,7 @@ type Changes struct {
 // Recent changes come from the store's history. Older ones come from the audit trail. If any change
 // is in neither, the error has the reason CHANGES_UNAVAILABLE.
 func (s *Service) ReadChanges(ctx context.Context, r ChangesRequest, yield func(Changes) error) error {
+	s = s.open(ctx, r.Tenant)
 	v, err := s.view(ctx, r.Tenant, Consistency{Mode: Latest})
 	if err != nil {
 		return err

@@ -74,11 +74,11 @@ func (n lateTrail) AuditedRevisionBefore(ctx context.Context, at time.Time) (uin
 // withLateTrail returns w as a node would serve it whose audit trail begins now, and that trail. The trail is
 // still filling.
 func (w *world) withLateTrail() (*world, *audit.Trail) {
-	trail := must[*audit.Trail](w.t)(audit.Open(w.t.TempDir(), audit.Options{Now: w.node.Now, Log: slog.New(slog.DiscardHandler)}))
+	trail := must[*audit.Trail](w.t)(audit.Open(w.t.TempDir(), audit.Options{Now: w.cluster.Now, Log: slog.New(slog.DiscardHandler)}))
 	w.t.Cleanup(func() { must[int](w.t)(0, trail.Close()) })
-	trail.Restored(w.node.Store().Revision())
-	trail.Applied(w.node.Store().Revision()+1, 1)
-	return &world{New(lateTrail{w.node, trail}, w.checker, Options{}), w.t}, trail
+	trail.Restored(w.cluster.Store().Revision())
+	trail.Applied(w.cluster.Store().Revision()+1, 1)
+	return &world{New(lateTrail{w.cluster, trail}, w.checker, Options{}), w.t}, trail
 }
 
 func TestReadChanges_RefusesAGap(t *testing.T) {

@@ -63,6 +63,7 @@ type CheckAnswer struct {
 // Check chooses a view and answers one question. It counts and logs the decision or the failure.
 // Errors have type *Error.
 func (s *Service) Check(ctx context.Context, r CheckRequest) (CheckAnswer, error) {
+	s = s.open(ctx, r.Tenant)
 	var ev Evaluator
 	err := ev.open(ctx, s, r.Tenant, r.Model, r.Consistency)
 	if err == nil && r.ContextualOnly != "" {
@@ -143,6 +144,7 @@ type BatchAnswer struct {
 //
 // The batch is scheduled as a whole. If it is cancelled or refused, its remaining questions get that error.
 func (s *Service) BatchCheck(ctx context.Context, r BatchRequest) (BatchAnswer, error) {
+	s = s.open(ctx, r.Tenant)
 	var ev Evaluator
 	err := ev.open(ctx, s, r.Tenant, r.Model, r.Consistency)
 	if err == nil {
@@ -179,6 +181,7 @@ type Trace struct {
 // use with the trace of each question that has no error. Traces show tuples, so the caller needs
 // ScopeRead.
 func (s *Service) TraceBatch(ctx context.Context, r BatchRequest, use func(Trace)) (BatchAnswer, error) {
+	s = s.open(ctx, r.Tenant)
 	var ev Evaluator
 	if err := ev.open(ctx, s, r.Tenant, r.Model, r.Consistency); err != nil {
 		ev.recordFailures(ctx, &r, 0, err)

@@ -47,6 +47,7 @@ const (
 // CompleteID returns the objects whose IDs match r.Query best. It looks up the IDs that equal the
 // query first, so they are found even if the search for others is cut short.
 func (s *Service) CompleteID(ctx context.Context, r CompleteRequest) (*Completion, error) {
+	s = s.open(ctx, r.Tenant)
 	matches, err := newIDMatches(r.Query, r.Limit)
 	if err != nil {
 		return nil, err

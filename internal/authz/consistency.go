@@ -160,6 +160,10 @@ func (s *Service) viewOfToken(ctx context.Context, tenant string, c Consistency)
 		// The tenant was deleted and created again during the wait.
 		return v, otherTenant(tokenField, c.Token)
 	}
+	// The log may have been recovered since the token was checked.
+	if err := s.checkCluster(p, tokenField, c.Token); err != nil {
+		return v, err
+	}
 	s.serve(ctx, tenant)
 	return v, nil
 }
@@ -173,6 +177,17 @@ func (s *Service) awaitToken(ctx context.Context, p consistencytoken.Position, t
 		return notReady()
 	}
 	digest, incarnation := s.clusterIncarnation()
+	if !s.isReader && (incarnation == 0 || p.Cluster == digest && p.Incarnation > incarnation) {
+		// The token may be from after a creation or a recovery that this node has not seen yet.
+		if err := s.catchUp(ctx); err != nil {
+			return err
+		}
+		digest, incarnation = s.clusterIncarnation()
+	}
+	if incarnation == 0 {
+		// The tenant has never had a log.
+		return unknownTenant(tenant)
+	}
 	if p.Cluster == digest && p.Incarnation >= incarnation && p.Revision > s.node.Store().Revision() && !faulty.NoWait {
 		if err := s.awaitRevision(ctx, p.Revision); err != nil {
 			return nodeError(err)
@@ -190,7 +205,7 @@ func (s *Service) checkCluster(p consistencytoken.Position, field, token string)
 	switch digest, incarnation := s.clusterIncarnation(); {
 	case p.Cluster != digest:
 		return &Error{Reason: apierr.ForeignToken, Field: field, Value: token,
-			Message: "the token belongs to another cluster, or is from before a restore", Fix: "use a token from this cluster"}
+			Message: "the token belongs to another cluster or tenant, or is from before a restore", Fix: "use a token of this tenant in this cluster"}
 	case p.Incarnation != incarnation:
 		return &Error{Reason: apierr.OldIncarnation, Field: field, Value: token,
 			Message: "the token is from before this cluster was recovered", Fix: "read again and use the token of that response"}
@@ -238,8 +253,13 @@ func (s *Service) token(v store.View) string {
 // tokenAt returns the token of revision rev for the tenant with the given incarnation.
 func (s *Service) tokenAt(tenant, rev uint64) string {
 	digest, incarnation := s.clusterIncarnation()
-	p := consistencytoken.Position{Cluster: digest, Incarnation: incarnation, Tenant: tenant, Revision: rev}
-	slot := &s.issued[tenant%uint64(len(s.issued))]
+	return s.tokenOf(consistencytoken.Position{Cluster: digest, Incarnation: incarnation, Tenant: tenant, Revision: rev})
+}
+
+// tokenOf returns the text of p.
+func (s *Service) tokenOf(p consistencytoken.Position) string {
+	// Tenants in different logs often have the same incarnation, but their clusters differ.
+	slot := &s.issued[(p.Tenant+uint64(p.Cluster[0]))%uint64(len(s.issued))]
 	if last := slot.Load(); last != nil && last.position == p {
 		return last.text
 	}

@@ -17,6 +17,7 @@ import (
 // an *Error states how many are durable. After an unknown outcome, more may be durable. An error
 // from the iterator is returned unchanged.
 func (s *Service) CreateAll(ctx context.Context, by Caller, tenant string, tuples iter.Seq2[tuple.Tuple, error]) (created uint64, err error) {
+	s = s.open(ctx, tenant)
 	v, err := s.view(ctx, tenant, Consistency{Mode: Latest})
 	if err != nil {
 		return 0, err

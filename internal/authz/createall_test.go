@@ -53,7 +53,7 @@ func TestCreateAll_IsAtomicUpToOneCommand(t *testing.T) {
 			t.Errorf("%d: %#v", i, e)
 		}
 		stored += c.created
-		if n, _, _ := w.node.Store().CountTuples(DefaultTenant, 0, nil); uint64(n) != stored {
+		if n, _, _ := w.cluster.Store().CountTuples(DefaultTenant, 0, nil); uint64(n) != stored {
 			t.Fatalf("%d: %d tuples instead of %d", i, n, stored)
 		}
 	}

@@ -193,7 +193,7 @@ func (ev *Evaluator) ownerOfLines(ctx context.Context, r *decisionlog.Request) d
 	case ev.Token != "":
 		return decisionlog.Owner{Tenant: r.Tenant}
 	}
-	if _, exists := s.node.Store().Tenant(r.Tenant); exists {
+	if s.IsLoaded(r.Tenant) {
 		return decisionlog.Owner{Tenant: r.Tenant}
 	}
 	return decisionlog.Owner{Caller: r.Caller}

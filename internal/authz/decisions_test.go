@@ -53,7 +53,7 @@ func TestDecisionLog_LinesAgreeWithTheOracleAndWithExplain(t *testing.T) {
 	var now atomic.Int64
 	now.Store(time.Now().Add(time.Hour).UnixNano())
 	log := decisionlog.New(&out, decisionlog.Config{Context: true})
-	w.Service = New(w.node, w.checker, Options{DecisionLog: log, Now: func() int64 { return now.Add(1) }})
+	w.Service = New(w.cluster, w.checker, Options{DecisionLog: log, Now: func() int64 { return now.Add(1) }})
 	var readers sync.WaitGroup
 	for range 40 {
 		readers.Go(func() {
@@ -139,7 +139,7 @@ func TestDecisionLog_RecordsChecksThatGetNoView(t *testing.T) {
 	for name, tt := range tests {
 		var out strings.Builder
 		log := decisionlog.New(&out, decisionlog.Config{})
-		s := New(w.node, w.checker, Options{DecisionLog: log})
+		s := New(w.cluster, w.checker, Options{DecisionLog: log})
 		if got := reasonOf(t, tt.call(s)); got != "UNKNOWN_TENANT" {
 			t.Errorf("%s: got the reason %s, want UNKNOWN_TENANT", name, got)
 		}
@@ -168,7 +168,7 @@ func TestDecisionLog_RecordsListsThatGetNoView(t *testing.T) {
 	} {
 		var out strings.Builder
 		log := decisionlog.New(&out, decisionlog.Config{})
-		_, err := call(New(w.node, w.checker, Options{DecisionLog: log}))
+		_, err := call(New(w.cluster, w.checker, Options{DecisionLog: log}))
 		if got := reasonOf(t, err); got != "UNKNOWN_TENANT" {
 			t.Errorf("%s: got the reason %s, want UNKNOWN_TENANT", name, got)
 		}
@@ -237,7 +237,7 @@ func BenchmarkDecisionLog_Batch(b *testing.B) {
 	w := newWorld(b)
 	log := decisionlog.New(io.Discard, decisionlog.Config{})
 	defer log.Close()
-	for name, s := range map[string]*Service{"off": w.Service, "on": New(w.node, w.checker, Options{DecisionLog: log})} {
+	for name, s := range map[string]*Service{"off": w.Service, "on": New(w.cluster, w.checker, Options{DecisionLog: log})} {
 		b.Run(name, func(b *testing.B) {
 			qs, results := slices.Repeat(allQuestions()[:10], 10), make([]BatchResult, 100)
 			b.ReportAllocs()

@@ -59,6 +59,7 @@ type DiffSchemaRequest struct {
 // DiffSchema compares a schema with the one in force at a view that satisfies
 // r.Consistency.
 func (s *Service) DiffSchema(ctx context.Context, r DiffSchemaRequest) (*SchemaDiff, error) {
+	s = s.open(ctx, r.Tenant)
 	v, err := s.view(ctx, r.Tenant, r.Consistency)
 	if err != nil {
 		return nil, err

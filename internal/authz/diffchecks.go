@@ -42,6 +42,7 @@ type ChecksDiff struct {
 // DiffChecks decides questions with the schema in force and with another one, at one view and time.
 // It does not use the cache, and its decisions are not recorded.
 func (s *Service) DiffChecks(ctx context.Context, r DiffChecksRequest) (*ChecksDiff, error) {
+	s = s.open(ctx, r.Tenant)
 	ev, err := s.Evaluator(ctx, r.Tenant, ModelSelector{}, r.Consistency)
 	if err != nil {
 		return nil, err

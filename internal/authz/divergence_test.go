@@ -18,7 +18,7 @@ import (
 // that, replaced its data, and recorded the divergence.
 func (w *world) damageAndRepair(name string) {
 	w.t.Helper()
-	data := w.node.Store()
+	data := w.cluster.Store()
 	*unsafe.StringData(data.Symbols().Name(data.Symbols().Lookup(name))) ^= 1
 	// A small table can still find the name by chance, but not this tenant's object.
 	v, err := data.View(DefaultTenant, 0)
@@ -60,7 +60,7 @@ func TestDivergence_RestartsReplicas(t *testing.T) {
 	if part := resumed.next(t, func(p ReplicaPart) bool { return p.First || p.Changes != nil }); !part.First {
 		t.Fatalf("got the message %+v, want a new snapshot", part)
 	}
-	if got, want := resumed.snapshot, lastDivergence(w.node.Store()); got != nil && got.revision < want || got == nil && resumed.sentRevision < want {
+	if got, want := resumed.snapshot, lastDivergence(w.cluster.Store()); got != nil && got.revision < want || got == nil && resumed.sentRevision < want {
 		t.Errorf("got the snapshot from before the divergence at revision %d, want a new one", want)
 	}
 }
@@ -77,7 +77,7 @@ func TestDivergence_EndsExports(t *testing.T) {
 		t.Fatal(err)
 	}
 	err = export.Each(t.Context(), func(tuple.Tuple) bool {
-		if w.node.Store().Discards() == 0 {
+		if w.cluster.Store().Discards() == 0 {
 			w.damageAndRepair("viewer")
 		}
 		return true
@@ -112,7 +112,7 @@ func (isolatedNode) Audit(context.Context, audit.Query) (*audit.Page, error) {
 
 func TestDivergence_SendsOperatorsToAnotherNode(t *testing.T) {
 	w := newWorld(t)
-	s := New(isolatedNode{w.node}, w.checker, Options{})
+	s := New(isolatedNode{w.cluster}, w.checker, Options{})
 	_, auditErr := s.Audit(t.Context(), audit.Query{})
 	_, resetErr := s.PlanTimeReset(t.Context())
 	if reasonOf(t, auditErr) != "NOT_READY" || reasonOf(t, resetErr) != "NOT_READY" {

@@ -250,6 +250,11 @@ func nodeError(err error) *Error {
 	case is(member.ErrNotLeader):
 		return &Error{Reason: apierr.NoLeader, Message: "the cluster has no leader at the moment",
 			Fix: "try again later", Err: err}
+	case is(member.ErrNoDatabase):
+		return &Error{Reason: apierr.NoLeader, Message: "the database is not available at the moment", Fix: "try again later", Err: err}
+	case is(member.ErrDamaged):
+		return &Error{Reason: apierr.Internal, Message: "the stored data of this tenant cannot be read",
+			Fix: "ask the operator, who finds the cause in the node's log", Err: err}
 	case is(member.ErrLevel):
 		return &Error{Reason: apierr.Level, Message: "not every member of the cluster supports this yet",
 			Fix: "upgrade all members", Err: err}
@@ -277,11 +282,11 @@ func nodeError(err error) *Error {
 }
 
 // viewError converts the error of a view that cannot be read.
-func (c *core) viewError(err error) *Error {
+func (s *Service) viewError(err error) *Error {
 	var tenant *store.TenantError
 	switch {
 	case errors.As(err, &tenant):
-		return c.unknownTenant(tenant.Tenant)
+		return s.unknownTenant(tenant.Tenant)
 	case errors.Is(err, store.ErrDropped):
 		return notReady()
 	case errors.Is(err, store.ErrHorizon):

@@ -47,7 +47,7 @@ func TestNodeError_SendsClientsAwayFromAHangingDisk(t *testing.T) {
 func TestWatch_ReportsWhyItsContextEnded(t *testing.T) {
 	w := newWorld(t)
 	going := &Error{Reason: "SHUTTING_DOWN", Message: "this node is shutting down"}
-	stopping := &world{New(w.node, w.checker, Options{StartSpan: func(ctx context.Context, _ string) (context.Context, func(error)) {
+	stopping := &world{New(w.cluster, w.checker, Options{StartSpan: func(ctx context.Context, _ string) (context.Context, func(error)) {
 		ctx, cancel := context.WithCancelCause(ctx)
 		cancel(going)
 		return ctx, func(error) {}

@@ -47,6 +47,7 @@ type ModelSelector struct {
 // Evaluator returns an Evaluator for a view of the tenant that satisfies c. Errors have type *Error.
 // To answer checks, call Check or BatchCheck instead.
 func (s *Service) Evaluator(ctx context.Context, tenant string, m ModelSelector, c Consistency) (Evaluator, error) {
+	s = s.open(ctx, tenant)
 	var ev Evaluator
 	if err := ev.open(ctx, s, tenant, m, c); err != nil {
 		return Evaluator{}, err

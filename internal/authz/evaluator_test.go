@@ -75,7 +75,7 @@ func (s sourceOf) LastContact() time.Duration {
 func TestRefresh_ViewsAreNotOlderThanTheAgeThatWasChecked(t *testing.T) {
 	w := newWorld(t)
 	asked := func() {}
-	r := NewReader(sourceOf{w.node, func() { asked() }}, w.checker, Options{Now: w.now})
+	r := NewReader(sourceOf{w.cluster, func() { asked() }}, w.checker, Options{Now: w.now})
 	if err := r.Refresh(t.Context(), DefaultTenant); err != nil {
 		t.Fatal(err)
 	}
@@ -92,13 +92,13 @@ func TestRefresh_ViewsAreNotOlderThanTheAgeThatWasChecked(t *testing.T) {
 // A program that is older than the cluster may get a schema that it cannot compile.
 func TestRefresh_CompilesABadSchemaOnce(t *testing.T) {
 	w := newWorld(t)
-	r := NewReader(w.node, w.checker, Options{Now: w.now})
+	r := NewReader(w.cluster, w.checker, Options{Now: w.now})
 	write := func(text string) {
 		records := []store.RecordUpdate{{Key: store.SchemaRecord, Value: []byte(text)}}
 		if text == "" {
 			records[0].Key = "other"
 		}
-		if out, err := w.node.Propose(t.Context(), store.Command{Kind: store.KindWrite, Tenant: DefaultTenant, Records: records}); err != nil || out.Err() != nil {
+		if out, err := w.cluster.Propose(t.Context(), store.Command{Kind: store.KindWrite, Tenant: DefaultTenant, Records: records}); err != nil || out.Err() != nil {
 			t.Fatal(err, out)
 		}
 	}

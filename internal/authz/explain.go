@@ -42,6 +42,7 @@ type Expansion struct {
 // question keeps its scheduler slot while use runs, because converting a large tree takes as long
 // as computing it.
 func (s *Service) Expand(ctx context.Context, r ExpandRequest, use func(*Expansion) error) error {
+	s = s.open(ctx, r.Tenant)
 	ev, err := s.Evaluator(ctx, r.Tenant, ModelSelector{}, r.Consistency)
 	if err != nil {
 		return err
@@ -168,6 +169,7 @@ type ExplainRequest struct {
 // Explain answers a question without the cache, and returns the reason for the answer. It ignores
 // all of r.Model but the ID, which may be combined with any consistency.
 func (s *Service) Explain(ctx context.Context, r ExplainRequest) (*Explained, error) {
+	s = s.open(ctx, r.Tenant)
 	if r.Audit {
 		if err := RightsOf(ctx).requireIn(cmp.Or(r.Tenant, DefaultTenant), ScopeAudit, "the audit trail"); err != nil {
 			return nil, err

@@ -73,10 +73,11 @@ func (s *Service) readIndexWhileLed(ctx context.Context) error {
 	}
 	defer time.AfterFunc(leaderPollInterval, poll).Stop()
 	err := s.readIndex(ctx)
+	isUnconfirmed := errors.Is(err, member.ErrNotLeader) || errors.Is(err, member.ErrNoDatabase)
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(context.Cause(ctx), errLostLeader), errors.Is(err, member.ErrNotLeader) && s.hasLostLeader():
+	case errors.Is(context.Cause(ctx), errLostLeader), isUnconfirmed && s.hasLostLeader():
 		return errLostLeader
 	}
 	return err

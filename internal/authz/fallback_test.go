@@ -60,7 +60,7 @@ func TestDefaultMode_FallsBackOnlyWithoutALeader(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			node := &cutOffNode{Node: w.node, age: c.age, givesUp: c.givesUp, waiting: cancel}
+			node := &cutOffNode{Node: w.cluster, age: c.age, givesUp: c.givesUp, waiting: cancel}
 			node.hasLeader.Store(c.hasLeader)
 			if c.losesLeader {
 				node.waiting = func() { node.hasLeader.Store(false) }

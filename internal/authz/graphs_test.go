@@ -50,7 +50,7 @@ func (w *world) restore(from *world) {
 	if _, err := from.node.Store().Capture().WriteTo(&snapshot); err != nil {
 		w.t.Fatal(err)
 	}
-	if err := w.node.Store().Restore(&snapshot); err != nil {
+	if err := w.cluster.Store().Restore(&snapshot); err != nil {
 		w.t.Fatal(err)
 	}
 }
@@ -100,7 +100,7 @@ func TestGraphs_TenantsShareNoAnswers(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer eager.Close()
-	w.Service = New(w.node, eager, Options{})
+	w.Service = New(w.cluster, eager, Options{})
 	write := func(tenant string, op Op, texts ...string) {
 		t.Helper()
 		if _, err := w.Write(t.Context(), ann, WriteRequest{Tenant: tenant, Updates: updates(t, op, texts...)}); err != nil {

@@ -9,6 +9,7 @@ import (
 
 // ReadSchema returns the schema in force at a view that satisfies c.
 func (s *Service) ReadSchema(ctx context.Context, tenant string, c Consistency) (source, token string, err error) {
+	s = s.open(ctx, tenant)
 	v, err := s.view(ctx, tenant, c)
 	if err != nil {
 		return "", "", err
@@ -28,6 +29,7 @@ type Definition = schema.Definition
 // Definitions returns the object types of the schema in force at a view that satisfies c. They
 // are shared: do not modify them.
 func (s *Service) Definitions(ctx context.Context, tenant string, c Consistency) (types []*Definition, token string, err error) {
+	s = s.open(ctx, tenant)
 	v, err := s.view(ctx, tenant, c)
 	if err != nil {
 		return nil, "", err

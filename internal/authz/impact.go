@@ -51,6 +51,7 @@ type WritePreview struct {
 // PreviewWrite validates updates as Write does, and compares who has access with and without them
 // at the latest view. It spends at most limit on the comparison, and writes nothing.
 func (s *Service) PreviewWrite(ctx context.Context, r PreviewRequest, limit time.Duration) (*WritePreview, error) {
+	s = s.open(ctx, r.Tenant)
 	v, err := s.view(ctx, r.Tenant, Consistency{Mode: Latest})
 	if err != nil {
 		return nil, err

@@ -88,6 +88,7 @@ type importBatch struct {
 
 // Import starts or resumes an import. Call Progress on the result to learn where to continue.
 func (s *Service) Import(ctx context.Context, by Caller, r ImportRequest) (*Import, error) {
+	s = s.open(ctx, r.Tenant)
 	name, err := s.tenantName(ctx, r.Tenant)
 	if err != nil {
 		return nil, err

@@ -134,7 +134,7 @@ func (n submitRecorder) Submit(ctx context.Context, c store.Command) (member.Pen
 
 func TestImport_BatchesHaveTheCorrelationID(t *testing.T) {
 	w := newWorld(t)
-	node := submitRecorder{w.node, make(chan string, 1)}
+	node := submitRecorder{w.cluster, make(chan string, 1)}
 	s := New(node, w.checker, Options{CorrelationID: func(context.Context) string { return "order-4711" }})
 	i := must[*Import](t)(s.Import(t.Context(), ann, ImportRequest{ID: "load"}))
 	if err := feed(t.Context(), t, i, 1, 1); err != nil {

@@ -14,7 +14,7 @@ import (
 // imports returns the IDs of the tenant's import records.
 func (w *world) imports() (ids []string) {
 	w.t.Helper()
-	v, err := w.node.Store().View(DefaultTenant, 0)
+	v, err := w.cluster.Store().View(DefaultTenant, 0)
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -36,7 +36,7 @@ func (w *world) begin(r ImportRequest) *Import {
 // ago returns a world on the same node whose clock is behind by d.
 func (w *world) ago(d time.Duration) *world {
 	back := func() int64 { return time.Now().Add(-d).UnixNano() }
-	return &world{New(w.node, w.checker, Options{Now: back}), w.t}
+	return &world{New(w.cluster, w.checker, Options{Now: back}), w.t}
 }
 
 // The record of an import is deleted after importTTL, unless another run has continued the import.
@@ -65,7 +65,7 @@ func TestImport_ExpiresUnlessResumed(t *testing.T) {
 func TestImport_BatchesRenewItsTTL(t *testing.T) {
 	w := newWorld(t)
 	now := time.Now().Add(-2 * importTTL)
-	slow := &world{New(w.node, w.checker, Options{Now: func() int64 { return now.UnixNano() }}), t}
+	slow := &world{New(w.cluster, w.checker, Options{Now: func() int64 { return now.UnixNano() }}), t}
 	i := slow.begin(ImportRequest{ID: "slow"})
 	now = time.Now()
 	if err := feed(t.Context(), t, i, 1, 3); err != nil {

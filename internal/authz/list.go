@@ -84,6 +84,7 @@ type List struct {
 
 // ListObjects returns the objects for which Check would not answer "denied".
 func (s *Service) ListObjects(ctx context.Context, r ListObjectsRequest) (*List, error) {
+	s = s.open(ctx, r.Tenant)
 	d := newDigest("objects")
 	subject := r.Subject
 	if subject.ID == UnnamedID {
@@ -133,6 +134,7 @@ func (l *List) askObjects(r ListObjectsRequest) *List {
 
 // ListSubjects returns the subjects for which Check would not answer "denied".
 func (s *Service) ListSubjects(ctx context.Context, r ListSubjectsRequest) (*List, error) {
+	s = s.open(ctx, r.Tenant)
 	d := newDigest("subjects")
 	d.add(r.Tenant, r.Object.String(), r.Permission, r.Type, r.Relation, r.Prefix)
 	if err := d.addContext(r.Context, r.Contextual); err != nil {

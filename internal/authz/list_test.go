@@ -203,14 +203,14 @@ func TestDeleteMatching_OfASubject(t *testing.T) {
 		{"eve", Deletion{Deleted: 3, Complete: true, Atomic: true}},
 		{long, Deletion{Deleted: 1250, Complete: true}},
 	} {
-		from := w.node.Store().Revision()
+		from := w.cluster.Store().Revision()
 		var done Deletion
 		r := DeleteMatchingRequest{Filter: tuple.Filter{SubjectType: "user", SubjectID: tt.subject}}
 		if err := w.DeleteMatching(t.Context(), ann, r, func(d Deletion) error { done = d; return nil }); err != nil {
 			t.Fatal(err)
 		}
 		done.Token, done.Start = "", ""
-		if revisions := w.node.Store().Revision() - from; !cmp.Equal(done, tt.want) || (revisions == 1) != tt.want.Atomic {
+		if revisions := w.cluster.Store().Revision() - from; !cmp.Equal(done, tt.want) || (revisions == 1) != tt.want.Atomic {
 			t.Errorf("%.5s: %+v in %d revisions", tt.subject, done, revisions)
 		}
 	}

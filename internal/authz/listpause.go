@@ -53,6 +53,8 @@ type listWalk struct {
 
 // A listKey identifies a list. Lists with equal keys have the same results.
 type listKey struct {
+	// log gives incarnation and revision their meaning.
+	log                   Log
 	query                 [16]byte
 	graph                 *graph.Graph
 	incarnation, revision uint64
@@ -72,7 +74,7 @@ func (l *List) walkPage(ctx context.Context, take func(Listed) bool) error {
 	}
 
 	// Resume a paused walk of this list, if there is one.
-	key := listKey{query: p.query, graph: p.graph, incarnation: p.view.Incarnation(), revision: p.view.Revision(), now: p.now}
+	key := listKey{log: p.service.node, query: p.query, graph: p.graph, incarnation: p.view.Incarnation(), revision: p.view.Revision(), now: p.now}
 	pageTask := l.task
 	if w := paused.take(key, l.position); w != nil {
 		// The limits on reads and time apply to all pages of a walk together. A new walk skips some of

@@ -31,6 +31,7 @@ const maxModelAttempts = 1000
 // model's text becomes the tenant's schema. Stored tuples never prevent the write. A tuple that a
 // model does not allow is invisible to that model.
 func (s *Service) WriteModel(ctx context.Context, by Caller, storeID string, m Model) (id string, err error) {
+	s = s.open(ctx, storeID)
 	if _, err := s.storeView(ctx, storeID, Any); err != nil {
 		return "", err
 	}
@@ -135,6 +136,7 @@ func (s *Service) modelView(ctx context.Context, storeID, model string) (store.V
 
 // Model returns a model, at DefaultMode.
 func (s *Service) Model(ctx context.Context, storeID, id string) (Model, error) {
+	s = s.open(ctx, storeID)
 	v, err := s.modelView(ctx, storeID, id)
 	if err != nil {
 		return Model{}, err
@@ -149,6 +151,7 @@ func (s *Service) Model(ctx context.Context, storeID, id string) (Model, error) 
 // Models returns up to limit models of a store, newest first, at DefaultMode. A page of large
 // models may be shorter. To get the next page, pass next as from. After the last page, next is empty.
 func (s *Service) Models(ctx context.Context, storeID, from string, limit int) (models []Model, next string, err error) {
+	s = s.open(ctx, storeID)
 	v, err := s.storeView(ctx, storeID, s.DefaultMode())
 	if err != nil {
 		return nil, "", err
@@ -177,6 +180,7 @@ func (s *Service) Models(ctx context.Context, storeID, from string, limit int) (
 
 // WriteAssertions replaces the assertions of a model, which this package does not interpret.
 func (s *Service) WriteAssertions(ctx context.Context, by Caller, storeID, model string, data []byte) error {
+	s = s.open(ctx, storeID)
 	if err := checkAssertions(data); err != nil {
 		return err
 	}
@@ -200,6 +204,7 @@ func checkAssertions(data []byte) error {
 // Assertions returns the assertions of a model at DefaultMode, or nil if it has none. The
 // caller must not change the result.
 func (s *Service) Assertions(ctx context.Context, storeID, model string) ([]byte, error) {
+	s = s.open(ctx, storeID)
 	v, err := s.modelView(ctx, storeID, model)
 	if err != nil {
 		return nil, err

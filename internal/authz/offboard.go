@@ -71,6 +71,7 @@ var keptTexts = map[impact.Risk]string{
 // PreviewOffboarding calls use with what Offboard would do at the latest view, and returns the error of use.
 // A subject that appears in no tuple is not an error, so that an offboarding can be repeated. Remaining.Unknown is then set.
 func (s *Service) PreviewOffboarding(ctx context.Context, r OffboardRequest, use func(*Offboarding) error) error {
+	s = s.open(ctx, r.Tenant)
 	return s.planOffboarding(ctx, r, func(ev *Evaluator, o *Offboarding, lease graph.Lease) error {
 		hidden := make([]graph.Override, 0, len(o.Deleted))
 		for _, t := range o.Deleted {
@@ -96,6 +97,7 @@ func (s *Service) PreviewOffboarding(ctx context.Context, r OffboardRequest, use
 // It plans again at the latest view, and deletes nothing unless the plan is still r.Plan. More than 10,000 tuples take
 // several writes. If Offboard fails between them, nobody has gained access, and a new preview shows what is left.
 func (s *Service) Offboard(ctx context.Context, by Caller, r OffboardRequest, use func(*Offboarding) error) error {
+	s = s.open(ctx, r.Tenant)
 	return s.planOffboarding(ctx, r, func(ev *Evaluator, o *Offboarding, lease graph.Lease) error {
 		if o.Plan != r.Plan {
 			return &Error{Reason: apierr.PreconditionFailed, Field: "plan", Value: r.Plan, Metadata: map[string]string{"deleted": "0"},

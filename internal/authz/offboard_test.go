@@ -201,12 +201,12 @@ func TestOffboard_InSeveralWritesGivesNoAccessBetweenThem(t *testing.T) {
 		t.Errorf("with one tuple in a write: got %q, want both groups kept", got)
 	}
 	deleteAtOnce(t, 2)
-	start := w.node.Store().Revision()
+	start := w.cluster.Store().Revision()
 	w.wantOffboarding(OffboardRequest{Subject: mia}, "deleted [doc:a doc:b group:z group:g group:h] kept [] ownerless [] remaining []")
-	if got := w.node.Store().Revision() - start; got < 3 {
+	if got := w.cluster.Store().Revision() - start; got < 3 {
 		t.Errorf("got %d writes, want 3", got)
 	}
-	for revision := start; revision <= w.node.Store().Revision(); revision++ {
+	for revision := start; revision <= w.cluster.Store().Revision(); revision++ {
 		for _, doc := range []string{"doc:a", "doc:b"} {
 			r := ask(doc, "view", "user:mia")
 			r.Consistency = Consistency{Exactly, w.tokenAt(w.incarnation(), revision)}

@@ -61,7 +61,7 @@ func (w *storeWorld) writeRandomly(seed uint64) (revisions []uint64) {
 			if r.IntN(8) == 0 {
 				c.Records = []store.RecordUpdate{{Key: store.MetadataRecord, Value: fmt.Appendf(nil, `{"round":%d}`, round)}}
 			}
-			all = append(all, must[member.Pending](w.t)(w.node.Submit(w.t.Context(), c)))
+			all = append(all, must[member.Pending](w.t)(w.cluster.Submit(w.t.Context(), c)))
 		}
 		for _, p := range all {
 			out := must[store.Outcome](w.t)(p.Wait(w.t.Context()))
@@ -78,7 +78,7 @@ func (w *storeWorld) writeRandomly(seed uint64) (revisions []uint64) {
 func TestOldChanges_EqualThoseOfTheHistory(t *testing.T) {
 	w := newStoreWorld(t)
 	w.model(firstModel)
-	from := w.tokenAt(w.incarnationOf(w.id), w.node.Store().Revision())
+	from := w.tokenAt(w.incarnationOf(w.id), w.cluster.Store().Revision())
 	start := w.pass(time.Second)
 	revisions := w.writeRandomly(1)
 	readAll := func() map[string][]string {
@@ -100,7 +100,7 @@ func TestOldChanges_EqualThoseOfTheHistory(t *testing.T) {
 		_, next, err := w.ReadStoreChanges(t.Context(), r)
 		r.Token = must[string](t)(next, err)
 	}
-	for _, horizon := range []uint64{revisions[0], revisions[30], w.node.Store().Revision()} {
+	for _, horizon := range []uint64{revisions[0], revisions[30], w.cluster.Store().Revision()} {
 		must[store.Outcome](t)(w.propose(t.Context(), store.Command{Kind: store.KindHorizon, Horizon: horizon}))
 		if diff := cmp.Diff(want, readAll()); diff != "" {
 			t.Errorf("horizon %d (-history +trail): %s", horizon, diff)

@@ -17,12 +17,12 @@ type NodeInfo = member.NodeInfo
 type NodeStatus = member.NodeStatus
 
 // NodeInfo describes this node. It also works while the node is not ready.
-func (s *Service) NodeInfo() NodeInfo { return s.node.Info() }
+func (s *Service) NodeInfo() NodeInfo { return s.cluster.Info() }
 
 // Nodes returns the status of all members. If hash is set, each member also hashes its state at one
 // common revision, and replaces its state if it has diverged.
 func (s *Service) Nodes(ctx context.Context, hash bool) ([]NodeStatus, error) {
-	nodes, err := s.node.Nodes(ctx, hash)
+	nodes, err := s.cluster.Nodes(ctx, hash)
 	if err != nil {
 		return nil, operationError(err)
 	}
@@ -32,7 +32,7 @@ func (s *Service) Nodes(ctx context.Context, hash bool) ([]NodeStatus, error) {
 // AddNode adds the empty node that serves clients at clientAddr to the cluster and
 // returns its ID.
 func (s *Service) AddNode(ctx context.Context, clientAddr string) (id string, err error) {
-	id, err = s.node.AddNode(ctx, clientAddr)
+	id, err = s.cluster.AddNode(ctx, clientAddr)
 	if err != nil {
 		return "", operationError(err)
 	}
@@ -79,7 +79,7 @@ func (s *Service) TakeSnapshots(ctx context.Context, by Caller, r SnapshotReques
 	// Records are merged unless their events differ.
 	call := audit.Call{Caller: by.Name, Event: fmt.Appendf(nil, `{"node":%q,"all":%t,"force":%t}`, r.ID, r.All, r.Force)}
 	s.record(ctx, audit.Refusal{Kind: audit.Snapshot, Call: call, Address: by.Address, Method: "pemba.v1.ClusterService/TakeSnapshot", Message: message})
-	results, err := s.node.TakeSnapshots(ctx, r)
+	results, err := s.cluster.TakeSnapshots(ctx, r)
 	if err != nil {
 		return nil, operationError(err)
 	}
@@ -89,7 +89,7 @@ func (s *Service) TakeSnapshots(ctx context.Context, by Caller, r SnapshotReques
 // HoldLevel stops the cluster's feature level from rising or, if hold is false, lets it rise again.
 // It returns the current level.
 func (s *Service) HoldLevel(ctx context.Context, by Caller, hold bool) (level int, err error) {
-	level, err = s.node.HoldLevel(ctx, hold, by.Name, by.Address)
+	level, err = s.cluster.HoldLevel(ctx, hold, by.Name, by.Address)
 	if err != nil {
 		return 0, operationError(err)
 	}
@@ -99,7 +99,7 @@ func (s *Service) HoldLevel(ctx context.Context, by Caller, hold bool) (level in
 // operate asks the leader to perform o on behalf of by. For a transfer, answer is the new leader's ID.
 func (s *Service) operate(ctx context.Context, by Caller, o member.Operation) (answer string, err error) {
 	o.Caller, o.Address = by.Name, by.Address
-	answer, err = s.node.Operate(ctx, o)
+	answer, err = s.cluster.Operate(ctx, o)
 	if err != nil {
 		return "", operationError(err)
 	}

@@ -49,6 +49,7 @@ type OrderedUpdate struct {
 
 // OrderUpdates validates the updates and orders them, at the latest view. It writes nothing.
 func (s *Service) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, error) {
+	s = s.open(ctx, r.Tenant)
 	v, err := s.view(ctx, r.Tenant, Consistency{Mode: Latest})
 	if err != nil {
 		return nil, err

@@ -95,7 +95,7 @@ func (n *racingNode) Propose(ctx context.Context, c store.Command) (store.Outcom
 }
 
 func (w *world) race(texts ...string) {
-	w.node = &racingNode{w.node, func() { w.touch(texts...) }}
+	w.setNode(&racingNode{w.cluster, func() { w.touch(texts...) }})
 }
 
 func TestWriteSchema_NoticesARacingWrite(t *testing.T) {
@@ -158,7 +158,7 @@ func TestWriteSchema_DeletesExpiredOrphans(t *testing.T) {
 	w.wantOrphans(w.trySchema(next), "1 stored tuple", renewed)
 	w.touch("doc:d1#viewer@user:ann" + longAgo)
 	w.schema(next)
-	if n := w.node.Store().Stats().Tuples; n != 1 {
+	if n := w.cluster.Store().Stats().Tuples; n != 1 {
 		t.Errorf("%d tuples are left, want 1", n)
 	}
 }

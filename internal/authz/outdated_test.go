@@ -14,7 +14,7 @@ func TestWrite_ErrorsAreRetryableWithoutALeader(t *testing.T) {
 	if _, err := w.Write(t.Context(), ann, request); reasonOf(t, err) != "UNKNOWN_TENANT" {
 		t.Fatalf("with a leader: %v", err)
 	}
-	if err := w.node.(*cluster.Node).Close(); err != nil {
+	if err := w.cluster.(*cluster.Node).Close(); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := w.Write(t.Context(), ann, request); reasonOf(t, err) != "SHUTTING_DOWN" {

@@ -27,6 +27,7 @@ type PermissionsAnswer struct {
 // ListPermissions answers r for every permission of the object's type, or for every relation if
 // it has no permissions. r.Permission is ignored.
 func (s *Service) ListPermissions(ctx context.Context, r CheckRequest) (*PermissionsAnswer, error) {
+	s = s.open(ctx, r.Tenant)
 	ev, err := s.permissionsEvaluator(ctx, &r)
 	if err != nil {
 		return nil, err
@@ -61,6 +62,7 @@ func (s *Service) ListPermissions(ctx context.Context, r CheckRequest) (*Permiss
 // If after is not empty, it must name an action, and only later actions are listed. Denied actions
 // are left out. r.Permission is ignored.
 func (s *Service) ListActions(ctx context.Context, r CheckRequest, after string) ([]ListedPermission, error) {
+	s = s.open(ctx, r.Tenant)
 	ev, err := s.permissionsEvaluator(ctx, &r)
 	if err != nil {
 		return nil, err

@@ -15,7 +15,7 @@ import (
 func (w *world) archive() []byte {
 	w.t.Helper()
 	var b bytes.Buffer
-	if _, err := w.node.Store().Capture().WriteTo(&b); err != nil {
+	if _, err := w.cluster.Store().Capture().WriteTo(&b); err != nil {
 		w.t.Fatal(err)
 	}
 	return b.Bytes()
@@ -38,7 +38,7 @@ func (w *world) restored(archive []byte, o Options) *world {
 	}
 	w.t.Cleanup(func() { node.Close() })
 	next := &world{New(node, w.checker, o), w.t}
-	for i := 0; node.Store().Revision() <= w.node.Store().Revision()+2; i++ {
+	for i := 0; node.Store().Revision() <= w.cluster.Store().Revision()+2; i++ {
 		next.touch(fmt.Sprintf("doc:other#viewer@user:u%d", i))
 	}
 	return next

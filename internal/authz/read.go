@@ -52,6 +52,7 @@ type Reading struct {
 
 // Read returns the stored tuples that the filter selects, without expired ones.
 func (s *Service) Read(ctx context.Context, r ReadRequest) (*Reading, error) {
+	s = s.open(ctx, r.Tenant)
 	d := newDigest("read")
 	d.add(r.Tenant)
 	d.addFilter(r.Filter)
@@ -73,6 +74,7 @@ func (s *Service) Read(ctx context.Context, r ReadRequest) (*Reading, error) {
 // Export returns the schema and the unexpired tuples that the filter selects. Unlike Read, it accepts
 // an empty filter, which selects all tuples. The audit trail records each export.
 func (s *Service) Export(ctx context.Context, by Caller, r ReadRequest) (*Reading, error) {
+	s = s.open(ctx, r.Tenant)
 	d := newDigest("export")
 	d.add(r.Tenant)
 	all := r.Filter == tuple.Filter{}

@@ -21,6 +21,7 @@ type SchemaComparison struct {
 // CompareSchema compares the schema in force with the one in source, and passes the result to visit. Unlike
 // DiffSchema, it reads no tuples. The memory of the new schema is reserved only until visit returns.
 func (s *Service) CompareSchema(ctx context.Context, tenant, source string, c Consistency, visit func(*SchemaComparison) error) error {
+	s = s.open(ctx, tenant)
 	v, err := s.view(ctx, tenant, c)
 	if err != nil {
 		return err

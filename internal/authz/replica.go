@@ -107,6 +107,7 @@ type ReplicaPart struct {
 // OpenReplica starts the stream for a replica, and records that in the audit trail. The client must
 // be allowed to read and watch the whole tenant. Close the stream after use.
 func (s *Service) OpenReplica(ctx context.Context, by Caller, r ReplicaRequest) (*ReplicaStream, error) {
+	s = s.follow(ctx, r.Tenant)
 	if err := s.checkReplicaVersion(r.Version); err != nil {
 		return nil, err
 	}

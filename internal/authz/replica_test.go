@@ -117,7 +117,7 @@ func TestReplica_AnswersPingsAfterTheChanges(t *testing.T) {
 	c.load(t)
 	for n := range uint64(20) {
 		w.touch(fmt.Sprintf("doc:a#viewer@user:u%d", n))
-		needed := w.node.Store().Revision()
+		needed := w.cluster.Store().Revision()
 		c.Ping(n + 1)
 		c.next(t, func(p ReplicaPart) bool { return p.Ping == n+1 })
 		if c.sentRevision < needed {
@@ -197,7 +197,7 @@ func TestReplica_EndsWithTheLeader(t *testing.T) {
 	w := newWorld(t)
 	c := w.openReplica(ReplicaRequest{})
 	c.load(t)
-	if err := w.node.(*cluster.Node).Close(); err != nil {
+	if err := w.cluster.(*cluster.Node).Close(); err != nil {
 		t.Fatal(err)
 	}
 	for {
@@ -236,7 +236,7 @@ func TestReplicaFeed_HasEveryRevisionOnce(t *testing.T) {
 		revisions []uint64
 	}
 	var readers []*reader
-	from := w.tokenAt(w.incarnationOf(DefaultTenant), w.node.Store().Revision())
+	from := w.tokenAt(w.incarnationOf(DefaultTenant), w.cluster.Store().Revision())
 	for range 3 {
 		readers = append(readers, &reader{ReplicaStream: w.openReplica(ReplicaRequest{From: from})})
 	}
@@ -257,7 +257,7 @@ func TestReplicaFeed_HasEveryRevisionOnce(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 1))
 	for i := range 3 * maxFeed {
 		w.touch(fmt.Sprintf("doc:d%d#viewer@user:ann", i))
-		want = append(want, w.node.Store().Revision())
+		want = append(want, w.cluster.Store().Revision())
 		// One replica keeps up, so that each change gets its own message.
 		read(readers[0], want[i])
 		if r := readers[1]; random.IntN(5) == 0 {
@@ -273,6 +273,6 @@ func TestReplicaFeed_HasEveryRevisionOnce(t *testing.T) {
 }
 
 func (w *world) incarnationOf(tenant string) uint64 {
-	info, _ := w.node.Store().Tenant(tenant)
+	info, _ := w.cluster.Store().Tenant(tenant)
 	return info.Incarnation
 }

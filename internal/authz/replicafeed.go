@@ -110,7 +110,10 @@ func (reg *replicas) subscribe(stream *ReplicaStream) error {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
 	reg.leave(stream)
-	key := snapshotKey{tenant: stream.tenant, clusterIncarnation: stream.clusterIncarnation, incarnation: stream.incarnation, types: typesKey(stream.types)}
+	key := snapshotKey{
+		log: stream.service.node, tenant: stream.tenant, clusterIncarnation: stream.clusterIncarnation, incarnation: stream.incarnation,
+		types: typesKey(stream.types),
+	}
 	f := reg.feeds[key]
 	if f == nil {
 		if len(reg.feedsOf(stream.tenant)) >= maxTenantFeeds {

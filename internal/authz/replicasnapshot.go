@@ -128,6 +128,8 @@ type replicaSnapshot struct {
 // because the schema determines which object types a replica's permissions need. A snapshot with
 // another schema could lack some of them.
 type snapshotKey struct {
+	// log gives the incarnations and revisions their meaning.
+	log Log
 	// tenant is needed because tenants that were created by one log entry have the same incarnation.
 	tenant             string
 	clusterIncarnation uint64
@@ -165,6 +167,7 @@ func (rs *ReplicaStream) beginSnapshot(ctx context.Context) error {
 		}
 		_, schema, _ := v.Record(store.SchemaRecord)
 		key := snapshotKey{
+			log:                s.node,
 			tenant:             rs.tenant,
 			clusterIncarnation: rs.clusterIncarnation,
 			incarnation:        rs.incarnation,

@@ -42,7 +42,7 @@ func TestReplica_NeverSendsAnotherTenant(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	w.Service = New(&storeNode{w.node, data}, w.checker, Options{})
+	w.Service = New(&storeNode{w.cluster, data}, w.checker, Options{})
 	replicas := map[string]*ReplicaStream{}
 	for _, name := range []string{"a", "b"} {
 		replicas[name] = w.openReplica(ReplicaRequest{Tenant: name})
@@ -68,7 +68,7 @@ func TestReplica_NeverSendsASnapshotWithoutItsChanges(t *testing.T) {
 	w := newWorld(t)
 	w.openReplica(ReplicaRequest{}).load(t)
 	w.touch("doc:a#viewer@user:ann")
-	if _, err := w.node.Propose(t.Context(), store.Command{Kind: store.KindHorizon, Horizon: w.node.Store().Revision()}); err != nil {
+	if _, err := w.cluster.Propose(t.Context(), store.Command{Kind: store.KindHorizon, Horizon: w.cluster.Store().Revision()}); err != nil {
 		t.Fatal(err)
 	}
 	c := w.openReplica(ReplicaRequest{})
@@ -183,7 +183,7 @@ func TestReplica_DoesNotResumeAfterARestore(t *testing.T) {
 		}
 		return s
 	}
-	node := &storeNode{w.node, data()}
+	node := &storeNode{w.cluster, data()}
 	w.Service = New(node, w.checker, Options{})
 	c := w.openReplica(ReplicaRequest{})
 	if err := c.beginSnapshot(t.Context()); err != nil {
@@ -204,7 +204,7 @@ func TestReplica_EndsWithARestore(t *testing.T) {
 		data.Apply(rev, (&store.Entry{Commands: []store.Command{c}}).Append(nil))
 	}
 	apply(1, store.Command{Kind: store.KindInit, ClusterID: "c", Tenant: DefaultTenant})
-	w.Service = New(&storeNode{w.node, data}, w.checker, Options{})
+	w.Service = New(&storeNode{w.cluster, data}, w.checker, Options{})
 	c := w.openReplica(ReplicaRequest{})
 	c.load(t)
 	apply(2, store.Command{Kind: store.KindIncarnation, NewIncarnation: 2})
@@ -228,7 +228,7 @@ func TestReplica_EndsWithARestore(t *testing.T) {
 func TestReplica_ReportsTheTimeOfThePing(t *testing.T) {
 	w := newWorld(t)
 	now := time.Now().Add(time.Hour).UnixNano()
-	w.Service = New(w.node, w.checker, Options{Now: func() int64 { return now }})
+	w.Service = New(w.cluster, w.checker, Options{Now: func() int64 { return now }})
 	c := w.openReplica(ReplicaRequest{})
 	asked := now
 	c.Ping(1)

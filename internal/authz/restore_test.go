@@ -61,7 +61,7 @@ func (w *world) finishRestore(source string, tuples int) (token, reason string) 
 
 // questions calls every method that reads or writes a tenant, and returns the reason of each error.
 func (w *world) questions(tenant string) map[string]string {
-	ctx, token := w.t.Context(), w.tokenAt(1, w.node.Store().Revision())
+	ctx, token := w.t.Context(), w.tokenAt(1, w.cluster.Store().Revision())
 	check := ask("doc:a", "view", "user:ben")
 	check.Tenant = tenant
 	all := tuple.Filter{Type: "doc"}
@@ -134,10 +134,10 @@ func TestRestore_AnswersNothingUntilComplete(t *testing.T) {
 				}
 			}
 		}
-		if got := w.Restoring(t.Context()); !slices.Equal(got, []string{"old"}) {
+		if got, err := w.Restoring(t.Context()); err != nil || !slices.Equal(got, []string{"old"}) {
 			t.Errorf("restoring %v", got)
 		}
-		if got := w.Restoring(WithRights(t.Context(), &Rights{Tenants: []string{"shop"}})); got != nil {
+		if got, err := w.Restoring(WithRights(t.Context(), &Rights{Tenants: []string{"shop"}})); err != nil || got != nil {
 			t.Errorf("another tenant's caller sees %v", got)
 		}
 	}
@@ -171,7 +171,7 @@ func TestRestore_AnswersNothingUntilComplete(t *testing.T) {
 	if w.decide(r) != "allowed" {
 		t.Error("nobody else may view")
 	}
-	v, err := w.node.Store().View("old", 0)
+	v, err := w.cluster.Store().View("old", 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -185,7 +185,7 @@ func TestRestore_AnswersNothingUntilComplete(t *testing.T) {
 	if history, err := w.SchemaHistory(t.Context(), "old", Consistency{}); err != nil || len(history.Versions) != 1 {
 		t.Errorf("got the schema history %+v and the error %v, want one version", history, err)
 	}
-	if got := w.Restoring(t.Context()); got != nil {
+	if got, err := w.Restoring(t.Context()); err != nil || got != nil {
 		t.Errorf("restoring %v", got)
 	}
 }

@@ -29,7 +29,9 @@ const (
 // and never will. It also repeats the creation and deletion of OpenFGA stores, but not of other
 // tenants.
 func (s *Service) Retrying() *Service {
-	return &Service{core: s.core, reservedName: s.reservedName, retries: true}
+	retrying := *s
+	retrying.retries = true
+	return &retrying
 }
 
 // replicate proposes c and returns its outcome. In a Retrying service, it repeats a write whose outcome

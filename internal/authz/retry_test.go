@@ -45,7 +45,7 @@ func TestWrite_RetryLearnsTheFirstOutcome(t *testing.T) {
 // the first attempt has succeeded.
 func TestWrite_IsNotRefusedByALaggingNode(t *testing.T) {
 	w := newWorld(t)
-	alone := &world{New(w.node, w.checker, Options{StartSpan: func(ctx context.Context, name string) (context.Context, func(error)) {
+	alone := &world{New(w.cluster, w.checker, Options{StartSpan: func(ctx context.Context, name string) (context.Context, func(error)) {
 		ctx, cancel := context.WithCancel(ctx)
 		if name == "read index" {
 			cancel()

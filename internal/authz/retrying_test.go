@@ -24,9 +24,9 @@ func (n *hookedNode) Propose(ctx context.Context, c store.Command) (store.Outcom
 // hooked returns a second service on w's node that passes each proposal to hook. Attempts count from 1.
 func (w *world) hooked(hook func(attempt int, propose func() (store.Outcome, error)) (store.Outcome, error)) *Service {
 	attempt := 0
-	return New(&hookedNode{w.node, func(ctx context.Context, c store.Command) (store.Outcome, error) {
+	return New(&hookedNode{w.cluster, func(ctx context.Context, c store.Command) (store.Outcome, error) {
 		attempt++
-		return hook(attempt, func() (store.Outcome, error) { return w.node.Propose(ctx, c) })
+		return hook(attempt, func() (store.Outcome, error) { return w.cluster.Propose(ctx, c) })
 	}}, w.checker, Options{})
 }
 
@@ -111,7 +111,7 @@ func TestRetrying_CreatesAndDeletesAStoreOnce(t *testing.T) {
 			t.Fatalf("the first attempt takes effect: %v; create: %v, stores %v", takesEffect, err, stores)
 		}
 		err = s.DeleteStore(t.Context(), ann, created.ID)
-		if _, exists := w.node.Store().Tenant(created.ID); err != nil || exists {
+		if _, exists := w.cluster.Store().Tenant(created.ID); err != nil || exists {
 			t.Errorf("the first attempt takes effect: %v; delete: %v", takesEffect, err)
 		}
 	}

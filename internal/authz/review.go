@@ -58,6 +58,7 @@ type Review struct {
 // Review computes a review, calls use with it, and returns the error of use. The review counts as the memory of a
 // question until then. A target that appears in no tuple is an error, unless it has access through wildcards.
 func (s *Service) Review(ctx context.Context, r ReviewRequest, use func(*Review) error) error {
+	s = s.open(ctx, r.Tenant)
 	ev, err := s.Evaluator(ctx, r.Tenant, ModelSelector{}, r.Consistency)
 	if err != nil {
 		return err

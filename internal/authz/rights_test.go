@@ -142,7 +142,7 @@ func TestRights_RestoredTenants(t *testing.T) {
 			t.Fatal(name, err)
 		}
 	}
-	if got := w.Restoring(limited); !slices.Equal(got, []string{"shop-old"}) {
+	if got, err := w.Restoring(limited); err != nil || !slices.Equal(got, []string{"shop-old"}) {
 		t.Errorf("listed: %v", got)
 	}
 	if err := w.DeleteTenant(limited, ann, "acme-old"); err == nil || reasonOf(t, err) != "UNKNOWN_TENANT" {
@@ -195,7 +195,7 @@ func TestRights_AuditShowsOnlyTheCallersTenants(t *testing.T) {
 		}
 	}
 	// This record belongs to no tenant.
-	w.node.Refused(audit.Refusal{Method: "a method of the cluster"})
+	w.cluster.Refused(audit.Refusal{Method: "a method of the cluster"})
 	for tenants, want := range map[string][]string{"shop": {"shop"}, "*": {"default", "shop", "acme"}} {
 		page, err := w.Audit(WithRights(t.Context(), &Rights{Tenants: []string{tenants}}), audit.Query{})
 		if err != nil {
@@ -233,12 +233,12 @@ func TestRights_AuditHidesAnEarlierTenantOfTheSameName(t *testing.T) {
 		}
 	}
 	for _, by := range []Caller{{Name: "first"}, {Name: "second"}} {
-		w.node.Refused(audit.Refusal{Call: audit.Call{Caller: "early", Tenant: "shop"}})
+		w.cluster.Refused(audit.Refusal{Call: audit.Call{Caller: "early", Tenant: "shop"}})
 		if _, err := w.CreateTenant(ctx, by, "shop"); err != nil {
 			t.Fatal(err)
 		}
-		w.node.Refused(audit.Refusal{Call: audit.Call{Caller: by.Name, Tenant: "shop"}})
-		if _, err := w.node.ReadIndex(ctx); err != nil {
+		w.cluster.Refused(audit.Refusal{Call: audit.Call{Caller: by.Name, Tenant: "shop"}})
+		if _, err := w.cluster.ReadIndex(ctx); err != nil {
 			t.Fatal(err)
 		}
 		check("after its creation", by.Name+" create_tenant", by.Name+" refused")

@@ -49,6 +49,7 @@ func warningsOf(found []schema.Warning) []Warning {
 // WriteSchema replaces a tenant's schema. It fails if the new schema does not allow a stored tuple or
 // its context, unless that tuple has expired. Such expired tuples are deleted.
 func (s *Service) WriteSchema(ctx context.Context, by Caller, r WriteSchemaRequest) (token string, warnings []Warning, err error) {
+	s = s.open(ctx, r.Tenant)
 	name, err := s.tenantName(ctx, r.Tenant)
 	if err != nil {
 		return "", nil, err

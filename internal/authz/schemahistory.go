@@ -57,6 +57,7 @@ type SchemaHistory struct {
 // SchemaHistory returns the last schemas of a tenant at a view that satisfies c. It names their authors
 // only to callers who may read the audit trail.
 func (s *Service) SchemaHistory(ctx context.Context, tenant string, c Consistency) (*SchemaHistory, error) {
+	s = s.open(ctx, tenant)
 	v, err := s.view(ctx, tenant, c)
 	if err != nil {
 		return nil, err
@@ -82,6 +83,7 @@ func (s *Service) SchemaHistory(ctx context.Context, tenant string, c Consistenc
 // ReadSchemaVersion returns the text of a version in the schema history at a view that satisfies c, and
 // the token of that view.
 func (s *Service) ReadSchemaVersion(ctx context.Context, tenant string, number uint64, c Consistency) (source, token string, err error) {
+	s = s.open(ctx, tenant)
 	v, err := s.view(ctx, tenant, c)
 	if err != nil {
 		return "", "", err

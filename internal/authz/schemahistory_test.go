@@ -60,7 +60,7 @@ func TestSchemaHistory_KeepsTheLastVersionsBeyondTheRetentionAndInBackups(t *tes
 func TestSchemaHistory_NamesAuthorsOnlyToAuditors(t *testing.T) {
 	w := newWorld(t)
 	later := time.Now().Add(time.Hour).UTC().Truncate(time.Second)
-	s := New(w.node, w.checker, Options{Now: later.UnixNano})
+	s := New(w.cluster, w.checker, Options{Now: later.UnixNano})
 	if _, _, err := s.WriteSchema(t.Context(), Caller{Name: "ben"}, WriteSchemaRequest{Source: numberedSchema(2)}); err != nil {
 		t.Fatal(err)
 	}
@@ -89,7 +89,7 @@ func TestSchemaHistory_HoldsTheLargestSchemaAndCountsInTheSize(t *testing.T) {
 	if err != nil || source != string(text) {
 		t.Errorf("got %d bytes and the error %v, want the %d bytes that were written", len(source), err, len(text))
 	}
-	size := w.node.Store().OwnerSize(store.Owner{Tenant: DefaultTenant})
+	size := w.cluster.Store().OwnerSize(store.Owner{Tenant: DefaultTenant})
 	if size < schema.MaxSource/2 || size > schema.MaxSource*3/2 {
 		t.Errorf("got a size of %d bytes, want about one copy of the %d bytes", size, len(text))
 	}

@@ -39,7 +39,7 @@ func TestSchema_IsRefusedBeforeItTakesTooMuchMemory(t *testing.T) {
 	}
 	w, ctx := newWorld(t), t.Context()
 	const limit = 8 << 20
-	w.Service = New(w.node, w.checker, Options{MaxSchemaMemory: limit})
+	w.Service = New(w.cluster, w.checker, Options{MaxSchemaMemory: limit})
 	patterns := "caveat c(a string) { " + strings.Repeat(`a.matches("^\\pL{200}$") || `, 3) + "false }"
 	for name, call := range map[string]func(source string) error{
 		"write": func(source string) error {
@@ -105,7 +105,7 @@ func TestTenantSize_CountsCompiledSchemas(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !allocations.IsCollected(func() bool {
-		return w.node.Store().Symbols().Lookup("a1") == 0 && allocations.LiveHeap()-before < size/5
+		return w.cluster.Store().Symbols().Lookup("a1") == 0 && allocations.LiveHeap()-before < size/5
 	}) {
 		t.Errorf("after the deletion, %d of %d bytes are left, want less than a fifth", allocations.LiveHeap()-before, size)
 	}

@@ -23,6 +23,8 @@ import (
 
 // Options configures a Service. The zero value of each field selects its default.
 type Options struct {
+	// Directory finds the log of each tenant. The default is the SharedLog of the Node.
+	Directory Directory
 	// MaxStaleness is how long a node keeps answering at Any and AtLeast after its last contact with a
 	// leader. The default is DefaultMaxStaleness. Reserved tenants and watches never use data older
 	// than that default.
@@ -76,6 +78,12 @@ const DefaultMaxSchemaMemory = 1 << 30
 // A Service answers questions and accepts writes. It is safe for concurrent use.
 type Service struct {
 	*core
+	// node is the log of the tenant that open has found. Before that, it is the node's own log.
+	node Log
+	// opened is the name of that tenant. It stays empty if the tenant is in the log that the Service already had.
+	opened string
+	// openErr says why open has found no log. tenantName returns it.
+	openErr error
 	// reservedName is the name of the reserved tenant that this Service may use. It is empty in the
 	// Service that front doors call.
 	reservedName string
@@ -86,7 +94,7 @@ type Service struct {
 // core is the state that a Service shares with the services derived from it, such as those of reserved
 // tenants.
 type core struct {
-	node        Node
+	cluster     Node
 	checker     *check.Checker
 	opts        Options
 	scheduler   *work.Scheduler
@@ -95,7 +103,6 @@ type core struct {
 	growing     growthInFlight
 	replicas    replicas
 	foreign     foreignTokens
-	cluster     atomic.Pointer[clusterName]
 	pausedWalks pausedWalks
 	checks      *checkCounts
 	// drafts limits the memory of schemas that are not in force, and compiling that of stored schemas on
@@ -103,7 +110,7 @@ type core struct {
 	drafts, compiling *schemaBudget
 	// isReader reports that the service belongs to a Reader.
 	isReader bool
-	// issued caches recent tokens. The index is the tenant's incarnation modulo the length.
+	// issued caches recent tokens. See tokenOf.
 	issued [64]atomic.Pointer[issuedToken]
 
 	// newest is the view that Reader.Refresh has prepared, if any. Its Time is not set.
@@ -124,8 +131,11 @@ func New(node Node, checker *check.Checker, opts Options) *Service {
 	opts.MaxStaleness = cmp.Or(opts.MaxStaleness, DefaultMaxStaleness)
 	opts.SchemaCache = cmp.Or(opts.SchemaCache, DefaultSchemaCache)
 	opts.MaxSchemaMemory = cmp.Or(opts.MaxSchemaMemory, DefaultMaxSchemaMemory)
-	s := &Service{core: &core{
-		node:         node,
+	if opts.Directory == nil {
+		opts.Directory = SharedLog(node)
+	}
+	s := &Service{node: opts.Directory.Peek(store.SystemTenant), core: &core{
+		cluster:      node,
 		checker:      checker,
 		opts:         opts,
 		checks:       new(checkCounts),
@@ -156,21 +166,9 @@ func (s *Service) ResizeCaches(decisions, schemas int64) {
 // cursors stay valid.
 func (s *Service) DropPausedLists() { s.pausedWalks.stopAll() }
 
-// clusterName caches the digest of the cluster's UUID.
-type clusterName struct {
-	id     string
-	digest [16]byte
-}
-
 // clusterIncarnation returns the digest of the cluster's UUID and its incarnation.
 func (s *Service) clusterIncarnation() (digest [16]byte, incarnation uint64) {
-	id, incarnation := s.node.Store().Cluster()
-	name := s.cluster.Load()
-	if name == nil || name.id != id {
-		name = &clusterName{id, store.ClusterDigest(id)}
-		s.cluster.Store(name)
-	}
-	return name.digest, incarnation
+	return s.node.Store().Identity()
 }
 
 // A Caller identifies the client of a write. The audit trail records it, and each caller has its own
@@ -188,6 +186,9 @@ const DefaultTenant = member.DefaultTenant
 // which begin with "_". Every request for a tenant calls it, so it also enforces the caller's rights:
 // if the caller may not use the tenant, it returns the name with hiddenPrefix.
 func (s *Service) tenantName(ctx context.Context, name string) (string, error) {
+	if s.openErr != nil {
+		return "", s.openErr
+	}
 	if name == "" {
 		name = cmp.Or(s.reservedName, DefaultTenant)
 	}
@@ -225,11 +226,11 @@ type Member = member.Member
 
 // Status returns the status of this node.
 func (s *Service) Status() Status {
-	return Status{s.node.Status(), s.node.LastContact()}
+	return Status{s.cluster.Status(), s.cluster.LastContact()}
 }
 
 // Ready reports whether the node has caught up after its start.
-func (s *Service) Ready() bool { return s.node.Ready() }
+func (s *Service) Ready() bool { return s.cluster.Ready() }
 
 // Serving reports whether clients should prefer this node, because it is ready and has had recent
 // contact with a leader. If Options.MaxStaleness is longer than the default, a node that is not

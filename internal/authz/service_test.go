@@ -23,7 +23,7 @@ import (
 func TestToken_AheadOfTheNodeIsNotAnUnknownTenant(t *testing.T) {
 	w := newWorld(t)
 	digest, current := w.clusterIncarnation()
-	ahead := w.node.Store().Revision() + 10
+	ahead := w.cluster.Store().Revision() + 10
 	later := consistencytoken.Position{Cluster: digest, Incarnation: current, Tenant: ahead, Revision: ahead}
 	reborn := consistencytoken.Position{Cluster: digest, Incarnation: current + 1, Tenant: w.incarnation(), Revision: ahead}
 	r := ask("doc:a", "view", "user:ann")
@@ -51,7 +51,7 @@ func TestToken_AheadOfTheNodeIsNotAnUnknownTenant(t *testing.T) {
 }
 
 func (w *world) incarnation() uint64 {
-	info, _ := w.node.Store().Tenant(DefaultTenant)
+	info, _ := w.cluster.Store().Tenant(DefaultTenant)
 	return info.Incarnation
 }
 
@@ -112,7 +112,7 @@ func TestAtLeast_IsNoStalerThanAny(t *testing.T) {
 		t.Errorf("with a leader: %s", got)
 	}
 	// A negative MaxStaleness makes the node behave as if it had lost its leader long ago.
-	lost := &world{New(w.node, w.checker, Options{MaxStaleness: -time.Second}), t}
+	lost := &world{New(w.cluster, w.checker, Options{MaxStaleness: -time.Second}), t}
 	if got := lost.decide(r); got != "STALE" {
 		t.Errorf("without a leader: %s", got)
 	}
@@ -196,7 +196,7 @@ func TestSchema_NotInForceLeavesNoNames(t *testing.T) {
 		t.Fatal(got)
 	}
 	for _, name := range []string{"compared", "refused"} {
-		if !allocations.IsCollected(func() bool { return w.node.Store().Symbols().Lookup(name) == 0 }) {
+		if !allocations.IsCollected(func() bool { return w.cluster.Store().Symbols().Lookup(name) == 0 }) {
 			t.Errorf("the store keeps the name %q", name)
 		}
 	}

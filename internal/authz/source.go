@@ -29,17 +29,22 @@ type Source interface {
 	ReadIndex(ctx context.Context) (uint64, error)
 }
 
-// A Node is a Source that also accepts writes and the requests of operators. *cluster.Node implements it.
-type Node interface {
+// A Log is a Source that also accepts writes. It orders the changes of one tenant, or of several.
+type Log interface {
 	Source
+	proposer
+}
+
+// A Node is what a Service runs on. It answers the requests of operators. It is also the Log of the
+// node's own records, and by default that of all tenants. *cluster.Node and *pglog.Node implement it.
+type Node interface {
+	Log
 	operator
 }
 
-// operator holds the methods of a Node that a replica lacks. See cluster.Node for their meaning.
-type operator interface {
-	IsLeader() bool
+// proposer holds the methods of a Log that a replica lacks. See cluster.Node for their meaning.
+type proposer interface {
 	HasLeader() bool
-	FeatureLevel() int
 	// Now returns the cluster's time.
 	Now() time.Time
 	TimeOf(v store.View) int64
@@ -50,6 +55,17 @@ type operator interface {
 	ProposeReserved(ctx context.Context, c store.Command) (store.Outcome, error)
 	Submit(ctx context.Context, c store.Command) (member.Pending, error)
 
+	Written(
+		ctx context.Context, tenant string, incarnation, revision uint64, tuples []tuple.Tuple, shouldContinue func() bool,
+	) ([]*audit.Record, time.Time, error)
+	AuditedWrites(ctx context.Context, q audit.WritesQuery) (records []audit.Record, next uint64, err error)
+	AuditedRevisionBefore(ctx context.Context, at time.Time) (uint64, error)
+}
+
+// operator holds the methods of a Node that concern no single tenant. See cluster.Node for their meaning.
+type operator interface {
+	IsLeader() bool
+	FeatureLevel() int
 	Status() member.Status
 	Info() member.NodeInfo
 	Nodes(ctx context.Context, hash bool) ([]member.NodeStatus, error)
@@ -60,11 +76,6 @@ type operator interface {
 	TimeAhead(ctx context.Context) (time.Duration, error)
 	ResetTime(ctx context.Context, confirmed time.Duration, caller, address string) error
 	Audit(ctx context.Context, q audit.Query) (*audit.Page, error)
-	Written(
-		ctx context.Context, tenant string, incarnation, revision uint64, tuples []tuple.Tuple, shouldContinue func() bool,
-	) ([]*audit.Record, time.Time, error)
-	AuditedWrites(ctx context.Context, q audit.WritesQuery) (records []audit.Record, next uint64, err error)
-	AuditedRevisionBefore(ctx context.Context, at time.Time) (uint64, error)
 	Refused(r audit.Refusal)
 }
 
@@ -80,9 +91,10 @@ type Reader struct {
 // NewReader returns a Reader. opts.Now is required. The caller must close checker after the last call of the
 // Reader has returned.
 func NewReader(source Source, checker *check.Checker, opts Options) *Reader {
-	// The operator stays nil, because no method of a Reader uses it.
-	s := New(struct {
+	// The proposer and the operator stay nil, because no method of a Reader uses them.
+	s := New(&struct {
 		Source
+		proposer
 		operator
 	}{Source: source}, checker, opts)
 	s.isReader = true

@@ -182,7 +182,7 @@ func TestWriteModel_IDsGrowAndContentIsStoredOnce(t *testing.T) {
 	w.want("import", "ok", importFuture())
 	large := Model{Original: make([]byte, 256<<10), Schema: firstModel + "\n//" + strings.Repeat("x", 50_000)}
 	must[string](t)(w.WriteModel(ctx, ann, w.id, large))
-	before := w.node.Store().OwnerSize(store.Owner{Tenant: w.id})
+	before := w.cluster.Store().OwnerSize(store.Owner{Tenant: w.id})
 	ids := make([]string, 20)
 	var wg sync.WaitGroup
 	for i := range ids {
@@ -194,7 +194,7 @@ func TestWriteModel_IDsGrowAndContentIsStoredOnce(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if grown := w.node.Store().OwnerSize(store.Owner{Tenant: w.id}) - before; grown > 20_000 {
+	if grown := w.cluster.Store().OwnerSize(store.Owner{Tenant: w.id}) - before; grown > 20_000 {
 		t.Errorf("20 equal models take %d bytes", grown)
 	}
 	var listed []string
@@ -246,7 +246,7 @@ func TestModelSelector_ModelsAndContextsShareNoAnswers(t *testing.T) {
 	w := newStoreWorld(t)
 	checker := must[*check.Checker](t)(check.New(check.Options{Eager: true}))
 	defer checker.Close()
-	w.Service = New(w.node, checker, Options{})
+	w.Service = New(w.cluster, checker, Options{})
 	first := w.model(firstModel)
 	w.put("doc:a#editor@user:ann", "doc:b#viewer@user:*", `doc:c#viewer@user:ann[near:{"most":5}]`)
 	second := w.model(secondModel)
@@ -356,7 +356,7 @@ func TestStore_OtherAPIsUseTheNewestModel(t *testing.T) {
 // forget moves the horizon to the newest revision.
 func (w *storeWorld) forget() {
 	w.t.Helper()
-	must[store.Outcome](w.t)(w.propose(w.t.Context(), store.Command{Kind: store.KindHorizon, Horizon: w.node.Store().Revision()}))
+	must[store.Outcome](w.t)(w.propose(w.t.Context(), store.Command{Kind: store.KindHorizon, Horizon: w.cluster.Store().Revision()}))
 }
 
 // The largest model takes three commands. No model appears before the last one, and a page has room for only one.
@@ -367,7 +367,7 @@ func TestWriteModel_AcceptsTheLargestModel(t *testing.T) {
 		m.Schema += strings.Repeat(fill, schema.MaxSource-len(m.Schema))
 		before := modelIndexAt(must[store.View](t)(w.latestView(w.id))).newest
 		m.ID = must[string](t)(w.WriteModel(ctx, ann, w.id, m))
-		previous := must[store.View](t)(w.node.Store().View(w.id, w.node.Store().Revision()-1))
+		previous := must[store.View](t)(w.cluster.Store().View(w.id, w.cluster.Store().Revision()-1))
 		w.want("newest model before the last command", before, modelIndexAt(previous).newest)
 		page, _, err := w.Models(ctx, w.id, "", 100)
 		if err != nil || len(page) != 1 || page[0].ID != m.ID || page[0].Schema != m.Schema || string(page[0].Original) != string(m.Original) {
@@ -388,7 +388,7 @@ func (fullNode) Propose(context.Context, store.Command) (store.Outcome, error) {
 func TestLoadStore_NeedsNoWriteIfTheStoreExists(t *testing.T) {
 	w, ctx := newStoreWorld(t), t.Context()
 	w.model(firstModel)
-	s := New(fullNode{w.node}, w.checker, Options{})
+	s := New(fullNode{w.cluster}, w.checker, Options{})
 	_, err := s.CreateStoreWithID(ctx, ann, w.id, "shop")
 	w.want("creation", "TENANT_EXISTS", strings.Fields(outcomeOf(t, err))[0])
 	loaded, err := s.LoadStore(ctx, ann, w.id, "shop", Model{Original: []byte("original"), Schema: secondModel}, nil)

@@ -65,6 +65,7 @@ type changeReader struct {
 // next continues after the last change. If there are no changes, next is r.Token, unless that token is
 // old enough to need renewal. If an empty page has a new token, more changes may follow.
 func (s *Service) ReadStoreChanges(ctx context.Context, r StoreChanges) (changes []TimedTuple, next string, err error) {
+	s = s.open(ctx, r.Store)
 	v, err := s.storeView(ctx, r.Store, Latest)
 	if err != nil {
 		return nil, "", err

@@ -51,6 +51,7 @@ type StoreRead struct {
 // ReadStore returns a page of stored tuples, oldest first, whether or not a model allows them. After the
 // last page, next is empty.
 func (s *Service) ReadStore(ctx context.Context, r StoreRead) (tuples []TimedTuple, next string, err error) {
+	s = s.open(ctx, r.Store)
 	if r.Filter != (tuple.Filter{}) {
 		if err := r.Filter.Validate(); err != nil {
 			return nil, "", questionError(err)

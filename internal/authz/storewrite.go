@@ -31,6 +31,7 @@ type StoreWrite struct {
 // of the model that it has used, or "" if the store has none. Whether a tuple exists is decided when
 // the write is applied.
 func (s *Service) WriteStore(ctx context.Context, by Caller, r StoreWrite) (model string, err error) {
+	s = s.open(ctx, r.Store)
 	updates := updatesOf(r.Deletes, r.Writes, Create)
 	_, err = s.writeToStore(ctx, by, r.Store, updates, func(v store.View, c *store.Command) error {
 		c.AcceptEqual = r.IgnoreExisting
@@ -171,7 +172,7 @@ type StoreImport struct {
 // ImportStore writes the model and then the tuples, which need not fit any model. It returns the token
 // of the tuples' write, or "" if the request has no tuples. Repeating a call is harmless.
 func (s *Service) ImportStore(ctx context.Context, by Caller, r StoreImport) (token string, err error) {
-	name, err := s.newTenantName(ctx, r.Tenant)
+	s, name, err := s.openNew(ctx, r.Tenant)
 	if err != nil {
 		return "", err
 	}

@@ -20,7 +20,7 @@ func (w *world) stream(ctx context.Context) context.Context {
 
 // currentToken returns the token of the newest revision of the default tenant.
 func (w *world) currentToken() string {
-	return w.tokenAt(w.incarnationOf(DefaultTenant), w.node.Store().Revision())
+	return w.tokenAt(w.incarnationOf(DefaultTenant), w.cluster.Store().Revision())
 }
 
 // A long stream has no active task, so each of its steps must be charged by itself.

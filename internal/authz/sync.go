@@ -73,6 +73,7 @@ type RegisterSyncRequest struct {
 // RegisterSync makes a new registration the only writer of some shapes, and ends the earlier registration
 // of the same sync. It returns the registration's random ID, and the token of the first view with it.
 func (s *Service) RegisterSync(ctx context.Context, by Caller, r RegisterSyncRequest) (registration, token string, err error) {
+	s = s.open(ctx, r.Tenant)
 	if err := r.validate(); err != nil {
 		return "", "", err
 	}
@@ -161,6 +162,7 @@ func (t syncTable) register(r *RegisterSyncRequest) error {
 // ReleaseSync ends the registration of a sync, and prevents new ones with shapes until ResumeSync is called.
 // Everybody may then write its shapes. Releasing a sync twice is not an error.
 func (s *Service) ReleaseSync(ctx context.Context, by Caller, tenant, name string) error {
+	s = s.open(ctx, tenant)
 	_, err := s.changeSync(ctx, by, syncChange{tenant: tenant, name: name, action: "release", edit: func(t syncTable) error {
 		entry, exists := t[name]
 		if !exists {
@@ -176,6 +178,7 @@ func (s *Service) ReleaseSync(ctx context.Context, by Caller, tenant, name strin
 // ResumeSync lets a released sync register again. It forgets the sync's shapes, but keeps its source, because
 // the database may have been replaced during an emergency. A sync without shapes or without a source is removed.
 func (s *Service) ResumeSync(ctx context.Context, by Caller, tenant, name string) error {
+	s = s.open(ctx, tenant)
 	_, err := s.changeSync(ctx, by, syncChange{tenant: tenant, name: name, action: "resume", edit: func(t syncTable) error {
 		old := t[name]
 		if !old.IsReleased {
@@ -284,6 +287,7 @@ func (change *syncChange) command(v store.View, by Caller) (store.Command, error
 
 // ListSyncs returns the syncs of a tenant at the latest revision, ordered by name, and the token of that view.
 func (s *Service) ListSyncs(ctx context.Context, tenant string) (syncs []Sync, token string, err error) {
+	s = s.open(ctx, tenant)
 	v, err := s.view(ctx, tenant, Consistency{Mode: Latest})
 	if err != nil {
 		return nil, "", err

@@ -57,7 +57,7 @@ func TestSync_OthersCannotWriteItsShapes(t *testing.T) {
 
 func TestSync_AWriteThatRacesWithTheRegistrationIsRefused(t *testing.T) {
 	w := newWorld(t)
-	w.node = &racingNode{w.node, func() { w.register() }}
+	w.setNode(&racingNode{w.cluster, func() { w.register() }})
 	w.wantReason(w.writeAs(SyncFence{}, Touch, "doc:a#viewer@user:ann"), "MANAGED_RELATION")
 }
 
@@ -98,10 +98,10 @@ func TestSync_AConditionalRegistrationLosesARace(t *testing.T) {
 	token, err := register()
 	w.wantReason(err, "")
 	request.UnchangedSince = token
-	w.node = &racingNode{w.node, func() {
+	w.setNode(&racingNode{w.cluster, func() {
 		_, err := register()
 		w.wantReason(err, "")
-	}}
+	}})
 	_, err = register()
 	w.wantReason(err, "SYNC_FENCED")
 }
@@ -191,7 +191,7 @@ func TestSync_ImportsAndFirstLoadsRespectIt(t *testing.T) {
 
 func TestSync_OnlyOneOfTwoRacingSyncsGetsAShape(t *testing.T) {
 	w := newWorld(t)
-	w.node = &racingNode{w.node, func() { w.register() }}
+	w.setNode(&racingNode{w.cluster, func() { w.register() }})
 	_, _, err := w.RegisterSync(t.Context(), ann, RegisterSyncRequest{Name: "other", Shapes: []string{"doc#viewer@user"}})
 	w.wantReason(err, "SYNC_CONFLICT")
 }

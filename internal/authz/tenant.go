@@ -1,10 +1,13 @@
 package authz
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"iter"
 	"strings"
 
+	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
@@ -29,7 +32,7 @@ func (s *Service) CreateTenant(ctx context.Context, by Caller, name string) (tok
 
 // createTenant works like CreateTenant, and gives the tenant its first records.
 func (s *Service) createTenant(ctx context.Context, by Caller, name string, records []store.RecordUpdate) (token string, err error) {
-	name, err = s.newTenantName(ctx, name)
+	s, name, err = s.openNew(ctx, name)
 	if err != nil {
 		return "", err
 	}
@@ -52,7 +55,8 @@ func (s *Service) createTenant(ctx context.Context, by Caller, name string, reco
 	return s.tokenAt(out.Revision, out.Revision), nil
 }
 
-// DeleteTenant deletes a tenant with all its data, even if the tenant is being restored.
+// DeleteTenant deletes a tenant with all its data, even if the tenant is being restored. It does not load the
+// tenant, so it also deletes one that is damaged or too large.
 func (s *Service) DeleteTenant(ctx context.Context, by Caller, name string) error {
 	if name == "" {
 		return missingTenant()
@@ -74,13 +78,14 @@ func (s *Service) DeleteTenant(ctx context.Context, by Caller, name string) erro
 	return unknownTenant(name)
 }
 
-// noTenant is a reserved name that no tenant has. A request to delete a tenant that the caller may not
-// use proposes this name, so that it takes as long as a request for a tenant that does not exist.
+// noTenant is a reserved name that no tenant has. A request for a tenant that the caller may not use
+// opens or deletes this name, so that it takes as long as a request for a tenant that does not exist.
 const noTenant = "_none"
 
 // LoadTenant writes the first schema of a tenant together with its tuples, in one
 // revision. If the tenant already has a schema or is a store, it changes nothing and returns false.
 func (s *Service) LoadTenant(ctx context.Context, by Caller, name, source string, tuples []tuple.Tuple) (loaded bool, err error) {
+	s = s.open(ctx, name)
 	name, err = s.tenantName(ctx, name)
 	if err != nil {
 		return false, err
@@ -172,29 +177,49 @@ func (s *Service) newTenantName(ctx context.Context, name string) (string, error
 }
 
 // Tenants returns up to limit tenants whose names sort after the given name, in that order, and reports
-// whether there are more. It reads local data. It omits reserved tenants and those that the caller may
+// whether there are more. It does not catch up first. It omits reserved tenants and those that the caller may
 // not use.
 func (s *Service) Tenants(ctx context.Context, after string, limit int) (tenants []Tenant, more bool, err error) {
 	if err := s.checkFresh(); err != nil {
 		return nil, false, err
 	}
-	rights := RightsOf(ctx)
-	// Collect one tenant more than the limit, to learn whether there are more.
-	for len(tenants) <= limit {
-		part := s.node.Store().TenantsAfter(after, limit+1)
-		if len(part) == 0 {
-			return tenants, false, nil
+	for t, err := range s.visibleTenants(ctx, after, limit+1) {
+		switch {
+		case err != nil:
+			return nil, false, err
+		case len(tenants) == limit:
+			return tenants, true, nil
 		}
-		for _, t := range part {
-			if !strings.HasPrefix(t.Name, "_") && rights.Reaches(t.Name) {
-				st, _, err := s.localStore(t.Name)
-				if err != nil {
-					return nil, false, err
+		st, _ := parseStore(t.Name, t.StoreRecord)
+		tenants = append(tenants, Tenant{t.TenantInfo, st.Name, cmp.Or(s.peek(t.Name).tenantSize(t.Name), t.Size)})
+	}
+	return tenants, false, nil
+}
+
+// maxListed limits the tenants that visibleTenants requests from the directory at once.
+const maxListed = 10_000
+
+// visibleTenants yields the tenants whose names sort after the given name, in that order. It omits reserved
+// tenants and those that the caller may not use. expected is the number of tenants that the caller probably needs.
+func (s *Service) visibleTenants(ctx context.Context, after string, expected int) iter.Seq2[member.Tenant, error] {
+	return func(yield func(member.Tenant, error) bool) {
+		rights := RightsOf(ctx)
+		// A call of List may visit all tenants, so ask for more each time that the caller needs more.
+		for n := expected; ; n = min(4*n, maxListed) {
+			tenants, err := s.opts.Directory.List(ctx, after, n)
+			if err != nil {
+				yield(member.Tenant{}, nodeError(err))
+				return
+			}
+			for _, t := range tenants {
+				after = t.Name
+				if !strings.HasPrefix(t.Name, "_") && rights.Reaches(t.Name) && !yield(t, nil) {
+					return
 				}
-				tenants = append(tenants, Tenant{t, st.Name, s.tenantSize(t.Name)})
+			}
+			if len(tenants) < n {
+				return
 			}
 		}
-		after = part[len(part)-1].Name
 	}
-	return tenants[:limit], true, nil
 }

@@ -1,6 +1,7 @@
 package authz
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -31,39 +32,55 @@ type Difference struct {
 	Old, New *tuple.Tuple
 }
 
-// A TenantDiff streams the differences between two tenants at one revision. It first looks up each
+// A TenantDiff streams the differences between two tenants, each at a fixed revision. It first looks up each
 // tuple of the old tenant in the new one, and then the reverse. It is not safe for concurrent use.
 type TenantDiff struct {
 	// page is the page of the old tenant, which also issues the cursors.
 	page *page
+	// newToken is the token of the new tenant's view.
+	newToken string
 	// sides reads the old tenant and the new tenant.
 	sides [2]Reading
 	// currentSide is the index of the side that is being read, or len(sides) at the end.
 	currentSide int
 }
 
-// DiffTenants compares the tuples of two tenants at the latest revision. It ignores expired tuples.
+// DiffTenants compares the latest tuples of two tenants. It ignores expired tuples.
 func (s *Service) DiffTenants(ctx context.Context, r DiffTenantsRequest) (*TenantDiff, error) {
-	name, err := s.tenantName(ctx, r.New)
+	newService := s.open(ctx, r.New)
+	name, err := newService.tenantName(ctx, r.New)
 	if err != nil {
 		return nil, newTenantError(err)
 	}
 	query := newDigest("diff tenants")
 	query.add(r.Old, r.New)
-	p, err := s.page(ctx, r.Old, Consistency{Mode: Latest}, r.Cursor, query.sum())
+	p, err := s.open(ctx, r.Old).page(ctx, r.Old, Consistency{Mode: Latest}, r.Cursor, query.sum())
 	if err != nil {
 		return nil, err
 	}
+	newToken, position, _ := bytes.Cut(p.position, []byte(" "))
 	other := *p
-	other.view, err = s.node.Store().View(name, p.view.Revision())
-	if err != nil {
-		return nil, newTenantError(s.viewError(err))
+	other.service = newService
+	switch {
+	case newService.node == p.service.node:
+		// Tenants in one log are compared at one revision.
+		other.view, err = newService.node.Store().View(name, p.view.Revision())
+		if err != nil {
+			err = newService.viewError(err)
+		}
+	case r.Cursor == "":
+		other.view, err = newService.view(ctx, name, Consistency{Mode: Latest})
+	default:
+		other.view, err = newService.view(ctx, name, Consistency{Mode: Exactly, Token: string(newToken)})
 	}
-	d := &TenantDiff{page: p}
+	if err != nil {
+		return nil, newTenantError(err)
+	}
+	d := &TenantDiff{page: p, newToken: newService.token(other.view)}
 	for i, p := range []*page{p, &other} {
 		d.sides[i] = Reading{page: p, task: task{scheduler: s.scheduler}}
 	}
-	return d, d.resume(p.position)
+	return d, d.resume(position)
 }
 
 // newTenantError changes an error about the field "tenant", so that it names the field "new_tenant".
@@ -76,16 +93,17 @@ func newTenantError(err error) error {
 	return err
 }
 
-// position encodes where the comparison continues, as the side and the last tuple read from it.
+// position encodes where the comparison continues, as the new tenant's token, a space, the side and the last
+// tuple read from it.
 func (d *TenantDiff) position() []byte {
-	position := []byte{byte(d.currentSide)}
+	position := append([]byte(d.newToken+" "), byte(d.currentSide))
 	if side := &d.sides[d.currentSide]; side.hasLast {
 		position = append(position, side.last.String()...)
 	}
 	return position
 }
 
-// resume continues the comparison at a value that position has returned.
+// resume continues the comparison at a value that position has returned, without its token.
 func (d *TenantDiff) resume(position []byte) error {
 	if len(position) == 0 {
 		return nil

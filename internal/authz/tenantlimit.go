@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	// limitsTenant is the reserved tenant whose records hold the limits of all tenants. So backups
+	// LimitsTenant is the reserved tenant whose records hold the limits of all tenants. So backups
 	// contain the limits, and a caller cannot escape one by deleting its tenant and creating it again.
-	limitsTenant = "_limits"
+	LimitsTenant = "_limits"
 	// maxSizeKey is followed by the name of a tenant, or by nothing for the default limit. The value is
 	// a decimal number of bytes.
 	maxSizeKey = "max-size/"
@@ -51,17 +51,18 @@ func (s *Service) SetTenantLimit(ctx context.Context, by Caller, tenant string, 
 	if _, err := s.TenantLimit(ctx, tenant); err != nil {
 		return TenantLimit{}, err
 	}
-	c := store.Command{Kind: store.KindCreateTenant, Tenant: limitsTenant, Actor: by.Name, Address: by.Address, Reason: by.Reason}
-	if _, exists := s.node.Store().Tenant(limitsTenant); !exists {
+	limits := s.peek(LimitsTenant)
+	c := store.Command{Kind: store.KindCreateTenant, Tenant: LimitsTenant, Actor: by.Name, Address: by.Address, Reason: by.Reason}
+	if !s.IsLoaded(LimitsTenant) {
 		// The outcome does not matter, because another node may have created the tenant by now.
-		if _, err := s.replicateReserved(ctx, c); err != nil {
+		if _, err := limits.replicateReserved(ctx, c); err != nil {
 			return TenantLimit{}, proposeError(err)
 		}
 	}
 	c.Kind = store.KindWrite
 	c.Records = []store.RecordUpdate{{Key: maxSizeKey + tenant, Value: strconv.AppendInt(nil, maxSize, 10), Delete: maxSize == DefaultLimit}}
 	// Bypass the store's limits, because operators need to set limits most when the store is full.
-	out, err := s.replicateReserved(ctx, c)
+	out, err := limits.replicateReserved(ctx, c)
 	if err != nil {
 		return TenantLimit{}, proposeError(err)
 	}
@@ -74,10 +75,13 @@ func (s *Service) SetTenantLimit(ctx context.Context, by Caller, tenant string, 
 // TenantLimit returns the size and the limit of a tenant, from the latest data. If tenant is empty, it
 // returns the default limit.
 func (s *Service) TenantLimit(ctx context.Context, tenant string) (TenantLimit, error) {
-	if tenant == "" {
-		err := s.catchUp(ctx)
-		return s.limitOf(""), err
+	if err := s.peek(LimitsTenant).catchUp(ctx); err != nil {
+		return TenantLimit{}, err
 	}
+	if tenant == "" {
+		return s.limitOf(""), nil
+	}
+	s = s.open(ctx, tenant)
 	v, err := s.view(ctx, tenant, Consistency{Mode: Latest})
 	if err != nil {
 		return TenantLimit{}, err
@@ -90,10 +94,10 @@ func (s *Service) TenantLimit(ctx context.Context, tenant string) (TenantLimit, 
 // limitOf returns the limit of a tenant, without its size.
 func (s *Service) limitOf(tenant string) TenantLimit {
 	unlimited := TenantLimit{MaxSize: NoLimit, IsDefault: true}
-	if _, exists := s.node.Store().Tenant(limitsTenant); !exists {
+	if !s.IsLoaded(LimitsTenant) {
 		return unlimited
 	}
-	v, err := s.node.Store().View(limitsTenant, 0)
+	v, err := s.opts.Directory.Peek(LimitsTenant).Store().View(LimitsTenant, 0)
 	if err != nil {
 		// The node is loading a snapshot, and accepts no writes anyway.
 		return unlimited

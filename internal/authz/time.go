@@ -87,7 +87,7 @@ func (s *Service) PlanTimeReset(ctx context.Context) (TimeReset, error) {
 	if err := s.catchUp(ctx); err != nil {
 		return TimeReset{}, err
 	}
-	ahead, err := s.node.TimeAhead(ctx)
+	ahead, err := s.cluster.TimeAhead(ctx)
 	if err != nil {
 		return TimeReset{}, operationError(err)
 	}
@@ -141,7 +141,7 @@ func (s *Service) revivedIn(tenant string, since, until int64) ([]Revived, error
 // ResetTime sets the cluster's time back to the voters' clocks, and records that in the audit trail.
 // confirmed is the TimeReset.Ahead that the operator has accepted. If it is no longer true, nothing changes.
 func (s *Service) ResetTime(ctx context.Context, by Caller, confirmed time.Duration) error {
-	if err := s.node.ResetTime(ctx, confirmed, by.Name, by.Address); err != nil {
+	if err := s.cluster.ResetTime(ctx, confirmed, by.Name, by.Address); err != nil {
 		return operationError(err)
 	}
 	return nil

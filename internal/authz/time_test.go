@@ -32,9 +32,9 @@ func newTimedWorld(t *testing.T) *timedWorld {
 func (w *timedWorld) restartAhead() {
 	w.t.Helper()
 	for {
-		clock, _ := w.node.Store().Clock()
+		clock, _ := w.cluster.Store().Clock()
 		change := store.TimeChange{Kind: store.TimeRestart, By: time.Hour, Version: clock.Version}
-		out, err := w.node.Propose(w.t.Context(), store.Command{Kind: store.KindTime, TimeChange: change})
+		out, err := w.cluster.Propose(w.t.Context(), store.Command{Kind: store.KindTime, TimeChange: change})
 		if err != nil {
 			w.t.Fatal(err)
 		}
@@ -80,7 +80,7 @@ func TestResetTime_RevivesWhatItAnnounces(t *testing.T) {
 	if err := list.Each(t.Context(), func(Listed) bool { return true }); err != nil {
 		t.Fatal(err)
 	}
-	capture, err := w.node.Store().CaptureReplica(DefaultTenant, 0, nil)
+	capture, err := w.cluster.Store().CaptureReplica(DefaultTenant, 0, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

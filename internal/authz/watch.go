@@ -88,6 +88,7 @@ var watchStep = uint64(4096)
 
 // Watch starts a watch of a tenant. Changes that are older than the history come from the audit trail.
 func (s *Service) Watch(ctx context.Context, r WatchRequest) (*Watch, error) {
+	s = s.follow(ctx, r.Tenant)
 	name, err := s.tenantName(ctx, r.Tenant)
 	if err != nil {
 		return nil, err
@@ -374,8 +375,8 @@ func (s *Service) readChanges(ctx context.Context, tenant string, read func() er
 }
 
 // watchError converts an error of the store like viewError, but words an expired token for a watch.
-func (c *core) watchError(err error) *Error {
-	e := c.viewError(err)
+func (s *Service) watchError(err error) *Error {
+	e := s.viewError(err)
 	if e.Reason == apierr.TokenTooOld {
 		e.Message = "the changes since this token are no longer available"
 		e.Fix = restartWatch

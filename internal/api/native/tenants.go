@@ -50,7 +50,10 @@ func (s *tenantServer) ListTenants(ctx context.Context, r *pembav1.ListTenantsRe
 	}
 	reply := &pembav1.ListTenantsResponse{}
 	if r.GetPageToken() == "" {
-		reply.Restoring = s.service.Restoring(ctx)
+		reply.Restoring, err = s.service.Restoring(ctx)
+		if err != nil {
+			return nil, err
+		}
 	}
 	for _, t := range tenants {
 		reply.Tenants = append(reply.Tenants, &pembav1.Tenant{Name: t.Name, Incarnation: t.Incarnation, StoreName: t.StoreName, SizeBytes: t.Size})

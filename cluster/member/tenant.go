@@ -1,0 +1,16 @@
+package member
+
+import "github.com/pemba-authz/pemba/store"
+
+// A Tenant describes a tenant without its data, which need not be in memory.
+type Tenant struct {
+	// TenantInfo has the name with store.RestoringPrefix while the tenant is being restored.
+	store.TenantInfo
+	// Cluster and ClusterIncarnation are the results of store.Store.Identity for the tenant's store.
+	Cluster            [16]byte
+	ClusterIncarnation uint64
+	// StoreRecord is the value of store.StoreRecord, or nil if the tenant is not an OpenFGA store.
+	StoreRecord []byte
+	// Size estimates the memory that the tenant would take, in bytes. It may be 0 if the tenant is in memory.
+	Size int64
+}

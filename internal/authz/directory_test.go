@@ -1,0 +1,103 @@
+package authz
+
+import (
+	"context"
+	"errors"
+	"reflect"
+	"slices"
+	"testing"
+
+	"github.com/pemba-authz/pemba/store"
+)
+
+// setNode makes the service use node for all tenants.
+func (s *Service) setNode(node Node) {
+	s.cluster, s.node, s.opts.Directory = node, node, SharedLog(node)
+}
+
+// closedDirectory notes the tenants that are opened, and fails to load them.
+type closedDirectory struct {
+	Directory
+	opened *[]string
+}
+
+var errNotLoaded = &Error{Message: "the test loads no tenant"}
+
+func (d closedDirectory) Open(_ context.Context, tenant string) (Log, error) {
+	*d.opened = append(*d.opened, tenant)
+	return nil, errNotLoaded
+}
+
+func (d closedDirectory) Follow(ctx context.Context, tenant string) (Log, error) {
+	return d.Open(ctx, tenant)
+}
+
+// methodsWithoutTenant lists the methods of Service that need the data of no tenant.
+var methodsWithoutTenant = []string{
+	"AddNode", "Audit", "Backup", "CreateStore", "DeleteTenant", "DemoteNode", "HoldLevel", "Nodes", "PlanTimeReset", "PromoteNode", "RemoveNode",
+	"ResetTime", "Restoring", "Stores", "TakeSnapshots", "Tenants", "TransferLeadership", "ValidateSchema",
+}
+
+// someName is valid as the name of a tenant, and as the ID of a store or a model.
+const someName = "01HZZZZZZZZZZZZZZZZZZZZZZZ"
+
+// callTenantMethods calls each method of a service that takes a context and is not in methodsWithoutTenant. All
+// texts that may name a tenant are someName. check receives the tenants that the call has opened, and its error.
+func callTenantMethods(ctx context.Context, t *testing.T, check func(t *testing.T, opened []string, err error)) {
+	var opened []string
+	node := newWorld(t).cluster
+	service := reflect.ValueOf(New(node, nil, Options{Directory: closedDirectory{SharedLog(node), &opened}}))
+	for method, call := range service.Methods() {
+		signature := call.Type()
+		if signature.NumIn() == 0 || signature.In(0) != reflect.TypeFor[context.Context]() || slices.Contains(methodsWithoutTenant, method.Name) {
+			continue
+		}
+		t.Run(method.Name, func(t *testing.T) {
+			args := []reflect.Value{reflect.ValueOf(ctx)}
+			for i := 1; i < signature.NumIn(); i++ {
+				args = append(args, namingTenant(signature.In(i)))
+			}
+			opened = nil
+			results := call.Call(args)
+			err, _ := results[len(results)-1].Interface().(error)
+			check(t, opened, err)
+		})
+	}
+}
+
+// namingTenant returns an argument whose texts that may name a tenant are someName.
+func namingTenant(typ reflect.Type) reflect.Value {
+	arg := reflect.New(typ).Elem()
+	switch typ.Kind() {
+	case reflect.String:
+		arg.SetString(someName)
+	case reflect.Struct:
+		for _, name := range []string{"Tenant", "Store", "Old", "New"} {
+			if field := arg.FieldByName(name); field.Kind() == reflect.String {
+				field.SetString(someName)
+			}
+		}
+	}
+	return arg
+}
+
+func TestOpen_EveryMethodFindsTheLogOfItsTenant(t *testing.T) {
+	callTenantMethods(t.Context(), t, func(t *testing.T, opened []string, err error) {
+		if !slices.Contains(opened, someName) {
+			t.Errorf("the method opened %q, want its tenant; begin it with s.open, or add it to methodsWithoutTenant", opened)
+		}
+		// A method may refuse its empty request first, but it must not answer from another log.
+		if e, ok := errors.AsType[*Error](err); !ok || isAbsent(e) {
+			t.Errorf("the method returned %v, want the error of the directory", err)
+		}
+	})
+}
+
+func TestOpen_LoadsNoTenantOutsideTheRightsOfTheCaller(t *testing.T) {
+	ctx := WithRights(t.Context(), &Rights{Scopes: AllScopes, Tenants: []string{"other"}})
+	callTenantMethods(ctx, t, func(t *testing.T, opened []string, _ error) {
+		if slices.Contains(opened, someName) || slices.Contains(opened, store.SystemTenant) {
+			t.Errorf("the method opened %q, want no tenant that the caller may not use", opened)
+		}
+	})
+}
