@@ -12,7 +12,7 @@ func Check(c Config) error {
 	if err := s.config.Backup.probe(); err != nil {
 		return err
 	}
-	if err := checkDataDir(s.config.DataDir); err != nil {
+	if err := s.config.checkDataDir(); err != nil {
 		return err
 	}
 	if err := s.load(); err != nil {

@@ -23,7 +23,7 @@ import (
 // Errors name the flags of "pemba serve" that set the fields.
 type Config struct {
 	// DataDir is the directory for the log and snapshots. It is created if it does not exist, and
-	// belongs to one node permanently.
+	// belongs to one node permanently. It must be empty if Database is set.
 	DataDir string
 
 	// NodeID identifies the node within its cluster. It cannot change once the data directory
@@ -173,6 +173,7 @@ type Config struct {
 	Backup      BackupConfig
 	Restore     RestoreConfig
 	Cluster     ClusterConfig
+	Database    DatabaseConfig
 	IAM         IAMConfig
 	Telemetry   TelemetryConfig
 
@@ -308,6 +309,9 @@ func (c *Config) validate() error {
 		return err
 	}
 	if err := c.IAM.validate(); err != nil {
+		return err
+	}
+	if err := c.validateDatabase(); err != nil {
 		return err
 	}
 	if err := c.Backup.validate(); err != nil {

@@ -18,7 +18,11 @@ var nodeFiles = []string{"LOCK", "node.json.tmp", "raft.db", "snapshots", "resto
 
 // checkDataDir returns an error if dir holds data of an unsupported format, or holds unrelated files,
 // which suggests that it was named by mistake. A directory that does not exist is fine.
-func checkDataDir(dir string) error {
+func (c *Config) checkDataDir() error {
+	if c.Database.IsEnabled() {
+		return nil
+	}
+	dir := c.DataDir
 	if dir == "" {
 		return errors.New("--data-dir is empty; use for example /var/lib/pemba")
 	}

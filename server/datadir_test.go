@@ -28,7 +28,7 @@ func TestCheckDataDir_RefusesForeignFiles(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		err := checkDataDir(dir)
+		err := (&Config{DataDir: dir}).checkDataDir()
 		if (err != nil) != (c.want != "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%q: %v, want %q", c.files, err, c.want)
 		}

@@ -29,7 +29,7 @@ type metricSources struct {
 	guard    *guard.Server
 	service  *authz.Service
 	checker  *check.Checker
-	store    *store.Store
+	stats    func() store.Stats
 	iamLayer *iamLayer
 	heap     *heapWatch
 	// backups returns the encoded state of scheduled backups, or nil if there has been none.
@@ -63,7 +63,7 @@ func (m *metricSources) collect(out chan<- prometheus.Metric) {
 	e.foreignTokens(m.service.ForeignTokens())
 	e.node(m.service, m.version)
 	e.audit(m.auditShortfalls())
-	e.store(m.store.Stats())
+	e.store(m.stats())
 	e.cache(m.checker.Stats())
 	if text := m.backups(); text != nil {
 		e.backups(backup.ParseState(text))

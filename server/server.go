@@ -150,7 +150,7 @@ func (s *Server) run(ctx context.Context, restore bool) (err error) {
 	if err := s.config.validate(); err != nil {
 		return err
 	}
-	if err := checkDataDir(s.config.DataDir); err != nil {
+	if err := s.config.checkDataDir(); err != nil {
 		return err
 	}
 	if err := guard.ProbeGRPC(); err != nil {
@@ -237,11 +237,15 @@ func (s *Server) listen() (net.Listener, error) {
 	return descriptors.Limit(listener, descriptors.Clients, s.log), nil
 }
 
-// openNode opens the data directory and starts the node. A member of a cluster keeps listener, because
-// other nodes must be able to find it. For a single node, openNode closes listener and waits until the
-// node is ready, so that clients are refused at once instead of hanging in the meantime.
-func (s *Server) openNode(ctx context.Context, listener net.Listener, m *monitor) (*cluster.Node, error) {
+// openNode opens the data directory or the database, and starts the node. A member of a cluster keeps
+// listener, because other nodes must be able to find it. For any other node, openNode closes listener and waits
+// until the node is ready, so that clients are refused at once instead of hanging in the meantime.
+func (s *Server) openNode(ctx context.Context, listener net.Listener, m *monitor) (backend, error) {
 	config := &s.config
+	if config.Database.IsEnabled() {
+		listener.Close()
+		return s.openDatabase(ctx)
+	}
 	c := cluster.Config{
 		NodeID:           config.NodeID,
 		DataDir:          config.DataDir,
@@ -269,7 +273,7 @@ func (s *Server) openNode(ctx context.Context, listener net.Listener, m *monitor
 	if err != nil {
 		return nil, config.openError(err)
 	}
-	return node, nil
+	return raftBackend{node}, nil
 }
 
 // startNode calls start(c) and returns its result, or returns early if ctx ends. If start succeeds
@@ -302,7 +306,7 @@ func startNode(ctx context.Context, c cluster.Config, start func(cluster.Config)
 // listener breaks. It returns nil in the first case. If listener is nil, serve opens one itself.
 //
 // serve closes the node, unless the node has failed, because closing a failed node could hang.
-func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, listener net.Listener) (err error) {
+func (s *Server) serve(ctx context.Context, node backend, m *monitor, listener net.Listener) (err error) {
 	c := &s.config
 	stoppedAt := make(chan time.Time, 1)
 	forgetStop := context.AfterFunc(ctx, func() { stoppedAt <- time.Now() })
@@ -338,6 +342,7 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 	defer stopAfterFunc()
 	heap := newHeapWatch(c)
 	service := authz.New(node, checker, authz.Options{
+		Directory:           node.directory(),
 		StartSpan:           m.spanStarter(node),
 		SchemaCache:         c.SchemaCacheSize,
 		MaxSchemaMemory:     max(minSchemaMemory, c.MemoryLimit/schemaMemoryDivisor),
@@ -375,10 +380,7 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 		ClientCAs:     clientCAs(s.tls),
 		Authenticator: s.callers.authenticator(iamLayer.Service),
 		Scheduler:     service.Scheduler(),
-		HasTenant: func(name string) bool {
-			_, exists := node.Store().Tenant(name)
-			return exists
-		},
+		HasTenant:     service.IsLoaded,
 		Meter:         m.meter,
 		Tracer:        m.tracer,
 		Refused:       node.Refused,
@@ -425,7 +427,7 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 		guard:     guardServer,
 		service:   service,
 		checker:   checker,
-		store:     node.Store(),
+		stats:     node.stats,
 		iamLayer:  iamLayer,
 		heap:      heap,
 		tls:       s.tls,
@@ -459,8 +461,7 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 		if err := s.loadPolicy(ctx, service); err != nil {
 			return err
 		}
-		b := &backups{config: c.Backup, version: c.Version, node: node, service: service, log: s.log, pace: backupPace}
-		scheduled.start(b.run)
+		scheduled.start(func(ctx context.Context) { node.runBackups(ctx, s, service) })
 		return iamLayer.start(ctx)
 	})
 }
@@ -468,7 +469,7 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 // acceptRequests serves requests until ctx ends, the node fails or the listener breaks. When the node
 // has caught up, it calls start and then marks the server as ready. After ctx ends, it lets open
 // requests finish and returns nil. If the node fails, it returns without waiting for them.
-func (s *Server) acceptRequests(ctx context.Context, guardServer *guard.Server, node *cluster.Node, listener net.Listener, start func() error) error {
+func (s *Server) acceptRequests(ctx context.Context, guardServer *guard.Server, node backend, listener net.Listener, start func() error) error {
 	served := make(chan error, 1)
 	go func() { served <- guardServer.Serve(listener) }()
 	err := node.AwaitReady(ctx)

@@ -91,7 +91,7 @@ func TestServer_EndsAtOnceWhenTheNodeFails(t *testing.T) {
 	s := newServer(Config{ShutdownTimeout: time.Minute, Log: discard})
 	defer s.jobs.stop()
 	served := make(chan error, 1)
-	go func() { served <- s.serve(t.Context(), node, &monitor{}, nil) }()
+	go func() { served <- s.serve(t.Context(), raftBackend{node}, &monitor{}, nil) }()
 	close(log.hang)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

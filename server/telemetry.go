@@ -11,7 +11,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
-	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/telemetry"
@@ -141,7 +140,7 @@ func (m *monitor) notReady() string {
 
 // spanStarter returns the function with which the authz service starts a child span for one step of
 // a request. It returns nil if tracing is off.
-func (m *monitor) spanStarter(node *cluster.Node) authz.StartSpan {
+func (m *monitor) spanStarter(node backend) authz.StartSpan {
 	if m.tracer == nil {
 		return nil
 	}
@@ -149,7 +148,7 @@ func (m *monitor) spanStarter(node *cluster.Node) authz.StartSpan {
 		if !m.tracer.Traces(ctx) {
 			return ctx, func(error) {}
 		}
-		if name == "propose" && node.Status().State != "Leader" {
+		if name == "propose" && node.forwardsWrites() {
 			// A follower forwards the write to the leader and waits for the answer.
 			name = "forward"
 		}

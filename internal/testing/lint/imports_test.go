@@ -61,6 +61,7 @@ var plan = []row{
 		"internal/consistencytoken", "internal/decisionlog", "internal/system/pace", "internal/system/stripe", "internal/system/throttle", "internal/work",
 	}},
 	{"check", 3, []string{"graph", "schema", "store", "tuple", "internal/system/stripe"}},
+	{"internal/pglog", 3, []string{"cluster/member", "store", "tuple", "internal/audit", "internal/system", "internal/work"}},
 	{"cluster/member", 3, []string{"store"}},
 	{"cluster", 3, []string{"store", "tuple", "internal/audit", "internal/system", "internal/work"}},
 	{"internal/validationfile", 7, []string{"graph", "schema", "store", "tuple", "internal/api/openfga/model", "internal/system"}},
@@ -158,7 +159,7 @@ var homes = []home{
 	}},
 	{"github.com/HdrHistogram/hdrhistogram-go", []string{"bench", "cmd"}},
 	// A sync follows PostgreSQL with this driver.
-	{"github.com/jackc/pgx", []string{"internal/dbsync", "internal/testing", "examples"}},
+	{"github.com/jackc/pgx", []string{"internal/pglog", "internal/dbsync", "internal/testing", "examples"}},
 	{"github.com/lib/pq", []string{"bench/search"}}, // this separate module benchmarks searches in PostgreSQL
 	{"golang.org/x/mod/semver", []string{"internal/authz"}},
 	{"golang.org/x/sys", []string{"cluster", "cmd", "store", "bench"}},

@@ -81,6 +81,7 @@ func addNodeFlags(cmd *cobra.Command) *serveOptions {
 	addFlagGroup(cmd, "Node flags", addBasicFlags, o)
 	addFlagGroup(cmd, "TLS and authentication flags", addAccessFlags, &o.Config)
 	addFlagGroup(cmd, "Cluster flags", addClusterFlags, &o.Cluster)
+	addFlagGroup(cmd, "Database flags", addDatabaseFlags, &o.Database)
 	addFlagGroup(cmd, "Limit flags", addLimitFlags, o)
 	addFlagGroup(cmd, "Consistency flags", addConsistencyFlags, o)
 	addFlagGroup(cmd, "Backup flags", addBackupFlags, &o.Backup)
@@ -98,6 +99,8 @@ func (o *serveOptions) complete(isGiven func(flag string) bool) (err error) {
 	switch {
 	case o.Testing && isGiven("data-dir"):
 		return errors.New("--testing keeps its data in a temporary directory, so it excludes --data-dir")
+	case o.Testing && o.Database.IsEnabled():
+		return errors.New("--testing keeps its data in a temporary directory, so it excludes --database")
 	case o.historyRetention <= 0:
 		return fmt.Errorf("--history-retention %s: it must be positive, for example 1h", o.historyRetention)
 	case o.AuditKeep <= 0:
@@ -110,6 +113,9 @@ func (o *serveOptions) complete(isGiven func(flag string) bool) (err error) {
 		return fmt.Errorf("--log-slow %s: it must not be negative; 0 logs none", o.LogSlow)
 	case o.shutdownTimeout < 0:
 		return fmt.Errorf("--shutdown-timeout %s: it must not be negative; 0 cancels open requests immediately", o.shutdownTimeout)
+	}
+	if o.Database.IsEnabled() && !isGiven("data-dir") {
+		o.DataDir = ""
 	}
 	// A flag uses 0 for "none". Config uses 0 for the default, and a negative number for "none".
 	orNone := func(n int64) int64 { return cmp.Or(n, -1) }
@@ -176,7 +182,7 @@ func runServe(ctx context.Context, stdio *cli.IO, o *serveOptions) (err error) {
 			return errors.Join(err, node.Close())
 		}
 	}
-	fmt.Fprintf(out, "pemba serves gRPC on %s, data in %s\nconsole: %s\n", node.Addr(), o.DataDir, node.ConsoleURL())
+	fmt.Fprintf(out, "pemba serves gRPC on %s, data in %s\nconsole: %s\n", node.Addr(), cmp.Or(o.DataDir, "the database"), node.ConsoleURL())
 	for {
 		select {
 		case <-hangups:

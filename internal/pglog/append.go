@@ -1,0 +1,212 @@
+package pglog
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/pemba-authz/pemba/store"
+)
+
+const (
+	// appendSenders is the number of batches of appends that may be in flight.
+	appendSenders = 2
+	// maxSharedAttempts is how often an append finds its head locked before it waits for the lock on a
+	// connection of its own. Batches skip locked heads, so that one tenant cannot delay the others.
+	maxSharedAttempts = 2
+)
+
+// The outcomes of the function append in schema.sql.
+const (
+	appended       = "appended"
+	headIsLocked   = "locked"
+	copyIsOutdated = "outdated"
+)
+
+// A group is the commands that share an entry.
+type group struct {
+	proposals []*proposal
+	entry     entry
+	// outcomes is set once the entry has been applied.
+	outcomes []store.Outcome
+}
+
+// An appendRequest asks to append an entry, on the condition that the log still descends from a head.
+type appendRequest struct {
+	after *head
+	// entry receives its revision and its timeline.
+	entry *entry
+
+	// The other fields receive the result. The last three are valid only for the outcome appended.
+	outcome string
+	// began is the monotonic time before the transaction.
+	began       int64
+	previousID  int64
+	logBytes    int64
+	snapshotDue int64
+}
+
+// appendGroup tries to append the first commands of the queue, and gives them their results. If the head is
+// locked or has changed, they return to the queue. Unless needsSync is false or the result is an error, the
+// log is up to date afterwards.
+func (l *Log) appendGroup(needsSync bool) error {
+	g := l.takeGroup()
+	if g == nil {
+		return l.sync()
+	}
+	l.copy.sent = g
+	defer func() { l.copy.sent = nil }()
+	r := &appendRequest{after: &l.head, entry: &g.entry}
+	err := l.sendAppend(r)
+	switch {
+	case errors.Is(err, errNotCommitted):
+		l.putBack(g)
+		return err
+	case err != nil:
+		// The entry may have been committed, or may still be. Only a round that finds it proves that it is durable.
+		syncErr := l.sync()
+		g.finish(err, syncErr == nil)
+		return syncErr
+	case r.outcome == appended:
+		err := l.applyAppended(r)
+		g.finish(err, err == nil)
+		return err
+	}
+	l.putBack(g)
+	if r.outcome == copyIsOutdated {
+		return l.syncOutdated()
+	}
+	if needsSync {
+		return l.sync()
+	}
+	return nil
+}
+
+// takeGroup removes the next group from the queue. It returns nil if all callers have stopped waiting.
+func (l *Log) takeGroup() *group {
+	l.mu.Lock()
+	proposals := l.queue.takeGroup()
+	l.mu.Unlock()
+	if len(proposals) == 0 {
+		return nil
+	}
+	commands := make([][]byte, len(proposals))
+	for i, p := range proposals {
+		commands[i] = p.data
+	}
+	return &group{proposals: proposals, entry: newEntry(store.JoinEntry(commands))}
+}
+
+func (l *Log) putBack(g *group) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.queue.putBack(g.proposals)
+}
+
+// finish gives the commands their outcomes if the entry has been applied and isPublished is set. Otherwise the
+// outcomes are unknown because of err.
+func (g *group) finish(err error, isPublished bool) {
+	for i, p := range g.proposals {
+		if g.outcomes != nil && isPublished {
+			p.finish(g.outcomes[i], nil)
+		} else {
+			// The entry is missing without an error if the node had to load a later snapshot.
+			p.finish(store.Outcome{}, unknownOutcome(cmp.Or(err, errTrimmed)))
+		}
+	}
+}
+
+// syncOutdated brings the log up to date after the database has refused an append. It fails if that changes
+// nothing, because the append would then be refused for ever.
+func (l *Log) syncOutdated() error {
+	before := l.head
+	if err := l.sync(); err != nil {
+		return err
+	}
+	if l.head == before {
+		return unavailable(errHeadMissing)
+	}
+	return nil
+}
+
+// sendAppend sends r in a batch, or alone if its entry is large or its head is often locked.
+func (l *Log) sendAppend(r *appendRequest) error {
+	n, c := l.node, &l.copy
+	var err error
+	if c.lockedAttempts < maxSharedAttempts && len(r.entry.data) <= maxSharedBytes {
+		err = n.appends.do(r, max(len(r.entry.data), minRequestBytes))
+	} else {
+		err = n.sendAppends(n.running, n.db.other, []*appendRequest{r})
+	}
+	switch {
+	case errors.Is(err, errLocked):
+		// Leave the connection to others for a moment.
+		sleep(n.running, failurePause)
+		r.outcome = headIsLocked
+		return nil
+	case err != nil:
+		return err
+	case r.outcome == headIsLocked:
+		c.lockedAttempts++
+	case r.previousID == r.after.id || c.lockedAttempts < maxSharedAttempts:
+		// While other nodes write between all of this node's entries, it keeps waiting for the lock.
+		c.lockedAttempts = 0
+	}
+	return nil
+}
+
+// sendAppends appends entries in one transaction. It waits for locked heads unless pool is the shared one.
+func (n *Node) sendAppends(ctx context.Context, pool *pgxpool.Pool, requests []*appendRequest) error {
+	var tenants []string
+	var versions, lastRevisions, lastIDs, ids []int64
+	var entries [][]byte
+	for _, r := range requests {
+		tenants = append(tenants, r.after.tenant)
+		versions = append(versions, r.after.version)
+		lastRevisions = append(lastRevisions, int64(r.after.revision))
+		lastIDs = append(lastIDs, r.after.id)
+		ids = append(ids, r.entry.id)
+		entries = append(entries, r.entry.data)
+	}
+	var item int
+	var row appendRequest
+	var at position
+	read := scanEach(func() {
+		r := requests[item-1]
+		r.outcome, r.previousID, r.logBytes, r.snapshotDue = row.outcome, row.previousID, row.logBytes, row.snapshotDue
+		r.entry.revision, r.entry.timeline = at.revision, at.timeline
+	}, &item, &row.outcome, &at.revision, &at.timeline, &row.logBytes, &row.previousID, &row.snapshotDue)
+	began, err := n.db.commit(ctx, pool, read, `SELECT * FROM pemba.append($1, $2, $3, $4, $5, $6, $7)`,
+		tenants, versions, lastRevisions, lastIDs, ids, entries, pool != n.db.shared)
+	if err != nil {
+		return fmt.Errorf("append: %w", err)
+	}
+	for _, r := range requests {
+		r.began = began
+	}
+	return nil
+}
+
+// applyAppended applies the entry of r, which the database has committed, after those of other nodes before it.
+func (l *Log) applyAppended(r *appendRequest) error {
+	c := &l.copy
+	h := l.head
+	h.position, h.logBytes = r.entry.position, r.logBytes
+	if c.store == l.store && r.previousID == c.applied.id {
+		if err := l.apply(r.entry); err != nil {
+			return l.closeDamaged(err)
+		}
+		c.base = h
+	}
+	err := l.advance(&h, r.began)
+	if isRetryable(err) {
+		err = l.sync()
+	}
+	if err == nil && r.logBytes >= r.snapshotDue {
+		l.node.saveSnapshotSoon(l, r.snapshotDue)
+	}
+	return err
+}

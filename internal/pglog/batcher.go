@@ -1,0 +1,127 @@
+package pglog
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/pemba-authz/pemba/cluster/member"
+)
+
+// failurePause is how long a sender waits after a failed batch, so that it does not flood a database that is down.
+const failurePause = 20 * time.Millisecond
+
+// A batcher combines the requests of concurrent callers into one statement. There is no timer: a batch
+// consists of the requests that have arrived while the previous ones were being sent. Each log has at most
+// one request in a batcher, which bounds the queue. A batcher is safe for concurrent use.
+type batcher[R any] struct {
+	// send sends a batch, and stores the results in the requests.
+	send func(ctx context.Context, requests []R) error
+	// maxCost limits the total cost of a batch, unless it has only one request.
+	maxCost int
+	// wake tells a sender that the queue is not empty. Its capacity is 1.
+	wake chan struct{}
+
+	// mu guards the fields below.
+	mu       sync.Mutex
+	queue    []*call[R]
+	isClosed bool
+}
+
+type call[R any] struct {
+	request R
+	cost    int
+	// done receives the result of send.
+	done chan error
+}
+
+func newBatcher[R any](maxCost int, send func(context.Context, []R) error) *batcher[R] {
+	return &batcher[R]{send: send, maxCost: maxCost, wake: make(chan struct{}, 1)}
+}
+
+// do adds a request to a batch that has not been sent yet, and returns the error of that batch.
+func (b *batcher[R]) do(request R, cost int) error {
+	c := &call[R]{request: request, cost: cost, done: make(chan error, 1)}
+	b.mu.Lock()
+	if b.isClosed {
+		b.mu.Unlock()
+		return member.ErrClosed
+	}
+	b.queue = append(b.queue, c)
+	b.mu.Unlock()
+	b.wakeSender()
+	return <-c.done
+}
+
+func (b *batcher[R]) wakeSender() {
+	select {
+	case b.wake <- struct{}{}:
+	default:
+	}
+}
+
+// run sends batches until ctx ends. Several goroutines may call it.
+func (b *batcher[R]) run(ctx context.Context) {
+	defer b.close()
+	for {
+		select {
+		case <-b.wake:
+		case <-ctx.Done():
+			return
+		}
+		calls := b.take()
+		if len(calls) == 0 {
+			continue
+		}
+		requests := make([]R, len(calls))
+		for i, c := range calls {
+			requests[i] = c.request
+		}
+		err := b.send(ctx, requests)
+		for _, c := range calls {
+			c.done <- err
+		}
+		if err != nil {
+			sleep(ctx, failurePause)
+		}
+	}
+}
+
+// take removes the next batch from the queue.
+func (b *batcher[R]) take() []*call[R] {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	n, cost := 0, 0
+	for n < len(b.queue) && (n == 0 || cost+b.queue[n].cost <= b.maxCost) {
+		cost += b.queue[n].cost
+		n++
+	}
+	calls := slices.Clone(b.queue[:n])
+	b.queue = slices.Delete(b.queue, 0, n)
+	if len(b.queue) > 0 {
+		b.wakeSender()
+	}
+	return calls
+}
+
+// close refuses the queued requests and all later ones.
+func (b *batcher[R]) close() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.isClosed = true
+	for _, c := range b.queue {
+		c.done <- member.ErrClosed
+	}
+	b.queue = nil
+}
+
+// sleep waits for d, and returns false if ctx ends first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

@@ -1,0 +1,268 @@
+package pglog
+
+import (
+	"context"
+	_ "embed"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/store"
+)
+
+const (
+	// Format is the version of the tables and functions in schema.sql.
+	Format = 1
+	// minServerVersion is PostgreSQL 14, as server_version_num shows it.
+	minServerVersion = 14_00_00
+
+	// statementTimeout limits each exchange with the database, including the wait for a connection.
+	statementTimeout = 5 * time.Second
+	// sharedConnections has one connection for each goroutine that sends batches, and one for followChanges.
+	sharedConnections = 1 + appendSenders + readSenders + 1
+	// otherConnections is the size of the pool for all other statements.
+	otherConnections = 6
+)
+
+//go:embed schema.sql
+var schemaSQL string
+
+// database holds the connections of a node. It is safe for concurrent use.
+type database struct {
+	// shared serves the short statements that many tenants wait for. other serves those that concern one
+	// tenant or may take long, so they cannot delay the rounds.
+	shared, other *pgxpool.Pool
+	clock         *clock
+	log           *slog.Logger
+	// committedAt is the monotonic time at which the last successful commit began.
+	committedAt atomic.Int64
+	// isFailing says that a commit has failed, and that none has succeeded since.
+	isFailing atomic.Bool
+}
+
+// warningKey is the key of the last warning in the custom data of a connection.
+const warningKey = "pemba.warning"
+
+// newDatabase prepares the connections, but opens none. Its errors do not contain the URL.
+func newDatabase(url string, clock *clock, log *slog.Logger) (*database, error) {
+	config, err := pgxpool.ParseConfig(url)
+	if err != nil {
+		// The parser's error quotes the URL, and does not hide the password in every malformed one.
+		return nil, errors.New("the URL is invalid or names a file that cannot be read; expected postgres://USER:PASSWORD@HOST:PORT/DATABASE")
+	}
+	conn := config.ConnConfig
+	// This mode prepares no named statements, which PgBouncer would not keep.
+	conn.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe
+	conn.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
+	if conn.ConnectTimeout == 0 {
+		// The timeout applies to each host, so a dead one leaves time for the next.
+		conn.ConnectTimeout = 2 * time.Second
+	}
+	if conn.RuntimeParams["application_name"] == "" {
+		conn.RuntimeParams["application_name"] = "pemba"
+	}
+	conn.OnNotice = func(c *pgconn.PgConn, notice *pgconn.Notice) {
+		if notice.SeverityUnlocalized == "WARNING" {
+			c.CustomData()[warningKey] = notice.Message
+		}
+	}
+	d := &database{clock: clock, log: log}
+	config.MaxConns = sharedConnections
+	d.shared, err = pgxpool.NewWithConfig(context.Background(), config.Copy())
+	if err != nil {
+		return nil, err
+	}
+	config.MaxConns = otherConnections
+	d.other, err = pgxpool.NewWithConfig(context.Background(), config)
+	if err != nil {
+		d.shared.Close()
+		return nil, err
+	}
+	return d, nil
+}
+
+func (d *database) close() {
+	d.shared.Close()
+	d.other.Close()
+}
+
+// prepare checks the server's settings, and creates the tables if they do not exist.
+func (d *database) prepare(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	if err := d.checkSettings(ctx); err != nil {
+		return err
+	}
+	// The statements go out as one message, so a node that is paused cannot keep the lock.
+	_, err := d.other.Exec(ctx, fmt.Sprintf(`DO $create$ BEGIN
+		PERFORM pg_advisory_xact_lock(hashtext('pemba.format'));
+		IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = 'pemba') THEN CREATE SCHEMA pemba; END IF;
+		IF NOT EXISTS (SELECT FROM pg_tables WHERE schemaname = 'pemba' AND tablename = 'format') THEN
+			EXECUTE $tables$ %s $tables$;
+			INSERT INTO pemba.format VALUES (%d);
+		END IF;
+	END $create$`, schemaSQL, Format), pgx.QueryExecModeSimpleProtocol)
+	if err != nil {
+		return fmt.Errorf("create the tables in the schema \"pemba\": %w", err)
+	}
+	return d.checkFormat(ctx)
+}
+
+// checkFormat returns an error unless the tables have the version Format.
+func (d *database) checkFormat(ctx context.Context) error {
+	var version int
+	if err := d.other.QueryRow(ctx, `SELECT version FROM pemba.format`).Scan(&version); err != nil {
+		return fmt.Errorf("read the version of the tables: %w", err)
+	}
+	if err := store.CheckFormat(version, Format); err != nil {
+		return fmt.Errorf("the tables in the schema \"pemba\" cannot be used: %w", err)
+	}
+	return nil
+}
+
+// checkSettings returns an error if the server could lose acknowledged writes in a crash, or cannot run the statements.
+func (d *database) checkSettings(ctx context.Context) error {
+	var version int
+	var commit, isolation, standbys string
+	err := d.other.QueryRow(ctx, `SELECT current_setting('server_version_num')::integer, current_setting('synchronous_commit'),
+		current_setting('default_transaction_isolation'), current_setting('synchronous_standby_names')`).Scan(&version, &commit, &isolation, &standbys)
+	switch {
+	case err != nil:
+		return fmt.Errorf("connect to a primary that accepts writes: %w", err)
+	case version < minServerVersion:
+		return fmt.Errorf("the server is PostgreSQL %d; use version %d or later", version/1_00_00, minServerVersion/1_00_00)
+	case commit == "off" || commit == "local":
+		return fmt.Errorf("synchronous_commit is %q, so acknowledged writes could be lost; run ALTER ROLE CURRENT_USER SET synchronous_commit = on", commit)
+	case isolation != "read committed":
+		return fmt.Errorf("default_transaction_isolation is %q; run ALTER ROLE CURRENT_USER SET default_transaction_isolation = 'read committed'", isolation)
+	case standbys == "":
+		d.log.Warn(`the database has no synchronous standby; unless its storage is replicated, a failover can lose acknowledged writes`)
+	}
+	return nil
+}
+
+// errNotCommitted marks the errors of commit after which the transaction has certainly had no effect.
+var errNotCommitted = errors.New("nothing was committed")
+
+// errLocked says that a statement has waited too long for the head of a tenant. It wraps errNotCommitted.
+var errLocked = fmt.Errorf("%w: another transaction has locked the tenant", errNotCommitted)
+
+// commit runs a statement in a transaction that counts only if the synchronous standby has it. It sends the
+// statement together with the commit, so a paused node holds no lock. read receives the rows before the commit
+// has ended, so the caller may use them only if the result is nil.
+//
+// began is the monotonic time before the transaction. The error wraps member.ErrNoDatabase. Unless it also
+// wraps errNotCommitted, the outcome is unknown.
+func (d *database) commit(ctx context.Context, pool *pgxpool.Pool, read func(pgx.Rows) error, sql string, args ...any) (began int64, err error) {
+	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
+	defer cancel()
+	conn, err := pool.Acquire(ctx)
+	if err != nil {
+		d.noteFailure(ctx, pool, err)
+		return 0, unavailable(fmt.Errorf("%w: %w", errNotCommitted, err))
+	}
+	defer conn.Release()
+	notes := conn.Conn().PgConn().CustomData()
+	delete(notes, warningKey)
+
+	var now time.Time
+	var batch pgx.Batch
+	batch.Queue(`SELECT pemba.require_commit()`).QueryRow(func(row pgx.Row) error { return row.Scan(&now) })
+	batch.Queue(sql, args...).Query(read)
+	began = monotonic()
+	err = conn.SendBatch(ctx, &batch).Close()
+	if warning, isWarned := notes[warningKey]; err == nil && isWarned {
+		// PostgreSQL reports success if the wait for the standby is cancelled.
+		err = fmt.Errorf("the commit ended with a warning: %s", warning)
+	}
+	if refusal, ok := errors.AsType[*pgconn.PgError](err); ok && refusal.Code == "55P03" {
+		return 0, unavailable(errLocked)
+	}
+	if err != nil {
+		d.noteFailure(ctx, pool, err)
+		if isRolledBack(err) {
+			err = fmt.Errorf("%w: %w", errNotCommitted, err)
+		}
+		return 0, unavailable(err)
+	}
+	d.clock.observe(now, began)
+	raise(&d.committedAt, began)
+	if d.isFailing.Load() && d.isFailing.Swap(false) {
+		d.log.Info("the database is available again")
+	}
+	return began, nil
+}
+
+// isRolledBack reports whether an error proves that its transaction has had no effect. Other errors of the
+// server may come from a proxy, or arrive after the commit.
+func isRolledBack(err error) bool {
+	refusal, ok := errors.AsType[*pgconn.PgError](err)
+	if !ok || refusal.SeverityUnlocalized != "ERROR" {
+		return false
+	}
+	// The classes are: invalid transaction state, missing privilege or object, insufficient resources, RAISE.
+	class := refusal.Code[:min(2, len(refusal.Code))]
+	return class == "25" || class == "42" || class == "53" || class == "P0"
+}
+
+// noteFailure closes all connections after a commit that many tenants have waited for has failed, because
+// they may lead to a server that is gone or has been replaced.
+func (d *database) noteFailure(ctx context.Context, pool *pgxpool.Pool, err error) {
+	if pool != d.shared || errors.Is(ctx.Err(), context.Canceled) {
+		return
+	}
+	d.shared.Reset()
+	d.other.Reset()
+	if !d.isFailing.Swap(true) {
+		d.log.Warn("the database is not available", "err", strings.Join(strings.Fields(err.Error()), " "))
+	}
+}
+
+// query runs a statement that needs no confirmation, and passes its rows to read, which may be nil. Its error
+// wraps member.ErrNoDatabase.
+func (d *database) query(ctx context.Context, pool *pgxpool.Pool, read func(pgx.Rows) error, sql string, args ...any) error {
+	limited, cancel := context.WithTimeout(ctx, statementTimeout)
+	defer cancel()
+	rows, err := pool.Query(limited, sql, args...)
+	if err == nil {
+		if read != nil {
+			err = read(rows)
+		}
+		rows.Close()
+		err = errors.Join(err, rows.Err())
+	}
+	switch {
+	case err == nil:
+		return nil
+	case ctx.Err() != nil:
+		return context.Cause(ctx)
+	}
+	return unavailable(err)
+}
+
+// scanEach returns a reader of rows that scans each row into dest, and then calls use, which may be nil.
+func scanEach(use func(), dest ...any) func(pgx.Rows) error {
+	return func(rows pgx.Rows) error {
+		_, err := pgx.ForEachRow(rows, dest, func() error {
+			if use != nil {
+				use()
+			}
+			return nil
+		})
+		return err
+	}
+}
+
+func unavailable(why error) error { return fmt.Errorf("%w: %w", member.ErrNoDatabase, why) }
+
+func notProposed(why error) error { return fmt.Errorf("%w: %w", member.ErrNotProposed, why) }
+
+func unknownOutcome(why error) error { return fmt.Errorf("%w: %w", member.ErrUnknownOutcome, why) }

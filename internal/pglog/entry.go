@@ -1,0 +1,103 @@
+package pglog
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/store"
+)
+
+// An entry is a row of the table entries.
+type entry struct {
+	position
+	// data is an entry of package store, followed by a checksum.
+	data []byte
+}
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// checksum covers the ID, so that it also detects the data of another entry.
+func checksum(id int64, commands []byte) uint32 {
+	return crc32.Update(uint32(id), castagnoli, commands)
+}
+
+func encode(commands []store.Command) []byte { return (&store.Entry{Commands: commands}).Append(nil) }
+
+// newEntry returns an entry with a new ID. commands is an encoded entry of package store, which newEntry
+// may modify. The database chooses the revision.
+func newEntry(commands []byte) entry {
+	id := newID()
+	return entry{position: position{id: id}, data: binary.LittleEndian.AppendUint32(commands, checksum(id, commands))}
+}
+
+// applyTo applies e to a store. The error wraps member.ErrDamaged, and the store must not be used after it.
+func (e *entry) applyTo(s *store.Store) (outcomes []store.Outcome, err error) {
+	end := len(e.data) - crc32.Size
+	if end < 0 || binary.LittleEndian.Uint32(e.data[end:]) != checksum(e.id, e.data[:end]) {
+		return nil, fmt.Errorf("%w: entry %d has a wrong checksum", member.ErrDamaged, e.revision)
+	}
+	defer func() {
+		// Apply panics if it cannot decode the entry. Here that must close only one tenant.
+		if cause := recover(); cause != nil {
+			err = fmt.Errorf("%w: %v", member.ErrDamaged, cause)
+		}
+	}()
+	return s.Apply(e.revision, e.data[:end]), nil
+}
+
+const (
+	// readSenders is the number of batches of reads that may be in flight.
+	readSenders = 2
+	// maxSharedBytes is the size up to which a read or an append shares a batch with those of other tenants.
+	maxSharedBytes = 64 << 10
+	// maxBatchBytes limits the bytes of a batch. Each request counts as at least minRequestBytes.
+	maxBatchBytes   = 1 << 20
+	minRequestBytes = 4 << 10
+)
+
+// A readRequest asks for the entries that lead from a revision towards a confirmed head.
+type readRequest struct {
+	head  *head
+	after uint64
+	// entries receives the result. It begins with the entry at the revision after, without its data, unless
+	// that has been deleted. It may end before the head, and is empty if the database lacks the head's entry.
+	entries []entry
+}
+
+// readEntries returns the result of a readRequest. bytes estimates its size.
+func (n *Node) readEntries(h *head, after uint64, bytes int64) ([]entry, error) {
+	r := &readRequest{head: h, after: after}
+	var err error
+	if bytes <= maxSharedBytes {
+		err = n.reads.do(r, max(int(bytes), minRequestBytes))
+	} else {
+		err = n.sendReads(n.running, n.db.other, []*readRequest{r})
+	}
+	return r.entries, err
+}
+
+func (n *Node) sendReads(ctx context.Context, pool *pgxpool.Pool, requests []*readRequest) error {
+	var tenants []string
+	var afters, revisions, ids []int64
+	for _, r := range requests {
+		tenants = append(tenants, r.head.tenant)
+		afters = append(afters, int64(r.after))
+		revisions = append(revisions, int64(r.head.revision))
+		ids = append(ids, r.head.id)
+	}
+	read := func(rows pgx.Rows) error {
+		var item int
+		var e entry
+		return scanEach(func() {
+			r := requests[item-1]
+			r.entries = append(r.entries, e)
+		}, &item, &e.revision, &e.id, &e.timeline, &e.data)(rows)
+	}
+	return n.db.query(ctx, pool, read, `SELECT * FROM pemba.read_entries($1, $2, $3, $4)`, tenants, afters, revisions, ids)
+}

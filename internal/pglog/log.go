@@ -1,0 +1,239 @@
+package pglog
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/work"
+	"github.com/pemba-authz/pemba/store"
+)
+
+// A Log is a node's copy of one tenant. To package authz, it is a small cluster of its own. It is safe for
+// concurrent use.
+//
+// While a log has work, one goroutine, called its worker, exchanges one statement after the other with the
+// database. So no two answers of the database can overtake each other. A log that the node has evicted keeps
+// working for the requests that hold it, like a copy on another node.
+type Log struct {
+	node   *Node
+	tenant string
+	// isKept says that the node never evicts the log.
+	isKept bool
+	// store is what readers see. It holds only entries that a commit has confirmed.
+	store *store.Store
+
+	// isReady says that store may answer.
+	isReady atomic.Bool
+	// confirmedAt is the last monotonic time at which store is known to have had all acknowledged entries.
+	confirmedAt atomic.Int64
+	// usedAt is the monotonic time of the last Open, and followers counts the streams that wait for changes.
+	usedAt    atomic.Int64
+	followers atomic.Int32
+
+	// copy belongs to the worker.
+	copy workingCopy
+
+	// mu guards the fields below.
+	mu sync.Mutex
+	// head is the newest head whose entries are all in store. Only the worker changes it.
+	head  head
+	queue commandQueue
+	// nextSync is what the callers of ReadIndex wait for. It is nil if none has come since the worker's step began.
+	nextSync *syncResult
+	// advanced is closed when head changes. It is nil if nobody waits.
+	advanced  chan struct{}
+	isWorking bool
+}
+
+// A syncResult says whether a step of the worker has brought the log up to date. err is set before done is closed.
+type syncResult struct {
+	done chan struct{}
+	err  error
+}
+
+func (n *Node) newLog(tenant string) *Log {
+	return &Log{node: n, tenant: tenant, isKept: n.config.keeps(tenant), store: n.newStore(), head: head{tenant: tenant}}
+}
+
+// Store returns the data, which callers must not change. The result is always the same.
+func (l *Log) Store() *store.Store { return l.store }
+
+// Ready reports whether the data is loaded, and not known to be wrong.
+func (l *Log) Ready() bool { return l.isReady.Load() }
+
+// LastContact returns an upper bound for the age of the data.
+func (l *Log) LastContact() time.Duration { return time.Duration(monotonic() - l.confirmedAt.Load()) }
+
+// HasLeader reports whether the database has recently confirmed a commit of this node.
+func (l *Log) HasLeader() bool {
+	return time.Duration(monotonic()-l.node.db.committedAt.Load()) < 2*confirmInterval
+}
+
+// Retention returns how long old revisions stay readable. A negative result means forever.
+func (l *Log) Retention() time.Duration { return l.node.config.HistoryRetention }
+
+// ReadIndex waits until the store has every entry that was acknowledged before the call, and returns its
+// revision. It loads the tenant if necessary. The error wraps member.ErrNoDatabase, member.ErrDamaged or
+// member.ErrClosed, or is the cause of ctx.
+func (l *Log) ReadIndex(ctx context.Context) (uint64, error) {
+	result := l.requestSync()
+	defer work.Suspend(ctx).Resume(ctx)
+	select {
+	case <-result.done:
+		return l.store.Revision(), result.err
+	case <-ctx.Done():
+		return 0, context.Cause(ctx)
+	case <-l.node.running.Done():
+		return 0, member.ErrClosed
+	}
+}
+
+// CheckAhead returns member.ErrFuture if the database has not committed a revision. Otherwise the store
+// has applied the revision when CheckAhead returns nil.
+func (l *Log) CheckAhead(ctx context.Context, rev uint64) error {
+	newest, err := l.ReadIndex(ctx)
+	if err == nil && newest < rev {
+		return member.ErrFuture
+	}
+	return err
+}
+
+// Wait returns once the store has applied rev. The error is the cause of ctx or member.ErrClosed.
+func (l *Log) Wait(ctx context.Context, rev uint64) error {
+	if l.store.Revision() >= rev {
+		return nil
+	}
+	defer work.Suspend(ctx).Resume(ctx)
+	for {
+		advanced := l.nextAdvance()
+		if l.store.Revision() >= rev {
+			return nil
+		}
+		select {
+		case <-advanced:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-l.node.running.Done():
+			return member.ErrClosed
+		}
+	}
+}
+
+// nextAdvance returns a channel that is closed when the log has advanced.
+func (l *Log) nextAdvance() <-chan struct{} {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.advanced == nil {
+		l.advanced = make(chan struct{})
+	}
+	return l.advanced
+}
+
+// currentHead returns the newest head whose entries are all in the store.
+func (l *Log) currentHead() head {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.head
+}
+
+// requestSync makes the worker bring the log up to date, in a step that begins after the call.
+func (l *Log) requestSync() *syncResult {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.nextSync == nil {
+		l.nextSync = &syncResult{done: make(chan struct{})}
+		l.startWorker()
+	}
+	return l.nextSync
+}
+
+// startWorker starts the worker unless it is running. The caller must hold l.mu.
+func (l *Log) startWorker() {
+	if !l.isWorking {
+		l.isWorking = true
+		l.node.start(l.work)
+	}
+}
+
+// work takes steps until no command and no caller of ReadIndex waits.
+func (l *Log) work() {
+	for l.node.running.Err() == nil {
+		l.mu.Lock()
+		result, hasCommands := l.nextSync, l.queue.len() > 0
+		l.nextSync = nil
+		l.isWorking = result != nil || hasCommands
+		l.mu.Unlock()
+		if result == nil && !hasCommands {
+			return
+		}
+		err := l.step(hasCommands, result != nil)
+		if result != nil {
+			result.err = err
+			close(result.done)
+		}
+	}
+}
+
+// step appends an entry if commands wait. If needsSync is set, it brings the log up to date, which a
+// successful append does, too. After an error, it refuses the queued commands.
+func (l *Log) step(hasCommands, needsSync bool) error {
+	var err error
+	if hasCommands && l.Ready() && l.head.exists() {
+		err = l.appendGroup(needsSync)
+	} else {
+		err = l.syncForQueue()
+	}
+	if err != nil {
+		l.refuseQueued(err)
+	}
+	return err
+}
+
+// syncForQueue brings the log up to date. If the tenant does not exist, that is the outcome of the commands
+// that were queued before.
+func (l *Log) syncForQueue() error {
+	began := monotonic()
+	if err := l.sync(); err != nil || l.head.exists() {
+		return err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, p := range l.queue.takeBefore(began) {
+		p.finish(store.Outcome{Code: store.CodeTenantUnknown, Detail: l.tenant}, nil)
+	}
+	return nil
+}
+
+// refuseQueued ends all queued commands with an error.
+func (l *Log) refuseQueued(err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, p := range l.queue.takeBefore(monotonic()) {
+		p.finish(store.Outcome{}, notProposed(err))
+	}
+}
+
+// publish lets readers see the working copy, which has reached h. began is the monotonic time before the
+// commit that has confirmed h.
+func (l *Log) publish(h *head, began int64) {
+	if l.copy.store != l.store {
+		l.store.Adopt(l.copy.store)
+		l.copy.store = l.store
+	}
+	if !h.exists() {
+		// Names of tenants that do not exist must not fill the memory.
+		l.node.evict(l)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.head = *h
+	raise(&l.confirmedAt, began)
+	l.isReady.Store(true)
+	if l.advanced != nil {
+		close(l.advanced)
+		l.advanced = nil
+	}
+}

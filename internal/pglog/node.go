@@ -1,0 +1,241 @@
+// Package pglog keeps one log for each tenant in PostgreSQL. It is the alternative to package cluster: a node
+// has no disk, loads the tenants that it is asked for, and answers from memory. The database orders the entries
+// of a tenant, and store.Apply decides them alike on every node, so there is no leader. See DESIGN.md.
+package pglog
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"iter"
+	"log/slog"
+	"path"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/store"
+)
+
+// actor is the caller of the commands that a node proposes by itself.
+const actor = "system:database"
+
+// Config configures a Node. The zero value of each field but URL selects its default.
+type Config struct {
+	// URL names the database, in any form that libpq accepts. It may list several hosts, of which the node
+	// uses the first that accepts writes. No error and no log line contains it.
+	URL string
+	// NodeID names the node in the status and the audit trail.
+	NodeID string
+	// Keep holds patterns in the syntax of path.Match. The node loads the matching tenants before it is ready,
+	// and never evicts them.
+	Keep []string
+	// Reserved names the reserved tenants that the server uses. They are kept, even while they do not exist.
+	Reserved []string
+	// RecoveryRecords holds a function for each tenant whose records must change when it is recovered. The
+	// argument is unique to the recovery.
+	RecoveryRecords map[string]func(id string) []store.RecordUpdate
+	// HistoryRetention is how long old revisions stay readable. The default is one hour, and a negative value
+	// means forever.
+	HistoryRetention time.Duration
+	// EvictAtOnce makes the node evict each tenant as soon as it has been loaded. It is for tests.
+	EvictAtOnce bool
+	// Log defaults to slog.Default().
+	Log *slog.Logger
+}
+
+// keeps reports whether the log of a tenant is never evicted.
+func (c *Config) keeps(tenant string) bool {
+	return tenant == store.SystemTenant || slices.Contains(c.Reserved, tenant) || slices.ContainsFunc(c.Keep, func(pattern string) bool {
+		// Open has checked the pattern.
+		matches, _ := path.Match(pattern, tenant)
+		return matches
+	})
+}
+
+// A Node holds the tenants that one process has loaded. It embeds the log of store.SystemTenant, which has the
+// records of the whole database. It is safe for concurrent use.
+type Node struct {
+	*Log
+	config Config
+	log    *slog.Logger
+	db     *database
+	clock  *clock
+	// symbols is shared by all stores, so that tenants can share compiled schemas.
+	symbols *store.Symbols
+	// logs maps the name of a tenant to its *Log.
+	logs sync.Map
+
+	rounds  *batcher[*roundRequest]
+	appends *batcher[*appendRequest]
+	reads   *batcher[*readRequest]
+	// savers is a semaphore for the snapshots that are being saved.
+	savers chan struct{}
+	// losses counts the logs that have noticed a lost entry.
+	losses atomic.Uint64
+
+	// running ends when the node closes. startMu keeps goroutines from starting after that.
+	running    context.Context
+	stop       context.CancelFunc
+	startMu    sync.RWMutex
+	goroutines sync.WaitGroup
+}
+
+// Open connects to the database, creates its tables if necessary, and loads the tenants that the node keeps.
+// ctx limits only the start. The caller must close the node.
+func Open(ctx context.Context, c Config) (*Node, error) {
+	c.Log = cmp.Or(c.Log, slog.Default())
+	c.HistoryRetention = cmp.Or(c.HistoryRetention, time.Hour)
+	for _, pattern := range c.Keep {
+		if _, err := path.Match(pattern, ""); err != nil {
+			return nil, fmt.Errorf("the pattern %q of tenants to keep is malformed", pattern)
+		}
+	}
+	n := &Node{config: c, log: c.Log, clock: &clock{}, symbols: store.New(store.Options{}).Symbols(), savers: make(chan struct{}, maxSavers)}
+	var err error
+	n.db, err = newDatabase(c.URL, n.clock, c.Log)
+	if err != nil {
+		return nil, err
+	}
+	n.running, n.stop = context.WithCancel(context.Background())
+	n.Log = n.register(store.SystemTenant)
+	n.startSenders()
+	if err := n.load(ctx); err != nil {
+		n.Close()
+		return nil, err
+	}
+	return n, nil
+}
+
+func (n *Node) startSenders() {
+	n.rounds = newBatcher(maxRoundHeads, n.sendRound)
+	n.appends = newBatcher(maxBatchBytes, func(ctx context.Context, r []*appendRequest) error { return n.sendAppends(ctx, n.db.shared, r) })
+	n.reads = newBatcher(maxBatchBytes, func(ctx context.Context, r []*readRequest) error { return n.sendReads(ctx, n.db.shared, r) })
+	n.start(func() { n.rounds.run(n.running) })
+	for range appendSenders {
+		n.start(func() { n.appends.run(n.running) })
+	}
+	for range readSenders {
+		n.start(func() { n.reads.run(n.running) })
+	}
+}
+
+// load prepares the database, and loads the tenants that the node keeps.
+func (n *Node) load(ctx context.Context) error {
+	if err := n.db.prepare(ctx); err != nil {
+		return err
+	}
+	if _, err := n.ReadIndex(ctx); err != nil {
+		return fmt.Errorf("load the database's own records: %w", err)
+	}
+	if h := n.currentHead(); !h.exists() {
+		// The system tenant comes last, so that an interrupted start is repeated. Other nodes may do the same.
+		for _, tenant := range []string{member.DefaultTenant, store.SystemTenant} {
+			if _, err := n.Propose(ctx, store.Command{Kind: store.KindCreateTenant, Tenant: tenant, Actor: actor}); err != nil {
+				return fmt.Errorf("create tenant %s: %w", tenant, err)
+			}
+		}
+	}
+	n.start(func() { n.followChanges(n.running) })
+	n.start(func() { n.confirmAll(n.running) })
+	for _, tenant := range n.config.Reserved {
+		if _, err := n.Open(ctx, tenant); err != nil {
+			return fmt.Errorf("load tenant %s: %w", tenant, err)
+		}
+	}
+	return nil
+}
+
+// Close stops the node, and closes its connections. Requests that wait end with member.ErrClosed.
+func (n *Node) Close() {
+	n.startMu.Lock()
+	n.stop()
+	n.startMu.Unlock()
+	n.goroutines.Wait()
+	n.db.close()
+}
+
+// start runs f in a goroutine that Close waits for. It does nothing if the node is closed.
+func (n *Node) start(f func()) {
+	n.startMu.RLock()
+	defer n.startMu.RUnlock()
+	if n.running.Err() == nil {
+		n.goroutines.Go(f)
+	}
+}
+
+func (n *Node) newStore() *store.Store { return store.New(store.Options{Symbols: n.symbols}) }
+
+// Open returns the log of a tenant. It loads the tenant once for all callers, and continues to do so if ctx ends.
+// If the tenant does not exist, the log's store lacks it. The errors are those of Log.ReadIndex.
+func (n *Node) Open(ctx context.Context, tenant string) (*Log, error) {
+	l := n.register(tenant)
+	// Writing the time less often keeps the processors from taking the cache line from each other.
+	if now := monotonic(); now-l.usedAt.Load() > int64(time.Millisecond) {
+		l.usedAt.Store(now)
+	}
+	if !l.Ready() {
+		if _, err := l.ReadIndex(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if n.config.EvictAtOnce && l.followers.Load() == 0 {
+		n.evict(l)
+	}
+	return l, nil
+}
+
+// Follow works like Open, and keeps the log up to date until ctx ends.
+func (n *Node) Follow(ctx context.Context, tenant string) (*Log, error) {
+	for {
+		l := n.register(tenant)
+		l.followers.Add(1)
+		_, err := l.ReadIndex(ctx)
+		h := l.currentHead()
+		if err == nil && (n.find(tenant) == l || !h.exists()) {
+			context.AfterFunc(ctx, func() { l.followers.Add(-1) })
+			return l, nil
+		}
+		l.followers.Add(-1)
+		if err != nil {
+			return nil, err
+		}
+		// The log was evicted just before it got its follower.
+	}
+}
+
+// Peek returns the log of a tenant if it is in memory, and otherwise that of the node, whose store lacks the tenant.
+func (n *Node) Peek(tenant string) *Log { return cmp.Or(n.find(tenant), n.Log) }
+
+// find returns the log of a tenant, or nil if it is not in memory. The log need not be ready.
+func (n *Node) find(tenant string) *Log {
+	found, _ := n.logs.Load(tenant)
+	// The assertion fails only for a missing log.
+	l, _ := found.(*Log)
+	return l
+}
+
+// register returns the log of a tenant, and adds an empty one if there is none.
+func (n *Node) register(tenant string) *Log {
+	if l := n.find(tenant); l != nil {
+		return l
+	}
+	found, _ := n.logs.LoadOrStore(tenant, n.newLog(tenant))
+	return found.(*Log)
+}
+
+// loaded yields the logs in memory, in no particular order.
+func (n *Node) loaded() iter.Seq[*Log] {
+	return func(yield func(*Log) bool) {
+		n.logs.Range(func(_, l any) bool { return yield(l.(*Log)) })
+	}
+}
+
+// evict forgets a log, unless it is that of a reserved tenant. Requests that hold the log can still use it.
+func (n *Node) evict(l *Log) {
+	if l != n.Log && !slices.Contains(n.config.Reserved, l.tenant) {
+		n.logs.CompareAndDelete(l.tenant, l)
+	}
+}

@@ -1,0 +1,184 @@
+package pglog
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"strings"
+
+	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/work"
+	"github.com/pemba-authz/pemba/store"
+)
+
+// A headChange is an entry that also changes the version of its head.
+type headChange struct {
+	// head is the head on which the change is based. It has a new identity if the tenant has no row yet.
+	head     head
+	commands []store.Command
+	// name is the tenant's name afterwards, which is empty after a deletion.
+	name string
+	// isFirst says that the commands are applied to an empty store.
+	isFirst bool
+	// storeRecord is the value of store.StoreRecord. It is used only if the name changes.
+	storeRecord []byte
+	// endsRecovery says that the commands record the head's incarnation.
+	endsRecovery bool
+}
+
+// changeTenant creates, opens or deletes a tenant. The head alone decides the outcome, so no data is loaded, and
+// lists of tenants are correct as soon as the entry is committed.
+func (l *Log) changeTenant(ctx context.Context, c store.Command) (store.Outcome, error) {
+	if err := l.prepare(ctx, &c); err != nil {
+		return store.Outcome{}, notProposed(err)
+	}
+	out, err := l.commitTenantChange(ctx, c)
+	if err != nil || out.Code != store.OK && logOf(c.Tenant) != l.tenant {
+		return out, err
+	}
+	// The caller's next step may need the result in its own log, and other callers expect it in the node's log.
+	if logOf(c.Tenant) == l.tenant {
+		if _, err := l.ReadIndex(ctx); err != nil {
+			return store.Outcome{}, unknownOutcome(err)
+		}
+	}
+	if loaded := l.node.Peek(logOf(c.Tenant)); loaded != l && loaded.tenant == logOf(c.Tenant) {
+		// After an error, that log learns of the change as those of other nodes do.
+		_, _ = loaded.ReadIndex(ctx)
+	}
+	return out, nil
+}
+
+func (l *Log) commitTenantChange(ctx context.Context, c store.Command) (store.Outcome, error) {
+	defer work.Suspend(ctx).Resume(ctx)
+	for ctx.Err() == nil {
+		h, err := l.node.awaitHead(ctx, logOf(c.Tenant))
+		if err != nil {
+			return store.Outcome{}, notProposed(err)
+		}
+		change, code := l.planChange(h, c)
+		if code != store.OK {
+			return store.Outcome{Code: code, Detail: c.Tenant}, nil
+		}
+		// The statement does not end with ctx, because that would make its outcome unknown.
+		revision, err := l.node.changeHead(&change)
+		switch {
+		case errors.Is(err, errLocked), err == nil && revision == 0:
+			// Another node is changing the head, or has changed it.
+			sleep(ctx, failurePause)
+		case errors.Is(err, errNotCommitted):
+			return store.Outcome{}, notProposed(err)
+		case err != nil:
+			return store.Outcome{}, unknownOutcome(err)
+		default:
+			return store.Outcome{Revision: revision}, nil
+		}
+	}
+	return store.Outcome{}, notProposed(context.Cause(ctx))
+}
+
+// awaitHead returns the head of a tenant from the next round, unless ctx ends first.
+func (n *Node) awaitHead(ctx context.Context, tenant string) (head, error) {
+	var h head
+	done := make(chan error, 1)
+	n.start(func() {
+		var err error
+		h, _, err = n.readHead(head{tenant: tenant})
+		done <- err
+	})
+	select {
+	case err := <-done:
+		return h, err
+	case <-ctx.Done():
+		return head{}, context.Cause(ctx)
+	case <-n.running.Done():
+		return head{}, member.ErrClosed
+	}
+}
+
+// planChange returns the change that c makes to h, or the code with which store.Apply would refuse c. Unlike
+// a store, a head cannot have a tenant and the restore of a tenant under one name.
+func (l *Log) planChange(h head, c store.Command) (headChange, store.Code) {
+	change := headChange{head: h, commands: []store.Command{c}}
+	if c.Kind == store.KindCreateTenant {
+		if h.exists() {
+			return change, store.CodeTenantExists
+		}
+		if h.version == 0 {
+			// Read never fails.
+			_, _ = rand.Read(change.head.identity[:])
+		}
+		change.name, change.isFirst, change.endsRecovery = c.Tenant, true, true
+		change.commands = change.head.initCommands()
+		if c.Tenant != store.SystemTenant {
+			change.commands = append(change.commands, c)
+		}
+		for _, r := range c.Records {
+			if r.Key == store.StoreRecord {
+				change.storeRecord = r.Value
+			}
+		}
+		return change, store.OK
+	}
+
+	oldName := c.Tenant
+	if c.Kind == store.KindOpenTenant {
+		oldName = store.RestoringPrefix + c.Tenant
+		change.name = c.Tenant
+		// A restore writes the record after it has created the tenant.
+		if v, err := l.store.View(oldName, 0); err == nil {
+			change.storeRecord, _, _ = v.Record(store.StoreRecord)
+		}
+	}
+	switch {
+	case h.name != oldName:
+		return change, store.CodeTenantUnknown
+	case c.Incarnation != 0 && c.Incarnation != h.tenantIncarnation:
+		return change, store.CodeTenantIncarnation
+	}
+	return change, store.OK
+}
+
+// changeHead commits a change, and returns the revision of its entry. That is 0 if the head no longer has the
+// version on which the change is based. The errors are those of database.commit.
+func (n *Node) changeHead(c *headChange) (revision uint64, err error) {
+	e := newEntry(encode(c.commands))
+	_, err = n.db.commit(n.running, n.db.other, scanEach(nil, &revision), `SELECT pemba.change_head($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)`,
+		c.head.tenant, c.head.identity[:], c.head.version, newID(), c.name, c.isFirst, c.storeRecord, c.endsRecovery, e.id, e.data, minSnapshotLog)
+	return revision, err
+}
+
+// List describes up to limit tenants whose names sort after the given name, in that order. It reads only heads.
+// The error wraps member.ErrNoDatabase, or is the cause of ctx.
+func (n *Node) List(ctx context.Context, after string, limit int) ([]member.Tenant, error) {
+	// PostgreSQL refuses other texts, which a page token may contain.
+	after, _, _ = strings.Cut(strings.ToValidUTF8(after, "\x7f"), "\x00")
+	return n.describe(ctx, `name > $1 ORDER BY name LIMIT $2`, after, limit)
+}
+
+// Describe works like List for those of the named tenants that exist, in no particular order.
+func (n *Node) Describe(ctx context.Context, names []string) ([]member.Tenant, error) {
+	var valid []string
+	for _, name := range names {
+		if store.ValidTenant(name) {
+			valid = append(valid, name)
+		}
+	}
+	return n.describe(ctx, `name = ANY ($1)`, valid)
+}
+
+func (n *Node) describe(ctx context.Context, condition string, args ...any) ([]member.Tenant, error) {
+	defer work.Suspend(ctx).Resume(ctx)
+	var tenants []member.Tenant
+	var t member.Tenant
+	var bytes []byte
+	read := scanEach(func() {
+		var id identity
+		copy(id[:], bytes)
+		t.Cluster = store.ClusterDigest(id.clusterID())
+		tenants = append(tenants, t)
+	}, &t.Name, &t.Incarnation, &bytes, &t.ClusterIncarnation, &t.StoreRecord, &t.Size)
+	err := n.db.query(ctx, n.db.other, read,
+		`SELECT name, tenant_incarnation, identity, incarnation, store_record, size FROM pemba.heads WHERE `+condition, args...)
+	return tenants, err
+}

@@ -1,0 +1,47 @@
+package server
+
+import (
+	"context"
+	"time"
+
+	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/internal/audit"
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/store"
+)
+
+// A backend orders and stores the changes of the tenants. It is a raftBackend or a databaseBackend. Only
+// this package knows which. The methods without a comment are those of cluster.Node.
+type backend interface {
+	authz.Node
+	AwaitReady(ctx context.Context) error
+	Failed() <-chan struct{}
+	Err() error
+	Shutdown(deadline time.Time) error
+	DataSize() int64
+	JoinError() error
+	KeysChanged(change string)
+	AuditShortfalls() map[string]audit.Shortfall
+	BackupRecord() []byte
+
+	// directory returns the value of authz.Options.Directory.
+	directory() authz.Directory
+	// stats describes the data in memory.
+	stats() store.Stats
+	// forwardsWrites reports whether another node commits the writes that this one receives.
+	forwardsWrites() bool
+	// runBackups makes scheduled backups until ctx ends.
+	runBackups(ctx context.Context, s *Server, service *authz.Service)
+}
+
+// raftBackend has all tenants in one Raft log.
+type raftBackend struct{ *cluster.Node }
+
+func (b raftBackend) directory() authz.Directory { return authz.SharedLog(b.Node) }
+func (b raftBackend) stats() store.Stats         { return b.Store().Stats() }
+func (b raftBackend) forwardsWrites() bool       { return b.Status().State != "Leader" }
+
+func (b raftBackend) runBackups(ctx context.Context, s *Server, service *authz.Service) {
+	c := &s.config
+	(&backups{config: c.Backup, version: c.Version, node: b.Node, service: service, log: s.log, pace: backupPace}).run(ctx)
+}
