@@ -81,7 +81,7 @@ func (n *Node) judge(discards uint64, own StateHash, t tally) (isConfirmed bool)
 	others := strings.Join(t.contradicting(own), ", ")
 	switch {
 	case hasMajority && agreed == own:
-		n.alarms.clear(member.AlarmNoAgreement)
+		n.alarms.Clear(member.AlarmNoAgreement)
 		return true
 	case others == "":
 		// Too few voters have a hash at this revision.
@@ -89,7 +89,7 @@ func (n *Node) judge(discards uint64, own StateHash, t tally) (isConfirmed bool)
 		n.isolate(discards, divergence{IsOutvoted: true, Detail: fmt.Sprintf(
 			"At revision %d, the state had the hash %.16s, but a majority of the voters had %.16s.", own.Revision, own, agreed)})
 	default:
-		n.alarms.raise(member.AlarmNoAgreement, fmt.Sprintf(
+		n.alarms.Raise(member.AlarmNoAgreement, fmt.Sprintf(
 			"At revision %d, the state differed from that of %s, and no majority of the %d voters had the same state. Some node gives wrong answers. "+
 				"Start the voters that are down, and run \"pemba cluster status --hash\".", own.Revision, others, t.voters))
 	}

@@ -157,24 +157,24 @@ func (n *Node) updateTimeAlarms() {
 	}
 	record, _ := n.store.Clock()
 	if record.Ahead > 0 {
-		n.alarms.raise(member.AlarmTimeAhead, fmt.Sprintf("The cluster's time is %v ahead of the clocks of most voters. "+
+		n.alarms.Raise(member.AlarmTimeAhead, fmt.Sprintf("The cluster's time is %v ahead of the clocks of most voters. "+
 			`If these clocks are right, tuples and credentials expire too early: run "pemba cluster reset-time". Otherwise correct the clocks.`,
 			record.Ahead.Round(time.Second)))
 	} else {
-		n.alarms.clear(member.AlarmTimeAhead)
+		n.alarms.Clear(member.AlarmTimeAhead)
 	}
 
 	// A clock that agrees with the majority is not reported, even if the cluster's time does not.
 	offset := n.clock.offset()
 	if offset == 0 || (offset+record.Ahead).Abs() <= 2*store.ClockTolerance && record.Ahead > 0 {
-		n.alarms.clear(member.AlarmClockWrong)
+		n.alarms.Clear(member.AlarmClockWrong)
 		return
 	}
 	direction := "ahead of"
 	if offset < 0 {
 		direction = "behind"
 	}
-	n.alarms.raise(member.AlarmClockWrong, fmt.Sprintf("The node's clock is %v %s the cluster's time. Repair the machine's time synchronization (NTP).",
+	n.alarms.Raise(member.AlarmClockWrong, fmt.Sprintf("The node's clock is %v %s the cluster's time. Repair the machine's time synchronization (NTP).",
 		offset.Abs().Round(time.Second), direction))
 }
 

@@ -32,7 +32,7 @@ var repairs = map[fileKind]string{
 // method blocks.
 type damageReports struct {
 	log         *slog.Logger
-	alarms      *alarms
+	alarms      *member.Alarms
 	eligibility *eligibility
 	// reported wakes repairDamage. Its capacity is 1.
 	reported chan struct{}
@@ -110,11 +110,11 @@ func (d *damageReports) publish() {
 		sentences = append(sentences, fmt.Sprintf("%s is damaged: %v. Repair: %s.", d.found[kind].File, d.found[kind].Err, repairs[kind]))
 	}
 	if len(sentences) == 0 {
-		d.alarms.clear(member.AlarmDamagedFile)
+		d.alarms.Clear(member.AlarmDamagedFile)
 		return
 	}
 	if d.obstacle != nil {
 		sentences = append(sentences, fmt.Sprintf("The repair has failed so far, so do not restart the node: %v.", d.obstacle))
 	}
-	d.alarms.raise(member.AlarmDamagedFile, strings.Join(sentences, " "))
+	d.alarms.Raise(member.AlarmDamagedFile, strings.Join(sentences, " "))
 }

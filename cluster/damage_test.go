@@ -357,7 +357,7 @@ func TestDamage_RunningNodeFindsAndRepairsItsFiles(t *testing.T) {
 			if found := log.matching(`"a file is damaged"`); len(found) != 1 || !strings.Contains(found[0], filepath.Base(file)) {
 				t.Fatalf("got the log lines %q, want one that names %s", found, file)
 			}
-			eventually(t, "the repair", func() bool { return len(n.alarms.active()) == 0 })
+			eventually(t, "the repair", func() bool { return len(n.alarms.Active()) == 0 })
 			propose(t, n, write(80))
 			want := stateOf(t, n)
 			closed(t, n)

@@ -109,10 +109,10 @@ func (n *Node) watchDiskSpace() {
 	n.cancelOnStop(ctx, cancel)
 	for {
 		if n.isDiskLow() {
-			n.alarms.raise(member.AlarmDiskFull, fmt.Sprintf("The disk of the data directory has less than %d MiB free, which is the reserve for "+
+			n.alarms.Raise(member.AlarmDiskFull, fmt.Sprintf("The disk of the data directory has less than %d MiB free, which is the reserve for "+
 				"changes that take access away. Delete other files, or enlarge the disk.", n.cfg.MinFreeDisk>>20))
 		} else {
-			n.alarms.clear(member.AlarmDiskFull)
+			n.alarms.Clear(member.AlarmDiskFull)
 		}
 		var shortage diskShortage
 		if n.IsLeader() {

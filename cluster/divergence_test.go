@@ -77,7 +77,7 @@ func awaitRepair(t *testing.T, n *Node) {
 		t.Errorf("got the record %q and the tuple: %v; want %q and the tuple", got, has(t, n, canaryTuple), canaryValue)
 	}
 	if isAlarmActive(n, member.AlarmDiverged) || n.disk.identity.get().Diverged != nil {
-		t.Errorf("got the alarms %v and the stored cause %v after the repair, want neither", n.alarms.active(), n.disk.identity.get().Diverged)
+		t.Errorf("got the alarms %v and the stored cause %v after the repair, want neither", n.alarms.Active(), n.disk.identity.get().Diverged)
 	}
 }
 
@@ -86,7 +86,7 @@ func requireNoDivergence(t *testing.T, nodes ...*Node) {
 	t.Helper()
 	for _, n := range nodes {
 		if got := n.Status().Divergences; got != 0 || isAlarmActive(n, member.AlarmNoAgreement) {
-			t.Fatalf("%s: got %d divergences and the alarms %v, want none; %+v", n.cfg.NodeID, got, n.alarms.active(), n.isolation.latestCause())
+			t.Fatalf("%s: got %d divergences and the alarms %v, want none; %+v", n.cfg.NodeID, got, n.alarms.Active(), n.isolation.latestCause())
 		}
 	}
 }

@@ -66,10 +66,10 @@ func (n *Node) updateForeignAlarm(ctx context.Context) bool {
 	})
 	found = slices.DeleteFunc(found, func(s string) bool { return s == "" })
 	if len(found) == 0 {
-		n.alarms.clear(member.AlarmForeignNode)
+		n.alarms.Clear(member.AlarmForeignNode)
 		return false
 	}
-	n.alarms.raise(member.AlarmForeignNode, strings.Join(found, " ")+
+	n.alarms.Raise(member.AlarmForeignNode, strings.Join(found, " ")+
 		" No data is exchanged with it. Start the member again, at any address, or remove it with \"pemba cluster remove\".")
 	return true
 }

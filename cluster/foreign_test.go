@@ -15,7 +15,7 @@ import (
 
 // alarmText returns the text of n's alarm with the given cause, or "" if it is not active.
 func alarmText(n *Node, cause member.AlarmCause) string {
-	for _, a := range n.alarms.active() {
+	for _, a := range n.alarms.Active() {
 		if a.Cause == cause {
 			return a.Detail
 		}
@@ -75,7 +75,7 @@ func TestForeign_LeaderAddressIsTakenOver(t *testing.T) {
 		if got := nodes[slices.Index(ids, leader)].Problem; !strings.Contains(got, theirs) {
 			t.Errorf("got the problem %q, want the other cluster's ID", got)
 		}
-		if got := stranger.alarms.active(); len(got) > 0 || stranger.raft.CurrentTerm() != 2 {
+		if got := stranger.alarms.Active(); len(got) > 0 || stranger.raft.CurrentTerm() != 2 {
 			t.Errorf("the node that was only called has the alarms %v and term %d, want none and 2", got, stranger.raft.CurrentTerm())
 		}
 

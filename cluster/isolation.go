@@ -55,8 +55,8 @@ func (n *Node) isolate(discards uint64, cause divergence) {
 	n.eligibility.restrict(member.AlarmDiverged, neverLead)
 	n.gate.close(func() { n.store.Discard(systemTenant) })
 	n.hashRounds.cancelAll(ErrDiverged)
-	n.alarms.raise(member.AlarmDiverged, cause.Detail+" The node answers no requests until it has replaced its data. Check the memory of its machine.")
-	n.alarms.clear(member.AlarmNoAgreement)
+	n.alarms.Raise(member.AlarmDiverged, cause.Detail+" The node answers no requests until it has replaced its data. Check the memory of its machine.")
+	n.alarms.Clear(member.AlarmNoAgreement)
 	// If the write fails, the node fails.
 	_ = n.failOnIdentityError(n.disk.identity.change(func(id *identity) error {
 		if id.Diverged == nil {
@@ -86,7 +86,7 @@ func (n *Node) endIsolation() error {
 	if err != nil {
 		return err
 	}
-	n.alarms.clear(member.AlarmDiverged)
+	n.alarms.Clear(member.AlarmDiverged)
 	n.eligibility.lift(member.AlarmDiverged)
 	i.isActive.Store(false)
 	i.changed.notify()

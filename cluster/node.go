@@ -17,6 +17,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -43,7 +44,7 @@ type Node struct {
 	leaderChange signal
 	freshness    freshness
 	clock        *clock
-	alarms       *alarms
+	alarms       *member.Alarms
 	damage       *damageReports
 	started      time.Time
 	hashRounds   *hashRounds
@@ -205,7 +206,7 @@ func newNode(cfg Config, d *disk) *Node {
 	if d.trail != nil {
 		n.store.OnEffect(d.trail.Changed)
 	}
-	n.alarms = newAlarms(n.log)
+	n.alarms = member.NewAlarms(n.log)
 	n.foreignAnswers = make(chan struct{}, 1)
 	n.applied = &appliedWaiters{store: n.store}
 	n.clock = cfg.clock

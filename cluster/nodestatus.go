@@ -46,7 +46,7 @@ func (n *Node) ownStatus() NodeStatus {
 		MaxDepth:      n.cfg.MaxDepth,
 		RoleCatalogue: n.cfg.RoleCatalogue,
 		Memory:        n.memoryUse(),
-		Alarms:        n.alarms.active(),
+		Alarms:        n.alarms.Active(),
 	}
 }
 

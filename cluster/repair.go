@@ -58,7 +58,7 @@ func (r *repair) run(ctx context.Context) {
 			return
 		}
 		n.log.Warn("replace the diverged state", "err", err)
-		n.alarms.raise(member.AlarmDiverged, fmt.Sprintf("%s The node answers no requests, and could not replace its data yet: %v.", r.cause.Detail, err))
+		n.alarms.Raise(member.AlarmDiverged, fmt.Sprintf("%s The node answers no requests, and could not replace its data yet: %v.", r.cause.Detail, err))
 		// A long attempt has also cost other members much work.
 		if !sleep(ctx, pause+time.Since(began)/2) {
 			return

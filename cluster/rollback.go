@@ -94,7 +94,7 @@ func (n *Node) publishRollback() {
 		return
 	}
 	n.eligibility.restrict(member.AlarmRolledBack, neverLead)
-	n.alarms.raise(member.AlarmRolledBack, fmt.Sprintf("The node has forgotten log entries up to %d that it had acknowledged, so its data directory "+
+	n.alarms.Raise(member.AlarmRolledBack, fmt.Sprintf("The node has forgotten log entries up to %d that it had acknowledged, so its data directory "+
 		"is an older copy or its disk loses synced writes. It does not vote until it has caught up. Keep the other nodes running, and find the cause.",
 		id.Rollback.AckedIndex))
 	n.rollback.noticed.notify()
@@ -133,7 +133,7 @@ func (n *Node) endRollback() bool {
 		if time.Since(n.rollback.caughtUpAt) < rollbackAlarmTime {
 			return false
 		}
-		n.alarms.clear(member.AlarmRolledBack)
+		n.alarms.Clear(member.AlarmRolledBack)
 		return true
 	}
 	last, err := n.lastEntry()
@@ -149,7 +149,7 @@ func (n *Node) endRollback() bool {
 	}
 	n.eligibility.lift(member.AlarmRolledBack)
 	n.rollback.caughtUpAt = time.Now()
-	n.alarms.raise(member.AlarmRolledBack, fmt.Sprintf("The node had forgotten log entries up to %d that it had acknowledged. It has fetched them "+
+	n.alarms.Raise(member.AlarmRolledBack, fmt.Sprintf("The node had forgotten log entries up to %d that it had acknowledged. It has fetched them "+
 		"and votes again. Find out whether its data directory was an older copy, or its disk loses synced writes.", id.Rollback.AckedIndex))
 	return false
 }

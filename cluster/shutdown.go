@@ -41,7 +41,7 @@ func (n *Node) handOver() {
 // isFinalSnapshotDue reports whether a snapshot is safe and worthwhile now, and may end before the deadline.
 func (n *Node) isFinalSnapshotDue(deadline time.Time) bool {
 	// A snapshot replaces the log by the content of the memory, which an unhealthy node must not trust.
-	isHealthy := n.Err() == nil && n.Ready() && len(n.alarms.active()) == 0 && n.eligibility.strictest() == unrestricted
+	isHealthy := n.Err() == nil && n.Ready() && len(n.alarms.Active()) == 0 && n.eligibility.strictest() == unrestricted
 	logBytes := n.logs.bytesSinceSnapshot()
 	if !isHealthy || logBytes < minFinalLogBytes {
 		return false

@@ -92,12 +92,12 @@ func (w *diskWatcher) check(ctx context.Context) {
 		if n.diskSpeed.isSlow.Load() && time.Since(w.slowAt) >= recoveryTimeouts*n.cfg.HeartbeatTimeout {
 			w.setReplaceable(false)
 			n.diskSpeed.isSlow.Store(false)
-			n.alarms.clear(member.AlarmSlowDisk)
+			n.alarms.Clear(member.AlarmSlowDisk)
 		}
 		return
 	}
 	w.slowAt = time.Now()
-	n.alarms.raise(member.AlarmSlowDisk, problem+" Check the disk of the data directory and the other programs that write to it, or replace the node.")
+	n.alarms.Raise(member.AlarmSlowDisk, problem+" Check the disk of the data directory and the other programs that write to it, or replace the node.")
 	if !n.diskSpeed.isSlow.Swap(true) {
 		n.leaderChange.notify() // see announcedLeader
 	}

@@ -26,8 +26,8 @@ func (n *Node) Status() Status {
 		AuditGaps:    n.disk.trail.Gaps(),
 		Level:        n.FeatureLevel(),
 		LevelHeld:    n.isLevelHeld(),
-		Alarms:       n.alarms.active(),
-		AlarmsRaised: n.alarms.timesRaised(),
+		Alarms:       n.alarms.Active(),
+		AlarmsRaised: n.alarms.TimesRaised(),
 	}
 	s.ClusterID, s.Incarnation = n.store.Cluster()
 	// After a start, the store may be empty until a leader says what is committed.

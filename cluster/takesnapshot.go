@@ -74,7 +74,7 @@ func (s *Service) TakeSnapshot(ctx context.Context, force bool) (index uint64, e
 func (n *Node) verifyMemory(ctx context.Context, force bool) error {
 	own, t, roundErr := n.compareState(ctx)
 	agreed, hasMajority := t.majority()
-	isDisputed := slices.ContainsFunc(n.alarms.active(), func(a member.Alarm) bool { return a.Cause == member.AlarmNoAgreement })
+	isDisputed := slices.ContainsFunc(n.alarms.Active(), func(a member.Alarm) bool { return a.Cause == member.AlarmNoAgreement })
 	switch {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)

@@ -10,6 +10,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/audit"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam"
+	"github.com/pemba-authz/pemba/internal/iam/catalogue"
 	"github.com/pemba-authz/pemba/internal/pglog"
 	"github.com/pemba-authz/pemba/internal/system"
 	"github.com/pemba-authz/pemba/store"
@@ -87,6 +88,10 @@ func (s *Server) openDatabase(ctx context.Context) (backend, error) {
 		Reserved:         []string{iam.Tenant, authz.LimitsTenant},
 		RecoveryRecords:  map[string]func(string) []store.RecordUpdate{iam.Tenant: iam.RestoredRecords},
 		HistoryRetention: c.HistoryRetention,
+		MemoryLimit:      c.MemoryLimit,
+		Version:          c.Version,
+		MaxDepth:         c.MaxDepth,
+		RoleCatalogue:    catalogue.Number,
 		EvictAtOnce:      c.Database.EvictAtOnce,
 		Log:              s.log,
 	})
@@ -96,13 +101,10 @@ func (s *Server) openDatabase(ctx context.Context) (backend, error) {
 	return databaseBackend{node}, nil
 }
 
-// databaseBackend has one log for each tenant in PostgreSQL. It is ready when it has been opened, and it never
-// fails for good, because it has nothing to lose.
+// databaseBackend has one log for each tenant in PostgreSQL. It is ready when it has been opened.
 type databaseBackend struct{ *pglog.Node }
 
 func (b databaseBackend) AwaitReady(context.Context) error            { return nil }
-func (b databaseBackend) Failed() <-chan struct{}                     { return nil }
-func (b databaseBackend) Err() error                                  { return nil }
 func (b databaseBackend) JoinError() error                            { return nil }
 func (b databaseBackend) BackupRecord() []byte                        { return nil }
 func (b databaseBackend) AuditShortfalls() map[string]audit.Shortfall { return nil }

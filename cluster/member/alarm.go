@@ -30,12 +30,16 @@ const (
 	AlarmDiverged AlarmCause = "diverged"
 	// AlarmNoAgreement means that the nodes' states differ, and no majority of the voters has the same state.
 	AlarmNoAgreement AlarmCause = "no_agreement"
+	// AlarmLostWrites means that the database has lost acknowledged commits, and has not been recovered yet.
+	AlarmLostWrites AlarmCause = "lost_writes"
+	// AlarmDamagedTenant means that the node has closed a tenant, because it cannot read its data in the database.
+	AlarmDamagedTenant AlarmCause = "damaged_tenant"
 )
 
 // AlarmCauses returns all causes of alarms.
 func AlarmCauses() []AlarmCause {
 	return []AlarmCause{
 		AlarmClockWrong, AlarmTimeAhead, AlarmDamagedFile, AlarmSlowDisk, AlarmDiskFull,
-		AlarmRolledBack, AlarmForeignNode, AlarmDiverged, AlarmNoAgreement,
+		AlarmRolledBack, AlarmForeignNode, AlarmDiverged, AlarmNoAgreement, AlarmLostWrites, AlarmDamagedTenant,
 	}
 }

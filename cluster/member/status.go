@@ -52,6 +52,13 @@ type Status struct {
 	Members []Member
 }
 
+// These are the states of a node that uses a database instead of Raft.
+const (
+	// StateConnected means that the database has recently confirmed a commit of the node.
+	StateConnected    = "Connected"
+	StateDisconnected = "Disconnected"
+)
+
 // Member is a member in Raft's configuration.
 type Member struct {
 	ID, Addr string

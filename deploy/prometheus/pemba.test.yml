@@ -99,6 +99,8 @@ tests:
       - {series: 'pemba_alarm{instance="n1",cause="foreign_node"}', values: 0x40 1x40 0x40}
       - {series: 'pemba_alarm{instance="n1",cause="diverged"}', values: 0x40 1x40 0x40}
       - {series: 'pemba_alarm{instance="n1",cause="no_agreement"}', values: 0x40 1x40 0x40}
+      - {series: 'pemba_alarm{instance="n1",cause="lost_writes"}', values: 0x40 1x40 0x40}
+      - {series: 'pemba_alarm{instance="n1",cause="damaged_tenant"}', values: 0x40 1x40 0x40}
     promql_expr_test:
       - {expr: 'count(ALERTS)', eval_time: 9m}
       - {expr: 'count(ALERTS)', eval_time: 25m}
@@ -114,6 +116,8 @@ tests:
           - {labels: '{alertname="PembaForeignNode",cause="foreign_node"}', value: 1}
           - {labels: '{alertname="PembaDiverged",cause="diverged"}', value: 1}
           - {labels: '{alertname="PembaNoAgreement",cause="no_agreement"}', value: 1}
+          - {labels: '{alertname="PembaLostWrites",cause="lost_writes"}', value: 1}
+          - {labels: '{alertname="PembaDamagedTenant",cause="damaged_tenant"}', value: 1}
 
   - name: the alert about a short audit trail names the tenant
     interval: 15s

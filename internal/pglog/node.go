@@ -12,7 +12,6 @@ import (
 	"path"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/pemba-authz/pemba/cluster/member"
@@ -40,6 +39,11 @@ type Config struct {
 	// HistoryRetention is how long old revisions stay readable. The default is one hour, and a negative value
 	// means forever.
 	HistoryRetention time.Duration
+	// MemoryLimit is the memory of the process in bytes, or 0 for no limit.
+	MemoryLimit int64
+	// Version, MaxDepth and RoleCatalogue are only reported; see member.NodeStatus.
+	Version                 string
+	MaxDepth, RoleCatalogue int
 	// EvictAtOnce makes the node evict each tenant as soon as it has been loaded. It is for tests.
 	EvictAtOnce bool
 	// Log defaults to slog.Default().
@@ -73,8 +77,10 @@ type Node struct {
 	reads   *batcher[*readRequest]
 	// savers is a semaphore for the snapshots that are being saved.
 	savers chan struct{}
-	// losses counts the logs that have noticed a lost entry.
-	losses atomic.Uint64
+
+	roster   *roster
+	alarms   *member.Alarms
+	counters counters
 
 	// running ends when the node closes. startMu keeps goroutines from starting after that.
 	running    context.Context
@@ -94,6 +100,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		}
 	}
 	n := &Node{config: c, log: c.Log, clock: &clock{}, symbols: store.New(store.Options{}).Symbols(), savers: make(chan struct{}, maxSavers)}
+	n.roster, n.alarms = newRoster(), member.NewAlarms(c.Log)
 	var err error
 	n.db, err = newDatabase(c.URL, n.clock, c.Log)
 	if err != nil {
@@ -127,6 +134,10 @@ func (n *Node) load(ctx context.Context) error {
 	if err := n.db.prepare(ctx); err != nil {
 		return err
 	}
+	if err := n.sendHeartbeat(ctx); err != nil {
+		return err
+	}
+	n.start(func() { n.sendHeartbeats(n.running) })
 	if _, err := n.ReadIndex(ctx); err != nil {
 		return fmt.Errorf("load the database's own records: %w", err)
 	}
@@ -154,6 +165,7 @@ func (n *Node) Close() {
 	n.stop()
 	n.startMu.Unlock()
 	n.goroutines.Wait()
+	n.leave()
 	n.db.close()
 }
 

@@ -30,7 +30,6 @@ func (l *Log) reportLoss(h *head) error {
 	n, c := l.node, &l.copy
 	if l.isReady.Swap(false) {
 		n.log.Error(`the database has lost acknowledged writes; run "pemba database recover"`, "tenant", l.tenant, "revision", c.applied.revision)
-		n.losses.Add(1)
 	}
 	if h.identity == c.base.identity {
 		incarnation := cmp.Or(l.head.incarnation, c.base.incarnation)

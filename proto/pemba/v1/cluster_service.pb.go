@@ -37,6 +37,11 @@ const (
 	NodeState_NODE_STATE_LEADER NodeState = 3
 	// The node is stopping or has stopped.
 	NodeState_NODE_STATE_SHUTDOWN NodeState = 4
+	// The node uses a database instead of Raft, and the database confirms its commits. Such a node has
+	// no leader, no term, no members and no revisions, because each tenant has its own log.
+	NodeState_NODE_STATE_CONNECTED NodeState = 5
+	// The node uses a database, which is not available to it.
+	NodeState_NODE_STATE_DISCONNECTED NodeState = 6
 )
 
 // Enum value maps for NodeState.
@@ -47,13 +52,17 @@ var (
 		2: "NODE_STATE_CANDIDATE",
 		3: "NODE_STATE_LEADER",
 		4: "NODE_STATE_SHUTDOWN",
+		5: "NODE_STATE_CONNECTED",
+		6: "NODE_STATE_DISCONNECTED",
 	}
 	NodeState_value = map[string]int32{
-		"NODE_STATE_UNSPECIFIED": 0,
-		"NODE_STATE_FOLLOWER":    1,
-		"NODE_STATE_CANDIDATE":   2,
-		"NODE_STATE_LEADER":      3,
-		"NODE_STATE_SHUTDOWN":    4,
+		"NODE_STATE_UNSPECIFIED":  0,
+		"NODE_STATE_FOLLOWER":     1,
+		"NODE_STATE_CANDIDATE":    2,
+		"NODE_STATE_LEADER":       3,
+		"NODE_STATE_SHUTDOWN":     4,
+		"NODE_STATE_CONNECTED":    5,
+		"NODE_STATE_DISCONNECTED": 6,
 	}
 )
 
@@ -2327,13 +2336,15 @@ const file_pemba_v1_cluster_service_proto_rawDesc = "" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x14\n" +
 	"\x05count\x18\x03 \x01(\x04R\x05count\x12\x18\n" +
-	"\apartial\x18\x04 \x01(\bR\apartial*\x8a\x01\n" +
+	"\apartial\x18\x04 \x01(\bR\apartial*\xc1\x01\n" +
 	"\tNodeState\x12\x1a\n" +
 	"\x16NODE_STATE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13NODE_STATE_FOLLOWER\x10\x01\x12\x18\n" +
 	"\x14NODE_STATE_CANDIDATE\x10\x02\x12\x15\n" +
 	"\x11NODE_STATE_LEADER\x10\x03\x12\x17\n" +
-	"\x13NODE_STATE_SHUTDOWN\x10\x04*\xb4\x01\n" +
+	"\x13NODE_STATE_SHUTDOWN\x10\x04\x12\x18\n" +
+	"\x14NODE_STATE_CONNECTED\x10\x05\x12\x1b\n" +
+	"\x17NODE_STATE_DISCONNECTED\x10\x06*\xb4\x01\n" +
 	"\n" +
 	"Diagnostic\x12\x1a\n" +
 	"\x16DIAGNOSTIC_UNSPECIFIED\x10\x00\x12\x17\n" +

@@ -208,6 +208,18 @@ groups:
         annotations:
           summary: Node {{ $labels.instance }} reports that the states of the nodes differ, and that no majority agrees.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#alarm-no_agreement
+      - alert: PembaLostWrites
+        expr: pemba_alarm{cause="lost_writes"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: The database has lost acknowledged commits. Run "pemba database recover".
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#alarm-lost_writes
+      - alert: PembaDamagedTenant
+        expr: pemba_alarm{cause="damaged_tenant"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: Node {{ $labels.instance }} has closed a tenant, because it cannot read its data in the database.
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#alarm-damaged_tenant
   - name: pemba-sync
     rules:
       # The range remembers a sync whose followers have all disappeared.

@@ -1,0 +1,69 @@
+package member
+
+import (
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+)
+
+// Alarms holds the active alarms of a node, at most one for each cause. It is safe for concurrent use.
+type Alarms struct {
+	log *slog.Logger
+
+	mu sync.Mutex
+	// details holds the text of each active alarm. Guarded by mu.
+	details map[AlarmCause]string
+	// raised counts how often each alarm has become active. Guarded by mu.
+	raised map[AlarmCause]uint64
+}
+
+// NewAlarms returns a set without alarms, which logs their beginning and their end.
+func NewAlarms(log *slog.Logger) *Alarms {
+	return &Alarms{log: log, details: map[AlarmCause]string{}, raised: map[AlarmCause]uint64{}}
+}
+
+// Raise activates the alarm with the given cause, or replaces its text. It logs the alarm unless
+// it was already active, so callers may repeat the call while the cause lasts.
+func (a *Alarms) Raise(cause AlarmCause, detail string) {
+	a.mu.Lock()
+	_, wasActive := a.details[cause]
+	a.details[cause] = strings.ToValidUTF8(detail, "?")
+	if !wasActive {
+		a.raised[cause]++
+	}
+	a.mu.Unlock()
+	if !wasActive {
+		a.log.Error("an alarm is active", "cause", cause, "detail", detail)
+	}
+}
+
+// Clear ends the alarm with the given cause, if it is active.
+func (a *Alarms) Clear(cause AlarmCause) {
+	a.mu.Lock()
+	_, wasActive := a.details[cause]
+	delete(a.details, cause)
+	a.mu.Unlock()
+	if wasActive {
+		a.log.Info("an alarm has ended", "cause", cause)
+	}
+}
+
+// Active returns the active alarms, ordered by cause.
+func (a *Alarms) Active() []Alarm {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	var list []Alarm
+	for _, cause := range slices.Sorted(maps.Keys(a.details)) {
+		list = append(list, Alarm{Cause: cause, Detail: a.details[cause]})
+	}
+	return list
+}
+
+// TimesRaised returns how often each alarm has become active since the node started.
+func (a *Alarms) TimesRaised() map[AlarmCause]uint64 {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return maps.Clone(a.raised)
+}

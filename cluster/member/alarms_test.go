@@ -1,0 +1,18 @@
+package member
+
+import (
+	"log/slog"
+	"testing"
+)
+
+func TestAlarms_CountEachActivationOnce(t *testing.T) {
+	a := NewAlarms(slog.New(slog.DiscardHandler))
+	for range 2 {
+		a.Raise(AlarmRolledBack, "The first text.")
+		a.Raise(AlarmRolledBack, "The second text.")
+		a.Clear(AlarmRolledBack)
+	}
+	if got := a.TimesRaised()[AlarmRolledBack]; got != 2 || len(a.Active()) > 0 {
+		t.Errorf("got %d activations and the active alarms %v, want 2 and none", got, a.Active())
+	}
+}

@@ -1,0 +1,111 @@
+package pglog
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/work"
+	"github.com/pemba-authz/pemba/store"
+)
+
+// silentAfter is the time without a heartbeat after which the status of a node is reported as unknown.
+const silentAfter = 5 * time.Second
+
+// counters counts what a node has done since its start.
+type counters struct {
+	evictions atomic.Uint64
+}
+
+// Announce tells the other nodes that this one is ready, and serves clients at a HOST:PORT.
+func (n *Node) Announce(ctx context.Context, clientAddr string) {
+	n.roster.clientAddr.Store(&clientAddr)
+	// After an error, the next heartbeat tells them.
+	_ = n.sendHeartbeat(ctx)
+}
+
+// Status describes this node. Its cluster ID is that of the system tenant, and it has no revisions, because
+// each tenant has its own.
+func (n *Node) Status() member.Status {
+	h := n.roster.last.Load()
+	s := member.Status{
+		NodeID: n.config.NodeID, State: n.state(), Ready: n.Ready(), DiskFree: -1, Memory: n.memoryUse(),
+		Level: h.level, LevelHeld: h.isLevelHeld, Alarms: n.alarms.Active(), AlarmsRaised: n.alarms.TimesRaised(),
+	}
+	s.ClusterID, s.Incarnation = n.store.Cluster()
+	return s
+}
+
+func (n *Node) state() string {
+	if n.HasLeader() {
+		return member.StateConnected
+	}
+	return member.StateDisconnected
+}
+
+func (n *Node) memoryUse() member.MemoryUse {
+	use := member.MemoryUse{Limit: n.config.MemoryLimit}
+	for l := range n.loaded() {
+		use.Used += l.store.Size()
+	}
+	return use
+}
+
+// Info describes this node to anyone who asks. A node of a Raft cluster finds no stage and no address to join.
+func (n *Node) Info() member.NodeInfo {
+	return member.NodeInfo{NodeID: n.config.NodeID, Level: store.FeatureLevel}
+}
+
+// ownStatus describes this node to the others.
+func (n *Node) ownStatus() member.NodeStatus {
+	c := &n.config
+	s := member.NodeStatus{
+		ID: c.NodeID, State: member.StateConnected, Version: c.Version, Level: store.FeatureLevel,
+		MaxDepth: c.MaxDepth, RoleCatalogue: c.RoleCatalogue, Memory: n.memoryUse(), Alarms: n.alarms.Active(),
+	}
+	if addr := n.roster.clientAddr.Load(); addr != nil {
+		s.ClientAddr, s.Ready = *addr, n.Ready()
+	}
+	return s
+}
+
+// Nodes describes the running nodes as of their last heartbeats, ordered by ID. If the database does not
+// answer, it describes only this node, and says why in the field Problem. hash must be false.
+func (n *Node) Nodes(ctx context.Context, hash bool) ([]member.NodeStatus, error) {
+	if hash {
+		return nil, errNoHashes
+	}
+	defer work.Suspend(ctx).Resume(ctx)
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	nodes := []member.NodeStatus{n.ownStatus()}
+	var status []byte
+	var silence time.Duration
+	err := n.db.query(ctx, n.db.other, scanEach(func() { nodes = append(nodes, decodeStatus(status, silence)) }, &status, &silence),
+		`SELECT status, pemba.time_since(seen) FROM pemba.nodes WHERE is_running AND process <> $1 ORDER BY joined`, n.roster.process)
+	if err != nil || !n.HasLeader() {
+		// A primary that has been replaced answers with old rows.
+		own := nodes[0]
+		return []member.NodeStatus{{ID: own.ID, ClientAddr: own.ClientAddr, Problem: member.ErrNoDatabase.Error(), Alarms: own.Alarms}}, nil
+	}
+	slices.SortStableFunc(nodes, func(a, b member.NodeStatus) int { return cmp.Compare(a.ID, b.ID) })
+	return nodes, nil
+}
+
+// decodeStatus returns the status in a row of the table nodes, whose last heartbeat was silence ago.
+func decodeStatus(data []byte, silence time.Duration) member.NodeStatus {
+	var s member.NodeStatus
+	if err := json.Unmarshal(data, &s); err != nil {
+		return member.NodeStatus{ID: s.ID, Problem: "its status cannot be read"}
+	}
+	if silence > silentAfter {
+		return member.NodeStatus{ID: s.ID, ClientAddr: s.ClientAddr, Problem: fmt.Sprintf("no heartbeat for %v", silence.Round(time.Second))}
+	}
+	s.LastContact = silence
+	return s
+}
