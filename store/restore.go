@@ -3,7 +3,6 @@ package store
 import (
 	"bufio"
 	"bytes"
-	"compress/flate"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -11,6 +10,8 @@ import (
 	"io"
 	"runtime"
 	"sync"
+
+	"github.com/klauspost/compress/zstd"
 )
 
 // CorruptError says where and why a snapshot cannot be read.
@@ -267,6 +268,8 @@ func (s *section) read(in io.Reader) error {
 	}
 	s.size = int(size)
 	var buf bytes.Buffer
+	// The length is not verified yet, so only a usual one is allocated in advance.
+	buf.Grow(min(int(packed), bytesPerSection) + bytes.MinRead)
 	if n, err := io.CopyN(&buf, in, int64(packed)); err != nil {
 		return fmt.Errorf("%d of %d bytes: %w", n, packed, io.ErrUnexpectedEOF)
 	}
@@ -278,20 +281,28 @@ func (s *section) read(in io.Reader) error {
 	return nil
 }
 
+// sectionDecoder returns the decoder that all stores share. It never writes more than its buffer's capacity.
+var sectionDecoder = sync.OnceValue(func() *zstd.Decoder {
+	// The options are valid, so there is no error.
+	decoder, _ := zstd.NewReader(nil, zstd.WithDecoderConcurrency(0), zstd.WithDecodeAllCapLimit(true), zstd.WithDecoderMaxMemory(maxSectionBytes))
+	return decoder
+})
+
 // unpack decompresses the section. If the section contains tuple versions, unpack also decodes them.
 // It runs on a worker goroutine.
 func (s *section) unpack() {
-	var buf bytes.Buffer
-	n, err := io.Copy(&buf, io.LimitReader(flate.NewReader(bytes.NewReader(s.packed)), int64(s.size)+1))
+	// The decoder is faster if it may write a few bytes past the end.
+	const slack = 16
+	data, err := sectionDecoder().DecodeAll(s.packed, make([]byte, 0, s.size+slack))
 	if err != nil {
 		s.err = err
 		return
 	}
-	if n != int64(s.size) {
-		s.err = fmt.Errorf("unpacks to %d bytes, not %d", n, s.size)
+	if len(data) != s.size {
+		s.err = fmt.Errorf("unpacks to %d bytes, not %d", len(data), s.size)
 		return
 	}
-	s.body = reader{data: buf.Bytes()}
+	s.body = reader{data: data}
 	if s.kind == sectionVersions {
 		s.versions = s.body.versions()
 		s.err = s.body.end()

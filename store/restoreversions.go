@@ -3,7 +3,6 @@ package store
 import (
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -118,9 +117,8 @@ type tenantLoader struct {
 	created uint64
 	// plain caches, by shape, the counters for versions without metadata.
 	plain map[ShapeID]*shapeCounters
-	// loaded sums the index slots that addObjects reads to warm the cache. The value is never used,
-	// but storing it keeps the compiler from removing the reads.
-	loaded uint64
+	// hashes holds the upper half of each object's hashName, indexed by ObjectID minus 1.
+	hashes []uint32
 }
 
 // An objectKind holds the properties of an object that must agree with the shapes of its tuples.
@@ -172,10 +170,8 @@ func (t *tenantLoader) load(d *decodedVersions) error {
 		shapes[i] = Shape{Type: names[sh[0]], Relation: names[sh[1]], SubjectType: names[sh[2]], SubjectRelation: names[sh[3]]}
 		ids[i] = t.g.syms.InternShape(shapes[i])
 	}
-	for objects := range slices.Chunk(d.objects, lookupBatch) {
-		if err := t.addObjects(objects, names); err != nil {
-			return err
-		}
+	for _, o := range d.objects {
+		t.addObject(names[o.name], o.text)
 	}
 	caveats := make([]CaveatRef, len(d.caveats)+1)
 	for i, c := range d.caveats {
@@ -207,22 +203,23 @@ func (t *tenantLoader) load(d *decodedVersions) error {
 	return nil
 }
 
-// addObjects adds at most lookupBatch new objects. It first touches the index slots of all of them,
-// so that the cache misses overlap.
-func (t *tenantLoader) addObjects(objects []decodedText, names []Sym) error {
-	var hashes [lookupBatch]uint64
-	for i := range objects {
-		hashes[i] = hashName(names[objects[i].name], objects[i].text)
-		p := t.g.objectIndex.probe(hashes[i])
-		t.loaded += p.load()
-	}
-	for i := range objects {
-		typ, id := names[objects[i].name], objects[i].text
-		if t.g.findObject(hashes[i], typ, id) != 0 {
-			return fmt.Errorf("object %s:%s occurs twice", t.g.syms.Name(typ), id)
-		}
-		t.g.addObject(hashes[i], typ, id)
-		t.kinds = append(t.kinds, objectKind{typ: typ, wildcard: id == tuple.Wildcard})
+// addObject stores an object. It does not add the object to the index, because finish builds that at once.
+func (t *tenantLoader) addObject(typ Sym, id string) {
+	t.g.objects.add(t.g.strings.add(uint32(typ), id))
+	t.hashes = append(t.hashes, uint32(hashName(typ, id)>>32))
+	t.kinds = append(t.kinds, objectKind{typ: typ, wildcard: id == tuple.Wildcard})
+}
+
+// buildObjectIndex builds the index of the objects. It returns an error if an object occurs twice.
+func (t *tenantLoader) buildObjectIndex() error {
+	duplicate := t.g.objectIndex.build(t.hashes, func(a, b uint32) bool {
+		typ, id := t.g.objectName(ObjectID(a))
+		return hasEncodedPrefix(t.g.nameBytes(ObjectID(b)), uint32(typ), id)
+	})
+	t.hashes = nil
+	if duplicate != 0 {
+		typ, id := t.g.objectName(ObjectID(duplicate))
+		return fmt.Errorf("object %s:%s occurs twice", t.g.syms.Name(typ), id)
 	}
 	return nil
 }
@@ -303,8 +300,11 @@ func (t *tenantLoader) check(v *versionData, sh *Shape, d *decodedVersion) error
 	return nil
 }
 
-// finish builds the rows, the index of live tuples and the change log.
+// finish builds the index of objects, the rows, the index of live tuples and the change log.
 func (t *tenantLoader) finish() error {
+	if err := t.buildObjectIndex(); err != nil {
+		return err
+	}
 	if err := t.g.buildRows(); err != nil {
 		return err
 	}

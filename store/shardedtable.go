@@ -76,6 +76,38 @@ func split(one *table) *[]table {
 	return &parts
 }
 
+// build fills an empty table with the references 1 to len(hashes). hashes holds the upper halves of their hashes.
+// If two references are equal according to isEqual, build stops and returns the second. Otherwise it returns 0.
+//
+// This is several times faster than insert. No shard has to grow, and each is filled while it is in the cache.
+func (t *shardedTable) build(hashes []uint32, isEqual func(a, b uint32) bool) (duplicate uint32) {
+	bits := 0
+	if len(hashes) > splitSize {
+		bits = shardBits
+	}
+	// Sort the slots by shard. ends[i] starts as the beginning of shard i, and finishes as its end.
+	ends := make([]int, 1<<bits+1)
+	for _, h := range hashes {
+		ends[h>>(32-bits)+1]++
+	}
+	for i := range 1 << bits {
+		ends[i+1] += ends[i]
+	}
+	sorted := make([]uint64, len(hashes))
+	for i, h := range hashes {
+		end := &ends[h>>(32-bits)]
+		sorted[*end] = uint64(h<<bits)<<32 | uint64(i+1)
+		*end++
+	}
+	shards := make([]table, 1<<bits)
+	for i, start := 0, 0; i < len(shards) && duplicate == 0; i++ {
+		duplicate = shards[i].build(sorted[start:ends[i]], isEqual)
+		start = ends[i]
+	}
+	t.shards.Store(&shards)
+	return duplicate
+}
+
 // bytes returns the size of the slots.
 func (t *shardedTable) bytes() (n int64) {
 	p := t.shards.Load()

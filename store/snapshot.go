@@ -3,7 +3,6 @@ package store
 import (
 	"bufio"
 	"bytes"
-	"compress/flate"
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
@@ -11,19 +10,21 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/klauspost/compress/zstd"
+
 	"github.com/pemba-authz/pemba/internal/system/faulty"
 )
 
 // A snapshot file begins with a line that consists of snapshotPrefix and snapshotFormat. The rest of
 // the file is a sequence of sections. Each section is a frame header followed by a payload that is
-// compressed with deflate, so sections can be unpacked in parallel.
+// compressed with zstd, so sections can be unpacked in parallel.
 //
 // The first section describes the cluster. Then come the sections of each tenant, with its tuple
 // versions in the order of their creation and the outcomes of its requests. The last section holds
 // the number of sections before it.
 const (
 	snapshotPrefix = "pemba snapshot "
-	snapshotFormat = 5
+	snapshotFormat = 6
 
 	// A frame header consists of the section's kind (one byte) and three little-endian 32-bit numbers
 	// at these offsets: the uncompressed length, the compressed length, and a CRC-32C of the preceding
@@ -41,6 +42,8 @@ const (
 	versionsPerYield = 1 << 10
 	bytesPerYield    = 16 << 10
 	writeBuffer      = 64 << 10
+	// zstdWindow is how far back the compressor looks for repetitions, in bytes.
+	zstdWindow = 64 << 10
 )
 
 // A sectionKind tells what a section contains. The numbers are part of the file format.
@@ -355,7 +358,7 @@ func (r *reader) request() *request {
 // nothing.
 type sectionWriter struct {
 	w        *bufio.Writer
-	deflate  *flate.Writer
+	encoder  *zstd.Encoder
 	packed   bytes.Buffer
 	sections int
 	written  int64
@@ -368,7 +371,9 @@ func newSectionWriter(w io.Writer, yield func()) *sectionWriter {
 	if yield == nil {
 		sw.yield = func() {}
 	}
-	sw.deflate, _ = flate.NewWriter(nil, flate.BestSpeed) // cannot fail: the level is valid
+	// The options are valid, so there is no error. The frame of a section has its own checksum.
+	sw.encoder, _ = zstd.NewWriter(nil,
+		zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(zstdWindow), zstd.WithEncoderCRC(false))
 	sw.write(fmt.Appendf(nil, "%s%d\n", snapshotPrefix, snapshotFormat))
 	return sw
 }
@@ -391,21 +396,21 @@ func (sw *sectionWriter) section(kind sectionKind, payload []byte) {
 		return
 	}
 	sw.packed.Reset()
-	sw.deflate.Reset(&sw.packed)
+	sw.encoder.Reset(&sw.packed)
 	for rest := payload; len(rest) > 0; sw.yield() {
 		n := min(len(rest), bytesPerYield)
-		_, sw.err = sw.deflate.Write(rest[:n])
+		_, sw.err = sw.encoder.Write(rest[:n])
 		if sw.err != nil {
 			return
 		}
-		// Without Flush, the compressor would wait for 64 KiB and then run for 0.7 ms without yielding.
-		sw.err = sw.deflate.Flush()
+		// Without Flush, the compressor would wait for 64 KiB and then run for too long without yielding.
+		sw.err = sw.encoder.Flush()
 		if sw.err != nil {
 			return
 		}
 		rest = rest[n:]
 	}
-	sw.err = sw.deflate.Close()
+	sw.err = sw.encoder.Close()
 	if sw.err != nil {
 		return
 	}

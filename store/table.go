@@ -98,6 +98,31 @@ func (t *table) insert(h uint64, ref uint32) {
 	t.used++
 }
 
+// build fills an empty table with the values of slots, each of which is a tag and a reference. It gives the table
+// the size that insert would. See shardedTable.build.
+func (t *table) build(values []uint64, isEqual func(a, b uint32) bool) (duplicate uint32) {
+	if len(values) == 0 {
+		return 0
+	}
+	size := smallTable
+	for isFull(len(values)-1, size) {
+		size = nextTableSize(size)
+	}
+	slots := make([]atomic.Uint64, size)
+	t.slots.Store(&slots)
+	for _, value := range values {
+		p := t.probe(value)
+		for other := p.next(); other != 0; other = p.next() {
+			if isEqual(other, uint32(value)) {
+				return uint32(value)
+			}
+		}
+		put(slots, uint32(value>>32), uint32(value))
+		t.used++
+	}
+	return 0
+}
+
 // replace replaces the reference old, which must be in the table under the hash h, by ref.
 func (t *table) replace(h uint64, old, ref uint32) {
 	slots, tag := *t.slots.Load(), uint32(h>>32)
