@@ -7,7 +7,8 @@
 // requests.
 //
 // After three seconds without load, the package returns free memory to the system. Wait that long
-// before you measure the memory of a node. Setting GOGC turns off everything but the memory limit.
+// before you measure the memory of a node. On Linux, it also merges the heap into huge pages.
+// Setting GOGC turns off everything but the memory limit.
 package gc
 
 import (
@@ -75,6 +76,7 @@ func Tune(limit uint64) {
 	c.adjust(time.Now(), readMemory())
 	afterCollection(func() { c.adjust(time.Now(), readMemory()) })
 	go releaseWhenIdle(time.NewTicker(time.Second).C)
+	go keepPagesMerged()
 }
 
 // adjust sets the runtime's percentage and memory limit after a collection.
