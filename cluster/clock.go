@@ -5,13 +5,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/internal/system/faulty"
 	"github.com/pemba-authz/pemba/store"
 )
 
 const (
-	// slewRate limits how fast a clock makes up a small difference: by one part in 1,000.
-	slewRate = 1000
 	// maxApplyDelay is the time that a command usually needs at most to be committed and applied.
 	maxApplyDelay = 250 * time.Millisecond
 )
@@ -57,7 +56,7 @@ func (c *clock) at(s *clockSetting, mono int64) int64 {
 		return max(s.time, mono)
 	}
 	elapsed := max(mono-s.mono, 0)
-	limit := elapsed / slewRate
+	limit := elapsed / member.SlewRate
 	return s.time + elapsed + min(max(s.slew, -limit), limit)
 }
 

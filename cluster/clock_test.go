@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -36,7 +37,7 @@ func TestClock_SlewsWithoutGoingBack(t *testing.T) {
 	c, f := knownClock()
 	c.adjust(0, 0, -time.Second)
 	last := c.now()
-	for range 2 * slewRate {
+	for range 2 * member.SlewRate {
 		f.advance(time.Second)
 		now := c.now()
 		if now <= last {
@@ -88,7 +89,7 @@ func TestNextTimeChange(t *testing.T) {
 		{name: "back after a restart", record: store.Clock{Ahead: h, Jumps: []store.Jump{{To: now, By: h, NeedsOperator: true}}},
 			offsets: []time.Duration{-h, -h}},
 	} {
-		got, isDue := nextTimeChange(tc.record, now, &voterClocks{offsets: tc.offsets, quorum: 2})
+		got, isDue := (&member.Clocks{Offsets: tc.offsets, Quorum: 2}).NextChange(tc.record, now)
 		if got != tc.want || isDue != (tc.want.Kind != 0) {
 			t.Errorf("%s: got %+v, due %v; want %+v", tc.name, got, isDue, tc.want)
 		}

@@ -2,11 +2,9 @@ package cluster
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/pemba-authz/pemba/cluster/member"
-	"github.com/pemba-authz/pemba/internal/system/faulty"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -18,12 +16,6 @@ const (
 	clockRetryInterval = 20 * time.Millisecond
 	// initClockTimeout is how long a new leader that does not know the time tries to reach a majority.
 	initClockTimeout = 2 * time.Second
-
-	// maxSlew is the largest difference that the cluster's time makes up gradually. A larger one is a jump.
-	maxSlew = 2 * time.Second
-	// clockAlarmDelay is how long after its start a node raises no alarm about the time, because NTP often
-	// sets the clock only a moment after a machine has started.
-	clockAlarmDelay = 5 * time.Second
 )
 
 // watchClock runs until the node stops. It keeps the node's clock in agreement with the cluster; see TIME.md.
@@ -92,7 +84,7 @@ func (n *Node) followLeaderTime(ctx context.Context) bool {
 		t = wall
 	}
 	offset := n.clock.offsetOf(s.Time, asked)
-	if offset < -store.ClockTolerance && time.Duration(wall-t).Abs() <= maxSlew {
+	if offset < -store.ClockTolerance && time.Duration(wall-t).Abs() <= member.MaxSlew {
 		// Both the leader and the wall clock contradict this copy, which may come from damaged state.
 		n.clock.setBack(setting.version, t)
 		offset = 0
@@ -110,10 +102,10 @@ func (n *Node) followVoterClocks(ctx context.Context) bool {
 		n.clock.adjust(record.Version, 0, 0)
 	}
 	clocks := n.readVoterClocks(ctx, record.Version)
-	if !clocks.hasQuorum() {
+	if !clocks.HasQuorum() {
 		return !n.hasPeers()
 	}
-	change, isDue := nextTimeChange(record, n.clock.now(), &clocks)
+	change, isDue := clocks.NextChange(record, n.clock.now())
 	if isDue {
 		err := n.changeTime(change, n.clock.now(), record.Epoch)
 		if err != nil && !isLeadershipLost(err) {
@@ -122,60 +114,19 @@ func (n *Node) followVoterClocks(ctx context.Context) bool {
 		return err == nil
 	}
 	// Clocks that are far behind must not slow the time down.
-	if offset := clocks.offset(); offset >= -store.ClockTolerance {
+	if offset := clocks.Offset(); offset >= -store.ClockTolerance {
 		n.clock.adjust(record.Version, 0, offset)
 	}
 	return true
 }
 
-// nextTimeChange returns the change that the clocks of a majority call for at the time now, if any.
-func nextTimeChange(record store.Clock, now int64, clocks *voterClocks) (change store.TimeChange, isDue bool) {
-	// Ahead keeps jumps pending, but must not extend the time in which they are taken back automatically.
-	recent := store.Clock{Jumps: record.Jumps}
-	returned := clocks.returnedFrom(recent.Pending(now))
-	offset := clocks.offset()
-	change.Version = record.Version
-	switch {
-	case offset > maxSlew:
-		change.Kind, change.By = store.TimeJump, offset
-	case returned > 0 && !faulty.TimeStaysAhead:
-		change.Kind, change.By = store.TimeCorrect, returned
-	case offset < -store.ClockTolerance && (offset+record.Ahead).Abs() > store.ClockTolerance:
-		change.Kind, change.By = store.TimeAhead, -offset
-	case record.Ahead > 0 && clocks.atLeast() >= -store.ClockTolerance/2:
-		change.Kind = store.TimeAhead
-	default:
-		return store.TimeChange{}, false
-	}
-	return change, true
-}
-
 // updateTimeAlarms raises or clears the alarms about the time.
 func (n *Node) updateTimeAlarms() {
-	if time.Since(n.started) < clockAlarmDelay {
+	if time.Since(n.started) < member.ClockAlarmDelay {
 		return
 	}
 	record, _ := n.store.Clock()
-	if record.Ahead > 0 {
-		n.alarms.Raise(member.AlarmTimeAhead, fmt.Sprintf("The cluster's time is %v ahead of the clocks of most voters. "+
-			`If these clocks are right, tuples and credentials expire too early: run "pemba cluster reset-time". Otherwise correct the clocks.`,
-			record.Ahead.Round(time.Second)))
-	} else {
-		n.alarms.Clear(member.AlarmTimeAhead)
-	}
-
-	// A clock that agrees with the majority is not reported, even if the cluster's time does not.
-	offset := n.clock.offset()
-	if offset == 0 || (offset+record.Ahead).Abs() <= 2*store.ClockTolerance && record.Ahead > 0 {
-		n.alarms.Clear(member.AlarmClockWrong)
-		return
-	}
-	direction := "ahead of"
-	if offset < 0 {
-		direction = "behind"
-	}
-	n.alarms.Raise(member.AlarmClockWrong, fmt.Sprintf("The node's clock is %v %s the cluster's time. Repair the machine's time synchronization (NTP).",
-		offset.Abs().Round(time.Second), direction))
+	n.alarms.UpdateTime(record.Ahead, n.clock.offset(), "the clocks of most voters")
 }
 
 // awaitClock calls initClock until it succeeds. It reports false if the term ends or the node stops first.
@@ -213,7 +164,7 @@ func (n *Node) initClock(t *leaderTerm) error {
 	began := n.clock.mono()
 	jumped := time.Duration(now - stopped)
 	isNewCluster := logged == 0
-	if !isNewCluster && (jumped > maxSlew || len(record.Jumps) > 0) {
+	if !isNewCluster && (jumped > member.MaxSlew || len(record.Jumps) > 0) {
 		change := store.TimeChange{Kind: store.TimeRestart, By: jumped, Version: record.Version}
 		if err := n.changeTime(change, stopped, record.Epoch); err != nil {
 			return err
@@ -241,7 +192,7 @@ func (n *Node) awaitVoterClocks(t *leaderTerm, version uint64) voterClocks {
 		attempt, endAttempt := context.WithTimeout(ctx, n.cfg.LeaseTimeout)
 		clocks := n.readVoterClocks(attempt, version)
 		endAttempt()
-		if clocks.hasQuorum() || clocks.known > 0 || !n.hasPeers() {
+		if clocks.HasQuorum() || clocks.known > 0 || !n.hasPeers() {
 			return clocks
 		}
 		select {

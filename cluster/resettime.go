@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
@@ -23,14 +24,14 @@ func (n *Node) measureTimeAhead(ctx context.Context) (ahead time.Duration, versi
 	defer work.Suspend(ctx).Resume(ctx)
 	_, setting := n.clock.read()
 	clocks := n.readVoterClocks(ctx, setting.version)
-	if !setting.isKnown || !clocks.hasQuorum() {
+	if !setting.isKnown || !clocks.HasQuorum() {
 		return 0, 0, &RefusedError{apierr.OperationRefused, "the cluster's time cannot be compared with the clocks of a majority of the voters",
 			`wait until "pemba cluster status" shows a majority, and try again`}
 	}
-	if clocks.offset() >= -maxSlew {
+	if clocks.Offset() >= -member.MaxSlew {
 		return 0, setting.version, nil
 	}
-	return -clocks.offset(), setting.version, nil
+	return -clocks.Offset(), setting.version, nil
 }
 
 // ResetTime sets the cluster's time back to that of the voters' clocks. confirmed is the result of TimeAhead
@@ -42,7 +43,7 @@ func (n *Node) ResetTime(ctx context.Context, confirmed time.Duration, caller, a
 		return err
 	}
 	const fix = `run "pemba cluster reset-time" again`
-	if ahead == 0 || (ahead-confirmed).Abs() > maxSlew {
+	if ahead == 0 || (ahead-confirmed).Abs() > member.MaxSlew {
 		message := fmt.Sprintf("the cluster's time is now %v ahead of the voters' clocks, not %v", ahead.Round(time.Second), confirmed.Round(time.Second))
 		return &RefusedError{apierr.OperationRefused, message, fix}
 	}

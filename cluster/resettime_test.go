@@ -25,7 +25,7 @@ func (l *lab) wantTime(t *testing.T, want time.Duration, ids ...string) {
 	for _, id := range ids {
 		n := l.running(id)
 		got := time.Duration(n.TimeOf(must(n.Store().View(DefaultTenant, 0))) - time.Now().UnixNano())
-		if (got-want).Abs() > maxSlew || !n.Ready() {
+		if (got-want).Abs() > member.MaxSlew || !n.Ready() {
 			t.Fatalf("%s: the time is %v ahead and ready is %v, want %v and true", id, got, n.Ready(), want)
 		}
 	}
@@ -35,7 +35,7 @@ func (l *lab) wantTime(t *testing.T, want time.Duration, ids ...string) {
 func (l *lab) wantTimeAlarms(t *testing.T, ids []string, want ...member.AlarmCause) {
 	t.Helper()
 	for _, id := range ids {
-		<-time.After(clockAlarmDelay + clockCheckInterval - time.Since(l.running(id).started))
+		<-time.After(member.ClockAlarmDelay + clockCheckInterval - time.Since(l.running(id).started))
 		var got []member.AlarmCause
 		for _, a := range l.running(id).Status().Alarms {
 			got = append(got, a.Cause)
@@ -83,7 +83,7 @@ func TestTime_JumpIsTakenBackWithoutAnOperator(t *testing.T) {
 				l.wantTime(t, 2*jump, ids...)
 				writeWithID(t, n)
 				<-time.After(expiryInterval)
-				if n.Store().Stats().Tuples != 2 || n.ReliableTime() > time.Now().Add(maxSlew).UnixNano() {
+				if n.Store().Stats().Tuples != 2 || n.ReliableTime() > time.Now().Add(member.MaxSlew).UnixNano() {
 					t.Fatal("the tuple that expired during the jump is deleted, or the jump counts as reliable; want neither")
 				}
 
@@ -211,7 +211,7 @@ func TestTimeOf_ViewFromBeforeACorrection(t *testing.T) {
 		<-time.After(time.Minute)
 		v := must(n.Store().View(DefaultTenant, 0))
 		l.setClocks(0, "n1")
-		if behind := time.Since(time.Unix(0, n.TimeOf(v))); behind.Abs() > maxSlew {
+		if behind := time.Since(time.Unix(0, n.TimeOf(v))); behind.Abs() > member.MaxSlew {
 			t.Errorf("the time is %v behind, want 0", behind)
 		}
 	})

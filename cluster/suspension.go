@@ -3,6 +3,8 @@ package cluster
 import (
 	"context"
 	"time"
+
+	"github.com/pemba-authz/pemba/cluster/member"
 )
 
 // A clockComparison describes the moment at which a node last compared its copy of the cluster's time with
@@ -19,7 +21,7 @@ type clockComparison struct {
 func (c *clock) skew() time.Duration { return time.Duration(c.wall() - c.mono()) }
 
 // mayLag reports whether the wall clock has jumped ahead since a comparison, as it does in a suspension.
-func (c *clock) mayLag(since *clockComparison) bool { return c.skew()-since.skew > maxSlew }
+func (c *clock) mayLag(since *clockComparison) bool { return c.skew()-since.skew > member.MaxSlew }
 
 // noteComparison records a comparison that began at the given skew.
 func (c *clock) noteComparison(skew time.Duration) {

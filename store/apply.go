@@ -51,7 +51,7 @@ func (a *applier) command(c *Command) Outcome {
 	case KindIncarnation:
 		return a.raiseIncarnation(c.NewIncarnation)
 	case KindTime:
-		return a.changeTime(c.TimeChange)
+		return a.changeTime(c)
 	}
 	return a.write(c)
 }

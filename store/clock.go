@@ -73,6 +73,9 @@ const (
 	TimeReset
 	// TimeAhead sets Clock.Ahead, and leaves the time as it is.
 	TimeAhead
+	// TimeCopy gives the store the Clock of another one, unless its own is at least as new. It lets many
+	// stores share one record of jumps.
+	TimeCopy
 )
 
 // A TimeChange is the content of a KindTime command.
@@ -83,6 +86,8 @@ type TimeChange struct {
 	// Version is the Clock.Version on which the change is based. If the clock has changed since, the
 	// command fails with CodePrecondition, so a change never takes effect twice.
 	Version uint64
+	// Clock is set only for TimeCopy, which ignores By and Version. The command's time must belong to it.
+	Clock *Clock
 }
 
 // String describes the change in a sentence without a final period.
@@ -90,21 +95,21 @@ func (t TimeChange) String() string {
 	by := t.By.Round(time.Second)
 	switch {
 	case t.Kind == TimeJump:
-		return fmt.Sprintf("the time followed the voters' clocks forward by %v", by)
+		return fmt.Sprintf("the time followed the clocks forward by %v", by)
 	case t.Kind == TimeRestart:
-		return fmt.Sprintf("the time advanced by %v after a restart of all voters", by)
+		return fmt.Sprintf("the time advanced by %v after a restart of the cluster", by)
 	case t.Kind == TimeCorrect:
-		return fmt.Sprintf("the time was set back by %v, because the voters' clocks returned from a jump", by)
+		return fmt.Sprintf("the time was set back by %v, because the clocks returned from a jump", by)
 	case t.Kind == TimeReset:
 		return fmt.Sprintf("the time was set back by %v at the request of an operator", by)
 	case t.By == 0:
-		return "the time is no longer ahead of the voters' clocks"
+		return "the time is no longer ahead of the clocks that it follows"
 	}
-	return fmt.Sprintf("the time is %v ahead of the voters' clocks", by)
+	return fmt.Sprintf("the time is %v ahead of the clocks that it follows", by)
 }
 
 func (t TimeChange) checkBounds() error {
-	if t.Kind < TimeJump || t.Kind > TimeAhead || t.By < 0 || t.By > maxTime {
+	if t.Kind < TimeJump || t.Kind > TimeCopy || t.By < 0 || t.By > maxTime || (t.Kind == TimeCopy) != (t.Clock != nil) {
 		return fmt.Errorf("a change of the time of kind %d by %d ns", t.Kind, t.By)
 	}
 	return nil
@@ -115,6 +120,12 @@ func (t TimeChange) checkBounds() error {
 func (s *Store) Clock() (c Clock, now int64) {
 	st := s.state.Load()
 	return st.clock, st.time
+}
+
+// IsNewer reports whether c has changes that other lacks. The epoch decides first, because a version may be
+// used twice after a database has lost entries.
+func (c *Clock) IsNewer(other *Clock) bool {
+	return c.Epoch > other.Epoch || c.Epoch == other.Epoch && c.Version > other.Version
 }
 
 // Pending returns the jumps that are pending at the time now, oldest first. A jump is pending until
@@ -222,8 +233,12 @@ func (c *Clock) correct(from int64, change TimeChange) {
 }
 
 // changeTime applies a KindTime command.
-func (a *applier) changeTime(change TimeChange) Outcome {
-	st := a.state
+func (a *applier) changeTime(c *Command) Outcome {
+	st, change := a.state, c.TimeChange
+	if change.Kind == TimeCopy {
+		a.copyClock(change.Clock, c.Time)
+		return Outcome{Revision: a.rev}
+	}
 	if change.Version != st.clock.Version {
 		return a.fail(CodePrecondition, 0, "the cluster's time has changed in the meantime")
 	}
@@ -240,7 +255,8 @@ func (a *applier) changeTime(change TimeChange) Outcome {
 		if by > st.time {
 			return a.fail(CodeInvalid, 0, "the time would be out of range")
 		}
-		a.setTimeBack(change)
+		st.clock.correct(st.time, change)
+		a.setTimeBack(st.time - by)
 	case TimeAhead:
 		st.clock.Ahead = change.By
 	}
@@ -248,12 +264,23 @@ func (a *applier) changeTime(change TimeChange) Outcome {
 	return Outcome{Revision: a.rev}
 }
 
-// setTimeBack sets the time back, together with everything in the store that depends on it.
-func (a *applier) setTimeBack(change TimeChange) {
+// copyClock applies a change of the kind TimeCopy. now is the time according to clock.
+func (a *applier) copyClock(clock *Clock, now int64) {
 	st := a.state
-	to := st.time - int64(change.By)
+	if !clock.IsNewer(&st.clock) {
+		return
+	}
+	if clock.Epoch > st.clock.Epoch && now < st.time {
+		a.setTimeBack(now)
+	}
+	st.time = max(st.time, now)
+	st.clock = *clock
+}
+
+// setTimeBack sets the time back, together with everything in the store that depends on it.
+func (a *applier) setTimeBack(to int64) {
+	st := a.state
 	a.store.requests.setBack(to, &st.tenants)
-	st.clock.correct(st.time, change)
 	st.time = to
 	for ts := range st.tenants.all() {
 		g := ts.gen.Load()

@@ -111,6 +111,28 @@ func TestClock_IgnoresWhatWasProposedBeforeAChange(t *testing.T) {
 	}
 }
 
+func TestClock_CopyFollowsAJumpAndItsCorrection(t *testing.T) {
+	source, s := newTimedStore(t), newTimedStore(t)
+	copyOfSource := func() Command {
+		clock, now := source.Clock()
+		return Command{Kind: KindTime, TimeChange: TimeChange{Kind: TimeCopy, Clock: &clock}, Time: now, TimeEpoch: clock.Epoch}
+	}
+	early := s.request(s.now)
+	s.want("a request before the jump", early, OK, false)
+	source.change(TimeJump, testYear)
+	jumped := copyOfSource()
+	apply(t, s.Store, s.Revision()+1, jumped)
+	s.wantLag(testYear)
+	s.want("its retry during the jump", early, OK, true)
+
+	source.change(TimeCorrect, testYear)
+	apply(t, s.Store, s.Revision()+1, copyOfSource(), jumped)
+	if clock, now := s.Clock(); clock.Epoch != 1 || now != source.Time() {
+		t.Errorf("the epoch is %d and the time is off by %v, want 1 and 0", clock.Epoch, time.Duration(now-source.Time()))
+	}
+	s.want("its retry after the correction", early, OK, true)
+}
+
 func TestClock_VoidsTheCredentialsOfAJump(t *testing.T) {
 	s := newTimedStore(t)
 	before := s.Time()

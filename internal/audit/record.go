@@ -241,7 +241,10 @@ func kindOf(e *store.Effect) Kind {
 	case store.KindIncarnation:
 		return Recover
 	case store.KindTime:
-		return TimeChange
+		// A copy only repeats changes that have their own records.
+		if c.TimeChange.Kind != store.TimeCopy {
+			return TimeChange
+		}
 	case store.KindWrite:
 		if len(e.Deleted)+len(e.Written)+len(c.Records)+len(c.Event) > 0 {
 			return Write

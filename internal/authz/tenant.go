@@ -196,7 +196,7 @@ func (s *Service) Tenants(ctx context.Context, after string, limit int) (tenants
 	return tenants, false, nil
 }
 
-// maxListed limits the tenants that visibleTenants requests from the directory at once.
+// maxListed limits the tenants that allTenants requests from the directory at once.
 const maxListed = 10_000
 
 // visibleTenants yields the tenants whose names sort after the given name, in that order. It omits reserved
@@ -204,6 +204,18 @@ const maxListed = 10_000
 func (s *Service) visibleTenants(ctx context.Context, after string, expected int) iter.Seq2[member.Tenant, error] {
 	return func(yield func(member.Tenant, error) bool) {
 		rights := RightsOf(ctx)
+		for t, err := range s.allTenants(ctx, after, expected) {
+			isVisible := err != nil || !strings.HasPrefix(t.Name, "_") && rights.Reaches(t.Name)
+			if isVisible && !yield(t, err) {
+				return
+			}
+		}
+	}
+}
+
+// allTenants works like visibleTenants, but omits no tenant.
+func (s *Service) allTenants(ctx context.Context, after string, expected int) iter.Seq2[member.Tenant, error] {
+	return func(yield func(member.Tenant, error) bool) {
 		// A call of List may visit all tenants, so ask for more each time that the caller needs more.
 		for n := expected; ; n = min(4*n, maxListed) {
 			tenants, err := s.opts.Directory.List(ctx, after, n)
@@ -213,7 +225,7 @@ func (s *Service) visibleTenants(ctx context.Context, after string, expected int
 			}
 			for _, t := range tenants {
 				after = t.Name
-				if !strings.HasPrefix(t.Name, "_") && rights.Reaches(t.Name) && !yield(t, nil) {
+				if !yield(t, nil) {
 					return
 				}
 			}

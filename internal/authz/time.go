@@ -60,7 +60,7 @@ func (rt *ReservedTenant) OnTimeReset(count ExpiryCounter) { rt.countExpired = c
 // maxRevived limits the tuples of one tenant that PlanTimeReset counts.
 const maxRevived = 100_000
 
-// A TimeReset describes what would happen if the cluster's time were set back to the voters' clocks.
+// A TimeReset describes what would happen if the cluster's time were set back to the clocks that it follows.
 type TimeReset struct {
 	// Time is the cluster's time.
 	Time time.Time
@@ -70,6 +70,8 @@ type TimeReset struct {
 	IsLate bool
 	// Revived lists what counts as expired now and would be valid again, ordered by tenant.
 	Revived []Revived
+	// Unexamined counts the tenants that Revived does not cover, because they are not in this node's memory.
+	Unexamined int
 }
 
 // Revived counts the things of one kind in one tenant that a reset of the time would make valid again.
@@ -82,7 +84,7 @@ type Revived struct {
 	IsPartial bool
 }
 
-// PlanTimeReset returns what ResetTime would do, and changes nothing.
+// PlanTimeReset returns what ResetTime would do. It changes nothing, and loads no tenant.
 func (s *Service) PlanTimeReset(ctx context.Context) (TimeReset, error) {
 	if err := s.catchUp(ctx); err != nil {
 		return TimeReset{}, err
@@ -99,11 +101,19 @@ func (s *Service) PlanTimeReset(ctx context.Context) (TimeReset, error) {
 	since := until - int64(ahead)
 	clock, _ := s.node.Store().Clock()
 	plan.IsLate = clock.HasDeletedAfter(since) || s.node.ReliableTime() > since+int64(store.ClockTolerance)
-	for _, tenant := range s.node.Store().Tenants() {
-		if ctx.Err() != nil {
+	for tenant, err := range s.allTenants(ctx, "", maxListed) {
+		switch {
+		case err != nil:
+			return TimeReset{}, err
+		case ctx.Err() != nil:
 			return TimeReset{}, contextError(context.Cause(ctx))
 		}
-		revived, err := s.revivedIn(tenant.Name, since, until)
+		holder := s.peek(tenant.Name)
+		if _, isLoaded := holder.node.Store().Tenant(tenant.Name); !isLoaded {
+			plan.Unexamined++
+			continue
+		}
+		revived, err := holder.revivedIn(tenant.Name, since, until)
 		if err != nil {
 			return TimeReset{}, err
 		}
@@ -138,7 +148,7 @@ func (s *Service) revivedIn(tenant string, since, until int64) ([]Revived, error
 	return append(revived, records...), err
 }
 
-// ResetTime sets the cluster's time back to the voters' clocks, and records that in the audit trail.
+// ResetTime sets the cluster's time back to the clocks that it follows, and records that in the audit trail.
 // confirmed is the TimeReset.Ahead that the operator has accepted. If it is no longer true, nothing changes.
 func (s *Service) ResetTime(ctx context.Context, by Caller, confirmed time.Duration) error {
 	if err := s.cluster.ResetTime(ctx, confirmed, by.Name, by.Address); err != nil {

@@ -129,3 +129,32 @@ func TestResetTime_RevivesWhatItAnnounces(t *testing.T) {
 		t.Errorf("the replica's time is %v ahead, want 0", time.Duration(got-w.wall.Load()))
 	}
 }
+
+// emptyLog is a log whose store has no tenant.
+type emptyLog struct{ Log }
+
+func (emptyLog) Store() *store.Store { return store.New(store.Options{}) }
+
+// evictedDirectory has not loaded one of its tenants.
+type evictedDirectory struct {
+	Directory
+	evicted string
+}
+
+func (d evictedDirectory) Peek(tenant string) Log {
+	if tenant == d.evicted {
+		return emptyLog{d.Directory.Peek(tenant)}
+	}
+	return d.Directory.Peek(tenant)
+}
+
+func TestPlanTimeReset_CountsTenantsThatAreNotLoaded(t *testing.T) {
+	w := newTimedWorld(t)
+	w.restartAhead()
+	var opened []string
+	w.opts.Directory = evictedDirectory{closedDirectory{w.opts.Directory, &opened}, DefaultTenant}
+	plan, err := w.PlanTimeReset(t.Context())
+	if err != nil || plan.Unexamined != 1 || len(plan.Revived) > 0 || len(opened) > 0 {
+		t.Errorf("got the plan %+v and the error %v after loading %v, want one unexamined tenant and no load", plan, err, opened)
+	}
+}

@@ -30,7 +30,7 @@ const (
 type group struct {
 	proposals []*proposal
 	entry     entry
-	// outcomes is set once the entry has been applied.
+	// outcomes is set once the entry has been applied. It begins with those of Node.clockPrefix.
 	outcomes []store.Outcome
 }
 
@@ -93,9 +93,13 @@ func (l *Log) takeGroup() *group {
 	if len(proposals) == 0 {
 		return nil
 	}
-	commands := make([][]byte, len(proposals))
-	for i, p := range proposals {
-		commands[i] = p.data
+	commands := make([][]byte, 0, 1+len(proposals))
+	record, _ := l.store.Clock()
+	for _, c := range l.node.clockPrefix(record) {
+		commands = append(commands, c.Append(nil))
+	}
+	for _, p := range proposals {
+		commands = append(commands, p.data)
 	}
 	return &group{proposals: proposals, entry: newEntry(store.JoinEntry(commands))}
 }
@@ -111,7 +115,7 @@ func (l *Log) putBack(g *group) {
 func (g *group) finish(err error, isPublished bool) {
 	for i, p := range g.proposals {
 		if g.outcomes != nil && isPublished {
-			p.finish(g.outcomes[i], nil)
+			p.finish(g.outcomes[len(g.outcomes)-len(g.proposals)+i], nil)
 		} else {
 			// The entry is missing without an error if the node had to load a later snapshot.
 			p.finish(store.Outcome{}, unknownOutcome(cmp.Or(err, errTrimmed)))

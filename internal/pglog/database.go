@@ -112,7 +112,7 @@ func (d *database) prepare(ctx context.Context) error {
 			EXECUTE $tables$ %s $tables$;
 			INSERT INTO pemba.format VALUES (%d);
 		END IF;
-	END $create$`, schemaSQL+auditSQL+nodesSQL, Format), pgx.QueryExecModeSimpleProtocol)
+	END $create$`, schemaSQL+auditSQL+nodesSQL+clockSQL, Format), pgx.QueryExecModeSimpleProtocol)
 	if err != nil {
 		return fmt.Errorf("create the tables in the schema \"pemba\": %w", err)
 	}

@@ -48,7 +48,7 @@ type Log struct {
 	isWorking bool
 }
 
-// A syncResult says whether a step of the worker has brought the log up to date. err is set before done is closed.
+// A syncResult says whether a step has brought a log or the time up to date. err is set before done is closed.
 type syncResult struct {
 	done chan struct{}
 	err  error
@@ -83,7 +83,10 @@ func (l *Log) ReadIndex(ctx context.Context) (uint64, error) {
 	defer work.Suspend(ctx).Resume(ctx)
 	select {
 	case <-result.done:
-		return l.store.Revision(), result.err
+		if result.err != nil {
+			return 0, result.err
+		}
+		return l.store.Revision(), l.node.awaitCurrentTime(ctx)
 	case <-ctx.Done():
 		return 0, context.Cause(ctx)
 	case <-l.node.running.Done():
@@ -223,6 +226,7 @@ func (l *Log) publish(h *head, began int64) {
 		l.store.Adopt(l.copy.store)
 		l.copy.store = l.store
 	}
+	l.node.clock.follow(l.store)
 	if !h.exists() {
 		// Names of tenants that do not exist must not fill the memory.
 		l.node.evict(l)

@@ -46,6 +46,8 @@ type Config struct {
 	MaxDepth, RoleCatalogue int
 	// EvictAtOnce makes the node evict each tenant as soon as it has been loaded. It is for tests.
 	EvictAtOnce bool
+	// Now replaces the database's time, in Unix nanoseconds. It is for tests.
+	Now func() int64
 	// Log defaults to slog.Default().
 	Log *slog.Logger
 }
@@ -99,7 +101,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 			return nil, fmt.Errorf("the pattern %q of tenants to keep is malformed", pattern)
 		}
 	}
-	n := &Node{config: c, log: c.Log, clock: &clock{}, symbols: store.New(store.Options{}).Symbols(), savers: make(chan struct{}, maxSavers)}
+	n := &Node{config: c, log: c.Log, clock: newClock(c.Now), symbols: store.New(store.Options{}).Symbols(), savers: make(chan struct{}, maxSavers)}
 	n.roster, n.alarms = newRoster(), member.NewAlarms(c.Log)
 	var err error
 	n.db, err = newDatabase(c.URL, n.clock, c.Log)
@@ -140,6 +142,9 @@ func (n *Node) load(ctx context.Context) error {
 	n.start(func() { n.sendHeartbeats(n.running) })
 	if _, err := n.ReadIndex(ctx); err != nil {
 		return fmt.Errorf("load the database's own records: %w", err)
+	}
+	if err := n.startClock(ctx); err != nil {
+		return err
 	}
 	if h := n.currentHead(); !h.exists() {
 		// The system tenant comes last, so that an interrupted start is repeated. Other nodes may do the same.
@@ -192,6 +197,10 @@ func (n *Node) Open(ctx context.Context, tenant string) (*Log, error) {
 		if _, err := l.ReadIndex(ctx); err != nil {
 			return nil, err
 		}
+	}
+	if l.needsCorrection() {
+		// After an error, the log can still answer, because TimeOf ignores its time.
+		_, _ = l.Propose(ctx, n.clockCopy())
 	}
 	if n.config.EvictAtOnce && l.followers.Load() == 0 {
 		n.evict(l)

@@ -2,7 +2,6 @@ package pglog
 
 import (
 	"context"
-	"time"
 
 	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/internal/apierr"
@@ -32,9 +31,3 @@ func (n *Node) Operate(context.Context, member.Operation) (string, error) { retu
 func (n *Node) TakeSnapshots(context.Context, member.SnapshotRequest) ([]member.SnapshotResult, error) {
 	return nil, errNoMembers
 }
-
-// TimeAhead returns how far the time is ahead of the database's clock.
-func (n *Node) TimeAhead(context.Context) (time.Duration, error) { return 0, nil }
-
-// ResetTime sets the time back to that of the database's clock.
-func (n *Node) ResetTime(context.Context, time.Duration, string, string) error { return errNoMembers }

@@ -70,6 +70,11 @@ func (l *Log) ProposeReserved(ctx context.Context, c store.Command) (store.Outco
 // Commands that one goroutine submits are applied in the order of the calls. Only a command whose outcome is
 // unknown may be applied after later ones.
 func (l *Log) Submit(ctx context.Context, c store.Command) (member.Pending, error) {
+	if c.Kind == store.KindWrite {
+		if err := l.node.awaitCurrentTime(ctx); err != nil {
+			return nil, notProposed(err)
+		}
+	}
 	if err := l.prepare(ctx, &c); err != nil {
 		return nil, notProposed(err)
 	}
@@ -97,7 +102,7 @@ func (l *Log) Submit(ctx context.Context, c store.Command) (member.Pending, erro
 	return p, nil
 }
 
-// prepare sets the time and the feature level of c, and validates it.
+// prepare sets the feature level of c, and its time unless c changes the time. It then validates c.
 func (l *Log) prepare(ctx context.Context, c *store.Command) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -105,7 +110,10 @@ func (l *Log) prepare(ctx context.Context, c *store.Command) error {
 	if l.node.running.Err() != nil {
 		return member.ErrClosed
 	}
-	c.Time = l.node.clock.now()
+	if c.Kind != store.KindTime {
+		now, s := l.node.clock.read()
+		c.Time, c.TimeEpoch = now, s.record.Epoch
+	}
 	c.FeatureLevel = l.node.FeatureLevel()
 	if err := c.Validate(); err != nil {
 		return fmt.Errorf("validate command: %w", err)

@@ -21,7 +21,9 @@ func (s *clusterServer) ResetTime(ctx context.Context, r *pembav1.ResetTimeReque
 			return nil, err
 		}
 	}
-	reply := &pembav1.ResetTimeResponse{Time: timestamppb.New(plan.Time), Ahead: durationpb.New(plan.Ahead), Late: plan.IsLate}
+	reply := &pembav1.ResetTimeResponse{
+		Time: timestamppb.New(plan.Time), Ahead: durationpb.New(plan.Ahead), Late: plan.IsLate, UnexaminedTenants: uint64(plan.Unexamined),
+	}
 	for _, revived := range plan.Revived {
 		reply.Revived = append(reply.Revived, &pembav1.Revived{
 			Tenant: revived.Tenant, Kind: revived.Kind, Count: uint64(revived.Count), Partial: revived.IsPartial,

@@ -2052,9 +2052,12 @@ type ResetTimeResponse struct {
 	// Otherwise it ends only those that were issued while the time was ahead.
 	Late bool `protobuf:"varint,3,opt,name=late,proto3" json:"late,omitempty"`
 	// What counts as expired, and is valid again after the reset.
-	Revived       []*Revived `protobuf:"bytes,4,rep,name=revived,proto3" json:"revived,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Revived []*Revived `protobuf:"bytes,4,rep,name=revived,proto3" json:"revived,omitempty"`
+	// The number of tenants that "revived" does not cover, because they are in a database and the node that
+	// answers has not loaded them. The reset applies to them, too.
+	UnexaminedTenants uint64 `protobuf:"varint,5,opt,name=unexamined_tenants,json=unexaminedTenants,proto3" json:"unexamined_tenants,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ResetTimeResponse) Reset() {
@@ -2113,6 +2116,13 @@ func (x *ResetTimeResponse) GetRevived() []*Revived {
 		return x.Revived
 	}
 	return nil
+}
+
+func (x *ResetTimeResponse) GetUnexaminedTenants() uint64 {
+	if x != nil {
+		return x.UnexaminedTenants
+	}
+	return 0
 }
 
 // Revived counts the things of one kind that a reset of the time makes valid again.
@@ -2326,12 +2336,13 @@ const file_pemba_v1_cluster_service_proto_rawDesc = "" +
 	"\x10DiagnoseResponse\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\"G\n" +
 	"\x10ResetTimeRequest\x123\n" +
-	"\aconfirm\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\aconfirm\"\xb5\x01\n" +
+	"\aconfirm\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\aconfirm\"\xe4\x01\n" +
 	"\x11ResetTimeResponse\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12/\n" +
 	"\x05ahead\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x05ahead\x12\x12\n" +
 	"\x04late\x18\x03 \x01(\bR\x04late\x12+\n" +
-	"\arevived\x18\x04 \x03(\v2\x11.pemba.v1.RevivedR\arevived\"e\n" +
+	"\arevived\x18\x04 \x03(\v2\x11.pemba.v1.RevivedR\arevived\x12-\n" +
+	"\x12unexamined_tenants\x18\x05 \x01(\x04R\x11unexaminedTenants\"e\n" +
 	"\aRevived\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x14\n" +

@@ -23,8 +23,9 @@ func newResetTimeCommand(env *cli.Env) *cobra.Command {
 	cmd := env.ClusterCommand(&cobra.Command{
 		Use:   "reset-time",
 		Short: "Set the cluster's time back after clocks were ahead",
-		Long: `Set the cluster's time back to the clocks of a majority of the voters. Run the command
-if "pemba cluster status" shows the alarm time_ahead, and you have checked that the clocks are right.
+		Long: `Set the cluster's time back to the clocks of a majority of the voters, or with --database
+to the database's clock. Run the command if "pemba cluster status" shows the alarm time_ahead, and you
+have checked that these clocks are right.
 
 The command first shows what counts as expired now and would be valid again, and asks for
 confirmation. If the clocks are wrong, the reset revives access that has really ended. IAM tokens
@@ -75,11 +76,15 @@ func resetTime(ctx context.Context, stdio *cli.IO, s *cli.Servers, o resetTimeOp
 func printTimeReset(w io.Writer, plan *pb.ResetTimeResponse) {
 	now, ahead := plan.GetTime().AsTime(), plan.GetAhead().AsDuration()
 	if ahead == 0 {
-		fmt.Fprintln(w, "the cluster's time is not ahead of the voters' clocks, so there is nothing to reset")
+		fmt.Fprintln(w, "the cluster's time is not ahead of the clocks that it follows, so there is nothing to reset")
 		return
 	}
-	fmt.Fprintf(w, "The cluster's time is %s, which is %v ahead of the voters' clocks (%s).\n",
+	fmt.Fprintf(w, "The cluster's time is %s, which is %v ahead of the clocks that it follows (%s).\n",
 		now.Format(time.RFC3339), ahead.Round(time.Second), now.Add(-ahead).Format(time.RFC3339))
+	if n := plan.GetUnexaminedTenants(); n > 0 {
+		fmt.Fprintf(w, "Tenants that this node has not loaded, and has not examined: %d. Their tuples that expire between these times would be valid again.\n", n)
+		fmt.Fprintln(w, "The following covers only the IAM and the tenants in this node's memory.")
+	}
 	if len(plan.GetRevived()) == 0 {
 		fmt.Fprintln(w, "No stored tuple, key or login expires between these times.")
 	} else {
@@ -106,6 +111,6 @@ func printTimeResetJSON(w io.Writer, plan *pb.ResetTimeResponse, isReset bool) e
 	}
 	return cli.PrintJSON(w, map[string]any{
 		"time": plan.GetTime().AsTime().Format(time.RFC3339), "ahead_seconds": plan.GetAhead().AsDuration().Round(time.Second).Seconds(),
-		"late": plan.GetLate(), "revived": revived, "reset": isReset,
+		"late": plan.GetLate(), "revived": revived, "unexamined_tenants": plan.GetUnexaminedTenants(), "reset": isReset,
 	})
 }

@@ -14,10 +14,12 @@ import (
 func TestPrintTimeReset_SaysWhatIsRevived(t *testing.T) {
 	var out strings.Builder
 	printTimeReset(&out, &pb.ResetTimeResponse{
-		Time: timestamppb.New(time.Date(2030, 1, 1, 13, 0, 0, 0, time.UTC)), Ahead: durationpb.New(time.Hour), Late: true,
+		Time: timestamppb.New(time.Date(2030, 1, 1, 13, 0, 0, 0, time.UTC)), Ahead: durationpb.New(time.Hour), Late: true, UnexaminedTenants: 9,
 		Revived: []*pb.Revived{{Tenant: "shop", Kind: "tuples of doc#viewer", Count: 7, Partial: true}},
 	})
-	for _, want := range []string{"1h0m0s ahead", "(2030-01-01T12:00:00Z)", "tuples of doc#viewer in tenant shop: at least 7", "All IAM tokens"} {
+	for _, want := range []string{
+		"1h0m0s ahead", "(2030-01-01T12:00:00Z)", "tuples of doc#viewer in tenant shop: at least 7", "All IAM tokens", "not examined: 9",
+	} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("got %q, want it to contain %q", out.String(), want)
 		}
