@@ -129,7 +129,7 @@ type Config struct {
 	// AuditKeep is how long records of the audit trail are kept. The default is 90 days.
 	AuditKeep time.Duration
 
-	// AuditSize bounds the audit trail in the data directory, in bytes. The oldest records
+	// AuditSize bounds the audit trail in the data directory or the database, in bytes. The oldest records
 	// are deleted first. The default is 4 GiB.
 	AuditSize int64
 

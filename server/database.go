@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/audit"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam"
 	"github.com/pemba-authz/pemba/internal/iam/catalogue"
@@ -92,6 +91,8 @@ func (s *Server) openDatabase(ctx context.Context) (backend, error) {
 		Version:          c.Version,
 		MaxDepth:         c.MaxDepth,
 		RoleCatalogue:    catalogue.Number,
+		AuditKeep:        c.AuditKeep,
+		AuditSize:        c.AuditSize,
 		EvictAtOnce:      c.Database.EvictAtOnce,
 		Log:              s.log,
 	})
@@ -104,11 +105,10 @@ func (s *Server) openDatabase(ctx context.Context) (backend, error) {
 // databaseBackend has one log for each tenant in PostgreSQL. It is ready when it has been opened.
 type databaseBackend struct{ *pglog.Node }
 
-func (b databaseBackend) AwaitReady(context.Context) error            { return nil }
-func (b databaseBackend) JoinError() error                            { return nil }
-func (b databaseBackend) BackupRecord() []byte                        { return nil }
-func (b databaseBackend) AuditShortfalls() map[string]audit.Shortfall { return nil }
-func (b databaseBackend) DataSize() int64                             { return 0 }
+func (b databaseBackend) AwaitReady(context.Context) error { return nil }
+func (b databaseBackend) JoinError() error                 { return nil }
+func (b databaseBackend) BackupRecord() []byte             { return nil }
+func (b databaseBackend) DataSize() int64                  { return 0 }
 
 func (b databaseBackend) Shutdown(time.Time) error {
 	b.Close()

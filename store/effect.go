@@ -32,6 +32,18 @@ func (s *Store) OnEffect(f func(*Effect)) {
 	s.effects = &effects{}
 }
 
+// ApplyWithEffects works like Apply, and calls f for this one entry as OnEffect describes. It is for a store
+// without OnEffect, whose other entries then cost nothing extra. No other entry may be applied at the same time.
+func (s *Store) ApplyWithEffects(rev uint64, entry []byte, f func(*Effect)) []Outcome {
+	s.OnEffect(f)
+	defer func() {
+		s.writeMu.Lock()
+		defer s.writeMu.Unlock()
+		s.onEffect, s.effects = nil, nil
+	}()
+	return s.Apply(rev, entry)
+}
+
 // effects collects the tuples for the Effect of the current command. The slices are reused for the
 // next command.
 type effects struct{ deleted, written []tuple.Tuple }

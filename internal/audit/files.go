@@ -163,7 +163,7 @@ func firstTime(lines []byte) time.Time {
 // timeOf returns the time of the record in line.
 func timeOf(line []byte) time.Time {
 	var r struct{ Time time.Time }
-	_ = json.Unmarshal(line, &r) // the line was written by appendLine or appendChange
+	_ = json.Unmarshal(line, &r) // the line was written by AppendLine or AppendChange
 	return r.Time
 }
 

@@ -5,11 +5,15 @@ import "strings"
 // KeysChanged records a change to this node's keys file. The record goes to the log of refused calls,
 // which is local to this node. Unlike refused calls, equal changes are never merged into one record.
 func (t *Trail) KeysChanged(change string) {
-	if t == nil {
-		return
+	if t != nil {
+		t.calls.KeysChanged(change)
 	}
-	r := &t.refusals
+}
+
+// KeysChanged records a change to this node's keys file.
+func (r *CallRecorder) KeysChanged(change string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.write(Record{Kind: KeysFile, Time: r.log.Now().UTC(), Node: r.node, Message: strings.ToValidUTF8(change[:min(len(change), maxMessage)], "")})
+	message := strings.ToValidUTF8(change[:min(len(change), maxMessage)], "")
+	r.write(Record{Kind: KeysFile, Time: r.options.Now().UTC(), Node: r.options.Node, Message: message})
 }

@@ -31,11 +31,10 @@ func (t *Trail) readNewest(ctx context.Context, q Query, from bookmark, others m
 	}
 
 	// Take the newest head of all cursors until the page is full.
-	page := &Page{}
+	page := NewPageBuilder(q)
 	task := work.Of(ctx)
 	changes := cursors[0]
-	size := 0
-	for read := 0; len(page.Records) < q.Limit && read < maxRead && size < maxSize && changes.err == nil; read++ {
+	for !page.IsFull() && changes.err == nil {
 		err = task.Pause(ctx)
 		if err != nil {
 			break
@@ -45,10 +44,7 @@ func (t *Trail) readNewest(ctx context.Context, q Query, from bookmark, others m
 		if page.End {
 			break
 		}
-		if q.selects(c.head) {
-			page.Records = append(page.Records, *c.head)
-			size += c.size
-		}
+		page.Add(c.head, c.size)
 		c.next(ctx)
 	}
 	if err := cmp.Or(changes.err, err, ctx.Err()); err != nil && len(page.Records) == 0 {
@@ -66,7 +62,7 @@ func (t *Trail) readNewest(ctx context.Context, q Query, from bookmark, others m
 	from.NewestFirst = true
 	from.Revision, from.Index = changes.unread.at, changes.unread.index
 	page.Next = from.String()
-	return page, nil
+	return &page.Page, nil
 }
 
 // latest returns the cursor whose head is newest, or nil if all cursors are at their end.

@@ -62,8 +62,38 @@ type Page struct {
 	Missing []string
 }
 
-// ErrFilling says that this node is still fetching older records from other members.
-var ErrFilling = errors.New("this node is fetching records of the audit trail from other members")
+// A PageBuilder adds the records that a query selects to a page.
+type PageBuilder struct {
+	Page
+	query Query
+	// read counts the records that were examined, and size the bytes of the selected ones.
+	read, size int
+}
+
+// NewPageBuilder returns a builder with an empty page.
+func NewPageBuilder(q Query) *PageBuilder {
+	if q.Limit <= 0 || q.Limit > maxPage {
+		q.Limit = maxPage
+	}
+	return &PageBuilder{query: q}
+}
+
+// Add examines r, whose line has size bytes.
+func (b *PageBuilder) Add(r *Record, size int) {
+	b.read++
+	if b.query.selects(r) {
+		b.Records = append(b.Records, *r)
+		b.size += size
+	}
+}
+
+// IsFull reports whether the page must end here.
+func (b *PageBuilder) IsFull() bool {
+	return len(b.Records) >= b.query.Limit || b.read >= maxRead || b.size >= maxSize
+}
+
+// ErrFilling says that records are missing for now, because they are being fetched from other members or rebuilt.
+var ErrFilling = errors.New("some records of the audit trail are still being fetched or rebuilt")
 
 // ErrPosition is returned if Query.From is malformed or belongs to a query in the opposite order.
 var ErrPosition = errors.New("not a position in the audit trail")
@@ -93,9 +123,6 @@ func (t *Trail) RefusedPart(_ context.Context, at uint64) (Part, error) {
 // other nodes, whose Readers others holds by node ID. Records are ordered by time, to the extent that
 // the nodes' clocks agree. If the task of ctx is cancelled or refused, the page ends early.
 func (t *Trail) Read(ctx context.Context, q Query, others map[string]Reader) (*Page, error) {
-	if q.Limit <= 0 || q.Limit > maxPage {
-		q.Limit = maxPage
-	}
 	from, err := parseBookmark(q.From)
 	if err != nil {
 		return nil, err
@@ -126,10 +153,9 @@ func (t *Trail) Read(ctx context.Context, q Query, others map[string]Reader) (*P
 	}
 
 	// Take the oldest head of all cursors until the page is full.
-	page := &Page{}
+	page := NewPageBuilder(q)
 	task := work.Of(ctx)
-	size := 0
-	for read := 0; len(page.Records) < q.Limit && read < maxRead && size < maxSize; read++ {
+	for !page.IsFull() {
 		err = task.Pause(ctx)
 		if err != nil {
 			break
@@ -140,17 +166,14 @@ func (t *Trail) Read(ctx context.Context, q Query, others map[string]Reader) (*P
 			page.End = cursors[0].err == nil
 			break
 		}
-		if q.selects(c.head) {
-			page.Records = append(page.Records, *c.head)
-			size += c.size
-		}
+		page.Add(c.head, c.size)
 		c.next(ctx)
 	}
 	if err := cmp.Or(cursors[0].err, err, ctx.Err()); err != nil && len(page.Records) == 0 {
 		return nil, err
 	}
 	page.finish(from, cursors)
-	return page, nil
+	return &page.Page, nil
 }
 
 // readFirst reads the first record of each cursor. It asks all other nodes at once. A local cursor may have to

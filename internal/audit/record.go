@@ -180,8 +180,8 @@ func (r *Record) position() position {
 	return p
 }
 
-// appendLine appends r as a line.
-func appendLine(dst []byte, r *Record) []byte {
+// AppendLine appends r as a line.
+func AppendLine(dst []byte, r *Record) []byte {
 	text, err := json.Marshal(r)
 	if err != nil {
 		panic(err) // cannot happen with strings, numbers and valid times
@@ -189,9 +189,10 @@ func appendLine(dst []byte, r *Record) []byte {
 	return append(append(dst, text...), '\n')
 }
 
-// appendChange appends the line that records a command's effect, or nothing if the command changed no
-// data. It writes the JSON form of a Record by hand, because encoding/json is too slow for this path.
-func appendChange(dst []byte, e *store.Effect) []byte {
+// AppendChange appends the line that records a command's effect, or nothing if the command changed no
+// data. If several logs have their own revisions, logName names the one of e, and becomes part of the ID.
+// AppendChange writes the JSON form of a Record by hand, because encoding/json is too slow for this path.
+func AppendChange(dst []byte, logName string, e *store.Effect) []byte {
 	kind := kindOf(e)
 	c := e.Command
 	if kind == "" {
@@ -199,6 +200,9 @@ func appendChange(dst []byte, e *store.Effect) []byte {
 	}
 	dst = append(dst, lineStart...)
 	dst = strconv.AppendUint(dst, e.Incarnation, 10)
+	if logName != "" {
+		dst = append(append(dst, '-'), logName...)
+	}
 	dst = strconv.AppendUint(append(dst, '-'), e.Revision, 10)
 	dst = strconv.AppendInt(append(dst, '-'), int64(e.Index), 10)
 	dst = append(append(dst, `","kind":"`...), kind...)

@@ -12,7 +12,7 @@ import (
 // recordOfEffect returns the decoded record of e.
 func recordOfEffect(t *testing.T, e *store.Effect) Record {
 	t.Helper()
-	line := appendChange(nil, e)
+	line := AppendChange(nil, "", e)
 	var r Record
 	if err := json.Unmarshal(line, &r); err != nil || strings.Count(string(line), "\n") != 1 {
 		t.Fatalf("got %.200q and %v, want one line of JSON", line, err)

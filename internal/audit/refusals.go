@@ -77,11 +77,13 @@ func (r *Refusal) sender() sender {
 	return sender{name: r.Caller}
 }
 
-// refusals records refused calls and merges repetitions. The first occurrence of a refusal is recorded
-// at once. Repetitions are counted, and get a single record when the current mergeWindow ends.
-type refusals struct {
-	node string
-	log  *log
+// A CallRecorder records refused calls and merges repetitions. The first occurrence of a refusal is recorded
+// at once. Repetitions are counted, and get a single record when the current mergeWindow ends. A CallRecorder is
+// safe for concurrent use.
+type CallRecorder struct {
+	// options.Size is the space for the records of calls.
+	options Options
+	save    func(*Record)
 
 	// mu guards the fields below.
 	mu sync.Mutex
@@ -106,21 +108,44 @@ const (
 	maxMessage = 1 << 10  // bytes; longer messages are cut
 )
 
+// NewCallRecorder returns a recorder that passes each record to save, one at a time. o describes the whole
+// trail. The caller must call Run.
+func NewCallRecorder(o Options, save func(*Record)) *CallRecorder {
+	o = o.WithDefaults()
+	_, o.Size = o.Sizes()
+	return &CallRecorder{options: o, save: save, repeats: map[refusalKey]*Record{}, bySender: map[sender]int{}}
+}
+
 // Refused records a refused call.
 func (t *Trail) Refused(r Refusal) {
-	if t == nil {
-		return
+	if t != nil {
+		t.calls.Add(&r, t.refused.Now())
 	}
+}
+
+// saveCall appends a record of t.calls to the log of refused calls.
+func (t *Trail) saveCall(r *Record) {
+	p := r.position()
+	t.refused.append(p, r.Time, AppendLine(nil, r))
+	t.refused.markComplete(p.at)
+}
+
+// Trim removes from r what its record would not keep.
+func (r *Refusal) Trim() {
 	if len(r.Event) > maxEvent {
 		r.Event = nil
 	}
-	r.Message = strings.ToValidUTF8(r.Message[:min(len(r.Message), maxMessage)], "")
-	t.refusals.add(&r)
+	if len(r.Message) > maxMessage {
+		r.Message = strings.Clone(r.Message[:maxMessage])
+	}
+	r.Message = strings.ToValidUTF8(r.Message, "")
 }
 
-// add records c, or counts it as a repetition if an equal refusal was recorded in this window.
-func (r *refusals) add(c *Refusal) {
-	now := r.log.Now().UTC()
+// Add records c, which happened at the time now, or counts it as a repetition if an equal refusal was recorded
+// in this window. It may modify c.
+func (r *CallRecorder) Add(c *Refusal, now time.Time) {
+	c.Trim()
+	now = now.UTC()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	c.Kind = cmp.Or(c.Kind, Refused)
@@ -139,7 +164,7 @@ func (r *refusals) add(c *Refusal) {
 	}
 	record := Record{
 		Kind: c.Kind, Time: now, Tenant: c.Tenant, Incarnation: c.Incarnation, Caller: c.Caller, Address: c.Address, Event: c.Event,
-		Node: r.node, Method: c.Method, Code: c.Code, Reason: c.Reason, Message: c.Message, Count: 1, CorrelationID: c.CorrelationID,
+		Node: r.options.Node, Method: c.Method, Code: c.Code, Reason: c.Reason, Message: c.Message, Count: 1, CorrelationID: c.CorrelationID,
 	}
 	r.write(record)
 	// From now on, the record counts only the repetitions.
@@ -151,7 +176,7 @@ func (r *refusals) add(c *Refusal) {
 // limit counts a new distinct refusal against the limits. It returns c if c is within them, and
 // otherwise a summary refusal to count in its place. Anonymous callers have separate limits, so they
 // cannot hide the refusals of authenticated callers. r.mu must be held.
-func (r *refusals) limit(c *Refusal) *Refusal {
+func (r *CallRecorder) limit(c *Refusal) *Refusal {
 	source := c.sender()
 	switch {
 	case source.name != "" && r.named >= maxNamed, source.name == "" && (r.anonymous >= maxAnonymous || r.anonymousBytes >= r.maxAnonymousBytes()):
@@ -171,7 +196,7 @@ func (r *refusals) limit(c *Refusal) *Refusal {
 
 // summaryFor returns the summary in which to count c for its sender. If the window has too many summaries
 // for tenants, it returns one that names only the tenant. r.mu must be held.
-func (r *refusals) summaryFor(c *Refusal, source sender) *Refusal {
+func (r *CallRecorder) summaryFor(c *Refusal, source sender) *Refusal {
 	summary := summaryOf(c, source)
 	switch {
 	case summary.Tenant == "" || r.repeats[summary.key()] != nil:
@@ -204,20 +229,18 @@ const recordBytes = 300
 // maxAnonymousBytes returns the space that anonymous callers may use in a burst, which is a quarter of
 // the log. The allowance refills once per retention period. Anonymous callers therefore cannot fill the
 // log and push out the records of other callers.
-func (r *refusals) maxAnonymousBytes() int64 { return r.log.Size / 4 }
+func (r *CallRecorder) maxAnonymousBytes() int64 { return r.options.Size / 4 }
 
-// write appends record to the log. Its position is the current time, increased if necessary so that
+// write saves record. Its position is the current time, increased if necessary so that
 // positions strictly ascend. r.mu must be held.
-func (r *refusals) write(record Record) {
-	r.last = max(r.last+1, uint64(r.log.Now().UnixNano()))
-	p := position{at: r.last}
-	record.ID = idOf(r.node, p)
-	r.log.append(p, record.Time, appendLine(nil, &record))
-	r.log.markComplete(p.at)
+func (r *CallRecorder) write(record Record) {
+	r.last = max(r.last+1, uint64(r.options.Now().UnixNano()))
+	record.ID = idOf(r.options.Node, position{at: r.last})
+	r.save(&record)
 }
 
-// flush ends the current mergeWindow. It records the repetitions that were counted and resets the limits.
-func (r *refusals) flush() {
+// Flush ends the current mergeWindow. It records the repetitions that were counted and resets the limits.
+func (r *CallRecorder) Flush() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, repeated := range r.repeats {
@@ -230,19 +253,19 @@ func (r *refusals) flush() {
 	r.named, r.anonymous = 0, 0
 	r.tenantSummaries = 0
 	// Refill this window's share of the allowance for anonymous callers.
-	r.anonymousBytes = max(r.anonymousBytes-r.maxAnonymousBytes()/max(int64(r.log.Keep/mergeWindow), 1), 0)
+	r.anonymousBytes = max(r.anonymousBytes-r.maxAnonymousBytes()/max(int64(r.options.Keep/mergeWindow), 1), 0)
 }
 
-// run flushes every minute and when stop is closed.
-func (r *refusals) run(stop <-chan struct{}) {
+// Run flushes every minute and when stop is closed.
+func (r *CallRecorder) Run(stop <-chan struct{}) {
 	tick := time.NewTicker(mergeWindow)
 	defer tick.Stop()
 	for {
 		select {
 		case <-tick.C:
-			r.flush()
+			r.Flush()
 		case <-stop:
-			r.flush()
+			r.Flush()
 			return
 		}
 	}

@@ -70,26 +70,44 @@ func (l *log) measureShortfall(now time.Time) {
 // mainWriter estimates which tenant fills most of the log, and which caller writes most for that tenant.
 // It reads a few segments, so that appending a record need not count anything.
 func (l *log) mainWriter() (tenant, caller string) {
-	tenants := map[string]float64{}
-	callersByTenant := map[string]map[string]float64{}
+	var shares Shares
 	for after, weight := range l.sampleSegments() {
 		p, err := l.part(after, false)
 		if err != nil {
 			l.Log.Error("find the tenant that fills the audit trail", "err", err)
 			continue
 		}
-		for line := range bytes.Lines(p.Lines) {
-			name := fieldOf(line, `,"tenant":"`)
-			if callersByTenant[name] == nil {
-				callersByTenant[name] = map[string]float64{}
-			}
-			share := float64(weight) * float64(len(line)) / float64(len(p.Lines))
-			tenants[name] += share
-			callersByTenant[name][fieldOf(line, `,"caller":"`)] += share
-		}
+		shares.Add(p.Lines, float64(weight))
 	}
-	tenant = keyOfLargest(tenants)
-	return tenant, keyOfLargest(callersByTenant[tenant])
+	return shares.Largest()
+}
+
+// Shares estimates how much of a log each tenant and caller fills. The zero value is ready for use.
+type Shares struct {
+	tenants         map[string]float64
+	callersByTenant map[string]map[string]float64
+}
+
+// Add divides weight among the writers of some lines.
+func (s *Shares) Add(lines []byte, weight float64) {
+	if s.tenants == nil {
+		s.tenants, s.callersByTenant = map[string]float64{}, map[string]map[string]float64{}
+	}
+	for line := range bytes.Lines(lines) {
+		name := fieldOf(line, `,"tenant":"`)
+		if s.callersByTenant[name] == nil {
+			s.callersByTenant[name] = map[string]float64{}
+		}
+		share := weight * float64(len(line)) / float64(len(lines))
+		s.tenants[name] += share
+		s.callersByTenant[name][fieldOf(line, `,"caller":"`)] += share
+	}
+}
+
+// Largest returns the tenant with the largest share, and the caller that has written most for it.
+func (s *Shares) Largest() (tenant, caller string) {
+	tenant = keyOfLargest(s.tenants)
+	return tenant, keyOfLargest(s.callersByTenant[tenant])
 }
 
 // segmentSamples is the number of points at which sampleSegments probes the log.

@@ -34,7 +34,11 @@ const (
 	defaultSize = 4 << 30
 )
 
-func (o Options) withDefaults() Options {
+// Sizes divides o.Size between the records of changes and those of calls, so that calls can never displace changes.
+func (o Options) Sizes() (changes, calls int64) { return o.Size - o.Size/8, o.Size / 8 }
+
+// WithDefaults returns o with defaults in the place of zero fields.
+func (o Options) WithDefaults() Options {
 	if o.Keep <= 0 {
 		o.Keep = defaultKeep
 	}
@@ -57,10 +61,10 @@ func (o Options) withDefaults() Options {
 // A Trail is safe for concurrent use, except where a method says otherwise. Refused, KeysChanged,
 // Applied, SetCorrections, Restored and Sync do nothing on a nil Trail.
 type Trail struct {
-	node     string
-	changes  *log
-	refused  *log
-	refusals refusals
+	node    string
+	changes *log
+	refused *log
+	calls   *CallRecorder
 	// applied is the result of AppliedAtOpen.
 	applied uint64
 	recent  recentParts
@@ -81,12 +85,10 @@ type Trail struct {
 
 // Open opens the trail in a directory. The caller closes it.
 func Open(dir string, o Options) (*Trail, error) {
-	o = o.withDefaults()
+	o = o.WithDefaults()
 	t := &Trail{node: o.Node, gapFound: make(chan struct{}, 1), stop: make(chan struct{})}
-	// The two logs have separate size limits, so that refused calls can never displace changes.
 	changesOptions, refusedOptions := o, o
-	refusedOptions.Size = o.Size / 8
-	changesOptions.Size -= refusedOptions.Size
+	changesOptions.Size, refusedOptions.Size = o.Sizes()
 	var err error
 	t.changes, err = openLog(filepath.Join(dir, "changes"), changesOptions)
 	if err != nil {
@@ -105,16 +107,17 @@ func Open(dir string, o Options) (*Trail, error) {
 			return nil, fmt.Errorf("open the audit trail: %w", err)
 		}
 	}
-	t.refusals = refusals{node: o.Node, log: t.refused, last: t.refused.last.at, repeats: map[refusalKey]*Record{}, bySender: map[sender]int{}}
+	t.calls = NewCallRecorder(o, t.saveCall)
+	t.calls.last = t.refused.last.at
 	// A crash may have lost the marker that completes the last record.
-	t.refused.markComplete(t.refusals.last)
+	t.refused.markComplete(t.calls.last)
 	if len(t.changes.gaps()) > 0 && !o.ReadOnly {
 		t.reportGap()
 	}
 	if !o.ReadOnly {
 		t.done.Go(func() { t.changes.run(t.stop, &t.now) })
 		t.done.Go(func() { t.refused.run(t.stop, &t.now) })
-		t.done.Go(func() { t.refusals.run(t.stop) })
+		t.done.Go(func() { t.calls.Run(t.stop) })
 	}
 	return t, nil
 }
@@ -135,7 +138,7 @@ func (t *Trail) Close() error {
 // Changed records the effect of a command. It is the callback for store.Store.OnEffect. Calls must
 // not be concurrent.
 func (t *Trail) Changed(e *store.Effect) {
-	t.line = appendChange(t.line[:0], e)
+	t.line = AppendChange(t.line[:0], "", e)
 	if len(t.line) > 0 {
 		t.changes.append(position{e.Revision, e.Index}, time.Unix(0, e.Time), t.line)
 	}

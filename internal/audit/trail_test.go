@@ -183,7 +183,7 @@ func TestRecord_IsJSON(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	line := appendChange(nil, &store.Effect{
+	line := AppendChange(nil, "", &store.Effect{
 		Revision: 7, Index: 2, Incarnation: 1, Time: 1e18 + 1, Deleted: []tuple.Tuple{old, old}, Written: []tuple.Tuple{old},
 		Command: &store.Command{
 			Kind: store.KindWrite, Tenant: "default", Actor: "o\"ps", Address: "::1", RequestID: "x", Event: []byte("{}"),
@@ -293,7 +293,7 @@ func TestTrail_CountsRepeatedRefusals(t *testing.T) {
 		trail.Refused(Refusal{Reason: "SAME"})
 		trail.Refused(Refusal{Reason: "OTHER", Address: fmt.Sprint(i)})
 	}
-	trail.refusals.flush()
+	trail.calls.Flush()
 	counts := map[string]int{}
 	records := 0
 	for q := (Query{}); ; {
@@ -353,7 +353,7 @@ func TestTrail_ACallerCannotHideItsRefusalsFromATenant(t *testing.T) {
 	for _, method := range []string{"Read", "Write", "Export"} {
 		trail.Refused(Refusal{Call: Call{Caller: "mallory", Tenant: "shop"}, Incarnation: 7, Method: method, Reason: "MISSING_SCOPE"})
 	}
-	trail.refusals.flush()
+	trail.calls.Flush()
 	if got, want := read(t, trail, Query{Caller: "mallory", Tenant: "shop"}, nil), "OTHERS×1 OTHERS×2"; got != want {
 		t.Errorf("the tenant's auditor sees %q, want %q", got, want)
 	}
@@ -370,7 +370,7 @@ func TestTrail_AnonymousCallersCannotFillTheLog(t *testing.T) {
 		for i := range maxAnonymous {
 			trail.Refused(Refusal{Call: Call{Event: fmt.Append(nil, minute)}, Address: fmt.Sprint(i), Reason: "FLOOD"})
 		}
-		trail.refusals.flush()
+		trail.calls.Flush()
 	}
 	bytes := 0
 	for at := uint64(0); ; {

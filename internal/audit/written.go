@@ -23,15 +23,8 @@ func (t *Trail) Written(ctx context.Context, tenant string, incarnation, revisio
 	if err := t.changes.await(ctx, revision); err != nil {
 		return nil, since, err
 	}
-	search := &writeSearch{tenant: tenant, incarnation: incarnation, wanted: map[string][]int{}, found: make([]*Record, len(tuples))}
-	for i, tp := range tuples {
-		if i%tuplesPerPause == tuplesPerPause-1 && !shouldContinue() {
-			return search.found, since, nil
-		}
-		quoted := string(appendText(nil, tp.String()))
-		search.wanted[quoted] = append(search.wanted[quoted], i)
-	}
-	for until := revision; len(search.wanted) > 0; {
+	search := NewWriteSearch(tenant, incarnation, tuples, shouldContinue)
+	for until := revision; !search.IsOver(); {
 		p, err := t.changes.part(until, true)
 		if err != nil {
 			return nil, since, err
@@ -40,43 +33,72 @@ func (t *Trail) Written(ctx context.Context, tenant string, incarnation, revisio
 			// The trail begins here, or has a gap.
 			break
 		}
-		for lines := p.Lines; len(lines) > 0 && len(search.wanted) > 0; {
-			start := bytes.LastIndexByte(lines[:len(lines)-1], '\n') + 1
-			_, written, hasWritten := bytes.Cut(lines[start:], []byte(writtenStart))
-			if hasWritten && !shouldContinue() {
-				return search.found, since, nil
-			}
-			if err := search.addLine(lines[start:], written); err != nil {
-				return nil, since, err
-			}
-			lines = lines[:start]
-		}
-		if first := firstTime(p.Lines); !first.IsZero() {
-			since = first
+		if err := search.Add(p.Lines); err != nil {
+			return nil, since, err
 		}
 		until = p.After
 	}
-	return search.found, since, nil
+	return search.Found, search.Since, nil
 }
 
-// tuplesPerPause is the number of wanted tuples that Written prepares between two calls of shouldContinue.
+// tuplesPerPause is the number of wanted tuples that NewWriteSearch prepares between two calls of shouldContinue.
 const tuplesPerPause = 1024
 
 // writtenStart precedes the written tuples in a line. It cannot occur inside a JSON string, whose quotes are escaped.
 const writtenStart = `,"written":[`
 
-// A writeSearch is the state of Trail.Written.
-type writeSearch struct {
-	tenant      string
-	incarnation uint64
-	// wanted maps each tuple that has not been found, as a JSON string, to its indexes in found.
+// A WriteSearch looks for the changes that last wrote some tuples. Trail.Written describes its arguments and results.
+type WriteSearch struct {
+	Found []*Record
+	Since time.Time
+
+	tenant         string
+	incarnation    uint64
+	shouldContinue func() bool
+	// wanted maps each tuple that is still being looked for, as a JSON string, to its indexes in Found.
 	wanted map[string][]int
-	found  []*Record
+}
+
+// NewWriteSearch returns a search that has not read anything yet.
+func NewWriteSearch(tenant string, incarnation uint64, tuples []tuple.Tuple, shouldContinue func() bool) *WriteSearch {
+	s := &WriteSearch{Found: make([]*Record, len(tuples)), tenant: tenant, incarnation: incarnation, shouldContinue: shouldContinue, wanted: map[string][]int{}}
+	for i, tp := range tuples {
+		if i%tuplesPerPause == tuplesPerPause-1 && !shouldContinue() {
+			clear(s.wanted)
+			break
+		}
+		quoted := string(appendText(nil, tp.String()))
+		s.wanted[quoted] = append(s.wanted[quoted], i)
+	}
+	return s
+}
+
+// IsOver reports whether all tuples have been found, or shouldContinue has returned false.
+func (s *WriteSearch) IsOver() bool { return len(s.wanted) == 0 }
+
+// Add searches the lines that directly precede those of the previous call. They are ordered oldest first.
+func (s *WriteSearch) Add(lines []byte) error {
+	for rest := lines; len(rest) > 0 && !s.IsOver(); {
+		start := bytes.LastIndexByte(rest[:len(rest)-1], '\n') + 1
+		_, written, hasWritten := bytes.Cut(rest[start:], []byte(writtenStart))
+		if hasWritten && !s.shouldContinue() {
+			clear(s.wanted)
+			return nil
+		}
+		if err := s.addLine(rest[start:], written); err != nil {
+			return err
+		}
+		rest = rest[:start]
+	}
+	if first := firstTime(lines); !first.IsZero() {
+		s.Since = first
+	}
+	return nil
 }
 
 // addLine looks for the wanted tuples in written, which is the part of line after writtenStart. To save time,
 // it decodes the line only if it has one of them.
-func (s *writeSearch) addLine(line, written []byte) error {
+func (s *WriteSearch) addLine(line, written []byte) error {
 	var matches []string
 	for len(written) > 0 && written[0] == '"' {
 		quoted := written[:stringLen(written)]
@@ -104,7 +126,7 @@ func (s *writeSearch) addLine(line, written []byte) error {
 	brief := &Record{ID: r.ID, Kind: r.Kind, Time: r.Time, Revision: r.Revision, Tenant: r.Tenant, Caller: r.Caller, Reason: r.Reason}
 	for _, quoted := range matches {
 		for _, i := range s.wanted[quoted] {
-			s.found[i] = brief
+			s.Found[i] = brief
 		}
 		delete(s.wanted, quoted)
 	}

@@ -36,11 +36,21 @@ func newEntry(commands []byte) entry {
 	return entry{position: position{id: id}, data: binary.LittleEndian.AppendUint32(commands, checksum(id, commands))}
 }
 
-// applyTo applies e to a store. The error wraps member.ErrDamaged, and the store must not be used after it.
-func (e *entry) applyTo(s *store.Store) (outcomes []store.Outcome, err error) {
+// commands returns the encoded entry of package store. The error wraps member.ErrDamaged.
+func (e *entry) commands() ([]byte, error) {
 	end := len(e.data) - crc32.Size
 	if end < 0 || binary.LittleEndian.Uint32(e.data[end:]) != checksum(e.id, e.data[:end]) {
 		return nil, fmt.Errorf("%w: entry %d has a wrong checksum", member.ErrDamaged, e.revision)
+	}
+	return e.data[:end], nil
+}
+
+// applyTo applies e with a function such as Store.Apply. The error wraps member.ErrDamaged, and the store must
+// not be used after it.
+func (e *entry) applyTo(apply func(revision uint64, commands []byte) []store.Outcome) (outcomes []store.Outcome, err error) {
+	commands, err := e.commands()
+	if err != nil {
+		return nil, err
 	}
 	defer func() {
 		// Apply panics if it cannot decode the entry. Here that must close only one tenant.
@@ -48,7 +58,7 @@ func (e *entry) applyTo(s *store.Store) (outcomes []store.Outcome, err error) {
 			err = fmt.Errorf("%w: %v", member.ErrDamaged, cause)
 		}
 	}()
-	return s.Apply(e.revision, e.data[:end]), nil
+	return apply(e.revision, commands), nil
 }
 
 const (

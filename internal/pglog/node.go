@@ -44,6 +44,10 @@ type Config struct {
 	// Version, MaxDepth and RoleCatalogue are only reported; see member.NodeStatus.
 	Version                 string
 	MaxDepth, RoleCatalogue int
+	// AuditKeep and AuditSize limit the age and the bytes of the audit trail of all nodes together. Package audit
+	// has the defaults.
+	AuditKeep time.Duration
+	AuditSize int64
 	// EvictAtOnce makes the node evict each tenant as soon as it has been loaded. It is for tests.
 	EvictAtOnce bool
 	// Now replaces the database's time, in Unix nanoseconds. It is for tests.
@@ -77,6 +81,7 @@ type Node struct {
 	rounds  *batcher[*roundRequest]
 	appends *batcher[*appendRequest]
 	reads   *batcher[*readRequest]
+	trail   *trail
 	// savers is a semaphore for the snapshots that are being saved.
 	savers chan struct{}
 
@@ -109,6 +114,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		return nil, err
 	}
 	n.running, n.stop = context.WithCancel(context.Background())
+	n.trail = newTrail(n)
 	n.Log = n.register(store.SystemTenant)
 	n.startSenders()
 	if err := n.load(ctx); err != nil {
@@ -154,6 +160,7 @@ func (n *Node) load(ctx context.Context) error {
 			}
 		}
 	}
+	n.trail.start()
 	n.start(func() { n.followChanges(n.running) })
 	n.start(func() { n.confirmAll(n.running) })
 	for _, tenant := range n.config.Reserved {
@@ -170,6 +177,7 @@ func (n *Node) Close() {
 	n.stop()
 	n.startMu.Unlock()
 	n.goroutines.Wait()
+	n.trail.close()
 	n.leave()
 	n.db.close()
 }

@@ -29,6 +29,8 @@ CREATE TABLE pemba.heads (
     incarnation bigint NOT NULL DEFAULT 1,
     safe_revision bigint,
 
+    -- named_at is when tenant_incarnation last changed.
+    named_at timestamptz NOT NULL DEFAULT now(),
     -- snapshot_due is the value of log_bytes from which a writer saves a snapshot.
     snapshot_due bigint NOT NULL,
     -- size estimates the memory of the tenant, in bytes.
@@ -42,6 +44,9 @@ CREATE TABLE pemba.entries (
     id bigint NOT NULL,
     timeline bigint NOT NULL,
     transaction_id xid8 NOT NULL DEFAULT pg_current_xact_id(),
+    -- changes_head says that change_head has appended the entry, and creates_tenant that it has set first_revision.
+    changes_head boolean NOT NULL DEFAULT false,
+    creates_tenant boolean NOT NULL DEFAULT false,
     -- data is an entry of package store, followed by a checksum.
     data bytea NOT NULL,
     PRIMARY KEY (tenant, revision)
@@ -172,6 +177,7 @@ BEGIN
         snapshot_due = CASE WHEN is_first THEN log_bytes + snapshot_after ELSE snapshot_due END,
         size = CASE WHEN is_first THEN 0 ELSE size END,
         tenant_incarnation = CASE WHEN name IS DISTINCT FROM new_name THEN revision + 1 ELSE tenant_incarnation END,
+        named_at = CASE WHEN name IS DISTINCT FROM new_name THEN now() ELSE named_at END,
         store_record = CASE WHEN name IS DISTINCT FROM new_name THEN new_store_record ELSE store_record END,
         safe_revision = CASE WHEN ends_recovery THEN NULL ELSE safe_revision END
     WHERE tenant = of_tenant AND version = old_version
@@ -179,7 +185,8 @@ BEGIN
     IF NOT FOUND THEN
         RETURN 0;
     END IF;
-    INSERT INTO pemba.entries (tenant, revision, id, timeline, data) VALUES (h.tenant, h.revision, h.entry_id, h.timeline, new_data);
+    INSERT INTO pemba.entries (tenant, revision, id, timeline, changes_head, creates_tenant, data)
+    VALUES (h.tenant, h.revision, h.entry_id, h.timeline, true, is_first, new_data);
     RETURN h.revision;
 END $$;
 

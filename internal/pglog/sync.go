@@ -177,14 +177,19 @@ func (l *Log) applyNext(entries []entry) error {
 // apply applies the next entry to the working copy. A commit must have confirmed the entry.
 func (l *Log) apply(e *entry) error {
 	c := &l.copy
-	outcomes, err := e.applyTo(c.store)
-	if err != nil {
+	if c.sent != nil && c.sent.entry.id == e.id {
+		// Only the writer of an entry builds its audit records.
+		row := newChangeRow(l.tenant, e.position)
+		outcomes, err := row.apply(e, c.store)
+		if err != nil {
+			return err
+		}
+		c.sent.outcomes = outcomes
+		l.node.trail.add(row)
+	} else if _, err := e.applyTo(c.store.Apply); err != nil {
 		return err
 	}
 	c.applied = e.position
-	if c.sent != nil && c.sent.entry.id == e.id {
-		c.sent.outcomes = outcomes
-	}
 	return nil
 }
 

@@ -145,6 +145,9 @@ func (n *Node) changeHead(c *headChange) (revision uint64, err error) {
 	e := newEntry(encode(append(n.clockPrefix(store.Clock{}), c.commands...)))
 	_, err = n.db.commit(n.running, n.db.other, scanEach(nil, &revision), `SELECT pemba.change_head($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)`,
 		c.head.tenant, c.head.identity[:], c.head.version, newID(), c.name, c.isFirst, c.storeRecord, c.endsRecovery, e.id, e.data, minSnapshotLog)
+	if err == nil && revision > 0 {
+		n.trail.add(headChangeRow(&c.head, position{revision: revision, id: e.id}, c.commands))
+	}
 	return revision, err
 }
 

@@ -188,6 +188,17 @@ func (o *auditOptions) print(p *audit.Page) error {
 	return o.out.Flush()
 }
 
+// gapText says which records a gap lacks.
+func gapText(r *audit.Record) string {
+	switch {
+	case r.Revision == 0:
+		return "records up to this time were deleted before they were read"
+	case r.Tenant != "":
+		return fmt.Sprintf("no records of the revisions %d to %d of %s", r.After+1, r.Revision, r.Tenant)
+	}
+	return fmt.Sprintf("no records of the revisions %d to %d", r.After+1, r.Revision)
+}
+
 // recordText formats a record as text. It escapes the fields that a caller of the server can choose, so
 // that they cannot imitate another record.
 func recordText(record *audit.Record) string {
@@ -198,8 +209,7 @@ func recordText(record *audit.Record) string {
 	fmt.Fprintf(&b, "%s ", r.Time.Format("2006-01-02T15:04:05.000Z07:00"))
 	switch r.Kind {
 	case audit.Gap:
-		fmt.Fprintf(&b, "no records of the revisions %d to %d\n", r.After+1, r.Revision)
-		return b.String()
+		return b.String() + gapText(r) + "\n"
 	case audit.Replica, audit.Export, audit.Backup, audit.Credential, audit.Snapshot:
 		fmt.Fprintf(&b, "%s from %s: %s %s%s\n", r.Caller, cmp.Or(r.Address, r.Node), r.Kind, cmp.Or(r.Message, r.Tenant, "of the cluster"), repeatedText(r))
 		return b.String()
