@@ -250,6 +250,7 @@ docs: ## Generate the references of the API, errors, limits, commands, settings 
 	$(GO) $(GOTEST) ./internal/apierr -run '^TestGenerated_IsUpToDate' -write-docs
 	$(GO) $(GOTEST) ./cmd/pemba -run '^TestReference' -write-docs
 	$(GO) $(GOTEST) ./internal/apierr -run '^TestGenerated_Limits' -write-docs
+	$(GO) $(GOTEST) ./bench/results -run '^TestPages' -write-docs
 
 .PHONY: bench
 bench: build ## Run the hot-path benchmarks (BENCH= narrows), then check beside echo, cache off and on; results in bench-*
@@ -265,7 +266,7 @@ bench-compare:
 
 SETTING  ?= full
 PEERS    := PATH="$$PATH:$(CURDIR)/$(TOOLS)/postgres/bin" bin/peers --spawn bin/pemba
-VERSUS   := --setting $(SETTING) --openfga-binary $(TOOLS)/openfga
+VERSUS   := --setting $(SETTING) --openfga-binary $(TOOLS)/openfga $(if $(SPICEDB),--spicedb-binary $(SPICEDB)) $(if $(SECTIONS),--sections $(SECTIONS))
 
 .PHONY: bin/peers
 bin/peers:
@@ -289,8 +290,9 @@ bench-peers: build bin/peers $(if $(ARGS),,$(TOOLS)/openfga postgres)
 bench-search:
 	$(GO) -C bench/search run .
 
-# bench-results writes bench/results/latest.md, docs/scale.md and the chart in the README. Run it on
-# a quiet machine. SETTING is full or short.
+# bench-results writes bench/results/latest.md and the figures that the README and the documentation
+# take from it. Run it on a quiet machine. SETTING is full or short, SECTIONS=writes,sync measures only
+# these sections, and SPICEDB names the program of SpiceDB.
 .PHONY: bench-results
 bench-results: build bin/peers $(TOOLS)/openfga postgres
 	$(PEERS) $(VERSUS) --publish

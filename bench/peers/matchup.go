@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
-	"os/exec"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,11 +13,11 @@ import (
 	"github.com/pemba-authz/pemba/bench"
 	"github.com/pemba-authz/pemba/bench/chart"
 	"github.com/pemba-authz/pemba/bench/postgres"
+	"github.com/pemba-authz/pemba/bench/results"
 )
 
 const (
-	// These are the names of the two columns for pemba. The first uses the same OpenFGA client as
-	// OpenFGA itself.
+	// These are the names of the two columns for pemba. The first uses the same client as the rival.
 	sameClient   = "pemba"
 	nativeClient = "pemba, native API"
 
@@ -28,9 +26,10 @@ const (
 	repeatedQuestions = 200
 )
 
-// A matchup compares pemba with each of fgaConfigs, through the same OpenFGA client.
+// A matchup compares pemba with each configuration of a rival, through the same client.
 type matchup struct {
-	// versions names the versions of OpenFGA and PostgreSQL.
+	rival *rival
+	// versions names the versions of the rival and PostgreSQL.
 	versions string
 	rows     []matchupRow
 	// imports holds the Markdown lines of the table of import rates.
@@ -44,14 +43,36 @@ type matchupRow struct {
 	row
 }
 
-// best returns the figures of OpenFGA's fastest configuration, or nil if all of them failed.
+// best returns the figures of the rival's fastest configuration, or nil if all of them failed.
 func (r *matchupRow) best() (best *figures) {
-	for _, config := range fgaConfigs {
-		if f := r.Systems[config.name]; f != nil && (best == nil || f.PerSecond > best.PerSecond) {
+	for name, f := range r.Systems {
+		if name != sameClient && name != nativeClient && f != nil && (best == nil || f.PerSecond > best.PerSecond) {
 			best = f
 		}
 	}
 	return best
+}
+
+// measure compares pemba with r in every workload.
+func (r *rival) measure(ctx context.Context, p *publisher, s *results.Section) error {
+	m := matchup{rival: r}
+	for _, workload := range bench.Workloads {
+		if err := m.measure(ctx, p.options, p.setting, workload, p.log); err != nil {
+			return fmt.Errorf("%s: %w", workload, err)
+		}
+	}
+	s.Text = m.markdown(p.setting)
+	if native := m.rows[0].Systems[nativeClient]; native != nil && native.CPU > 0 {
+		s.Figures = []results.Figure{{Name: "pemba-cpu", Value: roundedTime(native.CPU), Meaning: "pemba's processor time for a check with its RPC (iam, unique)"}}
+	}
+	if r.image == "" {
+		return nil
+	}
+	svg, description := m.chart()
+	image, err := p.image(r.image, svg, description)
+	s.Excerpt = fmt.Sprintf("%s\npemba and %s in the best of %d configurations: %s tuples, the same client, the same questions, equal answers.\n",
+		image, m.versions, len(r.configs), formatThousands(float64(p.setting.peerTuples)))
+	return err
 }
 
 // measure adds the rows for one workload. It starts new servers and a new database for them.
@@ -93,7 +114,7 @@ func (m *matchup) measure(ctx context.Context, o *options, s setting, workload s
 		// Leave out the configuration without caches, for which repetition changes nothing.
 		if step.questions == "repeating" {
 			meter.repeat = repeatedQuestions
-			meter.systems = slices.DeleteFunc(slices.Clone(systems), func(s *system) bool { return s.name == fgaConfigs[0].name })
+			meter.systems = slices.DeleteFunc(slices.Clone(systems), func(s *system) bool { return s.name == fgaWithoutCaches })
 		}
 		step.row, err = meter.measure(ctx, point{Op: step.Op, Callers: matchupCallers})
 		if err != nil {
@@ -113,17 +134,20 @@ func (m *matchup) measure(ctx context.Context, o *options, s setting, workload s
 	return nil
 }
 
-// start starts the servers and installs p. The OpenFGA servers share one database.
+// start starts the servers and installs p. The rival's servers share one database.
 func (m *matchup) start(ctx context.Context, c *comparison, p *bench.Population) ([]*system, error) {
-	db, dbPID, err := c.startPostgres(ctx)
+	db, dbPID, err := c.startPostgres()
 	if err != nil {
 		return nil, err
+	}
+	if out, err := m.rival.command(c.options, m.rival.migrate, db.URI()).CombinedOutput(); err != nil {
+		return nil, fmt.Errorf("create the tables of %s: %w\n%s", m.rival.name, err, out)
 	}
 	c.spawned, err = spawn(ctx, c.spawn)
 	if err != nil {
 		return nil, err
 	}
-	adapter, err := openOpenFGA(c.spawned.Addr, "", c.connections, fast)
+	adapter, err := m.rival.open(c.spawned.Addr, "", c.connections)
 	native, nativeErr := openPemba(c.spawned.Addr, "", c.connections, fast)
 	if err := errors.Join(err, nativeErr); err != nil {
 		return nil, err
@@ -131,18 +155,16 @@ func (m *matchup) start(ctx context.Context, c *comparison, p *bench.Population)
 	c.cleanups = append(c.cleanups, adapter.close, native.close)
 	pids := []int{c.spawned.Process().Pid}
 	systems := []*system{{name: sameClient, backend: adapter, pids: pids}, {name: nativeClient, backend: native, pids: pids}}
-	var servers []*openFGA
-	for _, config := range fgaConfigs {
-		server, pid, err := c.startOpenFGA(ctx, db.URI(), config.flags)
+	for _, config := range m.rival.configs {
+		s, err := m.rival.start(ctx, c, db.URI(), config)
 		if err != nil {
 			return nil, err
 		}
-		servers = append(servers, server)
-		systems = append(systems, &system{name: config.name, backend: server, pids: []int{pid, dbPID}, isOptional: true})
+		s.pids = append(s.pids, dbPID)
+		systems = append(systems, s)
 	}
 
-	// Install the population through both APIs of pemba and through the first OpenFGA server. The
-	// other OpenFGA servers use its store.
+	// Install the population through both APIs of pemba and through the rival's first server.
 	line := "| " + p.Plan().Workload + " |"
 	for _, s := range systems[:3] {
 		took, err := s.backend.install(ctx, p)
@@ -152,8 +174,10 @@ func (m *matchup) start(ctx context.Context, c *comparison, p *bench.Population)
 		line += " " + formatThousands(float64(p.Size())/took.Seconds()) + " |"
 	}
 	m.imports = append(m.imports, line)
-	for _, s := range servers[1:] {
-		s.store, s.model = servers[0].store, servers[0].model
+	for _, s := range systems[3:] {
+		// Only OpenFGA has further configurations, and they use the store of the first.
+		first, other := systems[2].backend.(*openFGA), s.backend.(*openFGA)
+		other.store, other.model = first.store, first.model
 	}
 	// Without statistics, PostgreSQL chooses bad query plans.
 	if _, err := db.Query("VACUUM ANALYZE"); err != nil {
@@ -161,27 +185,23 @@ func (m *matchup) start(ctx context.Context, c *comparison, p *bench.Population)
 	}
 	version, err := db.Query("SHOW server_version")
 	version, _, _ = strings.Cut(version, " ")
-	_, fgaVersion, _ := strings.Cut(programOf(systems[2].pids[0]).Version, " ")
-	fgaVersion, _, _ = strings.Cut(fgaVersion, " ")
-	m.versions = fmt.Sprintf("OpenFGA %s on PostgreSQL %s", fgaVersion, version)
+	_, rivalVersion, _ := strings.Cut(programOf(systems[2].pids[0]).Version, " ")
+	rivalVersion, _, _ = strings.Cut(rivalVersion, " ")
+	m.versions = fmt.Sprintf("%s %s on PostgreSQL %s", m.rival.name, rivalVersion, version)
 	return systems, err
 }
 
-// startPostgres starts a server and creates OpenFGA's tables in it. comparison.end stops it.
-func (c *comparison) startPostgres(ctx context.Context) (db *postgres.Server, pid int, err error) {
-	dir, err := os.MkdirTemp("", "pemba-peers-*")
+// startPostgres starts a server. comparison.end stops it.
+func (c *comparison) startPostgres() (db *postgres.Server, pid int, err error) {
+	dir, err := c.tempDir()
 	if err != nil {
 		return nil, 0, err
 	}
-	c.cleanups = append(c.cleanups, func() { _ = os.RemoveAll(dir) })
 	db, err = postgres.Start(dir, strings.Fields(postgresSettings)...)
 	if err != nil {
 		return nil, 0, err
 	}
 	c.cleanups = append(c.cleanups, db.Stop)
-	if out, err := exec.CommandContext(ctx, c.openfgaBinary, append([]string{"migrate"}, fgaDatastore(db.URI())...)...).CombinedOutput(); err != nil {
-		return nil, 0, fmt.Errorf("openfga migrate: %w\n%s", err, out)
-	}
 	text, err := db.Query("SELECT split_part(pg_read_file('postmaster.pid'), chr(10), 1)")
 	if err == nil {
 		pid, err = strconv.Atoi(text)
@@ -192,13 +212,13 @@ func (c *comparison) startPostgres(ctx context.Context) (db *postgres.Server, pi
 // markdown returns the result tables together with an explanation of how to read them.
 func (m *matchup) markdown(s setting) string {
 	names := []string{sameClient, nativeClient}
-	for _, config := range fgaConfigs {
+	for _, config := range m.rival.configs {
 		names = append(names, config.name)
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s, %s tuples, %d callers, %d rounds of %s in turns. The same OpenFGA client calls both servers, except in the column \"%s\".\n"+
+	fmt.Fprintf(&b, "%s, %s tuples, %d callers, %d rounds of %s in turns. The same client calls both servers, except in the column \"%s\".\n"+
 		"All servers gave the same answers, and a sample of those under load agrees with the reference. Repeating questions are %d that were asked before.\n"+
-		"A cell has requests per second, p99, and the processor time of server and database for a request. OpenFGA's best configuration is bold.\n\n",
+		"A cell has requests per second, p99, and the processor time of server and database for a request. The other server's best rate is bold.\n\n",
 		m.versions, formatThousands(float64(s.peerTuples)), matchupCallers, s.rounds, s.duration, nativeClient, repeatedQuestions)
 	fmt.Fprintf(&b, "| | %s |\n|---|%s\n", strings.Join(names, " | "), strings.Repeat("---:|", len(names)))
 	for _, r := range m.rows {
@@ -208,10 +228,11 @@ func (m *matchup) markdown(s setting) string {
 		}
 		b.WriteString("\n")
 	}
-	fmt.Fprintf(&b, "\n| imported tuples per second | %s | %s | OpenFGA |\n|---|---:|---:|---:|\n%s\n\n", sameClient, nativeClient, strings.Join(m.imports, "\n"))
-	fmt.Fprintf(&b, "pemba runs with its defaults, and its cache never changes an answer. OpenFGA's cached answers may be ten minutes old.\n\n"+
-		"- PostgreSQL: `%s`, and `VACUUM ANALYZE` after the import\n- OpenFGA: `%s`\n", postgresSettings, fgaFlags)
-	for _, config := range fgaConfigs[1:] {
+	fmt.Fprintf(&b, "\n| imported tuples per second | %s | %s | %s |\n|---|---:|---:|---:|\n%s\n\n",
+		sameClient, nativeClient, m.rival.name, strings.Join(m.imports, "\n"))
+	fmt.Fprintf(&b, "pemba runs with its defaults, and its cache never changes an answer. %s\n\n"+
+		"- PostgreSQL: `%s`, and `VACUUM ANALYZE` after the import\n- %s: `%s`\n", m.rival.freshness, postgresSettings, m.rival.name, m.rival.serve)
+	for _, config := range m.rival.configs[1:] {
 		fmt.Fprintf(&b, "- %s: also `%s`\n", config.name, config.flags)
 	}
 	return b.String()

@@ -26,6 +26,8 @@ type options struct {
 
 	// These options belong to the comparison of --setting.
 	setting, openfgaBinary string
+	spicedbBinary          string
+	sections               string
 	publish                bool
 
 	// These options describe the data and the load.
@@ -102,6 +104,8 @@ func (o *options) addServerFlags(f *flag.FlagSet) {
 	f.StringVar(&o.before, "before", "", "with --adapter, the `path` of an earlier pemba binary, to compare the native checks")
 	f.StringVar(&o.setting, "setting", "", "start OpenFGA and compare all workloads: `full`, short or smoke")
 	f.StringVar(&o.openfgaBinary, "openfga-binary", "openfga", "with --setting, the `path` of OpenFGA")
+	f.StringVar(&o.spicedbBinary, "spicedb-binary", "", "with --setting, the `path` of SpiceDB; without it, SpiceDB is left out")
+	f.StringVar(&o.sections, "sections", "", "with --setting, measure only these `sections`: "+strings.Join(sectionNames(sections), ","))
 	f.BoolVar(&o.publish, "publish", false, "with --setting, also measure pemba alone, and write the pages and charts of the repository")
 	f.StringVar(&o.spicedb, "spicedb", "", "`address` of a server that speaks authzed.api.v1")
 	f.StringVar(&o.token, "token", "", "its preshared key")
@@ -234,8 +238,8 @@ func (o *options) validate() error {
 		return fmt.Errorf("--adapter %q: name an API of pemba, with --spawn and without other servers", o.adapter)
 	case o.setting != "" && (settings[o.setting].rounds == 0 || o.spawn == "" || o.adapter+o.spicedb+o.openfga != ""):
 		return fmt.Errorf("--setting %q: use full, short or smoke, with --spawn and without other servers", o.setting)
-	case o.publish && o.setting == "":
-		return fmt.Errorf("--publish requires --setting")
+	case (o.publish || o.sections != "" || o.spicedbBinary != "") && o.setting == "":
+		return fmt.Errorf("--publish, --sections and --spicedb-binary require --setting")
 	case o.before != "" && o.adapter == "":
 		return fmt.Errorf("--before requires --adapter")
 	case o.cpuProfile != "" && o.pemba == "" && o.spawn == "":

@@ -1,38 +1,58 @@
 package main
 
 import (
-	"os"
 	"strings"
 	"testing"
+
+	"github.com/google/go-cmp/cmp"
 
 	"github.com/pemba-authz/pemba/bench"
 )
 
 func TestResults_ShowTheBestConfigurationAndMarkExtrapolation(t *testing.T) {
-	t.Chdir("../..")
-	r := results{name: "short", setting: settings["short"], commit: "abc1234"}
-	r.matchup.rows = []matchupRow{{"nested", "unique", row{point: point{Op: bench.Check}, Systems: map[string]*figures{
-		sameClient: {PerSecond: 20_000}, nativeClient: {PerSecond: 30_000}, fgaConfigs[0].name: {PerSecond: 3}, fgaConfigs[1].name: {PerSecond: 155},
-	}}}}
-	r.scale = extrapolate([]scalePoint{{1e6, 100, 900, 200, 1, false}, {1e7, 100, 800, 1100, 5.5, false}})
-	files, err := r.files()
-	if err != nil {
-		t.Fatal(err)
-	}
-	const extrapolated = "| 50,000,000 | 100 µs | 800 µs | 5,100 MiB | 25.5 s | **extrapolated**"
-	for name, wants := range map[string][]string{
-		readme:                         {"nested, unique: 20,000 and 155.", "abc1234", "SETTING=short", "## Guarantees", "## Read on"},
-		resultsPage:                    {"| 3 | **155** |", "abc1234", "SETTING=short", extrapolated},
-		scalePage:                      {extrapolated, "(images/scale-memory.svg)"},
-		"docs/images/scale-memory.svg": {"extrapolated"},
+	configs := openFGARival.configs
+	m := matchup{rival: openFGARival, rows: []matchupRow{{"nested", "unique", row{point: point{Op: bench.Check}, Systems: map[string]*figures{
+		sameClient: {PerSecond: 20_000}, nativeClient: {PerSecond: 30_000}, configs[0].name: {PerSecond: 3}, configs[1].name: {PerSecond: 155},
+	}}}}}
+	_, alt := m.chart()
+	scale := extrapolate([]scalePoint{{1e6, 100, 900, 200, 1, false}, {1e7, 100, 800, 1100, 5.5, false}})
+	for text, want := range map[string]string{
+		alt:                           "nested, unique: 20,000 and 155.",
+		m.markdown(settings["short"]): "| 3 | **155** |",
+		scaleTable(scale):             "| 50,000,000 | 100 µs | 800 µs | 5,100 MiB | 25.5 s | **extrapolated**",
+		scaleCharts(scale)[1].SVG():   "extrapolated",
 	} {
-		for _, want := range wants {
-			if !strings.Contains(files[name], want) {
-				t.Errorf("%s lacks %q:\n%s", name, want, files[name])
-			}
+		if !strings.Contains(text, want) {
+			t.Errorf("%q is missing in:\n%s", want, text)
 		}
 	}
-	if _, err := os.Stat(resultsPage); err != nil {
-		t.Error(err)
+}
+
+func TestChosenSections_NeverWidenTheChoice(t *testing.T) {
+	for _, c := range []struct {
+		options options
+		want    string
+	}{
+		{options{publish: true, sections: "sync,writes"}, "writes sync"},
+		{options{}, "openfga"},
+		{options{spicedbBinary: "spicedb"}, "openfga spicedb"},
+		{options{publish: true, sections: "spicedb"}, "the section spicedb needs"},
+		{options{publish: true, sections: "writes,wrytes"}, `"wrytes" is not a section`},
+	} {
+		chosen, err := c.options.chosenSections()
+		got := strings.Join(sectionNames(chosen), " ")
+		if err != nil && strings.Contains(err.Error(), c.want) {
+			continue
+		}
+		if err != nil || got != c.want {
+			t.Errorf("--sections %q: got %q and the error %v, want %q", c.options.sections, got, err, c.want)
+		}
+	}
+}
+
+func TestRounded_KeepsTwoDigits(t *testing.T) {
+	got := []string{roundedCount(16_038), roundedCount(370_488), roundedTime(1.234), roundedTime(999), roundedTime(172_200)}
+	if diff := cmp.Diff([]string{"16,000", "370,000", "1.2 µs", "1 ms", "170 ms"}, got); diff != "" {
+		t.Errorf("figures (-want +got):\n%s", diff)
 	}
 }

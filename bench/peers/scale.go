@@ -9,6 +9,7 @@ import (
 
 	"github.com/pemba-authz/pemba/bench"
 	"github.com/pemba-authz/pemba/bench/chart"
+	"github.com/pemba-authz/pemba/bench/results"
 )
 
 const (
@@ -28,6 +29,33 @@ type scalePoint struct {
 	// restart is the time in seconds from the start of the process to its first decision.
 	restart        float64
 	isExtrapolated bool
+}
+
+// measureScales measures one node at each of the setting's sizes.
+func measureScales(ctx context.Context, p *publisher, s *results.Section) error {
+	var points []scalePoint
+	for _, tuples := range p.setting.sizes {
+		point, err := measureScale(ctx, p.options.spawn, p.setting, tuples)
+		if err != nil {
+			return fmt.Errorf("%d tuples: %w", tuples, err)
+		}
+		points = append(points, point)
+		fmt.Fprintln(p.log, "measured", tuples, "tuples")
+	}
+	a, b := points[len(points)-2], points[len(points)-1]
+	perTuple := (b.memory - a.memory) * (1 << 20) / (b.tuples - a.tuples)
+	s.Figures = []results.Figure{{Name: "bytes", Value: roundedCount(perTuple) + " bytes", Meaning: "the memory of each further tuple in the largest node"}}
+	points = extrapolate(points)
+	s.Excerpt = scaleTable(points)
+	for _, c := range scaleCharts(points) {
+		name := "docs/images/scale-" + strings.ToLower(strings.ReplaceAll(c.Title, " ", "-")) + ".svg"
+		image, err := p.image(name, c.SVG(), c.Title+" against the number of tuples, as in the table")
+		if err != nil {
+			return err
+		}
+		s.Excerpt += "\n" + image
+	}
+	return nil
 }
 
 // measureScale imports a population into a new node, restarts the node, and measures its checks.

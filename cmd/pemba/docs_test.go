@@ -197,7 +197,7 @@ func TestDocs_DotsMatchAnything(t *testing.T) {
 }
 
 var (
-	link        = regexp.MustCompile(`\]\(([^)#:]*)(?:#([^)]*))?\)`)
+	link        = regexp.MustCompile(`\]\(([^)#:]*)(?:#([^) ]*))?(?: "[^"]*")?\)`)
 	heading     = regexp.MustCompile(`(?m)^#+ (.*)$`)
 	notInAnchor = regexp.MustCompile(`[^\w -]`)
 )

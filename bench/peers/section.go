@@ -1,0 +1,183 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/pemba-authz/pemba/bench"
+	"github.com/pemba-authz/pemba/bench/results"
+)
+
+// A section is one measurement on the page of results.
+type section struct {
+	name, title string
+	// measure fills in the texts and figures of the section.
+	measure func(context.Context, *publisher, *results.Section) error
+}
+
+// sections lists everything that is published, in the order of the page. To publish another
+// measurement, add a row.
+var sections = []section{
+	{"openfga", "Beside OpenFGA", openFGARival.measure},
+	{"spicedb", "Beside SpiceDB", spiceDBRival.measure},
+	{"checks", "Checks beside their echo, without the cache", commands(
+		command{"ROUNDS --cache-size 0 --op check,merged", []quoted{
+			{"rate", bench.Check, rate, "checks a second, one in each request"},
+			{"merged-rate", bench.Merged, rate, "checks a second through the Go client, which merges them"},
+		}})},
+	{"batches", "Batches beside their echo", commands(
+		command{"ROUNDS --op batch --callers 16", []quoted{{"rate", bench.Batch, rate, "checks a second in batches of 100"}}})},
+	{"latest", "Checks at any and at latest", commands(
+		command{"ROUNDS --nodes 3", []quoted{{"any-rate", bench.Check, rate, "checks a second at `any` on three nodes"}}},
+		command{"ROUNDS --nodes 3 --consistency latest", []quoted{{"rate", bench.Check, rate, "checks a second at `latest` on three nodes"}}})},
+	{"lists", "Lists", commands(command{flags: "ROUNDS --op list-objects,list-subjects --callers 16"})},
+	{"writes", "Durable writes", commands(
+		command{"ROUNDS --op write --callers 16,256", []quoted{{"rate", bench.Write, rate, "writes a second on one node, with the best number of callers"}}},
+		command{"ROUNDS --op write --callers 16,256 --nodes 3", []quoted{{"cluster-rate", bench.Write, rate, "the same on three nodes that share one disk"}}})},
+	{"capacity", "Capacity of one node", commands(
+		command{"DURATION --p99 10ms --rate 2000", []quoted{{"rate", bench.Check, rate, "checks a second with a p99 of at most 10 ms"}}})},
+	{"failover", "Failover of three nodes", commands(
+		command{"--nodes 3 --kill-leader --consistency latest --rate 1000", []quoted{{"slowest", bench.Check, slowest, "the slowest check of the run"}}})},
+	{"in-process", "A check inside the process", goBenchmark{
+		flags: "-bench ^BenchmarkIAM$/Uniform/Strings", unit: "p50-ns", toMicros: 1e-3,
+		figure: "time", meaning: "the median time of the evaluator for a check, without the cache and without gRPC",
+	}.measure},
+	{"replica", "A check in a replica", goBenchmark{
+		flags: "-bench ^BenchmarkEmbedded$/check -benchtime 3x", unit: "local-cpu-µs", toMicros: 1,
+		figure: "cpu", meaning: "the processor time of a check in `client/replica`",
+	}.measure},
+	{"sync", "Sync with PostgreSQL", measureSync},
+	{"scale", "Scale", measureScales},
+}
+
+// A command is one run of "pemba bench --spawn".
+type command struct {
+	// flags may contain DURATION for the setting's --duration, and ROUNDS for that and its --rounds.
+	flags   string
+	figures []quoted
+}
+
+// A quoted figure comes from the series of op that has the highest rate.
+type quoted struct {
+	name    string
+	op      bench.Op
+	value   func(*bench.Series) string
+	meaning string
+}
+
+func rate(s *bench.Series) string    { return roundedCount(s.ItemsPerSecond) }
+func slowest(s *bench.Series) string { return roundedTime(s.Max) }
+
+// commands returns a measurement that shows the output of each command.
+func commands(all ...command) func(context.Context, *publisher, *results.Section) error {
+	return func(ctx context.Context, p *publisher, s *results.Section) error {
+		var outputs []string
+		for _, c := range all {
+			output, report, err := c.run(ctx, p)
+			if err != nil {
+				return err
+			}
+			outputs = append(outputs, "```\n"+output+"```\n")
+			for _, f := range c.figures {
+				var best bench.Series
+				for _, series := range report.Series {
+					if series.Op == f.op && series.PerSecond > best.PerSecond {
+						best = series
+					}
+				}
+				if best.PerSecond == 0 {
+					return fmt.Errorf("%s: no %s was answered", c.flags, f.op)
+				}
+				s.Figures = append(s.Figures, results.Figure{Name: f.name, Value: f.value(&best), Meaning: f.meaning})
+			}
+		}
+		s.Text = strings.Join(outputs, "\n")
+		return nil
+	}
+}
+
+// run returns the command line with its output, and the report.
+func (c command) run(ctx context.Context, p *publisher) (output string, report *bench.Report, err error) {
+	dir, err := os.MkdirTemp("", "pemba-peers-*")
+	if err != nil {
+		return "", nil, err
+	}
+	defer os.RemoveAll(dir)
+	file := filepath.Join(dir, "report.json")
+	duration := "--duration " + p.setting.duration.String()
+	flags := strings.NewReplacer("DURATION", duration, "ROUNDS", fmt.Sprintf("%s --rounds %d", duration, p.setting.rounds)).Replace(c.flags)
+	args := fmt.Sprintf("bench --spawn --tuples %d %s", p.setting.tuples, flags)
+	text, err := p.command(ctx, p.options.spawn, append(strings.Fields(args), "--out", file)...).Output()
+	if err != nil {
+		return "", nil, fmt.Errorf("pemba %s: %w", args, err)
+	}
+	data, err := os.ReadFile(file)
+	if err != nil {
+		return "", nil, err
+	}
+	report = new(bench.Report)
+	return fmt.Sprintf("$ pemba %s\n%s", args, text), report, json.Unmarshal(data, report)
+}
+
+// command returns a command whose errors go to the log. When ctx ends, it is interrupted and not
+// killed, so that it can stop its servers.
+func (p *publisher) command(ctx context.Context, program string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, program, args...)
+	cmd.Stderr = p.log
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
+	return cmd
+}
+
+// A goBenchmark is a Go benchmark of package bench, one of whose metrics becomes a figure.
+type goBenchmark struct {
+	flags string
+	// unit names the metric, and toMicros converts it to microseconds.
+	unit            string
+	toMicros        float64
+	figure, meaning string
+}
+
+func (b goBenchmark) measure(ctx context.Context, p *publisher, s *results.Section) error {
+	args := "test ./bench -run ^$ " + b.flags
+	size := fmt.Sprint("PEMBA_BENCH_TUPLES=", p.setting.tuples)
+	cmd := p.command(ctx, "go", strings.Fields(args)...)
+	cmd.Env = append(os.Environ(), size)
+	text, err := cmd.Output()
+	if err != nil {
+		return fmt.Errorf("go %s: %w\n%s", args, err, text)
+	}
+	line := regexp.MustCompile(`(?m)^.*\s([\d.]+) ` + b.unit + `(\s.*)?$`).FindStringSubmatch(string(text))
+	if line == nil {
+		return fmt.Errorf("go %s reported no %s:\n%s", args, b.unit, text)
+	}
+	value, err := strconv.ParseFloat(line[1], 64)
+	if err != nil {
+		return err
+	}
+	s.Text = fmt.Sprintf("```\n$ %s go %s\n%s\n```\n", size, args, strings.Join(strings.Fields(line[0]), " "))
+	s.Figures = []results.Figure{{Name: b.figure, Value: roundedTime(value * b.toMicros), Meaning: b.meaning}}
+	return nil
+}
+
+// rounded returns v with two significant digits, because a repeated measurement rarely agrees in more.
+func rounded(v float64) float64 {
+	v, _ = strconv.ParseFloat(strconv.FormatFloat(v, 'e', 1, 64), 64) // what FormatFloat writes is a number
+	return v
+}
+
+func roundedCount(v float64) string { return formatThousands(rounded(v)) }
+
+// roundedTime formats a duration that is given in microseconds.
+func roundedTime(us float64) string {
+	if rounded(us) < 1000 {
+		return fmt.Sprintf("%g µs", rounded(us))
+	}
+	return fmt.Sprintf("%g ms", rounded(us/1000))
+}

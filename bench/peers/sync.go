@@ -1,0 +1,105 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/pemba-authz/pemba/bench/results"
+)
+
+const (
+	syncSchema = "definition user {}\ndefinition team {\n  relation member: user\n}\n"
+	syncFile   = `name: bench
+relations:
+  team#member@user:
+    query: SELECT team AS object, person AS subject FROM memberships
+    tables:
+      memberships: {object: team}
+`
+	// syncTables creates a table with the given number of rows, in teams of 100.
+	syncTables = `CREATE TABLE memberships (team int, person int, PRIMARY KEY (team, person));
+CREATE INDEX ON memberships (person);
+INSERT INTO memberships SELECT i / 100, i FROM generate_series(1, %d) i;
+CREATE TABLE delays (us float8);
+ANALYZE`
+	// syncCommits commits one row at a time, and records how long it takes until pemba has each.
+	syncCommits = `DO $$ DECLARE committed timestamptz; BEGIN
+  FOR i IN 1..%d LOOP
+    INSERT INTO memberships VALUES (i, -i);
+    COMMIT;
+    committed := clock_timestamp();
+    PERFORM pemba.token('1min');
+    INSERT INTO delays VALUES (extract(epoch FROM clock_timestamp() - committed) * 1e6);
+  END LOOP;
+END $$`
+	syncPercentiles = "SELECT percentile_disc(0.5) WITHIN GROUP (ORDER BY us), percentile_disc(0.99) WITHIN GROUP (ORDER BY us) FROM delays"
+)
+
+// measureSync measures how fast "pemba sync follow" copies a table, and how long a later commit takes
+// to reach pemba.
+func measureSync(ctx context.Context, p *publisher, s *results.Section) (err error) {
+	c := &comparison{options: p.options}
+	defer func() { err = errors.Join(err, c.end(ctx)) }()
+	db, _, err := c.startPostgres()
+	if err != nil {
+		return err
+	}
+	c.spawned, err = spawn(ctx, c.spawn)
+	if err != nil {
+		return err
+	}
+	dir, err := c.tempDir()
+	if err != nil {
+		return err
+	}
+	schema, file := filepath.Join(dir, "schema.zed"), filepath.Join(dir, "sync.yaml")
+	if err := errors.Join(os.WriteFile(schema, []byte(syncSchema), 0o600), os.WriteFile(file, []byte(syncFile), 0o600)); err != nil {
+		return err
+	}
+	if err := p.command(ctx, c.spawn, "schema", "write", schema, "--addr", c.spawned.Addr).Run(); err != nil {
+		return fmt.Errorf("write the schema: %w", err)
+	}
+	triggers, err := p.command(ctx, c.spawn, "sync", "sql", file, "--role", "bench").Output()
+	if err != nil {
+		return fmt.Errorf("generate the triggers: %w", err)
+	}
+	rows := p.setting.tuples
+	if _, err := db.Query(fmt.Sprintf(syncTables, rows) + ";\n" + string(triggers)); err != nil {
+		return err
+	}
+
+	follower := p.command(ctx, c.spawn, "sync", "follow", file, "--addr", c.spawned.Addr)
+	follower.Env = append(os.Environ(), "PEMBA_DATABASE_URL="+db.URI())
+	start := time.Now()
+	if err := c.startProcess(follower); err != nil {
+		return err
+	}
+	if _, err := db.Query("SELECT pemba.token('5min')"); err != nil {
+		return err
+	}
+	copyRate := float64(rows) / time.Since(start).Seconds()
+	if _, err := db.Query(fmt.Sprintf(syncCommits, p.setting.commits)); err != nil {
+		return err
+	}
+	percentiles, err := db.Query(syncPercentiles)
+	if err != nil {
+		return err
+	}
+	var p50, p99 float64
+	if _, err := fmt.Sscanf(percentiles, "%g|%g", &p50, &p99); err != nil {
+		return fmt.Errorf("read the delays %q: %w", percentiles, err)
+	}
+
+	s.Text = fmt.Sprintf("`pemba sync follow` copies a table of %s rows to one node. Then %d transactions insert one row each, one after another,\n"+
+		"and each waits for `pemba.token` after its commit.\n", formatThousands(float64(rows)), p.setting.commits)
+	s.Figures = []results.Figure{
+		{Name: "rate", Value: roundedCount(copyRate), Meaning: "tuples a second in the first copy"},
+		{Name: "p50", Value: roundedTime(p50), Meaning: "the median time from a commit to its token"},
+		{Name: "p99", Value: roundedTime(p99), Meaning: "the p99 of that time"},
+	}
+	return nil
+}
