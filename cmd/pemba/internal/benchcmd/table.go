@@ -91,6 +91,7 @@ func seriesTable(r *bench.Report) table {
 		}
 	}
 	if slices.ContainsFunc(r.Series, func(s bench.Series) bool { return s.ItemsPerSecond != s.PerSecond }) {
+		t.Header[len(t.Header)-1] = "relative items/s"
 		t.Legend += " Items are the checks of a batch, the results of a list, or the tuples of a write. “First” is the time to a list's first result."
 	}
 	if hasEcho(r) {
