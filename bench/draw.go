@@ -30,12 +30,16 @@ const (
 	drawProbes = 20
 	// drawSubjects limits the subjects that are taken from each list.
 	drawSubjects = 100
+	// minSample is the number of pairs that are checked even if the budget is spent. fullSample is the
+	// number that shows well enough how many of the other pairs are allowed.
+	minSample, fullSample = 50, 2000
 )
 
 // A Draw generates questions about one permission from the tuples of a tenant. It writes nothing.
 //
 // Listing the subjects of an object yields allowed questions. If that list is complete, all other
-// subjects are denied. So only objects with a wildcard or with very many subjects need checks.
+// subjects are denied. For objects with a wildcard or with very many subjects, only a sample of random
+// pairs is checked, which shows how many of the other pairs are allowed.
 type Draw struct {
 	Conn             grpc.ClientConnInterface
 	Tenant           string
@@ -59,14 +63,17 @@ type drawing struct {
 	// spent is the cost of the requests so far, in checks.
 	spent float64
 
-	allowed, others []Question
-	seen            map[Question]bool
+	// The answers to allowed and others are known. unchecked holds the remaining random pairs.
+	allowed, others, unchecked []Question
+	// sampled counts the pairs that were checked, and sampledAllowed those of them that are allowed.
+	sampled, sampledAllowed float64
+	seen                    map[Question]bool
 	// isListed has the questions, without the subject's ID, for which all subjects have been listed.
 	isListed map[Question]bool
 }
 
-// Lines returns the questions in random order. isMixed is false if the desired share cannot be met,
-// because all questions that were found are of one kind.
+// Lines returns the questions in random order. If some were not checked, the share of allowed ones is
+// approximate. isMixed is false if the desired share cannot be met, because all questions are of one kind.
 func (d Draw) Lines(ctx context.Context) (lines []decisionlog.Line, isMixed bool, err error) {
 	if d.Checks == 0 {
 		d.Checks = maxDrawn
@@ -76,7 +83,8 @@ func (d Draw) Lines(ctx context.Context) (lines []decisionlog.Line, isMixed bool
 	if err := w.collect(ctx); err != nil {
 		return nil, false, err
 	}
-	share := d.Allowed
+	share := w.mixUnchecked()
+	isMixed = (len(w.allowed) > 0 || share == 0) && (len(w.others) > 0 || share == 1)
 	if len(w.allowed) == 0 {
 		share = 0
 	} else if len(w.others) == 0 {
@@ -93,6 +101,7 @@ func (d Draw) Lines(ctx context.Context) (lines []decisionlog.Line, isMixed bool
 	// In a small tenant, repeat questions so that the share can still be met.
 	n = math.Floor(max(n, minDrawn))
 	shuffle(w.random, w.allowed)
+	shuffle(w.random, w.others)
 	for i := range int(n) {
 		from := w.others
 		if float64(i) < math.Round(n*share) {
@@ -102,8 +111,30 @@ func (d Draw) Lines(ctx context.Context) (lines []decisionlog.Line, isMixed bool
 		lines = append(lines, decisionlog.Line{Object: q.Object, Permission: q.Permission, Subject: q.Subject})
 	}
 	shuffle(w.random, lines)
-	return lines, share == d.Allowed, nil
+	return lines, isMixed, nil
 }
+
+// mixUnchecked adds the unchecked pairs to allowed if the sample has more allowed pairs than desired,
+// and otherwise to others. It returns the share of the questions that must then come from allowed.
+func (w *drawing) mixUnchecked() float64 {
+	if len(w.unchecked) == 0 {
+		return w.Allowed
+	}
+	expected := float64(len(w.unchecked)) * w.sampledAllowed / w.sampled
+	if w.isSampleTooAllowed() {
+		known := float64(len(w.allowed))
+		w.allowed = append(w.allowed, w.unchecked...)
+		return min(1, w.Allowed*float64(len(w.allowed))/(known+expected))
+	}
+	w.others = append(w.others, w.unchecked...)
+	inOthers := expected / float64(len(w.others))
+	if inOthers == 1 {
+		return 1
+	}
+	return max(0, (w.Allowed-inOthers)/(1-inOthers))
+}
+
+func (w *drawing) isSampleTooAllowed() bool { return w.sampledAllowed > w.Allowed*w.sampled }
 
 func shuffle[T any](random *rand.Rand, s []T) {
 	random.Shuffle(len(s), func(i, k int) { s[i], s[k] = s[k], s[i] })
@@ -164,27 +195,43 @@ func (w *drawing) add(q Question, d pb.Decision) {
 
 // addPairs adds random pairs of an object and a subject, most of which are denied.
 func (w *drawing) addPairs(ctx context.Context, objects []string, subjects []tuple.Subject) error {
-	for range min(4*w.Checks, 10*len(objects)*len(subjects)) {
-		if float64(len(w.allowed)) >= w.Allowed*float64(w.Checks) && float64(len(w.others)) >= (1-w.Allowed)*float64(w.Checks) {
-			break
-		}
+	for range min(2*w.Checks, 10*len(objects)*len(subjects)) {
 		q := w.question(objects[w.random.IntN(len(objects))], subjects[w.random.IntN(len(subjects))])
+		// If too many pairs are allowed, only further checks can find the denied ones.
+		needsChecks := w.sampled < fullSample || w.isSampleTooAllowed()
 		switch {
 		case w.seen[q]:
+			// The pair was listed or drawn before.
 		case w.isListed[w.question(q.Object.ID, tuple.Subject{Type: q.Subject.Type})]:
 			w.add(q, pb.Decision_DECISION_DENIED)
-		case !w.hasSpent(checksShare) || len(w.seen) == 0:
-			// In a batch, a question that cannot be decided does not fail the request.
-			answer, err := pb.NewPermissionServiceClient(w.Conn).BatchCheck(ctx, newBatchMessage([]Question{q}, w.Tenant))
-			if err != nil {
+		case w.sampled < minSample || needsChecks && !w.hasSpent(checksShare):
+			if err := w.check(ctx, q); err != nil {
 				return err
 			}
-			if len(answer.GetResults()) != 1 {
-				return fmt.Errorf("%d results for a batch of 1", len(answer.GetResults()))
-			}
-			w.spent++
-			w.add(q, answer.GetResults()[0].GetDecision())
+		default:
+			w.seen[q] = true
+			w.unchecked = append(w.unchecked, q)
 		}
+	}
+	return nil
+}
+
+// check asks the server about q, and adds q to the sample.
+func (w *drawing) check(ctx context.Context, q Question) error {
+	// In a batch, a question that cannot be decided does not fail the request.
+	answer, err := pb.NewPermissionServiceClient(w.Conn).BatchCheck(ctx, newBatchMessage([]Question{q}, w.Tenant))
+	if err != nil {
+		return err
+	}
+	if len(answer.GetResults()) != 1 {
+		return fmt.Errorf("%d results for a batch of 1", len(answer.GetResults()))
+	}
+	decision := answer.GetResults()[0].GetDecision()
+	w.add(q, decision)
+	w.spent++
+	w.sampled++
+	if decision == pb.Decision_DECISION_ALLOWED {
+		w.sampledAllowed++
 	}
 	return nil
 }

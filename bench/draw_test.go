@@ -52,8 +52,8 @@ func (s meteredStream) RecvMsg(m any) error {
 }
 
 func TestDraw_MeetsTheShareAndCostsNoMoreThanTheRun(t *testing.T) {
-	// The lists of docs are mostly complete. Those of nested are too long, so its pairs need checks.
-	for _, workload := range []string{Docs, Nested} {
+	// Some lists are complete and some are too long, so that their pairs need checks.
+	for _, workload := range []string{Docs, Social, Nested} {
 		p, err := Plan{Workload: workload, Tuples: 10_000, Seed: 1}.Population()
 		harness.NoError(t, err)
 		conn := serve(t, p, 0, 1)[0]
@@ -65,7 +65,7 @@ func TestDraw_MeetsTheShareAndCostsNoMoreThanTheRun(t *testing.T) {
 		}{
 			{checks: 400, time: time.Hour, maxCost: 400},
 			// The time is over at once, so only the first read is larger than the minimum allows.
-			{time: time.Nanosecond, maxCost: minDrawn + 200},
+			{time: time.Nanosecond, maxCost: minDrawn + minSample + 200},
 		} {
 			t.Run(fmt.Sprint(workload, run), func(t *testing.T) {
 				metered := &meteredConn{ClientConn: conn}
@@ -83,8 +83,8 @@ func TestDraw_MeetsTheShareAndCostsNoMoreThanTheRun(t *testing.T) {
 				load := Load{Conns: []*grpc.ClientConn{conn}, Op: Check, Callers: 1, Requests: int64(len(lines)), Questions: questions}
 				r, err := load.Run(t.Context())
 				harness.NoError(t, err)
-				if math.Abs(r.AllowedShare-0.4) > 0.01 {
-					t.Errorf("%.2f of %d questions are allowed, want 0.40", r.AllowedShare, len(lines))
+				if math.Abs(r.AllowedShare-0.4) > 0.08 || questions.traffic.distinct < 200 {
+					t.Errorf("%.2f of %d distinct questions are allowed, want about 0.40 of at least 200", r.AllowedShare, questions.traffic.distinct)
 				}
 			})
 		}
