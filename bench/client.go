@@ -36,7 +36,7 @@ func (l *Load) clientRequest(op Op, c Client, source *Source, random *rand.Rand)
 	case Batch:
 		return &foreignBatch{foreignRequest: r}
 	case ListObjects, ListSubjects:
-		return &foreignList{foreignRequest: r, list: listing{population: source.population, op: op, random: random}}
+		return &foreignList{foreignRequest: r, list: listing{population: source.population, op: op, random: random, allowsDuplicates: l.AllowDuplicates}}
 	case Write:
 		return &foreignWrite{foreignRequest: r, prefix: writerPrefix(), batch: l.batchOf(op)}
 	}

@@ -20,6 +20,8 @@ type listing struct {
 	first      time.Time // when the first result arrived
 	// watched counts how often each watched ID has occurred. It is nil if the list is not sampled.
 	watched map[string]int
+	// allowsDuplicates is Load.AllowDuplicates.
+	allowsDuplicates bool
 }
 
 // begin starts a list for q. It returns the list's slot in the sample, or -1 if it is not sampled.
@@ -71,7 +73,7 @@ func (l *listing) end(due time.Time, slot int, tally *stats) error {
 }
 
 // sampled returns the decision that the list implies for each watched ID. An ID that was listed more
-// than once is an error.
+// than once is an error, unless duplicates are allowed.
 func (l *listing) sampled() ([]Answered, error) {
 	var all []Answered
 	for id, times := range l.watched {
@@ -81,10 +83,10 @@ func (l *listing) sampled() ([]Answered, error) {
 		} else {
 			q.Subject = tuple.Subject{Type: q.Subject.Type, ID: id}
 		}
-		if times > 1 {
+		if times > 1 && !l.allowsDuplicates {
 			return nil, fmt.Errorf("%s is listed %d times", id, times)
 		}
-		all = append(all, Answered{q, l.op, decisionOf(times == 1)})
+		all = append(all, Answered{q, l.op, decisionOf(times > 0)})
 	}
 	return all, nil
 }

@@ -27,6 +27,8 @@ type Load struct {
 	Merging []*client.Client
 	// Clients replace Conns when the load measures another system.
 	Clients []Client
+	// AllowDuplicates lets the lists of Clients repeat an ID, as the API of SpiceDB does.
+	AllowDuplicates bool
 
 	// Op is the operation to measure.
 	Op Op

@@ -1,10 +1,9 @@
 package main
 
 import (
+	"slices"
 	"strings"
 	"testing"
-
-	"github.com/google/go-cmp/cmp"
 
 	"github.com/pemba-authz/pemba/bench"
 )
@@ -52,7 +51,8 @@ func TestChosenSections_NeverWidenTheChoice(t *testing.T) {
 
 func TestRounded_KeepsTwoDigits(t *testing.T) {
 	got := []string{roundedCount(16_038), roundedCount(370_488), roundedTime(1.234), roundedTime(999), roundedTime(172_200)}
-	if diff := cmp.Diff([]string{"16,000", "370,000", "1.2 µs", "1 ms", "170 ms"}, got); diff != "" {
-		t.Errorf("figures (-want +got):\n%s", diff)
+	want := []string{"16,000", "370,000", "1.2 µs", "1 ms", "170 ms"}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -93,7 +93,8 @@ var (
 			}
 			return err
 		},
-		freshness: "SpiceDB has its default caches, and may answer from any revision since the import.",
+		freshness: "SpiceDB has its default caches. They belong to a revision that changes every\n" +
+			"five seconds, so a repeated question is cheaper only within that time.",
 	}
 )
 

@@ -22,6 +22,7 @@ type system struct {
 
 	// isOptional says that a wrong answer under load only marks this system as failed at that point,
 	// instead of ending the run. OpenFGA needs this, because it silently truncates lists at a deadline.
+	// The lists of such a system may also have duplicates.
 	isOptional bool
 }
 
@@ -151,7 +152,7 @@ func (m *meter) load(s *system, p point) bench.Load {
 	}
 	return bench.Load{
 		Clients: s.backend.clients(), Op: p.Op, Callers: p.Callers, Duration: m.duration, Batch: m.batchOf(p.Op),
-		Questions: questions, Verify: (m.verify + m.rounds - 1) / m.rounds,
+		Questions: questions, Verify: (m.verify + m.rounds - 1) / m.rounds, AllowDuplicates: s.isOptional,
 	}
 }
 
