@@ -132,8 +132,11 @@ func (c Chart) SVG() string {
 				b.text(x(p[0])-6, y(p[1])-6, "end", l.Labels[k])
 			}
 		}
+		if len(path) == 0 {
+			continue
+		}
 		fmt.Fprintf(b, `<polyline points="%s" %s/>`, strings.Join(path, " "), stroke)
-		if hasLegend && len(path) > 0 {
+		if hasLegend {
 			fmt.Fprintf(b, `<path d="M%g %gh22" %s/>`, legend, height+6, stroke)
 			b.text(legend+28, height+10, "start", l.Name)
 			legend += 44 + characterWidth*float64(len(l.Name))
