@@ -9,7 +9,7 @@ import re
 import shutil
 import subprocess
 
-from machines import DIST, REPOSITORY, WORK, Machine, check_tls_clients, fail, run, set_up, start, succeeds, wait_for
+from machines import DIST, HOSTS, REPOSITORY, WORK, Machine, check_tls_clients, fail, run, set_up, start, succeeds, wait_for
 
 CHART = DIST / "pemba-0.0.2.tgz"
 DOMAIN = "authz.svc.cluster.local"
@@ -52,8 +52,16 @@ def check_values():
     for wrong in ["replicas=2", "replica=3", "backup.to=/backups", "backup.every=1d", "restore.identitySecret=x", "tls.existingSecret=x,tls.extraNames={y}",
                   "tls.extraNames={10.0.0.1}", "resources.limit.memory=1Gi", "storage.size=0Gi", "podSecurityContext.runAsUser=0", "podSecurityContext.user=1",
                   "affinity.node=1", r"commonLabels.app\.kubernetes\.io/name=x",
-                  "syncs.a.file=f,syncs.a.keySecret=k", "syncs.a.file=f,syncs.a.keySecret=k,syncs.a.databaseSecret=d,syncs.a.replica=1"]:
+                  "syncs.a.file=f,syncs.a.keySecret=k", "syncs.a.file=f,syncs.a.keySecret=k,syncs.a.databaseSecret=d,syncs.a.replica=1",
+                  "replicas=8", "database.keep={a}", "extraArgs={--database=postgres://}"]:
         assert not succeeds("helm", "template", CHART, "--set", wrong), wrong
+    database = ["helm", "template", CHART, "--set", "database.existingSecret=d,replicas=2,monitoring.enabled=true"]
+    for wrong in ["nonvoters=1", "backup.to=s3://b/p", "restore.from=s3://b/p", "storage.size=1Ti", "storage.className=fast", "database.keep={a*b}"]:
+        assert not succeeds(*database, "--set", wrong), wrong
+    manifests = run(*database, "--set", "monitoring.alerts=false")
+    assert "kind: PodMonitor" in manifests, manifests
+    for raft in ["StatefulSet", "clusterIP", "ServiceMonitor", "voter", "7070", "/data}", "--data-dir", "--join", "--node-tls"]:
+        assert raft not in manifests, f"with a database, the chart has {raft}"
     rules = re.search(r"(?ms)^  groups:.*?(?=^---|\Z)", render("monitoring", "--set", "monitoring.enabled=true"))[0]
     (WORK / "rules.yml").write_text(rules)
     run("promtool", "check", "rules", "rules.yml")
@@ -184,16 +192,20 @@ def answers_probes(machine, pod):
     return all(succeeds("curl", "--noproxy", "*", "-f", f"http://{machine.ip}:{ports[probe['port']]}{probe['path']}") for probe in probes)
 
 
-def check_sync(pemba):
-    """Adds the followers of examples/sync to the release, which has four nodes."""
-    def sql(text):
-        return run("psql", "-qAt", "-v", "ON_ERROR_STOP=1", "postgres://postgres@10.77.0.1/postgres", stdin=text).strip()
+def sql(text):
+    return run("psql", "-qAt", "-v", "ON_ERROR_STOP=1", "postgres://postgres@10.77.0.1/postgres", stdin=text).strip()
 
-    example = REPOSITORY / "examples/sync"
+
+def start_postgres():
     programs = max(glob.glob("/usr/lib/postgresql/*/bin"))
     start("postgres", "setpriv", "--reuid=postgres", "sh", "-ec", f"""cd /dev/shm; {programs}/initdb -N -A trust database
         echo 'host all all 10.77.0.0/24 trust' >>database/pg_hba.conf; exec {programs}/postgres -D database -h 10.77.0.1 -k ''""")
     wait_for("PostgreSQL", lambda: succeeds("pg_isready", "-h", "10.77.0.1"))
+
+
+def check_sync(pemba):
+    """Adds the followers of examples/sync to the release, which has four nodes."""
+    example = REPOSITORY / "examples/sync"
     sql("CREATE ROLE pemba_sync LOGIN;" + (example / "tables.sql").read_text() + run("pemba", "sync", "sql", example / "sync.yaml"))
     kubectl("create", "secret", "generic", "shop-database", "--from-literal=url=postgres://pemba_sync@10.77.0.1/postgres")
     pemba("tenant", "create", "shop")
@@ -261,6 +273,34 @@ def check_chart():
     print("chart: new disks get the backup, with every write of the restart", flush=True)
 
 
+def check_database():
+    """Replaces the release with one that keeps its tenants in PostgreSQL."""
+    def pemba(*args):
+        return run("pemba", *args, "--addr", f"pemba.{DOMAIN}:50051", "--tls-ca", "ca.crt", "--key-file", "ops.key", "--timeout", "2m")
+
+    def serve(machine, pod):
+        """Starts a pod on a machine without a writable directory, and lets the Service lead only to it."""
+        assert list(dns_names(pod)) == [f"pemba.{DOMAIN}"], list(dns_names(pod))
+        HOSTS.write_text(f"127.0.0.1 localhost\n{machine.ip} pemba.{DOMAIN}\n")
+        (machine.root / "data").chmod(0o555)
+        start_pod(machine, pod)
+        wait_for(f"the probes of {machine.name}", lambda: answers_probes(machine, pod))
+
+    install(0, replicas=0)
+    sql("CREATE ROLE pemba LOGIN; CREATE DATABASE pemba OWNER pemba;")
+    kubectl("create", "secret", "generic", "pemba-database", "--from-literal=url=postgres://pemba@10.77.0.1/pemba")
+    first, second = install(2, replicas=2, backup={}, database={"existingSecret": "pemba-database", "keep": ["default", "shop-*"]})
+    assert not get("statefulsets")["items"] and len(get("services")["items"]) == 1
+    machines = [Machine(pod["metadata"]["name"], []) for pod in [first, second]]
+    serve(machines[0], first)
+    pemba("import", REPOSITORY / "examples/docs.yaml")
+    machines[0].stop()
+    serve(machines[1], second)
+    check_tls_clients(f"pemba.{DOMAIN}", "ca.crt", "ops.key")
+    machines[1].stop()
+    print("chart: with a database, a new pod answers from what an earlier one has written", flush=True)
+
+
 def check_compose():
     services = json.loads(run("docker-compose", "-f", REPOSITORY / "deploy/compose/compose.yaml", "config", "--format", "json"))["services"]
     machines = [Machine(name, [name]) for name, service in services.items() if "build" in service]
@@ -284,5 +324,7 @@ start_kubernetes()
 check_all_features()
 check_as_dependency()
 create_secrets()
+start_postgres()
 check_chart()
+check_database()
 check_compose()

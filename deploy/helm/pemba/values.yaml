@@ -21,10 +21,19 @@ image:
   # Names of Secrets.
   pullSecrets: []
 
-# Number of voters. Run "pemba cluster remove" before you lower it.
+# Number of voters. Run "pemba cluster remove" before you lower it. With a database: number of nodes.
 replicas: 3
 # Number of nodes that serve reads and do not vote.
 nonvoters: 0
+
+# Keeps the tenants in PostgreSQL instead of Raft; see docs/operations/database.md. The nodes are then a Deployment
+# without volumes for data, and nonvoters, storage, backup and restore must keep their defaults.
+database:
+  # A Secret with the database's URL, as url. It is mounted at /etc/pemba/database, so it can also hold
+  # the files that the URL names, as in sslrootcert=/etc/pemba/database/ca.crt. Empty: Raft.
+  existingSecret: ""
+  # Tenants that every node loads before it is ready and never evicts, such as shop or shop-*.
+  keep: []
 
 tls:
   # A Secret with tls.crt, tls.key and ca.crt. Without it, cert-manager issues the certificate.
@@ -126,7 +135,7 @@ resources:
   limits: {memory: 4Gi}
 
 spread:
-  # "required" or "preferred": one voter per machine.
+  # "required" or "preferred": one voter, or one node with a database, per machine.
   machines: required
   # "required" or "preferred": the same number of pods in each zone. "required" needs machines with a zone label.
   zones: preferred
@@ -163,7 +172,7 @@ networkPolicy:
     - namespaceSelector:
         matchLabels: {kubernetes.io/metadata.name: monitoring}
 
-# A ServiceMonitor, a PodMonitor for each sync, and a PrometheusRule, for the Prometheus Operator.
+# A ServiceMonitor (with a database: a PodMonitor), a PodMonitor for each sync, and a PrometheusRule, for the Prometheus Operator.
 monitoring:
   enabled: false
   alerts: true

@@ -19,7 +19,8 @@
 {{/* The names that the certificate needs, as YAML. Many clients refuse a wildcard before a single label. */}}
 {{- define "pemba.dnsNames" -}}
 {{- $name := include "pemba.name" . }}{{ $domain := include "pemba.domain" . }}{{ $voters := include "pemba.voters" . -}}
-{{- concat (list (printf "%s.%s" $name $domain) (printf "%s.%s.svc" $name .Release.Namespace) $voters (print "*." $voters) (printf "*.%s-nonvoters.%s" $name $domain)) .Values.tls.extraNames | toYaml -}}
+{{- $members := empty .Values.database.existingSecret | ternary (list $voters (print "*." $voters) (printf "*.%s-nonvoters.%s" $name $domain)) list -}}
+{{- concat (list (printf "%s.%s" $name $domain) (printf "%s.%s.svc" $name .Release.Namespace)) $members .Values.tls.extraNames | toYaml -}}
 {{- end }}
 
 {{- define "pemba.tlsSecret" -}}
@@ -101,6 +102,15 @@ The "affinity" of the argument, with one more rule that keeps the pods of its "s
 {{/* Refuses values that would have no effect, or with which the nodes could not work. */}}
 {{- define "pemba.validate" -}}
 {{- $v := .Values -}}
+{{- if $v.database.existingSecret -}}
+{{- if $v.nonvoters }}{{ fail "nodes with a database do not vote; remove nonvoters, and raise replicas" }}{{ end -}}
+{{- if or $v.backup.to $v.restore.from }}{{ fail "back up and restore the database itself; remove backup.to and restore.from, or database.existingSecret" }}{{ end -}}
+{{- if or $v.storage.className (ne $v.storage.size "20Gi") }}{{ fail "nodes with a database have no volume; remove storage or database.existingSecret" }}{{ end -}}
+{{- else -}}
+{{- if $v.database.keep }}{{ fail "database.keep requires database.existingSecret" }}{{ end -}}
+{{- if or (eq (int $v.replicas) 2) (gt (int $v.replicas) 7) }}{{ fail "without database.existingSecret, replicas is the number of voters: 0, 1, or 3 to 7" }}{{ end -}}
+{{- end -}}
+{{- range $v.extraArgs }}{{ if hasPrefix "--database" . }}{{ fail "extraArgs cannot name a database; use database.existingSecret" }}{{ end }}{{ end -}}
 {{- if and $v.tls.existingSecret (or $v.tls.issuerRef $v.tls.extraNames) }}{{ fail "tls.issuerRef and tls.extraNames are for cert-manager; remove them or tls.existingSecret" }}{{ end -}}
 {{- if and $v.tls.issuerRef (not $v.tls.issuerRef.name) }}{{ fail "tls.issuerRef needs a name" }}{{ end -}}
 {{- if and $v.keys.existingSecret $v.keys.lines }}{{ fail "set keys.existingSecret or keys.lines, not both" }}{{ end -}}

@@ -8,7 +8,7 @@ metadata:
 spec:
   secretName: {{ include "pemba.tlsSecret" . }}
   dnsNames: {{- include "pemba.dnsNames" . | nindent 4 }}
-  usages: [digital signature, server auth, client auth]
+  usages: [digital signature, server auth{{ if not .Values.database.existingSecret }}, client auth{{ end }}]
   privateKey: {algorithm: ECDSA, size: 256, rotationPolicy: Always}
   issuerRef: {{- .Values.tls.issuerRef | default (dict "name" (print $name "-ca")) | toYaml | nindent 4 }}
 {{- if not .Values.tls.issuerRef }}

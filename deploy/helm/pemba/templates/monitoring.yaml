@@ -1,17 +1,22 @@
 {{- if .Values.monitoring.enabled }}
 {{- $labels := merge (include "pemba.selector" . | fromYaml) .Values.monitoring.labels }}
+{{- $hasDatabase := not (empty .Values.database.existingSecret) }}
 apiVersion: monitoring.coreos.com/v1
-kind: ServiceMonitor
+kind: {{ $hasDatabase | ternary "PodMonitor" "ServiceMonitor" }}
 metadata:
   name: {{ include "pemba.name" . }}
   {{- include "pemba.metadata" (dict "root" $ "labels" $labels) | nindent 2 }}
 spec:
   jobLabel: app.kubernetes.io/name
-  targetLabels: [app.kubernetes.io/instance]
+  {{ $hasDatabase | ternary "podTargetLabels" "targetLabels" }}: [app.kubernetes.io/instance]
   selector:
     matchLabels: {{- include "pemba.selector" . | nindent 6 }}
+  {{- if $hasDatabase }}
+  podMetricsEndpoints:
+  {{- else }}
   # Only the headless Services have this port, and they include pods that are not ready.
   endpoints:
+  {{- end }}
     - port: admin
       interval: {{ .Values.monitoring.interval }}
       relabelings:

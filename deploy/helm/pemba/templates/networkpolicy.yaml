@@ -9,10 +9,12 @@ spec:
     matchLabels: {{- include "pemba.selector" . | nindent 6 }}
   policyTypes: [Ingress]
   ingress:
+    {{- if not .Values.database.existingSecret }}
     - ports: [{port: 7070}, {port: 50051}]
       from:
         - podSelector:
             matchLabels: {{- include "pemba.selector" . | nindent 14 }}
+    {{- end }}
     - ports: [{port: 50051}]
       {{- with .Values.networkPolicy.clients }}
       from: {{- toYaml . | nindent 8 }}

@@ -4,8 +4,12 @@
 {{- $name := printf "%s-sync-%s" (include "pemba.name" $) $sync }}
 {{- $selector := printf "%s\napp.kubernetes.io/component: %q" (include "pemba.syncSelector" $) $sync }}
 {{- $addresses := list }}
+{{- if $v.database.existingSecret }}
+{{- $addresses = list (printf "%s.%s:50051" (include "pemba.name" $) (include "pemba.domain" $)) }}
+{{- else }}
 {{- range until (max 1 $v.replicas | int) }}
 {{- $addresses = append $addresses (printf "%s-%d.%s:50051" (include "pemba.name" $) . (include "pemba.voters" $)) }}
+{{- end }}
 {{- end }}
 ---
 apiVersion: v1
