@@ -29,6 +29,18 @@ test("a new node leads to the first schema and the first tuple", async ({ page, 
   await expect(page.getByRole("table")).toContainText("user:ann");
 });
 
+test("requests name their tenant for proxies", async ({ page, serve }) => {
+  const server = await serve();
+  server.run(["tenant", "create", "shop"]);
+  server.run(["schema", "write", "-", "--tenant", "shop"], "definition user {}\ndefinition page {\n relation reader: user\n}");
+  server.run(["tuple", "write", "page:1#reader@user:ann", "--tenant", "shop"]);
+  // The first method has one response, and the second a stream.
+  const requests = ["**/DescribeSchema", "**/Read"].map((url) => page.waitForRequest(url));
+  await page.goto(`${server.url}#/tuples?tenant=shop`);
+  for (const request of await Promise.all(requests)) expect(request.headers()["pemba-tenant"]).toBe("shop");
+  await expect(page.getByRole("table")).toContainText("user:ann");
+});
+
 test("IDs are neither markup, nor look like others, nor break the layout; also under a path", async ({ page, serve, underPrefix }) => {
   const server = await serve();
   server.run(
