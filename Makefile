@@ -225,6 +225,17 @@ sim: ## Run oracle, histories and crashes for TIME minutes (default 10m), equall
 	@tests=$$($(GO) test -list '$(SIM)' ./... | grep -c '^Test'); each=$$(( $(TIME:m=) * 60 / tests ))s; \
 	echo "$$tests tests, $$each each"; \
 	PEMBA_SIM=$$each PEMBA_SEED=$(SEED) $(GO) test -p 1 -count=1 -timeout 0 -run '$(SIM)' -v ./...
+	$(MAKE) sim-tenants
+
+TENANTS  ?= 100000
+NODE_MIB ?= 512
+
+# sim-tenants runs three nodes with a memory limit of NODE_MIB behind HAProxy and PgBouncer. It creates TENANTS small
+# tenants, and large ones with five times that memory. It then changes and checks them for a minute.
+.PHONY: sim-tenants
+sim-tenants: build
+	PATH=$$PATH:/usr/sbin $(WITH_PEMBA) PEMBA_TENANTS=$(TENANTS) PEMBA_NODE_MIB=$(NODE_MIB) PEMBA_SIM=1m PEMBA_SEED=$(SEED) \
+		$(GO) $(EXTERNAL) -timeout 0 -v -run '^TestManyTenants' ./internal/testing/proxytest
 
 # upgrade-test starts a cluster of the commit FROM, or of HEAD. Under load, it upgrades the cluster while it
 # holds the feature level, downgrades it, and upgrades it again.
@@ -316,6 +327,10 @@ demo: build ## Load 100,000 tuples, ask, kill -9 the node during writes, measure
 .PHONY: run
 run: build ## Start a durable node with an example, and show an answer
 	examples/run.sh bin/pemba
+
+.PHONY: run-postgres
+run-postgres: build postgres ## Start PostgreSQL and two nodes that keep their tenants in it
+	PATH="$$PATH:$(CURDIR)/$(TOOLS)/postgres/bin" examples/postgres.sh bin/pemba
 
 # iam shows the IAM in a few seconds: accounts, roles, tokens, and requests that are refused.
 .PHONY: iam

@@ -31,6 +31,8 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 22
+      - if: startsWith(matrix.target, 'sim')
+        run: apt-get update && apt-get install -y --no-install-recommends haproxy pgbouncer postgresql procps
       - run: make ${{ matrix.target }}
       # The fuzzer saves an input that fails in the package's test data.
       - if: failure() && startsWith(matrix.target, 'fuzz')

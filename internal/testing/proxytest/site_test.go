@@ -15,13 +15,18 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+
+	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
 	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/internal/testing/pgtest"
 	"github.com/pemba-authz/pemba/internal/testing/testcerts"
 )
 
@@ -31,6 +36,7 @@ const timeout = 2 * time.Minute
 // A site is a cluster with TLS, and the certificates for proxies in front of it.
 type site struct {
 	t     *testing.T
+	page  string // the page of the documentation that has the configurations of the proxies
 	dir   string // replaces /etc/pemba in the documented configurations
 	ca    *testcerts.Authority
 	tls   *tls.Config // the TLS configuration of clients
@@ -39,26 +45,52 @@ type site struct {
 	nodes []*process
 }
 
-// newSite starts nodes and writes the schema.
-func newSite(t *testing.T, nodes int, flags ...string) *site {
+// prepareSite returns a site with certificates, addresses and the flags that all nodes need. It starts nothing.
+func prepareSite(t *testing.T, page string, nodes int) *site {
 	t.Helper()
-	s := &site{t: t, ca: testcerts.New(t), tls: &tls.Config{RootCAs: x509.NewCertPool()}}
+	s := &site{t: t, page: page, ca: testcerts.New(t), tls: &tls.Config{RootCAs: x509.NewCertPool()}}
 	s.tls.RootCAs.AppendCertsFromPEM([]byte(readFile(t, s.ca.File)))
 	cert, key := s.ca.Issue("pemba.internal", 2)
 	s.dir = t.TempDir()
 	for name, from := range map[string]string{"ca.pem": s.ca.File, "proxy.pem": cert, "proxy.pem.key": key} {
 		s.writeFile(name, readFile(t, from))
 	}
-	for range nodes {
-		s.addrs = append(s.addrs, freeport.Addr())
+	for i := range nodes {
+		addr := freeport.Addr()
+		s.addrs = append(s.addrs, addr)
+		s.flags = append(s.flags, []string{
+			"serve", "--node-id", fmt.Sprint("n", i+1), "--listen", addr, "--admin-addr", "off", "--tls-cert", cert, "--tls-key", key,
+		})
 	}
-	for i, addr := range s.addrs {
-		own := []string{"serve", "--listen", addr, "--admin-addr", "off", "--data-dir", t.TempDir(), "--tls-cert", cert, "--tls-key", key}
+	return s
+}
+
+// newDatabaseSite starts three nodes that reach a new PostgreSQL database through PgBouncer.
+func newDatabaseSite(t *testing.T, flags ...string) *site {
+	t.Helper()
+	s := prepareSite(t, "docs/operations/database.md", 3)
+	url := pgtest.Shared(t).NewDatabase(t).ThroughPgBouncer(t).OwnerURL
+	for i := range s.addrs {
+		s.flags[i] = slices.Concat(s.flags[i], []string{"--database", url}, flags)
+		s.nodes = append(s.nodes, start(t, s.pemba(s.flags[i]...)))
+	}
+	for _, node := range s.nodes {
+		node.await(t, "pemba serves")
+	}
+	return s
+}
+
+// newSite starts a Raft cluster and writes the schema.
+func newSite(t *testing.T, nodes int, flags ...string) *site {
+	t.Helper()
+	s := prepareSite(t, "docs/operations/proxies.md", nodes)
+	for i := range s.addrs {
+		own := []string{"--data-dir", t.TempDir()}
 		if nodes > 1 {
-			own = append(own, "--node-id", fmt.Sprint("n", i+1), "--raft-addr", freeport.Addr(),
+			own = append(own, "--raft-addr", freeport.Addr(),
 				"--join", strings.Join(s.addrs, ","), "--join-ca", s.ca.File, "--bootstrap-expect", fmt.Sprint(nodes))
 		}
-		s.flags = append(s.flags, append(own, flags...))
+		s.flags[i] = slices.Concat(s.flags[i], own, flags)
 		s.nodes = append(s.nodes, start(t, s.pemba(s.flags[i]...)))
 	}
 	s.awaitCluster()
@@ -108,9 +140,9 @@ func (s *site) mustRun(addr string, args ...string) string {
 func (s *site) proxy(program string, edits ...string) string {
 	s.t.Helper()
 	addr := freeport.Addr()
-	block := regexp.MustCompile("(?s)```" + program + "\n(.*?)```").FindStringSubmatch(readFile(s.t, "../../../docs/operations/proxies.md"))
+	block := regexp.MustCompile("(?s)```" + program + "\n(.*?)```").FindStringSubmatch(readFile(s.t, "../../../"+s.page))
 	if block == nil {
-		s.t.Fatalf("docs/operations/proxies.md has no configuration for %s", program)
+		s.t.Fatalf("%s has no configuration for %s", s.page, program)
 	}
 	config := block[1]
 	for i := 0; i < len(edits); i += 2 {
@@ -142,6 +174,17 @@ func (s *site) proxy(program string, edits ...string) string {
 		return err == nil && conn.Close() == nil
 	})
 	return addr
+}
+
+// dial returns a Go client for addr.
+func (s *site) dial(addr string, options ...grpc.DialOption) *client.Client {
+	s.t.Helper()
+	c, err := client.Dial(client.Config{Addrs: []string{addr}, TLS: s.tls, Timeout: timeout, DialOptions: options})
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	s.t.Cleanup(func() { c.Close() })
+	return c
 }
 
 // forEachProxy runs a test for each proxy.

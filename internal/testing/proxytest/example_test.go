@@ -1,0 +1,40 @@
+//go:build external
+
+package proxytest
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"regexp"
+	"syscall"
+	"testing"
+
+	"github.com/pemba-authz/pemba/internal/testing/freeport"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
+)
+
+// The script is what "make run-postgres" runs.
+func TestPostgresExample_AnswersAndCleansUp(t *testing.T) {
+	cmd := exec.Command("../../../examples/postgres.sh", os.Getenv("PEMBA_BINARY"))
+	cmd.Env = append(os.Environ(), fmt.Sprint("PEMBA_FIRST_PORT=", freeport.Ten()))
+	script := start(t, cmd)
+	stop := func() {
+		_ = cmd.Process.Signal(syscall.SIGTERM) // fails only if the script has already ended
+		<-script.done
+	}
+	// If the script were killed, its servers would keep running.
+	t.Cleanup(stop)
+	script.await(t, "\nallowed\n")
+	script.await(t, "Ctrl-C")
+	stop()
+
+	dir := regexp.MustCompile(`host=([^']+)`).FindStringSubmatch(script.text())
+	if dir == nil {
+		t.Fatal("the script has not printed the database's URL")
+	}
+	if _, err := os.Stat(dir[1]); !os.IsNotExist(err) {
+		t.Errorf("%s: got %v, want no such directory", dir[1], err)
+	}
+	harness.Eventually(t, "no process uses "+dir[1], func() bool { return exec.Command("pgrep", "-f", dir[1]).Run() != nil })
+}
