@@ -279,17 +279,19 @@ func (v *validator) runTests(ctx context.Context, f *validationfile.File) (valid
 		result.Tuples = len(f.Tuples)
 		result.Assertions = len(f.Assertions)
 		result.Expected = len(f.Expected)
-		result.summary = fmt.Sprintf("%d tuples, %d assertions, %d expected relations", result.Tuples, result.Assertions, result.Expected)
+		result.summary = fmt.Sprintf("%s, %s, %s",
+			countOf(result.Tuples, "tuple"), countOf(result.Assertions, "assertion"), countOf(result.Expected, "expected relation"))
 		v.schema, _, _ = f.Schema.Check()
 	}
 	result.Invariants = invariantResults(r.Proofs)
 	if len(r.Proofs) > 0 {
-		result.summary += fmt.Sprintf(", %d invariants", len(r.Proofs))
+		result.summary += ", " + countOf(len(r.Proofs), "invariant")
 	}
 	if f.Kind == validationfile.StoreFile {
 		result.Tuples = r.Store.Tuples
 		result.Assertions = r.Store.Checks + r.Store.Lists
-		result.summary = fmt.Sprintf("%d tuples, %d tests, %d checks, %d lists", r.Store.Tuples, r.Store.Tests, r.Store.Checks, r.Store.Lists)
+		result.summary = fmt.Sprintf("%s, %s, %s, %s",
+			countOf(r.Store.Tuples, "tuple"), countOf(r.Store.Tests, "test"), countOf(r.Store.Checks, "check"), countOf(r.Store.Lists, "list"))
 	}
 	result.OK = len(r.Errors) == 0
 	return result, nil
