@@ -383,6 +383,20 @@ func TestDocs_CodeOfTheOtherTutorialsIsTheExample(t *testing.T) {
 	}
 }
 
+// The Python code on the page about searches must be copied from the example that its commands run.
+func TestDocs_PythonCodeOfTheSearchPageIsTheExample(t *testing.T) {
+	source := readSource(t, "../../examples/search/search.py")
+	found := blocks(t, "../../docs/search.md", "python")
+	if len(found) == 0 {
+		t.Error("got no block of python on the page, want one")
+	}
+	for _, code := range found {
+		if !strings.Contains(source, code) {
+			t.Errorf("not in examples/search/search.py:\n%s", code)
+		}
+	}
+}
+
 // The code in the guide to syncs must be copied from the examples, which have tests.
 func TestDocs_CodeOfTheSyncGuideIsTested(t *testing.T) {
 	var examples strings.Builder
