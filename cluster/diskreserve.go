@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -33,7 +34,7 @@ func (r *diskReserve) take(p *proposal, size int64, isScarce bool) error {
 		r.common = 0
 		r.commonSince = time.Now()
 	}
-	bytes := int64(len(p.data)) + commandOverhead
+	bytes := int64(len(p.data)) + member.CommandOverhead
 	if !isScarce && r.common+bytes <= size/commonDiskDivisor {
 		r.common += bytes
 		return nil

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -15,9 +16,8 @@ const (
 	// they do not delay other writes.
 	maxExpiredTuples   = 4_000
 	maxExpiredCommands = 64
-	// ReservedExpiredRetention is the minimum time for which a reserved tenant keeps an expired tuple. The
-	// IAM recognizes by these tuples that a request repeats an access binding that has expired.
-	ReservedExpiredRetention = 24 * time.Hour
+	// ReservedExpiredRetention is the minimum time for which a reserved tenant keeps an expired tuple.
+	ReservedExpiredRetention = member.ReservedExpiredRetention
 )
 
 // deleteExpired runs until the node stops. On the leader, it deletes the tuples that have been

@@ -152,8 +152,8 @@ func TestPropose_GroupsUpToLimits(t *testing.T) {
 	for group := q.take(); group != nil; group = q.take() {
 		got = append(got, len(group))
 	}
-	if fmt.Sprint(got) != "[128 72 1 2 1]" || q.shares.total.bytes != 0 {
-		t.Errorf("got groups %v with %d bytes left, want [128 72 1 2 1] and 0", got, q.shares.total.bytes)
+	if fmt.Sprint(got) != "[128 72 1 2 1]" || !q.shares.IsEmpty() {
+		t.Errorf("got groups %v with the shares %v, want [128 72 1 2 1] and none", got, q.shares)
 	}
 }
 
@@ -177,8 +177,8 @@ func TestPropose_OtherTenantsPassCommandsThatWait(t *testing.T) {
 		}
 		got = append(got, names)
 	}
-	if want := "[[a1m b1 b2 d1] [a2m b3m] [a3 b4] [a4m] [c1d] [c2d c3]]"; fmt.Sprint(got) != want || q.shares.total.bytes != 0 {
-		t.Errorf("groups %v, %d bytes left, want %s", got, q.shares.total.bytes, want)
+	if want := "[[a1m b1 b2 d1] [a2m b3m] [a3 b4] [a4m] [c1d] [c2d c3]]"; fmt.Sprint(got) != want || !q.shares.IsEmpty() {
+		t.Errorf("groups %v, the shares %v, want %s", got, q.shares, want)
 	}
 }
 

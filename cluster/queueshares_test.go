@@ -45,8 +45,8 @@ func TestQueueShares_AnOwnerLeavesRoomAndIsPassed(t *testing.T) {
 		for group := q.take(); group != nil; group = q.take() {
 			taken = append(taken, group...)
 		}
-		if !slices.Equal(taken, backlog) || len(q.shares.byOwner) != 0 {
-			t.Errorf("got %d commands and the shares %v, want all %d in their order, and no shares", len(taken), q.shares.byOwner, len(backlog))
+		if !slices.Equal(taken, backlog) || !q.shares.IsEmpty() {
+			t.Errorf("got %d commands and the shares %v, want all %d in their order, and no shares", len(taken), q.shares, len(backlog))
 		}
 	}
 }
@@ -56,10 +56,10 @@ func TestQueueOwner_IsTheOrganizationInAReservedTenant(t *testing.T) {
 	var task work.Task
 	task.Init(work.NewScheduler(1), work.Caller{Owner: acme})
 	ctx := work.With(t.Context(), &task)
-	if got := queueOwner(ctx, "_iam"); got != acme {
+	if got := member.QueueOwner(ctx, "_iam"); got != acme {
 		t.Errorf("got %v, want %v", got, acme)
 	}
-	if got := queueOwner(t.Context(), "_iam"); got != work.Tenant("_iam") {
+	if got := member.QueueOwner(t.Context(), "_iam"); got != work.Tenant("_iam") {
 		t.Errorf("without a request: got %v, want the tenant", got)
 	}
 }

@@ -108,7 +108,6 @@ type databaseBackend struct{ *pglog.Node }
 func (b databaseBackend) AwaitReady(context.Context) error { return nil }
 func (b databaseBackend) JoinError() error                 { return nil }
 func (b databaseBackend) BackupRecord() []byte             { return nil }
-func (b databaseBackend) DataSize() int64                  { return 0 }
 
 func (b databaseBackend) Shutdown(time.Time) error {
 	b.Close()
@@ -116,7 +115,7 @@ func (b databaseBackend) Shutdown(time.Time) error {
 }
 
 func (b databaseBackend) directory() authz.Directory                          { return databaseDirectory(b) }
-func (b databaseBackend) stats() store.Stats                                  { return b.Store().Stats() }
+func (b databaseBackend) stats() store.Stats                                  { return b.Stats() }
 func (b databaseBackend) forwardsWrites() bool                                { return false }
 func (b databaseBackend) runBackups(context.Context, *Server, *authz.Service) {}
 

@@ -39,6 +39,8 @@ type heapWatch struct {
 	limit, decisionCache, schemaCache int64
 	// live returns the bytes that have survived the last garbage collection.
 	live func() int64
+	// isStarved reports whether readers must be ended although the heap has room.
+	isStarved func() bool
 	// questionRoom is the most that large questions may hold now, in bytes.
 	questionRoom atomic.Int64
 
@@ -52,7 +54,7 @@ type heapWatch struct {
 
 func newHeapWatch(c *Config) *heapWatch {
 	h := &heapWatch{log: c.Log, limit: max(c.MemoryLimit, minHeapLimit), decisionCache: max(c.CacheSize, 0), schemaCache: c.SchemaCacheSize,
-		live: c.liveHeap}
+		live: c.liveHeap, isStarved: func() bool { return false }}
 	h.questionRoom.Store(h.limit)
 	return h
 }
@@ -69,7 +71,7 @@ func (h *heapWatch) adjust(now time.Time, service *authz.Service, guardServer *g
 	// What questions hold is already part of the live heap.
 	h.questionRoom.Store(max(service.Scheduler().Memory.Held()+room/2, h.limit/64))
 	h.adjustCaches(room, service)
-	if live < h.limit/100*criticalPercent {
+	if live < h.limit/100*criticalPercent && !h.isStarved() {
 		return
 	}
 	service.DropPausedLists()

@@ -341,6 +341,7 @@ func (s *Server) serve(ctx context.Context, node backend, m *monitor, listener n
 	stopAfterFunc := context.AfterFunc(ctx, func() { time.AfterFunc(c.ShutdownTimeout/2, endRetries) })
 	defer stopAfterFunc()
 	heap := newHeapWatch(c)
+	heap.isStarved = node.IsStarved
 	service := authz.New(node, checker, authz.Options{
 		Directory:           node.directory(),
 		StartSpan:           m.spanStarter(node),

@@ -1,6 +1,9 @@
 package store
 
-import "maps"
+import (
+	"maps"
+	"math"
+)
 
 // maxTrimmed is the number of entries that one move of the horizon should remove from the change logs.
 // Removing them takes a few milliseconds.
@@ -45,6 +48,31 @@ func (s *Store) horizonStep(goal uint64, maxCount int) uint64 {
 		goal = horizon + (goal-horizon)/2
 	}
 	return goal
+}
+
+// OldestChange returns the oldest revision above the horizon that has changed a tuple or a record. If there is none,
+// raising the horizon would free nothing.
+func (s *Store) OldestChange() (rev uint64, exists bool) {
+	st := s.state.Load()
+	rev = math.MaxUint64
+	for ts := range st.tenants.all() {
+		rev = min(rev, ts.gen.Load().log.firstAfter(st.horizon))
+	}
+	return rev, rev != math.MaxUint64
+}
+
+// firstAfter returns the first revision after rev with a creation or a change, or math.MaxUint64 if there is none.
+func (l *changeLog) firstAfter(rev uint64) uint64 {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	first := uint64(math.MaxUint64)
+	if i := l.creations.search(func(c creation) bool { return c.rev > rev }); i < l.creations.n {
+		first = l.creations.at(i).rev
+	}
+	if i := l.changes.search(func(c change) bool { return c.rev > rev }); i < l.changes.n {
+		first = min(first, l.changes.at(i).rev)
+	}
+	return first
 }
 
 // countUntil returns the number of creations and changes at or below rev.

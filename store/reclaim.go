@@ -83,8 +83,8 @@ const eagerPercent = 10
 // not fit into the budget is compacted later. If isShort is set, memory is short, and tenants are
 // compacted even if only a small share of their versions is dead.
 //
-// It returns the bytes that unfinished compactions have taken, and whether a compaction has been
-// postponed for lack of budget since the last call.
+// It returns the bytes that unfinished compactions have taken, which are 0 only if there is none, and
+// whether a compaction has been postponed for lack of budget since the last call.
 func (s *Store) SetCopyBudget(budget int64, isShort bool) (taken int64, lacksBudget bool) {
 	var wasteful []*tenantState
 	if isShort {
@@ -106,7 +106,7 @@ func (s *Store) SetCopyBudget(budget int64, isShort bool) (taken int64, lacksBud
 	}
 	for _, ts := range s.reclaiming {
 		if h := ts.gen.Load().compaction; h != nil {
-			taken += h.bytes()
+			taken += tenantBytes + h.bytes()
 		}
 	}
 	return taken, s.lacksBudget

@@ -1,6 +1,14 @@
 package member
 
-import "github.com/pemba-authz/pemba/store"
+import (
+	"time"
+
+	"github.com/pemba-authz/pemba/store"
+)
+
+// ReservedExpiredRetention is the minimum time for which a reserved tenant keeps an expired tuple. The
+// IAM recognizes by these tuples that a request repeats an access binding that has expired.
+const ReservedExpiredRetention = 24 * time.Hour
 
 // A Tenant describes a tenant without its data, which need not be in memory.
 type Tenant struct {

@@ -17,7 +17,8 @@ type Directory interface {
 	// Open returns the log of a tenant, and first loads it if it is not in memory. If the tenant does not
 	// exist, the log's store lacks it. The log stays usable for as long as the caller holds it.
 	Open(ctx context.Context, tenant string) (Log, error)
-	// Follow works like Open, for a stream that waits for changes. The log receives them until ctx ends.
+	// Follow works like Open, for a stream that waits for changes. The log receives them until ctx ends, or
+	// until it stops being ready because the node needs its memory.
 	Follow(ctx context.Context, tenant string) (Log, error)
 	// Peek returns the log of a tenant if it is in memory, and otherwise one whose store lacks the tenant.
 	// It never waits. The logs of the reserved tenants that the server uses are always in memory.

@@ -255,6 +255,11 @@ func nodeError(err error) *Error {
 	case is(member.ErrDamaged):
 		return &Error{Reason: apierr.Internal, Message: "the stored data of this tenant cannot be read",
 			Fix: "ask the operator, who finds the cause in the node's log", Err: err}
+	case is(member.ErrNoRoom):
+		return &Error{Reason: apierr.Overloaded, Message: "this node has no room to load the tenant at the moment, because other requests hold its memory",
+			Fix: "try again later", Retry: time.Second, Err: err}
+	case is(member.ErrEvicted):
+		return &Error{Reason: apierr.NotReady, Message: "this node has evicted the tenant to make room for others", Fix: "try again", Err: err}
 	case is(member.ErrLevel):
 		return &Error{Reason: apierr.Level, Message: "not every member of the cluster supports this yet",
 			Fix: "upgrade all members", Err: err}

@@ -30,6 +30,8 @@ const (
 type group struct {
 	proposals []*proposal
 	entry     entry
+	// growth estimates the bytes that the commands add to the tenant.
+	growth int64
 	// outcomes is set once the entry has been applied. It begins with those of Node.clockPrefix.
 	outcomes []store.Outcome
 }
@@ -39,6 +41,8 @@ type appendRequest struct {
 	after *head
 	// entry receives its revision and its timeline.
 	entry *entry
+	// size estimates the memory of the tenant after the entry, in bytes.
+	size int64
 
 	// The other fields receive the result. The last three are valid only for the outcome appended.
 	outcome string
@@ -59,7 +63,7 @@ func (l *Log) appendGroup(needsSync bool) error {
 	}
 	l.copy.sent = g
 	defer func() { l.copy.sent = nil }()
-	r := &appendRequest{after: &l.head, entry: &g.entry}
+	r := &appendRequest{after: &l.head, entry: &g.entry, size: l.usage.size.Load() + g.growth}
 	err := l.sendAppend(r)
 	switch {
 	case errors.Is(err, errNotCommitted):
@@ -85,11 +89,13 @@ func (l *Log) appendGroup(needsSync bool) error {
 	return nil
 }
 
-// takeGroup removes the next group from the queue. It returns nil if all callers have stopped waiting.
+// takeGroup removes the next group from the queue. It returns nil if all callers have stopped waiting or
+// have been refused.
 func (l *Log) takeGroup() *group {
 	l.mu.Lock()
 	proposals := l.queue.takeGroup()
 	l.mu.Unlock()
+	proposals, growth := l.admit(proposals)
 	if len(proposals) == 0 {
 		return nil
 	}
@@ -101,7 +107,7 @@ func (l *Log) takeGroup() *group {
 	for _, p := range proposals {
 		commands = append(commands, p.data)
 	}
-	return &group{proposals: proposals, entry: newEntry(store.JoinEntry(commands))}
+	return &group{proposals: proposals, entry: newEntry(store.JoinEntry(commands)), growth: growth}
 }
 
 func (l *Log) putBack(g *group) {
@@ -165,7 +171,7 @@ func (l *Log) sendAppend(r *appendRequest) error {
 // sendAppends appends entries in one transaction. It waits for locked heads unless pool is the shared one.
 func (n *Node) sendAppends(ctx context.Context, pool *pgxpool.Pool, requests []*appendRequest) error {
 	var tenants []string
-	var versions, lastRevisions, lastIDs, ids []int64
+	var versions, lastRevisions, lastIDs, ids, sizes []int64
 	var entries [][]byte
 	for _, r := range requests {
 		tenants = append(tenants, r.after.tenant)
@@ -174,6 +180,7 @@ func (n *Node) sendAppends(ctx context.Context, pool *pgxpool.Pool, requests []*
 		lastIDs = append(lastIDs, r.after.id)
 		ids = append(ids, r.entry.id)
 		entries = append(entries, r.entry.data)
+		sizes = append(sizes, r.size)
 	}
 	var item int
 	var row appendRequest
@@ -183,8 +190,9 @@ func (n *Node) sendAppends(ctx context.Context, pool *pgxpool.Pool, requests []*
 		r.outcome, r.previousID, r.logBytes, r.snapshotDue = row.outcome, row.previousID, row.logBytes, row.snapshotDue
 		r.entry.revision, r.entry.timeline = at.revision, at.timeline
 	}, &item, &row.outcome, &at.revision, &at.timeline, &row.logBytes, &row.previousID, &row.snapshotDue)
-	began, err := n.db.commit(ctx, pool, read, `SELECT * FROM pemba.append($1, $2, $3, $4, $5, $6, $7)`,
-		tenants, versions, lastRevisions, lastIDs, ids, entries, pool != n.db.shared)
+	now := n.ReliableTime()
+	began, err := n.db.commit(ctx, pool, read, `SELECT * FROM pemba.append($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)`,
+		tenants, versions, lastRevisions, lastIDs, ids, entries, sizes, now, now+int64(n.config.step()), pool != n.db.shared)
 	if err != nil {
 		return fmt.Errorf("append: %w", err)
 	}
@@ -198,7 +206,7 @@ func (n *Node) sendAppends(ctx context.Context, pool *pgxpool.Pool, requests []*
 func (l *Log) applyAppended(r *appendRequest) error {
 	c := &l.copy
 	h := l.head
-	h.position, h.logBytes = r.entry.position, r.logBytes
+	h.position, h.logBytes, h.size = r.entry.position, r.logBytes, r.size
 	if c.store == l.store && r.previousID == c.applied.id {
 		if err := l.apply(r.entry); err != nil {
 			return l.closeDamaged(err)
@@ -210,7 +218,7 @@ func (l *Log) applyAppended(r *appendRequest) error {
 		err = l.sync()
 	}
 	if err == nil && r.logBytes >= r.snapshotDue {
-		l.node.saveSnapshotSoon(l, r.snapshotDue)
+		l.saveSnapshotSoon(r.snapshotDue)
 	}
 	return err
 }

@@ -38,6 +38,9 @@ var schemaSQL string
 //go:embed audit.sql
 var auditSQL string
 
+//go:embed maintenance.sql
+var maintenanceSQL string
+
 // database holds the connections of a node. It is safe for concurrent use.
 type database struct {
 	// shared serves the short statements that many tenants wait for. other serves those that concern one
@@ -112,7 +115,7 @@ func (d *database) prepare(ctx context.Context) error {
 			EXECUTE $tables$ %s $tables$;
 			INSERT INTO pemba.format VALUES (%d);
 		END IF;
-	END $create$`, schemaSQL+auditSQL+nodesSQL+clockSQL, Format), pgx.QueryExecModeSimpleProtocol)
+	END $create$`, schemaSQL+auditSQL+nodesSQL+clockSQL+maintenanceSQL, Format), pgx.QueryExecModeSimpleProtocol)
 	if err != nil {
 		return fmt.Errorf("create the tables in the schema \"pemba\": %w", err)
 	}

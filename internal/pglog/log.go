@@ -2,6 +2,7 @@ package pglog
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -29,10 +30,11 @@ type Log struct {
 	isReady atomic.Bool
 	// confirmedAt is the last monotonic time at which store is known to have had all acknowledged entries.
 	confirmedAt atomic.Int64
-	// usedAt is the monotonic time of the last Open, and followers counts the streams that wait for changes.
+	// usedAt is the monotonic time of the last Open or write, and followers counts the streams that wait for changes.
 	usedAt    atomic.Int64
 	followers atomic.Int32
 
+	usage usage
 	// copy belongs to the worker.
 	copy workingCopy
 
@@ -50,12 +52,34 @@ type Log struct {
 
 // A syncResult says whether a step has brought a log or the time up to date. err is set before done is closed.
 type syncResult struct {
+	// jobs are called by the worker before the step. Log.mu guards them until then.
+	jobs []func()
 	done chan struct{}
 	err  error
 }
 
-func (n *Node) newLog(tenant string) *Log {
-	return &Log{node: n, tenant: tenant, isKept: n.config.keeps(tenant), store: n.newStore(), head: head{tenant: tenant}}
+// newLog returns an empty log, whose loads are charged to the caller of ctx.
+func (n *Node) newLog(ctx context.Context, tenant string) *Log {
+	l := &Log{node: n, tenant: tenant, isKept: n.config.keeps(tenant), store: n.newStore(), head: head{tenant: tenant}}
+	_, l.usage.task = work.Fork(ctx)
+	l.usage.kind = forEvictable
+	if l.isKept {
+		l.usage.kind = forKept
+	}
+	return l
+}
+
+// isReserved reports whether the log stays in memory even while its tenant does not exist.
+func (l *Log) isReserved() bool {
+	return l.tenant == store.SystemTenant || slices.Contains(l.node.config.Reserved, l.tenant)
+}
+
+// noteUse records that a request uses the log.
+func (l *Log) noteUse() {
+	// Writing the time less often keeps the processors from taking the cache line from each other.
+	if now := monotonic(); now-l.usedAt.Load() > int64(time.Millisecond) {
+		l.usedAt.Store(now)
+	}
 }
 
 // Store returns the data, which callers must not change. The result is always the same.
@@ -72,25 +96,28 @@ func (l *Log) HasLeader() bool {
 	return time.Duration(monotonic()-l.node.db.committedAt.Load()) < 2*confirmInterval
 }
 
-// Retention returns how long old revisions stay readable. A negative result means forever.
-func (l *Log) Retention() time.Duration { return l.node.config.HistoryRetention }
-
 // ReadIndex waits until the store has every entry that was acknowledged before the call, and returns its
-// revision. It loads the tenant if necessary. The error wraps member.ErrNoDatabase, member.ErrDamaged or
-// member.ErrClosed, or is the cause of ctx.
+// revision. It loads the tenant if necessary. The error wraps member.ErrNoDatabase, member.ErrDamaged,
+// member.ErrStoreFull, member.ErrNoRoom, member.ErrEvicted, member.ErrClosed or a *work.OverloadError, or is
+// the cause of ctx.
 func (l *Log) ReadIndex(ctx context.Context) (uint64, error) {
-	result := l.requestSync()
+	err := l.await(ctx, l.requestSync())
+	return l.store.Revision(), err
+}
+
+// await waits for a result of requestSync.
+func (l *Log) await(ctx context.Context, result *syncResult) error {
 	defer work.Suspend(ctx).Resume(ctx)
 	select {
 	case <-result.done:
 		if result.err != nil {
-			return 0, result.err
+			return result.err
 		}
-		return l.store.Revision(), l.node.awaitCurrentTime(ctx)
+		return l.node.awaitCurrentTime(ctx)
 	case <-ctx.Done():
-		return 0, context.Cause(ctx)
+		return context.Cause(ctx)
 	case <-l.node.running.Done():
-		return 0, member.ErrClosed
+		return member.ErrClosed
 	}
 }
 
@@ -142,14 +169,16 @@ func (l *Log) currentHead() head {
 	return l.head
 }
 
-// requestSync makes the worker bring the log up to date, in a step that begins after the call.
-func (l *Log) requestSync() *syncResult {
+// requestSync makes the worker bring the log up to date, in a step that begins after the call. The worker
+// first calls the jobs, which may therefore use the working copy.
+func (l *Log) requestSync(jobs ...func()) *syncResult {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.nextSync == nil {
 		l.nextSync = &syncResult{done: make(chan struct{})}
 		l.startWorker()
 	}
+	l.nextSync.jobs = append(l.nextSync.jobs, jobs...)
 	return l.nextSync
 }
 
@@ -172,6 +201,11 @@ func (l *Log) work() {
 		if result == nil && !hasCommands {
 			return
 		}
+		if result != nil {
+			for _, job := range result.jobs {
+				job()
+			}
+		}
 		err := l.step(hasCommands, result != nil)
 		if result != nil {
 			result.err = err
@@ -184,11 +218,15 @@ func (l *Log) work() {
 // successful append does, too. After an error, it refuses the queued commands.
 func (l *Log) step(hasCommands, needsSync bool) error {
 	var err error
-	if hasCommands && l.Ready() && l.head.exists() {
+	switch {
+	case l.copy.isClosed:
+		err = member.ErrEvicted
+	case hasCommands && l.Ready() && l.head.exists():
 		err = l.appendGroup(needsSync)
-	} else {
+	default:
 		err = l.syncForQueue()
 	}
+	l.endLoad()
 	if err != nil {
 		l.refuseQueued(err)
 	}
@@ -223,8 +261,7 @@ func (l *Log) refuseQueued(err error) {
 // commit that has confirmed h.
 func (l *Log) publish(h *head, began int64) {
 	if l.copy.store != l.store {
-		l.store.Adopt(l.copy.store)
-		l.copy.store = l.store
+		l.adoptLoad(h.name)
 	}
 	l.node.clock.follow(l.store)
 	if !h.exists() {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -82,8 +83,15 @@ type Node struct {
 	appends *batcher[*appendRequest]
 	reads   *batcher[*readRequest]
 	trail   *trail
-	// savers is a semaphore for the snapshots that are being saved.
-	savers chan struct{}
+	// savers and maintainers are semaphores for the snapshots that are being saved and the tenants that are
+	// being maintained.
+	savers, maintainers chan struct{}
+
+	memory *memory
+	// evictMu lets one goroutine evict at a time.
+	evictMu sync.Mutex
+	// callerLoads and largeLoads enforce maxCallerLoads and maxLargeLoads.
+	callerLoads, largeLoads *work.Semaphore
 
 	roster   *roster
 	alarms   *member.Alarms
@@ -108,6 +116,8 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	}
 	n := &Node{config: c, log: c.Log, clock: newClock(c.Now), symbols: store.New(store.Options{}).Symbols(), savers: make(chan struct{}, maxSavers)}
 	n.roster, n.alarms = newRoster(), member.NewAlarms(c.Log)
+	n.memory, n.maintainers = newMemory(c.MemoryLimit, n.makeRoom), make(chan struct{}, maxMaintainers)
+	n.callerLoads, n.largeLoads = work.NewSemaphore(maxCallerLoads), work.NewSemaphore(maxLargeLoads)
 	var err error
 	n.db, err = newDatabase(c.URL, n.clock, c.Log)
 	if err != nil {
@@ -115,7 +125,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	}
 	n.running, n.stop = context.WithCancel(context.Background())
 	n.trail = newTrail(n)
-	n.Log = n.register(store.SystemTenant)
+	n.Log = n.register(n.running, store.SystemTenant)
 	n.startSenders()
 	if err := n.load(ctx); err != nil {
 		n.Close()
@@ -168,6 +178,13 @@ func (n *Node) load(ctx context.Context) error {
 			return fmt.Errorf("load tenant %s: %w", tenant, err)
 		}
 	}
+	if err := n.loadKept(ctx); err != nil {
+		return err
+	}
+	n.start(func() { n.evictWhenOver(n.running) })
+	n.start(func() { n.compactAll(n.running) })
+	n.start(func() { n.repeat(n.config.searchInterval(), "find tenants to maintain", n.maintainDue) })
+	n.start(func() { n.repeat(n.config.step(), "delete old entries and snapshots", n.trim) })
 	return nil
 }
 
@@ -191,18 +208,28 @@ func (n *Node) start(f func()) {
 	}
 }
 
-func (n *Node) newStore() *store.Store { return store.New(store.Options{Symbols: n.symbols}) }
+// newStore returns an empty store. It compacts nothing until Log.compact has reserved the memory.
+func (n *Node) newStore() *store.Store {
+	s := store.New(store.Options{Symbols: n.symbols, MaxRestored: n.memory.part(ceilingPercent)})
+	s.SetCopyBudget(0, false)
+	return s
+}
 
 // Open returns the log of a tenant. It loads the tenant once for all callers, and continues to do so if ctx ends.
-// If the tenant does not exist, the log's store lacks it. The errors are those of Log.ReadIndex.
+// The load is charged to the task of ctx. If the tenant does not exist, the log's store lacks it. The errors are
+// those of Log.ReadIndex.
 func (n *Node) Open(ctx context.Context, tenant string) (*Log, error) {
-	l := n.register(tenant)
-	// Writing the time less often keeps the processors from taking the cache line from each other.
-	if now := monotonic(); now-l.usedAt.Load() > int64(time.Millisecond) {
-		l.usedAt.Store(now)
-	}
-	if !l.Ready() {
-		if _, err := l.ReadIndex(ctx); err != nil {
+	l := n.find(tenant)
+	if l != nil && l.Ready() {
+		l.noteUse()
+	} else {
+		loading, result, err := n.requestLog(ctx, tenant)
+		if err != nil {
+			return nil, err
+		}
+		l = loading
+		l.noteUse()
+		if err := l.awaitLoad(ctx, result); err != nil {
 			return nil, err
 		}
 	}
@@ -210,18 +237,26 @@ func (n *Node) Open(ctx context.Context, tenant string) (*Log, error) {
 		// After an error, the log can still answer, because TimeOf ignores its time.
 		_, _ = l.Propose(ctx, n.clockCopy())
 	}
-	if n.config.EvictAtOnce && l.followers.Load() == 0 {
-		n.evict(l)
+	if n.config.EvictAtOnce {
+		n.evictUnlessFollowed(l)
 	}
 	return l, nil
 }
 
-// Follow works like Open, and keeps the log up to date until ctx ends.
+// Follow works like Open, and keeps the log up to date until ctx ends. If the node must evict the log all
+// the same, it stops being ready, and its store drops the tenant.
 func (n *Node) Follow(ctx context.Context, tenant string) (*Log, error) {
 	for {
-		l := n.register(tenant)
+		l, result, err := n.requestLog(ctx, tenant)
+		if err != nil {
+			return nil, err
+		}
+		l.noteUse()
+		// The lock excludes evictUnlessFollowed.
+		l.mu.Lock()
 		l.followers.Add(1)
-		_, err := l.ReadIndex(ctx)
+		l.mu.Unlock()
+		err = l.awaitLoad(ctx, result)
 		h := l.currentHead()
 		if err == nil && (n.find(tenant) == l || !h.exists()) {
 			context.AfterFunc(ctx, func() { l.followers.Add(-1) })
@@ -246,12 +281,12 @@ func (n *Node) find(tenant string) *Log {
 	return l
 }
 
-// register returns the log of a tenant, and adds an empty one if there is none.
-func (n *Node) register(tenant string) *Log {
+// register returns the log of a tenant, and adds an empty one for the caller of ctx if there is none.
+func (n *Node) register(ctx context.Context, tenant string) *Log {
 	if l := n.find(tenant); l != nil {
 		return l
 	}
-	found, _ := n.logs.LoadOrStore(tenant, n.newLog(tenant))
+	found, _ := n.logs.LoadOrStore(tenant, n.newLog(ctx, tenant))
 	return found.(*Log)
 }
 
@@ -259,12 +294,5 @@ func (n *Node) register(tenant string) *Log {
 func (n *Node) loaded() iter.Seq[*Log] {
 	return func(yield func(*Log) bool) {
 		n.logs.Range(func(_, l any) bool { return yield(l.(*Log)) })
-	}
-}
-
-// evict forgets a log, unless it is that of a reserved tenant. Requests that hold the log can still use it.
-func (n *Node) evict(l *Log) {
-	if l != n.Log && !slices.Contains(n.config.Reserved, l.tenant) {
-		n.logs.CompareAndDelete(l.tenant, l)
 	}
 }

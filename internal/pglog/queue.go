@@ -34,6 +34,10 @@ type proposal struct {
 	deleted int
 	// hasMetadata says that the command must have its revision to itself.
 	hasMetadata bool
+	claim       claim
+	// owner is whose share of the queue the command uses, and rank is its place there.
+	owner work.Owner
+	rank  int64
 	// queuedAt is a monotonic time.
 	queuedAt int64
 
@@ -49,10 +53,14 @@ type proposal struct {
 //
 // A command that creates or deletes a tenant may name any tenant. Other commands must name that of the log.
 func (l *Log) Propose(ctx context.Context, c store.Command) (store.Outcome, error) {
+	return l.propose(ctx, c, claimOf(&c))
+}
+
+func (l *Log) propose(ctx context.Context, c store.Command, claim claim) (store.Outcome, error) {
 	if c.Kind == store.KindCreateTenant || c.Kind == store.KindDeleteTenant || c.Kind == store.KindOpenTenant {
 		return l.changeTenant(ctx, c)
 	}
-	p, err := l.Submit(ctx, c)
+	p, err := l.submit(ctx, c, claim)
 	if err != nil {
 		return store.Outcome{}, err
 	}
@@ -61,7 +69,7 @@ func (l *Log) Propose(ctx context.Context, c store.Command) (store.Outcome, erro
 
 // ProposeReserved works like Propose, but c is accepted even if the tenant has no room.
 func (l *Log) ProposeReserved(ctx context.Context, c store.Command) (store.Outcome, error) {
-	return l.Propose(ctx, c)
+	return l.propose(ctx, c, claim{})
 }
 
 // Submit queues c and returns without waiting for the outcome. Its error always wraps member.ErrNotProposed.
@@ -70,6 +78,14 @@ func (l *Log) ProposeReserved(ctx context.Context, c store.Command) (store.Outco
 // Commands that one goroutine submits are applied in the order of the calls. Only a command whose outcome is
 // unknown may be applied after later ones.
 func (l *Log) Submit(ctx context.Context, c store.Command) (member.Pending, error) {
+	return l.submit(ctx, c, claimOf(&c))
+}
+
+func (l *Log) submit(ctx context.Context, c store.Command, claim claim) (member.Pending, error) {
+	if c.Actor != actor {
+		// An import holds its log for long.
+		l.noteUse()
+	}
 	if c.Kind == store.KindWrite {
 		if err := l.node.awaitCurrentTime(ctx); err != nil {
 			return nil, notProposed(err)
@@ -78,7 +94,7 @@ func (l *Log) Submit(ctx context.Context, c store.Command) (member.Pending, erro
 	if err := l.prepare(ctx, &c); err != nil {
 		return nil, notProposed(err)
 	}
-	p := &proposal{log: l, data: c.Append(nil), queuedAt: monotonic(), done: make(chan struct{})}
+	p := &proposal{log: l, data: c.Append(nil), claim: claim, owner: member.QueueOwner(ctx, l.tenant), queuedAt: monotonic(), done: make(chan struct{})}
 	switch {
 	case len(p.data) > store.MaxCommandBytes:
 		return nil, notProposed(fmt.Errorf("%w: %d bytes, at most %d", member.ErrTooLarge, len(p.data), store.MaxCommandBytes))
@@ -158,26 +174,26 @@ func (p *proposal) finish(out store.Outcome, err error) {
 	close(p.done)
 }
 
-// A commandQueue holds the commands of a log that wait to be appended, oldest first.
+// A commandQueue holds the commands of a log that wait to be appended, in the order of their ranks. That is the
+// order of their arrival, except that an organization passes the backlog of others.
 type commandQueue struct {
 	proposals []*proposal
-	// bytes is the size of their data.
-	bytes int
+	shares    member.QueueShares
 }
 
 func (q *commandQueue) len() int { return len(q.proposals) }
 
 // add queues p, or returns a *member.QueueFullError.
-func (q *commandQueue) add(p *proposal) error {
-	owner := work.Tenant(p.log.tenant)
-	switch {
-	case q.len() >= maxQueued:
-		return &member.QueueFullError{Owner: owner.String(), Unit: "writes", Waiting: q.len(), Share: maxQueued, Max: maxQueued}
-	case q.bytes+len(p.data) > maxQueuedBytes:
-		return &member.QueueFullError{Owner: owner.String(), Unit: "bytes of writes", Waiting: q.bytes, Share: maxQueuedBytes, Max: maxQueuedBytes}
+func (q *commandQueue) add(p *proposal) (err error) {
+	p.rank, err = q.shares.Add(p.owner, len(p.data), p.cost, maxQueued, maxQueuedBytes)
+	if err != nil {
+		return err
 	}
-	q.proposals = append(q.proposals, p)
-	q.bytes += len(p.data)
+	i := q.len()
+	for i > 0 && q.proposals[i-1].rank > p.rank {
+		i--
+	}
+	q.proposals = slices.Insert(q.proposals, i, p)
 	return nil
 }
 
@@ -185,7 +201,7 @@ func (q *commandQueue) add(p *proposal) error {
 func (q *commandQueue) putBack(proposals []*proposal) {
 	q.proposals = slices.Insert(q.proposals, 0, proposals...)
 	for _, p := range proposals {
-		q.bytes += len(p.data)
+		q.shares.PutBack(p.owner, len(p.data), p.rank)
 	}
 }
 
@@ -194,7 +210,7 @@ func (q *commandQueue) remove(p *proposal) bool {
 	i := slices.Index(q.proposals, p)
 	if i >= 0 {
 		q.proposals = slices.Delete(q.proposals, i, i+1)
-		q.bytes -= len(p.data)
+		q.shares.Remove(p.owner, len(p.data), p.rank)
 	}
 	return i >= 0
 }
@@ -229,7 +245,7 @@ func (q *commandQueue) take(n int) []*proposal {
 		q.proposals = nil
 	}
 	for _, p := range taken {
-		q.bytes -= len(p.data)
+		q.shares.Remove(p.owner, len(p.data), p.rank)
 	}
 	return taken
 }

@@ -155,6 +155,7 @@ func (n *Node) replay(ctx context.Context, tenant string, done, target uint64) e
 		return err
 	}
 	r := &replay{node: n, head: h}
+	defer r.dropCopy()
 	for err == nil && done < target {
 		done, err = r.addNext(ctx, done, target)
 	}
@@ -214,7 +215,7 @@ func (r *replay) rowOf(ctx context.Context, e *entry) (*auditRow, error) {
 		return nil, fmt.Errorf("%w: entry %d: %w", member.ErrDamaged, e.revision, err)
 	}
 	if isHeadChange(decoded.Commands) {
-		r.copy = nil
+		r.dropCopy()
 		return headChangeRow(&r.head, e.position, decoded.Commands), nil
 	}
 	if r.copy == nil {
@@ -228,8 +229,18 @@ func (r *replay) rowOf(ctx context.Context, e *entry) (*auditRow, error) {
 		}
 	}
 	row := newChangeRow(r.head.tenant, e.position)
-	_, err = row.apply(e, r.copy.copy.store)
-	return row, err
+	if _, err := row.apply(e, r.copy.copy.store); err != nil {
+		return nil, err
+	}
+	return row, r.copy.noteApplied(len(e.data))
+}
+
+// dropCopy frees the private copy and its reservation.
+func (r *replay) dropCopy() {
+	if r.copy != nil {
+		r.copy.endLoad()
+		r.copy = nil
+	}
 }
 
 // load sets r.copy to the state at a revision. That may belong to an earlier tenant with the same name.
@@ -245,6 +256,6 @@ func (r *replay) load(ctx context.Context, revision uint64) error {
 	case h.id == 0:
 		return errTrimmed
 	}
-	r.copy = r.node.newLog(h.tenant)
+	r.copy = r.node.newLog(ctx, h.tenant)
 	return r.copy.reach(&h)
 }

@@ -33,8 +33,10 @@ CREATE TABLE pemba.heads (
     named_at timestamptz NOT NULL DEFAULT now(),
     -- snapshot_due is the value of log_bytes from which a writer saves a snapshot.
     snapshot_due bigint NOT NULL,
-    -- size estimates the memory of the tenant, in bytes.
-    size bigint NOT NULL DEFAULT 0
+    -- size is the last writer's estimate of the memory of the tenant, in bytes.
+    size bigint NOT NULL DEFAULT 0,
+    -- maintain_at is when the tenant needs maintenance, in Unix nanoseconds. It is null if it needs none.
+    maintain_at bigint
 ) WITH (fillfactor = 50);
 
 CREATE TABLE pemba.entries (
@@ -47,6 +49,8 @@ CREATE TABLE pemba.entries (
     -- changes_head says that change_head has appended the entry, and creates_tenant that it has set first_revision.
     changes_head boolean NOT NULL DEFAULT false,
     creates_tenant boolean NOT NULL DEFAULT false,
+    -- created is the writer's reliable time, in Unix nanoseconds.
+    created bigint NOT NULL DEFAULT extract(epoch FROM now()) * 1e9,
     -- data is an entry of package store, followed by a checksum.
     data bytea NOT NULL,
     PRIMARY KEY (tenant, revision)
@@ -61,7 +65,11 @@ CREATE TABLE pemba.snapshots (
     revision bigint NOT NULL,
     entry_id bigint NOT NULL,
     parts integer,
-    created timestamptz NOT NULL DEFAULT now()
+    -- log_bytes is that of the head at the entry, and size estimates the memory of the restored store, in bytes.
+    log_bytes bigint NOT NULL,
+    size bigint NOT NULL,
+    -- written is when the last part was saved, or -infinity once the parts are being deleted.
+    written timestamptz NOT NULL DEFAULT now()
 );
 CREATE INDEX ON pemba.snapshots (tenant, revision);
 
@@ -112,7 +120,8 @@ END $$;
 -- The outcome is 'appended', 'locked' if another transaction holds the head, or 'outdated' if the head has another
 -- version or the log lacks the entry that the node applied last. It waits for locks only if should_wait is set.
 CREATE FUNCTION pemba.append(
-    tenants text[], versions bigint[], last_revisions bigint[], last_ids bigint[], ids bigint[], entries bytea[], should_wait boolean
+    tenants text[], versions bigint[], last_revisions bigint[], last_ids bigint[], ids bigint[], entries bytea[],
+    sizes bigint[], created_at bigint, maintain_by bigint, should_wait boolean
 )
 RETURNS TABLE (item bigint, outcome text, new_revision bigint, new_timeline bigint, new_log_bytes bigint, previous_id bigint, due bigint)
 LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off SET lock_timeout = '100ms' AS $$
@@ -122,8 +131,8 @@ DECLARE
 BEGIN
     new_timeline := pemba.timeline();
     FOR w IN
-        SELECT * FROM unnest(tenants, versions, last_revisions, last_ids, ids, entries)
-        WITH ORDINALITY AS a (tenant, version, last_revision, last_id, id, data, item)
+        SELECT * FROM unnest(tenants, versions, last_revisions, last_ids, ids, entries, sizes)
+        WITH ORDINALITY AS a (tenant, version, last_revision, last_id, id, data, size, item)
         ORDER BY a.tenant COLLATE "C"
     LOOP
         item := w.item;
@@ -149,8 +158,10 @@ BEGIN
             new_log_bytes := h.log_bytes + pemba.row_bytes(w.data);
             previous_id := h.entry_id;
             due := h.snapshot_due;
-            UPDATE pemba.heads SET revision = new_revision, entry_id = w.id, timeline = new_timeline, log_bytes = new_log_bytes WHERE tenant = w.tenant;
-            INSERT INTO pemba.entries (tenant, revision, id, timeline, data) VALUES (w.tenant, new_revision, w.id, new_timeline, w.data);
+            UPDATE pemba.heads SET revision = new_revision, entry_id = w.id, timeline = new_timeline, log_bytes = new_log_bytes,
+                size = w.size, maintain_at = least(maintain_at, maintain_by)
+            WHERE tenant = w.tenant;
+            INSERT INTO pemba.entries (tenant, revision, id, timeline, created, data) VALUES (w.tenant, new_revision, w.id, new_timeline, created_at, w.data);
         END IF;
         RETURN NEXT;
     END LOOP;

@@ -8,57 +8,78 @@ import (
 	"io"
 
 	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
 
 const (
 	// partBytes is the size of a part of a snapshot.
 	partBytes = 1 << 20
+	// bytesPerPause is how much of a snapshot is restored between two pauses.
+	bytesPerPause = 32 << 10
 	// minSnapshotLog is how much a log grows at least between two snapshots, in bytes.
 	minSnapshotLog = 256 << 10
 	// maxSavers limits the snapshots that a node saves at the same time.
 	maxSavers = 2
 )
 
-// loadSnapshot restores the newest snapshot at or before h into s, and returns its position. If there is none,
-// it returns the revision before the tenant's first entry, with the ID 0.
-func (n *Node) loadSnapshot(s *store.Store, h *head) (position, error) {
-	at := position{revision: h.firstRevision - 1}
+// A snapshot describes a complete row of the table snapshots.
+type snapshot struct {
+	// id is 0 if there is no snapshot.
+	id int64
+	// at is the last entry that the snapshot includes.
+	at    position
+	parts int
+	size  int64
+}
+
+// findSnapshot returns the newest snapshot at or before h. If there is none, the position of the result is
+// the revision before the tenant's first entry, with the ID 0.
+func (n *Node) findSnapshot(h *head) (*snapshot, error) {
+	s := &snapshot{at: position{revision: h.firstRevision - 1}}
 	if h.logBytes < minSnapshotLog {
-		return at, nil
+		return s, nil
 	}
-	r := &snapshotReader{node: n}
 	// The join makes sure that the snapshot belongs to the history of this server, and applyNext that h does.
-	err := n.db.query(n.running, n.db.other, scanEach(nil, &r.id, &r.parts, &at.revision, &at.id, &at.timeline), `
-		SELECT s.id, s.parts, e.revision, e.id, e.timeline
+	err := n.db.query(n.running, n.db.other, scanEach(nil, &s.id, &s.parts, &s.size, &s.at.revision, &s.at.id, &s.at.timeline), `
+		SELECT s.id, s.parts, s.size, e.revision, e.id, e.timeline
 		FROM pemba.snapshots AS s JOIN pemba.entries AS e ON e.tenant = s.tenant AND e.revision = s.revision AND e.id = s.entry_id
 		WHERE s.tenant = $1 AND s.revision BETWEEN $2 AND $3 AND s.parts IS NOT NULL
 			AND EXISTS (SELECT FROM pemba.entries WHERE tenant = $1 AND revision = $3 AND id = $4)
 		ORDER BY s.revision DESC LIMIT 1`, h.tenant, h.firstRevision, h.revision, h.id)
-	if err != nil || r.id == 0 {
-		return at, err
+	return s, err
+}
+
+// restore fills the empty store s from a result of findSnapshot for h. It charges the task of ctx.
+func (n *Node) restore(ctx context.Context, s *store.Store, h *head, from *snapshot) error {
+	if from.id == 0 {
+		return nil
 	}
-	err = s.Restore(r)
+	r := &snapshotReader{ctx: ctx, node: n, id: from.id, parts: from.parts}
+	err := s.Restore(r)
 	clusterID, _ := s.Cluster()
 	switch {
 	case r.err != nil:
-		return at, r.err
+		return r.err
+	case errors.Is(err, store.ErrTooLarge):
+		return n.memory.tooLarge(n.memory.part(ceilingPercent), n.memory.sum(forKept))
 	case err != nil:
-		return at, fmt.Errorf("%w: the snapshot at revision %d: %w", member.ErrDamaged, at.revision, err)
-	case s.Revision() != at.revision || clusterID != h.identity.clusterID():
-		return at, fmt.Errorf("%w: the snapshot at revision %d has other content", member.ErrDamaged, at.revision)
+		return fmt.Errorf("%w: the snapshot at revision %d: %w", member.ErrDamaged, from.at.revision, err)
+	case s.Revision() != from.at.revision || clusterID != h.identity.clusterID():
+		return fmt.Errorf("%w: the snapshot at revision %d has other content", member.ErrDamaged, from.at.revision)
 	}
-	return at, nil
+	return nil
 }
 
 // A snapshotReader reads the parts of a snapshot, each with a statement of its own.
 type snapshotReader struct {
+	ctx  context.Context
 	node *Node
 	id   int64
 	// parts is the number of all parts, and next that of the first unread one.
 	parts, next int
 	unread      []byte
-	// err says why a part could not be fetched.
+	// err says why the reader has stopped.
 	err error
 }
 
@@ -67,61 +88,159 @@ func (r *snapshotReader) Read(p []byte) (int, error) {
 		if r.next == r.parts {
 			return 0, io.EOF
 		}
+		work.Suspend(r.ctx)
 		n := r.node
-		r.err = n.db.query(n.running, n.db.other, scanEach(nil, &r.unread),
+		r.err = n.db.query(r.ctx, n.db.other, scanEach(nil, &r.unread),
 			`SELECT data FROM pemba.snapshot_parts WHERE snapshot_id = $1 AND part = $2`, r.id, r.next)
 		if r.err == nil && len(r.unread) == 0 {
 			r.err = errTrimmed
 		}
 		r.next++
 	}
+	if r.err == nil {
+		// The store restores the parts as fast as it gets them, so pauses here are pauses of the load.
+		r.err = work.Of(r.ctx).Yield(r.ctx)
+	}
 	if r.err != nil {
 		return 0, r.err
 	}
-	n := copy(p, r.unread)
+	n := copy(p[:min(len(p), bytesPerPause)], r.unread)
 	r.unread = r.unread[n:]
 	return n, nil
 }
 
-// saveSnapshotSoon saves a snapshot of l in the background, unless the node is busy with others. due is the
-// head's snapshot_due, which the log has reached. Only the worker of l may call it.
-func (n *Node) saveSnapshotSoon(l *Log, due int64) {
+// A capture is the state of a log at a head.
+type capture struct {
+	*store.Capture
+	head head
+	// size estimates the memory of the state without its dead versions, in bytes.
+	size int64
+}
+
+// capture returns the state at the log's head, or nil if the log has none. Only the worker may call it.
+func (l *Log) capture() *capture {
+	if !l.Ready() || !l.head.exists() || l.copy.store != l.store || l.copy.applied != l.head.position {
+		return nil
+	}
+	return &capture{Capture: l.store.Capture(), head: l.head, size: l.liveSize()}
+}
+
+// saveSnapshotSoon saves a snapshot in the background, unless the node is busy with others. due is the head's
+// snapshot_due, which the log has reached. Only the worker may call it.
+func (l *Log) saveSnapshotSoon(due int64) {
+	n := l.node
 	select {
 	case n.savers <- struct{}{}:
 	default:
-		// The next write tries again.
+		// The next write or the maintenance tries again.
 		return
 	}
-	capture, h := l.store.Capture(), l.head
+	c := l.capture()
 	n.start(func() {
 		defer func() { <-n.savers }()
-		err := n.saveSnapshot(n.running, capture, &h, due, l.store.Size())
-		if err != nil && n.running.Err() == nil {
-			n.log.Warn("save a snapshot", "tenant", h.tenant, "err", err)
+		if _, err := l.saveSnapshot(n.running, c, due); err != nil && n.running.Err() == nil {
+			n.log.Warn("save a snapshot", "tenant", l.tenant, "err", err)
 		}
 	})
 }
 
-// saveSnapshot saves a capture of the state at h, unless another writer has claimed the snapshot that is due.
-// size is the memory of the state in bytes.
-func (n *Node) saveSnapshot(ctx context.Context, capture *store.Capture, h *head, due, size int64) error {
+// A snapshotState says what the database has of a tenant's snapshots.
+type snapshotState struct {
+	// due is the head's snapshot_due.
+	due int64
+	// logBytes and size describe the newest complete snapshot, and are 0 if there is none.
+	logBytes, size int64
+	// isSaving says that a node has recently saved a part of an incomplete snapshot.
+	isSaving bool
+}
+
+func (n *Node) readSnapshotState(ctx context.Context, tenant string) (s snapshotState, err error) {
+	err = n.db.query(ctx, n.db.other, scanEach(nil, &s.due, &s.logBytes, &s.size, &s.isSaving), `
+		SELECT h.snapshot_due, coalesce(newest.log_bytes, 0), coalesce(newest.size, 0), EXISTS (
+			SELECT FROM pemba.snapshots WHERE tenant = $1 AND parts IS NULL AND written BETWEEN now() - interval '1 minute' AND now() + interval '1 minute')
+		FROM pemba.heads AS h LEFT JOIN LATERAL (
+			SELECT s.log_bytes, s.size
+			FROM pemba.snapshots AS s JOIN pemba.entries AS e ON e.tenant = s.tenant AND e.revision = s.revision AND e.id = s.entry_id
+			WHERE s.tenant = $1 AND s.revision >= h.first_revision AND s.parts IS NOT NULL ORDER BY s.revision DESC LIMIT 1
+		) AS newest ON true
+		WHERE h.tenant = $1`, tenant)
+	return s, err
+}
+
+// saveSnapshotIfWorthwhile saves a snapshot if that makes loads notably faster or smaller. It returns false
+// if the question must be asked again, because another snapshot is being saved.
+func (l *Log) saveSnapshotIfWorthwhile(ctx context.Context) (isSettled bool, err error) {
+	h, size := l.currentHead(), l.liveSize()
+	if h.logBytes < minSnapshotLog {
+		return true, nil
+	}
+	state, err := l.node.readSnapshotState(ctx, l.tenant)
+	if err != nil {
+		return false, err
+	}
+	// Replaying entries of a 16th of the size takes about half as long as restoring the snapshot.
+	hasGrown := h.logBytes-state.logBytes >= max(minSnapshotLog, size/16)
+	hasShrunk := state.size-size >= max(minSnapshotLog, state.size/4)
+	switch {
+	case !hasGrown && !hasShrunk:
+		return true, nil
+	case state.isSaving:
+		return false, nil
+	}
+	return l.saveSnapshotNow(ctx, state.due)
+}
+
+// saveSnapshotNow works like saveSnapshot for the log's current state.
+func (l *Log) saveSnapshotNow(ctx context.Context, due int64) (isSaved bool, err error) {
+	select {
+	case l.node.savers <- struct{}{}:
+	case <-ctx.Done():
+		return false, context.Cause(ctx)
+	}
+	defer func() { <-l.node.savers }()
+	var c *capture
+	if err := l.await(ctx, l.requestSync(func() { c = l.capture() })); err != nil {
+		return false, err
+	}
+	return l.saveSnapshot(ctx, c, due)
+}
+
+// saveSnapshot saves c. It returns false if c is nil, or if the head's snapshot_due is no longer due, because
+// another writer has claimed the snapshot.
+func (l *Log) saveSnapshot(ctx context.Context, c *capture, due int64) (isSaved bool, err error) {
+	if c == nil {
+		return false, nil
+	}
+	n, h := l.node, &c.head
+	l.usage.captures.Add(1)
+	defer l.usage.captures.Add(-1)
+	// The encoder numbers the objects, and there are buffers for a section and a part.
+	buffers := &charge{kind: forCopy}
+	n.memory.resize(buffers, c.size/16+min(c.size, 4*partBytes))
+	defer n.memory.release(buffers)
+
 	w := &snapshotWriter{ctx: ctx, node: n}
-	// The claim postpones the next snapshot, so if this node fails, another tries when the log has grown as much again.
-	err := n.db.query(ctx, n.db.other, scanEach(nil, &w.id), `
-		WITH claim AS (UPDATE pemba.heads SET snapshot_due = $3, size = $4 WHERE tenant = $1 AND snapshot_due = $2 RETURNING tenant)
-		INSERT INTO pemba.snapshots (id, tenant, revision, entry_id) SELECT $5, tenant, $6, $7 FROM claim RETURNING id`,
-		h.tenant, due, h.logBytes+max(minSnapshotLog, size/2), size, newID(), h.revision, h.id)
+	err = n.db.query(ctx, n.db.other, scanEach(nil, &w.id), `
+		WITH claim AS (UPDATE pemba.heads SET snapshot_due = $3 WHERE tenant = $1 AND snapshot_due = $2 RETURNING tenant)
+		INSERT INTO pemba.snapshots (id, tenant, revision, entry_id, log_bytes, size) SELECT $4, tenant, $5, $6, $7, $8 FROM claim RETURNING id`,
+		h.tenant, due, h.logBytes+max(minSnapshotLog, c.size/2), newID(), h.revision, h.id, h.logBytes, c.size)
 	if err != nil || w.id == 0 {
-		return err
+		return false, err
 	}
 	buffer := bufio.NewWriterSize(w, partBytes)
-	_, err = capture.WriteTo(buffer)
+	_, err = c.WriteTo(buffer)
 	if err := errors.Join(err, buffer.Flush()); err != nil {
-		return err
+		return false, err
 	}
 	// A failover may have lost parts, which must not look like damage later.
-	return n.db.query(ctx, n.db.other, nil,
-		`UPDATE pemba.snapshots SET parts = $2 WHERE id = $1 AND (SELECT count(*) FROM pemba.snapshot_parts WHERE snapshot_id = $1) = $2::integer`, w.id, w.parts)
+	err = n.db.query(ctx, n.db.other, scanEach(nil, &isSaved), `
+		WITH complete AS (
+			UPDATE pemba.snapshots SET parts = $2
+			WHERE id = $1 AND written > '-infinity' AND (SELECT count(*) FROM pemba.snapshot_parts WHERE snapshot_id = $1) = $2::integer
+			RETURNING tenant, revision, entry_id
+		), trim AS (INSERT INTO pemba.trims SELECT *, $3::bigint FROM complete ON CONFLICT DO NOTHING)
+		SELECT true FROM complete`, w.id, w.parts, n.ReliableTime())
+	return isSaved, err
 }
 
 // A snapshotWriter saves the parts of a snapshot, each with a statement of its own.
@@ -135,7 +254,9 @@ type snapshotWriter struct {
 func (w *snapshotWriter) Write(p []byte) (written int, err error) {
 	for written < len(p) {
 		part := p[written:min(written+partBytes, len(p))]
-		err := w.node.db.query(w.ctx, w.node.db.other, nil, `INSERT INTO pemba.snapshot_parts VALUES ($1, $2, $3)`, w.id, w.parts, part)
+		err := w.node.db.query(w.ctx, w.node.db.other, nil, `
+			WITH s AS (UPDATE pemba.snapshots SET written = now() WHERE id = $1 AND written > '-infinity' RETURNING id)
+			INSERT INTO pemba.snapshot_parts SELECT id, $2, $3 FROM s`, w.id, w.parts, part)
 		if err != nil {
 			return written, err
 		}

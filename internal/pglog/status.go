@@ -49,11 +49,7 @@ func (n *Node) state() string {
 }
 
 func (n *Node) memoryUse() member.MemoryUse {
-	use := member.MemoryUse{Limit: n.config.MemoryLimit}
-	for l := range n.loaded() {
-		use.Used += l.store.Size()
-	}
-	return use
+	return member.MemoryUse{Used: n.DataSize(), Limit: n.config.MemoryLimit}
 }
 
 // Info describes this node to anyone who asks. A node of a Raft cluster finds no stage and no address to join.

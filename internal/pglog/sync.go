@@ -33,6 +33,10 @@ var (
 type workingCopy struct {
 	// store is the log's own store, or a new one that is being loaded. It is nil if the tenant must be loaded.
 	store *store.Store
+	// load is nil unless a new store is being loaded.
+	load *load
+	// isClosed says that the node has evicted the log and dropped its data.
+	isClosed bool
 	// base is the last head that the copy was asked to reach. Its entry may not have been applied yet.
 	base head
 	// applied is the last entry in store.
@@ -41,6 +45,10 @@ type workingCopy struct {
 	sent *group
 	// lockedAttempts counts the recent appends that have found the head locked.
 	lockedAttempts int
+	// unmeasured is the size of the entries that have been applied since the last measurement.
+	unmeasured int64
+	// owners is the result of countOwners at the monotonic time ownersAt.
+	owners, ownersAt int64
 
 	// damage says why the tenant could not be loaded at base, and damagedAt when, in monotonic time.
 	damage    error
@@ -68,7 +76,7 @@ func (l *Log) sync() (err error) {
 	case isRetryable(err):
 		err = unavailable(err)
 	}
-	if err != nil && !l.Ready() && l.copy.damage == nil {
+	if err != nil && !l.Ready() && l.copy.damage == nil && !(l.isKept && l.head.exists()) {
 		l.node.evict(l)
 	}
 	return err
@@ -93,7 +101,7 @@ func (l *Log) advance(h *head, began int64) error {
 	case errors.Is(err, errTrimmed):
 		c.store = nil
 		return err
-	case errors.Is(err, member.ErrDamaged):
+	case errors.Is(err, member.ErrDamaged), errors.Is(err, member.ErrStoreFull):
 		return l.closeDamaged(err)
 	case err != nil:
 		return err
@@ -163,9 +171,13 @@ func (l *Log) applyNext(entries []entry) error {
 	if len(entries) == 0 {
 		return errTrimmed
 	}
+	defer c.load.suspend()
 	for i := range entries {
 		if entries[i].revision != c.applied.revision+1 {
 			return errTrimmed
+		}
+		if err := c.load.pause(); err != nil {
+			return err
 		}
 		if err := l.apply(&entries[i]); err != nil {
 			return err
@@ -190,35 +202,15 @@ func (l *Log) apply(e *entry) error {
 		return err
 	}
 	c.applied = e.position
-	return nil
+	return l.noteApplied(len(e.data))
 }
 
-// beginLoad gives the working copy a new store, from which the entries up to h lead to the state at h.
-func (l *Log) beginLoad(h *head) error {
-	s := l.node.newStore()
-	var from position
-	switch {
-	case h.exists():
-		var err error
-		from, err = l.node.loadSnapshot(s, h)
-		if err != nil {
-			return err
-		}
-	case h.revision > 0:
-		// The tenant has been deleted. Its identity lets package authz recognize its tokens.
-		s.Apply(h.revision, encode(h.initCommands()))
-		from = h.position
-	}
-	l.copy.store, l.copy.applied = s, from
-	return nil
-}
-
-// closeDamaged stops the log from answering, because its data cannot be read. It returns err.
+// closeDamaged stops the log from answering, because its data cannot be read or does not fit. It returns err.
 func (l *Log) closeDamaged(err error) error {
 	l.isReady.Store(false)
-	l.store.Adopt(l.node.newStore())
-	l.copy.store = nil
+	l.store.Discard(store.SystemTenant)
+	l.drop()
 	l.copy.damage, l.copy.damagedAt = err, monotonic()
-	l.node.log.Error("a tenant is closed, because its data in the database cannot be read", "tenant", l.tenant, "err", err)
+	l.node.log.Error("a tenant is closed, because it cannot be loaded", "tenant", l.tenant, "err", err)
 	return err
 }

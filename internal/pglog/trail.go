@@ -68,14 +68,13 @@ func newTrail(n *Node) *trail {
 func (t *trail) start() {
 	n := t.node
 	n.start(func() { t.calls.Run(n.running.Done()) })
-	n.start(func() { t.repeat(storeInterval, "store audit records", t.flush) })
-	n.start(func() { t.repeat(expiryInterval, "delete old audit records", t.expire) })
-	n.start(func() { t.repeat(sweepInterval, "rebuild missing audit records", (&sweeper{trail: t}).sweep) })
+	n.start(func() { n.repeat(storeInterval, "store audit records", t.flush) })
+	n.start(func() { n.repeat(expiryInterval, "delete old audit records", t.expire) })
+	n.start(func() { n.repeat(sweepInterval, "rebuild missing audit records", (&sweeper{trail: t}).sweep) })
 }
 
 // repeat calls step until the node closes. It logs the first error of a series.
-func (t *trail) repeat(pause time.Duration, what string, step func(context.Context) error) {
-	n := t.node
+func (n *Node) repeat(pause time.Duration, what string, step func(context.Context) error) {
 	for hasFailed := false; sleep(n.running, pause); {
 		err := step(n.running)
 		if err != nil && !hasFailed && n.running.Err() == nil && !n.db.isFailing.Load() {

@@ -62,7 +62,7 @@ var plan = []row{
 	}},
 	{"check", 3, []string{"graph", "schema", "store", "tuple", "internal/system/stripe"}},
 	{"internal/pglog", 3, []string{"cluster/member", "store", "tuple", "internal/audit", "internal/system", "internal/work"}},
-	{"cluster/member", 3, []string{"store", "internal/system"}},
+	{"cluster/member", 3, []string{"store", "internal/system", "internal/work"}},
 	{"cluster", 3, []string{"store", "tuple", "internal/audit", "internal/system", "internal/work"}},
 	{"internal/validationfile", 7, []string{"graph", "schema", "store", "tuple", "internal/api/openfga/model", "internal/system"}},
 	{"internal/audit", 2, []string{"store", "tuple", "internal/system", "internal/work"}},

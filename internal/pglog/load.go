@@ -1,0 +1,224 @@
+package pglog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/work"
+	"github.com/pemba-authz/pemba/store"
+)
+
+const (
+	// maxCallerLoads limits the names that one caller has asked for and that the node does not know yet.
+	maxCallerLoads = 32
+	// maxLargeLoads limits the large loads of one caller. A load is large above largeLoadBytes, or above
+	// the memory limit divided by largeLoadDivisor.
+	maxLargeLoads    = 2
+	largeLoadBytes   = 8 << 20
+	largeLoadDivisor = 256
+)
+
+// A load holds what a log needs while it fills a new store. Only the log's worker uses it.
+type load struct {
+	memory *memory
+	// ctx has the task that is charged. The task is suspended, except between a pause and the next wait.
+	ctx    context.Context
+	charge *charge
+	// covered is the size of the tenant for which charge suffices.
+	covered int64
+	// leave frees the load's place among the large loads of its caller.
+	leave func()
+}
+
+// requestLog returns the log of a tenant, and begins to load it or to bring it up to date. That continues
+// if ctx ends. The error is the cause of ctx.
+func (n *Node) requestLog(ctx context.Context, tenant string) (*Log, *syncResult, error) {
+	if l := n.find(tenant); l != nil {
+		return l, l.requestSync(), nil
+	}
+	leave, err := n.callerLoads.Acquire(ctx, work.Of(ctx).Owner())
+	if err != nil {
+		return nil, nil, err
+	}
+	l := n.register(ctx, tenant)
+	result := l.requestSync()
+	// The place is held as long as the load runs, so a caller gains nothing from short deadlines.
+	n.start(func() {
+		defer leave()
+		select {
+		case <-result.done:
+		case <-n.running.Done():
+		}
+	})
+	return l, result, nil
+}
+
+// awaitLoad waits for the result of requestLog. The errors are those of ReadIndex.
+func (l *Log) awaitLoad(ctx context.Context, result *syncResult) error {
+	err := l.await(ctx, result)
+	if err == nil && l.LastContact() > confirmInterval {
+		// The age counts from the round before the load.
+		_, err = l.ReadIndex(ctx)
+	}
+	return err
+}
+
+// loadKept loads the tenants that match the patterns in Config.Keep.
+func (n *Node) loadKept(ctx context.Context) error {
+	if len(n.config.Keep) == 0 {
+		return nil
+	}
+	var tenants []string
+	total := n.memory.sum(forKept)
+	var tenant string
+	var size int64
+	err := n.db.query(ctx, n.db.other, scanEach(func() {
+		if n.config.keeps(tenant) && n.find(tenant) == nil {
+			tenants = append(tenants, tenant)
+			total += size
+		}
+	}, &tenant, &size), `SELECT tenant, size FROM pemba.heads WHERE name IS NOT NULL`)
+	if err != nil {
+		return fmt.Errorf("find the tenants to keep: %w", err)
+	}
+	if room := n.memory.part(targetPercent); total > room {
+		return fmt.Errorf("the %d tenants that match --keep need %d MiB together with the reserved ones, but this node has %d MiB for tenants; "+
+			"raise --memory-limit, or keep fewer tenants", len(tenants), total>>20, room>>20)
+	}
+
+	for batch := range slices.Chunk(tenants, maxCallerLoads) {
+		results := make([]*syncResult, len(batch))
+		for i, tenant := range batch {
+			results[i] = n.register(ctx, tenant).requestSync()
+		}
+		for i, tenant := range batch {
+			err := n.await(ctx, results[i])
+			for errors.Is(err, member.ErrNoRoom) {
+				_, err = n.Open(ctx, tenant)
+			}
+			// Damage closes only its tenant, and has been logged.
+			if err != nil && !errors.Is(err, member.ErrDamaged) {
+				return fmt.Errorf("load tenant %s: %w", tenant, err)
+			}
+		}
+	}
+	return nil
+}
+
+// beginLoad gives the working copy a new store, from which the entries up to h lead to the state at h.
+func (l *Log) beginLoad(h *head) error {
+	n, c := l.node, &l.copy
+	l.endLoad()
+	c.load = &load{memory: n.memory, ctx: work.With(n.running, l.usage.task), charge: &charge{}, leave: func() {}}
+	s := n.newStore()
+	if !h.exists() {
+		if h.revision > 0 {
+			// The tenant has been deleted. Its identity lets package authz recognize its tokens.
+			s.Apply(h.revision, encode(h.initCommands()))
+		}
+		c.store, c.applied = s, h.position
+		return nil
+	}
+
+	snap, err := n.findSnapshot(h)
+	if err != nil {
+		return err
+	}
+	if err := l.admitLoad(max(h.size, snap.size, logOverhead)); err != nil {
+		return err
+	}
+	l.usage.task.Begin(c.load.ctx)
+	defer c.load.suspend()
+	if err := n.restore(c.load.ctx, s, h, snap); err != nil {
+		return err
+	}
+	c.store, c.applied = s, snap.at
+	return c.load.cover(s.Size())
+}
+
+// admitLoad waits until the log may load a tenant of the given size, and reserves the memory.
+func (l *Log) admitLoad(size int64) error {
+	n, ld := l.node, l.copy.load
+	l.usage.size.Store(size)
+	if size > min(largeLoadBytes, n.memory.limit/largeLoadDivisor) && !l.isReserved() {
+		leave, err := n.largeLoads.Acquire(n.running, l.usage.task.Owner())
+		if err != nil {
+			return err
+		}
+		ld.leave = leave
+	}
+	if l.store.Revision() > 0 && !l.store.IsDropped() {
+		// The old data continues to answer if there is room for both copies.
+		both := &charge{kind: forCopy}
+		if n.memory.tryGrow(both, loadBytes(size)) {
+			ld.charge, ld.covered = both, size
+			return nil
+		}
+		l.drop()
+		l.usage.size.Store(size)
+	}
+	return ld.cover(size)
+}
+
+// cover raises the reservation if the tenant is larger than expected. The errors are those of memory.reserve.
+func (ld *load) cover(size int64) error {
+	// The reservation has a quarter more than the size, of which replaying entries needs little.
+	if size <= ld.covered+ld.covered/8 {
+		return nil
+	}
+	ld.suspend()
+	ld.covered = size
+	return ld.memory.reserve(ld.ctx, work.Of(ld.ctx).Owner(), ld.charge, size)
+}
+
+// pause lets other work run if the caller has used its share of the processors. It does nothing if ld is nil.
+func (ld *load) pause() error {
+	if ld == nil {
+		return nil
+	}
+	return work.Of(ld.ctx).Yield(ld.ctx)
+}
+
+// suspend stops charging the caller, until the next pause. It does nothing if ld is nil.
+func (ld *load) suspend() {
+	if ld != nil {
+		work.Suspend(ld.ctx)
+	}
+}
+
+// adoptLoad lets the log's store adopt the one that has been loaded, in which the tenant has the given name.
+func (l *Log) adoptLoad(name string) {
+	c := &l.copy
+	l.store.Adopt(c.store)
+	c.store = l.store
+	l.chargeStore(c.load.charge, name)
+	c.load.charge = &charge{}
+	l.endLoad()
+}
+
+// endLoad frees what the log's load holds, if there is one. A store that has not been adopted is given up.
+func (l *Log) endLoad() {
+	c := &l.copy
+	if c.load == nil {
+		return
+	}
+	if c.store != l.store {
+		c.store = nil
+	}
+	l.usage.task.End()
+	l.node.memory.release(c.load.charge)
+	c.load.leave()
+	c.load = nil
+}
+
+// drop frees the tenant's data. Until the next load, requests and streams that use the log fail with an error
+// that lets them try again.
+func (l *Log) drop() {
+	l.isReady.Store(false)
+	l.store.Drop(store.SystemTenant)
+	l.copy.store = nil
+	l.chargeStore(&charge{}, l.tenant)
+}

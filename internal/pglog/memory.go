@@ -1,0 +1,222 @@
+package pglog
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/work"
+)
+
+// These constants are percentages of a memory limit. MEMORY.md explains them.
+const (
+	// tenantPercent is the size up to which one tenant may grow.
+	tenantPercent = 40
+	// Logs are evicted if they and the loads take more than targetPercent. One eviction frees slackPercent
+	// more, so that the next loads need none.
+	targetPercent = 60
+	slackPercent  = 2
+	// ceilingPercent limits all charges together.
+	ceilingPercent = 75
+)
+
+const (
+	// A load waits for room in maxRoomAttempts pauses of roomPause. After starvedAttempts, it counts as starved.
+	roomPause       = 10 * time.Millisecond
+	maxRoomAttempts = 500
+	starvedAttempts = 100
+	// minCollectionPause is the shortest time between two forced garbage collections.
+	minCollectionPause = 100 * time.Millisecond
+)
+
+// A chargeKind says what a part of the memory is used for.
+type chargeKind uint8
+
+const (
+	// forLoad is the reservation of a load, for which logs are evicted.
+	forLoad chargeKind = iota
+	// forCopy is a compaction, a reload or a snapshot of a tenant that is in memory. It evicts nothing at first.
+	forCopy
+	forKept
+	forEvictable
+	// forEvicted is data that the node no longer uses. Requests may hold it until the garbage collector says otherwise.
+	forEvicted
+	chargeKinds
+)
+
+// A charge is a part of a node's memory. memory.mu guards its fields.
+type charge struct {
+	kind  chargeKind
+	bytes int64
+}
+
+// memory counts what a node's tenants take, and admits loads. It is safe for concurrent use.
+type memory struct {
+	// limit is the memory of the node, in bytes.
+	limit int64
+	// evict evicts logs until a load of a caller may take need bytes more.
+	evict func(caller work.Owner, need int64)
+	// isOver receives a value when logs must be evicted. Its capacity is 1.
+	isOver chan struct{}
+	// starved counts the loads that have waited long for room.
+	starved atomic.Int32
+
+	// mu guards the fields below, and all charges.
+	mu   sync.Mutex
+	sums [chargeKinds]int64
+	// pinned is the part of sums[forEvicted] that has outlasted a forced collection. suspected is the part that
+	// was there when the last one began.
+	pinned, suspected int64
+	// collectAt is the monotonic time from which another collection may be forced.
+	collectAt int64
+}
+
+// newMemory returns the memory of a node. A limit of 0 means none.
+func newMemory(limit int64, evict func(work.Owner, int64)) *memory {
+	return &memory{limit: cmp.Or(limit, math.MaxInt64/2), evict: evict, isOver: make(chan struct{}, 1)}
+}
+
+// part returns a percentage of the limit, in bytes.
+func (m *memory) part(percent int64) int64 { return m.limit / 100 * percent }
+
+// sum returns the bytes of all charges of some kinds.
+func (m *memory) sum(kinds ...chargeKind) (bytes int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, kind := range kinds {
+		bytes += m.sums[kind]
+	}
+	return bytes
+}
+
+// excess returns how many bytes of logs must be evicted before a load may take need bytes. It may be negative.
+func (m *memory) excess(need int64) int64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.excessLocked(need)
+}
+
+func (m *memory) excessLocked(need int64) int64 {
+	goal := min(m.part(targetPercent), m.part(ceilingPercent)-m.pinned-m.sums[forCopy])
+	return m.sums[forLoad] + m.sums[forKept] + m.sums[forEvictable] + need - goal
+}
+
+// setLocked changes a charge, even if that exceeds the ceiling. The caller must hold m.mu.
+func (m *memory) setLocked(c *charge, to charge) {
+	m.sums[c.kind] -= c.bytes
+	m.sums[to.kind] += to.bytes
+	*c = to
+	m.suspected = min(m.suspected, m.sums[forEvicted])
+	m.pinned = min(m.pinned, m.suspected)
+	if m.excessLocked(0) > 0 {
+		select {
+		case m.isOver <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// resize sets the bytes of a charge, even if that exceeds the ceiling.
+func (m *memory) resize(c *charge, bytes int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.setLocked(c, charge{c.kind, bytes})
+}
+
+// release ends a charge.
+func (m *memory) release(c *charge) { m.resize(c, 0) }
+
+// tryGrow raises a charge to bytes, unless that exceeds the ceiling.
+func (m *memory) tryGrow(c *charge, bytes int64) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	total := bytes - c.bytes
+	for _, sum := range m.sums {
+		total += sum
+	}
+	if total > m.part(ceilingPercent) {
+		return false
+	}
+	m.setLocked(c, charge{c.kind, bytes})
+	return true
+}
+
+// loadBytes returns the memory that it takes to load a tenant of the given size. A load also needs buffers for
+// what it reads, and sorts the tuples.
+func loadBytes(size int64) int64 { return size + size/4 + min(size, 8<<20) }
+
+// reserve raises c, which only the calling goroutine may change, so that it covers the load of a tenant of the
+// given size. It evicts logs, and waits for other loads and for requests that hold evicted logs. The error is a
+// *member.StoreFullError if the tenant can never fit, member.ErrNoRoom if it does not fit now, or the cause of ctx.
+func (m *memory) reserve(ctx context.Context, caller work.Owner, c *charge, size int64) error {
+	kept := m.sum(forKept)
+	if size > m.part(targetPercent)-kept {
+		return m.tooLarge(size, kept)
+	}
+	bytes := min(loadBytes(size), m.part(ceilingPercent-slackPercent)-kept)
+	for attempt := range maxRoomAttempts {
+		// While other loads leave no room, an eviction would not help.
+		if need := bytes - c.bytes; m.sum(forKept, forLoad, forCopy)+need <= m.part(ceilingPercent) {
+			m.evict(caller, need)
+		}
+		if m.tryGrow(c, bytes) {
+			return nil
+		}
+		if attempt == starvedAttempts {
+			m.starved.Add(1)
+			defer m.starved.Add(-1)
+		}
+		m.collect()
+		if !sleep(ctx, roomPause) {
+			return context.Cause(ctx)
+		}
+	}
+	return member.ErrNoRoom
+}
+
+// tooLarge returns the error for a tenant that does not fit beside the tenants that the node keeps.
+func (m *memory) tooLarge(size, kept int64) error {
+	return &member.StoreFullError{
+		Message: fmt.Sprintf("the tenant needs %d KiB, but this node has %d KiB for tenants, of which those that it keeps take %d KiB",
+			size>>10, m.part(targetPercent)>>10, kept>>10),
+		Fix: "raise --memory-limit, or name fewer tenants in --keep",
+	}
+}
+
+// collect forces a garbage collection if that may release evicted logs. Collections take at most a fifth of the time.
+func (m *memory) collect() {
+	began := monotonic()
+	m.mu.Lock()
+	if m.sums[forEvicted] == 0 || began < m.collectAt {
+		m.mu.Unlock()
+		return
+	}
+	m.pinned, m.suspected = m.suspected, m.sums[forEvicted]
+	m.collectAt = math.MaxInt64
+	m.mu.Unlock()
+
+	runtime.GC()
+
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	now := monotonic()
+	m.collectAt = now + max(4*(now-began), int64(minCollectionPause))
+}
+
+// DataSize returns the memory of the tenants that are loaded or being loaded, in bytes.
+func (n *Node) DataSize() int64 { return n.memory.sum(forLoad, forKept, forEvictable) }
+
+// IsStarved reports whether loads have waited long, while requests hold much data of evicted logs. The
+// server should then end its slow readers.
+func (n *Node) IsStarved() bool {
+	m := n.memory
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.starved.Load() > 0 && m.pinned > m.part(ceilingPercent-targetPercent)
+}
