@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -62,15 +63,24 @@ func (f *followerStates) noteAck(id raft.ServerID, sent, term uint64) {
 	}
 }
 
-// hasQuorum reports whether a majority of voters has confirmed term. A voter confirms it by answering,
-// in that term, a request sent after the logical time since. The leader, self, always counts.
+// hasQuorum reports whether a majority of voters has confirmed term. The leader, self, always counts.
 func (f *followerStates) hasQuorum(self raft.ServerID, voters []raft.ServerID, since, term uint64) bool {
+	confirmed := f.confirmed(voters, since, term)
+	return isMajority(voters, func(v raft.ServerID) bool { return v == self || slices.Contains(confirmed, v) })
+}
+
+// confirmed returns those of the voters that have confirmed term. A follower confirms it by answering, in
+// that term, a request sent after the logical time since.
+func (f *followerStates) confirmed(voters []raft.ServerID, since, term uint64) []raft.ServerID {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return isMajority(voters, func(v raft.ServerID) bool {
-		a := f.acks[v]
-		return v == self || a.sent > since && a.term == term
-	})
+	var found []raft.ServerID
+	for _, v := range voters {
+		if a := f.acks[v]; a.sent > since && a.term == term {
+			found = append(found, v)
+		}
+	}
+	return found
 }
 
 // beginTermRequest marks a request for the term of the follower id as pending, and returns the

@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"sync"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/pemba-authz/pemba/internal/system/faulty"
 	"github.com/pemba-authz/pemba/internal/work"
@@ -16,6 +19,8 @@ import (
 // that the caller knows of.
 type readIndex struct {
 	wake chan struct{} // capacity 1
+	// quickVoters holds the followers that completed the majority of the last round. Only serveReads uses it.
+	quickVoters []raft.ServerID
 
 	mu sync.Mutex
 	// next is the round that new callers join, or nil if no caller is waiting for one. Guarded by mu.
@@ -115,6 +120,8 @@ func (n *Node) serveReads() {
 			}
 			return
 		}
+		// Requests that are ready to run can still join, which saves rounds. An idle node loses no time here.
+		runtime.Gosched()
 		if r := n.reads.take(); r != nil {
 			r.rev, r.err = n.runRound()
 			close(r.done)

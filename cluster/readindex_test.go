@@ -235,3 +235,31 @@ func TestReadIndex_ARefusalFromTheLeaderIsNoUnknownOutcome(t *testing.T) {
 		l.heal()
 	})
 }
+
+func TestReadIndex_LeaderAsksOnlyItsQuickestFollower(t *testing.T) {
+	labTest(t, func(t *testing.T, l *lab) {
+		ids := l.startThree(t, nil)
+		n := l.nodes[l.leaderOf(t, ids...)]
+		read := func() time.Duration {
+			began := time.Now()
+			if _, err := n.ReadIndex(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+			return time.Since(began)
+		}
+		read()
+		// The logical clock advances once for each round, and once for each request.
+		before := n.transport.followers.tick()
+		read()
+		if requests := n.transport.followers.tick() - before - 2; requests != 1 {
+			t.Errorf("a read took %d requests, want 1", requests)
+		}
+
+		// When that follower becomes slow, one read waits briefly, and the next ones ask the other.
+		l.delay(time.Second, string(n.reads.quickVoters[0]))
+		if first, second := read(), read(); first > askAllAfter || second > 0 {
+			t.Errorf("beside a slow follower, two reads took %v and %v, want at most %v and 0", first, second, askAllAfter)
+		}
+	})
+}
