@@ -46,9 +46,11 @@ type WatchedRevision struct {
 
 // A Watch is a stream of revisions. It is not safe for concurrent use.
 type Watch struct {
-	service            *Service
-	tenant             string
-	incarnation        uint64
+	service     *Service
+	tenant      string
+	incarnation uint64
+	// cluster and clusterIncarnation identify the history that the watch reads. A recovery ends that history.
+	cluster            [16]byte
 	clusterIncarnation uint64
 	types              []string
 	filter             tuple.Filter
@@ -97,6 +99,7 @@ func (s *Service) Watch(ctx context.Context, r WatchRequest) (*Watch, error) {
 		return nil, err
 	}
 	w := &Watch{service: s, tenant: name, types: r.Types, filter: r.Filter, anyOf: r.AnyOf}
+	w.cluster, w.clusterIncarnation = s.clusterIncarnation()
 	if r.From == "" {
 		v, err := s.view(ctx, name, Consistency{})
 		if err != nil {
@@ -111,10 +114,9 @@ func (s *Service) Watch(ctx context.Context, r WatchRequest) (*Watch, error) {
 		}
 		// The token has just been validated.
 		p, _ := consistencytoken.Parse(r.From)
-		w.incarnation = p.Tenant
+		w.cluster, w.clusterIncarnation, w.incarnation = p.Cluster, p.Incarnation, p.Tenant
 		s.serve(ctx, name)
 	}
-	_, w.clusterIncarnation = s.clusterIncarnation()
 	w.readRevision = w.deliveredRevision
 	if len(r.AnyOf) > 0 {
 		ev, err := s.Evaluator(ctx, name, ModelSelector{}, Consistency{Mode: Exactly, Token: w.Token()})
@@ -134,7 +136,18 @@ func (s *Service) Watch(ctx context.Context, r WatchRequest) (*Watch, error) {
 }
 
 // Token returns the token up to which all changes have been delivered.
-func (w *Watch) Token() string { return w.service.tokenAt(w.incarnation, w.deliveredRevision) }
+func (w *Watch) Token() string {
+	p := consistencytoken.Position{Cluster: w.cluster, Incarnation: w.clusterIncarnation, Tenant: w.incarnation, Revision: w.deliveredRevision}
+	return w.service.tokenOf(p)
+}
+
+// checkHistory returns an error if a recovery has ended the history that the watch reads.
+func (w *Watch) checkHistory() error {
+	if cluster, incarnation := w.service.clusterIncarnation(); cluster != w.cluster || incarnation != w.clusterIncarnation {
+		return &Error{Reason: apierr.OldIncarnation, Field: "from", Message: "this cluster was restored", Fix: restartWatch}
+	}
+	return nil
+}
 
 // Next returns the next revision that has requested changes. If none arrives within timeout, it returns
 // a revision without changes. It fails with the reason STALE if the node's data is no longer fresh,
@@ -142,6 +155,9 @@ func (w *Watch) Token() string { return w.service.tokenAt(w.incarnation, w.deliv
 // call, or until ctx ends.
 func (w *Watch) Next(ctx context.Context, timeout time.Duration) (WatchedRevision, error) {
 	if err := w.service.checkFresh(); err != nil {
+		return WatchedRevision{}, err
+	}
+	if err := w.checkHistory(); err != nil {
 		return WatchedRevision{}, err
 	}
 	waitCtx, cancel := context.WithTimeout(ctx, min(timeout, w.service.freshFor()))
@@ -264,8 +280,8 @@ func (w *Watch) read(ctx context.Context) (size int, err error) {
 	var newest, next uint64
 	err = s.readChanges(ctx, w.tenant, func() (err error) {
 		newest = s.node.Store().Revision()
-		if _, current := s.clusterIncarnation(); current != w.clusterIncarnation {
-			return &Error{Reason: apierr.OldIncarnation, Field: "from", Message: "this cluster was restored", Fix: restartWatch}
+		if err := w.checkHistory(); err != nil {
+			return err
 		}
 		ready, next, err = s.node.Store().Changes(w.tenant, w.incarnation, w.deliveredRevision, min(newest, w.deliveredRevision+watchStep), maxBuffered)
 		if err != nil {

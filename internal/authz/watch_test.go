@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/pemba-authz/pemba/store"
 )
 
 // changes reads all changes that are available immediately.
@@ -193,5 +195,27 @@ func TestTenants_AreApart(t *testing.T) {
 		if err := w.DeleteTenant(t.Context(), ann, name); err == nil || reasonOf(t, err) != want {
 			t.Errorf("delete %q: %v", name, err)
 		}
+	}
+}
+
+// With a database, a recovery replaces the data under running watches. A token that combined the new incarnation
+// with a revision of the old history would let its client resume, and miss changes.
+func TestWatch_EndsAtARecoveryAlthoughItHasChangesLeft(t *testing.T) {
+	w := newWorld(t)
+	watch := w.watch(WatchRequest{})
+	w.touch("doc:a#viewer@user:ann")
+	w.touch("doc:b#viewer@user:ann")
+	first, err := watch.Next(t.Context(), time.Minute)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := w.propose(t.Context(), store.Command{Kind: store.KindIncarnation, NewIncarnation: 2}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := watch.Next(t.Context(), 0); reasonOf(t, err) != "OLD_INCARNATION" {
+		t.Errorf("after the recovery, Next returned %v, want OLD_INCARNATION", err)
+	}
+	if got := watch.Token(); got != first.Token {
+		t.Errorf("after the recovery, the token is %s, want %s", got, first.Token)
 	}
 }
