@@ -19,7 +19,7 @@ import (
 // disk, and loads the tenants that it is asked for.
 type DatabaseConfig struct {
 	// URL names the database, for example postgres://pemba@db.example.com/pemba. It may list several hosts,
-	// of which the node uses the first that accepts writes.
+	// of which the node uses one that accepts writes.
 	URL string
 	// URLFile names a file with the URL, which keeps a password out of the command line. It excludes URL.
 	URLFile string

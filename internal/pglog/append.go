@@ -110,10 +110,20 @@ func (l *Log) takeGroup() *group {
 	return &group{proposals: proposals, entry: newEntry(store.JoinEntry(commands)), growth: growth}
 }
 
+// putBack queues the commands of g again, after an append that has had no effect. It drops those whose callers have
+// stopped waiting, because a head that stays locked could otherwise let them take effect hours later.
 func (l *Log) putBack(g *group) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.queue.putBack(g.proposals)
+	var awaited []*proposal
+	for _, p := range g.proposals {
+		if p.isAbandoned {
+			p.finish(store.Outcome{}, notProposed(context.Canceled))
+		} else {
+			awaited = append(awaited, p)
+		}
+	}
+	l.queue.putBack(awaited)
 }
 
 // finish gives the commands their outcomes if the entry has been applied and isPublished is set. Otherwise the

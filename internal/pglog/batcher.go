@@ -2,6 +2,7 @@ package pglog
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -9,12 +10,19 @@ import (
 	"github.com/pemba-authz/pemba/cluster/member"
 )
 
-// failurePause is how long a sender waits after a failed batch, so that it does not flood a database that is down.
-const failurePause = 20 * time.Millisecond
+const (
+	// failurePause is how long a sender waits after a failed batch, so that it does not flood a database that is down.
+	failurePause = 20 * time.Millisecond
+	// maxBacklog is the number of requests that stay queued after a failed batch. A database that hangs fails only
+	// one batch in each statementTimeout, so requests for ever new tenants would otherwise fill the memory.
+	maxBacklog = 1000
+)
+
+var errBacklog = unavailable(fmt.Errorf("%w: too many tenants wait for the database", errNotCommitted))
 
 // A batcher combines the requests of concurrent callers into one statement. There is no timer: a batch
 // consists of the requests that have arrived while the previous ones were being sent. Each log has at most
-// one request in a batcher, which bounds the queue. A batcher is safe for concurrent use.
+// one request in a batcher. A batcher is safe for concurrent use.
 type batcher[R any] struct {
 	// send sends a batch, and stores the results in the requests.
 	send func(ctx context.Context, requests []R) error
@@ -83,9 +91,21 @@ func (b *batcher[R]) run(ctx context.Context) {
 			c.done <- err
 		}
 		if err != nil {
+			b.refuseBacklog()
 			sleep(ctx, failurePause)
 		}
 	}
+}
+
+// refuseBacklog refuses all queued requests but the newest maxBacklog, whose callers are most likely to wait still.
+func (b *batcher[R]) refuseBacklog() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	excess := max(len(b.queue)-maxBacklog, 0)
+	for _, c := range b.queue[:excess] {
+		c.done <- errBacklog
+	}
+	b.queue = slices.Delete(b.queue, 0, excess)
 }
 
 // take removes the next batch from the queue.

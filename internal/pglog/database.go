@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -52,6 +53,8 @@ type database struct {
 	committedAt atomic.Int64
 	// isFailing says that a commit has failed, and that none has succeeded since.
 	isFailing atomic.Bool
+	// resets counts how often all connections were closed. Each time, new ones begin with the next host of the URL.
+	resets atomic.Uint64
 }
 
 // warningKey is the key of the last warning in the custom data of a connection.
@@ -81,6 +84,10 @@ func newDatabase(url string, clock *clock, log *slog.Logger) (*database, error) 
 		}
 	}
 	d := &database{clock: clock, log: log}
+	config.BeforeConnect = func(_ context.Context, c *pgx.ConnConfig) error {
+		rotateHosts(&c.Config, d.resets.Load())
+		return nil
+	}
 	config.MaxConns = sharedConnections
 	d.shared, err = pgxpool.NewWithConfig(context.Background(), config.Copy())
 	if err != nil {
@@ -93,6 +100,22 @@ func newDatabase(url string, clock *clock, log *slog.Logger) (*database, error) 
 		return nil, err
 	}
 	return d, nil
+}
+
+// rotateHosts moves the first host of c to the end, the given number of times. A primary that has been replaced
+// still claims to accept writes, so a node that always began with it would never find the new one.
+func rotateHosts(c *pgconn.Config, times uint64) {
+	all := append([]*pgconn.FallbackConfig{{Host: c.Host, Port: c.Port, TLSConfig: c.TLSConfig}}, c.Fallbacks...)
+	// A host may have two elements, with and without TLS, whose order must stay.
+	starts := []int{0}
+	for i := 1; i < len(all); i++ {
+		if all[i].Host != all[i-1].Host || all[i].Port != all[i-1].Port {
+			starts = append(starts, i)
+		}
+	}
+	first := starts[times%uint64(len(starts))]
+	c.Host, c.Port, c.TLSConfig = all[first].Host, all[first].Port, all[first].TLSConfig
+	c.Fallbacks = slices.Concat(all[first+1:], all[:first])
 }
 
 func (d *database) close() {
@@ -170,9 +193,10 @@ var errLocked = fmt.Errorf("%w: another transaction has locked the tenant", errN
 func (d *database) commit(ctx context.Context, pool *pgxpool.Pool, read func(pgx.Rows) error, sql string, args ...any) (began int64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
+	resets := d.resets.Load()
 	conn, err := pool.Acquire(ctx)
 	if err != nil {
-		d.noteFailure(ctx, pool, err)
+		d.noteFailure(ctx, pool, resets, err)
 		return 0, unavailable(fmt.Errorf("%w: %w", errNotCommitted, err))
 	}
 	defer conn.Release()
@@ -193,7 +217,7 @@ func (d *database) commit(ctx context.Context, pool *pgxpool.Pool, read func(pgx
 		return 0, unavailable(errLocked)
 	}
 	if err != nil {
-		d.noteFailure(ctx, pool, err)
+		d.noteFailure(ctx, pool, resets, err)
 		if isRolledBack(err) {
 			err = fmt.Errorf("%w: %w", errNotCommitted, err)
 		}
@@ -220,9 +244,10 @@ func isRolledBack(err error) bool {
 }
 
 // noteFailure closes all connections after a commit that many tenants have waited for has failed, because
-// they may lead to a server that is gone or has been replaced.
-func (d *database) noteFailure(ctx context.Context, pool *pgxpool.Pool, err error) {
-	if pool != d.shared || errors.Is(ctx.Err(), context.Canceled) {
+// they may lead to a server that is gone or has been replaced. resets is the value of d.resets before that commit,
+// so that several failures on the same server count once.
+func (d *database) noteFailure(ctx context.Context, pool *pgxpool.Pool, resets uint64, err error) {
+	if pool != d.shared || errors.Is(ctx.Err(), context.Canceled) || !d.resets.CompareAndSwap(resets, resets+1) {
 		return
 	}
 	d.shared.Reset()

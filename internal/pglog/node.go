@@ -25,7 +25,7 @@ const actor = "system:database"
 // Config configures a Node. The zero value of each field but URL selects its default.
 type Config struct {
 	// URL names the database, in any form that libpq accepts. It may list several hosts, of which the node
-	// uses the first that accepts writes. No error and no log line contains it.
+	// uses one that accepts writes. No error and no log line contains it.
 	URL string
 	// NodeID names the node in the status and the audit trail.
 	NodeID string

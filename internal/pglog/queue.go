@@ -40,6 +40,8 @@ type proposal struct {
 	rank  int64
 	// queuedAt is a monotonic time.
 	queuedAt int64
+	// isAbandoned says that the caller has stopped waiting. Guarded by the log's mu.
+	isAbandoned bool
 
 	// done is closed after out and err have been set.
 	done chan struct{}
@@ -158,6 +160,7 @@ func (p *proposal) Wait(ctx context.Context) (store.Outcome, error) {
 func (p *proposal) abandon(why error) (store.Outcome, error) {
 	p.log.mu.Lock()
 	defer p.log.mu.Unlock()
+	p.isAbandoned = true
 	if p.log.queue.remove(p) {
 		p.finish(store.Outcome{}, notProposed(why))
 	}

@@ -172,7 +172,7 @@ END $$;
 CREATE FUNCTION pemba.change_head(
     of_tenant text, new_identity bytea, old_version bigint, new_version bigint, new_name text, is_first boolean,
     new_store_record bytea, ends_recovery boolean, new_id bigint, new_data bytea, snapshot_after bigint
-) RETURNS bigint LANGUAGE plpgsql SET lock_timeout = '100ms' AS $$
+) RETURNS bigint LANGUAGE plpgsql SET enable_seqscan = off SET jit = off SET lock_timeout = '100ms' AS $$
 DECLARE
     h pemba.heads;
 BEGIN

@@ -76,7 +76,8 @@ func (l *Log) sync() (err error) {
 	case isRetryable(err):
 		err = unavailable(err)
 	}
-	if err != nil && !l.Ready() && l.copy.damage == nil && !(l.isKept && l.head.exists()) {
+	// A log that has answered before stays, because it may be the only evidence of a loss that it could not report yet.
+	if err != nil && !l.Ready() && l.copy.damage == nil && !l.head.exists() {
 		l.node.evict(l)
 	}
 	return err

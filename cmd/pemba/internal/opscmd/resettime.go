@@ -82,7 +82,7 @@ func printTimeReset(w io.Writer, plan *pb.ResetTimeResponse) {
 	fmt.Fprintf(w, "The cluster's time is %s, which is %v ahead of the clocks that it follows (%s).\n",
 		now.Format(time.RFC3339), ahead.Round(time.Second), now.Add(-ahead).Format(time.RFC3339))
 	if n := plan.GetUnexaminedTenants(); n > 0 {
-		fmt.Fprintf(w, "Tenants that this node has not loaded, and has not examined: %d. Their tuples that expire between these times would be valid again.\n", n)
+		fmt.Fprintf(w, "Tenants that this node has not loaded, and has not examined: %d. The reset also revives their tuples.\n", n)
 		fmt.Fprintln(w, "The following covers only the IAM and the tenants in this node's memory.")
 	}
 	if len(plan.GetRevived()) == 0 {

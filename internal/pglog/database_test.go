@@ -1,0 +1,92 @@
+//go:build external
+
+package pglog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/internal/testing/pgtest"
+	"github.com/pemba-authz/pemba/store"
+)
+
+func TestRotateHosts_StillPrefersTLS(t *testing.T) {
+	c, err := pgconn.ParseConfig("postgres://a,b/pemba?sslmode=prefer")
+	if err != nil {
+		t.Fatal(err)
+	}
+	rotateHosts(c, 3)
+	got := fmt.Sprint(c.Host, " ", c.TLSConfig != nil)
+	for _, f := range c.Fallbacks {
+		got += fmt.Sprint(", ", f.Host, " ", f.TLSConfig != nil)
+	}
+	if want := "b true, b false, a true, a false"; got != want {
+		t.Errorf("the hosts and their use of TLS are %q, want %q", got, want)
+	}
+}
+
+func TestCommit_LeavesAReplacedPrimaryThatKeepsRunning(t *testing.T) {
+	if testing.Short() {
+		t.Skip("the test starts three servers")
+	}
+	g := pgtest.StartGroup(t, pgtest.GroupConfig{})
+	l := create(t, openNode(t, Config{URL: g.Primary.NewDatabase(t).At(g.Addrs()...).OwnerURL}), "shop")
+	old := g.Failover(t)
+	harness.Eventually(t, "a write succeeds on the new primary", func() bool {
+		// This only shortens the wait for the timeout.
+		old.CancelWaits(t)
+		_, err := l.Propose(t.Context(), change("shop", store.OpTouch, "ann"))
+		return err == nil
+	})
+}
+
+func TestAppend_DoesNotRepeatAbandonedWrites(t *testing.T) {
+	l := openNode(t, Config{URL: newDatabaseForTest(t).OwnerURL}).newLog(t.Context(), "shop")
+	// The test takes the place of the worker.
+	l.isWorking = true
+	var waiting []member.Pending
+	for _, user := range []string{"abandoned", "awaited"} {
+		p, err := l.Submit(t.Context(), change("shop", store.OpTouch, user))
+		if err != nil {
+			t.Fatal(err)
+		}
+		waiting = append(waiting, p)
+	}
+	g := l.takeGroup()
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := waiting[0].Wait(ended); !errors.Is(err, member.ErrUnknownOutcome) {
+		t.Errorf("a write that was given up on its way returned %v, want an unknown outcome", err)
+	}
+	l.putBack(g)
+	if again := l.takeGroup().proposals; len(again) != 1 || again[0] != g.proposals[1] {
+		t.Errorf("%d writes are sent again, want only the one whose caller waits", len(again))
+	}
+}
+
+func TestSync_LostEntryIsRememberedUntilItIsReported(t *testing.T) {
+	db := newDatabaseForTest(t)
+	n := openNode(t, Config{URL: db.OwnerURL})
+	l := create(t, n, "shop")
+	propose(t, l, change("shop", store.OpTouch, "lost"), store.OK)
+	db.Exec(t, `ALTER TABLE pemba.heads ADD CONSTRAINT no_recovery CHECK (safe_revision IS NULL);
+		DELETE FROM pemba.entries WHERE tenant = 'shop' AND revision > 1;
+		UPDATE pemba.heads SET (revision, entry_id) = (SELECT revision, id FROM pemba.entries WHERE tenant = 'shop') WHERE tenant = 'shop'`)
+	if _, err := l.ReadIndex(t.Context()); err == nil {
+		t.Fatal("the log answers although its recovery cannot begin")
+	}
+	db.Exec(t, `ALTER TABLE pemba.heads DROP CONSTRAINT no_recovery`)
+	harness.Eventually(t, "the tenant answers", func() bool {
+		_, err := n.Open(t.Context(), "shop")
+		return err == nil
+	})
+	if _, incarnation := latest(t, n, "shop").Store().Cluster(); incarnation == 1 {
+		t.Error("the incarnation is still 1, so the token of the lost write is accepted")
+	}
+}
