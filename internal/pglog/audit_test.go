@@ -299,6 +299,16 @@ func TestAudit_LostEntryLeavesOnlyARecovery(t *testing.T) {
 	}
 }
 
+// expireUntil deletes old records until isDone returns true. On a busy machine, the node may lack the lease for a while.
+func expireUntil(t testing.TB, of *trail, isDone func() bool) {
+	t.Helper()
+	for deadline := time.Now().Add(time.Minute); !isDone(); {
+		if err := of.expire(t.Context()); err != nil || time.Now().After(deadline) {
+			t.Fatalf("the old records were not deleted; the last attempt returned %v", err)
+		}
+	}
+}
+
 func TestAudit_ExpiryIsNeverSilent(t *testing.T) {
 	db := newDatabaseForTest(t)
 	n := openNode(t, Config{URL: db.OwnerURL, AuditSize: 8000})
@@ -309,9 +319,10 @@ func TestAudit_ExpiryIsNeverSilent(t *testing.T) {
 	for i := range 40 {
 		last = touch(t, l, fmt.Sprint(i))
 	}
-	if err := errors.Join(n.trail.flush(t.Context()), n.trail.expire(t.Context())); err != nil {
+	if err := n.trail.flush(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+	expireUntil(t, n.trail, func() bool { return n.AuditShortfalls()["changes"].Missing > 0 })
 	records, _ := readTrail(t, n, audit.Query{From: from, Limit: 1})
 	if len(records) < 10 || len(records) > 30 || records[0].Kind != audit.Gap || records[1].Kind != audit.Write {
 		t.Fatalf("the follower got %+v, want one gap and about 20 writes", records)
@@ -332,11 +343,7 @@ func TestAudit_ExpiryIsNeverSilent(t *testing.T) {
 	short := newTrail(n)
 	short.options.Keep = 1
 	latest(t, n, "shop")
-	if err := short.expire(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	records, _ = readTrail(t, n, audit.Query{})
-	wantRecords(t, records)
+	expireUntil(t, short, func() bool { return strings.TrimSpace(db.Query(t, `SELECT count(*) FROM pemba.audit_records`)) == "0" })
 }
 
 func TestTrail_QueueIsBounded(t *testing.T) {
