@@ -17,8 +17,10 @@ const (
 	partBytes = 1 << 20
 	// bytesPerPause is how much of a snapshot is restored between two pauses.
 	bytesPerPause = 32 << 10
-	// minSnapshotLog is how much a log grows at least between two snapshots, in bytes.
+	// minSnapshotLog is how much a log grows at least before a writer saves a snapshot, in bytes.
 	minSnapshotLog = 256 << 10
+	// minMaintainedLog is the same for the maintenance, which is rare. A shorter log has no snapshot.
+	minMaintainedLog = 64 << 10
 	// maxSavers limits the snapshots that a node saves at the same time.
 	maxSavers = 2
 )
@@ -37,7 +39,7 @@ type snapshot struct {
 // the revision before the tenant's first entry, with the ID 0.
 func (n *Node) findSnapshot(h *head) (*snapshot, error) {
 	s := &snapshot{at: position{revision: h.firstRevision - 1}}
-	if h.logBytes < minSnapshotLog {
+	if h.logBytes < minMaintainedLog {
 		return s, nil
 	}
 	// The join makes sure that the snapshot belongs to the history of this server, and applyNext that h does.
@@ -86,6 +88,8 @@ type snapshotReader struct {
 func (r *snapshotReader) Read(p []byte) (int, error) {
 	for len(r.unread) == 0 && r.err == nil {
 		if r.next == r.parts {
+			// The store now builds its indexes without a pause. That is still charged, but must delay no other load.
+			work.Of(r.ctx).ReleaseSlot()
 			return 0, io.EOF
 		}
 		work.Suspend(r.ctx)
@@ -171,7 +175,7 @@ func (n *Node) readSnapshotState(ctx context.Context, tenant string) (s snapshot
 // if the question must be asked again, because another snapshot is being saved.
 func (l *Log) saveSnapshotIfWorthwhile(ctx context.Context) (isSettled bool, err error) {
 	h, size := l.currentHead(), l.liveSize()
-	if h.logBytes < minSnapshotLog {
+	if h.logBytes < minMaintainedLog {
 		return true, nil
 	}
 	state, err := l.node.readSnapshotState(ctx, l.tenant)
@@ -179,8 +183,8 @@ func (l *Log) saveSnapshotIfWorthwhile(ctx context.Context) (isSettled bool, err
 		return false, err
 	}
 	// Replaying entries of a 16th of the size takes about half as long as restoring the snapshot.
-	hasGrown := h.logBytes-state.logBytes >= max(minSnapshotLog, size/16)
-	hasShrunk := state.size-size >= max(minSnapshotLog, state.size/4)
+	hasGrown := h.logBytes-state.logBytes >= max(minMaintainedLog, size/16)
+	hasShrunk := state.size-size >= max(minMaintainedLog, state.size/4)
 	switch {
 	case !hasGrown && !hasShrunk:
 		return true, nil
