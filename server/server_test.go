@@ -19,6 +19,7 @@ import (
 	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
 	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/internal/testing/testmode"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -27,7 +28,9 @@ var discard = harness.Discard
 // open starts a server with metrics and closes it when the test ends.
 func open(t *testing.T, c Config) *Server {
 	t.Helper()
-	c.DataDir, c.Log, c.Telemetry.AdminAddr = t.TempDir(), discard, "127.0.0.1:0"
+	storage := testmode.NewStorage(t)
+	c.Database = DatabaseConfig{URL: storage.DatabaseURL, EvictAtOnce: storage.EvictAtOnce}
+	c.DataDir, c.Log, c.Telemetry.AdminAddr = storage.DataDir, discard, "127.0.0.1:0"
 	s, err := Open(t.Context(), c)
 	if err != nil {
 		t.Fatal(err)

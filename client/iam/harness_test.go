@@ -14,6 +14,7 @@ import (
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/internal/testing/testmode"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 	"github.com/pemba-authz/pemba/server"
 	"github.com/pemba-authz/pemba/tuple"
@@ -53,8 +54,10 @@ func openWorld(t *testing.T) *world {
 	}
 	key, line, err := server.NewKey("setup")
 	check(t, err)
+	storage := testmode.NewStorage(t)
 	node, err := server.Open(ctx, server.Config{
-		DataDir: filepath.Join(dir, "data"), KeysFile: write("keys", []byte(line)), Log: slog.New(slog.DiscardHandler),
+		DataDir: storage.DataDir, Database: server.DatabaseConfig{URL: storage.DatabaseURL, EvictAtOnce: storage.EvictAtOnce},
+		KeysFile: write("keys", []byte(line)), Log: slog.New(slog.DiscardHandler),
 		IAM: server.IAMConfig{MasterKey: credential.NewMasterKey().Text()},
 	})
 	check(t, err)

@@ -19,7 +19,6 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/api/native"
@@ -94,13 +93,13 @@ func open(t *testing.T) *site {
 // openEmpty starts a site without an organization.
 func openEmpty(t *testing.T) *site {
 	t.Helper()
-	node := testnode.Open(t, cluster.Config{})
-	engine := authz.New(node, testnode.Checker(t, check.Options{}), authz.Options{})
+	backend := testnode.OpenBackend(t, cluster.Config{})
+	engine := backend.Service(t, authz.Options{})
 	layer := core.New(core.Config{
 		Service: engine, Master: credential.NewMasterKey(), Log: discard, Issuers: oidc.New(oidc.Config{AllowHosts: []string{"localhost"}}),
 	})
 	s := &site{iam: layer, known: map[string]string{}}
-	s.dial(t, serve(t, engine, layer, node.Refused))
+	s.dial(t, serve(t, engine, layer, backend.Refused))
 	return s
 }
 

@@ -9,6 +9,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"google.golang.org/grpc/codes"
 
+	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/internal/testing/testmode"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -118,13 +120,14 @@ func TestBadInput_Tokens(t *testing.T) {
 }
 
 func TestBadInput_TokenOutsideTheReadableRevisions(t *testing.T) {
+	testmode.RequireRaft(t, "copies a data directory")
 	dir, copied := t.TempDir(), t.TempDir()
 	setup := openIn(t, dir)
 	if _, err := setup.schemas.WriteSchema(deadline(t), &pembav1.WriteSchemaRequest{Schema: testSchema}); err != nil {
 		t.Fatal(err)
 	}
 	old := setup.touch(t, "doc:readme#viewer@user:ann")
-	if err := setup.node.Close(); err != nil {
+	if err := setup.backend.Node.(*cluster.Node).Close(); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.CopyFS(copied, os.DirFS(dir)); err != nil {
@@ -135,8 +138,8 @@ func TestBadInput_TokenOutsideTheReadableRevisions(t *testing.T) {
 	for range 20 {
 		ahead = further.touch(t, "doc:a#viewer@user:ann")
 	}
-	c := store.Command{Kind: store.KindHorizon, Horizon: further.node.Store().Revision()}
-	if out, err := further.node.Propose(deadline(t), c); err != nil || out.Err() != nil {
+	c := store.Command{Kind: store.KindHorizon, Horizon: further.backend.Node.Store().Revision()}
+	if out, err := further.backend.Node.Propose(deadline(t), c); err != nil || out.Err() != nil {
 		t.Fatal(err, out.Err())
 	}
 	check := func(f *fixture, at *pembav1.Consistency) func(*testing.T) error {

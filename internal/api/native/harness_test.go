@@ -13,7 +13,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/authz"
@@ -47,7 +46,7 @@ definition doc {
 
 // A fixture is a server on a real node, together with clients for its services.
 type fixture struct {
-	node        *cluster.Node
+	backend     testnode.Backend
 	conn        *grpc.ClientConn
 	permissions pembav1.PermissionServiceClient
 	bench       pembav1.BenchServiceClient
@@ -109,10 +108,9 @@ func serverIn(t testing.TB, dir string) (*fixture, *guard.Server) {
 // serverWith starts a server in dir with the given settings. amend can modify the API's Config first.
 func serverWith(t testing.TB, dir string, g guard.Config, amend func(*Config), options authz.Options) (*fixture, *guard.Server) {
 	t.Helper()
-	node := testnode.Open(t, cluster.Config{DataDir: dir})
-	checker := testnode.Checker(t, check.Options{})
+	backend := testnode.OpenBackend(t, cluster.Config{DataDir: dir})
 	config := Config{
-		Service: authz.New(node, checker, options), Version: "test",
+		Service: backend.Service(t, options), Version: "test",
 	}
 	amend(&config)
 	g.MaxReads, g.MaxStall = cmp.Or(g.MaxReads, 1), cmp.Or(g.MaxStall, time.Minute)
@@ -120,7 +118,7 @@ func serverWith(t testing.TB, dir string, g guard.Config, amend func(*Config), o
 	conn := start(t, s)
 	s.SetReady(true)
 	return &fixture{
-		node:        node,
+		backend:     backend,
 		conn:        conn,
 		permissions: pembav1.NewPermissionServiceClient(conn),
 		bench:       pembav1.NewBenchServiceClient(conn),

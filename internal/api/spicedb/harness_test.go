@@ -19,7 +19,6 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/internal/api/guard"
@@ -41,20 +40,27 @@ type fixture struct {
 	conn    *grpc.ClientConn
 	service *authz.Service
 	guard   *guard.Server
-	node    *lossyNode
+	node    *lossyDirectory
 }
 
-// A lossyNode is a node that can drop a write and report its outcome as unknown.
-type lossyNode struct {
-	*cluster.Node
+// A lossyDirectory has logs that can drop a write and report its outcome as unknown.
+type lossyDirectory struct {
+	authz.Directory
 	loses atomic.Bool
 }
 
-func (n *lossyNode) Propose(ctx context.Context, c store.Command) (store.Outcome, error) {
-	if n.loses.Load() {
-		return store.Outcome{}, member.ErrUnknownOutcome
+func (d *lossyDirectory) Open(ctx context.Context, tenant string) (authz.Log, error) {
+	log, err := d.Directory.Open(ctx, tenant)
+	if err == nil && d.loses.Load() {
+		return lossyLog{log}, nil
 	}
-	return n.Node.Propose(ctx, c)
+	return log, err
+}
+
+type lossyLog struct{ authz.Log }
+
+func (lossyLog) Propose(context.Context, store.Command) (store.Outcome, error) {
+	return store.Outcome{}, member.ErrUnknownOutcome
 }
 
 // open starts a fixture whose clock is now. If now is nil, it uses the real clock.
@@ -62,9 +68,10 @@ func open(t *testing.T, now func() int64, limits guard.Config) *fixture {
 	t.Helper()
 	ctx := harness.Context(t)
 	f := &fixture{t: t, ctx: metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer all")}
-	f.node = &lossyNode{Node: testnode.Open(t, cluster.Config{HeartbeatTimeout: 10 * time.Millisecond, HistoryRetention: -1, Now: now})}
-	checker := testnode.Checker(t, check.Options{})
-	f.service = authz.New(f.node, checker, authz.Options{Now: now})
+	backend := testnode.OpenBackend(t, cluster.Config{HeartbeatTimeout: 10 * time.Millisecond, HistoryRetention: -1, Now: now})
+	f.node = &lossyDirectory{Directory: backend.Directory}
+	backend.Directory = f.node
+	f.service = backend.Service(t, authz.Options{Now: now})
 	limits.Log, limits.Authenticator = harness.Discard, newClients()
 	f.guard = guard.New(limits)
 	Register(f.guard, Config{Service: f.service, Version: "v1.2.3+dirty", Checkpoints: 20 * time.Millisecond})

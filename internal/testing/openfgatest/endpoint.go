@@ -33,6 +33,7 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 
 	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/internal/testing/testmode"
 	"github.com/pemba-authz/pemba/server"
 )
 
@@ -48,7 +49,9 @@ type Endpoint struct {
 // Open starts a node that ends with the test.
 func Open(t testing.TB, c server.Config) (*Endpoint, *server.Server) {
 	t.Helper()
-	c.DataDir, c.Log = t.TempDir(), harness.Discard
+	storage := testmode.NewStorage(t)
+	c.DataDir, c.Log = storage.DataDir, harness.Discard
+	c.Database = server.DatabaseConfig{URL: storage.DatabaseURL, EvictAtOnce: storage.EvictAtOnce}
 	node, err := server.Open(t.Context(), c)
 	harness.NoError(t, err)
 	t.Cleanup(func() { harness.NoError(t, node.Close()) })

@@ -16,7 +16,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/internal/api/guard"
@@ -52,16 +51,9 @@ func openAPI(t *testing.T) *api {
 	a := &api{ctx: ctx, now: &atomic.Int64{}}
 	a.now.Store(Begin.UnixNano())
 	quiet := slog.New(slog.DiscardHandler)
-	node, err := cluster.Open(ctx, cluster.Config{
-		DataDir: t.TempDir(), HeartbeatTimeout: 10 * time.Millisecond, HistoryRetention: -1, Now: a.now.Load, Logger: quiet,
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { node.Close() })
-	checker := testnode.Checker(t, check.Options{})
+	backend := testnode.OpenBackend(t, cluster.Config{HeartbeatTimeout: 10 * time.Millisecond, HistoryRetention: -1, Now: a.now.Load})
 	server := guard.New(guard.Config{Log: quiet})
-	service := authz.New(node, checker, authz.Options{Now: a.now.Load})
+	service := backend.Service(t, authz.Options{Now: a.now.Load})
 	native.Register(server, native.Config{Service: service, Heartbeat: 10 * time.Millisecond})
 	spicedb.Register(server, spicedb.Config{Service: service, Checkpoints: 10 * time.Millisecond})
 	server.SetReady(true)

@@ -22,11 +22,14 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/internal/testing/testmode"
 	"github.com/pemba-authz/pemba/server"
 )
 
 func open(t *testing.T, c server.Config) *server.Server {
-	c.DataDir, c.Log, c.Version = t.TempDir(), slog.New(slog.DiscardHandler), "v0.1.0"
+	storage := testmode.NewStorage(t)
+	c.Database = server.DatabaseConfig{URL: storage.DatabaseURL, EvictAtOnce: storage.EvictAtOnce}
+	c.DataDir, c.Log, c.Version = storage.DataDir, slog.New(slog.DiscardHandler), "v0.1.0"
 	node := harness.Must(server.Open(t.Context(), c))
 	t.Cleanup(func() { node.Close() })
 	return node

@@ -39,8 +39,8 @@ func Checker(t testing.TB, o check.Options) *check.Checker {
 	return checker
 }
 
-// Service returns the service of a new node. The node and the checker have the default settings.
+// Service returns the service of a new Backend. The node and the checker have the default settings.
 func Service(t testing.TB, o authz.Options) *authz.Service {
 	t.Helper()
-	return authz.New(Open(t, cluster.Config{}), Checker(t, check.Options{}), o)
+	return OpenBackend(t, cluster.Config{}).Service(t, o)
 }

@@ -1,0 +1,50 @@
+// Package testmode lets the same tests run on Raft and on a database. The shared helpers that start nodes ask it
+// where to keep the data. The environment variable PEMBA_TEST_MODE decides:
+//
+//   - "raft", the default, gives each node a data directory.
+//   - "database" gives each node an empty database in PostgreSQL.
+//   - "evicting" also makes the node evict each tenant as soon as it has been loaded.
+//
+// The last two need the build tag "external".
+package testmode
+
+import (
+	"cmp"
+	"os"
+	"testing"
+)
+
+// A Storage says where a node keeps its data. Either DataDir or DatabaseURL is set.
+type Storage struct {
+	DataDir     string
+	DatabaseURL string
+	EvictAtOnce bool
+}
+
+func mode() string { return cmp.Or(os.Getenv("PEMBA_TEST_MODE"), "raft") }
+
+// NewStorage returns an empty storage that lasts until the test ends.
+func NewStorage(t testing.TB) Storage {
+	t.Helper()
+	switch mode() {
+	case "raft":
+		return Storage{DataDir: t.TempDir()}
+	case "database":
+		return Storage{DatabaseURL: emptyDatabase(t)}
+	case "evicting":
+		return Storage{DatabaseURL: emptyDatabase(t), EvictAtOnce: true}
+	}
+	t.Fatalf("PEMBA_TEST_MODE: got %q, want raft, database or evicting", mode())
+	return Storage{}
+}
+
+// UsesRaft reports whether NewStorage returns data directories.
+func UsesRaft() bool { return mode() == "raft" }
+
+// RequireRaft skips the test in the modes with a database. why names what only Raft has.
+func RequireRaft(t testing.TB, why string) {
+	t.Helper()
+	if !UsesRaft() {
+		t.Skip("only with Raft: ", why)
+	}
+}
