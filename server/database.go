@@ -12,6 +12,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam/catalogue"
 	"github.com/pemba-authz/pemba/internal/pglog"
 	"github.com/pemba-authz/pemba/internal/system"
+	"github.com/pemba-authz/pemba/internal/system/faulty"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -93,7 +94,7 @@ func (s *Server) openDatabase(ctx context.Context) (backend, error) {
 		RoleCatalogue:    catalogue.Number,
 		AuditKeep:        c.AuditKeep,
 		AuditSize:        c.AuditSize,
-		EvictAtOnce:      c.Database.EvictAtOnce,
+		EvictAtOnce:      c.Database.EvictAtOnce || faulty.Setting("EVICT_AT_ONCE") != "",
 		Log:              s.log,
 	})
 	if err != nil {

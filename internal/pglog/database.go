@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/system/faulty"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -207,9 +208,12 @@ func (d *database) commit(ctx context.Context, pool *pgxpool.Pool, read func(pgx
 	var batch pgx.Batch
 	batch.Queue(`SELECT pemba.require_commit()`).QueryRow(func(row pgx.Row) error { return row.Scan(&now) })
 	batch.Queue(sql, args...).Query(read)
+	if faulty.EarlyAck && strings.Contains(sql, "pemba.append") || faulty.StaleRead && strings.Contains(sql, "pemba.changed_heads") {
+		batch.Queue(`SELECT set_config('synchronous_commit', 'off', true)`)
+	}
 	began = monotonic()
 	err = conn.SendBatch(ctx, &batch).Close()
-	if warning, isWarned := notes[warningKey]; err == nil && isWarned {
+	if warning, isWarned := notes[warningKey]; err == nil && isWarned && !faulty.IgnoresWarning {
 		// PostgreSQL reports success if the wait for the standby is cancelled.
 		err = fmt.Errorf("the commit ended with a warning: %s", warning)
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/system/faulty"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -116,6 +117,9 @@ func (l *Log) advance(h *head, began int64) error {
 // reach makes the working copy hold the state at h.
 func (l *Log) reach(h *head) error {
 	c := &l.copy
+	if faulty.RevisionsOnly && h.revision == c.applied.revision {
+		c.applied.id = h.id
+	}
 	if c.applied.id != 0 && (h.identity != c.base.identity || h.revision <= c.applied.revision && h.id != c.applied.id) {
 		return errLost
 	}
@@ -163,7 +167,7 @@ func (l *Log) applyNext(entries []entry) error {
 		// The store is empty, so it has no history yet.
 	case !hasLast:
 		return errTrimmed
-	case entries[0].id != c.applied.id:
+	case entries[0].id != c.applied.id && !faulty.RevisionsOnly:
 		return errLost
 	}
 	if hasLast {

@@ -27,6 +27,8 @@ const (
 	ReplicaLoses      = false
 	SyncNoFence       = false
 	SyncSplitWrites   = false
+	RevisionsOnly     = false
+	IgnoresWarning    = false
 )
 
 // Control always reports that there is no file.

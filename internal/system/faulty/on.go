@@ -17,11 +17,12 @@ const On = true
 // Each variable reports whether PEMBA_FAULT has activated a bug.
 var (
 	// StaleRead makes a node use its own commit index as the read index, without confirming that it
-	// is still the leader.
+	// is still the leader. With a database, its rounds do not wait for their commit.
 	StaleRead = bug("stale-read")
 	// MinorityRead lets one voter less than a majority confirm a leader for a read.
 	MinorityRead = bug("minority-read")
-	// EarlyAck makes the log report entries as durable before it has written them.
+	// EarlyAck makes the log report entries as durable before it has written them. With a database,
+	// an append does not wait for its commit.
 	EarlyAck = bug("early-ack")
 	// NoSync makes the log report entries as durable after writing them, without a sync.
 	NoSync = bug("no-sync")
@@ -57,6 +58,10 @@ var (
 	SyncNoFence = bug("sync-no-fence")
 	// SyncSplitWrites makes the follower of a database make one write for each relation.
 	SyncSplitWrites = bug("sync-split-writes")
+	// RevisionsOnly makes a node compare only the revisions of its entries with those in the database, not their IDs.
+	RevisionsOnly = bug("revisions-only")
+	// IgnoresWarning makes a node take a commit for confirmed although its wait for the standby was cancelled.
+	IgnoresWarning = bug("ignores-warning")
 )
 
 func bug(name string) bool {

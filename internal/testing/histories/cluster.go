@@ -40,7 +40,14 @@ type setup struct {
 	retention time.Duration
 	// env holds additional environment variables for all nodes.
 	env []string
+	// flags holds additional flags for all nodes.
+	flags []string
+	// databases holds the value of --database for each node. It is empty for a Raft cluster.
+	databases []string
 }
+
+// usesRaft reports whether the nodes keep their log themselves, and not in a database.
+func (s setup) usesRaft() bool { return len(s.databases) == 0 }
 
 // cluster is a set of node processes on this machine. Call close to end them.
 type cluster struct {
@@ -157,14 +164,58 @@ func (c *cluster) reach(ctx context.Context, addr string) (net.Conn, error) {
 
 // start starts the process of n with its existing data.
 func (c *cluster) start(n *node) error {
-	args := []string{"serve", "--node-id", n.name(), "--data-dir", n.dataDir(), "--listen", n.currentAddr(n.grpc), "--admin-addr", "off"}
+	if c.usesRaft() || n.starts.Load() == 0 {
+		return c.startProcess(n)
+	}
+	return c.supervise(n)
+}
+
+// supervise starts n until it becomes ready, as a service manager would. A node exits if it cannot reach its
+// database while it starts.
+func (c *cluster) supervise(n *node) error {
+	ctx, cancel := context.WithTimeout(context.Background(), nodeTimeout)
+	defer cancel()
+	return retryUntil(ctx, func() error {
+		if n.current() == nil {
+			if err := c.startProcess(n); err != nil {
+				return err
+			}
+			n.expectExit()
+		}
+		select {
+		case <-n.current().ended:
+			if !strings.Contains(n.tail(3), "pemba: --database: ") {
+				// No fault explains this exit, so it is reported.
+				n.expectNoExit()
+				return nil
+			}
+			n.end(0)
+			return fmt.Errorf("node %s does not start: %s", n.name(), n.tail(5))
+		default:
+		}
+		err := c.checkReady(ctx, n)
+		if err == nil {
+			n.expectNoExit()
+		}
+		return err
+	})
+}
+
+func (c *cluster) startProcess(n *node) error {
+	args := []string{"serve", "--node-id", n.name(), "--listen", n.currentAddr(n.grpc), "--admin-addr", "off"}
+	args = append(args, c.flags...)
+	if c.usesRaft() {
+		args = append(args, "--data-dir", n.dataDir())
+	} else {
+		args = append(args, "--database", c.databases[n.index])
+	}
 	if c.net.canCut() {
 		args = append(args, "--insecure", "--open", "--insecure-nodes")
 	}
 	if c.retention > 0 {
 		args = append(args, "--history-retention", c.retention.String())
 	}
-	if len(c.nodes) > 1 {
+	if c.usesRaft() && len(c.nodes) > 1 {
 		args = append(args, "--raft-addr", n.currentAddr(n.raft), "--join", c.addresses())
 		// Only the original nodes bootstrap the cluster. A replaced node has a new ID and joins.
 		if n.name() == fmt.Sprintf("n%d", n.index+1) {
@@ -198,7 +249,7 @@ func (c *cluster) awaitAll(ctx context.Context) error {
 	return nil
 }
 
-// checkReady returns an error unless n has caught up and knows a leader.
+// checkReady returns an error unless n has caught up and, in a Raft cluster, knows a leader.
 func (c *cluster) checkReady(ctx context.Context, n *node) error {
 	st, err := c.status(ctx, n)
 	switch {
@@ -206,7 +257,7 @@ func (c *cluster) checkReady(ctx context.Context, n *node) error {
 		return err
 	case !st.GetReady():
 		return errors.New("it is catching up")
-	case st.GetLeaderId() == "":
+	case c.usesRaft() && st.GetLeaderId() == "":
 		return errors.New("it knows no leader")
 	}
 	return nil

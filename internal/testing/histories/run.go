@@ -40,6 +40,8 @@ type plan struct {
 
 	// steps, if set, runs instead of the random faults. The clients stop when it returns.
 	steps func(context.Context, *run) error
+	// inspect, if set, runs after a verification without findings, and returns further findings.
+	inspect func(context.Context, *run, *verifier) []string
 
 	logf func(format string, args ...any)
 }
@@ -82,6 +84,9 @@ func (p plan) execute(ctx context.Context, dir string) (findings []string, err e
 		return v.findings, nil
 	}
 	findings = v.verify()
+	if len(findings) == 0 && p.inspect != nil {
+		findings = p.inspect(ctx, r, v)
+	}
 	if len(findings) == 0 {
 		if err := r.cluster.awaitNoAlarms(ctx); err != nil {
 			findings = append(findings, "not healed: "+err.Error())
@@ -102,11 +107,13 @@ func (r *run) saveData() {
 		return
 	}
 	dir = filepath.Join(dir, fmt.Sprint("seed-", r.seed))
-	var err error
+	err := os.MkdirAll(dir, 0o700)
 	for _, n := range r.cluster.nodes {
 		_ = n.signal(syscall.SIGQUIT, true) // adds stack traces to its log
 		n.end(5 * time.Second)
-		err = errors.Join(err, os.CopyFS(filepath.Join(dir, n.name()), os.DirFS(n.sandbox.path(n.dataDir()))))
+		if r.usesRaft() {
+			err = errors.Join(err, os.CopyFS(filepath.Join(dir, n.name()), os.DirFS(n.sandbox.path(n.dataDir()))))
+		}
 		text, readErr := os.ReadFile(n.logFile())
 		err = errors.Join(err, readErr, os.WriteFile(filepath.Join(dir, n.name()+".log"), text, 0o600))
 	}
@@ -156,8 +163,10 @@ func (r *run) writeSchema(ctx context.Context) error {
 // work runs the clients and injects faults until r.length has passed.
 func (r *run) work(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, r.length)
-	defer cancel()
 	var wg sync.WaitGroup
+	// The clients also end if steps stops the test.
+	defer wg.Wait()
+	defer cancel()
 	// start runs f for n new clients, each in its own goroutine.
 	start := func(n int, f func(*client, context.Context)) {
 		for range n {
@@ -172,7 +181,9 @@ func (r *run) work(ctx context.Context) error {
 	start(1, (*client).testNewEnemy)
 	start(1, (*client).churnTenants)
 	start(1, (*client).pollStatus)
-	start(1, (*client).backUp)
+	if r.usesRaft() {
+		start(1, (*client).backUp)
+	}
 	start(2, func(c *client, ctx context.Context) {
 		// The watch returns an error only when ctx ends.
 		_ = c.watch(ctx, fmt.Sprint("watcher ", c.number), r.base, 0, r.cluster.nodes)
@@ -190,7 +201,6 @@ func (r *run) work(ctx context.Context) error {
 		cancel()
 	}
 	<-ctx.Done()
-	wg.Wait()
 	return err
 }
 
@@ -252,8 +262,10 @@ func (r *run) converge(ctx context.Context) (*verifier, error) {
 		return nil, err
 	}
 	v := &verifier{history: r.history, first: r.base.rev, last: c.last.rev, checkWatchDelay: r.checkWatchDelay}
-	if err := r.compareHashes(ctx); err != nil {
-		return nil, err
+	if r.usesRaft() {
+		if err := r.compareHashes(ctx); err != nil {
+			return nil, err
+		}
 	}
 	// With a short history retention, no node has the complete history.
 	if r.retention == 0 {

@@ -166,11 +166,11 @@ func (c *client) askTenantOnAllNodes(ctx context.Context, e *clientTenant) {
 	var wg sync.WaitGroup
 	for _, n := range c.cluster.nodes {
 		wg.Go(func() {
-			allowed, rev, err := c.askTenant(ctx, n, e, atLeast)
+			allowed, at, err := c.askTenant(ctx, n, e, atLeast)
 			if err != nil {
 				c.expect(fmt.Sprintf("check in tenant %s at least at %d", e.name, e.token.rev), n, err)
-			} else if allowed != e.hasAccess || rev < e.token.rev {
-				c.history.violation("tenant %s: node %s says %v at revision %d, want %v at least at %d", e.name, n.name(), allowed, rev, e.hasAccess, e.token.rev)
+			} else if allowed != e.hasAccess || at.rev < e.token.rev {
+				c.history.violation("tenant %s: node %s says %v at revision %d, want %v at least at %d", e.name, n.name(), allowed, at.rev, e.hasAccess, e.token.rev)
 			}
 		})
 	}
@@ -185,16 +185,16 @@ func (c *client) askWithOldToken(ctx context.Context, old, tenant *clientTenant)
 		return
 	}
 	for _, n := range c.cluster.nodes {
-		allowed, rev, err := c.askTenant(ctx, n, old, atLeast)
-		if err == nil && (rev >= tenant.created || allowed != old.hasAccess) {
+		allowed, at, err := c.askTenant(ctx, n, old, atLeast)
+		if err == nil && (isSameTenant(at, tenant.token) || allowed != old.hasAccess) {
 			c.history.violation("tenant %s: node %s answers %v at revision %d under a token of the one that was before %d",
-				old.name, n.name(), allowed, rev, tenant.created)
+				old.name, n.name(), allowed, at.rev, tenant.created)
 		}
 	}
 }
 
-// askTenant asks n whether access is granted in the tenant e, and returns the revision of the answer.
-func (c *client) askTenant(ctx context.Context, n *node, e *clientTenant, l level) (allowed bool, rev uint64, err error) {
+// askTenant asks n whether access is granted in the tenant e, and returns the token of the answer.
+func (c *client) askTenant(ctx context.Context, n *node, e *clientTenant, l level) (allowed bool, at token, err error) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 	reply, err := pb.NewPermissionServiceClient(c.cluster.conns[n.index]).Check(ctx, &pb.CheckRequest{
@@ -202,10 +202,10 @@ func (c *client) askTenant(ctx context.Context, n *node, e *clientTenant, l leve
 		Consistency: consistency(l, e.token.text),
 	})
 	if err != nil {
-		return false, 0, err
+		return false, token{}, err
 	}
-	rev, err = revisionOf(reply.GetToken())
-	return reply.GetDecision() == pb.Decision_DECISION_ALLOWED, rev, err
+	rev, err := revisionOf(reply.GetToken())
+	return reply.GetDecision() == pb.Decision_DECISION_ALLOWED, token{reply.GetToken(), rev}, err
 }
 
 // checkTenant asks n about e at consistency "latest" and records a violation if the answer is
@@ -214,14 +214,14 @@ func (c *client) checkTenant(ctx context.Context, n *node, e *clientTenant) erro
 	if e.exists == unknown || e.unsure {
 		return nil
 	}
-	allowed, rev, err := c.askTenant(ctx, n, e, latest)
+	allowed, at, err := c.askTenant(ctx, n, e, latest)
 	switch {
 	case e.exists == refused && err == nil:
-		c.history.violation("tenant %s: node %s answers at revision %d, but there is no such tenant", e.name, n.name(), rev)
+		c.history.violation("tenant %s: node %s answers at revision %d, but there is no such tenant", e.name, n.name(), at.rev)
 	case e.exists == refused && reasonOf(err) == apierr.UnknownTenant:
 		return nil
 	case err == nil && allowed != e.hasAccess:
-		c.history.violation("tenant %s: node %s says %v at revision %d, want %v", e.name, n.name(), allowed, rev, e.hasAccess)
+		c.history.violation("tenant %s: node %s says %v at revision %d, want %v", e.name, n.name(), allowed, at.rev, e.hasAccess)
 	}
 	// Retrying would not resolve an unexpected error, so record it as a violation.
 	if unexpectedError(err) != "" {

@@ -27,6 +27,13 @@ func revisionOf(token string) (uint64, error) {
 	return p.Revision, nil
 }
 
+// isSameTenant reports whether two valid tokens belong to the same incarnation of a tenant.
+func isSameTenant(a, b token) bool {
+	first, errA := consistencytoken.Parse(a.text)
+	second, errB := consistencytoken.Parse(b.text)
+	return errA == nil && errB == nil && first.Cluster == second.Cluster && first.Tenant == second.Tenant
+}
+
 func consistency(l level, token string) *pb.Consistency {
 	switch l {
 	case atLeast:

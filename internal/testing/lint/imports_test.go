@@ -162,7 +162,7 @@ var homes = []home{
 	{"github.com/jackc/pgx", []string{"internal/pglog", "internal/dbsync", "internal/testing", "examples"}},
 	{"github.com/lib/pq", []string{"bench/search"}}, // this separate module benchmarks searches in PostgreSQL
 	{"golang.org/x/mod/semver", []string{"internal/authz"}},
-	{"golang.org/x/sys", []string{"cluster", "cmd", "store", "bench", "internal/system/gc"}},
+	{"golang.org/x/sys", []string{"cluster", "cmd", "store", "bench", "internal/system/gc", "internal/testing"}},
 
 	{"github.com/openfga/go-sdk", nil},
 	{"pgregory.net/rapid", nil},
