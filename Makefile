@@ -128,7 +128,7 @@ tidy:
 # Integration tests run programs of other projects against pemba. In the main module, they have
 # the build tag "external". Each name below has a rule integration-NAME. The slow ones take minutes
 # to compile or need root, so they run only if ONLY names them.
-INTEGRATION      := sdk aws node tls signin alerts proxies sync console browser generate
+INTEGRATION      := sdk aws node tls signin alerts proxies sync database console browser generate
 SLOW_INTEGRATION := sdk-v1 openfga zed deploy
 ALL_INTEGRATION  := $(INTEGRATION) $(SLOW_INTEGRATION)
 UNKNOWN_NAMES     = $(filter-out $(ALL_INTEGRATION),$(ONLY))
@@ -180,6 +180,17 @@ integration-sync: build
 	$(WITH_PEMBA) $(GO) $(EXTERNAL) ./internal/dbsync/... ./internal/testing/pgtest ./examples/outbox
 	$(GO) $(EXTERNAL) -parallel 4 -run '^TestSync(_|Example)' ./internal/testing/histories ./cmd/pemba
 
+# The tests of these packages also run on a database; see internal/testing/testmode. Those of ALSO_IN_MODES do so
+# only in "make sim". NOT_IN_MODES matches the tests that need programs of other projects.
+IN_MODES      := ./internal/testing/scenario ./internal/testing/spicedbtest ./internal/api/spicedb ./internal/api/openfga
+ALSO_IN_MODES := ./internal/api/native ./internal/api/authzen ./internal/api/iam ./client/iam
+NOT_IN_MODES  := Zed|CLI|NodePackages|Compare
+
+integration-database: build
+	$(GO) $(EXTERNAL) ./internal/pglog
+	$(WITH_PEMBA) $(GO) $(EXTERNAL) -parallel 4 -run '^TestDatabase' ./internal/testing/histories ./cmd/pemba
+	PEMBA_TEST_MODE=mixed $(GO) $(EXTERNAL) $(BUSY) -short -run '^Test(Scenarios_NativeAPI|Conformance|Service|Golden|GoSDK)' -skip WorkIsCharged $(IN_MODES) ./server
+
 integration-alerts:
 	promtool check rules deploy/prometheus/pemba.rules.yml
 	promtool test rules deploy/prometheus/pemba.test.yml
@@ -225,6 +236,7 @@ sim: ## Run oracle, histories and crashes for TIME minutes (default 10m), equall
 	@tests=$$($(GO) test -list '$(SIM)' ./... | grep -c '^Test'); each=$$(( $(TIME:m=) * 60 / tests ))s; \
 	echo "$$tests tests, $$each each"; \
 	PEMBA_SIM=$$each PEMBA_SEED=$(SEED) $(GO) test -p 1 -count=1 -timeout 0 -run '$(SIM)' -v ./...
+	$(MAKE) sim-database
 	$(MAKE) sim-tenants
 
 TENANTS  ?= 100000
@@ -236,6 +248,22 @@ NODE_MIB ?= 512
 sim-tenants: build
 	PATH=$$PATH:/usr/sbin $(WITH_PEMBA) PEMBA_TENANTS=$(TENANTS) PEMBA_NODE_MIB=$(NODE_MIB) PEMBA_SIM=1m PEMBA_SEED=$(SEED) \
 		$(GO) $(EXTERNAL) -timeout 0 -v -run '^TestManyTenants' ./internal/testing/proxytest
+
+# sim-database needs PostgreSQL. It runs the tests of the APIs on a database, with and without eviction, and then
+# the histories for a fifth of TIME.
+.PHONY: sim-database
+sim-database:
+	for mode in database evicting; do \
+		PEMBA_TEST_MODE=$$mode $(GO) $(EXTERNAL) -skip '$(NOT_IN_MODES)' $(IN_MODES) $(ALSO_IN_MODES); \
+		PEMBA_TEST_MODE=$$mode $(GO) $(EXTERNAL) -run '^TestConformance' ./server; \
+	done
+	PEMBA_SIM=$$(( $(TIME:m=) * 12 ))s PEMBA_SEED=$(SEED) $(GO) $(EXTERNAL) -timeout 0 -v -run '^TestDatabaseHistory' ./internal/testing/histories
+
+# bench-database compares nodes on PostgreSQL with Raft nodes, in TURNS alternating turns. Run it on a quiet machine.
+# If PEMBA_FROM names an earlier build of pemba, it also compares the checks of Raft nodes with that.
+.PHONY: bench-database
+bench-database:
+	$(GO) $(EXTERNAL) -run '^$$' -bench '^BenchmarkDatabase' -benchtime $(or $(TURNS),11)x ./internal/testing/histories
 
 # upgrade-test starts a cluster of the commit FROM, or of HEAD. Under load, it upgrades the cluster while it
 # holds the feature level, downgrades it, and upgrades it again.

@@ -10,6 +10,7 @@ import (
 	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/testing/allocations"
+	"github.com/pemba-authz/pemba/internal/testing/testmode"
 	"github.com/pemba-authz/pemba/proto/codec"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -64,6 +65,7 @@ func TestBatchCheck_AllocatesNothingForAQuestion(t *testing.T) {
 	if isRaceBuild {
 		t.Skip("pools lose items under the race detector")
 	}
+	testmode.RequireRaft(t, "the rounds of a database allocate in the background")
 	f := openWith(t)
 	populate(t, f)
 	few := allocations.PerRun(100, 0, f.batchHandler(t, "BatchCheck", testBatch(8)))

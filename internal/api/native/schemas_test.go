@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/testing/protocmp"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/pemba-authz/pemba/internal/testing/testmode"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -74,6 +75,7 @@ definition folder {
 }
 
 func TestStatus_DescribesTheNode(t *testing.T) {
+	testmode.RequireRaft(t, "expects a leader")
 	f := openWith(t)
 	got, err := f.cluster.Status(deadline(t), &pembav1.StatusRequest{})
 	if err != nil {

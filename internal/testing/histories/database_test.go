@@ -69,7 +69,7 @@ func withDatabase(t *testing.T, p plan, length time.Duration) plan {
 	p.length = length + time.Hour
 	group := pgtest.StartGroup(t, pgtest.GroupConfig{})
 	route := newDatabaseRoute(t, group.Primary, &p.setup)
-	_ = func(ctx context.Context, r *run, v *verifier) []string { return inspectTrail(ctx, t, r, v) }
+	p.inspect = func(ctx context.Context, r *run, v *verifier) []string { return inspectTrail(ctx, t, r, v) }
 	p.steps = func(ctx context.Context, r *run) (err error) {
 		newNemesis := func(stream uint64) *nemesis {
 			return &nemesis{cluster: r.cluster, rand: rand.New(rand.NewPCG(r.seed, 1<<32+stream)), logf: r.logf, quiet: r.quiet, rapid: r.rapid}
@@ -220,7 +220,10 @@ func (m *databaseNemesis) replaceRunningPrimary(ctx context.Context) {
 	for _, i := range m.rand.Perm(len(m.proxies)) {
 		m.cancelWaitsOf(ctx, old)
 		m.proxies[i].Redirect(m.group.Primary.Addr())
-		m.proxies[i].Cut()
+		// Without a cut, the node must notice by itself that its connections lead to the wrong server.
+		if m.rand.IntN(2) == 0 {
+			m.proxies[i].Cut()
+		}
 	}
 	m.group.Rejoin(m.t, old)
 }

@@ -25,11 +25,14 @@ type builder struct {
 
 var builds builder
 
-// build returns the program, with or without hooks for faults.
+// build returns the program, with or without hooks for faults. PEMBA_BINARY may name one without hooks.
 func (b *builder) build(faulty bool) (program, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if path := b.built[faulty]; path != "" {
+		return program{path, faulty}, nil
+	}
+	if path := os.Getenv("PEMBA_BINARY"); path != "" && !faulty {
 		return program{path, faulty}, nil
 	}
 	if b.dir == "" {

@@ -4,12 +4,14 @@
 //   - "raft", the default, gives each node a data directory.
 //   - "database" gives each node an empty database in PostgreSQL.
 //   - "evicting" also makes the node evict each tenant as soon as it has been loaded.
+//   - "mixed" is one of the previous two, depending on the name of the test. It halves the time of a run.
 //
-// The last two need the build tag "external".
+// The last three need the build tag "external".
 package testmode
 
 import (
 	"cmp"
+	"hash/crc32"
 	"os"
 	"testing"
 )
@@ -33,8 +35,10 @@ func NewStorage(t testing.TB) Storage {
 		return Storage{DatabaseURL: emptyDatabase(t)}
 	case "evicting":
 		return Storage{DatabaseURL: emptyDatabase(t), EvictAtOnce: true}
+	case "mixed":
+		return Storage{DatabaseURL: emptyDatabase(t), EvictAtOnce: crc32.ChecksumIEEE([]byte(t.Name()))%2 == 0}
 	}
-	t.Fatalf("PEMBA_TEST_MODE: got %q, want raft, database or evicting", mode())
+	t.Fatalf("PEMBA_TEST_MODE: got %q, want raft, database, evicting or mixed", mode())
 	return Storage{}
 }
 
