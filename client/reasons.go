@@ -312,6 +312,9 @@ const (
 	// ReasonNodeUnhealthy has the code FAILED_PRECONDITION. The node that should become the leader
 	// has an alarm, or still replays its log. Choose another voter, or try again later.
 	ReasonNodeUnhealthy Reason = "NODE_UNHEALTHY"
+	// ReasonRaftOnly has the code FAILED_PRECONDITION. The node uses a database, so it has no
+	// members, no leader, no files and no backup of all tenants. Do what the message says.
+	ReasonRaftOnly Reason = "RAFT_ONLY"
 	// ReasonOperationRefused has the code FAILED_PRECONDITION. The leader has refused the operation
 	// for a reason that this node's version does not know. Do what the message says.
 	ReasonOperationRefused Reason = "OPERATION_REFUSED"
@@ -322,12 +325,15 @@ const (
 	// ReasonNotReady has the code UNAVAILABLE. The node is still catching up. Try another node, or
 	// try again later.
 	ReasonNotReady Reason = "NOT_READY"
-	// ReasonStale has the code UNAVAILABLE. The node has had no contact with a leader for too long.
-	// Try another node.
+	// ReasonStale has the code UNAVAILABLE. The node has had no contact with a leader, or with its
+	// database, for too long. Try another node.
 	ReasonStale Reason = "STALE"
 	// ReasonNoLeader has the code UNAVAILABLE. The cluster has no leader at the moment. Try again
 	// later.
 	ReasonNoLeader Reason = "NO_LEADER"
+	// ReasonNoDatabase has the code UNAVAILABLE. The node's database is not available at the
+	// moment, for example during a failover. Try again later.
+	ReasonNoDatabase Reason = "NO_DATABASE"
 	// ReasonShuttingDown has the code UNAVAILABLE. The node is shutting down. Try another node.
 	ReasonShuttingDown Reason = "SHUTTING_DOWN"
 	// ReasonDiskFull has the code UNAVAILABLE. The disks are almost full. Changes that take access
@@ -355,6 +361,9 @@ const (
 	// ReasonCanceled has the code CANCELLED. The caller has canceled the request. Send it again if
 	// you still need the answer.
 	ReasonCanceled Reason = "CANCELED"
+	// ReasonTenantDamaged has the code DATA_LOSS. The tenant's data in the database cannot be read,
+	// and trying again does not help. An operator must restore the tenant; see the runbook.
+	ReasonTenantDamaged Reason = "TENANT_DAMAGED"
 	// ReasonInternal has the code INTERNAL. The request failed because of a fault in pemba. Look
 	// for the cause in the node's log, and report it.
 	ReasonInternal Reason = "INTERNAL"

@@ -53,7 +53,7 @@ func serveAdmin(listener net.Listener, metrics prometheus.Gatherer, notReady fun
 		fmt.Fprintln(w, "ok")
 	})
 	mux.HandleFunc("/debug/pprof/", loopbackOnly(pprof.Index))
-	mux.HandleFunc("/debug/pprof/cmdline", loopbackOnly(pprof.Cmdline))
+	// The command line is not served, because it may contain the password of a database.
 	mux.HandleFunc("/debug/pprof/profile", loopbackOnly(pprof.Profile))
 	mux.HandleFunc("/debug/pprof/symbol", loopbackOnly(pprof.Symbol))
 	mux.HandleFunc("/debug/pprof/trace", loopbackOnly(pprof.Trace))

@@ -30,6 +30,12 @@ type backend interface {
 	directory() authz.Directory
 	// stats describes the data in memory.
 	stats() store.Stats
+	// upstream returns the value of authz.Options.Upstream.
+	upstream() authz.Upstream
+	// announce is called when the node is ready, and serves clients at addr.
+	announce(ctx context.Context, addr string)
+	// collect sends the metrics that the other backend does not have.
+	collect(w metricWriter, s *authz.Status)
 	// forwardsWrites reports whether another node commits the writes that this one receives.
 	forwardsWrites() bool
 	// runBackups makes scheduled backups until ctx ends.
@@ -43,6 +49,10 @@ func (b raftBackend) directory() authz.Directory { return authz.SharedLog(b.Node
 func (b raftBackend) IsStarved() bool            { return false }
 func (b raftBackend) stats() store.Stats         { return b.Store().Stats() }
 func (b raftBackend) forwardsWrites() bool       { return b.Status().State != "Leader" }
+
+func (b raftBackend) upstream() authz.Upstream                { return authz.Leader }
+func (b raftBackend) announce(context.Context, string)        {}
+func (b raftBackend) collect(w metricWriter, s *authz.Status) { w.raft(s) }
 
 func (b raftBackend) runBackups(ctx context.Context, s *Server, service *authz.Service) {
 	c := &s.config

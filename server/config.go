@@ -27,7 +27,7 @@ type Config struct {
 	DataDir string
 
 	// NodeID identifies the node within its cluster. It cannot change once the data directory
-	// exists. The default is "n1".
+	// exists. The default is "n1", or with a database the name of the machine and the port.
 	NodeID string
 
 	// Addr is the HOST:PORT on which the node listens for clients. Port 0 selects a free port. The
@@ -212,8 +212,11 @@ func questionMemory(limit, data int64) int64 {
 
 // withDefaults returns c with the defaults of this package in its zero fields.
 func (c Config) withDefaults() Config {
-	c.NodeID = cmp.Or(c.NodeID, "n1")
 	c.Addr = cmp.Or(c.Addr, "127.0.0.1:0")
+	if c.NodeID == "" && c.Database.IsEnabled() {
+		c.NodeID = databaseNodeID(c.Addr)
+	}
+	c.NodeID = cmp.Or(c.NodeID, "n1")
 	c.MemoryLimit = cmp.Or(c.MemoryLimit, int64(gc.MemoryLimit()))
 	c.CacheSize = cmp.Or(c.CacheSize, min(64<<20, c.MemoryLimit/16))
 	c.SchemaCacheSize = cmp.Or(c.SchemaCacheSize, min(authz.DefaultSchemaCache, c.MemoryLimit/8))

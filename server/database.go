@@ -2,8 +2,12 @@ package server
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
+	"net"
+	"os"
+	"reflect"
 	"strings"
 	"time"
 
@@ -42,42 +46,68 @@ func (c *Config) validateDatabase() error {
 		return errors.New("--keep requires --database; without it, a node keeps all tenants in memory")
 	case !d.IsEnabled():
 		return nil
-	case d.URL != "" && d.URLFile != "":
-		return errors.New("--database and --database-file cannot be used together")
 	case c.DataDir != "":
 		return errors.New("--database excludes --data-dir, because the node keeps nothing on disk")
-	case c.Cluster.RaftAddr != "":
+	case !reflect.ValueOf(c.Cluster).IsZero():
 		return errors.New("--database excludes the flags of a cluster; start any number of nodes with the same database instead")
-	case c.Backup.To != "" || c.Restore.From != "":
-		return errors.New("--database excludes --backup-to and --restore-from; back up and restore the database itself")
+	case c.Backup.To != "" || c.Backup.BootstrapEmpty || c.Restore.From != "":
+		return errors.New("--database excludes --backup-to, --bootstrap-empty and --restore-from; back up and restore the database itself")
 	}
-	return nil
+	for _, pattern := range d.Keep {
+		if err := pglog.CheckPattern(pattern); err != nil {
+			return fmt.Errorf("--keep %w", err)
+		}
+	}
+	_, err := d.ReadURL()
+	return err
 }
 
-// readURL returns the URL of the database.
-func (c *DatabaseConfig) readURL() (string, error) {
-	if c.URLFile == "" {
-		return c.URL, nil
+// ReadURL returns the URL of the database, from URL or from URLFile. It fails unless exactly one of them is set
+// and the URL is valid. No error contains the URL.
+func (c *DatabaseConfig) ReadURL() (string, error) {
+	url, source := c.URL, "--database"
+	switch {
+	case !c.IsEnabled():
+		return "", errors.New("the database is missing; use --database or --database-file")
+	case c.URL != "" && c.URLFile != "":
+		return "", errors.New("--database and --database-file cannot be used together")
+	case c.URLFile != "":
+		data, err := system.ReadFile(c.URLFile)
+		if err != nil && (strings.Contains(c.URLFile, "://") || strings.ContainsAny(c.URLFile, "@=")) {
+			// The error must not quote the name, which may contain a password.
+			return "", errors.New("--database-file: the file cannot be read, and its name looks like a URL; use --database for a URL")
+		}
+		if err != nil {
+			return "", fmt.Errorf("--database-file: %w", err)
+		}
+		url, source = strings.TrimSpace(string(data)), "--database-file "+c.URLFile
 	}
-	if strings.Contains(c.URLFile, "://") || strings.Contains(c.URLFile, "=") {
-		// The error must not quote the text, which may contain a password.
-		return "", errors.New("--database-file: this is a URL, not the name of a file; use --database")
-	}
-	data, err := system.ReadFile(c.URLFile)
-	if err != nil {
-		return "", fmt.Errorf("--database-file: %w", err)
-	}
-	url := strings.TrimSpace(string(data))
-	if url == "" {
-		return "", fmt.Errorf("--database-file %s: the file is empty", c.URLFile)
+	if err := pglog.CheckURL(url); err != nil {
+		return "", fmt.Errorf("%s: %w", source, err)
 	}
 	return url, nil
+}
+
+// databaseNodeID returns the default ID of a node that uses a database and listens on addr. It consists of the
+// name of the machine and the port, so that nodes with the same flags differ.
+func databaseNodeID(addr string) string {
+	host, err := os.Hostname()
+	host, _, _ = strings.Cut(host, ".")
+	if err != nil || CheckNodeID(host) != nil {
+		host = "node"
+	}
+	_, port, err := net.SplitHostPort(addr)
+	if err != nil || port == "0" {
+		port = strings.ToLower(rand.Text()[:5])
+	}
+	// The end of a pod's name tells it from the others.
+	return host[max(len(host)-58, 0):] + "-" + port
 }
 
 // openDatabase connects to the database, and loads the tenants that the node keeps.
 func (s *Server) openDatabase(ctx context.Context) (backend, error) {
 	c := &s.config
-	url, err := c.Database.readURL()
+	url, err := c.Database.ReadURL()
 	if err != nil {
 		return nil, err
 	}
@@ -97,6 +127,9 @@ func (s *Server) openDatabase(ctx context.Context) (backend, error) {
 		EvictAtOnce:      c.Database.EvictAtOnce || faulty.Setting("EVICT_AT_ONCE") != "",
 		Log:              s.log,
 	})
+	if err != nil && ctx.Err() != nil {
+		return nil, fmt.Errorf("%w: %w", ErrNotReady, context.Cause(ctx))
+	}
 	if err != nil {
 		return nil, fmt.Errorf("--database: %w", err)
 	}
@@ -120,6 +153,10 @@ func (b databaseBackend) stats() store.Stats                                  { 
 func (b databaseBackend) forwardsWrites() bool                                { return false }
 func (b databaseBackend) runBackups(context.Context, *Server, *authz.Service) {}
 
+func (b databaseBackend) upstream() authz.Upstream                  { return authz.Database }
+func (b databaseBackend) announce(ctx context.Context, addr string) { b.Announce(ctx, addr) }
+func (b databaseBackend) collect(w metricWriter, _ *authz.Status)   { w.database(b.Activity()) }
+
 // databaseDirectory implements authz.Directory, whose types package pglog cannot name.
 type databaseDirectory struct{ *pglog.Node }
 
@@ -130,5 +167,7 @@ func (d databaseDirectory) Open(ctx context.Context, tenant string) (authz.Log, 
 func (d databaseDirectory) Follow(ctx context.Context, tenant string) (authz.Log, error) {
 	return d.Node.Follow(ctx, tenant)
 }
+
+func (d databaseDirectory) OpenAll() (authz.Log, error) { return nil, pglog.ErrNoWholeBackup }
 
 func (d databaseDirectory) Peek(tenant string) authz.Log { return d.Node.Peek(tenant) }

@@ -17,6 +17,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/backup"
 	"github.com/pemba-authz/pemba/internal/decisionlog"
 	"github.com/pemba-authz/pemba/internal/iam"
+	"github.com/pemba-authz/pemba/internal/pglog"
 	"github.com/pemba-authz/pemba/internal/telemetry"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
@@ -32,6 +33,9 @@ type metricSources struct {
 	stats    func() store.Stats
 	iamLayer *iamLayer
 	heap     *heapWatch
+	upstream authz.Upstream
+	// backend sends the metrics of Raft or of the database.
+	backend func(metricWriter, *authz.Status)
 	// backups returns the encoded state of scheduled backups, or nil if there has been none.
 	backups func() []byte
 	// auditShortfalls returns how much too short each log of the audit trail is.
@@ -61,7 +65,9 @@ func (m *metricSources) collect(out chan<- prometheus.Metric) {
 	e.decisions(m.service.Checks(), m.decisions.Dropped())
 	e.replicas(m.service.Replicas())
 	e.foreignTokens(m.service.ForeignTokens())
-	e.node(m.service, m.version)
+	status := m.service.Status()
+	e.node(&status, m.service.Serving(), m.version)
+	m.backend(e, &status)
 	e.audit(m.auditShortfalls())
 	e.store(m.stats())
 	e.cache(m.checker.Stats())
@@ -201,13 +207,22 @@ func (w metricWriter) foreignTokens(refused, latest uint64) {
 	w.counter(name, help, latest, "result", "latest")
 }
 
+// node sends the state of the node and of its memory.
+func (w metricWriter) node(s *authz.Status, isServing bool, version string) {
+	w.gauge("pemba_info", "Information about the node; always 1.", 1, "node_id", s.NodeID, "cluster_id", s.ClusterID, "version", version)
+	w.gauge("pemba_ready", "1 if the node can answer requests.", boolValue(isServing))
+	w.gauge("pemba_clock_off_seconds", "How far the node's clock is ahead of the cluster's time (negative: behind); 0 if within the tolerance.",
+		s.ClockOff.Seconds())
+	w.gauge("pemba_audit_gaps", "Places in the node's audit trail where changes are missing.", float64(s.AuditGaps))
+	w.gauge("pemba_memory_used_bytes", "Memory that counts towards the limit.", float64(s.Memory.Used))
+	w.gauge("pemba_memory_limit_bytes", "Maximum memory of the node; from 65 % on, a Raft cluster accepts no new data.", float64(s.Memory.Limit))
+	w.alarms(s.Alarms, s.AlarmsRaised)
+}
+
 var raftStates = []string{"leader", "follower", "candidate", "shutdown"}
 
-// node sends the state of the node, of its Raft instance, and of its disk and memory.
-func (w metricWriter) node(service *authz.Service, version string) {
-	s := service.Status()
-	w.gauge("pemba_info", "Information about the node; always 1.", 1, "node_id", s.NodeID, "cluster_id", s.ClusterID, "version", version)
-	w.gauge("pemba_ready", "1 if the node can answer requests.", boolValue(service.Serving()))
+// raft sends the state of the node's Raft instance and of its disk.
+func (w metricWriter) raft(s *authz.Status) {
 	for _, state := range raftStates {
 		w.gauge("pemba_raft_state", "1 for the node's current Raft state.", boolValue(strings.EqualFold(s.State, state)), "state", state)
 	}
@@ -226,18 +241,27 @@ func (w metricWriter) node(service *authz.Service, version string) {
 	w.gauge("pemba_raft_lag_entries", "Committed log entries that the node has not applied yet; a few of them carry no write.",
 		float64(s.CommitIndex-min(s.Applied, s.CommitIndex)))
 	w.gauge("pemba_raft_last_contact_seconds", "Time since the last contact with the leader; on the leader, with a majority.", s.LastContact.Seconds())
-	w.gauge("pemba_clock_off_seconds", "How far the node's clock is ahead of the cluster's time (negative: behind); 0 if within the tolerance.",
-		s.ClockOff.Seconds())
 	w.gauge("pemba_raft_snapshot_index", "Log index of the newest snapshot; 0 = none.", float64(s.SnapshotIndex))
 	w.gauge("pemba_raft_log_bytes", "Size of the log since the newest snapshot.", float64(s.LogBytes))
 	if s.DiskFree >= 0 {
 		w.gauge("pemba_disk_free_bytes", "Free space on the disk of the data directory.", float64(s.DiskFree))
 	}
 	w.counter("pemba_divergences_total", "Times that the node has found its data to be wrong, and has discarded it.", s.Divergences)
-	w.gauge("pemba_audit_gaps", "Places in the node's audit trail where changes are missing.", float64(s.AuditGaps))
-	w.gauge("pemba_memory_used_bytes", "Memory that counts towards the limit.", float64(s.Memory.Used))
-	w.gauge("pemba_memory_limit_bytes", "Maximum memory of the node; from 65 % on, the cluster accepts no new data.", float64(s.Memory.Limit))
-	w.alarms(s.Alarms, s.AlarmsRaised)
+	w.gauge("pemba_store_applied_revision", "Newest readable revision.", float64(s.Applied))
+	w.gauge("pemba_store_horizon_revision", "Oldest readable revision.", float64(s.Horizon))
+}
+
+// database sends the metrics that only a node with a database has.
+func (w metricWriter) database(a pglog.Activity) {
+	w.gauge("pemba_database_available", "1 if the database has confirmed a commit of the node within the last two seconds.", boolValue(a.IsAvailable))
+	w.gauge("pemba_database_last_commit_seconds", "Time since the last commit that the database has confirmed.", a.LastCommit.Seconds())
+	w.gauge("pemba_database_loaded_tenants", "Tenants in the node's memory, without reserved ones.", float64(a.Loaded))
+	w.counter("pemba_database_loads_total", "Attempts to load a tenant that was not in memory.", a.Loads)
+	w.counter("pemba_database_reloads_total", "Attempts to load a tenant again, because it was replaced, or entries were trimmed or lost.", a.Reloads)
+	w.counter("pemba_database_evictions_total", "Tenants that were evicted to make room for others.", a.Evictions)
+	w.counter("pemba_database_rounds_total", "Commits that have confirmed the newest revisions of tenants.", a.Rounds)
+	w.counter("pemba_database_appends_total", "Entries with writes that the node has appended; several writes can share one.", a.Appends)
+	w.counter("pemba_database_failures_total", "Statements that have failed, or whose outcome is unknown.", a.Failures)
 }
 
 // alarms sends a sample for every cause, so that an alert can tell a healthy node from a missing metric.
@@ -264,8 +288,6 @@ func boolValue(b bool) float64 {
 }
 
 func (w metricWriter) store(s store.Stats) {
-	w.gauge("pemba_store_applied_revision", "Newest readable revision.", float64(s.Revision))
-	w.gauge("pemba_store_horizon_revision", "Oldest readable revision.", float64(s.Horizon))
 	w.gauge("pemba_store_tenants", "Tenants.", float64(s.Tenants))
 	w.gauge("pemba_store_tuples", "Tuples at the newest revision.", float64(s.Tuples))
 	w.gauge("pemba_store_tuple_versions", "Versions of tuples in memory.", float64(s.Versions))

@@ -344,6 +344,7 @@ func (s *Server) serve(ctx context.Context, node backend, m *monitor, listener n
 	heap.isStarved = node.IsStarved
 	service := authz.New(node, checker, authz.Options{
 		Directory:           node.directory(),
+		Upstream:            node.upstream(),
 		StartSpan:           m.spanStarter(node),
 		SchemaCache:         c.SchemaCacheSize,
 		MaxSchemaMemory:     max(minSchemaMemory, c.MemoryLimit/schemaMemoryDivisor),
@@ -429,6 +430,8 @@ func (s *Server) serve(ctx context.Context, node backend, m *monitor, listener n
 		service:   service,
 		checker:   checker,
 		stats:     node.stats,
+		upstream:  node.upstream(),
+		backend:   node.collect,
 		iamLayer:  iamLayer,
 		heap:      heap,
 		tls:       s.tls,
@@ -481,6 +484,7 @@ func (s *Server) acceptRequests(ctx context.Context, guardServer *guard.Server, 
 		if err := start(); err != nil && ctx.Err() == nil {
 			return err
 		}
+		node.announce(ctx, s.addr)
 		close(s.ready)
 	}
 	select {

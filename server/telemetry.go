@@ -81,7 +81,10 @@ func (s *Server) openMonitor(ctx context.Context) (*monitor, error) {
 		Buckets: prometheus.ExponentialBuckets(0.000125, 2, 17), // up to 8 s
 	})
 	m.metrics = prometheus.NewRegistry()
-	m.metrics.MustRegister(m, m.syncs, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	m.metrics.MustRegister(m, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	if !s.config.Database.IsEnabled() {
+		m.metrics.MustRegister(m.syncs)
+	}
 	if c.OTLPEndpoint != "" {
 		var err error
 		m.tracer, m.flush, err = telemetry.Export(context.Background(), telemetry.ExportConfig{
@@ -133,7 +136,7 @@ func (m *monitor) notReady() string {
 		}
 		return "the node is catching up"
 	case !node.service.Serving():
-		return "the node has had no contact with a leader for too long"
+		return "the node has had no contact with " + node.upstream.Name + " for too long"
 	}
 	return ""
 }

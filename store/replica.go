@@ -2,10 +2,23 @@ package store
 
 import "github.com/pemba-authz/pemba/tuple"
 
-// A selection restricts a Capture to the data that a replica needs. A nil *selection includes everything.
+// A selection restricts a Capture to the data that a replica or the backup of a tenant needs. A nil *selection includes everything.
 type selection struct {
 	// shapes holds the shapes of the tuples to include. If it is nil, all tuples are included.
 	shapes map[ShapeID]bool
+	// completeTenant names the tenant whose records are all included. It is empty for a replica.
+	completeTenant string
+}
+
+// CaptureTenant captures all tuples and records of one tenant at the newest revision, and the predecessors
+// of the cluster. It omits history, request IDs and the cluster's secret. The error is a *TenantError or ErrDropped.
+func (s *Store) CaptureTenant(tenant string) (*Capture, error) {
+	c, _, err := s.captureReplica(tenant, 0)
+	if err != nil {
+		return nil, err
+	}
+	c.selection.completeTenant = tenant
+	return c, nil
 }
 
 // CaptureReplica captures one tenant at the newest revision for a replica outside the cluster. The
@@ -98,7 +111,7 @@ func (s *selection) hasVersion(ver *storedVersion) bool {
 	return s == nil || s.shapes == nil || s.shapes[ver.shape]
 }
 
-// hasRecord reports whether the snapshot includes a record.
-func (s *selection) hasRecord(key string) bool {
-	return s == nil || key == SchemaRecord || key == PredecessorsRecord
+// hasRecord reports whether the snapshot includes a record of a tenant.
+func (s *selection) hasRecord(tenant, key string) bool {
+	return s == nil || tenant == s.completeTenant || key == SchemaRecord || key == PredecessorsRecord
 }

@@ -287,7 +287,7 @@ func (c *Capture) lifetime(ts *captured, ref uint32) (created, deleted uint64, k
 func (c *Capture) writeRecords(sw *sectionWriter, ts captured) {
 	var b []byte
 	for _, v := range ts.gen.records.retained(ts.records, c.state.horizon) {
-		if !c.selection.hasRecord(v.key) {
+		if !c.selection.hasRecord(ts.info.Name, v.key) {
 			continue
 		}
 		b = appendString(b, v.key)

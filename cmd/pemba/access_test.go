@@ -50,13 +50,18 @@ func (l *lockedBuffer) String() string {
 // startServe runs "pemba serve" with flags on loopback until the test ends.
 func startServe(t *testing.T, flags ...string) served {
 	t.Helper()
-	dir := t.TempDir()
-	file := filepath.Join(dir, "addr")
+	return startServeWith(t, append([]string{"--data-dir", filepath.Join(t.TempDir(), "data")}, flags...)...)
+}
+
+// startServeWith works like startServe, but flags must say where the node keeps its data.
+func startServeWith(t *testing.T, flags ...string) served {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), "addr")
 	s := served{log: &lockedBuffer{}}
 	ctx, cancel := context.WithCancel(context.Background())
 	root := newRoot(&cli.Env{IO: &cli.IO{In: strings.NewReader(""), Out: io.Discard, Err: s.log}})
 	root.SetArgs(append([]string{
-		"serve", "--data-dir", filepath.Join(dir, "data"), "--listen", "127.0.0.1:0", "--addr-file", file, "--admin-addr", "127.0.0.1:0",
+		"serve", "--listen", "127.0.0.1:0", "--addr-file", file, "--admin-addr", "127.0.0.1:0",
 	}, flags...))
 	ended := make(chan error, 1)
 	go func() { ended <- root.ExecuteContext(ctx) }()

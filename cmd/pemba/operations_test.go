@@ -109,8 +109,9 @@ func TestOperations_MetricsExist(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, name := range metricWord.FindAllString(string(text), -1) {
-			// Followers serve the metrics of syncs, so package synccmd checks these names.
-			if !strings.HasPrefix(name, "pemba_sync_") && !strings.Contains(served, "# TYPE "+strings.TrimSuffix(name, "_bucket")+" ") {
+			// Followers serve the metrics of syncs, so package synccmd checks these names. Those of a database have their own test.
+			isOptional := strings.HasPrefix(name, "pemba_sync_") || strings.HasPrefix(name, "pemba_database_")
+			if !isOptional && !strings.Contains(served, "# TYPE "+strings.TrimSuffix(name, "_bucket")+" ") {
 				t.Errorf("%s: there is no %s", file, name)
 			}
 		}

@@ -48,6 +48,7 @@ conditional, or a failed validation), and 2 or more for an error or an inconclus
 		opscmd.NewConfigCommand(env.IO),
 		opscmd.NewHealthCommand(env.IO),
 		opscmd.NewClusterCommand(env),
+		opscmd.NewDatabaseCommand(env.IO),
 		opscmd.NewDebugCommand(env),
 		opscmd.NewBackupCommand(env),
 		opscmd.NewRestoreCommand(env),

@@ -119,6 +119,21 @@ tests:
           - {labels: '{alertname="PembaLostWrites",cause="lost_writes"}', value: 1}
           - {labels: '{alertname="PembaDamagedTenant",cause="damaged_tenant"}', value: 1}
 
+  - name: a node with a database has its own alerts, and none about its full memory
+    interval: 15s
+    input_series:
+      - {series: 'pemba_database_available{instance="n1"}', values: 1x80 0x80}
+      - {series: 'pemba_database_evictions_total{instance="n1"}', values: 0+1x60 60+100x100}
+      - {series: 'pemba_memory_used_bytes{instance="n1"}', values: 7e9x160}
+      - {series: 'pemba_memory_limit_bytes{instance="n1"}', values: 1e10x160}
+    promql_expr_test:
+      - {expr: 'count(ALERTS)', eval_time: 14m}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 39m
+        exp_samples:
+          - {labels: '{alertname="PembaNoDatabase"}', value: 1}
+          - {labels: '{alertname="PembaEvictsOften"}', value: 1}
+
   - name: the alert about a short audit trail names the tenant
     interval: 15s
     input_series:

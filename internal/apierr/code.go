@@ -33,6 +33,8 @@ const (
 	CodeInternal Code = 13
 	// CodeUnavailable means that this node cannot answer at the moment.
 	CodeUnavailable Code = 14
+	// CodeDataLoss means that stored data cannot be read.
+	CodeDataLoss Code = 15
 	// CodeUnauthenticated means that the caller could not be identified.
 	CodeUnauthenticated Code = 16
 
@@ -55,6 +57,7 @@ var codeNames = map[Code]string{
 	CodeOutOfRange:         "OUT_OF_RANGE",
 	CodeInternal:           "INTERNAL",
 	CodeUnavailable:        "UNAVAILABLE",
+	CodeDataLoss:           "DATA_LOSS",
 	CodeUnauthenticated:    "UNAUTHENTICATED",
 }
 

@@ -312,6 +312,9 @@ const (
 	// NodeUnhealthy has the code FAILED_PRECONDITION. The node that should become the leader has an
 	// alarm, or still replays its log. Choose another voter, or try again later.
 	NodeUnhealthy Reason = "NODE_UNHEALTHY"
+	// RaftOnly has the code FAILED_PRECONDITION. The node uses a database, so it has no members, no
+	// leader, no files and no backup of all tenants. Do what the message says.
+	RaftOnly Reason = "RAFT_ONLY"
 	// OperationRefused has the code FAILED_PRECONDITION. The leader has refused the operation for a
 	// reason that this node's version does not know. Do what the message says.
 	OperationRefused Reason = "OPERATION_REFUSED"
@@ -322,11 +325,14 @@ const (
 	// NotReady has the code UNAVAILABLE. The node is still catching up. Try another node, or try
 	// again later.
 	NotReady Reason = "NOT_READY"
-	// Stale has the code UNAVAILABLE. The node has had no contact with a leader for too long. Try
-	// another node.
+	// Stale has the code UNAVAILABLE. The node has had no contact with a leader, or with its
+	// database, for too long. Try another node.
 	Stale Reason = "STALE"
 	// NoLeader has the code UNAVAILABLE. The cluster has no leader at the moment. Try again later.
 	NoLeader Reason = "NO_LEADER"
+	// NoDatabase has the code UNAVAILABLE. The node's database is not available at the moment, for
+	// example during a failover. Try again later.
+	NoDatabase Reason = "NO_DATABASE"
 	// ShuttingDown has the code UNAVAILABLE. The node is shutting down. Try another node.
 	ShuttingDown Reason = "SHUTTING_DOWN"
 	// DiskFull has the code UNAVAILABLE. The disks are almost full. Changes that take access away
@@ -353,6 +359,9 @@ const (
 	// Canceled has the code CANCELLED. The caller has canceled the request. Send it again if you
 	// still need the answer.
 	Canceled Reason = "CANCELED"
+	// TenantDamaged has the code DATA_LOSS. The tenant's data in the database cannot be read, and
+	// trying again does not help. An operator must restore the tenant; see the runbook.
+	TenantDamaged Reason = "TENANT_DAMAGED"
 	// Internal has the code INTERNAL. The request failed because of a fault in pemba. Look for the
 	// cause in the node's log, and report it.
 	Internal Reason = "INTERNAL"

@@ -81,7 +81,7 @@ func (s *Service) checkFresh() error {
 		return notReady()
 	}
 	if s.node.LastContact() > s.freshLimit() && !faulty.StaleAny {
-		return stale(s.freshLimit())
+		return s.stale(s.freshLimit())
 	}
 	return nil
 }
@@ -97,7 +97,7 @@ func (s *Service) checkAge(ctx context.Context) error {
 	}
 	age := s.node.LastContact()
 	if age > s.opts.MaxStaleness {
-		return stale(s.opts.MaxStaleness)
+		return s.stale(s.opts.MaxStaleness)
 	}
 	if s.opts.ReportAge == nil || !s.opts.ReportAge(ctx, age) {
 		return err
@@ -105,9 +105,9 @@ func (s *Service) checkAge(ctx context.Context) error {
 	return nil
 }
 
-func stale(limit time.Duration) *Error {
+func (s *Service) stale(limit time.Duration) *Error {
 	return &Error{Reason: apierr.Stale,
-		Message: fmt.Sprintf("this node has had no contact with a leader for more than %v", limit), Fix: "try another node"}
+		Message: fmt.Sprintf("this node has had no contact with %s for more than %v", s.opts.Upstream.Name, limit), Fix: "try another node"}
 }
 
 // freshFor returns how much longer this node stays fresh without contact with a leader. It returns

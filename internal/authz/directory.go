@@ -20,6 +20,8 @@ type Directory interface {
 	// Follow works like Open, for a stream that waits for changes. The log receives them until ctx ends, or
 	// until it stops being ready because the node needs its memory.
 	Follow(ctx context.Context, tenant string) (Log, error)
+	// OpenAll returns the log that holds all tenants, or an error that explains why there is none.
+	OpenAll() (Log, error)
 	// Peek returns the log of a tenant if it is in memory, and otherwise one whose store lacks the tenant.
 	// It never waits. The logs of the reserved tenants that the server uses are always in memory.
 	Peek(tenant string) Log
@@ -112,6 +114,7 @@ type sharedLog struct{ log Log }
 
 func (d sharedLog) Open(context.Context, string) (Log, error)   { return d.log, nil }
 func (d sharedLog) Follow(context.Context, string) (Log, error) { return d.log, nil }
+func (d sharedLog) OpenAll() (Log, error)                       { return d.log, nil }
 func (d sharedLog) Peek(string) Log                             { return d.log }
 
 func (d sharedLog) List(_ context.Context, after string, limit int) ([]member.Tenant, error) {

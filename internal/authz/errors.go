@@ -251,9 +251,9 @@ func nodeError(err error) *Error {
 		return &Error{Reason: apierr.NoLeader, Message: "the cluster has no leader at the moment",
 			Fix: "try again later", Err: err}
 	case is(member.ErrNoDatabase):
-		return &Error{Reason: apierr.NoLeader, Message: "the database is not available at the moment", Fix: "try again later", Err: err}
+		return &Error{Reason: apierr.NoDatabase, Message: "the database is not available at the moment", Fix: "try again later", Err: err}
 	case is(member.ErrDamaged):
-		return &Error{Reason: apierr.Internal, Message: "the stored data of this tenant cannot be read",
+		return &Error{Reason: apierr.TenantDamaged, Message: "the stored data of this tenant cannot be read",
 			Fix: "ask the operator, who finds the cause in the node's log", Err: err}
 	case is(member.ErrNoRoom):
 		return &Error{Reason: apierr.Overloaded, Message: "this node has no room to load the tenant at the moment, because other requests hold its memory",

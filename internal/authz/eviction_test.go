@@ -27,6 +27,8 @@ func (d databaseDirectory) Follow(ctx context.Context, tenant string) (Log, erro
 	return d.Node.Follow(ctx, tenant)
 }
 
+func (d databaseDirectory) OpenAll() (Log, error) { return nil, pglog.ErrNoWholeBackup }
+
 func (d databaseDirectory) Peek(tenant string) Log { return d.Node.Peek(tenant) }
 
 // newSmallWorld returns a world on a node with a database, which has room for about 25,000 tuples.

@@ -45,9 +45,9 @@ func (s *Service) catchUpOrFallBack(ctx context.Context) error {
 	case !s.node.Ready():
 		return notReady()
 	case age > s.opts.MaxStaleness:
-		return stale(s.opts.MaxStaleness)
+		return s.stale(s.opts.MaxStaleness)
 	case s.opts.ReportAge == nil || !s.opts.ReportAge(ctx, age):
-		return nodeError(member.ErrNotLeader)
+		return nodeError(s.opts.Upstream.absent)
 	}
 	return nil
 }

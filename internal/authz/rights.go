@@ -121,6 +121,35 @@ func (r *Rights) Reaches(tenant string) bool {
 	})
 }
 
+// A tenantRange holds the name first and, if isPrefix is set, all names that begin with it.
+type tenantRange struct {
+	first    string
+	isPrefix bool
+}
+
+// tenantRanges returns the names that the caller may use as disjoint ranges in ascending order. They may
+// include reserved tenants that the caller may not use.
+func (r *Rights) tenantRanges() []tenantRange {
+	if r == nil || r.Tenants == nil {
+		return []tenantRange{{isPrefix: true}}
+	}
+	var ranges []tenantRange
+	// The asterisk sorts before all characters of names, so a pattern precedes the longer names that it matches.
+	for _, pattern := range slices.Compact(slices.Sorted(slices.Values(r.Tenants))) {
+		first, isPrefix := strings.CutSuffix(pattern, "*")
+		last := len(ranges) - 1
+		switch {
+		case last >= 0 && ranges[last].isPrefix && strings.HasPrefix(first, ranges[last].first):
+			// The last range contains this one.
+		case last >= 0 && ranges[last].first == first:
+			ranges[last].isPrefix = true
+		default:
+			ranges = append(ranges, tenantRange{first, isPrefix})
+		}
+	}
+	return ranges
+}
+
 // ForeignTenant returns the name of the tenant that e is about, if e was caused by a request for a
 // tenant that the caller may not use. Otherwise it returns "".
 func (r *Rights) ForeignTenant(e *Error) string {

@@ -25,6 +25,8 @@ import (
 type Options struct {
 	// Directory finds the log of each tenant. The default is the SharedLog of the Node.
 	Directory Directory
+	// Upstream is what confirms that the node's data is up to date. The default is Leader.
+	Upstream Upstream
 	// MaxStaleness is how long a node keeps answering at Any and AtLeast after its last contact with a
 	// leader. The default is DefaultMaxStaleness. Reserved tenants and watches never use data older
 	// than that default.
@@ -128,6 +130,7 @@ type core struct {
 // New returns a service for an open node. The caller must close node and checker after the last call
 // of the service has returned.
 func New(node Node, checker *check.Checker, opts Options) *Service {
+	opts.Upstream = cmp.Or(opts.Upstream, Leader)
 	opts.MaxStaleness = cmp.Or(opts.MaxStaleness, DefaultMaxStaleness)
 	opts.SchemaCache = cmp.Or(opts.SchemaCache, DefaultSchemaCache)
 	opts.MaxSchemaMemory = cmp.Or(opts.MaxSchemaMemory, DefaultMaxSchemaMemory)

@@ -29,6 +29,20 @@ type Source interface {
 	ReadIndex(ctx context.Context) (uint64, error)
 }
 
+// An Upstream is what confirms that the data of a Source is up to date. It only selects the errors.
+type Upstream struct {
+	// Name completes the words "no contact with".
+	Name string
+	// absent is the error while there is no contact.
+	absent error
+}
+
+// These are the upstreams of a member of a Raft cluster, and of a node that uses a database.
+var (
+	Leader   = Upstream{"a leader", member.ErrNotLeader}
+	Database = Upstream{"its database", member.ErrNoDatabase}
+)
+
 // A Log is a Source that also accepts writes. It orders the changes of one tenant, or of several.
 type Log interface {
 	Source

@@ -200,17 +200,64 @@ func (s *Service) Tenants(ctx context.Context, after string, limit int) (tenants
 const maxListed = 10_000
 
 // visibleTenants yields the tenants whose names sort after the given name, in that order. It omits reserved
-// tenants and those that the caller may not use. expected is the number of tenants that the caller probably needs.
+// tenants, and does not visit those that the caller may not use. expected is the number of tenants that the caller probably needs.
 func (s *Service) visibleTenants(ctx context.Context, after string, expected int) iter.Seq2[member.Tenant, error] {
 	return func(yield func(member.Tenant, error) bool) {
-		rights := RightsOf(ctx)
-		for t, err := range s.allTenants(ctx, after, expected) {
-			isVisible := err != nil || !strings.HasPrefix(t.Name, "_") && rights.Reaches(t.Name)
-			if isVisible && !yield(t, err) {
+		ranges := RightsOf(ctx).tenantRanges()
+		firsts, err := s.describeFirsts(ctx, ranges, after)
+		if err != nil {
+			yield(member.Tenant{}, err)
+			return
+		}
+		visit := func(t member.Tenant) bool { return strings.HasPrefix(t.Name, "_") || yield(t, nil) }
+		for _, r := range ranges {
+			if t, exists := firsts[r.first]; exists && !visit(t) {
 				return
+			}
+			isPassed := after > r.first && !strings.HasPrefix(after, r.first)
+			if !r.isPrefix || isPassed {
+				continue
+			}
+			for t, err := range s.allTenants(ctx, max(after, r.first), expected) {
+				if err != nil {
+					yield(t, err)
+					return
+				}
+				if !strings.HasPrefix(t.Name, r.first) {
+					break
+				}
+				if !visit(t) {
+					return
+				}
 			}
 		}
 	}
+}
+
+// describeFirsts returns the tenants with which the ranges begin, as far as they exist and sort after the given name.
+func (s *Service) describeFirsts(ctx context.Context, ranges []tenantRange, after string) (map[string]member.Tenant, error) {
+	var names []string
+	for _, r := range ranges {
+		if r.first > after {
+			names = append(names, r.first)
+		}
+	}
+	if len(names) == 0 {
+		return nil, nil
+	}
+	tenants, err := s.opts.Directory.Describe(ctx, names)
+	if err != nil {
+		return nil, nodeError(err)
+	}
+	if s.node.Store().IsDropped() {
+		// The node is loading a snapshot, so the records of the stores may have been missing.
+		return nil, notReady()
+	}
+	firsts := map[string]member.Tenant{}
+	for _, t := range tenants {
+		firsts[t.Name] = t
+	}
+	return firsts, nil
 }
 
 // allTenants works like visibleTenants, but omits no tenant.

@@ -1,4 +1,4 @@
-// Package backup reads and writes archives of a whole cluster, and keeps them in
+// Package backup reads and writes archives of a whole cluster or of one tenant, and keeps them in
 // directories and S3 buckets. See DESIGN.md.
 package backup
 
@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"maps"
 	"time"
+
+	"github.com/pemba-authz/pemba/store"
 )
 
 // A Manifest describes an archive. Its JSON form is the archive's second line.
@@ -21,6 +23,9 @@ type Manifest struct {
 	Level int `json:"level"`
 	// Version is the version of pemba that wrote the archive.
 	Version string `json:"version"`
+
+	// Partial means that the archive holds only one tenant, so no cluster can be restored from it.
+	Partial bool `json:"partial,omitempty"`
 
 	// MasterKey is the fingerprint of the key that encrypts the IAM layer's secrets. It is empty if
 	// the cluster has no such key.
@@ -50,9 +55,19 @@ const (
 )
 
 // Name returns the archive's name in a directory or bucket. The names of a cluster's archives
-// sort by time.
+// sort by time. A partial archive is named after its tenant, so that Prune does not count it.
 func (m *Manifest) Name() string {
-	return fmt.Sprintf("%s%s-%020d%s", prefixOf(m.Cluster), m.Time.UTC().Format(nameTime), m.Revision, nameSuffix)
+	prefix := prefixOf(m.Cluster)
+	if m.Partial {
+		prefix = namePrefix + "tenant-"
+		for tenant := range m.Tuples {
+			// The archive comes from the network, so its names must not lead to another directory.
+			if tenant != store.SystemTenant && store.ValidTenant(tenant) {
+				prefix += tenant + "-"
+			}
+		}
+	}
+	return fmt.Sprintf("%s%s-%020d%s", prefix, m.Time.UTC().Format(nameTime), m.Revision, nameSuffix)
 }
 
 // prefixOf returns the prefix that the names of one cluster's archives have in common.

@@ -34,11 +34,10 @@ func Newest(ctx context.Context, location string, o Options) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	entries, err := List(ctx, storage, o)
+	entries, err := listComplete(ctx, storage, o)
 	if err != nil {
 		return "", err
 	}
-	slices.SortStableFunc(entries, compareAge)
 	// newest maps a cluster's ID to the location of its newest archive.
 	newest := map[string]string{}
 	for _, e := range entries {
@@ -60,6 +59,17 @@ func Newest(ctx context.Context, location string, o Options) (string, error) {
 		location, len(choices), strings.Join(choices, ", "))
 }
 
+// listComplete lists the archives that are not known to be partial, in the order of compareAge.
+func listComplete(ctx context.Context, storage Storage, o Options) ([]Entry, error) {
+	entries, err := List(ctx, storage, o)
+	if err != nil {
+		return nil, err
+	}
+	entries = slices.DeleteFunc(entries, func(e Entry) bool { return e.Err == nil && e.Manifest.Partial })
+	slices.SortStableFunc(entries, compareAge)
+	return entries, nil
+}
+
 // compareAge orders the archives of one cluster from old to new. A recovery increases the incarnation,
 // but may lower the revision.
 func compareAge(a, b Entry) int {
@@ -76,11 +86,10 @@ func NewestOfCluster(ctx context.Context, location, cluster string, o Options) (
 	if err != nil {
 		return "", err
 	}
-	entries, err := List(ctx, storage, o)
+	entries, err := listComplete(ctx, storage, o)
 	if err != nil {
 		return "", err
 	}
-	slices.SortStableFunc(entries, compareAge)
 	var newest, standardName string
 	for _, e := range entries {
 		if e.Err == nil && e.Manifest.Cluster == cluster {

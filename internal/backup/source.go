@@ -23,7 +23,7 @@ type Source struct {
 	capture  *store.Capture
 }
 
-// NewSource returns a Source for the data in c. The caller sets m.Time, m.Level and m.Version, and
+// NewSource returns a Source for the data in c. The caller sets m.Time, m.Level, m.Version and m.Partial, and
 // NewSource fills in the rest of the manifest.
 func NewSource(c *store.Capture, m Manifest) *Source {
 	m.Cluster, m.Incarnation = c.Cluster()

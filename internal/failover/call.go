@@ -6,8 +6,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc/status"
-
-	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
 // minBackoff and maxBackoff bound the pause between two rounds of attempts.
@@ -106,7 +104,7 @@ func (c *Call) record(ctx context.Context, s *Server, err error) {
 	if c.bestErr == nil || errorRank(err) >= errorRank(c.bestErr) && !(ended && isCutOff(err)) {
 		c.bestErr, c.bestErrServer = err, s
 	}
-	if Reason(err) == apierr.NoLeader {
+	if lacksQuorum(Reason(err)) {
 		c.leaderless.add(s)
 	}
 	if !ended && IsServerFailure(err) {
@@ -146,8 +144,8 @@ func (c *Call) wait(ctx context.Context) bool {
 	return true
 }
 
-// avoidLeaderless marks the servers that had no leader in this round as down. Run calls it only after
-// another server has succeeded, because while the whole cluster has no leader, no server is better
+// avoidLeaderless marks the servers that had no leader or no database in this round as down. Run calls it only
+// after another server has succeeded, because while the whole cluster has no leader, no server is better
 // than the others.
 func (c *Call) avoidLeaderless() {
 	for _, s := range c.pool.Servers {

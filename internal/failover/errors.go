@@ -56,9 +56,14 @@ func IsServerFailure(err error) bool {
 	if Status(err).Code() != codes.Unavailable {
 		return isCutOff(err)
 	}
-	// These three reasons concern the whole cluster, so another server would answer the same.
+	// These reasons concern the whole cluster, so another server would answer the same.
 	reason := Reason(err)
-	return reason != apierr.NoLeader && reason != apierr.SchemaBusy && reason != apierr.DiskFull
+	return !lacksQuorum(reason) && reason != apierr.SchemaBusy && reason != apierr.DiskFull
+}
+
+// lacksQuorum reports whether a reason says that nothing confirms the server's writes and reads: no leader, or no database.
+func lacksQuorum(reason apierr.Reason) bool {
+	return reason == apierr.NoLeader || reason == apierr.NoDatabase
 }
 
 // isCutOff reports whether err is a timeout or a cancellation.

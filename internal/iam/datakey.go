@@ -47,6 +47,8 @@ type dataKey struct {
 	*credential.DataKey
 	// sessions is the key that protects the session tokens of ephemeral access keys.
 	sessions *credential.DataKey
+	// restored is the result of restoredClusterID from which sessions was derived.
+	restored string
 	// record is the stored value that the key was read from.
 	record []byte
 	// decoy is the record of an access key that belongs to no account. Signatures that name
@@ -64,6 +66,10 @@ func (s *Service) dataKey(v *authz.ReservedView) (*dataKey, error) {
 	}
 	// Stored records are immutable, so the cached key is current if its record has the same address.
 	cached := s.data.Load()
+	if restored, _ := v.Record(restoredKey); cached != nil && cached.restored != string(restored) {
+		// A database can be recovered while the node is running.
+		cached = nil
+	}
 	if cached != nil && unsafe.SliceData(cached.record) == unsafe.SliceData(record) && len(cached.record) == len(record) {
 		return cached, nil
 	}
@@ -71,7 +77,7 @@ func (s *Service) dataKey(v *authz.ReservedView) (*dataKey, error) {
 	if _, err := load(v, dataKeyKey, &r); err != nil {
 		return nil, err
 	}
-	k := &dataKey{record: record}
+	k := &dataKey{record: record, restored: restoredClusterID(v)}
 	// If only the encryption of the record has changed, the master key is not needed.
 	if cached != nil && cached.ID() == r.ID {
 		k.DataKey = cached.DataKey
@@ -85,7 +91,7 @@ func (s *Service) dataKey(v *authz.ReservedView) (*dataKey, error) {
 		if k.DataKey, err = r.open(master); err != nil {
 			return nil, err
 		}
-		k.sessions = k.ForCluster(restoredClusterID(v))
+		k.sessions = k.ForCluster(k.restored)
 		decoy := newAccessKey(k.DataKey, decoyID, credential.NewAccessSecret())
 		// Fill in the fields, so that the decoy takes as long to decode as a real record.
 		decoy.AccountID = decoyID

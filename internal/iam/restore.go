@@ -25,6 +25,16 @@ func restoredClusterID(v *authz.ReservedView) string {
 	return string(id)
 }
 
+// lacksSigningKey reports whether this node's data has been restored, and still waits for CompleteRestore.
+func (s *Service) lacksSigningKey(ctx context.Context) bool {
+	v, err := s.tenant.View(ctx, authz.Consistency{})
+	if err != nil {
+		return false
+	}
+	_, hasKey := v.Record(signingKey)
+	return !hasKey && restoredClusterID(&v) != ""
+}
+
 // CompleteRestore creates a signing key if a restore has deleted the old ones, and otherwise does
 // nothing. A restored cluster cannot issue or accept IAM tokens until it has been called.
 func (s *Service) CompleteRestore(ctx context.Context) error {

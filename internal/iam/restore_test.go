@@ -1,6 +1,7 @@
 package iam
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/pemba-authz/pemba/internal/authz"
@@ -10,11 +11,17 @@ import (
 // restore applies the record updates of a restore from a backup, and restarts the service.
 func (s *testIAM) restore(cluster string) {
 	s.t.Helper()
+	s.recoverDatabase(cluster)
+	s.Service = s.open(Config{Master: s.config.Master, Issuers: s.config.Issuers})
+}
+
+// recoverDatabase applies the same updates to a service that keeps running, with all its caches.
+func (s *testIAM) recoverDatabase(cluster string) {
+	s.t.Helper()
 	write := authz.ReservedWrite{At: s.now(), Records: RestoredRecords(cluster)}
 	if _, err := s.tenant.Commit(s.t.Context(), authz.Caller{Name: "test"}, write); err != nil {
 		s.t.Fatal(err)
 	}
-	s.Service = s.open(Config{Master: s.config.Master, Issuers: s.config.Issuers})
 }
 
 // Tokens and logins from before a restore are invalid, because they may have been revoked since
@@ -24,13 +31,17 @@ func TestRestore_InvalidatesTokensAndLoginsAndKeepsKeys(t *testing.T) {
 	w.newFederatedUser(w.Federation, "ann")
 	account := w.newAccount("a", w.folder())
 	static, secret := w.newAccessKey(account)
-	for _, cluster := range []string{"c1", "c2"} { // a restored cluster can be restored again
+	// A restored cluster can be restored again.
+	for i, restore := range []func(string){w.restore, w.recoverDatabase, w.restore} {
 		session, ephemeral, old := w.signIn("ann"), w.newEphemeralKey(w.owner, EphemeralKeyRequest{}), w.owner
 		signed := w.sign(ephemeral.ID, ephemeral.Secret, ephemeral.SessionToken)
 		if _, err := w.signer(signed); err != nil {
 			t.Fatal(err)
 		}
-		w.restore(cluster)
+		restore(fmt.Sprint("c", i))
+		if !w.lacksSigningKey(t.Context()) {
+			t.Error("the maintenance would not complete the restore")
+		}
 		w.refuses("NOT_READY", w.CheckMaster(t.Context()))
 		for range 2 {
 			if err := w.CompleteRestore(t.Context()); err != nil {

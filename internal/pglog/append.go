@@ -75,6 +75,7 @@ func (l *Log) appendGroup(needsSync bool) error {
 		g.finish(err, syncErr == nil)
 		return syncErr
 	case r.outcome == appended:
+		l.node.counters.appends.Add(1)
 		err := l.applyAppended(r)
 		g.finish(err, err == nil)
 		return err

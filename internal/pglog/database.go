@@ -56,6 +56,8 @@ type database struct {
 	isFailing atomic.Bool
 	// resets counts how often all connections were closed. Each time, new ones begin with the next host of the URL.
 	resets atomic.Uint64
+	// failures counts the statements that have failed.
+	failures atomic.Uint64
 }
 
 // warningKey is the key of the last warning in the custom data of a connection.
@@ -63,10 +65,9 @@ const warningKey = "pemba.warning"
 
 // newDatabase prepares the connections, but opens none. Its errors do not contain the URL.
 func newDatabase(url string, clock *clock, log *slog.Logger) (*database, error) {
-	config, err := pgxpool.ParseConfig(url)
+	config, err := parseURL(url)
 	if err != nil {
-		// The parser's error quotes the URL, and does not hide the password in every malformed one.
-		return nil, errors.New("the URL is invalid or names a file that cannot be read; expected postgres://USER:PASSWORD@HOST:PORT/DATABASE")
+		return nil, err
 	}
 	conn := config.ConnConfig
 	// This mode prepares no named statements, which PgBouncer would not keep.
@@ -124,8 +125,11 @@ func (d *database) close() {
 	d.other.Close()
 }
 
-// prepare checks the server's settings, and creates the tables if they do not exist.
+// prepare waits for the server, checks its settings, and creates the tables if they do not exist.
 func (d *database) prepare(ctx context.Context) error {
+	if err := d.awaitAnswer(ctx); err != nil {
+		return err
+	}
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	if err := d.checkSettings(ctx); err != nil {
@@ -251,13 +255,17 @@ func isRolledBack(err error) bool {
 // they may lead to a server that is gone or has been replaced. resets is the value of d.resets before that commit,
 // so that several failures on the same server count once.
 func (d *database) noteFailure(ctx context.Context, pool *pgxpool.Pool, resets uint64, err error) {
-	if pool != d.shared || errors.Is(ctx.Err(), context.Canceled) || !d.resets.CompareAndSwap(resets, resets+1) {
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return
+	}
+	d.failures.Add(1)
+	if pool != d.shared || !d.resets.CompareAndSwap(resets, resets+1) {
 		return
 	}
 	d.shared.Reset()
 	d.other.Reset()
 	if !d.isFailing.Swap(true) {
-		d.log.Warn("the database is not available", "err", strings.Join(strings.Fields(err.Error()), " "))
+		d.log.Warn("the database is not available", "err", oneLine(err))
 	}
 }
 
@@ -280,6 +288,7 @@ func (d *database) query(ctx context.Context, pool *pgxpool.Pool, read func(pgx.
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	}
+	d.failures.Add(1)
 	return unavailable(err)
 }
 

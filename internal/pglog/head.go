@@ -102,6 +102,7 @@ func (n *Node) sendRound(ctx context.Context, requests []*roundRequest) error {
 	if err != nil {
 		return err
 	}
+	n.counters.rounds.Add(1)
 	for _, r := range requests {
 		r.began = began
 		for i := range r.heads {

@@ -268,6 +268,9 @@ func (l *Log) publish(h *head, began int64) {
 		// Names of tenants that do not exist must not fill the memory.
 		l.node.evict(l)
 	}
+	if !l.Ready() {
+		l.node.damaged.remove(l.tenant)
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.head = *h

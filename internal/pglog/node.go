@@ -24,8 +24,8 @@ const actor = "system:database"
 
 // Config configures a Node. The zero value of each field but URL selects its default.
 type Config struct {
-	// URL names the database, in any form that libpq accepts. It may list several hosts, of which the node
-	// uses one that accepts writes. No error and no log line contains it.
+	// URL names the database, in the form postgres://USER:PASSWORD@HOST:PORT/DATABASE. It may list several
+	// hosts, of which the node uses one that accepts writes. No error and no log line contains it.
 	URL string
 	// NodeID names the node in the status and the audit trail.
 	NodeID string
@@ -95,6 +95,7 @@ type Node struct {
 
 	roster   *roster
 	alarms   *member.Alarms
+	damaged  *damagedTenants
 	counters counters
 
 	// running ends when the node closes. startMu keeps goroutines from starting after that.
@@ -105,19 +106,20 @@ type Node struct {
 }
 
 // Open connects to the database, creates its tables if necessary, and loads the tenants that the node keeps.
-// ctx limits only the start. The caller must close the node.
+// It waits while the database does not answer. ctx limits only the start. The caller must close the node.
 func Open(ctx context.Context, c Config) (*Node, error) {
 	c.Log = cmp.Or(c.Log, slog.Default())
 	c.HistoryRetention = cmp.Or(c.HistoryRetention, time.Hour)
 	for _, pattern := range c.Keep {
-		if _, err := path.Match(pattern, ""); err != nil {
-			return nil, fmt.Errorf("the pattern %q of tenants to keep is malformed", pattern)
+		if err := CheckPattern(pattern); err != nil {
+			return nil, err
 		}
 	}
 	n := &Node{config: c, log: c.Log, clock: newClock(c.Now), symbols: store.New(store.Options{}).Symbols(), savers: make(chan struct{}, maxSavers)}
 	n.roster, n.alarms = newRoster(), member.NewAlarms(c.Log)
 	n.memory, n.maintainers = newMemory(c.MemoryLimit, n.makeRoom), make(chan struct{}, maxMaintainers)
 	n.callerLoads, n.largeLoads = work.NewSemaphore(maxCallerLoads), work.NewSemaphore(maxLargeLoads)
+	n.damaged = &damagedTenants{alarms: n.alarms, heads: map[string]head{}}
 	var err error
 	n.db, err = newDatabase(c.URL, n.clock, c.Log)
 	if err != nil {

@@ -278,6 +278,10 @@ func TestSync_LostEntryBeginsAnIncarnation(t *testing.T) {
 				t.Error("the incarnation is still 1, so the token of the lost write is accepted")
 			}
 			wantSameState(t, paused, latest(t, other, "shop"))
+			beat(t, other)
+			if !hasAlarm(other, member.AlarmLostWrites) {
+				t.Error("the other node has no alarm about the loss")
+			}
 		})
 	}
 }

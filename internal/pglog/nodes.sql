@@ -80,3 +80,17 @@ BEGIN
     has_lease := NOT EXISTS (SELECT FROM pemba.nodes WHERE is_running AND joined < own.joined AND pemba.time_since(seen) <= lifetime);
     smallest_limit := coalesce((SELECT min(memory_limit) FROM pemba.nodes WHERE is_running AND memory_limit > 0), 0);
 END $$;
+
+-- end_recovery records that all heads have been marked for a loss on of_timeline. It returns false if the database
+-- has left on_timeline, because marks may then be lost, or if a node has noticed an earlier loss.
+CREATE FUNCTION pemba.end_recovery(on_timeline bigint, of_timeline bigint) RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+    UPDATE pemba.shared_state SET loss_timeline = NULL, recovered = greatest(clock_timestamp(), recovered + '1 microsecond')
+    WHERE pemba.timeline() = on_timeline AND coalesce(loss_timeline, of_timeline) >= of_timeline;
+    IF NOT FOUND THEN
+        RETURN false;
+    END IF;
+    DELETE FROM pemba.timelines WHERE timeline <> on_timeline;
+    INSERT INTO pemba.timelines VALUES (on_timeline) ON CONFLICT DO NOTHING;
+    RETURN true;
+END $$;

@@ -29,7 +29,15 @@ const beginRecovery = `
 func (l *Log) reportLoss(h *head) error {
 	n, c := l.node, &l.copy
 	if l.isReady.Swap(false) {
-		n.log.Error(`the database has lost acknowledged writes; run "pemba database recover"`, "tenant", l.tenant, "revision", c.applied.revision)
+		n.log.Warn("the database has lost acknowledged writes of a tenant", "tenant", l.tenant, "revision", c.applied.revision)
+	}
+	// Other tenants may have lost writes, too. So all nodes raise an alarm, unless an operator has recovered the database since.
+	_, err := n.db.commit(n.running, n.db.other, scanEach(nil, nil),
+		`SELECT pemba.note_loss($1) FROM pemba.shared_state WHERE recovered IS NULL OR recovered < clock_timestamp() - $2::interval`,
+		c.applied.timeline, l.LastContact())
+	if err != nil {
+		// The copy keeps its position, so that the next attempt finds the loss again.
+		return fmt.Errorf("record the loss: %w", err)
 	}
 	if h.identity == c.base.identity {
 		incarnation := cmp.Or(l.head.incarnation, c.base.incarnation)
@@ -37,7 +45,6 @@ func (l *Log) reportLoss(h *head) error {
 		_, err := n.db.commit(n.running, n.db.other, scanEach(nil), beginRecovery+`tenant = $4 AND incarnation <= $3`,
 			c.applied.timeline+1, c.applied.revision, incarnation, l.tenant)
 		if err != nil {
-			// The copy keeps its position, so that the next attempt finds the loss again.
 			return fmt.Errorf("begin the recovery of the tenant: %w", err)
 		}
 	}

@@ -65,6 +65,7 @@ func newRoster() *roster {
 // sendHeartbeats runs until ctx ends or the node is too old to continue.
 func (n *Node) sendHeartbeats(ctx context.Context) {
 	for sleep(ctx, heartbeatInterval) {
+		n.forgetDeletedDamage()
 		// The rounds report a database that is not available.
 		if err := n.sendHeartbeat(ctx); store.IsOtherVersion(err) {
 			n.roster.err = err

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/pemba-authz/pemba/cluster/member"
@@ -17,14 +16,9 @@ import (
 // silentAfter is the time without a heartbeat after which the status of a node is reported as unknown.
 const silentAfter = 5 * time.Second
 
-// counters counts what a node has done since its start.
-type counters struct {
-	evictions atomic.Uint64
-}
-
 // Announce tells the other nodes that this one is ready, and serves clients at a HOST:PORT.
 func (n *Node) Announce(ctx context.Context, clientAddr string) {
-	n.roster.clientAddr.Store(&clientAddr)
+	n.roster.clientAddr.Store(new(n.db.reachableAddr(ctx, clientAddr)))
 	// After an error, the next heartbeat tells them.
 	_ = n.sendHeartbeat(ctx)
 }
@@ -54,7 +48,7 @@ func (n *Node) memoryUse() member.MemoryUse {
 
 // Info describes this node to anyone who asks. A node of a Raft cluster finds no stage and no address to join.
 func (n *Node) Info() member.NodeInfo {
-	return member.NodeInfo{NodeID: n.config.NodeID, Level: store.FeatureLevel}
+	return member.NodeInfo{NodeID: n.config.NodeID, Level: store.FeatureLevel, Protocol: member.Protocol}
 }
 
 // ownStatus describes this node to the others.

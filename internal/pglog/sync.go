@@ -72,8 +72,8 @@ func (l *Log) sync() (err error) {
 	}
 	switch {
 	case errors.Is(err, errTrimmed):
-		// No writer can have trimmed the log that often.
-		err = l.closeDamaged(fmt.Errorf("%w: %w", member.ErrDamaged, err))
+		// No writer can have trimmed the log that often. The result must not wrap an error that is retryable.
+		err = l.closeDamaged(fmt.Errorf("%w: %s", member.ErrDamaged, err.Error()))
 	case isRetryable(err):
 		err = unavailable(err)
 	}
@@ -134,6 +134,9 @@ func (l *Log) reach(h *head) error {
 	}
 	c.base = *h
 	if c.store == nil {
+		if h.exists() {
+			l.node.counters.countLoad(&l.head)
+		}
 		if err := l.beginLoad(h); err != nil {
 			return err
 		}
@@ -216,6 +219,9 @@ func (l *Log) closeDamaged(err error) error {
 	l.store.Discard(store.SystemTenant)
 	l.drop()
 	l.copy.damage, l.copy.damagedAt = err, monotonic()
+	if errors.Is(err, member.ErrDamaged) {
+		l.node.damaged.add(l.copy.base)
+	}
 	l.node.log.Error("a tenant is closed, because it cannot be loaded", "tenant", l.tenant, "err", err)
 	return err
 }

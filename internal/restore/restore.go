@@ -3,6 +3,7 @@ package restore
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 
 	"github.com/pemba-authz/pemba/cluster"
@@ -14,10 +15,13 @@ import (
 // CreateDataDir creates the data directory of the first node of a new cluster from an archive. The
 // directory must be new or empty, or belong to a node that has never been part of a cluster.
 func CreateDataDir(ctx context.Context, a *backup.Archive, dataDir, nodeID string, log *slog.Logger) (cluster.Restored, error) {
+	if a.Manifest.Partial {
+		return cluster.Restored{}, errors.New(`the archive holds only one tenant; restore it into a running cluster with "pemba tenant restore"`)
+	}
 	return cluster.Restore(cluster.Config{DataDir: dataDir, NodeID: nodeID, Logger: log}, loader(ctx, a))
 }
 
-// Check returns an error if CreateDataDir would refuse the archive. It loads all data into memory but
+// Check returns an error if the data of the archive cannot be restored. It loads all data into memory but
 // writes nothing to disk.
 func Check(ctx context.Context, a *backup.Archive) error {
 	return cluster.CheckRestore(loader(ctx, a))

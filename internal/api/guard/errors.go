@@ -46,6 +46,7 @@ var errorTable = []errorRow{
 	{apierr.CodeResourceExhausted, http.StatusTooManyRequests, 100 * time.Millisecond},
 	{apierr.CodeCanceled, 499, 0}, // nginx's "client closed request"
 	{apierr.CodeInternal, http.StatusInternalServerError, 0},
+	{apierr.CodeDataLoss, http.StatusInternalServerError, 0},
 	// An unknown outcome is not "unavailable", because clients repeat such requests automatically.
 	{apierr.CodeUnknownOutcome, http.StatusInternalServerError, 0},
 	{apierr.CodeUnavailable, http.StatusServiceUnavailable, time.Second},

@@ -282,7 +282,7 @@ func tokenError(err error) *oauthError {
 		return badRequest(invalidRequest, unsignedText)
 	}
 	switch e := guard.DomainError(err); e.Code() {
-	case apierr.CodeInternal:
+	case apierr.CodeInternal, apierr.CodeDataLoss:
 		return &oauthError{status: http.StatusInternalServerError, Code: "server_error", Description: "see the server's log for details"}
 	case apierr.CodeUnavailable, apierr.CodeResourceExhausted, apierr.CodeAborted, apierr.CodeDeadlineExceeded, apierr.CodeCanceled, apierr.CodeUnknownOutcome:
 		return sanitize(&oauthError{status: http.StatusServiceUnavailable, Code: "temporarily_unavailable", Description: e.Error()})

@@ -16,7 +16,7 @@ import (
 const backupPart = 256 << 10
 
 // Backup streams a backup archive to the client. It waits for the caller's earlier backups to end.
-func (s *clusterServer) Backup(_ *pembav1.BackupRequest, stream grpc.ServerStreamingServer[pembav1.BackupResponse]) error {
+func (s *clusterServer) Backup(r *pembav1.BackupRequest, stream grpc.ServerStreamingServer[pembav1.BackupResponse]) error {
 	ctx := stream.Context()
 	// Writing an archive takes 4 bytes for each object and several megabytes of buffers.
 	release, err := s.backups.Acquire(ctx, work.Of(ctx).Owner())
@@ -24,11 +24,16 @@ func (s *clusterServer) Backup(_ *pembav1.BackupRequest, stream grpc.ServerStrea
 		return authz.WorkError(err)
 	}
 	defer release()
-	b, err := s.service.Backup(ctx, guard.AuditCaller(ctx))
+	var b *authz.Backup
+	if r.GetOnlyTenant() == "" {
+		b, err = s.service.Backup(ctx, guard.AuditCaller(ctx))
+	} else {
+		b, err = s.service.BackupTenant(ctx, guard.AuditCaller(ctx), r.GetOnlyTenant())
+	}
 	if err != nil {
 		return err
 	}
-	source := backup.NewSource(b.Data, backup.Manifest{Time: b.Time, Level: b.Level, Version: s.version})
+	source := backup.NewSource(b.Data, backup.Manifest{Time: b.Time, Level: b.Level, Version: s.version, Partial: b.IsPartial})
 	return b.WriteError(source.Write(backupStream{stream}))
 }
 

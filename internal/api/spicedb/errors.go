@@ -71,7 +71,7 @@ var errorTable = tableOf(map[errorRow][]apierr.Reason{
 		apierr.SlowReader,
 	},
 	{codes.Unavailable, 0}: {
-		apierr.NotReady, apierr.Stale, apierr.NoLeader, apierr.DiskFull, apierr.SchemaBusy,
+		apierr.NotReady, apierr.Stale, apierr.NoLeader, apierr.NoDatabase, apierr.DiskFull, apierr.SchemaBusy,
 		apierr.ShuttingDown, apierr.RightsChanged, apierr.IssuerUnavailable, apierr.AuditIncomplete,
 	},
 	{codes.DeadlineExceeded, 0}: {
@@ -79,6 +79,7 @@ var errorTable = tableOf(map[errorRow][]apierr.Reason{
 	},
 	{codes.Canceled, 0}: {apierr.Canceled},
 	{codes.Internal, 0}: {apierr.Internal},
+	{codes.DataLoss, 0}: {apierr.TenantDamaged},
 })
 
 // These rows are for cases that SpiceDB distinguishes, although pemba has no separate reason for

@@ -58,4 +58,6 @@ func (d directory) Follow(ctx context.Context, tenant string) (authz.Log, error)
 	return d.Node.Follow(ctx, tenant)
 }
 
+func (d directory) OpenAll() (authz.Log, error) { return nil, pglog.ErrNoWholeBackup }
+
 func (d directory) Peek(tenant string) authz.Log { return d.Node.Peek(tenant) }

@@ -1716,9 +1716,12 @@ func (x *SnapshotResult) GetProblem() string {
 	return ""
 }
 
-// BackupRequest has no settings.
+// BackupRequest selects the data of a backup.
 type BackupRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Back up only this tenant, which must not be reserved. If it is empty, all tenants are backed up.
+	// A node that uses a database refuses that with RAFT_ONLY.
+	OnlyTenant    string `protobuf:"bytes,1,opt,name=only_tenant,json=onlyTenant,proto3" json:"only_tenant,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1751,6 +1754,13 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
 	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *BackupRequest) GetOnlyTenant() string {
+	if x != nil {
+		return x.OnlyTenant
+	}
+	return ""
 }
 
 // BackupResponse is the next part of the archive.
@@ -2320,8 +2330,10 @@ const file_pemba_v1_cluster_service_proto_rawDesc = "" +
 	"\x0eSnapshotResult\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12%\n" +
 	"\x0esnapshot_index\x18\x02 \x01(\x04R\rsnapshotIndex\x12\x18\n" +
-	"\aproblem\x18\x03 \x01(\tR\aproblem\"\x0f\n" +
-	"\rBackupRequest\"$\n" +
+	"\aproblem\x18\x03 \x01(\tR\aproblem\"0\n" +
+	"\rBackupRequest\x12\x1f\n" +
+	"\vonly_tenant\x18\x01 \x01(\tR\n" +
+	"onlyTenant\"$\n" +
 	"\x0eBackupResponse\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\",\n" +
 	"\x10HoldLevelRequest\x12\x18\n" +

@@ -61,7 +61,8 @@ type ClusterServiceClient interface {
 	// majority of the voters has the same data.
 	TakeSnapshot(ctx context.Context, in *TakeSnapshotRequest, opts ...grpc.CallOption) (*TakeSnapshotResponse, error)
 	// Backup streams an archive of the whole cluster at one revision: all tenants, and the IAM with
-	// its secrets sealed. The archive contains every write that was acknowledged before the call.
+	// its secrets sealed. It can also stream an archive of one tenant. The archive contains every write
+	// that was acknowledged before the call.
 	Backup(ctx context.Context, in *BackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackupResponse], error)
 	// HoldLevel stops the cluster's feature level from rising until the hold is released. While the
 	// level is held, upgraded members can go back to the previous version.
@@ -239,7 +240,8 @@ type ClusterServiceServer interface {
 	// majority of the voters has the same data.
 	TakeSnapshot(context.Context, *TakeSnapshotRequest) (*TakeSnapshotResponse, error)
 	// Backup streams an archive of the whole cluster at one revision: all tenants, and the IAM with
-	// its secrets sealed. The archive contains every write that was acknowledged before the call.
+	// its secrets sealed. It can also stream an archive of one tenant. The archive contains every write
+	// that was acknowledged before the call.
 	Backup(*BackupRequest, grpc.ServerStreamingServer[BackupResponse]) error
 	// HoldLevel stops the cluster's feature level from rising until the hold is released. While the
 	// level is held, upgraded members can go back to the previous version.

@@ -55,7 +55,18 @@ func FlagErrorText(err error) string {
 		return err.Error()
 	}
 	f := invalid.GetFlag()
-	return fmt.Sprintf("--%s %q: %s", f.Name, invalid.GetValue(), ValueErrorText(f, invalid.Unwrap()))
+	value := invalid.GetValue()
+	if MayHoldPassword(f, value) {
+		value = "***"
+	}
+	return fmt.Sprintf("--%s %q: %s", f.Name, value, ValueErrorText(f, invalid.Unwrap()))
+}
+
+// MayHoldPassword reports whether a value of f may contain the password of a database, so that it must not be
+// printed. That includes a URL that was given in place of its file.
+func MayHoldPassword(f *pflag.Flag, value string) bool {
+	isURL := strings.Contains(value, "://") || strings.ContainsAny(value, "@=")
+	return f.Name == "database" && !isBlank(value) || strings.HasPrefix(f.Name, "database") && isURL
 }
 
 // ValueErrorText explains why f has refused a value with the error err. It replaces the errors of

@@ -56,7 +56,7 @@ func transportText(e *RemoteError) string {
 	case code == codes.Unavailable:
 		return fmt.Sprintf("no server answers at %s (%s); start one with \"pemba serve\" or set --addr", e.Addr, LastClause(text))
 	case code == codes.DeadlineExceeded:
-		return fmt.Sprintf("no answer from %s before the timeout; increase --timeout, or see with \"pemba cluster status\" whether there is a leader", e.Addr)
+		return fmt.Sprintf("no answer from %s before the timeout; increase --timeout, or see with \"pemba cluster status\" whether the cluster is healthy", e.Addr)
 	case code == codes.Unimplemented && strings.HasPrefix(text, "unknown service "):
 		return fmt.Sprintf("%s is not a node of pemba, or has an earlier version without this command; set --addr to an upgraded node", e.Addr)
 	case code == codes.Unimplemented && strings.HasPrefix(text, "unknown method "):

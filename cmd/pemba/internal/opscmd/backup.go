@@ -26,11 +26,14 @@ func NewBackupCommand(env *cli.Env) *cobra.Command {
 	b := &backupOptions{env: env}
 	cmd := env.ClusterCommand(&cobra.Command{
 		Use:   "backup",
-		Short: "Write an archive of the whole cluster to a file or bucket",
+		Short: "Write an archive of the whole cluster or of one tenant to a file or bucket",
 		Long: `Write an archive of the whole cluster at one revision: all tenants with their schemas and
 tuples, and the IAM layer, whose secrets stay encrypted with its master key. Any node can
 write it while it answers other requests. The audit trail is not in it; "pemba audit
 --follow" collects that.
+
+With --tenant, the archive has only that tenant, for "pemba tenant restore". Nodes that use
+a database write only such archives.
 
 The archive is read back and verified before the command prints its location. If anything
 fails, no archive is left. An existing file is not overwritten. In a directory or bucket,
@@ -40,11 +43,14 @@ Credentials for S3 come from $AWS_ACCESS_KEY_ID and $AWS_SECRET_ACCESS_KEY, from
 ~/.aws/credentials, or from the machine's role.`,
 		Example: `  pemba backup --out /var/backups
   pemba backup --out s3://backups/pemba --encrypt-to age1...
+  pemba backup --tenant shop --out shop.backup
   pemba backup list /var/backups`,
 		Args: cli.ExactArgs(0),
 	}, b.run)
 	f := cmd.Flags()
 	f.StringVar(&b.out, "out", "", "write to this file, directory or bucket, `FILE|DIR|s3://BUCKET/PREFIX`")
+	// No variable sets this flag, because $PEMBA_TENANT would silently reduce a backup of the whole cluster.
+	f.StringVar(&env.Tenant, "tenant", "", "back up only the tenant with this `NAME` (default: the whole cluster)")
 	f.StringArrayVar(&b.encryptTo, "encrypt-to", nil, "encrypt the archive for this age `RECIPIENT`, age1...; can be repeated")
 	cli.AddEndpoint(cmd, &b.options)
 	cmd.AddCommand(newBackupListCommand(env.IO), newBackupVerifyCommand(env.IO))
@@ -73,7 +79,7 @@ func (b *backupOptions) run(ctx context.Context, s *cli.Servers, _ []string) err
 	stream, pipeWriter := io.Pipe()
 	received := make(chan error, 1)
 	go func() {
-		err := receiveBackup(ctx, s, pipeWriter, b.env.NewProgress("MiB"))
+		err := receiveBackup(ctx, s, b.env.Tenant, pipeWriter, b.env.NewProgress("MiB"))
 		// If err is nil, the reader sees io.EOF.
 		_ = pipeWriter.CloseWithError(err)
 		received <- err
@@ -149,8 +155,8 @@ func (b *backupOptions) destination() (storage backup.Storage, name string, err 
 	return storage, name, err
 }
 
-// receiveBackup asks a server for an archive and writes it to w.
-func receiveBackup(ctx context.Context, s *cli.Servers, w io.Writer, p *cli.Progress) error {
+// receiveBackup asks a server for an archive and writes it to w. tenant is empty for the whole cluster.
+func receiveBackup(ctx context.Context, s *cli.Servers, tenant string, w io.Writer, p *cli.Progress) error {
 	var count int64
 	stream := &cli.Stream[pb.ClusterServiceClient, pb.BackupRequest, pb.BackupResponse]{
 		Client: pb.NewClusterServiceClient, Method: pb.ClusterServiceClient.Backup,
@@ -162,7 +168,7 @@ func receiveBackup(ctx context.Context, s *cli.Servers, w io.Writer, p *cli.Prog
 		},
 	}
 	defer func() { p.Done(count >> 20) }()
-	stream.NextRequest = func() *pb.BackupRequest { return &pb.BackupRequest{} }
+	stream.NextRequest = func() *pb.BackupRequest { return &pb.BackupRequest{OnlyTenant: tenant} }
 	// Another server cannot continue an archive, because it would write one at another revision.
 	stream.Retry = cli.RetryUntilReceived
 	return stream.Run(ctx, s)
@@ -285,6 +291,9 @@ func verifyBackup(ctx context.Context, stdio *cli.IO, location string, o backup.
 	w := tabwriter.NewWriter(&table, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(w, "cluster\t%s\nrevision\t%d\ntime\t%s\n", m.Cluster, m.Revision, m.Time.Format(time.RFC3339))
 	fmt.Fprintf(w, "feature level\t%d\nwritten by\tpemba %s\n", m.Level, m.Version)
+	if m.Partial {
+		fmt.Fprintln(w, "content\tone tenant")
+	}
 	if m.MasterKey != "" {
 		fmt.Fprintf(w, "IAM master key\t%s\n", m.MasterKey)
 	}

@@ -50,7 +50,10 @@ With --wait, the command waits for up to --timeout until the cluster is healthy:
 has a leader, and every member answers, follows the leader, is ready, has caught
 up and has no alarm. Otherwise the exit status is 1. Use it in scripts that restart
 one node at a time. If the restarts are the remedy for an alarm, name its cause in
---ignore-alarm.`,
+--ignore-alarm.
+
+Nodes that use a database have no leader and no members. The command then lists the running
+nodes, and --wait waits until the database is available and they are ready.`,
 		Example: `  pemba cluster status
   pemba cluster status --wait --timeout 1m && systemctl restart pemba`,
 		Args: cli.ExactArgs(0),
@@ -85,7 +88,7 @@ one node at a time. If the restarts are the remedy for an alarm, name its cause 
 	cmd.Flags().BoolVar(&alone, "alone", false, "ask only one node")
 	cmd.Flags().BoolVar(&hash, "hash", false, "compare the data of all nodes; exit with status 1 if it differs")
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait until all members are healthy; exit with status 1 after --timeout")
-	cmd.Flags().IntVar(&health.voters, "voters", 0, "with --wait: also wait for this number of voters")
+	cmd.Flags().IntVar(&health.voters, "voters", 0, "with --wait: also wait for this number of voters, or of nodes that use a database")
 	cmd.Flags().StringSliceVar(&health.ignoredAlarms, "ignore-alarm", nil, "print alarms with these `causes`, but do not count them as unhealthy")
 	return cmd
 }
@@ -103,7 +106,7 @@ func clusterStatus(ctx context.Context, s *cli.Servers, request *pb.StatusReques
 			return nil, err
 		case err != nil:
 			return first, nil
-		case reply.GetLeaderId() != "" || !request.GetNodes():
+		case reply.GetLeaderId() != "" || reply.GetState() == pb.NodeState_NODE_STATE_CONNECTED || !request.GetNodes():
 			return reply, nil
 		}
 		first = cmp.Or(first, reply)
@@ -141,6 +144,9 @@ func reportStatus(stdio *cli.IO, r *pb.StatusResponse, verdict string, problems 
 func printStatus(stdio *cli.IO, r *pb.StatusResponse) error {
 	if stdio.JSON {
 		return cli.PrintMessage(stdio.Out, r)
+	}
+	if usesDatabase(r) {
+		return writeDatabaseStatus(stdio.Out, r)
 	}
 	return writeStatus(stdio.Out, r)
 }
@@ -196,10 +202,14 @@ func writeStatus(out io.Writer, r *pb.StatusResponse) error {
 		}
 		fmt.Fprintf(w, "member\t%s\n", text)
 	}
+	writeAlarms(w, r)
+	return w.Flush()
+}
+
+func writeAlarms(w io.Writer, r *pb.StatusResponse) {
 	for _, a := range alarmsOf(r) {
 		fmt.Fprintf(w, "alarm\t%s %s: %s\n", a.node, cli.OneLine(a.cause), cli.OneLine(a.detail))
 	}
-	return w.Flush()
 }
 
 // revisionText describes the revisions that a node has applied. A restarted node applies its log only

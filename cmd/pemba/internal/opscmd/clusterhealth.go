@@ -38,6 +38,9 @@ func (c healthCriteria) faults(r *pb.StatusResponse) []string {
 			faults = append(faults, fmt.Sprintf("node %s: %s", n.GetId(), problemText(n.GetProblem())))
 		}
 	}
+	if r.GetState() == pb.NodeState_NODE_STATE_DISCONNECTED && len(faults) == 0 {
+		faults = append(faults, fmt.Sprintf("node %s: %v", r.GetNodeId(), member.ErrNoDatabase))
+	}
 	for _, a := range alarmsOf(r) {
 		if !slices.Contains(c.ignoredAlarms, a.cause) {
 			faults = append(faults, fmt.Sprintf("node %s has the alarm %s", a.node, cli.OneLine(a.cause)))
@@ -62,12 +65,12 @@ func (c healthCriteria) whyUnsettled(r *pb.StatusResponse) string {
 	switch {
 	case !r.GetReady():
 		return fmt.Sprintf("node %s is not ready", r.GetNodeId())
-	case r.GetLeaderId() == "":
+	case r.GetLeaderId() == "" && !usesDatabase(r):
 		return fmt.Sprintf("node %s has no leader", r.GetNodeId())
 	}
 	voters := 0
 	for _, n := range r.GetNodes() {
-		if n.GetVoter() {
+		if n.GetVoter() || usesDatabase(r) {
 			voters++
 		}
 		switch {
@@ -83,6 +86,9 @@ func (c healthCriteria) whyUnsettled(r *pb.StatusResponse) string {
 		}
 	}
 	if c.voters > 0 && voters != c.voters {
+		if usesDatabase(r) {
+			return fmt.Sprintf("the number of nodes is %d, not %d", voters, c.voters)
+		}
 		return fmt.Sprintf("the number of voters is %d, not %d", voters, c.voters)
 	}
 	return ""

@@ -114,8 +114,8 @@ func (o *serveOptions) complete(isGiven func(flag string) bool) (err error) {
 	case o.shutdownTimeout < 0:
 		return fmt.Errorf("--shutdown-timeout %s: it must not be negative; 0 cancels open requests immediately", o.shutdownTimeout)
 	}
-	if o.Database.IsEnabled() && !isGiven("data-dir") {
-		o.DataDir = ""
+	if o.Database.IsEnabled() {
+		o.dropRaftDefaults()
 	}
 	// A flag uses 0 for "none". Config uses 0 for the default, and a negative number for "none".
 	orNone := func(n int64) int64 { return cmp.Or(n, -1) }
@@ -147,6 +147,20 @@ func (o *serveOptions) complete(isGiven func(flag string) bool) (err error) {
 	return err
 }
 
+// dropRaftDefaults resets the settings that only have a default for Raft, so that Config refuses those that remain.
+func (o *serveOptions) dropRaftDefaults() {
+	// The container image sets the variable for all nodes.
+	if source := o.sources["data-dir"]; source == "" || source == "$"+cli.EnvName("data-dir") {
+		o.DataDir = ""
+	}
+	if !o.sources.isSet("node-id") {
+		o.NodeID = ""
+	}
+	if !o.sources.isSet("election-timeout") {
+		o.Cluster.ElectionTimeout = 0
+	}
+}
+
 // runServe runs a node until ctx ends or the node fails.
 func runServe(ctx context.Context, stdio *cli.IO, o *serveOptions) (err error) {
 	if o.Testing {
@@ -171,7 +185,7 @@ func runServe(ctx context.Context, stdio *cli.IO, o *serveOptions) (err error) {
 	}
 	node, err := server.Open(ctx, o.Config)
 	if errors.Is(err, server.ErrNotReady) {
-		// A signal has stopped the node while it was waiting for other nodes.
+		// A signal has stopped the node while it was waiting for other nodes or for its database.
 		return nil
 	}
 	if err != nil {

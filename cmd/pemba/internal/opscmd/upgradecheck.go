@@ -146,7 +146,7 @@ func (u *upgradeCheck) rollbackText(r *pb.StatusResponse) string {
 	switch {
 	case int(r.GetLevel()) >= u.supported:
 		return "open: the feature level does not change"
-	case len(r.GetNodes()) < 2:
+	case len(r.GetNodes()) < 2 && !usesDatabase(r):
 		return "none: a single node cannot return to the previous version after it has started with this one; make a backup first"
 	case r.GetLevelHeld():
 		return "open until you run \"pemba cluster hold-level --release\""

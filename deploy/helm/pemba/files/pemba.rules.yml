@@ -44,15 +44,16 @@ groups:
         annotations:
           summary: The log of node {{ $labels.instance }} grows, because it writes no snapshots.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#the-disk-is-almost-full
+      # A node that uses a database evicts tenants instead of refusing data.
       - alert: PembaMemoryLow
-        expr: pemba_memory_used_bytes > 0.5 * pemba_memory_limit_bytes
+        expr: pemba_memory_used_bytes > 0.5 * pemba_memory_limit_bytes unless pemba_database_available
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.instance }} uses more than half of its memory. At 65 %, the cluster accepts no new data.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#the-memory-is-almost-full
       - alert: PembaStoreFull
-        expr: max(pemba_memory_used_bytes / pemba_memory_limit_bytes) > 0.65
+        expr: max(pemba_memory_used_bytes / pemba_memory_limit_bytes unless pemba_database_available) > 0.65
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -142,6 +143,22 @@ groups:
         annotations:
           summary: The newest backup is {{ $value | humanizeDuration }} old.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#backups-fail
+  - name: pemba-database
+    rules:
+      - alert: PembaNoDatabase
+        expr: pemba_database_available == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: The database does not confirm the commits of node {{ $labels.instance }}.
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#the-database-is-not-available
+      - alert: PembaEvictsOften
+        expr: rate(pemba_database_evictions_total[5m]) > 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.instance }} evicts {{ $value | humanize }} tenants a second.
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#nodes-evict-tenants-all-the-time
   # One alert for each cause of an alarm. "pemba cluster status" prints what the node has found.
   - name: pemba-alarms
     rules:

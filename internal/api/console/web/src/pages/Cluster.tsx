@@ -1,6 +1,7 @@
 // The Cluster page shows the nodes, the leader, alarms, replication lag, memory and the last backup. It changes nothing.
 
 import { Crown } from "lucide-react";
+import type { ReactNode } from "react";
 import { api } from "../api/engine";
 import { useRead } from "../api/session";
 import { NodeState, type NodeStatus, type StatusResponse } from "../gen/pemba/v1/cluster_service_pb";
@@ -20,16 +21,25 @@ export function Cluster() {
 function Status({ status: s }: { status: StatusResponse }) {
   const ready = s.nodes.filter((n) => n.ready && !n.problem).length;
   const alarms = s.nodes.flatMap((n) => n.alarms.map((alarm) => ({ node: n.id, alarm })));
-  const health = !s.leaderId
-    ? (["bad", "No leader"] as const)
+  const isConnected = s.state === NodeState.CONNECTED;
+  // Such nodes have no leader, no common revision, no disk and no scheduled backups.
+  const usesDatabase = isConnected || s.state === NodeState.DISCONNECTED;
+  const health = !(s.leaderId || isConnected)
+    ? (["bad", usesDatabase ? "No database" : "No leader"] as const)
     : ready < s.nodes.length || alarms.length > 0
       ? (["warn", "Degraded"] as const)
       : (["good", "Healthy"] as const);
-  const tiles = {
+  const tiles: Record<string, ReactNode[]> = {
     State: [<Badge tone={health[0]}>{health[1]}</Badge>, `${ready} of ${s.nodes.length} ${s.nodes.length === 1 ? "node" : "nodes"} ready`],
-    Leader: [visible(s.leaderId) || "None", `Term ${number(s.term)}`],
-    Revision: [number(s.appliedRevision), `Readable from ${number(s.horizonRevision)}`],
-    "Last backup": s.backup?.time ? [<Time value={s.backup.time} />, bytes(s.backup.sizeBytes)] : ["None", "Only scheduled backups count"],
+    ...(usesDatabase
+      ? { Database: [isConnected ? "Available" : "Not available", "PostgreSQL stores all tenants"] }
+      : {
+          Leader: [visible(s.leaderId) || "None", `Term ${number(s.term)}`],
+          Revision: [number(s.appliedRevision), `Readable from ${number(s.horizonRevision)}`],
+          "Last backup": s.backup?.time
+            ? [<Time value={s.backup.time} />, bytes(s.backup.sizeBytes)]
+            : ["None", "Only scheduled backups count"],
+        }),
   };
   return (
     <>
@@ -62,13 +72,15 @@ function Status({ status: s }: { status: StatusResponse }) {
         <Table
           label="Nodes"
           rows={s.nodes}
-          rowKey={(n) => n.id}
+          rowKey={(n) => `${n.id} ${s.nodes.indexOf(n)}`}
           columns={[
             { header: "Node", cell: (n) => <b>{visible(n.id)}</b> },
             { header: "Role", cell: (n) => <Role node={n} /> },
             { header: "Address", cell: (n) => <Name>{n.clientAddress || n.address}</Name> },
             { header: "Version", cell: (n) => <Name max={24}>{n.version}</Name> },
-            { header: "Lag (revisions)", align: "end", cell: (n) => !n.problem && number(n.lag) },
+            ...(usesDatabase
+              ? []
+              : [{ header: "Lag (revisions)", align: "end" as const, cell: (n: NodeStatus) => !n.problem && number(n.lag) }]),
             { header: "Memory", cell: (n) => !n.problem && <Memory node={n} /> },
           ]}
         />
@@ -79,7 +91,7 @@ function Status({ status: s }: { status: StatusResponse }) {
             "Cluster ID": <Name>{s.clusterId}</Name>,
             "Feature level": s.level + (s.levelHeld ? " (held)" : ""),
             "This node": visible(s.nodeId),
-            "Its free disk space": s.diskFreeBytes < 0 ? "Unknown" : bytes(s.diskFreeBytes),
+            ...(usesDatabase ? {} : { "Its free disk space": s.diskFreeBytes < 0 ? "Unknown" : bytes(s.diskFreeBytes) }),
           }}
         />
       </Card>
@@ -93,6 +105,7 @@ function Role({ node: n }: { node: NodeStatus }) {
     [NodeState.FOLLOWER]: n.voter ? "Follower" : "Nonvoter",
     [NodeState.CANDIDATE]: "Candidate",
     [NodeState.SHUTDOWN]: "Stopping",
+    [NodeState.CONNECTED]: "Running",
   };
   return (
     <>
@@ -108,11 +121,13 @@ function Role({ node: n }: { node: NodeStatus }) {
   );
 }
 
-function Memory({ node: { memoryUsedBytes: used, memoryLimitBytes: limit } }: { node: NodeStatus }) {
+function Memory({ node: { state, memoryUsedBytes: used, memoryLimitBytes: limit } }: { node: NodeStatus }) {
   if (!limit) return bytes(used);
   const share = Number(used) / Number(limit);
+  const evicts = state === NodeState.CONNECTED;
+  const title = evicts ? "The node evicts tenants to make room." : "From 65 %, a voter refuses writes that add data.";
   return (
-    <div className={`meter ${share < 0.65 ? "info" : "bad"}`} title="From 65 %, a voter refuses writes that add data.">
+    <div className={`meter ${evicts || share < 0.65 ? "info" : "bad"}`} title={title}>
       <span>
         <span style={{ width: `${Math.min(share * 100, 100)}%` }} />
       </span>

@@ -1,0 +1,96 @@
+//go:build unix && external
+
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/testing/pgtest"
+)
+
+// expect runs a command, and fails unless it has the exit status and prints the text. It returns the standard output.
+func expect(t *testing.T, wantStatus int, wantText string, args ...string) string {
+	t.Helper()
+	status, out, stderr := pemba("", args...)
+	if status != wantStatus || !strings.Contains(out+stderr, wantText) || strings.Contains(out+stderr, pgtest.Password) {
+		t.Fatalf("%v: got the status %d and\n%s%s\nwant %d and %q, without the password", args, status, out, stderr, wantStatus, wantText)
+	}
+	return strings.TrimSpace(out)
+}
+
+func (s served) expect(t *testing.T, wantStatus int, wantText string, args ...string) string {
+	t.Helper()
+	return expect(t, wantStatus, wantText, append(args, "--addr", s.addr, "--timeout", "1m")...)
+}
+
+func TestDatabaseExternal_StatusMetricsAndRefusals(t *testing.T) {
+	url := pgtest.Shared(t).NewDatabase(t).OwnerURL
+	a, b := startServeWith(t, "--database", url), startServeWith(t, "--database", url, "--keep", "shop-*")
+	a.expect(t, cli.ExitOK, "clients at "+b.addr, "cluster", "status", "--wait", "--voters", "2")
+	a.expect(t, cli.ExitOK, "healthy (nodes: 2)", "cluster", "upgrade-check")
+	a.expect(t, cli.ExitOK, "", "debug", "bundle", "--cpu-profile", "0", "--out", filepath.Join(t.TempDir(), "bundle"))
+	for _, command := range [][]string{{"remove", "n2"}, {"promote", "n2"}, {"snapshot"}, {"status", "--hash"}} {
+		a.expect(t, cli.ExitError, "nodes that use a database", append([]string{"cluster"}, command...)...)
+	}
+	a.expect(t, cli.ExitError, "cannot back up all tenants", "backup", "--out", t.TempDir())
+	a.expect(t, cli.ExitError, "reserved", "backup", "--tenant", "_iam", "--out", t.TempDir())
+
+	_, metrics := a.get(t, "/metrics")
+	for _, misleading := range []string{"pemba_raft_", "pemba_disk_", "_revision "} {
+		if strings.Contains(metrics, misleading) {
+			t.Errorf("the node has a metric with %q in its name", misleading)
+		}
+	}
+	for _, file := range append(clusterPages(), runbook, alerts) {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, name := range metricWord.FindAllString(string(text), -1) {
+			if strings.HasPrefix(name, "pemba_database_") && !strings.Contains(metrics, "# TYPE "+name+" ") {
+				t.Errorf("%s: there is no %s", file, name)
+			}
+		}
+	}
+}
+
+func TestDatabaseExternal_TenantMovesBetweenTheModesWithItsTokens(t *testing.T) {
+	url := pgtest.Shared(t).NewDatabase(t).OwnerURL
+	raft, database := startServe(t), startServeWith(t, "--database", url)
+	raft.expect(t, cli.ExitOK, "", "tenant", "create", "shop")
+	raft.expect(t, cli.ExitOK, "", "import", "../../examples/docs.yaml", "--tenant", "shop")
+	var tokens []string
+	check := func(s served, wantStatus int, wantText, token string) {
+		t.Helper()
+		s.expect(t, wantStatus, wantText, "check", "document:readme", "view", "user:ann", "--tenant", "shop", "--at-least", token)
+	}
+	move := func(from, to served, user string) {
+		t.Helper()
+		tokens = append(tokens, from.expect(t, cli.ExitOK, "", "tuple", "write", "document:readme#viewer@user:"+user, "--tenant", "shop"))
+		archive := from.expect(t, cli.ExitOK, "pemba-tenant-shop-", "backup", "--tenant", "shop", "--out", t.TempDir())
+		tooNew := from.expect(t, cli.ExitOK, "", "tuple", "write", "document:readme#viewer@user:late"+user, "--tenant", "shop")
+		from.expect(t, cli.ExitOK, "", "tenant", "delete", "shop", "--yes")
+		to.expect(t, cli.ExitOK, "restored", "tenant", "restore", archive, "--tenant", "shop")
+		for _, token := range tokens {
+			check(to, cli.ExitOK, "allowed", token)
+		}
+		check(to, cli.ExitError, "its write may be lost", tooNew)
+	}
+	move(raft, database, "ann")
+	move(database, raft, "bob")
+	move(raft, database, "cat")
+
+	own := database.expect(t, cli.ExitOK, "", "tuple", "write", "document:readme#viewer@user:dan", "--tenant", "shop")
+	expect(t, cli.ExitOK, "no consistency token", "database", "recover", "--database", url, "--dry-run")
+	expect(t, cli.ExitError, "nothing was changed", "database", "recover", "--database", url)
+	database.expect(t, cli.ExitOK, "allowed", "check", "document:readme", "view", "user:dan", "--tenant", "shop", "--latest")
+	check(database, cli.ExitOK, "allowed", own)
+	expect(t, cli.ExitOK, "recovered 2 tenants", "database", "recover", "--database", url, "--yes")
+	database.expect(t, cli.ExitOK, "allowed", "check", "document:readme", "view", "user:dan", "--tenant", "shop", "--latest")
+	check(database, cli.ExitError, "its write may be lost", own)
+	check(database, cli.ExitOK, "allowed", tokens[0])
+}

@@ -1,0 +1,71 @@
+package pglog
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/pemba-authz/pemba/cluster/member"
+)
+
+// maxDamaged limits the tenants that the alarm about damage remembers.
+const maxDamaged = 20
+
+// damagedTenants keeps the alarm about damage active for as long as a node knows of a tenant that it cannot
+// read, even if it has evicted the tenant's log. It is safe for concurrent use.
+type damagedTenants struct {
+	alarms *member.Alarms
+
+	// mu guards heads, which has the head at which each tenant could not be read.
+	mu    sync.Mutex
+	heads map[string]head
+}
+
+func (d *damagedTenants) add(h head) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if _, isKnown := d.heads[h.tenant]; isKnown || len(d.heads) < maxDamaged {
+		d.heads[h.tenant] = h
+		d.updateAlarm()
+	}
+}
+
+func (d *damagedTenants) remove(tenant string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if _, isKnown := d.heads[tenant]; isKnown {
+		delete(d.heads, tenant)
+		d.updateAlarm()
+	}
+}
+
+func (d *damagedTenants) list() []head {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.Collect(maps.Values(d.heads))
+}
+
+// updateAlarm raises or clears the alarm. The caller must hold d.mu.
+func (d *damagedTenants) updateAlarm() {
+	if len(d.heads) == 0 {
+		d.alarms.Clear(member.AlarmDamagedTenant)
+		return
+	}
+	d.alarms.Raise(member.AlarmDamagedTenant,
+		fmt.Sprintf("The data of the tenants %q cannot be read. The node's log says why.", slices.Sorted(maps.Keys(d.heads))))
+}
+
+// forgetDeletedDamage ends the alarm for the damaged tenants that have been deleted through any node.
+func (n *Node) forgetDeletedDamage() {
+	known := n.damaged.list()
+	r := &roundRequest{heads: slices.Clone(known)}
+	if len(known) == 0 || n.rounds.do(r, len(known)) != nil {
+		return
+	}
+	for i, h := range r.heads {
+		if !h.exists() || h.firstRevision != known[i].firstRevision {
+			n.damaged.remove(h.tenant)
+		}
+	}
+}
