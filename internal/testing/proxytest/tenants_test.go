@@ -258,8 +258,8 @@ func TestManyTenants_StayWithinMemoryAndAgreeWithTheOracle(t *testing.T) {
 		}
 		size += reply.GetLimit().GetSizeBytes()
 		large = append(large, c)
+		t.Logf("created %d large tenants with %d of %d MiB", len(large), size>>20, overcommit*limitMiB)
 	}
-	t.Logf("created %d large tenants with %d MiB", len(large), size>>20)
 
 	// Each round uses all large tenants, which cannot stay in memory together, and some small ones.
 	changeAndCompare := func(ctx context.Context, r *rand.Rand, c *customer) error {
