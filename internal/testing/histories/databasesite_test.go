@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/pgtest"
@@ -68,15 +70,18 @@ func newDatabaseSite(t testing.TB, s setup, tenants ...string) *databaseSite {
 	return site
 }
 
+// createTenant creates a tenant with its schema. It is safe for concurrent use.
 func (s *databaseSite) createTenant(node int, name string) error {
 	ctx, cancel := context.WithTimeout(s.t.Context(), nodeTimeout)
 	defer cancel()
-	_, err := pb.NewTenantServiceClient(s.conns[node]).CreateTenant(ctx, &pb.CreateTenantRequest{Name: name})
-	if err != nil {
+	return retryUntil(ctx, func() error {
+		_, err := pb.NewTenantServiceClient(s.conns[node]).CreateTenant(ctx, &pb.CreateTenantRequest{Name: name})
+		if err != nil && status.Code(err) != codes.AlreadyExists {
+			return err
+		}
+		_, err = pb.NewSchemaServiceClient(s.conns[node]).WriteSchema(ctx, &pb.WriteSchemaRequest{Tenant: name, Schema: clientTenantSchema})
 		return err
-	}
-	_, err = pb.NewSchemaServiceClient(s.conns[node]).WriteSchema(ctx, &pb.WriteSchemaRequest{Tenant: name, Schema: clientTenantSchema})
-	return err
+	})
 }
 
 func viewer(user string) tuple.Tuple {

@@ -100,9 +100,9 @@ func (p plan) execute(ctx context.Context, dir string) (findings []string, err e
 }
 
 // saveData stops the nodes and copies their data and logs to the directory that the environment
-// variable PEMBA_KEEP names. It does nothing if the variable is not set or the run is quiet.
+// variable PEMBA_SAVE_RUNS names. It does nothing if the variable is not set or the run is quiet.
 func (r *run) saveData() {
-	dir := os.Getenv("PEMBA_KEEP")
+	dir := os.Getenv("PEMBA_SAVE_RUNS")
 	if dir == "" || r.quiet {
 		return
 	}
