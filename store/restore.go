@@ -281,19 +281,18 @@ func (s *section) read(in io.Reader) error {
 	return nil
 }
 
-// sectionDecoder returns the decoder that all stores share. It never writes more than its buffer's capacity.
-var sectionDecoder = sync.OnceValue(func() *zstd.Decoder {
-	// The options are valid, so there is no error.
-	decoder, _ := zstd.NewReader(nil, zstd.WithDecoderConcurrency(0), zstd.WithDecodeAllCapLimit(true), zstd.WithDecoderMaxMemory(maxSectionBytes))
-	return decoder
-})
+// All stores share sectionDecoder. It never writes more than its buffer's capacity. Its options are valid, so there is no error.
+//
+// It is not created on first use, because it has a channel. If that use were inside synctest.Test, every later
+// use outside of that test would crash.
+var sectionDecoder, _ = zstd.NewReader(nil, zstd.WithDecoderConcurrency(0), zstd.WithDecodeAllCapLimit(true), zstd.WithDecoderMaxMemory(maxSectionBytes))
 
 // unpack decompresses the section. If the section contains tuple versions, unpack also decodes them.
 // It runs on a worker goroutine.
 func (s *section) unpack() {
 	// The decoder is faster if it may write a few bytes past the end.
 	const slack = 16
-	data, err := sectionDecoder().DecodeAll(s.packed, make([]byte, 0, s.size+slack))
+	data, err := sectionDecoder.DecodeAll(s.packed, make([]byte, 0, s.size+slack))
 	if err != nil {
 		s.err = err
 		return

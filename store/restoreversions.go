@@ -41,8 +41,10 @@ type decodedVersion struct {
 
 // versions reads a section of tuple versions.
 func (r *reader) versions() decodedVersions {
+	// A version adds at most seven elements to a list. Without this limit, a few compressed kilobytes could decode
+	// to a gigabyte before Options.MaxRestored is checked.
+	const maxCount = 7 * versionsPerSection
 	// The number after maxCount in the calls below is the minimum size of an encoded element, in bytes.
-	const maxCount = 1 << 24
 	var d decodedVersions
 	d.names = list(r, maxCount, 1, r.string)
 	d.shapes = list(r, maxCount, 4, func() (sh [4]uint64) {
