@@ -26,18 +26,27 @@ const maxExplainedDepth = 8
 //
 // protojson alone decides what is valid. explainJSON only looks up the position in its error.
 func explainJSON(text []byte, d protoreflect.MessageDescriptor, cause error) *authz.Error {
-	var whole json.RawMessage
-	syntax, isSyntaxError := errors.AsType[*json.SyntaxError](json.Unmarshal(text, &whole))
-	if isSyntaxError {
-		line, column := positionAt(text, int(syntax.Offset)-1)
+	if !json.Valid(text) {
+		line, column := positionAt(text, syntaxErrorOffset(text))
 		return jsonError("", fmt.Sprintf("it is not valid JSON at line %d, column %d", line, column), "check the quotes, commas and brackets there")
 	}
 	offset, found := offsetOf(text, cause)
 	if !found {
 		return malformed("it is not what the API expects")
 	}
-	leadingSpace := len(text) - len(bytes.TrimLeft(text, " \t\r\n"))
-	return jsonFault{value: whole, offset: offset - leadingSpace}.inMessage(d)
+	leadingSpace := len(text) - len(bytes.TrimLeft(text, jsonSpace))
+	return jsonFault{value: bytes.Trim(text, jsonSpace), offset: offset - leadingSpace}.inMessage(d)
+}
+
+const jsonSpace = " \t\r\n"
+
+// syntaxErrorOffset returns the offset of the byte that makes text invalid JSON.
+func syntaxErrorOffset(text []byte) int {
+	syntax, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(text, new(struct{})))
+	if !ok {
+		return 0
+	}
+	return int(syntax.Offset) - 1
 }
 
 // explainParameter returns the error for an unknown or invalid parameter in the URL of a REST request
@@ -111,31 +120,52 @@ type jsonFault struct {
 // is not set. For an object, keys has the keys up to that of the child. For a list, it has as many
 // empty strings. If the error is not inside an object or list, keys is empty.
 func (f jsonFault) child() (child jsonFault, keys []string) {
-	decoder := json.NewDecoder(bytes.NewReader(f.value))
-	opening, err := decoder.Token()
-	isObject := opening == json.Delim('{')
-	if err != nil || f.offset <= 0 || !isObject && opening != json.Delim('[') {
+	isObject := f.value[0] == '{'
+	if f.offset <= 0 || !isObject && f.value[0] != '[' {
 		return jsonFault{}, nil
 	}
-	for decoder.More() {
+	// A json.Decoder would copy the value several times at each level of a large request.
+	for rest := skipSeparators(f.value[1:]); rest[0] != '}' && rest[0] != ']'; {
 		key := ""
 		if isObject {
-			token, _ := decoder.Token() // if this fails, so does Decode
-			key, _ = token.(string)
+			var quoted []byte
+			quoted, rest = cutValue(rest)
+			_ = json.Unmarshal(quoted, &key) // the key is a valid string
 		}
 		keys = append(keys, key)
-		if decoder.Decode(&child.value) != nil {
-			break
-		}
-		end := int(decoder.InputOffset())
-		if f.offset < end {
-			child.offset = f.offset - (end - len(child.value))
+		start := len(f.value) - len(rest)
+		child.value, rest = cutValue(rest)
+		if f.offset < start+len(child.value) {
+			child.offset = f.offset - start
 			child.depth = f.depth
 			return child, keys
 		}
 	}
 	return jsonFault{}, nil
 }
+
+// cutValue returns the key or value at the beginning of text, and the rest from the next token on. text must be
+// the remainder of a valid JSON object or list.
+func cutValue(text []byte) (value, rest []byte) {
+	depth, isInString := 0, false
+	for i := 0; ; i++ {
+		switch c := text[i]; {
+		case isInString && c == '\\':
+			i++
+		case c == '"':
+			isInString = !isInString
+		case isInString:
+		case depth == 0 && strings.IndexByte(jsonSpace+",:}]", c) >= 0:
+			return text[:i], skipSeparators(text[i:])
+		case c == '{' || c == '[':
+			depth++
+		case c == '}' || c == ']':
+			depth--
+		}
+	}
+}
+
+func skipSeparators(text []byte) []byte { return bytes.TrimLeft(text, jsonSpace+",:") }
 
 // inMessage explains the error in a value that should be a message of type d.
 func (f jsonFault) inMessage(d protoreflect.MessageDescriptor) *authz.Error {

@@ -2,10 +2,13 @@ package guard
 
 import (
 	"errors"
+	"math"
+	"runtime"
 	"strings"
 	"testing"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/descriptorpb"
 	"google.golang.org/protobuf/types/known/structpb"
@@ -95,6 +98,28 @@ func TestJSONError_StopsInDeepNesting(t *testing.T) {
 	e := refusalOf(t, text, &descriptorpb.DescriptorProto{})
 	if got := strings.Count(e.Field, "nestedType"); got != maxExplainedDepth {
 		t.Errorf("got a path of %d fields, want %d", got, maxExplainedDepth)
+	}
+}
+
+// The guard reserves memory for decoding a request, but none for explaining its error.
+func TestJSONError_DoesNotCopyALargeRequest(t *testing.T) {
+	text := []byte(`{"updates": [{"tuple": {"object": {"id": ["` + strings.Repeat(`\"]}x`, 200_000) + `"]}}}]}`)
+	m := &pb.WriteRequest{}
+	cause := protojson.Unmarshal(text, m)
+	// Other goroutines allocate too, so take the best of several attempts.
+	least := uint64(math.MaxUint64)
+	for range 3 {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		e := explainJSON(text, m.ProtoReflect().Descriptor(), cause)
+		runtime.ReadMemStats(&after)
+		least = min(least, after.TotalAlloc-before.TotalAlloc)
+		if want := "updates[0].tuple.object.id"; e.Field != want {
+			t.Fatalf("got the field %q, want %q", e.Field, want)
+		}
+	}
+	if least > uint64(len(text)) {
+		t.Errorf("explaining %d bytes allocates %d, want less", len(text), least)
 	}
 }
 
