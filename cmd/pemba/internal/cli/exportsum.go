@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bufio"
 	"bytes"
 	"cmp"
 	"context"
@@ -19,15 +20,24 @@ const (
 	exportEnd   = "// end of pemba export: "
 )
 
-// IsExport reports whether data begins and ends like an export in text form. It reports false if data cannot be
-// read. FileLines verifies the lines in between.
+// IsExport reports whether data is one export in text form, with no other lines around it. It reports false if data
+// cannot be read. FileLines verifies the tuples of the export.
 func IsExport(data *io.SectionReader) bool {
-	// The first and the last line of an export are shorter than this.
-	const maxLineBytes = 256
-	head, headErr := io.ReadAll(io.NewSectionReader(data, 0, maxLineBytes))
-	tail, tailErr := io.ReadAll(io.NewSectionReader(data, max(data.Size()-maxLineBytes, 0), maxLineBytes))
-	lines := strings.Split(strings.TrimSpace(string(tail)), "\n")
-	return headErr == nil && tailErr == nil && strings.HasPrefix(string(head), ExportBegin) && strings.HasPrefix(lines[len(lines)-1], exportEnd)
+	lines := bufio.NewScanner(io.NewSectionReader(data, 0, data.Size()))
+	// This is far more than the longest tuple.
+	lines.Buffer(nil, 16<<20)
+	if !lines.Scan() || lines.Text() != ExportBegin {
+		return false
+	}
+	hasEnded := false
+	for lines.Scan() {
+		line := bytes.TrimSpace(lines.Bytes())
+		if hasEnded && len(line) > 0 {
+			return false
+		}
+		hasEnded = hasEnded || bytes.HasPrefix(line, []byte(exportEnd))
+	}
+	return hasEnded && lines.Err() == nil
 }
 
 // An exportSum counts and hashes the tuples that are written to it, one on each line.
