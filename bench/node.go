@@ -16,7 +16,7 @@ import (
 	"syscall"
 )
 
-// A Node is a "pemba serve" process with a temporary data directory.
+// A Node is a "pemba serve" process with a temporary data directory, unless its flags name a database.
 type Node struct {
 	// Addr is the address on which the node serves clients.
 	Addr string
@@ -46,7 +46,11 @@ func StartNode(ctx context.Context, binary string, flags ...string) (*Node, erro
 
 // Start restarts the node after Stop and waits until it is ready. Addr may change.
 func (n *Node) Start(ctx context.Context) error {
-	n.cmd = exec.CommandContext(ctx, n.binary, append([]string{"serve", "--data-dir", n.dir}, n.flags...)...)
+	args := append([]string{"serve"}, n.flags...)
+	if !slices.Contains(n.flags, "--database") {
+		args = append(args, "--data-dir", n.dir)
+	}
+	n.cmd = exec.CommandContext(ctx, n.binary, args...)
 	// The user's settings could make the node join a real cluster, or write to its backups.
 	n.cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "PEMBA_") })
 	n.cmd.Stderr = nodeLog{}

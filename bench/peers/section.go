@@ -53,11 +53,12 @@ var sections = []section{
 		flags: "-bench ^BenchmarkEmbedded$/check -benchtime 3x", unit: "local-cpu-µs", toMicros: 1,
 		figure: "cpu", meaning: "the processor time of a check in `client/replica`",
 	}.measure},
+	{"database", "Nodes on PostgreSQL", measureDatabase},
 	{"sync", "Sync with PostgreSQL", measureSync},
 	{"scale", "Scale", measureScales},
 }
 
-// A command is one run of "pemba bench --spawn".
+// A command is one run of "pemba bench".
 type command struct {
 	// flags may contain DURATION for the setting's --duration, and ROUNDS for that and its --rounds.
 	flags   string
@@ -75,36 +76,41 @@ type quoted struct {
 func rate(s *bench.Series) string    { return roundedCount(s.ItemsPerSecond) }
 func slowest(s *bench.Series) string { return roundedTime(s.Max) }
 
-// commands returns a measurement that shows the output of each command.
+// commands returns a measurement in which each command starts its own servers.
 func commands(all ...command) func(context.Context, *publisher, *results.Section) error {
 	return func(ctx context.Context, p *publisher, s *results.Section) error {
-		var outputs []string
-		for _, c := range all {
-			output, report, err := c.run(ctx, p)
-			if err != nil {
-				return err
-			}
-			outputs = append(outputs, "```\n"+output+"```\n")
-			for _, f := range c.figures {
-				var best bench.Series
-				for _, series := range report.Series {
-					if series.Op == f.op && series.PerSecond > best.PerSecond {
-						best = series
-					}
-				}
-				if best.PerSecond == 0 {
-					return fmt.Errorf("%s: no %s was answered", c.flags, f.op)
-				}
-				s.Figures = append(s.Figures, results.Figure{Name: f.name, Value: f.value(&best), Meaning: f.meaning})
-			}
-		}
-		s.Text = strings.Join(outputs, "\n")
-		return nil
+		return p.runCommands(ctx, s, "--spawn", all)
 	}
 }
 
+// runCommands adds the output and the figures of each command to s. servers has the flags that choose the servers.
+func (p *publisher) runCommands(ctx context.Context, s *results.Section, servers string, all []command) error {
+	var outputs []string
+	for _, c := range all {
+		output, report, err := c.run(ctx, p, servers)
+		if err != nil {
+			return err
+		}
+		outputs = append(outputs, "```\n"+output+"```\n")
+		for _, f := range c.figures {
+			var best bench.Series
+			for _, series := range report.Series {
+				if series.Op == f.op && series.PerSecond > best.PerSecond {
+					best = series
+				}
+			}
+			if best.PerSecond == 0 {
+				return fmt.Errorf("%s: no %s was answered", c.flags, f.op)
+			}
+			s.Figures = append(s.Figures, results.Figure{Name: f.name, Value: f.value(&best), Meaning: f.meaning})
+		}
+	}
+	s.Text += strings.Join(outputs, "\n")
+	return nil
+}
+
 // run returns the command line with its output, and the report.
-func (c command) run(ctx context.Context, p *publisher) (output string, report *bench.Report, err error) {
+func (c command) run(ctx context.Context, p *publisher, servers string) (output string, report *bench.Report, err error) {
 	dir, err := os.MkdirTemp("", "pemba-peers-*")
 	if err != nil {
 		return "", nil, err
@@ -113,7 +119,7 @@ func (c command) run(ctx context.Context, p *publisher) (output string, report *
 	file := filepath.Join(dir, "report.json")
 	duration := "--duration " + p.setting.duration.String()
 	flags := strings.NewReplacer("DURATION", duration, "ROUNDS", fmt.Sprintf("%s --rounds %d", duration, p.setting.rounds)).Replace(c.flags)
-	args := fmt.Sprintf("bench --spawn --tuples %d %s", p.setting.tuples, flags)
+	args := fmt.Sprintf("bench %s --tuples %d %s", servers, p.setting.tuples, flags)
 	text, err := p.command(ctx, p.options.spawn, append(strings.Fields(args), "--out", file)...).Output()
 	if err != nil {
 		return "", nil, fmt.Errorf("pemba %s: %w", args, err)

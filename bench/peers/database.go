@@ -1,0 +1,36 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/pemba-authz/pemba/bench"
+	"github.com/pemba-authz/pemba/bench/results"
+)
+
+// measureDatabase measures checks and writes on nodes that keep their data in PostgreSQL. It starts three
+// nodes, so that the figures can be compared with those of Raft.
+func measureDatabase(ctx context.Context, p *publisher, s *results.Section) (err error) {
+	c := &comparison{options: p.options}
+	defer func() { err = errors.Join(err, c.end(ctx)) }()
+	db, _, err := c.startPostgres()
+	if err != nil {
+		return err
+	}
+	var addrs []string
+	for range 3 {
+		node, err := spawn(ctx, c.spawn, "--database", db.URI())
+		if err != nil {
+			return err
+		}
+		c.cleanups = append(c.cleanups, node.Close)
+		addrs = append(addrs, node.Addr)
+	}
+	s.Text = "Three nodes keep one tenant in PostgreSQL. The database syncs each commit to its disk, but has no standby, which would make commits slower.\n\n"
+	return p.runCommands(ctx, s, "--addr "+strings.Join(addrs, ","), []command{
+		{"ROUNDS --load", []quoted{{"any-rate", bench.Check, rate, "checks a second at `any`"}}},
+		{"ROUNDS --consistency latest", []quoted{{"latest-rate", bench.Check, rate, "checks a second at `latest`"}}},
+		{"ROUNDS --op write --callers 16,256", []quoted{{"write-rate", bench.Write, rate, "writes a second to one tenant, with the best number of callers"}}},
+	})
+}
