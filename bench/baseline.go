@@ -17,6 +17,9 @@ const (
 	WithinNoise Verdict = "within the noise"
 	// Tolerated is a change that exceeds the noise, but not the tolerance.
 	Tolerated Verdict = "within the tolerance"
+	// TooNoisy is a large change for the worse that does not exceed the noise. A failing server has
+	// unequal rounds, and that must not excuse it.
+	TooNoisy Verdict = "too noisy to tell"
 	// NoiseUnknown means that one of the runs has fewer than MinRounds rounds.
 	NoiseUnknown Verdict = "noise unknown"
 )
@@ -26,6 +29,12 @@ const MinRounds = 3
 
 // errorTolerance is the tolerance for the share of successful requests.
 const errorTolerance = 0.001
+
+// These are the largest changes for the worse that count as WithinNoise, as shares like Change.Noise.
+const (
+	maxExcused       = 0.5
+	maxExcusedErrors = 0.01
+)
 
 // A Figure names a quantity that Compare compares.
 type Figure string
@@ -97,12 +106,21 @@ func (r *Report) Compare(before *Report, tolerance float64) (all []Change) {
 }
 
 func (c *Change) judge(tolerance float64, isHigherBetter bool) Verdict {
+	exceeds := func(share float64) bool { return max(c.Before, c.After) > min(c.Before, c.After)*(1+share) }
+	isTolerated := math.Abs(c.After-c.Before) <= tolerance*c.Before
+	isBetter := (c.After > c.Before) == isHigherBetter
+	excused := maxExcused
+	if c.Figure == FigureSuccess {
+		excused = maxExcusedErrors
+	}
 	switch {
-	case max(c.Before, c.After) <= min(c.Before, c.After)*(1+c.Noise):
+	case !exceeds(c.Noise) && exceeds(excused) && !isBetter && !isTolerated:
+		return TooNoisy
+	case !exceeds(c.Noise):
 		return WithinNoise
-	case math.Abs(c.After-c.Before) <= tolerance*c.Before:
+	case isTolerated:
 		return Tolerated
-	case (c.After > c.Before) == isHigherBetter:
+	case isBetter:
 		return Better
 	}
 	return Worse

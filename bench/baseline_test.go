@@ -42,6 +42,10 @@ func TestCompare_JudgesAChangeByNoiseAndTolerance(t *testing.T) {
 		{FigureSuccess, []float64{0, 0, 0}, []float64{0, 0, 0, 0, 50}, Worse},
 		{FigureP99, []float64{99, 100, 101}, []float64{119, 120, 121}, Worse},
 		{FigureSuccess, []float64{0, 0, 0}, []float64{20, 21, 22}, Worse},
+		{FigureSuccess, []float64{0, 0, 0}, []float64{1000, 100, 4000}, TooNoisy},
+		{FigureRate, []float64{99, 100, 101}, []float64{100, 2, 5}, TooNoisy},
+		{FigureP99, []float64{99, 100, 101}, []float64{100, 9000, 3000, 200, 5000}, TooNoisy},
+		{FigureRate, []float64{100, 2, 5}, []float64{99, 100, 101}, WithinNoise},
 	} {
 		var got Verdict
 		for _, change := range reportWith(setters[c.figure], c.after...).Compare(reportWith(setters[c.figure], c.before...), 0.05) {

@@ -47,10 +47,24 @@ func baselineStatus(r *bench.Report) error {
 	switch {
 	case findChange(r, bench.Worse) != nil:
 		return cli.ExitStatus(cli.ExitNo)
-	case findChange(r, bench.NoiseUnknown) != nil:
+	case doubt(r) != "":
 		return cli.ExitStatus(cli.ExitInconclusive)
 	}
 	return nil
+}
+
+// doubt returns why the comparison cannot show that nothing is worse, or "" if it can.
+func doubt(r *bench.Report) string {
+	noisy := findChange(r, bench.TooNoisy)
+	switch {
+	case findChange(r, bench.NoiseUnknown) != nil:
+		return fmt.Sprintf("both runs need at least %d rounds to show their noise", bench.MinRounds)
+	case noisy != nil:
+		return fmt.Sprintf("%s of %s changed by %s, but the rounds differ too much to judge that", noisy.Figure, noisy.Op, changeText(noisy))
+	case len(r.ChangedConditions) > 0:
+		return "the runs differ in " + r.ChangedConditions[0]
+	}
+	return ""
 }
 
 // baselineSummary returns the outcome of the comparison as a sentence, or "" if there was none.
@@ -64,8 +78,8 @@ func baselineSummary(r *bench.Report) string {
 		return ""
 	case worse != nil:
 		return "This run is WORSE than the baseline: " + describe(worse)
-	case findChange(r, bench.NoiseUnknown) != nil:
-		return fmt.Sprintf("The comparison with the baseline is inconclusive: both runs need at least %d rounds to show their noise.", bench.MinRounds)
+	case doubt(r) != "":
+		return "The comparison with the baseline is inconclusive: " + doubt(r) + "."
 	case better != nil:
 		return "This run is better than the baseline: " + describe(better)
 	case findChange(r, bench.Tolerated) != nil:

@@ -84,7 +84,8 @@ first. Ratios compare checks, results or tuples per second within one round.
 The report begins with one sentence: the rate, the latency, the errors, and what was
 the limit. --html adds charts. --baseline compares the run with an earlier one. The
 exit status is then 1 if a figure is worse by more than both the noise and
---tolerance, and 4 if a run has fewer than 3 rounds, so that the noise is unknown.
+--tolerance. It is 4 if the runs have different settings, fewer than 3 rounds, or so
+much noise that it could hide a large change.
 
 By default, each caller sends its next request after the previous answer (closed
 loop). With --rate, requests start at fixed times, and latency is measured from
@@ -109,10 +110,10 @@ Otherwise --workload selects the kind of generated data:
 
 A sample of the answers is compared with an independent reference implementation; a
 wrong answer is an error. Generated data and test writes go to the tenant "bench", or
-to --tenant. --load creates that tenant and fills it first. A tenant with other data
-is refused. --spawn starts a server in a temporary directory, loads the data, and
-stops it at the end. With --nodes 3 it starts a cluster, and --kill-leader shows what
-a failover costs.`,
+to --tenant, but never to $PEMBA_TENANT. --load creates that tenant and fills it
+first. A tenant with another schema is refused. --spawn starts a server in a temporary
+directory, loads the data, and stops it at the end. With --nodes 3 it starts a
+cluster, and --kill-leader shows what a failover costs.`,
 		Example: `  pemba bench --spawn --callers 1,64
   pemba bench --load --op check,batch,stream --compare=false
   pemba bench --op mixed --mix check=95,list=4,write=1 --rate 5000 --duration 30s
@@ -128,6 +129,10 @@ a failover costs.`,
 				return err
 			}
 			o.setDefaults(cmd.Flags().Changed)
+			if !o.usesExistingData() && !cmd.Flags().Changed("tenant") {
+				// $PEMBA_TENANT names an application's tenant, even if that is still empty.
+				env.Tenant = ""
+			}
 			return runBench(cmd.Context(), env, o)
 		},
 	})

@@ -128,6 +128,12 @@ func TestWritePage_HasAtMostFourChartsAndLatencyAgainstRateOnlyForASweep(t *test
 func TestBaseline_FailsOnlyIfAMeasuredOperationIsWorse(t *testing.T) {
 	before := reportOf(series(bench.Echo, 8, 9000), series(bench.Check, 8, 5000))
 	oneRound := bench.Summarize(series(bench.Check, 8, 5000).Rounds[:1])
+	var failing []bench.Result
+	for _, rate := range []float64{5000, 100, 250} {
+		failing = append(failing, series(bench.Check, 8, rate).Rounds[0])
+	}
+	easier := reportOf(series(bench.Check, 8, 6000))
+	easier.Consistency = "any"
 	for _, c := range []struct {
 		now    *bench.Report
 		status cli.ExitStatus
@@ -138,8 +144,11 @@ func TestBaseline_FailsOnlyIfAMeasuredOperationIsWorse(t *testing.T) {
 		{reportOf(series(bench.Check, 8, 4900)), cli.ExitOK, "No difference from the baseline exceeds both"},
 		{reportOf(series(bench.Echo, 8, 100), series(bench.Check, 8, 5000)), cli.ExitOK, "No difference from the baseline exceeds the noise"},
 		{reportOf(oneRound), cli.ExitInconclusive, "The comparison with the baseline is inconclusive"},
+		{reportOf(bench.Summarize(failing)), cli.ExitInconclusive, "The comparison with the baseline is inconclusive: requests/s of check changed by -95.0 %"},
+		{easier, cli.ExitInconclusive, "The comparison with the baseline is inconclusive: the runs differ in consistency"},
 	} {
 		c.now.Changes = c.now.Compare(before, 0.05)
+		c.now.ChangedConditions = c.now.Differences(before)
 		var status cli.ExitStatus
 		errors.As(baselineStatus(c.now), &status)
 		if got := baselineSummary(c.now); status != c.status || !strings.HasPrefix(got, c.want) {
