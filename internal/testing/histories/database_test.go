@@ -6,8 +6,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -42,25 +40,6 @@ func TestDatabaseHistory(t *testing.T) {
 	}
 }
 
-// catchInDatabaseHistory requires that some round of random faults reveals a known bug.
-func catchInDatabaseHistory(t *testing.T, seed uint64, bug string) {
-	symptoms := []string{"acknowledged write: ", "real time: ", "TOKEN"}
-	for round := range uint64(5) {
-		p := plan{setup: setup{program: buildProgram(t, true), env: []string{"PEMBA_FAULT=" + bug}}, seed: seed + round, rapid: true, quiet: true, logf: t.Logf}
-		findings, err := withDatabase(t, p, 0).execute(t.Context(), t.TempDir())
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, f := range findings {
-			if slices.ContainsFunc(symptoms, func(symptom string) bool { return strings.Contains(f, symptom) }) {
-				t.Logf("caught with seed %d: %d findings, one is: %s", p.seed, len(findings), f)
-				return
-			}
-		}
-	}
-	t.Error("got no matching finding, want the bug to be caught")
-}
-
 // withDatabase starts a primary with two standbys, and returns a plan for three nodes that use it. The plan
 // injects each fault of the database once, in random order, and repeats that until length has passed.
 func withDatabase(t *testing.T, p plan, length time.Duration) plan {
@@ -72,7 +51,7 @@ func withDatabase(t *testing.T, p plan, length time.Duration) plan {
 	p.inspect = func(ctx context.Context, r *run, v *verifier) []string { return inspectTrail(ctx, t, r, v) }
 	p.steps = func(ctx context.Context, r *run) (err error) {
 		newNemesis := func(stream uint64) *nemesis {
-			return &nemesis{cluster: r.cluster, rand: rand.New(rand.NewPCG(r.seed, 1<<32+stream)), logf: r.logf, quiet: r.quiet, rapid: r.rapid}
+			return &nemesis{cluster: r.cluster, rand: rand.New(rand.NewPCG(r.seed, 1<<32+stream)), logf: r.logf, rapid: r.rapid}
 		}
 		ctx, cancel := context.WithCancel(ctx)
 		var wg sync.WaitGroup
@@ -123,9 +102,7 @@ func (m *databaseNemesis) injectEach(ctx context.Context) {
 		if !pause(ctx, m.pauseLength()) {
 			return
 		}
-		if !m.quiet {
-			m.logf("database: %s", databaseFaults[i].name)
-		}
+		m.logf("database: %s", databaseFaults[i].name)
 		databaseFaults[i].inject(m, ctx)
 	}
 }

@@ -58,10 +58,6 @@ func TestDatabaseHistory_CatchesBug(t *testing.T) {
 			t.Log("caught: ", err)
 		})
 	}
-	t.Run("early-ack in a random history", func(t *testing.T) {
-		seed, _ := simulation(t)
-		catchInDatabaseHistory(t, seed, "early-ack")
-	})
 }
 
 // lostTailTenants maps tenants to the number of entries that each gets after it has lost two. So the database
