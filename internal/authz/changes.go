@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/internal/consistencytoken"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -45,6 +46,8 @@ func (s *Service) ReadChanges(ctx context.Context, r ChangesRequest, yield func(
 	if err != nil {
 		return err
 	}
+	// changesRange has validated the token.
+	position, _ := consistencytoken.Parse(r.From)
 	for {
 		var part Changes
 		if revision < until {
@@ -53,13 +56,18 @@ func (s *Service) ReadChanges(ctx context.Context, r ChangesRequest, yield func(
 				return err
 			}
 		}
+		// This check follows the read, so that no change can be from after a recovery.
+		if err := s.checkCluster(position, "from", r.From); err != nil {
+			return err
+		}
 		spendReads(ctx, len(part.Tuples))
 		part.Tuples = slices.DeleteFunc(part.Tuples, func(d Difference) bool { return !r.Filter.Matches(d.tuple()) })
 		if slices.ContainsFunc(part.Tuples, func(d Difference) bool { return d.Old != nil && d.Old.Context == tuple.OmittedContext }) {
 			return changesUnavailable(fmt.Sprintf(
 				"changes up to revision %d are older than the history, and their contexts were too large for the audit trail", revision))
 		}
-		part.Token = s.tokenAt(v.Incarnation(), revision)
+		position.Revision = revision
+		part.Token = s.tokenOf(position)
 		if err := yield(part); err != nil || revision == until {
 			return err
 		}

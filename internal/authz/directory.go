@@ -73,10 +73,7 @@ func (s *Service) openWith(ctx context.Context, tenant string, open opener) *Ser
 // findLog returns the service for the log of a tenant. name is a result of tenantName, so the caller's
 // rights have been checked.
 func (s *Service) findLog(ctx context.Context, name string, open opener) *Service {
-	if strings.HasPrefix(name, hiddenPrefix) {
-		name = noTenant
-	}
-	name = strings.TrimPrefix(name, store.RestoringPrefix)
+	name = strings.TrimPrefix(storedName(name), store.RestoringPrefix)
 	if name == s.opened {
 		return s
 	}
@@ -98,7 +95,11 @@ func (s *Service) withLog(log Log, opened string) *Service {
 	if log == s.node {
 		return s
 	}
-	return &Service{core: s.core, node: log, opened: opened, reservedName: s.reservedName, retries: s.retries}
+	found := &Service{core: s.core, node: log, opened: opened, reservedName: s.reservedName, retries: s.retries}
+	if opened != "" {
+		found.openedIn = historyOf(log)
+	}
+	return found
 }
 
 // IsLoaded reports whether a tenant exists and is in this node's memory. It does not check rights.

@@ -34,8 +34,8 @@ func (d closedDirectory) Follow(ctx context.Context, tenant string) (Log, error)
 
 // methodsWithoutTenant lists the methods of Service that need the data of no tenant.
 var methodsWithoutTenant = []string{
-	"AddNode", "Audit", "Backup", "CreateStore", "DeleteTenant", "DemoteNode", "HoldLevel", "Nodes", "PlanTimeReset", "PromoteNode", "RemoveNode",
-	"ResetTime", "Restoring", "Stores", "TakeSnapshots", "Tenants", "TransferLeadership", "ValidateSchema",
+	"AddNode", "Audit", "Backup", "CreateStore", "DeleteStore", "DeleteTenant", "DemoteNode", "HoldLevel", "Nodes", "PlanTimeReset", "PromoteNode",
+	"RemoveNode", "ResetTime", "Restoring", "Stores", "TakeSnapshots", "Tenants", "TransferLeadership", "ValidateSchema",
 }
 
 // someName is valid as the name of a tenant, and as the ID of a store or a model.
@@ -100,4 +100,12 @@ func TestOpen_LoadsNoTenantOutsideTheRightsOfTheCaller(t *testing.T) {
 			t.Errorf("the method opened %q, want no tenant that the caller may not use", opened)
 		}
 	})
+}
+
+func TestDeleteStore_DeletesAStoreThatCannotBeLoaded(t *testing.T) {
+	w := newStoreWorld(t)
+	s := New(w.cluster, nil, Options{Directory: closedDirectory{SharedLog(w.cluster), new([]string)}})
+	if err := s.DeleteStore(t.Context(), ann, w.id); err != nil || w.IsLoaded(w.id) {
+		t.Errorf("got the error %v, want none and the store to be gone", err)
+	}
 }

@@ -218,6 +218,9 @@ func (i *Import) submit(ctx context.Context, b *importBatch) error {
 	if err != nil {
 		return batchError(err)
 	}
+	if err := i.service.checkNotRecovered(); err != nil {
+		return err
+	}
 	if c.Incarnation != i.incarnation {
 		return unknownTenant(i.tenant)
 	}

@@ -210,7 +210,7 @@ func (ev *Evaluator) openPage(
 		if err := ev.open(ctx, s, tenant, model, c); err != nil {
 			return nil, err
 		}
-		return &page{service: s, view: ev.view, graph: ev.graph, now: ev.Time, query: query}, nil
+		return &page{service: s, view: ev.view, history: historyOf(s.node), graph: ev.graph, now: ev.Time, query: query}, nil
 	}
 	*ev = Evaluator{service: s, tenant: tenant, mode: Exactly, Model: model.ID}
 	p, err := s.page(ctx, tenant, c, cursor, query)

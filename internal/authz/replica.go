@@ -11,7 +11,6 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/audit"
-	"github.com/pemba-authz/pemba/internal/consistencytoken"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -35,12 +34,12 @@ type ReplicaRequest struct {
 // A ReplicaStream produces a snapshot of a tenant and then its changes. Only Ping may be called
 // concurrently with other methods.
 type ReplicaStream struct {
-	service            *Service
-	owner              work.Owner // see Options.Caller
-	tenant             string
-	incarnation        uint64
-	clusterIncarnation uint64
-	permissions        []string
+	service     *Service
+	owner       work.Owner // see Options.Caller
+	tenant      string
+	incarnation uint64
+	history     historyID
+	permissions []string
 	// types holds the object types whose tuples are sent. If it is nil, all tuples are sent.
 	types []string
 	// feed supplies the changes. It is nil until the first snapshot has been sent.
@@ -120,7 +119,7 @@ func (s *Service) OpenReplica(ctx context.Context, by Caller, r ReplicaRequest) 
 	}
 	rs := &ReplicaStream{service: s, tenant: name, permissions: r.Permissions, needsSnapshot: r.From == "", pinged: make(chan struct{}, 1)}
 	rs.owner = work.Tenant(name)
-	_, rs.clusterIncarnation = s.clusterIncarnation()
+	rs.history = historyOf(s.node)
 	if r.From != "" {
 		rs.sentRevision, err = s.revisionOfToken(ctx, name, r.From, "from")
 		if err != nil {
@@ -235,7 +234,7 @@ func (rs *ReplicaStream) Next(ctx context.Context) (ReplicaPart, error) {
 		ping := rs.ping.Load()
 		changes, changed, err := rs.feed.next(ctx, rs.sentRevision)
 		// Check for a restore only now, so that neither the changes nor the ping can be from after one.
-		if _, current := rs.service.clusterIncarnation(); current != rs.clusterIncarnation {
+		if historyOf(rs.service.node) != rs.history {
 			return ReplicaPart{}, &Error{Reason: apierr.OldIncarnation, Field: "from", Message: "this cluster was restored", Fix: "start again without a token"}
 		}
 		if err != nil {
@@ -327,14 +326,7 @@ func sleep(ctx context.Context, d time.Duration) error {
 
 // token returns the token of the revision up to which everything has been sent.
 func (rs *ReplicaStream) token() string {
-	return rs.service.replicaToken(snapshotKey{clusterIncarnation: rs.clusterIncarnation, incarnation: rs.incarnation}, rs.sentRevision)
-}
-
-// replicaToken returns the token of a revision. It uses the cluster incarnation in key, not the
-// current one, so that a replica cannot resume with data from before a restore.
-func (s *Service) replicaToken(key snapshotKey, revision uint64) string {
-	digest, _ := s.clusterIncarnation()
-	return consistencytoken.Position{Cluster: digest, Incarnation: key.clusterIncarnation, Tenant: key.incarnation, Revision: revision}.String()
+	return rs.history.position(rs.incarnation, rs.sentRevision).String()
 }
 
 // needsMoreTypes reports whether the changes contain a schema with which the permissions depend on

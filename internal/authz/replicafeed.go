@@ -111,7 +111,7 @@ func (reg *replicas) subscribe(stream *ReplicaStream) error {
 	defer reg.mu.Unlock()
 	reg.leave(stream)
 	key := snapshotKey{
-		log: stream.service.node, tenant: stream.tenant, clusterIncarnation: stream.clusterIncarnation, incarnation: stream.incarnation,
+		log: stream.service.node, tenant: stream.tenant, history: stream.history, incarnation: stream.incarnation,
 		types: typesKey(stream.types),
 	}
 	f := reg.feeds[key]
@@ -324,7 +324,7 @@ func (f *replicaFeed) changesBetween(data *store.Store, after, until uint64) (*R
 			changes.size += len(entry)
 		}
 	}
-	changes.Token = f.service.replicaToken(f.key, next)
+	changes.Token = f.key.history.position(f.key.incarnation, next).String()
 	changes.until = next
 	if n := len(changes.Revisions); n == 0 || changes.Revisions[n-1].Revision < next {
 		changes.Revisions = append(changes.Revisions, ReplicaRevision{Revision: next, Entry: noChanges})

@@ -131,8 +131,8 @@ type snapshotKey struct {
 	// log gives the incarnations and revisions their meaning.
 	log Log
 	// tenant is needed because tenants that were created by one log entry have the same incarnation.
-	tenant             string
-	clusterIncarnation uint64
+	tenant  string
+	history historyID
 	// incarnation is the incarnation of the tenant.
 	incarnation    uint64
 	schemaRevision uint64
@@ -167,12 +167,12 @@ func (rs *ReplicaStream) beginSnapshot(ctx context.Context) error {
 		}
 		_, schema, _ := v.Record(store.SchemaRecord)
 		key := snapshotKey{
-			log:                s.node,
-			tenant:             rs.tenant,
-			clusterIncarnation: rs.clusterIncarnation,
-			incarnation:        rs.incarnation,
-			schemaRevision:     schema,
-			types:              typesKey(types),
+			log:            s.node,
+			tenant:         rs.tenant,
+			history:        rs.history,
+			incarnation:    rs.incarnation,
+			schemaRevision: schema,
+			types:          typesKey(types),
 		}
 		found, err := s.replicas.snapshot(rs, key, types)
 		if err != nil {

@@ -102,8 +102,8 @@ func (s *Service) retry(ctx context.Context, c store.Command, unknown error) (st
 		if err == nil && out.Code != store.CodeRequestTooOld {
 			return out, nil
 		}
-		if err == nil || errors.Is(err, member.ErrClosed) || errors.Is(err, member.ErrFailed) {
-			// The store has forgotten the request ID, or the node has stopped, so no attempt can tell.
+		if err == nil || errors.Is(err, member.ErrClosed) || errors.Is(err, member.ErrFailed) || s.checkNotRecovered() != nil {
+			// The store has forgotten the request ID, the node has stopped, or the log has been recovered. No attempt can tell.
 			break
 		}
 	}

@@ -84,6 +84,8 @@ type Service struct {
 	node Log
 	// opened is the name of that tenant. It stays empty if the tenant is in the log that the Service already had.
 	opened string
+	// openedIn is the history that the log had then. It is zero unless open has found another log.
+	openedIn historyID
 	// openErr says why open has found no log. tenantName returns it.
 	openErr error
 	// reservedName is the name of the reserved tenant that this Service may use. It is empty in the

@@ -64,7 +64,7 @@ func (s *Service) ReadStore(ctx context.Context, r StoreRead) (tuples []TimedTup
 	d := newDigest("store")
 	d.add(r.Store)
 	d.addFilter(r.Filter)
-	p := &page{service: s, view: v, query: d.sum()}
+	p := &page{service: s, view: v, history: historyOf(s.node), query: d.sum()}
 	if r.Token != "" {
 		if err := s.resumePage(ctx, r.Store, r.Token, p); err != nil {
 			return nil, "", err

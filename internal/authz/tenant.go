@@ -65,10 +65,7 @@ func (s *Service) DeleteTenant(ctx context.Context, by Caller, name string) erro
 	if err != nil {
 		return err
 	}
-	stored := name
-	if strings.HasPrefix(name, hiddenPrefix) {
-		stored = noTenant
-	}
+	stored := storedName(name)
 	for _, tenant := range []string{stored, store.RestoringPrefix + stored} {
 		_, err := s.propose(ctx, store.Command{Kind: store.KindDeleteTenant, Tenant: tenant, Actor: by.Name, Address: by.Address, Reason: by.Reason})
 		if !hasReason(err, apierr.UnknownTenant) {
@@ -81,6 +78,14 @@ func (s *Service) DeleteTenant(ctx context.Context, by Caller, name string) erro
 // noTenant is a reserved name that no tenant has. A request for a tenant that the caller may not use
 // opens or deletes this name, so that it takes as long as a request for a tenant that does not exist.
 const noTenant = "_none"
+
+// storedName returns the name under which to look for a result of tenantName.
+func storedName(name string) string {
+	if strings.HasPrefix(name, hiddenPrefix) {
+		return noTenant
+	}
+	return name
+}
 
 // LoadTenant writes the first schema of a tenant together with its tuples, in one
 // revision. If the tenant already has a schema or is a store, it changes nothing and returns false.

@@ -38,6 +38,9 @@ func limitWait(ctx context.Context) (context.Context, context.CancelFunc) {
 
 // replicateOnce proposes c within a tracing span, and does not retry.
 func (s *Service) replicateOnce(ctx context.Context, c store.Command) (store.Outcome, error) {
+	if err := s.checkNotRecovered(); err != nil {
+		return store.Outcome{}, err
+	}
 	ctx, cancel := limitWait(ctx)
 	defer cancel()
 	ctx, done := s.startSpan(ctx, "propose")
@@ -49,6 +52,9 @@ func (s *Service) replicateOnce(ctx context.Context, c store.Command) (store.Out
 
 // replicateReserved proposes c within a tracing span, and lets it use the memory reserve of a full store.
 func (s *Service) replicateReserved(ctx context.Context, c store.Command) (store.Outcome, error) {
+	if err := s.checkNotRecovered(); err != nil {
+		return store.Outcome{}, err
+	}
 	ctx, cancel := limitWait(ctx)
 	defer cancel()
 	ctx, done := s.startSpan(ctx, "propose")

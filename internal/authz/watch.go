@@ -49,12 +49,10 @@ type Watch struct {
 	service     *Service
 	tenant      string
 	incarnation uint64
-	// cluster and clusterIncarnation identify the history that the watch reads. A recovery ends that history.
-	cluster            [16]byte
-	clusterIncarnation uint64
-	types              []string
-	filter             tuple.Filter
-	anyOf              []tuple.Filter
+	history     historyID
+	types       []string
+	filter      tuple.Filter
+	anyOf       []tuple.Filter
 	// deliveredRevision is the revision up to which all changes have been delivered.
 	deliveredRevision uint64
 	// ready holds revisions that have been read but not delivered. Once they are delivered,
@@ -99,7 +97,7 @@ func (s *Service) Watch(ctx context.Context, r WatchRequest) (*Watch, error) {
 		return nil, err
 	}
 	w := &Watch{service: s, tenant: name, types: r.Types, filter: r.Filter, anyOf: r.AnyOf}
-	w.cluster, w.clusterIncarnation = s.clusterIncarnation()
+	w.history = historyOf(s.node)
 	if r.From == "" {
 		v, err := s.view(ctx, name, Consistency{})
 		if err != nil {
@@ -114,7 +112,7 @@ func (s *Service) Watch(ctx context.Context, r WatchRequest) (*Watch, error) {
 		}
 		// The token has just been validated.
 		p, _ := consistencytoken.Parse(r.From)
-		w.cluster, w.clusterIncarnation, w.incarnation = p.Cluster, p.Incarnation, p.Tenant
+		w.history, w.incarnation = historyID{p.Cluster, p.Incarnation}, p.Tenant
 		s.serve(ctx, name)
 	}
 	w.readRevision = w.deliveredRevision
@@ -137,13 +135,12 @@ func (s *Service) Watch(ctx context.Context, r WatchRequest) (*Watch, error) {
 
 // Token returns the token up to which all changes have been delivered.
 func (w *Watch) Token() string {
-	p := consistencytoken.Position{Cluster: w.cluster, Incarnation: w.clusterIncarnation, Tenant: w.incarnation, Revision: w.deliveredRevision}
-	return w.service.tokenOf(p)
+	return w.service.tokenOf(w.history.position(w.incarnation, w.deliveredRevision))
 }
 
 // checkHistory returns an error if a recovery has ended the history that the watch reads.
 func (w *Watch) checkHistory() error {
-	if cluster, incarnation := w.service.clusterIncarnation(); cluster != w.cluster || incarnation != w.clusterIncarnation {
+	if historyOf(w.service.node) != w.history {
 		return &Error{Reason: apierr.OldIncarnation, Field: "from", Message: "this cluster was restored", Fix: restartWatch}
 	}
 	return nil
