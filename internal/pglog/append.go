@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -24,6 +25,7 @@ const (
 	appended       = "appended"
 	headIsLocked   = "locked"
 	copyIsOutdated = "outdated"
+	logIsDamaged   = "damaged"
 )
 
 // A group is the commands that share an entry.
@@ -81,10 +83,12 @@ func (l *Log) appendGroup(needsSync bool) error {
 		return err
 	}
 	l.putBack(g)
-	if r.outcome == copyIsOutdated {
+	switch {
+	case r.outcome == copyIsOutdated:
 		return l.syncOutdated()
-	}
-	if needsSync {
+	case r.outcome == logIsDamaged:
+		return l.closeDamaged(fmt.Errorf("%w: the log has entry %d, which is after its head", member.ErrDamaged, g.entry.revision))
+	case needsSync:
 		return l.sync()
 	}
 	return nil

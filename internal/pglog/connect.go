@@ -33,6 +33,21 @@ func (d *database) awaitAnswer(ctx context.Context) error {
 	}
 }
 
+// awaitCommit returns when a primary has confirmed a commit. One that has been replaced cannot, so each attempt
+// begins with the next host of the URL. It gives up only if a server refuses the commit, or if ctx ends.
+func (d *database) awaitCommit(ctx context.Context) error {
+	for {
+		_, err := d.commit(ctx, d.shared, scanEach(nil, nil), `SELECT 1`)
+		if err == nil || isRolledBack(err) {
+			return err
+		}
+		// The first failure has been logged.
+		if !sleep(ctx, failurePause) {
+			return context.Cause(ctx)
+		}
+	}
+}
+
 // isSilence reports whether err says that a server cannot be reached or is starting, and that none has refused the node.
 func isSilence(err error) bool {
 	if refusal, ok := errors.AsType[*pgconn.PgError](err); ok {

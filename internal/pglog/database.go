@@ -196,13 +196,14 @@ var errLocked = fmt.Errorf("%w: another transaction has locked the tenant", errN
 // began is the monotonic time before the transaction. The error wraps member.ErrNoDatabase. Unless it also
 // wraps errNotCommitted, the outcome is unknown.
 func (d *database) commit(ctx context.Context, pool *pgxpool.Pool, read func(pgx.Rows) error, sql string, args ...any) (began int64, err error) {
-	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
+	limited, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
 	resets := d.resets.Load()
-	conn, err := pool.Acquire(ctx)
+	conn, err := pool.Acquire(limited)
 	if err != nil {
+		err = fmt.Errorf("%w: %w", errNotCommitted, err)
 		d.noteFailure(ctx, pool, resets, err)
-		return 0, unavailable(fmt.Errorf("%w: %w", errNotCommitted, err))
+		return 0, unavailable(err)
 	}
 	defer conn.Release()
 	notes := conn.Conn().PgConn().CustomData()
@@ -216,7 +217,7 @@ func (d *database) commit(ctx context.Context, pool *pgxpool.Pool, read func(pgx
 		batch.Queue(`SELECT set_config('synchronous_commit', 'off', true)`)
 	}
 	began = monotonic()
-	err = conn.SendBatch(ctx, &batch).Close()
+	err = conn.SendBatch(limited, &batch).Close()
 	if warning, isWarned := notes[warningKey]; err == nil && isWarned && !faulty.IgnoresWarning {
 		// PostgreSQL reports success if the wait for the standby is cancelled.
 		err = fmt.Errorf("the commit ended with a warning: %s", warning)
@@ -225,10 +226,10 @@ func (d *database) commit(ctx context.Context, pool *pgxpool.Pool, read func(pgx
 		return 0, unavailable(errLocked)
 	}
 	if err != nil {
-		d.noteFailure(ctx, pool, resets, err)
 		if isRolledBack(err) {
 			err = fmt.Errorf("%w: %w", errNotCommitted, err)
 		}
+		d.noteFailure(ctx, pool, resets, err)
 		return 0, unavailable(err)
 	}
 	d.clock.observe(now, began)
@@ -246,25 +247,28 @@ func isRolledBack(err error) bool {
 	if !ok || refusal.SeverityUnlocalized != "ERROR" {
 		return false
 	}
-	// The classes are: invalid transaction state, missing privilege or object, insufficient resources, RAISE.
+	// The classes are: violated constraint, invalid transaction state, missing privilege or object, insufficient resources, RAISE.
 	class := refusal.Code[:min(2, len(refusal.Code))]
-	return class == "25" || class == "42" || class == "53" || class == "P0"
+	return class == "23" || class == "25" || class == "42" || class == "53" || class == "P0"
 }
 
-// noteFailure closes all connections after a commit that many tenants have waited for has failed, because
-// they may lead to a server that is gone or has been replaced. resets is the value of d.resets before that commit,
-// so that several failures on the same server count once.
+// noteFailure closes all connections after a failed commit, because they may lead to a server that is gone or
+// has been replaced. resets is the value of d.resets before that commit, so that several failures on the same
+// server count once. ctx is that of the caller.
 func (d *database) noteFailure(ctx context.Context, pool *pgxpool.Pool, resets uint64, err error) {
-	if errors.Is(ctx.Err(), context.Canceled) {
+	if ctx.Err() != nil {
 		return
 	}
 	d.failures.Add(1)
-	if pool != d.shared || !d.resets.CompareAndSwap(resets, resets+1) {
+	if pool != d.shared && errors.Is(err, errNotCommitted) {
+		// The pool is busy, or the statement is at fault.
 		return
 	}
-	d.shared.Reset()
-	d.other.Reset()
-	if !d.isFailing.Swap(true) {
+	if d.resets.CompareAndSwap(resets, resets+1) {
+		d.shared.Reset()
+		d.other.Reset()
+	}
+	if pool == d.shared && !d.isFailing.Swap(true) {
 		d.log.Warn("the database is not available", "err", oneLine(err))
 	}
 }

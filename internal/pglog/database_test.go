@@ -36,7 +36,8 @@ func TestCommit_LeavesAReplacedPrimaryThatKeepsRunning(t *testing.T) {
 		t.Skip("the test starts three servers")
 	}
 	g := pgtest.StartGroup(t, pgtest.GroupConfig{})
-	l := create(t, openNode(t, Config{URL: g.Primary.NewDatabase(t).At(g.Addrs()...).OwnerURL}), "shop")
+	url := g.Primary.NewDatabase(t).At(g.Addrs()...).OwnerURL
+	l := create(t, openNode(t, Config{URL: url}), "shop")
 	old := g.Failover(t)
 	harness.Eventually(t, "a write succeeds on the new primary", func() bool {
 		// This only shortens the wait for the timeout.
@@ -44,6 +45,59 @@ func TestCommit_LeavesAReplacedPrimaryThatKeepsRunning(t *testing.T) {
 		_, err := l.Propose(t.Context(), change("shop", store.OpTouch, "ann"))
 		return err == nil
 	})
+
+	// whileCancelling calls f, and ends the waits of the old primary until f returns.
+	whileCancelling := func(what string, f func() error) {
+		done := make(chan error, 1)
+		go func() { done <- f() }()
+		harness.Eventually(t, what, func() bool {
+			old.CancelWaits(t)
+			return len(done) > 0
+		})
+		if err := <-done; err != nil {
+			t.Errorf("%s: %v", what, err)
+		}
+	}
+	whileCancelling("a node starts although the old primary is listed first", func() error {
+		n, err := Open(t.Context(), Config{URL: url, Log: l.node.log})
+		if err == nil {
+			n.Close()
+		}
+		return err
+	})
+	// The rounds may reach the new primary while the other pool has connected to the old one.
+	whileCancelling("the other pool leaves the old primary by itself", func() error {
+		d, err := newDatabase(url, newClock(nil), l.node.log)
+		if err != nil {
+			return err
+		}
+		defer d.close()
+		for range 2 {
+			_, err = d.commit(t.Context(), d.other, scanEach(nil, nil), `SELECT 1`)
+		}
+		return err
+	})
+}
+
+func TestAppend_EntriesAfterAHeadFailOnlyTheirTenant(t *testing.T) {
+	db := newDatabaseForTest(t)
+	n := openNode(t, Config{URL: db.OwnerURL})
+	broken, healthy := create(t, n, "broken"), create(t, n, "healthy")
+	db.Exec(t, `INSERT INTO pemba.entries (tenant, revision, id, timeline, data) VALUES ('broken', 2, 1, 1, '')`)
+	var batch []*appendRequest
+	for _, l := range []*Log{broken, healthy} {
+		e := newEntry(encode([]store.Command{change(l.tenant, store.OpTouch, "ann")}))
+		batch = append(batch, &appendRequest{after: new(l.currentHead()), entry: &e})
+	}
+	if err := n.sendAppends(t.Context(), n.db.shared, batch); err != nil || !has(latest(t, n, "healthy"), "ann") {
+		t.Errorf("the batch returned %v, want the entry of the healthy tenant to be appended", err)
+	}
+	_, err := broken.Propose(t.Context(), change("broken", store.OpTouch, "ann"))
+	if !errors.Is(err, member.ErrDamaged) || !errors.Is(err, member.ErrNotProposed) {
+		t.Errorf("a write returned %v, want ErrDamaged and ErrNotProposed", err)
+	}
+	propose(t, n.Log, store.Command{Kind: store.KindDeleteTenant, Tenant: "broken"}, store.OK)
+	propose(t, create(t, n, "broken"), change("broken", store.OpTouch, "ann"), store.OK)
 }
 
 func TestAppend_DoesNotRepeatAbandonedWrites(t *testing.T) {

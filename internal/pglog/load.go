@@ -192,7 +192,12 @@ func (ld *load) suspend() {
 // adoptLoad lets the log's store adopt the one that has been loaded, in which the tenant has the given name.
 func (l *Log) adoptLoad(name string) {
 	c := &l.copy
+	oldCluster, oldIncarnation := l.store.Identity()
 	l.store.Adopt(c.store)
+	if cluster, incarnation := l.store.Identity(); oldIncarnation != 0 && (cluster != oldCluster || incarnation != oldIncarnation) {
+		// The commands were decided on data that may be lost, and their preconditions name revisions of that data.
+		l.refuseQueued(unavailable(errLost))
+	}
 	c.store = l.store
 	l.chargeStore(c.load.charge, name)
 	c.load.charge = &charge{}

@@ -154,6 +154,9 @@ func (n *Node) load(ctx context.Context) error {
 	if err := n.db.prepare(ctx); err != nil {
 		return err
 	}
+	if err := n.db.awaitCommit(ctx); err != nil {
+		return err
+	}
 	if err := n.sendHeartbeat(ctx); err != nil {
 		return err
 	}

@@ -270,8 +270,11 @@ func TestSync_LostEntryBeginsAnIncarnation(t *testing.T) {
 			for range laterWrites {
 				propose(t, latest(t, other, "shop"), change("shop", store.OpDelete, "eve"), store.OK)
 			}
+			if _, err := paused.Propose(t.Context(), change("shop", store.OpTouch, "stale")); !errors.Is(err, member.ErrNotProposed) {
+				t.Errorf("a write that was decided on the lost data returned %v, want ErrNotProposed", err)
+			}
 			propose(t, paused, change("shop", store.OpTouch, "ann"), store.OK)
-			if has(paused, "lost") || has(paused, "eve") != (laterWrites == 0) {
+			if has(paused, "lost") || has(paused, "stale") || has(paused, "eve") != (laterWrites == 0) {
 				t.Error("the node continues its own history")
 			}
 			if _, incarnation := paused.Store().Cluster(); incarnation == 1 {

@@ -117,8 +117,9 @@ BEGIN
 END $$;
 
 -- append adds one entry to the log of each tenant, and returns a row for each. item counts the arguments from 1.
--- The outcome is 'appended', 'locked' if another transaction holds the head, or 'outdated' if the head has another
--- version or the log lacks the entry that the node applied last. It waits for locks only if should_wait is set.
+-- The outcome is 'appended', 'locked' if another transaction holds the head, 'outdated' if the head has another version
+-- or the log lacks the entry that the node applied last, or 'damaged' if the log has entries after its head. It waits
+-- for locks only if should_wait is set.
 CREATE FUNCTION pemba.append(
     tenants text[], versions bigint[], last_revisions bigint[], last_ids bigint[], ids bigint[], entries bytea[],
     sizes bigint[], created_at bigint, maintain_by bigint, should_wait boolean
@@ -153,15 +154,21 @@ BEGIN
             AND NOT EXISTS (SELECT FROM pemba.entries AS e WHERE e.tenant = w.tenant AND e.revision = w.last_revision AND e.id = w.last_id) THEN
             outcome := 'outdated';
         ELSE
-            outcome := 'appended';
             new_revision := h.revision + 1;
             new_log_bytes := h.log_bytes + pemba.row_bytes(w.data);
             previous_id := h.entry_id;
             due := h.snapshot_due;
-            UPDATE pemba.heads SET revision = new_revision, entry_id = w.id, timeline = new_timeline, log_bytes = new_log_bytes,
-                size = w.size, maintain_at = least(maintain_at, maintain_by)
-            WHERE tenant = w.tenant;
-            INSERT INTO pemba.entries (tenant, revision, id, timeline, created, data) VALUES (w.tenant, new_revision, w.id, new_timeline, created_at, w.data);
+            -- An error would also refuse the entries of the other tenants.
+            INSERT INTO pemba.entries (tenant, revision, id, timeline, created, data) VALUES (w.tenant, new_revision, w.id, new_timeline, created_at, w.data)
+            ON CONFLICT DO NOTHING;
+            IF FOUND THEN
+                outcome := 'appended';
+                UPDATE pemba.heads SET revision = new_revision, entry_id = w.id, timeline = new_timeline, log_bytes = new_log_bytes,
+                    size = w.size, maintain_at = least(maintain_at, maintain_by)
+                WHERE tenant = w.tenant;
+            ELSE
+                outcome := 'damaged';
+            END IF;
         END IF;
         RETURN NEXT;
     END LOOP;
@@ -175,14 +182,19 @@ CREATE FUNCTION pemba.change_head(
 ) RETURNS bigint LANGUAGE plpgsql SET enable_seqscan = off SET jit = off SET lock_timeout = '100ms' AS $$
 DECLARE
     h pemba.heads;
+    last_entry bigint;
 BEGIN
     IF old_version = 0 THEN
         INSERT INTO pemba.heads (tenant, identity, revision, entry_id, timeline, log_bytes, version, first_revision, tenant_incarnation, snapshot_due)
         VALUES (of_tenant, new_identity, 0, 0, 0, 0, 0, 0, 0, 0) ON CONFLICT DO NOTHING;
     END IF;
     new_name := nullif(new_name, '');
+    IF new_name IS NULL THEN
+        -- A damaged log may have entries after its head, and it must be possible to delete its tenant.
+        SELECT max(revision) INTO last_entry FROM pemba.entries WHERE tenant = of_tenant;
+    END IF;
     UPDATE pemba.heads SET
-        revision = revision + 1, entry_id = new_id, timeline = pemba.timeline(), log_bytes = log_bytes + pemba.row_bytes(new_data),
+        revision = greatest(revision, last_entry) + 1, entry_id = new_id, timeline = pemba.timeline(), log_bytes = log_bytes + pemba.row_bytes(new_data),
         version = new_version, name = new_name,
         first_revision = CASE WHEN is_first THEN revision + 1 ELSE first_revision END,
         snapshot_due = CASE WHEN is_first THEN log_bytes + snapshot_after ELSE snapshot_due END,
