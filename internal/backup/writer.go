@@ -13,7 +13,7 @@ import (
 
 // An archive has the following parts:
 //
-//	pemba backup 3
+//	pemba backup 5
 //	MANIFEST              one line of JSON
 //	SHA-256               the hexadecimal checksum of the two lines above
 //	BODY                  the manifest line again, followed by the snapshot that store.Capture writes
@@ -22,7 +22,7 @@ import (
 // In an encrypted archive, the body is an age file, and the first manifest omits the tenants.
 const (
 	magicStart  = "pemba backup "
-	format      = 4
+	format      = 5
 	trailer     = "pemba end "
 	hexSize     = 2 * sha256.Size
 	trailerSize = len(trailer) + hexSize + 1
