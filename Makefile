@@ -128,7 +128,7 @@ tidy:
 # Integration tests run programs of other projects against pemba. In the main module, they have
 # the build tag "external". Each name below has a rule integration-NAME. The slow ones take minutes
 # to compile or need root, so they run only if ONLY names them.
-INTEGRATION      := sdk aws node tls signin alerts proxies sync database console browser generate
+INTEGRATION      := sdk aws node tls signin alerts proxies sync database console browser generate compatibility
 SLOW_INTEGRATION := sdk-v1 openfga zed deploy
 ALL_INTEGRATION  := $(INTEGRATION) $(SLOW_INTEGRATION)
 UNKNOWN_NAMES     = $(filter-out $(ALL_INTEGRATION),$(ONLY))
@@ -198,6 +198,10 @@ integration-alerts:
 integration-deploy: $(TOOLS)/release
 	deploy/test/run.sh $<
 
+# deploy-test is another name for "make integration ONLY=deploy".
+.PHONY: deploy-test
+deploy-test: integration-deploy
+
 CONSOLE := internal/api/console
 NPM     := npm --prefix $(CONSOLE)/web --silent
 
@@ -209,6 +213,33 @@ integration-console: $(CONSOLE)/web/node_modules
 
 integration-browser: build $(CONSOLE)/web/node_modules
 	$(WITH_PEMBA) $(NPM) test -- $(TESTS)
+
+COMPATIBILITY := internal/testing/compatibility
+# The console's packages include a buf that needs no compiling.
+NPM_BUF       := $(CONSOLE)/web/node_modules/.bin/buf
+
+integration-compatibility: build breaking
+	$(WITH_PEMBA) $(GO) $(EXTERNAL) ./$(COMPATIBILITY)
+
+# breaking fails if a change in proto/ would break the clients or nodes of a version that has fixtures.
+.PHONY: breaking
+breaking: $(CONSOLE)/web/node_modules
+	for image in $(COMPATIBILITY)/testdata/*/api.binpb.gz; do $(NPM_BUF) breaking proto --against $$image; done
+
+# FIXTURES is the version whose fixtures "make fixtures" writes. It defaults to the Helm chart's version.
+FIXTURES ?= $(shell sed -n 's/^version: //p' deploy/helm/pemba/Chart.yaml)
+
+# fixtures writes the data and the image of the API that every later version must stay compatible with. It needs
+# PostgreSQL and npm. OVERWRITE=yes replaces existing fixtures, which is right only before their version is released.
+.PHONY: fixtures
+fixtures: build $(CONSOLE)/web/node_modules
+	@[ ! -e $(COMPATIBILITY)/testdata/$(FIXTURES) ] || [ "$(OVERWRITE)" = yes ] || \
+		{ echo "version $(FIXTURES) has fixtures; name a new version with FIXTURES=, or set OVERWRITE=yes if it is unreleased" >&2; exit 1; }
+	rm -rf bin/fixtures && mkdir bin/fixtures
+	$(NPM_BUF) build proto --exclude-source-info -o bin/fixtures/api.binpb.gz
+	$(WITH_PEMBA) $(GO) $(EXTERNAL) -run '^TestWriteFixtures$$' ./$(COMPATIBILITY) -write-fixtures $(CURDIR)/bin/fixtures
+	rm -rf $(COMPATIBILITY)/testdata/$(FIXTURES) && mv bin/fixtures $(COMPATIBILITY)/testdata/$(FIXTURES)
+	$(WITH_PEMBA) $(GO) $(EXTERNAL) ./$(COMPATIBILITY)
 
 .PHONY: console
 console: $(CONSOLE)/web/node_modules ## Build the web console into internal/api/console/static, after a change of its sources or of proto/ (needs npm)

@@ -150,7 +150,7 @@ var homes = []home{
 	{"github.com/oklog/ulid", []string{"internal/authz", "internal/migrate"}},      // generates the IDs of OpenFGA stores and models
 	{"github.com/KimMachineGun/automemlimit", []string{"internal/system/gc"}},      // reads the memory limit of a container
 	{"github.com/klauspost/compress", []string{"internal/audit", "store"}},         // provides zstd, which is much faster than gzip
-	{"filippo.io/age", []string{"internal/backup"}},                                // encrypts backups in a standard format
+	{"filippo.io/age", []string{"internal/backup", "internal/testing"}},            // encrypts backups in a standard format
 	{"github.com/minio/minio-go", []string{"internal/backup", "internal/api/iam"}}, // stores backups in S3, and signs S3 requests in tests
 	{"github.com/spf13/cobra", []string{"cmd"}},
 	{"github.com/spf13/pflag", []string{"cmd"}},
