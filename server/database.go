@@ -113,6 +113,7 @@ func (s *Server) openDatabase(ctx context.Context) (backend, error) {
 	}
 	node, err := pglog.Open(ctx, pglog.Config{
 		URL:              url,
+		RereadURL:        c.Database.ReadURL,
 		NodeID:           c.NodeID,
 		Keep:             c.Database.Keep,
 		Reserved:         []string{iam.Tenant, authz.LimitsTenant},

@@ -50,6 +50,8 @@ type database struct {
 	shared, other *pgxpool.Pool
 	clock         *clock
 	log           *slog.Logger
+	// rereadURL is Config.RereadURL. It is set before the first connection.
+	rereadURL func() (string, error)
 	// committedAt is the monotonic time at which the last successful commit began.
 	committedAt atomic.Int64
 	// isFailing says that a commit has failed, and that none has succeeded since.
@@ -87,6 +89,7 @@ func newDatabase(url string, clock *clock, log *slog.Logger) (*database, error) 
 	}
 	d := &database{clock: clock, log: log}
 	config.BeforeConnect = func(_ context.Context, c *pgx.ConnConfig) error {
+		d.renewCredentials(c)
 		rotateHosts(&c.Config, d.resets.Load())
 		return nil
 	}
@@ -102,6 +105,21 @@ func newDatabase(url string, clock *clock, log *slog.Logger) (*database, error) 
 		return nil, err
 	}
 	return d, nil
+}
+
+// renewCredentials gives a new connection the user and the password that the URL has now. If that cannot be
+// read, the connection tries those from the start.
+func (d *database) renewCredentials(c *pgx.ConnConfig) {
+	if d.rereadURL == nil {
+		return
+	}
+	url, err := d.rereadURL()
+	if err != nil {
+		return
+	}
+	if current, err := parseURL(url); err == nil {
+		c.User, c.Password = current.ConnConfig.User, current.ConnConfig.Password
+	}
 }
 
 // rotateHosts moves the first host of c to the end, the given number of times. A primary that has been replaced

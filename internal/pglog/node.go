@@ -27,6 +27,8 @@ type Config struct {
 	// URL names the database, in the form postgres://USER:PASSWORD@HOST:PORT/DATABASE. It may list several
 	// hosts, of which the node uses one that accepts writes. No error and no log line contains it.
 	URL string
+	// RereadURL, if set, returns the current URL. Each new connection takes its user and password from it.
+	RereadURL func() (string, error)
 	// NodeID names the node in the status and the audit trail.
 	NodeID string
 	// Keep holds patterns in the syntax of path.Match. The node loads the matching tenants before it is ready,
@@ -125,6 +127,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	n.db.rereadURL = c.RereadURL
 	n.running, n.stop = context.WithCancel(context.Background())
 	n.trail = newTrail(n)
 	n.Log = n.register(n.running, store.SystemTenant)
