@@ -18,7 +18,7 @@ func TestExamples_AreValid(t *testing.T) {
 	}
 	files = append(files, "../../examples/notes/policy.yaml", "../../examples/sharing/policy.yaml")
 	status, out, stderr := pemba("", append([]string{"validate"}, files...)...)
-	if status != cli.ExitOK || strings.Count(out, " invariants)") != len(files) {
+	if status != cli.ExitOK || strings.Count(out, " invariants)")+strings.Count(out, " 1 invariant)") != len(files) {
 		t.Errorf("got status %d and %s%s, want %d valid files with invariants", status, out, stderr, len(files))
 	}
 }
