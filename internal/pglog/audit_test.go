@@ -291,6 +291,9 @@ func TestAudit_LostEntryLeavesOnlyARecovery(t *testing.T) {
 			UPDATE pemba.heads SET (revision, entry_id) = (SELECT revision, id FROM pemba.entries WHERE tenant = 'shop') WHERE tenant = 'shop'`)
 	})
 	n.trail.add(rows[0])
+	if _, err := l.ReadIndex(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 	touch(t, l, "ann")
 	records, _ := readTrail(t, n, audit.Query{})
 	wantRecords(t, records, "create_tenant default", "create_tenant shop", "recover shop", "write shop +ann")

@@ -88,6 +88,8 @@ func TestMaintain_ATenantThatNobodyLoadsComesToRest(t *testing.T) {
 	n := openNode(t, Config{URL: db.OwnerURL})
 	age(t, db, 5*time.Minute)
 	awaitMaintenance(t, db, n)
+	// The deletion of the expired tuple may have begun the snapshot in the background.
+	awaitSnapshots(n)
 	wantValue(t, db, `SELECT count(*) FROM pemba.snapshots WHERE tenant = 'shop' AND parts > 0`, "1")
 	if n.find("shop") != nil {
 		t.Error("the tenant stays in memory after its maintenance")
