@@ -188,6 +188,7 @@ NOT_IN_MODES  := Zed|CLI|NodePackages|Compare
 
 integration-database: build
 	$(GO) $(EXTERNAL) ./internal/pglog
+	$(GO) $(EXTERNAL) -run '^TestEviction' ./internal/authz
 	$(WITH_PEMBA) $(GO) $(EXTERNAL) -parallel 4 -run '^TestDatabase' ./internal/testing/histories ./cmd/pemba
 	PEMBA_TEST_MODE=mixed $(GO) $(EXTERNAL) $(BUSY) -short -run '^Test(Scenarios_NativeAPI|Conformance|Service|Golden|GoSDK)' -skip WorkIsCharged $(IN_MODES) ./server
 

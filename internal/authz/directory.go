@@ -17,7 +17,7 @@ type Directory interface {
 	// Open returns the log of a tenant, and first loads it if it is not in memory. If the tenant does not
 	// exist, the log's store lacks it. The log stays usable for as long as the caller holds it.
 	Open(ctx context.Context, tenant string) (Log, error)
-	// Follow works like Open, for a stream that waits for changes. The log receives them until ctx ends, or
+	// Follow works like Open, for a stream that may last long. The log receives all changes until ctx ends, or
 	// until it stops being ready because the node needs its memory.
 	Follow(ctx context.Context, tenant string) (Log, error)
 	// OpenAll returns the log that holds all tenants, or an error that explains why there is none.
@@ -39,7 +39,7 @@ func (s *Service) open(ctx context.Context, tenant string) *Service {
 	return s.openWith(ctx, tenant, Directory.Open)
 }
 
-// follow works like open, for a stream that waits for changes until ctx ends.
+// follow works like open, for a stream that lasts until ctx ends.
 func (s *Service) follow(ctx context.Context, tenant string) *Service {
 	return s.openWith(ctx, tenant, Directory.Follow)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/pglog"
 	"github.com/pemba-authz/pemba/internal/testing/pgtest"
 	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
 )
 
 type databaseDirectory struct{ *pglog.Node }
@@ -70,6 +71,30 @@ func crowdOut(t *testing.T, w *world, node *pglog.Node) {
 		if _, err := log.Propose(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}
+	}
+}
+
+func TestEviction_EndsAnImport(t *testing.T) {
+	w, node := newSmallWorld(t)
+	run, err := w.Import(t.Context(), ann, ImportRequest{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	log := node.Peek(DefaultTenant)
+	crowdOut(t, w, node)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	for log.Ready() {
+		if sleep(ctx, time.Millisecond) != nil {
+			t.Fatal("the import keeps the data of the evicted tenant")
+		}
+	}
+	err = run.Add(t.Context(), 1, []tuple.Tuple{updates(t, Touch, "doc:a#viewer@user:bob")[0].Tuple})
+	if err == nil {
+		_, err = run.Next(t.Context())
+	}
+	if err == nil || reasonOf(t, err) != "NOT_READY" {
+		t.Errorf("a batch for the evicted tenant returned %v, want NOT_READY", err)
 	}
 }
 

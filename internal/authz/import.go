@@ -86,9 +86,11 @@ type importBatch struct {
 	pending       member.Pending
 }
 
-// Import starts or resumes an import. Call Progress on the result to learn where to continue.
+// Import starts or resumes an import. Call Progress on the result to learn where to continue. ctx must last as
+// long as the import.
 func (s *Service) Import(ctx context.Context, by Caller, r ImportRequest) (*Import, error) {
-	s = s.open(ctx, r.Tenant)
+	// An import may run for hours. If it kept an evicted log, that log could grow beyond the node's memory.
+	s = s.follow(ctx, r.Tenant)
 	name, err := s.tenantName(ctx, r.Tenant)
 	if err != nil {
 		return nil, err

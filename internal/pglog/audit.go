@@ -28,7 +28,7 @@ const (
 // takes too long, the error is audit.ErrFilling.
 func (t *trail) await(ctx context.Context, b backlog) error {
 	deadline := monotonic() + int64(maxAuditWait)
-	for err := t.flush(ctx); ; {
+	for err := t.node.withinShare(ctx, t.flush); ; {
 		if err == nil {
 			err = b.shorten(ctx, t.node)
 		}

@@ -8,6 +8,8 @@ import (
 	"math"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgxpool"
+
 	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
@@ -115,7 +117,7 @@ func (n *Node) followDatabaseClock(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*statementTimeout)
 	defer cancel()
 	for {
-		s, offset, err := n.compareTime(ctx)
+		s, offset, err := n.compareTime(ctx, n.db.shared)
 		if err != nil {
 			return err
 		}
@@ -138,14 +140,14 @@ func (n *Node) followDatabaseClock(ctx context.Context) error {
 // compareTime exchanges the time with the other nodes, and makes up small differences to the database's clock. It
 // returns the new setting, and how far the database's clock is ahead of it. The time is known afterwards, unless
 // the node is starting and no node has run for a while.
-func (n *Node) compareTime(ctx context.Context) (*clockSetting, time.Duration, error) {
+func (n *Node) compareTime(ctx context.Context, pool *pgxpool.Pool) (*clockSetting, time.Duration, error) {
 	for {
 		now, old := n.clock.read()
 		if !old.isKnown {
 			now = 0
 		}
 		var saved int64
-		_, err := n.db.commit(ctx, n.db.other, scanEach(nil, &saved), `SELECT pemba.share_time($1, $2)`, old.record.Version, now)
+		_, err := n.db.commit(ctx, pool, scanEach(nil, &saved), `SELECT pemba.share_time($1, $2)`, old.record.Version, now)
 		if err != nil {
 			return nil, 0, err
 		}
@@ -215,7 +217,7 @@ func (n *Node) measureTimeAhead(ctx context.Context) (*clockSetting, time.Durati
 	if n.clock.replacement != nil {
 		return n.clock.setting.Load(), 0, nil
 	}
-	s, offset, err := n.compareTime(ctx)
+	s, offset, err := n.compareTime(ctx, n.db.other)
 	if offset >= -member.MaxSlew {
 		return s, 0, err
 	}

@@ -28,8 +28,9 @@ const (
 
 	// statementTimeout limits each exchange with the database, including the wait for a connection.
 	statementTimeout = 5 * time.Second
-	// sharedConnections has one connection for each goroutine that sends batches, and one for followChanges.
-	sharedConnections = 1 + appendSenders + readSenders + 1
+	// sharedConnections has one connection for each goroutine that sends batches, and one each for followChanges,
+	// sendHeartbeats and watchClock. So none of them ever waits for a connection.
+	sharedConnections = 1 + appendSenders + readSenders + 3
 	// otherConnections is the size of the pool for all other statements.
 	otherConnections = 6
 )
@@ -45,8 +46,8 @@ var maintenanceSQL string
 
 // database holds the connections of a node. It is safe for concurrent use.
 type database struct {
-	// shared serves the short statements that many tenants wait for. other serves those that concern one
-	// tenant or may take long, so they cannot delay the rounds.
+	// shared serves the short statements that many tenants depend on. other serves those that concern one
+	// tenant or one request, or may take long, so they cannot delay the rounds.
 	shared, other *pgxpool.Pool
 	clock         *clock
 	log           *slog.Logger

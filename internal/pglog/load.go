@@ -144,7 +144,7 @@ func (l *Log) admitLoad(size int64) error {
 	n, ld := l.node, l.copy.load
 	l.usage.size.Store(size)
 	if size > min(largeLoadBytes, n.memory.limit/largeLoadDivisor) && !l.isReserved() {
-		leave, err := n.largeLoads.Acquire(n.running, l.usage.task.Owner())
+		leave, err := n.largeLoads.Acquire(n.running, l.usage.caller)
 		if err != nil {
 			return err
 		}

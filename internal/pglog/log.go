@@ -62,6 +62,7 @@ type syncResult struct {
 func (n *Node) newLog(ctx context.Context, tenant string) *Log {
 	l := &Log{node: n, tenant: tenant, isKept: n.config.keeps(tenant), store: n.newStore(), head: head{tenant: tenant}}
 	_, l.usage.task = work.Fork(ctx)
+	l.usage.caller = l.usage.task.Owner()
 	l.usage.kind = forEvictable
 	if l.isKept {
 		l.usage.kind = forKept

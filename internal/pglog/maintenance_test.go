@@ -31,6 +31,8 @@ func awaitMaintenance(t *testing.T, db *pgtest.Database, n *Node) {
 		}
 		return value(t, db, fmt.Sprintf(`SELECT count(*) FROM pemba.heads WHERE maintain_at <= %d`, n.ReliableTime())) == "0" && len(n.maintainers) == 0
 	})
+	// A write of the maintenance may have begun a snapshot in the background.
+	awaitSnapshots(n)
 }
 
 func value(t testing.TB, db *pgtest.Database, sql string) string {

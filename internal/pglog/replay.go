@@ -38,7 +38,10 @@ type backlog struct {
 func (t *trail) readBacklog(ctx context.Context) (backlog, error) {
 	var b backlog
 	db := t.node.db
-	_, err := db.commit(ctx, db.other, scanEach(nil, &b.until, &b.tenants, &b.revisions), `SELECT * FROM pemba.unaudited($1)`, *t.checked.Load())
+	err := t.node.withinShare(ctx, func(ctx context.Context) error {
+		_, err := db.commit(ctx, db.other, scanEach(nil, &b.until, &b.tenants, &b.revisions), `SELECT * FROM pemba.unaudited($1)`, *t.checked.Load())
+		return err
+	})
 	return b, err
 }
 

@@ -91,7 +91,7 @@ func (n *Node) sendHeartbeat(ctx context.Context) error {
 	}
 	var h heartbeat
 	read := scanEach(nil, &h.count, &h.timeline, &h.recovered, &h.level, &h.isLevelHeld, &h.hasLoss, &h.hasLease, &h.smallestLimit)
-	h.began, err = n.db.commit(ctx, n.db.other, read, `SELECT * FROM pemba.heartbeat($1, $2, $3, $4, $5, $6, $7, $8)`,
+	h.began, err = n.db.commit(ctx, n.db.shared, read, `SELECT * FROM pemba.heartbeat($1, $2, $3, $4, $5, $6, $7, $8)`,
 		r.process, store.FeatureLevel, n.config.MemoryLimit, string(status), nodeLifetime, known.count, known.timeline, known.recovered)
 	if err != nil {
 		return fmt.Errorf("report to the table of nodes: %w", err)
@@ -166,7 +166,8 @@ func (n *Node) HoldLevel(ctx context.Context, hold bool, caller, address string)
 	if _, err := n.db.commit(ctx, n.db.other, scanEach(nil), `UPDATE pemba.shared_state SET is_level_held = $1`, hold); err != nil {
 		return 0, unknownOutcome(err)
 	}
-	if err := n.sendHeartbeat(ctx); err != nil {
+	// The caller's deadline must not look like a failure of the database.
+	if err := n.sendHeartbeat(n.running); err != nil {
 		return 0, unknownOutcome(err)
 	}
 	return n.FeatureLevel(), nil

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/cluster/member"
-	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -70,14 +69,18 @@ func (n *Node) Nodes(ctx context.Context, hash bool) ([]member.NodeStatus, error
 	if hash {
 		return nil, errNoHashes
 	}
-	defer work.Suspend(ctx).Resume(ctx)
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	const timeout = 2 * time.Second
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	nodes := []member.NodeStatus{n.ownStatus()}
 	var status []byte
 	var silence time.Duration
-	err := n.db.query(ctx, n.db.other, scanEach(func() { nodes = append(nodes, decodeStatus(status, silence)) }, &status, &silence),
-		`SELECT status, pemba.time_since(seen) FROM pemba.nodes WHERE is_running AND process <> $1 ORDER BY joined`, n.roster.process)
+	err := n.withinShare(ctx, func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		return n.db.query(ctx, n.db.other, scanEach(func() { nodes = append(nodes, decodeStatus(status, silence)) }, &status, &silence),
+			`SELECT status, pemba.time_since(seen) FROM pemba.nodes WHERE is_running AND process <> $1 ORDER BY joined`, n.roster.process)
+	})
 	if err != nil || !n.HasLeader() {
 		// A primary that has been replaced answers with old rows.
 		own := nodes[0]

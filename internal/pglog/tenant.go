@@ -60,13 +60,18 @@ func (l *Log) commitTenantChange(ctx context.Context, c store.Command) (store.Ou
 		if code != store.OK {
 			return store.Outcome{Code: code, Detail: c.Tenant}, nil
 		}
-		// The statement does not end with ctx, because that would make its outcome unknown.
-		revision, err := l.node.changeHead(&change)
+		var revision uint64
+		isSent := false
+		err = l.node.withinShare(ctx, func(context.Context) (err error) {
+			isSent = true
+			revision, err = l.node.changeHead(&change)
+			return err
+		})
 		switch {
 		case errors.Is(err, errLocked), err == nil && revision == 0:
 			// Another node is changing the head, or has changed it.
 			sleep(ctx, failurePause)
-		case errors.Is(err, errNotCommitted):
+		case !isSent, errors.Is(err, errNotCommitted):
 			return store.Outcome{}, notProposed(err)
 		case err != nil:
 			return store.Outcome{}, unknownOutcome(err)
@@ -172,7 +177,6 @@ func (n *Node) Describe(ctx context.Context, names []string) ([]member.Tenant, e
 }
 
 func (n *Node) describe(ctx context.Context, condition string, args ...any) ([]member.Tenant, error) {
-	defer work.Suspend(ctx).Resume(ctx)
 	var tenants []member.Tenant
 	var t member.Tenant
 	var bytes []byte
@@ -182,7 +186,6 @@ func (n *Node) describe(ctx context.Context, condition string, args ...any) ([]m
 		t.Cluster = store.ClusterDigest(id.clusterID())
 		tenants = append(tenants, t)
 	}, &t.Name, &t.Incarnation, &bytes, &t.ClusterIncarnation, &t.StoreRecord, &t.Size)
-	err := n.db.query(ctx, n.db.other, read,
-		`SELECT name, tenant_incarnation, identity, incarnation, store_record, size FROM pemba.heads WHERE `+condition, args...)
+	err := n.ask(ctx, read, `SELECT name, tenant_incarnation, identity, incarnation, store_record, size FROM pemba.heads WHERE `+condition, args...)
 	return tenants, err
 }

@@ -7,10 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/pemba-authz/pemba/internal/audit"
-	"github.com/pemba-authz/pemba/internal/work"
 )
 
 const (
@@ -251,10 +248,4 @@ func (t *trail) measureShortfall(ctx context.Context, isCall bool, keepFrom int6
 	s := audit.Shortfall{Missing: time.Duration(expired - keepFrom)}
 	s.Tenant, s.Caller = shares.Largest()
 	return s, err
-}
-
-// ask works like database.query with the pool for other statements. A request gives up its slot while it waits.
-func (n *Node) ask(ctx context.Context, read func(pgx.Rows) error, sql string, args ...any) error {
-	defer work.Suspend(ctx).Resume(ctx)
-	return n.db.query(ctx, n.db.other, read, sql, args...)
 }

@@ -21,6 +21,8 @@ const (
 type usage struct {
 	// task belongs to the caller that first asked for the log, and is charged for its loads. It is nil for the server.
 	task *work.Task
+	// caller is the owner of task. Asking the task would block for as long as it waits for a processor.
+	caller work.Owner
 	// size is the last measurement in bytes or, during a load, its estimate.
 	size atomic.Int64
 	// captures counts the snapshots that are being saved.

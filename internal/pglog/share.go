@@ -1,0 +1,34 @@
+package pglog
+
+import (
+	"context"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/pemba-authz/pemba/internal/work"
+)
+
+// maxCallerConnections limits the statements of one caller's requests that use the pool database.other or wait
+// for it. The pool serves in the order of arrival, so a flood of requests would otherwise delay all loads.
+const maxCallerConnections = otherConnections / 2
+
+// withinShare waits until the caller of ctx may use another connection, and then calls run. The context of run
+// ends only with the node, because the driver closes the connection of a cancelled statement, and a caller with
+// short deadlines would close one after the other. The error is that of run, or the cause of ctx.
+func (n *Node) withinShare(ctx context.Context, run func(context.Context) error) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	defer work.Suspend(ctx).Resume(ctx)
+	leave, err := n.callerConnections.Acquire(ctx, work.Of(ctx).Owner())
+	if err != nil {
+		return err
+	}
+	defer leave()
+	return run(n.running)
+}
+
+// ask works like database.query, within the share of the caller of ctx.
+func (n *Node) ask(ctx context.Context, read func(pgx.Rows) error, sql string, args ...any) error {
+	return n.withinShare(ctx, func(ctx context.Context) error { return n.db.query(ctx, n.db.other, read, sql, args...) })
+}

@@ -1,0 +1,138 @@
+//go:build external
+
+package pglog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/audit"
+	"github.com/pemba-authz/pemba/internal/work"
+	"github.com/pemba-authz/pemba/store"
+)
+
+// briefly returns a context for a call that is expected to wait until its deadline.
+func briefly(ctx context.Context, t testing.TB) context.Context {
+	ctx, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+func TestWithinShare_OnlyTheCallerWithManyStatementsWaits(t *testing.T) {
+	n := openNode(t, Config{URL: newDatabaseForTest(t).OwnerURL})
+	greedy := asCaller(t, "greedy")
+	for range maxCallerConnections {
+		n.callerConnections.TryAcquire(work.Of(greedy).Owner())
+	}
+	for name, request := range map[string]func(context.Context) error{
+		"list": func(ctx context.Context) error {
+			_, err := n.List(ctx, "", 10)
+			return err
+		},
+		"read of the audit trail": func(ctx context.Context) error {
+			_, err := n.Audit(ctx, audit.Query{Tenant: "nobody"})
+			return err
+		},
+		"creation": func(ctx context.Context) error {
+			_, err := n.Propose(ctx, store.Command{Kind: store.KindCreateTenant, Tenant: "shop"})
+			return err
+		},
+	} {
+		if err := request(briefly(greedy, t)); !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, member.ErrUnknownOutcome) {
+			t.Errorf("a %s beyond the caller's share returned %v, want it to wait and to have no effect", name, err)
+		}
+		if err := request(asCaller(t, "modest")); err != nil {
+			t.Errorf("a %s of another caller returned %v", name, err)
+		}
+	}
+}
+
+func TestWithinShare_ACallerCannotCancelItsStatement(t *testing.T) {
+	n := openNode(t, Config{URL: newDatabaseForTest(t).OwnerURL})
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	err := n.withinShare(ctx, func(ctx context.Context) error {
+		cancel()
+		return n.db.query(ctx, n.db.other, nil, `SELECT 1`)
+	})
+	if err != nil {
+		t.Errorf("the statement of a caller that has left returned %v, want it to finish", err)
+	}
+}
+
+func TestNode_KeepsItsLeaseAndItsTimeWhileTheOtherPoolIsBusy(t *testing.T) {
+	n := openNode(t, Config{URL: newDatabaseForTest(t).OwnerURL})
+	for range otherConnections {
+		conn, err := n.db.other.Acquire(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Release()
+	}
+	if err := errors.Join(n.sendHeartbeat(t.Context()), n.followDatabaseClock(t.Context())); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestRequestLog_ACallerWaitsForFewNamesAtATime(t *testing.T) {
+	db := newDatabaseForTest(t)
+	n := openNode(t, Config{URL: db.OwnerURL, MemoryLimit: 128 * createMany(t, db, 1, 2000)})
+	greedy := asCaller(t, "greedy")
+	owner := work.Of(greedy).Owner()
+	for range maxCallerLoads - 1 {
+		n.callerLoads.TryAcquire(owner)
+	}
+	// The last place goes to a load that cannot begin.
+	var leave func()
+	for range maxLargeLoads {
+		leave, _ = n.largeLoads.TryAcquire(owner)
+	}
+	if _, _, err := n.requestLog(greedy, "t0"); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := n.Open(briefly(greedy, t), "unknown"); !errors.Is(err, context.DeadlineExceeded) || n.find("unknown") != nil {
+		t.Errorf("asking for one name too many returned %v, want it to wait without a log", err)
+	}
+	open(asCaller(t, "modest"), t, n, "unknown")
+	leave()
+	for i := range 3 {
+		open(greedy, t, n, fmt.Sprint("unknown", i))
+	}
+}
+
+func TestReserve_IsStarvedWhileReadersHoldEvictedLogs(t *testing.T) {
+	n := &Node{memory: newMemory(100<<20, func(work.Owner, int64) {})}
+	held := &charge{kind: forEvicted}
+	n.memory.resize(held, 40<<20)
+	result := make(chan error, 1)
+	go func() {
+		err := member.ErrNoRoom
+		for errors.Is(err, member.ErrNoRoom) {
+			err = n.memory.reserve(t.Context(), work.Owner{}, &charge{}, 30<<20)
+		}
+		result <- err
+	}()
+	eventually(t, "the node asks to end its slow readers", n.IsStarved)
+	n.memory.release(held)
+	if err := <-result; err != nil || n.IsStarved() {
+		t.Errorf("after the readers have ended, the load returned %v, and IsStarved %v, want nil and false", err, n.IsStarved())
+	}
+}
+
+func TestOpen_ChargesTheLoadToItsCaller(t *testing.T) {
+	db := newDatabaseForTest(t)
+	createMany(t, db, 1, 2000)
+	n := openNode(t, Config{URL: db.OwnerURL})
+	scheduler := work.NewScheduler(2)
+	// This task never begins, so only the load can be charged.
+	task := new(work.Task)
+	task.Init(scheduler, work.Caller{Owner: work.Tenant("t0")})
+	open(work.With(t.Context(), task), t, n, "t0")
+	if load := scheduler.Load(); load.Charged == 0 || load.Running != 0 {
+		t.Errorf("after a load, %v have been charged and %d slots are held, want some time and no slot", load.Charged, load.Running)
+	}
+}
