@@ -192,6 +192,10 @@ func (ld *load) suspend() {
 // adoptLoad lets the log's store adopt the one that has been loaded, in which the tenant has the given name.
 func (l *Log) adoptLoad(name string) {
 	c := &l.copy
+	if l.usedAt.Load() != 0 {
+		// After a long load, the log would otherwise be the least recently used, and be evicted before it has answered.
+		l.noteUse()
+	}
 	oldCluster, oldIncarnation := l.store.Identity()
 	l.store.Adopt(c.store)
 	if cluster, incarnation := l.store.Identity(); oldIncarnation != 0 && (cluster != oldCluster || incarnation != oldIncarnation) {

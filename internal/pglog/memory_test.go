@@ -207,9 +207,14 @@ func TestOpen_LargeLoadsWaitOnlyForThoseOfTheirCaller(t *testing.T) {
 	if waiting.Ready() {
 		t.Error("a caller has more large loads than it may have")
 	}
+	const longAgo = -int64(time.Minute)
+	waiting.usedAt.Store(longAgo)
 	leave()
 	if err := waiting.awaitLoad(ctx, result); err != nil {
 		t.Error(err)
+	}
+	if waiting.usedAt.Load() == longAgo {
+		t.Error("the log counts as last used before its load, so it would be evicted first")
 	}
 }
 
