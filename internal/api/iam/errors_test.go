@@ -41,7 +41,7 @@ func TestErrors_HaveTheirCodes(t *testing.T) {
 		apierr.CodeFailedPrecondition: codes.FailedPrecondition, apierr.CodeOutOfRange: codes.OutOfRange, apierr.CodePermissionDenied: codes.PermissionDenied,
 		apierr.CodeUnavailable: codes.Unavailable, apierr.CodeResourceExhausted: codes.ResourceExhausted, apierr.CodeUnknownOutcome: codes.Unknown,
 		apierr.CodeDeadlineExceeded: codes.DeadlineExceeded, apierr.CodeCanceled: codes.Canceled, apierr.CodeInternal: codes.Internal,
-		apierr.CodeUnauthenticated: codes.Unauthenticated, apierr.CodeAborted: codes.Aborted,
+		apierr.CodeUnauthenticated: codes.Unauthenticated, apierr.CodeAborted: codes.Aborted, apierr.CodeDataLoss: codes.DataLoss,
 	}
 	for _, section := range apierr.Sections() {
 		for _, entry := range section.Entries {
