@@ -45,6 +45,8 @@ type Log struct {
 	queue commandQueue
 	// nextSync is what the callers of ReadIndex wait for. It is nil if none has come since the worker's step began.
 	nextSync *syncResult
+	// announced is a revision of which followChanges has heard since the worker's step began, or 0.
+	announced uint64
 	// advanced is closed when head changes. It is nil if nobody waits.
 	advanced  chan struct{}
 	isWorking bool
@@ -183,6 +185,15 @@ func (l *Log) requestSync(jobs ...func()) *syncResult {
 	return l.nextSync
 }
 
+// announce makes the worker bring the log up to date, unless it gets a revision anyway. That is the case if the
+// revision is this node's own append.
+func (l *Log) announce(revision uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.announced = max(l.announced, revision)
+	l.startWorker()
+}
+
 // startWorker starts the worker unless it is running. The caller must hold l.mu.
 func (l *Log) startWorker() {
 	if !l.isWorking {
@@ -196,10 +207,11 @@ func (l *Log) work() {
 	for l.node.running.Err() == nil {
 		l.mu.Lock()
 		result, hasCommands := l.nextSync, l.queue.len() > 0
-		l.nextSync = nil
-		l.isWorking = result != nil || hasCommands
+		needsSync := result != nil || l.announced > l.store.Revision()
+		l.nextSync, l.announced = nil, 0
+		l.isWorking = needsSync || hasCommands
 		l.mu.Unlock()
-		if result == nil && !hasCommands {
+		if !needsSync && !hasCommands {
 			return
 		}
 		if result != nil {
@@ -207,7 +219,7 @@ func (l *Log) work() {
 				job()
 			}
 		}
-		err := l.step(hasCommands, result != nil)
+		err := l.step(hasCommands, needsSync)
 		if result != nil {
 			result.err = err
 			close(result.done)

@@ -41,7 +41,7 @@ func (n *Node) followChanges(ctx context.Context) {
 		}
 		for i, tenant := range tenants {
 			if l := n.find(tenant); l != nil && l.Ready() && l.isInUse() && l.store.Revision() < uint64(revisions[i]) {
-				l.requestSync()
+				l.announce(uint64(revisions[i]))
 			}
 		}
 	}
