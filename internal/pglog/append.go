@@ -13,8 +13,6 @@ import (
 )
 
 const (
-	// appendSenders is the number of batches of appends that may be in flight.
-	appendSenders = 2
 	// maxSharedAttempts is how often an append finds its head locked before it waits for the lock on a
 	// connection of its own. Batches skip locked heads, so that one tenant cannot delay the others.
 	maxSharedAttempts = 2

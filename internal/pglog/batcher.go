@@ -16,12 +16,16 @@ const (
 	// maxBacklog is the number of requests that stay queued after a failed batch. A database that hangs fails only
 	// one batch in each statementTimeout, so requests for ever new tenants would otherwise fill the memory.
 	maxBacklog = 1000
+	// After a batch of at least minBusyBatch requests, a sender lingers for half of that batch's time, but for at most
+	// maxLinger. Its callers can then join the next batch, and a commit costs the database far more than an entry does.
+	minBusyBatch = 4
+	maxLinger    = 5 * time.Millisecond
 )
 
 var errBacklog = unavailable(fmt.Errorf("%w: too many tenants wait for the database", errNotCommitted))
 
-// A batcher combines the requests of concurrent callers into one statement. There is no timer: a batch
-// consists of the requests that have arrived while the previous ones were being sent. Each log has at most
+// A batcher combines the requests of concurrent callers into one statement. A single request never waits: a batch
+// consists of the requests that have arrived since the previous one was taken. Each log has at most
 // one request in a batcher. A batcher is safe for concurrent use.
 type batcher[R any] struct {
 	// send sends a batch, and stores the results in the requests.
@@ -78,7 +82,7 @@ func (b *batcher[R]) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		calls := b.take()
+		calls, isFull := b.take()
 		if len(calls) == 0 {
 			continue
 		}
@@ -86,13 +90,17 @@ func (b *batcher[R]) run(ctx context.Context) {
 		for i, c := range calls {
 			requests[i] = c.request
 		}
+		began := time.Now()
 		err := b.send(ctx, requests)
 		for _, c := range calls {
 			c.done <- err
 		}
-		if err != nil {
+		switch {
+		case err != nil:
 			b.refuseBacklog()
 			sleep(ctx, failurePause)
+		case len(calls) >= minBusyBatch && !isFull:
+			sleep(ctx, min(time.Since(began)/2, maxLinger))
 		}
 	}
 }
@@ -108,8 +116,8 @@ func (b *batcher[R]) refuseBacklog() {
 	b.queue = slices.Delete(b.queue, 0, excess)
 }
 
-// take removes the next batch from the queue.
-func (b *batcher[R]) take() []*call[R] {
+// take removes the next batch from the queue. isFull reports that it had no room for all requests.
+func (b *batcher[R]) take() (calls []*call[R], isFull bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	n, cost := 0, 0
@@ -117,12 +125,12 @@ func (b *batcher[R]) take() []*call[R] {
 		cost += b.queue[n].cost
 		n++
 	}
-	calls := slices.Clone(b.queue[:n])
+	calls = slices.Clone(b.queue[:n])
 	b.queue = slices.Delete(b.queue, 0, n)
 	if len(b.queue) > 0 {
 		b.wakeSender()
 	}
-	return calls
+	return calls, len(b.queue) > 0
 }
 
 // close refuses the queued requests and all later ones.

@@ -30,7 +30,7 @@ const (
 	statementTimeout = 5 * time.Second
 	// sharedConnections has one connection for each goroutine that sends batches, and one each for followChanges,
 	// sendHeartbeats and watchClock. So none of them ever waits for a connection.
-	sharedConnections = 1 + appendSenders + readSenders + 3
+	sharedConnections = 2 + readSenders + 3
 	// otherConnections is the size of the pool for all other statements.
 	otherConnections = 6
 )

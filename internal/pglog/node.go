@@ -145,9 +145,7 @@ func (n *Node) startSenders() {
 	n.appends = newBatcher(maxBatchBytes, func(ctx context.Context, r []*appendRequest) error { return n.sendAppends(ctx, n.db.shared, r) })
 	n.reads = newBatcher(maxBatchBytes, func(ctx context.Context, r []*readRequest) error { return n.sendReads(ctx, n.db.shared, r) })
 	n.start(func() { n.rounds.run(n.running) })
-	for range appendSenders {
-		n.start(func() { n.appends.run(n.running) })
-	}
+	n.start(func() { n.appends.run(n.running) })
 	for range readSenders {
 		n.start(func() { n.reads.run(n.running) })
 	}

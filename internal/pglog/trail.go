@@ -12,7 +12,7 @@ import (
 
 const (
 	// storeInterval is how long a node collects audit records before it stores them.
-	storeInterval = 50 * time.Millisecond
+	storeInterval = 200 * time.Millisecond
 	// maxQueuedRecords limits the bytes of the rows that wait to be stored. Calls may use as much again, because
 	// they cannot be replayed.
 	maxQueuedRecords = 8 << 20
