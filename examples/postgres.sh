@@ -68,7 +68,7 @@ The second node has read the first node's write from PostgreSQL. In another term
   $pemba cluster status
   kill -9 $(echo $pids | cut -d ' ' -f 1)        # the first node; writes and checks continue
   $pemba why document:readme view user:zoe
-  psql '$url' -c 'TABLE pemba.heads'
+  psql '$url' -c 'TABLE pemba_log.heads'
 
 Ctrl-C stops everything and deletes the data.
 TRY

@@ -204,7 +204,7 @@ func (n *Node) sendAppends(ctx context.Context, pool *pgxpool.Pool, requests []*
 		r.entry.revision, r.entry.timeline = at.revision, at.timeline
 	}, &item, &row.outcome, &at.revision, &at.timeline, &row.logBytes, &row.previousID, &row.snapshotDue)
 	now := n.ReliableTime()
-	began, err := n.db.commit(ctx, pool, read, `SELECT * FROM pemba.append($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)`,
+	began, err := n.db.commit(ctx, pool, read, `SELECT * FROM pemba_log.append($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)`,
 		tenants, versions, lastRevisions, lastIDs, ids, entries, sizes, now, now+int64(n.config.step()), pool != n.db.shared)
 	if err != nil {
 		return fmt.Errorf("append: %w", err)

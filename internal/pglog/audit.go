@@ -147,7 +147,7 @@ func (n *Node) Audit(ctx context.Context, q audit.Query) (*audit.Page, error) {
 // read adds records until the page is full or the trail ends.
 func (r *pageReader) read(ctx context.Context) error {
 	var newest, maxDelay int64
-	if err := r.node.ask(ctx, scanEach(nil, &newest, &maxDelay), `SELECT position, max_delay FROM pemba.audit_end`); err != nil {
+	if err := r.node.ask(ctx, scanEach(nil, &newest, &maxDelay), `SELECT position, max_delay FROM pemba_log.audit_end`); err != nil {
 		return err
 	}
 	low, high := int64(0), newest
@@ -198,7 +198,7 @@ func (r *pageReader) nextRows(ctx context.Context, low, high int64) ([]auditRow,
 // reached them. It must follow nextRows, so that it notices every deletion that the rows show.
 func (r *pageReader) reportExpired(ctx context.Context, low int64) error {
 	var expired, at int64
-	if err := r.node.ask(ctx, scanEach(nil, &expired, &at), `SELECT expired_position, expired_time FROM pemba.audit_logs WHERE NOT is_call`); err != nil {
+	if err := r.node.ask(ctx, scanEach(nil, &expired, &at), `SELECT expired_position, expired_time FROM pemba_log.audit_logs WHERE NOT is_call`); err != nil {
 		return err
 	}
 	if r.at.Expired >= 0 && expired > r.at.Expired && expired >= max(low, r.at.Position) {
@@ -255,7 +255,7 @@ func (l *Log) Written(
 	for until := revision; until > 0 && !search.IsOver() && shouldContinue(); {
 		// The first row may be a gap that begins before until and ends after it.
 		rows, err := l.node.readAudit(ctx, `tenant = $1 AND revision > 0 AND after < $2 AND revision <= coalesce(
-			(SELECT min(revision) FROM pemba.audit_records WHERE tenant = $1 AND revision > 0 AND revision >= $2), $2)`,
+			(SELECT min(revision) FROM pemba_log.audit_records WHERE tenant = $1 AND revision > 0 AND revision >= $2), $2)`,
 			`revision DESC`, maxBatchBytes, l.tenant, until)
 		if err != nil {
 			return nil, time.Time{}, err
@@ -285,7 +285,7 @@ func (l *Log) AuditedWrites(ctx context.Context, q audit.WritesQuery) (records [
 	}
 	// This comes second, so that it notices every deletion that the rows show. A failover may have lost the rows, too.
 	var audited, expired uint64
-	err = l.node.ask(ctx, scanEach(nil, &audited, &expired), `SELECT revision, expired_revision FROM pemba.audit_progress WHERE tenant = $1`, l.tenant)
+	err = l.node.ask(ctx, scanEach(nil, &audited, &expired), `SELECT revision, expired_revision FROM pemba_log.audit_progress WHERE tenant = $1`, l.tenant)
 	switch {
 	case err != nil:
 		return nil, 0, err
@@ -323,8 +323,8 @@ func (l *Log) AuditedRevisionBefore(ctx context.Context, at time.Time) (revision
 	// Times outside of this range do not fit into Unix nanoseconds.
 	nanoseconds := min(max(at.Sub(time.Unix(0, 0)), 0), math.MaxInt64/2).Nanoseconds()
 	err = l.node.ask(ctx, scanEach(nil, &revision), `SELECT coalesce(
-		(SELECT revision FROM pemba.audit_records WHERE tenant = $1 AND position <= $2 + (SELECT max_delay FROM pemba.audit_end)
+		(SELECT revision FROM pemba_log.audit_records WHERE tenant = $1 AND position <= $2 + (SELECT max_delay FROM pemba_log.audit_end)
 			AND time < $2 AND revision > 0 AND id <> 0 ORDER BY position DESC LIMIT 1),
-		(SELECT expired_revision FROM pemba.audit_progress WHERE tenant = $1 AND expired_time < $2), 0)`, l.tenant, nanoseconds)
+		(SELECT expired_revision FROM pemba_log.audit_progress WHERE tenant = $1 AND expired_time < $2), 0)`, l.tenant, nanoseconds)
 	return revision, err
 }

@@ -2,20 +2,20 @@
 
 -- audit_progress says for each log up to which revision all records have been stored. The newest record that has
 -- been deleted since had expired_revision and expired_time.
-CREATE TABLE pemba.audit_progress (
+CREATE TABLE pemba_log.audit_progress (
     tenant text COLLATE "C" PRIMARY KEY,
     revision bigint NOT NULL,
     expired_revision bigint NOT NULL DEFAULT 0,
     expired_time bigint NOT NULL DEFAULT 0
 ) WITH (fillfactor = 50);
 
-CREATE FUNCTION pemba.audited_revision(of_tenant text) RETURNS bigint LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
+CREATE FUNCTION pemba_log.audited_revision(of_tenant text) RETURNS bigint LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 BEGIN
-    RETURN coalesce((SELECT revision FROM pemba.audit_progress WHERE tenant = of_tenant), 0);
+    RETURN coalesce((SELECT revision FROM pemba_log.audit_progress WHERE tenant = of_tenant), 0);
 END $$;
 
 -- audit_records has a row for each entry with records, for each gap, and for each recorded call.
-CREATE TABLE pemba.audit_records (
+CREATE TABLE pemba_log.audit_records (
     -- tenant names the log. It is empty for a call without a valid tenant.
     tenant text COLLATE "C" NOT NULL,
     -- The row covers the revisions (after, revision]. Both are 0 for a call.
@@ -29,52 +29,52 @@ CREATE TABLE pemba.audit_records (
     size integer NOT NULL,
     data bytea NOT NULL
 );
-ALTER TABLE pemba.audit_records ALTER data SET STORAGE EXTERNAL;
+ALTER TABLE pemba_log.audit_records ALTER data SET STORAGE EXTERNAL;
 
 -- audit_waiting holds the rows that have arrived before an earlier row of their log.
-CREATE TABLE pemba.audit_waiting (LIKE pemba.audit_records INCLUDING STORAGE, PRIMARY KEY (tenant, revision));
+CREATE TABLE pemba_log.audit_waiting (LIKE pemba_log.audit_records INCLUDING STORAGE, PRIMARY KEY (tenant, revision));
 
 -- Positions rise in the order of commits. A position is at least its row's time, and at least the time of storing.
-ALTER TABLE pemba.audit_records ADD position bigint PRIMARY KEY;
-CREATE INDEX ON pemba.audit_records (tenant, position);
-CREATE INDEX ON pemba.audit_records (tenant, revision) WHERE revision > 0;
-CREATE INDEX ON pemba.audit_records (position) WHERE revision = 0;
-CREATE UNIQUE INDEX ON pemba.audit_records (id) WHERE revision = 0;
+ALTER TABLE pemba_log.audit_records ADD position bigint PRIMARY KEY;
+CREATE INDEX ON pemba_log.audit_records (tenant, position);
+CREATE INDEX ON pemba_log.audit_records (tenant, revision) WHERE revision > 0;
+CREATE INDEX ON pemba_log.audit_records (position) WHERE revision = 0;
+CREATE UNIQUE INDEX ON pemba_log.audit_records (id) WHERE revision = 0;
 
 -- audit_end has one row, with the newest position and the most by which a position has exceeded its row's time.
 -- Every change of these tables locks that row first.
-CREATE TABLE pemba.audit_end (position bigint NOT NULL, max_delay bigint NOT NULL);
-INSERT INTO pemba.audit_end VALUES (0, 0);
+CREATE TABLE pemba_log.audit_end (position bigint NOT NULL, max_delay bigint NOT NULL);
+INSERT INTO pemba_log.audit_end VALUES (0, 0);
 
 -- audit_logs describes the calls and the changes: their bytes, and the newest of their rows that has been deleted.
-CREATE TABLE pemba.audit_logs (is_call boolean PRIMARY KEY, bytes bigint NOT NULL, expired_position bigint NOT NULL, expired_time bigint NOT NULL);
-INSERT INTO pemba.audit_logs VALUES (false, 0, 0, 0), (true, 0, 0, 0);
+CREATE TABLE pemba_log.audit_logs (is_call boolean PRIMARY KEY, bytes bigint NOT NULL, expired_position bigint NOT NULL, expired_time bigint NOT NULL);
+INSERT INTO pemba_log.audit_logs VALUES (false, 0, 0, 0), (true, 0, 0, 0);
 
 -- store_audit adds rows to the trail. It ignores those that it already has, and those of entries that the database
 -- has lost. It also adds a limited number of the waiting rows of the same tenants.
-CREATE FUNCTION pemba.store_audit(tenants text[], afters bigint[], revisions bigint[], ids bigint[], times bigint[], sizes integer[], datas bytea[])
+CREATE FUNCTION pemba_log.store_audit(tenants text[], afters bigint[], revisions bigint[], ids bigint[], times bigint[], sizes integer[], datas bytea[])
 RETURNS void LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off SET lock_timeout = '2s' AS $$
 DECLARE
-    r pemba.audit_waiting;
-    ready pemba.audit_waiting[] := '{}';
+    r pemba_log.audit_waiting;
+    ready pemba_log.audit_waiting[] := '{}';
     base bigint;
     of_tenant text;
     done bigint;
     budget bigint := 4 * 1024 * 1024;
 BEGIN
-    SELECT greatest(position, (extract(epoch FROM clock_timestamp()) * 1e9)::bigint) INTO base FROM pemba.audit_end FOR UPDATE;
+    SELECT greatest(position, (extract(epoch FROM clock_timestamp()) * 1e9)::bigint) INTO base FROM pemba_log.audit_end FOR UPDATE;
     FOR r IN SELECT * FROM unnest(tenants, afters, revisions, ids, times, sizes, datas) LOOP
         IF r.revision > 0 THEN
             IF r.after = 0 THEN
-                INSERT INTO pemba.audit_progress VALUES (r.tenant, 0) ON CONFLICT DO NOTHING;
+                INSERT INTO pemba_log.audit_progress VALUES (r.tenant, 0) ON CONFLICT DO NOTHING;
             END IF;
-            UPDATE pemba.audit_progress SET revision = r.revision WHERE tenant = r.tenant AND revision = r.after AND CASE
-                WHEN r.id = 0 THEN EXISTS (SELECT FROM pemba.heads WHERE tenant = r.tenant AND revision >= r.revision)
-                ELSE EXISTS (SELECT FROM pemba.entries WHERE tenant = r.tenant AND revision = r.revision AND id = r.id)
+            UPDATE pemba_log.audit_progress SET revision = r.revision WHERE tenant = r.tenant AND revision = r.after AND CASE
+                WHEN r.id = 0 THEN EXISTS (SELECT FROM pemba_log.heads WHERE tenant = r.tenant AND revision >= r.revision)
+                ELSE EXISTS (SELECT FROM pemba_log.entries WHERE tenant = r.tenant AND revision = r.revision AND id = r.id)
             END;
             IF NOT FOUND THEN
-                INSERT INTO pemba.audit_waiting SELECT r.* FROM pemba.entries AS e
-                WHERE e.tenant = r.tenant AND e.revision = r.revision AND e.id = r.id AND r.after > pemba.audited_revision(r.tenant)
+                INSERT INTO pemba_log.audit_waiting SELECT r.* FROM pemba_log.entries AS e
+                WHERE e.tenant = r.tenant AND e.revision = r.revision AND e.id = r.id AND r.after > pemba_log.audited_revision(r.tenant)
                 ON CONFLICT DO NOTHING;
                 CONTINUE;
             END IF;
@@ -82,35 +82,35 @@ BEGIN
         ready := array_append(ready, r);
     END LOOP;
 
-    FOR of_tenant IN SELECT t FROM (SELECT DISTINCT unnest(tenants)) AS d (t), LATERAL (SELECT FROM pemba.audit_waiting WHERE tenant = t LIMIT 1) AS w LOOP
-        done := pemba.audited_revision(of_tenant);
-        FOR r IN SELECT * FROM pemba.audit_waiting WHERE tenant = of_tenant AND revision > done ORDER BY revision LOOP
+    FOR of_tenant IN SELECT t FROM (SELECT DISTINCT unnest(tenants)) AS d (t), LATERAL (SELECT FROM pemba_log.audit_waiting WHERE tenant = t LIMIT 1) AS w LOOP
+        done := pemba_log.audited_revision(of_tenant);
+        FOR r IN SELECT * FROM pemba_log.audit_waiting WHERE tenant = of_tenant AND revision > done ORDER BY revision LOOP
             EXIT WHEN r.after > done OR budget < 0;
             ready := array_append(ready, r);
             done := r.revision;
-            budget := budget - pemba.row_bytes(r.data);
+            budget := budget - pemba_log.row_bytes(r.data);
         END LOOP;
-        UPDATE pemba.audit_progress SET revision = done WHERE tenant = of_tenant AND revision < done;
-        DELETE FROM pemba.audit_waiting WHERE tenant = of_tenant AND revision <= done;
+        UPDATE pemba_log.audit_progress SET revision = done WHERE tenant = of_tenant AND revision < done;
+        DELETE FROM pemba_log.audit_waiting WHERE tenant = of_tenant AND revision <= done;
     END LOOP;
 
     SELECT greatest(base, max(time)) INTO base FROM unnest(ready);
     WITH stored AS (
-        INSERT INTO pemba.audit_records SELECT tenant, after, revision, id, time, size, data, base + ordinality
+        INSERT INTO pemba_log.audit_records SELECT tenant, after, revision, id, time, size, data, base + ordinality
         FROM unnest(ready) WITH ORDINALITY WHERE size > 0
-        ON CONFLICT DO NOTHING RETURNING position, time, revision = 0 AS is_call, pemba.row_bytes(data) AS bytes
+        ON CONFLICT DO NOTHING RETURNING position, time, revision = 0 AS is_call, pemba_log.row_bytes(data) AS bytes
     ), counted AS (
-        UPDATE pemba.audit_logs AS l SET bytes = l.bytes + s.bytes
+        UPDATE pemba_log.audit_logs AS l SET bytes = l.bytes + s.bytes
         FROM (SELECT is_call, sum(bytes) AS bytes FROM stored GROUP BY is_call) AS s WHERE l.is_call = s.is_call
     )
-    UPDATE pemba.audit_end SET position = s.newest, max_delay = greatest(max_delay, s.delay)
+    UPDATE pemba_log.audit_end SET position = s.newest, max_delay = greatest(max_delay, s.delay)
     FROM (SELECT max(position) AS newest, max(position - time) AS delay FROM stored) AS s WHERE s.newest IS NOT NULL;
 END $$;
 
 -- unaudited returns the tenants whose records are not all stored, each with its newest revision. since is empty,
 -- or an earlier result until whose revisions have been stored in the meantime. Then only the entries that were
 -- committed after that call are examined. A snapshot means nothing to another server, so until names the server.
-CREATE FUNCTION pemba.unaudited(since text, OUT until text, OUT tenants text[], OUT revisions bigint[])
+CREATE FUNCTION pemba_log.unaudited(since text, OUT until text, OUT tenants text[], OUT revisions bigint[])
 LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
 DECLARE
     server text := extract(epoch FROM pg_postmaster_start_time())::text;
@@ -120,44 +120,44 @@ BEGIN
     until := server || ' ' || now::text;
     IF split_part(since, ' ', 1) <> server THEN
         SELECT array_agg(tenant), array_agg(h.revision) INTO tenants, revisions
-        FROM pemba.heads AS h LEFT JOIN pemba.audit_progress AS p USING (tenant) WHERE h.revision > coalesce(p.revision, 0);
+        FROM pemba_log.heads AS h LEFT JOIN pemba_log.audit_progress AS p USING (tenant) WHERE h.revision > coalesce(p.revision, 0);
         RETURN;
     END IF;
     old := split_part(since, ' ', 2)::pg_snapshot;
     SELECT array_agg(tenant), array_agg(revision) INTO tenants, revisions FROM (
         SELECT tenant, max(revision) AS revision FROM (
-            SELECT tenant, revision FROM pemba.entries WHERE transaction_id = ANY (ARRAY(SELECT pg_snapshot_xip(old)))
+            SELECT tenant, revision FROM pemba_log.entries WHERE transaction_id = ANY (ARRAY(SELECT pg_snapshot_xip(old)))
             UNION ALL
-            SELECT tenant, revision FROM pemba.entries WHERE transaction_id >= pg_snapshot_xmax(old) AND transaction_id < pg_snapshot_xmax(now)
+            SELECT tenant, revision FROM pemba_log.entries WHERE transaction_id >= pg_snapshot_xmax(old) AND transaction_id < pg_snapshot_xmax(now)
         ) AS committed GROUP BY tenant
-    ) AS changed WHERE revision > coalesce((SELECT p.revision FROM pemba.audit_progress AS p WHERE p.tenant = changed.tenant), 0);
+    ) AS changed WHERE revision > coalesce((SELECT p.revision FROM pemba_log.audit_progress AS p WHERE p.tenant = changed.tenant), 0);
 END $$;
 
 -- expire_audit deletes the oldest calls or changes while they are older than keep_from or exceed max_bytes. It
 -- returns true if it has stopped early, so that the next call has more to delete.
-CREATE FUNCTION pemba.expire_audit(of_calls boolean, keep_from bigint, max_bytes bigint)
+CREATE FUNCTION pemba_log.expire_audit(of_calls boolean, keep_from bigint, max_bytes bigint)
 RETURNS boolean LANGUAGE plpgsql SET plan_cache_mode = force_custom_plan SET enable_seqscan = off SET jit = off SET lock_timeout = '2s' AS $$
 DECLARE
-    l pemba.audit_logs;
+    l pemba_log.audit_logs;
     r record;
     first bigint;
     deleted integer := 0;
 BEGIN
-    PERFORM FROM pemba.audit_end FOR UPDATE;
-    SELECT * INTO l FROM pemba.audit_logs WHERE is_call = of_calls;
+    PERFORM FROM pemba_log.audit_end FOR UPDATE;
+    SELECT * INTO l FROM pemba_log.audit_logs WHERE is_call = of_calls;
     first := l.expired_position;
     FOR r IN
-        SELECT position, time, pemba.row_bytes(data) AS bytes FROM pemba.audit_records WHERE position > first AND (revision = 0) = of_calls ORDER BY position
+        SELECT position, time, pemba_log.row_bytes(data) AS bytes FROM pemba_log.audit_records WHERE position > first AND (revision = 0) = of_calls ORDER BY position
     LOOP
         EXIT WHEN deleted = 2000 OR r.time >= keep_from AND l.bytes <= max_bytes;
         l := (of_calls, l.bytes - r.bytes, r.position, r.time);
         deleted := deleted + 1;
     END LOOP;
     WITH gone AS (
-        DELETE FROM pemba.audit_records WHERE position > first AND position <= l.expired_position AND (revision = 0) = of_calls RETURNING tenant, revision, time
+        DELETE FROM pemba_log.audit_records WHERE position > first AND position <= l.expired_position AND (revision = 0) = of_calls RETURNING tenant, revision, time
     )
-    UPDATE pemba.audit_progress AS p SET expired_revision = g.revision, expired_time = g.time
+    UPDATE pemba_log.audit_progress AS p SET expired_revision = g.revision, expired_time = g.time
     FROM (SELECT tenant, max(revision) AS revision, max(time) AS time FROM gone WHERE revision > 0 GROUP BY tenant) AS g WHERE p.tenant = g.tenant;
-    UPDATE pemba.audit_logs SET bytes = l.bytes, expired_position = l.expired_position, expired_time = l.expired_time WHERE is_call = of_calls AND deleted > 0;
+    UPDATE pemba_log.audit_logs SET bytes = l.bytes, expired_position = l.expired_position, expired_time = l.expired_time WHERE is_call = of_calls AND deleted > 0;
     RETURN deleted = 2000;
 END $$;

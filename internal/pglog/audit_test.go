@@ -119,7 +119,7 @@ func TestAudit_ReplayGivesTheRecordsOfTheWriter(t *testing.T) {
 				}
 			}
 			writer.Close()
-			if got := strings.TrimSpace(db.Query(t, `SELECT pemba.audited_revision('shop')`)); isStored && got != "15" {
+			if got := strings.TrimSpace(db.Query(t, `SELECT pemba_log.audited_revision('shop')`)); isStored && got != "15" {
 				t.Errorf("after the stop, the audited revision is %s, want 15", got)
 			}
 			reader := openNode(t, Config{URL: db.OwnerURL})
@@ -217,7 +217,7 @@ func TestAudit_WhatCannotBeReplayedIsAGap(t *testing.T) {
 	withoutStoring(t, n, func() {
 		touch(t, l, "bob")
 		touch(t, l, "cat")
-		db.Exec(t, `UPDATE pemba.entries SET data = 'damaged' WHERE tenant = 'shop' AND revision = 3`)
+		db.Exec(t, `UPDATE pemba_log.entries SET data = 'damaged' WHERE tenant = 'shop' AND revision = 3`)
 		last := touch(t, l, "dan")
 		if err := errors.Join(n.storeAudit(t.Context(), queuedRows(n)[2:]), n.fillAudit(t.Context(), "shop", last)); err != nil {
 			t.Fatal(err)
@@ -258,7 +258,7 @@ func TestAudit_CallsHaveTheIncarnationOfTheirTime(t *testing.T) {
 	writer, n := openNode(t, Config{URL: db.OwnerURL}), openNode(t, Config{URL: db.OwnerURL, NodeID: "n2"})
 	create(t, writer, "shop")
 	// The node's time may lag behind the database's by the duration of a commit.
-	db.Exec(t, `UPDATE pemba.heads SET named_at = named_at - interval '1 minute'`)
+	db.Exec(t, `UPDATE pemba_log.heads SET named_at = named_at - interval '1 minute'`)
 	withoutStoring(t, n, func() {
 		for _, tenant := range []string{"shop", "shop", "shop", "later", "\x00"} {
 			n.Refused(audit.Refusal{Call: audit.Call{Caller: "eve", Tenant: tenant}})
@@ -287,8 +287,8 @@ func TestAudit_LostEntryLeavesOnlyARecovery(t *testing.T) {
 	l := create(t, n, "shop")
 	rows := withoutStoring(t, n, func() {
 		touch(t, l, "lost")
-		db.Exec(t, `DELETE FROM pemba.entries WHERE tenant = 'shop' AND revision > 1;
-			UPDATE pemba.heads SET (revision, entry_id) = (SELECT revision, id FROM pemba.entries WHERE tenant = 'shop') WHERE tenant = 'shop'`)
+		db.Exec(t, `DELETE FROM pemba_log.entries WHERE tenant = 'shop' AND revision > 1;
+			UPDATE pemba_log.heads SET (revision, entry_id) = (SELECT revision, id FROM pemba_log.entries WHERE tenant = 'shop') WHERE tenant = 'shop'`)
 	})
 	n.trail.add(rows[0])
 	if _, err := l.ReadIndex(t.Context()); err != nil {
@@ -346,7 +346,9 @@ func TestAudit_ExpiryIsNeverSilent(t *testing.T) {
 	short := newTrail(n)
 	short.options.Keep = 1
 	latest(t, n, "shop")
-	expireUntil(t, short, func() bool { return strings.TrimSpace(db.Query(t, `SELECT count(*) FROM pemba.audit_records`)) == "0" })
+	expireUntil(t, short, func() bool {
+		return strings.TrimSpace(db.Query(t, `SELECT count(*) FROM pemba_log.audit_records`)) == "0"
+	})
 }
 
 func TestTrail_QueueIsBounded(t *testing.T) {

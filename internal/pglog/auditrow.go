@@ -116,7 +116,7 @@ func (n *Node) storeAudit(ctx context.Context, rows []*auditRow) error {
 		sizes = append(sizes, int64(len(r.lines)))
 		datas = append(datas, data)
 	}
-	_, err := n.db.commit(ctx, n.db.other, scanEach(nil, nil), `SELECT pemba.store_audit($1, $2, $3, $4, $5, $6, $7)`,
+	_, err := n.db.commit(ctx, n.db.other, scanEach(nil, nil), `SELECT pemba_log.store_audit($1, $2, $3, $4, $5, $6, $7)`,
 		tenants, afters, revisions, ids, times, sizes, datas)
 	return err
 }
@@ -135,7 +135,7 @@ func (n *Node) readAudit(ctx context.Context, condition, order string, maxBytes 
 	err := n.ask(ctx, read, fmt.Sprintf(`
 		SELECT position, after, revision, id, size, data FROM (
 			SELECT *, sum(size) OVER (ORDER BY %[2]s ROWS UNBOUNDED PRECEDING) - size AS bytes_before
-			FROM pemba.audit_records WHERE %[1]s ORDER BY %[2]s LIMIT 1000
+			FROM pemba_log.audit_records WHERE %[1]s ORDER BY %[2]s LIMIT 1000
 		) AS r WHERE bytes_before < %[3]d ORDER BY %[2]s`, condition, order, maxBytes), args...)
 	for i := 0; err == nil && i < len(rows); i++ {
 		if len(rows[i].lines) < sizes[i] {

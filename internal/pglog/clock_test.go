@@ -19,7 +19,7 @@ const year = 365 * 24 * time.Hour
 // setDatabaseClock makes the nodes see the database's clock shifted by offset. A node must have created the tables.
 func setDatabaseClock(t *testing.T, db *pgtest.Database, offset time.Duration) {
 	t.Helper()
-	db.Exec(t, fmt.Sprintf(`CREATE OR REPLACE FUNCTION pemba.require_commit() RETURNS timestamptz LANGUAGE sql AS
+	db.Exec(t, fmt.Sprintf(`CREATE OR REPLACE FUNCTION pemba_log.require_commit() RETURNS timestamptz LANGUAGE sql AS
 		$$ SELECT clock_timestamp() + make_interval(secs => %f) $$`, offset.Seconds()))
 }
 

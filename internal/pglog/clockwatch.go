@@ -147,7 +147,7 @@ func (n *Node) compareTime(ctx context.Context, pool *pgxpool.Pool) (*clockSetti
 			now = 0
 		}
 		var saved int64
-		_, err := n.db.commit(ctx, pool, scanEach(nil, &saved), `SELECT pemba.share_time($1, $2)`, old.record.Version, now)
+		_, err := n.db.commit(ctx, pool, scanEach(nil, &saved), `SELECT pemba_log.share_time($1, $2)`, old.record.Version, now)
 		if err != nil {
 			return nil, 0, err
 		}

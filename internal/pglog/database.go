@@ -156,15 +156,15 @@ func (d *database) prepare(ctx context.Context) error {
 	}
 	// The statements go out as one message, so a node that is paused cannot keep the lock.
 	_, err := d.other.Exec(ctx, fmt.Sprintf(`DO $create$ BEGIN
-		PERFORM pg_advisory_xact_lock(hashtext('pemba.format'));
-		IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = 'pemba') THEN CREATE SCHEMA pemba; END IF;
-		IF NOT EXISTS (SELECT FROM pg_tables WHERE schemaname = 'pemba' AND tablename = 'format') THEN
+		PERFORM pg_advisory_xact_lock(hashtext('pemba_log.format'));
+		IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = 'pemba_log') THEN CREATE SCHEMA pemba_log; END IF;
+		IF NOT EXISTS (SELECT FROM pg_tables WHERE schemaname = 'pemba_log' AND tablename = 'format') THEN
 			EXECUTE $tables$ %s $tables$;
-			INSERT INTO pemba.format VALUES (%d);
+			INSERT INTO pemba_log.format VALUES (%d);
 		END IF;
 	END $create$`, schemaSQL+auditSQL+nodesSQL+clockSQL+maintenanceSQL, Format), pgx.QueryExecModeSimpleProtocol)
 	if err != nil {
-		return fmt.Errorf("create the tables in the schema \"pemba\": %w", err)
+		return fmt.Errorf("create the tables in the schema \"pemba_log\": %w", err)
 	}
 	return d.checkFormat(ctx)
 }
@@ -172,11 +172,11 @@ func (d *database) prepare(ctx context.Context) error {
 // checkFormat returns an error unless the tables have the version Format.
 func (d *database) checkFormat(ctx context.Context) error {
 	var version int
-	if err := d.other.QueryRow(ctx, `SELECT version FROM pemba.format`).Scan(&version); err != nil {
+	if err := d.other.QueryRow(ctx, `SELECT version FROM pemba_log.format`).Scan(&version); err != nil {
 		return fmt.Errorf("read the version of the tables: %w", err)
 	}
 	if err := store.CheckFormat(version, Format); err != nil {
-		return fmt.Errorf("the tables in the schema \"pemba\" cannot be used: %w", err)
+		return fmt.Errorf("the tables in the schema \"pemba_log\" cannot be used: %w", err)
 	}
 	return nil
 }
@@ -230,9 +230,9 @@ func (d *database) commit(ctx context.Context, pool *pgxpool.Pool, read func(pgx
 
 	var now time.Time
 	var batch pgx.Batch
-	batch.Queue(`SELECT pemba.require_commit()`).QueryRow(func(row pgx.Row) error { return row.Scan(&now) })
+	batch.Queue(`SELECT pemba_log.require_commit()`).QueryRow(func(row pgx.Row) error { return row.Scan(&now) })
 	batch.Queue(sql, args...).Query(read)
-	if faulty.EarlyAck && strings.Contains(sql, "pemba.append") || faulty.StaleRead && strings.Contains(sql, "pemba.changed_heads") {
+	if faulty.EarlyAck && strings.Contains(sql, "pemba_log.append") || faulty.StaleRead && strings.Contains(sql, "pemba_log.changed_heads") {
 		batch.Queue(`SELECT set_config('synchronous_commit', 'off', true)`)
 	}
 	began = monotonic()

@@ -83,7 +83,7 @@ func TestAppend_EntriesAfterAHeadFailOnlyTheirTenant(t *testing.T) {
 	db := newDatabaseForTest(t)
 	n := openNode(t, Config{URL: db.OwnerURL})
 	broken, healthy := create(t, n, "broken"), create(t, n, "healthy")
-	db.Exec(t, `INSERT INTO pemba.entries (tenant, revision, id, timeline, data) VALUES ('broken', 2, 1, 1, '')`)
+	db.Exec(t, `INSERT INTO pemba_log.entries (tenant, revision, id, timeline, data) VALUES ('broken', 2, 1, 1, '')`)
 	var batch []*appendRequest
 	for _, l := range []*Log{broken, healthy} {
 		e := newEntry(encode([]store.Command{change(l.tenant, store.OpTouch, "ann")}))
@@ -129,13 +129,13 @@ func TestSync_LostEntryIsRememberedUntilItIsReported(t *testing.T) {
 	n := openNode(t, Config{URL: db.OwnerURL})
 	l := create(t, n, "shop")
 	propose(t, l, change("shop", store.OpTouch, "lost"), store.OK)
-	db.Exec(t, `ALTER TABLE pemba.heads ADD CONSTRAINT no_recovery CHECK (safe_revision IS NULL);
-		DELETE FROM pemba.entries WHERE tenant = 'shop' AND revision > 1;
-		UPDATE pemba.heads SET (revision, entry_id) = (SELECT revision, id FROM pemba.entries WHERE tenant = 'shop') WHERE tenant = 'shop'`)
+	db.Exec(t, `ALTER TABLE pemba_log.heads ADD CONSTRAINT no_recovery CHECK (safe_revision IS NULL);
+		DELETE FROM pemba_log.entries WHERE tenant = 'shop' AND revision > 1;
+		UPDATE pemba_log.heads SET (revision, entry_id) = (SELECT revision, id FROM pemba_log.entries WHERE tenant = 'shop') WHERE tenant = 'shop'`)
 	if _, err := l.ReadIndex(t.Context()); err == nil {
 		t.Fatal("the log answers although its recovery cannot begin")
 	}
-	db.Exec(t, `ALTER TABLE pemba.heads DROP CONSTRAINT no_recovery`)
+	db.Exec(t, `ALTER TABLE pemba_log.heads DROP CONSTRAINT no_recovery`)
 	harness.Eventually(t, "the tenant answers", func() bool {
 		_, err := n.Open(t.Context(), "shop")
 		return err == nil

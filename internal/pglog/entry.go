@@ -109,5 +109,5 @@ func (n *Node) sendReads(ctx context.Context, pool *pgxpool.Pool, requests []*re
 			r.entries = append(r.entries, e)
 		}, &item, &e.revision, &e.id, &e.timeline, &e.data)(rows)
 	}
-	return n.db.query(ctx, pool, read, `SELECT * FROM pemba.read_entries($1, $2, $3, $4)`, tenants, afters, revisions, ids)
+	return n.db.query(ctx, pool, read, `SELECT * FROM pemba_log.read_entries($1, $2, $3, $4)`, tenants, afters, revisions, ids)
 }

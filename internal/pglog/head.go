@@ -98,7 +98,7 @@ func (n *Node) sendRound(ctx context.Context, requests []*roundRequest) error {
 		changed[row.tenant] = row
 	}, &row.tenant, &id, &row.revision, &row.id, &row.timeline, &row.logBytes, &row.version, &row.name,
 		&row.firstRevision, &row.tenantIncarnation, &row.incarnation, &safeRevision, &row.size)
-	began, err := n.db.commit(ctx, n.db.shared, read, `SELECT * FROM pemba.changed_heads($1, $2, $3)`, tenants, entryIDs, versions)
+	began, err := n.db.commit(ctx, n.db.shared, read, `SELECT * FROM pemba_log.changed_heads($1, $2, $3)`, tenants, entryIDs, versions)
 	if err != nil {
 		return err
 	}

@@ -80,7 +80,7 @@ func (n *Node) loadKept(ctx context.Context) error {
 			tenants = append(tenants, tenant)
 			total += size
 		}
-	}, &tenant, &size), `SELECT tenant, size FROM pemba.heads WHERE name IS NOT NULL`)
+	}, &tenant, &size), `SELECT tenant, size FROM pemba_log.heads WHERE name IS NOT NULL`)
 	if err != nil {
 		return fmt.Errorf("find the tenants to keep: %w", err)
 	}

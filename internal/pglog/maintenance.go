@@ -45,7 +45,7 @@ func (n *Node) trim(ctx context.Context) error {
 		cutoff = n.ReliableTime() - int64(max(retention, minEntryAge))
 	}
 	for hasMore := true; hasMore; {
-		if err := n.db.query(ctx, n.db.other, scanEach(nil, &hasMore), `SELECT pemba.trim($1)`, cutoff); err != nil {
+		if err := n.db.query(ctx, n.db.other, scanEach(nil, &hasMore), `SELECT pemba_log.trim($1)`, cutoff); err != nil {
 			return err
 		}
 	}
@@ -64,7 +64,7 @@ func (n *Node) maintainDue(ctx context.Context) error {
 		if at <= overdue || n.find(tenant) != nil {
 			due[tenant] = at
 		}
-	}, &tenant, &at), `SELECT tenant, maintain_at FROM pemba.heads WHERE maintain_at <= $1 ORDER BY maintain_at LIMIT $2`, now, maxDue)
+	}, &tenant, &at), `SELECT tenant, maintain_at FROM pemba_log.heads WHERE maintain_at <= $1 ORDER BY maintain_at LIMIT $2`, now, maxDue)
 	if err != nil {
 		return err
 	}
@@ -88,7 +88,7 @@ func (n *Node) maintainDue(ctx context.Context) error {
 func (n *Node) maintainTenant(ctx context.Context, tenant string, due int64) error {
 	step := int64(n.config.step())
 	var isClaimed bool
-	err := n.db.query(ctx, n.db.other, scanEach(nil, &isClaimed), `SELECT pemba.claim_maintenance($1, $2, $3)`, tenant, due, n.ReliableTime()+retrySteps*step)
+	err := n.db.query(ctx, n.db.other, scanEach(nil, &isClaimed), `SELECT pemba_log.claim_maintenance($1, $2, $3)`, tenant, due, n.ReliableTime()+retrySteps*step)
 	if err != nil || !isClaimed {
 		return err
 	}
@@ -110,7 +110,7 @@ func (n *Node) maintainTenant(ctx context.Context, tenant string, due int64) err
 		return err
 	}
 	now := n.ReliableTime()
-	return n.db.query(ctx, n.db.other, nil, `SELECT pemba.end_maintenance($1, $2, nullif($3::bigint, $4::bigint), $5)`,
+	return n.db.query(ctx, n.db.other, nil, `SELECT pemba_log.end_maintenance($1, $2, nullif($3::bigint, $4::bigint), $5)`,
 		tenant, revision, max(next, now+pause), int64(never), now+step)
 }
 
@@ -148,7 +148,7 @@ func (l *Log) maintain(ctx context.Context) (revision uint64, next int64, err er
 	if oldest, exists := l.store.OldestChange(); exists {
 		var created int64
 		err = l.node.db.query(ctx, l.node.db.other, scanEach(nil, &created),
-			`SELECT created FROM pemba.entries WHERE tenant = $1 AND revision = $2`, l.tenant, oldest)
+			`SELECT created FROM pemba_log.entries WHERE tenant = $1 AND revision = $2`, l.tenant, oldest)
 		next = min(next, min(created, never-int64(retention))+int64(retention))
 	}
 	return revision, next, err
@@ -195,7 +195,7 @@ func (l *Log) moveHorizon(ctx context.Context, cutoff int64) error {
 		return nil
 	}
 	var goal uint64
-	err := l.node.db.query(ctx, l.node.db.other, scanEach(nil, &goal), `SELECT pemba.last_created_by($1, $2, $3, $4)`,
+	err := l.node.db.query(ctx, l.node.db.other, scanEach(nil, &goal), `SELECT pemba_log.last_created_by($1, $2, $3, $4)`,
 		l.tenant, oldest-1, l.store.Revision(), cutoff)
 	// Large moves take several commands, so that other writes can be applied between them.
 	for horizon := oldest - 1; err == nil && horizon < goal; {

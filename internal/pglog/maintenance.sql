@@ -1,45 +1,45 @@
 -- The maintenance of tenants. MAINTENANCE.md explains it. Times are Unix nanoseconds of the nodes' reliable time.
 
-CREATE INDEX ON pemba.heads (maintain_at) WHERE maintain_at IS NOT NULL;
-CREATE INDEX ON pemba.snapshots (written) WHERE parts IS NULL;
+CREATE INDEX ON pemba_log.heads (maintain_at) WHERE maintain_at IS NOT NULL;
+CREATE INDEX ON pemba_log.snapshots (written) WHERE parts IS NULL;
 
 -- A row of trims says that no load needs what precedes an entry, because that entry has a complete snapshot or has
 -- deleted the tenant. created is not before the time of the entry, but 0 for a deletion, which leaves no history.
-CREATE TABLE pemba.trims (
+CREATE TABLE pemba_log.trims (
     tenant text COLLATE "C" NOT NULL,
     revision bigint NOT NULL,
     entry_id bigint NOT NULL,
     created bigint NOT NULL,
     PRIMARY KEY (tenant, revision, entry_id)
 );
-CREATE INDEX ON pemba.trims (created);
+CREATE INDEX ON pemba_log.trims (created);
 
-CREATE FUNCTION pemba.note_deletion() RETURNS trigger LANGUAGE plpgsql AS $$
+CREATE FUNCTION pemba_log.note_deletion() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
-    INSERT INTO pemba.trims VALUES (NEW.tenant, NEW.revision, NEW.entry_id, 0);
+    INSERT INTO pemba_log.trims VALUES (NEW.tenant, NEW.revision, NEW.entry_id, 0);
     RETURN NULL;
 END $$;
-CREATE TRIGGER note_deletion AFTER UPDATE OF name ON pemba.heads FOR EACH ROW
-WHEN (OLD.name IS NOT NULL AND NEW.name IS NULL) EXECUTE FUNCTION pemba.note_deletion();
+CREATE TRIGGER note_deletion AFTER UPDATE OF name ON pemba_log.heads FOR EACH ROW
+WHEN (OLD.name IS NOT NULL AND NEW.name IS NULL) EXECUTE FUNCTION pemba_log.note_deletion();
 
 -- trim deletes some of what the rows of trims up to the time cutoff allow, and of the snapshots that were abandoned.
 -- It returns true if it has stopped early. Only one transaction trims at a time.
-CREATE FUNCTION pemba.trim(cutoff bigint) RETURNS boolean LANGUAGE plpgsql SET jit = off AS $$
+CREATE FUNCTION pemba_log.trim(cutoff bigint) RETURNS boolean LANGUAGE plpgsql SET jit = off AS $$
 DECLARE
     deadline timestamptz := clock_timestamp() + interval '200 ms';
-    t pemba.trims;
+    t pemba_log.trims;
     abandoned bigint;
 BEGIN
-    IF NOT pg_try_advisory_xact_lock(hashtext('pemba.trim')) THEN
+    IF NOT pg_try_advisory_xact_lock(hashtext('pemba_log.trim')) THEN
         RETURN false;
     END IF;
     -- The audit trail is completed by a replay, which needs a snapshot at or before its progress.
-    FOR t IN SELECT * FROM pemba.trims WHERE created <= cutoff AND revision <= pemba.audited_revision(tenant) ORDER BY created LOOP
-        IF EXISTS (SELECT FROM pemba.entries WHERE tenant = t.tenant AND revision = t.revision AND id = t.entry_id) THEN
-            UPDATE pemba.snapshots SET parts = NULL, written = '-infinity' WHERE tenant = t.tenant AND revision < t.revision;
+    FOR t IN SELECT * FROM pemba_log.trims WHERE created <= cutoff AND revision <= pemba_log.audited_revision(tenant) ORDER BY created LOOP
+        IF EXISTS (SELECT FROM pemba_log.entries WHERE tenant = t.tenant AND revision = t.revision AND id = t.entry_id) THEN
+            UPDATE pemba_log.snapshots SET parts = NULL, written = '-infinity' WHERE tenant = t.tenant AND revision < t.revision;
             LOOP
-                DELETE FROM pemba.entries WHERE tenant = t.tenant AND revision = ANY (ARRAY(
-                    SELECT revision FROM pemba.entries WHERE tenant = t.tenant AND revision < t.revision ORDER BY revision LIMIT 100));
+                DELETE FROM pemba_log.entries WHERE tenant = t.tenant AND revision = ANY (ARRAY(
+                    SELECT revision FROM pemba_log.entries WHERE tenant = t.tenant AND revision < t.revision ORDER BY revision LIMIT 100));
                 EXIT WHEN NOT FOUND;
                 IF clock_timestamp() > deadline THEN
                     RETURN true;
@@ -47,36 +47,36 @@ BEGIN
             END LOOP;
         ELSE
             -- The entry has been lost or trimmed, so its snapshot covers nothing.
-            UPDATE pemba.snapshots SET parts = NULL, written = '-infinity' WHERE tenant = t.tenant AND revision = t.revision AND entry_id = t.entry_id;
+            UPDATE pemba_log.snapshots SET parts = NULL, written = '-infinity' WHERE tenant = t.tenant AND revision = t.revision AND entry_id = t.entry_id;
         END IF;
-        DELETE FROM pemba.trims WHERE tenant = t.tenant AND revision = t.revision AND entry_id = t.entry_id;
+        DELETE FROM pemba_log.trims WHERE tenant = t.tenant AND revision = t.revision AND entry_id = t.entry_id;
         IF clock_timestamp() > deadline THEN
             RETURN true;
         END IF;
     END LOOP;
 
     -- If the clock is wrong, this only makes a snapshot fail.
-    FOR abandoned IN SELECT id FROM pemba.snapshots WHERE parts IS NULL AND written < now() - interval '10 minutes' LOOP
-        UPDATE pemba.snapshots SET written = '-infinity' WHERE id = abandoned AND parts IS NULL;
+    FOR abandoned IN SELECT id FROM pemba_log.snapshots WHERE parts IS NULL AND written < now() - interval '10 minutes' LOOP
+        UPDATE pemba_log.snapshots SET written = '-infinity' WHERE id = abandoned AND parts IS NULL;
         CONTINUE WHEN NOT FOUND;
         LOOP
-            DELETE FROM pemba.snapshot_parts WHERE snapshot_id = abandoned AND part = ANY (ARRAY(
-                SELECT part FROM pemba.snapshot_parts WHERE snapshot_id = abandoned LIMIT 16));
+            DELETE FROM pemba_log.snapshot_parts WHERE snapshot_id = abandoned AND part = ANY (ARRAY(
+                SELECT part FROM pemba_log.snapshot_parts WHERE snapshot_id = abandoned LIMIT 16));
             EXIT WHEN NOT FOUND;
             IF clock_timestamp() > deadline THEN
                 RETURN true;
             END IF;
         END LOOP;
-        DELETE FROM pemba.snapshots WHERE id = abandoned;
+        DELETE FROM pemba_log.snapshots WHERE id = abandoned;
     END LOOP;
     RETURN false;
 END $$;
 
 -- claim_maintenance postpones the maintenance that was due until retry_at. It returns false if another node has
 -- done so, or if the head stays locked.
-CREATE FUNCTION pemba.claim_maintenance(of_tenant text, due bigint, retry_at bigint) RETURNS boolean LANGUAGE plpgsql SET lock_timeout = '100ms' AS $$
+CREATE FUNCTION pemba_log.claim_maintenance(of_tenant text, due bigint, retry_at bigint) RETURNS boolean LANGUAGE plpgsql SET lock_timeout = '100ms' AS $$
 BEGIN
-    UPDATE pemba.heads SET maintain_at = retry_at WHERE tenant = of_tenant AND maintain_at = due;
+    UPDATE pemba_log.heads SET maintain_at = retry_at WHERE tenant = of_tenant AND maintain_at = due;
     RETURN FOUND;
 EXCEPTION WHEN lock_not_available THEN
     RETURN false;
@@ -84,14 +84,14 @@ END $$;
 
 -- end_maintenance sets the time of the next maintenance, which is null for never. If the log has entries after
 -- seen_revision, that time is at most soon.
-CREATE FUNCTION pemba.end_maintenance(of_tenant text, seen_revision bigint, next_at bigint, soon bigint) RETURNS void
+CREATE FUNCTION pemba_log.end_maintenance(of_tenant text, seen_revision bigint, next_at bigint, soon bigint) RETURNS void
 LANGUAGE sql SET lock_timeout = '100ms' AS $$
-    UPDATE pemba.heads SET maintain_at = CASE WHEN revision = seen_revision THEN next_at ELSE least(next_at, soon) END WHERE tenant = of_tenant
+    UPDATE pemba_log.heads SET maintain_at = CASE WHEN revision = seen_revision THEN next_at ELSE least(next_at, soon) END WHERE tenant = of_tenant
 $$;
 
 -- last_created_by returns the last revision up to high whose entry was created by the time cutoff, but at least
 -- low. An entry that has been trimmed counts as old.
-CREATE FUNCTION pemba.last_created_by(of_tenant text, low bigint, high bigint, cutoff bigint) RETURNS bigint
+CREATE FUNCTION pemba_log.last_created_by(of_tenant text, low bigint, high bigint, cutoff bigint) RETURNS bigint
 LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 DECLARE
     middle bigint;
@@ -99,8 +99,8 @@ BEGIN
     WHILE low < high LOOP
         middle := (low + high + 1) / 2;
         IF coalesce(
-            (SELECT created <= cutoff FROM pemba.entries WHERE tenant = of_tenant AND revision = middle),
-            EXISTS (SELECT FROM pemba.entries WHERE tenant = of_tenant AND revision > middle)
+            (SELECT created <= cutoff FROM pemba_log.entries WHERE tenant = of_tenant AND revision = middle),
+            EXISTS (SELECT FROM pemba_log.entries WHERE tenant = of_tenant AND revision > middle)
         ) THEN
             low := middle;
         ELSE

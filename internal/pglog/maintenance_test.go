@@ -18,8 +18,8 @@ import (
 // age makes all that the database has recorded older by d.
 func age(t *testing.T, db *pgtest.Database, d time.Duration) {
 	t.Helper()
-	db.Exec(t, fmt.Sprintf(`UPDATE pemba.heads SET maintain_at = maintain_at - %[1]d; UPDATE pemba.entries SET created = created - %[1]d;
-		UPDATE pemba.trims SET created = created - %[1]d; UPDATE pemba.snapshots SET written = written - interval '%[2]d s'`, d, d/time.Second))
+	db.Exec(t, fmt.Sprintf(`UPDATE pemba_log.heads SET maintain_at = maintain_at - %[1]d; UPDATE pemba_log.entries SET created = created - %[1]d;
+		UPDATE pemba_log.trims SET created = created - %[1]d; UPDATE pemba_log.snapshots SET written = written - interval '%[2]d s'`, d, d/time.Second))
 }
 
 // awaitMaintenance returns when the node has maintained all tenants that are due.
@@ -29,7 +29,7 @@ func awaitMaintenance(t *testing.T, db *pgtest.Database, n *Node) {
 		if err := n.maintainDue(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		return value(t, db, fmt.Sprintf(`SELECT count(*) FROM pemba.heads WHERE maintain_at <= %d`, n.ReliableTime())) == "0" && len(n.maintainers) == 0
+		return value(t, db, fmt.Sprintf(`SELECT count(*) FROM pemba_log.heads WHERE maintain_at <= %d`, n.ReliableTime())) == "0" && len(n.maintainers) == 0
 	})
 	// A write of the maintenance may have begun a snapshot in the background.
 	awaitSnapshots(n)
@@ -50,7 +50,7 @@ func wantValue(t *testing.T, db *pgtest.Database, sql, want string) {
 // fillAndSave writes two large entries, and saves exactly one snapshot after them.
 func fillAndSave(t *testing.T, l *Log) {
 	t.Helper()
-	if err := l.node.db.query(t.Context(), l.node.db.other, nil, `UPDATE pemba.heads SET snapshot_due = $1`, int64(never)); err != nil {
+	if err := l.node.db.query(t.Context(), l.node.db.other, nil, `UPDATE pemba_log.heads SET snapshot_due = $1`, int64(never)); err != nil {
 		t.Fatal(err)
 	}
 	fill(t, l, 10_000)
@@ -92,7 +92,7 @@ func TestMaintain_ATenantThatNobodyLoadsComesToRest(t *testing.T) {
 	awaitMaintenance(t, db, n)
 	// The deletion of the expired tuple may have begun the snapshot in the background.
 	awaitSnapshots(n)
-	wantValue(t, db, `SELECT count(*) FROM pemba.snapshots WHERE tenant = 'shop' AND parts > 0`, "1")
+	wantValue(t, db, `SELECT count(*) FROM pemba_log.snapshots WHERE tenant = 'shop' AND parts > 0`, "1")
 	if n.find("shop") != nil {
 		t.Error("the tenant stays in memory after its maintenance")
 	}
@@ -112,7 +112,7 @@ func TestMaintain_ATenantThatNobodyLoadsComesToRest(t *testing.T) {
 	if l = latest(t, n, "shop"); l.Store().Horizon() != last.Revision || l.Store().Revision() != last.Revision+1 || l.Store().Stats().Versions != 0 {
 		t.Errorf("the idle tenant has %+v, want one entry that has moved the horizon to %d, and no versions", l.Store().Stats(), last.Revision)
 	}
-	wantValue(t, db, `SELECT count(*) FROM pemba.heads WHERE tenant = 'shop' AND maintain_at IS NOT NULL`, "0")
+	wantValue(t, db, `SELECT count(*) FROM pemba_log.heads WHERE tenant = 'shop' AND maintain_at IS NOT NULL`, "0")
 }
 
 func TestMaintain_TheHorizonKeepsTheRetention(t *testing.T) {
@@ -141,9 +141,9 @@ func TestTrim_NeedsASnapshotAgeAndTheAuditTrail(t *testing.T) {
 	// The test decides how far the trail is stored.
 	n := openNode(t, Config{URL: db.OwnerURL})
 	audit := func(revision int) {
-		db.Exec(t, fmt.Sprintf(`CREATE OR REPLACE FUNCTION pemba.audited_revision(of_tenant text) RETURNS bigint LANGUAGE sql AS 'SELECT %d'`, revision))
+		db.Exec(t, fmt.Sprintf(`CREATE OR REPLACE FUNCTION pemba_log.audited_revision(of_tenant text) RETURNS bigint LANGUAGE sql AS 'SELECT %d'`, revision))
 	}
-	const first, snapshots = `SELECT min(revision) FROM pemba.entries WHERE tenant = 'shop'`, `SELECT count(*) FROM pemba.snapshots WHERE tenant = 'shop'`
+	const first, snapshots = `SELECT min(revision) FROM pemba_log.entries WHERE tenant = 'shop'`, `SELECT count(*) FROM pemba_log.snapshots WHERE tenant = 'shop'`
 	trim := func(wantFirst, wantSnapshots string) {
 		t.Helper()
 		if err := n.trim(t.Context()); err != nil {
@@ -158,11 +158,11 @@ func TestTrim_NeedsASnapshotAgeAndTheAuditTrail(t *testing.T) {
 		fillAndSave(t, l)
 	}
 	propose(t, l, change("shop", store.OpTouch, "ann"), store.OK)
-	db.Exec(t, `INSERT INTO pemba.snapshots (id, tenant, revision, entry_id, log_bytes, size) VALUES (1, 'shop', 6, 1, 0, 0);
-		INSERT INTO pemba.snapshot_parts VALUES (1, 0, 'abandoned');
-		INSERT INTO pemba.snapshots (id, tenant, revision, entry_id, parts, log_bytes, size) VALUES (2, 'shop', 6, 2, 1, 0, 0);
-		INSERT INTO pemba.trims SELECT 'shop', 6, 2, max(created) FROM pemba.trims;
-		UPDATE pemba.heads SET maintain_at = NULL`)
+	db.Exec(t, `INSERT INTO pemba_log.snapshots (id, tenant, revision, entry_id, log_bytes, size) VALUES (1, 'shop', 6, 1, 0, 0);
+		INSERT INTO pemba_log.snapshot_parts VALUES (1, 0, 'abandoned');
+		INSERT INTO pemba_log.snapshots (id, tenant, revision, entry_id, parts, log_bytes, size) VALUES (2, 'shop', 6, 2, 1, 0, 0);
+		INSERT INTO pemba_log.trims SELECT 'shop', 6, 2, max(created) FROM pemba_log.trims;
+		UPDATE pemba_log.heads SET maintain_at = NULL`)
 	audit(6)
 	trim("1", "4")
 	audit(4)
@@ -178,7 +178,7 @@ func TestTrim_NeedsASnapshotAgeAndTheAuditTrail(t *testing.T) {
 	audit(7)
 	propose(t, create(t, n, "shop"), change("shop", store.OpTouch, "new"), store.OK)
 	trim("7", "0")
-	wantValue(t, db, `SELECT (SELECT count(*) FROM pemba.snapshot_parts) + (SELECT count(*) FROM pemba.trims)`, "0")
+	wantValue(t, db, `SELECT (SELECT count(*) FROM pemba_log.snapshot_parts) + (SELECT count(*) FROM pemba_log.trims)`, "0")
 	wantSameState(t, latest(t, n, "shop"), latest(t, openNode(t, Config{URL: db.OwnerURL}), "shop"))
 }
 
@@ -199,7 +199,7 @@ func TestRestore_ContinuesWithTheSnapshotThatHasReplacedIt(t *testing.T) {
 	}
 	eventually(t, "the load waits", func() bool { return loading.usage.size.Load() > 0 })
 	fillAndSave(t, l)
-	db.Exec(t, `DELETE FROM pemba.snapshots WHERE revision = 3; DELETE FROM pemba.entries WHERE tenant = 'shop' AND revision < 5`)
+	db.Exec(t, `DELETE FROM pemba_log.snapshots WHERE revision = 3; DELETE FROM pemba_log.entries WHERE tenant = 'shop' AND revision < 5`)
 	leave()
 	if err := loading.awaitLoad(t.Context(), result); err != nil {
 		t.Fatal(err)
@@ -231,7 +231,7 @@ func TestCompact_FreesDeletedTuplesWithinTheMemory(t *testing.T) {
 				}
 				return l.Ready() && l.Store().Stats().Versions == 10_000 && l.usage.size.Load() < before/4*3
 			})
-			isSaved := value(t, db, fmt.Sprintf(`SELECT count(*) FROM pemba.snapshots WHERE revision > %d`, last.Revision)) != "0"
+			isSaved := value(t, db, fmt.Sprintf(`SELECT count(*) FROM pemba_log.snapshots WHERE revision > %d`, last.Revision)) != "0"
 			if isSaved == hasRoom || !has(l, "filler19999") {
 				t.Errorf("a snapshot has been saved: %v, want %v", isSaved, !hasRoom)
 			}

@@ -191,7 +191,7 @@ func TestOpen_UnknownTenantsLeaveNothing(t *testing.T) {
 	n := openNode(t, Config{URL: db.OwnerURL, Keep: []string{"no*"}})
 	propose(t, latest(t, n, "nobody"), change("nobody", store.OpTouch, "ann"), store.CodeTenantUnknown)
 	propose(t, n.Log, store.Command{Kind: store.KindDeleteTenant, Tenant: "nobody"}, store.CodeTenantUnknown)
-	if rows := db.Query(t, `SELECT count(*) FROM pemba.heads WHERE tenant = 'nobody'`); strings.TrimSpace(rows) != "0" || n.find("nobody") != nil {
+	if rows := db.Query(t, `SELECT count(*) FROM pemba_log.heads WHERE tenant = 'nobody'`); strings.TrimSpace(rows) != "0" || n.find("nobody") != nil {
 		t.Errorf("the unknown tenant has %s heads and the log %v, want none", rows, n.find("nobody"))
 	}
 }
@@ -215,7 +215,7 @@ func TestSync_LoadsAgainAfterTheLogWasTrimmed(t *testing.T) {
 	fill(t, l, 20_000)
 	awaitSnapshots(writer)
 	propose(t, l, change("shop", store.OpTouch, "ann"), store.OK)
-	db.Exec(t, `DELETE FROM pemba.entries WHERE tenant = 'shop' AND revision < (SELECT max(revision) FROM pemba.snapshots WHERE parts > 0)`)
+	db.Exec(t, `DELETE FROM pemba_log.entries WHERE tenant = 'shop' AND revision < (SELECT max(revision) FROM pemba_log.snapshots WHERE parts > 0)`)
 	if _, err := behind.ReadIndex(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -227,10 +227,10 @@ func TestSync_LoadsAgainAfterTheLogWasTrimmed(t *testing.T) {
 
 func TestSync_DamageClosesOnlyItsTenant(t *testing.T) {
 	for name, damage := range map[string]string{
-		"entry":         `UPDATE pemba.entries SET data = set_byte(data, 9, 255 - get_byte(data, 9)) WHERE tenant = 'small' AND revision = 2`,
-		"missing entry": `DELETE FROM pemba.entries WHERE tenant = 'small' AND revision = 2`,
-		"snapshot":      `UPDATE pemba.snapshot_parts SET data = set_byte(data, 900, 255 - get_byte(data, 900))`,
-		"missing part":  `DELETE FROM pemba.snapshot_parts`,
+		"entry":         `UPDATE pemba_log.entries SET data = set_byte(data, 9, 255 - get_byte(data, 9)) WHERE tenant = 'small' AND revision = 2`,
+		"missing entry": `DELETE FROM pemba_log.entries WHERE tenant = 'small' AND revision = 2`,
+		"snapshot":      `UPDATE pemba_log.snapshot_parts SET data = set_byte(data, 900, 255 - get_byte(data, 900))`,
+		"missing part":  `DELETE FROM pemba_log.snapshot_parts`,
 	} {
 		t.Run(name, func(t *testing.T) {
 			db := newDatabaseForTest(t)
@@ -263,8 +263,8 @@ func TestSync_LostEntryBeginsAnIncarnation(t *testing.T) {
 			paused := create(t, openNode(t, Config{URL: db.OwnerURL, EvictAtOnce: true}), "shop")
 			kept := propose(t, paused, change("shop", store.OpTouch, "eve"), store.OK)
 			propose(t, paused, change("shop", store.OpTouch, "lost"), store.OK)
-			db.Exec(t, fmt.Sprintf(`DELETE FROM pemba.entries WHERE tenant = 'shop' AND revision > %[1]d;
-				UPDATE pemba.heads SET (revision, entry_id) = (SELECT revision, id FROM pemba.entries WHERE tenant = 'shop' AND revision = %[1]d)
+			db.Exec(t, fmt.Sprintf(`DELETE FROM pemba_log.entries WHERE tenant = 'shop' AND revision > %[1]d;
+				UPDATE pemba_log.heads SET (revision, entry_id) = (SELECT revision, id FROM pemba_log.entries WHERE tenant = 'shop' AND revision = %[1]d)
 				WHERE tenant = 'shop'`, kept.Revision))
 			other := openNode(t, Config{URL: db.OwnerURL})
 			for range laterWrites {
@@ -294,7 +294,7 @@ func TestAppend_LockedHeadDelaysOnlyItsTenant(t *testing.T) {
 	n := openNode(t, Config{URL: db.OwnerURL})
 	locked, free := create(t, n, "locked"), create(t, n, "free")
 	holder := pgtest.Connect(t, db.OwnerURL)
-	if _, err := holder.Exec(t.Context(), `BEGIN; SELECT FROM pemba.heads WHERE tenant = 'locked' FOR UPDATE`); err != nil {
+	if _, err := holder.Exec(t.Context(), `BEGIN; SELECT FROM pemba_log.heads WHERE tenant = 'locked' FOR UPDATE`); err != nil {
 		t.Fatal(err)
 	}
 	waiting, err := locked.Submit(t.Context(), change("locked", store.OpTouch, "ann"))
@@ -317,7 +317,7 @@ func TestOpen_RefusesUnsafeDatabases(t *testing.T) {
 	for want, setup := range map[string]string{
 		"synchronous_commit is":         `ALTER ROLE CURRENT_USER SET synchronous_commit = local`,
 		"default_transaction_isolation": `ALTER ROLE CURRENT_USER SET default_transaction_isolation = serializable`,
-		"cannot be used":                `CREATE SCHEMA pemba; CREATE TABLE pemba.format AS SELECT 999 AS version`,
+		"cannot be used":                `CREATE SCHEMA pemba_log; CREATE TABLE pemba_log.format AS SELECT 999 AS version`,
 		"accepts writes":                `ALTER ROLE CURRENT_USER SET default_transaction_read_only = on`,
 	} {
 		db := newDatabaseForTest(t)

@@ -16,11 +16,11 @@ import (
 // before the timeline $1 and before the revision $2 are older than the loss, so their tokens stay valid. The
 // new incarnation is above $3. It is also the time, because the database may have forgotten earlier recoveries.
 const beginRecovery = `
-	UPDATE pemba.heads AS h SET
+	UPDATE pemba_log.heads AS h SET
 		version = 1 + (random() * 4e18)::bigint,
 		incarnation = greatest(incarnation + 1, $3::bigint + 1, (extract(epoch FROM clock_timestamp()) * 1e6)::bigint),
 		safe_revision = least(safe_revision, coalesce((
-			SELECT max(revision) FROM pemba.entries WHERE tenant = h.tenant AND timeline < least($1, pemba.timeline()) AND revision < $2
+			SELECT max(revision) FROM pemba_log.entries WHERE tenant = h.tenant AND timeline < least($1, pemba_log.timeline()) AND revision < $2
 		), 0))
 	WHERE `
 
@@ -33,7 +33,7 @@ func (l *Log) reportLoss(h *head) error {
 	}
 	// Other tenants may have lost writes, too. So all nodes raise an alarm, unless an operator has recovered the database since.
 	_, err := n.db.commit(n.running, n.db.other, scanEach(nil, nil),
-		`SELECT pemba.note_loss($1) FROM pemba.shared_state WHERE recovered IS NULL OR recovered < clock_timestamp() - $2::interval`,
+		`SELECT pemba_log.note_loss($1) FROM pemba_log.shared_state WHERE recovered IS NULL OR recovered < clock_timestamp() - $2::interval`,
 		c.applied.timeline, l.LastContact())
 	if err != nil {
 		// The copy keeps its position, so that the next attempt finds the loss again.

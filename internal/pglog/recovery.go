@@ -72,17 +72,17 @@ func (r *Recovery) describe(ctx context.Context) error {
 	}
 	var previous, firstUsed *time.Time
 	err = r.db.query(ctx, r.db.other, scanEach(nil, &r.Current, &r.Noticed, &previous, &r.Tenants, &r.Nodes), `
-		SELECT pemba.timeline(), coalesce(loss_timeline, 0), recovered,
-			(SELECT count(*) FROM pemba.heads WHERE left(name, 1) <> '_'),
-			(SELECT count(*) FROM pemba.nodes WHERE is_running AND pemba.time_since(seen) < $1)
-		FROM pemba.shared_state`, silentAfter)
+		SELECT pemba_log.timeline(), coalesce(loss_timeline, 0), recovered,
+			(SELECT count(*) FROM pemba_log.heads WHERE left(name, 1) <> '_'),
+			(SELECT count(*) FROM pemba_log.nodes WHERE is_running AND pemba_log.time_since(seen) < $1)
+		FROM pemba_log.shared_state`, silentAfter)
 	if err != nil {
 		return err
 	}
 	r.Previous = timeOrZero(previous)
 	var id int64
 	return r.db.query(ctx, r.db.other, scanEach(func() { r.Timelines = append(r.Timelines, Timeline{id, timeOrZero(firstUsed)}) }, &id, &firstUsed),
-		`SELECT timeline, first_used FROM pemba.timelines FULL JOIN (SELECT $1::bigint AS timeline) AS current USING (timeline) ORDER BY 1`, r.Current)
+		`SELECT timeline, first_used FROM pemba_log.timelines FULL JOIN (SELECT $1::bigint AS timeline) AS current USING (timeline) ORDER BY 1`, r.Current)
 }
 
 func timeOrZero(t *time.Time) time.Time {
@@ -116,20 +116,20 @@ func (r *Recovery) LossTimeline(requested int64) (int64, error) {
 func (r *Recovery) Run(ctx context.Context, timeline int64) error {
 	// A node may have noticed an earlier loss since the plan was made.
 	_, err := r.db.commit(ctx, r.db.other, scanEach(nil, &timeline),
-		`UPDATE pemba.shared_state SET loss_timeline = least(loss_timeline, $1) RETURNING loss_timeline`, timeline)
+		`UPDATE pemba_log.shared_state SET loss_timeline = least(loss_timeline, $1) RETURNING loss_timeline`, timeline)
 	if err != nil {
 		return err
 	}
 	for after, count := "", recoveryBatch; count == recoveryBatch; {
 		_, err := r.db.commit(ctx, r.db.other, scanEach(nil, &after, &count), `WITH marked AS (`+beginRecovery+`
-			tenant = ANY (ARRAY(SELECT tenant FROM pemba.heads WHERE tenant > $4 ORDER BY tenant LIMIT $5)) RETURNING tenant
+			tenant = ANY (ARRAY(SELECT tenant FROM pemba_log.heads WHERE tenant > $4 ORDER BY tenant LIMIT $5)) RETURNING tenant
 		) SELECT coalesce(max(tenant), ''), count(*) FROM marked`, timeline, int64(math.MaxInt64), 0, after, recoveryBatch)
 		if err != nil {
 			return err
 		}
 	}
 	var isFinished bool
-	_, err = r.db.commit(ctx, r.db.other, scanEach(nil, &isFinished), `SELECT pemba.end_recovery($1, $2)`, r.Current, timeline)
+	_, err = r.db.commit(ctx, r.db.other, scanEach(nil, &isFinished), `SELECT pemba_log.end_recovery($1, $2)`, r.Current, timeline)
 	if err == nil && !isFinished {
 		return errors.New("the database has failed over or lost further commits during the recovery")
 	}

@@ -94,17 +94,17 @@ func TestRecovery_MarksAllHeadsAndKeepsNoTokenOfTheSameTimeline(t *testing.T) {
 	}
 	n := openNode(t, Config{URL: db.OwnerURL})
 	create(t, n, "shop")
-	db.Exec(t, fmt.Sprintf(`SELECT pemba.change_head('t' || i, '', 0, 1, '', false, NULL, false, 1, '', 0) FROM generate_series(1, %d) AS i`, 2*recoveryBatch))
+	db.Exec(t, fmt.Sprintf(`SELECT pemba_log.change_head('t' || i, '', 0, 1, '', false, NULL, false, 1, '', 0) FROM generate_series(1, %d) AS i`, 2*recoveryBatch))
 	// This node notices the loss only after the recovery, which must not raise the alarm again.
 	resume := pauseHeartbeats(n)
-	db.Exec(t, `UPDATE pemba.nodes SET heartbeats = 0`)
+	db.Exec(t, `UPDATE pemba_log.nodes SET heartbeats = 0`)
 	recoverDatabase(t, db.OwnerURL)
 	resume()
 	beat(t, n)
 	if got := safeRevisions(t, latest(t, n, "shop")); !slices.Equal(got, []uint64{0}) || hasAlarm(n, member.AlarmLostWrites) {
 		t.Errorf("got valid tokens up to the revisions %v and the alarms %v, want none of either", got, n.Status().Alarms)
 	}
-	if missed := strings.TrimSpace(db.Query(t, `SELECT count(*) FROM pemba.heads WHERE incarnation = 1`)); missed != "0" {
+	if missed := strings.TrimSpace(db.Query(t, `SELECT count(*) FROM pemba_log.heads WHERE incarnation = 1`)); missed != "0" {
 		t.Errorf("the recovery has missed %s heads", missed)
 	}
 }
@@ -113,7 +113,7 @@ func TestDamage_RaisesAnAlarmUntilTheTenantIsDeleted(t *testing.T) {
 	db := newDatabaseForTest(t)
 	writer, reader := openNode(t, Config{URL: db.OwnerURL}), openNode(t, Config{URL: db.OwnerURL})
 	propose(t, create(t, writer, "shop"), change("shop", store.OpTouch, "ann"), store.OK)
-	db.Exec(t, `UPDATE pemba.entries SET data = data || 'x'::bytea WHERE tenant = 'shop'`)
+	db.Exec(t, `UPDATE pemba_log.entries SET data = data || 'x'::bytea WHERE tenant = 'shop'`)
 	_, err := reader.Open(t.Context(), "shop")
 	reader.forgetDeletedDamage()
 	if !errors.Is(err, member.ErrDamaged) || !hasAlarm(reader, member.AlarmDamagedTenant) {

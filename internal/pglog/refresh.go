@@ -34,7 +34,7 @@ func (n *Node) followChanges(ctx context.Context) {
 		}
 		var tenants []string
 		var revisions []int64
-		if err := n.db.query(ctx, n.db.shared, scanEach(nil, &since, &tenants, &revisions), `SELECT * FROM pemba.changed_tenants($1)`, since); err != nil {
+		if err := n.db.query(ctx, n.db.shared, scanEach(nil, &since, &tenants, &revisions), `SELECT * FROM pemba_log.changed_tenants($1)`, since); err != nil {
 			// confirmAll reports the failure.
 			since = ""
 			continue

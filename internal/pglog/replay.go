@@ -39,7 +39,7 @@ func (t *trail) readBacklog(ctx context.Context) (backlog, error) {
 	var b backlog
 	db := t.node.db
 	err := t.node.withinShare(ctx, func(ctx context.Context) error {
-		_, err := db.commit(ctx, db.other, scanEach(nil, &b.until, &b.tenants, &b.revisions), `SELECT * FROM pemba.unaudited($1)`, *t.checked.Load())
+		_, err := db.commit(ctx, db.other, scanEach(nil, &b.until, &b.tenants, &b.revisions), `SELECT * FROM pemba_log.unaudited($1)`, *t.checked.Load())
 		return err
 	})
 	return b, err
@@ -52,7 +52,7 @@ func (b *backlog) shorten(ctx context.Context, n *Node) error {
 	}
 	rest := backlog{until: b.until}
 	err := n.ask(ctx, scanEach(nil, &rest.tenants, &rest.revisions), `SELECT array_agg(tenant), array_agg(revision)
-		FROM unnest($1::text[], $2::bigint[]) AS b (tenant, revision) WHERE revision > pemba.audited_revision(tenant)`, b.tenants, b.revisions)
+		FROM unnest($1::text[], $2::bigint[]) AS b (tenant, revision) WHERE revision > pemba_log.audited_revision(tenant)`, b.tenants, b.revisions)
 	if err == nil {
 		*b = rest
 	}
@@ -102,11 +102,11 @@ func (n *Node) fillAudit(ctx context.Context, tenant string, target uint64) erro
 	for attempts := 0; ; attempts++ {
 		// A gap ends where a replay can begin again, or where the records of another writer wait.
 		var done, gapEnd uint64
-		err := n.ask(ctx, scanEach(nil, &done, &gapEnd), `SELECT done, least($2, (SELECT revision FROM pemba.heads WHERE tenant = $1),
-				(SELECT min(after) FROM pemba.audit_waiting WHERE tenant = $1 AND revision > done),
-				(SELECT min(revision) FROM pemba.snapshots WHERE tenant = $1 AND revision > done AND parts IS NOT NULL),
-				(SELECT min(revision) - 1 FROM pemba.entries WHERE tenant = $1 AND revision > done + 1 AND revision <= $2 AND changes_head))
-			FROM pemba.audited_revision($1) AS done`, tenant, target)
+		err := n.ask(ctx, scanEach(nil, &done, &gapEnd), `SELECT done, least($2, (SELECT revision FROM pemba_log.heads WHERE tenant = $1),
+				(SELECT min(after) FROM pemba_log.audit_waiting WHERE tenant = $1 AND revision > done),
+				(SELECT min(revision) FROM pemba_log.snapshots WHERE tenant = $1 AND revision > done AND parts IS NOT NULL),
+				(SELECT min(revision) - 1 FROM pemba_log.entries WHERE tenant = $1 AND revision > done + 1 AND revision <= $2 AND changes_head))
+			FROM pemba_log.audited_revision($1) AS done`, tenant, target)
 		if err != nil || done >= target {
 			return err
 		}
@@ -251,8 +251,8 @@ func (r *replay) load(ctx context.Context, revision uint64) error {
 	h := r.head
 	h.name, h.position = h.tenant, position{revision: revision}
 	err := r.node.ask(ctx, scanEach(nil, &h.id, &h.firstRevision), `SELECT id, CASE WHEN $3 <= revision THEN $3
-			ELSE (SELECT coalesce(max(revision), 1) FROM pemba.entries WHERE tenant = $1 AND revision <= $2 AND creates_tenant) END
-		FROM pemba.entries WHERE tenant = $1 AND revision = $2`, h.tenant, revision, h.firstRevision)
+			ELSE (SELECT coalesce(max(revision), 1) FROM pemba_log.entries WHERE tenant = $1 AND revision <= $2 AND creates_tenant) END
+		FROM pemba_log.entries WHERE tenant = $1 AND revision = $2`, h.tenant, revision, h.firstRevision)
 	switch {
 	case err != nil:
 		return err

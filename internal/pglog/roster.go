@@ -91,7 +91,7 @@ func (n *Node) sendHeartbeat(ctx context.Context) error {
 	}
 	var h heartbeat
 	read := scanEach(nil, &h.count, &h.timeline, &h.recovered, &h.level, &h.isLevelHeld, &h.hasLoss, &h.hasLease, &h.smallestLimit)
-	h.began, err = n.db.commit(ctx, n.db.shared, read, `SELECT * FROM pemba.heartbeat($1, $2, $3, $4, $5, $6, $7, $8)`,
+	h.began, err = n.db.commit(ctx, n.db.shared, read, `SELECT * FROM pemba_log.heartbeat($1, $2, $3, $4, $5, $6, $7, $8)`,
 		r.process, store.FeatureLevel, n.config.MemoryLimit, string(status), nodeLifetime, known.count, known.timeline, known.recovered)
 	if err != nil {
 		return fmt.Errorf("report to the table of nodes: %w", err)
@@ -116,7 +116,7 @@ func (n *Node) leave() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	// After an error, the row expires.
-	_ = n.db.query(ctx, n.db.other, nil, `DELETE FROM pemba.nodes WHERE process = $1`, n.roster.process)
+	_ = n.db.query(ctx, n.db.other, nil, `DELETE FROM pemba_log.nodes WHERE process = $1`, n.roster.process)
 }
 
 // Failed returns a channel that is closed if the feature level has risen above that of this node, which can
@@ -163,7 +163,7 @@ func (n *Node) HoldLevel(ctx context.Context, hold bool, caller, address string)
 	if err := out.Err(); err != nil {
 		return 0, err
 	}
-	if _, err := n.db.commit(ctx, n.db.other, scanEach(nil), `UPDATE pemba.shared_state SET is_level_held = $1`, hold); err != nil {
+	if _, err := n.db.commit(ctx, n.db.other, scanEach(nil), `UPDATE pemba_log.shared_state SET is_level_held = $1`, hold); err != nil {
 		return 0, unknownOutcome(err)
 	}
 	// The caller's deadline must not look like a failure of the database.

@@ -53,9 +53,9 @@ func TestRoster_LeaseAndLimitFollowTheRunningNodes(t *testing.T) {
 	}
 
 	resume := pauseHeartbeats(small)
-	db.Exec(t, `UPDATE pemba.nodes SET seen = seen - interval '1 hour', joined = joined - interval '1 hour'`)
+	db.Exec(t, `UPDATE pemba_log.nodes SET seen = seen - interval '1 hour', joined = joined - interval '1 hour'`)
 	want("after an outage", large, true, 1<<30)
-	db.Exec(t, `UPDATE pemba.nodes SET joined = joined - interval '1 minute'`)
+	db.Exec(t, `UPDATE pemba_log.nodes SET joined = joined - interval '1 minute'`)
 	want("after the older node has stayed silent", large, true, 2<<30)
 	resume()
 	want("the node that returns", small, false, 1<<30)
@@ -72,7 +72,7 @@ func TestRoster_LevelRisesUnlessHeldAndExcludesOldNodes(t *testing.T) {
 	if _, err := n.HoldLevel(t.Context(), true, "ann", ""); err != nil || !n.Status().LevelHeld {
 		t.Fatalf("the level is not held after HoldLevel has returned %v", err)
 	}
-	db.Exec(t, `UPDATE pemba.shared_state SET level = 0`)
+	db.Exec(t, `UPDATE pemba_log.shared_state SET level = 0`)
 	beat(t, n)
 	if got := n.FeatureLevel(); got != 0 {
 		t.Errorf("the held level has risen to %d", got)
@@ -81,7 +81,7 @@ func TestRoster_LevelRisesUnlessHeldAndExcludesOldNodes(t *testing.T) {
 		t.Errorf("the release returned the level %d and the error %v, want %d", level, err, store.FeatureLevel)
 	}
 
-	db.Exec(t, `UPDATE pemba.shared_state SET level = level + 1`)
+	db.Exec(t, `UPDATE pemba_log.shared_state SET level = level + 1`)
 	if _, err := Open(t.Context(), Config{URL: db.OwnerURL, Log: slog.New(slog.DiscardHandler)}); !errors.Is(err, store.ErrNewerVersion) {
 		t.Errorf("Open returned %v for a higher level, want ErrNewerVersion", err)
 	}

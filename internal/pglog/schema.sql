@@ -2,10 +2,10 @@
 -- The frequent statements are functions, so that PostgreSQL keeps their plans without any state in the session.
 
 -- format has one row, with the version of everything in this schema.
-CREATE TABLE pemba.format (version integer NOT NULL);
+CREATE TABLE pemba_log.format (version integer NOT NULL);
 
 -- heads has a row for each tenant that exists or has been deleted. Its lock orders the tenant's entries.
-CREATE TABLE pemba.heads (
+CREATE TABLE pemba_log.heads (
     tenant text COLLATE "C" PRIMARY KEY,
     -- identity is random. It gives the log its cluster ID and its secret.
     identity bytea NOT NULL,
@@ -39,7 +39,7 @@ CREATE TABLE pemba.heads (
     maintain_at bigint
 ) WITH (fillfactor = 50);
 
-CREATE TABLE pemba.entries (
+CREATE TABLE pemba_log.entries (
     tenant text COLLATE "C",
     revision bigint,
     -- id is random, so it identifies the whole history up to this entry.
@@ -55,11 +55,11 @@ CREATE TABLE pemba.entries (
     data bytea NOT NULL,
     PRIMARY KEY (tenant, revision)
 );
-ALTER TABLE pemba.entries ALTER data SET STORAGE EXTERNAL;
-CREATE INDEX ON pemba.entries (transaction_id);
+ALTER TABLE pemba_log.entries ALTER data SET STORAGE EXTERNAL;
+CREATE INDEX ON pemba_log.entries (transaction_id);
 
 -- A snapshot is the store of a tenant after the entry entry_id. parts is null until all parts are saved.
-CREATE TABLE pemba.snapshots (
+CREATE TABLE pemba_log.snapshots (
     id bigint PRIMARY KEY,
     tenant text COLLATE "C" NOT NULL,
     revision bigint NOT NULL,
@@ -71,24 +71,24 @@ CREATE TABLE pemba.snapshots (
     -- written is when the last part was saved, or -infinity once the parts are being deleted.
     written timestamptz NOT NULL DEFAULT now()
 );
-CREATE INDEX ON pemba.snapshots (tenant, revision);
+CREATE INDEX ON pemba_log.snapshots (tenant, revision);
 
-CREATE TABLE pemba.snapshot_parts (
-    snapshot_id bigint REFERENCES pemba.snapshots ON DELETE CASCADE,
+CREATE TABLE pemba_log.snapshot_parts (
+    snapshot_id bigint REFERENCES pemba_log.snapshots ON DELETE CASCADE,
     part integer,
     data bytea NOT NULL,
     PRIMARY KEY (snapshot_id, part)
 );
-ALTER TABLE pemba.snapshot_parts ALTER data SET STORAGE EXTERNAL;
+ALTER TABLE pemba_log.snapshot_parts ALTER data SET STORAGE EXTERNAL;
 
 -- timeline returns PostgreSQL's timeline, which rises with each failover and each recovery to a point in time.
-CREATE FUNCTION pemba.timeline() RETURNS bigint LANGUAGE sql AS $$
+CREATE FUNCTION pemba_log.timeline() RETURNS bigint LANGUAGE sql AS $$
     SELECT ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::bigint
 $$;
 
 -- require_commit makes the commit of the transaction wait for the synchronous standby, and returns the time.
 -- It writes to the write-ahead log and not to a table, so that thousands of rounds a second leave no dead rows.
-CREATE FUNCTION pemba.require_commit() RETURNS timestamptz LANGUAGE plpgsql AS $$
+CREATE FUNCTION pemba_log.require_commit() RETURNS timestamptz LANGUAGE plpgsql AS $$
 BEGIN
     IF current_setting('synchronous_commit') IN ('off', 'local') THEN
         RAISE EXCEPTION 'synchronous_commit is %, so a commit could be lost', current_setting('synchronous_commit');
@@ -100,7 +100,7 @@ END $$;
 
 -- changed_heads returns the heads that differ from what the node knows. A head that has disappeared has only its
 -- tenant. The node passes zeros if it knows of no head.
-CREATE FUNCTION pemba.changed_heads(tenants text[], entry_ids bigint[], versions bigint[])
+CREATE FUNCTION pemba_log.changed_heads(tenants text[], entry_ids bigint[], versions bigint[])
 RETURNS TABLE (
     tenant text, identity bytea, revision bigint, entry_id bigint, timeline bigint, log_bytes bigint, version bigint, name text,
     first_revision bigint, tenant_incarnation bigint, incarnation bigint, safe_revision bigint, size bigint
@@ -112,7 +112,7 @@ BEGIN
         coalesce(h.log_bytes, 0), coalesce(h.version, 0), coalesce(h.name, '') COLLATE "default", coalesce(h.first_revision, 0),
         coalesce(h.tenant_incarnation, 0), coalesce(h.incarnation, 0), coalesce(h.safe_revision, -1), coalesce(h.size, 0)
     FROM unnest(tenants, entry_ids, versions) AS known (tenant, entry_id, version)
-    LEFT JOIN LATERAL (SELECT * FROM pemba.heads WHERE heads.tenant = known.tenant OFFSET 0) AS h ON true
+    LEFT JOIN LATERAL (SELECT * FROM pemba_log.heads WHERE heads.tenant = known.tenant OFFSET 0) AS h ON true
     WHERE coalesce(h.entry_id, 0) <> known.entry_id OR coalesce(h.version, 0) <> known.version;
 END $$;
 
@@ -120,7 +120,7 @@ END $$;
 -- The outcome is 'appended', 'locked' if another transaction holds the head, 'outdated' if the head has another version
 -- or the log lacks the entry that the node applied last, or 'damaged' if the log has entries after its head. It waits
 -- for locks only if should_wait is set.
-CREATE FUNCTION pemba.append(
+CREATE FUNCTION pemba_log.append(
     tenants text[], versions bigint[], last_revisions bigint[], last_ids bigint[], ids bigint[], entries bytea[],
     sizes bigint[], created_at bigint, maintain_by bigint, should_wait boolean
 )
@@ -128,9 +128,9 @@ RETURNS TABLE (item bigint, outcome text, new_revision bigint, new_timeline bigi
 LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off SET lock_timeout = '100ms' AS $$
 DECLARE
     w record;
-    h pemba.heads;
+    h pemba_log.heads;
 BEGIN
-    new_timeline := pemba.timeline();
+    new_timeline := pemba_log.timeline();
     FOR w IN
         SELECT * FROM unnest(tenants, versions, last_revisions, last_ids, ids, entries, sizes)
         WITH ORDINALITY AS a (tenant, version, last_revision, last_id, id, data, size, item)
@@ -142,28 +142,28 @@ BEGIN
         previous_id := 0;
         due := 0;
         IF should_wait THEN
-            SELECT * INTO h FROM pemba.heads WHERE tenant = w.tenant FOR NO KEY UPDATE;
+            SELECT * INTO h FROM pemba_log.heads WHERE tenant = w.tenant FOR NO KEY UPDATE;
         ELSE
-            SELECT * INTO h FROM pemba.heads WHERE tenant = w.tenant FOR NO KEY UPDATE SKIP LOCKED;
+            SELECT * INTO h FROM pemba_log.heads WHERE tenant = w.tenant FOR NO KEY UPDATE SKIP LOCKED;
         END IF;
         IF NOT FOUND THEN
             outcome := CASE WHEN should_wait THEN 'outdated' ELSE 'locked' END;
         ELSIF h.version <> w.version OR h.safe_revision IS NOT NULL THEN
             outcome := 'outdated';
         ELSIF h.entry_id <> w.last_id
-            AND NOT EXISTS (SELECT FROM pemba.entries AS e WHERE e.tenant = w.tenant AND e.revision = w.last_revision AND e.id = w.last_id) THEN
+            AND NOT EXISTS (SELECT FROM pemba_log.entries AS e WHERE e.tenant = w.tenant AND e.revision = w.last_revision AND e.id = w.last_id) THEN
             outcome := 'outdated';
         ELSE
             new_revision := h.revision + 1;
-            new_log_bytes := h.log_bytes + pemba.row_bytes(w.data);
+            new_log_bytes := h.log_bytes + pemba_log.row_bytes(w.data);
             previous_id := h.entry_id;
             due := h.snapshot_due;
             -- An error would also refuse the entries of the other tenants.
-            INSERT INTO pemba.entries (tenant, revision, id, timeline, created, data) VALUES (w.tenant, new_revision, w.id, new_timeline, created_at, w.data)
+            INSERT INTO pemba_log.entries (tenant, revision, id, timeline, created, data) VALUES (w.tenant, new_revision, w.id, new_timeline, created_at, w.data)
             ON CONFLICT DO NOTHING;
             IF FOUND THEN
                 outcome := 'appended';
-                UPDATE pemba.heads SET revision = new_revision, entry_id = w.id, timeline = new_timeline, log_bytes = new_log_bytes,
+                UPDATE pemba_log.heads SET revision = new_revision, entry_id = w.id, timeline = new_timeline, log_bytes = new_log_bytes,
                     size = w.size, maintain_at = least(maintain_at, maintain_by)
                 WHERE tenant = w.tenant;
             ELSE
@@ -176,25 +176,25 @@ END $$;
 
 -- change_head appends an entry that creates, renames, deletes or recovers a tenant, and returns its revision. It
 -- returns 0 if the head does not have old_version, which is 0 for a head that does not exist. See headChange.
-CREATE FUNCTION pemba.change_head(
+CREATE FUNCTION pemba_log.change_head(
     of_tenant text, new_identity bytea, old_version bigint, new_version bigint, new_name text, is_first boolean,
     new_store_record bytea, ends_recovery boolean, new_id bigint, new_data bytea, snapshot_after bigint
 ) RETURNS bigint LANGUAGE plpgsql SET enable_seqscan = off SET jit = off SET lock_timeout = '100ms' AS $$
 DECLARE
-    h pemba.heads;
+    h pemba_log.heads;
     last_entry bigint;
 BEGIN
     IF old_version = 0 THEN
-        INSERT INTO pemba.heads (tenant, identity, revision, entry_id, timeline, log_bytes, version, first_revision, tenant_incarnation, snapshot_due)
+        INSERT INTO pemba_log.heads (tenant, identity, revision, entry_id, timeline, log_bytes, version, first_revision, tenant_incarnation, snapshot_due)
         VALUES (of_tenant, new_identity, 0, 0, 0, 0, 0, 0, 0, 0) ON CONFLICT DO NOTHING;
     END IF;
     new_name := nullif(new_name, '');
     IF new_name IS NULL THEN
         -- A damaged log may have entries after its head, and it must be possible to delete its tenant.
-        SELECT max(revision) INTO last_entry FROM pemba.entries WHERE tenant = of_tenant;
+        SELECT max(revision) INTO last_entry FROM pemba_log.entries WHERE tenant = of_tenant;
     END IF;
-    UPDATE pemba.heads SET
-        revision = greatest(revision, last_entry) + 1, entry_id = new_id, timeline = pemba.timeline(), log_bytes = log_bytes + pemba.row_bytes(new_data),
+    UPDATE pemba_log.heads SET
+        revision = greatest(revision, last_entry) + 1, entry_id = new_id, timeline = pemba_log.timeline(), log_bytes = log_bytes + pemba_log.row_bytes(new_data),
         version = new_version, name = new_name,
         first_revision = CASE WHEN is_first THEN revision + 1 ELSE first_revision END,
         snapshot_due = CASE WHEN is_first THEN log_bytes + snapshot_after ELSE snapshot_due END,
@@ -208,18 +208,18 @@ BEGIN
     IF NOT FOUND THEN
         RETURN 0;
     END IF;
-    INSERT INTO pemba.entries (tenant, revision, id, timeline, changes_head, creates_tenant, data)
+    INSERT INTO pemba_log.entries (tenant, revision, id, timeline, changes_head, creates_tenant, data)
     VALUES (h.tenant, h.revision, h.entry_id, h.timeline, true, is_first, new_data);
     RETURN h.revision;
 END $$;
 
 -- row_bytes estimates the size of an entry with its row.
-CREATE FUNCTION pemba.row_bytes(data bytea) RETURNS bigint LANGUAGE sql IMMUTABLE AS $$ SELECT octet_length(data)::bigint + 200 $$;
+CREATE FUNCTION pemba_log.row_bytes(data bytea) RETURNS bigint LANGUAGE sql IMMUTABLE AS $$ SELECT octet_length(data)::bigint + 200 $$;
 
 -- read_entries returns for each tenant the entry after_revision without its data, and the next entries up to
 -- head_revision, of about 4 MiB at most. It returns nothing for a tenant whose log lacks the entry head_id. So
 -- all entries belong to the history that a round has confirmed, even if this connection leads to another server.
-CREATE FUNCTION pemba.read_entries(tenants text[], after_revisions bigint[], head_revisions bigint[], head_ids bigint[])
+CREATE FUNCTION pemba_log.read_entries(tenants text[], after_revisions bigint[], head_revisions bigint[], head_ids bigint[])
 RETURNS TABLE (item bigint, revision bigint, id bigint, timeline bigint, data bytea)
 LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
 BEGIN
@@ -228,9 +228,9 @@ BEGIN
     FROM unnest(tenants, after_revisions, head_revisions, head_ids) WITH ORDINALITY AS w (tenant, after_revision, head_revision, head_id, item),
     LATERAL (
         SELECT *, sum(octet_length(l.data)) OVER (ORDER BY l.revision) - octet_length(l.data) AS bytes_before
-        FROM pemba.entries AS l
+        FROM pemba_log.entries AS l
         WHERE l.tenant = w.tenant AND l.revision BETWEEN w.after_revision AND w.head_revision
-            AND EXISTS (SELECT FROM pemba.entries AS h WHERE h.tenant = w.tenant AND h.revision = w.head_revision AND h.id = w.head_id)
+            AND EXISTS (SELECT FROM pemba_log.entries AS h WHERE h.tenant = w.tenant AND h.revision = w.head_revision AND h.id = w.head_id)
         ORDER BY l.revision LIMIT 2000
     ) AS e
     WHERE e.bytes_before < 4 * 1024 * 1024;
@@ -238,7 +238,7 @@ END $$;
 
 -- changed_tenants returns the tenants with entries that were committed after the snapshot since, each with its
 -- newest revision, and the snapshot for the next call. It may omit some.
-CREATE FUNCTION pemba.changed_tenants(since text, OUT until text, OUT tenants text[], OUT revisions bigint[])
+CREATE FUNCTION pemba_log.changed_tenants(since text, OUT until text, OUT tenants text[], OUT revisions bigint[])
 LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
 DECLARE
     now pg_snapshot := pg_current_snapshot();
@@ -247,9 +247,9 @@ BEGIN
     until := now::text;
     SELECT array_agg(tenant), array_agg(revision) INTO tenants, revisions FROM (
         SELECT tenant, max(revision) AS revision FROM (
-            SELECT tenant, revision FROM pemba.entries WHERE transaction_id = ANY (ARRAY(SELECT pg_snapshot_xip(old)))
+            SELECT tenant, revision FROM pemba_log.entries WHERE transaction_id = ANY (ARRAY(SELECT pg_snapshot_xip(old)))
             UNION ALL
-            SELECT tenant, revision FROM pemba.entries WHERE transaction_id >= pg_snapshot_xmax(old) AND transaction_id < pg_snapshot_xmax(now)
+            SELECT tenant, revision FROM pemba_log.entries WHERE transaction_id >= pg_snapshot_xmax(old) AND transaction_id < pg_snapshot_xmax(now)
             LIMIT 10000
         ) AS committed GROUP BY tenant
     ) AS changed;

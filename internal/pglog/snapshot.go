@@ -45,9 +45,9 @@ func (n *Node) findSnapshot(h *head) (*snapshot, error) {
 	// The join makes sure that the snapshot belongs to the history of this server, and applyNext that h does.
 	err := n.db.query(n.running, n.db.other, scanEach(nil, &s.id, &s.parts, &s.size, &s.at.revision, &s.at.id, &s.at.timeline), `
 		SELECT s.id, s.parts, s.size, e.revision, e.id, e.timeline
-		FROM pemba.snapshots AS s JOIN pemba.entries AS e ON e.tenant = s.tenant AND e.revision = s.revision AND e.id = s.entry_id
+		FROM pemba_log.snapshots AS s JOIN pemba_log.entries AS e ON e.tenant = s.tenant AND e.revision = s.revision AND e.id = s.entry_id
 		WHERE s.tenant = $1 AND s.revision BETWEEN $2 AND $3 AND s.parts IS NOT NULL
-			AND EXISTS (SELECT FROM pemba.entries WHERE tenant = $1 AND revision = $3 AND id = $4)
+			AND EXISTS (SELECT FROM pemba_log.entries WHERE tenant = $1 AND revision = $3 AND id = $4)
 		ORDER BY s.revision DESC LIMIT 1`, h.tenant, h.firstRevision, h.revision, h.id)
 	return s, err
 }
@@ -95,7 +95,7 @@ func (r *snapshotReader) Read(p []byte) (int, error) {
 		work.Suspend(r.ctx)
 		n := r.node
 		r.err = n.db.query(r.ctx, n.db.other, scanEach(nil, &r.unread),
-			`SELECT data FROM pemba.snapshot_parts WHERE snapshot_id = $1 AND part = $2`, r.id, r.next)
+			`SELECT data FROM pemba_log.snapshot_parts WHERE snapshot_id = $1 AND part = $2`, r.id, r.next)
 		if r.err == nil && len(r.unread) == 0 {
 			r.err = errTrimmed
 		}
@@ -161,10 +161,10 @@ type snapshotState struct {
 func (n *Node) readSnapshotState(ctx context.Context, tenant string) (s snapshotState, err error) {
 	err = n.db.query(ctx, n.db.other, scanEach(nil, &s.due, &s.logBytes, &s.size, &s.isSaving), `
 		SELECT h.snapshot_due, coalesce(newest.log_bytes, 0), coalesce(newest.size, 0), EXISTS (
-			SELECT FROM pemba.snapshots WHERE tenant = $1 AND parts IS NULL AND written BETWEEN now() - interval '1 minute' AND now() + interval '1 minute')
-		FROM pemba.heads AS h LEFT JOIN LATERAL (
+			SELECT FROM pemba_log.snapshots WHERE tenant = $1 AND parts IS NULL AND written BETWEEN now() - interval '1 minute' AND now() + interval '1 minute')
+		FROM pemba_log.heads AS h LEFT JOIN LATERAL (
 			SELECT s.log_bytes, s.size
-			FROM pemba.snapshots AS s JOIN pemba.entries AS e ON e.tenant = s.tenant AND e.revision = s.revision AND e.id = s.entry_id
+			FROM pemba_log.snapshots AS s JOIN pemba_log.entries AS e ON e.tenant = s.tenant AND e.revision = s.revision AND e.id = s.entry_id
 			WHERE s.tenant = $1 AND s.revision >= h.first_revision AND s.parts IS NOT NULL ORDER BY s.revision DESC LIMIT 1
 		) AS newest ON true
 		WHERE h.tenant = $1`, tenant)
@@ -225,8 +225,8 @@ func (l *Log) saveSnapshot(ctx context.Context, c *capture, due int64) (isSaved 
 
 	w := &snapshotWriter{ctx: ctx, node: n}
 	err = n.db.query(ctx, n.db.other, scanEach(nil, &w.id), `
-		WITH claim AS (UPDATE pemba.heads SET snapshot_due = $3 WHERE tenant = $1 AND snapshot_due = $2 RETURNING tenant)
-		INSERT INTO pemba.snapshots (id, tenant, revision, entry_id, log_bytes, size) SELECT $4, tenant, $5, $6, $7, $8 FROM claim RETURNING id`,
+		WITH claim AS (UPDATE pemba_log.heads SET snapshot_due = $3 WHERE tenant = $1 AND snapshot_due = $2 RETURNING tenant)
+		INSERT INTO pemba_log.snapshots (id, tenant, revision, entry_id, log_bytes, size) SELECT $4, tenant, $5, $6, $7, $8 FROM claim RETURNING id`,
 		h.tenant, due, h.logBytes+max(minSnapshotLog, c.size/2), newID(), h.revision, h.id, h.logBytes, c.size)
 	if err != nil || w.id == 0 {
 		return false, err
@@ -239,10 +239,10 @@ func (l *Log) saveSnapshot(ctx context.Context, c *capture, due int64) (isSaved 
 	// A failover may have lost parts, which must not look like damage later.
 	err = n.db.query(ctx, n.db.other, scanEach(nil, &isSaved), `
 		WITH complete AS (
-			UPDATE pemba.snapshots SET parts = $2
-			WHERE id = $1 AND written > '-infinity' AND (SELECT count(*) FROM pemba.snapshot_parts WHERE snapshot_id = $1) = $2::integer
+			UPDATE pemba_log.snapshots SET parts = $2
+			WHERE id = $1 AND written > '-infinity' AND (SELECT count(*) FROM pemba_log.snapshot_parts WHERE snapshot_id = $1) = $2::integer
 			RETURNING tenant, revision, entry_id
-		), trim AS (INSERT INTO pemba.trims SELECT *, $3::bigint FROM complete ON CONFLICT DO NOTHING)
+		), trim AS (INSERT INTO pemba_log.trims SELECT *, $3::bigint FROM complete ON CONFLICT DO NOTHING)
 		SELECT true FROM complete`, w.id, w.parts, n.ReliableTime())
 	return isSaved, err
 }
@@ -259,8 +259,8 @@ func (w *snapshotWriter) Write(p []byte) (written int, err error) {
 	for written < len(p) {
 		part := p[written:min(written+partBytes, len(p))]
 		err := w.node.db.query(w.ctx, w.node.db.other, nil, `
-			WITH s AS (UPDATE pemba.snapshots SET written = now() WHERE id = $1 AND written > '-infinity' RETURNING id)
-			INSERT INTO pemba.snapshot_parts SELECT id, $2, $3 FROM s`, w.id, w.parts, part)
+			WITH s AS (UPDATE pemba_log.snapshots SET written = now() WHERE id = $1 AND written > '-infinity' RETURNING id)
+			INSERT INTO pemba_log.snapshot_parts SELECT id, $2, $3 FROM s`, w.id, w.parts, part)
 		if err != nil {
 			return written, err
 		}

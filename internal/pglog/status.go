@@ -79,7 +79,7 @@ func (n *Node) Nodes(ctx context.Context, hash bool) ([]member.NodeStatus, error
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		return n.db.query(ctx, n.db.other, scanEach(func() { nodes = append(nodes, decodeStatus(status, silence)) }, &status, &silence),
-			`SELECT status, pemba.time_since(seen) FROM pemba.nodes WHERE is_running AND process <> $1 ORDER BY joined`, n.roster.process)
+			`SELECT status, pemba_log.time_since(seen) FROM pemba_log.nodes WHERE is_running AND process <> $1 ORDER BY joined`, n.roster.process)
 	})
 	if err != nil || !n.HasLeader() {
 		// A primary that has been replaced answers with old rows.

@@ -149,7 +149,7 @@ func (l *Log) planChange(h head, c store.Command) (headChange, store.Code) {
 func (n *Node) changeHead(c *headChange) (revision uint64, err error) {
 	commands := append(n.clockPrefix(store.Clock{}), c.commands...)
 	e := newEntry(encode(commands))
-	_, err = n.db.commit(n.running, n.db.other, scanEach(nil, &revision), `SELECT pemba.change_head($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)`,
+	_, err = n.db.commit(n.running, n.db.other, scanEach(nil, &revision), `SELECT pemba_log.change_head($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)`,
 		c.head.tenant, c.head.identity[:], c.head.version, newID(), c.name, c.isFirst, c.storeRecord, c.endsRecovery, e.id, e.data, minSnapshotLog)
 	if err == nil && revision > 0 {
 		n.trail.add(headChangeRow(&c.head, position{revision: revision, id: e.id}, commands))
@@ -186,6 +186,6 @@ func (n *Node) describe(ctx context.Context, condition string, args ...any) ([]m
 		t.Cluster = store.ClusterDigest(id.clusterID())
 		tenants = append(tenants, t)
 	}, &t.Name, &t.Incarnation, &bytes, &t.ClusterIncarnation, &t.StoreRecord, &t.Size)
-	err := n.ask(ctx, read, `SELECT name, tenant_incarnation, identity, incarnation, store_record, size FROM pemba.heads WHERE `+condition, args...)
+	err := n.ask(ctx, read, `SELECT name, tenant_incarnation, identity, incarnation, store_record, size FROM pemba_log.heads WHERE `+condition, args...)
 	return tenants, err
 }

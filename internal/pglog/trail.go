@@ -185,7 +185,7 @@ func (t *trail) resolve(ctx context.Context) error {
 	var incarnation uint64
 	err := t.node.db.query(ctx, t.node.db.other, scanEach(func() { calls[item-1].Incarnation = incarnation }, &item, &incarnation), `
 		SELECT item, tenant_incarnation FROM unnest($1::text[], $2::timestamptz[]) WITH ORDINALITY AS c (name, time, item)
-		JOIN pemba.heads AS h ON h.name = c.name AND h.named_at <= c.time`, names, times)
+		JOIN pemba_log.heads AS h ON h.name = c.name AND h.named_at <= c.time`, names, times)
 	if err != nil {
 		return err
 	}
@@ -215,7 +215,7 @@ func (t *trail) expire(ctx context.Context) error {
 		isCall := name == "refused"
 		// The pause lets the nodes store new records.
 		for hasMore := true; hasMore && n.IsLeader() && sleep(ctx, failurePause); {
-			if err := n.ask(ctx, scanEach(nil, &hasMore), `SELECT pemba.expire_audit($1, $2, $3)`, isCall, keepFrom, size); err != nil {
+			if err := n.ask(ctx, scanEach(nil, &hasMore), `SELECT pemba_log.expire_audit($1, $2, $3)`, isCall, keepFrom, size); err != nil {
 				return err
 			}
 		}
@@ -236,7 +236,7 @@ func (t *trail) expire(ctx context.Context) error {
 // measureShortfall returns the shortfall of the calls or the changes. It names the main writer of the newest rows.
 func (t *trail) measureShortfall(ctx context.Context, isCall bool, keepFrom int64) (audit.Shortfall, error) {
 	var expired int64
-	err := t.node.ask(ctx, scanEach(nil, &expired), `SELECT expired_time FROM pemba.audit_logs WHERE is_call = $1`, isCall)
+	err := t.node.ask(ctx, scanEach(nil, &expired), `SELECT expired_time FROM pemba_log.audit_logs WHERE is_call = $1`, isCall)
 	if err != nil || expired <= max(keepFrom, 0) {
 		return audit.Shortfall{}, err
 	}

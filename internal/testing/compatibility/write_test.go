@@ -74,16 +74,16 @@ func writeDatabase(t *testing.T) {
 	c.writeTenants("early", 1)
 	c.pad("early")
 	harness.Eventually(t, "a snapshot is complete", func() bool {
-		return database.Query(t, `SELECT tenant FROM pemba.snapshots WHERE parts IS NOT NULL`) == "early"
+		return database.Query(t, `SELECT tenant FROM pemba_log.snapshots WHERE parts IS NOT NULL`) == "early"
 	})
 	c.moveHorizon(flags, func() bool {
-		return database.Query(t, `SELECT 'trimmed' FROM pemba.entries WHERE tenant = 'early' HAVING min(revision) > 1`) == "trimmed"
+		return database.Query(t, `SELECT 'trimmed' FROM pemba_log.entries WHERE tenant = 'early' HAVING min(revision) > 1`) == "trimmed"
 	})
 	c.writeTenants("late", 2)
 	c.save()
 
 	pgDump := glob(t, "/usr/lib/postgresql/*/bin/pg_dump")
-	dump := output(t, exec.Command(pgDump[len(pgDump)-1], "--schema=pemba", "--inserts", "--no-owner", "--no-privileges", database.OwnerURL))
+	dump := output(t, exec.Command(pgDump[len(pgDump)-1], "--schema=pemba_log", "--inserts", "--no-owner", "--no-privileges", database.OwnerURL))
 	// Only psql knows the commands with a backslash, and older servers lack some of the timeouts.
 	writeFile(t, dir, "tables.sql", regexp.MustCompile(`(?m)^(\\|SET \w+_timeout ).*\n?`).ReplaceAllString(dump, ""))
 	writeZip(t, "database", dir)

@@ -260,7 +260,7 @@ func lockHead(t *testing.T, config setup) (findings error) {
 	s := newDatabaseSite(t, config, "a", "locked", "z")
 	tx, err := pgtest.Connect(t, route.db.OwnerURL).Begin(t.Context())
 	harness.NoError(t, err)
-	locked, err := tx.Exec(t.Context(), "SELECT FROM pemba.heads WHERE tenant = 'locked' FOR UPDATE")
+	locked, err := tx.Exec(t.Context(), "SELECT FROM pemba_log.heads WHERE tenant = 'locked' FOR UPDATE")
 	if err != nil || locked.RowsAffected() != 1 {
 		t.Fatalf("lock the head: got %v, %v, want one row", locked, err)
 	}

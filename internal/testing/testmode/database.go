@@ -17,7 +17,7 @@ func emptyDatabase(t testing.TB) string {
 	var db *pgtest.Database
 	select {
 	case db = <-unused:
-		db.Exec(t, "DROP SCHEMA IF EXISTS pemba CASCADE")
+		db.Exec(t, "DROP SCHEMA IF EXISTS pemba_log CASCADE")
 	default:
 		db = pgtest.Shared(t).NewDatabase(t)
 	}
