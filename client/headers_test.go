@@ -47,8 +47,7 @@ func serveHeaders(t *testing.T) (addr string, received func() string) {
 }
 
 func drain[T any](results iter.Seq2[T, error]) {
-	for range results {
-	}
+	results(func(T, error) bool { return true })
 }
 
 func TestHeaders_NameTheTenantOfEveryKindOfCall(t *testing.T) {

@@ -62,15 +62,6 @@ func (t *table) probe(h uint64) probe {
 // noSlots is the array that a probe of an empty table searches.
 var noSlots []atomic.Uint64
 
-// load reads the first slot of the search to bring it into the cache. If a caller loads several
-// probes before it searches any of them, their cache misses overlap.
-func (p *probe) load() uint64 {
-	if len(*p.slots) == 0 {
-		return 0
-	}
-	return (*p.slots)[p.index].Load()
-}
-
 // next returns the next reference whose tag matches, or 0 when there is none.
 func (p *probe) next() uint32 {
 	slots := *p.slots

@@ -115,7 +115,7 @@ func (c command) run(ctx context.Context, p *publisher, servers string) (output 
 	if err != nil {
 		return "", nil, err
 	}
-	defer os.RemoveAll(dir)
+	defer func() { _ = os.RemoveAll(dir) }() // The report has been read.
 	file := filepath.Join(dir, "report.json")
 	duration := "--duration " + p.setting.duration.String()
 	flags := strings.NewReplacer("DURATION", duration, "ROUNDS", fmt.Sprintf("%s --rounds %d", duration, p.setting.rounds)).Replace(c.flags)

@@ -59,7 +59,7 @@ func newShop(t *testing.T) *shop {
 func (s *shop) newDatabase() *pgtest.Database {
 	db := pgtest.Shared(s.t).NewDatabase(s.t)
 	db.Exec(s.t, shopTables)
-	db.Install(s.t, s.file)
+	db.Exec(s.t, postgres.InstallSQL(s.file, db.FollowerRole))
 	return db
 }
 
@@ -264,7 +264,7 @@ func TestFollower_RevokesWhileATriggerIsMissing(t *testing.T) {
 	s.awaitHold(f, HoldSetup)
 	s.exec(`DELETE FROM viewers WHERE who = 'ann'`)
 	s.await("doc:b#banned@user:eve")
-	s.db.Install(t, s.file)
+	s.db.Exec(t, postgres.InstallSQL(s.file, s.db.FollowerRole))
 	s.await("doc:b#banned@user:eve", "doc:b#viewer@user:eve")
 }
 

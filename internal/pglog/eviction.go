@@ -85,6 +85,7 @@ func (n *Node) rankLogs(caller work.Owner, need int64) []candidate {
 			continue
 		}
 		c := candidate{log: l, caller: l.usage.caller, size: l.usage.size.Load(), usedAt: l.usedAt.Load(), followers: min(l.followers.Load(), 1)}
+		c.rank = isUnused
 		if c.followers > 0 || c.usedAt != 0 && now-c.usedAt < int64(unusedAfter) {
 			c.rank = isWithinShare
 			held[c.caller] = holding{held[c.caller].bytes + c.size, held[c.caller].logs + 1}

@@ -106,9 +106,15 @@ func newFollower(t *testing.T, tables, file string) *follower {
 	return startFollower(t, d, parse(t, file))
 }
 
+// installSync applies the statements of "pemba sync sql" for the follower's role.
+func installSync(tb testing.TB, d *pgtest.Database, file *syncfile.File) {
+	tb.Helper()
+	d.Exec(tb, postgres.InstallSQL(file, d.FollowerRole))
+}
+
 func startFollower(t *testing.T, d *pgtest.Database, file *syncfile.File) *follower {
 	t.Helper()
-	d.Install(t, file)
+	installSync(t, d, file)
 	f := &follower{DB: open(t, d.FollowerURL, file), t: t, database: d, file: file}
 	ctx, cancel := context.WithCancel(t.Context())
 	leading, ended := make(chan struct{}), make(chan struct{})

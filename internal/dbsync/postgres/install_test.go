@@ -120,13 +120,13 @@ func TestInstallSQL_IsIdempotentAndSeparatesSyncs(t *testing.T) {
 	d := shop.database
 	pgtest.Query(t, d.SuperuserURL, "CREATE PUBLICATION everything FOR ALL TABLES")
 	other := startFollower(t, d, parse(t, strings.Replace(shopFile, "shop", "other", 1)))
-	d.Install(t, shop.file)
+	installSync(t, d, shop.file)
 	shop.app("INSERT INTO memberships VALUES (1, 'ann')")
 	shop.wantMarks("in the first sync", "1")
 	other.wantMarks("in the second sync", "1")
 
 	const countTriggers = "SELECT count(*) FROM pg_trigger WHERE tgname LIKE 'pemba%'"
-	d.Install(t, parse(t, fileOf("SELECT 1 AS object, id AS subject FROM users", "users: all")))
+	installSync(t, d, parse(t, fileOf("SELECT 1 AS object, id AS subject FROM users", "users: all")))
 	if got := d.Query(t, countTriggers); got != "6" {
 		t.Errorf("got %s triggers after a table left the file, want 6", got)
 	}
@@ -180,7 +180,7 @@ func BenchmarkTriggers(b *testing.B) {
 		b.Run(fsync, func(b *testing.B) {
 			d := pgtest.Start(b, fsync).NewDatabase(b)
 			d.Exec(b, shopTables+"CREATE TABLE plain (LIKE memberships INCLUDING ALL)")
-			d.Install(b, parse(b, shopFile))
+			installSync(b, d, parse(b, shopFile))
 			conn := pgtest.Connect(b, d.AppURL).PgConn()
 			elapsed := map[string]time.Duration{}
 			tables := []string{"plain", "memberships"}

@@ -84,7 +84,7 @@ func TestToken_AsksForARoundEvenWithoutMarks(t *testing.T) {
 
 func TestToken_RefusesWrongUse(t *testing.T) {
 	f := newFollower(t, shopTables, shopFile)
-	f.database.Install(t, parse(t, "name: other"+shopFile[len("name: shop"):]))
+	installSync(t, f.database, parse(t, "name: other"+shopFile[len("name: shop"):]))
 	for statements, want := range map[string]string{
 		"SELECT pemba.token(NULL, 'shop')":                                        "positive timeout",
 		"SELECT pemba.token('2s')":                                                "several syncs",

@@ -201,7 +201,7 @@ func TestVerifyTriggers_RefusesWhatCouldMissAChange(t *testing.T) {
 	}
 	d.Exec(t, "GRANT SELECT ON users, memberships TO "+d.FollowerRole)
 	wantErrorText(t, "before the installation", verify(), "the sync shop is not installed")
-	d.Install(t, file)
+	installSync(t, d, file)
 	name := d.Query(t, "SELECT min(tgname) FROM pg_trigger WHERE tgrelid = 'users'::regclass")
 	for _, damage := range []string{
 		"ALTER TABLE users DISABLE TRIGGER USER",
@@ -212,7 +212,7 @@ func TestVerifyTriggers_RefusesWhatCouldMissAChange(t *testing.T) {
 	} {
 		d.Exec(t, damage)
 		wantErrorText(t, damage, verify(), "the trigger for users(id) is missing")
-		d.Install(t, file)
+		installSync(t, d, file)
 		check(t, verify())
 	}
 }

@@ -16,14 +16,12 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/pemba-authz/pemba/internal/dbsync/postgres"
-	"github.com/pemba-authz/pemba/internal/dbsync/syncfile"
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
 )
 
 // A Database is a new database with three roles of its own, none of which is a superuser. The owner
 // creates tables. The application may read and change the owner's tables in the schema public. The
-// follower has no privileges before Install. Its methods are safe for concurrent use.
+// follower has no privileges until a test grants them. Its methods are safe for concurrent use.
 type Database struct {
 	OwnerURL, AppURL, FollowerURL, SuperuserURL string
 	Name, OwnerRole, AppRole, FollowerRole      string
@@ -70,12 +68,6 @@ func (d *Database) Exec(tb testing.TB, statements string) {
 func (d *Database) Query(tb testing.TB, statements string) string {
 	tb.Helper()
 	return Query(tb, d.OwnerURL, statements)
-}
-
-// Install applies the statements of "pemba sync sql" for the follower's role.
-func (d *Database) Install(tb testing.TB, file *syncfile.File) {
-	tb.Helper()
-	d.Exec(tb, postgres.InstallSQL(file, d.FollowerRole))
 }
 
 // ThroughPgBouncer starts PgBouncer in transaction mode, and returns the same database with URLs that lead
