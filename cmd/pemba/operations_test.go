@@ -111,7 +111,8 @@ func TestOperations_MetricsExist(t *testing.T) {
 		for _, name := range metricWord.FindAllString(string(text), -1) {
 			// Followers serve the metrics of syncs, so package synccmd checks these names. Those of a database have their own test.
 			isOptional := strings.HasPrefix(name, "pemba_sync_") || strings.HasPrefix(name, "pemba_database_")
-			if !isOptional && !strings.Contains(served, "# TYPE "+strings.TrimSuffix(name, "_bucket")+" ") {
+			isSchemaOfDatabase := name == "pemba_log"
+			if !isOptional && !isSchemaOfDatabase && !strings.Contains(served, "# TYPE "+strings.TrimSuffix(name, "_bucket")+" ") {
 				t.Errorf("%s: there is no %s", file, name)
 			}
 		}
