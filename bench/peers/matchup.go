@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -218,7 +219,8 @@ func (m *matchup) markdown(s setting) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s, %s tuples, %d callers, %d rounds of %s in turns. The same client calls both servers, except in the column \"%s\".\n"+
 		"All servers gave the same answers, and a sample of those under load agrees with the reference. Repeating questions are %d that were asked before.\n"+
-		"A cell has requests per second, p99, and the processor time of server and database for a request. The other server's best rate is bold.\n\n",
+		"A cell has requests per second, p99, and the processor time of server and database for a request. The other server's best rate is bold.\n"+
+		"A dash replaces the p99 if there were too few requests to know it.\n\n",
 		m.versions, formatThousands(float64(s.peerTuples)), matchupCallers, s.rounds, s.duration, nativeClient, repeatedQuestions)
 	fmt.Fprintf(&b, "| | %s |\n|---|%s\n", strings.Join(names, " | "), strings.Repeat("---:|", len(names)))
 	for _, r := range m.rows {
@@ -250,7 +252,7 @@ func (r *matchupRow) cell(name string) string {
 	if f == r.best() {
 		rate = "**" + rate + "**"
 	}
-	return strings.Join(slices.DeleteFunc([]string{rate, formatMicros(f.P99), formatMicros(f.CPU)}, func(s string) bool { return s == "" }), " / ")
+	return rate + " / " + cmp.Or(formatMicros(f.P99), "–") + " / " + cmp.Or(formatMicros(f.CPU), "–")
 }
 
 // chart returns the README's chart of checks per second, and a text alternative for it.

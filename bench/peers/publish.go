@@ -71,6 +71,9 @@ func runSetting(ctx context.Context, o *options, out, log io.Writer) error {
 		if _, err := os.Stat("bench/results"); err != nil {
 			return fmt.Errorf("--publish runs in the root of the repository: %w", err)
 		}
+		if strings.HasSuffix(versionOf(ctx, o.spawn), " devel") {
+			return fmt.Errorf("--publish: %s does not know its commit, so nobody could repeat the results; build it in a git clone with GOFLAGS=-buildvcs=true", o.spawn)
+		}
 	}
 	var titles []string
 	for _, s := range sections {

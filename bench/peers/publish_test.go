@@ -17,7 +17,7 @@ func TestResults_ShowTheBestConfigurationAndMarkExtrapolation(t *testing.T) {
 	scale := extrapolate([]scalePoint{{1e6, 100, 900, 200, 1, false}, {1e7, 100, 800, 1100, 5.5, false}})
 	for text, want := range map[string]string{
 		alt:                           "nested, unique: 20,000 and 155.",
-		m.markdown(settings["short"]): "| 3 | **155** |",
+		m.markdown(settings["short"]): "| 3 / – / – | **155** / – / – |",
 		scaleTable(scale):             "| 50,000,000 | 100 µs | 800 µs | 5,100 MiB | 25.5 s | **extrapolated**",
 		scaleCharts(scale)[1].SVG():   "extrapolated",
 	} {
