@@ -200,7 +200,7 @@ type condition struct {
 }
 
 func (r *Report) conditions() []condition {
-	data := "your own"
+	data := "your own, with " + r.Questions
 	if r.Traffic == nil {
 		data = r.Population.String()
 	}

@@ -89,8 +89,8 @@ func TestCompare_RarelyRaisesAFalseAlarmAndFindsARegression(t *testing.T) {
 
 func TestDifferences_NamesEachChangedCondition(t *testing.T) {
 	before := &Report{Consistency: "any", Population: Plan{Workload: Docs, Tuples: 1000, Seed: 1, Depth: 4}}
-	after := &Report{Consistency: "latest", Traffic: &Traffic{}}
-	want := []string{"data: workload docs with 1000 tuples (seed 1, depth 4), now your own", "consistency: any, now latest"}
+	after := &Report{Consistency: "latest", Traffic: &Traffic{}, Questions: "2 checks"}
+	want := []string{"data: workload docs with 1000 tuples (seed 1, depth 4), now your own, with 2 checks", "consistency: any, now latest"}
 	if diff := cmp.Diff(want, after.Differences(before)); diff != "" {
 		t.Errorf("differences (-want +got):\n%s", diff)
 	}

@@ -37,8 +37,10 @@ type Report struct {
 	Addrs       []string   `json:"addresses"`
 	Consistency string     `json:"consistency"`
 	// Traffic is set instead of Population if the questions are about a user's own data.
-	Traffic  *Traffic  `json:"traffic,omitempty"`
-	Capacity *Capacity `json:"capacity,omitempty"`
+	Traffic *Traffic `json:"traffic,omitempty"`
+	// Questions identifies the questions of Traffic. Two runs are comparable only if it is equal.
+	Questions string    `json:"questions,omitempty"`
+	Capacity  *Capacity `json:"capacity,omitempty"`
 	// KilledAt is when the leader was killed, in seconds after the start of the run.
 	KilledAt float64  `json:"leader_killed_at_s,omitempty"`
 	Series   []Series `json:"series,omitempty"`

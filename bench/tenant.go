@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/maphash"
+	"slices"
 	"strings"
 
 	"google.golang.org/grpc"
@@ -12,6 +14,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/tuple"
 )
 
 // These errors say why a Tenant cannot be used.
@@ -20,7 +23,7 @@ var (
 	ErrNotLoaded = errors.New("it has no generated data")
 	// ErrOtherPlan means that the tenant holds the population of another Plan.
 	ErrOtherPlan = errors.New("it was generated with other settings")
-	// ErrOtherData means that the tenant's schema was not written by Tenant.Load.
+	// ErrOtherData means that the tenant's schema or one of its tuples was not written by the benchmark.
 	ErrOtherData = errors.New("it has data that the benchmark did not generate")
 )
 
@@ -36,7 +39,7 @@ type Tenant struct {
 // Load creates the tenant if it does not exist, and writes the population. It is safe to repeat. If
 // the tenant holds anything else, Load changes nothing and returns ErrOtherPlan or ErrOtherData.
 func (t Tenant) Load(ctx context.Context) (Installed, error) {
-	err := t.RequireLoaded(ctx)
+	err := t.RequireWritable(ctx)
 	if errors.Is(err, ErrNotLoaded) {
 		err = t.claim(ctx)
 	}
@@ -69,6 +72,59 @@ func (t Tenant) RequireLoaded(ctx context.Context) error {
 		return fmt.Errorf("%w: %s", ErrOtherPlan, plan)
 	}
 	return ErrOtherData
+}
+
+// RequireWritable is like RequireLoaded, but it also reads all tuples, and returns ErrOtherData if
+// somebody has added one. It accepts what an interrupted load or a killed writer leaves behind.
+// It needs 8 bytes of memory for each tuple of the population.
+func (t Tenant) RequireWritable(ctx context.Context) error {
+	if err := t.RequireLoaded(ctx); err != nil {
+		return err
+	}
+	seed := maphash.MakeSeed()
+	generated := make([]uint64, 0, t.Population.Size())
+	for generatedTuple := range t.Population.Tuples() {
+		generated = append(generated, maphash.Comparable(seed, generatedTuple.Key()))
+	}
+	slices.Sort(generated)
+
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stream, err := pb.NewTupleServiceClient(t.Conn).Export(ctx, &pb.ExportRequest{Tenant: t.Name, Consistency: latest()})
+	if err != nil {
+		return fmt.Errorf("read the tuples: %w", err)
+	}
+	var otherData error
+	err = receiveWhile(stream, func(m *pb.ExportResponse) bool {
+		for _, stored := range m.GetTuples() {
+			key := keyOf(stored)
+			_, isGenerated := slices.BinarySearch(generated, maphash.Comparable(seed, key))
+			if !isGenerated && !t.isScratch(key) {
+				otherData = fmt.Errorf("%w, such as %s", ErrOtherData, key)
+				return false
+			}
+		}
+		return true
+	})
+	if err != nil {
+		return fmt.Errorf("read the tuples: %w", err)
+	}
+	return otherData
+}
+
+// isScratch reports whether k is the key of a test write.
+func (t Tenant) isScratch(k tuple.Key) bool {
+	hasPrefixes := strings.HasPrefix(k.Object.ID, scratchPrefix) && strings.HasPrefix(k.Subject.ID, scratchPrefix)
+	return hasPrefixes && k == t.Population.Scratch(k.Object.ID, k.Subject.ID).Key()
+}
+
+func keyOf(m *pb.Tuple) tuple.Key {
+	object, subject := m.GetObject(), m.GetSubject()
+	return tuple.Key{
+		Object:   tuple.Object{Type: object.GetType(), ID: object.GetId()},
+		Relation: m.GetRelation(),
+		Subject:  tuple.Subject{Type: subject.GetType(), ID: subject.GetId(), Relation: subject.GetRelation()},
+	}
 }
 
 // claim writes the schema to a tenant that has none, and creates the tenant first if necessary.

@@ -44,9 +44,12 @@ func newWriteRequest(l *Load, conn grpc.ClientConnInterface, batch int) *writeRe
 	}
 }
 
+// scratchPrefix begins the IDs of the objects and subjects of all test writes.
+const scratchPrefix = "bench-"
+
 // writerPrefix returns the prefix for the IDs of one writer's tuples.
 func writerPrefix() string {
-	return "bench-" + strconv.FormatInt(time.Now().UnixNano(), 36) + "-" + strconv.FormatUint(writers.Add(1), 36)
+	return scratchPrefix + strconv.FormatInt(time.Now().UnixNano(), 36) + "-" + strconv.FormatUint(writers.Add(1), 36)
 }
 
 func (r *writeRequest) prepare() {

@@ -111,7 +111,7 @@ Otherwise --workload selects the kind of generated data:
 A sample of the answers is compared with an independent reference implementation; a
 wrong answer is an error. Generated data and test writes go to the tenant "bench", or
 to --tenant, but never to $PEMBA_TENANT. --load creates that tenant and fills it
-first. A tenant with another schema is refused. --spawn starts a server in a temporary
+first. A tenant with other data is refused. --spawn starts a server in a temporary
 directory, loads the data, and stops it at the end. With --nodes 3 it starts a
 cluster, and --kill-leader shows what a failover costs.`,
 		Example: `  pemba bench --spawn --callers 1,64

@@ -171,7 +171,7 @@ func (b *benchRun) measure(ctx context.Context) (_ *bench.Report, err error) {
 		report.Population = b.population.Plan()
 		load.Questions = b.population.Questions(report.Order, o.skew())
 	} else {
-		load.Questions, err = b.traffic(ctx, report.Order)
+		load.Questions, report.Questions, err = b.traffic(ctx, report.Order)
 		if err != nil {
 			return nil, err
 		}

@@ -23,9 +23,12 @@ func (b *benchRun) prepareTenant(ctx context.Context) error {
 	b.env.Tenant = cmp.Or(b.env.Tenant, benchTenant)
 	tenant := bench.Tenant{Conn: b.conns[0], Name: b.env.Tenant, Population: b.population}
 	var err error
-	if o.load || o.loadOnly || o.spawn {
+	switch {
+	case o.load || o.loadOnly || o.spawn:
 		err = b.load(ctx, tenant)
-	} else {
+	case b.uses(bench.Write):
+		err = tenant.RequireWritable(ctx)
+	default:
 		ctx, cancel := context.WithTimeout(ctx, b.env.Timeout)
 		defer cancel()
 		err = tenant.RequireLoaded(ctx)

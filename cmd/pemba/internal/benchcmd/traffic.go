@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"hash/crc32"
 	"maps"
 	"math"
 	"slices"
@@ -20,8 +21,8 @@ import (
 const maxQuestions = 5_000_000
 
 // traffic returns the questions about existing data. It reads them from the file of --questions, or
-// draws them from the stored tuples for each --permission.
-func (b *benchRun) traffic(ctx context.Context, seed uint64) (*bench.Questions, error) {
+// draws them from the stored tuples for each --permission. identity is the value of Report.Questions.
+func (b *benchRun) traffic(ctx context.Context, seed uint64) (_ *bench.Questions, identity string, err error) {
 	o := b.options
 	if o.questions != "" {
 		lines, err := b.readChecks(ctx)
@@ -29,9 +30,10 @@ func (b *benchRun) traffic(ctx context.Context, seed uint64) (*bench.Questions, 
 			lines, err = b.selectChecks(lines)
 		}
 		if err != nil {
-			return nil, err
+			return nil, "", err
 		}
-		return bench.NewTraffic(lines)
+		questions, err := bench.NewTraffic(lines)
+		return questions, identifyChecks(lines), err
 	}
 	var drawn [][]decisionlog.Line
 	longest := 0
@@ -42,7 +44,7 @@ func (b *benchRun) traffic(ctx context.Context, seed uint64) (*bench.Questions, 
 		d.Type, d.Permission, _ = strings.Cut(p, "#")
 		lines, isMixed, err := d.Lines(ctx)
 		if err != nil {
-			return nil, remoteError(b.addrs[0], fmt.Errorf("--permission %s: %w", p, err))
+			return nil, "", remoteError(b.addrs[0], fmt.Errorf("--permission %s: %w", p, err))
 		}
 		if !isMixed {
 			b.warn(fmt.Sprintf("%s: either all or none of the drawn questions are allowed, so --allowed has no effect", p))
@@ -57,7 +59,20 @@ func (b *benchRun) traffic(ctx context.Context, seed uint64) (*bench.Questions, 
 			all = append(all, lines[i%len(lines)])
 		}
 	}
-	return bench.NewTraffic(all)
+	// Each run draws other questions, so only the settings of the drawing identify them.
+	identity = fmt.Sprintf("--permission %s --allowed %g", strings.Join(slices.Sorted(slices.Values(o.permissions)), ","), o.plan.Allowed)
+	questions, err := bench.NewTraffic(all)
+	return questions, identity, err
+}
+
+// identifyChecks returns a text that depends on the checks and their order, but not on the name of
+// their file or on fields that are not sent.
+func identifyChecks(lines []decisionlog.Line) string {
+	checksum := crc32.NewIEEE()
+	for _, l := range lines {
+		fmt.Fprintln(checksum, l.Object, l.Permission, l.Subject, l.Context, l.Contextual)
+	}
+	return fmt.Sprintf("the --questions that have the checksum %08x", checksum.Sum32())
 }
 
 // runSize returns the number of checks that the runs will send about each --permission, and each

@@ -2,6 +2,9 @@ package benchcmd
 
 import (
 	"fmt"
+	"io"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -63,6 +66,32 @@ func TestRequireDecisions_FailsOnlyIfEveryCheckFailed(t *testing.T) {
 	} {
 		if err := requireDecisions([]bench.Series{{Costs: c.costs}}); (err != nil) != c.wantError {
 			t.Errorf("%+v: got the error %v, want an error: %t", c.costs, err, c.wantError)
+		}
+	}
+}
+
+func TestTraffic_IsIdentifiedByItsChecks(t *testing.T) {
+	identify := func(text string) string {
+		name := filepath.Join(t.TempDir(), "questions")
+		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		b := &benchRun{env: &cli.Env{IO: &cli.IO{Err: io.Discard}}, options: &benchOptions{questions: name}}
+		_, identity, err := b.traffic(t.Context(), 1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return identity
+	}
+	first := identify("doc:a view user:ann\n")
+	for text, wantEqual := range map[string]bool{
+		`{"object":"doc:a","permission":"view","subject":"user:ann","decision":"denied"}`:                      true,
+		`{"object":"doc:a","permission":"view","subject":"user:ann","decision":"denied","context":{"hour":9}}`: false,
+		"doc:b view user:ann":                      false,
+		"doc:a view user:ann\ndoc:a edit user:ann": false,
+	} {
+		if got := identify(text + "\n"); (got == first) != wantEqual {
+			t.Errorf("%s: got %q beside %q, want them equal: %t", text, got, first, wantEqual)
 		}
 	}
 }
