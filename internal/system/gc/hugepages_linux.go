@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 	"unsafe"
@@ -14,7 +15,7 @@ import (
 // A check reads a few dozen words that are scattered over the heap. With pages of 4 KiB, most of these reads also
 // miss the processor's cache of address translations. So the node asks Linux to merge pages into huge ones.
 //
-// It merges only ranges that are completely resident, so the process does not grow. And it does so in the
+// It merges only ranges that are completely resident, so the process does not grow. And it does so slowly, in the
 // background: with MADV_HUGEPAGE, a request's page fault could have to wait while the kernel compacts memory.
 
 const (
@@ -23,42 +24,78 @@ const (
 	minHugeHeap = 32 << 20
 	// mergeInterval is the pause between two passes over the heap. A range that is already merged costs microseconds.
 	mergeInterval = 10 * time.Second
+	// pauseFactor is the ratio of a pass's pauses to its work. While the kernel copies a range, the page faults of
+	// requests wait, and on a virtual machine one copy can take several milliseconds.
+	pauseFactor = 19
+	// minWork is the time for which a pass works before it pauses.
+	minWork = 200 * time.Microsecond
 )
 
-// keepPagesMerged runs for the life of the process. It returns at once if the settings forbid huge pages.
+// keepPagesMerged runs for the life of the process. It returns at once if huge pages are unavailable or forbidden.
 func keepPagesMerged() {
-	setting, err := os.ReadFile("/sys/kernel/mm/transparent_hugepage/enabled")
-	if err != nil || strings.Contains(string(setting), "[never]") || strings.Contains(os.Getenv("GODEBUG"), "disablethp=1") {
+	// A missing file reads as empty, which canMerge rejects.
+	enabled, _ := os.ReadFile("/sys/kernel/mm/transparent_hugepage/enabled")
+	size, _ := os.ReadFile("/sys/kernel/mm/transparent_hugepage/hpage_pmd_size")
+	// Kernels before 6.1 reject MADV_COLLAPSE even for an empty range.
+	if !canMerge(string(enabled), string(size), os.Getenv("GODEBUG")) || advise(0, 0, unix.MADV_COLLAPSE) != 0 {
 		return
 	}
+	m := merger{merged: map[uintptr]bool{}}
 	for {
 		time.Sleep(mergeInterval)
-		if readMemory().live >= minHugeHeap {
-			mergePages()
+		if readMemory().live >= minHugeHeap || len(m.merged) > 0 {
+			m.pass(anonymousMappings())
 		}
 	}
 }
 
-// mergePages merges the resident parts of the process's anonymous memory. It uses at most half of a processor,
-// and stops if the kernel has no huge page left.
-func mergePages() {
-	resident := make([]byte, hugePageBytes/os.Getpagesize())
-	for _, m := range anonymousMappings() {
-		for at := (m.start + hugePageBytes - 1) &^ (hugePageBytes - 1); at+hugePageBytes <= m.end; at += hugePageBytes {
-			if !isResident(at, resident) {
-				continue
+// canMerge reports whether the kernel's settings and GODEBUG allow huge pages of hugePageBytes.
+func canMerge(enabled, size, godebug string) bool {
+	isEnabled := strings.Contains(enabled, "[always]") || strings.Contains(enabled, "[madvise]")
+	return isEnabled && strings.TrimSpace(size) == strconv.Itoa(hugePageBytes) && !strings.Contains(godebug, "disablethp=1")
+}
+
+// A merger merges ranges of hugePageBytes into huge pages, and splits them again. It is not safe for concurrent use.
+type merger struct {
+	// merged holds the addresses of the ranges that were huge pages at the last pass.
+	merged map[uintptr]bool
+}
+
+// pass merges the resident ranges of the mappings, until the kernel has no huge page left. It also splits the huge
+// pages of which Go has returned a part. The kernel would otherwise free that part only when memory is short, and
+// charge it to the container until then.
+func (m *merger) pass(mappings []mapping) {
+	pages := make([]byte, hugePageBytes/os.Getpagesize())
+	hasHugePages := true
+	began := time.Now()
+	for _, mapped := range mappings {
+		for at := (mapped.start + hugePageBytes - 1) &^ (hugePageBytes - 1); at+hugePageBytes <= mapped.end; at += hugePageBytes {
+			isFull := isResident(at, pages)
+			if isFull && hasHugePages {
+				// Other errors concern only this range, and only cost speed.
+				errno := advise(at, hugePageBytes, unix.MADV_COLLAPSE)
+				hasHugePages = errno != unix.ENOMEM && errno != unix.EBUSY
+				if errno == 0 {
+					m.merged[at] = true
+				}
+			} else if !isFull && m.merged[at] {
+				// MADV_COLD keeps the contents, and splits a huge page that is only partly mapped. If it fails, the
+				// kernel still splits the page when it needs the memory.
+				_ = advise(at, hugePageBytes, unix.MADV_COLD)
+				delete(m.merged, at)
 			}
-			began := time.Now()
-			_, _, errno := unix.Syscall(unix.SYS_MADVISE, at, hugePageBytes, unix.MADV_COLLAPSE)
-			if errno == unix.ENOMEM || errno == unix.EBUSY {
-				return
-			}
-			// Other errors concern one range, or a kernel before 6.1. They only cost speed.
-			if took := time.Since(began); took > 100*time.Microsecond {
-				time.Sleep(took)
+			if worked := time.Since(began); worked > minWork {
+				time.Sleep(min(pauseFactor*worked, mergeInterval))
+				began = time.Now()
 			}
 		}
 	}
+}
+
+// advise calls madvise. Unlike unix.Madvise, it takes an address instead of a slice.
+func advise(at, length, advice uintptr) unix.Errno {
+	_, _, errno := unix.Syscall(unix.SYS_MADVISE, at, length, advice)
+	return errno
 }
 
 // isResident reports whether all pages of the huge page at an address are in memory. pages has a byte for each.
