@@ -213,18 +213,26 @@ func sizeFromEnvironment(t *testing.T, name string) int {
 	return n
 }
 
-// peakMemory returns the largest resident size of a process so far, in bytes, without the pages of its program file.
-func peakMemory(t *testing.T, p *process) int64 {
-	t.Helper()
-	status := readFile(t, fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid))
-	field := func(name string) int64 {
-		match := regexp.MustCompile(name + `:\s+(\d+) kB`).FindStringSubmatch(status)
-		if match == nil {
-			t.Fatalf("the status of a node has no %s:\n%s", name, status)
+var anonymousMemory = regexp.MustCompile(`RssAnon:\s+(\d+) kB`)
+
+// watchMemory samples the anonymous memory of a process until the test ends, and keeps the largest value, in bytes.
+// The kernel's own peak is of no use here: it includes the pages of the program file, which come and go.
+func watchMemory(t *testing.T, p *process) *atomic.Int64 {
+	var peak atomic.Int64
+	go func() {
+		ticker := time.NewTicker(10 * time.Millisecond)
+		defer ticker.Stop()
+		for t.Context().Err() == nil {
+			<-ticker.C
+			// A process that has ended has no status, and the test then fails elsewhere.
+			status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid))
+			if match := anonymousMemory.FindSubmatch(status); match != nil {
+				kiB := harness.Must(strconv.ParseInt(string(match[1]), 10, 64))
+				peak.Store(max(peak.Load(), kiB<<10))
+			}
 		}
-		return harness.Must(strconv.ParseInt(match[1], 10, 64)) << 10
-	}
-	return field("VmHWM") - field("RssFile")
+	}()
+	return &peak
 }
 
 func TestManyTenants_StayWithinMemoryAndAgreeWithTheOracle(t *testing.T) {
@@ -239,6 +247,10 @@ func TestManyTenants_StayWithinMemoryAndAgreeWithTheOracle(t *testing.T) {
 	}
 	for _, addr := range site.addrs {
 		s.direct = append(s.direct, site.dial(addr))
+	}
+	var peaks []*atomic.Int64
+	for _, node := range site.nodes {
+		peaks = append(peaks, watchMemory(t, node))
 	}
 
 	var small, large []*customer
@@ -284,11 +296,11 @@ func TestManyTenants_StayWithinMemoryAndAgreeWithTheOracle(t *testing.T) {
 	if s.allowed.Load() == 0 || s.denied.Load() == 0 {
 		t.Error("got only one kind of answer, want both")
 	}
-	for i, node := range site.nodes {
-		peak := peakMemory(t, node)
+	for i := range peaks {
+		peak := peaks[i].Load()
 		t.Logf("n%d has used at most %d of %d MiB", i+1, peak>>20, limitMiB)
-		if peak > limit {
-			t.Errorf("n%d has exceeded its memory limit", i+1)
+		if peak == 0 || peak > limit {
+			t.Errorf("n%d: got a peak of %d bytes, want between 1 and its limit of %d", i+1, peak, limit)
 		}
 	}
 }
