@@ -19,8 +19,8 @@ type backend interface {
 	Err() error
 	Shutdown(deadline time.Time) error
 	DataSize() int64
-	// IsStarved reports whether the node cannot load tenants, because slow readers hold the data of evicted ones.
-	IsStarved() bool
+	// PinnedTenants returns the evicted tenants whose slow readers keep the node from loading others.
+	PinnedTenants() []string
 	JoinError() error
 	KeysChanged(change string)
 	AuditShortfalls() map[string]audit.Shortfall
@@ -46,7 +46,7 @@ type backend interface {
 type raftBackend struct{ *cluster.Node }
 
 func (b raftBackend) directory() authz.Directory { return authz.SharedLog(b.Node) }
-func (b raftBackend) IsStarved() bool            { return false }
+func (b raftBackend) PinnedTenants() []string    { return nil }
 func (b raftBackend) stats() store.Stats         { return b.Store().Stats() }
 func (b raftBackend) forwardsWrites() bool       { return b.Status().State != "Leader" }
 

@@ -39,8 +39,8 @@ type heapWatch struct {
 	limit, decisionCache, schemaCache int64
 	// live returns the bytes that have survived the last garbage collection.
 	live func() int64
-	// isStarved reports whether readers must be ended although the heap has room.
-	isStarved func() bool
+	// pinnedTenants returns the tenants whose slow readers must be ended although the heap has room.
+	pinnedTenants func() []string
 	// questionRoom is the most that large questions may hold now, in bytes.
 	questionRoom atomic.Int64
 
@@ -54,7 +54,7 @@ type heapWatch struct {
 
 func newHeapWatch(c *Config) *heapWatch {
 	h := &heapWatch{log: c.Log, limit: max(c.MemoryLimit, minHeapLimit), decisionCache: max(c.CacheSize, 0), schemaCache: c.SchemaCacheSize,
-		live: c.liveHeap, isStarved: func() bool { return false }}
+		live: c.liveHeap, pinnedTenants: func() []string { return nil }}
 	h.questionRoom.Store(h.limit)
 	return h
 }
@@ -71,12 +71,18 @@ func (h *heapWatch) adjust(now time.Time, service *authz.Service, guardServer *g
 	// What questions hold is already part of the live heap.
 	h.questionRoom.Store(max(service.Scheduler().Memory.Held()+room/2, h.limit/64))
 	h.adjustCaches(room, service)
-	if live < h.limit/100*criticalPercent && !h.isStarved() {
+	var ended int
+	switch pinned := h.pinnedTenants(); {
+	case live >= h.limit/100*criticalPercent:
+		ended = guardServer.EndReaders(now.Add(-minReaderAge))
+	case len(pinned) > 0:
+		ended = guardServer.EndReadersOf(pinned, now.Add(-minReaderAge))
+	default:
 		return
 	}
 	service.DropPausedLists()
-	if ended := guardServer.EndReaders(now.Add(-minReaderAge)); ended > 0 {
-		h.log.Warn("ended reads and watches, because the heap is almost full", "streams", ended, "heap", live, "limit", h.limit)
+	if ended > 0 {
+		h.log.Warn("ended reads and watches, because the memory is almost full", "streams", ended, "heap", live, "limit", h.limit)
 		h.endedReaders.Add(uint64(ended))
 		h.collectAt = now.Add(releaseDelay)
 	}

@@ -341,7 +341,7 @@ func (s *Server) serve(ctx context.Context, node backend, m *monitor, listener n
 	stopAfterFunc := context.AfterFunc(ctx, func() { time.AfterFunc(c.ShutdownTimeout/2, endRetries) })
 	defer stopAfterFunc()
 	heap := newHeapWatch(c)
-	heap.isStarved = node.IsStarved
+	heap.pinnedTenants = node.PinnedTenants
 	service := authz.New(node, checker, authz.Options{
 		Directory:           node.directory(),
 		Upstream:            node.upstream(),

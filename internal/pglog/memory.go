@@ -75,11 +75,19 @@ type memory struct {
 	pinned, suspected int64
 	// collectAt is the monotonic time from which another collection may be forced.
 	collectAt int64
+	// evictions describes the charges of the kind forEvicted.
+	evictions map[*charge]eviction
+}
+
+// An eviction says whose data a charge counts, and at which monotonic time the node has stopped using it.
+type eviction struct {
+	tenant string
+	at     int64
 }
 
 // newMemory returns the memory of a node. A limit of 0 means none.
 func newMemory(limit int64, evict func(work.Owner, int64)) *memory {
-	return &memory{limit: cmp.Or(limit, math.MaxInt64/2), evict: evict, isOver: make(chan struct{}, 1)}
+	return &memory{limit: cmp.Or(limit, math.MaxInt64/2), evict: evict, isOver: make(chan struct{}, 1), evictions: map[*charge]eviction{}}
 }
 
 // part returns a percentage of the limit, in bytes.
@@ -130,7 +138,18 @@ func (m *memory) resize(c *charge, bytes int64) {
 }
 
 // release ends a charge.
-func (m *memory) release(c *charge) { m.resize(c, 0) }
+func (m *memory) release(c *charge) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.setLocked(c, charge{c.kind, 0})
+	delete(m.evictions, c)
+}
+
+// markEvictedLocked notes that the node no longer uses the data of a tenant that c counts. The caller must hold m.mu.
+func (m *memory) markEvictedLocked(c *charge, tenant string) {
+	m.setLocked(c, charge{forEvicted, c.bytes})
+	m.evictions[c] = eviction{tenant, monotonic()}
+}
 
 // tryGrow raises a charge to bytes, unless that exceeds the ceiling.
 func (m *memory) tryGrow(c *charge, bytes int64) bool {
@@ -212,11 +231,21 @@ func (m *memory) collect() {
 // DataSize returns the memory of the tenants that are loaded or being loaded, in bytes.
 func (n *Node) DataSize() int64 { return n.memory.sum(forLoad, forKept, forEvictable) }
 
-// IsStarved reports whether loads have waited long, while requests hold much data of evicted logs. The
-// server should then end its slow readers.
-func (n *Node) IsStarved() bool {
+// PinnedTenants returns the tenants whose evicted data requests still hold, if that has long kept loads from
+// finding room. The server should then end the slow readers of these tenants. Otherwise the result is empty.
+func (n *Node) PinnedTenants() (tenants []string) {
 	m := n.memory
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.starved.Load() > 0 && m.pinned > m.part(ceilingPercent-targetPercent)
+	if m.starved.Load() == 0 || m.pinned <= m.part(ceilingPercent-targetPercent) {
+		return nil
+	}
+	// Later evictions may only be waiting for a collection.
+	before := monotonic() - int64(starvedAttempts*roomPause)
+	for _, e := range m.evictions {
+		if e.at <= before {
+			tenants = append(tenants, e.tenant)
+		}
+	}
+	return tenants
 }

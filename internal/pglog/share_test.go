@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -104,10 +105,16 @@ func TestRequestLog_ACallerWaitsForFewNamesAtATime(t *testing.T) {
 	}
 }
 
-func TestReserve_IsStarvedWhileReadersHoldEvictedLogs(t *testing.T) {
+func TestPinnedTenants_NamesOnlyTheEvictedDataThatIsStillHeld(t *testing.T) {
 	n := &Node{memory: newMemory(100<<20, func(work.Owner, int64) {})}
-	held := &charge{kind: forEvicted}
-	n.memory.resize(held, 40<<20)
+	evict := func(tenant string, bytes int64) *charge {
+		l := &Log{node: n, tenant: tenant, usage: usage{charge: &charge{kind: forEvictable}}}
+		n.memory.resize(l.usage.charge, bytes)
+		l.chargeAsEvicted()
+		return l.usage.charge
+	}
+	n.memory.release(evict("collected", 1<<20))
+	held := evict("held", 40<<20)
 	result := make(chan error, 1)
 	go func() {
 		err := member.ErrNoRoom
@@ -116,10 +123,17 @@ func TestReserve_IsStarvedWhileReadersHoldEvictedLogs(t *testing.T) {
 		}
 		result <- err
 	}()
-	eventually(t, "the node asks to end its slow readers", n.IsStarved)
+	var pinned []string
+	eventually(t, "the node asks to end slow readers", func() bool {
+		pinned = n.PinnedTenants()
+		return len(pinned) > 0
+	})
+	if !slices.Equal(pinned, []string{"held"}) {
+		t.Errorf("the pinned tenants are %q, want only the one that is held", pinned)
+	}
 	n.memory.release(held)
-	if err := <-result; err != nil || n.IsStarved() {
-		t.Errorf("after the readers have ended, the load returned %v, and IsStarved %v, want nil and false", err, n.IsStarved())
+	if err := <-result; err != nil || len(n.PinnedTenants()) > 0 {
+		t.Errorf("after the readers have ended, the load returned %v, and %q are pinned, want no error and no tenant", err, n.PinnedTenants())
 	}
 }
 

@@ -58,10 +58,13 @@ func (l *Log) chargeStore(c *charge, name string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if u.charge != nil {
-		m.setLocked(u.charge, charge{forEvicted, u.charge.bytes})
+		m.markEvictedLocked(u.charge, l.tenant)
 	}
 	u.charge, u.anchor = c, anchor
 	m.setLocked(c, charge{u.kind, size})
+	if u.kind == forEvicted {
+		m.markEvictedLocked(c, l.tenant)
+	}
 }
 
 // chargeAsEvicted notes that the log has left the node's map.
@@ -71,7 +74,7 @@ func (l *Log) chargeAsEvicted() {
 	defer m.mu.Unlock()
 	u.kind = forEvicted
 	if u.charge != nil {
-		m.setLocked(u.charge, charge{forEvicted, u.charge.bytes})
+		m.markEvictedLocked(u.charge, l.tenant)
 	}
 }
 

@@ -1,6 +1,8 @@
 package guard
 
 import (
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -44,7 +46,26 @@ var errNoMemoryForReader = &authz.Error{Reason: apierr.SlowReader,
 // EndReaders ends the reads, lists, exports, watches and replica streams that began before the given time,
 // and returns their number. Such a stream keeps the data that it started with in memory.
 func (s *Server) EndReaders(before time.Time) int {
-	calls := s.readers.takeOlder(before)
+	return s.endReaders(before, func(*call) bool { return true })
+}
+
+// EndReadersOf works like EndReaders, but ends only the streams that may hold the evicted data of these tenants.
+func (s *Server) EndReadersOf(tenants []string, before time.Time) int {
+	return s.endReaders(before, func(c *call) bool {
+		// An eviction ends the watches and replica streams of its tenant, unless they are waiting for their clients.
+		isSending := c.sends.Load()%2 == 1
+		return (isSending || c.method.Kind != KindLongStream) && slices.ContainsFunc(tenants, c.reaches)
+	})
+}
+
+// reaches reports whether the caller may be reading a tenant.
+func (c *call) reaches(tenant string) bool {
+	r := c.caller.Rights
+	return r.Reaches(tenant) || r.AsksIAM && strings.HasPrefix(tenant, "_")
+}
+
+func (s *Server) endReaders(before time.Time, isSelected func(*call) bool) int {
+	calls := s.readers.takeOlder(before, isSelected)
 	for _, c := range calls {
 		c.abort(errNoMemoryForReader)
 	}
@@ -79,12 +100,12 @@ func (t *readerTable) remove(c *call) {
 	delete(t.beganAt, c)
 }
 
-// takeOlder removes and returns the streams that began before the given time.
-func (t *readerTable) takeOlder(before time.Time) (calls []*call) {
+// takeOlder removes and returns the selected streams that began before the given time.
+func (t *readerTable) takeOlder(before time.Time, isSelected func(*call) bool) (calls []*call) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for c, beganAt := range t.beganAt {
-		if beganAt.Before(before) {
+		if beganAt.Before(before) && isSelected(c) {
 			calls = append(calls, c)
 			delete(t.beganAt, c)
 		}
