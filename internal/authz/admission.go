@@ -56,9 +56,9 @@ func (f *growthInFlight) end(tenant string, growth int64) {
 // admitWrite works like checkTenantLimit, but also counts the writes in flight. If isCounted is true, the
 // caller must call settleWrite when c has its outcome.
 func (s *Service) admitWrite(c *store.Command) (isCounted bool, err error) {
-	limit := s.maxSizeOf(c.Tenant)
-	if limit == NoLimit {
-		return false, nil
+	limit, err := s.maxSizeFor(c)
+	if err != nil || limit == NoLimit {
+		return false, err
 	}
 	g := s.growing.begin(c.Tenant)
 	// A write that ends during the measurement is counted twice rather than not at all.

@@ -134,8 +134,9 @@ func (s *Service) schemaRefusal(ctx context.Context, v store.View, source string
 	if isStore(v) {
 		return tenantHasModels(v.Tenant()), nil
 	}
-	if s.maxSizeOf(v.Tenant()) == NoLimit {
-		return nil, nil
+	limit, err := s.limitOf(v.Tenant())
+	if err != nil || limit.MaxSize == NoLimit {
+		return nil, err
 	}
 	records, err := s.schemaRecords(ctx, v, Caller{}, source)
 	if err != nil {

@@ -79,38 +79,43 @@ func (s *Service) TenantLimit(ctx context.Context, tenant string) (TenantLimit, 
 		return TenantLimit{}, err
 	}
 	if tenant == "" {
-		return s.limitOf(""), nil
+		return s.limitOf("")
 	}
 	s = s.open(ctx, tenant)
 	v, err := s.view(ctx, tenant, Consistency{Mode: Latest})
 	if err != nil {
 		return TenantLimit{}, err
 	}
-	limit := s.limitOf(v.Tenant())
+	limit, err := s.limitOf(v.Tenant())
+	if err != nil {
+		return TenantLimit{}, err
+	}
 	limit.Size = s.tenantSize(v.Tenant())
 	return limit, nil
 }
 
-// limitOf returns the limit of a tenant, without its size.
-func (s *Service) limitOf(tenant string) TenantLimit {
+// limitOf returns the limit of a tenant, without its size. It fails while the node cannot read the limits.
+func (s *Service) limitOf(tenant string) (TenantLimit, error) {
 	unlimited := TenantLimit{MaxSize: NoLimit, IsDefault: true}
-	if !s.IsLoaded(LimitsTenant) {
-		return unlimited
+	limits := s.opts.Directory.Peek(LimitsTenant).Store()
+	if _, exists := limits.Tenant(LimitsTenant); !exists && !limits.IsDropped() {
+		return unlimited, nil
 	}
-	v, err := s.opts.Directory.Peek(LimitsTenant).Store().View(LimitsTenant, 0)
+	v, err := limits.View(LimitsTenant, 0)
 	if err != nil {
-		// The node is loading a snapshot, and accepts no writes anyway.
-		return unlimited
+		// The node is loading the limits, or has found them damaged.
+		return TenantLimit{}, &Error{Reason: apierr.NotReady, Message: "this node cannot read the limits of the tenants at the moment",
+			Fix: "try another node, or try again later", Err: err}
 	}
 	// The tenant's own limit takes precedence over the default, whose name is empty.
 	for _, name := range [...]string{tenant, ""} {
 		if value, _, ok := v.Record(maxSizeKey + name); ok {
 			// SetTenantLimit has written the value, so it is a valid number.
 			size, _ := strconv.ParseInt(string(value), 10, 64)
-			return TenantLimit{MaxSize: size, IsDefault: name == ""}
+			return TenantLimit{MaxSize: size, IsDefault: name == ""}, nil
 		}
 	}
-	return unlimited
+	return unlimited, nil
 }
 
 // tenantSize estimates the memory that a tenant holds on this node, in bytes.
@@ -154,20 +159,25 @@ func (s *Service) checkTenantLimit(c *store.Command) error { return s.checkSchem
 // checkSchemaLimit works like checkTenantLimit for a command that may replace the schema. compiledSize is
 // the size of the new compiled schema in bytes, or 0 if the schema stays.
 func (s *Service) checkSchemaLimit(c *store.Command, compiledSize int64) error {
-	limit := s.maxSizeOf(c.Tenant)
-	if limit == NoLimit {
-		return nil
+	limit, err := s.maxSizeFor(c)
+	if err != nil || limit == NoLimit {
+		return err
 	}
 	return s.checkSize(c, compiledSize, s.sizeBefore(c, compiledSize, limit), limit)
 }
 
-// maxSizeOf returns the limit for the commands of a tenant, which may be reserved or being restored.
-func (s *Service) maxSizeOf(tenant string) int64 {
-	name := strings.TrimPrefix(tenant, store.RestoringPrefix)
+// maxSizeFor returns the limit for a command, whose tenant may be reserved or being restored. While the node
+// cannot read the limits, it fails, unless the command only takes access away or only deletes.
+func (s *Service) maxSizeFor(c *store.Command) (int64, error) {
+	name := strings.TrimPrefix(c.Tenant, store.RestoringPrefix)
 	if strings.HasPrefix(name, "_") {
-		return NoLimit
+		return NoLimit, nil
 	}
-	return s.limitOf(name).MaxSize
+	limit, err := s.limitOf(name)
+	if err != nil && (c.Revokes || !c.AddsData()) {
+		return NoLimit, nil
+	}
+	return limit.MaxSize, err
 }
 
 // sizeBefore returns the size of c's tenant without c's growth, and with the new compiled schema, if any.

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -61,6 +62,38 @@ func TestTenantLimit_RefusesDataButNotRevocations(t *testing.T) {
 	w.touch("doc:" + strings.Repeat("x", 1000) + "#viewer@user:ann")
 	if limit, err := w.TenantLimit(t.Context(), DefaultTenant); err != nil || limit.MaxSize != NoLimit || limit.IsDefault || limit.Size < 50_000 {
 		t.Errorf("%+v, %v", limit, err)
+	}
+}
+
+// withDroppedLimits is a directory that has dropped the data of LimitsTenant, as it does with a damaged log.
+type withDroppedLimits struct{ Directory }
+
+func (d withDroppedLimits) Peek(tenant string) Log {
+	if tenant == LimitsTenant {
+		return droppedLog{d.Directory.Peek(tenant)}
+	}
+	return d.Directory.Peek(tenant)
+}
+
+type droppedLog struct{ Log }
+
+func (droppedLog) Store() *store.Store {
+	s := store.New(store.Options{})
+	s.Discard(store.SystemTenant)
+	return s
+}
+
+func TestTenantLimit_UnreadableLimitsRefuseDataButNotRevocations(t *testing.T) {
+	w := newWorld(t)
+	w.touch("doc:a#viewer@user:ann")
+	w.opts.Directory = withDroppedLimits{w.opts.Directory}
+	_, err := w.Write(t.Context(), ann, WriteRequest{Updates: updates(t, Touch, "doc:a#viewer@user:bob")})
+	if err == nil || reasonOf(t, err) != "NOT_READY" {
+		t.Errorf("a grant returned %v, want NOT_READY", err)
+	}
+	w.touch("doc:a#banned@user:eve")
+	if _, err := w.Write(t.Context(), ann, WriteRequest{Updates: updates(t, Delete, "doc:a#viewer@user:ann")}); err != nil {
+		t.Errorf("a deletion returned %v, want success", err)
 	}
 }
 

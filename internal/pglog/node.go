@@ -6,6 +6,7 @@ package pglog
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"log/slog"
@@ -181,7 +182,8 @@ func (n *Node) load(ctx context.Context) error {
 	n.start(func() { n.followChanges(n.running) })
 	n.start(func() { n.confirmAll(n.running) })
 	for _, tenant := range n.config.Reserved {
-		if _, err := n.Open(ctx, tenant); err != nil {
+		// Damage closes only its tenant, and has been logged.
+		if _, err := n.Open(ctx, tenant); err != nil && !errors.Is(err, member.ErrDamaged) {
 			return fmt.Errorf("load tenant %s: %w", tenant, err)
 		}
 	}

@@ -256,6 +256,16 @@ func TestSync_DamageClosesOnlyItsTenant(t *testing.T) {
 	}
 }
 
+func TestOpen_StartsWithADamagedReservedTenant(t *testing.T) {
+	db := newDatabaseForTest(t)
+	create(t, openNode(t, Config{URL: db.OwnerURL}), "_limits")
+	db.Exec(t, `UPDATE pemba_log.entries SET data = 'damaged' WHERE tenant = '_limits'`)
+	n := openNode(t, Config{URL: db.OwnerURL, Reserved: []string{"_limits"}})
+	if l := n.Peek("_limits"); l.Ready() || !l.Store().IsDropped() {
+		t.Error("the damaged tenant looks like one that does not exist, want its store to be dropped")
+	}
+}
+
 func TestSync_LostEntryBeginsAnIncarnation(t *testing.T) {
 	for name, laterWrites := range map[string]int{"shorter log": 0, "same revision": 1, "longer log": 3} {
 		t.Run(name, func(t *testing.T) {
