@@ -36,8 +36,10 @@ func TestCommit_LeavesAReplacedPrimaryThatKeepsRunning(t *testing.T) {
 		t.Skip("the test starts three servers")
 	}
 	g := pgtest.StartGroup(t, pgtest.GroupConfig{})
-	url := g.Primary.NewDatabase(t).At(g.Addrs()...).OwnerURL
+	database := g.Primary.NewDatabase(t)
+	url := database.At(g.Addrs()...).OwnerURL
 	l := create(t, openNode(t, Config{URL: url}), "shop")
+	stranded := openNode(t, Config{URL: database.OwnerURL})
 	old := g.Failover(t)
 	harness.Eventually(t, "a write succeeds on the new primary", func() bool {
 		// This only shortens the wait for the timeout.
@@ -64,6 +66,13 @@ func TestCommit_LeavesAReplacedPrimaryThatKeepsRunning(t *testing.T) {
 			n.Close()
 		}
 		return err
+	})
+	whileCancelling("a node that knows only the old primary lists no tenants", func() error {
+		defer stranded.Close()
+		if tenants, err := stranded.List(t.Context(), "", 10); !errors.Is(err, member.ErrNoDatabase) {
+			return fmt.Errorf("got %d tenants and the error %q, want ErrNoDatabase", len(tenants), fmt.Sprint(err))
+		}
+		return nil
 	})
 	// The rounds may reach the new primary while the other pool has connected to the old one.
 	whileCancelling("the other pool leaves the old primary by itself", func() error {

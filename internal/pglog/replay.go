@@ -37,11 +37,7 @@ type backlog struct {
 // readBacklog returns a backlog that covers every entry that was acknowledged before the call.
 func (t *trail) readBacklog(ctx context.Context) (backlog, error) {
 	var b backlog
-	db := t.node.db
-	err := t.node.withinShare(ctx, func(ctx context.Context) error {
-		_, err := db.commit(ctx, db.other, scanEach(nil, &b.until, &b.tenants, &b.revisions), `SELECT * FROM pemba_log.unaudited($1)`, *t.checked.Load())
-		return err
-	})
+	err := t.node.askConfirmed(ctx, scanEach(nil, &b.until, &b.tenants, &b.revisions), `SELECT * FROM pemba_log.unaudited($1)`, *t.checked.Load())
 	return b, err
 }
 

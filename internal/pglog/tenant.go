@@ -157,8 +157,9 @@ func (n *Node) changeHead(c *headChange) (revision uint64, err error) {
 	return revision, err
 }
 
-// List describes up to limit tenants whose names sort after the given name, in that order. It reads only heads.
-// The error wraps member.ErrNoDatabase, or is the cause of ctx.
+// List describes up to limit tenants whose names sort after the given name, in that order. It reads only heads,
+// and includes every change that was acknowledged before the call. The error wraps member.ErrNoDatabase, or is
+// the cause of ctx.
 func (n *Node) List(ctx context.Context, after string, limit int) ([]member.Tenant, error) {
 	// PostgreSQL refuses other texts, which a page token may contain.
 	after, _, _ = strings.Cut(strings.ToValidUTF8(after, "\x7f"), "\x00")
@@ -173,6 +174,9 @@ func (n *Node) Describe(ctx context.Context, names []string) ([]member.Tenant, e
 			valid = append(valid, name)
 		}
 	}
+	if len(valid) == 0 {
+		return nil, nil
+	}
 	return n.describe(ctx, `name = ANY ($1)`, valid)
 }
 
@@ -186,6 +190,7 @@ func (n *Node) describe(ctx context.Context, condition string, args ...any) ([]m
 		t.Cluster = store.ClusterDigest(id.clusterID())
 		tenants = append(tenants, t)
 	}, &t.Name, &t.Incarnation, &bytes, &t.ClusterIncarnation, &t.StoreRecord, &t.Size)
-	err := n.ask(ctx, read, `SELECT name, tenant_incarnation, identity, incarnation, store_record, size FROM pemba_log.heads WHERE `+condition, args...)
+	// An earlier round would prove nothing, because this connection may lead to a primary that has been replaced.
+	err := n.askConfirmed(ctx, read, `SELECT name, tenant_incarnation, identity, incarnation, store_record, size FROM pemba_log.heads WHERE `+condition, args...)
 	return tenants, err
 }
