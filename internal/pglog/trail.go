@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// storeInterval is how long a node collects audit records before it stores them.
+	// storeInterval is how long a node collects audit records before it stores them, unless they fill a statement.
 	storeInterval = 200 * time.Millisecond
 	// maxQueuedRecords limits the bytes of the rows that wait to be stored. Calls may use as much again, because
 	// they cannot be replayed.
@@ -29,6 +29,8 @@ type trail struct {
 	calls   *audit.CallRecorder
 	// flushing is a semaphore for flush. Its capacity is 1.
 	flushing chan struct{}
+	// hasBatch receives a value when the queue fills a statement. Its capacity is 1.
+	hasBatch chan struct{}
 	// checked is the argument for the function unaudited in audit.sql.
 	checked    atomic.Pointer[string]
 	shortfalls atomic.Pointer[map[string]audit.Shortfall]
@@ -50,7 +52,7 @@ type unresolvedCall struct {
 }
 
 func newTrail(n *Node) *trail {
-	t := &trail{node: n, flushing: make(chan struct{}, 1)}
+	t := &trail{node: n, flushing: make(chan struct{}, 1), hasBatch: make(chan struct{}, 1)}
 	now := func() time.Time { return n.Now() }
 	t.options = audit.Options{Node: n.config.NodeID, Keep: n.config.AuditKeep, Size: n.config.AuditSize, Now: now}.WithDefaults()
 	t.calls = audit.NewCallRecorder(t.options, func(r *audit.Record) {
@@ -65,7 +67,7 @@ func newTrail(n *Node) *trail {
 func (t *trail) start() {
 	n := t.node
 	n.start(func() { t.calls.Run(n.running.Done()) })
-	n.start(func() { n.repeat(storeInterval, "store audit records", t.flush) })
+	n.start(func() { n.repeat(failurePause, "store audit records", t.flushWhenDue) })
 	n.start(func() { n.repeat(expiryInterval, "delete old audit records", t.expire) })
 	n.start(func() { n.repeat(sweepInterval, "rebuild missing audit records", (&sweeper{trail: t}).sweep) })
 }
@@ -108,6 +110,24 @@ func (t *trail) add(r *auditRow) {
 	case isCall:
 		t.lostCalls++
 	}
+	if t.queuedBytes >= maxBatchBytes {
+		select {
+		case t.hasBatch <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// flushWhenDue calls flush after storeInterval, or as soon as the queue fills a statement. An import would
+// otherwise overflow the queue, and a replay needs a second copy of its tenant.
+func (t *trail) flushWhenDue(ctx context.Context) error {
+	select {
+	case <-time.After(storeInterval):
+	case <-t.hasBatch:
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	return t.flush(ctx)
 }
 
 // flush stores everything that was queued before the call. After an error, the rest stays in the queue.
