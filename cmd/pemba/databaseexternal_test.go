@@ -45,7 +45,7 @@ func TestDatabaseExternal_StatusMetricsAndRefusals(t *testing.T) {
 			t.Errorf("the node has a metric with %q in its name", misleading)
 		}
 	}
-	for _, file := range append(clusterPages(), runbook, alerts) {
+	for _, file := range append(clusterPages(), runbook, alerts, "../../deploy/grafana/pemba.json") {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
