@@ -12,11 +12,9 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-const (
-	// maxSharedAttempts is how often an append finds its head locked before it waits for the lock on a
-	// connection of its own. Batches skip locked heads, so that one tenant cannot delay the others.
-	maxSharedAttempts = 2
-)
+// maxSharedAttempts is how often an append finds its head locked before it waits for the lock on a
+// connection of its own. Batches skip locked heads, so that one tenant cannot delay the others.
+const maxSharedAttempts = 2
 
 // The outcomes of the function append in schema.sql.
 const (
@@ -54,8 +52,8 @@ type appendRequest struct {
 }
 
 // appendGroup tries to append the first commands of the queue, and gives them their results. If the head is
-// locked or has changed, they return to the queue. Unless needsSync is false or the result is an error, the
-// log is up to date afterwards.
+// locked or has changed, they return to the queue. If needsSync is set and the result is nil, the log is up
+// to date afterwards.
 func (l *Log) appendGroup(needsSync bool) error {
 	g := l.takeGroup()
 	if g == nil {

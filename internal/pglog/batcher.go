@@ -24,8 +24,8 @@ const (
 
 var errBacklog = unavailable(fmt.Errorf("%w: too many tenants wait for the database", errNotCommitted))
 
-// A batcher combines the requests of concurrent callers into one statement. A single request never waits: a batch
-// consists of the requests that have arrived since the previous one was taken. Each log has at most
+// A batcher combines the requests of concurrent callers into one statement. A batch consists of the requests that
+// have arrived since the previous one was taken, so an idle batcher sends a request at once. Each log has at most
 // one request in a batcher. A batcher is safe for concurrent use.
 type batcher[R any] struct {
 	// send sends a batch, and stores the results in the requests.

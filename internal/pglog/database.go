@@ -28,9 +28,9 @@ const (
 
 	// statementTimeout limits each exchange with the database, including the wait for a connection.
 	statementTimeout = 5 * time.Second
-	// sharedConnections has one connection for each goroutine that sends batches, and one each for followChanges,
-	// sendHeartbeats and watchClock. So none of them ever waits for a connection.
-	sharedConnections = 2 + readSenders + 3
+	// sharedConnections has one connection for each sender of reads, and one each for the rounds, the appends,
+	// followChanges, sendHeartbeats and watchClock. So none of them ever waits for a connection.
+	sharedConnections = readSenders + 5
 	// otherConnections is the size of the pool for all other statements.
 	otherConnections = 6
 )

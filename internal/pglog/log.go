@@ -45,7 +45,7 @@ type Log struct {
 	queue commandQueue
 	// nextSync is what the callers of ReadIndex wait for. It is nil if none has come since the worker's step began.
 	nextSync *syncResult
-	// announced is a revision of which followChanges has heard since the worker's step began, or 0.
+	// announced is the highest revision that announce has received since the worker's step began, or 0.
 	announced uint64
 	// advanced is closed when head changes. It is nil if nobody waits.
 	advanced  chan struct{}
@@ -185,8 +185,8 @@ func (l *Log) requestSync(jobs ...func()) *syncResult {
 	return l.nextSync
 }
 
-// announce makes the worker bring the log up to date, unless it gets a revision anyway. That is the case if the
-// revision is this node's own append.
+// announce tells the worker that the database has a revision. The worker catches up only if the store still lacks
+// the revision after the current step. So the node's own appends cause no round.
 func (l *Log) announce(revision uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -202,7 +202,7 @@ func (l *Log) startWorker() {
 	}
 }
 
-// work takes steps until no command and no caller of ReadIndex waits.
+// work takes steps until no command, no caller of ReadIndex and no announced revision waits.
 func (l *Log) work() {
 	for l.node.running.Err() == nil {
 		l.mu.Lock()

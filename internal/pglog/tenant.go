@@ -42,7 +42,7 @@ func (l *Log) changeTenant(ctx context.Context, c store.Command) (store.Outcome,
 			return store.Outcome{}, unknownOutcome(err)
 		}
 	}
-	if loaded := l.node.Peek(logOf(c.Tenant)); loaded != l && loaded.tenant == logOf(c.Tenant) {
+	if loaded := l.node.find(logOf(c.Tenant)); loaded != nil && loaded != l {
 		// After an error, that log learns of the change as those of other nodes do.
 		_, _ = loaded.ReadIndex(ctx)
 	}
