@@ -44,6 +44,7 @@ CREATE UNIQUE INDEX ON pemba_log.audit_records (id) WHERE revision = 0;
 -- audit_end has one row, with the newest position and the most by which a position has exceeded its row's time.
 -- Every change of these tables locks that row first.
 CREATE TABLE pemba_log.audit_end (position bigint NOT NULL, max_delay bigint NOT NULL);
+ALTER TABLE pemba_log.audit_end REPLICA IDENTITY FULL;
 INSERT INTO pemba_log.audit_end VALUES (0, 0);
 
 -- audit_logs describes the calls and the changes: their bytes, and the newest of their rows that has been deleted.

@@ -2,6 +2,7 @@
 -- clock has one row, with the cluster's time as a node has last saved it, in Unix nanoseconds. version is that of
 -- the record of jumps to which the time belongs. TIME.md explains it.
 CREATE TABLE pemba_log.clock (version bigint NOT NULL, saved_time bigint NOT NULL);
+ALTER TABLE pemba_log.clock REPLICA IDENTITY FULL;
 INSERT INTO pemba_log.clock VALUES (0, 0);
 
 -- share_time saves the time of a node unless another has saved a later one. It returns the saved time, or 0 if that

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -28,6 +29,18 @@ func TestRotateHosts_StillPrefersTLS(t *testing.T) {
 	}
 	if want := "b true, b false, a true, a false"; got != want {
 		t.Errorf("the hosts and their use of TLS are %q, want %q", got, want)
+	}
+}
+
+// Operators use logical replication to upgrade PostgreSQL. It makes updates of tables without an identity fail.
+func TestTables_HaveAReplicaIdentity(t *testing.T) {
+	db := newDatabaseForTest(t)
+	openNode(t, Config{URL: db.OwnerURL})
+	lacking := db.Query(t, `SELECT coalesce(string_agg(relname, ', '), 'none') FROM pg_class AS c
+		WHERE relnamespace = 'pemba_log'::regnamespace AND relkind = 'r' AND relreplident <> 'f'
+			AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary)`)
+	if got := strings.TrimSpace(lacking); got != "none" {
+		t.Errorf("the tables without a replica identity are %s, want none", got)
 	}
 }
 

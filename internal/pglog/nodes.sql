@@ -10,6 +10,7 @@ CREATE TABLE pemba_log.shared_state (
     -- was written after the loss has at least this timeline.
     loss_timeline bigint
 );
+ALTER TABLE pemba_log.shared_state REPLICA IDENTITY FULL;
 INSERT INTO pemba_log.shared_state DEFAULT VALUES;
 
 -- timelines lists the timelines of PostgreSQL that nodes have used since the last recovery.

@@ -1,8 +1,10 @@
 -- The tables and functions of pemba in PostgreSQL. DESIGN.md explains them.
 -- The frequent statements are functions, so that PostgreSQL keeps their plans without any state in the session.
+-- A table without a primary key needs a replica identity. Otherwise it cannot be updated during logical replication.
 
 -- format has one row, with the version of everything in this schema.
 CREATE TABLE pemba_log.format (version integer NOT NULL);
+ALTER TABLE pemba_log.format REPLICA IDENTITY FULL;
 
 -- heads has a row for each tenant that exists or has been deleted. Its lock orders the tenant's entries.
 CREATE TABLE pemba_log.heads (
