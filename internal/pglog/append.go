@@ -157,10 +157,13 @@ func (l *Log) syncOutdated() error {
 func (l *Log) sendAppend(r *appendRequest) error {
 	n, c := l.node, &l.copy
 	var err error
-	if c.lockedAttempts < maxSharedAttempts && len(r.entry.data) <= maxSharedBytes {
-		err = n.appends.do(r, max(len(r.entry.data), minRequestBytes))
-	} else {
+	switch {
+	case len(r.entry.data) > maxSharedBytes:
+		err = l.sendLargeAppend(r)
+	case c.lockedAttempts >= maxSharedAttempts:
 		err = n.sendAppends(n.running, n.db.other, []*appendRequest{r})
+	default:
+		err = n.appends.do(r, max(len(r.entry.data), minRequestBytes))
 	}
 	switch {
 	case errors.Is(err, errLocked):
@@ -177,6 +180,20 @@ func (l *Log) sendAppend(r *appendRequest) error {
 		c.lockedAttempts = 0
 	}
 	return nil
+}
+
+// sendLargeAppend sends r alone, within the share of the log's caller. One caller's large writes to many tenants
+// would otherwise fill the pool's queue, in which the loads of others and the audit trail wait.
+func (l *Log) sendLargeAppend(r *appendRequest) error {
+	n := l.node
+	limited, cancel := context.WithTimeout(n.running, statementTimeout)
+	defer cancel()
+	leave, err := n.callerConnections.Acquire(limited, l.usage.caller)
+	if err != nil {
+		return errBacklog
+	}
+	defer leave()
+	return n.sendAppends(n.running, n.db.other, []*appendRequest{r})
 }
 
 // sendAppends appends entries in one transaction. It waits for locked heads unless pool is the shared one.

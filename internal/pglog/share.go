@@ -8,8 +8,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/work"
 )
 
-// maxCallerConnections limits the statements of one caller's requests that use the pool database.other or wait
-// for it. The pool serves in the order of arrival, so a flood of requests would otherwise delay all loads.
+// maxCallerConnections limits the statements of one caller's requests and large writes that use the pool
+// database.other or wait for it. The pool serves in the order of arrival, so a flood would otherwise delay all loads.
 const maxCallerConnections = otherConnections / 2
 
 // withinShare waits until the caller of ctx may use another connection, and then calls run. The context of run

@@ -52,6 +52,36 @@ func TestWithinShare_OnlyTheCallerWithManyStatementsWaits(t *testing.T) {
 	}
 }
 
+func TestAppend_OnlyTheLargeEntriesOfACallerWithManyStatementsWait(t *testing.T) {
+	db := newDatabaseForTest(t)
+	createMany(t, db, 2, 1)
+	n := openNode(t, Config{URL: db.OwnerURL})
+	greedy := asCaller(t, "greedy")
+	own, other := open(greedy, t, n, "t0"), open(asCaller(t, "modest"), t, n, "t1")
+	var leave func()
+	for range maxCallerConnections {
+		leave, _ = n.callerConnections.TryAcquire(work.Of(greedy).Owner())
+	}
+	large := func(tenant string) store.Command {
+		return store.Command{Kind: store.KindWrite, Tenant: tenant, Records: []store.RecordUpdate{{Key: "large", Value: make([]byte, maxSharedBytes)}}}
+	}
+	before := touch(t, own, "ann")
+	if _, err := own.Submit(t.Context(), large("t0")); err != nil {
+		t.Fatal(err)
+	}
+	for range 3 {
+		propose(t, other, large("t1"), store.OK)
+	}
+	if got := own.Store().Revision(); got != before {
+		t.Errorf("beyond its caller's share, the log has advanced to revision %d, want %d", got, before)
+	}
+	leave()
+	eventually(t, "the caller can write again", func() bool {
+		_, err := own.Propose(t.Context(), large("t0"))
+		return err == nil
+	})
+}
+
 func TestWithinShare_ACallerCannotCancelItsStatement(t *testing.T) {
 	n := openNode(t, Config{URL: newDatabaseForTest(t).OwnerURL})
 	ctx, cancel := context.WithCancel(t.Context())
