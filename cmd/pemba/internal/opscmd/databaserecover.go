@@ -41,7 +41,8 @@ New writes get the revisions of the lost ones. So consistency tokens stay valid 
 writes that were made before PostgreSQL's timeline of the loss. That is the timeline which the
 restore or the failover has begun. A restore from a disk snapshot or a dump may begin none; then
 no token of the current timeline stays valid. If the database has failed over again since the
-loss, set --timeline. A lower number is always safe, and 1 keeps no token valid.
+loss, set --timeline. A lower number is always safe, and 1 keeps no token valid. Use 1 if nodes
+have run after a restore without this command, because such a restore may leave no trace.
 
 All IAM tokens and logins end. The lost writes do not come back: repeat the lost revocations.
 The command is safe to repeat, but then also ends the tokens that were issued since its last run.`,
