@@ -19,6 +19,10 @@ const (
 	maxLargeLoads    = 2
 	largeLoadBytes   = 8 << 20
 	largeLoadDivisor = 256
+	// maxHugeLoads limits the huge loads of one caller, because two of them could reserve all the memory. A load is
+	// huge above the memory limit divided by hugeLoadDivisor.
+	maxHugeLoads    = 1
+	hugeLoadDivisor = 16
 )
 
 // A load holds what a log needs while it fills a new store. Only the log's worker uses it.
@@ -29,8 +33,8 @@ type load struct {
 	charge *charge
 	// covered is the size of the tenant for which charge suffices.
 	covered int64
-	// leave frees the load's place among the large loads of its caller.
-	leave func()
+	// places holds the functions that free the load's places among the large and the huge loads of its caller.
+	places []func()
 }
 
 // requestLog returns the log of a tenant, and begins to load it or to bring it up to date. That continues
@@ -112,7 +116,7 @@ func (n *Node) loadKept(ctx context.Context) error {
 func (l *Log) beginLoad(h *head) error {
 	n, c := l.node, &l.copy
 	l.endLoad()
-	c.load = &load{memory: n.memory, ctx: work.With(n.running, l.usage.task), charge: &charge{}, leave: func() {}}
+	c.load = &load{memory: n.memory, ctx: work.With(n.running, l.usage.task), charge: &charge{}}
 	s := n.newStore()
 	if !h.exists() {
 		if h.revision > 0 {
@@ -143,12 +147,12 @@ func (l *Log) beginLoad(h *head) error {
 func (l *Log) admitLoad(size int64) error {
 	n, ld := l.node, l.copy.load
 	l.usage.size.Store(size)
-	if size > min(largeLoadBytes, n.memory.limit/largeLoadDivisor) && !l.isReserved() {
-		leave, err := n.largeLoads.Acquire(n.running, l.usage.caller)
+	for _, limit := range l.loadLimits(size) {
+		leave, err := limit.Acquire(n.running, l.usage.caller)
 		if err != nil {
 			return err
 		}
-		ld.leave = leave
+		ld.places = append(ld.places, leave)
 	}
 	if l.store.Revision() > 0 && !l.store.IsDropped() {
 		// The old data continues to answer if there is room for both copies.
@@ -161,6 +165,18 @@ func (l *Log) admitLoad(size int64) error {
 		l.usage.size.Store(size)
 	}
 	return ld.cover(size)
+}
+
+// loadLimits returns the semaphores in which a load of the given size needs a place, in the order of acquisition.
+func (l *Log) loadLimits(size int64) []*work.Semaphore {
+	n := l.node
+	switch {
+	case l.isReserved() || size <= min(largeLoadBytes, n.memory.limit/largeLoadDivisor):
+		return nil
+	case size <= n.memory.limit/hugeLoadDivisor:
+		return []*work.Semaphore{n.largeLoads}
+	}
+	return []*work.Semaphore{n.hugeLoads, n.largeLoads}
 }
 
 // cover raises the reservation if the tenant is larger than expected. The errors are those of memory.reserve.
@@ -219,7 +235,9 @@ func (l *Log) endLoad() {
 	}
 	l.usage.task.End()
 	l.node.memory.release(c.load.charge)
-	c.load.leave()
+	for _, leave := range c.load.places {
+		leave()
+	}
 	c.load = nil
 }
 

@@ -66,6 +66,8 @@ type memory struct {
 	isOver chan struct{}
 	// starved counts the loads that have waited long for room.
 	starved atomic.Int32
+	// turn has one place for all callers. A huge load holds it while it waits for room.
+	turn *work.Semaphore
 
 	// mu guards the fields below, and all charges.
 	mu   sync.Mutex
@@ -87,7 +89,9 @@ type eviction struct {
 
 // newMemory returns the memory of a node. A limit of 0 means none.
 func newMemory(limit int64, evict func(work.Owner, int64)) *memory {
-	return &memory{limit: cmp.Or(limit, math.MaxInt64/2), evict: evict, isOver: make(chan struct{}, 1), evictions: map[*charge]eviction{}}
+	return &memory{
+		limit: cmp.Or(limit, math.MaxInt64/2), evict: evict, isOver: make(chan struct{}, 1), turn: work.NewSemaphore(1), evictions: map[*charge]eviction{},
+	}
 }
 
 // part returns a percentage of the limit, in bytes.
@@ -174,6 +178,15 @@ func loadBytes(size int64) int64 { return size + size/4 + min(size, 8<<20) }
 // given size. It evicts logs, and waits for other loads and for requests that hold evicted logs. The error is a
 // *member.StoreFullError if the tenant can never fit, member.ErrNoRoom if it does not fit now, or the cause of ctx.
 func (m *memory) reserve(ctx context.Context, caller work.Owner, c *charge, size int64) error {
+	if c.bytes == 0 && size > m.limit/hugeLoadDivisor {
+		// Huge loads begin in the order of their arrival. Otherwise a caller's next load would always take the room
+		// that its last one has freed.
+		leave, err := m.turn.Acquire(ctx, work.Owner{})
+		if err != nil {
+			return err
+		}
+		defer leave()
+	}
 	kept := m.sum(forKept)
 	if size > m.part(targetPercent)-kept {
 		return m.tooLarge(size, kept)

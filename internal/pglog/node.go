@@ -93,8 +93,8 @@ type Node struct {
 	memory *memory
 	// evictMu lets one goroutine evict at a time.
 	evictMu sync.Mutex
-	// These enforce maxCallerLoads, maxLargeLoads and maxCallerConnections.
-	callerLoads, largeLoads, callerConnections *work.Semaphore
+	// These enforce maxCallerLoads, maxLargeLoads, maxHugeLoads and maxCallerConnections.
+	callerLoads, largeLoads, hugeLoads, callerConnections *work.Semaphore
 
 	roster   *roster
 	alarms   *member.Alarms
@@ -122,7 +122,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	n.roster, n.alarms = newRoster(), member.NewAlarms(c.Log)
 	n.memory, n.maintainers = newMemory(c.MemoryLimit, n.makeRoom), make(chan struct{}, maxMaintainers)
 	n.callerLoads, n.largeLoads = work.NewSemaphore(maxCallerLoads), work.NewSemaphore(maxLargeLoads)
-	n.callerConnections = work.NewSemaphore(maxCallerConnections)
+	n.hugeLoads, n.callerConnections = work.NewSemaphore(maxHugeLoads), work.NewSemaphore(maxCallerConnections)
 	n.damaged = &damagedTenants{alarms: n.alarms, heads: map[string]head{}}
 	var err error
 	n.db, err = newDatabase(c.URL, n.clock, c.Log)

@@ -3,6 +3,7 @@
 package pglog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -132,6 +133,64 @@ func TestRequestLog_ACallerWaitsForFewNamesAtATime(t *testing.T) {
 	leave()
 	for i := range 3 {
 		open(greedy, t, n, fmt.Sprint("unknown", i))
+	}
+}
+
+func TestAdmitLoad_OneCallerCannotReserveAllTheMemory(t *testing.T) {
+	n := openNode(t, Config{URL: newDatabaseForTest(t).OwnerURL, MemoryLimit: 100 << 30})
+	// In a closed node, a load fails instead of waiting.
+	n.Close()
+	admit := func(caller string, percent int64) (*Log, error) {
+		l := n.newLog(asCaller(t, caller), "shop")
+		l.copy.load = &load{memory: n.memory, ctx: n.running, charge: &charge{}}
+		return l, l.admitLoad(n.memory.part(percent))
+	}
+	var first *Log
+	for i, step := range []struct {
+		caller       string
+		percent      int64
+		wantAdmitted bool
+	}{{"greedy", 29, true}, {"greedy", 29, false}, {"greedy", 5, true}, {"modest", 20, true}} {
+		l, err := admit(step.caller, step.percent)
+		if (err == nil) != step.wantAdmitted {
+			t.Errorf("load %d, of %d %% for %s, returned %v, want admitted = %v", i, step.percent, step.caller, err, step.wantAdmitted)
+		}
+		first = cmp.Or(first, l)
+	}
+	first.endLoad()
+	if _, err := admit("greedy", 29); err != nil {
+		t.Errorf("after its first load has ended, the caller's next one returned %v", err)
+	}
+}
+
+func TestReserve_OnlySmallLoadsPassAHugeOneThatWaits(t *testing.T) {
+	first := work.Tenant("first")
+	isWaiting, hasRoom := make(chan struct{}), make(chan struct{})
+	m := newMemory(100<<30, func(caller work.Owner, _ int64) {
+		if caller == first {
+			close(isWaiting)
+			<-hasRoom
+		}
+	})
+	// With this context, a load fails instead of waiting.
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	reserve := func(caller work.Owner, c *charge, percent int64) error {
+		return m.reserve(ended, caller, c, m.part(percent))
+	}
+	result := make(chan error, 1)
+	go func() { result <- reserve(first, &charge{}, 30) }()
+	<-isWaiting
+	later, begun := work.Tenant("later"), &charge{}
+	if err := reserve(later, &charge{}, 10); err == nil {
+		t.Error("a huge load has passed one that waits")
+	}
+	if err := errors.Join(reserve(later, begun, 1), reserve(later, begun, 10)); err != nil {
+		t.Errorf("a small load that then grows returned %v, want it to pass", err)
+	}
+	close(hasRoom)
+	if err := errors.Join(<-result, reserve(later, &charge{}, 10)); err != nil {
+		t.Errorf("in the order of their arrival, the huge loads returned %v", err)
 	}
 }
 
