@@ -10,6 +10,7 @@ import (
 	"io"
 	"slices"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/pemba-authz/pemba/internal/apierr"
@@ -166,6 +167,12 @@ func (s *Service) schemaRecords(ctx context.Context, v store.View, by Caller, so
 	return append(records, version), nil
 }
 
+// schemaCompressors holds unused compressors. Each takes about a megabyte, which is far more than most schemas.
+var schemaCompressors = sync.Pool{New: func() any {
+	compressor, _ := flate.NewWriter(nil, flate.BestSpeed) // fails only for an unknown level
+	return compressor
+}}
+
 // schemaVersionRecord returns the update that enters source into the schema history. now is in Unix
 // nanoseconds.
 func (s *Service) schemaVersionRecord(ctx context.Context, number uint64, now int64, by Caller, source string) (store.RecordUpdate, error) {
@@ -174,10 +181,9 @@ func (s *Service) schemaVersionRecord(ctx context.Context, number uint64, now in
 	if err := json.NewEncoder(&value).Encode(version); err != nil {
 		return store.RecordUpdate{}, internal(err)
 	}
-	compressor, err := flate.NewWriter(&value, flate.BestSpeed)
-	if err != nil {
-		return store.RecordUpdate{}, internal(err)
-	}
+	compressor := schemaCompressors.Get().(*flate.Writer)
+	defer schemaCompressors.Put(compressor)
+	compressor.Reset(&value)
 	if err := s.copyWithPauses(ctx, compressor, bytes.NewBufferString(source)); err != nil {
 		return store.RecordUpdate{}, err
 	}

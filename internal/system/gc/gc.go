@@ -37,8 +37,9 @@ const (
 	// minLive is the heap size in bytes below which Go does not collect.
 	minLive = 4 << 20
 
-	// The headroom is at most the memory limit divided by maxHeadroomDivisor.
+	// maxHeadroomDivisor and freeDivisor limit the headroom; see headroomLimit.
 	maxHeadroomDivisor = 32
+	freeDivisor        = 4
 	// Garbage always gets the memory limit divided by minHeadroomDivisor, even if the process then
 	// exceeds the limit.
 	minHeadroomDivisor = 64
@@ -81,7 +82,7 @@ func Tune(limit uint64) {
 
 // adjust sets the runtime's percentage and memory limit after a collection.
 func (c *collector) adjust(now time.Time, m memory) {
-	c.headroom = min(nextHeadroom(c.headroom, now.Sub(c.last), m), c.limit/maxHeadroomDivisor)
+	c.headroom = min(nextHeadroom(c.headroom, now.Sub(c.last), m), headroomLimit(c.limit, m))
 	c.last = now
 	// Setting the percentage stops the world for a moment, so changes of under 10 % are skipped.
 	if p := collectorPercent(c.headroom, m.live); p < c.percent*9/10 || p > c.percent*11/10 {
@@ -92,6 +93,14 @@ func (c *collector) adjust(now time.Time, m memory) {
 		c.runtimeLimit = l
 		debug.SetMemoryLimit(int64(l))
 	}
+}
+
+// headroomLimit returns the largest headroom for a memory limit. The server learns the size of its heap only from
+// collections, so the headroom is a small part of the limit. But thousands of small tenants form a heap with many
+// pointers, and scanning it that often would take most of the processors. Such a heap gets a part of the free memory.
+func headroomLimit(limit uint64, m memory) uint64 {
+	free := limit - min(m.live, limit)
+	return max(limit/maxHeadroomDivisor, min(m.scanned, free/freeDivisor))
 }
 
 // raisedLimit returns the memory limit for the runtime. It is higher than limit if the live heap

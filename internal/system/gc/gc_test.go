@@ -33,6 +33,21 @@ func TestNextHeadroom_GrowsWithTheRateOfCollections(t *testing.T) {
 	}
 }
 
+func TestHeadroomLimit_GrowsOnlyForAHeapWithPointers(t *testing.T) {
+	const limit = 3200
+	for m, want := range map[memory]uint64{
+		{live: 2000, scanned: 10}:   100,
+		{live: 2000, scanned: 200}:  200,
+		{live: 2000, scanned: 1900}: 300,
+		{live: 3000, scanned: 1900}: 100,
+		{live: 4000, scanned: 1900}: 100,
+	} {
+		if got := headroomLimit(limit, m); got != want {
+			t.Errorf("%+v: got %d, want %d", m, got, want)
+		}
+	}
+}
+
 func TestCollectorPercent_IsHeadroomOverLiveHeap(t *testing.T) {
 	for live, want := range map[uint64]int{0: 1600, 1 << 20: 1600, 64 << 20: 100, 512 << 20: 13, 1 << 40: 1} {
 		if got := collectorPercent(64<<20, live); got != want {
