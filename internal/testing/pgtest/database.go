@@ -72,8 +72,9 @@ func (d *Database) Query(tb testing.TB, statements string) string {
 
 // ThroughPgBouncer starts PgBouncer in transaction mode, and returns the same database with URLs that lead
 // through it. Each role has a pool of poolSize connections. PgBouncer discards the session's state after
-// every transaction, so that a client that depends on it fails reliably.
-func (d *Database) ThroughPgBouncer(tb testing.TB) *Database {
+// every transaction, so that a client that depends on it fails reliably. settings are further lines for the
+// configuration, which override the others.
+func (d *Database) ThroughPgBouncer(tb testing.TB, settings ...string) *Database {
 	tb.Helper()
 	program, err := exec.LookPath("pgbouncer")
 	if err != nil {
@@ -85,7 +86,7 @@ func (d *Database) ThroughPgBouncer(tb testing.TB) *Database {
 	check(tb, os.MkdirAll(dir, 0o755))
 	users := fmt.Sprintf("%q \"\"\n%q \"\"\n%q \"\"\n%q \"\"\n", d.OwnerRole, d.AppRole, d.FollowerRole, superuser)
 	check(tb, os.WriteFile(filepath.Join(dir, "users"), []byte(users), 0o644))
-	config := fmt.Sprintf(pgBouncerConfig, d.Name, d.server.port, port, dir, poolSize)
+	config := fmt.Sprintf(pgBouncerConfig, d.Name, d.server.port, port, dir, poolSize) + strings.Join(settings, "\n") + "\n"
 	check(tb, os.WriteFile(filepath.Join(dir, "pgbouncer.ini"), []byte(config), 0o644))
 	p, err := startProcess(d.server.installation.Command(program, filepath.Join(dir, "pgbouncer.ini")), dir, pooled.OwnerURL)
 	check(tb, err)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/internal/testing/pgtest"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -86,7 +87,7 @@ func touch(tuples []tuple.Tuple) (updates []client.Update) {
 }
 
 func TestRouting_SendsEachTenantToOneNode(t *testing.T) {
-	s := newDatabaseSite(t)
+	s := newDatabaseSite(t, pgtest.Shared(t).NewDatabase(t).ThroughPgBouncer(t))
 	r, second := newRouter(s), newRouter(s)
 	const (
 		fgaCheck    = `{"tuple_key":{"object":"doc:d","relation":"viewer","user":"user:ann"}}`

@@ -65,13 +65,12 @@ func prepareSite(t *testing.T, page string, nodes int) *site {
 	return s
 }
 
-// newDatabaseSite starts three nodes that reach a new PostgreSQL database through PgBouncer.
-func newDatabaseSite(t *testing.T, flags ...string) *site {
+// newDatabaseSite starts three nodes that keep their data in db.
+func newDatabaseSite(t *testing.T, db *pgtest.Database, flags ...string) *site {
 	t.Helper()
 	s := prepareSite(t, "docs/operations/database.md", 3)
-	url := pgtest.Shared(t).NewDatabase(t).ThroughPgBouncer(t).OwnerURL
 	for i := range s.addrs {
-		s.flags[i] = slices.Concat(s.flags[i], []string{"--database", url}, flags)
+		s.flags[i] = slices.Concat(s.flags[i], []string{"--database", db.OwnerURL}, flags)
 		s.nodes = append(s.nodes, start(t, s.pemba(s.flags[i]...)))
 	}
 	for _, node := range s.nodes {

@@ -20,13 +20,14 @@ import (
 	"github.com/pemba-authz/pemba/internal/oracle"
 	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/oracletest"
+	"github.com/pemba-authz/pemba/internal/testing/pgtest"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
 const (
-	callers = 16
+	callers = 32
 	// overcommit is the size of all large tenants, divided by the memory limit of a node.
 	overcommit = 5
 	// filesPerMiB is the number of files in a large tenant for each MiB of a node's memory limit.
@@ -241,7 +242,9 @@ func TestManyTenants_StayWithinMemoryAndAgreeWithTheOracle(t *testing.T) {
 	seed, duration := harness.Simulation(t)
 	t.Logf("seed %d", seed)
 	r := rand.New(rand.NewPCG(seed, 0))
-	site := newDatabaseSite(t, "--memory-limit", fmt.Sprint(limitMiB, "MiB"))
+	// PgBouncer keeps its default here. Discarding the sessions would make PostgreSQL plan every statement again.
+	db := pgtest.Shared(t).NewDatabase(t).ThroughPgBouncer(t, "server_reset_query_always = 0")
+	site := newDatabaseSite(t, db, "--memory-limit", fmt.Sprint(limitMiB, "MiB"))
 	s := &tenantSim{
 		proxy: site.dial(site.proxy("haproxy")), schema: harness.Must(schema.Parse(oracletest.CompanySchema)), possible: harness.Tuples(t, possibleTuples...),
 	}
