@@ -158,7 +158,7 @@ func TestUsage_CoversTheHeapOfSmallTenants(t *testing.T) {
 		runtime.GC()
 		return gc.LiveHeap()
 	}
-	charged, heap := n.memory.sum(forEvictable), collect()
+	charged, heap := n.memory.sum(forEvictable)-count*fragmentation, collect()
 	for l := range n.loaded() {
 		n.evict(l)
 	}

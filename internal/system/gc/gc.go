@@ -44,6 +44,10 @@ const (
 	// exceeds the limit.
 	minHeadroomDivisor = 64
 
+	// The runtime's limit is lower than that of the process by a margin, because the runtime does not count the
+	// program's own variables, and exceeds its limit for moments.
+	marginDivisor = 32
+
 	// idleTicks is the number of ticks without load after which memory is returned to the system.
 	idleTicks = 3
 	// idleBytes is the most that the process may allocate in a tick that counts as without load.
@@ -69,6 +73,7 @@ type collector struct {
 // Tune controls the garbage collector for the rest of the life of the process, which may use limit
 // bytes of memory. If GOGC is set, Tune only sets the memory limit.
 func Tune(limit uint64) {
+	limit -= limit / marginDivisor
 	debug.SetMemoryLimit(int64(limit))
 	if os.Getenv("GOGC") != "" {
 		return
