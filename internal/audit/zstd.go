@@ -10,9 +10,14 @@ import (
 // because a revision is never split. Package cluster keeps each revision's records below this limit.
 const maxSegment = 1 << 30
 
+// compressionWindow is how far back the compressor looks for repetitions, in bytes. With the default, each call
+// would allocate 9 MiB.
+const compressionWindow = 256 << 10
+
 // Compress compresses lines with zstd, for storing them or sending them to another node.
 func Compress(lines []byte) []byte {
-	encoder, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithZeroFrames(true))
+	encoder, err := zstd.NewWriter(nil,
+		zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(compressionWindow), zstd.WithZeroFrames(true))
 	if err != nil {
 		panic(err) // cannot happen with constant options
 	}
