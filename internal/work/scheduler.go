@@ -11,6 +11,10 @@ import (
 const (
 	// accountLifetime is how long an account is kept after its last charge.
 	accountLifetime = 5 * time.Minute
+	// An account whose total is below negligibleTime is kept only for sweepInterval. A node may briefly work for
+	// each of very many tenants.
+	negligibleTime = 10 * time.Millisecond
+	sweepInterval  = 30 * time.Second
 	// minListedTime is the total from which Load lists an owner.
 	minListedTime = time.Second
 )
@@ -60,9 +64,9 @@ func (s *Scheduler) now() time.Duration { return time.Since(s.start) }
 
 // accountLocked returns the up-to-date account of an owner, and creates it if necessary.
 func (s *Scheduler) accountLocked(owner Owner, now time.Duration) *account {
-	if now-s.lastSweep > accountLifetime {
+	if now-s.lastSweep > sweepInterval {
 		s.lastSweep = now
-		maps.DeleteFunc(s.accounts, func(_ Owner, a *account) bool { return a.isIdle() && now-a.lastCharge > accountLifetime })
+		maps.DeleteFunc(s.accounts, func(_ Owner, a *account) bool { return a.isIdle() && now-a.lastCharge > a.lifetime() })
 	}
 	a := s.accounts[owner]
 	if a == nil {

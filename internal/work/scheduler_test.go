@@ -311,7 +311,13 @@ func TestTurns_AreNotHeldForGood(t *testing.T) {
 
 func TestScheduler_ForgetsIdleOwners(t *testing.T) {
 	simulate(t, 2, func(t *testing.T, s *Scheduler, _ func(int, func(context.Context))) {
-		_ = s.work(t.Context(), of("early"), step)
+		_ = s.work(t.Context(), of("brief"), step)
+		_ = s.work(t.Context(), of("busy"), 2*negligibleTime)
+		<-time.After(2 * sweepInterval)
+		_ = s.work(t.Context(), of("late"), step)
+		if s.accounts[of("busy").Owner] == nil || len(s.accounts) != 2 {
+			t.Errorf("got the accounts %v, want those of busy and late", s.accounts)
+		}
 		<-time.After(2 * accountLifetime)
 		_ = s.work(t.Context(), of("late"), step)
 		if len(s.accounts) != 1 {
