@@ -12,6 +12,9 @@ import (
 // unusedAfter is the time without requests after which a log is evicted first, whoever has loaded it.
 const unusedAfter = 5 * time.Minute
 
+// fragmentationInterval is how often a node measures the fragmentation of its heap.
+const fragmentationInterval = 100 * time.Millisecond
+
 // An evictionRank orders logs for eviction. Within a rank, logs with followers go last, and the others in the
 // order of their last use.
 type evictionRank uint8
@@ -34,15 +37,21 @@ type candidate struct {
 	rank      evictionRank
 }
 
-// evictWhenOver runs until ctx ends. It evicts logs when others have grown.
+// evictWhenOver runs until ctx ends. It evicts logs when others have grown, or when the heap is fragmented.
 func (n *Node) evictWhenOver(ctx context.Context) {
+	var measure <-chan time.Time
+	if n.config.Fragmentation != nil {
+		measure = time.Tick(fragmentationInterval)
+	}
 	for {
 		select {
 		case <-n.memory.isOver:
-			n.makeRoom(work.Owner{}, 0)
+		case <-measure:
+			n.memory.setFragmentation(n.config.Fragmentation())
 		case <-ctx.Done():
 			return
 		}
+		n.makeRoom(work.Owner{}, 0)
 	}
 }
 

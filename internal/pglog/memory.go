@@ -24,7 +24,13 @@ const (
 	slackPercent  = 2
 	// ceilingPercent limits all charges together.
 	ceilingPercent = 75
+	// The fragmentation of the heap lowers targetPercent by as much as it exceeds fragmentationPercent.
+	fragmentationPercent = 10
 )
+
+// maxFragmentationPerLog is the most fragmentation that one log can cause, in bytes. Each of its small objects may be
+// the last one in a span of 8 KiB. Evictions would not reduce any further fragmentation.
+const maxFragmentationPerLog = 256 << 10
 
 const (
 	// A load waits for room in maxRoomAttempts pauses of roomPause. After starvedAttempts, it counts as starved.
@@ -72,6 +78,10 @@ type memory struct {
 	// mu guards the fields below, and all charges.
 	mu   sync.Mutex
 	sums [chargeKinds]int64
+	// counts has the number of the charges that are not empty.
+	counts [chargeKinds]int64
+	// fragmentation is the last value of Config.Fragmentation.
+	fragmentation int64
 	// pinned is the part of sums[forEvicted] that has outlasted a forced collection. suspected is the part that
 	// was there when the last one began.
 	pinned, suspected int64
@@ -115,7 +125,9 @@ func (m *memory) excess(need int64) int64 {
 }
 
 func (m *memory) excessLocked(need int64) int64 {
-	goal := min(m.part(targetPercent), m.part(ceilingPercent)-m.pinned-m.sums[forCopy])
+	fragmentation := min(m.fragmentation, m.counts[forEvictable]*maxFragmentationPerLog)
+	target := m.part(targetPercent) - max(fragmentation-m.part(fragmentationPercent), 0)
+	goal := min(target, m.part(ceilingPercent)-m.pinned-m.sums[forCopy])
 	return m.sums[forLoad] + m.sums[forKept] + m.sums[forEvictable] + need - goal
 }
 
@@ -123,6 +135,8 @@ func (m *memory) excessLocked(need int64) int64 {
 func (m *memory) setLocked(c *charge, to charge) {
 	m.sums[c.kind] -= c.bytes
 	m.sums[to.kind] += to.bytes
+	m.counts[c.kind] -= min(c.bytes, 1)
+	m.counts[to.kind] += min(to.bytes, 1)
 	*c = to
 	m.suspected = min(m.suspected, m.sums[forEvicted])
 	m.pinned = min(m.pinned, m.suspected)
@@ -132,6 +146,13 @@ func (m *memory) setLocked(c *charge, to charge) {
 		default:
 		}
 	}
+}
+
+// setFragmentation notes a measurement of the heap's fragmentation, in bytes.
+func (m *memory) setFragmentation(bytes int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.fragmentation = bytes
 }
 
 // resize sets the bytes of a charge, even if that exceeds the ceiling.

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"runtime"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -232,6 +233,27 @@ func TestReserve_EvictsMoreWhileRequestsHoldEvictedLogs(t *testing.T) {
 		}
 	}
 	runtime.KeepAlive(held)
+}
+
+func TestEvictWhenOver_MakesRoomForTheFragmentationThatLogsCanCause(t *testing.T) {
+	const count, limit = 20, 4 << 20
+	db := newDatabaseForTest(t)
+	createMany(t, db, count, 1)
+	var fragmentation atomic.Int64
+	n := openNode(t, Config{URL: db.OwnerURL, MemoryLimit: limit, Fragmentation: fragmentation.Load})
+	for i := range count {
+		open(t.Context(), t, n, fmt.Sprint("t", i))
+	}
+	if got := n.counters.evictions.Load(); got != 0 {
+		t.Fatalf("without fragmentation: got %d evictions, want none", got)
+	}
+
+	// No eviction could make up for this much.
+	fragmentation.Store(10 * limit)
+	eventually(t, "the logs fit beside the fragmentation", func() bool { return n.counters.evictions.Load() > 0 && n.memory.excess(0) <= 0 })
+	if got := n.counters.evictions.Load(); got > count*3/4 {
+		t.Errorf("got %d evictions of %d logs, want at most three quarters", got, count)
+	}
 }
 
 // fillUp writes for an owner until the tenant has no room, and returns the number of tuples.

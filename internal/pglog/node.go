@@ -45,6 +45,8 @@ type Config struct {
 	HistoryRetention time.Duration
 	// MemoryLimit is the memory of the process in bytes, or 0 for no limit.
 	MemoryLimit int64
+	// Fragmentation returns the unusable bytes between the objects of the heap. If it is nil, they count as 0.
+	Fragmentation func() int64
 	// Version, MaxDepth and RoleCatalogue are only reported; see member.NodeStatus.
 	Version                 string
 	MaxDepth, RoleCatalogue int
