@@ -11,7 +11,7 @@ import (
 const maxSegment = 1 << 30
 
 // compressionWindow is how far back the compressor looks for repetitions, in bytes. With the default, each call
-// would allocate 9 MiB.
+// would allocate 7 MiB more.
 const compressionWindow = 256 << 10
 
 // Compress compresses lines with zstd, for storing them or sending them to another node.

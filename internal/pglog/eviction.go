@@ -105,7 +105,7 @@ func (n *Node) rankLogs(caller work.Owner, need int64) []candidate {
 		return cmp.Or(cmp.Compare(a.followers, b.followers), cmp.Compare(a.usedAt, b.usedAt))
 	})
 
-	share := (n.memory.part(targetPercent) - n.memory.sum(forKept)) / int64(max(len(held), 1))
+	share := n.memory.shared() / int64(max(len(held), 1))
 	for i := range candidates {
 		c := &candidates[i]
 		// A caller with a single tenant cannot make do with less, so only the last use counts for it.

@@ -28,8 +28,8 @@ const (
 	fragmentationPercent = 10
 )
 
-// maxFragmentationPerLog is the most fragmentation that one log can cause, in bytes. Each of its small objects may be
-// the last one in a span of 8 KiB. Evictions would not reduce any further fragmentation.
+// maxFragmentationPerLog estimates how much fragmentation one log can cause, in bytes. Each of its few dozen small objects
+// may be the last one in a span of 8 KiB. Evictions would not reduce any further fragmentation.
 const maxFragmentationPerLog = 256 << 10
 
 const (
@@ -78,7 +78,7 @@ type memory struct {
 	// mu guards the fields below, and all charges.
 	mu   sync.Mutex
 	sums [chargeKinds]int64
-	// counts has the number of the charges that are not empty.
+	// counts is the number of non-empty charges of each kind.
 	counts [chargeKinds]int64
 	// fragmentation is the last value of Config.Fragmentation.
 	fragmentation int64
@@ -125,10 +125,21 @@ func (m *memory) excess(need int64) int64 {
 }
 
 func (m *memory) excessLocked(need int64) int64 {
-	fragmentation := min(m.fragmentation, m.counts[forEvictable]*maxFragmentationPerLog)
-	target := m.part(targetPercent) - max(fragmentation-m.part(fragmentationPercent), 0)
-	goal := min(target, m.part(ceilingPercent)-m.pinned-m.sums[forCopy])
-	return m.sums[forLoad] + m.sums[forKept] + m.sums[forEvictable] + need - goal
+	return m.sums[forLoad] + m.sums[forKept] + m.sums[forEvictable] + need - m.goalLocked()
+}
+
+// goalLocked returns the bytes that logs and loads may take now. The caller must hold m.mu.
+func (m *memory) goalLocked() int64 {
+	gaps := min(m.fragmentation, m.counts[forEvictable]*maxFragmentationPerLog)
+	target := m.part(targetPercent) - max(gaps-m.part(fragmentationPercent), 0)
+	return min(target, m.part(ceilingPercent)-m.pinned-m.sums[forCopy])
+}
+
+// shared returns the bytes that all callers together may use for their logs now.
+func (m *memory) shared() int64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.goalLocked() - m.sums[forKept]
 }
 
 // setLocked changes a charge, even if that exceeds the ceiling. The caller must hold m.mu.

@@ -159,7 +159,7 @@ func TestUsage_CoversTheHeapOfSmallTenants(t *testing.T) {
 		runtime.GC()
 		return gc.LiveHeap()
 	}
-	charged, heap := n.memory.sum(forEvictable)-count*fragmentation, collect()
+	charged, heap := n.memory.sum(forEvictable)-count*fragmentationOverhead, collect()
 	for l := range n.loaded() {
 		n.evict(l)
 	}
@@ -248,11 +248,35 @@ func TestEvictWhenOver_MakesRoomForTheFragmentationThatLogsCanCause(t *testing.T
 		t.Fatalf("without fragmentation: got %d evictions, want none", got)
 	}
 
+	before := n.memory.shared()
+	n.memory.setFragmentation(limit / 20)
+	if got := n.memory.shared(); got != before {
+		t.Errorf("with little fragmentation: got room for %d bytes, want %d as before", got, before)
+	}
+
 	// No eviction could make up for this much.
 	fragmentation.Store(10 * limit)
 	eventually(t, "the logs fit beside the fragmentation", func() bool { return n.counters.evictions.Load() > 0 && n.memory.excess(0) <= 0 })
 	if got := n.counters.evictions.Load(); got > count*3/4 {
 		t.Errorf("got %d evictions of %d logs, want at most three quarters", got, count)
+	}
+}
+
+func TestRankLogs_SharesWhatFragmentationLeaves(t *testing.T) {
+	const count, own, limit = 60, 10, 4 << 20
+	db := newDatabaseForTest(t)
+	createMany(t, db, count, 1)
+	n := openNode(t, Config{URL: db.OwnerURL, MemoryLimit: limit})
+	n.memory.setFragmentation(limit * 40 / 100)
+	for i := range count {
+		caller := "scanner"
+		if i < own {
+			caller = "modest"
+		}
+		open(asCaller(t, caller), t, n, fmt.Sprint("t", i))
+	}
+	if n.find("t0") == nil {
+		t.Error("one caller has evicted the tenants of another that is below its share")
 	}
 }
 

@@ -11,9 +11,9 @@ import (
 
 const (
 	// logOverhead is what a log is charged beyond store.Store.Size, in bytes: its own objects, and fragmentation.
-	logOverhead = 5<<10 + fragmentation
-	// fragmentation covers the gaps that the many small objects of a tenant leave in the heap after its eviction.
-	fragmentation = 19 << 10
+	logOverhead = 5<<10 + fragmentationOverhead
+	// fragmentationOverhead covers the gaps that the many small objects of a tenant leave in the heap after its eviction.
+	fragmentationOverhead = 19 << 10
 	// measuresPerSize is how often a log is measured while it applies as many bytes as its size. The time of
 	// a measurement grows with the size.
 	measuresPerSize = 1024

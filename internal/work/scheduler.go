@@ -123,7 +123,7 @@ type Load struct {
 	// Charged is the time that has been charged to all owners together.
 	Charged time.Duration
 	// ChargedTo has the time of each owner that has used at least a second. An owner starts at zero again
-	// after some minutes without work.
+	// after some minutes without work, or sooner if it has used very little.
 	ChargedTo map[Owner]time.Duration
 }
 
