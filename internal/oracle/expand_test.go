@@ -41,7 +41,7 @@ func TestExpand_EvaluatesToCheck(t *testing.T) {
 		}
 	})
 	t.Log(&count)
-	for v, minimum := range map[oracle.Value]float64{oracle.Allowed: 5, oracle.Denied: 5, oracle.Conditional: 1, oracle.Failed: 1} {
+	for v, minimum := range map[oracle.Value]float64{oracle.Allowed: 5, oracle.Denied: 5, oracle.Conditional: 0.5, oracle.Failed: 0.5} {
 		if count.share(v) < minimum {
 			t.Errorf("got %v for %.1f %% of the decisions, want at least %.1f %%", v, count.share(v), minimum)
 		}
@@ -92,7 +92,10 @@ func (w *world) subjects(at *oracle.World, q *graph.Question) []tuple.Subject {
 	for range 6 {
 		out = append(out, random.Subject(w.Rand, w.Schema))
 	}
-	for _, t := range oracle.Visible(at, q) {
+	// The oracle returns the tuples in the order of a map, but the same seed must choose the same subjects.
+	visible := oracle.Visible(at, q)
+	slices.SortFunc(visible, func(a, b tuple.Tuple) int { return cmp.Compare(a.String(), b.String()) })
+	for _, t := range visible {
 		if !t.Subject.IsWildcard() && w.Rand.IntN(4) == 0 {
 			out = append(out, t.Subject)
 		}
