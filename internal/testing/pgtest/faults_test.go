@@ -3,6 +3,7 @@
 package pgtest
 
 import (
+	"sync"
 	"testing"
 	"time"
 
@@ -95,4 +96,27 @@ func TestProxy_CommitsAHeldRequestOnlyWhenItIsDelivered(t *testing.T) {
 		t.Error("got no error from a blocked connection, want one")
 	}
 	requireRows(t, d, "late")
+}
+
+func TestProxy_DeliversAHeldRequestAlthoughItsClientCancelsIt(t *testing.T) {
+	t.Parallel()
+	s := Shared(t)
+	p := NewProxy(t, s.Addr())
+	direct := s.NewDatabase(t)
+	direct.Exec(t, "CREATE TABLE t (name text)")
+	locker := Connect(t, direct.OwnerURL)
+	harness.Must(locker.Exec(t.Context(), "BEGIN; LOCK TABLE t"))
+
+	conn := Connect(t, direct.At(p.Addr()).OwnerURL).PgConn()
+	caught := p.Intercept(t.Context(), "late")
+	conn.Exec(t.Context(), "INSERT INTO t VALUES ('late')")
+	var delivery sync.WaitGroup
+	delivery.Go((<-caught).Deliver)
+	for isWaiting := false; !isWaiting; {
+		harness.NoError(t, locker.QueryRow(t.Context(), "SELECT count(*) > 0 FROM pg_locks WHERE pid = $1 AND NOT granted", conn.PID()).Scan(&isWaiting))
+	}
+	harness.NoError(t, conn.CancelRequest(t.Context()))
+	harness.Must(locker.Exec(t.Context(), "COMMIT"))
+	delivery.Wait()
+	requireRows(t, direct, "late")
 }

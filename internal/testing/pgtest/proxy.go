@@ -29,6 +29,8 @@ type Proxy struct {
 	// blocked is set between Block and Unblock.
 	blocked bool
 	traps   []trap
+	// held lists the links whose request a trap has taken.
+	held []*link
 }
 
 // A link is one relayed connection.
@@ -38,6 +40,8 @@ type link struct {
 	silent atomic.Bool
 	// answered is closed when the server has closed its connection.
 	answered chan struct{}
+	// greeting is the beginning of what the server has sent, which includes the key for cancel requests. Proxy.mu guards it.
+	greeting []byte
 }
 
 // A trap waits for one request that contains text.
@@ -114,6 +118,7 @@ func (p *Proxy) Intercept(ctx context.Context, text string) <-chan *Request {
 
 // A Request is a request that a Proxy holds. The client never receives its answer. Disconnect alone loses the
 // request, Deliver and then Disconnect loses the answer, and the opposite order commits after the client has given up.
+// The proxy discards the client's attempts to cancel the request, which would race with Deliver.
 type Request struct {
 	link *link
 	data []byte
@@ -159,16 +164,17 @@ func (p *Proxy) connect(client net.Conn) {
 	l := &link{client: client, server: server, answered: make(chan struct{})}
 	l.silent.Store(p.blocked)
 	p.links[l] = true
-	p.relays.Go(l.relayAnswers)
+	p.relays.Go(func() { p.relayAnswers(l) })
 	p.relays.Go(func() { p.relayRequests(l) })
 }
 
 // relayAnswers reads until the server closes the connection, even if the client has gone.
-func (l *link) relayAnswers() {
+func (p *Proxy) relayAnswers(l *link) {
 	defer close(l.answered)
 	buffer := make([]byte, 32<<10)
 	for {
 		n, err := l.server.Read(buffer)
+		p.noteGreeting(l, buffer[:n])
 		if !l.silent.Load() {
 			_, _ = l.client.Write(buffer[:n]) // relayRequests notices a closed client.
 			if err != nil {
@@ -181,12 +187,32 @@ func (l *link) relayAnswers() {
 	}
 }
 
+func (p *Proxy) noteGreeting(l *link, received []byte) {
+	const maxGreeting = 4 << 10
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	l.greeting = append(l.greeting, received[:min(len(received), maxGreeting-len(l.greeting))]...)
+}
+
+// cancelsHeldRequest reports whether a message asks the server to cancel a request that a trap has taken.
+func (p *Proxy) cancelsHeldRequest(message []byte) bool {
+	// A cancel request consists of its length, this code, and the key of a connection.
+	const cancelCode = "\x04\xd2\x16\x2e"
+	key, isCancel := bytes.CutPrefix(message[4:], []byte(cancelCode))
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return isCancel && slices.ContainsFunc(p.held, func(l *link) bool { return bytes.Contains(l.greeting, key) })
+}
+
 // relayRequests ends when the client closes the connection, or when a request is held. In the second
 // case, the link stays open for the methods of Request.
 func (p *Proxy) relayRequests(l *link) {
 	reader := bufio.NewReader(l.client)
 	// The first message of a connection has no type.
 	request, err := appendMessage(nil, reader)
+	if err == nil && p.cancelsHeldRequest(request) {
+		err = io.EOF
+	}
 	for err == nil {
 		if !l.silent.Load() {
 			if p.hold(l, request) {
@@ -212,6 +238,7 @@ func (p *Proxy) hold(l *link, request []byte) bool {
 		return false
 	}
 	l.silent.Store(true)
+	p.held = append(p.held, l)
 	p.traps[i].caught <- &Request{link: l, data: request}
 	p.traps = slices.Delete(p.traps, i, i+1)
 	return true
