@@ -311,10 +311,14 @@ test("the admin of one folder grants roles there, once, also if the server fails
   await page.getByRole("textbox", { name: "Roles" }).press("Enter"); // grants nothing yet
   await review(page, "iam-grant");
 
-  cloud.server.run(["iam", "token", "revoke", await storedToken(page)]);
+  const revoked = await storedToken(page);
+  cloud.server.run(["iam", "token", "revoke", revoked]);
   await press(page, "Grant");
   await press(dialog(page), "Sign in again");
   await review(page, "iam-sign-in-again");
+  // The navigation's requests with the old token are still waiting when the new token arrives.
+  const lists = /ListCallerGrants|\/v1\/(organizations|clouds)\?/;
+  await page.route(lists, (route) => route.request().headers().authorization?.endsWith(revoked) || route.fallback());
   await press(page, "Sign in with your identity provider"); // she is still signed in at the provider
   await expect(page.getByRole("dialog", { name: "Grant roles" }).getByRole("listitem")).toHaveText(["paul@example.com", "storage.viewer"]);
 

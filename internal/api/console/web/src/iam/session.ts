@@ -22,7 +22,9 @@ export function setSession(next: Session | undefined) {
   const isSame = next?.subjectId === session.get()?.subjectId;
   session.set(next);
   const all = { queryKey: ["iam"] };
-  if (next) return void (isSame ? queries.invalidateQueries(all) : queries.resetQueries(all));
+  // An invalidation alone would wait for requests that were sent with the old token, and show their errors.
+  if (next && isSame) return void queries.cancelQueries(all).then(() => queries.invalidateQueries(all));
+  if (next) return void queries.resetQueries(all);
   queries.removeQueries(all);
   for (const key of Object.keys(sessionStorage)) {
     if (key.startsWith("pemba-draft-iam")) new Stored(key.slice("pemba-".length)).set(undefined);

@@ -27,7 +27,8 @@ async function jsonOf(response: Response) {
 /** Makes the tab use a key or an ID token, if the server accepts it. */
 export async function adopt(credential: string) {
   const identity = await identify(credential);
-  await queries.cancelQueries({ queryKey: ["identity"] });
+  // Requests that were sent with the old credential must not fill the page.
+  await Promise.all(["identity", "engine"].map((name) => queries.cancelQueries({ queryKey: [name] })));
   key.set(credential);
   queries.setQueryData(["identity"], identity);
   refresh();
