@@ -27,7 +27,7 @@ func TestRaftLogger_LogsRepetitionsOnceAMinute(t *testing.T) {
 		fail("n2", 1)
 		fail("n3", 1)
 		fail("n2", 0)
-		time.Sleep(time.Minute)
+		<-time.After(time.Minute)
 		fail("n2", 1)
 	})
 }
