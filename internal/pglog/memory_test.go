@@ -248,10 +248,13 @@ func TestEvictWhenOver_MakesRoomForTheFragmentationThatLogsCanCause(t *testing.T
 		t.Fatalf("without fragmentation: got %d evictions, want none", got)
 	}
 
-	before := n.memory.shared()
-	n.memory.setFragmentation(limit / 20)
-	if got := n.memory.shared(); got != before {
-		t.Errorf("with little fragmentation: got room for %d bytes, want %d as before", got, before)
+	// The lock keeps the node from measuring in between.
+	n.memory.mu.Lock()
+	n.memory.fragmentation = limit / 20
+	goal := n.memory.goalLocked()
+	n.memory.mu.Unlock()
+	if want := n.memory.part(targetPercent); goal != want {
+		t.Errorf("with little fragmentation: got room for %d bytes, want %d", goal, want)
 	}
 
 	// No eviction could make up for this much.
