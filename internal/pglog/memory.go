@@ -24,12 +24,12 @@ const (
 	slackPercent  = 2
 	// ceilingPercent limits all charges together.
 	ceilingPercent = 75
-	// The fragmentation of the heap lowers targetPercent by as much as it exceeds fragmentationPercent.
+	// If the heap's fragmentation exceeds fragmentationPercent, the target is lowered by the excess.
 	fragmentationPercent = 10
 )
 
 // maxFragmentationPerLog estimates how much fragmentation one log can cause, in bytes. Each of its few dozen small objects
-// may be the last one in a span of 8 KiB. Evictions would not reduce any further fragmentation.
+// may be the last one in a span of 8 KiB. Fragmentation beyond that has other causes, so evictions would not reduce it.
 const maxFragmentationPerLog = 256 << 10
 
 const (
