@@ -222,10 +222,11 @@ NPM_BUF       := $(CONSOLE)/web/node_modules/.bin/buf
 integration-compatibility: build breaking
 	$(WITH_PEMBA) $(GO) $(EXTERNAL) ./$(COMPATIBILITY)
 
-# breaking fails if a change in proto/ would break the clients or nodes of a version that has fixtures.
+# breaking fails if a change in proto/ would break the clients or nodes of a version that has fixtures. Until the first
+# release, no version has any.
 .PHONY: breaking
 breaking: $(CONSOLE)/web/node_modules
-	for image in $(COMPATIBILITY)/testdata/*/api.binpb.gz; do $(NPM_BUF) breaking proto --against $$image; done
+	for image in $(wildcard $(COMPATIBILITY)/testdata/*/api.binpb.gz); do $(NPM_BUF) breaking proto --against $$image; done
 
 # FIXTURES is the version whose fixtures "make fixtures" writes. It defaults to the Helm chart's version.
 FIXTURES ?= $(shell sed -n 's/^version: //p' deploy/helm/pemba/Chart.yaml)

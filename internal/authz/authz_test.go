@@ -19,6 +19,7 @@ import (
 	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/consistencytoken"
+	"github.com/pemba-authz/pemba/internal/testing/recordkind"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -58,6 +59,7 @@ func newWorldOf(t testing.TB, c cluster.Config) *world {
 	}
 	t.Cleanup(func() {
 		checker.Close()
+		recordkind.Check(t, node.Store())
 		if err := node.Store().Verify(); err != nil {
 			t.Error(err)
 		}

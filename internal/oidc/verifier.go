@@ -65,6 +65,9 @@ type Config struct {
 	// TokenTime returns the time with which the lifetimes of tokens are compared. Unlike Now, by which
 	// cached keys age, it may decrease. The default is Now.
 	TokenTime func() time.Time
+
+	// Transport lets tests play an issuer that has a fixed URL. It bypasses the refusal of private addresses.
+	Transport http.RoundTripper
 }
 
 // New returns a Verifier.
@@ -75,7 +78,11 @@ func New(c Config) *Verifier {
 	if c.TokenTime == nil {
 		c.TokenTime = c.Now
 	}
-	return &Verifier{now: c.TokenTime, keys: newKeyCache(newClient(c.AllowHosts, c.AnyAddress), c.AllowHosts, c.Now), clientAsSubject: c.ClientAsSubject}
+	client := newClient(c.AllowHosts, c.AnyAddress)
+	if c.Transport != nil {
+		client.Transport = c.Transport
+	}
+	return &Verifier{now: c.TokenTime, keys: newKeyCache(client, c.AllowHosts, c.Now), clientAsSubject: c.ClientAsSubject}
 }
 
 // Verify returns the claims of a token if the issuer has signed it for one of the audiences and it

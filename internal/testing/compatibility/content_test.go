@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	check     = "/pemba.v1.PermissionService/Check"
+	checkPath = "/pemba.v1.PermissionService/Check"
 	write     = "/pemba.v1.TupleService/Write"
 	read      = "/pemba.v1.TupleService/Read"
 	readAudit = "/pemba.v1.AuditService/ReadAuditTrail"
@@ -60,7 +60,7 @@ type content struct {
 func (c *content) writeFirst() {
 	c.send("/pemba.v1.SchemaService/WriteSchema", `{"schema": %q}`, secondSchema)
 	token := c.write("default", "", change("CREATE", "doc:memo#viewer@user:ann"))
-	c.ask(check, "%s", question("default", "doc:memo", "ann", `"consistency": {"atLeast": "`+token+`"}`))
+	c.ask(checkPath, "%s", question("default", "doc:memo", "ann", `"consistency": {"atLeast": "`+token+`"}`))
 
 	var created struct {
 		Folder string `json:"folder_id"`
@@ -91,7 +91,7 @@ func (c *content) writeTenants(name string, number int) {
 		c.run("tenant", "restore", "tenant.backup", "--tenant", source, "--as", copied)
 		harness.NoError(c.t, os.Remove(filepath.Join(c.dir, "tenant.backup")))
 	}
-	c.ask(check, "%s", question(name+"-restored", "doc:memo", "restored", `"consistency": {"atLeast": "`+token+`"}`))
+	c.ask(checkPath, "%s", question(name+"-restored", "doc:memo", "restored", `"consistency": {"atLeast": "`+token+`"}`))
 	c.ask("/stores/"+copiedStore+"/read", "{}")
 }
 
@@ -123,20 +123,20 @@ func (c *content) writeTuples(tenant string) {
 
 	atLeast := `"consistency": {"atLeast": "` + after + `"}`
 	for _, user := range []string{"ann", "deleted", "synced", "caveat", "expiring", "expired"} {
-		c.ask(check, "%s", question(tenant, "doc:memo", user, atLeast))
+		c.ask(checkPath, "%s", question(tenant, "doc:memo", user, atLeast))
 	}
 	for _, user := range []string{"banned", "replaced"} {
-		c.ask(check, "%s", question(tenant, "doc:public", user, atLeast))
+		c.ask(checkPath, "%s", question(tenant, "doc:public", user, atLeast))
 	}
 	for _, hour := range []int{16, 17} {
-		c.ask(check, "%s", question(tenant, "doc:memo", "caveat", fmt.Sprintf(`"contextJson": "{\"hour\": %d}", %s`, hour, latest)))
+		c.ask(checkPath, "%s", question(tenant, "doc:memo", "caveat", fmt.Sprintf(`"contextJson": "{\"hour\": %d}", %s`, hour, latest)))
 	}
 	c.ask(read, `{"tenant": %q, "filter": {"type": "doc"}, %s}`, tenant, latest)
-	c.askHistory(check, "%s", question(tenant, "doc:memo", "deleted", `"consistency": {"exactly": "`+before+`"}`))
+	c.askHistory(checkPath, "%s", question(tenant, "doc:memo", "deleted", `"consistency": {"exactly": "`+before+`"}`))
 	c.askHistory("/pemba.v1.TupleService/ReadChanges", `{"tenant": %q, "from": %q, "to": %q}`, tenant, before, after)
 
 	c.later(write, fmt.Sprintf(`{"tenant": %q, "updates": [%s]}`, tenant, change("CREATE", "doc:memo#viewer@user:later")), document{"http_status": http.StatusOK})
-	c.later(check, question(tenant, "doc:memo", "later", latest), document{"decision": "DECISION_ALLOWED"})
+	c.later(checkPath, question(tenant, "doc:memo", "later", latest), document{"decision": "DECISION_ALLOWED"})
 }
 
 func (c *content) writeSync(tenant string) {

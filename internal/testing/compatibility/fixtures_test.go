@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/pemba-authz/pemba/internal/testing/harness"
@@ -26,42 +27,37 @@ type exchange struct {
 	NeedsHistory bool `json:"needs_history,omitempty"`
 }
 
-func TestFixtures_DataDirectory(t *testing.T) {
-	forEachVersion(t, "raft", func(t *testing.T, dir string, exchanges []exchange) {
-		start(t, dir, "--data-dir", "data").replay(exchanges)
+func TestFixtures_Raft(t *testing.T) {
+	forEachVersion(t, "raft", writeRaft, func(t *testing.T, dir string, exchanges []exchange) {
+		t.Run("data directory", func(t *testing.T) {
+			start(t, dir, "--data-dir", "data").replay(exchanges)
+		})
+		withoutHistory := slices.DeleteFunc(slices.Clone(exchanges), func(e exchange) bool { return e.NeedsHistory })
+		t.Run("plain archive", func(t *testing.T) {
+			start(t, dir, "--data-dir", "plain", "--restore-from", "plain.backup").replay(withoutHistory)
+		})
+		t.Run("encrypted archive", func(t *testing.T) {
+			start(t, dir, "--data-dir", "encrypted", "--restore-from", "encrypted.backup", "--restore-identity", "identity.txt").replay(withoutHistory)
+		})
 	})
 }
 
-func TestFixtures_Archive(t *testing.T) {
-	for name, flags := range map[string][]string{
-		"plain":     {"--restore-from", "plain.backup"},
-		"encrypted": {"--restore-from", "encrypted.backup", "--restore-identity", "identity.txt"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			forEachVersion(t, "raft", func(t *testing.T, dir string, exchanges []exchange) {
-				n := start(t, dir, append(flags, "--data-dir", "restored")...)
-				for _, e := range exchanges {
-					if !e.NeedsHistory {
-						n.expect(e)
-					}
-				}
-			})
-		})
-	}
-}
-
 func TestFixtures_Database(t *testing.T) {
-	forEachVersion(t, "database", func(t *testing.T, dir string, exchanges []exchange) {
+	forEachVersion(t, "database", writeDatabase, func(t *testing.T, dir string, exchanges []exchange) {
 		database := pgtest.Start(t).NewDatabase(t)
 		database.Exec(t, readFile(t, dir, "tables.sql"))
 		start(t, dir, "--database", database.OwnerURL).replay(exchanges)
 	})
 }
 
-// forEachVersion calls test with a new directory that has the content of NAME.zip, and with its exchanges.
-func forEachVersion(t *testing.T, name string, test func(t *testing.T, dir string, exchanges []exchange)) {
+// forEachVersion calls test with a new directory that has the content of a version's NAME.zip, and with its exchanges.
+// The last version is the current one, whose zip file comes from write.
+func forEachVersion(t *testing.T, name string, write func(t *testing.T, target string), test func(t *testing.T, dir string, exchanges []exchange)) {
 	t.Parallel()
-	for _, version := range versions(t) {
+	current := filepath.Join(t.TempDir(), "current")
+	harness.NoError(t, os.Mkdir(current, 0o755))
+	write(t, current)
+	for _, version := range append(versions(), current) {
 		t.Run(filepath.Base(version), func(t *testing.T) {
 			files, err := zip.OpenReader(filepath.Join(version, name+".zip"))
 			harness.NoError(t, err)

@@ -73,7 +73,10 @@ func currentReasons() []string {
 
 func TestFormats_HaveFixtures(t *testing.T) {
 	want := currentFormats(t)
-	for _, dir := range versions(t) {
+	if len(versions()) == 0 {
+		t.Skip("no version has been released, so formats may change without fixtures")
+	}
+	for _, dir := range versions() {
 		if slices.Equal(readLines(t, dir, "formats.txt"), want) {
 			return
 		}
@@ -85,7 +88,7 @@ func TestFormats_HaveFixtures(t *testing.T) {
 func TestFormats_SQLChangesOnlyWithItsFormat(t *testing.T) {
 	current := currentFormats(t)
 	format, digest := current[len(current)-2], current[len(current)-1]
-	for _, dir := range versions(t) {
+	for _, dir := range versions() {
 		recorded := readLines(t, dir, "formats.txt")
 		if slices.Contains(recorded, format) && !slices.Contains(recorded, digest) {
 			t.Errorf("got other SQL in internal/pglog than %s has, want the same or a higher pglog.Format: existing databases keep their tables and functions", dir)
@@ -95,7 +98,7 @@ func TestFormats_SQLChangesOnlyWithItsFormat(t *testing.T) {
 
 func TestReasons_StayWithTheirCodes(t *testing.T) {
 	current := currentReasons()
-	for _, dir := range versions(t) {
+	for _, dir := range versions() {
 		for _, want := range readLines(t, dir, "reasons.txt") {
 			if !slices.Contains(current, want) {
 				t.Errorf("got no reason and code %q, want it to stay, because clients of %s may test for it", want, filepath.Base(dir))
@@ -104,10 +107,9 @@ func TestReasons_StayWithTheirCodes(t *testing.T) {
 	}
 }
 
-// versions returns the directories of the fixtures.
-func versions(t *testing.T) []string {
-	t.Helper()
-	return glob(t, "testdata/[0-9]*")
+// versions returns the directories with the fixtures of released versions.
+func versions() []string {
+	return harness.Must(filepath.Glob("testdata/[0-9]*"))
 }
 
 // glob returns the matching paths, and fails if there are none.

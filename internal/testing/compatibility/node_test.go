@@ -159,7 +159,7 @@ func (n *node) call(path, body string) document {
 // this machine if the machine's clock is behind the fixture's.
 func (n *node) signIn() string {
 	n.t.Helper()
-	now, err := time.Parse(time.RFC3339Nano, fmt.Sprint(n.call(check, question("default", "doc:memo", "ann", latest))["decisionTime"]))
+	now, err := time.Parse(time.RFC3339Nano, fmt.Sprint(n.call(checkPath, question("default", "doc:memo", "ann", latest))["decisionTime"]))
 	harness.NoError(n.t, err)
 	key, err := credential.ParseKeyFile([]byte(readFile(n.t, n.dir, ownerKey)))
 	harness.NoError(n.t, err)

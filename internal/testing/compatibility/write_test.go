@@ -23,7 +23,7 @@ import (
 
 var target = flag.String("write-fixtures", "", "write the fixtures of the current version into this existing directory")
 
-// TestWriteFixtures is the program behind "make fixtures". Unlike a test, it lets real time pass: tuples expire,
+// TestWriteFixtures is the program behind "make fixtures". Writing lets real time pass: tuples expire,
 // and the database keeps its entries for a minute before it trims them.
 func TestWriteFixtures(t *testing.T) {
 	if *target == "" {
@@ -31,23 +31,22 @@ func TestWriteFixtures(t *testing.T) {
 	}
 	writeFile(t, *target, "formats.txt", strings.Join(currentFormats(t), "\n"))
 	writeFile(t, *target, "reasons.txt", strings.Join(currentReasons(), "\n"))
-	t.Run("raft", writeRaft)
-	t.Run("database", writeDatabase)
+	writeRaft(t, *target)
+	writeDatabase(t, *target)
 }
 
 // writeRaft writes a data directory whose snapshot has all kinds of content, and whose log has them again.
-func writeRaft(t *testing.T) {
-	t.Parallel()
+func writeRaft(t *testing.T, target string) {
 	dir := t.TempDir()
 	flags := []string{"--data-dir", "data"}
 	c := &content{node: start(t, dir, flags...)}
 	c.writeFirst()
+	c.writeTenants("early", 1)
 	c.stop()
+	// The recovery writes the snapshot.
 	output(t, command(t, dir, "cluster", "recover", "--data-dir", "data", "--yes"))
 
 	c.node = start(t, dir, flags...)
-	c.writeTenants("early", 1)
-	c.run("cluster", "snapshot")
 	c.moveHorizon(flags, func() bool { return true })
 	c.writeTenants("late", 2)
 
@@ -56,12 +55,11 @@ func writeRaft(t *testing.T) {
 	c.run("backup", "--out", "plain.backup")
 	c.run("backup", "--out", "encrypted.backup", "--encrypt-to", identity.Recipient().String())
 	c.save()
-	writeZip(t, "raft", dir)
+	writeZip(t, filepath.Join(target, "raft.zip"), dir)
 }
 
 // writeDatabase writes tables in which the tenant "early" has a snapshot, has lost the entries before it, and has entries after it.
-func writeDatabase(t *testing.T) {
-	t.Parallel()
+func writeDatabase(t *testing.T, target string) {
 	dir := t.TempDir()
 	database := pgtest.Start(t).NewDatabase(t)
 	flags := []string{"--database", database.OwnerURL}
@@ -86,20 +84,19 @@ func writeDatabase(t *testing.T) {
 	dump := output(t, exec.Command(pgDump[len(pgDump)-1], "--schema=pemba_log", "--inserts", "--no-owner", "--no-privileges", database.OwnerURL))
 	// Only psql knows the commands with a backslash, and older servers lack some of the timeouts.
 	writeFile(t, dir, "tables.sql", regexp.MustCompile(`(?m)^(\\|SET \w+_timeout ).*\n?`).ReplaceAllString(dump, ""))
-	writeZip(t, "database", dir)
+	writeZip(t, filepath.Join(target, "database.zip"), dir)
 }
 
 // moveHorizon restarts the node with a short history retention, and waits until the history so far has been given up and
-// isDone is true. It then restarts the node after a pause, which the node records as a jump of the time.
+// isDone is true. It then restarts the node with the given flags.
 func (c *content) moveHorizon(flags []string, isDone func() bool) {
-	const pause = 12 * time.Second
 	c.stop()
 	c.node = start(c.t, c.dir, append([]string{"--history-retention", "1s"}, flags...)...)
 	old := c.write("early", "", change("TOUCH", "doc:memo#viewer@user:before-horizon"))
 	c.write("early", "", change("DELETE", "doc:memo#viewer@user:before-horizon"))
 	deadline := time.Now().Add(5 * time.Minute)
 	for tick := range time.Tick(time.Second) {
-		if !isOK(c.call(check, question("early", "doc:memo", "ann", `"consistency": {"exactly": "`+old+`"}`))) && isDone() {
+		if !isOK(c.call(checkPath, question("early", "doc:memo", "ann", `"consistency": {"exactly": "`+old+`"}`))) && isDone() {
 			break
 		}
 		if tick.After(deadline) {
@@ -107,7 +104,6 @@ func (c *content) moveHorizon(flags []string, isDone func() bool) {
 		}
 	}
 	c.stop()
-	<-time.After(pause)
 	c.node = start(c.t, c.dir, flags...)
 	c.write("early", "", change("TOUCH", "doc:memo#viewer@user:after-horizon"))
 }
@@ -122,13 +118,13 @@ func (c *content) save() {
 	writeFile(c.t, c.dir, exchangesFile, "[\n"+strings.Join(lines, ",\n")+"\n]")
 }
 
-func writeZip(t *testing.T, name, dir string) {
+func writeZip(t *testing.T, path, dir string) {
 	t.Helper()
 	var buffer bytes.Buffer
 	w := zip.NewWriter(&buffer)
 	harness.NoError(t, w.AddFS(os.DirFS(dir)))
 	harness.NoError(t, w.Close())
-	harness.NoError(t, os.WriteFile(filepath.Join(*target, name+".zip"), buffer.Bytes(), 0o644))
+	harness.NoError(t, os.WriteFile(path, buffer.Bytes(), 0o644))
 }
 
 func writeFile(t *testing.T, dir, name, text string) {

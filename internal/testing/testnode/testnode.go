@@ -10,10 +10,11 @@ import (
 	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/internal/testing/recordkind"
 )
 
 // Open starts a single-node cluster that is closed when the test ends. Unless c says otherwise, the
-// node keeps its data in a temporary directory and logs nothing.
+// node keeps its data in a temporary directory and logs nothing. The test fails if it leaves a record of an unknown kind.
 func Open(t testing.TB, c cluster.Config) *cluster.Node {
 	t.Helper()
 	if c.DataDir == "" {
@@ -23,6 +24,7 @@ func Open(t testing.TB, c cluster.Config) *cluster.Node {
 	node, err := cluster.Open(harness.Context(t), c)
 	harness.NoError(t, err)
 	t.Cleanup(func() {
+		recordkind.Check(t, node.Store())
 		if err := node.Close(); err != nil {
 			t.Errorf("close the node: got the error %q, want none", err)
 		}

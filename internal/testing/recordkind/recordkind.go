@@ -1,0 +1,142 @@
+// Package recordkind lists all kinds of records that pemba stores. A record's key tells its kind.
+//
+// The table makes a renamed kind visible, which would otherwise hide the stored records from the code that looks for them.
+// The tests of the packages that write records call Check, so they fail if the table lacks a kind. The tests of package
+// compatibility fail if the table does not match the records of an old archive.
+package recordkind
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/pemba-authz/pemba/store"
+)
+
+// A Scope is the name of the reserved tenant that holds a kind, or Tenants.
+type Scope string
+
+// These are all scopes.
+const (
+	// Tenants stands for all tenants that are not reserved, also while they are being restored.
+	Tenants Scope = ""
+	IAM     Scope = "_iam"
+	Limits  Scope = "_limits"
+	System  Scope = store.SystemTenant
+)
+
+// A Kind is a kind of record.
+type Kind struct {
+	Scope Scope
+	// Key is the key of the kind's only record. If it ends with a slash, it is the prefix of the keys of many records.
+	Key string
+	// Content says what a record of this kind holds.
+	Content string
+}
+
+// All lists the kinds that the current code writes.
+var All = []Kind{
+	{Tenants, "schema", "the schema in force"},
+	{Tenants, "schema-history/", "an earlier or the current schema, with its author"},
+	{Tenants, "metadata", "the metadata of the last write that had any"},
+	{Tenants, "import/", "the progress of an unfinished import"},
+	{Tenants, "restore", "the source from which the tenant was restored"},
+	{Tenants, "predecessors", "the histories whose consistency tokens a restored tenant accepts"},
+	{Tenants, "sync-table", "the syncs, with their sources"},
+	{Tenants, "syncs", "the sync that manages each shape of tuples"},
+	{Tenants, "sync/", "the registration and the sequence number of a sync"},
+	{Tenants, "openfga/store", "the name of an OpenFGA store"},
+	{Tenants, "openfga/models", "the ID of the newest model"},
+	{Tenants, "openfga/model/", "the digests of a model's schema and original"},
+	{Tenants, "openfga/content/", "the text that has a digest"},
+	{Tenants, "openfga/assertions/", "the assertions of a model"},
+	{Tenants, "openfga/shapes/", "shapes of copied tuples that no model allows"},
+
+	{Limits, "max-size/", "the size limit of a tenant"},
+
+	{System, "member/", "a member of the cluster"},
+	{System, "removed/", "the disk of a removed member"},
+	{System, "level", "the feature level"},
+	{System, "held", "the request to keep the feature level"},
+	{System, "mark", "the start of a round of hashes"},
+	{System, "diverged", "the signal that makes replicas load their data again"},
+	{System, "backup", "the state of scheduled backups"},
+	{System, "predecessors", "the histories whose consistency tokens a restored or recovered cluster accepts"},
+
+	{IAM, "schema", "the version of the generated schema"},
+	{IAM, "founded", "the IDs of the first organization and its owner"},
+	{IAM, "catalogue", "the catalogue of roles"},
+	{IAM, "master", "the fingerprint of the master key"},
+	{IAM, "signing", "the keys that sign IAM tokens"},
+	{IAM, "data-key", "the key that encrypts the secrets of access keys"},
+	{IAM, "restored", "the ID that the cluster got from its last restore"},
+	{IAM, "janitor", "the progress of the maintenance"},
+	{IAM, "organization/", "an organization"},
+	{IAM, "cloud/", "a cloud"},
+	{IAM, "folder/", "a folder"},
+	{IAM, "name/", "the ID that belongs to a name"},
+	{IAM, "account/", "a service account"},
+	{IAM, "user/", "a user, with the revocations of all their logins"},
+	{IAM, "off/", "the suspension or expiry of an account or user"},
+	{IAM, "group/", "a group"},
+	{IAM, "role/", "a custom role"},
+	{IAM, "key/", "an authorized key"},
+	{IAM, "api-key/", "an API key"},
+	{IAM, "access-key/", "a static access key"},
+	{IAM, "last-use/", "the time when a credential was last used"},
+	{IAM, "revoked/", "the revocation of an IAM token"},
+	{IAM, "login/", "a login"},
+	{IAM, "id-tokens/", "the ID tokens with which a person has signed in"},
+	{IAM, "user-accounts/provider", "the identity provider of user accounts"},
+	{IAM, "federation/", "a federation of users"},
+	{IAM, "group-mapping/", "the group mapping of a federation"},
+	{IAM, "workload-federation/", "a federation of workloads"},
+	{IAM, "federated-credential/", "the link between a workload and a service account"},
+	{IAM, "registrars", "the accounts that may register the resources of services"},
+	{IAM, "operation/", "an operation"},
+	{IAM, "idempotency/", "the operation that belongs to an idempotency key"},
+	{IAM, "deletion/", "an unfinished deletion"},
+	{IAM, "stragglers/", "a pending second search for references to something deleted"},
+	{IAM, "quota-limit/", "the limit of a quota"},
+	{IAM, "quota-usage/", "the usage of a quota"},
+	{IAM, "clouds/", "the number of an organization's clouds"},
+	{IAM, "organization-count", "the number of organizations"},
+	{IAM, "custom-roles/", "the totals of an organization's custom roles"},
+	{IAM, "custom-role-edits", "a counter that lets changes notice a widened role"},
+	{IAM, "registrations/", "a counter that lets changes notice a registered resource"},
+	{IAM, "bindings/", "a marker that lets changes notice changed bindings"},
+	{IAM, "temporary/", "a marker that lets changes notice changed temporary bindings"},
+	{IAM, "account-below/", "a marker that lets moves notice a descendant's new account"},
+	{IAM, "departures/", "a marker that lets changes notice that a user has left"},
+}
+
+// ScopeOf returns the scope of a tenant's records.
+func ScopeOf(tenant string) Scope {
+	if strings.HasPrefix(tenant, "_") && !strings.HasPrefix(tenant, store.RestoringPrefix) {
+		return Scope(tenant)
+	}
+	return Tenants
+}
+
+// Has reports whether the record with this key in this scope is of the kind k.
+func (k Kind) Has(scope Scope, key string) bool {
+	return scope == k.Scope && (key == k.Key || strings.HasSuffix(k.Key, "/") && strings.HasPrefix(key, k.Key))
+}
+
+// Check fails the test if s has a record that is of no kind in All. It ignores the reserved tenants that tests invent.
+func Check(t testing.TB, s *store.Store) {
+	t.Helper()
+	for _, tenant := range s.Tenants() {
+		scope := ScopeOf(tenant.Name)
+		v, err := s.View(tenant.Name, 0)
+		if err != nil || !slices.ContainsFunc(All, func(k Kind) bool { return k.Scope == scope }) {
+			// The view fails only if the tenant has just been deleted.
+			continue
+		}
+		for key := range v.Records("") {
+			if !slices.ContainsFunc(All, func(k Kind) bool { return k.Has(scope, key) }) {
+				t.Errorf("tenant %s: got the record %q, want only kinds that recordkind.All lists", tenant.Name, key)
+			}
+		}
+	}
+}
