@@ -246,7 +246,6 @@ func (w metricWriter) raft(s *authz.Status) {
 	if s.DiskFree >= 0 {
 		w.gauge("pemba_disk_free_bytes", "Free space on the disk of the data directory.", float64(s.DiskFree))
 	}
-	w.counter("pemba_divergences_total", "Times that the node has found its data to be wrong, and has discarded it.", s.Divergences)
 	w.gauge("pemba_store_applied_revision", "Newest readable revision.", float64(s.Applied))
 	w.gauge("pemba_store_horizon_revision", "Oldest readable revision.", float64(s.Horizon))
 }

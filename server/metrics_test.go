@@ -12,7 +12,7 @@ import (
 func TestMetrics_HaveASampleForEachCauseOfAnAlarm(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(prometheus.CollectorFunc(func(out chan<- prometheus.Metric) {
-		metricWriter{out}.alarms([]member.Alarm{{Cause: member.AlarmSlowDisk}}, map[member.AlarmCause]uint64{member.AlarmSlowDisk: 1, member.AlarmRolledBack: 2})
+		metricWriter{out}.alarms([]member.Alarm{{Cause: member.AlarmSlowDisk}}, map[member.AlarmCause]uint64{member.AlarmSlowDisk: 1, member.AlarmDiskFull: 2})
 	}))
 	families, err := registry.Gather()
 	if err != nil {
@@ -27,7 +27,7 @@ func TestMetrics_HaveASampleForEachCauseOfAnAlarm(t *testing.T) {
 		want[string(cause)] = [2]float64{}
 	}
 	want["slow_disk"] = [2]float64{1, 1}
-	want["rolled_back"] = [2]float64{0, 2}
+	want["disk_full"] = [2]float64{0, 2}
 	if !maps.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}

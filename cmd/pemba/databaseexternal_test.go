@@ -33,7 +33,7 @@ func TestDatabaseExternal_StatusMetricsAndRefusals(t *testing.T) {
 	a.expect(t, cli.ExitOK, "clients at "+b.addr, "cluster", "status", "--wait", "--voters", "2")
 	a.expect(t, cli.ExitOK, "healthy (nodes: 2)", "cluster", "upgrade-check")
 	a.expect(t, cli.ExitOK, "", "debug", "bundle", "--cpu-profile", "0", "--out", filepath.Join(t.TempDir(), "bundle"))
-	for _, command := range [][]string{{"remove", "n2"}, {"promote", "n2"}, {"snapshot"}, {"status", "--hash"}} {
+	for _, command := range [][]string{{"remove", "n2"}, {"promote", "n2"}, {"status", "--hash"}} {
 		a.expect(t, cli.ExitError, "nodes that use a database", append([]string{"cluster"}, command...)...)
 	}
 	a.expect(t, cli.ExitError, "cannot back up all tenants", "backup", "--out", t.TempDir())

@@ -28,7 +28,6 @@ tests:
       - {series: 'pemba_reload_failed{instance="n1",files="keys"}', values: 0x200}
       - {series: 'pemba_audit_shortfall_seconds{instance="n1",log="changes"}', values: 0x200}
       - {series: 'pemba_audit_gaps{instance="n1"}', values: 1x200}
-      - {series: 'pemba_divergences_total{instance="n1"}', values: 1x200}
       - {series: 'pemba_decision_log_dropped_total{instance="n1"}', values: 5x200}
       - {series: 'pemba_backup_failed{instance="n1"}', values: 0x200}
       - {series: 'pemba_backup_last_success_timestamp_seconds{instance="n1"}', values: 0x200}
@@ -57,7 +56,6 @@ tests:
       - {series: 'pemba_key_expiry_timestamp_seconds{instance="n1",key="app 1a2b3c4d"}', values: 86400x200}
       - {series: 'pemba_reload_failed{instance="n1",files="keys"}', values: 1x200}
       - {series: 'pemba_audit_gaps{instance="n1"}', values: 0x100 1x100}
-      - {series: 'pemba_divergences_total{instance="n1"}', values: 0x100 1x100}
       - {series: 'pemba_decision_log_dropped_total{instance="n1"}', values: 0+5x200}
       - {series: 'pemba_backup_failed{instance="n1"}', values: 1x200}
       - {series: 'pemba_backup_last_success_timestamp_seconds{instance="n1"}', values: -200000x200}
@@ -70,7 +68,6 @@ tests:
           - {labels: '{alertname="PembaBackupFailed"}', value: 1}
           - {labels: '{alertname="PembaBackupOld"}', value: 1}
           - {labels: '{alertname="PembaCertificateExpires"}', value: 1}
-          - {labels: '{alertname="PembaDataReplaced"}', value: 1}
           - {labels: '{alertname="PembaDecisionsDropped"}', value: 1}
           - {labels: '{alertname="PembaDiskLow"}', value: 1}
           - {labels: '{alertname="PembaElections"}', value: 1}

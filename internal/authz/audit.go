@@ -140,8 +140,6 @@ func auditError(ctx context.Context, err error) *Error {
 	switch {
 	case errors.Is(err, audit.ErrFilling):
 		return &Error{Reason: apierr.AuditIncomplete, Message: err.Error(), Fix: "ask another node, or try again in a minute"}
-	case errors.Is(err, member.ErrDiverged):
-		return nodeError(err)
 	case errors.Is(err, member.ErrNoTrail):
 		return &Error{Reason: apierr.NoAuditTrail, Message: err.Error(), Fix: "start it with a data directory"}
 	case ctx.Err() != nil:

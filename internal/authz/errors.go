@@ -243,8 +243,6 @@ func nodeError(err error) *Error {
 	case is(member.ErrUnknownOutcome):
 		return &Error{Reason: apierr.UnknownOutcome, Message: "the outcome of the write is unknown",
 			Fix: "repeat it with the same request ID", Err: err}
-	case is(member.ErrDiverged):
-		return &Error{Reason: apierr.NotReady, Message: "this node has found its data to be wrong, and is replacing it", Fix: "try another node", Err: err}
 	case is(member.ErrDiskHangs):
 		return &Error{Reason: apierr.NotReady, Message: "this node cannot follow the leader because its disk hangs", Fix: "try another node", Err: err}
 	case is(member.ErrNotLeader):

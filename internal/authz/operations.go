@@ -3,11 +3,9 @@ package authz
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/internal/apierr"
-	"github.com/pemba-authz/pemba/internal/audit"
 )
 
 // NodeInfo is the description that a node gives to other nodes that are looking for a cluster.
@@ -20,7 +18,7 @@ type NodeStatus = member.NodeStatus
 func (s *Service) NodeInfo() NodeInfo { return s.cluster.Info() }
 
 // Nodes returns the status of all members. If hash is set, each member also hashes its state at one
-// common revision, and replaces its state if it has diverged.
+// common revision. A member whose hash differs from that of a majority of the voters exits.
 func (s *Service) Nodes(ctx context.Context, hash bool) ([]NodeStatus, error) {
 	nodes, err := s.cluster.Nodes(ctx, hash)
 	if err != nil {
@@ -61,29 +59,6 @@ func (s *Service) DemoteNode(ctx context.Context, by Caller, id string, force bo
 // empty. It returns the ID of the new leader.
 func (s *Service) TransferLeadership(ctx context.Context, to string) (leader string, err error) {
 	return s.operate(ctx, Caller{}, member.Operation{Kind: member.Transfer, ID: to})
-}
-
-// SnapshotRequest selects the members for TakeSnapshots.
-type SnapshotRequest = member.SnapshotRequest
-
-// TakeSnapshots makes members replace their snapshot and log by new files, and returns a result for
-// each of them. It records the request in the audit trail. It also works while the node is not ready.
-func (s *Service) TakeSnapshots(ctx context.Context, by Caller, r SnapshotRequest) ([]member.SnapshotResult, error) {
-	message := "of node " + r.ID
-	if r.All {
-		message = "of all nodes"
-	}
-	if r.Force {
-		message += ", forced"
-	}
-	// Records are merged unless their events differ.
-	call := audit.Call{Caller: by.Name, Event: fmt.Appendf(nil, `{"node":%q,"all":%t,"force":%t}`, r.ID, r.All, r.Force)}
-	s.record(ctx, audit.Refusal{Kind: audit.Snapshot, Call: call, Address: by.Address, Method: "pemba.v1.ClusterService/TakeSnapshot", Message: message})
-	results, err := s.cluster.TakeSnapshots(ctx, r)
-	if err != nil {
-		return nil, operationError(err)
-	}
-	return results, nil
 }
 
 // HoldLevel stops the cluster's feature level from rising or, if hold is false, lets it rise again.

@@ -17,7 +17,7 @@ func (e *refusedError) Refusal() (reason apierr.Reason, message, fix string) {
 	return apierr.RaftOnly, e.message, e.fix
 }
 
-var errNoMembers = &refusedError{"nodes that use a database have no members, no leader and no files", "start or stop nodes as you need them"}
+var errNoMembers = &refusedError{"nodes that use a database have no members and no leader", "start or stop nodes as you need them"}
 
 var errNoHashes = &refusedError{"nodes that use a database hold different tenants, so they have no common hash", "omit --hash"}
 
@@ -31,8 +31,3 @@ func (n *Node) AddNode(context.Context, string) (string, error) { return "", err
 
 // Operate always fails, because there are no members.
 func (n *Node) Operate(context.Context, member.Operation) (string, error) { return "", errNoMembers }
-
-// TakeSnapshots always fails, because nodes have no files to replace.
-func (n *Node) TakeSnapshots(context.Context, member.SnapshotRequest) ([]member.SnapshotResult, error) {
-	return nil, errNoMembers
-}

@@ -168,7 +168,6 @@ var auditKinds = map[audit.Kind]pembav1.AuditRecord_Kind{
 	audit.Gap:          pembav1.AuditRecord_KIND_GAP,
 	audit.Replica:      pembav1.AuditRecord_KIND_REPLICATE,
 	audit.Export:       pembav1.AuditRecord_KIND_EXPORT,
-	audit.Snapshot:     pembav1.AuditRecord_KIND_SNAPSHOT,
 	audit.Backup:       pembav1.AuditRecord_KIND_BACKUP,
 	audit.Credential:   pembav1.AuditRecord_KIND_CREDENTIAL,
 }

@@ -91,7 +91,6 @@ var jsonRequests = map[string]string{
 	"ClusterService/PromoteNode":        `{"id": "none"}`,
 	"ClusterService/DemoteNode":         `{"id": "none"}`,
 	"ClusterService/TransferLeadership": `{"id": "none"}`,
-	"ClusterService/TakeSnapshot":       `{"id": "none"}`,
 	"ClusterService/ResetTime":          `{}`,
 	"ClusterService/HoldLevel":          `{"release": true}`,
 }

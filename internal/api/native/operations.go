@@ -79,25 +79,6 @@ func (s *clusterServer) TransferLeadership(ctx context.Context, r *pembav1.Trans
 	return &pembav1.TransferLeadershipResponse{LeaderId: leader}, nil
 }
 
-// TakeSnapshot makes members replace their snapshot and log by new files.
-func (s *clusterServer) TakeSnapshot(ctx context.Context, r *pembav1.TakeSnapshotRequest) (*pembav1.TakeSnapshotResponse, error) {
-	switch {
-	case r.GetId() == "" && (!r.GetAll() || r.GetForce()):
-		return nil, missingID()
-	case r.GetId() != "" && r.GetAll():
-		return nil, invalid("id", r.GetId(), `omit it, or do not set "all"`)
-	}
-	results, err := s.service.TakeSnapshots(ctx, guard.AuditCaller(ctx), authz.SnapshotRequest{All: r.GetAll(), ID: r.GetId(), Force: r.GetForce()})
-	if err != nil {
-		return nil, err
-	}
-	reply := &pembav1.TakeSnapshotResponse{}
-	for _, result := range results {
-		reply.Nodes = append(reply.Nodes, &pembav1.SnapshotResult{Id: result.ID, SnapshotIndex: result.Index, Problem: result.Problem})
-	}
-	return reply, nil
-}
-
 // HoldLevel stops the cluster from raising its feature level, or lets it rise again if the request
 // sets release.
 func (s *clusterServer) HoldLevel(ctx context.Context, r *pembav1.HoldLevelRequest) (*pembav1.HoldLevelResponse, error) {

@@ -87,8 +87,6 @@ var (
 		"HoldLevel":          {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},
 		// Diagnose has a longer deadline, because a CPU profile takes time.
 		"Diagnose": {Kind: guard.KindRead, Scopes: authz.ScopeCluster, TimeoutFactor: 2},
-		// TakeSnapshot hashes and writes all data, on one member after the other.
-		"TakeSnapshot": {Kind: guard.KindWrite, Scopes: authz.ScopeCluster, TimeoutFactor: 60},
 		// Backup has a longer deadline, because its client may be uploading to slow remote storage.
 		"Backup": {Kind: guard.KindRead, Scopes: authz.ScopeBackup, Interruptible: true, TimeoutFactor: 4},
 	}

@@ -22,7 +22,7 @@ func hasAlarm(status *pb.StatusResponse, cause member.AlarmCause) bool {
 
 // checkFalseAlarms records a violation if a node reports divergence before any bit in memory has been flipped.
 func (c *client) checkFalseAlarms(status *pb.StatusResponse) {
-	if c.cluster.flips.Load() == 0 && (hasAlarm(status, member.AlarmDiverged) || hasAlarm(status, member.AlarmNoAgreement)) {
+	if c.cluster.flips.Load() == 0 && hasAlarm(status, member.AlarmNoAgreement) {
 		c.history.violation("false alarm on %s: %v", status.GetNodeId(), status.GetAlarms())
 	}
 }

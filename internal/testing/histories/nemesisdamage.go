@@ -45,11 +45,7 @@ func (m *nemesis) damagePages(ctx context.Context, n *node) error {
 
 // damageSnapshot flips a bit in a snapshot of the running node n, which another node may need.
 func (m *nemesis) damageSnapshot(ctx context.Context, n *node) error {
-	return m.damageRunning(ctx, n, func() error {
-		// Without a new snapshot, an older one is damaged.
-		_ = m.takeSnapshot(ctx, n)
-		return m.flipInFiles(n, "snapshots/*/*")
-	})
+	return m.damageRunning(ctx, n, func() error { return m.flipInFiles(n, "snapshots/*/*") })
 }
 
 // damageRunning lets another node fall behind, calls damage, and restarts that node. It must catch up
@@ -82,18 +78,7 @@ func (m *nemesis) damageRunning(ctx context.Context, n *node, damage func() erro
 		return fmt.Errorf("node %s does not catch up: %w", late.name(), err)
 	}
 	// The node may not have read the damaged part yet, and would then find it at its next start.
-	return m.awaitOrReplace(ctx, n, func(ctx context.Context) error { return m.takeSnapshot(ctx, n) })
-}
-
-// takeSnapshot makes n replace its snapshot and its log.
-func (m *nemesis) takeSnapshot(ctx context.Context, n *node) error {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-	defer cancel()
-	reply, err := pb.NewClusterServiceClient(m.cluster.conns[n.index]).TakeSnapshot(ctx, &pb.TakeSnapshotRequest{Id: n.name()})
-	if err == nil && reply.GetNodes()[0].GetProblem() != "" {
-		return errors.New(reply.GetNodes()[0].GetProblem())
-	}
-	return err
+	return m.restartDamaged(ctx, n, func() error { return nil })
 }
 
 // damageStopped flips a bit in the log, a snapshot or the identity of n while it is down.

@@ -9,7 +9,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/pemba-authz/pemba/cluster"
-	clustermember "github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -130,7 +129,7 @@ func TestConsumer_PausesAcrossHorizonSnapshotAndElection(t *testing.T) {
 		w.eventually("the horizon passes the writes", func() bool { return leader.node.Store().Horizon() >= missed })
 		for _, m := range w.nodes {
 			if m != absent {
-				check(m.node.TakeSnapshots(t.Context(), clustermember.SnapshotRequest{ID: m.id, Force: true}))
+				check(nil, m.node.Snapshot())
 			}
 		}
 		if w.lab.HasSnapshot(absent.id) {

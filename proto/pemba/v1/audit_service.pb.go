@@ -57,9 +57,6 @@ const (
 	AuditRecord_KIND_CREDENTIAL AuditRecord_Kind = 11
 	// The cluster's time jumped, was set back, or was found to be ahead of the voters' clocks.
 	AuditRecord_KIND_TIME_CHANGE AuditRecord_Kind = 12
-	// An operator asked members for a snapshot. The field "refused" describes the call, although
-	// the call was accepted.
-	AuditRecord_KIND_SNAPSHOT AuditRecord_Kind = 13
 )
 
 // Enum value maps for AuditRecord_Kind.
@@ -78,7 +75,6 @@ var (
 		10: "KIND_BACKUP",
 		11: "KIND_CREDENTIAL",
 		12: "KIND_TIME_CHANGE",
-		13: "KIND_SNAPSHOT",
 	}
 	AuditRecord_Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED":   0,
@@ -94,7 +90,6 @@ var (
 		"KIND_BACKUP":        10,
 		"KIND_CREDENTIAL":    11,
 		"KIND_TIME_CHANGE":   12,
-		"KIND_SNAPSHOT":      13,
 	}
 )
 
@@ -788,7 +783,7 @@ const file_pemba_v1_audit_service_proto_rawDesc = "" +
 	"\arecords\x18\x01 \x03(\v2\x15.pemba.v1.AuditRecordR\arecords\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12#\n" +
 	"\rmissing_nodes\x18\x03 \x03(\tR\fmissingNodes\x12\x1a\n" +
-	"\bcomplete\x18\x04 \x01(\bR\bcomplete\"\xac\t\n" +
+	"\bcomplete\x18\x04 \x01(\bR\bcomplete\"\x99\t\n" +
 	"\vAuditRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12.\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1a.pemba.v1.AuditRecord.KindR\x04kind\x12.\n" +
@@ -820,7 +815,7 @@ const file_pemba_v1_audit_service_proto_rawDesc = "" +
 	"\rmetadata_json\x18\x13 \x01(\tR\fmetadataJson\x12!\n" +
 	"\fmetadata_cut\x18\x16 \x01(\bR\vmetadataCut\x12)\n" +
 	"\x10contexts_omitted\x18\x17 \x01(\bR\x0fcontextsOmitted\x12%\n" +
-	"\x0ecorrelation_id\x18\x18 \x01(\tR\rcorrelationId\"\x96\x02\n" +
+	"\x0ecorrelation_id\x18\x18 \x01(\tR\rcorrelationId\"\x83\x02\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -836,8 +831,7 @@ const file_pemba_v1_audit_service_proto_rawDesc = "" +
 	"\vKIND_BACKUP\x10\n" +
 	"\x12\x13\n" +
 	"\x0fKIND_CREDENTIAL\x10\v\x12\x14\n" +
-	"\x10KIND_TIME_CHANGE\x10\f\x12\x11\n" +
-	"\rKIND_SNAPSHOT\x10\r\"C\n" +
+	"\x10KIND_TIME_CHANGE\x10\f\"C\n" +
 	"\x0eKeysFileChange\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\"\xd3\x01\n" +

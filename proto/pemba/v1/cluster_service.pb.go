@@ -1541,181 +1541,6 @@ func (x *TransferLeadershipResponse) GetLeaderId() string {
 	return ""
 }
 
-// TakeSnapshotRequest selects members. Set either id or all.
-type TakeSnapshotRequest struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// ID of a member.
-	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Select all members.
-	All bool `protobuf:"varint,2,opt,name=all,proto3" json:"all,omitempty"`
-	// Proceed even if too few voters are available to compare the data. A member never saves data
-	// that it has found to be damaged or different. It needs an id.
-	Force         bool `protobuf:"varint,3,opt,name=force,proto3" json:"force,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *TakeSnapshotRequest) Reset() {
-	*x = TakeSnapshotRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[18]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *TakeSnapshotRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*TakeSnapshotRequest) ProtoMessage() {}
-
-func (x *TakeSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[18]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use TakeSnapshotRequest.ProtoReflect.Descriptor instead.
-func (*TakeSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{18}
-}
-
-func (x *TakeSnapshotRequest) GetId() string {
-	if x != nil {
-		return x.Id
-	}
-	return ""
-}
-
-func (x *TakeSnapshotRequest) GetAll() bool {
-	if x != nil {
-		return x.All
-	}
-	return false
-}
-
-func (x *TakeSnapshotRequest) GetForce() bool {
-	if x != nil {
-		return x.Force
-	}
-	return false
-}
-
-// TakeSnapshotResponse says what the selected members have done.
-type TakeSnapshotResponse struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// One result for each selected member, ordered by ID.
-	Nodes         []*SnapshotResult `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *TakeSnapshotResponse) Reset() {
-	*x = TakeSnapshotResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[19]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *TakeSnapshotResponse) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*TakeSnapshotResponse) ProtoMessage() {}
-
-func (x *TakeSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[19]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use TakeSnapshotResponse.ProtoReflect.Descriptor instead.
-func (*TakeSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{19}
-}
-
-func (x *TakeSnapshotResponse) GetNodes() []*SnapshotResult {
-	if x != nil {
-		return x.Nodes
-	}
-	return nil
-}
-
-// SnapshotResult says what one member has done.
-type SnapshotResult struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// ID of the member.
-	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Last log index that its new snapshot covers, or 0 if there is a problem.
-	SnapshotIndex uint64 `protobuf:"varint,2,opt,name=snapshot_index,json=snapshotIndex,proto3" json:"snapshot_index,omitempty"`
-	// Why it has not replaced its files. It is empty if it has.
-	Problem       string `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *SnapshotResult) Reset() {
-	*x = SnapshotResult{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[20]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *SnapshotResult) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*SnapshotResult) ProtoMessage() {}
-
-func (x *SnapshotResult) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[20]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use SnapshotResult.ProtoReflect.Descriptor instead.
-func (*SnapshotResult) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{20}
-}
-
-func (x *SnapshotResult) GetId() string {
-	if x != nil {
-		return x.Id
-	}
-	return ""
-}
-
-func (x *SnapshotResult) GetSnapshotIndex() uint64 {
-	if x != nil {
-		return x.SnapshotIndex
-	}
-	return 0
-}
-
-func (x *SnapshotResult) GetProblem() string {
-	if x != nil {
-		return x.Problem
-	}
-	return ""
-}
-
 // BackupRequest selects the data of a backup.
 type BackupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1728,7 +1553,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[21]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1740,7 +1565,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[21]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1753,7 +1578,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{21}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *BackupRequest) GetOnlyTenant() string {
@@ -1775,7 +1600,7 @@ type BackupResponse struct {
 
 func (x *BackupResponse) Reset() {
 	*x = BackupResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[22]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1787,7 +1612,7 @@ func (x *BackupResponse) String() string {
 func (*BackupResponse) ProtoMessage() {}
 
 func (x *BackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[22]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1800,7 +1625,7 @@ func (x *BackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupResponse.ProtoReflect.Descriptor instead.
 func (*BackupResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{22}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *BackupResponse) GetData() []byte {
@@ -1821,7 +1646,7 @@ type HoldLevelRequest struct {
 
 func (x *HoldLevelRequest) Reset() {
 	*x = HoldLevelRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[23]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1833,7 +1658,7 @@ func (x *HoldLevelRequest) String() string {
 func (*HoldLevelRequest) ProtoMessage() {}
 
 func (x *HoldLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[23]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1846,7 +1671,7 @@ func (x *HoldLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldLevelRequest.ProtoReflect.Descriptor instead.
 func (*HoldLevelRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{23}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *HoldLevelRequest) GetRelease() bool {
@@ -1867,7 +1692,7 @@ type HoldLevelResponse struct {
 
 func (x *HoldLevelResponse) Reset() {
 	*x = HoldLevelResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[24]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1879,7 +1704,7 @@ func (x *HoldLevelResponse) String() string {
 func (*HoldLevelResponse) ProtoMessage() {}
 
 func (x *HoldLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[24]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1892,7 +1717,7 @@ func (x *HoldLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldLevelResponse.ProtoReflect.Descriptor instead.
 func (*HoldLevelResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{24}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *HoldLevelResponse) GetLevel() int32 {
@@ -1916,7 +1741,7 @@ type DiagnoseRequest struct {
 
 func (x *DiagnoseRequest) Reset() {
 	*x = DiagnoseRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[25]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1928,7 +1753,7 @@ func (x *DiagnoseRequest) String() string {
 func (*DiagnoseRequest) ProtoMessage() {}
 
 func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[25]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1941,7 +1766,7 @@ func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseRequest.ProtoReflect.Descriptor instead.
 func (*DiagnoseRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{25}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DiagnoseRequest) GetDiagnostic() Diagnostic {
@@ -1969,7 +1794,7 @@ type DiagnoseResponse struct {
 
 func (x *DiagnoseResponse) Reset() {
 	*x = DiagnoseResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[26]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1981,7 +1806,7 @@ func (x *DiagnoseResponse) String() string {
 func (*DiagnoseResponse) ProtoMessage() {}
 
 func (x *DiagnoseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[26]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1994,7 +1819,7 @@ func (x *DiagnoseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseResponse.ProtoReflect.Descriptor instead.
 func (*DiagnoseResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{26}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DiagnoseResponse) GetData() []byte {
@@ -2016,7 +1841,7 @@ type ResetTimeRequest struct {
 
 func (x *ResetTimeRequest) Reset() {
 	*x = ResetTimeRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[27]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2028,7 +1853,7 @@ func (x *ResetTimeRequest) String() string {
 func (*ResetTimeRequest) ProtoMessage() {}
 
 func (x *ResetTimeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[27]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2041,7 +1866,7 @@ func (x *ResetTimeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetTimeRequest.ProtoReflect.Descriptor instead.
 func (*ResetTimeRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{27}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ResetTimeRequest) GetConfirm() *durationpb.Duration {
@@ -2072,7 +1897,7 @@ type ResetTimeResponse struct {
 
 func (x *ResetTimeResponse) Reset() {
 	*x = ResetTimeResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[28]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2084,7 +1909,7 @@ func (x *ResetTimeResponse) String() string {
 func (*ResetTimeResponse) ProtoMessage() {}
 
 func (x *ResetTimeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[28]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2097,7 +1922,7 @@ func (x *ResetTimeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetTimeResponse.ProtoReflect.Descriptor instead.
 func (*ResetTimeResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{28}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ResetTimeResponse) GetTime() *timestamppb.Timestamp {
@@ -2152,7 +1977,7 @@ type Revived struct {
 
 func (x *Revived) Reset() {
 	*x = Revived{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[29]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2164,7 +1989,7 @@ func (x *Revived) String() string {
 func (*Revived) ProtoMessage() {}
 
 func (x *Revived) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[29]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2177,7 +2002,7 @@ func (x *Revived) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revived.ProtoReflect.Descriptor instead.
 func (*Revived) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{29}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Revived) GetTenant() string {
@@ -2320,17 +2145,7 @@ const file_pemba_v1_cluster_service_proto_rawDesc = "" +
 	"\x19TransferLeadershipRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"9\n" +
 	"\x1aTransferLeadershipResponse\x12\x1b\n" +
-	"\tleader_id\x18\x01 \x01(\tR\bleaderId\"M\n" +
-	"\x13TakeSnapshotRequest\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
-	"\x03all\x18\x02 \x01(\bR\x03all\x12\x14\n" +
-	"\x05force\x18\x03 \x01(\bR\x05force\"F\n" +
-	"\x14TakeSnapshotResponse\x12.\n" +
-	"\x05nodes\x18\x01 \x03(\v2\x18.pemba.v1.SnapshotResultR\x05nodes\"a\n" +
-	"\x0eSnapshotResult\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\x12%\n" +
-	"\x0esnapshot_index\x18\x02 \x01(\x04R\rsnapshotIndex\x12\x18\n" +
-	"\aproblem\x18\x03 \x01(\tR\aproblem\"0\n" +
+	"\tleader_id\x18\x01 \x01(\tR\bleaderId\"0\n" +
 	"\rBackupRequest\x12\x1f\n" +
 	"\vonly_tenant\x18\x01 \x01(\tR\n" +
 	"onlyTenant\"$\n" +
@@ -2375,7 +2190,7 @@ const file_pemba_v1_cluster_service_proto_rawDesc = "" +
 	"\x12DIAGNOSTIC_METRICS\x10\x02\x12 \n" +
 	"\x1cDIAGNOSTIC_GOROUTINE_PROFILE\x10\x03\x12\x1b\n" +
 	"\x17DIAGNOSTIC_HEAP_PROFILE\x10\x04\x12\x1a\n" +
-	"\x16DIAGNOSTIC_CPU_PROFILE\x10\x052\xec\x06\n" +
+	"\x16DIAGNOSTIC_CPU_PROFILE\x10\x052\x9d\x06\n" +
 	"\x0eClusterService\x12;\n" +
 	"\x06Status\x12\x17.pemba.v1.StatusRequest\x1a\x18.pemba.v1.StatusResponse\x12A\n" +
 	"\bDiscover\x12\x19.pemba.v1.DiscoverRequest\x1a\x1a.pemba.v1.DiscoverResponse\x12>\n" +
@@ -2385,8 +2200,7 @@ const file_pemba_v1_cluster_service_proto_rawDesc = "" +
 	"\vPromoteNode\x12\x1c.pemba.v1.PromoteNodeRequest\x1a\x1d.pemba.v1.PromoteNodeResponse\x12G\n" +
 	"\n" +
 	"DemoteNode\x12\x1b.pemba.v1.DemoteNodeRequest\x1a\x1c.pemba.v1.DemoteNodeResponse\x12_\n" +
-	"\x12TransferLeadership\x12#.pemba.v1.TransferLeadershipRequest\x1a$.pemba.v1.TransferLeadershipResponse\x12M\n" +
-	"\fTakeSnapshot\x12\x1d.pemba.v1.TakeSnapshotRequest\x1a\x1e.pemba.v1.TakeSnapshotResponse\x12=\n" +
+	"\x12TransferLeadership\x12#.pemba.v1.TransferLeadershipRequest\x1a$.pemba.v1.TransferLeadershipResponse\x12=\n" +
 	"\x06Backup\x12\x17.pemba.v1.BackupRequest\x1a\x18.pemba.v1.BackupResponse0\x01\x12D\n" +
 	"\tHoldLevel\x12\x1a.pemba.v1.HoldLevelRequest\x1a\x1b.pemba.v1.HoldLevelResponse\x12A\n" +
 	"\bDiagnose\x12\x19.pemba.v1.DiagnoseRequest\x1a\x1a.pemba.v1.DiagnoseResponse\x12D\n" +
@@ -2405,7 +2219,7 @@ func file_pemba_v1_cluster_service_proto_rawDescGZIP() []byte {
 }
 
 var file_pemba_v1_cluster_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_pemba_v1_cluster_service_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_pemba_v1_cluster_service_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_pemba_v1_cluster_service_proto_goTypes = []any{
 	(NodeState)(0),                     // 0: pemba.v1.NodeState
 	(Diagnostic)(0),                    // 1: pemba.v1.Diagnostic
@@ -2427,68 +2241,62 @@ var file_pemba_v1_cluster_service_proto_goTypes = []any{
 	(*DemoteNodeResponse)(nil),         // 17: pemba.v1.DemoteNodeResponse
 	(*TransferLeadershipRequest)(nil),  // 18: pemba.v1.TransferLeadershipRequest
 	(*TransferLeadershipResponse)(nil), // 19: pemba.v1.TransferLeadershipResponse
-	(*TakeSnapshotRequest)(nil),        // 20: pemba.v1.TakeSnapshotRequest
-	(*TakeSnapshotResponse)(nil),       // 21: pemba.v1.TakeSnapshotResponse
-	(*SnapshotResult)(nil),             // 22: pemba.v1.SnapshotResult
-	(*BackupRequest)(nil),              // 23: pemba.v1.BackupRequest
-	(*BackupResponse)(nil),             // 24: pemba.v1.BackupResponse
-	(*HoldLevelRequest)(nil),           // 25: pemba.v1.HoldLevelRequest
-	(*HoldLevelResponse)(nil),          // 26: pemba.v1.HoldLevelResponse
-	(*DiagnoseRequest)(nil),            // 27: pemba.v1.DiagnoseRequest
-	(*DiagnoseResponse)(nil),           // 28: pemba.v1.DiagnoseResponse
-	(*ResetTimeRequest)(nil),           // 29: pemba.v1.ResetTimeRequest
-	(*ResetTimeResponse)(nil),          // 30: pemba.v1.ResetTimeResponse
-	(*Revived)(nil),                    // 31: pemba.v1.Revived
-	(*durationpb.Duration)(nil),        // 32: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),      // 33: google.protobuf.Timestamp
+	(*BackupRequest)(nil),              // 20: pemba.v1.BackupRequest
+	(*BackupResponse)(nil),             // 21: pemba.v1.BackupResponse
+	(*HoldLevelRequest)(nil),           // 22: pemba.v1.HoldLevelRequest
+	(*HoldLevelResponse)(nil),          // 23: pemba.v1.HoldLevelResponse
+	(*DiagnoseRequest)(nil),            // 24: pemba.v1.DiagnoseRequest
+	(*DiagnoseResponse)(nil),           // 25: pemba.v1.DiagnoseResponse
+	(*ResetTimeRequest)(nil),           // 26: pemba.v1.ResetTimeRequest
+	(*ResetTimeResponse)(nil),          // 27: pemba.v1.ResetTimeResponse
+	(*Revived)(nil),                    // 28: pemba.v1.Revived
+	(*durationpb.Duration)(nil),        // 29: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),      // 30: google.protobuf.Timestamp
 }
 var file_pemba_v1_cluster_service_proto_depIdxs = []int32{
 	0,  // 0: pemba.v1.StatusResponse.state:type_name -> pemba.v1.NodeState
-	32, // 1: pemba.v1.StatusResponse.last_contact:type_name -> google.protobuf.Duration
+	29, // 1: pemba.v1.StatusResponse.last_contact:type_name -> google.protobuf.Duration
 	7,  // 2: pemba.v1.StatusResponse.members:type_name -> pemba.v1.Member
 	6,  // 3: pemba.v1.StatusResponse.nodes:type_name -> pemba.v1.NodeStatus
 	5,  // 4: pemba.v1.StatusResponse.backup:type_name -> pemba.v1.BackupStatus
 	4,  // 5: pemba.v1.StatusResponse.alarms:type_name -> pemba.v1.Alarm
-	33, // 6: pemba.v1.BackupStatus.time:type_name -> google.protobuf.Timestamp
+	30, // 6: pemba.v1.BackupStatus.time:type_name -> google.protobuf.Timestamp
 	0,  // 7: pemba.v1.NodeStatus.state:type_name -> pemba.v1.NodeState
-	32, // 8: pemba.v1.NodeStatus.last_contact:type_name -> google.protobuf.Duration
+	29, // 8: pemba.v1.NodeStatus.last_contact:type_name -> google.protobuf.Duration
 	4,  // 9: pemba.v1.NodeStatus.alarms:type_name -> pemba.v1.Alarm
-	22, // 10: pemba.v1.TakeSnapshotResponse.nodes:type_name -> pemba.v1.SnapshotResult
-	1,  // 11: pemba.v1.DiagnoseRequest.diagnostic:type_name -> pemba.v1.Diagnostic
-	32, // 12: pemba.v1.DiagnoseRequest.duration:type_name -> google.protobuf.Duration
-	32, // 13: pemba.v1.ResetTimeRequest.confirm:type_name -> google.protobuf.Duration
-	33, // 14: pemba.v1.ResetTimeResponse.time:type_name -> google.protobuf.Timestamp
-	32, // 15: pemba.v1.ResetTimeResponse.ahead:type_name -> google.protobuf.Duration
-	31, // 16: pemba.v1.ResetTimeResponse.revived:type_name -> pemba.v1.Revived
-	2,  // 17: pemba.v1.ClusterService.Status:input_type -> pemba.v1.StatusRequest
-	8,  // 18: pemba.v1.ClusterService.Discover:input_type -> pemba.v1.DiscoverRequest
-	10, // 19: pemba.v1.ClusterService.AddNode:input_type -> pemba.v1.AddNodeRequest
-	12, // 20: pemba.v1.ClusterService.RemoveNode:input_type -> pemba.v1.RemoveNodeRequest
-	14, // 21: pemba.v1.ClusterService.PromoteNode:input_type -> pemba.v1.PromoteNodeRequest
-	16, // 22: pemba.v1.ClusterService.DemoteNode:input_type -> pemba.v1.DemoteNodeRequest
-	18, // 23: pemba.v1.ClusterService.TransferLeadership:input_type -> pemba.v1.TransferLeadershipRequest
-	20, // 24: pemba.v1.ClusterService.TakeSnapshot:input_type -> pemba.v1.TakeSnapshotRequest
-	23, // 25: pemba.v1.ClusterService.Backup:input_type -> pemba.v1.BackupRequest
-	25, // 26: pemba.v1.ClusterService.HoldLevel:input_type -> pemba.v1.HoldLevelRequest
-	27, // 27: pemba.v1.ClusterService.Diagnose:input_type -> pemba.v1.DiagnoseRequest
-	29, // 28: pemba.v1.ClusterService.ResetTime:input_type -> pemba.v1.ResetTimeRequest
-	3,  // 29: pemba.v1.ClusterService.Status:output_type -> pemba.v1.StatusResponse
-	9,  // 30: pemba.v1.ClusterService.Discover:output_type -> pemba.v1.DiscoverResponse
-	11, // 31: pemba.v1.ClusterService.AddNode:output_type -> pemba.v1.AddNodeResponse
-	13, // 32: pemba.v1.ClusterService.RemoveNode:output_type -> pemba.v1.RemoveNodeResponse
-	15, // 33: pemba.v1.ClusterService.PromoteNode:output_type -> pemba.v1.PromoteNodeResponse
-	17, // 34: pemba.v1.ClusterService.DemoteNode:output_type -> pemba.v1.DemoteNodeResponse
-	19, // 35: pemba.v1.ClusterService.TransferLeadership:output_type -> pemba.v1.TransferLeadershipResponse
-	21, // 36: pemba.v1.ClusterService.TakeSnapshot:output_type -> pemba.v1.TakeSnapshotResponse
-	24, // 37: pemba.v1.ClusterService.Backup:output_type -> pemba.v1.BackupResponse
-	26, // 38: pemba.v1.ClusterService.HoldLevel:output_type -> pemba.v1.HoldLevelResponse
-	28, // 39: pemba.v1.ClusterService.Diagnose:output_type -> pemba.v1.DiagnoseResponse
-	30, // 40: pemba.v1.ClusterService.ResetTime:output_type -> pemba.v1.ResetTimeResponse
-	29, // [29:41] is the sub-list for method output_type
-	17, // [17:29] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	1,  // 10: pemba.v1.DiagnoseRequest.diagnostic:type_name -> pemba.v1.Diagnostic
+	29, // 11: pemba.v1.DiagnoseRequest.duration:type_name -> google.protobuf.Duration
+	29, // 12: pemba.v1.ResetTimeRequest.confirm:type_name -> google.protobuf.Duration
+	30, // 13: pemba.v1.ResetTimeResponse.time:type_name -> google.protobuf.Timestamp
+	29, // 14: pemba.v1.ResetTimeResponse.ahead:type_name -> google.protobuf.Duration
+	28, // 15: pemba.v1.ResetTimeResponse.revived:type_name -> pemba.v1.Revived
+	2,  // 16: pemba.v1.ClusterService.Status:input_type -> pemba.v1.StatusRequest
+	8,  // 17: pemba.v1.ClusterService.Discover:input_type -> pemba.v1.DiscoverRequest
+	10, // 18: pemba.v1.ClusterService.AddNode:input_type -> pemba.v1.AddNodeRequest
+	12, // 19: pemba.v1.ClusterService.RemoveNode:input_type -> pemba.v1.RemoveNodeRequest
+	14, // 20: pemba.v1.ClusterService.PromoteNode:input_type -> pemba.v1.PromoteNodeRequest
+	16, // 21: pemba.v1.ClusterService.DemoteNode:input_type -> pemba.v1.DemoteNodeRequest
+	18, // 22: pemba.v1.ClusterService.TransferLeadership:input_type -> pemba.v1.TransferLeadershipRequest
+	20, // 23: pemba.v1.ClusterService.Backup:input_type -> pemba.v1.BackupRequest
+	22, // 24: pemba.v1.ClusterService.HoldLevel:input_type -> pemba.v1.HoldLevelRequest
+	24, // 25: pemba.v1.ClusterService.Diagnose:input_type -> pemba.v1.DiagnoseRequest
+	26, // 26: pemba.v1.ClusterService.ResetTime:input_type -> pemba.v1.ResetTimeRequest
+	3,  // 27: pemba.v1.ClusterService.Status:output_type -> pemba.v1.StatusResponse
+	9,  // 28: pemba.v1.ClusterService.Discover:output_type -> pemba.v1.DiscoverResponse
+	11, // 29: pemba.v1.ClusterService.AddNode:output_type -> pemba.v1.AddNodeResponse
+	13, // 30: pemba.v1.ClusterService.RemoveNode:output_type -> pemba.v1.RemoveNodeResponse
+	15, // 31: pemba.v1.ClusterService.PromoteNode:output_type -> pemba.v1.PromoteNodeResponse
+	17, // 32: pemba.v1.ClusterService.DemoteNode:output_type -> pemba.v1.DemoteNodeResponse
+	19, // 33: pemba.v1.ClusterService.TransferLeadership:output_type -> pemba.v1.TransferLeadershipResponse
+	21, // 34: pemba.v1.ClusterService.Backup:output_type -> pemba.v1.BackupResponse
+	23, // 35: pemba.v1.ClusterService.HoldLevel:output_type -> pemba.v1.HoldLevelResponse
+	25, // 36: pemba.v1.ClusterService.Diagnose:output_type -> pemba.v1.DiagnoseResponse
+	27, // 37: pemba.v1.ClusterService.ResetTime:output_type -> pemba.v1.ResetTimeResponse
+	27, // [27:38] is the sub-list for method output_type
+	16, // [16:27] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_cluster_service_proto_init() }
@@ -2502,7 +2310,7 @@ func file_pemba_v1_cluster_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_cluster_service_proto_rawDesc), len(file_pemba_v1_cluster_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   30,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -26,7 +26,6 @@ const (
 	ClusterService_PromoteNode_FullMethodName        = "/pemba.v1.ClusterService/PromoteNode"
 	ClusterService_DemoteNode_FullMethodName         = "/pemba.v1.ClusterService/DemoteNode"
 	ClusterService_TransferLeadership_FullMethodName = "/pemba.v1.ClusterService/TransferLeadership"
-	ClusterService_TakeSnapshot_FullMethodName       = "/pemba.v1.ClusterService/TakeSnapshot"
 	ClusterService_Backup_FullMethodName             = "/pemba.v1.ClusterService/Backup"
 	ClusterService_HoldLevel_FullMethodName          = "/pemba.v1.ClusterService/HoldLevel"
 	ClusterService_Diagnose_FullMethodName           = "/pemba.v1.ClusterService/Diagnose"
@@ -56,10 +55,6 @@ type ClusterServiceClient interface {
 	DemoteNode(ctx context.Context, in *DemoteNodeRequest, opts ...grpc.CallOption) (*DemoteNodeResponse, error)
 	// TransferLeadership makes another voter the leader.
 	TransferLeadership(ctx context.Context, in *TransferLeadershipRequest, opts ...grpc.CallOption) (*TransferLeadershipResponse, error)
-	// TakeSnapshot makes members replace their snapshot and log by new files, one after the other.
-	// That repairs damage in these files. A member first verifies its memory, and refuses unless a
-	// majority of the voters has the same data.
-	TakeSnapshot(ctx context.Context, in *TakeSnapshotRequest, opts ...grpc.CallOption) (*TakeSnapshotResponse, error)
 	// Backup streams an archive of the whole cluster at one revision: all tenants, and the IAM with
 	// its secrets sealed. It can also stream an archive of one tenant. The archive contains every write
 	// that was acknowledged before the call.
@@ -153,16 +148,6 @@ func (c *clusterServiceClient) TransferLeadership(ctx context.Context, in *Trans
 	return out, nil
 }
 
-func (c *clusterServiceClient) TakeSnapshot(ctx context.Context, in *TakeSnapshotRequest, opts ...grpc.CallOption) (*TakeSnapshotResponse, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(TakeSnapshotResponse)
-	err := c.cc.Invoke(ctx, ClusterService_TakeSnapshot_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
 func (c *clusterServiceClient) Backup(ctx context.Context, in *BackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackupResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &ClusterService_ServiceDesc.Streams[0], ClusterService_Backup_FullMethodName, cOpts...)
@@ -235,10 +220,6 @@ type ClusterServiceServer interface {
 	DemoteNode(context.Context, *DemoteNodeRequest) (*DemoteNodeResponse, error)
 	// TransferLeadership makes another voter the leader.
 	TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error)
-	// TakeSnapshot makes members replace their snapshot and log by new files, one after the other.
-	// That repairs damage in these files. A member first verifies its memory, and refuses unless a
-	// majority of the voters has the same data.
-	TakeSnapshot(context.Context, *TakeSnapshotRequest) (*TakeSnapshotResponse, error)
 	// Backup streams an archive of the whole cluster at one revision: all tenants, and the IAM with
 	// its secrets sealed. It can also stream an archive of one tenant. The archive contains every write
 	// that was acknowledged before the call.
@@ -282,9 +263,6 @@ func (UnimplementedClusterServiceServer) DemoteNode(context.Context, *DemoteNode
 }
 func (UnimplementedClusterServiceServer) TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method TransferLeadership not implemented")
-}
-func (UnimplementedClusterServiceServer) TakeSnapshot(context.Context, *TakeSnapshotRequest) (*TakeSnapshotResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method TakeSnapshot not implemented")
 }
 func (UnimplementedClusterServiceServer) Backup(*BackupRequest, grpc.ServerStreamingServer[BackupResponse]) error {
 	return status.Error(codes.Unimplemented, "method Backup not implemented")
@@ -445,24 +423,6 @@ func _ClusterService_TransferLeadership_Handler(srv interface{}, ctx context.Con
 	return interceptor(ctx, in, info, handler)
 }
 
-func _ClusterService_TakeSnapshot_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(TakeSnapshotRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(ClusterServiceServer).TakeSnapshot(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: ClusterService_TakeSnapshot_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(ClusterServiceServer).TakeSnapshot(ctx, req.(*TakeSnapshotRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
 func _ClusterService_Backup_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(BackupRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -562,10 +522,6 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "TransferLeadership",
 			Handler:    _ClusterService_TransferLeadership_Handler,
-		},
-		{
-			MethodName: "TakeSnapshot",
-			Handler:    _ClusterService_TakeSnapshot_Handler,
 		},
 		{
 			MethodName: "HoldLevel",

@@ -210,7 +210,7 @@ func recordText(record *audit.Record) string {
 	switch r.Kind {
 	case audit.Gap:
 		return b.String() + gapText(r) + "\n"
-	case audit.Replica, audit.Export, audit.Backup, audit.Credential, audit.Snapshot:
+	case audit.Replica, audit.Export, audit.Backup, audit.Credential:
 		fmt.Fprintf(&b, "%s from %s: %s %s%s\n", r.Caller, cmp.Or(r.Address, r.Node), r.Kind, cmp.Or(r.Message, r.Tenant, "of the cluster"), repeatedText(r))
 		return b.String()
 	case audit.KeysFile:
@@ -281,7 +281,6 @@ var recordKinds = map[pb.AuditRecord_Kind]audit.Kind{
 	pb.AuditRecord_KIND_GAP:           audit.Gap,
 	pb.AuditRecord_KIND_REPLICATE:     audit.Replica,
 	pb.AuditRecord_KIND_EXPORT:        audit.Export,
-	pb.AuditRecord_KIND_SNAPSHOT:      audit.Snapshot,
 	pb.AuditRecord_KIND_BACKUP:        audit.Backup,
 	pb.AuditRecord_KIND_CREDENTIAL:    audit.Credential,
 }

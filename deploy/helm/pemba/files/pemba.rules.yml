@@ -213,12 +213,6 @@ groups:
         annotations:
           summary: The state of node {{ $labels.instance }} differs from that of the majority.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#alarm-diverged
-      - alert: PembaDataReplaced
-        expr: increase(pemba_divergences_total[1h]) > 0
-        labels: {severity: warning}
-        annotations:
-          summary: Node {{ $labels.instance }} has had wrong data within the last hour.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#alarm-diverged
       - alert: PembaNoAgreement
         expr: pemba_alarm{cause="no_agreement"} == 1
         labels: {severity: critical}
