@@ -1,0 +1,159 @@
+package clock
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// maxAhead is how far the watermark may be ahead of the wall clock without an alarm.
+	maxAhead = time.Minute
+	// maxComparisonTime is the age at which the readings of a comparison are useless, for example because the
+	// process was frozen.
+	maxComparisonTime = 3 * time.Second
+)
+
+// A Comparison collects the readings of the voters' clocks. It is safe for concurrent use.
+type Comparison struct {
+	clock *Clock
+	// wall and mono are what the source showed at the beginning.
+	wall, mono int64
+
+	mu sync.Mutex
+	// readings are dated back to the beginning of the comparison. Guarded by mu.
+	readings []Reading
+}
+
+// Compare begins a comparison. Comparisons of one clock must not overlap.
+func (c *Clock) Compare() *Comparison {
+	wall, mono := c.source()
+	return &Comparison{clock: c, wall: wall, mono: mono}
+}
+
+// Add adds the reading of one voter as soon as it has arrived. A node that is a voter also adds its own.
+func (p *Comparison) Add(r Reading) {
+	r = p.datedBack(r)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.readings = append(p.readings, r)
+}
+
+// datedBack returns what a clock that shows r now showed at the beginning of the comparison. If r is older, the
+// result is too early, so a delay never raises a watermark.
+func (p *Comparison) datedBack(r Reading) Reading {
+	_, mono := p.clock.source()
+	elapsed := max(mono-p.mono, 0)
+	r.Wall -= elapsed
+	r.Watermark.Time = max(r.Watermark.Time-elapsed, 0)
+	return r
+}
+
+// End judges the clock, and advances its watermark. voters is the number of all voters, including those that
+// have not answered. If the comparison was disturbed, End only asks for another one.
+func (p *Comparison) End(voters int) {
+	c := p.clock
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	c.advance(Watermark{})
+	old := c.verdict.Load()
+	next := &verdict{isFinal: true, skew: p.wall - p.mono, replaced: make(chan struct{})}
+	if wall, mono := c.source(); !next.covers(wall, mono) || time.Duration(mono-p.mono) > maxComparisonTime {
+		c.doubt()
+		return
+	}
+
+	quorum := voters/2 + 1
+	if len(p.readings) >= quorum {
+		p.followMajority(quorum)
+	} else {
+		c.shown.pause()
+	}
+	own := p.datedBack(c.Read())
+	majority := slices.IndexFunc(p.readings, func(r Reading) bool { return p.countAgreeing(r) >= quorum })
+	switch {
+	case p.countAgreeing(own) >= quorum:
+		next.problem = describeAhead(own)
+	case majority >= 0:
+		next.isOutvoted = true
+		next.problem = describeOutvoted(own, p.readings[majority])
+	case old.isOutvoted && len(p.readings) < voters:
+		// A voter that fails to answer must not make a wrong clock count again.
+		next.isOutvoted = true
+		next.problem = old.problem
+	case len(p.readings) >= quorum:
+		next.problem = fmt.Sprintf("No majority of the voters' clocks agrees within %v, so things expire at different times on different nodes. "+
+			"Repair the time synchronization (NTP) of all machines.", Tolerance)
+	default:
+		next.problem = describeAhead(own)
+	}
+	c.verdict.Store(next)
+	close(old.replaced)
+}
+
+// followMajority raises the watermark to the one that a majority has reached, as a node needs it after its own
+// downtime, and to the time that a majority has shown for an hour. The caller holds both mutexes.
+func (p *Comparison) followMajority(quorum int) {
+	c := p.clock
+	slices.SortFunc(p.readings, func(a, b Reading) int {
+		if a.Watermark.Replaces(b.Watermark) {
+			return -1
+		}
+		if b.Watermark.Replaces(a.Watermark) {
+			return 1
+		}
+		return 0
+	})
+	c.advance(p.readings[quorum-1].Watermark)
+
+	walls := make([]int64, len(p.readings))
+	for i, r := range p.readings {
+		walls[i] = r.Wall
+	}
+	slices.Sort(walls)
+	if reached, ok := c.shown.add(walls[len(walls)-quorum], p.mono); ok {
+		c.advance(Watermark{Resets: c.Read().Watermark.Resets, Time: reached})
+	}
+}
+
+// countAgreeing returns the number of voters whose wall clock and time are both within Tolerance of r.
+func (p *Comparison) countAgreeing(r Reading) int {
+	count := 0
+	for _, other := range p.readings {
+		// For the moment that a reset takes to reach all nodes, only the wall clocks are comparable.
+		isResetting := r.Watermark.Resets != other.Watermark.Resets
+		if isNear(r.Wall, other.Wall) && (isResetting || isNear(r.Time(), other.Time())) {
+			count++
+		}
+	}
+	return count
+}
+
+func isNear(a, b int64) bool { return time.Duration(a-b).Abs() <= Tolerance }
+
+// describeAhead returns the text of the alarm for a watermark that is far ahead of the wall clock, or "".
+func describeAhead(r Reading) string {
+	if r.Ahead() <= maxAhead {
+		return ""
+	}
+	return fmt.Sprintf("The clock is %v behind the watermark, a time that the cluster has already reached. Check the clocks first. "+
+		`If they are right, tuples and credentials expire too early: run "pemba cluster reset-time".`, r.Ahead().Round(time.Second))
+}
+
+// describeOutvoted returns the text of the alarm for a clock that differs from the majority's.
+func describeOutvoted(own, majority Reading) string {
+	const consequence = "so the node neither answers nor leads."
+	if isNear(own.Wall, majority.Wall) {
+		difference := time.Duration(own.Time() - majority.Time()).Abs().Round(time.Second)
+		return fmt.Sprintf("The node's watermark differs by %v from that of most voters, %s Wait for twice that time, or replace the node.", difference, consequence)
+	}
+	direction := "ahead of"
+	if own.Wall < majority.Wall {
+		direction = "behind"
+	}
+	return fmt.Sprintf("The node's clock is %v %s the clocks of most voters, %s Repair the machine's time synchronization (NTP).",
+		time.Duration(own.Wall-majority.Wall).Abs().Round(time.Second), direction, consequence)
+}
