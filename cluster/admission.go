@@ -221,7 +221,7 @@ func (n *Node) configureMember(r *JoinRequest, voter bool) (done bool, err error
 	switch {
 	case !isMember, m.Suffrage != raft.Voter && m.Address != addr:
 		if !isMember {
-			n.transport.acks.forget(id)
+			n.transport.followers.forget(id)
 		}
 		n.log.Info("adding a member", "id", r.ID, "addr", r.Addr)
 		return false, n.awaitChange(n.raft.AddNonvoter(id, addr, 0, 0))

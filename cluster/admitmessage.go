@@ -13,6 +13,9 @@ var errNoCluster = errors.New("this node does not belong to a cluster yet")
 // so, and otherwise the reason for the refusal. This keeps a node that may have lost data from
 // voting, a node with a full disk from accepting entries, and any node from storing damage.
 func (n *Node) admitMessage(rpc raft.RPC) error {
+	if err := n.Err(); err != nil {
+		return failedBy(err)
+	}
 	switch voteStatus(n.voteStatus.Load()) {
 	case superseded:
 		return errSuperseded
@@ -22,9 +25,6 @@ func (n *Node) admitMessage(rpc raft.RPC) error {
 		}
 	}
 	id := n.disk.identity.get()
-	if id.isRolledBack() && isElection(rpc) {
-		return errRolledBack
-	}
 	if err := n.admitStage(id, rpc); err != nil {
 		return err
 	}

@@ -7,8 +7,6 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/pemba-authz/pemba/cluster/member"
 )
 
@@ -42,26 +40,17 @@ func (t tally) contradicting(own StateHash) []string {
 	return all
 }
 
-// pollVoters asks the voters for their hashes in a round. It returns as soon as a majority agrees, and
-// otherwise when all have answered or failed.
-func (n *Node) pollVoters(ctx context.Context, marker string) tally {
+// pollVoters asks the voters for their hashes in the round r. It returns as soon as a majority agrees, and
+// otherwise when all have answered or failed. It ignores the hashes of other versions.
+func (n *Node) pollVoters(r *hashRound) tally {
 	voters := n.votingMembers()
-	return n.pollPresent(ctx, marker, voters, make([]error, len(voters)))
-}
-
-// pollPresent is like pollVoters, but skips the voters that startRound has reported as absent. Such a voter
-// may have learned of the marker only after applying it, and would not answer before hashMarkerTimeout.
-func (n *Node) pollPresent(ctx context.Context, marker string, voters []raft.Server, absent []error) tally {
-	ctx, cancel := context.WithTimeout(ctx, defaultHashInterval)
+	ctx, cancel := context.WithTimeout(r.ctx, DefaultVerifyInterval)
 	defer cancel()
 	t := tally{voters: len(voters), byHash: map[StateHash][]string{}}
 	var mu sync.Mutex // guards t.byHash
 	n.forEachMember(voters, func(i int, _ Peer) {
-		if absent[i] != nil {
-			return
-		}
-		report, err := n.hasherOf(voters[i]).Hash(ctx, HashRequest{Marker: marker})
-		if err != nil || report.Problem != "" {
+		report, err := n.hasherOf(voters[i]).Hash(ctx, r.marker)
+		if err != nil || report.Problem != "" || report.Version != n.cfg.Version {
 			return
 		}
 		mu.Lock()
@@ -74,9 +63,20 @@ func (n *Node) pollPresent(ctx context.Context, marker string, voters []raft.Ser
 	return t
 }
 
-// judge compares this node's hash with those of the voters, and reports whether a majority has confirmed
-// it. It isolates the node if a majority has another hash. discards is passed to isolate.
-func (n *Node) judge(discards uint64, own StateHash, t tally) (isConfirmed bool) {
+// judgeIndex acts on damage, which says that an index of this node contradicts its data. A restart rebuilds
+// the index. But if the check itself is wrong, it fails on all nodes, which then must not all stop.
+func (n *Node) judgeIndex(damage error, t tally) {
+	if _, hasPassed := t.majority(); hasPassed || n.isSoleVoter() {
+		n.fail(fmt.Errorf("%w; check the memory of the machine, and start the node again, which rebuilds its indexes", damage))
+		return
+	}
+	n.alarms.Raise(member.AlarmNoAgreement, fmt.Sprintf("The node's check of its indexes has failed: %s. No majority of the voters has passed the same check, "+
+		"so the node continues, but it may give wrong answers. Restart one node at a time, and run \"pemba cluster status --hash\".", problemText(damage)))
+}
+
+// judgeHash compares this node's hash with those of the voters, and reports whether a majority has confirmed
+// it. It stops the node for good if a majority has another hash.
+func (n *Node) judgeHash(own StateHash, t tally) (isConfirmed bool) {
 	agreed, hasMajority := t.majority()
 	others := strings.Join(t.contradicting(own), ", ")
 	switch {
@@ -85,9 +85,9 @@ func (n *Node) judge(discards uint64, own StateHash, t tally) (isConfirmed bool)
 		return true
 	case others == "":
 		// Too few voters have a hash at this revision.
-	case hasMajority:
-		n.isolate(discards, divergence{IsOutvoted: true, Detail: fmt.Sprintf(
-			"At revision %d, the state had the hash %.16s, but a majority of the voters had %.16s.", own.Revision, own, agreed)})
+	case hasMajority && agreed.Revision == own.Revision:
+		n.stopForGood(fmt.Sprintf("at revision %d, its state had the hash %.16s, but a majority of the voters had %.16s; check the memory of its machine",
+			own.Revision, own, agreed))
 	default:
 		n.alarms.Raise(member.AlarmNoAgreement, fmt.Sprintf(
 			"At revision %d, the state differed from that of %s, and no majority of the %d voters had the same state. Some node gives wrong answers. "+

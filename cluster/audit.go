@@ -61,13 +61,12 @@ func (n *Node) AuditedRevisionBefore(ctx context.Context, at time.Time) (uint64,
 	return n.disk.trail.RevisionBefore(ctx, at)
 }
 
-// requireTrail returns ErrNoTrail if this node has no audit trail. It returns ErrDiverged while the node is
-// isolated, because its trail then lacks the newest changes.
+// requireTrail returns ErrNoTrail if this node has no audit trail.
 func (n *Node) requireTrail() error {
 	if n.disk.trail == nil {
 		return ErrNoTrail
 	}
-	return n.refuseIfIsolated()
+	return nil
 }
 
 // Refused adds r to this node's audit trail, together with the current incarnation of its tenant.
@@ -146,9 +145,6 @@ func (s *Service) Audit(ctx context.Context, refused bool, position uint64) (aud
 		return audit.Part{}, ErrNoTrail
 	case refused:
 		return t.RefusedPart(ctx, position)
-	}
-	if err := s.node.refuseIfIsolated(); err != nil {
-		return audit.Part{}, err
 	}
 	return t.ChangesPart(ctx, position)
 }

@@ -55,7 +55,7 @@ func wantRefused(t *testing.T, cfg Config, file string) error {
 		t.Fatal("a damaged dir was opened")
 	case !errors.As(err, &corrupt):
 		t.Fatalf("not a CorruptError: %v", err)
-	case !strings.Contains(corrupt.File, file) || !strings.Contains(err.Error(), corrupt.File) || !strings.Contains(corrupt.Fix, "backup"):
+	case !strings.Contains(corrupt.File, file) || !strings.Contains(err.Error(), corrupt.File) || !errors.Is(err, ErrNeedsReplacement):
 		t.Fatalf("it does not say what to do with %s: %v", file, err)
 	}
 	return err

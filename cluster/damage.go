@@ -1,120 +1,78 @@
 package cluster
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
-	"maps"
-	"slices"
-	"strings"
 	"sync"
+	"sync/atomic"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/system"
 )
 
-// fileKind is the kind of a file in which the node can find damage while it runs.
-type fileKind int
-
-const (
-	damagedLog fileKind = iota
-	damagedSnapshot
-	damagedAudit
-)
-
-// repairs says for each kind of file how it is repaired.
-var repairs = map[fileKind]string{
-	damagedLog:      `the node rewrites it, if necessary after a snapshot of its verified memory, as "pemba cluster snapshot" does`,
-	damagedSnapshot: `the node replaces it with a snapshot of its verified memory, as "pemba cluster snapshot" does`,
-	damagedAudit:    "the node fetches the records from other members; if none has them, restore or delete the file",
-}
-
-// damageReports holds the damage that a running node has found and not repaired yet. It keeps
-// AlarmDamagedFile and the node's eligibility up to date. It is safe for concurrent use, and no
-// method blocks.
+// damageReports handles the damage that a running node finds in its files. The alarm and the restriction
+// last until the process ends, because nothing is repaired. It is safe for concurrent use.
 type damageReports struct {
 	log         *slog.Logger
 	alarms      *member.Alarms
 	eligibility *eligibility
-	// reported wakes repairDamage. Its capacity is 1.
-	reported chan struct{}
+	// needsSnapshot says that damage has been found since the node last saved its state because of damage.
+	needsSnapshot atomic.Bool
 
-	// mu guards the fields below.
 	mu sync.Mutex
-	// found holds the first damage in each kind of file.
-	found map[fileKind]*CorruptError
-	// obstacle is why the last repair of the log or the snapshot has failed, or nil.
-	obstacle error
+	// last is the text of the last report, which Raft's retries repeat. Guarded by mu.
+	last string
 }
 
-func newDamageReports(n *Node) *damageReports {
-	return &damageReports{
-		log: n.log, alarms: n.alarms, eligibility: &n.eligibility, reported: make(chan struct{}, 1), found: map[fileKind]*CorruptError{},
-	}
-}
-
-// report records damage, unless there already is a report for this kind of file.
-func (d *damageReports) report(kind fileKind, damage *CorruptError) {
+// report raises the alarm, and makes the node hand over leadership. It does not block.
+func (d *damageReports) report(damage *CorruptError) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.found[kind] != nil {
+	if d.last == damage.Error() {
 		return
 	}
-	d.found[kind] = damage
-	d.log.Error("a file is damaged", "file", damage.File, "err", damage.Err, "repair", repairs[kind])
-	d.publish()
-	select {
-	case d.reported <- struct{}{}:
-	default:
-	}
+	d.last = damage.Error()
+	d.log.Error("a file is damaged", "file", damage.File, "err", damage.Err)
+	d.alarms.Raise(member.AlarmDamagedFile, fmt.Sprintf("%s is damaged: %v. Check the disk, and replace the node. "+
+		"If it is the only one, make a backup before you restart it.", damage.File, damage.Err))
+	d.needsSnapshot.Store(true)
+	// The node may be unable to bring a follower up to date, but it still serves clients.
+	d.eligibility.restrict(member.AlarmDamagedFile, leadAsLastResort)
 }
 
-// resolve records that the given kind of file is intact.
-func (d *damageReports) resolve(kind fileKind) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.found[kind] == nil {
+// saveIfDamaged is called on a leader that no other voter has replaced. If a file is damaged, the memory
+// may hold the only copy of the data, so the node takes a snapshot.
+func (n *Node) saveIfDamaged() {
+	if !n.damage.needsSnapshot.Swap(false) {
 		return
 	}
-	d.log.Warn("a damaged file has been replaced", "file", d.found[kind].File)
-	delete(d.found, kind)
-	d.publish()
+	if err := n.Snapshot(); err != nil && !n.isStopping() {
+		n.log.Error("save the state after damage was found", "err", err)
+		n.damage.needsSnapshot.Store(true)
+	}
 }
 
-// noteObstacle records why a repair of the log or the snapshot has failed.
-func (d *damageReports) noteObstacle(err error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.obstacle == nil {
-		d.log.Error("a damaged file cannot be repaired yet; the node keeps trying", "err", err)
+// verifyFiles reads everything that the node would need after a restart, and reports any damage.
+func (n *Node) verifyFiles(ctx context.Context) {
+	if err := n.disk.identity.verify(); err != nil && !system.IsOutOfResources(err) {
+		n.damage.report(&CorruptError{"node.json", err})
 	}
-	d.obstacle = err
-	d.publish()
-}
-
-func (d *damageReports) has(kind fileKind) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.found[kind] != nil
-}
-
-// publish updates the alarm and the eligibility. The caller must hold mu.
-func (d *damageReports) publish() {
-	if d.found[damagedLog] == nil && d.found[damagedSnapshot] == nil {
-		d.obstacle = nil
-		d.eligibility.lift(member.AlarmDamagedFile)
-	} else {
-		// The node may be unable to bring a follower up to date, but it still serves clients.
-		d.eligibility.restrict(member.AlarmDamagedFile, leadAsLastResort)
+	n.disk.snaps.verifyNewest()
+	span := n.logs.verified.currentSpan()
+	// The newest damage matters most, because no snapshot may cover it yet.
+	for i := span.last; span.contains(i) && ctx.Err() == nil; i-- {
+		if damage := n.logs.verified.readStable(i, new(raft.Log)); damage != nil {
+			n.damage.report(damage)
+			return
+		}
 	}
-	var sentences []string
-	for _, kind := range slices.Sorted(maps.Keys(d.found)) {
-		sentences = append(sentences, fmt.Sprintf("%s is damaged: %v. Repair: %s.", d.found[kind].File, d.found[kind].Err, repairs[kind]))
-	}
-	if len(sentences) == 0 {
-		d.alarms.Clear(member.AlarmDamagedFile)
+	if n.disk.bolt == nil {
 		return
 	}
-	if d.obstacle != nil {
-		sentences = append(sentences, fmt.Sprintf("The repair has failed so far, so do not restart the node: %v.", d.obstacle))
+	if err := n.disk.bolt.verify(); err != nil && !system.IsOutOfResources(err) {
+		n.damage.report(n.logs.verified.corrupt(err))
 	}
-	d.alarms.Raise(member.AlarmDamagedFile, strings.Join(sentences, " "))
 }

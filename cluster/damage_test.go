@@ -7,7 +7,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"reflect"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -16,7 +15,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pemba-authz/pemba/cluster/member"
-	"github.com/pemba-authz/pemba/internal/audit"
 )
 
 // entryDamage lists ways to damage a copy of a log entry.
@@ -30,22 +28,13 @@ var entryDamage = map[string]func(*raft.Log){
 // damageEntry changes an entry on the disk of a lab node.
 func damageEntry(t *testing.T, n *labNode, index uint64, change func(*raft.Log)) {
 	t.Helper()
+	// Raft counts a command as applied only a moment after its outcome is known.
+	eventually(t, "Raft has counted the applied commands", func() bool { return n.raft.AppliedIndex() >= n.store.Revision() })
 	e := logAt(t, n.Node, index)
 	change(&e)
 	if err := n.cfg.Disk.Log.StoreLog(&e); err != nil {
 		t.Fatal(err)
 	}
-}
-
-// forgetRecent removes the copies of entries in n's memory, as many later writes would.
-func forgetRecent(t *testing.T, n *Node) {
-	t.Helper()
-	// Raft counts a command as applied only a moment after its outcome is known.
-	eventually(t, "Raft has counted the applied commands", func() bool { return n.raft.AppliedIndex() >= n.store.Revision() })
-	log := n.logs.verified
-	log.mu.Lock()
-	defer log.mu.Unlock()
-	log.recent.truncate(0)
 }
 
 // missedWrites is a cluster in which the node late is down, and has missed the entry at index and many more.
@@ -72,16 +61,17 @@ func startMissedWrites(t *testing.T, l *lab) missedWrites {
 	return m
 }
 
-// awaitRepair waits until the old leader has found and repaired damage in file.
-func (m missedWrites) awaitRepair(t *testing.T, file string) {
+// awaitHandover waits until the old leader has reported damage in file, and has given up leadership for good.
+func (m missedWrites) awaitHandover(t *testing.T, file string) {
 	t.Helper()
-	eventually(t, "the repair", func() bool { return len(m.log.matching("a damaged file has been replaced")) > 0 })
-	found := m.log.matching(`"a file is damaged"`)
-	if len(found) == 0 || !strings.Contains(found[0], file) || !strings.Contains(found[0], "repair=") {
-		t.Errorf("got the log lines %q, want one with %s and the repair", found, file)
+	eventually(t, "the handover", func() bool { return !m.leader.IsLeader() })
+	<-time.After(10 * time.Second)
+	_, err := m.good.TransferLeadership(t.Context(), m.leader.cfg.NodeID)
+	if alarm := alarmText(m.leader.Node, member.AlarmDamagedFile); err == nil || m.leader.IsLeader() || !strings.Contains(alarm, file) {
+		t.Errorf("got the alarm %q, and a transfer to the node returned %v; want an alarm that names %s, and an error", alarm, err, file)
 	}
-	if got := alarmText(m.leader.Node, member.AlarmDamagedFile); got != "" || m.leader.eligibility.strictest() != unrestricted {
-		t.Errorf("after the repair, got the alarm %q and restriction %d, want none", got, m.leader.eligibility.strictest())
+	if !m.leader.Ready() {
+		t.Errorf("got the error %v, want the node to keep answering", m.leader.Err())
 	}
 }
 
@@ -92,110 +82,35 @@ func TestDamage_InTheLeadersLogDoesNotSpread(t *testing.T) {
 				m := startMissedWrites(t, l)
 				want := logAt(t, m.leader.Node, m.index)
 				damageEntry(t, m.leader, m.index, change)
-				forgetRecent(t, m.leader.Node)
 				late := l.start(t, m.late)
 				l.awaitReady(t, m.late.NodeID)
 				var got raft.Log
 				if err := m.late.Disk.Log.GetLog(m.index, &got); err == nil && fmt.Sprint(got) != fmt.Sprint(want) || !has(t, late, 0) {
 					t.Errorf("the follower has stored %v, want %v", got, want)
 				}
-				m.awaitRepair(t, "the log")
+				m.awaitHandover(t, "the log")
 				l.kill(m.leader.cfg.NodeID)
-				l.start(t, m.leader.cfg)
-				l.awaitReady(t, m.leader.cfg.NodeID)
+				if err := l.tryStart(m.leader.cfg); !errors.Is(err, ErrNeedsReplacement) {
+					t.Errorf("a restart: got %v, want ErrNeedsReplacement", err)
+				}
 			})
 		})
 	}
 }
 
-func TestDamage_LeaderHandsOverWhileItCannotRepair(t *testing.T) {
-	labTest(t, func(t *testing.T, l *lab) {
-		m := startMissedWrites(t, l)
-		damageEntry(t, m.leader, m.index, entryDamage["data"])
-		forgetRecent(t, m.leader.Node)
-		snapshots := m.leader.cfg.Disk.Snapshots.(*memorySnapshots)
-		snapshots.isFailing.Store(true)
-		l.start(t, m.late)
-		l.awaitReady(t, m.late.NodeID)
-		<-time.After(10 * time.Second)
-		_, err := m.good.TransferLeadership(t.Context(), m.leader.cfg.NodeID)
-		if alarm := alarmText(m.leader.Node, member.AlarmDamagedFile); err == nil || m.leader.IsLeader() || !strings.Contains(alarm, "the log") {
-			t.Errorf("got the alarm %q, and a transfer to the node returned %v; want an alarm that names the file, and an error", alarm, err)
-		}
-		snapshots.isFailing.Store(false)
-		m.awaitRepair(t, "the log")
-	})
-}
-
+// The leader's memory holds the only intact copy, and nobody can take over.
 func TestDamage_FollowerCatchesUpWhileTheThirdNodeIsDown(t *testing.T) {
-	for name, prepare := range map[string]func(*testing.T, *Node){
-		"from the copy in memory": func(*testing.T, *Node) {},
-		"from the snapshot": func(t *testing.T, leader *Node) {
-			forgetRecent(t, leader)
-			if err := leader.Snapshot(); err != nil {
-				t.Fatal(err)
-			}
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			labTest(t, func(t *testing.T, l *lab) {
-				m := startMissedWrites(t, l)
-				prepare(t, m.leader.Node)
-				l.kill(m.good.cfg.NodeID)
-				damageEntry(t, m.leader, m.index, entryDamage["data"])
-				late := l.start(t, m.late)
-				l.awaitReady(t, m.late.NodeID)
-				propose(t, late, write(1000))
-				m.awaitRepair(t, "the log")
-			})
-		})
-	}
-}
-
-func TestDamage_UnconfirmedMemoryIsSavedOnlyByForce(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		m := startMissedWrites(t, l)
 		l.kill(m.good.cfg.NodeID)
 		damageEntry(t, m.leader, m.index, entryDamage["data"])
-		forgetRecent(t, m.leader.Node)
 		late := l.start(t, m.late)
-		<-time.After(30 * time.Second)
-		request := member.SnapshotRequest{ID: m.leader.cfg.NodeID}
-		if got := must(late.TakeSnapshots(t.Context(), request))[0]; !strings.Contains(got.Problem, "--force") {
-			t.Errorf("got %+v, want a refusal that names --force", got)
-		}
-		alarm := alarmText(m.leader.Node, member.AlarmDamagedFile)
-		if covered := must(m.leader.disk.snaps.newest()); covered > 0 || late.Err() != nil || !strings.Contains(alarm, "do not restart") {
-			t.Fatalf("got a snapshot at %d, the follower's error %v and the alarm %q; want only the alarm", covered, late.Err(), alarm)
-		}
-		request.Force = true
-		if got := must(late.TakeSnapshots(t.Context(), request))[0]; got.Problem != "" {
-			t.Fatal(got.Problem)
-		}
 		l.awaitReady(t, m.late.NodeID)
+		eventually(t, "the handover", late.IsLeader)
 		propose(t, late, write(1000))
-	})
-}
-
-func TestTakeSnapshots_RefusesADivergedMemory(t *testing.T) {
-	labTest(t, func(t *testing.T, l *lab) {
-		ids := l.startThree(t, nil)
-		leader := l.nodes[l.leaderOf(t, ids...)]
-		wrong := l.nodes[followers(leader.cfg.NodeID, ids)[0]]
-		for _, result := range must(leader.TakeSnapshots(t.Context(), member.SnapshotRequest{All: true})) {
-			if result.Problem != "" || result.Index == 0 || result.Index != must(l.nodes[result.ID].disk.snaps.newest()) {
-				t.Errorf("got %+v, want the index of a new snapshot", result)
-			}
+		if !has(t, late, 0) {
+			t.Error("the follower lacks the write of the damaged entry")
 		}
-		cluster, _ := wrong.store.Cluster()
-		wrong.store.SetCluster(cluster, newSecret())
-		got := must(leader.TakeSnapshots(t.Context(), member.SnapshotRequest{ID: wrong.cfg.NodeID, Force: true}))
-		if len(got) != 1 || !strings.Contains(got[0].Problem, "differs") {
-			t.Errorf("got %+v, want a refusal because the data differs", got)
-		}
-		_, err := leader.TakeSnapshots(t.Context(), member.SnapshotRequest{})
-		wantRefusal(t, err, "UNKNOWN_NODE")
-		l.awaitReady(t, ids...)
 	})
 }
 
@@ -205,15 +120,15 @@ func TestDamage_FollowerRefusesDamagedRequests(t *testing.T) {
 		from, to := l.transports[m.leader.addr()], raft.ServerAddress(m.good.addr())
 		last := must(m.good.lastEntry())
 		next := logAt(t, m.leader.Node, m.index)
-		next.Index, next.Extensions = last.index+1, nil
+		next.Index, next.Extensions = last.Index+1, nil
 		for name, change := range entryDamage {
 			e := withChecksums([]*raft.Log{&next})[0]
 			change(e)
 			r := &raft.AppendEntriesRequest{
-				RPCHeader: m.leader.rpcHeader(), Term: last.term, PrevLogEntry: last.index, PrevLogTerm: last.term, Entries: []*raft.Log{e},
+				RPCHeader: m.leader.rpcHeader(), Term: last.Term, PrevLogEntry: last.Index, PrevLogTerm: last.Term, Entries: []*raft.Log{e},
 			}
-			if err := from.AppendEntries("", to, r, new(raft.AppendEntriesResponse)); err == nil || m.good.raft.LastIndex() != last.index {
-				t.Fatalf("damaged %s: got %v and the last index %d, want an error and %d", name, err, m.good.raft.LastIndex(), last.index)
+			if err := from.AppendEntries("", to, r, new(raft.AppendEntriesResponse)); err == nil || m.good.raft.LastIndex() != last.Index {
+				t.Fatalf("damaged %s: got %v and the last index %d, want an error and %d", name, err, m.good.raft.LastIndex(), last.Index)
 			}
 		}
 
@@ -222,7 +137,7 @@ func TestDamage_FollowerRefusesDamagedRequests(t *testing.T) {
 		intact := file.Bytes()
 		for name, content := range map[string][]byte{"content": flipped(intact, len(intact)/2), "end": intact[:len(intact)-1], "metadata": intact} {
 			r := &raft.InstallSnapshotRequest{
-				RPCHeader: m.leader.rpcHeader(), SnapshotVersion: raft.SnapshotVersionMax, Term: last.term, LastLogIndex: last.index + 9, LastLogTerm: last.term,
+				RPCHeader: m.leader.rpcHeader(), SnapshotVersion: raft.SnapshotVersionMax, Term: last.Term, LastLogIndex: last.Index + 9, LastLogTerm: last.Term,
 				Configuration: raft.EncodeConfiguration(raft.Configuration{Servers: m.leader.members()}), Size: int64(len(content)),
 			}
 			r.Peers = snapshotSum(r)
@@ -237,24 +152,6 @@ func TestDamage_FollowerRefusesDamagedRequests(t *testing.T) {
 	})
 }
 
-// A leader repeats entries after a broken connection. A follower must accept that, although it can no longer read them.
-func TestDamage_FollowerAcceptsEntriesThatItHasApplied(t *testing.T) {
-	labTest(t, func(t *testing.T, l *lab) {
-		m := startMissedWrites(t, l)
-		previous, e := logAt(t, m.leader.Node, m.index), logAt(t, m.leader.Node, m.index+1)
-		if got := must(m.good.TakeSnapshots(t.Context(), member.SnapshotRequest{ID: m.good.cfg.NodeID}))[0]; must(m.good.logs.FirstIndex()) <= e.Index {
-			t.Fatalf("got %+v, but the log still has entry %d", got, e.Index)
-		}
-		r := &raft.AppendEntriesRequest{
-			RPCHeader: m.leader.rpcHeader(), Term: e.Term, PrevLogEntry: previous.Index, PrevLogTerm: previous.Term, Entries: []*raft.Log{&e},
-		}
-		var resp raft.AppendEntriesResponse
-		if err := l.transports[m.leader.addr()].AppendEntries("", raft.ServerAddress(m.good.addr()), r, &resp); err != nil || !resp.Success {
-			t.Errorf("got %+v, %v; want a success", resp, err)
-		}
-	})
-}
-
 func TestDamage_OfAnEntryThatIsNotAppliedStopsTheNodeWithoutAPanic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
@@ -263,7 +160,6 @@ func TestDamage_OfAnEntryThatIsNotAppliedStopsTheNodeWithoutAPanic(t *testing.T)
 		l.cut(m.leader.cfg.NodeID)
 		n := l.start(t, m.good.cfg)
 		damageEntry(t, l.nodes[m.good.cfg.NodeID], m.index, entryDamage["data"])
-		forgetRecent(t, n)
 		l.heal()
 		<-n.Failed()
 		if !errors.As(n.Err(), new(*CorruptError)) {
@@ -275,16 +171,15 @@ func TestDamage_OfAnEntryThatIsNotAppliedStopsTheNodeWithoutAPanic(t *testing.T)
 func TestDamage_InTheLeadersSnapshotDoesNotSpread(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		m := startMissedWrites(t, l)
-		if got := must(m.leader.TakeSnapshots(t.Context(), member.SnapshotRequest{ID: m.leader.cfg.NodeID}))[0]; got.Problem != "" {
-			t.Fatal(got.Problem)
-		}
+		must(0, m.leader.Snapshot())
+		must(0, m.leader.logs.verified.DeleteRange(1, m.index))
 		snapshots := m.leader.cfg.Disk.Snapshots.(*memorySnapshots)
 		snapshots.mu.Lock()
 		snapshots.state = flipped(snapshots.state, len(snapshots.state)/2)
 		snapshots.mu.Unlock()
 		l.start(t, m.late)
 		l.awaitReady(t, m.late.NodeID)
-		m.awaitRepair(t, "snapshot")
+		m.awaitHandover(t, "snapshot")
 	})
 }
 
@@ -322,27 +217,27 @@ func changeLeaves(offset int) func([]byte) []byte {
 	}
 }
 
-func TestDamage_RunningNodeFindsAndRepairsItsFiles(t *testing.T) {
+func TestDamage_SingleNodeFindsItAndSavesItsState(t *testing.T) {
 	for name, c := range map[string]struct {
 		pattern string
 		change  func([]byte) []byte
+		// canStart says that the node can start again, because a snapshot covers the damage.
+		canStart bool
 	}{
-		"data of entries":     {"raft.db", replacing("viewer", "viewes")},
-		"undecodable entries": {"raft.db", replacing("\xa5Index", "\xc1Index")},
-		"key of an entry":     {"raft.db", replacing("\x00\x00\x00\x00\x00\x00\x00\x46", "\x00\x00\x00\x00\x00\x00\x01\x46")},
-		"pages":               {"raft.db", breakLeaves},
-		"overflow of pages":   {"raft.db", lengthenLeaves},
-		"meta page":           {"raft.db", func(b []byte) []byte { return flipped(b, 0) }},
-		"term":                {"raft.db", replacing("CurrentTerm", "CurrentTern")},
-		"snapshot":            {"snapshots/*/state.bin", func(b []byte) []byte { return flipped(b, len(b)/2) }},
-		"snapshot's members":  {"snapshots/*/meta.json", replacing(`"n1"`, `"n3"`)},
-		"snapshot's metadata": {"snapshots/*/meta.json", replacing("{", "z")},
-		"identity":            {"node.json", replacing(`"cluster_id"`, `"cluster_ie"`)},
+		"data of entries":     {"raft.db", replacing("viewer", "viewes"), true},
+		"undecodable entries": {"raft.db", replacing("\xa5Index", "\xc1Index"), true},
+		"key of an entry":     {"raft.db", replacing("\x00\x00\x00\x00\x00\x00\x00\x46", "\x00\x00\x00\x00\x00\x00\x01\x46"), false},
+		"pages":               {"raft.db", breakLeaves, false},
+		"overflow of pages":   {"raft.db", lengthenLeaves, false},
+		"meta page":           {"raft.db", func(b []byte) []byte { return flipped(b, 0) }, false},
+		"term":                {"raft.db", replacing("CurrentTerm", "CurrentTern"), false},
+		"snapshot":            {"snapshots/*/state.bin", func(b []byte) []byte { return flipped(b, len(b)/2) }, true},
+		"snapshot's members":  {"snapshots/*/meta.json", replacing(`"n1"`, `"n3"`), true},
+		"snapshot's metadata": {"snapshots/*/meta.json", replacing("{", "z"), true},
+		"identity":            {"node.json", replacing(`"cluster_id"`, `"cluster_ie"`), false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			var log lines
 			cfg := testConfig(fastDir(t))
-			cfg.Logger = log.logger()
 			n := open(t, cfg)
 			for i := range 80 {
 				propose(t, n, write(i))
@@ -350,40 +245,57 @@ func TestDamage_RunningNodeFindsAndRepairsItsFiles(t *testing.T) {
 					must(0, n.Snapshot())
 				}
 			}
-			forgetRecent(t, n)
 			file := must(filepath.Glob(filepath.Join(cfg.DataDir, c.pattern)))[0]
 			overwrite(t, file, c.change)
-			n.scrub(t.Context())
-			if found := log.matching(`"a file is damaged"`); len(found) != 1 || !strings.Contains(found[0], filepath.Base(file)) {
-				t.Fatalf("got the log lines %q, want one that names %s", found, file)
-			}
-			eventually(t, "the repair", func() bool { return len(n.alarms.Active()) == 0 })
-			propose(t, n, write(80))
 			want := stateOf(t, n)
+			n.verifyFiles(t.Context())
+			if alarm := alarmText(n, member.AlarmDamagedFile); !strings.Contains(alarm, filepath.Base(file)) {
+				t.Fatalf("got the alarm %q, want one that names %s", alarm, file)
+			}
+			eventually(t, "a snapshot", func() bool { return n.Status().SnapshotIndex >= want.Revision })
+			if !n.Ready() || !has(t, n, 79) {
+				t.Fatalf("got the error %v, want the node to keep answering", n.Err())
+			}
 			closed(t, n)
-			log.reset()
-			if got := stateOf(t, open(t, cfg)); got != want || len(log.matching("damaged")) > 0 {
-				t.Errorf("after a restart, got the state %v and %q; want %v and no damage", got, log.matching("damaged"), want)
+			if !c.canStart {
+				_ = wantRefused(t, cfg, filepath.Base(file))
+			} else if got := stateOf(t, open(t, cfg)); got != want {
+				t.Errorf("after a restart, got the state %v, want %v", got, want)
 			}
 		})
 	}
 }
 
-func TestDamage_WriteThatMeetsADamagedPageSucceeds(t *testing.T) {
+func TestDamage_WriteThatMeetsADamagedPageStopsTheNode(t *testing.T) {
 	cfg := testConfig(fastDir(t))
 	n := open(t, cfg)
 	for i := range 40 {
 		propose(t, n, write(i))
 	}
-	// The node must have copies of the entries even if it has not written them since its start.
-	closed(t, n)
-	n = open(t, cfg)
 	overwrite(t, filepath.Join(cfg.DataDir, "raft.db"), breakLeaves)
-	propose(t, n, write(40))
-	want := stateOf(t, n)
-	closed(t, n)
-	if got := stateOf(t, open(t, cfg)); got != want {
-		t.Errorf("after a restart, got the state %v, want %v", got, want)
+	if _, err := n.Propose(t.Context(), write(40)); !errors.Is(err, ErrUnknownOutcome) {
+		t.Errorf("got %v, want ErrUnknownOutcome", err)
+	}
+	<-n.Failed()
+	if !errors.Is(n.Err(), ErrNeedsReplacement) {
+		t.Errorf("got %v, want ErrNeedsReplacement", n.Err())
+	}
+}
+
+func TestDamage_IsFoundWithoutARequestUnlessTheChecksAreOff(t *testing.T) {
+	for interval, want := range map[time.Duration]bool{10 * time.Second: true, -1: false} {
+		labTest(t, func(t *testing.T, l *lab) {
+			nodes := l.startWithCanary(t, func(c *Config) { c.VerifyInterval = interval })
+			revision := nodes[1].store.Revision()
+			damageEntry(t, l.nodes[nodes[1].cfg.NodeID], revision, entryDamage["data"])
+			<-time.After(15 * time.Second)
+			if got := isAlarmActive(nodes[1], member.AlarmDamagedFile); got != want {
+				t.Errorf("with the interval %v: got an alarm: %v, want %v", interval, got, want)
+			}
+			if got := nodes[1].systemRecord(markKey) != nil; got != want {
+				t.Errorf("with the interval %v: got a round of hashes: %v, want %v", interval, got, want)
+			}
+		})
 	}
 }
 
@@ -424,7 +336,7 @@ func TestCheckBoltInUse_BlocksWritesOnlyAfterADeletion(t *testing.T) {
 	}
 }
 
-func TestDamage_AuditFileRaisesTheAlarmUntilAMemberSuppliesIt(t *testing.T) {
+func TestDamage_AuditFileRaisesTheAlarm(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		nodes := l.startWithCanary(t, func(c *Config) { c.AuditDir = fastDir(t) })
 		sick := nodes[1]
@@ -443,18 +355,12 @@ func TestDamage_AuditFileRaisesTheAlarmUntilAMemberSuppliesIt(t *testing.T) {
 		})
 		must(0, sick.Wait(t.Context(), nodes[0].store.Revision()))
 		synctest.Wait()
-		want := must(sick.Audit(t.Context(), audit.Query{Tenant: DefaultTenant})).Records
 		damage(t, sealed[0], func(b []byte) []byte { return flipped(b, len(b)/2) })
-		l.cut(sick.cfg.NodeID)
-		if _, err := sick.disk.trail.ChangesPart(t.Context(), 0); err == nil {
-			t.Fatal("got records from the damaged file, want an error")
+		if got := must(sick.disk.trail.ChangesPart(t.Context(), 0)); got.After == 0 && len(got.Lines) > 0 {
+			t.Fatalf("got the records %q from the damaged file, want a gap", got.Lines)
 		}
-		eventually(t, "an alarm that names the file", func() bool { return strings.Contains(alarmText(sick, member.AlarmDamagedFile), sealed[0]) })
-		l.reconnect(sick.cfg.NodeID)
-		<-time.After(maxFileRepairPause)
-		eventually(t, "the end of the alarm", func() bool { return !isAlarmActive(sick, member.AlarmDamagedFile) })
-		if got := must(sick.Audit(t.Context(), audit.Query{Tenant: DefaultTenant})).Records; len(got) == 0 || !reflect.DeepEqual(got, want) {
-			t.Errorf("got the records %+v, want %+v", got, want)
+		if got := alarmText(sick, member.AlarmDamagedFile); !strings.Contains(got, sealed[0]) {
+			t.Errorf("got the alarm %q, want one that names %s", got, sealed[0])
 		}
 	})
 }

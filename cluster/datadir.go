@@ -78,7 +78,7 @@ func (d *dataDir) identify(nodeID string) error {
 	d.id, err = readIdentity(text, nodeID)
 	switch {
 	case errors.Is(err, errNoIdentity):
-		return &CorruptError{name, err, corruptFix}
+		return &CorruptError{name, err}
 	case err != nil:
 		return fmt.Errorf("%s: %w", name, err)
 	}
@@ -90,7 +90,7 @@ func (d *dataDir) identify(nodeID string) error {
 func (d *dataDir) claim(nodeID string) error {
 	for _, name := range []string{"raft.db", "snapshots", stagingDir} {
 		if _, err := os.Stat(d.file(name)); err == nil {
-			return &CorruptError{d.file("node.json"), fmt.Errorf("it is missing, but %s is there", name), corruptFix}
+			return &CorruptError{d.file("node.json"), fmt.Errorf("it is missing, but %s is there", name)}
 		}
 	}
 	d.id = newIdentity(nodeID)

@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
-	"path/filepath"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -15,7 +13,6 @@ import (
 	"unsafe"
 
 	"github.com/pemba-authz/pemba/cluster/member"
-	"github.com/pemba-authz/pemba/internal/audit"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -69,40 +66,60 @@ func (l *lab) startWithCanary(t *testing.T, change func(*Config)) []*Node {
 	return nodes
 }
 
-// awaitRepair waits until n is ready again, and checks that it has the sound data.
-func awaitRepair(t *testing.T, n *Node) {
+// replace waits until the node id has stopped for good with an error that contains finding. It checks that the
+// node does not start again, and replaces it as the runbook says.
+func (l *lab) replace(t *testing.T, id, finding string) {
 	t.Helper()
-	eventually(t, "the repair of "+n.cfg.NodeID, func() bool { return n.Status().Divergences > 0 && n.Ready() })
-	if got := string(canaryOf(n)); got != canaryValue || !has(t, n, canaryTuple) {
-		t.Errorf("got the record %q and the tuple: %v; want %q and the tuple", got, has(t, n, canaryTuple), canaryValue)
+	old := l.nodes[id]
+	eventually(t, id+" stops", func() bool { return old.Err() != nil })
+	if err := old.Err(); !errors.Is(err, ErrNeedsReplacement) || !strings.Contains(err.Error(), finding) || old.Ready() {
+		t.Fatalf("got the error %v, want ErrNeedsReplacement with %q, and a node that is not ready", err, finding)
 	}
-	if isAlarmActive(n, member.AlarmDiverged) || n.disk.identity.get().Diverged != nil {
-		t.Errorf("got the alarms %v and the stored cause %v after the repair, want neither", n.alarms.Active(), n.disk.identity.get().Diverged)
+	l.kill(id)
+	_, recoverErr := Recover(old.cfg)
+	for _, err := range []error{l.tryStart(old.cfg), recoverErr} {
+		if !errors.Is(err, ErrNeedsReplacement) || !strings.Contains(err.Error(), finding) {
+			t.Fatalf("with the same data: got %v, want ErrNeedsReplacement with %q", err, finding)
+		}
 	}
+
+	others := slices.Sorted(maps.Keys(l.nodes))
+	leader := l.running(l.leaderOf(t, others...))
+	must(0, leader.RemoveNode(t.Context(), id, false))
+	if got := string(leader.systemRecord(store.DivergenceRecord)); !strings.HasPrefix(got, id) {
+		t.Errorf("got the record %q for replicas, want one that names %s", got, id)
+	}
+	cfg := old.cfg
+	cfg.Disk, cfg.BootstrapExpect = labDisk(), 0
+	l.start(t, cfg)
+	l.awaitReady(t, id)
 }
 
-// requireNoDivergence fails the test if one of the nodes has been isolated.
+// requireNoDivergence fails the test if one of the nodes has stopped or doubts its data.
 func requireNoDivergence(t *testing.T, nodes ...*Node) {
 	t.Helper()
 	for _, n := range nodes {
-		if got := n.Status().Divergences; got != 0 || isAlarmActive(n, member.AlarmNoAgreement) {
-			t.Fatalf("%s: got %d divergences and the alarms %v, want none; %+v", n.cfg.NodeID, got, n.alarms.Active(), n.isolation.latestCause())
+		if n.Err() != nil || isAlarmActive(n, member.AlarmNoAgreement) {
+			t.Fatalf("%s: got the error %v and the alarms %v, want neither", n.cfg.NodeID, n.Err(), n.alarms.Active())
 		}
 	}
 }
 
-func TestDivergence_IsRepairedDuringWrites(t *testing.T) {
-	flipData := func(n *Node) { flipRecord(n, 0) }
-	for name, c := range map[string]struct {
-		sick, asked int // indexes of nodes; 0 is the leader and 3 is a nonvoter
-		flip        func(*Node)
-	}{
-		"data of a follower":        {1, 2, flipData},
-		"data of the asked node":    {1, 1, flipData},
-		"data of the leader":        {0, 0, flipData},
-		"data of a nonvoter":        {3, 0, flipData},
-		"index of a follower":       {2, 3, flipName},
-		"index of the asked leader": {0, 0, flipName},
+// requireOnlyAlarms fails the test unless all nodes continue with the alarm no_agreement.
+func requireOnlyAlarms(t *testing.T, nodes ...*Node) {
+	t.Helper()
+	<-time.After(3 * time.Second)
+	for _, n := range nodes {
+		if !n.Ready() || !isAlarmActive(n, member.AlarmNoAgreement) {
+			t.Errorf("got the error %v and the status %+v, want a ready node with the alarm no_agreement", n.Err(), n.Status())
+		}
+	}
+}
+
+func TestDivergence_StopsTheOutvotedNodeDuringWrites(t *testing.T) {
+	// The numbers are indexes of nodes; 0 is the leader and 3 is a nonvoter.
+	for name, c := range map[string]struct{ sick, asked int }{
+		"a follower": {1, 2}, "the asked node": {1, 1}, "the leader": {0, 0}, "a nonvoter": {3, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			labTest(t, func(t *testing.T, l *lab) {
@@ -113,7 +130,8 @@ func TestDivergence_IsRepairedDuringWrites(t *testing.T) {
 				l.awaitReady(t, "n4")
 				writeCanary(t, nodes...)
 				sick := nodes[c.sick]
-				c.flip(sick)
+				flipRecord(sick, 0)
+
 				ctx, stop := context.WithCancel(t.Context())
 				defer stop()
 				go func() {
@@ -121,242 +139,111 @@ func TestDivergence_IsRepairedDuringWrites(t *testing.T) {
 						_, _ = nodes[(c.sick+1)%3].Propose(ctx, write(i)) // fails while the leader changes
 					}
 				}()
-				statuses := must(nodes[c.asked].Nodes(t.Context(), true))
-				if got := sick.Status().Divergences; got != 1 {
-					t.Fatalf("got %d divergences after the hashes %+v, want 1", got, statuses)
-				}
-				awaitRepair(t, sick)
+				must(nodes[c.asked].Nodes(t.Context(), true))
+				l.replace(t, sick.cfg.NodeID, "a majority of the voters had")
 				stop()
-				requireNoDivergence(t, slices.Delete(nodes, c.sick, c.sick+1)...)
-				if got := string(sick.systemRecord(store.DivergenceRecord)); got != sick.cfg.NodeID {
-					t.Errorf("got the record of the divergence %q, want %q", got, sick.cfg.NodeID)
+				requireNoDivergence(t, slices.Concat(nodes[:c.sick], nodes[c.sick+1:])...)
+				if got := string(canaryOf(l.running(sick.cfg.NodeID))); got != canaryValue {
+					t.Errorf("the new node has the record %q, want %q", got, canaryValue)
 				}
 			})
 		})
 	}
 }
 
-// The other nodes cannot confirm any data while one of them is down, so the isolation lasts.
-func TestDivergence_IsolatesAcrossRestarts(t *testing.T) {
+func TestDivergence_RaisesOnlyAnAlarmWithoutAMajority(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
-		nodes := l.startWithCanary(t, func(c *Config) { c.AuditDir = fastDir(t) })
-		sick, down := nodes[0], nodes[2]
-		sickConfig, downConfig := l.nodes[sick.cfg.NodeID].cfg, l.nodes[down.cfg.NodeID].cfg
-		flipRecord(sick, 0)
-		if err := sick.Snapshot(); err != nil {
-			t.Fatal(err)
-		}
-		backup := sick.store.Capture()
-		// Both possible sources are busy, which delays the repair until one of them has stopped.
-		nodes[1].isSendingState.Store(true)
-		down.isSendingState.Store(true)
-		must(sick.Nodes(t.Context(), true))
-		eventually(t, "another leader", func() bool { return nodes[1].IsLeader() || down.IsLeader() })
-		l.stop(down.cfg.NodeID)
-		nodes[1].isSendingState.Store(false)
-		if _, err := backup.WriteTo(io.Discard); !errors.Is(err, store.ErrDiscarded) {
-			t.Errorf("a running backup: got the error %v, want ErrDiscarded", err)
-		}
-		for range 2 {
-			<-time.After(5 * time.Second)
-			_, viewErr := sick.store.View(DefaultTenant, 0)
-			_, readErr := sick.ReadIndex(t.Context())
-			_, writeErr := sick.Propose(t.Context(), write(1))
-			if viewErr == nil || !errors.Is(readErr, ErrDiverged) || !errors.Is(writeErr, ErrDiverged) || !errors.Is(writeErr, ErrNotProposed) {
-				t.Errorf("got the errors %v, %v and %v, want a view, a read and a write to be refused", viewErr, readErr, writeErr)
-			}
-			_, auditErr := sick.Audit(t.Context(), audit.Query{})
-			_, partErr := (&Service{sick}).Audit(t.Context(), false, 0)
-			if !errors.Is(auditErr, ErrDiverged) || !errors.Is(partErr, ErrDiverged) {
-				t.Errorf("got the errors %v and %v, want the audit trail to be refused to clients and members", auditErr, partErr)
-			}
-			if sick.Snapshot() == nil || sick.transport.admitSnapshot() == nil || (&Service{sick}).WriteState(io.Discard) == nil {
-				t.Error("the isolated node makes or sends a snapshot, want errors")
-			}
-			if sick.Ready() || sick.IsLeader() || !isAlarmActive(sick, member.AlarmDiverged) {
-				t.Errorf("got the status %+v, want a follower that is not ready and has the alarm", sick.Status())
-			}
-			// The isolated node still counts towards the majority of a write.
-			l.leaderOf(t, sick.cfg.NodeID, nodes[1].cfg.NodeID)
-			propose(t, nodes[1], write(2))
-			l.stop(sick.cfg.NodeID)
-			sick = l.start(t, sickConfig)
-		}
-		l.start(t, downConfig)
-		awaitRepair(t, sick)
-		eventually(t, "a complete audit trail", func() bool { return sick.Status().AuditGaps == 0 })
-		// The next start must not find the damaged snapshot.
-		l.stop(sick.cfg.NodeID)
-		sick = l.start(t, sickConfig)
-		l.awaitReady(t, sick.cfg.NodeID)
-		if got := string(canaryOf(sick)); got != canaryValue {
-			t.Errorf("got the record %q after a restart, want %q", got, canaryValue)
-		}
-	})
-}
-
-// A voter that learns of a round after it has applied the marker waits for that marker in vain.
-func TestDivergence_RepairDoesNotWaitForALateVoter(t *testing.T) {
-	labTest(t, func(t *testing.T, l *lab) {
-		nodes := l.startWithCanary(t, nil)
-		sick := nodes[2]
-		flipRecord(sick, 0)
-		// Busy sources keep the repair from beginning its round.
-		nodes[0].isSendingState.Store(true)
-		nodes[1].isSendingState.Store(true)
-		must(sick.Nodes(t.Context(), true))
-		l.delayNextMark.Store(true)
-		nodes[0].isSendingState.Store(false)
-		nodes[1].isSendingState.Store(false)
-		began := time.Now()
-		awaitRepair(t, sick)
-		if got := time.Since(began); got > hashMarkerTimeout/4 || l.delayNextMark.Load() {
-			t.Errorf("got a repair after %v, want one within %v, and after a delayed call", got, hashMarkerTimeout/4)
-		}
-	})
-}
-
-func TestDivergence_ChangesNothingWithoutAMajority(t *testing.T) {
-	labTest(t, func(t *testing.T, l *lab) {
-		nodes := l.startWithCanary(t, func(c *Config) { c.hashInterval = time.Minute })
+		nodes := l.startWithCanary(t, func(c *Config) { c.VerifyInterval = time.Minute })
 		flipRecord(nodes[1], 0)
 		l.cut(nodes[2].cfg.NodeID)
 		must(nodes[0].Nodes(t.Context(), true))
-		for _, n := range nodes[:2] {
-			if !n.Ready() || n.Status().Divergences > 0 || !isAlarmActive(n, member.AlarmNoAgreement) {
-				t.Errorf("got the status %+v, want a ready node with the alarm no_agreement", n.Status())
-			}
-		}
+		requireOnlyAlarms(t, nodes[:2]...)
+
 		// The nodes try again by themselves.
 		l.reconnect(nodes[2].cfg.NodeID)
-		awaitRepair(t, nodes[1])
+		l.replace(t, nodes[1].cfg.NodeID, "a majority of the voters had")
 		requireNoDivergence(t, nodes[0], nodes[2])
 	})
 }
 
 func TestDivergence_IsFoundWithoutARequest(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
-		nodes := l.startWithCanary(t, func(c *Config) { c.hashInterval = 10 * time.Second })
+		nodes := l.startWithCanary(t, func(c *Config) { c.VerifyInterval = 10 * time.Second })
 		<-time.After(15 * time.Second)
 		synctest.Wait()
 		flipRecord(nodes[2], 0)
-		awaitRepair(t, nodes[2])
+		l.replace(t, nodes[2].cfg.NodeID, "a majority of the voters had")
 	})
 }
 
-// A source that has diverged, too, must not gain a second witness.
-func TestRepair_RefusesAStateThatNoMajorityHas(t *testing.T) {
+func TestDivergence_IgnoresTheHashesOfOtherVersions(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
-		ids := []string{"n1", "n2", "n3", "n4", "n5"}
-		var nodes []*Node
-		for _, id := range ids {
-			cfg := l.config(id, ids...)
-			cfg.BootstrapExpect = len(ids)
-			nodes = append(nodes, l.start(t, cfg))
-			nodes[len(nodes)-1].isSendingState.Store(id != "n2")
-		}
-		l.awaitReady(t, ids...)
-		writeCanary(t, nodes...)
-		flipRecord(nodes[1], 0)
-		nodes[0].isolate(0, divergence{IsOutvoted: true})
-		eventually(t, "the isolation of the source", nodes[1].isIsolated)
+		nodes := l.startWithCanary(t, func(c *Config) { c.Version = fmt.Sprint(c.NodeID == "n2") })
+		flipRecord(l.running("n2"), 0)
+		must(nodes[0].Nodes(t.Context(), true))
 		<-time.After(3 * time.Second)
-		if nodes[0].Ready() {
-			t.Fatalf("got a ready node with the record %q, want it to stay isolated", canaryOf(nodes[0]))
-		}
-		for _, n := range nodes {
-			n.isSendingState.Store(false)
-		}
-		awaitRepair(t, nodes[0])
-		awaitRepair(t, nodes[1])
+		requireNoDivergence(t, nodes...)
+		flipRecord(l.running("n2"), 0)
 	})
 }
 
-// One of two voters cannot be a majority, so the repair needs an operator.
-func TestRepair_OfOneOfTwoVotersEndsWithTheAdviceOfTheAlarm(t *testing.T) {
+// requireRestart waits until n has failed because of its index, with data that it can use again.
+func requireRestart(t *testing.T, n *Node) {
+	t.Helper()
+	<-n.Failed()
+	if err := n.Err(); !errors.Is(err, store.ErrDamaged) || errors.Is(err, ErrNeedsReplacement) {
+		t.Fatalf("got the error %v, want ErrDamaged and no replacement", err)
+	}
+}
+
+func TestIndexDamage_IsRebuiltByARestart(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		nodes := l.startWithCanary(t, nil)
-		leader, sick, lost := nodes[0], nodes[1], nodes[2]
-		l.kill(lost.cfg.NodeID)
-		flipRecord(sick, 0)
-		sick.isolate(0, divergence{IsOutvoted: true})
-		must(leader.Operate(t.Context(), Operation{Kind: member.Remove, ID: lost.cfg.NodeID}))
-		eventually(t, "the advice", func() bool { return strings.Contains(alarmText(sick, member.AlarmDiverged), "pemba cluster demote") })
-		must(leader.Operate(t.Context(), Operation{Kind: member.Demote, ID: sick.cfg.NodeID}))
-		awaitRepair(t, sick)
+		sick := l.nodes[nodes[1].cfg.NodeID]
+		flipName(sick.Node)
+		must(nodes[0].Nodes(t.Context(), true))
+		requireRestart(t, sick.Node)
+		l.kill(sick.cfg.NodeID)
+		n := l.start(t, sick.cfg)
+		l.awaitReady(t, sick.cfg.NodeID)
+		if got := n.Status().SnapshotIndex; got != 0 || !has(t, n, canaryTuple) {
+			t.Errorf("got a snapshot at %d and the tuple: %v; want no snapshot, and the tuple", got, has(t, n, canaryTuple))
+		}
+		requireNoDivergence(t, nodes[0], nodes[2])
 	})
 }
 
-func TestRepair_UsesTheOwnDisksIfAllIndexesAreDamaged(t *testing.T) {
-	labTest(t, func(t *testing.T, l *lab) {
-		nodes := l.startWithCanary(t, nil)
+func TestIndexDamage_OnAllNodesStopsNone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := newLab(t).startWithCanary(t, nil)
 		for _, n := range nodes {
 			flipName(n)
 		}
 		must(nodes[1].Nodes(t.Context(), true))
-		for _, n := range nodes {
-			awaitRepair(t, n)
-		}
+		requireOnlyAlarms(t, nodes...)
+		propose(t, nodes[2], write(1))
 	})
 }
 
-// awaitReadyAgain waits in real time until the isolation of n has ended.
-func awaitReadyAgain(t *testing.T, n *Node) {
-	t.Helper()
-	if !n.awaitIsolation(false, t.Context().Done()) || !n.Ready() {
-		t.Fatalf("got the status %+v, want a ready node", n.Status())
-	}
-}
-
-func TestRepair_RebuildsASingleNode(t *testing.T) {
+func TestIndexDamage_StopsASingleNodeWithoutASnapshot(t *testing.T) {
 	cfg := testConfig(fastDir(t))
 	n := open(t, cfg)
 	writeCanary(t, n)
-	if err := n.Snapshot(); err != nil {
-		t.Fatal(err)
+	// This much log would be worth a snapshot at the shutdown.
+	for i := range 3 {
+		c := write(i)
+		c.Records = []store.RecordUpdate{bulk(i, minFinalLogBytes/2)}
+		propose(t, n, c)
 	}
-	propose(t, n, write(1))
 	flipName(n)
 	if s := must(n.Nodes(t.Context(), true))[0]; !strings.Contains(s.HashProblem, store.ErrDamaged.Error()) {
 		t.Fatalf("got the status %+v, want the damage as the reason for no hash", s)
 	}
-	awaitReadyAgain(t, n)
-	awaitRepair(t, n)
-	propose(t, n, write(2))
-
-	// A node that stops during its repair continues with it, and cannot be recovered until then.
-	if err := n.disk.identity.change(func(id *identity) error {
-		id.Diverged = &divergence{}
-		return nil
-	}); err != nil {
-		t.Fatal(err)
-	}
-	closed(t, n)
-	if _, err := Recover(cfg); !errors.Is(err, errRecoverDiverged) {
-		t.Errorf("Recover: got the error %v, want %v", err, errRecoverDiverged)
-	}
+	requireRestart(t, n)
+	must(0, n.Shutdown(time.Now().Add(time.Minute)))
 	n = open(t, cfg)
-	awaitRepair(t, n)
-	if !has(t, n, 1) || !has(t, n, 2) {
-		t.Error("got a state without the writes after the snapshot, want them")
-	}
-}
-
-func TestSnapshots_RemoveOlderKeepsTheNewest(t *testing.T) {
-	cfg := testConfig(fastDir(t))
-	n := open(t, cfg)
-	for i := range 2 {
-		propose(t, n, write(i))
-		if err := n.Snapshot(); err != nil {
-			t.Fatal(err)
-		}
-	}
-	want := must(n.disk.snaps.newestMeta()).ID
-	if err := n.disk.snaps.removeOlder(); err != nil {
-		t.Fatal(err)
-	}
-	if got := must(os.ReadDir(filepath.Join(cfg.DataDir, "snapshots"))); len(got) != 1 || got[0].Name() != want {
-		t.Errorf("got the snapshots %v, want only %s", got, want)
+	if got := n.Status().SnapshotIndex; got != 0 || !has(t, n, canaryTuple) {
+		t.Errorf("got a snapshot at %d and the tuple: %v; want no snapshot, and the tuple", got, has(t, n, canaryTuple))
 	}
 }
 

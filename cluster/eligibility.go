@@ -16,7 +16,7 @@ import (
 // eligibility holds the reasons why this node should not lead for now. It is safe for concurrent
 // use, and the zero value has no reasons. Code that finds the node unhealthy calls
 //
-//	n.eligibility.restrict(member.AlarmDiverged, neverLead)
+//	n.eligibility.restrict(member.AlarmClockWrong, neverLead)
 //
 // and later lift with the same cause. Neither call blocks, so both may be made from Raft's goroutines
 // and before Raft starts. They raise no alarm and write nothing to disk.
@@ -87,6 +87,9 @@ func (e *eligibility) strictest() restriction {
 // isEligible reports whether this node may ask for pre-votes now. Raft's timer starts an election
 // only after a majority has granted them.
 func (n *Node) isEligible() bool {
+	if n.Err() != nil {
+		return false
+	}
 	switch n.eligibility.strictest() {
 	case unrestricted:
 		return true
@@ -122,8 +125,10 @@ func (n *Node) enforceEligibility() {
 		restricted := n.eligibility.restricted.changed()
 		leaderChanged := n.leaderChange.changed()
 		var retry <-chan time.Time
-		if n.IsLeader() && n.eligibility.strictest() != unrestricted && !n.isSoleVoter() {
-			n.resign(ctx)
+		if n.IsLeader() && n.eligibility.strictest() != unrestricted {
+			if n.isSoleVoter() || !n.resign(ctx) {
+				n.saveIfDamaged()
+			}
 			retry = time.After(n.cfg.ElectionTimeout)
 		}
 		select {
@@ -137,20 +142,22 @@ func (n *Node) enforceEligibility() {
 }
 
 // resign transfers leadership to a healthy voter. If none takes over and this node must never lead,
-// it steps down.
-func (n *Node) resign(ctx context.Context) {
+// it steps down. It reports whether the node has given up leadership.
+func (n *Node) resign(ctx context.Context) bool {
 	if n.isDiskHanging() {
-		return // Raft cannot act now; see requestTakeover
+		return false // Raft cannot act now; see requestTakeover
 	}
 	term := n.raft.CurrentTerm()
 	withRoom, full := n.readySuccessors(ctx)
 	if n.handOverToAny(append(withRoom, full...), "this node is unhealthy") {
-		return
+		return true
 	}
-	if n.eligibility.strictest() == neverLead && n.leadsIn(term) {
-		n.log.Warn("stepping down because this node is unhealthy, although no other voter has taken over")
-		n.transport.sendHeartbeat(term)
+	if n.eligibility.strictest() != neverLead || !n.leadsIn(term) {
+		return false
 	}
+	n.log.Warn("stepping down because this node is unhealthy, although no other voter has taken over")
+	n.transport.sendHeartbeat(term)
+	return true
 }
 
 // handOverToAny offers leadership to one successor after the other. It reports whether one of them

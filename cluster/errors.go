@@ -21,7 +21,6 @@ var (
 	ErrFuture         = member.ErrFuture
 	ErrClosed         = member.ErrClosed
 	ErrFailed         = member.ErrFailed
-	ErrDiverged       = member.ErrDiverged
 	ErrLevel          = member.ErrLevel
 	ErrNoTrail        = member.ErrNoTrail
 )
@@ -52,13 +51,16 @@ var (
 	ErrForeignDir = errors.New("the data directory belongs to another node")
 )
 
+// ErrNeedsReplacement is wrapped by the errors of a node that cannot run with its data directory again.
+// An operator must replace the node like one that has lost its disk.
+var ErrNeedsReplacement = errors.New("this node must be replaced")
+
 // CorruptError says that a file of the data directory is damaged, or was written by another
 // version (see store.IsOtherVersion). The node does not start, so that acknowledged writes are never
 // lost silently.
 type CorruptError struct {
 	File string
 	Err  error
-	Fix  string
 }
 
 func (e *CorruptError) Error() string {
@@ -69,12 +71,15 @@ func (e *CorruptError) Error() string {
 		// The error already says how to move the data.
 		return fmt.Sprintf("%s: %v", e.File, e.Err)
 	}
-	return fmt.Sprintf("%s is corrupt: %v; %s", e.File, e.Err, e.Fix)
+	return fmt.Sprintf("%s is corrupt: %v", e.File, e.Err)
 }
 
 func (e *CorruptError) Unwrap() error { return e.Err }
 
-const corruptFix = "if other members have the data, remove this node, move the directory aside and join again; otherwise restore a backup"
+// Is matches ErrNeedsReplacement, unless the file only belongs to another version.
+func (e *CorruptError) Is(target error) bool {
+	return target == ErrNeedsReplacement && !store.IsOtherVersion(e.Err)
+}
 
 func notProposed(why error) error { return fmt.Errorf("%w: %w", ErrNotProposed, why) }
 

@@ -149,11 +149,11 @@ func (n *Node) replaceLeader(ctx context.Context, term uint64) {
 
 // requestPreVotes keeps asking each voter for a pre-vote in term, in the background, until ctx ends.
 // The returned function reports whether a majority has granted it in their latest answers.
-func (n *Node) requestPreVotes(ctx context.Context, term uint64, last logPosition) (hasMajority func() bool) {
+func (n *Node) requestPreVotes(ctx context.Context, term uint64, last LogPosition) (hasMajority func() bool) {
 	self := raft.ServerID(n.cfg.NodeID)
 	request := &raft.RequestPreVoteRequest{
 		RPCHeader: n.rpcHeader(),
-		Term:      term, LastLogIndex: last.index, LastLogTerm: last.term,
+		Term:      term, LastLogIndex: last.Index, LastLogTerm: last.Term,
 	}
 	voters := slices.DeleteFunc(slices.Clone(n.members()), func(m raft.Server) bool { return m.Suffrage != raft.Voter })
 	granted := make([]atomic.Bool, len(voters))
@@ -198,7 +198,7 @@ func (n *Node) noteRival(rpc raft.RPC) {
 		if err != nil {
 			return
 		}
-		logOrder := cmp.Or(cmp.Compare(r.LastLogTerm, last.term), cmp.Compare(r.LastLogIndex, last.index))
+		logOrder := cmp.Or(cmp.Compare(r.LastLogTerm, last.Term), cmp.Compare(r.LastLogIndex, last.Index))
 		if logOrder > 0 || logOrder == 0 && string(r.ID) < n.cfg.NodeID {
 			n.failover.rival.Store(&rival{r.Term, time.Now()})
 		}
@@ -212,18 +212,23 @@ func (n *Node) hasRival(term uint64) bool {
 	return r != nil && r.term >= term && time.Since(r.arrivedAt) < n.cfg.ElectionTimeout/2
 }
 
-// logPosition identifies a log entry.
-type logPosition struct{ term, index uint64 }
+// LogPosition identifies a log entry.
+type LogPosition struct{ Term, Index uint64 }
+
+// isBefore reports whether a log that ends at p is less up to date than one that ends at other.
+func (p LogPosition) isBefore(other LogPosition) bool {
+	return cmp.Or(cmp.Compare(p.Term, other.Term), cmp.Compare(p.Index, other.Index)) < 0
+}
 
 // lastEntry returns the position of the last entry in the log or, if the log
 // is empty, in the snapshot.
-func (n *Node) lastEntry() (logPosition, error) {
+func (n *Node) lastEntry() (LogPosition, error) {
 	var e raft.Log
 	if n.logs.GetLog(n.raft.LastIndex(), &e) == nil {
-		return logPosition{e.Term, e.Index}, nil
+		return LogPosition{e.Term, e.Index}, nil
 	}
 	meta, err := n.disk.snaps.newestMeta()
-	return logPosition{meta.Term, meta.Index}, err
+	return LogPosition{meta.Term, meta.Index}, err
 }
 
 // sleep waits for d. It returns false if ctx ends first.

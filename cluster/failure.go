@@ -23,7 +23,7 @@ type Failure struct {
 }
 
 // reasons lists the errors that another member can recognize. The sender's error sent travels as
-// reason, and the receiver turns it into received. ErrClosed, ErrFailed and ErrDiverged become
+// reason, and the receiver turns it into received. ErrClosed and ErrFailed become
 // ErrNotLeader, because the receiver only needs to look for another leader.
 var reasons = []struct {
 	reason   string
@@ -33,7 +33,6 @@ var reasons = []struct {
 	{"NOT_LEADER", ErrNotLeader, ErrNotLeader},
 	{"CLOSED", ErrClosed, ErrNotLeader},
 	{"FAILED", ErrFailed, ErrNotLeader},
-	{"DIVERGED", ErrDiverged, ErrNotLeader},
 	{"OVERLOADED", ErrOverloaded, ErrOverloaded},
 	{"TOO_LARGE", ErrTooLarge, ErrTooLarge},
 	{"DISK_FULL", ErrDiskFull, ErrDiskFull},

@@ -17,6 +17,8 @@ type followerStates struct {
 	lastContact map[raft.ServerID]time.Time
 	// lastIndex is the last log index that each follower has reported.
 	lastIndex map[raft.ServerID]uint64
+	// stored is the last entry that each follower has acknowledged, and the term in which it did.
+	stored map[raft.ServerID]storedEntry
 	// snapshots is the last snapshot that was sent to each follower.
 	snapshots map[raft.ServerID]snapshotSent
 	// clock is a logical clock. It advances with each request and each read index round, and so shows
@@ -197,4 +199,39 @@ func (f *followerStates) firstNeededIndex(members []raft.Server) (first uint64) 
 		}
 	}
 	return first
+}
+
+// storedEntry records that a follower has acknowledged the entries up to last to the leader of term.
+type storedEntry struct {
+	term uint64
+	last LogPosition
+}
+
+// noteStored records that the follower id has acknowledged the entries up to last in term.
+func (f *followerStates) noteStored(id raft.ServerID, term uint64, last LogPosition) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.stored == nil {
+		f.stored = map[raft.ServerID]storedEntry{}
+	}
+	if old := f.stored[id]; term > old.term || term == old.term && last.Index > old.last.Index {
+		f.stored[id] = storedEntry{term, last}
+	}
+}
+
+// lastStored returns the last entry that the follower id has acknowledged in term, or the zero value.
+func (f *followerStates) lastStored(id raft.ServerID, term uint64) LogPosition {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.stored[id].term != term {
+		return LogPosition{}
+	}
+	return f.stored[id].last
+}
+
+// forget forgets what the follower id has stored, because a new node takes that ID.
+func (f *followerStates) forget(id raft.ServerID) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	delete(f.stored, id)
 }

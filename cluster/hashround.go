@@ -33,8 +33,6 @@ var (
 // wait for a marker. The marker is then written as a record, and each member captures its state right
 // after applying that write. See DIVERGENCE.md. It is safe for concurrent use.
 type hashRounds struct {
-	// added passes new rounds to runHashRounds. Its capacity is maxOpenRounds.
-	added chan *hashRound
 	// hashing is a semaphore of capacity 1, so that hashes use at most one processor.
 	hashing chan struct{}
 	// waiting is the number of rounds that wait for their marker. While it is 0, observe does nothing.
@@ -62,31 +60,27 @@ type hashRound struct {
 	// hashed is closed after report is set.
 	hashed chan struct{}
 	report HashReport
-	// done is closed after the node has compared its hash with those of the voters, and acted on that.
-	done chan struct{}
 }
 
 func newHashRounds(dueAt time.Time) *hashRounds {
-	return &hashRounds{added: make(chan *hashRound, maxOpenRounds), hashing: make(chan struct{}, 1), dueAt: dueAt}
+	return &hashRounds{hashing: make(chan struct{}, 1), dueAt: dueAt}
 }
 
-// add begins to wait for marker, unless the marker is already known.
-func (h *hashRounds) add(marker string) error {
+// add begins to wait for marker, and returns the new round. It returns nil if the marker is already known.
+func (h *hashRounds) add(marker string) (*hashRound, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.findLocked(marker) != nil {
-		return nil
+		return nil, nil
 	}
 	if len(h.open) == maxOpenRounds {
-		return notProposed(fmt.Errorf("%w: the node is busy with %d other hashes", ErrOverloaded, maxOpenRounds))
+		return nil, notProposed(fmt.Errorf("%w: the node is busy with %d other hashes", ErrOverloaded, maxOpenRounds))
 	}
-	r := &hashRound{marker: marker, isWaiting: true, captured: make(chan *store.Capture, 1), hashed: make(chan struct{}), done: make(chan struct{})}
+	r := &hashRound{marker: marker, isWaiting: true, captured: make(chan *store.Capture, 1), hashed: make(chan struct{})}
 	r.ctx, r.cancel = context.WithCancelCause(context.Background())
 	h.open = append(h.open, r)
 	h.waiting.Add(1)
-	// This does not block, because the channel has room for all open rounds.
-	h.added <- r
-	return nil
+	return r, nil
 }
 
 // find returns the round with the given marker, or nil if there is none.
@@ -162,7 +156,6 @@ func (h *hashRounds) end(r *hashRound) {
 		h.ended = slices.Delete(h.ended, 0, 1)
 	}
 	h.ended = append(h.ended, r)
-	close(r.done)
 }
 
 // schedule sets the time at which the next round is due.
@@ -194,10 +187,7 @@ func (r *hashRound) awaitCapture() (*store.Capture, error) {
 }
 
 // publish makes the hash, or the reason why there is none, available to the members.
-func (r *hashRound) publish(hash StateHash, err error) {
-	r.report = HashReport{Hash: hash}
-	if err != nil {
-		r.report = HashReport{Problem: problemText(err)}
-	}
+func (r *hashRound) publish(report HashReport) {
+	r.report = report
 	close(r.hashed)
 }

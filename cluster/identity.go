@@ -37,10 +37,9 @@ type identity struct {
 	Generation uint64 `json:"generation,omitempty"`
 	// Recovery is the remaining work after an offline recovery.
 	Recovery *recovery `json:"recovery,omitempty"`
-	// Rollback is the leader's notice that this node has forgotten entries. It is cleared when the node has caught up.
-	Rollback Rollback `json:"rollback,omitzero"`
-	// Diverged is set while the node is isolated. Its snapshots must not be trusted then.
-	Diverged *divergence `json:"diverged,omitempty"`
+	// Unusable says why the data is wrong although its checksums match, or is "" if it is not. The node
+	// does not start with such data.
+	Unusable string `json:"unusable,omitempty"`
 }
 
 // identityFile is an identity with its checksum. One wrong digit in the generation would otherwise
@@ -227,4 +226,22 @@ func whyLogRequired(id identity) string {
 		return "node.json says that the node has promised to create cluster " + id.Plan.Cluster
 	}
 	return ""
+}
+
+// requireUsable returns an error that wraps ErrNeedsReplacement if the node has found its data to be wrong.
+func (id *identity) requireUsable() error {
+	if id.Unusable == "" {
+		return nil
+	}
+	return fmt.Errorf("%w: %s", ErrNeedsReplacement, id.Unusable)
+}
+
+// verify returns an error unless the saved identity is intact.
+func (i *nodeIdentity) verify() error {
+	text, err := i.store.Load()
+	if err != nil {
+		return err
+	}
+	_, err = readIdentity(text, i.get().NodeID)
+	return err
 }

@@ -43,10 +43,6 @@ type lab struct {
 	beforeInstall atomic.Pointer[func()]
 	// unresponsive makes leaders ignore the writes and reads that followers forward.
 	unresponsive atomic.Bool
-	// delayNextMark makes the next call of Peer.Mark time out, and arrive just before Peer.Hash.
-	delayNextMark atomic.Bool
-	// lateMarker holds the marker of that call, as a string.
-	lateMarker atomic.Value
 	// termRequests counts the calls of Peer.Term.
 	termRequests atomic.Int64
 	// rejects makes cut links refuse connections, like a firewall, instead of dropping them.

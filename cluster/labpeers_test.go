@@ -1,13 +1,10 @@
 package cluster
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
-	"time"
 
 	"github.com/pemba-authz/pemba/internal/audit"
 )
@@ -67,9 +64,6 @@ func (p *labPeer) reach(isOpen bool) (*Service, chan struct{}, error) {
 	s, changed, err := p.lab.reach(p.from, p.to)
 	if err != nil {
 		return nil, nil, err
-	}
-	if caller, _, err := p.lab.reach(p.to, p.from); err == nil {
-		caller.NoteAnswer(s.Name())
 	}
 	if isOpen {
 		return s, changed, nil
@@ -164,8 +158,8 @@ func (p *labPeer) Operate(ctx context.Context, o Operation) (string, error) {
 	return call(ctx, p, func(ctx context.Context, s *Service) (string, error) { return s.Operate(ctx, o) })
 }
 
-func (p *labPeer) ReportRollback(ctx context.Context, r Rollback) error {
-	_, err := call(ctx, p, func(_ context.Context, s *Service) (int, error) { return 0, s.ReportRollback(r) })
+func (p *labPeer) ReportRollback(ctx context.Context, acked LogPosition) error {
+	_, err := call(ctx, p, func(_ context.Context, s *Service) (int, error) { return 0, s.ReportRollback(acked) })
 	return err
 }
 
@@ -173,40 +167,17 @@ func (p *labPeer) Disk(ctx context.Context, probe bool) (DiskReport, error) {
 	return call(ctx, p, func(ctx context.Context, s *Service) (DiskReport, error) { return s.Disk(ctx, probe) })
 }
 
-func (p *labPeer) TakeSnapshot(ctx context.Context, force bool) (uint64, error) {
-	return call(ctx, p, func(ctx context.Context, s *Service) (uint64, error) { return s.TakeSnapshot(ctx, force) })
-}
-
 func (p *labPeer) Status(ctx context.Context) (NodeStatus, error) {
 	return call(ctx, p, func(ctx context.Context, s *Service) (NodeStatus, error) { return s.Status(ctx) })
 }
 
 func (p *labPeer) Mark(ctx context.Context, marker string) error {
-	if p.lab.delayNextMark.Swap(false) {
-		p.lab.lateMarker.Store(marker)
-		<-ctx.Done()
-		return context.Cause(ctx)
-	}
 	_, err := call(ctx, p, func(ctx context.Context, s *Service) (int, error) { return 0, s.Mark(ctx, marker) })
 	return err
 }
 
-func (p *labPeer) Hash(ctx context.Context, request HashRequest) (HashReport, error) {
-	if p.lab.lateMarker.Load() == request.Marker {
-		// The connection recovers, and delivers the delayed request first.
-		<-time.After(statusTimeout)
-		if err := p.Mark(ctx, request.Marker); err != nil {
-			return HashReport{}, err
-		}
-	}
-	return call(ctx, p, func(ctx context.Context, s *Service) (HashReport, error) { return s.Hash(ctx, request) })
-}
-
-func (p *labPeer) ReadState(ctx context.Context) (io.Reader, error) {
-	return call(ctx, p, func(_ context.Context, s *Service) (io.Reader, error) {
-		var state bytes.Buffer
-		return &state, s.WriteState(&state)
-	})
+func (p *labPeer) Hash(ctx context.Context, marker string) (HashReport, error) {
+	return call(ctx, p, func(ctx context.Context, s *Service) (HashReport, error) { return s.Hash(ctx, marker) })
 }
 
 func (p *labPeer) Audit(ctx context.Context, refused bool, at uint64) (audit.Part, error) {

@@ -8,8 +8,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"maps"
-	"os"
-	"path/filepath"
 	"runtime/debug"
 	"sync"
 	"time"
@@ -18,24 +16,20 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 
-	"github.com/pemba-authz/pemba/internal/system"
 	"github.com/pemba-authz/pemba/internal/system/faulty"
 )
 
 // logFile is raft.db, which holds Raft's log and a few values, such as the term and the vote. It
-// turns bbolt's panics and memory faults into errors, and can be replaced by a new file while it is
-// in use. It is safe for concurrent use.
+// turns bbolt's panics and memory faults into errors. It is safe for concurrent use.
 //
 // All values are in one record with a checksum, so that none can change or disappear unnoticed.
 // After the file has been opened, they are read from memory.
 type logFile struct {
 	path string
 
-	// mu guards bolt and broken. It is held for reading while bolt is in use.
+	// mu is held for reading while bolt is in use, and for writing to keep it from changing the file.
 	mu   sync.RWMutex
 	bolt *raftboltdb.BoltStore
-	// broken is set if it is unknown which file a crash would leave. All later calls return it.
-	broken error
 
 	// valuesMu guards values, and is held while they are written. It must be locked before mu.
 	valuesMu sync.Mutex
@@ -51,25 +45,22 @@ var errBadPage = errors.New("a page is damaged")
 // openBolt opens raft.db after verifying all pages of its trees, and its values.
 func openBolt(path string) (*logFile, error) {
 	if err := checkBolt(path); err != nil {
-		return nil, &CorruptError{path, err, corruptFix}
+		return nil, &CorruptError{path, err}
 	}
 	f := &logFile{path: path}
-	if err := f.removeReplacement(); err != nil {
-		return nil, err
-	}
 	err := catchFaults(func() (err error) {
 		f.bolt, err = newBolt(path)
 		return err
 	})
 	if errors.Is(err, errBadPage) {
-		return nil, &CorruptError{path, err, corruptFix}
+		return nil, &CorruptError{path, err}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", path, err)
 	}
 	f.values, err = f.readValues()
 	if err != nil {
-		return nil, errors.Join(&CorruptError{path, err, corruptFix}, f.Close())
+		return nil, errors.Join(&CorruptError{path, err}, f.Close())
 	}
 	return f, nil
 }
@@ -93,13 +84,10 @@ func catchFaults(f func() error) (err error) {
 	return f()
 }
 
-// use calls operation with the current file.
+// use calls operation with the file.
 func (f *logFile) use(operation func(*raftboltdb.BoltStore) error) error {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	if f.broken != nil {
-		return f.broken
-	}
 	return catchFaults(func() error { return operation(f.bolt) })
 }
 
@@ -211,41 +199,6 @@ func (f *logFile) verify() error {
 	}
 	return err
 }
-
-// replace replaces the file by a new one with the same values, and with the entries that fill stores.
-// The caller must keep entries from being stored or deleted. Until replace returns, they are read
-// from the old file.
-func (f *logFile) replace(fill func(raft.LogStore) error) error {
-	next, err := newBolt(f.replacementPath())
-	if err != nil {
-		return errors.Join(err, f.removeReplacement())
-	}
-	discard := func(err error) error { return errors.Join(err, next.Close(), f.removeReplacement()) }
-	if err := fill(next); err != nil {
-		return discard(err)
-	}
-	f.valuesMu.Lock()
-	defer f.valuesMu.Unlock()
-	if err := writeValues(next, f.values); err != nil {
-		return discard(err)
-	}
-	if err := os.Rename(f.replacementPath(), f.path); err != nil {
-		return discard(err)
-	}
-	syncErr := system.SyncDir(filepath.Dir(f.path))
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	// Nothing is lost if the old file cannot be closed.
-	_ = catchFaults(f.bolt.Close)
-	f.bolt = next
-	f.broken = syncErr
-	return syncErr
-}
-
-func (f *logFile) replacementPath() string { return f.path + ".tmp" }
-
-// removeReplacement removes the file of an unfinished replace, if there is one.
-func (f *logFile) removeReplacement() error { return os.RemoveAll(f.replacementPath()) }
 
 func (f *logFile) Close() error {
 	f.mu.Lock()

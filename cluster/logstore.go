@@ -129,6 +129,9 @@ func (s stableStore) SetUint64(key []byte, val uint64) error {
 	return done(s.StableStore.SetUint64(key, val))
 }
 
+// watchdogSteps is the number of steps in which a diskWatchdog waits for its deadline.
+const watchdogSteps = 30
+
 // diskWatchdog fails the node when a disk operation fails or takes too long.
 type diskWatchdog struct {
 	deadline time.Duration
@@ -141,10 +144,19 @@ type diskWatchdog struct {
 // with the operation's error. That function fails the node if the error is not nil, and returns it.
 func (w diskWatchdog) begin(what string) func(error) error {
 	began := w.meter.begin()
-	timer := time.AfterFunc(w.deadline, func() {
+	var isDone atomic.Bool
+	timer := time.AfterFunc(w.deadline/watchdogSteps, func() {
+		// Count steps instead of measuring the time, which also passes while the process is frozen.
+		for range watchdogSteps - 1 {
+			<-time.After(w.deadline / watchdogSteps)
+			if isDone.Load() {
+				return
+			}
+		}
 		w.fail(fmt.Errorf("%s: the disk has not responded for %v", what, w.deadline))
 	})
 	return func(err error) error {
+		isDone.Store(true)
 		timer.Stop()
 		took := w.meter.end(began)
 		if w.observe != nil {

@@ -161,10 +161,12 @@ func (n *Node) finishRemoval(m raft.Server, r record) error {
 	return n.noteRemoved(string(m.ID), r)
 }
 
-// noteRemoved is the last step of a removal: it frees the ID and bans the disk.
+// noteRemoved is the last step of a removal: it frees the ID and bans the disk. It also makes all replicas
+// load their data again, because they may have copied wrong data from the member.
 func (n *Node) noteRemoved(id string, r record) error {
 	e := recordEdit{node: n}
 	e.set(memberKey+id, nil)
+	e.set(store.DivergenceRecord, []byte(id+" "+r.Disk))
 	if r.Disk != "" {
 		e.set(removedKey+r.Disk, []byte(id))
 	}

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"io"
 	"net"
 
 	"github.com/pemba-authz/pemba/internal/audit"
@@ -50,13 +49,10 @@ type Peer interface {
 	Join(ctx context.Context, r JoinRequest) (Joined, error)
 	Operate(ctx context.Context, o Operation) (string, error)
 	Status(ctx context.Context) (NodeStatus, error)
-	ReportRollback(ctx context.Context, r Rollback) error
-	TakeSnapshot(ctx context.Context, force bool) (index uint64, err error)
+	ReportRollback(ctx context.Context, acked LogPosition) error
 	Disk(ctx context.Context, probe bool) (DiskReport, error)
 	Mark(ctx context.Context, marker string) error
-	Hash(ctx context.Context, request HashRequest) (HashReport, error)
-	// ReadState returns what Service.WriteState writes. The caller must end ctx when it is done.
-	ReadState(ctx context.Context) (io.Reader, error)
+	Hash(ctx context.Context, marker string) (HashReport, error)
 	Audit(ctx context.Context, refused bool, position uint64) (audit.Part, error)
 }
 

@@ -22,8 +22,7 @@ type pipeline struct {
 
 	// isCommitted reports whether this node leads in term and has committed the entry at index.
 	isCommitted func(index, term uint64) bool
-	// admitAck is transport.admitAck.
-	admitAck func(id raft.ServerID, term uint64, last logPosition) bool
+	followers   *followerStates
 
 	// sending is the lock that guards next. It is a channel of capacity 1, and is held while a request
 	// is sent, which may block.
@@ -33,12 +32,10 @@ type pipeline struct {
 	next raft.AppendEntriesRequest
 }
 
-func newPipeline(
-	inner raft.AppendPipeline, id raft.ServerID, isCommitted func(index, term uint64) bool, admitAck func(raft.ServerID, uint64, logPosition) bool,
-) *pipeline {
+func newPipeline(inner raft.AppendPipeline, id raft.ServerID, isCommitted func(index, term uint64) bool, followers *followerStates) *pipeline {
 	p := &pipeline{
 		AppendPipeline: inner, id: id, responses: make(chan raft.AppendFuture), closed: make(chan struct{}),
-		isCommitted: isCommitted, admitAck: admitAck, sending: make(chan struct{}, 1),
+		isCommitted: isCommitted, followers: followers, sending: make(chan struct{}, 1),
 	}
 	go p.forwardResponses()
 	return p
@@ -123,8 +120,8 @@ func (p *pipeline) forwardResponses() {
 			if checkSender(p.id, f.Response().RPCHeader) != nil {
 				f = rejectedFuture{f}
 			}
-			if f.Response().Success && !p.admitAck(p.id, f.Request().Term, lastPosition(f.Request())) {
-				f = rejectedFuture{f}
+			if f.Response().Success {
+				p.followers.noteStored(p.id, f.Request().Term, lastPosition(f.Request()))
 			}
 			select {
 			case p.responses <- f:

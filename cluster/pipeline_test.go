@@ -35,7 +35,7 @@ func testBadAnswers(t *testing.T, bad raft.AppendEntriesResponse) {
 			rpc.Respond(&bad, nil)
 		}
 	}()
-	tr := &transport{Transport: leader, isCommitted: func(_, _ uint64) bool { return false }, sendCommits: func(*pipeline) {}, admitAck: admitEveryAck}
+	tr := &transport{Transport: leader, isCommitted: func(_, _ uint64) bool { return false }, sendCommits: func(*pipeline) {}}
 	p, err := tr.AppendEntriesPipeline("f", follower.LocalAddr())
 	if err != nil {
 		t.Fatal(err)

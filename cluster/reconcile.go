@@ -25,12 +25,15 @@ func (n *Node) reconcile() {
 	tick := time.NewTicker(reconcileInterval)
 	defer tick.Stop()
 	for {
+		began := time.Now()
 		select {
 		case <-tick.C:
 		case <-n.stop:
 			return
 		}
-		if !n.IsLeader() {
+		// After this process has been frozen, all members look dead for a moment.
+		wasFrozen := time.Since(began) > 2*reconcileInterval
+		if !n.IsLeader() || wasFrozen {
 			continue
 		}
 		if err := n.reconcileMembers(); err != nil && !isLeadershipLost(err) {

@@ -61,8 +61,9 @@ func Recover(cfg Config) (Recovered, error) {
 
 // recover implements Recover. The node must not have been started.
 func (n *Node) recover() (r Recovered, err error) {
-	if n.disk.identity.get().Diverged != nil {
-		return r, errRecoverDiverged
+	if id := n.disk.identity.get(); id.Unusable != "" {
+		return r, fmt.Errorf(`%w; recover another member or restore a backup; to use this data nevertheless, `+
+			`remove the entries "unusable" and "checksum" from node.json`, id.requireUsable())
 	}
 	stable := stableStore{n.disk.stable, n.logs.watchdog}
 	s := &scanner{log: n.logs, stable: stable, store: n.store, nodeID: n.cfg.NodeID, file: n.disk.logName(), alone: true}
@@ -130,8 +131,6 @@ func (n *Node) beginRecovery(members []raft.Server) error {
 		slices.Sort(next.Lost)
 		next.Lost = slices.Compact(next.Lost)
 		id.Recovery = &next
-		// The operator has accepted that the entries which this node lacks are lost.
-		id.Rollback = Rollback{}
 		return nil
 	})
 }

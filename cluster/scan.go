@@ -33,8 +33,8 @@ type scanner struct {
 	// disks maps member IDs to disk IDs according to the entries after the snapshot. A removed member
 	// maps to "".
 	disks map[string]string
-	// coveredDamage is the last damage in entries that the snapshot covers, or nil if there is none.
-	coveredDamage *CorruptError
+	// lastDamaged is the index of the last damaged entry that the snapshot covers, or 0 if there is none.
+	lastDamaged uint64
 }
 
 // scan verifies that the log continues the newest snapshot in snaps, and that its entries are
@@ -45,7 +45,7 @@ func (s *scanner) scan(snaps *snapshotStore) (err error) {
 			err = fmt.Errorf("%v", r)
 		}
 		if err != nil && !errors.As(err, new(*CorruptError)) {
-			err = &CorruptError{s.file, err, corruptFix}
+			err = &CorruptError{s.file, err}
 		}
 	}()
 	s.snap, err = snaps.newestMeta()
@@ -80,16 +80,12 @@ func (s *scanner) scan(snaps *snapshotStore) (err error) {
 // it. The latter happens after a crash in the installation of a snapshot, and would leave a hole.
 func (s *scanner) dropCovered(span logSpan) error {
 	log := s.log.verified
-	if s.coveredDamage != nil {
-		log.damage.report(damagedLog, s.coveredDamage)
-		if err := log.rewrite(); err != nil {
-			return err
-		}
-		log.damage.resolve(damagedLog)
-		return nil
-	}
 	if span.last > 0 && span.last < s.snap.Index {
 		return log.DeleteRange(span.first, span.last)
+	}
+	if s.lastDamaged > 0 {
+		log.damage.log.Error("a file is damaged; the node continues, because its snapshot covers the damage", "file", s.file, "entry", s.lastDamaged)
+		return log.DeleteRange(span.first, s.lastDamaged)
 	}
 	return nil
 }
@@ -103,7 +99,7 @@ func (s *scanner) checkEntries(first, last uint64) error {
 		damage := s.log.verified.read(i, &e)
 		switch {
 		case damage != nil && i <= s.snap.Index:
-			s.coveredDamage = damage
+			s.lastDamaged = i
 			continue
 		case damage != nil:
 			return damage
@@ -111,7 +107,6 @@ func (s *scanner) checkEntries(first, last uint64) error {
 			return fmt.Errorf("the term %d of entry %d is older than its predecessor's", e.Term, i)
 		}
 		term = e.Term
-		s.log.verified.remember(&e)
 		if i <= s.snap.Index {
 			continue
 		}

@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/hashicorp/raft"
 
@@ -26,7 +25,7 @@ func (s *snapshotStore) openVerified(id string) (*raft.SnapshotMeta, io.ReadClos
 	}
 	meta, r, err := s.SnapshotStore.Open(id)
 	if err != nil {
-		return nil, nil, s.noteDamage(id, &CorruptError{s.stateFile(id), err, corruptFix})
+		return nil, nil, s.noteDamage(id, &CorruptError{s.stateFile(id), err})
 	}
 	return meta, r, nil
 }
@@ -42,32 +41,27 @@ func (s *snapshotStore) stateFile(id string) string {
 // noteDamage records and returns damage, which was found in the snapshot id. It records nothing if
 // that is no longer the newest one, because it may just have been removed.
 func (s *snapshotStore) noteDamage(id string, damage *CorruptError) error {
-	if newest, err := s.newestMeta(); err == nil && newest.ID != id {
+	if newest, err := s.newestMeta(); err == nil && newest.ID != id || system.IsOutOfResources(damage) {
 		return damage
 	}
 	s.mu.Lock()
 	s.damagedID, s.damaged = id, damage
 	s.mu.Unlock()
 	if reports := s.reports.Load(); reports != nil {
-		reports.report(damagedSnapshot, damage)
+		reports.report(damage)
 	}
 	return damage
 }
 
-// verifyNewest reads the newest snapshot, if there is one. It returns a *CorruptError if that is damaged.
-func (s *snapshotStore) verifyNewest() error {
+// verifyNewest reads the newest snapshot, if there is one, and reports any damage.
+func (s *snapshotStore) verifyNewest() {
 	newest, err := s.newestMeta()
 	if err != nil || newest.ID == "" {
-		return err
+		return
 	}
-	_, r, err := s.openVerified(newest.ID)
-	if err != nil {
-		return err
+	if _, r, err := s.openVerified(newest.ID); err == nil {
+		_ = r.Close() // the file was only read
 	}
-	s.mu.Lock()
-	s.damagedID, s.damaged = "", nil
-	s.mu.Unlock()
-	return r.Close()
 }
 
 // corrupt is called if the last opened snapshot cannot be loaded, and returns err as a *CorruptError.
@@ -77,7 +71,7 @@ func (s *snapshotStore) corrupt(err error) error {
 	s.mu.Lock()
 	id := s.opened.ID
 	s.mu.Unlock()
-	damage := &CorruptError{s.stateFile(id), err, corruptFix}
+	damage := &CorruptError{s.stateFile(id), err}
 	if s.reports.Load() == nil || s.dir == "" {
 		return s.noteDamage(id, damage)
 	}
@@ -89,25 +83,6 @@ func (s *snapshotStore) damage() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.damaged
-}
-
-// removeOlder removes the snapshots before the newest one.
-func (s *snapshotStore) removeOlder() error {
-	if s.dir == "" {
-		return nil
-	}
-	newest, err := s.newestMeta()
-	if err != nil {
-		return err
-	}
-	entries, err := os.ReadDir(s.dir)
-	for _, e := range entries {
-		// The suffix marks a snapshot that is being written.
-		if e.Name() != newest.ID && !strings.HasSuffix(e.Name(), ".tmp") && isCoveredBy(e.Name(), newest.ID) {
-			err = errors.Join(err, s.remove(e.Name()))
-		}
-	}
-	return err
 }
 
 // remove removes a snapshot durably, if it exists.
@@ -123,10 +98,10 @@ func (s *snapshotStore) remove(id string) error {
 // isCoveredBy reports whether the snapshot called id contains nothing that the one called other
 // lacks. It uses only the names, which have the form TERM-INDEX-TIME.
 func isCoveredBy(id, other string) bool {
-	var a, b logPosition
-	_, errA := fmt.Sscanf(id, "%d-%d-", &a.term, &a.index)
-	_, errB := fmt.Sscanf(other, "%d-%d-", &b.term, &b.index)
-	return errA == nil && errB == nil && cmp.Or(cmp.Compare(a.term, b.term), cmp.Compare(a.index, b.index)) <= 0
+	var a, b LogPosition
+	_, errA := fmt.Sscanf(id, "%d-%d-", &a.Term, &a.Index)
+	_, errB := fmt.Sscanf(other, "%d-%d-", &b.Term, &b.Index)
+	return errA == nil && errB == nil && cmp.Or(cmp.Compare(a.Term, b.Term), cmp.Compare(a.Index, b.Index)) <= 0
 }
 
 // checkAllMeta verifies the metadata of the snapshots called ids, which Raft would ignore if it is
@@ -145,7 +120,7 @@ func (s *snapshotStore) checkAllMeta(ids []string, warn func(msg string, args ..
 		if !slices.ContainsFunc(intact, func(other string) bool { return isCoveredBy(id, other) }) {
 			return damage
 		}
-		warn("a file is damaged", "file", damage.File, "err", damage.Err, "repair", "the node removes this snapshot, because it has a newer one")
+		warn("a file is damaged; the node removes this snapshot, because it has a newer one", "file", damage.File, "err", damage.Err)
 		if err := s.remove(id); err != nil {
 			return fmt.Errorf("open snapshots: %w", err)
 		}

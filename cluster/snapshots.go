@@ -147,7 +147,7 @@ func checkMeta(dir string) *CorruptError {
 		}
 	}
 	if err != nil {
-		return &CorruptError{name, err, corruptFix}
+		return &CorruptError{name, err}
 	}
 	return nil
 }

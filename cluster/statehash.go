@@ -15,46 +15,40 @@ import (
 )
 
 const (
-	// defaultHashInterval is the time between two rounds of hashes.
-	defaultHashInterval = time.Hour
 	// hashRetries is how many rounds fit into the interval while they fail or find no majority.
 	hashRetries = 12
 	// hashPolls is how often in the interval a node checks whether a round is due.
 	hashPolls = 60
 )
 
-// A HashRequest asks a member for its hash in the round with the given marker.
-type HashRequest struct {
-	Marker string
-	// AfterVerdict delays the answer until the member has compared its hash with those of the voters. If
-	// the member has diverged, it has then stopped answering requests.
-	AfterVerdict bool
-}
-
 // A HashReport is a member's hash in one round.
 type HashReport struct {
 	// Hash is valid only if Problem is empty.
 	Hash StateHash
+	// Version is the version of the member's program. Another version may compute other hashes.
+	Version string
 	// Problem says why the member has no hash.
 	Problem string
 }
 
 // Mark makes this node hash its state when it applies the write of marker. Repeating the call
 // has no effect.
-func (s *Service) Mark(_ context.Context, marker string) error { return s.node.hashRounds.add(marker) }
+func (s *Service) Mark(_ context.Context, marker string) error {
+	r, err := s.node.hashRounds.add(marker)
+	if r != nil {
+		go s.node.takePart(r) // ends when the round is canceled, at the latest
+	}
+	return err
+}
 
 // Hash waits until this node has hashed its state for a marker that was passed to Mark.
-func (s *Service) Hash(ctx context.Context, request HashRequest) (HashReport, error) {
-	r := s.node.hashRounds.find(request.Marker)
+func (s *Service) Hash(ctx context.Context, marker string) (HashReport, error) {
+	r := s.node.hashRounds.find(marker)
 	if r == nil {
 		return HashReport{Problem: errUnknownRound.Error()}, nil
 	}
-	done := r.hashed
-	if request.AfterVerdict {
-		done = r.done
-	}
 	select {
-	case <-done:
+	case <-r.hashed:
 		return r.report, nil
 	case <-ctx.Done():
 		return HashReport{}, context.Cause(ctx)
@@ -63,47 +57,31 @@ func (s *Service) Hash(ctx context.Context, request HashRequest) (HashReport, er
 	}
 }
 
-// runHashRounds runs until the node stops, and takes part in the rounds that Mark announces.
-func (n *Node) runHashRounds() {
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	for {
-		select {
-		case r := <-n.hashRounds.added:
-			n.loops.Go(func() { n.takePart(ctx, r) })
-		case <-n.stop:
-			n.hashRounds.cancelAll(ErrClosed)
-			return
-		}
-	}
-}
-
-// takePart hashes this node's state for the round r, and isolates the node if the state is wrong.
-func (n *Node) takePart(ctx context.Context, r *hashRound) {
+// takePart hashes this node's state for the round r, and compares the result with those of the voters.
+func (n *Node) takePart(r *hashRound) {
 	defer n.hashRounds.end(r)
-	discards := n.store.Discards()
-	if n.isIsolated() {
-		r.publish(StateHash{}, ErrDiverged)
-		return
-	}
 	capture, err := r.awaitCapture()
 	if err != nil {
-		r.publish(StateHash{}, err)
+		r.publish(HashReport{Problem: problemText(err)})
 		return
 	}
 	began := time.Now()
 	hash, err := n.hashCapture(r.ctx, capture)
-	r.publish(hash, err)
+	if err == nil {
+		r.publish(HashReport{Hash: hash, Version: n.cfg.Version})
+	} else {
+		r.publish(HashReport{Problem: problemText(err)})
+	}
 	switch {
 	case faulty.IgnoresDivergence:
 		// This deliberate bug removes the defence. The fault harness must detect it.
 	case errors.Is(err, store.ErrDamaged):
-		n.isolate(discards, divergence{Detail: fmt.Sprintf("At revision %d, %s.", capture.Revision(), problemText(err))})
-	case err == nil && n.judge(discards, hash, n.pollVoters(ctx, r.marker)):
-		n.hashRounds.schedule(began.Add(n.cfg.hashInterval))
+		n.judgeIndex(fmt.Errorf("at revision %d, %w", hash.Revision, err), n.pollVoters(r))
+	case err == nil && n.judgeHash(hash, n.pollVoters(r)):
+		n.hashRounds.schedule(began.Add(n.cfg.VerifyInterval))
 		return
 	}
-	n.hashRounds.schedule(time.Now().Add(n.cfg.hashInterval / hashRetries))
+	n.hashRounds.schedule(time.Now().Add(n.cfg.VerifyInterval / hashRetries))
 }
 
 // hashCapture verifies the indexes of a captured state and hashes it, with pauses for other work.
@@ -119,17 +97,23 @@ func (n *Node) hashCapture(ctx context.Context, c *store.Capture) (StateHash, er
 	return StateHash{Revision: c.Revision(), Sum: sum}, err
 }
 
-// scheduleHashRounds runs until the node stops, and starts a round whenever one is due. All members do
-// so, because a leader may change or be the one that is wrong. The first member's round postpones the others'.
-func (n *Node) scheduleHashRounds() {
+// verifyRegularly runs until the node stops. It reads the node's files once in each interval, and starts a round
+// of hashes whenever one is due. All members start rounds, because a leader may change or be the one that is
+// wrong. The first member's round postpones the others'.
+func (n *Node) verifyRegularly() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	n.cancelOnStop(ctx, cancel)
-	for sleep(ctx, 1+rand.N(n.cfg.hashInterval/hashPolls)) {
+	filesReadAt := time.Now()
+	for sleep(ctx, 1+rand.N(1+n.cfg.VerifyInterval/hashPolls)) {
+		if time.Since(filesReadAt) >= n.cfg.VerifyInterval {
+			n.verifyFiles(ctx)
+			filesReadAt = time.Now()
+		}
 		if !n.Ready() || !n.hashRounds.isDue() {
 			continue
 		}
-		n.hashRounds.schedule(time.Now().Add(n.cfg.hashInterval / hashRetries))
+		n.hashRounds.schedule(time.Now().Add(n.cfg.VerifyInterval / hashRetries))
 		if _, _, err := n.startRound(ctx, n.members()); err != nil && !n.isStopping() {
 			n.log.Warn("compare the state with the other members", "err", err)
 		}
@@ -157,8 +141,7 @@ func (n *Node) startRound(ctx context.Context, members []raft.Server) (marker st
 	return marker, absent, nil
 }
 
-// collectHashes runs a round, and returns the report of each member. Members that have diverged have
-// stopped answering requests by then.
+// collectHashes runs a round, and returns the report of each member.
 func (n *Node) collectHashes(ctx context.Context, members []raft.Server) ([]HashReport, error) {
 	marker, absent, err := n.startRound(ctx, members)
 	if err != nil {
@@ -168,7 +151,7 @@ func (n *Node) collectHashes(ctx context.Context, members []raft.Server) ([]Hash
 	n.forEachMember(members, func(i int, _ Peer) {
 		err := absent[i]
 		if err == nil {
-			reports[i], err = n.hasherOf(members[i]).Hash(ctx, HashRequest{Marker: marker, AfterVerdict: true})
+			reports[i], err = n.hasherOf(members[i]).Hash(ctx, marker)
 		}
 		if err != nil {
 			reports[i] = HashReport{Problem: problemText(err)}
@@ -180,7 +163,7 @@ func (n *Node) collectHashes(ctx context.Context, members []raft.Server) ([]Hash
 // hasher is a member that can hash its state: a Peer or this node's Service.
 type hasher interface {
 	Mark(ctx context.Context, marker string) error
-	Hash(ctx context.Context, request HashRequest) (HashReport, error)
+	Hash(ctx context.Context, marker string) (HashReport, error)
 }
 
 // hasherOf returns the hasher of the member m.
@@ -199,7 +182,7 @@ type unreachableHasher struct{}
 
 func (unreachableHasher) Mark(context.Context, string) error { return errNoPeers }
 
-func (unreachableHasher) Hash(context.Context, HashRequest) (HashReport, error) {
+func (unreachableHasher) Hash(context.Context, string) (HashReport, error) {
 	return HashReport{}, errNoPeers
 }
 

@@ -23,7 +23,7 @@ func TestHash_IsTakenAtTheFirstWriteOfItsMarker(t *testing.T) {
 				first = n.store.Revision()
 			}
 		}
-		r, err := s.Hash(ctx, HashRequest{Marker: "marker"})
+		r, err := s.Hash(ctx, "marker")
 		if err != nil || r.Problem != "" || r.Hash.Revision > first {
 			t.Errorf("got %+v and the error %v, want a hash at revision %d or before", r, err, first)
 		}

@@ -41,10 +41,6 @@ type transport struct {
 	admit func(raft.RPC) error
 	// answerHeartbeat answers a request without Raft if it is a heartbeat, and reports whether it did.
 	answerHeartbeat func(raft.RPC) bool
-	// admitSnapshot returns an error if this node must not send a snapshot.
-	admitSnapshot func() error
-	// skipApplied removes the entries that this node has applied from a request.
-	skipApplied func(raft.RPC) raft.RPC
 	// isInstalled reports whether this node already has everything that a snapshot contains.
 	isInstalled func(*raft.InstallSnapshotRequest) bool
 	// isCommitted reports whether this node leads in term and has committed the entry at index.
@@ -53,10 +49,8 @@ type transport struct {
 	sendCommits func(*pipeline)
 	// replicatesTo reports whether this node leads in term and has a member with this ID and address.
 	replicatesTo func(id raft.ServerID, addr raft.ServerAddress, term uint64) bool
-	// admitAck records that a follower has the entries up to last, and reports whether Raft may count that. It may block.
-	admitAck func(id raft.ServerID, term uint64, last logPosition) bool
-	// noteRollback handles a follower that has forgotten the entries up to acked.
-	noteRollback func(id raft.ServerID, term uint64, acked logPosition)
+	// reportRollback tells a follower that it seems to have forgotten the entries up to acked.
+	reportRollback func(id raft.ServerID, acked LogPosition) error
 	// awaitRoom blocks while a follower has no disk space for size bytes.
 	awaitRoom func(id raft.ServerID, term uint64, size int64)
 
@@ -69,7 +63,6 @@ type transport struct {
 
 	addresses addressBook // current addresses of members that have moved
 	followers followerStates
-	acks      ackLedger
 }
 
 // newTransport listens on cfg.RaftAddr. Without an address, it returns an
@@ -85,8 +78,6 @@ func newTransport(cfg *Config, stop chan struct{}, lineage func() lineage) (*tra
 		heartbeatInterval: cfg.HeartbeatTimeout / 10,
 		admit:             func(raft.RPC) error { return nil },
 		answerHeartbeat:   func(raft.RPC) bool { return false },
-		admitSnapshot:     func() error { return nil },
-		skipApplied:       func(rpc raft.RPC) raft.RPC { return rpc },
 		isInstalled:       func(*raft.InstallSnapshotRequest) bool { return false },
 	}
 	switch {
@@ -174,15 +165,12 @@ func isBroken(err error) bool {
 func (t *transport) InstallSnapshot(
 	id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
 ) error {
-	if err := t.admitSnapshot(); err != nil {
-		return err
-	}
 	args.Peers = snapshotSum(args)
 	done := t.followers.sendSnapshot(id, args.LastLogIndex)
 	err := t.Transport.InstallSnapshot(id, t.addresses.current(id, target), args, resp, data)
 	done(err)
 	if err == nil && resp.Success {
-		resp.Success = t.admitAck(id, args.Term, logPosition{term: args.LastLogTerm, index: args.LastLogIndex})
+		t.followers.noteStored(id, args.Term, LogPosition{Term: args.LastLogTerm, Index: args.LastLogIndex})
 	}
 	if err != nil {
 		if file, ok := data.(io.Closer); ok {
@@ -228,7 +216,7 @@ func (t *transport) forwardRequests() {
 			}
 			t.isBacklogged.Store(true)
 			t.noteCommit(rpc)
-			t.send(withID(t.skipApplied(capCommitIndex(rpc))))
+			t.send(withID(capCommitIndex(rpc)))
 			t.isBacklogged.Store(false)
 		case <-t.stop:
 			return
@@ -380,7 +368,7 @@ func (n *Node) replicatesTo(id raft.ServerID, addr raft.ServerAddress, term uint
 // appendEntries sends a request and records which followers answer.
 func (t *transport) appendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	sent := t.followers.tick()
-	acked := t.acks.acked(id, args.Term)
+	acked := t.followers.lastStored(id, args.Term)
 	err := t.Transport.AppendEntries(id, t.addresses.current(id, target), args, resp)
 	if err == nil {
 		err = checkSender(id, resp.RPCHeader)
@@ -389,17 +377,17 @@ func (t *transport) appendEntries(id raft.ServerID, target raft.ServerAddress, a
 		return err
 	}
 	t.followers.noteContact(id, resp.LastLog)
-	isRolledBack := showsRollback(acked, args, resp)
-	if isRolledBack {
-		t.noteRollback(id, args.Term, acked)
+	if showsRollback(acked, args, resp) {
+		// Until the follower has the report, Raft must not bring it up to date, which would hide the rollback.
+		return t.reportRollback(id, acked)
 	}
 	switch {
 	case !resp.Success:
-	case !isHeartbeat(args):
-		resp.Success = t.admitAck(id, args.Term, lastPosition(args))
-	case !isRolledBack:
+	case isHeartbeat(args):
 		// Only heartbeats confirm reads, because a follower that must not confirm them still accepts entries.
 		t.followers.noteAck(id, sent, args.Term)
+	default:
+		t.followers.noteStored(id, args.Term, lastPosition(args))
 	}
 	return nil
 }
@@ -426,7 +414,7 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAd
 	if err != nil {
 		return nil, err
 	}
-	p := newPipeline(inner, id, t.isCommitted, t.admitAck)
+	p := newPipeline(inner, id, t.isCommitted, &t.followers)
 	go t.sendCommits(p)
 	return p, nil
 }

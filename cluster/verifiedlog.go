@@ -10,8 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// verifiedLog is a log that returns only intact entries. It reports damage, works around it where
-// it can, and can rewrite its file without the damage. See DAMAGE.md. It is safe for concurrent use
+// verifiedLog is a log that returns only intact entries, and reports damage. It is safe for concurrent use
 // after open.
 type verifiedLog struct {
 	inner  raft.LogStore
@@ -21,14 +20,13 @@ type verifiedLog struct {
 	// raft is nil until Raft has started. Until then, damage is only returned as an error.
 	raft atomic.Pointer[raft.Raft]
 
-	// writing is held while entries are stored, deleted or rewritten.
+	// writing is held while entries are stored or deleted.
 	writing sync.Mutex
 
 	// mu guards the fields below. It is never held while the disk is used.
 	mu sync.Mutex
 	// span lists the entries that the file must contain. A damaged file could not tell.
-	span   logSpan
-	recent recentEntries
+	span logSpan
 }
 
 // logSpan is the first and the last index of a log. Both are 0 if the log is empty.
@@ -72,34 +70,24 @@ func (l *verifiedLog) setSpan(s logSpan) {
 func (l *verifiedLog) FirstIndex() (uint64, error) { return l.currentSpan().first, nil }
 func (l *verifiedLog) LastIndex() (uint64, error)  { return l.currentSpan().last, nil }
 
-// GetLog reads an intact entry. If the file's copy is damaged, it takes the one in memory. If there
-// is none but the snapshot covers the entry, it returns raft.ErrLogNotFound, so that Raft sends the
-// snapshot. Otherwise the error is a *CorruptError.
+// GetLog reads an intact entry. If the entry is damaged but the snapshot covers it, GetLog returns
+// raft.ErrLogNotFound, so that Raft sends the snapshot. Otherwise the error is a *CorruptError.
 func (l *verifiedLog) GetLog(index uint64, e *raft.Log) error {
 	if !l.currentSpan().contains(index) {
 		return raft.ErrLogNotFound
 	}
-	if l.read(index, e) == nil {
-		return nil
-	}
-	// Read again without a concurrent writer, which may have deleted the entry.
-	l.writing.Lock()
-	damage := l.read(index, e)
-	isDeleted := !l.currentSpan().contains(index)
-	l.writing.Unlock()
+	damage := l.readStable(index, e)
 	r := l.raft.Load()
 	switch {
-	case isDeleted:
+	case damage == nil && e.Index != index:
 		return raft.ErrLogNotFound
 	case damage == nil:
 		return nil
 	case r == nil:
 		return damage
 	}
-	l.damage.report(damagedLog, damage)
-	if l.recall(index, e) {
-		return nil
-	}
+
+	l.damage.report(damage)
 	if covered, err := l.disk.snaps.newest(); err == nil && index <= covered {
 		return raft.ErrLogNotFound
 	}
@@ -112,6 +100,20 @@ func (l *verifiedLog) GetLog(index uint64, e *raft.Log) error {
 		}
 	}
 	return damage
+}
+
+// readStable is like read, but tolerates that the entry is being deleted. It then returns nil, and leaves e zero.
+func (l *verifiedLog) readStable(index uint64, e *raft.Log) *CorruptError {
+	if l.read(index, e) == nil {
+		return nil
+	}
+	l.writing.Lock()
+	defer l.writing.Unlock()
+	if !l.currentSpan().contains(index) {
+		*e = raft.Log{}
+		return nil
+	}
+	return l.read(index, e)
 }
 
 // read reads and verifies an entry that the file must contain. It returns nil if the entry is intact.
@@ -130,42 +132,18 @@ func (l *verifiedLog) read(index uint64, e *raft.Log) *CorruptError {
 }
 
 func (l *verifiedLog) corrupt(err error) *CorruptError {
-	return &CorruptError{l.disk.logName(), err, corruptFix}
-}
-
-// remember keeps e in memory as the second copy of the newest entry. e must not change afterwards.
-func (l *verifiedLog) remember(e *raft.Log) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.recent.add(e)
-}
-
-// recall copies the entry at index from memory to e. It returns false if there is no intact copy.
-func (l *verifiedLog) recall(index uint64, e *raft.Log) bool {
-	l.mu.Lock()
-	recent := l.recent.get(index)
-	l.mu.Unlock()
-	if recent == nil || verifyEntry(recent, index) != nil {
-		return false
-	}
-	*e = *recent
-	return true
+	return &CorruptError{l.disk.logName(), err}
 }
 
 func (l *verifiedLog) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{e}) }
 
-// StoreLogs stores entries that have their checksums. If it meets a damaged page, it rewrites the file first.
+// StoreLogs stores entries that have their checksums.
 func (l *verifiedLog) StoreLogs(logs []*raft.Log) error {
 	l.writing.Lock()
 	defer l.writing.Unlock()
 	err := l.inner.StoreLogs(logs)
 	if errors.Is(err, errBadPage) {
-		damage := l.corrupt(err)
-		l.damage.report(damagedLog, damage)
-		if err := l.rewriteLocked(); err != nil {
-			return errors.Join(damage, err)
-		}
-		err = l.inner.StoreLogs(logs)
+		return l.corrupt(err)
 	}
 	if err != nil {
 		return err
@@ -177,7 +155,6 @@ func (l *verifiedLog) StoreLogs(logs []*raft.Log) error {
 			l.span.first = e.Index
 		}
 		l.span.last = e.Index
-		l.recent.add(e)
 	}
 	return nil
 }
@@ -188,100 +165,13 @@ func (l *verifiedLog) DeleteRange(lo, hi uint64) error {
 	defer l.writing.Unlock()
 	err := l.inner.DeleteRange(lo, hi)
 	if errors.Is(err, errBadPage) {
-		l.damage.report(damagedLog, l.corrupt(err))
+		l.damage.report(l.corrupt(err))
 	}
 	if err != nil {
 		return err
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if hi >= l.span.last {
-		l.recent.truncate(lo)
-	}
 	l.span = l.span.without(lo, hi)
 	return nil
-}
-
-// rewrite replaces the file by one with intact copies of all entries after the snapshot, and of a
-// few before it. No entries are stored in that time. The error is a *CorruptError if an entry after
-// the snapshot has no intact copy.
-func (l *verifiedLog) rewrite() error {
-	l.writing.Lock()
-	defer l.writing.Unlock()
-	return l.rewriteLocked()
-}
-
-func (l *verifiedLog) rewriteLocked() error {
-	covered, err := l.disk.snaps.newest()
-	if err != nil {
-		return err
-	}
-	if r := l.raft.Load(); r != nil && covered > r.AppliedIndex() {
-		// The snapshot is discarded if it cannot be loaded, so it must not replace any entries yet.
-		return errors.New("the node is still loading a snapshot")
-	}
-	span := l.currentSpan()
-	lastDropped := covered - min(covered, minTrailingLogs)
-	for i := lastDropped + 1; i <= covered; i++ {
-		if e := new(raft.Log); !span.contains(i) || l.read(i, e) != nil && !l.recall(i, e) {
-			lastDropped = i
-		}
-	}
-	kept := span.without(0, lastDropped)
-	fill := func(to raft.LogStore) error { return l.copyEntries(to, kept) }
-	if l.disk.bolt != nil {
-		err = l.disk.bolt.replace(fill)
-	} else {
-		// Config.Disk has no file that could be replaced.
-		err = fill(l.inner)
-		if err == nil && span.contains(lastDropped) {
-			err = l.inner.DeleteRange(span.first, lastDropped)
-		}
-	}
-	if err != nil {
-		return err
-	}
-	l.setSpan(kept)
-	return nil
-}
-
-// copyEntries stores intact copies of the entries of span in to.
-func (l *verifiedLog) copyEntries(to raft.LogStore, span logSpan) error {
-	var batch []*raft.Log
-	size := 0
-	for i := span.first; span.contains(i); i++ {
-		e := new(raft.Log)
-		if damage := l.read(i, e); damage != nil && !l.recall(i, e) {
-			return damage
-		}
-		batch = append(batch, e)
-		size += recentSize(e)
-		if size < maxAppendBytes && i < span.last {
-			continue
-		}
-		if err := to.StoreLogs(batch); err != nil {
-			return err
-		}
-		batch, size = nil, 0
-	}
-	return nil
-}
-
-// skipApplied removes the entries that this node has applied from a leader's request. Raft would
-// compare them with its log, and refuse the request for good if they are damaged or deleted there.
-// The comparison is not needed: applied entries are committed, so every current leader has the same.
-func (n *Node) skipApplied(rpc raft.RPC) raft.RPC {
-	r, ok := rpc.Command.(*raft.AppendEntriesRequest)
-	if !ok || isHeartbeat(r) {
-		return rpc
-	}
-	applied := n.raft.AppliedIndex()
-	if r.PrevLogEntry > applied || r.PrevLogEntry == n.raft.LastIndex() {
-		return rpc
-	}
-	c := *r // an in-memory transport shares the request with its sender
-	c.Entries = r.Entries[min(applied-r.PrevLogEntry, uint64(len(r.Entries))):]
-	c.PrevLogEntry, c.PrevLogTerm = 0, 0
-	rpc.Command = &c
-	return rpc
 }

@@ -76,7 +76,7 @@ func (n *Node) watchVoteStatus() {
 }
 
 // askMembers asks the nodes at the addresses to join, and the other members,
-// for their NodeInfo.
+// for their NodeInfo. It also looks for foreign nodes.
 func (n *Node) askMembers() (joined, members []NodeInfo) {
 	ctx, cancel := context.WithTimeout(context.Background(), infoTimeout)
 	defer cancel()
@@ -84,6 +84,7 @@ func (n *Node) askMembers() (joined, members []NodeInfo) {
 	var wg sync.WaitGroup
 	wg.Go(func() { joined, _ = n.askNodes(ctx, n.cfg.Join, nil) })
 	wg.Go(func() { members, _ = n.askNodes(ctx, nil, n.memberAddrs()) })
+	wg.Go(func() { n.updateForeignAlarm(ctx) })
 	wg.Wait()
 	return joined, members
 }

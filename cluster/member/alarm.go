@@ -22,13 +22,9 @@ const (
 	AlarmSlowDisk AlarmCause = "slow_disk"
 	// AlarmDiskFull means that the node's free disk space is below its reserve.
 	AlarmDiskFull AlarmCause = "disk_full"
-	// AlarmRolledBack means that the node has forgotten log entries that it had acknowledged.
-	AlarmRolledBack AlarmCause = "rolled_back"
 	// AlarmForeignNode means that a node of another cluster or generation answers at a member's address.
 	AlarmForeignNode AlarmCause = "foreign_node"
-	// AlarmDiverged means that the node's state differs from that of a majority of the voters, or contradicts itself.
-	AlarmDiverged AlarmCause = "diverged"
-	// AlarmNoAgreement means that the nodes' states differ, and no majority of the voters has the same state.
+	// AlarmNoAgreement means that a round of hashes has found wrong data, but no majority of the voters has said which node is wrong.
 	AlarmNoAgreement AlarmCause = "no_agreement"
 	// AlarmLostWrites means that the database has lost acknowledged commits, and has not been recovered yet.
 	AlarmLostWrites AlarmCause = "lost_writes"
@@ -40,6 +36,6 @@ const (
 func AlarmCauses() []AlarmCause {
 	return []AlarmCause{
 		AlarmClockWrong, AlarmTimeAhead, AlarmDamagedFile, AlarmSlowDisk, AlarmDiskFull,
-		AlarmRolledBack, AlarmForeignNode, AlarmDiverged, AlarmNoAgreement, AlarmLostWrites, AlarmDamagedTenant,
+		AlarmForeignNode, AlarmNoAgreement, AlarmLostWrites, AlarmDamagedTenant,
 	}
 }

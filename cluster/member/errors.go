@@ -40,8 +40,6 @@ var (
 	ErrClosed    = errors.New("the node is closed")
 	ErrFailed    = errors.New("the node has failed")
 	ErrLevel     = errors.New("not every member of the cluster supports this yet; upgrade all members")
-	// ErrDiverged means that the node has found its data to be wrong, and has not replaced it yet.
-	ErrDiverged = errors.New("the data of this node has diverged, and is being replaced")
 	// ErrNoDatabase means that the database has not confirmed a request. It takes the place of ErrNotLeader
 	// on a node that keeps its log in a database.
 	ErrNoDatabase = errors.New("the database is not available")

@@ -32,8 +32,6 @@ type Status struct {
 	Memory   MemoryUse
 	// AuditGaps is the number of places in the audit trail where changes are missing.
 	AuditGaps int
-	// Divergences is how often the node has discarded wrong data since it was started.
-	Divergences uint64
 
 	// Level is the cluster's feature level.
 	Level int

@@ -3,7 +3,6 @@ package audit
 import (
 	"bytes"
 	"context"
-	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -44,8 +43,7 @@ func renameUser(lines []byte) []byte {
 	return bytes.Replace(lines, []byte("doc:2#viewer@user:ann"), []byte("doc:2#viewer@user:amn"), 1)
 }
 
-func TestDamage_SealedFileIsNotServedAndIsReplaced(t *testing.T) {
-	healthy, _ := sealedTrail(t)
+func TestDamage_SealedFileIsAGapAndIsReported(t *testing.T) {
 	for name, change := range map[string]func([]byte) []byte{
 		"flipped":             func(b []byte) []byte { b[len(b)/2] ^= 1; return b },
 		"empty":               func([]byte) []byte { return nil },
@@ -53,36 +51,13 @@ func TestDamage_SealedFileIsNotServedAndIsReplaced(t *testing.T) {
 	} {
 		trail, file := sealedTrail(t)
 		changeFile(t, file, change)
-		if p, err := trail.ChangesPart(t.Context(), 0); !errors.Is(err, ErrFilling) {
-			t.Fatalf("%s: got %q, %v; want %v", name, p.Lines, err, ErrFilling)
+		var files []string
+		trail.changes.OnDamage = func(file string, _ error) { files = append(files, file) }
+		for range 2 {
+			if got := read(t, trail, Query{}, nil); got != "gap 0-3 4 5" || len(files) != 1 || files[0] != file {
+				t.Errorf("%s: got %q and the reports %v, want a gap and one report of %s", name, got, files, file)
+			}
 		}
-		<-trail.DamageFound()
-		if err := trail.Repair(t.Context(), nil); err != nil {
-			t.Fatal(err)
-		}
-		if got, files := read(t, trail, Query{}, nil), trail.DamagedFiles(); got != "gap 0-3 4 5" || len(files) != 1 || files[0] != file {
-			t.Errorf("%s, without other members: got %q and the files %v, want a gap and %s", name, got, files, file)
-		}
-		if err := trail.Repair(t.Context(), []Reader{healthy.ChangesPart}); err != nil {
-			t.Fatal(err)
-		}
-		if got, files := read(t, trail, Query{}, nil), trail.DamagedFiles(); got != "1 2 3 4 5" || len(files) > 0 {
-			t.Errorf("%s, repaired: got %q and the files %v, want all records and no file", name, got, files)
-		}
-	}
-}
-
-func TestDamage_EndsWhenTheFileIsDeleted(t *testing.T) {
-	trail, file := sealedTrail(t)
-	changeFile(t, file, func(b []byte) []byte { return b[:len(b)/2] })
-	if _, err := trail.ChangesPart(t.Context(), 0); err == nil {
-		t.Fatal("a truncated file was read")
-	}
-	if err := errors.Join(os.Remove(file), trail.Repair(t.Context(), nil)); err != nil {
-		t.Fatal(err)
-	}
-	if files := trail.DamagedFiles(); len(files) > 0 {
-		t.Errorf("got %v, want no damaged file", files)
 	}
 }
 

@@ -32,10 +32,6 @@ const (
 type log struct {
 	dir string
 	Options
-	// isReplicated says that other members have the same records.
-	isReplicated bool
-	// damageFound receives a signal when a sealed segment cannot be read. Its capacity is 1.
-	damageFound chan struct{}
 
 	// saving is held while files are written or deleted.
 	saving sync.Mutex
@@ -65,7 +61,7 @@ type log struct {
 }
 
 // A segment holds all records of the revisions in (after, until]. A sealed segment has nil data, and
-// only its condition changes.
+// only isDamaged changes.
 type segment struct {
 	after, until uint64
 	// first and last are the times of the first and the last record. first is zero once the segment
@@ -77,8 +73,8 @@ type segment struct {
 	written int
 	// size is the size of the compressed file, in bytes.
 	size int64
-	// condition is guarded by log.mu.
-	condition condition
+	// isDamaged says that the file cannot be read, so readers see a gap. Guarded by log.mu.
+	isDamaged bool
 }
 
 // isOld reports whether s should be finished because of the age of its first record.
@@ -415,14 +411,14 @@ func (l *log) part(at uint64, newest bool) (p Part, err error) {
 	if s == nil {
 		return Part{}, nil
 	}
-	if s.condition == damaged {
-		return Part{}, ErrFilling
-	}
 	data := s.data
 	if data == nil {
 		data, err = l.readSealed(s)
 		if err != nil {
-			return Part{}, l.noteDamage(s, err)
+			if err := l.noteDamage(s, err); err != nil {
+				return Part{}, err
+			}
+			return l.part(at, newest)
 		}
 		if s.after == 0 && len(data) == 0 && at > 0 && !newest {
 			// Fill covers the revisions before the beginning of the trail with an empty segment. A reader or
@@ -441,13 +437,13 @@ func (l *log) part(at uint64, newest bool) (p Part, err error) {
 }
 
 // find returns a copy of the segment that part should read, or nil if there is none. The copy's range
-// excludes a revision that is still being appended. find skips lost segments, and reports whether one
+// excludes a revision that is still being appended. find skips damaged segments, and reports whether one
 // of them has records after at.
 func (l *log) find(at uint64, newest bool) (found *segment, hasSkipped bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, s := range l.segments {
-		if s.condition == lost {
+		if s.isDamaged {
 			hasSkipped = hasSkipped || s.until > at
 			continue
 		}

@@ -71,14 +71,8 @@ func TestWrites_ReadsASegmentOnceAndNoticesDamage(t *testing.T) {
 	}
 	runtime.KeepAlive(held)
 	trail.recent = recentParts{}
-	if _, err := writesAfter(t, trail, 2, 3); !errors.Is(err, ErrFilling) {
-		t.Errorf("before the repair: got %v, want ErrFilling", err)
-	}
-	if err := trail.Repair(t.Context(), nil); err != nil {
-		t.Fatal(err)
-	}
 	if _, err := writesAfter(t, trail, 2, 3); !errors.Is(err, ErrGap) {
-		t.Errorf("after a failed repair: got %v, want ErrGap", err)
+		t.Errorf("from the damaged file: got %v, want ErrGap", err)
 	}
 }
 
@@ -98,33 +92,6 @@ func TestRevisionBefore_NeverSkipsAGap(t *testing.T) {
 		if got, err := trail.RevisionBefore(t.Context(), time.Unix(second, 0)); got != want || err != nil {
 			t.Errorf("second %d: got %d and %v, want %d", second, got, err, want)
 		}
-	}
-}
-
-func TestWrites_ALateMemberRepairsNoFile(t *testing.T) {
-	late, early := open(t, t.TempDir(), Options{}), open(t, t.TempDir(), Options{})
-	defer closed(t, late)
-	defer closed(t, early)
-	late.Restored(2)
-	write(t, late, 3, 4)
-	mustFill(t, late)
-	write(t, early, 1, 2, 3, 4)
-	early.Restored(5)
-	mustFill(t, early)
-	if err := early.Sync(); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(early.changes.sealedName(&segment{until: 4}), []byte("damaged"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := writesAfter(t, early, 1, 4); !errors.Is(err, ErrFilling) {
-		t.Fatalf("before the repair: got %v, want ErrFilling", err)
-	}
-	if err := early.Repair(t.Context(), []Reader{late.ChangesPart}); err != nil {
-		t.Fatal(err)
-	}
-	if n, err := writesAfter(t, early, 1, 4); !errors.Is(err, ErrGap) {
-		t.Errorf("got %d of 3 records and %v, want ErrGap", n, err)
 	}
 }
 

@@ -89,8 +89,6 @@ func (p *Peers) admitStream(server any, stream grpc.ServerStream, info *grpc.Str
 type namedConn struct {
 	conn *grpc.ClientConn
 	want cluster.NodeName
-	// noteAnswer receives the name in each response.
-	noteAnswer func(cluster.NodeName)
 }
 
 // Invoke implements grpc.ClientConnInterface.
@@ -128,7 +126,6 @@ func (c namedConn) checkAnswer(method string, header metadata.MD, callErr error)
 	case !isNamed:
 		return status.Error(codes.Unavailable, fmt.Sprintf("the node at the address of %v has not sent its name", c.want))
 	}
-	c.noteAnswer(got)
 	if openMethods[method] {
 		return callErr
 	}

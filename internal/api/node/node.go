@@ -101,7 +101,7 @@ func (p *Peers) conn(addr string, name cluster.NodeName) (grpc.ClientConnInterfa
 	if err != nil {
 		return nil, err
 	}
-	return namedConn{conn: c, want: name, noteAnswer: p.service.NoteAnswer}, nil
+	return namedConn{conn: c, want: name}, nil
 }
 
 // connect returns the connection to addr, and opens it on first use. Only conn may call it.

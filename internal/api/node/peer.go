@@ -93,18 +93,14 @@ func (p *peer) Operate(ctx context.Context, o cluster.Operation) (string, error)
 	return leader, err
 }
 
-func (p *peer) ReportRollback(ctx context.Context, r cluster.Rollback) error {
-	_, err := invoke(ctx, p, nodev1.NodeServiceClient.ReportRollback, rollbackOut(r), discardResponse[*nodev1.ReportRollbackResponse])
+func (p *peer) ReportRollback(ctx context.Context, acked cluster.LogPosition) error {
+	request := &nodev1.ReportRollbackRequest{AckedTerm: acked.Term, AckedIndex: acked.Index}
+	_, err := invoke(ctx, p, nodev1.NodeServiceClient.ReportRollback, request, discardResponse[*nodev1.ReportRollbackResponse])
 	return err
 }
 
 func (p *peer) Disk(ctx context.Context, probe bool) (cluster.DiskReport, error) {
 	return invoke(ctx, p, nodev1.NodeServiceClient.Disk, &nodev1.DiskRequest{Probe: probe}, diskReportIn)
-}
-
-func (p *peer) TakeSnapshot(ctx context.Context, force bool) (uint64, error) {
-	request := &nodev1.TakeSnapshotRequest{Force: force}
-	return invoke(ctx, p, nodev1.NodeServiceClient.TakeSnapshot, request, (*nodev1.TakeSnapshotResponse).GetIndex)
 }
 
 func (p *peer) Status(ctx context.Context) (cluster.NodeStatus, error) {
@@ -116,13 +112,13 @@ func (p *peer) Mark(ctx context.Context, marker string) error {
 	return err
 }
 
-func (p *peer) Hash(ctx context.Context, request cluster.HashRequest) (cluster.HashReport, error) {
+func (p *peer) Hash(ctx context.Context, marker string) (cluster.HashReport, error) {
 	convert := func(r *nodev1.HashResponse) cluster.HashReport {
-		report := cluster.HashReport{Hash: cluster.StateHash{Revision: r.GetRevision()}, Problem: r.GetProblem()}
+		report := cluster.HashReport{Hash: cluster.StateHash{Revision: r.GetRevision()}, Version: r.GetVersion(), Problem: r.GetProblem()}
 		copy(report.Hash.Sum[:], r.GetSum())
 		return report
 	}
-	return invoke(ctx, p, nodev1.NodeServiceClient.Hash, &nodev1.HashRequest{Marker: request.Marker, AfterVerdict: request.AfterVerdict}, convert)
+	return invoke(ctx, p, nodev1.NodeServiceClient.Hash, &nodev1.HashRequest{Marker: marker}, convert)
 }
 
 // maxAuditBytes bounds the compressed records of the audit trail in one message, in bytes.

@@ -128,18 +128,13 @@ func (s *server) Operate(ctx context.Context, r *nodev1.OperateRequest) (*nodev1
 }
 
 func (s *server) ReportRollback(_ context.Context, r *nodev1.ReportRollbackRequest) (*nodev1.ReportRollbackResponse, error) {
-	err := s.service.ReportRollback(rollbackIn(r))
+	err := s.service.ReportRollback(cluster.LogPosition{Term: r.GetAckedTerm(), Index: r.GetAckedIndex()})
 	return responseOrStatus(0, err, func(int) *nodev1.ReportRollbackResponse { return &nodev1.ReportRollbackResponse{} })
 }
 
 func (s *server) Disk(ctx context.Context, r *nodev1.DiskRequest) (*nodev1.DiskResponse, error) {
 	report, err := s.service.Disk(ctx, r.GetProbe())
 	return responseOrStatus(report, err, diskReportOut)
-}
-
-func (s *server) TakeSnapshot(ctx context.Context, r *nodev1.TakeSnapshotRequest) (*nodev1.TakeSnapshotResponse, error) {
-	index, err := s.service.TakeSnapshot(ctx, r.GetForce())
-	return responseOrStatus(index, err, func(index uint64) *nodev1.TakeSnapshotResponse { return &nodev1.TakeSnapshotResponse{Index: index} })
 }
 
 func (s *server) Status(ctx context.Context, _ *nodev1.StatusRequest) (*nodev1.StatusResponse, error) {
@@ -153,9 +148,9 @@ func (s *server) Mark(ctx context.Context, r *nodev1.MarkRequest) (*nodev1.MarkR
 }
 
 func (s *server) Hash(ctx context.Context, r *nodev1.HashRequest) (*nodev1.HashResponse, error) {
-	report, err := s.service.Hash(ctx, cluster.HashRequest{Marker: r.GetMarker(), AfterVerdict: r.GetAfterVerdict()})
+	report, err := s.service.Hash(ctx, r.GetMarker())
 	return responseOrStatus(report, err, func(r cluster.HashReport) *nodev1.HashResponse {
-		return &nodev1.HashResponse{Revision: r.Hash.Revision, Sum: r.Hash.Sum[:], Problem: r.Problem}
+		return &nodev1.HashResponse{Revision: r.Hash.Revision, Sum: r.Hash.Sum[:], Version: r.Version, Problem: r.Problem}
 	})
 }
 

@@ -26,13 +26,6 @@ func TestDiskReport_KeepsEveryField(t *testing.T) {
 	}
 }
 
-func TestRollback_KeepsEveryField(t *testing.T) {
-	want := cluster.Rollback{AckedTerm: 1, AckedIndex: 2, GoalTerm: 3, GoalIndex: 4}
-	if got := rollbackIn(rollbackOut(want)); got != want {
-		t.Errorf("got %+v, want %+v", got, want)
-	}
-}
-
 func TestStatus_KeepsAlarms(t *testing.T) {
 	want := []member.Alarm{{Cause: member.AlarmSlowDisk, Detail: "A sync took 3s."}, {Cause: "of_a_later_version", Detail: "Details."}}
 	got := statusIn(statusOut(cluster.NodeStatus{Alarms: want})).Alarms

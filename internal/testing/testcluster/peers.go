@@ -1,9 +1,7 @@
 package testcluster
 
 import (
-	"bytes"
 	"context"
-	"io"
 	"net"
 
 	"github.com/pemba-authz/pemba/cluster"
@@ -106,17 +104,13 @@ func (p *peer) Operate(ctx context.Context, o cluster.Operation) (string, error)
 	return call(ctx, p, func(ctx context.Context, s *cluster.Service) (string, error) { return s.Operate(ctx, o) })
 }
 
-func (p *peer) ReportRollback(ctx context.Context, r cluster.Rollback) error {
-	_, err := call(ctx, p, func(_ context.Context, s *cluster.Service) (int, error) { return 0, s.ReportRollback(r) })
+func (p *peer) ReportRollback(ctx context.Context, acked cluster.LogPosition) error {
+	_, err := call(ctx, p, func(_ context.Context, s *cluster.Service) (int, error) { return 0, s.ReportRollback(acked) })
 	return err
 }
 
 func (p *peer) Disk(ctx context.Context, probe bool) (cluster.DiskReport, error) {
 	return call(ctx, p, func(ctx context.Context, s *cluster.Service) (cluster.DiskReport, error) { return s.Disk(ctx, probe) })
-}
-
-func (p *peer) TakeSnapshot(ctx context.Context, force bool) (uint64, error) {
-	return call(ctx, p, func(ctx context.Context, s *cluster.Service) (uint64, error) { return s.TakeSnapshot(ctx, force) })
 }
 
 func (p *peer) Status(ctx context.Context) (cluster.NodeStatus, error) {
@@ -128,15 +122,8 @@ func (p *peer) Mark(ctx context.Context, marker string) error {
 	return err
 }
 
-func (p *peer) Hash(ctx context.Context, request cluster.HashRequest) (cluster.HashReport, error) {
-	return call(ctx, p, func(ctx context.Context, s *cluster.Service) (cluster.HashReport, error) { return s.Hash(ctx, request) })
-}
-
-func (p *peer) ReadState(ctx context.Context) (io.Reader, error) {
-	return call(ctx, p, func(_ context.Context, s *cluster.Service) (io.Reader, error) {
-		var state bytes.Buffer
-		return &state, s.WriteState(&state)
-	})
+func (p *peer) Hash(ctx context.Context, marker string) (cluster.HashReport, error) {
+	return call(ctx, p, func(ctx context.Context, s *cluster.Service) (cluster.HashReport, error) { return s.Hash(ctx, marker) })
 }
 
 func (p *peer) Audit(ctx context.Context, refused bool, position uint64) (audit.Part, error) {

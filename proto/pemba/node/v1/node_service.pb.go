@@ -1465,11 +1465,7 @@ type ReportRollbackRequest struct {
 	// Term of the last entry that the follower has acknowledged.
 	AckedTerm uint64 `protobuf:"varint,1,opt,name=acked_term,json=ackedTerm,proto3" json:"acked_term,omitempty"`
 	// Index of that entry.
-	AckedIndex uint64 `protobuf:"varint,2,opt,name=acked_index,json=ackedIndex,proto3" json:"acked_index,omitempty"`
-	// Term of the leader's last entry, which the follower needs before it votes again.
-	GoalTerm uint64 `protobuf:"varint,3,opt,name=goal_term,json=goalTerm,proto3" json:"goal_term,omitempty"`
-	// Index of that entry.
-	GoalIndex     uint64 `protobuf:"varint,4,opt,name=goal_index,json=goalIndex,proto3" json:"goal_index,omitempty"`
+	AckedIndex    uint64 `protobuf:"varint,2,opt,name=acked_index,json=ackedIndex,proto3" json:"acked_index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1518,21 +1514,7 @@ func (x *ReportRollbackRequest) GetAckedIndex() uint64 {
 	return 0
 }
 
-func (x *ReportRollbackRequest) GetGoalTerm() uint64 {
-	if x != nil {
-		return x.GoalTerm
-	}
-	return 0
-}
-
-func (x *ReportRollbackRequest) GetGoalIndex() uint64 {
-	if x != nil {
-		return x.GoalIndex
-	}
-	return 0
-}
-
-// ReportRollbackResponse means that the follower has the entries, or has saved the request durably.
+// ReportRollbackResponse means that the follower has the entries, or has stopped.
 type ReportRollbackResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1569,98 +1551,6 @@ func (*ReportRollbackResponse) Descriptor() ([]byte, []int) {
 	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{23}
 }
 
-// TakeSnapshotRequest is an operator's request for a snapshot.
-type TakeSnapshotRequest struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// Proceed even if too few voters are available to compare the data.
-	Force         bool `protobuf:"varint,1,opt,name=force,proto3" json:"force,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *TakeSnapshotRequest) Reset() {
-	*x = TakeSnapshotRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[24]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *TakeSnapshotRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*TakeSnapshotRequest) ProtoMessage() {}
-
-func (x *TakeSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[24]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use TakeSnapshotRequest.ProtoReflect.Descriptor instead.
-func (*TakeSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{24}
-}
-
-func (x *TakeSnapshotRequest) GetForce() bool {
-	if x != nil {
-		return x.Force
-	}
-	return false
-}
-
-// TakeSnapshotResponse means that the files have been replaced.
-type TakeSnapshotResponse struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// Last log index that the snapshot covers.
-	Index         uint64 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *TakeSnapshotResponse) Reset() {
-	*x = TakeSnapshotResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[25]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *TakeSnapshotResponse) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*TakeSnapshotResponse) ProtoMessage() {}
-
-func (x *TakeSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[25]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use TakeSnapshotResponse.ProtoReflect.Descriptor instead.
-func (*TakeSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{25}
-}
-
-func (x *TakeSnapshotResponse) GetIndex() uint64 {
-	if x != nil {
-		return x.Index
-	}
-	return 0
-}
-
 // StatusRequest has no settings.
 type StatusRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1670,7 +1560,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[26]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1682,7 +1572,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[26]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1695,7 +1585,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{26}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{24}
 }
 
 // StatusResponse is the state of a node.
@@ -1749,7 +1639,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[27]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1761,7 +1651,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[27]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1774,7 +1664,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{27}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *StatusResponse) GetId() string {
@@ -1937,7 +1827,7 @@ type Alarm struct {
 
 func (x *Alarm) Reset() {
 	*x = Alarm{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[28]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1949,7 +1839,7 @@ func (x *Alarm) String() string {
 func (*Alarm) ProtoMessage() {}
 
 func (x *Alarm) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[28]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1962,7 +1852,7 @@ func (x *Alarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
 func (*Alarm) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{28}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Alarm) GetCause() string {
@@ -1990,7 +1880,7 @@ type MarkRequest struct {
 
 func (x *MarkRequest) Reset() {
 	*x = MarkRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[29]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2002,7 +1892,7 @@ func (x *MarkRequest) String() string {
 func (*MarkRequest) ProtoMessage() {}
 
 func (x *MarkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[29]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2015,7 +1905,7 @@ func (x *MarkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkRequest.ProtoReflect.Descriptor instead.
 func (*MarkRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{29}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *MarkRequest) GetMarker() string {
@@ -2034,7 +1924,7 @@ type MarkResponse struct {
 
 func (x *MarkResponse) Reset() {
 	*x = MarkResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[30]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2046,7 +1936,7 @@ func (x *MarkResponse) String() string {
 func (*MarkResponse) ProtoMessage() {}
 
 func (x *MarkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[30]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2059,23 +1949,21 @@ func (x *MarkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkResponse.ProtoReflect.Descriptor instead.
 func (*MarkResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{30}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{28}
 }
 
 // HashRequest asks for the hash at a marker.
 type HashRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The marker.
-	Marker string `protobuf:"bytes,1,opt,name=marker,proto3" json:"marker,omitempty"`
-	// Answer only after the node has compared its hash with those of the voters.
-	AfterVerdict  bool `protobuf:"varint,2,opt,name=after_verdict,json=afterVerdict,proto3" json:"after_verdict,omitempty"`
+	Marker        string `protobuf:"bytes,1,opt,name=marker,proto3" json:"marker,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HashRequest) Reset() {
 	*x = HashRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[31]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2087,7 +1975,7 @@ func (x *HashRequest) String() string {
 func (*HashRequest) ProtoMessage() {}
 
 func (x *HashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[31]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2100,7 +1988,7 @@ func (x *HashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRequest.ProtoReflect.Descriptor instead.
 func (*HashRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{31}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *HashRequest) GetMarker() string {
@@ -2108,13 +1996,6 @@ func (x *HashRequest) GetMarker() string {
 		return x.Marker
 	}
 	return ""
-}
-
-func (x *HashRequest) GetAfterVerdict() bool {
-	if x != nil {
-		return x.AfterVerdict
-	}
-	return false
 }
 
 // HashResponse is the hash.
@@ -2125,14 +2006,16 @@ type HashResponse struct {
 	// Digest of the state, with 32 bytes.
 	Sum []byte `protobuf:"bytes,2,opt,name=sum,proto3" json:"sum,omitempty"`
 	// Why the node has no hash. The other fields are valid only if it is empty.
-	Problem       string `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`
+	Problem string `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`
+	// Version of the program. Only the hashes of one version are compared.
+	Version       string `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HashResponse) Reset() {
 	*x = HashResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[32]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2144,7 +2027,7 @@ func (x *HashResponse) String() string {
 func (*HashResponse) ProtoMessage() {}
 
 func (x *HashResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[32]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2157,7 +2040,7 @@ func (x *HashResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashResponse.ProtoReflect.Descriptor instead.
 func (*HashResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{32}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *HashResponse) GetRevision() uint64 {
@@ -2181,87 +2064,11 @@ func (x *HashResponse) GetProblem() string {
 	return ""
 }
 
-// ReadStateRequest has no settings.
-type ReadStateRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *ReadStateRequest) Reset() {
-	*x = ReadStateRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[33]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *ReadStateRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*ReadStateRequest) ProtoMessage() {}
-
-func (x *ReadStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[33]
+func (x *HashResponse) GetVersion() string {
 	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
+		return x.Version
 	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use ReadStateRequest.ProtoReflect.Descriptor instead.
-func (*ReadStateRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{33}
-}
-
-// ReadStateResponse is a part of the state.
-type ReadStateResponse struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// The next bytes of the snapshot.
-	Data          []byte `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *ReadStateResponse) Reset() {
-	*x = ReadStateResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[34]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *ReadStateResponse) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*ReadStateResponse) ProtoMessage() {}
-
-func (x *ReadStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[34]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use ReadStateResponse.ProtoReflect.Descriptor instead.
-func (*ReadStateResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{34}
-}
-
-func (x *ReadStateResponse) GetData() []byte {
-	if x != nil {
-		return x.Data
-	}
-	return nil
+	return ""
 }
 
 // ReadAuditRequest selects a part of the audit trail.
@@ -2277,7 +2084,7 @@ type ReadAuditRequest struct {
 
 func (x *ReadAuditRequest) Reset() {
 	*x = ReadAuditRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[35]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2289,7 +2096,7 @@ func (x *ReadAuditRequest) String() string {
 func (*ReadAuditRequest) ProtoMessage() {}
 
 func (x *ReadAuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[35]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2302,7 +2109,7 @@ func (x *ReadAuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadAuditRequest.ProtoReflect.Descriptor instead.
 func (*ReadAuditRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{35}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ReadAuditRequest) GetRefused() bool {
@@ -2335,7 +2142,7 @@ type ReadAuditResponse struct {
 
 func (x *ReadAuditResponse) Reset() {
 	*x = ReadAuditResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[36]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2347,7 +2154,7 @@ func (x *ReadAuditResponse) String() string {
 func (*ReadAuditResponse) ProtoMessage() {}
 
 func (x *ReadAuditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[36]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2360,7 +2167,7 @@ func (x *ReadAuditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadAuditResponse.ProtoReflect.Descriptor instead.
 func (*ReadAuditResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{36}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ReadAuditResponse) GetAfter() uint64 {
@@ -2496,20 +2303,13 @@ const file_pemba_node_v1_node_service_proto_rawDesc = "" +
 	"\x0elast_log_index\x18\x02 \x01(\x04R\flastLogIndex\x12\x18\n" +
 	"\alatency\x18\x03 \x01(\x03R\alatency\x12\x10\n" +
 	"\x03low\x18\x04 \x01(\bR\x03low\x12\x12\n" +
-	"\x04room\x18\x05 \x01(\x03R\x04room\"\x93\x01\n" +
+	"\x04room\x18\x05 \x01(\x03R\x04room\"W\n" +
 	"\x15ReportRollbackRequest\x12\x1d\n" +
 	"\n" +
 	"acked_term\x18\x01 \x01(\x04R\tackedTerm\x12\x1f\n" +
 	"\vacked_index\x18\x02 \x01(\x04R\n" +
-	"ackedIndex\x12\x1b\n" +
-	"\tgoal_term\x18\x03 \x01(\x04R\bgoalTerm\x12\x1d\n" +
-	"\n" +
-	"goal_index\x18\x04 \x01(\x04R\tgoalIndex\"\x18\n" +
-	"\x16ReportRollbackResponse\"+\n" +
-	"\x13TakeSnapshotRequest\x12\x14\n" +
-	"\x05force\x18\x01 \x01(\bR\x05force\",\n" +
-	"\x14TakeSnapshotResponse\x12\x14\n" +
-	"\x05index\x18\x01 \x01(\x04R\x05index\"\x0f\n" +
+	"ackedIndex\"\x18\n" +
+	"\x16ReportRollbackResponse\"\x0f\n" +
 	"\rStatusRequest\"\x88\x05\n" +
 	"\x0eStatusResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
@@ -2540,24 +2340,21 @@ const file_pemba_node_v1_node_service_proto_rawDesc = "" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\"%\n" +
 	"\vMarkRequest\x12\x16\n" +
 	"\x06marker\x18\x01 \x01(\tR\x06marker\"\x0e\n" +
-	"\fMarkResponse\"J\n" +
+	"\fMarkResponse\"%\n" +
 	"\vHashRequest\x12\x16\n" +
-	"\x06marker\x18\x01 \x01(\tR\x06marker\x12#\n" +
-	"\rafter_verdict\x18\x02 \x01(\bR\fafterVerdict\"V\n" +
+	"\x06marker\x18\x01 \x01(\tR\x06marker\"p\n" +
 	"\fHashResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x10\n" +
 	"\x03sum\x18\x02 \x01(\fR\x03sum\x12\x18\n" +
-	"\aproblem\x18\x03 \x01(\tR\aproblem\"\x12\n" +
-	"\x10ReadStateRequest\"'\n" +
-	"\x11ReadStateResponse\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\"H\n" +
+	"\aproblem\x18\x03 \x01(\tR\aproblem\x12\x18\n" +
+	"\aversion\x18\x04 \x01(\tR\aversion\"H\n" +
 	"\x10ReadAuditRequest\x12\x18\n" +
 	"\arefused\x18\x01 \x01(\bR\arefused\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\x04R\bposition\"U\n" +
 	"\x11ReadAuditResponse\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12\x14\n" +
 	"\x05until\x18\x02 \x01(\x04R\x05until\x12\x14\n" +
-	"\x05lines\x18\x03 \x01(\fR\x05lines2\xb9\t\n" +
+	"\x05lines\x18\x03 \x01(\fR\x05lines2\x8e\b\n" +
 	"\vNodeService\x12L\n" +
 	"\aPropose\x12\x1d.pemba.node.v1.ProposeRequest\x1a\x1e.pemba.node.v1.ProposeResponse(\x010\x01\x12N\n" +
 	"\tReadIndex\x12\x1f.pemba.node.v1.ReadIndexRequest\x1a .pemba.node.v1.ReadIndexResponse\x12?\n" +
@@ -2566,14 +2363,12 @@ const file_pemba_node_v1_node_service_proto_rawDesc = "" +
 	"\aPromise\x12\x1d.pemba.node.v1.PromiseRequest\x1a\x1e.pemba.node.v1.PromiseResponse\x12?\n" +
 	"\x04Join\x12\x1a.pemba.node.v1.JoinRequest\x1a\x1b.pemba.node.v1.JoinResponse\x12E\n" +
 	"\x06Invite\x12\x1c.pemba.node.v1.InviteRequest\x1a\x1d.pemba.node.v1.InviteResponse\x12H\n" +
-	"\aOperate\x12\x1d.pemba.node.v1.OperateRequest\x1a\x1e.pemba.node.v1.OperateResponse\x12W\n" +
-	"\fTakeSnapshot\x12\".pemba.node.v1.TakeSnapshotRequest\x1a#.pemba.node.v1.TakeSnapshotResponse\x12E\n" +
+	"\aOperate\x12\x1d.pemba.node.v1.OperateRequest\x1a\x1e.pemba.node.v1.OperateResponse\x12E\n" +
 	"\x06Status\x12\x1c.pemba.node.v1.StatusRequest\x1a\x1d.pemba.node.v1.StatusResponse\x12?\n" +
 	"\x04Disk\x12\x1a.pemba.node.v1.DiskRequest\x1a\x1b.pemba.node.v1.DiskResponse\x12]\n" +
 	"\x0eReportRollback\x12$.pemba.node.v1.ReportRollbackRequest\x1a%.pemba.node.v1.ReportRollbackResponse\x12?\n" +
 	"\x04Mark\x12\x1a.pemba.node.v1.MarkRequest\x1a\x1b.pemba.node.v1.MarkResponse\x12?\n" +
-	"\x04Hash\x12\x1a.pemba.node.v1.HashRequest\x1a\x1b.pemba.node.v1.HashResponse\x12P\n" +
-	"\tReadState\x12\x1f.pemba.node.v1.ReadStateRequest\x1a .pemba.node.v1.ReadStateResponse0\x01\x12N\n" +
+	"\x04Hash\x12\x1a.pemba.node.v1.HashRequest\x1a\x1b.pemba.node.v1.HashResponse\x12N\n" +
 	"\tReadAudit\x12\x1f.pemba.node.v1.ReadAuditRequest\x1a .pemba.node.v1.ReadAuditResponseB9Z7github.com/pemba-authz/pemba/proto/pemba/node/v1;nodev1b\x06proto3"
 
 var (
@@ -2588,7 +2383,7 @@ func file_pemba_node_v1_node_service_proto_rawDescGZIP() []byte {
 	return file_pemba_node_v1_node_service_proto_rawDescData
 }
 
-var file_pemba_node_v1_node_service_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
+var file_pemba_node_v1_node_service_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_pemba_node_v1_node_service_proto_goTypes = []any{
 	(*Failure)(nil),                // 0: pemba.node.v1.Failure
 	(*ProposeRequest)(nil),         // 1: pemba.node.v1.ProposeRequest
@@ -2614,19 +2409,15 @@ var file_pemba_node_v1_node_service_proto_goTypes = []any{
 	(*DiskResponse)(nil),           // 21: pemba.node.v1.DiskResponse
 	(*ReportRollbackRequest)(nil),  // 22: pemba.node.v1.ReportRollbackRequest
 	(*ReportRollbackResponse)(nil), // 23: pemba.node.v1.ReportRollbackResponse
-	(*TakeSnapshotRequest)(nil),    // 24: pemba.node.v1.TakeSnapshotRequest
-	(*TakeSnapshotResponse)(nil),   // 25: pemba.node.v1.TakeSnapshotResponse
-	(*StatusRequest)(nil),          // 26: pemba.node.v1.StatusRequest
-	(*StatusResponse)(nil),         // 27: pemba.node.v1.StatusResponse
-	(*Alarm)(nil),                  // 28: pemba.node.v1.Alarm
-	(*MarkRequest)(nil),            // 29: pemba.node.v1.MarkRequest
-	(*MarkResponse)(nil),           // 30: pemba.node.v1.MarkResponse
-	(*HashRequest)(nil),            // 31: pemba.node.v1.HashRequest
-	(*HashResponse)(nil),           // 32: pemba.node.v1.HashResponse
-	(*ReadStateRequest)(nil),       // 33: pemba.node.v1.ReadStateRequest
-	(*ReadStateResponse)(nil),      // 34: pemba.node.v1.ReadStateResponse
-	(*ReadAuditRequest)(nil),       // 35: pemba.node.v1.ReadAuditRequest
-	(*ReadAuditResponse)(nil),      // 36: pemba.node.v1.ReadAuditResponse
+	(*StatusRequest)(nil),          // 24: pemba.node.v1.StatusRequest
+	(*StatusResponse)(nil),         // 25: pemba.node.v1.StatusResponse
+	(*Alarm)(nil),                  // 26: pemba.node.v1.Alarm
+	(*MarkRequest)(nil),            // 27: pemba.node.v1.MarkRequest
+	(*MarkResponse)(nil),           // 28: pemba.node.v1.MarkResponse
+	(*HashRequest)(nil),            // 29: pemba.node.v1.HashRequest
+	(*HashResponse)(nil),           // 30: pemba.node.v1.HashResponse
+	(*ReadAuditRequest)(nil),       // 31: pemba.node.v1.ReadAuditRequest
+	(*ReadAuditResponse)(nil),      // 32: pemba.node.v1.ReadAuditResponse
 }
 var file_pemba_node_v1_node_service_proto_depIdxs = []int32{
 	3,  // 0: pemba.node.v1.ProposeResponse.results:type_name -> pemba.node.v1.Result
@@ -2635,7 +2426,7 @@ var file_pemba_node_v1_node_service_proto_depIdxs = []int32{
 	4,  // 3: pemba.node.v1.ReadIndexRequest.caller:type_name -> pemba.node.v1.TermReport
 	12, // 4: pemba.node.v1.PromiseRequest.founders:type_name -> pemba.node.v1.Founder
 	4,  // 5: pemba.node.v1.DiskResponse.member:type_name -> pemba.node.v1.TermReport
-	28, // 6: pemba.node.v1.StatusResponse.alarms:type_name -> pemba.node.v1.Alarm
+	26, // 6: pemba.node.v1.StatusResponse.alarms:type_name -> pemba.node.v1.Alarm
 	1,  // 7: pemba.node.v1.NodeService.Propose:input_type -> pemba.node.v1.ProposeRequest
 	7,  // 8: pemba.node.v1.NodeService.ReadIndex:input_type -> pemba.node.v1.ReadIndexRequest
 	5,  // 9: pemba.node.v1.NodeService.Term:input_type -> pemba.node.v1.TermRequest
@@ -2644,32 +2435,28 @@ var file_pemba_node_v1_node_service_proto_depIdxs = []int32{
 	14, // 12: pemba.node.v1.NodeService.Join:input_type -> pemba.node.v1.JoinRequest
 	16, // 13: pemba.node.v1.NodeService.Invite:input_type -> pemba.node.v1.InviteRequest
 	18, // 14: pemba.node.v1.NodeService.Operate:input_type -> pemba.node.v1.OperateRequest
-	24, // 15: pemba.node.v1.NodeService.TakeSnapshot:input_type -> pemba.node.v1.TakeSnapshotRequest
-	26, // 16: pemba.node.v1.NodeService.Status:input_type -> pemba.node.v1.StatusRequest
-	20, // 17: pemba.node.v1.NodeService.Disk:input_type -> pemba.node.v1.DiskRequest
-	22, // 18: pemba.node.v1.NodeService.ReportRollback:input_type -> pemba.node.v1.ReportRollbackRequest
-	29, // 19: pemba.node.v1.NodeService.Mark:input_type -> pemba.node.v1.MarkRequest
-	31, // 20: pemba.node.v1.NodeService.Hash:input_type -> pemba.node.v1.HashRequest
-	33, // 21: pemba.node.v1.NodeService.ReadState:input_type -> pemba.node.v1.ReadStateRequest
-	35, // 22: pemba.node.v1.NodeService.ReadAudit:input_type -> pemba.node.v1.ReadAuditRequest
-	2,  // 23: pemba.node.v1.NodeService.Propose:output_type -> pemba.node.v1.ProposeResponse
-	8,  // 24: pemba.node.v1.NodeService.ReadIndex:output_type -> pemba.node.v1.ReadIndexResponse
-	6,  // 25: pemba.node.v1.NodeService.Term:output_type -> pemba.node.v1.TermResponse
-	10, // 26: pemba.node.v1.NodeService.Discover:output_type -> pemba.node.v1.DiscoverResponse
-	13, // 27: pemba.node.v1.NodeService.Promise:output_type -> pemba.node.v1.PromiseResponse
-	15, // 28: pemba.node.v1.NodeService.Join:output_type -> pemba.node.v1.JoinResponse
-	17, // 29: pemba.node.v1.NodeService.Invite:output_type -> pemba.node.v1.InviteResponse
-	19, // 30: pemba.node.v1.NodeService.Operate:output_type -> pemba.node.v1.OperateResponse
-	25, // 31: pemba.node.v1.NodeService.TakeSnapshot:output_type -> pemba.node.v1.TakeSnapshotResponse
-	27, // 32: pemba.node.v1.NodeService.Status:output_type -> pemba.node.v1.StatusResponse
-	21, // 33: pemba.node.v1.NodeService.Disk:output_type -> pemba.node.v1.DiskResponse
-	23, // 34: pemba.node.v1.NodeService.ReportRollback:output_type -> pemba.node.v1.ReportRollbackResponse
-	30, // 35: pemba.node.v1.NodeService.Mark:output_type -> pemba.node.v1.MarkResponse
-	32, // 36: pemba.node.v1.NodeService.Hash:output_type -> pemba.node.v1.HashResponse
-	34, // 37: pemba.node.v1.NodeService.ReadState:output_type -> pemba.node.v1.ReadStateResponse
-	36, // 38: pemba.node.v1.NodeService.ReadAudit:output_type -> pemba.node.v1.ReadAuditResponse
-	23, // [23:39] is the sub-list for method output_type
-	7,  // [7:23] is the sub-list for method input_type
+	24, // 15: pemba.node.v1.NodeService.Status:input_type -> pemba.node.v1.StatusRequest
+	20, // 16: pemba.node.v1.NodeService.Disk:input_type -> pemba.node.v1.DiskRequest
+	22, // 17: pemba.node.v1.NodeService.ReportRollback:input_type -> pemba.node.v1.ReportRollbackRequest
+	27, // 18: pemba.node.v1.NodeService.Mark:input_type -> pemba.node.v1.MarkRequest
+	29, // 19: pemba.node.v1.NodeService.Hash:input_type -> pemba.node.v1.HashRequest
+	31, // 20: pemba.node.v1.NodeService.ReadAudit:input_type -> pemba.node.v1.ReadAuditRequest
+	2,  // 21: pemba.node.v1.NodeService.Propose:output_type -> pemba.node.v1.ProposeResponse
+	8,  // 22: pemba.node.v1.NodeService.ReadIndex:output_type -> pemba.node.v1.ReadIndexResponse
+	6,  // 23: pemba.node.v1.NodeService.Term:output_type -> pemba.node.v1.TermResponse
+	10, // 24: pemba.node.v1.NodeService.Discover:output_type -> pemba.node.v1.DiscoverResponse
+	13, // 25: pemba.node.v1.NodeService.Promise:output_type -> pemba.node.v1.PromiseResponse
+	15, // 26: pemba.node.v1.NodeService.Join:output_type -> pemba.node.v1.JoinResponse
+	17, // 27: pemba.node.v1.NodeService.Invite:output_type -> pemba.node.v1.InviteResponse
+	19, // 28: pemba.node.v1.NodeService.Operate:output_type -> pemba.node.v1.OperateResponse
+	25, // 29: pemba.node.v1.NodeService.Status:output_type -> pemba.node.v1.StatusResponse
+	21, // 30: pemba.node.v1.NodeService.Disk:output_type -> pemba.node.v1.DiskResponse
+	23, // 31: pemba.node.v1.NodeService.ReportRollback:output_type -> pemba.node.v1.ReportRollbackResponse
+	28, // 32: pemba.node.v1.NodeService.Mark:output_type -> pemba.node.v1.MarkResponse
+	30, // 33: pemba.node.v1.NodeService.Hash:output_type -> pemba.node.v1.HashResponse
+	32, // 34: pemba.node.v1.NodeService.ReadAudit:output_type -> pemba.node.v1.ReadAuditResponse
+	21, // [21:35] is the sub-list for method output_type
+	7,  // [7:21] is the sub-list for method input_type
 	7,  // [7:7] is the sub-list for extension type_name
 	7,  // [7:7] is the sub-list for extension extendee
 	0,  // [0:7] is the sub-list for field type_name
@@ -2686,7 +2473,7 @@ func file_pemba_node_v1_node_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_node_v1_node_service_proto_rawDesc), len(file_pemba_node_v1_node_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   37,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -27,13 +27,11 @@ const (
 	NodeService_Join_FullMethodName           = "/pemba.node.v1.NodeService/Join"
 	NodeService_Invite_FullMethodName         = "/pemba.node.v1.NodeService/Invite"
 	NodeService_Operate_FullMethodName        = "/pemba.node.v1.NodeService/Operate"
-	NodeService_TakeSnapshot_FullMethodName   = "/pemba.node.v1.NodeService/TakeSnapshot"
 	NodeService_Status_FullMethodName         = "/pemba.node.v1.NodeService/Status"
 	NodeService_Disk_FullMethodName           = "/pemba.node.v1.NodeService/Disk"
 	NodeService_ReportRollback_FullMethodName = "/pemba.node.v1.NodeService/ReportRollback"
 	NodeService_Mark_FullMethodName           = "/pemba.node.v1.NodeService/Mark"
 	NodeService_Hash_FullMethodName           = "/pemba.node.v1.NodeService/Hash"
-	NodeService_ReadState_FullMethodName      = "/pemba.node.v1.NodeService/ReadState"
 	NodeService_ReadAudit_FullMethodName      = "/pemba.node.v1.NodeService/ReadAudit"
 )
 
@@ -67,8 +65,6 @@ type NodeServiceClient interface {
 	Invite(ctx context.Context, in *InviteRequest, opts ...grpc.CallOption) (*InviteResponse, error)
 	// Operate asks the leader to carry out an operator's change of the members.
 	Operate(ctx context.Context, in *OperateRequest, opts ...grpc.CallOption) (*OperateResponse, error)
-	// TakeSnapshot makes the node verify its memory, and replace its snapshot and log by new files.
-	TakeSnapshot(ctx context.Context, in *TakeSnapshotRequest, opts ...grpc.CallOption) (*TakeSnapshotResponse, error)
 	// Status returns the state of the node.
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusResponse, error)
 	// Disk describes the node's disk.
@@ -79,9 +75,6 @@ type NodeServiceClient interface {
 	Mark(ctx context.Context, in *MarkRequest, opts ...grpc.CallOption) (*MarkResponse, error)
 	// Hash waits for the hash that Mark has asked for.
 	Hash(ctx context.Context, in *HashRequest, opts ...grpc.CallOption) (*HashResponse, error)
-	// ReadState returns the node's newest state in the format of a snapshot. A node that has diverged
-	// replaces its own state by it.
-	ReadState(ctx context.Context, in *ReadStateRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadStateResponse], error)
 	// ReadAudit returns a part of the node's audit trail.
 	ReadAudit(ctx context.Context, in *ReadAuditRequest, opts ...grpc.CallOption) (*ReadAuditResponse, error)
 }
@@ -177,16 +170,6 @@ func (c *nodeServiceClient) Operate(ctx context.Context, in *OperateRequest, opt
 	return out, nil
 }
 
-func (c *nodeServiceClient) TakeSnapshot(ctx context.Context, in *TakeSnapshotRequest, opts ...grpc.CallOption) (*TakeSnapshotResponse, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(TakeSnapshotResponse)
-	err := c.cc.Invoke(ctx, NodeService_TakeSnapshot_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
 func (c *nodeServiceClient) Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(StatusResponse)
@@ -237,25 +220,6 @@ func (c *nodeServiceClient) Hash(ctx context.Context, in *HashRequest, opts ...g
 	return out, nil
 }
 
-func (c *nodeServiceClient) ReadState(ctx context.Context, in *ReadStateRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadStateResponse], error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &NodeService_ServiceDesc.Streams[1], NodeService_ReadState_FullMethodName, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	x := &grpc.GenericClientStream[ReadStateRequest, ReadStateResponse]{ClientStream: stream}
-	if err := x.ClientStream.SendMsg(in); err != nil {
-		return nil, err
-	}
-	if err := x.ClientStream.CloseSend(); err != nil {
-		return nil, err
-	}
-	return x, nil
-}
-
-// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type NodeService_ReadStateClient = grpc.ServerStreamingClient[ReadStateResponse]
-
 func (c *nodeServiceClient) ReadAudit(ctx context.Context, in *ReadAuditRequest, opts ...grpc.CallOption) (*ReadAuditResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ReadAuditResponse)
@@ -296,8 +260,6 @@ type NodeServiceServer interface {
 	Invite(context.Context, *InviteRequest) (*InviteResponse, error)
 	// Operate asks the leader to carry out an operator's change of the members.
 	Operate(context.Context, *OperateRequest) (*OperateResponse, error)
-	// TakeSnapshot makes the node verify its memory, and replace its snapshot and log by new files.
-	TakeSnapshot(context.Context, *TakeSnapshotRequest) (*TakeSnapshotResponse, error)
 	// Status returns the state of the node.
 	Status(context.Context, *StatusRequest) (*StatusResponse, error)
 	// Disk describes the node's disk.
@@ -308,9 +270,6 @@ type NodeServiceServer interface {
 	Mark(context.Context, *MarkRequest) (*MarkResponse, error)
 	// Hash waits for the hash that Mark has asked for.
 	Hash(context.Context, *HashRequest) (*HashResponse, error)
-	// ReadState returns the node's newest state in the format of a snapshot. A node that has diverged
-	// replaces its own state by it.
-	ReadState(*ReadStateRequest, grpc.ServerStreamingServer[ReadStateResponse]) error
 	// ReadAudit returns a part of the node's audit trail.
 	ReadAudit(context.Context, *ReadAuditRequest) (*ReadAuditResponse, error)
 	mustEmbedUnimplementedNodeServiceServer()
@@ -347,9 +306,6 @@ func (UnimplementedNodeServiceServer) Invite(context.Context, *InviteRequest) (*
 func (UnimplementedNodeServiceServer) Operate(context.Context, *OperateRequest) (*OperateResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Operate not implemented")
 }
-func (UnimplementedNodeServiceServer) TakeSnapshot(context.Context, *TakeSnapshotRequest) (*TakeSnapshotResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method TakeSnapshot not implemented")
-}
 func (UnimplementedNodeServiceServer) Status(context.Context, *StatusRequest) (*StatusResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Status not implemented")
 }
@@ -364,9 +320,6 @@ func (UnimplementedNodeServiceServer) Mark(context.Context, *MarkRequest) (*Mark
 }
 func (UnimplementedNodeServiceServer) Hash(context.Context, *HashRequest) (*HashResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Hash not implemented")
-}
-func (UnimplementedNodeServiceServer) ReadState(*ReadStateRequest, grpc.ServerStreamingServer[ReadStateResponse]) error {
-	return status.Error(codes.Unimplemented, "method ReadState not implemented")
 }
 func (UnimplementedNodeServiceServer) ReadAudit(context.Context, *ReadAuditRequest) (*ReadAuditResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReadAudit not implemented")
@@ -525,24 +478,6 @@ func _NodeService_Operate_Handler(srv interface{}, ctx context.Context, dec func
 	return interceptor(ctx, in, info, handler)
 }
 
-func _NodeService_TakeSnapshot_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(TakeSnapshotRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(NodeServiceServer).TakeSnapshot(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: NodeService_TakeSnapshot_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(NodeServiceServer).TakeSnapshot(ctx, req.(*TakeSnapshotRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
 func _NodeService_Status_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(StatusRequest)
 	if err := dec(in); err != nil {
@@ -633,17 +568,6 @@ func _NodeService_Hash_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
-func _NodeService_ReadState_Handler(srv interface{}, stream grpc.ServerStream) error {
-	m := new(ReadStateRequest)
-	if err := stream.RecvMsg(m); err != nil {
-		return err
-	}
-	return srv.(NodeServiceServer).ReadState(m, &grpc.GenericServerStream[ReadStateRequest, ReadStateResponse]{ServerStream: stream})
-}
-
-// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type NodeService_ReadStateServer = grpc.ServerStreamingServer[ReadStateResponse]
-
 func _NodeService_ReadAudit_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ReadAuditRequest)
 	if err := dec(in); err != nil {
@@ -698,10 +622,6 @@ var NodeService_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _NodeService_Operate_Handler,
 		},
 		{
-			MethodName: "TakeSnapshot",
-			Handler:    _NodeService_TakeSnapshot_Handler,
-		},
-		{
 			MethodName: "Status",
 			Handler:    _NodeService_Status_Handler,
 		},
@@ -732,11 +652,6 @@ var NodeService_ServiceDesc = grpc.ServiceDesc{
 			Handler:       _NodeService_Propose_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
-		},
-		{
-			StreamName:    "ReadState",
-			Handler:       _NodeService_ReadState_Handler,
-			ServerStreams: true,
 		},
 	},
 	Metadata: "pemba/node/v1/node_service.proto",
