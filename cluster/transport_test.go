@@ -99,7 +99,7 @@ type appendRecorder struct {
 func (f *appendRecorder) AppendEntries(id raft.ServerID, _ raft.ServerAddress, r *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	f.requests = append(f.requests, fmt.Sprintf("%d after %d/%d commit %d", len(r.Entries), r.PrevLogEntry, r.PrevLogTerm, r.LeaderCommitIndex))
 	resp.ID, resp.Success = []byte(id), r.PrevLogEntry < f.until
-	resp.LastLog = r.PrevLogEntry
+	resp.LastLog = r.PrevLogEntry + uint64(len(r.Entries))
 	return nil
 }
 
@@ -114,7 +114,7 @@ func TestTransport_SplitsLargeRequests(t *testing.T) {
 		13: "[3 after 10/1 commit 13 3 after 13/2 commit 15] false",
 	} {
 		follower, resp := &appendRecorder{until: until}, new(raft.AppendEntriesResponse)
-		err := (&transport{Transport: follower}).AppendEntries("b", "b", r, resp)
+		err := (&transport{Transport: follower, reportRollback: func(raft.ServerID, LogPosition) error { return nil }}).AppendEntries("b", "b", r, resp)
 		if got := fmt.Sprint(follower.requests, resp.Success); err != nil || got != want {
 			t.Errorf("got %s, %v; want %s", got, err, want)
 		}
