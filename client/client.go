@@ -27,6 +27,8 @@ type Client struct {
 	hedges         sync.Pool
 	hedgesInFlight atomic.Int32
 	tokens         tokens
+	// clock gives the time for request IDs.
+	clock failover.Clock
 }
 
 // Dial returns a Client. It does not wait for a connection and fails only if the

@@ -77,8 +77,9 @@ type WriteRequest struct {
 	Metadata string
 
 	// RequestID is a UUIDv7 that makes the write idempotent, so that it takes effect only once however
-	// often it is repeated. By default, Write generates one. Set and store it yourself if another
-	// process may have to repeat the write.
+	// often it is repeated. By default, Write generates one, and corrects its time if this machine's clock
+	// differs from the cluster's. Set and store it yourself if another process may have to repeat the write.
+	// Write never replaces such an ID.
 	RequestID string
 
 	// Sync is the fence of a write by a sync, and zero for other writes. If it is not the next fence of
@@ -119,7 +120,13 @@ func (c *Client) Write(ctx context.Context, r WriteRequest) (WriteResult, error)
 	message := c.writeMessage(&r)
 	reply := new(pb.WriteResponse)
 	call := &unaryCall{method: pb.TupleService_Write_FullMethodName, request: message, reply: reply, waitForRateLimit: r.WaitForRateLimit}
-	if err := c.send(ctx, call, staticMethod...); err != nil {
+	err := c.send(ctx, call, staticMethod...)
+	// A new ID is safe only if no attempt with the old one can have taken effect, also in another process.
+	if err != nil && c.clock.Adjust(errorOf("", err).Cause) && r.RequestID == "" && !call.mayHaveApplied {
+		message.RequestId = newRequestID(c.clock.Now())
+		err = c.send(ctx, call, staticMethod...)
+	}
+	if err != nil {
 		// After an attempt that may have taken effect, an error is certain only if the server has
 		// looked up the request ID first.
 		if call.mayHaveApplied && !failover.IsConclusive(errorOf("", err).Cause) {
@@ -148,18 +155,17 @@ func (c *Client) writeMessage(r *WriteRequest) *pb.WriteRequest {
 		m.Sync = &pb.SyncFence{Name: r.Sync.Name, Registration: r.Sync.Registration, Sequence: r.Sync.Sequence}
 	}
 	if m.RequestId == "" {
-		m.RequestId = newRequestID()
+		m.RequestId = newRequestID(c.clock.Now())
 	}
 	return m
 }
 
-// newRequestID returns a UUIDv7 with the current time. It does not use uuid.NewV7, whose times never
-// decrease. After a clock was ahead, all of its IDs would be in the future, and servers would refuse them.
-func newRequestID() string {
+// newRequestID returns a UUIDv7 with the given time.
+func newRequestID(now time.Time) string {
 	id := uuid.New()
 	// The first 6 bytes are Unix milliseconds, and the next 4 bits are the version.
 	random := binary.BigEndian.Uint16(id[6:]) & 0x0fff
-	binary.BigEndian.PutUint64(id[:], uint64(time.Now().UnixMilli())<<16|0x7000|uint64(random))
+	binary.BigEndian.PutUint64(id[:], uint64(now.UnixMilli())<<16|0x7000|uint64(random))
 	return id.String()
 }
 

@@ -7,14 +7,15 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"github.com/google/uuid"
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/testserver"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
@@ -301,14 +302,49 @@ func TestDeleteMatching_WithALimitIsNotRepeated(t *testing.T) {
 	}
 }
 
-func TestNewRequestID_FollowsAClockThatGoesBack(t *testing.T) {
-	newRequestID()
-	// The clock in a bubble starts in the year 2000.
-	synctest.Test(t, func(t *testing.T) {
-		id, err := uuid.Parse(newRequestID())
-		got := time.Unix(id.Time().UnixTime())
-		if want := time.Now(); !got.Equal(want) || id.Version() != 7 || id.Variant() != uuid.RFC4122 || err != nil {
-			t.Errorf("got %v with the time %v and the error %v, want a UUIDv7 with the time %v", id, got, err, want)
+func TestWrite_WorksWithAWrongClock(t *testing.T) {
+	c := open(t, Config{})
+	for _, offset := range []time.Duration{2 * time.Minute, -11 * time.Minute, 72 * time.Hour, -72 * time.Hour} {
+		c.clock.Adjust(timeRefusal(time.Now().Add(offset)))
+		touch(t, c, "doc:a#viewer@user:ann")
+		if got := c.clock.Offset(); got.Abs() > time.Minute {
+			t.Errorf("a clock that is wrong by %s: got the offset %s after a write, want about 0", offset, got)
 		}
-	})
+	}
+}
+
+func TestWrite_KeepsAnIDThatMayHaveBeenUsed(t *testing.T) {
+	lost, refused := status.Error(codes.Unavailable, "the connection is lost"), timeRefusal(time.Now().Add(time.Hour))
+	for name, tc := range map[string]struct {
+		id      string
+		answers []error
+		want    Reason
+	}{
+		"after an unknown outcome": {answers: []error{lost, refused}, want: ReasonUnknownOutcome},
+		"the caller's own ID":      {id: newRequestID(time.Now()), answers: []error{refused}, want: ReasonRequestIDTooOld},
+	} {
+		t.Run(name, func(t *testing.T) {
+			ids := make(chan string, 10)
+			f := &fake{write: func(_ context.Context, r *pb.WriteRequest) (*pb.WriteResponse, error) {
+				ids <- r.GetRequestId()
+				return nil, tc.answers[min(len(ids), len(tc.answers))-1]
+			}}
+			c := dial(t, Config{Addrs: []string{f.serve(t), f.serve(t)}})
+			_, err := c.Write(t.Context(), WriteRequest{RequestID: tc.id})
+			if e := errorOf("", err); e.Reason != tc.want || len(ids) != len(tc.answers) {
+				t.Fatalf("got %v after %d attempts, want %s after %d", err, len(ids), tc.want, len(tc.answers))
+			}
+			for first := <-ids; len(ids) > 0; {
+				if id := <-ids; id != first {
+					t.Errorf("got the request ID %s, want %s again", id, first)
+				}
+			}
+		})
+	}
+}
+
+// timeRefusal returns the error of a cluster with the given time for a request ID that is too old.
+func timeRefusal(now time.Time) error {
+	info := &errdetails.ErrorInfo{Reason: string(ReasonRequestIDTooOld), Metadata: apierr.TimeMetadata(now)}
+	return harness.Must(status.New(codes.FailedPrecondition, "too old").WithDetails(info)).Err()
 }

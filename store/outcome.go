@@ -46,6 +46,8 @@ const (
 	// CodeDiffers means that Updates[Index] creates a tuple that exists with another caveat, context
 	// or expiry, and Command.AcceptEqual is set.
 	CodeDiffers
+	// CodeRequestInFuture means that the time in the request ID is too far ahead of the command's time.
+	CodeRequestInFuture
 )
 
 var codeText = [...]string{
@@ -66,6 +68,7 @@ var codeText = [...]string{
 	CodeCount:             "a counter would exceed its limit",
 	CodeAbsent:            "tuple does not exist",
 	CodeDiffers:           "tuple exists with another caveat",
+	CodeRequestInFuture:   "the request ID is from the future",
 }
 
 func (c Code) String() string {

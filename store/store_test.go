@@ -137,7 +137,7 @@ func TestApply_RequestIDTakesEffectOnce(t *testing.T) {
 		at(create, uuid7(int64(49*time.Minute), 2), time.Hour),
 		at(create, uuid7(int64(3*time.Hour), 3), time.Hour),
 		at(create, "not-a-uuid", time.Hour))
-	if diff := cmp.Diff([]Code{CodeRequestReused, CodeAlreadyExists, CodeRequestTooOld, CodeInvalid, CodeInvalid}, codes(outs)); diff != "" {
+	if diff := cmp.Diff([]Code{CodeRequestReused, CodeAlreadyExists, CodeRequestTooOld, CodeRequestInFuture, CodeInvalid}, codes(outs)); diff != "" {
 		t.Fatal(diff)
 	}
 	late := apply(t, s, 11, at(create, first, time.Hour+RequestWindow+time.Second))

@@ -2,6 +2,7 @@ package iam
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"sync"
 	"time"
@@ -36,6 +37,8 @@ type tokenSource struct {
 	key  *credential.KeyFile
 	conn grpc.ClientConnInterface
 	now  func() time.Time
+	// cluster gives the time for assertions.
+	cluster failover.Clock
 
 	// mu guards the fields below.
 	mu sync.Mutex
@@ -99,11 +102,9 @@ func (s *tokenSource) current(ctx context.Context) (string, error) {
 
 // renew exchanges the key for a new token. If that fails, the old token stays in use.
 func (s *tokenSource) renew() {
-	var reply *iamv1.CreateIamTokenResponse
-	jwt, err := s.key.Assertion(time.Now(), credential.VendorAudience)
-	if err == nil {
-		reply, err = iamv1.NewIamTokenServiceClient(s.conn).Create(context.Background(),
-			&iamv1.CreateIamTokenRequest{Identity: &iamv1.CreateIamTokenRequest_Jwt{Jwt: jwt}})
+	reply, err := s.exchangeKey()
+	if refused, ok := errors.AsType[*client.Error](err); ok && s.cluster.Adjust(refused.Cause) {
+		reply, err = s.exchangeKey()
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -112,12 +113,21 @@ func (s *tokenSource) renew() {
 	s.renewAt = now.Add(renewalPause)
 	if err == nil {
 		s.token = reply.GetIamToken()
-		s.expiresAt = reply.GetExpiresAt().AsTime()
+		s.expiresAt = reply.GetExpiresAt().AsTime().Add(-s.cluster.Offset())
 		// The token of an account that is about to expire lives less than 12 hours.
 		s.renewAt = now.Add(max(min(renewAfter, s.expiresAt.Sub(now)/2), renewalPause))
 	}
 	s.isRenewing = false
 	close(s.renewed)
+}
+
+func (s *tokenSource) exchangeKey() (*iamv1.CreateIamTokenResponse, error) {
+	jwt, err := s.key.Assertion(s.cluster.Now(), credential.VendorAudience)
+	if err != nil {
+		return nil, err
+	}
+	return iamv1.NewIamTokenServiceClient(s.conn).Create(context.Background(),
+		&iamv1.CreateIamTokenRequest{Identity: &iamv1.CreateIamTokenRequest_Jwt{Jwt: jwt}})
 }
 
 // signInError returns the status of a call for which there is no token. Unless the cause is temporary, it

@@ -7,9 +7,13 @@ import (
 	"time"
 
 	iamv1 "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1"
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 
 	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
@@ -60,5 +64,19 @@ func TestToken_IsRenewedWhenOldOrRefused(t *testing.T) {
 	config.Client.Addrs = []string{"192.0.2.1:50051"}
 	if _, err := Dial(ctx, config); err == nil || !strings.Contains(err.Error(), "without TLS") {
 		t.Errorf("plaintext to another machine: got %v, want a refusal", err)
+	}
+}
+
+func TestToken_IsObtainedWithAWrongClock(t *testing.T) {
+	w := openWorld(t)
+	for _, offset := range []time.Duration{2 * time.Minute, -72 * time.Hour} {
+		info := &errdetails.ErrorInfo{Metadata: apierr.TimeMetadata(time.Now().Add(offset))}
+		w.tokens.cluster.Adjust(harness.Must(status.New(codes.Unauthenticated, "").WithDetails(info)).Err())
+		w.tokens.mu.Lock()
+		w.tokens.expiresAt = time.Now()
+		w.tokens.mu.Unlock()
+		if _, err := w.tokens.current(t.Context()); err != nil {
+			t.Errorf("a clock that is wrong by %s: got %v, want a token", offset, err)
+		}
 	}
 }

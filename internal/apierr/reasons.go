@@ -182,8 +182,13 @@ const (
 	// Give each write its own ID.
 	RequestIDReused Reason = "REQUEST_ID_REUSED"
 	// RequestIDTooOld has the code FAILED_PRECONDITION. The server no longer knows whether the
-	// write with this request ID took effect. Read the data to find out.
+	// write with this request ID took effect. Read the data to find out. If this was the first
+	// attempt, your clock is behind. Then make a new ID with the time in the metadata.
 	RequestIDTooOld Reason = "REQUEST_ID_TOO_OLD"
+	// RequestIDInFuture has the code FAILED_PRECONDITION. The time in the request ID is more than a
+	// minute ahead of the cluster's. If this was the first attempt, make a new ID with the time in
+	// the metadata.
+	RequestIDInFuture Reason = "REQUEST_ID_IN_FUTURE"
 	// TooManyReplaced has the code FAILED_PRECONDITION. The write would replace too many tuples.
 	// Delete them in separate writes first.
 	TooManyReplaced Reason = "TOO_MANY_REPLACED"

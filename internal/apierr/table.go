@@ -124,7 +124,10 @@ var sections = []Section{
 		{"REQUEST_ID_REUSED", CodeFailedPrecondition,
 			"A different write has used this request ID. Give each write its own ID."},
 		{"REQUEST_ID_TOO_OLD", CodeFailedPrecondition,
-			"The server no longer knows whether the write with this request ID took effect. Read the data to find out."},
+			"The server no longer knows whether the write with this request ID took effect. Read the data to find out. " +
+				"If this was the first attempt, your clock is behind. Then make a new ID with the time in the metadata."},
+		{"REQUEST_ID_IN_FUTURE", CodeFailedPrecondition,
+			"The time in the request ID is more than a minute ahead of the cluster's. If this was the first attempt, make a new ID with the time in the metadata."},
 		{"TOO_MANY_REPLACED", CodeFailedPrecondition,
 			"The write would replace too many tuples. Delete them in separate writes first."},
 		{"TENANT_HAS_MODELS", CodeFailedPrecondition,

@@ -44,7 +44,7 @@ func (s *Service) replicate(ctx context.Context, c store.Command) (store.Outcome
 	defer cancel()
 	c.RequestID = s.newRequestID()
 	out, err := s.replicateOnce(ctx, c)
-	if err == nil && out.Code == store.CodeRequestTooOld {
+	if err == nil && isRefusedForItsTime(out) {
 		// This node has just started, and did not know the cluster's time yet.
 		if err := s.readIndex(ctx); err != nil {
 			return store.Outcome{}, err
@@ -99,11 +99,11 @@ func (s *Service) retry(ctx context.Context, c store.Command, unknown error) (st
 			return out, nil
 		}
 		out, err := s.replicateOnce(ctx, c)
-		if err == nil && out.Code != store.CodeRequestTooOld {
+		if err == nil && !isRefusedForItsTime(out) {
 			return out, nil
 		}
 		if err == nil || errors.Is(err, member.ErrClosed) || errors.Is(err, member.ErrFailed) || s.checkNotRecovered() != nil {
-			// The store has forgotten the request ID, the node has stopped, or the log has been recovered. No attempt can tell.
+			// The store refuses the request ID, the node has stopped, or the log has been recovered. No attempt can tell.
 			break
 		}
 	}
@@ -111,11 +111,21 @@ func (s *Service) retry(ctx context.Context, c store.Command, unknown error) (st
 		Fix: "read the data to find out whether it took effect", Err: fmt.Errorf("repeat request %q: %s", c.RequestID, unknown.Error())}
 }
 
+// isRefusedForItsTime reports whether the store has refused a command because of the time in its request ID.
+// Such an outcome says nothing about earlier attempts.
+func isRefusedForItsTime(out store.Outcome) bool {
+	return out.Code == store.CodeRequestTooOld || out.Code == store.CodeRequestInFuture
+}
+
+// requestTime returns the time that a new request ID should contain.
+func (s *Service) requestTime() time.Time {
+	return time.Unix(0, max(s.node.Now().UnixNano(), s.node.Store().Time()))
+}
+
 // newRequestID returns a UUIDv7 with the cluster's time, because this node's clock may be wrong.
 func (s *Service) newRequestID() string {
 	id := uuid.New()
-	now := max(s.node.Now().UnixNano(), s.node.Store().Time())
 	// The first 8 bytes are 48 bits of Unix milliseconds, the version 7, and 12 zero bits.
-	binary.BigEndian.PutUint64(id[:], uint64(now/int64(time.Millisecond))<<16|0x7000)
+	binary.BigEndian.PutUint64(id[:], uint64(s.requestTime().UnixMilli())<<16|0x7000)
 	return id.String()
 }

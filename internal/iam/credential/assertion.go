@@ -36,6 +36,8 @@ type AssertionError struct {
 	Field string
 	// Text explains the problem to the author of the assertion.
 	Text string
+	// DependsOnTime is set if the assertion has expired or is not valid yet. Its author's clock may be wrong.
+	DependsOnTime bool
 }
 
 func (e *AssertionError) Error() string { return e.Text }
@@ -163,15 +165,15 @@ func (c *assertionClaims) validate(account string, moment time.Time, audiences [
 	case c.ExpiresAt == nil:
 		return missing("exp")
 	case *c.ExpiresAt <= now:
-		return refuse("exp", "The JWT has expired (field 'exp')")
+		return &AssertionError{Field: "exp", Text: "The JWT has expired (field 'exp')", DependsOnTime: true}
 	case *c.IssuedAt > skewed:
-		return refuse("iat", "The JWT was issued in the future (field 'iat'): is the clock right?")
+		return &AssertionError{Field: "iat", Text: "The JWT was issued in the future (field 'iat'): is the clock right?", DependsOnTime: true}
 	case *c.ExpiresAt <= *c.IssuedAt:
 		return refuse("exp", "The JWT expires before it was issued (fields 'iat' and 'exp')")
 	case *c.ExpiresAt-*c.IssuedAt > unixSeconds(MaxAssertionLife.Seconds()):
 		return refuse("exp", "The JWT is valid for more than an hour (fields 'iat' and 'exp')")
 	case c.NotBefore != nil && *c.NotBefore > skewed:
-		return refuse("nbf", "The JWT is not valid yet (field 'nbf')")
+		return &AssertionError{Field: "nbf", Text: "The JWT is not valid yet (field 'nbf')", DependsOnTime: true}
 	}
 	return nil
 }

@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/spf13/cobra"
 	iampb "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/failover"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 	"github.com/pemba-authz/pemba/internal/system"
 )
@@ -119,10 +119,18 @@ func exchangeKey(ctx context.Context, s *cli.Servers, file string) (*iampb.Creat
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
-	jwt, err := key.Assertion(time.Now(), credential.VendorAudience)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", file, err)
+	var clock failover.Clock
+	exchange := func() (*iampb.CreateIamTokenResponse, error) {
+		jwt, err := key.Assertion(clock.Now(), credential.VendorAudience)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", file, err)
+		}
+		return cli.Call(ctx, s.Retrying, newTokens, iampb.IamTokenServiceClient.Create,
+			&iampb.CreateIamTokenRequest{Identity: &iampb.CreateIamTokenRequest_Jwt{Jwt: jwt}})
 	}
-	return cli.Call(ctx, s.Retrying, newTokens, iampb.IamTokenServiceClient.Create,
-		&iampb.CreateIamTokenRequest{Identity: &iampb.CreateIamTokenRequest_Jwt{Jwt: jwt}})
+	reply, err := exchange()
+	if clock.Adjust(err) {
+		return exchange()
+	}
+	return reply, err
 }

@@ -1,0 +1,36 @@
+package failover
+
+import (
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+
+	"github.com/pemba-authz/pemba/internal/apierr"
+)
+
+// A Clock estimates the cluster's time, for requests that must contain it. The zero value shows this
+// machine's time. A Clock is safe for concurrent use.
+type Clock struct {
+	// offset is how far the cluster is ahead of this machine, in nanoseconds.
+	offset atomic.Int64
+}
+
+// Offset returns how far the cluster is ahead of this machine.
+func (c *Clock) Offset() time.Duration { return time.Duration(c.offset.Load()) }
+
+// Now returns the estimate of the cluster's time.
+func (c *Clock) Now() time.Time { return time.Now().Add(c.Offset()) }
+
+// Adjust sets the clock if a server has refused a request because of a time in it, and reports whether
+// that is so. The refused attempt has had no effect.
+func (c *Clock) Adjust(err error) bool {
+	for _, d := range Status(err).Details() {
+		info, _ := d.(*errdetails.ErrorInfo) // Other details have no metadata.
+		if now, err := time.Parse(time.RFC3339Nano, info.GetMetadata()[apierr.TimeKey]); err == nil {
+			c.offset.Store(int64(time.Until(now)))
+			return true
+		}
+	}
+	return false
+}
