@@ -10,6 +10,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
@@ -52,6 +53,18 @@ func (c *callers) useTime(now func() time.Time) {
 	c.now = now
 	if c.tokens != nil {
 		c.tokens.now = now
+	}
+}
+
+// keySource describes the accepted keys for the node's status. Nodes without a keys file have a digest of their own.
+func (c *callers) keySource() member.KeySource {
+	started := time.Now()
+	return func() member.KeySet {
+		if c == nil {
+			return member.KeySet{Digest: "none", Age: time.Since(started)}
+		}
+		table := c.table.current()
+		return member.KeySet{Digest: table.digest, Age: time.Since(table.since)}
 	}
 }
 

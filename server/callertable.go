@@ -2,6 +2,7 @@ package server
 
 import (
 	"crypto/sha256"
+	"encoding/hex"
 	"fmt"
 	"slices"
 	"strings"
@@ -64,6 +65,9 @@ func (l *callerLine) label() string {
 type callerTable struct {
 	// lines are in the order of the file.
 	lines []callerLine
+	// digest is the result of digestOf for lines, and since is when the node first had that digest.
+	digest string
+	since  time.Time
 
 	// The remaining fields index the lines by their kind.
 	keyTable
@@ -78,6 +82,11 @@ type callerTable struct {
 // keeps its *authz.Rights, so that its callers' streams stay open and their limits are not reset.
 func newCallerTable(lines []callerLine, previous *callerTable) *callerTable {
 	t := &callerTable{lines: lines, certificates: map[string]*authz.Rights{}}
+	t.digest = digestOf(lines)
+	t.since = time.Now()
+	if previous != nil && previous.digest == t.digest {
+		t.since = previous.since
+	}
 	before := previous.byID()
 	for i := range lines {
 		l := &lines[i]
@@ -100,6 +109,28 @@ func newCallerTable(lines []callerLine, previous *callerTable) *callerTable {
 		}
 	}
 	return t
+}
+
+// digestOf returns a digest of the callers that lines admit, and of their rights. The order of the tenants in a line does
+// not affect it. Neither does the order of the lines, except among those for ID tokens, of which the first match applies.
+func digestOf(lines []callerLine) string {
+	var unordered, ordered []string
+	for _, l := range lines {
+		rights := l.rights
+		if rights != nil {
+			rights = &authz.Rights{Scopes: rights.Scopes, Expires: rights.Expires, Rate: rights.Rate, Reads: rights.Reads}
+			rights.Tenants = slices.Compact(slices.Sorted(slices.Values(l.rights.Tenants)))
+		}
+		text := fmt.Sprintf("%s %x %s %v", l.label(), l.hash, formatRights(rights), l.isRefused)
+		if l.kind == guard.CredentialIDToken {
+			ordered = append(ordered, text)
+		} else {
+			unordered = append(unordered, text)
+		}
+	}
+	slices.Sort(unordered)
+	sum := sha256.Sum256([]byte(strings.Join(slices.Concat(unordered, ordered), "\n")))
+	return hex.EncodeToString(sum[:8])
 }
 
 // byID returns the lines that admit callers. A nil table has none.
@@ -223,18 +254,13 @@ func formatRights(r *authz.Rights) string {
 }
 
 // summary describes the table for the audit trail. It includes a digest of the lines, which shows
-// whether the file changed while the node was down and whether all nodes have the same file.
+// whether the file changed while the node was down and whether all nodes accept the same keys.
 func (t *callerTable) summary() string {
-	digest := sha256.New()
-	for _, l := range t.lines {
-		fmt.Fprintf(digest, "%s %x %s %v\n", l.label(), l.hash, formatRights(l.rights), l.isRefused)
-	}
-	return fmt.Sprintf("loaded, lines: %d, digest: %x", len(t.byID()), digest.Sum(nil)[:8])
+	return fmt.Sprintf("loaded, lines: %d, digest: %s", len(t.byID()), t.digest)
 }
 
 // changesSince describes for the audit trail how t differs from old, with one entry for each removed,
-// added or changed line. If the tables differ at all, even only in order, the last entry is t's
-// summary.
+// added or changed line. If the digests differ, the last entry is t's summary.
 func (t *callerTable) changesSince(old *callerTable) (changes []string) {
 	before, after := old.byID(), t.byID()
 	for _, l := range old.lines {

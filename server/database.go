@@ -125,6 +125,7 @@ func (s *Server) openDatabase(ctx context.Context) (backend, error) {
 		Version:          c.Version,
 		MaxDepth:         c.MaxDepth,
 		RoleCatalogue:    catalogue.Number,
+		Keys:             s.callers.keySource(),
 		AuditKeep:        c.AuditKeep,
 		AuditSize:        c.AuditSize,
 		EvictAtOnce:      c.Database.EvictAtOnce || faulty.Setting("EVICT_AT_ONCE") != "",

@@ -188,3 +188,33 @@ func TestKeysFile_LinesKeepTheirRightsUntilTheyChange(t *testing.T) {
 		t.Errorf("kept: %v", got)
 	}
 }
+
+func TestKeysFile_TheDigestCoversOnlyWhatIsAccepted(t *testing.T) {
+	f := &keysFile{hasIssuer: true}
+	app, ops := nameAndHash("app", "k")+" may=check,read tenants=a,b", nameAndHash("ops", "l")
+	const staff, admins = "oidc:groups=staff may=check", "oidc:groups=admins may=all"
+	parse := func(previous *callerTable, lines ...string) *callerTable {
+		table, err := f.parse([]byte(strings.Join(lines, "\n")), previous)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return table
+	}
+	first := parse(nil, app, ops, staff, admins)
+	first.since = time.Unix(1, 0)
+	for name, tc := range map[string]struct {
+		lines  []string
+		isSame bool
+	}{
+		"comments and order":     {[]string{"# keys", staff, ops + " # Ann", admins, nameAndHash("app", "k") + " tenants=b,a may=read,check"}, true},
+		"a key is missing":       {[]string{app, staff, admins}, false},
+		"a key is replaced":      {[]string{app, nameAndHash("ops", "m"), staff, admins}, false},
+		"a key has fewer rights": {[]string{app, ops + " may=check", staff, admins}, false},
+		"claims in other order":  {[]string{app, ops, admins, staff}, false},
+	} {
+		next := parse(first, tc.lines...)
+		if hasDigest, hasTime := next.digest == first.digest, next.since.Equal(first.since); hasDigest != tc.isSame || hasTime != tc.isSame {
+			t.Errorf("%s: got the same digest = %t and the same time = %t, want %t", name, hasDigest, hasTime, tc.isSame)
+		}
+	}
+}

@@ -256,6 +256,7 @@ func (s *Server) openNode(ctx context.Context, listener net.Listener, m *monitor
 		Version:          config.Version,
 		MaxDepth:         config.MaxDepth,
 		RoleCatalogue:    catalogue.Number,
+		Keys:             s.callers.keySource(),
 		Logger:           s.log,
 		CheckBootstrap:   config.bootstrapCheck(),
 		Restores:         config.restores(),

@@ -111,6 +111,7 @@ type NodeStatus struct {
 	MaxDepth int
 	// RoleCatalogue is the version of the member's built-in role catalogue, or 0 if it was not reported.
 	RoleCatalogue int
+	Keys          KeySet
 	Memory        MemoryUse
 	// Lag is the number of revisions that the member is behind the most up-to-date one that answered.
 	Lag uint64
@@ -122,6 +123,25 @@ type NodeStatus struct {
 	Hash *StateHash
 	// HashProblem says why a member that answers has no hash, although one was requested.
 	HashProblem string
+}
+
+// A KeySet identifies the keys that a node accepts, together with their rights.
+type KeySet struct {
+	// Digest is equal on nodes that accept the same keys. It is empty if it was not reported.
+	Digest string
+	// Age is how long the node has accepted these keys since it started.
+	Age time.Duration
+}
+
+// A KeySource returns the current KeySet of a node. It must be safe for concurrent use.
+type KeySource func() KeySet
+
+// Current calls s. It returns the zero KeySet if s is nil.
+func (s KeySource) Current() KeySet {
+	if s == nil {
+		return KeySet{}
+	}
+	return s()
 }
 
 // StateHash is the hash of a store's state at a revision; see store.Hash.

@@ -2,6 +2,7 @@ package native
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -62,7 +63,14 @@ func (s *clusterServer) Status(ctx context.Context, r *pembav1.StatusRequest) (*
 		return nil, err
 	}
 	for _, n := range nodes {
-		reply.Nodes = append(reply.Nodes, protoNode(n))
+		out := protoNode(n)
+		if n.Keys.Digest != "" {
+			// Callers get a number, because a digest would let them test guesses of a weak key.
+			first := slices.IndexFunc(nodes, func(other member.NodeStatus) bool { return other.Keys.Digest == n.Keys.Digest })
+			out.KeySet = clampInt32(first + 1)
+			out.KeySetAge = durationpb.New(n.Keys.Age)
+		}
+		reply.Nodes = append(reply.Nodes, out)
 	}
 	return reply, nil
 }

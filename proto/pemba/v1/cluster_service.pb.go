@@ -642,7 +642,12 @@ type NodeStatus struct {
 	// Active alarms of the node, ordered by cause.
 	Alarms []*Alarm `protobuf:"bytes,21,rep,name=alarms,proto3" json:"alarms,omitempty"`
 	// Why the node has no hash, although one was requested.
-	HashProblem   string `protobuf:"bytes,22,opt,name=hash_problem,json=hashProblem,proto3" json:"hash_problem,omitempty"`
+	HashProblem string `protobuf:"bytes,22,opt,name=hash_problem,json=hashProblem,proto3" json:"hash_problem,omitempty"`
+	// Nodes that accept the same keys with the same rights have the same number here. It has a meaning
+	// only within one response, and is 0 if the node's keys are unknown.
+	KeySet int32 `protobuf:"varint,23,opt,name=key_set,json=keySet,proto3" json:"key_set,omitempty"`
+	// How long the node has accepted these keys since it started.
+	KeySetAge     *durationpb.Duration `protobuf:"bytes,24,opt,name=key_set_age,json=keySetAge,proto3" json:"key_set_age,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -829,6 +834,20 @@ func (x *NodeStatus) GetHashProblem() string {
 		return x.HashProblem
 	}
 	return ""
+}
+
+func (x *NodeStatus) GetKeySet() int32 {
+	if x != nil {
+		return x.KeySet
+	}
+	return 0
+}
+
+func (x *NodeStatus) GetKeySetAge() *durationpb.Duration {
+	if x != nil {
+		return x.KeySetAge
+	}
+	return nil
 }
 
 // Member is one node of the cluster.
@@ -2076,7 +2095,7 @@ const file_pemba_v1_cluster_service_proto_rawDesc = "" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1d\n" +
 	"\n" +
 	"size_bytes\x18\x02 \x01(\x03R\tsizeBytes\x12\x14\n" +
-	"\x05error\x18\x03 \x01(\tR\x05error\"\xd2\x05\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"\xa6\x06\n" +
 	"\n" +
 	"NodeStatus\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
@@ -2101,7 +2120,9 @@ const file_pemba_v1_cluster_service_proto_rawDesc = "" +
 	"\x11memory_used_bytes\x18\x13 \x01(\x03R\x0fmemoryUsedBytes\x12,\n" +
 	"\x12memory_limit_bytes\x18\x14 \x01(\x03R\x10memoryLimitBytes\x12'\n" +
 	"\x06alarms\x18\x15 \x03(\v2\x0f.pemba.v1.AlarmR\x06alarms\x12!\n" +
-	"\fhash_problem\x18\x16 \x01(\tR\vhashProblem\"H\n" +
+	"\fhash_problem\x18\x16 \x01(\tR\vhashProblem\x12\x17\n" +
+	"\akey_set\x18\x17 \x01(\x05R\x06keySet\x129\n" +
+	"\vkey_set_age\x18\x18 \x01(\v2\x19.google.protobuf.DurationR\tkeySetAge\"H\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x14\n" +
@@ -2264,39 +2285,40 @@ var file_pemba_v1_cluster_service_proto_depIdxs = []int32{
 	0,  // 7: pemba.v1.NodeStatus.state:type_name -> pemba.v1.NodeState
 	29, // 8: pemba.v1.NodeStatus.last_contact:type_name -> google.protobuf.Duration
 	4,  // 9: pemba.v1.NodeStatus.alarms:type_name -> pemba.v1.Alarm
-	1,  // 10: pemba.v1.DiagnoseRequest.diagnostic:type_name -> pemba.v1.Diagnostic
-	29, // 11: pemba.v1.DiagnoseRequest.duration:type_name -> google.protobuf.Duration
-	29, // 12: pemba.v1.ResetTimeRequest.confirm:type_name -> google.protobuf.Duration
-	30, // 13: pemba.v1.ResetTimeResponse.time:type_name -> google.protobuf.Timestamp
-	29, // 14: pemba.v1.ResetTimeResponse.ahead:type_name -> google.protobuf.Duration
-	28, // 15: pemba.v1.ResetTimeResponse.revived:type_name -> pemba.v1.Revived
-	2,  // 16: pemba.v1.ClusterService.Status:input_type -> pemba.v1.StatusRequest
-	8,  // 17: pemba.v1.ClusterService.Discover:input_type -> pemba.v1.DiscoverRequest
-	10, // 18: pemba.v1.ClusterService.AddNode:input_type -> pemba.v1.AddNodeRequest
-	12, // 19: pemba.v1.ClusterService.RemoveNode:input_type -> pemba.v1.RemoveNodeRequest
-	14, // 20: pemba.v1.ClusterService.PromoteNode:input_type -> pemba.v1.PromoteNodeRequest
-	16, // 21: pemba.v1.ClusterService.DemoteNode:input_type -> pemba.v1.DemoteNodeRequest
-	18, // 22: pemba.v1.ClusterService.TransferLeadership:input_type -> pemba.v1.TransferLeadershipRequest
-	20, // 23: pemba.v1.ClusterService.Backup:input_type -> pemba.v1.BackupRequest
-	22, // 24: pemba.v1.ClusterService.HoldLevel:input_type -> pemba.v1.HoldLevelRequest
-	24, // 25: pemba.v1.ClusterService.Diagnose:input_type -> pemba.v1.DiagnoseRequest
-	26, // 26: pemba.v1.ClusterService.ResetTime:input_type -> pemba.v1.ResetTimeRequest
-	3,  // 27: pemba.v1.ClusterService.Status:output_type -> pemba.v1.StatusResponse
-	9,  // 28: pemba.v1.ClusterService.Discover:output_type -> pemba.v1.DiscoverResponse
-	11, // 29: pemba.v1.ClusterService.AddNode:output_type -> pemba.v1.AddNodeResponse
-	13, // 30: pemba.v1.ClusterService.RemoveNode:output_type -> pemba.v1.RemoveNodeResponse
-	15, // 31: pemba.v1.ClusterService.PromoteNode:output_type -> pemba.v1.PromoteNodeResponse
-	17, // 32: pemba.v1.ClusterService.DemoteNode:output_type -> pemba.v1.DemoteNodeResponse
-	19, // 33: pemba.v1.ClusterService.TransferLeadership:output_type -> pemba.v1.TransferLeadershipResponse
-	21, // 34: pemba.v1.ClusterService.Backup:output_type -> pemba.v1.BackupResponse
-	23, // 35: pemba.v1.ClusterService.HoldLevel:output_type -> pemba.v1.HoldLevelResponse
-	25, // 36: pemba.v1.ClusterService.Diagnose:output_type -> pemba.v1.DiagnoseResponse
-	27, // 37: pemba.v1.ClusterService.ResetTime:output_type -> pemba.v1.ResetTimeResponse
-	27, // [27:38] is the sub-list for method output_type
-	16, // [16:27] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	29, // 10: pemba.v1.NodeStatus.key_set_age:type_name -> google.protobuf.Duration
+	1,  // 11: pemba.v1.DiagnoseRequest.diagnostic:type_name -> pemba.v1.Diagnostic
+	29, // 12: pemba.v1.DiagnoseRequest.duration:type_name -> google.protobuf.Duration
+	29, // 13: pemba.v1.ResetTimeRequest.confirm:type_name -> google.protobuf.Duration
+	30, // 14: pemba.v1.ResetTimeResponse.time:type_name -> google.protobuf.Timestamp
+	29, // 15: pemba.v1.ResetTimeResponse.ahead:type_name -> google.protobuf.Duration
+	28, // 16: pemba.v1.ResetTimeResponse.revived:type_name -> pemba.v1.Revived
+	2,  // 17: pemba.v1.ClusterService.Status:input_type -> pemba.v1.StatusRequest
+	8,  // 18: pemba.v1.ClusterService.Discover:input_type -> pemba.v1.DiscoverRequest
+	10, // 19: pemba.v1.ClusterService.AddNode:input_type -> pemba.v1.AddNodeRequest
+	12, // 20: pemba.v1.ClusterService.RemoveNode:input_type -> pemba.v1.RemoveNodeRequest
+	14, // 21: pemba.v1.ClusterService.PromoteNode:input_type -> pemba.v1.PromoteNodeRequest
+	16, // 22: pemba.v1.ClusterService.DemoteNode:input_type -> pemba.v1.DemoteNodeRequest
+	18, // 23: pemba.v1.ClusterService.TransferLeadership:input_type -> pemba.v1.TransferLeadershipRequest
+	20, // 24: pemba.v1.ClusterService.Backup:input_type -> pemba.v1.BackupRequest
+	22, // 25: pemba.v1.ClusterService.HoldLevel:input_type -> pemba.v1.HoldLevelRequest
+	24, // 26: pemba.v1.ClusterService.Diagnose:input_type -> pemba.v1.DiagnoseRequest
+	26, // 27: pemba.v1.ClusterService.ResetTime:input_type -> pemba.v1.ResetTimeRequest
+	3,  // 28: pemba.v1.ClusterService.Status:output_type -> pemba.v1.StatusResponse
+	9,  // 29: pemba.v1.ClusterService.Discover:output_type -> pemba.v1.DiscoverResponse
+	11, // 30: pemba.v1.ClusterService.AddNode:output_type -> pemba.v1.AddNodeResponse
+	13, // 31: pemba.v1.ClusterService.RemoveNode:output_type -> pemba.v1.RemoveNodeResponse
+	15, // 32: pemba.v1.ClusterService.PromoteNode:output_type -> pemba.v1.PromoteNodeResponse
+	17, // 33: pemba.v1.ClusterService.DemoteNode:output_type -> pemba.v1.DemoteNodeResponse
+	19, // 34: pemba.v1.ClusterService.TransferLeadership:output_type -> pemba.v1.TransferLeadershipResponse
+	21, // 35: pemba.v1.ClusterService.Backup:output_type -> pemba.v1.BackupResponse
+	23, // 36: pemba.v1.ClusterService.HoldLevel:output_type -> pemba.v1.HoldLevelResponse
+	25, // 37: pemba.v1.ClusterService.Diagnose:output_type -> pemba.v1.DiagnoseResponse
+	27, // 38: pemba.v1.ClusterService.ResetTime:output_type -> pemba.v1.ResetTimeResponse
+	28, // [28:39] is the sub-list for method output_type
+	17, // [17:28] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_cluster_service_proto_init() }

@@ -18,6 +18,8 @@ type healthCriteria struct {
 	voters int
 	// ignoredAlarms lists the causes of alarms that do not count as faults.
 	ignoredAlarms []string
+	// ignoresKeys allows the nodes to accept different keys.
+	ignoresKeys bool
 }
 
 // validate returns an error if an ignored cause does not exist.
@@ -30,7 +32,7 @@ func (c healthCriteria) validate() error {
 	return nil
 }
 
-// faults describes the members that do not answer or have alarms.
+// faults describes the members that do not answer, have alarms, or have accepted different keys for too long.
 func (c healthCriteria) faults(r *pb.StatusResponse) []string {
 	var faults []string
 	for _, n := range r.GetNodes() {
@@ -45,6 +47,9 @@ func (c healthCriteria) faults(r *pb.StatusResponse) []string {
 		if !slices.Contains(c.ignoredAlarms, a.cause) {
 			faults = append(faults, fmt.Sprintf("node %s has the alarm %s", a.node, cli.OneLine(a.cause)))
 		}
+	}
+	if !c.ignoresKeys && keysDiffer(r.GetNodes(), keysGracePeriod) {
+		faults = append(faults, keysProblem(r.GetNodes()))
 	}
 	return faults
 }
@@ -90,6 +95,10 @@ func (c healthCriteria) whyUnsettled(r *pb.StatusResponse) string {
 			return fmt.Sprintf("the number of nodes is %d, not %d", voters, c.voters)
 		}
 		return fmt.Sprintf("the number of voters is %d, not %d", voters, c.voters)
+	}
+	// After the grace period, faults reports the difference.
+	if !c.ignoresKeys && keysDiffer(r.GetNodes(), 0) && !keysDiffer(r.GetNodes(), keysGracePeriod) {
+		return keysProblem(r.GetNodes())
 	}
 	return ""
 }

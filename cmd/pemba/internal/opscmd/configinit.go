@@ -63,7 +63,8 @@ Running nodes need no restart.
 
 --renew replaces node.crt of every node, also if it has expired. Keys and the authority
 stay, so clients need no change. --add writes the directories of further nodes, each with
-a copy of DIR/keys.txt. Both take hosts and names from DIR/cluster.yaml.`,
+a copy of DIR/keys.txt. So when you revoke a key, remove it from that file, too. Both
+take hosts and names from DIR/cluster.yaml.`,
 		Example: `  pemba config update --dir cluster --renew
   pemba config update --dir cluster --add pemba4.example.com,pemba5.example.com`,
 		Args: cli.ExactArgs(0),

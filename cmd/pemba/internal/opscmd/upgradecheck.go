@@ -129,7 +129,7 @@ func (u *upgradeCheck) compareVersions(r *pb.StatusResponse) {
 	}
 	slices.Sort(versions)
 	u.report("versions", "%s; this program is %s", strings.Join(slices.Compact(versions), ", "), cli.VersionText())
-	if why := strings.Join(healthCriteria{}.problems(r), "; "); why != "" {
+	if why := strings.Join(healthCriteria{ignoresKeys: true}.problems(r), "; "); why != "" {
 		u.fail("cluster", "%s; upgrade only a healthy cluster", why)
 	} else {
 		u.report("cluster", "healthy (nodes: %d)", len(r.GetNodes()))

@@ -1629,6 +1629,10 @@ type StatusResponse struct {
 	RoleCatalogue int32 `protobuf:"varint,18,opt,name=role_catalogue,json=roleCatalogue,proto3" json:"role_catalogue,omitempty"`
 	// Its active alarms.
 	Alarms []*Alarm `protobuf:"bytes,19,rep,name=alarms,proto3" json:"alarms,omitempty"`
+	// Digest of the keys that it accepts, or empty if it is not reported.
+	KeysDigest string `protobuf:"bytes,20,opt,name=keys_digest,json=keysDigest,proto3" json:"keys_digest,omitempty"`
+	// Nanoseconds for which it has accepted these keys.
+	KeysAge int64 `protobuf:"varint,21,opt,name=keys_age,json=keysAge,proto3" json:"keys_age,omitempty"`
 	// Its copy of the cluster's time, in nanoseconds since 1970, or 0 if it does not know the time.
 	Time int64 `protobuf:"varint,30,opt,name=time,proto3" json:"time,omitempty"`
 	// Number of changes of the cluster's time that it has applied.
@@ -1798,6 +1802,20 @@ func (x *StatusResponse) GetAlarms() []*Alarm {
 		return x.Alarms
 	}
 	return nil
+}
+
+func (x *StatusResponse) GetKeysDigest() string {
+	if x != nil {
+		return x.KeysDigest
+	}
+	return ""
+}
+
+func (x *StatusResponse) GetKeysAge() int64 {
+	if x != nil {
+		return x.KeysAge
+	}
+	return 0
 }
 
 func (x *StatusResponse) GetTime() int64 {
@@ -2310,7 +2328,7 @@ const file_pemba_node_v1_node_service_proto_rawDesc = "" +
 	"\vacked_index\x18\x02 \x01(\x04R\n" +
 	"ackedIndex\"\x18\n" +
 	"\x16ReportRollbackResponse\"\x0f\n" +
-	"\rStatusRequest\"\x88\x05\n" +
+	"\rStatusRequest\"\xc4\x05\n" +
 	"\x0eStatusResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12%\n" +
@@ -2332,7 +2350,10 @@ const file_pemba_node_v1_node_service_proto_rawDesc = "" +
 	"memoryUsed\x12!\n" +
 	"\fmemory_limit\x18\x11 \x01(\x03R\vmemoryLimit\x12%\n" +
 	"\x0erole_catalogue\x18\x12 \x01(\x05R\rroleCatalogue\x12,\n" +
-	"\x06alarms\x18\x13 \x03(\v2\x14.pemba.node.v1.AlarmR\x06alarms\x12\x12\n" +
+	"\x06alarms\x18\x13 \x03(\v2\x14.pemba.node.v1.AlarmR\x06alarms\x12\x1f\n" +
+	"\vkeys_digest\x18\x14 \x01(\tR\n" +
+	"keysDigest\x12\x19\n" +
+	"\bkeys_age\x18\x15 \x01(\x03R\akeysAge\x12\x12\n" +
 	"\x04time\x18\x1e \x01(\x03R\x04time\x12!\n" +
 	"\ftime_version\x18\x1f \x01(\x04R\vtimeVersion\"5\n" +
 	"\x05Alarm\x12\x14\n" +
