@@ -1,133 +1,214 @@
 package cluster
 
 import (
+	"errors"
 	"os"
+	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/clock"
 	"github.com/pemba-authz/pemba/store"
 )
 
-// fakeClocks are the wall and the monotonic clock, set by the test.
-type fakeClocks struct{ wall, mono int64 }
+const year = 365 * 24 * time.Hour
 
-func (f *fakeClocks) advance(d time.Duration) { f.wall += int64(d); f.mono += int64(d) }
-
-// knownClock returns a clock that knows the time, one year after the epoch.
-func knownClock() (*clock, *fakeClocks) {
-	f := &fakeClocks{wall: int64(year), mono: 7}
-	c := newClock(func() int64 { return f.wall }, func() int64 { return f.mono })
-	c.adjust(0, f.wall, 0)
-	return c, f
+// setClocks sets the clocks of the nodes ahead of the real time by d, and lets the cluster react.
+func (l *lab) setClocks(d time.Duration, ids ...string) {
+	for _, id := range ids {
+		l.setClock(id, d)
+	}
+	<-time.After(3 * clock.CompareInterval)
 }
 
-func TestClock_IgnoresTheWallClock(t *testing.T) {
-	for _, wrong := range []time.Duration{0, time.Hour, -time.Hour} {
-		c, f := knownClock()
-		f.wall += int64(wrong)
-		f.advance(time.Minute)
-		if got := time.Duration(c.now()); got != year+time.Minute || c.offset() != wrong {
-			t.Errorf("got the time %v and the offset %v, want %v and %v", got, c.offset(), year+time.Minute, wrong)
+// wantTime checks that the nodes would answer questions at a time that is ahead of the real time by about want.
+func (l *lab) wantTime(t *testing.T, want time.Duration, ids ...string) {
+	t.Helper()
+	for _, id := range ids {
+		now, err := l.running(id).Clock().Verified(t.Context())
+		if got := time.Until(time.Unix(0, now.Time())); err != nil || (got-want).Abs() > clock.Tolerance {
+			t.Fatalf("%s: the time is %v ahead and the error is %v, want %v and none", id, got, err, want)
 		}
 	}
 }
 
-func TestClock_SlewsWithoutGoingBack(t *testing.T) {
-	c, f := knownClock()
-	c.adjust(0, 0, -time.Second)
-	last := c.now()
-	for range 2 * member.SlewRate {
-		f.advance(time.Second)
-		now := c.now()
-		if now <= last {
-			t.Fatalf("got %d after %d, want a later time", now, last)
-		}
-		last = now
+// wantOutvoted checks that a node neither answers nor leads, and says so.
+func (l *lab) wantOutvoted(t *testing.T, id string) {
+	t.Helper()
+	n := l.running(id)
+	_, readErr := n.Clock().Verified(t.Context())
+	_, writeErr := n.Propose(t.Context(), write(1))
+	if !errors.Is(readErr, clock.ErrWrong) || !errors.Is(writeErr, clock.ErrWrong) {
+		t.Errorf("%s: got %v for a read and %v for a write, want clock.ErrWrong", id, readErr, writeErr)
 	}
-	if got := time.Duration(last - f.wall); got != -time.Second {
-		t.Errorf("the time differs by %v, want -1s", got)
+	<-time.After(3 * clock.CompareInterval)
+	if n.Ready() || n.IsLeader() {
+		t.Errorf("%s: ready is %v and leader is %v, want neither", id, n.Ready(), n.IsLeader())
+	}
+	l.wantClockAlarm(t, true, id)
+}
+
+func (l *lab) wantClockAlarm(t *testing.T, want bool, ids ...string) {
+	t.Helper()
+	for _, id := range ids {
+		alarms := l.running(id).Status().Alarms
+		if got := slices.ContainsFunc(alarms, func(a member.Alarm) bool { return a.Cause == member.AlarmClockWrong }); got != want {
+			t.Errorf("%s has the alarms %v, want clock_wrong to be %v", id, alarms, want)
+		}
 	}
 }
 
-func TestClock_AsksAgainAfterACorrectionOfUnknownAge(t *testing.T) {
-	c, f := knownClock()
-	c.observe(&store.Clock{Version: 1}, f.wall+int64(time.Hour))
-	jumped := c.now()
-	c.observe(&store.Clock{Version: 2, Epoch: 1}, f.wall-int64(time.Minute))
-	// An answer from before the correction must not bring the jump back.
-	c.adjust(1, jumped, 0)
-	if c.isKnown() || len(c.doubts) != 1 || c.now() > f.wall {
-		t.Errorf("got known %v, %d signals and a lead of %v; want false, 1 and none", c.isKnown(), len(c.doubts), time.Duration(c.now()-f.wall))
+// restartAllAfter kills the nodes, calls between, and starts them again.
+func (l *lab) restartAllAfter(t *testing.T, between func(), ids ...string) {
+	t.Helper()
+	var configs []Config
+	for _, id := range ids {
+		configs = append(configs, l.nodes[id].cfg)
+		l.kill(id)
+	}
+	between()
+	for _, cfg := range configs {
+		l.start(t, cfg)
 	}
 }
 
-func TestNextTimeChange(t *testing.T) {
-	const now, h = int64(10 * year), time.Hour
-	recent := []store.Jump{{To: now - int64(2*h), By: h}, {To: now, By: 2 * h}}
-	for _, tc := range []struct {
-		name    string
-		record  store.Clock
-		offsets []time.Duration
-		want    store.TimeChange
-	}{
-		{name: "one clock ahead, one behind", offsets: []time.Duration{-h, 0, h}},
-		{name: "one of two answers ahead", offsets: []time.Duration{0, h}},
-		{name: "a majority ahead", offsets: []time.Duration{0, h, 2 * h}, want: store.TimeChange{Kind: store.TimeJump, By: h}},
-		{name: "a majority behind", offsets: []time.Duration{-2 * h, -h, 0}, want: store.TimeChange{Kind: store.TimeAhead, By: h}},
-		{name: "still behind", record: store.Clock{Ahead: h}, offsets: []time.Duration{-h, -h, 0}},
-		{name: "no majority has caught up", record: store.Clock{Ahead: h}, offsets: []time.Duration{-h, 0}},
-		{name: "caught up", record: store.Clock{Ahead: h}, offsets: []time.Duration{-h, 0, 0}, want: store.TimeChange{Kind: store.TimeAhead}},
-		{name: "back from one jump", record: store.Clock{Jumps: recent}, offsets: []time.Duration{-2 * h, -2 * h, 0},
-			want: store.TimeChange{Kind: store.TimeCorrect, By: 2 * h}},
-		{name: "back from both jumps", record: store.Clock{Jumps: recent}, offsets: []time.Duration{-3 * h, -3*h + time.Second},
-			want: store.TimeChange{Kind: store.TimeCorrect, By: 3 * h}},
-		{name: "one clock back", record: store.Clock{Jumps: recent}, offsets: []time.Duration{-3 * h, 0, 0}},
-		{name: "further back than the jumps", record: store.Clock{Jumps: recent}, offsets: []time.Duration{-4 * h, -4 * h},
-			want: store.TimeChange{Kind: store.TimeAhead, By: 4 * h}},
-		{name: "back too late", record: store.Clock{Ahead: h, Jumps: []store.Jump{{To: now - int64(h), By: h}}}, offsets: []time.Duration{-h, -h}},
-		{name: "back after a restart", record: store.Clock{Ahead: h, Jumps: []store.Jump{{To: now, By: h, NeedsOperator: true}}},
-			offsets: []time.Duration{-h, -h}},
-	} {
-		got, isDue := (&member.Clocks{Offsets: tc.offsets, Quorum: 2}).NextChange(tc.record, now)
-		if got != tc.want || isDue != (tc.want.Kind != 0) {
-			t.Errorf("%s: got %+v, due %v; want %+v", tc.name, got, isDue, tc.want)
-		}
+// writeWithID proposes a write with a request ID from a clock that is right, and returns it.
+func writeWithID(t *testing.T, n *Node) store.Command {
+	t.Helper()
+	c := write(1)
+	c.RequestID = requestID(time.Now())
+	if out, err := n.Propose(t.Context(), c); err != nil || out.Code != store.OK {
+		t.Fatalf("a write with a request ID: got %v and %v, want OK", out.Err(), err)
 	}
+	return c
+}
+
+func TestClock_LeaderWithAWrongClockNeitherAnswersNorLeads(t *testing.T) {
+	for _, wrong := range []time.Duration{year, -year, 15 * time.Second} {
+		labTest(t, func(t *testing.T, l *lab) {
+			ids := l.startThree(t, nil)
+			leader := l.leaderOf(t, ids...)
+			others := followers(leader, ids)
+			n := l.running(others[0])
+			first := writeWithID(t, n)
+			l.setClock(leader, wrong)
+			if out := propose(t, n, first); !out.Replayed {
+				t.Errorf("the retry returned %+v, want a replay", out)
+			}
+			if ahead := time.Until(time.Unix(0, l.running(l.leaderOf(t, others...)).Store().Time())); ahead.Abs() > time.Second {
+				t.Errorf("the command is %v ahead of the real time", ahead)
+			}
+			l.wantOutvoted(t, leader)
+			l.wantClockAlarm(t, false, others...)
+
+			l.setClocks(0, leader)
+			l.wantTime(t, 0, ids...)
+			l.wantClockAlarm(t, false, ids...)
+			must(n.TransferLeadership(t.Context(), leader))
+		})
+	}
+}
+
+func TestClock_NodeThatStartsAloneWaitsForAMajority(t *testing.T) {
+	labTest(t, func(t *testing.T, l *lab) {
+		ids := l.startThree(t, nil)
+		l.restartAllAfter(t, func() {
+			l.restartAllAfter(t, func() { l.setClock("n1", year) }, "n1")
+			if _, err := l.running("n1").Clock().Verified(t.Context()); !errors.Is(err, clock.ErrWrong) {
+				t.Errorf("without a majority: got %v, want clock.ErrWrong", err)
+			}
+		}, ids[1:]...)
+		l.awaitReady(t, ids[1:]...)
+		<-time.After(2 * clock.CompareInterval)
+		l.wantOutvoted(t, "n1")
+		l.wantTime(t, 0, ids[1:]...)
+	})
+}
+
+func TestClock_WithoutAMajorityThereIsOnlyAnAlarm(t *testing.T) {
+	labTest(t, func(t *testing.T, l *lab) {
+		ids := l.startThree(t, nil)
+		l.setClock("n1", time.Hour)
+		l.setClocks(2*time.Hour, "n2")
+		l.wantClockAlarm(t, true, ids...)
+		for _, id := range ids {
+			writeWithID(t, l.running(id))
+		}
+	})
+}
+
+// To the nodes, a suspension of all machines looks like a jump of all wall clocks.
+func TestClock_JumpOfAllIsFollowedButDeletesNothing(t *testing.T) {
+	labTest(t, func(t *testing.T, l *lab) {
+		ids := l.startThree(t, func(c *Config) { c.HistoryRetention = time.Second })
+		n := l.running("n1")
+		propose(t, n, expiring(DefaultTenant, 5, 6, time.Now().Add(time.Hour)))
+		for _, id := range ids {
+			l.setClock(id, year)
+		}
+		l.wantTime(t, year, ids...)
+		writeWithID(t, n)
+		<-time.After(2 * expiryInterval)
+		if got := n.Store().Stats().Tuples; got != 2 {
+			t.Errorf("got %d tuples, want 2, including the one that has expired by the jump", got)
+		}
+		l.restartAllAfter(t, func() { l.setClocks(0, ids...) }, ids...)
+		l.awaitReady(t, ids...)
+		l.wantTime(t, 0, ids...)
+		l.wantClockAlarm(t, false, ids...)
+		writeWithID(t, l.running("n1"))
+	})
+}
+
+func TestClock_StepBackOfAllRevivesNothingUntilAReset(t *testing.T) {
+	labTest(t, func(t *testing.T, l *lab) {
+		ids := l.startThree(t, nil)
+		l.setClocks(-time.Hour, ids...)
+		l.wantTime(t, 0, ids...)
+		l.wantClockAlarm(t, true, ids...)
+		writeWithID(t, l.running("n1"))
+		l.restartAllAfter(t, func() {}, ids...)
+		l.awaitReady(t, ids...)
+		l.wantTime(t, 0, ids...)
+
+		n := l.running(followers(l.leaderOf(t, ids...), ids)[0])
+		wall := n.Clock().Read().Wall
+		propose(t, n, store.Command{Kind: store.KindResetTime, Time: wall, Watermark: clock.Watermark{Resets: 1, Time: wall}})
+		<-time.After(2 * clock.CompareInterval)
+		l.wantTime(t, -time.Hour, ids...)
+		l.wantClockAlarm(t, false, ids...)
+	})
 }
 
 // An idle node writes no commands, so only its time file knows how far the time had come.
-func TestTimeFile_KeepsTheTimeAcrossARestart(t *testing.T) {
-	f := &fakeClocks{wall: int64(year)}
+func TestTimeFile_KeepsTheWatermarkAcrossARestart(t *testing.T) {
+	var wall atomic.Int64
+	wall.Store(int64(year))
 	cfg := testConfig(fastDir(t))
-	run := func(wall int64) *Node {
-		cfg.Now = func() int64 { return wall }
-		return open(t, cfg)
-	}
-	n := run(f.wall)
-	f.advance(time.Hour)
-	n.clock.adjust(0, f.wall, 0)
+	cfg.Now, cfg.Mono = wall.Load, func() int64 { return 0 }
+	n := open(t, cfg)
+	want := clock.Watermark{Time: wall.Add(int64(time.Hour))}
+	n.Clock().Raise(want)
 	if err := n.Close(); err != nil {
 		t.Fatal(err)
 	}
-	n = run(int64(year - time.Hour))
-	if got := n.Now().UnixNano(); got != f.wall {
-		t.Errorf("the time is off by %v after a restart with a clock that is behind, want 0", time.Duration(got-f.wall))
+	wall.Store(int64(year))
+	if got := open(t, cfg).Now().UnixNano(); got != want.Time {
+		t.Errorf("the time is off by %v after a restart with a clock that is behind, want 0", time.Duration(got-want.Time))
 	}
 
 	dir := &dataDir{path: t.TempDir()}
-	if err := dir.saveTime(3, f.wall); err != nil {
+	if err := dir.saveWatermark(want); err != nil {
 		t.Fatal(err)
-	}
-	if got := dir.savedTime(4); got != 0 {
-		t.Errorf("got %d from the file of another version, want 0", got)
 	}
 	damaged := must(os.ReadFile(dir.file(timeFile)))
 	damaged[timeFileSumAt-1] ^= 1
 	if err := os.WriteFile(dir.file(timeFile), damaged, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got := dir.savedTime(3); got != 0 {
-		t.Errorf("got %d from a damaged file, want 0", got)
+	if got := dir.savedWatermark(); got != (clock.Watermark{}) {
+		t.Errorf("got %+v from a damaged file, want no watermark", got)
 	}
 }

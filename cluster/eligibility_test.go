@@ -11,6 +11,9 @@ import (
 	"github.com/pemba-authz/pemba/cluster/member"
 )
 
+// testCause is a cause of restrictions that the node never lifts itself.
+const testCause member.AlarmCause = "test"
+
 // except returns ids without the given ones.
 func except(ids []string, omitted ...string) []string {
 	return slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return slices.Contains(omitted, id) })
@@ -21,7 +24,7 @@ func TestEligibility_LeaderHandsOverToTheHealthyVoter(t *testing.T) {
 		ids := l.startThree(t, nil)
 		old := l.leaderOf(t, ids...)
 		followers := except(ids, old)
-		l.nodes[followers[0]].eligibility.restrict(member.AlarmClockWrong, neverLead)
+		l.nodes[followers[0]].eligibility.restrict(testCause, neverLead)
 		l.nodes[old].eligibility.restrict(member.AlarmDamagedFile, leadAsLastResort)
 		eventually(t, "the healthy voter leads", l.nodes[followers[1]].IsLeader)
 	})
@@ -49,7 +52,7 @@ func TestEligibility_NobodyLeadsUntilARestrictionIsLifted(t *testing.T) {
 		ids := l.startThree(t, nil)
 		old := l.leaderOf(t, ids...)
 		for _, id := range append(except(ids, old), old) {
-			l.nodes[id].eligibility.restrict(member.AlarmClockWrong, neverLead)
+			l.nodes[id].eligibility.restrict(testCause, neverLead)
 		}
 		term := l.nodes[old].raft.CurrentTerm()
 		<-time.After(20 * time.Second)
@@ -58,7 +61,7 @@ func TestEligibility_NobodyLeadsUntilARestrictionIsLifted(t *testing.T) {
 				t.Fatalf("%s is a %v in term %d, want no leader and term %d", id, n.raft.State(), n.raft.CurrentTerm(), term)
 			}
 		}
-		l.nodes[old].eligibility.lift(member.AlarmClockWrong)
+		l.nodes[old].eligibility.lift(testCause)
 		if got := l.leaderOf(t, ids...); got != old {
 			t.Fatalf("%s leads, want %s", got, old)
 		}
@@ -104,7 +107,7 @@ func TestEligibility_LeadershipSettlesOnTheBestNode(t *testing.T) {
 					case damaged:
 						l.nodes[id].eligibility.restrict(member.AlarmDamagedFile, leadAsLastResort)
 					case diverged:
-						l.nodes[id].eligibility.restrict(member.AlarmClockWrong, neverLead)
+						l.nodes[id].eligibility.restrict(testCause, neverLead)
 					}
 				}
 				<-time.After(10 * time.Second)

@@ -58,7 +58,7 @@ func (id *identity) checksum() (string, error) {
 // identityFormat is the format version of the whole data directory, including the log, the
 // snapshots and the audit trail. A node opens only directories of exactly this format. Before you
 // change one of these files, read "Changing a format" in CONTRIBUTING.md.
-const identityFormat = 7
+const identityFormat = 8
 
 // IdentityStore stores a node's identity: node.json, or a replacement for
 // tests. Save must be durable when it returns.

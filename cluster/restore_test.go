@@ -144,7 +144,7 @@ func TestRestore_ReplacesTheFilesOfANodeThatHasWaited(t *testing.T) {
 	file, _ := someState(t)
 	cfg := must(testConfig(t.TempDir()).withDefaults())
 	d := must(openState(&cfg))
-	if err := errors.Join(d.dir.probe(), d.dir.saveTime(1, 1), d.close()); err != nil {
+	if err := errors.Join(d.dir.probe(), d.dir.saveWatermark(d.dir.savedWatermark()), d.close()); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Restore(cfg, loading(file)); err != nil {

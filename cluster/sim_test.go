@@ -308,7 +308,7 @@ func (s *sim) hasConverged(id string) bool {
 func (s *sim) check() {
 	n := s.l.nodes[s.l.leaderOf(s.t, s.running()...)].Node
 	propose(s.t, n, write(0))
-	if d := ahead(n); d > 2*time.Minute || d < -time.Second {
+	if d := time.Until(time.Unix(0, n.Store().Time())); d > 2*time.Minute || d < -time.Second {
 		s.t.Errorf("the time is %v ahead", d)
 	}
 	for _, id := range s.running() {

@@ -5,47 +5,27 @@ import (
 	"errors"
 	"hash/crc32"
 	"os"
-	"time"
+
+	"github.com/pemba-authz/pemba/internal/clock"
 )
 
-// timeFile is the file in which a node notes the cluster's time. An idle cluster writes no commands, so
-// without this file, a restart with clocks that are behind would revive what has expired since the last
-// command. The file holds the version of the store.Clock, the time, and a CRC-32C of both, all little-endian.
-// It is not synced, and a missing or damaged file is ignored.
+// timeFile is the file in which a node saves its watermark. An idle cluster writes no commands, so without this
+// file, a restart with clocks that are behind would revive what has expired since the last command. The file holds
+// the number of resets, the time, and a CRC-32C of both, all little-endian. It is not synced, and a missing or
+// damaged file is ignored.
 const timeFile = "time"
 
 // These are the offsets of the parts of timeFile, and its size.
 const (
-	timeFileTimeAt = 8
-	timeFileSumAt  = 16
-	timeFileBytes  = 20
+	timeFileTimeAt = 4
+	timeFileSumAt  = 12
+	timeFileBytes  = 16
 )
 
-// keepTimeFile runs until the node stops. It saves the time once per clockCheckInterval, and at the end.
-func (n *Node) keepTimeFile() {
-	tick := time.NewTicker(clockCheckInterval)
-	defer tick.Stop()
-	for isLast := false; !isLast; {
-		select {
-		case <-tick.C:
-		case <-n.stop:
-			isLast = true
-		}
-		now, setting := n.clock.read()
-		if !setting.isKnown {
-			continue
-		}
-		if err := n.disk.dir.saveTime(setting.version, now); err != nil {
-			// A disk that cannot be written has its own alarms.
-			n.log.Debug("save the cluster's time", "err", err)
-		}
-	}
-}
-
-// saveTime overwrites timeFile in place, so that it never becomes empty.
-func (d *dataDir) saveTime(version uint64, now int64) error {
-	b := binary.LittleEndian.AppendUint64(nil, version)
-	b = binary.LittleEndian.AppendUint64(b, uint64(now))
+// saveWatermark overwrites timeFile in place, so that it never becomes empty.
+func (d *dataDir) saveWatermark(w clock.Watermark) error {
+	b := binary.LittleEndian.AppendUint32(nil, w.Resets)
+	b = binary.LittleEndian.AppendUint64(b, uint64(w.Time))
 	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 	f, err := os.OpenFile(d.file(timeFile), os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -55,18 +35,14 @@ func (d *dataDir) saveTime(version uint64, now int64) error {
 	return errors.Join(err, f.Close())
 }
 
-// savedTime returns the time in timeFile, in Unix nanoseconds. It returns 0 if d is nil, or unless the
-// file is intact and has the given version.
-func (d *dataDir) savedTime(version uint64) int64 {
+// savedWatermark returns the watermark in timeFile. It returns the zero value if d is nil, or the file is not intact.
+func (d *dataDir) savedWatermark() clock.Watermark {
 	if d == nil {
-		return 0
+		return clock.Watermark{}
 	}
 	b, err := os.ReadFile(d.file(timeFile))
-	if err != nil || len(b) != timeFileBytes || binary.LittleEndian.Uint64(b) != version {
-		return 0
+	if err != nil || len(b) != timeFileBytes || binary.LittleEndian.Uint32(b[timeFileSumAt:]) != crc32.Checksum(b[:timeFileSumAt], castagnoli) {
+		return clock.Watermark{}
 	}
-	if binary.LittleEndian.Uint32(b[timeFileSumAt:]) != crc32.Checksum(b[:timeFileSumAt], castagnoli) {
-		return 0
-	}
-	return int64(binary.LittleEndian.Uint64(b[timeFileTimeAt:]))
+	return clock.Watermark{Resets: binary.LittleEndian.Uint32(b), Time: int64(binary.LittleEndian.Uint64(b[timeFileTimeAt:]))}
 }

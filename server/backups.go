@@ -122,7 +122,7 @@ func (b *backups) run(ctx context.Context) {
 		old := b.node.BackupRecord()
 		state := backup.ParseState(old)
 		// A node that is not ready may have diverged, and must leave the backup to the others.
-		isDue := b.node.Ready() && state.IsDue(b.node.Now(), b.config.Every, func(id string) bool { return b.isReachablePeer(ctx, id) })
+		isDue := b.node.Ready() && state.IsDue(b.node.Clock().Now(), b.config.Every, func(id string) bool { return b.isReachablePeer(ctx, id) })
 		if !isDue {
 			dueSince = time.Time{}
 		} else if dueSince.IsZero() {
@@ -194,7 +194,7 @@ func (b *backups) startDelay(s *backup.State) time.Duration {
 // makeBackup claims a backup, saves it and records the result. old is the encoded backup record and s is
 // its parsed form. If another node has changed the record in the meantime, it does nothing.
 func (b *backups) makeBackup(ctx context.Context, old []byte, s backup.State) {
-	s.Begin(b.node.Now().UTC().Truncate(b.config.Every), b.node.Status().NodeID)
+	s.Begin(b.node.Clock().Now().UTC().Truncate(b.config.Every), b.node.Status().NodeID)
 	claim := s.Encode()
 	if isClaimed, err := b.node.SwapBackupRecord(ctx, old, claim); !isClaimed || err != nil {
 		if err != nil && ctx.Err() == nil {
@@ -208,7 +208,7 @@ func (b *backups) makeBackup(ctx context.Context, old []byte, s backup.State) {
 		// This node is stopping. Another node will take over.
 		return
 	}
-	s.Ended = b.node.Now().UTC()
+	s.Ended = b.node.Clock().Now().UTC()
 	s.Outcome, s.Error = backup.Succeeded, ""
 	if err != nil {
 		s.Outcome, s.Error = backup.Failed, err.Error()
@@ -245,7 +245,7 @@ func (b *backups) save(ctx context.Context, s *backup.State) error {
 	if b.config.Keep < 0 {
 		return nil
 	}
-	deleted, err := backup.Prune(ctx, storage, m, b.config.Keep, time.Unix(0, b.node.ReliableTime()))
+	deleted, err := backup.Prune(ctx, storage, m, b.config.Keep, time.Unix(0, b.node.Clock().Read().Watermark.Time))
 	if len(deleted) > 0 {
 		b.log.Info("deleted old backups", "names", deleted)
 	}

@@ -211,8 +211,6 @@ func (w metricWriter) foreignTokens(refused, latest uint64) {
 func (w metricWriter) node(s *authz.Status, isServing bool, version string) {
 	w.gauge("pemba_info", "Information about the node; always 1.", 1, "node_id", s.NodeID, "cluster_id", s.ClusterID, "version", version)
 	w.gauge("pemba_ready", "1 if the node can answer requests.", boolValue(isServing))
-	w.gauge("pemba_clock_off_seconds", "How far the node's clock is ahead of the cluster's time (negative: behind); 0 if within the tolerance.",
-		s.ClockOff.Seconds())
 	w.gauge("pemba_audit_gaps", "Places in the node's audit trail where changes are missing.", float64(s.AuditGaps))
 	w.gauge("pemba_memory_used_bytes", "Memory that counts towards the limit.", float64(s.Memory.Used))
 	w.gauge("pemba_memory_limit_bytes", "Maximum memory of the node; from 65 % on, a Raft cluster accepts no new data.", float64(s.Memory.Limit))

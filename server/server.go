@@ -325,7 +325,7 @@ func (s *Server) serve(ctx context.Context, node backend, m *monitor, listener n
 			err = fmt.Errorf("close %s: %w", c.DataDir, closeErr)
 		}
 	}()
-	s.callers.useTime(node.Now)
+	s.callers.useTime(node.Clock().Now)
 	stopWatching := s.watchFiles(node.KeysChanged)
 	defer stopWatching()
 

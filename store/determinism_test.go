@@ -25,8 +25,12 @@ type mixedLog struct {
 
 func (l *mixedLog) entry() []Command {
 	r := l.r
-	clock, now := l.s.Clock()
-	now += r.Int64N(int64(40 * time.Second))
+	watermark := l.s.Watermark()
+	watermark.Time += r.Int64N(int64(40 * time.Second))
+	now := watermark.Time
+	if r.IntN(8) == 0 {
+		now += r.Int64N(int64(3 * time.Hour))
+	}
 	tenant := []string{"default", "default", "default", "other", RestoringPrefix + "other"}[r.IntN(5)]
 	commands := []Command{l.write(tenant, now)}
 	for range r.IntN(3) {
@@ -35,8 +39,10 @@ func (l *mixedLog) entry() []Command {
 		case n < 3:
 			c.Kind, c.Horizon = KindHorizon, l.s.Revision()-min(l.s.Revision(), r.Uint64N(25))
 		case n < 5:
-			c.Kind = KindTime
-			c.TimeChange = TimeChange{Kind: TimeJump + TimeChangeKind(r.IntN(5)), By: time.Duration(r.IntN(4)*r.IntN(60)) * time.Minute, Version: clock.Version}
+			c.Kind = KindResetTime
+			watermark.Resets++
+			watermark.Time = max(watermark.Time+int64(time.Duration(r.IntN(60)-20)*time.Minute), 0)
+			now = watermark.Time
 		case n < 8:
 			c.Kind, c.Records = KindCreateTenant, []RecordUpdate{{Key: StoreRecord}}
 		case n < 9:
@@ -49,7 +55,7 @@ func (l *mixedLog) entry() []Command {
 		commands = append(commands, c)
 	}
 	for i := range commands {
-		commands[i].Time, commands[i].TimeEpoch = now, clock.Epoch
+		commands[i].Time, commands[i].Watermark = now, watermark
 	}
 	return commands
 }
@@ -145,17 +151,19 @@ func TestApply_SetsTheTimeBackInAnUnfinishedCompaction(t *testing.T) {
 	stores := []*Store{New(Options{CollectMin: 1 << 30}), New(Options{CollectMin: 1, CollectPercent: 1, copyStep: 4})}
 	tuples := many(OpTouch, 10, func(i int) string { return fmt.Sprintf("doc:%d#viewer@user:ann", i) })
 	tuples.Time = int64(10 * time.Hour)
+	earlier := write(t, OpTouch, "doc:10#viewer@user:ann")
+	earlier.Time = int64(5 * time.Hour)
 	for _, s := range stores {
 		apply(t, s, 1, initWithTimeline(0)...)
 		apply(t, s, 2, tuples, write(t, OpDelete, "doc:9#viewer@user:ann"))
 		apply(t, s, 3, Command{Kind: KindHorizon, Horizon: 2})
-		apply(t, s, 4, Command{Kind: KindTime, TimeChange: TimeChange{Kind: TimeReset, By: 5 * time.Hour}})
+		apply(t, s, 4, earlier)
 		for range 5 {
 			apply(t, s, s.Revision()+1, Command{Kind: KindHorizon})
 		}
 	}
-	if got := stores[1].Stats().Versions; got != 9 {
-		t.Fatalf("got %d versions, want 9 after the compaction", got)
+	if got := stores[1].Stats().Versions; got != 10 {
+		t.Fatalf("got %d versions, want 10 after the compaction", got)
 	}
 	compare(t, stores[0], stores[1], nil)
 }

@@ -197,6 +197,7 @@ func (s *source) tuple() tuple.Tuple {
 func (s *source) command(rev uint64) Command {
 	s.now += int64(s.r.IntN(int(2 * time.Second)))
 	c := Command{Kind: KindWrite, Tenant: []string{"default", "other"}[s.r.IntN(2)], Actor: "a", Time: s.now}
+	c.Watermark.Time = s.now
 	seen := map[tuple.Key]bool{}
 	for range 1 + s.r.IntN(4) {
 		u := Update{Op: Op(1 + s.r.IntN(4)), Tuple: s.tuple()}
@@ -210,7 +211,7 @@ func (s *source) command(rev uint64) Command {
 		if n := len(s.sent); n > 0 && s.r.IntN(2) == 0 {
 			again := s.sent[n-1-s.r.IntN(min(n, 5))]
 			if s.r.IntN(2) == 0 {
-				again.Time = c.Time
+				again.Time, again.Watermark = c.Time, c.Watermark
 				return again
 			}
 			c.RequestID = again.RequestID

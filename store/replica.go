@@ -25,7 +25,7 @@ func (s *Store) CaptureTenant(tenant string) (*Capture, error) {
 // capture contains the tenant's schema, its tuples with the given object types, and the predecessors
 // of the tenant and of the cluster. If types is nil, it contains all tuples. It never contains
 // history, request IDs, other records or the cluster's secret. It has no time either, because a replica
-// must take the time from the server in order to follow corrections.
+// must take the time from the server even if that time falls.
 //
 // The error is a *TenantError or ErrDropped.
 func (s *Store) CaptureReplica(tenant string, incarnation uint64, types []string) (*Capture, error) {

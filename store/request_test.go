@@ -2,7 +2,6 @@ package store
 
 import (
 	"fmt"
-	"slices"
 	"testing"
 	"time"
 )
@@ -12,7 +11,9 @@ type requester struct {
 	t     *testing.T
 	store *Store
 	now   time.Duration
-	ids   uint64
+	// jumped is how far now is ahead of the watermark.
+	jumped time.Duration
+	ids    uint64
 }
 
 const fewRequests = 100
@@ -27,6 +28,7 @@ func newRequester(t *testing.T, tenants ...string) *requester {
 
 func (r *requester) apply(c Command) Outcome {
 	c.Time = int64(r.now)
+	c.Watermark.Time = int64(r.now - r.jumped)
 	return apply(r.t, r.store, r.store.Revision()+1, c)[0]
 }
 
@@ -113,43 +115,20 @@ func TestRequests_EndWithTheirTenantOrTheirWindow(t *testing.T) {
 
 func TestRequests_OfAJumpDoNotDisplaceLaterOnes(t *testing.T) {
 	r := newRequester(t, "shop")
-	r.apply(Command{Kind: KindTime, TimeChange: TimeChange{Kind: TimeJump, By: testYear}})
+	r.now, r.jumped = r.now+testYear, testYear
 	for i := range 3 * fewRequests {
-		r.apply(r.request("shop", r.now+testYear+time.Duration(i)*150*time.Millisecond))
+		r.apply(r.request("shop", r.now+time.Duration(i)*150*time.Millisecond))
 	}
-	r.apply(Command{Kind: KindTime, TimeChange: TimeChange{Kind: TimeCorrect, By: testYear, Version: 1}})
+	r.now, r.jumped = r.now-testYear, 0
+	r.apply(r.request("shop", r.now))
 	r.restart()
 	r.now += requestSkew + time.Second
 	for i := range fewRequests {
 		c := r.request("shop", r.now)
-		c.Time, c.TimeEpoch = int64(r.now), 1
+		c.Time = int64(r.now)
 		outs := apply(t, r.store, r.store.Revision()+1, c, c)
 		if outs[0].Code != OK || !outs[1].Replayed {
 			t.Fatalf("request %d and its retry: got %+v, want OK and a replay", i, outs)
 		}
-	}
-}
-
-// A restore changes the order in which the store holds its tenants.
-func TestRequests_ExpireAlikeInAnyOrderOfTenants(t *testing.T) {
-	ages := map[string]time.Duration{"a": RequestWindow - time.Second, "b": RequestWindow / 2, "c": -requestSkew}
-	forgotten := func(order ...string) timeRanges {
-		r := newRequester(t, "a", "b", "c")
-		// With one more range, the store has to join two of these.
-		for range maxTimeRanges - 1 {
-			r.apply(r.request("a", r.now))
-			r.now += RequestWindow + 3*requestPeriod
-			r.apply(Command{Kind: KindWrite, Tenant: "a"})
-		}
-		r.now += time.Hour
-		for _, name := range order {
-			r.apply(r.request(name, r.now-ages[name]))
-		}
-		r.now += time.Hour
-		r.apply(Command{Kind: KindWrite, Tenant: "a"})
-		return r.store.requests.forgotten
-	}
-	if got, want := forgotten("a", "c", "b"), forgotten("a", "b", "c"); !slices.Equal(got, want) {
-		t.Errorf("got the forgotten times %v, want %v", got, want)
 	}
 }

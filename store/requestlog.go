@@ -77,6 +77,14 @@ func (l *requestLog) drop(i int) *requestGroup {
 	return g
 }
 
+// limitFloor lowers a floor that has risen while the clocks were ahead, and would refuse all new IDs. Outcomes that
+// were dropped early may still be needed, so it lowers only a floor that is far in the future.
+func (l *requestLog) limitFloor(now int64) {
+	if l.floor > now+int64(RequestWindow) {
+		l.floor = now + int64(requestSkew)
+	}
+}
+
 // capture returns the entries of each group. The result remains valid while the log changes.
 func (l *requestLog) capture() [][]*request {
 	out := make([][]*request, len(l.groups))

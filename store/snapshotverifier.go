@@ -71,7 +71,7 @@ func (v *SnapshotVerifier) consume(p []byte) (int, error) {
 			return 1, nil
 		}
 		var err error
-		v.offset, err = readFormatLine(bufio.NewReader(bytes.NewReader(v.head)))
+		_, v.offset, err = readFormatLine(bufio.NewReader(bytes.NewReader(v.head)))
 		v.hasFormat = true
 		v.head = v.head[:0]
 		return 1, err

@@ -117,7 +117,7 @@ func TestApply_CreateReplacesAnExpiredTuple(t *testing.T) {
 func TestApply_RequestIDTakesEffectOnce(t *testing.T) {
 	s := ready(t)
 	at := func(c Command, id string, now time.Duration) Command {
-		c.RequestID, c.Time = id, int64(now)
+		c.RequestID, c.Time, c.Watermark.Time = id, int64(now), int64(now)
 		return c
 	}
 	first := uuid7(int64(time.Hour), 1)

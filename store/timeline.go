@@ -39,8 +39,8 @@ type hourMark struct {
 	hour  uint32 // Unix time, in hours
 }
 
-// noteChange records that revision rev changed tuples at the time now, in Unix nanoseconds. The time
-// must not decrease from one call to the next, unless setBack is called in between.
+// noteChange records that revision rev changed tuples at the time now, in Unix nanoseconds. A time before
+// the newest mark counts as the time of that mark.
 func (t *timeline) noteChange(rev uint64, now int64) {
 	second := now / int64(time.Second)
 	if n := t.seconds.n; n == 0 || t.seconds.at(n-1).second < second {
@@ -78,8 +78,13 @@ func (t *timeline) trim(horizon uint64) {
 	}
 }
 
-// setBack changes all times after now to now, so that the marks still ascend after a correction of the
-// time. It builds new lists, because clones share the old ones.
+// endsAfter reports whether the newest change is after the given time, in Unix nanoseconds. Only the writer may call it.
+func (t *timeline) endsAfter(at int64) bool {
+	return t.seconds.n > 0 && t.seconds.at(t.seconds.n-1).second > at/int64(time.Second)
+}
+
+// setBack changes all times after now to now, so that the marks still ascend after the clocks have returned
+// from a wrong time. It builds new lists, because clones share the old ones.
 func (t *timeline) setBack(now int64) {
 	var changed timeline
 	for i := range t.seconds.n {

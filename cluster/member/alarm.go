@@ -12,10 +12,8 @@ type AlarmCause string
 
 // These are the causes of alarms.
 const (
-	// AlarmClockWrong means that the node's wall clock differs from the cluster's time.
+	// AlarmClockWrong means that the node's wall clock differs from the voters' clocks, or is far behind the watermark.
 	AlarmClockWrong AlarmCause = "clock_wrong"
-	// AlarmTimeAhead means that the cluster's time has followed a wrong clock, and has not been corrected yet.
-	AlarmTimeAhead AlarmCause = "time_ahead"
 	// AlarmDamagedFile means that the node has found damage in one of its files.
 	AlarmDamagedFile AlarmCause = "damaged_file"
 	// AlarmSlowDisk means that the node's disk hangs, or syncs far too slowly.
@@ -35,7 +33,7 @@ const (
 // AlarmCauses returns all causes of alarms.
 func AlarmCauses() []AlarmCause {
 	return []AlarmCause{
-		AlarmClockWrong, AlarmTimeAhead, AlarmDamagedFile, AlarmSlowDisk, AlarmDiskFull,
+		AlarmClockWrong, AlarmDamagedFile, AlarmSlowDisk, AlarmDiskFull,
 		AlarmForeignNode, AlarmNoAgreement, AlarmLostWrites, AlarmDamagedTenant,
 	}
 }

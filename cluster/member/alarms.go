@@ -50,6 +50,15 @@ func (a *Alarms) Clear(cause AlarmCause) {
 	}
 }
 
+// UpdateClock raises AlarmClockWrong with the text problem, or clears it if problem is empty.
+func (a *Alarms) UpdateClock(problem string) {
+	if problem == "" {
+		a.Clear(AlarmClockWrong)
+	} else {
+		a.Raise(AlarmClockWrong, problem)
+	}
+}
+
 // Active returns the active alarms, ordered by cause.
 func (a *Alarms) Active() []Alarm {
 	a.mu.Lock()

@@ -3,6 +3,8 @@ package member
 import (
 	"encoding/hex"
 	"time"
+
+	"github.com/pemba-authz/pemba/internal/clock"
 )
 
 // Status is this node's view of itself and its cluster. The fields are read one
@@ -37,10 +39,6 @@ type Status struct {
 	Level int
 	// LevelHeld says that the level does not rise until an operator releases it.
 	LevelHeld bool
-
-	// ClockOff is how far the node's clock is ahead of the cluster's time,
-	// negative if it is behind. It is 0 while the difference is tolerable.
-	ClockOff time.Duration
 
 	// Alarms lists what is wrong with this node.
 	Alarms []Alarm
@@ -99,12 +97,8 @@ type NodeStatus struct {
 	LastLogIndex uint64
 	// LastContact is how long ago the member was last known to be up to date.
 	LastContact time.Duration
-	// Clock is the member's wall clock in Unix nanoseconds, or 0 if it was not reported.
-	Clock int64
-	// Time is the member's copy of the cluster's time in Unix nanoseconds, or 0 if it does not know the
-	// time. TimeVersion is the version of the store.Clock to which Time belongs.
-	Time        int64
-	TimeVersion uint64
+	// Clock is what the member's clock showed. It is zero if it was not reported.
+	Clock clock.Reading
 	// DiskFull says that the member has too little free disk space to accept writes as a leader.
 	DiskFull bool
 	// MaxDepth is the member's depth limit for checks, or 0 if it was not reported.

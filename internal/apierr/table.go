@@ -219,7 +219,7 @@ var sections = []Section{
 	}},
 	{Source: SourceServer, Title: "The server cannot answer now", Entries: []Entry{
 		{"NOT_READY", CodeUnavailable,
-			"The node is still catching up. Try another node, or try again later."},
+			"The node is still catching up, or its clock is wrong. Try another node, or try again later."},
 		{"STALE", CodeUnavailable,
 			"The node has had no contact with a leader, or with its database, for too long. Try another node."},
 		{"NO_LEADER", CodeUnavailable,

@@ -98,9 +98,9 @@ func (l *log) append(p position, recordTime time.Time, line []byte) {
 	isNext := p.at > l.last.at
 	// isGap is true if lines were dropped since the newest segment was last extended.
 	isGap := s.until < l.last.at
-	// isCorrected is true if the segment began during a jump of the time, so that it would not become old.
-	isCorrected := s.first.Sub(recordTime) > segmentAge
-	isFinished := isNext && len(s.data) > 0 && (len(s.data)+len(line) > segmentBytes || s.isOld(recordTime) || isCorrected)
+	// isFromFuture is true if the segment began while the clocks were ahead, so that it would not become old.
+	isFromFuture := s.first.Sub(recordTime) > segmentAge
+	isFinished := isNext && len(s.data) > 0 && (len(s.data)+len(line) > segmentBytes || s.isOld(recordTime) || isFromFuture)
 	if isGap || isFinished {
 		if !isNext || !l.waitForRoom() {
 			l.last = p
@@ -212,7 +212,7 @@ func (l *log) skip(until uint64) bool {
 	return true
 }
 
-// run saves new lines and deletes expired segments until stop is closed. now holds the cluster's time
+// run saves new lines and deletes expired segments until stop is closed. now holds the watermark
 // in Unix nanoseconds, or 0 while that is unknown.
 func (l *log) run(stop <-chan struct{}, now *atomic.Int64) {
 	tick := time.NewTicker(time.Minute)

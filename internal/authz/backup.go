@@ -59,7 +59,7 @@ func (s *Service) BackupTenant(ctx context.Context, by Caller, tenant string) (*
 // newBackup records a backup in the audit trail, and returns it. tenant is empty for a backup of all tenants.
 func (s *Service) newBackup(ctx context.Context, by Caller, tenant string, capture *store.Capture) *Backup {
 	s.recordCall(ctx, audit.Backup, by, tenant, "pemba.v1.ClusterService/Backup")
-	return &Backup{Data: capture, Time: s.node.Now().UTC().Truncate(time.Second), Level: s.cluster.FeatureLevel(), IsPartial: tenant != ""}
+	return &Backup{Data: capture, Time: time.Unix(0, s.now()).UTC().Truncate(time.Second), Level: s.cluster.FeatureLevel(), IsPartial: tenant != ""}
 }
 
 // WriteError converts an error of writing b.Data for the caller of Backup. If the node has discarded the

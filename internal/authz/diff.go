@@ -101,7 +101,11 @@ func (s *Service) DiffSchema(ctx context.Context, r DiffSchemaRequest) (*SchemaD
 		return nil, err
 	}
 	defer t.release()
-	d.Orphans, _, err = change.orphans(ctx, t, v, s.reliableTime(s.timeOf(v)))
+	now, err := s.readClock(ctx)
+	if err != nil {
+		return nil, err
+	}
+	d.Orphans, _, err = change.orphans(ctx, t, v, now.Watermark.Time)
 	if err != nil {
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/internal/clock"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
@@ -243,6 +244,8 @@ func nodeError(err error) *Error {
 	case is(member.ErrUnknownOutcome):
 		return &Error{Reason: apierr.UnknownOutcome, Message: "the outcome of the write is unknown",
 			Fix: "repeat it with the same request ID", Err: err}
+	case is(clock.ErrWrong):
+		return &Error{Reason: apierr.NotReady, Message: clock.ErrWrong.Error(), Fix: "try another node", Err: err}
 	case is(member.ErrDiskHangs):
 		return &Error{Reason: apierr.NotReady, Message: "this node cannot follow the leader because its disk hangs", Fix: "try another node", Err: err}
 	case is(member.ErrNotLeader):

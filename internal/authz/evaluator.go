@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/clock"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -20,6 +21,8 @@ type Evaluator struct {
 	// tenant and mode are the values from the request. Only the decision log uses them.
 	tenant string
 	mode   ConsistencyMode
+	// watermark belongs to Time.
+	watermark clock.Watermark
 
 	// Model is the ID of the store's model. It is empty if the ModelSelector was the zero value.
 	Model string
@@ -71,8 +74,7 @@ func (ev *Evaluator) open(ctx context.Context, s *Service, tenant string, m Mode
 			return err
 		}
 		if newest.Revision() == s.node.Store().Revision() {
-			ev.use(newest.view, newest.graph, newest.Token)
-			return nil
+			return ev.use(ctx, newest.view, newest.graph, newest.Token)
 		}
 	}
 	v, err := s.view(ctx, tenant, c)
@@ -83,14 +85,18 @@ func (ev *Evaluator) open(ctx context.Context, s *Service, tenant string, m Mode
 	if err != nil {
 		return err
 	}
-	ev.use(v, g, s.token(v))
-	return nil
+	return ev.use(ctx, v, g, s.token(v))
 }
 
 // use makes ev answer from view v with graph g, at the current time.
-func (ev *Evaluator) use(v store.View, g *graph.Graph, token string) {
+func (ev *Evaluator) use(ctx context.Context, v store.View, g *graph.Graph, token string) error {
+	now, err := ev.service.readClock(ctx)
+	if err != nil {
+		return err
+	}
 	ev.view, ev.graph, ev.Token = v, g, token
-	ev.Time = ev.service.timeOf(v)
+	ev.Time, ev.watermark = now.Time(), now.Watermark
+	return nil
 }
 
 // taskOr returns the task that all questions share, or fallback if there is none.

@@ -189,7 +189,11 @@ func (s *Service) Explain(ctx context.Context, r ExplainRequest) (*Explained, er
 	if err != nil {
 		return nil, err
 	}
-	now := cmp.Or(r.Time, s.timeOf(v))
+	reading, err := s.readClock(ctx)
+	if err != nil {
+		return nil, err
+	}
+	now := cmp.Or(r.Time, reading.Time())
 	t := &task{scheduler: s.scheduler}
 	defer t.release()
 	q := graph.Question{

@@ -178,7 +178,7 @@ func (s *Service) compileAt(ctx context.Context, v store.View, rt *ReservedTenan
 		g, err := s.compileStored(ctx, v, source, pause)
 		return g, len(source), err
 	}
-	text, err := rt.generateSchema(rt.viewWithoutSchema(v))
+	text, err := rt.generateSchema(ReservedView{Evaluator{service: rt.Service, view: v, Token: rt.token(v), Time: rt.now()}})
 	if err != nil {
 		return nil, 0, err
 	}

@@ -73,7 +73,11 @@ func (s *Service) PreviewWrite(ctx context.Context, r PreviewRequest, limit time
 	}
 	out := &WritePreview{Token: s.token(v)}
 	q := impact.Question{Old: g, New: g}
-	now := s.timeOf(v)
+	reading, err := s.readClock(ctx)
+	if err != nil {
+		return nil, err
+	}
+	now := reading.Time()
 	for i, u := range r.Updates {
 		override := graph.Override{Tuple: u.Tuple, Effect: graph.EffectWrite}
 		switch _, exists := liveTuple(v, override.Key(), now); {
@@ -128,7 +132,11 @@ func (p *WritePreview) addUnknown(ctx context.Context, v store.View, key tuple.K
 
 // compare searches for the impact of the change in q, and spends at most limit on it.
 func (s *Service) compare(ctx context.Context, v store.View, t *task, limit time.Duration, q impact.Question) (Impact, error) {
-	q.Now = s.timeOf(v)
+	now, err := s.readClock(ctx)
+	if err != nil {
+		return Impact{}, err
+	}
+	q.Now = now.Time()
 	q.Limits = s.opts.Limits
 	q.Scheduler = t
 	q.Examples = maxImpactExamples

@@ -71,14 +71,14 @@ func (i *Import) recordCommand(value []byte, pre ...store.Precondition) store.Co
 }
 
 // deleteAbandoned deletes the records of abandoned imports. It returns an error if i is resumable and
-// the tenant has too many unfinished imports. The age of a record is measured against the time of
-// the newest command in v, which is the same on every node. Preconditions protect the imports that
+// the tenant has too many unfinished imports. The age of a record is measured against the watermark of
+// the newest command, which is the same on every node. Preconditions protect the imports that
 // make progress in the meantime.
 func (i *Import) deleteAbandoned(ctx context.Context, v store.View) error {
 	cleanup := i.recordCommand(nil)
 	cleanup.Records = nil
 	unfinished := 0
-	cutoff := min(v.Time(), i.service.node.ReliableTime())/int64(time.Second) - int64(importTTL/time.Second)
+	cutoff := i.service.node.Store().Watermark().Time/int64(time.Second) - int64(importTTL/time.Second)
 	for key, value := range v.Records(importKey) {
 		r, err := parseImportRecord(value)
 		switch {

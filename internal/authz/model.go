@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/oklog/ulid/v2"
 
@@ -40,7 +41,7 @@ func (s *Service) WriteModel(ctx context.Context, by Caller, storeID string, m M
 		return "", err
 	}
 	err = s.changeModels(ctx, by, storeID, func(c *modelChange) (err error) {
-		m.ID, err = nextModelID(ulid.Timestamp(s.node.Now()), c.index.newest)
+		m.ID, err = nextModelID(ulid.Timestamp(time.Unix(0, s.now())), c.index.newest)
 		if err == nil {
 			c.addModel(m, size)
 		}
@@ -233,7 +234,9 @@ func (ev *Evaluator) openModel(ctx context.Context, m ModelSelector) error {
 		return err
 	}
 	ev.Model = id
-	ev.use(v, g, s.token(v))
+	if err := ev.use(ctx, v, g, s.token(v)); err != nil {
+		return err
+	}
 	if m.OnSelect != nil {
 		m.OnSelect(ctx, id)
 	}

@@ -207,7 +207,7 @@ func (s *Service) planOffboarding(ctx context.Context, r OffboardRequest, use fu
 
 // scanLive yields the tuples that match f, until yield returns false. It leaves out those that have certainly expired.
 func (ev *Evaluator) scanLive(ctx context.Context, f tuple.Filter, yield func(tuple.Tuple) bool) error {
-	now := ev.service.reliableTime(ev.Time)
+	now := ev.Watermark()
 	err := ev.task.yield(ctx)
 	keepScanning := func() bool {
 		err = cmp.Or(err, ev.task.yield(ctx))
@@ -283,7 +283,7 @@ func (ev *Evaluator) risksOf(ctx context.Context, tuples []tuple.Tuple) ([]impac
 			if err != nil {
 				return nil, err
 			}
-			q := &impact.Question{Old: g, New: g, Now: s.reliableTime(ev.Time), Limits: s.opts.Limits, Scheduler: ev.task, Reads: maxRiskReads}
+			q := &impact.Question{Old: g, New: g, Now: ev.Watermark(), Limits: s.opts.Limits, Scheduler: ev.task, Reads: maxRiskReads}
 			isModelStable, reads, err := impact.RaiseRisks(ctx, ev.view, q, tuples, risks)
 			spendReads(ctx, reads)
 			if err != nil {

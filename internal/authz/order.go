@@ -87,7 +87,11 @@ func (s *Service) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 	t := &task{scheduler: s.scheduler}
 	defer t.release()
 	changes := make([]schema.TupleChange, len(r.Updates))
-	now := s.timeOf(v)
+	reading, err := s.readClock(ctx)
+	if err != nil {
+		return nil, err
+	}
+	now := reading.Time()
 	check := updateCheck(v, older, r.AllowOlderModels)
 	for i, u := range r.Updates {
 		if err := t.yield(ctx); err != nil {

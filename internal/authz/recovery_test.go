@@ -90,7 +90,7 @@ func TestRecovery_EndsTheReplicasOfALostTenant(t *testing.T) {
 	other := newWorld(t).cluster.Store()
 	_, last := stream.load(t)
 	stream.service = w.withLog(&otherLog{w.cluster, other}, DefaultTenant)
-	stream.Ping(1)
+	stream.Ping(t.Context(), 1)
 	if part, err := stream.Next(t.Context()); !hasReason(err, "OLD_INCARNATION") || stream.token() != last.Token {
 		t.Errorf("got %+v, the error %v and the token %s, want OLD_INCARNATION and %s", part, err, stream.token(), last.Token)
 	}

@@ -207,13 +207,17 @@ func (rs *ReplicaStream) Close() {
 }
 
 // Ping asks the stream to announce when it has sent everything that the node has now. n must increase
-// with each call.
-func (rs *ReplicaStream) Ping(n uint64) {
+// with each call. A node whose clock may be wrong does not answer, because the replica would take its time.
+func (rs *ReplicaStream) Ping(ctx context.Context, n uint64) {
 	node := rs.service.node
 	// Read the age before the revision, so that the revision is at least as new as the age says.
 	p := &replicaPing{number: n, age: node.LastContact()}
 	p.revision = node.Store().Revision()
-	p.time = max(rs.service.now(), node.Store().Time())
+	now, err := rs.service.readClock(ctx)
+	if err != nil {
+		return
+	}
+	p.time = now.Time()
 	rs.ping.Store(p)
 	select {
 	case rs.pinged <- struct{}{}:

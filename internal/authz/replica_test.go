@@ -69,7 +69,7 @@ func TestReplica_SendsASnapshotAndThenChanges(t *testing.T) {
 	if len(s.Secret()) > 0 || s.Horizon() != s.Revision() || len(s.Tenants()) != 1 {
 		t.Error("the snapshot contains a secret, history or other tenants")
 	}
-	c.Ping(1)
+	c.Ping(t.Context(), 1)
 	part := c.next(t, func(p ReplicaPart) bool { return p.Ping == 1 })
 	if part.Token != last.Token || part.Time == 0 || !part.Counted || part.Tuples != 2 {
 		t.Errorf("without changes: %+v", part)
@@ -118,7 +118,7 @@ func TestReplica_AnswersPingsAfterTheChanges(t *testing.T) {
 	for n := range uint64(20) {
 		w.touch(fmt.Sprintf("doc:a#viewer@user:u%d", n))
 		needed := w.cluster.Store().Revision()
-		c.Ping(n + 1)
+		c.Ping(t.Context(), n+1)
 		c.next(t, func(p ReplicaPart) bool { return p.Ping == n+1 })
 		if c.sentRevision < needed {
 			t.Fatalf("ping %d was answered at revision %d, before %d", n+1, c.sentRevision, needed)

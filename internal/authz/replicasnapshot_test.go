@@ -73,7 +73,7 @@ func TestReplica_NeverSendsASnapshotWithoutItsChanges(t *testing.T) {
 	}
 	c := w.openReplica(ReplicaRequest{})
 	c.load(t)
-	c.Ping(1)
+	c.Ping(t.Context(), 1)
 	c.next(t, func(p ReplicaPart) bool { return p.Ping == 1 })
 }
 
@@ -231,7 +231,7 @@ func TestReplica_ReportsTheTimeOfThePing(t *testing.T) {
 	w.Service = New(w.cluster, w.checker, Options{Now: func() int64 { return now }})
 	c := w.openReplica(ReplicaRequest{})
 	asked := now
-	c.Ping(1)
+	c.Ping(t.Context(), 1)
 	now += int64(time.Minute) // the snapshot takes a minute
 	c.load(t)
 	if part := c.next(t, func(p ReplicaPart) bool { return p.Ping == 1 }); part.Time != asked {

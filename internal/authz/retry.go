@@ -119,10 +119,10 @@ func isRefusedForItsTime(out store.Outcome) bool {
 
 // requestTime returns the time that a new request ID should contain.
 func (s *Service) requestTime() time.Time {
-	return time.Unix(0, max(s.node.Now().UnixNano(), s.node.Store().Time()))
+	return time.Unix(0, max(s.now(), s.node.Store().Watermark().Time))
 }
 
-// newRequestID returns a UUIDv7 with the cluster's time, because this node's clock may be wrong.
+// newRequestID returns a UUIDv7 with the node's time, because the wall clock may be behind the watermark.
 func (s *Service) newRequestID() string {
 	id := uuid.New()
 	// The first 8 bytes are 48 bits of Unix milliseconds, the version 7, and 12 zero bits.

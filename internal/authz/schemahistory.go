@@ -160,7 +160,7 @@ func (s *Service) schemaRecords(ctx context.Context, v store.View, by Caller, so
 	if len(stored) > 0 {
 		number = stored[0].Number + 1
 	}
-	version, err := s.schemaVersionRecord(ctx, number, s.timeOf(v), by, source)
+	version, err := s.schemaVersionRecord(ctx, number, s.now(), by, source)
 	if err != nil {
 		return nil, err
 	}

@@ -50,7 +50,7 @@ type Options struct {
 	MaxSchemaMemory int64
 	// QuestionMemory, if set, returns the bytes that large checks and lists may hold together. See work.Memory.
 	QuestionMemory func() int64
-	// Now replaces the cluster's time, for replicas and tests. It returns Unix nanoseconds.
+	// Now replaces the node's clock, for replicas and tests. It returns Unix nanoseconds.
 	Now func() int64
 	// MinReplicaVersion is the oldest version of pemba that a replica may have, such as v1.2.3. By
 	// default every version is accepted.

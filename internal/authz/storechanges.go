@@ -73,7 +73,7 @@ func (s *Service) ReadStoreChanges(ctx context.Context, r StoreChanges) (changes
 	d := newDigest("changes")
 	d.add(r.Store)
 	c := &changeReader{service: s, latest: v, typ: r.Type, out: timedPage{limit: r.Limit}, page: page{service: s, query: d.sum()}}
-	now := s.node.Now()
+	now := time.Unix(0, s.now())
 	retention := s.node.Retention()
 	err = c.begin(ctx, r, now, retention)
 	if err == nil && c.isInitial {

@@ -9,6 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/internal/clock"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -28,45 +29,47 @@ func newTimedWorld(t *testing.T) *timedWorld {
 	return w
 }
 
-// restartAhead moves the time an hour ahead, as a restart with a wrong clock does. The wall clock stays right.
-func (w *timedWorld) restartAhead() {
-	w.t.Helper()
-	for {
-		clock, _ := w.cluster.Store().Clock()
-		change := store.TimeChange{Kind: store.TimeRestart, By: time.Hour, Version: clock.Version}
-		out, err := w.cluster.Propose(w.t.Context(), store.Command{Kind: store.KindTime, TimeChange: change})
-		if err != nil {
-			w.t.Fatal(err)
-		}
-		if out.Code == store.OK {
-			return
-		}
-	}
+// raiseWatermark moves the watermark an hour ahead, as clocks do that are wrong for long. The wall clock stays right.
+func (w *timedWorld) raiseWatermark() {
+	w.cluster.Clock().Raise(clock.Watermark{Time: w.wall.Load() + int64(time.Hour)})
 }
 
-// reset takes restartAhead back. It retries, because the node may record at any moment that the time is ahead.
-func (w *timedWorld) reset() {
-	w.t.Helper()
-	if w.ResetTime(w.t.Context(), ann, time.Hour) == nil {
-		return
-	}
-	if err := w.ResetTime(w.t.Context(), ann, time.Hour); err != nil {
-		w.t.Fatal(err)
-	}
-}
-
-func TestTime_ReadsIgnoreTheWallClock(t *testing.T) {
+func TestTime_ReadsDoNotFollowAClockBelowTheWatermark(t *testing.T) {
 	w := newTimedWorld(t)
-	w.mono.Add(int64(time.Hour))
+	w.raiseWatermark()
 	if got := w.decide(ask("doc:a", "view", "user:ann")); got != "denied" {
 		t.Errorf("got %s with a clock that is behind, want denied", got)
+	}
+}
+
+func TestTime_JumpDeletesNothingAndHidesNothingFromADeletion(t *testing.T) {
+	w := newTimedWorld(t)
+	w.wall.Add(int64(time.Hour))
+	// The cache now holds a denial.
+	if got := w.decide(ask("doc:a", "view", "user:ann")); got != "denied" {
+		t.Fatalf("got %s during the jump, want denied", got)
+	}
+	w.checker.Wait()
+	onlyExpired := DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc", ID: "a"}, Expired: true}
+	if done, reason := deleteBy(t, w.Service, onlyExpired); done.Deleted != 0 || reason != "" {
+		t.Errorf("deleting expired tuples: got %d and %q, want none and no error", done.Deleted, reason)
+	}
+	onlyLive := DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc", ID: "b"}, SkipExpired: true}
+	if done, reason := deleteBy(t, w.Service, onlyLive); done.Deleted != 1 {
+		t.Errorf("deleting unexpired tuples: got %d and %q, want the one that may become valid again", done.Deleted, reason)
+	}
+	w.wall.Add(-int64(time.Hour))
+	for object, want := range map[string]string{"doc:a": "allowed", "doc:b": "denied"} {
+		if got := w.decide(ask(object, "view", "user:ann")); got != want {
+			t.Errorf("%s: got %s after the jump, want %s", object, got, want)
+		}
 	}
 }
 
 func TestResetTime_RevivesWhatItAnnounces(t *testing.T) {
 	w := newTimedWorld(t)
 	w.touch("doc:c#viewer@user:ann[expiration:2030-01-01T11:59:00Z]", "doc:d#viewer@user:bob", "doc:e#viewer@user:bob")
-	w.restartAhead()
+	w.raiseWatermark()
 	// The cache now holds a denial.
 	if got := w.decide(ask("doc:a", "view", "user:ann")); got != "denied" {
 		t.Fatalf("got %s during the jump, want denied", got)
@@ -84,24 +87,21 @@ func TestResetTime_RevivesWhatItAnnounces(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	onlyExpired := DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc", ID: "a"}, Expired: true}
-	if done, reason := deleteBy(t, w.Service, onlyExpired); done.Deleted != 0 || reason != "" {
-		t.Errorf("deleting expired tuples: got %d and %q, want none and no error", done.Deleted, reason)
-	}
-	onlyLive := DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc", ID: "b"}, SkipExpired: true}
-	if done, reason := deleteBy(t, w.Service, onlyLive); done.Deleted != 1 {
-		t.Errorf("deleting unexpired tuples: got %d and %q, want the one that may become valid again", done.Deleted, reason)
-	}
 
 	plan, err := w.PlanTimeReset(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := TimeReset{Time: plan.Time, Ahead: time.Hour, Revived: []Revived{{Tenant: DefaultTenant, Kind: "tuples of doc#viewer", Count: 1}}}
+	want := TimeReset{Time: plan.Time, Ahead: time.Hour, Revived: []Revived{{Tenant: DefaultTenant, Kind: "tuples of doc#viewer", Count: 2}}}
 	if diff := cmp.Diff(want, plan); diff != "" {
 		t.Error(diff)
 	}
-	w.reset()
+	if err := w.ResetTime(t.Context(), ann, time.Minute); reasonOf(t, err) != "OPERATION_REFUSED" {
+		t.Errorf("a reset by more than was confirmed: got %v, want OPERATION_REFUSED", err)
+	}
+	if err := w.ResetTime(t.Context(), ann, plan.Ahead); err != nil {
+		t.Fatal(err)
+	}
 	for object, want := range map[string]string{"doc:a": "allowed", "doc:c": "denied"} {
 		if got := w.decide(ask(object, "view", "user:ann")); got != want {
 			t.Errorf("%s: got %s after the reset, want %s", object, got, want)
@@ -122,7 +122,7 @@ func TestResetTime_RevivesWhatItAnnounces(t *testing.T) {
 		t.Fatal(err)
 	}
 	stream := w.openReplica(ReplicaRequest{})
-	stream.Ping(1)
+	stream.Ping(t.Context(), 1)
 	stream.load(t)
 	part := stream.next(t, func(p ReplicaPart) bool { return p.Ping == 1 })
 	if got := max(part.Time, replica.Time()); got != w.wall.Load() {
@@ -150,7 +150,7 @@ func (d evictedDirectory) Peek(tenant string) Log {
 
 func TestPlanTimeReset_CountsTenantsThatAreNotLoaded(t *testing.T) {
 	w := newTimedWorld(t)
-	w.restartAhead()
+	w.raiseWatermark()
 	var opened []string
 	w.opts.Directory = evictedDirectory{closedDirectory{w.opts.Directory, &opened}, DefaultTenant}
 	plan, err := w.PlanTimeReset(t.Context())

@@ -1,5 +1,5 @@
 // Package clock provides the time by which a node decides: the wall clock, but never a time before the watermark.
-// Both storage modes use it. cluster/HEALTH.md explains the rules and their limits.
+// Both storage modes use it. cluster/TIME.md explains the rules and their limits.
 //
 // All times are in Unix nanoseconds.
 package clock
@@ -69,10 +69,12 @@ func System() (wall, mono int64) {
 	return now.UnixNano(), int64(now.Sub(processStart))
 }
 
-// A Clock is one node's wall clock and watermark. Its owner must make a Comparison at the start, after each
-// CompareInterval, and whenever Doubts says so. A Clock is safe for concurrent use, and reading it takes no lock.
+// A Clock is one node's wall clock and watermark. Its owner must run Watch. A Clock is safe for concurrent use, and
+// reading it takes no lock.
 type Clock struct {
-	source Source
+	source   Source
+	isManual bool
+	// doubts makes Watch compare at once. Its capacity is 1.
 	doubts chan struct{}
 	// anchor and verdict are written only while mu is held.
 	anchor  atomic.Pointer[anchor]
@@ -129,11 +131,40 @@ func New(source Source) *Clock {
 	return c
 }
 
+// NewManual returns a clock for tests that set the time. It trusts now, and needs no comparisons. Its watermark
+// follows now at once.
+func NewManual(now func() int64) *Clock {
+	c := New(func() (wall, mono int64) {
+		t := now()
+		return t, t
+	})
+	c.isManual = true
+	c.verdict.Store(&verdict{isFinal: true, replaced: make(chan struct{})})
+	c.Raise(Watermark{Time: max(now(), 1)})
+	return c
+}
+
+// Watch calls compare at once, after each CompareInterval, and whenever a caller of Verified waits. It returns when
+// ctx ends. compare must make a Comparison, but need not end it if the voters have not answered.
+func (c *Clock) Watch(ctx context.Context, compare func()) {
+	for ctx.Err() == nil && !c.isManual {
+		compare()
+		select {
+		case <-time.After(CompareInterval):
+		case <-c.doubts:
+		case <-ctx.Done():
+		}
+	}
+}
+
 // Read returns what the clock shows, even if it is wrong. Decisions and commands use Verified instead.
 func (c *Clock) Read() Reading {
 	r, _ := c.read()
 	return r
 }
+
+// Now returns the time of Read.
+func (c *Clock) Now() time.Time { return time.Unix(0, c.Read().Time()) }
 
 func (c *Clock) read() (r Reading, mono int64) {
 	wall, mono := c.source()
@@ -167,16 +198,13 @@ func (c *Clock) Verified(ctx context.Context) (Reading, error) {
 	}
 }
 
-// doubt asks the owner for a comparison.
+// doubt asks Watch for a comparison.
 func (c *Clock) doubt() {
 	select {
 	case c.doubts <- struct{}{}:
 	default:
 	}
 }
-
-// Doubts receives a value when a comparison is needed at once.
-func (c *Clock) Doubts() <-chan struct{} { return c.doubts }
 
 // IsOutvoted reports whether a majority of the voters contradicts this clock.
 func (c *Clock) IsOutvoted() bool { return c.verdict.Load().isOutvoted }

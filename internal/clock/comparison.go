@@ -50,9 +50,16 @@ func (p *Comparison) datedBack(r Reading) Reading {
 	return r
 }
 
+// HasMajority reports whether a majority of the given number of voters has answered.
+func (p *Comparison) HasMajority(voters int) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.readings) > voters/2
+}
+
 // End judges the clock, and advances its watermark. voters is the number of all voters, including those that
-// have not answered. If the comparison was disturbed, End only asks for another one.
-func (p *Comparison) End(voters int) {
+// have not answered. If the comparison was disturbed, End only asks for another one, and returns false.
+func (p *Comparison) End(voters int) bool {
 	c := p.clock
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -63,7 +70,7 @@ func (p *Comparison) End(voters int) {
 	next := &verdict{isFinal: true, skew: p.wall - p.mono, replaced: make(chan struct{})}
 	if wall, mono := c.source(); !next.covers(wall, mono) || time.Duration(mono-p.mono) > maxComparisonTime {
 		c.doubt()
-		return
+		return false
 	}
 
 	quorum := voters/2 + 1
@@ -92,6 +99,7 @@ func (p *Comparison) End(voters int) {
 	}
 	c.verdict.Store(next)
 	close(old.replaced)
+	return true
 }
 
 // followMajority raises the watermark to the one that a majority has reached, as a node needs it after its own

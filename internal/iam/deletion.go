@@ -81,7 +81,7 @@ func (c *change) deleteLater(r Resource, status Status, deleteAfter int64) (Stat
 	// A caller who passes the current time means "now", which need not wait for a pending jump of the time. An
 	// earlier time may still be in the future by the caller's clock, if the jump was wrong.
 	isNow := d.isDue(c.view.Time) && c.view.Time-deleteAfter <= int64(time.Minute)
-	isImmediate := isNow || d.isDue(c.view.ReliableTime())
+	isImmediate := isNow || d.isDue(c.view.Watermark())
 	if isImmediate {
 		d.DeleteAfter = 0
 	}
@@ -188,7 +188,7 @@ func (s *Service) runJobStep(ctx context.Context, key string) (more bool, err er
 	}
 	c := s.systemChange(ctx, v)
 	var d deletion
-	if found, err := c.load(key, &d); err != nil || !found || !d.isDue(v.ReliableTime()) {
+	if found, err := c.load(key, &d); err != nil || !found || !d.isDue(v.Watermark()) {
 		return false, err
 	}
 

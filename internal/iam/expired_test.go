@@ -9,8 +9,8 @@ import (
 
 	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/clock"
 	"github.com/pemba-authz/pemba/internal/oidc/oidctest"
-	"github.com/pemba-authz/pemba/store"
 )
 
 // timedStaff is a staff whose node can tell a jump of its clock from the passing of time.
@@ -36,32 +36,21 @@ func newTimedStaff(t *testing.T) *timedStaff {
 	return w
 }
 
-// changeTime changes the cluster's time. It retries if the node has changed the record itself.
-func (w *timedStaff) changeTime(kind store.TimeChangeKind, by time.Duration) {
-	w.t.Helper()
-	for {
-		clock, _ := w.node.Store().Clock()
-		change := store.TimeChange{Kind: kind, By: by, Version: clock.Version}
-		out, err := w.node.Propose(w.t.Context(), store.Command{Kind: store.KindTime, TimeChange: change})
-		if err != nil {
-			w.t.Fatal(err)
-		}
-		if out.Code == store.OK {
-			return
-		}
-	}
-}
-
-// jump moves the clock and the cluster's time ahead, and records a restart, so that only a reset can take the jump back.
-func (w *timedStaff) jump() {
-	w.pass(testJump)
-	w.changeTime(store.TimeRestart, 0)
+// jump moves the wall clock, but not the watermark.
+func (w *timedStaff) jump(by time.Duration) {
+	w.pass(by)
 	w.renew()
 }
 
+// reset lets the watermark catch up with a jump by testJump, takes the jump back, and resets the time.
 func (w *timedStaff) reset() {
+	w.t.Helper()
+	w.node.Clock().Raise(clock.Watermark{Time: w.clock.Load()})
+	w.pass(0)
 	w.clock.Add(-int64(testJump))
-	w.changeTime(store.TimeReset, testJump)
+	if err := w.tenant.ResetTime(w.t.Context(), authz.Caller{}, testJump); err != nil {
+		w.t.Fatal(err)
+	}
 	w.renew()
 }
 
@@ -74,7 +63,7 @@ func (w *timedStaff) run(d time.Duration) {
 	w.pass(0)
 }
 
-func TestTimeReset_RevivesOnlyWhatWasValid(t *testing.T) {
+func TestJump_RevivesOnlyWhatWasValid(t *testing.T) {
 	w := newTimedStaff(t)
 	kept, revokedBefore, revokedDuring, loggedOut := w.signIn("ann"), w.signIn("bob"), w.signIn("cy"), w.signIn("dee")
 	dee, err := w.whoIs(loggedOut.Token)
@@ -87,27 +76,17 @@ func TestTimeReset_RevivesOnlyWhatWasValid(t *testing.T) {
 		}
 	}
 	revoke(revokedBefore)
-	if _, _, err := w.CreateAPIKey(t.Context(), w.owner, APIKey{AccountID: w.AccountID, ExpiresAt: w.clock.Load() + int64(time.Hour)}); err != nil {
-		t.Fatal(err)
-	}
 	folder := w.newFolder("later")
 	if _, err := w.DeleteFolder(t.Context(), w.owner, folder.ID, w.clock.Load()+int64(time.Hour)); err != nil {
 		t.Fatal(err)
 	}
 
 	w.run(time.Minute)
-	w.jump()
+	w.jump(testJump)
 	revoke(revokedDuring)
 	w.done(w.RevokeLogins(t.Context(), w.owner, LoginFilter{UserID: dee.ID}))
-	w.clock.Add(-int64(testJump))
-	plan, err := w.tenant.PlanTimeReset(t.Context())
-	want := []authz.Revived{{Tenant: Tenant, Kind: "API keys", Count: 1}, {Tenant: Tenant, Kind: "logins", Count: 3}}
-	if diff := cmp.Diff(want, plan.Revived); err != nil || diff != "" {
-		t.Errorf("got the error %v and this difference, want neither: %s", err, diff)
-	}
-	w.clock.Add(int64(testJump))
 
-	w.reset()
+	w.jump(-testJump)
 	if w.hasEnded(kept) || !w.hasEnded(loggedOut) {
 		t.Error("want only the login that was not revoked to work again")
 	}
@@ -120,9 +99,23 @@ func TestTimeReset_RevivesOnlyWhatWasValid(t *testing.T) {
 	}
 }
 
+func TestPlanTimeReset_CountsTheCredentials(t *testing.T) {
+	w := newTimedStaff(t)
+	w.signIn("ann")
+	if _, _, err := w.CreateAPIKey(t.Context(), w.owner, APIKey{AccountID: w.AccountID, ExpiresAt: w.clock.Load() + int64(time.Hour)}); err != nil {
+		t.Fatal(err)
+	}
+	w.node.Clock().Raise(clock.Watermark{Time: w.clock.Load() + int64(13*time.Hour)})
+	plan, err := w.tenant.PlanTimeReset(t.Context())
+	want := []authz.Revived{{Tenant: Tenant, Kind: "API keys", Count: 1}, {Tenant: Tenant, Kind: "logins", Count: 1}}
+	if diff := cmp.Diff(want, plan.Revived); err != nil || diff != "" {
+		t.Errorf("got the error %v and this difference, want neither: %s", err, diff)
+	}
+}
+
 func TestTimeReset_VoidsTheCredentialsOfTheJump(t *testing.T) {
 	w := newTimedStaff(t)
-	w.jump()
+	w.jump(testJump)
 	session := w.signIn("ann")
 	key := w.newEphemeralKey(w.owner, EphemeralKeyRequest{})
 	// Changing the maximum age ends the logins before a time, which is now in the future.
@@ -145,15 +138,14 @@ func TestTimeReset_VoidsTheCredentialsOfTheJump(t *testing.T) {
 	}
 }
 
-func TestTimeReset_AfterTheWaitVoidsAllTokens(t *testing.T) {
+func TestTimeReset_VoidsAllTokens(t *testing.T) {
 	w := newTimedStaff(t)
 	token := w.owner.Token
 	if _, _, err := w.RevokeToken(t.Context(), &Call{}, token); err != nil {
 		t.Fatal(err)
 	}
-	w.jump()
+	w.jump(testJump)
 	// Maintenance deletes the revocation.
-	w.run(store.JumpWait)
 	w.reset()
 	_, err := w.whoIs(token)
 	w.refuses("TOKEN_EXPIRED", err)
@@ -169,7 +161,7 @@ func TestDeleteFolder_WaitsIfItIsDueOnlyBecauseOfAJump(t *testing.T) {
 	w := newTimedStaff(t)
 	later, now := w.newFolder("later"), w.newFolder("now")
 	inAnHour := w.clock.Load() + int64(time.Hour)
-	w.jump()
+	w.jump(testJump)
 	for id, deleteAfter := range map[string]int64{later.ID: inAnHour, now.ID: w.clock.Load()} {
 		if _, err := w.DeleteFolder(t.Context(), w.owner, id, deleteAfter); err != nil {
 			t.Fatal(err)

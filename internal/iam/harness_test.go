@@ -84,7 +84,7 @@ func (s *testIAM) open(c Config) *Service {
 	if c.Issuers == nil {
 		c.Issuers = oidc.New(oidc.Config{AllowHosts: []string{"localhost"}, Now: func() time.Time { return time.Unix(0, s.clock.Load()) }})
 	}
-	c.Service = authz.New(s.node, s.check, authz.Options{Now: s.clock.Load})
+	c.Service = authz.New(s.node, s.check, authz.Options{})
 	return New(c)
 }
 

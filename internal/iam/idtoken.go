@@ -56,7 +56,7 @@ func (c *change) useIDToken(issuer string, claims *oidc.Claims) error {
 
 	// Drop expired tokens, add the new one, and keep the list within its limit.
 	now := time.Unix(0, c.view.Time)
-	cutoff := time.Unix(0, c.view.ReliableTime()).Add(-usedIDTokenLag).Unix()
+	cutoff := time.Unix(0, c.view.Watermark()).Add(-usedIDTokenLag).Unix()
 	used.Tokens = slices.DeleteFunc(used.Tokens, func(t usedIDToken) bool { return t.ExpiresAt < cutoff })
 	used.Tokens = append(used.Tokens, token)
 	slices.SortStableFunc(used.Tokens, func(a, b usedIDToken) int { return cmp.Compare(a.ExpiresAt, b.ExpiresAt) })

@@ -141,7 +141,7 @@ func (c *change) selectLogins(f *LoginFilter) (userID string, selected []*Login,
 		if userID == "" {
 			userID = c.caller.Subject.ID
 		}
-		all, err := loginsAt(c.view, userID, c.view.ReliableTime())
+		all, err := loginsAt(c.view, userID, c.view.Watermark())
 		return userID, slices.DeleteFunc(all, func(l *Login) bool {
 			otherClient := f.ClientID != "" && l.ClientID != f.ClientID
 			otherAgent := f.UserAgent != "" && l.UserAgent != f.UserAgent

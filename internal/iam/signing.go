@@ -114,7 +114,7 @@ func (s *Service) retireKeys(ctx context.Context) error {
 		return err
 	}
 	kept := slices.DeleteFunc(slices.Clone(r.Keys), func(k sealedKey) bool {
-		return k.ID != r.Current && k.RetiredAt+int64(retiredTTL) <= v.ReliableTime()
+		return k.ID != r.Current && k.RetiredAt+int64(retiredTTL) <= v.Watermark()
 	})
 	// A key that was retired during a jump of the time must not stay until the time gets there again.
 	isCorrected := false

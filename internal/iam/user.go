@@ -427,7 +427,7 @@ func (c *change) leaveOrganization(u *User, organization Resource) error {
 	if err := c.keepOwners(owned); err != nil {
 		return err
 	}
-	logins, err := loginsAt(c.view, u.ID, c.view.ReliableTime())
+	logins, err := loginsAt(c.view, u.ID, c.view.Watermark())
 	if err != nil {
 		return err
 	}

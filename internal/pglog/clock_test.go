@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/clock"
 	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/pgtest"
 	"github.com/pemba-authz/pemba/store"
@@ -23,20 +24,6 @@ func setDatabaseClock(t *testing.T, db *pgtest.Database, offset time.Duration) {
 		$$ SELECT clock_timestamp() + make_interval(secs => %f) $$`, offset.Seconds()))
 }
 
-// compareClocks returns when each node has compared its time with the database's clock, and has the newest record.
-func compareClocks(t *testing.T, nodes ...*Node) {
-	t.Helper()
-	for _, n := range nodes {
-		latest(t, n, store.SystemTenant)
-		result := n.clock.nextComparison.Load()
-		n.clock.doubt()
-		<-result.done
-		if result.err != nil {
-			t.Fatal(result.err)
-		}
-	}
-}
-
 // wantOffset checks that a time is about the real time plus want. The offsets of these tests are far larger than any delay.
 func wantOffset(t *testing.T, what string, got int64, want time.Duration) {
 	t.Helper()
@@ -45,164 +32,85 @@ func wantOffset(t *testing.T, what string, got int64, want time.Duration) {
 	}
 }
 
-func timeOf(t *testing.T, l *Log) int64 {
+// latestTime returns the time at which n would answer a read at latest.
+func latestTime(t *testing.T, n *Node) int64 {
 	t.Helper()
-	v, err := l.Store().View(l.tenant, 0)
+	latest(t, n, store.SystemTenant)
+	now, err := n.Clock().Verified(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	return l.TimeOf(v)
+	return now.Time()
 }
 
-// withRequestID returns a write whose request ID is from the real time.
-func withRequestID(tenant, user string) store.Command {
+// withRequestID returns a write whose request ID is from the real time plus offset.
+func withRequestID(tenant, user string, offset time.Duration) store.Command {
 	c := change(tenant, store.OpCreate, user)
-	ms := time.Now().UnixMilli()
+	ms := time.Now().Add(offset).UnixMilli()
 	c.RequestID = fmt.Sprintf("%08x-%04x-7000-8000-%012x", ms>>16, ms&0xffff, newID()&0xffffffff)
 	return c
 }
 
-// largeJumps returns the pending jumps of the database, without those that a long delay may have caused.
-func largeJumps(t *testing.T, n *Node) []store.Jump {
-	t.Helper()
-	record, _ := latest(t, n, store.SystemTenant).Store().Clock()
-	return slices.DeleteFunc(slices.Clone(record.Jumps), func(j store.Jump) bool { return j.By < time.Hour })
+func hasClockAlarm(n *Node) bool {
+	return slices.ContainsFunc(n.alarms.Active(), func(a member.Alarm) bool { return a.Cause == member.AlarmClockWrong })
 }
 
-func hasTimeAlarm(n *Node, cause member.AlarmCause) bool {
-	n.updateTimeAlarms()
-	return slices.ContainsFunc(n.alarms.Active(), func(a member.Alarm) bool { return a.Cause == cause })
-}
-
-func TestClock_JumpIsPendingAndTakenBack(t *testing.T) {
+func TestClock_FollowsAJumpOfTheDatabaseAndItsReturn(t *testing.T) {
 	db := newDatabaseForTest(t)
-	config := Config{URL: db.OwnerURL, Reserved: []string{"_iam"}, EvictAtOnce: true}
+	config := Config{URL: db.OwnerURL, EvictAtOnce: true}
 	a, b := openNode(t, config), openNode(t, config)
-	iam, shop := create(t, a, "_iam"), create(t, a, "shop")
-	idle := create(t, a, "idle").Store().Revision()
-	early := withRequestID("shop", "ann")
+	shop := create(t, a, "shop")
+	early := withRequestID("shop", "ann", 0)
 	propose(t, shop, early, store.OK)
 
 	setDatabaseClock(t, db, year)
-	for _, n := range []*Node{a, b} {
-		wantOffset(t, "the time of a read at latest", timeOf(t, latest(t, n, "shop")), year)
-		wantOffset(t, "the reliable time", n.ReliableTime(), 0)
+	for _, n := range []*Node{a, b, openNode(t, config)} {
+		wantOffset(t, "the time of a read at latest", latestTime(t, n), year)
+		wantOffset(t, "the watermark", n.watermark(), 0)
 	}
-	if jumps := largeJumps(t, a); len(jumps) != 1 {
-		t.Errorf("two nodes have recorded the jumps %v, want one", jumps)
-	}
-	propose(t, shop, change("shop", store.OpTouch, "bob"), store.OK)
 	if out := propose(t, shop, early, store.OK); !out.Replayed {
 		t.Error("the tenant has forgotten a request ID because of the jump")
 	}
 	create(t, b, "new")
-	issuedAt := timeOf(t, iam)
 
 	setDatabaseClock(t, db, 0)
-	compareClocks(t, a, b)
-	wantOffset(t, "the time of a copy that has missed the correction", timeOf(t, shop), 0)
+	wantOffset(t, "the time after the jump", latestTime(t, a), 0)
 	for _, tenant := range []string{"shop", "new"} {
+		propose(t, latest(t, a, tenant), withRequestID(tenant, "cat", 0), store.OK)
 		wantOffset(t, "the time in the store of "+tenant, latest(t, b, tenant).Store().Time(), 0)
-		propose(t, latest(t, a, tenant), withRequestID(tenant, "cat"), store.OK)
 	}
-	harness.Eventually(t, "the credentials of the jump are void", func() bool {
-		record, _ := iam.Store().Clock()
-		return record.IsVoid(0, issuedAt)
-	})
-	if got := latest(t, a, "idle").Store().Revision(); got != idle {
-		t.Errorf("a tenant that was only read has the revision %d, want %d", got, idle)
-	}
-	wantOffset(t, "the time in a tenant that is created later", create(t, a, "later").Store().Time(), 0)
 }
 
-func TestClock_BehindNeedsTheOperator(t *testing.T) {
+func TestClock_StaysAtTheWatermarkUntilAReset(t *testing.T) {
 	db := newDatabaseForTest(t)
 	first := openNode(t, Config{URL: db.OwnerURL})
 	propose(t, create(t, first, "shop"), change("shop", store.OpTouch, "ann"), store.OK)
 	setDatabaseClock(t, db, -year)
-	compareClocks(t, first)
-	wantOffset(t, "the time", first.Now().UnixNano(), 0)
+	wantOffset(t, "the time", latestTime(t, first), 0)
 	first.Close()
 
-	n := openNode(t, Config{URL: db.OwnerURL})
-	wantOffset(t, "the time of a new node", n.Now().UnixNano(), 0)
-	wantOffset(t, "the reliable time", n.ReliableTime(), -year)
-	if !hasTimeAlarm(n, member.AlarmTimeAhead) {
-		t.Error("the alarm time_ahead is not active")
-	}
-	if err := n.ResetTime(t.Context(), time.Hour, "operator", ""); err == nil {
-		t.Error("a reset by an amount that the operator has not confirmed has succeeded")
-	}
-	harness.Eventually(t, "the reset succeeds", func() bool {
-		ahead, err := n.TimeAhead(t.Context())
-		return err == nil && n.ResetTime(t.Context(), ahead, "operator", "") == nil
-	})
-	wantOffset(t, "the time after the reset", latest(t, n, "shop").Store().Time(), -year)
-	harness.Eventually(t, "only the node's own clock is reported", func() bool {
-		return !hasTimeAlarm(n, member.AlarmTimeAhead) && hasTimeAlarm(n, member.AlarmClockWrong)
-	})
+	n, other := openNode(t, Config{URL: db.OwnerURL}), openNode(t, Config{URL: db.OwnerURL})
+	wantOffset(t, "the time of a new node", latestTime(t, n), 0)
+	harness.Eventually(t, "the alarm is raised", func() bool { return hasClockAlarm(n) })
+	propose(t, latest(t, n, "shop"), withRequestID("shop", "bob", 0), store.OK)
+
+	wall := n.Clock().Read().Wall
+	propose(t, n.Log, store.Command{Kind: store.KindResetTime, Time: wall, Watermark: clock.Watermark{Resets: 1, Time: wall}}, store.OK)
+	wantOffset(t, "the time of another node after the reset", latestTime(t, other), -year)
+	propose(t, latest(t, other, "shop"), withRequestID("shop", "cat", -year), store.OK)
+	wantOffset(t, "the tenant's watermark", latest(t, n, "shop").Store().Watermark().Time, -year)
+	harness.Eventually(t, "the alarm ends", func() bool { return !hasClockAlarm(n) })
 }
 
-func TestClock_JumpWhileNoNodeRunsIsPendingForTheOperator(t *testing.T) {
-	db := newDatabaseForTest(t)
-	openNode(t, Config{URL: db.OwnerURL}).Close()
-	setDatabaseClock(t, db, year)
-	n := openNode(t, Config{URL: db.OwnerURL})
-	wantOffset(t, "the reliable time", n.ReliableTime(), 0)
-	setDatabaseClock(t, db, 0)
-	compareClocks(t, n)
-	wantOffset(t, "the time", n.Now().UnixNano(), year)
-	if jumps := largeJumps(t, n); len(jumps) != 1 || !jumps[0].NeedsOperator {
-		t.Errorf("the jumps are %v, want one that needs the operator", jumps)
-	}
-}
-
-// shiftCopy changes the node's copy of the time, as a suspension or a drift of its monotonic clock does.
-func shiftCopy(n *Node, by time.Duration) {
-	for {
-		old := n.clock.setting.Load()
-		next := *old
-		next.time += int64(by)
-		if n.clock.setting.CompareAndSwap(old, &next) {
-			return
+// After a suspension or a step of its own clock, a node's estimate of the database's clock is wrong.
+func TestClock_MeasuresTheDatabasesClockAfterAStep(t *testing.T) {
+	n := openNode(t, Config{URL: newDatabaseForTest(t).OwnerURL})
+	for _, step := range []time.Duration{year, -year} {
+		n.db.clock.offset.Add(int64(step))
+		now, err := n.Clock().Verified(t.Context())
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-}
-
-func TestClock_SuspendedNodeCatchesUpWithoutAJump(t *testing.T) {
-	db := newDatabaseForTest(t)
-	other, n := openNode(t, Config{URL: db.OwnerURL}), openNode(t, Config{URL: db.OwnerURL})
-	l := create(t, n, "shop")
-	shiftCopy(n, -year)
-	if _, err := l.ReadIndex(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	wantOffset(t, "the time after a round", l.Now().UnixNano(), 0)
-	if jumps := largeJumps(t, other); len(jumps) > 0 {
-		t.Errorf("the suspension of one node was recorded as the jumps %v", jumps)
-	}
-}
-
-func TestClock_MakesUpDriftGradually(t *testing.T) {
-	db := newDatabaseForTest(t)
-	n := openNode(t, Config{URL: db.OwnerURL})
-	setDatabaseClock(t, db, -5*time.Second)
-	harness.Eventually(t, "the time slows down", func() bool {
-		compareClocks(t, n)
-		s := n.clock.setting.Load()
-		const elapsed = int64(member.SlewRate * time.Second)
-		return s.at(s.mono+elapsed)-s.time == elapsed-int64(time.Second)
-	})
-}
-
-func TestReliableTime_StopsWhileTheNodeIsCutOff(t *testing.T) {
-	// The node has seen the jump, and has then had no contact for two hours.
-	const start, absent = int64(50 * year), int64(2 * time.Hour)
-	then, jumped := monotonic()-absent, start+int64(year)
-	l := &Log{node: &Node{clock: newClock(nil)}}
-	l.node.clock.reading.Store(&clockReading{time: jumped, began: then, ended: then})
-	l.node.clock.setting.Store(&clockSetting{record: store.Clock{Jumps: []store.Jump{{To: jumped, By: year}}}, time: jumped, mono: then})
-	if got := time.Duration(l.ReliableTime() - start); got != store.ClockTolerance {
-		t.Errorf("the reliable time has advanced by %v, want %v", got, store.ClockTolerance)
+		wantOffset(t, "the time", now.Time(), 0)
 	}
 }

@@ -89,7 +89,7 @@ func TestCommit_LeavesAReplacedPrimaryThatKeepsRunning(t *testing.T) {
 	})
 	// The rounds may reach the new primary while the other pool has connected to the old one.
 	whileCancelling("the other pool leaves the old primary by itself", func() error {
-		d, err := newDatabase(url, newClock(nil), l.node.log)
+		d, err := newDatabase(url, l.node.log)
 		if err != nil {
 			return err
 		}

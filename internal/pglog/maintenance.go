@@ -42,7 +42,7 @@ func (n *Node) trim(ctx context.Context) error {
 	// If the history is kept forever, only deleted tenants are trimmed.
 	cutoff := int64(0)
 	if retention := n.config.HistoryRetention; retention > 0 {
-		cutoff = n.ReliableTime() - int64(max(retention, minEntryAge))
+		cutoff = n.watermark() - int64(max(retention, minEntryAge))
 	}
 	for hasMore := true; hasMore; {
 		if err := n.db.query(ctx, n.db.other, scanEach(nil, &hasMore), `SELECT pemba_log.trim($1)`, cutoff); err != nil {
@@ -55,7 +55,7 @@ func (n *Node) trim(ctx context.Context) error {
 // maintainDue starts the maintenance of the tenants that are due. It leaves those that are not in memory to
 // other nodes for a while, which may not have to load them.
 func (n *Node) maintainDue(ctx context.Context) error {
-	now := n.ReliableTime()
+	now := n.watermark()
 	overdue := now - int64(n.config.step()+n.config.searchInterval())
 	due := map[string]int64{}
 	var tenant string
@@ -88,7 +88,7 @@ func (n *Node) maintainDue(ctx context.Context) error {
 func (n *Node) maintainTenant(ctx context.Context, tenant string, due int64) error {
 	step := int64(n.config.step())
 	var isClaimed bool
-	err := n.db.query(ctx, n.db.other, scanEach(nil, &isClaimed), `SELECT pemba_log.claim_maintenance($1, $2, $3)`, tenant, due, n.ReliableTime()+retrySteps*step)
+	err := n.db.query(ctx, n.db.other, scanEach(nil, &isClaimed), `SELECT pemba_log.claim_maintenance($1, $2, $3)`, tenant, due, n.watermark()+retrySteps*step)
 	if err != nil || !isClaimed {
 		return err
 	}
@@ -109,7 +109,7 @@ func (n *Node) maintainTenant(ctx context.Context, tenant string, due int64) err
 	if err != nil {
 		return err
 	}
-	now := n.ReliableTime()
+	now := n.watermark()
 	return n.db.query(ctx, n.db.other, nil, `SELECT pemba_log.end_maintenance($1, $2, nullif($3::bigint, $4::bigint), $5)`,
 		tenant, revision, max(next, now+pause), int64(never), now+step)
 }
@@ -123,7 +123,7 @@ func (l *Log) maintain(ctx context.Context) (revision uint64, next int64, err er
 	}
 	retention := l.Retention()
 	if retention > 0 {
-		if err := errors.Join(l.deleteExpired(ctx, &h), l.moveHorizon(ctx, l.ReliableTime()-int64(retention))); err != nil {
+		if err := errors.Join(l.deleteExpired(ctx, &h), l.moveHorizon(ctx, l.node.watermark()-int64(retention))); err != nil {
 			return 0, 0, err
 		}
 	}
@@ -166,7 +166,7 @@ func (l *Log) expiredRetention() time.Duration {
 func (l *Log) deleteExpired(ctx context.Context, h *head) error {
 	// A restore, which has another name, ends by comparing its number of tuples with that of its source.
 	for hasMore := h.name == l.tenant; hasMore; {
-		keys := l.store.Expired(l.tenant, l.ReliableTime()-int64(l.expiredRetention()), maxExpiredTuples)
+		keys := l.store.Expired(l.tenant, l.node.watermark()-int64(l.expiredRetention()), maxExpiredTuples)
 		var all []member.Pending
 		for _, c := range store.DeleteExpired(store.Command{Kind: store.KindWrite, Tenant: l.tenant, Incarnation: h.tenantIncarnation, Actor: actor}, keys) {
 			p, err := l.Submit(ctx, c)

@@ -29,7 +29,7 @@ func awaitMaintenance(t *testing.T, db *pgtest.Database, n *Node) {
 		if err := n.maintainDue(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		return value(t, db, fmt.Sprintf(`SELECT count(*) FROM pemba_log.heads WHERE maintain_at <= %d`, n.ReliableTime())) == "0" && len(n.maintainers) == 0
+		return value(t, db, fmt.Sprintf(`SELECT count(*) FROM pemba_log.heads WHERE maintain_at <= %d`, n.watermark())) == "0" && len(n.maintainers) == 0
 	})
 	// A write of the maintenance may have begun a snapshot in the background.
 	awaitSnapshots(n)
@@ -82,8 +82,8 @@ func TestMaintain_ATenantThatNobodyLoadsComesToRest(t *testing.T) {
 	l := create(t, writer, "shop")
 	fill(t, l, 10_000)
 	expiring := change("shop", store.OpTouch, "expired", "recent")
-	expiring.Updates[0].Tuple.Expires = l.ReliableTime() - int64(2*time.Hour)
-	expiring.Updates[1].Tuple.Expires = l.ReliableTime() - int64(time.Minute)
+	expiring.Updates[0].Tuple.Expires = l.node.watermark() - int64(2*time.Hour)
+	expiring.Updates[1].Tuple.Expires = l.node.watermark() - int64(time.Minute)
 	propose(t, l, expiring, store.OK)
 	writer.Close()
 

@@ -219,7 +219,7 @@ func (r *replay) rowOf(ctx context.Context, e *entry) (*auditRow, error) {
 	}
 	if r.copy == nil {
 		err := r.load(ctx, e.revision-1)
-		isOld := func(c store.Command) bool { return c.Time > 0 && c.Time < r.node.ReliableTime()-int64(maxReplayDelay) }
+		isOld := func(c store.Command) bool { return c.Time > 0 && c.Time < r.node.watermark()-int64(maxReplayDelay) }
 		if errors.Is(err, member.ErrStoreFull) && slices.ContainsFunc(decoded.Commands, isOld) {
 			return nil, fmt.Errorf("%w: %w", errNoNodeHasRoom, err)
 		}

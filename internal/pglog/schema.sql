@@ -51,7 +51,7 @@ CREATE TABLE pemba_log.entries (
     -- changes_head says that change_head has appended the entry, and creates_tenant that it has set first_revision.
     changes_head boolean NOT NULL DEFAULT false,
     creates_tenant boolean NOT NULL DEFAULT false,
-    -- created is the writer's reliable time, in Unix nanoseconds.
+    -- created is the writer's watermark, in Unix nanoseconds.
     created bigint NOT NULL DEFAULT extract(epoch FROM now()) * 1e9,
     -- data is an entry of package store, followed by a checksum.
     data bytea NOT NULL,

@@ -105,7 +105,7 @@ func TestNode_KeepsItsLeaseAndItsTimeWhileTheOtherPoolIsBusy(t *testing.T) {
 		}
 		defer conn.Release()
 	}
-	if err := errors.Join(n.sendHeartbeat(t.Context()), n.followDatabaseClock(t.Context())); err != nil {
+	if err := errors.Join(n.sendHeartbeat(t.Context()), n.shareWatermark(t.Context(), n.db.shared)); err != nil {
 		t.Error(err)
 	}
 }

@@ -243,7 +243,7 @@ func (l *Log) saveSnapshot(ctx context.Context, c *capture, due int64) (isSaved 
 			WHERE id = $1 AND written > '-infinity' AND (SELECT count(*) FROM pemba_log.snapshot_parts WHERE snapshot_id = $1) = $2::integer
 			RETURNING tenant, revision, entry_id
 		), trim AS (INSERT INTO pemba_log.trims SELECT *, $3::bigint FROM complete ON CONFLICT DO NOTHING)
-		SELECT true FROM complete`, w.id, w.parts, n.ReliableTime())
+		SELECT true FROM complete`, w.id, w.parts, n.watermark())
 	return isSaved, err
 }
 

@@ -228,7 +228,11 @@ func (n *Node) AuditShortfalls() map[string]audit.Shortfall { return *n.trail.sh
 // expire deletes the records that are beyond the limits if this node is the leader, and renews the shortfalls.
 func (t *trail) expire(ctx context.Context) error {
 	n := t.node
-	keepFrom := n.ReliableTime() - int64(t.options.Keep)
+	// A node that was cut off may have missed a reset of the time.
+	if err := n.shareWatermark(ctx, n.db.other); err != nil {
+		return err
+	}
+	keepFrom := n.watermark() - int64(t.options.Keep)
 	changesSize, callsSize := t.options.Sizes()
 	shortfalls := map[string]audit.Shortfall{}
 	for name, size := range map[string]int64{"changes": changesSize, "refused": callsSize} {

@@ -46,7 +46,7 @@ func (s *tupleServer) Replicate(stream grpc.BidiStreamingServer[pembav1.Replicat
 		return err
 	}
 	defer replica.Close()
-	replica.Ping(first.GetPing())
+	replica.Ping(ctx, first.GetPing())
 	// Receive pings until the stream ends.
 	go func() {
 		defer cancel()
@@ -55,7 +55,7 @@ func (s *tupleServer) Replicate(stream grpc.BidiStreamingServer[pembav1.Replicat
 			if err != nil {
 				return
 			}
-			replica.Ping(r.GetPing())
+			replica.Ping(ctx, r.GetPing())
 		}
 	}()
 	for {

@@ -10,7 +10,7 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// ResetTime describes a reset of the cluster's time, and performs it if the request confirms it.
+// ResetTime describes a reset of the time, and performs it if the request confirms it.
 func (s *clusterServer) ResetTime(ctx context.Context, r *pembav1.ResetTimeRequest) (*pembav1.ResetTimeResponse, error) {
 	plan, err := s.service.PlanTimeReset(ctx)
 	if err != nil {
@@ -22,7 +22,7 @@ func (s *clusterServer) ResetTime(ctx context.Context, r *pembav1.ResetTimeReque
 		}
 	}
 	reply := &pembav1.ResetTimeResponse{
-		Time: timestamppb.New(plan.Time), Ahead: durationpb.New(plan.Ahead), Late: plan.IsLate, UnexaminedTenants: uint64(plan.Unexamined),
+		Time: timestamppb.New(plan.Time), Ahead: durationpb.New(plan.Ahead), UnexaminedTenants: uint64(plan.Unexamined),
 	}
 	for _, revived := range plan.Revived {
 		reply.Revived = append(reply.Revived, &pembav1.Revived{

@@ -111,7 +111,7 @@ func (m *nemesis) resetTime(ctx context.Context, n *node) error {
 	if err != nil {
 		return err
 	}
-	if !hasAlarm(status, member.AlarmTimeAhead) {
+	if !hasAlarm(status, member.AlarmClockWrong) {
 		return errors.New("there is no alarm")
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)

@@ -55,7 +55,7 @@ const (
 	// A caller got an IAM token or an ephemeral key of another account. The field "refused"
 	// describes the call, although the call was accepted.
 	AuditRecord_KIND_CREDENTIAL AuditRecord_Kind = 11
-	// The cluster's time jumped, was set back, or was found to be ahead of the voters' clocks.
+	// An operator has reset the time.
 	AuditRecord_KIND_TIME_CHANGE AuditRecord_Kind = 12
 )
 
@@ -373,7 +373,7 @@ type AuditRecord struct {
 	TokenAfter string `protobuf:"bytes,21,opt,name=token_after,json=tokenAfter,proto3" json:"token_after,omitempty"`
 	// The change of a keys file.
 	KeysFile *KeysFileChange `protobuf:"bytes,16,opt,name=keys_file,json=keysFile,proto3" json:"keys_file,omitempty"`
-	// A description of the change of the cluster's time.
+	// A description of the reset of the time.
 	TimeChange string `protobuf:"bytes,17,opt,name=time_change,json=timeChange,proto3" json:"time_change,omitempty"`
 	// Why the caller made the change, from the request's header "pemba-reason". It is one line of up
 	// to 1,000 bytes, or empty.

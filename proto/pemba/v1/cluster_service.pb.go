@@ -1851,8 +1851,8 @@ func (x *DiagnoseResponse) GetData() []byte {
 // ResetTimeRequest asks what a reset of the time would do, or confirms the reset.
 type ResetTimeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The field "ahead" of an earlier response. If it is set, the time is set back, provided that it is
-	// still that far ahead. Otherwise nothing changes.
+	// The field "ahead" of an earlier response. If it is set, the time is set back, unless it is now
+	// further ahead. Otherwise nothing changes.
 	Confirm       *durationpb.Duration `protobuf:"bytes,1,opt,name=confirm,proto3" json:"confirm,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1898,13 +1898,10 @@ func (x *ResetTimeRequest) GetConfirm() *durationpb.Duration {
 // ResetTimeResponse describes a reset of the time, as of just before the reset.
 type ResetTimeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The cluster's time.
+	// The time by which the node decides.
 	Time *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=time,proto3" json:"time,omitempty"`
-	// How far the time is ahead of the voters' clocks. If it is zero, there is nothing to reset.
+	// How far the watermark is ahead of the clocks. If it is zero, there is nothing to reset.
 	Ahead *durationpb.Duration `protobuf:"bytes,2,opt,name=ahead,proto3" json:"ahead,omitempty"`
-	// True if expired data may already have been deleted. The reset then ends all IAM tokens and logins.
-	// Otherwise it ends only those that were issued while the time was ahead.
-	Late bool `protobuf:"varint,3,opt,name=late,proto3" json:"late,omitempty"`
 	// What counts as expired, and is valid again after the reset.
 	Revived []*Revived `protobuf:"bytes,4,rep,name=revived,proto3" json:"revived,omitempty"`
 	// The number of tenants that "revived" does not cover, because they are in a database and the node that
@@ -1956,13 +1953,6 @@ func (x *ResetTimeResponse) GetAhead() *durationpb.Duration {
 		return x.Ahead
 	}
 	return nil
-}
-
-func (x *ResetTimeResponse) GetLate() bool {
-	if x != nil {
-		return x.Late
-	}
-	return false
 }
 
 func (x *ResetTimeResponse) GetRevived() []*Revived {
@@ -2184,11 +2174,10 @@ const file_pemba_v1_cluster_service_proto_rawDesc = "" +
 	"\x10DiagnoseResponse\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\"G\n" +
 	"\x10ResetTimeRequest\x123\n" +
-	"\aconfirm\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\aconfirm\"\xe4\x01\n" +
+	"\aconfirm\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\aconfirm\"\xd0\x01\n" +
 	"\x11ResetTimeResponse\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12/\n" +
-	"\x05ahead\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x05ahead\x12\x12\n" +
-	"\x04late\x18\x03 \x01(\bR\x04late\x12+\n" +
+	"\x05ahead\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x05ahead\x12+\n" +
 	"\arevived\x18\x04 \x03(\v2\x11.pemba.v1.RevivedR\arevived\x12-\n" +
 	"\x12unexamined_tenants\x18\x05 \x01(\x04R\x11unexaminedTenants\"e\n" +
 	"\aRevived\x12\x16\n" +

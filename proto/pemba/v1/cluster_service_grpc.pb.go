@@ -65,8 +65,8 @@ type ClusterServiceClient interface {
 	// Diagnose returns the settings, the metrics or a profile of this node. The result contains no
 	// tuples, no IDs from requests and no secrets. It works even if the node is not ready.
 	Diagnose(ctx context.Context, in *DiagnoseRequest, opts ...grpc.CallOption) (*DiagnoseResponse, error)
-	// ResetTime sets the cluster's time back to the clocks of a majority of the voters, after it has
-	// followed clocks that were ahead. Without "confirm", it only says what that would revive.
+	// ResetTime lowers the watermark of the time to the clocks, after they were ahead for more than an hour.
+	// That ends all IAM tokens and logins. Without "confirm", it only says what would be valid again.
 	ResetTime(ctx context.Context, in *ResetTimeRequest, opts ...grpc.CallOption) (*ResetTimeResponse, error)
 }
 
@@ -230,8 +230,8 @@ type ClusterServiceServer interface {
 	// Diagnose returns the settings, the metrics or a profile of this node. The result contains no
 	// tuples, no IDs from requests and no secrets. It works even if the node is not ready.
 	Diagnose(context.Context, *DiagnoseRequest) (*DiagnoseResponse, error)
-	// ResetTime sets the cluster's time back to the clocks of a majority of the voters, after it has
-	// followed clocks that were ahead. Without "confirm", it only says what that would revive.
+	// ResetTime lowers the watermark of the time to the clocks, after they were ahead for more than an hour.
+	// That ends all IAM tokens and logins. Without "confirm", it only says what would be valid again.
 	ResetTime(context.Context, *ResetTimeRequest) (*ResetTimeResponse, error)
 	mustEmbedUnimplementedClusterServiceServer()
 }

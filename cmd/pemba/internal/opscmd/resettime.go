@@ -22,14 +22,14 @@ func newResetTimeCommand(env *cli.Env) *cobra.Command {
 	var o resetTimeOptions
 	cmd := env.ClusterCommand(&cobra.Command{
 		Use:   "reset-time",
-		Short: "Set the cluster's time back after clocks were ahead",
-		Long: `Set the cluster's time back to the clocks of a majority of the voters, or with --database
-to the database's clock. Run the command if "pemba cluster status" shows the alarm time_ahead, and you
-have checked that these clocks are right.
+		Short: "Set the time back after the clocks were ahead for more than an hour",
+		Long: `Lower the watermark, the time that the cluster has certainly reached, to the nodes' clocks, or with
+--database to the database's clock. Run the command if the alarm clock_wrong names it, and you have
+checked that these clocks are right.
 
 The command first shows what counts as expired now and would be valid again, and asks for
-confirmation. If the clocks are wrong, the reset revives access that has really ended. IAM tokens
-and logins that were issued while the time was ahead end. The audit trail records the reset.`,
+confirmation. If the clocks are wrong, the reset revives access that has really ended. It ends all
+IAM tokens and logins. The audit trail records the reset.`,
 		Example: `  pemba cluster reset-time --dry-run
   pemba cluster reset-time --yes`,
 		Args: cli.ExactArgs(0),
@@ -76,10 +76,10 @@ func resetTime(ctx context.Context, stdio *cli.IO, s *cli.Servers, o resetTimeOp
 func printTimeReset(w io.Writer, plan *pb.ResetTimeResponse) {
 	now, ahead := plan.GetTime().AsTime(), plan.GetAhead().AsDuration()
 	if ahead == 0 {
-		fmt.Fprintln(w, "the cluster's time is not ahead of the clocks that it follows, so there is nothing to reset")
+		fmt.Fprintln(w, "the watermark is not ahead of the clocks, so there is nothing to reset")
 		return
 	}
-	fmt.Fprintf(w, "The cluster's time is %s, which is %v ahead of the clocks that it follows (%s).\n",
+	fmt.Fprintf(w, "The watermark is %s, which is %v ahead of the clocks (%s).\n",
 		now.Format(time.RFC3339), ahead.Round(time.Second), now.Add(-ahead).Format(time.RFC3339))
 	if n := plan.GetUnexaminedTenants(); n > 0 {
 		fmt.Fprintf(w, "Tenants that this node has not loaded, and has not examined: %d. The reset also revives their tuples.\n", n)
@@ -97,11 +97,7 @@ func printTimeReset(w io.Writer, plan *pb.ResetTimeResponse) {
 		}
 		fmt.Fprintf(w, "  %s in tenant %s: %s\n", r.GetKind(), r.GetTenant(), count)
 	}
-	if plan.GetLate() {
-		fmt.Fprintln(w, "Expired tuples may already have been deleted, and do not come back; the audit trail lists them. All IAM tokens and logins would end.")
-	} else {
-		fmt.Fprintln(w, "IAM tokens from before the jump would be valid until they really expire. Tokens and logins that were issued since would end.")
-	}
+	fmt.Fprintln(w, "Expired tuples may already have been deleted, and do not come back; the audit trail lists them. All IAM tokens and logins would end.")
 }
 
 func printTimeResetJSON(w io.Writer, plan *pb.ResetTimeResponse, isReset bool) error {
@@ -111,6 +107,6 @@ func printTimeResetJSON(w io.Writer, plan *pb.ResetTimeResponse, isReset bool) e
 	}
 	return cli.PrintJSON(w, map[string]any{
 		"time": plan.GetTime().AsTime().Format(time.RFC3339), "ahead_seconds": plan.GetAhead().AsDuration().Round(time.Second).Seconds(),
-		"late": plan.GetLate(), "revived": revived, "unexamined_tenants": plan.GetUnexaminedTenants(), "reset": isReset,
+		"revived": revived, "unexamined_tenants": plan.GetUnexaminedTenants(), "reset": isReset,
 	})
 }

@@ -14,7 +14,7 @@ import (
 func TestPrintTimeReset_SaysWhatIsRevived(t *testing.T) {
 	var out strings.Builder
 	printTimeReset(&out, &pb.ResetTimeResponse{
-		Time: timestamppb.New(time.Date(2030, 1, 1, 13, 0, 0, 0, time.UTC)), Ahead: durationpb.New(time.Hour), Late: true, UnexaminedTenants: 9,
+		Time: timestamppb.New(time.Date(2030, 1, 1, 13, 0, 0, 0, time.UTC)), Ahead: durationpb.New(time.Hour), UnexaminedTenants: 9,
 		Revived: []*pb.Revived{{Tenant: "shop", Kind: "tuples of doc#viewer", Count: 7, Partial: true}},
 	})
 	for _, want := range []string{

@@ -1633,10 +1633,10 @@ type StatusResponse struct {
 	KeysDigest string `protobuf:"bytes,20,opt,name=keys_digest,json=keysDigest,proto3" json:"keys_digest,omitempty"`
 	// Nanoseconds for which it has accepted these keys.
 	KeysAge int64 `protobuf:"varint,21,opt,name=keys_age,json=keysAge,proto3" json:"keys_age,omitempty"`
-	// Its copy of the cluster's time, in nanoseconds since 1970, or 0 if it does not know the time.
-	Time int64 `protobuf:"varint,30,opt,name=time,proto3" json:"time,omitempty"`
-	// Number of changes of the cluster's time that it has applied.
-	TimeVersion   uint64 `protobuf:"varint,31,opt,name=time_version,json=timeVersion,proto3" json:"time_version,omitempty"`
+	// Its watermark, in nanoseconds since 1970, or 0 if it has none.
+	Watermark int64 `protobuf:"varint,30,opt,name=watermark,proto3" json:"watermark,omitempty"`
+	// Number of times that an operator has lowered that watermark.
+	TimeResets    uint32 `protobuf:"varint,31,opt,name=time_resets,json=timeResets,proto3" json:"time_resets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1818,16 +1818,16 @@ func (x *StatusResponse) GetKeysAge() int64 {
 	return 0
 }
 
-func (x *StatusResponse) GetTime() int64 {
+func (x *StatusResponse) GetWatermark() int64 {
 	if x != nil {
-		return x.Time
+		return x.Watermark
 	}
 	return 0
 }
 
-func (x *StatusResponse) GetTimeVersion() uint64 {
+func (x *StatusResponse) GetTimeResets() uint32 {
 	if x != nil {
-		return x.TimeVersion
+		return x.TimeResets
 	}
 	return 0
 }
@@ -2328,7 +2328,7 @@ const file_pemba_node_v1_node_service_proto_rawDesc = "" +
 	"\vacked_index\x18\x02 \x01(\x04R\n" +
 	"ackedIndex\"\x18\n" +
 	"\x16ReportRollbackResponse\"\x0f\n" +
-	"\rStatusRequest\"\xc4\x05\n" +
+	"\rStatusRequest\"\xcc\x05\n" +
 	"\x0eStatusResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12%\n" +
@@ -2353,9 +2353,10 @@ const file_pemba_node_v1_node_service_proto_rawDesc = "" +
 	"\x06alarms\x18\x13 \x03(\v2\x14.pemba.node.v1.AlarmR\x06alarms\x12\x1f\n" +
 	"\vkeys_digest\x18\x14 \x01(\tR\n" +
 	"keysDigest\x12\x19\n" +
-	"\bkeys_age\x18\x15 \x01(\x03R\akeysAge\x12\x12\n" +
-	"\x04time\x18\x1e \x01(\x03R\x04time\x12!\n" +
-	"\ftime_version\x18\x1f \x01(\x04R\vtimeVersion\"5\n" +
+	"\bkeys_age\x18\x15 \x01(\x03R\akeysAge\x12\x1c\n" +
+	"\twatermark\x18\x1e \x01(\x03R\twatermark\x12\x1f\n" +
+	"\vtime_resets\x18\x1f \x01(\rR\n" +
+	"timeResets\"5\n" +
 	"\x05Alarm\x12\x14\n" +
 	"\x05cause\x18\x01 \x01(\tR\x05cause\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\"%\n" +

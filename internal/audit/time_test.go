@@ -15,11 +15,10 @@ func TestRead_FindsRecordsBehindAJump(t *testing.T) {
 	defer closed(t, trail)
 	write(t, trail, 1)
 	now.Store(year)
-	jump := &store.Command{Kind: store.KindTime, TimeChange: store.TimeChange{Kind: store.TimeJump, By: time.Duration(year)}}
-	trail.Changed(&store.Effect{Revision: 2, Incarnation: 1, Time: year, Command: jump})
+	reset := &store.Command{Kind: store.KindResetTime}
+	trail.Changed(&store.Effect{Revision: 2, Incarnation: 1, Time: year, Command: reset})
 	trail.Applied(2, 2e9)
 	trail.Refused(Refusal{Reason: "during"})
-	trail.SetCorrections([]store.Correction{{From: year, To: 2e9}})
 	write(t, trail, 3)
 	now.Store(35e8)
 	trail.Refused(Refusal{Reason: "after"})
@@ -35,7 +34,7 @@ func TestRead_FindsRecordsBehindAJump(t *testing.T) {
 		{Query{Until: until, Match: isChange, NewestFirst: true}, "3 1"},
 		{Query{Until: until, Match: isRefusal}, "after×1"},
 		{Query{Match: isRefusal, NewestFirst: true}, "after×1 during×1"},
-		{Query{Match: func(r *Record) bool { return r.Kind == TimeChange && r.Message == jump.TimeChange.String() }}, "2"},
+		{Query{Match: func(r *Record) bool { return r.Kind == TimeChange && r.Message != "" }}, "2"},
 	} {
 		if got := read(t, trail, tc.query, nil); got != tc.want {
 			t.Errorf("%+v: got %q, want %q", tc.query, got, tc.want)

@@ -1,0 +1,85 @@
+package store
+
+import (
+	"encoding/binary"
+	"time"
+
+	"github.com/pemba-authz/pemba/internal/clock"
+)
+
+// Time returns the time at which the newest command was decided, in Unix nanoseconds. It falls if a wall clock
+// returns from a wrong time, but it is never before the watermark.
+func (s *Store) Time() int64 { return s.state.Load().time }
+
+// Watermark returns the newest watermark of all applied commands.
+func (s *Store) Watermark() clock.Watermark { return s.state.Load().watermark }
+
+// SetTime gives c the time and the watermark of r, unless c is a KindResetTime command, which brings its own.
+func (c *Command) SetTime(r clock.Reading) {
+	if c.Kind != KindResetTime {
+		c.Time = r.Time()
+		c.Watermark = r.Watermark
+	}
+}
+
+// followTime sets the watermark and the time by which c is decided.
+func (a *applier) followTime(c *Command) {
+	st := a.state
+	if c.Watermark.Resets < st.watermark.Resets {
+		// A command that was proposed before a reset must not bring back the wrong time.
+		return
+	}
+	if c.Watermark.Resets > st.watermark.Resets {
+		a.store.requests.reset(c.Watermark.Time)
+	}
+	if c.Watermark.Replaces(st.watermark) {
+		st.watermark = c.Watermark
+	}
+	if c.Time != 0 {
+		st.time = c.Time
+	}
+	st.time = max(st.time, st.watermark.Time)
+}
+
+// noteChange records in the timeline of g that the current command has changed tuples. first is the reference of the
+// first version that the command may have created.
+func (a *applier) noteChange(g *generation, first uint32) {
+	now := a.state.time
+	if g.timeline.endsAfter(now + int64(clock.Tolerance)) {
+		g.timeline.setBack(now)
+		if g.compaction != nil {
+			g.compaction.to.timeline.setBack(now)
+		}
+	}
+	g.timeline.noteChange(a.rev, now)
+	if first <= g.versions.len() {
+		g.timeline.noteVersion(first, uint32(now/int64(time.Hour)))
+	}
+}
+
+func appendWatermark(dst []byte, w clock.Watermark) []byte {
+	dst = binary.AppendUvarint(dst, uint64(w.Resets))
+	return binary.AppendVarint(dst, w.Time)
+}
+
+// watermark reads what appendWatermark has written.
+func (r *reader) watermark() clock.Watermark {
+	return clock.Watermark{Resets: uint32(r.uvarint()), Time: r.varint()}
+}
+
+// oldestWatermark reads what a snapshot of oldestSnapshotFormat has in the place of the watermark.
+func (r *reader) oldestWatermark() clock.Watermark {
+	skipList := func(numbersPerElement int) {
+		for range numbersPerElement * r.count(len(r.data), numbersPerElement) {
+			r.uvarint()
+		}
+	}
+	skipList(2) // the ranges of forgotten request IDs
+	r.uvarint() // the number of changes of the time
+	resets := uint32(r.uvarint())
+	r.varint() // how far the time was ahead of the clocks
+	reached := r.varint()
+	skipList(3) // the jumps of the time
+	skipList(4) // their corrections, which only void credentials that a restore ends anyway
+	return clock.Watermark{Resets: resets, Time: reached}
+}
