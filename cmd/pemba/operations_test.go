@@ -5,10 +5,10 @@ package main
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -21,9 +21,8 @@ import (
 )
 
 const (
-	runbook    = "../../docs/operations/runbook.md"
-	alerts     = "../../deploy/prometheus/pemba.rules.yml"
-	alertTests = "../../deploy/prometheus/pemba.test.yml"
+	runbook = "../../docs/operations/runbook.md"
+	alerts  = "../../deploy/prometheus/pemba.rules.yml"
 )
 
 // clusterPages returns the pages about running a cluster.
@@ -150,34 +149,20 @@ func TestRunbook_HasASectionForEachAlert(t *testing.T) {
 	}
 }
 
-func TestAlarms_EachCauseHasAnAlertATestAndARunbookEntry(t *testing.T) {
-	read := func(file string) string {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return string(text)
+func TestRunbook_HasARowForEachAlarm(t *testing.T) {
+	text, err := os.ReadFile(runbook)
+	if err != nil {
+		t.Fatal(err)
 	}
-	rules, tests, entries := read(alerts), read(alertTests), read(runbook)
-	for _, cause := range member.AlarmCauses() {
-		rule := regexp.MustCompile(`- alert: (\w+)\n +expr: pemba_alarm\{cause="` + string(cause) + `"\} == 1\b(?s:.*?)runbook\.md#(\S+)`)
-		match := rule.FindStringSubmatch(rules)
-		if match == nil {
-			t.Errorf("%s has no alert for the cause %s", alerts, cause)
-			continue
-		}
-		if got, want := match[2], "alarm-"+string(cause); got != want {
-			t.Errorf("the alert %s links to the section %s, want %s", match[1], got, want)
-		}
-		if sample := fmt.Sprintf("{alertname=%q,cause=%q}", match[1], cause); !strings.Contains(tests, sample) {
-			t.Errorf("%s does not expect %s", alertTests, sample)
-		}
-		heading := "\n## Alarm: " + string(cause) + "\n"
-		_, rest, _ := strings.Cut(entries, heading)
-		entry, _, _ := strings.Cut(rest, "\n## ")
-		if strings.TrimSpace(entry) == "" {
-			t.Errorf("the runbook has no text under the heading %q", heading)
-		}
+	_, rest, _ := strings.Cut(string(text), "\n## Alarms\n")
+	section, _, _ := strings.Cut(rest, "\n## ")
+	var got []member.AlarmCause
+	for _, row := range regexp.MustCompile("(?m)^\\| `(\\w+)` \\|").FindAllStringSubmatch(section, -1) {
+		got = append(got, member.AlarmCause(row[1]))
+	}
+	slices.Sort(got)
+	if want := slices.Sorted(slices.Values(member.AlarmCauses())); !slices.Equal(got, want) {
+		t.Errorf("got rows for the causes %v, want %v", got, want)
 	}
 }
 

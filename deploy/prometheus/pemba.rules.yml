@@ -1,6 +1,7 @@
 # Alert rules for pemba. They expect the scrape job to be named "pemba", and the jobs of
 # "pemba sync follow" to have names that begin with "pemba-sync".
 # Each runbook_url leads to what users notice, the causes and the commands that help.
+# An alert with several conditions names the one that is met in its label "problem".
 groups:
   - name: pemba
     rules:
@@ -31,26 +32,30 @@ groups:
         annotations:
           summary: The leader changes again and again.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#repeated-elections
+      - alert: PembaAlarm
+        expr: pemba_alarm == 1
+        for: 1m
+        labels: {severity: '{{ if match "slow_disk|foreign_node" $labels.cause }}warning{{ else }}critical{{ end }}'}
+        annotations:
+          summary: Node {{ $labels.instance }} has the alarm {{ $labels.cause }}. "pemba cluster status" prints what it has found.
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#alarms
       - alert: PembaDiskLow
-        expr: pemba_disk_free_bytes < 2e9
+        expr: >-
+          label_replace(pemba_disk_free_bytes < 2e9, "problem", "less than 2 GB is free", "", "")
+          or label_replace(min_over_time(pemba_raft_log_bytes[10m]) > 256e6, "problem", "the log grows without a snapshot", "", "")
         labels: {severity: critical}
         annotations:
-          summary: Node {{ $labels.instance }} has {{ $value | humanize1024 }}B of free disk space.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#the-disk-is-almost-full
-      - alert: PembaSnapshotsDoNotFinish
-        expr: pemba_raft_log_bytes > 256e6
-        for: 10m
-        labels: {severity: warning}
-        annotations:
-          summary: The log of node {{ $labels.instance }} grows, because it writes no snapshots.
+          summary: The disk of node {{ $labels.instance }} is filling, because {{ $labels.problem }}.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#the-disk-is-almost-full
       # A node that uses a database evicts tenants instead of refusing data.
       - alert: PembaMemoryLow
-        expr: pemba_memory_used_bytes > 0.5 * pemba_memory_limit_bytes unless pemba_database_available
+        expr: >-
+          label_replace(pemba_memory_used_bytes > 0.5 * pemba_memory_limit_bytes unless pemba_database_available, "problem", "half of the memory", "", "")
+          or label_replace(pemba_store_fullest_tenant_ratio > 0.8, "problem", "80 % of the limit of a tenant", "", "")
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Node {{ $labels.instance }} uses more than half of its memory. At 65 %, the cluster accepts no new data.
+          summary: On node {{ $labels.instance }}, the data{{ with $labels.tenant }} of {{ . }}{{ end }} takes more than {{ $labels.problem }}.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#the-memory-is-almost-full
       - alert: PembaStoreFull
         expr: max(pemba_memory_used_bytes / pemba_memory_limit_bytes unless pemba_database_available) > 0.65
@@ -59,12 +64,6 @@ groups:
         annotations:
           summary: The cluster accepts no new data, because a node has too little memory.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#the-memory-is-almost-full
-      - alert: PembaTenantFull
-        expr: max by (tenant) (pemba_store_fullest_tenant_ratio) > 0.8
-        labels: {severity: warning}
-        annotations:
-          summary: Tenant {{ $labels.tenant }} approaches the limit of a tenant.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#the-memory-is-almost-full
       - alert: PembaErrors
         expr: sum by (instance, code) (rate(pemba_requests_total{code=~"Unavailable|ResourceExhausted|Unknown|Internal"}[5m])) > 1
         for: 5m
@@ -72,38 +71,26 @@ groups:
         annotations:
           summary: Node {{ $labels.instance }} answers {{ $value | humanize }} requests a second with {{ $labels.code }}.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#requests-fail
-      - alert: PembaOverloaded
-        expr: sum by (instance) (rate(pemba_expensive_questions_refused_total[5m])) > 0 or pemba_expensive_questions_waiting > 100
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: Node {{ $labels.instance }} gets more expensive questions than it can answer.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#checks-are-slow
       - alert: PembaSlowChecks
-        expr: histogram_quantile(0.99, sum by (instance, le) (rate(pemba_request_duration_seconds_bucket{method="Check"}[5m]))) > 0.05
+        expr: >-
+          label_replace(histogram_quantile(0.99, sum by (instance, le) (rate(pemba_request_duration_seconds_bucket{method="Check"}[5m]))) > 0.05, "problem", "takes more than 50 ms for one check in a hundred", "", "")
+          or label_replace(sum by (instance) (rate(pemba_expensive_questions_refused_total[5m])) > 0 or pemba_expensive_questions_waiting > 100, "problem", "gets too many expensive questions", "", "")
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: One in a hundred checks on node {{ $labels.instance }} takes more than 50 ms.
+          summary: Node {{ $labels.instance }} {{ $labels.problem }}.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#checks-are-slow
-      - alert: PembaCertificateExpires
-        expr: pemba_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+      - alert: PembaCredentialExpires
+        expr: >-
+          label_replace(pemba_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400, "problem", "certificate", "", "")
+          or label_replace(pemba_tls_authority_expiry_timestamp_seconds - time() < 30 * 86400, "problem", "certificate authority", "", "")
+          or label_replace(min by (key) (pemba_key_expiry_timestamp_seconds) - time() < 14 * 86400, "problem", "key", "", "")
         labels: {severity: warning}
         annotations:
-          summary: The certificate of the {{ $labels.port }} port of node {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-certificate-expires
-      - alert: PembaAuthorityExpires
-        expr: pemba_tls_authority_expiry_timestamp_seconds - time() < 30 * 86400
-        labels: {severity: warning}
-        annotations:
-          summary: A certificate authority of the {{ $labels.port }} port of node {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-certificate-authority-expires
-      - alert: PembaKeyExpires
-        expr: min by (key) (pemba_key_expiry_timestamp_seconds) - time() < 14 * 86400
-        labels: {severity: warning}
-        annotations:
-          summary: The key {{ $labels.key }} expires in {{ $value | humanizeDuration }}.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-key-expires
+          summary: >-
+            The {{ $labels.problem }} {{ with $labels.key }}{{ . }}{{ else }}of the {{ $labels.port }} port of node {{ $labels.instance }}{{ end }}
+            expires in {{ $value | humanizeDuration }}.
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-credential-expires
       - alert: PembaReloadFailed
         expr: pemba_reload_failed == 1
         for: 1m
@@ -111,19 +98,17 @@ groups:
         annotations:
           summary: Node {{ $labels.instance }} cannot load its files ({{ $labels.files }}) and would not start again.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-reload-fails
-      - alert: PembaAuditGap
-        expr: delta(pemba_audit_gaps[6h]) > 0
+      - alert: PembaAuditIncomplete
+        expr: >-
+          label_replace(delta(pemba_audit_gaps[6h]) > 0, "problem", "has a gap", "", "")
+          or label_replace(pemba_audit_shortfall_seconds > 0, "problem", "is too short", "", "")
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Changes are missing in the audit trail of node {{ $labels.instance }}.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#the-audit-trail-has-a-gap
-      - alert: PembaAuditTrailShort
-        expr: pemba_audit_shortfall_seconds > 0
-        labels: {severity: warning}
-        annotations:
-          summary: The audit trail ({{ $labels.log }}) of node {{ $labels.instance }} is {{ $value | humanizeDuration }} too short. Tenant {{ $labels.tenant }} writes most, as {{ $labels.caller }}.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#the-audit-trail-is-too-short
+          summary: >-
+            The audit trail of node {{ $labels.instance }} {{ $labels.problem }}.
+            {{- with $labels.tenant }} Tenant {{ . }} writes most of the log {{ $labels.log }}, as {{ $labels.caller }}.{{ end }}
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#the-audit-trail-is-incomplete
       - alert: PembaDecisionsDropped
         expr: increase(pemba_decision_log_dropped_total[10m]) > 0
         labels: {severity: warning}
@@ -159,119 +144,26 @@ groups:
         annotations:
           summary: Node {{ $labels.instance }} evicts {{ $value | humanize }} tenants a second.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#nodes-evict-tenants-all-the-time
-  # One alert for each cause of an alarm. "pemba cluster status" prints what the node has found.
-  - name: pemba-alarms
-    rules:
-      - alert: PembaClockWrong
-        expr: pemba_alarm{cause="clock_wrong"} == 1
-        for: 2m
-        labels: {severity: warning}
-        annotations:
-          summary: The clock of node {{ $labels.instance }} differs from the cluster's time.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#alarm-clock_wrong
-      - alert: PembaTimeAhead
-        expr: pemba_alarm{cause="time_ahead"} == 1
-        labels: {severity: critical}
-        annotations:
-          summary: Node {{ $labels.instance }} reports that the cluster's time has followed a wrong clock. Bans and grants may expire early.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#alarm-time_ahead
-      - alert: PembaDamagedFile
-        expr: pemba_alarm{cause="damaged_file"} == 1 or increase(pemba_alarms_raised_total{cause="damaged_file"}[1h]) > 0
-        labels: {severity: critical}
-        annotations:
-          summary: Node {{ $labels.instance }} has found damage in one of its files.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#alarm-damaged_file
-      - alert: PembaSlowDisk
-        expr: pemba_alarm{cause="slow_disk"} == 1
-        for: 1m
-        labels: {severity: warning}
-        annotations:
-          summary: The disk of node {{ $labels.instance }} hangs or syncs far too slowly.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#alarm-slow_disk
-      - alert: PembaDiskFull
-        expr: pemba_alarm{cause="disk_full"} == 1
-        labels: {severity: critical}
-        annotations:
-          summary: The free disk space of node {{ $labels.instance }} is below its reserve.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#alarm-disk_full
-      - alert: PembaRolledBack
-        expr: pemba_alarm{cause="rolled_back"} == 1 or increase(pemba_alarms_raised_total{cause="rolled_back"}[1h]) > 0
-        labels: {severity: warning}
-        annotations:
-          summary: Node {{ $labels.instance }} has forgotten log entries that it had acknowledged.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#alarm-rolled_back
-      - alert: PembaForeignNode
-        expr: pemba_alarm{cause="foreign_node"} == 1
-        for: 1m
-        labels: {severity: warning}
-        annotations:
-          summary: Node {{ $labels.instance }} has found a node of another cluster at the address of a member.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#alarm-foreign_node
-      - alert: PembaDiverged
-        expr: pemba_alarm{cause="diverged"} == 1
-        labels: {severity: critical}
-        annotations:
-          summary: The state of node {{ $labels.instance }} differs from that of the majority.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#alarm-diverged
-      - alert: PembaNoAgreement
-        expr: pemba_alarm{cause="no_agreement"} == 1
-        labels: {severity: critical}
-        annotations:
-          summary: Node {{ $labels.instance }} reports that the states of the nodes differ, and that no majority agrees.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#alarm-no_agreement
-      - alert: PembaLostWrites
-        expr: pemba_alarm{cause="lost_writes"} == 1
-        labels: {severity: critical}
-        annotations:
-          summary: The database has lost acknowledged commits. Run "pemba database recover".
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#alarm-lost_writes
-      - alert: PembaDamagedTenant
-        expr: pemba_alarm{cause="damaged_tenant"} == 1
-        labels: {severity: critical}
-        annotations:
-          summary: Node {{ $labels.instance }} has closed a tenant, because it cannot read its data in the database.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#alarm-damaged_tenant
   - name: pemba-sync
     rules:
       # The range remembers a sync whose followers have all disappeared.
-      - alert: PembaSyncNotFollowing
-        expr: max by (job, sync) (max_over_time(pemba_sync_state[1d])) unless on (job, sync) pemba_sync_state{state="leading"} == 1
+      - alert: PembaSyncBehind
+        expr: >-
+          label_replace(max by (job, sync) (max_over_time(pemba_sync_state[1d])) unless on (job, sync) pemba_sync_state{state="leading"} == 1, "problem", "has no active follower", "", "")
+          or label_replace(max by (job, sync) (pemba_sync_lag_seconds) > 30, "problem", "lags", "", "")
+          or label_replace(max by (job, sync, reason) (pemba_sync_held) == 1, "problem", "holds back changes", "", "")
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: No follower of the sync {{ $labels.sync }} is active, so revocations do not reach pemba.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-sync-has-no-active-follower
-      - alert: PembaSyncFollowerDown
-        expr: up{job=~"pemba-sync.*"} == 0 or pemba_sync_state{state=~"starting|failing"} == 1
+          summary: The sync {{ $labels.sync }} {{ $labels.problem }}{{ with $labels.reason }} because of {{ . }}{{ end }}, so revocations may not reach pemba.
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-sync-is-behind
+      - alert: PembaSyncNeedsAttention
+        expr: >-
+          label_replace(up{job=~"pemba-sync.*"} == 0 or pemba_sync_state{state=~"starting|failing"} == 1, "problem", "has a follower that does not work", "", "")
+          or label_replace(max by (job, sync) (pemba_sync_bad_rows) > 0, "problem", "has bad rows", "", "")
+          or label_replace(sum by (job, sync) (increase(pemba_sync_drift_tuples_total[2h])) > 0, "problem", "has found drift", "", "")
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The follower {{ $labels.instance }} does not work, and cannot take over.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-sync-has-no-active-follower
-      - alert: PembaSyncLags
-        expr: max by (job, sync) (pemba_sync_lag_seconds) > 30
-        for: 1m
-        labels: {severity: critical}
-        annotations:
-          summary: The sync {{ $labels.sync }} is {{ $value | humanizeDuration }} behind its database.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-sync-lags
-      - alert: PembaSyncHoldsBack
-        expr: max by (job, sync, reason) (pemba_sync_held) == 1
-        for: 1m
-        labels: {severity: critical}
-        annotations:
-          summary: The sync {{ $labels.sync }} holds back changes because of {{ $labels.reason }}.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-sync-holds-back-changes
-      - alert: PembaSyncBadRows
-        expr: max by (job, sync) (pemba_sync_bad_rows) > 0
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: The sync {{ $labels.sync }} has {{ $value }} rows that cannot be tuples.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-sync-has-bad-rows
-      - alert: PembaSyncDrift
-        expr: sum by (job, sync) (increase(pemba_sync_drift_tuples_total[2h])) > 0
-        labels: {severity: warning}
-        annotations:
-          summary: The sync {{ $labels.sync }} has found changes that no trigger had marked.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-sync-has-found-drift
+          summary: The sync {{ or $labels.sync $labels.job }} {{ $labels.problem }}{{ with $labels.instance }} ({{ . }}){{ end }}.
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-sync-needs-attention

@@ -7,6 +7,7 @@ tests:
     input_series:
       - {series: 'up{job="pemba",instance="n1"}', values: 1x200}
       - {series: 'pemba_ready{instance="n1"}', values: 1x200}
+      - {series: 'pemba_alarm{instance="n1",cause="slow_disk"}', values: 0x200}
       - {series: 'pemba_raft_state{instance="n1",state="leader"}', values: 1x200}
       - {series: 'pemba_raft_term{instance="n1"}', values: 7x200}
       - {series: 'pemba_raft_last_contact_seconds{instance="n1"}', values: 0x200}
@@ -34,7 +35,7 @@ tests:
     promql_expr_test:
       - {expr: 'count(ALERTS)', eval_time: 45m}
 
-  - name: each alert fires
+  - name: each condition fires its alert
     interval: 15s
     input_series:
       - {series: 'up{job="pemba",instance="n2"}', values: 0x200}
@@ -60,61 +61,66 @@ tests:
       - {series: 'pemba_backup_failed{instance="n1"}', values: 1x200}
       - {series: 'pemba_backup_last_success_timestamp_seconds{instance="n1"}', values: -200000x200}
     promql_expr_test:
-      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+      - expr: 'count by (alertname, problem) (ALERTS{alertstate="firing"})'
         eval_time: 45m
         exp_samples:
-          - {labels: '{alertname="PembaAuditGap"}', value: 1}
-          - {labels: '{alertname="PembaAuthorityExpires"}', value: 1}
+          - {labels: '{alertname="PembaAuditIncomplete",problem="has a gap"}', value: 1}
           - {labels: '{alertname="PembaBackupFailed"}', value: 1}
           - {labels: '{alertname="PembaBackupOld"}', value: 1}
-          - {labels: '{alertname="PembaCertificateExpires"}', value: 1}
+          - {labels: '{alertname="PembaCredentialExpires",problem="certificate"}', value: 1}
+          - {labels: '{alertname="PembaCredentialExpires",problem="certificate authority"}', value: 1}
+          - {labels: '{alertname="PembaCredentialExpires",problem="key"}', value: 1}
           - {labels: '{alertname="PembaDecisionsDropped"}', value: 1}
-          - {labels: '{alertname="PembaDiskLow"}', value: 1}
+          - {labels: '{alertname="PembaDiskLow",problem="less than 2 GB is free"}', value: 1}
+          - {labels: '{alertname="PembaDiskLow",problem="the log grows without a snapshot"}', value: 1}
           - {labels: '{alertname="PembaElections"}', value: 1}
           - {labels: '{alertname="PembaErrors"}', value: 1}
-          - {labels: '{alertname="PembaKeyExpires"}', value: 1}
           - {labels: '{alertname="PembaLags"}', value: 1}
-          - {labels: '{alertname="PembaMemoryLow"}', value: 1}
+          - {labels: '{alertname="PembaMemoryLow",problem="half of the memory"}', value: 1}
+          - {labels: '{alertname="PembaMemoryLow",problem="80 % of the limit of a tenant"}', value: 1}
           - {labels: '{alertname="PembaNoLeader"}', value: 1}
           - {labels: '{alertname="PembaNodeNotReady"}', value: 1}
-          - {labels: '{alertname="PembaOverloaded"}', value: 1}
           - {labels: '{alertname="PembaReloadFailed"}', value: 1}
-          - {labels: '{alertname="PembaSlowChecks"}', value: 1}
-          - {labels: '{alertname="PembaSnapshotsDoNotFinish"}', value: 1}
+          - {labels: '{alertname="PembaSlowChecks",problem="takes more than 50 ms for one check in a hundred"}', value: 1}
+          - {labels: '{alertname="PembaSlowChecks",problem="gets too many expensive questions"}', value: 1}
           - {labels: '{alertname="PembaStoreFull"}', value: 1}
-          - {labels: '{alertname="PembaTenantFull"}', value: 1}
+    alert_rule_test:
+      - alertname: PembaCredentialExpires
+        eval_time: 0m
+        exp_alerts:
+          - exp_labels: {severity: warning, problem: certificate, instance: n1, port: client}
+            exp_annotations:
+              summary: The certificate of the client port of node n1 expires in 1d 0h 0m 0s.
+              runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-credential-expires
+          - exp_labels: {severity: warning, problem: certificate authority, instance: n1, port: node}
+            exp_annotations:
+              summary: The certificate authority of the node port of node n1 expires in 23d 3h 33m 20s.
+              runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-credential-expires
+          - exp_labels: {severity: warning, problem: key, key: app 1a2b3c4d}
+            exp_annotations:
+              summary: The key app 1a2b3c4d expires in 1d 0h 0m 0s.
+              runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-credential-expires
 
-  - name: each alarm fires its own alert, and only while it is active
+  - name: one alert covers all alarms while they are active, and their cause decides its severity
     interval: 15s
     input_series:
-      - {series: 'pemba_alarm{instance="n1",cause="clock_wrong"}', values: 0x40 1x40 0x40}
-      - {series: 'pemba_alarm{instance="n1",cause="time_ahead"}', values: 0x40 1x40 0x40}
       - {series: 'pemba_alarm{instance="n1",cause="damaged_file"}', values: 0x40 1x40 0x40}
       - {series: 'pemba_alarm{instance="n1",cause="slow_disk"}', values: 0x40 1x40 0x40}
-      - {series: 'pemba_alarm{instance="n1",cause="disk_full"}', values: 0x40 1x40 0x40}
-      - {series: 'pemba_alarm{instance="n1",cause="rolled_back"}', values: 0x40 1x40 0x40}
-      - {series: 'pemba_alarm{instance="n1",cause="foreign_node"}', values: 0x40 1x40 0x40}
-      - {series: 'pemba_alarm{instance="n1",cause="diverged"}', values: 0x40 1x40 0x40}
-      - {series: 'pemba_alarm{instance="n1",cause="no_agreement"}', values: 0x40 1x40 0x40}
-      - {series: 'pemba_alarm{instance="n1",cause="lost_writes"}', values: 0x40 1x40 0x40}
-      - {series: 'pemba_alarm{instance="n1",cause="damaged_tenant"}', values: 0x40 1x40 0x40}
     promql_expr_test:
       - {expr: 'count(ALERTS)', eval_time: 9m}
       - {expr: 'count(ALERTS)', eval_time: 25m}
-      - expr: 'count by (alertname, cause) (ALERTS{alertstate="firing"})'
+    alert_rule_test:
+      - alertname: PembaAlarm
         eval_time: 15m
-        exp_samples:
-          - {labels: '{alertname="PembaClockWrong",cause="clock_wrong"}', value: 1}
-          - {labels: '{alertname="PembaTimeAhead",cause="time_ahead"}', value: 1}
-          - {labels: '{alertname="PembaDamagedFile",cause="damaged_file"}', value: 1}
-          - {labels: '{alertname="PembaSlowDisk",cause="slow_disk"}', value: 1}
-          - {labels: '{alertname="PembaDiskFull",cause="disk_full"}', value: 1}
-          - {labels: '{alertname="PembaRolledBack",cause="rolled_back"}', value: 1}
-          - {labels: '{alertname="PembaForeignNode",cause="foreign_node"}', value: 1}
-          - {labels: '{alertname="PembaDiverged",cause="diverged"}', value: 1}
-          - {labels: '{alertname="PembaNoAgreement",cause="no_agreement"}', value: 1}
-          - {labels: '{alertname="PembaLostWrites",cause="lost_writes"}', value: 1}
-          - {labels: '{alertname="PembaDamagedTenant",cause="damaged_tenant"}', value: 1}
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: n1, cause: damaged_file}
+            exp_annotations:
+              summary: Node n1 has the alarm damaged_file. "pemba cluster status" prints what it has found.
+              runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#alarms
+          - exp_labels: {severity: warning, instance: n1, cause: slow_disk}
+            exp_annotations:
+              summary: Node n1 has the alarm slow_disk. "pemba cluster status" prints what it has found.
+              runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#alarms
 
   - name: a node with a database has its own alerts, and none about its full memory
     interval: 15s
@@ -134,29 +140,15 @@ tests:
   - name: the alert about a short audit trail names the tenant
     interval: 15s
     input_series:
-      - {series: 'pemba_audit_shortfall_seconds{instance="n1",log="changes",tenant="shop",caller="sync"}', values: 90000x10}
+      - {series: 'pemba_audit_shortfall_seconds{instance="n1",log="changes",tenant="shop",caller="sync"}', values: 90000x60}
     alert_rule_test:
-      - alertname: PembaAuditTrailShort
-        eval_time: 1m
+      - alertname: PembaAuditIncomplete
+        eval_time: 11m
         exp_alerts:
-          - exp_labels: {severity: warning, instance: n1, log: changes, tenant: shop, caller: sync}
+          - exp_labels: {severity: warning, problem: is too short, instance: n1, log: changes, tenant: shop, caller: sync}
             exp_annotations:
-              summary: The audit trail (changes) of node n1 is 1d 1h 0m 0s too short. Tenant shop writes most, as sync.
-              runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#the-audit-trail-is-too-short
-
-  - name: an alarm that ends between two scrapes fires its alert if it is about lost or damaged data
-    interval: 15s
-    input_series:
-      - {series: 'pemba_alarms_raised_total{instance="n1",cause="damaged_file"}', values: 0x10 1x300}
-      - {series: 'pemba_alarms_raised_total{instance="n1",cause="rolled_back"}', values: 0x10 1x300}
-      - {series: 'pemba_alarms_raised_total{instance="n1",cause="slow_disk"}', values: 0x10 1x300}
-    promql_expr_test:
-      - {expr: 'count(ALERTS)', eval_time: 70m}
-      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
-        eval_time: 30m
-        exp_samples:
-          - {labels: '{alertname="PembaDamagedFile"}', value: 1}
-          - {labels: '{alertname="PembaRolledBack"}', value: 1}
+              summary: The audit trail of node n1 is too short. Tenant shop writes most of the log changes, as sync.
+              runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#the-audit-trail-is-incomplete
 
   - name: a sync with a takeover, a short delay and old drift raises no alert
     interval: 15s
@@ -187,11 +179,11 @@ tests:
       - expr: 'count by (alertname, job, sync) (ALERTS{alertstate="firing"})'
         eval_time: 30m
         exp_samples:
-          - {labels: '{alertname="PembaSyncNotFollowing",job="pemba-sync",sync="gone"}', value: 1}
-          - {labels: '{alertname="PembaSyncNotFollowing",job="pemba-sync",sync="released"}', value: 1}
-          - {labels: '{alertname="PembaSyncNotFollowing",job="pemba-sync-eu",sync="shop"}', value: 1}
-          - {labels: '{alertname="PembaSyncFollowerDown",job="pemba-sync-eu",sync="shop"}', value: 1}
-          - {labels: '{alertname="PembaSyncFollowerDown",job="pemba-sync-new"}', value: 1}
+          - {labels: '{alertname="PembaSyncBehind",job="pemba-sync",sync="gone"}', value: 1}
+          - {labels: '{alertname="PembaSyncBehind",job="pemba-sync",sync="released"}', value: 1}
+          - {labels: '{alertname="PembaSyncBehind",job="pemba-sync-eu",sync="shop"}', value: 1}
+          - {labels: '{alertname="PembaSyncNeedsAttention",job="pemba-sync-eu",sync="shop"}', value: 1}
+          - {labels: '{alertname="PembaSyncNeedsAttention",job="pemba-sync-new"}', value: 1}
 
   - name: a sync that lags, holds back changes, has bad rows and finds drift
     interval: 15s
@@ -204,19 +196,27 @@ tests:
       - {series: 'pemba_sync_bad_rows{job="pemba-sync",instance="f1",sync="shop"}', values: 3x200}
       - {series: 'pemba_sync_drift_tuples_total{job="pemba-sync",instance="f1",sync="shop"}', values: 0x10 1x200}
     promql_expr_test:
-      - expr: 'count by (alertname, reason) (ALERTS{alertstate="firing",sync="shop"})'
+      - expr: 'count by (alertname, problem, reason) (ALERTS{alertstate="firing",sync="shop"})'
         eval_time: 10m
         exp_samples:
-          - {labels: '{alertname="PembaSyncLags"}', value: 1}
-          - {labels: '{alertname="PembaSyncHoldsBack",reason="max_delete"}', value: 1}
-          - {labels: '{alertname="PembaSyncHoldsBack",reason="bad_rows"}', value: 1}
-          - {labels: '{alertname="PembaSyncBadRows"}', value: 1}
-          - {labels: '{alertname="PembaSyncDrift"}', value: 1}
+          - {labels: '{alertname="PembaSyncBehind",problem="lags"}', value: 1}
+          - {labels: '{alertname="PembaSyncBehind",problem="holds back changes",reason="max_delete"}', value: 1}
+          - {labels: '{alertname="PembaSyncBehind",problem="holds back changes",reason="bad_rows"}', value: 1}
+          - {labels: '{alertname="PembaSyncNeedsAttention",problem="has bad rows"}', value: 1}
+          - {labels: '{alertname="PembaSyncNeedsAttention",problem="has found drift"}', value: 1}
     alert_rule_test:
-      - alertname: PembaSyncLags
+      - alertname: PembaSyncBehind
         eval_time: 10m
         exp_alerts:
-          - exp_labels: {severity: critical, job: pemba-sync, sync: shop}
+          - exp_labels: {severity: critical, problem: lags, job: pemba-sync, sync: shop}
             exp_annotations:
-              summary: The sync shop is 10m 0s behind its database.
-              runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-sync-lags
+              summary: The sync shop lags, so revocations may not reach pemba.
+              runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-sync-is-behind
+          - exp_labels: {severity: critical, problem: holds back changes, job: pemba-sync, sync: shop, reason: max_delete}
+            exp_annotations:
+              summary: The sync shop holds back changes because of max_delete, so revocations may not reach pemba.
+              runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-sync-is-behind
+          - exp_labels: {severity: critical, problem: holds back changes, job: pemba-sync, sync: shop, reason: bad_rows}
+            exp_annotations:
+              summary: The sync shop holds back changes because of bad_rows, so revocations may not reach pemba.
+              runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-sync-is-behind
