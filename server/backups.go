@@ -121,7 +121,7 @@ func (b *backups) run(ctx context.Context) {
 	for {
 		old := b.node.BackupRecord()
 		state := backup.ParseState(old)
-		// A node that is not ready may have diverged, and must leave the backup to the others.
+		// A node that is not ready may have old data, and must leave the backup to the others.
 		isDue := b.node.Ready() && state.IsDue(b.node.Clock().Now(), b.config.Every, func(id string) bool { return b.isReachablePeer(ctx, id) })
 		if !isDue {
 			dueSince = time.Time{}

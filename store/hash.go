@@ -20,8 +20,8 @@ const (
 // Stores that have applied the same entries have equal hashes, regardless of
 // compactions and restores. It reads all data, but does not block the writer.
 //
-// Nodes that differ from the majority in this hash discard their data. So all
-// releases that can run in one cluster must compute the same hash.
+// A node that differs from the majority in this hash stops. Nodes compare only
+// hashes of the same version, so a release may change what the hash covers.
 func (s *Store) Hash() (rev uint64, sum [32]byte) {
 	c := s.Capture()
 	return c.Revision(), c.hash(unpaced())

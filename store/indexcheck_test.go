@@ -1,11 +1,9 @@
 package store
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"sync"
 	"testing"
@@ -193,26 +191,4 @@ func TestVerifiedHash_StopsWithItsContext(t *testing.T) {
 	if _, err := c.VerifiedHash(ctx); !errors.Is(err, context.Canceled) || pauses != 1 {
 		t.Errorf("got the error %v after %d pauses, want context.Canceled after 1", err, pauses)
 	}
-}
-
-func TestAdopt_ReplacesDiscardedDataAndSymbols(t *testing.T) {
-	s, sound := indexedStore(t, 5), indexedStore(t, 5)
-	_, want := sound.Hash()
-	s.Symbols().allNames.numbers["viewer"]++
-	captures := []*Capture{s.Capture(), must[*Capture](t)(s.CaptureReplica("default", 0, nil))}
-	s.Discard(SystemTenant)
-	if _, err := s.View("default", 0); !errors.Is(err, ErrDropped) {
-		t.Errorf("View: got the error %v, want ErrDropped", err)
-	}
-	s.Adopt(sound)
-	for _, c := range captures {
-		var file bytes.Buffer
-		if _, err := c.WriteTo(&file); !errors.Is(err, ErrDiscarded) || New(Options{}).Restore(&file) == nil {
-			t.Errorf("WriteTo: got the error %v, want ErrDiscarded and a file that cannot be restored", err)
-		}
-	}
-	if got, err := s.Capture().VerifiedHash(t.Context()); err != nil || got != want {
-		t.Errorf("got the hash %x and the error %v, want the hash %x", got, err, want)
-	}
-	must[int64](t)(s.Capture().WriteTo(io.Discard))
 }

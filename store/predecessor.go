@@ -14,8 +14,8 @@ const (
 	// the record lists the predecessors of the whole cluster. See AppendPredecessor.
 	PredecessorsRecord = "predecessors"
 
-	// DivergenceRecord is the key of a record in SystemTenant. A node that has found its data to be wrong
-	// writes its ID there. Copies of data that were made before that revision may be wrong, too.
+	// DivergenceRecord is the key of a record in SystemTenant, which is written whenever a member is removed.
+	// That node may have had wrong data, so copies of data from before that revision may be wrong, too.
 	DivergenceRecord = "diverged"
 
 	// MaxPredecessors limits the length of a list of predecessors. Beyond it, the oldest are dropped.

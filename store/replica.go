@@ -56,7 +56,6 @@ func (s *Store) captureReplica(tenant string, incarnation uint64) (*Capture, *ge
 		return nil, nil, err
 	}
 	c := &Capture{
-		store: s, discards: s.Discards(),
 		state: &state{
 			revision: st.revision, horizon: st.revision, clusterID: st.clusterID, incarnation: st.incarnation,
 		},

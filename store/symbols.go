@@ -4,7 +4,6 @@ import (
 	"runtime"
 	"strings"
 	"sync"
-	"sync/atomic"
 
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -44,10 +43,9 @@ type Symbols struct {
 // heldSymbols lists the names and shapes that one Symbols has interned. It is a separate object, so
 // that it can be released after that Symbols has become unreachable.
 type heldSymbols struct {
-	// allNames and allShapes are shared by all users of a store, and tableID identifies them.
+	// allNames and allShapes are shared by all users of a store.
 	allNames  *numbering[string]
 	allShapes *numbering[Shape]
-	tableID   uint64
 
 	// mu guards the fields below.
 	mu     sync.RWMutex
@@ -67,7 +65,6 @@ const (
 // newSymbols returns the first user of new tables.
 func newSymbols() *Symbols {
 	y := &Symbols{heldSymbols: &heldSymbols{allNames: newNumbering[string](), allShapes: newNumbering[Shape]()}, isStoreWide: true}
-	y.tableID = tableCount.Add(1)
 	// The first name gets the number SymWildcard, and keeps it because y is never released.
 	y.Intern(tuple.Wildcard)
 	return y
@@ -75,15 +72,10 @@ func newSymbols() *Symbols {
 
 // NewUser returns another user of the same numbers, which has not interned anything yet.
 func (y *Symbols) NewUser() *Symbols {
-	user := &Symbols{heldSymbols: &heldSymbols{allNames: y.allNames, allShapes: y.allShapes, tableID: y.tableID}}
+	user := &Symbols{heldSymbols: &heldSymbols{allNames: y.allNames, allShapes: y.allShapes}}
 	runtime.AddCleanup(user, (*heldSymbols).release, user.heldSymbols)
 	return user
 }
-
-var tableCount atomic.Uint64
-
-// TableID is equal for two Symbols exactly if they use the same numbers. It is unique in the process.
-func (y *Symbols) TableID() uint64 { return y.tableID }
 
 // release gives up all names and shapes. Shapes go first, because they refer to names.
 func (h *heldSymbols) release() {

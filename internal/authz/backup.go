@@ -2,7 +2,6 @@ package authz
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/pemba-authz/pemba/internal/audit"
@@ -60,13 +59,4 @@ func (s *Service) BackupTenant(ctx context.Context, by Caller, tenant string) (*
 func (s *Service) newBackup(ctx context.Context, by Caller, tenant string, capture *store.Capture) *Backup {
 	s.recordCall(ctx, audit.Backup, by, tenant, "pemba.v1.ClusterService/Backup")
 	return &Backup{Data: capture, Time: time.Unix(0, s.now()).UTC().Truncate(time.Second), Level: s.cluster.FeatureLevel(), IsPartial: tenant != ""}
-}
-
-// WriteError converts an error of writing b.Data for the caller of Backup. If the node has discarded the
-// data in the meantime, the caller should ask another node. Other errors, and nil, are returned unchanged.
-func (b *Backup) WriteError(err error) error {
-	if errors.Is(err, store.ErrDiscarded) {
-		return notReady()
-	}
-	return err
 }

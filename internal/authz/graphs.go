@@ -76,8 +76,6 @@ type schemaText struct {
 // So the key of a reserved tenant's schema is the recordID of its record.
 type textKey struct {
 	digest [sha256.Size]byte
-	// table is the store.Symbols.TableID that the text is compiled for.
-	table uint64
 	// record is set only for reserved tenants.
 	record *byte
 }
@@ -105,7 +103,7 @@ func (s *Service) graphOfText(ctx context.Context, v store.View, source []byte) 
 	if g := s.graphs.find(source); g != nil {
 		return g, nil
 	}
-	key := textKey{table: v.Symbols().TableID()}
+	var key textKey
 	origin := schemaOrigin{tenant: tenantIDOf(v)}
 	reserved := s.reservedTenant(v.Tenant())
 	if reserved != nil {

@@ -136,14 +136,8 @@ func (r *Reading) Each(ctx context.Context, yield func(tuple.Tuple) bool) error 
 	reads := 0
 	defer func() { spendReads(ctx, reads) }()
 	var pauseErr error
-	data := r.page.service.node.Store()
-	discards := data.Discards()
 	canContinue := func() bool {
 		pauseErr = r.task.Pause(ctx)
-		if data.Discards() != discards {
-			// The node has found that the view may be wrong. An export could otherwise continue for hours.
-			pauseErr = notReady()
-		}
 		return pauseErr == nil
 	}
 	scan := r.selection.scan

@@ -245,7 +245,7 @@ func (rs *ReplicaStream) Next(ctx context.Context) (ReplicaPart, error) {
 			return ReplicaPart{}, err
 		}
 		// This check comes late for the same reason.
-		if rs.sentRevision < lastDivergence(rs.service.node.Store()) {
+		if rs.sentRevision < lastRemoval(rs.service.node.Store()) {
 			rs.needsSnapshot = true
 			continue
 		}
@@ -281,9 +281,9 @@ func (rs *ReplicaStream) Next(ctx context.Context) (ReplicaPart, error) {
 	}
 }
 
-// lastDivergence returns the revision at which a node has last reported that its data was wrong, or 0.
-// Nobody knows which replicas have received data from that node, so all that are older must start again.
-func lastDivergence(data *store.Store) uint64 {
+// lastRemoval returns the revision at which a member was last removed, or 0. Its data may have been wrong,
+// and nobody knows which replicas have received data from it, so all that are older must start again.
+func lastRemoval(data *store.Store) uint64 {
 	if _, exists := data.Tenant(store.SystemTenant); !exists {
 		return 0
 	}

@@ -196,8 +196,8 @@ func (reg *replicas) snapshot(rs *ReplicaStream, key snapshotKey, types []string
 	defer reg.mu.Unlock()
 	for _, s := range reg.recent {
 		// A snapshot from before the horizon is useless, because the changes that follow it are gone.
-		// One from before a divergence may be wrong.
-		if s.key == key && s.revision >= max(data.Horizon(), lastDivergence(data)) && s.join(rs) {
+		// One from before the removal of a member may be wrong.
+		if s.key == key && s.revision >= max(data.Horizon(), lastRemoval(data)) && s.join(rs) {
 			return s, nil
 		}
 	}
@@ -339,8 +339,6 @@ func (s *replicaSnapshot) read(ctx context.Context, i int) (part []byte, isLast 
 		}
 		s.mu.Unlock()
 		switch {
-		case errors.Is(err, store.ErrDiscarded):
-			return nil, false, notReady()
 		case err != nil:
 			return nil, false, internal(err)
 		case i+1 < n, i < n && ended:

@@ -79,7 +79,7 @@ type droppedLog struct{ Log }
 
 func (droppedLog) Store() *store.Store {
 	s := store.New(store.Options{})
-	s.Discard(store.SystemTenant)
+	s.Drop(store.SystemTenant)
 	return s
 }
 

@@ -216,7 +216,7 @@ func (l *Log) apply(e *entry) error {
 // closeDamaged stops the log from answering, because its data cannot be read or does not fit. It returns err.
 func (l *Log) closeDamaged(err error) error {
 	l.isReady.Store(false)
-	l.store.Discard(store.SystemTenant)
+	l.store.Drop(store.SystemTenant)
 	l.drop()
 	l.copy.damage, l.copy.damagedAt = err, monotonic()
 	if errors.Is(err, member.ErrDamaged) {

@@ -34,7 +34,7 @@ func (s *clusterServer) Backup(r *pembav1.BackupRequest, stream grpc.ServerStrea
 		return err
 	}
 	source := backup.NewSource(b.Data, backup.Manifest{Time: b.Time, Level: b.Level, Version: s.version, Partial: b.IsPartial})
-	return b.WriteError(source.Write(backupStream{stream}))
+	return source.Write(backupStream{stream})
 }
 
 // A backupStream is an io.Writer that sends its input to the client as BackupResponse messages.
