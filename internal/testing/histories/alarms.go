@@ -20,9 +20,11 @@ func hasAlarm(status *pb.StatusResponse, cause member.AlarmCause) bool {
 	return slices.ContainsFunc(status.GetAlarms(), func(a *pb.Alarm) bool { return a.GetCause() == string(cause) })
 }
 
-// checkFalseAlarms records a violation if a node reports divergence before any bit in memory has been flipped.
-func (c *client) checkFalseAlarms(status *pb.StatusResponse) {
-	if c.cluster.flips.Load() == 0 && hasAlarm(status, member.AlarmNoAgreement) {
+// checkFalseAlarms records a violation if n reports damage in memory or on disk that no fault has caused.
+func (c *client) checkFalseAlarms(n *node, status *pb.StatusResponse) {
+	blamesMemory := hasAlarm(status, member.AlarmNoAgreement) && c.cluster.flips.Load() == 0
+	blamesDisk := hasAlarm(status, member.AlarmDamagedFile) && !n.wasDamaged.Load()
+	if blamesMemory || blamesDisk {
 		c.history.violation("false alarm on %s: %v", status.GetNodeId(), status.GetAlarms())
 	}
 }

@@ -12,7 +12,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -56,11 +55,11 @@ type cluster struct {
 	net   *network
 	nodes []*node
 
-	mu    sync.Mutex
-	names int // number of IDs used so far; guarded by mu
 	conns []*grpc.ClientConn
 	// flips counts the beginnings and the ends of faults in memory, so it is odd during one.
 	flips atomic.Int64
+	// hasRemoved is set before the first removal of a member.
+	hasRemoved atomic.Bool
 }
 
 // launch starts a cluster and waits until all nodes are ready.
@@ -99,7 +98,7 @@ func launch(ctx context.Context, dir string, s setup) (*cluster, error) {
 // prepare adds a node to the cluster without starting it. It creates the node's directories and
 // disk, chooses its addresses and opens a client connection.
 func (c *cluster) prepare(index int) error {
-	n := &node{index: index, sandbox: c.net.sandboxes[index], id: c.newName(), dir: filepath.Join(c.dir, fmt.Sprint("node", index+1))}
+	n := &node{index: index, sandbox: c.net.sandboxes[index], id: fmt.Sprint("n", index+1), dir: filepath.Join(c.dir, fmt.Sprint("node", index+1))}
 	for _, dir := range []string{n.disk(), n.control()} {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return err
@@ -123,14 +122,6 @@ func (c *cluster) prepare(index int) error {
 
 // hasDisks reports whether each node has its own disk.
 func (c *cluster) hasDisks() bool { return c.disk > 0 && c.net.canCut() && canMount() == nil }
-
-// newName returns an unused node ID.
-func (c *cluster) newName() string {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.names++
-	return fmt.Sprintf("n%d", c.names)
-}
 
 // address returns a listen address for a node. If each node has its own network, the address is
 // ip:port. Otherwise it is a free loopback address.
@@ -217,10 +208,8 @@ func (c *cluster) startProcess(n *node) error {
 	}
 	if c.usesRaft() && len(c.nodes) > 1 {
 		args = append(args, "--raft-addr", n.currentAddr(n.raft), "--join", c.addresses())
-		// Only the original nodes bootstrap the cluster. A replaced node has a new ID and joins.
-		if n.name() == fmt.Sprintf("n%d", n.index+1) {
-			args = append(args, "--bootstrap-expect", fmt.Sprint(cmp.Or(c.expect, len(c.nodes))))
-		}
+		// A replaced node keeps this flag, as it does with the Helm chart.
+		args = append(args, "--bootstrap-expect", fmt.Sprint(cmp.Or(c.expect, len(c.nodes))))
 	}
 	return n.start(cmp.Or(n.program, c.program.path), args, slices.Concat([]string{"PEMBA_FAULT_DIR=" + n.control()}, c.env, n.env))
 }
@@ -331,7 +320,7 @@ func (c *cluster) close() {
 func (c *cluster) logs() string {
 	var b strings.Builder
 	for _, n := range c.nodes {
-		fmt.Fprintf(&b, "--- %s\n%s\n", n.name(), n.tail(20))
+		fmt.Fprintf(&b, "--- %s\n%s\n", n.name(), n.tail(30))
 	}
 	return b.String()
 }

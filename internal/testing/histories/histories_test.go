@@ -152,6 +152,15 @@ func TestHistory_Staleness(t *testing.T) {
 	runPlan(t, p)
 }
 
+// TestHistory_FrozenProcesses suspends all nodes as a paused container does. They must not blame their disks.
+func TestHistory_FrozenProcesses(t *testing.T) {
+	seed, length := simulation(t)
+	if length == 0 {
+		t.Skip("takes half a minute; set PEMBA_SIM")
+	}
+	runPlan(t, plan{setup: setup{program: buildProgram(t, true), nodes: 3}, seed: seed, length: 5 * time.Second, faults: []string{"freeze all during a write"}})
+}
+
 // TestHistory_LostLeader cuts nodes off only from their leader for a long time.
 // Their watches must move to other nodes.
 func TestHistory_LostLeader(t *testing.T) {

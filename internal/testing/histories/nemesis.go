@@ -11,7 +11,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/apierr"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -106,6 +105,7 @@ var faults = []fault{
 	{name: "transfer", inject: (*nemesis).transfer, possible: canJoin},
 	{name: "demote", inject: (*nemesis).demoteFor, possible: canJoin},
 	{name: "demote the leader", inject: (*nemesis).demoteFor, leader: true, possible: canJoin},
+	{name: "freeze all during a write", inject: (*nemesis).freezeAll, possible: hasFaultHooks, byNameOnly: true},
 	{name: "freeze", inject: (*nemesis).freeze, possible: canCut, byNameOnly: true},
 	{name: "freeze the leader", inject: (*nemesis).freeze, leader: true, possible: canCut, byNameOnly: true},
 }
@@ -366,36 +366,6 @@ func (m *nemesis) freeze(ctx context.Context, n *node) error {
 	err := errors.Join(m.cluster.net.cut(one, rest), m.cluster.net.cut(rest, one), n.signal(syscall.SIGCONT, false))
 	m.hold(ctx)
 	return errors.Join(err, m.cluster.net.heal())
-}
-
-// replace restarts n with an empty disk and a new ID.
-func (m *nemesis) replace(n *node) error {
-	old := n.name()
-	ctx, cancel := context.WithTimeout(context.Background(), nodeTimeout)
-	defer cancel()
-	if err := retryUntil(ctx, func() error { return m.removeMember(ctx, n) }); err != nil {
-		return fmt.Errorf("remove %s: %w", old, err)
-	}
-	if err := n.wipe(); err != nil {
-		return err
-	}
-	n.rename(m.cluster.newName())
-	if !m.quiet {
-		m.logf("%s comes back as %s", old, n.name())
-	}
-	return m.cluster.start(n)
-}
-
-// removeMember asks a random other node to remove n from the cluster.
-func (m *nemesis) removeMember(ctx context.Context, n *node) error {
-	other := m.otherIndexes(n)[m.rand.IntN(len(m.cluster.nodes)-1)]
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-	defer cancel()
-	_, err := pb.NewClusterServiceClient(m.cluster.conns[other]).RemoveNode(ctx, &pb.RemoveNodeRequest{Id: n.name()})
-	if reasonOf(err) == apierr.UnknownNode {
-		return nil // an earlier attempt has succeeded
-	}
-	return err
 }
 
 // demoteFor makes n a non-voter for a while and then promotes it again. An error of the demotion is

@@ -20,7 +20,7 @@ import (
 )
 
 // A majority must keep its data. So each of these faults begins only while all nodes are healthy,
-// damages one node, and does not end before that node has been repaired or replaced.
+// damages one node, and does not end before that node has been replaced.
 
 // damageLog flips a bit in the log of the running node n, in an entry that another node still needs.
 func (m *nemesis) damageLog(ctx context.Context, n *node) error {
@@ -49,7 +49,7 @@ func (m *nemesis) damageSnapshot(ctx context.Context, n *node) error {
 }
 
 // damageRunning lets another node fall behind, calls damage, and restarts that node. It must catch up
-// by itself. Only n may exit, and is then replaced.
+// by itself. Only n may exit, and is replaced in the end.
 func (m *nemesis) damageRunning(ctx context.Context, n *node, damage func() error) error {
 	if retryUntil(ctx, func() error { return m.cluster.checkHealthy(ctx) }) != nil {
 		return nil
@@ -60,6 +60,7 @@ func (m *nemesis) damageRunning(ctx context.Context, n *node, damage func() erro
 	}
 	m.hold(ctx)
 	n.expectExit()
+	n.wasDamaged.Store(true)
 	if err := errors.Join(damage(), m.cluster.start(late)); err != nil {
 		return err
 	}
@@ -77,8 +78,7 @@ func (m *nemesis) damageRunning(ctx context.Context, n *node, damage func() erro
 	if err != nil {
 		return fmt.Errorf("node %s does not catch up: %w", late.name(), err)
 	}
-	// The node may not have read the damaged part yet, and would then find it at its next start.
-	return m.restartDamaged(ctx, n, func() error { return nil })
+	return m.replaceDamaged(n)
 }
 
 // damageStopped flips a bit in the log, a snapshot or the identity of n while it is down.
@@ -89,14 +89,18 @@ func (m *nemesis) damageStopped(ctx context.Context, n *node) error {
 }
 
 // damageAudit flips a bit in the audit trail of n before and after it is killed. The node must start,
-// and must not return a record that differs from that of another node.
+// and must not return a record that differs from that of another node. It is replaced in the end.
 func (m *nemesis) damageAudit(ctx context.Context, n *node) error {
 	const files = "audit/changes/*.jsonl*"
+	if retryUntil(ctx, func() error { return m.cluster.checkHealthy(ctx) }) != nil {
+		return nil
+	}
+	n.wasDamaged.Store(true)
 	if err := errors.Join(m.flipInFiles(n, files), n.kill(), m.flipInFiles(n, files), m.cluster.start(n)); err != nil {
 		return err
 	}
 	if retryUntil(ctx, func() error { return m.cluster.checkReady(ctx, n) }) != nil {
-		return nil
+		return m.replace(n)
 	}
 	want := m.cluster.auditedWrites(ctx, m.cluster.nodes[m.otherIndexes(n)[0]])
 	for id, got := range m.cluster.auditedWrites(ctx, n) {
@@ -104,7 +108,7 @@ func (m *nemesis) damageAudit(ctx context.Context, n *node) error {
 			return fmt.Errorf("got the audit record %v, want %v", got, want[id])
 		}
 	}
-	return nil
+	return m.replace(n)
 }
 
 // auditedWrites returns the records of writes that n returns within a few seconds, by ID.

@@ -71,17 +71,13 @@ func (m *nemesis) breakDisk(ctx context.Context, n *node) error {
 
 // restartIfExited restarts n if its process has ended.
 func (m *nemesis) restartIfExited(n *node) error {
-	l := n.current()
-	// Give a node that has just failed some time to exit.
-	pause(context.Background(), 200*time.Millisecond)
-	select {
-	case <-l.ended:
-		n.end(0)
-		return m.cluster.start(n)
-	default:
+	pause(context.Background(), exitDelay)
+	if !n.hasExited() {
 		n.expectNoExit()
 		return nil
 	}
+	n.end(0)
+	return m.cluster.start(n)
 }
 
 // fillDisk fills n's disk for a while. The node may keep serving reads, or it may exit, in which
@@ -138,13 +134,12 @@ func (m *nemesis) setClock(ctx context.Context, n *node) error {
 	return m.disableFault(n, "clock")
 }
 
-// tearLog kills n, damages its Raft log and restarts it. The node must either recover or refuse to
-// start. If it refuses, tearLog replaces it with a node that has an empty disk and a new ID.
+// tearLog kills n, damages its Raft log and restarts it. The node must either recover or ask to be replaced.
 func (m *nemesis) tearLog(ctx context.Context, n *node) error {
 	return m.restartDamaged(ctx, n, func() error { return m.damage(n.sandbox.path(filepath.Join(n.dataDir(), "raft.db"))) })
 }
 
-// restartDamaged kills n, calls damage, and restarts or replaces n.
+// restartDamaged kills n, calls damage, and lets n run for a while if it starts. Then it replaces n.
 func (m *nemesis) restartDamaged(ctx context.Context, n *node, damage func() error) error {
 	// Damage a log only while all nodes are healthy, so that a majority never loses its data.
 	if retryUntil(ctx, func() error { return m.cluster.checkHealthy(ctx) }) != nil {
@@ -153,6 +148,7 @@ func (m *nemesis) restartDamaged(ctx context.Context, n *node, damage func() err
 	if err := n.kill(); err != nil {
 		return err
 	}
+	n.wasDamaged.Store(true)
 	if err := damage(); err != nil {
 		return err
 	}
@@ -160,31 +156,13 @@ func (m *nemesis) restartDamaged(ctx context.Context, n *node, damage func() err
 		return err
 	}
 	n.expectExit()
-	return m.awaitOrReplace(ctx, n, func(ctx context.Context) error { return m.cluster.checkReady(ctx, n) })
-}
-
-// awaitOrReplace repeats check until it succeeds. If the process of n ends, it replaces n instead.
-func (m *nemesis) awaitOrReplace(ctx context.Context, n *node, check func(context.Context) error) error {
-	life := n.current()
-	// Keep waiting even if ctx ends. Otherwise a node that exits later would never be replaced.
-	wait, cancel := context.WithTimeout(context.WithoutCancel(ctx), nodeTimeout)
-	defer cancel()
-	err := retryUntil(wait, func() error {
-		select {
-		case <-life.ended:
-			return nil
-		default:
-			return check(wait)
-		}
-	})
-	select {
-	case <-life.ended:
-		n.end(0)
-		return m.replace(n)
-	default:
-		n.expectNoExit()
+	if err := m.awaitReadyOrExit(n); err != nil {
 		return err
 	}
+	if !n.hasExited() {
+		m.hold(ctx)
+	}
+	return m.replaceDamaged(n)
 }
 
 // pageSize is the page size of the file that holds the Raft log.

@@ -30,8 +30,8 @@ definition doc {
 }`
 	// flipDelay is the time that a node gets to notice the control file.
 	flipDelay = 300 * time.Millisecond
-	// repairTimeout is how long a repair may still take after all other faults have ended.
-	repairTimeout = 20 * time.Second
+	// healTimeout is how long the nodes may still disagree after all other faults have ended.
+	healTimeout = 20 * time.Second
 )
 
 // canOutvote reports whether the other nodes are a majority against one that has wrong data.
@@ -40,7 +40,7 @@ func canOutvote(c *cluster) bool { return hasFaultHooks(c) && len(c.nodes) >= 3 
 func (m *nemesis) flipData(ctx context.Context, n *node) error  { return m.flipBit(ctx, n, "data") }
 func (m *nemesis) flipIndex(ctx context.Context, n *node) error { return m.flipBit(ctx, n, "index") }
 
-// flipBit writes a ban, flips a bit of the given kind in n's copy of it, and waits for the repair.
+// flipBit writes a ban, flips a bit of the given kind in n's copy of it, and waits until all nodes agree.
 func (m *nemesis) flipBit(ctx context.Context, n *node, kind string) error {
 	c := m.cluster
 	doc := fmt.Sprint(m.rand.Uint64())
@@ -59,30 +59,57 @@ func (m *nemesis) flipBit(ctx context.Context, n *node, kind string) error {
 	}
 	c.flips.Add(1)
 	defer c.flips.Add(1)
+	suspects := []*node{n}
+	if kind == "data" {
+		// A leader can pass wrong data on in snapshots, even to a majority.
+		suspects = c.nodes
+	}
+	for _, s := range suspects {
+		s.expectExit()
+		defer s.expectNoExit()
+	}
 	if err := m.enableFault(n, "flip", kind+" "+flippedTenant+" "+doc); err != nil {
 		return err
 	}
 
 	wait, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
-	stop := context.AfterFunc(ctx, func() { time.AfterFunc(repairTimeout, cancel) })
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(healTimeout, cancel) })
 	defer stop()
 	pause(wait, flipDelay)
 	if err := m.disableFault(n, "flip"); err != nil {
 		return err
 	}
-	var last error
-	err = retryUntil(wait, func() error {
+	var disagreement error
+	for wait.Err() == nil {
 		err := c.checkAgreement(wait, doc)
-		if wait.Err() == nil {
-			last = err
+		// A node may exit a moment after it has reported its hash.
+		if !pause(wait, exitDelay) {
+			break
 		}
-		return err
-	})
-	if err != nil {
-		return fmt.Errorf("flipped bit: the cluster has not healed: %w", errors.Join(last, err))
+		i := slices.IndexFunc(suspects, (*node).hasExited)
+		if i >= 0 {
+			if err := m.restartOrReplace(suspects[i], kind); err != nil {
+				return fmt.Errorf("flipped bit: %w", err)
+			}
+		} else if err == nil {
+			return nil
+		}
+		disagreement = err
 	}
-	return nil
+	return fmt.Errorf("flipped bit: the cluster has not healed: %w", errors.Join(disagreement, wait.Err()))
+}
+
+// restartOrReplace brings back a node that has exited after a flipped bit of the given kind. Wrong data
+// needs a replacement, but a restart must be enough for a wrong index.
+func (m *nemesis) restartOrReplace(n *node, kind string) error {
+	if kind == "data" {
+		return m.replaceIfStopped(n)
+	}
+	if n.asksForReplacement() {
+		return fmt.Errorf("node %s asks to be replaced because of an index:\n%s", n.name(), n.tail(30))
+	}
+	return m.restartIfExited(n)
 }
 
 // writeBan bans a user from doc in flippedTenant, and creates that tenant if necessary.

@@ -11,7 +11,8 @@ import (
 	"slices"
 )
 
-// rollBack copies the data directory of n, lets n run for a while, and restarts it from the copy.
+// rollBack copies the data directory of n, lets n run for a while, and restarts it from the copy. If the
+// leader notices that, n must ask to be replaced. Otherwise it must catch up.
 func (m *nemesis) rollBack(ctx context.Context, n *node) (err error) {
 	// A node that has just replaced another may have no directory yet, or one from before it joined.
 	if retryUntil(ctx, func() error { return m.cluster.checkHealthy(ctx) }) != nil {
@@ -34,14 +35,20 @@ func (m *nemesis) rollBack(ctx context.Context, n *node) (err error) {
 		return err
 	}
 	// A new leader cannot notice the rollback. So the majority stays sound only if nothing depends on n.
-	if m.awaitOthersComplete(ctx, n) == nil {
-		// The copy is synced, because a later fault may be a power loss.
-		err := errors.Join(n.wipe(), n.sandbox.run("cp -a "+older+" "+n.dataDir()), n.sandbox.run("find "+n.disk()+" -exec sync {} +"))
-		if err != nil {
-			return err
-		}
+	if m.awaitOthersComplete(ctx, n) != nil {
+		return m.cluster.start(n)
 	}
-	return m.cluster.start(n)
+	// The copy is synced, because a later fault may be a power loss.
+	err = errors.Join(n.wipe(), n.sandbox.run("cp -a "+older+" "+n.dataDir()), n.sandbox.run("find "+n.disk()+" -exec sync {} +"), m.cluster.start(n))
+	if err != nil {
+		return err
+	}
+	n.expectExit()
+	if err := m.awaitReadyOrExit(n); err != nil {
+		return err
+	}
+	pause(context.Background(), exitDelay)
+	return m.replaceIfStopped(n)
 }
 
 // awaitOthersComplete waits until all nodes but the stopped node n are in one term, and have committed

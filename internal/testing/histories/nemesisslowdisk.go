@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"syscall"
 	"time"
 )
 
@@ -17,6 +18,24 @@ func (m *nemesis) hangDisk(ctx context.Context, n *node) error {
 	}
 	pause(ctx, m.randomDuration(1000, 6000))
 	return m.disableFault(n, "hang")
+}
+
+// freezeAll suspends all nodes in the middle of a write, for longer than a write may take. Their disks
+// are healthy, so none may exit. It keeps them suspended even if the run ends.
+func (m *nemesis) freezeAll(ctx context.Context, _ *node) error {
+	var err error
+	// forAll calls f for each node, and then waits.
+	forAll := func(f func(*node) error, wait time.Duration) {
+		for _, n := range m.cluster.nodes {
+			err = errors.Join(err, f(n))
+		}
+		pause(context.WithoutCancel(ctx), wait)
+	}
+	forAll(func(n *node) error { return m.enableFault(n, "hang", "") }, 300*time.Millisecond)
+	forAll(func(n *node) error { return n.signal(syscall.SIGSTOP, false) }, 32*time.Second)
+	forAll(func(n *node) error { return n.signal(syscall.SIGCONT, false) }, 500*time.Millisecond)
+	forAll(func(n *node) error { return m.disableFault(n, "hang") }, 0)
+	return err
 }
 
 // slowAllDisks slows down the disks of all nodes by the same amount for a while.

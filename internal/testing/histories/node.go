@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"os/exec"
@@ -19,9 +20,9 @@ import (
 	"time"
 )
 
-// A node is a process of a cluster with its data directory. Its ID changes when its
-// disk is wiped; its index never changes.
+// A node is a process of a cluster with its data directory. It keeps its ID when it is replaced.
 type node struct {
+	id      string
 	index   int // index in cluster.nodes and network.sandboxes
 	sandbox *sandbox
 	// grpc is the address for clients and raft is the address for other nodes, as first assigned.
@@ -32,19 +33,22 @@ type node struct {
 	moves  atomic.Int64 // the number of address changes
 	starts atomic.Int64 // the number of calls of start
 
+	// wasDamaged is set once a fault may have damaged a file of the node.
+	wasDamaged atomic.Bool
+
 	// program is the path of the node's binary, if it differs from that of the cluster.
 	program string
 	// env holds environment variables in addition to those of the cluster.
 	env []string
 
-	mu      sync.Mutex // guards the fields below
-	id      string
+	mu      sync.Mutex  // guards process
 	process *processRun // nil while the node is not started
 }
 
 // A processRun is one run of a node's process.
 type processRun struct {
 	cmd          *exec.Cmd
+	logStart     int64         // the offset of its output in the log file
 	ended        chan struct{} // closed after the process has ended
 	exitExpected bool          // the process is expected to end; guarded by node.mu
 	stopped      bool          // the process is suspended by SIGSTOP; guarded by node.mu
@@ -58,19 +62,8 @@ func (n *node) currentAddr(addr string) string {
 	return net.JoinHostPort(host, fmt.Sprint(port+int(n.moves.Load())%1000))
 }
 
-// name returns the node's current ID.
-func (n *node) name() string {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.id
-}
-
-// rename changes the node's ID after its disk was wiped.
-func (n *node) rename(id string) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.id = id
-}
+// name returns the node's ID.
+func (n *node) name() string { return n.id }
 
 // disk returns the mount point of the node's own disk, or a plain directory if it has no disk.
 func (n *node) disk() string    { return filepath.Join(n.dir, "disk") }
@@ -93,13 +86,17 @@ func (n *node) start(binary string, args, env []string) error {
 		return err
 	}
 	defer log.Close()
+	logStart, err := log.Seek(0, io.SeekEnd)
+	if err != nil {
+		return err
+	}
 	cmd := exec.Command(binary, args...)
 	cmd.Env = append(os.Environ(), env...)
 	cmd.Stdout, cmd.Stderr = log, log
 	if err := n.sandbox.start(cmd); err != nil {
 		return fmt.Errorf("start node %s: %w", n.id, err)
 	}
-	l := &processRun{cmd: cmd, ended: make(chan struct{})}
+	l := &processRun{cmd: cmd, logStart: logStart, ended: make(chan struct{})}
 	n.process = l
 	go func() {
 		_ = cmd.Wait()
@@ -148,6 +145,30 @@ func (n *node) isRunning() bool {
 	return n.process != nil && !n.process.stopped
 }
 
+// hasExited reports whether the node's process has ended, and end has not been called yet.
+func (n *node) hasExited() bool {
+	l := n.current()
+	if l == nil {
+		return false
+	}
+	select {
+	case <-l.ended:
+		return true
+	default:
+		return false
+	}
+}
+
+// output returns what the node's current process has written. It returns "" if that cannot be read.
+func (n *node) output() string {
+	l := n.current()
+	text, err := os.ReadFile(n.logFile())
+	if l == nil || err != nil {
+		return ""
+	}
+	return string(text[l.logStart:])
+}
+
 // nodeTimeout limits every wait for a node. It is generous because test machines can be busy.
 const nodeTimeout = 2 * time.Minute
 
@@ -188,7 +209,7 @@ func (n *node) unexpectedExit() string {
 	}
 	select {
 	case <-n.process.ended:
-		return fmt.Sprintf("node %s ended by itself: %v\n%s", n.id, n.process.cmd.ProcessState, n.tail(15))
+		return fmt.Sprintf("node %s ended by itself: %v\n%s", n.id, n.process.cmd.ProcessState, n.tail(30))
 	default:
 		return ""
 	}

@@ -52,8 +52,8 @@ func (c *client) askReplica(ctx context.Context, home *node) {
 		}
 		c.askOneReplica(ctx, r)
 	}
-	// After a node has diverged, all replicas start again.
-	resumes := c.cluster.retention == 0 && c.cluster.flips.Load() == 0
+	// After the removal of a member, all replicas start again.
+	resumes := c.cluster.retention == 0 && !c.cluster.hasRemoved.Load()
 	if s := r.Status(); s.Lost > 0 || resumes && snapshots.repeated.Load() > 0 {
 		c.history.violation("replica from %s has received %d more snapshots: %+v", home.name(), snapshots.repeated.Load(), s)
 	}

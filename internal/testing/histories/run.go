@@ -242,6 +242,10 @@ func (r *run) watchExits(ctx context.Context, cancel func()) {
 // checks that all nodes have the same data. It returns a verifier for the recorded history.
 func (r *run) converge(ctx context.Context) (*verifier, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*nodeTimeout)
+	// The nodes compare their hashes below, which stops a node with wrong data.
+	var watcher sync.WaitGroup
+	watcher.Go(func() { r.watchExits(ctx, cancel) })
+	defer watcher.Wait()
 	defer cancel()
 	if err := r.cluster.awaitAll(ctx); err != nil {
 		return nil, err
@@ -378,7 +382,7 @@ func (r *run) compareHashes(ctx context.Context) error {
 		}
 		for _, n := range reply.GetNodes() {
 			if isDamaged(n) {
-				// The node repairs itself, so the next attempt would hide the damage.
+				// The node exits, so no further attempt can succeed.
 				r.history.violation("the state of %s contradicts itself: %s", n.GetId(), n.GetHashProblem())
 				return nil
 			}

@@ -295,7 +295,7 @@ func (c *client) pollStatus(ctx context.Context) {
 				if err != nil {
 					return
 				}
-				c.checkFalseAlarms(st)
+				c.checkFalseAlarms(n, st)
 				c.history.addStatus(statusReport{
 					node:     st.GetNodeId(),
 					time:     c.history.now(),

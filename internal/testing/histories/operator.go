@@ -1,0 +1,102 @@
+//go:build linux
+
+package histories
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/pemba-authz/pemba/internal/apierr"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// exitDelay is the time that a node gets to exit after it has failed.
+const exitDelay = 200 * time.Millisecond
+
+// asksForReplacement reports whether the process of n has printed the steps of a replacement.
+func (n *node) asksForReplacement() bool {
+	return strings.Contains(n.output(), "To replace node "+n.name()+":")
+}
+
+// replace follows the runbook. It removes n from the cluster, which needs a majority of the voters, and
+// starts it again with the same ID and flags but without its data.
+func (m *nemesis) replace(n *node) error {
+	if err := n.kill(); err != nil {
+		return err
+	}
+	m.cluster.hasRemoved.Store(true)
+	ctx, cancel := context.WithTimeout(context.Background(), nodeTimeout)
+	defer cancel()
+	if err := retryUntil(ctx, func() error { return m.removeMember(ctx, n) }); err != nil {
+		return fmt.Errorf("remove %s: %w", n.name(), err)
+	}
+	// The directory is synced, because a later power loss would otherwise bring the old files back.
+	if err := errors.Join(n.wipe(), n.sandbox.run("sync "+n.disk()), m.cluster.start(n)); err != nil {
+		return err
+	}
+	if !m.quiet {
+		m.logf("%s is replaced", n.name())
+	}
+	return nil
+}
+
+// removeMember asks a random other node to remove n from the cluster.
+func (m *nemesis) removeMember(ctx context.Context, n *node) error {
+	other := m.otherIndexes(n)[m.rand.IntN(len(m.cluster.nodes)-1)]
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	_, err := pb.NewClusterServiceClient(m.cluster.conns[other]).RemoveNode(ctx, &pb.RemoveNodeRequest{Id: n.name()})
+	if reasonOf(err) == apierr.UnknownNode {
+		return nil // an earlier attempt has succeeded
+	}
+	return err
+}
+
+// awaitReadyOrExit waits until n is ready or its process has ended. It keeps waiting after the end of
+// the run, because a node that exits later would never be replaced.
+func (m *nemesis) awaitReadyOrExit(n *node) error {
+	ctx, cancel := context.WithTimeout(context.Background(), nodeTimeout)
+	defer cancel()
+	return retryUntil(ctx, func() error {
+		if n.hasExited() {
+			return nil
+		}
+		return m.cluster.checkReady(ctx, n)
+	})
+}
+
+// replaceIfStopped replaces n if it has exited, and returns an error if n has not asked for that. If n
+// still runs, a later exit is a violation.
+func (m *nemesis) replaceIfStopped(n *node) error {
+	switch {
+	case !n.hasExited():
+		n.expectNoExit()
+		return nil
+	case !n.asksForReplacement():
+		return fmt.Errorf("node %s has ended without the steps of a replacement:\n%s", n.name(), n.tail(30))
+	}
+	return m.replace(n)
+}
+
+// replaceDamaged ends a fault that has damaged a file of n. It replaces n even if n has not noticed the
+// damage, because n could find it at any later time, when another node is damaged, too.
+func (m *nemesis) replaceDamaged(n *node) error {
+	if n.hasExited() && !n.asksForReplacement() {
+		// A service manager restarts a node that has crashed, and that start must say what to do.
+		n.end(0)
+		if err := m.cluster.start(n); err != nil {
+			return err
+		}
+		n.expectExit()
+		if err := m.awaitReadyOrExit(n); err != nil {
+			return err
+		}
+	}
+	if n.hasExited() {
+		return m.replaceIfStopped(n)
+	}
+	return m.replace(n)
+}
