@@ -111,6 +111,11 @@ type Config struct {
 	// value keeps them forever.
 	HistoryRetention time.Duration
 
+	// VerifyInterval is how often a node with a data directory reads its files to find damage, verifies
+	// its indexes, and compares its data with that of the voters. The default is one hour. A negative
+	// value turns these checks off.
+	VerifyInterval time.Duration
+
 	// MaxStaleness is how long after its last contact with a leader the node still answers requests
 	// with the consistency modes "any" and "at least". The value must be between 2 s and 24 h, and
 	// the default is 10 s. A response from data older than 10 s states the data's age. The IAM layer

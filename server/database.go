@@ -49,6 +49,8 @@ func (c *Config) validateDatabase() error {
 		return nil
 	case c.DataDir != "":
 		return errors.New("--database excludes --data-dir, because the node keeps nothing on disk")
+	case c.VerifyInterval != 0:
+		return errors.New("--database excludes --verify-interval, because the node has no files and compares no hashes")
 	case !reflect.ValueOf(c.Cluster).IsZero():
 		return errors.New("--database excludes the flags of a cluster; start any number of nodes with the same database instead")
 	case c.Backup.To != "" || c.Backup.BootstrapEmpty || c.Restore.From != "":

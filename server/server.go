@@ -250,6 +250,7 @@ func (s *Server) openNode(ctx context.Context, listener net.Listener, m *monitor
 		NodeID:           config.NodeID,
 		DataDir:          config.DataDir,
 		HistoryRetention: config.HistoryRetention,
+		VerifyInterval:   config.VerifyInterval,
 		MemoryLimit:      config.MemoryLimit,
 		AuditKeep:        config.AuditKeep,
 		AuditSize:        config.AuditSize,

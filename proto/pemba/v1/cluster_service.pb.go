@@ -164,8 +164,8 @@ type StatusRequest struct {
 	// Also ask every member for its state, for up to one second.
 	Nodes bool `protobuf:"varint,1,opt,name=nodes,proto3" json:"nodes,omitempty"`
 	// Also let every member hash its data at the same revision. This reads all data,
-	// while writes continue. A member that differs from a majority of the voters stops answering
-	// and replaces its data.
+	// while writes continue. A member that differs from a majority of the voters exits.
+	// Only hashes of the same version can be compared.
 	Hash          bool `protobuf:"varint,2,opt,name=hash,proto3" json:"hash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -12,16 +12,46 @@ import (
 // hashTimeout is how long "pemba cluster status --hash" waits for the hashes, unless --timeout is set.
 const hashTimeout = time.Hour
 
-// hashFaults describes the nodes that have no hash although they answer, and the differences between
-// the hashes of the others. It returns nothing if all nodes that answer have the same data.
+// hashFaults describes the nodes that have no hash, and the differences between the hashes of nodes
+// with the same version. It leaves out the nodes that simply do not answer.
 func hashFaults(nodes []*pb.NodeStatus) []string {
-	var faults, hashes []string
+	var faults []string
+	for _, n := range nodes {
+		// A node with a damaged index says so before it exits, so it has two different problems.
+		problem := problemText(n.GetHashProblem())
+		if n.GetHash() == "" && (n.GetProblem() == "" || problem != problemText(n.GetProblem())) {
+			faults = append(faults, fmt.Sprintf("node %s has no hash: %s", n.GetId(), problem))
+		}
+	}
+	versions := hashVersions(nodes)
+	if len(versions) < 2 {
+		// This includes the nodes that have exited since they reported their hash, and so have no version.
+		return append(faults, hashDifferences(nodes)...)
+	}
+	for _, version := range versions {
+		same := slices.DeleteFunc(slices.Clone(nodes), func(n *pb.NodeStatus) bool { return n.GetVersion() != version })
+		faults = append(faults, hashDifferences(same)...)
+	}
+	return faults
+}
+
+// hashVersions returns the known versions of the nodes that have a hash.
+func hashVersions(nodes []*pb.NodeStatus) []string {
+	var versions []string
+	for _, n := range nodes {
+		if n.GetHash() != "" && n.GetVersion() != "" && !slices.Contains(versions, n.GetVersion()) {
+			versions = append(versions, n.GetVersion())
+		}
+	}
+	return versions
+}
+
+// hashDifferences says which nodes have which hash. It returns nothing if all hashes are equal.
+func hashDifferences(nodes []*pb.NodeStatus) []string {
+	var hashes []string
 	idsByHash := map[string][]string{}
 	for _, n := range nodes {
 		if n.GetHash() == "" {
-			if n.GetProblem() == "" {
-				faults = append(faults, fmt.Sprintf("node %s has no hash: %s", n.GetId(), problemText(n.GetHashProblem())))
-			}
 			continue
 		}
 		if !slices.Contains(hashes, n.GetHash()) {
@@ -30,11 +60,19 @@ func hashFaults(nodes []*pb.NodeStatus) []string {
 		idsByHash[n.GetHash()] = append(idsByHash[n.GetHash()], n.GetId())
 	}
 	if len(hashes) < 2 {
-		return faults
+		return nil
 	}
 	groups := make([]string, len(hashes))
 	for i, hash := range hashes {
 		groups[i] = fmt.Sprintf("%.16s on %s", hash, strings.Join(idsByHash[hash], " and "))
 	}
-	return append(faults, "the hashes differ: "+strings.Join(groups, ", "))
+	return []string{"the hashes differ: " + strings.Join(groups, ", ") + " (a node that differs from a majority exits, and must be replaced)"}
+}
+
+// hashText returns the part of a node's line that shows its hash, or "" if it has none.
+func hashText(n *pb.NodeStatus) string {
+	if n.GetHash() == "" {
+		return ""
+	}
+	return fmt.Sprintf(", hash %.16s at %d", n.GetHash(), n.GetHashRevision())
 }

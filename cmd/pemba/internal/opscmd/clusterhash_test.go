@@ -8,14 +8,30 @@ import (
 )
 
 func TestHashFaults_NameTheNodes(t *testing.T) {
-	for want, third := range map[string]*pb.NodeStatus{
-		"": {Id: "n3", Hash: "aa"},
-		"the hashes differ: aa on n1 and n2, bb on n3": {Id: "n3", Hash: "bb"},
-		"node n3 has no hash: its data is damaged":     {Id: "n3", HashProblem: "its data is damaged"},
+	const differ = "the hashes differ: aa on n1 and n2, bb on n3 (a node that differs from a majority exits, and must be replaced)"
+	for name, c := range map[string]struct {
+		third *pb.NodeStatus
+		want  string
+	}{
+		"equal":                 {&pb.NodeStatus{Version: "v1", Hash: "aa"}, ""},
+		"different":             {&pb.NodeStatus{Version: "v1", Hash: "bb"}, differ},
+		"different and gone":    {&pb.NodeStatus{Hash: "bb", Problem: "no answer"}, differ},
+		"another version":       {&pb.NodeStatus{Version: "v2", Hash: "bb"}, ""},
+		"down":                  {&pb.NodeStatus{HashProblem: "no answer", Problem: "no answer"}, ""},
+		"wrong index":           {&pb.NodeStatus{Version: "v1", HashProblem: "damaged"}, "node n3 has no hash: damaged"},
+		"wrong index, and gone": {&pb.NodeStatus{HashProblem: "damaged", Problem: "no answer"}, "node n3 has no hash: damaged"},
 	} {
-		got := strings.Join(hashFaults([]*pb.NodeStatus{{Id: "n1", Hash: "aa"}, {Id: "n2", Hash: "aa"}, third}), "; ")
-		if got != want {
-			t.Errorf("got the faults %q, want %q", got, want)
+		c.third.Id = "n3"
+		nodes := []*pb.NodeStatus{{Id: "n1", Version: "v1", Hash: "aa"}, {Id: "n2", Version: "v1", Hash: "aa"}, c.third}
+		if got := strings.Join(hashFaults(nodes), "; "); got != c.want {
+			t.Errorf("%s: got the faults %q, want %q", name, got, c.want)
 		}
+	}
+}
+
+func TestHashFaults_CompareWithinEachVersion(t *testing.T) {
+	got := hashFaults([]*pb.NodeStatus{{Id: "n1", Version: "v1", Hash: "aa"}, {Id: "n2", Version: "v2", Hash: "bb"}, {Id: "n3", Version: "v2", Hash: "cc"}})
+	if want := "the hashes differ: bb on n2, cc on n3 "; len(got) != 1 || !strings.HasPrefix(got[0], want) {
+		t.Errorf("got the faults %q, want one that begins with %q", got, want)
 	}
 }

@@ -35,6 +35,7 @@ type serveOptions struct {
 	decisionLogSize  cli.ByteSize
 	maxDepth         depthLimit
 	historyRetention time.Duration
+	verifyInterval   time.Duration
 	shutdownTimeout  time.Duration
 	logLevel         logLevel
 	logFormat        logFormat
@@ -50,7 +51,8 @@ func NewServeCommand(stdio *cli.IO) *cobra.Command {
 		Long: `Run a node, which keeps all data in memory and on disk and serves gRPC and
 HTTP. When it is ready, it prints its address and that of the web console. On SIGINT or
 SIGTERM, it finishes open requests and stops; a second signal stops it immediately. On
-SIGHUP, it reloads its keys file and certificates. It refuses to start with damaged data.`,
+SIGHUP, it reloads its keys file and certificates. If its data is damaged or wrong, it
+exits or refuses to start, and prints the steps to replace it.`,
 		Example: `  pemba serve
   pemba serve --load examples/docs.yaml
   pemba serve --data-dir /var/lib/pemba --listen 127.0.0.1:50051
@@ -61,7 +63,7 @@ SIGHUP, it reloads its keys file and certificates. It refuses to start with dama
 			if err := o.complete(o.sources.isSet); err != nil {
 				return err
 			}
-			return runServe(cmd.Context(), stdio, o)
+			return withReplacementSteps(runServe(cmd.Context(), stdio, o), &o.Config)
 		},
 	}
 	o = addNodeFlags(cmd)
@@ -111,6 +113,8 @@ func (o *serveOptions) complete(isGiven func(flag string) bool) (err error) {
 		return fmt.Errorf("--decision-log-size %s: use at least 64KiB", &o.decisionLogSize)
 	case o.LogSlow < 0:
 		return fmt.Errorf("--log-slow %s: it must not be negative; 0 logs none", o.LogSlow)
+	case o.verifyInterval != 0 && o.verifyInterval < time.Second:
+		return fmt.Errorf("--verify-interval %s: use at least 1s; 0 turns the checks off", o.verifyInterval)
 	case o.shutdownTimeout < 0:
 		return fmt.Errorf("--shutdown-timeout %s: it must not be negative; 0 cancels open requests immediately", o.shutdownTimeout)
 	}
@@ -123,6 +127,9 @@ func (o *serveOptions) complete(isGiven func(flag string) bool) (err error) {
 	o.ShutdownTimeout = time.Duration(orNone(int64(o.shutdownTimeout)))
 	o.MemoryLimit = cmp.Or(int64(o.memory), int64(gc.MemoryLimit()))
 	o.MaxDepth = o.maxDepth.steps()
+	if isGiven("verify-interval") {
+		o.VerifyInterval = time.Duration(orNone(int64(o.verifyInterval)))
+	}
 	if isGiven("schema-cache-size") {
 		// Config uses 0 for the default, so the smallest cache has one byte.
 		o.SchemaCacheSize = max(int64(o.schemaCacheSize), 1)

@@ -1,0 +1,85 @@
+package opscmd
+
+import (
+	"errors"
+	"fmt"
+	"os/user"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/server"
+)
+
+// memberSteps replace a member of a cluster. They move the files and not the directory, which may be a mount
+// point, and whose owner must stay. A pod has no shell, so it gets a new volume instead.
+const memberSteps = `To replace node {id}:
+1. Run "pemba cluster status". It must show a leader, and a healthy majority of the voters.
+   If most voters are lost, or this is the only one, do not continue. Run
+   "pemba cluster recover" on another node, or restore a backup.
+2. Remove this node:
+     pemba cluster remove {id}
+3. Move its data aside, and start it again.{join}
+   With systemd, run as root:
+     systemctl stop pemba
+     mkdir -m 700 {aside} && mv {dir}/* {aside}
+     systemctl start pemba
+   With the Helm chart, keep the old volume and let the pod get a new one. In its namespace, run:
+     volume=$(kubectl get pvc data-{id} -o 'jsonpath={.spec.volumeName}')
+     kubectl patch pv $volume -p '{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}'
+     kubectl delete pvc/data-{id} pod/{id}
+4. Wait until "pemba cluster status --wait" lists {id} again.
+The section "Replace a node" of the runbook says more.`
+
+// joinWarning belongs into memberSteps if the node has no --join.
+const joinWarning = `
+   First add --join with the client addresses of the other nodes, or it creates a new, empty cluster.`
+
+// singleNodeSteps replace a node that has no node port.
+const singleNodeSteps = `To replace node {id}:
+No other node has its data, so move the data aside and restore a backup. With systemd, run as root:
+     systemctl stop pemba
+     mkdir -m 700 {aside} && mv {dir}/* {aside}
+     runuser -u {user} -- pemba restore ARCHIVE --data-dir {dir} --node-id {id}
+     systemctl start pemba
+The user {user} must be able to read ARCHIVE. Afterwards, revoke again what was revoked since the backup.
+The section "Replace a node" of the runbook says more.`
+
+// withReplacementSteps adds the steps of a replacement to err, if it says that the node with the
+// configuration c needs one. It returns other errors, and nil, unchanged.
+func withReplacementSteps(err error, c *server.Config) error {
+	if !errors.Is(err, cluster.ErrNeedsReplacement) {
+		return err
+	}
+	dir := c.DataDir
+	if absolute, err := filepath.Abs(dir); err == nil {
+		dir = absolute
+	}
+	owner := "pemba"
+	if current, err := user.Current(); err == nil {
+		owner = current.Username
+	}
+	steps, join := memberSteps, ""
+	switch {
+	case c.Cluster.RaftAddr == "":
+		steps = singleNodeSteps
+	case len(c.Cluster.Join) == 0:
+		join = joinWarning
+	}
+	aside := fmt.Sprintf("%s.old-%s", dir, time.Now().UTC().Format("20060102-150405"))
+	values := strings.NewReplacer("{id}", shellWord(c.NodeID), "{dir}", shellWord(dir), "{aside}", shellWord(aside), "{user}", shellWord(owner), "{join}", join)
+	return &cli.HintError{Err: err, Hint: values.Replace(steps)}
+}
+
+var plainWord = regexp.MustCompile(`^[\w./-]+$`)
+
+// shellWord quotes s, unless a shell already reads it as one word.
+func shellWord(s string) string {
+	if plainWord.MatchString(s) {
+		return s
+	}
+	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+}
