@@ -42,15 +42,15 @@ func (t tally) contradicting(own StateHash) []string {
 
 // pollVoters asks the voters for their hashes in the round r. It returns as soon as a majority agrees, and
 // otherwise when all have answered or failed. It ignores the hashes of other versions.
-func (n *Node) pollVoters(r *hashRound) tally {
-	voters := n.votingMembers()
+func (vf *verifier) pollVoters(r *hashRound) tally {
+	voters := vf.transport.Voters()
 	ctx, cancel := context.WithTimeout(r.ctx, DefaultVerifyInterval)
 	defer cancel()
 	t := tally{voters: len(voters), byHash: map[StateHash][]string{}}
 	var mu sync.Mutex // guards t.byHash
-	n.forEachMember(voters, func(i int, _ Peer) {
-		report, err := n.hasherOf(voters[i]).Hash(ctx, r.marker)
-		if err != nil || report.Problem != "" || report.Version != n.cfg.Version {
+	vf.forEachMember(voters, func(i int, p Peer) {
+		report, err := vf.askHash(ctx, p, r.marker)
+		if err != nil || report.Problem != "" || report.Version != vf.cfg.Version {
 			return
 		}
 		mu.Lock()
@@ -65,31 +65,31 @@ func (n *Node) pollVoters(r *hashRound) tally {
 
 // judgeIndex acts on damage, which says that an index of this node contradicts its data. A restart rebuilds
 // the index. But if the check itself is wrong, it fails on all nodes, which then must not all stop.
-func (n *Node) judgeIndex(damage error, t tally) {
-	if _, hasPassed := t.majority(); hasPassed || n.isSoleVoter() {
-		n.fail(fmt.Errorf("%w; check the memory of the machine, and start the node again, which rebuilds its indexes", damage))
+func (vf *verifier) judgeIndex(damage error, t tally) {
+	if _, hasPassed := t.majority(); hasPassed || vf.isSoleVoter() {
+		vf.fail(fmt.Errorf("%w; check the memory of the machine, and start the node again, which rebuilds its indexes", damage))
 		return
 	}
-	n.alarms.Raise(member.AlarmNoAgreement, fmt.Sprintf("The node's check of its indexes has failed: %s. No majority of the voters has passed the same check, "+
+	vf.alarms.Raise(member.AlarmNoAgreement, fmt.Sprintf("The node's check of its indexes has failed: %s. No majority of the voters has passed the same check, "+
 		"so the node continues, but it may give wrong answers. Restart one node at a time, and run \"pemba cluster status --hash\".", problemText(damage)))
 }
 
 // judgeHash compares this node's hash with those of the voters, and reports whether a majority has confirmed
 // it. It stops the node for good if a majority has another hash.
-func (n *Node) judgeHash(own StateHash, t tally) (isConfirmed bool) {
+func (vf *verifier) judgeHash(own StateHash, t tally) (isConfirmed bool) {
 	agreed, hasMajority := t.majority()
 	others := strings.Join(t.contradicting(own), ", ")
 	switch {
 	case hasMajority && agreed == own:
-		n.alarms.Clear(member.AlarmNoAgreement)
+		vf.alarms.Clear(member.AlarmNoAgreement)
 		return true
 	case others == "":
 		// Too few voters have a hash at this revision.
 	case hasMajority && agreed.Revision == own.Revision:
-		n.stopForGood(fmt.Sprintf("at revision %d, its state had the hash %.16s, but a majority of the voters had %.16s; check the memory of its machine",
+		vf.stopForGood(fmt.Sprintf("at revision %d, its state had the hash %.16s, but a majority of the voters had %.16s; check the memory of its machine",
 			own.Revision, own, agreed))
 	default:
-		n.alarms.Raise(member.AlarmNoAgreement, fmt.Sprintf(
+		vf.alarms.Raise(member.AlarmNoAgreement, fmt.Sprintf(
 			"At revision %d, the state differed from that of %s, and no majority of the %d voters had the same state. Some node gives wrong answers. "+
 				"Start the voters that are down, and run \"pemba cluster status --hash\".", own.Revision, others, t.voters))
 	}

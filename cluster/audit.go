@@ -30,7 +30,7 @@ func (n *Node) Audit(ctx context.Context, q audit.Query) (*audit.Page, error) {
 	for _, m := range n.otherMembers() {
 		others[string(m.ID)] = n.auditOf(m, true, auditTimeout)
 	}
-	return n.disk.trail.Read(ctx, q, others)
+	return n.disk.Trail.Read(ctx, q, others)
 }
 
 // Written returns, for each tuple, the audit record of the change that wrote it as of revision. It
@@ -42,7 +42,7 @@ func (n *Node) Written(
 	if err := n.requireTrail(); err != nil {
 		return nil, time.Time{}, err
 	}
-	return n.disk.trail.Written(ctx, tenant, incarnation, revision, tuples, shouldContinue)
+	return n.disk.Trail.Written(ctx, tenant, incarnation, revision, tuples, shouldContinue)
 }
 
 // AuditedWrites reads the writes of a tenant from the audit trail; see audit.Trail.Writes.
@@ -50,7 +50,7 @@ func (n *Node) AuditedWrites(ctx context.Context, q audit.WritesQuery) ([]audit.
 	if err := n.requireTrail(); err != nil {
 		return nil, 0, err
 	}
-	return n.disk.trail.Writes(ctx, q)
+	return n.disk.Trail.Writes(ctx, q)
 }
 
 // AuditedRevisionBefore finds the revision of a time in the audit trail; see audit.Trail.RevisionBefore.
@@ -58,12 +58,12 @@ func (n *Node) AuditedRevisionBefore(ctx context.Context, at time.Time) (uint64,
 	if err := n.requireTrail(); err != nil {
 		return 0, err
 	}
-	return n.disk.trail.RevisionBefore(ctx, at)
+	return n.disk.Trail.RevisionBefore(ctx, at)
 }
 
 // requireTrail returns ErrNoTrail if this node has no audit trail.
 func (n *Node) requireTrail() error {
-	if n.disk.trail == nil {
+	if n.disk.Trail == nil {
 		return ErrNoTrail
 	}
 	return nil
@@ -75,25 +75,14 @@ func (n *Node) Refused(r audit.Refusal) {
 	if t, ok := n.store.Tenant(r.Tenant); ok {
 		r.Incarnation = t.Incarnation
 	}
-	n.disk.trail.Refused(r)
+	n.disk.Trail.Refused(r)
 }
 
 // AuditShortfalls says for each log of the audit trail how much shorter than Config.AuditKeep it is.
-func (n *Node) AuditShortfalls() map[string]audit.Shortfall { return n.disk.trail.Shortfalls() }
+func (n *Node) AuditShortfalls() map[string]audit.Shortfall { return n.disk.Trail.Shortfalls() }
 
 // KeysChanged records a change of the keys file in the audit trail.
-func (n *Node) KeysChanged(change string) { n.disk.trail.KeysChanged(change) }
-
-// otherMembers returns the members besides this node, or nil if Config.Peers is not set.
-func (n *Node) otherMembers() []raft.Server {
-	var out []raft.Server
-	for _, m := range n.members() {
-		if string(m.ID) != n.cfg.NodeID && n.hasPeers() {
-			out = append(out, m)
-		}
-	}
-	return out
-}
+func (n *Node) KeysChanged(change string) { n.disk.Trail.KeysChanged(change) }
 
 // auditOf returns a reader for the audit trail of the member m. It reads the records of refused
 // calls if refused is true, and the records of changes otherwise.
@@ -111,25 +100,23 @@ func (n *Node) auditOf(m raft.Server, refused bool, timeout time.Duration) audit
 func (n *Node) backfillAudit() {
 	select {
 	case <-n.ready: // now the members are known
-	case <-n.stop:
+	case <-n.ctx.Done():
 		return
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	n.cancelOnStop(ctx, cancel)
+	ctx := n.ctx
 	var retry <-chan time.Time
 	for {
 		select {
-		case <-n.disk.trail.GapFound():
+		case <-n.disk.Trail.GapFound():
 		case <-retry:
-		case <-n.stop:
+		case <-n.ctx.Done():
 			return
 		}
 		var members []audit.Reader
 		for _, m := range n.otherMembers() {
 			members = append(members, n.auditOf(m, false, backfillTimeout))
 		}
-		if err := n.disk.trail.Fill(ctx, members); err != nil && !n.isStopping() {
+		if err := n.disk.Trail.Fill(ctx, members); err != nil && !n.isStopping() {
 			n.log.Warn("fetch missing records of the audit trail", "err", err)
 			retry = time.After(backfillInterval)
 		}
@@ -139,7 +126,7 @@ func (n *Node) backfillAudit() {
 // Audit returns the part of this node's audit trail at position. It reads the records of refused
 // calls if refused is true, and the records of changes otherwise.
 func (s *Service) Audit(ctx context.Context, refused bool, position uint64) (audit.Part, error) {
-	t := s.node.disk.trail
+	t := s.node.disk.Trail
 	switch {
 	case t == nil:
 		return audit.Part{}, ErrNoTrail

@@ -20,7 +20,7 @@ func (n *Node) BackupRecord() []byte { return n.systemRecord(backupKey) }
 // record in this node's store equals value afterwards. That result is also valid if the error wraps
 // ErrUnknownOutcome, although the write may then still take effect later.
 func (n *Node) SwapBackupRecord(ctx context.Context, old, value []byte) (bool, error) {
-	if err := n.ensureSystemTenant(ctx); err != nil {
+	if err := n.proposer.ensureSystemTenant(ctx); err != nil {
 		return false, err
 	}
 	out, err := n.Propose(ctx, store.Command{

@@ -4,6 +4,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/pemba-authz/pemba/cluster/internal/disk"
 )
 
 func TestBootstrap_ThreeFreshNodesFormOneCluster(t *testing.T) {
@@ -21,7 +23,7 @@ func TestBootstrap_ThreeFreshNodesFormOneCluster(t *testing.T) {
 			for _, other := range ids {
 				eventually(t, "the disk of "+other+" is known on "+id, func() bool {
 					r, _, err := n.memberRecord(other)
-					return err == nil && r.Disk == l.nodes[other].disk.identity.get().DiskID
+					return err == nil && r.Disk == l.nodes[other].disk.Identity.Get().DiskID
 				})
 			}
 		}
@@ -90,7 +92,7 @@ func TestBootstrap_WaitsForEveryAddress(t *testing.T) {
 		l.start(t, cfgs["n5"])
 		<-time.After(30 * time.Second)
 		for _, id := range ids[:3] {
-			if stage := l.nodes[id].stage(); stage != Fresh {
+			if stage := l.nodes[id].transport.Stage(); stage != Fresh {
 				t.Errorf("%s is %s, want fresh", id, stage)
 			}
 			l.kill(id)
@@ -112,7 +114,7 @@ func TestInfo_WhilePlansChange(t *testing.T) {
 		done := make(chan error, 1)
 		go func() {
 			for i := range 60_000 {
-				err := n.disk.identity.change(func(id *identity) error {
+				err := n.disk.Identity.Change(func(id *disk.Identity) error {
 					id.Plan = nil
 					if i%2 == 0 {
 						id.Plan = &BootstrapPlan{Cluster: "c", Founders: []Founder{{ID: "n2", Disk: "d2"}}}

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/pemba-authz/pemba/cluster/internal/disk"
 )
 
 // flaky is a disk whose writes fail from time to time, before or after the data
@@ -80,7 +82,7 @@ func (s flakyStable) SetUint64(k []byte, v uint64) error {
 }
 
 type flakyIdentity struct {
-	IdentityStore
+	disk.IdentityStore
 	f *flaky
 }
 
@@ -204,7 +206,7 @@ func TestBootstrap_CrashWithAWipedDiskNeverMakesTwoClusters(t *testing.T) {
 					t.Errorf("got clusters %v, want at most one", c)
 				}
 				for id, n := range l.nodes {
-					t.Log(id, n.stage(), n.Ready(), n.Info().ClusterID)
+					t.Log(id, n.transport.Stage(), n.Ready(), n.Info().ClusterID)
 				}
 			})
 		})

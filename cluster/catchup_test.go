@@ -66,9 +66,11 @@ func TestFreshness_NeedsAnAnswerNotAMessage(t *testing.T) {
 		l.cut(late.cfg.NodeID)
 		<-time.After(20 * time.Second)
 		rev := propose(t, l.nodes[leader].Node, write(1)).Revision
-		late.transport.noteCommit(raft.RPC{Command: &raft.AppendEntriesRequest{
-			Term: late.raft.CurrentTerm(), LeaderCommitIndex: late.raft.CommitIndex(),
-		}}) // sent before the partition
+		// This message was sent before the partition.
+		_, wire := raft.NewInmemTransport("wire")
+		wire.Connect("late", l.transports[late.addr()])
+		delayed := &raft.AppendEntriesRequest{RPCHeader: headerOf(l.nodes[leader].Node), Term: late.raft.CurrentTerm(), LeaderCommitIndex: late.raft.CommitIndex()}
+		must(0, wire.AppendEntries("late", "late", delayed, new(raft.AppendEntriesResponse)))
 		if late.store.Revision() >= rev {
 			t.Fatal("it has what was written while it was cut off")
 		}
@@ -89,7 +91,7 @@ func TestFreshness_OfALeaderThatWasReplaced(t *testing.T) {
 		old := l.nodes[l.leaderOf(t, ids...)]
 		next := l.nodes[followers(old.cfg.NodeID, ids)[0]]
 		l.cut(old.cfg.NodeID)
-		next.transport.campaign()
+		next.transport.Campaign()
 		propose(t, next.Node, write(1))
 		committed := time.Now()
 		<-time.After(old.Node.cfg.LeaseTimeout / 2)
@@ -155,7 +157,7 @@ func TestRecover_LeavesOneWorkingMember(t *testing.T) {
 		if l.nodes["n1"].Ready() {
 			t.Error("a member of before the recovery serves")
 		}
-		_, err = l.nodes["n1"].memberOf(n.Info(), n.addr()).Join(t.Context(), l.nodes["n1"].joinRequest())
+		_, err = l.nodes["n1"].memberOf(n.Info(), n.addr()).Join(t.Context(), l.nodes["n1"].joiner.joinRequest())
 		wantRefusal(t, err, "OTHER_CLUSTER")
 		l.kill("n1")
 		cfg := cfgs["n1"]
@@ -180,16 +182,8 @@ func TestRecover_InterruptedIsNotForgotten(t *testing.T) {
 	n := open(t, cfg)
 	propose(t, n, write(1))
 	closed(t, n)
-	d, err := openDisk(&cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := newNode(cfg, d).beginRecovery(nil); err != nil {
-		t.Fatal(err)
-	}
-	if err := d.close(); err != nil {
-		t.Fatal(err)
-	}
+	n = unstarted(cfg)
+	must(0, errors.Join(n.beginRecovery(nil), n.disk.Close()))
 	if n, err := Start(cfg); err == nil {
 		n.Close()
 		t.Fatal("it starts")
@@ -202,7 +196,7 @@ func TestRecover_InterruptedIsNotForgotten(t *testing.T) {
 	if _, incarnation := n.Store().Cluster(); incarnation != r.Incarnation || !has(t, n, 1) {
 		t.Errorf("got incarnation %d, want that of the recovery, and tuple 1", incarnation)
 	}
-	if id := n.disk.identity.get(); id.Generation == 0 || id.Recovery != nil {
+	if id := n.disk.Identity.Get(); id.Generation == 0 || id.Recovery != nil {
 		t.Errorf("got identity %+v, want a generation and no pending recovery", id)
 	}
 }

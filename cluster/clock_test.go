@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"errors"
-	"os"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -150,7 +149,7 @@ func TestClock_JumpOfAllIsFollowedButDeletesNothing(t *testing.T) {
 		}
 		l.wantTime(t, year, ids...)
 		writeWithID(t, n)
-		<-time.After(2 * expiryInterval)
+		<-time.After(2 * maxStep)
 		if got := n.Store().Stats().Tuples; got != 2 {
 			t.Errorf("got %d tuples, want 2, including the one that has expired by the jump", got)
 		}
@@ -199,16 +198,4 @@ func TestTimeFile_KeepsTheWatermarkAcrossARestart(t *testing.T) {
 		t.Errorf("the time is off by %v after a restart with a clock that is behind, want 0", time.Duration(got-want.Time))
 	}
 
-	dir := &dataDir{path: t.TempDir()}
-	if err := dir.saveWatermark(want); err != nil {
-		t.Fatal(err)
-	}
-	damaged := must(os.ReadFile(dir.file(timeFile)))
-	damaged[timeFileSumAt-1] ^= 1
-	if err := os.WriteFile(dir.file(timeFile), damaged, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if got := dir.savedWatermark(); got != (clock.Watermark{}) {
-		t.Errorf("got %+v from a damaged file, want no watermark", got)
-	}
 }

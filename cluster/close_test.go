@@ -3,7 +3,6 @@ package cluster
 import (
 	"bytes"
 	"encoding/hex"
-	"errors"
 	"log/slog"
 	"math/rand/v2"
 	"testing"
@@ -100,22 +99,4 @@ func TestClose_WaitsForTheDiskToTakeASnapshot(t *testing.T) {
 			t.Errorf("Close took %v, want at least 10s", took)
 		}
 	})
-}
-
-func TestSnapshotSink_StopsWithTheNode(t *testing.T) {
-	s := &snapshotStore{SnapshotStore: &memorySnapshots{}, stop: make(chan struct{})}
-	sink, err := s.Create(1, 1, 1, raft.Configuration{}, 1, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := sink.Write([]byte("a")); err != nil || !s.isWriting() {
-		t.Errorf("first write: got error %v and isWriting %v, want nil and true", err, s.isWriting())
-	}
-	close(s.stop)
-	if _, err := sink.Write([]byte("b")); !errors.Is(err, errAbandoned) {
-		t.Errorf("after: %v, want errAbandoned", err)
-	}
-	if err := errors.Join(sink.Cancel(), sink.Cancel()); err != nil || s.isWriting() {
-		t.Errorf("Cancel: got error %v and isWriting %v, want nil and false", err, s.isWriting())
-	}
 }

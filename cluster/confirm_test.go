@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/pemba-authz/pemba/cluster/internal/transport"
 )
 
 func TestConfirm_DoesNotWaitForTheDisk(t *testing.T) {
@@ -39,7 +41,7 @@ func TestConfirm_CountsTheCallerOnlyIfItsReportProvesAMajority(t *testing.T) {
 		ids := l.startThree(t, nil)
 		leader := l.nodes[l.leaderOf(t, ids...)]
 		valid := l.nodes[followers(leader.cfg.NodeID, ids)[0]].termReport()
-		if _, ok := leader.confirmWith(valid); !ok {
+		if _, ok := leader.reader.confirmWith(valid); !ok {
 			t.Error("the leader and a follower are no majority of three")
 		}
 		for name, change := range map[string]func(*TermReport){
@@ -51,13 +53,13 @@ func TestConfirm_CountsTheCallerOnlyIfItsReportProvesAMajority(t *testing.T) {
 		} {
 			r := valid
 			change(&r)
-			if _, ok := leader.confirmWith(r); ok {
+			if _, ok := leader.reader.confirmWith(r); ok {
 				t.Errorf("confirmed with %s", name)
 			}
 		}
 		l.start(t, l.config("n4", "n1"))
 		l.awaitVoters(t, leader.cfg.NodeID, "n1", "n2", "n3", "n4")
-		if _, ok := leader.confirmWith(valid); ok {
+		if _, ok := leader.reader.confirmWith(valid); ok {
 			t.Error("confirmed by two of four")
 		}
 	})
@@ -67,13 +69,19 @@ func TestConfirm_NodesThatMayNotVoteReportNothing(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		ids := l.startThree(t, nil)
 		n := l.nodes[followers(l.leaderOf(t, ids...), ids)[0]]
-		for _, status := range []voteStatus{unverified, superseded} {
-			n.voteStatus.Store(int32(status))
-			if r := n.termReport(); r != (TermReport{}) {
-				t.Errorf("with vote status %d: got %+v, want an empty report", status, r)
-			}
+		must(0, n.transport.Abstain())
+		if r := n.termReport(); r != (TermReport{}) {
+			t.Errorf("on a superseded node: got %+v, want an empty report", r)
 		}
-		n.voteStatus.Store(int32(mayVote))
+		// The node starts while the others take a while to answer its first question.
+		l.kill(n.cfg.NodeID)
+		l.slowInfo.Store(true)
+		restarted := l.start(t, n.cfg)
+		if r := restarted.termReport(); restarted.transport.VoteStatus() != transport.Unverified || r != (TermReport{}) {
+			t.Errorf("on a starting node: got %+v, want an empty report", r)
+		}
+		l.slowInfo.Store(false)
+		l.awaitReady(t, ids...)
 
 		cfg := l.config("n4", "n1")
 		cfg.WrapLog = func(log raft.LogStore) raft.LogStore { return slowLog{log} } // catching up takes time
@@ -81,8 +89,8 @@ func TestConfirm_NodesThatMayNotVoteReportNothing(t *testing.T) {
 		for joining.raft.CurrentTerm() == 0 {
 			<-time.After(100 * time.Microsecond)
 		}
-		if r := joining.termReport(); joining.stage() != Joining || r != (TermReport{}) {
-			t.Errorf("in stage %s: got %+v, want an empty report of a joining node", joining.stage(), r)
+		if r := joining.termReport(); joining.transport.Stage() != Joining || r != (TermReport{}) {
+			t.Errorf("in stage %s: got %+v, want an empty report of a joining node", joining.transport.Stage(), r)
 		}
 	})
 }
@@ -97,7 +105,7 @@ func TestConfirm_OldEvidenceDoesNotConfirmAReplacedLeader(t *testing.T) {
 		next := l.nodes[rest[0]]
 		report := next.termReport()
 		l.delay(100*time.Millisecond, rest[1])
-		if _, err := old.joinRound(t.Context()); err != nil { // the answer of rest[1] is still on its way
+		if _, err := old.reader.joinRound(t.Context()); err != nil { // the answer of rest[1] is still on its way
 			t.Fatal(err)
 		}
 		synctest.Wait()
@@ -105,14 +113,14 @@ func TestConfirm_OldEvidenceDoesNotConfirmAReplacedLeader(t *testing.T) {
 		for _, id := range rest {
 			l.blockRaft(old.cfg.NodeID, id) // requests for terms still arrive
 		}
-		next.transport.campaign()
+		next.transport.Campaign()
 		synctest.Wait()
 		propose(t, next.Node, write(1))
 		if !old.IsLeader() {
 			t.Fatal("it has noticed the election")
 		}
 
-		later := old.reads.join()
+		later := old.reader.join()
 		if _, err := (&Service{old.Node}).ReadIndex(t.Context(), report); err != nil {
 			t.Errorf("the reads that began before the report: %v", err)
 		}
@@ -130,12 +138,12 @@ func TestConfirm_LeaderAndCallerAreNoMajorityOfFive(t *testing.T) {
 		old := l.leaderOf(t, ids...)
 		rest := followers(old, ids)
 		l.partition([]string{old, rest[0]}, rest[1:])
-		l.nodes[rest[1]].transport.campaign()
+		l.nodes[rest[1]].transport.Campaign()
 		propose(t, l.nodes[rest[1]].Node, write(1))
 		if !l.nodes[old].IsLeader() {
 			t.Fatal("it has noticed the election")
 		}
-		if rev, err := l.nodes[rest[0]].joinRound(t.Context()); err == nil {
+		if rev, err := l.nodes[rest[0]].reader.joinRound(t.Context()); err == nil {
 			t.Errorf("the minority got the read index %d", rev)
 		}
 		l.heal()
@@ -150,7 +158,7 @@ func TestConfirm_SlowVoterGetsOneRequestAtATime(t *testing.T) {
 		const rounds = 50
 		before := l.termRequests.Load()
 		for range rounds {
-			if _, err := l.nodes[leader].joinRound(t.Context()); err != nil {
+			if _, err := l.nodes[leader].reader.joinRound(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -3,19 +3,19 @@ package cluster
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"runtime/debug"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/raft"
-	"go.etcd.io/bbolt"
 
+	"github.com/pemba-authz/pemba/cluster/internal/disk"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -80,9 +80,10 @@ func damage(t testing.TB, name string, change func([]byte) []byte) {
 
 // newestSnapshot returns the metadata and the directory of a sound snapshot.
 func newestSnapshot(cfg Config) (raft.SnapshotMeta, string) {
-	dir := filepath.Join(cfg.DataDir, "snapshots")
-	newest := must(must(openSnapshots(dir, newRaftLogger(cfg.Logger))).newestMeta())
-	return newest, filepath.Join(dir, newest.ID)
+	d := unstarted(cfg).disk
+	defer d.Close()
+	newest := must(d.Snapshots.Newest())
+	return newest, filepath.Join(cfg.DataDir, "snapshots", newest.ID)
 }
 
 func TestCorrupt_NewestSnapshotRefused(t *testing.T) {
@@ -173,7 +174,7 @@ func TestCorrupt_MissingFilesRefused(t *testing.T) {
 func TestCorrupt_EmptyLogBesideSnapshotRefused(t *testing.T) {
 	fresh := func(t *testing.T) []byte {
 		name := filepath.Join(t.TempDir(), "raft.db")
-		if err := must(openBolt(name)).Close(); err != nil {
+		if err := must(disk.OpenLogFile(name)).Close(); err != nil {
 			t.Fatal(err)
 		}
 		return must(os.ReadFile(name))
@@ -200,14 +201,13 @@ func TestCorrupt_EmptyLogBesideSnapshotRefused(t *testing.T) {
 // forgetCluster removes the cluster's ID from node.json.
 func forgetCluster(t *testing.T, cfg Config) {
 	t.Helper()
-	d, err := openDir(cfg.DataDir, "n1")
-	if err != nil {
-		t.Fatal(err)
-	}
-	d.id.ClusterID = ""
-	if err := errors.Join(saveIdentity(d, d.id), d.close()); err != nil {
-		t.Fatal(err)
-	}
+	damage(t, filepath.Join(cfg.DataDir, "node.json"), func(text []byte) []byte {
+		var fields map[string]any
+		must(0, json.Unmarshal(text, &fields))
+		delete(fields, "cluster_id")
+		delete(fields, "checksum")
+		return must(json.Marshal(fields))
+	})
 }
 
 // An empty log is valid after a received snapshot, unless the term is older
@@ -217,7 +217,7 @@ func TestCorrupt_TermBehindSnapshotRefused(t *testing.T) {
 		cfg, want := writtenDir(t, nil)
 		newest, _ := newestSnapshot(cfg)
 		term := newest.Term - 1 + uint64(ahead)
-		b := must(openBolt(filepath.Join(cfg.DataDir, "raft.db")))
+		b := must(disk.OpenLogFile(filepath.Join(cfg.DataDir, "raft.db")))
 		err := errors.Join(b.DeleteRange(1, must(b.LastIndex())), b.SetUint64([]byte("CurrentTerm"), term), b.Close())
 		if err != nil {
 			t.Fatal(err)
@@ -277,10 +277,10 @@ func TestCorrupt_NotAMemberRefused(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg, path, _, _ := dirWithoutSnapshot(t)
-			b := must(openBolt(path))
+			b := must(disk.OpenLogFile(path))
 			last := must(b.LastIndex())
 			e := &raft.Log{Index: last + 1, Term: 9, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(data)}
-			err := errors.Join(b.StoreLogs(withChecksums([]*raft.Log{e})), b.SetUint64([]byte("CurrentTerm"), 9), b.Close())
+			err := errors.Join(b.StoreLogs(disk.WithChecksums([]*raft.Log{e})), b.SetUint64([]byte("CurrentTerm"), 9), b.Close())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -293,13 +293,13 @@ func TestCorrupt_NotAMemberRefused(t *testing.T) {
 // call the data corrupt.
 func TestOpen_SaysThatALaterVersionWroteTheLog(t *testing.T) {
 	cfg, path, _, _ := dirWithoutSnapshot(t)
-	b := must(openBolt(path))
+	b := must(disk.OpenLogFile(path))
 	later := write(9)
 	later.FeatureLevel = store.FeatureLevel + 1
 	entry := store.Entry{Commands: []store.Command{later}}
 	data := entry.Append(nil)
-	e := &raft.Log{Index: must(b.LastIndex()) + 1, Term: 9, Type: raft.LogCommand, Data: data, Extensions: checksumOf(raft.LogCommand, data)}
-	if err := errors.Join(b.StoreLogs(withChecksums([]*raft.Log{e})), b.SetUint64([]byte("CurrentTerm"), 9), b.Close()); err != nil {
+	e := &raft.Log{Index: must(b.LastIndex()) + 1, Term: 9, Type: raft.LogCommand, Data: data, Extensions: disk.ChecksumOf(raft.LogCommand, data)}
+	if err := errors.Join(b.StoreLogs(disk.WithChecksums([]*raft.Log{e})), b.SetUint64([]byte("CurrentTerm"), 9), b.Close()); err != nil {
 		t.Fatal(err)
 	}
 	_, err := Open(t.Context(), cfg)
@@ -316,7 +316,7 @@ func TestOpen_CompletesAnInterruptedBootstrap(t *testing.T) {
 		t.Fatal("founded")
 	}
 	path := filepath.Join(cfg.DataDir, "raft.db")
-	b := must(openBolt(path))
+	b := must(disk.OpenLogFile(path))
 	err := errors.Join(b.DeleteRange(1, must(b.LastIndex())), b.SetUint64([]byte("CurrentTerm"), 1), b.Close())
 	if err != nil {
 		t.Fatal(err)
@@ -326,18 +326,11 @@ func TestOpen_CompletesAnInterruptedBootstrap(t *testing.T) {
 }
 
 // A damaged meta page may be the newer one, without which the last write is
-// lost. So every byte of both must be valid.
+// lost. So both must be valid.
 func TestCorrupt_MetaPageRefused(t *testing.T) {
 	cfg, path, sound, _ := dirWithoutSnapshot(t)
 	size := os.Getpagesize()
 	for page := range 2 {
-		for i := range 64 {
-			at := page*size + boltHeader + i
-			damage(t, path, func([]byte) []byte { return flipped(sound, at) })
-			if err := checkBolt(path); err == nil {
-				t.Errorf("meta %d, byte %d: accepted", page, i)
-			}
-		}
 		for name, from := range map[string]int{"torn": 32, "zero": 0} {
 			damage(t, path, func([]byte) []byte {
 				b := bytes.Clone(sound)
@@ -399,95 +392,6 @@ func anyByte(t *testing.T, cfg Config, path string, sound []byte, want state, ti
 		closed(t, n)
 	}
 	t.Logf("%d of %d started: the byte was not in use", opened, times)
-}
-
-// bbolt must be able to use every file that checkBolt accepts. Otherwise it would panic in a
-// goroutine where the panic cannot be recovered. The test flips every bit of the page headers and
-// inline buckets of a short log.
-func TestCheckBolt_AcceptsOnlyWhatBoltDoes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("damages every byte of every page header")
-	}
-	if underRace {
-		t.Skip("one goroutine; runs without the race detector")
-	}
-	_, path, sound, _ := dirWithoutSnapshot(t)
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-	accepted := 0
-	for i := range sound {
-		if i%os.Getpagesize() >= 16*boltHeader {
-			continue
-		}
-		for _, bit := range []int{3, i % 8} {
-			damage(t, path, func([]byte) []byte {
-				b := bytes.Clone(sound)
-				b[i] ^= 1 << bit
-				return b
-			})
-			if checkBolt(path) != nil {
-				continue
-			}
-			accepted++
-			if err := useBolt(path); err != nil {
-				t.Errorf("byte %d, bit %d: accepted, but %v", i, bit, err)
-			}
-		}
-	}
-	t.Logf("%d accepted", accepted)
-}
-
-// useBolt checks, reads and writes a file as bbolt does.
-func useBolt(path string) (err error) {
-	defer func() {
-		if r := recover(); r != nil {
-			err = fmt.Errorf("panic: %v", r)
-		}
-	}()
-	db, err := bbolt.Open(path, 0o600, &bbolt.Options{NoSync: true, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType})
-	if err != nil {
-		return err
-	}
-	defer db.Close()
-	return db.Update(func(tx *bbolt.Tx) error {
-		for err := range tx.Check() {
-			return err
-		}
-		return errors.Join(tx.Bucket([]byte("logs")).Put([]byte("zz"), make([]byte, 5000)), tx.Bucket([]byte("conf")).Put([]byte("zz"), nil))
-	})
-}
-
-// Without countFits, a page whose count is too low by one would be valid, and
-// the last log entry lost.
-func TestCheckBolt_LostElementRefused(t *testing.T) {
-	cfg, _ := writtenDir(t, nil)
-	path := filepath.Join(cfg.DataDir, "raft.db")
-	sound := must(os.ReadFile(path))
-	b := &boltFile{f: must(os.Open(path)), size: int64(len(sound)), seen: map[uint64]bool{}}
-	defer b.f.Close()
-	root := must(b.readMeta())
-	if err := b.walk(root, new(keyOrder)); err != nil {
-		t.Fatal(err)
-	}
-	tried := 0
-	for page := range b.seen {
-		at := int64(page) * b.pageSize
-		count := nativeEndian.Uint16(sound[at+10:])
-		if nativeEndian.Uint64(sound[at:]) != page || count == 0 {
-			continue // it is an overflow page
-		}
-		tried++
-		damage(t, path, func([]byte) []byte {
-			d := bytes.Clone(sound)
-			nativeEndian.PutUint16(d[at+10:], count-1)
-			return d
-		})
-		if err := checkBolt(path); err == nil {
-			t.Errorf("page %d with %d of %d elements is accepted", page, count-1, count)
-		}
-	}
-	if tried < 3 {
-		t.Errorf("only %d pages are in use", tried)
-	}
 }
 
 // A log whose bucket name is damaged must be refused. raft-boltdb would create the missing bucket,

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -14,6 +15,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/pemba-authz/pemba/cluster/internal/disk"
+	"github.com/pemba-authz/pemba/cluster/internal/transport"
 	"github.com/pemba-authz/pemba/cluster/member"
 )
 
@@ -48,13 +51,13 @@ type missedWrites struct {
 func startMissedWrites(t *testing.T, l *lab) missedWrites {
 	t.Helper()
 	log := new(lines)
-	ids := l.startThree(t, func(c *Config) { c.Logger = log.logger() })
+	ids := l.startThree(t, func(c *Config) { c.Logger, c.TrailingBytes = log.logger(), 1 })
 	leader := l.leaderOf(t, ids...)
 	rest := followers(leader, ids)
 	m := missedWrites{leader: l.nodes[leader], good: l.nodes[rest[0]], late: l.nodes[rest[1]].cfg, log: log}
 	l.kill(rest[1])
 	m.index = propose(t, m.leader.Node, write(0)).Revision
-	for i := range 2 * minTrailingLogs {
+	for i := range 2 * disk.MinTrailingLogs {
 		propose(t, m.leader.Node, write(1+i))
 	}
 	<-time.After(time.Second)
@@ -118,14 +121,14 @@ func TestDamage_FollowerRefusesDamagedRequests(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		m := startMissedWrites(t, l)
 		from, to := l.transports[m.leader.addr()], raft.ServerAddress(m.good.addr())
-		last := must(m.good.lastEntry())
+		last := must(m.good.disk.LastEntry())
 		next := logAt(t, m.leader.Node, m.index)
 		next.Index, next.Extensions = last.Index+1, nil
 		for name, change := range entryDamage {
-			e := withChecksums([]*raft.Log{&next})[0]
+			e := disk.WithChecksums([]*raft.Log{&next})[0]
 			change(e)
 			r := &raft.AppendEntriesRequest{
-				RPCHeader: m.leader.rpcHeader(), Term: last.Term, PrevLogEntry: last.Index, PrevLogTerm: last.Term, Entries: []*raft.Log{e},
+				RPCHeader: headerOf(m.leader.Node), Term: last.Term, PrevLogEntry: last.Index, PrevLogTerm: last.Term, Entries: []*raft.Log{e},
 			}
 			if err := from.AppendEntries("", to, r, new(raft.AppendEntriesResponse)); err == nil || m.good.raft.LastIndex() != last.Index {
 				t.Fatalf("damaged %s: got %v and the last index %d, want an error and %d", name, err, m.good.raft.LastIndex(), last.Index)
@@ -137,15 +140,15 @@ func TestDamage_FollowerRefusesDamagedRequests(t *testing.T) {
 		intact := file.Bytes()
 		for name, content := range map[string][]byte{"content": flipped(intact, len(intact)/2), "end": intact[:len(intact)-1], "metadata": intact} {
 			r := &raft.InstallSnapshotRequest{
-				RPCHeader: m.leader.rpcHeader(), SnapshotVersion: raft.SnapshotVersionMax, Term: last.Term, LastLogIndex: last.Index + 9, LastLogTerm: last.Term,
-				Configuration: raft.EncodeConfiguration(raft.Configuration{Servers: m.leader.members()}), Size: int64(len(content)),
+				RPCHeader: headerOf(m.leader.Node), SnapshotVersion: raft.SnapshotVersionMax, Term: last.Term, LastLogIndex: last.Index + 9, LastLogTerm: last.Term,
+				Configuration: raft.EncodeConfiguration(raft.Configuration{Servers: m.leader.transport.Members()}), Size: int64(len(content)),
 			}
-			r.Peers = snapshotSum(r)
+			r.Peers = transport.SnapshotSum(r)
 			if name == "metadata" {
 				r.Configuration = flipped(r.Configuration, 0)
 			}
 			err := from.InstallSnapshot("", to, r, new(raft.InstallSnapshotResponse), bytes.NewReader(content))
-			if covered := must(m.good.disk.snaps.newest()); err == nil || covered > 0 {
+			if covered := m.good.Status().SnapshotIndex; err == nil || covered > 0 {
 				t.Fatalf("damaged %s of a snapshot: got %v and a snapshot at %d, want an error and none", name, err, covered)
 			}
 		}
@@ -172,7 +175,6 @@ func TestDamage_InTheLeadersSnapshotDoesNotSpread(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		m := startMissedWrites(t, l)
 		must(0, m.leader.Snapshot())
-		must(0, m.leader.logs.verified.DeleteRange(1, m.index))
 		snapshots := m.leader.cfg.Disk.Snapshots.(*memorySnapshots)
 		snapshots.mu.Lock()
 		snapshots.state = flipped(snapshots.state, len(snapshots.state)/2)
@@ -209,7 +211,7 @@ func changeLeaves(offset int) func([]byte) []byte {
 	return func(b []byte) []byte {
 		size := os.Getpagesize()
 		for at := 2 * size; at+size <= len(b); at += size {
-			if nativeEndian.Uint64(b[at:]) == uint64(at/size) && bytes.Contains(b[at:at+size], []byte("viewer")) {
+			if binary.NativeEndian.Uint64(b[at:]) == uint64(at/size) && bytes.Contains(b[at:at+size], []byte("viewer")) {
 				b[at+offset] ^= 0x40
 			}
 		}
@@ -248,7 +250,7 @@ func TestDamage_SingleNodeFindsItAndSavesItsState(t *testing.T) {
 			file := must(filepath.Glob(filepath.Join(cfg.DataDir, c.pattern)))[0]
 			overwrite(t, file, c.change)
 			want := stateOf(t, n)
-			n.verifyFiles(t.Context())
+			n.disk.Verify(t.Context())
 			if alarm := alarmText(n, member.AlarmDamagedFile); !strings.Contains(alarm, filepath.Base(file)) {
 				t.Fatalf("got the alarm %q, want one that names %s", alarm, file)
 			}
@@ -299,43 +301,6 @@ func TestDamage_IsFoundWithoutARequestUnlessTheChecksAreOff(t *testing.T) {
 	}
 }
 
-// writesOnUnlock is a lock that calls write whenever it is released, and counts how often that happens.
-type writesOnUnlock struct {
-	write   func()
-	unlocks int
-}
-
-func (*writesOnUnlock) Lock() {}
-
-func (w *writesOnUnlock) Unlock() {
-	w.unlocks++
-	w.write()
-}
-
-func TestCheckBoltInUse_BlocksWritesOnlyAfterADeletion(t *testing.T) {
-	f := must(openBolt(filepath.Join(fastDir(t), "raft.db")))
-	defer f.Close()
-	var last uint64
-	appendEntries := func() {
-		for range 100 {
-			last++
-			must(0, errors.Join(f.StoreLog(&raft.Log{Index: last, Data: make([]byte, 500)}), f.SetUint64([]byte("term"), last)))
-		}
-	}
-	appendEntries()
-	appends := &writesOnUnlock{write: appendEntries}
-	if err := checkBoltInUse(f.path, appends); err != nil || appends.unlocks != 1 {
-		t.Errorf("beside appends: got the error %v and %d locks, want no error and 1 lock", err, appends.unlocks)
-	}
-	deletions := &writesOnUnlock{write: func() {
-		must(0, f.DeleteRange(1, last))
-		appendEntries()
-	}}
-	if err := checkBoltInUse(f.path, deletions); err != nil || deletions.unlocks != 2 {
-		t.Errorf("beside a deletion: got the error %v and %d locks, want no error and 2 locks", err, deletions.unlocks)
-	}
-}
-
 func TestDamage_AuditFileRaisesTheAlarm(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		nodes := l.startWithCanary(t, func(c *Config) { c.AuditDir = fastDir(t) })
@@ -349,14 +314,14 @@ func TestDamage_AuditFileRaisesTheAlarm(t *testing.T) {
 		eventually(t, "a sealed file", func() bool {
 			next++
 			propose(t, nodes[0], write(next))
-			must(0, sick.disk.trail.Sync())
+			must(0, sick.disk.Trail.Sync())
 			sealed = must(filepath.Glob(filepath.Join(sick.cfg.AuditDir, "changes", "*.zst")))
 			return len(sealed) > 0
 		})
 		must(0, sick.Wait(t.Context(), nodes[0].store.Revision()))
 		synctest.Wait()
 		damage(t, sealed[0], func(b []byte) []byte { return flipped(b, len(b)/2) })
-		if got := must(sick.disk.trail.ChangesPart(t.Context(), 0)); got.After == 0 && len(got.Lines) > 0 {
+		if got := must(sick.disk.Trail.ChangesPart(t.Context(), 0)); got.After == 0 && len(got.Lines) > 0 {
 			t.Fatalf("got the records %q from the damaged file, want a gap", got.Lines)
 		}
 		if got := alarmText(sick, member.AlarmDamagedFile); !strings.Contains(got, sealed[0]) {
@@ -368,7 +333,7 @@ func TestDamage_AuditFileRaisesTheAlarm(t *testing.T) {
 func TestDamage_StartRemovesWhatTheSnapshotCovers(t *testing.T) {
 	cfg, want := writtenDir(t, nil)
 	newest, newestDir := newestSnapshot(cfg)
-	b := must(openBolt(filepath.Join(cfg.DataDir, "raft.db")))
+	b := must(disk.OpenLogFile(filepath.Join(cfg.DataDir, "raft.db")))
 	var e raft.Log
 	must(0, b.GetLog(newest.Index-3, &e))
 	entryDamage["term"](&e)
@@ -379,7 +344,7 @@ func TestDamage_StartRemovesWhatTheSnapshotCovers(t *testing.T) {
 		}
 	}
 	n := open(t, cfg)
-	if got, first := stateOf(t, n), must(n.logs.FirstIndex()); got != want || first != e.Index+1 {
+	if got, first := stateOf(t, n), must(n.disk.Log.FirstIndex()); got != want || first != e.Index+1 {
 		t.Errorf("got the state %v and a log from entry %d, want %v and %d", got, first, want, e.Index+1)
 	}
 }
@@ -399,8 +364,8 @@ func TestDamage_OfTheVoteOrTheIdentityIsRefusedAtTheStart(t *testing.T) {
 func TestDamage_ReceivedSnapshotThatCannotBeLoadedIsRemoved(t *testing.T) {
 	cfg, want := writtenDir(t, nil)
 	n := open(t, cfg)
-	snaps := n.disk.snaps
-	before := must(snaps.newestMeta())
+	snaps := n.disk.Snapshots
+	before := must(snaps.Newest())
 	sink := must(snaps.Create(before.Version, before.Index+1000, before.Term, before.Configuration, before.ConfigurationIndex, n.transport))
 	must(0, errors.Join(fsmSnapshot{n.store.Capture()}.Persist(sink), sink.Close()))
 	_, content, err := snaps.Open(sink.ID())
@@ -408,7 +373,7 @@ func TestDamage_ReceivedSnapshotThatCannotBeLoadedIsRemoved(t *testing.T) {
 	if err := n.newFSM().Restore(io.NopCloser(strings.NewReader("unreadable"))); err == nil {
 		t.Fatal("the snapshot was loaded")
 	}
-	if got := must(snaps.newestMeta()); got.ID != before.ID {
+	if got := must(snaps.Newest()); got.ID != before.ID {
 		t.Errorf("the newest snapshot is %s, want %s", got.ID, before.ID)
 	}
 	closed(t, n)

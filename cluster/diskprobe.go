@@ -2,12 +2,12 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"os"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/pemba-authz/pemba/cluster/internal/disk"
 )
 
 // DiskReport describes the disk of a member to the other members.
@@ -24,103 +24,56 @@ type DiskReport struct {
 	Room int64
 }
 
-// Disk reports on this node's disk. If probe is true, it first makes a synced write, so that the
-// latency is current. It then takes as long as the disk does, and fails if the write fails.
-func (s *Service) Disk(ctx context.Context, probe bool) (DiskReport, error) {
-	n := s.node
+// reportDisk implements Service.Disk.
+func (h *health) reportDisk(ctx context.Context, probe bool) (DiskReport, error) {
 	var took time.Duration
 	if probe {
 		began := time.Now()
-		if err := n.requestProbe(ctx); err != nil {
+		if err := h.probe(ctx); err != nil {
 			return DiskReport{}, fmt.Errorf("probe the disk: %w", err)
 		}
 		took = time.Since(began)
 	}
-	room, err := n.diskRoom()
+	room, err := h.disk.Room(disk.HalfReserve)
 	if err != nil {
 		return DiskReport{}, err
 	}
 	return DiskReport{
-		Member: n.termReport(), LastIndex: n.raft.LastIndex(), Latency: max(took, n.diskTimes().latency()), IsLow: n.isDiskLow(), Room: room,
+		Member: h.termReport(), LastIndex: h.raft.LastIndex(), Latency: max(took, h.disk.Times().Latency()), IsLow: h.isDiskLow(), Room: room,
 	}, nil
-}
-
-// requestProbe makes probeDisk run a probe that begins after the call, and waits for its result.
-func (n *Node) requestProbe(ctx context.Context) error {
-	results := make(chan error, 1)
-	requests := n.diskSpeed.probes
-	for {
-		select {
-		case requests <- results:
-			requests = nil
-		case err := <-results:
-			return err
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case <-n.stop:
-			return ErrClosed
-		}
-	}
 }
 
 // idleProbeTimeouts is how many heartbeat timeouts a healthy disk may be idle before it is probed.
 const idleProbeTimeouts = 5
 
-// probeDisk runs until the node stops. It probes the disk for other members, and whenever the node
-// has not written for a while, so that an idle node also notices when its disk becomes slow or recovers.
-func (n *Node) probeDisk() {
-	tick := time.NewTicker(n.cfg.HeartbeatTimeout)
-	defer tick.Stop()
-	for {
-		select {
-		case results := <-n.diskSpeed.probes:
-			results <- n.probe()
-		case <-tick.C:
-			if !n.isProbeDue() {
-				continue
-			}
-			if err := n.probe(); err != nil {
-				// The node fails only if it cannot write its log.
-				n.log.Debug("probe the disk", "err", err)
-			}
-		case <-n.stop:
-			return
-		}
-	}
-}
-
 // isProbeDue reports whether the last measurement of the disk is too old. After slow writes, that is the case sooner.
-func (n *Node) isProbeDue() bool {
-	t := n.diskSpeed.meter.read()
-	maxIdle := idleProbeTimeouts * n.cfg.HeartbeatTimeout
-	if max(t.last, t.typical) >= n.cfg.slowWrite() {
-		maxIdle = n.cfg.HeartbeatTimeout / 2
+func (h *health) isProbeDue() bool {
+	t := h.disk.Times()
+	maxIdle := idleProbeTimeouts * h.cfg.HeartbeatTimeout
+	if max(t.Last, t.Typical) >= h.cfg.slowWrite() {
+		maxIdle = h.cfg.HeartbeatTimeout / 2
 	}
-	return !t.isWriting && t.idle >= maxIdle
+	return !t.IsWriting && t.Idle >= maxIdle
 }
 
-// probe makes and measures one synced write.
-func (n *Node) probe() error {
-	began := n.diskSpeed.meter.begin()
-	defer n.diskSpeed.meter.end(began)
-	delayDisk()
-	return n.disk.probe()
-}
-
-// probeFile is the file that a node writes to measure its disk.
-const probeFile = "probe"
-
-// probe writes and syncs a file twice, as bbolt does for one transaction. The file holds no data.
-func (d *dataDir) probe() error {
-	f, err := os.OpenFile(d.file(probeFile), os.O_CREATE|os.O_WRONLY, 0o600)
-	if err != nil {
+// probe makes a synced write that begins after the call, and waits for its result until ctx ends.
+func (h *health) probe(ctx context.Context) error {
+	select {
+	case h.probing <- struct{}{}:
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	result := make(chan error, 1)
+	go func() { // ends when the disk responds
+		result <- h.disk.Probe()
+		<-h.probing
+	}()
+	select {
+	case err := <-result:
 		return err
+	case <-ctx.Done():
+		return context.Cause(ctx)
 	}
-	for range 2 {
-		_, writeErr := f.WriteAt([]byte("pemba writes this file to measure the disk.\n"), 0)
-		err = errors.Join(err, writeErr, f.Sync())
-	}
-	return errors.Join(err, f.Close())
 }
 
 // voterDisk is the answer of a voter to Peer.Disk.
@@ -133,19 +86,44 @@ type voterDisk struct {
 
 // askVoterDisks asks all other voters about their disks. It returns a channel that receives one
 // answer for each of them, at the latest when ctx ends, and the number of these voters.
-func (n *Node) askVoterDisks(ctx context.Context, probe bool) (answers <-chan voterDisk, count int) {
-	members := n.members()
+func (h *health) askVoterDisks(ctx context.Context, probe bool) (answers <-chan voterDisk, count int) {
+	members := h.transport.Members()
 	results := make(chan voterDisk, len(members))
 	for _, m := range members {
-		if m.Suffrage != raft.Voter || string(m.ID) == n.cfg.NodeID || !n.hasPeers() {
+		if m.Suffrage != raft.Voter || string(m.ID) == h.cfg.NodeID || !h.hasPeers() {
 			continue
 		}
 		count++
-		n.loops.Go(func() {
-			r, err := n.peer(m).Disk(ctx, probe)
+		h.loops.Go(func() {
+			r, err := h.peer(m).Disk(ctx, probe)
 			isValid := err == nil && r.Member.NodeID == string(m.ID)
 			results <- voterDisk{DiskReport: r, voter: m, isValid: isValid}
 		})
 	}
 	return results, count
+}
+
+// askRoom asks the follower m how many bytes of entries or snapshots it accepts.
+func (h *health) askRoom(m raft.Server) (int64, error) {
+	if !h.hasPeers() {
+		return 0, errNoPeers
+	}
+	ctx, cancel := context.WithTimeout(h.ctx, h.cfg.HeartbeatTimeout)
+	defer cancel()
+	r, err := h.peer(m).Disk(ctx, false)
+	return r.Room, err
+}
+
+// readVoterDisks returns the reports of the other voters that answer in time and may vote.
+func (h *health) readVoterDisks() []voterDisk {
+	ctx, cancel := context.WithTimeout(h.ctx, diskInterval)
+	defer cancel()
+	answers, count := h.askVoterDisks(ctx, false)
+	var valid []voterDisk
+	for range count {
+		if a := <-answers; a.isValid {
+			valid = append(valid, a)
+		}
+	}
+	return valid
 }

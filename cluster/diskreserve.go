@@ -18,7 +18,7 @@ const (
 )
 
 // A diskReserve keeps one owner from using up the disks' reserve for revocations. The zero value is an
-// unused reserve. Only the propose goroutine of a leader uses it.
+// unused reserve. Only sendGroups of a leader uses it.
 type diskReserve struct {
 	// common is what all owners have written since the time commonSince, apart from their own parts.
 	common      int64
@@ -30,7 +30,7 @@ type diskReserve struct {
 // take charges p to the reserve, whose size is given in bytes, or returns why p does not fit. isScarce
 // says that the common part is used up.
 func (r *diskReserve) take(p *proposal, size int64, isScarce bool) error {
-	if time.Since(r.commonSince) >= diskSpaceInterval {
+	if time.Since(r.commonSince) >= diskInterval {
 		r.common = 0
 		r.commonSince = time.Now()
 	}

@@ -2,43 +2,21 @@ package cluster
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/hashicorp/raft"
-
+	"github.com/pemba-authz/pemba/cluster/internal/disk"
+	"github.com/pemba-authz/pemba/cluster/internal/wait"
 	"github.com/pemba-authz/pemba/cluster/member"
-	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/store"
 )
 
 // The disk must never be full, because a failed write of the log ends the process. So each node
 // keeps a reserve of MinFreeDisk. Below that, a leader accepts only commands that take access away or
 // free space. Below half of it, a node accepts no entries. Below a quarter, snapshots are abandoned.
-
-// diskSpaceInterval is how often a node checks its free disk space, and a leader that of the voters.
-const diskSpaceInterval = 500 * time.Millisecond
-
-// checkDisk returns ErrDiskFull if less than reserve bytes would be free after
-// writing size bytes.
-func (n *Node) checkDisk(size, reserve int64) error {
-	if n.cfg.MinFreeDisk < 0 {
-		return nil
-	}
-	free, _, err := n.freeDisk()
-	if err != nil {
-		return fmt.Errorf("check free disk space: %w", err)
-	}
-	if free-size < reserve {
-		return fmt.Errorf("%w: node %s has %d MiB free, and needs %d MiB", ErrDiskFull, n.cfg.NodeID, free>>20, (size+reserve)>>20)
-	}
-	return nil
-}
 
 // diskShortage says which commands must be refused for lack of disk space. The zero value refuses none.
 type diskShortage struct {
@@ -61,22 +39,22 @@ func (s diskShortage) refusal(p *proposal) error {
 
 // diskShortage returns which commands this leader must refuse, because its own disk or those of too
 // many voters are almost full.
-func (n *Node) diskShortage() diskShortage {
-	voters := n.voterShortage()
-	low := n.checkDisk(0, n.cfg.MinFreeDisk)
+func (h *health) diskShortage() diskShortage {
+	voters := h.voterShortage()
+	low := h.disk.RequireRoom(0, disk.WholeReserve)
 	if low == nil {
 		return voters
 	}
 	return diskShortage{
-		ordinary: low, reserved: cmp.Or(n.checkDisk(0, n.cfg.MinFreeDisk/2), voters.reserved),
-		isScarce: voters.isScarce || n.checkDisk(0, n.cfg.MinFreeDisk/4*3) != nil,
+		ordinary: low, reserved: cmp.Or(h.disk.RequireRoom(0, disk.HalfReserve), voters.reserved),
+		isScarce: voters.isScarce || h.disk.RequireRoom(0, disk.ScarceReserve) != nil,
 	}
 }
 
 // voterShortage returns which commands this leader must refuse because of the other voters' disks. It
 // is called for every command and must be fast.
-func (n *Node) voterShortage() diskShortage {
-	if s := n.voterDisks.Load(); s != nil {
+func (h *health) voterShortage() diskShortage {
+	if s := h.voterDisks.Load(); s != nil {
 		return *s
 	}
 	return diskShortage{}
@@ -84,7 +62,7 @@ func (n *Node) voterShortage() diskShortage {
 
 // withinDiskSpace returns the commands of group for which the disks have room, and refuses the others.
 func (q *proposer) withinDiskSpace(group []*proposal) []*proposal {
-	shortage := q.node.diskShortage()
+	shortage := q.health.diskShortage()
 	if shortage.ordinary == nil {
 		q.diskReserve = diskReserve{}
 		return group
@@ -92,7 +70,7 @@ func (q *proposer) withinDiskSpace(group []*proposal) []*proposal {
 	return slices.DeleteFunc(group, func(p *proposal) bool {
 		err := shortage.refusal(p)
 		if err == nil && p.isOwnersWrite {
-			err = q.diskReserve.take(p, q.node.cfg.MinFreeDisk, shortage.isScarce)
+			err = q.diskReserve.take(p, q.cfg.MinFreeDisk, shortage.isScarce)
 		}
 		if err != nil {
 			p.finish(store.Outcome{}, notProposed(err))
@@ -101,63 +79,21 @@ func (q *proposer) withinDiskSpace(group []*proposal) []*proposal {
 	})
 }
 
-// watchDiskSpace runs until the node stops. It raises an alarm while this node's disk is almost full
-// and, on a leader, finds out whether those of the other voters are.
-func (n *Node) watchDiskSpace() {
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	n.cancelOnStop(ctx, cancel)
-	for {
-		if n.isDiskLow() {
-			n.alarms.Raise(member.AlarmDiskFull, fmt.Sprintf("The disk of the data directory has less than %d MiB free, which is the reserve for "+
-				"changes that take access away. Delete other files, or enlarge the disk.", n.cfg.MinFreeDisk>>20))
-		} else {
-			n.alarms.Clear(member.AlarmDiskFull)
-		}
-		var shortage diskShortage
-		if n.IsLeader() {
-			shortage = n.askVoterShortage(ctx)
-		}
-		n.voterDisks.Store(&shortage)
-		if !sleep(ctx, diskSpaceInterval) {
-			return
-		}
-	}
-}
-
 // isDiskLow reports whether this node has begun to use its reserve.
-func (n *Node) isDiskLow() bool { return errors.Is(n.checkDisk(0, n.cfg.MinFreeDisk), ErrDiskFull) }
-
-// diskRoom returns how many bytes of entries or snapshots this node accepts. It is negative if the node accepts none.
-func (n *Node) diskRoom() (int64, error) {
-	if n.cfg.MinFreeDisk < 0 {
-		return math.MaxInt64, nil
-	}
-	free, _, err := n.freeDisk()
-	if err != nil {
-		return 0, fmt.Errorf("check free disk space: %w", err)
-	}
-	return free - n.cfg.MinFreeDisk/2, nil
+func (n *core) isDiskLow() bool {
+	return errors.Is(n.disk.RequireRoom(0, disk.WholeReserve), ErrDiskFull)
 }
 
-// askVoterShortage asks the other voters for their disk space. Ordinary commands must stop as soon as
-// the majority depends on a voter's reserve, or they would leave no room for revocations.
-func (n *Node) askVoterShortage(ctx context.Context) diskShortage {
-	ctx, cancel := context.WithTimeout(ctx, diskSpaceInterval)
-	defer cancel()
-	answers, count := n.askVoterDisks(ctx, false)
-	var answered, low, scarce, full []string
-	for range count {
-		a := <-answers
-		if !a.isValid {
-			continue
-		}
+// shortageOf returns which commands a leader must refuse because of the disks of the other voters that have answered.
+// Ordinary commands must stop as soon as the majority depends on a voter's reserve, or they would leave no room for revocations.
+func (h *health) shortageOf(others []voterDisk) diskShortage {
+	var low, scarce, full []string
+	for _, a := range others {
 		id := string(a.voter.ID)
-		answered = append(answered, id)
 		if a.IsLow {
 			low = append(low, id)
 		}
-		if a.IsLow && a.Room < n.cfg.MinFreeDisk/4 {
+		if a.IsLow && a.Room < h.cfg.MinFreeDisk/4 {
 			scarce = append(scarce, id)
 		}
 		if a.Room < 0 {
@@ -166,7 +102,7 @@ func (n *Node) askVoterShortage(ctx context.Context) diskShortage {
 	}
 	refusalWithout := func(ids []string) error {
 		// This leader is a voter, too.
-		if len(ids) == 0 || 1+len(answered)-len(ids) > (1+count)/2 {
+		if len(ids) == 0 || 1+len(others)-len(ids) > len(h.voters())/2 {
 			return nil
 		}
 		slices.Sort(ids)
@@ -176,74 +112,38 @@ func (n *Node) askVoterShortage(ctx context.Context) diskShortage {
 	return diskShortage{ordinary: cmp.Or(refusalWithout(low), reserved), reserved: reserved, isScarce: refusalWithout(scarce) != nil}
 }
 
-// admitEntries refuses entries and snapshots for which this follower has no
-// disk space. The leader sends them again when there is room; see awaitRoom.
-func (n *Node) admitEntries(rpc raft.RPC) error {
-	switch r := rpc.Command.(type) {
-	case *raft.AppendEntriesRequest:
-		if len(r.Entries) > 0 {
-			return withDiskFullReason(n.checkDisk(0, n.cfg.MinFreeDisk/2))
+// diskInterval is how often a node checks its disk, and those of the voters if it needs them.
+const diskInterval = 500 * time.Millisecond
+
+// watchDisks runs until the node stops. It raises an alarm while this node's disk is almost full. A leader also
+// finds out whether the other voters' disks are full, and a node without a leader how long an election takes on them.
+func (h *health) watchDisks() {
+	for isRunning := true; isRunning; isRunning = wait.Sleep(h.ctx, diskInterval) {
+		if h.isDiskLow() {
+			h.alarms.Raise(member.AlarmDiskFull, fmt.Sprintf("The disk of the data directory has less than %d MiB free, which is the reserve for "+
+				"changes that take access away. Delete other files, or enlarge the disk.", h.cfg.MinFreeDisk>>20))
+		} else {
+			h.alarms.Clear(member.AlarmDiskFull)
 		}
-	case *raft.InstallSnapshotRequest:
-		return withDiskFullReason(n.checkDisk(r.Size, n.cfg.MinFreeDisk/2))
-	}
-	return nil
-}
-
-// withDiskFullReason puts the reason DISK_FULL before an error that wraps ErrDiskFull. Raft's
-// transport sends errors only as text, and the leader must recognize this one whatever its wording.
-func withDiskFullReason(err error) error {
-	if errors.Is(err, ErrDiskFull) {
-		return fmt.Errorf("%s: %w", apierr.DiskFull, err)
-	}
-	return err
-}
-
-// freeDisk returns the free and total bytes of the node's disk. A node without a data directory has
-// unlimited space.
-func (n *Node) freeDisk() (free, size int64, err error) {
-	switch {
-	case n.cfg.FreeDisk != nil:
-		return n.cfg.FreeDisk()
-	case n.disk.dir == nil:
-		return math.MaxInt64, math.MaxInt64, nil
-	}
-	return freeDisk(n.disk.dir.path)
-}
-
-// transferIfFull hands over leadership if this leader's disk is too full for ordinary writes and
-// another voter has room. It reports whether it did.
-func (n *Node) transferIfFull(ctx context.Context) bool {
-	if !n.isDiskLow() {
-		return false
-	}
-	withRoom, _ := n.readySuccessors(ctx)
-	return n.handOverToAny(withRoom, "this node's disk is almost full")
-}
-
-// isDiskFullRefusal reports whether err is a follower's answer from withDiskFullReason.
-func isDiskFullRefusal(err error) bool {
-	return err != nil && strings.Contains(err.Error(), string(apierr.DiskFull))
-}
-
-// awaitRoom blocks while the follower id reports that it has no room for size bytes, and this node
-// leads in term. Like awaitFollower, it delays an error, so that Raft's pauses do not grow.
-func (n *Node) awaitRoom(id raft.ServerID, term uint64, size int64) {
-	for n.hasPeers() && n.leadsIn(term) {
-		select {
-		case <-time.After(n.transport.heartbeatInterval):
-		case <-n.stop:
-			return
+		var others []voterDisk
+		if h.IsLeader() || !h.HasLeader() {
+			others = h.readVoterDisks()
 		}
-		m, isMember := n.member(string(id))
-		if !isMember {
-			return
-		}
-		ctx, cancel := context.WithTimeout(context.Background(), n.cfg.HeartbeatTimeout)
-		r, err := n.peer(m).Disk(ctx, false)
-		cancel()
-		if err != nil || r.Room >= size {
-			return
+		h.voterDisks.Store(new(h.shortageOf(others)))
+		if err := h.transport.SetWriteLatency(h.electionLatency(others)); err != nil {
+			h.log.Warn("set the election timeout", "err", err)
 		}
 	}
+}
+
+// electionLatency returns how long a synced write takes on the slowest disk that this node needs to win an election.
+// others are the voters that have answered.
+func (h *health) electionLatency(others []voterDisk) time.Duration {
+	latency := h.disk.Times().Typical
+	slices.SortFunc(others, func(a, b voterDisk) int { return cmp.Compare(a.Latency, b.Latency) })
+	if needed := len(h.voters()) / 2; needed > 0 && needed <= len(others) {
+		latency = max(latency, others[needed-1].Latency)
+	}
+	// A disk that hangs must not delay the elections after its recovery for minutes.
+	return min(latency, h.cfg.hangingWrite()*2)
 }

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/pemba-authz/pemba/cluster/internal/disk"
 	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -23,6 +24,7 @@ func (l *lab) startWithDisks(t *testing.T) (ids []string, free disks) {
 		room := new(atomic.Int64)
 		free[c.NodeID] = room
 		room.Store(1 << 40)
+		c.TrailingBytes = 1
 		c.FreeDisk = func() (int64, int64, error) { return room.Load(), 1 << 40, nil }
 	})
 	return ids, free
@@ -46,7 +48,7 @@ func TestDiskSpace_FullFollowerLeavesWritesToTheOthers(t *testing.T) {
 		if d := n.LastContact(); d < 15*time.Second {
 			t.Errorf("its views have been growing old for 20 s, and it says %v", d)
 		}
-		if now, _ := l.nodes[leader].leader(); now != leader {
+		if now, _ := l.nodes[leader].transport.Leader(); now != leader {
 			t.Errorf("%s leads now, want the same leader as before", now)
 		}
 		free[full].Store(1 << 40)
@@ -221,8 +223,7 @@ func TestDiskSpace_FollowerCatchesUpAtOnce(t *testing.T) {
 				// The follower has room for entries, but the leader has only a snapshot for it.
 				l.cut(full)
 				free[full].Store(32<<20 + 1)
-				leader.logs.trailing.keep = 1
-				last = 2 * minTrailingLogs
+				last = 2 * disk.MinTrailingLogs
 			}
 			for i := range last + 1 {
 				propose(t, leader, write(i))

@@ -12,6 +12,7 @@ import (
 	"time"
 	"unsafe"
 
+	"github.com/pemba-authz/pemba/cluster/internal/wait"
 	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -135,7 +136,7 @@ func TestDivergence_StopsTheOutvotedNodeDuringWrites(t *testing.T) {
 				ctx, stop := context.WithCancel(t.Context())
 				defer stop()
 				go func() {
-					for i := 0; sleep(ctx, 3*time.Millisecond); i++ {
+					for i := 0; wait.Sleep(ctx, 3*time.Millisecond); i++ {
 						_, _ = nodes[(c.sick+1)%3].Propose(ctx, write(i)) // fails while the leader changes
 					}
 				}()
@@ -272,10 +273,8 @@ func TestDivergence_RaisesNoFalseAlarm(t *testing.T) {
 					l.heal()
 				})
 			case 3:
-				time.AfterFunc(time.Millisecond, func() {
-					reloading.memory.reload.Store(true)
-					_ = reloading.Snapshot() // the test checks below that the node has reloaded
-				})
+				// The test checks below that the node has reloaded.
+				time.AfterFunc(time.Millisecond, func() { _ = reloading.memory.reload() })
 			}
 			must(leader.Nodes(t.Context(), true))
 			if err := <-done; err != nil {
@@ -341,7 +340,7 @@ func BenchmarkWriteDuringHash(b *testing.B) {
 	next := tuples
 	// longestWrite writes about a thousand times a second until ctx ends.
 	longestWrite := func(ctx context.Context) (longest time.Duration) {
-		for sleep(ctx, time.Millisecond) {
+		for wait.Sleep(ctx, time.Millisecond) {
 			next++
 			began := time.Now()
 			propose(b, n, write(next))

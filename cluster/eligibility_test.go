@@ -24,8 +24,8 @@ func TestEligibility_LeaderHandsOverToTheHealthyVoter(t *testing.T) {
 		ids := l.startThree(t, nil)
 		old := l.leaderOf(t, ids...)
 		followers := except(ids, old)
-		l.nodes[followers[0]].eligibility.restrict(testCause, neverLead)
-		l.nodes[old].eligibility.restrict(member.AlarmDamagedFile, leadAsLastResort)
+		l.nodes[followers[0]].leadership.restrict(testCause, neverLead)
+		l.nodes[old].leadership.restrict(member.AlarmDamagedFile, leadAsLastResort)
 		eventually(t, "the healthy voter leads", l.nodes[followers[1]].IsLeader)
 	})
 }
@@ -36,10 +36,10 @@ func TestEligibility_LastResortKeepsLeadingWithoutASuccessor(t *testing.T) {
 		leader := l.nodes[l.leaderOf(t, ids...)]
 		term := leader.raft.CurrentTerm()
 		for _, id := range append(except(ids, leader.cfg.NodeID), leader.cfg.NodeID) {
-			l.nodes[id].eligibility.restrict(member.AlarmDamagedFile, leadAsLastResort)
+			l.nodes[id].leadership.restrict(member.AlarmDamagedFile, leadAsLastResort)
 		}
 		<-time.After(10 * time.Second)
-		if !leader.leadsIn(term) {
+		if !leader.transport.LeadsIn(term) {
 			t.Fatalf("the node is a %v in term %d, want the leader of term %d", leader.raft.State(), leader.raft.CurrentTerm(), term)
 		}
 		l.kill(leader.cfg.NodeID)
@@ -52,7 +52,7 @@ func TestEligibility_NobodyLeadsUntilARestrictionIsLifted(t *testing.T) {
 		ids := l.startThree(t, nil)
 		old := l.leaderOf(t, ids...)
 		for _, id := range append(except(ids, old), old) {
-			l.nodes[id].eligibility.restrict(testCause, neverLead)
+			l.nodes[id].leadership.restrict(testCause, neverLead)
 		}
 		term := l.nodes[old].raft.CurrentTerm()
 		<-time.After(20 * time.Second)
@@ -61,7 +61,7 @@ func TestEligibility_NobodyLeadsUntilARestrictionIsLifted(t *testing.T) {
 				t.Fatalf("%s is a %v in term %d, want no leader and term %d", id, n.raft.State(), n.raft.CurrentTerm(), term)
 			}
 		}
-		l.nodes[old].eligibility.lift(testCause)
+		l.nodes[old].leadership.lift(testCause)
 		if got := l.leaderOf(t, ids...); got != old {
 			t.Fatalf("%s leads, want %s", got, old)
 		}
@@ -73,9 +73,9 @@ func TestEligibility_LeaderHandsOverAfterFailedTransfers(t *testing.T) {
 		ids := l.startThree(t, nil)
 		old := l.nodes[l.leaderOf(t, ids...)]
 		for _, id := range ids {
-			old.transfers.noteFailure(raft.ServerID(id), old.raft.CurrentTerm())
+			old.transport.NoteFailedTransfer(raft.ServerID(id))
 		}
-		old.eligibility.restrict(member.AlarmDamagedFile, leadAsLastResort)
+		old.leadership.restrict(member.AlarmDamagedFile, leadAsLastResort)
 		eventually(t, "another node leads", func() bool { return l.leaderOf(t, ids...) != old.cfg.NodeID })
 	})
 }
@@ -105,9 +105,9 @@ func TestEligibility_LeadershipSettlesOnTheBestNode(t *testing.T) {
 					case full:
 						free[id].Store(50 << 20)
 					case damaged:
-						l.nodes[id].eligibility.restrict(member.AlarmDamagedFile, leadAsLastResort)
+						l.nodes[id].leadership.restrict(member.AlarmDamagedFile, leadAsLastResort)
 					case diverged:
-						l.nodes[id].eligibility.restrict(testCause, neverLead)
+						l.nodes[id].leadership.restrict(testCause, neverLead)
 					}
 				}
 				<-time.After(10 * time.Second)
@@ -117,7 +117,7 @@ func TestEligibility_LeadershipSettlesOnTheBestNode(t *testing.T) {
 				}
 				term := l.nodes[leader].raft.CurrentTerm()
 				<-time.After(5 * time.Second)
-				if !l.nodes[leader].leadsIn(term) {
+				if !l.nodes[leader].transport.LeadsIn(term) {
 					t.Errorf("%s no longer leads in term %d, want no further election", leader, term)
 				}
 			})

@@ -1,15 +1,14 @@
 package cluster
 
 import (
-	"errors"
 	"fmt"
-	"net"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/pemba-authz/pemba/cluster/internal/disk"
 )
 
 // crash cuts a node off so that the others see what they would after kill -9: its
@@ -40,7 +39,7 @@ func wantSameLeader(t *testing.T, leader *Node) {
 	term := leader.raft.CurrentTerm()
 	for i := range 50 {
 		<-time.After(100 * time.Millisecond)
-		if !leader.leadsIn(term) {
+		if !leader.transport.LeadsIn(term) {
 			t.Fatalf("the leader of term %d was replaced", term)
 		}
 		propose(t, leader, write(i))
@@ -189,7 +188,7 @@ func TestFailover_KeepsABusyLeader(t *testing.T) {
 		<-time.After(300 * time.Millisecond)
 		l.heal()
 		<-time.After(3 * time.Second)
-		if !leader.leadsIn(term) {
+		if !leader.transport.LeadsIn(term) {
 			t.Error("it was replaced")
 		}
 	})
@@ -208,24 +207,10 @@ func TestFailover_OwnSlowDiskIsNotTheLeadersSilence(t *testing.T) {
 		release := gates[slow].block()
 		wantSameLeader(t, l.nodes[leader].Node)
 		release()
-		if term := l.nodes[slow].failover.lostTerm.Load(); term == l.nodes[leader].raft.CurrentTerm() {
+		if l.nodes[slow].transport.IsLost(l.nodes[leader].raft.CurrentTerm()) {
 			t.Error("the follower gave up the leader")
 		}
 	})
-}
-
-func TestProbeTCP_TellsAClosedPortFromABusyProcess(t *testing.T) {
-	lis, err := net.Listen("tcp", "127.0.0.1:0") // nothing accepts
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := probeTCP(t.Context(), lis.Addr().String()); err != nil {
-		t.Errorf("busy: %v", err)
-	}
-	lis.Close()
-	if err := probeTCP(t.Context(), lis.Addr().String()); !errors.Is(err, syscall.ECONNREFUSED) {
-		t.Errorf("closed: %v, want syscall.ECONNREFUSED", err)
-	}
 }
 
 func TestRejoin_FollowerCatchesUpAtOnce(t *testing.T) {
@@ -237,7 +222,7 @@ func TestRejoin_FollowerCatchesUpAtOnce(t *testing.T) {
 				rest := followers(leader.cfg.NodeID, ids)
 				cfg := l.nodes[rest[0]].cfg
 				l.kill(rest[0])
-				for i := range 2 * minTrailingLogs {
+				for i := range 2 * disk.MinTrailingLogs {
 					propose(t, leader, write(i))
 				}
 				within := 200 * time.Millisecond

@@ -59,7 +59,7 @@ func TestLevel_RisesWithTheLastMember(t *testing.T) {
 		old := l.config("n4", "n1")
 		l.start(t, old)
 		<-time.After(10 * time.Second)
-		if stage := l.nodes["n4"].stage(); stage != Fresh {
+		if stage := l.nodes["n4"].transport.Stage(); stage != Fresh {
 			t.Errorf("a node of level 1 is %s", stage)
 		}
 		l.kill("n4")

@@ -2,14 +2,12 @@ package cluster
 
 import (
 	"context"
-	"errors"
-	"log/slog"
-	"net"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/pemba-authz/pemba/cluster/internal/disk"
 	"github.com/pemba-authz/pemba/cluster/member"
 )
 
@@ -48,7 +46,7 @@ func TestForeign_LeaderAddressIsTakenOver(t *testing.T) {
 		}
 		ban := propose(t, l.nodes[leader].Node, write(1))
 		stranger := l.takeOver(t, leader)
-		if id, _ := reader.leader(); id != leader {
+		if id, _ := reader.transport.Leader(); id != leader {
 			t.Fatalf("the nonvoter follows %q, want the dead leader %s", id, leader)
 		}
 
@@ -104,33 +102,6 @@ func TestForeign_NodeAtAJoinAddressDoesNotStopAMember(t *testing.T) {
 	})
 }
 
-func TestPort_RaftNeedsTheSameKnownLineage(t *testing.T) {
-	ours := lineage{"a", 1}
-	for _, c := range []struct {
-		caller, callee lineage
-		want           error
-	}{
-		{ours, ours, nil},
-		{ours, lineage{"b", 1}, errOtherLineage},
-		{ours, lineage{"a", 2}, errOtherLineage},
-		{ours, lineage{}, errOtherLineage},
-		{lineage{}, ours, errOtherLineage},
-		{lineage{}, lineage{}, errOtherLineage},
-	} {
-		out, in := net.Pipe()
-		callee := &port{lineage: func() lineage { return c.callee }, log: slog.New(slog.DiscardHandler)}
-		accepted := make(chan error)
-		go func() {
-			_, err := callee.acceptHandshake(in)
-			accepted <- err
-		}()
-		sendErr := (&port{lineage: func() lineage { return c.caller }}).sendHandshake(out, connRaft)
-		if acceptErr := <-accepted; !errors.Is(sendErr, c.want) || !errors.Is(acceptErr, c.want) {
-			t.Errorf("%v calls %v: got %v and %v, want %v on both sides", c.caller, c.callee, sendErr, acceptErr, c.want)
-		}
-	}
-}
-
 func TestRecover_CopiesWithClocksBehindGetDifferentGenerations(t *testing.T) {
 	const previous = 1 << 60
 	generations := map[uint64]bool{}
@@ -138,13 +109,15 @@ func TestRecover_CopiesWithClocksBehindGetDifferentGenerations(t *testing.T) {
 		cfg := testConfig("")
 		cfg.Disk = labDisk()
 		cfg.Now = func() int64 { return 1 }
-		cfg = must(cfg.withDefaults())
-		n := newNode(cfg, must(openDisk(&cfg)))
-		n.disk.identity.id.Generation = previous
+		n := unstarted(cfg)
+		must(0, n.disk.Identity.Change(func(id *disk.Identity) error {
+			id.Generation = previous
+			return nil
+		}))
 		if err := n.beginRecovery(nil); err != nil {
 			t.Fatal(err)
 		}
-		generations[n.lineage().generation] = true
+		generations[n.disk.Identity.Get().Generation] = true
 	}
 	if len(generations) == 1 {
 		t.Errorf("got the generations %v, want different ones", generations)

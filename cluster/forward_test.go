@@ -134,7 +134,7 @@ func TestForward_RefusalsOfTheLeaderKeepTheirMeaning(t *testing.T) {
 		}
 		isFull.Store(false)
 		// The leader may have asked the followers while their disks were full.
-		<-time.After(2 * diskSpaceInterval)
+		<-time.After(2 * diskInterval)
 		c := write(1)
 		c.Tenant = "nobody"
 		if out, err := follower.Propose(t.Context(), c); err != nil || out.Code != store.CodeTenantUnknown {
@@ -303,7 +303,7 @@ func TestForward_OutcomesAreTrueWhileLeadersCrash(t *testing.T) {
 				for range 8 {
 					<-time.After(time.Duration(rng.IntN(2000)) * time.Millisecond)
 					victim := ids[rng.IntN(3)]
-					if now, _ := l.nodes["n1"].leader(); now != "" && rng.IntN(3) > 0 {
+					if now, _ := l.nodes["n1"].transport.Leader(); now != "" && rng.IntN(3) > 0 {
 						victim = now
 					}
 					switch rng.IntN(3) {
@@ -333,4 +333,28 @@ func TestForward_OutcomesAreTrueWhileLeadersCrash(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Followers must learn of a commit at once, without waiting for the next write or a CommitTimeout.
+func TestPipeline_SendsCommitsAtOnce(t *testing.T) {
+	if underRace {
+		t.Skip("without pipelines, see labWire")
+	}
+	labTest(t, func(t *testing.T, l *lab) {
+		ids := l.startThree(t, func(c *Config) { c.CommitTimeout = 200 * time.Millisecond })
+		leader := l.leaderOf(t, ids...)
+		<-time.After(time.Second) // until Raft uses pipelines
+		for i := range 10 {
+			rev := propose(t, l.nodes[leader].Node, write(i)).Revision
+			begun := time.Now()
+			for _, id := range followers(leader, ids) {
+				if err := l.nodes[id].Wait(t.Context(), rev); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if took := time.Since(begun); took > 0 {
+				t.Errorf("write %d reaches the followers %v after its acknowledgment", i, took)
+			}
+		}
+	})
 }

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"context"
 	"sync/atomic"
 	"time"
 )
@@ -56,19 +55,17 @@ const maxFreshnessInterval = 500 * time.Millisecond
 
 // keepFresh runs until the node stops. It runs a read index round twice per
 // heartbeat timeout to learn how old this node's views are.
-func (n *Node) keepFresh() {
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	n.cancelOnStop(ctx, cancel)
+func (rd *reader) keepFresh() {
+	ctx := rd.ctx
 	for {
 		asked := time.Now()
-		rev, err := n.joinRound(ctx)
+		rev, err := rd.joinRound(ctx)
 		if err == nil {
-			err = n.Wait(ctx, rev)
+			err = rd.Wait(ctx, rev)
 		}
-		interval := min(n.cfg.HeartbeatTimeout/2, maxFreshnessInterval)
+		interval := min(rd.cfg.HeartbeatTimeout/2, maxFreshnessInterval)
 		if err == nil {
-			n.freshness.confirm(asked)
+			rd.freshness.confirm(asked)
 		} else {
 			interval = min(interval, freshnessRetryInterval)
 		}
@@ -82,16 +79,10 @@ func (n *Node) keepFresh() {
 	}
 }
 
-// LastContact returns how long ago this node's store was last known to contain everything that was
-// committed. That is an upper bound for the staleness of local reads. It is 0 for a standalone node,
-// and the maximum duration if the node has never caught up. A leader is no exception: it also counts
-// from its last successful read index round, because another node may already have replaced it.
-func (n *Node) LastContact() time.Duration {
-	if n.isStandalone() {
+// lastContact implements Node.LastContact.
+func (rd *reader) lastContact() time.Duration {
+	if rd.isStandalone() {
 		return 0
 	}
-	return n.freshness.age()
+	return rd.freshness.age()
 }
-
-// isStandalone reports whether there can be no other members.
-func (n *Node) isStandalone() bool { return n.cfg.RaftAddr == "" && n.cfg.Transport == nil }

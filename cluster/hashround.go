@@ -31,8 +31,10 @@ var (
 
 // hashRounds holds the rounds in which this node hashes its state. In a round, each member is told to
 // wait for a marker. The marker is then written as a record, and each member captures its state right
-// after applying that write. See DIVERGENCE.md. It is safe for concurrent use.
+// after applying that write. See HEALTH.md. It is safe for concurrent use.
 type hashRounds struct {
+	// ctx ends when the node stops.
+	ctx context.Context
 	// hashing is a semaphore of capacity 1, so that hashes use at most one processor.
 	hashing chan struct{}
 	// waiting is the number of rounds that wait for their marker. While it is 0, observe does nothing.
@@ -62,8 +64,8 @@ type hashRound struct {
 	report HashReport
 }
 
-func newHashRounds(dueAt time.Time) *hashRounds {
-	return &hashRounds{hashing: make(chan struct{}, 1), dueAt: dueAt}
+func newHashRounds(ctx context.Context, dueAt time.Time) *hashRounds {
+	return &hashRounds{ctx: ctx, hashing: make(chan struct{}, 1), dueAt: dueAt}
 }
 
 // add begins to wait for marker, and returns the new round. It returns nil if the marker is already known.
@@ -77,7 +79,7 @@ func (h *hashRounds) add(marker string) (*hashRound, error) {
 		return nil, notProposed(fmt.Errorf("%w: the node is busy with %d other hashes", ErrOverloaded, maxOpenRounds))
 	}
 	r := &hashRound{marker: marker, isWaiting: true, captured: make(chan *store.Capture, 1), hashed: make(chan struct{})}
-	r.ctx, r.cancel = context.WithCancelCause(context.Background())
+	r.ctx, r.cancel = context.WithCancelCause(h.ctx)
 	h.open = append(h.open, r)
 	h.waiting.Add(1)
 	return r, nil

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/pemba-authz/pemba/cluster/internal/disk"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -31,7 +32,7 @@ func fastDir(t testing.TB) string {
 	t.Helper()
 	// The threshold is low because containers have only 64 MB of shared memory.
 	const memory, plenty = "/dev/shm", 32 << 20
-	if free, _, err := freeDisk(memory); err == nil && free > plenty {
+	if free, _, err := disk.FreeSpace(memory); err == nil && free > plenty {
 		if dir, err := os.MkdirTemp(memory, "pemba-test"); err == nil {
 			t.Cleanup(func() { _ = os.RemoveAll(dir) })
 			return dir
@@ -129,10 +130,10 @@ func must[T any](v T, err error) T {
 // replay applies the entries of n's log after s's revision to s.
 func replay(t testing.TB, n *Node, s *store.Store) {
 	t.Helper()
-	last := must(n.logs.LastIndex())
+	last := must(n.disk.Log.LastIndex())
 	for i := s.Revision() + 1; i <= last; i++ {
 		var e raft.Log
-		if err := n.logs.GetLog(i, &e); err != nil {
+		if err := n.disk.Log.GetLog(i, &e); err != nil {
 			t.Fatal(err)
 		}
 		if e.Type == raft.LogCommand {
@@ -144,7 +145,7 @@ func replay(t testing.TB, n *Node, s *store.Store) {
 func logAt(t testing.TB, n *Node, index uint64) raft.Log {
 	t.Helper()
 	var e raft.Log
-	if err := n.logs.GetLog(index, &e); err != nil {
+	if err := n.disk.Log.GetLog(index, &e); err != nil {
 		t.Fatal(err)
 	}
 	return e
@@ -210,3 +211,11 @@ func (n *Node) DemoteNode(ctx context.Context, id string, force bool) error {
 func (n *Node) TransferLeadership(ctx context.Context, to string) (leader string, err error) {
 	return n.Operate(ctx, Operation{Kind: Transfer, ID: to})
 }
+
+// headerOf returns the header of a Raft message from n.
+func headerOf(n *Node) raft.RPCHeader {
+	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(n.cfg.NodeID), Addr: []byte(n.addr())}
+}
+
+// unstarted returns a node whose disk is open, but which does not run.
+func unstarted(cfg Config) *Node { return must(newNode(must(cfg.withDefaults()))) }

@@ -51,22 +51,6 @@ func withFaults(c Config) Config {
 	return c
 }
 
-// delayDisk delays a synced write for the duration in the control file "slow", and for as long as the
-// control file "hang" exists.
-func delayDisk() {
-	if text, slow := faulty.Control("slow"); slow {
-		if d, err := time.ParseDuration(text); err == nil {
-			time.Sleep(d)
-		}
-	}
-	for {
-		if _, hangs := faulty.Control("hang"); !hangs {
-			return
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
-}
-
 // faultyLog simulates a slow disk, or one whose sync fails.
 type faultyLog struct{ raft.LogStore }
 
@@ -74,7 +58,7 @@ func (l *faultyLog) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log
 
 // StoreLogs may return an error although it has written the entries.
 func (l *faultyLog) StoreLogs(logs []*raft.Log) error {
-	delayDisk()
+	faulty.DelayDisk()
 	_, fails := faulty.Control("sync-error")
 	// Half of the failing calls write nothing, and the others write the entries.
 	if fails && rand.IntN(2) == 0 {
@@ -169,46 +153,12 @@ func (l *lazyLog) DeleteRange(lo, hi uint64) error {
 	return l.LogStore.DeleteRange(lo, hi)
 }
 
-// slowNetwork delays votes and entries, but not heartbeats. The control file
-// "slow-votes" contains the minimum and maximum delay of answers to this node's
-// vote requests; "slow-to" contains an address and the delay of messages to it.
-type slowNetwork struct{ *raft.NetworkTransport }
-
-func transportWithFaults(t *raft.NetworkTransport) raft.Transport { return &slowNetwork{t} }
-
-// delayMessage sleeps if the control file "slow-to" names target.
-func delayMessage(target raft.ServerAddress) {
-	text, _ := faulty.Control("slow-to")
-	if addr, lag, ok := strings.Cut(text, " "); ok && addr == string(target) {
-		if d, err := time.ParseDuration(lag); err == nil {
-			time.Sleep(d)
-		}
-	}
-}
-
-func (s *slowNetwork) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	delayMessage(target)
-	err := s.NetworkTransport.RequestVote(id, target, args, resp)
-	text, _ := faulty.Control("slow-votes")
-	low, high, _ := strings.Cut(text, " ")
-	lo, loErr := time.ParseDuration(low)
-	hi, hiErr := time.ParseDuration(high)
-	if loErr == nil && hiErr == nil && lo < hi {
-		time.Sleep(lo + rand.N(hi-lo))
-	}
-	return err
-}
-
-func (s *slowNetwork) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if !isHeartbeat(args) {
-		delayMessage(target)
-	}
-	return s.NetworkTransport.AppendEntries(id, target, args, resp)
-}
-
 // moveHorizonLocally is a deliberate bug that the fault harness must detect. It discards the history
 // before goal on this node only, instead of through the log.
-func (n *Node) moveHorizonLocally(goal uint64) { n.store.MoveHorizon(goal) }
+func (hk *housekeeper) moveHorizonLocally(goal uint64) { hk.store.MoveHorizon(goal) }
+
+// startFaults starts the goroutine that injects faults into the memory.
+func (n *Node) startFaults() { n.loops.Go(n.injectMemoryFaults) }
 
 // injectMemoryFaults runs until the node stops. Whenever the control file "flip" has a new text, it flips
 // a bit in the store. The text is "data" or "index", a tenant's name, and a number that makes it unique.
@@ -219,7 +169,7 @@ func (n *Node) injectMemoryFaults() {
 	for {
 		select {
 		case <-tick.C:
-		case <-n.stop:
+		case <-n.ctx.Done():
 			return
 		}
 		text, _ := faulty.Control("flip")

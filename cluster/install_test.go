@@ -6,12 +6,14 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/pemba-authz/pemba/cluster/internal/transport"
 )
 
 // sendSnapshot sends a snapshot as a leader does.
 func sendSnapshot(t *testing.T, l *lab, from, to string, meta *raft.SnapshotMeta, term uint64) raft.InstallSnapshotResponse {
 	t.Helper()
-	_, content, err := l.nodes[from].disk.snaps.Open(meta.ID)
+	_, content, err := l.nodes[from].disk.Snapshots.Open(meta.ID)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -24,7 +26,7 @@ func sendSnapshot(t *testing.T, l *lab, from, to string, meta *raft.SnapshotMeta
 		LastLogIndex: meta.Index, LastLogTerm: meta.Term,
 		Configuration: raft.EncodeConfiguration(meta.Configuration), ConfigurationIndex: meta.ConfigurationIndex, Size: meta.Size,
 	}
-	r.Peers = snapshotSum(r)
+	r.Peers = transport.SnapshotSum(r)
 	err = l.transports[sender.addr()].InstallSnapshot(raft.ServerID(to), raft.ServerAddress(receiver.addr()), r, &resp, content)
 	if err != nil {
 		t.Fatal(err)
@@ -44,7 +46,7 @@ func TestInstall_LateSnapshotDiscardsNothing(t *testing.T) {
 		if err := l.nodes[leader].Snapshot(); err != nil {
 			t.Fatal(err)
 		}
-		snapshots, err := l.nodes[leader].disk.snaps.List()
+		snapshots, err := l.nodes[leader].disk.Snapshots.List()
 		if err != nil || len(snapshots) == 0 {
 			t.Fatal(snapshots, err)
 		}
@@ -53,7 +55,7 @@ func TestInstall_LateSnapshotDiscardsNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		late := l.nodes[follower]
-		last, err := late.logs.LastIndex()
+		last, err := late.disk.Log.LastIndex()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -64,7 +66,7 @@ func TestInstall_LateSnapshotDiscardsNothing(t *testing.T) {
 		if got := late.store.Revision(); got < rev {
 			t.Errorf("the store went back to revision %d from %d", got, rev)
 		}
-		if now, err := late.logs.LastIndex(); err != nil || now < last {
+		if now, err := late.disk.Log.LastIndex(); err != nil || now < last {
 			t.Errorf("the log ends at %d, before it was %d: %v", now, last, err)
 		}
 		<-time.After(time.Second)

@@ -9,11 +9,13 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/pemba-authz/pemba/cluster/internal/disk"
+	"github.com/pemba-authz/pemba/cluster/internal/transport"
 	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
@@ -29,26 +31,39 @@ const (
 
 var errNoLeader = errors.New("the cluster has no leader")
 
-// joinLoop runs until the node stops. It makes the node a member: it looks for
-// a cluster to join or for nodes to create one with, and announces this node to
-// the leader until the configuration is up to date.
-func (n *Node) joinLoop() {
-	timer := time.NewTimer(0)
-	defer timer.Stop()
+// joiner makes this node a member, and keeps checking that it may be one.
+type joiner struct {
+	*core
+	reader      *reader
+	membership  *membership
+	invitations invitations
+	// lastErr is the result of the last joinStep.
+	lastErr atomic.Pointer[error]
+	// announced says that the leader's configuration was up to date for this node when it last asked.
+	announced atomic.Bool
+}
+
+// run runs until the node stops. It asks the other nodes whether this one may vote. It also looks for a cluster to
+// join or for nodes to create one with, and announces this node to the leader until the configuration is up to date.
+func (j *joiner) run() {
+	check := voteCheck{began: time.Now(), isJoinChecked: len(j.cfg.Join) == 0}
 	var problem joinProblem
 	for {
-		select {
-		case <-timer.C:
-		case <-n.invitations.wake():
-		case <-n.failed:
-			return
-		case <-n.stop:
+		if err := j.checkVoteStatus(&check); err != nil {
+			j.fail(err)
 			return
 		}
-		done, err := n.joinStep()
-		problem.log(n.log, n.stage(), err)
-		n.joinErr.Store(&err)
-		timer.Reset(n.joinDelay(done && err == nil))
+		done, err := j.joinStep()
+		problem.log(j.log, j.transport.Stage(), err)
+		j.lastErr.Store(&err)
+		select {
+		case <-time.After(joinDelay(done && err == nil)):
+		case <-j.invitations.added:
+		case <-j.failed:
+			return
+		case <-j.ctx.Done():
+			return
+		}
 	}
 }
 
@@ -87,7 +102,7 @@ func (e *joinProblem) log(log *slog.Logger, stage Stage, err error) {
 
 // joinDelay returns a random pause before the next attempt. It is longer if the last one left
 // nothing to do.
-func (n *Node) joinDelay(done bool) time.Duration {
+func joinDelay(done bool) time.Duration {
 	pace := joinInterval
 	if done {
 		pace = leaderLostAfter
@@ -97,44 +112,32 @@ func (n *Node) joinDelay(done bool) time.Duration {
 
 // joinStep makes one attempt to advance this node towards membership. done reports that the leader's
 // configuration is up to date for this node.
-func (n *Node) joinStep() (done bool, err error) {
-	if voteStatus(n.voteStatus.Load()) == unverified {
+func (j *joiner) joinStep() (done bool, err error) {
+	if j.transport.VoteStatus() == transport.Unverified {
 		// The node has not checked yet whether it runs on a copied disk or was recovered by mistake.
 		return false, nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), joinStepTimeout)
+	ctx, cancel := context.WithTimeout(j.ctx, joinStepTimeout)
 	defer cancel()
-	n.cancelOnStop(ctx, cancel)
-	id := n.disk.identity.get()
-	switch stage := stageOf(id, n.hasLog()); {
-	case stage == Fresh, n.mayWithdraw(&id):
-		return false, n.findCluster(ctx)
-	case stage == Promised && !id.Bootstrapped && !id.isProposer():
-		if err := n.checkProposer(ctx, id.Plan); err != nil {
+	id := j.disk.Identity.Get()
+	switch stage := id.Stage(j.hasLog()); {
+	case stage == Fresh, j.mayWithdraw(&id):
+		return false, j.findCluster(ctx)
+	case stage == Promised && !id.Bootstrapped && !id.IsProposer():
+		if err := j.checkProposer(ctx, id.Plan); err != nil {
 			return false, err
 		}
-	case n.announced.Load() && n.LastContact() < leaderLostAfter:
+	case j.announced.Load() && j.reader.lastContact() < leaderLostAfter:
 		// The leader knows this node and is reachable, so there is nothing to announce.
 		return true, nil
 	}
-	return n.announce(ctx)
-}
-
-// cancelOnStop cancels ctx when the node stops.
-func (n *Node) cancelOnStop(ctx context.Context, cancel context.CancelFunc) {
-	n.loops.Go(func() {
-		select {
-		case <-n.stop:
-			cancel()
-		case <-ctx.Done():
-		}
-	})
+	return j.announce(ctx)
 }
 
 // findCluster makes one attempt to join or create a cluster. It runs on nodes
 // that belong to none.
-func (n *Node) findCluster(ctx context.Context) error {
-	infos, err := n.discover(ctx)
+func (j *joiner) findCluster(ctx context.Context) error {
+	infos, err := j.discover(ctx)
 	// Pick one member of each cluster, preferably a member that knows its leader.
 	clusters := map[string]NodeInfo{}
 	for _, s := range infos {
@@ -147,19 +150,19 @@ func (n *Node) findCluster(ctx context.Context) error {
 		return fmt.Errorf("the --join addresses belong to %d different clusters", len(clusters))
 	case len(clusters) == 1:
 		for _, s := range clusters {
-			return n.askToJoin(ctx, s)
+			return j.askToJoin(ctx, s)
 		}
-	case n.cfg.BootstrapExpect > 0, n.cfg.Restores:
+	case j.cfg.BootstrapExpect > 0, j.cfg.Restores:
 		// A member whose disk is not mounted looks fresh. Do not create a
 		// cluster before every address has had the chance to report an existing
 		// one.
 		if err := errors.Join(checkFresh(infos), err); err != nil {
 			return fmt.Errorf("waiting to bootstrap a cluster until every --join address answers and belongs to no cluster: %w", err)
 		}
-		if n.cfg.Restores {
-			return n.restoreStep(infos)
+		if j.cfg.Restores {
+			return j.restoreStep(infos)
 		}
-		return n.bootstrapStep(ctx, infos)
+		return j.bootstrapStep(ctx, infos)
 	}
 	if err == nil {
 		err = fmt.Errorf("found %d nodes, but none belongs to a cluster", len(infos))
@@ -179,62 +182,62 @@ func checkFresh(infos []NodeInfo) error {
 }
 
 // askToJoin asks the cluster of s to accept this node, and saves that it has.
-func (n *Node) askToJoin(ctx context.Context, s NodeInfo) error {
-	r := n.joinRequest()
+func (j *joiner) askToJoin(ctx context.Context, s NodeInfo) error {
+	r := j.joinRequest()
 	r.Cluster = ""
-	reply, err := n.memberOf(s, cmp.Or(s.Leader, s.Addr)).Join(ctx, r)
+	reply, err := j.memberOf(s, cmp.Or(s.Leader, s.Addr)).Join(ctx, r)
 	if s.Leader == "" && errors.Is(err, ErrNotLeader) {
 		return fmt.Errorf("node %s of cluster %s has no leader", s.NodeID, s.ClusterID)
 	}
 	if err != nil {
 		return fmt.Errorf("join cluster %s: %w", s.ClusterID, err)
 	}
-	return n.failOnIdentityError(n.disk.identity.change(func(id *identity) error {
-		if stage := stageOf(*id, n.hasLog()); stage != Fresh && !n.mayWithdraw(id) {
+	return j.disk.Identity.Change(func(id *disk.Identity) error {
+		if stage := id.Stage(j.hasLog()); stage != Fresh && !j.mayWithdraw(id) {
 			return fmt.Errorf("join cluster %s: the node has become %s", reply.Cluster, stage)
 		}
 		id.Plan = nil
 		id.Joining, id.Generation = reply.Cluster, reply.Generation
 		return nil
-	}))
+	})
 }
 
 // joinRequest describes this node.
-func (n *Node) joinRequest() JoinRequest {
-	id := n.disk.identity.get()
+func (j *joiner) joinRequest() JoinRequest {
+	id := j.disk.Identity.Get()
 	return JoinRequest{
 		ID:         id.NodeID,
 		Disk:       id.DiskID,
-		Addr:       n.addr(),
-		ClientAddr: n.cfg.ClientAddr,
-		Voter:      !n.cfg.Nonvoter,
-		Level:      n.cfg.level,
-		Cluster:    id.cluster(),
+		Addr:       j.addr(),
+		ClientAddr: j.cfg.ClientAddr,
+		Voter:      !j.cfg.Nonvoter,
+		Level:      j.cfg.level,
+		Cluster:    id.Cluster(),
 		Generation: id.Generation,
-		Ready:      n.Ready(),
-		Revision:   n.store.Revision(),
-		Process:    n.process,
+		Ready:      j.Ready(),
+		Revision:   j.store.Revision(),
+		Process:    j.process,
 	}
 }
 
 // announce sends this node's description to the leader. done reports that the
 // configuration is up to date.
-func (n *Node) announce(ctx context.Context) (done bool, err error) {
-	r := n.joinRequest()
+func (j *joiner) announce(ctx context.Context) (done bool, err error) {
+	r := j.joinRequest()
 	if r.Cluster == "" { // a single member that has not saved its cluster's ID yet
 		return false, nil
 	}
-	reply, err := n.sendJoin(ctx, r)
+	reply, err := j.sendJoin(ctx, r)
 	var refused *RefusedError
 	if errors.As(err, &refused) {
 		// These refusals are final, so the node stops.
 		switch refused.Reason {
 		case apierr.Removed:
-			n.fail(fmt.Errorf("%w; %s", ErrRemoved, refused.Fix))
+			j.fail(fmt.Errorf("%w; %s", ErrRemoved, refused.Fix))
 		case apierr.Copied:
-			n.fail(fmt.Errorf("%w: %w", ErrCopied, refused))
+			j.fail(fmt.Errorf("%w: %w", ErrCopied, refused))
 		case apierr.Level:
-			n.fail(fmt.Errorf("%w: %w", ErrTooOld, refused))
+			j.fail(fmt.Errorf("%w: %w", ErrTooOld, refused))
 		}
 	}
 	if errors.Is(err, errNoLeader) {
@@ -243,19 +246,19 @@ func (n *Node) announce(ctx context.Context) (done bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("announce this node to cluster %s: %w", r.Cluster, err)
 	}
-	if err := n.markBootstrapped(reply); err != nil {
+	if err := j.markBootstrapped(reply); err != nil {
 		return false, err
 	}
-	n.announced.Store(reply.Done)
+	j.announced.Store(reply.Done)
 	return reply.Done, nil
 }
 
 // markBootstrapped saves that the cluster that this node promised to create
 // exists.
-func (n *Node) markBootstrapped(reply Joined) error {
-	return n.failOnIdentityError(n.disk.identity.change(func(id *identity) error {
+func (j *joiner) markBootstrapped(reply Joined) error {
+	return j.disk.Identity.Change(func(id *disk.Identity) error {
 		switch {
-		case stageOf(*id, n.hasLog()) != Promised || id.Bootstrapped:
+		case id.Stage(j.hasLog()) != Promised || id.Bootstrapped:
 			// The node is not waiting for a bootstrap.
 		case reply.Known:
 			id.Bootstrapped = true
@@ -263,24 +266,24 @@ func (n *Node) markBootstrapped(reply Joined) error {
 			id.Joining = reply.Cluster
 		}
 		return nil
-	}))
+	})
 }
 
 // sendJoin sends r to the leader, which it may have to find through other nodes.
-func (n *Node) sendJoin(ctx context.Context, r JoinRequest) (Joined, error) {
-	switch to := n.route(); {
+func (j *joiner) sendJoin(ctx context.Context, r JoinRequest) (Joined, error) {
+	switch to := j.route(); {
 	case to.local:
-		return (&Service{n}).Join(ctx, r)
+		return j.membership.admit(ctx, r)
 	case to.addr != "":
-		return n.leaderPeer(to).Join(ctx, r)
+		return j.leaderPeer(to).Join(ctx, r)
 	}
-	infos, err := n.discover(ctx)
+	infos, err := j.discover(ctx)
 	for _, s := range infos {
 		if s.ClusterID == r.Cluster && s.Leader != "" && s.Leader != r.Addr {
-			return n.memberOf(s, s.Leader).Join(ctx, r)
+			return j.memberOf(s, s.Leader).Join(ctx, r)
 		}
 	}
-	if absent := n.missingVoters(infos); len(absent) > 0 {
+	if absent := j.missingVoters(infos); len(absent) > 0 {
 		err = errors.New(strings.Join(absent, ", "))
 	}
 	if err == nil {
@@ -290,136 +293,19 @@ func (n *Node) sendJoin(ctx context.Context, r JoinRequest) (Joined, error) {
 }
 
 // missingVoters describes the voters that are not among infos.
-func (n *Node) missingVoters(infos []NodeInfo) []string {
+func (j *joiner) missingVoters(infos []NodeInfo) []string {
 	var out []string
-	for _, m := range n.members() {
+	for _, m := range j.transport.Members() {
 		id := string(m.ID)
-		if m.Suffrage != raft.Voter || id == n.cfg.NodeID {
+		if m.Suffrage != raft.Voter || id == j.cfg.NodeID {
 			continue
 		}
 		i := slices.IndexFunc(infos, func(s NodeInfo) bool { return s.NodeID == id })
 		if i < 0 {
 			out = append(out, fmt.Sprintf("node %s does not answer", id))
-		} else if disk := n.diskOf(id); disk != "" && disk != infos[i].DiskID {
+		} else if disk := j.membership.diskOf(id); disk != "" && disk != infos[i].DiskID {
 			out = append(out, fmt.Sprintf("node %s answers with another data directory than before", id))
 		}
 	}
 	return out
-}
-
-// discover returns the NodeInfo of the nodes at the addresses in Config.Join and at all known node
-// ports. The error lists the Join addresses that did not answer.
-func (n *Node) discover(ctx context.Context) ([]NodeInfo, error) {
-	return n.askNodes(ctx, n.cfg.Join, n.knownAddrs())
-}
-
-// askNodes asks the nodes at the given client addresses and node ports for their NodeInfo, in
-// parallel. The result contains each other node once. It is valid even if there is an error, which
-// lists the client addresses that did not answer and the nodes that use this node's ID.
-func (n *Node) askNodes(ctx context.Context, clients, ports []string) ([]NodeInfo, error) {
-	var mu sync.Mutex
-	var all []NodeInfo
-	var errs []error
-	add := func(s []NodeInfo, err error) {
-		mu.Lock()
-		defer mu.Unlock()
-		all = append(all, s...)
-		if err != nil {
-			errs = append(errs, err)
-		}
-	}
-	var wg sync.WaitGroup
-	for _, addr := range clients {
-		wg.Go(func() { add(n.cfg.Discovery.Discover(ctx, addr)) })
-	}
-	for _, addr := range ports {
-		wg.Go(func() {
-			if s, err := n.anyNodeAt(addr).Info(ctx); err == nil {
-				add([]NodeInfo{s}, nil)
-			}
-		})
-	}
-	wg.Wait()
-	// Sort the errors so that the same problems result in the same text, which is logged only once.
-	slices.SortFunc(errs, func(a, b error) int { return strings.Compare(a.Error(), b.Error()) })
-	// Remove duplicates and this node itself.
-	key := func(s NodeInfo) string { return s.DiskID + s.Process }
-	slices.SortFunc(all, func(a, b NodeInfo) int { return strings.Compare(key(a), key(b)) })
-	all = slices.CompactFunc(all, func(a, b NodeInfo) bool { return key(a) == key(b) })
-	all = slices.DeleteFunc(all, func(s NodeInfo) bool { return s.Process == n.process })
-	for _, s := range all {
-		if s.NodeID == n.cfg.NodeID {
-			errs = append(errs, fmt.Errorf("another node with the ID %s runs at %s", s.NodeID, s.Addr))
-		}
-	}
-	return all, errors.Join(errs...)
-}
-
-// knownAddrs lists the node ports of members, founders, and clusters that have
-// invited this node.
-func (n *Node) knownAddrs() []string {
-	addrs := append(n.memberAddrs(), n.invitations.all()...)
-	if p := n.disk.identity.get().Plan; p != nil {
-		for _, f := range p.Founders {
-			addrs = append(addrs, f.Addr)
-		}
-	}
-	slices.Sort(addrs)
-	addrs = slices.Compact(addrs)
-	return slices.DeleteFunc(addrs, func(a string) bool { return a == n.addr() })
-}
-
-// invitations are the node ports of clusters that have invited this node to
-// join.
-type invitations struct {
-	mu    sync.Mutex
-	addrs []string      // guarded by mu
-	woken chan struct{} // guarded by mu; capacity 1
-}
-
-// maxInvitations bounds the memory that invitations can take.
-const maxInvitations = 16
-
-// wake returns the channel that signals a new invitation.
-func (i *invitations) wake() <-chan struct{} {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	return i.channel()
-}
-
-// channel returns i.woken, which it creates on first use. The caller must hold mu.
-func (i *invitations) channel() chan struct{} {
-	if i.woken == nil {
-		i.woken = make(chan struct{}, 1)
-	}
-	return i.woken
-}
-
-func (i *invitations) all() []string {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	return slices.Clone(i.addrs)
-}
-
-// add stores addr and wakes joinLoop.
-func (i *invitations) add(addr string) {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	if !slices.Contains(i.addrs, addr) && len(i.addrs) < maxInvitations {
-		i.addrs = append(i.addrs, addr)
-	}
-	select {
-	case i.channel() <- struct{}{}:
-	default:
-	}
-}
-
-// Invite asks this node to join the cluster of the member at addr.
-func (s *Service) Invite(_ context.Context, addr string) error {
-	if stage := s.node.stage(); stage != Fresh {
-		return &RefusedError{apierr.NotFresh, fmt.Sprintf("node %s is not new: %s", s.node.cfg.NodeID, stage),
-			"start the node with --join and a new data directory; without --join it bootstraps its own cluster"}
-	}
-	s.node.invitations.add(addr)
-	return nil
 }

@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/pemba-authz/pemba/cluster/internal/disk"
 )
 
 // lab is an in-memory network of nodes for tests in virtual time. Raft
@@ -43,6 +45,8 @@ type lab struct {
 	beforeInstall atomic.Pointer[func()]
 	// unresponsive makes leaders ignore the writes and reads that followers forward.
 	unresponsive atomic.Bool
+	// slowInfo delays the calls of Peer.Info by a second.
+	slowInfo atomic.Bool
 	// termRequests counts the calls of Peer.Term.
 	termRequests atomic.Int64
 	// rejects makes cut links refuse connections, like a firewall, instead of dropping them.
@@ -53,6 +57,8 @@ type lab struct {
 	// disks is held while an identity is read or written.
 	disks sync.Mutex
 
+	// rpcTimeout limits the Raft requests of the nodes that start afterwards.
+	rpcTimeout time.Duration
 	// epoch is the start of the nodes' monotonic clocks.
 	epoch time.Time
 	// clocks maps a node's ID to how far its wall clock is ahead, in nanoseconds.
@@ -69,7 +75,7 @@ type labNode struct {
 // labIdentity is the identity store of one run of a node. Late requests to a
 // stopped run must not change the disk of the next one.
 type labIdentity struct {
-	IdentityStore
+	disk.IdentityStore
 	mu   *sync.Mutex
 	dead *atomic.Bool
 }
@@ -146,6 +152,7 @@ func newLab(t testing.TB) *lab {
 		cuts: map[string]bool{}, raftBlocked: map[string]bool{}, blocked: map[string]bool{},
 		hangs: map[string]chan struct{}{}, delays: map[string]time.Duration{},
 		linksChanged: make(chan struct{}), nodes: map[string]*labNode{}, clocks: map[string]*atomic.Int64{}, epoch: time.Now(),
+		rpcTimeout: 500 * time.Millisecond,
 	}
 	t.Cleanup(l.close)
 	return l
@@ -154,7 +161,7 @@ func newLab(t testing.TB) *lab {
 // labDisk returns a disk that survives restarts.
 func labDisk() *Disk {
 	d := inMemory()
-	d.Identity = &memoryIdentity{}
+	d.Identity = &disk.MemoryIdentity{}
 	return d
 }
 
@@ -237,8 +244,11 @@ func (w labTransport) handshake(target raft.ServerAddress) error {
 	w.lab.mu.Lock()
 	from, to := w.lab.services[string(w.LocalAddr())], w.lab.services[string(target)]
 	w.lab.mu.Unlock()
-	if from != nil && to != nil && !to.node.lineage().matches(from.node.lineage().append(nil)) {
-		return errOtherLineage
+	if from == nil || to == nil {
+		return nil
+	}
+	if lineage := to.node.transport.Lineage(); lineage.Cluster == "" || lineage != from.node.transport.Lineage() {
+		return errors.New("the node has another lineage")
 	}
 	return nil
 }
@@ -291,7 +301,7 @@ func (l *lab) start(t testing.TB, cfg Config) *Node {
 
 func (l *lab) tryStart(cfg Config) error {
 	addr := cfg.AdvertiseAddr
-	_, wire := raft.NewInmemTransport(raft.ServerAddress(addr))
+	_, wire := raft.NewInmemTransportWithTimeout(raft.ServerAddress(addr), l.rpcTimeout)
 	l.mu.Lock()
 	l.transports[addr] = wire
 	l.connect()
@@ -431,8 +441,8 @@ func (l *lab) stop(id string) {
 	if n.Close() != nil {
 		// The node leads and cannot commit. A real process would exit here.
 		_ = n.raft.Shutdown().Error()
-		if n.disk.trail != nil {
-			_ = n.disk.trail.Close()
+		if n.disk.Trail != nil {
+			_ = n.disk.Trail.Close()
 		}
 	}
 	n.dead.Store(true)
@@ -470,7 +480,7 @@ func (l *lab) leaderOf(t testing.TB, ids ...string) string {
 	var leader string
 	eventually(t, "a leader", func() bool {
 		for i, id := range ids {
-			now, _ := l.nodes[id].leader()
+			now, _ := l.nodes[id].transport.Leader()
 			if i > 0 && now != leader || now == "" {
 				return false
 			}
@@ -480,7 +490,7 @@ func (l *lab) leaderOf(t testing.TB, ids ...string) string {
 		if !ok || !n.IsLeader() {
 			return false
 		}
-		_, err := n.joinRound(t.Context())
+		_, err := n.reader.joinRound(t.Context())
 		return err == nil
 	})
 	return leader

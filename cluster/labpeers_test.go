@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"time"
 
+	"github.com/pemba-authz/pemba/cluster/internal/wait"
 	"github.com/pemba-authz/pemba/internal/audit"
 )
 
@@ -128,13 +130,16 @@ func (p *labPeer) Term(ctx context.Context) (TermReport, error) {
 	p.lab.mu.Lock()
 	delay := p.lab.delays[p.to]
 	p.lab.mu.Unlock()
-	if delay > 0 && !sleep(ctx, delay) {
+	if delay > 0 && !wait.Sleep(ctx, delay) {
 		return TermReport{}, context.Cause(ctx)
 	}
 	return r, err
 }
 
 func (p *labPeer) Info(ctx context.Context) (NodeInfo, error) {
+	if p.lab.slowInfo.Load() {
+		wait.Sleep(ctx, time.Second)
+	}
 	return callNode(ctx, p, true, func(_ context.Context, s *Service) (NodeInfo, error) {
 		return s.Info(), nil
 	})

@@ -54,7 +54,7 @@ func (s *memorySnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, er
 	if s.meta == nil || s.meta.ID != id {
 		return nil, nil, errors.New("no such snapshot")
 	}
-	if crc32.Checksum(s.state, castagnoli) != s.sum {
+	if crc32.ChecksumIEEE(s.state) != s.sum {
 		return nil, nil, errors.New("CRC mismatch")
 	}
 	return s.meta, io.NopCloser(bytes.NewReader(s.state)), nil
@@ -74,6 +74,6 @@ func (k *memorySink) Close() error {
 	defer k.store.mu.Unlock()
 	k.meta.Size = int64(k.Len())
 	k.store.meta, k.store.state = &k.meta, k.Bytes()
-	k.store.sum = crc32.Checksum(k.Bytes(), castagnoli)
+	k.store.sum = crc32.ChecksumIEEE(k.Bytes())
 	return nil
 }

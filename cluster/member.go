@@ -1,6 +1,10 @@
 package cluster
 
-import "github.com/pemba-authz/pemba/cluster/member"
+import (
+	"github.com/pemba-authz/pemba/cluster/internal/disk"
+	"github.com/pemba-authz/pemba/cluster/internal/transport"
+	"github.com/pemba-authz/pemba/cluster/member"
+)
 
 // These types describe a node and its cluster. They are defined in package member, so that programs
 // can use them without importing Raft.
@@ -27,3 +31,23 @@ const (
 	Demote   = member.Demote
 	Transfer = member.Transfer
 )
+
+// The stages of a node on its way into a cluster.
+const (
+	Fresh     = member.Fresh
+	Promised  = member.Promised
+	Joining   = member.Joining
+	InCluster = member.InCluster
+)
+
+// These types are part of a node's data directory.
+type (
+	BootstrapPlan = disk.BootstrapPlan
+	Founder       = disk.Founder
+	LogPosition   = disk.Position
+	CorruptError  = disk.CorruptError
+	Disk          = disk.Stores
+)
+
+// NodeTLS is the configuration of mutual TLS between nodes.
+type NodeTLS = transport.TLS

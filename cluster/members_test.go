@@ -10,6 +10,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/hashicorp/raft"
+
+	"github.com/pemba-authz/pemba/cluster/internal/disk"
 )
 
 // threeNodes is a cluster of three with in-memory transports and without Peers, to
@@ -22,7 +24,9 @@ type threeNodes struct {
 // checksumLog adds checksums like logStore.
 type checksumLog struct{ raft.LogStore }
 
-func (s checksumLog) StoreLog(e *raft.Log) error { return s.StoreLogs(withChecksums([]*raft.Log{e})) }
+func (s checksumLog) StoreLog(e *raft.Log) error {
+	return s.StoreLogs(disk.WithChecksums([]*raft.Log{e}))
+}
 
 func openThree(t *testing.T) *threeNodes {
 	t.Helper()

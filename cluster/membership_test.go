@@ -92,7 +92,7 @@ func TestJoin_SameDiskComesBackUnderANewAddress(t *testing.T) {
 			l.awaitReady(t, id)
 			eventually(t, "the new address is known", func() bool {
 				m, _ := n.member(id)
-				return string(m.Address) == cfg.AdvertiseAddr && n.announced.Load()
+				return string(m.Address) == cfg.AdvertiseAddr && n.joiner.announced.Load()
 			})
 			propose(t, n, write(1))
 		}
@@ -111,11 +111,11 @@ func TestJoin_WipedDiskIsRefusedUntilRemoved(t *testing.T) {
 		cfg.Disk = labDisk()
 		wiped := l.start(t, cfg)
 		<-time.After(20 * time.Second)
-		if wiped.stage() != Fresh || wiped.Ready() || wiped.raft.LastIndex() > 0 {
-			t.Errorf("stage %s, ready %v, log up to %d", wiped.stage(), wiped.Ready(), wiped.raft.LastIndex())
+		if wiped.transport.Stage() != Fresh || wiped.Ready() || wiped.raft.LastIndex() > 0 {
+			t.Errorf("stage %s, ready %v, log up to %d", wiped.transport.Stage(), wiped.Ready(), wiped.raft.LastIndex())
 		}
 		asked := l.nodes[l.leaderOf(t, "n1", "n2")]
-		_, err := wiped.memberOf(asked.Info(), asked.addr()).Join(t.Context(), wiped.joinRequest())
+		_, err := wiped.memberOf(asked.Info(), asked.addr()).Join(t.Context(), wiped.joiner.joinRequest())
 		wantRefusal(t, err, "OTHER_DISK")
 		if !strings.Contains(fmt.Sprint(err), "pemba cluster remove n3") {
 			t.Errorf("it does not say what to do: %v", err)
@@ -180,7 +180,7 @@ func TestRemove_InterruptedLeavesTheIDFree(t *testing.T) {
 			t.Fatal(err)
 		}
 		r.Removed = true
-		if err := leader.setMember(victim, &r); err != nil {
+		if err := leader.membership.setMember(victim, &r); err != nil {
 			t.Fatal(err)
 		}
 		if err := leader.raft.RemoveServer(raft.ServerID(victim), 0, 0).Error(); err != nil {
@@ -205,12 +205,12 @@ func TestRemove_AcceptedButNeverComes(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		l.startAndJoin(t)
 		leader := l.nodes[l.leaderOf(t, "n1", "n2", "n3")].Node
-		if err := leader.setMember("n4", &record{Disk: "lost", Addr: "n4:7", Voter: true, Level: 1}); err != nil {
+		if err := leader.membership.setMember("n4", &record{Disk: "lost", Addr: "n4:7", Voter: true, Level: 1}); err != nil {
 			t.Fatal(err)
 		}
 		l.start(t, l.config("n4", "n1"))
 		<-time.After(10 * time.Second)
-		if l.nodes["n4"].stage() != Fresh {
+		if l.nodes["n4"].transport.Stage() != Fresh {
 			t.Error("another disk is accepted")
 		}
 		if err := l.nodes["n2"].RemoveNode(t.Context(), "n4", false); err != nil {

@@ -2,18 +2,19 @@ package cluster
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io"
 	"runtime"
 	"runtime/metrics"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/pemba-authz/pemba/cluster/internal/wait"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -48,6 +49,10 @@ const (
 
 // memory tracks the memory use of this node and, on a leader, of the voters.
 type memory struct {
+	*core
+	leadership *leadership
+	hashRounds *hashRounds
+
 	// used is the size of the replicated state in bytes, as last measured.
 	used atomic.Int64
 	// fullest is the report of the voter that uses the largest share of its limit. It is nil unless
@@ -57,8 +62,8 @@ type memory struct {
 	ledger memoryLedger
 	// isLoading is true while a snapshot is being loaded.
 	isLoading atomic.Bool
-	// reload asks the next fsm.Snapshot to reload the state, to reclaim memory.
-	reload atomic.Bool
+	// applying is held while the state machine uses the store, and while the state is reloaded.
+	applying sync.Mutex
 	// isVoter says whether the node was a voter according to its log. It is used until Raft has started.
 	isVoter bool
 
@@ -72,6 +77,16 @@ type memory struct {
 	collectedAt time.Time
 }
 
+func newMemory(n *core, l *leadership, rounds *hashRounds) *memory {
+	m := &memory{core: n, leadership: l, hashRounds: rounds}
+	m.ledger.measure = m.sizeAndHoldings
+	if n.cfg.MemoryLimit > 0 {
+		// Allow no compactions until the memory use has been measured.
+		n.store.SetCopyBudget(0, false)
+	}
+	return m
+}
+
 // voterMemory is the memory use that the voter id has reported.
 type voterMemory struct {
 	MemoryUse
@@ -81,24 +96,17 @@ type voterMemory struct {
 
 // watchMemory runs until the node stops. It measures this node's memory use and, on a leader,
 // collects that of the other voters.
-func (n *Node) watchMemory() {
-	tick := time.NewTicker(memoryInterval)
-	defer tick.Stop()
-	for {
-		settled := n.memory.ledger.settledBytes()
-		n.measureMemory()
-		local := voterMemory{MemoryUse: n.memoryUse(), id: n.cfg.NodeID}
-		fullest := n.fullestVoter()
-		n.memory.fullest.Store(fullest)
+func (mem *memory) watchMemory() {
+	for isRunning := true; isRunning; isRunning = wait.Sleep(mem.ctx, memoryInterval) {
+		settled := mem.ledger.settledBytes()
+		mem.measureMemory()
+		local := voterMemory{MemoryUse: mem.memoryUse(), id: mem.cfg.NodeID}
+		fullest := mem.fullestVoter()
+		mem.fullest.Store(fullest)
 		// A follower reports its own use, so that the ledger is ready if this node becomes the leader.
-		n.memory.ledger.report(*cmp.Or(fullest, &local), local.Used, settled)
+		mem.ledger.report(*cmp.Or(fullest, &local), local.Used, settled)
 		if fullest == nil {
-			n.memory.ledger.inherit()
-		}
-		select {
-		case <-tick.C:
-		case <-n.stop:
-			return
+			mem.ledger.inherit()
 		}
 	}
 }
@@ -109,38 +117,37 @@ func (n *Node) watchMemory() {
 // Only the state counts as used, and not requests, caches or unfinished compactions. The reserve is
 // meant for those, and the clients of one node must not be able to stop the writes of the whole
 // cluster. The budget for compactions, however, is computed from the whole heap.
-func (n *Node) measureMemory() {
-	m := &n.memory
-	if m.isLoading.Load() {
-		m.hasGarbage = true
+func (mem *memory) measureMemory() {
+	if mem.isLoading.Load() {
+		mem.hasGarbage = true
 		return
 	}
-	m.used.Store(n.cfg.stateSize(n.store))
-	share := n.memoryUse().Share()
+	mem.used.Store(mem.cfg.stateSize(mem.store))
+	share := mem.memoryUse().Share()
 	isShort := share >= shortMemory
-	budget := int64(maxMemory*float64(n.cfg.MemoryLimit)) - n.cfg.MemoryUsed(false)
-	copies, isStuck := n.store.SetCopyBudget(budget, isShort)
-	isCollectionDue := isShort && time.Since(m.collectedAt) > forcedGCInterval
-	if copies == 0 && m.hasGarbage || isCollectionDue {
+	budget := int64(maxMemory*float64(mem.cfg.MemoryLimit)) - mem.cfg.MemoryUsed(false)
+	copies, isStuck := mem.store.SetCopyBudget(budget, isShort)
+	isCollectionDue := isShort && time.Since(mem.collectedAt) > forcedGCInterval
+	if copies == 0 && mem.hasGarbage || isCollectionDue {
 		// Collect garbage, so that it does not reduce the next budget.
-		n.cfg.MemoryUsed(true)
-		m.collectedAt = time.Now()
+		mem.cfg.MemoryUsed(true)
+		mem.collectedAt = time.Now()
 	}
-	m.hasGarbage = copies > 0
+	mem.hasGarbage = copies > 0
 	switch {
-	case isStuck && n.refusesData(n.memoryUse()):
-		n.reloadIfFirst()
+	case isStuck && mem.refusesData(mem.memoryUse()):
+		mem.reloadIfFirst()
 	case copies == 0 && share >= fullMemory:
 		// If checkFit returns an error, it has already failed the node.
-		_ = n.checkFit()
+		_ = mem.checkFit()
 	}
 }
 
 // refusesData reports whether the leader may refuse new data because of a voter that uses u. It does so
 // before the limit is reached, for a command that would exceed it.
-func (n *Node) refusesData(u MemoryUse) bool {
+func (mem *memory) refusesData(u MemoryUse) bool {
 	threshold := fullMemory
-	if newShares(n.store.Holdings()).owners > 1 {
+	if newShares(mem.store.Holdings()).owners > 1 {
 		threshold = openPart * fullMemory
 	}
 	u.Used += min(2*store.MaxCommandBytes, u.Limit/16)
@@ -150,42 +157,42 @@ func (n *Node) refusesData(u MemoryUse) bool {
 // checkFit fails a nonvoter that has too little memory for the data. The
 // cluster does not wait for nonvoters, and the system would kill the process
 // repeatedly.
-func (n *Node) checkFit() error {
-	u := MemoryUse{Used: n.cfg.MemoryUsed(false), Limit: n.cfg.MemoryLimit}
-	if u.Share() < maxMemory || n.hasVote() {
+func (mem *memory) checkFit() error {
+	u := MemoryUse{Used: mem.cfg.MemoryUsed(false), Limit: mem.cfg.MemoryLimit}
+	if u.Share() < maxMemory || mem.hasVote() {
 		return nil
 	}
 	// Measure again after a garbage collection.
-	u.Used = n.cfg.MemoryUsed(true)
+	u.Used = mem.cfg.MemoryUsed(true)
 	if u.Share() < maxMemory {
 		return nil
 	}
 	err := fmt.Errorf("%w: it uses %d of %d MiB", ErrTooSmall, u.Used>>20, u.Limit>>20)
-	n.fail(err)
+	mem.fail(err)
 	return err
 }
 
 // hasVote reports whether this node is a voter. It also works before Raft has started.
-func (n *Node) hasVote() bool {
-	if n.raft == nil {
-		return n.memory.isVoter
+func (mem *memory) hasVote() bool {
+	if mem.raft == nil {
+		return mem.isVoter
 	}
-	return slices.Contains(n.voters(), raft.ServerID(n.cfg.NodeID))
+	return slices.Contains(mem.voters(), raft.ServerID(mem.cfg.NodeID))
 }
 
 // load restores the store from a snapshot. If there is not enough memory for
 // both states, it drops the old one first; the node is then not ready until the
 // new one is complete.
-func (n *Node) load(snapshot io.Reader) error {
-	n.hashRounds.cancelAll(errLoading)
-	n.memory.isLoading.Store(true)
-	defer n.memory.isLoading.Store(false)
-	err := n.store.Restore(&checkedReader{Reader: snapshot, check: n.dropIfFull})
-	if errors.Is(n.Err(), ErrTooSmall) {
-		return n.Err()
+func (mem *memory) load(snapshot io.Reader) error {
+	mem.hashRounds.cancelAll(errLoading)
+	mem.isLoading.Store(true)
+	defer mem.isLoading.Store(false)
+	err := mem.store.Restore(&checkedReader{Reader: snapshot, check: mem.dropIfFull})
+	if errors.Is(mem.Err(), ErrTooSmall) {
+		return mem.Err()
 	}
-	if n.store.IsDropped() {
-		n.fail(fmt.Errorf("load a snapshot, without the old data: %w", err))
+	if mem.store.IsDropped() {
+		mem.fail(fmt.Errorf("load a snapshot, without the old data: %w", err))
 	}
 	return err
 }
@@ -193,18 +200,21 @@ func (n *Node) load(snapshot io.Reader) error {
 // dropIfFull is called repeatedly while a snapshot is loaded. If the heap has reached fullMemory, it
 // drops the store's old data to make room. It returns an error if this node is a nonvoter and the
 // new data does not fit even then.
-func (n *Node) dropIfFull() error {
-	used := MemoryUse{Used: n.cfg.MemoryUsed(false), Limit: n.cfg.MemoryLimit}
+func (mem *memory) dropIfFull() error {
+	used := MemoryUse{Used: mem.cfg.MemoryUsed(false), Limit: mem.cfg.MemoryLimit}
 	if used.Share() < fullMemory {
 		return nil
 	}
-	if n.store.Revision() > 0 && !n.store.IsDropped() {
-		n.log.Warn("dropping the old data before loading a snapshot, because there is not enough memory for both", "used", used.Used, "limit", used.Limit)
-		n.store.Drop(systemTenant)
-		n.cfg.MemoryUsed(true)
+	if mem.store.Revision() > 0 && !mem.store.IsDropped() {
+		mem.log.Warn("dropping the old data before loading a snapshot, because there is not enough memory for both", "used", used.Used, "limit", used.Limit)
+		mem.store.Drop(systemTenant)
+		mem.cfg.MemoryUsed(true)
 	}
-	return n.checkFit()
+	return mem.checkFit()
 }
+
+// checkEvery is the number of bytes between two checks of the memory.
+const checkEvery = 1 << 20
 
 // checkedReader calls check at the start and after every checkEvery bytes.
 type checkedReader struct {
@@ -225,32 +235,25 @@ func (r *checkedReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// DataSize returns the memory of the replicated state in bytes, as last measured. It is 0 without Config.MemoryLimit.
-func (n *Node) DataSize() int64 { return n.memory.used.Load() }
-
-func (n *Node) memoryUse() MemoryUse {
-	return MemoryUse{Used: n.memory.used.Load(), Limit: n.cfg.MemoryLimit}
+func (mem *memory) memoryUse() MemoryUse {
+	return MemoryUse{Used: mem.used.Load(), Limit: mem.cfg.MemoryLimit}
 }
 
 // fullestVoter returns the report of the voter with the highest share in use,
 // nil if this node does not lead.
-func (n *Node) fullestVoter() *voterMemory {
-	if !n.IsLeader() {
-		n.memory.reports = nil
+func (mem *memory) fullestVoter() *voterMemory {
+	if !mem.IsLeader() {
+		mem.reports = nil
 		return nil
-	}
-	nodes, err := n.Nodes(context.Background(), false)
-	if err != nil {
-		return nil // cannot happen: only requests for hashes fail
 	}
 	reports := map[string]voterMemory{}
 	fullest := &voterMemory{}
-	for _, s := range nodes {
+	for _, s := range mem.statusesOf(mem.ctx, mem.transport.Voters()) {
 		r := voterMemory{MemoryUse: s.Memory, id: s.ID, reportedAt: time.Now()}
 		if s.Problem != "" {
-			r = n.memory.reports[s.ID]
+			r = mem.reports[s.ID]
 		}
-		if !s.Voter || time.Since(r.reportedAt) > memoryReportTTL {
+		if time.Since(r.reportedAt) > memoryReportTTL {
 			continue
 		}
 		reports[s.ID] = r
@@ -258,19 +261,19 @@ func (n *Node) fullestVoter() *voterMemory {
 			fullest = &r
 		}
 	}
-	n.memory.reports = reports
+	mem.reports = reports
 	return fullest
 }
 
 // sizeAndHoldings measures the replicated state and the part of each owner.
-func (n *Node) sizeAndHoldings() (int64, []store.Holding) {
-	return n.cfg.stateSize(n.store), n.store.Holdings()
+func (mem *memory) sizeAndHoldings() (int64, []store.Holding) {
+	return mem.cfg.stateSize(mem.store), mem.store.Holdings()
 }
 
-// retention returns the effective history retention. Old versions take memory, so while a voter is
+// shortenedRetention returns the effective history retention. Old versions take memory, so while a voter is
 // short of it, the configured retention shrinks linearly down to minRetention.
-func (m *memory) retention(configured time.Duration) time.Duration {
-	r := m.fullest.Load()
+func (mem *memory) shortenedRetention(configured time.Duration) time.Duration {
+	r := mem.fullest.Load()
 	if r == nil || r.Share() < shortMemory {
 		return configured
 	}

@@ -155,7 +155,7 @@ func TestMemory_ANewLeaderDoesNotRenewTheReserve(t *testing.T) {
 	withSharedStore(t, func(s *sharedStore) {
 		s.create("ops", "hog")
 		s.create("ops", "bank")
-		follower := &memoryLedger{measure: s.sizeAndHoldings}
+		follower := &memoryLedger{measure: s.memory.sizeAndHoldings}
 		_ = s.fill(hog, false)
 		for range 10 {
 			s.elect(follower)
@@ -172,7 +172,7 @@ func TestMemory_ARestartedLeaderRenewsOnlyAnOwnersPartOfTheReserve(t *testing.T)
 		s.create("ops", "hog")
 		s.create("ops", "bank")
 		changeLeaderAndBan := func() {
-			s.elect(&memoryLedger{measure: s.sizeAndHoldings})
+			s.elect(&memoryLedger{measure: s.memory.sizeAndHoldings})
 			_ = s.fill(hog, true)
 		}
 		_ = s.fill(hog, false)

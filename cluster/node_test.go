@@ -78,7 +78,7 @@ func TestOpen_RestartFromSnapshotAndLog(t *testing.T) {
 		propose(t, n, write(1000+i))
 	}
 	s := n.Status()
-	if first, _ := n.logs.FirstIndex(); first < 300 || s.SnapshotIndex < 600 {
+	if first, _ := n.disk.Log.FirstIndex(); first < 300 || s.SnapshotIndex < 600 {
 		t.Errorf("log from %d, snapshot at %d", first, s.SnapshotIndex)
 	}
 	want := stateOf(t, n)
@@ -122,7 +122,7 @@ func TestSnapshot_TwoStoresOnOneLogAgree(t *testing.T) {
 			}
 		}
 	}
-	_, r, err := n.disk.snaps.Open(must(n.disk.snaps.List())[0].ID)
+	_, r, err := n.disk.Snapshots.Open(must(n.disk.Snapshots.List())[0].ID)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,6 +3,8 @@ package cluster
 import (
 	"fmt"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/pemba-authz/pemba/internal/system/faulty"
 )
 
@@ -63,13 +65,10 @@ func (e *WrongNodeError) Error() string {
 
 func (e *WrongNodeError) Unwrap() []error { return []error{ErrNotProposed, ErrNotLeader} }
 
-// Name returns this node's name. It changes only while the node has no data.
-func (s *Service) Name() NodeName { return s.node.nameOf(s.node.cfg.NodeID) }
-
 // nameOf returns the name of the member of this node's cluster that has the given ID.
-func (n *Node) nameOf(id string) NodeName {
-	l := n.lineage()
-	return NodeName{Cluster: l.cluster, Generation: l.generation, ID: id}
+func (n *core) nameOf(id string) NodeName {
+	l := n.transport.Lineage()
+	return NodeName{Cluster: l.Cluster, Generation: l.Generation, ID: id}
 }
 
 // nameIn returns the name of the node that s describes.
@@ -78,14 +77,19 @@ func nameIn(s NodeInfo) NodeName {
 }
 
 // leaderPeer returns the Peer for the leader that to leads to, which must be another member.
-func (n *Node) leaderPeer(to route) Peer { return n.cfg.Peers.Peer(to.addr, n.nameOf(to.id)) }
+func (n *core) leaderPeer(to route) Peer { return n.cfg.Peers.Peer(to.addr, n.nameOf(to.id)) }
 
 // memberOf returns the Peer for the node at addr, which must be in the same cluster as the node s.
-func (n *Node) memberOf(s NodeInfo, addr string) Peer {
+func (n *core) memberOf(s NodeInfo, addr string) Peer {
 	name := nameIn(s)
 	name.ID = AnyMember
 	return n.cfg.Peers.Peer(addr, name)
 }
 
 // anyNodeAt returns a client for whichever node runs at addr.
-func (n *Node) anyNodeAt(addr string) OpenPeer { return n.cfg.Peers.Peer(addr, NodeName{}) }
+func (n *core) anyNodeAt(addr string) OpenPeer { return n.cfg.Peers.Peer(addr, NodeName{}) }
+
+// peer returns the Peer for m at its current address.
+func (n *core) peer(m raft.Server) Peer {
+	return n.cfg.Peers.Peer(string(n.transport.Addresses.Current(m.ID, m.Address)), n.nameOf(string(m.ID)))
+}

@@ -13,35 +13,29 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// Operate asks the leader to perform o. It may be called on any member. For a Transfer, it returns
-// the ID of the new leader. A leader that is to be removed or demoted transfers leadership first.
-// The disk of a removed member cannot be used in this cluster again.
-//
-// The error is a *RefusedError if the operation is not possible, for example because the remaining
-// reachable voters would not be a majority. ErrNotLeader means that there is no leader, and
-// ErrUnknownOutcome means that the operation may have taken effect.
-func (n *Node) Operate(ctx context.Context, o Operation) (string, error) {
+// operate implements Node.Operate.
+func (ms *membership) operate(ctx context.Context, o Operation) (string, error) {
 	defer work.Suspend(ctx).Resume(ctx)
 	var s leaderSearch
 	for {
-		changed := n.leaderChange.changed()
-		answer, err := n.operateOnce(ctx, o)
-		if !errors.Is(err, ErrNotLeader) || errors.Is(err, ErrUnknownOutcome) || !n.retry(ctx, &s, changed) {
+		changed := ms.transport.LeaderChange().Changed()
+		answer, err := ms.operateOnce(ctx, o)
+		if !errors.Is(err, ErrNotLeader) || errors.Is(err, ErrUnknownOutcome) || !ms.retry(ctx, &s, changed) {
 			return answer, err
 		}
 	}
 }
 
 // operateOnce sends o to the leader that this node knows, without retrying.
-func (n *Node) operateOnce(ctx context.Context, o Operation) (string, error) {
-	to := n.route()
+func (ms *membership) operateOnce(ctx context.Context, o Operation) (string, error) {
+	to := ms.route()
 	if to.local {
-		return (&Service{n}).Operate(ctx, o)
+		return ms.perform(ctx, o)
 	}
 	if to.addr == "" {
 		return "", notProposed(ErrNotLeader)
 	}
-	peer := n.leaderPeer(to)
+	peer := ms.leaderPeer(to)
 	// Detect an unreachable leader before the request is sent; afterwards its
 	// outcome would be unknown.
 	if _, err := peer.Info(ctx); err != nil {
@@ -50,42 +44,41 @@ func (n *Node) operateOnce(ctx context.Context, o Operation) (string, error) {
 	return peer.Operate(ctx, o)
 }
 
-// Operate performs o. It runs on the leader.
-func (s *Service) Operate(ctx context.Context, o Operation) (string, error) {
-	n := s.node
-	if err := n.lockMembership(ctx); err != nil {
+// perform implements Service.Operate.
+func (ms *membership) perform(ctx context.Context, o Operation) (string, error) {
+	if err := ms.lockMembership(ctx); err != nil {
 		return "", err
 	}
-	defer n.unlockMembership()
-	n.operation.Store(&o)
-	defer n.operation.Store(nil)
+	defer ms.unlockMembership()
+	ms.operation.Store(&o)
+	defer ms.operation.Store(nil)
 	if o.Kind == Transfer {
-		return n.transfer(ctx, o.ID)
+		return ms.transfer(ctx, o.ID)
 	}
-	m, ok := n.member(o.ID)
+	m, ok := ms.member(o.ID)
 	if !ok && o.Kind == Remove {
-		return "", n.forget(o.ID)
+		return "", ms.forget(o.ID)
 	}
 	if !ok {
 		return "", unknownNode(o.ID)
 	}
-	if o.ID == n.cfg.NodeID && o.Kind != Promote {
+	if o.ID == ms.cfg.NodeID && o.Kind != Promote {
 		// A leader does not remove or demote itself. It leaves that to its successor.
-		if err := n.checkQuorumWithout(m, o.Force); err != nil {
+		if err := ms.checkQuorumWithout(m, o.Force); err != nil {
 			return "", err
 		}
-		if _, err := n.transfer(ctx, ""); err != nil {
+		if _, err := ms.transfer(ctx, ""); err != nil {
 			return "", err
 		}
 		return "", notProposed(ErrNotLeader) // the caller retries with the next leader
 	}
 	switch o.Kind {
 	case Remove:
-		return "", n.remove(m, o.Force)
+		return "", ms.remove(m, o.Force)
 	case Promote:
-		return "", n.promote(ctx, m)
+		return "", ms.promote(ctx, m)
 	case Demote:
-		return "", n.demote(m, o.Force)
+		return "", ms.demote(m, o.Force)
 	}
 	return "", fmt.Errorf("unknown operation %q", o.Kind)
 }
@@ -101,21 +94,17 @@ const voterContactTimeouts = 3
 // checkQuorumWithout returns an error if m is the last voter or, unless force is set, if the other
 // reachable voters are not a majority. It asks all members for their status, because a new leader
 // does not know yet which of them are down. That takes up to a second.
-func (n *Node) checkQuorumWithout(m raft.Server, force bool) error {
+func (ms *membership) checkQuorumWithout(m raft.Server, force bool) error {
 	if m.Suffrage != raft.Voter {
 		return nil
 	}
-	nodes, err := n.Nodes(context.Background(), false)
-	if err != nil {
-		return err
-	}
 	remaining, reachable := 0, 0
-	for _, v := range nodes {
-		if !v.Voter || v.ID == string(m.ID) {
+	for _, v := range ms.statusesOf(ms.ctx, ms.transport.Voters()) {
+		if v.ID == string(m.ID) {
 			continue
 		}
 		remaining++
-		if v.Problem == "" && n.isReachable(raft.ServerID(v.ID), voterContactTimeouts*n.cfg.HeartbeatTimeout) {
+		if v.Problem == "" && ms.isReachable(raft.ServerID(v.ID), voterContactTimeouts*ms.cfg.HeartbeatTimeout) {
 			reachable++
 		}
 	}
@@ -129,42 +118,37 @@ func (n *Node) checkQuorumWithout(m raft.Server, force bool) error {
 	return nil
 }
 
-// isReachable reports whether id has answered this leader within d.
-func (n *Node) isReachable(id raft.ServerID, d time.Duration) bool {
-	return id == raft.ServerID(n.cfg.NodeID) || n.transport.followers.sinceContact(id) < d
-}
-
 // remove removes the member m in three steps. It marks m's record as removed, so that a later leader
 // can complete the removal. Then it takes m out of Raft's configuration. Finally it records that
 // m's disk must never join again.
-func (n *Node) remove(m raft.Server, force bool) error {
-	if err := n.checkQuorumWithout(m, force); err != nil {
+func (ms *membership) remove(m raft.Server, force bool) error {
+	if err := ms.checkQuorumWithout(m, force); err != nil {
 		return err
 	}
-	r, _, err := n.memberRecord(string(m.ID))
+	r, _, err := ms.memberRecord(string(m.ID))
 	if err != nil {
 		return err
 	}
 	r.Addr, r.Removed = string(m.Address), true
-	if err := n.setMember(string(m.ID), &r); err != nil {
+	if err := ms.setMember(string(m.ID), &r); err != nil {
 		return err
 	}
-	return n.finishRemoval(m, r)
+	return ms.finishRemoval(m, r)
 }
 
 // finishRemoval performs the last two steps of remove for the member m with the record r.
-func (n *Node) finishRemoval(m raft.Server, r record) error {
-	n.log.Info("remove a member", "id", m.ID, "addr", m.Address)
-	if err := n.awaitChange(n.raft.RemoveServer(m.ID, 0, 0)); err != nil {
+func (ms *membership) finishRemoval(m raft.Server, r record) error {
+	ms.log.Info("remove a member", "id", m.ID, "addr", m.Address)
+	if err := ms.awaitChange(ms.raft.RemoveServer(m.ID, 0, 0)); err != nil {
 		return err
 	}
-	return n.noteRemoved(string(m.ID), r)
+	return ms.noteRemoved(string(m.ID), r)
 }
 
 // noteRemoved is the last step of a removal: it frees the ID and bans the disk. It also makes all replicas
 // load their data again, because they may have copied wrong data from the member.
-func (n *Node) noteRemoved(id string, r record) error {
-	e := recordEdit{node: n}
+func (ms *membership) noteRemoved(id string, r record) error {
+	e := recordEdit{membership: ms}
 	e.set(memberKey+id, nil)
 	e.set(store.DivergenceRecord, []byte(id+" "+r.Disk))
 	if r.Disk != "" {
@@ -175,94 +159,93 @@ func (n *Node) noteRemoved(id string, r record) error {
 
 // forget removes a node that is known but not in the configuration: it was
 // accepted and never joined, or an earlier leader has removed it only partly.
-func (n *Node) forget(id string) error {
-	r, found, err := n.memberRecord(id)
+func (ms *membership) forget(id string) error {
+	r, found, err := ms.memberRecord(id)
 	if err != nil {
 		return err
 	}
 	if !found {
 		return unknownNode(id)
 	}
-	return n.noteRemoved(id, r)
+	return ms.noteRemoved(id, r)
 }
 
 // promote makes m a voter. m must first report that it has caught up, because until then it may
 // lack committed entries and refuses to vote.
-func (n *Node) promote(ctx context.Context, m raft.Server) error {
+func (ms *membership) promote(ctx context.Context, m raft.Server) error {
 	if m.Suffrage == raft.Voter {
 		return nil
 	}
-	st, err := n.peer(m).Status(ctx)
-	if err != nil || !st.Ready || st.Applied+promotionLag < n.store.Revision() {
+	st, err := ms.peer(m).Status(ctx)
+	if err != nil || !st.Ready || st.Applied+promotionLag < ms.store.Revision() {
 		return &RefusedError{apierr.NotCaughtUp, fmt.Sprintf("node %s has not caught up", m.ID), "wait until it has; \"pemba cluster status\" shows the progress"}
 	}
-	if err := n.setVoter(string(m.ID), true); err != nil {
+	if err := ms.setVoter(string(m.ID), true); err != nil {
 		return err
 	}
-	return n.awaitChange(n.raft.AddVoter(m.ID, m.Address, 0, 0))
+	return ms.awaitChange(ms.raft.AddVoter(m.ID, m.Address, 0, 0))
 }
 
 // demote makes m a nonvoter. force has the same meaning as in checkQuorumWithout.
-func (n *Node) demote(m raft.Server, force bool) error {
+func (ms *membership) demote(m raft.Server, force bool) error {
 	if m.Suffrage != raft.Voter {
 		return nil
 	}
-	if err := n.checkQuorumWithout(m, force); err != nil {
+	if err := ms.checkQuorumWithout(m, force); err != nil {
 		return err
 	}
-	if err := n.setVoter(string(m.ID), false); err != nil {
+	if err := ms.setVoter(string(m.ID), false); err != nil {
 		return err
 	}
-	return n.awaitChange(n.raft.DemoteVoter(m.ID, 0, 0))
+	return ms.awaitChange(ms.raft.DemoteVoter(m.ID, 0, 0))
 }
 
 // setVoter records whether a member should be a voter, if it has a record.
-func (n *Node) setVoter(id string, voter bool) error {
-	r, found, err := n.memberRecord(id)
+func (ms *membership) setVoter(id string, voter bool) error {
+	r, found, err := ms.memberRecord(id)
 	if err != nil || !found || r.Voter == voter {
 		return err
 	}
 	r.Voter = voter
-	return n.setMember(id, &r)
+	return ms.setMember(id, &r)
 }
 
 // transfer transfers leadership, waits for the new leader and returns its ID.
-func (n *Node) transfer(ctx context.Context, to string) (string, error) {
-	if to == n.cfg.NodeID {
+func (ms *membership) transfer(ctx context.Context, to string) (string, error) {
+	if to == ms.cfg.NodeID {
 		return to, nil
 	}
-	term := n.raft.CurrentTerm()
-	if err := n.transferLeadership(to); err != nil {
+	term := ms.raft.CurrentTerm()
+	if err := ms.leadership.transferLeadership(to); err != nil {
 		return "", err
 	}
-	ctx, cancel := context.WithTimeout(ctx, searchTimeouts*n.cfg.ElectionTimeout)
+	ctx, cancel := context.WithTimeout(ctx, searchTimeouts*ms.cfg.ElectionTimeout)
 	defer cancel()
 	for {
-		changed := n.leaderChange.changed()
-		switch id, _ := n.leader(); {
-		case id != "" && id != n.cfg.NodeID:
+		changed := ms.transport.LeaderChange().Changed()
+		switch id, _ := ms.transport.Leader(); {
+		case id != "" && id != ms.cfg.NodeID:
 			return id, nil
-		case n.IsLeader() && n.raft.CurrentTerm() > term:
+		case ms.IsLeader() && ms.raft.CurrentTerm() > term:
 			return "", unknownOutcome(errors.New("transfer leadership: the other node lost the election, and this node is the leader again"))
 		}
 		select {
 		case <-changed:
 		case <-ctx.Done():
 			return "", unknownOutcome(context.Cause(ctx))
-		case <-n.stop:
+		case <-ms.ctx.Done():
 			return "", unknownOutcome(ErrClosed)
 		}
 	}
 }
 
-// AddNode asks the fresh node at a client address to join this cluster. It
-// returns the node's ID once the node is a member.
-func (n *Node) AddNode(ctx context.Context, clientAddr string) (id string, err error) {
+// addNode implements Node.AddNode.
+func (ms *membership) addNode(ctx context.Context, clientAddr string) (id string, err error) {
 	defer work.Suspend(ctx).Resume(ctx)
-	if n.cfg.Discovery == nil || !n.hasPeers() {
+	if ms.cfg.Discovery == nil || !ms.hasPeers() {
 		return "", &RefusedError{apierr.NoNodePort, "this node has no port for other nodes", "start it with --raft-addr"}
 	}
-	infos, err := n.cfg.Discovery.Discover(ctx, clientAddr)
+	infos, err := ms.cfg.Discovery.Discover(ctx, clientAddr)
 	if store.IsOtherVersion(err) {
 		return "", &RefusedError{apierr.Level, err.Error(), "start the new node with the version of pemba that the cluster runs"}
 	}
@@ -277,18 +260,18 @@ func (n *Node) AddNode(ctx context.Context, clientAddr string) (id string, err e
 		return "", &RefusedError{apierr.NotFresh, fmt.Sprintf("%s resolves to %d nodes", clientAddr, len(infos)), "use the address of one node"}
 	}
 	s := infos[0]
-	if err := n.anyNodeAt(s.Addr).Invite(ctx, n.addr()); err != nil {
+	if err := ms.anyNodeAt(s.Addr).Invite(ctx, ms.addr()); err != nil {
 		return "", err
 	}
 	for {
-		if _, ok := n.member(s.NodeID); ok {
+		if _, ok := ms.member(s.NodeID); ok {
 			return s.NodeID, nil
 		}
 		select {
 		case <-time.After(minBackoff):
 		case <-ctx.Done():
 			return s.NodeID, unknownOutcome(fmt.Errorf("wait for node %s to join: %w", s.NodeID, context.Cause(ctx)))
-		case <-n.stop:
+		case <-ms.ctx.Done():
 			return s.NodeID, unknownOutcome(ErrClosed)
 		}
 	}

@@ -87,19 +87,3 @@ type Discovery interface {
 	// does not.
 	Discover(ctx context.Context, addr string) ([]NodeInfo, error)
 }
-
-// The stages of a node on its way into a cluster.
-const (
-	// Fresh nodes belong to no cluster. They accept no Raft messages, because
-	// their disk may have replaced one that has voted under the same address.
-	Fresh Stage = "fresh"
-	// Promised nodes take part in a bootstrap and accept messages only from the
-	// other founders.
-	Promised Stage = "promised"
-	// Joining nodes have been accepted by a cluster but have not caught up.
-	// They do not vote, because they may replace a disk that had acknowledged entries that they still
-	// lack. Their vote could elect a leader without those entries.
-	Joining Stage = "joining"
-	// InCluster nodes have caught up with their cluster at least once.
-	InCluster Stage = "member"
-)

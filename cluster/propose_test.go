@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/pemba-authz/pemba/cluster/internal/transport"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -135,7 +136,7 @@ func TestPropose_EachCallerGetsItsOwnOutcome(t *testing.T) {
 }
 
 func TestPropose_GroupsUpToLimits(t *testing.T) {
-	q := &proposer{node: &Node{cfg: Config{MaxQueued: 1000}}, wake: make(chan struct{}, 1)}
+	q := &proposer{core: &core{cfg: Config{MaxQueued: 1000}}, wake: make(chan struct{}, 1)}
 	add := func(size int) {
 		if err := q.add(&proposal{data: make([]byte, size)}); err != nil {
 			t.Fatal(err)
@@ -158,7 +159,7 @@ func TestPropose_GroupsUpToLimits(t *testing.T) {
 }
 
 func TestPropose_OtherTenantsPassCommandsThatWait(t *testing.T) {
-	q := &proposer{node: &Node{cfg: Config{MaxQueued: 1000}}, wake: make(chan struct{}, 1)}
+	q := &proposer{core: &core{cfg: Config{MaxQueued: 1000}}, wake: make(chan struct{}, 1)}
 	// Each name consists of a tenant, a number, and optionally "m" for metadata or "d" for a large deletion.
 	for _, name := range strings.Fields("a1m a2m b1 a3 b2 a4m c1d b3m c2d c3 b4 d1") {
 		p := &proposal{data: []byte(name), tenant: name[:1], hasMetadata: name[2:] == "m"}
@@ -385,7 +386,7 @@ func TestProposeError_KnowsWhatIsCertain(t *testing.T) {
 		raft.ErrRaftShutdown:                 ErrUnknownOutcome,
 		errors.New("input/output error"):     ErrUnknownOutcome,
 	} {
-		if got := proposeError(err); !errors.Is(got, want) || !errors.Is(got, err) {
+		if got := transport.ProposalError(err); !errors.Is(got, want) || !errors.Is(got, err) {
 			t.Errorf("%v: %v, want %v", err, got, want)
 		}
 	}
@@ -398,11 +399,11 @@ func TestPropose_PreconditionsCountTowardsGroupsAndRanks(t *testing.T) {
 		guarded := write(1)
 		absent := store.Precondition{Kind: store.PreRecordEquals, Record: "a"}
 		guarded.Preconditions = slices.Repeat([]store.Precondition{absent}, store.MaxPreconditions)
-		p := must(n.submit(t.Context(), guarded, &proposal{}))
+		p := must(n.proposer.submit(t.Context(), guarded, &proposal{}))
 		must(p.Wait(t.Context()))
 		closed(t, n)
 
-		q := &proposer{node: &Node{cfg: Config{MaxQueued: 1000}}, wake: make(chan struct{}, 1)}
+		q := &proposer{core: &core{cfg: Config{MaxQueued: 1000}}, wake: make(chan struct{}, 1)}
 		for range 2 {
 			if err := q.add(&proposal{data: p.proposal.data, preconditions: p.proposal.preconditions}); err != nil {
 				t.Fatal(err)

@@ -18,7 +18,7 @@ func TestQueueShares_AnOwnerLeavesRoomAndIsPassed(t *testing.T) {
 		size, want int
 		unit       string
 	}{{10, 750, "writes"}, {1 << 20, 48, "bytes of writes"}} {
-		q := &proposer{node: &Node{cfg: Config{MaxQueued: 1000}}, wake: make(chan struct{}, 1)}
+		q := &proposer{core: &core{cfg: Config{MaxQueued: 1000}}, wake: make(chan struct{}, 1)}
 		var backlog []*proposal
 		var err error
 		for err == nil {

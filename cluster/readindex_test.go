@@ -9,8 +9,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/hashicorp/raft"
 )
 
 // A write that was acknowledged before a reader asks must not be newer than the
@@ -60,7 +58,7 @@ func TestReadIndex_ManyCallersShareRounds(t *testing.T) {
 		var mu sync.Mutex
 		for range 10_000 {
 			wg.Go(func() {
-				r := n.reads.join()
+				r := n.reader.join()
 				mu.Lock()
 				rounds[r] = true
 				mu.Unlock()
@@ -78,7 +76,7 @@ func TestReadIndex_ManyCallersShareRounds(t *testing.T) {
 }
 
 func TestReadIndex_NewcomerJoinsTheNextRound(t *testing.T) {
-	r := readIndex{wake: make(chan struct{}, 1)}
+	r := reader{wake: make(chan struct{}, 1)}
 	first := r.join()
 	if r.join() != first {
 		t.Error("two callers before the round starts share it")
@@ -159,11 +157,11 @@ func TestReadIndex_NonvotersDoNotConfirmALeader(t *testing.T) {
 		l.partition([]string{leader, "r1", "r2"}, followers(leader, ids))
 		<-time.After(50 * time.Millisecond) // pending answers arrive
 		n := l.nodes[leader]
-		if rev, err := l.nodes["r1"].joinRound(t.Context()); err == nil {
+		if rev, err := l.nodes["r1"].reader.joinRound(t.Context()); err == nil {
 			t.Errorf("confirmed at %d by the nonvoter that asked", rev)
 		}
 		for n.IsLeader() { // until its lease ends
-			if rev, err := n.joinRound(t.Context()); err == nil {
+			if rev, err := n.reader.joinRound(t.Context()); err == nil {
 				t.Errorf("confirmed at %d by nonvoters", rev)
 				break
 			}
@@ -186,35 +184,11 @@ func TestReadIndex_WaitsForVotersFarAway(t *testing.T) {
 		l.start(t, cfg)
 		l.awaitReady(t, "r1")
 		for range 10 {
-			if _, err := l.nodes[leader].joinRound(t.Context()); err != nil {
+			if _, err := l.nodes[leader].reader.joinRound(t.Context()); err != nil {
 				t.Error(err)
 			}
 		}
 	})
-}
-
-func TestFollowers_OnlyAnswersToLaterRequestsCount(t *testing.T) {
-	var c followerStates
-	voters := []raft.ServerID{"n1", "n2", "n3"}
-	early := c.tick()
-	since := c.tick()
-	c.noteAck("n2", early, 5)
-	c.noteAck("n3", early, 5)
-	if c.hasQuorum("n1", voters, since, 5) {
-		t.Error("by answers to requests of before")
-	}
-	c.noteAck("n9", c.tick(), 5)
-	c.noteAck("n3", c.tick(), 4)
-	if c.hasQuorum("n1", voters, since, 5) {
-		t.Error("by a node without a vote, and in another term")
-	}
-	c.noteAck("n2", c.tick(), 5)
-	if !c.hasQuorum("n1", voters, since, 5) {
-		t.Error("not by a majority")
-	}
-	if !c.hasQuorum("n1", voters[:1], since, 5) {
-		t.Error("not by a sole voter itself")
-	}
 }
 
 // If a leader cannot answer a read, the error must not be ErrUnknownOutcome.
@@ -228,7 +202,7 @@ func TestReadIndex_ARefusalFromTheLeaderIsNoUnknownOutcome(t *testing.T) {
 		for l.nodes[leader].IsLeader() {
 			<-time.After(10 * time.Millisecond)
 		}
-		_, err := l.nodes[rest[0]].askLeader(nil) // the follower has not noticed yet
+		_, err := l.nodes[rest[0]].reader.askLeader(nil) // the follower has not noticed yet
 		if !errors.Is(err, ErrNotLeader) || !strings.Contains(err.Error(), "the leader answers") || errors.Is(err, ErrUnknownOutcome) {
 			t.Errorf("got %v, want the leader's ErrNotLeader and not ErrUnknownOutcome", err)
 		}
@@ -250,14 +224,14 @@ func TestReadIndex_LeaderAsksOnlyItsQuickestFollower(t *testing.T) {
 		}
 		read()
 		// The logical clock advances once for each round, and once for each request.
-		before := n.transport.followers.tick()
+		before := n.transport.Followers.Tick()
 		read()
-		if requests := n.transport.followers.tick() - before - 2; requests != 1 {
+		if requests := n.transport.Followers.Tick() - before - 2; requests != 1 {
 			t.Errorf("a read took %d requests, want 1", requests)
 		}
 
 		// When that follower becomes slow, one read waits briefly, and the next ones ask the other.
-		l.delay(time.Second, string(n.reads.quickVoters[0]))
+		l.delay(time.Second, string(n.reader.quickVoters[0]))
 		if first, second := read(), read(); first > askAllAfter || second > 0 {
 			t.Errorf("beside a slow follower, two reads took %v and %v, want at most %v and 0", first, second, askAllAfter)
 		}

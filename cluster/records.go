@@ -1,10 +1,12 @@
 package cluster
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/pemba-authz/pemba/store"
 )
@@ -51,7 +53,7 @@ func (r *record) value() []byte {
 }
 
 // systemRecord returns a record of systemTenant, or nil if there is none.
-func (n *Node) systemRecord(key string) []byte {
+func (n *core) systemRecord(key string) []byte {
 	v, err := n.store.View(systemTenant, 0)
 	if err != nil {
 		return nil
@@ -62,7 +64,7 @@ func (n *Node) systemRecord(key string) []byte {
 
 // memberRecord returns the record of a member. On a leader that holds the
 // membership lock, it is up to date.
-func (n *Node) memberRecord(id string) (record, bool, error) {
+func (n *core) memberRecord(id string) (record, bool, error) {
 	value := n.systemRecord(memberKey + id)
 	if value == nil {
 		return record{}, false, nil
@@ -76,7 +78,7 @@ func (n *Node) memberRecord(id string) (record, bool, error) {
 
 // recordEdit changes several records of systemTenant atomically.
 type recordEdit struct {
-	node          *Node
+	membership    *membership
 	updates       []store.RecordUpdate
 	preconditions []store.Precondition
 }
@@ -84,7 +86,7 @@ type recordEdit struct {
 // set adds a change of the record key to the edit. A nil value deletes the record. The edit fails
 // unless the record still has the value that this node sees now.
 func (e *recordEdit) set(key string, value []byte) {
-	e.preconditions = append(e.preconditions, store.Precondition{Kind: store.PreRecordEquals, Record: key, Value: e.node.systemRecord(key)})
+	e.preconditions = append(e.preconditions, store.Precondition{Kind: store.PreRecordEquals, Record: key, Value: e.membership.systemRecord(key)})
 	e.updates = append(e.updates, store.RecordUpdate{Key: key, Value: value, Delete: value == nil})
 }
 
@@ -93,23 +95,23 @@ func (e *recordEdit) commit() error {
 	if len(e.updates) == 0 {
 		return nil
 	}
-	if err := e.node.createSystemTenant(); err != nil {
+	if err := e.membership.createSystemTenant(); err != nil {
 		return err
 	}
 	c := store.Command{Kind: store.KindWrite, Tenant: systemTenant, Actor: actor, Records: e.updates, Preconditions: e.preconditions}
-	if o := e.node.operation.Load(); o != nil && o.Caller != "" {
+	if o := e.membership.operation.Load(); o != nil && o.Caller != "" {
 		c.Actor, c.Address = o.Caller, o.Address
 	}
-	_, err := e.node.proposeLocal(c)
+	_, err := e.membership.proposer.proposeLocal(c)
 	return err
 }
 
 // createSystemTenant creates systemTenant unless it exists. It works only on a leader.
-func (n *Node) createSystemTenant() error {
-	if _, ok := n.store.Tenant(systemTenant); ok {
+func (ms *membership) createSystemTenant() error {
+	if _, ok := ms.store.Tenant(systemTenant); ok {
 		return nil
 	}
-	_, err := n.proposeLocal(store.Command{Kind: store.KindCreateTenant, Tenant: systemTenant, Actor: actor})
+	_, err := ms.proposer.proposeLocal(store.Command{Kind: store.KindCreateTenant, Tenant: systemTenant, Actor: actor})
 	var refused *store.OutcomeError
 	if errors.As(err, &refused) && refused.Outcome.Code == store.CodeTenantExists {
 		return nil
@@ -119,18 +121,56 @@ func (n *Node) createSystemTenant() error {
 
 // ensureSystemTenant creates systemTenant unless it exists. It works on any member, because it
 // forwards the command to the leader.
-func (n *Node) ensureSystemTenant(ctx context.Context) error {
-	if _, ok := n.store.Tenant(systemTenant); ok {
+func (q *proposer) ensureSystemTenant(ctx context.Context) error {
+	if _, ok := q.store.Tenant(systemTenant); ok {
 		return nil
 	}
 	// The outcome is ignored, because another node may have created the tenant in the meantime.
-	_, err := n.Propose(ctx, store.Command{Kind: store.KindCreateTenant, Tenant: systemTenant, Actor: actor})
+	_, err := q.propose(ctx, store.Command{Kind: store.KindCreateTenant, Tenant: systemTenant, Actor: actor}, true)
 	return err
 }
 
 // setMember replaces the record of the member id, or deletes it if r is nil. It works only on a leader.
-func (n *Node) setMember(id string, r *record) error {
-	e := recordEdit{node: n}
+func (ms *membership) setMember(id string, r *record) error {
+	e := recordEdit{membership: ms}
 	e.set(memberKey+id, r.value())
 	return e.commit()
+}
+
+// diskOf returns the disk ID of the member called id, or "" if it is unknown.
+//
+// The store contains only committed member records, and a starting node does not know what is
+// committed until a leader tells it. So until the node is ready, diskOf prefers the records in the
+// log, even uncommitted ones. Raft treats its configuration in the same way.
+func (ms *membership) diskOf(id string) string {
+	if disk, ok := ms.loggedDisks[id]; ok && !ms.Ready() {
+		return disk
+	}
+	r, _, err := ms.memberRecord(id)
+	if err != nil {
+		return ""
+	}
+	return r.Disk
+}
+
+// noteDisks copies the disk IDs from the member records in the log entry data to disks, which is keyed
+// by member ID. A deleted record sets the disk ID to "". noteDisks ignores entries that it cannot
+// decode, because Apply will reject them.
+func noteDisks(disks map[string]string, s *store.Store, data []byte) {
+	if !bytes.Contains(data, []byte(systemTenant)) {
+		return
+	}
+	entry, _ := s.DecodeEntry(data)
+	for _, c := range entry.Commands {
+		for _, u := range c.Records {
+			id, ok := strings.CutPrefix(u.Key, memberKey)
+			if !ok || c.Tenant != systemTenant {
+				continue
+			}
+			var r record
+			if u.Delete || json.Unmarshal(u.Value, &r) == nil {
+				disks[id] = r.Disk
+			}
+		}
+	}
 }

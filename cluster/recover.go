@@ -9,22 +9,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/pemba-authz/pemba/cluster/internal/disk"
 	"github.com/pemba-authz/pemba/store"
 )
-
-// recovery describes a recovery from a lost quorum that is not finished yet. Recover saves it in
-// node.json, and the node completes the recovery when it first leads.
-type recovery struct {
-	// Incarnation is the cluster's new incarnation. It is 0 until Recover has replaced the log. If a
-	// starting node finds 0, Recover was interrupted and must be called again.
-	Incarnation uint64 `json:"incarnation"`
-	// Committed is the newest revision that the node knew to be committed. The
-	// old cluster may have replaced later entries of this log by other writes.
-	Committed uint64 `json:"committed,omitempty"`
-	// Lost lists the IDs of the cluster's other members, and Addrs lists their node ports.
-	Lost  []string `json:"lost"`
-	Addrs []string `json:"addrs,omitempty"`
-}
 
 // Recovered is the result of Recover.
 type Recovered struct {
@@ -46,13 +33,13 @@ func Recover(cfg Config) (Recovered, error) {
 	if err != nil {
 		return Recovered{}, fmt.Errorf("recover: %w", err)
 	}
-	d, err := openDisk(&cfg)
+	n, err := newNode(cfg)
 	if err != nil {
 		return Recovered{}, fmt.Errorf("recover: %w", err)
 	}
-	r, err := newNode(cfg, d).recover()
-	err = errors.Join(err, d.close())
-	chownLike(cfg.DataDir, cfg.DataDir)
+	r, err := n.recover()
+	err = errors.Join(err, n.disk.Close())
+	disk.ChownLike(cfg.DataDir, cfg.DataDir)
 	if err != nil {
 		return Recovered{}, fmt.Errorf("recover: %w", err)
 	}
@@ -61,29 +48,28 @@ func Recover(cfg Config) (Recovered, error) {
 
 // recover implements Recover. The node must not have been started.
 func (n *Node) recover() (r Recovered, err error) {
-	if id := n.disk.identity.get(); id.Unusable != "" {
+	if id := n.disk.Identity.Get(); id.Unusable != "" {
 		return r, fmt.Errorf(`%w; recover another member or restore a backup; to use this data nevertheless, `+
-			`remove the entries "unusable" and "checksum" from node.json`, id.requireUsable())
+			`remove the entries "unusable" and "checksum" from node.json`, id.RequireUsable())
 	}
-	stable := stableStore{n.disk.stable, n.logs.watchdog}
-	s := &scanner{log: n.logs, stable: stable, store: n.store, nodeID: n.cfg.NodeID, file: n.disk.logName(), alone: true}
-	if err := s.scan(n.disk.snaps); err != nil {
+	members, err := n.scan(true)
+	if err != nil {
 		return r, err
 	}
-	if len(s.members.Servers) == 0 {
+	if len(members) == 0 {
 		return r, errors.New("the data directory has no cluster data")
 	}
-	if err := n.beginRecovery(s.members.Servers); err != nil {
+	if err := n.beginRecovery(members); err != nil {
 		return r, err
 	}
-	if err := n.replaceLogWithSnapshot(stable); err != nil {
+	if err := n.replaceLogWithSnapshot(); err != nil {
 		return r, err
 	}
 	id, incarnation := n.store.Cluster()
 	if id == "" {
 		return r, errors.New("the data directory has no cluster data")
 	}
-	self := n.disk.identity.get()
+	self := n.disk.Identity.Get()
 	// The new incarnation is the time of the recovery. With a counter, two nodes that are recovered
 	// separately would get the same incarnation and accept each other's tokens. The time is in
 	// microseconds so that it fits a JSON number.
@@ -91,7 +77,7 @@ func (n *Node) recover() (r Recovered, err error) {
 	next := *self.Recovery
 	next.Incarnation = incarnation
 	next.Committed = min(next.Committed, n.store.Revision())
-	err = n.disk.identity.change(func(me *identity) error {
+	err = n.disk.Identity.Change(func(me *disk.Identity) error {
 		me.ClusterID = id
 		me.Joining = ""
 		me.Plan = nil
@@ -104,14 +90,14 @@ func (n *Node) recover() (r Recovered, err error) {
 // beginRecovery saves that the log is about to be replaced, and which members
 // are lost, including those of an interrupted attempt.
 func (n *Node) beginRecovery(members []raft.Server) error {
-	snapshot, err := n.disk.snaps.newest()
+	snapshot, err := n.disk.Snapshots.Newest()
 	if err != nil {
 		return err
 	}
-	return n.disk.identity.change(func(id *identity) error {
+	return n.disk.Identity.Change(func(id *disk.Identity) error {
 		// Raft does not store its commit index, but snapshots and the audit trail
 		// contain only what was applied.
-		next := recovery{Committed: max(snapshot, n.disk.trail.AppliedAtOpen())}
+		next := disk.Recovery{Committed: max(snapshot.Index, n.disk.Trail.AppliedAtOpen())}
 		if id.Recovery != nil {
 			// An earlier attempt may have applied uncommitted entries, so only its own value is reliable.
 			next.Committed = id.Recovery.Committed
@@ -137,13 +123,13 @@ func (n *Node) beginRecovery(members []raft.Server) error {
 
 // replaceLogWithSnapshot replaces snapshot and log by one snapshot of the whole state, with
 // this node as the only member.
-func (n *Node) replaceLogWithSnapshot(stable raft.StableStore) error {
+func (n *Node) replaceLogWithSnapshot() error {
 	addr := n.cfg.recoveredAddr()
 	conf := n.cfg.raftConfig()
 	_, trans := raft.NewInmemTransport(addr)
 	self := raft.Configuration{Servers: []raft.Server{{ID: conf.LocalID, Address: addr}}}
-	err := raft.RecoverCluster(conf, n.newFSM(), n.logs, stable, n.disk.snaps, trans, self)
-	if damage := n.disk.snaps.damage(); damage != nil {
+	err := raft.RecoverCluster(conf, n.newFSM(), n.disk.Log, n.disk.Stable, n.disk.Snapshots, trans, self)
+	if damage := n.disk.Snapshots.Damage(); damage != nil {
 		return damage
 	}
 	return err
@@ -158,8 +144,8 @@ func (c *Config) recoveredAddr() raft.ServerAddress {
 	return addr
 }
 
-// checkRecovered returns an error if a recovery was interrupted.
-func (id *identity) checkRecovered() error {
+// requireRecovered returns an error if a recovery was interrupted.
+func requireRecovered(id disk.Identity) error {
 	if id.Recovery != nil && id.Recovery.Incarnation == 0 {
 		return errors.New("the recovery of this data directory was interrupted; run \"pemba cluster recover\" again")
 	}
@@ -169,34 +155,34 @@ func (id *identity) checkRecovered() error {
 // finishRecovery completes a recovery once the recovered node leads. It records the old incarnation
 // as a predecessor, begins the new incarnation, and deletes the records of the lost members. It
 // does nothing if no recovery is pending.
-func (n *Node) finishRecovery() error {
-	id := n.disk.identity.get()
+func (ms *membership) finishRecovery() error {
+	id := ms.disk.Identity.Get()
 	if id.Recovery == nil {
 		return nil
 	}
-	if cluster, current := n.store.Cluster(); current < id.Recovery.Incarnation {
+	if cluster, current := ms.store.Cluster(); current < id.Recovery.Incarnation {
 		old := store.Predecessor{Cluster: store.ClusterDigest(cluster), Incarnation: current, Revision: id.Recovery.Committed}
-		e := recordEdit{node: n}
-		e.set(store.PredecessorsRecord, store.AppendPredecessor(n.systemRecord(store.PredecessorsRecord), old))
+		e := recordEdit{membership: ms}
+		e.set(store.PredecessorsRecord, store.AppendPredecessor(ms.systemRecord(store.PredecessorsRecord), old))
 		if err := e.commit(); err != nil {
 			return err
 		}
 		c := store.Command{Kind: store.KindIncarnation, NewIncarnation: id.Recovery.Incarnation, Actor: actor}
-		if _, err := n.proposeLocal(c); err != nil {
+		if _, err := ms.proposer.proposeLocal(c); err != nil {
 			return err
 		}
 	}
-	e := recordEdit{node: n}
+	e := recordEdit{membership: ms}
 	for _, lost := range id.Recovery.Lost {
-		if n.systemRecord(memberKey+lost) != nil {
+		if ms.systemRecord(memberKey+lost) != nil {
 			e.set(memberKey+lost, nil)
 		}
 	}
 	if err := e.commit(); err != nil {
 		return err
 	}
-	return n.failOnIdentityError(n.disk.identity.change(func(id *identity) error {
+	return ms.disk.Identity.Change(func(id *disk.Identity) error {
 		id.Recovery = nil
 		return nil
-	}))
+	})
 }

@@ -37,7 +37,7 @@ func (l *lab) wantExcluded(t *testing.T, ids ...string) {
 	for i := range 6 {
 		for _, id := range ids {
 			n := l.nodes[id]
-			if leader, _ := n.leader(); leader != "" || n.IsLeader() {
+			if leader, _ := n.transport.Leader(); leader != "" || n.IsLeader() {
 				t.Errorf("%s has leader %q", id, leader)
 			}
 			if err := proposeWithTimeout(t, n.Node, 1000+i); !errors.Is(err, ErrNotProposed) {
@@ -196,7 +196,7 @@ func TestVoteStatus_CallsChangeNothing(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		ids := l.startThree(t, nil)
 		for _, id := range ids {
-			r := l.nodes[id].joinRequest()
+			r := l.nodes[id].joiner.joinRequest()
 			r.ID, r.Generation = "n9", 1<<60
 			if _, err := (&Service{l.nodes[id].Node}).Join(t.Context(), r); err == nil {
 				t.Error("a node of another generation may join")

@@ -25,7 +25,7 @@ func someState(t *testing.T) (file []byte, cluster string) {
 	for i := range 10 {
 		propose(t, n, write(i))
 	}
-	if err := n.setMember("n1", &record{Disk: "d", Addr: "a"}); err != nil {
+	if err := n.membership.setMember("n1", &record{Disk: "d", Addr: "a"}); err != nil {
 		t.Fatal(err)
 	}
 	var b bytes.Buffer
@@ -143,8 +143,8 @@ func TestRestore_RefusesDirectoriesInUse(t *testing.T) {
 func TestRestore_ReplacesTheFilesOfANodeThatHasWaited(t *testing.T) {
 	file, _ := someState(t)
 	cfg := must(testConfig(t.TempDir()).withDefaults())
-	d := must(openState(&cfg))
-	if err := errors.Join(d.dir.probe(), d.dir.saveWatermark(d.dir.savedWatermark()), d.close()); err != nil {
+	d := unstarted(cfg).disk
+	if err := errors.Join(d.Probe(), d.SaveWatermark(d.SavedWatermark()), d.Close()); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Restore(cfg, loading(file)); err != nil {
@@ -154,12 +154,13 @@ func TestRestore_ReplacesTheFilesOfANodeThatHasWaited(t *testing.T) {
 
 func TestRestore_CanBeRepeatedAfterACrash(t *testing.T) {
 	file, _ := someState(t)
+	stateFiles := []string{"snapshots", "raft.db", "node.json"}
 	for moved := range stateFiles {
 		dir := t.TempDir()
 		if _, err := Restore(testConfig(dir), loading(file)); err != nil {
 			t.Fatal(err)
 		}
-		staging := filepath.Join(dir, stagingDir)
+		staging := filepath.Join(dir, "restore.tmp")
 		if err := os.Mkdir(staging, 0o700); err != nil {
 			t.Fatal(err)
 		}
@@ -196,11 +197,11 @@ func TestRestore_CanBeRepeatedAfterACrash(t *testing.T) {
 		var names []string
 		for _, e := range entries {
 			// The node writes this file only if it runs for long enough.
-			if e.Name() != probeFile {
+			if e.Name() != "probe" {
 				names = append(names, e.Name())
 			}
 		}
-		if diff := cmp.Diff([]string{"LOCK", "audit", "node.json", "raft.db", "snapshots", timeFile}, names); diff != "" {
+		if diff := cmp.Diff([]string{"LOCK", "audit", "node.json", "raft.db", "snapshots", "time"}, names); diff != "" {
 			t.Error(diff)
 		}
 	}

@@ -3,14 +3,17 @@ package cluster
 import (
 	"time"
 
+	"github.com/pemba-authz/pemba/cluster/internal/wait"
 	"github.com/pemba-authz/pemba/internal/system/faulty"
 	"github.com/pemba-authz/pemba/store"
 )
 
 // retention decides when to advance the horizon, which is the oldest readable revision. It samples
 // the newest revision from time to time, and moves the horizon to the newest sample that is at least
-// window old. Only the goroutine of retainHistory uses it.
+// window old. Only the goroutine of discardOldData uses it.
 type retention struct {
+	// began is the origin of all times.
+	began time.Time
 	// window is the history retention. It may change between ticks.
 	window time.Duration
 	// samples ascends in both time and revision.
@@ -64,50 +67,48 @@ func (r *retention) tick(now int64, rev, current uint64) uint64 {
 	return goal
 }
 
-// Retention returns how long old revisions currently stay readable. It is shorter than
-// Config.HistoryRetention while memory is short. A negative result means forever.
-func (n *Node) Retention() time.Duration {
-	if n.cfg.HistoryRetention < 0 {
-		return n.cfg.HistoryRetention
+// retention implements Node.Retention.
+func (hk *housekeeper) retention() time.Duration {
+	if hk.cfg.HistoryRetention < 0 {
+		return hk.cfg.HistoryRetention
 	}
-	return n.memory.retention(n.cfg.HistoryRetention)
+	return hk.memory.shortenedRetention(hk.cfg.HistoryRetention)
 }
 
-// retainHistory runs until the node stops and advances the horizon. Followers
+// discardOldData runs until the node stops. It advances the horizon and deletes expired tuples. Followers
 // also record revisions, so that they can take over, but only leaders propose.
-func (n *Node) retainHistory() {
-	defer n.loops.Done()
-	if n.cfg.HistoryRetention < 0 {
-		return
-	}
-	h := &retention{window: n.cfg.HistoryRetention}
-	tick := time.NewTicker(min(h.step(), maxStep))
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-			n.advanceHorizon(h)
-		case <-n.stop:
-			return
+func (hk *housekeeper) discardOldData() {
+	h := &retention{window: hk.cfg.HistoryRetention, began: time.Now()}
+	interval := min(h.step(), maxStep)
+	for pause := interval; wait.Sleep(hk.ctx, pause); {
+		hk.advanceHorizon(h)
+		began := time.Now()
+		pause = interval
+		// Many expired tuples must not keep the horizon from moving.
+		for hk.deleteExpired() {
+			if time.Since(began) >= interval {
+				pause = 0
+				break
+			}
 		}
 	}
 }
 
 // advanceHorizon samples the newest revision and, on a leader, proposes a new horizon if one is due.
-func (n *Node) advanceHorizon(h *retention) {
-	now := int64(time.Since(n.started))
-	h.window = n.Retention()
-	goal := h.tick(now, n.store.Revision(), n.store.Horizon())
+func (hk *housekeeper) advanceHorizon(h *retention) {
+	now := int64(time.Since(h.began))
+	h.window = hk.retention()
+	goal := h.tick(now, hk.store.Revision(), hk.store.Horizon())
 	if faulty.LocalHorizon {
-		n.moveHorizonLocally(goal)
+		hk.moveHorizonLocally(goal)
 		return
 	}
-	if goal == 0 || !n.IsLeader() {
+	if goal == 0 || !hk.IsLeader() {
 		return
 	}
-	out, err := n.raiseHorizon(goal)
+	out, err := hk.raiseHorizon(goal)
 	if err != nil {
-		n.log.Warn("move horizon", "to", goal, "err", err)
+		hk.log.Warn("move horizon", "to", goal, "err", err)
 		// Put the sample back, so that a later tick tries again.
 		h.samples = append([]sample{{time: now - int64(h.window), rev: goal}}, h.samples...)
 		return
@@ -117,10 +118,10 @@ func (n *Node) advanceHorizon(h *retention) {
 
 // raiseHorizon raises the horizon to goal, and returns the outcome of its last command. If that discards
 // much history, it uses several commands, so that other writes can be applied between them.
-func (n *Node) raiseHorizon(goal uint64) (store.Outcome, error) {
+func (hk *housekeeper) raiseHorizon(goal uint64) (store.Outcome, error) {
 	for {
-		step := n.store.HorizonStep(goal)
-		out, err := n.proposeLocal(store.Command{Kind: store.KindHorizon, Horizon: step, Actor: actor})
+		step := hk.store.HorizonStep(goal)
+		out, err := hk.proposer.proposeLocal(store.Command{Kind: store.KindHorizon, Horizon: step, Actor: actor})
 		if err != nil || out.Code != store.OK || step == goal {
 			return out, err
 		}

@@ -86,7 +86,7 @@ func TestRaiseHorizon_DiscardsMuchHistoryInSeveralCommands(t *testing.T) {
 		for range 270 {
 			goal = propose(t, n, c).Revision
 		}
-		out := must(n.raiseHorizon(goal))
+		out := must(n.housekeeper.raiseHorizon(goal))
 		if got := n.Store().Horizon(); got != goal || out.Revision != goal+2 {
 			t.Errorf("got the horizon %d after %d commands, want %d after 2", got, out.Revision-goal, goal)
 		}

@@ -3,6 +3,8 @@ package cluster
 import (
 	"testing"
 	"time"
+
+	"github.com/pemba-authz/pemba/cluster/internal/disk"
 )
 
 // olderCopy restarts the node id, and returns its configuration with a copy of its disk at that moment.
@@ -54,7 +56,7 @@ func TestRollback_IsNotSuspectedAfterRestartsOrReplacement(t *testing.T) {
 		cfg := l.nodes[id].cfg
 		for range 2 {
 			l.kill(id)
-			for i := range 2 * minTrailingLogs {
+			for i := range 2 * disk.MinTrailingLogs {
 				propose(t, leader, write(i))
 			}
 			must(0, leader.Snapshot())

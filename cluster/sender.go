@@ -9,6 +9,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/pemba-authz/pemba/cluster/internal/disk"
+	"github.com/pemba-authz/pemba/cluster/internal/transport"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -22,34 +24,14 @@ type commandSender interface {
 	close()
 }
 
-// route says where to send requests for the leader: to this node itself if local is true, and
-// otherwise to another member. The zero value means that no leader is known.
-type route struct {
-	local    bool
-	id, addr string // the leader's ID and node port, unless local is true
-	term     uint64
-}
-
-// route returns the way to the leader that this node knows.
-func (n *Node) route() route {
-	if n.IsLeader() {
-		return route{local: true, term: n.raft.CurrentTerm()}
-	}
-	id, addr := n.leader()
-	if id == "" || id == n.cfg.NodeID || !n.hasPeers() {
-		return route{}
-	}
-	return route{id: id, addr: addr, term: n.raft.CurrentTerm()}
-}
-
 // localSender proposes to this node's Raft.
-type localSender struct{ node *Node }
+type localSender struct{ node *core }
 
 func (l localSender) send(g Group, n int) func() []Result {
-	future := l.node.raft.ApplyLog(raft.Log{Data: g.Entry, Extensions: checksumOf(raft.LogCommand, g.Entry)}, 0)
+	future := l.node.raft.ApplyLog(raft.Log{Data: g.Entry, Extensions: disk.ChecksumOf(raft.LogCommand, g.Entry)}, 0)
 	return func() []Result {
 		if err := l.await(future); err != nil {
-			return allFailed(n, proposeError(err))
+			return allFailed(n, transport.ProposalError(err))
 		}
 		outs, _ := future.Response().([]store.Outcome)
 		results := make([]Result, n)
@@ -64,25 +46,12 @@ func (l localSender) send(g Group, n int) func() []Result {
 	}
 }
 
-// await returns the error of future. It gives up if another node has taken over while Raft waits for
-// the disk, so that later commands can be forwarded to that node.
+// await returns the error of future. A node without peers cannot be replaced, which saves a goroutine.
 func (l localSender) await(future raft.Future) error {
 	if !l.node.hasPeers() {
 		return future.Error()
 	}
-	done := make(chan error, 1)
-	go func() { done <- future.Error() }() // ends when the disk responds
-	for {
-		changed := l.node.leaderChange.changed()
-		if _, isReplaced := l.node.announcedLeader(); isReplaced {
-			return raft.ErrLeadershipLost
-		}
-		select {
-		case err := <-done:
-			return err
-		case <-changed:
-		}
-	}
+	return l.node.transport.Await(future)
 }
 
 func (l localSender) isBroken() bool { return false }
@@ -110,20 +79,20 @@ type remoteSender struct {
 }
 
 // openSender connects to the leader. After an error, nothing has been sent.
-func (n *Node) openSender(to route) (commandSender, error) {
+func (q *proposer) openSender(to route) (commandSender, error) {
 	if to.local {
-		return localSender{n}, nil
+		return localSender{q.core}, nil
 	}
 	if to.id == "" {
 		return nil, ErrNotLeader
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	l := &remoteSender{route: to, cancel: cancel}
-	n.loops.Go(func() { n.watchSender(ctx, l) })
+	q.loops.Go(func() { q.watchSender(ctx, l) })
 	// The timeout applies only to opening the stream, which lives as long as ctx.
-	opening := time.AfterFunc(n.cfg.HeartbeatTimeout, cancel)
+	opening := time.AfterFunc(q.cfg.HeartbeatTimeout, cancel)
 	var err error
-	l.stream, err = n.leaderPeer(to).Propose(ctx)
+	l.stream, err = q.leaderPeer(to).Propose(ctx)
 	if !opening.Stop() && err == nil {
 		err = context.DeadlineExceeded
 	}
@@ -136,19 +105,19 @@ func (n *Node) openSender(to route) (commandSender, error) {
 
 // watchSender closes l senderGracePeriod after the leader has changed or the node has stopped. If
 // this node has found the old leader to be lost, it closes l without that delay.
-func (n *Node) watchSender(ctx context.Context, l *remoteSender) {
+func (q *proposer) watchSender(ctx context.Context, l *remoteSender) {
 	for {
-		changed := n.leaderChange.changed()
-		if now := n.route(); now != (route{}) && now != l.route {
+		changed := q.transport.LeaderChange().Changed()
+		if now := q.route(); now != (route{}) && now != l.route {
 			l.broken.Store(true)
-			if n.failover.lostTerm.Load() == l.route.term {
+			if q.transport.IsLost(l.route.term) {
 				l.cancel()
 			}
 			select {
 			case <-time.After(senderGracePeriod):
 				l.cancel()
 			case <-ctx.Done():
-			case <-n.stop:
+			case <-q.ctx.Done():
 				l.cancel()
 			}
 			return
@@ -157,7 +126,7 @@ func (n *Node) watchSender(ctx context.Context, l *remoteSender) {
 		case <-changed:
 		case <-ctx.Done():
 			return
-		case <-n.stop:
+		case <-q.ctx.Done():
 			time.AfterFunc(senderGracePeriod, l.cancel) // pending answers can still arrive
 			return
 		}

@@ -1,6 +1,8 @@
 package cluster
 
 import (
+	"errors"
+	"fmt"
 	"time"
 )
 
@@ -15,13 +17,73 @@ const (
 	snapshotBytesPerSecond = 512 << 20
 )
 
+// Close stops the node: it finishes pending proposals, transfers leadership if
+// another voter can take over, and closes the files. A snapshot that is being
+// written is abandoned. If the disk hangs, Close gives up after 5 seconds, or
+// 30 while a snapshot is being written. It may be called more than once.
+func (n *Node) Close() error {
+	n.closeOnce.Do(func() { n.closeErr = n.close() })
+	return n.closeErr
+}
+
+func (n *Node) close() error {
+	n.leadership.handOver()
+	n.stop()
+	// Raft never answers requests that are pending when it shuts down, so
+	// everything that waits for it must end first.
+	isIdle := n.withCloseTimeout(n.loops.Wait)
+	if n.hasPeers() {
+		if err := n.cfg.Peers.Close(); err != nil {
+			n.log.Warn("stop answering other members", "err", err)
+		}
+	}
+	isDown := isIdle && n.withCloseTimeout(func() { _ = n.raft.Shutdown().Error() })
+	close(n.closed)
+	if !isDown {
+		return fmt.Errorf("close node: %w", errors.Join(errors.New("the disk or the cluster did not respond before the timeout"), n.Err()))
+	}
+	if err := n.disk.Close(); err != nil {
+		return fmt.Errorf("close node: %w", err)
+	}
+	return nil
+}
+
+// withCloseTimeout runs f and reports whether it returned in time. The timeout
+// is longer while a healthy disk writes a snapshot, whose data may still have
+// to be synced.
+func (n *Node) withCloseTimeout(f func()) bool {
+	d := closeTimeout
+	if n.disk.Snapshots.IsWriting() && n.Err() == nil {
+		d = snapshotTimeout
+	}
+	return runWithTimeout(d, f)
+}
+
+// runWithTimeout runs f in a goroutine and reports whether it returned in time.
+// Otherwise the goroutine continues.
+func runWithTimeout(d time.Duration, f func()) bool {
+	done := make(chan struct{})
+	go func() {
+		f()
+		close(done)
+	}()
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-done:
+		return true
+	case <-timer.C:
+		return false
+	}
+}
+
 // Shutdown works like Close, but first hands over leadership and takes a snapshot, so that the next
 // start need not replay the log. It leaves the snapshot out if the log is short, the node is unhealthy
 // or the time is too short, and abandons it at the deadline. No data depends on the snapshot.
 func (n *Node) Shutdown(deadline time.Time) error {
 	n.closeOnce.Do(func() {
 		if n.isFinalSnapshotDue(deadline) {
-			n.handOver()
+			n.leadership.handOver()
 			n.takeFinalSnapshot(deadline)
 		}
 		n.closeErr = n.close()
@@ -30,10 +92,10 @@ func (n *Node) Shutdown(deadline time.Time) error {
 }
 
 // handOver transfers leadership if this node leads and another voter can take over.
-func (n *Node) handOver() {
-	if n.IsLeader() && len(n.voters()) > 1 {
-		if err := n.transferLeadership(""); err != nil {
-			n.log.Warn("transfer leadership", "err", err)
+func (ld *leadership) handOver() {
+	if ld.IsLeader() && len(ld.voters()) > 1 {
+		if err := ld.transferLeadership(""); err != nil {
+			ld.log.Warn("transfer leadership", "err", err)
 		}
 	}
 }
@@ -41,8 +103,8 @@ func (n *Node) handOver() {
 // isFinalSnapshotDue reports whether a snapshot is safe and worthwhile now, and may end before the deadline.
 func (n *Node) isFinalSnapshotDue(deadline time.Time) bool {
 	// A snapshot replaces the log by the content of the memory, which an unhealthy node must not trust.
-	isHealthy := n.Err() == nil && n.Ready() && len(n.alarms.Active()) == 0 && n.eligibility.strictest() == unrestricted
-	logBytes := n.logs.bytesSinceSnapshot()
+	isHealthy := n.Err() == nil && n.Ready() && len(n.alarms.Active()) == 0 && n.leadership.strictest() == unrestricted
+	logBytes := n.disk.Log.BytesSinceSnapshot()
 	if !isHealthy || logBytes < minFinalLogBytes {
 		return false
 	}
@@ -55,7 +117,7 @@ func (n *Node) takeFinalSnapshot(deadline time.Time) {
 	if !n.isFinalSnapshotDue(deadline) {
 		return // the transfer has used up the time
 	}
-	n.log.Info("taking a snapshot to shorten the next start", "log_bytes", n.logs.bytesSinceSnapshot())
+	n.log.Info("taking a snapshot to shorten the next start", "log_bytes", n.disk.Log.BytesSinceSnapshot())
 	done := make(chan error, 1)
 	n.loops.Go(func() { done <- n.Snapshot() })
 	timer := time.NewTimer(time.Until(deadline))

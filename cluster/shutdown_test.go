@@ -85,8 +85,8 @@ func TestShutdown_HandsOverBeforeTheSnapshot(t *testing.T) {
 		done := make(chan error)
 		go func() { done <- n.Shutdown(time.Now().Add(10 * time.Second)) }()
 		<-time.After(time.Second)
-		if n.IsLeader() || !n.disk.snaps.isWriting() {
-			t.Errorf("got a %v that writes a snapshot: %v; want a follower that does", n.state(), n.disk.snaps.isWriting())
+		if n.IsLeader() || !n.disk.Snapshots.IsWriting() {
+			t.Errorf("got a %v that writes a snapshot: %v; want a follower that does", n.transport.State(), n.disk.Snapshots.IsWriting())
 		}
 		if err := <-done; err != nil {
 			t.Error(err)
@@ -124,11 +124,11 @@ func TestReplay_FollowerAnswersHeartbeatsAndRefusesToLead(t *testing.T) {
 		isSlow.Store(true)
 		n := l.start(t, cfg)
 		eventually(t, "the replay begins", func() bool { return n.raft.CommitIndex() > 0 })
-		if err := n.admitTransfer(raft.RPC{Command: &raft.TimeoutNowRequest{}}); !errors.Is(err, errIneligible) {
-			t.Errorf("a transfer during the replay: got %v, want errIneligible", err)
+		if n.leadership.mayTakeOver() {
+			t.Error("the node accepts a transfer during the replay, want a refusal")
 		}
 		<-time.After(time.Second)
-		if got := leader.transport.followers.sinceContact(raft.ServerID(id)); got > 300*time.Millisecond || n.Ready() {
+		if got := leader.transport.Followers.SinceContact(raft.ServerID(id)); got > 300*time.Millisecond || n.Ready() {
 			t.Errorf("the follower has been silent for %v and is ready: %v; want at most 300ms during the replay", got, n.Ready())
 		}
 		l.awaitReady(t, id)

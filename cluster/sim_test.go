@@ -287,7 +287,7 @@ func (s *sim) awaitConvergence() {
 	}
 	for _, id := range s.running() {
 		n := s.l.nodes[id]
-		s.t.Logf("%s settled %v, stage %s, wants to be a nonvoter %v: %+v", id, s.hasConverged(id), n.stage(), n.cfg.Nonvoter, n.Status())
+		s.t.Logf("%s settled %v, stage %s, wants to be a nonvoter %v: %+v", id, s.hasConverged(id), n.transport.Stage(), n.cfg.Nonvoter, n.Status())
 	}
 	s.t.Fatal("the members do not converge within a minute")
 }
@@ -295,9 +295,9 @@ func (s *sim) awaitConvergence() {
 // hasConverged reports whether the leader considers the node an up-to-date member.
 func (s *sim) hasConverged(id string) bool {
 	n := s.l.nodes[id]
-	to, _ := n.leader()
+	to, _ := n.transport.Leader()
 	leader := s.l.nodes[to]
-	if !n.Ready() || n.LastContact() > time.Second || leader == nil || len(leader.membership) > 0 {
+	if !n.Ready() || n.LastContact() > time.Second || leader == nil || len(leader.membership.lock) > 0 {
 		return false
 	}
 	m, is := leader.member(id)
@@ -312,7 +312,7 @@ func (s *sim) check() {
 		s.t.Errorf("the time is %v ahead", d)
 	}
 	for _, id := range s.running() {
-		if !slices.ContainsFunc(n.members(), func(m raft.Server) bool { return string(m.ID) == id }) {
+		if !slices.ContainsFunc(n.transport.Members(), func(m raft.Server) bool { return string(m.ID) == id }) {
 			s.t.Errorf("%s runs and is no member", id)
 		}
 	}

@@ -175,7 +175,7 @@ func (c *simClients) check(n *Node) {
 		}
 	}
 	c.t.Logf("%d writes acknowledged, %d of them at a later try, %d reads, %d members at the end, term %d",
-		c.count[0], c.count[1], c.count[2], len(n.members()), n.raft.CurrentTerm())
+		c.count[0], c.count[1], c.count[2], len(n.transport.Members()), n.raft.CurrentTerm())
 }
 
 // simRequestID returns a request ID created now.

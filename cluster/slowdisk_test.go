@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/pemba-authz/pemba/cluster/internal/wait"
 	"github.com/pemba-authz/pemba/cluster/member"
 )
 
@@ -24,18 +25,20 @@ type slowDisk struct {
 	// latency is the duration of a write, in nanoseconds.
 	latency atomic.Int64
 	// changed is notified when latency changes. That also affects the running writes.
-	changed signal
+	changed wait.Signal
+	// delayNextProbe makes one probe last until the end of the test.
+	delayNextProbe atomic.Bool
 }
 
 func (d *slowDisk) set(latency time.Duration) {
 	d.latency.Store(int64(latency))
-	d.changed.notify()
+	d.changed.Notify()
 }
 
 func (d *slowDisk) sync() error {
 	began := time.Now()
 	for {
-		changed := d.changed.changed()
+		changed := d.changed.Changed()
 		remaining := time.Duration(d.latency.Load()) - time.Since(began)
 		if remaining <= 0 {
 			return nil
@@ -82,6 +85,8 @@ type slowCluster struct {
 func slowClusterTest(t *testing.T, size int, f func(t *testing.T, c *slowCluster)) {
 	t.Helper()
 	labTest(t, func(t *testing.T, l *lab) {
+		// A vote takes three writes, so this is the timeout of the real transport.
+		l.rpcTimeout = 10 * time.Second
 		c := &slowCluster{lab: l, disks: map[string]*slowDisk{}}
 		var ids []string
 		for i := range size {
@@ -92,10 +97,18 @@ func slowClusterTest(t *testing.T, size int, f func(t *testing.T, c *slowCluster
 			cfg.BootstrapExpect = size
 			d := &slowDisk{}
 			c.disks[id] = d
-			cfg.Disk.Log, cfg.Disk.Stable, cfg.Disk.Probe = slowDiskLog{cfg.Disk.Log, d}, slowDiskStable{cfg.Disk.Stable, d}, d.sync
+			cfg.Disk.Log, cfg.Disk.Stable = slowDiskLog{cfg.Disk.Log, d}, slowDiskStable{cfg.Disk.Stable, d}
+			cfg.Disk.Probe = func() error {
+				if d.delayNextProbe.Swap(false) {
+					<-t.Context().Done()
+				}
+				return d.sync()
+			}
 			l.start(t, cfg)
 		}
 		l.awaitReady(t, ids...)
+		// The members announce themselves to the leader, whose writes would lengthen the pauses that tests measure.
+		<-time.After(3 * time.Second)
 		c.leader = l.leaderOf(t, ids...)
 		c.followers = except(ids, c.leader)
 		defer c.setAll(0)
@@ -116,7 +129,7 @@ func (c *slowCluster) longestPause(t *testing.T, id string, length time.Duration
 	defer cancel()
 	var longest time.Duration
 	last := time.Now()
-	for i := 0; sleep(ctx, 50*time.Millisecond); i++ {
+	for i := 0; wait.Sleep(ctx, 50*time.Millisecond); i++ {
 		if _, err := c.nodes[id].Propose(ctx, write(i)); err == nil {
 			longest = max(longest, time.Since(last))
 			last = time.Now()
@@ -128,8 +141,8 @@ func (c *slowCluster) longestPause(t *testing.T, id string, length time.Duration
 // requireSameLeader fails the test unless the first leader still leads in term.
 func (c *slowCluster) requireSameLeader(t *testing.T, term uint64) {
 	t.Helper()
-	if n := c.nodes[c.leader]; !n.leadsIn(term) {
-		t.Errorf("%s is a %v in term %d, want the leader of term %d", c.leader, n.state(), n.raft.CurrentTerm(), term)
+	if n := c.nodes[c.leader]; !n.transport.LeadsIn(term) {
+		t.Errorf("%s is a %v in term %d, want the leader of term %d", c.leader, n.transport.State(), n.raft.CurrentTerm(), term)
 	}
 }
 
@@ -166,7 +179,7 @@ func TestSlowDisk_LeaderIsReplaced(t *testing.T) {
 					}
 					c.disks[c.leader].set(0)
 					eventually(t, "the alarm ends", func() bool { return !isAlarmActive(sick, member.AlarmSlowDisk) })
-					if got := sick.eligibility.strictest(); got != unrestricted {
+					if got := sick.leadership.strictest(); got != unrestricted {
 						t.Errorf("got the restriction %v after the recovery, want none", got)
 					}
 				})
@@ -280,7 +293,7 @@ func TestSlowDisk_FollowerDoesNotBecomeLeader(t *testing.T) {
 		// The follower with the lowest ID would otherwise win.
 		sick := c.nodes[c.followers[0]].Node
 		c.disks[c.followers[0]].set(300 * time.Millisecond)
-		eventually(t, "the follower is restricted", func() bool { return sick.eligibility.strictest() != unrestricted })
+		eventually(t, "the follower is restricted", func() bool { return sick.leadership.strictest() != unrestricted })
 		_, err := c.nodes[c.leader].TransferLeadership(t.Context(), c.followers[0])
 		if !errors.As(err, new(*RefusedError)) || !isAlarmActive(sick, member.AlarmSlowDisk) {
 			t.Errorf("got %v and the alarms %v, want a refused transfer and an alarm", err, sick.Status().Alarms)
@@ -315,8 +328,8 @@ func TestSlowDisk_FollowersReplaceALostLeaderWhileTheyWrite(t *testing.T) {
 	slowClusterTest(t, 3, func(t *testing.T, c *slowCluster) {
 		for _, id := range c.followers {
 			// This write lasts until the end of the test, but does not delay the log.
-			meter := &c.nodes[id].diskSpeed.meter
-			defer meter.end(meter.begin())
+			c.disks[id].delayNextProbe.Store(true)
+			go func() { _ = c.running(id).disk.Probe() }()
 		}
 		<-time.After(3 * time.Second)
 		c.cut(c.leader)
@@ -328,40 +341,32 @@ func TestSlowDisk_FollowersReplaceALostLeaderWhileTheyWrite(t *testing.T) {
 	})
 }
 
-// Nobody takes requests from the transport, as if Raft's main loop were stuck.
-func TestHeartbeats_AreNotAnsweredWhileTheMainLoopIsStuck(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		_, leader := raft.NewInmemTransport("leader")
-		_, follower := raft.NewInmemTransport("follower")
-		leader.Connect("follower", follower)
-		stop := make(chan struct{})
-		defer close(stop)
-		tr, _, err := newTransport(&Config{Transport: follower, HeartbeatTimeout: time.Second}, stop, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		tr.answerHeartbeat = func(rpc raft.RPC) bool {
-			rpc.Respond(&raft.AppendEntriesResponse{}, nil)
-			return true
-		}
-		go tr.forwardRequests()
-		heartbeat := func() error {
-			return leader.AppendEntries("follower", "follower", &raft.AppendEntriesRequest{Term: 1}, new(raft.AppendEntriesResponse))
-		}
-		for i := range stuckLoopTimeouts {
-			if err := heartbeat(); err != nil {
-				t.Fatalf("after %d s: got %v, want an answer", i, err)
+// A write of bbolt has two syncs, so syncs of 300 ms make it take 600 ms.
+func TestSlowDisk_LeaderIsElectedAlthoughTheDisksAreSlow(t *testing.T) {
+	for _, latency := range []time.Duration{600 * time.Millisecond, 1400 * time.Millisecond} {
+		for _, size := range []int{3, 5} {
+			for _, hasFastDisk := range []bool{false, true} {
+				t.Run(fmt.Sprintf("%v on %d nodes, one fast: %v", latency, size, hasFastDisk), func(t *testing.T) {
+					slowClusterTest(t, size, func(t *testing.T, c *slowCluster) {
+						c.setAll(latency)
+						if hasFastDisk {
+							c.disks[c.followers[0]].set(0)
+						}
+						<-time.After(20 * time.Second)
+						leader := c.leaderOf(t, append(c.followers, c.leader)...)
+						c.kill(leader)
+						rest := except(append(c.followers, c.leader), leader)
+						// Votes are split now and then, which takes another election.
+						for range 600 {
+							if c.nodes[rest[0]].HasLeader() && slices.ContainsFunc(rest, func(id string) bool { return c.nodes[id].IsLeader() }) {
+								break
+							}
+							<-time.After(time.Second)
+						}
+						propose(t, c.nodes[c.leaderOf(t, rest...)].Node, write(1))
+					})
+				})
 			}
-			<-time.After(time.Second)
 		}
-		<-time.After(time.Second)
-		if heartbeat() == nil {
-			t.Error("got an answer from a stuck node, want none")
-		}
-		<-tr.Consumer()
-		synctest.Wait()
-		if err := heartbeat(); err != nil {
-			t.Errorf("after the main loop has resumed: got %v, want an answer", err)
-		}
-	})
+	}
 }

@@ -5,6 +5,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/pemba-authz/pemba/cluster/internal/disk"
 )
 
 // A joining node becomes ready although writers fill the log while it loads the
@@ -47,8 +49,8 @@ func TestSlowFollower_GetsTheLogBehindItsSnapshot(t *testing.T) {
 		caughtUp := leader.Status().LastLogIndex
 		fill()
 		eventually(t, "the log is let go of when n4 has caught up", func() bool {
-			first, err := leader.logs.FirstIndex()
-			return err == nil && first >= caughtUp-minTrailingLogs
+			first, err := leader.disk.Log.FirstIndex()
+			return err == nil && first >= caughtUp-disk.MinTrailingLogs
 		})
 
 		free.Store(49)

@@ -5,10 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/hashicorp/raft"
 
+	"github.com/pemba-authz/pemba/cluster/internal/wait"
 	"github.com/pemba-authz/pemba/internal/system/faulty"
 	"github.com/pemba-authz/pemba/internal/system/throttle"
 	"github.com/pemba-authz/pemba/store"
@@ -21,6 +24,14 @@ const (
 	hashPolls = 60
 )
 
+// verifier finds damage in this node's files, and compares its state with those of the voters. HEALTH.md explains
+// what follows from each finding.
+type verifier struct {
+	*core
+	proposer   *proposer
+	hashRounds *hashRounds
+}
+
 // A HashReport is a member's hash in one round.
 type HashReport struct {
 	// Hash is valid only if Problem is empty.
@@ -31,19 +42,18 @@ type HashReport struct {
 	Problem string
 }
 
-// Mark makes this node hash its state when it applies the write of marker. Repeating the call
-// has no effect.
-func (s *Service) Mark(_ context.Context, marker string) error {
-	r, err := s.node.hashRounds.add(marker)
+// mark implements Service.Mark.
+func (vf *verifier) mark(marker string) error {
+	r, err := vf.hashRounds.add(marker)
 	if r != nil {
-		go s.node.takePart(r) // ends when the round is canceled, at the latest
+		go vf.takePart(r) // ends when the round is canceled, at the latest
 	}
 	return err
 }
 
-// Hash waits until this node has hashed its state for a marker that was passed to Mark.
-func (s *Service) Hash(ctx context.Context, marker string) (HashReport, error) {
-	r := s.node.hashRounds.find(marker)
+// hash implements Service.Hash.
+func (vf *verifier) hash(ctx context.Context, marker string) (HashReport, error) {
+	r := vf.hashRounds.find(marker)
 	if r == nil {
 		return HashReport{Problem: errUnknownRound.Error()}, nil
 	}
@@ -52,23 +62,23 @@ func (s *Service) Hash(ctx context.Context, marker string) (HashReport, error) {
 		return r.report, nil
 	case <-ctx.Done():
 		return HashReport{}, context.Cause(ctx)
-	case <-s.node.stop:
+	case <-vf.ctx.Done():
 		return HashReport{}, ErrClosed
 	}
 }
 
 // takePart hashes this node's state for the round r, and compares the result with those of the voters.
-func (n *Node) takePart(r *hashRound) {
-	defer n.hashRounds.end(r)
+func (vf *verifier) takePart(r *hashRound) {
+	defer vf.hashRounds.end(r)
 	capture, err := r.awaitCapture()
 	if err != nil {
 		r.publish(HashReport{Problem: problemText(err)})
 		return
 	}
 	began := time.Now()
-	hash, err := n.hashCapture(r.ctx, capture)
+	hash, err := vf.hashCapture(r.ctx, capture)
 	if err == nil {
-		r.publish(HashReport{Hash: hash, Version: n.cfg.Version})
+		r.publish(HashReport{Hash: hash, Version: vf.cfg.Version})
 	} else {
 		r.publish(HashReport{Problem: problemText(err)})
 	}
@@ -76,19 +86,19 @@ func (n *Node) takePart(r *hashRound) {
 	case faulty.IgnoresDivergence:
 		// This deliberate bug removes the defence. The fault harness must detect it.
 	case errors.Is(err, store.ErrDamaged):
-		n.judgeIndex(fmt.Errorf("at revision %d, %w", hash.Revision, err), n.pollVoters(r))
-	case err == nil && n.judgeHash(hash, n.pollVoters(r)):
-		n.hashRounds.schedule(began.Add(n.cfg.VerifyInterval))
+		vf.judgeIndex(fmt.Errorf("at revision %d, %w", hash.Revision, err), vf.pollVoters(r))
+	case err == nil && vf.judgeHash(hash, vf.pollVoters(r)):
+		vf.hashRounds.schedule(began.Add(vf.cfg.VerifyInterval))
 		return
 	}
-	n.hashRounds.schedule(time.Now().Add(n.cfg.VerifyInterval / hashRetries))
+	vf.hashRounds.schedule(time.Now().Add(vf.cfg.VerifyInterval / hashRetries))
 }
 
 // hashCapture verifies the indexes of a captured state and hashes it, with pauses for other work.
-func (n *Node) hashCapture(ctx context.Context, c *store.Capture) (StateHash, error) {
+func (vf *verifier) hashCapture(ctx context.Context, c *store.Capture) (StateHash, error) {
 	select {
-	case n.hashRounds.hashing <- struct{}{}:
-		defer func() { <-n.hashRounds.hashing }()
+	case vf.hashRounds.hashing <- struct{}{}:
+		defer func() { <-vf.hashRounds.hashing }()
 	case <-ctx.Done():
 		return StateHash{}, context.Cause(ctx)
 	}
@@ -100,58 +110,60 @@ func (n *Node) hashCapture(ctx context.Context, c *store.Capture) (StateHash, er
 // verifyRegularly runs until the node stops. It reads the node's files once in each interval, and starts a round
 // of hashes whenever one is due. All members start rounds, because a leader may change or be the one that is
 // wrong. The first member's round postpones the others'.
-func (n *Node) verifyRegularly() {
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	n.cancelOnStop(ctx, cancel)
+func (vf *verifier) verifyRegularly() {
+	ctx := vf.ctx
 	filesReadAt := time.Now()
-	for sleep(ctx, 1+rand.N(1+n.cfg.VerifyInterval/hashPolls)) {
-		if time.Since(filesReadAt) >= n.cfg.VerifyInterval {
-			n.verifyFiles(ctx)
+	for wait.Sleep(ctx, 1+rand.N(1+vf.cfg.VerifyInterval/hashPolls)) {
+		if time.Since(filesReadAt) >= vf.cfg.VerifyInterval {
+			vf.disk.Verify(ctx)
 			filesReadAt = time.Now()
 		}
-		if !n.Ready() || !n.hashRounds.isDue() {
+		if !vf.Ready() || !vf.hashRounds.isDue() {
 			continue
 		}
-		n.hashRounds.schedule(time.Now().Add(n.cfg.VerifyInterval / hashRetries))
-		if _, _, err := n.startRound(ctx, n.members()); err != nil && !n.isStopping() {
-			n.log.Warn("compare the state with the other members", "err", err)
+		vf.hashRounds.schedule(time.Now().Add(vf.cfg.VerifyInterval / hashRetries))
+		if _, _, err := vf.startRound(ctx, vf.transport.Members()); err != nil && !vf.isStopping() {
+			vf.log.Warn("compare the state with the other members", "err", err)
 		}
 	}
 }
 
 // startRound makes the members hash their state at one revision. It returns the round's marker, and for
 // each member the error that keeps it from taking part, or nil.
-func (n *Node) startRound(ctx context.Context, members []raft.Server) (marker string, absent []error, err error) {
-	marker = newUUID()
+func (vf *verifier) startRound(ctx context.Context, members []raft.Server) (marker string, absent []error, err error) {
+	marker = uuid.NewString()
 	absent = make([]error, len(members))
-	n.forEachMember(members, func(i int, _ Peer) {
+	vf.forEachMember(members, func(i int, p Peer) {
+		if p == nil {
+			absent[i] = vf.mark(marker)
+			return
+		}
 		ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 		defer cancel()
-		absent[i] = n.hasherOf(members[i]).Mark(ctx, marker)
+		absent[i] = p.Mark(ctx, marker)
 	})
-	if !n.hasPeers() {
+	if !vf.hasPeers() {
 		// No other node has to find the same revision.
-		n.hashRounds.capture(marker, n.store)
+		vf.hashRounds.capture(marker, vf.store)
 		return marker, absent, nil
 	}
-	if err := n.writeSystemRecord(ctx, markKey, marker); err != nil {
+	if err := vf.writeSystemRecord(ctx, markKey, marker); err != nil {
 		return "", nil, fmt.Errorf("mark a revision: %w", err)
 	}
 	return marker, absent, nil
 }
 
 // collectHashes runs a round, and returns the report of each member.
-func (n *Node) collectHashes(ctx context.Context, members []raft.Server) ([]HashReport, error) {
-	marker, absent, err := n.startRound(ctx, members)
+func (vf *verifier) collectHashes(ctx context.Context, members []raft.Server) ([]HashReport, error) {
+	marker, absent, err := vf.startRound(ctx, members)
 	if err != nil {
 		return nil, err
 	}
-	reports := make([]HashReport, len(members))
-	n.forEachMember(members, func(i int, _ Peer) {
+	reports := slices.Repeat([]HashReport{{Problem: errNoPeers.Error()}}, len(members))
+	vf.forEachMember(members, func(i int, p Peer) {
 		err := absent[i]
 		if err == nil {
-			reports[i], err = n.hasherOf(members[i]).Hash(ctx, marker)
+			reports[i], err = vf.askHash(ctx, p, marker)
 		}
 		if err != nil {
 			reports[i] = HashReport{Problem: problemText(err)}
@@ -160,43 +172,25 @@ func (n *Node) collectHashes(ctx context.Context, members []raft.Server) ([]Hash
 	return reports, context.Cause(ctx)
 }
 
-// hasher is a member that can hash its state: a Peer or this node's Service.
-type hasher interface {
-	Mark(ctx context.Context, marker string) error
-	Hash(ctx context.Context, marker string) (HashReport, error)
-}
-
-// hasherOf returns the hasher of the member m.
-func (n *Node) hasherOf(m raft.Server) hasher {
-	switch {
-	case string(m.ID) == n.cfg.NodeID:
-		return &Service{n}
-	case !n.hasPeers():
-		return unreachableHasher{}
+// askHash returns the hash of the member p, or of this node if p is nil.
+func (vf *verifier) askHash(ctx context.Context, p Peer, marker string) (HashReport, error) {
+	if p == nil {
+		return vf.hash(ctx, marker)
 	}
-	return n.peer(m)
-}
-
-// unreachableHasher stands for another member on a node without Config.Peers.
-type unreachableHasher struct{}
-
-func (unreachableHasher) Mark(context.Context, string) error { return errNoPeers }
-
-func (unreachableHasher) Hash(context.Context, string) (HashReport, error) {
-	return HashReport{}, errNoPeers
+	return p.Hash(ctx, marker)
 }
 
 // writeSystemRecord writes a record of systemTenant. It works on any member.
-func (n *Node) writeSystemRecord(ctx context.Context, key, value string) error {
+func (vf *verifier) writeSystemRecord(ctx context.Context, key, value string) error {
 	ctx, cancel := context.WithTimeout(ctx, hashMarkerTimeout)
 	defer cancel()
-	if err := n.ensureSystemTenant(ctx); err != nil {
+	if err := vf.proposer.ensureSystemTenant(ctx); err != nil {
 		return err
 	}
-	out, err := n.Propose(ctx, store.Command{
+	out, err := vf.proposer.propose(ctx, store.Command{
 		Kind: store.KindWrite, Tenant: systemTenant, Actor: actor,
 		Records: []store.RecordUpdate{{Key: key, Value: []byte(value)}},
-	})
+	}, true)
 	if err != nil {
 		return err
 	}

@@ -16,7 +16,7 @@ func TestHash_IsTakenAtTheFirstWriteOfItsMarker(t *testing.T) {
 			if err := s.Mark(ctx, "marker"); err != nil {
 				t.Fatal(err)
 			}
-			if err := n.writeSystemRecord(ctx, markKey, "marker"); err != nil {
+			if err := n.verifier.writeSystemRecord(ctx, markKey, "marker"); err != nil {
 				t.Fatal(err)
 			}
 			if i == 0 {
@@ -27,7 +27,7 @@ func TestHash_IsTakenAtTheFirstWriteOfItsMarker(t *testing.T) {
 		if err != nil || r.Problem != "" || r.Hash.Revision > first {
 			t.Errorf("got %+v and the error %v, want a hash at revision %d or before", r, err, first)
 		}
-		if got := n.hashRounds.waiting.Load(); got != 0 {
+		if got := n.verifier.hashRounds.waiting.Load(); got != 0 {
 			t.Errorf("the node waits for %d markers, want 0", got)
 		}
 	})

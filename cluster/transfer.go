@@ -1,173 +1,61 @@
 package cluster
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
-	"sync"
-	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/pemba-authz/pemba/cluster/internal/transport"
 	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
-// transferState works around a bug in the leadership transfers of hashicorp/raft v1.7.3.
-//
-// A transfer that times out while its target lags can leave a message in a channel of capacity 1.
-// If the node loses leadership during a second transfer to that target in the same term, the second
-// transfer blocks forever on the channel. When the node leads again, it refuses all writes, because
-// it believes that a transfer is in progress.
-//
-// So a node runs one transfer at a time, always names the target, and does not retry a target that
-// has failed in the same term.
-type transferState struct {
-	// mu guards the fields below.
-	mu sync.Mutex
-	// busy says that a transfer is in progress.
-	busy bool
-	// failed holds, for each target, the node's term right after the last failed transfer to it.
-	failed map[raft.ServerID]uint64
-}
-
-// begin marks a transfer as in progress. It returns false if there already is one.
-func (s *transferState) begin() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.busy {
-		return false
-	}
-	s.busy = true
-	return true
-}
-
-func (s *transferState) end() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.busy = false
-}
-
-func (s *transferState) hasFailed(id raft.ServerID, term uint64) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	failedTerm, ok := s.failed[id]
-	return ok && failedTerm == term
-}
-
-// noteFailure records that a transfer to id has failed in term or earlier.
-func (s *transferState) noteFailure(id raft.ServerID, term uint64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.failed == nil {
-		s.failed = map[raft.ServerID]uint64{}
-	}
-	s.failed[id] = term
-}
-
-// transferLeadership transfers leadership to the voter to, or to the most up-to-date
-// voter that answers if to is "". It returns once this node no longer leads.
-// All transfers must go through it. It takes at most three election timeouts.
-func (n *Node) transferLeadership(to string) error {
-	if !n.transfers.begin() {
-		return transferInProgressError()
-	}
-	defer n.transfers.end()
-	target, err := n.successor(to)
+// transferLeadership transfers leadership to the voter to, or to the most up-to-date healthy voter if to is "".
+// It returns once this node no longer leads.
+func (ld *leadership) transferLeadership(to string) error {
+	target, err := ld.successor(to)
 	if err != nil {
 		return err
 	}
-	err = n.transferTo(target)
+	err = ld.transport.TransferLeadership(target)
 	var unhealthy []raft.ServerID
-	for to == "" && isRefusedAsIneligible(err) {
+	for to == "" && errors.Is(err, transport.ErrIneligible) {
 		unhealthy = append(unhealthy, target.ID)
-		next, noneLeft := n.bestSuccessor(unhealthy...)
+		next, noneLeft := ld.bestSuccessor(unhealthy...)
 		if noneLeft != nil {
 			break
 		}
 		target = next
-		err = n.transferTo(target)
+		err = ld.transport.TransferLeadership(target)
 	}
 	switch {
-	case err == nil:
-		return nil
-	case isRefusedAsIneligible(err):
+	case errors.Is(err, transport.ErrIneligible):
 		return &RefusedError{apierr.NodeUnhealthy, fmt.Sprintf("node %s must not lead for now, because it has an alarm or still replays its log", target.ID),
 			"choose another node; \"pemba cluster status\" shows the alarms"}
-	case errors.Is(err, raft.ErrNotLeader):
-		return notProposed(fmt.Errorf("%w: %w", ErrNotLeader, err))
-	case isTransferring(err):
-		return transferInProgressError()
-	case !isHarmless(err):
-		// Reading the term afterwards is safe: it is not lower than that of the
-		// transfer.
-		n.transfers.noteFailure(target.ID, n.raft.CurrentTerm())
+	case errors.Is(err, transport.ErrTransferring):
+		return &RefusedError{apierr.Transferring, err.Error(), "wait a second and check who is the leader"}
 	}
-	return unknownOutcome(fmt.Errorf("transfer leadership to node %s: %w", target.ID, err))
-}
-
-// transferTo starts a transfer. It retries for up to an election timeout,
-// because Raft reports the end of a transfer slightly before it accepts the
-// next one.
-func (n *Node) transferTo(target raft.Server) error {
-	began := time.Now()
-	for {
-		err := n.raft.LeadershipTransferToServer(target.ID, target.Address).Error()
-		if !isTransferring(err) || time.Since(began) > n.cfg.ElectionTimeout {
-			return err
-		}
-		select {
-		case <-time.After(transferRetryInterval):
-		case <-n.stop:
-			return err
-		}
-	}
-}
-
-// requestCampaign asks the voter m to start an election at once, without Raft's main loop. Unlike a
-// transfer, it does not stop writes or bring m up to date first, so another voter may win.
-func (n *Node) requestCampaign(m raft.Server) error {
-	request := &raft.TimeoutNowRequest{RPCHeader: n.rpcHeader()}
-	return retryOnStaleConn(func() error { return n.transport.TimeoutNow(m.ID, m.Address, request, new(raft.TimeoutNowResponse)) })
-}
-
-// isTransferring reports whether Raft has refused a transfer because it is busy with another one.
-func isTransferring(err error) bool {
-	return errors.Is(err, raft.ErrLeadershipTransferInProgress) || errors.Is(err, raft.ErrEnqueueTimeout)
-}
-
-// isHarmless reports whether a transfer that failed with err cannot have triggered the bug that
-// transferState describes, so that its target may be tried again. Unknown errors do not count as
-// harmless.
-func isHarmless(err error) bool {
-	return strings.Contains(err.Error(), "failed to make TimeoutNow RPC")
-}
-
-// isRefusedAsIneligible reports whether the target of a transfer has answered with errIneligible.
-// Raft passes that error on only as text.
-func isRefusedAsIneligible(err error) bool {
-	return err != nil && strings.Contains(err.Error(), errIneligible.Error())
-}
-
-func transferInProgressError() error {
-	return &RefusedError{apierr.Transferring, "a transfer of leadership is already in progress", "wait a second and check who is the leader"}
+	return err
 }
 
 // successor returns the member with the ID to, or the best successor if to is empty. It returns a
 // *RefusedError if leadership cannot be transferred to that member.
-func (n *Node) successor(to string) (raft.Server, error) {
+func (ld *leadership) successor(to string) (raft.Server, error) {
 	if to == "" {
-		return n.bestSuccessor()
+		return ld.bestSuccessor()
 	}
-	m, ok := n.member(to)
+	m, ok := ld.member(to)
 	switch {
 	case !ok:
 		return m, unknownNode(to)
 	case m.Suffrage != raft.Voter:
 		return m, &RefusedError{apierr.NotAVoter, fmt.Sprintf("node %s is not a voter", to), "promote it first"}
-	case !n.isReachable(m.ID, voterContactTimeouts*n.cfg.HeartbeatTimeout):
+	case !ld.isReachable(m.ID, voterContactTimeouts*ld.cfg.HeartbeatTimeout):
 		return m, &RefusedError{apierr.Silent, fmt.Sprintf("node %s does not answer", to), "choose another one"}
-	case n.hasFailedTransfer(m):
+	case ld.transport.HasFailedTransfer(m.ID):
 		return m, &RefusedError{apierr.HeirFailed, fmt.Sprintf("an earlier transfer of leadership to node %s failed", to),
 			"choose another node, or restart the leader to try again"}
 	}
@@ -175,19 +63,19 @@ func (n *Node) successor(to string) (raft.Server, error) {
 }
 
 // bestSuccessor returns the most up-to-date voter that answers and is not excluded.
-func (n *Node) bestSuccessor(excluded ...raft.ServerID) (raft.Server, error) {
+func (ld *leadership) bestSuccessor(excluded ...raft.ServerID) (raft.Server, error) {
 	var best raft.Server
-	if len(n.voters()) < 2 {
-		return best, &RefusedError{apierr.LastVoter, fmt.Sprintf("node %s is the only voter", n.cfg.NodeID), "promote or add another node first"}
+	if len(ld.voters()) < 2 {
+		return best, &RefusedError{apierr.LastVoter, fmt.Sprintf("node %s is the only voter", ld.cfg.NodeID), "promote or add another node first"}
 	}
 	hasFailed := false
-	for _, m := range n.members() {
+	for _, m := range ld.transport.Members() {
 		switch {
-		case m.Suffrage != raft.Voter, string(m.ID) == n.cfg.NodeID, slices.Contains(excluded, m.ID), !n.isReachable(m.ID, n.cfg.HeartbeatTimeout):
+		case m.Suffrage != raft.Voter, string(m.ID) == ld.cfg.NodeID, slices.Contains(excluded, m.ID), !ld.isReachable(m.ID, ld.cfg.HeartbeatTimeout):
 			// The member cannot take over.
-		case n.hasFailedTransfer(m):
+		case ld.transport.HasFailedTransfer(m.ID):
 			hasFailed = true
-		case best.ID == "" || n.transport.followers.isAhead(m.ID, best.ID):
+		case best.ID == "" || ld.transport.Followers.IsAhead(m.ID, best.ID):
 			best = m
 		}
 	}
@@ -201,7 +89,59 @@ func (n *Node) bestSuccessor(excluded ...raft.ServerID) (raft.Server, error) {
 	return best, &RefusedError{apierr.Silent, "no other voter is reachable", "restart one first"}
 }
 
-// hasFailedTransfer reports whether a transfer to m has failed in this term.
-func (n *Node) hasFailedTransfer(m raft.Server) bool {
-	return n.transfers.hasFailed(m.ID, n.raft.CurrentTerm())
+// handOverToAny offers leadership to one successor after the other. It reports whether one of them
+// has accepted, or this node has lost leadership in another way. why is the reason for the log.
+func (ld *leadership) handOverToAny(successors []raft.Server, why string) bool {
+	term := ld.raft.CurrentTerm()
+	for _, m := range successors {
+		ld.log.Warn("transferring leadership", "to", m.ID, "why", why)
+		var err error
+		if ld.transport.HasFailedTransfer(m.ID) {
+			// Raft's transfer must not be repeated.
+			err = ld.transport.RequestCampaign(m)
+		} else {
+			err = ld.transferLeadership(string(m.ID))
+		}
+		if err == nil || !ld.transport.LeadsIn(term) {
+			return true
+		}
+		ld.log.Warn("transfer leadership", "to", m.ID, "err", err)
+	}
+	return false
+}
+
+// readySuccessors returns the other voters that answer and are ready, divided by whether their disks
+// have room. Each list begins with the most up-to-date voter. After a failed transfer, a voter counts
+// only if it has all committed entries.
+func (ld *leadership) readySuccessors(ctx context.Context) (withRoom, full []raft.Server) {
+	voters := slices.DeleteFunc(ld.transport.Voters(), func(m raft.Server) bool {
+		return string(m.ID) == ld.cfg.NodeID || !ld.isReachable(m.ID, ld.cfg.HeartbeatTimeout)
+	})
+	ctx, cancel := context.WithTimeout(ctx, ld.cfg.ElectionTimeout/4)
+	defer cancel()
+	committed := ld.raft.CommitIndex()
+	statuses := ld.statusesOf(ctx, voters)
+	slices.SortStableFunc(statuses, func(a, b NodeStatus) int { return cmp.Compare(b.LastLogIndex, a.LastLogIndex) })
+	for _, s := range statuses {
+		m, isMember := ld.member(s.ID)
+		switch {
+		case !isMember, !s.Ready, ld.transport.HasFailedTransfer(m.ID) && s.LastLogIndex < committed:
+			// The voter cannot take over.
+		case s.DiskFull:
+			full = append(full, m)
+		default:
+			withRoom = append(withRoom, m)
+		}
+	}
+	return withRoom, full
+}
+
+// transferIfFull hands over leadership if this leader's disk is too full for ordinary writes and
+// another voter has room. It reports whether it did.
+func (ld *leadership) transferIfFull(ctx context.Context) bool {
+	if !ld.isDiskLow() {
+		return false
+	}
+	withRoom, _ := ld.readySuccessors(ctx)
+	return ld.handOverToAny(withRoom, "this node's disk is almost full")
 }

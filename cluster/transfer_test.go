@@ -43,7 +43,7 @@ func TestTransfer_RefusedWhenAllTargetsHaveFailed(t *testing.T) {
 		n := l.nodes[leader]
 		for _, id := range followers(leader, ids) {
 			m, _ := n.member(id)
-			n.transfers.noteFailure(m.ID, n.raft.CurrentTerm())
+			n.transport.NoteFailedTransfer(m.ID)
 		}
 		_, err := n.TransferLeadership(t.Context(), "")
 		wantRefusal(t, err, "HEIR_FAILED")
@@ -104,7 +104,7 @@ func (l *lab) startStuckTransfer(t *testing.T, ids []string) (leader string, rel
 	t.Helper()
 	leader = l.leaderOf(t, ids...)
 	n := l.nodes[leader]
-	n.transport.transferTimeout = time.Hour
+	n.transport.TransferTimeout = time.Hour
 	release = l.hang(leader)
 	if _, err := n.TransferLeadership(t.Context(), followers(leader, ids)[0]); err == nil {
 		t.Fatal("an heir that was not told has taken over")

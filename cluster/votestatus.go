@@ -2,104 +2,81 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/pemba-authz/pemba/cluster/internal/disk"
+	"github.com/pemba-authz/pemba/cluster/internal/transport"
+	"github.com/pemba-authz/pemba/cluster/member"
 )
 
-// voteStatus says whether a node may take part in Raft.
-//
 // While a node was down, the cluster may have been recovered from a lost quorum without it. The
 // node's vote could then help the old members to form a second cluster. So a node that starts with
 // a log asks the other members before it votes, and keeps asking every few seconds. It trusts only
 // answers to its own requests, so that an unsolicited message cannot stop it.
-type voteStatus int32
-
-const (
-	// mayVote means that the node takes part in Raft normally.
-	mayVote voteStatus = iota
-	// unverified means that the node has not asked the other members yet, and does not vote.
-	unverified
-	// superseded means that the cluster was recovered without this node, which takes no part in Raft.
-	superseded
-)
 
 const (
 	// infoTimeout is how long askMembers waits for answers.
 	infoTimeout = 2 * time.Second
-	// never is a timeout that turns Raft's election timers off.
-	never = 100 * 365 * 24 * time.Hour
 	// recoveredTimeouts is how many election timeouts a recovered node waits to
 	// see whether the old members can elect a leader.
 	recoveredTimeouts = 10
 )
 
-var (
-	errUnverified = errors.New("this node is still waiting for the other members before it votes")
-	errSuperseded = errors.New("the cluster was recovered without this node")
-)
+// voteCheck is what checkVoteStatus remembers between two calls.
+type voteCheck struct {
+	// began is when the node began to ask the others.
+	began time.Time
+	// isJoinChecked says that the addresses in Config.Join are known to lead to this node's cluster.
+	isJoinChecked bool
+}
 
-// watchVoteStatus runs until the node stops. It regularly asks the other nodes about themselves,
-// updates this node's voteStatus, and fails the node if their answers show that it must not run.
-func (n *Node) watchVoteStatus() {
-	began := time.Now()
-	// checked says that the addresses in Config.Join are known to lead to this node's cluster.
-	checked := len(n.cfg.Join) == 0
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	for {
-		select {
-		case <-timer.C:
-		case <-n.failed:
-			return
-		case <-n.stop:
-			return
-		}
-		joined, members := n.askMembers()
-		var err error
-		if !checked {
-			checked, err = n.checkJoined(joined)
-		}
-		if err == nil {
-			err = n.updateVoteStatus(append(joined, members...), time.Since(began))
-		}
-		if err != nil {
-			n.fail(err)
-			return
-		}
-		timer.Reset(n.joinDelay(n.LastContact() < leaderLostAfter))
+// checkVoteStatus asks the other nodes about themselves, and updates whether this node may vote. It returns
+// an error if their answers show that the node must not run.
+func (j *joiner) checkVoteStatus(check *voteCheck) error {
+	if j.transport.Stage() == Fresh {
+		// The node has nothing that it could have copied or kept from before a recovery.
+		return nil
 	}
+	joined, members := j.askMembers()
+	if !check.isJoinChecked {
+		var err error
+		if check.isJoinChecked, err = j.checkJoined(joined); err != nil {
+			return err
+		}
+	}
+	return j.updateVoteStatus(append(joined, members...), time.Since(check.began))
 }
 
 // askMembers asks the nodes at the addresses to join, and the other members,
 // for their NodeInfo. It also looks for foreign nodes.
-func (n *Node) askMembers() (joined, members []NodeInfo) {
-	ctx, cancel := context.WithTimeout(context.Background(), infoTimeout)
+func (j *joiner) askMembers() (joined, members []NodeInfo) {
+	ctx, cancel := context.WithTimeout(j.ctx, infoTimeout)
 	defer cancel()
-	n.cancelOnStop(ctx, cancel)
 	var wg sync.WaitGroup
-	wg.Go(func() { joined, _ = n.askNodes(ctx, n.cfg.Join, nil) })
-	wg.Go(func() { members, _ = n.askNodes(ctx, nil, n.memberAddrs()) })
-	wg.Go(func() { n.updateForeignAlarm(ctx) })
+	wg.Go(func() { joined, _ = j.askNodes(ctx, j.cfg.Join, nil) })
+	wg.Go(func() { members, _ = j.askNodes(ctx, nil, j.memberAddrs()) })
+	wg.Go(func() { j.updateForeignAlarm(ctx) })
 	wg.Wait()
 	return joined, members
 }
 
 // memberAddrs lists the node ports of the other members, including those from
 // before a recovery.
-func (n *Node) memberAddrs() []string {
+func (j *joiner) memberAddrs() []string {
 	var addrs []string
-	for _, m := range n.members() {
+	for _, m := range j.transport.Members() {
 		addrs = append(addrs, string(m.Address))
 	}
-	if r := n.disk.identity.get().Recovery; r != nil {
+	if r := j.disk.Identity.Get().Recovery; r != nil {
 		addrs = append(addrs, r.Addrs...)
 	}
-	return slices.DeleteFunc(addrs, func(a string) bool { return a == n.addr() })
+	return slices.DeleteFunc(addrs, func(a string) bool { return a == j.addr() })
 }
 
 // checkJoined returns ErrOtherCluster if the addresses to join lead to another
@@ -108,17 +85,17 @@ func (n *Node) memberAddrs() []string {
 //
 // A foreign node that has only taken over an address must not keep a member from starting. So it is
 // ignored if it has a member's address, or if another address leads to this node's cluster.
-func (n *Node) checkJoined(joined []NodeInfo) (done bool, err error) {
-	id := n.disk.identity.get()
-	cluster := id.cluster()
-	if stage := n.stage(); stage == Fresh || stage == Promised || cluster == "" {
+func (j *joiner) checkJoined(joined []NodeInfo) (done bool, err error) {
+	id := j.disk.Identity.Get()
+	cluster := id.Cluster()
+	if stage := j.transport.Stage(); stage == Fresh || stage == Promised || cluster == "" {
 		return false, nil
 	}
 	if slices.ContainsFunc(joined, func(s NodeInfo) bool { return s.Stage == InCluster && s.ClusterID == cluster }) {
 		return true, nil
 	}
 	for _, s := range joined {
-		if s.Stage == InCluster && s.ClusterID != "" && !slices.Contains(n.memberAddrs(), s.Addr) {
+		if s.Stage == InCluster && s.ClusterID != "" && !slices.Contains(j.memberAddrs(), s.Addr) {
 			return false, fmt.Errorf("%w: node %s belongs to cluster %s, but the --join addresses to cluster %s (node %s at %s); "+
 				"use the addresses of its own cluster, or move its data directory aside to join the other one",
 				ErrOtherCluster, id.NodeID, cluster, s.ClusterID, s.NodeID, s.Addr)
@@ -127,59 +104,55 @@ func (n *Node) checkJoined(joined []NodeInfo) (done bool, err error) {
 	return false, nil
 }
 
-// updateVoteStatus updates this node's voteStatus from the reports of other nodes. It returns an
+// updateVoteStatus updates whether this node may vote from the reports of other nodes. It returns an
 // error if the node must stop. elapsed is the time since the node began to ask them.
-func (n *Node) updateVoteStatus(others []NodeInfo, elapsed time.Duration) error {
-	id := n.disk.identity.get()
+func (j *joiner) updateVoteStatus(others []NodeInfo, elapsed time.Duration) error {
+	id := j.disk.Identity.Get()
 	for _, s := range others {
-		if s.DiskID == id.DiskID && n.yieldsTo(s) {
+		if s.DiskID == id.DiskID && j.yieldsTo(s) {
 			return fmt.Errorf("%w: %w", ErrCopied, copiedDiskError(s))
 		}
 	}
-	others = slices.DeleteFunc(others, func(s NodeInfo) bool { return s.ClusterID == "" || s.ClusterID != id.cluster() })
-	n.updateAddresses(others)
+	others = slices.DeleteFunc(others, func(s NodeInfo) bool { return s.ClusterID == "" || s.ClusterID != id.Cluster() })
+	j.updateAddresses(others)
+	status := j.transport.VoteStatus()
 	for _, s := range others {
 		// A higher generation means that s was recovered without this node. While s is still starting,
 		// it may yet find its recovery unnecessary and stop. So it supersedes this node only once it
 		// has started, or if this node was recovered, too.
 		supersedes := s.Generation > id.Generation && (!s.Starting || id.Recovery != nil)
-		if supersedes && n.voteStatus.Swap(int32(superseded)) != int32(superseded) {
-			n.log.Error("the cluster was recovered without this node, which no longer belongs to it; to join it, move the data directory aside and start "+
+		if supersedes && status != transport.Superseded {
+			status = transport.Superseded
+			j.log.Error("the cluster was recovered without this node, which no longer belongs to it; to join it, move the data directory aside and start "+
 				"this node again with --join; if the recovery was a mistake, stop the recovered node permanently and restart this one",
 				"recovered", s.NodeID, "at", s.Addr)
 		}
 	}
-	switch voteStatus(n.voteStatus.Load()) {
-	case superseded:
-		return n.abstain()
-	case unverified:
-		if done, err := id.checkRecovery(others, n.addr(), elapsed, recoveredTimeouts*n.cfg.ElectionTimeout); !done {
+	switch status {
+	case transport.Superseded:
+		return j.transport.Abstain()
+	case transport.Unverified:
+		if done, err := checkRecovery(id, others, j.addr(), elapsed, recoveredTimeouts*j.cfg.ElectionTimeout); !done {
 			return err
 		}
-		n.voteStatus.Store(int32(mayVote))
-		if !n.isSoleVoter() && n.raft.LastContact().IsZero() {
-			// Restart the election timer. Otherwise this node would start an election at once, while
-			// others may still be starting.
-			n.transport.sendHeartbeat(n.raft.CurrentTerm())
-		}
-		return n.setElectionTimeouts(n.cfg.HeartbeatTimeout, n.cfg.ElectionTimeout)
+		return j.transport.AllowVotes()
 	}
 	return nil
 }
 
 // yieldsTo reports whether this node must stop because the process s uses the same disk ID. If only
 // one of the two is still starting, that one stops. Otherwise the one that started later stops.
-func (n *Node) yieldsTo(s NodeInfo) bool {
-	if starting := voteStatus(n.voteStatus.Load()) == unverified; starting != s.Starting {
+func (j *joiner) yieldsTo(s NodeInfo) bool {
+	if starting := j.transport.VoteStatus() == transport.Unverified; starting != s.Starting {
 		return starting
 	}
-	return s.Process < n.process
+	return s.Process < j.process
 }
 
 // checkRecovery checks that the recovery of this node, if any, was necessary. It returns ErrNotLost
 // if the old members have a leader. If any of them answers, done stays false until elapsed reaches
 // timeout, because they may still elect one. addr is this node's own address.
-func (id *identity) checkRecovery(old []NodeInfo, addr string, elapsed, timeout time.Duration) (done bool, err error) {
+func checkRecovery(id disk.Identity, old []NodeInfo, addr string, elapsed, timeout time.Duration) (done bool, err error) {
 	if id.Recovery == nil || len(old) == 0 {
 		return true, nil
 	}
@@ -194,19 +167,42 @@ func (id *identity) checkRecovery(old []NodeInfo, addr string, elapsed, timeout 
 	return elapsed >= timeout, nil
 }
 
-// abstain makes Raft a follower without a leader that never starts an election,
-// as on a node that has lost the majority.
-func (n *Node) abstain() error {
-	if err := n.setElectionTimeouts(never, never); err != nil {
-		return err
+// updateForeignAlarm keeps AlarmForeignNode active while a node of another cluster or generation
+// answers at a member's address.
+//
+// Calls from a foreign node raise no alarm. They are refused, and the fault is in the caller's cluster.
+func (j *joiner) updateForeignAlarm(ctx context.Context) {
+	members := j.otherMembers()
+	found := make([]string, len(members))
+	j.forEachMember(members, func(i int, p Peer) {
+		m := members[i]
+		want := j.nameOf(string(m.ID))
+		s, err := p.Info(ctx)
+		if err == nil && nameIn(s).isForeignTo(want) {
+			found[i] = fmt.Sprintf("At %s, %v answers instead of %v.", j.transport.Addresses.Current(m.ID, m.Address), nameIn(s), want)
+		}
+	})
+	found = slices.DeleteFunc(found, func(s string) bool { return s == "" })
+	if len(found) == 0 {
+		j.alarms.Clear(member.AlarmForeignNode)
+		return
 	}
-	if leader, _ := n.leader(); leader != "" || n.raft.State() != raft.Follower || n.raft.LastContact().IsZero() {
-		n.transport.sendHeartbeat(n.raft.CurrentTerm() + 1)
-	}
-	return nil
+	j.alarms.Raise(member.AlarmForeignNode, strings.Join(found, " ")+
+		" No data is exchanged with it. Start the member again, at any address, or remove it with \"pemba cluster remove\".")
 }
 
-// setElectionTimeouts sets Raft's heartbeat and election timeouts.
-func (n *Node) setElectionTimeouts(heartbeat, election time.Duration) error {
-	return n.reloadRaftConfig(n.raft, func(c *raft.ReloadableConfig) { c.HeartbeatTimeout, c.ElectionTimeout = heartbeat, election })
+// updateAddresses records the current addresses of this node and of the members in others. It
+// accepts an address only if the node there has the member's name and disk ID, and has finished
+// checking that no other process runs on a copy of that disk.
+func (j *joiner) updateAddresses(others []NodeInfo) {
+	for _, m := range j.transport.Members() {
+		if string(m.ID) == j.cfg.NodeID {
+			j.transport.Addresses.Set(m.ID, m.Address, raft.ServerAddress(j.addr()))
+		}
+		for _, s := range others {
+			if nameIn(s) == j.nameOf(string(m.ID)) && !s.Starting && s.DiskID == j.membership.diskOf(s.NodeID) {
+				j.transport.Addresses.Set(m.ID, m.Address, raft.ServerAddress(s.Addr))
+			}
+		}
+	}
 }

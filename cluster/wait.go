@@ -66,7 +66,7 @@ func (a *appliedWaiters) advance() {
 // Wait returns once the store has applied rev. The error is the context's
 // error, ErrFailed or ErrClosed. It is ErrDiskHangs if this node's disk hangs
 // and other nodes can answer instead.
-func (n *Node) Wait(ctx context.Context, rev uint64) error {
+func (n *core) Wait(ctx context.Context, rev uint64) error {
 	done, cancel := n.applied.wait(rev)
 	if done == nil {
 		return nil
@@ -78,7 +78,7 @@ func (n *Node) Wait(ctx context.Context, rev uint64) error {
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
-	case <-n.diskSpeed.stalled.changed():
+	case <-n.stalled.Changed():
 		return ErrDiskHangs
 	case <-n.failed:
 		return failedBy(n.Err())
@@ -111,3 +111,6 @@ func (h *waiterHeap) Pop() any {
 	w.heapIndex = -1
 	return w
 }
+
+// next is wait for the revision after the current one.
+func (a *appliedWaiters) next() (<-chan struct{}, func()) { return a.wait(a.store.Revision() + 1) }

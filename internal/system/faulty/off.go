@@ -39,3 +39,6 @@ func Setting(string) string { return "" }
 
 // Clock returns the function now unchanged.
 func Clock(now func() int64) func() int64 { return now }
+
+// DelayDisk does nothing without the build tag "faults".
+func DelayDisk() {}

@@ -99,3 +99,19 @@ func Clock(now func() int64) func() int64 {
 		return t + offset.Load()
 	}
 }
+
+// DelayDisk delays a synced write for the duration in the control file "slow", and for as long as the
+// control file "hang" exists.
+func DelayDisk() {
+	if text, slow := Control("slow"); slow {
+		if d, err := time.ParseDuration(text); err == nil {
+			time.Sleep(d)
+		}
+	}
+	for {
+		if _, hangs := Control("hang"); !hangs {
+			return
+		}
+		time.Sleep(10 * time.Millisecond)
+	}
+}

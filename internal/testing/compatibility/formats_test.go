@@ -23,7 +23,7 @@ var formats = []struct{ name, file, constant string }{
 	{"log-entry", "store/codec.go", "entryVersion"},
 	{"snapshot", "store/snapshot.go", "snapshotFormat"},
 	{"archive", "internal/backup/writer.go", "format"},
-	{"data-directory", "cluster/identity.go", "identityFormat"},
+	{"data-directory", "cluster/internal/disk/identity.go", "Format"},
 	{"protocol", "cluster/member/protocol.go", "Protocol"},
 	{"consistency-token", "internal/consistencytoken/token.go", "prefix"},
 	{"iam-sealed-secret", "internal/iam/credential/masterkey.go", "sealVersion"},

@@ -1,0 +1,95 @@
+package cluster
+
+import (
+	"context"
+	"time"
+
+	"github.com/pemba-authz/pemba/store"
+)
+
+// This file has the methods of Node that one of its parts implements.
+
+// Propose replicates c and returns its outcome. The leader sets c's time. If
+// this node does not lead, it forwards c to the leader, for which it waits up
+// to a few seconds. Every error wraps either ErrNotProposed or
+// ErrUnknownOutcome, and a cause: ErrNotLeader, ErrOverloaded, ErrTooLarge,
+// ErrDiskFull, ErrStoreFull, ErrLevel, ErrFailed, ErrClosed or the context's
+// error. An Outcome other than OK is not an error. This node's own store may
+// not have applied the command yet; see Wait.
+func (n *Node) Propose(ctx context.Context, c store.Command) (store.Outcome, error) {
+	return n.proposer.propose(ctx, c, false)
+}
+
+// ProposeReserved works like Propose, but c is accepted even if the store is full. No limit applies, so
+// it is only for the commands of operators, and for maintenance that removes data.
+func (n *Node) ProposeReserved(ctx context.Context, c store.Command) (store.Outcome, error) {
+	return n.proposer.propose(ctx, c, true)
+}
+
+// Submit queues c for replication and returns without waiting for the outcome. It does not retry,
+// and its error always wraps ErrNotProposed.
+//
+// Commands that one goroutine submits for one tenant are applied in the order of the calls. Only a
+// command whose outcome is unknown may be applied after later ones.
+func (n *Node) Submit(ctx context.Context, c store.Command) (Pending, error) {
+	return n.proposer.submit(ctx, c, &proposal{})
+}
+
+// ReadIndex returns a revision that includes every write acknowledged anywhere
+// before the call. Call Wait with it before reading. If this node does not
+// lead, it asks the leader, for which it waits up to a few seconds. The error
+// is ErrNotLeader, the context's error, ErrFailed or ErrClosed.
+func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
+	return n.reader.readIndex(ctx)
+}
+
+// CheckAhead checks a revision that this node has not applied yet. It returns
+// nil if the revision is committed, ErrFuture if it is beyond the newest one,
+// and another error if that cannot be determined.
+func (n *Node) CheckAhead(ctx context.Context, rev uint64) error {
+	return n.reader.checkAhead(ctx, rev)
+}
+
+// LastContact returns how long ago this node's store was last known to contain everything that was
+// committed. That is an upper bound for the staleness of local reads. It is 0 for a standalone node,
+// and the maximum duration if the node has never caught up. A leader is no exception: it also counts
+// from its last successful read index round, because another node may already have replaced it.
+func (n *Node) LastContact() time.Duration {
+	return n.reader.lastContact()
+}
+
+// Operate asks the leader to perform o. It may be called on any member. For a Transfer, it returns
+// the ID of the new leader. A leader that is to be removed or demoted transfers leadership first.
+// The disk of a removed member cannot be used in this cluster again.
+//
+// The error is a *RefusedError if the operation is not possible, for example because the remaining
+// reachable voters would not be a majority. ErrNotLeader means that there is no leader, and
+// ErrUnknownOutcome means that the operation may have taken effect.
+func (n *Node) Operate(ctx context.Context, o Operation) (string, error) {
+	return n.membership.operate(ctx, o)
+}
+
+// AddNode asks the fresh node at a client address to join this cluster. It
+// returns the node's ID once the node is a member.
+func (n *Node) AddNode(ctx context.Context, clientAddr string) (id string, err error) {
+	return n.membership.addNode(ctx, clientAddr)
+}
+
+// Retention returns how long old revisions currently stay readable. It is shorter than
+// Config.HistoryRetention while memory is short. A negative result means forever.
+func (n *Node) Retention() time.Duration {
+	return n.housekeeper.retention()
+}
+
+// DataSize returns the memory of the replicated state in bytes, as last measured. It is 0 without Config.MemoryLimit.
+func (n *Node) DataSize() int64 {
+	return n.memory.used.Load()
+}
+
+// JoinError returns why the node is not a member yet, or cannot reach its leader. It is nil if nothing is wrong.
+func (n *Node) JoinError() error {
+	if err := n.joiner.lastErr.Load(); err != nil {
+		return *err
+	}
+	return nil
+}

@@ -1,0 +1,91 @@
+package cluster
+
+import (
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/pemba-authz/pemba/cluster/internal/transport"
+	"github.com/pemba-authz/pemba/cluster/member"
+)
+
+// member returns the member called id in the latest configuration, which may not be committed.
+func (n *core) member(id string) (raft.Server, bool) { return n.transport.Member(raft.ServerID(id)) }
+
+// voters returns the voters in the latest configuration.
+func (n *core) voters() []raft.ServerID {
+	var ids []raft.ServerID
+	for _, s := range n.transport.Members() {
+		if s.Suffrage == raft.Voter {
+			ids = append(ids, s.ID)
+		}
+	}
+	return ids
+}
+
+// isSoleVoter reports whether this node is the only voter.
+func (n *core) isSoleVoter() bool {
+	v := n.voters()
+	return len(v) == 1 && v[0] == raft.ServerID(n.cfg.NodeID)
+}
+
+// isVoter reports whether the node called id is a voter in c.
+func isVoter(c raft.Configuration, id string) bool {
+	return slices.ContainsFunc(c.Servers, func(s raft.Server) bool { return s.ID == raft.ServerID(id) && s.Suffrage == raft.Voter })
+}
+
+// otherMembers returns the members besides this node, or nil if Config.Peers is not set.
+func (n *core) otherMembers() []raft.Server {
+	var out []raft.Server
+	for _, m := range n.transport.Members() {
+		if string(m.ID) != n.cfg.NodeID && n.hasPeers() {
+			out = append(out, m)
+		}
+	}
+	return out
+}
+
+// isReachable reports whether id has answered this leader within d.
+func (n *core) isReachable(id raft.ServerID, d time.Duration) bool {
+	return id == raft.ServerID(n.cfg.NodeID) || n.transport.Followers.SinceContact(id) < d
+}
+
+// hasPeers reports whether this node can forward requests to other members.
+func (n *core) hasPeers() bool { return n.cfg.Peers != nil }
+
+// isStandalone reports whether there can be no other members.
+func (n *core) isStandalone() bool { return n.cfg.RaftAddr == "" && n.cfg.Transport == nil }
+
+// addr returns the address at which other members reach this node.
+func (n *core) addr() string { return string(n.transport.LocalAddr()) }
+
+// hasLog reports whether this node has any replicated data.
+func (n *core) hasLog() bool { return n.raft.LastIndex() > 0 }
+
+// Info describes this node to anyone who looks for members.
+func (n *core) Info() NodeInfo {
+	id := n.disk.Identity.Get()
+	s := NodeInfo{
+		NodeID:     id.NodeID,
+		DiskID:     id.DiskID,
+		Addr:       n.addr(),
+		Stage:      id.Stage(n.hasLog()),
+		ClusterID:  id.Cluster(),
+		Expect:     n.cfg.BootstrapExpect,
+		Level:      n.cfg.level,
+		Generation: id.Generation,
+		Starting:   n.transport.VoteStatus() == transport.Unverified,
+		Process:    n.process,
+		Protocol:   member.Protocol,
+	}
+	if s.ClusterID == "" && s.Stage == InCluster {
+		// The node has not saved its cluster's ID yet.
+		s.ClusterID, _ = n.store.Cluster()
+	}
+	if s.Stage == Promised {
+		s.Proposer = id.Plan.Founders[0].ID
+	}
+	_, s.Leader = n.transport.Leader()
+	return s
+}

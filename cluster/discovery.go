@@ -1,0 +1,116 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/pemba-authz/pemba/internal/apierr"
+)
+
+// discover returns the NodeInfo of the nodes at the addresses in Config.Join and at all known node
+// ports. The error lists the Join addresses that did not answer.
+func (j *joiner) discover(ctx context.Context) ([]NodeInfo, error) {
+	return j.askNodes(ctx, j.cfg.Join, j.knownAddrs())
+}
+
+// askNodes asks the nodes at the given client addresses and node ports for their NodeInfo, in
+// parallel. The result contains each other node once. It is valid even if there is an error, which
+// lists the client addresses that did not answer and the nodes that use this node's ID.
+func (j *joiner) askNodes(ctx context.Context, clients, ports []string) ([]NodeInfo, error) {
+	var mu sync.Mutex
+	var all []NodeInfo
+	var errs []error
+	add := func(s []NodeInfo, err error) {
+		mu.Lock()
+		defer mu.Unlock()
+		all = append(all, s...)
+		if err != nil {
+			errs = append(errs, err)
+		}
+	}
+	var wg sync.WaitGroup
+	for _, addr := range clients {
+		wg.Go(func() { add(j.cfg.Discovery.Discover(ctx, addr)) })
+	}
+	for _, addr := range ports {
+		wg.Go(func() {
+			if s, err := j.anyNodeAt(addr).Info(ctx); err == nil {
+				add([]NodeInfo{s}, nil)
+			}
+		})
+	}
+	wg.Wait()
+	// Sort the errors so that the same problems result in the same text, which is logged only once.
+	slices.SortFunc(errs, func(a, b error) int { return strings.Compare(a.Error(), b.Error()) })
+	// Remove duplicates and this node itself.
+	key := func(s NodeInfo) string { return s.DiskID + s.Process }
+	slices.SortFunc(all, func(a, b NodeInfo) int { return strings.Compare(key(a), key(b)) })
+	all = slices.CompactFunc(all, func(a, b NodeInfo) bool { return key(a) == key(b) })
+	all = slices.DeleteFunc(all, func(s NodeInfo) bool { return s.Process == j.process })
+	for _, s := range all {
+		if s.NodeID == j.cfg.NodeID {
+			errs = append(errs, fmt.Errorf("another node with the ID %s runs at %s", s.NodeID, s.Addr))
+		}
+	}
+	return all, errors.Join(errs...)
+}
+
+// knownAddrs lists the node ports of members, founders, and clusters that have
+// invited this node.
+func (j *joiner) knownAddrs() []string {
+	addrs := append(j.memberAddrs(), j.invitations.all()...)
+	if p := j.disk.Identity.Get().Plan; p != nil {
+		for _, f := range p.Founders {
+			addrs = append(addrs, f.Addr)
+		}
+	}
+	slices.Sort(addrs)
+	addrs = slices.Compact(addrs)
+	return slices.DeleteFunc(addrs, func(a string) bool { return a == j.addr() })
+}
+
+// invitations are the node ports of clusters that have invited this node to
+// join.
+type invitations struct {
+	// added signals a new invitation. Its capacity is 1.
+	added chan struct{}
+	// mu guards addrs.
+	mu    sync.Mutex
+	addrs []string
+}
+
+// maxInvitations bounds the memory that invitations can take.
+const maxInvitations = 16
+
+func (i *invitations) all() []string {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	return slices.Clone(i.addrs)
+}
+
+// add stores addr and wakes the joiner.
+func (i *invitations) add(addr string) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if !slices.Contains(i.addrs, addr) && len(i.addrs) < maxInvitations {
+		i.addrs = append(i.addrs, addr)
+	}
+	select {
+	case i.added <- struct{}{}:
+	default:
+	}
+}
+
+// invite implements Service.Invite.
+func (j *joiner) invite(addr string) error {
+	if stage := j.transport.Stage(); stage != Fresh {
+		return &RefusedError{apierr.NotFresh, fmt.Sprintf("node %s is not new: %s", j.cfg.NodeID, stage),
+			"start the node with --join and a new data directory; without --join it bootstraps its own cluster"}
+	}
+	j.invitations.add(addr)
+	return nil
+}

@@ -1,0 +1,35 @@
+package cluster
+
+import (
+	"fmt"
+	"sync/atomic"
+
+	"github.com/pemba-authz/pemba/cluster/member"
+)
+
+// health watches this node's disk and clock, and receives the damage that is found in its files. It raises the
+// alarms, and keeps an unhealthy node from leading. HEALTH.md explains the rules.
+type health struct {
+	*core
+	leadership *leadership
+	// voterDisks says, on a leader, what the disks of the other voters have no room for. It is nil before the first check.
+	voterDisks atomic.Pointer[diskShortage]
+	// probing is a semaphore of capacity 1, which is held while the disk is probed.
+	probing chan struct{}
+	// lastDamage is the text of the last damage, which Raft's retries report again and again.
+	lastDamage atomic.Pointer[string]
+}
+
+// reportDamage raises the alarm for a damaged file, and makes the node hand over leadership. Both last until the
+// process ends, because nothing is repaired. It does not block.
+func (h *health) reportDamage(damage *CorruptError) {
+	if last := h.lastDamage.Swap(new(damage.Error())); last != nil && *last == damage.Error() {
+		return
+	}
+	h.log.Error("a file is damaged", "file", damage.File, "err", damage.Err)
+	h.alarms.Raise(member.AlarmDamagedFile, fmt.Sprintf("%s is damaged: %v. Check the disk, and replace the node. "+
+		"If it is the only one, make a backup before you restart it.", damage.File, damage.Err))
+	h.leadership.needsSnapshot.Store(true)
+	// The node may be unable to bring a follower up to date, but it still serves clients.
+	h.leadership.restrict(member.AlarmDamagedFile, leadAsLastResort)
+}

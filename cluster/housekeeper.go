@@ -1,0 +1,43 @@
+package cluster
+
+import (
+	"time"
+
+	"github.com/pemba-authz/pemba/cluster/internal/wait"
+)
+
+// housekeeper keeps the log and the store from growing without a limit.
+type housekeeper struct {
+	*core
+	memory   *memory
+	proposer *proposer
+}
+
+// snapshotRetryInterval is the pause after a failed snapshot.
+const snapshotRetryInterval = 10 * time.Second
+
+// compact runs until the node stops. It takes a snapshot whenever the log has
+// grown by SnapshotBytes since the last one. Raft itself checks the number of
+// entries.
+func (hk *housekeeper) compact() {
+	for {
+		select {
+		case <-hk.disk.Log.Filled():
+		case <-hk.ctx.Done():
+			return
+		}
+		for hk.disk.Log.IsFull() {
+			err := hk.Snapshot()
+			if err == nil {
+				break
+			}
+			if hk.isStopping() {
+				return // the snapshot was abandoned because the node stops
+			}
+			hk.log.Error("take snapshot", "err", err)
+			if !wait.Sleep(hk.ctx, snapshotRetryInterval) {
+				return
+			}
+		}
+	}
+}

@@ -1,0 +1,349 @@
+package disk
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"os"
+	"slices"
+	"sync"
+)
+
+// boltFile is a bbolt file that checkBolt is verifying. bbolt trusts its file, so damage causes
+// panics or memory faults, some of them in goroutines where they cannot be recovered. checkBolt
+// therefore reads the file before bbolt does, and returns an error instead.
+//
+// The file consists of pages of one size, in the machine's byte order (see
+// go.etcd.io/bbolt/internal/common). Pages 0 and 1 are meta pages, which are written in turn. The
+// newer one names the root page and the first unused page. Branch and leaf pages contain elements
+// followed by keys and values, which may continue on overflow pages. The fields are at these byte
+// offsets:
+//
+//	page header     0 page ID, 8 flags, 10 element count, 12 overflow page count
+//	meta            0 magic, 4 version, 8 page size, 16 root page, 40 first unused page,
+//	                48 transaction ID, 56 checksum
+//	branch element  0 key offset, 4 key length, 8 child page
+//	leaf element    0 flags, 4 key offset, 8 key length, 12 value length
+type boltFile struct {
+	f        *os.File
+	size     int64
+	pageSize int64
+	unused   uint64          // the first page that has never been used
+	seen     map[uint64]bool // pages that the tree has referred to
+	buckets  []string        // names of the buckets found so far, in order
+	// tail holds copies of the pages that an append replaces, by ID. They are read instead of the file.
+	tail map[uint64][]byte
+	// isCopyingTail makes walk follow only the last element of each branch, and add the pages to tail.
+	isCopyingTail bool
+}
+
+const (
+	boltMagic   = 0xED0CDAED
+	boltVersion = 2
+	// These are sizes in bytes.
+	boltHeader     = 16
+	boltElement    = 16
+	boltBucketHead = 16
+	// These are the flags of a page.
+	boltBranch = 0x01
+	boltLeaf   = 0x02
+	boltMeta   = 0x04
+	// boltSubBucket is the flag of a leaf element whose value is a bucket.
+	boltSubBucket = 0x01
+)
+
+var nativeEndian = binary.NativeEndian
+
+// checkBolt verifies the tree of a bbolt file. A missing or empty file is
+// valid.
+func checkBolt(path string) error { return checkBoltBesideAppends(path, new(sync.Mutex)) }
+
+// checkBoltInUse is checkBolt for a file that is being written. Locking writes must keep bbolt from
+// changing the file. The lock is held for long only if the file is damaged, or entries are being deleted.
+func checkBoltInUse(path string, writes sync.Locker) error {
+	if checkBoltBesideAppends(path, writes) == nil {
+		return nil
+	}
+	writes.Lock()
+	defer writes.Unlock()
+	return checkBolt(path)
+}
+
+// checkBoltBesideAppends holds writes while it copies the few pages that an append replaces, and then
+// verifies the tree. A concurrent deletion replaces other pages, too, and may cause a false error.
+func checkBoltBesideAppends(path string, writes sync.Locker) error {
+	f, err := os.Open(path)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	b := &boltFile{f: f, tail: map[uint64][]byte{}}
+	writes.Lock()
+	root, err := b.copyTail()
+	writes.Unlock()
+	if err != nil || b.size == 0 {
+		return err
+	}
+	if err := b.walkTree(root); err != nil {
+		return err
+	}
+	// raft-boltdb creates both buckets at once, and creates them again if they
+	// are missing.
+	if len(b.buckets) > 0 && !slices.Equal(b.buckets, []string{"conf", "logs"}) {
+		return fmt.Errorf("its buckets are %q", b.buckets)
+	}
+	return nil
+}
+
+// copyTail sets b.size and fills b.tail. It returns the root page, or 0 if the file is empty.
+func (b *boltFile) copyTail() (root uint64, err error) {
+	info, err := b.f.Stat()
+	if err != nil || info.Size() == 0 {
+		return 0, err
+	}
+	b.size = info.Size()
+	root, err = b.readMeta()
+	if err != nil {
+		return 0, err
+	}
+	b.isCopyingTail = true
+	err = b.walkTree(root)
+	b.isCopyingTail = false
+	return root, err
+}
+
+// walkTree checks the tree with the given root page.
+func (b *boltFile) walkTree(root uint64) error {
+	b.seen = map[uint64]bool{0: true, 1: true}
+	b.buckets = nil
+	return b.walk(root, new(keyOrder))
+}
+
+// readMeta returns the root page according to the newer meta page. Both must be
+// valid: bbolt writes them in turn, so an invalid one may have been the newer,
+// and the other would silently undo the last acknowledged write. A power loss
+// does not tear a meta page, because its 80 bytes are in one disk sector.
+func (b *boltFile) readMeta() (root uint64, err error) {
+	b.pageSize = b.findPageSize()
+	if b.pageSize == 0 {
+		return 0, errors.New("no valid meta page")
+	}
+	var newest uint64
+	for id := range int64(2) {
+		m, ok := b.metaAt(id, b.pageSize)
+		if !ok {
+			return 0, fmt.Errorf("meta page %d is damaged; it may be the only one that contains the last write", id)
+		}
+		if txid := nativeEndian.Uint64(m[48:]); id == 0 || txid > newest {
+			newest = txid
+			root = nativeEndian.Uint64(m[16:])
+			b.unused = nativeEndian.Uint64(m[40:])
+		}
+	}
+	return root, nil
+}
+
+// findPageSize returns the page size according to a valid meta page, or 0 if there is none.
+func (b *boltFile) findPageSize() int64 {
+	// Try the powers of two from 512 bytes to 64 KiB.
+	for size := int64(512); size <= 64<<10; size <<= 1 {
+		for id := range int64(2) {
+			if _, ok := b.metaAt(id, size); ok {
+				return size
+			}
+		}
+	}
+	return 0
+}
+
+// metaAt returns the meta data of page id (0 or 1), assuming pages of pageSize bytes. It
+// reports whether the page is valid under that assumption.
+func (b *boltFile) metaAt(id, pageSize int64) ([]byte, bool) {
+	const metaSize = 64
+	page := make([]byte, boltHeader+metaSize)
+	_, err := b.f.ReadAt(page, id*pageSize)
+	m := page[boltHeader:]
+	hasValidHeader := nativeEndian.Uint64(page) == uint64(id) && nativeEndian.Uint16(page[8:]) == boltMeta
+	return m, err == nil && hasValidHeader && validMeta(m) && int64(nativeEndian.Uint32(m[8:])) == pageSize
+}
+
+// validMeta reports whether the meta data m has the right magic number, version and checksum.
+func validMeta(m []byte) bool {
+	h := fnv.New64a()
+	h.Write(m[:56])
+	return nativeEndian.Uint32(m) == boltMagic && nativeEndian.Uint32(m[4:]) == boltVersion && nativeEndian.Uint64(m[56:]) == h.Sum64()
+}
+
+// keyOrder checks that the keys of a bucket ascend.
+type keyOrder struct {
+	last       []byte // the most recent leaf key, or nil before the first one
+	lowerBound []byte // lower bound of all further keys, from the branch pages above
+}
+
+// checkNext returns an error unless key may be the next key of a branch or a leaf.
+func (o *keyOrder) checkNext(key []byte) error {
+	if len(key) == 0 {
+		return errors.New("a key is empty")
+	}
+	if o.last != nil && bytes.Compare(key, o.last) <= 0 || bytes.Compare(key, o.lowerBound) < 0 {
+		return errors.New("keys are out of order")
+	}
+	return nil
+}
+
+// walk checks the subtree of page id.
+func (b *boltFile) walk(id uint64, order *keyOrder) error {
+	page, err := b.read(id)
+	if err != nil {
+		return err
+	}
+	if b.isCopyingTail {
+		b.tail[id] = page
+	}
+	if err := b.checkElements(page, order); err != nil {
+		return fmt.Errorf("page %d: %w", id, err)
+	}
+	return nil
+}
+
+// read returns page id with its overflow pages.
+func (b *boltFile) read(id uint64) ([]byte, error) {
+	if id >= b.unused || id >= uint64(b.size/b.pageSize) {
+		return nil, fmt.Errorf("page %d is out of bounds", id)
+	}
+	head, err := b.bytesAt(id, boltHeader)
+	if err != nil {
+		return nil, fmt.Errorf("page %d: %w", id, err)
+	}
+	pages := uint64(nativeEndian.Uint32(head[12:])) + 1
+	if nativeEndian.Uint64(head) != id || id+pages > b.unused || int64(id+pages)*b.pageSize > b.size {
+		return nil, fmt.Errorf("page %d has a bad header", id)
+	}
+	for p := id; p < id+pages; p++ {
+		if b.seen[p] {
+			return nil, fmt.Errorf("page %d is referred to twice", p)
+		}
+		b.seen[p] = true
+	}
+	return b.bytesAt(id, int64(pages)*b.pageSize)
+}
+
+// bytesAt returns n bytes from the beginning of page id.
+func (b *boltFile) bytesAt(id uint64, n int64) ([]byte, error) {
+	if page, ok := b.tail[id]; ok {
+		return page[:n], nil
+	}
+	data := make([]byte, n)
+	_, err := b.f.ReadAt(data, int64(id)*b.pageSize)
+	return data, err
+}
+
+// checkElements checks all elements of a branch or leaf page, and the subtrees below them.
+func (b *boltFile) checkElements(page []byte, order *keyOrder) error {
+	flags, count := nativeEndian.Uint16(page[8:]), int(nativeEndian.Uint16(page[10:]))
+	if flags != boltBranch && flags != boltLeaf {
+		return fmt.Errorf("unexpected page type %#x", flags)
+	}
+	if boltHeader+count*boltElement > len(page) {
+		return errors.New("too many elements")
+	}
+	if flags == boltBranch && count == 0 {
+		return errors.New("a branch without elements")
+	}
+	if !countFits(page, flags, count) {
+		return errors.New("the number of elements is not what was written")
+	}
+	first := 0
+	if flags == boltBranch && b.isCopyingTail {
+		first = count - 1
+	}
+	for i := first; i < count; i++ {
+		offset := boltHeader + i*boltElement
+		var err error
+		if flags == boltBranch {
+			err = b.checkBranchElement(page, offset, order)
+		} else {
+			err = b.checkLeafElement(page, offset, order)
+		}
+		if err != nil {
+			return fmt.Errorf("element %d: %w", i, err)
+		}
+	}
+	return nil
+}
+
+// countFits checks the element count of a page: bbolt puts the first key right
+// behind the last element. Without this check, a page with too small a count
+// would look valid.
+func countFits(page []byte, flags uint16, count int) bool {
+	if count == 0 {
+		end := min(boltHeader+boltElement, len(page))
+		return !slices.ContainsFunc(page[boltHeader:end], func(c byte) bool { return c != 0 })
+	}
+	pos := page[boltHeader:]
+	if flags == boltLeaf {
+		pos = pos[4:]
+	}
+	return nativeEndian.Uint32(pos) == uint32(count*boltElement)
+}
+
+// checkBranchElement checks the element at offset and the page that it refers to.
+func (b *boltFile) checkBranchElement(page []byte, offset int, order *keyOrder) error {
+	pos, klen := uint64(nativeEndian.Uint32(page[offset:])), uint64(nativeEndian.Uint32(page[offset+4:]))
+	key, err := cut(page, uint64(offset)+pos, klen)
+	if err != nil {
+		return err
+	}
+	if err := order.checkNext(key); err != nil {
+		return err
+	}
+	order.lowerBound = bytes.Clone(key)
+	return b.walk(nativeEndian.Uint64(page[offset+8:]), order)
+}
+
+// checkLeafElement checks the element at offset and, if it is a bucket, its contents.
+func (b *boltFile) checkLeafElement(page []byte, offset int, order *keyOrder) error {
+	flags, pos := nativeEndian.Uint32(page[offset:]), uint64(nativeEndian.Uint32(page[offset+4:]))
+	klen, vlen := uint64(nativeEndian.Uint32(page[offset+8:])), uint64(nativeEndian.Uint32(page[offset+12:]))
+	kv, err := cut(page, uint64(offset)+pos, klen+vlen)
+	if err != nil {
+		return err
+	}
+	key, value := kv[:klen], kv[klen:]
+	if err := order.checkNext(key); err != nil {
+		return err
+	}
+	order.last = append([]byte{}, key...)
+	if flags&boltSubBucket == 0 {
+		return nil
+	}
+	b.buckets = append(b.buckets, string(key))
+	if len(value) < boltBucketHead {
+		return errors.New("bucket without header")
+	}
+	if root := nativeEndian.Uint64(value); root != 0 {
+		return b.walk(root, new(keyOrder))
+	}
+	// A small bucket is stored inline: a leaf page with its own header.
+	if len(value) < boltBucketHead+boltHeader {
+		return errors.New("inline bucket without page")
+	}
+	page = value[boltBucketHead:]
+	if nativeEndian.Uint64(page) != 0 || nativeEndian.Uint16(page[8:]) != boltLeaf || nativeEndian.Uint32(page[12:]) != 0 {
+		return errors.New("inline bucket with a bad header")
+	}
+	return b.checkElements(page, new(keyOrder))
+}
+
+// cut returns the n bytes of page that start at offset from, or an error if they are out of bounds.
+func cut(page []byte, from, n uint64) ([]byte, error) {
+	if from > uint64(len(page)) || n > uint64(len(page))-from {
+		return nil, errors.New("it points beyond its page")
+	}
+	return page[from : from+n], nil
+}

@@ -1,0 +1,76 @@
+package disk
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+	"slices"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/pemba-authz/pemba/internal/system/faulty"
+)
+
+// Neither bbolt nor Raft's transport detects damage, so each log entry carries two checksums in
+// raft.Log.Extensions. The first covers its type and data, and is added when a command is proposed.
+// The second covers its index, its term and the first. The leader adds it when it stores the entry.
+// From then on, no node computes them except to compare.
+const entrySumBytes = 2 * crc32.Size
+
+// castagnoli is the table for CRC-32C checksums.
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// ChecksumOf returns the checksum of a log entry's data and type.
+func ChecksumOf(t raft.LogType, data []byte) []byte {
+	sum := crc32.Update(crc32.Checksum(data, castagnoli), castagnoli, []byte{byte(t)})
+	return binary.LittleEndian.AppendUint32(nil, sum)
+}
+
+// VerifyChecksum returns an error unless l carries the checksum that ChecksumOf computes.
+func VerifyChecksum(l *raft.Log) error {
+	if !bytes.HasPrefix(l.Extensions, ChecksumOf(l.Type, l.Data)) {
+		return fmt.Errorf("the checksum of entry %d does not match its data", l.Index)
+	}
+	return nil
+}
+
+// positionSum returns the second checksum of e, which must have the first.
+func positionSum(e *raft.Log) uint32 {
+	var b [8 + 8 + crc32.Size]byte
+	binary.LittleEndian.PutUint64(b[0:], e.Index)
+	binary.LittleEndian.PutUint64(b[8:], e.Term)
+	copy(b[16:], e.Extensions)
+	return crc32.Checksum(b[:], castagnoli)
+}
+
+// WithChecksums adds the missing checksums to the entries that this node has created as a leader.
+// It copies what it changes, because Raft shares the entries.
+func WithChecksums(logs []*raft.Log) []*raft.Log {
+	out := slices.Clone(logs)
+	for i, e := range logs {
+		if len(e.Extensions) == entrySumBytes {
+			continue
+		}
+		c := *e
+		if len(c.Extensions) == 0 {
+			c.Extensions = ChecksumOf(c.Type, c.Data)
+		}
+		c.Extensions = binary.LittleEndian.AppendUint32(slices.Clip(c.Extensions), positionSum(&c))
+		out[i] = &c
+	}
+	return out
+}
+
+// VerifyEntry returns an error unless e is the intact entry with the given index.
+func VerifyEntry(e *raft.Log, index uint64) error {
+	switch {
+	case faulty.TrustFiles:
+		return nil
+	case e.Index != index:
+		return fmt.Errorf("entry %d says that it is entry %d", index, e.Index)
+	case len(e.Extensions) != entrySumBytes || binary.LittleEndian.Uint32(e.Extensions[crc32.Size:]) != positionSum(e):
+		return fmt.Errorf("the checksum of entry %d does not match its index and term", index)
+	}
+	return VerifyChecksum(e)
+}

@@ -1,0 +1,289 @@
+// Package disk holds a node's files: its identity, Raft's log and snapshots, the audit trail and the saved
+// watermark. It verifies everything that it reads, and measures the speed and the free space of the disk.
+// Together with package transport, it contains all reliance on internals of hashicorp/raft and bbolt.
+package disk
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
+
+	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/audit"
+	"github.com/pemba-authz/pemba/internal/system"
+)
+
+// Options configures a Disk. The fields of cluster.Config with the same names describe the details.
+type Options struct {
+	NodeID  string
+	DataDir string
+	// Stores replaces the files of DataDir if it is set.
+	Stores                                    *Stores
+	WrapLog                                   func(raft.LogStore) raft.LogStore
+	FreeDisk                                  func() (free, size int64, err error)
+	MinFreeDisk, SnapshotBytes, TrailingBytes int64
+	WriteDeadline                             time.Duration
+	OnSync                                    func(time.Duration)
+	AuditDir                                  string
+	Audit                                     audit.Options
+	// Logger is also passed to Raft's snapshot store.
+	Logger hclog.Logger
+
+	// Fail is called if the node cannot continue, and OnDamage if a running node finds damage but can
+	// continue. Both may be called from any goroutine and more than once, and must not block.
+	Fail     func(error)
+	OnDamage func(*CorruptError)
+	// Stop is closed when the node stops. That aborts the snapshots being written.
+	Stop <-chan struct{}
+}
+
+// Stores replaces the files of the data directory, for example by Raft's in-memory stores. The caller closes it.
+type Stores struct {
+	Log       raft.LogStore
+	Stable    raft.StableStore
+	Snapshots raft.SnapshotStore
+	// Identity stores the node's identity. If it is nil, each Disk gets a new identity.
+	Identity IdentityStore
+	// Probe takes as long as a synced write does. By default it returns at once.
+	Probe func() error
+}
+
+// Disk is the persistent state of a node. It is safe for concurrent use.
+type Disk struct {
+	Identity  *IdentityFile
+	Log       *Log
+	Stable    raft.StableStore
+	Snapshots *Snapshots
+	// Trail is nil if the node has no audit trail.
+	Trail *audit.Trail
+
+	opts Options
+	// dir and bolt are nil if Options.Stores is used.
+	dir   *dataDir
+	bolt  *LogFile
+	meter meter
+	// raft is nil until Raft has started. Until then, damage is only returned as an error.
+	raft atomic.Pointer[raft.Raft]
+}
+
+// diskKey is the key under which raft.db stores the disk ID. It must match the ID in node.json.
+var diskKey = []byte("pemba.disk_id")
+
+// Open opens and locks the node's persistent state. The caller must call Scan before Raft uses it.
+func Open(opts Options) (*Disk, error) {
+	d, err := openState(opts)
+	if err != nil || opts.AuditDir == "" && d.dir == nil {
+		return d, err
+	}
+	opts.Audit.OnDamage = func(file string, cause error) { opts.OnDamage(&CorruptError{file, cause}) }
+	d.Trail, err = audit.Open(cmp.Or(opts.AuditDir, filepath.Join(opts.DataDir, "audit")), opts.Audit)
+	if err != nil {
+		return nil, errors.Join(err, d.Close())
+	}
+	return d, nil
+}
+
+// openState opens everything but the audit trail.
+func openState(opts Options) (*Disk, error) {
+	d := &Disk{opts: opts}
+	d.Snapshots = &Snapshots{disk: d}
+	open := d.openFiles
+	if opts.Stores != nil {
+		open = d.openStores
+	}
+	if err := open(); err != nil {
+		_ = d.Close()
+		return nil, err
+	}
+	return d, nil
+}
+
+// openStores opens Options.Stores.
+func (d *Disk) openStores() (err error) {
+	stores := d.opts.Stores
+	d.Snapshots.SnapshotStore = stores.Snapshots
+	d.use(stores.Log, stores.Stable)
+	d.Identity, err = openIdentity(cmp.Or[IdentityStore](stores.Identity, &MemoryIdentity{}), d.opts.NodeID, d.opts.Fail)
+	return err
+}
+
+// openFiles opens and verifies the data directory.
+func (d *Disk) openFiles() (err error) {
+	d.dir, err = openDir(d.opts.DataDir, d.opts.NodeID)
+	if err != nil {
+		return err
+	}
+	d.Identity = &IdentityFile{store: d.dir, id: d.dir.id, fail: d.opts.Fail}
+	if err := d.Snapshots.openDir(d.dir.file("snapshots")); err != nil {
+		return err
+	}
+	if err := d.checkPresent(); err != nil {
+		return err
+	}
+	d.bolt, err = OpenLogFile(d.logName())
+	if err != nil {
+		return err
+	}
+	d.use(d.bolt, d.bolt)
+	if err := d.ensureDiskID(); err != nil {
+		return err
+	}
+	if err := system.SyncDir(d.dir.path); err != nil {
+		return err
+	}
+	return d.checkLog()
+}
+
+// use sets d.Log and d.Stable, which watch and verify the given stores.
+func (d *Disk) use(log raft.LogStore, stable raft.StableStore) {
+	if d.opts.WrapLog != nil {
+		log = d.opts.WrapLog(log)
+	}
+	d.Log = &Log{inner: log, disk: d, trailing: trailingLog{keep: d.opts.TrailingBytes}, onFull: make(chan struct{}, 1)}
+	d.Stable = stableStore{stable, d}
+}
+
+// Attach is called once Raft has started. From then on, damage is reported to Options.OnDamage.
+// firstNeeded returns the first log index that a follower still needs, or 0 if there is none.
+func (d *Disk) Attach(r *raft.Raft, firstNeeded func() uint64) {
+	d.Log.firstNeeded.Store(&firstNeeded)
+	d.raft.Store(r)
+}
+
+// Verify reads everything that the node would need after a restart, and reports damage to Options.OnDamage.
+func (d *Disk) Verify(ctx context.Context) {
+	if err := d.Identity.verify(); err != nil && !system.IsOutOfResources(err) {
+		d.opts.OnDamage(&CorruptError{filepath.Join(d.opts.DataDir, "node.json"), err})
+	}
+	d.Snapshots.verifyNewest()
+	if damage := d.Log.verify(ctx); damage != nil {
+		d.opts.OnDamage(damage)
+	} else if d.bolt != nil {
+		if err := d.bolt.verify(); err != nil && !system.IsOutOfResources(err) {
+			d.opts.OnDamage(d.Log.corrupt(err))
+		}
+	}
+}
+
+// LastEntry returns the position of the last entry in the log, or in the snapshot if that reaches further.
+func (d *Disk) LastEntry() (Position, error) {
+	meta, err := d.Snapshots.Newest()
+	if last := d.Log.lastPosition(); last.Index >= meta.Index {
+		return last, err
+	}
+	return Position{meta.Term, meta.Index}, err
+}
+
+// Corrupt returns err as damage of the log.
+func (d *Disk) Corrupt(err error) error { return d.Log.corrupt(err) }
+
+// whyRequired returns the evidence that this directory has been used before, in which case raft.db
+// must exist and contain a disk ID. It returns "" if the directory may be fresh.
+func (d *Disk) whyRequired() (string, error) {
+	if why := whyLogRequired(d.dir.id); why != "" {
+		return why, nil
+	}
+	newest, err := d.Snapshots.Newest()
+	if err != nil || newest.Index == 0 {
+		return "", err
+	}
+	return fmt.Sprintf("there is a snapshot up to entry %d", newest.Index), nil
+}
+
+// dataLostError returns the error for a raft.db that lacks required data.
+func (d *Disk) dataLostError(what, why string) error {
+	return &CorruptError{d.logName(), fmt.Errorf("%s, but %s", what, why)}
+}
+
+// checkPresent returns an error if raft.db is required but missing. It must run
+// before bbolt creates a new one.
+func (d *Disk) checkPresent() error {
+	why, err := d.whyRequired()
+	if err != nil || why == "" {
+		return err
+	}
+	info, err := os.Stat(d.logName())
+	switch {
+	case errors.Is(err, os.ErrNotExist):
+		return d.dataLostError("it is missing", why)
+	case err == nil && info.Size() == 0:
+		return d.dataLostError("it is empty", why)
+	}
+	return err
+}
+
+// ensureDiskID writes the disk ID into a fresh raft.db, or verifies it.
+func (d *Disk) ensureDiskID() error {
+	id, err := d.bolt.Get(diskKey)
+	switch {
+	case err == nil && string(id) == d.dir.id.DiskID:
+		return nil
+	case err == nil:
+		return fmt.Errorf("%s and node.json beside it belong to different nodes: %w", d.logName(), ErrForeignDir)
+	case !errors.Is(err, raftboltdb.ErrKeyNotFound):
+		return fmt.Errorf("read %s: %w", d.logName(), err)
+	}
+	// raft.db has no disk ID, which is only valid if it is fresh.
+	why, err := d.whyRequired()
+	if err != nil {
+		return err
+	}
+	if why != "" {
+		return d.dataLostError("it does not name its owner", why)
+	}
+	if last, err := d.bolt.LastIndex(); err != nil || last > 0 {
+		return &CorruptError{d.logName(), errors.Join(errors.New("it has entries but not its owner's id"), err)}
+	}
+	return d.bolt.Set(diskKey, []byte(d.dir.id.DiskID))
+}
+
+// checkLog returns an error if the directory once contained a cluster's data
+// and does not any more. A log without entries is valid if there is a snapshot,
+// or if the node has not become a member yet.
+func (d *Disk) checkLog() error {
+	why, err := d.whyRequired()
+	if err != nil || why == "" || d.dir.id.Stage(false) != member.InCluster {
+		return err
+	}
+	last, err := d.bolt.LastIndex()
+	if err != nil || last > 0 {
+		return err
+	}
+	newest, err := d.Snapshots.Newest()
+	if err == nil && newest.Index == 0 {
+		err = d.dataLostError("it has no entries", why)
+	}
+	return err
+}
+
+// logName returns the name of the log for error messages.
+func (d *Disk) logName() string {
+	if d.dir == nil {
+		return "the log"
+	}
+	return d.dir.file("raft.db")
+}
+
+// Close closes the files and unlocks the directory.
+func (d *Disk) Close() error {
+	var err error
+	if d.Trail != nil {
+		err = d.Trail.Close()
+	}
+	if d.bolt != nil {
+		err = errors.Join(err, d.bolt.Close())
+	}
+	if d.dir != nil {
+		err = errors.Join(err, d.dir.close())
+	}
+	return err
+}

@@ -1,0 +1,70 @@
+package disk
+
+import (
+	"errors"
+	"os"
+	"testing"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+
+	"github.com/pemba-authz/pemba/internal/clock"
+)
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+// damage replaces a file by a new one with changed content.
+func damage(t *testing.T, name string, change func([]byte) []byte) {
+	t.Helper()
+	data := must(os.ReadFile(name))
+	must(0, errors.Join(os.Remove(name), os.WriteFile(name, change(data), 0o600)))
+}
+
+// open opens a new data directory. stop is Options.Stop.
+func open(t *testing.T, stop chan struct{}) *Disk {
+	t.Helper()
+	d := must(Open(Options{NodeID: "n1", DataDir: t.TempDir(), Logger: hclog.NewNullLogger(), Stop: stop}))
+	t.Cleanup(func() { d.Close() })
+	return d
+}
+
+func TestSavedWatermark_IgnoresADamagedFile(t *testing.T) {
+	d := open(t, nil)
+	want := clock.Watermark{Resets: 1, Time: 2}
+	must(0, d.SaveWatermark(want))
+	if got := d.SavedWatermark(); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+	damage(t, d.dir.file(timeFile), func(b []byte) []byte {
+		b[timeFileSumAt-1] ^= 1
+		return b
+	})
+	if got := d.SavedWatermark(); got != (clock.Watermark{}) {
+		t.Errorf("got %+v from a damaged file, want no watermark", got)
+	}
+}
+
+func TestSnapshotSink_StopsWithTheNode(t *testing.T) {
+	stop := make(chan struct{})
+	s := open(t, stop).Snapshots
+	_, wire := raft.NewInmemTransport("n1")
+	sink, err := s.Create(1, 1, 1, raft.Configuration{}, 1, wire)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := sink.Write([]byte("a")); err != nil || !s.IsWriting() {
+		t.Errorf("first write: got error %v and IsWriting %v, want nil and true", err, s.IsWriting())
+	}
+	close(stop)
+	if _, err := sink.Write([]byte("b")); !errors.Is(err, ErrAbandoned) {
+		t.Errorf("after: %v, want ErrAbandoned", err)
+	}
+	if err := errors.Join(sink.Cancel(), sink.Cancel()); err != nil || s.IsWriting() {
+		t.Errorf("Cancel: got error %v and IsWriting %v, want nil and false", err, s.IsWriting())
+	}
+}

@@ -1,0 +1,284 @@
+package disk
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"sync"
+
+	"github.com/google/uuid"
+
+	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/store"
+)
+
+// Identity is the content of node.json: what a node must remember besides its
+// log and vote. DiskID is also in raft.db, which prevents mixing up files of
+// different nodes. ClusterID is set once the node has caught up with its
+// cluster. From then on, missing data is an error rather than a fresh start.
+type Identity struct {
+	Format    int    `json:"format"`
+	NodeID    string `json:"node_id"`
+	DiskID    string `json:"disk_id"`
+	ClusterID string `json:"cluster_id,omitempty"`
+
+	// Joining is the cluster that has accepted this node. It is cleared when
+	// ClusterID is set.
+	Joining string `json:"joining,omitempty"`
+	// Plan is the bootstrap that this node has promised to take part in.
+	Plan *BootstrapPlan `json:"promise,omitempty"`
+	// Bootstrapped says that the planned cluster exists and knows this disk.
+	// From then on, members that joined later are accepted, too.
+	Bootstrapped bool `json:"fulfilled,omitempty"`
+	// Generation identifies the latest recovery from a lost quorum that this node knows of, and is 0
+	// if there was none. Members of different generations do not exchange Raft messages.
+	//
+	// The value is the time of the recovery in Unix nanoseconds, but at least the previous value plus
+	// a random step. So later recoveries have higher numbers, and two nodes that were recovered separately have
+	// different ones.
+	Generation uint64 `json:"generation,omitempty"`
+	// Recovery is the remaining work after an offline recovery.
+	Recovery *Recovery `json:"recovery,omitempty"`
+	// Unusable says why the data is wrong although its checksums match, or is "" if it is not. The node
+	// does not start with such data.
+	Unusable string `json:"unusable,omitempty"`
+}
+
+// savedIdentity is an identity with its checksum. One wrong digit in the generation would otherwise
+// tell all other members that the cluster was recovered without them.
+type savedIdentity struct {
+	Identity
+	// Checksum is empty if an operator has removed it to edit the file.
+	Checksum string `json:"checksum"`
+}
+
+func (id Identity) checksum() (string, error) {
+	text, err := json.Marshal(id)
+	return fmt.Sprintf("%08x", crc32.Checksum(text, castagnoli)), err
+}
+
+// Format is the format version of the whole data directory, including the log, the
+// snapshots and the audit trail. A node opens only directories of exactly this format. Before you
+// change one of these files, read "Changing a format" in CONTRIBUTING.md.
+const Format = 8
+
+// IdentityStore stores a node's identity: node.json, or a replacement for
+// tests. Save must be durable when it returns.
+type IdentityStore interface {
+	// Load returns the saved identity, or nil if there is none.
+	Load() ([]byte, error)
+	Save(text []byte) error
+}
+
+// MemoryIdentity stores an identity in memory, for tests.
+type MemoryIdentity struct{ text []byte }
+
+// Load implements IdentityStore.
+func (m *MemoryIdentity) Load() ([]byte, error) { return m.text, nil }
+
+// Save implements IdentityStore.
+func (m *MemoryIdentity) Save(text []byte) error { m.text = text; return nil }
+
+var errNoIdentity = errors.New("it is not a node's identity")
+
+// checkIdentityFormat returns an error if text is an identity of another format. It returns nil
+// if text names no format, and leaves it to readIdentity to report the damage.
+func checkIdentityFormat(text []byte) error {
+	var id struct {
+		Format int `json:"format"`
+	}
+	if json.Unmarshal(text, &id) != nil || id.Format == 0 {
+		return nil
+	}
+	return store.CheckFormat(id.Format, Format)
+}
+
+// readIdentity decodes and checks the identity of nodeID.
+func readIdentity(text []byte, nodeID string) (Identity, error) {
+	if err := checkIdentityFormat(text); err != nil {
+		return Identity{}, err
+	}
+	var file savedIdentity
+	err := json.Unmarshal(text, &file)
+	id := file.Identity
+	if err != nil || id.Format == 0 || id.NodeID == "" || id.DiskID == "" {
+		return id, errNoIdentity
+	}
+	if sum, err := id.checksum(); err != nil || file.Checksum != "" && file.Checksum != sum {
+		return id, fmt.Errorf(`%w: its checksum does not match; if you have edited the file, remove the entry "checksum"`, errNoIdentity)
+	}
+	if id.NodeID != nodeID {
+		return id, fmt.Errorf("it belongs to node %q, not to %q: %w", id.NodeID, nodeID, ErrForeignDir)
+	}
+	return id, nil
+}
+
+func newIdentity(nodeID string) Identity {
+	return Identity{NodeID: nodeID, DiskID: uuid.NewString()}
+}
+
+func saveIdentity(to IdentityStore, id Identity) error {
+	id.Format = Format
+	sum, err := id.checksum()
+	if err != nil {
+		return err
+	}
+	text, err := json.MarshalIndent(savedIdentity{id, sum}, "", "  ")
+	if err != nil {
+		return err
+	}
+	return to.Save(append(text, '\n'))
+}
+
+// IdentityFile holds the identity of a running node. A change becomes visible only after it has
+// been saved durably.
+type IdentityFile struct {
+	store IdentityStore
+	fail  func(error)
+
+	// changing is held while a change is made and saved.
+	changing sync.Mutex
+	// mu guards id. It is never held while the disk is written.
+	mu sync.Mutex
+	// id is the saved identity. The values that it points to are never modified.
+	id Identity
+}
+
+// openIdentity reads the identity of nodeID, or creates one.
+func openIdentity(from IdentityStore, nodeID string, fail func(error)) (*IdentityFile, error) {
+	text, err := from.Load()
+	if err != nil {
+		return nil, fmt.Errorf("read identity: %w", err)
+	}
+	s := &IdentityFile{store: from, fail: fail}
+	if text == nil {
+		s.id = newIdentity(nodeID)
+		return s, saveIdentity(from, s.id)
+	}
+	s.id, err = readIdentity(text, nodeID)
+	return s, err
+}
+
+// Get returns the saved identity.
+func (i *IdentityFile) Get() Identity {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	return i.id
+}
+
+// Change applies f to the identity and saves the result. If the
+// write fails, the stored state is unknown, so the node fails.
+func (i *IdentityFile) Change(f func(*Identity) error) error {
+	i.changing.Lock()
+	defer i.changing.Unlock()
+	next := i.Get()
+	if err := f(&next); err != nil {
+		return err
+	}
+	if next == i.Get() {
+		return nil
+	}
+	if err := saveIdentity(i.store, next); err != nil {
+		err = fmt.Errorf("write identity: %w", err)
+		i.fail(err)
+		return err
+	}
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	i.id = next
+	return nil
+}
+
+// SetCluster records the cluster that the node has caught up with.
+func (i *IdentityFile) SetCluster(cluster string) error {
+	return i.Change(func(id *Identity) error {
+		if id.ClusterID != "" && id.ClusterID != cluster {
+			return fmt.Errorf("the data dir belongs to cluster %s, its log to cluster %s: %w", id.ClusterID, cluster, ErrForeignDir)
+		}
+		id.ClusterID, id.Joining = cluster, ""
+		return nil
+	})
+}
+
+// Stage returns the stage of a node; hasState says whether it has a log or a
+// snapshot.
+func (id Identity) Stage(hasState bool) member.Stage {
+	switch {
+	case id.ClusterID != "":
+		return member.InCluster
+	case id.Joining != "":
+		return member.Joining
+	case id.Plan != nil:
+		return member.Promised
+	case hasState:
+		// This is a single member that has not saved its cluster's ID yet.
+		return member.InCluster
+	}
+	return member.Fresh
+}
+
+// whyLogRequired returns the reason why a data directory with this identity must contain raft.db.
+// It returns "" if the directory may be fresh.
+func whyLogRequired(id Identity) string {
+	switch {
+	case id.ClusterID != "":
+		return "node.json says that the node is part of cluster " + id.ClusterID
+	case id.Joining != "":
+		return "node.json says that the node is joining cluster " + id.Joining
+	case id.Plan != nil:
+		return "node.json says that the node has promised to create cluster " + id.Plan.Cluster
+	}
+	return ""
+}
+
+// RequireUsable returns an error that wraps ErrNeedsReplacement if the node has found its data to be wrong.
+func (id Identity) RequireUsable() error {
+	if id.Unusable == "" {
+		return nil
+	}
+	return fmt.Errorf("%w: %s", ErrNeedsReplacement, id.Unusable)
+}
+
+// verify returns an error unless the saved identity is intact.
+func (i *IdentityFile) verify() error {
+	text, err := i.store.Load()
+	if err != nil {
+		return err
+	}
+	_, err = readIdentity(text, i.Get().NodeID)
+	return err
+}
+
+// Cluster returns the ID of the cluster that the node belongs to, joins or
+// creates.
+func (id Identity) Cluster() string {
+	switch {
+	case id.ClusterID != "":
+		return id.ClusterID
+	case id.Joining != "":
+		return id.Joining
+	case id.Plan != nil:
+		return id.Plan.Cluster
+	}
+	return ""
+}
+
+// IsProposer reports whether this node is the proposer of the plan that it has promised.
+func (id Identity) IsProposer() bool {
+	return id.Plan != nil && id.Plan.Founders[0].Disk == id.DiskID
+}
+
+// Recovery describes a recovery from a lost quorum that is not finished yet. Recover saves it in
+// node.json, and the node completes the recovery when it first leads.
+type Recovery struct {
+	// Incarnation is the cluster's new incarnation. It is 0 until Recover has replaced the log. If a
+	// starting node finds 0, Recover was interrupted and must be called again.
+	Incarnation uint64 `json:"incarnation"`
+	// Committed is the newest revision that the node knew to be committed. The
+	// old cluster may have replaced later entries of this log by other writes.
+	Committed uint64 `json:"committed,omitempty"`
+	// Lost lists the IDs of the cluster's other members, and Addrs lists their node ports.
+	Lost  []string `json:"lost"`
+	Addrs []string `json:"addrs,omitempty"`
+}

@@ -1,0 +1,280 @@
+package disk
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"runtime"
+	"sync"
+	"sync/atomic"
+
+	"github.com/hashicorp/raft"
+)
+
+// EntryOverhead is the approximate disk space that an entry takes in addition
+// to its data.
+const EntryOverhead = 64
+
+// deleteBatchSize is how many entries are deleted in one transaction. bbolt has a
+// single writer, so long transactions would delay commits.
+const deleteBatchSize = 4096
+
+// MinTrailingLogs is the minimum number of log entries kept behind a snapshot. With fewer, even
+// followers that keep up would need snapshots.
+const MinTrailingLogs = 64
+
+// Position identifies a log entry.
+type Position struct{ Term, Index uint64 }
+
+// Compare returns a negative number if a log that ends at p is less up to date than one that ends at other.
+func (p Position) Compare(other Position) int {
+	return cmp.Or(cmp.Compare(p.Term, other.Term), cmp.Compare(p.Index, other.Index))
+}
+
+// Log is Raft's log. It returns only intact entries, and fails the node if a write fails or hangs. It
+// also tracks which entries are commands, and how much was written since the last snapshot.
+type Log struct {
+	inner    raft.LogStore
+	disk     *Disk
+	commands commandIndex
+	trailing trailingLog
+	// onFull receives a signal when the log has grown enough for a snapshot. Its capacity is 1.
+	onFull chan struct{}
+	// bytes is the total size of the entries that were found at the start or written since. Deleting
+	// entries does not reduce it.
+	bytes atomic.Int64
+	// base is the value that bytes had when the last snapshot was captured.
+	base atomic.Int64
+	// firstNeeded is the function that was passed to Disk.Attach.
+	firstNeeded atomic.Pointer[func() uint64]
+
+	// writing is held while entries are stored or deleted.
+	writing sync.Mutex
+	// mu guards span. It is never held while the disk is used.
+	mu sync.Mutex
+	// span lists the entries that the file must contain. A damaged file could not tell.
+	span logSpan
+}
+
+// logSpan is the first and the last index of a log. Both are 0 if the log is empty.
+type logSpan struct{ first, last uint64 }
+
+func (s logSpan) contains(index uint64) bool {
+	return s.last > 0 && s.first <= index && index <= s.last
+}
+
+// without returns what remains after the entries lo to hi, which are a prefix or a suffix, are deleted.
+func (s logSpan) without(lo, hi uint64) logSpan {
+	switch {
+	case lo <= s.first && hi >= s.last:
+		return logSpan{}
+	case hi >= s.last:
+		return logSpan{s.first, min(s.last, lo-1)}
+	}
+	return logSpan{max(s.first, hi+1), s.last}
+}
+
+func (l *Log) currentSpan() logSpan {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.span
+}
+
+func (l *Log) setSpan(s logSpan) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.span = s
+}
+
+// FirstIndex implements raft.LogStore.
+func (l *Log) FirstIndex() (uint64, error) { return l.currentSpan().first, nil }
+
+// LastIndex implements raft.LogStore.
+func (l *Log) LastIndex() (uint64, error) { return l.currentSpan().last, nil }
+
+// lastPosition returns the position of the last entry, or the zero value if there is no intact one.
+func (l *Log) lastPosition() Position {
+	for {
+		span := l.currentSpan()
+		var e raft.Log
+		if l.GetLog(span.last, &e) == nil {
+			return Position{e.Term, e.Index}
+		}
+		// The entry may just have been deleted.
+		if l.currentSpan() == span {
+			return Position{}
+		}
+	}
+}
+
+// LastCommand returns the highest index up to index that holds a command, or 0 if there is none.
+func (l *Log) LastCommand(index uint64) uint64 { return l.commands.lastCommand(index) }
+
+// BytesSinceSnapshot returns how many bytes were written since the last snapshot.
+func (l *Log) BytesSinceSnapshot() int64 { return l.bytes.Load() - l.base.Load() }
+
+// IsFull reports whether the log has grown enough for another snapshot.
+func (l *Log) IsFull() bool { return l.BytesSinceSnapshot() >= l.disk.opts.SnapshotBytes }
+
+// Filled receives a value after a write has made IsFull true.
+func (l *Log) Filled() <-chan struct{} { return l.onFull }
+
+// count updates the statistics for an entry in the log.
+func (l *Log) count(e *raft.Log) {
+	size := int64(len(e.Data)) + EntryOverhead
+	l.trailing.note(e.Index, l.bytes.Add(size)-size)
+	if e.Type != raft.LogCommand {
+		l.commands.addNonCommands(e.Index, e.Index)
+	}
+}
+
+// GetLog reads an intact entry. If the entry is damaged but the snapshot covers it, GetLog returns
+// raft.ErrLogNotFound, so that Raft sends the snapshot. Otherwise the error is a *CorruptError.
+func (l *Log) GetLog(index uint64, e *raft.Log) error {
+	err := l.readIfPresent(index, e)
+	damage, isDamaged := errors.AsType[*CorruptError](err)
+	r := l.disk.raft.Load()
+	if !isDamaged || r == nil {
+		return err
+	}
+
+	l.disk.opts.OnDamage(damage)
+	if newest, err := l.disk.Snapshots.Newest(); err == nil && index <= newest.Index {
+		return raft.ErrLogNotFound
+	}
+	if index > r.AppliedIndex() {
+		// Nothing on this node can replace the entry.
+		l.disk.opts.Fail(damage)
+		if index <= r.CommitIndex() {
+			// Raft may be about to apply the entry, and would answer any error with a panic.
+			runtime.Goexit()
+		}
+	}
+	return damage
+}
+
+// readIfPresent is like read, but returns raft.ErrLogNotFound if the log does not contain the entry.
+func (l *Log) readIfPresent(index uint64, e *raft.Log) error {
+	if !l.currentSpan().contains(index) {
+		return raft.ErrLogNotFound
+	}
+	if l.read(index, e) == nil {
+		return nil
+	}
+	// Read again without a concurrent writer, which may have deleted the entry.
+	l.writing.Lock()
+	defer l.writing.Unlock()
+	if !l.currentSpan().contains(index) {
+		return raft.ErrLogNotFound
+	}
+	return l.read(index, e)
+}
+
+// read reads and verifies an entry that the file must contain. The error is a *CorruptError.
+func (l *Log) read(index uint64, e *raft.Log) error {
+	// Decoding leaves the fields unchanged whose names are damaged.
+	*e = raft.Log{}
+	if err := l.inner.GetLog(index, e); err != nil {
+		// Not %w, because callers must not mistake a missing entry for one that was deleted.
+		return l.corrupt(fmt.Errorf("entry %d cannot be read: %s", index, err.Error()))
+	}
+	if err := VerifyEntry(e, index); err != nil {
+		return l.corrupt(err)
+	}
+	return nil
+}
+
+func (l *Log) corrupt(err error) *CorruptError { return &CorruptError{l.disk.logName(), err} }
+
+// verify reads all entries, and returns the newest damage, which no snapshot may cover yet.
+func (l *Log) verify(ctx context.Context) *CorruptError {
+	span := l.currentSpan()
+	for i := span.last; span.contains(i) && ctx.Err() == nil; i-- {
+		if damage, ok := errors.AsType[*CorruptError](l.readIfPresent(i, new(raft.Log))); ok {
+			return damage
+		}
+	}
+	return nil
+}
+
+// StoreLog implements raft.LogStore.
+func (l *Log) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{e}) }
+
+// StoreLogs writes and syncs entries. If that fails or exceeds the deadline,
+// the node fails, because it is unknown what is on disk.
+func (l *Log) StoreLogs(logs []*raft.Log) error {
+	if err := l.disk.watch("write the log", func() error { return l.append(WithChecksums(logs)) }); err != nil {
+		return err
+	}
+	for _, e := range logs {
+		l.count(e)
+	}
+	if l.IsFull() {
+		select {
+		case l.onFull <- struct{}{}:
+		default:
+		}
+	}
+	return nil
+}
+
+// append stores entries that have their checksums.
+func (l *Log) append(logs []*raft.Log) error {
+	l.writing.Lock()
+	defer l.writing.Unlock()
+	err := l.inner.StoreLogs(logs)
+	if errors.Is(err, errBadPage) {
+		return l.corrupt(err)
+	}
+	if err == nil && len(logs) > 0 {
+		l.setSpan(logSpan{cmp.Or(l.currentSpan().first, logs[0].Index), logs[len(logs)-1].Index})
+	}
+	return err
+}
+
+// DeleteRange deletes the entries lo to hi. A suffix of the log, which conflicts with a new leader,
+// is deleted in one transaction. A prefix, which a snapshot covers, is deleted in batches. It ends before
+// the last Options.TrailingBytes of the log, and before the first entry that a follower still needs.
+func (l *Log) DeleteRange(lo, hi uint64) error {
+	last := l.currentSpan().last
+	if hi >= last {
+		if err := l.delete(lo, hi); err != nil {
+			return err
+		}
+		l.commands.truncate(lo)
+		l.trailing.truncate(lo)
+		return nil
+	}
+	hi = min(hi, last-l.trailing.entries(last, l.bytes.Load()))
+	if firstNeeded := l.firstNeeded.Load(); firstNeeded != nil {
+		if needed := (*firstNeeded)(); needed > 0 {
+			hi = min(hi, needed-1)
+		}
+	}
+	l.commands.forgetBefore(hi)
+	for ; lo <= hi; lo += deleteBatchSize {
+		if err := l.delete(lo, min(lo+deleteBatchSize-1, hi)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// delete deletes a prefix or a suffix of the log in one transaction.
+func (l *Log) delete(lo, hi uint64) error {
+	l.writing.Lock()
+	defer l.writing.Unlock()
+	err := l.inner.DeleteRange(lo, hi)
+	if errors.Is(err, errBadPage) {
+		l.disk.opts.OnDamage(l.corrupt(err))
+	}
+	if err == nil {
+		l.setSpan(l.currentSpan().without(lo, hi))
+	}
+	return err
+}
+
+// IsMonotonic tells Raft to empty the log when it installs a snapshot that is
+// newer, rather than to leave a gap of indexes.
+func (l *Log) IsMonotonic() bool { return true }

@@ -1,0 +1,94 @@
+package disk
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/hashicorp/raft"
+)
+
+// Scanned is the result of Scan.
+type Scanned struct {
+	// Members is the latest Raft configuration.
+	Members raft.Configuration
+	// IsEmpty says that there is neither a log nor a snapshot.
+	IsEmpty bool
+	// term is the highest term in the log and the snapshot.
+	term uint64
+	// lastDamaged is the index of the last damaged entry that the snapshot covers, or 0 if there is none.
+	lastDamaged uint64
+}
+
+// Scan reads the whole log before Raft does. It verifies that the log continues the newest snapshot and that its
+// entries are intact, because Raft would otherwise panic, skip data or wait for ever. It removes damaged entries
+// that the snapshot covers. It passes each command after the snapshot to visit.
+// Every failure, including a panic, is returned as a *CorruptError.
+func (d *Disk) Scan(visit func(command []byte)) (s Scanned, err error) {
+	defer func() {
+		if r := recover(); r != nil {
+			err = fmt.Errorf("%v", r)
+		}
+		if err != nil && !errors.As(err, new(*CorruptError)) {
+			err = d.Log.corrupt(err)
+		}
+	}()
+	snap, snapErr := d.Snapshots.Newest()
+	first, firstErr := d.Log.inner.FirstIndex()
+	last, lastErr := d.Log.inner.LastIndex()
+	if err := errors.Join(snapErr, firstErr, lastErr); err != nil || last == 0 && snap.Index == 0 {
+		return Scanned{IsEmpty: true}, err
+	}
+	d.Log.setSpan(logSpan{first, last})
+	if last > snap.Index && first > snap.Index+1 {
+		return s, fmt.Errorf("entries %d to %d are in neither the log nor a snapshot", snap.Index+1, first-1)
+	}
+	s, err = d.Log.scan(snap, visit)
+	if err != nil {
+		return s, err
+	}
+	if current, err := d.Stable.GetUint64(termKey); err != nil || current < s.term {
+		return s, fmt.Errorf("the current term %d is older than the data's %d (%v)", current, s.term, err) //nolint:errorlint // err may be nil
+	}
+
+	switch {
+	case last > 0 && last < snap.Index:
+		// A crash in the installation of a snapshot has left entries that would be followed by a hole.
+		return s, d.Log.delete(first, last)
+	case s.lastDamaged > 0:
+		d.opts.Logger.Error("a file is damaged; the node continues, because its snapshot covers the damage", "file", d.logName(), "entry", s.lastDamaged)
+		return s, d.Log.delete(first, s.lastDamaged)
+	}
+	return s, nil
+}
+
+// scan verifies all entries, and counts those after the snapshot snap.
+func (l *Log) scan(snap raft.SnapshotMeta, visit func(command []byte)) (Scanned, error) {
+	s := Scanned{Members: snap.Configuration}
+	span := l.currentSpan()
+	for i := span.first; span.contains(i); i++ {
+		var e raft.Log
+		damage := l.read(i, &e)
+		switch {
+		case damage != nil && i <= snap.Index:
+			s.lastDamaged = i
+			continue
+		case damage != nil:
+			return s, damage
+		case e.Term < s.term:
+			return s, fmt.Errorf("the term %d of entry %d is older than its predecessor's", e.Term, i)
+		}
+		s.term = e.Term
+		if i <= snap.Index {
+			continue
+		}
+		l.count(&e)
+		switch e.Type {
+		case raft.LogCommand:
+			visit(e.Data)
+		case raft.LogConfiguration:
+			s.Members = raft.DecodeConfiguration(e.Data) // panics on invalid data; Scan recovers
+		}
+	}
+	s.term = max(s.term, snap.Term)
+	return s, nil
+}

@@ -1,0 +1,315 @@
+package disk
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/pemba-authz/pemba/internal/system"
+	"github.com/pemba-authz/pemba/store"
+)
+
+// Snapshots is Raft's snapshot store, but stricter. If Raft cannot read a
+// snapshot, it starts from an older one and loses the acknowledged writes in
+// between, whose log entries are gone. Snapshots offers only the newest
+// snapshot, and reports an error if that is damaged.
+type Snapshots struct {
+	raft.SnapshotStore
+	dir  string // "" for in-memory stores
+	disk *Disk
+	// sinks is the number of snapshots being written.
+	sinks atomic.Int32
+
+	mu sync.Mutex // guards the fields below
+
+	marked int64 // size of the log when the current snapshot was captured
+	// current describes the newest snapshot in dir, and is zero if there is none. Raft would read the
+	// metadata each time, and believe or skip it if it is damaged.
+	current raft.SnapshotMeta
+	// opened describes the snapshot that Open has opened last.
+	opened raft.SnapshotMeta
+	// damaged is the *CorruptError of the snapshot damagedID, or nil if no damage has been found.
+	damaged   error
+	damagedID string
+}
+
+// retainSnapshots is the number of snapshots kept on disk. The node uses only the newest one. The
+// older one is for manual recovery.
+const retainSnapshots = 2
+
+// openDir opens the snapshots in dir, whose last element Raft requires to be "snapshots", and removes incomplete
+// ones. Raft creates files that every user can read, so dir itself must not be accessible to others.
+func (s *Snapshots) openDir(dir string) error {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return fmt.Errorf("open snapshots: %w", err)
+	}
+	if err := os.Chmod(dir, 0o700); err != nil {
+		return fmt.Errorf("keep other users out of the snapshots; the directory must belong to the user that runs the node: %w", err)
+	}
+	s.dir = dir
+	if err := s.removeIncomplete(); err != nil {
+		return err
+	}
+	files, err := raft.NewFileSnapshotStoreWithLogger(filepath.Dir(dir), retainSnapshots, s.disk.opts.Logger)
+	if err != nil {
+		return fmt.Errorf("open snapshots: %w", err)
+	}
+	s.SnapshotStore = files
+	return s.findNewest()
+}
+
+// findNewest sets s.current from the files.
+func (s *Snapshots) findNewest() error {
+	all, err := s.SnapshotStore.List()
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.current = raft.SnapshotMeta{}
+	if len(all) > 0 {
+		s.current = *all[0]
+	}
+	return nil
+}
+
+// removeIncomplete removes incomplete snapshots and verifies the metadata of the others.
+func (s *Snapshots) removeIncomplete() error {
+	entries, err := os.ReadDir(s.dir)
+	if err != nil {
+		return fmt.Errorf("open snapshots: %w", err)
+	}
+	var complete []string
+	for _, e := range entries {
+		path := filepath.Join(s.dir, e.Name())
+		switch {
+		case !e.IsDir():
+			// Only directories are snapshots.
+		case strings.HasSuffix(e.Name(), ".tmp"):
+			if err := os.RemoveAll(path); err != nil {
+				return fmt.Errorf("open snapshots: %w", err)
+			}
+		default:
+			complete = append(complete, e.Name())
+		}
+	}
+	return s.checkAllMeta(complete)
+}
+
+// checkMeta verifies meta.json of the snapshot in dir. If the checksum file is
+// missing, the process ended before it was written; the snapshot is complete,
+// because Raft syncs it before moving it to its final name.
+func checkMeta(dir string) *CorruptError {
+	var meta raft.SnapshotMeta
+	name := filepath.Join(dir, "meta.json")
+	text, err := os.ReadFile(name)
+	if err == nil {
+		err = json.Unmarshal(text, &meta)
+	}
+	if err == nil && meta.ID != filepath.Base(dir) {
+		err = errors.New("it does not describe the snapshot beside it")
+	}
+	if err == nil {
+		var sum []byte
+		sum, err = os.ReadFile(filepath.Join(dir, checksumFile))
+		switch {
+		case errors.Is(err, os.ErrNotExist):
+			err = writeMetaChecksum(dir)
+		case err == nil && string(sum) != metaChecksum(text):
+			err = errors.New("its checksum does not match")
+		}
+	}
+	if err != nil {
+		return &CorruptError{name, err}
+	}
+	return nil
+}
+
+// checksumFile is the file in a snapshot's directory that holds the checksum of meta.json. Raft
+// verifies only the data in state.bin, but a wrong list of members is just as harmful.
+const checksumFile = "meta.sum"
+
+func metaChecksum(meta []byte) string {
+	return fmt.Sprintf("crc32c %08x\n", crc32.Checksum(meta, castagnoli))
+}
+
+// writeMetaChecksum writes the checksum of meta.json and syncs the directory.
+func writeMetaChecksum(dir string) error {
+	meta, err := os.ReadFile(filepath.Join(dir, "meta.json"))
+	if err != nil {
+		return err
+	}
+	return system.WriteFileAtomic(filepath.Join(dir, checksumFile), []byte(metaChecksum(meta)), time.Time{})
+}
+
+// List returns only the newest snapshot.
+func (s *Snapshots) List() ([]*raft.SnapshotMeta, error) {
+	if s.dir == "" {
+		all, err := s.SnapshotStore.List()
+		return all[:min(1, len(all))], err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.current.ID == "" {
+		return nil, nil
+	}
+	current := s.current
+	return []*raft.SnapshotMeta{&current}, nil
+}
+
+// Newest returns the metadata of the newest snapshot, the zero value if
+// there is none.
+func (s *Snapshots) Newest() (raft.SnapshotMeta, error) {
+	all, err := s.List()
+	if err != nil || len(all) == 0 {
+		return raft.SnapshotMeta{}, err
+	}
+	return *all[0], nil
+}
+
+// Open opens a snapshot and verifies its checksums. It does not read one again that is known to be
+// damaged, because Raft repeats the call without a pause.
+func (s *Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+	s.mu.Lock()
+	damagedID, damaged := s.damagedID, s.damaged
+	s.mu.Unlock()
+	if id == damagedID {
+		return nil, nil, damaged
+	}
+	meta, r, err := s.openVerified(id)
+	if err != nil {
+		return nil, nil, err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.opened = *meta
+	return meta, r, nil
+}
+
+// Loaded records that the snapshot that was opened last has replaced the state, whose revision is now rev.
+func (s *Snapshots) Loaded(rev uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.disk.Log.commands.restored(s.opened.Index, rev)
+}
+
+// Captured records that the state has just been captured for a snapshot.
+func (s *Snapshots) Captured() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.marked = s.disk.Log.bytes.Load()
+}
+
+// Create starts a new snapshot.
+func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration, ci uint64, t raft.Transport) (raft.SnapshotSink, error) {
+	sink, err := s.SnapshotStore.Create(version, index, term, c, ci, t)
+	if err != nil {
+		return nil, err
+	}
+	s.sinks.Add(1)
+	meta := raft.SnapshotMeta{Version: version, ID: sink.ID(), Index: index, Term: term, Configuration: c, ConfigurationIndex: ci}
+	return &snapshotSink{SnapshotSink: sink, store: s, meta: meta}, nil
+}
+
+// IsWriting reports whether a snapshot is being written.
+func (s *Snapshots) IsWriting() bool { return s.sinks.Load() > 0 }
+
+// snapshotSink is a snapshot being written. Raft uses it from one goroutine and
+// ends it with Close or Cancel.
+type snapshotSink struct {
+	raft.SnapshotSink
+	store *Snapshots
+	meta  raft.SnapshotMeta
+	// verifier keeps a damaged snapshot from replacing a good one.
+	verifier   store.SnapshotVerifier
+	done       bool
+	untilCheck int // bytes that may be written before the next disk check
+}
+
+// checkEvery is the number of bytes between two checks of the disk space.
+const checkEvery = 1 << 20
+
+// Write fails once the node stops, so that Close does not have to wait for the
+// rest of the snapshot. It also fails if the disk is filling up, because the
+// log needs the space. Raft then removes the snapshot.
+func (k *snapshotSink) Write(p []byte) (int, error) {
+	select {
+	case <-k.store.disk.opts.Stop:
+		return 0, ErrAbandoned
+	default:
+	}
+	k.untilCheck -= len(p)
+	if k.untilCheck < 0 {
+		if err := k.store.disk.RequireRoom(0, lastReserve); err != nil {
+			return 0, err
+		}
+		k.untilCheck = checkEvery
+	}
+	if _, err := k.verifier.Write(p); err != nil {
+		return 0, err
+	}
+	k.meta.Size += int64(len(p))
+	return k.SnapshotSink.Write(p)
+}
+
+// ErrAbandoned ends a snapshot when the node stops.
+var ErrAbandoned = errors.New("the node stops; the data is still in its log")
+
+// end marks the sink as closed or canceled, and reports whether it was still open.
+func (k *snapshotSink) end() bool {
+	if k.done {
+		return false
+	}
+	k.done = true
+	return true
+}
+
+// Cancel removes the snapshot.
+func (k *snapshotSink) Cancel() error {
+	if !k.end() {
+		return nil
+	}
+	defer k.store.sinks.Add(-1)
+	return k.SnapshotSink.Cancel()
+}
+
+// Close makes the snapshot durable. It syncs the audit trail first, because Raft then deletes the
+// log entries from which the trail could be rebuilt.
+func (k *snapshotSink) Close() error {
+	if !k.end() {
+		return nil
+	}
+	s := k.store
+	defer s.sinks.Add(-1)
+	if err := k.verifier.Close(); err != nil {
+		return errors.Join(err, k.SnapshotSink.Cancel())
+	}
+	if err := s.disk.Trail.Sync(); err != nil {
+		return errors.Join(err, k.SnapshotSink.Cancel())
+	}
+	if err := k.SnapshotSink.Close(); err != nil {
+		return err
+	}
+	if s.dir != "" {
+		if err := writeMetaChecksum(filepath.Join(s.dir, k.ID())); err != nil {
+			return err
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if k.meta.Index >= s.current.Index {
+		s.current = k.meta
+	}
+	s.disk.Log.base.Store(s.marked)
+	return nil
+}

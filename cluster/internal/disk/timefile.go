@@ -1,0 +1,51 @@
+package disk
+
+import (
+	"encoding/binary"
+	"errors"
+	"hash/crc32"
+	"os"
+
+	"github.com/pemba-authz/pemba/internal/clock"
+)
+
+// timeFile is the file in which a node saves its watermark. An idle cluster writes no commands, so without this
+// file, a restart with clocks that are behind would revive what has expired since the last command. The file holds
+// the number of resets, the time, and a CRC-32C of both, all little-endian. It is not synced, and a missing or
+// damaged file is ignored.
+const timeFile = "time"
+
+// These are the offsets of the parts of timeFile, and its size.
+const (
+	timeFileTimeAt = 4
+	timeFileSumAt  = 12
+	timeFileBytes  = 16
+)
+
+// SaveWatermark overwrites timeFile in place, so that it never becomes empty.
+func (d *Disk) SaveWatermark(w clock.Watermark) error {
+	if d.dir == nil {
+		return nil
+	}
+	b := binary.LittleEndian.AppendUint32(nil, w.Resets)
+	b = binary.LittleEndian.AppendUint64(b, uint64(w.Time))
+	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+	f, err := os.OpenFile(d.dir.file(timeFile), os.O_CREATE|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(b)
+	return errors.Join(err, f.Close())
+}
+
+// SavedWatermark returns the watermark in timeFile. It returns the zero value if there is no intact file.
+func (d *Disk) SavedWatermark() clock.Watermark {
+	if d.dir == nil {
+		return clock.Watermark{}
+	}
+	b, err := os.ReadFile(d.dir.file(timeFile))
+	if err != nil || len(b) != timeFileBytes || binary.LittleEndian.Uint32(b[timeFileSumAt:]) != crc32.Checksum(b[:timeFileSumAt], castagnoli) {
+		return clock.Watermark{}
+	}
+	return clock.Watermark{Resets: binary.LittleEndian.Uint32(b), Time: int64(binary.LittleEndian.Uint64(b[timeFileTimeAt:]))}
+}

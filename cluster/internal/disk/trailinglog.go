@@ -1,0 +1,66 @@
+package disk
+
+import (
+	"slices"
+	"sync"
+)
+
+// trailingLog converts a number of bytes at the end of the log into a number of entries. Entries
+// differ in size by three orders of magnitude, so trailingLog marks the byte offsets of some recent entries.
+type trailingLog struct {
+	keep int64 // number of bytes to keep; must be set before use
+
+	mu sync.Mutex
+	// marks ascends in both index and bytes. Guarded by mu.
+	marks []trailingMark
+}
+
+// trailingMark records where an entry begins in the log.
+type trailingMark struct {
+	index uint64
+	bytes int64 // log size before the entry at index
+}
+
+// trailingSteps is the approximate number of marks.
+const trailingSteps = 64
+
+// note records that the entry at index begins at offset bytes of the log. It adds a mark only if the
+// last one is far enough back, and drops the marks that are no longer needed.
+func (t *trailingLog) note(index uint64, bytes int64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if n := len(t.marks); n > 0 && bytes-t.marks[n-1].bytes < t.keep/trailingSteps {
+		return
+	}
+	// Keep only the newest of the marks that are more than t.keep bytes back.
+	obsolete := 0
+	for obsolete+1 < len(t.marks) && bytes-t.marks[obsolete+1].bytes > t.keep {
+		obsolete++
+	}
+	t.marks = append(slices.Delete(t.marks, 0, obsolete), trailingMark{index: index, bytes: bytes})
+}
+
+// truncate forgets everything from index on, because a follower's log is
+// truncated there.
+func (t *trailingLog) truncate(index uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	n := len(t.marks)
+	for n > 0 && t.marks[n-1].index >= index {
+		n--
+	}
+	t.marks = t.marks[:n]
+}
+
+// entries returns approximately how many entries at the end of the log fit into t.keep bytes. last is
+// the last index of the log, and bytes is the log's size up to there.
+func (t *trailingLog) entries(last uint64, bytes int64) uint64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, m := range t.marks {
+		if bytes-m.bytes <= t.keep && m.index <= last {
+			return last - m.index + 1
+		}
+	}
+	return 0
+}

@@ -1,0 +1,73 @@
+package transport
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"sync"
+
+	"github.com/hashicorp/raft"
+)
+
+// AddressBook stores the current node ports of members that have moved away
+// from the address in Raft's configuration. Only a leader can change the
+// configuration, so if all members start with new addresses, they must find
+// each other before they can elect one.
+type AddressBook struct {
+	mu sync.Mutex
+	// addrs maps a member's ID and configured address to its current address. The Suffrage of a key
+	// is never set. Guarded by mu.
+	addrs map[raft.Server]raft.ServerAddress
+}
+
+// Set records that the member with this ID and configured address is reachable
+// at addr.
+func (b *AddressBook) Set(id raft.ServerID, configured, addr raft.ServerAddress) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.addrs == nil {
+		b.addrs = map[raft.Server]raft.ServerAddress{}
+	}
+	key := raft.Server{ID: id, Address: configured}
+	delete(b.addrs, key)
+	if addr != configured {
+		b.addrs[key] = addr
+	}
+}
+
+// Current returns the member's current address.
+func (b *AddressBook) Current(id raft.ServerID, configured raft.ServerAddress) raft.ServerAddress {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return cmp.Or(b.addrs[raft.Server{ID: id, Address: configured}], configured)
+}
+
+// withID adds the candidate's ID to the address in a vote request. Raft
+// remembers only the address that it voted for, and repeats a vote for the same
+// address. Without the ID, another node that has taken over the address in the
+// same term could get a second vote. DecodePeer removes the ID.
+func withID(rpc raft.RPC) raft.RPC {
+	r, ok := rpc.Command.(*raft.RequestVoteRequest)
+	if !ok {
+		return rpc
+	}
+	c := *r // an in-memory transport shares the request with its sender
+	c.Addr = fmt.Appendf(nil, "%s %s", r.Addr, r.ID)
+	rpc.Command = &c
+	return rpc
+}
+
+// DecodePeer returns the address in b, without the candidate ID that withID may have appended.
+func (t *Transport) DecodePeer(b []byte) raft.ServerAddress {
+	addr, _, _ := bytes.Cut(b, []byte(" "))
+	return t.Transport.DecodePeer(addr)
+}
+
+// checkSender returns an error unless answer comes from the member called id. Another node may have
+// taken over that member's address, and its answers must not be counted for both of them.
+func checkSender(id raft.ServerID, answer raft.RPCHeader) error {
+	if raft.ServerID(answer.ID) != id {
+		return fmt.Errorf("node %q answers at the address of node %s", answer.ID, id)
+	}
+	return nil
+}

@@ -1,0 +1,136 @@
+package transport
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"strings"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/pemba-authz/pemba/cluster/internal/disk"
+	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/apierr"
+)
+
+var (
+	errNoCluster  = errors.New("this node does not belong to a cluster yet")
+	errUnverified = errors.New("this node is still waiting for the other members before it votes")
+	errSuperseded = errors.New("the cluster was recovered without this node")
+)
+
+// admit decides whether a message from another member is passed to Raft. It returns nil if
+// so, and otherwise the reason for the refusal. This keeps a node that may have lost data from
+// voting, a node with a full disk from accepting entries, and any node from storing damage.
+func (t *Transport) admit(rpc raft.RPC) error {
+	_, isTransfer := rpc.Command.(*raft.TimeoutNowRequest)
+	switch {
+	case t.node.Err() != nil:
+		return member.ErrFailed
+	case t.VoteStatus() == Superseded:
+		return errSuperseded
+	case t.VoteStatus() == Unverified && isElection(rpc):
+		return errUnverified
+	case isTransfer && !t.node.MayTakeOver():
+		return ErrIneligible
+	}
+	if err := cmp.Or(t.admitStage(rpc), verifyRequest(rpc)); err != nil {
+		return err
+	}
+	t.noteRival(rpc)
+	return t.admitEntries(rpc)
+}
+
+// admitStage returns an error if this node must not accept rpc in its current Stage.
+func (t *Transport) admitStage(rpc raft.RPC) error {
+	switch id := t.disk.Identity.Get(); id.Stage(t.raft.LastIndex() > 0) {
+	case member.Fresh:
+		return errNoCluster
+	case member.Promised:
+		if id.Bootstrapped {
+			return nil
+		}
+		if from := senderID(rpc); !id.Plan.HasFounder(from) {
+			return fmt.Errorf("node %q does not take part in the bootstrap of this cluster", from)
+		}
+	case member.Joining:
+		if isElection(rpc) {
+			return errors.New("this node has not caught up with its cluster yet")
+		}
+	}
+	return nil
+}
+
+// isElection reports whether rpc asks this node to vote or to become a
+// candidate.
+func isElection(rpc raft.RPC) bool {
+	switch rpc.Command.(type) {
+	case *raft.RequestVoteRequest, *raft.RequestPreVoteRequest, *raft.TimeoutNowRequest:
+		return true
+	}
+	return false
+}
+
+// senderID returns the ID of the member that sent rpc.
+func senderID(rpc raft.RPC) string {
+	if h, ok := rpc.Command.(raft.WithRPCHeader); ok {
+		return string(h.GetRPCHeader().ID)
+	}
+	return ""
+}
+
+// admitEntries refuses entries and snapshots for which this follower has no
+// disk space. The leader sends them again when there is room; see awaitRoom.
+func (t *Transport) admitEntries(rpc raft.RPC) error {
+	switch r := rpc.Command.(type) {
+	case *raft.AppendEntriesRequest:
+		if len(r.Entries) > 0 {
+			return withDiskFullReason(t.disk.RequireRoom(0, disk.HalfReserve))
+		}
+	case *raft.InstallSnapshotRequest:
+		return withDiskFullReason(t.disk.RequireRoom(r.Size, disk.HalfReserve))
+	}
+	return nil
+}
+
+// withDiskFullReason puts the reason DISK_FULL before an error that wraps ErrDiskFull. Raft's
+// transport sends errors only as text, and the leader must recognize this one whatever its wording.
+func withDiskFullReason(err error) error {
+	if errors.Is(err, member.ErrDiskFull) {
+		return fmt.Errorf("%s: %w", apierr.DiskFull, err)
+	}
+	return err
+}
+
+// isDiskFullRefusal reports whether err is a follower's answer from withDiskFullReason.
+func isDiskFullRefusal(err error) bool {
+	return err != nil && strings.Contains(err.Error(), string(apierr.DiskFull))
+}
+
+// SnapshotSum returns the checksum of the metadata of the snapshot in r. It travels in r.Peers,
+// which Raft no longer reads. The content of a snapshot has its own checksums.
+func SnapshotSum(r *raft.InstallSnapshotRequest) []byte {
+	text := fmt.Appendf(nil, "%d %d %d %d %d %x", r.SnapshotVersion, r.LastLogIndex, r.LastLogTerm, r.Size, r.ConfigurationIndex, r.Configuration)
+	return binary.LittleEndian.AppendUint32(nil, crc32.Checksum(text, crc32.MakeTable(crc32.Castagnoli)))
+}
+
+// verifyRequest returns an error if a request of another member carries damaged entries, or damaged
+// metadata of a snapshot.
+func verifyRequest(rpc raft.RPC) error {
+	switch r := rpc.Command.(type) {
+	case *raft.AppendEntriesRequest:
+		for i, e := range r.Entries {
+			if err := disk.VerifyEntry(e, r.PrevLogEntry+1+uint64(i)); err != nil {
+				return fmt.Errorf("the request is damaged: %w", err)
+			}
+		}
+	case *raft.InstallSnapshotRequest:
+		if !bytes.Equal(r.Peers, SnapshotSum(r)) {
+			return errors.New("the request is damaged: the checksum of the snapshot's metadata does not match")
+		}
+	}
+	return nil
+}

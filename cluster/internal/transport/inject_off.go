@@ -1,0 +1,10 @@
+//go:build !faults
+
+package transport
+
+import (
+	"github.com/hashicorp/raft"
+)
+
+// withFaults does nothing without the build tag "faults".
+func withFaults(t *raft.NetworkTransport) raft.Transport { return t }

@@ -1,0 +1,50 @@
+//go:build faults
+
+package transport
+
+import (
+	"math/rand/v2"
+	"strings"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/pemba-authz/pemba/internal/system/faulty"
+)
+
+// slowNetwork delays votes and entries, but not heartbeats. The control file
+// "slow-votes" contains the minimum and maximum delay of answers to this node's
+// vote requests; "slow-to" contains an address and the delay of messages to it.
+type slowNetwork struct{ *raft.NetworkTransport }
+
+func withFaults(t *raft.NetworkTransport) raft.Transport { return &slowNetwork{t} }
+
+// delayMessage sleeps if the control file "slow-to" names target.
+func delayMessage(target raft.ServerAddress) {
+	text, _ := faulty.Control("slow-to")
+	if addr, lag, ok := strings.Cut(text, " "); ok && addr == string(target) {
+		if d, err := time.ParseDuration(lag); err == nil {
+			time.Sleep(d)
+		}
+	}
+}
+
+func (s *slowNetwork) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	delayMessage(target)
+	err := s.NetworkTransport.RequestVote(id, target, args, resp)
+	text, _ := faulty.Control("slow-votes")
+	low, high, _ := strings.Cut(text, " ")
+	lo, loErr := time.ParseDuration(low)
+	hi, hiErr := time.ParseDuration(high)
+	if loErr == nil && hiErr == nil && lo < hi {
+		time.Sleep(lo + rand.N(hi-lo))
+	}
+	return err
+}
+
+func (s *slowNetwork) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if !isHeartbeat(args) {
+		delayMessage(target)
+	}
+	return s.NetworkTransport.AppendEntries(id, target, args, resp)
+}

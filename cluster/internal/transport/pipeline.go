@@ -1,0 +1,151 @@
+package transport
+
+import (
+	"sync"
+
+	"github.com/hashicorp/raft"
+)
+
+// pipeline sends entries to a follower, and tells it at once when they are
+// committed. Raft would do so with the next entries or after a CommitTimeout.
+//
+// It also works around a bug of hashicorp/raft v1.7.3 (replication.go). Raft
+// stops reading answers after the first failure, while its sender may block
+// until there is room for more answers; the follower then gets no entries until
+// the next election. pipeline continues to read, and discards, the answers.
+type pipeline struct {
+	raft.AppendPipeline
+	id        raft.ServerID // the follower's ID
+	responses chan raft.AppendFuture
+	closed    chan struct{}
+	once      sync.Once
+
+	// isCommitted reports whether this node leads in term and has committed the entry at index.
+	isCommitted func(index, term uint64) bool
+	followers   *Followers
+
+	// sending is the lock that guards next. It is a channel of capacity 1, and is held while a request
+	// is sent, which may block.
+	sending chan struct{}
+	// next is a request without entries that continues where the last request ended. Sending it tells
+	// the follower a new commit index.
+	next raft.AppendEntriesRequest
+}
+
+func newPipeline(inner raft.AppendPipeline, id raft.ServerID, isCommitted func(index, term uint64) bool, followers *Followers) *pipeline {
+	p := &pipeline{
+		AppendPipeline: inner, id: id, responses: make(chan raft.AppendFuture), closed: make(chan struct{}),
+		isCommitted: isCommitted, followers: followers, sending: make(chan struct{}, 1),
+	}
+	go p.forwardResponses()
+	return p
+}
+
+// AppendEntries implements raft.AppendPipeline. If the other voters have committed the entries
+// since Raft built the request, it raises the request's commit index before sending it.
+func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	p.sending <- struct{}{}
+	defer func() { <-p.sending }()
+	p.next = *args
+	if n := len(args.Entries); n > 0 {
+		last := args.Entries[n-1]
+		p.next.Entries = nil
+		p.next.PrevLogEntry, p.next.PrevLogTerm = last.Index, last.Term
+	}
+	if p.advance() {
+		args.LeaderCommitIndex = p.next.LeaderCommitIndex
+	}
+	return p.AppendPipeline.AppendEntries(args, resp)
+}
+
+// advance raises the commit index in p.next if all entries that were sent to the follower have been
+// committed and the follower has not been told. It reports whether it did, in which case the caller
+// must send the new index. The caller must hold the lock p.sending.
+func (p *pipeline) advance() bool {
+	if p.next.LeaderCommitIndex >= p.next.PrevLogEntry || !p.isCommitted(p.next.PrevLogEntry, p.next.Term) {
+		return false
+	}
+	p.next.LeaderCommitIndex = p.next.PrevLogEntry
+	return true
+}
+
+// sendCommit sends the follower a new commit index if all entries that it was sent are committed.
+// Otherwise it does nothing, because the next commit calls it again.
+func (p *pipeline) sendCommit() {
+	p.sending <- struct{}{}
+	defer func() { <-p.sending }()
+	if p.advance() {
+		r := p.next
+		// The error can be ignored, because Raft's next request on this pipeline will fail, too.
+		_, _ = p.AppendPipeline.AppendEntries(&r, new(raft.AppendEntriesResponse))
+	}
+}
+
+// sendCommits runs until p is closed and tells the follower of commits.
+func (t *Transport) sendCommits(p *pipeline) {
+	for {
+		next, cancel := t.node.NextRevision()
+		p.sendCommit()
+		if next == nil {
+			// The next revision has been applied in the meantime.
+			continue
+		}
+		select {
+		case <-next:
+		case <-p.closed:
+			cancel()
+			return
+		}
+	}
+}
+
+// hasCommitted reports whether this node leads in term and has committed its entry at index.
+func (t *Transport) hasCommitted(index, term uint64) bool {
+	// Check the term last: in a later one, other entries may have been committed.
+	return t.raft.CommitIndex() >= index && t.raft.State() == raft.Leader && t.raft.CurrentTerm() == term
+}
+
+// forwardResponses passes the follower's answers to Raft until the pipeline is closed. Raft stops
+// reading after the first failed request, so later answers are discarded.
+func (p *pipeline) forwardResponses() {
+	raftIsReading := true
+	for {
+		select {
+		case f := <-p.AppendPipeline.Consumer():
+			if !raftIsReading {
+				continue
+			}
+			if checkSender(p.id, f.Response().RPCHeader) != nil {
+				f = rejectedFuture{f}
+			}
+			if f.Response().Success {
+				p.followers.noteStored(p.id, f.Request().Term, lastPosition(f.Request()))
+			}
+			select {
+			case p.responses <- f:
+			case <-p.closed:
+				return
+			}
+			raftIsReading = f.Response().Success && f.Response().Term <= f.Request().Term
+		case <-p.closed:
+			return
+		}
+	}
+}
+
+// Consumer implements raft.AppendPipeline.
+func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.responses }
+
+// Close implements raft.AppendPipeline. Raft always calls it.
+func (p *pipeline) Close() error {
+	p.once.Do(func() { close(p.closed) })
+	return p.AppendPipeline.Close()
+}
+
+// rejectedFuture replaces an answer that Raft must not count, such as one from another node than the follower.
+type rejectedFuture struct{ raft.AppendFuture }
+
+// Response returns the answer of a follower that has accepted nothing.
+func (r rejectedFuture) Response() *raft.AppendEntriesResponse {
+	return &raft.AppendEntriesResponse{Term: r.Request().Term}
+}

@@ -1,0 +1,335 @@
+package transport
+
+import (
+	"context"
+	"crypto/sha256"
+	"crypto/tls"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/system/descriptors"
+)
+
+// port is the single port for connections between members. A connection begins with the protocol
+// version and a byte that selects Raft or the service of package internal/api/node, so the address
+// in Raft's configuration is sufficient to reach both. If TLS is enabled, it protects these bytes, too.
+type port struct {
+	net.Listener
+	advertised string
+	tls        *TLS // nil for plaintext
+	lineage    func() Lineage
+	log        *slog.Logger
+
+	// lastWarning is when the port last logged a peer of another version, in Unix nanoseconds.
+	lastWarning atomic.Int64
+
+	raft, node *virtualListener
+}
+
+// TLS is the configuration of mutual TLS between nodes. Both sides must
+// verify that the other node may be a member; there is no further check.
+type TLS struct{ Server, Client *tls.Config }
+
+// The kinds of connections, and the answers to a handshake. A node that does not speak the
+// caller's protocol answers with its own version instead; see member.Protocol.
+const (
+	connRaft byte = 'R'
+	connNode byte = 'N'
+
+	helloAccepted byte = '+'
+	helloRejected byte = '-'
+)
+
+// warningInterval is the minimum time between two warnings about peers of another version.
+const warningInterval = time.Minute
+
+// handshakeTimeout is how long a new connection may take to send its first bytes.
+const handshakeTimeout = 10 * time.Second
+
+// Lineage identifies a cluster and its latest recovery. Nodes with different
+// lineages must not exchange Raft messages: one of them has taken over an
+// address of another cluster, or the cluster was recovered without it.
+type Lineage struct {
+	Cluster    string // the cluster's ID, or "" if it is unknown
+	Generation uint64
+}
+
+// lineageSize is the length of an encoded lineage in bytes.
+const lineageSize = 24
+
+// append appends the encoded lineage to dst: 16 bytes of the hash of the cluster ID, which are zero
+// if it is unknown, and 8 bytes of generation.
+func (l Lineage) append(dst []byte) []byte {
+	var digest [16]byte
+	if l.Cluster != "" {
+		sum := sha256.Sum256([]byte(l.Cluster))
+		copy(digest[:], sum[:])
+	}
+	return binary.BigEndian.AppendUint64(append(dst, digest[:]...), l.Generation)
+}
+
+// matches reports whether a peer with the encoded lineage theirs belongs to the same cluster and
+// generation. An unknown lineage matches none, because the connection would outlast the moment at
+// which the node gets its cluster. After that, a lineage that Raft has used never changes.
+func (l Lineage) matches(theirs []byte) bool {
+	return l.Cluster != "" && string(l.append(nil)) == string(theirs)
+}
+
+// listen opens the port and starts to accept connections.
+func listen(cfg Options, lineage func() Lineage) (*port, error) {
+	l, err := net.Listen("tcp", cfg.RaftAddr)
+	if err != nil {
+		return nil, err
+	}
+	p := &port{
+		Listener:   descriptors.Limit(l, descriptors.Peers, cfg.Logger),
+		advertised: cfg.AdvertiseAddr,
+		tls:        cfg.TLS,
+		lineage:    lineage,
+		log:        cfg.Logger,
+	}
+	if p.advertised == "" {
+		p.advertised = l.Addr().String()
+	}
+	addr := address(p.advertised)
+	p.raft, p.node = newVirtualListener(addr), newVirtualListener(addr)
+	go p.accept()
+	return p, nil
+}
+
+// address is the address under which members know this node. It may differ from
+// the one that it listens on.
+type address string
+
+func (a address) Network() string { return "tcp" }
+func (a address) String() string  { return string(a) }
+
+// accept runs until the listener is closed.
+func (p *port) accept() {
+	defer p.raft.Close()
+	defer p.node.Close()
+	for {
+		conn, err := p.Listener.Accept()
+		if errors.Is(err, net.ErrClosed) {
+			return
+		}
+		if err != nil {
+			// The error may be temporary, such as too many open files.
+			<-time.After(10 * time.Millisecond)
+			continue
+		}
+		go p.route(conn)
+	}
+}
+
+// route performs the handshake on conn, and hands conn to the listener of Raft or of the node service.
+func (p *port) route(conn net.Conn) {
+	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout))
+	if p.tls != nil {
+		conn = tls.Server(conn, p.tls.Server)
+	}
+	listener, err := p.acceptHandshake(conn)
+	if err != nil {
+		conn.Close()
+		return
+	}
+	_ = conn.SetDeadline(time.Time{})
+	listener.deliver(conn)
+}
+
+// acceptHandshake reads and answers the handshake of an incoming connection. It returns the listener
+// that the connection is meant for.
+func (p *port) acceptHandshake(conn net.Conn) (*virtualListener, error) {
+	if err := p.acceptProtocol(conn); err != nil {
+		return nil, err
+	}
+	var kind [1]byte
+	if _, err := io.ReadFull(conn, kind[:]); err != nil {
+		return nil, err
+	}
+	listener, answer := p.node, helloAccepted
+	switch kind[0] {
+	case connNode:
+		// The node service checks each call instead (see NodeName), because nodes also use it to join a cluster.
+	case connRaft:
+		listener = p.raft
+		var theirs [lineageSize]byte
+		if _, err := io.ReadFull(conn, theirs[:]); err != nil {
+			return nil, err
+		}
+		if !p.lineage().matches(theirs[:]) {
+			answer = helloRejected
+		}
+	default:
+		return nil, fmt.Errorf("connection for %q", kind[0])
+	}
+	if _, err := conn.Write([]byte{answer}); err != nil {
+		return nil, err
+	}
+	if answer == helloRejected {
+		return nil, errOtherLineage
+	}
+	return listener, nil
+}
+
+// maxProtocol is the highest byte value that is read as a protocol version. This keeps versions apart
+// from the answers to a handshake and from the first byte of a TLS or HTTP connection.
+const maxProtocol = 20
+
+// acceptProtocol reads the protocol version of an incoming connection. If this node speaks another
+// version, it answers with that version, logs a warning and returns an error.
+func (p *port) acceptProtocol(conn net.Conn) error {
+	var first [1]byte
+	if _, err := io.ReadFull(conn, first[:]); err != nil {
+		return err
+	}
+	version := int(first[0])
+	if version > maxProtocol {
+		return fmt.Errorf("the connection begins with %q, which is no protocol version", first[0])
+	}
+	err := member.CheckProtocol(version)
+	if err == nil {
+		return nil
+	}
+	now := time.Now().UnixNano()
+	if last := p.lastWarning.Load(); now-last >= int64(warningInterval) && p.lastWarning.CompareAndSwap(last, now) {
+		p.log.Warn("refusing a connection from another node", "from", conn.RemoteAddr().String(), "err", err)
+	}
+	_, writeErr := conn.Write([]byte{member.Protocol})
+	return errors.Join(err, writeErr)
+}
+
+var errOtherLineage = errors.New("the other node belongs to no cluster, to another one, or to another generation of this one")
+
+// dial connects to a member's port.
+func (p *port) dial(ctx context.Context, addr string, kind byte) (net.Conn, error) {
+	var d net.Dialer
+	conn, err := d.DialContext(ctx, "tcp", addr)
+	if err != nil {
+		return nil, err
+	}
+	if deadline, ok := ctx.Deadline(); ok {
+		_ = conn.SetDeadline(deadline)
+	}
+	if p.tls != nil {
+		conf := p.tls.Client
+		if conf.ServerName == "" {
+			conf = conf.Clone()
+			conf.ServerName, _, _ = net.SplitHostPort(addr)
+		}
+		secure := tls.Client(conn, conf)
+		if err := secure.HandshakeContext(ctx); err != nil {
+			conn.Close()
+			return nil, err
+		}
+		conn = secure
+	}
+	if err := p.sendHandshake(conn, kind); err != nil {
+		conn.Close()
+		return nil, err
+	}
+	_ = conn.SetDeadline(time.Time{})
+	return conn, nil
+}
+
+// sendHandshake tells the other side what conn is for and waits for the answer. A
+// positive answer also means that it has accepted this node's certificate.
+func (p *port) sendHandshake(conn net.Conn, kind byte) error {
+	hello := []byte{member.Protocol, kind}
+	if kind == connRaft {
+		hello = p.lineage().append(hello)
+	}
+	if _, err := conn.Write(hello); err != nil {
+		return err
+	}
+	var answer [1]byte
+	if _, err := io.ReadFull(conn, answer[:]); err != nil {
+		return err
+	}
+	switch version := int(answer[0]); {
+	case answer[0] == helloAccepted:
+		return nil
+	case version <= maxProtocol && version != member.Protocol:
+		return member.CheckProtocol(version)
+	}
+	return errOtherLineage
+}
+
+// dialNode connects to the service of package internal/api/node at addr.
+func (p *port) dialNode(ctx context.Context, addr string) (net.Conn, error) {
+	return p.dial(ctx, addr, connNode)
+}
+
+// raftStreams is Raft's side of the port. Closing it closes the port.
+type raftStreams struct {
+	*virtualListener
+	port        *port
+	dialTimeout time.Duration
+}
+
+// dialTimeouts is how many election timeouts an attempt to connect may take. TCP retries less and
+// less often during an attempt, so a new attempt notices the end of a network partition sooner.
+const dialTimeouts = 2
+
+// Dial connects to another member's Raft.
+func (s *raftStreams) Dial(addr raft.ServerAddress, _ time.Duration) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), s.dialTimeout)
+	defer cancel()
+	return s.port.dial(ctx, string(addr), connRaft)
+}
+
+// Close stops listening. Existing connections stay open.
+func (s *raftStreams) Close() error {
+	s.virtualListener.Close()
+	return s.port.Listener.Close()
+}
+
+// virtualListener is a listener for the connections that port passes on to it.
+type virtualListener struct {
+	addr   net.Addr
+	conns  chan net.Conn
+	closed chan struct{}
+	once   sync.Once
+}
+
+func newVirtualListener(addr net.Addr) *virtualListener {
+	return &virtualListener{addr: addr, conns: make(chan net.Conn), closed: make(chan struct{})}
+}
+
+// deliver waits until Accept takes conn. It closes conn if the listener is closed first.
+func (l *virtualListener) deliver(conn net.Conn) {
+	select {
+	case l.conns <- conn:
+	case <-l.closed:
+		conn.Close()
+	}
+}
+
+// Accept returns the next connection, or net.ErrClosed.
+func (l *virtualListener) Accept() (net.Conn, error) {
+	select {
+	case conn := <-l.conns:
+		return conn, nil
+	case <-l.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+// Close makes Accept return. It may be called more than once.
+func (l *virtualListener) Close() error {
+	l.once.Do(func() { close(l.closed) })
+	return nil
+}
+
+// Addr returns the advertised address, which Raft uses as this node's own.
+func (l *virtualListener) Addr() net.Addr { return l.addr }

@@ -1,0 +1,29 @@
+package transport
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// This package and package disk rely on behaviour that the Raft libraries do not promise, and a change of that behaviour
+// may break safety without failing another test. So every new version needs a review.
+func TestRaft_HasTheReviewedVersion(t *testing.T) {
+	reviewed := []string{"github.com/hashicorp/raft v1.7.3", "github.com/hashicorp/raft-boltdb/v2 v2.3.1"}
+	text, err := os.ReadFile("../../../go.mod")
+	if err != nil {
+		t.Fatal(err)
+	}
+	// The search also finds replace directives.
+	var got []string
+	for line := range strings.Lines(string(text)) {
+		if strings.Contains(line, "github.com/hashicorp/raft") {
+			got = append(got, strings.TrimSpace(line))
+		}
+	}
+	if !slices.Equal(got, reviewed) {
+		t.Errorf("go.mod has %q, want %q; review each row of \"Internals of hashicorp/raft\" in cluster/DESIGN.md, run \"make sim\", and then update this test",
+			got, reviewed)
+	}
+}

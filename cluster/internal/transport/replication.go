@@ -1,0 +1,201 @@
+package transport
+
+import (
+	"io"
+	"iter"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/pemba-authz/pemba/cluster/internal/disk"
+	"github.com/pemba-authz/pemba/cluster/internal/wait"
+)
+
+// maxAppendBytes limits the size of the entries in one request, not counting the first entry. Raft
+// limits only their number, so a follower on a slow link might never receive a whole request within
+// rpcTimeout.
+const maxAppendBytes = 4 << 20
+
+// AppendEntries sends entries or a heartbeat to the follower id, without a pipeline. It splits large
+// requests. If entries cannot be sent, it returns the error only once the follower answers again
+// (see awaitFollower).
+func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	<-t.started
+	var err error
+	for part := range splitAppend(*args) {
+		*resp = raft.AppendEntriesResponse{}
+		err = t.appendEntries(id, target, part, resp)
+		if err != nil || !resp.Success {
+			break
+		}
+	}
+	if isDiskFullRefusal(err) {
+		t.awaitRoom(id, target, args.Term, 0)
+	}
+	if err != nil && !isHeartbeat(args) {
+		t.awaitFollower(id, target, args.RPCHeader, args.Term)
+	}
+	return err
+}
+
+// splitAppend splits r into consecutive requests that respect maxAppendBytes. It always yields at
+// least one request.
+func splitAppend(r raft.AppendEntriesRequest) iter.Seq[*raft.AppendEntriesRequest] {
+	return func(yield func(*raft.AppendEntriesRequest) bool) {
+		for n, size := 1, 0; n < len(r.Entries); n++ {
+			size += len(r.Entries[n].Data)
+			if size <= maxAppendBytes {
+				continue
+			}
+			part, last := r, r.Entries[n-1]
+			part.Entries = r.Entries[:n]
+			// A request must not commit entries beyond its own (see capCommitIndex).
+			part.LeaderCommitIndex = min(r.LeaderCommitIndex, last.Index)
+			if !yield(&part) {
+				return
+			}
+			r.Entries = r.Entries[n:]
+			r.PrevLogEntry, r.PrevLogTerm = last.Index, last.Term
+			// Start over. The loop increments n, so the next part's first entry is not counted.
+			n, size = 0, 0
+		}
+		yield(&r)
+	}
+}
+
+// isHeartbeat reports whether r carries neither entries nor a position in the log.
+func isHeartbeat(r *raft.AppendEntriesRequest) bool {
+	return r.PrevLogEntry == 0 && len(r.Entries) == 0 && r.LeaderCommitIndex == 0
+}
+
+// awaitFollower blocks until the follower id answers a heartbeat, or this node stops replicating to
+// it. Callers use it to delay an error. Raft doubles its pause after each error, up to 10 seconds,
+// and nothing ends a pause early. With the delay, Raft sees an outage of any length as one error,
+// and resumes as soon as the follower is back.
+func (t *Transport) awaitFollower(id raft.ServerID, target raft.ServerAddress, header raft.RPCHeader, term uint64) {
+	heartbeat := &raft.AppendEntriesRequest{RPCHeader: header, Term: term}
+	for {
+		_, isWanted := t.replicatesTo(id, target, term)
+		if !isWanted || t.appendEntries(id, target, heartbeat, new(raft.AppendEntriesResponse)) == nil || !wait.Sleep(t.ctx, t.heartbeatInterval()) {
+			return
+		}
+	}
+}
+
+// appendEntries sends a request and records which followers answer.
+func (t *Transport) appendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	sent := t.Followers.Tick()
+	acked := t.Followers.lastStored(id, args.Term)
+	err := t.Transport.AppendEntries(id, t.Addresses.Current(id, target), args, resp)
+	if err == nil {
+		err = checkSender(id, resp.RPCHeader)
+	}
+	if err != nil {
+		return err
+	}
+	t.Followers.noteContact(id, resp.LastLog)
+	if showsRollback(acked, args, resp) {
+		// Until the follower has the report, Raft must not bring it up to date, which would hide the rollback.
+		return t.node.ReportRollback(raft.Server{ID: id, Address: target}, acked)
+	}
+	switch {
+	case !resp.Success:
+	case isHeartbeat(args):
+		// Only heartbeats confirm reads, because a follower that must not confirm them still accepts entries.
+		t.Followers.NoteAck(id, sent, args.Term)
+	default:
+		t.Followers.noteStored(id, args.Term, lastPosition(args))
+	}
+	return nil
+}
+
+// InstallSnapshot sends a snapshot to id at its current address. The answer
+// does not contain the sender's ID, which is safe because snapshots contain
+// only committed entries.
+func (t *Transport) InstallSnapshot(
+	id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
+) error {
+	<-t.started
+	args.Peers = SnapshotSum(args)
+	done := t.Followers.sendSnapshot(id, args.LastLogIndex)
+	err := t.Transport.InstallSnapshot(id, t.Addresses.Current(id, target), args, resp, data)
+	done(err)
+	if err == nil && resp.Success {
+		t.Followers.noteStored(id, args.Term, disk.Position{Term: args.LastLogTerm, Index: args.LastLogIndex})
+	}
+	if err != nil {
+		if file, ok := data.(io.Closer); ok {
+			// awaitFollower may wait for long. An open file would keep its disk space even after a newer
+			// snapshot has replaced it.
+			file.Close()
+		}
+		if isDiskFullRefusal(err) {
+			t.awaitRoom(id, target, args.Term, args.Size)
+		}
+		t.awaitFollower(id, target, args.RPCHeader, args.Term)
+	}
+	return err
+}
+
+// AppendEntriesPipeline returns a pipeline that cannot block; see pipeline.
+func (t *Transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
+	inner, err := t.Transport.AppendEntriesPipeline(id, t.Addresses.Current(id, target))
+	if err != nil {
+		return nil, err
+	}
+	p := newPipeline(inner, id, t.hasCommitted, &t.Followers)
+	go t.sendCommits(p)
+	return p, nil
+}
+
+// showsRollback reports whether resp shows that a follower lacks the entry acked, which it had
+// acknowledged before r was sent.
+func showsRollback(acked disk.Position, r *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) bool {
+	if resp.Term > r.Term {
+		return false // a later leader may have removed the entry
+	}
+	rejectsAcked := !resp.Success && r.PrevLogEntry > 0 && r.PrevLogEntry <= acked.Index
+	return resp.LastLog < acked.Index || rejectsAcked
+}
+
+// lastPosition returns the last entry that a follower has once it has accepted r.
+func lastPosition(r *raft.AppendEntriesRequest) disk.Position {
+	if n := len(r.Entries); n > 0 {
+		return disk.Position{Term: r.Entries[n-1].Term, Index: r.Entries[n-1].Index}
+	}
+	return disk.Position{Term: r.PrevLogTerm, Index: r.PrevLogEntry}
+}
+
+// replicatesTo returns the member id, if this node leads in term and the member has the configured address addr.
+func (t *Transport) replicatesTo(id raft.ServerID, addr raft.ServerAddress, term uint64) (raft.Server, bool) {
+	m, ok := t.Member(id)
+	return m, ok && m.Address == addr && t.LeadsIn(term)
+}
+
+// awaitRoom blocks while the follower id reports that it has no room for size bytes, and this node
+// replicates to it. Like awaitFollower, it delays an error, so that Raft's pauses do not grow.
+func (t *Transport) awaitRoom(id raft.ServerID, target raft.ServerAddress, term uint64, size int64) {
+	for wait.Sleep(t.ctx, t.heartbeatInterval()) {
+		m, ok := t.replicatesTo(id, target, term)
+		if !ok {
+			return
+		}
+		if room, err := t.node.AskRoom(m); err != nil || room >= size {
+			return
+		}
+	}
+}
+
+// heartbeatInterval returns how often Raft sends heartbeats.
+func (t *Transport) heartbeatInterval() time.Duration { return t.conf.HeartbeatTimeout / 10 }
+
+// firstNeeded returns the first log index that a leader must keep for followers that are loading a
+// snapshot or catching up after one. Without these entries, a follower that loads more slowly than
+// the log grows would need one snapshot after another. firstNeeded returns 0, which protects nothing,
+// if there is no such follower or if less than half of the disk is free.
+func (t *Transport) firstNeeded() uint64 {
+	if free, size, err := t.disk.Free(); t.raft.State() != raft.Leader || err != nil || free < size/2 {
+		return 0
+	}
+	return t.Followers.firstNeededIndex(t.Members())
+}

@@ -1,0 +1,201 @@
+// Package transport connects a node's Raft to the other members. It decides which messages Raft receives, answers
+// heartbeats while Raft is busy, replaces a lost leader quickly, and works around Raft's known bugs. Together with
+// package disk, it contains all reliance on internals of hashicorp/raft.
+package transport
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/pemba-authz/pemba/cluster/internal/disk"
+)
+
+const (
+	// poolSize is the number of connections that Raft keeps to each member.
+	poolSize = 3
+	// rpcTimeout limits one Raft request to another member.
+	rpcTimeout = 10 * time.Second
+)
+
+// Options configures a Transport. The fields of cluster.Config with the same names describe the details.
+type Options struct {
+	RaftAddr, AdvertiseAddr string
+	TLS                     *TLS
+	// Inner replaces the network if it is set.
+	Inner raft.Transport
+	Probe func(ctx context.Context, addr string) error
+	// Raft names the node and has its timeouts.
+	Raft   *raft.Config
+	Disk   *disk.Disk
+	Logger *slog.Logger
+	Node   Node
+}
+
+// Node is what a Transport needs from its node. The functions may be called from any goroutine.
+type Node struct {
+	// Err returns why the node has failed, or nil.
+	Err func() error
+	// MayCampaign reports whether the node may start an election, and MayTakeOver whether it accepts leadership.
+	MayCampaign, MayTakeOver func() bool
+	// NextRevision returns a channel that is closed when the store's revision has changed, and a function that ends
+	// the wait. The channel is nil if that has already happened.
+	NextRevision func() (<-chan struct{}, func())
+	// ReportRollback tells a follower that it seems to have forgotten the entries up to acked.
+	ReportRollback func(follower raft.Server, acked disk.Position) error
+	// AskRoom asks a follower how many bytes it accepts.
+	AskRoom func(follower raft.Server) (int64, error)
+}
+
+// Transport implements raft.Transport. It is safe for concurrent use after Run.
+type Transport struct {
+	raft.Transport
+	// Followers records, on a leader, what the followers have answered.
+	Followers Followers
+	// Addresses holds the current addresses of the members that have moved.
+	Addresses AddressBook
+	// TransferTimeout is how long the target of a leadership transfer may take to answer. Only tests change it.
+	TransferTimeout time.Duration
+
+	// ctx ends when the node stops.
+	ctx context.Context
+	// conf has the configured timeouts. It does not change.
+	conf *raft.Config
+	disk *disk.Disk
+	log  *slog.Logger
+	node Node
+	// port is nil if the node has no node port.
+	port *port
+	raft *raft.Raft
+	// started is closed by Run. Raft may send requests before that, but they have to wait.
+	started chan struct{}
+
+	inbox     inbox
+	leader    leaderView
+	elections elections
+	failover  failover
+	transfers transferState
+}
+
+// Open listens on opts.RaftAddr. Without an address, it uses an in-memory transport, because the cluster has a
+// single member. ctx must end before Raft is shut down.
+func Open(ctx context.Context, opts Options) (*Transport, error) {
+	t := &Transport{
+		Transport: opts.Inner, ctx: ctx, conf: opts.Raft, disk: opts.Disk, log: opts.Logger, node: opts.Node, started: make(chan struct{}),
+		inbox: inbox{admitted: make(chan raft.RPC)}, failover: failover{probe: opts.Probe}, TransferTimeout: opts.Raft.ElectionTimeout,
+	}
+	switch {
+	case opts.Inner != nil:
+		// The configuration has supplied a transport.
+	case opts.RaftAddr == "":
+		_, t.Transport = raft.NewInmemTransport(raft.ServerAddress(t.conf.LocalID))
+	default:
+		var err error
+		t.port, err = listen(opts, t.Lineage)
+		if err != nil {
+			return nil, fmt.Errorf("listen on raft address %s: %w", opts.RaftAddr, err)
+		}
+		if opts.Probe == nil {
+			t.failover.probe = probeTCP
+		}
+		t.Transport = withFaults(raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+			Stream:  &raftStreams{virtualListener: t.port.raft, port: t.port, dialTimeout: dialTimeouts * t.conf.ElectionTimeout},
+			MaxPool: poolSize,
+			Timeout: rpcTimeout,
+			Logger:  t.conf.Logger,
+		}))
+	}
+	return t, nil
+}
+
+// StartRaft starts Raft on the node's disk. If isUnverified is true, the node does not vote until AllowVotes is
+// called. Unless StartRaft fails, the caller must call Run next.
+func (t *Transport) StartRaft(fsm raft.FSM, isUnverified bool) (r *raft.Raft, err error) {
+	// Raft panics if it cannot read its log.
+	defer func() {
+		if cause := recover(); cause != nil {
+			err = t.disk.Corrupt(fmt.Errorf("%v", cause))
+		}
+	}()
+	conf := *t.conf
+	if isUnverified {
+		t.elections.status.Store(int32(Unverified))
+		conf.HeartbeatTimeout, conf.ElectionTimeout = never, never
+	}
+	t.raft, err = raft.NewRaft(&conf, fsm, t.disk.Log, t.disk.Stable, t.disk.Snapshots, t)
+	if err != nil {
+		return nil, cmp.Or(t.disk.Snapshots.Damage(), fmt.Errorf("start raft: %w", err))
+	}
+	t.disk.Attach(t.raft, t.firstNeeded)
+	// The filter receives each observation at once, so no goroutine has to read them.
+	t.raft.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
+		if _, ok := o.Data.(raft.LeaderObservation); ok {
+			t.LeaderChange().Notify()
+		}
+		return false
+	}))
+	return t.raft, nil
+}
+
+// Run starts the goroutines of the transport in loops. They end when the node stops.
+func (t *Transport) Run(loops *sync.WaitGroup) {
+	close(t.started)
+	queue := make(chan raft.RPC, maxQueuedRequests)
+	t.inbox.dequeuedAt.Store(new(time.Now()))
+	loops.Go(func() { t.receive(queue) })
+	loops.Go(func() { t.forward(queue) })
+}
+
+// NodeService returns the listener for the node service, and a function that connects to that of another node.
+// Both are nil if the node has no node port.
+func (t *Transport) NodeService() (net.Listener, func(ctx context.Context, addr string) (net.Conn, error)) {
+	if t.port == nil {
+		return nil, nil
+	}
+	return t.port.node, t.port.dialNode
+}
+
+// Lineage returns the lineage that peers must have to exchange Raft messages with this node.
+func (t *Transport) Lineage() Lineage {
+	id := t.disk.Identity.Get()
+	return Lineage{id.Cluster(), id.Generation}
+}
+
+// Members returns the members in the latest configuration, which may not be committed. Callers must not change the slice.
+func (t *Transport) Members() []raft.Server { return t.raft.GetConfiguration().Configuration().Servers }
+
+// Member returns the member called id.
+func (t *Transport) Member(id raft.ServerID) (raft.Server, bool) {
+	for _, m := range t.Members() {
+		if m.ID == id {
+			return m, true
+		}
+	}
+	return raft.Server{}, false
+}
+
+// Voters returns the voters in the latest configuration.
+func (t *Transport) Voters() []raft.Server {
+	return slices.DeleteFunc(slices.Clone(t.Members()), func(m raft.Server) bool { return m.Suffrage != raft.Voter })
+}
+
+// Close stops listening. Raft calls it on shutdown.
+func (t *Transport) Close() error {
+	if c, ok := t.Transport.(raft.WithClose); ok {
+		return c.Close()
+	}
+	return nil
+}
+
+// header returns the header of the Raft messages that this node creates itself.
+func (t *Transport) header() raft.RPCHeader {
+	self := t.conf.LocalID
+	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self), Addr: t.EncodePeer(self, t.LocalAddr())}
+}

@@ -1,0 +1,47 @@
+// Package wait has the two ways in which the goroutines of a node wait: for a change, and for some time.
+package wait
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+// A Signal notifies goroutines that wait for a change. The zero value is ready for use.
+type Signal struct {
+	mu sync.Mutex
+	// next is closed at the next change. Guarded by mu.
+	next chan struct{}
+}
+
+// Changed returns a channel that is closed at the next change.
+func (s *Signal) Changed() <-chan struct{} {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.next == nil {
+		s.next = make(chan struct{})
+	}
+	return s.next
+}
+
+// Notify closes the channel that Changed has returned so far.
+func (s *Signal) Notify() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.next != nil {
+		close(s.next)
+		s.next = nil
+	}
+}
+
+// Sleep waits for d. It returns false if ctx ends first.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

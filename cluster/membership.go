@@ -1,0 +1,260 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/pemba-authz/pemba/cluster/internal/transport"
+	"github.com/pemba-authz/pemba/internal/apierr"
+)
+
+// membership changes the members of the cluster. Only a leader does so; other nodes forward the requests of operators.
+type membership struct {
+	*core
+	leadership *leadership
+	proposer   *proposer
+	// lock is held for changes of the members. It is a channel of capacity 1 so that lockMembership can give up waiting.
+	lock chan struct{}
+	// operation is the operator's request that holds the lock, or nil. The audit trail attributes changes of
+	// member records to its caller.
+	operation atomic.Pointer[Operation]
+	// loggedDisks maps member IDs to disk IDs according to the log at the start, including uncommitted
+	// entries. A removed member maps to "". The map does not change after the start.
+	loggedDisks map[string]string
+}
+
+// JoinRequest describes a node to the leader. A fresh node sends it to ask to be added. A member
+// sends it after every start, and whenever it has lost contact with the leader.
+type JoinRequest struct {
+	// ID and Disk are the node's ID and the ID of its data directory.
+	ID, Disk string
+	// Addr is the address of the node port, at which other members reach the node.
+	Addr string
+	// ClientAddr is the address at which clients reach the node.
+	ClientAddr string
+	// Voter says whether a new node should become a voter. It is ignored for known members.
+	Voter bool
+	// Level is the highest feature level that the node supports.
+	Level int
+	// Cluster is the ID of the cluster that the node belongs to, or that has accepted it. It is empty
+	// in the first request of a fresh node.
+	Cluster string
+	// Generation identifies the latest recovery of Cluster that the node knows of.
+	Generation uint64
+	// Ready says that the node has caught up with Cluster and has saved that it is a member.
+	Ready bool
+	// Revision is the newest revision that the node's store has applied.
+	Revision uint64
+	// Process identifies the node's process. It changes with each start.
+	Process string
+}
+
+// Joined is the leader's answer to a JoinRequest.
+type Joined struct {
+	// Cluster and Generation identify the leader's cluster and its latest recovery.
+	Cluster    string
+	Generation uint64
+	// Known says that the cluster had a record of the node and its disk before this request.
+	Known bool
+	// Done says that Raft's configuration is up to date for the node. If it is false, the node must
+	// send the request again.
+	Done bool
+}
+
+// promotionLag is the number of revisions that a nonvoter may be behind the leader and still be
+// promoted. Commits may have to wait for a voter, so it must be nearly up to date.
+const promotionLag = 10_000
+
+// admit implements Service.Join.
+func (ms *membership) admit(ctx context.Context, r JoinRequest) (Joined, error) {
+	if err := ms.lockMembership(ctx); err != nil {
+		// A fresh node that uses a member's ID can be refused even without the lock.
+		if disk := ms.diskOf(r.ID); r.Cluster == "" && disk != "" && disk != r.Disk {
+			return Joined{}, diskMismatchError(r.ID)
+		}
+		return Joined{}, err
+	}
+	defer ms.unlockMembership()
+
+	// Check that the node may be a member.
+	cluster, _ := ms.store.Cluster()
+	if err := ms.finishRemoved(r.ID); err != nil {
+		return Joined{}, err
+	}
+	known, hasRecord, err := ms.checkJoin(&r, cluster)
+	if err == nil && hasRecord && known.Addr != r.Addr {
+		err = ms.checkCopy(ctx, &r, known.Addr)
+	}
+	if err != nil {
+		return Joined{}, err
+	}
+
+	// Bring its member record up to date.
+	want := record{Disk: r.Disk, Addr: r.Addr, Client: r.ClientAddr, Voter: r.Voter, Level: r.Level}
+	if hasRecord {
+		want.Voter = known.Voter // an operator may have changed it since
+	}
+	if !hasRecord || want != known {
+		if err := ms.setMember(r.ID, &want); err != nil {
+			return Joined{}, err
+		}
+	}
+
+	// Bring Raft's configuration up to date, unless this is the node's first request.
+	reply := Joined{Cluster: cluster, Generation: ms.disk.Identity.Get().Generation, Known: hasRecord}
+	if r.Cluster == "" {
+		return reply, nil
+	}
+	reply.Done, err = ms.configureMember(&r, want.Voter)
+	return reply, err
+}
+
+// finishRemoved completes the removal of a node that an earlier leader has
+// already removed from the configuration, which frees its ID.
+func (ms *membership) finishRemoved(id string) error {
+	r, hasRecord, err := ms.memberRecord(id)
+	if _, isMember := ms.member(id); err != nil || !hasRecord || !r.Removed || isMember {
+		return err
+	}
+	return ms.noteRemoved(id, r)
+}
+
+// lockMembership gives the caller the exclusive right to change the members,
+// until unlockMembership. It fails unless this node is a leader that has
+// applied everything that earlier leaders committed.
+func (ms *membership) lockMembership(ctx context.Context) error {
+	select {
+	case ms.lock <- struct{}{}:
+	case <-ctx.Done():
+		return notProposed(context.Cause(ctx))
+	case <-ms.ctx.Done():
+		return notProposed(ErrClosed)
+	}
+	// If the node is ready, prepareCluster has completed.
+	if t := ms.leaderTerm.Load(); t != nil && t.isReady() && ms.Ready() {
+		return nil
+	}
+	ms.unlockMembership()
+	return notProposed(ErrNotLeader)
+}
+
+func (ms *membership) unlockMembership() { <-ms.lock }
+
+// checkJoin returns the member record of the node that sent r, and whether there is such a record.
+// The error is a *RefusedError if the node must not be a member of cluster.
+func (ms *membership) checkJoin(r *JoinRequest, cluster string) (known record, hasRecord bool, err error) {
+	known, hasRecord, err = ms.memberRecord(r.ID)
+	if err != nil {
+		return known, hasRecord, err
+	}
+	_, isMember := ms.member(r.ID)
+	generation := ms.disk.Identity.Get().Generation
+	switch {
+	case r.Cluster != "" && r.Cluster != cluster:
+		err = &RefusedError{apierr.OtherCluster, fmt.Sprintf("node %s belongs to cluster %s, but this is cluster %s", r.ID, r.Cluster, cluster),
+			"set --join to the addresses of its own cluster, or move its data directory aside and start it again"}
+	case r.Cluster != "" && r.Generation != generation:
+		err = &RefusedError{apierr.OtherCluster, fmt.Sprintf("the cluster was recovered from a lost majority without the data of node %s", r.ID),
+			"move its data directory aside and start it again"}
+	case ms.systemRecord(removedKey+r.Disk) != nil || hasRecord && known.Removed && known.Disk == r.Disk:
+		err = &RefusedError{apierr.Removed, fmt.Sprintf("node %s was removed from the cluster", r.ID), "to add it again, move its data directory aside and start it"}
+	case hasRecord && known.Disk != r.Disk, !hasRecord && isMember && r.Cluster == "":
+		err = diskMismatchError(r.ID)
+	case r.Level < ms.FeatureLevel():
+		err = &RefusedError{apierr.Level, fmt.Sprintf("node %s has feature level %d, but the cluster has %d", r.ID, r.Level, ms.FeatureLevel()),
+			"start it with a newer version of pemba"}
+	default:
+		err = ms.checkAddress(r)
+	}
+	return known, hasRecord, err
+}
+
+func diskMismatchError(id string) *RefusedError {
+	return &RefusedError{apierr.OtherDisk, fmt.Sprintf("node %s is a member with another data directory", id),
+		fmt.Sprintf("if this node is a new one, give it another --node-id; otherwise mount the disk with this directory or, "+
+			"if it is lost, run \"pemba cluster remove %s\", and this node can join", id)}
+}
+
+// checkCopy is called when a member reports a new address. It returns an error if another process
+// with the same disk ID still runs at oldAddr, because a copy of a data directory must not replace
+// the original.
+func (ms *membership) checkCopy(ctx context.Context, r *JoinRequest, oldAddr string) error {
+	ctx, cancel := context.WithTimeout(ctx, ms.cfg.LeaseTimeout)
+	defer cancel()
+	s, err := ms.anyNodeAt(oldAddr).Info(ctx)
+	if err != nil || s.DiskID != r.Disk || s.Process == r.Process {
+		return nil
+	}
+	return copiedDiskError(s)
+}
+
+// copiedDiskError returns the error for a process whose disk ID is also used by the node s.
+func copiedDiskError(s NodeInfo) *RefusedError {
+	return &RefusedError{apierr.Copied, fmt.Sprintf("node %s runs at %s with a copy of the same data directory", s.NodeID, s.Addr),
+		"run only one of them; start additional nodes with a new ID and a new data directory"}
+}
+
+// checkAddress refuses an address that belongs to another member.
+func (ms *membership) checkAddress(r *JoinRequest) error {
+	for _, m := range ms.transport.Members() {
+		if ms.hasSameAddress(m, r) && ms.transport.Addresses.Current(m.ID, m.Address) == m.Address {
+			return &RefusedError{apierr.AddressInUse, fmt.Sprintf("node %s uses address %s, which belongs to member %s", r.ID, r.Addr, m.ID),
+				fmt.Sprintf("if %s is lost permanently, run \"pemba cluster remove %s\"", m.ID, m.ID)}
+		}
+	}
+	return nil
+}
+
+// hasSameAddress reports whether m is another node with r's address.
+func (ms *membership) hasSameAddress(m raft.Server, r *JoinRequest) bool {
+	return string(m.Address) == r.Addr && string(m.ID) != r.ID
+}
+
+// configureMember makes at most one change to Raft's configuration, to bring it closer to the
+// address and role that the node in r should have. A new node is added as a nonvoter, and is
+// promoted by a later call once it has caught up. done reports that nothing is left to change.
+func (ms *membership) configureMember(r *JoinRequest, voter bool) (done bool, err error) {
+	id, addr := raft.ServerID(r.ID), raft.ServerAddress(r.Addr)
+	m, isMember := ms.member(r.ID)
+	for _, other := range ms.transport.Members() {
+		if ms.hasSameAddress(other, r) {
+			// The other member has moved away, or checkAddress would have refused r. Raft's configuration
+			// must never contain an address twice, so that member gets a placeholder until it announces
+			// its new address. AddNonvoter only changes the address of a voter and does not demote it.
+			placeholder := "moved-" + raft.ServerAddress(other.ID)
+			ms.transport.Addresses.Set(other.ID, placeholder, ms.transport.Addresses.Current(other.ID, other.Address))
+			return false, ms.awaitChange(ms.raft.AddNonvoter(other.ID, placeholder, 0, 0))
+		}
+	}
+	switch {
+	case !isMember, m.Suffrage != raft.Voter && m.Address != addr:
+		if !isMember {
+			ms.transport.Followers.Forget(id)
+		}
+		ms.log.Info("adding a member", "id", r.ID, "addr", r.Addr)
+		return false, ms.awaitChange(ms.raft.AddNonvoter(id, addr, 0, 0))
+	case m.Address != addr:
+		ms.log.Info("updating the address of a member", "id", r.ID, "addr", r.Addr, "was", m.Address)
+		return false, ms.awaitChange(ms.raft.AddVoter(id, addr, 0, 0))
+	case !r.Ready:
+		return false, nil
+	case voter && m.Suffrage != raft.Voter:
+		if r.Revision+promotionLag < ms.store.Revision() {
+			return false, nil
+		}
+		ms.log.Info("a member has caught up and becomes a voter", "id", r.ID)
+		return false, ms.awaitChange(ms.raft.AddVoter(id, addr, 0, 0))
+	}
+	return true, nil
+}
+
+// awaitChange waits for a change of Raft's configuration.
+func (ms *membership) awaitChange(f raft.IndexFuture) error {
+	if err := f.Error(); err != nil {
+		return transport.ProposalError(fmt.Errorf("change the members: %w", err))
+	}
+	return nil
+}

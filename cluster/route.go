@@ -1,0 +1,91 @@
+package cluster
+
+import (
+	"context"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/pemba-authz/pemba/internal/work"
+)
+
+// HasLeader reports whether this node leads, or knows of a node that does.
+func (n *core) HasLeader() bool {
+	id, _ := n.transport.Leader()
+	return id != ""
+}
+
+// leaderSearch holds the deadline and the backoff of a request that is retried until it reaches a
+// leader. The zero value is valid: its deadline is then set after the first failed attempt.
+type leaderSearch struct {
+	deadline time.Time
+	backoff  time.Duration
+}
+
+const (
+	// minBackoff and maxBackoff bound the pause between two attempts, which doubles each time.
+	minBackoff = 5 * time.Millisecond
+	maxBackoff = 100 * time.Millisecond
+	// searchTimeouts is how many election timeouts a request waits for a
+	// leader. An election takes at most two, unless votes are split.
+	searchTimeouts = 5
+)
+
+// searchLeader returns a leaderSearch whose deadline counts from now. It thus includes the first
+// attempt, which can take long if the leader is unreachable.
+func (n *core) searchLeader() leaderSearch {
+	return leaderSearch{deadline: time.Now().Add(searchTimeouts * n.cfg.ElectionTimeout), backoff: minBackoff}
+}
+
+// retry waits for the backoff of s or for a change of leader, and reports whether the caller should
+// try again. It returns false if ctx has ended, the deadline of s has passed or the node stops. The
+// caller must get changed from leaderChange before its attempt, so that it misses no change.
+func (n *core) retry(ctx context.Context, s *leaderSearch, changed <-chan struct{}) bool {
+	defer work.Suspend(ctx).Resume(ctx)
+	if s.deadline.IsZero() {
+		*s = n.searchLeader()
+	}
+	now := time.Now()
+	if !n.hasPeers() || !now.Before(s.deadline) || ctx.Err() != nil {
+		return false
+	}
+	timer := time.NewTimer(min(s.backoff, s.deadline.Sub(now)))
+	defer timer.Stop()
+	s.backoff = min(2*s.backoff, maxBackoff)
+	select {
+	case <-changed:
+		s.backoff = minBackoff // a new leader is ready a moment after it becomes known
+	case <-timer.C:
+	case <-ctx.Done():
+		return false
+	case <-n.ctx.Done():
+		return false
+	case <-n.failed:
+		return false
+	}
+	return true
+}
+
+// route says where to send requests for the leader: to this node itself if local is true, and
+// otherwise to another member. The zero value means that no leader is known.
+type route struct {
+	local    bool
+	id, addr string // the leader's ID and node port, unless local is true
+	term     uint64
+}
+
+// route returns the way to the leader that this node knows.
+func (n *core) route() route {
+	if n.IsLeader() {
+		return route{local: true, term: n.raft.CurrentTerm()}
+	}
+	id, addr := n.transport.Leader()
+	if id == "" || id == n.cfg.NodeID || !n.hasPeers() {
+		return route{}
+	}
+	return route{id: id, addr: addr, term: n.raft.CurrentTerm()}
+}
+
+// IsLeader reports whether this node believes that it leads. Another node may
+// lead already.
+func (n *core) IsLeader() bool { return n.transport.State() == raft.Leader }
