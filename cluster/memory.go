@@ -22,7 +22,7 @@ import (
 // voter's memory does not fit into the others' either, and crashes them again
 // when they replay the log. So voters report their memory use to the leader,
 // which refuses to add data while one of them is full. The remaining memory is
-// a reserve for deletions, compactions, snapshots and restarts. MEMORY.md explains
+// a reserve for deletions, compactions, snapshots and restarts. internal/work/MEMORY.md explains
 // how the owners of the data share the store.
 
 const (

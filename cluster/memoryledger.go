@@ -46,7 +46,7 @@ func claimOf(c *store.Command) claim {
 }
 
 // A memoryLedger decides, on the leader, whether the store has room for a command. Its state is local, so
-// Apply does not depend on it. MEMORY.md explains the rules. It is safe for concurrent use.
+// Apply does not depend on it. internal/work/MEMORY.md explains the rules. It is safe for concurrent use.
 type memoryLedger struct {
 	// measure returns the size of this node's store, and how it is divided.
 	measure func() (int64, []store.Holding)

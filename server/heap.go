@@ -32,7 +32,7 @@ const (
 )
 
 // A heapWatch keeps the live heap below the memory limit. The budgets of a node add up to more than the
-// limit, because they are rarely all used, so it lowers them as the heap grows. See cluster/HEAP.md.
+// limit, because they are rarely all used, so it lowers them as the heap grows. See internal/work/HEAP.md.
 type heapWatch struct {
 	log *slog.Logger
 	// limit, decisionCache and schemaCache are the configured sizes in bytes.

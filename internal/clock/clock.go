@@ -1,5 +1,5 @@
 // Package clock provides the time by which a node decides: the wall clock, but never a time before the watermark.
-// Both storage modes use it. cluster/TIME.md explains the rules and their limits.
+// Both storage modes use it. cluster/HEALTH.md explains the rules and their limits.
 //
 // All times are in Unix nanoseconds.
 package clock
