@@ -56,6 +56,19 @@ func (h *health) isProbeDue() bool {
 	return !t.IsWriting && t.Idle >= maxIdle
 }
 
+// startProbe probes the disk in the background, unless a probe is running. Close waits for it.
+func (h *health) startProbe() {
+	select {
+	case h.probing <- struct{}{}:
+		h.loops.Go(func() {
+			// Only the duration matters, which the disk records. A node fails only if it cannot write its log.
+			_ = h.disk.Probe()
+			<-h.probing
+		})
+	default:
+	}
+}
+
 // probe makes a synced write that begins after the call, and waits for its result until ctx ends.
 func (h *health) probe(ctx context.Context) error {
 	select {

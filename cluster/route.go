@@ -39,7 +39,7 @@ func (n *core) searchLeader() leaderSearch {
 
 // retry waits for the backoff of s or for a change of leader, and reports whether the caller should
 // try again. It returns false if ctx has ended, the deadline of s has passed or the node stops. The
-// caller must get changed from leaderChange before its attempt, so that it misses no change.
+// caller must get changed from LeaderChange before its attempt, so that it misses no change.
 func (n *core) retry(ctx context.Context, s *leaderSearch, changed <-chan struct{}) bool {
 	defer work.Suspend(ctx).Resume(ctx)
 	if s.deadline.IsZero() {

@@ -58,8 +58,7 @@ func (h *health) watchDiskSpeed() {
 	speed := &diskSpeed{fastAt: time.Now()}
 	for wait.Sleep(h.ctx, interval) {
 		if h.isProbeDue() {
-			// Only the duration matters, which the disk records. A node fails only if it cannot write its log.
-			h.loops.Go(func() { _ = h.probe(h.ctx) })
+			h.startProbe()
 		}
 		h.checkDiskSpeed(speed)
 	}
