@@ -148,7 +148,10 @@ type ReadRequest struct {
 	// Each list requires the matching type in Filter, and replaces its single ID or relation. An empty
 	// list selects everything, so make no request if you have no IDs to ask for.
 	IDs, SubjectIDs, Relations []string
-	Consistency                Consistency
+	// IncludeExpired also yields the expired tuples that are still stored. Set it if you delete what you read, because
+	// a tuple that has expired only by a wrong clock becomes valid again.
+	IncludeExpired bool
+	Consistency    Consistency
 	// Limit is the maximum number of tuples. If it is 0, there is no limit.
 	Limit int
 	// Cursor is the Page.Cursor of an earlier page of the same request. The list then continues at that
@@ -172,7 +175,7 @@ func (c *Client) ReadTuples(ctx context.Context, r ReadRequest) iter.Seq2[tuple.
 		tenant: r.Tenant, consistency: r.Consistency, cursor: r.Cursor, limit: r.Limit, page: r.Page, waitForRateLimit: r.WaitForRateLimit,
 		open: func(ctx context.Context, conn *grpc.ClientConn, position listPosition) (grpc.ServerStreamingClient[pb.ReadResponse], error) {
 			return pb.NewTupleServiceClient(conn).Read(ctx, &pb.ReadRequest{
-				Tenant: c.tenant(r.Tenant), Filter: filter,
+				Tenant: c.tenant(r.Tenant), Filter: filter, IncludeExpired: r.IncludeExpired,
 				Consistency: position.consistency.message(), Limit: position.limit, Cursor: position.cursor,
 			})
 		},

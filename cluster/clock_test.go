@@ -181,6 +181,36 @@ func TestClock_StepBackOfAllRevivesNothingUntilAReset(t *testing.T) {
 	})
 }
 
+// NTP repairs a clock that is behind by running it faster. On Linux, that also speeds up the monotonic clock.
+func TestClock_SlewedClockMovesNoTimeAhead(t *testing.T) {
+	const behind, rate = 16 * time.Second, 12
+	labTest(t, func(t *testing.T, l *lab) {
+		gained := map[string]*atomic.Int64{}
+		ids := l.startThree(t, func(c *Config) {
+			mono, own := c.Mono, new(atomic.Int64)
+			gained[c.NodeID] = own
+			c.Mono = func() int64 { return mono() + own.Load() }
+		})
+		slow := l.leaderOf(t, ids...)
+		l.setClocks(-behind, slow)
+		for rest := behind; rest > 0; rest -= time.Second / 4 {
+			<-time.After(rate * time.Second / 4)
+			l.clock(slow).Add(int64(time.Second / 4))
+			gained[slow].Add(int64(time.Second / 4))
+			if rest == behind/4 {
+				must(l.running(slow).TransferLeadership(t.Context(), slow))
+			}
+			propose(t, l.running(followers(slow, ids)[0]), write(1))
+		}
+		for _, id := range ids {
+			if ahead := time.Until(l.running(id).Now()); ahead.Abs() > time.Second {
+				t.Errorf("%s is %v ahead, want the real time", id, ahead)
+			}
+		}
+		l.wantClockAlarm(t, false, ids...)
+	})
+}
+
 // An idle node writes no commands, so only its time file knows how far the time had come.
 func TestTimeFile_KeepsTheWatermarkAcrossARestart(t *testing.T) {
 	var wall atomic.Int64

@@ -14,6 +14,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/clock"
 	"github.com/pemba-authz/pemba/internal/iam"
 )
 
@@ -25,6 +26,8 @@ type callers struct {
 	iam *iam.Service
 	// now returns the time with which expiries are compared.
 	now func() time.Time
+	// clock is the source of now. It is nil until useClock has been called.
+	clock *clock.Clock
 }
 
 // openCallers loads the keys file of c. It returns nil if there is no keys file, in which case
@@ -44,15 +47,15 @@ func openCallers(log *slog.Logger, c *Config) (*callers, error) {
 	return &callers{table: table, tokens: newIDTokens(log, c.OIDC), now: time.Now}, nil
 }
 
-// useTime makes keys and ID tokens expire by now instead of the wall clock. Call it before the first client
+// useClock makes keys and ID tokens expire by the node's time instead of the wall clock. Call it before the first client
 // is authenticated.
-func (c *callers) useTime(now func() time.Time) {
+func (c *callers) useClock(nodeClock *clock.Clock) {
 	if c == nil {
 		return
 	}
-	c.now = now
+	c.clock, c.now = nodeClock, nodeClock.Now
 	if c.tokens != nil {
-		c.tokens.now = now
+		c.tokens.now = c.now
 	}
 }
 
@@ -93,12 +96,20 @@ func (c *callers) authenticator(service *iam.Service) guard.Authenticator {
 		return nil
 	}
 	c.iam = service
-	return c.find
+	return func(ctx context.Context, token, certificate string) (guard.Caller, error) {
+		client, err := c.find(ctx, token, certificate)
+		if err != nil && c.clock != nil && c.clock.IsOutvoted() {
+			// The credential may only look expired, so the client must try another node.
+			return client, errWrongClock
+		}
+		return client, err
+	}
 }
 
 var (
 	errExpired = &authz.Error{Reason: apierr.ExpiredKey, Message: "the key, or what the keys file allows the caller, has expired",
 		Fix: `use a new key, or change "expires=" in the server's keys file`}
+	errWrongClock     = &authz.Error{Reason: apierr.NotReady, Message: clock.ErrWrong.Error(), Fix: "try another node"}
 	errBrokenKeysFile = &authz.Error{Reason: apierr.UnlistedCaller, Message: "the server's keys file is broken, and the line for this ID token has changed",
 		Fix: "fix the line that the server's log names"}
 	errIAMToken = &authz.Error{Reason: guard.ErrWrongKey.Reason, Message: "this node has no IAM, so it accepts no IAM token",

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/clock"
 	"github.com/pemba-authz/pemba/internal/oidc/oidctest"
 	"github.com/pemba-authz/pemba/internal/system"
 	"github.com/pemba-authz/pemba/internal/testing/testcerts"
@@ -271,7 +272,7 @@ func TestCallers_ExpireByTheClustersTime(t *testing.T) {
 	}
 	tokens := map[string]string{"key": key, "ID token": issuer.Token(map[string]any{"sub": "ann", "aud": "pemba", "exp": inAnHour.Unix()})}
 	for _, ahead := range []time.Duration{0, 2 * time.Hour, 0} {
-		c.useTime(func() time.Time { return time.Now().Add(ahead) })
+		c.useClock(clock.NewManual(func() int64 { return time.Now().Add(ahead).UnixNano() }))
 		for kind, token := range tokens {
 			if _, err := c.find(t.Context(), token, ""); (err == nil) != (ahead == 0) {
 				t.Errorf("the %s at a time that is %v ahead: got the error %v, want one only after the expiry", kind, ahead, err)

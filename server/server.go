@@ -326,7 +326,7 @@ func (s *Server) serve(ctx context.Context, node backend, m *monitor, listener n
 			err = fmt.Errorf("close %s: %w", c.DataDir, closeErr)
 		}
 	}()
-	s.callers.useTime(node.Clock().Now)
+	s.callers.useClock(node.Clock())
 	stopWatching := s.watchFiles(node.KeysChanged)
 	defer stopWatching()
 

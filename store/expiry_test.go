@@ -103,14 +103,11 @@ func TestDeleteExpired_KeepsTheLimitsOfCommands(t *testing.T) {
 	}
 }
 
-func TestReplace_DoesNotCountExpiredTuples(t *testing.T) {
+// A replacement that left expired tuples would depend on the clock, so it must fail instead.
+func TestReplace_CountsExpiredTuples(t *testing.T) {
 	s := ready(t)
 	apply(t, s, 2, write(t, OpTouch, numbered("doc:a#viewer@user:u%d"+past, MaxReplaced)...), write(t, OpTouch, "doc:a#viewer@user:live"+future))
-	c := write(t, OpReplace, "doc:a#viewer@user:x")
-	if got := apply(t, s, 3, c)[0].Code; got != OK {
-		t.Errorf("got %v, want OK", got)
-	}
-	if _, ok := must[View](t)(s.View("default", 0)).Stored(parse(t, "doc:a#viewer@user:live").Key()); ok {
-		t.Error("the tuple that has not expired was not replaced")
+	if got := apply(t, s, 3, write(t, OpReplace, "doc:a#viewer@user:x"))[0].Code; got != CodeTooManyReplaced {
+		t.Errorf("got %v, want CodeTooManyReplaced", got)
 	}
 }

@@ -41,7 +41,7 @@ func play(t *testing.T, seed uint64, entries int) *history {
 		cmds := entry(src, h.last)
 		for i, out := range h.apply(t, cmds...) {
 			if c := cmds[i]; c.Kind == KindWrite && out.Code == OK && !out.Replayed {
-				h.models[c.Tenant].apply(h.last, c, c.Time)
+				h.models[c.Tenant].apply(h.last, c)
 			}
 		}
 		for _, m := range h.models {

@@ -110,13 +110,11 @@ func (m *model) hasCapacity(c Command, horizon uint64) bool {
 	return versions+creates <= modelVersions-1 || creates == 0
 }
 
-// updateAll applies updates to tuples at the time now. OpReplace leaves expired tuples alone.
-func updateAll(tuples map[tuple.Key]tuple.Tuple, updates []Update, now int64) {
+// updateAll applies updates to tuples. OpReplace also deletes expired tuples.
+func updateAll(tuples map[tuple.Key]tuple.Tuple, updates []Update) {
 	for _, u := range updates {
 		if u.Op == OpReplace {
-			maps.DeleteFunc(tuples, func(k tuple.Key, t tuple.Tuple) bool {
-				return rowOf(k) == rowOf(u.Tuple.Key()) && (t.Expires == 0 || t.Expires > now)
-			})
+			maps.DeleteFunc(tuples, func(k tuple.Key, _ tuple.Tuple) bool { return rowOf(k) == rowOf(u.Tuple.Key()) })
 		}
 	}
 	for _, u := range updates {
@@ -128,9 +126,9 @@ func updateAll(tuples map[tuple.Key]tuple.Tuple, updates []Update, now int64) {
 	}
 }
 
-func (m *model) apply(rev uint64, c Command, now int64) {
+func (m *model) apply(rev uint64, c Command) {
 	before := maps.Clone(m.now)
-	updateAll(m.now, c.Updates, now)
+	updateAll(m.now, c.Updates)
 	for k, t := range before {
 		if m.now[k] != t {
 			m.rows[rowOf(k)] = rev
@@ -344,7 +342,7 @@ func runModel(t *testing.T, seed uint64, entries int, seen map[Code]int) (collec
 				t.Fatalf("revision %d, command %d: %q, want %q", rev, i, out.Code, want)
 			}
 			if out.Code == OK && !out.Replayed {
-				mo.apply(rev, c, c.Time)
+				mo.apply(rev, c)
 			}
 		}
 		for _, mo := range m {

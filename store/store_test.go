@@ -545,15 +545,15 @@ func TestApply_ReplaceLeavesWhatTheCommandWrites(t *testing.T) {
 	}
 	want := []string{
 		"folder:f#owner@user:x", "folder:f#parent@folder:b[ip]", "folder:f#parent@folder:c", "folder:f#parent@folder:d",
-		"folder:f#parent@folder:old[expiration:1970-01-01T00:30:00Z]", "folder:g#parent@folder:a",
+		"folder:g#parent@folder:a",
 	}
 	if diff := cmp.Diff(want, texts(t, s, 3)); diff != "" {
 		t.Fatal(diff)
 	}
 	rs, _, err := s.Changes("default", 0, 2, 0, 100)
-	// The tuples of b and the expired tuple have not changed, so they are not among the five.
-	if err != nil || len(rs) != 1 || len(rs[0].Tuples) != 5 {
-		t.Errorf("got %+v and the error %v, want one revision with 5 tuple changes", rs, err)
+	// The tuple of b has not changed, so it is not among the six.
+	if err != nil || len(rs) != 1 || len(rs[0].Tuples) != 6 {
+		t.Errorf("got %+v and the error %v, want one revision with 6 tuple changes", rs, err)
 	}
 }
 

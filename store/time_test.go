@@ -158,3 +158,20 @@ func TestTimeline_ReturnsFromAJump(t *testing.T) {
 		}
 	}
 }
+
+func TestApply_RevokesTuplesThatLookExpired(t *testing.T) {
+	for name, revocation := range map[string]Command{
+		"a deletion":    write(t, OpDelete, "doc:a#viewer@user:eve"),
+		"a replacement": write(t, OpReplace, "doc:a#viewer@user:ann"),
+	} {
+		s := newTimedStore(t)
+		grant := write(t, OpTouch, "doc:a#viewer@user:eve[expiration:2026-03-14T16:00:00Z]")
+		grant.Tenant, revocation.Tenant, revocation.RefuseAbsent = "t", "t", true
+		s.do(grant)
+		s.pass(2 * time.Hour)
+		s.want(name, revocation, OK, false)
+		if _, isStored := must[View](t)(s.View("t", 0)).Stored(grant.Updates[0].Tuple.Key()); isStored {
+			t.Errorf("%s has left the tuple, want it to be deleted", name)
+		}
+	}
+}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"iter"
 	"slices"
-	"time"
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/tuple"
@@ -193,27 +192,15 @@ func (u *Undo) readChanges(ctx context.Context, endToken string, visit func(clie
 	return schemaChanged, nil
 }
 
-// record merges a difference into the net change of its tuple.
+// record merges a difference into the net change of its tuple. Expired tuples count like others, because a clock may be wrong.
 func (u *Undo) record(d client.Difference) {
 	c := u.byKey[d.Key()]
 	if c == nil {
-		c = &Change{Before: unlessExpired(d.Old)}
+		c = &Change{Before: d.Old}
 		u.byKey[d.Key()] = c
 		u.changes = append(u.changes, c)
 	}
-	c.After = unlessExpired(d.New)
-}
-
-// clockSkewMargin is an upper bound for how far this machine's clock is ahead of the cluster's. The
-// bound holds because servers refuse the request IDs of a client whose clock is a minute ahead.
-const clockSkewMargin = 2 * time.Minute
-
-// unlessExpired returns t, or the zero Tuple if t has certainly expired.
-func unlessExpired(t tuple.Tuple) tuple.Tuple {
-	if t.Expires != 0 && time.Since(tuple.ExpiryTime(t.Expires)) > clockSkewMargin {
-		return tuple.Tuple{}
-	}
-	return t
+	c.After = d.New
 }
 
 // markSuperseded marks the changes whose tuples have changed again since u.token.

@@ -327,8 +327,8 @@ const (
 
 // The server cannot answer now.
 const (
-	// NotReady has the code UNAVAILABLE. The node is still catching up. Try another node, or try
-	// again later.
+	// NotReady has the code UNAVAILABLE. The node is still catching up, or its clock is wrong. Try
+	// another node, or try again later.
 	NotReady Reason = "NOT_READY"
 	// Stale has the code UNAVAILABLE. The node has had no contact with a leader, or with its
 	// database, for too long. Try another node.

@@ -50,7 +50,7 @@ func TestDeleteMatching_WithLimitAndPreconditions(t *testing.T) {
 	} {
 		w.touch("doc:a1#viewer@user:1", "doc:a1#viewer@user:2", "doc:a1#viewer@user:3", "doc:a2#viewer@user:1", "doc:b#banned@user:1",
 			"doc:a1#viewer@user:old[expiration:2001-01-01T00:00:00Z]")
-		c.request.SkipExpired = true
+		c.request.CountsUnexpired = true
 		got, reason := deleteBy(t, w.Service, c.request)
 		if reason != c.reason || int(got.Deleted) != c.deleted || got.Complete != c.complete || len(w.all()) != 5-c.deleted {
 			t.Errorf("%d: %+v, %q; left are %v", i, got, reason, w.all())

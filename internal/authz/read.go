@@ -17,6 +17,8 @@ type ReadRequest struct {
 	Filter tuple.Filter
 	// Selection narrows Filter. Export does not accept it.
 	Selection Selection
+	// IncludeExpired makes Read also return the expired tuples that are still stored. Export ignores it.
+	IncludeExpired bool
 	// Consistency is ignored if Cursor is set.
 	Consistency Consistency
 	// Limit is the maximum number of tuples. Zero means no limit.
@@ -50,13 +52,16 @@ type Reading struct {
 	done bool
 }
 
-// Read returns the stored tuples that the filter selects, without expired ones.
+// Read returns the stored tuples that the filter selects.
 func (s *Service) Read(ctx context.Context, r ReadRequest) (*Reading, error) {
 	s = s.open(ctx, r.Tenant)
 	d := newDigest("read")
 	d.add(r.Tenant)
 	d.addFilter(r.Filter)
 	r.Selection.addTo(d)
+	if r.IncludeExpired {
+		d.add("expired")
+	}
 	reading, err := s.openReading(ctx, &r, d.sum())
 	if err != nil {
 		return nil, err
@@ -68,6 +73,7 @@ func (s *Service) Read(ctx context.Context, r ReadRequest) (*Reading, error) {
 		return nil, err
 	}
 	reading.selection = r.Selection.normalized()
+	reading.includeExpired = r.IncludeExpired
 	return reading, nil
 }
 

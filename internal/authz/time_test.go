@@ -54,9 +54,9 @@ func TestTime_JumpDeletesNothingAndHidesNothingFromADeletion(t *testing.T) {
 	if done, reason := deleteBy(t, w.Service, onlyExpired); done.Deleted != 0 || reason != "" {
 		t.Errorf("deleting expired tuples: got %d and %q, want none and no error", done.Deleted, reason)
 	}
-	onlyLive := DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc", ID: "b"}, SkipExpired: true}
-	if done, reason := deleteBy(t, w.Service, onlyLive); done.Deleted != 1 {
-		t.Errorf("deleting unexpired tuples: got %d and %q, want the one that may become valid again", done.Deleted, reason)
+	onlyLive := DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc", ID: "b"}, CountsUnexpired: true}
+	if done, reason := deleteBy(t, w.Service, onlyLive); done.Deleted != 0 || reason != "" {
+		t.Errorf("a deletion that counts unexpired tuples: got %d and %q, want none and no error", done.Deleted, reason)
 	}
 	w.wall.Add(-int64(time.Hour))
 	for object, want := range map[string]string{"doc:a": "allowed", "doc:b": "denied"} {

@@ -10,12 +10,12 @@ import (
 
 // Prune deletes a cluster's oldest archives until keep undamaged archives are left, and returns the
 // deleted names. newest describes an archive that the caller has just verified. It counts as kept, and
-// only older archives are considered. Archives from after the time reliable are neither counted nor deleted,
+// only older archives are considered. Archives from after the watermark are neither counted nor deleted,
 // so that the additional backups that a jump of the time causes do not push out older ones.
 //
 // An archive counts as kept only after Prune has verified it. A file whose manifest is unreadable or does
 // not match its name is neither counted nor deleted. The error names the files that had such problems.
-func Prune(ctx context.Context, storage Storage, newest *Manifest, keep int, reliable time.Time) (deleted []string, err error) {
+func Prune(ctx context.Context, storage Storage, newest *Manifest, keep int, watermark time.Time) (deleted []string, err error) {
 	files, err := storage.List(ctx)
 	if err != nil {
 		return nil, err
@@ -32,7 +32,7 @@ func Prune(ctx context.Context, storage Storage, newest *Manifest, keep int, rel
 	slices.Sort(older)
 	var problems []error
 	kept := 1
-	if newest.Time.After(reliable) {
+	if newest.Time.After(watermark) {
 		kept = 0
 	}
 	for _, name := range slices.Backward(older) {
@@ -44,7 +44,7 @@ func Prune(ctx context.Context, storage Storage, newest *Manifest, keep int, rel
 			// The file is left alone, and reported below.
 		case m.Name() != name:
 			err = errors.New(storage.Path(name) + " is a copy of " + m.Name())
-		case m.Time.After(reliable):
+		case m.Time.After(watermark):
 			// The archive may be from a jump.
 		case kept < keep:
 			_, err = openIn(ctx, storage, name, Options{})

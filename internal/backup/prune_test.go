@@ -125,8 +125,8 @@ func TestNewestOfCluster_DoesNotFallBackToAnOlderArchive(t *testing.T) {
 	wantError("nightly.backup")
 }
 
-// A cluster that restarts often always has a pending jump of its time, and must still prune.
-func TestPrune_IgnoresArchivesAfterTheReliableTime(t *testing.T) {
+// A cluster that restarts often always has a watermark that lags, and must still prune.
+func TestPrune_IgnoresArchivesAfterTheWatermark(t *testing.T) {
 	s := archiveDir{t, t.TempDir()}
 	want := []string{s.put(manifestAt("c", 1), nil)}
 	for _, hour := range []uint64{2, 3, 10, 11, 12} {

@@ -78,7 +78,7 @@ func (s *State) IsDue(now time.Time, every time.Duration, isReachable func(node 
 	case s.Due.Before(now.Truncate(every)):
 		return true
 	case s.Ended.Sub(now) > time.Minute:
-		// The last backup was made during a jump of the time that has been taken back.
+		// The last backup was made while the clocks were ahead.
 		return true
 	}
 	return s.Outcome == Failed && now.Sub(s.Ended) >= min(retryAfter, every)

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/pemba-authz/pemba/internal/system/faulty"
 )
 
 const (
@@ -125,7 +127,7 @@ func (v *verdict) covers(wall, mono int64) bool {
 
 // New returns a clock without a watermark. It gets one from Raise or from a Comparison.
 func New(source Source) *Clock {
-	c := &Clock{source: source, doubts: make(chan struct{}, 1)}
+	c := &Clock{source: faulty.Slew(source), doubts: make(chan struct{}, 1)}
 	c.anchor.Store(&anchor{})
 	c.verdict.Store(&verdict{replaced: make(chan struct{})})
 	return c

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/pemba-authz/pemba/internal/system/faulty"
 )
 
 const (
@@ -84,7 +86,7 @@ func (p *Comparison) End(voters int) bool {
 	switch {
 	case p.countAgreeing(own) >= quorum:
 		next.problem = describeAhead(own)
-	case majority >= 0:
+	case majority >= 0 && !faulty.TrustsOwnClock:
 		next.isOutvoted = true
 		next.problem = describeOutvoted(own, p.readings[majority])
 	case old.isOutvoted && len(p.readings) < voters:

@@ -187,6 +187,8 @@ func compare(ctx context.Context, c *client.Client, consistency client.Consisten
 // readStored adds the tuples that a request finds to m.
 func readStored(ctx context.Context, c *client.Client, request client.ReadRequest, m *matcher) error {
 	request.WaitForRateLimit = true
+	// A tuple that has lost its row must go even if it looks expired, because the cluster's clocks may be ahead.
+	request.IncludeExpired = true
 	request.Page = new(client.Page)
 	return outlastRateLimit(ctx, func() error {
 		request.Cursor = request.Page.Cursor

@@ -9,10 +9,6 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// maxClockSkew is an upper bound for how far this machine's clock is ahead of the cluster's. The bound
-// holds because servers refuse the request IDs of a client whose clock is a minute ahead.
-const maxClockSkew = 2 * time.Minute
-
 // noCondition is shared by all rows without a caveat and an expiry.
 var noCondition = &condition{}
 
@@ -28,8 +24,8 @@ type matcher struct {
 
 	// wanted holds the valid rows for which no stored tuple has been added yet.
 	wanted map[joinedPair]*condition
-	// justExpired holds the expiries of the rows that may not have expired by the cluster's clock.
-	justExpired map[pair]int64
+	// expired holds the expiries of the rows that have expired by this machine's clock, but perhaps not by the cluster's.
+	expired map[pair]int64
 	// bad holds the bad rows. No pair is in both bad and wanted.
 	bad map[pair]BadRow
 
@@ -40,7 +36,7 @@ type matcher struct {
 func newMatcher(r *rules, shape tuple.Shape, keys keySet, now time.Time) *matcher {
 	return &matcher{
 		rules: r, shape: shape, keys: keys, now: now.UnixNano(),
-		wanted: map[joinedPair]*condition{}, justExpired: map[pair]int64{}, bad: map[pair]BadRow{},
+		wanted: map[joinedPair]*condition{}, expired: map[pair]int64{}, bad: map[pair]BadRow{},
 	}
 }
 
@@ -48,9 +44,7 @@ func newMatcher(r *rules, shape tuple.Shape, keys keySet, now time.Time) *matche
 func (m *matcher) addRow(r postgres.Row) {
 	p := pair{r.Object, r.Subject}
 	if r.Expires != 0 && r.Expires <= m.now {
-		if r.Expires > m.now-int64(maxClockSkew) {
-			m.justExpired[p] = max(m.justExpired[p], r.Expires)
-		}
+		m.expired[p] = max(m.expired[p], r.Expires)
 		return
 	}
 	if _, isBad := m.bad[p]; isBad {
@@ -115,7 +109,7 @@ func (m *matcher) addStored(t tuple.Tuple) {
 		m.differences = append(m.differences, Difference{Kind: Changed, Tuple: tupleOf(m.shape, p, *want), Stored: new(t)})
 	case m.bad[p].HoldsBackGrants:
 		// The old tuple stays until its row is fixed.
-	case t.Expires != 0 && t.Expires == m.justExpired[p]:
+	case t.Expires != 0 && t.Expires == m.expired[p]:
 		// The tuple ends by the cluster's clock. Deleting it by this machine's clock could end a ban early.
 	default:
 		m.differences = append(m.differences, Difference{Kind: Surplus, Tuple: t})

@@ -169,8 +169,12 @@ func (b *bindingsChange) set(wanted []Binding) error {
 	b.c.write.Require = append(b.c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: bindingsKey(b.resource)})
 	// expiries maps the key of each wanted binding to its ExpiresAt.
 	expiries := map[Binding]int64{}
+	// unchanged holds the keys of the wanted bindings that stay stored, although they have expired.
+	unchanged := map[Binding]bool{}
 	for i, binding := range wanted {
 		if b.staysExpired(binding) {
+			stored, isStored := b.expired[binding.key()]
+			unchanged[binding.key()] = isStored && (binding.ExpiresAt == 0 || binding.ExpiresAt >= stored)
 			continue
 		}
 		if first, isRepeated := expiries[binding.key()]; isRepeated {
@@ -190,8 +194,9 @@ func (b *bindingsChange) set(wanted []Binding) error {
 			return atField(setField(i), err)
 		}
 	}
-	for _, old := range bindingsOn(b.c.view, b.resource) {
-		if _, isWanted := expiries[old.key()]; isWanted {
+	// Expired bindings go, too, because they would be valid again if the clocks are ahead.
+	for _, old := range bindingsOn(withExpired(b.c.view), b.resource) {
+		if _, isWanted := expiries[old.key()]; isWanted || unchanged[old.key()] {
 			continue
 		}
 		if err := b.remove(old); err != nil {
@@ -276,9 +281,10 @@ func (b *bindingsChange) authorizeGrant(r *Role) error {
 func (b *bindingsChange) remove(binding Binding) error {
 	binding = binding.key()
 	expiresAt, exists := b.before[binding]
+	_, isExpired := b.expired[binding]
 	r, err := b.role(binding.RoleID)
 	switch {
-	case isNoRole(err) && exists:
+	case isNoRole(err) && (exists || isExpired):
 		// The role is unknown, but its binding exists and must remain removable.
 		r = &Role{ID: binding.RoleID}
 	case err != nil:
@@ -292,6 +298,7 @@ func (b *bindingsChange) remove(binding Binding) error {
 	}
 	b.c.remove(BindingAt{b.resource, binding}.tuple())
 	b.removed = append(b.removed, BindingAt{b.resource, binding})
+	delete(b.expired, binding)
 	if exists {
 		b.count--
 		b.changesTemporary = b.changesTemporary || expiresAt != 0

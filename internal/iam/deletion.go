@@ -78,8 +78,8 @@ func (c *change) deleteLater(r Resource, status Status, deleteAfter int64) (Stat
 	}
 	d.Operations = append(d.Operations, c.op.ID)
 	d.DeleteAfter = deleteAfter
-	// A caller who passes the current time means "now", which need not wait for a pending jump of the time. An
-	// earlier time may still be in the future by the caller's clock, if the jump was wrong.
+	// A caller who passes the current time means "now", which need not wait for the watermark. An
+	// earlier time may still be in the future by the caller's clock, if the cluster's clocks are ahead.
 	isNow := d.isDue(c.view.Time) && c.view.Time-deleteAfter <= int64(time.Minute)
 	isImmediate := isNow || d.isDue(c.view.Watermark())
 	if isImmediate {

@@ -175,3 +175,35 @@ func TestDeleteFolder_WaitsIfItIsDueOnlyBecauseOfAJump(t *testing.T) {
 		t.Error("the folder that was to be deleted now exists, want it to be gone")
 	}
 }
+
+func TestJump_UndoesNoRevocationOfABinding(t *testing.T) {
+	w := newTimedStaff(t)
+	kept, replaced, removed := w.newUser("kept"), w.newUser("replaced"), w.newUser("removed")
+	for _, who := range []Subject{kept, replaced, removed} {
+		w.giveFor(time.Hour, "viewer", who, w.folder())
+	}
+	w.jump(2 * time.Hour)
+	w.done(w.UpdateBindings(t.Context(), w.owner, w.folder(), []BindingDelta{{Remove: true, Binding: Binding{RoleID: "viewer", Subject: removed}}}))
+	w.done(w.SetBindings(t.Context(), w.owner, w.folder(), []Binding{{RoleID: "viewer", Subject: kept}}))
+	w.jump(-2 * time.Hour)
+	for who, want := range map[Subject]bool{kept: true, replaced: false, removed: false} {
+		if got := w.can(who, getFolder, w.folder()); got != want {
+			t.Errorf("%s has access after the jump: got %v, want %v", who, got, want)
+		}
+	}
+}
+
+func TestJump_ItsCredentialsAreRefusedAfterwards(t *testing.T) {
+	w := newTimedStaff(t)
+	w.jump(time.Hour)
+	session := w.signIn("ann")
+	key := w.newEphemeralKey(w.owner, EphemeralKeyRequest{})
+	w.jump(-time.Hour)
+	_, err := w.whoIs(session.Token)
+	w.refuses("TOKEN_EXPIRED", err)
+	_, err = w.signer(w.sign(key.ID, key.Secret, key.SessionToken))
+	w.refuses("TOKEN_EXPIRED", err)
+	if !w.hasEnded(session) {
+		t.Error("a login from the jump works, want it to be refused")
+	}
+}

@@ -203,27 +203,32 @@ func (s *Service) DeleteFederatedCredential(ctx context.Context, call *Call, id 
 	})
 }
 
+// federationOfCredential returns the workload federation of the federated credential with the given ID.
+func federationOfCredential(v *authz.ReservedView, id string) (f WorkloadFederation, found bool, err error) {
+	var k FederatedCredential
+	found, err = load(v, federatedCredentialKey(id), &k)
+	if err == nil && found {
+		found, err = load(v, workloadFederationKey(k.FederationID), &f)
+	}
+	return f, found, err
+}
+
 // requireFederatedCredential rejects a workload's token if its federated credential or its
 // federation has been deleted. It also rejects the token if the federation is disabled now, or was
 // disabled at any time since the token was issued.
 func (c *Caller) requireFederatedCredential(v *authz.ReservedView, claims *credential.Claims) error {
-	var k FederatedCredential
-	var f WorkloadFederation
-	found, err := load(v, federatedCredentialKey(claims.KeyID), &k)
-	if err == nil && found {
-		found, err = load(v, workloadFederationKey(k.FederationID), &f)
-	}
+	f, found, err := federationOfCredential(v, claims.KeyID)
 	switch {
 	case err != nil:
 		return err
 	case !found:
 		return newError(apierr.KeyDeleted, "the federated credential that was used to create the token has been deleted",
 			"link the workload to the service account again")
-	case f.Disabled || claims.IssuedAt <= f.DisabledAt/1e9:
+	case f.Disabled || claims.TimesDisabled < f.TimesDisabled:
 		return newError(apierr.FederationDisabled, "the workload identity federation has been disabled since the token was created",
 			"get a new token once it is enabled")
 	}
-	for _, key := range []string{federatedCredentialKey(k.ID), workloadFederationKey(f.ID)} {
+	for _, key := range []string{federatedCredentialKey(claims.KeyID), workloadFederationKey(f.ID)} {
 		c.dependsOn = append(c.dependsOn, authz.Requirement{Kind: authz.RecordUnchanged, Record: key})
 	}
 	return nil

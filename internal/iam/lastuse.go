@@ -63,7 +63,7 @@ func (u *lastUses) take(n int) map[string]int64 {
 }
 
 // isLaterHour reports whether ns is in a later clock hour than last. Both are Unix nanoseconds. If last
-// is hours after ns, it is from a jump of the time that was taken back, so ns counts as later.
+// is hours after ns, it is from a time when the clocks were ahead, so ns counts as later.
 func isLaterHour(last, ns int64) bool {
 	return ns/int64(time.Hour) > last/int64(time.Hour) || last-ns > int64(2*time.Hour)
 }

@@ -32,7 +32,7 @@ type revocationLimit struct {
 func (l *revocationLimit) take(who Subject, now int64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	// Times may arrive slightly out of order. A larger step back is a correction of the time.
+	// Times may arrive slightly out of order. A larger step back means that the clocks were ahead.
 	if hour := now / int64(time.Hour); hour > l.hour || hour < l.hour-1 {
 		l.hour = hour
 		l.counts = map[Subject]int{}

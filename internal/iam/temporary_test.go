@@ -79,7 +79,6 @@ func TestTemporary_IsKeptByCallsWithoutAnExpiry(t *testing.T) {
 	wantBindings("after repeating it", temporary)
 
 	s.pass(time.Hour)
-	set()
 	wantWarning(t, set(plain), "not granted again")
 	wantWarning(t, set(temporary), "not granted again")
 	s.pass(24*time.Hour - 1)

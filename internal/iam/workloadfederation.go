@@ -25,9 +25,9 @@ type WorkloadFederation struct {
 	Audiences []string `json:"audiences"`
 	Disabled  bool     `json:"disabled,omitempty"`
 
-	// DisabledAt is when the federation was last disabled, in Unix nanoseconds, or 0 if it never
-	// was. IAM tokens issued before that time stay invalid after it is enabled again.
-	DisabledAt int64 `json:"disabledAt,omitempty"`
+	// TimesDisabled counts how often the federation has been disabled. IAM tokens carry the count, so that those
+	// from before stay invalid after it is enabled again.
+	TimesDisabled uint32 `json:"timesDisabled,omitempty"`
 }
 
 func (f *WorkloadFederation) resource() Resource { return Resource{WorkloadFederationKind, f.ID} }
@@ -87,7 +87,7 @@ func checkAudiences(all []string) error {
 }
 
 // CreateWorkloadFederation creates the workload federation f in its folder. It ignores the fields
-// ID, CreatedAt and DisabledAt of f.
+// ID, CreatedAt and TimesDisabled of f.
 func (s *Service) CreateWorkloadFederation(ctx context.Context, call *Call, f WorkloadFederation) (*Operation, error) {
 	if err := checkID("folder_id", f.FolderID); err != nil {
 		return nil, err
@@ -115,7 +115,7 @@ func (s *Service) CreateWorkloadFederation(ctx context.Context, call *Call, f Wo
 		created := f
 		created.ID = credential.NewID(workloadFederationIDPrefix)
 		created.CreatedAt = c.view.Time
-		created.DisabledAt = 0
+		created.TimesDisabled = 0
 		if err := c.claimName(parent, WorkloadFederationKind, created.Name, created.ID); err != nil {
 			return err
 		}
@@ -189,7 +189,7 @@ func (s *Service) UpdateWorkloadFederation(ctx context.Context, call *Call, u Wo
 		if err != nil {
 			return err
 		}
-		f := old.updated(&u, c.view.Time)
+		f := old.updated(&u)
 		if err := c.authorizeSignInChange(old, f); err != nil {
 			return err
 		}
@@ -206,7 +206,7 @@ func (s *Service) UpdateWorkloadFederation(ctx context.Context, call *Call, u Wo
 
 // updated returns a copy of f with the update applied at the time now. An empty name or key set
 // URL in the update leaves that field unchanged.
-func (f *WorkloadFederation) updated(u *WorkloadFederationUpdate, now int64) *WorkloadFederation {
+func (f *WorkloadFederation) updated(u *WorkloadFederationUpdate) *WorkloadFederation {
 	next := *f
 	next.update(u.About, u.Fields)
 	for _, field := range u.Fields {
@@ -214,7 +214,7 @@ func (f *WorkloadFederation) updated(u *WorkloadFederationUpdate, now int64) *Wo
 		case FieldDisabled:
 			next.Disabled = u.Disabled
 			if u.Disabled && !f.Disabled {
-				next.DisabledAt = now
+				next.TimesDisabled++
 			}
 		case FieldAudiences:
 			next.Audiences = u.Audiences

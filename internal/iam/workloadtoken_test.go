@@ -199,10 +199,10 @@ func (w *workloads) disable(call *Call, disabled bool) (*Operation, error) {
 func TestWorkloadToken_StaysInvalidAfterEnabling(t *testing.T) {
 	w := newWorkloads(t)
 	old := w.exchange()
-	w.clock.Add(int64(time.Second))
+	// The order of the times must not matter.
+	w.clock.Add(-int64(time.Second))
 	w.done(w.disable(w.owner, true))
 	w.done(w.disable(w.owner, true)) // has no effect
-	w.clock.Add(int64(time.Second))
 	w.done(w.disable(w.owner, false))
 	_, err := w.whoIs(old)
 	w.refuses("FEDERATION_DISABLED", err)

@@ -37,7 +37,7 @@ func (s *tupleServer) Read(r *pembav1.ReadRequest, stream grpc.ServerStreamingSe
 	if err != nil {
 		return err
 	}
-	request := authz.ReadRequest{Tenant: r.GetTenant(), Filter: filter, Limit: int(r.GetLimit())}
+	request := authz.ReadRequest{Tenant: r.GetTenant(), Filter: filter, Limit: int(r.GetLimit()), IncludeExpired: r.GetIncludeExpired()}
 	request.Selection = authz.Selection{IDs: r.GetFilter().GetIds(), SubjectIDs: r.GetFilter().GetSubject().GetIds(), Relations: r.GetFilter().GetRelations()}
 	request.Cursor, err = cursorOf(r.GetCursor())
 	if err != nil {

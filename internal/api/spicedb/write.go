@@ -143,7 +143,7 @@ func withFilter(e *authz.Error, prefix string, f tuple.Filter) *authz.Error {
 
 func (s *permissionServer) DeleteRelationships(ctx context.Context, r *v1.DeleteRelationshipsRequest) (_ *v1.DeleteRelationshipsResponse, err error) {
 	request := authz.DeleteMatchingRequest{
-		Tenant: s.begin(ctx), All: true, SkipExpired: true, Metadata: jsonOf(r.GetOptionalTransactionMetadata()),
+		Tenant: s.begin(ctx), All: true, CountsUnexpired: true, Metadata: jsonOf(r.GetOptionalTransactionMetadata()),
 		Limit: cmp.Or(uint64(r.GetOptionalLimit()), math.MaxUint64), Strict: !r.GetOptionalAllowPartialDeletions(),
 	}
 	if r.GetOptionalCursor().GetToken() != "" {

@@ -110,8 +110,8 @@ func TestSignSession_StaysTheSame(t *testing.T) {
 	s := Session{AccessKeyID: "ajx1", Name: "n",
 		Claims: Claims{ID: "ajt1", SubjectType: "serviceAccount", SubjectID: "aje1", KeyID: "ajk1", IssuedAt: 1, ExpiresAt: 2}}
 	token, secret := k.SignSession(&s)
-	if token != "s1.AgAAAAAAAAABAAAAAAAAAAIAAAAABGFqeDEBbgRhanQxDnNlcnZpY2VBY2NvdW50BGFqZTEEYWprMQAA4sK5v9p7l-9DPv3Uw963V3tXdwXUra_JI8r97JlXo_U" ||
-		secret != "YCTcxZeXoLlAMRgUwJLizGfY4NkqwPTC2ita--_C4JH" {
+	if token != "s1.AwAAAAAAAAABAAAAAAAAAAIAAAAAAAAAAARhangxAW4EYWp0MQ5zZXJ2aWNlQWNjb3VudARhamUxBGFqazEAALodPDHVB1fCx4aid53pKcy5RT0LU4koi8clQY3PBAfb" ||
+		secret != "YCEM0IdQtBDh6m9DAJk9okmBEZsSIRYPAXPNjjjOCgC" {
 		t.Errorf("token %s, secret %s", token, secret)
 	}
 }

@@ -9,7 +9,7 @@ import (
 
 const (
 	sessionPrefix  = "s1."
-	sessionVersion = 2
+	sessionVersion = 3
 )
 
 // A Session is the content of a session token. It describes an ephemeral access key and the IAM

@@ -45,9 +45,9 @@ func TestSign_StaysTheSame(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const want = "t1.AgAAAABptXomAAAAAGm2IuYAAAAAEEU1NDVRT1pMVkpGeUlJaloUdG9rMDAwMDAwMDAwMDAwMDAwMDEOc2VydmljZUFjY291bnQUYWplMDA" +
-		"wMDAwMDAwMDAwMDAwMDEUYWprMDAwMDAwMDAwMDAwMDAwMDELdXNlckFjY291bnQUYWp1MDAwMDAwMDAwMDAwMDAwMDE.ijtz7xFdhI9JjGzbx" +
-		"7XAOt0sDE3rRH-REkPkjEjBuU3HNyxS4439vpchfJ3mwFdub43knQ2WL32JPFUV86WgCg"
+	const want = "t1.AwAAAABptXomAAAAAGm2IuYAAAAAAAAAABBFNTQ1UU9aTFZKRnlJSWpaFHRvazAwMDAwMDAwMDAwMDAwMDAxDnNlcnZpY2VBY2NvdW50FGF" +
+		"qZTAwMDAwMDAwMDAwMDAwMDAxFGFqazAwMDAwMDAwMDAwMDAwMDAxC3VzZXJBY2NvdW50FGFqdTAwMDAwMDAwMDAwMDAwMDAx.YSxZ2HnBocXb" +
+		"sGn3zCq9e8fM6lX--WMZI4JoJdOJWjjkcda2LqeNMEcOzT_MyE6KMrGIg3MfZcII-7IbTvitBQ"
 	if got := key.Sign(someClaims()); got != want {
 		t.Errorf("\n%s, was\n%s: a cluster of two versions would refuse it", got, want)
 	}

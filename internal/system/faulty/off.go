@@ -7,28 +7,28 @@ const On = false
 
 // Without the build tag "faults", every bug is off. The file on.go describes the bugs.
 const (
-	StaleRead         = false
-	MinorityRead      = false
-	EarlyAck          = false
-	NoSync            = false
-	CacheForEver      = false
-	SnapshotDrops     = false
-	HeartbeatFastPath = false
-	KeepSlowLeader    = false
-	LocalHorizon      = false
-	TimeStaysAhead    = false
-	ReadsUseWallClock = false
-	NoWait            = false
-	StaleAny          = false
-	IgnoresDivergence = false
-	SearchDenies      = false
-	TrustFiles        = false
-	TrustAnyNode      = false
-	ReplicaLoses      = false
-	SyncNoFence       = false
-	SyncSplitWrites   = false
-	RevisionsOnly     = false
-	IgnoresWarning    = false
+	StaleRead           = false
+	MinorityRead        = false
+	EarlyAck            = false
+	NoSync              = false
+	CacheForEver        = false
+	SnapshotDrops       = false
+	HeartbeatFastPath   = false
+	KeepSlowLeader      = false
+	LocalHorizon        = false
+	TrustsOwnClock      = false
+	ReplaceKeepsExpired = false
+	NoWait              = false
+	StaleAny            = false
+	IgnoresDivergence   = false
+	SearchDenies        = false
+	TrustFiles          = false
+	TrustAnyNode        = false
+	ReplicaLoses        = false
+	SyncNoFence         = false
+	SyncSplitWrites     = false
+	RevisionsOnly       = false
+	IgnoresWarning      = false
 )
 
 // Control always reports that there is no file.
@@ -42,3 +42,6 @@ func Clock(now func() int64) func() int64 { return now }
 
 // DelayDisk does nothing without the build tag "faults".
 func DelayDisk() {}
+
+// Slew returns the function read unchanged.
+func Slew(read func() (wall, mono int64)) func() (wall, mono int64) { return read }

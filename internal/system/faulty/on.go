@@ -36,10 +36,10 @@ var (
 	KeepSlowLeader = bug("keep-slow-leader")
 	// LocalHorizon makes each node decide by its own clock how much history it keeps.
 	LocalHorizon = bug("local-horizon")
-	// TimeStaysAhead keeps the leader from taking back a jump of the time.
-	TimeStaysAhead = bug("time-stays-ahead")
-	// ReadsUseWallClock makes a node evaluate expiries by its own clock instead of the cluster's time.
-	ReadsUseWallClock = bug("reads-use-wall-clock")
+	// TrustsOwnClock makes a node answer although a majority of the voters contradicts its clock.
+	TrustsOwnClock = bug("trusts-own-clock")
+	// ReplaceKeepsExpired makes a replacement leave the tuples that look expired.
+	ReplaceKeepsExpired = bug("replace-keeps-expired")
 	// NoWait makes a node answer a request without waiting for the revision that it needs.
 	NoWait = bug("no-wait")
 	// StaleAny makes a node ignore how long it has had no contact with a leader.
@@ -82,21 +82,44 @@ func Control(name string) (string, bool) {
 // settings that have no flag, such as SNAPSHOT_BYTES.
 func Setting(name string) string { return os.Getenv("PEMBA_FAULT_" + name) }
 
-// clockPollInterval is how often Clock reads its control file, in nanoseconds.
+// clockPollInterval is how often a clock reads its control file, in nanoseconds.
 const clockPollInterval = int64(10 * time.Millisecond)
+
+// A clockOffset is the duration in a control file. It is safe for concurrent use.
+type clockOffset struct {
+	file         string
+	seen, offset atomic.Int64
+}
+
+// at returns the offset when the real clock shows t. Both are in nanoseconds.
+func (o *clockOffset) at(t int64) int64 {
+	if last := o.seen.Load(); (t < last || t-last > clockPollInterval) && o.seen.CompareAndSwap(last, t) {
+		// The file is empty while it is being written.
+		if text, exists := Control(o.file); text != "" || !exists {
+			d, _ := time.ParseDuration(text) // 0 if there is no valid duration
+			o.offset.Store(int64(d))
+		}
+	}
+	return o.offset.Load()
+}
 
 // Clock returns a clock that adds the duration in the control file "clock" to the result of now.
 // Times are in nanoseconds. The clock is safe for concurrent use if now is.
 func Clock(now func() int64) func() int64 {
-	var seen, offset atomic.Int64
+	step := &clockOffset{file: "clock"}
 	return func() int64 {
 		t := now()
-		if last := seen.Load(); (t < last || t-last > clockPollInterval) && seen.CompareAndSwap(last, t) {
-			text, _ := Control("clock")
-			d, _ := time.ParseDuration(text) // 0 if there is no valid duration
-			offset.Store(int64(d))
-		}
-		return t + offset.Load()
+		return t + step.at(t)
+	}
+}
+
+// Slew returns a function that adds the duration in the control file "mono" to the monotonic clock of read. NTP
+// speeds up both clocks when it slews them, so the harness raises this duration together with that of Clock.
+func Slew(read func() (wall, mono int64)) func() (wall, mono int64) {
+	slew := &clockOffset{file: "mono"}
+	return func() (int64, int64) {
+		wall, mono := read()
+		return wall, mono + slew.at(wall)
 	}
 }
 

@@ -6,22 +6,26 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
+	"os"
+	"path/filepath"
 	"time"
 
-	"github.com/pemba-authz/pemba/cluster/member"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
 const (
-	// maxTimeError is how far the time of a decision may be from the real time. It is generous, because
-	// the time does not advance while all nodes are down and their clocks are behind.
-	maxTimeError = 2 * time.Minute
-	// clockJumpTime is the minimum duration of a jump. It lets the leader notice the jump.
+	// maxTimeError is how far the time of a decision may be from the real time while clocks are wrong. It is
+	// generous, because the watermark advances at half speed while they are behind.
+	maxTimeError = 5 * time.Minute
+	// maxHealedError replaces maxTimeError once all clocks are right.
+	maxHealedError = time.Second
+	// clockJumpTime is the minimum duration of a jump. It lets the nodes compare their clocks.
 	clockJumpTime = 2500 * time.Millisecond
-	// clockHealTime is how long the time may take to return after the clocks have, if no node restarts.
-	clockHealTime = 20 * time.Second
+	// clockReactionTime is how long other faults may keep a node from noticing a wrong clock, or from answering.
+	clockReactionTime = 20 * time.Second
+	// slewRate is how many times as long as the error it takes to slew a clock. It is chrony's default.
+	slewRate = 12
 )
 
 // clockJumps are the sizes of the jumps. All are far above maxTimeError.
@@ -41,94 +45,98 @@ func (m *nemesis) jumpAllClocksAhead(ctx context.Context, _ *node) error {
 	return m.shiftClocks(ctx, m.rand.Perm(len(m.cluster.nodes)), clockJumps[m.rand.IntN(len(clockJumps))])
 }
 
-// shiftClocks shifts the clocks of the nodes with the given indexes for a while, and then waits until the
-// cluster's time is right again. It returns an error if the cluster breaks a guarantee about its time.
+// stepAllClocks steps all clocks by a few seconds, as a wrong NTP server does.
+func (m *nemesis) stepAllClocks(ctx context.Context, _ *node) error {
+	limit := int(maxClockError.Milliseconds())
+	return m.shiftClocks(ctx, m.rand.Perm(len(m.cluster.nodes)), m.randomDuration(-limit, limit))
+}
+
+// slewClock sets n's clock back, and repairs it as NTP does: the wall clock and the monotonic clock run faster for a
+// while, and a step removes the rest of the error.
+func (m *nemesis) slewClock(ctx context.Context, n *node) error {
+	const interval = 50 * time.Millisecond
+	// A monotonic clock keeps what it has gained. The file is missing before the first slew.
+	text, _ := os.ReadFile(filepath.Join(n.control(), "mono"))
+	gained, _ := time.ParseDuration(string(text))
+	behind := m.randomDuration(100, int(maxClockError.Milliseconds()))
+	err := m.enableFault(n, "clock", (-behind).String())
+	for steps := m.randomDuration(1000, 8000) / interval; steps > 0 && behind > 0 && pause(ctx, interval); steps-- {
+		behind -= interval / slewRate
+		gained += interval / slewRate
+		err = errors.Join(err, m.enableFault(n, "clock", (-behind).String()), m.enableFault(n, "mono", gained.String()))
+	}
+	return errors.Join(err, m.disableFault(n, "clock"), m.awaitRightTime(context.WithoutCancel(ctx)))
+}
+
+// shiftClocks shifts the clocks of the nodes with the given indexes for a while, and revokes grants meanwhile. It
+// returns an error if the cluster breaks a guarantee about its time.
 func (m *nemesis) shiftClocks(ctx context.Context, indexes []int, jump time.Duration) error {
+	// The checks also run if ctx ends, so that the end of a run cannot hide a violation.
+	detached := context.WithoutCancel(ctx)
+	grants := m.grantBriefly(detached)
 	var err error
 	for _, i := range indexes {
 		err = errors.Join(err, m.enableFault(m.cluster.nodes[i], "clock", jump.String()))
 	}
-	// The checks also run if ctx ends, so that the end of a run cannot hide a violation.
-	detached := context.WithoutCancel(ctx)
 	pause(detached, clockJumpTime)
+	revoked := m.revoke(detached, grants)
 	m.hold(ctx)
 	for _, n := range m.cluster.nodes {
-		ahead, askErr := m.timeAhead(detached, n)
-		switch {
-		case askErr != nil:
-			// Another fault may have stopped the node.
-		case ahead < -maxTimeError:
-			err = errors.Join(err, fmt.Errorf("time: %s decides at a time that is %v behind", n.name(), -ahead))
-		case ahead > maxTimeError && (jump < 0 || 2*len(indexes) < len(m.cluster.nodes) && !m.hasRestarted()):
-			err = errors.Join(err, fmt.Errorf("time: a minority of clocks is ahead, but %s decides at a time that is %v ahead", n.name(), ahead))
+		// Another fault may have stopped the node, and it does not answer if it is outvoted.
+		if ahead, askErr := m.timeAhead(detached, n); askErr == nil && (ahead < -maxTimeError || ahead > max(jump, 0)+maxTimeError) {
+			err = errors.Join(err, fmt.Errorf("time: %s decides at a time that is %v ahead", n.name(), ahead))
+		}
+		if 2*len(indexes) < len(m.cluster.nodes) {
+			err = errors.Join(err, m.awaitOutvoted(detached, n))
 		}
 	}
 	for _, i := range indexes {
 		err = errors.Join(err, m.disableFault(m.cluster.nodes[i], "clock"))
 	}
-	return errors.Join(err, m.awaitRightTime(detached))
+	return errors.Join(err, m.awaitRightTime(detached), m.requireRevoked(detached, revoked))
 }
 
-// hasRestarted reports whether any node has been started more than once.
-func (m *nemesis) hasRestarted() bool {
-	return slices.ContainsFunc(m.cluster.nodes, func(n *node) bool { return n.starts.Load() > 1 })
+// awaitOutvoted waits until n does not answer by a clock that is far ahead. Until it has reached a majority that
+// agrees, it may do so.
+func (m *nemesis) awaitOutvoted(ctx context.Context, n *node) error {
+	limited, cancel := context.WithTimeout(ctx, clockReactionTime)
+	defer cancel()
+	return retryUntil(limited, func() error {
+		if ahead, err := m.timeAhead(ctx, n); err == nil && ahead > maxTimeError {
+			return fmt.Errorf("time: a minority of clocks is ahead, but %s decides at a time that is %v ahead", n.name(), ahead)
+		}
+		return nil
+	})
 }
 
-// awaitRightTime waits until every node decides at the real time. After restarts, the cluster may be
-// unable to tell a jump from downtime, so awaitRightTime then acts as the operator.
+// awaitRightTime waits until every node answers, and checks that it decides at the real time, without an operator.
 func (m *nemesis) awaitRightTime(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*nodeTimeout)
 	defer cancel()
-	began := time.Now()
+	// The nodes read their control files only now and then.
+	pause(ctx, 50*time.Millisecond)
 	for _, n := range m.cluster.nodes {
-		var staysAhead error
-		err := retryUntil(ctx, func() error {
-			ahead, err := m.timeAhead(ctx, n)
-			switch {
-			case err != nil || ahead.Abs() <= maxTimeError:
-				return err
-			case m.hasRestarted():
-				return errors.Join(fmt.Errorf("it is %v ahead", ahead), m.resetTime(ctx, n))
-			case time.Since(began) > clockHealTime:
-				staysAhead = fmt.Errorf("time: it stays %v ahead on %s although all clocks are right", ahead, n.name())
-				return nil
-			}
-			return fmt.Errorf("it is %v ahead", ahead)
+		var ahead time.Duration
+		err := retryUntil(ctx, func() (err error) {
+			ahead, err = m.timeAhead(ctx, n)
+			return err
 		})
 		if err != nil {
-			return fmt.Errorf("the time of %s does not become right: %w", n.name(), err)
+			return fmt.Errorf("time: %s does not answer although all clocks are right: %w", n.name(), err)
 		}
-		if staysAhead != nil {
-			return staysAhead
+		if ahead.Abs() > maxHealedError {
+			return fmt.Errorf("time: it stays %v ahead on %s although all clocks are right", ahead, n.name())
 		}
 	}
 	return nil
 }
 
-// resetTime resets the cluster's time through n, if n's alarm asks for that.
-func (m *nemesis) resetTime(ctx context.Context, n *node) error {
-	status, err := m.cluster.status(ctx, n)
-	if err != nil {
-		return err
-	}
-	if !hasAlarm(status, member.AlarmClockWrong) {
-		return errors.New("there is no alarm")
-	}
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
-	defer cancel()
-	service := pb.NewClusterServiceClient(m.cluster.conns[n.index])
-	plan, err := service.ResetTime(ctx, &pb.ResetTimeRequest{})
-	if err != nil {
-		return err
-	}
-	_, err = service.ResetTime(ctx, &pb.ResetTimeRequest{Confirm: plan.GetAhead()})
-	return err
-}
-
-// timeAhead returns how far the time at which n decides a check is ahead of the real time.
+// timeAhead returns how far the time at which n decides a check is ahead of the real time. It is 0 if that time
+// lies within the request.
 func (m *nemesis) timeAhead(ctx context.Context, n *node) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
+	began := time.Now()
 	reply, err := pb.NewPermissionServiceClient(m.cluster.conns[n.index]).Check(ctx, &pb.CheckRequest{
 		Object: wireObject(tuple.Object{Type: "doc", ID: "clock"}), Permission: "view",
 		Subject: wireSubject(tuple.Subject{Type: "user", ID: "clock"}), Consistency: consistency(latest, ""),
@@ -136,5 +144,6 @@ func (m *nemesis) timeAhead(ctx context.Context, n *node) (time.Duration, error)
 	if err != nil {
 		return 0, err
 	}
-	return time.Until(reply.GetDecisionTime().AsTime()), nil
+	decided := reply.GetDecisionTime().AsTime()
+	return max(time.Until(decided), 0) + min(decided.Sub(began), 0), nil
 }

@@ -38,14 +38,14 @@ var plan = []row{
 	{"internal/clusterconfig", 9, []string{"server", "cluster", "internal/system"}},
 	{"server", 8, []string{everything}},
 	{"internal/api/guard", 6, []string{
-		"store", "internal/audit", "internal/authz", "proto", "schema", "internal/telemetry", "internal/system", "internal/work",
+		"store", "internal/audit", "internal/authz", "proto", "schema", "internal/clock", "internal/telemetry", "internal/system", "internal/work",
 	}},
 	{"internal/api/spicedb", 7, []string{"internal/authz", "tuple", "proto", "schema", "internal/api/guard", "internal/work"}},
 	{"internal/api/openfga", 7, []string{"internal/authz", "tuple", "proto", "schema", "internal/api/guard", "internal/system/pace"}},
 	// AuthZEN reports errors in the same way as OpenFGA.
 	{"internal/api/authzen", 7, []string{"internal/authz", "tuple", "internal/api/guard", "internal/api/openfga"}},
 	// This API serves other nodes, not clients.
-	{"internal/api/node", 7, []string{"internal/audit", "cluster", "cluster/member", "store", "proto"}},
+	{"internal/api/node", 7, []string{"internal/audit", "internal/clock", "cluster", "cluster/member", "store", "proto"}},
 	{"internal/api/console", 7, []string{"internal/authz", "internal/validationfile", "internal/api/guard", "internal/oidc", "internal/work"}},
 	{"internal/api", 7, []string{
 		"internal/audit", "internal/authz", "internal/backup", "internal/iam", "tuple", "proto", "internal/telemetry", "internal/api/guard", "cluster/member",
@@ -58,12 +58,12 @@ var plan = []row{
 	// Raft nor an S3 client.
 	{"internal/authz", 4, []string{
 		"internal/audit", "check", "graph", "cluster/member", "schema", "store", "tuple",
-		"internal/consistencytoken", "internal/decisionlog", "internal/system/pace", "internal/system/stripe", "internal/system/throttle", "internal/work",
+		"internal/clock", "internal/consistencytoken", "internal/decisionlog", "internal/system/pace", "internal/system/stripe", "internal/system/throttle", "internal/work",
 	}},
 	{"check", 3, []string{"graph", "schema", "store", "tuple", "internal/system/stripe"}},
-	{"internal/pglog", 3, []string{"cluster/member", "store", "tuple", "internal/audit", "internal/system", "internal/work"}},
-	{"cluster/member", 3, []string{"store", "internal/system", "internal/work"}},
-	{"cluster", 3, []string{"store", "tuple", "internal/audit", "internal/system", "internal/work"}},
+	{"internal/pglog", 3, []string{"cluster/member", "store", "tuple", "internal/audit", "internal/clock", "internal/system", "internal/work"}},
+	{"cluster/member", 3, []string{"store", "internal/clock", "internal/system", "internal/work"}},
+	{"cluster", 3, []string{"store", "tuple", "internal/audit", "internal/clock", "internal/system", "internal/work"}},
 	{"internal/validationfile", 7, []string{"graph", "schema", "store", "tuple", "internal/api/openfga/model", "internal/system"}},
 	{"internal/audit", 2, []string{"store", "tuple", "internal/system", "internal/work"}},
 	{"internal/backup", 2, []string{"store", "internal/system"}},
@@ -74,7 +74,7 @@ var plan = []row{
 	{"internal/decisionlog", 1, []string{"tuple", "internal/system"}},
 	{"schema/generate", 1, []string{"schema"}},
 	{"schema", 1, []string{"tuple", "internal/system/pace"}},
-	{"store", 1, []string{"tuple", "internal/system/prefetch"}},
+	{"store", 1, []string{"tuple", "internal/clock", "internal/system/prefetch"}},
 	{"tuple", 0, nil},
 	{"client/pembatest", 9, []string{everything}}, // runs a whole server inside an application's tests
 	{"client/bulk", 9, []string{"client", "tuple"}},
@@ -85,6 +85,7 @@ var plan = []row{
 	{"proto", 0, nil},
 	{"internal/apierr", 0, nil}, // every package may import it
 	{"internal/work", 0, nil},
+	{"internal/clock", 0, nil},
 	{"internal/telemetry", 0, nil},
 	{"internal/consistencytoken", 0, nil},
 	{"internal/oidc", 0, []string{"internal/work"}},

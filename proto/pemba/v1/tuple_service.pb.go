@@ -35,7 +35,8 @@ const (
 	// not exist.
 	Update_OPERATION_DELETE Update_Operation = 3
 	// Add the tuple like OPERATION_TOUCH, and delete all other tuples with the same object and
-	// relation, except those in the same request. For example, this moves a folder to a new parent.
+	// relation, including expired ones, except those in the same request. For example, this moves a
+	// folder to a new parent.
 	// If several clients do it concurrently, the last one wins. The write fails with
 	// FAILED_PRECONDITION and the reason TOO_MANY_REPLACED if it would delete more than 10,000
 	// tuples.
@@ -1342,9 +1343,12 @@ type ReadRequest struct {
 	Limit uint32 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
 	// Cursor of an earlier response to the same request, to continue at the same
 	// revision and time.
-	Cursor        string `protobuf:"bytes,5,opt,name=cursor,proto3" json:"cursor,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Cursor string `protobuf:"bytes,5,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	// Also return the expired tuples that are still stored. Set it if you delete what you read, because
+	// a tuple that has expired only by a wrong clock becomes valid again.
+	IncludeExpired bool `protobuf:"varint,6,opt,name=include_expired,json=includeExpired,proto3" json:"include_expired,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ReadRequest) Reset() {
@@ -1410,6 +1414,13 @@ func (x *ReadRequest) GetCursor() string {
 		return x.Cursor
 	}
 	return ""
+}
+
+func (x *ReadRequest) GetIncludeExpired() bool {
+	if x != nil {
+		return x.IncludeExpired
+	}
+	return false
 }
 
 // ReadResponse is one part of the tuples.
@@ -2482,13 +2493,14 @@ const file_pemba_v1_tuple_service_proto_rawDesc = "" +
 	"\x13ReadChangesResponse\x123\n" +
 	"\achanges\x18\x01 \x03(\v2\x19.pemba.v1.TupleDifferenceR\achanges\x12%\n" +
 	"\x0eschema_changed\x18\x02 \x01(\bR\rschemaChanged\x12\x14\n" +
-	"\x05token\x18\x03 \x01(\tR\x05token\"\xbb\x01\n" +
+	"\x05token\x18\x03 \x01(\tR\x05token\"\xe4\x01\n" +
 	"\vReadRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12-\n" +
 	"\x06filter\x18\x02 \x01(\v2\x15.pemba.v1.TupleFilterR\x06filter\x127\n" +
 	"\vconsistency\x18\x03 \x01(\v2\x15.pemba.v1.ConsistencyR\vconsistency\x12\x14\n" +
 	"\x05limit\x18\x04 \x01(\rR\x05limit\x12\x16\n" +
-	"\x06cursor\x18\x05 \x01(\tR\x06cursor\"e\n" +
+	"\x06cursor\x18\x05 \x01(\tR\x06cursor\x12'\n" +
+	"\x0finclude_expired\x18\x06 \x01(\bR\x0eincludeExpired\"e\n" +
 	"\fReadResponse\x12'\n" +
 	"\x06tuples\x18\x01 \x03(\v2\x0f.pemba.v1.TupleR\x06tuples\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12\x16\n" +

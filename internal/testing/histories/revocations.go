@@ -1,0 +1,132 @@
+//go:build linux
+
+package histories
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/google/uuid"
+	"google.golang.org/grpc"
+
+	"github.com/pemba-authz/pemba/internal/apierr"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// The grants that are revoked while clocks are wrong have a tenant of their own, so they are not part of the history.
+const (
+	revocationTenant = "revocations"
+	revocationSchema = `use expiration
+definition user {}
+definition doc { relation viewer: user | user with expiration }`
+	// grantLife is shorter than all clockJumps, so the grants look expired while clocks are ahead.
+	grantLife = 10 * time.Minute
+)
+
+// A revocation takes a grant away in one way.
+type revocation func(ctx context.Context, tuples pb.TupleServiceClient, grant tuple.Tuple) error
+
+var revocations = []revocation{
+	func(ctx context.Context, tuples pb.TupleServiceClient, grant tuple.Tuple) error {
+		grant.Expires = 0
+		return writeAs(ctx, tuples, pb.Update_OPERATION_DELETE, grant)
+	},
+	func(ctx context.Context, tuples pb.TupleServiceClient, grant tuple.Tuple) error {
+		grant.Subject.ID, grant.Expires = "ann", 0
+		return writeAs(ctx, tuples, pb.Update_OPERATION_REPLACE, grant)
+	},
+	func(ctx context.Context, tuples pb.TupleServiceClient, grant tuple.Tuple) error {
+		filter := &pb.TupleFilter{Type: grant.Object.Type, Id: grant.Object.ID}
+		stream, err := tuples.DeleteMatching(ctx, &pb.DeleteMatchingRequest{Tenant: revocationTenant, Filter: filter})
+		for err == nil {
+			_, err = stream.Recv()
+		}
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		return err
+	},
+}
+
+func writeAs(ctx context.Context, tuples pb.TupleServiceClient, op pb.Update_Operation, t tuple.Tuple) error {
+	update := touch(t)
+	update.Operation = op
+	_, err := tuples.Write(ctx, &pb.WriteRequest{Tenant: revocationTenant, Updates: []*pb.Update{update}})
+	return err
+}
+
+// onAnyNode repeats call on random nodes until it succeeds, and reports whether it has within clockReactionTime.
+func (m *nemesis) onAnyNode(ctx context.Context, call func(context.Context, *grpc.ClientConn) error) bool {
+	ctx, cancel := context.WithTimeout(ctx, clockReactionTime)
+	defer cancel()
+	err := retryUntil(ctx, func() error {
+		ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+		defer cancel()
+		return call(ctx, m.cluster.conns[m.rand.IntN(len(m.cluster.nodes))])
+	})
+	return err == nil
+}
+
+// grantBriefly writes a new grant for each of the revocations. It returns nil if other faults prevent that.
+func (m *nemesis) grantBriefly(ctx context.Context) []tuple.Tuple {
+	// The request ID keeps a delayed attempt from writing the grants again.
+	request := &pb.WriteRequest{Tenant: revocationTenant, RequestId: uuid.Must(uuid.NewV7()).String()}
+	var grants []tuple.Tuple
+	for range revocations {
+		grant := tuple.Tuple{
+			Object: tuple.Object{Type: "doc", ID: uuid.NewString()}, Relation: "viewer", Subject: tuple.Subject{Type: "user", ID: "eve"},
+			Expires: time.Now().Add(grantLife).UnixNano(),
+		}
+		grants = append(grants, grant)
+		request.Updates = append(request.Updates, touch(grant))
+	}
+	isWritten := m.onAnyNode(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
+		_, err := pb.NewTenantServiceClient(conn).CreateTenant(ctx, &pb.CreateTenantRequest{Name: revocationTenant})
+		if err == nil || reasonOf(err) == apierr.TenantExists {
+			_, err = pb.NewSchemaServiceClient(conn).WriteSchema(ctx, &pb.WriteSchemaRequest{Tenant: revocationTenant, Schema: revocationSchema})
+		}
+		if err == nil {
+			_, err = pb.NewTupleServiceClient(conn).Write(ctx, request)
+		}
+		return err
+	})
+	if !isWritten {
+		return nil
+	}
+	return grants
+}
+
+// revoke revokes the result of grantBriefly, and returns the grants whose revocation has been acknowledged.
+func (m *nemesis) revoke(ctx context.Context, grants []tuple.Tuple) (revoked []tuple.Tuple) {
+	for i, grant := range grants {
+		call := func(ctx context.Context, conn *grpc.ClientConn) error {
+			return revocations[i](ctx, pb.NewTupleServiceClient(conn), grant)
+		}
+		if m.onAnyNode(ctx, call) {
+			revoked = append(revoked, grant)
+		}
+	}
+	return revoked
+}
+
+// requireRevoked returns an error if one of the grants gives access.
+func (m *nemesis) requireRevoked(ctx context.Context, grants []tuple.Tuple) error {
+	for _, grant := range grants {
+		var reply *pb.CheckResponse
+		m.onAnyNode(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+			reply, err = pb.NewPermissionServiceClient(conn).Check(ctx, &pb.CheckRequest{
+				Tenant: revocationTenant, Object: wireObject(grant.Object), Permission: grant.Relation, Subject: wireSubject(grant.Subject),
+				Consistency: consistency(latest, ""),
+			})
+			return err
+		})
+		if reply.GetDecision() == pb.Decision_DECISION_ALLOWED {
+			return fmt.Errorf("time: a revocation of %s is undone", grant)
+		}
+	}
+	return nil
+}
