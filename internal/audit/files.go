@@ -3,7 +3,6 @@ package audit
 import (
 	"bytes"
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -162,9 +161,8 @@ func firstTime(lines []byte) time.Time {
 
 // timeOf returns the time of the record in line.
 func timeOf(line []byte) time.Time {
-	var r struct{ Time time.Time }
-	_ = json.Unmarshal(line, &r) // the line was written by AppendLine or AppendChange
-	return r.Time
+	t, _ := time.Parse(time.RFC3339Nano, string(TextField(line, `"time":"`))) // the line was written by AppendLine or AppendChange
+	return t
 }
 
 // lastTime returns the time of the last record in lines, or the zero time if there is none.

@@ -19,8 +19,84 @@ import (
 
 // Audit reads the audit trail of the whole cluster, including reserved tenants. A caller that is
 // limited to some tenants sees only the records of these tenants and the gaps in the trail. It does
-// not see the records of a deleted tenant that had the same name.
+// not see the records of a deleted tenant that had the same name. Audit replaces q.Match and q.MayConcern for it.
 func (s *Service) Audit(ctx context.Context, q audit.Query) (*audit.Page, error) {
+	rights := RightsOf(ctx)
+	if rights == nil || rights.Tenants == nil {
+		return s.readAudit(ctx, q)
+	}
+	// Catch up first, because this node may not know yet that a tenant was deleted.
+	wait, cancel := context.WithTimeout(ctx, auditWait)
+	defer cancel()
+	if err := s.catchUp(wait); err != nil {
+		return nil, err
+	}
+	// With a database, a query for one tenant neither reads the rows of others nor waits for them.
+	if q.Tenant == "" && len(rights.Tenants) == 1 && !strings.HasSuffix(rights.Tenants[0], "*") {
+		q.Tenant = rights.Tenants[0]
+	}
+	if q.Tenant != "" && !rights.Reaches(q.Tenant) {
+		q.Tenant = hiddenPrefix + q.Tenant
+	}
+	filter := &auditFilter{ctx: ctx, service: s, rights: rights, tenants: map[string][]member.Tenant{}}
+	q.Match = filter.selects
+	q.MayConcern = func(tenant, _ []byte) bool { return rights.Reaches(string(tenant)) }
+	page, err := s.readSealedAudit(ctx, q)
+	if filter.err != nil {
+		return nil, nodeError(filter.err)
+	}
+	return page, err
+}
+
+// An auditFilter selects the records that a caller who is limited to some tenants may see.
+type auditFilter struct {
+	ctx     context.Context
+	service *Service
+	rights  *Rights
+	// tenants caches the result of Directory.Describe for each name.
+	tenants map[string][]member.Tenant
+	// err is the first error of selects. The page is unusable then.
+	err error
+}
+
+func (f *auditFilter) selects(r *audit.Record) bool {
+	if f.err != nil || !f.rights.Reaches(r.Tenant) {
+		return false
+	}
+	found, isKnown := f.tenants[r.Tenant]
+	if !isKnown || r.Kind == audit.CreateTenant {
+		ctx, cancel := context.WithTimeout(f.ctx, auditWait)
+		defer cancel()
+		found, f.err = f.service.opts.Directory.Describe(ctx, []string{r.Tenant})
+		f.tenants[r.Tenant] = found
+	}
+	return len(found) == 1 && isOfTenant(r, found[0])
+}
+
+// readSealedAudit works like readAudit for a caller who sees only a part of the trail. A position tells where the
+// records of others are, so such a caller can neither read nor forge one.
+func (s *Service) readSealedAudit(ctx context.Context, q audit.Query) (*audit.Page, error) {
+	secret := s.node.Store().Secret()
+	if len(secret) == 0 {
+		return nil, notReady()
+	}
+	if q.From != "" {
+		position, ok := unseal(secret, q.From)
+		if !ok {
+			return nil, auditError(ctx, audit.ErrPosition)
+		}
+		q.From = position
+	}
+	page, err := s.readAudit(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	page.Next = seal(secret, page.Next)
+	return page, nil
+}
+
+// readAudit returns a page of the audit trail. It checks no rights.
+func (s *Service) readAudit(ctx context.Context, q audit.Query) (*audit.Page, error) {
 	endRead, err := s.beginAuditRead(ctx)
 	if err != nil {
 		return nil, err
@@ -29,32 +105,14 @@ func (s *Service) Audit(ctx context.Context, q audit.Query) (*audit.Page, error)
 	ctx, step := work.BeginStep(ctx)
 	defer step.End()
 	page, err := s.cluster.Audit(ctx, q)
-	if errors.Is(err, audit.ErrPosition) {
-		return nil, &Error{Reason: apierr.InvalidField, Field: "from", Value: q.From, Message: err.Error(), Fix: "send what an earlier answer has returned"}
-	}
 	if err != nil {
 		return nil, auditError(ctx, err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, auditWait)
 	defer cancel()
-	rights := RightsOf(ctx)
-	isLimited := rights != nil && rights.Tenants != nil
-	if isLimited {
-		// Catch up first, because this node may not know yet that a tenant was deleted.
-		if err := s.catchUp(ctx); err != nil {
-			return nil, err
-		}
-	}
 	tenants, err := s.tenantsOf(ctx, page.Records)
 	if err != nil {
 		return nil, err
-	}
-	if isLimited {
-		page.Records = slices.DeleteFunc(page.Records, func(r audit.Record) bool {
-			t, exists := tenants[r.Tenant]
-			isClusterGap := r.Kind == audit.Gap && r.Tenant == ""
-			return !isClusterGap && !(rights.Reaches(r.Tenant) && exists && isOfTenant(&r, t))
-		})
 	}
 	for i := range page.Records {
 		if t, exists := tenants[page.Records[i].Tenant]; exists {
@@ -138,6 +196,10 @@ func addTokens(r *audit.Record, t member.Tenant) {
 // auditError converts an error of the audit trail.
 func auditError(ctx context.Context, err error) *Error {
 	switch {
+	case errors.Is(err, audit.ErrPosition):
+		// The error quotes no position, because the caller may know only its sealed form.
+		return &Error{Reason: apierr.InvalidField, Field: "from", Message: audit.ErrPosition.Error(),
+			Fix: "send what an earlier answer in the same order has returned"}
 	case errors.Is(err, audit.ErrFilling):
 		return &Error{Reason: apierr.AuditIncomplete, Message: err.Error(), Fix: "ask another node, or try again in a minute"}
 	case errors.Is(err, member.ErrNoTrail):
@@ -206,8 +268,8 @@ func (rt *ReservedTenant) Record(r audit.Refusal) {
 	rt.cluster.Refused(r)
 }
 
-// Audit reads the tenant's part of the audit trail.
+// Audit reads the tenant's part of the audit trail. The filters of q must select only what the caller may see.
 func (rt *ReservedTenant) Audit(ctx context.Context, q audit.Query) (*audit.Page, error) {
 	q.Tenant = rt.tenant
-	return rt.Service.Audit(ctx, q)
+	return rt.readSealedAudit(ctx, q)
 }

@@ -215,6 +215,40 @@ func TestRights_AuditShowsOnlyTheCallersTenants(t *testing.T) {
 	}
 }
 
+func TestRights_AuditPagesIgnoreOtherTenants(t *testing.T) {
+	w := newWorld(t)
+	for _, name := range []string{"acme", "shop", "bank", "shop-2", "zoo"} {
+		if _, err := w.CreateTenant(t.Context(), ann, name); err != nil {
+			t.Fatal(err)
+		}
+	}
+	ctx := WithRights(t.Context(), &Rights{Tenants: []string{"shop*"}})
+	for newestFirst, want := range map[bool][]string{false: {"shop", "shop-2", ""}, true: {"shop-2", "shop", ""}} {
+		var got []string
+		for q, isEnd := (audit.Query{Limit: 1, NewestFirst: newestFirst}), false; !isEnd; {
+			page, err := w.Audit(ctx, q)
+			if err != nil {
+				t.Fatal(err)
+			}
+			got = append(got, append(page.Records, audit.Record{})[0].Tenant)
+			q.From, isEnd = page.Next, page.End
+			if _, err := w.Audit(t.Context(), q); err == nil {
+				t.Errorf("the token %s is a plain position", page.Next)
+			}
+		}
+		if diff := cmp.Diff(want, got); diff != "" {
+			t.Errorf("the pages, newest first: %v: %s", newestFirst, diff)
+		}
+	}
+	plain, err := w.Audit(t.Context(), audit.Query{Limit: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := w.Audit(ctx, audit.Query{From: plain.Next}); reasonOf(t, err) != "INVALID_FIELD" {
+		t.Errorf("a forged position: got %v, want INVALID_FIELD", err)
+	}
+}
+
 func TestRights_AuditHidesAnEarlierTenantOfTheSameName(t *testing.T) {
 	w, ctx := newWorld(t), t.Context()
 	check := func(when string, want ...string) {

@@ -1,6 +1,7 @@
 package iam
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -13,13 +14,9 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// maxEventPage limits the total size of the audit records on one page, in bytes. A single record
-// may exceed it.
-const maxEventPage = 1 << 20
-
 // EventQuery selects events.
 type EventQuery struct {
-	// On selects the events of a resource and of everything below it. Zero selects all.
+	// On selects the events of a resource and of everything below it. Zero selects those of the caller's organizations.
 	On Resource
 	// Since and Until select events at or after Since and before Until. A zero time is no limit.
 	Since, Until time.Time
@@ -93,20 +90,14 @@ func (s *Service) Events(ctx context.Context, call *Call, q EventQuery) (*EventP
 	if err := s.prepareEventReader(&r); err != nil {
 		return nil, err
 	}
-	// Halve the number of events until the page fits into maxEventPage.
-	for limit := cmp.Or(int(q.Page.Size), DefaultPage); ; limit /= 2 {
-		r.size = 0
-		r.err = nil
-		page, err := s.tenant.Audit(ctx, audit.Query{
-			Since: q.Since, Until: q.Until, From: q.Page.Token, NewestFirst: q.NewestFirst, Match: r.selects, Limit: limit,
-		})
-		if err := cmp.Or(r.err, atField("page_token", err)); err != nil {
-			return nil, err
-		}
-		if r.size <= maxEventPage || limit == 1 {
-			return r.page(page)
-		}
+	page, err := s.tenant.Audit(ctx, audit.Query{
+		Since: q.Since, Until: q.Until, From: q.Page.Token, NewestFirst: q.NewestFirst, Limit: cmp.Or(int(q.Page.Size), DefaultPage),
+		MayConcern: r.mayConcern, Match: r.selects,
+	})
+	if err := cmp.Or(r.err, atField("page_token", err)); err != nil {
+		return nil, err
 	}
+	return r.page(page)
 }
 
 // checkEventTime refuses times that the audit trail cannot encode. Zero is valid.
@@ -117,8 +108,8 @@ func checkEventTime(field string, t time.Time) error {
 	return invalid(field, t.Format(time.RFC3339), "the time is out of range", "use a time between 1970 and 2261, or none")
 }
 
-// prepareEventReader sets r.firstOrganization and r.isOperator. If the query names an existing resource, it also
-// checks that the caller may list that resource's events.
+// prepareEventReader sets r.firstOrganization, r.isOperator and r.organizations. If the query names an existing
+// resource, it also checks that the caller may list that resource's events.
 func (s *Service) prepareEventReader(r *eventReader) error {
 	first, err := firstOrganization(r.view)
 	if err != nil {
@@ -129,10 +120,20 @@ func (s *Service) prepareEventReader(r *eventReader) error {
 	if err != nil {
 		return err
 	}
-	if r.resource == (Resource{}) || !resourceExists(r.view, r.resource) {
-		return nil
+	if r.resource != (Resource{}) && resourceExists(r.view, r.resource) {
+		if err := r.caller.requirePermission(r.ctx, r.view, listEvents, r.resource); err != nil {
+			return err
+		}
+		organization, _, err := organizationAbove(r.view, r.resource)
+		r.organizations = map[string]bool{organization.String(): true}
+		return err
 	}
-	return r.caller.requirePermission(r.ctx, r.view, listEvents, r.resource)
+	ids, err := organizationsOfSubject(r.view, r.caller.Subject)
+	r.organizations = map[string]bool{first.String(): r.isOperator}
+	for _, id := range ids {
+		r.organizations[Resource{OrganizationKind, id}.String()] = true
+	}
+	return err
 }
 
 // eventReader reads a page of events for a caller.
@@ -146,19 +147,37 @@ type eventReader struct {
 	firstOrganization Resource
 	// isOperator is true if the caller may see personal events.
 	isOperator bool
+	// organizations says for the text KIND/ID of an organization whether its events are searched.
+	organizations map[string]bool
 
 	subjectID string
 
 	// visible caches the results of canSee.
 	visible map[Resource]bool
-	// size is the total size of the records selected so far, in bytes.
-	size int
 	// err is the first error that occurred in selects, which cannot return errors.
 	err error
 }
 
+// mayConcern reports whether an encoded event may belong to r.organizations. It decodes nothing, so that the events
+// of other organizations cost little.
+func (r *eventReader) mayConcern(_, event []byte) bool {
+	path := audit.TextField(event, `"path":"`)
+	if len(path) == 0 {
+		return r.organizations[r.firstOrganization.String()] || bytes.Contains(event, []byte(`"organizations":[`))
+	}
+	for resource := range bytes.SplitSeq(path, []byte{' '}) {
+		if r.organizations[string(resource)] {
+			return true
+		}
+	}
+	return false
+}
+
 // selects reports whether a record has an event that matches the query and that the caller may see.
 func (r *eventReader) selects(record *audit.Record) bool {
+	if record.Kind == audit.Gap {
+		return true
+	}
 	e, err := r.eventIn(record)
 	if err != nil || e == nil {
 		r.err = cmp.Or(r.err, err)
@@ -171,13 +190,7 @@ func (r *eventReader) selects(record *audit.Record) bool {
 		return false
 	}
 	ok, err := r.canSeePath(e.Path)
-	if err != nil {
-		r.err = cmp.Or(r.err, err)
-		return false
-	}
-	if ok {
-		r.size += sizeOf(record)
-	}
+	r.err = cmp.Or(r.err, err)
 	return ok
 }
 
@@ -224,7 +237,7 @@ func (r *eventReader) narrowToFolder(e *Event) (*Event, error) {
 func (r *eventReader) narrowToOrganization(e *Event) (*Event, error) {
 	for _, id := range e.Organizations {
 		organization := Resource{OrganizationKind, id}
-		if r.resource != (Resource{}) && r.resource != organization {
+		if !r.organizations[organization.String()] || r.resource != (Resource{}) && r.resource != organization {
 			continue
 		}
 		ok, err := r.canSee(organization)
@@ -246,17 +259,6 @@ func (r *eventReader) narrowToOrganization(e *Event) (*Event, error) {
 func isDeletion(record *audit.Record, r Resource) bool {
 	parent := r.object().String() + "#" + parentRelation + "@"
 	return slices.ContainsFunc(record.Deleted, func(t string) bool { return strings.HasPrefix(t, parent) })
-}
-
-// sizeOf returns the approximate size of an audit record in bytes.
-func sizeOf(record *audit.Record) int {
-	size := len(record.Event) + len(record.Message)
-	for _, tuples := range [][]string{record.Deleted, record.Written} {
-		for _, t := range tuples {
-			size += len(t)
-		}
-	}
-	return size
 }
 
 // scopeOf returns the resource on which the permission to see an event is checked. That is the

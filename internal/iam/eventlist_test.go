@@ -300,6 +300,30 @@ func TestEvents_OfAnotherOrganizationAreHidden(t *testing.T) {
 	}
 }
 
+// Another organization can neither add events to a list, nor make it decode its own.
+func TestEvents_IgnoreOtherOrganizations(t *testing.T) {
+	w := newTwoCompanies(t)
+	ctx, other := t.Context(), Resource{OrganizationKind, w.b.OrganizationID}
+	list := func() (events int, allocations float64) {
+		allocations = testing.AllocsPerRun(3, func() { events = len(w.events(w.a.owner, Resource{})) })
+		return events, allocations
+	}
+	eventsBefore, allocationsBefore := list()
+	auditor := Binding{RoleID: "auditor", Subject: Subject{System, AllAuthenticatedUsers}}
+	w.done(w.UpdateBindings(ctx, w.b.owner, other, []BindingDelta{{Binding: auditor}}))
+	const foreign = 50
+	for i := range foreign {
+		w.done(w.CreateFolder(ctx, w.b.owner, w.b.CloudID, About{Name: fmt.Sprint("f", i)}))
+	}
+	// Decoding one event takes more than 30 allocations.
+	if events, allocations := list(); events != eventsBefore || allocations > allocationsBefore+15*foreign {
+		t.Errorf("got %d events with %v allocations, want %d with about %v", events, allocations, eventsBefore, allocationsBefore)
+	}
+	if got := len(w.events(w.a.owner, other)); got < foreign {
+		t.Errorf("a list that names the other organization has %d events, want at least %d", got, foreign)
+	}
+}
+
 func TestEvents_ArePaginated(t *testing.T) {
 	s := newTestIAM(t)
 	for i := range 5 {

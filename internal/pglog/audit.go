@@ -18,8 +18,6 @@ import (
 const (
 	// maxAuditWait is how long a reader waits for records to be stored. It leaves time for a sweep.
 	maxAuditWait = 4 * sweepInterval
-	// maxPageReads limits the batches of rows that are examined for one page.
-	maxPageReads = 16
 	// writesBytes is the size of the lines at which a batch of AuditedWrites ends.
 	writesBytes = 64 << 10
 )
@@ -158,7 +156,7 @@ func (r *pageReader) read(ctx context.Context) error {
 	if until, delay := r.query.Until, maxDelay+int64(time.Minute); !until.IsZero() && until.UnixNano() < high-delay {
 		high = until.UnixNano() + delay
 	}
-	for range maxPageReads {
+	for {
 		rows, err := r.nextRows(ctx, low, high)
 		if err == nil && !r.query.NewestFirst {
 			err = r.reportExpired(ctx, low)
@@ -174,10 +172,9 @@ func (r *pageReader) read(ctx context.Context) error {
 				r.at.Position, r.at.Lines = high+1, 0
 			}
 			r.page.End = true
-			break
+			return nil
 		}
 	}
-	return nil
 }
 
 // nextRows returns the next unread rows whose positions are in [low, high].
@@ -202,7 +199,7 @@ func (r *pageReader) reportExpired(ctx context.Context, low int64) error {
 		return err
 	}
 	if r.at.Expired >= 0 && expired > r.at.Expired && expired >= max(low, r.at.Position) {
-		r.page.Add(&audit.Record{ID: fmt.Sprintf("gap-%d-0", expired), Kind: audit.Gap, Time: time.Unix(0, at).UTC()}, 0)
+		r.page.Records = append(r.page.Records, audit.Record{ID: fmt.Sprintf("gap-%d-0", expired), Kind: audit.Gap, Time: time.Unix(0, at).UTC()})
 	}
 	r.at.Expired = expired
 	return nil
@@ -223,11 +220,12 @@ func (r *pageReader) addRow(ctx context.Context, row *auditRow) error {
 		if r.page.IsFull() {
 			return nil
 		}
-		record, err := decodeRecord(ctx, lines[r.at.Lines])
-		if err != nil {
+		if err := work.Of(ctx).Pause(ctx); err != nil {
 			return err
 		}
-		r.page.Add(&record, len(lines[r.at.Lines]))
+		if err := r.page.Add(lines[r.at.Lines]); err != nil {
+			return err
+		}
 	}
 	r.at.Position, r.at.Lines = row.position+step, 0
 	return nil

@@ -1,7 +1,6 @@
 package native
 
 import (
-	"context"
 	"slices"
 	"strconv"
 	"time"
@@ -21,8 +20,6 @@ const (
 	maxAuditToken = 4 << 10
 	// auditPollInterval is how often a stream that follows the trail looks for new records.
 	auditPollInterval = time.Second
-	// auditPageTime is how long readPage searches before it returns an empty page.
-	auditPageTime = time.Second
 	// maxAuditLimit is the largest number of records that a client may request as one page.
 	maxAuditLimit = 1000
 )
@@ -43,7 +40,7 @@ func (s *auditServer) ReadAuditTrail(r *pembav1.ReadAuditTrailRequest, stream gr
 	}
 	ctx := stream.Context()
 	if query.Limit > 0 {
-		page, err := s.readPage(ctx, query)
+		page, err := s.service.Audit(ctx, query)
 		if err != nil {
 			return err
 		}
@@ -79,18 +76,6 @@ func (s *auditServer) ReadAuditTrail(r *pembav1.ReadAuditTrailRequest, stream gr
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-	}
-}
-
-// readPage returns the first page that has records or that ends the trail. If it finds no such page
-// within auditPageTime, it returns an empty page, from whose token the client can continue.
-func (s *auditServer) readPage(ctx context.Context, q audit.Query) (*audit.Page, error) {
-	for start := time.Now(); ; {
-		page, err := s.service.Audit(ctx, q)
-		if err != nil || page.End || len(page.Records) > 0 || time.Since(start) > auditPageTime {
-			return page, err
-		}
-		q.From = page.Next
 	}
 }
 

@@ -27,8 +27,8 @@ const (
 type ListAuditEventsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// If set, only the events of this resource and everything below it are listed, including an event
-	// that deleted the resource along with something else. By default, all events that the caller may
-	// see are listed.
+	// that deleted the resource along with something else. By default, the events of the caller's own
+	// organizations are listed.
 	Resource *Resource `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
 	// Only events at or after this time.
 	Since *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=since,proto3" json:"since,omitempty"`
