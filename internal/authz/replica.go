@@ -74,6 +74,8 @@ type replicaPing struct {
 	age      time.Duration
 	// time is the node's time, in Unix nanoseconds.
 	time int64
+	// err says why the node could not read its clock.
+	err error
 }
 
 // A ReplicaPart is one message of a ReplicaStream. It may be empty.
@@ -207,17 +209,14 @@ func (rs *ReplicaStream) Close() {
 }
 
 // Ping asks the stream to announce when it has sent everything that the node has now. n must increase
-// with each call. A node whose clock may be wrong does not answer, because the replica would take its time.
+// with each call. If the node's clock may be wrong, the stream ends instead, because the replica would take its time.
 func (rs *ReplicaStream) Ping(ctx context.Context, n uint64) {
 	node := rs.service.node
 	// Read the age before the revision, so that the revision is at least as new as the age says.
 	p := &replicaPing{number: n, age: node.LastContact()}
 	p.revision = node.Store().Revision()
 	now, err := rs.service.readClock(ctx)
-	if err != nil {
-		return
-	}
-	p.time = now.Time()
+	p.time, p.err = now.Time(), err
 	rs.ping.Store(p)
 	select {
 	case rs.pinged <- struct{}{}:
@@ -236,6 +235,9 @@ func (rs *ReplicaStream) Next(ctx context.Context) (ReplicaPart, error) {
 			return rs.nextOfSnapshot(ctx)
 		}
 		ping := rs.ping.Load()
+		if ping != nil && ping.err != nil {
+			return ReplicaPart{}, ping.err
+		}
 		changes, changed, err := rs.feed.next(ctx, rs.sentRevision)
 		// Check for a restore only now, so that neither the changes nor the ping can be from after one.
 		if historyOf(rs.service.node) != rs.history {

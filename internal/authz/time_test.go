@@ -42,6 +42,43 @@ func TestTime_ReadsDoNotFollowAClockBelowTheWatermark(t *testing.T) {
 	}
 }
 
+func TestTime_OutvotedNodeDoesNotAnswer(t *testing.T) {
+	w := newWorldOf(t, cluster.Config{Now: func() int64 { return int64(time.Hour) }})
+	comparison := w.cluster.Clock().Compare()
+	comparison.Add(clock.Reading{Wall: int64(2 * time.Hour)})
+	comparison.End(1)
+	token := w.token(must[store.View](t)(w.cluster.Store().View(DefaultTenant, 0)))
+	for _, c := range []Consistency{{Mode: Any}, {Mode: Latest}, {Mode: Exactly, Token: token}} {
+		_, checkErr := w.Evaluator(t.Context(), "", ModelSelector{}, c)
+		_, readErr := w.Read(t.Context(), ReadRequest{Filter: tuple.Filter{Type: "doc"}, Consistency: c})
+		if reasonOf(t, checkErr) != "NOT_READY" || reasonOf(t, readErr) != "NOT_READY" {
+			t.Errorf("mode %d: got %v and %v, want NOT_READY", c.Mode, checkErr, readErr)
+		}
+	}
+	grant := must[tuple.Tuple](t)(tuple.ParseTuple("doc:a#viewer@user:ann"))
+	if _, err := w.Write(t.Context(), ann, WriteRequest{Updates: []Update{{Op: Touch, Tuple: grant}}}); reasonOf(t, err) != "NOT_READY" || w.Serving() {
+		t.Errorf("got %v for a write and serving %v, want NOT_READY and false", err, w.Serving())
+	}
+}
+
+func TestTime_FailedPingEndsTheStreamOfAReplica(t *testing.T) {
+	w := newWorldOf(t, cluster.Config{Now: func() int64 { return int64(time.Hour) }})
+	stream := w.openReplica(ReplicaRequest{})
+	stream.load(t)
+	for _, wall := range []time.Duration{2 * time.Hour, time.Hour} {
+		comparison := w.cluster.Clock().Compare()
+		comparison.Add(clock.Reading{Wall: int64(wall)})
+		comparison.End(1)
+		if w.cluster.Clock().IsOutvoted() {
+			stream.Ping(t.Context(), 1)
+		}
+	}
+	// The client sends no further ping while it waits for this one.
+	if _, err := stream.Next(t.Context()); reasonOf(t, err) != "NOT_READY" {
+		t.Errorf("got %v, want NOT_READY", err)
+	}
+}
+
 func TestTime_JumpDeletesNothingAndHidesNothingFromADeletion(t *testing.T) {
 	w := newTimedWorld(t)
 	w.wall.Add(int64(time.Hour))
