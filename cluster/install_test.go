@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/pemba-authz/pemba/cluster/internal/disk"
 	"github.com/pemba-authz/pemba/cluster/internal/transport"
 )
 
@@ -71,5 +72,37 @@ func TestInstall_LateSnapshotDiscardsNothing(t *testing.T) {
 		}
 		<-time.After(time.Second)
 		l.end(t)
+	})
+}
+
+// After a snapshot is installed, the log lacks the entry that the snapshot ends with. If a new leader
+// replaces everything that follows it, that entry is the only one on which both can agree.
+func TestInstall_EntriesRightAfterTheSnapshotCanBeReplaced(t *testing.T) {
+	labTest(t, func(t *testing.T, l *lab) {
+		ids := l.startThree(t, func(c *Config) { c.TrailingBytes = 1 })
+		cfg := l.config("n4", ids...)
+		cfg.Nonvoter = true
+		late := l.start(t, cfg)
+		l.awaitReady(t, "n4")
+		leader := l.leaderOf(t, ids...)
+		old, rest := l.nodes[leader].Node, followers(leader, ids)
+		l.cut("n4")
+		for i := range 2 * disk.MinTrailingLogs {
+			propose(t, old, write(i))
+		}
+		if err := old.Snapshot(); err != nil {
+			t.Fatal(err)
+		}
+		l.reconnect("n4")
+		eventually(t, "the snapshot is installed", func() bool { return late.store.Revision() == old.store.Revision() })
+
+		l.partition([]string{leader, "n4"}, rest)
+		if _, err := old.Propose(t.Context(), write(1000)); err == nil {
+			t.Fatal("got no error, want one for a write without a majority")
+		}
+		next := l.nodes[l.leaderOf(t, rest...)].Node
+		l.heal()
+		rev := propose(t, next, write(1001)).Revision
+		eventually(t, "the follower has caught up", func() bool { return late.store.Revision() >= rev })
 	})
 }

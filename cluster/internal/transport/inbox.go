@@ -110,7 +110,7 @@ func (t *Transport) forward(queue <-chan raft.RPC) {
 			}
 			t.inbox.isBacklogged.Store(true)
 			t.noteCommit(rpc)
-			t.send(withID(capCommitIndex(rpc)))
+			t.send(withID(t.skipApplied(capCommitIndex(rpc))))
 			t.inbox.isBacklogged.Store(false)
 		case <-t.ctx.Done():
 			return
@@ -139,6 +139,22 @@ func capCommitIndex(rpc raft.RPC) raft.RPC {
 		c.LeaderCommitIndex = last
 		rpc.Command = &c
 	}
+	return rpc
+}
+
+// skipApplied removes the entries that this node has applied from a leader's request. Raft would compare them with
+// its log, and refuse the request for good if a snapshot has replaced them there. The comparison is not needed:
+// applied entries are committed, so every current leader has the same.
+func (t *Transport) skipApplied(rpc raft.RPC) raft.RPC {
+	a, ok := rpc.Command.(*raft.AppendEntriesRequest)
+	applied := t.raft.AppliedIndex()
+	if !ok || isHeartbeat(a) || a.PrevLogEntry > applied {
+		return rpc
+	}
+	c := *a // an in-memory transport shares the request with its sender
+	c.Entries = a.Entries[min(applied-a.PrevLogEntry, uint64(len(a.Entries))):]
+	c.PrevLogEntry, c.PrevLogTerm = 0, 0
+	rpc.Command = &c
 	return rpc
 }
 
