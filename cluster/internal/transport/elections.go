@@ -104,10 +104,11 @@ func (t *Transport) updateTimeouts() error {
 }
 
 // RequestPreVote implements raft.WithPreVote. Raft's timer starts an election only after a majority has granted
-// pre-votes, so refusing to ask keeps an unhealthy node from leading.
+// pre-votes, so refusing to ask keeps an unhealthy node from leading. It also keeps a node from splitting
+// the votes of a rival, which on a slow disk needs longer than that timer to store its own vote.
 func (t *Transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	<-t.started
-	if !t.node.MayCampaign() {
+	if !t.node.MayCampaign() || t.hasRival(args.Term) {
 		return ErrIneligible
 	}
 	p, ok := t.Transport.(raft.WithPreVote)
