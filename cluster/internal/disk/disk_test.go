@@ -3,6 +3,7 @@ package disk
 import (
 	"errors"
 	"os"
+	"syscall"
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
@@ -66,5 +67,15 @@ func TestSnapshotSink_StopsWithTheNode(t *testing.T) {
 	}
 	if err := errors.Join(sink.Cancel(), sink.Cancel()); err != nil || s.IsWriting() {
 		t.Errorf("Cancel: got error %v and IsWriting %v, want nil and false", err, s.IsWriting())
+	}
+}
+
+// The steps of a replacement discard the data, so a wrong owner of a file must not lead to them.
+func TestCorruptError_NeedsNoReplacementIfTheFileIsOnlyInaccessible(t *testing.T) {
+	for cause, want := range map[syscall.Errno]bool{syscall.EACCES: false, syscall.EMFILE: false, syscall.EIO: true} {
+		err := &CorruptError{"raft.db", &os.PathError{Op: "open", Path: "raft.db", Err: cause}}
+		if got := errors.Is(err, ErrNeedsReplacement); got != want {
+			t.Errorf("%v: got a replacement = %t, want %t", err, got, want)
+		}
 	}
 }

@@ -3,7 +3,9 @@ package disk
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 
+	"github.com/pemba-authz/pemba/internal/system"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -34,13 +36,20 @@ func (e *CorruptError) Error() string {
 	case errors.Is(e.Err, store.ErrOlderVersion):
 		// The error already says how to move the data.
 		return fmt.Sprintf("%s: %v", e.File, e.Err)
+	case e.isInaccessible():
+		return fmt.Sprintf("%s cannot be read: %v", e.File, e.Err)
 	}
 	return fmt.Sprintf("%s is corrupt: %v", e.File, e.Err)
 }
 
 func (e *CorruptError) Unwrap() error { return e.Err }
 
-// Is matches ErrNeedsReplacement, unless the file only belongs to another version.
+// Is matches ErrNeedsReplacement, unless the file only belongs to another version or is inaccessible.
 func (e *CorruptError) Is(target error) bool {
-	return target == ErrNeedsReplacement && !store.IsOtherVersion(e.Err)
+	return target == ErrNeedsReplacement && !store.IsOtherVersion(e.Err) && !e.isInaccessible()
+}
+
+// isInaccessible reports whether the process was unable to look at the file, which may well be intact.
+func (e *CorruptError) isInaccessible() bool {
+	return errors.Is(e.Err, fs.ErrPermission) || system.IsOutOfResources(e.Err)
 }
