@@ -3,6 +3,8 @@ package cluster
 import (
 	"sync/atomic"
 	"time"
+
+	"github.com/pemba-authz/pemba/cluster/internal/wait"
 )
 
 // freshness records when this node's store last contained everything that was
@@ -69,11 +71,7 @@ func (rd *reader) keepFresh() {
 		} else {
 			interval = min(interval, freshnessRetryInterval)
 		}
-		timer := time.NewTimer(interval)
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			timer.Stop()
+		if !wait.Sleep(ctx, interval) {
 			return
 		}
 	}

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"sync"
 	"time"
 
@@ -13,36 +14,44 @@ import (
 // Followers records, on a leader, when each follower last answered and how
 // far its log reached. Raft knows this, too, but does not export it.
 type Followers struct {
-	// mu guards all fields except Acked.
-	mu sync.Mutex
-	// lastContact is the time of each follower's last answer.
-	lastContact map[raft.ServerID]time.Time
-	// lastIndex is the last log index that each follower has reported.
-	lastIndex map[raft.ServerID]uint64
-	// stored is the last entry that each follower has acknowledged, and the term in which it did.
-	stored map[raft.ServerID]storedEntry
-	// snapshots is the last snapshot that was sent to each follower.
-	snapshots map[raft.ServerID]snapshotSent
+	// Acked is notified by NoteAck and EndTermRequest.
+	Acked wait.Signal
+
+	// mu guards the fields below, and those of each follower.
+	mu   sync.Mutex
+	byID map[raft.ServerID]*follower
 	// clock is a logical clock. It advances with each request and each read index round, and so shows
 	// whether a request was sent after a round began.
 	clock uint64
-	// acks holds, for each follower, the most recently sent request that it has acknowledged.
-	acks map[raft.ServerID]ack
-	// asked contains the followers to which a request for their term is pending.
-	asked map[raft.ServerID]bool
-
-	// Acked is notified after an answer is recorded in acks, and after a request leaves asked.
-	Acked wait.Signal
 }
 
-// ack records that a follower was in term when it answered a request. The request was sent at the
-// logical time sent (see Followers.clock).
-type ack struct{ sent, term uint64 }
+// follower is what a leader knows about one follower.
+type follower struct {
+	// lastContact is the time of its last answer, and lastIndex the end of its log according to that answer.
+	lastContact time.Time
+	lastIndex   uint64
+	// stored is the last entry that it has acknowledged to the leader of storedTerm.
+	stored     disk.Position
+	storedTerm uint64
+	// snapshotIndex is the last index that the last snapshot sent to it covers, or 0 if none was sent.
+	snapshotIndex uint64
+	// isLoading says that it is receiving or loading that snapshot, and does not answer other requests.
+	isLoading bool
+	// ackSent is the logical time of the most recently sent request that it has acknowledged. It was then in ackTerm.
+	ackSent, ackTerm uint64
+	// isAsked says that a request for its term is pending.
+	isAsked bool
+}
 
-// snapshotSent is a snapshot that a follower receives or has received.
-type snapshotSent struct {
-	index  uint64 // last log index that it covers
-	isBusy bool   // the follower is receiving or loading it and does not answer other requests
+// getLocked returns the record of the follower id, which it creates if necessary.
+func (f *Followers) getLocked(id raft.ServerID) *follower {
+	if f.byID == nil {
+		f.byID = map[raft.ServerID]*follower{}
+	}
+	if f.byID[id] == nil {
+		f.byID[id] = &follower{}
+	}
+	return f.byID[id]
 }
 
 // Tick advances the logical clock and returns the new time.
@@ -59,11 +68,8 @@ func (f *Followers) NoteAck(id raft.ServerID, sent, term uint64) {
 	defer f.Acked.Notify()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.acks == nil {
-		f.acks = map[raft.ServerID]ack{}
-	}
-	if f.acks[id].sent < sent {
-		f.acks[id] = ack{sent, term}
+	if r := f.getLocked(id); r.ackSent < sent {
+		r.ackSent, r.ackTerm = sent, term
 	}
 }
 
@@ -74,7 +80,7 @@ func (f *Followers) Confirmed(voters []raft.ServerID, since, term uint64) []raft
 	defer f.mu.Unlock()
 	var found []raft.ServerID
 	for _, v := range voters {
-		if a := f.acks[v]; a.sent > since && a.term == term {
+		if r := f.getLocked(v); r.ackSent > since && r.ackTerm == term {
 			found = append(found, v)
 		}
 	}
@@ -87,13 +93,11 @@ func (f *Followers) Confirmed(voters []raft.ServerID, since, term uint64) []raft
 func (f *Followers) BeginTermRequest(id raft.ServerID, since uint64) (sent uint64, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.asked[id] || f.acks[id].sent > since {
+	r := f.getLocked(id)
+	if r.isAsked || r.ackSent > since {
 		return 0, false
 	}
-	if f.asked == nil {
-		f.asked = map[raft.ServerID]bool{}
-	}
-	f.asked[id] = true
+	r.isAsked = true
 	f.clock++
 	return f.clock, true
 }
@@ -103,21 +107,15 @@ func (f *Followers) EndTermRequest(id raft.ServerID) {
 	defer f.Acked.Notify()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	delete(f.asked, id)
+	f.getLocked(id).isAsked = false
 }
 
 // noteContact records that the follower id has just answered, and that its log ends at lastIndex.
 func (f *Followers) noteContact(id raft.ServerID, lastIndex uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.lastContact == nil {
-		f.lastContact = map[raft.ServerID]time.Time{}
-	}
-	if f.lastIndex == nil {
-		f.lastIndex = map[raft.ServerID]uint64{}
-	}
-	f.lastContact[id] = time.Now()
-	f.lastIndex[id] = lastIndex
+	r := f.getLocked(id)
+	r.lastContact, r.lastIndex = time.Now(), lastIndex
 }
 
 // IsAhead reports whether a's log reaches further than b's or, if both are
@@ -125,10 +123,8 @@ func (f *Followers) noteContact(id raft.ServerID, lastIndex uint64) {
 func (f *Followers) IsAhead(a, b raft.ServerID) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.lastIndex[a] != f.lastIndex[b] {
-		return f.lastIndex[a] > f.lastIndex[b]
-	}
-	return f.lastContact[a].After(f.lastContact[b])
+	x, y := f.getLocked(a), f.getLocked(b)
+	return cmp.Or(cmp.Compare(x.lastIndex, y.lastIndex), x.lastContact.Compare(y.lastContact)) > 0
 }
 
 // Reset prepares the state for a new leader. All members count as having just
@@ -136,10 +132,11 @@ func (f *Followers) IsAhead(a, b raft.ServerID) bool {
 func (f *Followers) Reset(members []raft.Server) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.lastContact = make(map[raft.ServerID]time.Time, len(members))
-	f.lastIndex = nil
+	for _, r := range f.byID {
+		r.lastContact, r.lastIndex = time.Time{}, 0
+	}
 	for _, m := range members {
-		f.lastContact[m.ID] = time.Now()
+		f.getLocked(m.ID).lastContact = time.Now()
 	}
 }
 
@@ -148,13 +145,11 @@ func (f *Followers) Reset(members []raft.Server) {
 func (f *Followers) SinceContact(id raft.ServerID) time.Duration {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.lastContact == nil {
-		f.lastContact = map[raft.ServerID]time.Time{}
+	r := f.getLocked(id)
+	if r.lastContact.IsZero() {
+		r.lastContact = time.Now()
 	}
-	if _, ok := f.lastContact[id]; !ok {
-		f.lastContact[id] = time.Now()
-	}
-	return time.Since(f.lastContact[id])
+	return time.Since(r.lastContact)
 }
 
 // sendSnapshot records that id is being sent a snapshot that covers the log up
@@ -162,17 +157,15 @@ func (f *Followers) SinceContact(id raft.ServerID) time.Duration {
 func (f *Followers) sendSnapshot(id raft.ServerID, index uint64) (done func(error)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.snapshots == nil {
-		f.snapshots = map[raft.ServerID]snapshotSent{}
-	}
-	f.snapshots[id] = snapshotSent{index: index, isBusy: true}
+	r := f.getLocked(id)
+	r.snapshotIndex, r.isLoading = index, true
 	return func(err error) {
 		if err == nil {
 			f.noteContact(id, index)
 		}
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		f.snapshots[id] = snapshotSent{index: index, isBusy: false}
+		r.isLoading = false
 	}
 }
 
@@ -186,32 +179,23 @@ func (f *Followers) firstNeededIndex(members []raft.Server) (first uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, m := range members {
-		s, ok := f.snapshots[m.ID]
-		if !ok || !s.isBusy && time.Since(f.lastContact[m.ID]) > followerLogRetention {
+		r := f.getLocked(m.ID)
+		if r.snapshotIndex == 0 || !r.isLoading && time.Since(r.lastContact) > followerLogRetention {
 			continue
 		}
-		if index := max(s.index, f.lastIndex[m.ID]); first == 0 || index < first {
+		if index := max(r.snapshotIndex, r.lastIndex); first == 0 || index < first {
 			first = index
 		}
 	}
 	return first
 }
 
-// storedEntry records that a follower has acknowledged the entries up to last to the leader of term.
-type storedEntry struct {
-	term uint64
-	last disk.Position
-}
-
 // noteStored records that the follower id has acknowledged the entries up to last in term.
 func (f *Followers) noteStored(id raft.ServerID, term uint64, last disk.Position) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.stored == nil {
-		f.stored = map[raft.ServerID]storedEntry{}
-	}
-	if old := f.stored[id]; term > old.term || term == old.term && last.Index > old.last.Index {
-		f.stored[id] = storedEntry{term, last}
+	if r := f.getLocked(id); term > r.storedTerm || term == r.storedTerm && last.Index > r.stored.Index {
+		r.stored, r.storedTerm = last, term
 	}
 }
 
@@ -219,15 +203,15 @@ func (f *Followers) noteStored(id raft.ServerID, term uint64, last disk.Position
 func (f *Followers) lastStored(id raft.ServerID, term uint64) disk.Position {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.stored[id].term != term {
-		return disk.Position{}
+	if r := f.getLocked(id); r.storedTerm == term {
+		return r.stored
 	}
-	return f.stored[id].last
+	return disk.Position{}
 }
 
 // Forget forgets what the follower id has stored, because a new node takes that ID.
 func (f *Followers) Forget(id raft.ServerID) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	delete(f.stored, id)
+	f.getLocked(id).stored = disk.Position{}
 }
