@@ -2,10 +2,8 @@ package server
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -159,45 +157,5 @@ func TestAudit_ShowsATenantTheCallsThatLackAScope(t *testing.T) {
 	}
 	if got := infoOf(err).GetReason(); got != "MISSING_SCOPE" {
 		t.Errorf("a stream without messages: got %v, want MISSING_SCOPE", err)
-	}
-}
-
-func TestDecisionLog_DropsOnlyTheLinesOfAFlood(t *testing.T) {
-	k := &keys{file: filepath.Join(t.TempDir(), "keys"), of: map[string]string{}}
-	k.add(t, "all")
-	k.add(t, "greedy", "tenants=greedy-*")
-	k.write(t, "")
-	file := filepath.Join(t.TempDir(), "decisions")
-	s := open(t, Config{KeysFile: k.file, DecisionLog: DecisionLogConfig{File: file, Size: 256 << 10}})
-	c := dial(t, s)
-	c.about("quiet", k.of["all"], pb.TenantService_CreateTenant_FullMethodName)
-	c.about("quiet", k.of["all"], pb.PermissionService_Check_FullMethodName)
-	// Naming many tenants gives the caller no further shares.
-	for i := range 30 {
-		batch := &pb.BatchCheckRequest{Tenant: fmt.Sprint("greedy-", i)}
-		for range 200 {
-			batch.Items = append(batch.Items, &pb.BatchCheckItem{
-				Object: &pb.Object{Type: "doc", Id: "d"}, Permission: "view", Subject: &pb.Subject{Type: "user", Id: "u"},
-			})
-		}
-		if _, err := c.send(k.of["greedy"], pb.PermissionService_BatchCheck_FullMethodName, batch); err == nil {
-			t.Fatal("a batch for a missing tenant has succeeded")
-		}
-	}
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
-	text := ""
-	for _, name := range []string{file + ".1", file} {
-		data, err := os.ReadFile(name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		text += string(data)
-	}
-	for _, want := range []string{`"tenant":"quiet"`, `"tenant":"greedy-*","dropped":`} {
-		if !strings.Contains(text, want) {
-			t.Errorf("the log has no line with %s", want)
-		}
 	}
 }

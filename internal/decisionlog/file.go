@@ -28,10 +28,9 @@ func Open(name string, size int64, c Config) (*Log, error) {
 		if err != nil {
 			return nil, err
 		}
-		return start(f, c, newFileShares(neverRotated), func() { f.Close() }), nil
+		return start(f, c, maxContextBytes, func() { f.Close() }), nil
 	}
-	shares := newFileShares(size / 2)
-	r := &rotatingFile{name: name, limit: shares.limit, onRotate: shares.rotate}
+	r := &rotatingFile{name: name, limit: size / 2}
 	err := r.open()
 	if err == nil {
 		// Resolve symbolic links, so that rotation renames the file and not the link.
@@ -41,7 +40,7 @@ func Open(name string, size int64, c Config) (*Log, error) {
 		r.close()
 		return nil, err
 	}
-	return start(r, c, shares, r.close), nil
+	return start(r, c, int(min(maxContextBytes, r.limit/2)), r.close), nil
 }
 
 // A rotatingFile is a log file that is rotated when it is full, but never in the middle of a line.
@@ -49,8 +48,6 @@ type rotatingFile struct {
 	name string
 	// limit is the maximum size of one file, in bytes.
 	limit int64
-	// onRotate is called when the file has replaced its predecessor.
-	onRotate func()
 	// file is nil if the next write must open the file.
 	file *os.File
 	// previous describes the file that was last written to. It is nil before the first write.
@@ -164,7 +161,6 @@ func (r *rotatingFile) writeOrRotate(lines []byte) (int, error) {
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return 0, err
 		}
-		r.onRotate()
 		return 0, nil
 	}
 	n, err := r.file.Write(lines[:end])

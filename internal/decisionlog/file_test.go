@@ -10,7 +10,7 @@ import (
 
 func TestRotatingFile_KeepsTheModeThatTheOperatorChose(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "decisions")
-	r := &rotatingFile{name: name, limit: 6, onRotate: func() {}}
+	r := &rotatingFile{name: name, limit: 6}
 	defer r.close()
 	for _, step := range []struct {
 		name    string

@@ -40,8 +40,8 @@ type Config struct {
 }
 
 // A Log writes lines in a background goroutine. Adding a line never waits for a write. Lines that
-// cannot be written are dropped, and so are those beyond their Owner's share of the buffer or of the file.
-// In the buffer, that is three quarters of what the other owners leave free. For the file, see fileShares.
+// cannot be written are dropped, and so are those beyond their Owner's share of the buffer, which is three
+// quarters of what the other owners leave free. The files are not shared: the oldest lines go first, whoever owns them.
 // A Log is safe for concurrent use.
 type Log struct {
 	config Config
@@ -55,8 +55,6 @@ type Log struct {
 	// buffer holds the complete lines that wait to be written. Other goroutines only append to it, so
 	// run can write its beginning without holding mu.
 	buffer []byte
-	// runs gives the owners of the lines in buffer that run has not begun to write.
-	runs []run
 	// held has the bytes of each owner in buffer. It has no entries that are zero.
 	held map[ownerID]int
 	// unreported counts the dropped lines that no "dropped" line has reported yet.
@@ -70,10 +68,7 @@ type Log struct {
 	done    chan struct{} // closed when run has returned
 
 	// The remaining fields belong to the goroutine of run.
-	out    io.Writer
-	shares *fileShares
-	// spareRuns is the memory that runs uses after the next flush.
-	spareRuns []run
+	out io.Writer
 	// rest is the unwritten end of a line that a failed write has cut.
 	rest []byte
 	// err is the result of the last write.
@@ -82,15 +77,15 @@ type Log struct {
 
 // New returns a Log that writes whole lines to w, from one goroutine. The caller closes it.
 func New(w io.Writer, c Config) *Log {
-	return start(w, c, newFileShares(neverRotated), func() {})
+	return start(w, c, maxContextBytes, func() {})
 }
 
-// start creates a Log and starts its goroutine, which calls atEnd after its last write.
-func start(w io.Writer, c Config, shares *fileShares, atEnd func()) *Log {
+// start creates a Log and starts its goroutine, which calls atEnd after its last write. maxContext limits
+// the context of a line, in bytes.
+func start(w io.Writer, c Config, maxContext int, atEnd func()) *Log {
 	l := &Log{
 		config:     c,
 		out:        w,
-		shares:     shares,
 		held:       map[ownerID]int{},
 		unreported: tally{},
 		buffer:     make([]byte, 0, bufferBytes),
@@ -99,7 +94,7 @@ func start(w io.Writer, c Config, shares *fileShares, atEnd func()) *Log {
 		done:       make(chan struct{}),
 	}
 	if c.Context {
-		l.maxContext = int(min(maxContextBytes, shares.limit/2))
+		l.maxContext = maxContext
 	}
 	for o := range numOutcomes {
 		l.outcomes[o] = c.Sample.fields(o)
@@ -151,7 +146,8 @@ func (l *Log) put(owner ownerID, lines []byte) {
 	leftByOthers := bufferBytes - (used - held)
 	fits := !l.isClosed && int64(held+len(lines)) <= shareOf(int64(leftByOthers))
 	if fits {
-		l.appendLocked(owner, lines)
+		l.buffer = append(l.buffer, lines...)
+		l.held[owner] += len(lines)
 	}
 	l.mu.Unlock()
 	if !fits {
@@ -160,15 +156,6 @@ func (l *Log) put(owner ownerID, lines []byte) {
 	if used == 0 || !fits {
 		l.signal()
 	}
-}
-
-func (l *Log) appendLocked(owner ownerID, lines []byte) {
-	l.buffer = append(l.buffer, lines...)
-	l.held[owner] += len(lines)
-	if len(l.runs) == 0 || l.runs[len(l.runs)-1].owner != owner {
-		l.runs = append(l.runs, run{owner: owner})
-	}
-	l.runs[len(l.runs)-1].bytes += len(lines)
 }
 
 // drop counts n dropped lines of owner.
@@ -220,59 +207,24 @@ func (l *Log) run() {
 // number of lines that were lost to an error.
 func (l *Log) flush() (size int, lost uint64) {
 	l.mu.Lock()
-	lines, runs := l.buffer, l.runs
-	l.runs = l.spareRuns[:0]
+	lines, written := l.buffer, maps.Clone(l.held)
 	l.mu.Unlock()
 
-	lost = l.writeAdmitted(lines, runs)
+	lost = l.write(lines)
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.buffer = l.buffer[:copy(l.buffer, l.buffer[len(lines):])]
-	for _, r := range runs {
-		l.held[r.owner] -= r.bytes
-		if l.held[r.owner] == 0 {
-			delete(l.held, r.owner)
+	for owner, n := range written {
+		l.held[owner] -= n
+		if l.held[owner] == 0 {
+			delete(l.held, owner)
 		}
 	}
-	l.spareRuns = runs
 	if len(l.buffer) > 0 {
 		l.signal()
 	}
 	return len(lines), lost
-}
-
-// writeAdmitted writes the lines that fit into their owner's share of the file, and drops the others. runs
-// gives the owners of lines. It returns the number of lines that were lost to an error.
-func (l *Log) writeAdmitted(lines []byte, runs []run) (lost uint64) {
-	step := l.shares.step()
-	// lines[start:end] has been admitted but not written.
-	start, end := 0, 0
-	for _, r := range runs {
-		for runEnd := end + r.bytes; end < runEnd; {
-			piece := firstLines(lines[end:runEnd], step)
-			if !l.shares.admit(r.owner, len(piece)) {
-				l.drop(r.owner, countLines(piece))
-				lost += l.write(lines[start:end])
-				start = end + len(piece)
-			}
-			end += len(piece)
-			if end-start >= step {
-				lost += l.write(lines[start:end])
-				start = end
-			}
-		}
-	}
-	return lost + l.write(lines[start:end])
-}
-
-// firstLines returns the shortest run of whole lines at the beginning of lines that has more than n bytes,
-// or all of lines if there is none.
-func firstLines(lines []byte, n int) []byte {
-	if len(lines) <= n {
-		return lines
-	}
-	return lines[:n+bytes.IndexByte(lines[n:], '\n')+1]
 }
 
 // reportDropped writes a line for each owner whose lines were dropped since the last report. It returns
