@@ -74,7 +74,7 @@ func (s *Service) ListCandidates(ctx context.Context, r ListObjectsRequest, thro
 	entry.Count, entry.Reads = len(found.All), cost.Reads
 	if err != nil {
 		found = nil
-		err = listError(err)
+		err = listError(ctx, err)
 	}
 	ev.recordList(ctx, &entry, err)
 	return found, err

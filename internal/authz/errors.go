@@ -90,17 +90,25 @@ func truncate(s string) string {
 	return s
 }
 
-// questionErrorFor is like questionError, but also tells a caller who may read tuples why a caveat
-// has failed for a stored context.
+// questionErrorFor is like questionError, but tells a caller who may read tuples which ones have caused the error.
 func questionErrorFor(ctx context.Context, err error) *Error {
 	e := questionError(err)
-	if caveat, ok := errors.AsType[*graph.CaveatError](err); ok && e.Reason == apierr.CaveatFailed && RightsOf(ctx).May(ScopeRead) {
-		e.Message = caveat.Error()
+	if !RightsOf(ctx).May(ScopeRead) {
+		return e
+	}
+	if cycle, ok := errors.AsType[*graph.NegativeCycleError](err); ok && e.Reason == apierr.NegativeCycle {
+		e.Message = cycle.Error()
+	}
+	if caveat, ok := errors.AsType[*graph.CaveatError](err); ok && e.Metadata != nil {
+		e.Metadata["tuple"] = caveat.Tuple
+		if e.Reason == apierr.CaveatFailed {
+			e.Message = caveat.Error()
+		}
 	}
 	return e
 }
 
-// questionError converts an error of the graph about a question. The result quotes no stored context.
+// questionError converts an error of the graph about a question. The result quotes no part of a stored tuple.
 func questionError(err error) *Error {
 	var (
 		field      *tuple.FieldError
@@ -122,7 +130,7 @@ func questionError(err error) *Error {
 	case errors.As(err, &limit):
 		return limitError(limit)
 	case errors.As(err, &cycle):
-		return &Error{Reason: apierr.NegativeCycle, Message: err.Error(),
+		return &Error{Reason: apierr.NegativeCycle, Message: "a cycle passes through an exclusion or .all(); only callers with the scope read may see its objects",
 			Fix: "a permission must not depend on its own negation; remove the cycle from the tuples", Err: err}
 	}
 	return contextError(err)
@@ -148,17 +156,17 @@ func caveatError(e *graph.CaveatError) *Error {
 	if errors.As(e.Err, &field) {
 		return &Error{Reason: apierr.InvalidContext, Field: "context", Value: field.Value,
 			Message: fmt.Sprintf("caveat %s cannot use %s %q", e.Caveat, field.Field, truncate(field.Value)), Fix: field.Hint,
-			Metadata: map[string]string{"caveat": e.Caveat, "tuple": e.Tuple}, Err: e}
+			Metadata: map[string]string{"caveat": e.Caveat}, Err: e}
 	}
-	out := &Error{Reason: apierr.CaveatFailed, Message: e.Error(),
+	out := &Error{Reason: apierr.CaveatFailed, Message: fmt.Sprintf("caveat %s: %v", e.Caveat, e.Err),
 		Fix:      "the expression of the caveat fails with these values; correct the expression or the context",
-		Metadata: map[string]string{"caveat": e.Caveat, "tuple": e.Tuple}, Err: e}
+		Metadata: map[string]string{"caveat": e.Caveat}, Err: e}
 	switch {
 	case errors.As(e.Err, new(*graph.StoredContextError)):
 		out.Fix = "the caveat has changed since the tuple was written; write the tuple again with a context that fits"
 	case e.HasContext:
 		// CEL's errors quote the values that they are about.
-		out.Message = fmt.Sprintf("caveat %s of %s fails for a reason that only callers with the scope read may see", e.Caveat, e.Tuple)
+		out.Message = fmt.Sprintf("caveat %s fails for a reason that only callers with the scope read may see", e.Caveat)
 	}
 	return out
 }

@@ -110,7 +110,7 @@ func (s *Service) PreviewWrite(ctx context.Context, r PreviewRequest, limit time
 	kept, reads, err := reason.FindKept(ctx, g, v, graph.Question{Overrides: q.Tuples, Now: now, Limits: s.opts.Limits, Scheduler: t})
 	spendReads(ctx, reads)
 	if err != nil {
-		return nil, questionError(err)
+		return nil, questionErrorFor(ctx, err)
 	}
 	out.Kept = kept
 	out.Impact, err = s.compare(ctx, v, t, limit, q)
@@ -145,7 +145,7 @@ func (s *Service) compare(ctx context.Context, v store.View, t *task, limit time
 	result, err := impact.CompareOverTime(ctx, v, q)
 	spendReads(ctx, result.Reads)
 	if err != nil {
-		return Impact{}, questionError(err)
+		return Impact{}, questionErrorFor(ctx, err)
 	}
 	return *result, nil
 }

@@ -250,7 +250,7 @@ func (l *List) Each(ctx context.Context, yield func(Listed) bool) error {
 		return !stopped
 	})
 	if err != nil {
-		err = listError(err)
+		err = listError(ctx, err)
 	}
 	// A replica that abandons a list asks the cluster instead, and the cluster records it.
 	if !isAbandoned || !l.origin.service.isReader {
@@ -280,8 +280,8 @@ func (l *List) CursorAfter() string {
 }
 
 // listError converts an error that ended a list.
-func listError(err error) *Error {
-	e := questionError(err)
+func listError(ctx context.Context, err error) *Error {
+	e := questionErrorFor(ctx, err)
 	if e.Reason == apierr.ReadsLimit {
 		e.Fix = "the list needs more reads than one call may use; use a narrower type or permission"
 	}

@@ -287,7 +287,7 @@ func (ev *Evaluator) risksOf(ctx context.Context, tuples []tuple.Tuple) ([]impac
 			isModelStable, reads, err := impact.RaiseRisks(ctx, ev.view, q, tuples, risks)
 			spendReads(ctx, reads)
 			if err != nil {
-				return nil, questionError(err)
+				return nil, questionErrorFor(ctx, err)
 			}
 			isStable = isStable && isModelStable
 		}

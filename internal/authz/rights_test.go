@@ -14,6 +14,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/audit"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -170,6 +171,62 @@ func text(t *testing.T, err error) string {
 	}
 	return string(data)
 }
+
+func TestRights_ErrorsQuoteStoredTuplesOnlyToReaders(t *testing.T) {
+	w := newWorld(t)
+	const source = `caveat flagged(flags map<bool>) { flags["on"] }
+		definition user {}
+		definition doc {
+			relation parent: doc
+			relation viewer: user | user with flagged
+			relation editor: user
+			permission view = viewer + parent->view
+			permission alone = viewer - parent->alone
+		}`
+	harness.NoError(t, errorOfSchema(w.WriteSchema(t.Context(), ann, WriteSchemaRequest{Source: source})))
+	before := w.touch("doc:a#parent@doc:secret")
+	w.touch("doc:secret#viewer@user:bob[flagged]", "doc:secret#parent@doc:a", "doc:a#viewer@user:ann", "doc:secret#viewer@user:ann", "doc:a#editor@user:secret")
+	check := func(permission, subject string, values map[string]any) func(context.Context) error {
+		return func(ctx context.Context) error {
+			r := ask("doc:a", permission, subject)
+			r.Context, r.Consistency = values, Consistency{Mode: Latest}
+			_, err := w.Check(ctx, r)
+			return err
+		}
+	}
+	deleteEditors := func(ctx context.Context, p ...Precondition) error {
+		r := DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc", ID: "a", Relation: "editor"}, Preconditions: p}
+		return w.DeleteMatching(ctx, ann, r, func(Deletion) error { return nil })
+	}
+	for _, c := range []struct {
+		reason string
+		call   func(context.Context) error
+	}{
+		{"CAVEAT_FAILED", check("view", "user:bob", map[string]any{"flags": map[string]any{}})},
+		{"INVALID_CONTEXT", check("view", "user:bob", map[string]any{"flags": "none"})},
+		{"NEGATIVE_CYCLE", check("alone", "user:ann", nil)},
+		{"SCHEMA_ORPHANS_TUPLES", func(ctx context.Context) error {
+			return errorOfSchema(w.WriteSchema(ctx, ann, WriteSchemaRequest{Source: strings.Replace(source, "relation editor: user", "", 1)}))
+		}},
+		{"PRECONDITION_FAILED", func(ctx context.Context) error {
+			return deleteEditors(ctx, Precondition{Kind: UpdatesUnchanged, Since: before})
+		}},
+		{"MANAGED_RELATION", func(ctx context.Context) error {
+			_, _, err := w.RegisterSync(t.Context(), ann, RegisterSyncRequest{Name: "shop", Shapes: []string{"doc#editor@user"}, Source: "main"})
+			harness.NoError(t, err)
+			return deleteEditors(ctx)
+		}},
+	} {
+		for _, scopes := range []Scopes{AllScopes, AllScopes &^ ScopeRead} {
+			got := text(t, c.call(WithRights(t.Context(), &Rights{Scopes: scopes})))
+			if want := scopes == AllScopes; !strings.Contains(got, c.reason) || strings.Contains(got, "secret") != want {
+				t.Errorf("with %v: got %s, want %s with the stored tuple: %v", scopes.Names(), got, c.reason, want)
+			}
+		}
+	}
+}
+
+func errorOfSchema(_ string, _ []Warning, err error) error { return err }
 
 // An explanation that names who wrote its tuples reveals the audit trail, so it needs that scope.
 func TestRights_ExplanationsNeedTheScopeOfWhatTheyShow(t *testing.T) {
