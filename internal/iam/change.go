@@ -34,8 +34,8 @@ type change struct {
 	requiredTuples map[tuple.Key]bool
 	// organizations holds the IDs of the organizations that the change's event concerns. See commit.
 	organizations []string
-	// sharedUser is the user account whose sign-in or token the change stores, if organizations share it. See payers.
-	sharedUser Subject
+	// userAccount is the user account whose sign-in or token the change stores, if there is one. See payers.
+	userAccount Subject
 	// newPath is set by a move. See Event.NewPath.
 	newPath []Resource
 	// operationBytes is the approximate stored size of op.

@@ -11,8 +11,7 @@ import (
 
 // Logins lists the logins of a user, oldest first. An empty userID means the caller. To list the
 // logins of another user, the caller needs the permission iam.refreshTokens.list on one of that
-// user's organizations, and sees only the logins that began while the user belonged to no other, and that are
-// valid there. Operators see all logins. Only they and the user see when a user account's login was last used.
+// user's organizations, and sees only the logins through a federation. Operators see all logins.
 func (s *Service) Logins(ctx context.Context, call *Call, userID string, p Page) ([]*Login, string, error) {
 	l, err := s.list(ctx, call, p, "logins "+userID)
 	if err != nil {
@@ -39,12 +38,6 @@ func (s *Service) Logins(ctx context.Context, call *Call, userID string, p Page)
 		return nil, "", err
 	}
 	all = slices.DeleteFunc(all, func(login *Login) bool { return !scope.shows(login) })
-	for _, login := range all {
-		if !scope.everywhere && login.FederationID == "" {
-			// The user may have joined another organization since the sign-in, and used the login there.
-			login.LastUsedAt = 0
-		}
-	}
 	from, to, next := l.pageBounds(len(all))
 	return all[from:to], next, nil
 }
@@ -66,8 +59,8 @@ type LoginFilter struct {
 //
 // If the caller is the user, an operator or the holder of the refresh token, the logins end
 // everywhere. Otherwise they end only in the user's organizations on which the caller has the
-// permission iam.refreshTokens.revoke. If the user belongs to several organizations, f.ClientID and
-// f.UserAgent narrow only the logins that the caller can see, and the hidden ones all end there.
+// permission iam.refreshTokens.revoke. Such a caller cannot see the logins of a user account, so f.ClientID and
+// f.UserAgent do not narrow them, and they all end there.
 func (s *Service) RevokeLogins(ctx context.Context, call *Call, f LoginFilter) (*Operation, error) {
 	return s.change(ctx, call, "RevokeRefreshToken", "Revoke refresh tokens", func(c *change) error {
 		userID, selected, err := c.selectLogins(&f)
@@ -98,7 +91,7 @@ func (s *Service) RevokeLogins(ctx context.Context, call *Call, f LoginFilter) (
 		c.op.SubjectIDs = []string{userID}
 		c.describeRevocation(&u, selected, scope, f.ID != "")
 		c.write.Revokes = true
-		if !scope.everywhere && f.ID == "" && u.onlyOrganization() == "" {
+		if !scope.everywhere && f.ID == "" && u.FederationID == "" {
 			c.revokeUnnamedLogins(selected, &u, scope)
 			return nil
 		}
@@ -112,10 +105,8 @@ func (s *Service) RevokeLogins(ctx context.Context, call *Call, f LoginFilter) (
 // describeRevocation decides which organizations see the operation that revokes logins of u, and which of the logins it
 // lists. The flag isByID says that the caller has named the only login by its ID.
 func (c *change) describeRevocation(u *User, logins []*Login, scope loginScope, isByID bool) {
-	only := u.onlyOrganization()
-	concernsOthers := only == "" || slices.ContainsFunc(logins, func(l *Login) bool { return l.OrganizationID != only })
 	switch {
-	case scope.everywhere && concernsOthers:
+	case scope.everywhere && u.FederationID == "":
 		c.op.Personal = true
 	case len(scope.organizations) == 1:
 		c.op.Resource = Resource{OrganizationKind, scope.organizations[0]}
@@ -124,7 +115,7 @@ func (c *change) describeRevocation(u *User, logins []*Login, scope loginScope, 
 	}
 	for _, l := range logins {
 		// Otherwise an organization could find out when a user signs in, by revoking the user's logins again and again.
-		if scope.everywhere || isByID || slices.Equal(scope.organizations, []string{l.OrganizationID}) {
+		if isByID || scope.shows(l) {
 			c.op.LoginIDs = append(c.op.LoginIDs, l.ID)
 		}
 	}

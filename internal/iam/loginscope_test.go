@@ -208,7 +208,7 @@ func TestSharedUser_IsSeenOnlyInEachOrganization(t *testing.T) {
 		early := w.signIn("ann")
 		w.hire(companies[1], "")
 		logins, _, err := w.Logins(ctx, w.a.owner, ann.ID, Page{})
-		if err != nil || (len(logins) == 1) != aIsFirst {
+		if err != nil || len(logins) > 0 {
 			t.Errorf("a is first: %v; it sees the earlier logins %v, %v", aIsFirst, logins, err)
 		}
 		auditor := w.as(w.newAccount("auditor", w.folder()))
@@ -296,22 +296,34 @@ func TestSharedUser_ARevocationTakesTheSameMemoryAfterASignIn(t *testing.T) {
 	}
 }
 
-func TestUser_OfOneOrganizationIsSeenThere(t *testing.T) {
+// Otherwise an organization could hide a user's sign-ins from her employer by adding her.
+func TestSignIns_AreSeenRegardlessOfMemberships(t *testing.T) {
 	w := newTwoCompanies(t)
 	ctx := t.Context()
-	ann := w.hire(w.a, "")
-	session := w.signIn("ann")
-	logins, _, err := w.Logins(ctx, w.a.owner, ann.ID, Page{})
-	if err != nil || len(logins) != 1 {
-		t.Errorf("got the logins %v, %v; want one", logins, err)
+	// seen signs a user in and out, and returns what a caller has seen of that.
+	seen := func(by *Call, name string, user Subject) string {
+		before := len(w.events(by, Resource{}))
+		session := w.signIn(name)
+		logins, _, err := w.Logins(ctx, by, user.ID, Page{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		w.done(w.RevokeLogins(ctx, &Call{Token: session.Token}, LoginFilter{}))
+		return fmt.Sprintf("%d logins, %d events", len(logins), len(w.events(by, Resource{}))-before)
 	}
-	w.done(w.RevokeLogins(ctx, &Call{Token: session.Token}, LoginFilter{}))
-	events := w.events(w.a.owner, Resource{})
-	var got []string
-	for _, e := range events[len(events)-2:] {
-		got = append(got, e.Kind)
+	const all, nothing = "1 logins, 2 events", "0 logins, 0 events"
+	for i, c := range []company{w.a, w.b} {
+		ann := w.hire(c, "")
+		if employer, operator := seen(w.a.owner, "ann", ann), seen(w.owner, "ann", ann); employer != nothing || operator != all {
+			t.Errorf("in %d organizations: the employer sees %s and an operator %s, want %s and %s", i+1, employer, operator, nothing, all)
+		}
 	}
-	if diff := cmp.Diff([]string{loginEvent, "RevokeRefreshToken"}, got); diff != "" {
-		t.Error(diff)
+	staff := newStaff(t, Federation{}, "")
+	w.staff = staff
+	admin := staff.newAccount("admin", staff.folder())
+	staff.give("admin", admin, staff.organization())
+	staff.give("organization-manager.admin", admin, staff.organization())
+	if got := seen(staff.as(admin), "fred", staff.newFederatedUser(staff.Federation, "fred")); got != all {
+		t.Errorf("of a federated user, the organization sees %s, want %s", got, all)
 	}
 }

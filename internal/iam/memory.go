@@ -62,11 +62,11 @@ func (c *change) commitAs(by authz.Caller, payer Resource) (token string, err er
 // one with room pays, because any organization can add any user account, and must not be able to block
 // the account by being full.
 //
-// The sign-ins of such an account are charged to the first organization before any other, whose usage of memory would
+// The sign-ins of a user account are charged to the first organization before any other, whose usage of memory would
 // show when they happen.
 func (c *change) payers() ([]string, error) {
 	ids := c.organizations
-	who := cmp.Or(c.sharedUser, c.caller.Subject)
+	who := cmp.Or(c.userAccount, c.caller.Subject)
 	if len(ids) == 0 && who != (Subject{}) {
 		var err error
 		ids, err = organizationsOfSubject(c.view, who)
@@ -76,7 +76,7 @@ func (c *change) payers() ([]string, error) {
 	}
 	sizeOf := func(id string) int64 { return c.s.tenant.OwnerSize(Resource{OrganizationKind, id}.String()) }
 	ids = slices.SortedFunc(slices.Values(ids), func(a, b string) int { return cmp.Compare(sizeOf(a), sizeOf(b)) })
-	if c.sharedUser == (Subject{}) {
+	if c.userAccount == (Subject{}) {
 		return ids, nil
 	}
 	first, err := firstOrganization(c.view)

@@ -46,14 +46,6 @@ func (u *User) Subject() Subject { return Subject{u.Type, u.ID} }
 // Name returns the user's login as it was given.
 func (u *User) Name() string { return cmp.Or(u.GivenLogin, u.Login) }
 
-// onlyOrganization returns the ID of the user's organization, or "" if the user belongs to several.
-func (u *User) onlyOrganization() string {
-	if len(u.Organizations) != 1 {
-		return ""
-	}
-	return u.Organizations[0]
-}
-
 // setLogin sets the login of a user of a federation.
 func (u *User) setLogin(f *Federation, name string) {
 	u.Login = f.nameID(name)
