@@ -3,10 +3,12 @@ package iam
 import (
 	"cmp"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
+	gocmp "github.com/google/go-cmp/cmp"
 	iamv1 "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/prototext"
@@ -86,4 +88,67 @@ func TestIsolation_NoCallOfAnotherOwnerChangesWhatAnOwnerSees(t *testing.T) {
 			t.Errorf("only %d calls have succeeded in the other organization", changes)
 		}
 	}
+}
+
+// mayDiffer matches the exceptions that SECURITY.md lists: what contains a revision or a time, and what is random.
+var mayDiffer = regexp.MustCompile(`(?m)\b(\w*(?:token|secret|_key|key_id|event_id|request_id|cluster_id|disk_id|process_id|revision|_at)|seconds):.*$|^ *nanos:.*\n|\b[a-z0-9]{20}\b`)
+
+// Two servers differ only in what a second organization has done. Every RPC must give the owner of the first one
+// the same answers, errors and pages on both.
+func TestIsolation_NoAnswerDependsOnAnotherOrganization(t *testing.T) {
+	alone, crowded := observeWorld(t, false), observeWorld(t, true)
+	for call, want := range alone {
+		if diff := gocmp.Diff(want, crowded[call]); diff != "" {
+			t.Errorf("%s (-alone +beside a busy organization):\n%s", call, diff)
+		}
+	}
+}
+
+// observeWorld starts a server, and returns the lines of each answer to the first owner. They are sorted, because
+// some lists are ordered by random IDs.
+func observeWorld(t *testing.T, isBusy bool) map[string][]string {
+	w := openAccessWorld(t)
+	there, calls := w.neighbour(t), w.calls(t)
+	names := slices.Sorted(maps.Keys(calls))
+	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(removalOrder(a), removalOrder(b)) })
+	ours := w.fields
+	if isBusy {
+		// The other organization adds the same user, and creates things with the same names.
+		must(w.admin.AddUser(there.ctx, &pb.AddUserRequest{OrganizationId: there.organization, Login: "ann"}))(t)
+		w.fields = maps.Clone(ours)
+		maps.Copy(w.fields, map[string]any{
+			"organization_id": there.organization, "cloud_id": there.cloud, "folder_id": there.folder, "group_id": there.group, "role_id": there.role,
+			"resource": []proto.Message{resource(core.FolderKind, there.folder)},
+		})
+		for _, name := range names {
+			// The names of organizations are unique, which SECURITY.md lists as an exception.
+			if removalOrder(name) < 0 && !strings.HasSuffix(name, ".OrganizationService/Update") {
+				_ = calls[name](there.ctx) // Many calls are refused, which belongs to the test.
+			}
+		}
+		w.fields = ours
+	}
+	seen := map[string][]string{}
+	for _, name := range names {
+		d, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(strings.Replace(name[1:], "/", ".", 1)))
+		if service, _, _ := strings.Cut(name[1:], "/"); isBindingOnly(service) {
+			seen[name] = []string{answerText(calls[name](w.ctx))}
+			continue
+		}
+		m := must(d, err)(t).(protoreflect.MethodDescriptor)
+		if m.IsStreamingServer() {
+			// The IAM has no streams.
+			continue
+		}
+		request, reply := w.request(t, name, m.Input()), dynamicpb.NewMessage(m.Output())
+		if events, ok := request.(*pb.ListAuditEventsRequest); ok {
+			// The calls of others that were refused on the owner's resources are meant to show.
+			events.Reset()
+			events.SubjectId, events.PageSize, events.NewestFirst = w.AccountID, 3, true
+		}
+		err = w.conn.Invoke(w.ctx, name, request, reply)
+		text := mayDiffer.ReplaceAllString(status.Convert(err).Message()+prototext.Format(reply), "$1")
+		seen[name] = slices.Sorted(strings.Lines(text))
+	}
+	return seen
 }

@@ -1,0 +1,217 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	gocmp "github.com/google/go-cmp/cmp"
+	fga "github.com/openfga/api/proto/openfga/v1"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
+	"google.golang.org/protobuf/types/dynamicpb"
+
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// Two nodes differ only in tenants that a caller may not use. Every method that takes a key must give that caller
+// the same answers, errors and pages on both. Package internal/api/iam does the same for organizations.
+func TestConformance_NoAnswerDependsOnAnotherTenant(t *testing.T) {
+	alone, crowded := observeWorld(t, false), observeWorld(t, true)
+	answered := 0
+	for call, want := range alone {
+		if diff := gocmp.Diff(want, crowded[call]); diff != "" {
+			t.Errorf("%s (-alone +beside other tenants):\n%s", call, diff)
+		}
+		if !strings.HasPrefix(want, "error") {
+			answered++
+		}
+	}
+	if answered < 60 {
+		t.Errorf("only %d calls have succeeded, so the test compares little", answered)
+	}
+}
+
+// mayDiffer matches the exceptions that SECURITY.md lists: tokens, cursors and IDs that contain revisions, the revisions
+// themselves, times, and what is random. The size of a store includes a time as text. Whether a field is present must not differ.
+var mayDiffer = regexp.MustCompile(`"(\w*([tT]oken|[cC]ursor|[rR]evision|[tT]ime|At|_at|[iI]ncarnation)\w*|timestamp|registration|plan|data|correlationId)": *"[^"]+"` +
+	`|"id": *"[\w-]+-\d+-\d+"|\b[0-9A-Z]{26}\b|\bpt1_[\w-]+|"storeName": *"store", *"sizeBytes": *"\d+"`)
+
+// observeWorld starts a node, and returns what each method tells a caller that is limited to a tenant and a store.
+func observeWorld(t *testing.T, hasOthers bool) map[string]string {
+	n := openConformance(t, defaultLimits)
+	// disturb gives other tenants the same IDs as the caller has, between the caller's own changes.
+	disturb := func() {
+		if !hasOthers {
+			return
+		}
+		for _, name := range []string{"before", "theirs"} {
+			n.createTenant(name)
+			n.addViewer(name, "a", "eve")
+			n.addViewer(name, "secret", "ann")
+			n.about(name, n.keys.of["without-write"], pb.TupleService_Write_FullMethodName)
+		}
+		n.createStore()
+	}
+	disturb()
+	n.createTenant("mine")
+	store := n.createStore()
+	for _, user := range []string{"ann", "bob"} {
+		n.addViewer("mine", "a", user)
+		n.addViewer("mine", user, "ann")
+		disturb()
+	}
+	n.createTenant("last")
+	n.keys.add(t, "observer", "may=check,read,write,schema,watch,tenant,audit", "tenants=mine,"+store)
+	n.keys.write(t, "")
+	n.Reload()
+	n.eventually("the key is loaded", func() bool {
+		return n.client.ask(n.keys.of["observer"], pb.CallerService_WhoAmI_FullMethodName).GetReason() == ""
+	})
+
+	// The HTTP routes are left out, because they only translate to these methods.
+	methods := slices.DeleteFunc(n.guard.Methods(), func(m guard.Method) bool { return m.IsRoute || m.Auth != guard.AuthKey })
+	slices.SortFunc(methods, func(a, b guard.Method) int {
+		return cmp.Or(cmp.Compare(callOrder(a), callOrder(b)), cmp.Compare(a.Name, b.Name))
+	})
+	seen := map[string]string{}
+	for _, m := range methods {
+		tenants := map[string]string{"its tenant": "mine", "a foreign tenant": "theirs"}
+		switch {
+		case m.Tenant == "store_id":
+			tenants["its tenant"] = store
+		case m.Scopes == authz.ScopeAudit:
+			tenants["all tenants"] = ""
+		}
+		for name, tenant := range tenants {
+			seen[m.Name+" for "+name] = mayDiffer.ReplaceAllString(n.readPages(m, tenant), "$1*")
+		}
+	}
+	return seen
+}
+
+// callOrder puts the audit trail first, because the order of refused calls and changes in it is not fixed. Then come reads,
+// writes and deletions.
+func callOrder(m guard.Method) int {
+	switch {
+	case m.Scopes == authz.ScopeAudit:
+		return 0
+	case m.Scopes&(authz.ScopeWrite|authz.ScopeSchema|authz.ScopeTenant) == 0:
+		return 1
+	case !strings.Contains(m.Name, "/Delete"):
+		return 2
+	}
+	return 3
+}
+
+func (n *conformanceNode) addViewer(tenant, doc, user string) {
+	viewer := &pb.Tuple{Object: &pb.Object{Type: "doc", Id: doc}, Relation: "viewer", Subject: &pb.Subject{Type: "user", Id: user}}
+	request := &pb.WriteRequest{Tenant: tenant, Updates: []*pb.Update{{Operation: pb.Update_OPERATION_TOUCH, Tuple: viewer}}}
+	harness.Must(pb.NewTupleServiceClient(n.conn).Write(n.as(n.keys.of["other"]), request))
+}
+
+// createStore creates an OpenFGA store with a model and a tuple, and returns its ID.
+func (n *conformanceNode) createStore() string {
+	ctx, stores := n.as(n.keys.of["other"]), fga.NewOpenFGAServiceClient(n.conn)
+	id := harness.Must(stores.CreateStore(ctx, &fga.CreateStoreRequest{Name: "store"})).GetId()
+	model := &fga.WriteAuthorizationModelRequest{StoreId: id}
+	addFields(model, peerFields)
+	harness.Must(stores.WriteAuthorizationModel(ctx, model))
+	n.addViewer(id, "a", "ann")
+	return id
+}
+
+// peerFields completes everyField for the other protocols, and asks for the smallest pages.
+var peerFields = []string{
+	`"limit": 1`, `"page_size": 1`, `"optional_limit": 1`, `"relation": "viewer"`, `"user": "user:ann"`, `"user_filters": [{"type": "user"}]`,
+	`"tuple_key": {"object": "doc:a", "relation": "viewer", "user": "user:ann"}`, `"schema_version": "1.1"`,
+	`"checks": [{"correlation_id": "1", "tuple_key": {"object": "doc:a", "relation": "viewer", "user": "user:ann"}}]`,
+	`"writes": {"tuple_keys": [{"object": "doc:secret", "relation": "viewer", "user": "user:ann"}]}`,
+	`"type_definitions": [{"type": "user"}, {"type": "doc", "relations": {"viewer": {"this": {}}},
+		"metadata": {"relations": {"viewer": {"directly_related_user_types": [{"type": "user"}]}}}}]`,
+	`"resource": {"object_type": "doc", "object_id": "a"}`, `"subject": {"object": {"object_type": "user", "object_id": "ann"}}`,
+	`"resource_object_type": "doc"`, `"subject_object_type": "user"`, `"resource": {"type": "doc", "id": "a"}`, `"action": {"name": "viewer"}`,
+	`"consistency": {"fully_consistent": true}`, `"definition_name": "doc"`, `"relation_name": "viewer"`, `"target": {"type": "doc", "id": "a"}`,
+	`"tuple_key": {"object": "doc:a", "relation": "viewer"}`, `"relationship_filter": {"optional_resource_id": "a"}`,
+}
+
+// addFields merges those of the JSON fields into request that it knows.
+func addFields(request proto.Message, fields []string) {
+	for _, field := range fields {
+		part := request.ProtoReflect().New().Interface()
+		if protojson.Unmarshal([]byte("{"+field+"}"), part) == nil {
+			proto.Merge(request, part)
+		}
+	}
+}
+
+// nextPage finds the token that continues a response.
+var nextPage = regexp.MustCompile(`"(?:nextCursor|cursor|continuationToken|nextPageToken|token)": *("[^"]+")`)
+
+// readPages calls a method as the observer, follows its pages, and returns them as text.
+func (n *conformanceNode) readPages(m guard.Method, tenant string) (text string) {
+	request := requestFor(n.t, m, tenant)
+	addFields(request, peerFields)
+	for range 10 {
+		page, err := n.readPage(m, tenant, request)
+		if err != nil {
+			return fmt.Sprint(text, "error ", status.Code(err), " ", status.Convert(err).Message(), " ", infoOf(err).GetMetadata())
+		}
+		text += page + "\n"
+		next := nextPage.FindStringSubmatch(page)
+		before := proto.Clone(request)
+		if next != nil && m.Scopes == authz.ScopeAudit {
+			addFields(request, []string{`"from":` + next[1]})
+		} else if next != nil && !strings.HasPrefix(next[0], `"token"`) {
+			addFields(request, []string{`"cursor":` + next[1], `"continuation_token":` + next[1], `"page_token":` + next[1]})
+		}
+		if proto.Equal(before, request) || strings.Contains(page, `"complete"`) {
+			break
+		}
+	}
+	return text
+}
+
+// readPage returns the responses to a request as JSON. Of a stream that need not end, it reads only the first.
+func (n *conformanceNode) readPage(m guard.Method, tenant string, request proto.Message) (text string, err error) {
+	ctx, cancel := context.WithCancel(metadata.AppendToOutgoingContext(n.as(n.keys.of["observer"]), "x-request-id", "observer"))
+	defer cancel()
+	if m.Tenant == guard.CallerTenant {
+		ctx = metadata.AppendToOutgoingContext(ctx, guard.TenantHeader, tenant)
+	}
+	stream := harness.Must(n.conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/"+m.Name))
+	// RecvMsg reports the errors of these calls.
+	_ = stream.SendMsg(request)
+	if "/"+m.Name != pb.TupleService_Replicate_FullMethodName { // which ends with its requests
+		_ = stream.CloseSend()
+	}
+	// The trial API has no descriptor, and answers with its request's type.
+	output := request.ProtoReflect().Descriptor()
+	if d, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(strings.ReplaceAll(m.Name, "/", "."))); err == nil {
+		output = d.(protoreflect.MethodDescriptor).Output()
+	}
+	for isFirst := true; isFirst || m.Kind != guard.KindLongStream; isFirst = false {
+		response := dynamicpb.NewMessage(output)
+		if err := stream.RecvMsg(response); errors.Is(err, io.EOF) {
+			break
+		} else if err != nil {
+			return "", err
+		}
+		text += string(harness.Must(protojson.Marshal(response)))
+	}
+	return text, nil
+}
