@@ -91,6 +91,9 @@ type Clock struct {
 type anchor struct {
 	Reading
 	mono int64
+	// isPaused is set while the clock is outvoted. The watermark then only follows that of the majority, because
+	// it would otherwise run ahead of theirs, and keep the node outvoted after its clock has been repaired.
+	isPaused bool
 }
 
 // watermarkAt returns the watermark at a later value of the monotonic clock. It advances at full speed up to the
@@ -98,7 +101,7 @@ type anchor struct {
 // anchor on, so the result never falls.
 func (a *anchor) watermarkAt(mono int64) Watermark {
 	w := a.Watermark
-	if w.Time == 0 {
+	if w.Time == 0 || a.isPaused {
 		return w
 	}
 	elapsed := max(mono-a.mono, 0)
@@ -235,5 +238,5 @@ func (c *Clock) advance(w Watermark) {
 	if w.Replaces(r.Watermark) {
 		r.Watermark = w
 	}
-	c.anchor.Store(&anchor{Reading: r, mono: mono})
+	c.anchor.Store(&anchor{Reading: r, mono: mono, isPaused: c.IsOutvoted()})
 }

@@ -134,14 +134,31 @@ func TestWatermark_IgnoresAMinorityAndTimeWithoutAMajority(t *testing.T) {
 	v.want(year, 0)
 }
 
-// A frozen process makes no comparisons, so the time in which it was frozen confirms nothing.
-func TestWatermark_IgnoresTimeWithoutComparisons(t *testing.T) {
+// The machine's time synchronization keeps running while a process is frozen.
+func TestWatermark_CountsTheTimeBetweenComparisons(t *testing.T) {
 	v := newVoters(t, 1)
 	v.set(year)
 	v.run(2 * time.Minute)
 	v.mono += int64(2 * time.Hour)
 	v.compare()
-	v.want(year, 0)
+	v.want(year, year)
+}
+
+// NTP steps each machine at another moment. The last one must not stay ahead of the others.
+func TestWatermark_StandsStillWhileTheClockIsOutvoted(t *testing.T) {
+	v := newVoters(t, 3)
+	v.set(0, -time.Hour, -time.Hour)
+	v.run(5 * time.Minute)
+	v.wantProblem(0, true, "1h0m0s ahead")
+	v.set(-time.Hour)
+	v.wantProblem(0, false, "reset-time")
+
+	// A watermark that is too high all the same waits for the others.
+	v.clocks[0].Raise(Watermark{Time: v.clocks[1].Read().Time() + int64(time.Minute)})
+	v.compare()
+	v.wantProblem(0, true, "Wait for twice that time")
+	v.run(2 * time.Minute)
+	v.wantProblem(0, false, "reset-time")
 }
 
 func TestWatermark_FollowsThatOfAMajority(t *testing.T) {

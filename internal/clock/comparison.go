@@ -100,6 +100,8 @@ func (p *Comparison) End(voters int) bool {
 		next.problem = describeAhead(own)
 	}
 	c.verdict.Store(next)
+	// The new anchor pauses or resumes the watermark.
+	c.advance(Watermark{})
 	close(old.replaced)
 	return true
 }

@@ -6,10 +6,6 @@ import "time"
 // watermark catches up with that time.
 const CatchUpDelay = time.Hour
 
-// maxRunningGap limits how much of the time between two comparisons counts as running, because the process may have
-// been frozen.
-const maxRunningGap = 10 * CompareInterval
-
 // A history remembers the times that a majority of the voters has shown during the last CatchUpDelay.
 type history struct {
 	// running is how long a majority has been answering, in nanoseconds.
@@ -36,7 +32,7 @@ func (h *history) pause() { h.isRunning = false }
 // time that everything shown during the last CatchUpDelay confirms, or false if the history is still too short.
 func (h *history) add(wall, mono int64) (reached int64, ok bool) {
 	if h.isRunning {
-		h.running += min(max(mono-h.lastMono, 0), int64(maxRunningGap))
+		h.running += max(mono-h.lastMono, 0)
 	}
 	h.lastMono = mono
 	h.isRunning = true
