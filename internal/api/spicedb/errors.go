@@ -75,7 +75,7 @@ var errorTable = tableOf(map[errorRow][]apierr.Reason{
 		apierr.ShuttingDown, apierr.RightsChanged, apierr.IssuerUnavailable, apierr.AuditIncomplete,
 	},
 	{codes.DeadlineExceeded, 0}: {
-		apierr.UnknownOutcome, apierr.RequestIDTooOld, apierr.DeadlineExceeded,
+		apierr.UnknownOutcome, apierr.RequestIDTooOld, apierr.RequestIDInFuture, apierr.DeadlineExceeded,
 	},
 	{codes.Canceled, 0}: {apierr.Canceled},
 	{codes.Internal, 0}: {apierr.Internal},
