@@ -51,3 +51,11 @@ func TestLog_SegmentOfAJumpExpiresWithTheNext(t *testing.T) {
 		}
 	}
 }
+
+func TestPageBuilder_DoesNotDecodeRecordsAfterUntil(t *testing.T) {
+	page := NewPageBuilder(Query{Until: time.Unix(1, 0)})
+	line := AppendLine(nil, &Record{Kind: Refused, Time: time.Unix(1, 0)})
+	if err := page.Add(line[:len(line)-2]); err != nil {
+		t.Errorf("got %v for a line that cannot be decoded, want it to be skipped", err)
+	}
+}
