@@ -96,7 +96,7 @@ func TestRefresh_CompilesABadSchemaOnce(t *testing.T) {
 	write := func(text string) {
 		records := []store.RecordUpdate{{Key: store.SchemaRecord, Value: []byte(text)}}
 		if text == "" {
-			records[0].Key = "other"
+			records[0].Key = importKey + "other"
 		}
 		if out, err := w.cluster.Propose(t.Context(), store.Command{Kind: store.KindWrite, Tenant: DefaultTenant, Records: records}); err != nil || out.Err() != nil {
 			t.Fatal(err, out)
