@@ -91,7 +91,7 @@ func (s *Service) PreviewOffboarding(ctx context.Context, r OffboardRequest, use
 	})
 }
 
-// Offboard deletes the unexpired tuples whose subject is exactly r.Subject, calls use with the result, and returns the error
+// Offboard deletes the tuples whose subject is exactly r.Subject, even expired ones, calls use with the result, and returns the error
 // of use. It keeps managed tuples, bans, and the tuples whose deletion may give access under any model of the tenant.
 //
 // It plans again at the latest view, and deletes nothing unless the plan is still r.Plan. More than 10,000 tuples take
@@ -205,9 +205,8 @@ func (s *Service) planOffboarding(ctx context.Context, r OffboardRequest, use fu
 	return use(&ev, o, reviewLease)
 }
 
-// scanLive yields the tuples that match f, until yield returns false. It leaves out those that have certainly expired.
-func (ev *Evaluator) scanLive(ctx context.Context, f tuple.Filter, yield func(tuple.Tuple) bool) error {
-	now := ev.Watermark()
+// scanStored yields the tuples that match f, until yield returns false. It includes expired ones, which a reset of the time revives.
+func (ev *Evaluator) scanStored(ctx context.Context, f tuple.Filter, yield func(tuple.Tuple) bool) error {
 	err := ev.task.yield(ctx)
 	keepScanning := func() bool {
 		err = cmp.Or(err, ev.task.yield(ctx))
@@ -216,7 +215,7 @@ func (ev *Evaluator) scanLive(ctx context.Context, f tuple.Filter, yield func(tu
 	reads := 1
 	ev.view.Scan(f, nil, keepScanning, func(t tuple.Tuple) bool {
 		reads++
-		return t.Expires != 0 && t.Expires <= now || yield(t)
+		return yield(t)
 	})
 	spendReads(ctx, reads)
 	return err
@@ -228,7 +227,7 @@ func (ev *Evaluator) offboardedTuples(ctx context.Context, subject tuple.Subject
 	var stopErr error
 	size, managed := 0, managersOf(ev.view)
 	filter := tuple.Filter{SubjectType: subject.Type, SubjectID: subject.ID, SubjectRelation: cmp.Or(subject.Relation, tuple.Plain)}
-	err := ev.scanLive(ctx, filter, func(t tuple.Tuple) bool {
+	err := ev.scanStored(ctx, filter, func(t tuple.Tuple) bool {
 		if _, sync := managed.of(&Update{Op: Delete, Tuple: t}); sync != "" {
 			o.Kept = append(o.Kept, KeptTuple{t, fmt.Sprintf("the sync %q manages it, so remove it from the database", sync)})
 		} else {
@@ -346,8 +345,8 @@ func (ev *Evaluator) findOwnerless(ctx context.Context, pacer *pace.Pacer, o *Of
 			continue
 		}
 		hasOwner := false
-		err := ev.scanLive(ctx, tuple.Filter{Type: t.Object.Type, ID: t.Object.ID, Relation: t.Relation}, func(other tuple.Tuple) bool {
-			hasOwner = other.Subject != t.Subject
+		err := ev.scanStored(ctx, tuple.Filter{Type: t.Object.Type, ID: t.Object.ID, Relation: t.Relation}, func(other tuple.Tuple) bool {
+			hasOwner = other.Subject != t.Subject && (other.Expires == 0 || other.Expires > ev.Time)
 			return !hasOwner
 		})
 		if err != nil {

@@ -195,3 +195,15 @@ func TestPlanTimeReset_CountsTenantsThatAreNotLoaded(t *testing.T) {
 		t.Errorf("got the plan %+v and the error %v after loading %v, want one unexamined tenant and no load", plan, err, opened)
 	}
 }
+
+func TestTime_OffboardingOutlastsAReset(t *testing.T) {
+	w := newTimedWorld(t)
+	w.raiseWatermark()
+	w.wantOffboarding(OffboardRequest{Subject: tuple.Subject{Type: "user", ID: "ann"}}, "deleted [doc:a doc:b] kept [] ownerless [] remaining []")
+	if err := w.ResetTime(t.Context(), ann, time.Hour); err != nil {
+		t.Fatal(err)
+	}
+	if got := w.decide(ask("doc:a", "view", "user:ann")); got != "denied" {
+		t.Errorf("got %s after the reset, want denied", got)
+	}
+}

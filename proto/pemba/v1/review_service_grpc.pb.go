@@ -38,7 +38,7 @@ type ReviewServiceClient interface {
 	Review(ctx context.Context, in *ReviewRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReviewResponse], error)
 	// PreviewOffboarding says what Offboard would do at the latest revision. It writes nothing.
 	PreviewOffboarding(ctx context.Context, in *PreviewOffboardingRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[PreviewOffboardingResponse], error)
-	// Offboard deletes the unexpired tuples whose subject is exactly the given one. It keeps managed
+	// Offboard deletes the tuples whose subject is exactly the given one. It keeps managed
 	// tuples, bans, and every tuple whose deletion may give somebody access. If the schema or the
 	// tuples to delete are not those of the preview, it fails with the reason PRECONDITION_FAILED.
 	// More than 10,000 tuples take several writes, none of which gives access. After a failure, a new
@@ -125,7 +125,7 @@ type ReviewServiceServer interface {
 	Review(*ReviewRequest, grpc.ServerStreamingServer[ReviewResponse]) error
 	// PreviewOffboarding says what Offboard would do at the latest revision. It writes nothing.
 	PreviewOffboarding(*PreviewOffboardingRequest, grpc.ServerStreamingServer[PreviewOffboardingResponse]) error
-	// Offboard deletes the unexpired tuples whose subject is exactly the given one. It keeps managed
+	// Offboard deletes the tuples whose subject is exactly the given one. It keeps managed
 	// tuples, bans, and every tuple whose deletion may give somebody access. If the schema or the
 	// tuples to delete are not those of the preview, it fails with the reason PRECONDITION_FAILED.
 	// More than 10,000 tuples take several writes, none of which gives access. After a failure, a new
