@@ -84,14 +84,31 @@ func bindingsOn(v *authz.ReservedView, resource Resource) []Binding {
 
 // Bindings lists the bindings on a resource, sorted by role and subject.
 func (s *Service) Bindings(ctx context.Context, call *Call, resource Resource, p Page) ([]Binding, string, error) {
-	l, err := s.list(ctx, call, p, "bindings "+resource.String())
+	return s.listBindings(ctx, call, resource, p, false)
+}
+
+// StoredBindings is like Bindings, but includes the expired bindings that are still stored.
+func (s *Service) StoredBindings(ctx context.Context, call *Call, resource Resource, p Page) ([]Binding, string, error) {
+	return s.listBindings(ctx, call, resource, p, true)
+}
+
+func (s *Service) listBindings(ctx context.Context, call *Call, resource Resource, p Page, includeExpired bool) ([]Binding, string, error) {
+	name := "bindings "
+	if includeExpired {
+		name = "stored bindings "
+	}
+	l, err := s.list(ctx, call, p, name+resource.String())
 	if err != nil {
 		return nil, "", err
 	}
 	if err := l.authorizeAction(ctx, resource, "listAccessBindings"); err != nil {
 		return nil, "", err
 	}
-	all := bindingsOn(l.view, resource)
+	v := l.view
+	if includeExpired {
+		v = withExpired(v)
+	}
+	all := bindingsOn(v, resource)
 	from, to, next := l.pageBounds(len(all))
 	return all[from:to], next, nil
 }

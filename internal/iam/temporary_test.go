@@ -54,6 +54,9 @@ func TestTemporary_EndsAtItsExpiry(t *testing.T) {
 	if listed, _, err := s.Bindings(t.Context(), s.owner, s.folder(), Page{}); err != nil || len(listed) > 0 {
 		t.Errorf("got the bindings %v and the error %v, want neither", listed, err)
 	}
+	if listed, _, err := s.StoredBindings(t.Context(), s.owner, s.folder(), Page{}); err != nil || len(listed) != 1 {
+		t.Errorf("got the stored bindings %v and the error %v, want the expired one", listed, err)
+	}
 }
 
 func TestTemporary_IsKeptByCallsWithoutAnExpiry(t *testing.T) {

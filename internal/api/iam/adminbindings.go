@@ -42,7 +42,11 @@ func (admin adminServer) listAccessBindings(ctx context.Context, call *core.Call
 	if err != nil {
 		return nil, err
 	}
-	bindings, next, err := admin.iam.Bindings(ctx, call, resource, pageOf(r.GetPageSize(), r.GetPageToken()))
+	list := admin.iam.Bindings
+	if r.GetIncludeExpired() {
+		list = admin.iam.StoredBindings
+	}
+	bindings, next, err := list(ctx, call, resource, pageOf(r.GetPageSize(), r.GetPageToken()))
 	if err != nil {
 		return nil, err
 	}

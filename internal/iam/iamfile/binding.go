@@ -133,6 +133,7 @@ func (p *planner) changeBindings(ctx context.Context, n *Node) []*Step {
 	if len(d.Bindings)+len(d.Authoritative) == 0 && !d.AllAuthoritative {
 		return nil
 	}
+	hasPassed := func(expiresAt int64) bool { return expiresAt != 0 && expiresAt <= p.Now }
 	// existing and declared map the keys of bindings to their ExpiresAt.
 	existing, declared := map[string]int64{}, map[string]int64{}
 	current := p.bindingsOn(ctx, n)
@@ -141,7 +142,6 @@ func (p *planner) changeBindings(ctx context.Context, n *Node) []*Step {
 	}
 
 	// Grant the declared bindings that do not exist yet, or have another expiry.
-	hasPassed := func(expiresAt int64) bool { return expiresAt != 0 && expiresAt <= p.Now }
 	var grant, revoke []Grant
 	for _, b := range d.Bindings {
 		role, ok := p.resolveRole(ctx, n, b.Role)
@@ -164,7 +164,7 @@ func (p *planner) changeBindings(ctx context.Context, n *Node) []*Step {
 		}
 		declared[g.key()] = g.ExpiresAt
 		old, exists := existing[g.key()]
-		isUnchanged := exists && (g.ExpiresAt == 0 || g.ExpiresAt == old)
+		isUnchanged := exists && !hasPassed(old) && (g.ExpiresAt == 0 || g.ExpiresAt == old)
 		if !isUnchanged && !hasPassed(g.ExpiresAt) {
 			grant = append(grant, g)
 		}
@@ -181,7 +181,8 @@ func (p *planner) changeBindings(ctx context.Context, n *Node) []*Step {
 	for _, g := range current {
 		expiresAt, isDeclared := declared[g.key()]
 		isUnwanted := !isDeclared && (d.AllAuthoritative || authoritative[g.Role.RoleID()])
-		if !isUnwanted && !hasPassed(expiresAt) {
+		outlastsDeclaration := hasPassed(expiresAt) && (g.ExpiresAt == 0 || g.ExpiresAt > expiresAt)
+		if !isUnwanted && !outlastsDeclaration {
 			continue
 		}
 		g.Subject = p.loadSubject(ctx, n, g.Subject)

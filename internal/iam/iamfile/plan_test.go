@@ -59,7 +59,7 @@ func planLines(t *testing.T, server Server, file string, prune bool) []string {
 	if len(errs) > 0 {
 		t.Fatalf("got the errors %v, want a valid file", errs)
 	}
-	plan, err := NewPlan(t.Context(), server, declarations, Options{Catalogue: catalogue.Shipped(), Caller: user("ann"), Prune: prune})
+	plan, err := NewPlan(t.Context(), server, declarations, Options{Catalogue: catalogue.Shipped(), Caller: user("ann"), Now: 2e9, Prune: prune})
 	if err != nil {
 		return []string{"error: " + err.Error()}
 	}
@@ -141,4 +141,27 @@ type withoutViewers struct{ acme }
 func (w withoutViewers) Bindings(ctx context.Context, on *Node) ([]iam.Binding, error) {
 	all, err := w.acme.Bindings(ctx, on)
 	return slices.DeleteFunc(all, func(b iam.Binding) bool { return b.RoleID == "viewer" }), err
+}
+
+// withExpiredViewer is acme with a viewer of production whose binding has expired.
+type withExpiredViewer struct{ acme }
+
+func (w withExpiredViewer) Bindings(ctx context.Context, on *Node) ([]iam.Binding, error) {
+	if on.ID == "production" {
+		return []iam.Binding{{RoleID: "viewer", Subject: user("eve"), ExpiresAt: 1e9}}, nil
+	}
+	return w.acme.Bindings(ctx, on)
+}
+
+func TestNewPlan_RevokesAnExpiredBindingOnlyIfItIsUndeclared(t *testing.T) {
+	for subjects, want := range map[string][]string{
+		"": {"revoke viewer on folder acme/shop/production from userAccount:eve"},
+		"userAccount:eve until 1970-01-01T00:00:01Z": nil,
+		"userAccount:eve": {"grant viewer on folder acme/shop/production to userAccount:eve"},
+	} {
+		file := "folders: {acme/shop/production: {authoritative_roles: all, bindings: {viewer: [" + subjects + "]}}}"
+		if diff := cmp.Diff(want, planLines(t, withExpiredViewer{}, file, false)); diff != "" {
+			t.Errorf("viewers [%s] (-want +got):\n%s", subjects, diff)
+		}
+	}
 }

@@ -23,7 +23,8 @@ type Server interface {
 	// Members returns all members of a group.
 	Members(ctx context.Context, group *Node) ([]iam.Subject, error)
 
-	// Bindings returns the access bindings on a node, without inherited ones.
+	// Bindings returns the access bindings on a node, without inherited ones. For a plan, it must include
+	// expired ones, because they are valid again if the clocks were ahead.
 	Bindings(ctx context.Context, node *Node) ([]iam.Binding, error)
 
 	// GroupMapping returns the group mapping of a federation, or nil if it has none. In the nodes of

@@ -42,7 +42,7 @@ bindings and the last owners always stay.`,
 		Example: "  pemba iam apply acme.yaml --dry-run",
 		Args:    cobra.MatchAll(cli.MinArgs(1), cli.OneStdin),
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
-		return runApply(ctx, env.IO, fileServer{s, env.IO}, files, o)
+		return runApply(ctx, env.IO, fileServer{Servers: s, stdio: env.IO, includeExpired: true}, files, o)
 	})
 	// Parse the files before connecting, so that mistakes are reported even without a server.
 	onServer := cmd.RunE

@@ -23,7 +23,7 @@ cannot declare is listed on standard error.`,
 		if err != nil {
 			return err
 		}
-		file, skipped, err := iamfile.Export(ctx, fileServer{s, env.IO}, roles, args)
+		file, skipped, err := iamfile.Export(ctx, fileServer{Servers: s, stdio: env.IO}, roles, args)
 		if err != nil {
 			return reportErrors(env.IO, err)
 		}

@@ -31,6 +31,8 @@ type fileServer struct {
 
 	// stdio receives the warnings of the server.
 	stdio *cli.IO
+	// includeExpired makes Bindings also return expired bindings, as a plan needs it.
+	includeExpired bool
 }
 
 // missingPermission converts an error that names a missing permission to an *iamfile.Denied. It
@@ -290,7 +292,7 @@ func resourceOfNode(n *iamfile.Node) *iamv1.Resource {
 func (f fileServer) Bindings(ctx context.Context, node *iamfile.Node) ([]iam.Binding, error) {
 	all, err := allPages(func(token string) ([]*iamv1.AccessBinding, string, error) {
 		r, err := cli.Call(ctx, f.Once, newAdmin, iamv1.AdminServiceClient.ListAccessBindings,
-			&iamv1.ListAccessBindingsRequest{Resource: resourceOfNode(node), PageSize: pageSize, PageToken: token})
+			&iamv1.ListAccessBindingsRequest{Resource: resourceOfNode(node), IncludeExpired: f.includeExpired, PageSize: pageSize, PageToken: token})
 		return r.GetAccessBindings(), r.GetNextPageToken(), err
 	})
 	var out []iam.Binding

@@ -29,9 +29,12 @@ type ListAccessBindingsRequest struct {
 	// Maximum number of access bindings, up to 1,000. The default is 100.
 	PageSize int64 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	// The next_page_token of the previous page. Leave it empty for the first page.
-	PageToken     string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	PageToken string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	// Also list the expired bindings that are still stored. Set it if you revoke what you list,
+	// because a binding that has expired only by a wrong clock becomes valid again.
+	IncludeExpired bool `protobuf:"varint,4,opt,name=include_expired,json=includeExpired,proto3" json:"include_expired,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ListAccessBindingsRequest) Reset() {
@@ -83,6 +86,13 @@ func (x *ListAccessBindingsRequest) GetPageToken() string {
 		return x.PageToken
 	}
 	return ""
+}
+
+func (x *ListAccessBindingsRequest) GetIncludeExpired() bool {
+	if x != nil {
+		return x.IncludeExpired
+	}
+	return false
 }
 
 // ListAccessBindingsResponse is a page of access bindings.
@@ -383,12 +393,13 @@ var File_pemba_iam_v1_binding_proto protoreflect.FileDescriptor
 
 const file_pemba_iam_v1_binding_proto_rawDesc = "" +
 	"\n" +
-	"\x1apemba/iam/v1/binding.proto\x12\fpemba.iam.v1\x1a\x19pemba/iam/v1/access.proto\"\x8b\x01\n" +
+	"\x1apemba/iam/v1/binding.proto\x12\fpemba.iam.v1\x1a\x19pemba/iam/v1/access.proto\"\xb4\x01\n" +
 	"\x19ListAccessBindingsRequest\x122\n" +
 	"\bresource\x18\x01 \x01(\v2\x16.pemba.iam.v1.ResourceR\bresource\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\x03R\bpageSize\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x03 \x01(\tR\tpageToken\"\x8a\x01\n" +
+	"page_token\x18\x03 \x01(\tR\tpageToken\x12'\n" +
+	"\x0finclude_expired\x18\x04 \x01(\bR\x0eincludeExpired\"\x8a\x01\n" +
 	"\x1aListAccessBindingsResponse\x12D\n" +
 	"\x0faccess_bindings\x18\x01 \x03(\v2\x1b.pemba.iam.v1.AccessBindingR\x0eaccessBindings\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\x94\x01\n" +
