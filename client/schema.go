@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"time"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -75,6 +76,9 @@ type Schema struct {
 
 	// Token is the consistency token of the view that was read.
 	Token string
+
+	// Time is the server's time, by which tuples expire.
+	Time time.Time
 }
 
 // ReadSchema returns the schema of a tenant. It is an error if the tenant has no schema.
@@ -88,5 +92,5 @@ func (c *Client) ReadSchema(ctx context.Context, r ReadSchemaRequest) (Schema, e
 	if err != nil {
 		return Schema{}, err
 	}
-	return Schema{Text: reply.GetSchema(), Token: reply.GetToken()}, nil
+	return Schema{Text: reply.GetSchema(), Token: reply.GetToken(), Time: reply.GetTime().AsTime()}, nil
 }

@@ -35,7 +35,7 @@ func (d closedDirectory) Follow(ctx context.Context, tenant string) (Log, error)
 // methodsWithoutTenant lists the methods of Service that need the data of no tenant.
 var methodsWithoutTenant = []string{
 	"AddNode", "Audit", "Backup", "CreateStore", "DeleteStore", "DeleteTenant", "DemoteNode", "HoldLevel", "Nodes", "PlanTimeReset", "PromoteNode",
-	"RemoveNode", "ResetTime", "Restoring", "Stores", "Tenants", "TransferLeadership", "ValidateSchema",
+	"RemoveNode", "ResetTime", "Time", "Restoring", "Stores", "Tenants", "TransferLeadership", "ValidateSchema",
 }
 
 // someName is valid as the name of a tenant, and as the ID of a store or a model.

@@ -89,7 +89,7 @@ func CompareList(ctx context.Context, c *client.Client, shapes []tuple.Shape, li
 			return nil, err
 		}
 		if byShape[shape] == nil {
-			byShape[shape] = newMatcher(r, shape, keySet{IsAll: true}, time.Now())
+			byShape[shape] = newMatcher(r, shape, keySet{IsAll: true}, r.now())
 			matchers = append(matchers, byShape[shape])
 		}
 	}
@@ -150,7 +150,7 @@ func readSnapshot(ctx context.Context, snapshot *postgres.Snapshot, r *rules, sh
 
 // readRows returns a matcher with the rows of a shape that keys selects.
 func readRows(ctx context.Context, snapshot *postgres.Snapshot, r *rules, shape tuple.Shape, keys keySet) (*matcher, error) {
-	m := newMatcher(r, shape, keys, time.Now())
+	m := newMatcher(r, shape, keys, r.now())
 	err := snapshot.Rows(ctx, shape, postgres.Keys(keys), func(row postgres.Row) error {
 		m.addRow(row)
 		return nil
@@ -179,7 +179,7 @@ func compare(ctx context.Context, c *client.Client, consistency client.Consisten
 				return nil, fmt.Errorf("read %s: %w", m.shape, err)
 			}
 		}
-		comparison.add(m, time.Now(), marks[m.shape])
+		comparison.add(m, m.rules.now(), marks[m.shape])
 	}
 	return comparison, nil
 }

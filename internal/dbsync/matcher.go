@@ -24,7 +24,7 @@ type matcher struct {
 
 	// wanted holds the valid rows for which no stored tuple has been added yet.
 	wanted map[joinedPair]*condition
-	// expired holds the expiries of the rows that have expired by this machine's clock, but perhaps not by the cluster's.
+	// expired holds the expiries of the rows that have expired by now.
 	expired map[pair]int64
 	// bad holds the bad rows. No pair is in both bad and wanted.
 	bad map[pair]BadRow
@@ -110,7 +110,7 @@ func (m *matcher) addStored(t tuple.Tuple) {
 	case m.bad[p].HoldsBackGrants:
 		// The old tuple stays until its row is fixed.
 	case t.Expires != 0 && t.Expires == m.expired[p]:
-		// The tuple ends by the cluster's clock. Deleting it by this machine's clock could end a ban early.
+		// The tuple ends by itself. Deleting it by a clock that is ahead could end a ban early.
 	default:
 		m.differences = append(m.differences, Difference{Kind: Surplus, Tuple: t})
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/client/bulk"
@@ -68,6 +69,16 @@ func TestRepair_LeavesNoDifferenceAndOtherShapesAlone(t *testing.T) {
 	repair(t, c, list...)
 	wantStored(t, c, append(want, others...)...)
 	wantLines(t, "differences after the repair", compareLines(t, c, list...).Differences)
+}
+
+func TestRepair_WritesABanThatOnlyThisMachineTakesForExpired(t *testing.T) {
+	t.Parallel()
+	clusterTime := time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
+	c := serve(t, testserver.OpenAt(t, clusterTime))
+	const ban = "doc:a#banned@user:eve[expiration:2020-01-02T00:00:00Z]"
+	touch(t, c, "doc:a#banned@user:eve")
+	repair(t, c, ban, "doc:a#banned@user:bob[expiration:2019-01-01T00:00:00Z]")
+	wantStored(t, c, ban)
 }
 
 func TestRepair_OnlyRevokesWhileABanIsBad(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/client/bulk"
@@ -18,6 +19,24 @@ import (
 type rules struct {
 	text  string
 	graph *graph.Graph
+	// clusterTime is what the cluster's clock showed no later than readAt.
+	clusterTime, readAt time.Time
+}
+
+// at returns a copy of r that knows the cluster's current time.
+func (r rules) at(clusterTime time.Time) *rules {
+	r.clusterTime, r.readAt = clusterTime, time.Now()
+	return &r
+}
+
+// now returns the time by which rows count as expired. It is the earlier of this machine's and the cluster's, because a
+// clock that is ahead must not keep a ban from being written.
+func (r *rules) now() time.Time {
+	local := time.Now()
+	if cluster := r.clusterTime.Add(local.Sub(r.readAt)); cluster.Before(local) {
+		return cluster
+	}
+	return local
 }
 
 // newRules compiles the text of a schema that a server has accepted.
@@ -38,22 +57,24 @@ func newRules(text string) (*rules, error) {
 
 // readRules returns the rules of the tenant's latest schema, and the consistency token of that view.
 func readRules(ctx context.Context, c *client.Client) (r *rules, token string, err error) {
-	text, token, err := readSchema(ctx, c)
+	stored, err := readSchema(ctx, c)
 	if err != nil {
 		return nil, "", err
 	}
-	r, err = newRules(text)
-	return r, token, err
+	r, err = newRules(stored.Text)
+	if err != nil {
+		return nil, "", err
+	}
+	return r.at(stored.Time), stored.Token, nil
 }
 
-// readSchema returns the text of the tenant's latest schema, and the consistency token of that view.
-func readSchema(ctx context.Context, c *client.Client) (text, token string, err error) {
+// readSchema returns the tenant's latest schema.
+func readSchema(ctx context.Context, c *client.Client) (stored client.Schema, err error) {
 	err = outlastRateLimit(ctx, func() error {
-		stored, err := c.ReadSchema(ctx, client.ReadSchemaRequest{Consistency: client.Latest()})
-		text, token = stored.Text, stored.Token
+		stored, err = c.ReadSchema(ctx, client.ReadSchemaRequest{Consistency: client.Latest()})
 		return err
 	})
-	return text, token, err
+	return stored, err
 }
 
 // restrictions returns the combinations of caveat and expiry with which the schema allows a shape.

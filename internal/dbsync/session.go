@@ -189,7 +189,7 @@ func (s *session) read(ctx context.Context, round *postgres.Round, marks scope, 
 		m, err := readRows(ctx, round.Snapshot, s.rules, shape, keys)
 		if isPermanent(err) {
 			rows.queryErr = errors.Join(rows.queryErr, err)
-			m = newMatcher(s.rules, shape, keySet{}, time.Now())
+			m = newMatcher(s.rules, shape, keySet{}, s.rules.now())
 			var readable postgres.Keys
 			readable, err = round.ReadableRows(ctx, shape, postgres.Keys(keys), m.addRow)
 			m.keys = keySet(readable)
@@ -277,11 +277,15 @@ func (s *session) confirmFence(ctx context.Context) (token string, err error) {
 
 // confirmSchema returns the token of the latest view, or an error if the session's schema is not that view's.
 func (s *session) confirmSchema(ctx context.Context) (token string, err error) {
-	text, token, err := readSchema(ctx, s.follower.client)
-	if err == nil && text != s.rules.text {
+	stored, err := readSchema(ctx, s.follower.client)
+	if err != nil {
+		return "", err
+	}
+	if stored.Text != s.rules.text {
 		return "", errSchemaChanged
 	}
-	return token, err
+	s.rules = s.rules.at(stored.Time)
+	return stored.Token, nil
 }
 
 // reportBadRows logs the bad rows that are new.

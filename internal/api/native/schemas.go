@@ -63,7 +63,11 @@ func (s *schemaServer) ReadSchema(ctx context.Context, r *pembav1.ReadSchemaRequ
 	if err != nil {
 		return nil, withConsistencyField(err, consistency)
 	}
-	return &pembav1.ReadSchemaResponse{Schema: source, Token: token}, nil
+	now, err := s.service.Time(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &pembav1.ReadSchemaResponse{Schema: source, Token: token, Time: timestamppb.New(now)}, nil
 }
 
 // DescribeSchema returns the types of a tenant's schema.

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/api/native"
 	"github.com/pemba-authz/pemba/internal/authz"
@@ -26,6 +27,12 @@ type Node struct {
 func Open(t testing.TB) *Node {
 	t.Helper()
 	return &Node{testnode.Service(t, authz.Options{}), t}
+}
+
+// OpenAt is like Open, but the node's clock stands still at now.
+func OpenAt(t testing.TB, now time.Time) *Node {
+	t.Helper()
+	return &Node{testnode.OpenBackend(t, cluster.Config{Now: now.UnixNano}).Service(t, authz.Options{}), t}
 }
 
 // WriteSchema writes the schema of the default tenant.

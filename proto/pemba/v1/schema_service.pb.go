@@ -362,7 +362,9 @@ type ReadSchemaResponse struct {
 	// Text of the schema, exactly as it was written.
 	Schema string `protobuf:"bytes,1,opt,name=schema,proto3" json:"schema,omitempty"`
 	// Token of the revision that was read.
-	Token         string `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
+	Token string `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
+	// Time by which the server decides now, for example whether a tuple has expired.
+	Time          *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=time,proto3" json:"time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -409,6 +411,13 @@ func (x *ReadSchemaResponse) GetToken() string {
 		return x.Token
 	}
 	return ""
+}
+
+func (x *ReadSchemaResponse) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
 }
 
 // DescribeSchemaRequest asks for the types of a schema.
@@ -1968,10 +1977,11 @@ const file_pemba_v1_schema_service_proto_rawDesc = "" +
 	"\x11ReadSchemaRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x127\n" +
 	"\vconsistency\x18\x02 \x01(\v2\x15.pemba.v1.ConsistencyR\vconsistency\x12\x18\n" +
-	"\aversion\x18\x03 \x01(\x04R\aversion\"B\n" +
+	"\aversion\x18\x03 \x01(\x04R\aversion\"r\n" +
 	"\x12ReadSchemaResponse\x12\x16\n" +
 	"\x06schema\x18\x01 \x01(\tR\x06schema\x12\x14\n" +
-	"\x05token\x18\x02 \x01(\tR\x05token\"h\n" +
+	"\x05token\x18\x02 \x01(\tR\x05token\x12.\n" +
+	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"h\n" +
 	"\x15DescribeSchemaRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x127\n" +
 	"\vconsistency\x18\x02 \x01(\v2\x15.pemba.v1.ConsistencyR\vconsistency\"Z\n" +
@@ -2152,9 +2162,9 @@ var file_pemba_v1_schema_service_proto_goTypes = []any{
 	(*DiffChecksRequest_Check)(nil),       // 25: pemba.v1.DiffChecksRequest.Check
 	(*DiffChecksResponse_Difference)(nil), // 26: pemba.v1.DiffChecksResponse.Difference
 	(*Consistency)(nil),                   // 27: pemba.v1.Consistency
-	(*durationpb.Duration)(nil),           // 28: google.protobuf.Duration
-	(*PermissionImpact)(nil),              // 29: pemba.v1.PermissionImpact
-	(*timestamppb.Timestamp)(nil),         // 30: google.protobuf.Timestamp
+	(*timestamppb.Timestamp)(nil),         // 28: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),           // 29: google.protobuf.Duration
+	(*PermissionImpact)(nil),              // 30: pemba.v1.PermissionImpact
 	(*BatchCheckItem)(nil),                // 31: pemba.v1.BatchCheckItem
 	(*Tuple)(nil),                         // 32: pemba.v1.Tuple
 	(Decision)(0),                         // 33: pemba.v1.Decision
@@ -2162,52 +2172,53 @@ var file_pemba_v1_schema_service_proto_goTypes = []any{
 var file_pemba_v1_schema_service_proto_depIdxs = []int32{
 	3,  // 0: pemba.v1.WriteSchemaResponse.warnings:type_name -> pemba.v1.SchemaWarning
 	27, // 1: pemba.v1.ReadSchemaRequest.consistency:type_name -> pemba.v1.Consistency
-	27, // 2: pemba.v1.DescribeSchemaRequest.consistency:type_name -> pemba.v1.Consistency
-	11, // 3: pemba.v1.DescribeSchemaResponse.types:type_name -> pemba.v1.ObjectType
-	10, // 4: pemba.v1.ValidateSchemaResponse.errors:type_name -> pemba.v1.SchemaError
-	3,  // 5: pemba.v1.ValidateSchemaResponse.warnings:type_name -> pemba.v1.SchemaWarning
-	11, // 6: pemba.v1.ValidateSchemaResponse.types:type_name -> pemba.v1.ObjectType
-	23, // 7: pemba.v1.ObjectType.relations:type_name -> pemba.v1.ObjectType.Relation
-	27, // 8: pemba.v1.DiffSchemaRequest.consistency:type_name -> pemba.v1.Consistency
-	28, // 9: pemba.v1.DiffSchemaRequest.impact_time:type_name -> google.protobuf.Duration
-	16, // 10: pemba.v1.DiffSchemaResponse.changes:type_name -> pemba.v1.SchemaChange
-	17, // 11: pemba.v1.DiffSchemaResponse.orphans:type_name -> pemba.v1.OrphanedTuples
-	3,  // 12: pemba.v1.DiffSchemaResponse.warnings:type_name -> pemba.v1.SchemaWarning
-	15, // 13: pemba.v1.DiffSchemaResponse.impact:type_name -> pemba.v1.SchemaImpact
-	14, // 14: pemba.v1.DiffSchemaResponse.effects:type_name -> pemba.v1.SchemaEffect
-	0,  // 15: pemba.v1.SchemaEffect.kind:type_name -> pemba.v1.SchemaChange.Kind
-	29, // 16: pemba.v1.SchemaImpact.permissions:type_name -> pemba.v1.PermissionImpact
-	0,  // 17: pemba.v1.SchemaChange.kind:type_name -> pemba.v1.SchemaChange.Kind
-	27, // 18: pemba.v1.SchemaHistoryRequest.consistency:type_name -> pemba.v1.Consistency
-	20, // 19: pemba.v1.SchemaHistoryResponse.versions:type_name -> pemba.v1.SchemaVersion
-	30, // 20: pemba.v1.SchemaVersion.write_time:type_name -> google.protobuf.Timestamp
-	25, // 21: pemba.v1.DiffChecksRequest.checks:type_name -> pemba.v1.DiffChecksRequest.Check
-	27, // 22: pemba.v1.DiffChecksRequest.consistency:type_name -> pemba.v1.Consistency
-	26, // 23: pemba.v1.DiffChecksResponse.differences:type_name -> pemba.v1.DiffChecksResponse.Difference
-	24, // 24: pemba.v1.ObjectType.Relation.subject_kinds:type_name -> pemba.v1.ObjectType.SubjectKind
-	31, // 25: pemba.v1.DiffChecksRequest.Check.item:type_name -> pemba.v1.BatchCheckItem
-	32, // 26: pemba.v1.DiffChecksRequest.Check.contextual_tuples:type_name -> pemba.v1.Tuple
-	33, // 27: pemba.v1.DiffChecksResponse.Difference.before:type_name -> pemba.v1.Decision
-	33, // 28: pemba.v1.DiffChecksResponse.Difference.after:type_name -> pemba.v1.Decision
-	1,  // 29: pemba.v1.SchemaService.WriteSchema:input_type -> pemba.v1.WriteSchemaRequest
-	4,  // 30: pemba.v1.SchemaService.ReadSchema:input_type -> pemba.v1.ReadSchemaRequest
-	6,  // 31: pemba.v1.SchemaService.DescribeSchema:input_type -> pemba.v1.DescribeSchemaRequest
-	8,  // 32: pemba.v1.SchemaService.ValidateSchema:input_type -> pemba.v1.ValidateSchemaRequest
-	12, // 33: pemba.v1.SchemaService.DiffSchema:input_type -> pemba.v1.DiffSchemaRequest
-	21, // 34: pemba.v1.SchemaService.DiffChecks:input_type -> pemba.v1.DiffChecksRequest
-	18, // 35: pemba.v1.SchemaService.SchemaHistory:input_type -> pemba.v1.SchemaHistoryRequest
-	2,  // 36: pemba.v1.SchemaService.WriteSchema:output_type -> pemba.v1.WriteSchemaResponse
-	5,  // 37: pemba.v1.SchemaService.ReadSchema:output_type -> pemba.v1.ReadSchemaResponse
-	7,  // 38: pemba.v1.SchemaService.DescribeSchema:output_type -> pemba.v1.DescribeSchemaResponse
-	9,  // 39: pemba.v1.SchemaService.ValidateSchema:output_type -> pemba.v1.ValidateSchemaResponse
-	13, // 40: pemba.v1.SchemaService.DiffSchema:output_type -> pemba.v1.DiffSchemaResponse
-	22, // 41: pemba.v1.SchemaService.DiffChecks:output_type -> pemba.v1.DiffChecksResponse
-	19, // 42: pemba.v1.SchemaService.SchemaHistory:output_type -> pemba.v1.SchemaHistoryResponse
-	36, // [36:43] is the sub-list for method output_type
-	29, // [29:36] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	28, // 2: pemba.v1.ReadSchemaResponse.time:type_name -> google.protobuf.Timestamp
+	27, // 3: pemba.v1.DescribeSchemaRequest.consistency:type_name -> pemba.v1.Consistency
+	11, // 4: pemba.v1.DescribeSchemaResponse.types:type_name -> pemba.v1.ObjectType
+	10, // 5: pemba.v1.ValidateSchemaResponse.errors:type_name -> pemba.v1.SchemaError
+	3,  // 6: pemba.v1.ValidateSchemaResponse.warnings:type_name -> pemba.v1.SchemaWarning
+	11, // 7: pemba.v1.ValidateSchemaResponse.types:type_name -> pemba.v1.ObjectType
+	23, // 8: pemba.v1.ObjectType.relations:type_name -> pemba.v1.ObjectType.Relation
+	27, // 9: pemba.v1.DiffSchemaRequest.consistency:type_name -> pemba.v1.Consistency
+	29, // 10: pemba.v1.DiffSchemaRequest.impact_time:type_name -> google.protobuf.Duration
+	16, // 11: pemba.v1.DiffSchemaResponse.changes:type_name -> pemba.v1.SchemaChange
+	17, // 12: pemba.v1.DiffSchemaResponse.orphans:type_name -> pemba.v1.OrphanedTuples
+	3,  // 13: pemba.v1.DiffSchemaResponse.warnings:type_name -> pemba.v1.SchemaWarning
+	15, // 14: pemba.v1.DiffSchemaResponse.impact:type_name -> pemba.v1.SchemaImpact
+	14, // 15: pemba.v1.DiffSchemaResponse.effects:type_name -> pemba.v1.SchemaEffect
+	0,  // 16: pemba.v1.SchemaEffect.kind:type_name -> pemba.v1.SchemaChange.Kind
+	30, // 17: pemba.v1.SchemaImpact.permissions:type_name -> pemba.v1.PermissionImpact
+	0,  // 18: pemba.v1.SchemaChange.kind:type_name -> pemba.v1.SchemaChange.Kind
+	27, // 19: pemba.v1.SchemaHistoryRequest.consistency:type_name -> pemba.v1.Consistency
+	20, // 20: pemba.v1.SchemaHistoryResponse.versions:type_name -> pemba.v1.SchemaVersion
+	28, // 21: pemba.v1.SchemaVersion.write_time:type_name -> google.protobuf.Timestamp
+	25, // 22: pemba.v1.DiffChecksRequest.checks:type_name -> pemba.v1.DiffChecksRequest.Check
+	27, // 23: pemba.v1.DiffChecksRequest.consistency:type_name -> pemba.v1.Consistency
+	26, // 24: pemba.v1.DiffChecksResponse.differences:type_name -> pemba.v1.DiffChecksResponse.Difference
+	24, // 25: pemba.v1.ObjectType.Relation.subject_kinds:type_name -> pemba.v1.ObjectType.SubjectKind
+	31, // 26: pemba.v1.DiffChecksRequest.Check.item:type_name -> pemba.v1.BatchCheckItem
+	32, // 27: pemba.v1.DiffChecksRequest.Check.contextual_tuples:type_name -> pemba.v1.Tuple
+	33, // 28: pemba.v1.DiffChecksResponse.Difference.before:type_name -> pemba.v1.Decision
+	33, // 29: pemba.v1.DiffChecksResponse.Difference.after:type_name -> pemba.v1.Decision
+	1,  // 30: pemba.v1.SchemaService.WriteSchema:input_type -> pemba.v1.WriteSchemaRequest
+	4,  // 31: pemba.v1.SchemaService.ReadSchema:input_type -> pemba.v1.ReadSchemaRequest
+	6,  // 32: pemba.v1.SchemaService.DescribeSchema:input_type -> pemba.v1.DescribeSchemaRequest
+	8,  // 33: pemba.v1.SchemaService.ValidateSchema:input_type -> pemba.v1.ValidateSchemaRequest
+	12, // 34: pemba.v1.SchemaService.DiffSchema:input_type -> pemba.v1.DiffSchemaRequest
+	21, // 35: pemba.v1.SchemaService.DiffChecks:input_type -> pemba.v1.DiffChecksRequest
+	18, // 36: pemba.v1.SchemaService.SchemaHistory:input_type -> pemba.v1.SchemaHistoryRequest
+	2,  // 37: pemba.v1.SchemaService.WriteSchema:output_type -> pemba.v1.WriteSchemaResponse
+	5,  // 38: pemba.v1.SchemaService.ReadSchema:output_type -> pemba.v1.ReadSchemaResponse
+	7,  // 39: pemba.v1.SchemaService.DescribeSchema:output_type -> pemba.v1.DescribeSchemaResponse
+	9,  // 40: pemba.v1.SchemaService.ValidateSchema:output_type -> pemba.v1.ValidateSchemaResponse
+	13, // 41: pemba.v1.SchemaService.DiffSchema:output_type -> pemba.v1.DiffSchemaResponse
+	22, // 42: pemba.v1.SchemaService.DiffChecks:output_type -> pemba.v1.DiffChecksResponse
+	19, // 43: pemba.v1.SchemaService.SchemaHistory:output_type -> pemba.v1.SchemaHistoryResponse
+	37, // [37:44] is the sub-list for method output_type
+	30, // [30:37] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_schema_service_proto_init() }
