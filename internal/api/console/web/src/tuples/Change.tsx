@@ -27,6 +27,9 @@ import { keyOf, parseObject, parseParts, parseSubject, relationsOf, tupleText } 
 import { Command, TupleLine } from "./parts";
 import { ReasonField, withReason } from "./reason";
 
+// How far the cluster's time is ahead of the browser's, in milliseconds. The refusal of a request ID reveals it.
+let clockOffset = 0;
+
 export interface Change {
   add: Tuple[];
   delete: Tuple[];
@@ -98,7 +101,7 @@ export function ChangeDialog({ change, plannedAt, initialReason = "", onClose, o
         { condition: { case: "schemaUnchanged", value: preview.data!.token } as const },
         { condition: { case: "updatesUnchanged", value: plannedAt ?? preview.data!.token } as const },
       ];
-      attempt.current ??= { tenant, updates, preconditions, allowOlderModels, requestId: uuid() };
+      attempt.current ??= { tenant, updates, preconditions, allowOlderModels, requestId: uuid({ msecs: Date.now() + clockOffset }) };
       await api.tuples.write(attempt.current, withReason(reason));
     },
     onSuccess() {
@@ -111,7 +114,9 @@ export function ChangeDialog({ change, plannedAt, initialReason = "", onClose, o
       refresh();
     },
     onError(error) {
-      if (uncertain.includes(failureOf(error).code)) return;
+      const { code, metadata } = failureOf(error);
+      if (uncertain.includes(code)) return;
+      if (metadata.time) clockOffset = Date.parse(metadata.time) - Date.now();
       attempt.current = undefined;
       // The schema, the tuples or the syncs may have changed.
       refresh();
