@@ -25,6 +25,11 @@ type minute struct {
 	skew int64
 }
 
+// includes reports whether a comparison belongs to m. A jump ends a minute early, so that the hour counts from the jump.
+func (m minute) includes(running, skew int64) bool {
+	return running-m.began < int64(time.Minute) && skew-m.skew <= int64(Tolerance)
+}
+
 // pause notes a comparison that no majority has answered. The time around it does not count as running.
 func (h *history) pause() { h.isRunning = false }
 
@@ -38,7 +43,7 @@ func (h *history) add(wall, mono int64) (reached int64, ok bool) {
 	h.isRunning = true
 
 	skew := wall - mono
-	if len(h.minutes) == 0 || h.running-h.minutes[len(h.minutes)-1].began >= int64(time.Minute) {
+	if len(h.minutes) == 0 || !h.minutes[len(h.minutes)-1].includes(h.running, skew) {
 		h.minutes = append(h.minutes, minute{began: h.running, skew: skew})
 	}
 	last := &h.minutes[len(h.minutes)-1]
