@@ -330,6 +330,14 @@ func TestConformance_RulesStayAsReleased(t *testing.T) {
 	}
 }
 
+// sealedCursor matches an encrypted cursor, which differs each time.
+var sealedCursor = regexp.MustCompile(`[\w-]{300,}`)
+
+// maskSealed replaces the encrypted cursors in an answer by their lengths.
+func maskSealed(answer string) string {
+	return sealedCursor.ReplaceAllStringFunc(answer, func(cursor string) string { return fmt.Sprint(len(cursor)) })
+}
+
 // A caller must not learn whether a tenant that it may not use exists, nor change it.
 func TestConformance_Tenants(t *testing.T) {
 	n := openConformance(t, defaultLimits)
@@ -344,7 +352,7 @@ func TestConformance_Tenants(t *testing.T) {
 		}
 		theirs, failed := n.call(m, "tenant", "theirs")
 		isRecorded := n.takeRefusal(m, "TENANT_OUT_OF_SCOPE")
-		if absent, _ := n.call(m, "tenant", "absent"); strings.ReplaceAll(theirs, "theirs", "absent") != absent {
+		if absent, _ := n.call(m, "tenant", "absent"); maskSealed(strings.ReplaceAll(theirs, "theirs", "absent")) != maskSealed(absent) {
 			t.Errorf("%s says whether a tenant exists: %q, %q", m.Name, theirs, absent)
 		}
 		n.takeRefusal(m, "TENANT_OUT_OF_SCOPE")
