@@ -30,7 +30,6 @@ const kinds: Record<Kind, [Tone, string]> = {
   [Kind.BACKUP]: ["neutral", "Backup"],
   [Kind.CREDENTIAL]: ["neutral", "Credential"],
   [Kind.TIME_CHANGE]: ["warn", "Time changed"],
-  [Kind.SNAPSHOT]: ["neutral", "Snapshot"],
 };
 
 export function EventBadge({ kind }: { kind: Kind }) {
