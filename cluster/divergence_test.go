@@ -87,7 +87,7 @@ func (l *lab) replace(t *testing.T, id, finding string) {
 	others := slices.Sorted(maps.Keys(l.nodes))
 	leader := l.running(l.leaderOf(t, others...))
 	must(0, leader.RemoveNode(t.Context(), id, false))
-	if got := string(leader.systemRecord(store.DivergenceRecord)); !strings.HasPrefix(got, id) {
+	if got := string(leader.systemRecord(store.RemovalRecord)); !strings.HasPrefix(got, id) {
 		t.Errorf("got the record %q for replicas, want one that names %s", got, id)
 	}
 	cfg := old.cfg

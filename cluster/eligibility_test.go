@@ -82,18 +82,18 @@ func TestEligibility_LeaderHandsOverAfterFailedTransfers(t *testing.T) {
 
 // The node that starts as the leader gets the first reason.
 func TestEligibility_LeadershipSettlesOnTheBestNode(t *testing.T) {
-	const healthy, full, damaged, diverged = "healthy", "full", "damaged", "diverged"
+	const healthy, full, damaged, wrongClock = "healthy", "full", "damaged", "wrong clock"
 	for _, c := range []struct {
 		reasons [3]string
 		want    string
 	}{
 		{[3]string{full, damaged, healthy}, healthy},
-		{[3]string{full, healthy, diverged}, healthy},
+		{[3]string{full, healthy, wrongClock}, healthy},
 		{[3]string{damaged, full, healthy}, healthy},
-		{[3]string{diverged, healthy, full}, healthy},
-		{[3]string{full, damaged, diverged}, full},
-		{[3]string{diverged, full, full}, full},
-		{[3]string{diverged, diverged, damaged}, damaged},
+		{[3]string{wrongClock, healthy, full}, healthy},
+		{[3]string{full, damaged, wrongClock}, full},
+		{[3]string{wrongClock, full, full}, full},
+		{[3]string{wrongClock, wrongClock, damaged}, damaged},
 	} {
 		t.Run(fmt.Sprint(c.reasons), func(t *testing.T) {
 			labTest(t, func(t *testing.T, l *lab) {
@@ -106,7 +106,7 @@ func TestEligibility_LeadershipSettlesOnTheBestNode(t *testing.T) {
 						free[id].Store(50 << 20)
 					case damaged:
 						l.nodes[id].leadership.restrict(member.AlarmDamagedFile, leadAsLastResort)
-					case diverged:
+					case wrongClock:
 						l.nodes[id].leadership.restrict(testCause, neverLead)
 					}
 				}

@@ -150,7 +150,7 @@ func (ms *membership) finishRemoval(m raft.Server, r record) error {
 func (ms *membership) noteRemoved(id string, r record) error {
 	e := recordEdit{membership: ms}
 	e.set(memberKey+id, nil)
-	e.set(store.DivergenceRecord, []byte(id+" "+r.Disk))
+	e.set(store.RemovalRecord, []byte(id+" "+r.Disk))
 	if r.Disk != "" {
 		e.set(removedKey+r.Disk, []byte(id))
 	}

@@ -43,7 +43,7 @@ func TestShutdown_TakesASnapshotOnlyIfItShould(t *testing.T) {
 		{name: "large state", logBytes: minFinalLogBytes, timeout: 10 * time.Second, prepare: func(n *Node) {
 			n.cfg.stateSize = func(*store.Store) int64 { return 1 << 30 }
 		}},
-		{name: "diverged", logBytes: minFinalLogBytes, timeout: 10 * time.Second, prepare: func(n *Node) { n.alarms.Raise(member.AlarmClockWrong, "A test.") }},
+		{name: "an alarm", logBytes: minFinalLogBytes, timeout: 10 * time.Second, prepare: func(n *Node) { n.alarms.Raise(member.AlarmClockWrong, "A test.") }},
 		{name: "failed", logBytes: minFinalLogBytes, timeout: 10 * time.Second, prepare: func(n *Node) { n.fail(errors.New("a test")) }},
 	}
 	for _, test := range tests {

@@ -14,9 +14,9 @@ const (
 	// the record lists the predecessors of the whole cluster. See AppendPredecessor.
 	PredecessorsRecord = "predecessors"
 
-	// DivergenceRecord is the key of a record in SystemTenant, which is written whenever a member is removed.
+	// RemovalRecord is the key of a record in SystemTenant, which is written whenever a member is removed.
 	// That node may have had wrong data, so copies of data from before that revision may be wrong, too.
-	DivergenceRecord = "diverged"
+	RemovalRecord = "diverged"
 
 	// MaxPredecessors limits the length of a list of predecessors. Beyond it, the oldest are dropped.
 	MaxPredecessors = 1_000

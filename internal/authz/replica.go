@@ -294,7 +294,7 @@ func lastRemoval(data *store.Store) uint64 {
 		// The tenant is never deleted or dropped.
 		return 0
 	}
-	_, rev, _ := v.Record(store.DivergenceRecord)
+	_, rev, _ := v.Record(store.RemovalRecord)
 	return rev
 }
 
