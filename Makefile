@@ -14,7 +14,7 @@ BENCH    ?= .
 TOOLS    := bin/tools
 MODULES  := $(shell find * -mindepth 1 -name go.mod -not -path 'bin/*' -not -path 'tools/*' -not -path '*/node_modules/*' -exec dirname {} \;)
 SIM      := Oracle|History|Crash|Sim
-RACY     := ./store ./graph ./check ./cluster ./internal/authz ./internal/api/native ./internal/api/guard ./client
+RACY     := ./store ./graph ./check ./cluster/... ./internal/authz ./internal/api/native ./internal/api/guard ./client
 # NOT_RACY matches tests that "make race" skips, because they start no goroutines and are slow
 # under the race detector.
 NOT_RACY := Rows_OfAnySize|Store_AgreesWithModel|SharedUnionsStaySmall|DepthAgreesWithCheck|Roles_AgreeWith|StepsAreBounded|CountSkippedVersions|BytesPerTuple|RevisionsOfAnySize|AreTheSameEverywhere|OrderDependsOnlyOnTheView|PagesAddUp|AgreeWithTheModel|AgreesWithTheScan|AgreeWithTheTuples|ReplaceRefuses|DependOnCompactionsOrRestores|LiveSearch_AgreesWithAScan|CopiesPagesInProportion|Size_FollowsTheHeap|AcceptsOnlyWhatBoltDoes
@@ -118,7 +118,7 @@ lint: $(TOOLS)/golangci-lint ## Check the Go code of all modules with gofmt, go 
 	rm -f bin/lint.work bin/lint.work.sum
 	$(IN_WORKSPACE) $(GO) work init . $(MODULES)
 	$(IN_WORKSPACE) $(LINT) --build-tags external ./... $(MODULES:%=./%/...)
-	$(IN_WORKSPACE) $(LINT) --build-tags faults ./store ./cluster ./internal/system/faulty
+	$(IN_WORKSPACE) $(LINT) --build-tags faults ./store ./cluster/... ./internal/system/faulty
 
 # tidy updates go.mod and go.sum of the modules after a dependency has changed.
 .PHONY: tidy

@@ -48,7 +48,8 @@ func TestConformance_NoAnswerDependsOnAnotherTenant(t *testing.T) {
 
 // mayDiffer matches the exceptions that SECURITY.md lists: tokens, cursors and IDs that contain revisions, the revisions
 // themselves, times, and what is random. The size of a store includes a time as text. Whether a field is present must not differ.
-var mayDiffer = regexp.MustCompile(`"(\w*([tT]oken|[cC]ursor|[rR]evision|[tT]ime|At|_at|[iI]ncarnation)\w*|timestamp|registration|plan|data|correlationId)": *"[^"]+"` +
+var mayDiffer = regexp.MustCompile(`"(\w*([tT]oken|[cC]ursor|[rR]evision|[tT]ime|At|_at|[iI]ncarnation)\w*` +
+	`|timestamp|registration|plan|data|correlationId)": *"[^"]+"` +
 	`|"id": *"[\w-]+-\d+-\d+"|\b[0-9A-Z]{26}\b|\bpt1_[\w-]+|"storeName": *"store", *"sizeBytes": *"\d+"`)
 
 // observeWorld starts a node, and returns what each method tells a caller that is limited to a tenant and a store.

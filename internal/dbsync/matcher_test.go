@@ -51,12 +51,14 @@ func TestMatcher_FindsTheDifferences(t *testing.T) {
 		"microseconds": {
 			rows: []postgres.Row{ann("", "", in(time.Hour+time.Microsecond))}, stored: []string{plain + "[expiration:2030-01-01T01:00:00.000001Z]"},
 		},
-		"an expired row":                       {rows: []postgres.Row{ann("", "", in(-time.Hour))}, stored: []string{plain}, want: []string{"surplus  " + plain}},
-		"a row that has just expired":          {rows: []postgres.Row{ann("", "", in(0))}, stored: []string{plain}, want: []string{"surplus  " + plain}},
-		"an expired row beside a live one":     {rows: []postgres.Row{ann("", "", 1), ann("", "", 0), ann("", "", in(0))}, stored: []string{plain}},
-		"an expired row with a bad ID":         {rows: []postgres.Row{{Object: "a b", Subject: "ann", Expires: 1}}},
-		"a row that expires during the reads":  {rows: []postgres.Row{ann("", "", in(time.Millisecond))}},
-		"an expired tuple without a row":       {stored: []string{plain + "[expiration:2029-12-31T23:00:00Z]"}, want: []string{"surplus  " + plain + "[expiration:2029-12-31T23:00:00Z]"}},
+		"an expired row":                      {rows: []postgres.Row{ann("", "", in(-time.Hour))}, stored: []string{plain}, want: []string{"surplus  " + plain}},
+		"a row that has just expired":         {rows: []postgres.Row{ann("", "", in(0))}, stored: []string{plain}, want: []string{"surplus  " + plain}},
+		"an expired row beside a live one":    {rows: []postgres.Row{ann("", "", 1), ann("", "", 0), ann("", "", in(0))}, stored: []string{plain}},
+		"an expired row with a bad ID":        {rows: []postgres.Row{{Object: "a b", Subject: "ann", Expires: 1}}},
+		"a row that expires during the reads": {rows: []postgres.Row{ann("", "", in(time.Millisecond))}},
+		"an expired tuple without a row": {
+			stored: []string{plain + "[expiration:2029-12-31T23:00:00Z]"}, want: []string{"surplus  " + plain + "[expiration:2029-12-31T23:00:00Z]"},
+		},
 		"a tuple that expires by a slow clock": {rows: []postgres.Row{ann("", "", in(-time.Hour))}, stored: []string{plain + "[expiration:2029-12-31T23:00:00Z]"}},
 	} {
 		differences, bad := match(t, "doc#viewer@user", test.rows, test.stored...)

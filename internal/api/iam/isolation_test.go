@@ -91,7 +91,8 @@ func TestIsolation_NoCallOfAnotherOwnerChangesWhatAnOwnerSees(t *testing.T) {
 }
 
 // mayDiffer matches the exceptions that SECURITY.md lists: what contains a revision or a time, and what is random.
-var mayDiffer = regexp.MustCompile(`(?m)\b(\w*(?:token|secret|_key|key_id|event_id|request_id|cluster_id|disk_id|process_id|revision|_at)|seconds):.*$|^ *nanos:.*\n|\b[a-z0-9]{20}\b`)
+var mayDiffer = regexp.MustCompile(`(?m)\b(\w*(?:token|secret|_key|key_id|event_id|request_id|cluster_id|disk_id|process_id|revision|_at)|seconds):.*$` +
+	`|^ *nanos:.*\n|\b[a-z0-9]{20}\b`)
 
 // Two servers differ only in what a second organization has done. Every RPC must give the owner of the first one
 // the same answers, errors and pages on both.

@@ -209,6 +209,8 @@ func (c *content) record() []exchange {
 		e := &c.questions[i]
 		e.Want = c.call(e.Path, string(e.Body))
 		deleteUnstableFields(e.Want)
+		// At the top level, this is the current time. Further down, it is that of a stored event.
+		delete(e.Want, "time")
 	}
 	return append(c.questions, c.writes...)
 }

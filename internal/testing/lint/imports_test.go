@@ -58,7 +58,8 @@ var plan = []row{
 	// Raft nor an S3 client.
 	{"internal/authz", 4, []string{
 		"internal/audit", "check", "graph", "cluster/member", "schema", "store", "tuple",
-		"internal/clock", "internal/consistencytoken", "internal/decisionlog", "internal/system/pace", "internal/system/stripe", "internal/system/throttle", "internal/work",
+		"internal/clock", "internal/consistencytoken", "internal/decisionlog",
+		"internal/system/pace", "internal/system/stripe", "internal/system/throttle", "internal/work",
 	}},
 	{"check", 3, []string{"graph", "schema", "store", "tuple", "internal/system/stripe"}},
 	{"internal/pglog", 3, []string{"cluster/member", "store", "tuple", "internal/audit", "internal/clock", "internal/system", "internal/work"}},
