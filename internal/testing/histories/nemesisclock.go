@@ -68,7 +68,7 @@ func (m *nemesis) slewClock(ctx context.Context, n *node) error {
 	return errors.Join(err, m.disableFault(n, "clock"), m.awaitRightTime(context.WithoutCancel(ctx)))
 }
 
-// shiftClocks shifts the clocks of the nodes with the given indexes for a while, and revokes grants meanwhile. It
+// shiftClocks shifts the clocks of the nodes with the given indexes for a while, and revokes grants in that time. It
 // returns an error if the cluster breaks a guarantee about its time.
 func (m *nemesis) shiftClocks(ctx context.Context, indexes []int, jump time.Duration) error {
 	// The checks also run if ctx ends, so that the end of a run cannot hide a violation.
