@@ -110,21 +110,6 @@ func (c *Checker) Close() {
 	})
 }
 
-// Resize limits the cache to maxCost bytes. If that is less than before, it discards all entries. It does nothing
-// if the cache is disabled or closed. It must not run concurrently with itself or with Wait.
-func (c *Checker) Resize(maxCost int64) {
-	n := c.counters()
-	if c.cache == nil || !n.closeMu.TryRLock() {
-		return
-	}
-	defer n.closeMu.RUnlock()
-	isSmaller := maxCost < c.cache.MaxCost()
-	c.cache.UpdateMaxCost(maxCost)
-	if isSmaller {
-		c.cache.Clear()
-	}
-}
-
 // Wait blocks until the cache, which works in the background, has stored or rejected all answers so far.
 // It is meant for tests that count hits.
 func (c *Checker) Wait() {

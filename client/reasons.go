@@ -379,9 +379,6 @@ const (
 	// ReasonRateLimit has the code RESOURCE_EXHAUSTED. The caller sends more requests per second to
 	// this node than it may. Wait as long as the error says.
 	ReasonRateLimit Reason = "RATE_LIMIT"
-	// ReasonReadsRateLimit has the code RESOURCE_EXHAUSTED. The caller's requests read more tuples
-	// per second on this node than they may. Wait as long as the error says.
-	ReasonReadsRateLimit Reason = "READS_RATE_LIMIT"
 	// ReasonTooManyRequests has the code RESOURCE_EXHAUSTED. The caller has used up its share of
 	// the node's open requests. Send fewer requests at a time.
 	ReasonTooManyRequests Reason = "TOO_MANY_REQUESTS"
@@ -405,8 +402,9 @@ const (
 	// ReasonSlowReader has the code RESOURCE_EXHAUSTED. The stream ended because its client read
 	// too slowly. Read faster. For a Watch, the metadata has the token to resume from.
 	ReasonSlowReader Reason = "SLOW_READER"
-	// ReasonTenantFull has the code RESOURCE_EXHAUSTED. The tenant has reached its limit. Delete
-	// tuples, or raise the limit with TenantService.SetTenantLimit.
+	// ReasonTenantFull has the code RESOURCE_EXHAUSTED. The tenant has reached its limit, or has
+	// written twice as much in this hour. Delete tuples, wait, or raise the limit with
+	// TenantService.SetTenantLimit.
 	ReasonTenantFull Reason = "TENANT_FULL"
 	// ReasonStoreFull has the code RESOURCE_EXHAUSTED. A voter's memory is almost full and the
 	// tenant or organization has used its share, or the tenant has as many tuple versions as it can

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -17,13 +18,7 @@ import (
 // error. An Outcome other than OK is not an error. This node's own store may
 // not have applied the command yet; see Wait.
 func (n *Node) Propose(ctx context.Context, c store.Command) (store.Outcome, error) {
-	return n.proposer.propose(ctx, c, false)
-}
-
-// ProposeReserved works like Propose, but c is accepted even if the store is full. No limit applies, so
-// it is only for the commands of operators, and for maintenance that removes data.
-func (n *Node) ProposeReserved(ctx context.Context, c store.Command) (store.Outcome, error) {
-	return n.proposer.propose(ctx, c, true)
+	return n.proposer.propose(ctx, c)
 }
 
 // Submit queues c for replication and returns without waiting for the outcome. It does not retry,
@@ -81,10 +76,8 @@ func (n *Node) Retention() time.Duration {
 	return n.housekeeper.retention()
 }
 
-// DataSize returns the memory of the replicated state in bytes, as last measured. It is 0 without Config.MemoryLimit.
-func (n *Node) DataSize() int64 {
-	return n.memory.used.Load()
-}
+// QueueBudget returns the budget of the commands that wait to be proposed, for metrics.
+func (n *Node) QueueBudget() *work.Budget { return n.proposer.queue.Budget }
 
 // JoinError returns why the node is not a member yet, or cannot reach its leader. It is nil if nothing is wrong.
 func (n *Node) JoinError() error {

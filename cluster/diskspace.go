@@ -11,30 +11,24 @@ import (
 	"github.com/pemba-authz/pemba/cluster/internal/disk"
 	"github.com/pemba-authz/pemba/cluster/internal/wait"
 	"github.com/pemba-authz/pemba/cluster/member"
-	"github.com/pemba-authz/pemba/store"
 )
 
 // The disk must never be full, because a failed write of the log ends the process. So each node
 // keeps a reserve of MinFreeDisk. Below that, a leader accepts only commands that take access away or
 // free space. Below half of it, a node accepts no entries. Below a quarter, snapshots are abandoned.
 
+// The reserve for revocations holds MinFreeDisk/diskReserveDivisor bytes of commands. That is a quarter of the
+// usable half, because the log and the audit trail need several times the bytes of a command.
+const diskReserveDivisor = 8
+
 // diskShortage says which commands must be refused for lack of disk space. The zero value refuses none.
 type diskShortage struct {
-	// ordinary is the error for commands that must not use the reserve.
-	ordinary error
-	// reserved is the error for commands that may use it. If it is set, ordinary is set, too.
-	reserved error
-	// isScarce says that a disk that is needed has less than three quarters of its reserve. See diskReserve.
-	isScarce bool
-}
-
-// refusal returns the error for p, or nil if there is room for it. The same commands may use the
-// reserves of the disk and of the memory.
-func (s diskShortage) refusal(p *proposal) error {
-	if p.reserved || p.claim.mayUseReserve {
-		return s.reserved
-	}
-	return s.ordinary
+	// low is the error for commands that must not use the reserve.
+	low error
+	// full is the error for all commands. If it is set, low is set, too.
+	full error
+	// free is how many bytes the disks still accept. It is valid if low is set.
+	free int64
 }
 
 // diskShortage returns which commands this leader must refuse, because its own disk or those of too
@@ -45,10 +39,12 @@ func (h *health) diskShortage() diskShortage {
 	if low == nil {
 		return voters
 	}
-	return diskShortage{
-		ordinary: low, reserved: cmp.Or(h.disk.RequireRoom(0, disk.HalfReserve), voters.reserved),
-		isScarce: voters.isScarce || h.disk.RequireRoom(0, disk.ScarceReserve) != nil,
+	// If the disk cannot be measured, the next call fails, too.
+	free, _ := h.disk.Room(disk.HalfReserve)
+	if voters.low != nil {
+		free = min(free, voters.free)
 	}
+	return diskShortage{low: low, full: cmp.Or(h.disk.RequireRoom(0, disk.HalfReserve), voters.full), free: free}
 }
 
 // voterShortage returns which commands this leader must refuse because of the other voters' disks. It
@@ -60,25 +56,6 @@ func (h *health) voterShortage() diskShortage {
 	return diskShortage{}
 }
 
-// withinDiskSpace returns the commands of group for which the disks have room, and refuses the others.
-func (q *proposer) withinDiskSpace(group []*proposal) []*proposal {
-	shortage := q.health.diskShortage()
-	if shortage.ordinary == nil {
-		q.diskReserve = diskReserve{}
-		return group
-	}
-	return slices.DeleteFunc(group, func(p *proposal) bool {
-		err := shortage.refusal(p)
-		if err == nil && p.isOwnersWrite {
-			err = q.diskReserve.take(p, q.cfg.MinFreeDisk, shortage.isScarce)
-		}
-		if err != nil {
-			p.finish(store.Outcome{}, notProposed(err))
-		}
-		return err != nil
-	})
-}
-
 // isDiskLow reports whether this node has begun to use its reserve.
 func (n *core) isDiskLow() bool {
 	return errors.Is(n.disk.RequireRoom(0, disk.WholeReserve), ErrDiskFull)
@@ -87,17 +64,17 @@ func (n *core) isDiskLow() bool {
 // shortageOf returns which commands a leader must refuse because of the disks of the other voters that have answered.
 // Ordinary commands must stop as soon as the majority depends on a voter's reserve, or they would leave no room for revocations.
 func (h *health) shortageOf(others []voterDisk) diskShortage {
-	var low, scarce, full []string
+	var low, full []string
+	free := h.cfg.MinFreeDisk
 	for _, a := range others {
 		id := string(a.voter.ID)
 		if a.IsLow {
 			low = append(low, id)
 		}
-		if a.IsLow && a.Room < h.cfg.MinFreeDisk/4 {
-			scarce = append(scarce, id)
-		}
 		if a.Room < 0 {
 			full = append(full, id)
+		} else {
+			free = min(free, a.Room)
 		}
 	}
 	refusalWithout := func(ids []string) error {
@@ -108,8 +85,7 @@ func (h *health) shortageOf(others []voterDisk) diskShortage {
 		slices.Sort(ids)
 		return fmt.Errorf("%w: on %s, so there is no majority", ErrDiskFull, strings.Join(ids, ", "))
 	}
-	reserved := refusalWithout(full)
-	return diskShortage{ordinary: cmp.Or(refusalWithout(low), reserved), reserved: reserved, isScarce: refusalWithout(scarce) != nil}
+	return diskShortage{low: cmp.Or(refusalWithout(low), refusalWithout(full)), full: refusalWithout(full), free: free}
 }
 
 // diskInterval is how often a node checks its disk, and those of the voters if it needs them.

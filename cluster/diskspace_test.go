@@ -252,7 +252,7 @@ func TestDiskSpace_OneOwnerCannotUseUpTheReserve(t *testing.T) {
 			follower := l.nodes[followers(leader, ids)[0]].Node
 			propose(t, follower, store.Command{Kind: store.KindCreateTenant, Tenant: "hog"})
 			flood := store.Command{Kind: store.KindWrite, Tenant: "hog", Records: []store.RecordUpdate{{Key: "k", Delete: true}}, Event: make([]byte, 60<<10)}
-			for _, c := range []struct{ free, want int64 }{{60 << 20, 5 << 20}, {40 << 20, 0}} {
+			for _, c := range []struct{ free, want int64 }{{60 << 20, 15 << 19}, {40 << 20, 0}} {
 				for _, id := range ids {
 					if id != leader || low == "all nodes" {
 						free[id].Store(c.free)

@@ -14,8 +14,8 @@ type Failure struct {
 	// Certain says that the command was certainly not applied (ErrNotProposed). If it is false, the
 	// outcome is unknown (ErrUnknownOutcome).
 	Certain bool
-	// Reason names the cause: one of the reasons listed below, STORE_FULL, or the Reason of a RefusedError. It is
-	// empty for other errors.
+	// Reason names the cause: one of the reasons listed below, STORE_FULL, TENANT_FULL, or the Reason of a
+	// RefusedError. It is empty for other errors.
 	Reason  string
 	Message string
 	// Fix is set only for a RefusedError or a member.StoreFullError, and says what to do about it.
@@ -49,7 +49,7 @@ func FailureOf(err error) Failure {
 		return Failure{Certain: true, Reason: string(refused.Reason), Message: refused.Message, Fix: refused.Fix}
 	}
 	if full, ok := errors.AsType[*member.StoreFullError](err); ok {
-		return Failure{Certain: true, Reason: string(apierr.StoreFull), Message: full.Message, Fix: full.Fix}
+		return Failure{Certain: true, Reason: string(full.Reason()), Message: full.Message, Fix: full.Fix}
 	}
 	for _, r := range reasons {
 		if errors.Is(err, r.sent) {
@@ -63,8 +63,8 @@ func FailureOf(err error) Failure {
 // Err returns the error that f describes: a *RefusedError, or an error that
 // wraps ErrNotProposed or ErrUnknownOutcome and the original cause.
 func (f Failure) Err() error {
-	if f.Reason == string(apierr.StoreFull) {
-		return notProposed(&member.StoreFullError{Message: f.Message, Fix: f.Fix})
+	if isLimit := f.Reason == string(apierr.TenantFull); isLimit || f.Reason == string(apierr.StoreFull) {
+		return notProposed(&member.StoreFullError{IsLimit: isLimit, Message: f.Message, Fix: f.Fix})
 	}
 	if f.Fix != "" {
 		return &RefusedError{apierr.Reason(f.Reason), f.Message, f.Fix}

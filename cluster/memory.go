@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pemba-authz/pemba/cluster/internal/wait"
+	"github.com/pemba-authz/pemba/internal/admission"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -22,22 +23,16 @@ import (
 // voter's memory does not fit into the others' either, and crashes them again
 // when they replay the log. So voters report their memory use to the leader,
 // which refuses to add data while one of them is full. The remaining memory is
-// a reserve for deletions, compactions, snapshots and restarts. internal/work/MEMORY.md explains
-// how the owners of the data share the store.
+// a reserve for deletions, compactions, snapshots and restarts. Package admission
+// divides the store among the owners of the data.
 
 const (
-	// These thresholds are shares of a voter's memory limit. As its data grows past them, the leader
-	// takes stronger measures.
-	shortMemory      = 0.5  // the history retention begins to shrink
-	minHistoryMemory = 0.6  // the history retention has shrunk to minRetention
-	fullMemory       = 0.65 // new data is refused unless it revokes access
-	exhaustedMemory  = 0.7  // the reserve for revocations ends
-	overdrawnMemory  = 0.72 // owners above their share lose their own parts of the reserve
-
+	// shortMemory is the share of the limit from which a node frees dead versions eagerly.
+	shortMemory = 0.5
+	// fullMemory is the share of the limit that the owners of the data divide.
+	fullMemory = 0.65
 	// maxMemory is the share of the limit that data and unfinished compactions may use together.
 	maxMemory = 0.85
-	// minRetention is the shortest history retention that a lack of memory can cause.
-	minRetention = time.Minute
 
 	// memoryInterval is how often a node measures its memory use.
 	memoryInterval = 500 * time.Millisecond
@@ -59,7 +54,7 @@ type memory struct {
 	// this node leads.
 	fullest atomic.Pointer[voterMemory]
 	// ledger decides, on a leader, which commands fit into the store.
-	ledger memoryLedger
+	ledger admission.Ledger
 	// isLoading is true while a snapshot is being loaded.
 	isLoading atomic.Bool
 	// applying is held while the state machine uses the store, and while the state is reloaded.
@@ -79,7 +74,7 @@ type memory struct {
 
 func newMemory(n *core, l *leadership, rounds *hashRounds) *memory {
 	m := &memory{core: n, leadership: l, hashRounds: rounds}
-	m.ledger.measure = m.sizeAndHoldings
+	m.ledger = admission.Ledger{Store: n.store, Measure: m.measureFullest, Limits: &admission.Limits{}}
 	if n.cfg.MemoryLimit > 0 {
 		// Allow no compactions until the memory use has been measured.
 		n.store.SetCopyBudget(0, false)
@@ -90,7 +85,9 @@ func newMemory(n *core, l *leadership, rounds *hashRounds) *memory {
 // voterMemory is the memory use that the voter id has reported.
 type voterMemory struct {
 	MemoryUse
-	id         string
+	id string
+	// excess is how many bytes more the voter used than this node at the same time.
+	excess     int64
 	reportedAt time.Time
 }
 
@@ -98,16 +95,9 @@ type voterMemory struct {
 // collects that of the other voters.
 func (mem *memory) watchMemory() {
 	for isRunning := true; isRunning; isRunning = wait.Sleep(mem.ctx, memoryInterval) {
-		settled := mem.ledger.settledBytes()
 		mem.measureMemory()
-		local := voterMemory{MemoryUse: mem.memoryUse(), id: mem.cfg.NodeID}
-		fullest := mem.fullestVoter()
-		mem.fullest.Store(fullest)
-		// A follower reports its own use, so that the ledger is ready if this node becomes the leader.
-		mem.ledger.report(*cmp.Or(fullest, &local), local.Used, settled)
-		if fullest == nil {
-			mem.ledger.inherit()
-		}
+		mem.fullest.Store(mem.fullestVoter())
+		mem.ledger.Expire()
 	}
 }
 
@@ -146,12 +136,7 @@ func (mem *memory) measureMemory() {
 // refusesData reports whether the leader may refuse new data because of a voter that uses u. It does so
 // before the limit is reached, for a command that would exceed it.
 func (mem *memory) refusesData(u MemoryUse) bool {
-	threshold := fullMemory
-	if newShares(mem.store.Holdings()).owners > 1 {
-		threshold = openPart * fullMemory
-	}
-	u.Used += min(2*store.MaxCommandBytes, u.Limit/16)
-	return u.Share() >= threshold
+	return u.Used+min(2*store.MaxCommandBytes, u.Limit/16) >= storeMemory(u, "").MaxShare()
 }
 
 // checkFit fails a nonvoter that has too little memory for the data. The
@@ -249,7 +234,7 @@ func (mem *memory) fullestVoter() *voterMemory {
 	reports := map[string]voterMemory{}
 	fullest := &voterMemory{}
 	for _, s := range mem.statusesOf(mem.ctx, mem.transport.Voters()) {
-		r := voterMemory{MemoryUse: s.Memory, id: s.ID, reportedAt: time.Now()}
+		r := voterMemory{MemoryUse: s.Memory, id: s.ID, excess: s.Memory.Used - mem.used.Load(), reportedAt: time.Now()}
 		if s.Problem != "" {
 			r = mem.reports[s.ID]
 		}
@@ -265,20 +250,25 @@ func (mem *memory) fullestVoter() *voterMemory {
 	return fullest
 }
 
-// sizeAndHoldings measures the replicated state and the part of each owner.
-func (mem *memory) sizeAndHoldings() (int64, []store.Holding) {
-	return mem.cfg.stateSize(mem.store), mem.store.Holdings()
+// storeMemory describes the memory for data on the voter id, which uses u.
+func storeMemory(u MemoryUse, id string) admission.Memory {
+	return admission.Memory{Used: u.Used, Capacity: int64(fullMemory * float64(u.Limit)), Node: "node " + id}
 }
 
-// shortenedRetention returns the effective history retention. Old versions take memory, so while a voter is
-// short of it, the configured retention shrinks linearly down to minRetention.
-func (mem *memory) shortenedRetention(configured time.Duration) time.Duration {
-	r := mem.fullest.Load()
-	if r == nil || r.Share() < shortMemory {
-		return configured
+// measureFullest returns what the fullest voter will use when it has applied as much as this node. Until a new
+// leader has reports, it takes itself for that voter.
+func (mem *memory) measureFullest() admission.Memory {
+	voter := cmp.Or(mem.fullest.Load(), &voterMemory{MemoryUse: mem.memoryUse(), id: mem.cfg.NodeID})
+	if voter.Limit <= 0 {
+		return admission.Memory{}
 	}
-	fraction := (minHistoryMemory - r.Share()) / (minHistoryMemory - shortMemory)
-	return max(min(configured, minRetention), time.Duration(fraction*float64(configured)))
+	return storeMemory(MemoryUse{Used: mem.cfg.stateSize(mem.store) + voter.excess, Limit: voter.Limit}, voter.id)
+}
+
+// shortenedRetention returns the history retention, which shrinks while a voter is short of memory.
+func (mem *memory) shortenedRetention(configured time.Duration) time.Duration {
+	voter := cmp.Or(mem.fullest.Load(), &voterMemory{})
+	return storeMemory(voter.MemoryUse, voter.id).Retention(configured)
 }
 
 // heapUse returns the live heap bytes as of the last garbage collection. If collect is true, it

@@ -37,7 +37,7 @@ func isFull(t *testing.T, n *Node) bool {
 	return err != nil
 }
 
-// If any voter is full, no node accepts new data. Deletions, reserved commands
+// If any voter is full, no node accepts new data. Deletions, exempt commands
 // and membership changes still work.
 func TestMemory_FullVoterKeepsNewDataOut(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
@@ -57,8 +57,10 @@ func TestMemory_FullVoterKeepsNewDataOut(t *testing.T) {
 					t.Errorf("a new tenant: %v, want ErrStoreFull", err)
 				}
 				propose(t, n, remove(1))
-				if out, err := n.ProposeReserved(t.Context(), write(2)); err != nil || out.Err() != nil {
-					t.Errorf("a reserved command through %s: %v, %v", id, err, out.Err())
+				exempt := write(2)
+				exempt.IsExempt = true
+				if out, err := n.Propose(t.Context(), exempt); err != nil || out.Err() != nil {
+					t.Errorf("an exempt command through %s: %v, %v", id, err, out.Err())
 				}
 			}
 			used[full].Store(64)
@@ -130,7 +132,7 @@ func TestMemory_ShortensTheHistory(t *testing.T) {
 			least, most time.Duration
 		}{
 			{61, time.Minute, 4 * time.Minute},
-			{55, 30 * time.Minute, 32 * time.Minute},
+			{52, 39 * time.Minute, 42 * time.Minute},
 			{40, time.Hour, time.Hour + 2*time.Minute},
 			{70, time.Minute, 4 * time.Minute},
 		} {
@@ -157,7 +159,7 @@ func TestMemory_HasAReserveForRevocations(t *testing.T) {
 		ids := l.startThree(t, used.limited)
 		ban := write(1)
 		ban.Revokes = true
-		for percent, want := range map[int64]error{66: nil, 71: ErrStoreFull} {
+		for percent, want := range map[int64]error{66: nil, 82: ErrStoreFull} {
 			used[ids[0]].Store(percent)
 			<-time.After(3 * memoryInterval)
 			for _, id := range ids {

@@ -69,8 +69,7 @@ type Proposals interface {
 
 // Group is a group of commands for the leader.
 type Group struct {
-	Entry    []byte   // the commands, encoded as a store entry
-	Reserved []uint32 // indexes of the commands that are accepted even if the store is full
+	Entry []byte // the commands, encoded as a store entry
 }
 
 // Result is the outcome of one command. Err is an error of the kind that Node.Propose returns.

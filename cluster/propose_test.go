@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -15,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pemba-authz/pemba/cluster/internal/transport"
+	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -135,54 +135,6 @@ func TestPropose_EachCallerGetsItsOwnOutcome(t *testing.T) {
 	})
 }
 
-func TestPropose_GroupsUpToLimits(t *testing.T) {
-	q := &proposer{core: &core{cfg: Config{MaxQueued: 1000}}, wake: make(chan struct{}, 1)}
-	add := func(size int) {
-		if err := q.add(&proposal{data: make([]byte, size)}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	for range 200 {
-		add(10)
-	}
-	add(maxGroupBytes * 2)
-	add(maxGroupBytes - 10)
-	add(10)
-	add(1)
-	var got []int
-	for group := q.take(); group != nil; group = q.take() {
-		got = append(got, len(group))
-	}
-	if fmt.Sprint(got) != "[128 72 1 2 1]" || !q.shares.IsEmpty() {
-		t.Errorf("got groups %v with the shares %v, want [128 72 1 2 1] and none", got, q.shares)
-	}
-}
-
-func TestPropose_OtherTenantsPassCommandsThatWait(t *testing.T) {
-	q := &proposer{core: &core{cfg: Config{MaxQueued: 1000}}, wake: make(chan struct{}, 1)}
-	// Each name consists of a tenant, a number, and optionally "m" for metadata or "d" for a large deletion.
-	for _, name := range strings.Fields("a1m a2m b1 a3 b2 a4m c1d b3m c2d c3 b4 d1") {
-		p := &proposal{data: []byte(name), tenant: name[:1], hasMetadata: name[2:] == "m"}
-		if name[2:] == "d" {
-			p.deleted = maxGroupDeleted + 1
-		}
-		if err := q.add(p); err != nil {
-			t.Fatal(err)
-		}
-	}
-	var got [][]string
-	for group := q.take(); group != nil; group = q.take() {
-		var names []string
-		for _, p := range group {
-			names = append(names, string(p.data))
-		}
-		got = append(got, names)
-	}
-	if want := "[[a1m b1 b2 d1] [a2m b3m] [a3 b4] [a4m] [c1d] [c2d c3]]"; fmt.Sprint(got) != want || !q.shares.IsEmpty() {
-		t.Errorf("groups %v, the shares %v, want %s", got, q.shares, want)
-	}
-}
-
 // The deletions of one revision must be limited even if the commands are small. A small command can
 // delete many tuples, or tuples with large contexts.
 func TestPropose_LimitsWhatARevisionDeletes(t *testing.T) {
@@ -225,7 +177,7 @@ func TestPropose_LimitsWhatARevisionDeletes(t *testing.T) {
 		for _, p := range pending {
 			out, err := p.Wait(t.Context())
 			commands[out.Revision]++
-			if err != nil || out.Code != store.OK || commands[out.Revision] > 1+maxGroupDeleted/(tuples*len(context)) {
+			if err != nil || out.Code != store.OK || commands[out.Revision] > 1+member.MaxGroupDeleted/(tuples*len(context)) {
 				t.Fatalf("operation %d: %+v, %v; commands by revision: %v", op, out, err, commands)
 			}
 		}
@@ -239,7 +191,7 @@ func TestPropose_LargeCommandsBeginAGroup(t *testing.T) {
 	var pending []Pending
 	for i := range maxInFlight + 4 {
 		c := write(i)
-		for j := range maxEstimatedUpdates {
+		for j := range member.MaxEstimatedUpdates {
 			tp := viewer(i)
 			tp.Subject.ID = fmt.Sprint("more", j)
 			c.Updates = append(c.Updates, store.Update{Op: store.OpDelete, Tuple: tp})
@@ -323,7 +275,9 @@ func requestID(at time.Time) string {
 
 func TestPropose_RefusesOverLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, g := gated(t, func(c *Config) { c.MaxQueued = 2 })
+		n, g := gated(t, nil)
+		// There is room for two small commands.
+		n.QueueBudget().Limit = 3 * member.CommandOverhead
 		big := write(1)
 		big.Records = []store.RecordUpdate{{Key: "big", Value: make([]byte, store.MaxCommandBytes)}}
 		if _, err := n.Propose(t.Context(), big); !errors.Is(err, ErrTooLarge) || !errors.Is(err, ErrNotProposed) {
@@ -390,30 +344,4 @@ func TestProposeError_KnowsWhatIsCertain(t *testing.T) {
 			t.Errorf("%v: %v, want %v", err, got, want)
 		}
 	}
-}
-
-// A command with many preconditions is small, but can take as long to apply as a full group.
-func TestPropose_PreconditionsCountTowardsGroupsAndRanks(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n, _ := gated(t, nil)
-		guarded := write(1)
-		absent := store.Precondition{Kind: store.PreRecordEquals, Record: "a"}
-		guarded.Preconditions = slices.Repeat([]store.Precondition{absent}, store.MaxPreconditions)
-		p := must(n.proposer.submit(t.Context(), guarded, &proposal{}))
-		must(p.Wait(t.Context()))
-		closed(t, n)
-
-		q := &proposer{core: &core{cfg: Config{MaxQueued: 1000}}, wake: make(chan struct{}, 1)}
-		for range 2 {
-			if err := q.add(&proposal{data: p.proposal.data, preconditions: p.proposal.preconditions}); err != nil {
-				t.Fatal(err)
-			}
-		}
-		if got := q.queue[1].rank - q.queue[0].rank; got < maxGroupBytes {
-			t.Errorf("got a distance of %d between the ranks, want at least %d", got, maxGroupBytes)
-		}
-		if got := len(q.take()); got != 1 {
-			t.Errorf("got a group of %d commands, want 1", got)
-		}
-	})
 }

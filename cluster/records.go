@@ -126,7 +126,7 @@ func (q *proposer) ensureSystemTenant(ctx context.Context) error {
 		return nil
 	}
 	// The outcome is ignored, because another node may have created the tenant in the meantime.
-	_, err := q.propose(ctx, store.Command{Kind: store.KindCreateTenant, Tenant: systemTenant, Actor: actor}, true)
+	_, err := q.propose(ctx, store.Command{Kind: store.KindCreateTenant, Tenant: systemTenant, Actor: actor})
 	return err
 }
 

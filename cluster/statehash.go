@@ -190,7 +190,7 @@ func (vf *verifier) writeSystemRecord(ctx context.Context, key, value string) er
 	out, err := vf.proposer.propose(ctx, store.Command{
 		Kind: store.KindWrite, Tenant: systemTenant, Actor: actor,
 		Records: []store.RecordUpdate{{Key: key, Value: []byte(value)}},
-	}, true)
+	})
 	if err != nil {
 		return err
 	}

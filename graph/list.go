@@ -90,8 +90,6 @@ type Cost struct {
 // Progress is the cost of a list so far.
 type Progress struct {
 	Reads int
-	// Bytes estimates the memory that the list holds.
-	Bytes int
 }
 
 // list holds the state that objectList and subjectList have in common. Lists are pooled, and keep the
@@ -203,9 +201,7 @@ func (l *list) emit(r Listed) {
 		r.ID = ""
 	}
 	if l.progress != nil {
-		// These are rough sizes in bytes, including hash slots. Each read may have added to a queue.
-		const perState, perWord, perRead = 40, 32, 4
-		*l.progress = Progress{Reads: l.rows.reads, Bytes: perState*len(l.states.entries) + perWord*len(l.listed.words) + perRead*l.rows.reads}
+		l.progress.Reads = l.rows.reads
 	}
 	l.stopped = !l.yield(r)
 }

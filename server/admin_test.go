@@ -117,11 +117,11 @@ func TestMetrics_HaveDocumentedNamesAndValues(t *testing.T) {
 		`pemba_ready`:                                                                           1,
 		`pemba_store_tuples`:                                                                    1,
 		`pemba_store_tenants`:                                                                   1,
-		`pemba_store_fullest_tenant_ratio{tenant="default"}`:                                    1. / 1_056_964_608,
+		`pemba_store_fullest_tenant_ratio{tenant="default"}`:                                    1. / 1_073_741_824,
 		`pemba_walks_total`:                                                                     2,
 		`pemba_cache_lookups_total{result="hit"}`:                                               0,
-		`pemba_streams{kind="lasting"}`:                                                         0,
-		`pemba_streams_limit{kind="read"}`:                                                      96,
+		`pemba_limit_used{limit="streams",pool="clients"}`:                                      0,
+		`pemba_limit_max{limit="reads",pool="clients"}`:                                         96,
 	} {
 		if value, ok := got[series]; !ok || value != want {
 			t.Errorf("%s is %v (%v), want %v", series, value, ok, want)

@@ -7,6 +7,7 @@ import (
 	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/internal/audit"
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -18,7 +19,8 @@ type backend interface {
 	Failed() <-chan struct{}
 	Err() error
 	Shutdown(deadline time.Time) error
-	DataSize() int64
+	// QueueBudget returns the budget of the commands that wait to be proposed.
+	QueueBudget() *work.Budget
 	// PinnedTenants returns the evicted tenants whose slow readers keep the node from loading others.
 	PinnedTenants() []string
 	JoinError() error

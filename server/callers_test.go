@@ -103,7 +103,7 @@ func TestCallers_WithIDTokens(t *testing.T) {
 	tokenEnd := end.Add(time.Hour)
 	c := dial(t, open(t, Config{OIDC: OIDCConfig{Issuer: issuer.URL, Audience: "pemba"}, KeysFile: writeFile(t, line,
 		"oidc:sub=eve may=check expires=2020-01-01",
-		"oidc:groups=platform may=all tenants=shop-* rate=100 reads=2000 expires="+end.Format(time.RFC3339),
+		"oidc:groups=platform may=all tenants=shop-* rate=100 expires="+end.Format(time.RFC3339),
 		"oidc:groups=support may=read",
 		"oidc:email=ann@example.com may=audit expires=2100-01-01", // after the token
 	)}))
@@ -121,7 +121,7 @@ func TestCallers_WithIDTokens(t *testing.T) {
 	platform := map[string]any{"groups": []string{"support", "platform"}, "email": "ann@example.com"}
 	c.expect("the first line that matches", issuer.Token(claims(platform)), &pembav1.WhoAmIResponse{
 		Name: "oidc:ann", Credential: "ID token", Scopes: []string{"check", "read", "write", "schema", "watch", "tenant", "audit"}, Tenants: []string{"shop-*"},
-		RequestsPerSecond: 100, ReadsPerSecond: 2000, ExpireTime: timestamppb.New(end),
+		RequestsPerSecond: 100, ExpireTime: timestamppb.New(end),
 	})
 	c.expect("a claim with one text", issuer.Token(claims(map[string]any{"email": "ann@example.com", "email_verified": true})),
 		&pembav1.WhoAmIResponse{Name: "oidc:ann", Credential: "ID token", Scopes: []string{"audit"}, ExpireTime: timestamppb.New(tokenEnd)})

@@ -118,7 +118,7 @@ func digestOf(lines []callerLine) string {
 	for _, l := range lines {
 		rights := l.rights
 		if rights != nil {
-			rights = &authz.Rights{Scopes: rights.Scopes, Expires: rights.Expires, Rate: rights.Rate, Reads: rights.Reads}
+			rights = &authz.Rights{Scopes: rights.Scopes, Expires: rights.Expires, Rate: rights.Rate}
 			rights.Tenants = slices.Compact(slices.Sorted(slices.Values(l.rights.Tenants)))
 		}
 		text := fmt.Sprintf("%s %x %s %v", l.label(), l.hash, formatRights(rights), l.isRefused)
@@ -199,7 +199,7 @@ func intersectRights(a, b *authz.Rights) (both *authz.Rights, ok bool) {
 	if b == nil {
 		return a, true
 	}
-	both = &authz.Rights{Scopes: a.Scopes & b.Scopes, Expires: a.Expires, Rate: lowerLimit(a.Rate, b.Rate), Reads: lowerLimit(a.Reads, b.Reads)}
+	both = &authz.Rights{Scopes: a.Scopes & b.Scopes, Expires: a.Expires, Rate: lowerLimit(a.Rate, b.Rate)}
 	if a.Expires.IsZero() || !b.Expires.IsZero() && b.Expires.Before(a.Expires) {
 		both.Expires = b.Expires
 	}
@@ -241,14 +241,14 @@ func formatRights(r *authz.Rights) string {
 	if r.Tenants != nil {
 		text += " tenants=" + strings.Join(r.Tenants, ",")
 	}
+	if r.MaxTenants > 0 {
+		text += fmt.Sprint(" max-tenants=", r.MaxTenants)
+	}
 	if !r.Expires.IsZero() {
 		text += " expires=" + r.Expires.UTC().Format(time.RFC3339Nano)
 	}
 	if r.Rate != nil {
 		text += fmt.Sprint(" rate=", r.Rate.PerSecond())
-	}
-	if r.Reads != nil {
-		text += fmt.Sprint(" reads=", r.Reads.PerSecond())
 	}
 	return text
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/admission"
 	"github.com/pemba-authz/pemba/internal/api/console"
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/api/openfga"
@@ -91,11 +92,11 @@ type Config struct {
 	// at most GOMEMLIMIT.
 	MemoryLimit int64
 
-	// CacheSize is the memory for cached decisions, in bytes. The default is 64 MiB or 1/16 of
+	// CacheSize is the memory for cached decisions, in bytes. The default is 64 MiB or 1/64 of
 	// MemoryLimit, whichever is less. A negative value disables the cache.
 	CacheSize int64
 
-	// SchemaCacheSize is the memory for compiled schemas, in bytes. The default is 256 MiB or 1/8 of
+	// SchemaCacheSize is the memory for compiled schemas, in bytes. The default is 256 MiB or 1/64 of
 	// MemoryLimit, whichever is less.
 	SchemaCacheSize int64
 
@@ -115,6 +116,10 @@ type Config struct {
 	// its indexes, and compares its data with that of the voters. The default is one hour. A negative
 	// value turns these checks off.
 	VerifyInterval time.Duration
+
+	// DefaultLimit is the limit, in bytes, of the tenants and organizations for which operators have set none. It must be
+	// at least 64 KiB, and should be the same on all nodes. By default there is no limit.
+	DefaultLimit int64
 
 	// MaxStaleness is how long after its last contact with a leader the node still answers requests
 	// with the consistency modes "any" and "at least". The value must be between 2 s and 24 h, and
@@ -201,20 +206,6 @@ func NewPlayground(files ...PlaygroundFile) (*Playground, error) {
 	return console.NewPlayground(files...)
 }
 
-// Compiling one schema may take the memory limit divided by schemaMemoryDivisor, or minSchemaMemory bytes
-// if that is more.
-const (
-	schemaMemoryDivisor = 32
-	minSchemaMemory     = 8 << 20
-)
-
-// questionMemory returns the bytes that large checks and lists may hold together, on a node with the given
-// memory limit and size of its data. They get what the data leaves of 60 % of the limit, and at least a 16th.
-func questionMemory(limit, data int64) int64 {
-	const minBytes = 16 << 20
-	return max(limit/10*6-data, limit/16, minBytes)
-}
-
 // withDefaults returns c with the defaults of this package in its zero fields.
 func (c Config) withDefaults() Config {
 	c.Addr = cmp.Or(c.Addr, "127.0.0.1:0")
@@ -223,8 +214,8 @@ func (c Config) withDefaults() Config {
 	}
 	c.NodeID = cmp.Or(c.NodeID, "n1")
 	c.MemoryLimit = cmp.Or(c.MemoryLimit, int64(gc.MemoryLimit()))
-	c.CacheSize = cmp.Or(c.CacheSize, min(64<<20, c.MemoryLimit/16))
-	c.SchemaCacheSize = cmp.Or(c.SchemaCacheSize, min(authz.DefaultSchemaCache, c.MemoryLimit/8))
+	c.CacheSize = cmp.Or(c.CacheSize, min(maxDecisionCache, c.budgetedMemory()/decisionCacheDivisor))
+	c.SchemaCacheSize = cmp.Or(c.SchemaCacheSize, min(authz.DefaultSchemaCache, c.budgetedMemory()/schemaCacheDivisor))
 	c.MaxDepth = cmp.Or(c.MaxDepth, graph.DefaultDepth)
 	c.MaxStaleness = cmp.Or(c.MaxStaleness, authz.DefaultMaxStaleness)
 	c.ForeignTokens = cmp.Or(c.ForeignTokens, "error")
@@ -336,6 +327,9 @@ func (c *Config) validate() error {
 	}
 	if c.MemoryLimit < minMemoryLimit {
 		return fmt.Errorf("--memory-limit %d: this is in bytes and too little; add a unit, for example 4GiB", c.MemoryLimit)
+	}
+	if c.DefaultLimit != 0 && c.DefaultLimit < admission.MinLimit {
+		return fmt.Errorf("--default-limit %d: this is in bytes and too little; use at least 64KiB", c.DefaultLimit)
 	}
 	if c.MaxStaleness < 2*time.Second || c.MaxStaleness > 24*time.Hour {
 		return fmt.Errorf("--max-staleness %s: it must be between 2s and 24h", c.MaxStaleness)

@@ -55,7 +55,7 @@ type conformanceNode struct {
 // shopKeys names several keys that are limited to the tenant "shop".
 var shopKeys = []string{"shop1", "shop2", "shop3", "shop4"}
 
-func openConformance(t *testing.T, setLimits func(*guard.Config)) *conformanceNode {
+func openConformance(t *testing.T, setLimits func(*guard.Config), changes ...func(*Config)) *conformanceNode {
 	t.Helper()
 	n := &conformanceNode{keys: &keys{file: filepath.Join(t.TempDir(), "keys"), of: map[string]string{}}, refused: map[string]int{}}
 	scopes := authz.AllScopes.Names()
@@ -76,7 +76,7 @@ func openConformance(t *testing.T, setLimits func(*guard.Config)) *conformanceNo
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.Server = open(t, Config{
+	config := Config{
 		KeysFile: n.keys.file, IAM: IAMConfig{MasterKey: credential.NewMasterKey().Text()}, Playground: playground,
 		ShutdownTimeout: time.Hour,
 		liveHeap:        n.heap.Load,
@@ -93,7 +93,11 @@ func openConformance(t *testing.T, setLimits func(*guard.Config)) *conformanceNo
 			registerTrialAPI(n.guard)
 			return n.guard
 		},
-	})
+	}
+	for _, change := range changes {
+		change(&config)
+	}
+	n.Server = open(t, config)
 	n.client = dial(t, n.Server)
 	return n
 }

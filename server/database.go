@@ -29,8 +29,8 @@ type DatabaseConfig struct {
 	URL string
 	// URLFile names a file with the URL, which keeps a password out of the command line. It excludes URL.
 	URLFile string
-	// Keep holds patterns such as "shop-*". The node loads the matching tenants before it is ready, and never
-	// evicts them.
+	// Keep holds patterns such as "shop-*". The node loads the matching tenants before it is ready, and evicts
+	// them last.
 	Keep []string
 	// EvictAtOnce makes the node evict each tenant as soon as it has been loaded. It is only for tests.
 	EvictAtOnce bool

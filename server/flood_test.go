@@ -199,6 +199,7 @@ func TestConformance_Floods(t *testing.T) {
 	const calls = 16
 	n := openConformance(t, func(c *guard.Config) {
 		c.MaxRequests, c.MaxReads, c.MaxStreams, c.MaxBytes, c.MaxStall = calls, 8, 8, 1<<20, time.Hour
+		c.MaxQuestionBytes, c.MaxResponseBytes = c.MaxBytes, c.MaxBytes
 	})
 	n.createTenant("bank")
 	tokens := map[guard.Auth]string{guard.AuthKey: n.keys.of["admin"], guard.AuthProbe: n.keys.of["admin"], guard.AuthFrontDoor: n.iamToken()}
@@ -320,7 +321,7 @@ func TestConformance_KeysOfATenantShareItsPart(t *testing.T) {
 
 // A context of many small values takes far more memory than its bytes, and so it counts as more.
 func TestConformance_DenseRequestsCountAsMore(t *testing.T) {
-	n := openConformance(t, func(c *guard.Config) { c.MaxBytes = 1 << 20 })
+	n := openConformance(t, func(c *guard.Config) { c.MaxQuestionBytes = 1 << 20 })
 	n.createTenant("shop")
 	key := n.keys.of["admin"]
 	// These calls announce most of the caller's share, and leave 68 KiB.
@@ -342,7 +343,7 @@ func TestConformance_DenseRequestsCountAsMore(t *testing.T) {
 
 // These contexts have 600 KB, and would take 50 MB once they are decoded.
 func TestConformance_ARequestWithTooManyValuesIsNotDecoded(t *testing.T) {
-	n := openConformance(t, func(c *guard.Config) { c.MaxBytes = 4 << 20 })
+	n := openConformance(t, func(c *guard.Config) { c.MaxQuestionBytes = 4 << 20 })
 	n.createTenant("shop")
 	nested := strings.Repeat(`{"":`, 25) + "0" + strings.Repeat("}", 25)
 	batch := &pb.BatchCheckRequest{Tenant: "shop"}

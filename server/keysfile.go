@@ -215,7 +215,7 @@ func parseRights(restrictions []string) (*authz.Rights, error) {
 	return r, nil
 }
 
-const knownRestrictions = "expected may=, tenants=, expires=, rate= or reads="
+const knownRestrictions = "expected may=, tenants=, max-tenants=, expires= or rate="
 
 // parseRestriction applies the restriction name=value to r.
 func parseRestriction(r *authz.Rights, name, value string) (err error) {
@@ -229,6 +229,11 @@ func parseRestriction(r *authz.Rights, name, value string) (err error) {
 			}
 			r.Tenants = append(r.Tenants, pattern)
 		}
+	case "max-tenants":
+		r.MaxTenants, err = strconv.Atoi(value)
+		if err != nil || r.MaxTenants < 1 {
+			return errors.New("expected a number of at least 1")
+		}
 	case "expires":
 		r.Expires, err = time.Parse(time.DateOnly, value)
 		if err != nil {
@@ -239,8 +244,6 @@ func parseRestriction(r *authz.Rights, name, value string) (err error) {
 		}
 	case "rate":
 		r.Rate, err = parseLimit(value)
-	case "reads":
-		r.Reads, err = parseLimit(value)
 	default:
 		return errors.New("unknown restriction; " + knownRestrictions)
 	}

@@ -44,8 +44,8 @@ func TestKeysFile_ABrokenLineIsNamed(t *testing.T) {
 		good + " expires=":                              "expected a date",
 		good + " rate=0":                                "expected a number per second",
 		good + " rate=-1":                               "expected a number per second",
-		good + " reads=1e6":                             "expected a number per second",
-		good + " reads=10000000000":                     "expected a number per second",
+		good + " rate=1e6":                              "expected a number per second",
+		good + " rate=10000000000":                      "expected a number per second",
 		"cert:billing":                                  `"may=" is missing`,
 		"cert:billing rate=5":                           `"may=" is missing`,
 		"cert: may=all":                                 "expected cert:NAME",
@@ -135,7 +135,7 @@ func TestParseRights(t *testing.T) {
 	type rights struct {
 		Scopes, Tenants string
 		Expires         string
-		Rate, Reads     int
+		Rate            int
 	}
 	const all = "check,read,write,schema,watch,tenant,cluster,backup,audit"
 	for text, want := range map[string]rights{
@@ -144,7 +144,7 @@ func TestParseRights(t *testing.T) {
 		"may=watch,check":                       {Scopes: "check,watch"},
 		"may=all tenants=shop-*,_iam,*":         {Scopes: "check,read,write,schema,watch,tenant,audit", Tenants: "shop-*,_iam,*"},
 		"tenants=shop":                          {Scopes: "check,read,write,schema,watch,tenant,audit", Tenants: "shop"},
-		"expires=2027-01-31 may=read reads=7":   {Scopes: "read", Expires: "2027-01-31T00:00:00Z", Reads: 7},
+		"expires=2027-01-31 may=read rate=7":    {Scopes: "read", Expires: "2027-01-31T00:00:00Z", Rate: 7},
 		"expires=2027-01-31T10:00:00Z may=read": {Scopes: "read", Expires: "2027-01-31T10:00:00Z"},
 	} {
 		r, err := parseRights(strings.Fields(text))
@@ -152,7 +152,7 @@ func TestParseRights(t *testing.T) {
 			t.Errorf("%s: %v", text, err)
 			continue
 		}
-		got := rights{Scopes: strings.Join(r.Scopes.Names(), ","), Tenants: strings.Join(r.Tenants, ","), Rate: r.Rate.PerSecond(), Reads: r.Reads.PerSecond()}
+		got := rights{Scopes: strings.Join(r.Scopes.Names(), ","), Tenants: strings.Join(r.Tenants, ","), Rate: r.Rate.PerSecond()}
 		if !r.Expires.IsZero() {
 			got.Expires = r.Expires.Format(time.RFC3339)
 		}

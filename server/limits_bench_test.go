@@ -44,7 +44,7 @@ func limitedServer(b *testing.B, greedy int) (addr string, keys map[string]strin
 	var lines []string
 	for name, restrictions := range map[string][]string{
 		"plain": nil, "greedy": {"may=check", fmt.Sprint("rate=", greedy)},
-		"scoped": {"may=check", "tenants=shop,default", "expires=2099-01-01", "rate=1000000000", "reads=1000000000"},
+		"scoped": {"may=check", "tenants=shop,default", "expires=2099-01-01", "rate=1000000000"},
 	} {
 		key, line, err := NewKey(name, restrictions...)
 		if err != nil {

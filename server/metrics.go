@@ -33,6 +33,8 @@ type metricSources struct {
 	stats    func() store.Stats
 	iamLayer *iamLayer
 	heap     *heapWatch
+	// budgets are those that do not belong to the guard.
+	budgets  []*work.Budget
 	upstream authz.Upstream
 	// backend sends the metrics of Raft or of the database.
 	backend func(metricWriter, *authz.Status)
@@ -57,7 +59,7 @@ func (m *metricSources) collect(out chan<- prometheus.Metric) {
 	if m.meter != nil {
 		e.requests(m.meter.Stats())
 	}
-	e.limits(m.guard)
+	e.limits(m.guard, m.budgets)
 	e.heap(m.heap)
 	e.counter("pemba_requests_with_ignored_fields_total", "JSON requests to the APIs of SpiceDB and OpenFGA in which unknown fields were ignored.",
 		m.guard.RequestsWithIgnoredFields())
@@ -148,17 +150,17 @@ func (w metricWriter) requests(methods []telemetry.MethodStats) {
 	}
 }
 
-// streamKinds maps the name of a stream limit to the "kind" label of the metric pemba_streams.
-var streamKinds = map[string]string{guard.LimitReads: "read", guard.LimitStreams: "lasting"}
-
-// limits sends how much of each limit of g is in use, and what the limits have refused.
-func (w metricWriter) limits(g *guard.Server) {
-	for _, u := range g.Usage() {
-		w.gauge("pemba_limit_used", "How much of a limit the callers of a pool hold.", float64(u.Used), "limit", u.Limit, "pool", u.Pool)
-		w.gauge("pemba_limit_max", "The limit for all callers of a pool; each gets a share of it.", float64(u.Max), "limit", u.Limit, "pool", u.Pool)
-		if kind := streamKinds[u.Limit]; kind != "" && u.Pool == guard.ClientPool {
-			w.gauge("pemba_streams", "Open streams, including lists and other reads.", float64(u.Used), "kind", kind)
-			w.gauge("pemba_streams_limit", "Maximum number of open streams; more are refused.", float64(u.Max), "kind", kind)
+// limits sends how much of the budgets of g and of the others is in use, and what the limits have refused.
+func (w metricWriter) limits(g *guard.Server, others []*work.Budget) {
+	all := g.Usage()
+	for _, b := range others {
+		all = append(all, guard.UsageOf(guard.ClientPool, b))
+	}
+	for _, u := range all {
+		w.gauge("pemba_limit_used", "How much of a budget the owners of a pool hold.", float64(u.Used), "limit", u.Limit, "pool", u.Pool)
+		w.gauge("pemba_limit_max", "The size of a budget; each owner gets a share of it.", float64(u.Max), "limit", u.Limit, "pool", u.Pool)
+		if u.Pool == guard.ClientPool {
+			w.gauge("pemba_limit_largest_holding", "How much of a budget the owner with the most holds.", float64(u.Most), "limit", u.Limit, "owner", u.Largest.String())
 		}
 	}
 	for reason, n := range g.Refusals() {
@@ -168,16 +170,15 @@ func (w metricWriter) limits(g *guard.Server) {
 }
 
 func (w metricWriter) heap(h *heapWatch) {
-	w.gauge("pemba_heap_live_bytes", "Heap that survived the last garbage collection; the node lowers its limits as this nears the memory limit.",
+	w.gauge("pemba_heap_live_bytes", "Heap that survived the last garbage collection; near the memory limit, the node ends reads and watches.",
 		float64(h.live()))
-	w.gauge("pemba_heap_caches_shrunk", "1 while the caches have a quarter of their sizes, because the heap has little room.", boolValue(h.hasSmallCaches.Load()))
 	w.counter("pemba_heap_ended_streams_total", "Reads, watches and backups that were ended because the heap was almost full.", h.endedReaders.Load())
 }
 
 func (w metricWriter) load(l work.Load) {
 	w.gauge("pemba_expensive_questions_waiting", "Expensive requests that are waiting for a slot.", float64(l.Waiting))
 	w.counter("pemba_expensive_questions_refused_total", "Expensive requests that were refused with OVERLOADED.", l.Refused)
-	w.counter("pemba_work_delayed_total", "Requests that waited for a turn, because their owner had much short work while others were served.", l.Delayed)
+	w.counter("pemba_work_delayed_total", "Requests that waited for a short slot, because their owner had much short work while others were served.", l.Delayed)
 	const help = "Processor time that was charged to a tenant, an organization or a caller that has used at least a second."
 	w.timeCounter("pemba_work_seconds_total", "Processor time that was charged to all owners together.", l.Charged)
 	// The server's own work is always listed, so that the metric exists from the start.

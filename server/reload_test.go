@@ -52,8 +52,8 @@ func TestReload_ABrokenKeysFileOnlyTakesRightsAway(t *testing.T) {
 		"other tenants":         {[]string{app + " tenants=a"}, []string{app + " tenants=b", typo}, nil},
 		"other rights": {
 			[]string{app + " may=check,read tenants=shop-*,a,_iam rate=5 expires=2200-01-01"},
-			[]string{app + " may=check,write tenants=shop-eu*,a* rate=9 reads=7 expires=2100-01-01", typo},
-			map[string]string{"app": "may=check tenants=a,shop-eu* expires=2100-01-01T00:00:00Z rate=5 reads=7"},
+			[]string{app + " may=check,write tenants=shop-eu*,a* rate=9 expires=2100-01-01", typo},
+			map[string]string{"app": "may=check tenants=a,shop-eu* expires=2100-01-01T00:00:00Z rate=5"},
 		},
 		"a broken claim":   {[]string{intern, staff}, []string{"oidc:groups=intern may=chek", staff}, map[string]string{"staff": "may=all"}},
 		"a removed claim":  {[]string{intern, staff}, []string{staff, typo}, map[string]string{"staff": "may=all"}},

@@ -342,16 +342,16 @@ func (s *Server) serve(ctx context.Context, node backend, m *monitor, listener n
 	defer endRetries()
 	stopAfterFunc := context.AfterFunc(ctx, func() { time.AfterFunc(c.ShutdownTimeout/2, endRetries) })
 	defer stopAfterFunc()
-	heap := newHeapWatch(c)
-	heap.pinnedTenants = node.PinnedTenants
+	heap := &heapWatch{log: c.Log, limit: c.budgetedMemory(), live: c.liveHeap, pinnedTenants: node.PinnedTenants}
 	service := authz.New(node, checker, authz.Options{
 		Directory:           node.directory(),
 		Upstream:            node.upstream(),
 		StartSpan:           m.spanStarter(node),
 		SchemaCache:         c.SchemaCacheSize,
-		MaxSchemaMemory:     max(minSchemaMemory, c.MemoryLimit/schemaMemoryDivisor),
-		QuestionMemory:      func() int64 { return min(questionMemory(c.MemoryLimit, node.DataSize()), heap.questionRoom.Load()) },
+		MaxSchemaMemory:     c.budgetedMemory() / schemaMemoryDivisor,
+		QuestionMemory:      c.budgetedMemory() / questionDivisor,
 		Limits:              graph.Limits{Depth: c.MaxDepth},
+		DefaultLimit:        c.DefaultLimit,
 		MaxStaleness:        c.MaxStaleness,
 		FallBackToAny:       c.FallBackToAny,
 		ReportAge:           guard.ReportAge,
@@ -392,7 +392,7 @@ func (s *Server) serve(ctx context.Context, node backend, m *monitor, listener n
 		PublicURL:     c.publicURL(),
 		LogSlow:       c.LogSlow,
 		MaxTokenBytes: c.OIDC.maxTokenBytes(),
-	}.WithMemory(c.MemoryLimit)
+	}.WithMemory(c.budgetedMemory())
 	guardConfig.TrustedProxies, err = guard.ParseProxies(c.TrustedProxies)
 	if err != nil {
 		return fmt.Errorf("--trusted-proxies %w", err)
@@ -436,6 +436,7 @@ func (s *Server) serve(ctx context.Context, node backend, m *monitor, listener n
 		backend:   node.collect,
 		iamLayer:  iamLayer,
 		heap:      heap,
+		budgets:   append(service.Budgets(), node.QueueBudget()),
 		tls:       s.tls,
 		nodeTLS:   s.nodeTLS,
 		callers:   s.callers,
@@ -446,7 +447,7 @@ func (s *Server) serve(ctx context.Context, node backend, m *monitor, listener n
 		auditShortfalls: node.AuditShortfalls,
 	})
 	s.jobs.every(healthInterval, updateHealth(service, guardServer))
-	s.jobs.every(heapInterval, func() { heap.adjust(time.Now(), service, guardServer) })
+	s.jobs.every(heapInterval, func() { heap.check(time.Now(), service, guardServer) })
 
 	// Scheduled backups use the node, so unlike s.jobs they must stop before the node closes.
 	scheduled := newJobs()

@@ -27,7 +27,6 @@ const bytesPerElement = 256
 
 func newCompaction(from *generation) *compaction {
 	to := newGeneration(from.syms, from.floor)
-	to.creator = from.creator
 	return &compaction{from: from, to: to, changes: from.log.changes.first}
 }
 

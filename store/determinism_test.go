@@ -62,7 +62,7 @@ func (l *mixedLog) entry() []Command {
 
 func (l *mixedLog) write(tenant string, now int64) Command {
 	r := l.r
-	c := Command{Kind: KindWrite, Tenant: tenant, Owner: []string{"", "org1", "org2"}[r.IntN(3)]}
+	c := Command{Kind: KindWrite, Tenant: tenant, Organization: []string{"", "org1", "org2"}[r.IntN(3)]}
 	seen := map[tuple.Key]bool{}
 	for range []int{0, 1, 5, 150}[r.IntN(4)] {
 		u := Update{Op: []Op{OpTouch, OpTouch, OpDelete}[r.IntN(3)], Tuple: crowdedTuple(r, 0)}

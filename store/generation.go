@@ -48,8 +48,6 @@ type generation struct {
 	floor uint64
 	// syms holds the names and shapes that the tenant has used. All its generations share it.
 	syms *Symbols
-	// creator is the actor that created the tenant.
-	creator string
 
 	// strings holds the names of objects and the contexts of caveats.
 	strings arena

@@ -5,29 +5,24 @@ import (
 	"errors"
 	"fmt"
 	"sort"
+	"strings"
+
+	"github.com/pemba-authz/pemba/internal/work"
 )
 
-// MaxOwnerName limits Command.Owner, in bytes.
-const MaxOwnerName = 128
+// maxOrganization limits Command.Organization, in bytes.
+const maxOrganization = 128
 
-// An Owner is whoever memory is charged to: a tenant, or one of several parties that share a tenant,
-// such as an organization of the IAM.
-type Owner struct {
-	Tenant string
-	// Name is the Command.Owner of the writes. It is empty for the tenant itself.
-	Name string
-}
-
-// String returns the owner as error messages name it.
-func (o Owner) String() string {
-	if o.Name != "" {
-		return o.Name
+// Owner returns the owner that c is charged to: its organization if it names one, and otherwise its tenant.
+func (c *Command) Owner() work.Owner {
+	if c.Organization != "" {
+		return work.Organization(c.Organization)
 	}
-	return fmt.Sprintf("tenant %q", o.Tenant)
+	return work.Tenant(strings.TrimPrefix(c.Tenant, RestoringPrefix))
 }
 
-// RecordOwner returns the Command.Owner that has written the record key, or "" if there is no such record.
-func (v View) RecordOwner(key string) string {
+// RecordOrganization returns the Command.Organization that has written the record key, or "" if there is no such record.
+func (v View) RecordOrganization(key string) string {
 	record := v.g.records.at(key, v.rev)
 	if record == nil {
 		return ""
@@ -35,11 +30,11 @@ func (v View) RecordOwner(key string) string {
 	return v.g.syms.Name(record.owner)
 }
 
-// ownership records which named owner has written each tuple version of a generation, and how much
+// ownership records which organization has written each tuple version of a generation, and how much
 // memory each has. A version stays charged to its writer, whoever deletes it. In a tenant whose
-// commands name no owner, the ownership stays empty.
+// commands name no organization, the ownership stays empty.
 type ownership struct {
-	// marks ascends by reference. The versions before the first mark have no named owner.
+	// marks ascends by reference. The versions before the first mark have no organization.
 	marks slab[ownerMark]
 	// accounts holds the memory of each owner. Only the writer accesses it.
 	accounts map[Sym]ownerAccount
@@ -82,7 +77,7 @@ func (o *ownership) mark(ref uint32, owner Sym) {
 	o.marks.publish()
 }
 
-// charge adds to the account of a named owner. It does nothing for the owner 0.
+// charge adds to the account of an organization. It does nothing for the owner 0.
 func (o *ownership) charge(owner Sym, change ownerAccount) {
 	if owner == 0 {
 		return
@@ -166,7 +161,7 @@ func (l *loader) loadOwners(r *reader) error {
 	}
 	g := l.cur.g
 	for len(r.data) > 0 && r.err == nil {
-		first, name := r.uvarint(), r.string()
+		first, owner := r.uvarint(), l.readOwner(r)
 		previous := uint64(0)
 		if n := g.owners.marks.len(); n > 0 {
 			previous = uint64(g.owners.marks.at(n).first)
@@ -174,9 +169,18 @@ func (l *loader) loadOwners(r *reader) error {
 		if r.err == nil && (first <= previous || first > uint64(g.versions.len())) {
 			return fmt.Errorf("an owner from tuple version %d on, after one from %d on, of %d versions", first, previous, g.versions.len())
 		}
-		g.owners.mark(uint32(first), g.syms.Intern(name))
+		g.owners.mark(uint32(first), owner)
 	}
 	return r.end()
+}
+
+// readOwner reads the ID of an organization, which is empty for the tenant itself.
+func (l *loader) readOwner(r *reader) Sym {
+	id := r.string()
+	if l.format == oldestSnapshotFormat {
+		id = strings.TrimPrefix(id, "organization-manager.organization/")
+	}
+	return l.cur.g.syms.Intern(id)
 }
 
 // chargeLoadedVersions charges the tuple versions of a restored generation according to its marks.

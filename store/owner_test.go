@@ -8,9 +8,10 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/internal/testing/allocations"
+	"github.com/pemba-authz/pemba/internal/work"
 )
 
-// The size of a named owner must depend only on what it has written and on the horizon, whatever
+// The size of an organization must depend only on what it has written and on the horizon, whatever
 // compactions and restores have happened, and whoever deletes its data.
 func TestOwnerSize_SurvivesCompactionsAndRestores(t *testing.T) {
 	const seed = 1
@@ -27,7 +28,7 @@ func TestOwnerSize_SurvivesCompactionsAndRestores(t *testing.T) {
 	applyAll(Command{Kind: KindInit, ClusterID: "c", Tenant: "default", Actor: "root"})
 	for step := range 600 {
 		c := write(t, []Op{OpTouch, OpDelete}[rng.IntN(2)], fmt.Sprintf("doc:%d#viewer@user:ann", rng.IntN(20)))
-		c.Owner = owners[rng.IntN(len(owners))]
+		c.Organization = owners[rng.IntN(len(owners))]
 		c.Records = []RecordUpdate{{Key: fmt.Sprint(rng.IntN(10)), Value: make([]byte, rng.IntN(100))}}
 		if rng.IntN(3) == 0 {
 			c.Records[0].Value, c.Records[0].Delete = nil, true
@@ -44,8 +45,8 @@ func TestOwnerSize_SurvivesCompactionsAndRestores(t *testing.T) {
 			}
 		}
 		for name, s := range map[string]sizedStore{"compacted": compacted, "restored": restored} {
-			owner := Owner{Tenant: "default", Name: owners[step%2]}
-			if got, want := s.OwnerSize(owner), plain.OwnerSize(owner); got != want || step > 20 && want == 0 {
+			owner := work.Organization(owners[step%2])
+			if got, want := s.OwnerSize("default", owner), plain.OwnerSize("default", owner); got != want || step > 20 && want == 0 {
 				t.Fatalf("seed %d, step %d: the %s store has %d bytes of %s, want %d and more than 0", seed, step, name, got, owner, want)
 			}
 		}
@@ -63,28 +64,28 @@ func TestOwnerSize_SurvivesCompactionsAndRestores(t *testing.T) {
 	}
 	applyAll(Command{Kind: KindHorizon, Horizon: plain.Revision()})
 	for _, s := range []sizedStore{plain, compacted, restored} {
-		for _, h := range s.Holdings() {
-			if h.Owner.Name != "" && (h.HasData || s.OwnerSize(h.Owner) != 0) || h.Owner.Name == "" && h.Creator != "root" {
-				t.Errorf("got %+v with the size %d, want no data of named owners, and the creator root", h, s.OwnerSize(h.Owner))
+		for _, id := range owners[:2] {
+			if got := s.OwnerSize("default", work.Organization(id)); got != 0 {
+				t.Errorf("got %d bytes of organization %s, want none", got, id)
 			}
 		}
 	}
 }
 
 func TestHash_CoversOwners(t *testing.T) {
-	hashOf := func(creator, ofTuple, ofRecord string) [32]byte {
+	hashOf := func(ofTuple, ofRecord string) [32]byte {
 		s := sizedStore{New(Options{})}
-		s.apply(Command{Kind: KindInit, ClusterID: "c", Tenant: "default", Actor: creator})
+		s.apply(Command{Kind: KindInit, ClusterID: "c", Tenant: "default"})
 		c := write(t, OpTouch, "doc:a#viewer@user:ann")
-		c.Owner = ofTuple
+		c.Organization = ofTuple
 		s.apply(c)
-		s.apply(Command{Kind: KindWrite, Tenant: "default", Owner: ofRecord, Records: []RecordUpdate{{Key: "k"}}})
+		s.apply(Command{Kind: KindWrite, Tenant: "default", Organization: ofRecord, Records: []RecordUpdate{{Key: "k"}}})
 		_, sum := s.Hash()
 		return sum
 	}
-	distinct := map[[32]byte]bool{hashOf("a", "a", "a"): true, hashOf("b", "a", "a"): true, hashOf("a", "b", "a"): true, hashOf("a", "a", "b"): true}
-	if len(distinct) != 4 {
-		t.Errorf("got %d different hashes, want 4", len(distinct))
+	distinct := map[[32]byte]bool{hashOf("a", "a"): true, hashOf("b", "a"): true, hashOf("a", "b"): true}
+	if len(distinct) != 3 {
+		t.Errorf("got %d different hashes, want 3", len(distinct))
 	}
 }
 

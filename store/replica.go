@@ -66,10 +66,6 @@ func (s *Store) captureReplica(tenant string, incarnation uint64) (*Capture, *ge
 	if system != nil && system != ts && system.gen.Load().records.at(PredecessorsRecord, st.revision) != nil {
 		c.tenants = append(c.tenants, system.capture())
 	}
-	for i := range c.tenants {
-		// A replica must not learn the name of another key.
-		c.tenants[i].creator = ""
-	}
 	return c, ts.gen.Load(), nil
 }
 

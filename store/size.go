@@ -1,8 +1,9 @@
 package store
 
 import (
-	"strings"
 	"unsafe"
+
+	"github.com/pemba-authz/pemba/internal/work"
 )
 
 // These constants estimate the memory that one item takes, in bytes.
@@ -62,51 +63,37 @@ func (s *Store) Size() int64 {
 	return size
 }
 
-// A Holding is the part of Store.Size that one owner holds.
-type Holding struct {
-	Owner Owner
-	// Creator is the Command.Actor that created the tenant. For a named owner, it is the tenant's name.
-	Creator string
-	Bytes   int64
-	// HasData is false for a tenant without tuples and records, and for what a reserved tenant holds
-	// apart from its named owners.
-	HasData bool
-}
-
-// Holdings divides Size among the owners, in no particular order. It visits the named owners of
-// one tenant without releasing the writer's lock.
-func (s *Store) Holdings() []Holding {
-	all := make([]Holding, 0, s.state.Load().tenants.len())
-	s.eachTenant(func(ts *tenantState) {
-		g, name := ts.gen.Load(), ts.info.Name
-		rest := g.heldBytes() + ts.requests.bytes
-		for owner, account := range g.owners.accounts {
-			named := Owner{Tenant: name, Name: g.syms.Name(owner)}
-			all = append(all, Holding{Owner: named, Creator: name, Bytes: account.held, HasData: account.held > account.dead})
-			rest -= account.held
-		}
-		isReserved := strings.HasPrefix(strings.TrimPrefix(name, RestoringPrefix), "_")
-		hasData := !isReserved && (g.versions.len() > 0 || g.records.bytes > 0)
-		all = append(all, Holding{Owner: Owner{Tenant: name}, Creator: g.creator, Bytes: max(rest, 0), HasData: hasData})
-	})
-	return all
-}
-
-// OwnerSize estimates the memory, in bytes, of an owner's tuples and records with their history. The
-// size of a tenant includes its symbols, the outcomes of its requests, and its named owners. Unlike
-// Size, the result falls as soon as the horizon passes a deletion, without waiting for a compaction.
-// It is 0 if the owner does not exist.
-//
-// The result may differ between nodes. OwnerSize waits until no write is in progress.
-func (s *Store) OwnerSize(owner Owner) int64 {
+// Holding returns the part of Size that an owner holds in a tenant, or 0 if there is no such tenant. Unless the
+// owner is an organization, that is the whole tenant. Holding waits until no write is in progress.
+func (s *Store) Holding(tenant string, owner work.Owner) int64 {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
-	ts := s.state.Load().tenant(owner.Tenant)
+	ts := s.state.Load().tenant(tenant)
 	if ts == nil {
 		return 0
 	}
 	g := ts.gen.Load()
-	if owner.Name != "" {
+	if owner.Kind == work.KindOrganization {
+		return g.owners.accounts[g.syms.Lookup(owner.Name)].held
+	}
+	return g.heldBytes() + ts.requests.bytes
+}
+
+// OwnerSize estimates the memory, in bytes, of an owner's tuples and records with their history. The
+// size of a tenant includes its symbols, the outcomes of its requests, and its organizations. Unlike
+// Holding, the result falls as soon as the horizon passes a deletion, without waiting for a compaction.
+// It is 0 if the owner does not exist.
+//
+// The result may differ between nodes. OwnerSize waits until no write is in progress.
+func (s *Store) OwnerSize(tenant string, owner work.Owner) int64 {
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
+	ts := s.state.Load().tenant(tenant)
+	if ts == nil {
+		return 0
+	}
+	g := ts.gen.Load()
+	if owner.Kind == work.KindOrganization {
 		account := g.owners.accounts[g.syms.Lookup(owner.Name)]
 		return account.held - account.dead
 	}
@@ -145,6 +132,9 @@ func (c *Command) Growth() int64 {
 	}
 	return size
 }
+
+// OnlyRevokes reports whether c only takes access away or only deletes.
+func (c *Command) OnlyRevokes() bool { return c.Revokes || !c.AddsData() }
 
 // AddsData reports whether c creates a tenant or writes a tuple or a record. A command that only
 // deletes may still take memory for the outcome of its request ID.

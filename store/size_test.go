@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/internal/testing/allocations"
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -81,7 +82,7 @@ func TestSize_FollowsTheHeap(t *testing.T) {
 				}
 			}
 			heap := allocations.LiveHeap() - before
-			size, tenant := s.Size(), s.OwnerSize(Owner{Tenant: "t"})
+			size, tenant := s.Size(), s.OwnerSize("t", work.Tenant("t"))
 			t.Logf("%s: heap %d, Size %.2f, OwnerSize %.2f", name, heap, float64(size)/float64(heap), float64(tenant)/float64(heap))
 			if size < heap*4/5 || size > heap*3/2 || tenant < heap*2/3 || tenant > heap*3/2 {
 				t.Errorf("%s: got Size %d and OwnerSize %d, want both near the heap's growth of %d bytes", name, size, tenant, heap)

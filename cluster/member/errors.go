@@ -8,8 +8,8 @@ package member
 import (
 	"context"
 	"errors"
-	"fmt"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -34,7 +34,7 @@ var (
 	ErrDiskFull   = errors.New("the disk is almost full")
 	// ErrDiskHangs means that the node cannot apply new revisions for now, but other nodes can.
 	ErrDiskHangs = errors.New("the disk of this node hangs")
-	// ErrStoreFull means that a voter has no memory left for the command's owner. See StoreFullError.
+	// ErrStoreFull means that the command's owner has reached its limit or its share of the memory. See StoreFullError.
 	ErrStoreFull = errors.New("the store is full")
 	ErrFuture    = errors.New("the revision is newer than the cluster's newest")
 	ErrClosed    = errors.New("the node is closed")
@@ -59,8 +59,10 @@ type Pending interface {
 	Wait(ctx context.Context) (store.Outcome, error)
 }
 
-// A StoreFullError says why the leader has no memory for a command. It wraps ErrStoreFull.
+// A StoreFullError says why there is no room for a command. It wraps ErrStoreFull.
 type StoreFullError struct {
+	// IsLimit says that the owner has reached its own limit, rather than its share of the memory.
+	IsLimit bool
 	// Message names the command's owner and the limit that it has reached.
 	Message string
 	// Fix says how to get more room.
@@ -70,18 +72,10 @@ type StoreFullError struct {
 func (e *StoreFullError) Error() string { return e.Message + "; " + e.Fix }
 func (e *StoreFullError) Unwrap() error { return ErrStoreFull }
 
-// A QueueFullError refuses a command because its owner has used up its share of the commands that may wait
-// to be proposed. It wraps ErrOverloaded.
-type QueueFullError struct {
-	// Owner is a tenant or an organization, such as "tenant shop".
-	Owner string
-	// Unit is "writes" or "bytes of writes". Waiting, Share and Max are in this unit.
-	Unit                string
-	Waiting, Share, Max int
+// Reason returns the reason of the error for clients.
+func (e *StoreFullError) Reason() apierr.Reason {
+	if e.IsLimit {
+		return apierr.TenantFull
+	}
+	return apierr.StoreFull
 }
-
-func (e *QueueFullError) Error() string {
-	return fmt.Sprintf("%s has %d %s waiting, and its share is %d of this node's limit of %d", e.Owner, e.Waiting, e.Unit, e.Share, e.Max)
-}
-
-func (e *QueueFullError) Unwrap() error { return ErrOverloaded }

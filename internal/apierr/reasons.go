@@ -377,9 +377,6 @@ const (
 	// RateLimit has the code RESOURCE_EXHAUSTED. The caller sends more requests per second to this
 	// node than it may. Wait as long as the error says.
 	RateLimit Reason = "RATE_LIMIT"
-	// ReadsRateLimit has the code RESOURCE_EXHAUSTED. The caller's requests read more tuples per
-	// second on this node than they may. Wait as long as the error says.
-	ReadsRateLimit Reason = "READS_RATE_LIMIT"
 	// TooManyRequests has the code RESOURCE_EXHAUSTED. The caller has used up its share of the
 	// node's open requests. Send fewer requests at a time.
 	TooManyRequests Reason = "TOO_MANY_REQUESTS"
@@ -403,8 +400,9 @@ const (
 	// SlowReader has the code RESOURCE_EXHAUSTED. The stream ended because its client read too
 	// slowly. Read faster. For a Watch, the metadata has the token to resume from.
 	SlowReader Reason = "SLOW_READER"
-	// TenantFull has the code RESOURCE_EXHAUSTED. The tenant has reached its limit. Delete tuples,
-	// or raise the limit with TenantService.SetTenantLimit.
+	// TenantFull has the code RESOURCE_EXHAUSTED. The tenant has reached its limit, or has written
+	// twice as much in this hour. Delete tuples, wait, or raise the limit with
+	// TenantService.SetTenantLimit.
 	TenantFull Reason = "TENANT_FULL"
 	// StoreFull has the code RESOURCE_EXHAUSTED. A voter's memory is almost full and the tenant or
 	// organization has used its share, or the tenant has as many tuple versions as it can hold.

@@ -252,8 +252,6 @@ var sections = []Section{
 	{Source: SourceServer, Title: "A limit is reached", Entries: []Entry{
 		{"RATE_LIMIT", CodeResourceExhausted,
 			"The caller sends more requests per second to this node than it may. Wait as long as the error says."},
-		{"READS_RATE_LIMIT", CodeResourceExhausted,
-			"The caller's requests read more tuples per second on this node than they may. Wait as long as the error says."},
 		{"TOO_MANY_REQUESTS", CodeResourceExhausted,
 			"The caller has used up its share of the node's open requests. Send fewer requests at a time."},
 		{"TOO_MANY_READS", CodeResourceExhausted,
@@ -270,7 +268,7 @@ var sections = []Section{
 		{"SLOW_READER", CodeResourceExhausted,
 			"The stream ended because its client read too slowly. Read faster. For a Watch, the metadata has the token to resume from."},
 		{"TENANT_FULL", CodeResourceExhausted,
-			"The tenant has reached its limit. Delete tuples, or raise the limit with TenantService.SetTenantLimit."},
+			"The tenant has reached its limit, or has written twice as much in this hour. Delete tuples, wait, or raise the limit with TenantService.SetTenantLimit."},
 		{"STORE_FULL", CodeResourceExhausted,
 			"A voter's memory is almost full and the tenant or organization has used its share, or the tenant has as many tuple versions as it can hold. " +
 				"Delete tuples, or give the nodes more memory. Deleted tuples count until they leave the history."},

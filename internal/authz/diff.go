@@ -146,7 +146,7 @@ func (s *Service) schemaRefusal(ctx context.Context, v store.View, source string
 	if err != nil {
 		return nil, err
 	}
-	err = s.checkSchemaLimit(&store.Command{Tenant: v.Tenant(), Records: records}, next.Size())
+	err = s.previewLimit(&store.Command{Tenant: v.Tenant(), Records: records, CompiledSize: next.Size()})
 	if errors.As(err, &refusal) {
 		return refusal, nil
 	}

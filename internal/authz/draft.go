@@ -31,7 +31,7 @@ func (s *Service) ValidateSchema(ctx context.Context, source string) (*Draft, er
 	if err != nil {
 		return nil, err
 	}
-	reserved.release()
+	reserved.Release()
 	return d, nil
 }
 

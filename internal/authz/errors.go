@@ -224,16 +224,13 @@ func tupleError(err error) *Error {
 func contextError(err error) *Error {
 	var (
 		known    *Error
-		overload *work.OverloadError
-		memory   *work.MemoryError
+		overload *work.BudgetError
 	)
 	switch {
 	case errors.As(err, &known):
 		return known
 	case errors.As(err, &overload):
 		return overloaded(overload)
-	case errors.As(err, &memory):
-		return memoryExhausted(memory)
 	case errors.Is(err, work.ErrExpensive):
 		return errExpensive
 	case errors.Is(err, context.DeadlineExceeded):
@@ -283,7 +280,11 @@ func nodeError(err error) *Error {
 	case is(member.ErrStoreFull):
 		e := &Error{Reason: apierr.StoreFull, Message: "the cluster's memory is almost full", Fix: "delete data, or raise --memory-limit", Err: err}
 		if full, ok := errors.AsType[*member.StoreFullError](err); ok {
-			e.Message, e.Fix = full.Message, full.Fix
+			e.Reason, e.Message, e.Fix = full.Reason(), full.Message, full.Fix
+		}
+		if e.Reason == apierr.TenantFull {
+			e.Field = "tenant"
+			e.Fix += `, or ask the operator to raise the limit with "pemba tenant limit"`
 		}
 		return e
 	case is(member.ErrFuture):
@@ -318,13 +319,13 @@ func unknownTenant(name string) *Error {
 		Message: fmt.Sprintf("there is no tenant %q", truncate(name)), Fix: "use an existing tenant; \"pemba whoami\" shows which ones the caller may use"}
 }
 
-// writesOverloaded converts member.ErrOverloaded. Only a refusal by this node names the owner.
+// writesOverloaded converts member.ErrOverloaded. Only a refusal by this node has the numbers of the owner.
 func writesOverloaded(err error) *Error {
-	e := &Error{Reason: apierr.Overloaded, Message: "too many writes of this tenant or organization are waiting",
-		Fix: "send fewer writes at a time and try again; the limit is fixed, but faster disks shorten the queue", Err: err}
-	if full, ok := errors.AsType[*member.QueueFullError](err); ok {
-		e.Message = full.Error()
-		e.Metadata = map[string]string{"owner": full.Owner}
+	if refusal, ok := errors.AsType[*work.BudgetError](err); ok {
+		e := BudgetError(apierr.Overloaded, refusal)
+		e.Err = err
+		return e
 	}
-	return e
+	return &Error{Reason: apierr.Overloaded, Message: "this tenant or organization has used its share of the leader's budget " + member.QueueBudgetName,
+		Fix: "send fewer writes at a time and try again", Metadata: map[string]string{"budget": member.QueueBudgetName}, Err: err}
 }

@@ -1,11 +1,12 @@
 package authz
 
 import (
-	"container/list"
+	"cmp"
 	"runtime"
 	"slices"
 	"weak"
 
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -43,53 +44,48 @@ func (g *graphs) remember(c *tenantSchema) {
 	}
 }
 
-// trim evicts schemas until the cache is within its limit. It never evicts keep, and it takes only from
-// tenants that hold more than an equal share. Among their schemas, the least recently used go first.
-func (g *graphs) trim(keep *tenantSchema) {
+// trim evicts schemas after grown has been added or has grown. It never evicts grown itself. The tenant of grown first
+// loses what exceeds its share. If the cache is then still too large, the least recently used schemas go.
+func (g *graphs) trim(grown *tenantSchema) {
 	if g.size <= g.maxBytes {
 		return
 	}
-	held, room := g.holdings()
-	share := room / int64(max(1, len(held)))
+	// Pinned schemas take at most half of the cache, because any organization can enlarge the IAM's schema with its roles.
+	pinned := g.sizeOfAll(g.isPinned)
+	room := max(g.maxBytes-pinned, g.maxBytes/2)
+	isOwn := func(c *tenantSchema) bool { return c.origin.tenant == grown.origin.tenant && !g.isPinned(c) }
+	others := g.size - pinned - g.sizeOfAll(isOwn)
+	share := work.Share(work.OwnerPart, room, others, 0)
+	g.evictDownTo(pinned+others+share, func(c *tenantSchema) bool { return c != grown && isOwn(c) })
+	g.evictDownTo(pinned+room, func(c *tenantSchema) bool { return c != grown && !g.isPinned(c) })
+}
+
+// evictDownTo evicts the least recently used of the selected schemas until the cache has at most size bytes.
+func (g *graphs) evictDownTo(size int64, isSelected func(*tenantSchema) bool) {
 	// A schema that was used since it was last considered gets a second chance, so two rounds are needed.
 	next := g.order.Front()
-	for visits := 2 * g.order.Len(); visits > 0 && g.size > g.maxBytes && g.order.Len() > 2; visits-- {
+	for visits := 2 * g.order.Len(); visits > 0 && g.size > size && g.order.Len() > 2; visits-- {
 		e := next
-		next = g.after(e)
-		c := e.Value.(*tenantSchema)
-		switch {
-		case c == keep || held[c.origin.tenant] <= share || g.isPinned(c):
+		next = cmp.Or(e.Next(), g.order.Front())
+		switch c := e.Value.(*tenantSchema); {
+		case !isSelected(c):
 			// The schema stays.
 		case c.used.Swap(false):
 			g.order.MoveToBack(e)
 		default:
-			held[c.origin.tenant] -= c.sharedSize()
 			g.evict(c)
 		}
 	}
 }
 
-// after returns the element that follows e in g.order, or the first element if e is the last.
-func (g *graphs) after(e *list.Element) *list.Element {
-	if next := e.Next(); next != nil {
-		return next
-	}
-	return g.order.Front()
-}
-
-// holdings returns the bytes that each tenant holds in schemas that can be evicted, and the part of
-// maxBytes that is left for such schemas. That is at least half, because any organization can enlarge the
-// IAM's schema with its roles.
-func (g *graphs) holdings() (held map[tenantID]int64, room int64) {
-	held, room = map[tenantID]int64{}, g.maxBytes
+// sizeOfAll returns the bytes of the selected schemas.
+func (g *graphs) sizeOfAll(isSelected func(*tenantSchema) bool) (size int64) {
 	for e := g.order.Front(); e != nil; e = e.Next() {
-		if c := e.Value.(*tenantSchema); g.isPinned(c) {
-			room -= c.sharedSize()
-		} else {
-			held[c.origin.tenant] += c.sharedSize()
+		if c := e.Value.(*tenantSchema); isSelected(c) {
+			size += c.sharedSize()
 		}
 	}
-	return held, max(room, g.maxBytes/2)
+	return size
 }
 
 // sharedSize returns the size of s with an equal part of its compiled text, rounded up.
@@ -123,18 +119,16 @@ func (g *graphs) resize(t *schemaText) {
 	defer g.mu.Unlock()
 	growth := t.graph.Size() + t.textBytes - t.size
 	t.size += growth
-	if t.tenants > 0 {
-		g.size += growth
-		g.trim(nil)
+	if t.tenants == 0 {
+		return
 	}
-}
-
-// setMaxBytes changes the limit of the cache.
-func (g *graphs) setMaxBytes(maxBytes int64) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.maxBytes = maxBytes
-	g.trim(nil)
+	g.size += growth
+	for e := g.order.Back(); e != nil && g.size > g.maxBytes; e = e.Prev() {
+		if c := e.Value.(*tenantSchema); c.text == t {
+			g.trim(c)
+			return
+		}
+	}
 }
 
 // forget evicts all schemas of a tenant whose data is gone.

@@ -186,7 +186,9 @@ func (s *Service) compileAt(ctx context.Context, v store.View, rt *ReservedTenan
 
 // compileStored compiles a schema record of v within the budget for stored schemas.
 func (s *Service) compileStored(ctx context.Context, v store.View, source []byte, pause schema.Pauser) (g *graph.Graph, err error) {
-	reserved, err := s.compiling.run(ctx, work.Tenant(v.Tenant()), func(reserve reserveFunc) error {
+	lease := s.compiling.Lease(work.Tenant(v.Tenant()))
+	defer lease.Release()
+	err = s.withSchemaMemory(ctx, lease, func(reserve reserveFunc) error {
 		compiled, err := compile(pause, reserve, string(source), schema.MaxSource, v.Symbols().NewUser(), pause.ValidateStored)
 		if err == nil && !s.isReader {
 			// Otherwise each of many concurrent writes would compute its own copy, outside the budget.
@@ -195,11 +197,7 @@ func (s *Service) compileStored(ctx context.Context, v store.View, source []byte
 		g = compiled
 		return err
 	})
-	if err != nil {
-		return nil, err
-	}
-	reserved.release()
-	return g, nil
+	return g, err
 }
 
 // find returns the cached graph of a schema record, or nil. It takes no lock.

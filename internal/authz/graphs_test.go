@@ -198,7 +198,8 @@ func TestGraphs_AreBoundedAndFoundAgain(t *testing.T) {
 			}
 		}
 	}
-	w.graphs.check(t, 4)
+	// The share of one tenant is three quarters.
+	w.graphs.check(t, 3)
 }
 
 // check verifies the size accounting of the cache, which must hold the given number of schemas.

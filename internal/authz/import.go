@@ -237,11 +237,11 @@ func (i *Import) submit(ctx context.Context, b *importBatch) error {
 	return nil
 }
 
-// commandOf validates b against this node's schema and the tenant's limit, and returns its command.
+// commandOf validates b against this node's schema, and returns its command with the tenant's limit.
 func (i *Import) commandOf(ctx context.Context, b *importBatch) (store.Command, error) {
 	c, err := i.service.writeCommand(ctx, i.tenant, i.by, WriteRequest{Updates: b.updates, AllowOlderModels: i.allowOlderModels})
 	if err == nil {
-		err = i.service.checkTenantLimit(&c)
+		err = i.service.addLimit(&c)
 	}
 	return c, err
 }

@@ -12,12 +12,10 @@ import (
 // MaxLimit is the highest rate that a Limit supports, per second.
 const MaxLimit = 1_000_000_000
 
-// A Limit is a token bucket that limits how much of something a caller uses per second. The bucket
-// holds one second's allowance. Some costs, such as the tuples that a question reads, are known only
-// afterwards and can overdraw the bucket. The caller must then wait until it has refilled.
+// A Limit is a token bucket that limits the requests of a caller per second. The bucket holds one second's
+// allowance. A batch of checks can overdraw it, and the caller must then wait until it has refilled.
 //
-// A Limit is safe for concurrent use. It takes no lock, because every check uses it. A nil *Limit
-// allows everything.
+// A Limit is safe for concurrent use. It takes no lock, because every check uses it.
 type Limit struct {
 	perSecond int64
 	// fullAt is the time at which the bucket will be full again, by the clock of sinceStart.
@@ -47,9 +45,6 @@ func sinceStart() int64 { return int64(time.Since(processStart)) }
 // take removes n tokens from the bucket and returns 0. If the bucket has too few, take removes
 // nothing and returns how long to wait for them.
 func (l *Limit) take(now int64, n int) (wait time.Duration) {
-	if l == nil {
-		return 0
-	}
 	for {
 		full := l.fullAt.Load()
 		next := max(full, now) + l.cost(n)
@@ -64,9 +59,6 @@ func (l *Limit) take(now int64, n int) (wait time.Duration) {
 
 // wait returns the time until the bucket has n tokens. It is not positive if the bucket has them now.
 func (l *Limit) wait(now int64, n int) time.Duration {
-	if l == nil {
-		return 0
-	}
 	return time.Duration(max(l.fullAt.Load()-now, 0) + l.cost(n) - int64(time.Second))
 }
 
@@ -75,7 +67,7 @@ const maxDebt = 24 * time.Hour
 
 // forceTake removes n tokens from the bucket, even if that overdraws it.
 func (l *Limit) forceTake(now int64, n int) {
-	if l == nil || n <= 0 {
+	if n <= 0 {
 		return
 	}
 	for {
@@ -89,63 +81,45 @@ func (l *Limit) forceTake(now int64, n int) {
 // cost returns the nanoseconds in which the bucket gains n tokens.
 func (l *Limit) cost(n int) int64 { return int64(n) * int64(time.Second) / l.perSecond }
 
-// Admit counts a request. It returns an error if the caller has reached a limit.
+// Admit counts a request. It returns an error if the caller has reached its limit.
 func (r *Rights) Admit() error {
-	if over := r.checkLimits((*Limit).take); over != nil {
-		return over
+	if r == nil || r.Rate == nil {
+		return nil
 	}
-	return nil
+	return r.Rate.refusal(r.Rate.take(sinceStart(), 1))
 }
 
 // WithinLimits returns the error that Admit would return, and counts nothing.
 func (r *Rights) WithinLimits() error {
-	if over := r.checkLimits((*Limit).wait); over != nil {
-		return over
-	}
-	return nil
-}
-
-// checkLimits returns an error if the caller has reached a limit. wait is Limit.take if the request
-// is to be counted, and Limit.wait if not.
-func (r *Rights) checkLimits(wait func(l *Limit, now int64, n int) time.Duration) *Error {
-	if r == nil || r.Rate == nil && r.Reads == nil {
+	if r == nil || r.Rate == nil {
 		return nil
 	}
-	now := sinceStart()
-	// Reads are charged afterwards, so only check whether earlier questions have overdrawn the bucket.
-	if delay := wait(r.Reads, now, 0); delay > 0 {
-		return overLimit(apierr.ReadsRateLimit, "tuples read", r.Reads, delay)
-	}
-	if delay := wait(r.Rate, now, 1); delay > 0 {
-		return overLimit(apierr.RateLimit, "requests", r.Rate, delay)
-	}
-	return nil
+	return r.Rate.refusal(r.Rate.wait(sinceStart(), 1))
 }
 
-// await waits until the caller's limits allow a request, and counts it. It slows down streams that
+// await waits until the caller's limit allows a request, and counts it. It slows down streams that
 // must not be refused halfway, because their clients could only repeat them from the start.
 func (r *Rights) await(ctx context.Context) error {
-	for {
-		over := r.checkLimits((*Limit).take)
-		if over == nil {
-			return nil
+	for r != nil && r.Rate != nil {
+		delay := r.Rate.take(sinceStart(), 1)
+		if delay == 0 {
+			break
 		}
-		if err := sleep(ctx, over.Retry); err != nil {
+		if err := sleep(ctx, delay); err != nil {
 			return err
 		}
 	}
+	return nil
 }
 
-// IsOverLimit reports whether e says that the caller has reached a limit of its Rights.
-func IsOverLimit(e *Error) bool {
-	return e.Reason == apierr.RateLimit || e.Reason == apierr.ReadsRateLimit
-}
-
-// overLimit returns the error for a caller that must wait because of l. what names the limited unit.
+// refusal returns the *Error for a caller that must wait because of l, or nil if wait is not positive.
 // The message rounds the wait up to whole milliseconds.
-func overLimit(reason apierr.Reason, what string, l *Limit, wait time.Duration) *Error {
-	return &Error{Reason: reason, Retry: wait,
-		Message: fmt.Sprintf("the caller is over its limit of %d %s per second on this node", l.perSecond, what),
+func (l *Limit) refusal(wait time.Duration) error {
+	if wait <= 0 {
+		return nil
+	}
+	return &Error{Reason: apierr.RateLimit, Retry: wait,
+		Message: fmt.Sprintf("the caller is over its limit of %d requests per second on this node", l.perSecond),
 		Fix: fmt.Sprintf("try again in %s, send less, or ask the operator for a higher limit in the keys file",
 			(wait + time.Millisecond - 1).Truncate(time.Millisecond))}
 }

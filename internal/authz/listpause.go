@@ -18,9 +18,8 @@ import (
 const (
 	// minPausePosition is the position that a page must reach for its walk to be paused.
 	minPausePosition = 4096
-	// maxPausedWalks and maxPausedBytes limit the number and the memory of paused walks.
+	// maxPausedWalks is the number of paused walks that the owners share. Each walk keeps the lease of its memory.
 	maxPausedWalks = 32
-	maxPausedBytes = 256 << 20
 	// maxPause is how long a walk waits for its next page.
 	maxPause = 30 * time.Second
 )
@@ -148,12 +147,8 @@ func (p *pausedWalks) take(key listKey, position uint64) (nearest *listWalk) {
 	return nearest
 }
 
-// put keeps w for up to maxPause. It stops walks until those that remain are within the limits.
+// put keeps w for up to maxPause. It stops the oldest walks of the same owner, as far as they exceed its share.
 func (p *pausedWalks) put(w *listWalk) {
-	if w.progress.Bytes > maxPausedBytes {
-		w.stop()
-		return
-	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	w.expiry = time.AfterFunc(maxPause, func() {
@@ -164,9 +159,11 @@ func (p *pausedWalks) put(w *listWalk) {
 		}
 	})
 	p.all = append(p.all, w)
-	for w := p.excessLocked(); w != nil; w = p.excessLocked() {
-		p.removeLocked(w)
-		w.stop()
+	own := slices.DeleteFunc(slices.Clone(p.all), func(other *listWalk) bool { return other.owner != w.owner })
+	share := int(work.Share(work.OwnerPart, maxPausedWalks, int64(len(p.all)-len(own)), 0))
+	for _, old := range own[:max(len(own)-share, 0)] {
+		p.removeLocked(old)
+		old.stop()
 	}
 }
 
@@ -190,25 +187,6 @@ func (p *pausedWalks) stopAll() {
 		p.removeLocked(w)
 		w.stop()
 	}
-}
-
-// excessLocked returns the next walk to evict, or nil if the walks are within the limits. It chooses
-// the oldest walk of the owner who uses the largest share of the exceeded limit.
-func (p *pausedWalks) excessLocked() *listWalk {
-	bytes := 0
-	shares := map[work.Owner]int{}
-	for _, w := range p.all {
-		bytes += w.progress.Bytes
-		if len(p.all) > maxPausedWalks {
-			shares[w.owner]++
-		} else {
-			shares[w.owner] += w.progress.Bytes
-		}
-	}
-	if len(p.all) <= maxPausedWalks && bytes <= maxPausedBytes {
-		return nil
-	}
-	return slices.MaxFunc(p.all, func(a, b *listWalk) int { return shares[a.owner] - shares[b.owner] })
 }
 
 // removeLocked removes w, and reports whether it was present.

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/internal/work"
 )
 
@@ -66,25 +65,22 @@ func TestListObjects_LatePagesDoNotRepeatWork(t *testing.T) {
 	for range maxPausedWalks + 2 {
 		page("", 0, minPausePosition)
 	}
-	if n := len(w.pausedWalks.all); n != maxPausedWalks || w.scheduler.Load().Running != 0 {
+	if n := len(w.pausedWalks.all); n != maxPausedWalks*3/4 || w.scheduler.Load().Running != 0 {
 		t.Errorf("%d walks are paused, and %d slots are held", n, w.scheduler.Load().Running)
 	}
 }
 
 func TestPausedWalks_ACallerEvictsItsOwn(t *testing.T) {
-	for _, bytes := range []int{1, maxPausedBytes / 3, maxPausedBytes + 1} {
-		var paused pausedWalks
-		paused.put(&listWalk{owner: work.Tenant("ann"), progress: &graph.Progress{Bytes: 100},
-			stop: func() { t.Errorf("walks of %d bytes evict another caller's", bytes) }})
-		for range 2 * maxPausedWalks {
-			paused.put(&listWalk{owner: work.Tenant("eve"), progress: &graph.Progress{Bytes: bytes}, stop: func() {}})
-		}
-		kept := 0
-		for paused.take(listKey{}, 0) != nil {
-			kept++
-		}
-		if want := min(1+(maxPausedBytes-100)/bytes, maxPausedWalks); kept != want {
-			t.Errorf("%d walks of %d bytes are kept, want %d", kept, bytes, want)
-		}
+	var paused pausedWalks
+	paused.put(&listWalk{owner: work.Tenant("ann"), stop: func() { t.Error("the walks of one owner evict another's") }})
+	for range 2 * maxPausedWalks {
+		paused.put(&listWalk{owner: work.Tenant("eve"), stop: func() {}})
+	}
+	kept := 0
+	for paused.take(listKey{}, 0) != nil {
+		kept++
+	}
+	if want := 1 + (maxPausedWalks-1)*3/4; kept != want {
+		t.Errorf("got %d walks, want %d", kept, want)
 	}
 }

@@ -77,14 +77,11 @@ func (s *Service) changeModels(ctx context.Context, by Caller, storeID string, c
 			return err
 		}
 		c := collected.command(by)
-		err = s.checkSchemaLimit(&c, collected.compiledSize)
-		if err != nil {
-			return err
-		}
 		part, isPart := collected.firstPart(&c)
 		if isPart {
 			c = part.command(by)
 		}
+		c.CompiledSize = collected.compiledSize
 		_, err = s.propose(ctx, c)
 		if err == nil && isPart {
 			continue

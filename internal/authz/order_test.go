@@ -44,14 +44,13 @@ func TestWrite_UpdatesUnchangedSeesOnlyItsOwnTuples(t *testing.T) {
 }
 
 func TestWrite_AFullTenantAcceptsRevocations(t *testing.T) {
-	// The store keeps 10 of these versions as its reserve.
-	const versions = 640
-	w := newWorldOf(t, cluster.Config{Store: store.Options{MaxVersions: versions}})
+	w := newWorld(t)
 	var grants []string
-	for i := range versions - 10 {
+	for i := range 2000 {
 		grants = append(grants, fmt.Sprintf("doc:a#viewer@user:%d", i))
 	}
 	w.touch(grants...)
+	w.setLimit(DefaultTenant, 64<<10)
 	for _, tt := range []struct {
 		tuples []string
 		fits   bool
@@ -64,7 +63,7 @@ func TestWrite_AFullTenantAcceptsRevocations(t *testing.T) {
 		{[]string{"doc:a#viewer@user:2[expiration:2101-01-01T00:00:00Z]"}, false},
 	} {
 		_, err := w.Write(t.Context(), ann, WriteRequest{Updates: updates(t, Touch, tt.tuples...)})
-		if (err == nil) != tt.fits || err != nil && reasonOf(t, err) != "STORE_FULL" {
+		if (err == nil) != tt.fits || err != nil && reasonOf(t, err) != "TENANT_FULL" {
 			t.Errorf("%v: %v", tt.tuples, err)
 		}
 	}

@@ -66,10 +66,10 @@ func TestQuestionMemory_IsSharedAmongOwners(t *testing.T) {
 	w := groupsWorld(t)
 	memory := &w.scheduler.Memory
 	var size int64
-	if err := w.listAs("shop", 0, func() { size = memory.Held() }); err != nil || size < 300<<10 {
+	if err := w.listAs("shop", 0, func() { size = memory.Used() }); err != nil || size < 300<<10 {
 		t.Fatalf("got %v and a list of %d bytes, want at least 300 KiB", err, size)
 	}
-	memory.Total = func() int64 { return 12 * size }
+	memory.Size = 12 * size
 
 	// Each list waits for its client while the next one runs.
 	waiting := 0
@@ -91,8 +91,8 @@ func TestQuestionMemory_IsSharedAmongOwners(t *testing.T) {
 		}
 	}
 	stall()
-	if waiting < 3 || memory.Held() != 0 {
-		t.Errorf("got %d lists at a time, and %d bytes held afterwards, want at least 3 and 0", waiting, memory.Held())
+	if waiting < 3 || memory.Used() != 0 {
+		t.Errorf("got %d lists at a time, and %d bytes held afterwards, want at least 3 and 0", waiting, memory.Used())
 	}
 
 	// Walks that wait for their next page make room.
@@ -103,10 +103,10 @@ func TestQuestionMemory_IsSharedAmongOwners(t *testing.T) {
 	}
 	w.pausedWalks.stopAllOf(work.Tenant("shop"))
 
-	memory.Total = func() int64 { return size / 4 }
+	memory.Size = size / 4
 	q := Question{Object: tuple.Object{Type: "doc", ID: "all"}, Permission: "view", Subject: tuple.Subject{Type: "user", ID: "bob"}}
-	if _, err := w.Check(t.Context(), CheckRequest{Question: q}); err == nil || reasonOf(t, err) != "OVERLOADED" || memory.Held() != 0 {
-		t.Errorf("a large check: got %v, and %d bytes held afterwards, want OVERLOADED and 0", err, memory.Held())
+	if _, err := w.Check(t.Context(), CheckRequest{Question: q}); err == nil || reasonOf(t, err) != "OVERLOADED" || memory.Used() != 0 {
+		t.Errorf("a large check: got %v, and %d bytes held afterwards, want OVERLOADED and 0", err, memory.Used())
 	}
 }
 
@@ -117,25 +117,25 @@ func TestQuestionMemory_CoversExpansionsAndExplanations(t *testing.T) {
 	var held int64
 	expand := func() error {
 		return w.Expand(t.Context(), ExpandRequest{Object: all, Permission: "group", MaxNodes: 100_000}, func(*Expansion) error {
-			held = memory.Held()
+			held = memory.Used()
 			return nil
 		})
 	}
-	if err := expand(); err != nil || held < 500*minPausePosition || memory.Held() != 0 {
-		t.Errorf("got %v, %d bytes held for the tree and %d afterwards, want success, 500 for each tuple and 0", err, held, memory.Held())
+	if err := expand(); err != nil || held < 500*minPausePosition || memory.Used() != 0 {
+		t.Errorf("got %v, %d bytes held for the tree and %d afterwards, want success, 500 for each tuple and 0", err, held, memory.Used())
 	}
-	memory.Total = func() int64 { return held }
-	if err := expand(); err == nil || reasonOf(t, err) != "OVERLOADED" || memory.Held() != 0 {
-		t.Errorf("an expansion: got %v, and %d bytes held afterwards, want OVERLOADED and 0", err, memory.Held())
+	memory.Size = held
+	if err := expand(); err == nil || reasonOf(t, err) != "OVERLOADED" || memory.Used() != 0 {
+		t.Errorf("an expansion: got %v, and %d bytes held afterwards, want OVERLOADED and 0", err, memory.Used())
 	}
 
 	// The check ends at its first group, but the explanation reads them all.
-	memory.Total = func() int64 { return 128 << 10 }
+	memory.Size = 128 << 10
 	r := CheckRequest{Question: Question{Object: all, Permission: "view", Subject: tuple.Subject{Type: "user", ID: "ann"}}}
 	if _, err := w.Check(t.Context(), r); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := w.Explain(t.Context(), ExplainRequest{CheckRequest: r}); err == nil || reasonOf(t, err) != "OVERLOADED" || memory.Held() != 0 {
-		t.Errorf("an explanation: got %v, and %d bytes held afterwards, want OVERLOADED and 0", err, memory.Held())
+	if _, err := w.Explain(t.Context(), ExplainRequest{CheckRequest: r}); err == nil || reasonOf(t, err) != "OVERLOADED" || memory.Used() != 0 {
+		t.Errorf("an explanation: got %v, and %d bytes held afterwards, want OVERLOADED and 0", err, memory.Used())
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/system/throttle"
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -230,8 +231,8 @@ func (reg *replicas) snapshot(rs *ReplicaStream, key snapshotKey, types []string
 }
 
 // maxSnapshotBytes returns the size up to which a snapshot is kept for further replicas. A snapshot can be as large
-// as its tenant. The memory for questions shrinks with the free heap, so each kept snapshot leaves less for the next.
-func (s *Service) maxSnapshotBytes() int64 { return s.scheduler.Memory.Total() / 4 }
+// as its tenant.
+func (s *Service) maxSnapshotBytes() int64 { return s.scheduler.Memory.MaxShare(work.Owner{}) / 3 }
 
 // write fills a snapshot and schedules its eviction. snapshotTTL counts from the end, because writing
 // may take longer than that.

@@ -278,7 +278,7 @@ func TestReplicaSnapshot_AnOversizedOneIsOnlyPassedThrough(t *testing.T) {
 func TestReplica_LoadsAnOversizedSnapshot(t *testing.T) {
 	const tuples = 2000
 	w := newWorld(t)
-	w.scheduler.Memory.Total = func() int64 { return 0 }
+	w.scheduler.Memory.Size = 1
 	// Random IDs cannot be compressed, so the snapshot has more parts than snapshotWindow.
 	random := rand.NewChaCha8([32]byte{})
 	for range 2 {

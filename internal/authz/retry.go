@@ -37,6 +37,29 @@ func (s *Service) Retrying() *Service {
 // replicate proposes c and returns its outcome. In a Retrying service, it repeats a write whose outcome
 // is unknown.
 func (s *Service) replicate(ctx context.Context, c store.Command) (store.Outcome, error) {
+	out, err := s.replicateWithRetries(ctx, c)
+	if !errors.Is(err, member.ErrStoreFull) || c.RequestID == "" && !s.retries {
+		return out, err
+	}
+	if c.RequestID != "" {
+		// The refusal would be wrong if an earlier attempt has succeeded.
+		if err := s.readIndex(ctx); err != nil {
+			return store.Outcome{}, err
+		}
+		if earlier, ok := s.earlierOutcome(&c); ok {
+			return earlier, nil
+		}
+	}
+	if c.AddsData() {
+		return out, err
+	}
+	// Without a request ID, a deletion needs no memory. The store then does not recognize a repetition.
+	c.RequestID = ""
+	return s.replicateOnce(ctx, c)
+}
+
+// replicateWithRetries works like replicate, but returns every refusal for lack of room.
+func (s *Service) replicateWithRetries(ctx context.Context, c store.Command) (store.Outcome, error) {
 	if !s.retries || c.Kind != store.KindWrite || c.RequestID != "" {
 		return s.replicateOnce(ctx, c)
 	}
@@ -51,11 +74,6 @@ func (s *Service) replicate(ctx context.Context, c store.Command) (store.Outcome
 		}
 		c.RequestID = s.newRequestID()
 		out, err = s.replicateOnce(ctx, c)
-	}
-	if errors.Is(err, member.ErrStoreFull) && !c.AddsData() {
-		// Without a request ID, a deletion needs no memory. It cannot be repeated then.
-		c.RequestID = ""
-		return s.replicateOnce(ctx, c)
 	}
 	if errors.Is(err, member.ErrUnknownOutcome) {
 		return s.retry(ctx, c, err)

@@ -69,12 +69,12 @@ type Rights struct {
 	AsksIAM bool
 	// Default, if set, is the tenant that takes the place of DefaultTenant for this caller.
 	Default string
+	// MaxTenants, unless it is 0, lets the caller create a tenant only while it may use fewer than this number.
+	MaxTenants int
 	// Expires, unless it is zero, is when the rights end.
 	Expires time.Time
 	// Rate, if set, limits the requests per second. Each check of a batch counts as a request.
 	Rate *Limit
-	// Reads, if set, limits the tuples read per second.
-	Reads *Limit
 }
 
 // Equal reports whether r and other allow the same and share their limits.
@@ -83,7 +83,7 @@ func (r *Rights) Equal(other *Rights) bool {
 		return r == other
 	}
 	return r.Scopes == other.Scopes && slices.Equal(r.Tenants, other.Tenants) && r.AsksIAM == other.AsksIAM && r.Default == other.Default &&
-		r.Expires.Equal(other.Expires) && r.Rate == other.Rate && r.Reads == other.Reads
+		r.MaxTenants == other.MaxTenants && r.Expires.Equal(other.Expires) && r.Rate == other.Rate
 }
 
 // May reports whether the caller has all of the scopes.

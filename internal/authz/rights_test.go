@@ -342,7 +342,7 @@ func TestRights_AuditHidesAnEarlierTenantOfTheSameName(t *testing.T) {
 
 func TestLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &Rights{Rate: NewLimit(100), Reads: NewLimit(1000)}
+		r := &Rights{Rate: NewLimit(100)}
 		ctx := WithRights(t.Context(), r)
 		admitted := func() (n int) {
 			for r.Admit() == nil {
@@ -375,12 +375,7 @@ func TestLimit(t *testing.T) {
 			t.Errorf("after a batch: %+v", err)
 		}
 		<-time.After(time.Hour)
-		spendReads(ctx, 3000)
-		if err := asError(t, r.Admit()); err.Reason != "READS_RATE_LIMIT" || err.Retry != 2*time.Second || !strings.Contains(err.Fix, "try again in 2s,") {
-			t.Errorf("after many reads: %+v", err)
-		}
-		<-time.After(2 * time.Second)
-		expect("when they are paid", admitted(), 100)
+		expect("when it is paid", admitted(), 100)
 		begun := time.Now()
 		// Wait for the limit, as an import does for each batch.
 		for range 10 {
@@ -402,22 +397,18 @@ func TestLimit(t *testing.T) {
 	}
 }
 
-// The reads that a question reports are charged to its caller, even if the question fails.
-func TestLimit_CountsTheReadsOfQuestions(t *testing.T) {
+// The reads that a question reports are counted for its request, even if the question fails.
+func TestUsage_CountsTheReadsOfQuestions(t *testing.T) {
 	w := newWorld(t)
 	var members []string
 	for _, name := range strings.Fields("a b c d e f g h") {
 		members = append(members, "group:g#member@user:"+name)
 	}
 	w.touch(append(members, "doc:a#viewer@group:g#member", "doc:b#viewer@user:ann")...)
-	const limit = 1000
 	spent := func(question func(ctx context.Context)) int {
-		r := &Rights{Reads: NewLimit(limit)}
-		now := sinceStart()
-		// Overdraw the bucket, so that the passing time does not affect the measurement.
-		r.Reads.fullAt.Store(now + int64(time.Hour))
-		question(WithRights(t.Context(), r))
-		return int(time.Duration(r.Reads.fullAt.Load()-now-int64(time.Hour)) * limit / time.Second)
+		var usage Usage
+		question(WithUsage(t.Context(), &usage))
+		return int(usage.Reads())
 	}
 	var reads int
 	if n := spent(func(ctx context.Context) {

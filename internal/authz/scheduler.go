@@ -48,7 +48,7 @@ func (t *task) Pause(ctx context.Context) error { return t.join(ctx).Pause(ctx) 
 // Acquire implements graph.Scheduler. See work.Task.Acquire.
 func (t *task) Acquire(ctx context.Context) error { return t.join(ctx).Acquire(ctx) }
 
-// Lease implements graph.Lender. See work.Memory.
+// Lease implements graph.Lender.
 func (t *task) Lease(ctx context.Context) graph.Lease {
 	return t.scheduler.Memory.Lease(work.Of(ctx).Owner())
 }
@@ -108,14 +108,16 @@ func WorkError(err error) *Error { return contextError(err) }
 var errExpensive = &Error{Reason: apierr.Expensive, Message: "the question is expensive, and the request asks for cheap answers only",
 	Fix: "send the request without the header pemba-cheap-only"}
 
-func overloaded(e *work.OverloadError) *Error {
-	return &Error{Reason: apierr.Overloaded, Message: e.Error(), Retry: time.Second, Metadata: map[string]string{"owner": e.Owner.String()}, Err: e,
-		Fix: "send fewer expensive requests at a time, and repeat this one later; more processors or nodes answer more of them"}
+// BudgetError converts the refusal of a budget. The result names the budget and the owner.
+func BudgetError(reason apierr.Reason, e *work.BudgetError) *Error {
+	return &Error{Reason: reason, Message: e.Error(), Metadata: map[string]string{"budget": e.Budget, "owner": e.Owner.String()}, Err: e,
+		Fix: "try again later, with fewer or smaller requests at a time; further nodes add to each budget, and a higher --memory-limit to most"}
 }
 
-func memoryExhausted(e *work.MemoryError) *Error {
-	return &Error{Reason: apierr.Overloaded, Message: e.Error(), Retry: time.Second, Metadata: map[string]string{"owner": e.Owner.String()}, Err: e,
-		Fix: "send fewer expensive requests at a time, ask a narrower question, or raise --memory-limit"}
+func overloaded(refusal *work.BudgetError) *Error {
+	e := BudgetError(apierr.Overloaded, refusal)
+	e.Retry = time.Second
+	return e
 }
 
 // Scheduler returns the scheduler of the service's own work. The guard uses it for requests, too.

@@ -158,9 +158,7 @@ func (s *Service) schemaCommand(ctx context.Context, tenant string, by Caller, r
 	if err != nil {
 		return c, err
 	}
-	if err := s.checkSchemaLimit(&c, next.Size()); err != nil {
-		return c, err
-	}
+	c.CompiledSize = next.Size()
 	c.Incarnation = v.Incarnation()
 	_, _, written := v.Record(store.SchemaRecord)
 	// The first schema always has a precondition, so that concurrent writers do not overwrite each other.

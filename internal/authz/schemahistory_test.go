@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -89,7 +90,7 @@ func TestSchemaHistory_HoldsTheLargestSchemaAndCountsInTheSize(t *testing.T) {
 	if err != nil || source != string(text) {
 		t.Errorf("got %d bytes and the error %v, want the %d bytes that were written", len(source), err, len(text))
 	}
-	size := w.cluster.Store().OwnerSize(store.Owner{Tenant: DefaultTenant})
+	size := w.cluster.Store().OwnerSize(DefaultTenant, work.Tenant(DefaultTenant))
 	if size < schema.MaxSource/2 || size > schema.MaxSource*3/2 {
 		t.Errorf("got a size of %d bytes, want about one copy of the %d bytes", size, len(text))
 	}

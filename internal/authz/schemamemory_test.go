@@ -1,7 +1,7 @@
 package authz
 
 import (
-	"context"
+	"cmp"
 	"fmt"
 	"runtime"
 	"strings"
@@ -71,8 +71,8 @@ func TestSchema_IsRefusedBeforeItTakesTooMuchMemory(t *testing.T) {
 			}
 		}
 	}
-	if w.drafts.total != 0 {
-		t.Errorf("%d bytes are still reserved, want 0", w.drafts.total)
+	if w.scheduler.Memory.Used() != 0 {
+		t.Errorf("%d bytes are still reserved, want 0", w.scheduler.Memory.Used())
 	}
 }
 
@@ -151,23 +151,17 @@ func TestGraphs_OneTenantCannotEvictTheSchemasOfOthers(t *testing.T) {
 	}
 }
 
-func TestSchemaBudget_OneOwnerHoldsAtMostHalf(t *testing.T) {
+func TestSchemaMemory_OneOwnerLeavesRoomAndWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newSchemaBudget(100)
-		granted := make(chan *reservation, 10)
-		ctx, cancel := context.WithCancel(t.Context())
-		defer cancel()
-		// start asks for memory in two steps, and returns the reservation if it is granted at once.
-		start := func(tenant string, bytes int64) *reservation {
+		s := &Service{core: &core{opts: Options{MaxSchemaMemory: 150}}}
+		b := &work.Budget{Size: 200}
+		granted := make(chan *work.Lease, 10)
+		// start asks for memory in two steps, and returns the lease if it is granted at once.
+		start := func(tenant string, bytes int64) *work.Lease {
 			go func() {
-				r, err := b.run(ctx, work.Tenant(tenant), func(reserve reserveFunc) error {
-					if err := reserve(1); err != nil {
-						return err
-					}
-					return reserve(bytes)
-				})
-				if err == nil {
-					granted <- r
+				lease := b.Lease(work.Tenant(tenant))
+				if s.withSchemaMemory(t.Context(), lease, func(reserve reserveFunc) error { return cmp.Or(reserve(1), reserve(bytes)) }) == nil {
+					granted <- lease
 				}
 			}()
 			synctest.Wait()
@@ -176,14 +170,14 @@ func TestSchemaBudget_OneOwnerHoldsAtMostHalf(t *testing.T) {
 			}
 			return <-granted
 		}
-		first := start("shop", 60)
-		if first == nil || start("shop", 60) != nil || start("bank", 100) == nil || start("third", 90) != nil {
-			t.Fatalf("got the reservations %v, want 60 bytes of shop and 100 of bank", b.byOwner)
+		first := start("shop", 100)
+		if first == nil || start("shop", 100) != nil || start("bank", 70) == nil || start("third", 90) != nil {
+			t.Fatalf("got %d reserved bytes, want 100 of shop and 70 of bank", b.Used())
 		}
-		first.release()
+		first.Release()
 		synctest.Wait()
-		if len(granted) != 1 || b.total > 200 {
-			t.Errorf("after a release, %d more are granted and %d bytes reserved, want 1 and at most 200", len(granted), b.total)
+		if len(granted) != 1 || b.Used() > b.Size {
+			t.Errorf("after a release, %d more are granted and %d bytes reserved, want 1 and at most 200", len(granted), b.Used())
 		}
 	})
 }

@@ -45,11 +45,13 @@ type Options struct {
 	// SchemaCache limits the memory for compiled schemas, in bytes. The default is DefaultSchemaCache.
 	SchemaCache int64
 	// MaxSchemaMemory is the memory, in bytes, that compiling one schema may take. Larger schemas are refused
-	// unless they are already stored. Drafts together may take twice as much, and so may stored schemas
-	// while they are compiled. The default is DefaultMaxSchemaMemory.
+	// unless they are already stored. The default is DefaultMaxSchemaMemory.
 	MaxSchemaMemory int64
-	// QuestionMemory, if set, returns the bytes that large checks and lists may hold together. See work.Memory.
-	QuestionMemory func() int64
+	// QuestionMemory is the size of the budget for large checks and lists and for draft schemas, in bytes. An
+	// owner's share must be able to reach MaxSchemaMemory. By default there is no limit.
+	QuestionMemory int64
+	// DefaultLimit is the limit, in bytes, of tenants and organizations for which operators have set none. The default is no limit.
+	DefaultLimit int64
 	// Now replaces the node's clock, for replicas and tests. It returns Unix nanoseconds.
 	Now func() int64
 	// MinReplicaVersion is the oldest version of pemba that a replica may have, such as v1.2.3. By
@@ -98,20 +100,20 @@ type Service struct {
 // core is the state that a Service shares with the services derived from it, such as those of reserved
 // tenants.
 type core struct {
-	cluster     Node
-	checker     *check.Checker
-	opts        Options
-	scheduler   *work.Scheduler
-	graphs      graphs
-	reserves    reserveStarts
-	growing     growthInFlight
+	cluster   Node
+	checker   *check.Checker
+	opts      Options
+	scheduler *work.Scheduler
+	graphs    graphs
+	// creating has one place for each owner, and is held by the creations of tenants that Rights.MaxTenants limits.
+	creating    work.Budget
 	replicas    replicas
 	foreign     foreignTokens
 	pausedWalks pausedWalks
 	checks      *checkCounts
-	// drafts limits the memory of schemas that are not in force, and compiling that of stored schemas on
-	// their way into graphs. They are separate, because a request may need a stored schema while it holds a draft.
-	drafts, compiling *schemaBudget
+	// compiling limits the memory of stored schemas on their way into graphs. It is not part of the scheduler's
+	// Memory, because a request may need a stored schema while it holds a draft.
+	compiling work.Budget
 	// isReader reports that the service belongs to a Reader.
 	isReader bool
 	// issued caches recent tokens. See tokenOf.
@@ -120,9 +122,9 @@ type core struct {
 	// newest is the view that Reader.Refresh has prepared, if any. Its Time is not set.
 	newest atomic.Pointer[Evaluator]
 	// changeReads limits the watches and replica feeds that read changes at the same time. See readChanges.
-	changeReads *work.Semaphore
+	changeReads work.Budget
 	// largeWatches and auditReads enforce maxLargeWatches and maxAuditReads.
-	largeWatches, auditReads *work.Semaphore
+	largeWatches, auditReads work.Budget
 
 	// reservedMu guards reserved, which maps names to the reserved tenants that are open.
 	reservedMu sync.RWMutex
@@ -142,30 +144,27 @@ func New(node Node, checker *check.Checker, opts Options) *Service {
 	s := &Service{node: opts.Directory.Peek(store.SystemTenant), core: &core{
 		cluster:      node,
 		checker:      checker,
+		creating:     work.Budget{Limit: 1},
 		opts:         opts,
 		checks:       new(checkCounts),
 		scheduler:    work.NewScheduler(runtime.GOMAXPROCS(0)),
 		graphs:       graphs{maxBytes: opts.SchemaCache, texts: map[textKey]*schemaText{}},
-		drafts:       newSchemaBudget(opts.MaxSchemaMemory),
-		compiling:    newSchemaBudget(opts.MaxSchemaMemory),
-		changeReads:  work.NewSemaphore(max(runtime.GOMAXPROCS(0)/2, 1)),
-		largeWatches: work.NewSemaphore(maxLargeWatches),
-		auditReads:   work.NewSemaphore(maxAuditReads),
+		compiling:    work.Budget{Name: "compilation_memory", Size: CompilationMemory(opts.MaxSchemaMemory)},
+		changeReads:  work.Budget{Limit: int64(max(runtime.GOMAXPROCS(0)/2, 1))},
+		largeWatches: work.Budget{Limit: maxLargeWatches},
+		auditReads:   work.Budget{Limit: maxAuditReads},
 		replicas:     replicas{slotFreed: make(chan struct{}), open: map[*ReplicaStream]struct{}{}, feeds: map[snapshotKey]*replicaFeed{}},
 	}}
 	s.scheduler.Memory.Reclaim = s.pausedWalks.stopAllOf
-	if opts.QuestionMemory != nil {
-		s.scheduler.Memory.Total = opts.QuestionMemory
-	}
+	s.scheduler.Memory.Size = opts.QuestionMemory
 	return s
 }
 
-// ResizeCaches limits the caches of decisions and of compiled schemas to the given bytes. It must not run
-// concurrently with itself.
-func (s *Service) ResizeCaches(decisions, schemas int64) {
-	s.checker.Resize(decisions)
-	s.graphs.setMaxBytes(schemas)
-}
+// CompilationMemory returns the size of the budget for compiling stored schemas. One owner's share of it suffices for the largest schema.
+func CompilationMemory(maxSchemaMemory int64) int64 { return maxSchemaMemory/3*4 + 4 }
+
+// Budgets returns the budgets of the service that have a size, for metrics.
+func (s *Service) Budgets() []*work.Budget { return []*work.Budget{&s.scheduler.Memory, &s.compiling} }
 
 // DropPausedLists frees the lists that wait for their next page, and the old data that they keep. Their
 // cursors stay valid.

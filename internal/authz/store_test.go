@@ -15,6 +15,7 @@ import (
 
 	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -182,7 +183,7 @@ func TestWriteModel_IDsGrowAndContentIsStoredOnce(t *testing.T) {
 	w.want("import", "ok", importFuture())
 	large := Model{Original: make([]byte, 256<<10), Schema: firstModel + "\n//" + strings.Repeat("x", 50_000)}
 	must[string](t)(w.WriteModel(ctx, ann, w.id, large))
-	before := w.cluster.Store().OwnerSize(store.Owner{Tenant: w.id})
+	before := w.cluster.Store().OwnerSize(w.id, work.Tenant(w.id))
 	ids := make([]string, 20)
 	var wg sync.WaitGroup
 	for i := range ids {
@@ -194,7 +195,7 @@ func TestWriteModel_IDsGrowAndContentIsStoredOnce(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if grown := w.cluster.Store().OwnerSize(store.Owner{Tenant: w.id}) - before; grown > 20_000 {
+	if grown := w.cluster.Store().OwnerSize(w.id, work.Tenant(w.id)) - before; grown > 20_000 {
 		t.Errorf("20 equal models take %d bytes", grown)
 	}
 	var listed []string

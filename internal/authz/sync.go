@@ -228,9 +228,6 @@ func (s *Service) changeSync(ctx context.Context, by Caller, change syncChange) 
 		if err != nil {
 			return "", err
 		}
-		if err := s.checkTenantLimit(&c); err != nil {
-			return "", err
-		}
 		out, err := s.replicate(ctx, c)
 		switch {
 		case err != nil:

@@ -1,13 +1,15 @@
 package authz
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
 	"strings"
-	"sync"
 
+	"github.com/pemba-authz/pemba/internal/admission"
 	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -18,10 +20,6 @@ const (
 	// maxSizeKey is followed by the name of a tenant, or by nothing for the default limit. The value is
 	// a decimal number of bytes.
 	maxSizeKey = "max-size/"
-	// minTenantLimit is the smallest limit that can be set, in bytes.
-	minTenantLimit = 64 << 10
-	// minLimitReserve is the smallest reserve for revocations. See reserveStarts.allows.
-	minLimitReserve = 1 << 20
 )
 
 // Special values of a tenant's limit.
@@ -43,7 +41,7 @@ type TenantLimit struct {
 // SetTenantLimit sets the maximum size of a tenant or, if tenant is empty, the default for all tenants.
 // maxSize is a number of bytes, NoLimit or DefaultLimit. It returns the limit that applies afterwards.
 func (s *Service) SetTenantLimit(ctx context.Context, by Caller, tenant string, maxSize int64) (TenantLimit, error) {
-	if maxSize < NoLimit || maxSize > DefaultLimit && maxSize < minTenantLimit {
+	if maxSize < NoLimit || maxSize > DefaultLimit && maxSize < admission.MinLimit {
 		return TenantLimit{}, &Error{Reason: apierr.InvalidField, Field: "max_size_bytes",
 			Message: "the limit is in bytes and too small", Fix: "use at least 64 KiB"}
 	}
@@ -52,22 +50,18 @@ func (s *Service) SetTenantLimit(ctx context.Context, by Caller, tenant string, 
 		return TenantLimit{}, err
 	}
 	limits := s.peek(LimitsTenant)
-	c := store.Command{Kind: store.KindCreateTenant, Tenant: LimitsTenant, Actor: by.Name, Address: by.Address, Reason: by.Reason}
+	// The commands are exempt, because operators need to set limits most when the store is full.
+	c := store.Command{Kind: store.KindCreateTenant, Tenant: LimitsTenant, Actor: by.Name, Address: by.Address, Reason: by.Reason, IsExempt: true}
 	if !s.IsLoaded(LimitsTenant) {
 		// The outcome does not matter, because another node may have created the tenant by now.
-		if _, err := limits.replicateReserved(ctx, c); err != nil {
+		if _, err := limits.replicateOnce(ctx, c); err != nil {
 			return TenantLimit{}, proposeError(err)
 		}
 	}
 	c.Kind = store.KindWrite
 	c.Records = []store.RecordUpdate{{Key: maxSizeKey + tenant, Value: strconv.AppendInt(nil, maxSize, 10), Delete: maxSize == DefaultLimit}}
-	// Bypass the store's limits, because operators need to set limits most when the store is full.
-	out, err := limits.replicateReserved(ctx, c)
-	if err != nil {
-		return TenantLimit{}, proposeError(err)
-	}
-	if out.Code != store.OK {
-		return TenantLimit{}, outcomeError(out, &c)
+	if _, err := limits.propose(ctx, c); err != nil {
+		return TenantLimit{}, err
 	}
 	return s.TenantLimit(ctx, tenant)
 }
@@ -96,10 +90,10 @@ func (s *Service) TenantLimit(ctx context.Context, tenant string) (TenantLimit, 
 
 // limitOf returns the limit of a tenant, without its size. It fails while the node cannot read the limits.
 func (s *Service) limitOf(tenant string) (TenantLimit, error) {
-	unlimited := TenantLimit{MaxSize: NoLimit, IsDefault: true}
+	configured := TenantLimit{MaxSize: cmp.Or(s.opts.DefaultLimit, NoLimit), IsDefault: true}
 	limits := s.opts.Directory.Peek(LimitsTenant).Store()
 	if _, exists := limits.Tenant(LimitsTenant); !exists && !limits.IsDropped() {
-		return unlimited, nil
+		return configured, nil
 	}
 	v, err := limits.View(LimitsTenant, 0)
 	if err != nil {
@@ -115,99 +109,107 @@ func (s *Service) limitOf(tenant string) (TenantLimit, error) {
 			return TenantLimit{MaxSize: size, IsDefault: name == ""}, nil
 		}
 	}
-	return unlimited, nil
+	return configured, nil
 }
 
 // tenantSize estimates the memory that a tenant holds on this node, in bytes.
 func (s *Service) tenantSize(tenant string) int64 {
-	size := s.node.Store().OwnerSize(store.Owner{Tenant: tenant})
+	size := s.node.Store().OwnerSize(tenant, work.Tenant(tenant))
 	if v, err := s.node.Store().View(tenant, 0); err == nil {
 		size += s.graphs.sizeOf(tenantIDOf(v))
 	}
 	return size
 }
 
-// reserveStarts remembers, for each owner that is at its limit, the size from which this node counts
-// the owner's reserve. That size is above the limit if an operator has lowered the limit.
-type reserveStarts struct {
-	// byOwner maps a store.Owner to an int64.
-	byOwner sync.Map
-}
-
-// allows reports whether c keeps its owner, which has the given size, within limit. A command that takes
-// no memory is always allowed. One that only takes access away or only deletes may exceed the limit by
-// an eighth, or by minLimitReserve if that is more.
-func (r *reserveStarts) allows(c *store.Command, size, limit int64) bool {
-	owner := store.Owner{Tenant: c.Tenant, Name: c.Owner}
-	if size < limit {
-		r.byOwner.Delete(owner)
-	}
-	growth := c.Growth()
-	if growth == 0 || size+growth <= limit {
-		return true
-	}
-	if c.AddsData() && !c.Revokes {
-		return false
-	}
-	start, _ := r.byOwner.LoadOrStore(owner, max(size, limit))
-	return size+growth <= max(start.(int64), limit)+max(limit/8, minLimitReserve)
-}
-
-// checkTenantLimit refuses a command that would make its tenant larger than its limit.
-func (s *Service) checkTenantLimit(c *store.Command) error { return s.checkSchemaLimit(c, 0) }
-
-// checkSchemaLimit works like checkTenantLimit for a command that may replace the schema. compiledSize is
-// the size of the new compiled schema in bytes, or 0 if the schema stays.
-func (s *Service) checkSchemaLimit(c *store.Command, compiledSize int64) error {
-	limit, err := s.maxSizeFor(c)
-	if err != nil || limit == NoLimit {
-		return err
-	}
-	return s.checkSize(c, compiledSize, s.sizeBefore(c, compiledSize, limit), limit)
-}
-
-// maxSizeFor returns the limit for a command, whose tenant may be reserved or being restored. While the node
-// cannot read the limits, it fails, unless the command only takes access away or only deletes.
-func (s *Service) maxSizeFor(c *store.Command) (int64, error) {
+// addLimit puts the limit of c's tenant into c, and the size of its compiled schemas unless c brings a new one.
+// While the node cannot read the limits, it fails, unless c only takes access away or only deletes.
+func (s *Service) addLimit(c *store.Command) error {
 	name := strings.TrimPrefix(c.Tenant, store.RestoringPrefix)
 	if strings.HasPrefix(name, "_") {
-		return NoLimit, nil
+		return nil
 	}
 	limit, err := s.limitOf(name)
-	if err != nil && (c.Revokes || !c.AddsData()) {
-		return NoLimit, nil
+	if err != nil && !c.OnlyRevokes() {
+		return err
 	}
-	return limit.MaxSize, err
-}
-
-// sizeBefore returns the size of c's tenant without c's growth, and with the new compiled schema, if any.
-func (s *Service) sizeBefore(c *store.Command, compiledSize, limit int64) int64 {
-	size := s.tenantSize(c.Tenant)
+	if err != nil || limit.MaxSize == NoLimit {
+		return nil
+	}
+	c.Limit = limit.MaxSize
 	v, err := s.node.Store().View(c.Tenant, 0)
-	if err == nil && size+compiledSize+c.Growth() > limit {
+	if err != nil {
+		// The tenant does not exist yet, or the command will fail.
+		return nil
+	}
+	if s.tenantSize(c.Tenant)+c.CompiledSize+c.Growth() > c.Limit {
 		// Older schemas can be compiled again, so they make room first.
 		inForce, _, _ := v.Record(store.SchemaRecord)
 		s.graphs.evictOthers(tenantIDOf(v), inForce)
-		size = s.tenantSize(c.Tenant)
 	}
-	if compiledSize > 0 {
-		size = s.node.Store().OwnerSize(store.Owner{Tenant: c.Tenant}) + compiledSize
-	}
-	return size
+	c.CompiledSize = cmp.Or(c.CompiledSize, s.graphs.sizeOf(tenantIDOf(v)))
+	return nil
 }
 
-// checkSize refuses c if it does not fit into the limit of its tenant, which has the given size.
-func (s *Service) checkSize(c *store.Command, compiledSize, size, limit int64) error {
-	if s.reserves.allows(c, size, limit) {
-		return nil
+// previewLimit returns the error with which the limit of its tenant would refuse c.
+func (s *Service) previewLimit(c *store.Command) error {
+	if err := s.addLimit(c); err != nil {
+		return err
 	}
-	name := strings.TrimPrefix(c.Tenant, store.RestoringPrefix)
-	if compiledSize > 0 {
-		return &Error{Reason: apierr.TenantFull, Field: "tenant", Value: name,
-			Message: fmt.Sprintf("the compiled schema takes %d KiB, with which tenant %q would exceed its limit of %d KiB", compiledSize>>10, name, limit>>10),
-			Fix:     `write a smaller schema, or ask the operator to raise the limit with "pemba tenant limit"`}
+	if err := admission.RequireWithinLimit(s.node.Store(), c); err != nil {
+		return nodeError(err)
 	}
-	return &Error{Reason: apierr.TenantFull, Field: "tenant", Value: name,
-		Message: fmt.Sprintf("tenant %q uses %d KiB, and this write would exceed its limit of %d KiB", name, size>>10, limit>>10),
-		Fix:     `delete tuples by filter, whose space is free once they have left the history, or ask the operator to raise the limit with "pemba tenant limit"`}
+	return nil
+}
+
+// beginCreation returns an error if the caller may use as many tenants as Rights.MaxTenants allows, not counting
+// the one with the given name. Otherwise the caller's other creations on this node wait until end is called.
+func (s *Service) beginCreation(ctx context.Context, name string) (end func(), err error) {
+	rights := RightsOf(ctx)
+	if rights == nil || rights.MaxTenants == 0 {
+		return func() {}, nil
+	}
+	owner := work.Of(ctx).Owner().Whole()
+	if err := s.creating.Await(ctx, owner, 1); err != nil {
+		return nil, contextError(err)
+	}
+	end = func() { s.creating.Release(owner, 1) }
+	if err := s.requireFewerTenants(ctx, name, rights.MaxTenants); err != nil {
+		end()
+		return nil, err
+	}
+	return end, nil
+}
+
+// requireFewerTenants returns an error unless the caller may use fewer than limit tenants with other names than
+// the given one. Tenants that are being restored count.
+func (s *Service) requireFewerTenants(ctx context.Context, name string, limit int) error {
+	if err := s.catchUp(ctx); err != nil {
+		return err
+	}
+	count := 0
+	for t, err := range s.allTenants(ctx, store.RestoringPrefix, limit) {
+		if err != nil {
+			return err
+		}
+		restored, isRestoring := strings.CutPrefix(t.Name, store.RestoringPrefix)
+		if !isRestoring {
+			break
+		}
+		if restored != name && RightsOf(ctx).Reaches(restored) {
+			count++
+		}
+	}
+	for t, err := range s.visibleTenants(ctx, "", limit) {
+		if err != nil {
+			return err
+		}
+		if t.Name != name {
+			count++
+		}
+	}
+	if count >= limit {
+		return &Error{Reason: apierr.QuotaExceeded, Message: fmt.Sprintf("the caller has %d tenants, and its limit is %d", count, limit),
+			Fix: `delete a tenant, or ask the operator to raise "max-tenants=" in the server's keys file`}
+	}
+	return nil
 }

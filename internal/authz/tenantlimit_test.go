@@ -3,6 +3,8 @@ package authz
 import (
 	"fmt"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/pemba-authz/pemba/store"
@@ -43,7 +45,7 @@ func TestTenantLimit_RefusesDataButNotRevocations(t *testing.T) {
 	}
 	// The new limit is far below the tenant's size.
 	w.setLimit(DefaultTenant, 100<<10)
-	if n := w.fillToLimit("banned"); n < 700 || n > 1100 {
+	if n := w.fillToLimit("banned"); n != 50 {
 		t.Errorf("%d bans fit into the reserve", n)
 	}
 	r := DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc"}, All: true}
@@ -62,6 +64,113 @@ func TestTenantLimit_RefusesDataButNotRevocations(t *testing.T) {
 	w.touch("doc:" + strings.Repeat("x", 1000) + "#viewer@user:ann")
 	if limit, err := w.TenantLimit(t.Context(), DefaultTenant); err != nil || limit.MaxSize != NoLimit || limit.IsDefault || limit.Size < 50_000 {
 		t.Errorf("%+v, %v", limit, err)
+	}
+}
+
+func TestTenantLimit_CountsWritesInFlight(t *testing.T) {
+	w := newWorld(t)
+	const limit = 500 << 10
+	w.setLimit(DefaultTenant, limit)
+	var writers sync.WaitGroup
+	for writer := range 32 {
+		var texts []string
+		for i := range 100 {
+			texts = append(texts, fmt.Sprintf("doc:%01000d#viewer@user:ann", 100*writer+i))
+		}
+		r := WriteRequest{Updates: updates(t, Touch, texts...)}
+		writers.Go(func() {
+			if _, err := w.Write(t.Context(), ann, r); err != nil && !hasReason(err, "TENANT_FULL") {
+				t.Error(err)
+			}
+		})
+	}
+	writers.Wait()
+	if got := w.tenantSize(DefaultTenant); got > limit*11/10 || got < 100<<10 {
+		t.Errorf("got %d bytes, want one write or more, and at most about %d bytes", got, limit)
+	}
+}
+
+func TestTenantLimit_DefaultsToTheOption(t *testing.T) {
+	w := newWorld(t)
+	w.opts.DefaultLimit = 200 << 10
+	if n := w.fillToLimit("viewer"); n < 100 || n > 200 {
+		t.Errorf("got %d tuples in 200 KiB, want 100 to 200", n)
+	}
+	w.setLimit(DefaultTenant, NoLimit)
+	w.touch("doc:" + strings.Repeat("x", 1000) + "#viewer@user:ann")
+}
+
+func TestTenantLimit_CoversEmptyImports(t *testing.T) {
+	w := newWorld(t)
+	w.setLimit(DefaultTenant, 64<<10)
+	var err error
+	for i := 0; err == nil && i < 2000; i++ {
+		var run *Import
+		run, err = w.Import(t.Context(), ann, ImportRequest{ID: "empty"})
+		if err == nil {
+			err = run.Finish(t.Context())
+		}
+	}
+	if !hasReason(err, "TENANT_FULL") {
+		t.Errorf("got %v, want TENANT_FULL", err)
+	}
+}
+
+// The outcome of a request ID takes memory, and every command takes room in the log.
+func TestTenantLimit_NeverRefusesTheDeletionOfStoredTuples(t *testing.T) {
+	w := newWorld(t)
+	w.touch("doc:a#viewer@user:ann", "doc:b#viewer@user:ann")
+	w.setLimit(DefaultTenant, 200<<10)
+	w.fillToLimit("viewer")
+	w.fillToLimit("banned")
+	remove := func(text string) error {
+		_, err := w.Write(t.Context(), ann, WriteRequest{RequestID: w.newRequestID(), Updates: updates(t, Delete, text)})
+		return err
+	}
+	var err error
+	for _, absent := range []string{strings.Repeat("x", 1000), "x"} {
+		err = nil
+		for i := 0; err == nil && i < 1000; i++ {
+			err = remove("doc:" + absent + "#viewer@user:" + absent)
+		}
+	}
+	if !hasReason(err, "TENANT_FULL") {
+		t.Fatalf("deletions of absent tuples: got %v, want TENANT_FULL", err)
+	}
+	if err := remove("doc:a#viewer@user:ann"); err != nil {
+		t.Errorf("a deletion with a request ID: got %v, want success", err)
+	}
+	err = w.DeleteMatching(t.Context(), ann, DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc"}, All: true}, func(Deletion) error { return nil })
+	if left := w.all(); err != nil || len(left) > 0 {
+		t.Errorf("a deletion by filter: got %v and %d tuples left, want success and none", err, len(left))
+	}
+}
+
+func TestCreateTenant_StopsAtMaxTenants(t *testing.T) {
+	w := newWorld(t)
+	ctx := WithRights(t.Context(), &Rights{Scopes: AllScopes, Tenants: []string{"shop-*"}, MaxTenants: 2})
+	var created atomic.Int32
+	var creators sync.WaitGroup
+	for i := range 10 {
+		creators.Go(func() {
+			_, err := w.CreateTenant(ctx, ann, fmt.Sprint("shop-", i))
+			if err == nil {
+				created.Add(1)
+			} else if !hasReason(err, "QUOTA_EXCEEDED") {
+				t.Error(err)
+			}
+		})
+	}
+	creators.Wait()
+	tenants, _, err := w.Tenants(ctx, "", 10)
+	if err != nil || len(tenants) != 2 || created.Load() != 2 {
+		t.Fatalf("got %v and %v after %d creations, want two tenants", tenants, err, created.Load())
+	}
+	if err := w.DeleteTenant(ctx, ann, tenants[0].Name); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := w.CreateTenant(ctx, ann, "shop-new"); err != nil {
+		t.Errorf("after a deletion: got %v, want success", err)
 	}
 }
 

@@ -41,25 +41,21 @@ func (s *Service) replicateOnce(ctx context.Context, c store.Command) (store.Out
 	if err := s.checkNotRecovered(); err != nil {
 		return store.Outcome{}, err
 	}
-	ctx, cancel := limitWait(ctx)
-	defer cancel()
-	ctx, done := s.startSpan(ctx, "propose")
-	c.CorrelationID = s.correlationID(ctx)
-	out, err := s.node.Propose(ctx, c)
-	done(err)
-	return out, err
-}
-
-// replicateReserved proposes c within a tracing span, and lets it use the memory reserve of a full store.
-func (s *Service) replicateReserved(ctx context.Context, c store.Command) (store.Outcome, error) {
-	if err := s.checkNotRecovered(); err != nil {
+	if c.Kind == store.KindCreateTenant && !c.IsExempt {
+		end, err := s.beginCreation(ctx, c.Owner().Name)
+		if err != nil {
+			return store.Outcome{}, err
+		}
+		defer end()
+	}
+	if err := s.addLimit(&c); err != nil {
 		return store.Outcome{}, err
 	}
 	ctx, cancel := limitWait(ctx)
 	defer cancel()
 	ctx, done := s.startSpan(ctx, "propose")
 	c.CorrelationID = s.correlationID(ctx)
-	out, err := s.node.ProposeReserved(ctx, c)
+	out, err := s.node.Propose(ctx, c)
 	done(err)
 	return out, err
 }

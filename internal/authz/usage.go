@@ -18,12 +18,8 @@ func WithUsage(ctx context.Context, u *Usage) context.Context {
 	return context.WithValue(ctx, usageKey{}, u)
 }
 
-// spendReads charges n tuple reads to the request's Usage and to the caller's limit. Every question
-// must call it when it ends.
+// spendReads adds n tuple reads to the request's Usage. Every question must call it when it ends.
 func spendReads(ctx context.Context, n int) {
-	if r := RightsOf(ctx); r != nil && r.Reads != nil {
-		r.Reads.forceTake(sinceStart(), n)
-	}
 	if u, ok := ctx.Value(usageKey{}).(*Usage); ok {
 		u.reads.Add(int64(n))
 	}

@@ -226,14 +226,14 @@ func (w *Watch) selects(t tuple.Tuple) bool {
 // fillBuffer reads newly applied revisions into w.ready. If they are large, it first waits for a place, and
 // reads nothing if waitCtx ends before it has one.
 func (w *Watch) fillBuffer(ctx, waitCtx context.Context) error {
-	places, owner := w.service.largeWatches, work.Tenant(w.tenant)
+	places, owner := &w.service.largeWatches, work.Tenant(w.tenant)
 	if !w.needsPlace {
 		size, err := w.read(ctx)
 		if err != nil || size <= largeWatchBytes {
 			return err
 		}
-		if release, isAcquired := places.TryAcquire(owner); isAcquired {
-			w.holdPlace(ctx, release)
+		if places.Take(owner, 1) == nil {
+			w.holdPlace(ctx, func() { places.Release(owner, 1) })
 			return nil
 		}
 		// The watch must wait without the changes, and read them again.

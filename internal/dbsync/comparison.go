@@ -212,7 +212,7 @@ func outlastRateLimit(ctx context.Context, call func() error) error {
 	const pause = 200 * time.Millisecond
 	for {
 		err := call()
-		if !hasReason(err, client.ReasonRateLimit, client.ReasonReadsRateLimit) || ctx.Err() != nil {
+		if !hasReason(err, client.ReasonRateLimit) || ctx.Err() != nil {
 			return err
 		}
 		sleep(ctx, pause)

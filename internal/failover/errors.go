@@ -75,7 +75,7 @@ func isCutOff(err error) bool {
 // IsRateLimit reports whether a server refused a request because the caller is over its rate limit.
 func IsRateLimit(err error) bool {
 	reason := Reason(err)
-	return reason == apierr.RateLimit || reason == apierr.ReadsRateLimit
+	return reason == apierr.RateLimit
 }
 
 // MayHaveApplied reports whether a request that was sent and failed with err may have taken effect.

@@ -52,7 +52,7 @@ type APIKeyUpdate struct {
 }
 
 // maxScopes is the maximum number of scopes of an API key.
-const maxScopes = 100
+const maxScopes = maxSettingItems
 
 // CreateAPIKey creates an API key with the account, description, scopes and expiry of k.
 // An empty k.AccountID means the caller's own account. The secret is returned but not

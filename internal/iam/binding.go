@@ -39,7 +39,7 @@ const (
 	// MaxBindings is the maximum number of bindings on one resource.
 	MaxBindings = 1000
 	// MaxBindingDeltas is the maximum number of deltas in one call of UpdateBindings.
-	MaxBindingDeltas = 1000
+	MaxBindingDeltas = maxRequestItems
 )
 
 func compareBindings(a, b Binding) int {

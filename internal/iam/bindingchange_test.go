@@ -8,9 +8,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/internal/authz"
-	"github.com/pemba-authz/pemba/store"
 )
 
 // sampleOrg is a fixture with one organization, cloud and folder, and subjects with typical
@@ -118,26 +116,6 @@ func TestUpdateBindings_GrantsAndRevokes(t *testing.T) {
 	if w.can(w.nobody, "compute.instances.get", w.folder) {
 		t.Error("allowed after it was revoked")
 	}
-}
-
-// Revoking a role must work in a full store, although it writes tuples for its operation.
-func TestUpdateBindings_RevokeInAFullStore(t *testing.T) {
-	s := newEmptyIAMWith(t, cluster.Config{Store: store.Options{MaxVersions: 256}})
-	s.found()
-	who := s.newAccount("ann", s.folder(), "viewer")
-	update := func(d BindingDelta) error {
-		_, err := s.UpdateBindings(t.Context(), s.owner, s.folder(), []BindingDelta{d})
-		return err
-	}
-	var err error
-	for i := 0; err == nil && i < 256; i++ {
-		err = update(plus([]string{"editor", "viewer"}[i%2], who))
-	}
-	s.refuses("STORE_FULL", err)
-	if err := update(minus("viewer", who)); err != nil {
-		t.Error(err)
-	}
-	s.refuses("STORE_FULL", update(plus("viewer", who)))
 }
 
 // This test checks which roles allow a caller to grant roles, and on which resources.

@@ -27,7 +27,7 @@ const (
 )
 
 // MaxActions is the maximum number of actions in one BulkRequest.
-const MaxActions = 1000
+const MaxActions = maxRequestItems
 
 // actionsPerPause is the number of actions that are decided between two pauses.
 const actionsPerPause = 16

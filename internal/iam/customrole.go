@@ -16,7 +16,7 @@ const (
 	// MaxCustomRoles limits the custom roles of one organization.
 	MaxCustomRoles = 2000
 	// MaxRolePermissions limits the permissions of one custom role.
-	MaxRolePermissions = 1000
+	MaxRolePermissions = maxRequestItems
 	// maxOrganizationGrants limits the total number of permissions in the custom roles of one organization.
 	maxOrganizationGrants = 50_000
 )

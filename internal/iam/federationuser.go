@@ -10,7 +10,7 @@ import (
 )
 
 // MaxFederationUsers is the maximum number of users that one call can add or change.
-const MaxFederationUsers = 1000
+const MaxFederationUsers = maxRequestItems
 
 // Batch sizes of changeUsers. One command adds up to addUsersBatch users, or deletes, suspends or
 // reactivates up to changeUsersBatch users.

@@ -63,7 +63,7 @@ func TestCreateKey_FailsIfItCannotStartInTime(t *testing.T) {
 // A call waits for the other calls of its organization outside the queue that all organizations share.
 func TestCreateKey_WaitsForItsOwnOrganizationFirst(t *testing.T) {
 	s := newTestIAM(t)
-	release, _ := s.keyGenOwners.TryAcquire(work.Owner{})
+	release, _ := s.keyGenOwners.Acquire(t.Context(), work.Owner{})
 	defer release()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()

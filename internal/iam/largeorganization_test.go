@@ -129,7 +129,7 @@ func TestLargeOrganization_CallsEndWithTheirRequest(t *testing.T) {
 		}
 	}
 
-	s.tenant.Scheduler().Memory.Total = func() int64 { return 100 * n }
+	s.tenant.Scheduler().Memory.Size = 100 * n
 	w.refuses("OVERLOADED", errorOfList(s.What(t.Context(), owner, robot, Resource{}, page)))
 }
 

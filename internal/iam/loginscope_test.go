@@ -213,7 +213,7 @@ func TestSharedUser_IsSeenOnlyInEachOrganization(t *testing.T) {
 		}
 		auditor := w.as(w.newAccount("auditor", w.folder()))
 		w.give("admin", must(w.whoIs(auditor.Token))(t), w.organization())
-		memory := func() int64 { return w.tenant.OwnerSize(Resource{OrganizationKind, w.a.OrganizationID}.String()) }
+		memory := func() int64 { return w.tenant.OrganizationSize(w.a.OrganizationID) }
 		// Make company a the smallest, which would pay for what she does.
 		for i := range 5 {
 			w.done(w.CreateFolder(ctx, w.b.owner, w.b.CloudID, About{Name: fmt.Sprint("f", i)}))
@@ -273,10 +273,9 @@ func TestSharedUser_ARevocationTakesTheSameMemoryAfterASignIn(t *testing.T) {
 	w.hire(w.b, "")
 	ann := w.hire(w.a, "")
 	revoke := func() (bytes int64) {
-		owner := Resource{OrganizationKind, w.a.OrganizationID}.String()
-		before := w.tenant.OwnerSize(owner)
+		before := w.tenant.OrganizationSize(w.a.OrganizationID)
 		w.done(w.RevokeLogins(ctx, w.a.owner, LoginFilter{UserID: ann.ID}))
-		return w.tenant.OwnerSize(owner) - before
+		return w.tenant.OrganizationSize(w.a.OrganizationID) - before
 	}
 	revoke()
 	want := revoke()

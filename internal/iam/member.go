@@ -18,7 +18,7 @@ type MemberDelta struct {
 }
 
 // MaxMemberDeltas is the maximum number of deltas in one call.
-const MaxMemberDeltas = 1000
+const MaxMemberDeltas = maxRequestItems
 
 // members returns the object whose tuples list the members of the group.
 func (g *Group) members() tuple.Object { return tuple.Object{Type: groupType, ID: g.ID} }

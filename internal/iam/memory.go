@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 )
@@ -40,19 +41,20 @@ func isOutOfRoom(err error) bool {
 
 // commitAs commits the writes of the change, and charges them to the organization payer.
 func (c *change) commitAs(by authz.Caller, payer Resource) (token string, err error) {
-	limit, hasLimit := numberAt(c.view, memoryQuota.limitKey(payer.ID))
-	c.write.Owner = payer.String()
-	c.write.MaxOwnerSize = 0
+	limit, hasLimit := c.s.limitOf(c.view, &memoryQuota, payer)
+	c.write.Organization = payer.ID
+	c.write.Limit = 0
 	if hasLimit {
-		c.write.MaxOwnerSize = max(limit, 1)
+		c.write.Limit = max(limit, 1)
 	}
 	token, err = c.s.tenant.Commit(c.ctx, by, c.write)
-	if over, ok := errors.AsType[*authz.OverSize](err); ok {
+	if full, ok := errors.AsType[*member.StoreFullError](err); ok && full.IsLimit {
+		size := c.s.tenant.OrganizationSize(payer.ID)
 		return "", &Error{Reason: apierr.QuotaExceeded, Value: memoryQuota.id,
-			Message:  fmt.Sprintf("%s has reached its quota %s: %d of %d bytes are in use", payer, memoryQuota.id, over.Size, limit),
-			Fix:      `delete something, or ask an operator to raise the limit with "pemba iam quota set"`,
+			Message:  fmt.Sprintf("%s has reached its quota %s of %d bytes: %s", payer, memoryQuota.id, limit, full.Message),
+			Fix:      full.Fix + `, or ask an operator to raise the limit with "pemba iam quota set"`,
 			Metadata: map[string]string{"resource": payer.String()},
-			Err:      &LimitError{Name: memoryQuota.id, Limit: limit, Usage: over.Size, Required: over.Size + over.Growth}}
+			Err:      &LimitError{Name: memoryQuota.id, Limit: limit, Usage: size, Required: max(size, limit) + 1}}
 	}
 	return token, c.overLimit(err)
 }
@@ -74,7 +76,7 @@ func (c *change) payers() ([]string, error) {
 			return nil, err
 		}
 	}
-	sizeOf := func(id string) int64 { return c.s.tenant.OwnerSize(Resource{OrganizationKind, id}.String()) }
+	sizeOf := c.s.tenant.OrganizationSize
 	ids = slices.SortedFunc(slices.Values(ids), func(a, b string) int { return cmp.Compare(sizeOf(a), sizeOf(b)) })
 	if c.userAccount == (Subject{}) {
 		return ids, nil
@@ -93,10 +95,10 @@ func organizationsOf(path []Resource, shared []string) []string {
 
 // isOwnerDeleted reports whether a record is charged to an organization that no longer exists.
 func isOwnerDeleted(v *authz.ReservedView, key string) bool {
-	owner := v.RecordOwner(key)
-	if owner == "" {
+	id := v.RecordOrganization(key)
+	if id == "" {
 		return false
 	}
-	_, exists := v.Record(organizationKey(resourceOf(owner).ID))
+	_, exists := v.Record(organizationKey(id))
 	return !exists
 }

@@ -5,6 +5,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/iam/credential"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -47,23 +50,34 @@ func TestMemoryQuota_LimitsOneOrganizationButNotItsRevocations(t *testing.T) {
 	}
 }
 
+func TestMemoryQuota_DefaultsToTheServersLimitExceptForOperators(t *testing.T) {
+	s := newEmptyIAM(t)
+	engine := authz.New(s.node, s.check, authz.Options{DefaultLimit: 64 << 10})
+	s.Service = New(Config{Master: credential.NewMasterKey(), Log: harness.Discard, Service: engine})
+	s.found()
+	made, owner := s.newOrganization("other")
+	s.within(made, owner, func() { s.refuses("QUOTA_EXCEEDED", s.addFolders(100)) })
+	if err := s.addFolders(100); err != nil {
+		t.Errorf("the first organization: got %v, want success", err)
+	}
+}
+
 func TestDeleteOrganization_FreesItsMemory(t *testing.T) {
 	s := newTestIAM(t)
 	made, owner := s.newOrganization("other")
-	name := Resource{OrganizationKind, made.OrganizationID}.String()
 	s.within(made, owner, func() {
 		if err := s.addFolders(30); err != nil {
 			t.Fatal(err)
 		}
 	})
-	before := s.tenant.OwnerSize(name)
+	before := s.tenant.OrganizationSize(made.OrganizationID)
 	s.done(s.DeleteOrganization(t.Context(), s.owner, made.OrganizationID, s.clock.Load()))
 	s.deleteReached()
 	if _, err := s.node.Propose(t.Context(), store.Command{Kind: store.KindHorizon, Horizon: s.node.Store().Revision()}); err != nil {
 		t.Fatal(err)
 	}
 	// A small record remains, which makes maintenance look for late references to the deleted account.
-	if after := s.tenant.OwnerSize(name); before < 30_000 || after > 1000 {
+	if after := s.tenant.OrganizationSize(made.OrganizationID); before < 30_000 || after > 1000 {
 		t.Errorf("the size fell from %d to %d bytes, want from at least 30,000 to at most 1,000", before, after)
 	}
 }

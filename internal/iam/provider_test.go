@@ -14,9 +14,11 @@ func TestProvider_IsPublic(t *testing.T) {
 	f := s.newFederation(Federation{})
 	s.done(s.SetProvider(t.Context(), s.owner, f.ID, sso))
 	s.done(s.SetProvider(t.Context(), s.owner, "", sso))
-	for _, id := range []string{f.ID, ""} {
+	for id, organization := range map[string]string{f.ID: f.OrganizationID, "": ""} {
+		want := sso
+		want.OrganizationID = organization
 		p, err := s.Provider(t.Context(), &Call{}, id)
-		if diff := cmp.Diff(&sso, p); diff != "" || err != nil {
+		if diff := cmp.Diff(&want, p); diff != "" || err != nil {
 			t.Error(diff, err)
 		}
 	}

@@ -172,14 +172,26 @@ func (c *Caller) authorizeGetQuotas(ctx context.Context, v *authz.ReservedView, 
 func (s *Service) quotaAt(v *authz.ReservedView, q *quota, scope Resource) *Quota {
 	out := &Quota{ID: q.id}
 	if *q == memoryQuota {
-		out.Usage = s.tenant.OwnerSize(scope.String())
+		out.Usage = s.tenant.OrganizationSize(scope.ID)
 	} else {
 		out.Usage, _ = numberAt(v, q.usageKey(scope.ID))
 	}
-	if limit, found := numberAt(v, q.limitKey(scope.ID)); found {
+	if limit, found := s.limitOf(v, q, scope); found {
 		out.Limit = &limit
 	}
 	return out
+}
+
+// limitOf returns the limit of a quota in a cloud or an organization, and whether there is one. The server's
+// default limit applies to the memory of all organizations but the first, which is that of the operators.
+func (s *Service) limitOf(v *authz.ReservedView, q *quota, scope Resource) (int64, bool) {
+	limit, found := numberAt(v, q.limitKey(scope.ID))
+	if found || *q != memoryQuota || s.tenant.DefaultLimit() == 0 {
+		return limit, found
+	}
+	// The error means that the first organization is just being created.
+	first, err := firstOrganization(v)
+	return s.tenant.DefaultLimit(), err == nil && first != scope
 }
 
 // numberAt returns the decimal number in a usage or limit record, and whether there is one.

@@ -25,7 +25,7 @@ type ScopeGrant struct {
 
 const (
 	// maxScopeTenants limits the tenants of one service account.
-	maxScopeTenants = 100
+	maxScopeTenants = maxSettingItems
 	// maxListedCredentials limits the credentials that SetAccountScopes returns.
 	maxListedCredentials = 1000
 	// grantableScopes are the scopes that a service account can have.

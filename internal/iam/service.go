@@ -83,7 +83,7 @@ type Service struct {
 	// seconds of CPU time.
 	keyGenSlot chan struct{}
 	// keyGenOwners lets one call of each organization wait for keyGenSlot.
-	keyGenOwners *work.Semaphore
+	keyGenOwners *work.Budget
 }
 
 // maxCachedTokens is the number of verified tokens in the cache.
@@ -101,7 +101,7 @@ func New(c Config) *Service {
 		config:       c,
 		tokens:       credential.NewTokens(maxCachedTokens),
 		keyGenSlot:   make(chan struct{}, 1),
-		keyGenOwners: work.NewSemaphore(1),
+		keyGenOwners: &work.Budget{Limit: 1},
 	}
 	s.operations.init(maxOperationBytes)
 	s.revocations = revocationLimit{subjectLimit: maxSubjectRevocations, counts: map[Subject]int{}}

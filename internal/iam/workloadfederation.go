@@ -57,7 +57,7 @@ type WorkloadFederationUpdate struct {
 // Limits of a workload federation.
 const (
 	maxIssuerURL = 8000 // bytes
-	maxAudiences = 100
+	maxAudiences = maxSettingItems
 	maxAudience  = 255 // characters
 )
 

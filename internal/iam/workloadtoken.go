@@ -56,7 +56,7 @@ func (s *Service) workloadCredential(ctx context.Context, v *authz.ReservedView,
 		if !found || f.Issuer != issuer {
 			continue
 		}
-		workload, err := s.workloadOf(ctx, &f, idToken)
+		workload, err := s.workloadOf(ctx, v, &f, idToken)
 		if err == nil {
 			i := slices.IndexFunc(all, func(k *FederatedCredential) bool { return k.FederationID == f.ID && k.Workload == workload })
 			if i >= 0 {
@@ -74,8 +74,13 @@ func (s *Service) workloadCredential(ctx context.Context, v *authz.ReservedView,
 }
 
 // workloadOf returns the subject of an ID token that a federation accepts.
-func (s *Service) workloadOf(ctx context.Context, f *WorkloadFederation, idToken string) (string, error) {
-	claims, err := s.config.Issuers.VerifyWithKeys(ctx, f.Issuer, f.KeySetURL, f.Audiences, idToken)
+func (s *Service) workloadOf(ctx context.Context, v *authz.ReservedView, f *WorkloadFederation, idToken string) (string, error) {
+	// If the folder is gone, the result is empty, and the federation uses the share of the provider of user accounts.
+	organization, _, err := organizationAbove(v, Resource{FolderKind, f.FolderID})
+	if err != nil {
+		return "", err
+	}
+	claims, err := s.issuersOf(organization.ID).VerifyWithKeys(ctx, f.Issuer, f.KeySetURL, f.Audiences, idToken)
 	if err != nil {
 		return "", err
 	}

@@ -7,7 +7,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -17,7 +19,7 @@ import (
 )
 
 const (
-	// maxIssuers limits the number of issuers in the cache.
+	// maxIssuers is the number of issuers in the cache, which the owners share.
 	maxIssuers = 1000
 	// maxKeys limits the number of keys of one issuer.
 	maxKeys = 100
@@ -56,6 +58,8 @@ type source struct {
 // An issuer is the cache entry for one source of keys.
 type issuer struct {
 	source
+	// owner is who has first needed the entry.
+	owner work.Owner
 
 	mu   sync.Mutex // guards the fields below
 	used time.Time  // when the entry was last used
@@ -76,8 +80,8 @@ func newKeyCache(client *http.Client, allowed []string, now func() time.Time) *k
 
 // find returns the public key with the given ID and algorithm, fetching the keys if necessary. An
 // empty ID is accepted only if exactly one key fits the algorithm.
-func (c *keyCache) find(ctx context.Context, src source, id, algorithm string) (any, error) {
-	i := c.issuer(src)
+func (c *keyCache) find(ctx context.Context, owner work.Owner, src source, id, algorithm string) (any, error) {
+	i := c.issuer(owner, src)
 	if err := c.refresh(ctx, i, func() bool { return i.key(id, algorithm) != nil }); err != nil {
 		return nil, err
 	}
@@ -93,8 +97,8 @@ func (c *keyCache) find(ctx context.Context, src source, id, algorithm string) (
 }
 
 // metadata returns the configuration of an issuer.
-func (c *keyCache) metadata(ctx context.Context, url string) (Metadata, error) {
-	i := c.issuer(source{url: url})
+func (c *keyCache) metadata(ctx context.Context, owner work.Owner, url string) (Metadata, error) {
+	i := c.issuer(owner, source{url: url})
 	if err := c.refresh(ctx, i, func() bool { return i.keys != nil }); err != nil {
 		return Metadata{}, err
 	}
@@ -159,29 +163,32 @@ func (i *issuer) key(id, algorithm string) any {
 	return found
 }
 
-// issuer returns the cache entry for a source, creating it if necessary. If the cache is full, it
-// evicts the least recently used entry.
-func (c *keyCache) issuer(src source) *issuer {
+// issuer returns the cache entry for a source, creating it if necessary. An owner that has used its share loses
+// its least recently used entry. If it has none and the cache is full, the least recently used of all entries goes.
+func (c *keyCache) issuer(owner work.Owner, src source) *issuer {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if i := c.issuers[src]; i != nil {
 		return i
 	}
-	if len(c.issuers) >= maxIssuers {
-		var oldest *issuer
-		var oldestUse time.Time
-		for _, i := range c.issuers {
-			i.mu.Lock()
-			if oldest == nil || i.used.Before(oldestUse) {
-				oldest, oldestUse = i, i.used
-			}
-			i.mu.Unlock()
+	all := slices.Collect(maps.Values(c.issuers))
+	candidates := slices.DeleteFunc(slices.Clone(all), func(i *issuer) bool { return i.owner != owner })
+	if held := len(candidates); int64(held) >= work.Share(work.OwnerPart, maxIssuers, int64(len(all)-held), 0) {
+		if held == 0 {
+			candidates = all
 		}
+		oldest := slices.MinFunc(candidates, func(a, b *issuer) int { return a.lastUse().Compare(b.lastUse()) })
 		delete(c.issuers, oldest.source)
 	}
-	i := &issuer{source: src, used: c.now()}
+	i := &issuer{source: src, owner: owner, used: c.now()}
 	c.issuers[src] = i
 	return i
+}
+
+func (i *issuer) lastUse() time.Time {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	return i.used
 }
 
 // fetch updates the keys of an issuer. It does not use the context of the request that started it,

@@ -18,7 +18,7 @@ func (c *Claims) Lacks(name string) bool {
 // *Error if the access token belongs to another user. Any other error means that the endpoint did
 // not answer properly.
 func (v *Verifier) AddUserInfo(ctx context.Context, issuer string, c *Claims, accessToken string) error {
-	i := v.keys.issuer(source{url: issuer})
+	i := v.keys.issuer(v.owner, source{url: issuer})
 	i.mu.Lock()
 	url := i.config.UserInfoURL
 	i.mu.Unlock()

@@ -26,7 +26,7 @@ func TestAllowHosts_WithAPort(t *testing.T) {
 func TestAddUserInfo_ReachesOnlyAllowedAddresses(t *testing.T) {
 	v := New(Config{AllowHosts: []string{"localhost:1"}})
 	for endpoint, want := range map[string]string{"https://localhost:2/me": "not a public address", "http://localhost:2/me": "only HTTPS"} {
-		v.keys.issuer(source{url: "issuer"}).config.UserInfoURL = endpoint
+		v.keys.issuer(v.owner, source{url: "issuer"}).config.UserInfoURL = endpoint
 		err := v.AddUserInfo(t.Context(), "issuer", &Claims{}, "token")
 		if e := (*Error)(nil); err == nil || errors.As(err, &e) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", endpoint, err)

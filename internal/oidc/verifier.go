@@ -16,6 +16,8 @@ import (
 
 	"github.com/go-jose/go-jose/v4"
 	"github.com/go-jose/go-jose/v4/jwt"
+
+	"github.com/pemba-authz/pemba/internal/work"
 )
 
 // algorithms lists the accepted signature algorithms, all of which are asymmetric.
@@ -42,6 +44,8 @@ func (e *Error) Unwrap() error { return e.Err }
 type Verifier struct {
 	now  func() time.Time
 	keys *keyCache
+	// owner is whose share of the cache new issuers use.
+	owner work.Owner
 
 	clientAsSubject bool
 }
@@ -85,6 +89,13 @@ func New(c Config) *Verifier {
 	return &Verifier{now: c.TokenTime, keys: newKeyCache(client, c.AllowHosts, c.Now), clientAsSubject: c.ClientAsSubject}
 }
 
+// For returns a Verifier with the same cache, whose new issuers use the share of an owner.
+func (v *Verifier) For(owner work.Owner) *Verifier {
+	owned := *v
+	owned.owner = owner
+	return &owned
+}
+
 // Verify returns the claims of a token if the issuer has signed it for one of the audiences and it
 // is valid now. If the token is rejected, the error is an *Error. Any other error means that the
 // issuer's keys are not available.
@@ -107,7 +118,7 @@ func (v *Verifier) verify(ctx context.Context, src source, issuer string, audien
 	if err != nil {
 		return nil, &Error{Err: err}
 	}
-	key, err := v.keys.find(ctx, src, t.Headers[0].KeyID, t.Headers[0].Algorithm)
+	key, err := v.keys.find(ctx, v.owner, src, t.Headers[0].KeyID, t.Headers[0].Algorithm)
 	if err != nil {
 		return nil, err
 	}

@@ -18,6 +18,8 @@ import (
 
 	"github.com/go-jose/go-jose/v4"
 	"github.com/go-jose/go-jose/v4/jwt"
+
+	"github.com/pemba-authz/pemba/internal/work"
 )
 
 // provider is an issuer on this machine.
@@ -313,19 +315,20 @@ func TestCheckURL(t *testing.T) {
 	}
 }
 
-func TestKeyCache_IsBounded(t *testing.T) {
+func TestKeyCache_AnOwnerEvictsOnlyItsOwnIssuers(t *testing.T) {
 	c := new(clock)
 	cache := newKeyCache(nil, nil, c.now)
-	first := cache.issuer(source{url: "https://0.example.com"})
+	other := cache.issuer(work.Organization("other"), source{url: "https://other.example.com"})
+	first := cache.issuer(work.Organization("greedy"), source{url: "https://0.example.com"})
 	for i := range maxIssuers + 10 {
 		c.advance(time.Second)
-		cache.issuer(source{url: fmt.Sprintf("https://%d.example.com", i)})
+		cache.issuer(work.Organization("greedy"), source{url: fmt.Sprintf("https://%d.example.com", i)})
 		first.mu.Lock()
 		first.used = c.now()
 		first.mu.Unlock()
 	}
-	if n := len(cache.issuers); n != maxIssuers || cache.issuers[first.source] != first {
-		t.Errorf("%d issuers", n)
+	if n := len(cache.issuers); n != 1+(maxIssuers-1)*3/4 || cache.issuers[first.source] != first || cache.issuers[other.source] != other {
+		t.Errorf("got %d issuers, want three quarters of the cache, with the one in use and that of the other organization", n)
 	}
 }
 

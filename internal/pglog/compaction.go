@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/internal/work"
 )
 
 const (
@@ -29,13 +29,13 @@ func (n *Node) compactAll(ctx context.Context) {
 }
 
 // liveSize returns the size that the tenant would have without its dead versions, in bytes.
-func (l *Log) liveSize() int64 { return l.store.OwnerSize(store.Owner{Tenant: l.currentHead().name}) }
+func (l *Log) liveSize() int64 { return l.store.OwnerSize(l.currentHead().name, work.Tenant(l.tenant)) }
 
 // compact frees the dead versions of the tenant if they take a third of its memory, or if it is almost full.
 func (l *Log) compact(ctx context.Context) error {
 	m := l.node.memory
 	size, live := l.usage.size.Load(), l.liveSize()
-	if live > size/3*2 && size < l.room()/10*9 {
+	if live > size/3*2 && size < l.room().Capacity/10*9 {
 		return nil
 	}
 	if _, isWasteful := l.store.SetCopyBudget(0, true); !isWasteful {

@@ -25,6 +25,8 @@ const (
 	// after the other replaces its own logs.
 	isAboveShare
 	isWithinShare
+	// isKept marks the logs that may be evicted only while the kept ones exceed their part.
+	isKept
 )
 
 // A candidate is a log that may be evicted, with values that do not change during the sort.
@@ -71,6 +73,11 @@ func (n *Node) makeRoom(caller work.Owner, need int64) {
 		if excess <= 0 && (c.followers > 0 || c.size > excess+m.part(slackPercent)) {
 			return
 		}
+		// A tenant that exceeds the target all by itself stays until another load needs room, or each request would load it.
+		isTooLarge := need == 0 && c.rank != isKept && c.size > m.shared() && c.size > m.part(tenantPercent)
+		if isTooLarge || c.rank == isKept && m.sum(forKept) <= m.part(keptPercent) {
+			continue
+		}
 		n.counters.evictions.Add(1)
 		if !n.evictUnlessFollowed(c.log) {
 			n.evict(c.log)
@@ -95,7 +102,9 @@ func (n *Node) rankLogs(caller work.Owner, need int64) []candidate {
 		}
 		c := candidate{log: l, caller: l.usage.caller, size: l.usage.size.Load(), usedAt: l.usedAt.Load(), followers: min(l.followers.Load(), 1)}
 		c.rank = isUnused
-		if c.followers > 0 || c.usedAt != 0 && now-c.usedAt < int64(unusedAfter) {
+		if l.isKept {
+			c.rank = isKept
+		} else if c.followers > 0 || c.usedAt != 0 && now-c.usedAt < int64(unusedAfter) {
 			c.rank = isWithinShare
 			held[c.caller] = holding{held[c.caller].bytes + c.size, held[c.caller].logs + 1}
 		}

@@ -70,7 +70,7 @@ func (l *Log) awaitLoad(ctx context.Context, result *syncResult) error {
 	return err
 }
 
-// loadKept loads the tenants that match the patterns in Config.Keep.
+// loadKept loads the tenants that match the patterns in Config.Keep, as far as they fit.
 func (n *Node) loadKept(ctx context.Context) error {
 	if len(n.config.Keep) == 0 {
 		return nil
@@ -81,16 +81,18 @@ func (n *Node) loadKept(ctx context.Context) error {
 	var size int64
 	err := n.db.query(ctx, n.db.other, scanEach(func() {
 		if n.config.keeps(tenant) && n.find(tenant) == nil {
-			tenants = append(tenants, tenant)
 			total += size
+			if total <= n.memory.part(targetPercent) {
+				tenants = append(tenants, tenant)
+			}
 		}
 	}, &tenant, &size), `SELECT tenant, size FROM pemba_log.heads WHERE name IS NOT NULL`)
 	if err != nil {
 		return fmt.Errorf("find the tenants to keep: %w", err)
 	}
-	if room := n.memory.part(targetPercent); total > room {
-		return fmt.Errorf("the %d tenants that match --keep need %d MiB together with the reserved ones, but this node has %d MiB for tenants; "+
-			"raise --memory-limit, or keep fewer tenants", len(tenants), total>>20, room>>20)
+	if part := n.memory.part(keptPercent); total > part {
+		n.log.Warn("the tenants that match --keep exceed their part of the memory, so they may be evicted; raise --memory-limit, or keep fewer tenants",
+			"bytes", total, "part", part)
 	}
 
 	for batch := range slices.Chunk(tenants, maxCallerLoads) {
@@ -167,16 +169,16 @@ func (l *Log) admitLoad(size int64) error {
 	return ld.cover(size)
 }
 
-// loadLimits returns the semaphores in which a load of the given size needs a place, in the order of acquisition.
-func (l *Log) loadLimits(size int64) []*work.Semaphore {
+// loadLimits returns the budgets in which a load of the given size needs a place, in the order of acquisition.
+func (l *Log) loadLimits(size int64) []*work.Budget {
 	n := l.node
 	switch {
 	case l.isReserved() || size <= min(largeLoadBytes, n.memory.limit/largeLoadDivisor):
 		return nil
 	case size <= n.memory.limit/hugeLoadDivisor:
-		return []*work.Semaphore{n.largeLoads}
+		return []*work.Budget{n.largeLoads}
 	}
-	return []*work.Semaphore{n.hugeLoads, n.largeLoads}
+	return []*work.Budget{n.hugeLoads, n.largeLoads}
 }
 
 // cover raises the reservation if the tenant is larger than expected. The errors are those of memory.reserve.

@@ -201,7 +201,7 @@ func (l *Log) moveHorizon(ctx context.Context, cutoff int64) error {
 	for horizon := oldest - 1; err == nil && horizon < goal; {
 		horizon = l.store.HorizonStep(goal)
 		var out store.Outcome
-		out, err = l.ProposeReserved(ctx, store.Command{Kind: store.KindHorizon, Horizon: horizon, Actor: actor})
+		out, err = l.Propose(ctx, store.Command{Kind: store.KindHorizon, Horizon: horizon, Actor: actor})
 		if err == nil {
 			err = out.Err()
 		}

@@ -191,7 +191,7 @@ func TestRestore_ContinuesWithTheSnapshotThatHasReplacedIt(t *testing.T) {
 	// The load has found its snapshot when it waits for a place.
 	var leave func()
 	for range maxLargeLoads {
-		leave, _ = n.largeLoads.TryAcquire(work.Owner{})
+		leave, _ = n.largeLoads.Acquire(t.Context(), work.Owner{})
 	}
 	loading, result, err := n.requestLog(t.Context(), "shop")
 	if err != nil {

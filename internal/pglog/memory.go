@@ -3,7 +3,6 @@ package pglog
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"math"
 	"runtime"
 	"sync"
@@ -16,8 +15,10 @@ import (
 
 // These constants are percentages of a memory limit. MEMORY.md explains them.
 const (
-	// tenantPercent is the size up to which one tenant may grow.
+	// tenantPercent is the capacity for one tenant.
 	tenantPercent = 40
+	// keptPercent is the capacity for a reserved tenant. Other kept tenants may be evicted while all kept ones exceed it.
+	keptPercent = 15
 	// Logs are evicted if they and the loads take more than targetPercent. One eviction frees slackPercent
 	// more, so that the next loads need none.
 	targetPercent = 60
@@ -40,6 +41,9 @@ const (
 	// minCollectionPause is the shortest time between two forced garbage collections.
 	minCollectionPause = 100 * time.Millisecond
 )
+
+// errTooLarge refuses a tenant that has grown while all nodes had more memory than this one.
+var errTooLarge = &member.StoreFullError{Message: "the tenant is too large for the memory of this node", Fix: "raise --memory-limit"}
 
 // A chargeKind says what a part of the memory is used for.
 type chargeKind uint8
@@ -73,7 +77,7 @@ type memory struct {
 	// starved counts the loads that have waited long for room.
 	starved atomic.Int32
 	// turn has one place for all callers. A huge load holds it while it waits for room.
-	turn *work.Semaphore
+	turn *work.Budget
 
 	// mu guards the fields below, and all charges.
 	mu   sync.Mutex
@@ -100,7 +104,7 @@ type eviction struct {
 // newMemory returns the memory of a node. A limit of 0 means none.
 func newMemory(limit int64, evict func(work.Owner, int64)) *memory {
 	return &memory{
-		limit: cmp.Or(limit, math.MaxInt64/2), evict: evict, isOver: make(chan struct{}, 1), turn: work.NewSemaphore(1), evictions: map[*charge]eviction{},
+		limit: cmp.Or(limit, math.MaxInt64/2), evict: evict, isOver: make(chan struct{}, 1), turn: &work.Budget{Limit: 1}, evictions: map[*charge]eviction{},
 	}
 }
 
@@ -207,8 +211,8 @@ func (m *memory) tryGrow(c *charge, bytes int64) bool {
 func loadBytes(size int64) int64 { return size + size/4 + min(size, 8<<20) }
 
 // reserve raises c, which only the calling goroutine may change, so that it covers the load of a tenant of the
-// given size. It evicts logs, and waits for other loads and for requests that hold evicted logs. The error is a
-// *member.StoreFullError if the tenant can never fit, member.ErrNoRoom if it does not fit now, or the cause of ctx.
+// given size. It evicts logs, and waits for other loads and for requests that hold evicted logs. The error is
+// errTooLarge if the tenant can never fit, member.ErrNoRoom if it does not fit now, or the cause of ctx.
 func (m *memory) reserve(ctx context.Context, caller work.Owner, c *charge, size int64) error {
 	if c.bytes == 0 && size > m.limit/hugeLoadDivisor {
 		// Huge loads begin in the order of their arrival. Otherwise a caller's next load would always take the room
@@ -219,14 +223,15 @@ func (m *memory) reserve(ctx context.Context, caller work.Owner, c *charge, size
 		}
 		defer leave()
 	}
-	kept := m.sum(forKept)
-	if size > m.part(targetPercent)-kept {
-		return m.tooLarge(size, kept)
+	// Beyond their part, kept tenants make room.
+	room := m.part(ceilingPercent-slackPercent) - min(m.sum(forKept), m.part(keptPercent+slackPercent))
+	if size > room {
+		return errTooLarge
 	}
-	bytes := min(loadBytes(size), m.part(ceilingPercent-slackPercent)-kept)
+	bytes := min(loadBytes(size), room)
 	for attempt := range maxRoomAttempts {
 		// While other loads leave no room, an eviction would not help.
-		if need := bytes - c.bytes; m.sum(forKept, forLoad, forCopy)+need <= m.part(ceilingPercent) {
+		if need := bytes - c.bytes; m.sum(forLoad, forCopy)+need <= room+m.part(slackPercent) {
 			m.evict(caller, need)
 		}
 		if m.tryGrow(c, bytes) {
@@ -242,15 +247,6 @@ func (m *memory) reserve(ctx context.Context, caller work.Owner, c *charge, size
 		}
 	}
 	return member.ErrNoRoom
-}
-
-// tooLarge returns the error for a tenant that does not fit beside the tenants that the node keeps.
-func (m *memory) tooLarge(size, kept int64) error {
-	return &member.StoreFullError{
-		Message: fmt.Sprintf("the tenant needs %d KiB, but this node has %d KiB for tenants, of which those that it keeps take %d KiB",
-			size>>10, m.part(targetPercent)>>10, kept>>10),
-		Fix: "raise --memory-limit, or name fewer tenants in --keep",
-	}
 }
 
 // collect forces a garbage collection if that may release evicted logs. Collections take at most a fifth of the time.

@@ -7,12 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/admission"
 	"github.com/pemba-authz/pemba/internal/system/gc"
 	"github.com/pemba-authz/pemba/internal/testing/pgtest"
 	"github.com/pemba-authz/pemba/internal/work"
@@ -174,11 +174,6 @@ func TestUsage_CoversTheHeapOfSmallTenants(t *testing.T) {
 func TestOpen_RefusesWhatDoesNotFit(t *testing.T) {
 	db := newDatabaseForTest(t)
 	size := createMany(t, db, 2, 2000)
-	_, err := Open(t.Context(), Config{URL: db.OwnerURL, MemoryLimit: 2 * size, Keep: []string{"t*"}})
-	if err == nil || !strings.Contains(err.Error(), "--keep") {
-		t.Errorf("Open with too much to keep returned %v, want an error that names --keep", err)
-	}
-
 	n := openNode(t, Config{URL: db.OwnerURL, MemoryLimit: size})
 	other := latest(t, n, member.DefaultTenant)
 	if _, err := n.Open(t.Context(), "t0"); !errors.Is(err, member.ErrStoreFull) || n.find(other.tenant) != other {
@@ -197,7 +192,7 @@ func TestOpen_LargeLoadsWaitOnlyForThoseOfTheirCaller(t *testing.T) {
 	ctx := asCaller(t, "busy")
 	var leave func()
 	for range maxLargeLoads {
-		leave, _ = n.largeLoads.TryAcquire(work.Of(ctx).Owner())
+		leave, _ = n.largeLoads.Acquire(t.Context(), work.Of(ctx).Owner())
 	}
 	waiting, result, err := n.requestLog(ctx, "t0")
 	if err != nil {
@@ -291,7 +286,7 @@ func fillUp(t *testing.T, l *Log, owner string) (count int) {
 		for i := range 100 {
 			c.Updates = append(c.Updates, store.Update{Op: store.OpTouch, Tuple: viewer(fmt.Sprint(owner, count+i))})
 		}
-		c.Owner = owner
+		c.Organization = owner
 		if _, err := l.Propose(t.Context(), c); errors.Is(err, member.ErrStoreFull) && errors.Is(err, member.ErrNotProposed) {
 			return count
 		} else if err != nil {
@@ -307,8 +302,8 @@ func TestPropose_RefusesGrowthBeyondTheSmallestNode(t *testing.T) {
 	small := openNode(t, Config{URL: db.OwnerURL, MemoryLimit: 2 << 20})
 	l := create(t, openNode(t, Config{URL: db.OwnerURL, MemoryLimit: 1 << 30}), "shop")
 	count := fillUp(t, l, "")
-	if !has(latest(t, small, "shop"), fmt.Sprint(count-1)) || count < 2000 || l.Retention() != minRetention {
-		t.Errorf("the full tenant has %d tuples and a retention of %v, want thousands on the small node and %v", count, l.Retention(), minRetention)
+	if !has(latest(t, small, "shop"), fmt.Sprint(count-1)) || count < 2000 || l.Retention() != admission.MinRetention {
+		t.Errorf("the full tenant has %d tuples and a retention of %v, want thousands on the small node and %v", count, l.Retention(), admission.MinRetention)
 	}
 
 	users := make([]string, 200)
@@ -319,9 +314,9 @@ func TestPropose_RefusesGrowthBeyondTheSmallestNode(t *testing.T) {
 	if _, err := l.Propose(t.Context(), ban); !errors.Is(err, member.ErrStoreFull) {
 		t.Errorf("an ordinary write returned %v, want ErrStoreFull", err)
 	}
-	if _, err := l.ProposeReserved(t.Context(), ban); err != nil {
-		t.Errorf("ProposeReserved returned %v", err)
-	}
+	exempt := change("shop", store.OpTouch, "operator")
+	exempt.IsExempt = true
+	propose(t, l, exempt, store.OK)
 	ban.Revokes = true
 	propose(t, l, ban, store.OK)
 	propose(t, l, change("shop", store.OpDelete, "1"), store.OK)
@@ -336,7 +331,7 @@ func TestPropose_AnOrganizationLeavesRoomForOthers(t *testing.T) {
 	db := newDatabaseForTest(t)
 	l := create(t, openNode(t, Config{URL: db.OwnerURL, MemoryLimit: 4 << 20, Reserved: []string{"_iam"}}), "_iam")
 	modest := change("_iam", store.OpTouch, "ann")
-	modest.Owner = "modest"
+	modest.Organization = "modest"
 	propose(t, l, modest, store.OK)
 	fillUp(t, l, "greedy")
 	if count := fillUp(t, l, "modest"); count == 0 {
@@ -344,21 +339,39 @@ func TestPropose_AnOrganizationLeavesRoomForOthers(t *testing.T) {
 	}
 }
 
-func TestCommandQueue_AnOrganizationPassesTheBacklogOfAnother(t *testing.T) {
-	proposalOf := func(name string) *proposal {
-		return &proposal{owner: work.Owner{Kind: work.KindOrganization, Name: name}, data: make([]byte, 10), cost: 10}
+func TestOpen_LoadsAFullTenantBesideAFullIAMAndKeptTenants(t *testing.T) {
+	db := newDatabaseForTest(t)
+	c := Config{URL: db.OwnerURL, MemoryLimit: 4 << 20, Reserved: []string{"_iam"}, Keep: []string{"kept-*"}}
+	n := openNode(t, c)
+	tenants := []string{"bank", "kept-1", "kept-2"}
+	for _, tenant := range tenants {
+		fillUp(t, create(t, n, tenant), "")
 	}
-	var q commandQueue
-	for q.add(proposalOf("greedy")) == nil {
+	fillUp(t, create(t, n, "_iam"), "greedy")
+	for _, n := range []*Node{n, openNode(t, c)} {
+		for _, tenant := range tenants {
+			propose(t, open(t.Context(), t, n, tenant), change(tenant, store.OpDelete, "1"), store.OK)
+		}
 	}
-	q.putBack(q.takeGroup())
-	q.takeGroup()
-	modest := proposalOf("modest")
-	if err := q.add(modest); err != nil || q.proposals[0] != modest {
-		t.Errorf("adding a command behind a backlog returned %v, want it to be the first", err)
+}
+
+// Deleting tuples that do not exist takes no memory, but fills the database.
+func TestPropose_ALimitCoversTheLog(t *testing.T) {
+	n := openNode(t, Config{URL: newDatabaseForTest(t).OwnerURL})
+	create(t, n, "shop")
+	flood := change("shop", store.OpDelete)
+	for i := range 100 {
+		flood.Updates = append(flood.Updates, store.Update{Op: store.OpDelete, Tuple: viewer(fmt.Sprintf("%01000d", i))})
 	}
-	q.takeBefore(monotonic())
-	if !q.shares.IsEmpty() {
-		t.Errorf("the empty queue has the shares %v", q.shares)
+	flood.Limit = 1 << 20
+	var err error
+	for i := 0; err == nil && i < 100; i++ {
+		// A new log must not start a new count.
+		l := open(t.Context(), t, n, "shop")
+		_, err = l.Propose(t.Context(), flood)
+		n.evict(l)
+	}
+	if got := latest(t, n, "shop").currentHead().logBytes; !errors.Is(err, member.ErrStoreFull) || got > flood.Limit*2*9/8 {
+		t.Errorf("got %v after %d bytes of entries, want ErrStoreFull after at most 2.25 MiB", err, got)
 	}
 }

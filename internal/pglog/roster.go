@@ -154,7 +154,7 @@ func (n *Node) HoldLevel(ctx context.Context, hold bool, caller, address string)
 	if !hold {
 		update = store.RecordUpdate{Key: "held", Delete: true}
 	}
-	out, err := n.ProposeReserved(ctx, store.Command{
+	out, err := n.Propose(ctx, store.Command{
 		Kind: store.KindWrite, Tenant: store.SystemTenant, Actor: caller, Address: address, Records: []store.RecordUpdate{update},
 	})
 	if err != nil {

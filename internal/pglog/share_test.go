@@ -28,7 +28,7 @@ func TestWithinShare_OnlyTheCallerWithManyStatementsWaits(t *testing.T) {
 	n := openNode(t, Config{URL: newDatabaseForTest(t).OwnerURL})
 	greedy := asCaller(t, "greedy")
 	for range maxCallerConnections {
-		n.callerConnections.TryAcquire(work.Of(greedy).Owner())
+		n.callerConnections.Force(work.Of(greedy).Owner(), 1)
 	}
 	for name, request := range map[string]func(context.Context) error{
 		"list": func(ctx context.Context) error {
@@ -61,7 +61,7 @@ func TestAppend_OnlyTheLargeEntriesOfACallerWithManyStatementsWait(t *testing.T)
 	own, other := open(greedy, t, n, "t0"), open(asCaller(t, "modest"), t, n, "t1")
 	var leave func()
 	for range maxCallerConnections {
-		leave, _ = n.callerConnections.TryAcquire(work.Of(greedy).Owner())
+		leave, _ = n.callerConnections.Acquire(t.Context(), work.Of(greedy).Owner())
 	}
 	large := func(tenant string) store.Command {
 		return store.Command{Kind: store.KindWrite, Tenant: tenant, Records: []store.RecordUpdate{{Key: "large", Value: make([]byte, maxSharedBytes)}}}
@@ -116,12 +116,12 @@ func TestRequestLog_ACallerWaitsForFewNamesAtATime(t *testing.T) {
 	greedy := asCaller(t, "greedy")
 	owner := work.Of(greedy).Owner()
 	for range maxCallerLoads - 1 {
-		n.callerLoads.TryAcquire(owner)
+		n.callerLoads.Force(owner, 1)
 	}
 	// The last place goes to a load that cannot begin.
 	var leave func()
 	for range maxLargeLoads {
-		leave, _ = n.largeLoads.TryAcquire(owner)
+		leave, _ = n.largeLoads.Acquire(t.Context(), owner)
 	}
 	if _, _, err := n.requestLog(greedy, "t0"); err != nil {
 		t.Fatal(err)

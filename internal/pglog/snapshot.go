@@ -64,7 +64,7 @@ func (n *Node) restore(ctx context.Context, s *store.Store, h *head, from *snaps
 	case r.err != nil:
 		return r.err
 	case errors.Is(err, store.ErrTooLarge):
-		return n.memory.tooLarge(n.memory.part(ceilingPercent), n.memory.sum(forKept))
+		return errTooLarge
 	case err != nil:
 		return fmt.Errorf("%w: the snapshot at revision %d: %w", member.ErrDamaged, from.at.revision, err)
 	case s.Revision() != from.at.revision || clusterID != h.identity.clusterID():

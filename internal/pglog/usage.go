@@ -80,7 +80,7 @@ func (l *Log) chargeAsEvicted() {
 	}
 }
 
-// isEvictable reports whether an eviction of the log is allowed, and would free memory.
+// isEvictable reports whether the log is not reserved, and its eviction would free memory.
 func (l *Log) isEvictable() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -90,21 +90,20 @@ func (l *Log) isEvictable() bool {
 	}
 	l.node.memory.mu.Lock()
 	defer l.node.memory.mu.Unlock()
-	return l.usage.kind == forEvictable && l.usage.charge != nil
+	return l.usage.kind != forEvicted && l.usage.charge != nil && !l.isReserved()
 }
 
-// measure updates the size of a log that has been loaded, and returns it. Only the worker may call it.
-func (l *Log) measure() int64 {
+// measure updates the size of a log that has been loaded. Only the worker may call it.
+func (l *Log) measure() {
 	size := l.store.Size() + logOverhead
 	l.usage.size.Store(size)
 	l.node.memory.resize(l.usage.charge, size)
-	return size
 }
 
 // noteApplied measures the working copy if enough bytes of entries have been applied to it. It fails if the
 // copy has outgrown the memory that it can get.
 func (l *Log) noteApplied(bytes int) error {
-	c, m := &l.copy, l.node.memory
+	c := &l.copy
 	c.unmeasured += int64(bytes)
 	if c.unmeasured < l.usage.size.Load()/measuresPerSize {
 		return nil
@@ -113,12 +112,7 @@ func (l *Log) noteApplied(bytes int) error {
 	if c.load != nil {
 		return c.load.cover(c.store.Size() + logOverhead)
 	}
-	before := l.usage.size.Load()
-	size := l.measure()
-	// Nodes that keep other tenants have admitted these writes, and no eviction can make room for them.
-	if kept := m.sum(forKept); l.isKept && !l.isReserved() && size > before && kept > m.part(ceilingPercent) {
-		return m.tooLarge(size, kept-size)
-	}
+	l.measure()
 	return nil
 }
 

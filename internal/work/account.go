@@ -22,28 +22,19 @@ type account struct {
 	// total is all time that has been charged.
 	total time.Duration
 	// recent is the charged time, with older charges counting less. recentShort is the part of it that
-	// was used without a slot. Both are valid at the time updated.
+	// was used without a long slot. Both are valid at the time updated.
 	recent, recentShort float64
 	updated             time.Duration
 	// lastCharge is the time of the latest charge.
 	lastCharge time.Duration
 
-	// slots is the number of slots that the owner holds, and forSlot lists its tasks that wait for one.
-	slots   int
-	forSlot []*Task
-
-	// turns is the number of turns that the owner holds, and forTurn lists the *Task values that wait
-	// for one.
-	turns   int
-	forTurn list.List
-	// round is incremented when the turns expire. A turn of an earlier round is not counted in turns.
-	round uint32
-	// lastTurn is when the latest turn was given.
-	lastTurn time.Duration
-	// slotsIgnoredUntil is the end of a short period in which the owner's slots do not count as turns.
-	slotsIgnoredUntil time.Duration
-	// hasTimer reports that a timer will look for expired turns.
-	hasTimer bool
+	// short and long are the numbers of slots that the owner holds.
+	short, long int
+	// forShort lists the *slot values that wait to be short slots, and forLong those that wait to be long ones.
+	forShort list.List
+	forLong  []*slot
+	// longIgnoredUntil is the end of a period in which the owner's long slots do not keep its short work waiting.
+	longIgnoredUntil time.Duration
 }
 
 // age brings the recent usage up to date.
@@ -68,8 +59,8 @@ func (a *account) lifetime() time.Duration {
 // isHeavy reports whether the owner has recently used much time.
 func (a *account) isHeavy() bool { return a.recent >= float64(heavyUsage) }
 
-// needsTurns reports whether the owner has recently used much time without a slot.
-func (a *account) needsTurns() bool { return a.recentShort >= float64(heavyUsage) }
+// hasMuchShortWork reports whether the owner has recently used much time without a long slot.
+func (a *account) hasMuchShortWork() bool { return a.recentShort >= float64(heavyUsage) }
 
 // isIdle reports whether no task refers to the account.
-func (a *account) isIdle() bool { return a.slots+len(a.forSlot)+a.turns+a.forTurn.Len() == 0 }
+func (a *account) isIdle() bool { return a.short+a.long+a.forShort.Len()+len(a.forLong) == 0 }

@@ -2,7 +2,6 @@ package work
 
 import (
 	"maps"
-	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,42 +18,44 @@ const (
 	minListedTime = time.Second
 )
 
-// A Scheduler divides the processors of a node among owners. Long work needs a slot (slots.go), and
-// the short work of an owner that has very much of it needs a turn (turns.go). A Scheduler is safe for
+// A Scheduler divides the processors of a node among owners, by giving slots to their tasks. It is safe for
 // concurrent use.
 type Scheduler struct {
-	// Memory divides the memory for large questions. By default it has no limit.
-	Memory Memory
+	// Memory is the budget for the bytes of large questions and of draft schemas. By default it has no limit.
+	Memory Budget
 
 	// start is the zero of the scheduler's clock.
 	start time.Time
-	// maxTurns limits the turns of one owner.
-	maxTurns int
+	// maxLong limits the long slots of all owners, and maxPerOwner the slots of one owner.
+	maxLong, maxPerOwner int
 
-	// turnsNeededUntil is a time after which no owner needs turns. It lets most requests skip mu.
-	turnsNeededUntil atomic.Int64
+	// muchShortWorkUntil is a time after which no owner has much short work. It lets most requests skip mu.
+	muchShortWorkUntil atomic.Int64
 	// served says who has been served recently. It is never nil.
 	served atomic.Pointer[activity]
 
-	// mu guards the fields below, all accounts, and the grants of tasks that wait.
+	// mu guards the fields below, all accounts, and the state of all slots.
 	mu       sync.Mutex
 	accounts map[Owner]*account
 	// lastSweep is when old accounts were last removed.
 	lastSweep time.Duration
-	slots     slots
-	charged   time.Duration
-	delayed   uint64
+	// running counts the long slots that are held, and waiting those that are awaited.
+	running, waiting int
+	// waitingOwners lists the accounts that await a long slot.
+	waitingOwners    []*account
+	charged          time.Duration
+	refused, delayed uint64
 }
 
 // NewScheduler returns a scheduler for a number of processors.
 func NewScheduler(processors int) *Scheduler {
 	s := &Scheduler{
-		Memory: Memory{Total: func() int64 { return math.MaxInt64 }, Reclaim: func(Owner) {}, leases: map[Owner][]*Lease{}},
+		Memory: Budget{Name: "question_memory"},
 		// The clock starts in the past, so that the time zero means "long ago".
-		start:    time.Now().Add(-time.Hour),
-		maxTurns: max(processors*3/4, 1),
-		accounts: map[Owner]*account{},
-		slots:    slots{free: max(processors/2, 1)},
+		start:       time.Now().Add(-time.Hour),
+		maxLong:     max(processors/2, 1),
+		maxPerOwner: int(Share(OwnerPart, int64(processors), 0, 0)),
+		accounts:    map[Owner]*account{},
 	}
 	s.served.Store(&activity{})
 	return s
@@ -84,41 +85,32 @@ func (s *Scheduler) chargeLocked(t *Task, now time.Duration) *account {
 	a.total += t.uncharged
 	a.lastCharge = now
 	a.recent += float64(t.uncharged)
-	if t.slot == noSlot {
+	if !t.hasLongSlot() {
 		a.recentShort += float64(t.uncharged)
 	}
 	t.uncharged = 0
 	// The margin avoids most writes to a variable that every request reads.
-	if a.needsTurns() && time.Duration(s.turnsNeededUntil.Load()) < now+maxHeavyTime {
-		s.turnsNeededUntil.Store(int64(now + 2*maxHeavyTime))
+	if a.hasMuchShortWork() && time.Duration(s.muchShortWorkUntil.Load()) < now+maxHeavyTime {
+		s.muchShortWorkUntil.Store(int64(now + 2*maxHeavyTime))
 	}
 	return a
 }
 
-// settle charges the time of t, and takes back its slot and its turn.
+// settle charges the time of t, and frees its slot.
 func (s *Scheduler) settle(t *Task, now time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.takeBackLocked(t, s.chargeLocked(t, now), now)
-}
-
-// takeBackLocked passes the slot and the turn of t, whose account is a, to tasks that wait.
-func (s *Scheduler) takeBackLocked(t *Task, a *account, now time.Duration) {
-	a.endTurn(t)
-	if t.slot != noSlot {
-		s.slots.takeBack(t, a)
-		s.slots.handOut(now)
-	}
-	s.handOutTurnsLocked(a, now)
+	s.freeLocked(t.slot, s.chargeLocked(t, now), now)
+	t.slot = nil
 }
 
 // Load says how busy the processors are, and with whose work.
 type Load struct {
-	// Running is the number of tasks that hold a slot, and Waiting the number of those that wait for one.
+	// Running is the number of tasks that hold a long slot, and Waiting the number of those that wait for one.
 	Running, Waiting int
-	// Refused counts the tasks that were refused with an OverloadError.
+	// Refused counts the tasks that were refused because too many waited.
 	Refused uint64
-	// Delayed counts how often a task had to wait for a turn.
+	// Delayed counts how often a task had to wait for a short slot.
 	Delayed uint64
 	// Charged is the time that has been charged to all owners together.
 	Charged time.Duration
@@ -131,9 +123,8 @@ type Load struct {
 func (s *Scheduler) Load() Load {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	l := Load{Waiting: s.slots.waiting, Refused: s.slots.refused, Delayed: s.delayed, Charged: s.charged, ChargedTo: map[Owner]time.Duration{}}
+	l := Load{Running: s.running, Waiting: s.waiting, Refused: s.refused, Delayed: s.delayed, Charged: s.charged, ChargedTo: map[Owner]time.Duration{}}
 	for owner, a := range s.accounts {
-		l.Running += a.slots
 		if a.total >= minListedTime {
 			l.ChargedTo[owner] = a.total
 		}

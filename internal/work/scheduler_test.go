@@ -55,7 +55,7 @@ func simulate(t *testing.T, processors int, test func(t *testing.T, s *Scheduler
 		})
 		cancel()
 		all.Wait()
-		<-time.After(maxTurnTime)
+		<-time.After(maxShortSlot)
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		for owner, a := range s.accounts {
@@ -63,8 +63,8 @@ func simulate(t *testing.T, processors int, test func(t *testing.T, s *Scheduler
 				t.Errorf("%v still holds or awaits something: %+v", owner, a)
 			}
 		}
-		if got := s.slots; got.free != max(processors/2, 1) || got.isSpareUsed || got.waiting != 0 {
-			t.Errorf("got the slots %+v at the end, want all free", got)
+		if s.running != 0 || s.waiting != 0 {
+			t.Errorf("got %d held and %d awaited slots at the end, want none", s.running, s.waiting)
 		}
 	})
 }
@@ -86,7 +86,7 @@ func TestTask_CheapWorkTakesNoLock(t *testing.T) {
 
 func TestTask_IsChargedForItsTimeButNotForWaiting(t *testing.T) {
 	simulate(t, 2, func(t *testing.T, s *Scheduler, _ func(int, func(context.Context))) {
-		ctx, gateway := t.Context(), Owner{"caller", "gateway"}
+		ctx, gateway := t.Context(), Owner{Kind: "caller", Name: "gateway"}
 		task := s.begin(ctx, Caller{Owner: gateway, HasManyTenants: true})
 		task.NoteLarge()
 		<-time.After(time.Second)
@@ -107,7 +107,7 @@ func TestTask_IsChargedForItsTimeButNotForWaiting(t *testing.T) {
 		})
 		task.End()
 		got := s.Load().ChargedTo
-		if want := 2*time.Second + maxSendWithSlot; got[gateway] != time.Second || got[Tenant("shop")] != want {
+		if want := 2*time.Second + sendInterval; got[gateway] != time.Second || got[Tenant("shop")] != want {
 			t.Errorf("got the charges %v, want 1s for the gateway and %v for the tenant", got, want)
 		}
 	})
@@ -181,13 +181,13 @@ func TestSlots_OfOneOwner(t *testing.T) {
 	})
 }
 
-func TestSlots_RefuseTheOwnerWithTheMostTasks(t *testing.T) {
+func TestSlots_RefuseOnlyTheOwnerAboveItsShare(t *testing.T) {
 	simulate(t, 2, func(t *testing.T, s *Scheduler, spawn func(int, func(context.Context))) {
 		var mu sync.Mutex
 		refused := map[string]int{}
 		ask := func(c Caller, n int) {
 			spawn(n, func(ctx context.Context) {
-				if e, ok := errors.AsType[*OverloadError](s.work(ctx, c, time.Hour)); ok {
+				if e, ok := errors.AsType[*BudgetError](s.work(ctx, c, time.Hour)); ok {
 					mu.Lock()
 					refused[e.Owner.Name]++
 					mu.Unlock()
@@ -200,13 +200,13 @@ func TestSlots_RefuseTheOwnerWithTheMostTasks(t *testing.T) {
 			<-time.After(10 * maxWorkWithoutSlot)
 		}
 		ask(of("busy"), 1+MaxWaiting)
-		ask(of("other"), 100)
+		ask(of("other"), 40)
 		ask(of("third"), 2)
 		ask(Caller{Owner: Tenant("busy"), IsUrgent: true}, 5)
 		mu.Lock()
 		defer mu.Unlock()
 		if got := s.Load(); len(refused) != 1 || got.Waiting > MaxWaiting+1 || got.Refused != uint64(refused["busy"]) {
-			t.Errorf("got %+v and the refusals %v, want a full queue and only refusals of busy", got, refused)
+			t.Errorf("got %+v and the refusals %v, want only refusals of busy", got, refused)
 		}
 	})
 }
@@ -215,10 +215,10 @@ func TestSlots_RefuseTheOwnerWithTheMostTasks(t *testing.T) {
 func TestSlots_KeepASlotThatACancelledTaskWasGiven(t *testing.T) {
 	simulate(t, 1, func(t *testing.T, s *Scheduler, _ func(int, func(context.Context))) {
 		running, cancelled := s.begin(t.Context(), of("shop")), s.begin(t.Context(), of("shop"))
-		s.requestSlot(running, s.now())
-		s.requestSlot(cancelled, s.now())
+		running.slot, _ = s.requestLong(running, s.now())
+		awaited, _ := s.requestLong(cancelled, s.now())
 		running.End()
-		s.cancelSlot(cancelled)
+		s.free(awaited)
 		cancelled.End()
 	})
 }
@@ -262,7 +262,7 @@ func (w *shortWork) mostDuring(d time.Duration) int64 {
 	return w.most.Load()
 }
 
-func TestTurns_LimitShortWorkOnlyWhileOthersAreServed(t *testing.T) {
+func TestSlots_LimitShortWorkOnlyWhileOthersAreServed(t *testing.T) {
 	simulate(t, 4, func(t *testing.T, s *Scheduler, spawn func(int, func(context.Context))) {
 		var flood shortWork
 		spawn(8, func(ctx context.Context) { flood.run(ctx, s) })
@@ -283,8 +283,8 @@ func TestTurns_LimitShortWorkOnlyWhileOthersAreServed(t *testing.T) {
 	})
 }
 
-// An owner's short requests continue beside its long ones, and beside one that blocks with a turn.
-func TestTurns_AreNotHeldForGood(t *testing.T) {
+// An owner's short requests continue beside its long ones, and beside one that blocks with a short slot.
+func TestSlots_AreNotHeldForGood(t *testing.T) {
 	for name, hog := range map[string]func(context.Context, *Scheduler){
 		"long": func(ctx context.Context, s *Scheduler) { _ = s.work(ctx, of("flood"), time.Hour) },
 		"blocked": func(ctx context.Context, s *Scheduler) {
@@ -300,7 +300,7 @@ func TestTurns_AreNotHeldForGood(t *testing.T) {
 			spawn(1, func(ctx context.Context) { hog(ctx, s) })
 			window := 2 * timeSlice
 			if name == "blocked" {
-				window = maxTurnTime
+				window = maxShortSlot
 			}
 			if got := flood.mostDuring(window); got != 1 {
 				t.Errorf("beside a %s request: got %d short ones at a time, want 1", name, got)
@@ -326,15 +326,14 @@ func TestScheduler_ForgetsIdleOwners(t *testing.T) {
 	})
 }
 
-func TestSemaphore_OwnersWaitOnlyForThemselvesAndAreNotCharged(t *testing.T) {
+func TestBudget_WithOnlyALimitOwnersWaitOnlyForThemselvesAndAreNotCharged(t *testing.T) {
 	simulate(t, 2, func(t *testing.T, s *Scheduler, _ func(int, func(context.Context))) {
-		places := NewSemaphore(1)
-		release, _ := places.TryAcquire(Tenant("shop"))
-		releaseOther, isAcquired := places.TryAcquire(Tenant("bank"))
-		if !isAcquired {
-			t.Fatal("another owner got no place")
+		places := &Budget{Limit: 1}
+		release, _ := places.Acquire(t.Context(), Tenant("shop"))
+		if err := places.Take(Tenant("bank"), 1); err != nil {
+			t.Fatalf("another owner: %v", err)
 		}
-		releaseOther()
+		places.Release(Tenant("bank"), 1)
 		task := s.begin(t.Context(), of("shop"))
 		defer task.End()
 		ctx := With(t.Context(), task)
@@ -350,8 +349,32 @@ func TestSemaphore_OwnersWaitOnlyForThemselvesAndAreNotCharged(t *testing.T) {
 		}
 		releaseAgain()
 		task.End()
-		if got := s.Load().Charged; got != 0 || len(places.owners) != 0 {
-			t.Errorf("got %v charged and %d owners left, want none", got, len(places.owners))
+		if got := s.Load().Charged; got != 0 || len(places.held) != 0 {
+			t.Errorf("got %v charged and %d owners left, want none", got, len(places.held))
 		}
+	})
+}
+
+// A stream is not accounted for message by message, but a client that stops reading later is still noticed.
+func TestTask_SendsKeepTheSlotUntilOneStalls(t *testing.T) {
+	simulate(t, 2, func(t *testing.T, s *Scheduler, _ func(int, func(context.Context))) {
+		task := s.begin(t.Context(), of("shop"))
+		defer task.End()
+		if err := task.Acquire(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		send := func(length time.Duration, wantSlots int) {
+			_ = task.Send(t.Context(), func() error {
+				<-time.After(length)
+				if got := s.Load().Running; got != wantSlots {
+					t.Errorf("got %d held slots after a send of %v, want %d", got, length, wantSlots)
+				}
+				return nil
+			})
+		}
+		for range 10 {
+			send(sendInterval*3/10, 1)
+		}
+		send(3*sendInterval, 0)
 	})
 }

@@ -2,137 +2,182 @@ package work
 
 import (
 	"cmp"
+	"container/list"
 	"slices"
 	"time"
 )
 
 const (
-	// timeSlice is how long a task keeps its slot before the scheduler decides again.
+	// timeSlice is how long a task keeps a long slot before the scheduler decides again.
 	timeSlice = 10 * time.Millisecond
-	// MaxWaiting limits the tasks that wait for a slot.
+	// shortBetweenSlices is how long an owner's long slots are ignored after each time slice. So an owner's
+	// short requests do not wait for the end of its long ones.
+	shortBetweenSlices = 2 * time.Millisecond
+	// maxShortSlot is the time after which a short slot is freed, so that a task that blocks without Suspend
+	// cannot stop the other tasks of its owner for good.
+	maxShortSlot = 100 * time.Millisecond
+	// MaxWaiting is the size of the budget of tasks that wait for a long slot.
 	MaxWaiting = 256
 )
 
-// A slotKind says which slot a task holds.
-type slotKind uint8
+// A slot is the right of one task to run. Work of more than a millisecond needs a long slot, for which all owners
+// compete. The other work of an owner that has very much of it needs a short slot, for which only the tasks of that
+// owner compete.
+type slot struct {
+	account *account
+	isLong  bool
+	// isUrgent, isRenewal and firstPause describe the task that asks for a long slot. See compareSlots.
+	isUrgent, isRenewal bool
+	firstPause          time.Duration
+	// granted is closed when the task holds the slot.
+	granted chan struct{}
 
-const (
-	noSlot slotKind = iota
-	// regularSlot is one of the slots of which there are half as many as processors.
-	regularSlot
-	// spareSlot is the one further slot. Only an owner that is not heavy and has no other slot gets it,
-	// so such an owner does not wait for work of others that cannot pause.
-	spareSlot
-)
-
-// slots holds the state of the slots, which limit the long work of all owners together. Scheduler.mu
-// guards it.
-type slots struct {
-	// free is the number of unused regular slots. It is zero whenever a task waits.
-	free        int
-	isSpareUsed bool
-	// owners lists the accounts that have a task in forSlot, and waiting counts those tasks.
-	owners  []*account
-	waiting int
-	refused uint64
+	// Scheduler.mu guards the fields below.
+	isHeld bool
+	// place is the position of a short slot in account.forShort, and expiry frees it after maxShortSlot.
+	place  *list.Element
+	expiry *time.Timer
 }
 
-// requestSlot charges t, takes back what it holds, and asks for a slot for its next time slice. t.ready
-// is closed when t has a slot or a refusal, which may be at once.
-func (s *Scheduler) requestSlot(t *Task, now time.Duration) {
+// requestShort queues a short slot for t. It returns nil if t needs none. A task that has already run goes to the front.
+func (s *Scheduler) requestShort(t *Task, now time.Duration) *slot {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	a := s.accounts[t.owner]
+	if a == nil {
+		return nil
+	}
+	a.age(now)
+	if !a.hasMuchShortWork() {
+		return nil
+	}
+	wanted := &slot{account: a, granted: make(chan struct{})}
+	if t.ran > 0 {
+		wanted.place = a.forShort.PushFront(wanted)
+	} else {
+		wanted.place = a.forShort.PushBack(wanted)
+	}
+	s.grantShortLocked(a, now)
+	if !wanted.isHeld {
+		s.delayed++
+	}
+	return wanted
+}
+
+// requestLong charges t, frees what it holds, and queues a long slot for its next time slice. The error is a
+// *BudgetError. A task that is urgent or has a long slot is never refused.
+func (s *Scheduler) requestLong(t *Task, now time.Duration) (*slot, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	a := s.chargeLocked(t, now)
-	a.endTurn(t)
-	isRenewal := t.slot != noSlot
-	if isRenewal {
-		s.slots.takeBack(t, a)
-		a.slotsIgnoredUntil = now + turnsBetweenSlices
+	// The slot of t is passed on only after the new one is queued, so that t competes for it.
+	defer s.freeLocked(t.slot, a, now)
+	waiting := int64(len(a.forLong))
+	share := Share(OwnerPart, MaxWaiting, int64(s.waiting)-waiting, 0)
+	if t.hasLongSlot() {
+		a.longIgnoredUntil = now + shortBetweenSlices
+	} else if waiting >= share && !t.caller.IsUrgent {
+		s.refused++
+		return nil, &BudgetError{Budget: "expensive_requests", Owner: a.owner, Held: waiting, Needed: 1, Share: share}
 	}
-	t.ready = make(chan struct{})
-	s.slots.enqueue(t, a)
-	s.slots.handOut(now)
-	if s.slots.waiting > MaxWaiting && !isRenewal {
-		s.slots.shed()
+	wanted := &slot{account: a, isLong: true, isUrgent: t.caller.IsUrgent, isRenewal: t.sliceEnd != 0, firstPause: t.firstPause, granted: make(chan struct{})}
+	if waiting == 0 {
+		s.waitingOwners = append(s.waitingOwners, a)
 	}
-	s.handOutTurnsLocked(a, now)
+	a.forLong = append(a.forLong, wanted)
+	s.waiting++
+	return wanted, nil
 }
 
-// cancelSlot removes t from its queue, because its request has ended. If t was given a slot at the same
-// moment, cancelSlot passes the slot on.
-func (s *Scheduler) cancelSlot(t *Task) {
+// free gives up a slot that is held or awaited. Calling it again does no harm.
+func (s *Scheduler) free(old *slot) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now := s.now()
-	a := s.accountLocked(t.owner, now)
-	s.slots.remove(t, a)
-	s.takeBackLocked(t, a, now)
+	s.freeLocked(old, old.account, s.now())
 }
 
-func (s *slots) enqueue(t *Task, a *account) {
-	if len(a.forSlot) == 0 {
-		s.owners = append(s.owners, a)
+// freeLocked gives up old, which may be nil, and grants the slots that are then free. a is the account of old.
+func (s *Scheduler) freeLocked(old *slot, a *account, now time.Duration) {
+	switch {
+	case old == nil:
+		// There is nothing to give up.
+	case old.isHeld && old.isLong:
+		old.isHeld = false
+		a.long--
+		s.running--
+	case old.isHeld:
+		old.isHeld = false
+		old.expiry.Stop()
+		a.short--
+	case old.isLong:
+		s.dequeueLongLocked(old)
+	default:
+		a.forShort.Remove(old.place)
 	}
-	a.forSlot = append(a.forSlot, t)
-	s.waiting++
+	s.grantLongLocked(now)
+	s.grantShortLocked(a, now)
 }
 
-// remove takes t out of its queue if it is there.
-func (s *slots) remove(t *Task, a *account) {
-	i := slices.Index(a.forSlot, t)
+// dequeueLongLocked takes a long slot out of its queue if it is there.
+func (s *Scheduler) dequeueLongLocked(queued *slot) {
+	a := queued.account
+	i := slices.Index(a.forLong, queued)
 	if i < 0 {
 		return
 	}
-	a.forSlot = slices.Delete(a.forSlot, i, i+1)
+	a.forLong = slices.Delete(a.forLong, i, i+1)
 	s.waiting--
-	if len(a.forSlot) == 0 {
-		s.owners = slices.DeleteFunc(s.owners, func(other *account) bool { return other == a })
+	if len(a.forLong) == 0 {
+		s.waitingOwners = slices.DeleteFunc(s.waitingOwners, func(other *account) bool { return other == a })
 	}
 }
 
-// takeBack frees the slot that t holds.
-func (s *slots) takeBack(t *Task, a *account) {
-	if t.slot == spareSlot {
-		s.isSpareUsed = false
-	} else {
-		s.free++
-	}
-	t.slot = noSlot
-	a.slots--
-}
-
-// handOut gives each free slot to the owner that has recently used the least time.
-func (s *slots) handOut(now time.Duration) {
-	for _, a := range s.owners {
-		a.age(now)
-	}
-	for s.waiting > 0 && s.free > 0 {
-		s.free--
-		s.give(slices.MinFunc(s.owners, func(a, b *account) int { return cmp.Compare(a.recent, b.recent) }), regularSlot)
-	}
-	if s.isSpareUsed {
+// grantLongLocked gives each free long slot to the owner that has recently used the least time. If that owner is not
+// heavy and holds none, it may exceed the limit by one, so that it does not wait for work of others that cannot pause.
+func (s *Scheduler) grantLongLocked(now time.Duration) {
+	if s.running > s.maxLong {
 		return
 	}
-	if i := slices.IndexFunc(s.owners, func(a *account) bool { return !a.isHeavy() && a.slots == 0 }); i >= 0 {
-		s.isSpareUsed = true
-		s.give(s.owners[i], spareSlot)
+	for _, a := range s.waitingOwners {
+		a.age(now)
+	}
+	for s.waiting > 0 && s.running <= s.maxLong {
+		a := slices.MinFunc(s.waitingOwners, func(a, b *account) int { return cmp.Compare(a.recent, b.recent) })
+		if s.running == s.maxLong && (a.isHeavy() || a.long > 0) {
+			return
+		}
+		next := slices.MinFunc(a.forLong, compareSlots)
+		s.dequeueLongLocked(next)
+		a.long++
+		s.running++
+		next.grant()
 	}
 }
 
-// give gives a slot to the next task of an owner.
-func (s *slots) give(a *account, kind slotKind) {
-	t := slices.MinFunc(a.forSlot, compareTasks)
-	s.remove(t, a)
-	t.slot = kind
-	a.slots++
-	close(t.ready)
+// grantShortLocked gives short slots to the tasks of an owner, until it has maxPerOwner slots of both kinds.
+func (s *Scheduler) grantShortLocked(a *account, now time.Duration) {
+	limit := s.maxPerOwner
+	if a.hasMuchShortWork() && now >= a.longIgnoredUntil {
+		limit -= a.long
+	}
+	for a.forShort.Len() > 0 && a.short < limit {
+		next := a.forShort.Remove(a.forShort.Front()).(*slot) // the list holds only slots
+		a.short++
+		next.expiry = time.AfterFunc(maxShortSlot, func() { s.free(next) })
+		next.grant()
+	}
 }
 
-// compareTasks orders the tasks of one owner. Urgent tasks come first, and then those that have not had a
+func (s *slot) grant() {
+	s.isHeld = true
+	close(s.granted)
+}
+
+// compareSlots orders the long slots of one owner. Urgent tasks come first, and then those that have not had a
 // slot. Otherwise older tasks come first. So short tasks do not wait for long ones, and few long ones
 // hold memory at the same time.
-func compareTasks(a, b *Task) int {
-	return cmp.Or(trueFirst(a.caller.IsUrgent, b.caller.IsUrgent), trueFirst(a.sliceEnd == 0, b.sliceEnd == 0), cmp.Compare(a.firstPause, b.firstPause))
+func compareSlots(a, b *slot) int {
+	return cmp.Or(trueFirst(a.isUrgent, b.isUrgent), trueFirst(!a.isRenewal, !b.isRenewal), cmp.Compare(a.firstPause, b.firstPause))
 }
 
 func trueFirst(a, b bool) int {
@@ -143,20 +188,4 @@ func trueFirst(a, b bool) int {
 		return -1
 	}
 	return 1
-}
-
-// shed refuses the newest task of the owner that has the most tasks waiting. It never refuses an urgent
-// task.
-func (s *slots) shed() {
-	a := slices.MaxFunc(s.owners, func(a, b *account) int { return cmp.Compare(len(a.forSlot), len(b.forSlot)) })
-	t := slices.MaxFunc(a.forSlot, func(a, b *Task) int {
-		return cmp.Or(trueFirst(a.caller.IsUrgent, b.caller.IsUrgent), cmp.Compare(a.firstPause, b.firstPause))
-	})
-	if t.caller.IsUrgent {
-		return
-	}
-	s.remove(t, a)
-	s.refused++
-	t.refusal = &OverloadError{Owner: a.owner, Waiting: len(a.forSlot)}
-	close(t.ready)
 }

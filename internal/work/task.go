@@ -7,13 +7,13 @@ import (
 )
 
 const (
-	// maxWorkWithoutSlot is how long a task may run without a slot, counted from its first pause.
+	// maxWorkWithoutSlot is how long a task may run without a long slot, counted from its first pause.
 	maxWorkWithoutSlot = time.Millisecond
 	// minCharge is the time below which a task is not charged. Such a request costs about as much as its
 	// transport, and charging it would take a lock.
 	minCharge = 50 * time.Microsecond
-	// maxSendWithSlot is how long a task keeps its slot while it waits for its client.
-	maxSendWithSlot = time.Millisecond
+	// sendInterval is how often a task that sends responses checks whether it is waiting for its client.
+	sendInterval = time.Millisecond
 )
 
 // A Caller says on whose behalf a task works.
@@ -51,8 +51,7 @@ type Task struct {
 	// caller has the owner with which the task begins.
 	caller Caller
 
-	// mu guards the fields below. It stays locked while the task waits for the scheduler, which then
-	// reads the fields and sets slot, turnOf, turnRound and refusal under its own lock.
+	// mu guards the fields below. It stays locked while the task waits for a slot.
 	mu    sync.Mutex
 	owner Owner
 	progress
@@ -68,10 +67,14 @@ type progress struct {
 	// isCheapOnly is valid if knowsCheapOnly is set.
 	knowsCheapOnly, isCheapOnly bool
 
-	slot slotKind
-	// turnOf is the account whose turn the task holds, or nil. turnRound is the round of that turn.
-	turnRound uint32
-	turnOf    *account
+	// slot is the slot that the task has been granted, or nil.
+	slot *slot
+
+	// sends is incremented before and after each call of Send, so it is odd during a call.
+	sends uint64
+	// sendTimer is the timer that will call checkSend, or nil. isStalled says that checkSend has suspended the task.
+	sendTimer *time.Timer
+	isStalled bool
 
 	// ran is how long the clock has run until the time read. uncharged is the part that has not been charged.
 	ran, uncharged, read time.Duration
@@ -80,9 +83,7 @@ type progress struct {
 	// sliceEnd is the end of the current or last time slice, or zero if the task has had none.
 	sliceEnd time.Duration
 
-	// ready is closed when a wait for the scheduler ends.
-	ready chan struct{}
-	// refusal is the *OverloadError with which the scheduler has refused the task, if it has.
+	// refusal is the *BudgetError with which the scheduler has refused the task, if it has.
 	refusal error
 }
 
@@ -100,7 +101,7 @@ func (t *Task) InitFrom(parent *Task) {
 	t.Init(parent.scheduler, c)
 }
 
-// Begin starts the task. If its owner needs turns, Begin first waits for one, or for the end of ctx. The
+// Begin starts the task. If it needs a short slot, Begin first waits for one, or for the end of ctx. The
 // caller must call End, and may then begin the task again.
 func (t *Task) Begin(ctx context.Context) {
 	if t == nil {
@@ -122,6 +123,9 @@ func (t *Task) End() {
 	defer t.mu.Unlock()
 	if t.state == running {
 		t.settle()
+	}
+	if t.sendTimer != nil {
+		t.sendTimer.Stop()
 	}
 	t.state = inactive
 }
@@ -175,7 +179,7 @@ func (t *Task) Serve(ctx context.Context, tenant string) {
 	case t.state != running && changesOwner:
 		t.owner = Tenant(tenant)
 	case changesOwner:
-		if t.isLarge || t.firstPause != 0 || t.turnOf != nil {
+		if t.isLarge || t.firstPause != 0 || t.slot != nil {
 			t.settle()
 		}
 		t.owner = Tenant(tenant)
@@ -204,7 +208,7 @@ func (t *Task) Suspend() *Task {
 	return t
 }
 
-// Resume starts the clock of a suspended task again. Like Begin, it may first wait for a turn.
+// Resume starts the clock of a suspended task again. Like Begin, it may first wait for a short slot.
 func (t *Task) Resume(ctx context.Context) {
 	if t == nil {
 		return
@@ -216,34 +220,54 @@ func (t *Task) Resume(ctx context.Context) {
 	}
 }
 
-// Send calls send, which passes a response to a client that may be slow, and suspends the task during the
-// call. A task with a slot is suspended only if the call takes more than a millisecond, so that it keeps
-// its place while its client keeps up.
+// Send calls send, which passes a response to a client that may be slow. The task is suspended only if one call lasts
+// for a whole sendInterval. So a stream whose client keeps up keeps its slot, and reads the clock once for
+// each batch of messages.
 func (t *Task) Send(ctx context.Context, send func() error) error {
-	if !t.hasSlot() {
-		defer t.Suspend().Resume(ctx)
-		return send()
-	}
-	stopped := make(chan *Task, 1)
-	timer := time.AfterFunc(maxSendWithSlot, func() { stopped <- t.Suspend() })
-	defer func() {
-		if !timer.Stop() {
-			(<-stopped).Resume(ctx)
-		}
-	}()
-	return send()
-}
+	t.mu.Lock()
+	t.sends++
+	t.watchSendLocked()
+	t.mu.Unlock()
 
-func (t *Task) hasSlot() bool {
-	if t == nil {
-		return false
-	}
+	err := send()
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.slot != noSlot
+	t.sends++
+	if t.isStalled && t.state == suspended {
+		t.run(ctx, t.scheduler.now())
+	}
+	t.isStalled = false
+	return err
 }
 
-// ReleaseSlot gives up the task's slot, if it has one. The clock continues to run, and the task acquires
+// watchSendLocked makes sure that checkSend is called, if the task is running.
+func (t *Task) watchSendLocked() {
+	if t.sendTimer == nil && t.state == running {
+		current := t.sends
+		t.sendTimer = time.AfterFunc(sendInterval, func() { t.checkSend(current) })
+	}
+}
+
+// checkSend suspends the task if the call of Send that had the number watched is still in progress.
+func (t *Task) checkSend(watched uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.sendTimer = nil
+	switch {
+	case t.sends == watched && t.state == running:
+		t.settle()
+		t.state = suspended
+		t.isStalled = true
+	case t.sends%2 == 1:
+		t.watchSendLocked()
+	}
+}
+
+// hasLongSlot reports whether the task holds a long slot. The caller must hold t.mu.
+func (t *Task) hasLongSlot() bool { return t.slot != nil && t.slot.isLong }
+
+// ReleaseSlot gives up the task's long slot, if it has one. The clock continues to run, and the task acquires
 // another slot at its next pause.
 func (t *Task) ReleaseSlot() {
 	if t == nil {
@@ -251,14 +275,14 @@ func (t *Task) ReleaseSlot() {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.slot != noSlot {
+	if t.hasLongSlot() {
 		t.settle()
 	}
 }
 
-// Pause waits for a slot if the task has run too long without one, or if its time slice is over. Long
-// work calls it at least once a millisecond. The error is the cause of ctx, ErrExpensive or an
-// *OverloadError, and the work must then end.
+// Pause waits for a long slot if the task has run too long without one, or if its time slice is over. Long
+// work calls it at least once a millisecond. The error is the cause of ctx, ErrExpensive or a
+// *BudgetError, and the work must then end.
 func (t *Task) Pause(ctx context.Context) error {
 	return t.pause(ctx, maxWorkWithoutSlot, refuseCheapOnly)
 }
@@ -313,16 +337,16 @@ func (t *Task) pause(ctx context.Context, allowance time.Duration, rule cheapOnl
 	}
 	ran := t.ran - t.ranBeforePause
 	switch {
-	case t.slot == noSlot && ran < allowance:
+	case !t.hasLongSlot() && ran < allowance:
 		return nil
 	case rule == refuseCheapOnly && t.wantsCheapOnly(ctx):
 		return ErrExpensive
-	case t.slot != noSlot && now < t.sliceEnd:
+	case t.hasLongSlot() && now < t.sliceEnd:
 		return nil
 	case rule == delayCheapOnly && ran < timeSlice && t.wantsCheapOnly(ctx):
 		return nil
 	}
-	return t.awaitSlot(ctx, now)
+	return t.awaitLongSlot(ctx, now)
 }
 
 func (t *Task) wantsCheapOnly(ctx context.Context) bool {
@@ -333,53 +357,48 @@ func (t *Task) wantsCheapOnly(ctx context.Context) bool {
 	return t.isCheapOnly
 }
 
-// awaitSlot acquires a slot for the next time slice.
-func (t *Task) awaitSlot(ctx context.Context, now time.Duration) error {
-	s := t.scheduler
-	s.requestSlot(t, now)
-	isReady := t.await(ctx)
-	if !isReady {
-		s.cancelSlot(t)
+// awaitLongSlot acquires a slot for the next time slice.
+func (t *Task) awaitLongSlot(ctx context.Context, now time.Duration) error {
+	t.slot, t.refusal = t.scheduler.requestLong(t, now)
+	if t.refusal != nil {
+		return t.refusal
 	}
-	t.read = s.now()
+	t.awaitSlot(ctx)
 	t.sliceEnd = t.read + timeSlice
-	if !isReady {
+	if t.slot == nil {
 		return context.Cause(ctx)
 	}
-	return t.refusal
+	return nil
 }
 
-// run starts the clock at the time now, or after the task has got a turn if it needs one. If ctx ends
-// first, the task runs without a turn until it notices that.
+// run starts the clock at the time now, or after the task has got a short slot if it needs one. If ctx ends
+// first, the task runs without a slot until it notices that.
 func (t *Task) run(ctx context.Context, now time.Duration) {
-	s := t.scheduler
 	t.state = running
 	t.read = now
-	if !s.mayNeedTurn(t.owner, now) {
+	if !t.scheduler.mayNeedShortSlot(t.owner, now) {
 		return
 	}
-	if place := s.requestTurn(t, now); place != nil {
-		if !t.await(ctx) {
-			s.cancelTurn(t, place)
-		}
-		t.read = s.now()
+	t.slot = t.scheduler.requestShort(t, now)
+	if t.slot != nil {
+		t.awaitSlot(ctx)
 	}
 }
 
-// await waits until t.ready is closed, and returns false if ctx ends first.
-func (t *Task) await(ctx context.Context) bool {
+// awaitSlot waits until t.slot is granted, and gives it up if ctx ends first. The wait is not charged.
+func (t *Task) awaitSlot(ctx context.Context) {
 	// Asking a request's context for its channel starts a timer, so first see whether that is necessary.
 	select {
-	case <-t.ready:
-		return true
+	case <-t.slot.granted:
 	default:
+		select {
+		case <-t.slot.granted:
+		case <-ctx.Done():
+			t.scheduler.free(t.slot)
+			t.slot = nil
+		}
 	}
-	select {
-	case <-t.ready:
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	t.read = t.scheduler.now()
 }
 
 // readClock adds the time since the last reading to the task, and returns the current time.
@@ -394,7 +413,7 @@ func (t *Task) readClock() time.Duration {
 // settle charges a running task and frees what it holds. It takes no lock if the task is cheap.
 func (t *Task) settle() {
 	now := t.readClock()
-	if t.ran >= minCharge || t.slot != noSlot || t.turnOf != nil {
+	if t.ran >= minCharge || t.slot != nil {
 		t.scheduler.settle(t, now)
 	}
 }

@@ -12,8 +12,6 @@ import (
 const (
 	// WholeReserve is what ordinary commands must leave free.
 	WholeReserve Reserve = 4
-	// ScarceReserve is the part below which each owner may write only a little more.
-	ScarceReserve Reserve = 3
 	// HalfReserve is what all log entries and received snapshots must leave free.
 	HalfReserve Reserve = 2
 	// lastReserve is what a node's own snapshots must leave free. They allow the log to be deleted.

@@ -73,38 +73,38 @@ func (c *call) reauthorize() error {
 	return errRightsChanged
 }
 
-// findShare returns the pool that a call counts against, and the caller whose share it uses.
-func (c *call) findShare() (*pool, callerID) {
+// findShare returns the pool that a call counts against, and the owner whose share it uses.
+func (c *call) findShare() (*pool, work.Owner) {
 	s, m := c.server, c.method
 	switch {
 	case m.Auth == AuthKey:
-		return s.pools.clients, c.idOfCaller(&c.caller)
+		return s.pools.clients, c.ownerOf(&c.caller)
 	case m.Auth == AuthFrontDoor && m.subject != nil:
 		subject, organization := m.subject(c)
 		switch {
 		case subject == "":
 			// The caller is anonymous.
 		case organization == "":
-			return s.pools.clients, c.idOf("subject", subject)
+			return s.pools.clients, work.Owner{Kind: kindSubject, Name: subject}
 		default:
-			return s.pools.clients, c.idInGroup(work.Owner{Kind: work.KindOrganization, Name: organization}, "subject", subject)
+			return s.pools.clients, work.Owner{Kind: work.KindOrganization, Name: organization, Caller: subject}
 		}
 	case m.Auth == AuthLogin:
-		return s.pools.logins, c.idOf("", "")
+		return s.pools.logins, c.addressOwner()
 	case m.Auth == AuthProbe:
 		// Many clients behind one proxy may watch health. That would exhaust the share of their address,
 		// so a stream counts against its caller if the caller is known.
 		if m.IsStream && s.Authenticator == nil {
-			return s.pools.clients, c.idOfCaller(&c.caller)
+			return s.pools.clients, c.ownerOf(&c.caller)
 		}
 		if m.IsStream {
 			if client, err := c.authenticate(); err == nil {
-				return s.pools.clients, c.idOfCaller(&client)
+				return s.pools.clients, c.ownerOf(&client)
 			}
 		}
-		return s.pools.probes, c.idOf("", "")
+		return s.pools.probes, c.addressOwner()
 	}
-	return s.pools.anonymous, c.idOf("", "")
+	return s.pools.anonymous, c.addressOwner()
 }
 
 var (

@@ -89,18 +89,18 @@ func TestAdmission_FindsTheShare(t *testing.T) {
 		header, value string
 		want          string
 	}{
-		{Keys(findKey), AuthKey, "authorization", "Bearer right", "clients: key app: caller key app"},
-		{limitedTo("shop"), AuthKey, "a", "b", "clients: key app of tenant shop: tenant shop"},
-		{limitedTo("shop-*", "bank"), AuthKey, "a", "b", "clients: key app of tenants shop-*,bank: tenants shop-*,bank"},
-		{nil, AuthKey, "a", "b", "clients: 127.0.0.1: caller 127.0.0.1"},
-		{Keys(findKey), AuthFrontDoor, "subject", "ann", "clients: subject ann of organization acme: organization acme"},
-		{Keys(findKey), AuthFrontDoor, "a", "b", "anonymous: 127.0.0.1: pool anonymous"},
-		{Keys(findKey), AuthNone, "subject", "ann", "anonymous: 127.0.0.1: pool anonymous"},
-		{Keys(findKey), AuthLogin, "a", "b", "logins: 127.0.0.1: pool logins"},
-		{Keys(findKey), AuthProbe, "a", "b", "probes: 127.0.0.1: pool probes"},
+		{Keys(findKey), AuthKey, "authorization", "Bearer right", "clients: key app: key app"},
+		{limitedTo("shop"), AuthKey, "a", "b", "clients: caller app of tenant shop: tenant shop"},
+		{limitedTo("shop-*", "bank"), AuthKey, "a", "b", "clients: caller app of tenants shop-*,bank: tenants shop-*,bank"},
+		{nil, AuthKey, "a", "b", "clients: address 127.0.0.1: address 127.0.0.1"},
+		{Keys(findKey), AuthFrontDoor, "subject", "ann", "clients: caller ann of organization acme: organization acme"},
+		{Keys(findKey), AuthFrontDoor, "a", "b", "anonymous: address 127.0.0.1: pool anonymous"},
+		{Keys(findKey), AuthNone, "subject", "ann", "anonymous: address 127.0.0.1: pool anonymous"},
+		{Keys(findKey), AuthLogin, "a", "b", "logins: address 127.0.0.1: pool logins"},
+		{Keys(findKey), AuthProbe, "a", "b", "probes: address 127.0.0.1: pool probes"},
 	} {
 		service := withAuth(c.auth, serviceWith("a.Service", func(ctx context.Context) error {
-			if got := fmt.Sprintf("%s: %s: %s", callOf(ctx).pool.name, callOf(ctx).id.Value(), work.Of(ctx).Owner()); got != c.want {
+			if got := fmt.Sprintf("%s: %s: %s", callOf(ctx).pool.name, callOf(ctx).owner, work.Of(ctx).Owner()); got != c.want {
 				t.Errorf("pool, caller and owner of the work are %q, want %q", got, c.want)
 			}
 			return nil

@@ -32,7 +32,7 @@ func (c *call) record(ctx context.Context, e *authz.Error) {
 	case e.Reason == apierr.MissingScope:
 		r.Code = e.Code().String()
 		r.Tenant = cmp.Or(r.Tenant, c.auditedTenant(e.Tenant))
-	case e.Code() == apierr.CodeUnauthenticated, e.Code() == apierr.CodePermissionDenied, authz.IsOverLimit(e):
+	case e.Code() == apierr.CodeUnauthenticated, e.Code() == apierr.CodePermissionDenied, e.Reason == apierr.RateLimit:
 		r.Code = e.Code().String()
 	default:
 		return

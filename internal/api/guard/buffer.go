@@ -19,16 +19,16 @@ func BufferResponse(ctx context.Context, n int, fix string) *authz.Error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	budget := c.pool.responseBytes
-	limit := min(maxBufferedResponse, budget.max/4)
+	limit := min(maxBufferedResponse, budget.Size/4)
 	if c.responseBytes+int64(n) > limit {
 		return &authz.Error{Reason: apierr.ResponseTooLarge, Message: fmt.Sprintf("the response has more than %d bytes", limit), Fix: fix}
 	}
 	// Require free room beyond the n bytes. The messages that fill a buffer count against the same
 	// share, so without room, the requests of one caller would wait for each other.
-	if err := budget.acquire(c.id, int64(n)+limit); err != nil {
+	if err := budget.take(c.owner, int64(n)+limit); err != nil {
 		return DomainError(err)
 	}
-	budget.release(c.id, limit)
+	budget.Release(c.owner, limit)
 	c.responseBytes += int64(n)
 	return nil
 }

@@ -59,11 +59,11 @@ type call struct {
 	reason string
 	// correlation is not used in an inner call, which has the ID of its outer call.
 	correlation correlation
-	// pool and id say whose share the call uses. pool is nil until the caller has been authorized.
-	pool *pool
-	id   callerID
-	// slots is the limiter of reads or of streams in which the call holds a slot, if it holds one.
-	slots *limiter
+	// pool and owner say whose share the call uses. pool is nil until the caller has been authorized.
+	pool  *pool
+	owner work.Owner
+	// slots is the budget of reads or of streams in which the call holds a slot, if it holds one.
+	slots *budget
 
 	// task is the work of the call. It is prepared once the call has been admitted. See beginWork.
 	task work.Task
@@ -93,8 +93,8 @@ type call struct {
 	mu sync.Mutex
 	// hasEnded is true once the handler has returned.
 	hasEnded bool
-	// hasRequest is true while the call counts as an open request in pool.requests.
-	hasRequest bool
+	// requests is what the call holds of pool.requests. See requestWeight.
+	requests int64
 	// requestBytes and responseBytes are what the call holds of the pool's byte budgets.
 	requestBytes  int64
 	responseBytes int64
@@ -212,30 +212,31 @@ func (c *call) acquire() error {
 	m := c.method
 	if c.protocol.isInner() {
 		c.pool = c.outer.pool
-		c.id = c.outer.id
+		c.owner = c.outer.owner
 		c.task.Init(c.server.Scheduler, c.workCaller())
 	} else {
-		c.pool, c.id = c.findShare()
+		c.pool, c.owner = c.findShare()
 		c.task.Init(c.server.Scheduler, c.workCaller())
 		if c.pool == c.server.pools.clients {
-			if err := c.server.conns.assign(c.conn, c.id); err != nil {
+			if err := c.server.conns.assign(c.conn, c.owner); err != nil {
 				return err
 			}
 		}
-		if err := c.pool.requests.acquire(c.id, 1); err != nil {
+		weight := min(requestWeight(c.Context), c.pool.requests.MaxShare(c.owner))
+		if err := c.pool.requests.take(c.owner, weight); err != nil {
 			return err
 		}
-		c.hasRequest = true
+		c.requests = weight
 	}
 	// Responses to writes are never refused, so they can push a caller above its share. Such a caller
 	// may only make checks until it has read them.
 	if m.Kind != KindCheck {
-		if err := c.pool.responseBytes.acquire(c.id, 0); err != nil {
+		if err := c.pool.responseBytes.take(c.owner, 0); err != nil {
 			return err
 		}
 	}
 	if slots := c.pool.slots(m); slots != nil {
-		if err := slots.acquire(c.id, 1); err != nil {
+		if err := slots.take(c.owner, 1); err != nil {
 			return err
 		}
 		c.slots = slots
@@ -278,15 +279,15 @@ func (c *call) release() {
 		return
 	}
 	if c.slots != nil {
-		c.slots.release(c.id, 1)
+		c.slots.Release(c.owner, 1)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.hasEnded = true
-	c.pool.requestBytes(c.method).release(c.id, c.requestBytes)
+	c.pool.requestBytes(c.method).Release(c.owner, c.requestBytes)
 	c.requestBytes = 0
 	if c.unsent > maxUncountedResponses {
-		c.pool.responseBytes.force(c.id, streamWindow)
+		c.pool.responseBytes.Force(c.owner, streamWindow)
 		c.responseBytes += streamWindow
 	}
 	c.isLingering = c.unsent > 0 && c.conn.addLingering(c)
@@ -298,14 +299,12 @@ func (c *call) release() {
 // releaseResponsesLocked returns the bytes of the responses and the open request. Calling it again
 // does no harm.
 func (c *call) releaseResponsesLocked() {
-	if c.hasRequest {
-		c.pool.requests.release(c.id, 1)
-	}
-	c.pool.responseBytes.release(c.id, c.responseBytes)
+	c.pool.requests.Release(c.owner, c.requests)
+	c.pool.responseBytes.Release(c.owner, c.responseBytes)
 	if c.isLingering {
 		c.conn.removeLingering(c)
 	}
-	c.hasRequest = false
+	c.requests = 0
 	c.responseBytes = 0
 	c.isLingering = false
 }
@@ -314,8 +313,8 @@ func (c *call) releaseResponsesLocked() {
 // of a stream calls it for each goroutine that it starts. It returns nil if the caller's share is used up.
 func AcquireRequest(ctx context.Context) (release func()) {
 	c := callOf(ctx)
-	if c.pool.requests.acquire(c.id, 1) != nil {
+	if c.pool.requests.Take(c.owner, 1) != nil {
 		return nil
 	}
-	return func() { c.pool.requests.release(c.id, 1) }
+	return func() { c.pool.requests.Release(c.owner, 1) }
 }

@@ -7,7 +7,6 @@ import (
 	"crypto/x509"
 	"strings"
 	"time"
-	"unique"
 
 	"google.golang.org/grpc/metadata"
 
@@ -39,77 +38,33 @@ const (
 	CredentialIAMToken    = "IAM token"
 )
 
-// A callerID identifies the owner of a share. It is interned, because every call looks it up in maps.
-type callerID = unique.Handle[callerIdentity]
+// These are the kinds of owners that only the guard knows.
+const (
+	// kindTenants is the kind of the owner of all callers that are limited to the same list of tenants.
+	kindTenants = "tenants"
+	// kindSubject is the kind of a subject of the IAM that belongs to no organization.
+	kindSubject = "subject"
+	// kindAddress is the kind of a caller that has no name, and is identified by its network.
+	kindAddress = "address"
+)
 
-// A callerIdentity is the value behind a callerID.
-type callerIdentity struct {
-	// name is the kind of the caller's credential and its name, such as "key billing". For a caller
-	// without a name, it is the network address.
-	name string
-	// group is the tenant, list of tenants or organization whose share the caller divides with others. It
-	// is the zero value if the caller has its own share.
-	group work.Owner
-}
-
-// kindTenants is the kind of the group of all callers that are limited to the same list of tenants.
-const kindTenants = "tenants"
-
-// groupOf returns the group of a caller with these rights. More credentials for the same tenants give no
-// larger share.
-func groupOf(r *authz.Rights) work.Owner {
+// ownerOf returns whose share a sender uses. More credentials for the same tenants give no larger share.
+func (c *call) ownerOf(caller *Caller) work.Owner {
+	r := caller.Rights
 	switch {
-	case r == nil || r.Tenants == nil:
-		return work.Owner{}
-	case len(r.Tenants) == 1 && !strings.HasSuffix(r.Tenants[0], "*"):
-		return work.Tenant(r.Tenants[0])
+	case r != nil && len(r.Tenants) == 1 && !strings.HasSuffix(r.Tenants[0], "*"):
+		return work.Owner{Kind: work.KindTenant, Name: r.Tenants[0], Caller: caller.Name}
+	case r != nil && r.Tenants != nil:
+		return work.Owner{Kind: kindTenants, Name: strings.Join(r.Tenants, ","), Caller: caller.Name}
+	case caller.Name != "":
+		return work.Owner{Kind: caller.Credential, Name: caller.Name}
 	}
-	return work.Owner{Kind: kindTenants, Name: strings.Join(r.Tenants, ",")}
+	return c.addressOwner()
 }
 
-// String names the caller and its group, such as "key billing of tenant shop".
-func (id callerIdentity) String() string {
-	if id.group == (work.Owner{}) {
-		return id.name
-	}
-	return id.name + " of " + id.group.String()
-}
-
-// A cachedID remembers the arguments from which a callerID was made.
-type cachedID struct {
-	kind, name string
-	id         callerID
-}
-
-// kindAddress is the kind of a caller that has no name, and is identified by its network.
-const kindAddress = "address"
-
-// idOf returns the ID of the call's sender, given the kind of its credential and its name. A caller
-// without a name is identified by its address.
-func (c *call) idOf(kind, name string) callerID { return c.idInGroup(work.Owner{}, kind, name) }
-
-// idOfCaller returns the ID of a sender with credentials.
-func (c *call) idOfCaller(caller *Caller) callerID {
-	return c.idInGroup(groupOf(caller.Rights), caller.Credential, caller.Name)
-}
-
-// idInGroup returns the ID of a sender that belongs to a group. It avoids interning if the previous call
-// on the connection had the same caller.
-func (c *call) idInGroup(group work.Owner, kind, name string) callerID {
-	if name == "" {
-		kind = kindAddress
-		name = c.source().network
-	}
-	if last := c.conn.lastCaller.Load(); last != nil && last.kind == kind && last.name == name && last.id.Value().group == group {
-		return last.id
-	}
-	text := name
-	if kind != kindAddress {
-		text = kind + " " + name
-	}
-	id := unique.Make(callerIdentity{text, group})
-	c.conn.lastCaller.Store(&cachedID{kind, name, id})
-	return id
+// addressOwner returns the owner of a sender that is known only by its address.
+func (c *call) addressOwner() work.Owner {
+	return work.Owner{Kind: kindAddress, Name: c.source().network}
 }
 
 // CallerOf returns the authenticated sender of the request that ctx belongs to. It returns the zero
@@ -137,25 +92,23 @@ func (c *call) auditCaller() authz.Caller {
 
 // callerName returns the name of the caller for the log.
 func (c *call) callerName() string {
-	if c.pool != nil {
-		return c.id.Value().name
+	switch {
+	case c.caller.Name != "":
+		return c.caller.Credential + " " + c.caller.Name
+	case c.pool == nil || c.owner.Kind == kindAddress:
+		return c.source().network
 	}
-	return c.idOf(c.caller.Credential, c.caller.Name).Value().name
+	return c.owner.String()
 }
 
 // workCaller returns on whose behalf an admitted call uses processor time. All callers without verified
 // credentials share the time of their pool, unless the server requires no credentials.
 func (c *call) workCaller() work.Caller {
-	id := c.id.Value()
-	caller := work.Caller{Owner: id.group, IsCheapOnly: isCheapOnly}
-	switch {
-	case c.pool != c.server.pools.clients:
+	caller := work.Caller{Owner: c.owner.Whole(), IsCheapOnly: isCheapOnly}
+	if c.pool == c.server.pools.clients {
+		caller.HasManyTenants = c.owner.Kind != work.KindTenant && c.owner.Kind != work.KindOrganization
+	} else {
 		caller.Owner = work.Owner{Kind: "pool", Name: c.pool.name}
-	case id.group == work.Owner{}:
-		caller.Owner = work.Owner{Kind: "caller", Name: id.name}
-		caller.HasManyTenants = true
-	case id.group.Kind == kindTenants:
-		caller.HasManyTenants = true
 	}
 	return caller
 }

@@ -83,7 +83,7 @@ type Config struct {
 	// name a field.
 	MaxRequestBytes int
 
-	// The next four limits are divided among the callers with credentials, as limiter describes. In
+	// The next six limits are the sizes of budgets for callers with credentials. See work.Share. In
 	// addition, anonymous callers, logins and health probes each have a pool with an eighth of each limit.
 
 	// MaxRequests limits open requests. A request is open from its headers until its responses have
@@ -96,11 +96,13 @@ type Config struct {
 	// MaxStreams limits open calls of KindLongStream. The default is 4,096.
 	MaxStreams int
 
-	// MaxBytes limits the total encoded size of the messages in memory that are larger than 4 KiB. There
-	// are three budgets of this size: for checks and reads, for all other requests, and for responses.
-	// If a budget is used up, a unary call is refused at once, and a stream after waiting for MaxStall.
-	// A write takes about ten times its encoded size in memory. The default is 64 MiB.
+	// MaxBytes limits the total encoded size of the requests in memory that are larger than 4 KiB, apart from checks
+	// and reads. If a budget of bytes is used up, a unary call is refused at once, and a stream after waiting for
+	// MaxStall. The default is 64 MiB.
 	MaxBytes int
+
+	// MaxQuestionBytes does the same for checks and reads, and MaxResponseBytes for responses. Their default is MaxBytes.
+	MaxQuestionBytes, MaxResponseBytes int
 
 	// MaxConnections limits all connections. A quarter of them is for clients that have not yet shown
 	// credentials. The default is 65,536.
@@ -115,15 +117,21 @@ type Config struct {
 	MaxStall time.Duration
 }
 
-// WithMemory returns a copy of c whose limits suit a process that may use limit bytes of memory.
+// WithMemory returns a copy of c whose limits are fixed parts of a memory limit in bytes, but at most their defaults.
 func (c Config) WithMemory(limit int64) Config {
-	// fit returns how many units of the given cost fit into limit, clamped to floor and ceiling.
-	fit := func(cost, floor, ceiling int64) int { return int(min(max(limit/cost, floor), ceiling)) }
-	c.MaxRequests = fit(memoryPerRequest, 2048, defaultRequests)
-	c.MaxStreams = fit(memoryPerStream, 256, defaultStreams)
-	c.MaxBytes = fit(memoryPerByte, 8<<20, defaultBytes)
-	c.MaxConnections = fit(memoryPerConnection, 512, defaultConnections)
+	c.MaxRequests = int(min(limit/memoryPerRequest, defaultRequests))
+	c.MaxStreams = int(min(limit/memoryPerStream, defaultStreams))
+	c.MaxConnections = int(min(limit/memoryPerRequest, defaultConnections))
+	c.MaxBytes = int(min(limit/writeDivisor, defaultBytes))
+	c.MaxQuestionBytes = int(min(limit/questionDivisor, defaultBytes))
+	c.MaxResponseBytes = int(min(limit/responseDivisor, defaultBytes))
 	return c
+}
+
+// BudgetedMemory returns the memory that the messages of callers with credentials may take, in bytes.
+func (c Config) BudgetedMemory() int64 {
+	// A request takes about ten times its encoded size in memory.
+	return 10*int64(c.MaxBytes+c.MaxQuestionBytes) + int64(c.MaxResponseBytes)
 }
 
 // These are the defaults of the limits in Config.
@@ -138,13 +146,13 @@ const (
 	defaultStall        = 30 * time.Second
 )
 
-// WithMemory requires this many bytes of memory for each unit of a limit. The headers of a request can take 36 KiB, and
-// the buffers of a stream 190 KiB. A caller's share of either must fit beside a store that fills up afterwards.
+// WithMemory divides the memory limit by these numbers.
 const (
-	memoryPerRequest    = 128 << 10
-	memoryPerStream     = 1 << 20
-	memoryPerByte       = 16
-	memoryPerConnection = 256 << 10
+	memoryPerRequest = 256 << 10
+	memoryPerStream  = 2 << 20
+	writeDivisor     = 80
+	questionDivisor  = 320
+	responseDivisor  = 64
 )
 
 // withDefaults returns a copy of c in which defaults replace the zero values.
@@ -159,6 +167,8 @@ func (c Config) withDefaults() Config {
 	c.MaxReads = cmp.Or(c.MaxReads, defaultReads)
 	c.MaxStreams = cmp.Or(c.MaxStreams, defaultStreams)
 	c.MaxBytes = cmp.Or(c.MaxBytes, defaultBytes)
+	c.MaxQuestionBytes = cmp.Or(c.MaxQuestionBytes, c.MaxBytes)
+	c.MaxResponseBytes = cmp.Or(c.MaxResponseBytes, c.MaxBytes)
 	c.MaxConnections = cmp.Or(c.MaxConnections, defaultConnections)
 	c.MaxWait = cmp.Or(c.MaxWait, defaultWait)
 	c.MaxStall = cmp.Or(c.MaxStall, defaultStall)

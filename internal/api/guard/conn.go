@@ -10,12 +10,12 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
-	"unique"
 
 	"google.golang.org/grpc/peer"
 
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/work"
 )
 
 // A conn is the connection of a client. Requests find it in their context, as the AuthInfo of their peer.
@@ -44,11 +44,9 @@ type conn struct {
 	// Only the goroutine that reads from the connection uses it.
 	unansweredBytes int
 
-	// lastCaller caches the ID of the most recent caller. Most connections have only one.
-	lastCaller atomic.Pointer[cachedID]
 	// owner is the caller that the connection counts against, which is the first verified one, or
-	// proxiesID. It is nil while the connection is anonymous.
-	owner atomic.Pointer[callerID]
+	// proxiesOwner. It is nil while the connection is anonymous.
+	owner atomic.Pointer[work.Owner]
 
 	mu       sync.Mutex
 	isClosed bool // guarded by mu
@@ -152,8 +150,8 @@ const sweepInterval = 250 * time.Millisecond
 // beyond that caller's share are treated like any other.
 type connTable struct {
 	// clients divides the connections that have an owner among their owners.
-	clients *limiter
-	// maxAnonymous limits anonymous connections. One network may have half of them.
+	clients *budget
+	// maxAnonymous limits anonymous connections.
 	maxAnonymous int
 	proxies      Proxies
 	refusals     *refusalLog
@@ -168,17 +166,15 @@ type connTable struct {
 	isSweeping bool
 }
 
-// proxiesID is the owner of the connections of trusted proxies.
-var proxiesID = unique.Make(callerIdentity{name: "trusted proxies"})
-
-var connectionResource = resource{"connections", apierr.TooManyConnections, "connections"}
+// proxiesOwner is the owner of the connections of trusted proxies.
+var proxiesOwner = work.Owner{Kind: "trusted", Name: "proxies"}
 
 // newConnTable returns a table for limit connections, of which a quarter may be anonymous.
 func newConnTable(limit int, proxies Proxies, refusals *refusalLog) *connTable {
 	anonymous := max(limit/4, 2)
 	return &connTable{
-		clients: newLimiter(connectionResource, ClientPool, limit-anonymous, clientShare), maxAnonymous: anonymous, refusals: refusals,
-		proxies: proxies, open: map[*conn]struct{}{}, anonymous: map[string][]*conn{},
+		clients:      &budget{Budget: work.Budget{Name: "connections", Size: int64(max(limit-anonymous, 1))}, pool: ClientPool, reason: apierr.TooManyConnections},
+		maxAnonymous: anonymous, refusals: refusals, proxies: proxies, open: map[*conn]struct{}{}, anonymous: map[string][]*conn{},
 	}
 }
 
@@ -189,14 +185,14 @@ func (t *connTable) add(raw net.Conn) *conn {
 	if victim := t.insert(c); victim != nil {
 		victim.raw.Close()
 		t.remove(victim)
-		t.refusals.add(victim.peer.address, "", &authz.Error{Reason: connectionResource.reason,
-			Message: fmt.Sprintf("closed the oldest connection without credentials; this node's limit is %d, and half of that for one address", t.maxAnonymous)})
+		t.refusals.add(victim.peer.address, "", &authz.Error{Reason: apierr.TooManyConnections,
+			Message: fmt.Sprintf("closed the oldest connection without credentials; this node's limit is %d, of which each address gets a share", t.maxAnonymous)})
 	}
 	return c
 }
 
 // insert adds c to the table. If another connection must make room, insert removes and returns it. That
-// is the oldest of c's network if this network is at its limit, or else the oldest of the network that
+// is the oldest of c's network if this network has used its share, or else the oldest of the network that
 // has the most.
 func (t *connTable) insert(c *conn) (victim *conn) {
 	t.mu.Lock()
@@ -206,11 +202,14 @@ func (t *connTable) insert(c *conn) (victim *conn) {
 		t.isSweeping = true
 		time.AfterFunc(sweepInterval, t.sweep)
 	}
-	if c.isProxy && t.clients.acquire(proxiesID, 1) == nil {
-		c.owner.Store(&proxiesID)
+	if c.isProxy && t.clients.Take(proxiesOwner, 1) == nil {
+		c.owner.Store(&proxiesOwner)
 		return nil
 	}
-	if sameNetwork := t.anonymous[c.peer.network]; len(sameNetwork) >= t.maxAnonymous/2 {
+	// Every connection begins as an anonymous one, so an address gets the part of an owner here.
+	sameNetwork := t.anonymous[c.peer.network]
+	share := work.Share(work.OwnerPart, int64(t.maxAnonymous), int64(t.nAnonymous-len(sameNetwork)), 0)
+	if int64(len(sameNetwork)) >= max(share, 1) {
 		victim = sameNetwork[0]
 	} else if t.nAnonymous >= t.maxAnonymous {
 		victim = slices.MaxFunc(slices.Collect(maps.Values(t.anonymous)), func(a, b []*conn) int { return len(a) - len(b) })[0]
@@ -225,7 +224,7 @@ func (t *connTable) insert(c *conn) (victim *conn) {
 
 // assign makes a verified caller the owner of a connection, unless the connection has an owner. It
 // returns an error if the caller's share of connections is used up.
-func (t *connTable) assign(c *conn, id callerID) error {
+func (t *connTable) assign(c *conn, owner work.Owner) error {
 	if c.owner.Load() != nil {
 		return nil
 	}
@@ -234,11 +233,11 @@ func (t *connTable) assign(c *conn, id callerID) error {
 	if _, isOpen := t.open[c]; !isOpen || c.owner.Load() != nil {
 		return nil
 	}
-	if err := t.clients.acquire(id, 1); err != nil {
+	if err := t.clients.take(owner, 1); err != nil {
 		return err
 	}
 	t.removeAnonymousLocked(c)
-	c.owner.Store(new(id))
+	c.owner.Store(new(owner))
 	return nil
 }
 
@@ -256,7 +255,7 @@ func (t *connTable) removeLocked(c *conn) {
 	}
 	delete(t.open, c)
 	if owner := c.owner.Load(); owner != nil {
-		t.clients.release(*owner, 1)
+		t.clients.Release(*owner, 1)
 	} else {
 		t.removeAnonymousLocked(c)
 	}
@@ -300,5 +299,5 @@ func isClosed(c net.Conn) bool {
 func (t *connTable) usage() []Usage {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return []Usage{t.clients.usage(), {Pool: "anonymous", Limit: connectionResource.name, Used: int64(t.nAnonymous), Max: int64(t.maxAnonymous)}}
+	return []Usage{t.clients.usage(), {Pool: "anonymous", Limit: t.clients.Name, Used: int64(t.nAnonymous), Max: int64(t.maxAnonymous)}}
 }

@@ -30,12 +30,12 @@ func TestConnections_WithoutCredentialsMakeRoomForNewOnes(t *testing.T) {
 			}
 			idle = append(idle, c)
 		}
-		for _, c := range idle[:8] {
+		for _, c := range idle[:7] {
 			if _, err := io.Copy(io.Discard, c); errors.Is(err, os.ErrDeadlineExceeded) {
 				t.Fatal("an old connection stays open")
 			}
 		}
-		harness.Eventually(t, "they are counted", func() bool { return s.Refusals()["TOO_MANY_CONNECTIONS"] == 8 })
+		harness.Eventually(t, "they are counted", func() bool { return s.Refusals()["TOO_MANY_CONNECTIONS"] == 7 })
 		if used := s.conns.clients.usage().Used; used != 1 {
 			t.Errorf("the client has %d connections, want its old one", used)
 		}

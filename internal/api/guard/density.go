@@ -3,10 +3,8 @@ package guard
 import (
 	"bytes"
 	"context"
-	"fmt"
 
 	"github.com/pemba-authz/pemba/internal/apierr"
-	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/work"
 )
 
@@ -65,14 +63,11 @@ func (c *call) holdValues(t *work.Task, values int, held int64) (int64, error) {
 // for the message, also with an error. A stream of requests waits for room, because it must not be refused halfway.
 func (c *call) holdMore(ctx context.Context, more, held int64) (int64, error) {
 	budget := c.pool.requestBytes(c.method)
-	if largest := budget.largestShare(c.id); held+more > largest {
-		return held, &authz.Error{Reason: apierr.TooMany,
-			Message: fmt.Sprintf("the request has too many values: it counts as %d bytes, and the caller (%s) can have %d on this node",
-				held+more, c.id.Value(), largest),
-			Fix: "split it, or send smaller contexts; on a small node, a higher --memory-limit raises the limit"}
+	if largest := budget.MaxShare(c.owner); held+more > largest {
+		return held, c.neverFits(apierr.TooMany, "the request has too many values", held+more, largest)
 	}
 	if !c.method.ClientStreams {
-		if err := budget.acquire(c.id, more); err != nil {
+		if err := budget.take(c.owner, more); err != nil {
 			return held, err
 		}
 		if err := c.keepRequest(more); err != nil {
@@ -83,7 +78,8 @@ func (c *call) holdMore(ctx context.Context, more, held int64) (int64, error) {
 	if !c.forgetRequest(held) {
 		return 0, errCanceled
 	}
-	if err := budget.exchange(ctx, c.id, held, held+more, c.method.maxStall); err != nil {
+	exchange := func(ctx context.Context) error { return budget.Exchange(ctx, c.owner, held, held+more) }
+	if err := budget.awaitFor(ctx, c.method.maxStall, c.owner, held+more, exchange); err != nil {
 		return 0, err
 	}
 	if err := c.keepRequest(held + more); err != nil {

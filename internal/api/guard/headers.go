@@ -35,6 +35,9 @@ func (s *Server) admitHeaders(ctx context.Context, call *tap.Info) (context.Cont
 		c.awaitWrite(s.stopping)
 		c.unansweredBytes = 0
 	}
+	if size > smallMessage {
+		ctx = context.WithValue(ctx, headerBytesKey{}, size)
+	}
 	if size <= maxHeaderBytes {
 		return ctx, nil
 	}
@@ -45,6 +48,16 @@ func (s *Server) admitHeaders(ctx context.Context, call *tap.Info) (context.Cont
 	}
 	return nil, status.Errorf(codes.InvalidArgument,
 		"the headers have %d bytes, and the limit of this method is %d; it needs no ID token", size, maxHeaderBytes)
+}
+
+// headerBytesKey is the key under which the context of a call with large headers has their size.
+type headerBytesKey struct{}
+
+// requestWeight returns how many open requests a call counts as. Large headers make it count as several,
+// because the call keeps them in memory.
+func requestWeight(ctx context.Context) int64 {
+	size, _ := ctx.Value(headerBytesKey{}).(int) // 0 for small headers
+	return int64(1 + size/smallMessage)
 }
 
 // headerBytes returns the size of headers as HTTP/2 counts it (RFC 9113, 6.5.2).

@@ -1,14 +1,17 @@
 package guard
 
-import "github.com/pemba-authz/pemba/internal/apierr"
+import (
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/internal/work"
+)
 
-// A pool has the limiters for one class of callers. Callers cannot use the resources of another pool.
+// A pool has the budgets for one class of callers. Callers cannot use the resources of another pool.
 type pool struct {
 	name                     string
-	requests, reads, streams *limiter
+	requests, reads, streams *budget
 	// questionBytes and writeBytes are the two budgets for requests. See method.isQuestion.
-	questionBytes, writeBytes *limiter
-	responseBytes             *limiter
+	questionBytes, writeBytes *budget
+	responseBytes             *budget
 }
 
 // pools holds the four pools of a server.
@@ -22,13 +25,6 @@ type pools struct {
 	probes    *pool
 }
 
-// These constants say which fraction of the free resources one caller may hold, in eighths. An address
-// gets less than a caller with credentials, because addresses are easier to obtain.
-const (
-	clientShare  = 6
-	addressShare = 1
-)
-
 // These are values of Usage.Limit.
 const (
 	LimitReads   = "reads"
@@ -38,36 +34,40 @@ const (
 // ClientPool is the name of the pool of callers with credentials.
 const ClientPool = "clients"
 
-// newPools returns the pools for the limits in c. The pool of clients gets the full limits, and each
-// other pool an eighth of them.
+// otherPoolDivisor says how much smaller than the budgets of clients those of each other pool are.
+const otherPoolDivisor = 8
+
+// newPools returns the pools for the limits in c.
 func newPools(c Config) pools {
-	small := c
-	small.MaxRequests /= 8
-	small.MaxReads /= 8
-	small.MaxStreams /= 8
-	small.MaxBytes /= 8
 	return pools{
-		clients:   newPool(ClientPool, c, clientShare),
-		anonymous: newPool("anonymous", small, addressShare),
-		logins:    newPool("logins", small, addressShare),
-		probes:    newPool("probes", small, addressShare),
+		clients:   newPool(ClientPool, c, 1, work.OwnerPart),
+		anonymous: newPool("anonymous", c, otherPoolDivisor, work.AddressPart),
+		logins:    newPool("logins", c, otherPoolDivisor, work.AddressPart),
+		probes:    newPool("probes", c, otherPoolDivisor, work.AddressPart),
 	}
 }
 
-func newPool(name string, c Config, share int64) *pool {
-	return &pool{
-		name:          name,
-		requests:      newLimiter(resource{"requests", apierr.TooManyRequests, "open requests"}, name, c.MaxRequests, share),
-		reads:         newLimiter(resource{LimitReads, apierr.TooManyReads, "open reads and lists"}, name, c.MaxReads, share),
-		streams:       newLimiter(resource{LimitStreams, apierr.TooManyStreams, "open watches, imports and other long streams"}, name, c.MaxStreams, share),
-		questionBytes: newLimiter(resource{"question_bytes", apierr.TooManyBytes, "bytes in open questions"}, name, c.MaxBytes, share),
-		writeBytes:    newLimiter(resource{"write_bytes", apierr.TooManyBytes, "bytes in open writes"}, name, c.MaxBytes, share),
-		responseBytes: newLimiter(resource{"response_bytes", apierr.TooManyBytes, "bytes in unread responses"}, name, c.MaxBytes, share),
+// newPool returns a pool whose budgets are the limits in c divided by divisor.
+func newPool(poolName string, c Config, divisor int, part work.Part) *pool {
+	newBudget := func(name string, reason apierr.Reason, size int) *budget {
+		return &budget{Budget: work.Budget{Name: name, Size: int64(max(size/divisor, 1)), Part: part}, pool: poolName, reason: reason}
 	}
+	p := &pool{
+		name:          poolName,
+		requests:      newBudget("requests", apierr.TooManyRequests, c.MaxRequests),
+		reads:         newBudget(LimitReads, apierr.TooManyReads, c.MaxReads),
+		streams:       newBudget(LimitStreams, apierr.TooManyStreams, c.MaxStreams),
+		questionBytes: newBudget("question_bytes", apierr.TooManyBytes, c.MaxQuestionBytes),
+		writeBytes:    newBudget("write_bytes", apierr.TooManyBytes, c.MaxBytes),
+		responseBytes: newBudget("response_bytes", apierr.TooManyBytes, c.MaxResponseBytes),
+	}
+	// A response that waits is already in memory, so the queue is limited, too.
+	p.responseBytes.MaxAwaited = p.responseBytes.Size / 2
+	return p
 }
 
-// slots returns the limiter in which a call of m needs a slot, or nil if it needs none.
-func (p *pool) slots(m *method) *limiter {
+// slots returns the budget in which a call of m needs a slot, or nil if it needs none.
+func (p *pool) slots(m *method) *budget {
 	switch {
 	case m.Kind == KindRead:
 		return p.reads
@@ -78,26 +78,9 @@ func (p *pool) slots(m *method) *limiter {
 }
 
 // requestBytes returns the byte budget that the requests of m count against.
-func (p *pool) requestBytes(m *method) *limiter {
+func (p *pool) requestBytes(m *method) *budget {
 	if m.isQuestion() {
 		return p.questionBytes
 	}
 	return p.writeBytes
-}
-
-// A Usage says how much of a limit the callers of a pool hold.
-type Usage struct {
-	Pool, Limit string
-	Used, Max   int64
-}
-
-// Usage returns the state of all limits.
-func (s *Server) Usage() []Usage {
-	all := s.conns.usage()
-	for _, p := range []*pool{s.pools.clients, s.pools.anonymous, s.pools.logins, s.pools.probes} {
-		for _, l := range []*limiter{p.requests, p.reads, p.streams, p.questionBytes, p.writeBytes, p.responseBytes} {
-			all = append(all, l.usage())
-		}
-	}
-	return all
 }

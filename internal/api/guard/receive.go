@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"io"
 	"math"
 	"time"
@@ -156,15 +157,22 @@ func (c *call) holdRequest(size int, mayWait bool) (held int64, err error) {
 		return 0, tooLarge(size, m.MaxRequestBytes)
 	}
 	budget := c.pool.requestBytes(c.method)
-	held = budget.weight(size)
-	if held == 0 || c.protocol.isInner() { // the outer call holds the bytes of an inner one
+	if size <= smallMessage || c.protocol.isInner() { // the outer call holds the bytes of an inner one
 		return 0, nil
+	}
+	held = int64(size)
+	if c.pool != c.server.pools.clients {
+		// The shares of the other pools are smaller than the requests that their methods allow.
+		held = budget.weight(size)
+	}
+	if largest := budget.MaxShare(c.owner); held > largest {
+		return 0, c.neverFits(apierr.TooLong, "the request is too large for this node", held, largest)
 	}
 	if mayWait {
 		// During that wait, flow control stops the client from sending more.
-		err = budget.await(c, c.id, held, math.MaxInt64, c.method.maxStall)
+		err = budget.await(c, c.method.maxStall, c.owner, held)
 	} else {
-		err = budget.acquire(c.id, held)
+		err = budget.take(c.owner, held)
 	}
 	if err != nil {
 		return 0, err
@@ -175,13 +183,21 @@ func (c *call) holdRequest(size int, mayWait bool) (held int64, err error) {
 	return held, nil
 }
 
+// neverFits returns the error for a request that counts as more bytes than the largest share of its caller.
+func (c *call) neverFits(reason apierr.Reason, problem string, bytes, largest int64) *authz.Error {
+	name := c.pool.requestBytes(c.method).Name
+	return &authz.Error{Reason: reason, Metadata: map[string]string{"budget": name, "owner": c.owner.String()},
+		Message: fmt.Sprintf("%s: it counts as %d bytes, and %s can have %d of the budget %s", problem, bytes, c.owner, largest, name),
+		Fix:     "split it, or send smaller contexts; on a small node, a higher --memory-limit raises the limit"}
+}
+
 // keepRequest notes that the call has taken n bytes of its budget for requests. If the call has ended, it
 // returns them and fails.
 func (c *call) keepRequest(n int64) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.hasEnded { // another goroutine of the handler was still receiving
-		c.pool.requestBytes(c.method).release(c.id, n)
+		c.pool.requestBytes(c.method).Release(c.owner, n)
 		return context.Canceled
 	}
 	c.requestBytes += n
@@ -191,7 +207,7 @@ func (c *call) keepRequest(n int64) error {
 // releaseRequest returns what holdRequest has counted for a message, without waiting for the call to end.
 func (c *call) releaseRequest(held int64) {
 	if held > 0 && c.forgetRequest(held) {
-		c.pool.requestBytes(c.method).release(c.id, held)
+		c.pool.requestBytes(c.method).Release(c.owner, held)
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -139,7 +140,7 @@ func TestStream_WaitsForBytes(t *testing.T) {
 			s := New(Config{Log: discard, MaxBytes: limit, MaxStall: maxStall})
 			s.Register(echo("a.Plain"))
 			changes := s.pools.clients.writeBytes
-			changes.force(otherCaller, limit)
+			changes.Force(otherCaller, limit)
 			stream, err := client(t, s).NewStream(deadline(t), &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/a.Plain/Echo")
 			if err != nil {
 				t.Fatal(err)
@@ -148,8 +149,8 @@ func TestStream_WaitsForBytes(t *testing.T) {
 				t.Fatal(err)
 			}
 			if name == "continues" {
-				awaitWaiters(t, changes, 1)
-				changes.release(otherCaller, limit)
+				harness.Eventually(t, "the stream is open", func() bool { return s.pools.clients.requests.Used() == 1 })
+				changes.Release(otherCaller, limit)
 			}
 			err = stream.RecvMsg(&emptypb.Empty{})
 			switch {

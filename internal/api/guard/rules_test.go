@@ -27,6 +27,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/telemetry"
 	"github.com/pemba-authz/pemba/internal/telemetry/recorded"
 	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/internal/work"
 )
 
 var writeRule = Rule{Kind: KindWrite, Scopes: authz.ScopeCheck}
@@ -146,22 +147,28 @@ func TestRules_CertificatesNameTheCaller(t *testing.T) {
 	})
 }
 
+// otherCaller is a caller that differs from every client in the tests.
+var otherCaller = work.Tenant("other")
+
 func TestRules_Bytes(t *testing.T) {
 	const limit = 64 << 10
 	withAllProtocols(t, Config{MaxBytes: limit, MaxRequestBytes: 100 << 10}, noop, func(t *testing.T, s *fixture, ask func(request) string) {
 		if got := ask(request{bytes: 200 << 10}); got == "" {
 			t.Error("a request above the limit is served")
 		}
-		s.pools.clients.writeBytes.force(otherCaller, limit)
+		s.pools.clients.writeBytes.Force(otherCaller, limit)
 		if got := ask(request{bytes: 10 << 10}); got != "TOO_MANY_BYTES" {
 			t.Errorf("beside other large requests: got %q, want TOO_MANY_BYTES", got)
 		}
 		if got := ask(request{bytes: 100}); got != "" {
 			t.Errorf("a small request: got %q, want success", got)
 		}
-		s.pools.clients.writeBytes.release(otherCaller, limit)
-		if got := ask(request{bytes: 90 << 10}); got != "" {
+		s.pools.clients.writeBytes.Release(otherCaller, limit)
+		if got := ask(request{bytes: 30 << 10}); got != "" {
 			t.Errorf("a large request, alone: got %q, want success", got)
+		}
+		if got := ask(request{bytes: 90 << 10}); got != "TOO_LONG" {
+			t.Errorf("a request above every share: got %q, want TOO_LONG", got)
 		}
 	})
 }
@@ -198,7 +205,7 @@ func TestHTTP_OneCallerLeavesBytesForOthers(t *testing.T) {
 	}, func(t *testing.T, s *fixture) {
 		announce := func() net.Conn {
 			c := s.connect(t, "http/1.1")
-			write(t, c, fmt.Sprintf("POST /json/do HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer greedy\r\nContent-Length: %d\r\n\r\n", limit/2))
+			write(t, c, fmt.Sprintf("POST /json/do HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer greedy\r\nContent-Length: %d\r\n\r\n", limit*3/8))
 			return c
 		}
 		announce()

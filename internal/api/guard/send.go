@@ -65,7 +65,7 @@ func (c *call) encode(response any) (*outgoing, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.hasEnded { // another goroutine of the handler was still sending
-		c.pool.responseBytes.release(c.id, held)
+		c.pool.responseBytes.Release(c.owner, held)
 		data.Free()
 		return nil, errCanceled
 	}
@@ -103,17 +103,16 @@ func (c *call) acquireResponse(size int) (held int64, err error) {
 	case held == 0:
 		// Small responses are not counted.
 	case c.method.IsStream:
-		// A response that waits is already in memory, so the queue is limited, too.
-		err = budget.await(c, c.id, held, budget.max/2, c.method.maxStall)
+		err = budget.await(c, c.method.maxStall, c.owner, held)
 		if e := (*authz.Error)(nil); errors.As(err, &e) && e.Reason == budget.reason {
 			e.Reason = apierr.SlowReader
 			e.Fix = "read faster or request less"
 		}
 	case c.method.Kind == KindWrite:
 		// The change has happened, so the client must learn about it.
-		budget.force(c.id, held)
+		budget.Force(c.owner, held)
 	default:
-		err = budget.acquire(c.id, held)
+		err = budget.take(c.owner, held)
 	}
 	return held, err
 }
@@ -140,7 +139,7 @@ func (c *call) releaseInnerResponse(held int64) {
 	c.outer.mu.Lock()
 	defer c.outer.mu.Unlock()
 	c.outer.responseBytes -= held
-	c.pool.responseBytes.release(c.id, held)
+	c.pool.responseBytes.Release(c.owner, held)
 }
 
 func (o *outgoing) Ref() {
@@ -168,7 +167,7 @@ func (c *call) releaseResponse(held int64) {
 		return
 	}
 	c.responseBytes -= held
-	c.pool.responseBytes.release(c.id, held)
+	c.pool.responseBytes.Release(c.owner, held)
 	c.unsent--
 	if c.unsent == 0 && c.hasEnded {
 		c.releaseResponsesLocked()

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"testing"
 	"time"
-	"unique"
 
 	"google.golang.org/grpc/codes"
 
@@ -26,7 +25,7 @@ func TestSlowLog_LogsCallerMethodAndTenant(t *testing.T) {
 	c.SetTenant("shop")
 	c.SetTenant("other")
 	c.begun = c.begun.Add(-time.Second)
-	byKey := &call{pool: &pool{}, id: unique.Make(callerIdentity{name: "key shop"}), lazyDeadline: lazyDeadline{Context: t.Context()}}
+	byKey := &call{pool: &pool{}, caller: Caller{Name: "shop", Credential: CredentialKey}, lazyDeadline: lazyDeadline{Context: t.Context()}}
 	c.End(byKey, "a.Service/Do", codes.NotFound)
 	ctx, c := l.Begin(audit.WithCall(t.Context()))
 	audit.Describe(ctx, audit.Call{Caller: "user:ann", Tenant: "_iam"})

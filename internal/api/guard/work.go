@@ -16,7 +16,7 @@ import (
 const largeMessage = 256 << 10
 
 // beginWork is called when a request or a message of a stream has arrived, before it is decompressed and
-// decoded. It may wait for a turn. It returns the task of this work, which the caller passes to endDecoding.
+// decoded. It may wait for a short slot. It returns the task of this work, which the caller passes to endDecoding.
 //
 // A call has one task from its first message until it ends. A long stream has a task for each message
 // instead, because it mostly waits, and several goroutines may work for it. Health probes have none, so that

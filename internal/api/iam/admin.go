@@ -13,13 +13,9 @@ func Own(c Config) []Mounted {
 	c = c.withDefaults()
 	ic := &interceptor{iam: c.Service, log: c.Log}
 	admin := ic.adminService()
-	admin.MaxRequestBytes = maxAdminRequest
+	admin.MaxRequestBytes = maxRequest
 	return []Mounted{ic.accessService(), ic.setupService(), admin}
 }
-
-// maxAdminRequest limits the size of AdminService requests, which are read before the caller is
-// authenticated. The largest valid request declares a service of 512 KiB.
-const maxAdminRequest = 1 << 20
 
 // OwnWithout returns the pemba.iam.v1 services for a node on which the IAM is not enabled. The only
 // one is SetupService, which answers with an error that explains how to enable the IAM.

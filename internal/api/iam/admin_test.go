@@ -289,10 +289,10 @@ func TestAdmin_ReportsWhyWhoAndWhat(t *testing.T) {
 // The size of requests must be limited, because they are read before the caller is authenticated.
 func TestAdmin_RequestsAreOfABoundedSize(t *testing.T) {
 	s := openAdminSite(t)
-	_, err := s.admin.SetService(deadline(t), &pb.SetServiceRequest{Name: strings.Repeat("x", maxAdminRequest)})
+	_, err := s.admin.SetService(deadline(t), &pb.SetServiceRequest{Name: strings.Repeat("x", maxRequest)})
 	if code := status.Code(err); code != codes.InvalidArgument {
 		t.Error(err)
 	}
-	_, err = s.admin.SetService(deadline(t), &pb.SetServiceRequest{Name: strings.Repeat("x", maxAdminRequest-100)})
+	_, err = s.admin.SetService(deadline(t), &pb.SetServiceRequest{Name: strings.Repeat("x", maxRequest-100)})
 	refused(t, err, "Unauthenticated NO_TOKEN")
 }

@@ -26,7 +26,6 @@ func (callerServer) WhoAmI(ctx context.Context, _ *pembav1.WhoAmIRequest) (*pemb
 		out.Scopes = r.Scopes.Names()
 		out.Tenants = r.Tenants
 		out.RequestsPerSecond = uint32(r.Rate.PerSecond())
-		out.ReadsPerSecond = uint32(r.Reads.PerSecond())
 		if !r.Expires.IsZero() && (expires.IsZero() || r.Expires.Before(expires)) {
 			expires = r.Expires
 		}

@@ -22,7 +22,7 @@ type clusterServer struct {
 	backupRecord func() []byte // see Config.BackupRecord
 	diagnose     DiagnoseFunc  // see Config.Diagnose
 	// backups has one place for each caller.
-	backups *work.Semaphore
+	backups *work.Budget
 }
 
 // Status describes the cluster as this node sees it.

@@ -157,7 +157,7 @@ type proposals struct {
 }
 
 func (s proposals) Send(g cluster.Group) error {
-	return s.stream.Send(&nodev1.ProposeRequest{Entry: g.Entry, Reserved: g.Reserved})
+	return s.stream.Send(&nodev1.ProposeRequest{Entry: g.Entry})
 }
 
 func (s proposals) Recv() ([]cluster.Result, error) {

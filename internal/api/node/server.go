@@ -49,7 +49,7 @@ func submit(
 			return err
 		}
 		select {
-		case groups <- service.Submit(stream.Context(), cluster.Group{Entry: r.GetEntry(), Reserved: r.GetReserved()}):
+		case groups <- service.Submit(stream.Context(), cluster.Group{Entry: r.GetEntry()}):
 		case <-stream.Context().Done():
 			return stream.Context().Err()
 		}

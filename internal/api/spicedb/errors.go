@@ -67,7 +67,7 @@ var errorTable = tableOf(map[errorRow][]apierr.Reason{
 	},
 	{codes.ResourceExhausted, 0}: {
 		apierr.Overloaded, apierr.TooManyReads, apierr.TooManyStreams, apierr.TooManyRequests, apierr.TooManyConnections,
-		apierr.TooManyBytes, apierr.RateLimit, apierr.ReadsRateLimit, apierr.TenantFull, apierr.StoreFull,
+		apierr.TooManyBytes, apierr.RateLimit, apierr.TenantFull, apierr.StoreFull,
 		apierr.SlowReader,
 	},
 	{codes.Unavailable, 0}: {

@@ -53,18 +53,19 @@ var plan = []row{
 	}},
 	{"internal/restore", 6, []string{"internal/iam", "internal/backup", "cluster", "store"}},
 	{"internal/iam/iamfile", 5, []string{"internal/iam"}},
-	{"internal/iam", 5, []string{"internal/audit", "internal/authz", "tuple", "internal/oidc", "internal/work"}},
+	{"internal/iam", 5, []string{"cluster/member", "internal/audit", "internal/authz", "tuple", "internal/oidc", "internal/work"}},
 	// authz must not import cluster or backup, so that services that embed a replica link neither
 	// Raft nor an S3 client.
 	{"internal/authz", 4, []string{
-		"internal/audit", "check", "graph", "cluster/member", "schema", "store", "tuple",
+		"internal/admission", "internal/audit", "check", "graph", "cluster/member", "schema", "store", "tuple",
 		"internal/clock", "internal/consistencytoken", "internal/decisionlog",
 		"internal/system/pace", "internal/system/stripe", "internal/system/throttle", "internal/work",
 	}},
 	{"check", 3, []string{"graph", "schema", "store", "tuple", "internal/system/stripe"}},
-	{"internal/pglog", 3, []string{"cluster/member", "store", "tuple", "internal/audit", "internal/clock", "internal/system", "internal/work"}},
+	{"internal/admission", 3, []string{"cluster/member", "store", "internal/work"}},
+	{"internal/pglog", 3, []string{"internal/admission", "cluster/member", "store", "tuple", "internal/audit", "internal/clock", "internal/system", "internal/work"}},
 	{"cluster/member", 3, []string{"store", "internal/clock", "internal/system", "internal/work"}},
-	{"cluster", 3, []string{"store", "tuple", "internal/audit", "internal/clock", "internal/system", "internal/work"}},
+	{"cluster", 3, []string{"internal/admission", "store", "tuple", "internal/audit", "internal/clock", "internal/system", "internal/work"}},
 	{"internal/validationfile", 7, []string{"graph", "schema", "store", "tuple", "internal/api/openfga/model", "internal/system"}},
 	{"internal/audit", 2, []string{"store", "tuple", "internal/system", "internal/work"}},
 	{"internal/backup", 2, []string{"store", "internal/system"}},
@@ -75,7 +76,7 @@ var plan = []row{
 	{"internal/decisionlog", 1, []string{"tuple", "internal/system"}},
 	{"schema/generate", 1, []string{"schema"}},
 	{"schema", 1, []string{"tuple", "internal/system/pace"}},
-	{"store", 1, []string{"tuple", "internal/clock", "internal/system/prefetch"}},
+	{"store", 1, []string{"tuple", "internal/clock", "internal/system/prefetch", "internal/work"}},
 	{"tuple", 0, nil},
 	{"client/pembatest", 9, []string{everything}}, // runs a whole server inside an application's tests
 	{"client/bulk", 9, []string{"client", "tuple"}},

@@ -76,10 +76,8 @@ type WhoAmIResponse struct {
 	ExpireTime *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=expire_time,json=expireTime,proto3" json:"expire_time,omitempty"`
 	// Maximum number of requests per second on each node, or 0 for no limit.
 	RequestsPerSecond uint32 `protobuf:"varint,6,opt,name=requests_per_second,json=requestsPerSecond,proto3" json:"requests_per_second,omitempty"`
-	// Maximum number of tuples read per second on each node, or 0 for no limit.
-	ReadsPerSecond uint32 `protobuf:"varint,7,opt,name=reads_per_second,json=readsPerSecond,proto3" json:"reads_per_second,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *WhoAmIResponse) Reset() {
@@ -154,19 +152,12 @@ func (x *WhoAmIResponse) GetRequestsPerSecond() uint32 {
 	return 0
 }
 
-func (x *WhoAmIResponse) GetReadsPerSecond() uint32 {
-	if x != nil {
-		return x.ReadsPerSecond
-	}
-	return 0
-}
-
 var File_pemba_v1_caller_service_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_caller_service_proto_rawDesc = "" +
 	"\n" +
 	"\x1dpemba/v1/caller_service.proto\x12\bpemba.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x0f\n" +
-	"\rWhoAmIRequest\"\x8d\x02\n" +
+	"\rWhoAmIRequest\"\xe3\x01\n" +
 	"\x0eWhoAmIResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1e\n" +
 	"\n" +
@@ -176,8 +167,7 @@ const file_pemba_v1_caller_service_proto_rawDesc = "" +
 	"\atenants\x18\x04 \x03(\tR\atenants\x12;\n" +
 	"\vexpire_time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"expireTime\x12.\n" +
-	"\x13requests_per_second\x18\x06 \x01(\rR\x11requestsPerSecond\x12(\n" +
-	"\x10reads_per_second\x18\a \x01(\rR\x0ereadsPerSecond2L\n" +
+	"\x13requests_per_second\x18\x06 \x01(\rR\x11requestsPerSecond2L\n" +
 	"\rCallerService\x12;\n" +
 	"\x06WhoAmI\x12\x17.pemba.v1.WhoAmIRequest\x1a\x18.pemba.v1.WhoAmIResponseB5Z3github.com/pemba-authz/pemba/proto/pemba/v1;pembav1b\x06proto3"
 

@@ -260,8 +260,8 @@ type StatusResponse struct {
 	Nodes []*NodeStatus `protobuf:"bytes,18,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	// Memory that the node uses, in bytes.
 	MemoryUsedBytes int64 `protobuf:"varint,19,opt,name=memory_used_bytes,json=memoryUsedBytes,proto3" json:"memory_used_bytes,omitempty"`
-	// Memory that the node may use, in bytes, or 0 for no limit. While a voter uses 65 % of it or
-	// more, writes that add data are refused with STORE_FULL.
+	// Memory that the node may use, in bytes, or 0 for no limit. Stored data may take 65 % of
+	// it; see the reason STORE_FULL.
 	MemoryLimitBytes int64 `protobuf:"varint,20,opt,name=memory_limit_bytes,json=memoryLimitBytes,proto3" json:"memory_limit_bytes,omitempty"`
 	// The cluster's feature level.
 	Level int32 `protobuf:"varint,21,opt,name=level,proto3" json:"level,omitempty"`

@@ -48,8 +48,9 @@ type TenantServiceClient interface {
 	// GetTenantLimit returns how much memory a tenant uses, and how much it may use.
 	GetTenantLimit(ctx context.Context, in *GetTenantLimitRequest, opts ...grpc.CallOption) (*GetTenantLimitResponse, error)
 	// SetTenantLimit sets how much memory a tenant may use. Beyond the limit, writes that add data
-	// fail with the reason TENANT_FULL. Deletions still work, and writes that take access away may
-	// use a small reserve. The limit also applies to a later tenant of the same name.
+	// fail with the reason TENANT_FULL. So do writes beyond twice the limit in one hour. Stored
+	// tuples can always be deleted, and writes that take access away may exceed the limit by an
+	// eighth. The limit also applies to a later tenant of the same name.
 	SetTenantLimit(ctx context.Context, in *SetTenantLimitRequest, opts ...grpc.CallOption) (*SetTenantLimitResponse, error)
 	// BeginRestore creates a tenant that is being restored, for example from a backup. Write its
 	// tuples with TupleService.Import and the field restoring set, then call FinishRestore. Until
@@ -193,8 +194,9 @@ type TenantServiceServer interface {
 	// GetTenantLimit returns how much memory a tenant uses, and how much it may use.
 	GetTenantLimit(context.Context, *GetTenantLimitRequest) (*GetTenantLimitResponse, error)
 	// SetTenantLimit sets how much memory a tenant may use. Beyond the limit, writes that add data
-	// fail with the reason TENANT_FULL. Deletions still work, and writes that take access away may
-	// use a small reserve. The limit also applies to a later tenant of the same name.
+	// fail with the reason TENANT_FULL. So do writes beyond twice the limit in one hour. Stored
+	// tuples can always be deleted, and writes that take access away may exceed the limit by an
+	// eighth. The limit also applies to a later tenant of the same name.
 	SetTenantLimit(context.Context, *SetTenantLimitRequest) (*SetTenantLimitResponse, error)
 	// BeginRestore creates a tenant that is being restored, for example from a backup. Write its
 	// tuples with TupleService.Import and the field restoring set, then call FinishRestore. Until

@@ -23,12 +23,13 @@ func newTenantLimitCommand(env *cli.Env) *cobra.Command {
 		Short: "Show or set how much memory a tenant may take",
 		Long: `Print the size of a tenant and its limit. --max-size sets the limit, so that one tenant
 cannot fill the store. --default shows or sets the limit of all tenants without their own;
-initially there is none.
+initially it is the server's --default-limit.
 
 The size is an estimate of the memory for the tenant's tuples, names, history, metadata,
 recent request IDs and compiled schemas. At its limit, writes that add data fail with
-TENANT_FULL. Deletions still work, and there is a reserve for bans. For an organization of
-the IAM, set the quota resource-manager.memory.size with "pemba iam quota set".`,
+TENANT_FULL, and so do writes beyond twice the limit in one hour. Stored tuples can always
+be deleted, and bans may exceed the limit by an eighth. For an organization of the IAM,
+set the quota resource-manager.memory.size with "pemba iam quota set".`,
 		Example: `  pemba tenant limit acme --max-size 500MiB
   pemba tenant limit --default --max-size 100MiB
   pemba tenant limit acme --max-size default`,

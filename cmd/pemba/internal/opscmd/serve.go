@@ -32,6 +32,7 @@ type serveOptions struct {
 	cacheSize        cli.ByteSize
 	schemaCacheSize  cli.ByteSize
 	auditSize        cli.ByteSize
+	defaultLimit     cli.ByteSize
 	decisionLogSize  cli.ByteSize
 	maxDepth         depthLimit
 	historyRetention time.Duration
@@ -145,6 +146,7 @@ func (o *serveOptions) complete(isGiven func(flag string) bool) (err error) {
 		return fmt.Errorf("--backup-keep %d: it must not be negative; 0 keeps all", o.Backup.Keep)
 	}
 	o.Backup.Keep = int(orNone(int64(o.Backup.Keep)))
+	o.DefaultLimit = int64(o.defaultLimit)
 	o.AuditSize = int64(o.auditSize)
 	o.DecisionLog.Size = int64(o.decisionLogSize)
 	o.Version = cli.VersionText()

@@ -50,7 +50,6 @@ func runWhoami(ctx context.Context, stdio *cli.IO, s *cli.Servers, _ []string) e
 	fmt.Fprintf(w, "tenants\t%s\n", cmp.Or(strings.Join(r.GetTenants(), " "), "all"))
 	fmt.Fprintf(w, "expires\t%s\n", expires)
 	fmt.Fprintf(w, "requests\t%s\n", perSecond(r.GetRequestsPerSecond()))
-	fmt.Fprintf(w, "tuples read\t%s\n", perSecond(r.GetReadsPerSecond()))
 	return w.Flush()
 }
 

@@ -98,10 +98,7 @@ func (x *Failure) GetFix() string {
 type ProposeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A log entry as package store encodes it.
-	Entry []byte `protobuf:"bytes,1,opt,name=entry,proto3" json:"entry,omitempty"`
-	// Positions in the entry, starting at 0, of the commands that are accepted even if the store is
-	// full.
-	Reserved      []uint32 `protobuf:"varint,2,rep,packed,name=reserved,proto3" json:"reserved,omitempty"`
+	Entry         []byte `protobuf:"bytes,1,opt,name=entry,proto3" json:"entry,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -139,13 +136,6 @@ func (*ProposeRequest) Descriptor() ([]byte, []int) {
 func (x *ProposeRequest) GetEntry() []byte {
 	if x != nil {
 		return x.Entry
-	}
-	return nil
-}
-
-func (x *ProposeRequest) GetReserved() []uint32 {
-	if x != nil {
-		return x.Reserved
 	}
 	return nil
 }
@@ -2218,10 +2208,9 @@ const file_pemba_node_v1_node_service_proto_rawDesc = "" +
 	"\x04sure\x18\x01 \x01(\bR\x04sure\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x18\n" +
 	"\amessage\x18\x03 \x01(\tR\amessage\x12\x10\n" +
-	"\x03fix\x18\x04 \x01(\tR\x03fix\"B\n" +
+	"\x03fix\x18\x04 \x01(\tR\x03fix\"&\n" +
 	"\x0eProposeRequest\x12\x14\n" +
-	"\x05entry\x18\x01 \x01(\fR\x05entry\x12\x1a\n" +
-	"\breserved\x18\x02 \x03(\rR\breserved\"B\n" +
+	"\x05entry\x18\x01 \x01(\fR\x05entry\"B\n" +
 	"\x0fProposeResponse\x12/\n" +
 	"\aresults\x18\x01 \x03(\v2\x15.pemba.node.v1.ResultR\aresults\"\xa0\x02\n" +
 	"\x06Result\x120\n" +

@@ -10,35 +10,6 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// SetRoom lowers the limits for callers with credentials to what fits into room, the free bytes of the heap.
-// It never raises a limit above its value in Config. Calls that are open keep what they hold.
-func (s *Server) SetRoom(room int64) {
-	p := s.pools.clients
-	// A request takes about ten times its encoded size, so the three budgets for bytes add up to the room.
-	p.questionBytes.resize(max(room/24, minRequestBudget))
-	p.writeBytes.resize(max(room/24, minRequestBudget))
-	p.responseBytes.resize(max(room/6, minResponseBudget))
-	p.reads.resize(max(room/heapPerRead, minReads))
-	p.streams.resize(max(room/heapPerStream, minStreams))
-	p.requests.resize(max(room/heapPerRequest, p.requests.max/4, minRequests))
-}
-
-// These are the bytes of heap that SetRoom requires for each open call.
-const (
-	heapPerRead    = 2 << 20
-	heapPerStream  = 2 * streamWindow
-	heapPerRequest = 16 << 10
-)
-
-// These limits remain without any room, so that ordinary requests are still served.
-const (
-	minRequestBudget  = 256 << 10 // bytes
-	minResponseBudget = 2 << 20   // bytes
-	minReads          = 8
-	minStreams        = 128
-	minRequests       = 1024
-)
-
 var errNoMemoryForReader = &authz.Error{Reason: apierr.SlowReader,
 	Message: "this node is almost out of memory, and has ended the streams that may keep old data in it",
 	Fix:     "continue from the last cursor or token, and read faster; if this happens often, raise --memory-limit"}

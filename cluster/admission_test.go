@@ -3,13 +3,14 @@ package cluster
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 
 	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/admission"
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -17,12 +18,20 @@ import (
 // sharedLimit is the memory limit of a sharedStore.
 const sharedLimit = 16 << 20
 
+// One owner can fill these parts of the limit with grants, and then with revocations.
+const (
+	afterGrants = fullMemory * 15 / 16
+	afterBans   = afterGrants + afterGrants/32
+)
+
 // A sharedStore is a node with little memory, which several owners fill. Virtual time stands still while
 // they do, so the periodic measurement never helps the leader.
 type sharedStore struct {
 	t *testing.T
 	*Node
 	written int
+	// limit is the limit of every owner, or 0.
+	limit int64
 }
 
 func withSharedStore(t *testing.T, test func(s *sharedStore)) {
@@ -39,13 +48,16 @@ func withSharedStore(t *testing.T, test func(s *sharedStore)) {
 }
 
 // create creates a tenant with a little data.
-func (s *sharedStore) create(creator, tenant string) {
-	propose(s.t, s.Node, store.Command{Kind: store.KindCreateTenant, Tenant: tenant, Actor: creator, Records: []store.RecordUpdate{{Key: "k"}}})
+func (s *sharedStore) create(tenant string) {
+	propose(s.t, s.Node, store.Command{Kind: store.KindCreateTenant, Tenant: tenant, Records: []store.RecordUpdate{{Key: "k"}}})
 }
 
 // command returns a write of new tuples, of about a kilobyte each.
-func (s *sharedStore) command(owner store.Owner, tuples int, revokes bool) store.Command {
-	c := store.Command{Kind: store.KindWrite, Tenant: owner.Tenant, Owner: owner.Name, Revokes: revokes}
+func (s *sharedStore) command(owner work.Owner, tuples int, revokes bool) store.Command {
+	c := store.Command{Kind: store.KindWrite, Tenant: owner.Name, Revokes: revokes, Limit: s.limit}
+	if owner.Kind == work.KindOrganization {
+		c.Tenant, c.Organization = "_iam", owner.Name
+	}
 	for range tuples {
 		s.written++
 		object := tuple.Object{Type: "doc", ID: fmt.Sprintf("%0900d", s.written)}
@@ -65,7 +77,7 @@ func (s *sharedStore) try(c store.Command) *member.StoreFullError {
 }
 
 // fill writes until the leader refuses, and returns the refusal.
-func (s *sharedStore) fill(owner store.Owner, revokes bool) *member.StoreFullError {
+func (s *sharedStore) fill(owner work.Owner, revokes bool) *member.StoreFullError {
 	for _, tuples := range []int{50, 1} {
 		for s.store.Size() < 2*sharedLimit && s.try(s.command(owner, tuples, revokes)) == nil {
 		}
@@ -85,43 +97,41 @@ func (s *sharedStore) wantFilled(what string, want float64) {
 	}
 }
 
-func (s *sharedStore) wantRoom(owner store.Owner, revokes bool) {
+func (s *sharedStore) wantRoom(owner work.Owner, revokes bool) {
 	s.t.Helper()
 	if full := s.try(s.command(owner, 1, revokes)); full != nil {
 		s.t.Errorf("%s, with Revokes %v: got %v, want success", owner, revokes, full)
 	}
 }
 
-var hog, bank = store.Owner{Tenant: "hog"}, store.Owner{Tenant: "bank"}
+var hog, bank = work.Tenant("hog"), work.Tenant("bank")
 
-// Empty and reserved tenants are not owners.
-func TestMemory_ASingleOwnerCanUseAll(t *testing.T) {
+func TestMemory_ASingleOwnerCanUseAlmostAll(t *testing.T) {
 	withSharedStore(t, func(s *sharedStore) {
-		s.create("ops", "hog")
-		s.create("ops", "_limits")
+		s.create("hog")
 		_ = s.fill(hog, false)
-		s.wantFilled("grants", fullMemory)
+		s.wantFilled("grants", afterGrants)
 		_ = s.fill(hog, true)
-		s.wantFilled("bans", exhaustedMemory)
+		s.wantFilled("bans", afterBans)
 	})
 }
 
 func TestMemory_OneOwnerLeavesRoomForOthers(t *testing.T) {
-	organization := func(name string) store.Owner { return store.Owner{Tenant: "_iam", Name: name} }
-	for _, owners := range [][3]store.Owner{{hog, bank, organization("small")}, {organization("large"), organization("small"), bank}} {
+	organization := work.Organization
+	for _, owners := range [][3]work.Owner{{hog, bank, organization("small")}, {organization("large"), organization("small"), bank}} {
 		withSharedStore(t, func(s *sharedStore) {
 			large, second, third := owners[0], owners[1], owners[2]
 			for _, tenant := range []string{"hog", "bank", "_iam"} {
-				s.create("ops", tenant)
+				s.create(tenant)
 			}
 			s.wantRoom(organization("small"), false)
 			full := s.fill(large, false)
-			s.wantFilled("grants", openPart*fullMemory)
+			s.wantFilled("grants", afterGrants)
 			if text := full.Error(); !strings.Contains(text, large.String()) || !strings.Contains(text, "share") || !strings.Contains(text, "--memory-limit") {
 				t.Errorf("got %q, want the owner, its share and the flag", text)
 			}
 			_ = s.fill(large, true)
-			s.wantFilled("bans", openPart*fullMemory+(exhaustedMemory-fullMemory)/2)
+			s.wantFilled("bans", afterBans)
 			s.wantRoom(second, false)
 			s.wantRoom(third, false)
 
@@ -133,46 +143,13 @@ func TestMemory_OneOwnerLeavesRoomForOthers(t *testing.T) {
 	}
 }
 
-// follow lets a follower's ledger see the store.
-func (s *sharedStore) follow(follower *memoryLedger) {
-	use := MemoryUse{Used: s.store.Size(), Limit: sharedLimit}
-	follower.report(voterMemory{MemoryUse: use}, use.Used, 0)
-	follower.inherit()
-}
-
-// elect replaces what the leader knows about the reserve by what a follower knows.
-func (s *sharedStore) elect(follower *memoryLedger) {
-	s.follow(follower)
-	leader := &s.memory.ledger
-	leader.report(follower.voter, follower.voter.Used, leader.settledBytes())
-	leader.mu.Lock()
-	defer leader.mu.Unlock()
-	leader.reserve = follower.reserve
-	leader.reserve.uses = maps.Clone(follower.reserve.uses)
-}
-
-func TestMemory_ANewLeaderDoesNotRenewTheReserve(t *testing.T) {
+func TestMemory_ANewLeaderRenewsOnlyAPartOfTheReserve(t *testing.T) {
 	withSharedStore(t, func(s *sharedStore) {
-		s.create("ops", "hog")
-		s.create("ops", "bank")
-		follower := &memoryLedger{measure: s.memory.sizeAndHoldings}
-		_ = s.fill(hog, false)
-		for range 10 {
-			s.elect(follower)
-			_ = s.fill(hog, true)
-		}
-		s.wantFilled("bans under many leaders", openPart*fullMemory+(exhaustedMemory-fullMemory)/2)
-		s.wantRoom(bank, false)
-		s.wantRoom(bank, true)
-	})
-}
-
-func TestMemory_ARestartedLeaderRenewsOnlyAnOwnersPartOfTheReserve(t *testing.T) {
-	withSharedStore(t, func(s *sharedStore) {
-		s.create("ops", "hog")
-		s.create("ops", "bank")
+		s.create("hog")
+		s.create("bank")
 		changeLeaderAndBan := func() {
-			s.elect(&memoryLedger{measure: s.memory.sizeAndHoldings})
+			// A new leader knows nothing of what earlier ones have admitted.
+			s.memory.ledger = admission.Ledger{Store: s.store, Measure: s.memory.measureFullest}
 			_ = s.fill(hog, true)
 		}
 		_ = s.fill(hog, false)
@@ -183,7 +160,32 @@ func TestMemory_ARestartedLeaderRenewsOnlyAnOwnersPartOfTheReserve(t *testing.T)
 		for range 20 {
 			changeLeaderAndBan()
 		}
-		s.wantFilled("bans under many leaders", overdrawnMemory)
+		s.wantFilled("bans under many leaders", 0.72)
+		s.wantRoom(bank, true)
+	})
+}
+
+// One write can take a sixth of a tenant's size, if it makes many rows outgrow their pages.
+func TestMemory_AnOwnerFarAboveItsShareCanRevoke(t *testing.T) {
+	withSharedStore(t, func(s *sharedStore) {
+		s.create("hog")
+		_ = s.fill(hog, false)
+		underestimated := s.command(hog, 1500, false)
+		underestimated.IsExempt = true
+		propose(s.t, s.Node, underestimated)
+		s.memory.ledger.Expire()
+		s.wantRoom(hog, true)
+	})
+}
+
+func TestMemory_ASmallOwnerCannotBlockTheRevocationsOfALargeOne(t *testing.T) {
+	withSharedStore(t, func(s *sharedStore) {
+		s.create("hog")
+		s.create("bank")
+		_ = s.try(s.command(hog, 200, false))
+		_ = s.fill(bank, false)
+		_ = s.fill(hog, false)
+		_ = s.fill(hog, true)
 		s.wantRoom(bank, true)
 	})
 }
@@ -191,18 +193,18 @@ func TestMemory_ARestartedLeaderRenewsOnlyAnOwnersPartOfTheReserve(t *testing.T)
 // Deleted tuples stay in the history, and deletions leave the outcomes of their request IDs.
 func TestMemory_DeletionsDoNotRenewTheReserve(t *testing.T) {
 	withSharedStore(t, func(s *sharedStore) {
-		s.create("ops", "hog")
-		s.create("ops", "bank")
+		s.create("hog")
+		s.create("bank")
 		_ = s.fill(hog, false)
 		bans := s.command(hog, 20, true)
-		deletion := store.Command{Kind: store.KindWrite, Tenant: hog.Tenant}
+		deletion := store.Command{Kind: store.KindWrite, Tenant: hog.Name}
 		for _, u := range bans.Updates {
 			deletion.Updates = append(deletion.Updates, store.Update{Op: store.OpDelete, Tuple: u.Tuple})
 		}
 		for s.store.Size() < sharedLimit && s.try(bans) == nil {
 			propose(s.t, s.Node, deletion)
 		}
-		repeatable := store.Command{Kind: store.KindWrite, Tenant: hog.Tenant, Updates: deletion.Updates[:1]}
+		repeatable := store.Command{Kind: store.KindWrite, Tenant: hog.Name, Updates: deletion.Updates[:1]}
 		for i := 0; s.store.Size() < sharedLimit; i++ {
 			ms := s.Now().UnixMilli()
 			repeatable.RequestID = fmt.Sprintf("%08x-%04x-7000-8000-%012d", ms>>16, ms&0xffff, i)
@@ -210,48 +212,49 @@ func TestMemory_DeletionsDoNotRenewTheReserve(t *testing.T) {
 				break
 			}
 		}
-		s.wantFilled("rewritten bans", openPart*fullMemory+(exhaustedMemory-fullMemory)/2)
+		s.wantFilled("rewritten bans", afterBans)
 		propose(s.t, s.Node, deletion)
 		s.wantRoom(bank, false)
 	})
 }
 
-func TestMemory_ManyTenantsOfOneCallerLeaveRoomForOthers(t *testing.T) {
+func TestMemory_ManyTenantsWithLimitsLeaveRoomForOthers(t *testing.T) {
 	withSharedStore(t, func(s *sharedStore) {
-		s.create("ops", "bank")
+		s.create("bank")
 		_ = s.try(s.command(bank, 500, false))
-		var many []store.Owner
+		s.limit = 128 << 10
+		var many []work.Owner
 		for i := range 40 {
-			many = append(many, store.Owner{Tenant: fmt.Sprint("t", i)})
-			s.create("mallory", many[i].Tenant)
+			many = append(many, work.Tenant(fmt.Sprint("t", i)))
+			s.create(many[i].Name)
 		}
 		for _, owner := range many {
 			_ = s.fill(owner, false)
 		}
-		s.wantFilled("grants", crowdedPart*fullMemory)
-		s.wantRoom(bank, false)
 		for _, owner := range many {
 			_ = s.fill(owner, true)
 		}
+		s.limit = 0
+		s.wantRoom(bank, false)
 		s.wantRoom(bank, true)
 	})
 }
 
 func TestMemory_WritesInFlightCount(t *testing.T) {
 	withSharedStore(t, func(s *sharedStore) {
-		s.create("ops", "hog")
-		s.create("ops", "bank")
+		s.create("hog")
+		s.create("bank")
 		var writers sync.WaitGroup
-		for range 4 {
-			// An owner's share of the queue holds six of these commands.
-			for range 6 {
+		for range 8 {
+			// An owner's share of the queue holds three of these commands.
+			for range 3 {
 				c := s.command(hog, 1000, false)
 				writers.Go(func() { _ = s.try(c) })
 			}
 			writers.Wait()
 		}
-		if got := float64(s.store.Size()) / sharedLimit; got > openPart*fullMemory || got < 0.3 {
-			t.Errorf("got %.3f of the memory in use, want 0.3 to %.3f", got, openPart*fullMemory)
+		if got := float64(s.store.Size()) / sharedLimit; got > afterGrants || got < 0.3 {
+			t.Errorf("got %.3f of the memory in use, want 0.3 to %.3f", got, afterGrants)
 		}
 	})
 }
@@ -259,7 +262,7 @@ func TestMemory_WritesInFlightCount(t *testing.T) {
 // Tuples with new shapes on crowded objects take many times their estimate.
 func TestMemory_UnderestimatedWritesDoNotOverfillTheStore(t *testing.T) {
 	withSharedStore(t, func(s *sharedStore) {
-		s.create("ops", "hog")
+		s.create("hog")
 		for isFull := false; !isFull && s.store.Size() < sharedLimit; {
 			c := s.command(hog, 100, false)
 			for i := range c.Updates {
@@ -268,8 +271,8 @@ func TestMemory_UnderestimatedWritesDoNotOverfillTheStore(t *testing.T) {
 			}
 			isFull = s.try(c) != nil
 		}
-		if got := float64(s.store.Size()) / sharedLimit; got < openPart*fullMemory || got > exhaustedMemory {
-			t.Errorf("got %.3f of the memory in use, want about %.3f", got, fullMemory)
+		if got := float64(s.store.Size()) / sharedLimit; got < afterGrants*0.98 || got > fullMemory {
+			t.Errorf("got %.3f of the memory in use, want about %.3f", got, afterGrants)
 		}
 	})
 }

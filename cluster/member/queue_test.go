@@ -1,0 +1,153 @@
+package member
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/pemba-authz/pemba/internal/work"
+	"github.com/pemba-authz/pemba/store"
+)
+
+type command struct {
+	Ticket
+	name string
+}
+
+type testQueue struct {
+	Queue[*command]
+	t *testing.T
+}
+
+func newTestQueue(t *testing.T) *testQueue {
+	return &testQueue{Queue: Queue[*command]{Budget: NewQueueBudget(0)}, t: t}
+}
+
+func (q *testQueue) command(tenant string, size int) *command {
+	return &command{Ticket: NewTicket(q.t.Context(), &store.Command{Tenant: tenant}, size, store.New(store.Options{}))}
+}
+
+func (q *testQueue) add(c *command) *command {
+	if err := q.Add(c); err != nil {
+		q.t.Fatal(err)
+	}
+	return c
+}
+
+func (q *testQueue) take() []*command { return q.TakeGroup(func(*command) bool { return true }) }
+
+// drain returns all groups, and checks that nothing stays counted.
+func (q *testQueue) drain() (groups [][]*command) {
+	for group := q.take(); group != nil; group = q.take() {
+		groups = append(groups, group)
+	}
+	if q.Budget.Used() != 0 || len(q.nextRanks) != 0 {
+		q.t.Errorf("the empty queue counts %d bytes and %d owners, want none", q.Budget.Used(), len(q.nextRanks))
+	}
+	return groups
+}
+
+func TestQueue_AnOwnerLeavesRoomAndIsPassed(t *testing.T) {
+	for _, c := range []struct{ size, want int }{{0, 24576}, {1<<20 - CommandOverhead, 48}} {
+		q := newTestQueue(t)
+		var backlog []*command
+		var err error
+		for first := q.command("shop", c.size); err == nil; {
+			next := &command{Ticket: first.Ticket}
+			err = q.Add(next)
+			if err == nil {
+				backlog = append(backlog, next)
+			}
+		}
+		full, ok := errors.AsType[*work.BudgetError](err)
+		if !ok || !errors.Is(err, ErrOverloaded) || full.Owner != work.Tenant("shop") || len(backlog) != c.want {
+			t.Fatalf("got %v after %d commands, want a refusal of tenant shop after %d", err, len(backlog), c.want)
+		}
+		q.PutBack(q.take())
+		taken := q.take()
+		other := q.add(q.command("bank", 10))
+		rest := slices.Concat(q.drain()...)
+		if rest[0] != other {
+			t.Fatalf("the next group does not begin with the other tenant's command, behind commands of %d bytes", c.size)
+		}
+		if taken = append(taken, rest[1:]...); !slices.Equal(taken, backlog) {
+			t.Errorf("got %d commands, want all %d in their order", len(taken), len(backlog))
+		}
+	}
+}
+
+func TestQueue_OwnersGetTheirTurnsByBytes(t *testing.T) {
+	q := newTestQueue(t)
+	for range 3 {
+		q.add(q.command("large", 100*CommandOverhead))
+	}
+	for range 300 {
+		q.add(q.command("small", 0))
+	}
+	var positions []int
+	for i, c := range slices.Concat(q.drain()...) {
+		if c.tenant == "large" {
+			positions = append(positions, i)
+		}
+	}
+	if want := []int{0, 102, 204}; !slices.Equal(positions, want) {
+		t.Errorf("got the large commands at %v, want %v", positions, want)
+	}
+}
+
+func TestQueue_GroupsUpToLimits(t *testing.T) {
+	q := newTestQueue(t)
+	for _, size := range append(slices.Repeat([]int{10}, 200), maxGroupBytes*2, maxGroupBytes-10, 10, 1) {
+		q.add(q.command("shop", size))
+	}
+	// Preconditions cost more than their bytes.
+	guarded := &store.Command{Tenant: "shop", Preconditions: make([]store.Precondition, store.MaxPreconditions)}
+	for range 2 {
+		q.add(&command{Ticket: NewTicket(t.Context(), guarded, 10, store.New(store.Options{}))})
+	}
+	var got []int
+	for _, group := range q.drain() {
+		got = append(got, len(group))
+	}
+	if want := []int{128, 72, 1, 2, 1, 1, 1}; !slices.Equal(got, want) {
+		t.Errorf("got the groups %v, want %v", got, want)
+	}
+}
+
+func TestQueue_OtherTenantsPassCommandsThatWait(t *testing.T) {
+	q := newTestQueue(t)
+	// Each name consists of a tenant, a number, and optionally "m" for metadata or "d" for a large deletion.
+	for _, name := range strings.Fields("a1m a2m b1 a3 b2 a4m c1d b3m c2d c3 b4 d1") {
+		c := &command{Ticket: Ticket{tenant: name[:1], hasMetadata: name[2:] == "m"}, name: name}
+		if name[2:] == "d" {
+			c.deleted = MaxGroupDeleted + 1
+		}
+		q.add(c)
+	}
+	var got [][]string
+	for _, group := range q.drain() {
+		var names []string
+		for _, c := range group {
+			names = append(names, c.name)
+		}
+		got = append(got, names)
+	}
+	if want := "[[a1m b1 b2 d1] [a2m b3m] [a3 b4] [a4m] [c1d] [c2d c3]]"; fmt.Sprint(got) != want {
+		t.Errorf("got the groups %v, want %s", got, want)
+	}
+}
+
+func TestQueueOwner_IsTheOrganizationInAReservedTenant(t *testing.T) {
+	acme := work.Owner{Kind: work.KindOrganization, Name: "acme"}
+	var task work.Task
+	task.Init(work.NewScheduler(1), work.Caller{Owner: acme})
+	ctx := work.With(t.Context(), &task)
+	if got := QueueOwner(ctx, "_iam"); got != acme {
+		t.Errorf("got %v, want %v", got, acme)
+	}
+	if got := QueueOwner(t.Context(), "_iam"); got != work.Tenant("_iam") {
+		t.Errorf("without a request: got %v, want the tenant", got)
+	}
+}

@@ -1,0 +1,110 @@
+package admission
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// shopLimit is the limit of the tenant in a shop.
+const shopLimit = 1 << 20
+
+// A shop is a store with one tenant, whose commands pass a ledger.
+type shop struct{ Ledger }
+
+func newShop() *shop {
+	s := &shop{Ledger{Store: store.New(store.Options{}), Measure: func() Memory { return Memory{} }, Limits: &Limits{}}}
+	_ = s.try(store.Command{Kind: store.KindInit, ClusterID: "c", Tenant: "shop"})
+	return s
+}
+
+// try applies c unless the ledger refuses it.
+func (s *shop) try(c store.Command) error {
+	data := c.Append(nil)
+	claim := ClaimOf(&c, data)
+	if err := s.Admit(&claim, Disk{}); err != nil {
+		return err
+	}
+	outcomes := s.Store.Apply(s.Store.Revision()+1, store.JoinEntry([][]byte{data}))
+	s.Settle(&claim, outcomes[0])
+	return nil
+}
+
+// repeat tries the commands that next returns until one is refused, and returns the bytes of the others.
+func (s *shop) repeat(t *testing.T, next func(i int) store.Command) (bytes int64) {
+	t.Helper()
+	for i := range 10_000 {
+		c := next(i)
+		if err := s.try(c); errors.Is(err, member.ErrStoreFull) {
+			return bytes
+		}
+		bytes += int64(len(c.Append(nil))) + logOverhead
+	}
+	t.Fatal("got no refusal, want one")
+	return 0
+}
+
+// update returns a command for one tuple of about a kilobyte.
+func update(op store.Op, i int) store.Command {
+	t := tuple.Tuple{Object: tuple.Object{Type: "doc", ID: fmt.Sprintf("%01000d", i)}, Relation: "r", Subject: tuple.Subject{Type: "u", ID: "a"}}
+	return store.Command{Kind: store.KindWrite, Tenant: "shop", Limit: shopLimit, Updates: []store.Update{{Op: op, Tuple: t}}}
+}
+
+func wantAbout(t *testing.T, what string, got, want int64) {
+	t.Helper()
+	if got > want+want/100 || got < want-want/50 {
+		t.Errorf("%s: got %d bytes, want about %d", what, got, want)
+	}
+}
+
+func TestLimits_RevocationsMayExceedTheSizeByAnEighth(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newShop()
+		grant := update(store.OpTouch, 0)
+		s.repeat(t, func(i int) store.Command { return update(store.OpTouch, i) })
+		wantAbout(t, "grants", s.Store.OwnerSize("shop", grant.Owner()), shopLimit)
+		for hour := range 3 {
+			s.repeat(t, func(i int) store.Command {
+				ban := update(store.OpTouch, 10_000*(hour+1)+i)
+				ban.Revokes = true
+				return ban
+			})
+			wantAbout(t, "bans", s.Store.OwnerSize("shop", grant.Owner()), shopLimit*9/8)
+			fenced := update(store.OpDelete, hour)
+			fenced.Revokes = true
+			fenced.Records = []store.RecordUpdate{{Key: "fence", Value: make([]byte, 50)}}
+			fenced.CompiledSize = 2 << 10
+			if err := s.try(fenced); err != nil {
+				t.Errorf("a deletion with a small record: got %v, want success", err)
+			}
+			<-time.After(logPeriod)
+		}
+	})
+}
+
+func TestLimits_CoverTheLogOfEachHour(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newShop()
+		for range 2 {
+			wantAbout(t, "the same grant", s.repeat(t, func(int) store.Command { return update(store.OpTouch, 0) }), 2*shopLimit)
+			wantAbout(t, "absent tuples", s.repeat(t, func(int) store.Command { return update(store.OpDelete, 1) })+2*shopLimit, 2*shopLimit*9/8)
+
+			// A deletion that fails leaves its tuple for another attempt.
+			failing := update(store.OpDelete, 0)
+			failing.Preconditions = []store.Precondition{{Kind: store.PreRecordEquals, Record: "absent", Value: []byte("x")}}
+			if got := s.repeat(t, func(int) store.Command { return failing }); got > MinLimit+4<<10 {
+				t.Errorf("got %d bytes of failing deletions, want about %d", got, MinLimit)
+			}
+			if err := s.try(update(store.OpDelete, 0)); err != nil {
+				t.Errorf("the deletion of a stored tuple: got %v, want success", err)
+			}
+			<-time.After(logPeriod)
+		}
+	})
+}

@@ -1,0 +1,51 @@
+package admission
+
+import (
+	"time"
+
+	"github.com/pemba-authz/pemba/internal/work"
+)
+
+const (
+	// The reserve of a full memory is its capacity divided by memoryReserveDivisor.
+	memoryReserveDivisor = 32
+	// The history of deletions can make the data larger than the capacity and the reserve together. Revocations end
+	// when the excess reaches the capacity divided by maxExcessDivisor.
+	maxExcessDivisor = 4
+
+	// MinRetention is the shortest history retention that a lack of memory can cause.
+	MinRetention = time.Minute
+)
+
+// Memory describes the memory that the owners of one log share.
+type Memory struct {
+	// Used and Capacity are the bytes that the data takes and may take. A capacity of 0 means that there is no limit.
+	Used, Capacity int64
+	// Node names the node that has the least room, for error messages.
+	Node string
+}
+
+// MaxShare returns what an owner may hold if it is alone. No command is refused while all data stays below it.
+func (m Memory) MaxShare() int64 { return work.Share(work.DataPart, m.Capacity, 0, 0) }
+
+// Retention returns the effective history retention. Old versions take memory, so while the data grows from three
+// quarters to nine tenths of the capacity, the configured retention shrinks to MinRetention.
+func (m Memory) Retention(configured time.Duration) time.Duration {
+	const from, to = 0.75, 0.9
+	if m.Capacity <= 0 || configured <= MinRetention {
+		return configured
+	}
+	used := float64(m.Used) / float64(m.Capacity)
+	if used <= from {
+		return configured
+	}
+	return max(MinRetention, time.Duration(max(to-used, 0)/(to-from)*float64(configured)))
+}
+
+// Disk describes the disks that a log needs. The zero value says that they have room.
+type Disk struct {
+	// Shortage, if set, is the error for commands that must not use the reserve.
+	Shortage error
+	// Reserve is the size of the reserve, and Free is what the disks still accept, in bytes of commands.
+	Reserve, Free int64
+}

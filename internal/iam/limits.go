@@ -1,0 +1,8 @@
+package iam
+
+const (
+	// maxRequestItems limits a list of changes, questions, users or permissions in one request.
+	maxRequestItems = 1000
+	// maxSettingItems limits a list in the settings of a resource, such as scopes, audiences or client IDs.
+	maxSettingItems = 100
+)

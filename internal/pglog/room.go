@@ -1,0 +1,57 @@
+package pglog
+
+import (
+	"slices"
+	"time"
+
+	"github.com/pemba-authz/pemba/internal/admission"
+	"github.com/pemba-authz/pemba/store"
+)
+
+// room describes the memory that the tenant takes and may take. Every running node must be able to load it.
+func (l *Log) room() admission.Memory {
+	limit := l.node.memory.limit
+	if smallest := l.node.smallestLimit(); smallest > 0 {
+		limit = min(limit, smallest)
+	}
+	percent := int64(tenantPercent)
+	if l.isReserved() {
+		percent = keptPercent
+	}
+	return admission.Memory{Used: l.usage.size.Load(), Capacity: limit / 100 * percent, Node: "the smallest node"}
+}
+
+// admit refuses the commands for which there is no room, and returns the others with their growth in
+// bytes. It runs just before the append, so each node can exceed the room by one entry at most.
+func (l *Log) admit(proposals []*proposal) (admitted []*proposal, growth int64) {
+	if room := l.room(); room.Used > room.Capacity/10*9 {
+		l.measure()
+	}
+	// Other nodes may have written.
+	l.ledger.Expire()
+	admitted = slices.DeleteFunc(proposals, func(p *proposal) bool {
+		err := l.ledger.Admit(&p.claim, admission.Disk{})
+		if err != nil {
+			p.finish(store.Outcome{}, notProposed(err))
+			return true
+		}
+		growth += p.claim.Growth()
+		return false
+	})
+	return admitted, growth
+}
+
+// settle ends the flight of the commands of g.
+func (l *Log) settle(g *group) {
+	for i, p := range g.proposals {
+		var out store.Outcome
+		if g.outcomes != nil {
+			out = g.outcomes[i]
+		}
+		l.ledger.Settle(&p.claim, out)
+	}
+}
+
+// Retention returns how long old revisions stay readable. A negative result means forever. It shrinks while
+// the tenant is short of room.
+func (l *Log) Retention() time.Duration { return l.room().Retention(l.node.config.HistoryRetention) }

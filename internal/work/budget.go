@@ -1,0 +1,287 @@
+package work
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+)
+
+// A Part is the fraction of what the other owners leave that one owner may hold, in sixteenths.
+type Part int64
+
+const (
+	// OwnerPart is three quarters. It applies unless one of the other two does.
+	OwnerPart Part = 12
+	// AddressPart is an eighth. It applies to callers without credentials, because addresses are easy to obtain.
+	AddressPart Part = 2
+	// DataPart is fifteen sixteenths. It applies to stored data, so that a single tenant can use nearly all memory.
+	DataPart Part = 15
+)
+
+// Share is the one rule by which owners share anything but processor time: an owner may hold a fixed part of what
+// the other owners leave, and never more than its limit (Choudhury and Hahne, "Dynamic queue length thresholds", 1998).
+//
+// Share returns what an owner may hold in total, if there are size units and the other owners hold others of them.
+// A limit of 0 means none. The share is at least 1 if anything is left, so that the last unit can be used.
+func Share(part Part, size, others, limit int64) int64 {
+	left := max(size-others, 0)
+	// Dividing first avoids an overflow.
+	share := left/16*int64(part) + left%16*int64(part)/16
+	share = max(share, min(left, 1))
+	if limit > 0 {
+		return min(share, limit)
+	}
+	return share
+}
+
+// unlimited is the size of a Budget that has none.
+const unlimited = 1 << 62
+
+// A Budget divides one resource of a node among owners, by the rule of Share. The callers of one owner divide
+// its share in the same way. Do not change the exported fields after the first use. A Budget is safe for concurrent use.
+type Budget struct {
+	// Name identifies the budget in refusals and metrics, such as "write_bytes".
+	Name string
+	// Size is what all owners may hold together. If it is 0, only Limit applies, and no owner waits for another.
+	Size int64
+	// Part is the part of the rule. The default is OwnerPart.
+	Part Part
+	// Limit is the most that one owner may hold. If it is 0, only the share applies.
+	Limit int64
+	// MaxAwaited limits the units that one owner may wait for. If it is 0, there is no limit.
+	MaxAwaited int64
+	// Reclaim, if set, asks an owner to release what it can do without, before Lease.Raise refuses it.
+	Reclaim func(Owner)
+
+	// mu guards the fields below. The maps have no entries that are zero or empty.
+	mu   sync.Mutex
+	used int64
+	// held has the total of each owner, and a further entry for each of its callers.
+	held map[Owner]int64
+	// waiters has a queue for each owner, oldest first.
+	waiters map[Owner][]*waiter
+}
+
+// A waiter waits for n units of a Budget.
+type waiter struct {
+	n int64
+	// granted is closed when the waiter holds the units.
+	granted chan struct{}
+}
+
+// A BudgetError refuses an owner because it would exceed its share of a Budget.
+type BudgetError struct {
+	// Budget is the name of the budget.
+	Budget string
+	Owner  Owner
+	// The owner holds Held units, has asked for Needed more, and may hold Share.
+	Held, Needed, Share int64
+}
+
+func (e *BudgetError) Error() string {
+	return fmt.Sprintf("%s holds %d of this node's budget %s and needs %d more, but its share is %d", e.Owner, e.Held, e.Budget, e.Needed, e.Share)
+}
+
+// Take takes n units for an owner. If n is 0, it only checks that the owner is not above its share. The
+// error is a *BudgetError.
+func (b *Budget) Take(owner Owner, n int64) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !b.tryLocked(owner, n) {
+		return b.refusalLocked(owner, n)
+	}
+	return nil
+}
+
+// Force takes n units even if that exceeds the owner's share. It is for memory that is already in use.
+func (b *Budget) Force(owner Owner, n int64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.addLocked(owner, n)
+}
+
+// Release returns n units that an owner has taken.
+func (b *Budget) Release(owner Owner, n int64) {
+	if n == 0 {
+		return
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.addLocked(owner, -n)
+	b.grantLocked()
+}
+
+// Await works like Take, but waits until the units fit, behind the owner's earlier waiters. It suspends the task of
+// ctx during the wait. The error is the cause of ctx, or a *BudgetError because of MaxAwaited.
+func (b *Budget) Await(ctx context.Context, owner Owner, n int64) error {
+	w, err := b.enqueue(owner, n)
+	if w == nil {
+		return err
+	}
+	return b.wait(ctx, owner, w)
+}
+
+// Acquire awaits one unit. The caller must call release once.
+func (b *Budget) Acquire(ctx context.Context, owner Owner) (release func(), err error) {
+	if err := b.Await(ctx, owner, 1); err != nil {
+		return nil, err
+	}
+	return func() { b.Release(owner, 1) }, nil
+}
+
+// Exchange returns the held units of an owner, and awaits n instead, ahead of the owner's other waiters. It holds
+// nothing during the wait, so waiters cannot block each other. The error is the cause of ctx.
+func (b *Budget) Exchange(ctx context.Context, owner Owner, held, n int64) error {
+	w := &waiter{n, make(chan struct{})}
+	b.mu.Lock()
+	b.addLocked(owner, -held)
+	b.insertLocked(owner, 0, w)
+	b.grantLocked()
+	b.mu.Unlock()
+	return b.wait(ctx, owner, w)
+}
+
+// wait waits until a queued waiter holds its units. After an error, the waiter has left the queue.
+func (b *Budget) wait(ctx context.Context, owner Owner, w *waiter) error {
+	defer Suspend(ctx).Resume(ctx)
+	select {
+	case <-w.granted:
+		return nil
+	case <-ctx.Done():
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	i := slices.Index(b.waiters[owner], w)
+	if i < 0 {
+		return nil // the units were granted just as the wait ended
+	}
+	b.waiters[owner] = slices.Delete(b.waiters[owner], i, i+1)
+	// The waiters behind this one may need less, and fit now.
+	b.grantLocked()
+	return context.Cause(ctx)
+}
+
+// Used returns what all owners hold together.
+func (b *Budget) Used() int64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.used
+}
+
+// Largest returns the owner that holds the most, and how much that is.
+func (b *Budget) Largest() (largest Owner, most int64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for owner, held := range b.held {
+		if owner.Caller == "" && held > most {
+			largest, most = owner, held
+		}
+	}
+	return largest, most
+}
+
+// MaxShare returns what an owner may hold if it is alone.
+func (b *Budget) MaxShare(owner Owner) int64 {
+	share := b.ownerShare(0)
+	if owner.Caller != "" {
+		return Share(b.part(), share, 0, 0)
+	}
+	return share
+}
+
+func (b *Budget) part() Part { return cmp.Or(b.Part, OwnerPart) }
+
+func (b *Budget) ownerShare(others int64) int64 {
+	return Share(b.part(), cmp.Or(b.Size, unlimited), others, b.Limit)
+}
+
+// shareLocked returns what an owner holds, and what it may hold in total.
+func (b *Budget) shareLocked(owner Owner) (held, share int64) {
+	total := b.held[owner.Whole()]
+	share = b.ownerShare(b.used - total)
+	if owner.Caller == "" {
+		return total, share
+	}
+	held = b.held[owner]
+	return held, Share(b.part(), share, total-held, 0)
+}
+
+// tryLocked takes n units if they fit into the owner's share, and reports whether they did.
+func (b *Budget) tryLocked(owner Owner, n int64) bool {
+	if held, share := b.shareLocked(owner); held+n > share {
+		return false
+	}
+	b.addLocked(owner, n)
+	return true
+}
+
+// addLocked adds n, which may be negative, to what an owner holds.
+func (b *Budget) addLocked(owner Owner, n int64) {
+	b.used += n
+	b.countLocked(owner, n)
+	if owner.Caller != "" {
+		b.countLocked(owner.Whole(), n)
+	}
+}
+
+func (b *Budget) countLocked(key Owner, n int64) {
+	if b.held == nil {
+		b.held = map[Owner]int64{}
+	}
+	if held := b.held[key] + n; held != 0 {
+		b.held[key] = held
+	} else {
+		delete(b.held, key)
+	}
+}
+
+// enqueue takes n units if they fit and the owner has no waiter. Otherwise it returns a new waiter, or an error.
+func (b *Budget) enqueue(owner Owner, n int64) (*waiter, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	queue := b.waiters[owner]
+	if len(queue) == 0 && b.tryLocked(owner, n) {
+		return nil, nil
+	}
+	if b.MaxAwaited > 0 && len(queue) > 0 && n+awaited(queue) > b.MaxAwaited {
+		return nil, b.refusalLocked(owner, n)
+	}
+	w := &waiter{n, make(chan struct{})}
+	b.insertLocked(owner, len(queue), w)
+	return w, nil
+}
+
+func awaited(queue []*waiter) (n int64) {
+	for _, w := range queue {
+		n += w.n
+	}
+	return n
+}
+
+func (b *Budget) insertLocked(owner Owner, i int, w *waiter) {
+	if b.waiters == nil {
+		b.waiters = map[Owner][]*waiter{}
+	}
+	b.waiters[owner] = slices.Insert(b.waiters[owner], i, w)
+}
+
+// grantLocked serves each owner's waiters in order, and stops at the first one that does not fit.
+func (b *Budget) grantLocked() {
+	for owner, queue := range b.waiters {
+		for len(queue) > 0 && b.tryLocked(owner, queue[0].n) {
+			close(queue[0].granted)
+			queue = queue[1:]
+		}
+		b.waiters[owner] = queue
+		if len(queue) == 0 {
+			delete(b.waiters, owner)
+		}
+	}
+}
+
+func (b *Budget) refusalLocked(owner Owner, n int64) *BudgetError {
+	held, share := b.shareLocked(owner)
+	return &BudgetError{Budget: b.Name, Owner: owner, Held: held, Needed: n, Share: share}
+}

@@ -1,0 +1,46 @@
+package work
+
+import "context"
+
+// A Lease is what one operation holds of a Budget, if that grows during the operation. Only one goroutine may use
+// it at a time. It implements graph.Lease.
+type Lease struct {
+	budget *Budget
+	owner  Owner
+	held   int64
+}
+
+// Lease returns an empty lease for an owner. The caller must release it.
+func (b *Budget) Lease(owner Owner) *Lease { return &Lease{budget: b, owner: owner} }
+
+// Raise raises the lease to n units, unless it has that many. The error is a *BudgetError.
+func (l *Lease) Raise(n int64) error {
+	if n <= l.held {
+		return nil
+	}
+	err := l.budget.Take(l.owner, n-l.held)
+	if err != nil && l.budget.Reclaim != nil {
+		l.budget.Reclaim(l.owner)
+		err = l.budget.Take(l.owner, n-l.held)
+	}
+	if err == nil {
+		l.held = n
+	}
+	return err
+}
+
+// Await releases the lease, and waits until it can hold n units. The error is the cause of ctx.
+func (l *Lease) Await(ctx context.Context, n int64) error {
+	l.Release()
+	if err := l.budget.Await(ctx, l.owner, n); err != nil {
+		return err
+	}
+	l.held = n
+	return nil
+}
+
+// Release returns what the lease holds. Calling it again does no harm.
+func (l *Lease) Release() {
+	l.budget.Release(l.owner, l.held)
+	l.held = 0
+}
