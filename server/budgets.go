@@ -7,7 +7,7 @@ const minBudgetedMemory = 256 << 20
 // The budgets are the memory limit divided by these numbers. guard.Config.WithMemory and member.NewQueueBudget
 // derive the others. Together with the stored data, they all fit into the limit.
 const (
-	decisionCacheDivisor = 64
+	decisionCacheDivisor = 32
 	schemaCacheDivisor   = 64
 	schemaMemoryDivisor  = 64
 	questionDivisor      = 24

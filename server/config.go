@@ -92,7 +92,7 @@ type Config struct {
 	// at most GOMEMLIMIT.
 	MemoryLimit int64
 
-	// CacheSize is the memory for cached decisions, in bytes. The default is 64 MiB or 1/64 of
+	// CacheSize is the memory for cached decisions, in bytes. The default is 64 MiB or 1/32 of
 	// MemoryLimit, whichever is less. A negative value disables the cache.
 	CacheSize int64
 

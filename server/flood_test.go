@@ -319,6 +319,36 @@ func TestConformance_KeysOfATenantShareItsPart(t *testing.T) {
 	a.reset()
 }
 
+// A key that floods its own tenant must not lock out the other keys, which may have to revoke it.
+func TestConformance_AKeyLeavesRoomForTheOthersOfItsTenant(t *testing.T) {
+	const limit = 64
+	n := openConformance(t, func(c *guard.Config) { c.MaxRequests, c.MaxStall = limit, time.Hour })
+	n.createTenant("shop")
+	a := n.newAttacker()
+	a.flood(pb.PermissionService_Check_FullMethodName[1:], n.keys.of[shopKeys[0]], limit, attack{})
+	if reason, text := n.about("shop", n.keys.of[shopKeys[1]], pb.TupleService_Write_FullMethodName); reason != "answered" {
+		t.Errorf("a write with another key: got %s, want success", text)
+	}
+	a.reset()
+}
+
+func TestConformance_RefusalsNameTheBudgetAndTheOwner(t *testing.T) {
+	const limit = 16
+	n := openConformance(t, func(c *guard.Config) { c.MaxRequests, c.MaxStall = limit, time.Hour })
+	n.createTenant("shop")
+	a := n.newAttacker()
+	a.flood(pb.PermissionService_Check_FullMethodName[1:], n.keys.of["admin"], limit, attack{})
+	for _, m := range n.methods() {
+		if m.Auth != guard.AuthKey || strings.Contains(m.Name, "trial") {
+			continue
+		}
+		if text, _ := n.call(m, "admin", "shop"); !strings.Contains(text, "key admin holds") || !strings.Contains(text, "budget requests") {
+			t.Errorf("%s, as a route: %v: got %q, want the budget and the owner", m.Name, m.IsRoute, text)
+		}
+	}
+	a.reset()
+}
+
 // A context of many small values takes far more memory than its bytes, and so it counts as more.
 func TestConformance_DenseRequestsCountAsMore(t *testing.T) {
 	n := openConformance(t, func(c *guard.Config) { c.MaxQuestionBytes = 1 << 20 })

@@ -178,7 +178,6 @@ func (w metricWriter) heap(h *heapWatch) {
 func (w metricWriter) load(l work.Load) {
 	w.gauge("pemba_expensive_questions_waiting", "Expensive requests that are waiting for a slot.", float64(l.Waiting))
 	w.counter("pemba_expensive_questions_refused_total", "Expensive requests that were refused with OVERLOADED.", l.Refused)
-	w.counter("pemba_work_delayed_total", "Requests that waited for a short slot, because their owner had much short work while others were served.", l.Delayed)
 	const help = "Processor time that was charged to a tenant, an organization or a caller that has used at least a second."
 	w.timeCounter("pemba_work_seconds_total", "Processor time that was charged to all owners together.", l.Charged)
 	// The server's own work is always listed, so that the metric exists from the start.

@@ -63,29 +63,28 @@ func TestLogSlow_CoversEveryFrontDoor(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	read := map[string]int{}
+	worked := map[string]time.Duration{}
 	for lines := json.NewDecoder(&log); lines.More(); {
 		var line struct {
 			Msg, Method, Tenant, Caller string
-			Read                        int `json:"tuples_read"`
-			Took                        time.Duration
+			Took, Worked                time.Duration
 		}
 		if err := lines.Decode(&line); err != nil {
 			t.Fatal(err)
 		}
 		if line.Msg == "slow request" && line.Tenant == "default" && line.Caller == "127.0.0.1" && line.Took > 0 {
-			read[line.Method] = line.Read
+			worked[line.Method] = line.Worked
 		}
 	}
 	for _, method := range []string{"PermissionService/Check", "PermissionService/ListObjects", "StreamCheck/Check", "TupleService/Read"} {
-		found := 0
-		for name, n := range read {
+		var found time.Duration
+		for name, n := range worked {
 			if strings.HasSuffix(name, method) {
 				found = n
 			}
 		}
 		if found == 0 {
-			t.Errorf("%s is missing or has read nothing: %v", method, read)
+			t.Errorf("%s is missing or has not worked: %v", method, worked)
 		}
 	}
 }

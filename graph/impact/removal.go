@@ -37,10 +37,10 @@ func (r Risk) IsSafe() bool { return r <= RiskOrder }
 //
 // Keeping a tuple can make the deletion of another one unsafe. So the result holds only if isStable is set, which
 // means that no tuple has become unsafe. Otherwise call RaiseRisks again.
-func RaiseRisks(ctx context.Context, v store.View, q *Question, tuples []tuple.Tuple, risks []Risk) (isStable bool, reads int, err error) {
+func RaiseRisks(ctx context.Context, v store.View, q *Question, tuples []tuple.Tuple, risks []Risk) (isStable bool, err error) {
 	m, err := newModel(ctx, v, q)
 	if err != nil {
-		return false, 0, err
+		return false, err
 	}
 	r := &removal{
 		evaluator: evaluator{comparison: &comparison{Question: q, ctx: ctx, view: v, model: m}, yield: func(struct{}) bool { return true }},
@@ -49,13 +49,13 @@ func RaiseRisks(ctx context.Context, v store.View, q *Question, tuples []tuple.T
 	r.findNegations(tuples, risks)
 	r.checkNegations()
 	if r.err != nil && !errors.Is(r.err, errSpent) {
-		return false, r.reads, r.err
+		return false, r.err
 	}
 	isStable = true
 	for i, t := range tuples {
 		if i%perPause == perPause-1 {
 			if err := pause(ctx, q.Scheduler); err != nil {
-				return false, r.reads, err
+				return false, err
 			}
 		}
 		if risks[i].IsSafe() && r.Old.HasShape(t.Key()) {
@@ -63,7 +63,7 @@ func RaiseRisks(ctx context.Context, v store.View, q *Question, tuples []tuple.T
 			isStable = isStable && risks[i].IsSafe()
 		}
 	}
-	return isStable, r.reads, nil
+	return isStable, nil
 }
 
 // removal is the state of RaiseRisks. Deleting a tuple can lower the atoms that use it, and those that use

@@ -35,7 +35,7 @@ func TestRaiseRisks_NobodyGainsOnRandomWorlds(t *testing.T) {
 		}
 		for isStable := false; !isStable; {
 			var err error
-			isStable, _, err = impact.RaiseRisks(t.Context(), oracletest.ViewOf(t, w.Store, rev), q, own, risks)
+			isStable, err = impact.RaiseRisks(t.Context(), oracletest.ViewOf(t, w.Store, rev), q, own, risks)
 			if err != nil {
 				t.Fatalf("seed %d: %v", seed, err)
 			}

@@ -62,7 +62,7 @@ func testRemedies(t *testing.T, c *oracletest.Company) {
 			got = append(got, m.String()+": "+m.Text())
 		}
 		if diff := cmp.Diff(want, got); diff != "" {
-			t.Errorf("%s, %d reads (-want +got):\n%s", question, r.TotalReads, diff)
+			t.Errorf("%s (-want +got):\n%s", question, diff)
 		}
 	}
 }

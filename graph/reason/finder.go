@@ -26,8 +26,6 @@ type finder struct {
 	isPartial bool
 	// visits counts the calls of follow.
 	visits int
-	// reads counts the reads of the additional questions that assume asks.
-	reads int
 }
 
 // maxVisits is the number of calls after which follow stops descending and truncates its paths. Following
@@ -239,7 +237,6 @@ func (f *finder) findExpired(ctx context.Context, g *graph.Graph, v store.View, 
 			continue
 		}
 		a, err := g.Check(ctx, v, withOverrides(q, []graph.Override{graph.Assume(t.Key())}))
-		f.reads += a.Reads
 		if err != nil && !isQuestionError(err) {
 			return err
 		}
@@ -275,7 +272,6 @@ func (f *finder) assume(ctx context.Context, g *graph.Graph, v store.View, q *gr
 			return nil
 		}
 		e, err := g.Explain(ctx, v, withOverrides(q, tuples))
-		f.reads += e.TotalReads
 		switch {
 		case err != nil && isQuestionError(err):
 			return nil

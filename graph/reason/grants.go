@@ -76,7 +76,6 @@ func (r *Reason) FindAllAccess(ctx context.Context, g *graph.Graph, v store.View
 	}
 	r.HasMore = true
 	grants, err := FindGrants(ctx, g, v, q, MaxGrants)
-	r.TotalReads += grants.Reads
 	if err != nil {
 		return unlessQuestionError(err)
 	}
@@ -87,7 +86,6 @@ func (r *Reason) FindAllAccess(ctx context.Context, g *graph.Graph, v store.View
 	}
 	// A tuple on a path may also cancel another path, which would take over once the tuple is deleted.
 	a, err := g.Check(ctx, v, withoutPaths(q, r.Access))
-	r.TotalReads += a.Reads
 	r.HasMore = err != nil || a.Decision != graph.Denied
 	return unlessQuestionError(err)
 }

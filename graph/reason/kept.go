@@ -35,9 +35,8 @@ const (
 // the subject still has after all the overrides. It examines the tuple's object and the nearest objects that refer to
 // it, such as the documents of a group. It ignores the object, the permission and the subjects of q.
 //
-// The search is limited, so an empty result proves nothing. It returns the number of reads, and fails only if ctx or
-// the scheduler ends it.
-func FindKept(ctx context.Context, g *graph.Graph, v store.View, q graph.Question) (kept []Kept, reads int, err error) {
+// The search is limited, so an empty result proves nothing. It fails only if ctx or the scheduler ends it.
+func FindKept(ctx context.Context, g *graph.Graph, v store.View, q graph.Question) (kept []Kept, err error) {
 	changes := q.Overrides
 	q.Overrides = nil
 	s := &search{ctx: ctx, graph: g, view: v, question: &q, budget: maxFindReads}
@@ -48,7 +47,7 @@ func FindKept(ctx context.Context, g *graph.Graph, v store.View, q graph.Questio
 		}
 		for _, k := range s.keptCandidates(deleted.Key()) {
 			if s.budget <= 0 || len(kept) == maxKept || examined == maxKeptCandidates {
-				return kept, s.reads, s.err
+				return kept, s.err
 			}
 			if slices.ContainsFunc(kept, k.isSameAccess) {
 				continue
@@ -66,7 +65,7 @@ func FindKept(ctx context.Context, g *graph.Graph, v store.View, q graph.Questio
 			}
 		}
 	}
-	return kept, s.reads, s.err
+	return kept, s.err
 }
 
 // keptCandidates returns accesses that a stored tuple may give its subject, without their grants. They are for the

@@ -64,7 +64,7 @@ type Path []*graph.Step
 const maxMisses = 3
 
 // Explain explains q and derives the short form of the explanation. If the error is one that cannot be
-// explained, only TotalReads is set in the result. A denial that may be due to expired tuples or false caveats
+// explained, the result has no root. A denial that may be due to expired tuples or false caveats
 // costs up to maxRounds further explanations.
 func Explain(ctx context.Context, g *graph.Graph, v store.View, q *graph.Question) (*Reason, error) {
 	e, err := g.Explain(ctx, v, q)
@@ -82,10 +82,8 @@ func Explain(ctx context.Context, g *graph.Graph, v store.View, q *graph.Questio
 	// The subject is denied, so look for near misses and keep the shortest.
 	misses := &finder{root: e.Root}
 	misses.find(e.Root, q.Object.String(), nil)
-	err = misses.assume(ctx, g, v, q)
-	e.TotalReads += misses.reads
-	if err != nil {
-		return &Reason{Explanation: &graph.Explanation{TotalReads: e.TotalReads}}, err
+	if err := misses.assume(ctx, g, v, q); err != nil {
+		return &Reason{Explanation: &graph.Explanation{}}, err
 	}
 	r.Access = misses.excluded
 	if len(r.Access) == 0 {

@@ -74,7 +74,6 @@ func (r *Reason) FindRemedies(ctx context.Context, g *graph.Graph, v store.View,
 	removesAccess := r.Decision == graph.Allowed
 	slices.SortStableFunc(r.Remedies, func(a, b Remedy) int { return slices.Compare(s.harm(a, removesAccess), s.harm(b, removesAccess)) })
 	r.Remedies = r.Remedies[:min(len(r.Remedies), maxRemedies)]
-	r.TotalReads += s.reads
 	if s.err != nil {
 		r.Remedies = nil
 	}
@@ -164,8 +163,6 @@ type search struct {
 	question *graph.Question
 	// budget is the number of reads that the search may still spend.
 	budget int
-	// reads is the number of reads that it has spent.
-	reads int
 	// end is the time at which the computation of effects must stop. It is zero if there is no deadline.
 	end time.Time
 	// tried holds the sets of changes that have been checked.
@@ -190,7 +187,6 @@ func (s *search) withShare(shares int, f func()) {
 // charge accounts for a question and reports whether it has an answer.
 func (s *search) charge(reads int, err error) bool {
 	s.budget -= reads + perQuestion
-	s.reads += reads + perQuestion
 	if err != nil && !isQuestionError(err) {
 		s.budget, s.err = 0, err
 	}

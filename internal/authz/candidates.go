@@ -70,7 +70,6 @@ func (s *Service) ListCandidates(ctx context.Context, r ListObjectsRequest, thro
 		}
 		return !found.TooMany
 	})
-	spendReads(ctx, cost.Reads)
 	entry.Count, entry.Reads = len(found.All), cost.Reads
 	if err != nil {
 		found = nil

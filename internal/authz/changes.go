@@ -60,7 +60,6 @@ func (s *Service) ReadChanges(ctx context.Context, r ChangesRequest, yield func(
 		if err := s.checkCluster(position, "from", r.From); err != nil {
 			return err
 		}
-		spendReads(ctx, len(part.Tuples))
 		part.Tuples = slices.DeleteFunc(part.Tuples, func(d Difference) bool { return !r.Filter.Matches(d.tuple()) })
 		if slices.ContainsFunc(part.Tuples, func(d Difference) bool { return d.Old != nil && d.Old.Context == tuple.OmittedContext }) {
 			return changesUnavailable(fmt.Sprintf(

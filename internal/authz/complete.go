@@ -40,8 +40,6 @@ const (
 	maxCompleteVersions = 1 << 22
 	// bytesPerVersion is the number of bytes of an ID whose comparison counts as reading one more version.
 	bytesPerVersion = 32
-	// versionsPerRead is the number of scanned tuple versions that are charged as one tuple read.
-	versionsPerRead = 16
 )
 
 // CompleteID returns the objects whose IDs match r.Query best. It looks up the IDs that equal the
@@ -70,7 +68,6 @@ func (s *Service) CompleteID(ctx context.Context, r CompleteRequest) (*Completio
 	defer t.release()
 	out := &Completion{Token: s.token(v)}
 	versions := 0
-	defer func() { spendReads(ctx, versions/versionsPerRead) }()
 	// spend counts the work of n versions, and reports whether the search may continue.
 	spend := func(n int) bool {
 		if err != nil || out.IsTruncated {

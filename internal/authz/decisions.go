@@ -172,31 +172,8 @@ func (ev *Evaluator) beginLines(ctx context.Context) *decisionlog.Batch {
 		r.Caller, r.TraceID = o.Origin(ctx)
 	}
 	r.CorrelationID = ev.service.correlationID(ctx)
-	r.Owner = ev.ownerOfLines(ctx, &r)
+	r.Owner = work.Of(ctx).Owner()
 	return o.DecisionLog.Begin(&r)
-}
-
-// ownerOfLines returns whose share of the decision log the lines of r use. That is normally the tenant.
-// But a caller must not gain shares by naming many tenants, whether it creates them or they do not exist.
-func (ev *Evaluator) ownerOfLines(ctx context.Context, r *decisionlog.Request) decisionlog.Owner {
-	s := ev.service
-	rights := RightsOf(ctx)
-	isLimited := rights != nil && rights.Tenants != nil
-	switch {
-	case s.reservedName != "":
-		// All organizations of the IAM share one tenant.
-		return decisionlog.Owner{Tenant: r.Tenant, Caller: work.Of(ctx).Owner().String()}
-	case isLimited && len(rights.Tenants) == 1:
-		return decisionlog.Owner{Tenant: rights.Tenants[0]}
-	case isLimited:
-		return decisionlog.Owner{Caller: r.Caller}
-	case ev.Token != "":
-		return decisionlog.Owner{Tenant: r.Tenant}
-	}
-	if s.IsLoaded(r.Tenant) {
-		return decisionlog.Owner{Tenant: r.Tenant}
-	}
-	return decisionlog.Owner{Caller: r.Caller}
 }
 
 // addCheck adds the line for one check to lines.

@@ -55,12 +55,8 @@ func (s *Service) DiffChecks(ctx context.Context, r DiffChecksRequest) (*ChecksD
 	t := &task{scheduler: s.scheduler}
 	defer t.release()
 	out := &ChecksDiff{Token: ev.Token}
-	reads := 0
 	end := time.Now().Add(beforeDeadline(ctx, r.Time))
-	defer func() {
-		CountChecks(ctx, out.Compared)
-		spendReads(ctx, reads)
-	}()
+	defer func() { CountChecks(ctx, out.Compared) }()
 	for i, q := range r.Questions {
 		if err := t.Pause(ctx); err != nil {
 			return nil, contextError(err)
@@ -74,7 +70,6 @@ func (s *Service) DiffChecks(ctx context.Context, r DiffChecksRequest) (*ChecksD
 				Object: q.Object, Permission: q.Permission, Subjects: []tuple.Subject{q.Subject},
 				Context: q.Context, Contextual: r.Contextual[i], Now: ev.Time, Limits: s.opts.Limits, Scheduler: t,
 			})
-			reads += results[j].Reads
 			if err != nil {
 				e := questionErrorFor(ctx, err)
 				if e.Code() != apierr.CodeInvalidArgument && e.Code() != apierr.CodeFailedPrecondition {

@@ -129,7 +129,6 @@ func (ev *Evaluator) check(ctx context.Context, q *Question, contextual []tuple.
 	buffer := newQuestionBuffer(ev)
 	defer buffer.release(1)
 	a, err := ev.service.checker.Check(ctx, ev.graph, ev.view, buffer.put(0, ev, q, contextual))
-	spendReads(ctx, a.Reads)
 	if err != nil {
 		err = questionErrorFor(ctx, err)
 		ev.recordCheck(ctx, q, contextual, &a, err)
@@ -153,8 +152,6 @@ func (ev *Evaluator) decideAll(ctx context.Context, r *BatchRequest, out []Batch
 	if r.ContextualEach == nil && len(r.Contextual) > 0 {
 		shared = ev.graph.ShareContextual(ctx, ev.view, buffer.put(0, ev, &qs[0], r.Contextual))
 	}
-	reads := 0
-	defer func() { spendReads(ctx, reads) }()
 	for first := 0; len(qs) > 0; {
 		n := r.chunkAt(first)
 		buffer.subjects = buffer.subjects[:0]
@@ -167,7 +164,6 @@ func (ev *Evaluator) decideAll(ctx context.Context, r *BatchRequest, out []Batch
 			if buffer.results[i].Err != nil {
 				out[i].Err = questionErrorFor(ctx, buffer.results[i].Err)
 			}
-			reads += out[i].Reads
 		}
 		first += n
 		qs, out = qs[n:], out[n:]
@@ -189,7 +185,6 @@ func (ev *Evaluator) trace(ctx context.Context, t *task, q *Question, contextual
 		Object: q.Object, Permission: q.Permission, Subjects: append([]tuple.Subject{q.Subject}, q.Implied...),
 		Context: q.Context, Contextual: contextual, Now: ev.Time, Limits: ev.service.opts.Limits, Scheduler: t,
 	})
-	spendReads(ctx, e.TotalReads)
 	if err != nil {
 		return Answer{}, nil, questionErrorFor(ctx, err)
 	}

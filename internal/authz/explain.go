@@ -70,7 +70,6 @@ func (ev *Evaluator) Expand(ctx context.Context, r ExpandRequest, use func(*Expa
 		Shallow:      r.Shallow,
 		KeepUsersets: r.KeepUsersets,
 	})
-	spendReads(ctx, cost.Reads)
 	if err == nil {
 		err = t.Pause(ctx)
 	}
@@ -201,7 +200,6 @@ func (s *Service) Explain(ctx context.Context, r ExplainRequest) (*Explained, er
 		Context: r.Context, Contextual: r.Contextual, Now: now, Limits: s.opts.Limits, Scheduler: t,
 	}
 	why, err := reason.Explain(ctx, g, v, &q)
-	defer func() { spendReads(ctx, why.TotalReads) }()
 	// A failed check can still be explained if it has a root step. Its error is reported below.
 	if why.Root == nil {
 		return nil, questionErrorFor(ctx, err)

@@ -107,8 +107,7 @@ func (s *Service) PreviewWrite(ctx context.Context, r PreviewRequest, limit time
 	}
 	t := &task{scheduler: s.scheduler}
 	defer t.release()
-	kept, reads, err := reason.FindKept(ctx, g, v, graph.Question{Overrides: q.Tuples, Now: now, Limits: s.opts.Limits, Scheduler: t})
-	spendReads(ctx, reads)
+	kept, err := reason.FindKept(ctx, g, v, graph.Question{Overrides: q.Tuples, Now: now, Limits: s.opts.Limits, Scheduler: t})
 	if err != nil {
 		return nil, questionErrorFor(ctx, err)
 	}
@@ -143,7 +142,6 @@ func (s *Service) compare(ctx context.Context, v store.View, t *task, limit time
 	// The time must be positive, because zero would mean no limit.
 	q.Time = max(beforeDeadline(ctx, limit), 1)
 	result, err := impact.CompareOverTime(ctx, v, q)
-	spendReads(ctx, result.Reads)
 	if err != nil {
 		return Impact{}, questionErrorFor(ctx, err)
 	}

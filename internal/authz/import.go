@@ -15,8 +15,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// importWindow is the maximum number of batches in flight.
-const importWindow = 4
+// ImportWindow is the maximum number of batches in flight.
+const ImportWindow = 4
 
 // maxImportID is the maximum length of an import ID, in bytes.
 const maxImportID = 128
@@ -106,7 +106,7 @@ func (s *Service) Import(ctx context.Context, by Caller, r ImportRequest) (*Impo
 	if _, _, err := s.graphOf(ctx, v); err != nil {
 		return nil, err
 	}
-	i := &Import{service: s, by: by, tenant: name, incarnation: v.Incarnation(), inFlight: make(chan *importBatch, importWindow)}
+	i := &Import{service: s, by: by, tenant: name, incarnation: v.Incarnation(), inFlight: make(chan *importBatch, ImportWindow)}
 	i.allowOlderModels = r.AllowOlderModels
 	i.resumable = r.ID != ""
 	if !i.resumable {
@@ -164,7 +164,7 @@ func (i *Import) Progress() (sequence uint64, token string) { return i.durable, 
 // Counts returns what the durable batches of this run did. Call it from the goroutine that calls Next.
 func (i *Import) Counts() WriteCounts { return i.counts }
 
-// Add submits a batch. It blocks while importWindow batches are in flight. An error
+// Add submits a batch. It blocks while ImportWindow batches are in flight. An error
 // refers to this batch only.
 func (i *Import) Add(ctx context.Context, sequence uint64, tuples []tuple.Tuple) error {
 	if sequence <= i.added {

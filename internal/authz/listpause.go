@@ -67,7 +67,6 @@ func (l *List) walkPage(ctx context.Context, take func(Listed) bool) error {
 	hasPages := l.limit != 0 && !l.noIDs && p.query != [16]byte{}
 	if !hasPages || l.position+uint64(l.limit) < minPausePosition {
 		cost, err := l.walk(ctx, l.position, take)
-		spendReads(ctx, cost.Reads)
 		l.entry.Reads += cost.Reads
 		return err
 	}
@@ -109,7 +108,6 @@ func (l *List) runWalk(ctx context.Context, w *listWalk, take func(Listed) bool)
 	w.Context = ctx
 	w.take = func(r Listed) bool { return r.Position <= l.position || take(r) }
 	_, isPaused := w.resume()
-	spendReads(ctx, w.progress.Reads-w.charged)
 	l.entry.Reads += w.progress.Reads - w.charged
 	w.task.release()
 	// Cancel the context, so that the walk never waits for a slot if it is stopped later.
@@ -151,13 +149,7 @@ func (p *pausedWalks) take(key listKey, position uint64) (nearest *listWalk) {
 func (p *pausedWalks) put(w *listWalk) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	w.expiry = time.AfterFunc(maxPause, func() {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		if p.removeLocked(w) {
-			w.stop()
-		}
-	})
+	w.expiry = time.AfterFunc(maxPause, func() { p.stopIf(func(other *listWalk) bool { return other == w }) })
 	p.all = append(p.all, w)
 	own := slices.DeleteFunc(slices.Clone(p.all), func(other *listWalk) bool { return other.owner != w.owner })
 	share := int(work.Share(work.OwnerPart, maxPausedWalks, int64(len(p.all)-len(own)), 0))
@@ -169,32 +161,23 @@ func (p *pausedWalks) put(w *listWalk) {
 
 // stopAllOf stops the walks of an owner, which frees their memory.
 func (p *pausedWalks) stopAllOf(owner work.Owner) {
+	p.stopIf(func(w *listWalk) bool { return w.owner == owner })
+}
+
+// stopIf stops the selected walks.
+func (p *pausedWalks) stopIf(isSelected func(*listWalk) bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, w := range slices.Clone(p.all) {
-		if w.owner == owner {
+		if isSelected(w) {
 			p.removeLocked(w)
 			w.stop()
 		}
 	}
 }
 
-// stopAll stops all walks.
-func (p *pausedWalks) stopAll() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, w := range slices.Clone(p.all) {
-		p.removeLocked(w)
-		w.stop()
-	}
-}
-
-// removeLocked removes w, and reports whether it was present.
-func (p *pausedWalks) removeLocked(w *listWalk) bool {
-	i := slices.Index(p.all, w)
-	if i >= 0 {
-		w.expiry.Stop()
-		p.all = slices.Delete(p.all, i, i+1)
-	}
-	return i >= 0
+// removeLocked removes w, which must be present.
+func (p *pausedWalks) removeLocked(w *listWalk) {
+	w.expiry.Stop()
+	p.all = slices.DeleteFunc(p.all, func(other *listWalk) bool { return other == w })
 }

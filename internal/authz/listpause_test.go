@@ -24,10 +24,9 @@ func TestListObjects_LatePagesDoNotRepeatWork(t *testing.T) {
 	}
 	whole, _ := w.objects(r)
 	r.Consistency = Consistency{}
-	page := func(cursor string, from, limit int) (next string, reads int64) {
+	page := func(cursor string, from, limit int) (next string, reads int) {
 		t.Helper()
-		var usage Usage
-		ctx, cancel := context.WithCancel(WithUsage(t.Context(), &usage))
+		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		r.Cursor, r.Limit = cursor, limit
 		l, err := w.ListObjects(ctx, r)
@@ -41,7 +40,7 @@ func TestListObjects_LatePagesDoNotRepeatWork(t *testing.T) {
 		if !slices.Equal(ids, whole[from:min(from+limit, len(whole))]) {
 			t.Fatalf("the page after %d results differs from the list", from)
 		}
-		return l.Cursor(), usage.Reads()
+		return l.Cursor(), l.entry.Reads
 	}
 	_, early := page("", 0, 100)
 	first, _ := page("", 0, 7000)

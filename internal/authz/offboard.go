@@ -212,12 +212,7 @@ func (ev *Evaluator) scanStored(ctx context.Context, f tuple.Filter, yield func(
 		err = cmp.Or(err, ev.task.yield(ctx))
 		return err == nil
 	}
-	reads := 1
-	ev.view.Scan(f, nil, keepScanning, func(t tuple.Tuple) bool {
-		reads++
-		return yield(t)
-	})
-	spendReads(ctx, reads)
+	ev.view.Scan(f, nil, keepScanning, yield)
 	return err
 }
 
@@ -283,8 +278,7 @@ func (ev *Evaluator) risksOf(ctx context.Context, tuples []tuple.Tuple) ([]impac
 				return nil, err
 			}
 			q := &impact.Question{Old: g, New: g, Now: ev.Watermark(), Limits: s.opts.Limits, Scheduler: ev.task, Reads: maxRiskReads}
-			isModelStable, reads, err := impact.RaiseRisks(ctx, ev.view, q, tuples, risks)
-			spendReads(ctx, reads)
+			isModelStable, err := impact.RaiseRisks(ctx, ev.view, q, tuples, risks)
 			if err != nil {
 				return nil, questionErrorFor(ctx, err)
 			}

@@ -139,8 +139,6 @@ func (r *Reading) Each(ctx context.Context, yield func(tuple.Tuple) bool) error 
 	}
 	remaining := r.limit
 	stopped := false
-	reads := 0
-	defer func() { spendReads(ctx, reads) }()
 	var pauseErr error
 	canContinue := func() bool {
 		pauseErr = r.task.Pause(ctx)
@@ -151,7 +149,6 @@ func (r *Reading) Each(ctx context.Context, yield func(tuple.Tuple) bool) error 
 		scan = store.View.ScanByAge
 	}
 	found := scan(r.page.view, r.filter, after, canContinue, func(t tuple.Tuple) bool {
-		reads++
 		if !r.includeExpired && t.Expires != 0 && t.Expires <= r.page.now {
 			return true
 		}

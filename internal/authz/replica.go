@@ -35,7 +35,6 @@ type ReplicaRequest struct {
 // concurrently with other methods.
 type ReplicaStream struct {
 	service     *Service
-	owner       work.Owner // see Options.Caller
 	tenant      string
 	incarnation uint64
 	history     historyID
@@ -120,7 +119,6 @@ func (s *Service) OpenReplica(ctx context.Context, by Caller, r ReplicaRequest) 
 		return nil, err
 	}
 	rs := &ReplicaStream{service: s, tenant: name, permissions: r.Permissions, needsSnapshot: r.From == "", pinged: make(chan struct{}, 1)}
-	rs.owner = work.Tenant(name)
 	rs.history = historyOf(s.node)
 	if r.From != "" {
 		rs.sentRevision, err = s.revisionOfToken(ctx, name, r.From, "from")

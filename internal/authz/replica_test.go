@@ -158,38 +158,15 @@ func TestReplica_Resumes(t *testing.T) {
 	}
 }
 
-func TestReplica_SharesSnapshots(t *testing.T) {
+func TestReplica_WaitsForASlot(t *testing.T) {
 	w := newWorld(t)
 	w.touch("doc:a#viewer@user:ann")
-	load := func(r ReplicaRequest) *replicaSnapshot {
-		t.Helper()
-		c := w.openReplica(r)
-		if err := c.beginSnapshot(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		s := c.snapshot
-		c.load(t)
-		return s
-	}
-	first := load(ReplicaRequest{})
-	if load(ReplicaRequest{}) != first {
-		t.Error("a second snapshot within a minute")
-	}
-	if load(ReplicaRequest{Permissions: []string{"group#member"}}) == first {
-		t.Error("a partial replica gets everything")
-	}
-	w.schema(docs + "\ndefinition robot {}")
-	if load(ReplicaRequest{}) == first {
-		t.Error("a snapshot with an old schema")
-	}
-	for range maxSnapshots {
-		w.replicas.sending = append(w.replicas.sending, &ReplicaStream{owner: work.Tenant("other")})
-	}
+	w.replicas.sending.Force(work.Tenant("other"), maxSnapshots)
 	c := w.openReplica(ReplicaRequest{})
 	if part, err := c.Next(t.Context()); err != nil || part.First || part.Snapshot != nil {
 		t.Errorf("while others are being sent: %+v, %v", part, err)
 	}
-	w.replicas.releaseSlot(w.replicas.sending[0])
+	w.replicas.sending.Release(work.Tenant("other"), 1)
 	c.next(t, func(p ReplicaPart) bool { return p.First })
 }
 

@@ -2,11 +2,11 @@ package authz
 
 import (
 	"context"
-	"fmt"
+	"errors"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/pemba-authz/pemba/internal/apierr"
@@ -28,28 +28,22 @@ const (
 
 	// maxFeed is the number of messages that a feed keeps for replicas that are slightly behind.
 	maxFeed = 32
-	// maxFeedBytes limits the size of those messages. It separately limits the messages that are kept
-	// for replicas that are further behind.
-	maxFeedBytes = 8 << 20
+	// maxFeedBytes limits the size of those messages. A replica that is further behind gets messages of its own.
+	maxFeedBytes = 2 << 20
 	// maxTenantFeeds limits the feeds of one tenant, because each reads and keeps the tenant's changes by itself.
 	maxTenantFeeds = 64
-	// fullFeeds is the number of a tenant's feeds that may each use maxFeedBytes. More feeds divide that memory.
-	fullFeeds = 4
 )
 
 // A replicaFeed reads the changes of a tenant for all replicas with the same object types. They all get
 // the same messages at the same time.
 type replicaFeed struct {
 	service *Service
-	// key identifies the feed. Its schemaRevision is zero.
-	key snapshotKey
+	key     feedKey
 	// types holds the sorted object types whose changes are sent. If it is nil, all changes are sent.
 	types []string
 	// replicas is the number of subscribers. It is guarded by the mutex of Service.replicas.
 	replicas int
 	stop     context.CancelFunc
-	// maxBytes is the feed's part of its tenant's memory for messages. It is at most maxFeedBytes.
-	maxBytes atomic.Int64
 
 	// mu guards the fields below.
 	mu sync.Mutex
@@ -62,12 +56,27 @@ type replicaFeed struct {
 	err error
 	// changed is closed and replaced when a field above changes, and once every heartbeatInterval.
 	changed chan struct{}
+}
 
-	// older caches older messages by the revision after which they begin. Replicas that start from the
-	// same snapshot, which may be a minute old, need the same messages. olderSize estimates the size of
-	// older in bytes.
-	older     map[uint64]*ReplicaChanges
-	olderSize int
+// A feedKey identifies the changes that a feed reads.
+type feedKey struct {
+	// log gives the incarnations and revisions their meaning.
+	log Log
+	// tenant is needed because tenants that were created by one log entry have the same incarnation.
+	tenant  string
+	history historyID
+	// incarnation is the incarnation of the tenant.
+	incarnation uint64
+	// types is the result of typesKey.
+	types string
+}
+
+// typesKey converts object types to a comparable value. Only nil, which means all types, becomes "".
+func typesKey(types []string) string {
+	if types == nil {
+		return ""
+	}
+	return " " + strings.Join(types, " ")
 }
 
 // ReplicaChanges holds the changes in a range of revisions. All replicas with the same object types
@@ -110,29 +119,31 @@ func (reg *replicas) subscribe(stream *ReplicaStream) error {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
 	reg.leave(stream)
-	key := snapshotKey{
+	key := feedKey{
 		log: stream.service.node, tenant: stream.tenant, history: stream.history, incarnation: stream.incarnation,
 		types: typesKey(stream.types),
 	}
 	f := reg.feeds[key]
 	if f == nil {
-		if len(reg.feedsOf(stream.tenant)) >= maxTenantFeeds {
-			return &Error{Reason: apierr.TooManyStreams, Retry: time.Second,
-				Message: fmt.Sprintf("the replicas of tenant %q on this node already have %d different sets of object types", stream.tenant, maxTenantFeeds),
-				Fix:     "let more replicas ask for the same permissions, or add nodes"}
+		owner := work.Tenant(stream.tenant)
+		if refusal, ok := errors.AsType[*work.BudgetError](reg.feeding.Take(owner, 1)); ok {
+			e := BudgetError(apierr.TooManyStreams, refusal)
+			e.Retry = time.Second
+			e.Fix = "each set of object types needs a feed, so let more replicas ask for the same permissions, or add nodes"
+			return e
 		}
 		// The feed runs until its last replica leaves, and its work belongs to the tenant.
 		task := new(work.Task)
-		task.Init(stream.service.scheduler, work.Caller{Owner: work.Tenant(stream.tenant)})
+		task.Init(stream.service.scheduler, work.Caller{Owner: owner})
 		ctx, stop := context.WithCancel(work.With(context.Background(), task))
 		f = &replicaFeed{
 			service: stream.service, key: key, types: stream.types, stop: stop,
 			until: stream.service.node.Store().Revision(), changed: make(chan struct{}),
 		}
 		reg.feeds[key] = f
-		reg.divideMemory(stream.tenant)
 		go func() {
 			err := f.run(ctx)
+			reg.feeding.Release(owner, 1)
 			reg.mu.Lock()
 			defer reg.mu.Unlock()
 			if reg.feeds[key] == f {
@@ -144,24 +155,6 @@ func (reg *replicas) subscribe(stream *ReplicaStream) error {
 	f.replicas++
 	stream.feed = f
 	return nil
-}
-
-// feedsOf returns the feeds of a tenant. The caller holds reg.mu.
-func (reg *replicas) feedsOf(tenant string) (feeds []*replicaFeed) {
-	for key, f := range reg.feeds {
-		if key.tenant == tenant {
-			feeds = append(feeds, f)
-		}
-	}
-	return feeds
-}
-
-// divideMemory sets maxBytes in the feeds of a tenant. The caller holds reg.mu.
-func (reg *replicas) divideMemory(tenant string) {
-	feeds := reg.feedsOf(tenant)
-	for _, f := range feeds {
-		f.maxBytes.Store(int64(maxFeedBytes * fullFeeds / max(len(feeds), fullFeeds)))
-	}
 }
 
 // leave disconnects stream from its feed, and stops the feed if that was its last replica. The caller
@@ -178,7 +171,6 @@ func (reg *replicas) leave(stream *ReplicaStream) {
 		if reg.feeds[f.key] == f {
 			delete(reg.feeds, f.key)
 		}
-		reg.divideMemory(f.key.tenant)
 	}
 }
 
@@ -251,7 +243,7 @@ func (f *replicaFeed) publish(changes *ReplicaChanges, err error) {
 		f.changes = append(f.changes, changes)
 		f.until = changes.until
 		f.size += changes.size
-		for len(f.changes) > maxFeed || f.size > int(f.maxBytes.Load()) && len(f.changes) > 1 {
+		for len(f.changes) > maxFeed || f.size > maxFeedBytes && len(f.changes) > 1 {
 			f.size -= f.changes[0].size
 			f.changes[0] = nil
 			f.changes = f.changes[1:]
@@ -269,29 +261,15 @@ func (f *replicaFeed) next(ctx context.Context, after uint64) (changes *ReplicaC
 	i := slices.IndexFunc(f.changes, func(c *ReplicaChanges) bool { return c.after == after })
 	if i >= 0 {
 		changes = f.changes[i]
-	} else {
-		changes = f.older[after]
 	}
 	f.mu.Unlock()
 	if err != nil || changes != nil || after >= until {
 		return changes, changed, err
 	}
 
-	// The replica is behind the feed's messages, so read its changes from the store and cache them.
+	// The replica is behind the feed's messages, so read its changes from the store.
 	changes, err = f.read(ctx, f.service.node.Store(), after, until)
-	if err != nil {
-		return nil, nil, err
-	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	// emptyMessageBytes estimates the memory of a message without changes.
-	const emptyMessageBytes = 1000
-	f.olderSize += changes.size + emptyMessageBytes
-	if f.older == nil || f.olderSize > int(f.maxBytes.Load()) {
-		f.older, f.olderSize = map[uint64]*ReplicaChanges{}, changes.size
-	}
-	f.older[after] = changes
-	return changes, nil, nil
+	return changes, nil, err
 }
 
 // read reads and encodes the changes in (after, until]. If there are many, it stops before until.
@@ -311,7 +289,7 @@ func (f *replicaFeed) changesBetween(data *store.Store, after, until uint64) (*R
 	}
 	changes := &ReplicaChanges{after: after}
 	for _, r := range revisions {
-		if changes.size >= int(f.maxBytes.Load()) {
+		if changes.size >= maxFeedBytes {
 			next = r.Revision - 1
 			break
 		}

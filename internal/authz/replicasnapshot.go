@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,18 +18,13 @@ import (
 )
 
 const (
-	// maxSnapshots limits both the snapshots that are sent at a time and those that are kept for reuse.
+	// maxSnapshots limits the snapshots that are sent at a time.
 	maxSnapshots = 4
-	// snapshotTTL is how long a complete snapshot is reused for further replicas.
-	snapshotTTL = time.Minute
 	// snapshotPartBytes is the size of a part. For each message above 32 KiB, gRPC would clear a
 	// buffer of 1 MiB.
 	snapshotPartBytes = 31 << 10
-	// snapshotWindow is how many parts the writer of an oversized snapshot may be ahead of its slowest reader.
+	// snapshotWindow is how many parts the writer of a snapshot may be ahead of its reader.
 	snapshotWindow = 32
-	// snapshotRate limits the bytes per second of all snapshots together, so that they do not delay
-	// questions.
-	snapshotRate = 32 << 20
 	// snapshotAttempts limits the attempts to capture a tenant whose schema keeps changing.
 	snapshotAttempts = 10
 
@@ -40,23 +34,28 @@ const (
 	readGracePeriod = 10 * time.Second
 )
 
+// newReplicas returns the state of a node without replicas. Clients can stall, so a tenant gets at most half of the slots.
+func newReplicas() replicas {
+	return replicas{
+		sending: work.Budget{Name: "replica_snapshots", Size: maxSnapshots, Limit: maxSnapshots / 2},
+		feeding: work.Budget{Name: "replica_feeds", Limit: maxTenantFeeds},
+		open:    map[*ReplicaStream]struct{}{},
+		feeds:   map[feedKey]*replicaFeed{},
+	}
+}
+
 // replicas holds the state that all replica streams of a node share.
 type replicas struct {
+	// sending divides the slots for sending snapshots among tenants, and feeding limits the feeds of each tenant.
+	sending, feeding work.Budget
 	// waiting is the number of streams that wait for a slot to send their snapshot.
 	waiting atomic.Int32
 
 	// mu guards the fields below.
-	mu sync.Mutex
-	// sending holds the streams that have a slot. slotFreed is closed and replaced when one leaves.
-	sending   []*ReplicaStream
-	slotFreed chan struct{}
-	// nextSendAt is the earliest time at which snapshotRate allows the next part.
-	nextSendAt time.Time
-	open       map[*ReplicaStream]struct{}
+	mu   sync.Mutex
+	open map[*ReplicaStream]struct{}
 	// feeds holds the feeds that have replicas and have not failed.
-	feeds map[snapshotKey]*replicaFeed
-	// recent holds the snapshots that can be reused, oldest first.
-	recent []*replicaSnapshot
+	feeds map[feedKey]*replicaFeed
 }
 
 func (reg *replicas) add(stream *ReplicaStream) {
@@ -72,19 +71,6 @@ func (reg *replicas) remove(stream *ReplicaStream) {
 	reg.leave(stream)
 }
 
-// throttle returns how long to wait before the next n bytes of a snapshot.
-func (reg *replicas) throttle(n int) time.Duration {
-	reg.mu.Lock()
-	defer reg.mu.Unlock()
-	now := time.Now()
-	if reg.nextSendAt.Before(now) {
-		reg.nextSendAt = now
-	}
-	wait := reg.nextSendAt.Sub(now)
-	reg.nextSendAt = reg.nextSendAt.Add(time.Second * time.Duration(n) / snapshotRate)
-	return wait
-}
-
 // Replicas returns the number of open replica streams, and the time since the slowest of them last
 // had nothing left to send.
 func (s *Service) Replicas() (n int, lag time.Duration) {
@@ -97,61 +83,36 @@ func (s *Service) Replicas() (n int, lag time.Duration) {
 	return len(s.replicas.open), lag
 }
 
-// A replicaSnapshot is a snapshot that several streams share. They read it while it is being written.
-// If it is too large to be kept, it is only passed through to the streams that already read it.
+// A replicaSnapshot passes a snapshot from the goroutine that writes it to the stream that sends it. The writer waits
+// for the stream, so a snapshot takes little memory whatever its size.
 type replicaSnapshot struct {
-	key      snapshotKey
 	revision uint64
 	tuples   int64
 	// isCounted reports that tuples is the exact number of tuples, not an estimate.
 	isCounted bool
-	// maxBytes returns the size up to which the snapshot may be kept now.
-	maxBytes func() int64
 
-	// mu guards the fields below.
-	mu sync.Mutex
-	// readers has the index of the next part of each reader.
-	readers map[*ReplicaStream]int
-	parts   [][]byte
-	size    int64
-	// isOversized is set once size has exceeded maxBytes. The first freed parts, which all readers have passed, are then nil.
-	isOversized bool
-	freed       int
-	// ended reports that parts is complete or err is set.
-	ended bool
+	// parts has room for snapshotWindow parts. The writer closes it after it has set err.
+	parts chan []byte
 	err   error
-	// changed is closed and replaced when a part is added, a reader of an oversized snapshot advances or
-	// leaves, or the snapshot ends.
-	changed chan struct{}
+	// abandoned is closed when the stream reads no more.
+	abandoned chan struct{}
+	// newest is the part that read holds back until it knows whether that part is the last.
+	newest []byte
 }
 
-// A snapshotKey identifies the content of a snapshot, apart from its revision. It includes the schema,
-// because the schema determines which object types a replica's permissions need. A snapshot with
-// another schema could lack some of them.
-type snapshotKey struct {
-	// log gives the incarnations and revisions their meaning.
-	log Log
-	// tenant is needed because tenants that were created by one log entry have the same incarnation.
-	tenant  string
-	history historyID
-	// incarnation is the incarnation of the tenant.
-	incarnation    uint64
-	schemaRevision uint64
-	// types is the result of typesKey.
-	types string
+var errAbandoned = errors.New("the replica no longer reads this snapshot")
+
+// startSnapshot starts a goroutine that writes from. The caller must close the result's channel abandoned.
+func startSnapshot(from io.WriterTo) *replicaSnapshot {
+	s := &replicaSnapshot{parts: make(chan []byte, snapshotWindow), abandoned: make(chan struct{})}
+	go func() {
+		defer close(s.parts)
+		_, s.err = from.WriteTo(s)
+	}()
+	return s
 }
 
-// typesKey converts object types to a comparable value. Only nil, which means all types, becomes "".
-func typesKey(types []string) string {
-	if types == nil {
-		return ""
-	}
-	return " " + strings.Join(types, " ")
-}
-
-var errAbandoned = errors.New("no replica reads this snapshot any more")
-
-// beginSnapshot chooses the snapshot that rs sends next, and sets the stream's object types to match it.
+// beginSnapshot starts the snapshot that rs sends next, and sets the stream's object types to match it.
 func (rs *ReplicaStream) beginSnapshot(ctx context.Context) error {
 	s := rs.service
 	for range snapshotAttempts {
@@ -167,15 +128,7 @@ func (rs *ReplicaStream) beginSnapshot(ctx context.Context) error {
 			return err
 		}
 		_, schema, _ := v.Record(store.SchemaRecord)
-		key := snapshotKey{
-			log:            s.node,
-			tenant:         rs.tenant,
-			history:        rs.history,
-			incarnation:    rs.incarnation,
-			schemaRevision: schema,
-			types:          typesKey(types),
-		}
-		found, err := s.replicas.snapshot(rs, key, types)
+		found, err := rs.capture(types, schema)
 		if err != nil {
 			return s.watchError(err)
 		}
@@ -189,171 +142,63 @@ func (rs *ReplicaStream) beginSnapshot(ctx context.Context) error {
 	return &Error{Reason: apierr.SchemaBusy, Message: "the schema changes too often", Fix: "try again later"}
 }
 
-// snapshot returns a recent snapshot with this key, or starts a new one, and adds rs to its
-// readers. It returns nil if the schema is no longer the one in key.
-func (reg *replicas) snapshot(rs *ReplicaStream, key snapshotKey, types []string) (*replicaSnapshot, error) {
+// capture starts a snapshot of some object types. It returns nil if the schema is no longer that of schemaRevision,
+// because the replica's permissions could then need other types.
+func (rs *ReplicaStream) capture(types []string, schemaRevision uint64) (*replicaSnapshot, error) {
 	data := rs.service.node.Store()
-	reg.mu.Lock()
-	defer reg.mu.Unlock()
-	for _, s := range reg.recent {
-		// A snapshot from before the horizon is useless, because the changes that follow it are gone.
-		// One from before the removal of a member may be wrong.
-		if s.key == key && s.revision >= max(data.Horizon(), lastRemoval(data)) && s.join(rs) {
-			return s, nil
-		}
-	}
-	tuples, countedRevision, err := data.CountTuples(key.tenant, key.incarnation, types)
+	tuples, countedRevision, err := data.CountTuples(rs.tenant, rs.incarnation, types)
 	if err != nil {
 		return nil, err
 	}
-	capture, err := data.CaptureReplica(key.tenant, key.incarnation, types)
+	capture, err := data.CaptureReplica(rs.tenant, rs.incarnation, types)
 	if err != nil {
 		return nil, err
 	}
 	capture.Yield = new(throttle.Throttle).Yield
-	v, err := data.View(key.tenant, capture.Revision())
+	v, err := data.View(rs.tenant, capture.Revision())
 	if err != nil {
 		return nil, err
 	}
-	if _, schema, _ := v.Record(store.SchemaRecord); schema != key.schemaRevision {
+	if _, schema, _ := v.Record(store.SchemaRecord); schema != schemaRevision {
 		return nil, nil
 	}
-	s := &replicaSnapshot{
-		key: key, revision: capture.Revision(), tuples: tuples, isCounted: countedRevision == capture.Revision(),
-		maxBytes: rs.service.maxSnapshotBytes, readers: map[*ReplicaStream]int{rs: 0}, changed: make(chan struct{}),
-	}
-	if len(reg.recent) == maxSnapshots {
-		reg.recent = reg.recent[1:]
-	}
-	reg.recent = append(reg.recent, s)
-	go reg.write(s, capture)
+	s := startSnapshot(capture)
+	s.revision, s.tuples, s.isCounted = capture.Revision(), tuples, countedRevision == capture.Revision()
 	return s, nil
 }
 
-// maxSnapshotBytes returns the size up to which a snapshot is kept for further replicas. A snapshot can be as large
-// as its tenant.
-func (s *Service) maxSnapshotBytes() int64 { return s.scheduler.Memory.MaxShare(work.Owner{}) / 3 }
-
-// write fills a snapshot and schedules its eviction. snapshotTTL counts from the end, because writing
-// may take longer than that.
-func (reg *replicas) write(s *replicaSnapshot, from io.WriterTo) {
-	_, err := from.WriteTo(s)
-	s.end(err)
-	time.AfterFunc(snapshotTTL, func() { reg.evict(s) })
-}
-
-// evict stops the reuse of a snapshot. Its memory is freed once its readers have finished.
-func (reg *replicas) evict(s *replicaSnapshot) {
-	reg.mu.Lock()
-	defer reg.mu.Unlock()
-	reg.recent = slices.DeleteFunc(reg.recent, func(other *replicaSnapshot) bool { return other == s })
-}
-
-// join adds a reader. It returns false if the snapshot is oversized or has failed, or is about to fail because
-// it has lost all its readers.
-func (s *replicaSnapshot) join(rs *ReplicaStream) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.err != nil || s.isOversized || !s.ended && len(s.readers) == 0 {
-		return false
-	}
-	s.readers[rs] = 0
-	return true
-}
-
-// advance notes that rs has passed the parts before next.
-func (s *replicaSnapshot) advance(rs *ReplicaStream, next int) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.readers[rs] = next
-	s.freePassed()
-}
-
-func (s *replicaSnapshot) leave(rs *ReplicaStream) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	delete(s.readers, rs)
-	s.freePassed()
-}
-
-// freePassed frees the parts of an oversized snapshot that no reader needs, and wakes the writer. The caller holds s.mu.
-func (s *replicaSnapshot) freePassed() {
-	if !s.isOversized {
-		return
-	}
-	needed := len(s.parts)
-	for _, next := range s.readers {
-		needed = min(needed, next)
-	}
-	clear(s.parts[s.freed:needed])
-	s.freed = needed
-	s.notify()
-}
-
-// Write adds bytes to the snapshot. If that is oversized, Write first waits for its slowest reader. It fails when
-// there are no more readers.
+// Write adds bytes to the snapshot. It waits for the reader, and fails when that has left.
 func (s *replicaSnapshot) Write(b []byte) (int, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.size += int64(len(b))
-	s.isOversized = s.isOversized || s.size > s.maxBytes()
-	s.freePassed()
-	for s.isOversized && len(s.parts)-s.freed >= snapshotWindow {
-		changed := s.changed
-		s.mu.Unlock()
-		<-changed
-		s.mu.Lock()
-	}
-	if len(s.readers) == 0 {
-		return 0, errAbandoned
-	}
 	for part := range slices.Chunk(bytes.Clone(b), snapshotPartBytes) {
-		s.parts = append(s.parts, part)
+		select {
+		case s.parts <- part:
+		case <-s.abandoned:
+			return 0, errAbandoned
+		}
 	}
-	s.notify()
 	return len(b), nil
 }
 
-func (s *replicaSnapshot) end(err error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.ended, s.err = true, err
-	s.notify()
-}
-
-// notify wakes the readers and the writer. The caller holds s.mu.
-func (s *replicaSnapshot) notify() {
-	close(s.changed)
-	s.changed = make(chan struct{})
-}
-
-// read returns part i, and reports whether it is the last. It waits for the part to be written, and
+// read returns the next part, and reports whether it is the last. It waits for the part to be written, and
 // returns nil if that takes longer than heartbeatInterval.
-func (s *replicaSnapshot) read(ctx context.Context, i int) (part []byte, isLast bool, err error) {
+func (s *replicaSnapshot) read(ctx context.Context) (part []byte, isLast bool, err error) {
 	heartbeat := time.NewTimer(heartbeatInterval)
 	defer heartbeat.Stop()
-	for {
-		s.mu.Lock()
-		n, ended, err, changed := len(s.parts), s.ended, s.err, s.changed
-		if i < n {
-			part = s.parts[i]
-		}
-		s.mu.Unlock()
-		switch {
-		case err != nil:
-			return nil, false, internal(err)
-		case i+1 < n, i < n && ended:
-			// The newest part is held back until it is known whether it is the last.
-			return part, ended && i+1 == n, nil
-		}
+	for part == nil && !isLast {
 		select {
-		case <-changed:
+		case next, isOpen := <-s.parts:
+			if !isOpen && s.err != nil {
+				return nil, false, internal(s.err)
+			}
+			part, isLast = s.newest, !isOpen
+			s.newest = next
 		case <-heartbeat.C:
 			return nil, false, nil
 		case <-ctx.Done():
 			return nil, false, contextError(context.Cause(ctx))
 		}
 	}
+	return part, isLast, nil
 }
 
 // acquireSlot waits up to heartbeatInterval for a slot in which stream may send a snapshot. If it
@@ -361,51 +206,17 @@ func (s *replicaSnapshot) read(ctx context.Context, i int) (part []byte, isLast 
 func (reg *replicas) acquireSlot(ctx context.Context, stream *ReplicaStream) (acquired bool, err error) {
 	reg.waiting.Add(1)
 	defer reg.waiting.Add(-1)
-	heartbeat := time.NewTimer(heartbeatInterval)
-	defer heartbeat.Stop()
-	for {
-		acquired, freed := reg.trySlot(stream)
-		if acquired {
-			return true, nil
-		}
-		select {
-		case <-freed:
-		case <-heartbeat.C:
-			return false, nil
-		case <-ctx.Done():
-			return false, contextError(context.Cause(ctx))
-		}
+	waiting, cancel := context.WithTimeout(ctx, heartbeatInterval)
+	defer cancel()
+	acquired = reg.sending.Await(waiting, work.Tenant(stream.tenant), 1) == nil
+	if !acquired && ctx.Err() != nil {
+		return false, contextError(context.Cause(ctx))
 	}
-}
-
-// trySlot takes a slot, or returns a channel that is closed when a slot is freed. Clients can stall,
-// so a tenant gets at most half of the slots, and the last slot goes only to a caller that has none.
-func (reg *replicas) trySlot(stream *ReplicaStream) (acquired bool, freed <-chan struct{}) {
-	reg.mu.Lock()
-	defer reg.mu.Unlock()
-	available := maxSnapshots
-	ofTenant := 0
-	for _, other := range reg.sending {
-		if other.owner == stream.owner {
-			available = maxSnapshots - 1
-		}
-		if other.tenant == stream.tenant {
-			ofTenant++
-		}
-	}
-	if len(reg.sending) >= available || ofTenant >= maxSnapshots/2 {
-		return false, reg.slotFreed
-	}
-	reg.sending = append(reg.sending, stream)
-	return true, nil
+	return acquired, nil
 }
 
 func (reg *replicas) releaseSlot(stream *ReplicaStream) {
-	reg.mu.Lock()
-	defer reg.mu.Unlock()
-	reg.sending = slices.DeleteFunc(reg.sending, func(other *ReplicaStream) bool { return other == stream })
-	close(reg.slotFreed)
-	reg.slotFreed = make(chan struct{})
+	reg.sending.Release(work.Tenant(stream.tenant), 1)
 }
 
 var errSlowReplica = &Error{Reason: apierr.SlowReader,
@@ -436,11 +247,8 @@ func (rs *ReplicaStream) nextOfSnapshot(ctx context.Context) (ReplicaPart, error
 		}
 	}
 	defer func() { rs.lastPartAt = time.Now() }()
-	data, isLast, err := rs.snapshot.read(ctx, rs.part)
+	data, isLast, err := rs.snapshot.read(ctx)
 	if err != nil || data == nil {
-		return ReplicaPart{}, err
-	}
-	if err := sleep(ctx, rs.service.replicas.throttle(len(data))); err != nil {
 		return ReplicaPart{}, err
 	}
 	part := ReplicaPart{Snapshot: data}
@@ -448,10 +256,8 @@ func (rs *ReplicaStream) nextOfSnapshot(ctx context.Context) (ReplicaPart, error
 		part.First = true
 		part.Types = rs.types
 		part.Tuples = rs.snapshot.tuples
-		spendReads(ctx, int(rs.snapshot.tuples))
 	}
 	rs.part++
-	rs.snapshot.advance(rs, rs.part)
 	if isLast {
 		rs.sentRevision = rs.snapshot.revision
 		part.Token = rs.token()
@@ -468,7 +274,7 @@ func (rs *ReplicaStream) nextOfSnapshot(ctx context.Context) (ReplicaPart, error
 // endSnapshot leaves the snapshot that is being sent, if any, and releases its slot.
 func (rs *ReplicaStream) endSnapshot() {
 	if rs.snapshot != nil {
-		rs.snapshot.leave(rs)
+		close(rs.snapshot.abandoned)
 		rs.snapshot = nil
 		rs.service.replicas.releaseSlot(rs)
 	}

@@ -4,14 +4,14 @@ import (
 	"bytes"
 	"context"
 	"encoding/base64"
+	"errors"
 	"io"
 	"math/rand/v2"
-	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -81,8 +81,8 @@ func TestReplica_NeverSendsASnapshotWithoutItsChanges(t *testing.T) {
 // tuples of a very large tenant may produce no data for longer than that.
 func TestReplicaSnapshot_DoesNotKeepClientsWaiting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &replicaSnapshot{changed: make(chan struct{})}
-		if part, isLast, err := s.read(t.Context(), 0); part != nil || isLast || err != nil {
+		s := &replicaSnapshot{}
+		if part, isLast, err := s.read(t.Context()); part != nil || isLast || err != nil {
 			t.Errorf("%q, %t, %v", part, isLast, err)
 		}
 	})
@@ -92,62 +92,18 @@ type writerTo func(w io.Writer) (int64, error)
 
 func (f writerTo) WriteTo(w io.Writer) (int64, error) { return f(w) }
 
-// A busy node takes minutes to write the snapshot of a large tenant. If its time to live counted from
-// the start, the node would write a new snapshot for every few clients.
-func TestReplicaSnapshot_IsSharedAfterItIsComplete(t *testing.T) {
+func TestReplica_StalledClientsLeaveSlotsForOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &replicaSnapshot{changed: make(chan struct{})}
-		c := replicas{recent: []*replicaSnapshot{s}}
-		c.write(s, writerTo(func(io.Writer) (int64, error) {
-			<-time.After(2 * snapshotTTL)
-			return 0, nil
-		}))
-		kept := func() int {
-			c.mu.Lock()
-			defer c.mu.Unlock()
-			return len(c.recent)
-		}
-		<-time.After(snapshotTTL / 2)
-		if kept() == 0 {
-			t.Error("it is not shared")
-		}
-		<-time.After(snapshotTTL)
-		if kept() != 0 {
-			t.Error("its memory is never freed")
+		all := newReplicas()
+		for i, c := range []struct {
+			tenant string
+			want   bool
+		}{{"shop", true}, {"shop", true}, {"shop", false}, {"outlet", true}, {"outlet", false}, {"bank", true}, {"late", false}} {
+			if got, err := all.acquireSlot(t.Context(), &ReplicaStream{tenant: c.tenant}); got != c.want || err != nil {
+				t.Errorf("replica %d, of %s: got %v and %v, want %v", i, c.tenant, got, err, c.want)
+			}
 		}
 	})
-}
-
-func TestReplica_StalledClientsLeaveSlotsForOthers(t *testing.T) {
-	var all replicas
-	for i, c := range []struct {
-		caller, tenant string
-		want           bool
-	}{
-		{"mallory", "shop", true}, {"mallory", "shop", true}, {"eve", "shop", false},
-		{"mallory", "outlet", true}, {"mallory", "third", false},
-		{"ops", "bank", true}, {"late", "other", false},
-	} {
-		if got, _ := all.trySlot(&ReplicaStream{owner: work.Tenant(c.caller), tenant: c.tenant}); got != c.want {
-			t.Errorf("replica %d: %+v", i, c)
-		}
-	}
-}
-
-func TestReplica_SnapshotCountsAsReads(t *testing.T) {
-	w := newWorld(t)
-	w.touch("doc:a#viewer@user:ann", "doc:b#viewer@user:ann")
-	var usage Usage
-	for c, isFirst := w.openReplica(ReplicaRequest{}), false; !isFirst; {
-		part, err := c.Next(WithUsage(t.Context(), &usage))
-		if err != nil {
-			t.Fatal(err)
-		}
-		isFirst = part.First
-	}
-	if usage.Reads() != 2 {
-		t.Errorf("%d reads, want 2", usage.Reads())
-	}
 }
 
 // A client that reads slowly must not keep the others waiting for their snapshots forever.
@@ -239,46 +195,43 @@ func TestReplica_ReportsTheTimeOfThePing(t *testing.T) {
 	}
 }
 
-func TestReplicaSnapshot_AnOversizedOneIsOnlyPassedThrough(t *testing.T) {
+func TestReplicaSnapshot_TheWriterWaitsForItsReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const parts = 4 * snapshotWindow
-		fast, slow := new(ReplicaStream), new(ReplicaStream)
-		s := &replicaSnapshot{readers: map[*ReplicaStream]int{fast: 0, slow: 0}, changed: make(chan struct{})}
-		s.maxBytes = func() int64 { return 3 * snapshotPartBytes }
-		go func() {
-			var err error
-			for i := 0; i < parts && err == nil; i++ {
-				_, err = s.Write(bytes.Repeat([]byte{byte(i)}, snapshotPartBytes))
+		var written atomic.Int64
+		s := startSnapshot(writerTo(func(w io.Writer) (_ int64, err error) {
+			for err == nil {
+				_, err = w.Write(bytes.Repeat([]byte{byte(written.Add(1))}, snapshotPartBytes))
 			}
-			s.end(err)
-		}()
-		for i := range parts {
-			for _, reader := range []*ReplicaStream{fast, slow} {
-				if reader == slow && i > parts/2 {
-					s.leave(slow)
-					continue
-				}
-				part, isLast, err := s.read(t.Context(), i)
-				if err != nil || len(part) == 0 || part[0] != byte(i) || isLast != (i == parts-1) {
-					t.Fatalf("part %d: got %d bytes, last %v and %v", i, len(part), isLast, err)
-				}
-				s.advance(reader, i+1)
+			return 0, err
+		}))
+		// The test ends only if the writer does.
+		defer close(s.abandoned)
+		for i := range int64(4 * snapshotWindow) {
+			part, isLast, err := s.read(t.Context())
+			if err != nil || len(part) == 0 || part[0] != byte(i+1) || isLast {
+				t.Fatalf("part %d: got %d bytes, last %v and %v", i, len(part), isLast, err)
 			}
 			synctest.Wait()
-			s.mu.Lock()
-			kept := len(slices.DeleteFunc(slices.Clone(s.parts), func(part []byte) bool { return part == nil }))
-			s.mu.Unlock()
-			if kept > snapshotWindow || s.join(new(ReplicaStream)) {
-				t.Fatalf("after part %d: got %d parts in memory, want at most %d and no new reader", i, kept, snapshotWindow)
+			if ahead := written.Load() - i; ahead > snapshotWindow+3 {
+				t.Fatalf("after part %d: the writer is %d parts ahead, want about %d", i, ahead, snapshotWindow)
 			}
 		}
 	})
 }
 
-func TestReplica_LoadsAnOversizedSnapshot(t *testing.T) {
+func TestReplicaSnapshot_AFailedOneHasNoLastPart(t *testing.T) {
+	s := startSnapshot(writerTo(func(w io.Writer) (int64, error) {
+		_, err := w.Write([]byte("begin"))
+		return 0, errors.Join(err, io.ErrUnexpectedEOF)
+	}))
+	if part, isLast, err := s.read(t.Context()); part != nil || isLast || err == nil {
+		t.Errorf("got %q, last %v and %v, want only an error", part, isLast, err)
+	}
+}
+
+func TestReplica_LoadsALargeSnapshot(t *testing.T) {
 	const tuples = 2000
 	w := newWorld(t)
-	w.scheduler.Memory.Size = 1
 	// Random IDs cannot be compressed, so the snapshot has more parts than snapshotWindow.
 	random := rand.NewChaCha8([32]byte{})
 	for range 2 {

@@ -173,7 +173,6 @@ func (ev *Evaluator) review(ctx context.Context, r ReviewRequest, q review.Quest
 	q.Time = beforeDeadline(ctx, maxReviewTime)
 	q.Now, q.Limits, q.Scheduler = ev.Time, ev.service.opts.Limits, ev.task
 	result, err := review.Run(ctx, ev.graph, ev.view, &q, lease)
-	spendReads(ctx, result.Reads)
 	if err != nil {
 		return nil, questionErrorFor(ctx, err)
 	}

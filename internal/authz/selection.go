@@ -11,11 +11,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// These constants limit the lists of a Selection.
-const (
-	maxSelectedIDs       = 1_000
-	maxSelectedRelations = 100
-)
+// maxSelectedIDs limits each list of IDs in a Selection.
+const maxSelectedIDs = 1_000
 
 // A Selection narrows the filter of a read to several objects, subjects or relations. A tuple must
 // match the filter, and one element of each list that is not empty.
@@ -56,7 +53,7 @@ func (s Selection) check(v store.View, g *graph.Graph, f tuple.Filter) *Error {
 	}{
 		{"filter.ids", s.IDs, maxSelectedIDs, tuple.ValidID, f.Type != "" && f.ID == "" && f.IDPrefix == "", "set type, and neither id nor id_prefix"},
 		{"filter.subject.ids", s.SubjectIDs, maxSelectedIDs, isValidSubject, f.SubjectType != "" && f.SubjectID == "", "set subject.type, and not subject.id"},
-		{"filter.relations", s.Relations, maxSelectedRelations, tuple.ValidName, f.Type != "" && f.Relation == "", "set type, and not relation"},
+		{"filter.relations", s.Relations, MaxFilters, tuple.ValidName, f.Type != "" && f.Relation == "", "set type, and not relation"},
 	} {
 		if len(list.elements) > list.limit {
 			return &Error{Reason: apierr.TooMany, Field: list.field,

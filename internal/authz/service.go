@@ -153,7 +153,7 @@ func New(node Node, checker *check.Checker, opts Options) *Service {
 		changeReads:  work.Budget{Limit: int64(max(runtime.GOMAXPROCS(0)/2, 1))},
 		largeWatches: work.Budget{Limit: maxLargeWatches},
 		auditReads:   work.Budget{Limit: maxAuditReads},
-		replicas:     replicas{slotFreed: make(chan struct{}), open: map[*ReplicaStream]struct{}{}, feeds: map[snapshotKey]*replicaFeed{}},
+		replicas:     newReplicas(),
 	}}
 	s.scheduler.Memory.Reclaim = s.pausedWalks.stopAllOf
 	s.scheduler.Memory.Size = opts.QuestionMemory
@@ -164,11 +164,17 @@ func New(node Node, checker *check.Checker, opts Options) *Service {
 func CompilationMemory(maxSchemaMemory int64) int64 { return maxSchemaMemory/3*4 + 4 }
 
 // Budgets returns the budgets of the service that have a size, for metrics.
-func (s *Service) Budgets() []*work.Budget { return []*work.Budget{&s.scheduler.Memory, &s.compiling} }
+func (s *Service) Budgets() []*work.Budget {
+	all := []*work.Budget{&s.scheduler.Memory, &s.compiling, &s.replicas.sending}
+	if s.opts.DecisionLog != nil {
+		all = append(all, s.opts.DecisionLog.Budget())
+	}
+	return all
+}
 
 // DropPausedLists frees the lists that wait for their next page, and the old data that they keep. Their
 // cursors stay valid.
-func (s *Service) DropPausedLists() { s.pausedWalks.stopAll() }
+func (s *Service) DropPausedLists() { s.pausedWalks.stopIf(func(*listWalk) bool { return true }) }
 
 // clusterIncarnation returns the digest of the cluster's UUID and its incarnation.
 func (s *Service) clusterIncarnation() (digest [16]byte, incarnation uint64) {

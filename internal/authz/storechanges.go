@@ -227,7 +227,6 @@ func (c *changeReader) readChanges(ctx context.Context) error {
 			return err
 		}
 		for _, r := range revisions {
-			spendReads(ctx, len(r.changes))
 			if isFull := c.readRevision(r); isFull {
 				return nil
 			}

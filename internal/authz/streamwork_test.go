@@ -142,12 +142,8 @@ func TestReplica_FeedsOfOneTenantAreLimited(t *testing.T) {
 	request := func(i int) ReplicaRequest {
 		return ReplicaRequest{Permissions: []string{"group#member"}, From: w.currentToken(), Types: []string{fmt.Sprint("t", i), "group"}}
 	}
-	var replicas []*ReplicaStream
 	for i := range maxTenantFeeds {
-		replicas = append(replicas, w.openReplica(request(i)))
-	}
-	if got, want := replicas[0].feed.maxBytes.Load()*maxTenantFeeds, int64(fullFeeds*maxFeedBytes); got != want {
-		t.Errorf("the feeds may keep %d bytes, want %d", got, want)
+		w.openReplica(request(i))
 	}
 	if _, err := w.OpenReplica(t.Context(), ann, request(maxTenantFeeds)); err == nil || reasonOf(t, err) != "TOO_MANY_STREAMS" {
 		t.Errorf("one more set of types: got %v, want a refusal", err)

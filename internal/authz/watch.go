@@ -61,8 +61,6 @@ type Watch struct {
 	readRevision uint64
 	// releasePlace is set while the watch holds a place in Service.largeWatches.
 	releasePlace func()
-	// needsPlace says that the next changes are known to be large.
-	needsPlace bool
 
 	// signal announces the tenant's first change after signalFrom. It is nil until wait requests it.
 	signal     *store.Signal
@@ -227,26 +225,22 @@ func (w *Watch) selects(t tuple.Tuple) bool {
 // reads nothing if waitCtx ends before it has one.
 func (w *Watch) fillBuffer(ctx, waitCtx context.Context) error {
 	places, owner := &w.service.largeWatches, work.Tenant(w.tenant)
-	if !w.needsPlace {
-		size, err := w.read(ctx)
-		if err != nil || size <= largeWatchBytes {
-			return err
-		}
-		if places.Take(owner, 1) == nil {
-			w.holdPlace(ctx, func() { places.Release(owner, 1) })
-			return nil
-		}
-		// The watch must wait without the changes, and read them again.
-		w.ready, w.readRevision = nil, w.deliveredRevision
-		w.needsPlace = true
+	size, err := w.read(ctx)
+	if err != nil || size <= largeWatchBytes {
+		return err
 	}
+	if places.Take(owner, 1) == nil {
+		w.holdPlace(ctx, func() { places.Release(owner, 1) })
+		return nil
+	}
+	// The watch must wait without the changes, and read them again.
+	w.ready, w.readRevision = nil, w.deliveredRevision
 	release, err := places.Acquire(waitCtx, owner)
 	if err != nil {
 		// Next notices that its time is over.
 		return nil
 	}
 	w.holdPlace(ctx, release)
-	w.needsPlace = false
 	_, err = w.read(ctx)
 	return err
 }

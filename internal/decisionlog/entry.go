@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 	"unicode/utf8"
-	"unique"
 
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -23,7 +23,7 @@ type Request struct {
 	TraceID       string
 	CorrelationID string
 	// Owner is not part of the lines. It says whose share of the log they use.
-	Owner Owner
+	Owner work.Owner
 }
 
 // An Entry is one check or list with its outcome. It becomes one line, in which empty fields are omitted.
@@ -54,7 +54,7 @@ type Entry struct {
 // A Batch collects the lines of one request and adds them to a Log. It is not safe for concurrent use.
 type Batch struct {
 	log   *Log
-	owner ownerID
+	owner work.Owner
 	// prefix holds the encoded Request, with which each line begins.
 	prefix []byte
 	// data holds the complete lines that have not been passed to the Log yet.
@@ -77,7 +77,7 @@ func (l *Log) Begin(r *Request) *Batch {
 	p = appendField(p, `,"consistency":"`, r.Consistency)
 	p = appendField(p, `,"correlation_id":"`, r.CorrelationID)
 	b.log = l
-	b.owner = unique.Make(r.Owner)
+	b.owner = r.Owner
 	b.prefix = appendField(p, `,"trace_id":"`, r.TraceID)
 	return b
 }

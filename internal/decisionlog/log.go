@@ -4,10 +4,11 @@ import (
 	"bytes"
 	"fmt"
 	"io"
-	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/pemba-authz/pemba/internal/work"
 )
 
 const (
@@ -40,8 +41,8 @@ type Config struct {
 }
 
 // A Log writes lines in a background goroutine. Adding a line never waits for a write. Lines that
-// cannot be written are dropped, and so are those beyond their Owner's share of the buffer, which is three
-// quarters of what the other owners leave free. The files are not shared: the oldest lines go first, whoever owns them.
+// cannot be written are dropped, and so are those beyond their owner's share of the buffer.
+// The files are not shared: the oldest lines go first, whoever owns them.
 // A Log is safe for concurrent use.
 type Log struct {
 	config Config
@@ -50,17 +51,19 @@ type Log struct {
 	// maxContext limits the context of a line, in bytes. If it is 0, contexts are omitted.
 	maxContext int
 
+	// budget divides the bytes of buffer among the owners of lines.
+	budget work.Budget
+
 	// mu guards the fields from buffer to isClosed.
 	mu sync.Mutex
 	// buffer holds the complete lines that wait to be written. Other goroutines only append to it, so
 	// run can write its beginning without holding mu.
 	buffer []byte
-	// held has the bytes of each owner in buffer. It has no entries that are zero.
-	held map[ownerID]int
-	// unreported counts the dropped lines that no "dropped" line has reported yet.
-	unreported tally
-	isClosed   bool
+	// held has the bytes of each owner among the lines that run has not begun to write.
+	held     map[work.Owner]int64
+	isClosed bool
 
+	// dropped counts all dropped lines.
 	dropped atomic.Uint64
 	// wake tells run that there is something to write. Its capacity is 1.
 	wake    chan struct{}
@@ -69,6 +72,8 @@ type Log struct {
 
 	// The remaining fields belong to the goroutine of run.
 	out io.Writer
+	// reported is the part of dropped that the log has reported in lines of its own.
+	reported uint64
 	// rest is the unwritten end of a line that a failed write has cut.
 	rest []byte
 	// err is the result of the last write.
@@ -84,14 +89,14 @@ func New(w io.Writer, c Config) *Log {
 // the context of a line, in bytes.
 func start(w io.Writer, c Config, maxContext int, atEnd func()) *Log {
 	l := &Log{
-		config:     c,
-		out:        w,
-		held:       map[ownerID]int{},
-		unreported: tally{},
-		buffer:     make([]byte, 0, bufferBytes),
-		wake:       make(chan struct{}, 1),
-		closing:    make(chan struct{}),
-		done:       make(chan struct{}),
+		config:  c,
+		out:     w,
+		budget:  work.Budget{Name: "decision_log", Size: bufferBytes},
+		held:    map[work.Owner]int64{},
+		buffer:  make([]byte, 0, bufferBytes),
+		wake:    make(chan struct{}, 1),
+		closing: make(chan struct{}),
+		done:    make(chan struct{}),
 	}
 	if c.Context {
 		l.maxContext = maxContext
@@ -106,6 +111,9 @@ func start(w io.Writer, c Config, maxContext int, atEnd func()) *Log {
 	}()
 	return l
 }
+
+// Budget returns the budget of the buffer, for metrics.
+func (l *Log) Budget() *work.Budget { return &l.budget }
 
 // Dropped returns the number of lines that were dropped. It returns 0 for a nil Log.
 func (l *Log) Dropped() uint64 {
@@ -139,31 +147,21 @@ func (l *Log) Close() error {
 }
 
 // put adds whole lines of one owner to the buffer, or drops them.
-func (l *Log) put(owner ownerID, lines []byte) {
+func (l *Log) put(owner work.Owner, lines []byte) {
 	l.mu.Lock()
 	used := len(l.buffer)
-	held := l.held[owner]
-	leftByOthers := bufferBytes - (used - held)
-	fits := !l.isClosed && int64(held+len(lines)) <= shareOf(int64(leftByOthers))
+	fits := !l.isClosed && l.budget.Take(owner, int64(len(lines))) == nil
 	if fits {
 		l.buffer = append(l.buffer, lines...)
-		l.held[owner] += len(lines)
+		l.held[owner] += int64(len(lines))
 	}
 	l.mu.Unlock()
 	if !fits {
-		l.drop(owner, countLines(lines))
+		l.dropped.Add(countLines(lines))
 	}
 	if used == 0 || !fits {
 		l.signal()
 	}
-}
-
-// drop counts n dropped lines of owner.
-func (l *Log) drop(owner ownerID, n uint64) {
-	l.dropped.Add(n)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.unreported.add(owner, int64(n))
 }
 
 // signal wakes run without blocking.
@@ -189,7 +187,7 @@ func (l *Log) run() {
 		}
 		size, lost := l.flush()
 		if lost > 0 {
-			l.drop(unknownOwner, lost)
+			l.dropped.Add(lost)
 		} else if (isReportDue || isClosing) && l.reportDropped() {
 			isReportDue = false
 			reportTimer.Reset(reportInterval)
@@ -207,7 +205,8 @@ func (l *Log) run() {
 // number of lines that were lost to an error.
 func (l *Log) flush() (size int, lost uint64) {
 	l.mu.Lock()
-	lines, written := l.buffer, maps.Clone(l.held)
+	lines, written := l.buffer, l.held
+	l.held = map[work.Owner]int64{}
 	l.mu.Unlock()
 
 	lost = l.write(lines)
@@ -216,10 +215,7 @@ func (l *Log) flush() (size int, lost uint64) {
 	defer l.mu.Unlock()
 	l.buffer = l.buffer[:copy(l.buffer, l.buffer[len(lines):])]
 	for owner, n := range written {
-		l.held[owner] -= n
-		if l.held[owner] == 0 {
-			delete(l.held, owner)
-		}
+		l.budget.Release(owner, n)
 	}
 	if len(l.buffer) > 0 {
 		l.signal()
@@ -227,25 +223,14 @@ func (l *Log) flush() (size int, lost uint64) {
 	return len(lines), lost
 }
 
-// reportDropped writes a line for each owner whose lines were dropped since the last report. It returns
-// false if there is no such owner.
+// reportDropped writes a line with the number of lines that were dropped since the last report. It returns
+// false if there are none.
 func (l *Log) reportDropped() bool {
-	l.mu.Lock()
-	counts := maps.Clone(l.unreported)
-	clear(l.unreported)
-	l.mu.Unlock()
-	for owner, n := range counts {
-		notice := appendTime(nil, time.Now())
-		notice = appendField(notice, `,"caller":"`, owner.Value().Caller)
-		notice = appendField(notice, `,"tenant":"`, owner.Value().Tenant)
-		notice = fmt.Appendf(notice, `,"dropped":%d}`+"\n", n)
-		if l.write(notice) > 0 {
-			l.mu.Lock()
-			l.unreported.add(owner, n)
-			l.mu.Unlock()
-		}
+	n := l.dropped.Load() - l.reported
+	if n > 0 && l.write(fmt.Appendf(appendTime(nil, time.Now()), `,"dropped":%d}`+"\n", n)) == 0 {
+		l.reported += n
 	}
-	return len(counts) > 0
+	return n > 0
 }
 
 // write writes lines and returns the number of lines that were lost to an error. A line that was

@@ -2,15 +2,16 @@ package decisionlog
 
 import (
 	"io"
-	"maps"
 	"strings"
 	"testing"
 	"testing/synctest"
+
+	"github.com/pemba-authz/pemba/internal/work"
 )
 
 // addFor adds a batch of n lines for a tenant.
 func addFor(l *Log, tenant string, n int) {
-	b := l.Begin(&Request{Tenant: tenant, Owner: Owner{Tenant: tenant}})
+	b := l.Begin(&Request{Tenant: tenant, Owner: work.Tenant(tenant)})
 	for range n {
 		b.Add(checkOf(strings.Repeat("a", 500)))
 	}
@@ -18,15 +19,15 @@ func addFor(l *Log, tenant string, n int) {
 }
 
 // countByTenant returns how many lines of each tenant a log has, and how many it reports as dropped.
-func countByTenant(t *testing.T, text string) (kept, dropped map[string]int) {
+func countByTenant(t *testing.T, text string) (kept map[string]int, dropped int) {
 	t.Helper()
-	kept, dropped = map[string]int{}, map[string]int{}
+	kept = map[string]int{}
 	for l, err := range Read(strings.NewReader(text), "log", func(w string) { t.Error(w) }) {
 		switch {
 		case err != nil:
 			t.Fatal(err)
 		case l.Kind == KindDropped:
-			dropped[l.Tenant] += int(l.Dropped)
+			dropped += int(l.Dropped)
 		default:
 			kept[l.Tenant]++
 		}
@@ -52,8 +53,8 @@ func TestLog_OneOwnerCannotFillTheBuffer(t *testing.T) {
 			t.Fatal(err)
 		}
 		kept, dropped := countByTenant(t, string(text))
-		want := map[string]int{"greedy": flood - kept["greedy"], "greedy too": flood - kept["greedy too"]}
-		if kept["quiet"] != quiet || !maps.Equal(dropped, want) || int(l.Dropped()) != want["greedy"]+want["greedy too"] {
+		want := 2*flood - kept["greedy"] - kept["greedy too"]
+		if kept["quiet"] != quiet || want == 0 || dropped != want || int(l.Dropped()) != want {
 			t.Errorf("kept %v, reported %v as dropped and counted %d; want all %d quiet lines, and %v dropped", kept, dropped, l.Dropped(), quiet, want)
 		}
 	})

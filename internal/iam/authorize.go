@@ -110,7 +110,7 @@ func loggedQuestion(c *Caller, given Subject, a Action) authz.ReservedQuestion {
 	q := authz.ReservedQuestion{Permission: a.Permission, Subject: tuple.Subject{Type: string(given.Type), ID: given.ID}}
 	for _, r := range a.Path[:min(len(a.Path), maxPath)] {
 		// Keep one byte more than the limit, so that an oversized value is still invalid in the log.
-		q.Path = append(q.Path, r.Kind[:min(len(r.Kind), maxKind+1)]+"/"+r.ID[:min(len(r.ID), maxResourceID+1)])
+		q.Path = append(q.Path, r.Kind[:min(len(r.Kind), maxKind+1)]+"/"+r.ID[:min(len(r.ID), maxForeignID+1)])
 	}
 	return q
 }
@@ -248,21 +248,18 @@ func (r *Resource) check() error {
 	if !isKind(r.Kind) {
 		return invalid("type", r.Kind, "invalid resource kind", "use SERVICE.RESOURCE, for example compute.instance")
 	}
-	if r.ID == "" || len(r.ID) > maxResourceID {
+	if r.ID == "" || len(r.ID) > maxForeignID {
 		return notAnID(r.ID)
 	}
 	return nil
 }
 
 func notAnID(id string) *Error {
-	return invalid("id", id, fmt.Sprintf("an ID has 1 to %d bytes, without spaces and '#'", maxResourceID), "set it to the ID of the resource")
+	return invalid("id", id, fmt.Sprintf("an ID has 1 to %d bytes, without spaces and '#'", maxForeignID), "set it to the ID of the resource")
 }
 
-// Maximum lengths of a resource's kind and ID, in bytes.
-const (
-	maxKind       = 64
-	maxResourceID = 256
-)
+// maxKind limits the length of a resource's kind, in bytes.
+const maxKind = 64
 
 // isKind reports whether kind consists of 1 to maxKind ASCII letters, digits, '-', '_' and '.'.
 func isKind(kind string) bool {

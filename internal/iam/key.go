@@ -119,40 +119,17 @@ func (c *change) keyAccount(accountID, permission string) (*Account, error) {
 	return a, err
 }
 
-// acquire waits for a slot in a semaphore. It returns the error busy if the deadline of ctx
-// passes first.
-func acquire(ctx context.Context, semaphore chan struct{}, busy *Error) error {
-	defer work.Suspend(ctx).Resume(ctx)
-	select {
-	case semaphore <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return waitError(ctx, busy)
-	}
-}
-
-// waitError returns the error for a wait that ctx has ended. It is busy unless the call was canceled.
-func waitError(ctx context.Context, busy *Error) error {
-	if errors.Is(ctx.Err(), context.Canceled) {
-		return &Error{Reason: apierr.Canceled, Message: "the call was canceled", Err: ctx.Err()}
-	}
-	return busy
-}
-
 // generateKey generates an RSA key pair. Concurrent calls run one after another.
 func (s *Service) generateKey(ctx context.Context, bits int) (private, public string, err error) {
-	busy := &Error{Reason: apierr.KeyMakerBusy, Message: "this node is busy creating other keys",
-		Fix: "try again, or create the key yourself and send the public key"}
-	// Each organization has only one call in the shared queue, so that its backlog does not delay others.
-	release, err := s.keyGenOwners.Acquire(ctx, work.Of(ctx).Owner())
-	if err != nil {
-		return "", "", waitError(ctx, busy)
+	release, err := s.keyGeneration.Acquire(ctx, work.Of(ctx).Owner())
+	switch {
+	case err != nil && errors.Is(ctx.Err(), context.Canceled):
+		return "", "", &Error{Reason: apierr.Canceled, Message: "the call was canceled", Err: ctx.Err()}
+	case err != nil:
+		return "", "", &Error{Reason: apierr.KeyMakerBusy, Message: "this node is busy creating other keys",
+			Fix: "try again, or create the key yourself and send the public key"}
 	}
 	defer release()
-	if err := acquire(ctx, s.keyGenSlot, busy); err != nil {
-		return "", "", err
-	}
-	defer func() { <-s.keyGenSlot }()
 	// Generating a key cannot be interrupted, so it does not begin for a caller that has left.
 	if err := authz.Yield(ctx); err != nil {
 		return "", "", err

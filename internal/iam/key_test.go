@@ -51,7 +51,7 @@ func TestCreateKey_ARetryCannotShowItAgain(t *testing.T) {
 
 func TestCreateKey_FailsIfItCannotStartInTime(t *testing.T) {
 	s := newTestIAM(t)
-	s.keyGenSlot <- struct{}{}
+	s.keyGeneration.Force(work.Organization("other"), 1)
 	ctx, cancel := context.WithDeadline(t.Context(), time.Unix(0, 0))
 	defer cancel()
 	_, _, err := s.generateKey(ctx, 2048)
@@ -60,10 +60,9 @@ func TestCreateKey_FailsIfItCannotStartInTime(t *testing.T) {
 	}
 }
 
-// A call waits for the other calls of its organization outside the queue that all organizations share.
-func TestCreateKey_WaitsForItsOwnOrganizationFirst(t *testing.T) {
+func TestCreateKey_WaitsForItsOwnOrganization(t *testing.T) {
 	s := newTestIAM(t)
-	release, _ := s.keyGenOwners.Acquire(t.Context(), work.Owner{})
+	release, _ := s.keyGeneration.Acquire(t.Context(), work.Owner{})
 	defer release()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()

@@ -79,11 +79,9 @@ type Service struct {
 	signInLog authz.Rights
 
 	credentials credentialCounts
-	// keyGenSlot is a semaphore that lets one call at a time generate an RSA key, which takes
-	// seconds of CPU time.
-	keyGenSlot chan struct{}
-	// keyGenOwners lets one call of each organization wait for keyGenSlot.
-	keyGenOwners *work.Budget
+	// keyGeneration lets one call at a time generate an RSA key, which takes up to seconds. Each organization
+	// that waits may be the next, however many calls it has.
+	keyGeneration *work.Budget
 }
 
 // maxCachedTokens is the number of verified tokens in the cache.
@@ -98,10 +96,9 @@ func New(c Config) *Service {
 		c.Issuers = oidc.New(oidc.Config{})
 	}
 	s := &Service{
-		config:       c,
-		tokens:       credential.NewTokens(maxCachedTokens),
-		keyGenSlot:   make(chan struct{}, 1),
-		keyGenOwners: &work.Budget{Limit: 1},
+		config:        c,
+		tokens:        credential.NewTokens(maxCachedTokens),
+		keyGeneration: &work.Budget{Size: 1},
 	}
 	s.operations.init(maxOperationBytes)
 	s.revocations = revocationLimit{subjectLimit: maxSubjectRevocations, counts: map[Subject]int{}}

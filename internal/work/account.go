@@ -48,14 +48,6 @@ func (a *account) age(now time.Duration) {
 	a.updated = now
 }
 
-// lifetime returns how long the account is kept after its last charge.
-func (a *account) lifetime() time.Duration {
-	if a.total < negligibleTime {
-		return sweepInterval
-	}
-	return accountLifetime
-}
-
 // isHeavy reports whether the owner has recently used much time.
 func (a *account) isHeavy() bool { return a.recent >= float64(heavyUsage) }
 

@@ -110,17 +110,13 @@ func (b *Budget) Release(owner Owner, n int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.addLocked(owner, -n)
-	b.grantLocked()
+	b.grantLocked(owner)
 }
 
 // Await works like Take, but waits until the units fit, behind the owner's earlier waiters. It suspends the task of
 // ctx during the wait. The error is the cause of ctx, or a *BudgetError because of MaxAwaited.
 func (b *Budget) Await(ctx context.Context, owner Owner, n int64) error {
-	w, err := b.enqueue(owner, n)
-	if w == nil {
-		return err
-	}
-	return b.wait(ctx, owner, w)
+	return b.Exchange(ctx, owner, 0, n)
 }
 
 // Acquire awaits one unit. The caller must call release once.
@@ -131,20 +127,13 @@ func (b *Budget) Acquire(ctx context.Context, owner Owner) (release func(), err 
 	return func() { b.Release(owner, 1) }, nil
 }
 
-// Exchange returns the held units of an owner, and awaits n instead, ahead of the owner's other waiters. It holds
-// nothing during the wait, so waiters cannot block each other. The error is the cause of ctx.
+// Exchange works like Await, but first returns the units that the waiter holds, so waiters cannot block each other.
+// If it held any, it goes ahead of the owner's other waiters, because its memory is no longer counted.
 func (b *Budget) Exchange(ctx context.Context, owner Owner, held, n int64) error {
-	w := &waiter{n, make(chan struct{})}
-	b.mu.Lock()
-	b.addLocked(owner, -held)
-	b.insertLocked(owner, 0, w)
-	b.grantLocked()
-	b.mu.Unlock()
-	return b.wait(ctx, owner, w)
-}
-
-// wait waits until a queued waiter holds its units. After an error, the waiter has left the queue.
-func (b *Budget) wait(ctx context.Context, owner Owner, w *waiter) error {
+	w, err := b.enqueue(owner, held, n)
+	if w == nil {
+		return err
+	}
 	defer Suspend(ctx).Resume(ctx)
 	select {
 	case <-w.granted:
@@ -159,7 +148,7 @@ func (b *Budget) wait(ctx context.Context, owner Owner, w *waiter) error {
 	}
 	b.waiters[owner] = slices.Delete(b.waiters[owner], i, i+1)
 	// The waiters behind this one may need less, and fit now.
-	b.grantLocked()
+	b.grantLocked(owner)
 	return context.Cause(ctx)
 }
 
@@ -237,19 +226,27 @@ func (b *Budget) countLocked(key Owner, n int64) {
 	}
 }
 
-// enqueue takes n units if they fit and the owner has no waiter. Otherwise it returns a new waiter, or an error.
-func (b *Budget) enqueue(owner Owner, n int64) (*waiter, error) {
+// enqueue does the part of Exchange that does not wait. It returns nil if it has taken the units, or with an error.
+func (b *Budget) enqueue(owner Owner, held, n int64) (*waiter, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	queue := b.waiters[owner]
-	if len(queue) == 0 && b.tryLocked(owner, n) {
+	b.addLocked(owner, -held)
+	ahead := b.waiters[owner]
+	if held > 0 {
+		ahead = nil
+		defer b.grantLocked(owner)
+	}
+	if len(ahead) == 0 && b.tryLocked(owner, n) {
 		return nil, nil
 	}
-	if b.MaxAwaited > 0 && len(queue) > 0 && n+awaited(queue) > b.MaxAwaited {
+	if b.MaxAwaited > 0 && len(ahead) > 0 && n+awaited(ahead) > b.MaxAwaited {
 		return nil, b.refusalLocked(owner, n)
 	}
+	if b.waiters == nil {
+		b.waiters = map[Owner][]*waiter{}
+	}
 	w := &waiter{n, make(chan struct{})}
-	b.insertLocked(owner, len(queue), w)
+	b.waiters[owner] = slices.Insert(b.waiters[owner], len(ahead), w)
 	return w, nil
 }
 
@@ -260,24 +257,30 @@ func awaited(queue []*waiter) (n int64) {
 	return n
 }
 
-func (b *Budget) insertLocked(owner Owner, i int, w *waiter) {
-	if b.waiters == nil {
-		b.waiters = map[Owner][]*waiter{}
+// grantLocked serves the waiters that fit after a change by one owner. That owner comes last, so that its backlog cannot
+// keep the units to itself.
+func (b *Budget) grantLocked(last Owner) {
+	if len(b.waiters) == 0 {
+		return
 	}
-	b.waiters[owner] = slices.Insert(b.waiters[owner], i, w)
+	for owner := range b.waiters {
+		if owner != last {
+			b.grantToLocked(owner)
+		}
+	}
+	b.grantToLocked(last)
 }
 
-// grantLocked serves each owner's waiters in order, and stops at the first one that does not fit.
-func (b *Budget) grantLocked() {
-	for owner, queue := range b.waiters {
-		for len(queue) > 0 && b.tryLocked(owner, queue[0].n) {
-			close(queue[0].granted)
-			queue = queue[1:]
-		}
-		b.waiters[owner] = queue
-		if len(queue) == 0 {
-			delete(b.waiters, owner)
-		}
+// grantToLocked serves an owner's waiters in order, and stops at the first one that does not fit.
+func (b *Budget) grantToLocked(owner Owner) {
+	queue := b.waiters[owner]
+	for len(queue) > 0 && b.tryLocked(owner, queue[0].n) {
+		close(queue[0].granted)
+		queue = queue[1:]
+	}
+	b.waiters[owner] = queue
+	if len(queue) == 0 {
+		delete(b.waiters, owner)
 	}
 }
 

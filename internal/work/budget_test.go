@@ -143,3 +143,23 @@ func TestBudget_ExchangesDoNotBlockEachOther(t *testing.T) {
 		messages.Wait()
 	})
 }
+
+func TestBudget_OtherOwnersPassABacklog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, served := &Budget{Size: 1}, make(chan string, 4)
+		b.Force(Tenant("shop"), 1)
+		for _, name := range []string{"shop", "shop", "shop", "bank"} {
+			go func() {
+				release, _ := b.Acquire(t.Context(), Tenant(name)) // the context outlives the wait
+				served <- name
+				release()
+			}()
+			synctest.Wait()
+		}
+		b.Release(Tenant("shop"), 1)
+		synctest.Wait()
+		if first := <-served; first != "bank" {
+			t.Errorf("got %s as the first, want bank", first)
+		}
+	})
+}

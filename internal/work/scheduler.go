@@ -10,10 +10,6 @@ import (
 const (
 	// accountLifetime is how long an account is kept after its last charge.
 	accountLifetime = 5 * time.Minute
-	// An account whose total is below negligibleTime is kept only for sweepInterval. A node may briefly work for
-	// each of very many tenants.
-	negligibleTime = 10 * time.Millisecond
-	sweepInterval  = 30 * time.Second
 	// minListedTime is the total from which Load lists an owner.
 	minListedTime = time.Second
 )
@@ -42,9 +38,9 @@ type Scheduler struct {
 	// running counts the long slots that are held, and waiting those that are awaited.
 	running, waiting int
 	// waitingOwners lists the accounts that await a long slot.
-	waitingOwners    []*account
-	charged          time.Duration
-	refused, delayed uint64
+	waitingOwners []*account
+	charged       time.Duration
+	refused       uint64
 }
 
 // NewScheduler returns a scheduler for a number of processors.
@@ -65,9 +61,9 @@ func (s *Scheduler) now() time.Duration { return time.Since(s.start) }
 
 // accountLocked returns the up-to-date account of an owner, and creates it if necessary.
 func (s *Scheduler) accountLocked(owner Owner, now time.Duration) *account {
-	if now-s.lastSweep > sweepInterval {
+	if now-s.lastSweep > accountLifetime {
 		s.lastSweep = now
-		maps.DeleteFunc(s.accounts, func(_ Owner, a *account) bool { return a.isIdle() && now-a.lastCharge > a.lifetime() })
+		maps.DeleteFunc(s.accounts, func(_ Owner, a *account) bool { return a.isIdle() && now-a.lastCharge > accountLifetime })
 	}
 	a := s.accounts[owner]
 	if a == nil {
@@ -110,12 +106,10 @@ type Load struct {
 	Running, Waiting int
 	// Refused counts the tasks that were refused because too many waited.
 	Refused uint64
-	// Delayed counts how often a task had to wait for a short slot.
-	Delayed uint64
 	// Charged is the time that has been charged to all owners together.
 	Charged time.Duration
 	// ChargedTo has the time of each owner that has used at least a second. An owner starts at zero again
-	// after some minutes without work, or sooner if it has used very little.
+	// after some minutes without work.
 	ChargedTo map[Owner]time.Duration
 }
 
@@ -123,7 +117,7 @@ type Load struct {
 func (s *Scheduler) Load() Load {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	l := Load{Running: s.running, Waiting: s.waiting, Refused: s.refused, Delayed: s.delayed, Charged: s.charged, ChargedTo: map[Owner]time.Duration{}}
+	l := Load{Running: s.running, Waiting: s.waiting, Refused: s.refused, Charged: s.charged, ChargedTo: map[Owner]time.Duration{}}
 	for owner, a := range s.accounts {
 		if a.total >= minListedTime {
 			l.ChargedTo[owner] = a.total

@@ -58,9 +58,6 @@ func (s *Scheduler) requestShort(t *Task, now time.Duration) *slot {
 		wanted.place = a.forShort.PushBack(wanted)
 	}
 	s.grantShortLocked(a, now)
-	if !wanted.isHeld {
-		s.delayed++
-	}
 	return wanted
 }
 

@@ -64,8 +64,6 @@ type progress struct {
 	isServing bool
 	// isLarge is set by NoteLarge.
 	isLarge bool
-	// isCheapOnly is valid if knowsCheapOnly is set.
-	knowsCheapOnly, isCheapOnly bool
 
 	// slot is the slot that the task has been granted, or nil.
 	slot *slot
@@ -148,6 +146,19 @@ func (t *Task) Owner() Owner {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.owner
+}
+
+// Worked returns how long the clock has run since Begin.
+func (t *Task) Worked() time.Duration {
+	if t == nil {
+		return 0
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.state == running {
+		t.readClock()
+	}
+	return t.ran
 }
 
 // NoteLarge says that the request is large enough to cost something before Serve is called. That time is then
@@ -350,11 +361,7 @@ func (t *Task) pause(ctx context.Context, allowance time.Duration, rule cheapOnl
 }
 
 func (t *Task) wantsCheapOnly(ctx context.Context) bool {
-	if !t.knowsCheapOnly {
-		t.knowsCheapOnly = true
-		t.isCheapOnly = t.caller.IsCheapOnly != nil && t.caller.IsCheapOnly(ctx)
-	}
-	return t.isCheapOnly
+	return t.caller.IsCheapOnly != nil && t.caller.IsCheapOnly(ctx)
 }
 
 // awaitLongSlot acquires a slot for the next time slice.

@@ -38,11 +38,12 @@ const (
 func Body(ctx context.Context) []byte { return callOf(ctx).http.body }
 
 // readBody reads the whole body of an HTTP request and applies every limit to it. No other function
-// reads a body from the network. The bytes count against the caller's share before they arrive, and
-// until the request ends.
+// reads a body from the network. The bytes count against the caller's share until the request ends, and
+// even before they arrive if the client has announced them.
 func (c *call) readBody(r *http.Request, format BodyFormat) ([]byte, error) {
-	source, size := c.measureBody(r)
-	held, err := c.holdRequest(size, false)
+	counter := &bodyCounter{call: c}
+	var err error
+	counter.held, err = c.holdRequest(0, int(min(r.ContentLength, math.MaxInt)), false)
 	if err != nil {
 		return nil, err
 	}
@@ -51,19 +52,18 @@ func (c *call) readBody(r *http.Request, format BodyFormat) ([]byte, error) {
 	if format == BodyNone && !c.method.IsStream {
 		return nil, nil
 	}
-	maxBytes := c.method.MaxRequestBytes
-	limit := maxObjectsIn(maxBytes)
-	source = io.LimitReader(source, int64(maxBytes)+1)
+	source := io.Reader(r.Body)
+	if r.ContentLength < 0 {
+		source = io.TeeReader(source, counter)
+	}
+	limit := maxObjectsIn(c.method.MaxRequestBytes)
 	// Each object takes at least one byte, so a short body needs no counting.
-	if format == BodyJSON && size > limit {
+	if format == BodyJSON && (r.ContentLength < 0 || r.ContentLength > int64(limit)) {
 		source = io.TeeReader(source, &jsonCounter{limit: limit})
 	}
 	body, err := io.ReadAll(source)
 	if err != nil {
 		return nil, cmp.Or(findDomainError(err), malformed("the body is incomplete"))
-	}
-	if len(body) > maxBytes {
-		return nil, bodyTooLong(maxBytes)
 	}
 	if encoding := r.Header.Get("Content-Encoding"); encoding != "" && !strings.EqualFold(encoding, "identity") {
 		return nil, malformed("compressed requests are not supported")
@@ -77,7 +77,7 @@ func (c *call) readBody(r *http.Request, format BodyFormat) ([]byte, error) {
 	if format == BodyJSON || format == bodyJSONFrames {
 		marks = jsonMarks
 	}
-	if _, err := c.holdValues(&c.task, valueBytes(body, marks), held); err != nil {
+	if _, err := c.holdValues(&c.task, valueBytes(body, marks), counter.held); err != nil {
 		return nil, err
 	}
 	// The deadline for reading would otherwise end the context of a longer call.
@@ -85,21 +85,21 @@ func (c *call) readBody(r *http.Request, format BodyFormat) ([]byte, error) {
 	return body, nil
 }
 
-// measureBody returns a reader of the whole body, and the size in bytes that the body counts as. If
-// the client has not announced a length, measureBody reads the beginning. A body that ends there
-// counts as its real size, and a longer one as the largest size that the method allows.
-func (c *call) measureBody(r *http.Request) (body io.Reader, size int) {
-	if r.ContentLength >= 0 {
-		return r.Body, int(min(r.ContentLength, math.MaxInt))
+// A bodyCounter counts a body of unannounced length against the caller's share while it arrives.
+type bodyCounter struct {
+	call *call
+	// size is the number of bytes that have arrived, and held is what the call holds for them.
+	size int
+	held int64
+}
+
+func (b *bodyCounter) Write(part []byte) (n int, err error) {
+	b.size += len(part)
+	if limit := b.call.method.MaxRequestBytes; b.size > limit {
+		return 0, &authz.Error{Reason: apierr.TooLong, Message: "the request is too long", Fix: fmt.Sprintf("the limit is %d bytes", limit)}
 	}
-	head := make([]byte, smallMessage)
-	n, err := io.ReadFull(r.Body, head)
-	body = io.MultiReader(bytes.NewReader(head[:n]), r.Body)
-	if err != nil {
-		// If the body has failed rather than ended, reading it again repeats the error.
-		return body, n
-	}
-	return body, c.method.MaxRequestBytes
+	b.held, err = b.call.holdRequest(b.held, b.size, false)
+	return len(part), err
 }
 
 // frameHeaderBytes is the size of a frame's header: one byte of flags, and four for the length of
@@ -139,11 +139,6 @@ func (*bodyReader) Close() error { return nil }
 func tooLarge(n, limit int) *authz.Error {
 	return &authz.Error{Reason: apierr.TooLong,
 		Message: fmt.Sprintf("the request has %d bytes", n), Fix: fmt.Sprintf("the limit is %d", limit)}
-}
-
-// bodyTooLong returns the error for a body of unannounced length that has exceeded limit bytes.
-func bodyTooLong(limit int) *authz.Error {
-	return &authz.Error{Reason: apierr.TooLong, Message: "the request is too long", Fix: fmt.Sprintf("the limit is %d bytes", limit)}
 }
 
 // maxObjects limits the objects in one request. It allows 20 for each of 10,000 tuples. Without it,

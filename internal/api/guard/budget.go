@@ -22,35 +22,24 @@ type budget struct {
 // bytes.
 const smallMessage = 4 << 10
 
-// weight returns how many bytes a message of n bytes counts as, if it must not be refused for its size alone.
-// The weight is at most half of the largest share.
-func (b *budget) weight(n int) int64 {
-	if n <= smallMessage {
-		return 0
-	}
-	return min(int64(n), b.MaxShare(work.Owner{})/2)
-}
+// weight returns how many bytes a message of n bytes counts as. That is at most two thirds of the largest share of its
+// owner, so that a large message does not need a node that is otherwise idle.
+func (b *budget) weight(owner work.Owner, n int) int64 { return min(int64(n), b.MaxShare(owner)*2/3) }
 
 // take works like Take, but its error is an *authz.Error.
 func (b *budget) take(owner work.Owner, n int64) error { return b.translate(b.Take(owner, n)) }
 
 var errWaitedTooLong = errors.New("the wait for a budget is over")
 
-// awaitFor calls wait, which waits for n units of an owner, with a context that ends after timeout. If the units
-// do not fit by then, the error is the refusal.
-func (b *budget) awaitFor(ctx context.Context, timeout time.Duration, owner work.Owner, n int64, wait func(context.Context) error) error {
+// exchange works like Exchange, but waits for at most timeout. If the units do not fit by then, the error is the refusal.
+func (b *budget) exchange(ctx context.Context, timeout time.Duration, owner work.Owner, held, n int64) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, errWaitedTooLong)
 	defer cancel()
-	err := wait(ctx)
+	err := b.Exchange(ctx, owner, held, n)
 	if errors.Is(err, errWaitedTooLong) {
 		err = b.Take(owner, n)
 	}
 	return b.translate(err)
-}
-
-// await works like Await, but for at most timeout.
-func (b *budget) await(ctx context.Context, timeout time.Duration, owner work.Owner, n int64) error {
-	return b.awaitFor(ctx, timeout, owner, n, func(ctx context.Context) error { return b.Await(ctx, owner, n) })
 }
 
 // translate converts a *work.BudgetError, and returns other errors as they are.

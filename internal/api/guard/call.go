@@ -79,15 +79,12 @@ type call struct {
 	resumeToken atomic.Pointer[string]
 	// sends is incremented before and after each send, so it is odd while a send is in progress.
 	sends atomic.Uint64
-	// latestBytes is what the call holds of the byte budget for the latest message of an upload or of a stream of
-	// questions. Only the goroutine that receives uses it.
+	// latestBytes is what the call holds of the byte budget for the latest message of a stream.
+	// Only the goroutine that receives uses it.
 	latestBytes int64
 	// frameHeader and response are part of the call so that a unary call need not allocate them.
 	frameHeader [frameHeaderBytes]byte
 	response    outgoing
-
-	// previous and next link the list conn.lingering. They are guarded by conn.mu.
-	previous, next *call
 
 	// mu guards the fields below.
 	mu sync.Mutex
@@ -101,7 +98,7 @@ type call struct {
 	// unsent is the number of responses that gRPC has queued and not yet freed.
 	unsent int
 	// isLingering is true while the handler has returned but responses are still unsent. The call is
-	// then in the list conn.lingering.
+	// then in conn.lingering.
 	isLingering bool
 }
 
@@ -174,7 +171,7 @@ func (c *call) begin() (context.Context, error) {
 		}
 	}
 	if m.Kind != KindLongStream {
-		ctx, c.slow = c.server.SlowLog.Begin(ctx)
+		c.slow = c.server.SlowLog.Begin()
 	}
 	return ctx, nil
 }

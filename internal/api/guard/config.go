@@ -150,8 +150,8 @@ const (
 const (
 	memoryPerRequest = 256 << 10
 	memoryPerStream  = 2 << 20
-	writeDivisor     = 80
-	questionDivisor  = 320
+	writeDivisor     = 88
+	questionDivisor  = 240
 	responseDivisor  = 64
 )
 

@@ -48,11 +48,10 @@ type conn struct {
 	// proxiesOwner. It is nil while the connection is anonymous.
 	owner atomic.Pointer[work.Owner]
 
-	mu       sync.Mutex
-	isClosed bool // guarded by mu
-	// lingering is the first in a list of calls whose handlers have returned, but whose responses are
-	// still in gRPC's queue. Guarded by mu.
-	lingering *call
+	mu sync.Mutex
+	// lingering has the calls whose handlers have returned, but whose responses are still in gRPC's queue. It is nil
+	// once the connection is closed. Guarded by mu.
+	lingering map[*call]struct{}
 }
 
 // AuthType implements credentials.AuthInfo.
@@ -92,46 +91,30 @@ func (c *conn) CloseWrite() error {
 	return nil
 }
 
-// addLingering adds a call to the list c.lingering. If the connection is closed, it adds nothing and
-// reports false.
+// addLingering adds a call to c.lingering. If the connection is closed, it adds nothing and reports false.
 func (c *conn) addLingering(call *call) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.isClosed {
-		call.next = c.lingering
-		if call.next != nil {
-			call.next.previous = call
-		}
-		c.lingering = call
+	if c.lingering != nil {
+		c.lingering[call] = struct{}{}
 	}
-	return !c.isClosed
+	return c.lingering != nil
 }
 
 func (c *conn) removeLingering(call *call) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if call.previous != nil {
-		call.previous.next = call.next
-	} else {
-		c.lingering = call.next
-	}
-	if call.next != nil {
-		call.next.previous = call.previous
-	}
-	call.previous, call.next = nil, nil
+	delete(c.lingering, call)
 }
 
 // releaseLingering marks the connection as closed and releases its lingering calls. gRPC drops the
 // responses of a closed connection without freeing them, so nothing else would release these calls.
 func (c *conn) releaseLingering() {
 	c.mu.Lock()
-	c.isClosed = true
-	var calls []*call
-	for call := c.lingering; call != nil; call = call.next {
-		calls = append(calls, call)
-	}
+	calls := c.lingering
+	c.lingering = nil
 	c.mu.Unlock()
-	for _, call := range calls {
+	for call := range calls {
 		call.mu.Lock()
 		call.releaseResponsesLocked()
 		call.mu.Unlock()
@@ -180,7 +163,7 @@ func newConnTable(limit int, proxies Proxies, refusals *refusalLog) *connTable {
 
 // add counts a new connection. If that exceeds a limit, add closes an older one.
 func (t *connTable) add(raw net.Conn) *conn {
-	c := &conn{Conn: raw, raw: raw, table: t, served: make(chan struct{})}
+	c := &conn{Conn: raw, raw: raw, table: t, served: make(chan struct{}), lingering: map[*call]struct{}{}}
 	c.peer, c.isProxy = t.proxies.peer(raw.RemoteAddr())
 	if victim := t.insert(c); victim != nil {
 		victim.raw.Close()

@@ -2,24 +2,21 @@ package guard
 
 import (
 	"bytes"
-	"context"
 
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/work"
 )
 
 // The budgets assume that a request takes about ten times its size in memory. A caveat context takes up to 100 times
-// its size, so each value and each map in a request adds a tenth of its memory to the request's size.
+// its size, so a request counts as at least a tenth of the memory of its values and maps.
 const (
 	bytesPerValue = 16
 	bytesPerMap   = 40
-	// maxFreeValueBytes is the amount up to which the values of a request add nothing.
-	maxFreeValueBytes = 4 << 10
 	// maxUnexamined is the size in bytes up to which a message is not examined for values.
 	maxUnexamined = 512
 )
 
-// A mark is a sequence of bytes that precedes a value or a map, and what that adds to the size of a request.
+// A mark is a sequence of bytes that precedes a value or a map, and the bytes that this value or map counts as.
 type mark struct {
 	text  []byte
 	bytes int
@@ -36,7 +33,7 @@ var (
 	}
 )
 
-// valueBytes returns what the values in data add to the size of their request. It is far faster than parsing data,
+// valueBytes returns the bytes that the values in data count as. It is far faster than parsing data,
 // and may count bytes that belong to no value.
 func valueBytes(data []byte, marks []mark) (n int) {
 	for _, m := range marks {
@@ -45,45 +42,11 @@ func valueBytes(data []byte, marks []mark) (n int) {
 	return n
 }
 
-// holdValues counts the values of a request, for which the call already holds held bytes. values is the result of
-// valueBytes. It returns what the call then holds for the request, also with an error. t is suspended during a wait.
+// holdValues makes a request count as values bytes if that is more than it holds. values is the result of valueBytes.
+// A stream of requests waits for room with t suspended, because it must not be refused halfway. See raiseRequest.
 func (c *call) holdValues(t *work.Task, values int, held int64) (int64, error) {
-	if values <= maxFreeValueBytes || c.protocol.isInner() {
+	if values <= smallMessage {
 		return held, nil
 	}
-	more := int64(values)
-	if c.pool != c.server.pools.clients {
-		// The shares of the other pools are small. Their methods allow few objects, and decode no contexts.
-		more = max(c.pool.requestBytes(c.method).weight(int(held)+values)-held, 0)
-	}
-	return c.holdMore(work.With(c, t), more, held)
-}
-
-// holdMore adds more bytes to the held bytes of a message that has arrived. It returns what the call then holds
-// for the message, also with an error. A stream of requests waits for room, because it must not be refused halfway.
-func (c *call) holdMore(ctx context.Context, more, held int64) (int64, error) {
-	budget := c.pool.requestBytes(c.method)
-	if largest := budget.MaxShare(c.owner); held+more > largest {
-		return held, c.neverFits(apierr.TooMany, "the request has too many values", held+more, largest)
-	}
-	if !c.method.ClientStreams {
-		if err := budget.take(c.owner, more); err != nil {
-			return held, err
-		}
-		if err := c.keepRequest(more); err != nil {
-			return 0, err
-		}
-		return held + more, nil
-	}
-	if !c.forgetRequest(held) {
-		return 0, errCanceled
-	}
-	exchange := func(ctx context.Context) error { return budget.Exchange(ctx, c.owner, held, held+more) }
-	if err := budget.awaitFor(ctx, c.method.maxStall, c.owner, held+more, exchange); err != nil {
-		return 0, err
-	}
-	if err := c.keepRequest(held + more); err != nil {
-		return 0, err
-	}
-	return held + more, nil
+	return c.raiseRequest(work.With(c, t), held, values, c.method.ClientStreams, apierr.TooMany)
 }

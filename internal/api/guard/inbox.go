@@ -1,25 +1,30 @@
 package guard
 
-import "context"
+import (
+	"context"
 
-// An Inbox lets the handler of a stream of questions work on several messages at a time. Without it, a message
+	"github.com/pemba-authz/pemba/internal/apierr"
+)
+
+// An Inbox lets the handler of a stream keep messages while it receives further ones. Without it, a message
 // stops counting against the caller's share when the handler receives the next one.
 type Inbox struct{ call *call }
 
 // InboxOf returns the inbox of the stream of ctx.
 func InboxOf(ctx context.Context) Inbox { return Inbox{callOf(ctx)} }
 
-// Keep makes the latest message count until Release is called with the result. answerBytes is a tenth of the memory
-// that its answer may take, and counts as well. Keep waits for room, and an error must end the stream. It must not
-// run concurrently with itself or with RecvMsg.
-func (i Inbox) Keep(answerBytes int) (held int64, err error) {
-	c := i.call
-	held = c.latestBytes
-	c.latestBytes = 0
-	if answerBytes == 0 || c.protocol.isInner() {
-		return held, nil
-	}
-	return c.holdMore(c, int64(answerBytes), held)
+// Keep makes the latest message count until Release is called with the result, or until the call ends. It must not run
+// concurrently with RecvMsg.
+func (i Inbox) Keep() (held int64) {
+	held, i.call.latestBytes = i.call.latestBytes, 0
+	return held
+}
+
+// KeepWithAnswer works like Keep. answerBytes is a tenth of the memory that the answer to the message may take, and
+// counts as well. KeepWithAnswer waits for that room, and an error must end the stream.
+func (i Inbox) KeepWithAnswer(answerBytes int) (held int64, err error) {
+	held = i.Keep()
+	return i.call.raiseRequest(i.call, held, int(held)+answerBytes, true, apierr.TooMany)
 }
 
 // Release ends the counting of a message whose answer has been sent. It is safe for concurrent use.

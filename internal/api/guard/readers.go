@@ -3,7 +3,6 @@ package guard
 import (
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/pemba-authz/pemba/internal/apierr"
@@ -35,51 +34,23 @@ func (c *call) reaches(tenant string) bool {
 	return r.Reaches(tenant) || r.AsksIAM && strings.HasPrefix(tenant, "_")
 }
 
-func (s *Server) endReaders(before time.Time, isSelected func(*call) bool) int {
-	calls := s.readers.takeOlder(before, isSelected)
-	for _, c := range calls {
-		c.abort(errNoMemoryForReader)
-	}
-	return len(calls)
-}
-
-// A readerTable holds the open streams that read data. The zero value is ready to use. It is safe for
-// concurrent use.
-type readerTable struct {
-	mu      sync.Mutex
-	beganAt map[*call]time.Time // guarded by mu
-}
-
-// add registers a stream, unless it writes or keeps no data between its messages.
-func (t *readerTable) add(c *call) {
-	m := c.method
-	isStreamOfChecks := m.Kind == KindLongStream && m.isQuestion()
-	if m.Auth == AuthProbe || m.Kind == KindWrite || m.Scopes&authz.ScopeWrite != 0 || isStreamOfChecks {
-		return
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.beganAt == nil {
-		t.beganAt = map[*call]time.Time{}
-	}
-	t.beganAt[c] = time.Now()
-}
-
-func (t *readerTable) remove(c *call) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	delete(t.beganAt, c)
-}
-
-// takeOlder removes and returns the selected streams that began before the given time.
-func (t *readerTable) takeOlder(before time.Time, isSelected func(*call) bool) (calls []*call) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for c, beganAt := range t.beganAt {
-		if beganAt.Before(before) && isSelected(c) {
-			calls = append(calls, c)
-			delete(t.beganAt, c)
+func (s *Server) endReaders(before time.Time, isSelected func(*call) bool) (ended int) {
+	for key, beganAt := range s.readers.Range {
+		// Only addReader stores entries.
+		if c := key.(*call); beganAt.(time.Time).Before(before) && isSelected(c) {
+			s.readers.Delete(c)
+			c.abort(errNoMemoryForReader)
+			ended++
 		}
 	}
-	return calls
+	return ended
+}
+
+// addReader adds a stream to s.readers, unless it writes or keeps no data between its messages.
+func (s *Server) addReader(c *call) {
+	m := c.method
+	isStreamOfChecks := m.Kind == KindLongStream && m.isQuestion()
+	if m.Auth != AuthProbe && m.Kind != KindWrite && m.Scopes&authz.ScopeWrite == 0 && !isStreamOfChecks {
+		s.readers.Store(c, time.Now())
+	}
 }

@@ -27,7 +27,7 @@ func TestEndReadersOf_SparesStreamsThatCannotHoldTheTenants(t *testing.T) {
 		if tc.isSending {
 			c.sends.Add(1)
 		}
-		s.readers.add(c)
+		s.addReader(c)
 		s.EndReadersOf([]string{"shop-1"}, time.Now().Add(time.Second))
 		if isEnded := c.aborted.Load() != nil; isEnded != tc.wantEnded {
 			t.Errorf("%s: got ended = %v, want %v", tc.name, isEnded, tc.wantEnded)

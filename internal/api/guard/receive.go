@@ -56,7 +56,7 @@ func (c *call) receive(into any) (held int64, err error) {
 	}
 	isCompressed := c.frameHeader[0] != 0
 	size := int(min(binary.BigEndian.Uint32(c.frameHeader[1:]), math.MaxInt32))
-	held, err = c.holdRequest(size, c.method.IsStream)
+	held, err = c.holdRequest(0, size, c.method.IsStream)
 	if err != nil {
 		return 0, err
 	}
@@ -84,14 +84,10 @@ func (c *call) receive(into any) (held int64, err error) {
 	if err != nil {
 		return held, err
 	}
-	if size > data.Len() {
-		c.releaseRequest(held)
-		// The compressed message is in memory but no longer counted, so the call may wait only if that
-		// message is small.
-		held, err = c.holdRequest(size, c.method.IsStream && held == 0)
-		if err != nil {
-			return 0, err
-		}
+	// The compressed message is not counted during a wait, so the call may wait only if that message is small.
+	held, err = c.holdRequest(held, size, c.method.IsStream && held == 0)
+	if err != nil {
+		return held, err
 	}
 	t := c.beginWork()
 	defer c.endDecoding(t)
@@ -143,52 +139,53 @@ func transportError(err error) error {
 	return status.Error(codes.Canceled, err.Error()) // the connection is closed
 }
 
-// holdRequest counts a message or a body of size bytes against the caller's share, before it is read.
-// If mayWait is true, it waits for room instead of failing. It returns the amount that it has counted.
-func (c *call) holdRequest(size int, mayWait bool) (held int64, err error) {
+// holdRequest counts a message or a body of size bytes against the caller's share, before it is read. See raiseRequest.
+func (c *call) holdRequest(held int64, size int, mayWait bool) (int64, error) {
 	switch m := c.method; {
 	case size > c.server.MaxRequestBytes && c.protocol != protocolHTTP:
 		e := tooLarge(size, m.MaxRequestBytes)
 		// This reason has the status code that clients expect of any gRPC server.
 		e.Reason = apierr.MessageTooLarge
 		e.Retry = -1
-		return 0, e
+		return held, e
 	case size > m.MaxRequestBytes:
-		return 0, tooLarge(size, m.MaxRequestBytes)
+		return held, tooLarge(size, m.MaxRequestBytes)
+	case size <= smallMessage:
+		return held, nil
 	}
-	budget := c.pool.requestBytes(c.method)
-	if size <= smallMessage || c.protocol.isInner() { // the outer call holds the bytes of an inner one
-		return 0, nil
-	}
-	held = int64(size)
-	if c.pool != c.server.pools.clients {
-		// The shares of the other pools are smaller than the requests that their methods allow.
-		held = budget.weight(size)
-	}
-	if largest := budget.MaxShare(c.owner); held > largest {
-		return 0, c.neverFits(apierr.TooLong, "the request is too large for this node", held, largest)
-	}
-	if mayWait {
-		// During that wait, flow control stops the client from sending more.
-		err = budget.await(c, c.method.maxStall, c.owner, held)
-	} else {
-		err = budget.take(c.owner, held)
-	}
-	if err != nil {
-		return 0, err
-	}
-	if err := c.keepRequest(held); err != nil {
-		return 0, err
-	}
-	return held, nil
+	return c.raiseRequest(c, held, size, mayWait, apierr.TooLong)
 }
 
-// neverFits returns the error for a request that counts as more bytes than the largest share of its caller.
-func (c *call) neverFits(reason apierr.Reason, problem string, bytes, largest int64) *authz.Error {
-	name := c.pool.requestBytes(c.method).Name
-	return &authz.Error{Reason: reason, Metadata: map[string]string{"budget": name, "owner": c.owner.String()},
-		Message: fmt.Sprintf("%s: it counts as %d bytes, and %s can have %d of the budget %s", problem, bytes, c.owner, largest, name),
-		Fix:     "split it, or send smaller contexts; on a small node, a higher --memory-limit raises the limit"}
+// raiseRequest makes a message for which the call holds held bytes count as size bytes, if that is more. If mayWait is
+// true, it waits for room instead of failing. A message above the whole budget fails with the reason tooBig. The result
+// is what the call then holds for the message, also with an error.
+func (c *call) raiseRequest(ctx context.Context, held int64, size int, mayWait bool, tooBig apierr.Reason) (int64, error) {
+	budget := c.pool.requestBytes(c.method)
+	wanted := budget.weight(c.owner, size)
+	switch {
+	case c.protocol.isInner():
+		// The outer call holds the bytes of an inner one.
+		return held, nil
+	case int64(size) > budget.Size && c.pool == c.server.pools.clients:
+		// The budgets of the other pools may be smaller than the few bytes and objects that their methods allow.
+		return held, &authz.Error{Reason: tooBig, Metadata: map[string]string{"budget": budget.Name, "owner": c.owner.String()},
+			Message: fmt.Sprintf("the request of %s counts as %d bytes, and this node's budget %s has only %d", c.owner, size, budget.Name, budget.Size),
+			Fix:     "split it, or send smaller contexts; on a small node, a higher --memory-limit raises the limit"}
+	case wanted <= held:
+		return held, nil
+	case !mayWait:
+		if err := budget.take(c.owner, wanted-held); err != nil {
+			return held, err
+		}
+		return wanted, c.keepRequest(wanted - held)
+	case !c.forgetRequest(held):
+		return 0, errCanceled
+	}
+	// During the wait, flow control stops the client from sending more.
+	if err := budget.exchange(ctx, c.method.maxStall, c.owner, held, wanted); err != nil {
+		return 0, err
+	}
+	return wanted, c.keepRequest(wanted)
 }
 
 // keepRequest notes that the call has taken n bytes of its budget for requests. If the call has ended, it

@@ -98,12 +98,13 @@ func (c *call) marshal(response any) (mem.BufferSlice, error) {
 // it has counted. If the share is used up, a stream waits, a write proceeds, and other calls fail.
 func (c *call) acquireResponse(size int) (held int64, err error) {
 	budget := c.pool.responseBytes
-	held = budget.weight(size)
+	if size <= smallMessage {
+		return 0, nil
+	}
+	held = budget.weight(c.owner, size)
 	switch {
-	case held == 0:
-		// Small responses are not counted.
 	case c.method.IsStream:
-		err = budget.await(c, c.method.maxStall, c.owner, held)
+		err = budget.exchange(c, c.method.maxStall, c.owner, 0, held)
 		if e := (*authz.Error)(nil); errors.As(err, &e) && e.Reason == budget.reason {
 			e.Reason = apierr.SlowReader
 			e.Fix = "read faster or request less"

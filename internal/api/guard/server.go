@@ -12,6 +12,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -61,10 +62,11 @@ type Server struct {
 	SlowLog *SlowLog
 
 	// methods has all registered methods and routes, by Method.Name.
-	methods                    map[string]*method
-	pools                      pools
-	conns                      *connTable
-	readers                    readerTable
+	methods map[string]*method
+	pools   pools
+	conns   *connTable
+	// readers maps the *call of each open stream that reads data to the time at which it began.
+	readers                    sync.Map
 	unauthenticated, overLimit *refusalLog
 	origins                    *http.CrossOriginProtection
 	// withIgnoredFields counts the requests in which a GatewayCodec has ignored unknown fields.

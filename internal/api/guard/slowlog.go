@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/pemba-authz/pemba/internal/audit"
-	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/work"
 )
 
 // The log has at most slowLines lines about slow requests in slowPeriod.
@@ -46,19 +46,16 @@ func newSlowLog(log *slog.Logger, limit time.Duration) *SlowLog {
 type SlowCall struct {
 	log   *SlowLog
 	begun time.Time
-	usage authz.Usage
 	// tenant is nil until SetTenant is called.
 	tenant atomic.Pointer[string]
 }
 
-// Begin starts to time a request. The request must be answered with the returned context, which counts
-// the tuples that it reads. The caller must call End.
-func (l *SlowLog) Begin(ctx context.Context) (context.Context, *SlowCall) {
+// Begin starts to time a request. The caller must call End.
+func (l *SlowLog) Begin() *SlowCall {
 	if l == nil {
-		return ctx, nil
+		return nil
 	}
-	c := &SlowCall{log: l, begun: time.Now()}
-	return authz.WithUsage(ctx, &c.usage), c
+	return &SlowCall{log: l, begun: time.Now()}
 }
 
 // SetTenant notes the tenant of the request, which is "" if it has none. Only the first call has an effect.
@@ -86,7 +83,7 @@ func (c *SlowCall) End(ctx context.Context, method string, code codes.Code) {
 		call.Caller = request.callerName()
 	}
 	fields := []any{"method", method, "took", took.Round(time.Microsecond), "code", code.String(),
-		"caller", call.Caller, "tuples_read", c.usage.Reads()}
+		"caller", call.Caller, "worked", work.Of(ctx).Worked().Round(time.Microsecond)}
 	tenant := call.Tenant
 	if named := c.tenant.Load(); named != nil && *named != "" {
 		tenant = *named

@@ -21,13 +21,13 @@ func newTestSlowLog(limit time.Duration) (*SlowLog, *bytes.Buffer) {
 
 func TestSlowLog_LogsCallerMethodAndTenant(t *testing.T) {
 	l, out := newTestSlowLog(1)
-	_, c := l.Begin(t.Context())
+	c := l.Begin()
 	c.SetTenant("shop")
 	c.SetTenant("other")
 	c.begun = c.begun.Add(-time.Second)
 	byKey := &call{pool: &pool{}, caller: Caller{Name: "shop", Credential: CredentialKey}, lazyDeadline: lazyDeadline{Context: t.Context()}}
 	c.End(byKey, "a.Service/Do", codes.NotFound)
-	ctx, c := l.Begin(audit.WithCall(t.Context()))
+	ctx, c := audit.WithCall(t.Context()), l.Begin()
 	audit.Describe(ctx, audit.Call{Caller: "user:ann", Tenant: "_iam"})
 	c.SetTenant("")
 	c.begun = c.begun.Add(-time.Second)
@@ -38,7 +38,6 @@ func TestSlowLog_LogsCallerMethodAndTenant(t *testing.T) {
 	for lines := json.NewDecoder(out); lines.More(); {
 		var got struct {
 			Method, Code, Caller, Tenant string
-			Read                         int `json:"tuples_read"`
 			Took                         int64
 		}
 		if err := lines.Decode(&got); err != nil {
@@ -65,7 +64,7 @@ func TestMethod_FindsTheTenant(t *testing.T) {
 
 func TestSlowLog_OmitsFastRequests(t *testing.T) {
 	l, out := newTestSlowLog(time.Hour)
-	_, c := l.Begin(t.Context())
+	c := l.Begin()
 	c.End(t.Context(), "a.Service/Do", codes.OK)
 	if out.Len() > 0 {
 		t.Error(out)

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"net/http"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -16,30 +15,12 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// A serverStream is the stream that a handler gets from the gRPC server. It counts the bytes of messages.
-// A request counts until a response has been sent for it. So requests cannot pile up, even if the client
-// does not wait for responses or does not read them. Questions may be answered in any order, so their
-// handler releases them itself; see Inbox.
+// A serverStream is the stream that a handler gets from the gRPC server. It counts the bytes of messages. A request
+// counts until the handler receives the next one, unless the handler keeps it; see Inbox.
 type serverStream struct {
 	grpc.ServerStream
 	ctx  context.Context
 	call *call
-	// received counts requests, and answered counts the responses to them. answered never exceeds received.
-	received atomic.Int64
-	answered atomic.Int64
-
-	// hasLarge is true if large is not empty. It lets SendMsg skip the lock.
-	hasLarge atomic.Bool
-	mu       sync.Mutex
-	// large lists the unanswered requests that count against the byte budget, oldest first. Guarded by mu.
-	large []largeRequest
-}
-
-// A largeRequest is a request of a stream that counts against the byte budget.
-type largeRequest struct {
-	// number is the position of the request in its stream, starting at 1.
-	number int64
-	bytes  int64
 }
 
 func (s *serverStream) Context() context.Context { return s.ctx }
@@ -49,29 +30,13 @@ func (s *serverStream) RecvMsg(m any) error {
 	if !c.method.ClientStreams {
 		return c.receiveSingle(m)
 	}
-	if c.method.isUpload || c.method.isQuestion() {
-		// The handler asks for the next message, so it has finished with the previous one, or has kept it.
-		c.releaseRequest(c.latestBytes)
-		var err error
-		c.latestBytes, err = c.receive(m)
-		return err
-	}
-	held, err := c.receive(m)
-	if err != nil {
-		return err
-	}
-	// The first message of an import or of a replica's stream describes the stream, and the handler keeps
-	// it. So that message counts until the call ends.
-	if number := s.received.Add(1); held > 0 && number > 1 {
-		s.mu.Lock()
-		s.large = append(s.large, largeRequest{number, held})
-		s.hasLarge.Store(true)
-		s.mu.Unlock()
-	}
-	if c.method.isBare {
+	c.releaseRequest(c.latestBytes)
+	var err error
+	c.latestBytes, err = c.receive(m)
+	if err == nil && c.method.isBare {
 		return c.caller.Rights.Admit()
 	}
-	return nil
+	return err
 }
 
 func (s *serverStream) SendMsg(m any) error {
@@ -92,24 +57,7 @@ func (s *serverStream) SendMsg(m any) error {
 		err = c.task.Send(c, func() error { return s.ServerStream.SendMsg(response) })
 	}
 	c.sends.Add(1)
-	if n := s.answered.Load(); n < s.received.Load() {
-		s.answered.Store(n + 1)
-	}
-	if s.hasLarge.Load() {
-		s.releaseAnswered()
-	}
 	return err
-}
-
-// releaseAnswered returns the bytes of the large requests that have been answered.
-func (s *serverStream) releaseAnswered() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for len(s.large) > 0 && s.large[0].number <= s.answered.Load() {
-		s.call.releaseRequest(s.large[0].bytes)
-		s.large = s.large[1:]
-	}
-	s.hasLarge.Store(len(s.large) > 0)
 }
 
 var errShuttingDown = &authz.Error{Reason: apierr.ShuttingDown, Message: "this node is shutting down", Fix: "try another node"}
@@ -160,9 +108,9 @@ func (c *call) startWatchdog() (stop func()) {
 	if m.Kind == KindLongStream || m.Interruptible {
 		ignoreShutdown = context.AfterFunc(s.stopping, func() { c.abort(errShuttingDown) })
 	}
-	s.readers.add(c)
+	s.addReader(c)
 	return func() {
-		s.readers.remove(c)
+		s.readers.Delete(c)
 		ignoreShutdown()
 		mu.Lock()
 		defer mu.Unlock()

@@ -68,33 +68,21 @@ func (c *call) chargeEarly(t *work.Task, data mem.BufferSlice) {
 	case m.Tenant == CallerTenant:
 		c.chargeTenant(t, Tenant(c))
 	case len(m.tenantPath) == 1:
-		if name := earlyField(data[0].ReadOnlyData(), m.tenantPath[0].Number()); name != "" {
+		if name := firstField(data[0].ReadOnlyData(), m.tenantPath[0].Number()); name != "" {
 			c.chargeTenant(t, name)
 		}
 	}
 }
 
-// earlyField returns a string field if it is among the first fields in head, which is the beginning of an encoded
+// firstField returns a string field if it is the first field in head, which is the beginning of an encoded
 // message. Otherwise it returns "".
-func earlyField(head []byte, want protowire.Number) string {
-	const maxFields = 16
-	for range maxFields {
-		number, kind, tagBytes := protowire.ConsumeTag(head)
-		if tagBytes < 0 {
-			break
-		}
-		head = head[tagBytes:]
-		if number == want && kind == protowire.BytesType {
-			value, _ := protowire.ConsumeString(head) // empty if the value is cut off
-			return value
-		}
-		valueBytes := protowire.ConsumeFieldValue(number, kind, head)
-		if valueBytes < 0 {
-			break
-		}
-		head = head[valueBytes:]
+func firstField(head []byte, want protowire.Number) string {
+	number, kind, tagBytes := protowire.ConsumeTag(head)
+	if tagBytes < 0 || number != want || kind != protowire.BytesType {
+		return ""
 	}
-	return ""
+	value, _ := protowire.ConsumeString(head[tagBytes:]) // empty if the value is cut off
+	return value
 }
 
 // chargeTenant charges the rest of t to a tenant, if that tenant exists and the caller may use it.

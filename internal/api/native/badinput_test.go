@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/testing/testmode"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/store"
@@ -74,7 +75,7 @@ func TestBadInput_Check(t *testing.T) {
 			r.ContextualTuples = []*pembav1.Tuple{parse(t, "doc:a#viewer@user:bob"), parse(t, "doc:a#owner@group:eng#member")}
 		}), refused("NOT_IN_SCHEMA", "contextual_tuples[1].subject")},
 		{"too many contextual tuples", check(func(r *pembav1.CheckRequest) {
-			r.ContextualTuples = make([]*pembav1.Tuple, maxContextual+1)
+			r.ContextualTuples = make([]*pembav1.Tuple, authz.MaxContextual+1)
 		}), refused("TOO_MANY", "contextual_tuples")},
 	})
 }
@@ -182,7 +183,7 @@ func TestBadInput_Write(t *testing.T) {
 	valid := updates(t, pembav1.Update_OPERATION_TOUCH, "doc:new#viewer@user:ann")
 	requireRefusals(t, []refusal{
 		{"nothing", write(&pembav1.WriteRequest{}), refused("MISSING_FIELD", "updates")},
-		{"too many", write(&pembav1.WriteRequest{Updates: make([]*pembav1.Update, maxUpdates+1)}), refused("TOO_MANY", "updates")},
+		{"too many", write(&pembav1.WriteRequest{Updates: make([]*pembav1.Update, authz.MaxUpdates+1)}), refused("TOO_MANY", "updates")},
 		{
 			"no operation", write(&pembav1.WriteRequest{Updates: []*pembav1.Update{{Tuple: parse(t, "doc:a#viewer@user:a")}}}),
 			refused("INVALID_FIELD", "updates[0].operation"),

@@ -146,13 +146,12 @@ func (c *checkStream) receive() (request *pembav1.StreamCheckRequest, held int64
 	if err := c.stream.RecvMsg(request); err != nil {
 		return nil, 0, err
 	}
-	answerBytes := 0
 	// A batch with too many items gets a single error.
 	if items := len(request.GetBatch().GetItems()); items > maxFreeItems && items <= maxItems {
-		answerBytes = items * bytesPerItem
+		held, err = c.inbox.KeepWithAnswer(items * bytesPerItem)
+		return request, held, err
 	}
-	held, err = c.inbox.Keep(answerBytes)
-	return request, held, err
+	return request, c.inbox.Keep(), nil
 }
 
 // mayWait reports whether the consistency of r may make the answer wait for another node or for a
@@ -226,7 +225,7 @@ func (s *permissionServer) streamAnswer(ctx context.Context, task *work.Task, re
 		guard.ChargeTenant(ctx, cmp.Or(request.GetBatch().GetTenant(), check.GetTenant(), authz.DefaultTenant))
 	}
 	ctx, span := s.tracer.Sample(ctx, pembav1.PermissionService_ServiceDesc.ServiceName, name)
-	ctx, slow := s.slow.Begin(ctx)
+	slow := s.slow.Begin()
 	if slow != nil {
 		slow.SetTenant(cmp.Or(request.GetBatch().GetTenant(), request.GetCheck().GetTenant(), authz.DefaultTenant))
 	}

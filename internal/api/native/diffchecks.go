@@ -9,12 +9,8 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-const (
-	// maxDiffChecks limits the number of checks in one DiffChecks request.
-	maxDiffChecks = 10_000
-	// diffChecksTime is how long one DiffChecks request may spend on comparing checks.
-	diffChecksTime = time.Second
-)
+// diffChecksTime is how long one DiffChecks request may spend on comparing checks.
+const diffChecksTime = time.Second
 
 // DiffChecks evaluates the given checks under the current schema and under a proposed schema, and
 // returns the checks whose decisions differ.
@@ -51,8 +47,8 @@ func diffChecksRequestOf(ctx context.Context, r *pembav1.DiffChecksRequest) (req
 		return request, tooLong("schema", size, maxSchemaBytes)
 	case n == 0:
 		return request, missing("checks", "send at least one check")
-	case n > maxDiffChecks:
-		return request, tooMany("checks", n, maxDiffChecks)
+	case n > authz.MaxBulkChecks:
+		return request, tooMany("checks", n, authz.MaxBulkChecks)
 	}
 	request = authz.DiffChecksRequest{Tenant: r.GetTenant(), Source: r.GetSchema(), Time: diffChecksTime}
 	for i, c := range r.GetChecks() {

@@ -13,8 +13,6 @@ import (
 )
 
 const (
-	// maxNodes is the largest value that a client may set as max_nodes of Expand.
-	maxNodes = 100_000
 	// maxLevels limits the depth of the trees that Expand and Explain return. Most protobuf
 	// libraries reject messages that nest more than 100 levels. The margin leaves room for the
 	// response that holds the tree and for the tuples in its leaves.
@@ -53,8 +51,8 @@ func expandRequestOf(ctx context.Context, r *pembav1.ExpandRequest) (request aut
 		return request, missing("object", "set it to an object")
 	case r.GetPermission() == "":
 		return request, missingPermission()
-	case r.GetMaxNodes() > maxNodes:
-		return request, tooMany("max_nodes", int(r.GetMaxNodes()), maxNodes)
+	case r.GetMaxNodes() > authz.MaxExpandNodes:
+		return request, tooMany("max_nodes", int(r.GetMaxNodes()), authz.MaxExpandNodes)
 	}
 	request = authz.ExpandRequest{
 		Tenant: r.GetTenant(), Object: objectOf(r.GetObject()), Permission: r.GetPermission(),

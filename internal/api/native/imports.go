@@ -30,9 +30,12 @@ func (s *tupleServer) Import(stream importStream) error {
 		run.Abandon(ctx)
 		return err
 	}
+	// A batch counts against the caller's share until it is durable. kept has the bytes of each such batch, oldest
+	// first. Beside the window, one batch is being added and one awaited.
+	kept := make(chan int64, authz.ImportWindow+2)
 	received := make(chan error, 1)
-	go func() { received <- receiveBatches(ctx, stream, run) }()
-	err = s.reportImport(ctx, stream, run)
+	go func() { received <- receiveBatches(ctx, stream, run, kept) }()
+	err = s.reportImport(ctx, stream, run, kept)
 	if err == nil {
 		err = <-received
 	}
@@ -56,6 +59,7 @@ func (s *tupleServer) startImport(ctx context.Context, stream importStream) (*au
 	if err != nil {
 		return nil, err
 	}
+	guard.InboxOf(ctx).Keep()
 	start := first.GetStart()
 	if start == nil {
 		return nil, missing("start", "the first message of an import must be a start")
@@ -71,12 +75,13 @@ func (s *tupleServer) startImport(ctx context.Context, stream importStream) (*au
 
 // reportImport sends a progress message whenever a batch has become durable. It returns after the
 // last batch.
-func (s *tupleServer) reportImport(ctx context.Context, stream importStream, run *authz.Import) error {
+func (s *tupleServer) reportImport(ctx context.Context, stream importStream, run *authz.Import, kept <-chan int64) error {
 	for {
 		more, err := run.Next(ctx)
 		if err != nil || !more {
 			return err
 		}
+		guard.InboxOf(ctx).Release(<-kept)
 		if err := s.sendProgress(stream, run, false); err != nil {
 			return err
 		}
@@ -91,7 +96,7 @@ func (s *tupleServer) sendProgress(stream importStream, run *authz.Import, compl
 
 // receiveBatches adds the client's batches to run. At the end of the stream or at the first error it
 // closes run, so that the batches received until then are still committed and reported.
-func receiveBatches(ctx context.Context, stream importStream, run *authz.Import) (err error) {
+func receiveBatches(ctx context.Context, stream importStream, run *authz.Import, kept chan<- int64) (err error) {
 	defer run.Close()
 	// The guard recovers panics only in the handler's own goroutine.
 	defer func() {
@@ -111,6 +116,7 @@ func receiveBatches(ctx context.Context, stream importStream, run *authz.Import)
 		if err != nil {
 			return err
 		}
+		kept <- guard.InboxOf(ctx).Keep()
 		if err := run.Add(ctx, request.GetBatch().GetSequence(), tuples); err != nil {
 			return err
 		}
@@ -126,8 +132,8 @@ func batchOf(ctx context.Context, r *pembav1.ImportRequest) ([]tuple.Tuple, erro
 		return nil, missing("batch", "after the start, send batches")
 	case n == 0:
 		return nil, missing("batch.tuples", "a batch needs at least one tuple")
-	case n > maxUpdates:
-		return nil, tooMany("batch.tuples", n, maxUpdates)
+	case n > authz.MaxUpdates:
+		return nil, tooMany("batch.tuples", n, authz.MaxUpdates)
 	}
 	tuples := make([]tuple.Tuple, len(r.GetBatch().GetTuples()))
 	for i, p := range r.GetBatch().GetTuples() {

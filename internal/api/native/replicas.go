@@ -37,6 +37,7 @@ func (s *tupleServer) Replicate(stream grpc.BidiStreamingServer[pembav1.Replicat
 	if err != nil {
 		return err
 	}
+	guard.InboxOf(ctx).Keep()
 	request, err := replicaRequestOf(first.GetStart())
 	if err != nil {
 		return err

@@ -36,8 +36,8 @@ func (s *tenantServer) FinishRestore(ctx context.Context, r *pembav1.FinishResto
 
 // ImportStore adds an authorization model to an OpenFGA store, and writes and deletes its tuples.
 func (s *tenantServer) ImportStore(ctx context.Context, r *pembav1.ImportStoreRequest) (*pembav1.ImportStoreResponse, error) {
-	if n := len(r.GetWrites()) + len(r.GetDeletes()); n > maxUpdates {
-		return nil, tooMany("writes", n, maxUpdates)
+	if n := len(r.GetWrites()) + len(r.GetDeletes()); n > authz.MaxUpdates {
+		return nil, tooMany("writes", n, authz.MaxUpdates)
 	}
 	request := authz.StoreImport{Tenant: r.GetTenant(), Restoring: r.GetRestoring(), Assertions: r.GetModel().GetAssertions()}
 	if m := r.GetModel(); m != nil {

@@ -16,8 +16,6 @@ import (
 const (
 	maxContextBytes  = 64 << 10 // bytes of caveat context in one check
 	maxItems         = 1000     // checks in one batch
-	maxContextual    = 100      // contextual tuples in one request
-	maxUpdates       = 10_000   // updates in one write
 	maxPreconditions = 100      // preconditions in one write
 	maxSchemaBytes   = 1 << 20  // bytes in the text of a schema
 	maxTokenBytes    = 256      // bytes in a consistency token
@@ -93,8 +91,8 @@ func contextualTuplesOf(ctx context.Context, ps []*pembav1.Tuple) ([]tuple.Tuple
 	if len(ps) == 0 {
 		return nil, nil
 	}
-	if len(ps) > maxContextual {
-		return nil, tooMany(field, len(ps), maxContextual)
+	if len(ps) > authz.MaxContextual {
+		return nil, tooMany(field, len(ps), authz.MaxContextual)
 	}
 	ts := make([]tuple.Tuple, len(ps))
 	for i, p := range ps {

@@ -59,8 +59,8 @@ func writeRequestOf(ctx context.Context, r *pembav1.WriteRequest) (authz.WriteRe
 	switch updates, preconditions := len(r.GetUpdates()), len(r.GetPreconditions()); {
 	case updates == 0:
 		return request, missing("updates", "send at least one update")
-	case updates > maxUpdates:
-		return request, tooMany("updates", updates, maxUpdates)
+	case updates > authz.MaxUpdates:
+		return request, tooMany("updates", updates, authz.MaxUpdates)
 	case preconditions > maxPreconditions:
 		return request, tooMany("preconditions", preconditions, maxPreconditions)
 	}

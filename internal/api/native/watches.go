@@ -12,10 +12,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-const (
-	maxWatchTypes = 100 // object types in one request
-	watchBatch    = 512 // changes in one message
-)
+// watchBatch limits the changes in one message.
+const watchBatch = 512
 
 // Watch streams the changes to a tenant until the client cancels the call. The first message
 // carries only the token at which the watch starts.
@@ -47,8 +45,8 @@ func watchRequestOf(r *pembav1.WatchRequest) (authz.WatchRequest, error) {
 	switch {
 	case len(request.From) > maxTokenBytes:
 		return request, tooLong("from", len(request.From), maxTokenBytes)
-	case len(request.Types) > maxWatchTypes:
-		return request, tooMany("object_types", len(request.Types), maxWatchTypes)
+	case len(request.Types) > authz.MaxFilters:
+		return request, tooMany("object_types", len(request.Types), authz.MaxFilters)
 	}
 	for i, typ := range request.Types {
 		if !tuple.ValidType(typ) {

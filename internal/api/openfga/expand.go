@@ -11,13 +11,10 @@ import (
 	"github.com/pemba-authz/pemba/schema"
 )
 
-// maxExpandNodes limits the tuples and operators of an expansion.
-const maxExpandNodes = 100_000
-
 // Expand returns the definition of a relation as a tree whose leaves hold the object's tuples. It does
 // not expand other relations, and it ignores the conditions of tuples.
 func (s *server) Expand(ctx context.Context, r *fga.ExpandRequest) (*fga.ExpandResponse, error) {
-	q := authz.ExpandRequest{Permission: r.GetTupleKey().GetRelation(), Shallow: true, MaxNodes: maxExpandNodes}
+	q := authz.ExpandRequest{Permission: r.GetTupleKey().GetRelation(), Shallow: true, MaxNodes: authz.MaxExpandNodes}
 	if q.Permission == "" {
 		return nil, Missing("tuple_key.relation")
 	}

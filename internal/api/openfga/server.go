@@ -43,7 +43,6 @@ const MaxItems = 10_000
 
 // These are the limits on requests.
 const (
-	maxContextual   = 100 // contextual tuples in one check or list
 	defaultPageSize = 50
 	maxRequestBytes = 4 << 20
 	// maxModelRequestBytes is higher, because a model is several times as long in JSON as in protobuf.

@@ -137,8 +137,8 @@ func tupleOf(ctx context.Context, key *fga.TupleKey) (t tuple.Tuple, err *authz.
 // first.
 func contextualOf(ctx context.Context, keys []*fga.TupleKey) (tuples []tuple.Tuple, err *authz.Error) {
 	const field = "contextual_tuples"
-	if len(keys) > maxContextual {
-		return nil, TooMany(field, len(keys), maxContextual)
+	if len(keys) > authz.MaxContextual {
+		return nil, TooMany(field, len(keys), authz.MaxContextual)
 	}
 	for i, key := range keys {
 		t, err := tupleOf(ctx, key)

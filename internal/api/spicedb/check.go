@@ -15,9 +15,6 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// maxChecks limits the number of checks in one bulk request.
-const maxChecks = 10_000
-
 // A checkMessage is a message that describes one check: a CheckPermissionRequest or an item of a bulk
 // request.
 type checkMessage interface {
@@ -106,8 +103,8 @@ func (s *permissionServer) CheckBulkPermissions(ctx context.Context, r *v1.Check
 // invalid context fails the whole request.
 func (s *permissionServer) checkBulk(ctx context.Context, r *v1.CheckBulkPermissionsRequest, withTraces bool) (*v1.CheckBulkPermissionsResponse, error) {
 	items := r.GetItems()
-	if len(items) > maxChecks {
-		return nil, tooMany(tooManyChecks, "check", len(items), maxChecks)
+	if len(items) > authz.MaxBulkChecks {
+		return nil, tooMany(tooManyChecks, "check", len(items), authz.MaxBulkChecks)
 	}
 	questions := make([]authz.Question, len(items))
 	for i, item := range items {

@@ -13,12 +13,10 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// maxTreeNodes limits the size of an expansion. The native API has the same limit.
-const maxTreeNodes = 100_000
-
 func (s *permissionServer) ExpandPermissionTree(ctx context.Context, r *v1.ExpandPermissionTreeRequest) (reply *v1.ExpandPermissionTreeResponse, err error) {
 	request := authz.ExpandRequest{
-		Tenant: s.begin(ctx), Object: objectOf(r.GetResource()), Permission: r.GetPermission(), Depth: maxLevels, KeepUsersets: true, MaxNodes: maxTreeNodes,
+		Tenant: s.begin(ctx), Object: objectOf(r.GetResource()), Permission: r.GetPermission(),
+		Depth: maxLevels, KeepUsersets: true, MaxNodes: authz.MaxExpandNodes,
 	}
 	request.Consistency, err = consistencyOf(r.GetConsistency())
 	if err != nil {

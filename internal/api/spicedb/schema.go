@@ -97,11 +97,9 @@ func (s *schemaServer) ReflectSchema(ctx context.Context, r *v1.ReflectSchemaReq
 // schemaFilters select the parts of a schema by prefixes of their names.
 type schemaFilters []*v1.ReflectionSchemaFilter
 
-const maxSchemaFilters = 100
-
 func (fs schemaFilters) validate() error {
-	if len(fs) > maxSchemaFilters {
-		return tooMany(tooManyFilters, "filter", len(fs), maxSchemaFilters)
+	if len(fs) > authz.MaxFilters {
+		return tooMany(tooManyFilters, "filter", len(fs), authz.MaxFilters)
 	}
 	for i, f := range fs {
 		hasDefinition := f.GetOptionalDefinitionNameFilter() != ""

@@ -15,9 +15,6 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// maxWatchFilters limits the number of filters or object types in a Watch request.
-const maxWatchFilters = 200
-
 type watchServer struct {
 	v1.UnimplementedWatchServiceServer
 	base
@@ -72,8 +69,8 @@ func (s *watchServer) requestOf(ctx context.Context, r *v1.WatchRequest) (reques
 	if len(request.Types) > 0 && len(filters) > 0 {
 		return request, invalid("optional_object_types", "the request has both object types and filters", "send only one of them")
 	}
-	if n := len(request.Types) + len(filters); n > maxWatchFilters {
-		return request, tooMany(tooManyFilters, "filter", n, maxWatchFilters)
+	if n := len(request.Types) + len(filters); n > authz.MaxFilters {
+		return request, tooMany(tooManyFilters, "filter", n, authz.MaxFilters)
 	}
 	for i, typ := range request.Types {
 		if err := (tuple.Filter{Type: typ}).Validate(); err != nil {

@@ -18,11 +18,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// These limit the number of updates and preconditions in one write.
-const (
-	maxUpdates       = 10_000
-	maxPreconditions = 1000
-)
+// maxPreconditions limits the preconditions of one write.
+const maxPreconditions = 1000
 
 func (s *permissionServer) WriteRelationships(ctx context.Context, r *v1.WriteRelationshipsRequest) (_ *v1.WriteRelationshipsResponse, err error) {
 	request := authz.WriteRequest{Tenant: s.begin(ctx), Metadata: jsonOf(r.GetOptionalTransactionMetadata())}
@@ -42,8 +39,8 @@ func (s *permissionServer) WriteRelationships(ctx context.Context, r *v1.WriteRe
 }
 
 func updatesOf(ctx context.Context, messages []*v1.RelationshipUpdate) (updates []authz.Update, err error) {
-	if len(messages) > maxUpdates {
-		return nil, tooMany(tooManyUpdates, "update", len(messages), maxUpdates)
+	if len(messages) > authz.MaxUpdates {
+		return nil, tooMany(tooManyUpdates, "update", len(messages), authz.MaxUpdates)
 	}
 	updates = make([]authz.Update, len(messages))
 	for i, u := range messages {

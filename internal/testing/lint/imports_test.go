@@ -73,7 +73,7 @@ var plan = []row{
 	{"graph/reason", 2, []string{"graph", "schema", "store", "tuple"}},
 	{"graph/review", 2, []string{"graph", "schema", "store", "tuple", "internal/system/pace"}},
 	{"graph", 2, []string{"schema", "store", "tuple", "internal/system/pace", "internal/system/prefetch"}},
-	{"internal/decisionlog", 1, []string{"tuple", "internal/system"}},
+	{"internal/decisionlog", 1, []string{"tuple", "internal/system", "internal/work"}},
 	{"schema/generate", 1, []string{"schema"}},
 	{"schema", 1, []string{"tuple", "internal/system/pace"}},
 	{"store", 1, []string{"tuple", "internal/clock", "internal/system/prefetch", "internal/work"}},

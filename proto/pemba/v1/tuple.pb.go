@@ -308,7 +308,7 @@ type TupleFilter struct {
 	// Up to 1,000 IDs, of which the object must have one. It requires type, and replaces id. Only
 	// TupleService.Read accepts it.
 	Ids []string `protobuf:"bytes,6,rep,name=ids,proto3" json:"ids,omitempty"`
-	// Up to 100 relations, of which the tuple must have one. It requires type, and replaces relation.
+	// Up to 200 relations, of which the tuple must have one. It requires type, and replaces relation.
 	// Only TupleService.Read accepts it.
 	Relations     []string `protobuf:"bytes,7,rep,name=relations,proto3" json:"relations,omitempty"`
 	unknownFields protoimpl.UnknownFields

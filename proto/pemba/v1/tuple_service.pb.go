@@ -2135,7 +2135,7 @@ type WatchRequest struct {
 	// now, and the first message has the current token. Changes that are older than the history come
 	// from the audit trail. If it lacks a change, or its context or metadata, the reason is TOKEN_TOO_OLD.
 	From string `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
-	// Up to 100 types. If there are any, only changes of tuples with objects of these types are sent.
+	// Up to 200 types. If there are any, only changes of tuples with objects of these types are sent.
 	ObjectTypes []string `protobuf:"bytes,3,rep,name=object_types,json=objectTypes,proto3" json:"object_types,omitempty"`
 	// If set, only changes of tuples that match are sent. Tuples must match both object_types and
 	// filter. Changes of the schema are always sent.
