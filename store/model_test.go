@@ -90,7 +90,7 @@ func (m *model) expect(c Command, horizon uint64, now int64) Code {
 }
 
 // modelVersions is the tests' value for Options.MaxVersions. It is so low that tenants are sometimes full.
-const modelVersions = 63
+const modelVersions = reservedShare
 
 func (m *model) hasCapacity(c Command, horizon uint64) bool {
 	versions, creates := m.created, 0
@@ -104,7 +104,10 @@ func (m *model) hasCapacity(c Command, horizon uint64) bool {
 			creates++
 		}
 	}
-	return versions+creates <= modelVersions || creates == 0
+	if c.Revokes {
+		return versions+creates <= modelVersions || creates == 0
+	}
+	return versions+creates <= modelVersions-1 || creates == 0
 }
 
 // updateAll applies updates to tuples. OpReplace also deletes expired tuples.

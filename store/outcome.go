@@ -28,7 +28,7 @@ const (
 	// CodeRequestReused means that the request ID was already used for a different write.
 	CodeRequestReused
 	// CodeRequestTooOld means that the request ID is older than RequestWindow, or that its tenant had
-	// to drop outcomes early. See Options.MaxRequests.
+	// to drop outcomes early. See Options.MaxRequests and Command.ForgetsRequests.
 	CodeRequestTooOld
 	// CodeHorizon means that Preconditions[Index].Since is below the horizon, or too far back for
 	// PreNoneWritten.

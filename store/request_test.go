@@ -65,8 +65,8 @@ func TestRequests_AFloodShortensOnlyItsOwnWindow(t *testing.T) {
 		r.now += 100 * time.Millisecond
 		// The IDs lie in the future, so a shared floor would refuse even new IDs of other tenants.
 		r.apply(r.request("shop", r.now+requestSkew))
-		if got := r.store.Stats().Requests; got > fewRequests {
-			t.Fatalf("got %d outcomes, want at most %d", got, fewRequests)
+		if got := r.store.Stats().Requests; got > len(kept)+fewRequests {
+			t.Fatalf("got %d outcomes, want at most %d", got, len(kept)+fewRequests)
 		}
 	}
 	r.restart()
@@ -83,16 +83,49 @@ func TestRequests_AFloodShortensOnlyItsOwnWindow(t *testing.T) {
 	}
 }
 
-func TestRequests_AreBoundedWithManyTenants(t *testing.T) {
-	r := newRequester(t)
-	for i := range 3 * fewRequests {
-		name := fmt.Sprint("t", i)
-		r.apply(Command{Kind: KindCreateTenant, Tenant: name})
-		r.apply(r.request(name, r.now))
+func TestRequests_ReplaceOlderOnesIfTheCommandSaysSo(t *testing.T) {
+	r := newRequester(t, "shop")
+	r.store.opts.MaxRequests = maxRequests
+	var all []Command
+	for range 4 * minRequests {
+		r.now += 50 * time.Millisecond
+		c := r.request("shop", r.now)
+		c.ForgetsRequests = true
+		if out := r.apply(c); out.Code != OK {
+			t.Fatalf("a new ID: got %+v, want OK", out)
+		}
+		all = append(all, c)
 	}
 	r.restart()
-	if got := r.store.Stats().Requests; got != fewRequests {
-		t.Errorf("got %d outcomes, want %d", got, fewRequests)
+	if got := r.store.Stats().Requests; got != minRequests {
+		t.Errorf("got %d outcomes, want %d", got, minRequests)
+	}
+	for i, c := range all {
+		isKept := i >= len(all)-minRequests
+		if out := r.apply(c); out.Replayed != isKept || (out.Code == CodeRequestTooOld) == isKept {
+			t.Fatalf("retry %d: got %+v, want a replay of the newest IDs, and CodeRequestTooOld for the others", i, out)
+		}
+	}
+}
+
+func TestRequests_WithLongDetailsReplaceSeveralOlderOnes(t *testing.T) {
+	r := newRequester(t, "shop")
+	r.store.opts.MaxRequests = maxRequests
+	for range 20 * minRequests {
+		r.apply(r.request("shop", r.now))
+	}
+	before := r.store.Size()
+	for range minRequests {
+		r.now += time.Millisecond
+		c := r.request("shop", r.now)
+		c.Updates = write(t, OpDelete, fmt.Sprintf("doc:%01000d#viewer@user:ann", 0)).Updates
+		c.ForgetsRequests, c.RefuseAbsent = true, true
+		if out := r.apply(c); out.Code != CodeAbsent {
+			t.Fatalf("got %+v, want CodeAbsent", out)
+		}
+	}
+	if got := r.store.Size(); got > before {
+		t.Errorf("got %d bytes, want at most the earlier %d", got, before)
 	}
 }
 
@@ -108,8 +141,8 @@ func TestRequests_EndWithTheirTenantOrTheirWindow(t *testing.T) {
 	}
 	r.now += RequestWindow + requestPeriod
 	r.apply(Command{Kind: KindWrite, Tenant: "opened"})
-	if got := r.store.requests; got.count != 0 || got.bytes != 0 || len(got.tenants) != 0 {
-		t.Errorf("got %+v after the window, want no outcomes", got)
+	if got := r.store.Stats().Requests; got != 0 {
+		t.Errorf("got %d outcomes after the window, want none", got)
 	}
 }
 

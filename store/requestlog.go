@@ -10,8 +10,7 @@ import (
 const requestPeriod = 10 * time.Second
 
 // A requestLog stores the outcomes of one tenant's requests. They are grouped by the time in their
-// IDs, so that any number of old outcomes can be dropped in one step. Only the writer accesses a
-// requestLog, and it changes the log only through the methods of requests.
+// IDs, so that any number of old outcomes can be dropped in one step. Only the writer accesses a requestLog.
 type requestLog struct {
 	// groups is ordered by period. No group is empty.
 	groups []*requestGroup
@@ -21,16 +20,12 @@ type requestLog struct {
 	// floor is the creation time of the newest request ID whose outcome was dropped early, in Unix
 	// nanoseconds. The tenant's IDs that were created at or before it are refused.
 	floor int64
-	// position is the index of the tenant in requests.tenants. It is valid while count is positive.
-	position int
 }
 
 // A requestGroup holds the outcomes whose request IDs were created in one period.
 type requestGroup struct {
 	// period is the creation time of the IDs, divided by requestPeriod.
 	period int64
-	// newest is the latest creation time of the IDs, in Unix nanoseconds.
-	newest int64
 	// entries is in the order of application. A Capture shares the elements, so they never change.
 	entries []*request
 	byKey   map[requestKey]*request
@@ -60,7 +55,6 @@ func (l *requestLog) add(q *request) {
 		l.groups = slices.Insert(l.groups, i, &requestGroup{period: q.created / int64(requestPeriod), byKey: map[requestKey]*request{}})
 	}
 	g := l.groups[i]
-	g.newest = max(g.newest, q.created)
 	g.entries = append(g.entries, q)
 	g.byKey[q.key] = q
 	g.bytes += q.bytes()
@@ -68,13 +62,34 @@ func (l *requestLog) add(q *request) {
 	l.bytes += q.bytes()
 }
 
-// drop removes the group with the index i and returns it.
-func (l *requestLog) drop(i int) *requestGroup {
-	g := l.groups[i]
+// drop removes the group with the index i.
+func (l *requestLog) drop(i int) {
+	l.count -= len(l.groups[i].entries)
+	l.bytes -= l.groups[i].bytes
 	l.groups = slices.Delete(l.groups, i, i+1)
-	l.count -= len(g.entries)
-	l.bytes -= g.bytes
-	return g
+}
+
+// limit forgets the oldest outcomes until at most maxCount remain. The tenant then refuses their IDs.
+func (l *requestLog) limit(maxCount int, now int64) {
+	for l.count > maxCount {
+		last := len(l.groups) - 1
+		if l.groups[last].entries[0].created > now+int64(RequestWindow) {
+			// These IDs are from a time when the clocks were ahead. They must not displace current IDs.
+			l.drop(last)
+			continue
+		}
+		g := l.groups[0]
+		q := g.entries[0]
+		l.floor = max(l.floor, q.created)
+		g.entries = g.entries[1:]
+		delete(g.byKey, q.key)
+		g.bytes -= q.bytes()
+		l.count--
+		l.bytes -= q.bytes()
+		if len(g.entries) == 0 {
+			l.drop(0)
+		}
+	}
 }
 
 // limitFloor lowers a floor that has risen while the clocks were ahead, and would refuse all new IDs. Outcomes that

@@ -79,6 +79,20 @@ func (s *Store) Holding(tenant string, owner work.Owner) int64 {
 	return g.heldBytes() + ts.requests.bytes
 }
 
+// LargestHolding returns the highest Holding of any owner. A tenant that organizations share is not an owner.
+func (s *Store) LargestHolding() (largest int64) {
+	s.eachTenant(func(ts *tenantState) {
+		g := ts.gen.Load()
+		if len(g.owners.accounts) == 0 {
+			largest = max(largest, g.heldBytes()+ts.requests.bytes)
+		}
+		for _, account := range g.owners.accounts {
+			largest = max(largest, account.held)
+		}
+	})
+	return largest
+}
+
 // OwnerSize estimates the memory, in bytes, of an owner's tuples and records with their history. The
 // size of a tenant includes its symbols, the outcomes of its requests, and its organizations. Unlike
 // Holding, the result falls as soon as the horizon passes a deletion, without waiting for a compaction.
@@ -108,13 +122,13 @@ func (s *Store) OwnerSize(tenant string, owner work.Owner) int64 {
 }
 
 // Growth estimates the number of bytes that c adds to its owner's size. It is 0 if c only deletes
-// and has no request ID.
+// and adds no request ID.
 func (c *Command) Growth() int64 {
 	size := int64(0)
 	if c.Kind == KindCreateTenant {
 		size += tenantBytes
 	}
-	if c.RequestID != "" {
+	if c.RequestID != "" && !c.ForgetsRequests {
 		size += requestBytes + int64(len(c.Actor))
 	}
 	for i := range c.Updates {

@@ -219,8 +219,8 @@ func TestApply_LimitsCountRetainedHistory(t *testing.T) {
 }
 
 func TestApply_FullTenantAcceptsDeletions(t *testing.T) {
-	const room = 100
-	s := New(Options{MaxVersions: room})
+	// With this limit, two versions are reserved for writes that revoke access.
+	s := New(Options{MaxVersions: 2 * reservedShare})
 	apply(t, s, 1, Command{Kind: KindInit, ClusterID: "c", Tenant: "default"})
 	rev := uint64(1)
 	try := func(c Command) Code {
@@ -233,8 +233,11 @@ func TestApply_FullTenantAcceptsDeletions(t *testing.T) {
 		}
 		return texts
 	}
+	const room = 2*reservedShare - 2
 	plain := write(t, OpTouch, "doc:b#viewer@user:x")
 	swap := write(t, OpDelete, "doc:a#viewer@user:0", "doc:a#viewer@user:gone")
+	bans := write(t, OpTouch, "doc:b#banned@user:y", "doc:b#banned@user:z")
+	bans.Revokes = true
 	swap.Updates = append(swap.Updates, write(t, OpTouch, "doc:b#viewer@user:y").Updates...)
 	for i, step := range []struct {
 		c    Command
@@ -242,9 +245,11 @@ func TestApply_FullTenantAcceptsDeletions(t *testing.T) {
 	}{
 		{write(t, OpTouch, users(0, room)...), OK},
 		{plain, CodeExhausted},
-		{swap, CodeExhausted}, // a deletion makes no room for a grant
+		{swap, CodeExhausted}, // a deletion does not open the reserve to a grant
 		{write(t, OpReplace, "doc:a#viewer@user:x"), CodeExhausted},
-		{write(t, OpDelete, users(0, 1)...), OK},
+		{bans, OK},
+		{bans, CodeExhausted}, // the reserve is used up
+		{write(t, OpDelete, users(0, 3)...), OK},
 		{plain, CodeExhausted}, // views can still see the deleted tuples
 		{Command{Kind: KindHorizon, Horizon: 100}, OK},
 		{plain, OK},

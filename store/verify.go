@@ -27,17 +27,14 @@ func (s *Store) Verify() error {
 			return fmt.Errorf("verify tenant %q: %w", ts.info.Name, err)
 		}
 	}
-	return s.requests.verify(st)
+	return verifyRequests(st)
 }
 
-// verify checks that each stored request is found by its ID, and that the totals agree with the tenants.
-func (r *requests) verify(st *state) error {
-	count := 0
+// verifyRequests checks that each stored request is found by its ID, and that the tenants count them correctly.
+func verifyRequests(st *state) error {
 	for ts := range st.tenants.all() {
 		l := &ts.requests
-		if l.count > 0 && (l.position >= len(r.tenants) || r.tenants[l.position] != ts) {
-			return fmt.Errorf("verify: the requests of tenant %q are not counted", ts.info.Name)
-		}
+		count := 0
 		for _, g := range l.groups {
 			count += len(g.entries)
 			for _, q := range g.entries {
@@ -46,9 +43,9 @@ func (r *requests) verify(st *state) error {
 				}
 			}
 		}
-	}
-	if count != r.count {
-		return fmt.Errorf("verify: %d request IDs are counted, and %d are kept", r.count, count)
+		if count != l.count {
+			return fmt.Errorf("verify: tenant %q counts %d request IDs, and keeps %d", ts.info.Name, l.count, count)
+		}
 	}
 	return nil
 }
