@@ -143,7 +143,7 @@ func TestMemory_OneOwnerLeavesRoomForOthers(t *testing.T) {
 	}
 }
 
-func TestMemory_ANewLeaderRenewsOnlyAPartOfTheReserve(t *testing.T) {
+func TestMemory_ANewLeaderDoesNotRenewTheReserve(t *testing.T) {
 	withSharedStore(t, func(s *sharedStore) {
 		s.create("hog")
 		s.create("bank")
@@ -153,28 +153,47 @@ func TestMemory_ANewLeaderRenewsOnlyAPartOfTheReserve(t *testing.T) {
 			_ = s.fill(hog, true)
 		}
 		_ = s.fill(hog, false)
-		for range 4 {
+		for range 10 {
 			changeLeaderAndBan()
 		}
-		s.wantRoom(bank, false)
+		s.wantFilled("bans under many leaders", afterBans)
 		for range 20 {
 			changeLeaderAndBan()
 		}
-		s.wantFilled("bans under many leaders", 0.72)
+		s.wantRoom(bank, false)
 		s.wantRoom(bank, true)
 	})
 }
 
+func TestMemory_BansLeaveRoomForGrantsInAStoreThatOthersHaveHalfFilled(t *testing.T) {
+	withSharedStore(t, func(s *sharedStore) {
+		for _, tenant := range []string{"hog", "bank", "shop"} {
+			s.create(tenant)
+		}
+		for s.store.Size() < sharedLimit*4/10 {
+			_ = s.try(s.command(work.Tenant("shop"), 50, false))
+		}
+		_ = s.fill(hog, false)
+		for range 3 {
+			s.memory.ledger = admission.Ledger{Store: s.store, Measure: s.memory.measureFullest}
+			_ = s.fill(hog, true)
+		}
+		s.wantRoom(bank, false)
+	})
+}
+
 // One write can take a sixth of a tenant's size, if it makes many rows outgrow their pages.
-func TestMemory_AnOwnerFarAboveItsShareCanRevoke(t *testing.T) {
+func TestMemory_AnOwnerFarAboveItsShareCanRevokeAndBlocksNobody(t *testing.T) {
 	withSharedStore(t, func(s *sharedStore) {
 		s.create("hog")
+		s.create("bank")
 		_ = s.fill(hog, false)
 		underestimated := s.command(hog, 1500, false)
 		underestimated.IsExempt = true
 		propose(s.t, s.Node, underestimated)
 		s.memory.ledger.Expire()
 		s.wantRoom(hog, true)
+		s.wantRoom(bank, false)
 	})
 }
 

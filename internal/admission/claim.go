@@ -32,6 +32,9 @@ type Claim struct {
 	growth, limit, compiledSize int64
 	// revokes says that the command only takes access away or only deletes.
 	revokes bool
+	// mayUseReserve says that the command revokes by adding data. A deletion needs memory only for its request ID,
+	// which can replace an older one.
+	mayUseReserve bool
 
 	// isInFlight is set from Ledger.Admit until Ledger.Settle.
 	isInFlight bool
@@ -49,7 +52,8 @@ func ClaimOf(c *store.Command, data []byte) Claim {
 	}
 	return Claim{
 		owner: c.Owner(), tenant: c.Tenant, data: data,
-		growth: c.Growth(), limit: c.Limit, compiledSize: c.CompiledSize, revokes: c.OnlyRevokes(),
+		growth: c.Growth(), limit: c.Limit, compiledSize: c.CompiledSize,
+		revokes: c.OnlyRevokes(), mayUseReserve: c.Revokes && c.AddsData(),
 	}
 }
 

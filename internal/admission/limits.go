@@ -3,6 +3,7 @@ package admission
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"sync"
 	"time"
 
@@ -12,9 +13,10 @@ import (
 )
 
 const (
-	// MinLimit is the smallest limit that operators can give a tenant, in bytes.
+	// MinLimit is the smallest limit that operators can give a tenant, in bytes. It is also how much an owner
+	// may take from the reserve.
 	MinLimit = 64 << 10
-	// Revocations may exceed a limit by that limit divided by excessDivisor, and at least by MinLimit.
+	// Revocations may exceed a limit by that limit divided by excessDivisor.
 	excessDivisor = 8
 	// In each logPeriod, an owner may add logFactor times its limit to the log.
 	logFactor = 2
@@ -23,32 +25,25 @@ const (
 
 // Limits enforces the limits of owners on one node. The zero value is ready for use. It is safe for concurrent use.
 type Limits struct {
-	// mu guards the fields below, and the accounts.
+	// mu guards the fields below.
 	mu       sync.Mutex
-	accounts map[work.Owner]*account
-	// periodEnd is when the counts of the log start again.
+	accounts map[accountKey]account
+	// periodEnd is when the accounts start again.
 	periodEnd time.Time
+	// reserve lets an owner revoke although it is far above its limit, because an operator has lowered that.
+	reserve reserve
 }
 
-// An account describes an owner that has a limit. It starts afresh when an operator changes the limit.
+// An accountKey includes the limit, so that an account starts again when an operator changes the limit.
+type accountKey struct {
+	owner work.Owner
+	limit int64
+}
+
+// An account counts the bytes that an owner has added to the log in this period.
 type account struct {
-	// limit and size are those that the owner had at its last command.
-	limit, size int64
-	// base is the size from which the excess for revocations counts. It is above the limit if the owner was
-	// already larger when it got the limit.
-	base int64
-	// logged is what the owner has added to the log in this period, in bytes.
-	logged int64
-	// failed is the bytes of the deletions beyond the limit that have failed in this period.
-	failed int64
-}
-
-// excess returns by how many bytes c may exceed a limit.
-func (c *Claim) excess(limit int64) int64 {
-	if !c.revokes {
-		return 0
-	}
-	return max(limit/excessDivisor, MinLimit)
+	// logged counts the commands within the limit, and failed counts the deletions beyond it that have failed.
+	logged, failed int64
 }
 
 // RequireWithinLimit returns the error that the limit of c's owner would cause if c were proposed now. It is for
@@ -75,21 +70,29 @@ func (c *Claim) requireSize(size, maxSize int64) error {
 
 // require returns an error if c would exceed the limit of its owner, which has the given size in s.
 func (l *Limits) require(s *store.Store, c *Claim, size int64) error {
-	l.mu.Lock()
-	a := l.accountOf(c, size)
-	a.size = size
-	a.base = max(a.limit, min(a.base, size))
-	current, periodEnd := *a, l.periodEnd
-	l.mu.Unlock()
-
+	a, periodEnd := l.add(c, account{})
 	maxSize := c.limit
 	if c.revokes {
-		maxSize = current.base + c.excess(c.limit)
+		maxSize += c.limit / excessDivisor
 	}
-	err := cmp.Or(c.requireSize(size, maxSize), c.requireLog(current.logged, periodEnd))
-	c.isOverLimit = err != nil && c.deletesStored(s, current.failed < MinLimit)
+	sizeErr, logErr := c.requireSize(size, maxSize), c.requireLog(a.logged, periodEnd)
+	err := cmp.Or(sizeErr, logErr)
+	c.isOverLimit = err != nil && c.deletesStored(s, a.failed < MinLimit)
 	if c.isOverLimit {
 		return nil
+	}
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if size+c.growth <= c.limit {
+		l.reserve.release(c.owner)
+	}
+	if sizeErr != nil && logErr == nil && c.mayUseReserve {
+		l.reserve.refund(c.owner, size)
+		// The limits have no total that owners would have to divide.
+		if l.reserve.take(c.owner, c.growth, math.MaxInt32, MinLimit) {
+			return nil
+		}
 	}
 	return err
 }
@@ -97,7 +100,10 @@ func (l *Limits) require(s *store.Store, c *Claim, size int64) error {
 // requireLog returns an error if c's owner, which has added logged bytes to the log in this period, may not add c.
 func (c *Claim) requireLog(logged int64, periodEnd time.Time) error {
 	maxLogged := logFactor * c.limit
-	if c.isLogged || logged+c.logBytes() <= maxLogged+c.excess(maxLogged) {
+	if c.revokes {
+		maxLogged += max(maxLogged/excessDivisor, MinLimit)
+	}
+	if c.isLogged || logged+c.logBytes() <= maxLogged {
 		return nil
 	}
 	return &member.StoreFullError{
@@ -107,32 +113,16 @@ func (c *Claim) requireLog(logged int64, periodEnd time.Time) error {
 	}
 }
 
-// accountOf returns the account of c's owner, which has the given size. The caller must hold l.mu.
-func (l *Limits) accountOf(c *Claim, size int64) *account {
-	if now := time.Now(); !now.Before(l.periodEnd) {
-		l.periodEnd = now.Add(logPeriod)
-		// An owner above its limit keeps its base, or it would get another eighth in each period.
-		kept := map[work.Owner]*account{}
-		for owner, a := range l.accounts {
-			if a.size > a.limit {
-				kept[owner] = &account{limit: a.limit, size: a.size, base: a.base}
-			}
-		}
-		l.accounts = kept
-	}
-	a := l.accounts[c.owner]
-	if a == nil || a.limit != c.limit {
-		a = &account{limit: c.limit, base: size}
-		l.accounts[c.owner] = a
-	}
-	return a
-}
-
-// update changes the account of an owner, if it has one.
-func (l *Limits) update(owner work.Owner, change func(*account)) {
+// add adds to the account of c's owner. It returns the sum, and the end of the period.
+func (l *Limits) add(c *Claim, more account) (account, time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if a := l.accounts[owner]; a != nil {
-		change(a)
+	if now := time.Now(); !now.Before(l.periodEnd) {
+		l.periodEnd = now.Add(logPeriod)
+		l.accounts = map[accountKey]account{}
 	}
+	key := accountKey{c.owner, c.limit}
+	sum := account{logged: l.accounts[key].logged + more.logged, failed: l.accounts[key].failed + more.failed}
+	l.accounts[key] = sum
+	return sum, l.periodEnd
 }

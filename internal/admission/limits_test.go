@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -75,7 +76,7 @@ func TestLimits_RevocationsMayExceedTheSizeByAnEighth(t *testing.T) {
 				ban.Revokes = true
 				return ban
 			})
-			wantAbout(t, "bans", s.Store.OwnerSize("shop", grant.Owner()), shopLimit*9/8)
+			wantAbout(t, "bans", s.Store.OwnerSize("shop", grant.Owner()), shopLimit*9/8+MinLimit)
 			fenced := update(store.OpDelete, hour)
 			fenced.Revokes = true
 			fenced.Records = []store.RecordUpdate{{Key: "fence", Value: make([]byte, 50)}}
@@ -107,4 +108,19 @@ func TestLimits_CoverTheLogOfEachHour(t *testing.T) {
 			<-time.After(logPeriod)
 		}
 	})
+}
+
+func TestLimits_ANewLeaderDoesNotRenewTheEighth(t *testing.T) {
+	const limit = 4 * shopLimit
+	s := newShop()
+	owner := work.Tenant("shop")
+	for leader := range 3 {
+		s.Limits = &Limits{}
+		s.repeat(t, func(i int) store.Command {
+			ban := update(store.OpTouch, 10_000*leader+i)
+			ban.Revokes, ban.Limit = true, limit
+			return ban
+		})
+	}
+	wantAbout(t, "bans", s.Store.OwnerSize("shop", owner), limit*9/8+3*MinLimit)
 }

@@ -7,10 +7,13 @@ import (
 )
 
 const (
-	// The reserve of a full memory is its capacity divided by memoryReserveDivisor.
-	memoryReserveDivisor = 32
-	// The history of deletions can make the data larger than the capacity and the reserve together. Revocations end
-	// when the excess reaches the capacity divided by maxExcessDivisor.
+	// Revocations may exceed an owner's share by that share divided by shareExcessDivisor. That is less than half of
+	// what the share leaves to the other owners.
+	shareExcessDivisor = 32
+	// Beyond that, an owner may take the capacity divided by reserveDivisor from the reserve.
+	reserveDivisor = 1024
+	// The history of deletions can make the data larger than the capacity. So the reserve ends only when the
+	// excess reaches the capacity divided by maxExcessDivisor.
 	maxExcessDivisor = 4
 
 	// MinRetention is the shortest history retention that a lack of memory can cause.

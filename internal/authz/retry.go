@@ -37,32 +37,25 @@ func (s *Service) Retrying() *Service {
 // replicate proposes c and returns its outcome. In a Retrying service, it repeats a write whose outcome
 // is unknown.
 func (s *Service) replicate(ctx context.Context, c store.Command) (store.Outcome, error) {
-	out, err := s.replicateWithRetries(ctx, c)
-	if !errors.Is(err, member.ErrStoreFull) || c.RequestID == "" && !s.retries {
+	if s.retries && c.Kind == store.KindWrite && c.RequestID == "" {
+		return s.replicateWithRetries(ctx, c)
+	}
+	out, err := s.replicateOnce(ctx, c)
+	if c.RequestID == "" || !errors.Is(err, member.ErrStoreFull) {
 		return out, err
 	}
-	if c.RequestID != "" {
-		// The refusal would be wrong if an earlier attempt has succeeded.
-		if err := s.readIndex(ctx); err != nil {
-			return store.Outcome{}, err
-		}
-		if earlier, ok := s.earlierOutcome(&c); ok {
-			return earlier, nil
-		}
+	// The refusal would be wrong if an earlier attempt has succeeded.
+	if err := s.readIndex(ctx); err != nil {
+		return store.Outcome{}, err
 	}
-	if c.AddsData() {
-		return out, err
+	if earlier, ok := s.earlierOutcome(&c); ok {
+		return earlier, nil
 	}
-	// Without a request ID, a deletion needs no memory. The store then does not recognize a repetition.
-	c.RequestID = ""
-	return s.replicateOnce(ctx, c)
+	return out, err
 }
 
-// replicateWithRetries works like replicate, but returns every refusal for lack of room.
+// replicateWithRetries gives c a request ID, and proposes it until its outcome is known.
 func (s *Service) replicateWithRetries(ctx context.Context, c store.Command) (store.Outcome, error) {
-	if !s.retries || c.Kind != store.KindWrite || c.RequestID != "" {
-		return s.replicateOnce(ctx, c)
-	}
 	ctx, cancel := context.WithTimeout(ctx, maxRetryTime)
 	defer cancel()
 	c.RequestID = s.newRequestID()

@@ -2,8 +2,10 @@ package authz
 
 import (
 	"context"
+	"errors"
 	"time"
 
+	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -36,7 +38,7 @@ func limitWait(ctx context.Context) (context.Context, context.CancelFunc) {
 	return ctx, func() {}
 }
 
-// replicateOnce proposes c within a tracing span, and does not retry.
+// replicateOnce proposes c within a tracing span, and does not repeat it after an unknown outcome.
 func (s *Service) replicateOnce(ctx context.Context, c store.Command) (store.Outcome, error) {
 	if err := s.checkNotRecovered(); err != nil {
 		return store.Outcome{}, err
@@ -56,6 +58,11 @@ func (s *Service) replicateOnce(ctx context.Context, c store.Command) (store.Out
 	ctx, done := s.startSpan(ctx, "propose")
 	c.CorrelationID = s.correlationID(ctx)
 	out, err := s.node.Propose(ctx, c)
+	if errors.Is(err, member.ErrStoreFull) && c.RequestID != "" && c.OnlyRevokes() {
+		// A revocation must not fail for the memory of its request ID.
+		c.ForgetsRequests = true
+		out, err = s.node.Propose(ctx, c)
+	}
 	done(err)
 	return out, err
 }
