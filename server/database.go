@@ -17,7 +17,6 @@ import (
 	"github.com/pemba-authz/pemba/internal/pglog"
 	"github.com/pemba-authz/pemba/internal/system"
 	"github.com/pemba-authz/pemba/internal/system/faulty"
-	"github.com/pemba-authz/pemba/internal/system/gc"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -123,7 +122,6 @@ func (s *Server) openDatabase(ctx context.Context) (backend, error) {
 		RecoveryRecords:  map[string]func(string) []store.RecordUpdate{iam.Tenant: iam.RestoredRecords},
 		HistoryRetention: c.HistoryRetention,
 		MemoryLimit:      c.MemoryLimit,
-		Fragmentation:    gc.Fragmentation,
 		Version:          c.Version,
 		MaxDepth:         c.MaxDepth,
 		RoleCatalogue:    catalogue.Number,

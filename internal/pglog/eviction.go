@@ -3,6 +3,7 @@ package pglog
 import (
 	"cmp"
 	"context"
+	"math"
 	"slices"
 	"time"
 
@@ -12,48 +13,25 @@ import (
 // unusedAfter is the time without requests after which a log is evicted first, whoever has loaded it.
 const unusedAfter = 5 * time.Minute
 
-// fragmentationInterval is how often a node measures the fragmentation of its heap.
-const fragmentationInterval = 100 * time.Millisecond
-
-// An evictionRank orders logs for eviction. Within a rank, logs with followers go last, and the others in the
-// order of their last use.
-type evictionRank uint8
-
-const (
-	isUnused evictionRank = iota
-	// isAboveShare marks as many logs of a caller as exceed an equal share. So a caller that asks for one tenant
-	// after the other replaces its own logs.
-	isAboveShare
-	isWithinShare
-	// isKept marks the logs that may be evicted only while the kept ones exceed their part.
-	isKept
-)
-
 // A candidate is a log that may be evicted, with values that do not change during the sort.
 type candidate struct {
 	log          *Log
-	caller       work.Owner
 	size, usedAt int64
 	// followers is 1 if the log has any.
 	followers int32
-	rank      evictionRank
+	// rank is higher for logs that are evicted earlier.
+	rank int64
 }
 
-// evictWhenOver runs until ctx ends. It evicts logs when others have grown, or when the heap is fragmented.
+// evictWhenOver runs until ctx ends. It evicts logs when others have grown.
 func (n *Node) evictWhenOver(ctx context.Context) {
-	var measure <-chan time.Time
-	if n.config.Fragmentation != nil {
-		measure = time.Tick(fragmentationInterval)
-	}
 	for {
 		select {
 		case <-n.memory.isOver:
-		case <-measure:
-			n.memory.setFragmentation(n.config.Fragmentation())
+			n.makeRoom(work.Owner{}, 0)
 		case <-ctx.Done():
 			return
 		}
-		n.makeRoom(work.Owner{}, 0)
 	}
 }
 
@@ -74,8 +52,8 @@ func (n *Node) makeRoom(caller work.Owner, need int64) {
 			return
 		}
 		// A tenant that exceeds the target all by itself stays until another load needs room, or each request would load it.
-		isTooLarge := need == 0 && c.rank != isKept && c.size > m.shared() && c.size > m.part(tenantPercent)
-		if isTooLarge || c.rank == isKept && m.sum(forKept) <= m.part(keptPercent) {
+		isTooLarge := need == 0 && !c.log.isKept && c.size > m.shared() && c.size > m.part(tenantPercent)
+		if isTooLarge || c.log.isKept && m.sum(forKept) <= m.part(keptPercent) {
 			continue
 		}
 		n.counters.evictions.Add(1)
@@ -89,41 +67,35 @@ func (n *Node) makeRoom(caller work.Owner, need int64) {
 
 // rankLogs returns the logs that may be evicted, in that order. The caller is about to load need bytes.
 func (n *Node) rankLogs(caller work.Owner, need int64) []candidate {
-	type holding struct{ bytes, logs int64 }
-	held := map[work.Owner]holding{}
-	if need > 0 {
-		held[caller] = holding{need, 1}
-	}
 	var candidates []candidate
-	now := monotonic()
 	for l := range n.loaded() {
-		if !l.isEvictable() {
-			continue
+		if l.isEvictable() {
+			candidates = append(candidates, candidate{log: l, size: l.usage.size.Load(), usedAt: l.usedAt.Load(), followers: min(l.followers.Load(), 1)})
 		}
-		c := candidate{log: l, caller: l.usage.caller, size: l.usage.size.Load(), usedAt: l.usedAt.Load(), followers: min(l.followers.Load(), 1)}
-		c.rank = isUnused
-		if l.isKept {
-			c.rank = isKept
-		} else if c.followers > 0 || c.usedAt != 0 && now-c.usedAt < int64(unusedAfter) {
-			c.rank = isWithinShare
-			held[c.caller] = holding{held[c.caller].bytes + c.size, held[c.caller].logs + 1}
-		}
-		candidates = append(candidates, c)
 	}
 	slices.SortFunc(candidates, func(a, b candidate) int {
 		return cmp.Or(cmp.Compare(a.followers, b.followers), cmp.Compare(a.usedAt, b.usedAt))
 	})
 
-	share := n.memory.shared() / int64(max(len(held), 1))
-	for i := range candidates {
-		c := &candidates[i]
-		// A caller with a single tenant cannot make do with less, so only the last use counts for it.
-		if h := held[c.caller]; c.rank == isWithinShare && h.bytes > share && h.logs > 1 {
-			c.rank = isAboveShare
-			held[c.caller] = holding{h.bytes - c.size, h.logs - 1}
+	// held sums up the logs of each caller, beginning with the one that it needs most.
+	held := map[work.Owner]int64{caller: need}
+	now := monotonic()
+	for i, c := range slices.Backward(candidates) {
+		owner := c.log.usage.caller
+		switch {
+		case c.log.isKept:
+			candidates[i].rank = -1
+		case c.followers == 0 && (c.usedAt == 0 || now-c.usedAt >= int64(unusedAfter)):
+			candidates[i].rank = math.MaxInt64
+		default:
+			// A caller with a single tenant cannot make do with less, so only the last use counts for it.
+			if held[owner] > 0 && held[owner]+c.size > n.memory.part(callerPercent) {
+				candidates[i].rank = held[owner] + c.size
+			}
+			held[owner] += c.size
 		}
 	}
-	slices.SortStableFunc(candidates, func(a, b candidate) int { return cmp.Compare(a.rank, b.rank) })
+	slices.SortStableFunc(candidates, func(a, b candidate) int { return cmp.Compare(b.rank, a.rank) })
 	return candidates
 }
 

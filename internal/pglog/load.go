@@ -14,15 +14,10 @@ import (
 const (
 	// maxCallerLoads limits the names that one caller has asked for and that the node does not know yet.
 	maxCallerLoads = 32
-	// maxLargeLoads limits the large loads of one caller. A load is large above largeLoadBytes, or above
-	// the memory limit divided by largeLoadDivisor.
-	maxLargeLoads    = 2
+	// A caller has one large load at a time, because two could reserve all the memory. A load is large above
+	// largeLoadBytes, or above the memory limit divided by largeLoadDivisor.
 	largeLoadBytes   = 8 << 20
 	largeLoadDivisor = 256
-	// maxHugeLoads limits the huge loads of one caller, because two of them could reserve all the memory. A load is
-	// huge above the memory limit divided by hugeLoadDivisor.
-	maxHugeLoads    = 1
-	hugeLoadDivisor = 16
 )
 
 // A load holds what a log needs while it fills a new store. Only the log's worker uses it.
@@ -33,8 +28,8 @@ type load struct {
 	charge *charge
 	// covered is the size of the tenant for which charge suffices.
 	covered int64
-	// places holds the functions that free the load's places among the large and the huge loads of its caller.
-	places []func()
+	// isLarge says that the load holds the place of its caller in Node.largeLoads.
+	isLarge bool
 }
 
 // requestLog returns the log of a tenant, and begins to load it or to bring it up to date. That continues
@@ -149,12 +144,11 @@ func (l *Log) beginLoad(h *head) error {
 func (l *Log) admitLoad(size int64) error {
 	n, ld := l.node, l.copy.load
 	l.usage.size.Store(size)
-	for _, limit := range l.loadLimits(size) {
-		leave, err := limit.Acquire(n.running, l.usage.caller)
-		if err != nil {
+	if !l.isReserved() && size > min(largeLoadBytes, n.memory.limit/largeLoadDivisor) {
+		if err := n.largeLoads.Await(n.running, l.usage.caller, 1); err != nil {
 			return err
 		}
-		ld.places = append(ld.places, leave)
+		ld.isLarge = true
 	}
 	if l.store.Revision() > 0 && !l.store.IsDropped() {
 		// The old data continues to answer if there is room for both copies.
@@ -167,18 +161,6 @@ func (l *Log) admitLoad(size int64) error {
 		l.usage.size.Store(size)
 	}
 	return ld.cover(size)
-}
-
-// loadLimits returns the budgets in which a load of the given size needs a place, in the order of acquisition.
-func (l *Log) loadLimits(size int64) []*work.Budget {
-	n := l.node
-	switch {
-	case l.isReserved() || size <= min(largeLoadBytes, n.memory.limit/largeLoadDivisor):
-		return nil
-	case size <= n.memory.limit/hugeLoadDivisor:
-		return []*work.Budget{n.largeLoads}
-	}
-	return []*work.Budget{n.hugeLoads, n.largeLoads}
 }
 
 // cover raises the reservation if the tenant is larger than expected. The errors are those of memory.reserve.
@@ -237,8 +219,8 @@ func (l *Log) endLoad() {
 	}
 	l.usage.task.End()
 	l.node.memory.release(c.load.charge)
-	for _, leave := range c.load.places {
-		leave()
+	if c.load.isLarge {
+		l.node.largeLoads.Release(l.usage.caller, 1)
 	}
 	c.load = nil
 }

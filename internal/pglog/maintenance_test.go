@@ -189,10 +189,7 @@ func TestRestore_ContinuesWithTheSnapshotThatHasReplacedIt(t *testing.T) {
 	fillAndSave(t, l)
 	n := openNode(t, Config{URL: db.OwnerURL, MemoryLimit: 64 << 20})
 	// The load has found its snapshot when it waits for a place.
-	var leave func()
-	for range maxLargeLoads {
-		leave, _ = n.largeLoads.Acquire(t.Context(), work.Owner{})
-	}
+	leave, _ := n.largeLoads.Acquire(t.Context(), work.Owner{})
 	loading, result, err := n.requestLog(t.Context(), "shop")
 	if err != nil {
 		t.Fatal(err)

@@ -6,7 +6,6 @@ import (
 	"math"
 	"runtime"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/pemba-authz/pemba/cluster/member"
@@ -23,21 +22,20 @@ const (
 	// more, so that the next loads need none.
 	targetPercent = 60
 	slackPercent  = 2
+	// The logs of one caller beyond callerPercent are evicted before those of others.
+	callerPercent = 8
+	// Loads above hugePercent wait for room in the order of their arrival.
+	hugePercent = 6
 	// ceilingPercent limits all charges together.
 	ceilingPercent = 75
-	// If the heap's fragmentation exceeds fragmentationPercent, the target is lowered by the excess.
-	fragmentationPercent = 10
 )
 
-// maxFragmentationPerLog estimates how much fragmentation one log can cause, in bytes. Each of its few dozen small objects
-// may be the last one in a span of 8 KiB. Fragmentation beyond that has other causes, so evictions would not reduce it.
-const maxFragmentationPerLog = 256 << 10
-
 const (
-	// A load waits for room in maxRoomAttempts pauses of roomPause. After starvedAttempts, it counts as starved.
+	// A load waits for room in maxRoomAttempts pauses of roomPause.
 	roomPause       = 10 * time.Millisecond
 	maxRoomAttempts = 500
-	starvedAttempts = 100
+	// pinnedAfter is how long requests may hold an evicted tenant before they are ended to make room.
+	pinnedAfter = time.Second
 	// minCollectionPause is the shortest time between two forced garbage collections.
 	minCollectionPause = 100 * time.Millisecond
 )
@@ -74,18 +72,12 @@ type memory struct {
 	evict func(caller work.Owner, need int64)
 	// isOver receives a value when logs must be evicted. Its capacity is 1.
 	isOver chan struct{}
-	// starved counts the loads that have waited long for room.
-	starved atomic.Int32
 	// turn has one place for all callers. A huge load holds it while it waits for room.
 	turn *work.Budget
 
 	// mu guards the fields below, and all charges.
 	mu   sync.Mutex
 	sums [chargeKinds]int64
-	// counts is the number of non-empty charges of each kind.
-	counts [chargeKinds]int64
-	// fragmentation is the last value of Config.Fragmentation.
-	fragmentation int64
 	// pinned is the part of sums[forEvicted] that has outlasted a forced collection. suspected is the part that
 	// was there when the last one began.
 	pinned, suspected int64
@@ -134,9 +126,7 @@ func (m *memory) excessLocked(need int64) int64 {
 
 // goalLocked returns the bytes that logs and loads may take now. The caller must hold m.mu.
 func (m *memory) goalLocked() int64 {
-	gaps := min(m.fragmentation, m.counts[forEvictable]*maxFragmentationPerLog)
-	target := m.part(targetPercent) - max(gaps-m.part(fragmentationPercent), 0)
-	return min(target, m.part(ceilingPercent)-m.pinned-m.sums[forCopy])
+	return min(m.part(targetPercent), m.part(ceilingPercent)-m.pinned-m.sums[forCopy])
 }
 
 // shared returns the bytes that all callers together may use for their logs now.
@@ -150,8 +140,6 @@ func (m *memory) shared() int64 {
 func (m *memory) setLocked(c *charge, to charge) {
 	m.sums[c.kind] -= c.bytes
 	m.sums[to.kind] += to.bytes
-	m.counts[c.kind] -= min(c.bytes, 1)
-	m.counts[to.kind] += min(to.bytes, 1)
 	*c = to
 	m.suspected = min(m.suspected, m.sums[forEvicted])
 	m.pinned = min(m.pinned, m.suspected)
@@ -161,13 +149,6 @@ func (m *memory) setLocked(c *charge, to charge) {
 		default:
 		}
 	}
-}
-
-// setFragmentation notes a measurement of the heap's fragmentation, in bytes.
-func (m *memory) setFragmentation(bytes int64) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.fragmentation = bytes
 }
 
 // resize sets the bytes of a charge, even if that exceeds the ceiling.
@@ -214,7 +195,7 @@ func loadBytes(size int64) int64 { return size + size/4 + min(size, 8<<20) }
 // given size. It evicts logs, and waits for other loads and for requests that hold evicted logs. The error is
 // errTooLarge if the tenant can never fit, member.ErrNoRoom if it does not fit now, or the cause of ctx.
 func (m *memory) reserve(ctx context.Context, caller work.Owner, c *charge, size int64) error {
-	if c.bytes == 0 && size > m.limit/hugeLoadDivisor {
+	if c.bytes == 0 && size > m.part(hugePercent) {
 		// Huge loads begin in the order of their arrival. Otherwise a caller's next load would always take the room
 		// that its last one has freed.
 		leave, err := m.turn.Acquire(ctx, work.Owner{})
@@ -229,17 +210,13 @@ func (m *memory) reserve(ctx context.Context, caller work.Owner, c *charge, size
 		return errTooLarge
 	}
 	bytes := min(loadBytes(size), room)
-	for attempt := range maxRoomAttempts {
+	for range maxRoomAttempts {
 		// While other loads leave no room, an eviction would not help.
 		if need := bytes - c.bytes; m.sum(forLoad, forCopy)+need <= room+m.part(slackPercent) {
 			m.evict(caller, need)
 		}
 		if m.tryGrow(c, bytes) {
 			return nil
-		}
-		if attempt == starvedAttempts {
-			m.starved.Add(1)
-			defer m.starved.Add(-1)
 		}
 		m.collect()
 		if !sleep(ctx, roomPause) {
@@ -272,17 +249,17 @@ func (m *memory) collect() {
 // DataSize returns the memory of the tenants that are loaded or being loaded, in bytes.
 func (n *Node) DataSize() int64 { return n.memory.sum(forLoad, forKept, forEvictable) }
 
-// PinnedTenants returns the tenants whose evicted data requests still hold, if that has long kept loads from
-// finding room. The server should then end the slow readers of these tenants. Otherwise the result is empty.
+// PinnedTenants returns the tenants whose evicted data requests still hold, if that data takes the room
+// of loads. The server should then end the slow readers of these tenants. Otherwise the result is empty.
 func (n *Node) PinnedTenants() (tenants []string) {
 	m := n.memory
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.starved.Load() == 0 || m.pinned <= m.part(ceilingPercent-targetPercent) {
+	if m.pinned <= m.part(ceilingPercent-targetPercent) {
 		return nil
 	}
 	// Later evictions may only be waiting for a collection.
-	before := monotonic() - int64(starvedAttempts*roomPause)
+	before := monotonic() - int64(pinnedAfter)
 	for _, e := range m.evictions {
 		if e.at <= before {
 			tenants = append(tenants, e.tenant)

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -190,10 +189,7 @@ func TestOpen_LargeLoadsWaitOnlyForThoseOfTheirCaller(t *testing.T) {
 	db := newDatabaseForTest(t)
 	n := openNode(t, Config{URL: db.OwnerURL, MemoryLimit: 128 * createMany(t, db, 2, 2000)})
 	ctx := asCaller(t, "busy")
-	var leave func()
-	for range maxLargeLoads {
-		leave, _ = n.largeLoads.Acquire(t.Context(), work.Of(ctx).Owner())
-	}
+	leave, _ := n.largeLoads.Acquire(t.Context(), work.Of(ctx).Owner())
 	waiting, result, err := n.requestLog(ctx, "t0")
 	if err != nil {
 		t.Fatal(err)
@@ -230,42 +226,11 @@ func TestReserve_EvictsMoreWhileRequestsHoldEvictedLogs(t *testing.T) {
 	runtime.KeepAlive(held)
 }
 
-func TestEvictWhenOver_MakesRoomForTheFragmentationThatLogsCanCause(t *testing.T) {
-	const count, limit = 20, 4 << 20
-	db := newDatabaseForTest(t)
-	createMany(t, db, count, 1)
-	var fragmentation atomic.Int64
-	n := openNode(t, Config{URL: db.OwnerURL, MemoryLimit: limit, Fragmentation: fragmentation.Load})
-	for i := range count {
-		open(t.Context(), t, n, fmt.Sprint("t", i))
-	}
-	if got := n.counters.evictions.Load(); got != 0 {
-		t.Fatalf("without fragmentation: got %d evictions, want none", got)
-	}
-
-	// The lock keeps the node from measuring in between.
-	n.memory.mu.Lock()
-	n.memory.fragmentation = limit / 20
-	goal := n.memory.goalLocked()
-	n.memory.mu.Unlock()
-	if want := n.memory.part(targetPercent); goal != want {
-		t.Errorf("with little fragmentation: got room for %d bytes, want %d", goal, want)
-	}
-
-	// No eviction could make up for this much.
-	fragmentation.Store(10 * limit)
-	eventually(t, "the logs fit beside the fragmentation", func() bool { return n.counters.evictions.Load() > 0 && n.memory.excess(0) <= 0 })
-	if got := n.counters.evictions.Load(); got > count*3/4 {
-		t.Errorf("got %d evictions of %d logs, want at most three quarters", got, count)
-	}
-}
-
-func TestRankLogs_SharesWhatFragmentationLeaves(t *testing.T) {
-	const count, own, limit = 60, 10, 4 << 20
+func TestRankLogs_TheCallerWithTheMostLosesItsLogsFirst(t *testing.T) {
+	const count, own, limit = 60, 10, 2 << 20
 	db := newDatabaseForTest(t)
 	createMany(t, db, count, 1)
 	n := openNode(t, Config{URL: db.OwnerURL, MemoryLimit: limit})
-	n.memory.setFragmentation(limit * 40 / 100)
 	for i := range count {
 		caller := "scanner"
 		if i < own {
@@ -273,8 +238,8 @@ func TestRankLogs_SharesWhatFragmentationLeaves(t *testing.T) {
 		}
 		open(asCaller(t, caller), t, n, fmt.Sprint("t", i))
 	}
-	if n.find("t0") == nil {
-		t.Error("one caller has evicted the tenants of another that is below its share")
+	if n.find("t0") == nil || n.find(fmt.Sprint("t", own)) != nil {
+		t.Error("the node has not evicted the tenants of the caller that holds the most")
 	}
 }
 

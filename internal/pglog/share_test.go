@@ -119,10 +119,7 @@ func TestRequestLog_ACallerWaitsForFewNamesAtATime(t *testing.T) {
 		n.callerLoads.Force(owner, 1)
 	}
 	// The last place goes to a load that cannot begin.
-	var leave func()
-	for range maxLargeLoads {
-		leave, _ = n.largeLoads.Acquire(t.Context(), owner)
-	}
+	leave, _ := n.largeLoads.Acquire(t.Context(), owner)
 	if _, _, err := n.requestLog(greedy, "t0"); err != nil {
 		t.Fatal(err)
 	}
@@ -150,7 +147,7 @@ func TestAdmitLoad_OneCallerCannotReserveAllTheMemory(t *testing.T) {
 		caller       string
 		percent      int64
 		wantAdmitted bool
-	}{{"greedy", 29, true}, {"greedy", 29, false}, {"greedy", 5, true}, {"modest", 20, true}} {
+	}{{"greedy", 29, true}, {"greedy", 29, false}, {"greedy", 5, false}, {"modest", 20, true}} {
 		l, err := admit(step.caller, step.percent)
 		if (err == nil) != step.wantAdmitted {
 			t.Errorf("load %d, of %d %% for %s, returned %v, want admitted = %v", i, step.percent, step.caller, err, step.wantAdmitted)

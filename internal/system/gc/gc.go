@@ -135,14 +135,6 @@ func LiveHeap() int64 {
 	return int64(live[0].Value.Uint64())
 }
 
-// Fragmentation returns the bytes between the objects of the heap. Only objects of the same sizes can use them, and
-// they cannot be returned to the system.
-func Fragmentation() int64 {
-	unused := []metrics.Sample{{Name: "/memory/classes/heap/unused:bytes"}}
-	metrics.Read(unused)
-	return int64(unused[0].Value.Uint64())
-}
-
 // nextHeadroom returns the new headroom, given the time between the last two collections. The result
 // is at least the size of the scanned heap, so the collector scans at most one byte for each byte
 // that is allocated.
