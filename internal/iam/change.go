@@ -38,8 +38,6 @@ type change struct {
 	userAccount Subject
 	// newPath is set by a move. See Event.NewPath.
 	newPath []Resource
-	// operationBytes is the approximate stored size of op.
-	operationBytes int64
 	// reportedUsers is the number of users in op that the audit events of earlier batches of
 	// the same call have already reported. See changeUsers.
 	reportedUsers int
@@ -77,7 +75,6 @@ func (s *Service) change(ctx context.Context, call *Call, kind, description stri
 		c.setEvent(e)
 		c.op.Token, commitErr = c.commit(c.auditCaller())
 		if commitErr == nil {
-			s.operations.count(c.operationBytes)
 			call.Seen = c.op.Token
 			return c.op, nil
 		}

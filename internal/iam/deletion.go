@@ -220,10 +220,6 @@ func (s *Service) runJobStep(ctx context.Context, key string) (more bool, err er
 		return false, err
 	}
 	_, err = c.commit(maintenanceCaller)
-	if err == nil && status == EventDone && d.Resource.Kind == OrganizationKind && d.Subject == (Subject{}) {
-		// Trigger a cleanup, which deletes the operations of the deleted organization.
-		s.operations.count(s.operations.bytes)
-	}
 	return more || marked, err
 }
 

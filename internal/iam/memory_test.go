@@ -72,7 +72,7 @@ func TestDeleteOrganization_FreesItsMemory(t *testing.T) {
 	})
 	before := s.tenant.OrganizationSize(made.OrganizationID)
 	s.done(s.DeleteOrganization(t.Context(), s.owner, made.OrganizationID, s.clock.Load()))
-	s.deleteReached()
+	s.cleanOperations()
 	if _, err := s.node.Propose(t.Context(), store.Command{Kind: store.KindHorizon, Horizon: s.node.Store().Revision()}); err != nil {
 		t.Fatal(err)
 	}

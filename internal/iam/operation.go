@@ -112,7 +112,6 @@ func (c *change) idempotencyKey() string {
 func (c *change) saveOperation() {
 	op := c.op
 	record := encode(op)
-	c.operationBytes = int64(len(record)) + operationOverhead
 	c.putBytes(operationKey(op.ID), record)
 	c.expire(operationKey(op.ID), operationTTL)
 	// Link the operation to every resource whose list of operations shows it.

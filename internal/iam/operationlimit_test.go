@@ -22,16 +22,11 @@ func (s *testIAM) operationsSize() (n int, bytes int64) {
 	return n, bytes
 }
 
-// deleteReached deletes old operations if a cleanup is due, as limitOperations does in the
-// background.
-func (s *testIAM) deleteReached() {
+// cleanOperations deletes old operations, as RunMaintenance does in the background.
+func (s *testIAM) cleanOperations() {
 	s.t.Helper()
-	select {
-	case <-s.operations.reached:
-		if err := s.deleteOldOperations(s.t.Context()); err != nil {
-			s.t.Fatal(err)
-		}
-	default:
+	if err := s.deleteOldOperations(s.t.Context()); err != nil {
+		s.t.Fatal(err)
 	}
 }
 
@@ -49,8 +44,8 @@ func TestOperations_TakeLimitedMemory(t *testing.T) {
 	}
 	s := newTestIAM(t)
 	who := s.newAccount("who", s.folder())
-	const limit = 1 << 20
-	s.operations.init(limit)
+	const limit = 9 << 17
+	s.maxOperationBytes = limit
 	var first, last *Operation
 	var tuples int64
 	for i := range 3_000 {
@@ -59,7 +54,9 @@ func TestOperations_TakeLimitedMemory(t *testing.T) {
 		if first == nil {
 			first = last
 		}
-		s.deleteReached()
+		if i%100 == 99 {
+			s.cleanOperations()
+		}
 		if i%1_000 != 999 {
 			continue
 		}
@@ -88,9 +85,9 @@ func TestOperations_AreDeletedWithTheirTuples(t *testing.T) {
 	for i := range 2 * cascadeRecords {
 		s.changeBinding(i, who)
 	}
-	s.operations.init(10_000)
+	s.maxOperationBytes = 10_000
 	s.changeBinding(0, who)
-	s.deleteReached()
+	s.cleanOperations()
 	if n, _ := s.operationsSize(); n > 20 {
 		t.Fatalf("%d operations are left, want at most 20", n)
 	}
@@ -113,12 +110,12 @@ func TestOperations_KeepsWhatHasNotFinished(t *testing.T) {
 		t.Fatal(err)
 	}
 	early := s.changeBinding(0, who)
-	s.operations.init(10_000)
+	s.maxOperationBytes = 10_000
 	fill := func() {
 		for i := range 40 {
 			s.changeBinding(i, who)
 		}
-		s.deleteReached()
+		s.cleanOperations()
 	}
 	fill()
 	_, err = s.Operation(t.Context(), s.owner, early.ID)
@@ -127,9 +124,9 @@ func TestOperations_KeepsWhatHasNotFinished(t *testing.T) {
 		t.Fatal(op, err)
 	}
 	s.pass(4 * time.Hour)
-	s.operations.init(10_000)
+	s.maxOperationBytes = 10_000
 	s.changeBinding(0, who)
-	s.deleteReached()
+	s.cleanOperations()
 	if op, err := s.Operation(t.Context(), s.owner, pending.ID); err != nil || !op.Done {
 		t.Fatal(op, err)
 	}
@@ -152,9 +149,9 @@ func TestChange_RefusesARepetitionWhoseOperationIsGone(t *testing.T) {
 	call.Idempotency = "once"
 	f := s.done(s.CreateFolder(t.Context(), &call, s.CloudID, About{Name: "f"})).Folder
 	s.done(s.DeleteFolder(t.Context(), s.owner, f.ID, 1))
-	s.operations.init(1)
+	s.maxOperationBytes = 1
 	s.newFolder("g")
-	s.deleteReached()
+	s.cleanOperations()
 	before := s.now().Revision()
 	_, err := s.CreateFolder(t.Context(), &call, s.CloudID, About{Name: "f"})
 	s.refuses("REQUEST_REPEATED", err)
@@ -170,19 +167,40 @@ func TestRunMaintenance_LimitsOperations(t *testing.T) {
 	s := newTestIAM(t)
 	who := s.newAccount("who", s.folder())
 	first := s.changeBinding(0, who)
-	s.operations.init(10_000)
-	ctx, cancel := context.WithCancel(t.Context())
+	s.maxOperationBytes = 10_000
+	for i := range 40 {
+		s.changeBinding(i+1, who)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	var background sync.WaitGroup
 	background.Go(func() { s.RunMaintenance(ctx) })
 	defer background.Wait()
 	defer cancel()
-	for i := 0; ; i++ {
-		s.changeBinding(i, who)
+	for range time.Tick(10 * time.Millisecond) {
 		if _, ok := s.now().Record(operationKey(first.ID)); !ok {
 			return
 		}
-		if i == 10_000 {
+		if ctx.Err() != nil {
 			t.Fatal("the first operation is still there")
 		}
+	}
+}
+
+func TestOperations_OfOneOrganizationDoNotDisplaceThoseOfAnother(t *testing.T) {
+	s := newTestIAM(t)
+	made, owner := s.newOrganization("other")
+	kept := s.changeBinding(0, s.newAccount("who", s.folder()))
+	s.within(made, owner, func() {
+		who := s.newAccount("who", s.folder())
+		for i := range 100 {
+			s.changeBinding(i, who)
+		}
+	})
+	s.maxOperationBytes = 64 << 10
+	before, _ := s.operationsSize()
+	s.cleanOperations()
+	after, _ := s.operationsSize()
+	if _, err := s.Operation(t.Context(), s.owner, kept.ID); err != nil || after >= before {
+		t.Errorf("got %v with %d of %d operations left, want the older one of the quiet organization, and fewer in total", err, after, before)
 	}
 }

@@ -72,9 +72,10 @@ type Service struct {
 	callers callerCache
 	uses    lastUses
 
-	operations  operationLimit
-	revocations revocationLimit
-	redemptions authz.RedemptionLimits
+	// maxOperationBytes has the value of the constant. Only tests change it.
+	maxOperationBytes int64
+	revocations       revocationLimit
+	redemptions       authz.RedemptionLimits
 	// signInLog limits how often ConsoleSignIn, which anybody can call, writes to the log.
 	signInLog authz.Rights
 
@@ -100,7 +101,7 @@ func New(c Config) *Service {
 		tokens:        credential.NewTokens(maxCachedTokens),
 		keyGeneration: &work.Budget{Size: 1},
 	}
-	s.operations.init(maxOperationBytes)
+	s.maxOperationBytes = maxOperationBytes
 	s.revocations = revocationLimit{subjectLimit: maxSubjectRevocations, counts: map[Subject]int{}}
 	s.signInLog.Rate = authz.NewLimit(1)
 	s.callers.seed = maphash.MakeSeed()
