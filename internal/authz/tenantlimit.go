@@ -17,8 +17,7 @@ const (
 	// LimitsTenant is the reserved tenant whose records hold the limits of all tenants. So backups
 	// contain the limits, and a caller cannot escape one by deleting its tenant and creating it again.
 	LimitsTenant = "_limits"
-	// maxSizeKey is followed by the name of a tenant, or by nothing for the default limit. The value is
-	// a decimal number of bytes.
+	// maxSizeKey is followed by the name of a tenant. The value is a decimal number of bytes.
 	maxSizeKey = "max-size/"
 )
 
@@ -38,7 +37,7 @@ type TenantLimit struct {
 	IsDefault bool
 }
 
-// SetTenantLimit sets the maximum size of a tenant or, if tenant is empty, the default for all tenants.
+// SetTenantLimit sets the maximum size of a tenant.
 // maxSize is a number of bytes, NoLimit or DefaultLimit. It returns the limit that applies afterwards.
 func (s *Service) SetTenantLimit(ctx context.Context, by Caller, tenant string, maxSize int64) (TenantLimit, error) {
 	if maxSize < NoLimit || maxSize > DefaultLimit && maxSize < admission.MinLimit {
@@ -66,14 +65,13 @@ func (s *Service) SetTenantLimit(ctx context.Context, by Caller, tenant string, 
 	return s.TenantLimit(ctx, tenant)
 }
 
-// TenantLimit returns the size and the limit of a tenant, from the latest data. If tenant is empty, it
-// returns the default limit.
+// TenantLimit returns the size and the limit of a tenant, from the latest data.
 func (s *Service) TenantLimit(ctx context.Context, tenant string) (TenantLimit, error) {
+	if tenant == "" {
+		return TenantLimit{}, &Error{Reason: apierr.InvalidField, Field: "tenant", Message: "the name of the tenant is missing", Fix: "name the tenant"}
+	}
 	if err := s.peek(LimitsTenant).catchUp(ctx); err != nil {
 		return TenantLimit{}, err
-	}
-	if tenant == "" {
-		return s.limitOf("")
 	}
 	s = s.open(ctx, tenant)
 	v, err := s.view(ctx, tenant, Consistency{Mode: Latest})
@@ -101,13 +99,10 @@ func (s *Service) limitOf(tenant string) (TenantLimit, error) {
 		return TenantLimit{}, &Error{Reason: apierr.NotReady, Message: "this node cannot read the limits of the tenants at the moment",
 			Fix: "try another node, or try again later", Err: err}
 	}
-	// The tenant's own limit takes precedence over the default, whose name is empty.
-	for _, name := range [...]string{tenant, ""} {
-		if value, _, ok := v.Record(maxSizeKey + name); ok {
-			// SetTenantLimit has written the value, so it is a valid number.
-			size, _ := strconv.ParseInt(string(value), 10, 64)
-			return TenantLimit{MaxSize: size, IsDefault: name == ""}, nil
-		}
+	if value, _, ok := v.Record(maxSizeKey + tenant); ok {
+		// SetTenantLimit has written the value, so it is a valid number.
+		size, _ := strconv.ParseInt(string(value), 10, 64)
+		return TenantLimit{MaxSize: size}, nil
 	}
 	return configured, nil
 }

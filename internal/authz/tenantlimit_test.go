@@ -1,6 +1,7 @@
 package authz
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"sync"
@@ -39,7 +40,7 @@ func (w *world) setLimit(tenant string, maxSize int64) {
 
 func TestTenantLimit_RefusesDataButNotRevocations(t *testing.T) {
 	w := newWorld(t)
-	w.setLimit("", 3<<20)
+	w.setLimit(DefaultTenant, 3<<20)
 	if n := w.fillToLimit("viewer"); n < 2000 || n > 3100 {
 		t.Errorf("%d tuples fit into 3 MiB", n)
 	}
@@ -137,8 +138,13 @@ func TestTenantLimit_NeverRefusesTheDeletionOfStoredTuples(t *testing.T) {
 	if !hasReason(err, "TENANT_FULL") {
 		t.Fatalf("deletions of absent tuples: got %v, want TENANT_FULL", err)
 	}
-	if err := remove("doc:a#viewer@user:ann"); err != nil {
+	r := WriteRequest{RequestID: w.newRequestID(), Updates: updates(t, Delete, "doc:a#viewer@user:ann")}
+	first, err := w.Write(t.Context(), ann, r)
+	if err != nil {
 		t.Errorf("a deletion with a request ID: got %v, want success", err)
+	}
+	if again, err := w.Write(t.Context(), ann, r); err != nil || again != first {
+		t.Errorf("its repetition: got %+v and %v, want %+v", again, err, first)
 	}
 	err = w.DeleteMatching(t.Context(), ann, DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc"}, All: true}, func(Deletion) error { return nil })
 	if left := w.all(); err != nil || len(left) > 0 {
@@ -171,6 +177,40 @@ func TestCreateTenant_StopsAtMaxTenants(t *testing.T) {
 	}
 	if _, err := w.CreateTenant(ctx, ann, "shop-new"); err != nil {
 		t.Errorf("after a deletion: got %v, want success", err)
+	}
+}
+
+func TestCreation_OfEveryKindCountsAndGetsTheDefaultLimit(t *testing.T) {
+	const storeID = "01ARZ3NDEKTSV4RRFFQ69G5FAV"
+	for kind, create := range map[string]func(ctx context.Context, w *world) error{
+		"tenant": func(ctx context.Context, w *world) error {
+			_, err := w.CreateTenant(ctx, ann, "shop")
+			return err
+		},
+		"store": func(ctx context.Context, w *world) error {
+			_, err := w.CreateStore(ctx, ann, "shop")
+			return err
+		},
+		"store with an ID": func(ctx context.Context, w *world) error {
+			_, err := w.CreateStoreWithID(ctx, ann, storeID, "shop")
+			return err
+		},
+		"restore": func(ctx context.Context, w *world) error {
+			return w.BeginRestore(ctx, ann, RestoreRequest{Tenant: "shop", Source: "archive"})
+		},
+	} {
+		t.Run(kind, func(t *testing.T) {
+			w := newWorld(t)
+			withMax := func(n int) context.Context { return WithRights(t.Context(), &Rights{Scopes: AllScopes, MaxTenants: n}) }
+			// The default tenant counts, too.
+			w.wantReason(create(withMax(1), w), "QUOTA_EXCEEDED")
+			w.opts.DefaultLimit = 1
+			w.wantReason(create(withMax(2), w), "TENANT_FULL")
+			w.opts.DefaultLimit = 1 << 20
+			w.wantReason(create(withMax(2), w), "")
+			_, err := w.CreateTenant(withMax(2), ann, "third")
+			w.wantReason(err, "QUOTA_EXCEEDED")
+		})
 	}
 }
 

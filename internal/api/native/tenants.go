@@ -74,9 +74,6 @@ func (s *tenantServer) DeleteTenant(ctx context.Context, r *pembav1.DeleteTenant
 
 // GetTenantLimit returns the current size of a tenant and the limit on that size.
 func (s *tenantServer) GetTenantLimit(ctx context.Context, r *pembav1.GetTenantLimitRequest) (*pembav1.GetTenantLimitResponse, error) {
-	if err := checkLimitTarget(r.GetTenant(), r.GetDefault()); err != nil {
-		return nil, err
-	}
 	limit, err := s.service.TenantLimit(ctx, r.GetTenant())
 	if err != nil {
 		return nil, err
@@ -84,11 +81,8 @@ func (s *tenantServer) GetTenantLimit(ctx context.Context, r *pembav1.GetTenantL
 	return &pembav1.GetTenantLimitResponse{Limit: protoLimit(limit)}, nil
 }
 
-// SetTenantLimit sets the size limit of a tenant, or the default limit for all tenants.
+// SetTenantLimit sets the size limit of a tenant.
 func (s *tenantServer) SetTenantLimit(ctx context.Context, r *pembav1.SetTenantLimitRequest) (*pembav1.SetTenantLimitResponse, error) {
-	if err := checkLimitTarget(r.GetTenant(), r.GetDefault()); err != nil {
-		return nil, err
-	}
 	// Sizes below 1 are raised to 1, so that they are not mistaken for NoLimit or DefaultLimit.
 	maxSize := max(r.GetMaxSizeBytes(), 1)
 	switch _, isSize := r.GetLimit().(*pembav1.SetTenantLimitRequest_MaxSizeBytes); {
@@ -104,16 +98,6 @@ func (s *tenantServer) SetTenantLimit(ctx context.Context, r *pembav1.SetTenantL
 		return nil, err
 	}
 	return &pembav1.SetTenantLimitResponse{Limit: protoLimit(limit)}, nil
-}
-
-// checkLimitTarget returns an error unless the request either names a tenant or sets default. This
-// keeps an accidentally empty name from selecting the default limit, which applies to all tenants.
-func checkLimitTarget(tenant string, isDefault bool) error {
-	hasName := tenant != ""
-	if hasName && isDefault || !hasName && !isDefault {
-		return invalid("tenant", tenant, "either a name or default")
-	}
-	return nil
 }
 
 func protoLimit(l authz.TenantLimit) *pembav1.TenantLimit {

@@ -7,12 +7,13 @@
 package pembav1
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
-	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 )
 
 const (
@@ -467,13 +468,11 @@ func (x *TenantLimit) GetDefault() bool {
 	return false
 }
 
-// GetTenantLimitRequest selects a limit. Set exactly one of its fields.
+// GetTenantLimitRequest names a tenant.
 type GetTenantLimitRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of a tenant.
-	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// Selects the default limit, which applies to all tenants without a limit of their own.
-	Default       bool `protobuf:"varint,2,opt,name=default,proto3" json:"default,omitempty"`
+	// Name of a tenant. Required.
+	Tenant        string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -513,13 +512,6 @@ func (x *GetTenantLimitRequest) GetTenant() string {
 		return x.Tenant
 	}
 	return ""
-}
-
-func (x *GetTenantLimitRequest) GetDefault() bool {
-	if x != nil {
-		return x.Default
-	}
-	return false
 }
 
 // GetTenantLimitResponse is the latest limit.
@@ -568,13 +560,11 @@ func (x *GetTenantLimitResponse) GetLimit() *TenantLimit {
 	return nil
 }
 
-// SetTenantLimitRequest sets a limit. Set either tenant or default.
+// SetTenantLimitRequest sets the limit of a tenant.
 type SetTenantLimitRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of a tenant.
+	// Name of a tenant. Required.
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// Selects the default limit, which applies to all tenants without a limit of their own.
-	Default bool `protobuf:"varint,2,opt,name=default,proto3" json:"default,omitempty"`
 	// The new limit. Required.
 	//
 	// Types that are valid to be assigned to Limit:
@@ -622,13 +612,6 @@ func (x *SetTenantLimitRequest) GetTenant() string {
 		return x.Tenant
 	}
 	return ""
-}
-
-func (x *SetTenantLimitRequest) GetDefault() bool {
-	if x != nil {
-		return x.Default
-	}
-	return false
 }
 
 func (x *SetTenantLimitRequest) GetLimit() isSetTenantLimitRequest_Limit {
@@ -1381,15 +1364,13 @@ const file_pemba_v1_tenant_service_proto_rawDesc = "" +
 	"\n" +
 	"size_bytes\x18\x01 \x01(\x03R\tsizeBytes\x12$\n" +
 	"\x0emax_size_bytes\x18\x02 \x01(\x03R\fmaxSizeBytes\x12\x18\n" +
-	"\adefault\x18\x03 \x01(\bR\adefault\"I\n" +
+	"\adefault\x18\x03 \x01(\bR\adefault\"/\n" +
 	"\x15GetTenantLimitRequest\x12\x16\n" +
-	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x18\n" +
-	"\adefault\x18\x02 \x01(\bR\adefault\"E\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\"E\n" +
 	"\x16GetTenantLimitResponse\x12+\n" +
-	"\x05limit\x18\x01 \x01(\v2\x15.pemba.v1.TenantLimitR\x05limit\"\xbd\x01\n" +
+	"\x05limit\x18\x01 \x01(\v2\x15.pemba.v1.TenantLimitR\x05limit\"\xa3\x01\n" +
 	"\x15SetTenantLimitRequest\x12\x16\n" +
-	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x18\n" +
-	"\adefault\x18\x02 \x01(\bR\adefault\x12&\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12&\n" +
 	"\x0emax_size_bytes\x18\x03 \x01(\x03H\x00R\fmaxSizeBytes\x12\x1e\n" +
 	"\tunlimited\x18\x04 \x01(\bH\x00R\tunlimited\x12!\n" +
 	"\vuse_default\x18\x05 \x01(\bH\x00R\n" +

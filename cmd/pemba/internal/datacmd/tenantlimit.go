@@ -10,20 +10,13 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// tenantLimitOptions are the flags of "pemba tenant limit".
-type tenantLimitOptions struct {
-	isDefault bool
-	maxSize   string
-}
-
 func newTenantLimitCommand(env *cli.Env) *cobra.Command {
-	o := &tenantLimitOptions{}
+	var maxSize string
 	cmd := env.ClusterCommand(&cobra.Command{
-		Use:   "limit NAME | --default",
+		Use:   "limit NAME",
 		Short: "Show or set how much memory a tenant may take",
 		Long: `Print the size of a tenant and its limit. --max-size sets the limit, so that one tenant
-cannot fill the store. --default shows or sets the limit of all tenants without their own;
-initially it is the server's --default-limit.
+cannot fill the store. A tenant without its own limit has the server's --default-limit.
 
 The size is an estimate of the memory for the tenant's tuples, names, history, metadata,
 recent request IDs and compiled schemas. At its limit, writes that add data fail with
@@ -31,36 +24,25 @@ TENANT_FULL, and so do writes beyond twice the limit in one hour. Stored tuples 
 be deleted, and bans may exceed the limit by an eighth. For an organization of the IAM,
 set the quota resource-manager.memory.size with "pemba iam quota set".`,
 		Example: `  pemba tenant limit acme --max-size 500MiB
-  pemba tenant limit --default --max-size 100MiB
   pemba tenant limit acme --max-size default`,
-		Args: func(cmd *cobra.Command, args []string) error {
-			if o.isDefault {
-				return cli.ExactArgs(0)(cmd, args)
-			}
-			return cli.ExactArgs(1)(cmd, args)
-		},
+		Args: cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		name := ""
-		if !o.isDefault {
-			name = args[0]
-		}
-		limit, err := tenantLimit(ctx, s, name, o)
+		limit, err := tenantLimit(ctx, s, args[0], maxSize)
 		if err != nil {
 			return err
 		}
-		return printTenantLimit(env.IO, limit, o.isDefault)
+		return printTenantLimit(env.IO, limit)
 	})
-	cmd.Flags().BoolVar(&o.isDefault, "default", false, "the limit of all tenants without their own")
-	cmd.Flags().StringVar(&o.maxSize, "max-size", "", "set the limit to a `SIZE` such as 500MiB, to none, or back to default")
+	cmd.Flags().StringVar(&maxSize, "max-size", "", "set the limit to a `SIZE` such as 500MiB, to none, or back to default")
 	return cmd
 }
 
 // tenantLimit sets the limit if --max-size is given, and returns the limit that applies.
-func tenantLimit(ctx context.Context, s *cli.Servers, name string, o *tenantLimitOptions) (*pb.TenantLimit, error) {
-	request := &pb.SetTenantLimitRequest{Tenant: name, Default: o.isDefault}
-	switch o.maxSize {
+func tenantLimit(ctx context.Context, s *cli.Servers, name, maxSize string) (*pb.TenantLimit, error) {
+	request := &pb.SetTenantLimitRequest{Tenant: name}
+	switch maxSize {
 	case "":
-		query := &pb.GetTenantLimitRequest{Tenant: name, Default: o.isDefault}
+		query := &pb.GetTenantLimitRequest{Tenant: name}
 		reply, err := cli.Call(ctx, s.Once, pb.NewTenantServiceClient, pb.TenantServiceClient.GetTenantLimit, query)
 		return reply.GetLimit(), err
 	case "none":
@@ -69,7 +51,7 @@ func tenantLimit(ctx context.Context, s *cli.Servers, name string, o *tenantLimi
 		request.Limit = &pb.SetTenantLimitRequest_UseDefault{UseDefault: true}
 	default:
 		var size cli.ByteSize
-		if err := size.Set(o.maxSize); err != nil {
+		if err := size.Set(maxSize); err != nil {
 			return nil, fmt.Errorf("--max-size: %w, none or default", err)
 		}
 		request.Limit = &pb.SetTenantLimitRequest_MaxSizeBytes{MaxSizeBytes: int64(size)}
@@ -81,7 +63,7 @@ func tenantLimit(ctx context.Context, s *cli.Servers, name string, o *tenantLimi
 	return reply.GetLimit(), nil
 }
 
-func printTenantLimit(stdio *cli.IO, limit *pb.TenantLimit, isDefault bool) error {
+func printTenantLimit(stdio *cli.IO, limit *pb.TenantLimit) error {
 	if stdio.JSON {
 		return cli.PrintJSON(stdio.Out, map[string]any{"size_bytes": limit.GetSizeBytes(), "max_size_bytes": limit.GetMaxSizeBytes(), "default": limit.GetDefault()})
 	}
@@ -92,9 +74,7 @@ func printTenantLimit(stdio *cli.IO, limit *pb.TenantLimit, isDefault bool) erro
 	if limit.GetDefault() {
 		text += " (default)"
 	}
-	if !isDefault {
-		fmt.Fprintln(stdio.Out, "size ", cli.BytesText(limit.GetSizeBytes()))
-	}
+	fmt.Fprintln(stdio.Out, "size ", cli.BytesText(limit.GetSizeBytes()))
 	_, err := fmt.Fprintln(stdio.Out, "limit", text)
 	return err
 }
