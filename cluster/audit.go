@@ -87,11 +87,11 @@ func (n *Node) KeysChanged(change string) { n.disk.Trail.KeysChanged(change) }
 // auditOf returns a reader for the audit trail of the member m. It reads the records of refused
 // calls if refused is true, and the records of changes otherwise.
 func (n *Node) auditOf(m raft.Server, refused bool, timeout time.Duration) audit.Reader {
-	return func(ctx context.Context, position uint64) (audit.Part, error) {
+	return func(ctx context.Context, request audit.Request) (audit.Part, error) {
 		defer work.Suspend(ctx).Resume(ctx)
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
-		return n.peer(m).Audit(ctx, refused, position)
+		return n.peer(m).Audit(ctx, refused, request)
 	}
 }
 
@@ -123,15 +123,15 @@ func (n *Node) backfillAudit() {
 	}
 }
 
-// Audit returns the part of this node's audit trail at position. It reads the records of refused
+// Audit returns a part of this node's audit trail. It reads the records of refused
 // calls if refused is true, and the records of changes otherwise.
-func (s *Service) Audit(ctx context.Context, refused bool, position uint64) (audit.Part, error) {
+func (s *Service) Audit(ctx context.Context, refused bool, request audit.Request) (audit.Part, error) {
 	t := s.node.disk.Trail
 	switch {
 	case t == nil:
 		return audit.Part{}, ErrNoTrail
 	case refused:
-		return t.RefusedPart(ctx, position)
+		return t.RefusedPart(ctx, request)
 	}
-	return t.ChangesPart(ctx, position)
+	return t.ChangesPart(ctx, request)
 }

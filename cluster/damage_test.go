@@ -18,6 +18,7 @@ import (
 	"github.com/pemba-authz/pemba/cluster/internal/disk"
 	"github.com/pemba-authz/pemba/cluster/internal/transport"
 	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/audit"
 )
 
 // entryDamage lists ways to damage a copy of a log entry.
@@ -321,7 +322,7 @@ func TestDamage_AuditFileRaisesTheAlarm(t *testing.T) {
 		must(0, sick.Wait(t.Context(), nodes[0].store.Revision()))
 		synctest.Wait()
 		damage(t, sealed[0], func(b []byte) []byte { return flipped(b, len(b)/2) })
-		if got := must(sick.disk.Trail.ChangesPart(t.Context(), 0)); got.After == 0 && len(got.Lines) > 0 {
+		if got := must(sick.disk.Trail.ChangesPart(t.Context(), audit.Request{})); got.After == 0 && len(got.Lines) > 0 {
 			t.Fatalf("got the records %q from the damaged file, want a gap", got.Lines)
 		}
 		if got := alarmText(sick, member.AlarmDamagedFile); !strings.Contains(got, sealed[0]) {

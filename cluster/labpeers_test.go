@@ -185,8 +185,8 @@ func (p *labPeer) Hash(ctx context.Context, marker string) (HashReport, error) {
 	return call(ctx, p, func(ctx context.Context, s *Service) (HashReport, error) { return s.Hash(ctx, marker) })
 }
 
-func (p *labPeer) Audit(ctx context.Context, refused bool, at uint64) (audit.Part, error) {
-	return call(ctx, p, func(ctx context.Context, s *Service) (audit.Part, error) { return s.Audit(ctx, refused, at) })
+func (p *labPeer) Audit(ctx context.Context, refused bool, request audit.Request) (audit.Part, error) {
+	return call(ctx, p, func(ctx context.Context, s *Service) (audit.Part, error) { return s.Audit(ctx, refused, request) })
 }
 
 func (p *labPeer) Propose(ctx context.Context) (Proposals, error) {

@@ -53,9 +53,8 @@ func (p Part) verify() error {
 		return nil
 	}
 	// The lines were in order when they were written, so the first and the last one show the range.
-	lastStart := bytes.LastIndexByte(p.Lines[:len(p.Lines)-1], '\n') + 1
-	for _, start := range []int{0, lastStart} {
-		at, _, err := positionOf(p.Lines[start:])
+	for _, line := range [][]byte{p.Lines, lastLine(p.Lines)} {
+		at, _, err := positionOf(line)
 		if err != nil {
 			return err
 		}
@@ -68,8 +67,8 @@ func (p Part) verify() error {
 
 // verified returns a Reader that returns an error instead of a damaged part of r.
 func (r Reader) verified() Reader {
-	return func(ctx context.Context, at uint64) (Part, error) {
-		p, err := r(ctx, at)
+	return func(ctx context.Context, request Request) (Part, error) {
+		p, err := r(ctx, request)
 		if err != nil {
 			return Part{}, err
 		}

@@ -2,7 +2,6 @@ package audit
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -11,16 +10,21 @@ import (
 	"github.com/pemba-authz/pemba/internal/system"
 )
 
-// readSealed returns the verified lines of the sealed segment s.
-func (l *log) readSealed(s *segment) ([]byte, error) {
-	text, err := os.ReadFile(l.sealedName(s))
+// readSealed returns the verified lines of those blocks of the sealed segment s that choose returns.
+func (l *log) readSealed(s *segment, choose func([]block) []block) ([]byte, error) {
+	file, err := os.Open(l.sealedName(s))
 	if err != nil {
 		return nil, err
 	}
-	if len(text) == 0 {
-		return nil, errors.New("the file is empty")
+	defer file.Close()
+	blocks, err := readIndex(file, s.size)
+	if err != nil {
+		return nil, err
 	}
-	lines, err := Decompress(text)
+	lines, err := readBlocks(file, choose(blocks))
+	if err == nil {
+		lines, err = Decompress(lines)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -63,7 +63,7 @@ func TestDamage_SealedFileIsAGapAndIsReported(t *testing.T) {
 
 func TestDamage_RecordsOfAnotherMemberAreVerified(t *testing.T) {
 	healthy, _ := sealedTrail(t)
-	sick := func(ctx context.Context, at uint64) (Part, error) {
+	sick := func(ctx context.Context, at Request) (Part, error) {
 		p, err := healthy.ChangesPart(ctx, at)
 		p.Lines = renameUser(p.Lines)
 		return p, err

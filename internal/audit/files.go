@@ -161,21 +161,24 @@ func firstTime(lines []byte) time.Time {
 
 // timeOf returns the time of the record in line.
 func timeOf(line []byte) time.Time {
-	t, _ := time.Parse(time.RFC3339Nano, string(TextField(line, `"time":"`))) // the line was written by AppendLine or AppendChange
+	t, _ := time.Parse(time.RFC3339Nano, string(textField(line, `"time":"`))) // the line was written by AppendLine or AppendChange
 	return t
 }
 
 // lastTime returns the time of the last record in lines, or the zero time if there is none.
 func lastTime(lines []byte) time.Time {
 	for len(lines) > 0 {
-		start := bytes.LastIndexByte(lines[:len(lines)-1], '\n') + 1
-		if _, isRecord, _ := positionOf(lines[start:]); isRecord {
-			return timeOf(lines[start:])
+		line := lastLine(lines)
+		if _, isRecord, _ := positionOf(line); isRecord {
+			return timeOf(line)
 		}
-		lines = lines[:start]
+		lines = lines[:len(lines)-len(line)]
 	}
 	return time.Time{}
 }
+
+// lastLine returns the last of at least one line.
+func lastLine(lines []byte) []byte { return lines[bytes.LastIndexByte(lines[:len(lines)-1], '\n')+1:] }
 
 func (l *log) close() error {
 	err := l.save(true)

@@ -45,7 +45,7 @@ func (t *Trail) Fill(ctx context.Context, members []Reader) error {
 func fetch(ctx context.Context, gap Part, members []Reader) (p Part, unreachable int) {
 	absent := gap
 	for _, read := range members {
-		p, err := read.verified()(ctx, gap.After)
+		p, err := read.verified()(ctx, Request{At: gap.After})
 		switch {
 		case err != nil:
 			unreachable++

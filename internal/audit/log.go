@@ -69,6 +69,8 @@ type segment struct {
 	first, last time.Time
 	// data holds the lines until the segment is sealed. It is only appended to.
 	data []byte
+	// blocks divides the part of data that readers have seen. Guarded by log.mu.
+	blocks []block
 	// written is the number of bytes of data that are in the file. Guarded by log.saving.
 	written int
 	// size is the size of the compressed file, in bytes.
@@ -335,7 +337,7 @@ func (l *log) seal(s *segment) error {
 
 // writeSealed writes s as a compressed file and returns the sealed segment that describes the file.
 func (l *log) writeSealed(s *segment) (*segment, error) {
-	text := Compress(s.data)
+	text := packBlocks(s.data)
 	packed := &segment{after: s.after, until: s.until, last: s.last, size: int64(len(text))}
 	if s.last.IsZero() {
 		packed.last = l.Now()
@@ -393,44 +395,61 @@ func (l *log) isOldestExpired(now time.Time) bool {
 	return i >= 0 && !l.segments[i].last.IsZero() && now.Sub(l.segments[i].last) > l.Keep
 }
 
-// A Part is a piece of a log. It holds all records whose positions are in (After, Until]. Positions
-// are revisions in the log of changes, and Unix nanoseconds in the log of refused calls. If After
-// equals Until, there are no more records.
+// A Part is a piece of a log. It holds all requested records whose positions are in (After, Until], and may
+// hold others. Positions are revisions in the log of changes, and Unix nanoseconds in the log of refused calls.
+// If After equals Until, there are no more records.
 type Part struct {
 	After, Until uint64
 	Lines        []byte // oldest first
 	// followsDamage says that the records before After are missing because a file is damaged.
 	followsDamage bool
+	// segmentEnd is the time of the last record in the part's segment.
+	segmentEnd time.Time
 }
 
-// part returns records from one segment. Normally these are the first records after the revision at.
-// If newest is set, they are the last records up to and including at. If at lies in a gap, the
-// returned range does not touch at.
-func (l *log) part(at uint64, newest bool) (p Part, err error) {
-	s, followsDamage := l.find(at, newest)
+// A Request selects a Part.
+type Request struct {
+	// The part holds the first records after the position At. If IsNewest is set, it holds the last records up to
+	// and including At. If At lies in a gap, the range of the part does not touch At.
+	At       uint64
+	IsNewest bool
+	// Owners, unless it is empty, requests only the records of these tenants and organizations.
+	Owners []string
+}
+
+// part returns records from up to limit blocks of one segment.
+func (l *log) part(r Request, limit int) (p Part, err error) {
+	s, followsDamage := l.find(r.At, r.IsNewest)
 	if s == nil {
 		return Part{}, nil
 	}
-	data := s.data
-	if data == nil {
-		data, err = l.readSealed(s)
+	p = Part{After: s.after, Until: s.until, followsDamage: followsDamage, segmentEnd: s.last}
+	if r.IsNewest {
+		p.Until = min(p.Until, r.At)
+	} else {
+		p.After = max(p.After, r.At)
+	}
+	var data []byte
+	if s.data != nil {
+		// The blocks lie within the data, so reading them cannot fail.
+		data, _ = readBlocks(bytes.NewReader(s.data), p.selectBlocks(s.blocks, r, limit))
+	} else {
+		data, err = l.readSealed(s, func(blocks []block) []block {
+			s.blocks = blocks
+			return p.selectBlocks(blocks, r, limit)
+		})
 		if err != nil {
 			if err := l.noteDamage(s, err); err != nil {
 				return Part{}, err
 			}
-			return l.part(at, newest)
+			return l.part(r, limit)
 		}
-		if s.after == 0 && len(data) == 0 && at > 0 && !newest {
+		if s.after == 0 && len(s.blocks) == 1 && len(data) == 0 && r.At > 0 && !r.IsNewest {
 			// Fill covers the revisions before the beginning of the trail with an empty segment. A reader or
 			// another member that continues within it must not conclude that nothing was written.
-			return l.part(s.until, false)
+			r.At = s.until
+			return l.part(r, limit)
 		}
-	}
-	p = Part{After: s.after, Until: s.until, followsDamage: followsDamage}
-	if newest {
-		p.Until = min(p.Until, at)
-	} else {
-		p.After = max(p.After, at)
 	}
 	p.Lines = data[offsetAfter(data, p.After):offsetAfter(data, p.Until)]
 	return p, nil
@@ -442,24 +461,30 @@ func (l *log) part(at uint64, newest bool) (p Part, err error) {
 func (l *log) find(at uint64, newest bool) (found *segment, hasSkipped bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	complete := l.last.at
+	if l.last.index != lastIndex {
+		complete--
+	}
 	for _, s := range l.segments {
+		until := min(s.until, complete)
 		if s.isDamaged {
 			hasSkipped = hasSkipped || s.until > at
-			continue
-		}
-		s := *s
-		if l.last.index != lastIndex {
-			s.until = min(s.until, l.last.at-1)
-		}
-		if newest && s.after < at && s.after < s.until {
-			found = &s
-		}
-		if !newest && s.until > max(at, s.after) {
-			found = &s
+		} else if newest && s.after < min(at, until) {
+			found = s
+		} else if !newest && until > max(at, s.after) {
+			found = s
 			break
 		}
 	}
-	return found, hasSkipped
+	if found == nil {
+		return nil, hasSkipped
+	}
+	if found.data != nil {
+		found.blocks = extendBlocks(found.blocks, found.data)
+	}
+	return &segment{
+		after: found.after, until: min(found.until, complete), last: found.last, data: found.data, blocks: slices.Clone(found.blocks), size: found.size,
+	}, hasSkipped
 }
 
 // offsetAfter returns the offset of the first line whose revision is greater than at, or len(lines)

@@ -47,7 +47,7 @@ func TestRead_NewestFirstIsTheReverse(t *testing.T) {
 		}
 	}
 
-	others["n3"] = func(context.Context, uint64) (Part, error) { return Part{}, errors.New("no answer") }
+	others["n3"] = func(context.Context, Request) (Part, error) { return Part{}, errors.New("no answer") }
 	page, err := trail.Read(t.Context(), Query{NewestFirst: true, Limit: 1}, others)
 	if err != nil || !slices.Equal(page.Missing, []string{"n3"}) {
 		t.Fatal(page, err)

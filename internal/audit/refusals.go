@@ -165,6 +165,7 @@ func (r *CallRecorder) Add(c *Refusal, now time.Time) {
 	record := Record{
 		Kind: c.Kind, Time: now, Tenant: c.Tenant, Incarnation: c.Incarnation, Caller: c.Caller, Address: c.Address, Event: c.Event,
 		Node: r.options.Node, Method: c.Method, Code: c.Code, Reason: c.Reason, Message: c.Message, Count: 1, CorrelationID: c.CorrelationID,
+		Organizations: readersOf(c.Event),
 	}
 	r.write(record)
 	// From now on, the record counts only the repetitions.

@@ -2,9 +2,7 @@ package audit
 
 import (
 	"bytes"
-	"cmp"
-	"maps"
-	"slices"
+	"math"
 	"time"
 )
 
@@ -12,8 +10,7 @@ import (
 type Shortfall struct {
 	// Missing is how much less time the log covers. If it is 0, the other fields are empty.
 	Missing time.Duration
-	// Tenant is the tenant whose records fill most of the log, and Caller is the caller that has caused
-	// most of that tenant's records. Both are estimated from a sample, and may be empty.
+	// Tenant and Caller are the results of MainWriter for the newest records. They may be empty.
 	Tenant, Caller string
 }
 
@@ -67,89 +64,42 @@ func (l *log) measureShortfall(now time.Time) {
 	l.shortfall.sampledFor = state.deletedUntil
 }
 
-// mainWriter estimates which tenant fills most of the log, and which caller writes most for that tenant.
-// It reads a few segments, so that appending a record need not count anything.
+// SampleBytes is how much of the newest records is searched for their main writer, in bytes.
+const SampleBytes = 4 << 20
+
+// mainWriter returns the MainWriter of the newest records, which have displaced the oldest ones.
 func (l *log) mainWriter() (tenant, caller string) {
-	var shares Shares
-	for after, weight := range l.sampleSegments() {
-		p, err := l.part(after, false)
+	var lines []byte
+	for at := uint64(math.MaxUint64); at > 0 && len(lines) < SampleBytes; {
+		p, err := l.part(Request{At: at, IsNewest: true}, partBlocks)
 		if err != nil {
 			l.Log.Error("find the tenant that fills the audit trail", "err", err)
-			continue
 		}
-		shares.Add(p.Lines, float64(weight))
+		lines = append(lines, p.Lines...)
+		at = p.After
 	}
-	return shares.Largest()
+	return MainWriter(lines)
 }
 
-// Shares estimates how much of a log each tenant and caller fills. The zero value is ready for use.
-type Shares struct {
-	tenants         map[string]float64
-	callersByTenant map[string]map[string]float64
-}
-
-// Add divides weight among the writers of some lines.
-func (s *Shares) Add(lines []byte, weight float64) {
-	if s.tenants == nil {
-		s.tenants, s.callersByTenant = map[string]float64{}, map[string]map[string]float64{}
+// MainWriter returns the tenant whose records fill most of lines, and the caller that has written most for it.
+func MainWriter(lines []byte) (tenant, caller string) {
+	byTenant, byCaller := map[string]int{}, map[string]int{}
+	for line := range bytes.Lines(lines) {
+		name := string(textField(line, tenantStart))
+		byTenant[name] += len(line)
+		if byTenant[name] > byTenant[tenant] {
+			tenant = name
+		}
 	}
 	for line := range bytes.Lines(lines) {
-		name := fieldOf(line, `,"tenant":"`)
-		if s.callersByTenant[name] == nil {
-			s.callersByTenant[name] = map[string]float64{}
+		if string(textField(line, tenantStart)) != tenant {
+			continue
 		}
-		share := weight * float64(len(line)) / float64(len(lines))
-		s.tenants[name] += share
-		s.callersByTenant[name][fieldOf(line, `,"caller":"`)] += share
-	}
-}
-
-// Largest returns the tenant with the largest share, and the caller that has written most for it.
-func (s *Shares) Largest() (tenant, caller string) {
-	tenant = keyOfLargest(s.tenants)
-	return tenant, keyOfLargest(s.callersByTenant[tenant])
-}
-
-// segmentSamples is the number of points at which sampleSegments probes the log.
-const segmentSamples = 8
-
-// sampleSegments probes the sealed segments at evenly spaced bytes. It returns the number of hits of each
-// segment, by the revision after which the segment begins. If no segment is sealed, it returns the first one.
-func (l *log) sampleSegments() map[uint64]int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	var total int64
-	for _, s := range l.segments {
-		total += s.size
-	}
-	if total == 0 {
-		return map[uint64]int{l.segments[0].after: 1}
-	}
-	hits := map[uint64]int{}
-	spacing := max(total/segmentSamples, 1)
-	probe := spacing / 2
-	var end int64
-	for _, s := range l.segments {
-		end += s.size
-		for ; probe < end; probe += spacing {
-			hits[s.after]++
+		name := string(textField(line, callerStart))
+		byCaller[name] += len(line)
+		if byCaller[name] > byCaller[caller] {
+			caller = name
 		}
 	}
-	return hits
-}
-
-// fieldOf returns the text between key and the next quote in the line of a record, or "" if the line lacks key.
-// Quotes inside of JSON strings are escaped, so the content of another field cannot look like key.
-func fieldOf(line []byte, key string) string {
-	_, rest, _ := bytes.Cut(line, []byte(key))
-	value, _, _ := bytes.Cut(rest, []byte{'"'})
-	return string(bytes.ToValidUTF8(value, []byte{'?'}))
-}
-
-// keyOfLargest returns the key with the largest value, or "" if there is none.
-func keyOfLargest(values map[string]float64) string {
-	if len(values) == 0 {
-		return ""
-	}
-	return slices.MaxFunc(slices.Sorted(maps.Keys(values)), func(a, b string) int { return cmp.Compare(values[a], values[b]) })
+	return tenant, caller
 }

@@ -104,7 +104,7 @@ func TestTrail_ReadsWhatWasWrittenBeforeASync(t *testing.T) {
 			t.Fatal(err)
 		}
 		for at := range rev {
-			p, err := trail.ChangesPart(t.Context(), at)
+			p, err := trail.ChangesPart(t.Context(), Request{At: at})
 			if first, _, _ := positionOf(p.Lines); err != nil || first.at != at+1 {
 				t.Errorf("after revision %d of %d: begins with %v, %v", at, rev, first, err)
 			}
@@ -222,11 +222,11 @@ func TestTrail_FetchesWhatASnapshotSkips(t *testing.T) {
 	fresh := open(t, dir, Options{})
 	fresh.Restored(5)
 	write(t, fresh, 6, 7)
-	from := (&bookmark{Revision: 3, Index: lastIndex, Refused: map[string]uint64{}}).String()
+	from := EncodeBookmark(bookmark{Revision: 3, Index: lastIndex, Refused: map[string]uint64{}})
 	if _, err := fresh.Read(t.Context(), Query{From: from}, nil); !errors.Is(err, ErrFilling) {
 		t.Errorf("before the records are fetched: %v", err)
 	}
-	silent := func(context.Context, uint64) (Part, error) { return Part{}, errors.New("no answer") }
+	silent := func(context.Context, Request) (Part, error) { return Part{}, errors.New("no answer") }
 	if err := fresh.Fill(t.Context(), []Reader{silent}); err == nil {
 		t.Errorf("nobody answers: %v", err)
 	}
@@ -374,7 +374,7 @@ func TestTrail_AnonymousCallersCannotFillTheLog(t *testing.T) {
 	}
 	bytes := 0
 	for at := uint64(0); ; {
-		p, err := trail.RefusedPart(t.Context(), at)
+		p, err := trail.RefusedPart(t.Context(), Request{At: at})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -7,9 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"sort"
-	"sync"
 	"time"
-	"weak"
 
 	"github.com/pemba-authz/pemba/internal/work"
 )
@@ -39,9 +37,16 @@ func (t *Trail) Writes(ctx context.Context, q WritesQuery) (records []Record, ne
 	if err := t.changes.await(ctx, q.Until); err != nil {
 		return nil, 0, err
 	}
-	p, err := t.partAfter(ctx, q.After)
-	if err != nil {
+	// The flag is read first, because Fill may close the gap and clear the flag at any time.
+	wasFilling := t.isFilling.Load()
+	p, err := t.readChanges(ctx, Request{At: q.After})
+	switch isMissing := p.After != q.After || p.Until <= q.After; {
+	case err != nil:
 		return nil, 0, err
+	case isMissing && (wasFilling || t.isFilling.Load()):
+		return nil, 0, ErrFilling
+	case isMissing:
+		return nil, 0, ErrGap
 	}
 	next = min(p.Until, q.Until)
 	start := fmt.Appendf(nil, "%s%d-", lineStart, q.ClusterIncarnation)
@@ -76,67 +81,12 @@ func (t *Trail) Writes(ctx context.Context, q WritesQuery) (records []Record, ne
 	return records, next, nil
 }
 
-// partAfter returns a part of the changes that includes the revision after+1. Its errors are those of Writes.
-func (t *Trail) partAfter(ctx context.Context, after uint64) (*Part, error) {
-	if err := work.Of(ctx).Acquire(ctx); err != nil {
-		return nil, err
-	}
-	if p := t.recent.find(after); p != nil {
-		return p, nil
-	}
-	// The flag is read first, because Fill may close the gap and clear the flag at any time.
-	wasFilling := t.isFilling.Load()
-	p, err := t.changes.part(after, false)
-	switch isMissing := p.After != after || p.Until <= after; {
-	case err != nil:
-		return nil, err
-	case isMissing && (wasFilling || t.isFilling.Load()):
-		return nil, ErrFilling
-	case isMissing:
-		return nil, ErrGap
-	}
-	t.recent.add(&p)
-	return &p, nil
-}
-
-// recentParts remembers the parts that Writes has read last, so that a segment is not decompressed again for
-// each batch. It keeps no memory alive: the garbage collector may free a part at any time.
-type recentParts struct {
-	// mu guards the other fields.
-	mu    sync.Mutex
-	parts [16]weak.Pointer[Part]
-	// next is the index of the part that add replaces.
-	next int
-}
-
-func (r *recentParts) add(p *Part) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.parts[r.next] = weak.Make(p)
-	r.next = (r.next + 1) % len(r.parts)
-}
-
-// find returns a part that includes the revision after+1, or nil if there is none.
-func (r *recentParts) find(after uint64) *Part {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, pointer := range r.parts {
-		if p := pointer.Value(); p != nil && p.After <= after && after < p.Until {
-			return p
-		}
-	}
-	return nil
-}
-
 // RevisionBefore returns the newest revision up to which the trail shows that all changes were made before the
 // time at, or 0 if there is none. If that time may lie in a gap, the revision is before the gap.
 func (t *Trail) RevisionBefore(ctx context.Context, at time.Time) (uint64, error) {
 	known := t.changes.endBefore(at)
 	for after := known; ; {
-		if err := work.Of(ctx).Acquire(ctx); err != nil {
-			return 0, err
-		}
-		p, err := t.changes.part(after, false)
+		p, err := t.readChanges(ctx, Request{At: after})
 		if err != nil || p.After == p.Until {
 			return known, err
 		}

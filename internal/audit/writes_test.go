@@ -3,7 +3,6 @@ package audit
 import (
 	"errors"
 	"os"
-	"runtime"
 	"testing"
 	"time"
 )
@@ -50,7 +49,7 @@ func TestWrites_RefusesRecordsOfAnotherIncarnation(t *testing.T) {
 	}
 }
 
-func TestWrites_ReadsASegmentOnceAndNoticesDamage(t *testing.T) {
+func TestWrites_NoticesDamage(t *testing.T) {
 	trail := open(t, t.TempDir(), Options{})
 	defer closed(t, trail)
 	write(t, trail, 1, 2, 3)
@@ -59,18 +58,9 @@ func TestWrites_ReadsASegmentOnceAndNoticesDamage(t *testing.T) {
 	if err := trail.Sync(); err != nil {
 		t.Fatal(err)
 	}
-	held, err := trail.partAfter(t.Context(), 1)
-	if err != nil {
-		t.Fatal(err)
-	}
 	if err := os.WriteFile(trail.changes.sealedName(&segment{until: 3}), []byte("damaged"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if n, err := writesAfter(t, trail, 2, 3); n != 1 || err != nil {
-		t.Errorf("while the part is in memory: got %d records and %v, want 1", n, err)
-	}
-	runtime.KeepAlive(held)
-	trail.recent = recentParts{}
 	if _, err := writesAfter(t, trail, 2, 3); !errors.Is(err, ErrGap) {
 		t.Errorf("from the damaged file: got %v, want ErrGap", err)
 	}

@@ -25,7 +25,7 @@ func (t *Trail) Written(ctx context.Context, tenant string, incarnation, revisio
 	}
 	search := NewWriteSearch(tenant, incarnation, tuples, shouldContinue)
 	for until := revision; !search.IsOver(); {
-		p, err := t.changes.part(until, true)
+		p, err := t.changes.part(Request{At: until, IsNewest: true}, partBlocks)
 		if err != nil {
 			return nil, since, err
 		}

@@ -15,13 +15,15 @@ const maxSegment = 1 << 30
 const compressionWindow = 256 << 10
 
 // Compress compresses lines with zstd, for storing them or sending them to another node.
-func Compress(lines []byte) []byte {
+func Compress(lines []byte) []byte { return newEncoder().EncodeAll(lines, nil) }
+
+func newEncoder() *zstd.Encoder {
 	encoder, err := zstd.NewWriter(nil,
 		zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(compressionWindow), zstd.WithZeroFrames(true))
 	if err != nil {
 		panic(err) // cannot happen with constant options
 	}
-	return encoder.EncodeAll(lines, nil)
+	return encoder
 }
 
 // Decompress is the inverse of Compress.

@@ -19,7 +19,7 @@ import (
 
 // Audit reads the audit trail of the whole cluster, including reserved tenants. A caller that is
 // limited to some tenants sees only the records of these tenants and the gaps in the trail. It does
-// not see the records of a deleted tenant that had the same name. Audit replaces q.Match and q.MayConcern for it.
+// not see the records of a deleted tenant that had the same name. Audit replaces q.Match and q.MayUse for it.
 func (s *Service) Audit(ctx context.Context, q audit.Query) (*audit.Page, error) {
 	rights := RightsOf(ctx)
 	if rights == nil || rights.Tenants == nil {
@@ -31,7 +31,7 @@ func (s *Service) Audit(ctx context.Context, q audit.Query) (*audit.Page, error)
 	if err := s.catchUp(wait); err != nil {
 		return nil, err
 	}
-	// With a database, a query for one tenant neither reads the rows of others nor waits for them.
+	// A query for one tenant neither reads the records of others nor waits for them.
 	if q.Tenant == "" && len(rights.Tenants) == 1 && !strings.HasSuffix(rights.Tenants[0], "*") {
 		q.Tenant = rights.Tenants[0]
 	}
@@ -40,7 +40,7 @@ func (s *Service) Audit(ctx context.Context, q audit.Query) (*audit.Page, error)
 	}
 	filter := &auditFilter{ctx: ctx, service: s, rights: rights, tenants: map[string][]member.Tenant{}}
 	q.Match = filter.selects
-	q.MayConcern = func(tenant, _ []byte) bool { return rights.Reaches(string(tenant)) }
+	q.MayUse = rights.Reaches
 	page, err := s.readSealedAudit(ctx, q)
 	if filter.err != nil {
 		return nil, nodeError(filter.err)
@@ -140,8 +140,8 @@ func (s *Service) tenantsOf(ctx context.Context, records []audit.Record) (map[st
 	return tenants, nil
 }
 
-// maxAuditReads limits the reads of the audit trail that one owner has in progress, because each holds a
-// decompressed segment.
+// maxAuditReads limits the reads of the audit trail that one owner has in progress, because each holds
+// decompressed records and a page.
 const maxAuditReads = 2
 
 // beginAuditRead waits until the owner of the request may read the audit trail. The caller must call end.

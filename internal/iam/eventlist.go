@@ -1,7 +1,6 @@
 package iam
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -90,9 +89,16 @@ func (s *Service) Events(ctx context.Context, call *Call, q EventQuery) (*EventP
 	if err := s.prepareEventReader(&r); err != nil {
 		return nil, err
 	}
+	readers := slices.Clip(r.organizations)
+	if len(readers) == 0 {
+		return &EventPage{}, nil
+	}
+	if slices.Contains(readers, r.firstOrganization.ID) {
+		readers = append(readers, operatorsReader)
+	}
 	page, err := s.tenant.Audit(ctx, audit.Query{
 		Since: q.Since, Until: q.Until, From: q.Page.Token, NewestFirst: q.NewestFirst, Limit: cmp.Or(int(q.Page.Size), DefaultPage),
-		MayConcern: r.mayConcern, Match: r.selects,
+		Organizations: readers, Match: r.selects,
 	})
 	if err := cmp.Or(r.err, atField("page_token", err)); err != nil {
 		return nil, err
@@ -125,13 +131,12 @@ func (s *Service) prepareEventReader(r *eventReader) error {
 			return err
 		}
 		organization, _, err := organizationAbove(r.view, r.resource)
-		r.organizations = map[string]bool{organization.String(): true}
+		r.organizations = []string{organization.ID}
 		return err
 	}
-	ids, err := organizationsOfSubject(r.view, r.caller.Subject)
-	r.organizations = map[string]bool{first.String(): r.isOperator}
-	for _, id := range ids {
-		r.organizations[Resource{OrganizationKind, id}.String()] = true
+	r.organizations, err = organizationsOfSubject(r.view, r.caller.Subject)
+	if r.isOperator && !slices.Contains(r.organizations, first.ID) {
+		r.organizations = append(r.organizations, first.ID)
 	}
 	return err
 }
@@ -147,8 +152,8 @@ type eventReader struct {
 	firstOrganization Resource
 	// isOperator is true if the caller may see personal events.
 	isOperator bool
-	// organizations says for the text KIND/ID of an organization whether its events are searched.
-	organizations map[string]bool
+	// organizations has the IDs of the organizations whose events are searched.
+	organizations []string
 
 	subjectID string
 
@@ -156,21 +161,6 @@ type eventReader struct {
 	visible map[Resource]bool
 	// err is the first error that occurred in selects, which cannot return errors.
 	err error
-}
-
-// mayConcern reports whether an encoded event may belong to r.organizations. It decodes nothing, so that the events
-// of other organizations cost little.
-func (r *eventReader) mayConcern(_, event []byte) bool {
-	path := audit.TextField(event, `"path":"`)
-	if len(path) == 0 {
-		return r.organizations[r.firstOrganization.String()] || bytes.Contains(event, []byte(`"organizations":[`))
-	}
-	for resource := range bytes.SplitSeq(path, []byte{' '}) {
-		if r.organizations[string(resource)] {
-			return true
-		}
-	}
-	return false
 }
 
 // selects reports whether a record has an event that matches the query and that the caller may see.
@@ -237,7 +227,7 @@ func (r *eventReader) narrowToFolder(e *Event) (*Event, error) {
 func (r *eventReader) narrowToOrganization(e *Event) (*Event, error) {
 	for _, id := range e.Organizations {
 		organization := Resource{OrganizationKind, id}
-		if !r.organizations[organization.String()] || r.resource != (Resource{}) && r.resource != organization {
+		if !slices.Contains(r.organizations, id) || r.resource != (Resource{}) && r.resource != organization {
 			continue
 		}
 		ok, err := r.canSee(organization)

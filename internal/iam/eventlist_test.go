@@ -369,3 +369,25 @@ func TestEvents_RefusesTimesOutOfRange(t *testing.T) {
 		}
 	}
 }
+
+func TestEvents_CostDoesNotGrowWithOtherOrganizations(t *testing.T) {
+	w := newTwoCompanies(t)
+	searched := func() int {
+		page := must(w.tenant.Audit(t.Context(), audit.Query{Organizations: []string{w.a.OrganizationID}}))(t)
+		if len(page.Records) == 0 || !page.End {
+			t.Fatalf("got %+v, want all events of the organization", page)
+		}
+		return page.Searched
+	}
+	w.done(w.CreateFolder(t.Context(), w.a.owner, w.a.CloudID, About{Name: "own"}))
+	before := searched()
+	call := *w.b.owner
+	call.Parameters = func() []byte { return make([]byte, 8<<10) }
+	for i := range 50 {
+		w.done(w.CreateFolder(t.Context(), &call, w.b.CloudID, About{Name: fmt.Sprint("f", i)}))
+	}
+	// The last of the organization's own events may share a block of 64 KiB with the others.
+	if got := searched(); got > before+64<<10 {
+		t.Errorf("the list has searched %d bytes beside 700 KB of foreign events, and %d alone", got, before)
+	}
+}

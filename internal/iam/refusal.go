@@ -36,7 +36,7 @@ func (s *Service) DescribeRefusal(ctx context.Context, call *Call, err error) {
 	if err := e.locateRefusal(v, call, refused); err != nil {
 		s.config.Log.Warn("a refused call is recorded without its resource", "error", err)
 	}
-	c := audit.Call{Tenant: Tenant, Event: encode(e)}
+	c := audit.Call{Tenant: Tenant, Event: encodeEvent(e)}
 	if e.Subject != (Subject{}) {
 		c.Caller = e.Subject.String()
 	}

@@ -3,7 +3,6 @@ package pglog
 import (
 	"bytes"
 	"context"
-	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"math"
@@ -78,12 +77,6 @@ type bookmark struct {
 	Expired int64 `json:"e,omitempty"`
 }
 
-func (b bookmark) String() string {
-	// These types cannot cause an error.
-	text, _ := json.Marshal(b)
-	return base64.RawURLEncoding.EncodeToString(text)
-}
-
 // firstBookmark returns the bookmark at which q begins or continues.
 func firstBookmark(q *audit.Query) (bookmark, error) {
 	if q.From == "" && q.NewestFirst {
@@ -93,15 +86,8 @@ func firstBookmark(q *audit.Query) (bookmark, error) {
 		return bookmark{Position: 1, Expired: -1}, nil
 	}
 	var b bookmark
-	text, err := base64.RawURLEncoding.DecodeString(q.From)
-	if err == nil {
-		err = json.Unmarshal(text, &b)
-	}
-	switch {
-	case err != nil || b.Position <= 0 || b.Lines < 0:
-		return b, fmt.Errorf("%w: %.40q", audit.ErrPosition, q.From)
-	case b.IsNewestFirst != q.NewestFirst:
-		return b, fmt.Errorf("%w: it belongs to the other order", audit.ErrPosition)
+	if !audit.DecodeBookmark(q.From, &b) || b.Position <= 0 || b.Lines < 0 || b.IsNewestFirst != q.NewestFirst {
+		return b, audit.ErrPosition
 	}
 	return b, nil
 }
@@ -138,7 +124,7 @@ func (n *Node) Audit(ctx context.Context, q audit.Query) (*audit.Page, error) {
 	if err != nil && len(r.page.Records) == 0 {
 		return nil, err
 	}
-	r.page.Next = r.at.String()
+	r.page.Next = audit.EncodeBookmark(r.at)
 	return &r.page.Page, nil
 }
 
@@ -184,6 +170,11 @@ func (r *pageReader) nextRows(ctx context.Context, low, high int64) ([]auditRow,
 		order, high = `position DESC`, min(high, r.at.Position)
 	} else {
 		low = max(low, r.at.Position)
+	}
+	if len(r.query.Organizations) > 0 {
+		return r.node.readAudit(ctx, `position = ANY (ARRAY(SELECT position FROM unnest($3::text[]) AS name, LATERAL (
+			SELECT position FROM pemba_log.audit_organizations WHERE organization = name AND position BETWEEN $1 AND $2 ORDER BY `+order+` LIMIT 1000
+		) AS o))`, order, maxBatchBytes, low, high, append([]string{gapsOf(r.query.Tenant)}, r.query.Organizations...))
 	}
 	if r.query.Tenant == "" {
 		return r.node.readAudit(ctx, `position BETWEEN $1 AND $2`, order, maxBatchBytes, low, high)

@@ -27,7 +27,9 @@ CREATE TABLE pemba_log.audit_records (
     time bigint NOT NULL,
     -- data holds size bytes of JSON lines. It is compressed with Zstandard if it is shorter.
     size integer NOT NULL,
-    data bytea NOT NULL
+    data bytea NOT NULL,
+    -- organizations has the names that the records have in their field of that name, separated by spaces.
+    organizations text NOT NULL
 );
 ALTER TABLE pemba_log.audit_records ALTER data SET STORAGE EXTERNAL;
 
@@ -41,6 +43,9 @@ CREATE INDEX ON pemba_log.audit_records (tenant, revision) WHERE revision > 0;
 CREATE INDEX ON pemba_log.audit_records (position) WHERE revision = 0;
 CREATE UNIQUE INDEX ON pemba_log.audit_records (id) WHERE revision = 0;
 
+-- audit_organizations is the index for audit_records.organizations.
+CREATE TABLE pemba_log.audit_organizations (organization text COLLATE "C", position bigint, PRIMARY KEY (organization, position));
+
 -- audit_end has one row, with the newest position and the most by which a position has exceeded its row's time.
 -- Every change of these tables locks that row first.
 CREATE TABLE pemba_log.audit_end (position bigint NOT NULL, max_delay bigint NOT NULL);
@@ -53,7 +58,9 @@ INSERT INTO pemba_log.audit_logs VALUES (false, 0, 0, 0), (true, 0, 0, 0);
 
 -- store_audit adds rows to the trail. It ignores those that it already has, and those of entries that the database
 -- has lost. It also adds a limited number of the waiting rows of the same tenants.
-CREATE FUNCTION pemba_log.store_audit(tenants text[], afters bigint[], revisions bigint[], ids bigint[], times bigint[], sizes integer[], datas bytea[])
+CREATE FUNCTION pemba_log.store_audit(
+    tenants text[], afters bigint[], revisions bigint[], ids bigint[], times bigint[], sizes integer[], datas bytea[], readers text[]
+)
 RETURNS void LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off SET lock_timeout = '2s' AS $$
 DECLARE
     r pemba_log.audit_waiting;
@@ -64,7 +71,7 @@ DECLARE
     budget bigint := 4 * 1024 * 1024;
 BEGIN
     SELECT greatest(position, (extract(epoch FROM clock_timestamp()) * 1e9)::bigint) INTO base FROM pemba_log.audit_end FOR UPDATE;
-    FOR r IN SELECT * FROM unnest(tenants, afters, revisions, ids, times, sizes, datas) LOOP
+    FOR r IN SELECT * FROM unnest(tenants, afters, revisions, ids, times, sizes, datas, readers) LOOP
         IF r.revision > 0 THEN
             IF r.after = 0 THEN
                 INSERT INTO pemba_log.audit_progress VALUES (r.tenant, 0) ON CONFLICT DO NOTHING;
@@ -97,9 +104,11 @@ BEGIN
 
     SELECT greatest(base, max(time)) INTO base FROM unnest(ready);
     WITH stored AS (
-        INSERT INTO pemba_log.audit_records SELECT tenant, after, revision, id, time, size, data, base + ordinality
+        INSERT INTO pemba_log.audit_records SELECT tenant, after, revision, id, time, size, data, organizations, base + ordinality
         FROM unnest(ready) WITH ORDINALITY WHERE size > 0
-        ON CONFLICT DO NOTHING RETURNING position, time, revision = 0 AS is_call, pemba_log.row_bytes(data) AS bytes
+        ON CONFLICT DO NOTHING RETURNING position, time, organizations, revision = 0 AS is_call, pemba_log.row_bytes(data) AS bytes
+    ), indexed AS (
+        INSERT INTO pemba_log.audit_organizations SELECT unnest(string_to_array(organizations, ' ')), position FROM stored
     ), counted AS (
         UPDATE pemba_log.audit_logs AS l SET bytes = l.bytes + s.bytes
         FROM (SELECT is_call, sum(bytes) AS bytes FROM stored GROUP BY is_call) AS s WHERE l.is_call = s.is_call
@@ -155,7 +164,11 @@ BEGIN
         deleted := deleted + 1;
     END LOOP;
     WITH gone AS (
-        DELETE FROM pemba_log.audit_records WHERE position > first AND position <= l.expired_position AND (revision = 0) = of_calls RETURNING tenant, revision, time
+        DELETE FROM pemba_log.audit_records WHERE position > first AND position <= l.expired_position AND (revision = 0) = of_calls
+        RETURNING tenant, revision, time, position, organizations
+    ), unindexed AS (
+        DELETE FROM pemba_log.audit_organizations AS o USING gone, unnest(string_to_array(gone.organizations, ' ')) AS name
+        WHERE o.organization = name AND o.position = gone.position
     )
     UPDATE pemba_log.audit_progress AS p SET expired_revision = g.revision, expired_time = g.time
     FROM (SELECT tenant, max(revision) AS revision, max(time) AS time FROM gone WHERE revision > 0 GROUP BY tenant) AS g WHERE p.tenant = g.tenant;

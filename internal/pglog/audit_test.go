@@ -363,3 +363,44 @@ func TestTrail_QueueIsBounded(t *testing.T) {
 		t.Errorf("the queue has %d rows and has lost %d calls, want 8 changes and 8 calls, and 92 lost", len(queue.queue), queue.lostCalls)
 	}
 }
+
+func TestAudit_ReadsOnlyTheRowsOfItsOwner(t *testing.T) {
+	db := newDatabaseForTest(t)
+	n := openNode(t, Config{URL: db.OwnerURL})
+	l, shop := create(t, n, "_iam"), create(t, n, "shop")
+	event := func(readers string) {
+		propose(t, l, store.Command{Kind: store.KindWrite, Tenant: "_iam", Event: fmt.Appendf(nil, `{"readers":%q}`, readers)}, store.OK)
+	}
+	event("ours")
+	n.Refused(audit.Refusal{Call: audit.Call{Tenant: "_iam", Event: []byte(`{"readers":"ours"}`)}})
+	touch(t, shop, "ann")
+	queries := []audit.Query{{Tenant: "shop"}, {Tenant: "_iam", Organizations: []string{"ours"}}}
+	queries = append(queries, audit.Query{Tenant: "_iam", Organizations: []string{"ours", "idle"}, NewestFirst: true})
+	searched := func() (sizes []int) {
+		for _, q := range queries {
+			page, err := n.Audit(t.Context(), q)
+			if err != nil || len(page.Records) != 2 || !page.End {
+				t.Fatalf("%+v: got %+v and %v, want two records", q, page, err)
+			}
+			sizes = append(sizes, page.Searched)
+		}
+		return sizes
+	}
+	alone := searched()
+	for range 20 {
+		event("theirs others")
+	}
+	if got := searched(); !slices.Equal(got, alone) {
+		t.Errorf("the queries have searched %v bytes, want %v as without the foreign events", got, alone)
+	}
+	if records, _ := readTrail(t, n, audit.Query{Tenant: "_iam", Organizations: []string{"theirs", "others"}, Limit: 3}); len(records) != 20 {
+		t.Errorf("got %d shared events, want each of the 20 once", len(records))
+	}
+
+	short := newTrail(n)
+	short.options.Keep = 1
+	latest(t, n, "shop")
+	expireUntil(t, short, func() bool {
+		return strings.TrimSpace(db.Query(t, `SELECT count(*) FROM pemba_log.audit_organizations`)) == "0"
+	})
+}

@@ -1,9 +1,11 @@
 package pglog
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/pemba-authz/pemba/internal/audit"
 	"github.com/pemba-authz/pemba/store"
@@ -24,6 +26,24 @@ type auditRow struct {
 }
 
 func (r *auditRow) isGap() bool { return r.id == 0 }
+
+// gapsOf returns the name under which audit_organizations has the gaps of a tenant, which concern all its organizations.
+func gapsOf(tenant string) string { return "*" + tenant }
+
+// organizations returns the value of the column of that name.
+func (r *auditRow) organizations() string {
+	if r.isGap() {
+		return gapsOf(r.tenant)
+	}
+	var names []string
+	for line := range bytes.Lines(r.lines) {
+		for name := range audit.Organizations(line) {
+			names = append(names, string(name))
+		}
+	}
+	slices.Sort(names)
+	return strings.Join(slices.Compact(names), " ")
+}
 
 // bytes estimates the memory of r.
 func (r *auditRow) bytes() int { return cap(r.lines) + 200 }
@@ -96,7 +116,7 @@ func countBatch(rows []*auditRow) int {
 
 // storeAudit stores rows in one transaction. Repeating that is harmless. The errors are those of database.commit.
 func (n *Node) storeAudit(ctx context.Context, rows []*auditRow) error {
-	var tenants []string
+	var tenants, readers []string
 	var afters, revisions, ids, times, sizes []int64
 	var datas [][]byte
 	for _, r := range rows {
@@ -115,9 +135,10 @@ func (n *Node) storeAudit(ctx context.Context, rows []*auditRow) error {
 		times = append(times, r.time)
 		sizes = append(sizes, int64(len(r.lines)))
 		datas = append(datas, data)
+		readers = append(readers, r.organizations())
 	}
-	_, err := n.db.commit(ctx, n.db.other, scanEach(nil, nil), `SELECT pemba_log.store_audit($1, $2, $3, $4, $5, $6, $7)`,
-		tenants, afters, revisions, ids, times, sizes, datas)
+	_, err := n.db.commit(ctx, n.db.other, scanEach(nil, nil), `SELECT pemba_log.store_audit($1, $2, $3, $4, $5, $6, $7, $8)`,
+		tenants, afters, revisions, ids, times, sizes, datas, readers)
 	return err
 }
 

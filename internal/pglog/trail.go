@@ -264,12 +264,12 @@ func (t *trail) measureShortfall(ctx context.Context, isCall bool, keepFrom int6
 	if err != nil || expired <= max(keepFrom, 0) {
 		return audit.Shortfall{}, err
 	}
-	rows, err := t.node.readAudit(ctx, `(revision = 0) = $1`, `position DESC`, 4*maxBatchBytes, isCall)
-	var shares audit.Shares
+	rows, err := t.node.readAudit(ctx, `(revision = 0) = $1`, `position DESC`, audit.SampleBytes, isCall)
+	var lines []byte
 	for _, r := range rows {
-		shares.Add(r.lines, float64(len(r.lines)))
+		lines = append(lines, r.lines...)
 	}
 	s := audit.Shortfall{Missing: time.Duration(expired - keepFrom)}
-	s.Tenant, s.Caller = shares.Largest()
+	s.Tenant, s.Caller = audit.MainWriter(lines)
 	return s, err
 }

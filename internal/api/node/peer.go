@@ -124,12 +124,13 @@ func (p *peer) Hash(ctx context.Context, marker string) (cluster.HashReport, err
 // maxAuditBytes bounds the compressed records of the audit trail in one message, in bytes.
 const maxAuditBytes = 256 << 20
 
-func (p *peer) Audit(ctx context.Context, refused bool, position uint64) (audit.Part, error) {
+func (p *peer) Audit(ctx context.Context, refused bool, request audit.Request) (audit.Part, error) {
 	read := func(c nodev1.NodeServiceClient, ctx context.Context, r *nodev1.ReadAuditRequest, _ ...grpc.CallOption) (*nodev1.ReadAuditResponse, error) {
 		return c.ReadAudit(ctx, r, grpc.MaxCallRecvMsgSize(maxAuditBytes))
 	}
 	unchanged := func(r *nodev1.ReadAuditResponse) *nodev1.ReadAuditResponse { return r }
-	reply, err := invoke(ctx, p, read, &nodev1.ReadAuditRequest{Refused: refused, Position: position}, unchanged)
+	message := &nodev1.ReadAuditRequest{Refused: refused, Position: request.At, Newest: request.IsNewest, Owners: request.Owners}
+	reply, err := invoke(ctx, p, read, message, unchanged)
 	if err != nil {
 		return audit.Part{}, err
 	}

@@ -155,7 +155,7 @@ func (s *server) Hash(ctx context.Context, r *nodev1.HashRequest) (*nodev1.HashR
 }
 
 func (s *server) ReadAudit(ctx context.Context, r *nodev1.ReadAuditRequest) (*nodev1.ReadAuditResponse, error) {
-	part, err := s.service.Audit(ctx, r.GetRefused(), r.GetPosition())
+	part, err := s.service.Audit(ctx, r.GetRefused(), audit.Request{At: r.GetPosition(), IsNewest: r.GetNewest(), Owners: r.GetOwners()})
 	return responseOrStatus(part, err, func(p audit.Part) *nodev1.ReadAuditResponse {
 		return &nodev1.ReadAuditResponse{After: p.After, Until: p.Until, Lines: audit.Compress(p.Lines)}
 	})

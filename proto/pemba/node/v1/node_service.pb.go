@@ -2085,7 +2085,11 @@ type ReadAuditRequest struct {
 	// Read the refused calls instead of the changes.
 	Refused bool `protobuf:"varint,1,opt,name=refused,proto3" json:"refused,omitempty"`
 	// The part begins after this position.
-	Position      uint64 `protobuf:"varint,2,opt,name=position,proto3" json:"position,omitempty"`
+	Position uint64 `protobuf:"varint,2,opt,name=position,proto3" json:"position,omitempty"`
+	// Read the last part up to and including the position instead.
+	Newest bool `protobuf:"varint,3,opt,name=newest,proto3" json:"newest,omitempty"`
+	// If set, only the records of these tenants and organizations are needed.
+	Owners        []string `protobuf:"bytes,4,rep,name=owners,proto3" json:"owners,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2134,7 +2138,21 @@ func (x *ReadAuditRequest) GetPosition() uint64 {
 	return 0
 }
 
-// ReadAuditResponse contains all records after one position and up to another. The two positions
+func (x *ReadAuditRequest) GetNewest() bool {
+	if x != nil {
+		return x.Newest
+	}
+	return false
+}
+
+func (x *ReadAuditRequest) GetOwners() []string {
+	if x != nil {
+		return x.Owners
+	}
+	return nil
+}
+
+// ReadAuditResponse contains all needed records after one position and up to another. The two positions
 // are equal if there are no more records.
 type ReadAuditResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2358,10 +2376,12 @@ const file_pemba_node_v1_node_service_proto_rawDesc = "" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x10\n" +
 	"\x03sum\x18\x02 \x01(\fR\x03sum\x12\x18\n" +
 	"\aproblem\x18\x03 \x01(\tR\aproblem\x12\x18\n" +
-	"\aversion\x18\x04 \x01(\tR\aversion\"H\n" +
+	"\aversion\x18\x04 \x01(\tR\aversion\"x\n" +
 	"\x10ReadAuditRequest\x12\x18\n" +
 	"\arefused\x18\x01 \x01(\bR\arefused\x12\x1a\n" +
-	"\bposition\x18\x02 \x01(\x04R\bposition\"U\n" +
+	"\bposition\x18\x02 \x01(\x04R\bposition\x12\x16\n" +
+	"\x06newest\x18\x03 \x01(\bR\x06newest\x12\x16\n" +
+	"\x06owners\x18\x04 \x03(\tR\x06owners\"U\n" +
 	"\x11ReadAuditResponse\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12\x14\n" +
 	"\x05until\x18\x02 \x01(\x04R\x05until\x12\x14\n" +
