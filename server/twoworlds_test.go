@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"regexp"
 	"slices"
 	"strings"
@@ -24,14 +25,16 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/oidc/oidctest"
 	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// Two nodes differ only in tenants that a caller may not use. Every method that takes a key must give that caller
-// the same answers, errors and pages on both. Package internal/api/iam does the same for organizations.
+// Two nodes differ only in tenants that a caller may not use. Every method and HTTP route must give that caller
+// the same answers, errors and pages on both. Package internal/api/iam does the same for the methods of organizations.
 func TestConformance_NoAnswerDependsOnAnotherTenant(t *testing.T) {
-	alone, crowded := observeWorld(t, false), observeWorld(t, true)
+	issuer := oidctest.NewProvider(t).URL
+	alone, crowded := observeWorld(t, issuer, false), observeWorld(t, issuer, true)
 	answered := 0
 	for call, want := range alone {
 		if diff := gocmp.Diff(want, crowded[call]); diff != "" {
@@ -41,7 +44,7 @@ func TestConformance_NoAnswerDependsOnAnotherTenant(t *testing.T) {
 			answered++
 		}
 	}
-	if answered < 60 {
+	if answered < 110 {
 		t.Errorf("only %d calls have succeeded, so the test compares little", answered)
 	}
 }
@@ -50,11 +53,16 @@ func TestConformance_NoAnswerDependsOnAnotherTenant(t *testing.T) {
 // themselves, times, and what is random. The size of a store includes a time as text. Whether a field is present must not differ.
 var mayDiffer = regexp.MustCompile(`"(\w*([tT]oken|[cC]ursor|[rR]evision|[tT]ime|At|_at|[iI]ncarnation)\w*` +
 	`|timestamp|registration|plan|data|correlationId)": *"[^"]+"` +
+	// The binary form of an error's details has its map in a random order. The field "debug" repeats it.
+	`|"value": *"C[\w+/]{20,}"` +
 	`|"id": *"[\w-]+-\d+-\d+"|\b[0-9A-Z]{26}\b|\bpt1_[\w-]+|"storeName": *"store", *"sizeBytes": *"\d+"`)
 
 // observeWorld starts a node, and returns what each method tells a caller that is limited to a tenant and a store.
-func observeWorld(t *testing.T, hasOthers bool) map[string]string {
-	n := openConformance(t, defaultLimits)
+func observeWorld(t *testing.T, issuer string, hasOthers bool) map[string]string {
+	n := openConformance(t, defaultLimits, func(c *Config) {
+		// The issuer adds the routes of the console's sign-in, and the URL those of AuthZEN's metadata.
+		c.OIDC, c.PublicURL = OIDCConfig{Issuer: issuer, Audience: "pemba"}, "http://localhost"
+	})
 	// disturb gives other tenants the same IDs as the caller has, between the caller's own changes.
 	disturb := func() {
 		if !hasOthers {
@@ -84,9 +92,12 @@ func observeWorld(t *testing.T, hasOthers bool) map[string]string {
 		return n.client.ask(n.keys.of["observer"], pb.CallerService_WhoAmI_FullMethodName).GetReason() == ""
 	})
 
-	// The HTTP routes are left out, because they only translate to these methods.
-	methods := slices.DeleteFunc(n.guard.Methods(), func(m guard.Method) bool { return m.IsRoute || m.Auth != guard.AuthKey })
-	slices.SortFunc(methods, func(a, b guard.Method) int {
+	// The IAM's own front door has no tenants, and a probe gets only the random IDs of the node.
+	methods := slices.DeleteFunc(n.methods(), func(m guard.Method) bool { return !m.IsRoute && m.Auth != guard.AuthKey && m.Auth != guard.AuthNone })
+	for _, pattern := range aliasRoutes {
+		methods = append(methods, guard.Method{Name: pattern, IsRoute: true})
+	}
+	slices.SortStableFunc(methods, func(a, b guard.Method) int {
 		return cmp.Or(cmp.Compare(callOrder(a), callOrder(b)), cmp.Compare(a.Name, b.Name))
 	})
 	seen := map[string]string{}
@@ -99,10 +110,68 @@ func observeWorld(t *testing.T, hasOthers bool) map[string]string {
 			tenants["all tenants"] = ""
 		}
 		for name, tenant := range tenants {
-			seen[m.Name+" for "+name] = mayDiffer.ReplaceAllString(n.readPages(m, tenant), "$1*")
+			read := n.readPages
+			if m.IsRoute {
+				read = n.readRoute
+			}
+			seen[routeOrName(m)+" for "+name] = mayDiffer.ReplaceAllString(read(m, tenant), "$1*")
 		}
 	}
 	return seen
+}
+
+const evaluation = `{"subject": {"type": "user", "id": "ann"}, "action": {"name": "viewer"}, "resource": {"type": "doc", "id": "a"}}`
+
+// routeBodies has a row for each route that serves no gRPC method, with the body of its request.
+var routeBodies = map[string]string{
+	"/": "", "GET /{$}": "", "GET /healthz": "", "GET /openapi.json": "", "GET /trial/watch": "",
+	"GET /console": "", "GET /console/": "", "GET /console/files.json": "", "GET /console/callback/{federation}": "", "GET /console/sign-in": "",
+	"POST /console/sign-in": "code=x&code_verifier=x&redirect_uri=http://localhost/console/callback/server",
+	"POST /console/play":    "schema: definition user {}",
+	// TestIsolation_NoTokenAnswerDependsOnAnotherOrganization signs in.
+	"POST /oauth/token": "grant_type=refresh_token&refresh_token=x",
+
+	"POST /access/v1/evaluation": evaluation, "POST /access/v1/search/resource": evaluation, "GET /.well-known/authzen-configuration": "",
+	"POST /pemba.v1.TenantService/ListTenants": "{}",
+}
+
+// aliasRoutes are further paths of gRPC methods, which the guard does not list. They take the tenant from a header, or need none.
+var aliasRoutes = []string{
+	"POST /access/v1/evaluation", "POST /access/v1/search/resource", "GET /.well-known/authzen-configuration", "POST /pemba.v1.TenantService/ListTenants",
+}
+
+// readRoute calls an HTTP route as the observer, and returns the response as text. Of a stream that need not end, it
+// reads only the header.
+func (n *conformanceNode) readRoute(m guard.Method, tenant string) string {
+	method, path, body := routeOf(n.t, m, tenant)
+	if m.Route == "" {
+		var hasRow bool
+		if body, hasRow = routeBodies[m.Name]; !hasRow {
+			n.t.Errorf("the route %q has no row in routeBodies", m.Name)
+		}
+	} else if body != "" {
+		request := requestFor(n.t, m, tenant)
+		addFields(request, peerFields)
+		body = protojson.Format(request)
+	}
+	r := harness.Must(http.NewRequestWithContext(n.as(""), method, "http://"+n.Addr()+path, strings.NewReader(body)))
+	r.Header = http.Header{
+		"Authorization": {"Bearer " + n.keys.of["observer"]}, "X-Request-Id": {"observer"}, "Content-Type": {"application/json"}, guard.TenantHeader: {tenant},
+	}
+	if m.Auth == guard.AuthLogin {
+		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	}
+	r.Close = true
+	// The transport follows no redirects.
+	response := harness.Must(http.DefaultTransport.RoundTrip(r))
+	defer response.Body.Close()
+	text := fmt.Sprint(response.Status, " ", response.Header.Get("Location"), " ")
+	if response.StatusCode >= http.StatusBadRequest {
+		text = "error " + text
+	} else if m.Kind == guard.KindLongStream {
+		return text
+	}
+	return text + string(harness.Must(io.ReadAll(response.Body)))
 }
 
 // callOrder puts the audit trail first, because the order of refused calls and changes in it is not fixed. Then come reads,

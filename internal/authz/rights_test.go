@@ -396,3 +396,21 @@ func TestLimit(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestRights_OnlyReadersDeleteByPrefix(t *testing.T) {
+	w := newWorld(t)
+	harness.NoError(t, errorOfSchema(w.WriteSchema(t.Context(), ann, WriteSchemaRequest{Source: "definition user {}\ndefinition doc { relation viewer: user }"})))
+	w.touch("doc:secret#viewer@user:ann", "doc:secret#viewer@user:bob")
+	probe := func(scopes Scopes, prefix string) error {
+		r := DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc", IDPrefix: prefix}, All: true, Strict: true, Limit: 1}
+		return w.DeleteMatching(WithRights(t.Context(), &Rights{Scopes: scopes}), ann, r, func(Deletion) error { return nil })
+	}
+	for _, prefix := range []string{"s", "x"} {
+		if err := probe(ScopeWrite, prefix); err == nil || reasonOf(t, err) != "MISSING_SCOPE" {
+			t.Errorf("the prefix %s without the scope read: got %v, want MISSING_SCOPE", prefix, err)
+		}
+	}
+	if hit, miss := probe(ScopeWrite|ScopeRead, "s"), probe(ScopeWrite|ScopeRead, "x"); hit == nil || miss != nil {
+		t.Errorf("with the scope read: got %v and %v, want an error only for the prefix that matches too much", hit, miss)
+	}
+}

@@ -2,7 +2,10 @@ package iam
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
+	"net/http"
+	"net/url"
 	"regexp"
 	"slices"
 	"strings"
@@ -10,6 +13,7 @@ import (
 
 	gocmp "github.com/google/go-cmp/cmp"
 	iamv1 "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1"
+	samlv1 "github.com/yandex-cloud/go-genproto/yandex/cloud/organizationmanager/v1/saml"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
@@ -152,4 +156,42 @@ func observeWorld(t *testing.T, isBusy bool) map[string][]string {
 		seen[name] = slices.Sorted(strings.Lines(text))
 	}
 	return seen
+}
+
+// Two servers differ only in a second organization that trusts the same issuer, and whose user ann has signed in.
+// The token endpoint must answer the users of the first one alike.
+func TestIsolation_NoTokenAnswerDependsOnAnotherOrganization(t *testing.T) {
+	observe := func(hasOther bool) (answers []string) {
+		w := openTokens(t)
+		if hasOther {
+			private, public := sharedKey()
+			operator := &core.Call{Token: w.token(t, w.key)}
+			made := must(w.iam.CreateOrganization(deadline(t), operator, core.InitializeRequest{OrganizationName: "two", PublicPEM: public}))(t).Initialized
+			other := *w.site
+			other.Initialized, other.key = made, keyFile(made.KeyID, made.AccountID, private)
+			other.ctx = w.as(t, w.token(t, other.key))
+			there := &tokenSite{site: &other, issuer: w.issuer, url: w.url, federation: other.federation(t, "staff").GetId()}
+			must(there.federations().AddUserAccounts(there.ctx,
+				&samlv1.AddFederatedUserAccountsRequest{FederationId: there.federation, NameIds: []string{"ann", "bob"}}))(t)
+			there.provide(t, w.issuer.URL)
+			if code, reply := there.post(t, there.exchange(nil).Encode()); code != http.StatusOK {
+				t.Fatal("the sign-in to the other organization:", code, reply)
+			}
+		}
+		post := func(form url.Values) map[string]any {
+			code, reply := w.post(t, form.Encode())
+			answers = append(answers, fmt.Sprint(code, slices.Sorted(maps.Keys(reply)), reply["error"], reply["error_description"]))
+			return reply
+		}
+		refresh, _ := post(w.exchange(nil))["refresh_token"].(string)
+		post(url.Values{"grant_type": {"refresh_token"}, "refresh_token": {refresh}})
+		post(w.exchange(url.Values{"subject_token": {w.idToken(map[string]any{"sub": "bob"})}}))
+		post(w.exchange(url.Values{"audience": nil}))
+		post(w.exchange(url.Values{"audience": {"staff"}}))
+		return answers
+	}
+	alone := observe(false)
+	if diff := gocmp.Diff(alone, observe(true)); diff != "" || !strings.HasPrefix(alone[1], "200") {
+		t.Errorf("got %q alone, want a sign-in and a refresh (-alone +beside another organization):\n%s", alone, diff)
+	}
 }
