@@ -264,13 +264,10 @@ func (c *Caller) user(ctx context.Context, v *authz.ReservedView, id string) (*U
 	return u, nil
 }
 
-// emailOf returns the email address of u that the caller may see. For a user account, that is the
+// emailOf returns the email address of u that the caller may see. That is the
 // address stored by the organizations that both belong to. It is empty if there is no such
 // organization, or if their addresses differ.
 func (c *Caller) emailOf(v *authz.ReservedView, u *User) (string, error) {
-	if u.Type == FederatedUser {
-		return u.Email, nil
-	}
 	callerOrganizations, err := organizationsOfSubject(v, c.Subject)
 	var emails []string
 	for _, id := range callerOrganizations {

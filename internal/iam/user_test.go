@@ -123,3 +123,17 @@ func TestAddUser_FederationsBelongToOneOrganization(t *testing.T) {
 	_, err = w.AddUser(t.Context(), w.as(w.orgOwner), "org", u)
 	w.refused(err, "")
 }
+
+func TestUser_EmailOfAFederatedUserStaysInItsOrganization(t *testing.T) {
+	w := newTwoCompanies(t)
+	v, caller, err := w.read(t.Context(), w.a.owner)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for organization, want := range map[string]string{w.a.OrganizationID: "fred@example.com", w.b.OrganizationID: ""} {
+		fred := &User{Type: FederatedUser, Email: "fred@example.com", Organizations: []string{organization}}
+		if got, err := caller.emailOf(v, fred); got != want || err != nil {
+			t.Errorf("got %q and %v, want %q", got, err, want)
+		}
+	}
+}
