@@ -2,7 +2,6 @@ package bench
 
 import (
 	"context"
-	"slices"
 	"strings"
 	"testing"
 
@@ -19,8 +18,6 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/server"
 )
-
-var allWorkloads = []string{IAM, Docs, Social, Nested}
 
 // service returns the service of a new node in this process. A negative cache size disables the cache.
 func service(t testing.TB, cache int64) *authz.Service {
@@ -116,29 +113,4 @@ func (s *faultyServer) load(t testing.TB, op Op, requests int64) Load {
 		Conns: []*grpc.ClientConn{connect(t, listener.Addr().String())}, Op: op, Callers: 1, Requests: requests,
 		Questions: population(t, MinTuples, 1).Questions(1, 0),
 	}
-}
-
-// alternate calls each of n trials once per round, in reverse order every other round. The flag
-// -benchtime sets the number of rounds, but there are at least minimum.
-func alternate(b *testing.B, minimum, n int, trial func(i int)) {
-	b.Helper()
-	order := make([]int, n)
-	for i := range order {
-		order[i] = i
-	}
-	for range max(b.N, minimum) {
-		for _, i := range order {
-			trial(i)
-		}
-		slices.Reverse(order)
-	}
-}
-
-// medianRatio returns the median of the ratios a/o within each round.
-func medianRatio(a, o []float64) float64 {
-	var ratios []float64
-	for i := range a {
-		ratios = append(ratios, a[i]/o[i])
-	}
-	return median(ratios)
 }

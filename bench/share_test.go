@@ -97,20 +97,3 @@ func TestPopulation_AllowsASensibleShareOfItsQuestions(t *testing.T) {
 		t.Errorf("%.0f %% of the questions are allowed", 100*share)
 	}
 }
-
-func BenchmarkWalk(b *testing.B) {
-	p := population(b, 100_000, 1)
-	g, view := memory(b, cloudSchema(b), p.Tuples())
-	questions := p.Questions(1, 0).Source()
-	now := time.Now().UnixNano()
-	b.ReportAllocs()
-	for b.Loop() {
-		q := questions.Next()
-		_, err := g.Check(b.Context(), view, &graph.Question{
-			Object: q.Object, Permission: q.Permission, Subjects: []tuple.Subject{q.Subject}, Now: now,
-		})
-		if err != nil {
-			b.Fatal(err)
-		}
-	}
-}

@@ -5,7 +5,6 @@ import (
 	"os"
 	"slices"
 	"strconv"
-	"sync"
 	"testing"
 	"time"
 
@@ -15,13 +14,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// The benchmarks that use a world measure the cost of one question in this process. They use 1,000,000
-// tuples, or the number in PEMBA_BENCH_TUPLES (10,000,000 tuples need about 3 GB). They also report
-// p50-ns and p99-ns, the times of single questions without the cost of reading the clock. Run them with:
-//
-// go test -run '^$' -bench 'IAM|Nested|Caveat|List|Beside|Cores|Growth|Resident' ./bench
-
-// benchTuples returns the size of the populations.
+// benchTuples returns the size of the populations: 1,000,000 tuples, or the number in PEMBA_BENCH_TUPLES.
 func benchTuples(b *testing.B) int {
 	b.Helper()
 	text := os.Getenv("PEMBA_BENCH_TUPLES")
@@ -41,24 +34,6 @@ type world struct {
 	store      *store.Store
 	graph      *graph.Graph
 	revision   uint64
-}
-
-// worlds keeps the last world for the next benchmark.
-var worlds struct {
-	sync.Mutex
-	plan Plan
-	last *world
-}
-
-func worldOf(b *testing.B, plan Plan) *world {
-	b.Helper()
-	worlds.Lock()
-	defer worlds.Unlock()
-	if worlds.last == nil || worlds.plan != plan {
-		worlds.plan, worlds.last = plan, nil
-		worlds.last = newWorld(b, planned(b, plan))
-	}
-	return worlds.last
 }
 
 func newWorld(b *testing.B, p *Population) *world {
@@ -131,14 +106,12 @@ func graphQuestions(q []Question) []graph.Question {
 	return out
 }
 
-// draw returns n questions that satisfy want. If want is nil, it accepts every question.
-func (w *world) draw(n int, skew float64, want func(*Question) bool) []Question {
+// draw returns n questions.
+func (w *world) draw(n int, skew float64) []Question {
 	source := w.population.Questions(1, skew).Source()
 	out := make([]Question, 0, n)
 	for len(out) < n {
-		if q := source.Next(); want == nil || want(&q) {
-			out = append(out, q)
-		}
+		out = append(out, source.Next())
 	}
 	return out
 }
@@ -154,9 +127,6 @@ func (w *world) resolve(b *testing.B, view store.View, questions []graph.Questio
 	}
 	return out
 }
-
-// trials is the number of times that a comparison measures each side.
-const trials = 5
 
 // timeEach measures ask, both in a loop and in single calls. Before each ask, it calls have to load the
 // question into the processor's cache. This imitates a server, which has just received its question,
@@ -212,15 +182,4 @@ func percentiles(b *testing.B, n int, have, ask func(i int)) {
 	b.ReportMetric(float64(sum)/float64(n), "mean-ns")
 	b.ReportMetric(float64(times[n/2]), "p50-ns")
 	b.ReportMetric(float64(times[n*99/100]), "p99-ns")
-}
-
-// sizeText formats a number of tuples.
-func sizeText(n int) string {
-	switch {
-	case n%1_000_000 == 0:
-		return strconv.Itoa(n/1_000_000) + "M"
-	case n%1000 == 0:
-		return strconv.Itoa(n/1000) + "k"
-	}
-	return strconv.Itoa(n)
 }

@@ -3,6 +3,8 @@ package cluster
 import (
 	"sync"
 	"testing"
+
+	"github.com/pemba-authz/pemba/store"
 )
 
 // Snapshots must not lose concurrent writes: after a restart from the last
@@ -39,5 +41,18 @@ func TestSnapshot_OneAfterTheOtherWhileWritersRun(t *testing.T) {
 		if !has(t, n, i) {
 			t.Errorf("write %d is lost", i)
 		}
+	}
+}
+
+// fill writes the given number of tuples to n, numbered from 1,000,000,000.
+func fill(t testing.TB, n *Node, tuples int) {
+	t.Helper()
+	for i := 0; i < tuples; {
+		c := store.Command{Kind: store.KindWrite, Tenant: DefaultTenant, Actor: "test"}
+		for range min(5000, tuples-i) {
+			c.Updates = append(c.Updates, store.Update{Op: store.OpTouch, Tuple: viewer(1_000_000_000 + i)})
+			i++
+		}
+		propose(t, n, c)
 	}
 }

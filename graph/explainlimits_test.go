@@ -271,32 +271,3 @@ func (c *countdown) Err() error {
 	}
 	return nil
 }
-
-func BenchmarkExplain(b *testing.B) {
-	w := benchWorld(b)
-	ctx, v := context.Background(), w.view()
-	for _, h := range hot {
-		b.Run(h.name, func(b *testing.B) {
-			q := w.question(h.question)
-			b.ReportAllocs()
-			for b.Loop() {
-				if _, err := w.graph.Explain(ctx, v, q); err != nil {
-					b.Fatal(err)
-				}
-			}
-		})
-	}
-	w = wideWorld(b, wide)
-	v = w.view()
-	for _, text := range []string{"doc:a#viewer@user:eve", "doc:a#view@user:eve", "doc:a#viewer@user:ann", "doc:a#guest@user:ann"} {
-		b.Run(text, func(b *testing.B) {
-			q := w.question(text)
-			b.ReportAllocs()
-			for b.Loop() {
-				if _, err := w.graph.Explain(ctx, v, q); err != nil {
-					b.Fatal(err)
-				}
-			}
-		})
-	}
-}

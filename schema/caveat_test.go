@@ -229,19 +229,3 @@ func TestCaveat_EvalIsSafeForConcurrentUse(t *testing.T) {
 	}
 	wg.Wait()
 }
-
-func BenchmarkCaveatEval(b *testing.B) {
-	caveat := compileCaveat(b, "hour int, ip ipaddress, network string", `hour >= 8 && ip.in_cidr(network)`)
-	args := caveatArgs(b, `{"hour": 9, "ip": "10.1.2.3", "network": "10.0.0.0/8"}`)
-	for _, name := range []string{"full", "partial"} {
-		b.Run(name, func(b *testing.B) {
-			b.ReportAllocs()
-			for b.Loop() {
-				if _, _, err := caveat.Eval(args); err != nil {
-					b.Fatal(err)
-				}
-			}
-		})
-		delete(args, "ip")
-	}
-}

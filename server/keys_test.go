@@ -46,23 +46,3 @@ func TestKeys_LookingUpAllocatesNothing(t *testing.T) {
 		t.Errorf("it allocates %v times", n)
 	}
 }
-
-func BenchmarkKeys(b *testing.B) {
-	for _, n := range []int{1, 16, maxKeys} {
-		var file strings.Builder
-		key := ""
-		for i := range n {
-			key = fmt.Sprintf("pk1_%043d", i)
-			fmt.Fprintln(&file, nameAndHash("app", key))
-		}
-		table, err := (&keysFile{name: "keys"}).parse([]byte(file.String()), nil)
-		if err != nil {
-			b.Fatal(err)
-		}
-		b.Run(fmt.Sprintf("keys=%d", n), func(b *testing.B) {
-			for b.Loop() {
-				table.verify(key)
-			}
-		})
-	}
-}

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"bytes"
 	"fmt"
 	"runtime"
 	"testing"
@@ -150,43 +149,6 @@ func heapBytes() uint64 {
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	return m.HeapAlloc
-}
-
-func BenchmarkSnapshot(b *testing.B) {
-	const n = 200_000
-	s := filled(b, n)
-	var buf bytes.Buffer
-	b.Run("write", func(b *testing.B) {
-		for b.Loop() {
-			buf.Reset()
-			if _, err := s.Capture().WriteTo(&buf); err != nil {
-				b.Fatal(err)
-			}
-		}
-		b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/n, "ns/tuple")
-		b.ReportMetric(float64(buf.Len())/n, "B/tuple")
-	})
-	b.Run("load", func(b *testing.B) {
-		for b.Loop() {
-			if err := New(Options{}).Restore(bytes.NewReader(buf.Bytes())); err != nil {
-				b.Fatal(err)
-			}
-		}
-		b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/n, "ns/tuple")
-	})
-	b.Run("hash", func(b *testing.B) {
-		for b.Loop() {
-			s.Hash()
-		}
-		b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/n, "ns/tuple")
-	})
-	b.Run("collect", func(b *testing.B) {
-		g := s.state.Load().tenant("default").gen.Load()
-		for b.Loop() {
-			g.rebuild(1)
-		}
-		b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/n, "ns/tuple")
-	})
 }
 
 // BenchmarkView_Random looks up names and tuples spread over a million tuples,

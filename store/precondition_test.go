@@ -52,32 +52,3 @@ func TestPrecondition_OfAWholeKey(t *testing.T) {
 		}
 	}
 }
-
-// BenchmarkPreconditions shows whether preconditions with complete tuple keys become slower when a
-// tenant has thousands of relations. They should not.
-func BenchmarkPreconditions(b *testing.B) {
-	for _, relations := range []int{10, 3000} {
-		b.Run(fmt.Sprint(relations), func(b *testing.B) {
-			s := New(Options{})
-			apply(b, s, 1, Command{Kind: KindInit, ClusterID: "c", Tenant: "t"})
-			var updates []Update
-			for i := range relations {
-				updates = append(updates, Update{Op: OpTouch, Tuple: tuple.Tuple{Object: tuple.Object{Type: "doc", ID: fmt.Sprint(i % 100)},
-					Relation: fmt.Sprint("r", i), Subject: tuple.Subject{Type: "user", ID: "ann"}}})
-			}
-			apply(b, s, 2, Command{Kind: KindWrite, Tenant: "t", Updates: updates})
-			var all []Precondition
-			for i := range 200 {
-				all = append(all, Precondition{Kind: PreTuplesAbsent, Filter: tuple.Filter{Type: "doc", ID: fmt.Sprint(i / 2), Relation: fmt.Sprint("r", i%10),
-					SubjectType: "user", SubjectID: "ann", SubjectRelation: []string{"member", tuple.Plain}[i/100]}})
-			}
-			e := Entry{Commands: []Command{{Kind: KindWrite, Tenant: "t", Preconditions: all}}}
-			encoded := e.Append(nil)
-			rev := uint64(2)
-			for b.Loop() {
-				rev++
-				s.Apply(rev, encoded)
-			}
-		})
-	}
-}

@@ -166,19 +166,6 @@ func TestApply_StepsAreBoundedOnHostileData(t *testing.T) {
 	}
 }
 
-// BenchmarkApply_Hostile would show work that the counters of steps miss.
-func BenchmarkApply_Hostile(b *testing.B) {
-	s := hostileStore(b)
-	for name, c := range hostileCommands(b, 1<<40) {
-		entry := (&Entry{Commands: []Command{c}}).Append(nil)
-		b.Run(name, func(b *testing.B) {
-			for b.Loop() {
-				s.Apply(s.Revision()+1, entry)
-			}
-		})
-	}
-}
-
 func TestHorizon_VisitsOnlyTenantsWithHistory(t *testing.T) {
 	s := ready(t)
 	for i := range 100 {

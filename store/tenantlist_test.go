@@ -53,21 +53,3 @@ func TestTenantsAfter_TakesAnyNameAndNumber(t *testing.T) {
 		}
 	}
 }
-
-// BenchmarkTenantsAfter lists 100 of 10,000 tenants.
-func BenchmarkTenantsAfter(b *testing.B) {
-	s := ready(b)
-	for k := range 10 {
-		var cmds []Command
-		for i := range 1000 {
-			cmds = append(cmds, Command{Kind: KindCreateTenant, Tenant: fmt.Sprint("t", k*1000+i)})
-		}
-		apply(b, s, uint64(2+k), cmds...)
-	}
-	b.ReportAllocs()
-	for b.Loop() {
-		if page := s.TenantsAfter("t5", 100); len(page) != 100 {
-			b.Fatal(len(page))
-		}
-	}
-}

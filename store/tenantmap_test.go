@@ -74,15 +74,3 @@ func TestTenants_ManySmallOnesAreCheap(t *testing.T) {
 		t.Errorf("got %d tenants, want %d sorted by name", len(got), n+1)
 	}
 }
-
-// BenchmarkTenants_Create creates 10,000 tenants and fills them.
-func BenchmarkTenants_Create(b *testing.B) {
-	const n = 10_000
-	for b.Loop() {
-		before := heapBytes()
-		s := smallTenants(b, n)
-		b.ReportMetric(float64(heapBytes()-before)/n, "B/tenant")
-		b.ReportMetric(float64(s.Stats().Tenants), "tenants")
-	}
-	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/n, "ns/tenant")
-}

@@ -339,34 +339,3 @@ func follow(t *testing.T, s *Store, last uint64, limit int) {
 		}
 	}
 }
-
-// BenchmarkChanges reads 200,000 changes from the start of the log, and pages
-// at its end.
-func BenchmarkChanges(b *testing.B) {
-	const n = 200_000
-	s := filled(b, n)
-	b.Run("all", func(b *testing.B) {
-		for b.Loop() {
-			if _, next, err := s.Changes("default", 0, 1, 0, 2*n); err != nil || next != s.Revision() {
-				b.Fatal(next, err)
-			}
-		}
-		b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/n, "ns/change")
-	})
-	b.Run("last", func(b *testing.B) {
-		b.ReportAllocs()
-		for b.Loop() {
-			if rs, _, err := s.Changes("default", 0, s.Revision()-1, 0, 1); err != nil || len(rs) != 1 {
-				b.Fatal(rs, err)
-			}
-		}
-	})
-	b.Run("none", func(b *testing.B) {
-		b.ReportAllocs()
-		for b.Loop() {
-			if rs, _, err := s.Changes("default", 0, s.Revision(), 0, 1); err != nil || rs != nil {
-				b.Fatal(rs, err)
-			}
-		}
-	})
-}

@@ -36,10 +36,3 @@ func TestHash_DistinguishesNames(t *testing.T) {
 		t.Errorf("of %d names, %d and %d halves of hashes", n, len(upper), len(lower))
 	}
 }
-
-func BenchmarkHash(b *testing.B) {
-	name := "fd87sk2j1hf0s9d8f7a6s5d4-instance"
-	for b.Loop() {
-		Hash(3, name)
-	}
-}

@@ -44,16 +44,3 @@ func TestClient_StartsANodeForEachTest(t *testing.T) {
 		})
 	}
 }
-
-// BenchmarkClient measures from the start of a node to its first decision.
-func BenchmarkClient(b *testing.B) {
-	for b.Loop() {
-		c, stop := pembatest.Start(policy)
-		if _, err := c.Allowed(b.Context(), trip, "view", ben); err != nil {
-			b.Fatal(err)
-		}
-		b.StopTimer()
-		stop()
-		b.StartTimer()
-	}
-}

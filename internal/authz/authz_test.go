@@ -539,15 +539,3 @@ func FuzzParseToken(f *testing.F) {
 		}
 	})
 }
-
-func BenchmarkCheck(b *testing.B) {
-	w := newWorld(b)
-	w.touch("doc:a#viewer@user:ann")
-	r := ask("doc:a", "view", "user:ann")
-	b.ReportAllocs()
-	for b.Loop() {
-		if _, err := w.Check(context.Background(), r); err != nil {
-			b.Fatal(err)
-		}
-	}
-}

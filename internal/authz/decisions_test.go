@@ -3,7 +3,6 @@ package authz
 import (
 	"cmp"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -230,22 +229,5 @@ func TestDiffChecks_EqualsTheDifferencesOfTwoTenants(t *testing.T) {
 		if got := diff(draft); !slices.Equal(got, want) {
 			t.Fatalf("got %v, want %v", got, want)
 		}
-	}
-}
-
-func BenchmarkDecisionLog_Batch(b *testing.B) {
-	w := newWorld(b)
-	log := decisionlog.New(io.Discard, decisionlog.Config{})
-	defer log.Close()
-	for name, s := range map[string]*Service{"off": w.Service, "on": New(w.cluster, w.checker, Options{DecisionLog: log})} {
-		b.Run(name, func(b *testing.B) {
-			qs, results := slices.Repeat(allQuestions()[:10], 10), make([]BatchResult, 100)
-			b.ReportAllocs()
-			for b.Loop() {
-				if _, err := s.BatchCheck(b.Context(), BatchRequest{Questions: qs, Buffer: results}); err != nil {
-					b.Fatal(err)
-				}
-			}
-		})
 	}
 }

@@ -2,17 +2,10 @@ package authz
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
-	"math/rand/v2"
-	"slices"
 	"strings"
 	"testing"
 
-	"github.com/pemba-authz/pemba/graph/review"
-	"github.com/pemba-authz/pemba/internal/system/pace"
-	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -96,67 +89,4 @@ definition team {
 	if got, want := w.reviewText(t.Context(), "team:a", ReviewRequest{}), "user:ann manage team:a ann user:mia member team:a ann"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
-}
-
-// BenchmarkReview reviews a document that all 10,000 users of a company with 100,000 tuples may view, through 400 teams
-// in 10 departments. The summary must take less than 2 s, and should take less than 0.5 s.
-func BenchmarkReview(b *testing.B) {
-	w := newWorld(b)
-	w.schema(`definition user {}
-definition group {
-	relation member: user | group#membership
-	relation manager: user
-	permission membership = member + manager
-}
-definition folder {
-	relation parent: folder
-	relation owner: user
-	relation editor: user | group#membership
-	relation viewer: user | group#membership
-	permission edit = owner + editor + parent->edit
-	permission view = viewer + edit + parent->view
-}
-definition doc {
-	relation folder: folder
-	relation owner: user
-	relation viewer: user | user:* | group#membership
-	relation blocked: user | group#membership
-	permission edit = (owner + folder->edit) - blocked
-	permission view = (viewer + owner + folder->view) - blocked
-}`)
-	texts := []string{"folder:company#owner@user:ceo", "folder:handbook#parent@folder:company", "folder:handbook#viewer@group:all#membership",
-		"doc:0#blocked@user:7"}
-	add := func(n int, text func(i int) string) {
-		for i := range n {
-			texts = append(texts, text(i))
-		}
-	}
-	add(10, func(i int) string { return fmt.Sprintf("group:all#member@group:d%d#membership", i) })
-	add(400, func(i int) string { return fmt.Sprintf("group:d%d#member@group:t%d#membership", i%10, i) })
-	add(10_000, func(i int) string { return fmt.Sprintf("group:t%d#member@user:%d", i%400, i) })
-	random := rand.New(rand.NewPCG(1, 0))
-	add(2_500, func(i int) string { return fmt.Sprintf("group:t%d#member@user:%d", (4*i+1+random.IntN(399))%400, 4*i) })
-	add(29_000, func(i int) string { return fmt.Sprintf("doc:%d#folder@folder:handbook", i) })
-	add(29_000, func(i int) string { return fmt.Sprintf("doc:%d#owner@user:%d", i, i%10_000) })
-	add(29_000, func(i int) string { return fmt.Sprintf("doc:%d#viewer@user:%d", i, 7*i%10_000) })
-	for batch := range slices.Chunk(texts, store.MaxUpdates) {
-		w.touch(batch...)
-	}
-	run := func(name string, use func(*Review) error) {
-		b.Run(name, func(b *testing.B) {
-			for b.Loop() {
-				if err := w.Review(b.Context(), ReviewRequest{Target: tuple.Subject{Type: "doc", ID: "0"}}, use); err != nil {
-					b.Fatal(err)
-				}
-			}
-		})
-	}
-	run("summary", func(r *Review) error {
-		lines, err := r.Summary(false, pace.Never)
-		if err == nil && !slices.ContainsFunc(lines, func(l review.Line) bool { return l.Text == "9,999 users through group:all" }) {
-			return fmt.Errorf("the summary is %v", lines)
-		}
-		return err
-	})
-	run("csv", func(r *Review) error { return errors.Join(r.FindAuthors(b.Context()), r.WriteCSV(io.Discard)) })
 }

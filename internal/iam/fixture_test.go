@@ -129,16 +129,6 @@ func (p *fixture) addGroup(id string, in Resource, members ...Subject) Subject {
 	return Subject{GroupSubject, id}
 }
 
-// addCustomRole adds a custom role with one permission, and returns its ID.
-func (p *fixture) addCustomRole(id string, in Resource, permission string) string {
-	r := &Role{ID: id, OrganizationID: in.ID, Name: id, Permissions: []string{permission}}
-	p.put(roleKey(id), r)
-	for _, t := range []tuple.Tuple{r.listEntry(), grantsTuple(id, id), grantsTuple(id, permission)} {
-		p.updates = append(p.updates, authz.Update{Op: authz.Touch, Tuple: t})
-	}
-	return id
-}
-
 // as returns a Call that is authenticated as the given subject.
 func (p *fixture) as(who Subject) *Call {
 	p.t.Helper()

@@ -5,14 +5,12 @@ package pglog
 import (
 	"fmt"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/pemba-authz/pemba/internal/testing/pgtest"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
-	"github.com/pemba-authz/pemba/tuple"
 )
 
 // age makes all that the database has recorded older by d.
@@ -234,43 +232,4 @@ func TestCompact_FreesDeletedTuplesWithinTheMemory(t *testing.T) {
 			}
 		})
 	}
-}
-
-// BenchmarkLoad reports the processor time that a node needs to load a tenant after its maintenance.
-func BenchmarkLoad(b *testing.B) {
-	for _, count := range []int{10_000, 1_000_000} {
-		b.Run(fmt.Sprint(count), func(b *testing.B) {
-			n := openNode(b, Config{URL: newDatabaseForTest(b).OwnerURL})
-			l := create(b, n, "shop")
-			for first := 0; first < count; first += 1000 {
-				c := change("shop", store.OpTouch)
-				for i := first; i < first+1000; i++ {
-					// Each document has four viewers, and each user views ten documents.
-					c.Updates = append(c.Updates, store.Update{Op: store.OpTouch, Tuple: tuple.Tuple{
-						Object: tuple.Object{Type: "doc", ID: fmt.Sprint("document-", i/4)}, Relation: "viewer",
-						Subject: tuple.Subject{Type: "user", ID: fmt.Sprint("user-", i*7919%(count/10))},
-					}})
-				}
-				propose(b, l, c, store.OK)
-			}
-			awaitSnapshots(n)
-			if _, _, err := l.maintain(b.Context()); err != nil {
-				b.Fatal(err)
-			}
-			before := processorTime(b)
-			for b.Loop() {
-				n.evict(l)
-				l = open(b.Context(), b, n, "shop")
-			}
-			b.ReportMetric(float64(processorTime(b)-before)/float64(b.N)/1e6, "cpu-ms/op")
-		})
-	}
-}
-
-func processorTime(b *testing.B) time.Duration {
-	var usage syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
-		b.Fatal(err)
-	}
-	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }

@@ -93,12 +93,3 @@ func TestMeter_AllocatesNothing(t *testing.T) {
 		t.Errorf("a call allocates %v times, want 0", n)
 	}
 }
-
-func BenchmarkMeter(b *testing.B) {
-	method := (&Meter{}).Method("s", "a", false)
-	b.RunParallel(func(pb *testing.PB) {
-		for pb.Next() {
-			method.Begin().End(0)
-		}
-	})
-}

@@ -217,35 +217,3 @@ func FuzzCodec_ReadsWhatTheLibraryReads(f *testing.F) {
 		}
 	})
 }
-
-func BenchmarkCodec(b *testing.B) {
-	for _, m := range typical() {
-		name := string(m.ProtoReflect().Descriptor().Name())
-		data := encoded(b, m)
-		b.Run("write/"+name, func(b *testing.B) {
-			b.ReportAllocs()
-			for b.Loop() {
-				out, _ := Codec{}.Marshal(m)
-				out.Free()
-			}
-		})
-		b.Run("write/"+name+"/library", func(b *testing.B) {
-			b.ReportAllocs()
-			for b.Loop() {
-				_, _ = proto.Marshal(m)
-			}
-		})
-		b.Run("read/"+name, func(b *testing.B) {
-			b.ReportAllocs()
-			for b.Loop() {
-				_ = (Codec{}).Unmarshal(split(data, 0), m.ProtoReflect().New().Interface())
-			}
-		})
-		b.Run("read/"+name+"/library", func(b *testing.B) {
-			b.ReportAllocs()
-			for b.Loop() {
-				_ = proto.Unmarshal(data, m.ProtoReflect().New().Interface())
-			}
-		})
-	}
-}

@@ -61,9 +61,3 @@ func FuzzRules(f *testing.F) {
 		}
 	})
 }
-
-func BenchmarkVendor(b *testing.B) {
-	for b.Loop() {
-		Vendor(Config{Log: discard})
-	}
-}

@@ -2,18 +2,11 @@ package native
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
-	"net/http"
 	"runtime"
-	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"google.golang.org/grpc"
 
@@ -32,68 +25,6 @@ const (
 // only within one run.
 func BenchmarkEchoUnary(b *testing.B)  { benchmarkUnary(b, (*fixture).echo) }
 func BenchmarkCheckUnary(b *testing.B) { benchmarkUnary(b, (*fixture).check) }
-
-// BenchmarkCheckJSON compares the throughput of Check over JSON and over gRPC. The two take turns in
-// short bursts, so that other load affects them equally.
-func BenchmarkCheckJSON(b *testing.B) {
-	const calls = 100 * benchCallers
-	f := openWith(b)
-	populate(b, f)
-	client := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: benchCallers}}
-	defer client.CloseIdleConnections()
-	asJSON := func(f *fixture, ctx context.Context, r *pembav1.CheckRequest, _ ...grpc.CallOption) (*pembav1.CheckResponse, error) {
-		return checkJSON(ctx, client, "http://"+f.conn.Target()+pembav1.PermissionService_Check_FullMethodName, r)
-	}
-	burst := func(call unary) time.Duration {
-		begin := time.Now()
-		var all sync.WaitGroup
-		for caller := range benchCallers {
-			all.Go(func() {
-				random := rand.New(rand.NewPCG(1, uint64(caller)))
-				for range calls / benchCallers {
-					if _, err := call(f, context.Background(), randomQuestion(random)); err != nil {
-						b.Error(err)
-						return
-					}
-				}
-			})
-		}
-		all.Wait()
-		return time.Since(begin)
-	}
-	var overGRPC, overHTTP time.Duration
-	for b.Loop() {
-		overGRPC += burst((*fixture).check)
-		overHTTP += burst(asJSON)
-	}
-	b.ReportMetric(float64(calls*b.N)/overGRPC.Seconds(), "grpc/s")
-	b.ReportMetric(float64(calls*b.N)/overHTTP.Seconds(), "json/s")
-	b.ReportMetric(overGRPC.Seconds()/overHTTP.Seconds(), "json/grpc")
-}
-
-func checkJSON(ctx context.Context, client *http.Client, url string, r *pembav1.CheckRequest) (*pembav1.CheckResponse, error) {
-	body := fmt.Sprintf(`{"object":{"type":"doc","id":%q},"permission":"view","subject":{"type":"user","id":%q}}`, r.GetObject().GetId(), r.GetSubject().GetId())
-	request, err := http.NewRequestWithContext(ctx, "POST", url, strings.NewReader(body))
-	if err != nil {
-		return nil, err
-	}
-	request.Header.Set("Content-Type", "application/json")
-	reply, err := client.Do(request)
-	if err != nil {
-		return nil, err
-	}
-	defer reply.Body.Close()
-	var answer struct{ Decision string }
-	if err := json.NewDecoder(reply.Body).Decode(&answer); err != nil {
-		return nil, err
-	}
-	if answer.Decision == "" {
-		return nil, errors.New(reply.Status)
-	}
-	// Read the trailing newline, so that the connection can be reused.
-	_, err = io.Copy(io.Discard, reply.Body)
-	return nil, err
-}
 
 type unary func(f *fixture, ctx context.Context, r *pembav1.CheckRequest, o ...grpc.CallOption) (*pembav1.CheckResponse, error)
 

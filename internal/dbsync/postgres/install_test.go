@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/pemba-authz/pemba/internal/dbsync/postgres"
 	"github.com/pemba-authz/pemba/internal/testing/pgtest"
@@ -171,33 +170,4 @@ func TestInstallSQL_RefusesTheSchemaOfAStranger(t *testing.T) {
 	// The owner of the tables can add partitions although another role owns the functions.
 	pgtest.Query(t, d.SuperuserURL, "DROP SCHEMA pemba;"+install+install)
 	d.Exec(t, "CREATE TABLE later PARTITION OF m DEFAULT")
-}
-
-// BenchmarkTriggers compares the rates of single-row transactions with and without triggers. The two
-// tables take turns, so that other load affects both alike. Without fsync, the triggers weigh the most.
-func BenchmarkTriggers(b *testing.B) {
-	for _, fsync := range []string{"fsync=on", "fsync=off"} {
-		b.Run(fsync, func(b *testing.B) {
-			d := pgtest.Start(b, fsync).NewDatabase(b)
-			d.Exec(b, shopTables+"CREATE TABLE plain (LIKE memberships INCLUDING ALL)")
-			installSync(b, d, parse(b, shopFile))
-			conn := pgtest.Connect(b, d.AppURL).PgConn()
-			elapsed := map[string]time.Duration{}
-			tables := []string{"plain", "memberships"}
-			for _, table := range tables {
-				_, err := conn.Prepare(b.Context(), table, "INSERT INTO "+table+" VALUES ($1, 'ann')", nil)
-				check(b, err)
-			}
-			for i := 0; b.Loop(); i++ {
-				for _, table := range tables {
-					start := time.Now()
-					_, err := conn.ExecPrepared(b.Context(), table, [][]byte{fmt.Append(nil, i)}, nil, nil).Close()
-					elapsed[table] += time.Since(start)
-					check(b, err)
-				}
-			}
-			b.ReportMetric(float64(elapsed["plain"])/float64(elapsed["memberships"]), "with/without")
-			b.ReportMetric(float64(elapsed["memberships"]-elapsed["plain"])/float64(b.N), "added-ns/op")
-		})
-	}
 }

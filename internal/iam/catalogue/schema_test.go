@@ -120,12 +120,3 @@ func TestSchema_AgreesWithTheCatalogue(t *testing.T) {
 		t.Errorf("%d allowed, %d denied: too few of one kind to tell", counts[true], counts[false])
 	}
 }
-
-func BenchmarkParse(b *testing.B) {
-	b.ReportAllocs()
-	for b.Loop() {
-		if _, err := Parse(ShippedSource()); err != nil {
-			b.Fatal(err)
-		}
-	}
-}

@@ -24,10 +24,3 @@ func TestLines_LeaveMemoryAlone(t *testing.T) {
 		}
 	}
 }
-
-func BenchmarkLines(b *testing.B) {
-	words := make([]byte, 4096)
-	for b.Loop() {
-		Lines(unsafe.Pointer(&words[100]), 200)
-	}
-}

@@ -13,19 +13,6 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// BenchmarkPlainStub measures a check through the generated stub, with the same headers sent in gRPC's
-// standard way. BenchmarkClient measures the same check through this package, with three servers.
-// Compare their allocations, which include the server's.
-func BenchmarkPlainStub(b *testing.B) {
-	stub := plainStub(b)
-	b.ReportAllocs()
-	for b.Loop() {
-		if err := plain(stub); err != nil {
-			b.Fatal(err)
-		}
-	}
-}
-
 func plainStub(b testing.TB) pb.PermissionServiceClient {
 	conn, err := grpc.NewClient((&fake{check: allow}).serve(b),
 		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithPerRPCCredentials(bearer{}),
@@ -54,18 +41,7 @@ func plain(stub pb.PermissionServiceClient) error {
 	return err
 }
 
-func BenchmarkClient(b *testing.B) {
-	c := benchClient(b)
-	request := ask(b, "doc:a#view@user:ann")
-	b.ReportAllocs()
-	for b.Loop() {
-		if err := own(c, request); err != nil {
-			b.Fatal(err)
-		}
-	}
-}
-
-func benchClient(b testing.TB) *Client {
+func clientOfThreeServers(b testing.TB) *Client {
 	f := &fake{check: allow}
 	return dial(b, Config{Addrs: []string{f.serve(b), f.serve(b), f.serve(b)}, Key: "pk1_x"})
 }
@@ -78,7 +54,7 @@ func own(c *Client, request CheckRequest) error {
 }
 
 func TestCheck_AllocatesLittleMoreThanAPlainStub(t *testing.T) {
-	stub, c, request := plainStub(t), benchClient(t), ask(t, "doc:a#view@user:ann")
+	stub, c, request := plainStub(t), clientOfThreeServers(t), ask(t, "doc:a#view@user:ann")
 	const capacity = 2.5
 	calls := 2000
 	if testing.Short() {
