@@ -1,14 +1,12 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"io"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -26,25 +24,7 @@ import (
 // A served is a server that runs in the test's own process.
 type served struct {
 	addr, admin string
-	log         *lockedBuffer
-}
-
-// A lockedBuffer is a buffer that is safe for concurrent use.
-type lockedBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (l *lockedBuffer) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.Write(p)
-}
-
-func (l *lockedBuffer) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.String()
+	log         *harness.Buffer
 }
 
 // startServe runs "pemba serve" with flags on loopback until the test ends.
@@ -57,7 +37,7 @@ func startServe(t *testing.T, flags ...string) served {
 func startServeWith(t *testing.T, flags ...string) served {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "addr")
-	s := served{log: &lockedBuffer{}}
+	s := served{log: &harness.Buffer{}}
 	ctx, cancel := context.WithCancel(context.Background())
 	root := newRoot(&cli.Env{IO: &cli.IO{In: strings.NewReader(""), Out: io.Discard, Err: s.log}})
 	root.SetArgs(append([]string{
@@ -205,7 +185,7 @@ func TestServe_KeysAdmitAndFollowTheirFile(t *testing.T) {
 	if status, output := s.client("--key", first); status != cli.ExitOK {
 		t.Errorf("the first key beside the second: %s", output)
 	}
-	watched, output := &lockedBuffer{}, &lockedBuffer{}
+	watched, output := &harness.Buffer{}, &harness.Buffer{}
 	go run([]string{"tuple", "watch", "--tokens", "--addr", s.addr, "--key", first}, strings.NewReader(""), watched, output)
 	awaitThat(t, func() bool { return strings.HasPrefix(watched.String(), "token ") })
 	lines := strings.Split(strings.TrimSpace(string(harness.Must(os.ReadFile(file)))), "\n")

@@ -23,6 +23,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/failover"
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
 	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/internal/testing/process"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -68,7 +69,7 @@ type crash struct {
 	dir  string
 	addr string
 
-	cmd  *exec.Cmd
+	node *process.Node
 	conn *grpc.ClientConn
 	// writes holds the writes of all rounds. The writes of each writer are in the order that it made them.
 	writes []*crashWrite
@@ -81,40 +82,25 @@ func (c *crash) start() {
 	if testing.Short() {
 		c.t.Skip("starts and kills real processes")
 	}
-	addrFile := filepath.Join(c.dir, "addr")
-	if err := os.Remove(addrFile); err != nil && !os.IsNotExist(err) {
-		c.t.Fatal(err)
-	}
 	if c.addr == "" {
 		c.addr = freeport.Addr()
 	}
-	c.cmd = exec.Command("pemba", "serve", "--data-dir", filepath.Join(c.dir, "data"), "--listen", c.addr, "--addr-file", addrFile)
-	log, err := os.OpenFile(filepath.Join(c.dir, "log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	defer log.Close()
-	c.cmd.Stdout, c.cmd.Stderr = log, log
-	if err := c.cmd.Start(); err != nil {
-		c.t.Fatal(err)
-	}
-	c.t.Cleanup(func() { _ = c.cmd.Process.Kill() })
-	if _, err := awaitFile(addrFile); err != nil {
-		output, _ := os.ReadFile(log.Name())
-		c.t.Fatalf("%v; it said:\n%s", err, output)
-	}
-	if c.conn, err = failover.Dial(c.addr, grpc.WithTransportCredentials(insecure.NewCredentials())); err != nil {
-		c.t.Fatal(err)
-	}
+	c.node = process.StartNode(c.t, exec.Command("pemba", "serve", "--data-dir", filepath.Join(c.dir, "data"), "--listen", c.addr))
+	c.conn = dialPlaintext(c.t, c.node.AwaitReady())
 }
 
-// kill kills the node with SIGKILL.
+// kill kills the node with SIGKILL. The node must not have ended by itself.
 func (c *crash) kill() {
-	if err := c.cmd.Process.Kill(); err != nil {
-		c.t.Fatal(err)
-	}
-	_ = c.cmd.Wait()
+	c.t.Helper()
+	c.node.Stop(os.Kill, -1)
 	c.conn.Close()
+}
+
+// dialPlaintext returns a connection without TLS that is closed when the test ends.
+func dialPlaintext(t *testing.T, addr string) *grpc.ClientConn {
+	conn := harness.Must(failover.Dial(addr, grpc.WithTransportCredentials(insecure.NewCredentials())))
+	t.Cleanup(func() { conn.Close() })
+	return conn
 }
 
 func (c *crash) writeSchema() {

@@ -13,12 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
-
 	"github.com/pemba-authz/pemba/cluster/member"
-	"github.com/pemba-authz/pemba/internal/failover"
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
+	"github.com/pemba-authz/pemba/internal/testing/process"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -26,24 +23,9 @@ import (
 // runs until the test ends or kill is called.
 func startLimited(t *testing.T, descriptors, dir string, flags ...string) (s served, kill func()) {
 	t.Helper()
-	s.log = &lockedBuffer{}
-	addrFile := filepath.Join(t.TempDir(), "addr")
-	cmd := exec.Command("sh", append([]string{"-c", `ulimit -n ` + descriptors + ` && exec pemba serve "$@"`, "sh",
-		"--data-dir", dir, "--node-id", filepath.Base(dir), "--listen", "127.0.0.1:0", "--addr-file", addrFile}, flags...)...)
-	cmd.Stdout, cmd.Stderr = s.log, s.log
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	kill = func() {
-		_ = cmd.Process.Kill()
-		_ = cmd.Wait()
-	}
-	t.Cleanup(kill)
-	var err error
-	if s.addr, err = awaitFile(addrFile); err != nil {
-		t.Fatalf("%v\n%s", err, s.log)
-	}
-	return s, kill
+	node := process.StartNode(t, exec.Command("sh", append([]string{"-c", `ulimit -n ` + descriptors + ` && exec pemba serve "$@"`, "sh",
+		"--data-dir", dir, "--node-id", filepath.Base(dir)}, flags...)...))
+	return served{addr: node.AwaitReady(), log: &node.Output}, node.Kill
 }
 
 // A server answers these first bytes of a connection, unless it closes the connection.
@@ -97,15 +79,11 @@ func TestServe_ConnectionsLeaveDescriptorsFree(t *testing.T) {
 	s, _ := startLimited(t, "64", filepath.Join(dir, "n1"), "--raft-addr", nodePort, "--admin-addr", adminPort)
 	s.admin = adminPort
 	startReplica := func() (kill func()) {
-		_, kill = startLimited(t, "1024", filepath.Join(dir, "n2"), "--raft-addr", "127.0.0.1:0", "--admin-addr", "off", "--join", s.addr, "--nonvoter")
+		_, kill = startLimited(t, "1024", filepath.Join(dir, "n2"), "--raft-addr", "127.0.0.1:0", "--join", s.addr, "--nonvoter")
 		return kill
 	}
 	killReplica := startReplica()
-	client, err := failover.Dial(s.addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer client.Close()
+	client := dialPlaintext(t, s.addr)
 	// write writes a schema with a comment of the given size in bytes.
 	write := func(comment int) {
 		t.Helper()

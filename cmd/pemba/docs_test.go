@@ -3,7 +3,6 @@
 package main
 
 import (
-	"bytes"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,6 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/testing/process"
 	"github.com/pemba-authz/pemba/internal/validationfile"
 )
 
@@ -108,27 +108,7 @@ func matches(lines []string, got string) bool {
 // serveForTest starts a server with fresh data and returns its address.
 func serveForTest(t *testing.T) string {
 	t.Helper()
-	dir := t.TempDir()
-	addrFile := filepath.Join(dir, "addr")
-	var log bytes.Buffer
-	server := exec.Command("pemba", "serve", "--data-dir", filepath.Join(dir, "data"),
-		"--listen", "127.0.0.1:0", "--addr-file", addrFile)
-	server.Stdout, server.Stderr = &log, &log
-	if err := server.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = server.Process.Kill()
-		_ = server.Wait()
-		if t.Failed() {
-			t.Logf("the server said:\n%s", log.String())
-		}
-	})
-	addr, err := awaitFile(addrFile)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return addr
+	return process.StartNode(t, exec.Command("pemba", "serve", "--data-dir", filepath.Join(t.TempDir(), "data"))).AwaitReady()
 }
 
 // TestDocs_CommandsPrintWhatThePagesSay runs the console blocks of each page in order. A page gets a

@@ -14,16 +14,12 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
-
-	"github.com/pemba-authz/pemba/internal/failover"
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
 	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/internal/testing/process"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -46,10 +42,7 @@ type full struct {
 	addrs []string
 	ports []string
 
-	nodes [3]*exec.Cmd
-
-	// ended[i] is closed when the process nodes[i] has ended.
-	ended [3]chan struct{}
+	nodes [3]*process.Node
 }
 
 // TestSim_FullCluster imports far more tuples than three nodes have memory for. No node may die, not even
@@ -64,10 +57,10 @@ func TestSim_FullCluster(t *testing.T) {
 		f.addrs, f.ports = append(f.addrs, freeport.Addr()), append(f.ports, freeport.Addr())
 	}
 	f.start()
-	f.must(strings.NewReader(crashSchema), "schema", "write", "-")
+	f.run(strings.NewReader(crashSchema), "schema", "write", "-")
 
 	stop := f.check()
-	output, err := f.run(tuplesFrom(0, 2_500_000), "import", "-", "--id", "too-much")
+	output, err := f.try(tuplesFrom(0, 2_500_000), "import", "-", "--id", "too-much")
 	f.alive()
 	if err == nil || !strings.Contains(output, "memory is almost full") {
 		t.Fatalf("an import that does not fit ends with %v:\n%s", err, output)
@@ -88,10 +81,10 @@ func TestSim_FullCluster(t *testing.T) {
 	f.start()
 	stop = f.check()
 	defer stop()
-	f.must(tuplesFrom(0, tuples*4/10), "tuple", "delete", "-")
+	f.run(tuplesFrom(0, tuples*4/10), "tuple", "delete", "-")
 	startedAt := time.Now()
 	for {
-		if output, err = f.run(tuplesFrom(tuples, tuples/4), "import", "-", "--id", "more"); err == nil {
+		if output, err = f.try(tuplesFrom(tuples, tuples/4), "import", "-", "--id", "more"); err == nil {
 			break
 		}
 		if time.Since(startedAt) > 5*time.Minute {
@@ -137,55 +130,34 @@ func tuplesFrom(first, n int) io.Reader {
 func (f *full) start() {
 	f.t.Helper()
 	for i := range f.nodes {
-		log, err := os.OpenFile(filepath.Join(f.dir, fmt.Sprint("log", i)), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-		if err != nil {
-			f.t.Fatal(err)
-		}
-		serve := fmt.Sprintf("ulimit -s 1024 && ulimit -d %d && exec pemba serve --node-id n%d --data-dir %s "+
-			"--listen %s --raft-addr %s --join %s --bootstrap-expect 3 --memory-limit %dMB",
-			(fullLimit+fullBeyond)*1000_000/1024, i+1, filepath.Join(f.dir, fmt.Sprint("data", i)), f.addrs[i], f.ports[i], strings.Join(f.addrs, ","), fullLimit)
-		c := exec.Command("sh", "-c", serve)
-		c.Stdout, c.Stderr = log, log
-		if err := c.Start(); err != nil {
-			f.t.Fatal(err)
-		}
-		log.Close()
-		ended := make(chan struct{})
-		go func() {
-			_ = c.Wait()
-			close(ended)
-		}()
-		f.nodes[i], f.ended[i] = c, ended
-		f.t.Cleanup(func() { _ = c.Process.Kill(); <-ended })
+		id := fmt.Sprint("n", i+1)
+		limited := fmt.Sprintf(`ulimit -s 1024 && ulimit -d %d && exec pemba serve "$@"`, (fullLimit+fullBeyond)*1000_000/1024)
+		f.nodes[i] = process.StartNode(f.t, exec.Command("sh", "-c", limited, "sh", "--node-id", id, "--data-dir", filepath.Join(f.dir, id),
+			"--listen", f.addrs[i], "--raft-addr", f.ports[i], "--join", strings.Join(f.addrs, ","), "--bootstrap-expect", "3",
+			"--memory-limit", fmt.Sprint(fullLimit, "MB")))
 	}
-	f.must(nil, "cluster", "status", "--wait", "--voters", "3")
+	f.run(nil, "cluster", "status", "--wait", "--voters", "3")
 }
 
 // kill kills all nodes with SIGKILL.
 func (f *full) kill() {
-	for i, c := range f.nodes {
-		if err := c.Process.Signal(syscall.SIGKILL); err != nil {
-			f.t.Fatal(err)
-		}
-		<-f.ended[i]
+	for _, node := range f.nodes {
+		node.Stop(os.Kill, -1)
 	}
 }
 
 // alive fails the test if a node has ended.
 func (f *full) alive() {
 	f.t.Helper()
-	for i, ended := range f.ended {
-		select {
-		case <-ended:
-			log, _ := os.ReadFile(filepath.Join(f.dir, fmt.Sprint("log", i)))
-			f.t.Fatalf("node n%d has ended:\n%.4000s", i+1, log)
-		default:
+	for i, node := range f.nodes {
+		if node.HasExited() {
+			f.t.Fatalf("node n%d has ended", i+1)
 		}
 	}
 }
 
-// run runs a client command and returns its output.
-func (f *full) run(in io.Reader, args ...string) (string, error) {
+// try runs a client command and returns its output.
+func (f *full) try(in io.Reader, args ...string) (string, error) {
 	c := exec.Command("pemba", append(args, "--addr", strings.Join(f.addrs, ","), "--timeout", "5m")...)
 	var output bytes.Buffer
 	c.Stdin, c.Stdout, c.Stderr = in, &output, &output
@@ -193,26 +165,18 @@ func (f *full) run(in io.Reader, args ...string) (string, error) {
 	return output.String(), err
 }
 
-func (f *full) must(in io.Reader, args ...string) {
+// run runs a client command, and stops the test if it fails.
+func (f *full) run(in io.Reader, args ...string) {
 	f.t.Helper()
-	if output, err := f.run(in, args...); err != nil {
+	if output, err := f.try(in, args...); err != nil {
 		f.alive()
 		f.t.Fatalf("pemba %s: %v\n%s", strings.Join(args, " "), err, output)
 	}
 }
 
-func (f *full) dial(addr string) *grpc.ClientConn {
-	c, err := failover.Dial(addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	return c
-}
-
 func (f *full) status() *pb.StatusResponse {
 	f.t.Helper()
-	c := f.dial(f.addrs[0])
-	defer c.Close()
+	c := dialPlaintext(f.t, f.addrs[0])
 	reply, err := pb.NewClusterServiceClient(c).Status(f.t.Context(), &pb.StatusRequest{Nodes: true})
 	if err != nil {
 		f.t.Fatal(err)
@@ -227,8 +191,7 @@ func (f *full) check() (stop func()) {
 	var checking sync.WaitGroup
 	for _, addr := range f.addrs {
 		checking.Go(func() {
-			c := f.dial(addr)
-			defer c.Close()
+			c := dialPlaintext(f.t, addr)
 			answered := time.Now()
 			for asked := 0; ctx.Err() == nil; asked++ {
 				within, cancel := context.WithTimeout(ctx, 10*time.Second)

@@ -18,6 +18,7 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/internal/testing/process"
 )
 
 // An oidcProvider is a server of the IAM together with an identity provider, the npm package oidc-provider.
@@ -34,36 +35,13 @@ func startOIDCProvider(t *testing.T) *oidcProvider {
 	if modules == "" {
 		t.Fatal(`NODE_MODULES is not set; run "make integration ONLY=signin"`)
 	}
-	script, err := os.ReadFile("testdata/oidcprovider/provider.mjs")
-	if err != nil {
-		t.Fatal(err)
-	}
-	cmd := exec.CommandContext(t.Context(), "node", "--input-type=module", "--eval", string(script))
-	log := &lockedBuffer{}
+	cmd := exec.Command("node", "--input-type=module", "--eval", harness.ReadFile(t, "testdata/oidcprovider/provider.mjs"))
 	// Node.js looks for packages in its working directory.
-	cmd.Dir, cmd.Stderr = filepath.Dir(modules), log
+	cmd.Dir = filepath.Dir(modules)
 	if _, err := cmd.StdinPipe(); err != nil {
 		t.Fatal(err)
 	}
-	stdout, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = cmd.Wait() // it has been killed
-		if t.Failed() {
-			t.Logf("oidc-provider:\n%s", log)
-		}
-	})
-	p := &oidcProvider{t: t}
-	for lines := bufio.NewScanner(stdout); !strings.HasPrefix(p.issuer, "http://"); p.issuer = lines.Text() {
-		if !lines.Scan() {
-			t.Fatal("oidc-provider has not started")
-		}
-	}
+	p := &oidcProvider{t: t, issuer: process.Start(t, cmd).Await(`(?m)^(http://.*)\n`)}
 	var dir string
 	p.server, dir = startIAM(t, "--iam-allow-issuer", strings.TrimPrefix(p.issuer, "http://"))
 	p.owner, p.login = filepath.Join(dir, "owner.json"), filepath.Join(dir, "login.json")
@@ -119,7 +97,7 @@ func (p *oidcProvider) signIn(flags ...string) string {
 	return output
 }
 
-func (p *oidcProvider) mustSignIn(flags ...string) {
+func (p *oidcProvider) signInSuccessfully(flags ...string) {
 	p.t.Helper()
 	if output := p.signIn(flags...); !strings.Contains(output, "You are signed in") {
 		p.t.Fatalf("%v: %s", flags, output)
@@ -164,11 +142,11 @@ func TestOIDCProvider_SignsIn(t *testing.T) {
 	p := startOIDCProvider(t)
 	p.setAnn(`{"email": "ann@example.com", "email_verified": true}`)
 	public, confidential := p.federation("public"), p.federation("confidential")
-	p.mustSignIn("--federation", public)
+	p.signInSuccessfully("--federation", public)
 	// A second login must succeed even if it happens within the same second.
-	p.mustSignIn("--federation", public)
-	p.mustSignIn("--federation", confidential, "--client-secret", "secret")
-	p.mustSignIn("--federation", confidential, "--client-secret", "secret", "--device")
+	p.signInSuccessfully("--federation", public)
+	p.signInSuccessfully("--federation", confidential, "--client-secret", "secret")
+	p.signInSuccessfully("--federation", confidential, "--client-secret", "secret", "--device")
 	iamOutput(t, p.server, "kinds", "--iam-login-file", p.login)
 	if users := p.asOwner("federation", "users", public); !strings.Contains(users, "ann@example.com") {
 		t.Error(users)
@@ -184,14 +162,14 @@ func TestOIDCProvider_SignsIn(t *testing.T) {
 		t.Errorf("without email_verified: %s", output)
 	}
 	p.asOwner("provider", "set", "--federation", public, "--issuer", p.issuer, "--client-id", "public", "--name-claim", "email", "--trust-email")
-	p.mustSignIn("--federation", public)
+	p.signInSuccessfully("--federation", public)
 }
 
 func TestOIDCProvider_ADisabledPersonKeepsOnlyTheRestOfALogin(t *testing.T) {
 	p := startOIDCProvider(t)
 	p.setAnn(`{"email": "ann@example.com", "email_verified": true}`)
 	staff := p.federation("public", "--max-login-age", "30m")
-	p.mustSignIn("--federation", staff)
+	p.signInSuccessfully("--federation", staff)
 	p.setAnn(`null`)
 	if output := p.signIn("--federation", staff); !strings.Contains(output, "access_denied") {
 		t.Errorf("a new sign-in: %s", output)
@@ -222,7 +200,7 @@ func TestOIDCProvider_GivesGroups(t *testing.T) {
 	p.asOwner("group-mapping", "add", staff, group, "engineering")
 	isMember := func(groups string) bool {
 		p.setAnn(`{"email": "ann@example.com", "email_verified": true` + groups + `}`)
-		p.mustSignIn("--federation", staff)
+		p.signInSuccessfully("--federation", staff)
 		return p.asOwner("group", "members", group) != ""
 	}
 	const engineer = `, "groups": ["engineering", "chess"]`
@@ -270,7 +248,7 @@ func TestOIDCProvider_GroupsShareDocuments(t *testing.T) {
 
 	signIn := func(groups string) (token string) {
 		p.setAnn(`{"email": "ann@example.com", "email_verified": true, "groups": ` + groups + `}`)
-		p.mustSignIn("--federation", staff)
+		p.signInSuccessfully("--federation", staff)
 		return iamOutput(t, p.server, "token", "--iam-login-file", p.login)
 	}
 	expect := func(when, token, want string) {
@@ -289,17 +267,8 @@ func TestOIDCProvider_GroupsShareDocuments(t *testing.T) {
 func startDocuments(t *testing.T, pembaAddr string, args ...string) string {
 	t.Helper()
 	binary := filepath.Join(t.TempDir(), "documents")
-	if output, err := exec.Command("go", "build", "-o", binary, "../../examples/documents").CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, output)
-	}
-	cmd := exec.CommandContext(t.Context(), binary, append(args, "-addr", "127.0.0.1:0")...)
+	process.Run(t, exec.Command("go", "build", "-o", binary, "../../examples/documents"))
+	cmd := exec.Command(binary, append(args, "-addr", "127.0.0.1:0")...)
 	cmd.Env = append(os.Environ(), "PEMBA_ADDR="+pembaAddr)
-	cmd.Stderr = os.Stderr
-	stdout := harness.Must(cmd.StdoutPipe())
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = cmd.Wait() }) // it has been killed
-	line := harness.Must(bufio.NewReader(stdout).ReadString('\n'))
-	return strings.TrimSpace(strings.TrimPrefix(line, "documents on "))
+	return process.Start(t, cmd).Await(`documents on (.*)\n`)
 }

@@ -3,31 +3,28 @@
 package main
 
 import (
-	"bufio"
 	"errors"
 	"log/slog"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
-	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/pemba-authz/pemba/cluster"
-	"github.com/pemba-authz/pemba/internal/failover"
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
 	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/internal/testing/process"
 )
 
 // startsForever returns a data directory with which a node never finishes starting, because the metadata file
-// of a snapshot is a pipe to which nothing is written. reached is closed once the node has opened the pipe.
-func startsForever(t *testing.T) (dir string, reached <-chan struct{}) {
+// of a snapshot is a pipe to which nothing is written. reached is set once the node has opened the pipe.
+func startsForever(t *testing.T) (dir string, reached *atomic.Bool) {
 	t.Helper()
 	dir = filepath.Join(t.TempDir(), "data")
 	node, err := cluster.Open(t.Context(), cluster.Config{DataDir: dir, Logger: slog.New(slog.DiscardHandler)})
@@ -39,9 +36,9 @@ func startsForever(t *testing.T) (dir string, reached <-chan struct{}) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	opened := make(chan struct{})
+	reached = new(atomic.Bool)
 	go func() {
-		defer close(opened)
+		defer reached.Store(true)
 		// Opening the pipe for writing blocks until the node opens it for reading.
 		pipe, err := os.OpenFile(filepath.Join(snapshot, "meta.json"), os.O_WRONLY, 0)
 		if err != nil {
@@ -50,7 +47,7 @@ func startsForever(t *testing.T) (dir string, reached <-chan struct{}) {
 		}
 		t.Cleanup(func() { pipe.Close() })
 	}()
-	return dir, opened
+	return dir, reached
 }
 
 // A node that is still starting tells clients immediately that it does not serve yet, and stops at the first
@@ -60,23 +57,12 @@ func TestServe_WhileItStarts(t *testing.T) {
 		t.Run(sig.String(), func(t *testing.T) {
 			dir, reached := startsForever(t)
 			addr := freeport.Addr()
-			cmd := exec.Command("pemba", "serve", "--data-dir", dir, "--listen", addr)
-			if err := cmd.Start(); err != nil {
-				t.Fatal(err)
-			}
-			watchdog := time.AfterFunc(time.Minute, func() { _ = cmd.Process.Kill() })
-			defer watchdog.Stop()
-			<-reached
+			node := process.StartNode(t, exec.Command("pemba", "serve", "--data-dir", dir, "--listen", addr))
+			node.Eventually("the node opens the pipe", reached.Load)
 			if conn, err := net.Dial("tcp", addr); !errors.Is(err, syscall.ECONNREFUSED) {
 				t.Errorf("a client connects to a node that cannot answer: %v, %v", conn, err)
 			}
-			if err := cmd.Process.Signal(sig); err != nil {
-				t.Fatal(err)
-			}
-			_ = cmd.Wait()
-			if cmd.ProcessState.ExitCode() != want {
-				t.Errorf("%v, want status %d", cmd.ProcessState, want)
-			}
+			node.Stop(sig, want)
 		})
 	}
 }
@@ -84,53 +70,19 @@ func TestServe_WhileItStarts(t *testing.T) {
 // A node that waits for other nodes is already serving, so it stops in the same way as a node that is ready.
 func TestServe_WhileItWaitsForOthers(t *testing.T) {
 	addr := freeport.Addr()
-	cmd := exec.Command("pemba", "serve", "--data-dir", t.TempDir(), "--listen", addr, "--admin-addr", "off",
-		"--raft-addr", "127.0.0.1:0", "--join", "127.0.0.1:1,127.0.0.1:2", "--bootstrap-expect", "2")
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	watchdog := time.AfterFunc(time.Minute, func() { _ = cmd.Process.Kill() })
-	defer watchdog.Stop()
-	conn, err := failover.Dial(addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
-	if _, err := healthpb.NewHealthClient(conn).Check(t.Context(), &healthpb.HealthCheckRequest{}, grpc.WaitForReady(true)); err != nil {
+	node := process.StartNode(t, exec.Command("pemba", "serve", "--data-dir", t.TempDir(), "--listen", addr,
+		"--raft-addr", "127.0.0.1:0", "--join", "127.0.0.1:1,127.0.0.1:2", "--bootstrap-expect", "2"))
+	health := healthpb.NewHealthClient(dialPlaintext(t, addr))
+	if _, err := health.Check(harness.Context(t), &healthpb.HealthCheckRequest{}, grpc.WaitForReady(true)); err != nil {
 		t.Error(err)
 	}
-	if err := cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Wait(); err != nil {
-		t.Error(err)
-	}
+	node.Stop(syscall.SIGTERM, 0)
 }
 
 func TestServe_ReloadsOnSIGHUP(t *testing.T) {
-	cmd := exec.Command("pemba", "serve", "--data-dir", t.TempDir(), "--listen", "127.0.0.1:0", "--admin-addr", "off")
-	out := harness.Must(cmd.StdoutPipe())
-	cmd.Stderr = cmd.Stdout
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	watchdog := time.AfterFunc(time.Minute, func() { _ = cmd.Process.Kill() })
-	defer watchdog.Stop()
-	reloaded := false
-	for lines := bufio.NewScanner(out); lines.Scan(); {
-		switch line := lines.Text(); {
-		case strings.HasPrefix(line, "pemba serves"):
-			if err := cmd.Process.Signal(syscall.SIGHUP); err != nil {
-				t.Fatal(err)
-			}
-		case strings.Contains(line, "reloading the keys file"):
-			reloaded = true
-			if err := cmd.Process.Signal(syscall.SIGTERM); err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
-	if err := cmd.Wait(); err != nil || !reloaded {
-		t.Errorf("reloaded = %v, %v", reloaded, err)
-	}
+	node := process.StartNode(t, exec.Command("pemba", "serve", "--data-dir", t.TempDir()))
+	node.Await("(?m)^pemba serves")
+	node.Signal(syscall.SIGHUP)
+	node.Await("reloading the keys file")
+	node.Stop(syscall.SIGTERM, 0)
 }

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
 	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/internal/testing/process"
 )
 
 // threeProcesses is a cluster of real processes.
@@ -23,27 +23,13 @@ type threeProcesses struct {
 	t          *testing.T
 	dir        string
 	addr, raft [3]string
-	cmd        [3]*exec.Cmd
+	nodes      [3]*process.Node
 }
 
 func (c *threeProcesses) start(i int) {
-	name := filepath.Join(c.dir, fmt.Sprint("n", i))
-	if err := os.Remove(name + ".up"); err != nil && !os.IsNotExist(err) {
-		c.t.Fatal(err)
-	}
-	cmd := exec.Command("pemba", "serve", "--node-id", filepath.Base(name), "--data-dir", name, "--listen", c.addr[i], "--raft-addr", c.raft[i],
-		"--admin-addr", "off", "--join", strings.Join(c.addr[:], ","), "--bootstrap-expect", "3", "--addr-file", name+".up")
-	if err := cmd.Start(); err != nil {
-		c.t.Fatal(err)
-	}
-	c.cmd[i] = cmd
-	c.t.Cleanup(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() })
-}
-
-func (c *threeProcesses) await(i int) {
-	if _, err := awaitFile(filepath.Join(c.dir, fmt.Sprint("n", i, ".up"))); err != nil {
-		c.t.Fatal(err)
-	}
+	id := fmt.Sprint("n", i)
+	c.nodes[i] = process.StartNode(c.t, exec.Command("pemba", "serve", "--node-id", id, "--data-dir", filepath.Join(c.dir, id),
+		"--listen", c.addr[i], "--raft-addr", c.raft[i], "--join", strings.Join(c.addr[:], ","), "--bootstrap-expect", "3"))
 }
 
 // Each node is killed once, which includes the leader. Several writers and a reader of changes use all nodes.
@@ -63,7 +49,7 @@ func TestStore_ChangesSurviveKills(t *testing.T) {
 		c.start(i)
 	}
 	for i := range 3 {
-		c.await(i)
+		c.nodes[i].AwaitReady()
 	}
 	s := fgaStore{t: t, addr: c.addr[0]}
 	untilOK(t, func() error { return s.create("shop") })
@@ -124,11 +110,10 @@ func TestStore_ChangesSurviveKills(t *testing.T) {
 	}
 	for round, end := 0, time.Now().Add(length); round < 3 || time.Now().Before(end); round++ {
 		awaitWrites()
-		_ = c.cmd[round%3].Process.Kill()
-		_ = c.cmd[round%3].Wait()
+		c.nodes[round%3].Kill()
 		awaitWrites()
 		c.start(round % 3)
-		c.await(round % 3)
+		c.nodes[round%3].AwaitReady()
 	}
 	stop.Store(true)
 	workers.Wait()

@@ -22,16 +22,16 @@ import (
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
 	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/openfgatest"
+	"github.com/pemba-authz/pemba/internal/testing/process"
 	"github.com/pemba-authz/pemba/server"
 )
 
 // startOpenFGA starts the real server. Its lists must not end at their deadline on a busy machine.
 func startOpenFGA(t *testing.T) *openfgatest.Endpoint {
 	grpcAddr, httpAddr := freeport.Addr(), freeport.Addr()
-	cmd := exec.CommandContext(t.Context(), pathOf(t, "OPENFGA_BINARY"), "run", "--grpc-addr", grpcAddr, "--http-addr", httpAddr, "--log-level", "error",
+	cmd := exec.Command(pathOf(t, "OPENFGA_BINARY"), "run", "--grpc-addr", grpcAddr, "--http-addr", httpAddr, "--log-level", "error",
 		"--playground-enabled=false", "--metrics-enabled=false", "--request-timeout", "1m", "--listObjects-deadline", "1m", "--listUsers-deadline", "1m")
-	harness.NoError(t, cmd.Start())
-	t.Cleanup(func() { _ = cmd.Wait() }) // it is killed
+	process.Start(t, cmd)
 	e := openfgatest.Dial(t, grpcAddr, httpAddr)
 	_, err := e.API.ListStores(t.Context(), &fga.ListStoresRequest{}, grpc.WaitForReady(true))
 	harness.NoError(t, err)

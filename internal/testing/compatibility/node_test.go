@@ -3,15 +3,11 @@
 package compatibility
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"os/exec"
-	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -19,6 +15,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/internal/testing/process"
 )
 
 const (
@@ -30,15 +27,14 @@ const (
 	ownerKey = "owner.json"
 )
 
+func TestMain(m *testing.M) { process.Main(m) }
+
 // A node is a process of "pemba serve". Relative paths in its flags and in commands refer to dir.
 type node struct {
-	t    *testing.T
-	dir  string
-	addr string
-	cmd  *exec.Cmd
-	// exited is closed when the process has ended. Only then may log be read.
-	exited chan struct{}
-	log    bytes.Buffer
+	t      *testing.T
+	dir    string
+	addr   string
+	server *process.Node
 	// iamToken is a token of the owner, or empty before the first call of the IAM.
 	iamToken string
 }
@@ -46,71 +42,25 @@ type node struct {
 // command prepares a command of the binary under test.
 func command(t *testing.T, dir string, args ...string) *exec.Cmd {
 	t.Helper()
-	binary := os.Getenv("PEMBA_BINARY")
-	if binary == "" {
-		t.Fatal(`PEMBA_BINARY is not set; run "make integration ONLY=compatibility"`)
-	}
-	cmd := exec.Command(binary, args...)
+	cmd := process.Pemba(t, args...)
 	cmd.Dir = dir
 	cmd.Env = []string{"HOME=" + dir, "PEMBA_TIMEOUT=1m"}
 	return cmd
-}
-
-// output runs cmd, and returns its standard output without surrounding space.
-func output(t *testing.T, cmd *exec.Cmd) string {
-	t.Helper()
-	var stderr bytes.Buffer
-	cmd.Stderr = &stderr
-	stdout, err := cmd.Output()
-	if err != nil {
-		t.Fatalf("%s: %v\n%s%s", cmd, err, stdout, &stderr)
-	}
-	return strings.TrimSpace(string(stdout))
 }
 
 // start starts a node that keeps all history unless flags say otherwise, and waits until it is ready. The node takes no
 // snapshot when it stops.
 func start(t *testing.T, dir string, flags ...string) *node {
 	t.Helper()
-	addrFile := filepath.Join(t.TempDir(), "addr")
-	n := &node{t: t, dir: dir, exited: make(chan struct{})}
-	n.cmd = command(t, dir, slices.Concat([]string{
-		"serve", "--listen", "127.0.0.1:0", "--addr-file", addrFile, "--admin-addr", "off", "--shutdown-timeout", "0",
-	}, flags)...)
-	n.cmd.Env = append(n.cmd.Env, "PEMBA_IAM_MASTER_KEY="+masterKey, "PEMBA_HISTORY_RETENTION="+forever, "PEMBA_AUDIT_KEEP="+forever)
-	n.cmd.Stderr = &n.log
-	harness.NoError(t, n.cmd.Start())
-	go func() {
-		_ = n.cmd.Wait() // stop reads the exit status.
-		close(n.exited)
-	}()
-	t.Cleanup(func() {
-		_ = n.cmd.Process.Kill() // The process may have ended.
-		<-n.exited
-		if t.Failed() {
-			t.Logf("the log of the node:\n%s", &n.log)
-		}
-	})
-	harness.Eventually(t, "the node is ready", func() bool {
-		select {
-		case <-n.exited:
-			t.Fatalf("got %s, want a running node", n.cmd.ProcessState)
-		default:
-		}
-		addr, err := os.ReadFile(addrFile)
-		n.addr = strings.TrimSpace(string(addr))
-		return err == nil
-	})
-	return n
+	cmd := command(t, dir, append([]string{"serve", "--shutdown-timeout", "0"}, flags...)...)
+	cmd.Env = append(cmd.Env, "PEMBA_IAM_MASTER_KEY="+masterKey, "PEMBA_HISTORY_RETENTION="+forever, "PEMBA_AUDIT_KEEP="+forever)
+	server := process.StartNode(t, cmd)
+	return &node{t: t, dir: dir, addr: server.AwaitReady(), server: server}
 }
 
 func (n *node) stop() {
 	n.t.Helper()
-	harness.NoError(n.t, n.cmd.Process.Signal(syscall.SIGTERM))
-	<-n.exited
-	if !n.cmd.ProcessState.Success() {
-		n.t.Fatalf("stop the node: got %s, want success", n.cmd.ProcessState)
-	}
+	n.server.Stop(syscall.SIGTERM, 0)
 }
 
 // run runs a command against the node, and returns its output.
@@ -118,7 +68,7 @@ func (n *node) run(args ...string) string {
 	n.t.Helper()
 	cmd := command(n.t, n.dir, args...)
 	cmd.Env = append(cmd.Env, "PEMBA_ADDR="+n.addr, "PEMBA_IAM_KEY_FILE="+ownerKey)
-	return output(n.t, cmd)
+	return process.Run(n.t, cmd)
 }
 
 // A document is a JSON object.

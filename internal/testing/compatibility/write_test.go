@@ -19,6 +19,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/pgtest"
+	"github.com/pemba-authz/pemba/internal/testing/process"
 )
 
 var target = flag.String("write-fixtures", "", "write the fixtures of the current version into this existing directory")
@@ -44,7 +45,7 @@ func writeRaft(t *testing.T, target string) {
 	c.writeTenants("early", 1)
 	c.stop()
 	// The recovery writes the snapshot.
-	output(t, command(t, dir, "cluster", "recover", "--data-dir", "data", "--yes"))
+	process.Run(t, command(t, dir, "cluster", "recover", "--data-dir", "data", "--yes"))
 
 	c.node = start(t, dir, flags...)
 	c.moveHorizon(flags, func() bool { return true })
@@ -66,7 +67,7 @@ func writeDatabase(t *testing.T, target string) {
 	c := &content{node: start(t, dir, flags...)}
 	c.writeFirst()
 	c.stop()
-	output(t, command(t, dir, "database", "recover", "--database", database.OwnerURL, "--yes"))
+	process.Run(t, command(t, dir, "database", "recover", "--database", database.OwnerURL, "--yes"))
 
 	c.node = start(t, dir, flags...)
 	c.writeTenants("early", 1)
@@ -81,7 +82,7 @@ func writeDatabase(t *testing.T, target string) {
 	c.save()
 
 	pgDump := glob(t, "/usr/lib/postgresql/*/bin/pg_dump")
-	dump := output(t, exec.Command(pgDump[len(pgDump)-1], "--schema=pemba_log", "--inserts", "--no-owner", "--no-privileges", database.OwnerURL))
+	dump := process.Run(t, exec.Command(pgDump[len(pgDump)-1], "--schema=pemba_log", "--inserts", "--no-owner", "--no-privileges", database.OwnerURL))
 	// Only psql knows the commands with a backslash, and older servers lack some of the timeouts.
 	writeFile(t, dir, "tables.sql", regexp.MustCompile(`(?m)^(\\|SET \w+_timeout ).*\n?`).ReplaceAllString(dump, ""))
 	writeZip(t, filepath.Join(target, "database.zip"), dir)

@@ -165,17 +165,11 @@ func quantileOf(values []float64, quantile float64) float64 {
 // durableSettings make PostgreSQL's commits wait for the disk, like those of Raft.
 var durableSettings = []string{"fsync=on", "shared_buffers=256MB", "max_wal_size=4GB"}
 
-func benchProgram(b *testing.B) program {
-	p, err := builds.build(false)
-	harness.NoError(b, err)
-	return p
-}
-
 // BenchmarkDatabase_VersusRaft compares three nodes on a primary with two standbys with three Raft nodes. Use -benchtime 11x.
 func BenchmarkDatabase_VersusRaft(b *testing.B) {
 	url := pgtest.StartGroup(b, pgtest.GroupConfig{Settings: durableSettings}).Primary.NewDatabase(b).OwnerURL
-	raft := newBenchSide(b, setup{program: benchProgram(b), nodes: 3, flags: []string{"--election-timeout", "3s"}})
-	database := newBenchSide(b, setup{program: benchProgram(b), nodes: 3, databases: []string{url, url, url}})
+	raft := newBenchSide(b, setup{program: buildProgram(b, false), nodes: 3, flags: []string{"--election-timeout", "3s"}})
+	database := newBenchSide(b, setup{program: buildProgram(b, false), nodes: 3, databases: []string{url, url, url}})
 	for _, load := range slices.Concat(benchChecks, benchWrites) {
 		b.Run(load.name, func(b *testing.B) {
 			compareTurns(b, "database/s", "raft/s", func() float64 { return database.rate(b, load) }, func() float64 {
@@ -197,7 +191,7 @@ func BenchmarkDatabase_RaftVersusEarlier(b *testing.B) {
 	}
 	flags := []string{"--election-timeout", "3s"}
 	earlier := newBenchSide(b, setup{program: program{path: path}, nodes: 3, flags: flags})
-	current := newBenchSide(b, setup{program: benchProgram(b), nodes: 3, flags: flags})
+	current := newBenchSide(b, setup{program: buildProgram(b, false), nodes: 3, flags: flags})
 	for _, load := range benchChecks {
 		b.Run(load.name, func(b *testing.B) {
 			compareTurns(b, "current/s", "earlier/s", func() float64 { return current.rate(b, load) }, func() float64 { return earlier.rate(b, load) })
@@ -208,7 +202,7 @@ func BenchmarkDatabase_RaftVersusEarlier(b *testing.B) {
 // BenchmarkDatabase_Load measures the processor time that a new node needs for its first check in a tenant. Use -benchtime 11x.
 func BenchmarkDatabase_Load(b *testing.B) {
 	url := pgtest.Start(b, durableSettings...).NewDatabase(b).OwnerURL
-	s := newDatabaseSite(b, setup{program: benchProgram(b), nodes: 1, databases: []string{url}}, "empty")
+	s := newDatabaseSite(b, setup{program: buildProgram(b, false), nodes: 1, databases: []string{url}}, "empty")
 	for _, size := range []int{10_000, 1_000_000} {
 		b.Run(fmt.Sprint(size, "-tuples"), func(b *testing.B) {
 			tenant := benchTenant(size)

@@ -4,18 +4,14 @@ package histories
 
 import (
 	"fmt"
-	"os"
 	"testing"
 	"time"
 
 	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/internal/testing/process"
 )
 
-func TestMain(m *testing.M) {
-	code := m.Run()
-	builds.remove()
-	os.Exit(code)
-}
+func TestMain(m *testing.M) { process.Main(m) }
 
 // simulation logs and returns the seed of a run, and returns its length. The length 0 asks for the
 // shortest run.
@@ -41,16 +37,15 @@ func runPlan(t *testing.T, p plan) {
 }
 
 // buildProgram builds pemba for a test that starts real processes. It skips the test in a short run.
-func buildProgram(t *testing.T, faulty bool) program {
+func buildProgram(t testing.TB, faulty bool) program {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("starts and kills real processes")
 	}
-	p, err := builds.build(faulty)
-	if err != nil {
-		t.Fatal(err)
+	if faulty {
+		return program{process.Binary(t, "faults"), true}
 	}
-	return p
+	return program{path: process.Binary(t)}
 }
 
 // TestHistory_OneNode kills the only node.

@@ -20,6 +20,12 @@ import (
 	"time"
 )
 
+// A program is a built pemba binary.
+type program struct {
+	path   string
+	faulty bool // built with the tag "faults"
+}
+
 // A node is a process of a cluster with its data directory. It keeps its ID when it is replaced.
 type node struct {
 	id      string

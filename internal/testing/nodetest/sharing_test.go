@@ -3,7 +3,6 @@
 package nodetest
 
 import (
-	"bufio"
 	"io"
 	"log/slog"
 	"net/http"
@@ -13,6 +12,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/internal/testing/process"
 	"github.com/pemba-authz/pemba/server"
 )
 
@@ -83,26 +84,14 @@ func startService(t *testing.T, command []string, pemba string) service {
 		t.Fatal(err)
 	}
 	defer log.Close()
-	cmd := exec.CommandContext(t.Context(), command[0], command[1], "127.0.0.1:0")
+	cmd := exec.Command(command[0], command[1], "127.0.0.1:0")
 	cmd.Dir, cmd.Stderr, cmd.Env = sharing, log, append(os.Environ(), "PEMBA_ADDR="+pemba)
-	out, err := cmd.StdoutPipe()
-	if err == nil {
-		err = cmd.Start()
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
 	t.Cleanup(func() {
-		_ = cmd.Wait() // the error only says that the process was killed
-		if text, _ := os.ReadFile(log.Name()); t.Failed() {
-			t.Logf("%s", text)
+		if t.Failed() {
+			t.Log(harness.ReadFile(t, log.Name()))
 		}
 	})
-	url, err := bufio.NewReader(out).ReadString('\n')
-	if err != nil {
-		t.Fatalf(`%v has not started; run "make integration ONLY=node"`, command)
-	}
-	return service{strings.TrimSpace(url), log.Name()}
+	return service{process.Start(t, cmd).Await(`(.+)\n`), log.Name()}
 }
 
 // ask returns the status of a response, and its body without spaces.

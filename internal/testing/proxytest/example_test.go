@@ -12,24 +12,25 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
 	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/internal/testing/process"
 )
 
 // The script is what "make run-postgres" runs.
 func TestPostgresExample_AnswersAndCleansUp(t *testing.T) {
-	cmd := exec.Command("../../../examples/postgres.sh", os.Getenv("PEMBA_BINARY"))
+	cmd := exec.Command("../../../examples/postgres.sh", process.Binary(t))
 	cmd.Env = append(os.Environ(), fmt.Sprint("PEMBA_FIRST_PORT=", freeport.Ten()))
-	script := start(t, cmd)
+	script := process.Start(t, cmd)
 	stop := func() {
 		_ = cmd.Process.Signal(syscall.SIGTERM) // fails only if the script has already ended
-		<-script.done
+		script.Wait()
 	}
 	// If the script were killed, its servers would keep running.
 	t.Cleanup(stop)
-	script.await(t, "\nallowed\n")
-	script.await(t, "Ctrl-C")
+	script.Await("\nallowed\n")
+	script.Await("Ctrl-C")
 	stop()
 
-	dir := regexp.MustCompile(`host=([^']+)`).FindStringSubmatch(script.text())
+	dir := regexp.MustCompile(`host=([^']+)`).FindStringSubmatch(script.Output.String())
 	if dir == nil {
 		t.Fatal("the script has not printed the database's URL")
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/client/replica"
 	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/internal/testing/process"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -33,10 +34,10 @@ func TestStreams_ResumeWhenNodesAreKilled(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { c.Close() })
-		from := regexp.MustCompile(`pt1_\S+`).FindString(s.mustRun(addr, "tuple", "write", "doc:d#viewer@user:first"))
+		from := regexp.MustCompile(`pt1_\S+`).FindString(s.run(addr, "tuple", "write", "doc:d#viewer@user:first"))
 
-		commandWatch := start(t, s.command(addr, "tuple", "watch", "--from", from))
-		var clientWatch output
+		commandWatch := process.Start(t, s.command(addr, "tuple", "watch", "--from", from))
+		var clientWatch harness.Buffer
 		go func() {
 			for revision, err := range c.Watch(t.Context(), client.WatchRequest{From: from}) {
 				fmt.Fprintln(&clientWatch, revision.Changes, err)
@@ -53,16 +54,16 @@ func TestStreams_ResumeWhenNodesAreKilled(t *testing.T) {
 				s.restart(i - 1)
 			}
 			user := tuple.Subject{Type: "user", ID: fmt.Sprint("u", i)}
-			s.mustRun(addr, "tuple", "write", "doc:d#viewer@"+user.String())
-			commandWatch.await(t, user.String())
-			clientWatch.await(t, user.String())
+			s.run(addr, "tuple", "write", "doc:d#viewer@"+user.String())
+			commandWatch.Await(user.String())
+			harness.Eventually(t, "the client has watched "+user.String(), func() bool { return clientWatch.Contains(user.String()) })
 			harness.Eventually(t, "the replica has "+user.String(), func() bool {
 				before := r.Status().Local
 				allowed, _ := r.Allowed(t.Context(), tuple.Object{Type: "doc", ID: "d"}, "viewer", user)
 				return allowed && r.Status().Local > before
 			})
 		}
-		for _, watch := range []string{commandWatch.text(), clientWatch.text()} {
+		for _, watch := range []string{commandWatch.Output.String(), clientWatch.String()} {
 			if n := strings.Count(watch, "user:u"); n != len(s.nodes)+1 {
 				t.Errorf("a watch has %d changes, want %d:\n%s", n, len(s.nodes)+1, watch)
 			}
@@ -77,9 +78,9 @@ func TestJSONWatch_IsNotBuffered(t *testing.T) {
 	forEachProxy(t, func(t *testing.T, program string) {
 		s := s.with(t)
 		addr := s.proxy(program)
-		from := regexp.MustCompile(`pt1_\S+`).FindString(s.mustRun(addr, "tuple", "write", "doc:d#viewer@user:ann"))
+		from := regexp.MustCompile(`pt1_\S+`).FindString(s.run(addr, "tuple", "write", "doc:d#viewer@user:ann"))
 		lines := bufio.NewScanner(s.request("https://"+addr+"/pemba.v1.TupleService/Watch", `{"from":"`+from+`"}`).Body)
-		s.mustRun(addr, "tuple", "delete", "doc:d#viewer@user:ann")
+		s.run(addr, "tuple", "delete", "doc:d#viewer@user:ann")
 		for !strings.Contains(lines.Text(), "OPERATION_DELETED") {
 			if !lines.Scan() {
 				t.Fatalf("got the end of the stream (%v), want the revocation", lines.Err())
@@ -99,8 +100,8 @@ func TestImport_ContinuesAtTheBodyLimit(t *testing.T) {
 		for i := range n {
 			fmt.Fprintf(&lines, "doc:%0*d#viewer@user:u%d\n", idBytes, i, idBytes)
 		}
-		s.mustRun(addr, "import", s.writeFile("tuples", lines.String()))
-		if got := strings.Count(s.mustRun(addr, "tuple", "read", fmt.Sprint("doc#viewer@user:u", idBytes)), "#viewer@"); got != n {
+		s.run(addr, "import", s.writeFile("tuples", lines.String()))
+		if got := strings.Count(s.run(addr, "tuple", "read", fmt.Sprint("doc#viewer@user:u", idBytes)), "#viewer@"); got != n {
 			t.Errorf("got %d imported tuples, want %d", got, n)
 		}
 	}
@@ -206,7 +207,7 @@ func TestAuditTrail_HasTheAddressOfTheClient(t *testing.T) {
 		s.expect(response, http.StatusOK, "token")
 
 		for _, tenant := range []string{program + "-grpc", program + "-http"} {
-			if got := s.mustRun(addr, "audit", "--tenant", tenant); !strings.Contains(got, "from 127.0.0.2") {
+			if got := s.run(addr, "audit", "--tenant", tenant); !strings.Contains(got, "from 127.0.0.2") {
 				t.Errorf("got the audit trail %q for %s, want a record from 127.0.0.2", got, tenant)
 			}
 		}

@@ -129,13 +129,13 @@ func TestRouting_SendsEachTenantToOneNode(t *testing.T) {
 		http.StatusNotFound, "unknown")
 
 	// Only the tenants of a failed node move, and they return with it.
-	s.nodes[0].kill()
+	s.nodes[0].Kill()
 	for _, tenant := range tenants {
 		if got := r.nodeOfCheck(tenant); got == "n1" || home[tenant] != "n1" && got != home[tenant] {
 			t.Errorf("without n1, %s has moved from %s to %s", tenant, home[tenant], got)
 		}
 	}
-	s.nodes[0] = start(t, s.pemba(s.flags[0]...))
+	s.nodes[0] = s.startNode(0)
 	for _, tenant := range tenants {
 		harness.Eventually(t, tenant+" is on "+home[tenant], func() bool { return r.nodeOfCheck(tenant) == home[tenant] })
 	}

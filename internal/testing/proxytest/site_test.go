@@ -17,7 +17,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -25,10 +24,12 @@ import (
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
-	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/pgtest"
+	"github.com/pemba-authz/pemba/internal/testing/process"
 	"github.com/pemba-authz/pemba/internal/testing/testcerts"
 )
+
+func TestMain(m *testing.M) { process.Main(m) }
 
 // timeout bounds each wait. Only a test that fails reaches it.
 const timeout = 2 * time.Minute
@@ -42,7 +43,7 @@ type site struct {
 	tls   *tls.Config // the TLS configuration of clients
 	addrs []string    // the addresses of the nodes
 	flags [][]string
-	nodes []*process
+	nodes []*process.Node
 }
 
 // prepareSite returns a site with certificates, addresses and the flags that all nodes need. It starts nothing.
@@ -59,7 +60,7 @@ func prepareSite(t *testing.T, page string, nodes int) *site {
 		addr := freeport.Addr()
 		s.addrs = append(s.addrs, addr)
 		s.flags = append(s.flags, []string{
-			"serve", "--node-id", fmt.Sprint("n", i+1), "--listen", addr, "--admin-addr", "off", "--tls-cert", cert, "--tls-key", key,
+			"serve", "--node-id", fmt.Sprint("n", i+1), "--listen", addr, "--tls-cert", cert, "--tls-key", key,
 		})
 	}
 	return s
@@ -71,10 +72,10 @@ func newDatabaseSite(t *testing.T, db *pgtest.Database, flags ...string) *site {
 	s := prepareSite(t, "docs/operations/database.md", 3)
 	for i := range s.addrs {
 		s.flags[i] = slices.Concat(s.flags[i], []string{"--database", db.OwnerURL}, flags)
-		s.nodes = append(s.nodes, start(t, s.pemba(s.flags[i]...)))
+		s.nodes = append(s.nodes, s.startNode(i))
 	}
 	for _, node := range s.nodes {
-		node.await(t, "pemba serves")
+		node.AwaitReady()
 	}
 	return s
 }
@@ -90,42 +91,40 @@ func newSite(t *testing.T, nodes int, flags ...string) *site {
 				"--join", strings.Join(s.addrs, ","), "--join-ca", s.ca.File, "--bootstrap-expect", fmt.Sprint(nodes))
 		}
 		s.flags[i] = slices.Concat(s.flags[i], own, flags)
-		s.nodes = append(s.nodes, start(t, s.pemba(s.flags[i]...)))
+		s.nodes = append(s.nodes, s.startNode(i))
 	}
 	s.awaitCluster()
-	s.mustRun(s.addrs[0], "schema", "write", s.writeFile("schema.zed", "definition user {}\ndefinition doc {\n relation viewer: user\n}\n"))
+	s.run(s.addrs[0], "schema", "write", s.writeFile("schema.zed", "definition user {}\ndefinition doc {\n relation viewer: user\n}\n"))
 	return s
+}
+
+// startNode starts the node with the index i.
+func (s *site) startNode(i int) *process.Node {
+	s.t.Helper()
+	return process.StartNode(s.t, process.Pemba(s.t, s.flags[i]...))
 }
 
 func (s *site) awaitCluster() {
 	s.t.Helper()
 	for _, addr := range s.addrs {
-		s.mustRun(addr, "cluster", "status", "--wait", "--voters", fmt.Sprint(len(s.addrs)))
+		s.run(addr, "cluster", "status", "--wait", "--voters", fmt.Sprint(len(s.addrs)))
 	}
 }
 
 // restart kills a node and starts it again.
 func (s *site) restart(i int) {
 	s.t.Helper()
-	s.nodes[i].kill()
-	s.nodes[i] = start(s.t, s.pemba(s.flags[i]...))
+	s.nodes[i].Kill()
+	s.nodes[i] = s.startNode(i)
 	s.awaitCluster()
-}
-
-func (s *site) pemba(args ...string) *exec.Cmd {
-	binary := os.Getenv("PEMBA_BINARY")
-	if binary == "" {
-		s.t.Fatal(`PEMBA_BINARY is not set; run "make integration ONLY=proxies"`)
-	}
-	return exec.Command(binary, args...)
 }
 
 // command returns a pemba command that connects to addr.
 func (s *site) command(addr string, args ...string) *exec.Cmd {
-	return s.pemba(append([]string{"--addr", addr, "--tls-ca", s.ca.File, "--timeout", timeout.String()}, args...)...)
+	return process.Pemba(s.t, append([]string{"--addr", addr, "--tls-ca", s.ca.File, "--timeout", timeout.String()}, args...)...)
 }
 
-func (s *site) mustRun(addr string, args ...string) string {
+func (s *site) run(addr string, args ...string) string {
 	s.t.Helper()
 	out, err := s.command(addr, args...).CombinedOutput()
 	if err != nil {
@@ -162,13 +161,7 @@ func (s *site) proxy(program string, edits ...string) string {
 	} else {
 		cmd = exec.Command(program, "-db", "-f", s.writeFile("haproxy.cfg", "global\n maxconn 100\n"+config))
 	}
-	p := start(s.t, cmd)
-	harness.Eventually(s.t, program+" listens", func() bool {
-		select {
-		case <-p.done:
-			s.t.Fatalf("%s has ended", program)
-		default:
-		}
+	process.Start(s.t, cmd).Eventually(program+" listens", func() bool {
 		conn, err := net.Dial("tcp", addr)
 		return err == nil && conn.Close() == nil
 	})
@@ -242,62 +235,6 @@ func readFile(t *testing.T, path string) string {
 		t.Fatal(err)
 	}
 	return string(data)
-}
-
-// A process is a child process that is killed when its test ends.
-type process struct {
-	cmd  *exec.Cmd
-	done chan struct{} // closed when it has ended
-	output
-}
-
-func start(t *testing.T, cmd *exec.Cmd) *process {
-	t.Helper()
-	p := &process{cmd: cmd, done: make(chan struct{})}
-	cmd.Stdout, cmd.Stderr = p, p
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	go func() {
-		_ = cmd.Wait() // the error only says that the process was killed
-		close(p.done)
-	}()
-	t.Cleanup(func() {
-		p.kill()
-		if t.Failed() {
-			t.Logf("%s:\n%.5000s", cmd, p.text())
-		}
-	})
-	return p
-}
-
-func (p *process) kill() {
-	_ = p.cmd.Process.Kill() // fails only if the process has already ended
-	<-p.done
-}
-
-// output collects text. It is safe for concurrent use.
-type output struct {
-	mu  sync.Mutex
-	buf bytes.Buffer
-}
-
-func (o *output) Write(b []byte) (int, error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.buf.Write(b)
-}
-
-func (o *output) text() string {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.buf.String()
-}
-
-// await waits until the output contains text.
-func (o *output) await(t *testing.T, text string) {
-	t.Helper()
-	harness.Eventually(t, fmt.Sprintf("the output contains %q", text), func() bool { return strings.Contains(o.text(), text) })
 }
 
 // with returns a copy of s that reports failures to the subtest t.

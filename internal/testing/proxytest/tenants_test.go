@@ -21,6 +21,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/oracletest"
 	"github.com/pemba-authz/pemba/internal/testing/pgtest"
+	"github.com/pemba-authz/pemba/internal/testing/process"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/tuple"
@@ -218,7 +219,7 @@ var anonymousMemory = regexp.MustCompile(`RssAnon:\s+(\d+) kB`)
 
 // watchMemory samples the anonymous memory of a process until the test ends, and keeps the largest value, in bytes.
 // The kernel's own peak is of no use here: it includes the pages of the program file, which come and go.
-func watchMemory(t *testing.T, p *process) *atomic.Int64 {
+func watchMemory(t *testing.T, p *process.Node) *atomic.Int64 {
 	var peak atomic.Int64
 	go func() {
 		ticker := time.NewTicker(10 * time.Millisecond)
@@ -226,7 +227,7 @@ func watchMemory(t *testing.T, p *process) *atomic.Int64 {
 		for t.Context().Err() == nil {
 			<-ticker.C
 			// A process that has ended has no status, and the test then fails elsewhere.
-			status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid))
+			status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.PID()))
 			if match := anonymousMemory.FindSubmatch(status); match != nil {
 				kiB := harness.Must(strconv.ParseInt(string(match[1]), 10, 64))
 				peak.Store(max(peak.Load(), kiB<<10))

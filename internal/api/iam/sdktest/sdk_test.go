@@ -1,7 +1,6 @@
 package sdktest
 
 import (
-	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -11,7 +10,6 @@ import (
 	"github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1"
 	"github.com/yandex-cloud/go-genproto/yandex/cloud/operation"
 	"github.com/yandex-cloud/go-genproto/yandex/cloud/resourcemanager/v1"
-	"github.com/yandex-cloud/go-sdk/v2"
 	"github.com/yandex-cloud/go-sdk/v2/credentials"
 	"github.com/yandex-cloud/go-sdk/v2/pkg/iamkey"
 	endpointsdk "github.com/yandex-cloud/go-sdk/v2/services/endpoint"
@@ -22,6 +20,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/fieldmaskpb"
+
+	"github.com/pemba-authz/pemba/internal/testing/process"
 )
 
 // conn returns an authenticated gRPC connection from the SDK. It is for services that have no client in
@@ -231,7 +231,7 @@ func TestSDK_APIKeysLiveAndDie(t *testing.T) {
 	must(t, err)
 	// This is the check that a service makes for a caller who presents the API key.
 	may := func(permission string) string {
-		text, _ := exec.Command(pemba, "iam", "authorize", "folder/"+c.FolderID, permission, "--token",
+		text, _ := process.Pemba(t, "iam", "authorize", "folder/"+c.FolderID, permission, "--token",
 			made.Secret, "--latest", "--addr", c.addr).CombinedOutput()
 		first, _, _ := strings.Cut(string(text), "\n")
 		return first

@@ -1,53 +1,31 @@
 package sdktest
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
-	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/yandex-cloud/go-sdk/v2"
 	"github.com/yandex-cloud/go-sdk/v2/credentials"
 	"github.com/yandex-cloud/go-sdk/v2/pkg/endpoints"
 	"github.com/yandex-cloud/go-sdk/v2/pkg/options"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/internal/testing/process"
 )
 
-// pemba is the path of the binary under test.
-var pemba string
-
-func TestMain(m *testing.M) { os.Exit(run(m)) }
-
-func run(m *testing.M) int {
-	dir, err := os.MkdirTemp("", "pemba-sdktest-*")
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
+func TestMain(m *testing.M) {
+	dir := harness.Must(os.MkdirTemp("", "pemba-sdktest-*"))
 	defer func() { _ = os.RemoveAll(dir) }()
-	pemba = os.Getenv("PEMBA_BINARY")
-	if pemba == "" {
-		pemba = filepath.Join(dir, "pemba")
-		build := exec.Command("go", "build", "-o", pemba, "./cmd/pemba")
-		build.Dir, build.Stdout, build.Stderr = "../../../..", os.Stderr, os.Stderr
-		if err := build.Run(); err != nil {
-			fmt.Fprintln(os.Stderr, "build pemba:", err)
-			return 1
-		}
-	}
 	if err := trustCertificate(dir); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
+		panic(err)
 	}
-	return m.Run()
+	process.Main(m)
 }
 
 // cloud is a running pemba with its first organization.
@@ -66,24 +44,9 @@ func start(t *testing.T, flags ...string) *cloud {
 	t.Helper()
 	dir := t.TempDir()
 	c := &cloud{keyFile: filepath.Join(dir, "key.json")}
-	master := filepath.Join(dir, "master.key")
-	must(t, os.WriteFile(master, output(t, "iam", "master-key"), 0o600))
-	addrFile := filepath.Join(dir, "addr")
-	server := exec.Command(pemba, append([]string{"serve", "--data-dir", filepath.Join(dir, "data"), "--listen", "127.0.0.1:0",
-		"--addr-file", addrFile, "--iam-master-key-file", master}, flags...)...)
-	var log bytes.Buffer
-	server.Stdout, server.Stderr = &log, &log
-	must(t, server.Start())
-	ended := make(chan error, 1)
-	go func() { ended <- server.Wait() }()
-	t.Cleanup(func() {
-		_ = server.Process.Signal(os.Interrupt)
-		<-ended //nolint:errcheck // The exit status of an interrupted server does not matter.
-		if t.Failed() {
-			t.Logf("the server said:\n%s", log.String())
-		}
-	})
-	c.addr = await(t, addrFile, ended)
+	master := harness.WriteFile(t, filepath.Join(dir, "master.key"), string(output(t, "iam", "master-key")))
+	serve := append([]string{"serve", "--data-dir", filepath.Join(dir, "data"), "--iam-master-key-file", master}, flags...)
+	c.addr = process.StartNode(t, process.Pemba(t, serve...)).AwaitReady()
 	args := []string{"iam", "init", "--key-file", c.keyFile, "--json"}
 	if slices.Contains(flags, "--tls-cert") {
 		c.addr, args = strings.Replace(c.addr, "127.0.0.1", "localhost", 1), append(args, "--tls-ca", certFile)
@@ -92,37 +55,10 @@ func start(t *testing.T, flags ...string) *cloud {
 	return c
 }
 
-// await waits until the named file exists, and returns its content.
-func await(t *testing.T, name string, ended chan error) string {
-	t.Helper()
-	tick, late := time.NewTicker(10*time.Millisecond), time.After(2*time.Minute)
-	defer tick.Stop()
-	for {
-		select {
-		case err := <-ended:
-			// Put the error back for the code that waits for the server to exit.
-			ended <- err
-			t.Fatalf("the server ended: %v", err)
-		case <-late:
-			t.Fatal("the server is not ready after 2 minutes")
-		case <-tick.C:
-			if text, err := os.ReadFile(name); err == nil {
-				return strings.TrimSpace(string(text))
-			}
-		}
-	}
-}
-
+// output runs a command of pemba, and returns its standard output.
 func output(t *testing.T, args ...string) []byte {
 	t.Helper()
-	cmd := exec.Command(pemba, args...)
-	var complaint bytes.Buffer
-	cmd.Stderr = &complaint
-	out, err := cmd.Output()
-	if err != nil {
-		t.Fatalf("pemba %s: %v: %s", strings.Join(args, " "), err, complaint.String())
-	}
-	return out
+	return []byte(process.Run(t, process.Pemba(t, args...)))
 }
 
 // sdk returns a client of Yandex Cloud's SDK that authenticates with creds.
