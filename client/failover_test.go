@@ -14,6 +14,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/failover"
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/testserver"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -21,7 +22,7 @@ import (
 // awaitReady waits until all connections are up.
 func awaitReady(t *testing.T, c *Client) {
 	t.Helper()
-	await(t, func() bool {
+	harness.Eventually(t, "all servers are healthy", func() bool {
 		for _, s := range c.pool.Servers {
 			if !s.IsHealthy() {
 				return false
@@ -29,15 +30,6 @@ func awaitReady(t *testing.T, c *Client) {
 		}
 		return true
 	})
-}
-
-func await(t *testing.T, condition func() bool) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); !condition(); <-time.After(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("it does not come")
-		}
-	}
 }
 
 // Readers and writers keep running while the servers are killed and restarted one after another. No
@@ -82,9 +74,9 @@ func TestClient_FailsOverUnderLoad(t *testing.T) {
 	for i := range 6 {
 		before, beforeWrites := reads.Load(), writes.Load()
 		servers[i%3].Kill()
-		await(t, func() bool { return reads.Load() > before+100 && writes.Load() > beforeWrites+10 })
+		harness.Eventually(t, "reads and writes continue", func() bool { return reads.Load() > before+100 && writes.Load() > beforeWrites+10 })
 		servers[i%3] = node.ServeOn(addrs[i%3], testserver.Config{})
-		await(t, func() bool { return c.pool.Servers[i%3].IsHealthy() })
+		harness.Eventually(t, "the restarted server is healthy", func() bool { return c.pool.Servers[i%3].IsHealthy() })
 	}
 	close(stop)
 	workers.Wait()
@@ -215,7 +207,7 @@ func TestClient_ReturnsToAServerThatIsHealthyAgain(t *testing.T) {
 		t.Errorf("%s is picked", s.Addr)
 	}
 	a.SetReady(true)
-	await(t, func() bool { return c.pool.Pick(0) == c.pool.Servers[0] })
+	harness.Eventually(t, "the first server is picked again", func() bool { return c.pool.Pick(0) == c.pool.Servers[0] })
 }
 
 func TestClient_SpreadAsksAllServers(t *testing.T) {

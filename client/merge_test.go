@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/testserver"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
@@ -233,7 +234,7 @@ func TestMerge_DoesNotWaitForASlowCall(t *testing.T) {
 	if a, err := c.Check(within(t, time.Minute), ask(t, "doc:a#view@user:ann")); err != nil || !a.Allowed() {
 		t.Errorf("got %+v, %v", a, err)
 	}
-	await(t, func() bool {
+	harness.Eventually(t, "no queue is left", func() bool {
 		c.batcher.mu.Lock()
 		defer c.batcher.mu.Unlock()
 		return len(c.batcher.queues) == 0

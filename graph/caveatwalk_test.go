@@ -13,6 +13,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -296,24 +297,10 @@ func TestCheck_ReadsAndCancellationEndTheWalk(t *testing.T) {
 	if _, err := w.graph.Check(ctx, w.view(), q); !errors.Is(err, context.Canceled) {
 		t.Errorf("%v", err)
 	}
-	late := &lateContext{Context: context.Background(), calls: 1}
+	late := harness.EndsAfter(1, context.DeadlineExceeded)
 	if a, err := w.graph.Check(late, w.view(), q); !errors.Is(err, context.DeadlineExceeded) || a.Reads > 600 {
 		t.Errorf("got %v after %d reads, want DeadlineExceeded after at most 600", err, a.Reads)
 	}
-}
-
-// lateContext is a context that reports an exceeded deadline after a number of calls of Err.
-type lateContext struct {
-	context.Context
-	calls int
-}
-
-func (c *lateContext) Err() error {
-	c.calls--
-	if c.calls < 0 {
-		return context.DeadlineExceeded
-	}
-	return nil
 }
 
 // TestCheck_OrderDoesNotMatter asks the same questions of worlds that differ

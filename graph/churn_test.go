@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -81,36 +82,22 @@ func TestReads_CountVersionsLaterThanTheView(t *testing.T) {
 	}
 }
 
-// countedContext ends after a number of calls of Err.
-type countedContext struct {
-	context.Context
-	left int
-}
-
-func (c *countedContext) Err() error {
-	c.left--
-	if c.left < 0 {
-		return context.Canceled
-	}
-	return nil
-}
-
 // A question notices that its context has ended even while it skips the old versions in a single row.
 func TestContext_EndsAWalkWithinARow(t *testing.T) {
 	w := newWorld(t, churnSchema, "doc:a#viewer@user:eve")
 	w.churn(50_000, "doc:a#parent@doc:%d")
 	q := w.question("doc:a#view@user:ann")
-	if _, err := w.graph.Check(&countedContext{t.Context(), 4}, w.view(), q); !errors.Is(err, context.Canceled) {
+	if _, err := w.graph.Check(harness.EndsAfter(4, context.Canceled), w.view(), q); !errors.Is(err, context.Canceled) {
 		t.Errorf("Check: got %v, want context.Canceled", err)
 	}
 	x := &ExpandQuestion{Object: q.Object, Permission: q.Permission, Now: q.Now, Depth: -1}
-	if _, _, err := w.graph.Expand(&countedContext{t.Context(), 4}, w.view(), x); !errors.Is(err, context.Canceled) {
+	if _, _, err := w.graph.Expand(harness.EndsAfter(4, context.Canceled), w.view(), x); !errors.Is(err, context.Canceled) {
 		t.Errorf("Expand: got %v, want context.Canceled", err)
 	}
 	w = newWorld(t, churnSchema, "doc:b#viewer@user:eve")
 	w.churn(50_000, "doc:%d#viewer@user:ann")
 	l := &ObjectsQuestion{Type: "doc", Permission: "view", Subjects: q.Subjects, Now: q.Now}
-	_, err := w.graph.ListObjects(&countedContext{t.Context(), 4}, w.view(), l, func(Listed) bool { return true })
+	_, err := w.graph.ListObjects(harness.EndsAfter(4, context.Canceled), w.view(), l, func(Listed) bool { return true })
 	if !errors.Is(err, context.Canceled) {
 		t.Errorf("list: got %v, want context.Canceled", err)
 	}

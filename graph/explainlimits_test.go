@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/schema"
 )
 
@@ -249,25 +250,11 @@ func TestExplain_FewerReadsLeaveReasonsOut(t *testing.T) {
 
 func TestExplain_DeadlineEndsIt(t *testing.T) {
 	w := wideWorld(t, 3000)
-	for after := int64(1); after < 100; after++ {
-		ctx := &countdown{Context: context.Background(), left: after}
+	for after := 1; after < 100; after++ {
+		ctx := harness.EndsAfter(after, context.DeadlineExceeded)
 		e, err := w.graph.Explain(ctx, w.view(), w.question("doc:a#view@user:eve"))
 		if (e.Root == nil) != (err != nil) || err != nil && !errors.Is(err, context.DeadlineExceeded) {
 			t.Fatalf("deadline after %d polls: got %v, %v, want either an explanation or DeadlineExceeded", after, e, err)
 		}
 	}
-}
-
-// countdown is a context that reports an exceeded deadline after a number of calls of Err.
-type countdown struct {
-	context.Context
-	left int64
-}
-
-func (c *countdown) Err() error {
-	c.left--
-	if c.left < 0 {
-		return context.DeadlineExceeded
-	}
-	return nil
 }

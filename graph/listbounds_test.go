@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/internal/testing/allocations"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -155,20 +156,6 @@ func TestList_EndsWhenItsContextDoes(t *testing.T) {
 	}
 }
 
-// pollCounter is a context that ends after a number of calls of Err.
-type pollCounter struct {
-	context.Context
-	left *int
-}
-
-func (c pollCounter) Err() error {
-	*c.left--
-	if *c.left < 0 {
-		return context.Canceled
-	}
-	return nil
-}
-
 // If the context ends while a result is being checked, the whole list fails. The error is never reported
 // as the error of that one result.
 func TestList_EndsInTheMiddleOfADecision(t *testing.T) {
@@ -187,16 +174,16 @@ func TestList_EndsInTheMiddleOfADecision(t *testing.T) {
 			}
 			return true
 		}
-		n := left
-		_, err := w.graph.ListObjects(pollCounter{context.Background(), &n}, w.view(), &ObjectsQuestion{Type: "doc",
+		ctx := harness.EndsAfter(left, context.Canceled)
+		_, err := w.graph.ListObjects(ctx, w.view(), &ObjectsQuestion{Type: "doc",
 			Permission: "see", Subjects: q.Subjects, Context: q.Context, Now: noon}, yield)
-		if (err == nil) != (n >= 0) || err != nil && !errors.Is(err, context.Canceled) {
+		if (err == nil) != (ctx.Left >= 0) || err != nil && !errors.Is(err, context.Canceled) {
 			t.Errorf("objects, cancelled after %d polls: got %v, want context.Canceled if and only if the list saw the cancellation", left, err)
 		}
-		n = left
-		_, err = w.graph.ListSubjects(pollCounter{context.Background(), &n}, w.view(), &SubjectsQuestion{Object: q.Object,
+		ctx = harness.EndsAfter(left, context.Canceled)
+		_, err = w.graph.ListSubjects(ctx, w.view(), &SubjectsQuestion{Object: q.Object,
 			Permission: "see", Type: "user", Context: q.Context, Now: noon}, yield)
-		if (err == nil) != (n >= 0) || err != nil && !errors.Is(err, context.Canceled) {
+		if (err == nil) != (ctx.Left >= 0) || err != nil && !errors.Is(err, context.Canceled) {
 			t.Errorf("subjects, cancelled after %d polls: got %v, want context.Canceled if and only if the list saw the cancellation", left, err)
 		}
 	}

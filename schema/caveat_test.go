@@ -15,7 +15,7 @@ import (
 // compileCaveat compiles the one caveat "c(params) { body }".
 func compileCaveat(t testing.TB, params, body string) *CompiledCaveat {
 	t.Helper()
-	c, err := CompileCaveat(mustParse(t, "caveat c("+params+") {"+body+"}").Caveats[0])
+	c, err := CompileCaveat(parseValid(t, "caveat c("+params+") {"+body+"}").Caveats[0])
 	if err != nil {
 		t.Fatalf("compile %s: %v", body, err)
 	}

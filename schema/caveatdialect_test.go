@@ -26,7 +26,7 @@ func TestCaveat_Dialects(t *testing.T) {
 		{"use openfga", "ip ipaddress", `ip == ipaddress("10.0.0.1")`, `{"ip": "10.0.0.1"}`, "true"},
 		{"use openfga", "s string", `!ipaddress(s).in_cidr("10.0.0.0/8")`, `{"s": "ten"}`, "not an IP address"},
 	} {
-		caveat, err := CompileCaveat(mustParse(t, c.use+"\ncaveat c("+c.params+") {"+c.body+"}").Caveats[0])
+		caveat, err := CompileCaveat(parseValid(t, c.use+"\ncaveat c("+c.params+") {"+c.body+"}").Caveats[0])
 		if err != nil {
 			t.Errorf("%s: %v", c.body, err)
 		} else if got := evaluated(caveat, caveatArgs(t, c.args)); !strings.Contains(got, c.want) {
@@ -62,7 +62,7 @@ func TestValidate_AcceptsTheSyntaxOfSpiceDBAndOpenFGA(t *testing.T) {
 		"caveat c(n int) { optional.of(n).hasValue() }",
 		"definition " + strings.Repeat("a", 65) + " {}",
 	} {
-		if _, err := Validate(mustParse(t, source)); err != nil {
+		if _, err := Validate(parseValid(t, source)); err != nil {
 			t.Errorf("%s: got %v, want no error", source, err)
 		}
 	}

@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // A file in testdata/diff holds cases, separated by "====": comments (# ...), the
@@ -23,7 +25,7 @@ func TestDiff_ReportsChangesAndEffects(t *testing.T) {
 	}
 	for _, name := range names {
 		var rewritten []string
-		for _, c := range sections(readFile(t, name), "====") {
+		for _, c := range sections(harness.ReadFile(t, name), "====") {
 			parts := sections(c, "----")
 			source := parts[0]
 			for strings.HasPrefix(source, "# ") {
@@ -49,7 +51,7 @@ func TestDiff_ReportsChangesAndEffects(t *testing.T) {
 
 func valid(t testing.TB, source string) *Schema {
 	t.Helper()
-	s := mustParse(t, source)
+	s := parseValid(t, source)
 	if _, err := Validate(s); err != nil {
 		t.Fatalf("validate: %v\n%s", err, source)
 	}
@@ -115,7 +117,7 @@ func TestCompare_ClaimsWhatHoldsForAllValues(t *testing.T) {
 		{"a + (a - b)", "a", 0, true},
 	} {
 		parse := func(expr string) *Relation {
-			s := mustParse(t, "use self\ndefinition d { permission x = "+expr+"\n}")
+			s := parseValid(t, "use self\ndefinition d { permission x = "+expr+"\n}")
 			return s.Definitions[0].Relations[0]
 		}
 		f := &formBuilder{forms: newForms(), relations: map[string]*Relation{}}
@@ -283,25 +285,11 @@ func TestDiff_BoundsHostileExpressions(t *testing.T) {
 	deep := strings.Repeat("((a + b) & (a - b) - ", 40) + "a" + strings.Repeat(")", 40)
 	for _, pair := range [][2]string{{wide(0), wide(1)}, {wide(0) + " & a", wide(1) + " & b"}, {deep, strings.Replace(deep, "b", "c", 1)}} {
 		parse := func(expr string) *Relation {
-			return mustParse(t, "definition d { permission x = "+expr+"\n}").Definitions[0].Relations[0]
+			return parseValid(t, "definition d { permission x = "+expr+"\n}").Definitions[0].Relations[0]
 		}
 		f := &formBuilder{forms: newForms(), relations: map[string]*Relation{}}
 		f.compare(f.body(parse(pair[0])), f.body(parse(pair[1])))
 	}
-}
-
-// endsAfter is a context that ends after left calls of Err.
-type endsAfter struct {
-	context.Context
-	left int
-}
-
-func (c *endsAfter) Err() error {
-	c.left--
-	if c.left < 0 {
-		return context.Canceled
-	}
-	return nil
 }
 
 // When the caller cancels, Diff stops at once.
@@ -318,12 +306,12 @@ func TestDiff_StopsWhenItsContextEnds(t *testing.T) {
 	old, new := schema("nil"), schema("b")
 	steps := 0
 	for ; ; steps++ {
-		ctx := &endsAfter{t.Context(), steps}
+		ctx := harness.EndsAfter(steps, context.Canceled)
 		if _, err := Diff(ctx.Err, old, new); err == nil {
 			break
 		}
-		if ctx.left != -1 {
-			t.Fatalf("it has looked at the context %d times since that ended", -ctx.left)
+		if ctx.Left != -1 {
+			t.Fatalf("it has looked at the context %d times since that ended", -ctx.Left)
 		}
 	}
 	if want := 2 * members; steps < want { // each member is compared, and its effects are computed

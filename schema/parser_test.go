@@ -53,7 +53,7 @@ func TestPrecedence_IsAsPublished(t *testing.T) {
 		{"a\n  + b\n  - c", "((a + b) - c)", "a + b - c"},
 		{"a // why\n + b", "(a + b)", "a + b"},
 	} {
-		s := mustParse(t, "definition doc { permission p = "+c.written+"\n}")
+		s := parseValid(t, "definition doc { permission p = "+c.written+"\n}")
 		e := s.Definitions[0].Relations[0].Rewrite
 		if diff := cmp.Diff([]string{c.grouped, c.printed}, []string{grouped(e), PrintExpr(e)}); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", c.written, diff)
@@ -62,7 +62,7 @@ func TestPrecedence_IsAsPublished(t *testing.T) {
 }
 
 func TestPositions_CountLinesAndRunes(t *testing.T) {
-	s := mustParse(t, "/* ä */ use expiration\r\n\r\n"+
+	s := parseValid(t, "/* ä */ use expiration\r\n\r\n"+
 		"/* ä */ definition acme/doc {\r\n\trelation owner: user#member with c and expiration\r\n"+
 		"\tpermission p = /* é */ a->b - c\r\n}\r\ncaveat x(/* ü */ a list<int>) {\r\n  a == [1]\r\n}")
 	d, c := s.Definitions[0], s.Caveats[0]
@@ -148,7 +148,7 @@ func TestValidate_BoundsArrowsTimesTypes(t *testing.T) {
 		fmt.Fprintf(&arrows, "permission a%d=p->x%d;", i, i%2)
 		fmt.Fprintf(&defs, "definition t%d{relation x0:d;relation x1:d}", i)
 	}
-	s := mustParse(t, "definition d{relation p:"+types.String()+"d;"+arrows.String()+"}"+defs.String())
+	s := parseValid(t, "definition d{relation p:"+types.String()+"d;"+arrows.String()+"}"+defs.String())
 	if _, err := Validate(s); err != nil {
 		t.Error(err)
 	}

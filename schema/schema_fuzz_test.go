@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -18,7 +19,7 @@ import (
 func FuzzParseSchema(f *testing.F) {
 	for _, pattern := range []string{"good/*.zed", "bad/*.txt", "*.txt"} {
 		for _, name := range schemaFiles(f, pattern) {
-			for _, c := range sections(readFile(f, name), "====") {
+			for _, c := range sections(harness.ReadFile(f, name), "====") {
 				f.Add(sections(c, "----")[0])
 			}
 		}
@@ -53,7 +54,7 @@ func FuzzParseSchema(f *testing.F) {
 // Diff terminates for all schemas. It finds no difference after printing and
 // parsing, and an empty diff is empty in both directions.
 func FuzzDiff(f *testing.F) {
-	for _, c := range sections(readFile(f, "testdata/diff/changes.txt"), "====") {
+	for _, c := range sections(harness.ReadFile(f, "testdata/diff/changes.txt"), "====") {
 		sides := sections(sections(c, "----")[0], "--->")
 		f.Add(sides[0], sides[1])
 	}

@@ -10,6 +10,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 var rewriteSchemas = flag.Bool("rewrite-schemas", false, "write the expected output of testdata anew")
@@ -17,7 +19,7 @@ var rewriteSchemas = flag.Bool("rewrite-schemas", false, "write the expected out
 // exceptPos compares schemas without positions.
 var exceptPos = cmpopts.IgnoreTypes(Pos{})
 
-func mustParse(t testing.TB, source string) *Schema {
+func parseValid(t testing.TB, source string) *Schema {
 	t.Helper()
 	s, err := Parse(source)
 	if err != nil {
@@ -46,8 +48,8 @@ func sections(text, cut string) []string {
 func TestGoodSchemas_RoundTrip(t *testing.T) {
 	for _, name := range schemaFiles(t, "good/*.zed") {
 		t.Run(filepath.Base(name), func(t *testing.T) {
-			parts := sections(readFile(t, name), "==== printed")
-			s := mustParse(t, parts[0])
+			parts := sections(harness.ReadFile(t, name), "==== printed")
+			s := parseValid(t, parts[0])
 			if _, err := Validate(s); err != nil {
 				t.Fatalf("validate: %v", err)
 			}
@@ -55,7 +57,7 @@ func TestGoodSchemas_RoundTrip(t *testing.T) {
 			if diff := cmp.Diff(parts[len(parts)-1], got); diff != "" {
 				t.Errorf("Print (-want +got):\n%s", diff)
 			}
-			again := mustParse(t, got)
+			again := parseValid(t, got)
 			if diff := cmp.Diff(s, again, exceptPos); diff != "" {
 				t.Errorf("Parse(Print(s)) is not s (-want +got):\n%s", diff)
 			}
@@ -101,7 +103,7 @@ func TestWarnings_AreAsWritten(t *testing.T) {
 func runCases(t *testing.T, name string, run func(*Schema, error) string) {
 	t.Helper()
 	var rewritten []string
-	for _, c := range sections(readFile(t, name), "====") {
+	for _, c := range sections(harness.ReadFile(t, name), "====") {
 		parts := sections(c, "----")
 		if len(parts) != 2 {
 			t.Fatalf("a case has one \"----\":\n%s", c)
@@ -130,13 +132,4 @@ func schemaFiles(t testing.TB, pattern string) []string {
 		t.Fatalf("no files like %s: %v", pattern, err)
 	}
 	return names
-}
-
-func readFile(t testing.TB, name string) string {
-	t.Helper()
-	b, err := os.ReadFile(name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(b)
 }

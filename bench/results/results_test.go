@@ -8,23 +8,18 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 var writeDocs = flag.Bool("write-docs", false, "rewrite the figures that pages take from latest.md")
 
-func noError(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func TestPages_AreUpToDate(t *testing.T) {
 	if *writeDocs {
-		noError(t, UpdatePages(toRoot))
+		harness.NoError(t, UpdatePages(toRoot))
 	}
 	stale, err := Stale(toRoot)
-	noError(t, err)
+	harness.NoError(t, err)
 	for name := range stale {
 		t.Errorf(`%s has other figures than %s; run "make docs"`, name, page)
 	}
@@ -38,22 +33,22 @@ func TestMerge_KeepsOtherSectionsAndPagesFollow(t *testing.T) {
 		guide: `A check takes [?](latest.md "checks.time"), a write [?](latest.md "writes.time"). See [all](latest.md).` +
 			"\n<!-- from bench/results: checks -->\n" + excerptEnd,
 	} {
-		noError(t, os.MkdirAll(filepath.Dir(name), 0o755))
-		noError(t, os.WriteFile(name, []byte(text), 0o644))
+		harness.NoError(t, os.MkdirAll(filepath.Dir(name), 0o755))
+		harness.NoError(t, os.WriteFile(name, []byte(text), 0o644))
 	}
 	merge := func(name, title, value string) {
 		s := Section{Name: name, Title: title, Origin: "Today.\n", Excerpt: "![" + value + "](../../docs/a.svg)\n", Figures: []Figure{{"time", value, "p50"}}}
-		noError(t, Merge(root, s, []string{"Checks", "Durable writes"}))
+		harness.NoError(t, Merge(root, s, []string{"Checks", "Durable writes"}))
 	}
 	merge("checks", "Checks", "1 ms")
 	if _, err := Stale(root); err == nil || !strings.Contains(err.Error(), `"writes.time"`) {
 		t.Errorf("got the error %v, want one about writes.time", err)
 	}
 	merge("writes", "Durable writes", "5 ms")
-	noError(t, UpdatePages(root))
+	harness.NoError(t, UpdatePages(root))
 	merge("checks", "Checks", "2 ms")
 	stale, err := Stale(root)
-	noError(t, err)
+	harness.NoError(t, err)
 	want := `A check takes [2 ms](../bench/results/latest.md#checks "checks.time"), ` +
 		`a write [5 ms](../bench/results/latest.md#durable-writes "writes.time"). See [all](latest.md).` +
 		"\n<!-- from bench/results: checks -->\n![2 ms](../docs/a.svg)\n\nToday.\n" + excerptEnd

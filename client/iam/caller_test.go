@@ -127,14 +127,14 @@ func TestContextualOnly_AppliesToReplicasAndExplanations(t *testing.T) {
 	ann, token := w.newAccount("ann")
 	w.write(client.Touch, "document:plan#viewer@"+Members(w.newGroup("staff", ann)).String())
 	q := client.CheckRequest{Object: plan, Permission: "view"}
-	check(t, w.caller(token).Complete(&q.Subject, &q.Contextual, &q.ContextualOnly))
+	harness.NoError(t, w.caller(token).Complete(&q.Subject, &q.Contextual, &q.ContextualOnly))
 
 	// expect asks a new replica, which has all earlier changes. want is "" or a part of the error.
 	expect := func(when, want string) {
 		t.Helper()
 		r := harness.Must(replica.Open(ctx, w.Pemba(), replica.Config{Permissions: []string{"document#view"}, MaxStaleness: time.Hour}))
-		defer func() { check(t, r.Close()) }()
-		check(t, r.Wait(ctx))
+		defer func() { harness.NoError(t, r.Close()) }()
+		harness.NoError(t, r.Wait(ctx))
 		errs := map[string]error{}
 		var answer client.Answer
 		answer, errs["Check"] = r.Check(ctx, q)

@@ -49,19 +49,19 @@ func openWorld(t *testing.T) *world {
 	ctx, dir := t.Context(), t.TempDir()
 	write := func(name string, text []byte) string {
 		file := filepath.Join(dir, name)
-		check(t, os.WriteFile(file, text, 0o600))
+		harness.NoError(t, os.WriteFile(file, text, 0o600))
 		return file
 	}
 	key, line, err := server.NewKey("setup")
-	check(t, err)
+	harness.NoError(t, err)
 	storage := testmode.NewStorage(t)
 	node, err := server.Open(ctx, server.Config{
 		DataDir: storage.DataDir, Database: server.DatabaseConfig{URL: storage.DatabaseURL, EvictAtOnce: storage.EvictAtOnce},
 		KeysFile: write("keys", []byte(line)), Log: slog.New(slog.DiscardHandler),
 		IAM: server.IAMConfig{MasterKey: credential.NewMasterKey().Text()},
 	})
-	check(t, err)
-	t.Cleanup(func() { check(t, node.Close()) })
+	harness.NoError(t, err)
+	t.Cleanup(func() { harness.NoError(t, node.Close()) })
 	setup := harness.Must(client.Dial(client.Config{Addrs: []string{node.Addr()}, Key: key, Timeout: time.Minute}))
 	defer setup.Close()
 	private, public := sharedKey()
@@ -73,19 +73,12 @@ func openWorld(t *testing.T) *world {
 		Client:  client.Config{Addrs: []string{"127.0.0.1:1", node.Addr()}, InOrder: true, Timeout: time.Minute, HedgeAfter: -1},
 		KeyFile: write("key.json", file.Marshal()), Organization: w.created.GetOrganizationId(),
 	})
-	check(t, err)
-	t.Cleanup(func() { check(t, w.Close()) })
+	harness.NoError(t, err)
+	t.Cleanup(func() { harness.NoError(t, w.Close()) })
 	w.admin = pb.NewAdminServiceClient(w.Conn())
 	w.setScopes("check", "write", "schema")
 	w.writeSchema(groupTypes + documents)
 	return w
-}
-
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 func (w *world) setScopes(scopes ...string) {
@@ -107,7 +100,7 @@ func (w *world) newAccount(name string) (id, token string) {
 	op := harness.Must(iamv1.NewServiceAccountServiceClient(w.Conn()).Create(ctx,
 		&iamv1.CreateServiceAccountRequest{FolderId: w.created.GetFolderId(), Name: name}))
 	var account iamv1.ServiceAccount
-	check(w.t, op.GetResponse().UnmarshalTo(&account))
+	harness.NoError(w.t, op.GetResponse().UnmarshalTo(&account))
 	request := &iamv1.CreateIamTokenForServiceAccountRequest{ServiceAccountId: account.GetId()}
 	return account.GetId(), harness.Must(iamv1.NewIamTokenServiceClient(w.Conn()).CreateForServiceAccount(ctx, request)).GetIamToken()
 }
@@ -116,7 +109,7 @@ func (w *world) newAccount(name string) (id, token string) {
 func (w *world) newGroup(name, memberID string) string {
 	op := harness.Must(orgv1.NewGroupServiceClient(w.Conn()).Create(w.t.Context(), &orgv1.CreateGroupRequest{OrganizationId: w.config.Organization, Name: name}))
 	var group orgv1.Group
-	check(w.t, op.GetResponse().UnmarshalTo(&group))
+	harness.NoError(w.t, op.GetResponse().UnmarshalTo(&group))
 	w.changeMember(group.GetId(), orgv1.MemberDelta_ADD, memberID)
 	return group.GetId()
 }

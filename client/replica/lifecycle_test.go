@@ -6,37 +6,21 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"google.golang.org/grpc/codes"
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/testserver"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/server"
 	"github.com/pemba-authz/pemba/tuple"
 )
-
-// await calls f until it returns true.
-func await(t *testing.T, what string, f func() bool) {
-	t.Helper()
-	ctx := within(t)
-	tick := time.NewTicker(2 * time.Millisecond)
-	defer tick.Stop()
-	for !f() {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			t.Fatalf("timeout: %s", what)
-		}
-	}
-}
 
 func TestReplica_CopiesOnlyWhatItsPermissionsNeed(t *testing.T) {
 	t.Parallel()
@@ -56,7 +40,7 @@ func TestReplica_CopiesOnlyWhatItsPermissionsNeed(t *testing.T) {
 		t.Fatalf("the server: %v, %v", a.Decision, err)
 	}
 	request.Consistency = client.Any()
-	await(t, "the copy has invoices", func() bool {
+	harness.Eventually(t, "the copy has invoices", func() bool {
 		if a, err := r.Check(within(t), request); err != nil {
 			t.Fatal(err)
 		} else if !a.Allowed() {
@@ -116,14 +100,14 @@ func TestReplica_ReportsWhyItIsNotUpdated(t *testing.T) {
 	w.Client = w.dial(client.Config{Addrs: []string{s.Addr}})
 	r := w.open(Config{})
 	s.Kill()
-	await(t, "the reason", func() bool { return r.Status().Err != nil })
+	harness.Eventually(t, "the reason", func() bool { return r.Status().Err != nil })
 
 	other, err := Open(t.Context(), w.Client, Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer other.Close()
-	await(t, "the reason of the other", func() bool { return other.Status().Err != nil })
+	harness.Eventually(t, "the reason of the other", func() bool { return other.Status().Err != nil })
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := other.Wait(ctx); !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), s.Addr) {
@@ -131,7 +115,7 @@ func TestReplica_ReportsWhyItIsNotUpdated(t *testing.T) {
 	}
 
 	node.ServeOn(s.Addr, testserver.Config{})
-	await(t, "the copy is current again", func() bool { return r.Status().Err == nil && other.Status().Ready })
+	harness.Eventually(t, "the copy is current again", func() bool { return r.Status().Err == nil && other.Status().Ready })
 }
 
 func TestReplica_DeletesTheCopyWithItsTenant(t *testing.T) {
@@ -181,9 +165,9 @@ func TestReplica_DeletesTheCopyWithItsTenant(t *testing.T) {
 		t.Fatal(err)
 	}
 	// MaxStaleness is an hour, so the copy is not discarded because of its age.
-	await(t, "the copy is deleted", func() bool { return !r.Status().Ready })
+	harness.Eventually(t, "the copy is deleted", func() bool { return !r.Status().Ready })
 	create()
-	await(t, "the new tenant is copied", func() bool {
+	harness.Eventually(t, "the new tenant is copied", func() bool {
 		a, err := r.Check(within(t), request)
 		if err == nil && a.Allowed() {
 			t.Fatal("allowed by a tuple of the deleted tenant")
@@ -196,28 +180,22 @@ func TestReplica_DeletesTheCopyWithItsKey(t *testing.T) {
 	t.Parallel()
 	line := func(name, key string) string { return fmt.Sprintf("%s %x\n", name, sha256.Sum256([]byte(key))) }
 	file := filepath.Join(t.TempDir(), "keys")
-	if err := os.WriteFile(file, []byte(line("admin", "pk1_admin")+line("shop", "pk1_shop")), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	harness.WriteFile(t, file, line("admin", "pk1_admin")+line("shop", "pk1_shop"))
 	w := newWorldWith(t, server.Config{KeysFile: file}, "pk1_admin", "document:a#viewer@user:ann")
 	shop := &world{t: t, Client: w.dial(client.Config{Addrs: []string{w.server.Addr()}, Key: "pk1_shop"})}
 	r := shop.open(Config{})
 	limited := strings.TrimSpace(line("shop", "pk1_shop")) + " may=check,read\n"
-	if err := os.WriteFile(file, []byte(line("admin", "pk1_admin")+limited), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	harness.WriteFile(t, file, line("admin", "pk1_admin")+limited)
 	// MaxStaleness is an hour, so the copy is not discarded because of its age.
-	await(t, "the copy is deleted", func() bool { return !r.Status().Ready && codeOf(r.Status().Err) == codes.PermissionDenied })
+	harness.Eventually(t, "the copy is deleted", func() bool { return !r.Status().Ready && codeOf(r.Status().Err) == codes.PermissionDenied })
 	if a, err := r.Check(within(t), ask(t, "document:a#view@user:ann", client.Any())); err != nil || !a.Allowed() {
 		t.Errorf("without the scope watch: %v, %v", a.Decision, err)
 	}
-	if err := os.WriteFile(file, []byte(line("admin", "pk1_admin")), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	harness.WriteFile(t, file, line("admin", "pk1_admin"))
 	if err := r.Wait(within(t)); err == nil {
 		t.Error("the copy is complete without the scope watch")
 	}
-	await(t, "the key is revoked", func() bool { return codeOf(r.Status().Err) == codes.Unauthenticated })
+	harness.Eventually(t, "the key is revoked", func() bool { return codeOf(r.Status().Err) == codes.Unauthenticated })
 	if _, err := r.Check(within(t), ask(t, "document:a#view@user:ann", client.Any())); codeOf(err) != codes.Unauthenticated {
 		t.Errorf("with a revoked key: %v", err)
 	}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -95,7 +96,7 @@ func TestCheck_AfterAPauseOfTheService(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	await(t, "a local answer", func() bool { ask(); return answer() == "allowed 1" })
+	harness.Eventually(t, "a local answer", func() bool { ask(); return answer() == "allowed 1" })
 
 	signal(syscall.SIGSTOP)
 	if _, err := syscall.Wait4(service.Process.Pid, nil, syscall.WUNTRACED, nil); err != nil { // until all threads have stopped
@@ -110,5 +111,5 @@ func TestCheck_AfterAPauseOfTheService(t *testing.T) {
 		t.Errorf("%s by the copy from before the pause", a)
 	}
 	g.set(false)
-	await(t, "the revocation", func() bool { ask(); return strings.HasPrefix(answer(), "denied") })
+	harness.Eventually(t, "the revocation", func() bool { ask(); return strings.HasPrefix(answer(), "denied") })
 }

@@ -3,13 +3,13 @@ package replica
 import (
 	"crypto/sha256"
 	"fmt"
-	"os"
 	"path/filepath"
 	"testing"
 
 	"google.golang.org/grpc/codes"
 
 	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/server"
 )
 
@@ -19,9 +19,7 @@ func TestReplica_StartsAboveTheLimitOfItsKey(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "keys")
 	lines := fmt.Sprintf("admin %x\nshop %x rate=1\n", sha256.Sum256([]byte("pk1_admin")), sha256.Sum256([]byte("pk1_shop")))
-	if err := os.WriteFile(file, []byte(lines), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	harness.WriteFile(t, file, lines)
 	w := newWorldWith(t, server.Config{KeysFile: file}, "pk1_admin", "document:a#viewer@user:ann")
 	shop := &world{t: t, Client: w.dial(client.Config{Addrs: []string{w.server.Addr()}, Key: "pk1_shop"})}
 	for {

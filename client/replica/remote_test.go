@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/server"
 )
@@ -24,7 +25,7 @@ func TestReplica_BoundsTheAgeOfRemoteAnswers(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer other.Close()
-	await(t, "two voters", func() bool {
+	harness.Eventually(t, "two voters", func() bool {
 		s, _ := pb.NewClusterServiceClient(w.Conn()).Status(within(t), &pb.StatusRequest{})
 		return len(s.GetMembers()) == 2 && s.GetMembers()[0].GetVoter() && s.GetMembers()[1].GetVoter()
 	})

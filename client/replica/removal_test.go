@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/server"
 )
@@ -27,7 +28,7 @@ func TestReplica_LoadsAgainAfterAMemberIsRemoved(t *testing.T) {
 	if _, err := pb.NewClusterServiceClient(w.Conn()).RemoveNode(within(t), &pb.RemoveNodeRequest{Id: "n2"}); err != nil {
 		t.Fatal(err)
 	}
-	await(t, "a new copy", func() bool { return r.data.Load() != copied && r.Status().Ready })
+	harness.Eventually(t, "a new copy", func() bool { return r.data.Load() != copied && r.Status().Ready })
 	if a, err := r.Check(within(t), ask(t, tuple, client.Any())); err != nil || !a.Allowed() {
 		t.Errorf("got the decision %v and the error %v, want allowed", a.Decision, err)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // Each schema makes a permission depend on one more type, so that a partial copy is replaced while
@@ -63,7 +64,7 @@ func TestCheck_WhileTheCopyIsReplaced(t *testing.T) {
 		token := w.remove(viewer)
 		revoked[i].Store(&token)
 		n.Add(1)
-		await(t, "a copy with the revocation", func() bool {
+		harness.Eventually(t, "a copy with the revocation", func() bool {
 			d := r.data.Load()
 			if d == nil || copies[d] {
 				return false
@@ -72,7 +73,7 @@ func TestCheck_WhileTheCopyIsReplaced(t *testing.T) {
 			return true
 		})
 	}
-	await(t, "an answer of a copy", func() bool { return r.Status().Local > 0 || t.Failed() })
+	harness.Eventually(t, "an answer of a copy", func() bool { return r.Status().Local > 0 || t.Failed() })
 	close(stop)
 	askers.Wait()
 }

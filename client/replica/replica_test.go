@@ -119,7 +119,7 @@ func within(t testing.TB) context.Context { return harness.Within(t, 2*time.Minu
 // token would not show that, because the cluster could answer.
 func awaitToken(t *testing.T, r *Replica, token string) {
 	t.Helper()
-	await(t, "the copy has the write", func() bool { return r.Status().Token == token })
+	harness.Eventually(t, "the copy has the write", func() bool { return r.Status().Token == token })
 }
 
 func (w *world) touch(tuples ...string) string { return w.write(client.Touch, tuples...) }

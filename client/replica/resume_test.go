@@ -6,6 +6,7 @@ import (
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/testserver"
 )
 
@@ -25,7 +26,7 @@ func TestReplica_ResumesOnAnotherServer(t *testing.T) {
 		s.Kill()
 		text := fmt.Sprintf("document:%d#viewer@user:ann", i)
 		request := ask(t, text, client.AtLeast(w.touch(text)))
-		await(t, "the change", func() bool {
+		harness.Eventually(t, "the change", func() bool {
 			before := r.Status().Local
 			a, err := r.Check(within(t), request)
 			if err != nil || !a.Allowed() {

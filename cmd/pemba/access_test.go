@@ -181,19 +181,17 @@ func TestServe_KeysAdmitAndFollowTheirFile(t *testing.T) {
 		t.Errorf("without a key: %s", output)
 	}
 	second := key("app")
-	awaitThat(t, func() bool { status, _ := s.client("--key", second); return status == cli.ExitOK })
+	harness.Eventually(t, "the second key works", func() bool { status, _ := s.client("--key", second); return status == cli.ExitOK })
 	if status, output := s.client("--key", first); status != cli.ExitOK {
 		t.Errorf("the first key beside the second: %s", output)
 	}
 	watched, output := &harness.Buffer{}, &harness.Buffer{}
 	go run([]string{"tuple", "watch", "--tokens", "--addr", s.addr, "--key", first}, strings.NewReader(""), watched, output)
-	awaitThat(t, func() bool { return strings.HasPrefix(watched.String(), "token ") })
+	harness.Eventually(t, "the watch has started", func() bool { return strings.HasPrefix(watched.String(), "token ") })
 	lines := strings.Split(strings.TrimSpace(string(harness.Must(os.ReadFile(file)))), "\n")
-	if err := os.WriteFile(file, []byte("# only the second\n"+lines[1]+" # new\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	awaitThat(t, func() bool { status, _ := s.client("--key", first); return status == cli.ExitError })
-	awaitThat(t, func() bool {
+	harness.WriteFile(t, file, "# only the second\n"+lines[1]+" # new\n")
+	harness.Eventually(t, "the first key is refused", func() bool { status, _ := s.client("--key", first); return status == cli.ExitError })
+	harness.Eventually(t, "the watch has ended", func() bool {
 		// This is the output of the watch that uses the first key.
 		text := output.String()
 		return strings.Contains(text, "the key is not valid") && strings.Contains(text, "resume with --from pt1_")
@@ -204,24 +202,11 @@ func TestServe_KeysAdmitAndFollowTheirFile(t *testing.T) {
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	awaitThat(t, func() bool { return strings.Contains(s.log.String(), "has no keys") })
+	harness.Eventually(t, "the node warns of the empty file", func() bool { return strings.Contains(s.log.String(), "has no keys") })
 	if status, output := s.client("--key", second); status != cli.ExitError || !strings.Contains(output, "the key is not valid") {
 		t.Errorf("after the file was emptied: %s", output)
 	}
 	if logged := s.log.String(); strings.Contains(logged, first) || strings.Contains(logged, second) {
 		t.Error("the log holds a key")
-	}
-}
-
-func awaitThat(t *testing.T, condition func() bool) {
-	t.Helper()
-	end := time.Now().Add(time.Minute)
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for !condition() {
-		if time.Now().After(end) {
-			t.Fatal("it does not come")
-		}
-		<-tick.C
 	}
 }

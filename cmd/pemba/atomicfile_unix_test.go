@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // exportTo exports tuples and a schema from a test server to the named files.
@@ -50,9 +51,7 @@ func TestOut_ReplacesFilesAndKeepsTheirMode(t *testing.T) {
 	dir := t.TempDir()
 	tuples, schema, other := filepath.Join(dir, "tuples"), filepath.Join(dir, "schema"), filepath.Join(dir, "other")
 	for name, mode := range map[string]os.FileMode{tuples: 0o640, schema: 0o604} {
-		if err := os.WriteFile(name, []byte("old"), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		harness.WriteFile(t, name, "old")
 		if err := os.Chmod(name, mode); err != nil {
 			t.Fatal(err)
 		}
@@ -77,9 +76,7 @@ func TestOut_AFailedExportReplacesNeitherFile(t *testing.T) {
 	dir := t.TempDir()
 	tuples, schema := filepath.Join(dir, "tuples"), filepath.Join(dir, "schema")
 	for _, name := range []string{tuples, schema} {
-		if err := os.WriteFile(name, []byte("old"), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		harness.WriteFile(t, name, "old")
 	}
 	_, addr := serveStreams(t, streamScript{
 		messages: []proto.Message{exported("c", "doc:1#viewer@user:ann")},
@@ -107,9 +104,7 @@ func TestOut_TheSchemaNeedsItsOwnFile(t *testing.T) {
 func TestOut_WritesThroughLinks(t *testing.T) {
 	dir := t.TempDir()
 	tuples, schema := filepath.Join(dir, "tuples"), filepath.Join(dir, "schema")
-	if err := os.WriteFile(filepath.Join(dir, "old"), []byte("a longer text than the schema"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	harness.WriteFile(t, filepath.Join(dir, "old"), "a longer text than the schema")
 	for link, to := range map[string]string{tuples: "new", schema: "old"} {
 		if err := os.Symlink(to, link); err != nil {
 			t.Fatal(err)

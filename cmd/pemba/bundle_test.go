@@ -161,14 +161,14 @@ func (s sickServer) Diagnose(ctx context.Context, r *pb.DiagnoseRequest) (*pb.Di
 func TestBundle_SaysWhatASickClusterDoesNotReturn(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
 		serve := func(status *pb.StatusResponse) string {
-			l := listen(t)
+			l := testserver.Listen(t)
 			s := grpc.NewServer()
 			pb.RegisterClusterServiceServer(s, sickServer{status: status})
 			go func() { _ = s.Serve(l) }()
 			t.Cleanup(s.Stop)
 			return l.Addr().String()
 		}
-		closed := listen(t)
+		closed := testserver.Listen(t)
 		closed.Close()
 		down := closed.Addr().String()
 		hanging := serve(nil)

@@ -4,7 +4,6 @@ package main
 
 import (
 	"context"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -16,6 +15,8 @@ import (
 	"google.golang.org/grpc/resolver/manual"
 	"google.golang.org/grpc/status"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/internal/testing/testserver"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -32,16 +33,13 @@ func (d decidingServer) Check(context.Context, *pb.CheckRequest) (*pb.CheckRespo
 // With the gRPC service config on the documentation page, a client in any language gets its answers
 // from the nodes that have a leader.
 func TestClientsPage_ServiceConfigUsesTheNodesThatAnswer(t *testing.T) {
-	page, err := os.ReadFile("../../docs/clients.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, config, _ := strings.Cut(string(page), "```json\n")
+	page := harness.ReadFile(t, "../../docs/clients.md")
+	_, config, _ := strings.Cut(page, "```json\n")
 	config, _, _ = strings.Cut(config, "```")
 	names := manual.NewBuilderWithScheme("names")
 	state := resolver.State{}
 	for _, err := range []error{status.Error(codes.Unavailable, "no leader"), nil} {
-		l := listen(t)
+		l := testserver.Listen(t)
 		s := grpc.NewServer()
 		pb.RegisterPermissionServiceServer(s, decidingServer{err: err})
 		go func() { _ = s.Serve(l) }()

@@ -27,7 +27,7 @@ func (n statusServer) Status(context.Context, *pb.StatusRequest) (*pb.StatusResp
 func TestStatus_AsksAnotherNodeIfOneHasNoLeader(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
 		serve := func(r *pb.StatusResponse) string {
-			l := listen(t)
+			l := testserver.Listen(t)
 			s := grpc.NewServer()
 			pb.RegisterClusterServiceServer(s, statusServer{reply: r})
 			go func() { _ = s.Serve(l) }()
@@ -55,7 +55,7 @@ func TestStatus_AsksAnotherNodeIfOneHasNoLeader(t *testing.T) {
 func TestStatus_ReportsAlarmsAndUnreachableMembers(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
 		serve := func(r *pb.StatusResponse) string {
-			l := listen(t)
+			l := testserver.Listen(t)
 			s := grpc.NewServer()
 			pb.RegisterClusterServiceServer(s, statusServer{reply: r})
 			go func() { _ = s.Serve(l) }()
@@ -108,7 +108,7 @@ func (a *recoveringServer) Status(context.Context, *pb.StatusRequest) (*pb.Statu
 func TestStatus_WaitsUntilTheClusterIsHealthy(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
 		for questions, want := range map[int]int{2: cli.ExitOK, 1000: cli.ExitNo} {
-			l := listen(t)
+			l := testserver.Listen(t)
 			s := grpc.NewServer()
 			pb.RegisterClusterServiceServer(s, &recoveringServer{questions: questions})
 			go func() { _ = s.Serve(l) }()

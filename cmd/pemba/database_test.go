@@ -1,21 +1,19 @@
 package main
 
 import (
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 func TestConfig_ChecksADatabaseWithoutShowingItsPassword(t *testing.T) {
 	const url, malformed = "postgres://ann:secret@db/pemba", "postgres://ann:1/secret@db/pemba"
 	write := func(text string) string {
 		name := filepath.Join(t.TempDir(), "file")
-		if err := os.WriteFile(name, []byte(text+"\n"), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		harness.WriteFile(t, name, text+"\n")
 		return name
 	}
 	// The container image sets this variable.

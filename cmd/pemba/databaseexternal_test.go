@@ -3,12 +3,12 @@
 package main
 
 import (
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/pgtest"
 )
 
@@ -46,11 +46,8 @@ func TestDatabaseExternal_StatusMetricsAndRefusals(t *testing.T) {
 		}
 	}
 	for _, file := range append(clusterPages(), runbook, alerts, "../../deploy/grafana/pemba.json") {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, name := range metricWord.FindAllString(string(text), -1) {
+		text := harness.ReadFile(t, file)
+		for _, name := range metricWord.FindAllString(text, -1) {
 			if strings.HasPrefix(name, "pemba_database_") && !strings.Contains(metrics, "# TYPE "+name+" ") {
 				t.Errorf("%s: there is no %s", file, name)
 			}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/process"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -110,7 +111,7 @@ func TestServe_ConnectionsLeaveDescriptorsFree(t *testing.T) {
 	for range 140 {
 		write(500_000)
 	}
-	awaitThat(t, func() bool {
+	harness.Eventually(t, "the node has taken a snapshot", func() bool {
 		reply, err := pb.NewClusterServiceClient(client).Status(t.Context(), &pb.StatusRequest{})
 		if err != nil {
 			t.Fatal(err)

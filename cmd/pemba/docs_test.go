@@ -13,6 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/process"
 	"github.com/pemba-authz/pemba/internal/validationfile"
 )
@@ -43,13 +44,10 @@ type docCommand struct {
 // console returns the commands in the ```console blocks of a page.
 func console(t *testing.T, page string) []docCommand {
 	t.Helper()
-	text, err := os.ReadFile(page)
-	if err != nil {
-		t.Fatal(err)
-	}
+	text := harness.ReadFile(t, page)
 	var out []docCommand
 	indent, inside := "", false
-	for i, line := range strings.Split(string(text), "\n") {
+	for i, line := range strings.Split(text, "\n") {
 		if fence, bare := indented(line); strings.HasPrefix(bare, "```") {
 			indent, inside = fence, bare == "```console"
 			continue
@@ -185,12 +183,9 @@ var (
 // headings returns the anchors of a page's headings, in the form that GitHub gives them.
 func headings(t *testing.T, page string) map[string]bool {
 	t.Helper()
-	text, err := os.ReadFile(page)
-	if err != nil {
-		t.Fatal(err)
-	}
+	text := harness.ReadFile(t, page)
 	anchors := map[string]bool{}
-	for _, h := range heading.FindAllStringSubmatch(string(text), -1) {
+	for _, h := range heading.FindAllStringSubmatch(text, -1) {
 		anchors[strings.ReplaceAll(notInAnchor.ReplaceAllString(strings.ToLower(h[1]), ""), " ", "-")] = true
 	}
 	return anchors
@@ -200,11 +195,8 @@ func TestDocs_LinksLeadToFilesAndHeadings(t *testing.T) {
 	// anchors maps each page to its anchors.
 	anchors := map[string]map[string]bool{}
 	for _, page := range append(pages(t), "../../README.md") {
-		text, err := os.ReadFile(page)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, m := range link.FindAllStringSubmatch(string(text), -1) {
+		text := harness.ReadFile(t, page)
+		for _, m := range link.FindAllStringSubmatch(text, -1) {
 			target := page
 			if m[1] != "" {
 				target = filepath.Join(filepath.Dir(page), m[1])
@@ -229,7 +221,7 @@ func TestDocs_CommandsInTheTextExist(t *testing.T) {
 	root.InitDefaultHelpCmd()
 	command := regexp.MustCompile("`(?:bin/)?pemba((?: [a-z][a-z-]*)+)[` ]")
 	for _, page := range append(pages(t), "../../README.md") {
-		for _, m := range command.FindAllStringSubmatch(readSource(t, page), -1) {
+		for _, m := range command.FindAllStringSubmatch(harness.ReadFile(t, page), -1) {
 			if cmd, rest, err := root.Find(strings.Fields(m[1])); err != nil || len(rest) > 0 && cmd.HasSubCommands() {
 				t.Errorf("%s: there is no command pemba%s", page, m[1])
 			}
@@ -238,7 +230,7 @@ func TestDocs_CommandsInTheTextExist(t *testing.T) {
 }
 
 func TestDocs_IndexHasEachPageOnce(t *testing.T) {
-	index := readSource(t, "../../docs/README.md")
+	index := harness.ReadFile(t, "../../docs/README.md")
 	for _, page := range pages(t) {
 		name := strings.TrimPrefix(page, "../../docs/")
 		if n := strings.Count(index, "]("+name+")"); n != 1 && name != "README.md" {
@@ -275,13 +267,10 @@ func exampleLines(t *testing.T, page string) map[string]bool {
 
 func TestDocs_SchemasAreTheExamples(t *testing.T) {
 	for _, page := range pages(t) {
-		text, err := os.ReadFile(page)
-		if err != nil {
-			t.Fatal(err)
-		}
-		isPresent := exampleLines(t, string(text))
+		text := harness.ReadFile(t, page)
+		isPresent := exampleLines(t, text)
 		inside := false
-		for i, line := range strings.Split(string(text), "\n") {
+		for i, line := range strings.Split(text, "\n") {
 			line = strings.TrimSpace(line)
 			switch {
 			case strings.HasPrefix(line, "```"):
@@ -297,7 +286,7 @@ func TestDocs_SchemasAreTheExamples(t *testing.T) {
 // that pemba has proved for it.
 func TestDocs_RecipesShowTheirFiles(t *testing.T) {
 	for _, name := range recipeFiles(t) {
-		text := readSource(t, name)
+		text := harness.ReadFile(t, name)
 		file, err := validationfile.Parse(name, []byte(text))
 		if err != nil {
 			t.Fatal(err)
@@ -327,11 +316,8 @@ func TestDocs_GoCodeOfTheTutorialIsTheExample(t *testing.T) {
 		}
 		example.Write(text)
 	}
-	page, err := os.ReadFile("../../docs/getting-started/tutorial.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	blocks := strings.Split(string(page), "```go\n")[1:]
+	page := harness.ReadFile(t, "../../docs/getting-started/tutorial.md")
+	blocks := strings.Split(page, "```go\n")[1:]
 	for _, block := range blocks {
 		code, _, _ := strings.Cut(block, "```")
 		if !strings.Contains(example.String(), code) {
@@ -350,7 +336,7 @@ func TestDocs_CodeOfTheOtherTutorialsIsTheExample(t *testing.T) {
 		{"../../docs/getting-started/tutorial-python.md", "python", "service.py", "test_service.py"},
 		{typeScriptTutorial, "ts", "service.ts", "service.test.ts"},
 	} {
-		source := readSource(t, sharing+c.service) + readSource(t, sharing+c.test)
+		source := harness.ReadFile(t, sharing+c.service) + harness.ReadFile(t, sharing+c.test)
 		found := blocks(t, c.page, c.language)
 		if len(found) == 0 {
 			t.Errorf("got no block of %s in %s, want some", c.language, c.page)
@@ -365,7 +351,7 @@ func TestDocs_CodeOfTheOtherTutorialsIsTheExample(t *testing.T) {
 
 // The Python code on the page about searches must be copied from the example that its commands run.
 func TestDocs_PythonCodeOfTheSearchPageIsTheExample(t *testing.T) {
-	source := readSource(t, "../../examples/search/search.py")
+	source := harness.ReadFile(t, "../../examples/search/search.py")
 	found := blocks(t, "../../docs/search.md", "python")
 	if len(found) == 0 {
 		t.Error("got no block of python on the page, want one")
@@ -381,7 +367,7 @@ func TestDocs_PythonCodeOfTheSearchPageIsTheExample(t *testing.T) {
 func TestDocs_CodeOfTheSyncGuideIsTested(t *testing.T) {
 	var examples strings.Builder
 	for _, file := range []string{"sync/sync.yaml", "sync/service.go", "outbox/tables.sql", "outbox/relay.go"} {
-		examples.WriteString(readSource(t, "../../examples/"+file))
+		examples.WriteString(harness.ReadFile(t, "../../examples/"+file))
 	}
 	for _, language := range []string{"yaml", "go", "sql"} {
 		found := blocks(t, "../../docs/guides/sync.md", language)

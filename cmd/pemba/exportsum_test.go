@@ -2,12 +2,12 @@ package main
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // wholeExport returns the output of "pemba tuple export" for the given lines of tuples.
@@ -27,9 +27,7 @@ func TestImport_RefusesAnExportThatIsTruncated(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "all")
 	// An export that lacks only its last newline is still complete.
 	for n := range len(all) - 1 {
-		if err := os.WriteFile(name, []byte(all[:n]), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		harness.WriteFile(t, name, all[:n])
 		code, _, stderr := pemba("", "import", name, "--addr", addr)
 		if len(s.stored) > 0 || n > len(cli.ExportBegin) && code != cli.ExitError {
 			t.Fatalf("cut to %q: status %d, %s, %v", all[:n], code, stderr, s.stored)
@@ -40,9 +38,7 @@ func TestImport_RefusesAnExportThatIsTruncated(t *testing.T) {
 	if code != cli.ExitError || stderr != want || len(s.stored) > 0 {
 		t.Errorf("standard input: status %d, %s, %v", code, stderr, s.stored)
 	}
-	if err := os.WriteFile(name, []byte(all), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	harness.WriteFile(t, name, all)
 	for _, from := range []string{name, "-"} {
 		clear(s.stored)
 		if code, _, stderr := pemba(all, "import", from, "--addr", addr); code != cli.ExitOK || len(s.stored) != 2 {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net"
 	"strings"
 	"syscall"
 	"testing"
@@ -69,23 +68,10 @@ func hang(ctx context.Context) error {
 	return ctx.Err()
 }
 
-func listen(t *testing.T) net.Listener {
-	t.Helper()
-	if testserver.Virtual != nil {
-		return testserver.Virtual.Listen()
-	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { l.Close() })
-	return l
-}
-
 // serveFaulty starts f and returns its address.
 func serveFaulty(t *testing.T, f *faultyServer, options ...grpc.ServerOption) (*grpc.Server, string) {
 	t.Helper()
-	l := listen(t)
+	l := testserver.Listen(t)
 	s := grpc.NewServer(options...)
 	pb.RegisterTupleServiceServer(s, f)
 	pb.RegisterSchemaServiceServer(s, f)
@@ -170,8 +156,8 @@ func TestWrite_RemembersAnEarlierAttemptWhenNoServerIsLeft(t *testing.T) {
 func TestWrite_OutcomeIsKnownIfItWasNeverSent(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
 		// This address accepts connections and never answers.
-		stalled := listen(t).Addr().String()
-		closed := listen(t)
+		stalled := testserver.Listen(t).Addr().String()
+		closed := testserver.Listen(t)
 		closed.Close()
 		for _, addr := range []string{stalled, closed.Addr().String()} {
 			status, _, stderr := pemba("", "tuple", "write", "a:b#c@d:e", "--addr", addr, "--timeout", "200ms")
@@ -191,7 +177,7 @@ func TestWrite_OutcomeIsKnownAfterARefusal(t *testing.T) {
 
 func TestServers_AStalledAddressLeavesTimeForTheOthers(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
-		stalled := listen(t).Addr().String()
+		stalled := testserver.Listen(t).Addr().String()
 		_, hanging := serveFaulty(t, &faultyServer{write: hang})
 		_, good := serveFaulty(t, &faultyServer{write: func(context.Context) error { return nil }})
 		addrs := strings.Join([]string{stalled, hanging, good}, ",")
@@ -235,7 +221,7 @@ func TestServers_ARefusalIsReportedInsteadOfATimeout(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
 		refuse := noLeader(t)
 		_, addr := serveFaulty(t, &faultyServer{write: refuse, read: refuse})
-		gone := listen(t)
+		gone := testserver.Listen(t)
 		gone.Close()
 		for _, addrs := range []string{addr + "," + gone.Addr().String(), gone.Addr().String() + "," + addr} {
 			for _, command := range []string{"tuple write doc:a#viewer@user:b", "tuple read doc"} {
@@ -317,7 +303,7 @@ func TestCommands_NameTheirTenantForProxies(t *testing.T) {
 		tenants <- metadata.ValueFromIncomingContext(stream.Context(), "pemba-tenant")
 		return refused(codes.InvalidArgument, "")
 	}))
-	l := listen(t)
+	l := testserver.Listen(t)
 	go func() { _ = s.Serve(l) }()
 	t.Cleanup(s.Stop)
 	for _, command := range []string{

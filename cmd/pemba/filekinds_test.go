@@ -2,12 +2,12 @@ package main
 
 import (
 	"log/slog"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/server"
 )
 
@@ -47,9 +47,7 @@ func useSampleFiles(t *testing.T) {
 	t.Chdir(t.TempDir())
 	module := sampleFile{name: "core.fga", text: strings.Replace(shelfModel, "model\n  schema 1.1", "module core", 1)}
 	for _, f := range append([]sampleFile{module}, sampleFiles...) {
-		if err := os.WriteFile(f.name, []byte(f.text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		harness.WriteFile(t, f.name, f.text)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/server"
 )
 
@@ -27,21 +28,10 @@ func generateSample(t *testing.T, out string, flags ...string) {
 	}
 }
 
-func writeSource(t *testing.T, name, text string) string {
-	t.Helper()
-	if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return name
-}
-
 func sampleProgram(t *testing.T, name string) string {
 	t.Helper()
-	text, err := os.ReadFile(generateData + name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(text)
+	text := harness.ReadFile(t, generateData+name)
+	return text
 }
 
 // runToEnd runs a program that must succeed, and returns its standard output.
@@ -84,7 +74,7 @@ var wrongUse = regexp.MustCompile(`(//|#) wrong: ([A-Za-z])`)
 // an error in each of them, and in no other line.
 func requireWrongUsesToFail(t *testing.T, name, program string, command ...string) {
 	t.Helper()
-	writeSource(t, name, wrongUse.ReplaceAllString(program, "$2"))
+	harness.WriteFile(t, name, wrongUse.ReplaceAllString(program, "$2"))
 	out, err := exec.CommandContext(t.Context(), command[0], command[1:]...).CombinedOutput()
 	if err == nil {
 		t.Fatalf("%s accepts the wrong uses", command)
@@ -103,7 +93,7 @@ func TestGenerate_GoCodeWorksAndWrongUsesDoNotCompile(t *testing.T) {
 	}
 	code, use := filepath.Join(t.TempDir(), "policy.go"), sampleProgram(t, "use.go")
 	generateSample(t, code, "--lang", "go", "--package", "main")
-	program := writeSource(t, filepath.Join(filepath.Dir(code), "use.go"), use)
+	program := harness.WriteFile(t, filepath.Join(filepath.Dir(code), "use.go"), use)
 	runSampleProgram(t, "go", "run", code, program)
 	requireWrongUsesToFail(t, program, use, "go", "build", "-gcflags=-e", "-o", os.DevNull, code, program)
 }
@@ -135,7 +125,7 @@ func generateUnusual(t *testing.T, language, extension string) (names []string) 
 		if status != 0 {
 			t.Fatalf("got status %d and %s for:\n%s", status, stderr, text)
 		}
-		names = append(names, writeSource(t, filepath.Join(dir, fmt.Sprint("unusual", i, extension)), code))
+		names = append(names, harness.WriteFile(t, filepath.Join(dir, fmt.Sprint("unusual", i, extension)), code))
 	}
 	return names
 }
@@ -173,7 +163,7 @@ func TestGenerate_CreatesAnOrdinaryFileAndItsDirectory(t *testing.T) {
 }
 
 func TestGenerate_AnErrorLeavesTheFileUnchanged(t *testing.T) {
-	out := writeSource(t, filepath.Join(t.TempDir(), "policy.py"), "old")
+	out := harness.WriteFile(t, filepath.Join(t.TempDir(), "policy.py"), "old")
 	status, _, stderr := pemba("definition a/b {}\ndefinition a_b {}\n", "schema", "generate", "-", "--lang", "python", "--out", out)
 	text, err := os.ReadFile(out)
 	const want = "the type a/b and the type a_b would both be named A_B_TYPE"

@@ -6,12 +6,14 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 func TestGenerateExternal_GoVet(t *testing.T) {
 	code := filepath.Join(t.TempDir(), "policy.go")
 	generateSample(t, code, "--lang", "go", "--package", "main")
-	program := writeSource(t, filepath.Join(filepath.Dir(code), "use.go"), sampleProgram(t, "use.go"))
+	program := harness.WriteFile(t, filepath.Join(filepath.Dir(code), "use.go"), sampleProgram(t, "use.go"))
 	runToEnd(t, "go", "vet", code, program)
 }
 
@@ -28,7 +30,8 @@ func TestGenerateExternal_TypeScript(t *testing.T) {
 	if err := os.Symlink(modules, filepath.Join(dir, "node_modules")); err != nil {
 		t.Fatal(err)
 	}
-	writeSource(t, filepath.Join(dir, "tsconfig.json"), `{"compilerOptions": {"target": "es2022", "module": "nodenext", "types": ["node"], "skipLibCheck": true,
+	harness.WriteFile(t, filepath.Join(dir, "tsconfig.json"),
+		`{"compilerOptions": {"target": "es2022", "module": "nodenext", "types": ["node"], "skipLibCheck": true,
 		"strict": true, "noUnusedLocals": true, "noUncheckedIndexedAccess": true, "declaration": true}}`)
 	generateSample(t, filepath.Join(dir, "policy.mts"), "--lang", "typescript")
 	for _, name := range generateUnusual(t, "typescript", ".mts") {
@@ -37,7 +40,7 @@ func TestGenerateExternal_TypeScript(t *testing.T) {
 		}
 	}
 	use := sampleProgram(t, "use.mts")
-	program := writeSource(t, filepath.Join(dir, "use.mts"), use)
+	program := harness.WriteFile(t, filepath.Join(dir, "use.mts"), use)
 	runToEnd(t, tsc, "--project", dir)
 	runSampleProgram(t, "node", filepath.Join(dir, "use.mjs"))
 	requireWrongUsesToFail(t, program, use, tsc, "--project", dir)
@@ -48,7 +51,7 @@ func TestGenerateExternal_Python(t *testing.T) {
 	dir := t.TempDir()
 	generateSample(t, filepath.Join(dir, "policy.py"), "--lang", "python")
 	use := sampleProgram(t, "use.py")
-	program := writeSource(t, filepath.Join(dir, "use.py"), use)
+	program := harness.WriteFile(t, filepath.Join(dir, "use.py"), use)
 	runSampleProgram(t, "python3", program)
 	unusual := generateUnusual(t, "python", ".py")
 	for _, name := range unusual {

@@ -6,13 +6,13 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/pemba-authz/pemba/internal/oidc/oidctest"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 func TestIAM_ConsoleClientSecret(t *testing.T) {
@@ -24,9 +24,7 @@ func TestIAM_ConsoleClientSecret(t *testing.T) {
 	t.Setenv("PEMBA_IAM_KEY_FILE", owner)
 	write := func(name, text string) string {
 		t.Helper()
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		harness.WriteFile(t, filepath.Join(dir, name), text)
 		return filepath.Join(dir, name)
 	}
 	file := write("iam.yaml", `organizations: {default: {federations: {all-staff: {issuer: "`+issuer.URL+

@@ -11,15 +11,16 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // TestIAMDocs_TheirCodeIsTested checks that the code on the pages is the same as code that is compiled and run.
 func TestIAMDocs_TheirCodeIsTested(t *testing.T) {
 	const services, example = "../../docs/guides/iam-services.md", "../../examples/documents/"
 	for _, c := range []struct{ page, language, source string }{
-		{"../../docs/guides/iam-api.md", "go", readSource(t, "../../internal/api/iam/sdktest/example_test.go")},
-		{services, "go", readSource(t, example+"main.go") + readSource(t, example+"service.go")},
-		{services, "python", readSource(t, example+"can_read.py")},
+		{"../../docs/guides/iam-api.md", "go", harness.ReadFile(t, "../../internal/api/iam/sdktest/example_test.go")},
+		{services, "go", harness.ReadFile(t, example+"main.go") + harness.ReadFile(t, example+"service.go")},
+		{services, "python", harness.ReadFile(t, example+"can_read.py")},
 	} {
 		code := blocks(t, c.page, c.language)
 		if len(code) == 0 {
@@ -71,9 +72,7 @@ func startIAM(t *testing.T, flags ...string) (s iamServer, dir string) {
 	dir = t.TempDir()
 	master, keys := filepath.Join(dir, "master.key"), filepath.Join(dir, "keys.txt")
 	_, text, _ := pemba("", "iam", "master-key")
-	if err := os.WriteFile(master, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	harness.WriteFile(t, master, text)
 	_, key, _ := pemba("", "key", "create", "service", "--keys-file", keys)
 	return iamServer{startServe(t, append(flags, "--iam-master-key-file", master, "--keys-file", keys)...), strings.TrimSpace(key)}, dir
 }

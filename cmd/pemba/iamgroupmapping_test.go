@@ -3,13 +3,13 @@
 package main
 
 import (
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/pemba-authz/pemba/internal/oidc/oidctest"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 func TestIAMApply_GroupMapping(t *testing.T) {
@@ -22,9 +22,7 @@ func TestIAMApply_GroupMapping(t *testing.T) {
 		t.Helper()
 		text := `organizations: {default: {groups: {developers: {members: []}}, federations: {staff: {issuer: "` + issuer.URL +
 			`", client_ids: [pemba], create_users: true, max_login_age: 1h, trust_email: true, groups_claim: teams, ` + mapping + `}}}}`
-		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		harness.WriteFile(t, file, text)
 		first, again := iamOutput(t, s, "apply", file, "--prune", "--yes"), iamOutput(t, s, "apply", file, "--prune", "--yes")
 		for _, line := range want {
 			if !strings.Contains(first, line) {

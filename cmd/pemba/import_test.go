@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -20,6 +19,7 @@ import (
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/testserver"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -169,7 +169,7 @@ func (s *importer) take(id string, durable uint64, b *pb.ImportBatch) error {
 
 func serveImporter(t *testing.T, s *importer) (addr string) {
 	t.Helper()
-	l := listen(t)
+	l := testserver.Listen(t)
 	server := grpc.NewServer()
 	pb.RegisterTupleServiceServer(server, s)
 	pb.RegisterSchemaServiceServer(server, s)
@@ -190,9 +190,7 @@ func importTestFile(t *testing.T, n int) (name string, want map[string]string) {
 	}
 	name = filepath.Join(t.TempDir(), "some tuples.txt")
 	commented := strings.ReplaceAll(wholeExport(text.String()), "ann\n", "ann\n// a comment\n\n")
-	if err := os.WriteFile(name, []byte(commented), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	harness.WriteFile(t, name, commented)
 	return name, want
 }
 
@@ -333,7 +331,7 @@ func TestImport_TheLaterOfTwoLinesWins(t *testing.T) {
 
 func TestImport_SendsAheadOfTheAnswers(t *testing.T) {
 	s := &lateImporter{}
-	l := listen(t)
+	l := testserver.Listen(t)
 	server := grpc.NewServer()
 	pb.RegisterTupleServiceServer(server, s)
 	go func() { _ = server.Serve(l) }()

@@ -18,6 +18,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/api/node"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/testnode"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -75,7 +76,7 @@ func newThreeNodes(t *testing.T) *threeNodes {
 		c.mu.Unlock()
 	}
 	for _, n := range c.nodes {
-		if err := n.AwaitReady(testContext(t)); err != nil {
+		if err := n.AwaitReady(harness.Context(t)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -85,7 +86,7 @@ func newThreeNodes(t *testing.T) *threeNodes {
 // pick returns the leader and the name of a follower.
 func (c *threeNodes) pick(t *testing.T) (leader *cluster.Node, other string) {
 	t.Helper()
-	for ctx := testContext(t); ctx.Err() == nil; {
+	for ctx := harness.Context(t); ctx.Err() == nil; {
 		for name, n := range c.nodes {
 			if n.Status().State == "Leader" {
 				leader = n
@@ -106,7 +107,7 @@ func (c *threeNodes) pick(t *testing.T) (leader *cluster.Node, other string) {
 func (c *threeNodes) sameState(t *testing.T) {
 	t.Helper()
 	var states []string
-	for ctx := testContext(t); ctx.Err() == nil; <-time.After(20 * time.Millisecond) {
+	for ctx := harness.Context(t); ctx.Err() == nil; <-time.After(20 * time.Millisecond) {
 		states = nil
 		for _, n := range c.nodes {
 			at, sum := n.Store().Hash()
@@ -119,17 +120,11 @@ func (c *threeNodes) sameState(t *testing.T) {
 	t.Errorf("states differ: %s", states)
 }
 
-func testContext(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	t.Cleanup(cancel)
-	return ctx
-}
-
 // retry repeats a step while there is no leader, as clients do. On a busy machine, the leader can be lost
 // at any time.
 func retry(t *testing.T, step func() error) {
 	t.Helper()
-	if err := retryContext(testContext(t), step); err != nil {
+	if err := retryContext(harness.Context(t), step); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -182,7 +177,7 @@ func TestRetry_ThroughANodeThatLags(t *testing.T) {
 			schema := func(source string) {
 				t.Helper()
 				retry(t, func() error {
-					_, _, err := here.WriteSchema(testContext(t), by, authz.WriteSchemaRequest{Source: source})
+					_, _, err := here.WriteSchema(harness.Context(t), by, authz.WriteSchemaRequest{Source: source})
 					return err
 				})
 			}
@@ -194,7 +189,7 @@ func TestRetry_ThroughANodeThatLags(t *testing.T) {
 				return authz.WriteRequest{RequestID: id, Updates: []authz.Update{{Op: op, Tuple: tp}}}
 			}
 			schema(schemas[0])
-			if err := c.nodes[lagging].Wait(testContext(t), leader.Store().Revision()); err != nil {
+			if err := c.nodes[lagging].Wait(harness.Context(t), leader.Store().Revision()); err != nil {
 				t.Fatal(err)
 			}
 			c.gates[lagging].Lock()
@@ -203,20 +198,20 @@ func TestRetry_ThroughANodeThatLags(t *testing.T) {
 			schema(schemas[1])
 			try, token := edit(authz.Create, uuid.Must(uuid.NewV7()).String()), ""
 			retry(t, func() error {
-				result, err := here.Write(testContext(t), by, try)
+				result, err := here.Write(harness.Context(t), by, try)
 				token = result.Token
 				return err
 			})
 			retry(t, func() error {
-				_, err := here.Write(testContext(t), by, edit(authz.Delete, ""))
+				_, err := here.Write(harness.Context(t), by, edit(authz.Delete, ""))
 				return err
 			})
 			schema(schemas[2])
 			told := make(chan string, 1)
 			go func() {
 				var again string
-				err := retryContext(testContext(t), func() error {
-					result, err := there.Write(testContext(t), by, try)
+				err := retryContext(harness.Context(t), func() error {
+					result, err := there.Write(harness.Context(t), by, try)
 					again = result.Token
 					return err
 				})

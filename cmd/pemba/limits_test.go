@@ -11,6 +11,7 @@ import (
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/client/replica"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/server"
 	"github.com/pemba-authz/pemba/tuple"
@@ -23,7 +24,7 @@ func TestLimits_ReachEveryCopy(t *testing.T) {
 		t.Skip("copies 18 MiB of the largest tuples")
 	}
 	t.Parallel()
-	ctx, dir := testContext(t), t.TempDir()
+	ctx, dir := harness.Context(t), t.TempDir()
 	s, err := server.Open(ctx, server.Config{DataDir: filepath.Join(dir, "data"), Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)

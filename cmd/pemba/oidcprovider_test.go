@@ -218,10 +218,8 @@ func TestOIDCProvider_GroupsShareDocuments(t *testing.T) {
 	p := startOIDCProvider(t)
 	dir := t.TempDir()
 	declaration, keyFile := filepath.Join(dir, "iam.yaml"), filepath.Join(dir, "docs.json")
-	text := strings.Replace(readSource(t, "../../examples/documents/iam.yaml"), "acme:", "default:", 1)
-	if err := os.WriteFile(declaration, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	text := strings.Replace(harness.ReadFile(t, "../../examples/documents/iam.yaml"), "acme:", "default:", 1)
+	harness.WriteFile(t, declaration, text)
 	p.asOwner("apply", declaration, "--yes")
 	p.asOwner("registrar", "add", "docs", "serviceAccount:docs")
 	p.asOwner("scope", "set", "serviceAccount:docs", "--may", "check,write", "--tenants", "docs")

@@ -17,6 +17,7 @@ import (
 
 	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/testcerts"
 )
 
@@ -98,16 +99,13 @@ func TestOperations_MetricsExist(t *testing.T) {
 	s := startServe(t, "--tls-cert", cert, "--tls-key", key, "--tls-client-ca", ca.File, "--keys-file", keys, "--backup-to", t.TempDir())
 	s.client("--tls-ca", ca.File, "--tls-cert", cert, "--tls-key", key, "--key", secret)
 	served := ""
-	// Wait for the first backup, which starts immediately.
-	for !strings.Contains(served, "pemba_backup_size_bytes") {
+	harness.Eventually(t, "the first backup, which starts immediately, has ended", func() bool {
 		_, served = s.get(t, "/metrics")
-	}
+		return strings.Contains(served, "pemba_backup_size_bytes")
+	})
 	for _, file := range append(clusterPages(), runbook, alerts, "../../deploy/grafana/pemba.json") {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, name := range metricWord.FindAllString(string(text), -1) {
+		text := harness.ReadFile(t, file)
+		for _, name := range metricWord.FindAllString(text, -1) {
 			// Followers serve the metrics of syncs, so package synccmd checks these names. Those of a database have their own test.
 			isOptional := strings.HasPrefix(name, "pemba_sync_") || strings.HasPrefix(name, "pemba_database_")
 			isSchemaOfDatabase := name == "pemba_log"
@@ -121,11 +119,8 @@ func TestOperations_MetricsExist(t *testing.T) {
 // Prometheus scrapes once a minute by default, and a rate needs at least two samples in its range.
 func TestOperations_RatesHaveSeveralValues(t *testing.T) {
 	for _, file := range []string{alerts, "../../deploy/grafana/pemba.json"} {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if tooShort := regexp.MustCompile(`\[(\d+s|[1-3]m)\]`).FindAllString(string(text), -1); tooShort != nil {
+		text := harness.ReadFile(t, file)
+		if tooShort := regexp.MustCompile(`\[(\d+s|[1-3]m)\]`).FindAllString(text, -1); tooShort != nil {
 			t.Errorf("%s has the ranges %v", file, tooShort)
 		}
 	}
@@ -133,13 +128,10 @@ func TestOperations_RatesHaveSeveralValues(t *testing.T) {
 
 // TestRunbook_HasASectionForEachAlert follows the links of the alert rules.
 func TestRunbook_HasASectionForEachAlert(t *testing.T) {
-	rules, err := os.ReadFile(alerts)
-	if err != nil {
-		t.Fatal(err)
-	}
+	rules := harness.ReadFile(t, alerts)
 	anchors := headings(t, runbook)
-	links := regexp.MustCompile(`runbook_url: \S*/docs/operations/runbook\.md#(\S+)`).FindAllStringSubmatch(string(rules), -1)
-	if n := strings.Count(string(rules), "- alert: "); n == 0 || len(links) != n {
+	links := regexp.MustCompile(`runbook_url: \S*/docs/operations/runbook\.md#(\S+)`).FindAllStringSubmatch(rules, -1)
+	if n := strings.Count(rules, "- alert: "); n == 0 || len(links) != n {
 		t.Errorf("%d alerts have %d links", n, len(links))
 	}
 	for _, link := range links {
@@ -150,11 +142,8 @@ func TestRunbook_HasASectionForEachAlert(t *testing.T) {
 }
 
 func TestRunbook_HasARowForEachAlarm(t *testing.T) {
-	text, err := os.ReadFile(runbook)
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, rest, _ := strings.Cut(string(text), "\n## Alarms\n")
+	text := harness.ReadFile(t, runbook)
+	_, rest, _ := strings.Cut(text, "\n## Alarms\n")
 	section, _, _ := strings.Cut(rest, "\n## ")
 	var got []member.AlarmCause
 	for _, row := range regexp.MustCompile("(?m)^\\| `(\\w+)` \\|").FindAllStringSubmatch(section, -1) {

@@ -21,6 +21,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 var writeDocs = flag.Bool("write-docs", false, "rewrite the pages in docs/reference")
@@ -46,15 +47,6 @@ func TestReference_IsUpToDate(t *testing.T) {
 			t.Errorf("docs/reference/%s is out of date: run 'make docs'", page.file)
 		}
 	}
-}
-
-func readSource(t *testing.T, name string) string {
-	t.Helper()
-	text, err := os.ReadFile(name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(text)
 }
 
 // markdown escapes plain text.
@@ -183,7 +175,7 @@ func metricReference(t *testing.T) string {
 		return true
 	}
 	for _, name := range []string{"../../server/metrics.go", "../../server/telemetry.go"} {
-		source := readSource(t, name)
+		source := harness.ReadFile(t, name)
 		file, err := parser.ParseFile(token.NewFileSet(), name, source, 0)
 		if err != nil {
 			t.Fatal(err)

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // A protoBlock is a service, message or enum of a .proto file.
@@ -50,7 +52,7 @@ func parseProtos(t *testing.T, dir string) map[string]*protoBlock {
 			b := blocks[strings.Join(path, ".")]
 			b.members = append(b.members, m)
 		}
-		for line := range strings.Lines(readSource(t, file)) {
+		for line := range strings.Lines(harness.ReadFile(t, file)) {
 			line = strings.TrimSpace(line)
 			if text, ok := strings.CutPrefix(line, "//"); ok {
 				comment += strings.TrimPrefix(text, " ") + "\n"
@@ -106,7 +108,7 @@ func typeLink(blocks map[string]*protoBlock, scope, name string) string {
 // of package server compares with the rules of a node.
 func methodScopes(t *testing.T, method string) string {
 	const file = "server/testdata/scopes.txt"
-	m := regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(method) + `(?: +(\S*))?$`).FindStringSubmatch(readSource(t, "../../"+file))
+	m := regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(method) + `(?: +(\S*))?$`).FindStringSubmatch(harness.ReadFile(t, "../../"+file))
 	switch {
 	case m == nil:
 		t.Errorf("add %s and its scopes to %s", method, file)

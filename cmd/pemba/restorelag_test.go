@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -29,7 +30,7 @@ definition doc {
 			if err != nil {
 				return err
 			}
-			i, err := here.Import(testContext(t), by, authz.ImportRequest{Tenant: "old", ID: "s", Resume: true, Restoring: true})
+			i, err := here.Import(harness.Context(t), by, authz.ImportRequest{Tenant: "old", ID: "s", Resume: true, Restoring: true})
 			if err != nil {
 				return err
 			}
@@ -37,10 +38,10 @@ definition doc {
 			if done, _ := i.Progress(); done == sequence {
 				return nil
 			}
-			if err := i.Add(testContext(t), sequence, []tuple.Tuple{tp}); err != nil {
+			if err := i.Add(harness.Context(t), sequence, []tuple.Tuple{tp}); err != nil {
 				return err
 			}
-			_, err = i.Next(testContext(t))
+			_, err = i.Next(harness.Context(t))
 			return err
 		}
 	}
@@ -49,7 +50,7 @@ definition doc {
 	}}
 	refused := func() {
 		t.Helper()
-		a, err := there.Check(testContext(t), view)
+		a, err := there.Check(harness.Context(t), view)
 		var e *authz.Error
 		// The node may also refuse because it has no contact with the leader.
 		if !errors.As(err, &e) || e.Reason != "TENANT_RESTORING" && e.Reason != "STALE" {
@@ -58,15 +59,15 @@ definition doc {
 	}
 
 	retry(t, func() error {
-		return here.BeginRestore(testContext(t), by, authz.RestoreRequest{Tenant: "old", Source: "s", Schema: schema})
+		return here.BeginRestore(harness.Context(t), by, authz.RestoreRequest{Tenant: "old", Source: "s", Schema: schema})
 	})
 	retry(t, load(1, "doc:a#viewer@user:ben"))
-	retry(t, func() error { return c.nodes[lagging].Wait(testContext(t), leader.Store().Revision()) })
+	retry(t, func() error { return c.nodes[lagging].Wait(harness.Context(t), leader.Store().Revision()) })
 	refused()
 	// Make the third node the leader.
 	for name, n := range c.nodes {
 		if n != leader && name != lagging {
-			retry(t, func() error { _, err := here.TransferLeadership(testContext(t), name); return err })
+			retry(t, func() error { _, err := here.TransferLeadership(harness.Context(t), name); return err })
 		}
 	}
 	c.gates[lagging].Lock()
@@ -74,14 +75,14 @@ definition doc {
 	defer release()
 	retry(t, load(2, "doc:a#banned@user:ben"))
 	retry(t, func() (err error) {
-		view.Consistency.Token, err = here.FinishRestore(testContext(t), by, authz.RestoreEnd{Tenant: "old", Source: "s", Tuples: 2})
+		view.Consistency.Token, err = here.FinishRestore(harness.Context(t), by, authz.RestoreEnd{Tenant: "old", Source: "s", Tuples: 2})
 		return err
 	})
 	refused()
 	release()
 	view.Consistency.Mode = authz.AtLeast
 	retry(t, func() error {
-		a, err := there.Check(testContext(t), view)
+		a, err := there.Check(harness.Context(t), view)
 		if err == nil && a.Decision != authz.Denied {
 			t.Errorf("the banned user: %v", a.Decision)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/client/replica"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -42,20 +43,20 @@ func TestRestore_ReplicasForgetTheOldCluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	lost, err := service.Write(testContext(t), client.WriteRequest{Updates: []client.Update{{Op: client.Touch, Tuple: later}}})
+	lost, err := service.Write(harness.Context(t), client.WriteRequest{Updates: []client.Update{{Op: client.Touch, Tuple: later}}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, err := replica.Open(testContext(t), service, replica.Config{})
+	r, err := replica.Open(harness.Context(t), service, replica.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer r.Close()
-	if err := r.Wait(testContext(t)); err != nil {
+	if err := r.Wait(harness.Context(t)); err != nil {
 		t.Fatal(err)
 	}
 	request := client.CheckRequest{Object: later.Object, Permission: later.Relation, Subject: later.Subject}
-	if a, err := r.Check(testContext(t), request); err != nil || !a.Allowed() || r.Status().Local != 1 {
+	if a, err := r.Check(harness.Context(t), request); err != nil || !a.Allowed() || r.Status().Local != 1 {
 		t.Fatalf("%+v, %v, %+v", a, err, r.Status())
 	}
 
@@ -68,7 +69,7 @@ func TestRestore_ReplicasForgetTheOldCluster(t *testing.T) {
 	startedAt := time.Now()
 	for local := uint64(1); ; local = r.Status().Local {
 		took := time.Since(startedAt)
-		a, err := r.Check(testContext(t), request)
+		a, err := r.Check(harness.Context(t), request)
 		switch {
 		case err == nil && a.Allowed() && took > 5*time.Second:
 			t.Fatalf("allowed by the old cluster's data after %v: %+v", took, r.Status())
@@ -76,11 +77,11 @@ func TestRestore_ReplicasForgetTheOldCluster(t *testing.T) {
 			// The replica has answered from its copy of the new cluster.
 			t.Logf("after %v", took)
 			local, request.Consistency = r.Status().Local, client.AtLeast(strings.TrimSpace(string(stored)))
-			if _, err := r.Check(testContext(t), request); err != nil || r.Status().Local == local {
+			if _, err := r.Check(harness.Context(t), request); err != nil || r.Status().Local == local {
 				t.Errorf("the copy does not answer with a token from before the backup: %v, %+v", err, r.Status())
 			}
 			request.Consistency = client.AtLeast(lost.Token)
-			if _, err := r.Check(testContext(t), request); err == nil {
+			if _, err := r.Check(harness.Context(t), request); err == nil {
 				t.Error("the token of a lost write is accepted")
 			}
 			c.kill()

@@ -25,9 +25,7 @@ func TestCrash_ImportAndWatchResume(t *testing.T) {
 	c.start()
 	c.writeSchema()
 	file := filepath.Join(c.dir, "tuples")
-	if err := os.WriteFile(file, []byte(numberedTuples(tuples)), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	harness.WriteFile(t, file, numberedTuples(tuples))
 	watch := c.client("tuple", "watch", "--tokens")
 	watched := bufio.NewScanner(watch.out)
 	if !watched.Scan() || !strings.HasPrefix(watched.Text(), "token ") {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/testserver"
 )
 
@@ -99,9 +100,7 @@ func raceWithWriter(node *testserver.Node, addr, command, input, other string) (
 func TestSchemaGate_AsksNeitherAPipeNorTheNullDevice(t *testing.T) {
 	_, addr := serveGatedSchema(t)
 	name := t.TempDir() + "/new.zed"
-	if err := os.WriteFile(name, []byte(gatedChange), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	harness.WriteFile(t, name, gatedChange)
 	null, err := os.Open(os.DevNull)
 	if err != nil {
 		t.Fatal(err)

@@ -6,7 +6,6 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -19,6 +18,7 @@ import (
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/client/replica"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/server"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -54,7 +54,7 @@ func openServer(t *testing.T) (addr string) {
 // may be nil.
 func (s fgaStore) try(method, path, body string, reply proto.Message) (status int, err error) {
 	url := strings.TrimSuffix("http://"+s.addr+"/stores/"+s.id+path, "/")
-	request, err := http.NewRequestWithContext(testContext(s.t), method, url, strings.NewReader(body))
+	request, err := http.NewRequestWithContext(harness.Context(s.t), method, url, strings.NewReader(body))
 	if err != nil {
 		return 0, err
 	}
@@ -204,17 +204,17 @@ func TestStore_ToolsUseTheNewestModel(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer service.Close()
-	r, err := replica.Open(testContext(t), service, replica.Config{})
+	r, err := replica.Open(harness.Context(t), service, replica.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer r.Close()
 	isViewer := func(user string) bool {
 		t.Helper()
-		ctx := testContext(t)
+		ctx := harness.Context(t)
 		request := client.CheckRequest{Object: tuple.Object{Type: "doc", ID: "a"}, Permission: "viewer", Subject: tuple.Subject{Type: "user", ID: user}}
-		latest, err := service.Check(testContext(t), request)
-		if err = cmp.Or(err, r.Wait(testContext(t))); err != nil {
+		latest, err := service.Check(harness.Context(t), request)
+		if err = cmp.Or(err, r.Wait(harness.Context(t))); err != nil {
 			t.Fatal(err)
 		}
 		// Repeat until the replica answers locally. While it lags, it forwards checks to the cluster.
@@ -251,9 +251,7 @@ func TestStore_OnlyRestoringCommandsWriteTuplesOfOlderModels(t *testing.T) {
 	}
 	file := func(text string) string {
 		name := filepath.Join(t.TempDir(), "tuples")
-		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		harness.WriteFile(t, name, text)
 		return name
 	}
 	wantViewers := func(after, want string) {

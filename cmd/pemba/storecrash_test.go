@@ -100,7 +100,7 @@ func TestStore_ChangesSurviveKills(t *testing.T) {
 	})
 	random := rand.New(rand.NewPCG(seed, 0))
 	awaitWrites := func() {
-		for n, limit := 20+random.IntN(40), testContext(t); n > 0; n-- {
+		for n, limit := 20+random.IntN(40), harness.Context(t); n > 0; n-- {
 			select {
 			case <-acknowledged:
 			case <-limit.Done():
@@ -150,7 +150,7 @@ func TestStore_ChangesSurviveKills(t *testing.T) {
 // untilOK repeats a step until it succeeds, because a busy machine can cause an election at any time.
 func untilOK(t *testing.T, step func() error) {
 	t.Helper()
-	for limit := testContext(t); ; <-time.After(20 * time.Millisecond) {
+	for limit := harness.Context(t); ; <-time.After(20 * time.Millisecond) {
 		if err := step(); err == nil {
 			return
 		} else if limit.Err() != nil {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -13,7 +14,7 @@ import (
 // consistency "any".
 func TestStore_WorksAtOnceOnANodeThatLags(t *testing.T) {
 	t.Parallel()
-	c, by, ctx := newThreeNodes(t), authz.Caller{Name: "ann"}, testContext(t)
+	c, by, ctx := newThreeNodes(t), authz.Caller{Name: "ann"}, harness.Context(t)
 	leader, lagging := c.pick(t)
 	here, _ := serviceOn(t, leader)
 	var store, model string

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // startStoreMove runs "pemba import --from-openfga".
@@ -140,9 +141,7 @@ func TestStoreMove_CopiesOneStore(t *testing.T) {
 		return false
 	})
 	key := filepath.Join(t.TempDir(), "key")
-	if err := os.WriteFile(key, []byte("secret\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	harness.WriteFile(t, key, "secret\n")
 	startStoreMove(t.Context(), proxy, target).expect(t, cli.ExitError, "401 Unauthorized; check --from-key-file")
 	startStoreMove(t.Context(), "http://openfga.example.com", target, "--from-key-file", key).expect(t, cli.ExitError, "refusing to send the key")
 	startStoreMove(t.Context(), source, target).expect(t, cli.ExitError, "must be a URL")

@@ -89,7 +89,7 @@ func (s *streamServer) ListSubjects(r *pb.ListSubjectsRequest, stream grpc.Serve
 func serveStreams(t *testing.T, acts ...streamScript) (s *streamServer, addr string) {
 	t.Helper()
 	s = &streamServer{acts: acts}
-	l := listen(t)
+	l := testserver.Listen(t)
 	server := grpc.NewServer()
 	pb.RegisterTupleServiceServer(server, s)
 	pb.RegisterPermissionServiceServer(server, s)
@@ -376,7 +376,7 @@ func TestWatch_PrintsEachRevisionOnceWhateverBreaks(t *testing.T) {
 
 func TestWatch_GivesUpWhenItCannotBegin(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
-		l := listen(t)
+		l := testserver.Listen(t)
 		l.Close()
 		code, out, stderr := pemba("", "tuple", "watch", "--from", "t", "--addr", l.Addr().String())
 		if code != cli.ExitError || out != "" || !strings.HasPrefix(stderr, "pemba: no server answers at ") || strings.Contains(stderr, "resume") {

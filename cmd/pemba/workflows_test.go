@@ -11,12 +11,14 @@ import (
 	"testing"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // guideWorkflows returns the workflows in the guide for schema changes.
 func guideWorkflows(t *testing.T) (pullRequest, deployment string) {
 	t.Helper()
-	blocks := strings.Split(readSource(t, "../../docs/guides/schema-changes.md"), "```yaml\n")[1:]
+	blocks := strings.Split(harness.ReadFile(t, "../../docs/guides/schema-changes.md"), "```yaml\n")[1:]
 	if len(blocks) != 2 {
 		t.Fatalf("got %d workflows, want 2", len(blocks))
 	}
@@ -45,7 +47,7 @@ func runWorkflow(t *testing.T, text string, files, values map[string]string) (st
 		if err := os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o700); err != nil {
 			t.Fatal(err)
 		}
-		writeSource(t, filepath.Join(dir, name), content)
+		harness.WriteFile(t, filepath.Join(dir, name), content)
 	}
 	for _, job := range workflow.Jobs {
 		for _, step := range job.Steps {
@@ -76,7 +78,7 @@ func TestWorkflows_StopWhatTheGuideSays(t *testing.T) {
 		t.Skip("starts many processes")
 	}
 	pullRequest, deployment := guideWorkflows(t)
-	original := readSource(t, "../../examples/notes/policy.yaml")
+	original := harness.ReadFile(t, "../../examples/notes/policy.yaml")
 	narrower := strings.Replace(original, "view = manage + reader", "view = manage", 1)
 	values := map[string]string{"PEMBA_ADDR": serveForTest(t), "PEMBA_KEY": "any", "PEMBA_TLS": "false"}
 	const everything = "wider,narrower,removed"

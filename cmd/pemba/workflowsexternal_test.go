@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 func TestWorkflows_PassActionlint(t *testing.T) {
@@ -15,5 +17,5 @@ func TestWorkflows_PassActionlint(t *testing.T) {
 	}
 	pullRequest, deployment := guideWorkflows(t)
 	dir := t.TempDir()
-	runToEnd(t, actionlint, writeSource(t, filepath.Join(dir, "check.yml"), pullRequest), writeSource(t, filepath.Join(dir, "deploy.yml"), deployment))
+	runToEnd(t, actionlint, harness.WriteFile(t, filepath.Join(dir, "check.yml"), pullRequest), harness.WriteFile(t, filepath.Join(dir, "deploy.yml"), deployment))
 }

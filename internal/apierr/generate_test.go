@@ -7,6 +7,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 var writeDocs = flag.Bool("write-docs", false, "rewrite the files that are generated from the tables of reasons and limits")
@@ -31,11 +33,8 @@ func checkGenerated(t *testing.T, name, want string) {
 			t.Fatal(err)
 		}
 	}
-	got, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if string(got) != want {
+	got := harness.ReadFile(t, path)
+	if got != want {
 		t.Errorf("%s is out of date: run 'make docs'", name)
 	}
 }

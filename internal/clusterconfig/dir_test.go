@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 func createCluster(t *testing.T, nodes ...string) *Dir {
@@ -46,16 +48,6 @@ func readTree(t *testing.T, dir string) map[string]string {
 // changedFiles returns the sorted names of the files that are new or different in after.
 func changedFiles(before, after map[string]string) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(after)), func(name string) bool { return before[name] == after[name] })
-}
-
-func writeFile(t *testing.T, name, text string) {
-	t.Helper()
-	if err := os.MkdirAll(filepath.Dir(name), 0o700); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
 }
 
 // verifyNode checks that a node's certificate matches its key, and that the cluster's authority
@@ -124,7 +116,7 @@ func TestCreate_LocalNodesRunFromTheDirectory(t *testing.T) {
 
 func TestCreate_LeavesNothingBehindIfAFileExists(t *testing.T) {
 	dir := t.TempDir()
-	writeFile(t, filepath.Join(dir, "n2", nodeKeyFile), "mine")
+	harness.WriteFile(t, filepath.Join(dir, "n2", nodeKeyFile), "mine")
 	_, err := Create(Config{Dir: dir, Nodes: []string{"a", "b"}, Days: 1})
 	wantError(t, "Create", err, "node.key exists and is not overwritten")
 	if diff := cmp.Diff(map[string]string{"n2/node.key": "mine"}, readTree(t, dir)); diff != "" {
@@ -162,7 +154,7 @@ func TestAdd_LeavesNothingBehindIfThePlanCannotBeWritten(t *testing.T) {
 	if err := os.Remove(d.Path(planFile)); err != nil {
 		t.Fatal(err)
 	}
-	writeFile(t, d.Path(planFile, "obstacle"), "x")
+	harness.WriteFile(t, d.Path(planFile, "obstacle"), "x")
 	before := readTree(t, d.Path())
 	_, err := d.Add([]string{"b"})
 	wantError(t, "Add", err, "write "+d.Path(planFile))
@@ -192,7 +184,7 @@ func TestRenew_ReplacesOnlyCertificates(t *testing.T) {
 
 func TestRenew_RefusesACertificateOfAnotherAuthority(t *testing.T) {
 	d := createCluster(t, "a", "b")
-	writeFile(t, d.Path("n2", NodeCertFile), readTree(t, createCluster(t, "b").Path())["n1/node.crt"])
+	harness.WriteFile(t, d.Path("n2", NodeCertFile), readTree(t, createCluster(t, "b").Path())["n1/node.crt"])
 	before := readTree(t, d.Path())
 	wantError(t, "Renew", d.Renew(), "is not a certificate of this cluster's authority")
 	if changed := changedFiles(before, readTree(t, d.Path())); len(changed) > 0 {
@@ -215,7 +207,7 @@ func TestOpen_RefusesAnInvalidPlan(t *testing.T) {
 		"nodes: [{id: ../n1, host: a}]":       "--node-id",
 		"nodes: []":                           "there are no nodes",
 	} {
-		writeFile(t, d.Path(planFile), plan)
+		harness.WriteFile(t, d.Path(planFile), plan)
 		_, err := Open(d.Path(), 30)
 		wantError(t, plan, err, want)
 	}

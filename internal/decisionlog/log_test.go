@@ -17,6 +17,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -211,9 +212,7 @@ func TestLog_StaysValidAfterAFullDisk(t *testing.T) {
 
 func TestOpen_RotatesWithinTheSize(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "log")
-	if err := os.WriteFile(name, []byte(`{"time":"2027-01`), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	harness.WriteFile(t, name, `{"time":"2027-01`)
 	next := 0
 	for _, n := range []int{1, 1, 2000} {
 		l, err := Open(name, MinSize, Config{})

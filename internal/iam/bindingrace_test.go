@@ -33,7 +33,7 @@ func (w *sampleOrg) adds(on Resource, b Binding) func(c *change) error {
 	}
 }
 
-func (w *sampleOrg) mustConflict(what string, err error) {
+func (w *sampleOrg) wantConflict(what string, err error) {
 	w.t.Helper()
 	if !isConflict(err) {
 		w.t.Errorf("%s: %v, want a conflict", what, err)
@@ -44,7 +44,7 @@ func (w *sampleOrg) mustConflict(what string, err error) {
 func TestUpdateBindings_FailIfTheirBasisChanges(t *testing.T) {
 	w := newSampleOrg(t, false)
 	try := func(what string, concurrent func()) {
-		w.mustConflict(what, w.attempt(w.admin, w.adds(w.folder, Binding{RoleID: "viewer", Subject: w.nobody}), concurrent))
+		w.wantConflict(what, w.attempt(w.admin, w.adds(w.folder, Binding{RoleID: "viewer", Subject: w.nobody}), concurrent))
 	}
 	try("the granter's role is revoked", func() { w.refused(w.update(w.cloudOwner, w.folder, minus("admin", w.admin)), "") })
 	w.refused(w.update(w.cloudOwner, w.folder, plus("admin", w.admin)), "")
@@ -72,7 +72,7 @@ func TestUpdateBindings_FailWhereTheGrantersGroupShrinks(t *testing.T) {
 	crew := w.addGroup("admins", w.org, member)
 	w.grant("admin", crew, w.folder)
 	w.commit(false)
-	w.mustConflict("he leaves the group", w.attempt(member, w.adds(w.folder, Binding{RoleID: "viewer", Subject: w.nobody}), func() {
+	w.wantConflict("he leaves the group", w.attempt(member, w.adds(w.folder, Binding{RoleID: "viewer", Subject: w.nobody}), func() {
 		w.updates = append(w.updates, deleted(memberOf("admins", member)))
 		w.commit(false)
 	}))
@@ -87,8 +87,8 @@ func TestSetBindings_FailsAfterAConcurrentAddition(t *testing.T) {
 		}
 		return d.set([]Binding{{RoleID: "admin", Subject: w.admin}})
 	}
-	w.mustConflict("one is added", w.attempt(w.admin, sets, func() { w.refused(w.update(w.cloudOwner, w.folder, plus("viewer", w.ann)), "") }))
-	w.mustConflict("one that stays is removed", w.attempt(w.cloudOwner, sets, func() { w.refused(w.update(w.cloudOwner, w.folder, minus("admin", w.admin)), "") }))
+	w.wantConflict("one is added", w.attempt(w.admin, sets, func() { w.refused(w.update(w.cloudOwner, w.folder, plus("viewer", w.ann)), "") }))
+	w.wantConflict("one that stays is removed", w.attempt(w.cloudOwner, sets, func() { w.refused(w.update(w.cloudOwner, w.folder, minus("admin", w.admin)), "") }))
 }
 
 // SetBindings races with an update that adds a binding. The binding must either remain, or be

@@ -79,11 +79,11 @@ func TestCustomRole_ChangesInProgressSeeItsEdits(t *testing.T) {
 	granter := w.newRole("granter", manage)
 	w.refused(w.update(w.orgOwner, w.folder, plus(granter, w.nobody)), "")
 	grantViewer := w.adds(w.folder, Binding{RoleID: "viewer", Subject: w.ann})
-	w.mustConflict("the caller's role loses the permission", w.attempt(w.nobody, grantViewer, func() { w.setRole(granter, startInstances) }))
+	w.wantConflict("the caller's role loses the permission", w.attempt(w.nobody, grantViewer, func() { w.setRole(granter, startInstances) }))
 
 	id := w.newRole("starter", startInstances)
 	grant := w.adds(w.folder, Binding{RoleID: id, Subject: w.ann})
-	w.mustConflict("the role gains an owner's permission", w.attempt(w.admin, grant, func() { w.setRole(id, "resource-manager.clouds.delete") }))
+	w.wantConflict("the role gains an owner's permission", w.attempt(w.admin, grant, func() { w.setRole(id, "resource-manager.clouds.delete") }))
 	w.setRole(id, startInstances)
 
 	drop := func(c *change) error {
@@ -93,16 +93,16 @@ func TestCustomRole_ChangesInProgressSeeItsEdits(t *testing.T) {
 		}
 		return err
 	}
-	w.mustConflict("the role is granted", w.attempt(w.orgOwner, drop, func() { w.refused(w.update(w.admin, w.folder, plus(id, w.ann)), "") }))
+	w.wantConflict("the role is granted", w.attempt(w.orgOwner, drop, func() { w.refused(w.update(w.admin, w.folder, plus(id, w.ann)), "") }))
 	w.refused(w.update(w.admin, w.folder, minus(id, w.ann)), "")
-	w.mustConflict("the role is deleted", w.attempt(w.admin, grant, func() {
+	w.wantConflict("the role is deleted", w.attempt(w.admin, grant, func() {
 		_, err := w.DeleteRole(t.Context(), w.as(w.orgOwner), id)
 		w.refused(err, "")
 	}))
 
 	w.refused(w.update(w.orgOwner, w.org, plus(granter, w.nobody)), "")
 	compare := func(c *change) error { return c.requireAllPermissions([]string{startInstances}, w.org) }
-	w.mustConflict("the author's role loses the permission", w.attempt(w.nobody, compare, func() { w.setRole(granter, manage) }))
+	w.wantConflict("the author's role loses the permission", w.attempt(w.nobody, compare, func() { w.setRole(granter, manage) }))
 }
 
 func TestCustomRole_EditsDoNotDisturbOtherOrganizations(t *testing.T) {
@@ -129,7 +129,7 @@ func TestCustomRole_KeepsItsPermissionsInTheCatalogue(t *testing.T) {
 		c.put("any", 1)
 		return c.requireRemovedPermissionsUnused(shipped, empty)
 	}
-	w.mustConflict("a role is created", w.attempt(w.orgOwner, remove, func() { w.newRole("starter", startInstances) }))
+	w.wantConflict("a role is created", w.attempt(w.orgOwner, remove, func() { w.newRole("starter", startInstances) }))
 	w.refused(remove(w.systemChange(t.Context(), w.latestView())), "PERMISSION_IN_USE")
 	if diff := cmp.Diff([]string{startInstances}, usedPermissions(w.latestView(), shipped)); diff != "" {
 		t.Error(diff)

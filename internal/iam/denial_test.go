@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 func TestWhy_NamesTheSmallestRolesForThoseWhoSeeTheBindings(t *testing.T) {
@@ -23,7 +25,7 @@ func TestWhy_NamesTheSmallestRolesForThoseWhoSeeTheBindings(t *testing.T) {
 		{s.owner, "resource-manager.clouds.delete", []string{CloudOwner + " on the cloud"}},
 	} {
 		var got []string
-		for _, r := range must(s.Why(t.Context(), c.call, ann, c.permission, s.folder()))(t).SmallestRoles {
+		for _, r := range harness.Must(s.Why(t.Context(), c.call, ann, c.permission, s.folder())).SmallestRoles {
 			got = append(got, r.Role.ID+map[Resource]string{s.cloud(): " on the cloud", s.organization(): " on the organization"}[r.On])
 		}
 		if !slices.Equal(got, c.want) {
@@ -46,7 +48,7 @@ func TestWhyDecided_ExplainsTheRevisionAndTheTimeOfTheDecision(t *testing.T) {
 	after := decide()
 	s.give("editor", ann, s.folder())
 	for i, d := range []PastDecision{before, during, after} {
-		got, want := must(s.WhyDecided(t.Context(), s.owner, d))(t), i == 1
+		got, want := harness.Must(s.WhyDecided(t.Context(), s.owner, d)), i == 1
 		if got.Allowed != want || len(got.SmallestRoles) == 0 != want || got.Path[0] != s.folder() {
 			t.Errorf("decision %d: got %+v, want allowed: %v, and otherwise suggested roles", i, got, want)
 		}

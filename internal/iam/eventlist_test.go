@@ -10,6 +10,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/audit"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // events returns all events that a caller may see on a resource, or on any resource if on is
@@ -188,7 +189,7 @@ func TestEvents_OfCredentialsForAnotherAccount(t *testing.T) {
 	}
 	// Only the key for another account produces an event. The caller's own key does not.
 	for _, id := range []string{robot.ID, ""} {
-		must(s.CreateEphemeralKey(t.Context(), s.owner, EphemeralKeyRequest{AccountID: id, SessionName: "x"}))(t)
+		harness.Must(s.CreateEphemeralKey(t.Context(), s.owner, EphemeralKeyRequest{AccountID: id, SessionName: "x"}))
 	}
 	var got []string
 	for _, e := range s.events(s.owner, Resource{}) {
@@ -206,7 +207,7 @@ func TestEvents_OfADeletion(t *testing.T) {
 	f := s.newFolder("f")
 	robot := s.newAccount("robot", f, "viewer")
 	account := Resource{ServiceAccountKind, robot.ID}
-	s.done(s.CancelOperation(t.Context(), s.owner, must(s.DeleteFolder(t.Context(), s.owner, f.ID, 0))(t).ID))
+	s.done(s.CancelOperation(t.Context(), s.owner, harness.Must(s.DeleteFolder(t.Context(), s.owner, f.ID, 0)).ID))
 	s.done(s.DeleteFolder(t.Context(), s.owner, f.ID, 1))
 	all := s.events(s.owner, f)
 	const name = "resourcemanager.DeleteFolder"
@@ -343,19 +344,9 @@ func TestEvents_ArePaginated(t *testing.T) {
 		t.Errorf("got %q, want %q", got, all)
 	}
 	for _, p := range []Page{{Size: -1}, {Size: MaxPage + 1}, {Token: "x"}} {
-		if _, err := s.Events(t.Context(), s.owner, EventQuery{Page: p}); err == nil || asError(t, err).Code() != apierr.CodeInvalidArgument {
+		if _, err := s.Events(t.Context(), s.owner, EventQuery{Page: p}); err == nil || harness.ErrorAs[*Error](t, err).Code() != apierr.CodeInvalidArgument {
 			t.Errorf("page %+v: got %v, want InvalidArgument", p, err)
 		}
-	}
-}
-
-func must[A any](a A, err error) func(testing.TB) A {
-	return func(t testing.TB) A {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-		return a
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // newMappedStaff returns a federation whose group mapping is enabled but has no items yet.
@@ -31,15 +33,15 @@ func (w *staff) changeItems(deltas ...[]GroupMappingDelta) *Operation {
 // signInWith signs a user in with a groups claim.
 func (w *staff) signInWith(name string, groups any) Subject {
 	w.t.Helper()
-	session := must(w.Exchange(w.t.Context(), &Call{}, w.ID, w.idToken(map[string]any{"sub": name, "groups": groups})))(w.t)
-	return must(w.whoIs(session.Token))(w.t)
+	session := harness.Must(w.Exchange(w.t.Context(), &Call{}, w.ID, w.idToken(map[string]any{"sub": name, "groups": groups})))
+	return harness.Must(w.whoIs(session.Token))
 }
 
 // isIn fails unless a user is a member of exactly these groups.
 func (w *staff) isIn(who Subject, groups ...*Group) {
 	w.t.Helper()
 	var got, want []string
-	for s := range must(w.memberships(w.now(), who))(w.t) {
+	for s := range harness.Must(w.memberships(w.now(), who)) {
 		if s.Type == groupType {
 			got = append(got, s.ID)
 		}
@@ -80,7 +82,7 @@ func TestGroupMapping_SetsMembershipsAtEachSignIn(t *testing.T) {
 
 	// The groups can also come from the UserInfo endpoint. If it cannot be read, the memberships stay
 	// as they are.
-	must(w.Exchange(ctx, &Call{AccessToken: w.issuer.AccessToken(map[string]any{"sub": "ann", "groups": []string{"sre"}})}, w.ID, w.idToken(nil)))(t)
+	harness.Must(w.Exchange(ctx, &Call{AccessToken: w.issuer.AccessToken(map[string]any{"sub": "ann", "groups": []string{"sre"}})}, w.ID, w.idToken(nil)))
 	if _, err := w.Exchange(ctx, &Call{AccessToken: "unknown"}, w.ID, w.idToken(nil)); err == nil {
 		t.Error("signed in without UserInfo")
 	}
@@ -97,8 +99,9 @@ func TestGroupMapping_SetsMembershipsAtEachSignIn(t *testing.T) {
 	p := w.provider("")
 	p.GroupsClaim = "realm.roles"
 	w.done(w.SetProvider(ctx, w.owner, w.ID, p))
-	session := must(w.Exchange(ctx, &Call{}, w.ID, w.idToken(map[string]any{"sub": "bob", "groups": "eng", "realm": map[string]any{"roles": []string{"sre"}}})))(t)
-	bob := must(w.whoIs(session.Token))(t)
+	bobsToken := w.idToken(map[string]any{"sub": "bob", "groups": "eng", "realm": map[string]any{"roles": []string{"sre"}}})
+	session := harness.Must(w.Exchange(ctx, &Call{}, w.ID, bobsToken))
+	bob := harness.Must(w.whoIs(session.Token))
 	w.isIn(bob, ops)
 	w.done(w.DeleteFederation(ctx, w.owner, w.ID))
 	if _, left := w.now().Record(groupMappingKey(w.ID)); left || len(markersAt(w.now(), bob.ID)) > 0 {

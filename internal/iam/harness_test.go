@@ -298,13 +298,3 @@ func (s *Service) uncounted(ctx context.Context, v *authz.ReservedView) (map[str
 	}
 	return lacks, nil
 }
-
-// asError returns the *Error in err. It fails the test if there is none.
-func asError(t testing.TB, err error) *Error {
-	t.Helper()
-	e, ok := errors.AsType[*Error](err)
-	if !ok {
-		t.Fatalf("got the error %v, want an *Error", err)
-	}
-	return e
-}

@@ -307,7 +307,7 @@ func TestRefresh_RefusesForgedTokens(t *testing.T) {
 	if _, err := w.refresh(good); err != nil {
 		t.Error(err)
 	}
-	for _, l := range mustLogins(t, w) {
+	for _, l := range loginsOfAnn(t, w) {
 		if data, _ := w.now().Record(loginKey(l.ID)); strings.Contains(string(data), good[at+1:]) {
 			t.Error("the token itself is stored")
 		}
@@ -319,7 +319,7 @@ func loginOf(token string) string {
 	return id
 }
 
-func mustLogins(t *testing.T, w *staff) []*Login {
+func loginsOfAnn(t *testing.T, w *staff) []*Login {
 	t.Helper()
 	who, err := w.whoIs(w.signIn("ann").Token)
 	if err != nil {
@@ -345,7 +345,7 @@ func TestLogins_TheOldestOf20Ends(t *testing.T) {
 	if _, err := w.refresh(tokens[1]); err != nil {
 		t.Error(err)
 	}
-	if all := mustLogins(t, w); len(all) != maxLogins || all[0].UserAgent != "test" || all[0].ClientID != "pemba" {
+	if all := loginsOfAnn(t, w); len(all) != maxLogins || all[0].UserAgent != "test" || all[0].ClientID != "pemba" {
 		t.Error(len(all), all[0])
 	}
 }

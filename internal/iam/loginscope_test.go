@@ -11,6 +11,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/oidc/oidctest"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // company is an organization other than the first one, so its owner is not an operator.
@@ -72,14 +73,14 @@ func (w *twoCompanies) works(token string, c company) bool {
 func (w *twoCompanies) seenByA(ann Subject) string {
 	w.t.Helper()
 	ctx, owner := w.t.Context(), w.a.owner
-	u := must(w.User(ctx, owner, ann.ID))(w.t)
+	u := harness.Must(w.User(ctx, owner, ann.ID))
 	users, _, err := w.Users(ctx, owner, w.a.OrganizationID, Page{})
 	logins, _, err2 := w.Logins(ctx, owner, ann.ID, Page{})
 	bindings, _, err3 := w.What(ctx, owner, ann, Resource{}, Page{})
 	if err != nil || err2 != nil || err3 != nil {
 		w.t.Fatal(err, err2, err3)
 	}
-	seen := []any{u, must(w.UserByLogin(ctx, owner, "ann"))(w.t), users, bindings}
+	seen := []any{u, harness.Must(w.UserByLogin(ctx, owner, "ann")), users, bindings}
 	for _, l := range logins {
 		seen = append(seen, l.ID, l.ExpiresAt, l.LastUsedAt)
 	}
@@ -91,7 +92,7 @@ func (w *twoCompanies) seenByA(ann Subject) string {
 	for _, e := range w.events(owner, Resource{}) {
 		seen = append(seen, e.Event)
 	}
-	text := string(must(json.MarshalIndent(seen, "", " "))(w.t))
+	text := string(harness.Must(json.MarshalIndent(seen, "", " ")))
 	if strings.Contains(text, w.b.OrganizationID) || strings.Contains(text, "evil") {
 		w.t.Fatalf("the employer sees the other company: %s", text)
 	}
@@ -154,9 +155,9 @@ func TestRevokeLogins_InOneOrganization(t *testing.T) {
 		}
 		spare := w.done(w.CreateFolder(ctx, w.a.owner, w.a.CloudID, About{Name: how})).Resource
 		w.done(w.UpdateBindings(ctx, w.a.owner, spare, []BindingDelta{{Binding: Binding{RoleID: "admin", Subject: ann}}}))
-		deletion := must(w.DeleteFolder(ctx, call, spare.ID, 0))(t)
+		deletion := harness.Must(w.DeleteFolder(ctx, call, spare.ID, 0))
 		end()
-		for _, token := range []string{session.Token, must(w.refresh(session.RefreshToken))(t).Token} {
+		for _, token := range []string{session.Token, harness.Must(w.refresh(session.RefreshToken)).Token} {
 			if w.works(token, w.a) || !w.works(token, w.b) {
 				t.Errorf("%s: the login must work only in the other company", how)
 			}
@@ -191,7 +192,7 @@ func TestRevokeLogins_InOneOrganization(t *testing.T) {
 	if !w.hasEnded(session) {
 		t.Error("an operator cannot revoke")
 	}
-	must(w.Operation(ctx, w.owner, op.ID))(t)
+	harness.Must(w.Operation(ctx, w.owner, op.ID))
 	w.seenByA(ann)
 }
 
@@ -212,7 +213,7 @@ func TestSharedUser_IsSeenOnlyInEachOrganization(t *testing.T) {
 			t.Errorf("a is first: %v; it sees the earlier logins %v, %v", aIsFirst, logins, err)
 		}
 		auditor := w.as(w.newAccount("auditor", w.folder()))
-		w.give("admin", must(w.whoIs(auditor.Token))(t), w.organization())
+		w.give("admin", harness.Must(w.whoIs(auditor.Token)), w.organization())
 		memory := func() int64 { return w.tenant.OrganizationSize(w.a.OrganizationID) }
 		// Make company a the smallest, which would pay for what she does.
 		for i := range 5 {
@@ -222,7 +223,7 @@ func TestSharedUser_IsSeenOnlyInEachOrganization(t *testing.T) {
 
 		session := w.signIn("ann")
 		call := &Call{Token: session.Token}
-		must(w.refresh(early.RefreshToken))(t)
+		harness.Must(w.refresh(early.RefreshToken))
 		w.writeLastUses(ctx)
 		w.done(w.CreateAccount(ctx, call, w.b.FolderID, About{Name: "robot"}, 0))
 		if _, _, err := w.RevokeToken(ctx, &Call{}, early.Token); err != nil {

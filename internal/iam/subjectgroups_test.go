@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 func groupNames(groups []*Group, err error) string {
@@ -72,9 +73,9 @@ func TestAuthenticateIn_ReturnsAllGroupsOrAnError(t *testing.T) {
 	w.refused(err, "TOO_MANY_GROUPS")
 
 	// This is the state of a group whose deletion has not finished.
-	c := w.systemChange(t.Context(), must(w.view(t.Context(), authz.Consistency{}))(t))
+	c := w.systemChange(t.Context(), harness.Must(w.view(t.Context(), authz.Consistency{})))
 	c.drop(groupKey("g0"))
-	must(w.tenant.Commit(t.Context(), maintenanceCaller, c.write))(t)
+	harness.Must(w.tenant.Commit(t.Context(), maintenanceCaller, c.write))
 	_, groups, err := w.AuthenticateIn(t.Context(), w.org.ID, w.as(member).Token, nil, authz.Consistency{})
 	if len(groups) != maxCallerGroups || err != nil {
 		t.Errorf("got %d groups and %v, want %d", len(groups), err, maxCallerGroups)

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 const (
@@ -57,8 +59,8 @@ func TestParse_NeverTakesAFileForAnEmptySchema(t *testing.T) {
 func TestParse_LosesNoPartOfAFile(t *testing.T) {
 	const friends = "schema: 'definition user { relation friend: user }'\n"
 	dir := t.TempDir()
-	failOnError(t, os.WriteFile(filepath.Join(dir, "a.fga"), []byte("module a\ntype user\n"), 0o600))
-	failOnError(t, os.WriteFile(filepath.Join(dir, "a.zed"), []byte(userSchema+"// Robots.\rdefinition robot {}\n"), 0o600))
+	harness.NoError(t, os.WriteFile(filepath.Join(dir, "a.fga"), []byte("module a\ntype user\n"), 0o600))
+	harness.NoError(t, os.WriteFile(filepath.Join(dir, "a.zed"), []byte(userSchema+"// Robots.\rdefinition robot {}\n"), 0o600))
 	// An empty value means that the file is valid.
 	for text, want := range map[string]string{
 		friends + "relationships: >-\n  // Friends.\n  user:a#friend@user:b\n":   "f.yaml:2: YAML joins these lines",
@@ -98,13 +100,13 @@ func TestRead_StaysInTheDirectory(t *testing.T) {
 	for name, reference := range references {
 		outside := t.TempDir()
 		dir := filepath.Join(outside, "project")
-		failOnError(t, os.MkdirAll(filepath.Join(dir, "sub"), 0o700))
-		failOnError(t, os.WriteFile(filepath.Join(outside, "t.fga"), []byte(reference.target), 0o600))
-		failOnError(t, os.WriteFile(filepath.Join(dir, "sub", "t.fga"), []byte(reference.target), 0o600))
-		failOnError(t, os.Symlink("sub/t.fga", filepath.Join(dir, "inner.fga")))
-		failOnError(t, os.Symlink("../t.fga", filepath.Join(dir, "relative.fga")))
-		failOnError(t, os.Symlink(filepath.Join(outside, "t.fga"), filepath.Join(dir, "absolute.fga")))
-		failOnError(t, os.Symlink("..", filepath.Join(dir, "up")))
+		harness.NoError(t, os.MkdirAll(filepath.Join(dir, "sub"), 0o700))
+		harness.NoError(t, os.WriteFile(filepath.Join(outside, "t.fga"), []byte(reference.target), 0o600))
+		harness.NoError(t, os.WriteFile(filepath.Join(dir, "sub", "t.fga"), []byte(reference.target), 0o600))
+		harness.NoError(t, os.Symlink("sub/t.fga", filepath.Join(dir, "inner.fga")))
+		harness.NoError(t, os.Symlink("../t.fga", filepath.Join(dir, "relative.fga")))
+		harness.NoError(t, os.Symlink(filepath.Join(outside, "t.fga"), filepath.Join(dir, "absolute.fga")))
+		harness.NoError(t, os.Symlink("..", filepath.Join(dir, "up")))
 		isExternal := map[string]bool{"sub/t.fga": false, "inner.fga": false, "relative.fga": true, "absolute.fga": true, "up/t.fga": true}
 		// OpenFGA's parser of fga.mod refuses these paths even with the option.
 		if name != "module" {
@@ -129,11 +131,11 @@ func TestRead_StaysInTheDirectory(t *testing.T) {
 // A file that another file names must not lead out of the first file's directory either.
 func TestRead_NestedReferencesStayInTheDirectory(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "project")
-	failOnError(t, os.MkdirAll(filepath.Join(dir, "sub"), 0o700))
-	failOnError(t, os.WriteFile(filepath.Join(dir, "..", "users.zed"), []byte(userSchema), 0o600))
-	failOnError(t, os.WriteFile(filepath.Join(dir, "users.zed"), []byte(userSchema), 0o600))
+	harness.NoError(t, os.MkdirAll(filepath.Join(dir, "sub"), 0o700))
+	harness.NoError(t, os.WriteFile(filepath.Join(dir, "..", "users.zed"), []byte(userSchema), 0o600))
+	harness.NoError(t, os.WriteFile(filepath.Join(dir, "users.zed"), []byte(userSchema), 0o600))
 	for path, wantRefusal := range map[string]bool{"../users.zed": false, "../../users.zed": true} {
-		failOnError(t, os.WriteFile(filepath.Join(dir, "sub", "a.zed"), []byte("use import\nimport \""+path+"\"\n"), 0o600))
+		harness.NoError(t, os.WriteFile(filepath.Join(dir, "sub", "a.zed"), []byte("use import\nimport \""+path+"\"\n"), 0o600))
 		err := readAndTest(t, filepath.Join(dir, "f"), "schemaFile: sub/a.zed\n", Options{})
 		if (err != nil) != wantRefusal {
 			t.Errorf("%s: got %v, want a refusal: %t", path, err, wantRefusal)
@@ -149,16 +151,9 @@ func readAndTest(t *testing.T, name, text string, o Options) error {
 		return err
 	}
 	r, err := f.Validate(t.Context())
-	failOnError(t, err)
+	harness.NoError(t, err)
 	if len(r.Errors) > 0 {
 		return r.Errors[0]
 	}
 	return nil
-}
-
-func failOnError(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

@@ -3,13 +3,13 @@ package generate
 import (
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/schema"
 )
 
@@ -30,11 +30,8 @@ func parse(t *testing.T, text string) *schema.Schema {
 }
 
 func TestCode_DoesNotDependOnTheOrder(t *testing.T) {
-	text, err := os.ReadFile("testdata/sample.zed")
-	if err != nil {
-		t.Fatal(err)
-	}
-	original, reversed := parse(t, string(text)), parse(t, string(text))
+	text := harness.ReadFile(t, "testdata/sample.zed")
+	original, reversed := parse(t, text), parse(t, text)
 	slices.Reverse(reversed.Definitions)
 	slices.Reverse(reversed.Caveats)
 	for _, d := range reversed.Definitions {

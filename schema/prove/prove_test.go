@@ -4,12 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/pemba-authz/pemba/internal/system/pace"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/schema"
 )
 
@@ -196,11 +196,8 @@ func TestProve_DecidesTheSampleSchemas(t *testing.T) {
 		t.Fatalf("got %d files and %v, want some files", len(files), err)
 	}
 	for _, name := range files {
-		text, err := os.ReadFile(name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		source, _, _ := strings.Cut(string(text), "==== printed")
+		text := harness.ReadFile(t, name)
+		source, _, _ := strings.Cut(text, "==== printed")
 		s := parseSchema(t, source)
 		for _, d := range s.Definitions {
 			for i := range len(d.Relations) * len(d.Relations) {

@@ -12,6 +12,7 @@ import (
 
 	iamv1 "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -38,7 +39,7 @@ func (s *adminSite) viewer(t *testing.T) (who *pb.Subject, token string) {
 	t.Helper()
 	id, _ := s.account(t, "viewer")
 	s.grant(t, "viewer", "serviceAccount", id)
-	made := must(s.tokens.CreateForServiceAccount(s.ctx, &iamv1.CreateIamTokenForServiceAccountRequest{ServiceAccountId: id}))(t)
+	made := harness.Must(s.tokens.CreateForServiceAccount(s.ctx, &iamv1.CreateIamTokenForServiceAccountRequest{ServiceAccountId: id}))
 	return &pb.Subject{Type: "serviceAccount", Id: id}, made.GetIamToken()
 }
 
@@ -68,7 +69,7 @@ func TestAuthorize_DecidesForSubjectTokenAndNobody(t *testing.T) {
 	} {
 		r := s.authorizeRequest(who, "compute.disks.get")
 		c.ask(r)
-		got := must(s.access.Authorize(s.service, r))(t)
+		got := harness.Must(s.access.Authorize(s.service, r))
 		if got.GetDecision() != c.want || got.GetToken() == "" || got.GetGrant() != nil {
 			t.Errorf("%s: got %v, want %v with a token and without a grant", name, got, c.want)
 		}
@@ -135,7 +136,7 @@ func TestAuthorize_ExplainsWhatAllowed(t *testing.T) {
 	who, _ := s.viewer(t)
 	r := s.authorizeRequest(who, "compute.disks.get")
 	r.Explain = true
-	got := must(s.access.Authorize(s.service, r))(t)
+	got := harness.Must(s.access.Authorize(s.service, r))
 	want := &pb.AuthorizeResponse{
 		Decision: allowed, Caller: &pb.Caller{Subject: who}, Token: got.GetToken(),
 		ResourcePath: append(r.GetResourcePath(), &pb.Resource{Kind: "resource-manager.cloud", Id: s.CloudID}, s.organization()),
@@ -149,14 +150,14 @@ func TestAuthorize_ExplainsWhatAllowed(t *testing.T) {
 func TestAuthenticate_ReportsWhoImpersonates(t *testing.T) {
 	s := openAdminSite(t)
 	who, token := s.viewer(t)
-	got := must(s.access.Authenticate(s.service, &pb.AuthenticateRequest{IamToken: token, Consistency: latestView()}))(t).GetCaller()
+	got := harness.Must(s.access.Authenticate(s.service, &pb.AuthenticateRequest{IamToken: token, Consistency: latestView()})).GetCaller()
 	if diff := cmp.Diff(who, got.GetSubject(), protocmp.Transform()); diff != "" {
 		t.Error(diff)
 	}
 	if got.GetImpersonator().GetId() != s.AccountID || got.GetExpiresAt() <= time.Now().Unix() || got.GetTokenId() == "" {
 		t.Error(got)
 	}
-	must(s.tokens.Revoke(s.ctx, &iamv1.RevokeIamTokenRequest{IamToken: token}))(t)
+	harness.Must(s.tokens.Revoke(s.ctx, &iamv1.RevokeIamTokenRequest{IamToken: token}))
 	_, err := s.access.Authenticate(s.service, &pb.AuthenticateRequest{IamToken: token, Consistency: latestView()})
 	failed(t, err, "Unauthenticated TOKEN_REVOKED")
 	_, err = s.access.Authenticate(s.service, &pb.AuthenticateRequest{})
@@ -181,7 +182,7 @@ func TestBulkAuthorize_AnswersActionsAndMatrix(t *testing.T) {
 	} {
 		for _, r := range []*pb.BulkAuthorizeRequest{{Actions: actions}, {Matrix: matrix}} {
 			r.Identity, r.ResultFilter, r.Consistency = &pb.BulkAuthorizeRequest_Subject{Subject: who}, filter, latestView()
-			got := must(s.access.BulkAuthorize(s.service, r))(t)
+			got := harness.Must(s.access.BulkAuthorize(s.service, r))
 			var index []uint32
 			for _, result := range got.GetResults() {
 				index = append(index, result.GetIndex())
@@ -200,10 +201,10 @@ func TestBulkAuthorize_IsAllowedIfAllIs(t *testing.T) {
 	s := openAdminSite(t)
 	who, _ := s.viewer(t)
 	for filter := range pb.BulkAuthorizeRequest_ResultFilter_name {
-		got := must(s.access.BulkAuthorize(s.service, &pb.BulkAuthorizeRequest{
+		got := harness.Must(s.access.BulkAuthorize(s.service, &pb.BulkAuthorizeRequest{
 			Identity: &pb.BulkAuthorizeRequest_Subject{Subject: who}, Consistency: latestView(), ResultFilter: pb.BulkAuthorizeRequest_ResultFilter(filter),
 			Actions: []*pb.Action{{Permission: "compute.disks.get", ResourcePath: []*pb.Resource{s.folder()}}},
-		}))(t)
+		}))
 		if !got.GetAllowed() {
 			t.Error(got)
 		}

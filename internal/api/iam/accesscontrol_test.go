@@ -30,6 +30,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	core "github.com/pemba-authz/pemba/internal/iam"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
@@ -59,23 +60,23 @@ func openAccessWorld(t *testing.T) *accessWorld {
 	w := &accessWorld{stage: openStage(t, false)}
 	w.known = map[string]string{}
 	administrator, _ := w.accountWith(t, "administrator", roleGrant{core.CloudOwner, w.cloud()}, roleGrant{core.OrganizationOwner, w.organization()})
-	made := must(w.tokens.CreateForServiceAccount(w.ctx, &iamv1.CreateIamTokenForServiceAccountRequest{ServiceAccountId: administrator}))(t)
+	made := harness.Must(w.tokens.CreateForServiceAccount(w.ctx, &iamv1.CreateIamTokenForServiceAccountRequest{ServiceAccountId: administrator}))
 	w.callers = []context.Context{deadline(t), w.service, w.robotContext, w.as(t, made.GetIamToken())}
 
 	target, _ := w.accountWith(t, "target")
-	op := must(w.accounts.Update(w.ctx, &iamv1.UpdateServiceAccountRequest{ServiceAccountId: target, Description: "x", UpdateMask: mask("description")}))(t)
-	role := must(w.admin.CreateRole(w.ctx,
-		&pb.CreateRoleRequest{OrganizationId: w.OrganizationID, Name: "custom", Permissions: []string{"compute.instances.get"}}))(t)
+	op := harness.Must(w.accounts.Update(w.ctx, &iamv1.UpdateServiceAccountRequest{ServiceAccountId: target, Description: "x", UpdateMask: mask("description")}))
+	role := harness.Must(w.admin.CreateRole(w.ctx,
+		&pb.CreateRoleRequest{OrganizationId: w.OrganizationID, Name: "custom", Permissions: []string{"compute.instances.get"}}))
 	vm := resource("compute.instance", w.registered(t, "compute.instance"))
 	user := w.user(t, "ann")
 	_, public := sharedKey()
-	apiKey := must(iamv1.NewApiKeyServiceClient(w.conn).Create(w.ctx, &iamv1.CreateApiKeyRequest{ServiceAccountId: target}))(t)
+	apiKey := harness.Must(iamv1.NewApiKeyServiceClient(w.conn).Create(w.ctx, &iamv1.CreateApiKeyRequest{ServiceAccountId: target}))
 	federation := w.federation(t, "staff").GetId()
-	joined := must(w.federations().AddUserAccounts(w.ctx, &samlv1.AddFederatedUserAccountsRequest{FederationId: federation, NameIds: []string{"fred"}}))(t)
+	joined := harness.Must(w.federations().AddUserAccounts(w.ctx, &samlv1.AddFederatedUserAccountsRequest{FederationId: federation, NameIds: []string{"fred"}}))
 	fred := response[*samlv1.AddFederatedUserAccountsResponse](t, joined).GetUserAccounts()[0].GetId()
 	// Access keys need their own account, because the account target is deleted before they are.
 	signer, _ := w.accountWith(t, "signer")
-	accessKey := must(awscompatibility.NewAccessKeyServiceClient(w.conn).Create(w.ctx, &awscompatibility.CreateAccessKeyRequest{ServiceAccountId: signer}))(t)
+	accessKey := harness.Must(awscompatibility.NewAccessKeyServiceClient(w.conn).Create(w.ctx, &awscompatibility.CreateAccessKeyRequest{ServiceAccountId: signer}))
 	w.fields = map[string]any{
 		"access_key_id": accessKey.GetAccessKey().GetId(), "session_name": "test",
 		"api_key_id": apiKey.GetApiKey().GetId(), "scopes": []string{"yc.logging.write"},
@@ -96,13 +97,13 @@ func openAccessWorld(t *testing.T) *accessWorld {
 		"access_binding_deltas": []proto.Message{added("viewer", "userAccount", user), plusBinding("viewer", "userAccount", user)},
 	}
 	federations, credentials := oidcv1.NewFederationServiceClient(w.conn), workloadv1.NewFederatedCredentialServiceClient(w.conn)
-	trusts := must(federations.Create(w.ctx, &oidcv1.CreateFederationRequest{
+	trusts := harness.Must(federations.Create(w.ctx, &oidcv1.CreateFederationRequest{
 		FolderId: w.FolderID, Name: "ci", Issuer: "https://example.com", JwksUrl: "https://example.com/keys", Audiences: []string{"a"},
-	}))(t)
+	}))
 	w.fields["workload.federation_id"] = meta[*oidcv1.CreateFederationMetadata](t, trusts).GetFederationId()
-	link := must(credentials.Create(w.ctx, &workloadv1.CreateFederatedCredentialRequest{
+	link := harness.Must(credentials.Create(w.ctx, &workloadv1.CreateFederatedCredentialRequest{
 		ServiceAccountId: w.newAccount(t, "linked"), FederationId: w.fields["workload.federation_id"].(string), ExternalSubjectId: "job",
-	}))(t)
+	}))
 	w.fields["federated_credential_id"] = meta[*workloadv1.CreateFederatedCredentialMetadata](t, link).GetFederatedCredentialId()
 	maps.Copy(w.fields, map[string]any{
 		"issuer": "https://example.com", "jwks_url": "https://example.com/new", "audiences": []string{"a"}, "external_subject_id": "new",
@@ -188,12 +189,12 @@ func (w *accessWorld) calls(t *testing.T) map[string]func(ctx context.Context) e
 // services returns the names of the services that the server reports.
 func (w *accessWorld) services(t *testing.T) []string {
 	t.Helper()
-	stream := must(reflectionpb.NewServerReflectionClient(w.conn).ServerReflectionInfo(w.service))(t)
+	stream := harness.Must(reflectionpb.NewServerReflectionClient(w.conn).ServerReflectionInfo(w.service))
 	if err := stream.Send(&reflectionpb.ServerReflectionRequest{MessageRequest: &reflectionpb.ServerReflectionRequest_ListServices{}}); err != nil {
 		t.Fatal(err)
 	}
 	var names []string
-	for _, s := range must(stream.Recv())(t).GetListServicesResponse().GetService() {
+	for _, s := range harness.Must(stream.Recv()).GetListServicesResponse().GetService() {
 		names = append(names, s.GetName())
 	}
 	return names

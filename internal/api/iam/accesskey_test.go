@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/pemba-authz/pemba/internal/iam/credential"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
@@ -19,26 +20,28 @@ func TestAccessKeys_Lifecycle(t *testing.T) {
 	s := open(t)
 	keys := awscompatibility.NewAccessKeyServiceClient(s.conn)
 	id, _ := s.account(t, "robot")
-	made := must(keys.Create(s.ctx, &awscompatibility.CreateAccessKeyRequest{ServiceAccountId: id, Description: "first"}))(t)
+	made := harness.Must(keys.Create(s.ctx, &awscompatibility.CreateAccessKeyRequest{ServiceAccountId: id, Description: "first"}))
 	key := made.GetAccessKey()
 	if key.GetServiceAccountId() != id || key.GetDescription() != "first" || key.GetCreatedAt() == nil || len(key.GetKeyId()) != 25 ||
 		len(made.GetSecret()) != 40 {
 		t.Errorf("made %v", made)
 	}
-	op := must(keys.Update(s.ctx, &awscompatibility.UpdateAccessKeyRequest{AccessKeyId: key.GetId(), Description: "second", UpdateMask: mask("description")}))(t)
+	op := harness.Must(keys.Update(s.ctx, &awscompatibility.UpdateAccessKeyRequest{
+		AccessKeyId: key.GetId(), Description: "second", UpdateMask: mask("description"),
+	}))
 	if got := response[*awscompatibility.AccessKey](t, op); got.GetDescription() != "second" || got.GetKeyId() != key.GetKeyId() {
 		t.Errorf("updated to %v, want the description second", got)
 	}
-	if got := must(keys.Get(s.ctx, &awscompatibility.GetAccessKeyRequest{AccessKeyId: key.GetId()}))(t); got.GetDescription() != "second" {
+	if got := harness.Must(keys.Get(s.ctx, &awscompatibility.GetAccessKeyRequest{AccessKeyId: key.GetId()})); got.GetDescription() != "second" {
 		t.Errorf("read %v, want the description second", got)
 	}
-	if got := must(keys.List(s.ctx, &awscompatibility.ListAccessKeysRequest{ServiceAccountId: id}))(t); len(got.GetAccessKeys()) != 1 {
+	if got := harness.Must(keys.List(s.ctx, &awscompatibility.ListAccessKeysRequest{ServiceAccountId: id})); len(got.GetAccessKeys()) != 1 {
 		t.Errorf("listed %v, want 1 key", got)
 	}
-	if got := must(keys.ListOperations(s.ctx, &awscompatibility.ListAccessKeyOperationsRequest{AccessKeyId: key.GetId()}))(t); len(got.GetOperations()) != 2 {
+	if got := harness.Must(keys.ListOperations(s.ctx, &awscompatibility.ListAccessKeyOperationsRequest{AccessKeyId: key.GetId()})); len(got.GetOperations()) != 2 {
 		t.Errorf("operations %v, want 2 operations", got)
 	}
-	op = must(keys.Delete(s.ctx, &awscompatibility.DeleteAccessKeyRequest{AccessKeyId: key.GetId()}))(t)
+	op = harness.Must(keys.Delete(s.ctx, &awscompatibility.DeleteAccessKeyRequest{AccessKeyId: key.GetId()}))
 	response[*emptypb.Empty](t, op)
 	_, err := keys.Get(s.ctx, &awscompatibility.GetAccessKeyRequest{AccessKeyId: key.GetId()})
 	refused(t, err, "NotFound RESOURCE_NOT_FOUND")
@@ -47,7 +50,9 @@ func TestAccessKeys_Lifecycle(t *testing.T) {
 func TestCreateEphemeral_ChecksItsFields(t *testing.T) {
 	s := open(t)
 	keys := awscompatibility.NewTemporaryAccessKeyServiceClient(s.conn)
-	made := must(keys.CreateEphemeral(s.ctx, &awscompatibility.CreateEphemeralAccessKeyRequest{SessionName: "x", Duration: durationpb.New(15 * time.Minute)}))(t)
+	made := harness.Must(keys.CreateEphemeral(s.ctx, &awscompatibility.CreateEphemeralAccessKeyRequest{
+		SessionName: "x", Duration: durationpb.New(15 * time.Minute),
+	}))
 	if left := time.Until(made.GetExpiresAt().AsTime()); left < 14*time.Minute || left > 15*time.Minute {
 		t.Errorf("expires in %s, want 15m", left)
 	}
@@ -72,18 +77,18 @@ func signedNow(keyID, secret, session string) *pb.Signature {
 func TestAccessService_AcceptsSignatures(t *testing.T) {
 	w := openStage(t, false)
 	keys := awscompatibility.NewTemporaryAccessKeyServiceClient(w.conn)
-	made := must(keys.CreateEphemeral(w.ctx, &awscompatibility.CreateEphemeralAccessKeyRequest{SessionName: "backup"}))(t)
+	made := harness.Must(keys.CreateEphemeral(w.ctx, &awscompatibility.CreateEphemeralAccessKeyRequest{SessionName: "backup"}))
 	g := signedNow(made.GetAccessKeyId(), made.GetSecret(), made.GetSessionToken())
-	who := must(w.access.Authenticate(w.service, &pb.AuthenticateRequest{Signature: g}))(t).GetCaller()
+	who := harness.Must(w.access.Authenticate(w.service, &pb.AuthenticateRequest{Signature: g})).GetCaller()
 	if who.GetSubject().GetId() != w.AccountID || who.GetSessionName() != "backup" || who.GetExpiresAt() != made.GetExpiresAt().GetSeconds() {
 		t.Errorf("the caller is %v, want the owner in the session backup", who)
 	}
 	path := []*pb.Resource{w.folder()}
-	one := must(w.access.Authorize(w.service,
-		&pb.AuthorizeRequest{Identity: &pb.AuthorizeRequest_Signature{Signature: g}, Permission: "compute.instances.get", ResourcePath: path}))(t)
-	many := must(w.access.BulkAuthorize(w.service, &pb.BulkAuthorizeRequest{
+	one := harness.Must(w.access.Authorize(w.service,
+		&pb.AuthorizeRequest{Identity: &pb.AuthorizeRequest_Signature{Signature: g}, Permission: "compute.instances.get", ResourcePath: path}))
+	many := harness.Must(w.access.BulkAuthorize(w.service, &pb.BulkAuthorizeRequest{
 		Identity: &pb.BulkAuthorizeRequest_Signature{Signature: g}, Actions: []*pb.Action{{Permission: "compute.instances.get", ResourcePath: path}},
-	}))(t)
+	}))
 	if one.GetDecision() != allowed || !many.GetAllowed() {
 		t.Errorf("got %v and %v, want both allowed", one, many)
 	}

@@ -11,14 +11,16 @@ import (
 	"google.golang.org/protobuf/testing/protocmp"
 	"google.golang.org/protobuf/types/known/emptypb"
 	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 func TestServiceAccounts_Lifecycle(t *testing.T) {
 	s := open(t)
 	expires := timestamppb.New(time.Now().Add(time.Hour).Truncate(time.Second))
-	op := must(s.accounts.Create(s.ctx, &iamv1.CreateServiceAccountRequest{
+	op := harness.Must(s.accounts.Create(s.ctx, &iamv1.CreateServiceAccountRequest{
 		FolderId: s.FolderID, Name: "robot", Description: "does it", Labels: map[string]string{"team": "ops"}, ExpiresAt: expires,
-	}))(t)
+	}))
 	made := response[*iamv1.ServiceAccount](t, op)
 	want := &iamv1.ServiceAccount{
 		Id: meta[*iamv1.CreateServiceAccountMetadata](t, op).GetServiceAccountId(), FolderId: s.FolderID, CreatedAt: op.GetCreatedAt(), Name: "robot",
@@ -28,36 +30,36 @@ func TestServiceAccounts_Lifecycle(t *testing.T) {
 		t.Errorf("created (-want +got):\n%s", diff)
 	}
 	get := func() *iamv1.ServiceAccount {
-		return must(s.accounts.Get(s.ctx, &iamv1.GetServiceAccountRequest{ServiceAccountId: made.GetId()}))(t)
+		return harness.Must(s.accounts.Get(s.ctx, &iamv1.GetServiceAccountRequest{ServiceAccountId: made.GetId()}))
 	}
 	if diff := cmp.Diff(want, get(), protocmp.Transform()); diff != "" {
 		t.Errorf("read (-want +got):\n%s", diff)
 	}
 
-	op = must(s.accounts.Update(s.ctx, &iamv1.UpdateServiceAccountRequest{
+	op = harness.Must(s.accounts.Update(s.ctx, &iamv1.UpdateServiceAccountRequest{
 		ServiceAccountId: made.GetId(), UpdateMask: mask("name", "expires_at"), Name: "robot-2", Description: "not in the mask",
-	}))(t)
+	}))
 	want.Name, want.ExpiresAt = "robot-2", nil
 	if diff := cmp.Diff(want, response[*iamv1.ServiceAccount](t, op), protocmp.Transform()); diff != "" {
 		t.Errorf("updated (-want +got):\n%s", diff)
 	}
 
-	op = must(s.accounts.Suspend(s.ctx, &iamv1.SuspendServiceAccountRequest{ServiceAccountId: made.GetId(), Reason: "idle"}))(t)
+	op = harness.Must(s.accounts.Suspend(s.ctx, &iamv1.SuspendServiceAccountRequest{ServiceAccountId: made.GetId(), Reason: "idle"}))
 	response[*iamv1.SuspendServiceAccountResponse](t, op)
 	if got := get().GetStatus(); got != iamv1.ServiceAccount_SUSPENDED {
 		t.Errorf("suspended: status is %v, want SUSPENDED", got)
 	}
-	op = must(s.accounts.Reactivate(s.ctx, &iamv1.ReactivateServiceAccountRequest{ServiceAccountId: made.GetId()}))(t)
+	op = harness.Must(s.accounts.Reactivate(s.ctx, &iamv1.ReactivateServiceAccountRequest{ServiceAccountId: made.GetId()}))
 	response[*iamv1.ReactivateServiceAccountResponse](t, op)
 	if got := get().GetStatus(); got != iamv1.ServiceAccount_ACTIVE {
 		t.Errorf("reactivated: status is %v, want ACTIVE", got)
 	}
 
-	ops := must(s.accounts.ListOperations(s.ctx, &iamv1.ListServiceAccountOperationsRequest{ServiceAccountId: made.GetId()}))(t)
+	ops := harness.Must(s.accounts.ListOperations(s.ctx, &iamv1.ListServiceAccountOperationsRequest{ServiceAccountId: made.GetId()}))
 	if n := len(ops.GetOperations()); n != 4 {
 		t.Errorf("%d operations are listed, want 4", n)
 	}
-	op = must(s.accounts.Delete(s.ctx, &iamv1.DeleteServiceAccountRequest{ServiceAccountId: made.GetId()}))(t)
+	op = harness.Must(s.accounts.Delete(s.ctx, &iamv1.DeleteServiceAccountRequest{ServiceAccountId: made.GetId()}))
 	response[*emptypb.Empty](t, op)
 	_, err := s.accounts.Get(s.ctx, &iamv1.GetServiceAccountRequest{ServiceAccountId: made.GetId()})
 	refused(t, err, "NotFound RESOURCE_NOT_FOUND")
@@ -66,7 +68,7 @@ func TestServiceAccounts_Lifecycle(t *testing.T) {
 func TestServiceAccounts_UpdateWithoutMaskIsOfEverything(t *testing.T) {
 	s := open(t)
 	id, _ := s.account(t, "robot")
-	op := must(s.accounts.Update(s.ctx, &iamv1.UpdateServiceAccountRequest{ServiceAccountId: id, Name: "robot", Description: "new"}))(t)
+	op := harness.Must(s.accounts.Update(s.ctx, &iamv1.UpdateServiceAccountRequest{ServiceAccountId: id, Name: "robot", Description: "new"}))
 	if got := response[*iamv1.ServiceAccount](t, op); got.GetDescription() != "new" || len(got.GetLabels()) != 0 {
 		t.Errorf("got %v, want the description new and no labels", got)
 	}
@@ -75,12 +77,12 @@ func TestServiceAccounts_UpdateWithoutMaskIsOfEverything(t *testing.T) {
 func TestServiceAccounts_ListByPagesAndByName(t *testing.T) {
 	s := open(t)
 	for _, name := range []string{"c", "a", "b"} {
-		must(s.accounts.Create(s.ctx, &iamv1.CreateServiceAccountRequest{FolderId: s.FolderID, Name: name}))(t)
+		harness.Must(s.accounts.Create(s.ctx, &iamv1.CreateServiceAccountRequest{FolderId: s.FolderID, Name: name}))
 	}
 	var names []string
 	page := &iamv1.ListServiceAccountsRequest{FolderId: s.FolderID, PageSize: 2}
 	for {
-		got := must(s.accounts.List(s.ctx, page))(t)
+		got := harness.Must(s.accounts.List(s.ctx, page))
 		for _, a := range got.GetServiceAccounts() {
 			names = append(names, a.GetName())
 		}
@@ -92,7 +94,7 @@ func TestServiceAccounts_ListByPagesAndByName(t *testing.T) {
 	if got := strings.Join(names, " "); got != "a b c default" {
 		t.Errorf("got %s, want a b c default", got)
 	}
-	one := must(s.accounts.List(s.ctx, &iamv1.ListServiceAccountsRequest{FolderId: s.FolderID, Filter: `name="b"`}))(t)
+	one := harness.Must(s.accounts.List(s.ctx, &iamv1.ListServiceAccountsRequest{FolderId: s.FolderID, Filter: `name="b"`}))
 	if len(one.GetServiceAccounts()) != 1 || one.GetServiceAccounts()[0].GetName() != "b" {
 		t.Errorf("by name: got %v, want only the account b", one)
 	}
@@ -101,7 +103,7 @@ func TestServiceAccounts_ListByPagesAndByName(t *testing.T) {
 func TestServiceAccounts_PageTokensAreOfOneList(t *testing.T) {
 	s := open(t)
 	s.account(t, "robot")
-	got := must(s.accounts.List(s.ctx, &iamv1.ListServiceAccountsRequest{FolderId: s.FolderID, PageSize: 1}))(t)
+	got := harness.Must(s.accounts.List(s.ctx, &iamv1.ListServiceAccountsRequest{FolderId: s.FolderID, PageSize: 1}))
 	for _, token := range []string{"x", got.GetNextPageToken() + "A", "B" + got.GetNextPageToken()[1:]} {
 		_, err := s.accounts.List(s.ctx, &iamv1.ListServiceAccountsRequest{FolderId: s.FolderID, PageToken: token})
 		refused(t, err, "InvalidArgument INVALID_FIELD")

@@ -16,6 +16,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	core "github.com/pemba-authz/pemba/internal/iam"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
@@ -48,7 +49,7 @@ func TestAdmin_AnswersNobodyWithoutAToken(t *testing.T) {
 
 func TestAdmin_AddsAndRemovesAUser(t *testing.T) {
 	s := openAdminSite(t)
-	added := must(s.admin.AddUser(s.ctx, &pb.AddUserRequest{OrganizationId: s.OrganizationID, Login: "ann", Email: "ann@example.com"}))(t)
+	added := harness.Must(s.admin.AddUser(s.ctx, &pb.AddUserRequest{OrganizationId: s.OrganizationID, Login: "ann", Email: "ann@example.com"}))
 	u := added.GetUser()
 	want := &pb.User{
 		Id: u.GetId(), Type: "userAccount", Login: "ann", Email: "ann@example.com", OrganizationIds: []string{s.OrganizationID}, CreatedAt: u.GetCreatedAt(),
@@ -56,16 +57,16 @@ func TestAdmin_AddsAndRemovesAUser(t *testing.T) {
 	if diff := cmp.Diff(want, u, protocmp.Transform()); diff != "" || u.GetId() == "" || added.GetOperationId() == "" {
 		t.Error(diff)
 	}
-	got := must(s.admin.GetUser(s.ctx, &pb.GetUserRequest{UserId: u.GetId()}))(t)
+	got := harness.Must(s.admin.GetUser(s.ctx, &pb.GetUserRequest{UserId: u.GetId()}))
 	if diff := cmp.Diff(u, got.GetUser(), protocmp.Transform()); diff != "" {
 		t.Error(diff)
 	}
-	listed := must(s.admin.ListUsers(s.ctx, &pb.ListUsersRequest{OrganizationId: s.OrganizationID}))(t)
+	listed := harness.Must(s.admin.ListUsers(s.ctx, &pb.ListUsersRequest{OrganizationId: s.OrganizationID}))
 	if len(listed.GetUsers()) != 1 {
 		t.Error(listed)
 	}
-	must(s.admin.RemoveUser(s.ctx, &pb.RemoveUserRequest{OrganizationId: s.OrganizationID, UserId: u.GetId()}))(t)
-	listed = must(s.admin.ListUsers(s.ctx, &pb.ListUsersRequest{OrganizationId: s.OrganizationID}))(t)
+	harness.Must(s.admin.RemoveUser(s.ctx, &pb.RemoveUserRequest{OrganizationId: s.OrganizationID, UserId: u.GetId()}))
+	listed = harness.Must(s.admin.ListUsers(s.ctx, &pb.ListUsersRequest{OrganizationId: s.OrganizationID}))
 	if len(listed.GetUsers()) != 0 {
 		t.Error(listed)
 	}
@@ -73,12 +74,12 @@ func TestAdmin_AddsAndRemovesAUser(t *testing.T) {
 
 func TestAdmin_CustomRoleLifecycle(t *testing.T) {
 	s := openAdminSite(t)
-	responseOf := must(s.admin.CreateRole(s.ctx,
-		&pb.CreateRoleRequest{OrganizationId: s.OrganizationID, Name: "reader", Permissions: []string{"compute.instances.get"}}))(t).GetRole()
-	must(s.admin.UpdateRole(s.ctx, &pb.UpdateRoleRequest{
+	responseOf := harness.Must(s.admin.CreateRole(s.ctx,
+		&pb.CreateRoleRequest{OrganizationId: s.OrganizationID, Name: "reader", Permissions: []string{"compute.instances.get"}})).GetRole()
+	harness.Must(s.admin.UpdateRole(s.ctx, &pb.UpdateRoleRequest{
 		RoleId: responseOf.GetId(), Fields: []string{"permissions"}, Permissions: []string{"compute.instances.list"},
-	}))(t)
-	got := must(s.admin.GetRole(s.ctx, &pb.GetRoleRequest{RoleId: responseOf.GetId()}))(t).GetRole()
+	}))
+	got := harness.Must(s.admin.GetRole(s.ctx, &pb.GetRoleRequest{RoleId: responseOf.GetId()})).GetRole()
 	if got.GetName() != "reader" || !slices.Equal(got.GetPermissions(), []string{"compute.instances.list"}) {
 		t.Error(got)
 	}
@@ -88,15 +89,15 @@ func TestAdmin_CustomRoleLifecycle(t *testing.T) {
 	refused(t, err, "InvalidArgument INVALID_FIELD")
 	_, err = s.admin.ListRoles(s.ctx, &pb.ListRolesRequest{OrganizationId: s.OrganizationID, Shipped: true})
 	refused(t, err, "InvalidArgument INVALID_FIELD")
-	listed := must(s.admin.ListRoles(s.ctx, &pb.ListRolesRequest{OrganizationId: s.OrganizationID}))(t).GetRoles()
+	listed := harness.Must(s.admin.ListRoles(s.ctx, &pb.ListRolesRequest{OrganizationId: s.OrganizationID})).GetRoles()
 	if len(listed) != 1 || listed[0].GetId() != responseOf.GetId() || listed[0].GetPermissions() != nil {
 		t.Error(listed)
 	}
-	shipped := must(s.admin.ListRoles(s.ctx, &pb.ListRolesRequest{Shipped: true, PageSize: 1000}))(t).GetRoles()
+	shipped := harness.Must(s.admin.ListRoles(s.ctx, &pb.ListRolesRequest{Shipped: true, PageSize: 1000})).GetRoles()
 	if len(shipped) < 600 {
 		t.Errorf("got %d roles, want at least 600", len(shipped))
 	}
-	must(s.admin.DeleteRole(s.ctx, &pb.DeleteRoleRequest{RoleId: responseOf.GetId()}))(t)
+	harness.Must(s.admin.DeleteRole(s.ctx, &pb.DeleteRoleRequest{RoleId: responseOf.GetId()}))
 	_, err = s.admin.GetRole(s.ctx, &pb.GetRoleRequest{RoleId: responseOf.GetId()})
 	if status.Code(err) != codes.NotFound {
 		t.Error(err)
@@ -107,26 +108,26 @@ func TestAdmin_ResourceIsRegisteredAndForgotten(t *testing.T) {
 	s := openAdminSite(t)
 	id, _ := s.account(t, "runner")
 	group := &pb.Resource{Kind: "compute.instanceGroup", Id: "web"}
-	must(s.admin.RegisterResource(s.ctx, &pb.RegisterResourceRequest{Resource: group, Parent: s.folder(), ServiceAccountId: id}))(t)
+	harness.Must(s.admin.RegisterResource(s.ctx, &pb.RegisterResourceRequest{Resource: group, Parent: s.folder(), ServiceAccountId: id}))
 	want := &pb.PlacedResource{Resource: group, Parent: s.folder(), ServiceAccountId: id}
-	got := must(s.admin.GetResource(s.ctx, &pb.GetResourceRequest{Resource: group}))(t).GetResource()
+	got := harness.Must(s.admin.GetResource(s.ctx, &pb.GetResourceRequest{Resource: group})).GetResource()
 	if diff := cmp.Diff(want, got, protocmp.Transform()); diff != "" {
 		t.Error(diff)
 	}
-	listed := must(s.admin.ListResources(s.ctx, &pb.ListResourcesRequest{Parent: s.folder(), Kind: group.GetKind()}))(t).GetResources()
+	listed := harness.Must(s.admin.ListResources(s.ctx, &pb.ListResourcesRequest{Parent: s.folder(), Kind: group.GetKind()})).GetResources()
 	if diff := cmp.Diff([]*pb.PlacedResource{want}, listed, protocmp.Transform()); diff != "" {
 		t.Error(diff)
 	}
 	other, _ := s.account(t, "other")
-	must(s.admin.UpdateResource(s.ctx, &pb.UpdateResourceRequest{Resource: group, ServiceAccountId: other, Fields: []string{"service_account_id"}}))(t)
-	if got := must(s.admin.GetResource(s.ctx, &pb.GetResourceRequest{Resource: group}))(t).GetResource().GetServiceAccountId(); got != other {
+	harness.Must(s.admin.UpdateResource(s.ctx, &pb.UpdateResourceRequest{Resource: group, ServiceAccountId: other, Fields: []string{"service_account_id"}}))
+	if got := harness.Must(s.admin.GetResource(s.ctx, &pb.GetResourceRequest{Resource: group})).GetResource().GetServiceAccountId(); got != other {
 		t.Errorf("runs as %s, want %s", got, other)
 	}
 	_, err := s.admin.UpdateResource(s.ctx, &pb.UpdateResourceRequest{Resource: group, Fields: []string{"parent"}})
 	refused(t, err, "InvalidArgument INVALID_FIELD")
 	_, err = s.admin.UpdateResource(s.ctx, &pb.UpdateResourceRequest{Resource: group, ServiceAccountId: other})
 	refused(t, err, "InvalidArgument INVALID_FIELD")
-	must(s.admin.UnregisterResource(s.ctx, &pb.UnregisterResourceRequest{Resource: group}))(t)
+	harness.Must(s.admin.UnregisterResource(s.ctx, &pb.UnregisterResourceRequest{Resource: group}))
 	_, err = s.admin.GetResource(s.ctx, &pb.GetResourceRequest{Resource: group})
 	refused(t, err, "NotFound RESOURCE_NOT_FOUND")
 	_, err = s.admin.RegisterResource(s.ctx, &pb.RegisterResourceRequest{Resource: group})
@@ -139,19 +140,19 @@ func TestAdmin_ResourceIsRegisteredForAUser(t *testing.T) {
 	s := openAdminSite(t)
 	runner, _ := s.account(t, "runner")
 	service, ctx := s.account(t, "compute-service")
-	must(s.admin.AddRegistrar(s.ctx, &pb.AddRegistrarRequest{Registrar: &pb.Registrar{Service: "compute", ServiceAccountId: service}}))(t)
+	harness.Must(s.admin.AddRegistrar(s.ctx, &pb.AddRegistrarRequest{Registrar: &pb.Registrar{Service: "compute", ServiceAccountId: service}}))
 	owner := s.token(t, s.key)
 	r := &pb.RegisterResourceRequest{Resource: &pb.Resource{Kind: "compute.instanceGroup", Id: "web"}, Parent: s.folder(), ServiceAccountId: runner}
 	refused(t, errorOf(s.admin.RegisterResource(ctx, r)), "PermissionDenied PERMISSION_DENIED")
 	r.UserIamToken = owner
-	must(s.admin.RegisterResource(ctx, r))(t)
+	harness.Must(s.admin.RegisterResource(ctx, r))
 	other, _ := s.account(t, "other")
 	update := &pb.UpdateResourceRequest{Resource: r.GetResource(), ServiceAccountId: other, Fields: []string{"service_account_id"}}
 	refused(t, errorOf(s.admin.UpdateResource(ctx, update)), "PermissionDenied PERMISSION_DENIED")
 	update.UserIamToken = owner
-	must(s.admin.UpdateResource(ctx, update))(t)
+	harness.Must(s.admin.UpdateResource(ctx, update))
 
-	must(s.tokens.Revoke(s.ctx, &iamv1.RevokeIamTokenRequest{IamToken: owner}))(t)
+	harness.Must(s.tokens.Revoke(s.ctx, &iamv1.RevokeIamTokenRequest{IamToken: owner}))
 	r.Resource.Id = "second"
 	err := errorOf(s.admin.RegisterResource(ctx, r))
 	refused(t, err, "Unauthenticated TOKEN_REVOKED")
@@ -169,12 +170,12 @@ func TestAdmin_Registrars(t *testing.T) {
 	_, err := s.admin.RegisterResource(ctx, vm)
 	refused(t, err, "PermissionDenied NOT_REGISTRAR")
 	r := &pb.Registrar{Service: "compute", ServiceAccountId: id}
-	must(s.admin.AddRegistrar(s.ctx, &pb.AddRegistrarRequest{Registrar: r}))(t)
-	if got := must(s.admin.ListRegistrars(s.ctx, &pb.ListRegistrarsRequest{}))(t).GetRegistrars(); len(got) != 1 || !proto.Equal(got[0], r) {
+	harness.Must(s.admin.AddRegistrar(s.ctx, &pb.AddRegistrarRequest{Registrar: r}))
+	if got := harness.Must(s.admin.ListRegistrars(s.ctx, &pb.ListRegistrarsRequest{})).GetRegistrars(); len(got) != 1 || !proto.Equal(got[0], r) {
 		t.Errorf("listed %v, want %v", got, r)
 	}
-	must(s.admin.RegisterResource(ctx, vm))(t)
-	must(s.admin.RemoveRegistrar(s.ctx, &pb.RemoveRegistrarRequest{Registrar: r}))(t)
+	harness.Must(s.admin.RegisterResource(ctx, vm))
+	harness.Must(s.admin.RemoveRegistrar(s.ctx, &pb.RemoveRegistrarRequest{Registrar: r}))
 	_, err = s.admin.UnregisterResource(ctx, &pb.UnregisterResourceRequest{Resource: vm.GetResource()})
 	refused(t, err, "PermissionDenied NOT_REGISTRAR")
 }
@@ -183,20 +184,22 @@ func TestAdmin_BindingsOfAnyKind(t *testing.T) {
 	s := openAdminSite(t)
 	id, _ := s.account(t, "reader")
 	key := &pb.Resource{Kind: "kms.symmetricKey", Id: "k1"}
-	must(s.admin.RegisterResource(s.ctx, &pb.RegisterResourceRequest{Resource: key, Parent: s.folder()}))(t)
+	harness.Must(s.admin.RegisterResource(s.ctx, &pb.RegisterResourceRequest{Resource: key, Parent: s.folder()}))
 	b := &pb.AccessBinding{RoleId: "viewer", Subject: &pb.Subject{Type: "serviceAccount", Id: id}}
 	add := &pb.AccessBindingDelta{Action: pb.AccessBindingDelta_ACTION_ADD, AccessBinding: b}
 	remove := &pb.AccessBindingDelta{Action: pb.AccessBindingDelta_ACTION_REMOVE, AccessBinding: b}
 
-	changed := must(s.admin.UpdateAccessBindings(s.ctx, &pb.UpdateAccessBindingsRequest{Resource: key, AccessBindingDeltas: []*pb.AccessBindingDelta{add}}))(t)
+	changed := harness.Must(s.admin.UpdateAccessBindings(s.ctx, &pb.UpdateAccessBindingsRequest{
+		Resource: key, AccessBindingDeltas: []*pb.AccessBindingDelta{add},
+	}))
 	if diff := cmp.Diff([]*pb.AccessBindingDelta{add}, changed.GetEffectiveDeltas(), protocmp.Transform()); diff != "" {
 		t.Error(diff)
 	}
-	listed := must(s.admin.ListAccessBindings(s.ctx, &pb.ListAccessBindingsRequest{Resource: key}))(t)
+	listed := harness.Must(s.admin.ListAccessBindings(s.ctx, &pb.ListAccessBindingsRequest{Resource: key}))
 	if diff := cmp.Diff([]*pb.AccessBinding{b}, listed.GetAccessBindings(), protocmp.Transform()); diff != "" {
 		t.Error(diff)
 	}
-	set := must(s.admin.SetAccessBindings(s.ctx, &pb.SetAccessBindingsRequest{Resource: key}))(t)
+	set := harness.Must(s.admin.SetAccessBindings(s.ctx, &pb.SetAccessBindingsRequest{Resource: key}))
 	if diff := cmp.Diff([]*pb.AccessBindingDelta{remove}, set.GetEffectiveDeltas(), protocmp.Transform()); diff != "" {
 		t.Error(diff)
 	}
@@ -212,7 +215,7 @@ func TestAdmin_KeyMadeByTheClientGetsTokens(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	k := must(s.admin.AddKey(s.ctx, &pb.AddKeyRequest{ServiceAccountId: id, PublicKey: public}))(t)
+	k := harness.Must(s.admin.AddKey(s.ctx, &pb.AddKeyRequest{ServiceAccountId: id, PublicKey: public}))
 	if k.GetKeyAlgorithm() != "RSA_2048" || k.GetServiceAccountId() != id {
 		t.Error(k)
 	}
@@ -221,9 +224,9 @@ func TestAdmin_KeyMadeByTheClientGetsTokens(t *testing.T) {
 
 func TestAdmin_TokensOutliveARotation(t *testing.T) {
 	s := openAdminSite(t)
-	must(s.admin.RotateSigningKey(s.ctx, &pb.RotateSigningKeyRequest{}))(t)
-	must(s.admin.ListKinds(s.ctx, &pb.ListKindsRequest{}))(t)
-	must(s.admin.ListKinds(s.as(t, s.token(t, s.key)), &pb.ListKindsRequest{}))(t)
+	harness.Must(s.admin.RotateSigningKey(s.ctx, &pb.RotateSigningKeyRequest{}))
+	harness.Must(s.admin.ListKinds(s.ctx, &pb.ListKindsRequest{}))
+	harness.Must(s.admin.ListKinds(s.as(t, s.token(t, s.key)), &pb.ListKindsRequest{}))
 }
 
 // notesService returns a request that declares a small service.
@@ -240,15 +243,15 @@ func notesService() *pb.SetServiceRequest {
 
 func TestAdmin_CatalogueHasDeclaredServices(t *testing.T) {
 	s := openAdminSite(t)
-	must(s.admin.SetService(s.ctx, notesService()))(t)
-	source := must(s.admin.GetCatalogue(s.ctx, &pb.GetCatalogueRequest{}))(t).GetSource()
+	harness.Must(s.admin.SetService(s.ctx, notesService()))
+	source := harness.Must(s.admin.GetCatalogue(s.ctx, &pb.GetCatalogueRequest{})).GetSource()
 	_, got, _ := strings.Cut(string(source), "[services]\n")
 	want := `{"name":"notes","version":1,"kinds":{"notes.entry":{"plural":"entries","parents":["resource-manager.cloud"],"actions":{"read":"none"}}},` +
 		`"roles":{"notes.guest":{"includes":["notes.reader"]},"notes.reader":{"description":"reads","permissions":["notes.entries.read"]}}}` + "\n"
 	if got != want {
 		t.Errorf("got the services %s, want %s", got, want)
 	}
-	kinds := must(s.admin.ListKinds(s.ctx, &pb.ListKindsRequest{}))(t).GetKinds()
+	kinds := harness.Must(s.admin.ListKinds(s.ctx, &pb.ListKindsRequest{})).GetKinds()
 	i := slices.IndexFunc(kinds, func(k *pb.Kind) bool { return k.GetId() == "compute.instance" })
 	if i < 0 || kinds[i].GetPermissionPrefix() != "compute.instances" {
 		t.Error(kinds)
@@ -262,7 +265,7 @@ func TestAdmin_ReportsWhyWhoAndWhat(t *testing.T) {
 	who := &pb.Subject{Type: "serviceAccount", Id: id}
 	grant := &pb.Grant{Resource: s.folder(), AccessBinding: &pb.AccessBinding{RoleId: "viewer", Subject: who}}
 
-	why := must(s.admin.Why(s.ctx, &pb.WhyRequest{Subject: who, Permission: "compute.instances.get", Resource: s.folder()}))(t)
+	why := harness.Must(s.admin.Why(s.ctx, &pb.WhyRequest{Subject: who, Permission: "compute.instances.get", Resource: s.folder()}))
 	if diff := cmp.Diff([]*pb.Grant{grant}, why.GetGrants(), protocmp.Transform()); diff != "" || !why.GetAllowed() {
 		t.Error(diff)
 	}
@@ -270,15 +273,15 @@ func TestAdmin_ReportsWhyWhoAndWhat(t *testing.T) {
 		t.Error(path)
 	}
 	// Without a subject, the question is about the caller.
-	why = must(s.admin.Why(as, &pb.WhyRequest{Permission: "compute.instances.delete", Resource: s.folder()}))(t)
+	why = harness.Must(s.admin.Why(as, &pb.WhyRequest{Permission: "compute.instances.delete", Resource: s.folder()}))
 	if why.GetAllowed() || len(why.GetGrants()) > 0 {
 		t.Error(why)
 	}
-	subjects := must(s.admin.Who(s.ctx, &pb.WhoRequest{Permission: "compute.instances.get", Resource: s.folder()}))(t).GetSubjects()
+	subjects := harness.Must(s.admin.Who(s.ctx, &pb.WhoRequest{Permission: "compute.instances.get", Resource: s.folder()})).GetSubjects()
 	if !slices.ContainsFunc(subjects, func(m *pb.Subject) bool { return m.GetId() == id }) {
 		t.Error(subjects)
 	}
-	what := must(s.admin.What(as, &pb.WhatRequest{Resource: s.folder()}))(t).GetGrants()
+	what := harness.Must(s.admin.What(as, &pb.WhatRequest{Resource: s.folder()})).GetGrants()
 	if diff := cmp.Diff([]*pb.Grant{grant}, what, protocmp.Transform()); diff != "" {
 		t.Error(diff)
 	}

@@ -18,12 +18,13 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/audit"
 	core "github.com/pemba-authz/pemba/internal/iam"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// mustBeRecorded fails the test unless the audit trail has an event about the resource on, for a call
+// wantRecorded fails the test unless the audit trail has an event about the resource on, for a call
 // that was refused because the caller lacked permission.
-func (w *stage) mustBeRecorded(t *testing.T, permission string, on *pb.Resource) {
+func (w *stage) wantRecorded(t *testing.T, permission string, on *pb.Resource) {
 	t.Helper()
 	page, err := w.engine.Audit(t.Context(), audit.Query{Limit: 1, Match: func(r *audit.Record) bool {
 		var e core.Event
@@ -40,7 +41,7 @@ func (w *stage) auditEvents(t *testing.T, ctx context.Context, on *pb.Resource) 
 	t.Helper()
 	var all []map[string]any
 	for r := (&pb.ListAuditEventsRequest{Resource: on}); ; {
-		page := must(w.admin.ListAuditEvents(ctx, r))(t)
+		page := harness.Must(w.admin.ListAuditEvents(ctx, r))
 		for _, e := range page.GetEvents() {
 			text, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(e)
 			if err != nil {
@@ -62,7 +63,7 @@ func (w *stage) auditEvents(t *testing.T, ctx context.Context, on *pb.Resource) 
 func TestListAuditEvents_HasTheVendorsForm(t *testing.T) {
 	w := openStage(t, false)
 	ctx := metadata.AppendToOutgoingContext(w.ctx, "x-request-id", "request-1")
-	op := must(w.accounts.Create(ctx, &iamv1.CreateServiceAccountRequest{FolderId: w.FolderID, Name: "painter", Labels: map[string]string{"a": "b"}}))(t)
+	op := harness.Must(w.accounts.Create(ctx, &iamv1.CreateServiceAccountRequest{FolderId: w.FolderID, Name: "painter", Labels: map[string]string{"a": "b"}}))
 	id := response[*iamv1.ServiceAccount](t, op).GetId()
 	all := w.auditEvents(t, w.ctx, accountResource(id))
 	if len(all) != 1 {
@@ -110,7 +111,7 @@ func TestListAuditEvents_HasTheVendorsForm(t *testing.T) {
 func TestListAuditEvents_NamesTheSubjectOfARevokedToken(t *testing.T) {
 	w := openStage(t, false)
 	token := w.token(t, w.newKey(t, w.robot))
-	must(w.tokens.Revoke(t.Context(), &iamv1.RevokeIamTokenRequest{IamToken: token}))(t)
+	harness.Must(w.tokens.Revoke(t.Context(), &iamv1.RevokeIamTokenRequest{IamToken: token}))
 	for range 2 {
 		refused(t, errorOf(w.folders.Get(w.as(t, token), &resv1.GetFolderRequest{FolderId: w.FolderID})), "Unauthenticated TOKEN_REVOKED")
 	}
@@ -165,8 +166,8 @@ func TestAuditTrail_HasEscalations(t *testing.T) {
 	user := w.token(t, w.newKey(t, w.robot))
 	r := &pb.RegisterResourceRequest{Resource: resource("compute.instanceGroup", "web"), Parent: w.folder(), ServiceAccountId: w.AccountID, UserIamToken: user}
 	wantDenied(t, errorOf(w.admin.RegisterResource(ctx, r)), accounts+"use", accountResource(w.AccountID))
-	w.mustBeRecorded(t, accounts+"use", accountResource(w.AccountID))
-	must(w.tokens.Revoke(t.Context(), &iamv1.RevokeIamTokenRequest{IamToken: user}))(t)
+	w.wantRecorded(t, accounts+"use", accountResource(w.AccountID))
+	harness.Must(w.tokens.Revoke(t.Context(), &iamv1.RevokeIamTokenRequest{IamToken: user}))
 	refused(t, errorOf(w.admin.RegisterResource(ctx, r)), "Unauthenticated TOKEN_REVOKED")
 	all := w.auditEvents(t, w.ctx, accountResource(service))
 	e := all[len(all)-1]
@@ -180,15 +181,17 @@ func TestAuditTrail_HasEscalations(t *testing.T) {
 func TestAuditTrail_HasNoSecrets(t *testing.T) {
 	w := openStage(t, false)
 	private, public := sharedKey()
-	key := must(w.keys.Create(w.ctx, &iamv1.CreateKeyRequest{ServiceAccountId: w.robot}))(t)
-	apiKey := must(iamv1.NewApiKeyServiceClient(w.conn).Create(w.ctx, &iamv1.CreateApiKeyRequest{ServiceAccountId: w.robot}))(t)
-	accessKey := must(awscompatibility.NewAccessKeyServiceClient(w.conn).Create(w.ctx, &awscompatibility.CreateAccessKeyRequest{ServiceAccountId: w.robot}))(t)
+	key := harness.Must(w.keys.Create(w.ctx, &iamv1.CreateKeyRequest{ServiceAccountId: w.robot}))
+	apiKey := harness.Must(iamv1.NewApiKeyServiceClient(w.conn).Create(w.ctx, &iamv1.CreateApiKeyRequest{ServiceAccountId: w.robot}))
+	accessKey := harness.Must(awscompatibility.NewAccessKeyServiceClient(w.conn).Create(w.ctx, &awscompatibility.CreateAccessKeyRequest{
+		ServiceAccountId: w.robot,
+	}))
 	token := w.token(t, w.newKey(t, w.robot))
-	must(w.tokens.Revoke(w.ctx, &iamv1.RevokeIamTokenRequest{IamToken: token}))(t)
+	harness.Must(w.tokens.Revoke(w.ctx, &iamv1.RevokeIamTokenRequest{IamToken: token}))
 	_ = errorOf(w.folders.Get(w.as(t, token), &resv1.GetFolderRequest{FolderId: w.FolderID}))                  // refused
 	_ = errorOf(w.folders.Get(w.as(t, apiKey.GetSecret()), &resv1.GetFolderRequest{FolderId: w.FolderID}))     // refused
 	_ = errorOf(w.tokens.Revoke(w.ctx, &iamv1.RevokeIamTokenRequest{IamToken: "t1." + accessKey.GetSecret()})) // refused
-	must(w.admin.RotateSigningKey(w.ctx, &pb.RotateSigningKeyRequest{}))(t)
+	harness.Must(w.admin.RotateSigningKey(w.ctx, &pb.RotateSigningKeyRequest{}))
 	page, err := w.engine.Audit(t.Context(), audit.Query{})
 	if err != nil || !page.End {
 		t.Fatal(page, err)

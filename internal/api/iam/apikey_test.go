@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	core "github.com/pemba-authz/pemba/internal/iam"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
@@ -25,7 +26,7 @@ func TestAPIKeys_Lifecycle(t *testing.T) {
 	keys := iamv1.NewApiKeyServiceClient(s.conn)
 	id, _ := s.account(t, "robot")
 	until := timestamppb.New(time.Now().Add(time.Hour))
-	made := must(keys.Create(s.ctx, &iamv1.CreateApiKeyRequest{ServiceAccountId: id, Description: "first", ExpiresAt: until}))(t)
+	made := harness.Must(keys.Create(s.ctx, &iamv1.CreateApiKeyRequest{ServiceAccountId: id, Description: "first", ExpiresAt: until}))
 	key := made.GetApiKey()
 	if key.GetServiceAccountId() != id || key.GetDescription() != "first" || key.GetCreatedAt() == nil || !key.GetExpiresAt().AsTime().Equal(until.AsTime()) {
 		t.Errorf("made %v, want the fields of the request", key)
@@ -38,24 +39,24 @@ func TestAPIKeys_Lifecycle(t *testing.T) {
 	if !regexp.MustCompile(`^AQVN[A-Za-z0-9_-]{35,38}$`).MatchString(made.GetSecret()) {
 		t.Errorf("secret %s, want AQVN and 35 to 38 more characters", made.GetSecret())
 	}
-	op := must(keys.Update(s.ctx, &iamv1.UpdateApiKeyRequest{
+	op := harness.Must(keys.Update(s.ctx, &iamv1.UpdateApiKeyRequest{
 		ApiKeyId: key.GetId(), Description: "second", UpdateMask: &fieldmaskpb.FieldMask{Paths: []string{"description", "expires_at"}},
-	}))(t)
+	}))
 	if got := response[*iamv1.ApiKey](t, op); got.GetDescription() != "second" || got.GetExpiresAt() != nil ||
 		meta[*iamv1.UpdateApiKeyMetadata](t, op).GetApiKeyId() != key.GetId() {
 		t.Errorf("updated to %v, want the description second", got)
 	}
-	if got := must(keys.Get(s.ctx, &iamv1.GetApiKeyRequest{ApiKeyId: key.GetId()}))(t); got.GetMaskedSecret() != key.GetMaskedSecret() ||
+	if got := harness.Must(keys.Get(s.ctx, &iamv1.GetApiKeyRequest{ApiKeyId: key.GetId()})); got.GetMaskedSecret() != key.GetMaskedSecret() ||
 		got.GetDescription() != "second" {
 		t.Errorf("read %v, want the description second", got)
 	}
-	if got := must(keys.List(s.ctx, &iamv1.ListApiKeysRequest{ServiceAccountId: id}))(t); len(got.GetApiKeys()) != 1 {
+	if got := harness.Must(keys.List(s.ctx, &iamv1.ListApiKeysRequest{ServiceAccountId: id})); len(got.GetApiKeys()) != 1 {
 		t.Errorf("listed %v, want 1 key", got)
 	}
-	if got := must(keys.ListOperations(s.ctx, &iamv1.ListApiKeyOperationsRequest{ApiKeyId: key.GetId()}))(t); len(got.GetOperations()) != 2 {
+	if got := harness.Must(keys.ListOperations(s.ctx, &iamv1.ListApiKeyOperationsRequest{ApiKeyId: key.GetId()})); len(got.GetOperations()) != 2 {
 		t.Errorf("operations %v, want 2 operations", got)
 	}
-	op = must(keys.Delete(s.ctx, &iamv1.DeleteApiKeyRequest{ApiKeyId: key.GetId()}))(t)
+	op = harness.Must(keys.Delete(s.ctx, &iamv1.DeleteApiKeyRequest{ApiKeyId: key.GetId()}))
 	response[*emptypb.Empty](t, op)
 	_, err := keys.Get(s.ctx, &iamv1.GetApiKeyRequest{ApiKeyId: key.GetId()})
 	refused(t, err, "NotFound RESOURCE_NOT_FOUND")
@@ -74,26 +75,26 @@ func TestAPIKeys_CheckScopesAndExpiry(t *testing.T) {
 
 func TestAccess_AcceptsAPIKeys(t *testing.T) {
 	s := openAdminSite(t)
-	made := must(iamv1.NewApiKeyServiceClient(s.conn).Create(s.ctx, &iamv1.CreateApiKeyRequest{Scopes: []string{"yc.logging.write"}}))(t)
+	made := harness.Must(iamv1.NewApiKeyServiceClient(s.conn).Create(s.ctx, &iamv1.CreateApiKeyRequest{Scopes: []string{"yc.logging.write"}}))
 	secret := made.GetSecret()
-	caller := must(s.access.Authenticate(s.service, &pb.AuthenticateRequest{ApiKey: secret, Consistency: latestView()}))(t).GetCaller()
+	caller := harness.Must(s.access.Authenticate(s.service, &pb.AuthenticateRequest{ApiKey: secret, Consistency: latestView()})).GetCaller()
 	if caller.GetSubject().GetId() != s.AccountID || caller.GetKeyId() != made.GetApiKey().GetId() {
 		t.Errorf("caller %v, want the owner and the ID of the key", caller)
 	}
 	path := []*pb.Resource{s.folder()}
 	ask := &pb.AuthorizeRequest{Identity: &pb.AuthorizeRequest_ApiKey{ApiKey: secret}, Permission: "logging.records.write", ResourcePath: path, Explain: true}
-	if got := must(s.access.Authorize(s.service, ask))(t); got.GetDecision() != allowed || got.GetMissingScope() != nil || got.GetGrant() == nil {
+	if got := harness.Must(s.access.Authorize(s.service, ask)); got.GetDecision() != allowed || got.GetMissingScope() != nil || got.GetGrant() == nil {
 		t.Errorf("got %v, want allowed with a grant", got)
 	}
 	ask.Permission = "logging.records.read"
-	if got := must(s.access.Authorize(s.service, ask))(t); got.GetDecision() != denied ||
+	if got := harness.Must(s.access.Authorize(s.service, ask)); got.GetDecision() != denied ||
 		!slices.Equal(got.GetMissingScope().GetAnyOf(), []string{"pemba.services"}) {
 		t.Errorf("got %v, want the missing scope pemba.services", got)
 	}
-	got := must(s.access.BulkAuthorize(s.service, &pb.BulkAuthorizeRequest{
+	got := harness.Must(s.access.BulkAuthorize(s.service, &pb.BulkAuthorizeRequest{
 		Identity: &pb.BulkAuthorizeRequest_ApiKey{ApiKey: secret}, Explain: true,
 		Matrix: &pb.Matrix{Permissions: []string{"logging.records.write", "viewer"}, ResourcePaths: []*pb.ResourcePath{{Path: path}}},
-	}))(t).GetResults()
+	})).GetResults()
 	if len(got) != 2 || got[0].GetDecision() != allowed || got[1].GetDecision() != denied || got[1].GetMissingScope() == nil {
 		t.Errorf("got %v, want allowed, then denied with a missing scope", got)
 	}
@@ -118,7 +119,7 @@ func TestEscalation_ByAPIKeys(t *testing.T) {
 		}
 	}
 	until := timestamppb.New(time.Now().Add(time.Hour))
-	owners := must(keys.Create(w.ctx, &iamv1.CreateApiKeyRequest{Scopes: []string{"yc.logging.write"}, ExpiresAt: until}))(t)
+	owners := harness.Must(keys.Create(w.ctx, &iamv1.CreateApiKeyRequest{Scopes: []string{"yc.logging.write"}, ExpiresAt: until}))
 	update := func(r *iamv1.UpdateApiKeyRequest, field string) func(context.Context) error {
 		r.ApiKeyId, r.UpdateMask = owners.GetApiKey().GetId(), &fieldmaskpb.FieldMask{Paths: []string{field}}
 		return func(ctx context.Context) error { return errorOf(keys.Update(ctx, r)) }
@@ -135,9 +136,9 @@ func TestEscalation_ByAPIKeys(t *testing.T) {
 	})
 
 	// A token obtained by impersonation can neither create an API key nor widen the scopes of one.
-	mine := must(keys.Create(w.ctx, &iamv1.CreateApiKeyRequest{ServiceAccountId: w.robot, Scopes: []string{"yc.logging.write"}}))(t)
-	token := must(w.tokens.CreateForServiceAccount(w.ctx, &iamv1.CreateIamTokenForServiceAccountRequest{ServiceAccountId: w.robot}))(t)
-	must(w.bind(w.ctx, accountResource(w.robot), plusBinding("editor", "serviceAccount", w.robot)))(t)
+	mine := harness.Must(keys.Create(w.ctx, &iamv1.CreateApiKeyRequest{ServiceAccountId: w.robot, Scopes: []string{"yc.logging.write"}}))
+	token := harness.Must(w.tokens.CreateForServiceAccount(w.ctx, &iamv1.CreateIamTokenForServiceAccountRequest{ServiceAccountId: w.robot}))
+	harness.Must(w.bind(w.ctx, accountResource(w.robot), plusBinding("editor", "serviceAccount", w.robot)))
 	robot := w.as(t, token.GetIamToken())
 	refused(t, create("")(robot), "PermissionDenied IMPERSONATION_CHAIN")
 	refused(t, errorOf(keys.Update(robot, &iamv1.UpdateApiKeyRequest{ApiKeyId: mine.GetApiKey().GetId(), Scopes: []string{"pemba.services"}})),

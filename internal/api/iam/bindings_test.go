@@ -13,6 +13,7 @@ import (
 
 	core "github.com/pemba-authz/pemba/internal/iam"
 	"github.com/pemba-authz/pemba/internal/iam/catalogue"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // A bindingsClient calls the three access binding methods of any service.
@@ -92,8 +93,8 @@ func TestBindings_OfEveryKindAreListedSetAndUpdated(t *testing.T) {
 		} else {
 			response[*emptypb.Empty](t, op)
 		}
-		must(c.update(s.ctx, id, added("editor", "serviceAccount", other)))(t)
-		if got := must(c.list(s.ctx, id))(t); len(got.GetAccessBindings()) != 2 {
+		harness.Must(c.update(s.ctx, id, added("editor", "serviceAccount", other)))
+		if got := harness.Must(c.list(s.ctx, id)); len(got.GetAccessBindings()) != 2 {
 			t.Errorf("got %s: listed %v, want 2 bindings", k.kind, got)
 		}
 	}
@@ -107,14 +108,14 @@ func TestBindings_UpdateTellsWhatHadAnEffect(t *testing.T) {
 		{Action: access.AccessBindingAction_REMOVE, AccessBinding: binding("editor", "serviceAccount", robot)},
 		added("viewer", "system", "allAuthenticatedUsers"),
 	}}
-	op := must(s.folders.UpdateAccessBindings(s.ctx, r))(t)
+	op := harness.Must(s.folders.UpdateAccessBindings(s.ctx, r))
 	if got := response[*access.AccessBindingsOperationResult](t, op); len(got.GetEffectiveDeltas()) != 2 {
 		t.Errorf("got %v, want 2 effective deltas", got)
 	}
 	if got := meta[*access.UpdateAccessBindingsMetadata](t, op).GetResourceId(); got != s.FolderID {
 		t.Errorf("got %q, want %q", got, s.FolderID)
 	}
-	op = must(s.folders.SetAccessBindings(s.ctx, &access.SetAccessBindingsRequest{ResourceId: s.FolderID}))(t)
+	op = harness.Must(s.folders.SetAccessBindings(s.ctx, &access.SetAccessBindingsRequest{ResourceId: s.FolderID}))
 	got := response[*access.AccessBindingsOperationResult](t, op).GetEffectiveDeltas()
 	if len(got) != 2 || got[0].GetAction() != access.AccessBindingAction_REMOVE {
 		t.Errorf("got %v, want 2 deltas, the first a removal", got)
@@ -127,8 +128,8 @@ func TestBindings_OfOrganizationsAreAnsweredWithEmpty(t *testing.T) {
 	r := &access.UpdateAccessBindingsRequest{
 		ResourceId: s.OrganizationID, AccessBindingDeltas: []*access.AccessBindingDelta{added("viewer", "serviceAccount", robot)},
 	}
-	response[*emptypb.Empty](t, must(s.orgs.UpdateAccessBindings(s.ctx, r))(t))
-	if got := must(s.orgs.ListAccessBindings(s.ctx, &access.ListAccessBindingsRequest{ResourceId: s.OrganizationID}))(t); len(got.GetAccessBindings()) != 2 {
+	response[*emptypb.Empty](t, harness.Must(s.orgs.UpdateAccessBindings(s.ctx, r)))
+	if got := harness.Must(s.orgs.ListAccessBindings(s.ctx, &access.ListAccessBindingsRequest{ResourceId: s.OrganizationID})); len(got.GetAccessBindings()) != 2 {
 		t.Errorf("listed %v, want 2 bindings", got)
 	}
 }
@@ -137,9 +138,9 @@ func TestBindings_OfAccountsAndClouds(t *testing.T) {
 	s := open(t)
 	robot, _ := s.account(t, "robot")
 	deltas := []*access.AccessBindingDelta{added("viewer", "serviceAccount", robot)}
-	must(s.accounts.UpdateAccessBindings(s.ctx, &access.UpdateAccessBindingsRequest{ResourceId: s.AccountID, AccessBindingDeltas: deltas}))(t)
-	must(s.clouds.UpdateAccessBindings(s.ctx, &access.UpdateAccessBindingsRequest{ResourceId: s.CloudID, AccessBindingDeltas: deltas}))(t)
-	if got := must(s.accounts.ListAccessBindings(s.ctx, &access.ListAccessBindingsRequest{ResourceId: s.AccountID}))(t); len(got.GetAccessBindings()) != 1 {
+	harness.Must(s.accounts.UpdateAccessBindings(s.ctx, &access.UpdateAccessBindingsRequest{ResourceId: s.AccountID, AccessBindingDeltas: deltas}))
+	harness.Must(s.clouds.UpdateAccessBindings(s.ctx, &access.UpdateAccessBindingsRequest{ResourceId: s.CloudID, AccessBindingDeltas: deltas}))
+	if got := harness.Must(s.accounts.ListAccessBindings(s.ctx, &access.ListAccessBindingsRequest{ResourceId: s.AccountID})); len(got.GetAccessBindings()) != 1 {
 		t.Errorf("listed %v, want 1 binding", got)
 	}
 	// The service for accounts must not accept the ID of a folder.
@@ -178,7 +179,7 @@ func TestBindings_Refusals(t *testing.T) {
 func TestRoles_AreShown(t *testing.T) {
 	s := open(t)
 	_, ctx := s.account(t, "robot")
-	if got := must(s.roles.Get(ctx, &iamv1.GetRoleRequest{RoleId: "viewer"}))(t); got.GetId() != "viewer" || got.GetDescription() == "" {
+	if got := harness.Must(s.roles.Get(ctx, &iamv1.GetRoleRequest{RoleId: "viewer"})); got.GetId() != "viewer" || got.GetDescription() == "" {
 		t.Errorf("got %v, want the role viewer with a description", got)
 	}
 	_, err := s.roles.Get(ctx, &iamv1.GetRoleRequest{RoleId: "no.such.role"})
@@ -187,7 +188,7 @@ func TestRoles_AreShown(t *testing.T) {
 	}
 	n, page := 0, &iamv1.ListRolesRequest{PageSize: 300}
 	for {
-		got := must(s.roles.List(ctx, page))(t)
+		got := harness.Must(s.roles.List(ctx, page))
 		n += len(got.GetRoles())
 		page.PageToken = got.GetNextPageToken()
 		if page.PageToken == "" {
@@ -203,7 +204,7 @@ func TestAnalyzer_ListsTheBindingsOfASubject(t *testing.T) {
 	s := open(t)
 	robot, _ := s.account(t, "robot")
 	s.grant(t, "viewer", "serviceAccount", robot)
-	got := must(s.analyzer.ListSubjectAccessBindings(s.ctx, &iamv1.ListSubjectAccessBindingsRequest{SubjectId: robot, OrganizationId: s.OrganizationID}))(t)
+	got := harness.Must(s.analyzer.ListSubjectAccessBindings(s.ctx, &iamv1.ListSubjectAccessBindingsRequest{SubjectId: robot, OrganizationId: s.OrganizationID}))
 	if b := got.GetSubjectAccessBindings(); len(b) != 1 || b[0].GetRoleId() != "viewer" || b[0].GetSubjectId() != robot ||
 		b[0].GetResource().GetId() != s.FolderID || b[0].GetResource().GetType() != core.FolderKind {
 		t.Errorf("got %v, want the binding on the folder", got)

@@ -10,6 +10,7 @@ import (
 	resv1 "github.com/yandex-cloud/go-genproto/yandex/cloud/resourcemanager/v1"
 
 	core "github.com/pemba-authz/pemba/internal/iam"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
@@ -30,7 +31,7 @@ func (w *stage) run(t *testing.T, attempts []attempt) {
 	for _, a := range attempts {
 		t.Run(a.name, func(t *testing.T) {
 			wantDenied(t, a.call(a.mayNot), a.permission, a.on)
-			w.mustBeRecorded(t, a.permission, a.on)
+			w.wantRecorded(t, a.permission, a.on)
 			if err := a.call(a.may); err != nil {
 				t.Errorf("who may is refused, too: %v", err)
 			}
@@ -141,7 +142,7 @@ func TestEscalation_ByAccounts(t *testing.T) {
 		}, manager, creator, accounts + "reactivate", robot},
 	})
 	unused, _ := w.accountWith(t, "unused")
-	must(w.bind(w.ctx, accountResource(unused), plusBinding("iam.serviceAccounts.tokenCreator", "serviceAccount", w.robot)))(t)
+	harness.Must(w.bind(w.ctx, accountResource(unused), plusBinding("iam.serviceAccounts.tokenCreator", "serviceAccount", w.robot)))
 	w.run(t, []attempt{{"who creates tokens deletes the account", func(ctx context.Context) error {
 		return errorOf(w.accounts.Delete(ctx, &iamv1.DeleteServiceAccountRequest{ServiceAccountId: unused}))
 	}, manager, w.robotContext, accounts + "delete", accountResource(unused)}})
@@ -166,7 +167,7 @@ func TestEscalation_ByReplacingAnOwner(t *testing.T) {
 	if err := w.join(w.ctx, group, groupOwner); err != nil {
 		t.Fatal(err)
 	}
-	must(w.bind(w.ctx, w.cloud(), plusBinding(core.CloudOwner, "group", group)))(t)
+	harness.Must(w.bind(w.ctx, w.cloud(), plusBinding(core.CloudOwner, "group", group)))
 	_, members := w.accountWith(t, "members", roleGrant{"organization-manager.groups.admin", w.organization()})
 	token := func(id string) func(ctx context.Context) error {
 		return func(ctx context.Context) error {
@@ -200,18 +201,18 @@ func TestEscalation_ByRolesAndTheRest(t *testing.T) {
 	_, orgAdmin := w.accountWith(t, "org.admin", roleGrant{"admin", w.organization()}, roleGrant{"organization-manager.admin", w.organization()})
 	_, lord := w.accountWith(t, "lord", roleGrant{core.CloudOwner, w.cloud()})
 	_, viewer := w.accountWith(t, "viewer", roleGrant{"viewer", w.organization()})
-	maker := must(w.admin.CreateRole(w.ctx, &pb.CreateRoleRequest{
+	maker := harness.Must(w.admin.CreateRole(w.ctx, &pb.CreateRoleRequest{
 		OrganizationId: w.OrganizationID, Name: "maker", Permissions: []string{"iam.roles.create", "iam.roles.update", "compute.instances.get"},
-	}))(t).GetRole().GetId()
+	})).GetRole().GetId()
 	_, author := w.accountWith(t, "author", roleGrant{maker, w.organization()})
-	mine := must(w.admin.CreateRole(author,
-		&pb.CreateRoleRequest{OrganizationId: w.OrganizationID, Name: "mine", Permissions: []string{"compute.instances.get"}}))(t).GetRole().GetId()
-	wrecker := must(w.admin.CreateRole(w.ctx,
-		&pb.CreateRoleRequest{OrganizationId: w.OrganizationID, Name: "wrecker", Permissions: []string{"resource-manager.clouds.delete"}}))(t).GetRole().GetId()
-	folder := response[*resv1.Folder](t, must(w.folders.Create(w.ctx, &resv1.CreateFolderRequest{CloudId: w.CloudID, Name: "doomed"}))(t)).GetId()
-	deletion := must(w.folders.Delete(w.ctx, &resv1.DeleteFolderRequest{FolderId: folder}))(t)
-	cloud := response[*resv1.Cloud](t, must(w.clouds.Create(w.ctx, &resv1.CreateCloudRequest{OrganizationId: w.OrganizationID, Name: "doomed"}))(t)).GetId()
-	must(w.bind(w.ctx, w.cloud(), plusBinding("viewer", "serviceAccount", w.robot)))(t)
+	mine := harness.Must(w.admin.CreateRole(author,
+		&pb.CreateRoleRequest{OrganizationId: w.OrganizationID, Name: "mine", Permissions: []string{"compute.instances.get"}})).GetRole().GetId()
+	wrecker := harness.Must(w.admin.CreateRole(w.ctx,
+		&pb.CreateRoleRequest{OrganizationId: w.OrganizationID, Name: "wrecker", Permissions: []string{"resource-manager.clouds.delete"}})).GetRole().GetId()
+	folder := response[*resv1.Folder](t, harness.Must(w.folders.Create(w.ctx, &resv1.CreateFolderRequest{CloudId: w.CloudID, Name: "doomed"}))).GetId()
+	deletion := harness.Must(w.folders.Delete(w.ctx, &resv1.DeleteFolderRequest{FolderId: folder}))
+	cloud := response[*resv1.Cloud](t, harness.Must(w.clouds.Create(w.ctx, &resv1.CreateCloudRequest{OrganizationId: w.OrganizationID, Name: "doomed"}))).GetId()
+	harness.Must(w.bind(w.ctx, w.cloud(), plusBinding("viewer", "serviceAccount", w.robot)))
 	w.run(t, []attempt{
 		{"a custom role of what its author lacks", func(ctx context.Context) error {
 			return errorOf(w.admin.CreateRole(ctx,

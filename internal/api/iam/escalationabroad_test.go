@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	core "github.com/pemba-authz/pemba/internal/iam"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
@@ -58,10 +59,10 @@ func TestEscalation_AcrossOrganizations(t *testing.T) {
 	wantDenied(t, errorOf(w.clouds.Create(w.ctx, &resv1.CreateCloudRequest{OrganizationId: there.organization, Name: "x"})),
 		clouds+"create", resource(core.OrganizationKind, there.organization))
 	refused(t, errorOf(w.admin.GetRole(w.ctx, &pb.GetRoleRequest{RoleId: there.role})), "NotFound RESOURCE_NOT_FOUND")
-	if got := must(w.orgs.List(w.ctx, &orgv1.ListOrganizationsRequest{}))(t).GetOrganizations(); len(got) != 1 {
+	if got := harness.Must(w.orgs.List(w.ctx, &orgv1.ListOrganizationsRequest{})).GetOrganizations(); len(got) != 1 {
 		t.Errorf("listed %v, want 1 organization", got)
 	}
-	if got := must(w.clouds.List(w.ctx, &resv1.ListCloudsRequest{}))(t).GetClouds(); len(got) != 1 {
+	if got := harness.Must(w.clouds.List(w.ctx, &resv1.ListCloudsRequest{})).GetClouds(); len(got) != 1 {
 		t.Errorf("listed %v, want 1 cloud", got)
 	}
 }
@@ -69,16 +70,16 @@ func TestEscalation_AcrossOrganizations(t *testing.T) {
 // A service cannot register a resource that replaces, or is placed inside, someone else's resource.
 func TestEscalation_ByRegisteringResources(t *testing.T) {
 	w := openStage(t, false)
-	second := response[*resv1.Folder](t, must(w.folders.Create(w.ctx, &resv1.CreateFolderRequest{CloudId: w.CloudID, Name: "second"}))(t)).GetId()
+	second := response[*resv1.Folder](t, harness.Must(w.folders.Create(w.ctx, &resv1.CreateFolderRequest{CloudId: w.CloudID, Name: "second"}))).GetId()
 	in := resource(core.FolderKind, second)
 	vm := resource("compute.instance", "vm")
 	_, owner := w.accountWith(t, "folder-admin", roleGrant{"compute.admin", in}, roleGrant{"admin", in})
 	refused(t, errorOf(w.admin.RegisterResource(owner, &pb.RegisterResourceRequest{Resource: vm, Parent: in})), "PermissionDenied NOT_REGISTRAR")
 	_, ctx := w.computeRegistrar(t, "computer")
-	must(w.admin.RegisterResource(w.ctx, &pb.RegisterResourceRequest{Resource: vm, Parent: w.folder()}))(t)
+	harness.Must(w.admin.RegisterResource(w.ctx, &pb.RegisterResourceRequest{Resource: vm, Parent: w.folder()}))
 	refused(t, errorOf(w.admin.UnregisterResource(owner, &pb.UnregisterResourceRequest{Resource: vm})), "PermissionDenied NOT_REGISTRAR")
 	refused(t, errorOf(w.admin.RegisterResource(ctx, &pb.RegisterResourceRequest{Resource: vm, Parent: in})), "AlreadyExists RESOURCE_EXISTS")
-	must(w.admin.RegisterResource(ctx, &pb.RegisterResourceRequest{Resource: resource("compute.instance", "vm2"), Parent: in}))(t)
+	harness.Must(w.admin.RegisterResource(ctx, &pb.RegisterResourceRequest{Resource: resource("compute.instance", "vm2"), Parent: in}))
 	for _, r := range []*pb.Resource{
 		resource(core.FolderKind, "f"), resource(core.CloudKind, "c"), resource(core.OrganizationKind, "o"), resource(core.ServiceAccountKind, "a"),
 		resource(core.KeyKind, "k"), resource(core.GroupKind, "g"), resource(core.RoleKind, "r"), resource("iam.resource", "x"), resource("compute.spaceship", "x"),
@@ -98,7 +99,7 @@ func TestEscalation_ByRegisteringResources(t *testing.T) {
 	refused(t, errorOf(w.admin.RegisterResource(ctx, &pb.RegisterResourceRequest{
 		Resource: resource("compute.instanceGroup", "g"), Parent: in, ServiceAccountId: w.robot,
 	})), "PermissionDenied PERMISSION_DENIED")
-	must(w.bind(w.ctx, accountResource(w.robot), plusBinding("iam.serviceAccounts.user", "system", "allAuthenticatedUsers")))(t)
+	harness.Must(w.bind(w.ctx, accountResource(w.robot), plusBinding("iam.serviceAccounts.user", "system", "allAuthenticatedUsers")))
 	refused(t, errorOf(w.admin.RegisterResource(ctx, &pb.RegisterResourceRequest{
 		Resource: resource("compute.instanceGroup", "g"), Parent: in, ServiceAccountId: w.robot,
 	})), "FailedPrecondition OTHER_FOLDER")
@@ -118,7 +119,7 @@ func TestEscalation_ByRegisteringResources(t *testing.T) {
 // IDs are plain data. No ID may be interpreted as tuple syntax or as the name of another object.
 func TestEscalation_ByIDs(t *testing.T) {
 	w := openStage(t, false)
-	must(w.bind(w.ctx, w.folder(), plusBinding("viewer", "serviceAccount", w.robot)))(t)
+	harness.Must(w.bind(w.ctx, w.folder(), plusBinding("viewer", "serviceAccount", w.robot)))
 	long := strings.Repeat("i", 1000)
 	for _, s := range [][2]string{
 		{"serviceAccount", "*"}, {"serviceAccount", w.robot + "#member"}, {"serviceAccount", "a b"}, {"serviceAccount", "a\nb"}, {"serviceAccount", "\x00"},
@@ -155,7 +156,7 @@ func TestEscalation_ByIDs(t *testing.T) {
 			&pb.AuthorizeRequest{Identity: &pb.AuthorizeRequest_Subject{Subject: who}, Permission: permission, ResourcePath: path, Consistency: latestView()})
 	}
 	robot := &pb.Subject{Type: "serviceAccount", Id: w.robot}
-	if got := must(ask(robot, "viewer", w.folder()))(t); got.GetDecision() != allowed {
+	if got := harness.Must(ask(robot, "viewer", w.folder())); got.GetDecision() != allowed {
 		t.Fatal(got)
 	}
 	for _, permission := range []string{"parent", "user", "r.viewer", "r.admin", "c.x0", "", "account", "compute_instances.get", long} {
@@ -203,7 +204,7 @@ func TestEscalation_ByPageTokens(t *testing.T) {
 	w := openStage(t, false)
 	reader, ctx := w.accountWith(t, "reader", roleGrant{"viewer", w.folder()})
 	r := &iamv1.ListServiceAccountsRequest{FolderId: w.FolderID, PageSize: 1}
-	token := must(w.accounts.List(ctx, r))(t).GetNextPageToken()
+	token := harness.Must(w.accounts.List(ctx, r)).GetNextPageToken()
 	next := func(token string) error {
 		return errorOf(w.accounts.List(ctx, &iamv1.ListServiceAccountsRequest{FolderId: w.FolderID, PageSize: 1, PageToken: token}))
 	}
@@ -217,12 +218,12 @@ func TestEscalation_ByPageTokens(t *testing.T) {
 			t.Errorf("letter %d may be another: got %v, want InvalidArgument", i, next(string(forged)))
 		}
 	}
-	other := response[*resv1.Folder](t, must(w.folders.Create(w.ctx, &resv1.CreateFolderRequest{CloudId: w.CloudID, Name: "other"}))(t)).GetId()
+	other := response[*resv1.Folder](t, harness.Must(w.folders.Create(w.ctx, &resv1.CreateFolderRequest{CloudId: w.CloudID, Name: "other"}))).GetId()
 	refused(t, errorOf(w.accounts.List(w.ctx, &iamv1.ListServiceAccountsRequest{FolderId: other, PageToken: token})), "InvalidArgument INVALID_FIELD")
 	refused(t, errorOf(w.folders.List(w.ctx, &resv1.ListFoldersRequest{CloudId: w.CloudID, PageToken: token})), "InvalidArgument INVALID_FIELD")
 	refused(t, errorOf(w.accounts.List(ctx, &iamv1.ListServiceAccountsRequest{FolderId: w.FolderID, Filter: `name="robot"`, PageToken: token})),
 		"InvalidArgument INVALID_FIELD")
-	must(w.bind(w.ctx, w.folder(), minusBinding("viewer", "serviceAccount", reader)))(t)
+	harness.Must(w.bind(w.ctx, w.folder(), minusBinding("viewer", "serviceAccount", reader)))
 	wantDenied(t, next(token), accounts+"list", w.folder())
 }
 
@@ -230,7 +231,7 @@ func TestEscalation_ByPageTokens(t *testing.T) {
 func TestEscalation_ByMovesAndLists(t *testing.T) {
 	w := openStage(t, false)
 	there := w.neighbour(t)
-	created := must(w.folders.Create(w.ctx, &resv1.CreateFolderRequest{CloudId: w.CloudID, Name: "second"}))(t)
+	created := harness.Must(w.folders.Create(w.ctx, &resv1.CreateFolderRequest{CloudId: w.CloudID, Name: "second"}))
 	second := resource(core.FolderKind, response[*resv1.Folder](t, created).GetId())
 	vm := resource("compute.instance", w.registered(t, "compute.instance"))
 	thief, thiefContext := w.accountWith(t, "thief", roleGrant{"admin", second})
@@ -243,24 +244,24 @@ func TestEscalation_ByMovesAndLists(t *testing.T) {
 	refused(t, move(there.ctx, there.folder, ""), "PermissionDenied NOT_REGISTRAR")
 	wantDenied(t, move(registrar, second.GetId(), thiefToken), folders+updateOfBindings, w.folder())
 	wantDenied(t, move(registrar, there.folder, ""), folders+updateOfBindings, resource(core.FolderKind, there.folder))
-	must(w.bind(there.ctx, resource(core.FolderKind, there.folder), plusBinding("admin", "system", "allAuthenticatedUsers")))(t)
+	harness.Must(w.bind(there.ctx, resource(core.FolderKind, there.folder), plusBinding("admin", "system", "allAuthenticatedUsers")))
 	refused(t, move(registrar, there.folder, ""), "InvalidArgument INVALID_FIELD")
 
 	owner := &pb.Subject{Type: "serviceAccount", Id: w.AccountID}
 	const listBindings = "compute.instances.listAccessBindings"
-	decision := must(w.access.Authorize(w.service, &pb.AuthorizeRequest{
+	decision := harness.Must(w.access.Authorize(w.service, &pb.AuthorizeRequest{
 		Identity: &pb.AuthorizeRequest_Subject{Subject: owner}, Permission: "viewer", ResourcePath: []*pb.Resource{vm}, Consistency: latestView(),
-	}))(t)
+	}))
 	past := &pb.PastDecision{Token: decision.GetToken(), Time: timestamppb.Now()}
 	for _, ctx := range []context.Context{thiefContext, there.ctx} {
 		list := &pb.ListAllowedResourcesRequest{Permission: "viewer", Kind: vm.GetKind(), Parent: w.organization()}
-		if got := must(w.admin.ListAllowedResources(ctx, list))(t); len(got.GetResources()) > 0 {
+		if got := harness.Must(w.admin.ListAllowedResources(ctx, list)); len(got.GetResources()) > 0 {
 			t.Errorf("got the list %v, want an empty one", got)
 		}
 		list.Subject = owner
 		wantDenied(t, errorOf(w.admin.ListAllowedResources(ctx, list)), listBindings, w.organization())
 		why := &pb.WhyRequest{Permission: "viewer", Resource: vm}
-		if got := must(w.admin.Why(ctx, why))(t); len(got.GetSmallestRoles()) > 0 || len(got.GetResourcePath()) != 1 {
+		if got := harness.Must(w.admin.Why(ctx, why)); len(got.GetSmallestRoles()) > 0 || len(got.GetResourcePath()) != 1 {
 			t.Errorf("got %v, want neither roles nor ancestors", got)
 		}
 		why.Decision = past
@@ -273,7 +274,7 @@ func TestEscalation_ByMovesAndLists(t *testing.T) {
 	}
 	why := &pb.WhyRequest{Subject: owner, Permission: "viewer", Resource: vm, Decision: past}
 	wantDenied(t, errorOf(w.admin.Why(thiefContext, why)), listBindings, vm)
-	if got := must(w.admin.Why(w.ctx, why))(t); got.GetResourcePath()[1].GetId() != w.FolderID {
+	if got := harness.Must(w.admin.Why(w.ctx, why)); got.GetResourcePath()[1].GetId() != w.FolderID {
 		t.Errorf("got %v, want the path of the past decision", got)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	resv1 "github.com/yandex-cloud/go-genproto/yandex/cloud/resourcemanager/v1"
 
 	core "github.com/pemba-authz/pemba/internal/iam"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
@@ -18,7 +19,7 @@ func TestEscalation_ByTheOwnerOfAnotherOrganization(t *testing.T) {
 	w := openStage(t, false)
 	there := w.neighbour(t)
 	_, public := sharedKey()
-	doomed := must(w.admin.CreateOrganization(w.ctx, &pb.CreateOrganizationRequest{Name: "doomed", PublicKey: public}))(t).GetOrganizationId()
+	doomed := harness.Must(w.admin.CreateOrganization(w.ctx, &pb.CreateOrganizationRequest{Name: "doomed", PublicKey: public})).GetOrganizationId()
 	vm := &pb.RegisterResourceRequest{Resource: resource("compute.instance", "vm"), Parent: resource(core.FolderKind, there.folder)}
 	refused(t, errorOf(w.admin.RegisterResource(there.ctx, vm)), "PermissionDenied NOT_REGISTRAR")
 	w.run(t, []attempt{
@@ -63,16 +64,16 @@ func TestEscalation_ByTheOwnerOfAnotherOrganization(t *testing.T) {
 			return errorOf(w.admin.ListUsers(ctx, &pb.ListUsersRequest{OrganizationId: w.OrganizationID}))
 		}, w.ctx, there.ctx, "organization-manager.users.list", w.organization()},
 	})
-	must(w.admin.SetAccountScopes(w.ctx, &pb.SetAccountScopesRequest{ServiceAccountId: w.robot, Scopes: []string{"check"}}))(t)
+	harness.Must(w.admin.SetAccountScopes(w.ctx, &pb.SetAccountScopesRequest{ServiceAccountId: w.robot, Scopes: []string{"check"}}))
 	_, err := w.admin.ListAccountScopes(there.ctx, &pb.ListAccountScopesRequest{OrganizationId: w.OrganizationID})
 	wantDenied(t, err, "iam.serviceAccounts.list", w.organization())
-	scoped := must(w.admin.ListAccountScopes(there.ctx, &pb.ListAccountScopesRequest{OrganizationId: there.organization}))(t).GetAccounts()
+	scoped := harness.Must(w.admin.ListAccountScopes(there.ctx, &pb.ListAccountScopesRequest{OrganizationId: there.organization})).GetAccounts()
 	if len(scoped) != 1 || scoped[0].GetServiceAccountId() != there.account {
 		t.Errorf("listed %v, want only the account of the caller's organization", scoped)
 	}
 	// Conversely, an operator has no role in the other organization.
 	wantDenied(t, errorOf(w.folders.Get(w.ctx, &resv1.GetFolderRequest{FolderId: there.folder})), folders+"get", resource(core.FolderKind, there.folder))
-	if got := must(w.orgs.List(there.ctx, &orgv1.ListOrganizationsRequest{}))(t).GetOrganizations(); len(got) != 1 || got[0].GetId() != there.organization {
+	if got := harness.Must(w.orgs.List(there.ctx, &orgv1.ListOrganizationsRequest{})).GetOrganizations(); len(got) != 1 || got[0].GetId() != there.organization {
 		t.Errorf("listed %v, want only the caller's organization", got)
 	}
 }
@@ -83,7 +84,7 @@ func TestEscalation_ByCreatingAnOrganizationWithATokenFromImpersonation(t *testi
 	w := openStage(t, false)
 	_, public := sharedKey()
 	operator, _ := w.accountWith(t, "operator", roleGrant{core.OrganizationOwner, w.organization()})
-	token := must(w.tokens.CreateForServiceAccount(w.ctx, &iamv1.CreateIamTokenForServiceAccountRequest{ServiceAccountId: operator}))(t).GetIamToken()
+	token := harness.Must(w.tokens.CreateForServiceAccount(w.ctx, &iamv1.CreateIamTokenForServiceAccountRequest{ServiceAccountId: operator})).GetIamToken()
 	refused(t, errorOf(w.admin.CreateOrganization(w.as(t, token), &pb.CreateOrganizationRequest{Name: "three", PublicKey: public})),
 		"PermissionDenied IMPERSONATION_CHAIN")
 }

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	core "github.com/pemba-authz/pemba/internal/iam"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
@@ -21,27 +22,27 @@ import (
 // owner. Each must succeed while another owner remains, and fail for the last owner.
 func TestEscalation_LeavesAnOwner(t *testing.T) {
 	w := openStage(t, false)
-	folder := response[*resv1.Folder](t, must(w.folders.Create(w.ctx, &resv1.CreateFolderRequest{CloudId: w.CloudID, Name: "second"}))(t)).GetId()
+	folder := response[*resv1.Folder](t, harness.Must(w.folders.Create(w.ctx, &resv1.CreateFolderRequest{CloudId: w.CloudID, Name: "second"}))).GetId()
 	inSecond := func(name string) string {
-		op := must(w.accounts.Create(w.ctx, &iamv1.CreateServiceAccountRequest{FolderId: folder, Name: name}))(t)
+		op := harness.Must(w.accounts.Create(w.ctx, &iamv1.CreateServiceAccountRequest{FolderId: folder, Name: name}))
 		return response[*iamv1.ServiceAccount](t, op).GetId()
 	}
 	last := inSecond("last")
-	must(w.bind(w.ctx, w.cloud(), plusBinding(core.CloudOwner, "serviceAccount", last)))(t)
+	harness.Must(w.bind(w.ctx, w.cloud(), plusBinding(core.CloudOwner, "serviceAccount", last)))
 	lord := w.as(t, w.token(t, w.newKey(t, last)))
 	group := w.group(t, "owners")
 	if err := w.join(w.ctx, group, w.robot); err != nil {
 		t.Fatal(err)
 	}
-	must(w.bind(lord, w.cloud(), plusBinding(core.CloudOwner, "group", group)))(t)
+	harness.Must(w.bind(lord, w.cloud(), plusBinding(core.CloudOwner, "group", group)))
 	// After this, the cloud is owned only by one account and by a group.
-	must(w.bind(lord, w.cloud(), minusBinding(core.CloudOwner, "serviceAccount", w.AccountID)))(t)
+	harness.Must(w.bind(lord, w.cloud(), minusBinding(core.CloudOwner, "serviceAccount", w.AccountID)))
 	expiring := func() error {
 		return errorOf(w.accounts.Update(lord, &iamv1.UpdateServiceAccountRequest{
 			ServiceAccountId: last, ExpiresAt: timestamppb.New(time.Now().Add(time.Hour)), UpdateMask: &fieldmaskpb.FieldMask{Paths: []string{"expires_at"}},
 		}))
 	}
-	must(w.bind(w.ctx, w.cloud(), plusBinding("admin", "serviceAccount", last)))(t)
+	harness.Must(w.bind(w.ctx, w.cloud(), plusBinding("admin", "serviceAccount", last)))
 	ways := map[string]func() error{
 		"revoke": func() error {
 			return errorOf(w.bind(lord, w.cloud(), minusBinding(core.CloudOwner, "serviceAccount", last)))
@@ -71,11 +72,11 @@ func TestEscalation_LeavesAnOwner(t *testing.T) {
 		}
 	}
 	rival, _ := w.accountWith(t, "rival")
-	must(w.bind(lord, w.cloud(), plusBinding(core.CloudOwner, "serviceAccount", rival)))(t)
+	harness.Must(w.bind(lord, w.cloud(), plusBinding(core.CloudOwner, "serviceAccount", rival)))
 	if err := expiring(); err != nil {
 		t.Errorf("with another owner: %v", err)
 	}
-	must(w.bind(lord, w.cloud(), minusBinding(core.CloudOwner, "serviceAccount", last)))(t)
+	harness.Must(w.bind(lord, w.cloud(), minusBinding(core.CloudOwner, "serviceAccount", last)))
 
 	// The organization must keep its last owner too.
 	_, err := w.accounts.Delete(w.ctx, &iamv1.DeleteServiceAccountRequest{ServiceAccountId: w.AccountID})
@@ -90,12 +91,12 @@ func TestEscalation_LeavesAnOwner(t *testing.T) {
 func TestEscalation_LeavesAnOwnerWhoIsAUser(t *testing.T) {
 	w := openStage(t, false)
 	ann := w.user(t, "ann")
-	must(w.bind(w.ctx, w.cloud(), plusBinding(core.CloudOwner, "userAccount", ann), minusBinding(core.CloudOwner, "serviceAccount", w.AccountID)))(t)
+	harness.Must(w.bind(w.ctx, w.cloud(), plusBinding(core.CloudOwner, "userAccount", ann), minusBinding(core.CloudOwner, "serviceAccount", w.AccountID)))
 	_, err := w.members.DeleteMembership(w.ctx, &orgv1.DeleteMembershipRequest{OrganizationId: w.OrganizationID, SubjectId: ann})
 	// The caller owns the organization but not the cloud.
 	wantDenied(t, err, core.CloudOwner, w.cloud())
 	bob := w.user(t, "bob")
-	must(w.members.DeleteMembership(w.ctx, &orgv1.DeleteMembershipRequest{OrganizationId: w.OrganizationID, SubjectId: bob}))(t)
+	harness.Must(w.members.DeleteMembership(w.ctx, &orgv1.DeleteMembershipRequest{OrganizationId: w.OrganizationID, SubjectId: bob}))
 }
 
 // If the last two owners revoke each other's ownership at the same time, one of the calls must fail.
@@ -103,7 +104,7 @@ func TestEscalation_RacingRevocationsOfTheLastTwoOwners(t *testing.T) {
 	w := openStage(t, false)
 	one, oneContext := w.accountWith(t, "one", roleGrant{core.CloudOwner, w.cloud()})
 	two, twoContext := w.accountWith(t, "two", roleGrant{core.CloudOwner, w.cloud()})
-	must(w.bind(w.ctx, w.cloud(), minusBinding(core.CloudOwner, "serviceAccount", w.AccountID)))(t)
+	harness.Must(w.bind(w.ctx, w.cloud(), minusBinding(core.CloudOwner, "serviceAccount", w.AccountID)))
 	const rounds = 40
 	lost := map[string]int{}
 	for range rounds {
@@ -132,7 +133,7 @@ func TestEscalation_RacingRevocationsOfTheLastTwoOwners(t *testing.T) {
 			lost[codeOf(err)]++
 		}
 		again := map[string]context.Context{one: oneContext, two: twoContext}[left[0]]
-		must(w.bind(again, w.cloud(), plusBinding(core.CloudOwner, "serviceAccount", one), plusBinding(core.CloudOwner, "serviceAccount", two)))(t)
+		harness.Must(w.bind(again, w.cloud(), plusBinding(core.CloudOwner, "serviceAccount", one), plusBinding(core.CloudOwner, "serviceAccount", two)))
 	}
 	for code := range lost {
 		if code != "OK" && code != "PermissionDenied" && code != "FailedPrecondition" {
@@ -148,7 +149,7 @@ func TestEscalation_RacingSuspensionAndRevocation(t *testing.T) {
 	w := openStage(t, false)
 	one, oneContext := w.accountWith(t, "one", roleGrant{core.CloudOwner, w.cloud()})
 	two, twoContext := w.accountWith(t, "two", roleGrant{core.CloudOwner, w.cloud()})
-	must(w.bind(w.ctx, w.cloud(), plusBinding("admin", "serviceAccount", w.AccountID), minusBinding(core.CloudOwner, "serviceAccount", w.AccountID)))(t)
+	harness.Must(w.bind(w.ctx, w.cloud(), plusBinding("admin", "serviceAccount", w.AccountID), minusBinding(core.CloudOwner, "serviceAccount", w.AccountID)))
 	for range 25 {
 		var wg sync.WaitGroup
 		var revoked, suspended error
@@ -163,16 +164,16 @@ func TestEscalation_RacingSuspensionAndRevocation(t *testing.T) {
 			t.Fatalf("revoking returned %v and suspending %v, want exactly one error", revoked, suspended)
 		}
 		if revoked == nil {
-			must(w.bind(oneContext, w.cloud(), plusBinding(core.CloudOwner, "serviceAccount", two)))(t)
+			harness.Must(w.bind(oneContext, w.cloud(), plusBinding(core.CloudOwner, "serviceAccount", two)))
 		} else {
-			must(w.accounts.Reactivate(twoContext, &iamv1.ReactivateServiceAccountRequest{ServiceAccountId: one}))(t)
+			harness.Must(w.accounts.Reactivate(twoContext, &iamv1.ReactivateServiceAccountRequest{ServiceAccountId: one}))
 		}
 	}
 }
 
 func (w *stage) ownersOf(t *testing.T, on *pb.Resource) (ids []string) {
 	t.Helper()
-	for _, b := range must(w.admin.ListAccessBindings(w.ctx, &pb.ListAccessBindingsRequest{Resource: on}))(t).GetAccessBindings() {
+	for _, b := range harness.Must(w.admin.ListAccessBindings(w.ctx, &pb.ListAccessBindingsRequest{Resource: on})).GetAccessBindings() {
 		if b.GetRoleId() == core.CloudOwner {
 			ids = append(ids, b.GetSubject().GetId())
 		}
@@ -187,7 +188,7 @@ func TestEscalation_StrictlyNobodyGrantsMoreThanTheyHold(t *testing.T) {
 	_, iamAdmin := w.accountWith(t, "iam.admin", roleGrant{"iam.admin", w.folder()})
 	_, admin := w.accountWith(t, "admin", roleGrant{"admin", w.folder()})
 	group := w.group(t, "computers")
-	must(w.bind(w.ctx, w.folder(), plusBinding("compute.editor", "group", group)))(t)
+	harness.Must(w.bind(w.ctx, w.folder(), plusBinding("compute.editor", "group", group)))
 	_, keeper := w.accountWith(t, "keeper", roleGrant{"organization-manager.groups.memberAdmin", resource(core.GroupKind, group)})
 	for role, grants := range map[string]bool{
 		"iam.serviceAccounts.user": true, "iam.editor": true, "compute.editor": false, "editor": false, "admin": false, "viewer": false,

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 
 	core "github.com/pemba-authz/pemba/internal/iam"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -167,7 +168,7 @@ func TestEscalation_IntoTheReservedTenant(t *testing.T) {
 			t.Errorf("%s of another tenant: got %s, want anything but %s", name, got, reserved)
 		}
 	}
-	listed := must(pembav1.NewTenantServiceClient(w.conn).ListTenants(w.service, &pembav1.ListTenantsRequest{}))(t)
+	listed := harness.Must(pembav1.NewTenantServiceClient(w.conn).ListTenants(w.service, &pembav1.ListTenantsRequest{}))
 	if slices.ContainsFunc(listed.GetTenants(), func(x *pembav1.Tenant) bool { return x.GetName() == core.Tenant }) {
 		t.Error("the tenant is listed: ", listed)
 	}

@@ -24,6 +24,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pemba-authz/pemba/internal/iam/credential"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
@@ -171,7 +172,7 @@ func TestEscalation_ByTokens(t *testing.T) {
 			t.Errorf("%.10q: got %s, want Unauthenticated", none, code)
 		}
 	}
-	must(w.tokens.Revoke(deadline(t), &iamv1.RevokeIamTokenRequest{IamToken: token}))(t)
+	harness.Must(w.tokens.Revoke(deadline(t), &iamv1.RevokeIamTokenRequest{IamToken: token}))
 	refused(t, w.whoami(w.as(t, token)), "Unauthenticated TOKEN_REVOKED")
 	failed(t, errorOf(w.access.Authenticate(w.service, &pb.AuthenticateRequest{IamToken: token, Consistency: latestView()})), "Unauthenticated TOKEN_REVOKED")
 }
@@ -187,25 +188,25 @@ func TestEscalation_ByFormerlyValidTokens(t *testing.T) {
 	w := openStage(t, false)
 	for _, c := range []invalidation{
 		{"suspended", func(t *testing.T, id string, _ *credential.KeyFile) {
-			must(w.accounts.Suspend(w.ctx, &iamv1.SuspendServiceAccountRequest{ServiceAccountId: id}))(t)
+			harness.Must(w.accounts.Suspend(w.ctx, &iamv1.SuspendServiceAccountRequest{ServiceAccountId: id}))
 		}, "ACCOUNT_SUSPENDED"},
 		{"deleted", func(t *testing.T, id string, _ *credential.KeyFile) {
-			must(w.accounts.Delete(w.ctx, &iamv1.DeleteServiceAccountRequest{ServiceAccountId: id}))(t)
+			harness.Must(w.accounts.Delete(w.ctx, &iamv1.DeleteServiceAccountRequest{ServiceAccountId: id}))
 		}, "ACCOUNT_DELETED"},
 		{"key deleted", func(t *testing.T, _ string, key *credential.KeyFile) {
-			must(w.keys.Delete(w.ctx, &iamv1.DeleteKeyRequest{KeyId: key.ID}))(t)
+			harness.Must(w.keys.Delete(w.ctx, &iamv1.DeleteKeyRequest{KeyId: key.ID}))
 		}, "KEY_DELETED"},
 		{"expired account", func(t *testing.T, id string, _ *credential.KeyFile) {
-			must(w.accounts.Update(w.ctx, &iamv1.UpdateServiceAccountRequest{
+			harness.Must(w.accounts.Update(w.ctx, &iamv1.UpdateServiceAccountRequest{
 				ServiceAccountId: id, ExpiresAt: timestamppb.New(time.Now().Add(time.Hour)), UpdateMask: &fieldmaskpb.FieldMask{Paths: []string{"expires_at"}},
-			}))(t)
+			}))
 			w.ahead.Store(int64(2 * time.Hour))
 		}, "ACCOUNT_EXPIRED"},
 		{"expired token", func(*testing.T, string, *credential.KeyFile) { w.ahead.Store(int64(13 * time.Hour)) }, "TOKEN_EXPIRED"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w.ahead.Store(0)
-			op := must(w.accounts.Create(w.ctx, &iamv1.CreateServiceAccountRequest{FolderId: w.FolderID, Name: strings.ReplaceAll(c.name, " ", "-")}))(t)
+			op := harness.Must(w.accounts.Create(w.ctx, &iamv1.CreateServiceAccountRequest{FolderId: w.FolderID, Name: strings.ReplaceAll(c.name, " ", "-")}))
 			id := response[*iamv1.ServiceAccount](t, op).GetId()
 			key := w.newKey(t, id)
 			token := w.token(t, key)
@@ -215,7 +216,7 @@ func TestEscalation_ByFormerlyValidTokens(t *testing.T) {
 				if err := w.whoami(w.as(t, token)); err != nil {
 					t.Fatal(err)
 				}
-				must(w.access.Authorize(w.service, ask))(t)
+				harness.Must(w.access.Authorize(w.service, ask))
 			}
 			c.end(t, id, key)
 			refused(t, w.whoami(w.as(t, token)), "Unauthenticated "+c.want)
@@ -223,7 +224,7 @@ func TestEscalation_ByFormerlyValidTokens(t *testing.T) {
 			if c.want == "TOKEN_EXPIRED" {
 				return
 			}
-			if err := w.exchange(t, must(key.Assertion(time.Now().Add(time.Duration(w.ahead.Load())), audience))(t)); codeOf(err) != "Unauthenticated" {
+			if err := w.exchange(t, harness.Must(key.Assertion(time.Now().Add(time.Duration(w.ahead.Load())), audience))); codeOf(err) != "Unauthenticated" {
 				t.Errorf("a new token: got %v, want Unauthenticated", err)
 			}
 		})
@@ -234,26 +235,26 @@ func TestEscalation_ByImpersonation(t *testing.T) {
 	w := openStage(t, false)
 	id, ctx := w.accountWith(t, "creator", roleGrant{"iam.serviceAccounts.tokenCreator", w.folder()})
 	third, _ := w.accountWith(t, "third")
-	must(w.bind(w.ctx, accountResource(third), plusBinding("iam.serviceAccounts.tokenCreator", "serviceAccount", w.robot)))(t)
+	harness.Must(w.bind(w.ctx, accountResource(third), plusBinding("iam.serviceAccounts.tokenCreator", "serviceAccount", w.robot)))
 	asks := func(ctx context.Context, id string) (*iamv1.CreateIamTokenResponse, error) {
 		return w.tokens.CreateForServiceAccount(ctx, &iamv1.CreateIamTokenForServiceAccountRequest{ServiceAccountId: id})
 	}
 	// The same call succeeds if the account makes it without impersonation.
-	must(asks(w.robotContext, third))(t)
-	asRobot := w.as(t, must(asks(ctx, w.robot))(t).GetIamToken())
+	harness.Must(asks(w.robotContext, third))
+	asRobot := w.as(t, harness.Must(asks(ctx, w.robot)).GetIamToken())
 	if err := w.whoami(asRobot); err != nil {
 		t.Fatal(err)
 	}
 	refused(t, errorOf(asks(asRobot, third)), "PermissionDenied IMPERSONATION_CHAIN")
 	refused(t, errorOf(asks(asRobot, w.robot)), "PermissionDenied PERMISSION_DENIED")
-	must(w.accounts.Suspend(w.ctx, &iamv1.SuspendServiceAccountRequest{ServiceAccountId: id}))(t)
+	harness.Must(w.accounts.Suspend(w.ctx, &iamv1.SuspendServiceAccountRequest{ServiceAccountId: id}))
 	// Suspending the impersonator invalidates the token too.
 	refused(t, w.whoami(asRobot), "Unauthenticated ACCOUNT_SUSPENDED")
-	must(w.accounts.Reactivate(w.ctx, &iamv1.ReactivateServiceAccountRequest{ServiceAccountId: id}))(t)
+	harness.Must(w.accounts.Reactivate(w.ctx, &iamv1.ReactivateServiceAccountRequest{ServiceAccountId: id}))
 	if err := w.whoami(asRobot); err != nil {
 		t.Fatal(err)
 	}
-	must(w.accounts.Delete(w.ctx, &iamv1.DeleteServiceAccountRequest{ServiceAccountId: id}))(t)
+	harness.Must(w.accounts.Delete(w.ctx, &iamv1.DeleteServiceAccountRequest{ServiceAccountId: id}))
 	refused(t, w.whoami(asRobot), "Unauthenticated ACCOUNT_DELETED")
 }
 
@@ -261,8 +262,8 @@ func TestEscalation_ByImpersonation(t *testing.T) {
 func TestEscalation_ByIdempotencyKeys(t *testing.T) {
 	w := openStage(t, false)
 	r := &iamv1.CreateServiceAccountRequest{FolderId: w.FolderID, Name: "once"}
-	first := must(w.accounts.Create(withIdempotencyKey(w.ctx), r))(t)
-	if again := must(w.accounts.Create(withIdempotencyKey(w.ctx), r))(t); again.GetId() != first.GetId() {
+	first := harness.Must(w.accounts.Create(withIdempotencyKey(w.ctx), r))
+	if again := harness.Must(w.accounts.Create(withIdempotencyKey(w.ctx), r)); again.GetId() != first.GetId() {
 		t.Fatal("it is made twice")
 	}
 	_, err := w.accounts.Create(withIdempotencyKey(w.robotContext), r)

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
@@ -21,33 +22,34 @@ func (s *site) federations() samlv1.FederationServiceClient {
 // federation creates a federation and returns it.
 func (s *site) federation(t *testing.T, name string) *samlv1.Federation {
 	t.Helper()
-	return response[*samlv1.Federation](t, must(s.federations().Create(s.ctx, &samlv1.CreateFederationRequest{
+	return response[*samlv1.Federation](t, harness.Must(s.federations().Create(s.ctx, &samlv1.CreateFederationRequest{
 		OrganizationId: s.OrganizationID, Name: name, Issuer: "urn:idp", SsoUrl: "https://idp.example.com", SsoBinding: samlv1.BindingType_POST,
 		CookieMaxAge: durationpb.New(time.Hour), SecuritySettings: &samlv1.FederationSecuritySettings{ForceAuthn: true},
-	}))(t))
+	})))
 }
 
 func TestFederations_Lifecycle(t *testing.T) {
 	s := open(t)
 	made := s.federation(t, "staff")
-	got := must(s.federations().Get(s.ctx, &samlv1.GetFederationRequest{FederationId: made.GetId()}))(t)
+	got := harness.Must(s.federations().Get(s.ctx, &samlv1.GetFederationRequest{FederationId: made.GetId()}))
 	if diff := cmp.Diff(made, got, protocmp.Transform()); diff != "" || got.GetCookieMaxAge().AsDuration() != time.Hour ||
 		!got.GetSecuritySettings().GetForceAuthn() {
 		t.Error(diff, got)
 	}
-	op := must(s.federations().Update(s.ctx,
-		&samlv1.UpdateFederationRequest{FederationId: made.GetId(), SsoUrl: "https://other.example.com", UpdateMask: mask("sso_url")}))(t)
+	op := harness.Must(s.federations().Update(s.ctx,
+		&samlv1.UpdateFederationRequest{FederationId: made.GetId(), SsoUrl: "https://other.example.com", UpdateMask: mask("sso_url")}))
 	if f := response[*samlv1.Federation](t, op); f.GetSsoUrl() != "https://other.example.com" || f.GetIssuer() != "urn:idp" || f.GetName() != "staff" {
 		t.Errorf("updated to %v, want only the SSO URL changed", f)
 	}
-	if all := must(s.federations().List(s.ctx,
-		&samlv1.ListFederationsRequest{OrganizationId: s.OrganizationID, Filter: `name="staff"`}))(t); len(all.GetFederations()) != 1 {
+	if all := harness.Must(s.federations().List(s.ctx,
+		&samlv1.ListFederationsRequest{OrganizationId: s.OrganizationID, Filter: `name="staff"`})); len(all.GetFederations()) != 1 {
 		t.Errorf("listed %v, want 1 federation", all)
 	}
-	if ops := must(s.federations().ListOperations(s.ctx, &samlv1.ListFederationOperationsRequest{FederationId: made.GetId()}))(t); len(ops.GetOperations()) != 2 {
+	ops := harness.Must(s.federations().ListOperations(s.ctx, &samlv1.ListFederationOperationsRequest{FederationId: made.GetId()}))
+	if len(ops.GetOperations()) != 2 {
 		t.Errorf("listed %v, want 2 operations", ops)
 	}
-	response[*emptypb.Empty](t, must(s.federations().Delete(s.ctx, &samlv1.DeleteFederationRequest{FederationId: made.GetId()}))(t))
+	response[*emptypb.Empty](t, harness.Must(s.federations().Delete(s.ctx, &samlv1.DeleteFederationRequest{FederationId: made.GetId()})))
 	_, err := s.federations().Get(s.ctx, &samlv1.GetFederationRequest{FederationId: made.GetId()})
 	refused(t, err, "NotFound RESOURCE_NOT_FOUND")
 	_, err = s.federations().AddDomain(s.ctx, &samlv1.AddFederationDomainRequest{})
@@ -66,7 +68,7 @@ func TestFederations_HaveUsers(t *testing.T) {
 	s := open(t)
 	id := s.federation(t, "staff").GetId()
 	added := response[*samlv1.AddFederatedUserAccountsResponse](t,
-		must(s.federations().AddUserAccounts(s.ctx, &samlv1.AddFederatedUserAccountsRequest{FederationId: id, NameIds: []string{"ann", "bob"}}))(t))
+		harness.Must(s.federations().AddUserAccounts(s.ctx, &samlv1.AddFederatedUserAccountsRequest{FederationId: id, NameIds: []string{"ann", "bob"}})))
 	ann := added.GetUserAccounts()[0]
 	want := &orgv1.UserAccount{
 		Id: ann.GetId(), UserAccount: &orgv1.UserAccount_SamlUserAccount{SamlUserAccount: &orgv1.SamlUserAccount{FederationId: id, NameId: "ann"}},
@@ -74,7 +76,7 @@ func TestFederations_HaveUsers(t *testing.T) {
 	if diff := cmp.Diff(want, ann, protocmp.Transform()); diff != "" || ann.GetId() == "" {
 		t.Error(diff)
 	}
-	listed := must(s.federations().ListUserAccounts(s.ctx, &samlv1.ListFederatedUserAccountsRequest{FederationId: id, Filter: `name_id="ann"`}))(t)
+	listed := harness.Must(s.federations().ListUserAccounts(s.ctx, &samlv1.ListFederatedUserAccountsRequest{FederationId: id, Filter: `name_id="ann"`}))
 	if len(listed.GetUserAccounts()) != 1 || listed.GetUserAccounts()[0].GetId() != ann.GetId() {
 		t.Errorf("listed %v, want only ann", listed)
 	}
@@ -82,11 +84,11 @@ func TestFederations_HaveUsers(t *testing.T) {
 	refused(t, err, "InvalidArgument INVALID_FIELD")
 	ids := []string{ann.GetId()}
 	response[*samlv1.SuspendFederatedUserAccountsResponse](t,
-		must(s.federations().SuspendUserAccounts(s.ctx, &samlv1.SuspendFederatedUserAccountsRequest{FederationId: id, SubjectIds: ids}))(t))
+		harness.Must(s.federations().SuspendUserAccounts(s.ctx, &samlv1.SuspendFederatedUserAccountsRequest{FederationId: id, SubjectIds: ids})))
 	response[*samlv1.ReactivateFederatedUserAccountsResponse](t,
-		must(s.federations().ReactivateUserAccounts(s.ctx, &samlv1.ReactivateFederatedUserAccountsRequest{FederationId: id, SubjectIds: ids}))(t))
+		harness.Must(s.federations().ReactivateUserAccounts(s.ctx, &samlv1.ReactivateFederatedUserAccountsRequest{FederationId: id, SubjectIds: ids})))
 	gone := response[*samlv1.DeleteFederatedUserAccountsResponse](t,
-		must(s.federations().DeleteUserAccounts(s.ctx, &samlv1.DeleteFederatedUserAccountsRequest{FederationId: id, SubjectIds: append(ids, "none")}))(t))
+		harness.Must(s.federations().DeleteUserAccounts(s.ctx, &samlv1.DeleteFederatedUserAccountsRequest{FederationId: id, SubjectIds: append(ids, "none")})))
 	if len(gone.GetDeletedSubjects()) != 1 || len(gone.GetNonExistingSubjects()) != 1 {
 		t.Errorf("got %v, want 1 deleted and 1 missing subject", gone)
 	}
@@ -95,8 +97,8 @@ func TestFederations_HaveUsers(t *testing.T) {
 func TestAdmin_ProvidersArePublic(t *testing.T) {
 	s := openAdminSite(t)
 	want := &pb.IdentityProvider{Issuer: "https://sso.example.com", ClientIds: []string{"pemba"}, NameClaim: "email"}
-	must(s.admin.SetIdentityProvider(s.ctx, &pb.SetIdentityProviderRequest{IdentityProvider: want}))(t)
-	got := must(s.admin.GetIdentityProvider(deadline(t), &pb.GetIdentityProviderRequest{}))(t).GetIdentityProvider()
+	harness.Must(s.admin.SetIdentityProvider(s.ctx, &pb.SetIdentityProviderRequest{IdentityProvider: want}))
+	got := harness.Must(s.admin.GetIdentityProvider(deadline(t), &pb.GetIdentityProviderRequest{})).GetIdentityProvider()
 	if diff := cmp.Diff(want, got, protocmp.Transform()); diff != "" {
 		t.Error(diff)
 	}

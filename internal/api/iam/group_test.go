@@ -10,13 +10,14 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	core "github.com/pemba-authz/pemba/internal/iam"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
 // group creates a group and returns its ID.
 func (s *site) group(t *testing.T, name string) string {
 	t.Helper()
-	op := must(s.groups.Create(s.ctx, &orgv1.CreateGroupRequest{OrganizationId: s.OrganizationID, Name: name}))(t)
+	op := harness.Must(s.groups.Create(s.ctx, &orgv1.CreateGroupRequest{OrganizationId: s.OrganizationID, Name: name}))
 	return response[*orgv1.Group](t, op).GetId()
 }
 
@@ -34,20 +35,21 @@ func (s *site) user(t *testing.T, login string) string {
 func TestGroups_Lifecycle(t *testing.T) {
 	s := open(t)
 	id := s.group(t, "Ops.Team")
-	op := must(s.groups.Update(s.ctx, &orgv1.UpdateGroupRequest{GroupId: id, Description: "on call", UpdateMask: mask("description")}))(t)
+	op := harness.Must(s.groups.Update(s.ctx, &orgv1.UpdateGroupRequest{GroupId: id, Description: "on call", UpdateMask: mask("description")}))
 	if got := response[*orgv1.Group](t, op); got.GetDescription() != "on call" || got.GetName() != "Ops.Team" || got.GetOrganizationId() != s.OrganizationID {
 		t.Errorf("updated to %v, want the new description", got)
 	}
-	if got := must(s.groups.Get(s.ctx, &orgv1.GetGroupRequest{GroupId: id}))(t); got.GetDescription() != "on call" {
+	if got := harness.Must(s.groups.Get(s.ctx, &orgv1.GetGroupRequest{GroupId: id})); got.GetDescription() != "on call" {
 		t.Errorf("read %v, want the new description", got)
 	}
-	if got := must(s.groups.List(s.ctx, &orgv1.ListGroupsRequest{OrganizationId: s.OrganizationID, Filter: `name="Ops.Team"`}))(t); len(got.GetGroups()) != 1 {
+	if got := harness.Must(s.groups.List(s.ctx,
+		&orgv1.ListGroupsRequest{OrganizationId: s.OrganizationID, Filter: `name="Ops.Team"`})); len(got.GetGroups()) != 1 {
 		t.Errorf("listed %v, want 1 group", got)
 	}
-	if got := must(s.groups.ListOperations(s.ctx, &orgv1.ListGroupOperationsRequest{GroupId: id}))(t); len(got.GetOperations()) != 2 {
+	if got := harness.Must(s.groups.ListOperations(s.ctx, &orgv1.ListGroupOperationsRequest{GroupId: id})); len(got.GetOperations()) != 2 {
 		t.Errorf("listed %v, want 2 operations", got)
 	}
-	op = must(s.groups.Delete(s.ctx, &orgv1.DeleteGroupRequest{GroupId: id}))(t)
+	op = harness.Must(s.groups.Delete(s.ctx, &orgv1.DeleteGroupRequest{GroupId: id}))
 	response[*emptypb.Empty](t, op)
 	_, err := s.groups.Get(s.ctx, &orgv1.GetGroupRequest{GroupId: id})
 	refused(t, err, "NotFound RESOURCE_NOT_FOUND")
@@ -63,11 +65,11 @@ func TestGroups_MembersAreUsersAndAccountsByTheirIDs(t *testing.T) {
 		for _, id := range ids {
 			r.MemberDeltas = append(r.MemberDeltas, &orgv1.MemberDelta{Action: action, SubjectId: id})
 		}
-		response[*emptypb.Empty](t, must(s.groups.UpdateMembers(s.ctx, r))(t))
+		response[*emptypb.Empty](t, harness.Must(s.groups.UpdateMembers(s.ctx, r)))
 	}
 	types := func() map[string]string {
 		got := map[string]string{}
-		for _, m := range must(s.groups.ListMembers(s.ctx, &orgv1.ListGroupMembersRequest{GroupId: id}))(t).GetMembers() {
+		for _, m := range harness.Must(s.groups.ListMembers(s.ctx, &orgv1.ListGroupMembersRequest{GroupId: id})).GetMembers() {
 			got[m.GetSubjectId()] = m.GetSubjectType()
 		}
 		return got
@@ -91,8 +93,8 @@ func TestGroups_GiveTheirMembersWhatTheyHave(t *testing.T) {
 	s := open(t)
 	id := s.group(t, "ops")
 	robot, ctx := s.account(t, "robot")
-	must(s.groups.UpdateMembers(s.ctx,
-		&orgv1.UpdateGroupMembersRequest{GroupId: id, MemberDeltas: []*orgv1.MemberDelta{{Action: orgv1.MemberDelta_ADD, SubjectId: robot}}}))(t)
+	harness.Must(s.groups.UpdateMembers(s.ctx,
+		&orgv1.UpdateGroupMembersRequest{GroupId: id, MemberDeltas: []*orgv1.MemberDelta{{Action: orgv1.MemberDelta_ADD, SubjectId: robot}}}))
 	list := func() error {
 		_, err := s.accounts.List(ctx, &iamv1.ListServiceAccountsRequest{FolderId: s.FolderID})
 		return err
@@ -107,9 +109,9 @@ func TestGroups_GiveTheirMembersWhatTheyHave(t *testing.T) {
 func TestGroups_HaveBindingsOfTheirOwn(t *testing.T) {
 	s := open(t)
 	id, user := s.group(t, "ops"), s.user(t, "ann")
-	op := must(s.groups.UpdateAccessBindings(s.ctx, &access.UpdateAccessBindingsRequest{
+	op := harness.Must(s.groups.UpdateAccessBindings(s.ctx, &access.UpdateAccessBindingsRequest{
 		ResourceId: id, AccessBindingDeltas: []*access.AccessBindingDelta{added("viewer", "userAccount", user)},
-	}))(t)
+	}))
 	if got := response[*access.AccessBindingsOperationResult](t, op); len(got.GetEffectiveDeltas()) != 1 {
 		t.Errorf("got %v, want 1 effective delta", got)
 	}
@@ -126,8 +128,8 @@ func TestUsers_AreShownToWhoeverHasAuthenticated(t *testing.T) {
 	id := s.user(t, "ann")
 	_, ctx := s.account(t, "robot")
 	for _, got := range []*iamv1.UserAccount{
-		must(s.users.Get(ctx, &iamv1.GetUserAccountRequest{UserAccountId: id}))(t),
-		must(s.logins.GetByLogin(ctx, &iamv1.GetUserAccountByLoginRequest{Login: "ann"}))(t),
+		harness.Must(s.users.Get(ctx, &iamv1.GetUserAccountRequest{UserAccountId: id})),
+		harness.Must(s.logins.GetByLogin(ctx, &iamv1.GetUserAccountByLoginRequest{Login: "ann"})),
 	} {
 		if p := got.GetYandexPassportUserAccount(); got.GetId() != id || p.GetLogin() != "ann" || p.GetDefaultEmail() != "ann@example.com" {
 			t.Errorf("got %v, want ann with her email address", got)
@@ -142,11 +144,11 @@ func TestUsers_AreShownToWhoeverHasAuthenticated(t *testing.T) {
 func TestUsers_AreListedAndRemoved(t *testing.T) {
 	s := open(t)
 	id := s.user(t, "ann")
-	got := must(s.members.ListMembers(s.ctx, &orgv1.ListMembersRequest{OrganizationId: s.OrganizationID}))(t)
+	got := harness.Must(s.members.ListMembers(s.ctx, &orgv1.ListMembersRequest{OrganizationId: s.OrganizationID}))
 	if u := got.GetUsers(); len(u) != 1 || u[0].GetSubjectClaims().GetSub() != id || u[0].GetSubjectClaims().GetEmail() != "ann@example.com" {
 		t.Errorf("listed %v, want only ann", got)
 	}
-	op := must(s.members.DeleteMembership(s.ctx, &orgv1.DeleteMembershipRequest{OrganizationId: s.OrganizationID, SubjectId: id}))(t)
+	op := harness.Must(s.members.DeleteMembership(s.ctx, &orgv1.DeleteMembershipRequest{OrganizationId: s.OrganizationID, SubjectId: id}))
 	if got := response[*orgv1.DeleteMembershipResponse](t, op); got.GetSubjectId() != id || got.GetOrganizationId() != s.OrganizationID {
 		t.Errorf("got %v, want the IDs of the user and the organization", got)
 	}
@@ -181,7 +183,7 @@ func TestGroups_OfASubject(t *testing.T) {
 	} {
 		var got []string
 		for r := (&orgv1.ListEffectiveRequest{SubjectId: w.robot, Filter: filter, PageSize: 2}); ; {
-			page := must(w.groups.ListEffective(w.robotContext, r))(t)
+			page := harness.Must(w.groups.ListEffective(w.robotContext, r))
 			for _, g := range page.GetGroupMembershipInfo() {
 				got = append(got, g.GetGroupName())
 			}
@@ -199,11 +201,11 @@ func TestGroups_OfASubject(t *testing.T) {
 	}
 
 	request := &pb.AuthenticateRequest{IamToken: w.token(t, w.newKey(t, w.robot)), OrganizationId: w.OrganizationID}
-	if got := must(w.access.Authenticate(w.service, request))(t).GetGroups(); len(got) != 3 || got[0].GetId() != ids[1] {
+	if got := harness.Must(w.access.Authenticate(w.service, request)).GetGroups(); len(got) != 3 || got[0].GetId() != ids[1] {
 		t.Errorf("Authenticate: got %v, want 3 groups, beginning with dev-db", got)
 	}
 	request.IamToken = ""
 	refused(t, errorOf(w.access.Authenticate(w.service, request)), "InvalidArgument MISSING_FIELD")
-	request.ApiKey = must(iamv1.NewApiKeyServiceClient(w.conn).Create(w.ctx, &iamv1.CreateApiKeyRequest{ServiceAccountId: w.robot}))(t).GetSecret()
+	request.ApiKey = harness.Must(iamv1.NewApiKeyServiceClient(w.conn).Create(w.ctx, &iamv1.CreateApiKeyRequest{ServiceAccountId: w.robot})).GetSecret()
 	refused(t, errorOf(w.access.Authenticate(w.service, request)), "InvalidArgument INVALID_FIELD")
 }

@@ -180,18 +180,18 @@ func (s *site) as(t *testing.T, token string) context.Context {
 // calls as that account.
 func (s *site) account(t *testing.T, name string) (id string, ctx context.Context) {
 	t.Helper()
-	op := must(s.accounts.Create(s.ctx, &iamv1.CreateServiceAccountRequest{FolderId: s.FolderID, Name: name}))(t)
+	op := harness.Must(s.accounts.Create(s.ctx, &iamv1.CreateServiceAccountRequest{FolderId: s.FolderID, Name: name}))
 	id = response[*iamv1.ServiceAccount](t, op).GetId()
-	got := must(s.tokens.CreateForServiceAccount(s.ctx, &iamv1.CreateIamTokenForServiceAccountRequest{ServiceAccountId: id}))(t)
+	got := harness.Must(s.tokens.CreateForServiceAccount(s.ctx, &iamv1.CreateIamTokenForServiceAccountRequest{ServiceAccountId: id}))
 	return id, s.as(t, got.GetIamToken())
 }
 
 // grant adds a binding to the first folder.
 func (s *site) grant(t *testing.T, role, typ, id string) {
 	t.Helper()
-	must(s.folders.UpdateAccessBindings(s.ctx, &access.UpdateAccessBindingsRequest{
+	harness.Must(s.folders.UpdateAccessBindings(s.ctx, &access.UpdateAccessBindingsRequest{
 		ResourceId: s.FolderID, AccessBindingDeltas: []*access.AccessBindingDelta{added(role, typ, id)},
-	}))(t)
+	}))
 }
 
 func added(role, typ, id string) *access.AccessBindingDelta {
@@ -200,18 +200,6 @@ func added(role, typ, id string) *access.AccessBindingDelta {
 
 func binding(role, typ, id string) *access.AccessBinding {
 	return &access.AccessBinding{RoleId: role, Subject: &access.Subject{Type: typ, Id: id}}
-}
-
-// must takes the results of a call. The function that it returns fails the test if err is not nil, and
-// otherwise returns answer.
-func must[A any](answer A, err error) func(t *testing.T) A {
-	return func(t *testing.T) A {
-		t.Helper()
-		if err != nil {
-			t.Fatalf("got the error %q with %v, want none", err, status.Convert(err).Details())
-		}
-		return answer
-	}
 }
 
 // response decodes the response of a finished operation.

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -46,7 +47,7 @@ func TestDoor_BeforeAnOrganizationThereIsNothing(t *testing.T) {
 	refused(t, err, "FailedPrecondition IAM_NOT_INITIALIZED")
 	_, err = s.folders.Get(s.as(t, "t1.x"), &resv1.GetFolderRequest{FolderId: "f"})
 	refused(t, err, "FailedPrecondition IAM_NOT_INITIALIZED")
-	must(s.endpoints.List(deadline(t), &endpoint.ListApiEndpointsRequest{}))(t)
+	harness.Must(s.endpoints.List(deadline(t), &endpoint.ListApiEndpointsRequest{}))
 }
 
 func TestDoor_RequestsAreOfABoundedSize(t *testing.T) {
@@ -66,7 +67,7 @@ func TestDoor_OtherServicesStillAskForKeys(t *testing.T) {
 func TestDoor_HealthKnowsTheServices(t *testing.T) {
 	s := open(t)
 	for _, service := range []string{"yandex.cloud.iam.v1.IamTokenService", "yandex.cloud.compute.v1.InstanceService"} {
-		got := must(healthpb.NewHealthClient(s.conn).Check(deadline(t), &healthpb.HealthCheckRequest{Service: service}))(t)
+		got := harness.Must(healthpb.NewHealthClient(s.conn).Check(deadline(t), &healthpb.HealthCheckRequest{Service: service}))
 		if got.GetStatus() != healthpb.HealthCheckResponse_SERVING {
 			t.Errorf("%s: got %v, want SERVING", service, got)
 		}
@@ -97,13 +98,13 @@ func TestDoor_AnswersSayWhichRequestAndView(t *testing.T) {
 func TestDoor_ChangesTellTheirView(t *testing.T) {
 	s := open(t)
 	var headers metadata.MD
-	must(s.accounts.Create(s.ctx, &iamv1.CreateServiceAccountRequest{FolderId: s.FolderID, Name: "robot"}, grpc.Header(&headers)))(t)
+	harness.Must(s.accounts.Create(s.ctx, &iamv1.CreateServiceAccountRequest{FolderId: s.FolderID, Name: "robot"}, grpc.Header(&headers)))
 	after := "at-least " + firstValue(headers, "pemba-consistency-token")
 	ctx := metadata.AppendToOutgoingContext(s.ctx, "pemba-consistency", after)
-	if got := must(s.accounts.List(ctx, &iamv1.ListServiceAccountsRequest{FolderId: s.FolderID}))(t); len(got.GetServiceAccounts()) != 2 {
+	if got := harness.Must(s.accounts.List(ctx, &iamv1.ListServiceAccountsRequest{FolderId: s.FolderID})); len(got.GetServiceAccounts()) != 2 {
 		t.Errorf("got %s: listed %v, want 2 accounts", after, got)
 	}
-	must(s.accounts.List(metadata.AppendToOutgoingContext(s.ctx, "pemba-consistency", "any"), &iamv1.ListServiceAccountsRequest{FolderId: s.FolderID}))(t)
+	harness.Must(s.accounts.List(metadata.AppendToOutgoingContext(s.ctx, "pemba-consistency", "any"), &iamv1.ListServiceAccountsRequest{FolderId: s.FolderID}))
 	_, err := s.accounts.List(metadata.AppendToOutgoingContext(s.ctx, "pemba-consistency", "at-least nonsense"),
 		&iamv1.ListServiceAccountsRequest{FolderId: s.FolderID})
 	if codeOf(err) != "InvalidArgument" {
@@ -117,7 +118,7 @@ func TestDoor_RetriesWithAKeyChangeOnce(t *testing.T) {
 	s := open(t)
 	ctx := metadata.AppendToOutgoingContext(s.ctx, "idempotency-key", "0f0d5c57-7e1f-4a53-9a8e-8a4a8c4a1c11")
 	r := &iamv1.CreateServiceAccountRequest{FolderId: s.FolderID, Name: "robot", Labels: map[string]string{"a": "1", "b": "2", "c": "3"}}
-	one, two := must(s.accounts.Create(ctx, r))(t), must(s.accounts.Create(ctx, r))(t)
+	one, two := harness.Must(s.accounts.Create(ctx, r)), harness.Must(s.accounts.Create(ctx, r))
 	if one.GetId() != two.GetId() || response[*iamv1.ServiceAccount](t, two).GetName() != "robot" {
 		t.Errorf("got %v, then %v, want the same operation", one, two)
 	}
@@ -142,8 +143,8 @@ func TestDoor_WireLimitsAreToldByField(t *testing.T) {
 
 func TestOperations_AreFoundAndDone(t *testing.T) {
 	s := open(t)
-	op := must(s.accounts.Create(s.ctx, &iamv1.CreateServiceAccountRequest{FolderId: s.FolderID, Name: "robot"}))(t)
-	got := must(s.ops.Get(s.ctx, &operation.GetOperationRequest{OperationId: op.GetId()}))(t)
+	op := harness.Must(s.accounts.Create(s.ctx, &iamv1.CreateServiceAccountRequest{FolderId: s.FolderID, Name: "robot"}))
+	got := harness.Must(s.ops.Get(s.ctx, &operation.GetOperationRequest{OperationId: op.GetId()}))
 	if got.String() != op.String() {
 		t.Errorf("got %v, want %v", got, op)
 	}
@@ -165,7 +166,7 @@ func TestEndpoints_AreTheHostOfTheRequest(t *testing.T) {
 	server.Register((&interceptor{log: discard}).endpoints(""))
 	addr := listen(t, server)
 	for host, want := range map[string]string{"pemba.test:8443": "pemba.test:8443", "pemba.test": "pemba.test:443", "[::1]:80": "[::1]:80", "unix:@socket": ""} {
-		conn := must(grpc.NewClient(addr, grpc.WithAuthority(host), grpc.WithTransportCredentials(insecure.NewCredentials())))(t)
+		conn := harness.Must(grpc.NewClient(addr, grpc.WithAuthority(host), grpc.WithTransportCredentials(insecure.NewCredentials())))
 		defer conn.Close()
 		got, err := endpoint.NewApiEndpointServiceClient(conn).Get(deadline(t), &endpoint.GetApiEndpointRequest{ApiEndpointId: "iam"})
 		if got.GetAddress() != want || (err != nil) != (want == "") {
@@ -178,7 +179,7 @@ func TestEndpoints_AreThePublicAddress(t *testing.T) {
 	s := open(t)
 	// This context has no credentials.
 	ctx := deadline(t)
-	got := must(s.endpoints.List(ctx, &endpoint.ListApiEndpointsRequest{}))(t)
+	got := harness.Must(s.endpoints.List(ctx, &endpoint.ListApiEndpointsRequest{}))
 	seen := map[string]bool{}
 	for _, e := range got.GetEndpoints() {
 		if e.GetAddress() != publicAddress || seen[e.GetId()] {
@@ -191,7 +192,7 @@ func TestEndpoints_AreThePublicAddress(t *testing.T) {
 			t.Errorf("no %s", id)
 		}
 	}
-	if e := must(s.endpoints.Get(ctx, &endpoint.GetApiEndpointRequest{ApiEndpointId: "iam"}))(t); e.GetAddress() != publicAddress || e.GetId() != "iam" {
+	if e := harness.Must(s.endpoints.Get(ctx, &endpoint.GetApiEndpointRequest{ApiEndpointId: "iam"})); e.GetAddress() != publicAddress || e.GetId() != "iam" {
 		t.Errorf("got %v, want iam at the public address", e)
 	}
 	_, err := s.endpoints.Get(ctx, &endpoint.GetApiEndpointRequest{ApiEndpointId: "teleport"})

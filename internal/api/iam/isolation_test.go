@@ -23,6 +23,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	core "github.com/pemba-authz/pemba/internal/iam"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
@@ -32,7 +33,7 @@ import (
 func TestIsolation_NoCallOfAnotherOwnerChangesWhatAnOwnerSees(t *testing.T) {
 	w := openAccessWorld(t)
 	there, ann := w.neighbour(t), w.fields["user_id"].(string)
-	must(w.admin.AddUser(there.ctx, &pb.AddUserRequest{OrganizationId: there.organization, Login: "boris"}))(t)
+	harness.Must(w.admin.AddUser(there.ctx, &pb.AddUserRequest{OrganizationId: there.organization, Login: "boris"}))
 	w.fields["subject"] = []proto.Message{&pb.Subject{Type: "userAccount", Id: ann}}
 	ours, theirs := w.fields, maps.Clone(w.fields)
 	maps.Copy(theirs, map[string]any{
@@ -52,7 +53,8 @@ func TestIsolation_NoCallOfAnotherOwnerChangesWhatAnOwnerSees(t *testing.T) {
 		w.fields = ours
 		all := map[string]string{}
 		for _, name := range reads {
-			d := must(protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(strings.Replace(name[1:], "/", ".", 1))))(t).(protoreflect.MethodDescriptor)
+			fullName := protoreflect.FullName(strings.Replace(name[1:], "/", ".", 1))
+			d := harness.Must(protoregistry.GlobalFiles.FindDescriptorByName(fullName)).(protoreflect.MethodDescriptor)
 			reply := dynamicpb.NewMessage(d.Output())
 			err := w.conn.Invoke(w.ctx, name, w.request(t, name, d.Input()), reply)
 			// Tokens contain the revision, which changes with every write.
@@ -119,7 +121,7 @@ func observeWorld(t *testing.T, isBusy bool) map[string][]string {
 	ours := w.fields
 	if isBusy {
 		// The other organization adds the same user, and creates things with the same names.
-		must(w.admin.AddUser(there.ctx, &pb.AddUserRequest{OrganizationId: there.organization, Login: "ann"}))(t)
+		harness.Must(w.admin.AddUser(there.ctx, &pb.AddUserRequest{OrganizationId: there.organization, Login: "ann"}))
 		w.fields = maps.Clone(ours)
 		maps.Copy(w.fields, map[string]any{
 			"organization_id": there.organization, "cloud_id": there.cloud, "folder_id": there.folder, "group_id": there.group, "role_id": there.role,
@@ -140,7 +142,7 @@ func observeWorld(t *testing.T, isBusy bool) map[string][]string {
 			seen[name] = []string{answerText(calls[name](w.ctx))}
 			continue
 		}
-		m := must(d, err)(t).(protoreflect.MethodDescriptor)
+		m := harness.Must(d, err).(protoreflect.MethodDescriptor)
 		if m.IsStreamingServer() {
 			// The IAM has no streams.
 			continue

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
@@ -21,18 +22,18 @@ import (
 func TestJSON_ServesEveryMethodOfTheOwnAPI(t *testing.T) {
 	w := openAccessWorld(t)
 	send := func(r *http.Request) (int, []byte) {
-		reply := must(http.DefaultClient.Do(r))(t)
+		reply := harness.Must(http.DefaultClient.Do(r))
 		defer reply.Body.Close()
-		return reply.StatusCode, must(io.ReadAll(reply.Body))(t)
+		return reply.StatusCode, harness.Must(io.ReadAll(reply.Body))
 	}
 	post := func(path, body string, md metadata.MD) (int, []byte) {
-		r := must(http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+w.conn.Target()+path, strings.NewReader(body)))(t)
+		r := harness.Must(http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+w.conn.Target()+path, strings.NewReader(body)))
 		r.Header["Authorization"] = md["authorization"]
 		r.Header.Set("Content-Type", "application/x-www-form-urlencoded") // the default of curl -d
 		return send(r)
 	}
-	_, text := send(must(http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+w.conn.Target()+"/openapi.json", nil))(t))
-	doc := must(openapi3.NewLoader().LoadFromData(text))(t)
+	_, text := send(harness.Must(http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+w.conn.Target()+"/openapi.json", nil)))
+	doc := harness.Must(openapi3.NewLoader().LoadFromData(text))
 	protoregistry.GlobalFiles.RangeFilesByPackage("pemba.iam.v1", func(f protoreflect.FileDescriptor) bool {
 		for i := range f.Services().Len() {
 			for j := range f.Services().Get(i).Methods().Len() {
@@ -49,7 +50,7 @@ func TestJSON_ServesEveryMethodOfTheOwnAPI(t *testing.T) {
 				}
 				for _, ctx := range callers {
 					md, _ := metadata.FromOutgoingContext(ctx)
-					code, body := post(path, string(must(protojson.Marshal(w.request(t, path, m.Input())))(t)), md)
+					code, body := post(path, string(harness.Must(protojson.Marshal(w.request(t, path, m.Input())))), md)
 					got := struct{ Code string }{"ok"}
 					var value any
 					if json.Unmarshal(body, &got) != nil || json.Unmarshal(body, &value) != nil {

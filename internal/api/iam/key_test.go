@@ -5,12 +5,14 @@ import (
 
 	iamv1 "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1"
 	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 func TestKeys_Lifecycle(t *testing.T) {
 	s := open(t)
 	id, _ := s.account(t, "robot")
-	made := must(s.keys.Create(s.ctx, &iamv1.CreateKeyRequest{ServiceAccountId: id, Description: "first"}))(t)
+	made := harness.Must(s.keys.Create(s.ctx, &iamv1.CreateKeyRequest{ServiceAccountId: id, Description: "first"}))
 	key := made.GetKey()
 	if key.GetServiceAccountId() != id || key.GetKeyAlgorithm() != iamv1.Key_RSA_2048 || key.GetDescription() != "first" || key.GetCreatedAt() == nil {
 		t.Errorf("made %v, want an RSA_2048 key with the fields of the request", key)
@@ -18,20 +20,21 @@ func TestKeys_Lifecycle(t *testing.T) {
 	// The new key can be exchanged for a token.
 	s.token(t, keyFile(key.GetId(), id, made.GetPrivateKey()))
 
-	op := must(s.keys.Update(s.ctx, &iamv1.UpdateKeyRequest{KeyId: key.GetId(), Description: "second"}))(t)
+	op := harness.Must(s.keys.Update(s.ctx, &iamv1.UpdateKeyRequest{KeyId: key.GetId(), Description: "second"}))
 	if got := response[*iamv1.Key](t, op); got.GetDescription() != "second" || meta[*iamv1.UpdateKeyMetadata](t, op).GetKeyId() != key.GetId() {
 		t.Errorf("updated to %v, want the description second", got)
 	}
-	if got := must(s.keys.Get(s.ctx, &iamv1.GetKeyRequest{KeyId: key.GetId()}))(t); got.GetPublicKey() != key.GetPublicKey() || got.GetDescription() != "second" {
+	if got := harness.Must(s.keys.Get(s.ctx,
+		&iamv1.GetKeyRequest{KeyId: key.GetId()})); got.GetPublicKey() != key.GetPublicKey() || got.GetDescription() != "second" {
 		t.Errorf("read %v, want the description second", got)
 	}
-	if got := must(s.keys.List(s.ctx, &iamv1.ListKeysRequest{ServiceAccountId: id}))(t); len(got.GetKeys()) != 1 {
+	if got := harness.Must(s.keys.List(s.ctx, &iamv1.ListKeysRequest{ServiceAccountId: id})); len(got.GetKeys()) != 1 {
 		t.Errorf("listed %v, want 1 key", got)
 	}
-	if got := must(s.keys.ListOperations(s.ctx, &iamv1.ListKeyOperationsRequest{KeyId: key.GetId()}))(t); len(got.GetOperations()) == 0 {
+	if got := harness.Must(s.keys.ListOperations(s.ctx, &iamv1.ListKeyOperationsRequest{KeyId: key.GetId()})); len(got.GetOperations()) == 0 {
 		t.Error("no operations are listed")
 	}
-	op = must(s.keys.Delete(s.ctx, &iamv1.DeleteKeyRequest{KeyId: key.GetId()}))(t)
+	op = harness.Must(s.keys.Delete(s.ctx, &iamv1.DeleteKeyRequest{KeyId: key.GetId()}))
 	response[*emptypb.Empty](t, op)
 	_, err := s.keys.Get(s.ctx, &iamv1.GetKeyRequest{KeyId: key.GetId()})
 	refused(t, err, "NotFound RESOURCE_NOT_FOUND")
@@ -39,11 +42,11 @@ func TestKeys_Lifecycle(t *testing.T) {
 
 func TestKeys_WithoutAccountAreTheCallersOwn(t *testing.T) {
 	s := open(t)
-	got := must(s.keys.List(s.ctx, &iamv1.ListKeysRequest{}))(t)
+	got := harness.Must(s.keys.List(s.ctx, &iamv1.ListKeysRequest{}))
 	if len(got.GetKeys()) != 1 || got.GetKeys()[0].GetId() != s.KeyID {
 		t.Errorf("got %v, want only the owner's key", got)
 	}
-	if made := must(s.keys.Create(s.ctx, &iamv1.CreateKeyRequest{}))(t); made.GetKey().GetServiceAccountId() != s.AccountID {
+	if made := harness.Must(s.keys.Create(s.ctx, &iamv1.CreateKeyRequest{})); made.GetKey().GetServiceAccountId() != s.AccountID {
 		t.Errorf("made %v, want a key of the caller", made.GetKey())
 	}
 }

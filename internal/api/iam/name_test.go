@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	core "github.com/pemba-authz/pemba/internal/iam"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
@@ -35,25 +36,27 @@ func (w *stage) wantName(t *testing.T, ctx context.Context, kind, name, want str
 
 func (w *stage) namedCloud(t *testing.T, name string) string {
 	t.Helper()
-	op := must(resv1.NewCloudServiceClient(w.conn).Create(w.ctx, &resv1.CreateCloudRequest{OrganizationId: w.OrganizationID, Name: name}))(t)
+	op := harness.Must(resv1.NewCloudServiceClient(w.conn).Create(w.ctx, &resv1.CreateCloudRequest{OrganizationId: w.OrganizationID, Name: name}))
 	return response[*resv1.Cloud](t, op).GetId()
 }
 
 func (w *stage) namedFolder(t *testing.T, cloud, name string) *pb.Resource {
 	t.Helper()
-	op := must(resv1.NewFolderServiceClient(w.conn).Create(w.ctx, &resv1.CreateFolderRequest{CloudId: cloud, Name: name}))(t)
+	op := harness.Must(resv1.NewFolderServiceClient(w.conn).Create(w.ctx, &resv1.CreateFolderRequest{CloudId: cloud, Name: name}))
 	return resource(core.FolderKind, response[*resv1.Folder](t, op).GetId())
 }
 
 func (w *stage) accountIn(t *testing.T, folder *pb.Resource, name string) string {
 	t.Helper()
-	op := must(w.accounts.Create(w.ctx, &iamv1.CreateServiceAccountRequest{FolderId: folder.GetId(), Name: name}))(t)
+	op := harness.Must(w.accounts.Create(w.ctx, &iamv1.CreateServiceAccountRequest{FolderId: folder.GetId(), Name: name}))
 	return response[*iamv1.ServiceAccount](t, op).GetId()
 }
 
 func (w *stage) renameOrganization(t *testing.T, ctx context.Context, id, name string) {
 	t.Helper()
-	must(orgv1.NewOrganizationServiceClient(w.conn).Update(ctx, &orgv1.UpdateOrganizationRequest{OrganizationId: id, Name: name, UpdateMask: mask("name")}))(t)
+	harness.Must(orgv1.NewOrganizationServiceClient(w.conn).Update(ctx, &orgv1.UpdateOrganizationRequest{
+		OrganizationId: id, Name: name, UpdateMask: mask("name"),
+	}))
 }
 
 func TestResolveName_NeverPicksOneOfSeveral(t *testing.T) {
@@ -66,11 +69,11 @@ func TestResolveName_NeverPicksOneOfSeveral(t *testing.T) {
 	// These names imitate IDs.
 	w.namedFolder(t, shop, other.GetId())
 	w.namedFolder(t, w.namedCloud(t, shop), "production")
-	imitation := must(w.admin.CreateRole(w.ctx,
-		&pb.CreateRoleRequest{OrganizationId: w.OrganizationID, Name: "viewer", Permissions: []string{"compute.instances.delete"}}))(t)
+	imitation := harness.Must(w.admin.CreateRole(w.ctx,
+		&pb.CreateRoleRequest{OrganizationId: w.OrganizationID, Name: "viewer", Permissions: []string{"compute.instances.delete"}}))
 	ann := w.user(t, "ann")
-	joined := must(w.federations().AddUserAccounts(w.ctx,
-		&samlv1.AddFederatedUserAccountsRequest{FederationId: w.federation(t, "staff").GetId(), NameIds: []string{"ann", "staff/ben"}}))(t)
+	joined := harness.Must(w.federations().AddUserAccounts(w.ctx,
+		&samlv1.AddFederatedUserAccountsRequest{FederationId: w.federation(t, "staff").GetId(), NameIds: []string{"ann", "staff/ben"}}))
 	federated := response[*samlv1.AddFederatedUserAccountsResponse](t, joined).GetUserAccounts()
 	for _, c := range []struct{ kind, name, want string }{
 		{core.OrganizationKind, "acme", w.OrganizationID},
@@ -104,7 +107,7 @@ func TestResolveName_FindsOnlyWhatTheCallerMaySee(t *testing.T) {
 	own, other := w.namedFolder(t, shop, "own"), w.namedFolder(t, shop, "other")
 	inside, outside := w.accountIn(t, own, "inside"), w.accountIn(t, other, "outside")
 	bound, unbound, ann := w.group(t, "bound"), w.group(t, "unbound"), w.user(t, "ann")
-	must(w.bind(w.ctx, resource(core.CloudKind, shop), plusBinding("auditor", "group", bound)))(t)
+	harness.Must(w.bind(w.ctx, resource(core.CloudKind, shop), plusBinding("auditor", "group", bound)))
 	names := []struct{ kind, name, id string }{
 		{core.CloudKind, "shop", shop}, {core.FolderKind, "own", own.GetId()}, {core.FolderKind, "other", other.GetId()},
 		{core.ServiceAccountKind, "inside", inside}, {core.ServiceAccountKind, "outside", outside},
@@ -136,8 +139,8 @@ func TestResolveName_FindsOnlyWhatTheCallerMaySee(t *testing.T) {
 func TestResolveName_ShowsNothingOfOtherOrganizations(t *testing.T) {
 	w := openStage(t, false)
 	b := w.neighbour(t)
-	must(w.admin.AddUser(b.ctx, &pb.AddUserRequest{OrganizationId: b.organization, Login: "stranger"}))(t)
-	must(w.bind(b.ctx, resource(core.OrganizationKind, b.organization), plusBinding("viewer", "system", core.AllAuthenticatedUsers)))(t)
+	harness.Must(w.admin.AddUser(b.ctx, &pb.AddUserRequest{OrganizationId: b.organization, Login: "stranger"}))
+	harness.Must(w.bind(b.ctx, resource(core.OrganizationKind, b.organization), plusBinding("viewer", "system", core.AllAuthenticatedUsers)))
 	w.wantName(t, b.ctx, core.FolderKind, "two/default/default", b.folder)
 	w.wantName(t, w.ctx, core.FolderKind, "two/default/default", noMatch)
 	w.wantName(t, w.ctx, core.CloudKind, b.organization+"/default", noMatch)

@@ -20,6 +20,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 	core "github.com/pemba-authz/pemba/internal/iam"
 	"github.com/pemba-authz/pemba/internal/oidc/oidctest"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // A tokenSite is a test server with a federation whose OpenID Connect issuer runs in the test process.
@@ -34,7 +35,7 @@ func openTokens(t *testing.T) *tokenSite {
 	t.Helper()
 	w := &tokenSite{site: open(t), issuer: oidctest.NewProvider(t)}
 	w.federation = w.site.federation(t, "staff").GetId()
-	must(w.federations().AddUserAccounts(w.ctx, &samlv1.AddFederatedUserAccountsRequest{FederationId: w.federation, NameIds: []string{"ann"}}))(t)
+	harness.Must(w.federations().AddUserAccounts(w.ctx, &samlv1.AddFederatedUserAccountsRequest{FederationId: w.federation, NameIds: []string{"ann"}}))
 	w.provide(t, w.issuer.URL)
 	w.url = "http://" + w.conn.Target() + "/oauth/token"
 	return w
@@ -96,7 +97,7 @@ func TestToken_ExchangesAndRefreshes(t *testing.T) {
 		t.Fatal(status, reply)
 	}
 	ctx := w.as(t, reply["access_token"].(string))
-	own := must(iamv1.NewRefreshTokenServiceClient(w.conn).List(ctx, &iamv1.ListRefreshTokensRequest{}))(t).GetRefreshTokens()
+	own := harness.Must(iamv1.NewRefreshTokenServiceClient(w.conn).List(ctx, &iamv1.ListRefreshTokensRequest{})).GetRefreshTokens()
 	if len(own) != 1 || own[0].GetClientId() != "pemba" {
 		t.Error(own)
 	}
@@ -107,11 +108,11 @@ func TestToken_ExchangesAndRefreshes(t *testing.T) {
 	}
 
 	// The SDKs send the refresh token in the field that Yandex Cloud uses for its OAuth tokens.
-	made := must(w.tokens.Create(deadline(t),
-		&iamv1.CreateIamTokenRequest{Identity: &iamv1.CreateIamTokenRequest_YandexPassportOauthToken{YandexPassportOauthToken: refreshToken}}))(t)
+	made := harness.Must(w.tokens.Create(deadline(t),
+		&iamv1.CreateIamTokenRequest{Identity: &iamv1.CreateIamTokenRequest_YandexPassportOauthToken{YandexPassportOauthToken: refreshToken}}))
 	ctx = w.as(t, made.GetIamToken())
-	op := must(iamv1.NewRefreshTokenServiceClient(w.conn).Revoke(ctx,
-		&iamv1.RevokeRefreshTokenRequest{Filter: &iamv1.RevokeRefreshTokenRequest_RefreshToken{RefreshToken: refreshToken}}))(t)
+	op := harness.Must(iamv1.NewRefreshTokenServiceClient(w.conn).Revoke(ctx,
+		&iamv1.RevokeRefreshTokenRequest{Filter: &iamv1.RevokeRefreshTokenRequest_RefreshToken{RefreshToken: refreshToken}}))
 	if gone := response[*iamv1.RevokeRefreshTokenResponse](t, op); len(gone.GetRefreshTokenIds()) != 1 || gone.GetRefreshTokenIds()[0] != own[0].GetId() {
 		t.Error(gone)
 	}

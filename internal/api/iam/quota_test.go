@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/testing/protocmp"
 
 	core "github.com/pemba-authz/pemba/internal/iam"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
@@ -22,20 +23,20 @@ func TestQuota_FailsAsTheVendorsDo(t *testing.T) {
 	cloud := &quotav1.Resource{Type: core.CloudKind, Id: w.CloudID}
 	const accounts = "iam.serviceAccounts.count"
 	limit := int64(2)
-	must(w.admin.SetQuotaLimit(w.ctx, &pb.SetQuotaLimitRequest{Resource: w.cloud(), QuotaId: accounts, Limit: &limit}))(t)
+	harness.Must(w.admin.SetQuotaLimit(w.ctx, &pb.SetQuotaLimitRequest{Resource: w.cloud(), QuotaId: accounts, Limit: &limit}))
 	_, err := w.accounts.Create(w.ctx, &iamv1.CreateServiceAccountRequest{FolderId: w.FolderID, Name: "third"})
 	wantOverLimit(t, err, &quota.QuotaFailure_Violation{Metric: &quota.QuotaMetric{Name: accounts, Limit: 2, Usage: 2}, Required: 3})
 
-	got := must(limits.Get(w.ctx, &quotav1.GetQuotaLimitRequest{Resource: cloud, QuotaId: accounts}))(t)
+	got := harness.Must(limits.Get(w.ctx, &quotav1.GetQuotaLimitRequest{Resource: cloud, QuotaId: accounts}))
 	if got.GetLimit().GetValue() != 2 || got.GetUsage().GetValue() != 2 {
 		t.Error(got)
 	}
-	services := must(limits.ListServices(w.ctx, &quotav1.ListServicesRequest{ResourceType: core.CloudKind}))(t).GetServices()
+	services := harness.Must(limits.ListServices(w.ctx, &quotav1.ListServicesRequest{ResourceType: core.CloudKind})).GetServices()
 	if len(services) != 2 || services[0].GetId() != "iam" || services[0].GetName() == "" || services[1].GetId() != "resource-manager" {
 		t.Error(services)
 	}
-	page := must(limits.List(w.ctx, &quotav1.ListQuotaLimitsRequest{Resource: cloud, Service: "iam", PageSize: 4}))(t)
-	rest := must(limits.List(w.ctx, &quotav1.ListQuotaLimitsRequest{Resource: cloud, Service: "iam", PageSize: 4, PageToken: page.GetNextPageToken()}))(t)
+	page := harness.Must(limits.List(w.ctx, &quotav1.ListQuotaLimitsRequest{Resource: cloud, Service: "iam", PageSize: 4}))
+	rest := harness.Must(limits.List(w.ctx, &quotav1.ListQuotaLimitsRequest{Resource: cloud, Service: "iam", PageSize: 4, PageToken: page.GetNextPageToken()}))
 	all := append(page.GetQuotaLimits(), rest.GetQuotaLimits()...)
 	if len(all) != 6 || all[1].GetLimit() != nil || all[1].GetUsage() == nil || rest.GetNextPageToken() != "" {
 		t.Error(all)

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	core "github.com/pemba-authz/pemba/internal/iam"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -25,10 +26,10 @@ import (
 // decides asks AccessService whether an account has a permission on a resource.
 func (w *stage) decides(t *testing.T, account, permission string, on ...*pb.Resource) bool {
 	t.Helper()
-	got := must(w.access.Authorize(w.service, &pb.AuthorizeRequest{
+	got := harness.Must(w.access.Authorize(w.service, &pb.AuthorizeRequest{
 		Identity:   &pb.AuthorizeRequest_Subject{Subject: &pb.Subject{Type: "serviceAccount", Id: account}},
 		Permission: permission, ResourcePath: on, Consistency: latestView(),
-	}))(t)
+	}))
 	return got.GetDecision() == allowed
 }
 
@@ -39,8 +40,8 @@ func TestRestriction_WhoMayAssignRoles(t *testing.T) {
 	ann := w.user(t, "ann")
 	robot, group, vm := accountResource(w.robot), resource(core.GroupKind, w.group(t, "crew")), resource("compute.instance", "vm")
 	beside := resource(core.FolderKind,
-		response[*resv1.Folder](t, must(w.folders.Create(w.ctx, &resv1.CreateFolderRequest{CloudId: w.CloudID, Name: "beside"}))(t)).GetId())
-	must(w.admin.RegisterResource(w.ctx, &pb.RegisterResourceRequest{Resource: vm, Parent: w.folder()}))(t)
+		response[*resv1.Folder](t, harness.Must(w.folders.Create(w.ctx, &resv1.CreateFolderRequest{CloudId: w.CloudID, Name: "beside"}))).GetId())
+	harness.Must(w.admin.RegisterResource(w.ctx, &pb.RegisterResourceRequest{Resource: vm, Parent: w.folder()}))
 	everything := []*pb.Resource{w.organization(), group, w.cloud(), beside, w.folder(), robot, vm}
 	inCloud, inFolder := everything[2:], everything[4:]
 	for _, c := range []struct {
@@ -102,11 +103,12 @@ func TestRestriction_InstanceGroupsAndTheirAccount(t *testing.T) {
 	// The role compute.editor does not include the permission to use an account.
 	wantDenied(t, errorOf(w.admin.RegisterResource(maker, r)), accounts+"use", accountResource(w.robot))
 	_, both := w.computeRegistrar(t, "both", roleGrant{"compute.editor", w.folder()}, roleGrant{"iam.serviceAccounts.user", accountResource(w.robot)})
-	must(w.admin.RegisterResource(both, r))(t)
+	harness.Must(w.admin.RegisterResource(both, r))
 	if w.decides(t, w.robot, "compute.instances.create", w.folder()) {
 		t.Error("the account has the rights of who named it")
 	}
-	must(w.bind(w.ctx, w.folder(), plusBinding("compute.editor", "serviceAccount", w.robot), plusBinding("load-balancer.editor", "serviceAccount", w.robot)))(t)
+	harness.Must(w.bind(w.ctx, w.folder(),
+		plusBinding("compute.editor", "serviceAccount", w.robot), plusBinding("load-balancer.editor", "serviceAccount", w.robot)))
 	for _, permission := range []string{"compute.instances.create", "compute.instances.delete", "load-balancer.networkLoadBalancers.update"} {
 		if !w.decides(t, w.robot, permission, w.folder()) {
 			t.Error(permission)
@@ -114,12 +116,12 @@ func TestRestriction_InstanceGroupsAndTheirAccount(t *testing.T) {
 	}
 	_, err := w.accounts.Delete(w.ctx, &iamv1.DeleteServiceAccountRequest{ServiceAccountId: w.robot})
 	refused(t, err, "FailedPrecondition ACCOUNT_IN_USE")
-	other := response[*resv1.Folder](t, must(w.folders.Create(w.ctx, &resv1.CreateFolderRequest{CloudId: w.CloudID, Name: "other"}))(t)).GetId()
+	other := response[*resv1.Folder](t, harness.Must(w.folders.Create(w.ctx, &resv1.CreateFolderRequest{CloudId: w.CloudID, Name: "other"}))).GetId()
 	_, err = w.admin.RegisterResource(w.ctx,
 		&pb.RegisterResourceRequest{Resource: resource("compute.instanceGroup", "far"), Parent: resource(core.FolderKind, other), ServiceAccountId: w.robot})
 	refused(t, err, "FailedPrecondition OTHER_FOLDER")
-	must(w.admin.UnregisterResource(both, &pb.UnregisterResourceRequest{Resource: group}))(t)
-	must(w.accounts.Delete(w.ctx, &iamv1.DeleteServiceAccountRequest{ServiceAccountId: w.robot}))(t)
+	harness.Must(w.admin.UnregisterResource(both, &pb.UnregisterResourceRequest{Resource: group}))
+	harness.Must(w.accounts.Delete(w.ctx, &iamv1.DeleteServiceAccountRequest{ServiceAccountId: w.robot}))
 
 }
 
@@ -127,13 +129,13 @@ func TestRestriction_InstanceGroupsAndTheirAccount(t *testing.T) {
 func TestRestriction_ImpersonatorsAreNamed(t *testing.T) {
 	w := openStage(t, false)
 	id, ctx := w.accountWith(t, "creator", roleGrant{"iam.serviceAccounts.tokenCreator", accountResource(w.robot)})
-	token := must(w.tokens.CreateForServiceAccount(ctx, &iamv1.CreateIamTokenForServiceAccountRequest{ServiceAccountId: w.robot}))(t).GetIamToken()
-	caller := must(w.access.Authenticate(w.service, &pb.AuthenticateRequest{IamToken: token}))(t).GetCaller()
+	token := harness.Must(w.tokens.CreateForServiceAccount(ctx, &iamv1.CreateIamTokenForServiceAccountRequest{ServiceAccountId: w.robot})).GetIamToken()
+	caller := harness.Must(w.access.Authenticate(w.service, &pb.AuthenticateRequest{IamToken: token})).GetCaller()
 	if caller.GetSubject().GetId() != w.robot || caller.GetImpersonator().GetId() != id {
 		t.Error(caller)
 	}
-	must(w.bind(w.ctx, w.folder(), plusBinding("iam.serviceAccounts.admin", "serviceAccount", w.robot)))(t)
-	op := must(w.accounts.Create(w.as(t, token), &iamv1.CreateServiceAccountRequest{FolderId: w.FolderID, Name: "made"}))(t)
+	harness.Must(w.bind(w.ctx, w.folder(), plusBinding("iam.serviceAccounts.admin", "serviceAccount", w.robot)))
+	op := harness.Must(w.accounts.Create(w.as(t, token), &iamv1.CreateServiceAccountRequest{FolderId: w.FolderID, Name: "made"}))
 	if op.GetCreatedBy() != w.robot || op.GetDescription() != "Create service account, impersonated by serviceAccount:"+id {
 		t.Error(op)
 	}
@@ -146,13 +148,13 @@ func TestRestriction_KeysAreTheirAccounts(t *testing.T) {
 	_, keeper := w.accountWith(t, "keeper", roleGrant{"iam.serviceAccounts.authorizedKeyAdmin", accountResource(w.robot)})
 	_, beside := w.accountWith(t, "beside", roleGrant{"iam.serviceAccounts.authorizedKeyAdmin", accountResource(w.AccountID)})
 	r := &iamv1.GetKeyRequest{KeyId: key.ID}
-	must(w.keys.Get(keeper, r))(t)
+	harness.Must(w.keys.Get(keeper, r))
 	wantDenied(t, errorOf(w.keys.Get(beside, r)), "iam.keys.get", resource(core.KeyKind, key.ID))
 	// An account may read its own key.
-	must(w.keys.Get(w.robotContext, r))(t)
-	must(w.accounts.Delete(w.ctx, &iamv1.DeleteServiceAccountRequest{ServiceAccountId: w.robot}))(t)
+	harness.Must(w.keys.Get(w.robotContext, r))
+	harness.Must(w.accounts.Delete(w.ctx, &iamv1.DeleteServiceAccountRequest{ServiceAccountId: w.robot}))
 	refused(t, errorOf(w.keys.Get(keeper, r)), "NotFound RESOURCE_NOT_FOUND")
-	if err := w.exchange(t, must(key.Assertion(time.Now(), audience))(t)); codeOf(err) != "Unauthenticated" {
+	if err := w.exchange(t, harness.Must(key.Assertion(time.Now(), audience))); codeOf(err) != "Unauthenticated" {
 		t.Error(err)
 	}
 }
@@ -175,7 +177,7 @@ func TestRestriction_ChangesTakeEffectAtOnce(t *testing.T) {
 			latestView(), {Level: &pembav1.Consistency_AtLeast{AtLeast: seen}}, {Level: &pembav1.Consistency_Exactly{Exactly: seen}},
 		} {
 			ask.Consistency = at
-			if got := must(w.access.Authorize(w.service, ask))(t); got.GetDecision() != want {
+			if got := harness.Must(w.access.Authorize(w.service, ask)); got.GetDecision() != want {
 				t.Fatalf("round %d at %v: got %v, want %v", i, at, got, want)
 			}
 		}
@@ -202,18 +204,18 @@ func TestRestriction_SuspendedAccountsKeepTheirRoles(t *testing.T) {
 	if err := read(); err != nil {
 		t.Fatal(err)
 	}
-	must(w.accounts.Suspend(w.ctx, &iamv1.SuspendServiceAccountRequest{ServiceAccountId: id}))(t)
+	harness.Must(w.accounts.Suspend(w.ctx, &iamv1.SuspendServiceAccountRequest{ServiceAccountId: id}))
 	refused(t, read(), "Unauthenticated ACCOUNT_SUSPENDED")
 	_, err := w.access.Authorize(w.service, &pb.AuthorizeRequest{
 		Identity: &pb.AuthorizeRequest_Subject{Subject: &pb.Subject{Type: "serviceAccount", Id: id}}, Permission: "viewer",
 		ResourcePath: []*pb.Resource{w.folder()}, Consistency: latestView(),
 	})
 	failed(t, err, "Unauthenticated ACCOUNT_SUSPENDED")
-	got := must(w.accounts.Get(w.ctx, &iamv1.GetServiceAccountRequest{ServiceAccountId: id}))(t)
+	got := harness.Must(w.accounts.Get(w.ctx, &iamv1.GetServiceAccountRequest{ServiceAccountId: id}))
 	if got.GetStatus() != iamv1.ServiceAccount_SUSPENDED {
 		t.Error(got)
 	}
-	must(w.accounts.Reactivate(w.ctx, &iamv1.ReactivateServiceAccountRequest{ServiceAccountId: id}))(t)
+	harness.Must(w.accounts.Reactivate(w.ctx, &iamv1.ReactivateServiceAccountRequest{ServiceAccountId: id}))
 	if err := read(); err != nil {
 		t.Error(err)
 	}
@@ -223,25 +225,25 @@ func TestRestriction_SuspendedAccountsKeepTheirRoles(t *testing.T) {
 func TestRestriction_DeletionWaits(t *testing.T) {
 	w := openStage(t, false)
 	folder := func(name string) string {
-		return response[*resv1.Folder](t, must(w.folders.Create(w.ctx, &resv1.CreateFolderRequest{CloudId: w.CloudID, Name: name}))(t)).GetId()
+		return response[*resv1.Folder](t, harness.Must(w.folders.Create(w.ctx, &resv1.CreateFolderRequest{CloudId: w.CloudID, Name: name}))).GetId()
 	}
 	status := func(id string) resv1.Folder_Status {
-		return must(w.folders.Get(w.ctx, &resv1.GetFolderRequest{FolderId: id}))(t).GetStatus()
+		return harness.Must(w.folders.Get(w.ctx, &resv1.GetFolderRequest{FolderId: id})).GetStatus()
 	}
 	id := folder("later")
-	op := must(w.folders.Delete(w.ctx, &resv1.DeleteFolderRequest{FolderId: id}))(t)
+	op := harness.Must(w.folders.Delete(w.ctx, &resv1.DeleteFolderRequest{FolderId: id}))
 	if got := status(id); got != resv1.Folder_PENDING_DELETION || op.GetDone() {
 		t.Errorf("got %v, %v, want PENDING_DELETION and an unfinished operation", got, op)
 	}
 	refused(t, errorOf(w.accounts.Create(w.ctx, &iamv1.CreateServiceAccountRequest{FolderId: id, Name: "in-it"})), "FailedPrecondition BEING_DELETED")
 	refused(t, errorOf(w.admin.RegisterResource(w.ctx,
 		&pb.RegisterResourceRequest{Resource: resource("compute.instance", "vm"), Parent: resource(core.FolderKind, id)})), "FailedPrecondition BEING_DELETED")
-	must(w.ops.Cancel(w.ctx, &operation.CancelOperationRequest{OperationId: op.GetId()}))(t)
+	harness.Must(w.ops.Cancel(w.ctx, &operation.CancelOperationRequest{OperationId: op.GetId()}))
 	if got := status(id); got != resv1.Folder_ACTIVE {
 		t.Error(got)
 	}
 	now := folder("now")
-	op = must(w.folders.Delete(w.ctx, &resv1.DeleteFolderRequest{FolderId: now, DeleteAfter: timestamppb.Now()}))(t)
+	op = harness.Must(w.folders.Delete(w.ctx, &resv1.DeleteFolderRequest{FolderId: now, DeleteAfter: timestamppb.Now()}))
 	if !op.GetDone() {
 		t.Error(op)
 	}

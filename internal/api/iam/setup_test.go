@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/testing/protocmp"
 
 	"github.com/pemba-authz/pemba/internal/iam/credential"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
@@ -25,7 +26,7 @@ func failed(t *testing.T, err error, want string) {
 func TestSetup_AnswersARepetitionAsBefore(t *testing.T) {
 	s := openAdminSite(t)
 	_, public := sharedKey()
-	again := must(s.setup.Initialize(s.service, &pb.InitializeRequest{PublicKey: public}))(t)
+	again := harness.Must(s.setup.Initialize(s.service, &pb.InitializeRequest{PublicKey: public}))
 	want := &pb.InitializeResponse{OrganizationId: s.OrganizationID, CloudId: s.CloudID, FolderId: s.FolderID, ServiceAccountId: s.AccountID, KeyId: s.KeyID}
 	if diff := cmp.Diff(want, again, protocmp.Transform()); diff != "" {
 		t.Error(diff)

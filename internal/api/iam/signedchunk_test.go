@@ -15,6 +15,7 @@ import (
 	"github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1/awscompatibility"
 
 	"github.com/pemba-authz/pemba/client/sigv4"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
@@ -26,13 +27,15 @@ func (closableHash) Close() {}
 func TestVerifyChunks_AcceptsOnlyTheSignedBody(t *testing.T) {
 	const chunk = 64 << 10
 	s := openAdminSite(t)
-	static := must(awscompatibility.NewAccessKeyServiceClient(s.conn).Create(s.ctx, &awscompatibility.CreateAccessKeyRequest{ServiceAccountId: s.AccountID}))(t)
-	ephemeral := must(awscompatibility.NewTemporaryAccessKeyServiceClient(s.conn).CreateEphemeral(s.ctx,
-		&awscompatibility.CreateEphemeralAccessKeyRequest{SessionName: "test"}))(t)
+	static := harness.Must(awscompatibility.NewAccessKeyServiceClient(s.conn).Create(s.ctx, &awscompatibility.CreateAccessKeyRequest{
+		ServiceAccountId: s.AccountID,
+	}))
+	ephemeral := harness.Must(awscompatibility.NewTemporaryAccessKeyServiceClient(s.conn).CreateEphemeral(s.ctx,
+		&awscompatibility.CreateEphemeralAccessKeyRequest{SessionName: "test"}))
 	key := [3]string{static.GetAccessKey().GetKeyId(), static.GetSecret()}
 	upload := func(content []byte, withTrailer bool, change func([]byte) []byte) error {
 		t.Helper()
-		r := must(http.NewRequestWithContext(s.service, http.MethodPut, "http://storage/b/k", bytes.NewReader(content)))(t)
+		r := harness.Must(http.NewRequestWithContext(s.service, http.MethodPut, "http://storage/b/k", bytes.NewReader(content)))
 		if withTrailer {
 			sum := sha256.Sum256(content)
 			r.Trailer = http.Header{"x-amz-checksum-sha256": {base64.StdEncoding.EncodeToString(sum[:])}}
@@ -40,7 +43,7 @@ func TestVerifyChunks_AcceptsOnlyTheSignedBody(t *testing.T) {
 		// Sign an upload so long ago that its signature has expired while the upload is in progress.
 		r = signer.StreamingSignV4(r, key[0], key[1], key[2], "ru-central1", int64(len(content)), time.Now().UTC().Add(-time.Hour), closableHash{sha256.New()})
 		if change != nil {
-			r.Body = io.NopCloser(bytes.NewReader(change(must(io.ReadAll(r.Body))(t))))
+			r.Body = io.NopCloser(bytes.NewReader(change(harness.Must(io.ReadAll(r.Body)))))
 		}
 		if _, err := sigv4.ReadWith(r, s.access); err != nil {
 			return err

@@ -19,6 +19,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 	core "github.com/pemba-authz/pemba/internal/iam"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/testnode"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
@@ -55,7 +56,7 @@ func openStage(t *testing.T, strict bool) *stage {
 	w.adminSite = dialOwn(t, serveAdmin(t, engine, append(Vendor(c), Own(c)...), node.Refused))
 	w.engine = engine
 	private, public := sharedKey()
-	made := must(w.setup.Initialize(w.service, &pb.InitializeRequest{PublicKey: public}))(t)
+	made := harness.Must(w.setup.Initialize(w.service, &pb.InitializeRequest{PublicKey: public}))
 	w.Initialized = &core.Initialized{OrganizationID: made.GetOrganizationId(), CloudID: made.GetCloudId(), FolderID: made.GetFolderId(),
 		AccountID: made.GetServiceAccountId(), KeyID: made.GetKeyId()}
 	w.iam, w.key = layer, keyFile(w.KeyID, w.AccountID, private)
@@ -80,10 +81,12 @@ type roleGrant struct {
 // ID and a context for calls as that account.
 func (w *stage) accountWith(t *testing.T, name string, roles ...roleGrant) (id string, ctx context.Context) {
 	t.Helper()
-	op := must(w.accounts.Create(w.ctx, &iamv1.CreateServiceAccountRequest{FolderId: w.FolderID, Name: strings.ToLower(strings.ReplaceAll(name, ".", "-"))}))(t)
+	op := harness.Must(w.accounts.Create(w.ctx, &iamv1.CreateServiceAccountRequest{
+		FolderId: w.FolderID, Name: strings.ToLower(strings.ReplaceAll(name, ".", "-")),
+	}))
 	id = response[*iamv1.ServiceAccount](t, op).GetId()
 	for _, g := range roles {
-		must(w.bind(w.ctx, g.on, plusBinding(g.role, "serviceAccount", id)))(t)
+		harness.Must(w.bind(w.ctx, g.on, plusBinding(g.role, "serviceAccount", id)))
 	}
 	return id, w.as(t, w.token(t, w.newKey(t, id)))
 }
@@ -93,7 +96,7 @@ func (w *stage) accountWith(t *testing.T, name string, roles ...roleGrant) (id s
 func (w *stage) computeRegistrar(t *testing.T, name string, roles ...roleGrant) (id string, ctx context.Context) {
 	t.Helper()
 	id, ctx = w.accountWith(t, name, roles...)
-	must(w.admin.AddRegistrar(w.ctx, &pb.AddRegistrarRequest{Registrar: &pb.Registrar{Service: "compute", ServiceAccountId: id}}))(t)
+	harness.Must(w.admin.AddRegistrar(w.ctx, &pb.AddRegistrarRequest{Registrar: &pb.Registrar{Service: "compute", ServiceAccountId: id}}))
 	return id, ctx
 }
 
@@ -101,7 +104,7 @@ func (w *stage) computeRegistrar(t *testing.T, name string, roles ...roleGrant) 
 func (w *stage) newKey(t *testing.T, account string) *credential.KeyFile {
 	t.Helper()
 	private, public := sharedKey()
-	k := must(w.admin.AddKey(w.ctx, &pb.AddKeyRequest{ServiceAccountId: account, PublicKey: public}))(t)
+	k := harness.Must(w.admin.AddKey(w.ctx, &pb.AddKeyRequest{ServiceAccountId: account, PublicKey: public}))
 	return keyFile(k.GetKeyId(), account, private)
 }
 
@@ -149,13 +152,13 @@ type otherOrganization struct {
 func (w *stage) neighbour(t *testing.T) *otherOrganization {
 	t.Helper()
 	private, public := sharedKey()
-	made := must(w.admin.CreateOrganization(w.ctx, &pb.CreateOrganizationRequest{Name: "two", PublicKey: public}))(t)
+	made := harness.Must(w.admin.CreateOrganization(w.ctx, &pb.CreateOrganizationRequest{Name: "two", PublicKey: public}))
 	a := &otherOrganization{organization: made.GetOrganizationId(), cloud: made.GetCloudId(), folder: made.GetFolderId(), account: made.GetServiceAccountId()}
 	a.ctx = w.as(t, w.token(t, keyFile(made.GetKeyId(), a.account, private)))
-	a.group = response[*orgv1.Group](t, must(w.groups.Create(a.ctx, &orgv1.CreateGroupRequest{OrganizationId: a.organization, Name: "two"}))(t)).GetId()
-	a.user = must(w.admin.AddUser(a.ctx, &pb.AddUserRequest{OrganizationId: a.organization, Login: "two"}))(t).GetUser().GetId()
-	a.role = must(w.admin.CreateRole(a.ctx,
-		&pb.CreateRoleRequest{OrganizationId: a.organization, Name: "two", Permissions: []string{"compute.instances.get"}}))(t).GetRole().GetId()
+	a.group = response[*orgv1.Group](t, harness.Must(w.groups.Create(a.ctx, &orgv1.CreateGroupRequest{OrganizationId: a.organization, Name: "two"}))).GetId()
+	a.user = harness.Must(w.admin.AddUser(a.ctx, &pb.AddUserRequest{OrganizationId: a.organization, Login: "two"})).GetUser().GetId()
+	a.role = harness.Must(w.admin.CreateRole(a.ctx,
+		&pb.CreateRoleRequest{OrganizationId: a.organization, Name: "two", Permissions: []string{"compute.instances.get"}})).GetRole().GetId()
 	return a
 }
 

@@ -13,6 +13,7 @@ import (
 
 	core "github.com/pemba-authz/pemba/internal/iam"
 	"github.com/pemba-authz/pemba/internal/iam/catalogue"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
@@ -63,7 +64,7 @@ func (w *stage) where(t *testing.T, role string, on *pb.Resource) *pb.Resource {
 	path := []*pb.Resource{on, w.folder(), w.cloud(), w.organization()}
 	switch on.GetKind() {
 	case core.FolderKind, core.CloudKind:
-		path = must(w.admin.Why(w.ctx, &pb.WhyRequest{Permission: "viewer", Resource: on}))(t).GetResourcePath()
+		path = harness.Must(w.admin.Why(w.ctx, &pb.WhyRequest{Permission: "viewer", Resource: on})).GetResourcePath()
 	case core.OrganizationKind:
 		path = path[:1]
 	}
@@ -84,7 +85,7 @@ func fresh(prefix string) func() string {
 
 func (w *stage) newAccount(t *testing.T, name string) string {
 	t.Helper()
-	op := must(w.accounts.Create(w.ctx, &iamv1.CreateServiceAccountRequest{FolderId: w.FolderID, Name: name}))(t)
+	op := harness.Must(w.accounts.Create(w.ctx, &iamv1.CreateServiceAccountRequest{FolderId: w.FolderID, Name: name}))
 	return response[*iamv1.ServiceAccount](t, op).GetId()
 }
 
@@ -94,8 +95,8 @@ func TestTable_TokensAndUsersNeedOnlyAuthentication(t *testing.T) {
 	ann := w.user(t, "ann")
 	key := w.newKey(t, w.robot)
 	ctx := w.as(t, w.token(t, key))
-	must(w.users.Get(ctx, &iamv1.GetUserAccountRequest{UserAccountId: ann}))(t)
-	must(w.logins.GetByLogin(ctx, &iamv1.GetUserAccountByLoginRequest{Login: "ann"}))(t)
+	harness.Must(w.users.Get(ctx, &iamv1.GetUserAccountRequest{UserAccountId: ann}))
+	harness.Must(w.logins.GetByLogin(ctx, &iamv1.GetUserAccountByLoginRequest{Login: "ann"}))
 	_, err := w.users.Get(deadline(t), &iamv1.GetUserAccountRequest{UserAccountId: ann})
 	refused(t, err, "Unauthenticated NO_TOKEN")
 	_, err = w.logins.GetByLogin(deadline(t), &iamv1.GetUserAccountByLoginRequest{Login: "ann"})
@@ -108,7 +109,7 @@ func TestTable_ViewingAndAccounts(t *testing.T) {
 	w := openStage(t, false)
 	robot := accountResource(w.robot)
 	vm := resource("compute.instance", "vm")
-	must(w.admin.RegisterResource(w.ctx, &pb.RegisterResourceRequest{Resource: vm, Parent: w.folder()}))(t)
+	harness.Must(w.admin.RegisterResource(w.ctx, &pb.RegisterResourceRequest{Resource: vm, Parent: w.folder()}))
 	name := fresh("made")
 	_, public := sharedKey()
 	w.rows(t, []tableRow{
@@ -178,7 +179,7 @@ func TestTable_Grants(t *testing.T) {
 	robot := accountResource(w.robot)
 	ann := w.user(t, "ann")
 	vm := resource("compute.instance", "vm")
-	must(w.admin.RegisterResource(w.ctx, &pb.RegisterResourceRequest{Resource: vm, Parent: w.folder()}))(t)
+	harness.Must(w.admin.RegisterResource(w.ctx, &pb.RegisterResourceRequest{Resource: vm, Parent: w.folder()}))
 	viewer := []*access.AccessBindingDelta{added("viewer", "userAccount", ann)}
 	const less = "editor viewer auditor iam.editor compute.editor resource-manager.editor"
 	rows := []tableRow{
@@ -218,12 +219,12 @@ func TestTable_Grants(t *testing.T) {
 	w.rows(t, rows)
 	// Replacing all bindings removes the caller's own role if the request does not list it.
 	id, ctx := w.accountWith(t, "setter", roleGrant{"admin", robot})
-	must(w.accounts.SetAccessBindings(ctx, &access.SetAccessBindingsRequest{
+	harness.Must(w.accounts.SetAccessBindings(ctx, &access.SetAccessBindingsRequest{
 		ResourceId: w.robot, AccessBindings: []*access.AccessBinding{binding("admin", "serviceAccount", id), binding("viewer", "userAccount", ann)},
-	}))(t)
+	}))
 	_, err := w.accounts.SetAccessBindings(w.robotContext, &access.SetAccessBindingsRequest{ResourceId: w.robot})
 	wantDenied(t, err, accounts+updateOfBindings, robot)
-	must(w.accounts.SetAccessBindings(ctx, &access.SetAccessBindingsRequest{ResourceId: w.robot}))(t)
+	harness.Must(w.accounts.SetAccessBindings(ctx, &access.SetAccessBindingsRequest{ResourceId: w.robot}))
 	_, err = w.accounts.UpdateAccessBindings(ctx, &access.UpdateAccessBindingsRequest{ResourceId: w.robot, AccessBindingDeltas: viewer})
 	wantDenied(t, err, accounts+updateOfBindings, robot)
 }
@@ -233,7 +234,7 @@ func TestTable_ResourceManager(t *testing.T) {
 	w := openStage(t, false)
 	name := fresh("made")
 	folder := func() string {
-		return response[*resv1.Folder](t, must(w.folders.Create(w.ctx, &resv1.CreateFolderRequest{CloudId: w.CloudID, Name: name()}))(t)).GetId()
+		return response[*resv1.Folder](t, harness.Must(w.folders.Create(w.ctx, &resv1.CreateFolderRequest{CloudId: w.CloudID, Name: name()}))).GetId()
 	}
 	victim := folder()
 	w.rows(t, []tableRow{
@@ -259,7 +260,7 @@ func TestTable_ResourceManager(t *testing.T) {
 			return errorOf(w.clouds.ListAccessBindings(ctx, &access.ListAccessBindingsRequest{ResourceId: w.CloudID}))
 		}},
 	})
-	cloud := response[*resv1.Cloud](t, must(w.clouds.Create(w.ctx, &resv1.CreateCloudRequest{OrganizationId: w.OrganizationID, Name: "doomed"}))(t)).GetId()
+	cloud := response[*resv1.Cloud](t, harness.Must(w.clouds.Create(w.ctx, &resv1.CreateCloudRequest{OrganizationId: w.OrganizationID, Name: "doomed"}))).GetId()
 	for _, role := range []string{"editor", "admin", "resource-manager.editor", "resource-manager.admin", core.CloudOwner} {
 		_, ctx := w.accountWith(t, name(), roleGrant{role, resource(core.CloudKind, cloud)})
 		_, err := w.clouds.Delete(ctx, &resv1.DeleteCloudRequest{CloudId: cloud, DeleteAfter: timestamppb.Now()})
@@ -305,9 +306,9 @@ func (w *stage) holds(t *testing.T, role, permission string) bool {
 		}
 		w.known["role "+role] = id
 	}
-	got := must(w.access.Authorize(w.service, &pb.AuthorizeRequest{
+	got := harness.Must(w.access.Authorize(w.service, &pb.AuthorizeRequest{
 		Identity:   &pb.AuthorizeRequest_Subject{Subject: &pb.Subject{Type: "serviceAccount", Id: w.known["role "+role]}},
 		Permission: permission, ResourcePath: []*pb.Resource{resource("compute.instance", "unregistered"), w.folder()}, Consistency: latestView(),
-	}))(t)
+	}))
 	return got.GetDecision() == allowed
 }

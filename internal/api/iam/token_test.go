@@ -6,17 +6,19 @@ import (
 	"time"
 
 	iamv1 "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 func TestTokens_OfAccountsAreImpersonation(t *testing.T) {
 	s := open(t)
 	id, _ := s.account(t, "robot")
-	got := must(s.tokens.CreateForServiceAccount(s.ctx, &iamv1.CreateIamTokenForServiceAccountRequest{ServiceAccountId: id}))(t)
+	got := harness.Must(s.tokens.CreateForServiceAccount(s.ctx, &iamv1.CreateIamTokenForServiceAccountRequest{ServiceAccountId: id}))
 	life := time.Until(got.GetExpiresAt().AsTime())
 	if life <= 0 || life > 12*time.Hour || !strings.HasPrefix(got.GetIamToken(), "t1.") {
 		t.Errorf("got a token %.3s... for %v, want a t1. token for at most 12h", got.GetIamToken(), life)
 	}
-	if keys := must(s.keys.List(s.as(t, got.GetIamToken()), &iamv1.ListKeysRequest{}))(t); len(keys.GetKeys()) != 0 {
+	if keys := harness.Must(s.keys.List(s.as(t, got.GetIamToken()), &iamv1.ListKeysRequest{})); len(keys.GetKeys()) != 0 {
 		t.Errorf("the token is the owner's: %v", keys)
 	}
 }
@@ -25,15 +27,15 @@ func TestTokens_RevokedOnesAreRefused(t *testing.T) {
 	s := open(t)
 	token := s.token(t, s.key)
 	ctx := s.as(t, token)
-	must(s.keys.List(ctx, &iamv1.ListKeysRequest{}))(t)
-	got := must(s.tokens.Revoke(ctx, &iamv1.RevokeIamTokenRequest{IamToken: token}))(t)
+	harness.Must(s.keys.List(ctx, &iamv1.ListKeysRequest{}))
+	got := harness.Must(s.tokens.Revoke(ctx, &iamv1.RevokeIamTokenRequest{IamToken: token}))
 	if got.GetSubjectId() != s.AccountID {
 		t.Errorf("revoked a token of %q, want %q", got.GetSubjectId(), s.AccountID)
 	}
 	_, err := s.keys.List(ctx, &iamv1.ListKeysRequest{})
 	refused(t, err, "Unauthenticated TOKEN_REVOKED")
 	// Another token that was issued for the same key still works.
-	must(s.keys.List(s.ctx, &iamv1.ListKeysRequest{}))(t)
+	harness.Must(s.keys.List(s.ctx, &iamv1.ListKeysRequest{}))
 }
 
 func TestTokens_NeedNoAuthenticationToBeMade(t *testing.T) {
@@ -43,7 +45,7 @@ func TestTokens_NeedNoAuthenticationToBeMade(t *testing.T) {
 		t.Fatal(err)
 	}
 	// An SDK may send its expired token along with the request for a new token.
-	must(s.tokens.Create(s.as(t, "t1.stale"), &iamv1.CreateIamTokenRequest{Identity: &iamv1.CreateIamTokenRequest_Jwt{Jwt: jwt}}))(t)
+	harness.Must(s.tokens.Create(s.as(t, "t1.stale"), &iamv1.CreateIamTokenRequest{Identity: &iamv1.CreateIamTokenRequest_Jwt{Jwt: jwt}}))
 }
 
 func TestTokens_Refusals(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/internal/dbsync/postgres"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/pgtest"
 )
 
@@ -49,7 +50,7 @@ func TestDB_AfterARestartAndOnAStandby(t *testing.T) {
 	d.Exec(t, shopTables+"INSERT INTO memberships VALUES (1, 'ann')")
 	f := startFollower(t, d, parse(t, shopFile))
 	source, err := f.Source(t.Context())
-	check(t, err)
+	harness.NoError(t, err)
 	other, err := open(t, server.NewDatabase(t).FollowerURL, f.file).Source(t.Context())
 	if err != nil || other == source {
 		t.Errorf("got the source %q, %v for another database, want another than %q", other, err, source)
@@ -72,8 +73,8 @@ func TestDB_AfterARestartAndOnAStandby(t *testing.T) {
 	round = f.begin()
 	round.Close()
 	d.Exec(t, "DROP TABLE flushes_the_registration")
-	check(t, syscall.Kill(int(pgtest.Connect(t, d.AppURL).PgConn().PID()), syscall.SIGKILL))
-	await(t, "the follower to notice the recovery", func() bool {
+	harness.NoError(t, syscall.Kill(int(pgtest.Connect(t, d.AppURL).PgConn().PID()), syscall.SIGKILL))
+	harness.Eventually(t, "the follower to notice the recovery", func() bool {
 		s, err := f.Snapshot(t.Context())
 		if err == nil {
 			s.Close()
@@ -90,9 +91,9 @@ func TestDB_AfterARestartAndOnAStandby(t *testing.T) {
 		t.Errorf("got the source %q, %v on the standby, want %q", got, err, source)
 	}
 	_, err = db.Verify(t.Context())
-	check(t, err)
+	harness.NoError(t, err)
 	s, err := db.Snapshot(t.Context())
-	check(t, err)
+	harness.NoError(t, err)
 	if got := pairs(t, s, postgres.Keys{IsAll: true}); got != "1@ann" {
 		t.Errorf("got the rows %q on the standby, want 1@ann", got)
 	}
@@ -115,7 +116,7 @@ func TestLead_TakesOverFromASilentHolder(t *testing.T) {
 					holder.database.Exec(t, "UPDATE pemba.leases SET "+silence)
 				}
 			}
-			check(t, second.Lead(t.Context(), 50*time.Millisecond, waiting, func(ctx context.Context) error {
+			harness.NoError(t, second.Lead(t.Context(), 50*time.Millisecond, waiting, func(ctx context.Context) error {
 				fence := holder.fence
 				fence.Registration = "second"
 				return second.Register(ctx, fence)
@@ -137,7 +138,7 @@ func TestLead_RenewsTheLeaseUntilItIsLost(t *testing.T) {
 	err := f.Lead(t.Context(), 50*time.Millisecond, func() {}, func(ctx context.Context) error {
 		defer f.begin().Close()
 		first := f.database.Query(t, "SELECT expires FROM pemba.leases")
-		await(t, "a renewal during a round", func() bool { return f.database.Query(t, "SELECT expires FROM pemba.leases") != first })
+		harness.Eventually(t, "a renewal during a round", func() bool { return f.database.Query(t, "SELECT expires FROM pemba.leases") != first })
 		f.database.Exec(t, "UPDATE pemba.leases SET holder = 'other'")
 		<-ctx.Done()
 		return ctx.Err()

@@ -14,6 +14,7 @@ import (
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/internal/dbsync/postgres"
 	"github.com/pemba-authz/pemba/internal/dbsync/syncfile"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/pgtest"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -33,13 +34,6 @@ relations:
 
 var members = tuple.Shape{Type: "team", Relation: "member", SubjectType: "user"}
 
-func check(tb testing.TB, err error) {
-	tb.Helper()
-	if err != nil {
-		tb.Fatal(err)
-	}
-}
-
 func wantError(t *testing.T, what string, got, want error) {
 	t.Helper()
 	if !errors.Is(got, want) {
@@ -57,7 +51,7 @@ func wantErrorText(t *testing.T, what string, got error, want string) {
 func parse(tb testing.TB, text string) *syncfile.File {
 	tb.Helper()
 	file, err := syncfile.Parse("sync.yaml", []byte(text))
-	check(tb, err)
+	harness.NoError(tb, err)
 	return file
 }
 
@@ -69,22 +63,9 @@ func fileOf(query, tables string) string {
 func open(tb testing.TB, url string, file *syncfile.File) *postgres.DB {
 	tb.Helper()
 	db, err := postgres.New(url, file)
-	check(tb, err)
+	harness.NoError(tb, err)
 	tb.Cleanup(db.Close)
 	return db
-}
-
-// await waits for a condition.
-func await(t *testing.T, what string, isMet func() bool) {
-	t.Helper()
-	deadline := time.After(time.Minute)
-	for !isMet() {
-		select {
-		case <-deadline:
-			t.Fatalf("waited a minute for %s", what)
-		case <-time.After(2 * time.Millisecond):
-		}
-	}
 }
 
 // A follower does the database's part of rounds, step by step.
@@ -145,11 +126,11 @@ func startFollower(t *testing.T, d *pgtest.Database, file *syncfile.File) *follo
 func (f *follower) register() (warnings []string) {
 	f.t.Helper()
 	_, err := f.Verify(f.t.Context())
-	check(f.t, err)
+	harness.NoError(f.t, err)
 	warnings, err = f.VerifyTriggers(f.t.Context())
-	check(f.t, err)
+	harness.NoError(f.t, err)
 	f.fence = client.SyncFence{Name: f.file.Name, Registration: fmt.Sprintf("%p%s+", f, f.fence.Registration)}
-	check(f.t, f.Register(f.t.Context(), f.fence))
+	harness.NoError(f.t, f.Register(f.t.Context(), f.fence))
 	return warnings
 }
 
@@ -162,7 +143,7 @@ func (f *follower) app(statements string) {
 func (f *follower) begin() *postgres.Round {
 	f.t.Helper()
 	round, err := f.Begin(f.t.Context())
-	check(f.t, err)
+	harness.NoError(f.t, err)
 	return round
 }
 
@@ -170,7 +151,7 @@ func (f *follower) finish(round *postgres.Round, outcome postgres.Outcome) {
 	f.t.Helper()
 	f.fence = f.fence.Next()
 	outcome.Fence = f.fence
-	check(f.t, round.Finish(f.t.Context(), outcome))
+	harness.NoError(f.t, round.Finish(f.t.Context(), outcome))
 }
 
 // wantMarks runs a round, and compares its marks for the shape members.
@@ -186,7 +167,7 @@ func (f *follower) wantMarks(what, want string) {
 func (f *follower) hasWork() bool {
 	f.t.Helper()
 	hasWork, err := f.HasWork(f.t.Context())
-	check(f.t, err)
+	harness.NoError(f.t, err)
 	return hasWork
 }
 
@@ -206,7 +187,7 @@ func formatKeys(keys postgres.Keys) string {
 func pairs(t *testing.T, s *postgres.Snapshot, keys postgres.Keys) string {
 	t.Helper()
 	var words []string
-	check(t, s.Rows(t.Context(), members, keys, func(row postgres.Row) error {
+	harness.NoError(t, s.Rows(t.Context(), members, keys, func(row postgres.Row) error {
 		words = append(words, row.Object+"@"+row.Subject)
 		return nil
 	}))

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/internal/dbsync/postgres"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/pgtest"
 )
 
@@ -86,7 +87,7 @@ func TestTriggers_SurviveMigrationsOfTheKeyColumn(t *testing.T) {
 	for i, migration := range []string{"SELECT", "ALTER TABLE memberships ALTER team_id TYPE bigint", "ALTER TABLE memberships RENAME team_id TO team"} {
 		f.database.Exec(t, migration+"; DELETE FROM pemba.marks")
 		_, err := app.Exec(t.Context(), fmt.Sprintf("INSERT INTO memberships VALUES (%[1]d, 'ann'); DELETE FROM memberships", i))
-		check(t, err)
+		harness.NoError(t, err)
 		if got := f.database.Query(t, fmt.Sprintf("SELECT count(*) FROM pemba.marks WHERE key = '%d' OR key IS NULL", i)); got != "2" {
 			t.Errorf("after %s: got %s marks, want 2", migration, got)
 		}

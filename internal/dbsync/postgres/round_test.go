@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/internal/dbsync/postgres"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/pgtest"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -21,7 +22,7 @@ func TestRound_DeletesOnlyTheMarksOfItsSnapshot(t *testing.T) {
 			f := startFollower(t, d, parse(t, shopFile))
 			long := pgtest.Connect(t, d.AppURL)
 			_, err := long.Exec(t.Context(), "BEGIN; SAVEPOINT s; INSERT INTO memberships VALUES (1, 'ann')")
-			check(t, err)
+			harness.NoError(t, err)
 			if f.hasWork() {
 				t.Error("got work before any commit")
 			}
@@ -32,7 +33,7 @@ func TestRound_DeletesOnlyTheMarksOfItsSnapshot(t *testing.T) {
 
 			round := f.begin()
 			_, err = long.Exec(t.Context(), "COMMIT")
-			check(t, err)
+			harness.NoError(t, err)
 			f.app("INSERT INTO memberships VALUES (2, 'bob')")
 			if got := pairs(t, round.Snapshot, round.Marks[members]); got != "2@ann" {
 				t.Errorf("got the rows %q, want 2@ann", got)

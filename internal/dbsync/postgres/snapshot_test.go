@@ -10,6 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/pemba-authz/pemba/internal/dbsync/postgres"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/pgtest"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -32,9 +33,9 @@ func TestSnapshot_SelectsRowsByKeysOfEveryType(t *testing.T) {
 	} {
 		db := open(t, d.FollowerURL, parse(t, fileOf("SELECT "+c.columns+" FROM k", "k: all")))
 		_, err := db.Verify(t.Context())
-		check(t, err)
+		harness.NoError(t, err)
 		s, err := db.Snapshot(t.Context())
-		check(t, err)
+		harness.NoError(t, err)
 		if got := pairs(t, s, c.keys); got != c.want {
 			t.Errorf("%s for %v: got %q, want %q", c.columns, c.keys, got, c.want)
 		}
@@ -46,15 +47,15 @@ func TestSnapshot_DecodesOptionalColumns(t *testing.T) {
 		FROM unnest(ARRAY[NULL, 'infinity', '-infinity', '1960-01-01Z', '1970-01-01 00:00:01.5Z', '9999-01-01Z']) at`, ""), "@user", "@user:*", 1))
 	db := open(t, pgtest.Shared(t).NewDatabase(t).FollowerURL, file)
 	report, err := db.Verify(t.Context())
-	check(t, err)
+	harness.NoError(t, err)
 	shape := file.Relations[0].Shape
 	if got := report.Columns[shape]; got != (postgres.Columns{HasCaveat: true, HasContext: true, HasExpires: true}) {
 		t.Errorf("got the columns %+v, want all", got)
 	}
 	s, err := db.Snapshot(t.Context())
-	check(t, err)
+	harness.NoError(t, err)
 	var got, want []postgres.Row
-	check(t, s.Rows(t.Context(), shape, postgres.Keys{IsAll: true}, func(row postgres.Row) error {
+	harness.NoError(t, s.Rows(t.Context(), shape, postgres.Keys{IsAll: true}, func(row postgres.Row) error {
 		got = append(got, row)
 		return nil
 	}))
@@ -76,7 +77,7 @@ func TestSnapshot_NeverSeesATableEmptiedByALaterTruncate(t *testing.T) {
 	round.Close()
 
 	_, err = migration.Exec(t.Context(), "BEGIN; "+reload)
-	check(t, err)
+	harness.NoError(t, err)
 	_, err = f.Begin(t.Context())
 	wantError(t, "Begin during TRUNCATE", err, postgres.ErrBusy)
 
@@ -88,11 +89,11 @@ func TestSnapshot_NeverSeesATableEmptiedByALaterTruncate(t *testing.T) {
 			END$$; COMMIT`)
 		committed <- err
 	}()
-	await(t, "the lock", func() bool {
+	harness.Eventually(t, "the lock", func() bool {
 		round, err = f.Begin(t.Context())
 		return !errors.Is(err, postgres.ErrBusy)
 	})
-	check(t, errors.Join(err, <-committed))
+	harness.NoError(t, errors.Join(err, <-committed))
 	if got := pairs(t, round.Snapshot, postgres.Keys{IsAll: true}); got != "1@ann" {
 		t.Errorf("got the rows %q, want 1@ann", got)
 	}
@@ -183,7 +184,7 @@ func TestSnapshot_NoticesChangesThatLeaveNoMarks(t *testing.T) {
 		f.register()
 	}
 	f.database.Exec(t, "ALTER TABLE m DETACH PARTITION low")
-	await(t, "an idle follower to notice the change", func() bool {
+	harness.Eventually(t, "an idle follower to notice the change", func() bool {
 		_, err := f.HasWork(t.Context())
 		return errors.Is(err, postgres.ErrChanged)
 	})

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/internal/dbsync/postgres"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/pgtest"
 )
 
@@ -16,7 +17,7 @@ func (f *follower) callToken() <-chan string {
 	conn := pgtest.Connect(f.t, f.database.AppURL)
 	// The transaction stays open after the call, which must still release its lock.
 	_, err := conn.Exec(f.t.Context(), "BEGIN READ ONLY")
-	check(f.t, err)
+	harness.NoError(f.t, err)
 	result, ended := make(chan string, 1), make(chan struct{})
 	f.t.Cleanup(func() { <-ended })
 	go func() {
@@ -27,7 +28,7 @@ func (f *follower) callToken() <-chan string {
 		}
 		result <- token
 	}()
-	await(f.t, "the call of pemba.token", func() bool {
+	harness.Eventually(f.t, "the call of pemba.token", func() bool {
 		return f.database.Query(f.t, `SELECT count(*) FROM pg_locks JOIN pg_database d ON d.oid = database
 			WHERE locktype = 'advisory' AND datname = current_database()`) == "1"
 	})
@@ -40,13 +41,13 @@ func TestToken_WaitsForARoundThatSawTheCommit(t *testing.T) {
 	for _, commit := range []string{"after the snapshot", "of a transaction that the snapshot saw running"} {
 		app := pgtest.Connect(t, f.database.AppURL)
 		_, err := app.Exec(t.Context(), "BEGIN; UPDATE users SET disabled = NOT disabled")
-		check(t, err)
+		harness.NoError(t, err)
 		if commit != "after the snapshot" {
 			f.app("INSERT INTO memberships VALUES (1, 'ann')")
 		}
 		early := f.begin()
 		_, err = app.Exec(t.Context(), "COMMIT")
-		check(t, err)
+		harness.NoError(t, err)
 		result := f.callToken()
 		f.finish(early, postgres.Outcome{Token: "old"})
 		// This call gives the first one the time to accept the old token.

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/internal/dbsync/postgres"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/pgtest"
 )
 
@@ -195,7 +196,7 @@ func TestVerifyTriggers_RefusesWhatCouldMissAChange(t *testing.T) {
 	db := open(t, d.FollowerURL, file)
 	verify := func() error {
 		_, err := db.Verify(t.Context())
-		check(t, err)
+		harness.NoError(t, err)
 		_, err = db.VerifyTriggers(t.Context())
 		return err
 	}
@@ -213,6 +214,6 @@ func TestVerifyTriggers_RefusesWhatCouldMissAChange(t *testing.T) {
 		d.Exec(t, damage)
 		wantErrorText(t, damage, verify(), "the trigger for users(id) is missing")
 		installSync(t, d, file)
-		check(t, verify())
+		harness.NoError(t, verify())
 	}
 }

@@ -51,11 +51,11 @@ func TestOldArchive_KeepsItsEffects(t *testing.T) {
 }
 
 func TestOldArchive_OfOneTenantIsDecrypted(t *testing.T) {
-	identities := must(backup.ReadIdentities(oldArchive + "/identity.txt"))(t)
-	archive := must(backup.Open(t.Context(), oldArchive+"/tenant.backup", backup.Options{Identities: identities}))(t)
+	identities := harness.Must(backup.ReadIdentities(oldArchive + "/identity.txt"))
+	archive := harness.Must(backup.Open(t.Context(), oldArchive+"/tenant.backup", backup.Options{Identities: identities}))
 	data := store.New(store.Options{})
 	harness.NoError(t, archive.Restore(t.Context(), data))
-	if _, _, ok := must(data.View("shop", 0))(t).Record(store.SchemaRecord); !ok {
+	if _, _, ok := harness.Must(data.View("shop", 0)).Record(store.SchemaRecord); !ok {
 		t.Error(`got no schema, want that of the tenant "shop"`)
 	}
 }
@@ -143,14 +143,5 @@ func (r restored) wantEqual(what string, got, want any) {
 	r.t.Helper()
 	if fmt.Sprint(got) != fmt.Sprint(want) {
 		r.t.Errorf("%s: got %v, want %v", what, got, want)
-	}
-}
-
-// must returns the result of a call that has to succeed. Call its result with the test.
-func must[T any](v T, err error) func(*testing.T) T {
-	return func(t *testing.T) T {
-		t.Helper()
-		harness.NoError(t, err)
-		return v
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 var atLatest = authz.Consistency{Mode: authz.Latest}
@@ -15,11 +16,11 @@ var atLatest = authz.Consistency{Mode: authz.Latest}
 // newToken exchanges the authorized key of a service account for an IAM token.
 func (r restored) newToken(account string) (string, error) {
 	key := credential.KeyFile{ID: r.fact("key " + account), ServiceAccountID: r.fact("account " + account), PrivateKey: r.fact("private key")}
-	token, _, _, err := r.iam.CreateToken(r.t.Context(), &iam.Call{}, must(key.Assertion(r.now(), credential.VendorAudience))(r.t))
+	token, _, _, err := r.iam.CreateToken(r.t.Context(), &iam.Call{}, harness.Must(key.Assertion(r.now(), credential.VendorAudience)))
 	return token, err
 }
 
-func (r restored) owner() *iam.Call { return &iam.Call{Token: must(r.newToken("owner"))(r.t)} }
+func (r restored) owner() *iam.Call { return &iam.Call{Token: harness.Must(r.newToken("owner"))} }
 
 // useAccessKey authenticates a request that is signed with an access key.
 func (r restored) useAccessKey(name, sessionToken string) error {
@@ -49,7 +50,7 @@ func (r restored) canRead(request iam.AuthorizeRequest, folder string) bool {
 	request.Permission = "resource-manager.folders.get"
 	request.Path = []iam.Resource{{Kind: iam.FolderKind, ID: r.fact(folder)}}
 	request.Consistency = atLatest
-	return must(r.iam.Authorize(r.t.Context(), &request))(r.t).Allowed
+	return harness.Must(r.iam.Authorize(r.t.Context(), &request)).Allowed
 }
 
 // Each of these accounts got one credential of each type. The account "stripped" has lost them all again.
@@ -93,7 +94,7 @@ func (r restored) testTokens() {
 		r.wantReason("refresh token of "+user, err, want)
 	}
 
-	token := must(r.newToken("valid"))(r.t)
+	token := harness.Must(r.newToken("valid"))
 	_, _, err := r.iam.TokenRights(token)
 	r.wantReason("new token of an account with scopes", err, accepted)
 	_, _, err = r.iam.RevokeToken(ctx, &iam.Call{}, token)
@@ -124,7 +125,7 @@ func (r restored) testSignIns() {
 
 	// The logins of this user were revoked, which does not affect a new one. The group mapping gives them access.
 	session := r.exchange(federation, "signed-out", true)
-	session = must(r.iam.Refresh(r.t.Context(), &iam.Call{}, session.RefreshToken))(r.t)
+	session = harness.Must(r.iam.Refresh(r.t.Context(), &iam.Call{}, session.RefreshToken))
 	r.wantEqual("access through a mapped group", r.canRead(iam.AuthorizeRequest{Token: session.Token}, "folder"), true)
 
 	// This user's new ID token lacks the group, so the sign-in ends the membership that the mapping has created.
@@ -140,31 +141,32 @@ func (r restored) testSignIns() {
 }
 
 func (r restored) testResources() {
-	t, ctx, owner := r.t, r.t.Context(), r.owner()
+	ctx, owner := r.t.Context(), r.owner()
 	organization, cloud := r.fact("organization"), r.fact("cloud")
-	r.wantEqual("organization", must(r.iam.Organization(ctx, owner, organization))(t).ID, organization)
-	r.wantEqual("organization of the cloud", must(r.iam.Cloud(ctx, owner, cloud))(t).OrganizationID, organization)
-	r.wantEqual("group", must(r.iam.Group(ctx, owner, r.fact("group team")))(t).Name, "team")
-	r.wantEqual("key has a last use", must(r.iam.Key(ctx, owner, r.fact("key valid")))(t).LastUsedAt != 0, true)
-	r.wantEqual("registrars", must(r.iam.Registrars(ctx, owner))(t), []iam.Registrar{{Service: "container-registry", AccountID: r.fact("account valid")}})
-	repository := must(r.iam.Resource(ctx, owner, iam.Resource{Kind: "container-registry.repository", ID: "p"}))(t)
+	r.wantEqual("organization", harness.Must(r.iam.Organization(ctx, owner, organization)).ID, organization)
+	r.wantEqual("organization of the cloud", harness.Must(r.iam.Cloud(ctx, owner, cloud)).OrganizationID, organization)
+	r.wantEqual("group", harness.Must(r.iam.Group(ctx, owner, r.fact("group team"))).Name, "team")
+	r.wantEqual("key has a last use", harness.Must(r.iam.Key(ctx, owner, r.fact("key valid"))).LastUsedAt != 0, true)
+	r.wantEqual("registrars", harness.Must(r.iam.Registrars(ctx, owner)), []iam.Registrar{{Service: "container-registry", AccountID: r.fact("account valid")}})
+	repository := harness.Must(r.iam.Resource(ctx, owner, iam.Resource{Kind: "container-registry.repository", ID: "p"}))
 	r.wantEqual("account of a registered resource", repository.AccountID, r.fact("account valid"))
 	roles, _, err := r.iam.Roles(ctx, owner, iam.RoleFilter{OrganizationID: organization, Name: "custom"}, iam.Page{})
 	r.wantReason("list of roles", err, accepted)
 	r.wantEqual("number of roles with a name", len(roles), 1)
 
-	_, err = r.iam.Initialize(ctx, authz.Caller{Name: "test"}, iam.InitializeRequest{PublicPEM: must(r.iam.Key(ctx, owner, r.fact("key owner")))(t).PublicPEM})
+	publicPEM := harness.Must(r.iam.Key(ctx, owner, r.fact("key owner"))).PublicPEM
+	_, err = r.iam.Initialize(ctx, authz.Caller{Name: "test"}, iam.InitializeRequest{PublicPEM: publicPEM})
 	r.wantReason("second initialization", err, apierr.AlreadyInitialized)
 	_, err = r.iam.CreateAccount(ctx, owner, r.fact("folder"), iam.About{Name: "valid"}, 0)
 	r.wantReason("account with a used name", err, apierr.ResourceExists)
 	_, err = r.iam.CreateFolder(ctx, owner, cloud, iam.About{Name: "third"})
 	r.wantReason("folder beyond the quota", err, apierr.QuotaExceeded)
-	clouds := must(r.iam.Quota(ctx, owner, iam.Resource{Kind: iam.OrganizationKind, ID: organization}, "resource-manager.clouds.count"))(t)
+	clouds := harness.Must(r.iam.Quota(ctx, owner, iam.Resource{Kind: iam.OrganizationKind, ID: organization}, "resource-manager.clouds.count"))
 	r.wantEqual("number of clouds", clouds.Usage, 1)
 
-	repeated := must(r.iam.CreateFolder(ctx, &iam.Call{Token: owner.Token, Idempotency: "once"}, cloud, iam.About{Name: "doomed"}))(t)
+	repeated := harness.Must(r.iam.CreateFolder(ctx, &iam.Call{Token: owner.Token, Idempotency: "once"}, cloud, iam.About{Name: "doomed"}))
 	r.wantEqual("operation of a repeated call", repeated.ID, r.fact("operation"))
 	_, err = r.iam.CreateAccount(ctx, owner, r.fact("folder doomed"), iam.About{Name: "late"}, 0)
 	r.wantReason("account in a folder that awaits its deletion", err, apierr.BeingDeleted)
-	r.wantEqual("deletion is canceled", must(r.iam.CancelOperation(ctx, owner, r.fact("operation deletion")))(t).Canceled, true)
+	r.wantEqual("deletion is canceled", harness.Must(r.iam.CancelOperation(ctx, owner, r.fact("operation deletion"))).Canceled, true)
 }

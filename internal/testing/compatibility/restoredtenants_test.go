@@ -14,7 +14,7 @@ func (r restored) wantDecision(request authz.CheckRequest, question string, want
 	r.t.Helper()
 	q := harness.Tuple(r.t, question)
 	request.Question = authz.Question{Object: q.Object, Permission: q.Relation, Subject: q.Subject}
-	r.wantEqual(request.Tenant+": "+question, must(r.authz.Check(r.t.Context(), request))(r.t).Decision, want)
+	r.wantEqual(request.Tenant+": "+question, harness.Must(r.authz.Check(r.t.Context(), request)).Decision, want)
 }
 
 func (r restored) touch(request authz.WriteRequest, text string) error {
@@ -44,14 +44,14 @@ func (r restored) testTuples() {
 
 func (r restored) testTenants() {
 	t, ctx := r.t, r.t.Context()
-	r.wantEqual("number of schemas", len(must(r.authz.SchemaHistory(ctx, "shop", atLatest))(t).Versions), 2)
-	r.wantEqual("size limit", must(r.authz.TenantLimit(ctx, "shop"))(t).MaxSize, 100<<20)
+	r.wantEqual("number of schemas", len(harness.Must(r.authz.SchemaHistory(ctx, "shop", atLatest)).Versions), 2)
+	r.wantEqual("size limit", harness.Must(r.authz.TenantLimit(ctx, "shop")).MaxSize, 100<<20)
 	_, _, err := r.authz.ReadSchema(ctx, "deleted", atLatest)
 	r.wantReason("deleted tenant", err, apierr.UnknownTenant)
 	_, err = r.authz.FinishRestore(ctx, tester, authz.RestoreEnd{Tenant: "unfinished", Source: "source"})
 	r.wantReason("end of a tenant's restore", err, accepted)
 
-	resumed := must(r.authz.Import(ctx, tester, authz.ImportRequest{Tenant: "shop", ID: "unfinished", Resume: true}))(t)
+	resumed := harness.Must(r.authz.Import(ctx, tester, authz.ImportRequest{Tenant: "shop", ID: "unfinished", Resume: true}))
 	defer resumed.Close()
 	sequence, _ := resumed.Progress()
 	r.wantEqual("progress of an import", sequence, 7)
@@ -67,14 +67,14 @@ func (r restored) testTenants() {
 }
 
 func (r restored) testStore() {
-	t, ctx, id, older := r.t, r.t.Context(), r.fact("store"), r.fact("model older")
-	r.wantEqual("name", must(r.authz.Store(ctx, id))(t).Name, "documents")
+	ctx, id, older := r.t.Context(), r.fact("store"), r.fact("model older")
+	r.wantEqual("name", harness.Must(r.authz.Store(ctx, id)).Name, "documents")
 	r.wantDecision(authz.CheckRequest{Tenant: id, Model: authz.ModelSelector{RequireStore: true}}, "doc:memo#editor@user:ben", graph.Allowed)
 	r.wantDecision(authz.CheckRequest{Tenant: id, Model: authz.ModelSelector{ID: older}}, "doc:memo#reader@user:ann", graph.Allowed)
 	models, _, err := r.authz.Models(ctx, id, "", 10)
 	r.wantReason("list of models", err, accepted)
 	r.wantEqual("number of models", len(models), 2)
-	r.wantEqual("model has assertions", len(must(r.authz.Assertions(ctx, id, older))(t)) > 0, true)
+	r.wantEqual("model has assertions", len(harness.Must(r.authz.Assertions(ctx, id, older))) > 0, true)
 	// No model allows this tuple, but one of its shape was copied into the store.
 	r.wantReason("write of a copied shape", r.touch(authz.WriteRequest{Tenant: id, AllowOlderModels: true}, "doc:memo#copied@user:later"), accepted)
 }

@@ -37,6 +37,16 @@ func NoError(t testing.TB, err error) {
 	}
 }
 
+// ErrorAs returns the error of the type E that err wraps, and stops the test if there is none.
+func ErrorAs[E error](t testing.TB, err error) E {
+	t.Helper()
+	e, ok := errors.AsType[E](err)
+	if !ok {
+		t.Fatalf("got the error %v, want a %T", err, e)
+	}
+	return e
+}
+
 // Context returns a context with a generous timeout, so that a call cannot hang a test. Unlike
 // t.Context, it can also be created and used in a cleanup function.
 func Context(t testing.TB) context.Context {

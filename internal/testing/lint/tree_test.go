@@ -5,12 +5,13 @@ import (
 	"go/parser"
 	"go/token"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // root is the path of the repository's root, relative to this package.
@@ -115,9 +116,6 @@ func goFiles(t *testing.T) []goFile {
 // read returns the text of a source file.
 func read(t *testing.T, path string) string {
 	t.Helper()
-	data, err := os.ReadFile(filepath.Join(root, path))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(data)
+	data := harness.ReadFile(t, filepath.Join(root, path))
+	return data
 }

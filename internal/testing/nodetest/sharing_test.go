@@ -114,9 +114,6 @@ func (s service) ask(t *testing.T, user, method, path string) (int, string) {
 }
 
 func (s service) refusedTokens(t *testing.T) int {
-	text, err := os.ReadFile(s.logFile)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return strings.Count(string(text), "token")
+	text := harness.ReadFile(t, s.logFile)
+	return strings.Count(text, "token")
 }

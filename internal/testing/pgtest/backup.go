@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/bench/postgres"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // A Backup is a copy of all files of a server. It can be restored once.
@@ -28,9 +29,9 @@ func (s *Server) Backup(tb testing.TB) *Backup {
 func (s *Server) copyFrom(tb testing.TB, source *Server) *Backup {
 	tb.Helper()
 	dir, err := os.MkdirTemp(s.dir, "backup-*")
-	check(tb, err)
+	harness.NoError(tb, err)
 	installation, err := postgres.Prepare(dir)
-	check(tb, err)
+	harness.NoError(tb, err)
 	out, err := installation.Command("pg_basebackup", "-h", "127.0.0.1", "-p", strconv.Itoa(source.port), "-U", superuser,
 		"--checkpoint=fast", "--no-sync", "--no-manifest", "-D", "postgres").CombinedOutput()
 	if err != nil {
@@ -61,6 +62,6 @@ func (b *Backup) RestoreOnNewTimeline(tb testing.TB) {
 func (b *Backup) install(tb testing.TB) {
 	tb.Helper()
 	data := filepath.Join(b.server.dir, "postgres")
-	check(tb, os.RemoveAll(data))
-	check(tb, os.Rename(b.data, data))
+	harness.NoError(tb, os.RemoveAll(data))
+	harness.NoError(tb, os.Rename(b.data, data))
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // A Database is a new database with three roles of its own, none of which is a superuser. The owner
@@ -83,14 +84,14 @@ func (d *Database) ThroughPgBouncer(tb testing.TB, settings ...string) *Database
 	port := freeport.Ten()
 	pooled := d.At(loopback(port))
 	dir := filepath.Join(d.server.dir, fmt.Sprint("pgbouncer", port))
-	check(tb, os.MkdirAll(dir, 0o755))
+	harness.NoError(tb, os.MkdirAll(dir, 0o755))
 	users := fmt.Sprintf("%q \"\"\n%q \"\"\n%q \"\"\n%q \"\"\n", d.OwnerRole, d.AppRole, d.FollowerRole, superuser)
-	check(tb, os.WriteFile(filepath.Join(dir, "users"), []byte(users), 0o644))
+	harness.NoError(tb, os.WriteFile(filepath.Join(dir, "users"), []byte(users), 0o644))
 	config := fmt.Sprintf(pgBouncerConfig, d.Name, d.server.port, port, dir, poolSize) + strings.Join(settings, "\n") + "\n"
-	check(tb, os.WriteFile(filepath.Join(dir, "pgbouncer.ini"), []byte(config), 0o644))
+	harness.NoError(tb, os.WriteFile(filepath.Join(dir, "pgbouncer.ini"), []byte(config), 0o644))
 	p, err := startProcess(d.server.installation.Command(program, filepath.Join(dir, "pgbouncer.ini")), dir, pooled.OwnerURL)
-	check(tb, err)
-	tb.Cleanup(func() { check(tb, p.stop(syscall.SIGKILL)) })
+	harness.NoError(tb, err)
+	tb.Cleanup(func() { harness.NoError(tb, p.stop(syscall.SIGKILL)) })
 	return pooled
 }
 
@@ -115,7 +116,7 @@ server_login_retry = 1
 func Connect(tb testing.TB, url string) *pgx.Conn {
 	tb.Helper()
 	conn, err := pgx.Connect(tb.Context(), url+"&default_query_exec_mode=exec")
-	check(tb, err)
+	harness.NoError(tb, err)
 	tb.Cleanup(func() { _ = conn.Close(context.Background()) }) // The server may have been killed.
 	return conn
 }

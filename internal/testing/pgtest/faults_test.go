@@ -42,7 +42,7 @@ func TestGroup_AFailoverKeepsOnlyConfirmedCommits(t *testing.T) {
 		old.CancelWaits(t)
 		return len(result) > 0
 	})
-	check(t, <-result)
+	harness.NoError(t, <-result)
 	requireRows(t, d, "cancelled,confirmed")
 
 	d.At(g.Primary.Addr()).Exec(t, "INSERT INTO t VALUES ('new')")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pemba-authz/pemba/bench/postgres"
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // GroupConfig describes a Group. The zero value is a primary with two standbys, one of which must confirm each commit.
@@ -50,13 +51,13 @@ func StartGroup(tb testing.TB, config GroupConfig) *Group {
 func (g *Group) addStandby(tb testing.TB) {
 	tb.Helper()
 	dir, err := os.MkdirTemp("", "pemba-pgtest-*")
-	check(tb, err)
+	harness.NoError(tb, err)
 	s := &Server{dir: dir, port: freeport.Ten(), settings: g.Primary.settings}
 	s.installation, err = postgres.Prepare(dir)
-	check(tb, err)
+	harness.NoError(tb, err)
 	s.copyFrom(tb, g.Primary).install(tb)
 	s.markAsStandby(tb)
-	check(tb, s.run())
+	harness.NoError(tb, s.run())
 	s.removeAtEnd(tb)
 	g.Standbys = append(g.Standbys, s)
 	g.Attach(tb)
@@ -107,7 +108,7 @@ func (g *Group) Failover(tb testing.TB) (old *Server) {
 	var most uint64
 	for i, s := range g.Standbys {
 		received, err := strconv.ParseUint(s.Query(tb, "SELECT greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) - '0/0'"), 10, 64)
-		check(tb, err)
+		harness.NoError(tb, err)
 		if received > most {
 			newest, most = i, received
 		}
@@ -141,6 +142,6 @@ func (g *Group) Rejoin(tb testing.TB, old *Server) {
 func (s *Server) CancelWaits(tb testing.TB) int {
 	tb.Helper()
 	n, err := strconv.Atoi(s.Query(tb, "SELECT count(pg_cancel_backend(pid)) FROM pg_stat_activity WHERE wait_event = 'SyncRep'"))
-	check(tb, err)
+	harness.NoError(tb, err)
 	return n
 }

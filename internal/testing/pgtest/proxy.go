@@ -61,7 +61,7 @@ func NewProxy(tb testing.TB, target string) *Proxy {
 		p.accept()
 	}()
 	tb.Cleanup(func() {
-		check(tb, p.listener.Close())
+		harness.NoError(tb, p.listener.Close())
 		<-accepted
 		p.Cut()
 		p.relays.Wait()

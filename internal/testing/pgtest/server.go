@@ -35,7 +35,7 @@ var shared = sync.OnceValues(func() (*Server, error) { return start(nil) })
 func Shared(tb testing.TB) *Server {
 	tb.Helper()
 	s, err := shared()
-	check(tb, err)
+	harness.NoError(tb, err)
 	return s
 }
 
@@ -43,13 +43,13 @@ func Shared(tb testing.TB) *Server {
 func Start(tb testing.TB, settings ...string) *Server {
 	tb.Helper()
 	s, err := start(settings)
-	check(tb, err)
+	harness.NoError(tb, err)
 	s.removeAtEnd(tb)
 	return s
 }
 
 func (s *Server) removeAtEnd(tb testing.TB) {
-	tb.Cleanup(func() { check(tb, errors.Join(s.process.stop(syscall.SIGQUIT), os.RemoveAll(s.dir))) })
+	tb.Cleanup(func() { harness.NoError(tb, errors.Join(s.process.stop(syscall.SIGQUIT), os.RemoveAll(s.dir))) })
 }
 
 func start(settings []string) (*Server, error) {
@@ -124,7 +124,7 @@ func (s *Server) Set(tb testing.TB, name, value string) {
 // Kill ends all processes of the server with SIGKILL.
 func (s *Server) Kill(tb testing.TB) {
 	tb.Helper()
-	check(tb, s.process.stop(syscall.SIGKILL))
+	harness.NoError(tb, s.process.stop(syscall.SIGKILL))
 }
 
 // Restart kills the server if it is running, starts it on the same port, and waits for its recovery.
@@ -137,7 +137,7 @@ func (s *Server) Restart(tb testing.TB) {
 	for err != nil && time.Now().Before(deadline) {
 		err = s.run()
 	}
-	check(tb, err)
+	harness.NoError(tb, err)
 }
 
 // RestartAsStandby restarts the server as a read-only standby without a primary.
@@ -150,25 +150,18 @@ func (s *Server) RestartAsStandby(tb testing.TB) {
 // markAsStandby makes the server start as a standby.
 func (s *Server) markAsStandby(tb testing.TB) {
 	tb.Helper()
-	check(tb, os.WriteFile(s.dir+"/postgres/standby.signal", nil, 0o666))
-	check(tb, os.Chmod(s.dir+"/postgres/standby.signal", 0o666))
+	harness.NoError(tb, os.WriteFile(s.dir+"/postgres/standby.signal", nil, 0o666))
+	harness.NoError(tb, os.Chmod(s.dir+"/postgres/standby.signal", 0o666))
 }
 
 // Pause stops all processes of the server with SIGSTOP.
 func (s *Server) Pause(tb testing.TB) {
 	tb.Helper()
-	check(tb, s.process.signal(syscall.SIGSTOP))
+	harness.NoError(tb, s.process.signal(syscall.SIGSTOP))
 }
 
 // Resume undoes Pause.
 func (s *Server) Resume(tb testing.TB) {
 	tb.Helper()
-	check(tb, s.process.signal(syscall.SIGCONT))
-}
-
-func check(tb testing.TB, err error) {
-	tb.Helper()
-	if err != nil {
-		tb.Fatal(err)
-	}
+	harness.NoError(tb, s.process.signal(syscall.SIGCONT))
 }

@@ -5,14 +5,16 @@ package pgtest
 import (
 	"os"
 	"testing"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // The end of the test binary closes the watchdog's input in the same way.
 func TestWatchdog_StopsAPausedServerAndRemovesItsData(t *testing.T) {
 	s := Start(t)
 	s.Pause(t)
-	check(t, s.process.trigger.Close())
-	check(t, s.process.watchdog.Wait())
+	harness.NoError(t, s.process.trigger.Close())
+	harness.NoError(t, s.process.watchdog.Wait())
 	<-s.process.exited
 	if _, err := os.Stat(s.dir); !os.IsNotExist(err) {
 		t.Errorf("got %v for the server's directory, want it to be gone", err)

@@ -11,7 +11,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -24,6 +23,7 @@ import (
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/pgtest"
 	"github.com/pemba-authz/pemba/internal/testing/process"
 	"github.com/pemba-authz/pemba/internal/testing/testcerts"
@@ -50,11 +50,11 @@ type site struct {
 func prepareSite(t *testing.T, page string, nodes int) *site {
 	t.Helper()
 	s := &site{t: t, page: page, ca: testcerts.New(t), tls: &tls.Config{RootCAs: x509.NewCertPool()}}
-	s.tls.RootCAs.AppendCertsFromPEM([]byte(readFile(t, s.ca.File)))
+	s.tls.RootCAs.AppendCertsFromPEM([]byte(harness.ReadFile(t, s.ca.File)))
 	cert, key := s.ca.Issue("pemba.internal", 2)
 	s.dir = t.TempDir()
 	for name, from := range map[string]string{"ca.pem": s.ca.File, "proxy.pem": cert, "proxy.pem.key": key} {
-		s.writeFile(name, readFile(t, from))
+		s.writeFile(name, harness.ReadFile(t, from))
 	}
 	for i := range nodes {
 		addr := freeport.Addr()
@@ -138,7 +138,7 @@ func (s *site) run(addr string, args ...string) string {
 func (s *site) proxy(program string, edits ...string) string {
 	s.t.Helper()
 	addr := freeport.Addr()
-	block := regexp.MustCompile("(?s)```" + program + "\n(.*?)```").FindStringSubmatch(readFile(s.t, "../../../"+s.page))
+	block := regexp.MustCompile("(?s)```" + program + "\n(.*?)```").FindStringSubmatch(harness.ReadFile(s.t, "../../../"+s.page))
 	if block == nil {
 		s.t.Fatalf("%s has no configuration for %s", s.page, program)
 	}
@@ -222,19 +222,8 @@ func (s *site) expect(r *http.Response, status int, text string) string {
 
 func (s *site) writeFile(name, text string) string {
 	path := filepath.Join(s.dir, name)
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		s.t.Fatal(err)
-	}
+	harness.WriteFile(s.t, path, text)
 	return path
-}
-
-func readFile(t *testing.T, path string) string {
-	t.Helper()
-	data, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(data)
 }
 
 // with returns a copy of s that reports failures to the subtest t.

@@ -1,12 +1,13 @@
 package scenario
 
 import (
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/cockroachdb/datadriven"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 const dir = "testdata/scenarios"
@@ -71,11 +72,8 @@ func rerun(t *testing.T, engine func(t *testing.T) Engine) {
 // TestScenarios_BeginWithProse checks that every scenario begins with a description.
 func TestScenarios_BeginWithProse(t *testing.T) {
 	for _, path := range files(t) {
-		data, err := os.ReadFile(path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		first, _, _ := strings.Cut(string(data), "\n")
+		data := harness.ReadFile(t, path)
+		first, _, _ := strings.Cut(data, "\n")
 		if !strings.HasPrefix(first, "# ") || !strings.Contains(first, " ") || len(first) < 20 {
 			t.Errorf("%s: got the first line %q, want a comment with a sentence", path, first)
 		}

@@ -3,7 +3,6 @@ package benchcmd
 import (
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -73,9 +72,7 @@ func TestRequireDecisions_FailsOnlyIfEveryCheckFailed(t *testing.T) {
 func TestTraffic_IsIdentifiedByItsChecks(t *testing.T) {
 	identify := func(text string) string {
 		name := filepath.Join(t.TempDir(), "questions")
-		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		harness.WriteFile(t, name, text)
 		b := &benchRun{env: &cli.Env{IO: &cli.IO{Err: io.Discard}}, options: &benchOptions{questions: name}}
 		_, identity, err := b.traffic(t.Context(), 1)
 		if err != nil {

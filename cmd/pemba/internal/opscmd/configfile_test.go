@@ -1,7 +1,6 @@
 package opscmd
 
 import (
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -10,6 +9,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 func TestConfig_NamesTheLineOfAError(t *testing.T) {
@@ -33,9 +33,7 @@ func TestConfig_NamesTheLineOfAError(t *testing.T) {
 		"data-dir: a\n---\ndata-dir: b":        "more than one YAML document",
 	} {
 		file := filepath.Join(t.TempDir(), "pemba.yaml")
-		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		harness.WriteFile(t, file, text)
 		cmd := &cobra.Command{}
 		addNodeFlags(cmd)
 		err := applyConfig(cmd.Flags(), flagSources{}, file)

@@ -3,13 +3,13 @@ package synccmd
 import (
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/pemba-authz/pemba/internal/dbsync"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 func get(status dbsync.Status, path string) *httptest.ResponseRecorder {
@@ -46,11 +46,8 @@ func TestAdmin_ServesTheStatusAsMetrics(t *testing.T) {
 func TestAdmin_ServesTheMetricsThatAlertsAndDocsName(t *testing.T) {
 	served := get(dbsync.Status{}, "/metrics").Body.String()
 	for _, file := range []string{"deploy/prometheus/pemba.rules.yml", "docs/operations/runbook.md", "docs/guides/sync.md"} {
-		text, err := os.ReadFile("../../../../" + file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, name := range regexp.MustCompile(`\bpemba_sync_\w+`).FindAllString(string(text), -1) {
+		text := harness.ReadFile(t, "../../../../"+file)
+		for _, name := range regexp.MustCompile(`\bpemba_sync_\w+`).FindAllString(text, -1) {
 			if !strings.Contains(served, "# TYPE "+name+" ") {
 				t.Errorf("%s: there is no %s", file, name)
 			}

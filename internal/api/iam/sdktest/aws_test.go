@@ -24,6 +24,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pemba-authz/pemba/client/sigv4"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
@@ -39,7 +40,7 @@ type storage struct {
 func (c *cloud) storage(t *testing.T) *storage {
 	t.Helper()
 	conn, err := grpc.NewClient(c.addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
-	must(t, err)
+	harness.NoError(t, err)
 	s := &storage{access: iamv1.NewAccessServiceClient(conn)}
 	server := httptest.NewServer(s)
 	t.Cleanup(func() { server.Close(); conn.Close() })
@@ -102,10 +103,10 @@ func (s *storage) client(creds aws.CredentialsProvider, change changing) *s3.Cli
 func awsKeys(t *testing.T, sdk *ycsdk.SDK, id string) map[string]aws.CredentialsProvider {
 	t.Helper()
 	static, err := awscompatibilitysdk.NewAccessKeyClient(sdk).Create(t.Context(), &awscompatibility.CreateAccessKeyRequest{ServiceAccountId: id})
-	must(t, err)
+	harness.NoError(t, err)
 	short, err := awscompatibilitysdk.NewTemporaryAccessKeyClient(sdk).CreateEphemeral(t.Context(),
 		&awscompatibility.CreateEphemeralAccessKeyRequest{SubjectId: id, SessionName: "test"})
-	must(t, err)
+	harness.NoError(t, err)
 	return map[string]aws.CredentialsProvider{
 		"static":    awscredentials.NewStaticCredentialsProvider(static.AccessKey.KeyId, static.Secret, ""),
 		"ephemeral": awscredentials.NewStaticCredentialsProvider(short.AccessKeyId, short.Secret, short.SessionToken),
@@ -118,7 +119,7 @@ func TestAWS_SignsInTheHeader(t *testing.T) {
 	robot := account(t, sdk, c.FolderID, "robot")
 	for name, key := range awsKeys(t, sdk, robot.Id) {
 		object, err := s.client(key, nil).GetObject(t.Context(), &s3.GetObjectInput{Bucket: aws.String("b"), Key: aws.String("a b/ü+(1)//x.txt")})
-		must(t, err)
+		harness.NoError(t, err)
 		if data, err := io.ReadAll(object.Body); err != nil || string(data) != robot.Id {
 			t.Errorf("%s: the caller is %q, %v, want %q", name, data, err, robot.Id)
 		}
@@ -128,7 +129,7 @@ func TestAWS_SignsInTheHeader(t *testing.T) {
 			})
 			return err
 		}
-		must(t, put(nil))
+		harness.NoError(t, put(nil))
 		for what, change := range map[string]changing{
 			"method": func(r *http.Request) { r.Method = http.MethodPost },
 			"path":   func(r *http.Request) { r.URL.Path = "/b/other" },
@@ -169,7 +170,7 @@ func TestAWS_PresignsURLs(t *testing.T) {
 	for name, key := range awsKeys(t, sdk, robot.Id) {
 		signed, err := s3.NewPresignClient(s.client(key, nil)).PresignGetObject(t.Context(),
 			&s3.GetObjectInput{Bucket: aws.String("b"), Key: aws.String("k")}, s3.WithPresignExpires(time.Hour))
-		must(t, err)
+		harness.NoError(t, err)
 		for _, change := range [][3]string{
 			{"", "", ""},
 			{"/b/k", "/b/other", "SIGNATURE_MISMATCH"},
@@ -192,12 +193,12 @@ func TestAWS_PresignsURLs(t *testing.T) {
 func (s *storage) get(t *testing.T, method, url string) string {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), method, url, nil)
-	must(t, err)
+	harness.NoError(t, err)
 	reply, err := http.DefaultClient.Do(r)
-	must(t, err)
+	harness.NoError(t, err)
 	defer reply.Body.Close()
 	data, err := io.ReadAll(reply.Body)
-	must(t, err)
+	harness.NoError(t, err)
 	return strings.TrimSpace(string(data))
 }
 
@@ -207,17 +208,17 @@ func TestAWS_KeysEndWhenTheyAreDeleted(t *testing.T) {
 	robot := account(t, sdk, c.FolderID, "robot")
 	keys := awscompatibilitysdk.NewAccessKeyClient(sdk)
 	made, err := keys.Create(t.Context(), &awscompatibility.CreateAccessKeyRequest{ServiceAccountId: robot.Id})
-	must(t, err)
+	harness.NoError(t, err)
 	read := func() error {
 		creds := awscredentials.NewStaticCredentialsProvider(made.AccessKey.KeyId, made.Secret, "")
 		_, err := s.client(creds, nil).GetObject(context.Background(), &s3.GetObjectInput{Bucket: aws.String("b"), Key: aws.String("k")})
 		return err
 	}
-	must(t, read())
+	harness.NoError(t, read())
 	op, err := keys.Delete(t.Context(), &awscompatibility.DeleteAccessKeyRequest{AccessKeyId: made.AccessKey.Id})
-	must(t, err)
+	harness.NoError(t, err)
 	_, err = op.Wait(t.Context())
-	must(t, err)
+	harness.NoError(t, err)
 	if err := read(); err == nil || reasonOf(s.refusal) != "SIGNATURE_MISMATCH" {
 		t.Errorf("got %v, %q, want SIGNATURE_MISMATCH", err, reasonOf(s.refusal))
 	}

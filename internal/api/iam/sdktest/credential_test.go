@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
@@ -55,9 +56,9 @@ func TestSDK_CredentialsLiveAndDie(t *testing.T) {
 			Action:        access.AccessBindingAction_ADD,
 			AccessBinding: &access.AccessBinding{RoleId: "organization-manager.organizations.owner", Subject: &access.Subject{Id: ann, Type: "userAccount"}},
 		}}})
-	must(t, err)
+	harness.NoError(t, err)
 	login, err := c.exchange(issuer.token(t, "ann"), "")
-	must(t, err)
+	harness.NoError(t, err)
 
 	for version, connect := range versions {
 		for name, secret := range map[string]secret{"key-file": {keyFile: c.keyFile}, "user": {refreshToken: login.RefreshToken}} {
@@ -109,15 +110,15 @@ func (o *office) signIn(t *testing.T, s secret) []use {
 
 func (o *office) authorizedKey(t *testing.T) ([]use, func()) {
 	made, err := o.createKey(t.Context(), &iam.CreateKeyRequest{ServiceAccountId: o.robot})
-	must(t, err)
+	harness.NoError(t, err)
 	file := filepath.Join(t.TempDir(), "key.json")
-	must(t, iamkey.WriteToJSONFile(file, iamkey.New(made)))
+	harness.NoError(t, iamkey.WriteToJSONFile(file, iamkey.New(made)))
 	return o.signIn(t, secret{keyFile: file}), func() { o.deleteKey(t, &iam.DeleteKeyRequest{KeyId: made.Key.Id}) }
 }
 
 func (o *office) apiKey(t *testing.T) ([]use, func()) {
 	made, err := o.createAPIKey(t.Context(), &iam.CreateApiKeyRequest{ServiceAccountId: o.robot})
-	must(t, err)
+	harness.NoError(t, err)
 	authenticate := func() error {
 		_, err := o.storage.access.Authenticate(t.Context(), &iamv1.AuthenticateRequest{ApiKey: made.Secret})
 		return err
@@ -127,7 +128,7 @@ func (o *office) apiKey(t *testing.T) ([]use, func()) {
 
 func (o *office) accessKey(t *testing.T) ([]use, func()) {
 	made, err := o.createAccessKey(t.Context(), &awscompatibility.CreateAccessKeyRequest{ServiceAccountId: o.robot})
-	must(t, err)
+	harness.NoError(t, err)
 	return o.sign(t, made.AccessKey.KeyId, made.Secret, ""), func() {
 		o.deleteAccessKey(t, &awscompatibility.DeleteAccessKeyRequest{AccessKeyId: made.AccessKey.Id})
 	}
@@ -137,13 +138,13 @@ func (o *office) accessKey(t *testing.T) ([]use, func()) {
 // key by revoking the IAM token with which it was requested.
 func (o *office) ephemeralKey(t *testing.T) ([]use, func()) {
 	token, err := o.token(t.Context())
-	must(t, err)
+	harness.NoError(t, err)
 	made, err := o.connect(t, o.cloud, secret{iamToken: token}).createEphemeral(t.Context(),
 		&awscompatibility.CreateEphemeralAccessKeyRequest{SubjectId: o.robot, SessionName: "test"})
-	must(t, err)
+	harness.NoError(t, err)
 	return o.sign(t, made.AccessKeyId, made.Secret, made.SessionToken), func() {
 		_, err := o.revokeToken(t.Context(), &iam.RevokeIamTokenRequest{IamToken: token})
-		must(t, err)
+		harness.NoError(t, err)
 	}
 }
 
@@ -182,16 +183,16 @@ func (o *office) linkWorkload(t *testing.T) (federation, credential string, uses
 		return err
 	}
 	got, err := o.cloud.exchange(o.issuer.token(t, "job"), o.robot)
-	must(t, err)
+	harness.NoError(t, err)
 	return federation, credential, append(o.signIn(t, secret{iamToken: got.AccessToken}), exchange)
 }
 
 func (o *office) refreshToken(t *testing.T) ([]use, func()) {
 	login, err := o.cloud.exchange(o.issuer.token(t, "bob"), "")
-	must(t, err)
+	harness.NoError(t, err)
 	return o.signIn(t, secret{refreshToken: login.RefreshToken}), func() {
 		found, err := o.listRefreshTokens(t.Context(), &iam.ListRefreshTokensRequest{SubjectId: o.bob})
-		must(t, err)
+		harness.NoError(t, err)
 		if len(found.RefreshTokens) != 1 {
 			t.Fatalf("refresh tokens: got %v, want 1", found)
 		}
@@ -206,6 +207,6 @@ func (o *office) identityFederation(t *testing.T) ([]use, func()) {
 	})
 	o.cloud.setIssuer(t, o.issuer, "--federation", id)
 	login, err := o.cloud.exchange(o.issuer.token(t, "carol"), id)
-	must(t, err)
+	harness.NoError(t, err)
 	return o.signIn(t, secret{refreshToken: login.RefreshToken}), func() { o.deleteFederation(t, &saml.DeleteFederationRequest{FederationId: id}) }
 }

@@ -21,6 +21,8 @@ import (
 	"github.com/yandex-cloud/go-sdk/v2"
 	"github.com/yandex-cloud/go-sdk/v2/credentials"
 	"github.com/yandex-cloud/go-sdk/v2/pkg/options"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // certFile and keyFile hold a certificate that this process trusts. It is valid only for localhost.
@@ -55,10 +57,10 @@ func startTLS(t *testing.T, flags ...string) *cloud {
 func (c *cloud) discovered(t *testing.T) string {
 	t.Helper()
 	reply, err := http.Get("https://" + c.addr + "/endpoints/iam")
-	must(t, err)
+	harness.NoError(t, err)
 	defer reply.Body.Close()
 	var got struct{ Address string }
-	must(t, json.NewDecoder(reply.Body).Decode(&got))
+	harness.NoError(t, json.NewDecoder(reply.Body).Decode(&got))
 	if cache := reply.Header.Get("Cache-Control"); cache != "no-store" {
 		t.Errorf("Cache-Control is %q, want no-store", cache)
 	}
@@ -72,29 +74,29 @@ func TestDiscovery_LeadsToTheNameInTheCertificate(t *testing.T) {
 		t.Errorf("asked at %s, sent to %s, want the same address", c.addr, got)
 	}
 	creds, err := credentials.ServiceAccountKeyFile(c.keyFile)
-	must(t, err)
+	harness.NoError(t, err)
 	sdk, err := ycsdk.Build(t.Context(), options.WithCredentials(creds), options.WithDiscoveryEndpoint(c.addr))
-	must(t, err)
+	harness.NoError(t, err)
 	defer func() { _ = sdk.Shutdown(context.Background()) }()
 	account(t, sdk, c.FolderID, "ci")
 	_, err = folders(t, sdk).Get(t.Context(), &resourcemanager.GetFolderRequest{FolderId: c.FolderID})
-	must(t, err)
+	harness.NoError(t, err)
 
 	federations := saml.NewFederationServiceClient(conn(t, sdk, "yandex.cloud.organizationmanager.v1.saml.FederationService.Create"))
 	op, err := federations.Create(t.Context(), &saml.CreateFederationRequest{
 		OrganizationId: c.OrganizationID, Name: "staff", Issuer: "urn:idp", SsoUrl: "https://example.com",
 		SsoBinding: saml.BindingType_POST, CaseInsensitiveNameIds: true,
 	})
-	must(t, err)
+	harness.NoError(t, err)
 	var staff saml.Federation
-	must(t, op.GetResponse().UnmarshalTo(&staff))
+	harness.NoError(t, op.GetResponse().UnmarshalTo(&staff))
 	const name = "Ann@Example.com"
 	op, err = federations.AddUserAccounts(t.Context(), &saml.AddFederatedUserAccountsRequest{FederationId: staff.Id, NameIds: []string{name}})
-	must(t, err)
+	harness.NoError(t, err)
 	var added saml.AddFederatedUserAccountsResponse
-	must(t, op.GetResponse().UnmarshalTo(&added))
+	harness.NoError(t, op.GetResponse().UnmarshalTo(&added))
 	listed, err := federations.ListUserAccounts(t.Context(), &saml.ListFederatedUserAccountsRequest{FederationId: staff.Id, Filter: `name_id="ANN@example.com"`})
-	must(t, err)
+	harness.NoError(t, err)
 	users := append(added.UserAccounts, listed.UserAccounts...)
 	if len(users) != 2 || users[0].GetSamlUserAccount().GetNameId() != name || users[1].GetSamlUserAccount().GetNameId() != name {
 		t.Errorf("added and listed: got %v, want the user %s twice", users, name)

@@ -12,6 +12,8 @@ import (
 	iamsdk "github.com/yandex-cloud/go-sdk/v2/services/iam/v1"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // createRobot is the SDK example from docs/guides/iam-api.md.
@@ -44,6 +46,6 @@ func createRobot(ctx context.Context, addr, folder string) error {
 func TestExample_Works(t *testing.T) {
 	c := start(t)
 	t.Chdir(t.TempDir())
-	must(t, copyFile("owner.json", c.keyFile))
-	must(t, createRobot(t.Context(), c.addr, c.FolderID))
+	harness.NoError(t, copyFile("owner.json", c.keyFile))
+	harness.NoError(t, createRobot(t.Context(), c.addr, c.FolderID))
 }

@@ -17,6 +17,8 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // issuer is an OpenID Connect issuer that runs in the test process.
@@ -28,7 +30,7 @@ type issuer struct {
 func newIssuer(t *testing.T) *issuer {
 	t.Helper()
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
-	must(t, err)
+	harness.NoError(t, err)
 	i := &issuer{key: key}
 	mux := http.NewServeMux()
 	mux.HandleFunc("/.well-known/openid-configuration", func(w http.ResponseWriter, _ *http.Request) {
@@ -49,11 +51,11 @@ func encoded(data []byte) string { return base64.RawURLEncoding.EncodeToString(d
 func (i *issuer) token(t *testing.T, name string) string {
 	t.Helper()
 	claims, err := json.Marshal(map[string]any{"iss": i.URL, "aud": "pemba", "sub": name, "jti": rand.Text(), "exp": time.Now().Add(time.Minute).Unix()})
-	must(t, err)
+	harness.NoError(t, err)
 	text := encoded([]byte(`{"alg":"RS256","kid":"k"}`)) + "." + encoded(claims)
 	sum := sha256.Sum256([]byte(text))
 	signature, err := rsa.SignPKCS1v15(nil, i.key, crypto.SHA256, sum[:])
-	must(t, err)
+	harness.NoError(t, err)
 	return text + "." + encoded(signature)
 }
 
@@ -67,7 +69,7 @@ func (c *cloud) setIssuer(t *testing.T, i *issuer, flags ...string) {
 func (c *cloud) addUser(t *testing.T, name string) string {
 	t.Helper()
 	var user struct{ ID string }
-	must(t, json.Unmarshal(output(t, "iam", "user", "add", name, "--organization", c.OrganizationID,
+	harness.NoError(t, json.Unmarshal(output(t, "iam", "user", "add", name, "--organization", c.OrganizationID,
 		"--json", "--addr", c.addr, "--iam-key-file", c.keyFile), &user))
 	return user.ID
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1"
 	"github.com/yandex-cloud/go-genproto/yandex/cloud/operation"
 	"github.com/yandex-cloud/go-genproto/yandex/cloud/resourcemanager/v1"
+	"github.com/yandex-cloud/go-sdk/v2"
 	"github.com/yandex-cloud/go-sdk/v2/credentials"
 	"github.com/yandex-cloud/go-sdk/v2/pkg/iamkey"
 	endpointsdk "github.com/yandex-cloud/go-sdk/v2/services/endpoint"
@@ -21,6 +22,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/fieldmaskpb"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/process"
 )
 
@@ -29,7 +31,7 @@ import (
 func conn(t *testing.T, sdk *ycsdk.SDK, method protoreflect.FullName) grpc.ClientConnInterface {
 	t.Helper()
 	c, err := sdk.GetConnection(t.Context(), method)
-	must(t, err)
+	harness.NoError(t, err)
 	return c
 }
 
@@ -41,9 +43,9 @@ func folders(t *testing.T, sdk *ycsdk.SDK) resourcemanager.FolderServiceClient {
 func account(t *testing.T, sdk *ycsdk.SDK, folder, name string) *iam.ServiceAccount {
 	t.Helper()
 	op, err := iamsdk.NewServiceAccountClient(sdk).Create(t.Context(), &iam.CreateServiceAccountRequest{FolderId: folder, Name: name})
-	must(t, err)
+	harness.NoError(t, err)
 	a, err := op.Wait(t.Context())
-	must(t, err)
+	harness.NoError(t, err)
 	if a.Name != name || a.FolderId != folder || op.Metadata().ServiceAccountId != a.Id {
 		t.Fatalf("created %v, metadata %v, want the account %s in %s", a, op.Metadata(), name, folder)
 	}
@@ -54,12 +56,12 @@ func account(t *testing.T, sdk *ycsdk.SDK, folder, name string) *iam.ServiceAcco
 func credentialsOf(t *testing.T, sdk *ycsdk.SDK, id string) credentials.Credentials {
 	t.Helper()
 	made, err := iamsdk.NewKeyClient(sdk).Create(t.Context(), &iam.CreateKeyRequest{ServiceAccountId: id})
-	must(t, err)
+	harness.NoError(t, err)
 	creds, err := credentials.ServiceAccountKey(&iamkey.Key{
 		Id: made.Key.Id, Subject: &iamkey.Key_ServiceAccountId{ServiceAccountId: id},
 		PrivateKey: made.PrivateKey, PublicKey: made.Key.PublicKey, CreatedAt: made.Key.CreatedAt,
 	})
-	must(t, err)
+	harness.NoError(t, err)
 	return creds
 }
 
@@ -81,7 +83,7 @@ func wantCode(t *testing.T, err error, want codes.Code) {
 func TestSDK_KeyIsExchangedForToken(t *testing.T) {
 	c := start(t)
 	got, err := iamsdk.NewServiceAccountClient(c.owner(t)).Get(t.Context(), &iam.GetServiceAccountRequest{ServiceAccountId: c.ServiceAccountID})
-	must(t, err)
+	harness.NoError(t, err)
 	if got.Id != c.ServiceAccountID || got.FolderId != c.FolderID {
 		t.Errorf("got %v, want the owner's account", got)
 	}
@@ -92,33 +94,33 @@ func TestSDK_FoldersAndAccounts(t *testing.T) {
 	sdk := c.owner(t)
 	ctx := t.Context()
 	op, err := folders(t, sdk).Create(ctx, &resourcemanager.CreateFolderRequest{CloudId: c.CloudID, Name: "team", Labels: map[string]string{"stage": "test"}})
-	must(t, err)
+	harness.NoError(t, err)
 	if !op.Done {
 		t.Fatalf("the operation is not done: %v", op)
 	}
 	var f resourcemanager.Folder
-	must(t, op.GetResponse().UnmarshalTo(&f))
+	harness.NoError(t, op.GetResponse().UnmarshalTo(&f))
 	a := account(t, sdk, f.Id, "robot")
 
 	client := iamsdk.NewServiceAccountClient(sdk)
 	update, err := client.Update(ctx, &iam.UpdateServiceAccountRequest{
 		ServiceAccountId: a.Id, Description: "tidies up", UpdateMask: &fieldmaskpb.FieldMask{Paths: []string{"description"}},
 	})
-	must(t, err)
+	harness.NoError(t, err)
 	changed, err := update.Wait(ctx)
-	must(t, err)
+	harness.NoError(t, err)
 	if changed.Description != "tidies up" || changed.Name != "robot" {
 		t.Errorf("updated: got %v, want the new description and the old name", changed)
 	}
 	list, err := client.List(ctx, &iam.ListServiceAccountsRequest{FolderId: f.Id, Filter: `name="robot"`})
-	must(t, err)
+	harness.NoError(t, err)
 	if len(list.ServiceAccounts) != 1 || list.ServiceAccounts[0].Id != a.Id {
 		t.Errorf("listed %v, want only the new account", list)
 	}
 	remove, err := client.Delete(ctx, &iam.DeleteServiceAccountRequest{ServiceAccountId: a.Id})
-	must(t, err)
+	harness.NoError(t, err)
 	_, err = remove.Wait(ctx)
-	must(t, err)
+	harness.NoError(t, err)
 	_, err = client.Get(ctx, &iam.GetServiceAccountRequest{ServiceAccountId: a.Id})
 	wantCode(t, err, codes.NotFound)
 }
@@ -135,7 +137,7 @@ func TestSDK_IteratorPages(t *testing.T) {
 	for it.Next() {
 		got = append(got, it.Value().Id)
 	}
-	must(t, it.Error())
+	harness.NoError(t, it.Error())
 	slices.Sort(got)
 	slices.Sort(want)
 	if !slices.Equal(got, want) {
@@ -157,29 +159,29 @@ func TestSDK_BindingsDecideWhatAnAccountMay(t *testing.T) {
 	op, err := f.UpdateAccessBindings(ctx, &access.UpdateAccessBindingsRequest{
 		ResourceId: c.FolderID, AccessBindingDeltas: []*access.AccessBindingDelta{grant("viewer", robot)},
 	})
-	must(t, err)
+	harness.NoError(t, err)
 	if !op.Done {
 		t.Fatalf("the operation is not done: %v", op)
 	}
 	var result access.AccessBindingsOperationResult
-	must(t, op.GetResponse().UnmarshalTo(&result))
+	harness.NoError(t, op.GetResponse().UnmarshalTo(&result))
 	if len(result.EffectiveDeltas) != 1 {
 		t.Errorf("effective deltas: got %v, want 1", &result)
 	}
 	_, err = accounts.List(ctx, list)
-	must(t, err)
+	harness.NoError(t, err)
 	_, err = accounts.Create(ctx, &iam.CreateServiceAccountRequest{FolderId: c.FolderID, Name: "more"})
 	wantCode(t, err, codes.PermissionDenied)
 
 	_, err = f.SetAccessBindings(ctx, &access.SetAccessBindingsRequest{ResourceId: c.FolderID, AccessBindings: []*access.AccessBinding{bind("auditor", robot)}})
-	must(t, err)
+	harness.NoError(t, err)
 	bindings, err := f.ListAccessBindings(ctx, &access.ListAccessBindingsRequest{ResourceId: c.FolderID})
-	must(t, err)
+	harness.NoError(t, err)
 	if len(bindings.AccessBindings) != 1 || bindings.AccessBindings[0].RoleId != "auditor" {
 		t.Errorf("bindings after set: got %v, want only auditor", bindings)
 	}
 	_, err = f.SetAccessBindings(ctx, &access.SetAccessBindingsRequest{ResourceId: c.FolderID})
-	must(t, err)
+	harness.NoError(t, err)
 	_, err = accounts.List(ctx, list)
 	wantCode(t, err, codes.PermissionDenied)
 }
@@ -196,19 +198,19 @@ func TestSDK_Impersonation(t *testing.T) {
 	op, err := iamsdk.NewServiceAccountClient(owner).UpdateAccessBindings(ctx, &access.UpdateAccessBindingsRequest{
 		ResourceId: boss.Id, AccessBindingDeltas: []*access.AccessBindingDelta{grant("iam.serviceAccounts.tokenCreator", robot)},
 	})
-	must(t, err)
+	harness.NoError(t, err)
 	_, err = op.Wait(ctx)
-	must(t, err)
+	harness.NoError(t, err)
 	token, err := tokens.CreateForServiceAccount(ctx, forBoss)
-	must(t, err)
+	harness.NoError(t, err)
 	// The token has the permissions of the account for which it was issued.
 	keys, err := iamsdk.NewKeyClient(c.sdk(t, credentials.IAMToken(token.IamToken))).List(ctx, &iam.ListKeysRequest{})
-	must(t, err)
+	harness.NoError(t, err)
 	if len(keys.Keys) != 0 {
 		t.Errorf("the impersonated account has keys: %v", keys)
 	}
 	_, err = iamsdk.NewIamTokenClient(owner).Revoke(ctx, &iam.RevokeIamTokenRequest{IamToken: token.IamToken})
-	must(t, err)
+	harness.NoError(t, err)
 	_, err = iamsdk.NewKeyClient(c.sdk(t, credentials.IAMToken(token.IamToken))).List(ctx, &iam.ListKeysRequest{})
 	wantCode(t, err, codes.Unauthenticated)
 }
@@ -220,15 +222,15 @@ func TestSDK_APIKeysLiveAndDie(t *testing.T) {
 	_, err := folders(t, owner).UpdateAccessBindings(ctx, &access.UpdateAccessBindingsRequest{
 		ResourceId: c.FolderID, AccessBindingDeltas: []*access.AccessBindingDelta{grant("editor", robot)},
 	})
-	must(t, err)
+	harness.NoError(t, err)
 	keys := iamsdk.NewApiKeyClient(owner)
 	scopes, err := keys.ListScopes(ctx, &iam.ListApiKeyScopesRequest{})
-	must(t, err)
+	harness.NoError(t, err)
 	if !slices.Contains(scopes.Scopes, "yc.postbox.send") {
 		t.Errorf("scopes %v, want yc.postbox.send among them", scopes.Scopes)
 	}
 	made, err := keys.Create(ctx, &iam.CreateApiKeyRequest{ServiceAccountId: robot.Id, Scopes: []string{"yc.postbox.send"}})
-	must(t, err)
+	harness.NoError(t, err)
 	// This is the check that a service makes for a caller who presents the API key.
 	may := func(permission string) string {
 		text, _ := process.Pemba(t, "iam", "authorize", "folder/"+c.FolderID, permission, "--token",
@@ -245,16 +247,16 @@ func TestSDK_APIKeysLiveAndDie(t *testing.T) {
 	update, err := keys.Update(ctx, &iam.UpdateApiKeyRequest{
 		ApiKeyId: made.ApiKey.Id, Scopes: []string{"yc.monitoring.manage"}, UpdateMask: &fieldmaskpb.FieldMask{Paths: []string{"scopes"}},
 	})
-	must(t, err)
+	harness.NoError(t, err)
 	changed, err := update.Wait(ctx)
-	must(t, err)
+	harness.NoError(t, err)
 	if got := may("monitoring.metrics.write"); got != "allowed" || len(changed.Scopes) != 1 {
 		t.Errorf("after the update to %v: got %s, want allowed", changed, got)
 	}
 	remove, err := keys.Delete(ctx, &iam.DeleteApiKeyRequest{ApiKeyId: made.ApiKey.Id})
-	must(t, err)
+	harness.NoError(t, err)
 	_, err = remove.Wait(ctx)
-	must(t, err)
+	harness.NoError(t, err)
 	if got := may("monitoring.metrics.write"); !strings.Contains(got, "API key is unknown or has been deleted") {
 		t.Errorf("after the deletion: got %s, want an error about a deleted key", got)
 	}
@@ -265,15 +267,15 @@ func TestSDK_OperationsAreKept(t *testing.T) {
 	sdk, ctx := c.owner(t), t.Context()
 	a := account(t, sdk, c.FolderID, "robot")
 	list, err := iamsdk.NewServiceAccountClient(sdk).ListOperations(ctx, &iam.ListServiceAccountOperationsRequest{ServiceAccountId: a.Id})
-	must(t, err)
+	harness.NoError(t, err)
 	if len(list.Operations) != 1 || !list.Operations[0].Done {
 		t.Fatalf("operations of a new account: got %v, want 1 finished operation", list)
 	}
 	got, err := operation.NewOperationServiceClient(conn(t, sdk, "yandex.cloud.operation.OperationService.Get")).
 		Get(ctx, &operation.GetOperationRequest{OperationId: list.Operations[0].Id})
-	must(t, err)
+	harness.NoError(t, err)
 	var made iam.ServiceAccount
-	must(t, got.GetResponse().UnmarshalTo(&made))
+	harness.NoError(t, got.GetResponse().UnmarshalTo(&made))
 	if made.Id != a.Id || got.CreatedBy != c.ServiceAccountID {
 		t.Errorf("operation %v, want the owner's creation of the account", got)
 	}
@@ -286,7 +288,7 @@ func TestSDK_IdempotencyKeyMakesRetriesSafe(t *testing.T) {
 	var ids []string
 	for range 2 {
 		op, err := client.Create(ctx, &iam.CreateServiceAccountRequest{FolderId: c.FolderID, Name: "once"})
-		must(t, err)
+		harness.NoError(t, err)
 		ids = append(ids, op.ID())
 	}
 	if ids[0] != ids[1] {
@@ -299,7 +301,7 @@ func TestSDK_IdempotencyKeyMakesRetriesSafe(t *testing.T) {
 func TestSDK_DiscoveryNamesThisServer(t *testing.T) {
 	c := start(t)
 	list, err := endpointsdk.NewApiEndpointClient(c.owner(t)).List(t.Context(), &endpoint.ListApiEndpointsRequest{})
-	must(t, err)
+	harness.NoError(t, err)
 	at := map[string]string{}
 	for _, e := range list.Endpoints {
 		at[e.Id] = e.Address

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/yandex-cloud/go-sdk/v2"
 	"github.com/yandex-cloud/go-sdk/v2/credentials"
 	"github.com/yandex-cloud/go-sdk/v2/pkg/endpoints"
 	"github.com/yandex-cloud/go-sdk/v2/pkg/options"
@@ -51,7 +52,7 @@ func start(t *testing.T, flags ...string) *cloud {
 	if slices.Contains(flags, "--tls-cert") {
 		c.addr, args = strings.Replace(c.addr, "127.0.0.1", "localhost", 1), append(args, "--tls-ca", certFile)
 	}
-	must(t, json.Unmarshal(output(t, append(args, "--addr", c.addr)...), c))
+	harness.NoError(t, json.Unmarshal(output(t, append(args, "--addr", c.addr)...), c))
 	return c
 }
 
@@ -69,7 +70,7 @@ func (c *cloud) sdk(t *testing.T, creds credentials.Credentials) *ycsdk.SDK {
 		options.WithPlaintext(),
 		options.WithEndpointsResolver(endpoints.NewSingleEndpointResolver(c.addr, grpc.WithTransportCredentials(insecure.NewCredentials()))),
 	)
-	must(t, err)
+	harness.NoError(t, err)
 	t.Cleanup(func() { _ = sdk.Shutdown(context.Background()) })
 	return sdk
 }
@@ -78,15 +79,8 @@ func (c *cloud) sdk(t *testing.T, creds credentials.Credentials) *ycsdk.SDK {
 func (c *cloud) owner(t *testing.T) *ycsdk.SDK {
 	t.Helper()
 	creds, err := credentials.ServiceAccountKeyFile(c.keyFile)
-	must(t, err)
+	harness.NoError(t, err)
 	return c.sdk(t, creds)
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 func copyFile(to, from string) error {

@@ -21,6 +21,7 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/client/sigv4"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
@@ -98,15 +99,15 @@ func TestUploads_ArriveUnchanged(t *testing.T) {
 	server := httptest.NewTLSServer(b)
 	defer server.Close()
 	key, err := awsKeys(t, c.owner(t), c.ServiceAccountID)["static"].Retrieve(t.Context())
-	must(t, err)
+	harness.NoError(t, err)
 
 	home, dir := t.TempDir(), t.TempDir()
 	ca := filepath.Join(home, "ca.pem")
-	must(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600))
+	harness.NoError(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600))
 	files := map[string][]byte{"empty": nil, "small": []byte("5\r\nhello\r\n0\r\n\r\n"), "large": make([]byte, 20<<20)}
 	_, _ = rand.NewChaCha8([32]byte{}).Read(files["large"])
 	for name, data := range files {
-		must(t, os.WriteFile(filepath.Join(dir, name), data, 0o600))
+		harness.NoError(t, os.WriteFile(filepath.Join(dir, name), data, 0o600))
 	}
 	run := func(program string, args ...string) {
 		cmd := exec.CommandContext(t.Context(), program, args...)

@@ -18,6 +18,8 @@ import (
 	oidcsdk "github.com/yandex-cloud/go-sdk/v2/services/iam/v1/workload/oidc"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // A secret is a credential that both versions of the SDK accept. Exactly one field is set.
@@ -67,7 +69,7 @@ func connectV2(t *testing.T, c *cloud, s secret) *vendor {
 	case s.keyFile != "":
 		var err error
 		creds, err = credentials.ServiceAccountKeyFile(s.keyFile)
-		must(t, err)
+		harness.NoError(t, err)
 	case s.refreshToken != "":
 		creds = credentials.OAuthToken(s.refreshToken) //nolint:staticcheck // Deprecated, but applications still sign in this way.
 	default:
@@ -111,11 +113,11 @@ func awaited[Req any](operations operation.OperationServiceClient, start call[Re
 	return func(t *testing.T, r Req) string {
 		t.Helper()
 		started, err := start(t.Context(), r)
-		must(t, err)
+		harness.NoError(t, err)
 		op := operationv1.New(operations, started)
-		must(t, op.Wait(t.Context()))
+		harness.NoError(t, op.Wait(t.Context()))
 		made, err := op.Response()
-		must(t, err)
+		harness.NoError(t, err)
 		return idOf(made)
 	}
 }
@@ -126,9 +128,9 @@ func awaitedV2[Req any, Res proto.Message, Op interface {
 	return func(t *testing.T, r Req) string {
 		t.Helper()
 		op, err := start(t.Context(), r)
-		must(t, err)
+		harness.NoError(t, err)
 		made, err := op.Wait(t.Context())
-		must(t, err)
+		harness.NoError(t, err)
 		return idOf(made)
 	}
 }

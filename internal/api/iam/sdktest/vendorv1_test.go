@@ -8,6 +8,8 @@ import (
 
 	ycsdkv1 "github.com/yandex-cloud/go-sdk"
 	iamkeyv1 "github.com/yandex-cloud/go-sdk/iamkey"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 func init() { versions["v1"] = connectV1 }
@@ -18,16 +20,16 @@ func connectV1(t *testing.T, c *cloud, s secret) *vendor {
 	switch {
 	case s.keyFile != "":
 		key, err := iamkeyv1.ReadFromJSONFile(s.keyFile)
-		must(t, err)
+		harness.NoError(t, err)
 		creds, err = ycsdkv1.ServiceAccountKey(key)
-		must(t, err)
+		harness.NoError(t, err)
 	case s.refreshToken != "":
 		creds = ycsdkv1.OAuthToken(s.refreshToken)
 	default:
 		creds = ycsdkv1.NewIAMTokenCredentials(s.iamToken)
 	}
 	sdk, err := ycsdkv1.Build(t.Context(), ycsdkv1.Config{Credentials: creds, Endpoint: c.addr, Plaintext: true})
-	must(t, err)
+	harness.NoError(t, err)
 	t.Cleanup(func() { sdk.Shutdown(context.Background()) })
 	operations, keys := sdk.Operation(), sdk.IAM().AWSCompatibility()
 	return &vendor{
