@@ -1,7 +1,6 @@
 package results
 
 import (
-	"flag"
 	"os"
 	"path/filepath"
 	"strings"
@@ -11,19 +10,6 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
-
-var writeDocs = flag.Bool("write-docs", false, "rewrite the figures that pages take from latest.md")
-
-func TestPages_AreUpToDate(t *testing.T) {
-	if *writeDocs {
-		harness.NoError(t, UpdatePages(toRoot))
-	}
-	stale, err := Stale(toRoot)
-	harness.NoError(t, err)
-	for name := range stale {
-		t.Errorf(`%s has other figures than %s; run "make docs"`, name, page)
-	}
-}
 
 func TestMerge_KeepsOtherSectionsAndPagesFollow(t *testing.T) {
 	root := t.TempDir()

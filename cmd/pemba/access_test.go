@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/status"
 
+	"github.com/pemba-authz/pemba/cmd/pemba/commands"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/testcerts"
@@ -39,7 +40,7 @@ func startServeWith(t *testing.T, flags ...string) served {
 	file := filepath.Join(t.TempDir(), "addr")
 	s := served{log: &harness.Buffer{}}
 	ctx, cancel := context.WithCancel(context.Background())
-	root := newRoot(&cli.Env{IO: &cli.IO{In: strings.NewReader(""), Out: io.Discard, Err: s.log}})
+	root := commands.NewRoot(&cli.Env{IO: &cli.IO{In: strings.NewReader(""), Out: io.Discard, Err: s.log}})
 	root.SetArgs(append([]string{
 		"serve", "--listen", "127.0.0.1:0", "--addr-file", file, "--admin-addr", "127.0.0.1:0",
 	}, flags...))

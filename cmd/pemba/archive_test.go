@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pemba-authz/pemba/cmd/pemba/commands"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/internal/backup"
 	"github.com/pemba-authz/pemba/store"
@@ -43,7 +44,7 @@ func TestBackupVerify_RefusesWhatRestoreRefuses(t *testing.T) {
 			t.Fatal("cannot write the archive", err)
 		}
 		for _, args := range [][]string{{"restore", archive, "--data-dir", data}, {"backup", "verify", archive}} {
-			root := newRoot(&cli.Env{IO: &cli.IO{Out: io.Discard, Err: os.Stderr}})
+			root := commands.NewRoot(&cli.Env{IO: &cli.IO{Out: io.Discard, Err: os.Stderr}})
 			root.SetArgs(args)
 			if err := root.Execute(); err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("%s: %v, want %s", args[0], err, c.want)

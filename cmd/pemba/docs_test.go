@@ -12,7 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/cmd/pemba/commands"
 	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/process"
 	"github.com/pemba-authz/pemba/internal/validationfile"
@@ -217,7 +217,7 @@ func TestDocs_LinksLeadToFilesAndHeadings(t *testing.T) {
 
 // Commands in running text are not executed, so check at least that they exist.
 func TestDocs_CommandsInTheTextExist(t *testing.T) {
-	root := newRoot(&cli.Env{IO: &cli.IO{}})
+	root := commands.Describe()
 	root.InitDefaultHelpCmd()
 	command := regexp.MustCompile("`(?:bin/)?pemba((?: [a-z][a-z-]*)+)[` ]")
 	for _, page := range append(pages(t), "../../README.md") {

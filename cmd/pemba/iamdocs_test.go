@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/cmd/pemba/commands"
 	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
@@ -36,7 +36,7 @@ func TestIAMDocs_TheirCodeIsTested(t *testing.T) {
 
 func TestIAMDocs_FlagsAndVariablesExist(t *testing.T) {
 	flags, usages := map[string]bool{"help": true}, ""
-	eachFlag(newRoot(&cli.Env{IO: &cli.IO{}}), func(f *pflag.Flag) {
+	eachFlag(commands.Describe(), func(f *pflag.Flag) {
 		flags[f.Name] = true
 		usages += f.Usage + "\n"
 	})

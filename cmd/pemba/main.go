@@ -15,6 +15,7 @@ import (
 
 	"google.golang.org/grpc/grpclog"
 
+	"github.com/pemba-authz/pemba/cmd/pemba/commands"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/server"
 )
@@ -46,7 +47,7 @@ func execute(ctx context.Context, env *cli.Env, args []string) int {
 	env.Out = cli.EscapeIfTerminal(env.Out)
 	env.Err = cli.EscapeIfTerminal(env.Err)
 	stderr := env.Err
-	root := newRoot(env)
+	root := commands.NewRoot(env)
 	root.SetArgs(args)
 	root.SetIn(env.In)
 	root.SetOut(env.Out)

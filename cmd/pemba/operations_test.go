@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/cmd/pemba/commands"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/testcerts"
@@ -65,7 +66,7 @@ var (
 
 func TestDocs_FlagsAndVariablesExist(t *testing.T) {
 	flags, variables := map[string]bool{"help": true}, map[string]bool{}
-	eachFlag(newRoot(&cli.Env{IO: &cli.IO{}}), func(f *pflag.Flag) {
+	eachFlag(commands.Describe(), func(f *pflag.Flag) {
 		flags[f.Name] = true
 		if strings.Contains(f.Usage, "[$"+cli.EnvName(f.Name)+"]") {
 			variables[cli.EnvName(f.Name)] = true

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/pemba-authz/pemba/cmd/pemba/commands"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 )
 
@@ -24,7 +25,7 @@ func allCommands(cmd *cobra.Command) []*cobra.Command {
 func TestStrict_EveryFlagRefusesAnEmptyValue(t *testing.T) {
 	// These flags may be empty, because that clears a field.
 	mayBeEmpty := []string{"--description", "--title", "pemba iam resource update --account", "pemba iam resource update --node-account"}
-	for _, cmd := range allCommands(newRoot(&cli.Env{IO: &cli.IO{}})) {
+	for _, cmd := range allCommands(commands.Describe()) {
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {
 			name := cmd.CommandPath() + " --" + f.Name
 			if slices.ContainsFunc(mayBeEmpty, func(end string) bool { return strings.HasSuffix(name, end) }) {
@@ -43,7 +44,7 @@ func TestStrict_EveryFlagRefusesAnEmptyValue(t *testing.T) {
 }
 
 func TestStrict_EveryCommandRefusesEmptyAndSurplusArguments(t *testing.T) {
-	for _, cmd := range allCommands(newRoot(&cli.Env{IO: &cli.IO{}})) {
+	for _, cmd := range allCommands(commands.Describe()) {
 		if err := cmd.RunE(cmd, []string{"a", ""}); err == nil || !strings.Contains(err.Error(), "argument 2 is empty") {
 			t.Errorf("%s with an empty argument: %v", cmd.CommandPath(), err)
 		}
@@ -55,7 +56,7 @@ func TestStrict_EveryCommandRefusesEmptyAndSurplusArguments(t *testing.T) {
 
 func TestStrict_EveryVariableRefusesAnEmptyValue(t *testing.T) {
 	refused := map[string]bool{}
-	for _, cmd := range allCommands(newRoot(&cli.Env{IO: &cli.IO{}})) {
+	for _, cmd := range allCommands(commands.Describe()) {
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {
 			name := cli.EnvName(f.Name)
 			if !strings.Contains(f.Usage, "[$"+name+"]") {

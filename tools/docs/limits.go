@@ -1,4 +1,4 @@
-package apierr
+package main
 
 import (
 	"fmt"
@@ -8,23 +8,18 @@ import (
 	"go/parser"
 	"go/token"
 	"go/types"
-	"os"
+	"log"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"testing"
 	"time"
 )
 
-// TestGenerated_LimitsAreUpToDate compares docs/reference/limits.md with the constants that the
-// code enforces. "make docs" rewrites the page.
-func TestGenerated_LimitsAreUpToDate(t *testing.T) {
-	settings, err := os.ReadFile(filepath.Join(root, "docs/reference/settings.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
+// limitReference returns the page of limits, with the values of the constants that the code enforces.
+// settings is the page of settings, which must have each flag that a limit names.
+func limitReference(settings string) string {
 	source := newSourceTree()
 	var page strings.Builder
 	page.WriteString(limitsIntroduction)
@@ -36,13 +31,13 @@ func TestGenerated_LimitsAreUpToDate(t *testing.T) {
 		page.WriteString("| what | limit | set by | reason |\n|---|---|---|---|\n")
 		for _, l := range section.limits {
 			for _, flag := range flagName.FindAllString(l.setBy, -1) {
-				if !regexp.MustCompile("(?m)^\\| `" + flag + "[ `]").Match(settings) {
-					t.Errorf("%s: got the flag %s, want a flag of docs/reference/settings.md", l.what, flag)
+				if !regexp.MustCompile("(?m)^\\| `" + flag + "[ `]").MatchString(settings) {
+					log.Fatalf("%s: got the flag %s, want a flag of docs/reference/settings.md", l.what, flag)
 				}
 			}
 			value, err := source.expand(l.value)
 			if err != nil {
-				t.Fatalf("%s: %v; correct the row in limittable_test.go", l.what, err)
+				log.Fatalf("%s: %v; correct the row in tools/docs/limittable.go", l.what, err)
 			}
 			reason := "no error"
 			if l.reason != "" {
@@ -51,7 +46,7 @@ func TestGenerated_LimitsAreUpToDate(t *testing.T) {
 			fmt.Fprintf(&page, "| %s | %s | %s | %s |\n", l.what, value, l.setBy, reason)
 		}
 	}
-	checkGenerated(t, "docs/reference/limits.md", page.String())
+	return page.String()
 }
 
 var (
@@ -60,7 +55,7 @@ var (
 )
 
 // A sourceTree evaluates the constants of the module's packages from their source. Most limits are
-// not exported, and this package may not import the packages that declare them.
+// not exported.
 type sourceTree struct {
 	files    *token.FileSet
 	packages map[string]*types.Package
@@ -71,7 +66,7 @@ func newSourceTree() *sourceTree {
 }
 
 // timePackage returns the part of package time that constants use. The importers of the standard
-// library cannot find the real package in a test that was built with -trimpath.
+// library cannot find the real package in a program that was built with -trimpath.
 func timePackage() *types.Package {
 	pkg := types.NewPackage("time", "time")
 	duration := types.NewNamed(types.NewTypeName(token.NoPos, pkg, "Duration", nil), types.Typ[types.Int64], nil)
@@ -95,7 +90,7 @@ func (s *sourceTree) Import(path string) (*types.Package, error) {
 	if !ok || strings.HasPrefix(dir, "proto/") {
 		return nil, fmt.Errorf("package %s declares no limits", path)
 	}
-	found, err := build.ImportDir(filepath.Join(root, dir), 0)
+	found, err := build.ImportDir(dir, 0)
 	if err != nil {
 		return nil, err
 	}

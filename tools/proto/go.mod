@@ -1,4 +1,4 @@
-module github.com/pemba-authz/pemba/tools
+module github.com/pemba-authz/pemba/tools/proto
 
 go 1.26.7
 

@@ -1,17 +1,13 @@
-//go:build unix
-
 package main
 
 import (
 	"fmt"
+	"log"
 	"maps"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
-	"testing"
-
-	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // A protoBlock is a service, message or enum of a .proto file.
@@ -39,10 +35,10 @@ var (
 
 // parseProtos returns the blocks in a directory below proto/ by their names, such as "Outer.Inner". It parses
 // the lines as "buf format" writes them, because the compiled descriptors have no comments.
-func parseProtos(t *testing.T, dir string) map[string]*protoBlock {
-	files, err := filepath.Glob("../../proto/" + dir + "/*.proto")
+func parseProtos(dir string) map[string]*protoBlock {
+	files, err := filepath.Glob("proto/" + dir + "/*.proto")
 	if err != nil || len(files) == 0 {
-		t.Fatalf("%d files in %s, %v", len(files), dir, err)
+		log.Fatalf("%d files in %s, %v", len(files), dir, err)
 	}
 	blocks := map[string]*protoBlock{}
 	for _, file := range files {
@@ -52,7 +48,7 @@ func parseProtos(t *testing.T, dir string) map[string]*protoBlock {
 			b := blocks[strings.Join(path, ".")]
 			b.members = append(b.members, m)
 		}
-		for line := range strings.Lines(harness.ReadFile(t, file)) {
+		for line := range strings.Lines(readSource(file)) {
 			line = strings.TrimSpace(line)
 			if text, ok := strings.CutPrefix(line, "//"); ok {
 				comment += strings.TrimPrefix(text, " ") + "\n"
@@ -78,7 +74,7 @@ func parseProtos(t *testing.T, dir string) map[string]*protoBlock {
 			case field != nil:
 				add(protoMember{name: field[3], comment: comment, label: field[1] + oneof, types: strings.Fields(strings.ReplaceAll(field[2], " ", ""))})
 			default:
-				t.Fatalf("%s: parseProtos cannot read %q", file, line)
+				log.Fatalf("%s: parseProtos cannot read %q", file, line)
 			}
 			comment = ""
 		}
@@ -106,13 +102,12 @@ func typeLink(blocks map[string]*protoBlock, scope, name string) string {
 
 // methodScopes returns the scopes that a method requires of its caller. It reads them from a file that a test
 // of package server compares with the rules of a node.
-func methodScopes(t *testing.T, method string) string {
+func methodScopes(method string) string {
 	const file = "server/testdata/scopes.txt"
-	m := regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(method) + `(?: +(\S*))?$`).FindStringSubmatch(harness.ReadFile(t, "../../"+file))
+	m := regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(method) + `(?: +(\S*))?$`).FindStringSubmatch(readSource(file))
 	switch {
 	case m == nil:
-		t.Errorf("add %s and its scopes to %s", method, file)
-		return ""
+		log.Fatalf("add %s and its scopes to %s", method, file)
 	case m[1] == "":
 		return "Needs no scope."
 	case m[1] == "no-key":
@@ -121,7 +116,7 @@ func methodScopes(t *testing.T, method string) string {
 	return "Needs the scope `" + strings.ReplaceAll(m[1], ",", "` and `") + "`."
 }
 
-func apiReference(t *testing.T, pkg string, blocks map[string]*protoBlock) string {
+func apiReference(pkg string, blocks map[string]*protoBlock) string {
 	var index, services, types strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(blocks)) {
 		b := blocks[name]
@@ -130,7 +125,7 @@ func apiReference(t *testing.T, pkg string, blocks map[string]*protoBlock) strin
 			fmt.Fprintf(&services, "\n## %s\n\n%s", name, markdown(b.comment))
 			for _, m := range b.members {
 				fmt.Fprintf(&services, "\n### %s/%s\n\nTakes %s and returns %s. %s\n\n%s", name, m.name, typeLink(blocks, name, m.types[0]),
-					typeLink(blocks, name, m.types[1]), methodScopes(t, pkg+"."+name+"/"+m.name), markdown(m.comment))
+					typeLink(blocks, name, m.types[1]), methodScopes(pkg+"."+name+"/"+m.name), markdown(m.comment))
 			}
 			continue
 		}

@@ -1,4 +1,8 @@
-package main
+// Package commands assembles the commands of pemba. The program and the generator of the reference use
+// it.
+//
+// This package is not part of the supported API and may change in any version.
+package commands
 
 import (
 	"github.com/spf13/cobra"
@@ -13,8 +17,8 @@ import (
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/synccmd"
 )
 
-// newRoot returns the command "pemba" with all its subcommands.
-func newRoot(env *cli.Env) *cobra.Command {
+// NewRoot returns the command "pemba" with all its subcommands.
+func NewRoot(env *cli.Env) *cobra.Command {
 	root := cli.Group("pemba", "A distributed authorization service: schemas, tuples and checks.")
 	root.Long = `pemba is an authorization service. It answers "may this subject do this to that object?"
 from a schema and tuples, as in Google's Zanzibar paper. "pemba serve" runs a node; the

@@ -1,4 +1,6 @@
-package apierr
+package main
+
+import . "github.com/pemba-authz/pemba/internal/apierr" //nolint:staticcheck // Each row names a reason.
 
 // A limit is one row of docs/reference/limits.md.
 type limit struct {
@@ -18,7 +20,7 @@ type limit struct {
 const fixed = "fixed"
 
 const limitsIntroduction = "# Limits\n\n" +
-	"*`make docs` generates this page from the constants that [`internal/apierr/limittable_test.go`](../../internal/apierr/limittable_test.go) names. " +
+	"*`make docs` generates this page from the constants that [`tools/docs/limittable.go`](../../tools/docs/limittable.go) names. " +
 	"Do not edit it.*\n" + `
 A request that exceeds a limit fails with the [reason](errors.md) in the last column. A limit never turns into the decision "denied".
 Where a [flag](settings.md) sets a limit, the table shows its default.

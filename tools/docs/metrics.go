@@ -1,0 +1,103 @@
+package main
+
+import (
+	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"log"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// metricWord matches the name of a metric.
+var metricWord = regexp.MustCompile(`\bpemba_[a-z_]+\b`)
+
+// stringValues maps the names in a Go file to the strings of their latest declaration.
+type stringValues map[string][]string
+
+// evaluate returns one string for each expression, or for each element of a composite literal. The string is empty
+// if the value is not a constant.
+func (v stringValues) evaluate(exprs ...ast.Expr) (out []string) {
+	for _, e := range exprs {
+		values := []string{""}
+		switch e := e.(type) {
+		case *ast.BasicLit:
+			values[0], _ = strconv.Unquote(e.Value)
+		case *ast.CompositeLit:
+			values = v.evaluate(e.Elts...)
+		case *ast.KeyValueExpr:
+			values = v.evaluate(e.Value)
+		case *ast.Ident:
+			if v[e.Name] != nil {
+				values = v[e.Name]
+			}
+		}
+		out = append(out, values...)
+	}
+	return out
+}
+
+// metricReference returns the page of metrics. It reads the source code, because a running node serves only
+// the metrics that its configuration and its traffic produce.
+func metricReference() string {
+	rows, values := map[string]string{}, stringValues{}
+	// args holds the metric's name, its help, and the names of its labels, mixed with empty strings.
+	add := func(kind string, args []string) {
+		if len(args) >= 2 && metricWord.MatchString(args[0]) {
+			labels := strings.Fields(strings.Join(args[2:], " "))
+			rows[args[0]] = fmt.Sprintf("| `%s` | %s | %s | %s |\n", args[0], kind, strings.Join(labels, ", "), tableCell(args[1]))
+		}
+	}
+	visit := func(n ast.Node) bool {
+		switch n := n.(type) {
+		case *ast.ValueSpec:
+			for i, value := range n.Values {
+				values[n.Names[i].Name] = values.evaluate(value)
+			}
+		case *ast.AssignStmt:
+			if name, ok := n.Lhs[0].(*ast.Ident); ok && n.Tok == token.DEFINE {
+				values[name.Name] = values.evaluate(n.Rhs[0])
+			}
+		case *ast.CallExpr:
+			if fun, ok := n.Fun.(*ast.SelectorExpr); ok {
+				switch args := values.evaluate(n.Args...); fun.Sel.Name {
+				case "gauge", "counter", "timeCounter":
+					// Blank out the values of the metric and of its labels.
+					for i := 2; i < len(args); i += 2 {
+						args[i] = ""
+					}
+					add(strings.Replace(fun.Sel.Name, "timeCounter", "counter", 1), args)
+				case "NewDesc", "NewHistogram":
+					add("histogram", args)
+				}
+			}
+		}
+		return true
+	}
+	for _, name := range []string{"server/metrics.go", "server/telemetry.go"} {
+		source := readSource(name)
+		file, err := parser.ParseFile(token.NewFileSet(), name, source, 0)
+		if err != nil {
+			log.Fatal(err)
+		}
+		ast.Inspect(file, visit)
+		for _, m := range regexp.MustCompile(`"(pemba_\w+)"`).FindAllStringSubmatch(source, -1) {
+			if rows[m[1]] == "" {
+				log.Fatalf("%s declares %s in a way that metricReference does not know", name, m[1])
+			}
+		}
+	}
+	text := "A node serves these metrics at `/metrics` of its admin port, with Prometheus's usual `go_*` and `process_*`. Those of TLS, keys, backups\n" +
+		"and the IAM appear only if it uses them, and so do those of Raft and its disk, and of a database.\n" +
+		"[Monitoring](../operations/monitoring.md) says which values are normal.\n" +
+		"The followers of a sync have [metrics of their own](../guides/sync.md#metrics).\n\n" +
+		"| metric | type | labels | meaning |\n|---|---|---|---|\n"
+	for _, name := range slices.Sorted(maps.Keys(rows)) {
+		text += rows[name]
+	}
+	return text
+}
