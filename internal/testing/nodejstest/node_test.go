@@ -1,6 +1,6 @@
 //go:build external
 
-package nodetest
+package nodejstest
 
 import (
 	"log/slog"

@@ -1,4 +1,4 @@
-// Package nodetest tests pemba with Node.js clients. It calls the JSON API with the npm package
+// Package nodejstest tests pemba with Node.js clients. It calls the JSON API with the npm package
 // @connectrpc/connect-node, and the SpiceDB API with @authzed/authzed-node. Run it with
 // "make integration ONLY=node".
-package nodetest
+package nodejstest
