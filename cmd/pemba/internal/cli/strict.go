@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -16,11 +15,10 @@ import (
 // unset shell variable could select a default, which often covers more than the user meant. The rules
 // are:
 //
-//   - Arguments, values of flags and items of lists must not be empty. The exceptions are
-//     --description, --title, and flags whose help contains "empty = ".
+//   - Arguments, values of flags and items of lists must not be empty. AllowEmpty declares the exceptions.
 //   - A value must not be one of the command's flags, as happens in "--out $unset --may=check".
 //   - A flag that takes one value must not be repeated.
-//   - A flag whose help begins with "with --FLAG:" or "with --FLAG VALUE:" requires that other flag.
+//   - A flag requires the setting of another flag if OnlyWith has declared that.
 func Strict(cmd *cobra.Command) {
 	StrictFlags(cmd.Flags())
 	StrictFlags(cmd.PersistentFlags())
@@ -52,8 +50,7 @@ func StrictFlags(flags *pflag.FlagSet) {
 		if _, done := f.Value.(*StrictValue); done {
 			return
 		}
-		mayBeEmpty := f.Name == "description" || f.Name == "title" || strings.Contains(f.Usage, "empty = ")
-		f.Value = &StrictValue{Value: f.Value, flags: flags, mayBeEmpty: mayBeEmpty}
+		f.Value = &StrictValue{Value: f.Value, flags: flags, mayBeEmpty: f.Annotations[mayBeEmptyAnnotation] != nil}
 		if f.DefValue == "0s" || f.DefValue == "[]" {
 			// pflag omits a default from the help if it is the zero value. It no longer recognizes the type of
 			// a wrapped value, but it omits "0" for all types.
@@ -144,13 +141,17 @@ func (v *StrictValue) Replace(items []string) error {
 	return v.Value.(pflag.SliceValue).Replace(items)
 }
 
+// ValueOf returns the value with which f was defined, without the StrictValue around it.
+func ValueOf(f *pflag.Flag) pflag.Value {
+	if v, ok := f.Value.(*StrictValue); ok {
+		return v.Value
+	}
+	return f.Value
+}
+
 // ListOf reports whether a flag takes a list, and returns its items if so.
 func ListOf(f *pflag.Flag) (items []string, isList bool) {
-	value := f.Value
-	if v, ok := value.(*StrictValue); ok {
-		value = v.Value
-	}
-	if list, ok := value.(pflag.SliceValue); ok {
+	if list, ok := ValueOf(f).(pflag.SliceValue); ok {
 		return list.GetSlice(), true
 	}
 	return nil, false
@@ -160,36 +161,6 @@ func ListOf(f *pflag.Flag) (items []string, isList bool) {
 func isOn(f *pflag.Flag) bool {
 	v, ok := f.Value.(*StrictValue)
 	return ok && v.isSet && (v.Type() != "bool" || v.String() == "true")
-}
-
-// requirement matches the beginning of a help text that makes a flag depend on another flag.
-var requirement = regexp.MustCompile(`^with --([a-z0-9-]+)(?: (\S+))?:`)
-
-// checkRequirements returns an error if a flag is set without the flag that its help says it needs.
-func checkRequirements(cmd *cobra.Command) (err error) {
-	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		m := requirement.FindStringSubmatch(f.Usage)
-		if m == nil || !isOn(f) || err != nil {
-			return
-		}
-		other, value := cmd.Flags().Lookup(m[1]), m[2]
-		if !meetsRequirement(other, value) {
-			err = UsageError(cmd, strings.TrimSpace(fmt.Sprintf("--%s requires --%s %s", f.Name, m[1], value)))
-		}
-	})
-	return err
-}
-
-// meetsRequirement reports whether the flag f exists and has the given value. If value is empty, it is
-// enough that the flag is on.
-func meetsRequirement(f *pflag.Flag, value string) bool {
-	switch {
-	case f == nil:
-		return false
-	case value == "":
-		return isOn(f)
-	}
-	return f.Value.String() == value
 }
 
 // RefuseFlags returns an error if one of the named flags is on the command line. mode completes the

@@ -23,10 +23,9 @@ var newAccessKeys = awspb.NewAccessKeyServiceClient
 
 func newAccessKeyListCommand(env *cli.Env) *cobra.Command {
 	var account string
-	cmd := authenticatedCommand(env, &cobra.Command{
+	cmd := authenticatedCommand(env, nil, &cobra.Command{
 		Use:   "list",
 		Short: "List the static keys of a service account, by default of the caller",
-		Args:  cli.ExactArgs(0),
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
 		return printRows(env.IO, "ID KEY_ID CREATED LAST_USED DESCRIPTION", func(token string) ([]*awspb.AccessKey, string, error) {
 			r, err := cli.Call(ctx, s.Once, newAccessKeys, awspb.AccessKeyServiceClient.List,
@@ -36,12 +35,12 @@ func newAccessKeyListCommand(env *cli.Env) *cobra.Command {
 			return []string{k.GetId(), k.GetKeyId(), timeText(k.GetCreatedAt()), timeText(k.GetLastUsedAt()), k.GetDescription()}
 		})
 	})
-	cmd.Flags().StringVar(&account, "account", "", "the service `ACCOUNT`")
+	accountArg.addFlag(cmd, &account, "account", "the service %s")
 	return cmd
 }
 
 func newAccessKeyGetCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "get ID", Short: "Print what is known about a static key", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, arguments{textArg("ID")}, &cobra.Command{Use: "get", Short: "Print what is known about a static key"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			k, err := cli.Call(ctx, s.Once, newAccessKeys, awspb.AccessKeyServiceClient.Get, &awspb.GetAccessKeyRequest{AccessKeyId: args[0]})
 			if err != nil {
@@ -54,12 +53,11 @@ func newAccessKeyGetCommand(env *cli.Env) *cobra.Command {
 
 func newAccessKeyCreateCommand(env *cli.Env) *cobra.Command {
 	r := &awspb.CreateAccessKeyRequest{}
-	cmd := authenticatedCommand(env, &cobra.Command{
+	cmd := authenticatedCommand(env, nil, &cobra.Command{
 		Use: "create", Short: "Create a static key for a service account and print it",
 		Long: `Create a static key for a service account and print it in the format of
 ~/.aws/credentials. The secret cannot be shown again.`,
 		Example: `  (umask 077; echo "[ci]"; pemba iam access-key create --account ci) >> ~/.aws/credentials`,
-		Args:    cli.ExactArgs(0),
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
 		created, err := callMutation(ctx, s, "creating the access key", newAccessKeys, awspb.AccessKeyServiceClient.Create, r)
 		if err != nil {
@@ -67,8 +65,8 @@ func newAccessKeyCreateCommand(env *cli.Env) *cobra.Command {
 		}
 		return printCredentials(env.IO, created, "# access key "+created.GetAccessKey().GetId(), created.GetAccessKey().GetKeyId(), created.GetSecret(), "")
 	})
-	cmd.Flags().StringVar(&r.ServiceAccountId, "account", "", "the service `ACCOUNT` (default: the caller)")
-	cmd.Flags().StringVar(&r.Description, "description", "", "description, up to 256 characters")
+	accountArg.addFlag(cmd, &r.ServiceAccountId, "account", "the service %s (default: the caller)")
+	addDescriptionFlag(cmd, &r.Description)
 	return cmd
 }
 
@@ -88,7 +86,7 @@ func printCredentials(stdio *cli.IO, reply proto.Message, comment, id, secret, s
 
 func newAccessKeyUpdateCommand(env *cli.Env) *cobra.Command {
 	var meta metadataFlags
-	cmd := authenticatedCommand(env, &cobra.Command{Use: "update ID", Short: "Change the description of a static key", Args: cli.ExactArgs(1)},
+	cmd := authenticatedCommand(env, arguments{textArg("ID")}, &cobra.Command{Use: "update", Short: "Change the description of a static key"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			mask, err := meta.mask()
 			if err != nil {
@@ -99,15 +97,14 @@ func newAccessKeyUpdateCommand(env *cli.Env) *cobra.Command {
 			return printOperation(env.IO, op, err)
 		})
 	meta.cmd = cmd
-	cmd.Flags().StringVar(&meta.description, "description", "", "description, up to 256 characters")
+	addDescriptionFlag(cmd, &meta.description)
 	return cmd
 }
 
 func newAccessKeyDeleteCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{
-		Use:   "delete ID",
+	return authenticatedCommand(env, arguments{textArg("ID")}, &cobra.Command{
+		Use:   "delete",
 		Short: "Delete a static key; signatures with it are refused from then on",
-		Args:  cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		op, err := callOperation(ctx, s, "deleting the access key", newAccessKeys, awspb.AccessKeyServiceClient.Delete,
 			&awspb.DeleteAccessKeyRequest{AccessKeyId: args[0]})
@@ -118,13 +115,12 @@ func newAccessKeyDeleteCommand(env *cli.Env) *cobra.Command {
 func newAccessKeyEphemeralCommand(env *cli.Env) *cobra.Command {
 	r := &awspb.CreateEphemeralAccessKeyRequest{}
 	var lifetime time.Duration
-	cmd := authenticatedCommand(env, &cobra.Command{
+	cmd := authenticatedCommand(env, nil, &cobra.Command{
 		Use: "create-ephemeral", Short: "Create an ephemeral key and print it",
 		Long: `Create a key for up to 12 hours and print it in the format of ~/.aws/credentials. It ends
 with the IAM token that this command uses, and is not stored. --for creates a key for another
 service account, which requires the permission iam.serviceAccounts.createToken on that account.`,
 		Example: "  pemba iam access-key create-ephemeral --session backup --valid-for 1h",
-		Args:    cli.ExactArgs(0),
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
 		if lifetime != 0 {
 			r.Duration = durationpb.New(lifetime)
@@ -136,7 +132,7 @@ service account, which requires the permission iam.serviceAccounts.createToken o
 		return printCredentials(env.IO, created, "# until "+timeText(created.GetExpiresAt()),
 			created.GetAccessKeyId(), created.GetSecret(), created.GetSessionToken())
 	})
-	cmd.Flags().StringVar(&r.SubjectId, "for", "", "the service `ACCOUNT` that gets the key (default: the caller)")
+	accountArg.addFlag(cmd, &r.SubjectId, "for", "the service %s that gets the key (default: the caller)")
 	cmd.Flags().StringVar(&r.SessionName, "session", "pemba", "`NAME` of the session, which services can log")
 	cmd.Flags().DurationVar(&lifetime, "valid-for", 0, "lifetime, at least 15m (default: that of the IAM token)")
 	return cmd

@@ -20,7 +20,7 @@ func newAccountCommand(env *cli.Env) *cobra.Command {
 var newAccounts = iampb.NewServiceAccountServiceClient
 
 func newAccountListCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "list FOLDER", Short: "List the service accounts of a folder", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, arguments{folderArg}, &cobra.Command{Use: "list", Short: "List the service accounts of a folder"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			return printRows(env.IO, "ID NAME STATUS DESCRIPTION", func(token string) ([]*iampb.ServiceAccount, string, error) {
 				r, err := cli.Call(ctx, s.Once, newAccounts, iampb.ServiceAccountServiceClient.List,
@@ -35,7 +35,7 @@ func newAccountListCommand(env *cli.Env) *cobra.Command {
 func accountStatus(m *iampb.ServiceAccount) string { return strings.ToLower(m.GetStatus().String()) }
 
 func newAccountGetCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "get ACCOUNT", Short: "Print a service account", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, arguments{accountArg}, &cobra.Command{Use: "get", Short: "Print a service account"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			m, err := cli.Call(ctx, s.Once, newAccounts, iampb.ServiceAccountServiceClient.Get, &iampb.GetServiceAccountRequest{ServiceAccountId: args[0]})
 			if err != nil {
@@ -50,10 +50,9 @@ func newAccountGetCommand(env *cli.Env) *cobra.Command {
 func newAccountCreateCommand(env *cli.Env) *cobra.Command {
 	var meta metadataFlags
 	var folder string
-	cmd := authenticatedCommand(env, &cobra.Command{
-		Use: "create NAME --folder FOLDER", Short: "Create a service account; print its ID",
+	cmd := authenticatedCommand(env, arguments{textArg("NAME")}, &cobra.Command{
+		Use: "create --folder FOLDER", Short: "Create a service account; print its ID",
 		Example: "  pemba iam account create ci --folder acme/shop/production --expires-at 2030-01-31T00:00:00Z",
-		Args:    cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		expires, err := meta.expiry()
 		if err != nil {
@@ -66,13 +65,13 @@ func newAccountCreateCommand(env *cli.Env) *cobra.Command {
 	})
 	meta.add(cmd)
 	meta.addExpiry(cmd)
-	cmd.Flags().StringVar(&folder, "folder", "", "its `FOLDER`")
+	folderArg.addFlag(cmd, &folder, "folder", "its %s")
 	return requireFlags(cmd, "folder")
 }
 
 func newAccountUpdateCommand(env *cli.Env) *cobra.Command {
 	var meta metadataFlags
-	cmd := authenticatedCommand(env, &cobra.Command{Use: "update ACCOUNT", Short: "Update a service account", Args: cli.ExactArgs(1)},
+	cmd := authenticatedCommand(env, arguments{accountArg}, &cobra.Command{Use: "update", Short: "Update a service account"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			mask, err := meta.mask()
 			if err != nil {
@@ -94,7 +93,7 @@ func newAccountUpdateCommand(env *cli.Env) *cobra.Command {
 
 func newAccountSuspendCommand(env *cli.Env) *cobra.Command {
 	var reason string
-	cmd := newAccountChangeCommand(env, "suspend ACCOUNT", "Suspend a service account, so that it cannot authenticate",
+	cmd := newAccountChangeCommand(env, "suspend", "Suspend a service account, so that it cannot authenticate",
 		func(ctx context.Context, s *cli.Servers, id string) (*operationpb.Operation, error) {
 			return callOperation(ctx, s, "suspending the account", newAccounts, iampb.ServiceAccountServiceClient.Suspend,
 				&iampb.SuspendServiceAccountRequest{ServiceAccountId: id, Reason: reason})
@@ -104,7 +103,7 @@ func newAccountSuspendCommand(env *cli.Env) *cobra.Command {
 }
 
 func newAccountReactivateCommand(env *cli.Env) *cobra.Command {
-	return newAccountChangeCommand(env, "reactivate ACCOUNT", "Reactivate a suspended service account",
+	return newAccountChangeCommand(env, "reactivate", "Reactivate a suspended service account",
 		func(ctx context.Context, s *cli.Servers, id string) (*operationpb.Operation, error) {
 			return callOperation(ctx, s, "reactivating the account", newAccounts, iampb.ServiceAccountServiceClient.Reactivate,
 				&iampb.ReactivateServiceAccountRequest{ServiceAccountId: id})
@@ -112,7 +111,7 @@ func newAccountReactivateCommand(env *cli.Env) *cobra.Command {
 }
 
 func newAccountDeleteCommand(env *cli.Env) *cobra.Command {
-	return newAccountChangeCommand(env, "delete ACCOUNT", "Delete a service account with its keys and access bindings",
+	return newAccountChangeCommand(env, "delete", "Delete a service account with its keys and access bindings",
 		func(ctx context.Context, s *cli.Servers, id string) (*operationpb.Operation, error) {
 			return callOperation(ctx, s, "deleting the account", newAccounts, iampb.ServiceAccountServiceClient.Delete,
 				&iampb.DeleteServiceAccountRequest{ServiceAccountId: id})
@@ -123,7 +122,7 @@ func newAccountDeleteCommand(env *cli.Env) *cobra.Command {
 // and prints the operation.
 func newAccountChangeCommand(env *cli.Env, use, short string,
 	change func(ctx context.Context, s *cli.Servers, id string) (*operationpb.Operation, error)) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: use, Short: short, Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, arguments{accountArg}, &cobra.Command{Use: use, Short: short},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			op, err := change(ctx, s, args[0])
 			return printOperation(env.IO, op, err)

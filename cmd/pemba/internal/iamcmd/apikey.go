@@ -22,10 +22,9 @@ var newAPIKeys = iampb.NewApiKeyServiceClient
 
 func newAPIKeyListCommand(env *cli.Env) *cobra.Command {
 	var account string
-	cmd := authenticatedCommand(env, &cobra.Command{
+	cmd := authenticatedCommand(env, nil, &cobra.Command{
 		Use:   "list",
 		Short: "List the API keys of a service account, by default of the caller",
-		Args:  cli.ExactArgs(0),
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
 		return printRows(env.IO, "ID SECRET SCOPES LAST-USED DESCRIPTION", func(token string) ([]*iampb.ApiKey, string, error) {
 			r, err := cli.Call(ctx, s.Once, newAPIKeys, iampb.ApiKeyServiceClient.List,
@@ -35,7 +34,7 @@ func newAPIKeyListCommand(env *cli.Env) *cobra.Command {
 			return []string{k.GetId(), k.GetMaskedSecret(), scopesText(k), cmp.Or(timeText(k.GetLastUsedAt()), "never"), k.GetDescription()}
 		})
 	})
-	cmd.Flags().StringVar(&account, "account", "", "the service `ACCOUNT`")
+	accountArg.addFlag(cmd, &account, "account", "the service %s")
 	return cmd
 }
 
@@ -50,7 +49,7 @@ func apiKeyFields(k *iampb.ApiKey) []string {
 }
 
 func newAPIKeyGetCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "get ID", Short: "Print an API key without its secret", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, arguments{textArg("ID")}, &cobra.Command{Use: "get", Short: "Print an API key without its secret"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			k, err := cli.Call(ctx, s.Once, newAPIKeys, iampb.ApiKeyServiceClient.Get, &iampb.GetApiKeyRequest{ApiKeyId: args[0]})
 			if err != nil {
@@ -69,20 +68,19 @@ type apiKeyFlags struct {
 func (f *apiKeyFlags) add(cmd *cobra.Command) {
 	f.cmd = cmd
 	f.addExpiry(cmd)
-	cmd.Flags().StringVar(&f.description, "description", "", "description, up to 256 characters")
+	addDescriptionFlag(cmd, &f.description)
 	cmd.Flags().StringSliceVar(&f.scopes, "scopes", nil, "`SCOPE,...` that limit what the key can be used for")
 }
 
 func newAPIKeyCreateCommand(env *cli.Env) *cobra.Command {
 	var account string
 	var o apiKeyFlags
-	cmd := authenticatedCommand(env, &cobra.Command{
+	cmd := authenticatedCommand(env, nil, &cobra.Command{
 		Use: "create [--account ACCOUNT]", Short: "Create an API key for a service account; print its ID and secret",
 		Long: `Create an API key for a service account; print its ID and secret. The secret cannot be
 shown again. Callers of your services send it as "Authorization: Api-Key SECRET".
 Without --scopes, the key has the default ones. "pemba iam api-key scopes" lists all.`,
 		Example: "  pemba iam api-key create --account ci --scopes pemba.services",
-		Args:    cli.ExactArgs(0),
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
 		expires, err := o.expiry()
 		if err != nil {
@@ -95,14 +93,14 @@ Without --scopes, the key has the default ones. "pemba iam api-key scopes" lists
 		}
 		return printFields(env.IO, r, "id", r.GetApiKey().GetId(), "secret", r.GetSecret())
 	})
-	cmd.Flags().StringVar(&account, "account", "", "the service `ACCOUNT` (default: the caller)")
+	accountArg.addFlag(cmd, &account, "account", "the service %s (default: the caller)")
 	o.add(cmd)
 	return cmd
 }
 
 func newAPIKeyUpdateCommand(env *cli.Env) *cobra.Command {
 	var o apiKeyFlags
-	cmd := authenticatedCommand(env, &cobra.Command{Use: "update ID", Short: "Change the description, scopes or expiry of an API key", Args: cli.ExactArgs(1)},
+	cmd := authenticatedCommand(env, arguments{textArg("ID")}, &cobra.Command{Use: "update", Short: "Change the description, scopes or expiry of an API key"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			mask, err := o.mask("scopes")
 			if err != nil {
@@ -122,7 +120,7 @@ func newAPIKeyUpdateCommand(env *cli.Env) *cobra.Command {
 }
 
 func newAPIKeyDeleteCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "delete ID", Short: "Delete an API key; services refuse it from then on", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, arguments{textArg("ID")}, &cobra.Command{Use: "delete", Short: "Delete an API key; services refuse it from then on"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			op, err := callOperation(ctx, s, "deleting the API key", newAPIKeys, iampb.ApiKeyServiceClient.Delete, &iampb.DeleteApiKeyRequest{ApiKeyId: args[0]})
 			return printOperation(env.IO, op, err)
@@ -130,7 +128,7 @@ func newAPIKeyDeleteCommand(env *cli.Env) *cobra.Command {
 }
 
 func newAPIKeyScopesCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "scopes", Short: "List the scopes that API keys can have", Args: cli.ExactArgs(0)},
+	return authenticatedCommand(env, nil, &cobra.Command{Use: "scopes", Short: "List the scopes that API keys can have"},
 		func(ctx context.Context, s *cli.Servers, _ []string) error {
 			return printRows(env.IO, "SCOPE", func(token string) ([]*wrapperspb.StringValue, string, error) {
 				r, err := cli.Call(ctx, s.Once, newAPIKeys, iampb.ApiKeyServiceClient.ListScopes, &iampb.ListApiKeyScopesRequest{PageSize: pageSize, PageToken: token})

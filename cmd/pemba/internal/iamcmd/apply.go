@@ -26,8 +26,8 @@ type applyOptions struct {
 func newApplyCommand(env *cli.Env) *cobra.Command {
 	o := &applyOptions{}
 	var files []*iamfile.Declaration
-	cmd := authenticatedCommand(env, &cobra.Command{
-		Use: "apply FILE...", Short: "Change the IAM so that it has what YAML files declare",
+	cmd := authenticatedCommand(env, arguments{textArg("FILE").repeated()}, &cobra.Command{
+		Use: "apply", Short: "Change the IAM so that it has what YAML files declare",
 		Long: `Change the IAM so that it has what YAML files declare: clouds, folders, service accounts,
 groups, users, roles, access bindings, your own services and more. It prints the changes
 and asks before it makes them. What the files do not mention stays, unless --prune is set.

@@ -15,13 +15,12 @@ func newAuditCommand(env *cli.Env) *cobra.Command {
 	var resourceFlag, subjectFlag string
 	var newestFirst bool
 	var since cli.TimeFlag
-	cmd := authenticatedCommand(env, &cobra.Command{
+	cmd := authenticatedCommand(env, nil, &cobra.Command{
 		Use: "audit", Short: "Print who has changed what, and which calls were refused",
 		Long: `Print changes and refused calls, oldest first. You see the events of resources on which you
 have the permission audit-trails.events.list, for example with the role auditor. With
 --json, the output has the format of Yandex Cloud's audit logs.`,
 		Example: "  pemba iam audit --on folder/acme/shop/production --since 168h",
-		Args:    cli.ExactArgs(0),
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
 		request := &iamv1.ListAuditEventsRequest{PageSize: pageSize, Since: since.Proto(), NewestFirst: newestFirst}
 		if subjectFlag != "" {
@@ -52,8 +51,8 @@ have the permission audit-trails.events.list, for example with the role auditor.
 		}
 		return err
 	})
-	cmd.Flags().StringVar(&resourceFlag, "on", "", "only events of this `RESOURCE` and everything below it")
-	cmd.Flags().StringVar(&subjectFlag, "subject", "", "only calls of this `SUBJECT`, also as another account")
+	resourceArg.addFlag(cmd, &resourceFlag, "on", "only events of this %s and everything below it")
+	subjectArg.addFlag(cmd, &subjectFlag, "subject", "only calls of this %s, also as another account")
 	cmd.Flags().BoolVar(&newestFirst, "newest-first", false, "begin with the newest event")
 	cmd.Flags().Var(&since, "since", "only events at or after this `TIME`: 2h ago, or for example 2026-05-04T12:00:00Z")
 	return cmd

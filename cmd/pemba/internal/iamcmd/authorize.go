@@ -23,10 +23,13 @@ type authorizeOptions struct {
 	identity  identityOptions
 }
 
+// questionArguments are the arguments of "pemba iam authorize" and "pemba iam why".
+var questionArguments = arguments{resourcePathArg, permissionArg, subjectArg.optional()}
+
 func newAuthorizeCommand(env *cli.Env) *cobra.Command {
 	o := &authorizeOptions{}
 	cmd := &cobra.Command{
-		Use: "authorize RESOURCE[,PARENT...] PERMISSION [SUBJECT]", Short: "Check whether a caller has a permission on a resource",
+		Use: "authorize", Short: "Check whether a caller has a permission on a resource",
 		Long: `Check whether a caller has a permission on a resource, as your services do on every
 request. The caller is the subject or the owner of the IAM token or API key in --token. If
 the server requires keys, the command needs one, like "pemba check". If a resource is not
@@ -35,10 +38,10 @@ status is 0 if allowed, 1 if denied, and 2 on an error, such as a revoked token.
 "pemba iam why" explains the decision. To use names, you must be signed in to the IAM.`,
 		Example: `  pemba iam authorize folder/acme/shop/production compute.instances.create serviceAccount:ci
   pemba iam authorize compute.disk/d1,folder/acme/shop/production compute.disks.get --token "$TOKEN"`,
-		Args: betweenArgs(2, 3),
 	}
+	questionArguments.declare(cmd)
 	serverKeyCommand(env, cmd, func(ctx context.Context, s *cli.Servers, args []string) error {
-		if err := o.identity.resolver(ctx, env).commandLine(cmd, args); err != nil {
+		if err := o.identity.resolver(ctx, env).commandLine(cmd, questionArguments, args); err != nil {
 			return err
 		}
 		consistency, err := o.Message()

@@ -26,13 +26,12 @@ func newBindingCommand(env *cli.Env) *cobra.Command {
 }
 
 func newBindingListCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{
-		Use: "list RESOURCE", Short: "List the access bindings of a resource",
+	return authenticatedCommand(env, arguments{resourceArg}, &cobra.Command{
+		Use: "list", Short: "List the access bindings of a resource",
 		Long: `List the access bindings of a resource, one "ROLE SUBJECT" per line, in the format of
 "pemba iam binding set". Inherited access bindings are not included; "pemba iam who"
 shows them.`,
 		Example: "  pemba iam binding list folder/acme/shop/production",
-		Args:    cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		resource, err := parseResource(args[0])
 		if err != nil {
@@ -50,11 +49,10 @@ shows them.`,
 func newBindingDeltaCommand(env *cli.Env, verb, short string, action iamv1.AccessBindingDelta_Action) *cobra.Command {
 	var lifetime time.Duration
 	var cmd *cobra.Command
-	cmd = authenticatedCommand(env, &cobra.Command{
-		Use: verb + " RESOURCE ROLE SUBJECT...", Short: short,
+	cmd = authenticatedCommand(env, arguments{resourceArg, roleArg, subjectArg.repeated()}, &cobra.Command{
+		Use: verb, Short: short,
 		Long:    short + ". It prints the access bindings that changed.",
 		Example: "  pemba iam binding " + verb + " folder/acme/shop/production compute.editor serviceAccount:ci",
-		Args:    cli.MinArgs(3),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		resource, err := parseResource(args[0])
 		if err != nil {
@@ -93,14 +91,13 @@ func newBindingDeltaCommand(env *cli.Env, verb, short string, action iamv1.Acces
 
 func newBindingSetCommand(env *cli.Env) *cobra.Command {
 	var allowEmpty bool
-	cmd := authenticatedCommand(env, &cobra.Command{
-		Use: "set RESOURCE FILE", Short: "Replace the access bindings of a resource with those in a file",
+	cmd := authenticatedCommand(env, arguments{resourceArg, textArg("FILE")}, &cobra.Command{
+		Use: "set", Short: "Replace the access bindings of a resource with those in a file",
 		Long: `Atomically replace the access bindings of a resource with those in a file, one "ROLE
 SUBJECT" per line. Lines that begin with "//" are comments; "-" reads standard input. It
 prints the access bindings that changed. A file without access bindings is an error
 unless --empty is set. A line may end with "until TIME", as "pemba iam binding list" prints it.`,
 		Example: "  pemba iam binding set folder/acme/shop/production bindings.txt",
-		Args:    cli.ExactArgs(2),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		resource, err := parseResource(args[0])
 		if err != nil {
@@ -149,8 +146,8 @@ func readBindings(names resolver, stdio *cli.IO, file string) ([]*iamv1.AccessBi
 			invalid = in.WrapError(fmt.Errorf("%q: expected ROLE SUBJECT, for example viewer userAccount:ID", in.Text))
 			return false
 		}
-		for i, placeholder := range []string{"ROLE", "SUBJECT"} {
-			resolved, err := names.value(placeholder, words[i])
+		for i, a := range (arguments{roleArg, subjectArg}) {
+			resolved, err := a.resolve(names, words[i])
 			if err != nil {
 				invalid = in.WrapError(err)
 				return false

@@ -11,12 +11,11 @@ import (
 )
 
 func newCatalogueCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{
+	return authenticatedCommand(env, nil, &cobra.Command{
 		Use: "catalogue", Short: "Print all resource kinds, permissions, roles and scopes",
 		Long: `Print the catalogue of all resource kinds, permissions, roles and scopes of API keys.
 To add your own service to it, use "pemba iam apply".`,
 		Example: "  pemba iam catalogue | grep compute.instances",
-		Args:    cli.ExactArgs(0),
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
 		source, err := readCatalogue(ctx, s)
 		if err != nil {

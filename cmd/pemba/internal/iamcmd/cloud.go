@@ -18,7 +18,7 @@ var newClouds = rmpb.NewCloudServiceClient
 
 func newCloudListCommand(env *cli.Env) *cobra.Command {
 	var organization string
-	cmd := authenticatedCommand(env, &cobra.Command{Use: "list", Short: "List the clouds that the caller may view", Args: cli.ExactArgs(0)},
+	cmd := authenticatedCommand(env, nil, &cobra.Command{Use: "list", Short: "List the clouds that the caller may view"},
 		func(ctx context.Context, s *cli.Servers, _ []string) error {
 			return printRows(env.IO, "ID NAME ORGANIZATION LABELS", func(token string) ([]*rmpb.Cloud, string, error) {
 				r, err := cli.Call(ctx, s.Once, newClouds, rmpb.CloudServiceClient.List,
@@ -28,12 +28,12 @@ func newCloudListCommand(env *cli.Env) *cobra.Command {
 				return []string{c.GetId(), c.GetName(), c.GetOrganizationId(), labelsText(c.GetLabels())}
 			})
 		})
-	cmd.Flags().StringVar(&organization, "organization", "", "only clouds of this `ORGANIZATION`")
+	organizationArg.addFlag(cmd, &organization, "organization", "only clouds of this %s")
 	return cmd
 }
 
 func newCloudGetCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "get CLOUD", Short: "Print a cloud", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, arguments{cloudArg}, &cobra.Command{Use: "get", Short: "Print a cloud"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			c, err := cli.Call(ctx, s.Once, newClouds, rmpb.CloudServiceClient.Get, &rmpb.GetCloudRequest{CloudId: args[0]})
 			if err != nil {
@@ -47,9 +47,8 @@ func newCloudGetCommand(env *cli.Env) *cobra.Command {
 func newCloudCreateCommand(env *cli.Env) *cobra.Command {
 	var meta metadataFlags
 	var organization string
-	cmd := authenticatedCommand(env, &cobra.Command{
-		Use: "create NAME --organization ORGANIZATION", Short: "Create a cloud owned by the caller; print its ID",
-		Args: cli.ExactArgs(1),
+	cmd := authenticatedCommand(env, arguments{textArg("NAME")}, &cobra.Command{
+		Use: "create --organization ORGANIZATION", Short: "Create a cloud owned by the caller; print its ID",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		op, err := callOperation(ctx, s, "creating the cloud", newClouds, rmpb.CloudServiceClient.Create, &rmpb.CreateCloudRequest{
 			OrganizationId: organization, Name: args[0], Description: meta.description, Labels: meta.labels,
@@ -57,13 +56,13 @@ func newCloudCreateCommand(env *cli.Env) *cobra.Command {
 		return printCreated(env.IO, op, err, &rmpb.Cloud{})
 	})
 	meta.add(cmd)
-	cmd.Flags().StringVar(&organization, "organization", "", "its `ORGANIZATION`")
+	organizationArg.addFlag(cmd, &organization, "organization", "its %s")
 	return requireFlags(cmd, "organization")
 }
 
 func newCloudUpdateCommand(env *cli.Env) *cobra.Command {
 	var meta metadataFlags
-	cmd := authenticatedCommand(env, &cobra.Command{Use: "update CLOUD", Short: "Update a cloud", Args: cli.ExactArgs(1)},
+	cmd := authenticatedCommand(env, arguments{cloudArg}, &cobra.Command{Use: "update", Short: "Update a cloud"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			mask, err := meta.mask()
 			if err != nil {
@@ -80,12 +79,11 @@ func newCloudUpdateCommand(env *cli.Env) *cobra.Command {
 
 func newCloudDeleteCommand(env *cli.Env) *cobra.Command {
 	var deletion deletionFlags
-	cmd := authenticatedCommand(env, &cobra.Command{
-		Use: "delete CLOUD", Short: "Delete a cloud with everything in it",
+	cmd := authenticatedCommand(env, arguments{cloudArg}, &cobra.Command{
+		Use: "delete", Short: "Delete a cloud with everything in it",
 		Long: `Delete a cloud with everything in it: after one day, at the time in --after, or
 immediately with --now. Until then it is read-only, and "pemba iam operation cancel"
 cancels the deletion. Only its owners may do this.`,
-		Args: cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		after, err := deletion.deleteAfter()
 		if err != nil {

@@ -15,9 +15,8 @@ import (
 )
 
 func newWhoamiCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{
+	return authenticatedCommand(env, nil, &cobra.Command{
 		Use: "whoami", Short: "Print who you are, and the organizations in which you have roles",
-		Args: cli.ExactArgs(0),
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
 		r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.GetCaller, &iamv1.GetCallerRequest{})
 		if err != nil {
@@ -83,13 +82,12 @@ func printPermissions(ctx context.Context, env *cli.Env, s *cli.Servers, resourc
 }
 
 func newSearchCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{
-		Use: "search ORGANIZATION [TEXT]", Short: "Find users, groups and service accounts to grant roles to",
+	return authenticatedCommand(env, arguments{organizationArg, textArg("TEXT").optional()}, &cobra.Command{
+		Use: "search", Short: "Find users, groups and service accounts to grant roles to",
 		Long: `Print the users, groups and service accounts of an organization whose name or email address
 contains TEXT, or all of them. You must be allowed to grant roles on the organization or on
 something in it. "pemba iam whoami" prints your organizations.`,
 		Example: "  pemba iam search acme ann",
-		Args:    betweenArgs(1, 2),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		return printRows(env.IO, "SUBJECT NAME IN EMAIL", func(token string) ([]*iamv1.NamedSubject, string, error) {
 			r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.SearchSubjects,

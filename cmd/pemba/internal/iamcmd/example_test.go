@@ -65,12 +65,13 @@ func TestHelp_HasAValidExampleOfEachCommand(t *testing.T) {
 	}
 }
 
-// The placeholder ID turns off the lookup of names, so only things without names may have it.
+// Only things without names may be asked for by ID.
 func TestHelp_AsksForIDsOnlyWhereThereAreNoNames(t *testing.T) {
 	withoutNames := []string{"key", "api-key", "access-key", "federated-credential", "operation"}
 	for _, cmd := range commandsBelow(newTestCommand()) {
-		for i := range strings.Fields(cmd.Use) {
-			if placeholder := placeholderAt(cmd.Use, i); strings.HasSuffix(placeholder, "ID") && !slices.Contains(withoutNames, cmd.Parent().Name()) {
+		positional, _, _ := strings.Cut(cmd.Use, " --")
+		for word := range strings.FieldsSeq(positional) {
+			if placeholder := strings.Trim(word, "[.]"); strings.HasSuffix(placeholder, "ID") && !slices.Contains(withoutNames, cmd.Parent().Name()) {
 				t.Errorf("%s: got the placeholder %s, want one that accepts names", cmd.CommandPath(), placeholder)
 			}
 		}

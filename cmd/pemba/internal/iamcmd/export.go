@@ -11,8 +11,8 @@ import (
 )
 
 func newExportCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{
-		Use: "export [ORGANIZATION...]", Short: "Print a YAML file for \"pemba iam apply\" that declares what organizations have",
+	return authenticatedCommand(env, arguments{organizationArg.optional().repeated()}, &cobra.Command{
+		Use: "export", Short: "Print a YAML file for \"pemba iam apply\" that declares what organizations have",
 		Long: `Print a YAML file for "pemba iam apply" that declares what the given organizations
 have, or all that the caller may view. For an operator, it also declares your services.
 The file contains no keys and no resources of your services, so it is no backup. What it

@@ -18,7 +18,7 @@ func newFederatedCredentialCommand(env *cli.Env) *cobra.Command {
 var newFederatedCredentials = workloadpb.NewFederatedCredentialServiceClient
 
 func newFederatedCredentialListCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "list ACCOUNT", Short: "List the federated credentials of a service account", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, arguments{accountArg}, &cobra.Command{Use: "list", Short: "List the federated credentials of a service account"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			return printRows(env.IO, "ID FEDERATION SUBJECT", func(token string) ([]*workloadpb.FederatedCredential, string, error) {
 				r, err := cli.Call(ctx, s.Once, newFederatedCredentials, workloadpb.FederatedCredentialServiceClient.List,
@@ -31,7 +31,7 @@ func newFederatedCredentialListCommand(env *cli.Env) *cobra.Command {
 }
 
 func newFederatedCredentialGetCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "get ID", Short: "Print a federated credential", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, arguments{textArg("ID")}, &cobra.Command{Use: "get", Short: "Print a federated credential"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			k, err := cli.Call(ctx, s.Once, newFederatedCredentials, workloadpb.FederatedCredentialServiceClient.Get,
 				&workloadpb.GetFederatedCredentialRequest{FederatedCredentialId: args[0]})
@@ -45,27 +45,26 @@ func newFederatedCredentialGetCommand(env *cli.Env) *cobra.Command {
 
 func newFederatedCredentialCreateCommand(env *cli.Env) *cobra.Command {
 	var r workloadpb.CreateFederatedCredentialRequest
-	cmd := authenticatedCommand(env, &cobra.Command{
+	cmd := authenticatedCommand(env, nil, &cobra.Command{
 		Use:   "create --account ACCOUNT --federation WORKLOAD-FEDERATION --subject TEXT",
 		Short: "Let a workload act as a service account; print the ID of the credential",
 		Long: `Let a workload act as a service account; print the ID of the credential. The subject is the
 claim "sub" of the workload's ID tokens. It must match exactly.`,
 		Example: `  pemba iam federated-credential create --account ci --federation github \
     --subject repo:acme/shop:ref:refs/heads/main`,
-		Args: cli.ExactArgs(0),
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
 		op, err := callOperation(ctx, s, "creating the credential", newFederatedCredentials, workloadpb.FederatedCredentialServiceClient.Create, &r)
 		return printCreated(env.IO, op, err, &workloadpb.FederatedCredential{})
 	})
-	cmd.Flags().StringVar(&r.ServiceAccountId, "account", "", "the service `ACCOUNT`")
-	cmd.Flags().StringVar(&r.FederationId, "federation", "", "the `WORKLOAD-FEDERATION` whose issuer signs the tokens")
+	accountArg.addFlag(cmd, &r.ServiceAccountId, "account", "the service %s")
+	workloadFederationArg.addFlag(cmd, &r.FederationId, "federation", "the %s whose issuer signs the tokens")
 	cmd.Flags().StringVar(&r.ExternalSubjectId, "subject", "", "the workload, as its issuer names it")
 	return requireFlags(cmd, "account", "federation", "subject")
 }
 
 func newFederatedCredentialDeleteCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{
-		Use: "delete ID", Short: "Delete a federated credential and invalidate the tokens that were created with it", Args: cli.ExactArgs(1),
+	return authenticatedCommand(env, arguments{textArg("ID")}, &cobra.Command{
+		Use: "delete", Short: "Delete a federated credential and invalidate the tokens that were created with it",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		op, err := callOperation(ctx, s, "deleting the credential", newFederatedCredentials, workloadpb.FederatedCredentialServiceClient.Delete,
 			&workloadpb.DeleteFederatedCredentialRequest{FederatedCredentialId: args[0]})

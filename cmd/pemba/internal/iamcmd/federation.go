@@ -27,7 +27,7 @@ func newFederationCommand(env *cli.Env) *cobra.Command {
 var newFederations = samlpb.NewFederationServiceClient
 
 func newFederationListCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "list ORGANIZATION", Short: "List the federations of an organization", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, arguments{organizationArg}, &cobra.Command{Use: "list", Short: "List the federations of an organization"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			return printRows(env.IO, "ID NAME DESCRIPTION", func(token string) ([]*samlpb.Federation, string, error) {
 				r, err := cli.Call(ctx, s.Once, newFederations, samlpb.FederationServiceClient.List,
@@ -38,10 +38,9 @@ func newFederationListCommand(env *cli.Env) *cobra.Command {
 }
 
 func newFederationGetCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{
-		Use:   "get FEDERATION",
+	return authenticatedCommand(env, arguments{federationArg}, &cobra.Command{
+		Use:   "get",
 		Short: "Print a federation; \"pemba iam provider get\" shows how its users sign in",
-		Args:  cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		f, err := cli.Call(ctx, s.Once, newFederations, samlpb.FederationServiceClient.Get, &samlpb.GetFederationRequest{FederationId: args[0]})
 		if err != nil {
@@ -67,13 +66,12 @@ func newFederationCreateCommand(env *cli.Env) *cobra.Command {
 	var provider providerFlags
 	var maxAge time.Duration
 	r := &samlpb.CreateFederationRequest{}
-	cmd := authenticatedCommand(env, &cobra.Command{
-		Use: "create NAME --organization ORGANIZATION --issuer URL --client-id ID", Short: "Create a federation; print its ID",
+	cmd := authenticatedCommand(env, arguments{textArg("NAME")}, &cobra.Command{
+		Use: "create --organization ORGANIZATION --issuer URL --client-id ID", Short: "Create a federation; print its ID",
 		Long: `Create a federation whose users sign in with an OpenID Connect issuer. Register pemba there
 as a public client with PKCE and the redirect URI http://127.0.0.1/callback, with any port.`,
 		Example: "  pemba iam federation create staff --organization acme " +
 			"--issuer https://sso.example.com/realms/acme --client-id pemba --name-claim email",
-		Args: cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		setRequest, err := provider.request(env.IO)
 		if err != nil {
@@ -101,7 +99,7 @@ as a public client with PKCE and the redirect URI http://127.0.0.1/callback, wit
 	meta.add(cmd)
 	provider.add(cmd)
 	addMaxLoginAge(cmd, &maxAge, "10m to 12h")
-	cmd.Flags().StringVar(&r.OrganizationId, "organization", "", "its `ORGANIZATION`")
+	organizationArg.addFlag(cmd, &r.OrganizationId, "organization", "its %s")
 	cmd.Flags().BoolVar(&r.AutoCreateAccountOnLogin, "create-users", false, "add everybody whom the issuer authenticates at their first login")
 	cmd.Flags().BoolVar(&r.CaseInsensitiveNameIds, "ignore-case", false, "ignore the case of users' names; fixed once there are users")
 	return requireFlags(cmd, "organization", "issuer", "client-id")
@@ -111,10 +109,9 @@ func newFederationUpdateCommand(env *cli.Env) *cobra.Command {
 	var meta metadataFlags
 	var maxAge time.Duration
 	r := &samlpb.UpdateFederationRequest{}
-	cmd := authenticatedCommand(env, &cobra.Command{
-		Use:   "update FEDERATION",
+	cmd := authenticatedCommand(env, arguments{federationArg}, &cobra.Command{
+		Use:   "update",
 		Short: "Update a federation; \"pemba iam provider set\" changes how its users sign in",
-		Args:  cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		mask, err := meta.mask("create-users", "max-login-age")
 		if err != nil {
@@ -139,10 +136,9 @@ func newFederationUpdateCommand(env *cli.Env) *cobra.Command {
 }
 
 func newFederationDeleteCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{
-		Use:   "delete FEDERATION",
+	return authenticatedCommand(env, arguments{federationArg}, &cobra.Command{
+		Use:   "delete",
 		Short: "Delete a federation with its users and their access bindings",
-		Args:  cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		op, err := callOperation(ctx, s, "deleting the federation", newFederations, samlpb.FederationServiceClient.Delete,
 			&samlpb.DeleteFederationRequest{FederationId: args[0]})
@@ -151,7 +147,7 @@ func newFederationDeleteCommand(env *cli.Env) *cobra.Command {
 }
 
 func newFederationUsersCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "users FEDERATION", Short: "List the users of a federation", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, arguments{federationArg}, &cobra.Command{Use: "users", Short: "List the users of a federation"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			return printRows(env.IO, "ID NAME", func(token string) ([]*ompb.UserAccount, string, error) {
 				r, err := cli.Call(ctx, s.Once, newFederations, samlpb.FederationServiceClient.ListUserAccounts,
@@ -166,10 +162,9 @@ func userCells(u *ompb.UserAccount) []string {
 }
 
 func newFederationAddCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{
-		Use: "add FEDERATION NAME...", Short: "Add users to a federation; print their IDs",
+	return authenticatedCommand(env, arguments{federationArg, textArg("NAME").repeated()}, &cobra.Command{
+		Use: "add", Short: "Add users to a federation; print their IDs",
 		Long: "Add users to a federation, so that they can sign in and you can grant roles to them. NAME is what the issuer's ID tokens call them.",
-		Args: cli.MinArgs(2),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		op, err := callOperation(ctx, s, "adding the users", newFederations, samlpb.FederationServiceClient.AddUserAccounts,
 			&samlpb.AddFederatedUserAccountsRequest{FederationId: args[0], NameIds: args[1:]})
@@ -204,7 +199,7 @@ func reactivateFederatedUsers(ctx context.Context, s *cli.Servers, id string, us
 
 // newFederationUserCommand returns a command that calls change for the users in its arguments.
 func newFederationUserCommand(env *cli.Env, verb, short string, change federatedUserChange) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: verb + " FEDERATION USER...", Short: short, Args: cli.MinArgs(2)},
+	return authenticatedCommand(env, arguments{federationArg, userArg.repeated()}, &cobra.Command{Use: verb, Short: short},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			op, err := change(ctx, s, args[0], args[1:])
 			return printOperation(env.IO, op, err)

@@ -20,7 +20,7 @@ func newFolderCommand(env *cli.Env) *cobra.Command {
 var newFolders = rmpb.NewFolderServiceClient
 
 func newFolderListCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "list CLOUD", Short: "List the folders of a cloud", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, arguments{cloudArg}, &cobra.Command{Use: "list", Short: "List the folders of a cloud"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			return printRows(env.IO, "ID NAME STATUS LABELS", func(token string) ([]*rmpb.Folder, string, error) {
 				r, err := cli.Call(ctx, s.Once, newFolders, rmpb.FolderServiceClient.List,
@@ -37,7 +37,7 @@ func folderStatus(f *rmpb.Folder) string {
 }
 
 func newFolderGetCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "get FOLDER", Short: "Print a folder", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, arguments{folderArg}, &cobra.Command{Use: "get", Short: "Print a folder"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			f, err := cli.Call(ctx, s.Once, newFolders, rmpb.FolderServiceClient.Get, &rmpb.GetFolderRequest{FolderId: args[0]})
 			if err != nil {
@@ -51,10 +51,9 @@ func newFolderGetCommand(env *cli.Env) *cobra.Command {
 func newFolderCreateCommand(env *cli.Env) *cobra.Command {
 	var meta metadataFlags
 	var cloud string
-	cmd := authenticatedCommand(env, &cobra.Command{
-		Use: "create NAME --cloud CLOUD", Short: "Create a folder; print its ID",
+	cmd := authenticatedCommand(env, arguments{textArg("NAME")}, &cobra.Command{
+		Use: "create --cloud CLOUD", Short: "Create a folder; print its ID",
 		Example: "  pemba iam folder create team-a --cloud acme/shop",
-		Args:    cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		op, err := callOperation(ctx, s, "creating the folder", newFolders, rmpb.FolderServiceClient.Create, &rmpb.CreateFolderRequest{
 			CloudId: cloud, Name: args[0], Description: meta.description, Labels: meta.labels,
@@ -62,13 +61,13 @@ func newFolderCreateCommand(env *cli.Env) *cobra.Command {
 		return printCreated(env.IO, op, err, &rmpb.Folder{})
 	})
 	meta.add(cmd)
-	cmd.Flags().StringVar(&cloud, "cloud", "", "its `CLOUD`")
+	cloudArg.addFlag(cmd, &cloud, "cloud", "its %s")
 	return requireFlags(cmd, "cloud")
 }
 
 func newFolderUpdateCommand(env *cli.Env) *cobra.Command {
 	var meta metadataFlags
-	cmd := authenticatedCommand(env, &cobra.Command{Use: "update FOLDER", Short: "Update a folder", Args: cli.ExactArgs(1)},
+	cmd := authenticatedCommand(env, arguments{folderArg}, &cobra.Command{Use: "update", Short: "Update a folder"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			mask, err := meta.mask()
 			if err != nil {
@@ -85,12 +84,11 @@ func newFolderUpdateCommand(env *cli.Env) *cobra.Command {
 
 func newFolderDeleteCommand(env *cli.Env) *cobra.Command {
 	var deletion deletionFlags
-	cmd := authenticatedCommand(env, &cobra.Command{
-		Use: "delete FOLDER", Short: "Delete a folder with everything in it",
+	cmd := authenticatedCommand(env, arguments{folderArg}, &cobra.Command{
+		Use: "delete", Short: "Delete a folder with everything in it",
 		Long: `Delete a folder with everything in it: after one day, at the time in --after, or
 immediately with --now. Until then it is read-only, and "pemba iam operation cancel"
 cancels the deletion.`,
-		Args: cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		after, err := deletion.deleteAfter()
 		if err != nil {

@@ -22,7 +22,7 @@ func newGroupCommand(env *cli.Env) *cobra.Command {
 var newGroups = ompb.NewGroupServiceClient
 
 func newGroupListCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "list ORGANIZATION", Short: "List the groups of an organization", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, arguments{organizationArg}, &cobra.Command{Use: "list", Short: "List the groups of an organization"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			return printRows(env.IO, "ID NAME DESCRIPTION", func(token string) ([]*ompb.Group, string, error) {
 				r, err := cli.Call(ctx, s.Once, newGroups, ompb.GroupServiceClient.List,
@@ -33,7 +33,7 @@ func newGroupListCommand(env *cli.Env) *cobra.Command {
 }
 
 func newGroupGetCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "get GROUP", Short: "Print a group", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, arguments{groupArg}, &cobra.Command{Use: "get", Short: "Print a group"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			g, err := cli.Call(ctx, s.Once, newGroups, ompb.GroupServiceClient.Get, &ompb.GetGroupRequest{GroupId: args[0]})
 			if err != nil {
@@ -47,8 +47,8 @@ func newGroupGetCommand(env *cli.Env) *cobra.Command {
 func newGroupCreateCommand(env *cli.Env) *cobra.Command {
 	var meta metadataFlags
 	var organization string
-	cmd := authenticatedCommand(env, &cobra.Command{
-		Use: "create NAME --organization ORGANIZATION", Short: "Create a group; print its ID", Args: cli.ExactArgs(1),
+	cmd := authenticatedCommand(env, arguments{textArg("NAME")}, &cobra.Command{
+		Use: "create --organization ORGANIZATION", Short: "Create a group; print its ID",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		op, err := callOperation(ctx, s, "creating the group", newGroups, ompb.GroupServiceClient.Create, &ompb.CreateGroupRequest{
 			OrganizationId: organization, Name: args[0], Description: meta.description, Labels: meta.labels,
@@ -56,13 +56,13 @@ func newGroupCreateCommand(env *cli.Env) *cobra.Command {
 		return printCreated(env.IO, op, err, &ompb.Group{})
 	})
 	meta.add(cmd)
-	cmd.Flags().StringVar(&organization, "organization", "", "its `ORGANIZATION`")
+	organizationArg.addFlag(cmd, &organization, "organization", "its %s")
 	return requireFlags(cmd, "organization")
 }
 
 func newGroupUpdateCommand(env *cli.Env) *cobra.Command {
 	var meta metadataFlags
-	cmd := authenticatedCommand(env, &cobra.Command{Use: "update GROUP", Short: "Update a group", Args: cli.ExactArgs(1)},
+	cmd := authenticatedCommand(env, arguments{groupArg}, &cobra.Command{Use: "update", Short: "Update a group"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			mask, err := meta.mask()
 			if err != nil {
@@ -78,7 +78,7 @@ func newGroupUpdateCommand(env *cli.Env) *cobra.Command {
 }
 
 func newGroupDeleteCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "delete GROUP", Short: "Delete a group and its access bindings", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, arguments{groupArg}, &cobra.Command{Use: "delete", Short: "Delete a group and its access bindings"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			op, err := callOperation(ctx, s, "deleting the group", newGroups, ompb.GroupServiceClient.Delete, &ompb.DeleteGroupRequest{GroupId: args[0]})
 			return printOperation(env.IO, op, err)
@@ -86,7 +86,7 @@ func newGroupDeleteCommand(env *cli.Env) *cobra.Command {
 }
 
 func newGroupMembersCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "members GROUP", Short: "Print the members of a group, one per line", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, arguments{groupArg}, &cobra.Command{Use: "members", Short: "Print the members of a group, one per line"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			return printRows(env.IO, "", func(token string) ([]*ompb.GroupMember, string, error) {
 				r, err := cli.Call(ctx, s.Once, newGroups, ompb.GroupServiceClient.ListMembers,
@@ -98,11 +98,10 @@ func newGroupMembersCommand(env *cli.Env) *cobra.Command {
 
 // newGroupMemberCommand returns "group add" or "group remove".
 func newGroupMemberCommand(env *cli.Env, verb, short string, action ompb.MemberDelta_MemberAction) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{
-		Use: verb + " GROUP SUBJECT...", Short: short,
+	return authenticatedCommand(env, arguments{groupArg, subjectArg.repeated()}, &cobra.Command{
+		Use: verb, Short: short,
 		Long:    short + ". Members are users and service accounts of the group's organization, written TYPE:NAME, TYPE:ID or ID. The change is atomic.",
 		Example: "  pemba iam group " + verb + " acme/developers userAccount:ann@example.com",
-		Args:    cli.MinArgs(2),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		r := &ompb.UpdateGroupMembersRequest{GroupId: args[0]}
 		var inputs []cli.Input

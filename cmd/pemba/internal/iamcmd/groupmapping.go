@@ -71,7 +71,7 @@ func warnIfDisabled(stdio *cli.IO, m *ompb.GroupMapping) {
 }
 
 func newGroupMappingListCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "list FEDERATION", Short: "List the mapped groups of a federation", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, arguments{federationArg}, &cobra.Command{Use: "list", Short: "List the mapped groups of a federation"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			m, err := groupMappingOf(ctx, s, args[0])
 			if err != nil {
@@ -85,11 +85,10 @@ func newGroupMappingListCommand(env *cli.Env) *cobra.Command {
 }
 
 func newGroupMappingItemCommand(env *cli.Env, verb, short string, action ompb.GroupMappingItemDelta_Action) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{
-		Use: verb + " FEDERATION GROUP EXTERNAL...", Short: short,
+	return authenticatedCommand(env, arguments{federationArg, groupArg, textArg("EXTERNAL").repeated()}, &cobra.Command{
+		Use: verb, Short: short,
 		Long:    short + ".\nEXTERNAL is a value of the groups claim. Members who were added by hand stay.",
 		Example: "  pemba iam group-mapping " + verb + " acme/staff acme/developers engineering",
-		Args:    cli.MinArgs(3),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		m, err := groupMappingOf(ctx, s, args[0])
 		if err == nil && m == nil && action == ompb.GroupMappingItemDelta_ADD {
@@ -109,7 +108,7 @@ func newGroupMappingItemCommand(env *cli.Env, verb, short string, action ompb.Gr
 }
 
 func newGroupMappingEnableCommand(env *cli.Env, verb, short string, enabled bool) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: verb + " FEDERATION", Short: short, Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, arguments{federationArg}, &cobra.Command{Use: verb, Short: short},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			op, err := enableGroupMapping(ctx, s, args[0], enabled)
 			return printOperation(env.IO, op, err)
@@ -117,10 +116,9 @@ func newGroupMappingEnableCommand(env *cli.Env, verb, short string, enabled bool
 }
 
 func newGroupMappingDeleteCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{
-		Use:   "delete FEDERATION",
+	return authenticatedCommand(env, arguments{federationArg}, &cobra.Command{
+		Use:   "delete",
 		Short: "Delete the mapping of a federation, and remove the members that it has added",
-		Args:  cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		op, err := callOperation(ctx, s, "deleting the group mapping", newGroupMappings, ompb.GroupMappingServiceClient.Delete,
 			&ompb.DeleteGroupMappingRequest{FederationId: args[0]})

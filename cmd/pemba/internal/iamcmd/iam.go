@@ -72,10 +72,11 @@ func resourceGroup(use, short string, commands ...*cobra.Command) *cobra.Command
 	return cmd
 }
 
-// authenticatedCommand makes cmd a command that acts as a user or a service account, and returns cmd.
+// authenticatedCommand makes cmd a command that takes the given arguments and acts as a user or a service account, and returns cmd.
 // The command first gets an IAM token, and replaces the names in its arguments and flags by IDs. It then
 // calls run with a context that sends this token.
-func authenticatedCommand(env *cli.Env, cmd *cobra.Command, run cli.RunFunc) *cobra.Command {
+func authenticatedCommand(env *cli.Env, takes arguments, cmd *cobra.Command, run cli.RunFunc) *cobra.Command {
+	takes.declare(cmd)
 	id := addIdentityFlags(env, cmd)
 	cmd.RunE = env.WithServers(func(ctx context.Context, s *cli.Servers, args []string) error {
 		created, err := authenticate(ctx, env, s, id)
@@ -83,7 +84,7 @@ func authenticatedCommand(env *cli.Env, cmd *cobra.Command, run cli.RunFunc) *co
 			return explainMissingIAM(err)
 		}
 		ctx = withIAMToken(ctx, created.GetIamToken())
-		if err := newResolver(ctx, s).commandLine(cmd, args); err != nil {
+		if err := newResolver(ctx, s).commandLine(cmd, takes, args); err != nil {
 			return explainMissingIAM(err)
 		}
 		return explainMissingIAM(run(ctx, s, args))

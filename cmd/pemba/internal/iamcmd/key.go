@@ -22,7 +22,7 @@ var newKeys = iampb.NewKeyServiceClient
 
 func newKeyListCommand(env *cli.Env) *cobra.Command {
 	var account string
-	cmd := authenticatedCommand(env, &cobra.Command{Use: "list", Short: "List the keys of a service account, by default of the caller", Args: cli.ExactArgs(0)},
+	cmd := authenticatedCommand(env, nil, &cobra.Command{Use: "list", Short: "List the keys of a service account, by default of the caller"},
 		func(ctx context.Context, s *cli.Servers, _ []string) error {
 			return printRows(env.IO, "ID ALGORITHM CREATED DESCRIPTION", func(token string) ([]*iampb.Key, string, error) {
 				r, err := cli.Call(ctx, s.Once, newKeys, iampb.KeyServiceClient.List,
@@ -32,12 +32,12 @@ func newKeyListCommand(env *cli.Env) *cobra.Command {
 				return []string{k.GetId(), k.GetKeyAlgorithm().String(), timeText(k.GetCreatedAt()), k.GetDescription()}
 			})
 		})
-	cmd.Flags().StringVar(&account, "account", "", "the service `ACCOUNT`")
+	accountArg.addFlag(cmd, &account, "account", "the service %s")
 	return cmd
 }
 
 func newKeyGetCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "get ID", Short: "Print a public key", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, arguments{textArg("ID")}, &cobra.Command{Use: "get", Short: "Print a public key"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			k, err := cli.Call(ctx, s.Once, newKeys, iampb.KeyServiceClient.Get, &iampb.GetKeyRequest{KeyId: args[0]})
 			if err != nil {
@@ -57,13 +57,12 @@ func newKeyGetCommand(env *cli.Env) *cobra.Command {
 func newKeyCreateCommand(env *cli.Env) *cobra.Command {
 	var account, out, description string
 	bits := keyBits(2048)
-	cmd := authenticatedCommand(env, &cobra.Command{
+	cmd := authenticatedCommand(env, nil, &cobra.Command{
 		Use: "create [--account ACCOUNT] --out FILE", Short: "Create a key for a service account; print its ID",
 		Long: `Create a key for a service account. It is created on this machine and written to a new
 file that only you can read; the server gets the public key. Yandex Cloud's tools accept
 this key file.`,
 		Example: "  pemba iam key create --account ci --out ci.json",
-		Args:    cli.ExactArgs(0),
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
 		f, err := newKeyFile(out, int(bits))
 		if err != nil {
@@ -83,18 +82,17 @@ this key file.`,
 		}
 		return printCreatedID(env.IO, r, r.GetKeyId())
 	})
-	cmd.Flags().StringVar(&account, "account", "", "the service `ACCOUNT` (default: the caller)")
+	accountArg.addFlag(cmd, &account, "account", "the service %s (default: the caller)")
 	cmd.Flags().StringVar(&out, "out", "", "new `FILE` for the key")
-	cmd.Flags().StringVar(&description, "description", "", "description, up to 256 characters")
+	addDescriptionFlag(cmd, &description)
 	cmd.Flags().Var(&bits, "bits", "size of the key: 2048 or 4096")
 	return requireFlags(cmd, "out")
 }
 
 func newKeyDeleteCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{
-		Use:   "delete ID",
+	return authenticatedCommand(env, arguments{textArg("ID")}, &cobra.Command{
+		Use:   "delete",
 		Short: "Delete a key and invalidate the tokens that were created with it",
-		Args:  cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		op, err := callOperation(ctx, s, "deleting the key", newKeys, iampb.KeyServiceClient.Delete, &iampb.DeleteKeyRequest{KeyId: args[0]})
 		return printOperation(env.IO, op, err)

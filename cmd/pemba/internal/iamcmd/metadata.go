@@ -27,8 +27,14 @@ type metadataFlags struct {
 // add adds --description and --labels.
 func (o *metadataFlags) add(cmd *cobra.Command) {
 	o.cmd = cmd
-	cmd.Flags().StringVar(&o.description, "description", "", "description, up to 256 characters")
+	addDescriptionFlag(cmd, &o.description)
 	cmd.Flags().StringToStringVar(&o.labels, "labels", nil, "labels, `KEY=VALUE,...`; they replace all existing labels")
+}
+
+// addDescriptionFlag adds --description. An empty value clears the description.
+func addDescriptionFlag(cmd *cobra.Command, description *string) {
+	cmd.Flags().StringVar(description, "description", "", "description, up to 256 characters")
+	cli.AllowEmpty(cmd, "", "description")
 }
 
 // addUpdate adds the flags of a command that updates a resource: --description, --labels and --name.

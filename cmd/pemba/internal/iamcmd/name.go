@@ -14,8 +14,7 @@ import (
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// shortKinds maps the abbreviations that the command line accepts to the full names of resource kinds. In capitals,
-// they are the placeholders for a resource of that kind.
+// shortKinds maps the abbreviations that the command line accepts to the full names of resource kinds.
 var shortKinds = map[string]string{
 	"organization": iam.OrganizationKind, "cloud": iam.CloudKind, "folder": iam.FolderKind, "account": iam.ServiceAccountKind,
 	"group": iam.GroupKind, "role": iam.RoleKind, "federation": iam.FederationKind, "workload-federation": iam.WorkloadFederationKind,
@@ -41,75 +40,35 @@ func newResolver(ctx context.Context, s *cli.Servers) resolver {
 	}
 }
 
-// commandLine replaces the names in args and in the flags of cmd. The placeholders in the help say what they name.
-func (r resolver) commandLine(cmd *cobra.Command, args []string) error {
-	var err error
+// commandLine replaces the names in the flags of cmd and in args, which takes declares.
+func (r resolver) commandLine(cmd *cobra.Command, takes arguments, args []string) (err error) {
 	for i := range args {
-		args[i], err = r.value(placeholderAt(cmd.Use, i), args[i])
-		if err != nil {
-			return err
+		// Only a repeated argument, which is the last one, can occur beyond the end of takes.
+		if resolve := takes[min(i, len(takes)-1)].resolve; resolve != nil {
+			if args[i], err = resolve(r, args[i]); err != nil {
+				return err
+			}
 		}
 	}
 	cmd.Flags().Visit(func(f *pflag.Flag) {
-		if err == nil {
-			err = r.flag(f)
+		v, acceptsNames := cli.ValueOf(f).(*argumentValue)
+		if !acceptsNames || err != nil {
+			return
+		}
+		if *v.text, err = v.resolve(r, *v.text); err != nil {
+			err = fmt.Errorf("--%s: %w", f.Name, err)
 		}
 	})
 	return err
 }
 
-// placeholderAt returns the placeholder of argument i in a synopsis such as "add RESOURCE ROLE SUBJECT...". The last
-// placeholder before the flags also applies to further arguments.
-func placeholderAt(synopsis string, i int) string {
-	placeholder := ""
-	for position, word := range strings.Fields(synopsis)[1:] {
-		word = strings.TrimLeft(word, "[")
-		if position > i || strings.HasPrefix(word, "-") {
-			break
-		}
-		word, _, _ = strings.Cut(word, "[")
-		placeholder = strings.TrimRight(word, ".]")
+// role replaces the name of a custom role. It leaves permissions and predefined roles unchanged.
+func (r resolver) role(text string) (string, error) {
+	// The names of custom roles have no dots. Permissions and all predefined roles but the primitive ones do.
+	if slices.Contains(primitiveRoles, text) || strings.Contains(text, ".") && !strings.Contains(text, "/") {
+		return text, nil
 	}
-	return placeholder
-}
-
-func (r resolver) flag(f *pflag.Flag) error {
-	placeholder, _ := pflag.UnquoteUsage(f)
-	text := f.Value.String()
-	resolved, err := r.value(placeholder, text)
-	if err != nil {
-		return fmt.Errorf("--%s: %w", f.Name, err)
-	}
-	if resolved == text {
-		return nil
-	}
-	// A StrictValue would report a repeated flag.
-	if strict, ok := f.Value.(*cli.StrictValue); ok {
-		return strict.Value.Set(resolved)
-	}
-	return f.Value.Set(resolved)
-}
-
-// value replaces the names in one argument or flag.
-func (r resolver) value(placeholder, text string) (string, error) {
-	short := strings.ToLower(placeholder)
-	switch {
-	case placeholder == "RESOURCE" || placeholder == "PARENT":
-		return r.resources(text)
-	case placeholder == "SUBJECT":
-		return r.subject(text)
-	case placeholder == "USER":
-		return r.single(iam.UserKind, short, text)
-	case placeholder == "ROLE" || placeholder == "PERMISSION":
-		// The names of custom roles have no dots. Permissions and all predefined roles but the primitive ones do.
-		if slices.Contains(primitiveRoles, text) || strings.Contains(text, ".") && !strings.Contains(text, "/") {
-			return text, nil
-		}
-		return r.single(iam.RoleKind, "role", text)
-	case shortKinds[short] != "":
-		return r.single(shortKinds[short], short, text)
-	}
-	return text, nil
+	return r.single(iam.RoleKind, "role", text)
 }
 
 // single returns the ID of something whose kind is known. It may also be written as a resource or as a subject.

@@ -23,12 +23,11 @@ func newOperationCommand(env *cli.Env) *cobra.Command {
 }
 
 func newOperationListCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{
-		Use: "list RESOURCE", Short: "List the operations on a resource, newest first",
+	return authenticatedCommand(env, arguments{resourceArg}, &cobra.Command{
+		Use: "list", Short: "List the operations on a resource, newest first",
 		Long: `List the operations of the last 14 days on an organization, cloud, folder, service
 account, key or group, newest first.`,
 		Example: "  pemba iam operation list folder/acme/shop/production",
-		Args:    cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		resource, err := parseResource(args[0])
 		if err != nil {
@@ -117,7 +116,7 @@ func dueText(op *operationpb.Operation) string {
 }
 
 func newOperationGetCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "get ID", Short: "Print an operation", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, arguments{textArg("ID")}, &cobra.Command{Use: "get", Short: "Print an operation"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			op, err := cli.Call(ctx, s.Once, operationpb.NewOperationServiceClient, operationpb.OperationServiceClient.Get,
 				&operationpb.GetOperationRequest{OperationId: args[0]})
@@ -130,7 +129,7 @@ func newOperationGetCommand(env *cli.Env) *cobra.Command {
 }
 
 func newOperationCancelCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "cancel ID", Short: "Cancel a scheduled deletion", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, arguments{textArg("ID")}, &cobra.Command{Use: "cancel", Short: "Cancel a scheduled deletion"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			op, err := callMutation(ctx, s, "the cancellation", operationpb.NewOperationServiceClient, operationpb.OperationServiceClient.Cancel,
 				&operationpb.CancelOperationRequest{OperationId: args[0]})
@@ -141,8 +140,8 @@ func newOperationCancelCommand(env *cli.Env) *cobra.Command {
 }
 
 func newRotateCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{
-		Use: "rotate-signing-key", Short: "Replace the key that signs IAM tokens; existing tokens stay valid", Args: cli.ExactArgs(0),
+	return authenticatedCommand(env, nil, &cobra.Command{
+		Use: "rotate-signing-key", Short: "Replace the key that signs IAM tokens; existing tokens stay valid",
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
 		reply, err := callMutation(ctx, s, "the rotation", newAdmin, iamv1.AdminServiceClient.RotateSigningKey, &iamv1.RotateSigningKeyRequest{})
 		return printChange(env.IO, reply, err)

@@ -22,7 +22,7 @@ func newOrganizationCommand(env *cli.Env) *cobra.Command {
 var newOrganizations = ompb.NewOrganizationServiceClient
 
 func newOrganizationListCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "list", Short: "List the organizations that the caller may view", Args: cli.ExactArgs(0)},
+	return authenticatedCommand(env, nil, &cobra.Command{Use: "list", Short: "List the organizations that the caller may view"},
 		func(ctx context.Context, s *cli.Servers, _ []string) error {
 			return printRows(env.IO, "ID NAME TITLE", func(token string) ([]*ompb.Organization, string, error) {
 				r, err := cli.Call(ctx, s.Once, newOrganizations, ompb.OrganizationServiceClient.List,
@@ -35,7 +35,7 @@ func newOrganizationListCommand(env *cli.Env) *cobra.Command {
 }
 
 func newOrganizationGetCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "get ORGANIZATION", Short: "Print an organization", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, arguments{organizationArg}, &cobra.Command{Use: "get", Short: "Print an organization"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			o, err := cli.Call(ctx, s.Once, newOrganizations, ompb.OrganizationServiceClient.Get, &ompb.GetOrganizationRequest{OrganizationId: args[0]})
 			if err != nil {
@@ -50,14 +50,13 @@ func newOrganizationCreateCommand(env *cli.Env) *cobra.Command {
 	r := &iamv1.CreateOrganizationRequest{}
 	var file string
 	bits := keyBits(2048)
-	cmd := authenticatedCommand(env, &cobra.Command{
-		Use: "create NAME --key-file FILE", Short: "Create another organization with a cloud, a folder and a service account",
+	cmd := authenticatedCommand(env, arguments{textArg("NAME")}, &cobra.Command{
+		Use: "create --key-file FILE", Short: "Create another organization with a cloud, a folder and a service account",
 		Long: `Create another organization with a cloud and a folder, and a service account that owns
 them. The key of this account is created on this machine and written to a new file that
 only you can read. You have no access to the organization without it. Only operators, the
 owners of the first organization, may do this.`,
 		Example: "  pemba iam organization create globex --key-file globex.json",
-		Args:    cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		r.Name = args[0]
 		return createOwner(env.IO, s, file, int(bits), func(publicKey string) (createdOwner, error) {
@@ -80,7 +79,7 @@ owners of the first organization, may do this.`,
 
 func newOrganizationUpdateCommand(env *cli.Env) *cobra.Command {
 	var meta metadataFlags
-	cmd := authenticatedCommand(env, &cobra.Command{Use: "update ORGANIZATION", Short: "Update an organization", Args: cli.ExactArgs(1)},
+	cmd := authenticatedCommand(env, arguments{organizationArg}, &cobra.Command{Use: "update", Short: "Update an organization"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			mask, err := meta.mask()
 			if err != nil {
@@ -93,18 +92,18 @@ func newOrganizationUpdateCommand(env *cli.Env) *cobra.Command {
 		})
 	meta.addUpdate(cmd)
 	cmd.Flags().StringVar(&meta.title, "title", "", "new title")
+	cli.AllowEmpty(cmd, "", "title")
 	return cmd
 }
 
 func newOrganizationDeleteCommand(env *cli.Env) *cobra.Command {
 	var deletion deletionFlags
-	cmd := authenticatedCommand(env, &cobra.Command{
-		Use: "delete ORGANIZATION", Short: "Delete an organization with everything in it",
+	cmd := authenticatedCommand(env, arguments{organizationArg}, &cobra.Command{
+		Use: "delete", Short: "Delete an organization with everything in it",
 		Long: `Delete an organization with everything in it, and the users who belong to no other one:
 after one day, at the time in --after, or immediately with --now. Until then it is
 read-only, and "pemba iam operation cancel" cancels the deletion. Only operators, the
 owners of the first organization, may do this. The first organization stays.`,
-		Args: cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		after, err := deletion.deleteAfter()
 		if err != nil {

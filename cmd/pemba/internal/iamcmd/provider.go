@@ -19,7 +19,7 @@ func newProviderCommand(env *cli.Env) *cobra.Command {
 }
 
 func addFederationFlag(cmd *cobra.Command, id *string) *cobra.Command {
-	cmd.Flags().StringVar(id, "federation", "", "the `FEDERATION` (default: user accounts)")
+	federationArg.addFlag(cmd, id, "federation", "the %s (default: user accounts)")
 	return cmd
 }
 
@@ -28,7 +28,7 @@ func newProviderGetCommand(env *cli.Env) *cobra.Command {
 	cmd := &cobra.Command{Use: "get", Short: "Print the identity provider of a federation or of user accounts", Args: cli.ExactArgs(0)}
 	id := addIdentityFlags(env, cmd)
 	cmd.RunE = env.WithServers(func(ctx context.Context, s *cli.Servers, _ []string) error {
-		if err := id.resolver(ctx, env).commandLine(cmd, nil); err != nil {
+		if err := id.resolver(ctx, env).commandLine(cmd, nil, nil); err != nil {
 			return explainMissingIAM(err)
 		}
 		reply, err := providerOf(ctx, s, r)
@@ -52,13 +52,12 @@ func newProviderSetCommand(env *cli.Env) *cobra.Command {
 	var federation string
 	var provider providerFlags
 	var maxAge time.Duration
-	cmd := authenticatedCommand(env, &cobra.Command{
+	cmd := authenticatedCommand(env, nil, &cobra.Command{
 		Use: "set --issuer URL --client-id ID", Short: "Set the identity provider of a federation or of user accounts",
 		Long: `Set the OpenID Connect issuer with which users sign in. The issuer can sign in as each of
 them, so the caller needs the right to act as all users of the federation. For user
 accounts, the caller must be an owner of the first organization. Logins with another
 issuer end. The console's client secret stays unless the issuer or that client changes.`,
-		Args: cli.ExactArgs(0),
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
 		r, err := provider.request(env.IO)
 		if err != nil {
@@ -77,8 +76,8 @@ issuer end. The console's client secret stays unless the issuer or that client c
 
 func newProviderRemoveCommand(env *cli.Env) *cobra.Command {
 	var federation string
-	cmd := authenticatedCommand(env, &cobra.Command{
-		Use: "remove", Short: "Remove the identity provider of a federation or of user accounts, and end their logins", Args: cli.ExactArgs(0),
+	cmd := authenticatedCommand(env, nil, &cobra.Command{
+		Use: "remove", Short: "Remove the identity provider of a federation or of user accounts, and end their logins",
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
 		reply, err := setProvider(ctx, s, federation, &iamv1.SetIdentityProviderRequest{})
 		return printChange(env.IO, reply, err)

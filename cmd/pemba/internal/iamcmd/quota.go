@@ -22,10 +22,9 @@ func newQuotaCommand(env *cli.Env) *cobra.Command {
 var newQuotas = quotapb.NewQuotaLimitServiceClient
 
 func newQuotaListCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{
-		Use: "list RESOURCE", Short: "List the quotas of a cloud or an organization with their usage",
+	return authenticatedCommand(env, arguments{resourceArg}, &cobra.Command{
+		Use: "list", Short: "List the quotas of a cloud or an organization with their usage",
 		Example: "  pemba iam quota list cloud/acme/shop",
-		Args:    cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		resource, err := parseResource(args[0])
 		if err != nil {
@@ -77,8 +76,8 @@ func numberText(n *wrapperspb.DoubleValue, absent string) string {
 }
 
 func newQuotaSetCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{
-		Use: "set RESOURCE QUOTA LIMIT", Short: "Limit how many resources a cloud or an organization contains",
+	return authenticatedCommand(env, arguments{resourceArg, textArg("QUOTA"), textArg("LIMIT")}, &cobra.Command{
+		Use: "set", Short: "Limit how many resources a cloud or an organization contains",
 		Long: `Limit how many resources of a kind a cloud or an organization contains. "none" removes the
 limit. If there are more resources than the limit allows, they stay, but no others can be
 created. Only operators, the owners of the first organization, may do this.
@@ -86,7 +85,6 @@ created. Only operators, the owners of the first organization, may do this.
 The quota resource-manager.memory.size limits the memory of an organization, in bytes, as
 "pemba tenant limit" does for a tenant.`,
 		Example: "  pemba iam quota set cloud/acme/shop iam.serviceAccounts.count 100",
-		Args:    cli.ExactArgs(3),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		resource, err := parseResource(args[0])
 		if err != nil {

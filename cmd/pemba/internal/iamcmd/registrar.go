@@ -26,7 +26,7 @@ func newRegistrarCommand(env *cli.Env) *cobra.Command {
 }
 
 func newRegistrarListCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "list", Short: "List the registrars of all services", Args: cli.ExactArgs(0)},
+	return authenticatedCommand(env, nil, &cobra.Command{Use: "list", Short: "List the registrars of all services"},
 		func(ctx context.Context, s *cli.Servers, _ []string) error {
 			return printRows(env.IO, "SERVICE ACCOUNT", func(string) ([]*iamv1.Registrar, string, error) {
 				r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListRegistrars, &iamv1.ListRegistrarsRequest{})
@@ -38,13 +38,12 @@ func newRegistrarListCommand(env *cli.Env) *cobra.Command {
 }
 
 func newRegistrarChangeCommand(env *cli.Env, verb, short string, change func(context.Context, *cli.Servers, *iamv1.Registrar) error) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{
-		Use: verb + " SERVICE ACCOUNT", Short: short,
+	return authenticatedCommand(env, arguments{textArg("SERVICE"), accountArg}, &cobra.Command{
+		Use: verb, Short: short,
 		Long: short + `, in all organizations.
 SERVICE is the part of a resource kind before the dot: compute owns compute.instance.
 Only operators, the owners of the first organization, may do this.`,
 		Example: "  pemba iam registrar " + verb + " compute serviceAccount:ci",
-		Args:    cli.ExactArgs(2),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		return change(ctx, s, &iamv1.Registrar{Service: args[0], ServiceAccountId: args[1]})
 	})

@@ -18,10 +18,9 @@ func newResourceCommand(env *cli.Env) *cobra.Command {
 }
 
 func newResourceListCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{
-		Use: "list PARENT KIND", Short: "List the registered resources of a kind in a parent",
+	return authenticatedCommand(env, arguments{parentArg, textArg("KIND")}, &cobra.Command{
+		Use: "list", Short: "List the registered resources of a kind in a parent",
 		Example: "  pemba iam resource list folder/acme/shop/production compute.instance",
-		Args:    cli.ExactArgs(2),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		parent, err := parseResource(args[0])
 		if err != nil {
@@ -38,10 +37,9 @@ func newResourceListCommand(env *cli.Env) *cobra.Command {
 }
 
 func newResourceGetCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{
-		Use:   "get RESOURCE",
+	return authenticatedCommand(env, arguments{resourceArg}, &cobra.Command{
+		Use:   "get",
 		Short: "Print the parent and the service account of a registered resource",
-		Args:  cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		resource, err := parseResource(args[0])
 		if err != nil {
@@ -59,8 +57,8 @@ func newResourceGetCommand(env *cli.Env) *cobra.Command {
 
 func newResourceRegisterCommand(env *cli.Env) *cobra.Command {
 	var parent, account, nodeAccount string
-	cmd := authenticatedCommand(env, &cobra.Command{
-		Use: "register RESOURCE --in PARENT", Short: "Register a resource of a service and its parent",
+	cmd := authenticatedCommand(env, arguments{resourceArg}, &cobra.Command{
+		Use: "register --in PARENT", Short: "Register a resource of a service and its parent",
 		Long: `Register a resource of a service with its parent. Then you can grant roles on it, and it
 inherits the access bindings of its parents. Only registrars of the service that owns the
 kind may do this ("pemba iam registrar add"), and operators, the owners of the first
@@ -68,7 +66,6 @@ organization. --account is the service account that the resource runs as: the ca
 have permission to use it, and it cannot be deleted while the resource uses it.
 "pemba iam kinds" shows which accounts a kind takes.`,
 		Example: "  pemba iam resource register compute.instanceGroup/web --in folder/acme/shop/production --account ci",
-		Args:    cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		resource, err := parseResource(args[0])
 		if err != nil {
@@ -82,19 +79,18 @@ have permission to use it, and it cannot be deleted while the resource uses it.
 			&iamv1.RegisterResourceRequest{Resource: resource, Parent: parentResource, ServiceAccountId: account, NodeServiceAccountId: nodeAccount})
 		return printChange(env.IO, reply, err)
 	})
-	cmd.Flags().StringVar(&parent, "in", "", "parent `RESOURCE`, for example folder/acme/shop/production")
-	cmd.Flags().StringVar(&account, "account", "", "the service `ACCOUNT` that it runs as")
-	cmd.Flags().StringVar(&nodeAccount, "node-account", "", "the service `ACCOUNT` that the nodes of a cluster run as")
+	resourceArg.addFlag(cmd, &parent, "in", "parent %s, for example folder/acme/shop/production")
+	accountArg.addFlag(cmd, &account, "account", "the service %s that it runs as")
+	accountArg.addFlag(cmd, &nodeAccount, "node-account", "the service %s that the nodes of a cluster run as")
 	return requireFlags(cmd, "in")
 }
 
 func newResourceUpdateCommand(env *cli.Env) *cobra.Command {
 	r := &iamv1.UpdateResourceRequest{}
 	var cmd *cobra.Command
-	cmd = authenticatedCommand(env, &cobra.Command{
-		Use: "update RESOURCE", Short: "Change the service account that a resource runs as; its access bindings stay",
+	cmd = authenticatedCommand(env, arguments{resourceArg}, &cobra.Command{
+		Use: "update", Short: "Change the service account that a resource runs as; its access bindings stay",
 		Example: "  pemba iam resource update compute.instanceGroup/web --account ci",
-		Args:    cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		resource, err := parseResource(args[0])
 		if err != nil {
@@ -112,22 +108,22 @@ func newResourceUpdateCommand(env *cli.Env) *cobra.Command {
 		reply, err := callMutation(ctx, s, "updating the resource", newAdmin, iamv1.AdminServiceClient.UpdateResource, r)
 		return printChange(env.IO, reply, err)
 	})
-	cmd.Flags().StringVar(&r.ServiceAccountId, "account", "", "the service `ACCOUNT` that it runs as; empty = none")
-	cmd.Flags().StringVar(&r.NodeServiceAccountId, "node-account", "", "the service `ACCOUNT` that the nodes of a cluster run as; empty = none")
+	accountArg.addFlag(cmd, &r.ServiceAccountId, "account", "the service %s that it runs as")
+	accountArg.addFlag(cmd, &r.NodeServiceAccountId, "node-account", "the service %s that the nodes of a cluster run as")
+	cli.AllowEmpty(cmd, "none", "account", "node-account")
 	return cmd
 }
 
 func newResourceMoveCommand(env *cli.Env) *cobra.Command {
 	var folder string
-	cmd := authenticatedCommand(env, &cobra.Command{
-		Use: "move RESOURCE --to FOLDER", Short: "Move a resource to another folder, with its access bindings",
+	cmd := authenticatedCommand(env, arguments{resourceArg}, &cobra.Command{
+		Use: "move --to FOLDER", Short: "Move a resource to another folder, with its access bindings",
 		Long: `Move a registered resource and its descendants to another folder of its organization. They
 keep their own access bindings, and inherit those of the new folder instead of the old one.
 The caller must be a registrar of the service or an operator, and must be allowed to manage
 access in both folders. A resource cannot be moved while it or a descendant runs as a
 service account.`,
 		Example: "  pemba iam resource move compute.disk/d1 --to acme/shop/staging",
-		Args:    cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		resource, err := parseResource(args[0])
 		if err != nil {
@@ -137,12 +133,12 @@ service account.`,
 			&iamv1.MoveResourceRequest{Resource: resource, FolderId: folder})
 		return printChange(env.IO, reply, err)
 	})
-	cmd.Flags().StringVar(&folder, "to", "", "the new `FOLDER`")
+	folderArg.addFlag(cmd, &folder, "to", "the new %s")
 	return requireFlags(cmd, "to")
 }
 
 func newResourceUnregisterCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "unregister RESOURCE", Short: "Remove a resource and the access bindings on it", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, arguments{resourceArg}, &cobra.Command{Use: "unregister", Short: "Remove a resource and the access bindings on it"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			resource, err := parseResource(args[0])
 			if err != nil {
@@ -155,7 +151,7 @@ func newResourceUnregisterCommand(env *cli.Env) *cobra.Command {
 }
 
 func newKindsCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "kinds", Short: "List the kinds of resources", Args: cli.ExactArgs(0)},
+	return authenticatedCommand(env, nil, &cobra.Command{Use: "kinds", Short: "List the kinds of resources"},
 		func(ctx context.Context, s *cli.Servers, _ []string) error {
 			return printRows(env.IO, "KIND PERMISSIONS IN ACCOUNTS", func(string) ([]*iamv1.Kind, string, error) {
 				r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListKinds, &iamv1.ListKindsRequest{})

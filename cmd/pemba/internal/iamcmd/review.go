@@ -18,7 +18,7 @@ import (
 func newReviewCommand(env *cli.Env) *cobra.Command {
 	var maxAge, maxIdle time.Duration
 	cmd := &cobra.Command{
-		Use: "review [ORGANIZATION...]", Short: "Find dangerous grants, and keys that are old or unused",
+		Use: "review", Short: "Find dangerous grants, and keys that are old or unused",
 		Long: `Review organizations, by default all in which you have a role. It lists service accounts
 with roles outside their folder and who can act as them, accounts with scopes, public
 access bindings, and keys that are old or unused. You must be allowed to read all accounts,
@@ -30,7 +30,8 @@ incomplete.`,
 	}
 	cmd.Flags().DurationVar(&maxAge, "max-key-age", iam.DefaultMaxKeyAge, "list keys that were created more than this `DURATION` ago")
 	cmd.Flags().DurationVar(&maxIdle, "max-key-idle", iam.DefaultMaxKeyIdle, "list keys that have not been used for this `DURATION`")
-	return authenticatedCommand(env, cmd, func(ctx context.Context, s *cli.Servers, organizations []string) error {
+	takes := arguments{organizationArg.optional().repeated()}
+	return authenticatedCommand(env, takes, cmd, func(ctx context.Context, s *cli.Servers, organizations []string) error {
 		if maxAge <= 0 || maxIdle <= 0 {
 			return cli.UsageError(cmd, "--max-key-age and --max-key-idle must be greater than 0")
 		}

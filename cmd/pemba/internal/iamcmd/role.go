@@ -16,8 +16,8 @@ func newRoleCommand(env *cli.Env) *cobra.Command {
 
 func newRoleListCommand(env *cli.Env) *cobra.Command {
 	r := &iamv1.ListRolesRequest{PageSize: pageSize}
-	cmd := authenticatedCommand(env, &cobra.Command{
-		Use: "list", Short: "List the predefined roles and the custom roles of the caller's organizations", Args: cli.ExactArgs(0),
+	cmd := authenticatedCommand(env, nil, &cobra.Command{
+		Use: "list", Short: "List the predefined roles and the custom roles of the caller's organizations",
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
 		return printRows(env.IO, "ID NAME DESCRIPTION", func(token string) ([]*iamv1.Role, string, error) {
 			r.PageToken = token
@@ -25,14 +25,14 @@ func newRoleListCommand(env *cli.Env) *cobra.Command {
 			return reply.GetRoles(), reply.GetNextPageToken(), err
 		}, func(m *iamv1.Role) []string { return []string{m.GetId(), m.GetName(), m.GetDescription()} })
 	})
-	cmd.Flags().StringVar(&r.OrganizationId, "organization", "", "only custom roles of this `ORGANIZATION`")
+	organizationArg.addFlag(cmd, &r.OrganizationId, "organization", "only custom roles of this %s")
 	cmd.Flags().BoolVar(&r.Shipped, "shipped", false, "only predefined roles")
 	return cmd
 }
 
 func newRoleGetCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{
-		Use: "get ROLE", Short: "Print a role with its permissions", Example: "  pemba iam role get compute.editor", Args: cli.ExactArgs(1),
+	return authenticatedCommand(env, arguments{roleArg}, &cobra.Command{
+		Use: "get", Short: "Print a role with its permissions", Example: "  pemba iam role get compute.editor",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		reply, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.GetRole, &iamv1.GetRoleRequest{RoleId: args[0]})
 		if err != nil {
@@ -61,12 +61,11 @@ func printRole(stdio *cli.IO, m *iamv1.Role) error {
 
 func newRoleCreateCommand(env *cli.Env) *cobra.Command {
 	r := &iamv1.CreateRoleRequest{}
-	cmd := authenticatedCommand(env, &cobra.Command{
-		Use: "create NAME --organization ORGANIZATION --permissions P,...", Short: "Create a custom role; print its ID",
+	cmd := authenticatedCommand(env, arguments{textArg("NAME")}, &cobra.Command{
+		Use: "create --organization ORGANIZATION --permissions P,...", Short: "Create a custom role; print its ID",
 		Long: `Create a custom role in an organization. The caller must have all its permissions on the
 organization.`,
 		Example: "  pemba iam role create deployer --organization acme --permissions compute.instances.update,compute.instances.restart",
-		Args:    cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		r.Name = args[0]
 		reply, err := callMutation(ctx, s, "creating the role", newAdmin, iamv1.AdminServiceClient.CreateRole, r)
@@ -75,8 +74,8 @@ organization.`,
 		}
 		return printCreatedID(env.IO, reply.GetRole(), reply.GetRole().GetId())
 	})
-	cmd.Flags().StringVar(&r.OrganizationId, "organization", "", "its `ORGANIZATION`")
-	cmd.Flags().StringVar(&r.Description, "description", "", "description, up to 256 characters")
+	organizationArg.addFlag(cmd, &r.OrganizationId, "organization", "its %s")
+	addDescriptionFlag(cmd, &r.Description)
 	cmd.Flags().StringSliceVar(&r.Permissions, "permissions", nil, "`PERMISSION,...` of the role")
 	return requireFlags(cmd, "organization", "permissions")
 }
@@ -84,7 +83,7 @@ organization.`,
 func newRoleUpdateCommand(env *cli.Env) *cobra.Command {
 	r := &iamv1.UpdateRoleRequest{}
 	var cmd *cobra.Command
-	cmd = authenticatedCommand(env, &cobra.Command{Use: "update ROLE", Short: "Change a custom role", Args: cli.ExactArgs(1)},
+	cmd = authenticatedCommand(env, arguments{roleArg}, &cobra.Command{Use: "update", Short: "Change a custom role"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			r.RoleId = args[0]
 			for _, name := range []string{"name", "description", "permissions"} {
@@ -99,13 +98,13 @@ func newRoleUpdateCommand(env *cli.Env) *cobra.Command {
 			return printChange(env.IO, reply, err)
 		})
 	cmd.Flags().StringVar(&r.Name, "name", "", "new name")
-	cmd.Flags().StringVar(&r.Description, "description", "", "description, up to 256 characters")
+	addDescriptionFlag(cmd, &r.Description)
 	cmd.Flags().StringSliceVar(&r.Permissions, "permissions", nil, "`PERMISSION,...` of the role; they replace the existing ones")
 	return cmd
 }
 
 func newRoleDeleteCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "delete ROLE", Short: "Delete a custom role that has no access bindings", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, arguments{roleArg}, &cobra.Command{Use: "delete", Short: "Delete a custom role that has no access bindings"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			reply, err := callMutation(ctx, s, "deleting the role", newAdmin, iamv1.AdminServiceClient.DeleteRole, &iamv1.DeleteRoleRequest{RoleId: args[0]})
 			return printChange(env.IO, reply, err)

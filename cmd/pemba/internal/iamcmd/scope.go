@@ -20,8 +20,8 @@ func newScopeCommand(env *cli.Env) *cobra.Command {
 
 func newScopeListCommand(env *cli.Env) *cobra.Command {
 	request := &iamv1.ListAccountScopesRequest{}
-	cmd := authenticatedCommand(env, &cobra.Command{
-		Use: "list", Short: "List the service accounts that have scopes", Example: "  pemba iam scope list", Args: cli.ExactArgs(0),
+	cmd := authenticatedCommand(env, nil, &cobra.Command{
+		Use: "list", Short: "List the service accounts that have scopes", Example: "  pemba iam scope list",
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
 		return printRows(env.IO, "ACCOUNT NAME SCOPES TENANTS", func(token string) ([]*iamv1.AccountScopes, string, error) {
 			request.PageToken = token
@@ -32,14 +32,14 @@ func newScopeListCommand(env *cli.Env) *cobra.Command {
 			return []string{"serviceAccount:" + a.GetServiceAccountId(), a.GetName(), strings.Join(a.GetScopes(), ","), tenants}
 		})
 	})
-	cmd.Flags().StringVar(&request.OrganizationId, "organization", "", "list only the accounts of this `ORGANIZATION`; required unless you are an operator")
+	organizationArg.addFlag(cmd, &request.OrganizationId, "organization", "list only the accounts of this %s; required unless you are an operator")
 	return cmd
 }
 
 func newScopeSetCommand(env *cli.Env) *cobra.Command {
 	request := &iamv1.SetAccountScopesRequest{}
-	cmd := authenticatedCommand(env, &cobra.Command{
-		Use: "set ACCOUNT --may SCOPES", Short: "Replace the scopes and tenants of a service account",
+	cmd := authenticatedCommand(env, arguments{accountArg}, &cobra.Command{
+		Use: "set --may SCOPES", Short: "Replace the scopes and tenants of a service account",
 		Long: `Replace the scopes and tenants of a service account. Its IAM tokens then work wherever a
 server key with these restrictions does. The scope check also allows Authenticate and
 Authorize, for all organizations. Users and groups cannot have scopes, because services
@@ -50,7 +50,6 @@ can create credentials for the account or act as it. The command lists the crede
 that exist already, and the resources that run as the account. Delete those that you do
 not know.`,
 		Example: "  pemba iam scope set serviceAccount:docs --may check,write --tenants docs",
-		Args:    cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		if len(request.GetScopes()) == 0 {
 			return errors.New(`--may is missing; name the scopes, or use "pemba iam scope remove"`)
@@ -63,9 +62,9 @@ not know.`,
 }
 
 func newScopeRemoveCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{
-		Use: "remove ACCOUNT", Short: "Take all scopes away from a service account",
-		Example: "  pemba iam scope remove serviceAccount:docs", Args: cli.ExactArgs(1),
+	return authenticatedCommand(env, arguments{accountArg}, &cobra.Command{
+		Use: "remove", Short: "Take all scopes away from a service account",
+		Example: "  pemba iam scope remove serviceAccount:docs",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		return setScopes(ctx, env.IO, s, args[0], &iamv1.SetAccountScopesRequest{})
 	})

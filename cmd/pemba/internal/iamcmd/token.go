@@ -31,7 +31,7 @@ permission iam.serviceAccounts.createToken on that account.`,
 		created, err := authenticate(ctx, env, s, id)
 		if err == nil {
 			ctx = withIAMToken(ctx, created.GetIamToken())
-			err = newResolver(ctx, s).commandLine(cmd, nil)
+			err = newResolver(ctx, s).commandLine(cmd, nil, nil)
 		}
 		if err == nil && account != "" {
 			created, err = cli.Call(ctx, s.Retrying, newTokens, iampb.IamTokenServiceClient.CreateForServiceAccount,
@@ -39,7 +39,7 @@ permission iam.serviceAccounts.createToken on that account.`,
 		}
 		return explainMissingIAM(printToken(env.IO, created, err))
 	})
-	cmd.Flags().StringVar(&account, "for", "", "the service `ACCOUNT` that gets the token")
+	accountArg.addFlag(cmd, &account, "for", "the service %s that gets the token")
 	cmd.AddCommand(newTokenRevokeCommand(env))
 	return cmd
 }

@@ -18,7 +18,7 @@ func newUserCommand(env *cli.Env) *cobra.Command {
 }
 
 func newUserListCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "list ORGANIZATION", Short: "List the users of an organization", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, arguments{organizationArg}, &cobra.Command{Use: "list", Short: "List the users of an organization"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			return printRows(env.IO, "ID TYPE LOGIN EMAIL", func(token string) ([]*iamv1.User, string, error) {
 				r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListUsers,
@@ -29,7 +29,7 @@ func newUserListCommand(env *cli.Env) *cobra.Command {
 }
 
 func newUserGetCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "get USER", Short: "Print a user", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, arguments{userArg}, &cobra.Command{Use: "get", Short: "Print a user"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.GetUser, &iamv1.GetUserRequest{UserId: args[0]})
 			if err != nil {
@@ -49,12 +49,11 @@ func printUser(stdio *cli.IO, u *iamv1.User) error {
 
 func newUserAddCommand(env *cli.Env) *cobra.Command {
 	r := &iamv1.AddUserRequest{}
-	cmd := authenticatedCommand(env, &cobra.Command{
-		Use: "add LOGIN --organization ORGANIZATION", Short: "Add a user to an organization; print the ID",
+	cmd := authenticatedCommand(env, arguments{textArg("LOGIN")}, &cobra.Command{
+		Use: "add --organization ORGANIZATION", Short: "Add a user to an organization; print the ID",
 		Long: `Add a user to an organization, so that you can grant roles to them. With --federation, it
 is a federated user, and LOGIN is the name in the federation. An identity provider
 authenticates users: see "pemba iam provider".`,
-		Args: cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		r.Login = args[0]
 		if r.FederationId != "" {
@@ -66,22 +65,21 @@ authenticates users: see "pemba iam provider".`,
 		}
 		return printCreatedID(env.IO, reply.GetUser(), reply.GetUser().GetId())
 	})
-	cmd.Flags().StringVar(&r.OrganizationId, "organization", "", "the `ORGANIZATION`")
+	organizationArg.addFlag(cmd, &r.OrganizationId, "organization", "the %s")
 	cmd.Flags().StringVar(&r.Email, "email", "", "email address of the user")
-	cmd.Flags().StringVar(&r.FederationId, "federation", "", "the user's `FEDERATION`")
+	federationArg.addFlag(cmd, &r.FederationId, "federation", "the user's %s")
 	return requireFlags(cmd, "organization")
 }
 
 func newUserRemoveCommand(env *cli.Env) *cobra.Command {
 	var organization string
-	cmd := authenticatedCommand(env, &cobra.Command{
-		Use: "remove USER --organization ORGANIZATION", Short: "Remove a user and their access bindings from an organization",
-		Args: cli.ExactArgs(1),
+	cmd := authenticatedCommand(env, arguments{userArg}, &cobra.Command{
+		Use: "remove --organization ORGANIZATION", Short: "Remove a user and their access bindings from an organization",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		reply, err := callMutation(ctx, s, "removing the user", newAdmin, iamv1.AdminServiceClient.RemoveUser,
 			&iamv1.RemoveUserRequest{OrganizationId: organization, UserId: args[0]})
 		return printChange(env.IO, reply, err)
 	})
-	cmd.Flags().StringVar(&organization, "organization", "", "the `ORGANIZATION`")
+	organizationArg.addFlag(cmd, &organization, "organization", "the %s")
 	return requireFlags(cmd, "organization")
 }

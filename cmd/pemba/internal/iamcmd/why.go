@@ -32,7 +32,7 @@ func newWhyCommand(env *cli.Env) *cobra.Command {
 	o := &authorizeOptions{}
 	var line string
 	cmd := &cobra.Command{
-		Use: "why RESOURCE[,PARENT...] PERMISSION [SUBJECT]", Short: "Print the access bindings that give a subject a permission or a role",
+		Use: "why", Short: "Print the access bindings that give a subject a permission or a role",
 		Long: `Print every access binding that gives a subject a permission or a role on a resource,
 nearest first: the role, the subject and the resource of the binding. Without SUBJECT, it
 is the caller; system:allUsers is an anonymous caller. If a resource is not registered,
@@ -57,8 +57,9 @@ including the scopes of the key. If the server requires keys, it then needs one.
 			return cli.RefuseFlags(cmd, "with --line", "token")
 		},
 	}
+	questionArguments.declare(cmd)
 	serverKeyCommand(env, cmd, func(ctx context.Context, s *cli.Servers, args []string) error {
-		if err := o.identity.resolver(ctx, env).commandLine(cmd, args); err != nil {
+		if err := o.identity.resolver(ctx, env).commandLine(cmd, questionArguments, args); err != nil {
 			return err
 		}
 		if line != "" {
@@ -127,13 +128,12 @@ func printGrants(stdio *cli.IO, grants []*iamv1.Grant) error {
 }
 
 func newWhoCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{
-		Use: "who RESOURCE [PERMISSION]", Short: "Print who has roles on a resource, or who has one permission or role",
+	return authenticatedCommand(env, arguments{resourceArg, permissionArg.optional()}, &cobra.Command{
+		Use: "who", Short: "Print who has roles on a resource, or who has one permission or role",
 		Long: `Print the access bindings of a resource and those that it inherits, nearest first, with the
 names of their subjects and resources. With PERMISSION, print the subjects that have this
 permission or role.`,
 		Example: "  pemba iam who folder/acme/shop/production\n  pemba iam who folder/acme/shop/production compute.instances.delete",
-		Args:    betweenArgs(1, 2),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		resource, err := parseResource(args[0])
 		if err != nil {
@@ -158,7 +158,7 @@ func newWhatCommand(env *cli.Env) *cobra.Command {
 	var permissions bool
 	var prefix, kind, permission string
 	cmd := &cobra.Command{
-		Use: "what [RESOURCE [SUBJECT]]", Short: "Print your roles everywhere, or the roles of a subject on a resource",
+		Use: "what", Short: "Print your roles everywhere, or the roles of a subject on a resource",
 		Long: `Print the access bindings that apply to a subject on a resource, nearest first: the role,
 the subject and the resource of the binding. Without SUBJECT, it is the caller. Without
 RESOURCE, print your access bindings and those of your groups in all organizations.
@@ -169,13 +169,15 @@ which the subject has the permission.`,
   pemba iam what folder/acme/shop/production userAccount:ann@example.com
   pemba iam what folder/acme/shop/production --permissions --prefix compute.instances.
   pemba iam what organization/acme userAccount:ann@example.com --kind compute.instance --permission compute.instances.start`,
-		Args: betweenArgs(0, 2),
 	}
 	cmd.Flags().BoolVar(&permissions, "permissions", false, "print your permissions on the resource and everything below it, instead of roles")
-	cmd.Flags().StringVar(&prefix, "prefix", "", "with --permissions: only those that begin with this `TEXT`")
+	cmd.Flags().StringVar(&prefix, "prefix", "", "only those that begin with this `TEXT`")
+	cli.OnlyWith(cmd, cli.Setting{Flag: "permissions"}, "prefix")
 	cmd.Flags().StringVar(&kind, "kind", "", "print the resources of this `KIND` on which the subject has --permission")
-	cmd.Flags().StringVar(&permission, "permission", "", "with --kind: the `PERMISSION` or role")
-	return authenticatedCommand(env, cmd, func(ctx context.Context, s *cli.Servers, args []string) error {
+	permissionArg.addFlag(cmd, &permission, "permission", "the %s or role")
+	cli.OnlyWith(cmd, cli.Setting{Flag: "kind"}, "permission")
+	takes := arguments{resourceArg.optional(), subjectArg.optional()}
+	return authenticatedCommand(env, takes, cmd, func(ctx context.Context, s *cli.Servers, args []string) error {
 		listsResources := cmd.Flags().Changed("kind") || cmd.Flags().Changed("permission")
 		if listsResources && (kind == "" || permission == "" || permissions || len(args) == 0) {
 			return cli.UsageError(cmd, "a list of resources needs RESOURCE, --kind and --permission, and takes no --permissions")

@@ -22,7 +22,7 @@ func newWorkloadFederationCommand(env *cli.Env) *cobra.Command {
 var newWorkloadFederations = oidcpb.NewFederationServiceClient
 
 func newWorkloadFederationListCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "list FOLDER", Short: "List the workload identity federations of a folder", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, arguments{folderArg}, &cobra.Command{Use: "list", Short: "List the workload identity federations of a folder"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			return printRows(env.IO, "ID NAME STATUS ISSUER", func(token string) ([]*oidcpb.Federation, string, error) {
 				r, err := cli.Call(ctx, s.Once, newWorkloadFederations, oidcpb.FederationServiceClient.List,
@@ -42,7 +42,7 @@ func workloadFederationStatus(f *oidcpb.Federation) string {
 }
 
 func newWorkloadFederationGetCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "get WORKLOAD-FEDERATION", Short: "Print a workload identity federation", Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, arguments{workloadFederationArg}, &cobra.Command{Use: "get", Short: "Print a workload identity federation"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			f, err := cli.Call(ctx, s.Once, newWorkloadFederations, oidcpb.FederationServiceClient.Get, &oidcpb.GetFederationRequest{FederationId: args[0]})
 			if err != nil {
@@ -57,8 +57,8 @@ func newWorkloadFederationGetCommand(env *cli.Env) *cobra.Command {
 func newWorkloadFederationCreateCommand(env *cli.Env) *cobra.Command {
 	var meta metadataFlags
 	var r oidcpb.CreateFederationRequest
-	cmd := authenticatedCommand(env, &cobra.Command{
-		Use:   "create NAME --folder FOLDER --issuer URL --jwks-url URL --audiences AUDIENCE,...",
+	cmd := authenticatedCommand(env, arguments{textArg("NAME")}, &cobra.Command{
+		Use:   "create --folder FOLDER --issuer URL --jwks-url URL --audiences AUDIENCE,...",
 		Short: "Create a workload identity federation; print its ID",
 		Long: `Create a workload identity federation; print its ID. It accepts the ID tokens that the
 issuer signs for one of the audiences. No workload can use it until "pemba iam
@@ -66,7 +66,6 @@ federated-credential create" links a workload to a service account.`,
 		Example: `  pemba iam workload-federation create github --folder acme/shop/production --audiences pemba \
     --issuer https://token.actions.githubusercontent.com \
     --jwks-url https://token.actions.githubusercontent.com/.well-known/jwks`,
-		Args: cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		r.Name = args[0]
 		r.Description = meta.description
@@ -75,7 +74,7 @@ federated-credential create" links a workload to a service account.`,
 		return printCreated(env.IO, op, err, &oidcpb.Federation{})
 	})
 	meta.add(cmd)
-	cmd.Flags().StringVar(&r.FolderId, "folder", "", "its `FOLDER`")
+	folderArg.addFlag(cmd, &r.FolderId, "folder", "its %s")
 	cmd.Flags().StringVar(&r.Issuer, "issuer", "", "`URL` of the issuer, exactly as in the claim \"iss\" of its tokens")
 	addKeysAndAudiences(cmd, &r.JwksUrl, &r.Audiences)
 	return requireFlags(cmd, "folder", "issuer", "jwks-url", "audiences")
@@ -89,11 +88,10 @@ func addKeysAndAudiences(cmd *cobra.Command, keys *string, audiences *[]string) 
 func newWorkloadFederationUpdateCommand(env *cli.Env) *cobra.Command {
 	var meta metadataFlags
 	var r oidcpb.UpdateFederationRequest
-	cmd := authenticatedCommand(env, &cobra.Command{
-		Use: "update WORKLOAD-FEDERATION", Short: "Update a workload identity federation",
+	cmd := authenticatedCommand(env, arguments{workloadFederationArg}, &cobra.Command{
+		Use: "update", Short: "Update a workload identity federation",
 		Long: `Update a workload identity federation. To change the keys or to add an audience, you must
 be allowed to act as every service account that is linked to it.`,
-		Args: cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) (err error) {
 		r.UpdateMask, err = meta.mask("jwks-url", "audiences")
 		if err != nil {
@@ -113,7 +111,7 @@ be allowed to act as every service account that is linked to it.`,
 
 // newWorkloadFederationSwitchCommand returns "workload-federation enable" or "workload-federation disable".
 func newWorkloadFederationSwitchCommand(env *cli.Env, verb, short string, disabled bool) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: verb + " WORKLOAD-FEDERATION", Short: short, Args: cli.ExactArgs(1)},
+	return authenticatedCommand(env, arguments{workloadFederationArg}, &cobra.Command{Use: verb, Short: short},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			op, err := callOperation(ctx, s, "updating the federation", newWorkloadFederations, oidcpb.FederationServiceClient.Update,
 				&oidcpb.UpdateFederationRequest{FederationId: args[0], Disabled: disabled, UpdateMask: &fieldmaskpb.FieldMask{Paths: []string{"disabled"}}})
@@ -122,10 +120,9 @@ func newWorkloadFederationSwitchCommand(env *cli.Env, verb, short string, disabl
 }
 
 func newWorkloadFederationDeleteCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{
-		Use:   "delete WORKLOAD-FEDERATION",
+	return authenticatedCommand(env, arguments{workloadFederationArg}, &cobra.Command{
+		Use:   "delete",
 		Short: "Delete a workload identity federation with its federated credentials, and invalidate the tokens that were created with them",
-		Args:  cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		op, err := callOperation(ctx, s, "deleting the federation", newWorkloadFederations, oidcpb.FederationServiceClient.Delete,
 			&oidcpb.DeleteFederationRequest{FederationId: args[0]})

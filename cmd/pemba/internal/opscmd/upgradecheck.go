@@ -56,9 +56,7 @@ upgrade would fail.`,
 	f.StringVar(&u.config, "config", "", "`FILE` with the configuration of a node")
 	f.StringVar(&u.backups, "backups", "", "directory or bucket with archives, `DIR|s3://BUCKET/PREFIX`")
 	u.Add(cmd)
-	for _, name := range []string{"identity", "s3-endpoint"} {
-		f.Lookup(name).Usage = "with --backups: " + f.Lookup(name).Usage
-	}
+	cli.OnlyWith(cmd, cli.Setting{Flag: "backups"}, "identity", "s3-endpoint")
 	return cmd
 }
 

@@ -22,7 +22,8 @@ func (f *failOnFlags) add(cmd *cobra.Command) {
 	f.kinds = cli.RiskFlag{Kinds: cli.SchemaRiskKinds}
 	f.allow = cli.RiskFlag{Kinds: cli.SchemaRiskKinds, AcceptsTargets: true}
 	cmd.Flags().Var(&f.kinds, "fail-on", "exit with status 1 if a test of NEW fails, or on these `KINDS` of change: wider, narrower, removed")
-	cmd.Flags().Var(&f.allow, "allow", "with --fail-on: accept these `CHANGES`, as for \"pemba schema write\"")
+	cmd.Flags().Var(&f.allow, "allow", "accept these `CHANGES`, as for \"pemba schema write\"")
+	cli.OnlyWith(cmd, cli.Setting{Flag: "fail-on"}, "allow")
 }
 
 // passes runs the tests of the new file, and looks for the changes that --fail-on names. It prints what

@@ -39,7 +39,8 @@ error if two names of the schema would get the same identifier.
 	}
 	f := cmd.Flags()
 	f.StringVar(&o.language, "lang", "", "`LANGUAGE` of the code: go, typescript or python")
-	f.StringVar(&o.goPackage, "package", "", "with --lang go: `NAME` of the package (default: "+generate.DefaultPackage+")")
+	f.StringVar(&o.goPackage, "package", "", "`NAME` of the package (default: "+generate.DefaultPackage+")")
+	cli.OnlyWith(cmd, cli.Setting{Flag: "lang", Value: "go"}, "package")
 	f.StringVar(&o.out, "out", "", "write the code to this `FILE` instead of printing it")
 	stdio.AddFileFlags(cmd)
 	return cmd

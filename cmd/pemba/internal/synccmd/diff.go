@@ -56,7 +56,8 @@ type sourceFlags struct {
 func (s *sourceFlags) add(cmd *cobra.Command) {
 	s.databaseFlags.add(cmd)
 	cmd.Flags().StringVar(&s.from, "from", "", "compare with the list in the file `TUPLES` (\"-\" for standard input) instead of a database")
-	cmd.Flags().StringArrayVar(&s.relations, "relation", nil, "with --from: a `SHAPE` of the list's tuples, such as doc#viewer@user; can be repeated")
+	cmd.Flags().StringArrayVar(&s.relations, "relation", nil, "a `SHAPE` of the list's tuples, such as doc#viewer@user; can be repeated")
+	cli.OnlyWith(cmd, cli.Setting{Flag: "from"}, "relation")
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		switch {
 		case s.from == "":

@@ -1,0 +1,119 @@
+package iamcmd
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/iam"
+)
+
+// An argument declares what a positional argument or the value of a flag is. The help and the lookup of
+// names both follow from it.
+type argument struct {
+	// placeholder represents the argument in the help.
+	placeholder string
+
+	// resolve replaces the names in the argument by IDs. It is nil if the argument has no names.
+	resolve func(r resolver, text string) (string, error)
+
+	isOptional, isRepeated bool
+}
+
+// These are the arguments that accept names.
+var (
+	organizationArg       = argumentOfKind("organization")
+	cloudArg              = argumentOfKind("cloud")
+	folderArg             = argumentOfKind("folder")
+	accountArg            = argumentOfKind("account")
+	groupArg              = argumentOfKind("group")
+	federationArg         = argumentOfKind("federation")
+	workloadFederationArg = argumentOfKind("workload-federation")
+
+	resourceArg     = argument{placeholder: "RESOURCE", resolve: resolver.resources}
+	parentArg       = argument{placeholder: "PARENT", resolve: resolver.resources}
+	resourcePathArg = argument{placeholder: "RESOURCE[,PARENT...]", resolve: resolver.resources}
+	subjectArg      = argument{placeholder: "SUBJECT", resolve: resolver.subject}
+	roleArg         = argument{placeholder: "ROLE", resolve: resolver.role}
+	permissionArg   = argument{placeholder: "PERMISSION", resolve: resolver.role}
+	userArg         = argument{placeholder: "USER", resolve: func(r resolver, text string) (string, error) { return r.single(iam.UserKind, "user", text) }}
+)
+
+// argumentOfKind returns the argument for a resource of one of shortKinds.
+func argumentOfKind(short string) argument {
+	return argument{
+		placeholder: strings.ToUpper(short),
+		resolve:     func(r resolver, text string) (string, error) { return r.single(shortKinds[short], short, text) },
+	}
+}
+
+// textArg returns an argument that the command receives as it was written.
+func textArg(placeholder string) argument { return argument{placeholder: placeholder} }
+
+// optional returns a as an argument that may be omitted. Only optional arguments may follow it.
+func (a argument) optional() argument {
+	a.isOptional = true
+	return a
+}
+
+// repeated returns a as an argument that may be given several times. It must be the last one.
+func (a argument) repeated() argument {
+	a.isRepeated = true
+	return a
+}
+
+// arguments lists the positional arguments of a command.
+type arguments []argument
+
+// declare inserts the placeholders into the usage line of cmd, after its name. Unless cmd has its own
+// function for that, it also makes cmd check the number of arguments.
+func (list arguments) declare(cmd *cobra.Command) {
+	var synopsis, closing string
+	required, isOpen := 0, false
+	for _, a := range list {
+		synopsis += " "
+		if a.isOptional {
+			synopsis += "["
+			closing += "]"
+		} else {
+			required++
+		}
+		synopsis += a.placeholder
+		if a.isRepeated {
+			synopsis += "..."
+			isOpen = true
+		}
+	}
+	cmd.Use = cmd.Name() + synopsis + closing + strings.TrimPrefix(cmd.Use, cmd.Name())
+	switch {
+	case cmd.Args != nil:
+	case isOpen:
+		cmd.Args = cli.MinArgs(required)
+	case required == len(list):
+		cmd.Args = cli.ExactArgs(required)
+	default:
+		cmd.Args = betweenArgs(required, len(list))
+	}
+}
+
+// addFlag adds a flag whose value is this argument. The placeholder replaces the %s in usage.
+func (a argument) addFlag(cmd *cobra.Command, text *string, name, usage string) {
+	cmd.Flags().Var(&argumentValue{argument: a, text: text}, name, fmt.Sprintf(usage, "`"+a.placeholder+"`"))
+}
+
+// An argumentValue is the pflag.Value of a flag that accepts names.
+type argumentValue struct {
+	argument
+	text *string
+}
+
+func (v *argumentValue) Type() string { return "string" }
+
+func (v *argumentValue) String() string { return *v.text }
+
+func (v *argumentValue) Set(text string) error {
+	*v.text = text
+	return nil
+}
