@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -15,16 +16,22 @@ import (
 // A Client sends requests to one pemba cluster, and fails over between its servers. It is safe for
 // concurrent use.
 type Client struct {
+	*connections
 	config  Config
-	pool    *failover.Pool
 	headers headers
 	// merging is true if concurrent checks share calls, which batcher arranges.
 	merging bool
 	batcher *batcher
+	// hedges is a pool of unused *hedge values.
+	hedges sync.Pool
+}
+
+// connections holds what a Client shares with the Clients that are derived from it.
+type connections struct {
+	pool *failover.Pool
 	// start is the index of the server to try first.
 	start atomic.Uint32
-	// hedges is a pool of unused *hedge values, and hedgesInFlight counts the running second attempts.
-	hedges         sync.Pool
+	// hedgesInFlight counts the running second attempts.
 	hedgesInFlight atomic.Int32
 	tokens         tokens
 	// clock gives the time for request IDs.
@@ -38,17 +45,48 @@ func Dial(config Config) (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("dial: %w", err)
 	}
-	c := &Client{config: config, headers: newHeaders(config), merging: config.merges()}
-	c.pool, err = failover.Open(failover.Config{Addrs: config.Addrs, DialOptions: config.dialOptions(), Monitor: !config.InOrder})
+	pool, err := failover.Open(failover.Config{Addrs: config.Addrs, DialOptions: config.dialOptions(), Monitor: !config.InOrder})
 	if err != nil {
 		return nil, err
 	}
-	c.batcher = newBatcher(c)
+	c := newClient(&connections{pool: pool}, config)
 	if !config.InOrder {
 		c.start.Store(rand.Uint32N(uint32(len(c.pool.Servers))))
 	}
 	return c, nil
 }
+
+func newClient(shared *connections, config Config) *Client {
+	c := &Client{connections: shared, config: config, headers: newHeaders(config), merging: config.merges()}
+	c.batcher = newBatcher(c)
+	return c
+}
+
+// WithTimeout returns a Client that has another Config.Timeout, which must be positive. It shares the
+// connections, the preferred server and the tokens of writes with c, so closing one closes both.
+func (c *Client) WithTimeout(timeout time.Duration) *Client {
+	config := c.config
+	config.Timeout = timeout
+	return newClient(c.connections, config)
+}
+
+// WithFailFast returns a Client that has another Config.FailFast. It shares the same things with c as
+// the result of WithTimeout does.
+func (c *Client) WithFailFast(failFast bool) *Client {
+	config := c.config
+	config.FailFast = failFast
+	return newClient(c.connections, config)
+}
+
+// PreferredAddr returns the address of the server that calls try first while it is healthy. With
+// Config.InOrder, that is the server that has ended the last call.
+func (c *Client) PreferredAddr() string {
+	return c.pool.Servers[c.start.Load()%uint32(len(c.pool.Servers))].Addr
+}
+
+// PreferNext makes calls try the next server of Config.Addrs first. Use it to get the answer of another
+// server, for example if this one reports that it has no leader.
+func (c *Client) PreferNext() { c.start.Store((c.start.Load() + 1) % uint32(len(c.pool.Servers))) }
 
 // Close closes the connections. Calls in flight fail.
 func (c *Client) Close() error {

@@ -42,6 +42,10 @@ type Error struct {
 	// Token is the consistency token from which to resume a watch that the server has ended.
 	Token string
 
+	// MayHaveApplied reports that an attempt of a call through RetryingConn has reached a server, and may have
+	// taken effect although the call failed. The methods of Client report that with ReasonUnknownOutcome.
+	MayHaveApplied bool
+
 	// Cause is the gRPC error of the attempt that ended the call, with the details of its status.
 	// It is nil if the error is about one item of a batch or list, or comes from the Client itself.
 	Cause error

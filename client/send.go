@@ -93,5 +93,11 @@ func (c *Client) RetryingConn() grpc.ClientConnInterface { return retryingConn{a
 type retryingConn struct{ anyServer }
 
 func (r retryingConn) Invoke(ctx context.Context, method string, args, reply any, options ...grpc.CallOption) error {
-	return r.client.send(ctx, &unaryCall{method: method, request: args, reply: reply, waitForRateLimit: true}, options...)
+	call := &unaryCall{method: method, request: args, reply: reply, waitForRateLimit: true}
+	if err := r.client.send(ctx, call, options...); err != nil {
+		e := errorOf("", err)
+		e.MayHaveApplied = call.mayHaveApplied
+		return e
+	}
+	return nil
 }

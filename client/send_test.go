@@ -50,3 +50,23 @@ func TestFailFast_TriesEachServerOnceInOrder(t *testing.T) {
 		t.Errorf("tried the servers %v and got %v; want %v and a temporary error", tried, err, want)
 	}
 }
+
+func TestRetryingConn_SaysWhetherAnEarlierAttemptMayHaveApplied(t *testing.T) {
+	refusing := func(err error) string {
+		return (&fake{write: func(context.Context, *pb.WriteRequest) (*pb.WriteResponse, error) { return nil, err }}).serve(t)
+	}
+	last := refusing(status.Error(codes.PermissionDenied, "no"))
+	for first, want := range map[string]bool{
+		refusing(status.Error(codes.Unavailable, "the connection is lost")): true,
+		refusing(refuse(codes.Unavailable, ReasonNoLeader, "wait")):         false,
+	} {
+		c := dial(t, Config{Addrs: []string{first, last}, InOrder: true})
+		_, err := pb.NewTupleServiceClient(c.WithFailFast(true).RetryingConn()).Write(t.Context(), &pb.WriteRequest{})
+		if e := errorOf("", err); e.Code != codes.PermissionDenied || e.MayHaveApplied != want {
+			t.Errorf("got %v with MayHaveApplied %t, want a refusal with %t", err, e.MayHaveApplied, want)
+		}
+		if got := c.PreferredAddr(); got != last {
+			t.Errorf("the original client prefers %s, want %s, which has answered the derived one", got, last)
+		}
+	}
+}

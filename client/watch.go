@@ -1,11 +1,10 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"time"
-
-	"google.golang.org/grpc"
 
 	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -27,6 +26,13 @@ type WatchRequest struct {
 	// Heartbeats makes Watch also yield a Revision without changes every few seconds, so that the
 	// caller can keep its stored token recent.
 	Heartbeats bool
+
+	// IdleTimeout is how long Watch waits for a message before it tries another server. Servers send one
+	// at least every five seconds. The default is 20 s.
+	IdleTimeout time.Duration
+
+	// OnDisconnect, if it is not nil, is called before Watch resumes. See Stream.OnDisconnect.
+	OnDisconnect func(error)
 }
 
 // A Revision contains all changes of one revision, at most one for each tuple.
@@ -47,8 +53,7 @@ type Change struct {
 	Tuple tuple.Tuple
 }
 
-// watchIdleTimeout is how long a watch waits for a message before it tries another server. Servers
-// send one at least every five seconds.
+// watchIdleTimeout is the default of WatchRequest.IdleTimeout.
 const watchIdleTimeout = 20 * time.Second
 
 // Watch yields complete revisions in order, without gaps, until ctx ends or the caller stops iterating.
@@ -58,17 +63,16 @@ const watchIdleTimeout = 20 * time.Second
 func (c *Client) Watch(ctx context.Context, r WatchRequest) iter.Seq2[Revision, error] {
 	return func(yield func(Revision, error) bool) {
 		resumeToken := r.From
-		var filter *pb.TupleFilter
-		if r.Filter != (tuple.Filter{}) {
-			filter = filterMessage(r.Filter)
-		}
 		// part collects the current revision, which may span several messages. Only the last has a token.
 		var part Revision
-		stream := &failover.Stream[pb.WatchResponse]{IdleTimeout: watchIdleTimeout}
-		stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[pb.WatchResponse], error) {
+		stream := &Stream[pb.TupleServiceClient, pb.WatchRequest, pb.WatchResponse]{
+			Stub: pb.NewTupleServiceClient, Method: pb.TupleServiceClient.Watch,
+			Kind: Endless, IdleTimeout: cmp.Or(r.IdleTimeout, watchIdleTimeout), OnDisconnect: r.OnDisconnect,
+		}
+		stream.NextRequest = func() *pb.WatchRequest {
 			// A resumed stream sends an incomplete revision again from its beginning.
 			part = Revision{}
-			return pb.NewTupleServiceClient(conn).Watch(ctx, &pb.WatchRequest{Tenant: c.tenant(r.Tenant), From: resumeToken, ObjectTypes: r.Types, Filter: filter})
+			return &pb.WatchRequest{Tenant: c.tenant(r.Tenant), From: resumeToken, ObjectTypes: r.Types, Filter: optionalFilterMessage(r.Filter)}
 		}
 		stream.Handle = func(m *pb.WatchResponse) error {
 			part.add(m)
@@ -86,7 +90,7 @@ func (c *Client) Watch(ctx context.Context, r WatchRequest) iter.Seq2[Revision, 
 			}
 			return nil
 		}
-		if err := runStream(ctx, c, r.Tenant, stream, true); err != nil {
+		if err := stream.Run(ctx, c); err != nil {
 			yield(Revision{}, err)
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc"
 
 	"github.com/pemba-authz/pemba/client"
 )
@@ -40,20 +39,8 @@ func (env *Env) WithServers(run RunFunc) func(*cobra.Command, []string) error {
 	}
 }
 
-// An Invoker decides where and how often a request is attempted. It is one of the methods
-// [Servers.Once], [Servers.Retrying] and [Servers.RetryingRateLimited].
-type Invoker func(context.Context, attemptFunc) error
-
-// Call calls a unary gRPC method through invoke and returns the reply. The method is given as the
-// constructor of a generated client and a method expression:
-//
-//	reply, err := Call(ctx, s.Once, pb.NewSchemaServiceClient, pb.SchemaServiceClient.WriteSchema, request)
-func Call[C, Q, R any](ctx context.Context, invoke Invoker, client func(grpc.ClientConnInterface) C,
-	method func(C, context.Context, *Q, ...grpc.CallOption) (*R, error), request *Q) (*R, error) {
-	var reply *R
-	err := invoke(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
-		reply, err = method(client(conn), ctx, request)
-		return err
-	})
-	return reply, err
+// Retrying returns a RunFunc that calls run with the result of [Servers.Retrying], so that long work
+// survives the failure of a server.
+func Retrying(run RunFunc) RunFunc {
+	return func(ctx context.Context, s *Servers, args []string) error { return run(ctx, s.Retrying(), args) }
 }

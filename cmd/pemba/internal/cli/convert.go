@@ -52,24 +52,6 @@ func TupleFrom(m *pb.Tuple) tuple.Tuple {
 	return t
 }
 
-// FilterMessage converts a filter to its message in the native API.
-func FilterMessage(f tuple.Filter) *pb.TupleFilter {
-	m := &pb.TupleFilter{Type: f.Type, Id: f.ID, IdPrefix: f.IDPrefix, Relation: f.Relation}
-	if f.SubjectType != "" || f.SubjectID != "" || f.SubjectRelation != "" {
-		m.Subject = &pb.SubjectFilter{Type: f.SubjectType, Id: f.SubjectID, Relation: f.SubjectRelation}
-	}
-	return m
-}
-
-// OptionalFilter parses the filter in the value of a flag. It returns nil if text is empty.
-func OptionalFilter(text string) (*pb.TupleFilter, error) {
-	if text == "" {
-		return nil, nil
-	}
-	f, err := tuple.ParseFilter(text)
-	return FilterMessage(f), err
-}
-
 // A TupleJSON is a tuple in the form that commands print with --json.
 type TupleJSON struct {
 	Object   string          `json:"object"`

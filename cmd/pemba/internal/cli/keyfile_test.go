@@ -23,6 +23,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/internal/failover"
 	"github.com/pemba-authz/pemba/internal/testing/testcerts"
 )
@@ -154,8 +155,8 @@ func TestServers_ReadTheKeyFileAgain(t *testing.T) {
 		}
 		defer s.Close()
 		messages := 0
-		watch := Stream[health.HealthClient, health.HealthCheckRequest, health.HealthCheckResponse]{
-			Client: health.NewHealthClient, Method: health.HealthClient.Watch, Retry: RetryForever,
+		watch := client.Stream[health.HealthClient, health.HealthCheckRequest, health.HealthCheckResponse]{
+			Stub: health.NewHealthClient, Method: health.HealthClient.Watch, Kind: client.Endless,
 			NextRequest: func() *health.HealthCheckRequest { return &health.HealthCheckRequest{} },
 			Handle: func(*health.HealthCheckResponse) error {
 				messages++
@@ -165,10 +166,10 @@ func TestServers_ReadTheKeyFileAgain(t *testing.T) {
 				return nil
 			},
 		}
-		if err := watch.Run(t.Context(), s); err != nil {
+		if err := Receive(t.Context(), s, &watch); err != nil {
 			t.Errorf("%s: a watch got %v after %d keys, want 3", refusal, err, messages)
 		}
-		if _, err := Call(t.Context(), s.Once, health.NewHealthClient, health.HealthClient.Check, &health.HealthCheckRequest{}); err != nil {
+		if _, err := health.NewHealthClient(s).Check(t.Context(), &health.HealthCheckRequest{}); err != nil {
 			t.Errorf("%s: a unary call got %v, want no error", refusal, err)
 		}
 	}

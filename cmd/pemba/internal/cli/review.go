@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/graph"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -22,15 +23,15 @@ const reviewTimeout = 2 * time.Minute
 func StreamReview[Q, R any](ctx context.Context, s *Servers,
 	method func(pb.ReviewServiceClient, context.Context, *Q, ...grpc.CallOption) (grpc.ServerStreamingClient[R], error), request *Q, handle func(*R),
 ) error {
-	stream := &Stream[pb.ReviewServiceClient, Q, R]{
-		Client: pb.NewReviewServiceClient, Method: method, NextRequest: func() *Q { return request },
+	stream := &client.Stream[pb.ReviewServiceClient, Q, R]{
+		Stub: pb.NewReviewServiceClient, Method: method, NextRequest: func() *Q { return request },
 		Handle: func(part *R) error {
 			handle(part)
 			return nil
 		},
-		Retry: RetryUntilReceived, MinTimeout: reviewTimeout, IdleTimeout: max(s.Timeout, reviewTimeout),
+		Kind: client.Unrepeatable,
 	}
-	return stream.Run(ctx, s)
+	return Receive(ctx, s.WithTimeout(max(s.Timeout, reviewTimeout)), stream)
 }
 
 // maxIndirectLines limits the lines about groups and other objects that PrintSummary prints for each permission.

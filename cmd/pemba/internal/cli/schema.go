@@ -9,13 +9,13 @@ import (
 )
 
 // WrapSchemaError converts the error of a write of a schema that has passed a SchemaGate.
-func (c *Client) WrapSchemaError(err error) error {
+func (s *Servers) WrapSchemaError(err error) error {
 	e, isRemote := errors.AsType[*client.Error](err)
 	if isRemote && e.Reason == client.ReasonSchemaChanged {
 		return errors.New("nothing was written, because the tenant's schema has changed since the comparison; " +
 			`see the change with "pemba schema history", and repeat the command`)
 	}
-	return c.WrapWriteError(err, "it is unknown whether the schema was written; writing it again is safe")
+	return s.WrapWriteError(err, "it is unknown whether the schema was written; writing it again is safe")
 }
 
 // PrintToken prints a consistency token as the result of a command.

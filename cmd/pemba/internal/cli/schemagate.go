@@ -45,25 +45,20 @@ type SchemaWrite struct {
 // Write replaces the schema of the tenant by that of file if it passes the gate. It prints the server's
 // warnings and the consistency token.
 func (g *SchemaGate) Write(ctx context.Context, env *Env, s *Servers, file *validationfile.File) error {
-	c, err := env.NewClient(s, FailFast)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	token, err := g.Review(ctx, env, c, SchemaWrite{File: file})
+	token, err := g.Review(ctx, env, s, SchemaWrite{File: file})
 	if err != nil || g.DryRun {
 		return err
 	}
-	result, err := c.WriteSchema(ctx, client.WriteSchemaRequest{Schema: file.Schema.Text, IfUnchangedSince: token, AllowUnusedValues: g.AllowUnusedValues})
-	if failover.Reason(c.WrapError(err)) == apierr.SchemaChanged {
+	result, err := s.WriteSchema(ctx, client.WriteSchemaRequest{Schema: file.Schema.Text, IfUnchangedSince: token, AllowUnusedValues: g.AllowUnusedValues})
+	if failover.Reason(s.WrapError(err)) == apierr.SchemaChanged {
 		// The replicas of an application may all write the same file when they start.
-		live, readErr := c.ReadSchema(ctx, client.ReadSchemaRequest{Consistency: client.Latest()})
+		live, readErr := s.ReadSchema(ctx, client.ReadSchemaRequest{Consistency: client.Latest()})
 		if readErr == nil && live.Text == file.Schema.Text {
 			return PrintToken(env.IO, live.Token)
 		}
 	}
 	if err != nil {
-		return c.WrapSchemaError(err)
+		return s.WrapSchemaError(err)
 	}
 	for _, w := range result.Warnings {
 		PrintSchemaWarning(env.IO, w)
@@ -76,7 +71,7 @@ func (g *SchemaGate) Write(ctx context.Context, env *Env, s *Servers, file *vali
 //
 // Unless Review fails or g.DryRun is set, the caller may write the schema, on the condition that the tenant's
 // schema is unchanged since token. The token is empty if --allow has made up for a comparison that failed.
-func (g *SchemaGate) Review(ctx context.Context, env *Env, c *Client, w SchemaWrite) (token string, err error) {
+func (g *SchemaGate) Review(ctx context.Context, env *Env, s *Servers, w SchemaWrite) (token string, err error) {
 	passes, err := CheckSchemaFile(ctx, env.IO, w.File, &g.Allow)
 	if err != nil {
 		return "", err
@@ -86,9 +81,9 @@ func (g *SchemaGate) Review(ctx context.Context, env *Env, c *Client, w SchemaWr
 		return "", ExitStatus(ExitNo)
 	}
 	request := &pb.DiffSchemaRequest{Tenant: env.Tenant, Schema: w.File.Schema.Text, Consistency: Latest(), AllowUnusedValues: g.AllowUnusedValues}
-	diff, err := pb.NewSchemaServiceClient(c.RetryingConn()).DiffSchema(ctx, request)
+	diff, err := pb.NewSchemaServiceClient(s).DiffSchema(ctx, request)
 	if err != nil {
-		return "", g.passWithoutComparison(env.IO, w, c.WrapError(err))
+		return "", g.passWithoutComparison(env.IO, w, err)
 	}
 	if diff.GetRefusal() != "" {
 		return "", errors.New(diff.GetRefusal())
@@ -96,7 +91,7 @@ func (g *SchemaGate) Review(ctx context.Context, env *Env, c *Client, w SchemaWr
 	risks := RisksOf(diff.GetEffects())
 	if len(risks) > 0 && diff.GetHasTuples() {
 		request.Consistency = Exactly(diff.GetToken())
-		diff.Impact = impactOf(ctx, env.IO, c, request)
+		diff.Impact = impactOf(ctx, env.IO, s, request)
 	}
 	if err := g.printDiff(env.IO, diff); err != nil {
 		return "", err
@@ -164,11 +159,11 @@ func (g *SchemaGate) passWithoutComparison(stdio *IO, w SchemaWrite, err error) 
 
 // impactOf asks who gains and loses access. The answer only informs, so after an error it prints a note
 // and returns nil.
-func impactOf(ctx context.Context, stdio *IO, c *Client, request *pb.DiffSchemaRequest) *pb.SchemaImpact {
+func impactOf(ctx context.Context, stdio *IO, s *Servers, request *pb.DiffSchemaRequest) *pb.SchemaImpact {
 	request.Impact = true
-	reply, err := pb.NewSchemaServiceClient(c.RetryingConn()).DiffSchema(ctx, request)
+	reply, err := pb.NewSchemaServiceClient(s).DiffSchema(ctx, request)
 	if err != nil {
-		fmt.Fprintln(stdio.Err, "note: it is unknown who gains or loses access: "+FormatError(c.WrapError(err)))
+		fmt.Fprintln(stdio.Err, "note: it is unknown who gains or loses access: "+FormatError(err))
 		return nil
 	}
 	return reply.GetImpact()

@@ -1,7 +1,9 @@
 package cli
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"strings"
@@ -9,41 +11,30 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/peer"
 
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/internal/failover"
 )
 
-// Servers sends requests to the servers in --addr. A request goes first to the current server, which
-// is the one that answered last. If that server does not answer, the request fails over to the
-// following ones. Servers is not safe for concurrent use.
+// Servers is the Go client for the servers in --addr. Its default tenant is that of --tenant. A request
+// goes first to the server that answered last, and then at most once to each of the others, so that a
+// wrong address is reported immediately. Retrying returns Servers that try for longer.
+//
+// Servers is also a connection for generated stubs. Their unary calls return a *RemoteError. Pass the
+// errors of the Client's own methods to WrapError.
 type Servers struct {
-	Addrs []string
+	*client.Client
 
-	// Options are the options for dialing, including the credentials.
+	// Addrs, Options and Timeout say how the Client is configured. Options includes the credentials.
+	Addrs   []string
 	Options []grpc.DialOption
-
-	// Timeout is the value of --timeout.
 	Timeout time.Duration
 
-	// OutcomeUnknown is set if an attempt at the latest unary request got no answer but may have
-	// taken effect.
-	OutcomeUnknown bool
-
-	pool *failover.Pool
-
-	// current is the index of the current server in Addrs.
-	current int
-
-	// tls is set if the connections use TLS.
-	tls bool
-
-	// checkAddr returns an error if the key must not be sent to an address.
-	checkAddr func(addr string) error
+	// env holds the flags from which the Servers were dialed.
+	env *Env
 
 	// age records whether an answer came from stale data.
-	age dataAge
+	age *dataAge
 }
 
 // Dial validates the connection flags and returns the servers in --addr. It does not connect yet, so
@@ -52,7 +43,7 @@ func (env *Env) Dial() (*Servers, error) {
 	if env.Timeout <= 0 {
 		return nil, fmt.Errorf("--timeout %s: it must be greater than 0, for example 10s", env.Timeout)
 	}
-	s := &Servers{Timeout: env.Timeout}
+	s := &Servers{Timeout: env.Timeout, env: env, age: &dataAge{}}
 	for addr := range strings.SplitSeq(env.Addrs, ",") {
 		addr = strings.TrimSpace(addr)
 		if _, port, err := net.SplitHostPort(addr); err != nil || port == "" {
@@ -68,19 +59,20 @@ func (env *Env) Dial() (*Servers, error) {
 	if env.Dialer != nil {
 		s.Options = append(s.Options, grpc.WithContextDialer(env.Dialer))
 	}
-	s.Options = append(s.Options, grpc.WithStatsHandler(&s.age))
-	s.tls = env.TLS.isEnabled()
-	s.checkAddr = func(addr string) error {
-		if env.Key == "" && env.KeyFile == "" {
-			return nil
-		}
-		return env.CheckTransport("key", []string{addr})
-	}
-	s.pool, err = failover.Open(failover.Config{Addrs: s.Addrs, DialOptions: s.Options})
-	if err != nil {
+	s.Options = append(s.Options, grpc.WithStatsHandler(s.age))
+	if err := s.dial(); err != nil {
 		return nil, fmt.Errorf("--addr: %w", err)
 	}
 	return s, nil
+}
+
+func (s *Servers) dial() (err error) {
+	s.Client, err = client.Dial(client.Config{
+		Addrs: s.Addrs, DialOptions: s.Options, Timeout: s.Timeout, Tenant: s.env.Tenant, InOrder: true, FailFast: true,
+		// A negative delay turns hedging off, so that a request goes to one server at a time.
+		HedgeAfter: -1,
+	})
+	return err
 }
 
 // DialOnly returns Servers with the options of s that send all requests to addr, which need not be in
@@ -89,103 +81,80 @@ func (s *Servers) DialOnly(addr string) (*Servers, error) {
 	if _, port, err := net.SplitHostPort(addr); err != nil || port == "" {
 		return nil, fmt.Errorf("the address %q is not HOST:PORT", addr)
 	}
-	if err := s.checkAddr(addr); err != nil {
+	if s.env.Key != "" || s.env.KeyFile != "" {
+		if err := s.env.CheckTransport("key", []string{addr}); err != nil {
+			return nil, err
+		}
+	}
+	only := *s
+	only.Addrs = []string{addr}
+	if err := only.dial(); err != nil {
 		return nil, err
 	}
-	pool, err := failover.Open(failover.Config{Addrs: []string{addr}, DialOptions: s.Options})
-	if err != nil {
-		return nil, err
-	}
-	return &Servers{Addrs: []string{addr}, Options: s.Options, Timeout: s.Timeout, pool: pool, tls: s.tls, checkAddr: s.checkAddr}, nil
+	return &only, nil
 }
 
-// Close closes the connections.
-func (s *Servers) Close() { s.pool.Close() }
-
-// Addr returns the address of the current server.
-func (s *Servers) Addr() string { return s.Addrs[s.current] }
-
-// Advance makes the next server the current one.
-func (s *Servers) Advance() { s.current = (s.current + 1) % len(s.Addrs) }
-
-// NewCall returns a call that starts at the current server, and fails after --timeout without
-// progress, or after policy.Timeout if that is longer. Pass the results of running it to Finish.
-func (s *Servers) NewCall(policy failover.Policy) *failover.Call {
-	policy.Timeout = max(policy.Timeout, s.Timeout)
-	policy.SplitTimeout = true
-	call := s.pool.NewCall(s.current, policy)
-	return &call
+// Retrying returns Servers that share the connections of s, and try them again and again until one
+// answers or the timeout expires. Use them only for requests that are safe to repeat, such as writes
+// with a request ID.
+func (s *Servers) Retrying() *Servers {
+	retrying := *s
+	retrying.Client = s.WithFailFast(false)
+	return &retrying
 }
 
-// Finish takes the results of a call. It makes the server that ended the call the current server, and
-// converts the error with WrapError.
-func (s *Servers) Finish(server *failover.Server, err error) error {
-	if server != nil {
-		s.current = server.Index
-	}
-	return s.WrapError(err)
+// WithTimeout returns Servers that share the connections of s, but have another timeout.
+func (s *Servers) WithTimeout(timeout time.Duration) *Servers {
+	other := *s
+	other.Client = s.Client.WithTimeout(timeout)
+	other.Timeout = timeout
+	return &other
 }
 
-// An attemptFunc makes one attempt at a unary call on the given connection.
-type attemptFunc func(context.Context, grpc.ClientConnInterface) error
-
-// Once tries each server at most once, until one of them answers.
-func (s *Servers) Once(ctx context.Context, attempt attemptFunc) error {
-	return s.invoke(ctx, failover.Policy{FailFast: true}, attempt)
+// Invoke implements grpc.ClientConnInterface.
+func (s *Servers) Invoke(ctx context.Context, method string, request, reply any, options ...grpc.CallOption) error {
+	return s.WrapError(s.RetryingConn().Invoke(ctx, method, request, reply, options...))
 }
 
-// Retrying tries the servers in turn, again and again, until one answers or the timeout expires. Use
-// it only for requests that are safe to repeat, such as writes with a request ID.
-func (s *Servers) Retrying(ctx context.Context, attempt attemptFunc) error {
-	return s.invoke(ctx, failover.Policy{}, attempt)
+// NewStream implements grpc.ClientConnInterface. Such a stream does not fail over, so commands use Receive.
+func (s *Servers) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption) (grpc.ClientStream, error) {
+	return s.Conn().NewStream(ctx, desc, method, options...)
 }
 
-// RetryingRateLimited retries in the same way as Retrying. It also waits and retries if a server
-// refuses the request because the caller is over its rate limit.
-func (s *Servers) RetryingRateLimited(ctx context.Context, attempt attemptFunc) error {
-	return s.invoke(ctx, failover.Policy{WaitForRateLimit: true}, attempt)
-}
-
-// invoke runs attempt on the servers as policy directs, and sets OutcomeUnknown.
-func (s *Servers) invoke(ctx context.Context, policy failover.Policy, attempt attemptFunc) error {
-	s.OutcomeUnknown = false
-	call := s.NewCall(policy)
-	return s.Finish(call.Run(ctx, func(server *failover.Server) (*failover.Server, error) {
-		ctx, cancel := context.WithTimeout(ctx, call.AttemptTimeout(ctx, server))
-		defer cancel()
-		conn := &peerRecorder{ClientConn: server.Conn}
-		err := attempt(ctx, conn)
-		if conn.peer.Addr != nil && failover.MayHaveApplied(err) {
-			s.OutcomeUnknown = true
-		}
-		if policy.FailFast && failover.Reason(err) == apierr.UnknownOutcome {
-			// The server has said that the outcome is unknown. A request that is sent with Once may have no
-			// request ID, so another server could apply it a second time.
-			call.Stop()
-		}
-		return server, err
-	}))
-}
-
-// A peerRecorder is a connection that records whether a unary call was sent. If so, peer.Addr is set.
-// It also names the tenant of each call for proxies.
-type peerRecorder struct {
-	*grpc.ClientConn
-	peer peer.Peer
-}
-
-func (r *peerRecorder) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
-	return r.ClientConn.Invoke(failover.WithTenantOf(ctx, args), method, args, reply, append(opts, grpc.Peer(&r.peer))...)
-}
-
-// WrapUnknownOutcome takes the error of a failed write. If an attempt may have taken effect, it puts
-// message before the error, to tell the user so. It returns err unchanged if no attempt can have taken
-// effect, or if err settles the outcome because a server has evaluated the write.
-func (s *Servers) WrapUnknownOutcome(err error, message string) error {
-	if !s.OutcomeUnknown || failover.IsConclusive(err) {
+// WrapError converts a *client.Error in err to a *RemoteError, which FormatError explains in terms of
+// the command's flags. It keeps the text that precedes the *client.Error, but not the types that wrap
+// it. Other errors are returned as they are.
+func (s *Servers) WrapError(err error) error {
+	var e *client.Error
+	if !errors.As(err, &e) || e.Cause == nil {
 		return err
 	}
-	return &unknownOutcomeError{message, err}
+	remote := &RemoteError{
+		Addr: cmp.Or(e.Addr, s.PreferredAddr()), Status: failover.Status(e.Cause), MayHaveApplied: e.MayHaveApplied, usesTLS: s.env.TLS.isEnabled(),
+	}
+	if prefix, ok := strings.CutSuffix(err.Error(), e.Error()); ok && prefix != "" {
+		return fmt.Errorf("%s%w", prefix, remote)
+	}
+	return remote
+}
+
+// WrapWriteError converts the error of a change by the rules of WrapError. If the outcome of the change
+// is unknown, the error begins with unknownText, which is also printed after an interruption.
+func (s *Servers) WrapWriteError(err error, unknownText string) error {
+	if !IsUnknownOutcome(err) {
+		return s.WrapError(err)
+	}
+	return &unknownOutcomeError{unknownText, s.WrapError(err)}
+}
+
+// IsUnknownOutcome reports whether err is about a change that may have taken effect. That is not so if a
+// server has evaluated the change in a later attempt.
+func IsUnknownOutcome(err error) bool {
+	if remote, ok := errors.AsType[*RemoteError](err); ok {
+		return remote.MayHaveApplied && !failover.IsConclusive(remote)
+	}
+	e, ok := errors.AsType[*client.Error](err)
+	return ok && e.Reason == client.ReasonUnknownOutcome
 }
 
 // An unknownOutcomeError reports that a write has failed but may have taken effect.
@@ -197,15 +166,6 @@ type unknownOutcomeError struct {
 func (e *unknownOutcomeError) Error() string { return e.message + ": " + e.err.Error() }
 
 func (e *unknownOutcomeError) Unwrap() error { return e.err }
-
-// WrapError converts a gRPC error to a *RemoteError that names the current server. It returns other
-// errors unchanged.
-func (s *Servers) WrapError(err error) error {
-	if st := failover.Status(err); st != nil {
-		return &RemoteError{Addr: s.Addr(), Status: st, usesTLS: s.tls}
-	}
-	return err
-}
 
 // CodeOf returns the gRPC code of err. It returns codes.OK if err is nil or is not a gRPC error.
 func CodeOf(err error) codes.Code { return failover.Status(err).Code() }

@@ -41,7 +41,7 @@ at the end and keeps its mode; links, pipes and devices are opened and written.`
   pemba tuple export --out all.tuples --schema-file schema.zed
   pemba tuple export --json --latest`,
 		Args: cli.ExactArgs(0),
-	}, env.WithClient(cli.FailFast, func(ctx context.Context, c *cli.Client, _ []string) error { return runExport(ctx, env, c, o) }))
+	}, func(ctx context.Context, s *cli.Servers, _ []string) error { return runExport(ctx, env, s, o) })
 	cmd.Flags().StringVar(&o.out, "out", "", "write the tuples to this `FILE` and print the token")
 	cmd.Flags().StringVar(&o.filter, "filter", "", "only tuples that match this `FILTER`")
 	cmd.Flags().StringVar(&o.schemaFile, "schema-file", "", "write the schema to this `FILE`")
@@ -51,7 +51,7 @@ at the end and keeps its mode; links, pipes and devices are opened and written.`
 
 // runExport writes the export to standard output or to the file in --out. A regular file for the
 // schema is replaced only after all tuples have been written.
-func runExport(ctx context.Context, env *cli.Env, c *cli.Client, o *exportOptions) error {
+func runExport(ctx context.Context, env *cli.Env, s *cli.Servers, o *exportOptions) error {
 	consistency, err := o.Consistency()
 	if err != nil {
 		return err
@@ -60,7 +60,7 @@ func runExport(ctx context.Context, env *cli.Env, c *cli.Client, o *exportOption
 	if err != nil {
 		return err
 	}
-	e := &exportPrinter{env: env, client: c, request: client.ExportRequest{Filter: filter, Consistency: consistency}, schemaFile: o.schemaFile}
+	e := &exportPrinter{env: env, servers: s, request: client.ExportRequest{Filter: filter, Consistency: consistency}, schemaFile: o.schemaFile}
 	defer func() {
 		if e.schema != nil {
 			e.schema.Discard()
@@ -106,7 +106,7 @@ const exportBufferBytes = 64 << 10
 // An exportPrinter prints an export, and optionally writes its schema to a file.
 type exportPrinter struct {
 	env      *cli.Env
-	client   *cli.Client
+	servers  *cli.Servers
 	request  client.ExportRequest
 	progress *cli.Progress
 
@@ -141,9 +141,9 @@ func (e *exportPrinter) writeTo(ctx context.Context, w io.Writer) error {
 func (e *exportPrinter) printTuples(ctx context.Context, w io.Writer) error {
 	defer func() { e.progress.Done(e.count) }()
 	out := bufio.NewWriterSize(w, exportBufferBytes)
-	for part, err := range e.client.Export(ctx, e.request) {
+	for part, err := range e.servers.Export(ctx, e.request) {
 		if err != nil {
-			return e.client.WrapError(err)
+			return e.servers.WrapError(err)
 		}
 		if e.token == "" && e.schemaFile != "" {
 			if err := e.writeSchema(cli.WithFinalNewline(part.Schema)); err != nil {

@@ -146,23 +146,19 @@ func importFile(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Co
 	if err != nil {
 		return err
 	}
-	c, err := env.NewClient(s, cli.Retrying)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
+	s = s.Retrying()
 	if err := checkBatch(o.batch); err != nil {
 		return err
 	}
 	if file.HasSchema() {
-		in.comparedAt, err = o.gate.Review(ctx, env, c, cli.SchemaWrite{File: file, WithTuples: true})
+		in.comparedAt, err = o.gate.Review(ctx, env, s, cli.SchemaWrite{File: file, WithTuples: true})
 	} else {
 		err = cli.RefuseFlags(cmd, "with a file that has no schema", "allow", "dry-run")
 	}
 	if err != nil {
 		return err
 	}
-	return importTuples(ctx, env, c, cmd, o, in)
+	return importTuples(ctx, env, s, cmd, o, in)
 }
 
 func importSchema(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Command, gate *cli.SchemaGate, file *validationfile.File) error {
@@ -211,10 +207,10 @@ func readTupleFile(ctx context.Context, name string, data *io.SectionReader) (*i
 }
 
 // importTuples imports the schema and the tuples of in, and prints the result.
-func importTuples(ctx context.Context, env *cli.Env, c *cli.Client, cmd *cobra.Command, o *importOptions, in *importInput) error {
+func importTuples(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Command, o *importOptions, in *importInput) error {
 	// The progress line is created after planning, which would otherwise lower the rate that it shows.
 	var progress *cli.Progress
-	plan, err := bulk.NewPlan(ctx, c.Client, parseUpdates(in.tuples, client.Touch), bulk.Config{
+	plan, err := bulk.NewPlan(ctx, s.Client, parseUpdates(in.tuples, client.Touch), bulk.Config{
 		BatchSize: o.batch, Schema: in.schema, SchemaUnchangedSince: in.comparedAt, AllowUnsafe: true,
 		AllowOlderModels: o.allowOlderModels || in.isExport,
 		Progress: func(p bulk.Progress) {
@@ -223,7 +219,7 @@ func importTuples(ctx context.Context, env *cli.Env, c *cli.Client, cmd *cobra.C
 		},
 	})
 	if err != nil {
-		return wrapBatchError(c, err)
+		return wrapBatchError(s, err)
 	}
 	cli.WarnOfHazards(env.IO, plan.Hazards()...)
 	if o.gate.DryRun {
@@ -241,9 +237,9 @@ func importTuples(ctx context.Context, env *cli.Env, c *cli.Client, cmd *cobra.C
 	case err == nil:
 		return printResult(env.IO, result)
 	case errors.As(err, new(*bulk.SchemaError)):
-		return c.WrapSchemaError(err)
+		return s.WrapSchemaError(err)
 	case result.Written == 0 && !cli.IsUnknownOutcome(err):
-		return wrapBatchError(c, err)
+		return wrapBatchError(s, err)
 	}
 	if in.schema != "" && !o.gate.Allow.Covers(cli.Risk{Kind: cli.RiskTuples}) {
 		// The command that resumes will find a tenant that has tuples.
@@ -254,7 +250,7 @@ func importTuples(ctx context.Context, env *cli.Env, c *cli.Client, cmd *cobra.C
 	// If the file must be corrected first, its new content would give the import another ID.
 	needsID := o.id != "" || !client.IsTemporary(err)
 	return &cli.HintError{
-		Err:  withCount(wrapBatchError(c, err), result.Written, "written"),
+		Err:  withCount(wrapBatchError(s, err), result.Written, "written"),
 		Hint: "resume with: " + resumeCommand(cmd, in.name, id, needsID), OnSignal: true,
 	}
 }

@@ -39,18 +39,14 @@ func importStore(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.C
 	if o.gate.DryRun {
 		return nil
 	}
-	c, err := env.NewClient(s, cli.Retrying)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
+	s = s.Retrying()
 	model := authz.Model{Original: file.Model, Schema: file.Schema.Text}
-	result, err := migrate.CreateStore(ctx, c.Client, id, file.StoreName, model, tested.Tuples, &movePrinter{stdio: env.IO, client: c})
+	result, err := migrate.CreateStore(ctx, s.Client, id, file.StoreName, model, tested.Tuples, &movePrinter{stdio: env.IO, servers: s})
 	if failed, ok := errors.AsType[*migrate.StageError](err); ok {
-		return &cli.HintError{Err: c.WrapError(err), OnSignal: true, Hint: "remove the incomplete store with: " + deleteTenantCommand(failed.Tenant)}
+		return &cli.HintError{Err: s.WrapError(err), OnSignal: true, Hint: "remove the incomplete store with: " + deleteTenantCommand(failed.Tenant)}
 	}
 	if err != nil {
-		return c.WrapError(err)
+		return s.WrapError(err)
 	}
 	if env.JSON {
 		return cli.PrintJSON(env.Out, map[string]any{"tenant": result.Tenant, "tuples": result.Tuples, "token": result.Token})

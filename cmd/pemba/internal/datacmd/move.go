@@ -56,32 +56,32 @@ func (o *moveOptions) add(env *cli.Env, cmd *cobra.Command) {
 		if !o.isSet() {
 			return runFile(cmd, args)
 		}
-		run := func(ctx context.Context, c *cli.Client, _ []string) error { return o.run(ctx, env, c) }
-		return env.WithServers(env.WithClient(cli.Retrying, run))(cmd, args)
+		run := func(ctx context.Context, s *cli.Servers, _ []string) error { return o.run(ctx, env, s) }
+		return env.WithServers(cli.Retrying(run))(cmd, args)
 	}
 }
 
 func (o *moveOptions) isSet() bool { return o.spicedb != "" || o.openfga != "" }
 
-func (o *moveOptions) run(ctx context.Context, env *cli.Env, c *cli.Client) error {
-	printer := &movePrinter{stdio: env.IO, client: c}
+func (o *moveOptions) run(ctx context.Context, env *cli.Env, s *cli.Servers) error {
+	printer := &movePrinter{stdio: env.IO, servers: s}
 	config := migrate.Config{Follow: o.follow, Timeout: env.Timeout, Reporter: printer}
 	if o.openfga != "" {
-		return o.moveStores(ctx, c, config, printer)
+		return o.moveStores(ctx, s, config, printer)
 	}
 	source, err := o.Dial(env, o.spicedb)
 	if err != nil {
 		return err
 	}
 	defer source.Close()
-	from := migrate.SpiceDB{Addr: source.Addr(), DialOptions: source.Options}
-	result, err := migrate.FromSpiceDB(ctx, c.Client, from, cmp.Or(env.Tenant, authz.DefaultTenant), config)
+	from := migrate.SpiceDB{Addr: source.Addrs[0], DialOptions: source.Options}
+	result, err := migrate.FromSpiceDB(ctx, s.Client, from, cmp.Or(env.Tenant, authz.DefaultTenant), config)
 	return printer.finish(result, err, o.follow)
 }
 
 // moveStores moves the stores of an OpenFGA. With several stores, it prints the error of each one that
 // fails, and returns a summary.
-func (o *moveOptions) moveStores(ctx context.Context, c *cli.Client, config migrate.Config, printer *movePrinter) error {
+func (o *moveOptions) moveStores(ctx context.Context, s *cli.Servers, config migrate.Config, printer *movePrinter) error {
 	httpClient, err := o.HTTPClient(o.openfga, config.Timeout)
 	if err != nil {
 		return err
@@ -93,7 +93,7 @@ func (o *moveOptions) moveStores(ctx context.Context, c *cli.Client, config migr
 	}
 	var equal, differing int
 	var lastErr error
-	stores.Move(ctx, c.Client, func(id string, result migrate.Result, err error) {
+	stores.Move(ctx, s.Client, func(id string, result migrate.Result, err error) {
 		lastErr = printer.finish(result, err, o.follow)
 		switch {
 		case lastErr == nil:

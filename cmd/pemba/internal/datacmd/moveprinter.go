@@ -11,8 +11,8 @@ import (
 
 // A movePrinter is the migrate.Reporter of the command line. It also prints the outcome of a move.
 type movePrinter struct {
-	stdio  *cli.IO
-	client *cli.Client
+	stdio   *cli.IO
+	servers *cli.Servers
 }
 
 func (p *movePrinter) NewCounter(unit string) migrate.Counter { return p.stdio.NewProgress(unit) }
@@ -34,7 +34,7 @@ func (p *movePrinter) Comparing() {
 }
 
 func (p *movePrinter) Retrying(err error) {
-	fmt.Fprintf(p.stdio.Err, "warning: %s; trying again\n", cli.FormatError(p.client.WrapError(err)))
+	fmt.Fprintf(p.stdio.Err, "warning: %s; trying again\n", cli.FormatError(p.servers.WrapError(err)))
 }
 
 func (p *movePrinter) Warning(text string) { fmt.Fprintln(p.stdio.Err, "warning: "+text) }
@@ -62,18 +62,18 @@ func (p *movePrinter) wrapError(err error) error {
 	}
 	var failed *migrate.StageError
 	if !errors.As(err, &failed) {
-		return p.client.WrapError(err)
+		return p.servers.WrapError(err)
 	}
 	deleteCommand := deleteTenantCommand(failed.Tenant)
 	switch failed.Stage {
 	case migrate.Copying:
-		return &cli.HintError{Err: p.client.WrapError(err), OnSignal: true, Hint: "repeat the command to start again, or give up with: " + deleteCommand}
+		return &cli.HintError{Err: p.servers.WrapError(err), OnSignal: true, Hint: "repeat the command to start again, or give up with: " + deleteCommand}
 	case migrate.Comparing:
-		return &cli.HintError{Err: p.client.WrapError(err), OnSignal: true, Hint: "the copy is complete, but was not compared with the source"}
+		return &cli.HintError{Err: p.servers.WrapError(err), OnSignal: true, Hint: "the copy is complete, but was not compared with the source"}
 	}
 	// The move has failed while it was following the source.
 	return cli.AfterSignal(&cli.HintError{
-		Err:  p.client.WrapWriteError(err, "it is unknown whether the last changes were written"),
+		Err:  p.servers.WrapWriteError(err, "it is unknown whether the last changes were written"),
 		Hint: "the tenant may lack changes of the source; to start again: " + deleteCommand,
 	})
 }

@@ -2,6 +2,7 @@ package datacmd
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,7 +11,6 @@ import (
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -41,7 +41,10 @@ relation and subject, too; "*" means any: "repo:git@example.com:api#*@*".`,
 
 // readTuples prints the tuples that the filters in args select. Without a filter, it prints all tuples.
 func readTuples(ctx context.Context, env *cli.Env, s *cli.Servers, args []string, flags *cli.PageFlags) error {
-	consistency, err := flags.Message()
+	if _, err := flags.Message(); err != nil {
+		return err
+	}
+	consistency, err := flags.Consistency()
 	if err != nil {
 		return err
 	}
@@ -50,37 +53,41 @@ func readTuples(ctx context.Context, env *cli.Env, s *cli.Servers, args []string
 		return errors.New("--limit and --cursor require exactly one FILTER; to print everything, use \"pemba tuple export\"")
 	}
 	if len(args) == 0 {
-		return readAllTuples(ctx, env, s, &flags.ConsistencyFlags)
+		e := &exportPrinter{env: env, servers: s, request: client.ExportRequest{Consistency: consistency}}
+		return e.printTuples(ctx, env.Out)
 	}
-	out := bufio.NewWriter(env.Out)
 	filters, err := readFilters(ctx, env.IO, args)
 	if err != nil {
 		return err
 	}
-	for _, f := range filters {
-		r := &filterRead{env: env, filter: f, consistency: consistency, limit: flags.Limit, cursor: flags.Cursor}
-		r.visit = func(tuples []tuple.Tuple) error { return printTuples(env.IO, out, tuples) }
-		if err := r.run(ctx, s); err != nil {
-			return err
+	var page client.Page
+	request := client.ReadRequest{Consistency: consistency, Limit: int(flags.Limit), Cursor: flags.Cursor, Page: &page, WaitForRateLimit: true}
+	for _, filter := range filters {
+		request.Filter = filter
+		if err := printRead(ctx, env.IO, s, request); err != nil {
+			return cli.WithCursor(err, page.Token != "", page.Cursor)
+		}
+		if page.Cursor != "" {
+			fmt.Fprintf(env.Err, "more: --cursor %s\n", page.Cursor)
 		}
 		// Read the following filters at the same revision.
-		consistency = cli.Exactly(r.token)
+		request.Consistency = client.Exactly(page.Token)
 	}
 	return nil
 }
 
-func readAllTuples(ctx context.Context, env *cli.Env, s *cli.Servers, flags *cli.ConsistencyFlags) error {
-	consistency, err := flags.Consistency()
-	if err != nil {
-		return err
+// printRead prints the tuples of one request. After an error, it has printed all that were received.
+func printRead(ctx context.Context, stdio *cli.IO, s *cli.Servers, request client.ReadRequest) error {
+	out := bufio.NewWriter(stdio.Out)
+	for t, err := range s.ReadTuples(ctx, request) {
+		if err != nil {
+			return cmp.Or(out.Flush(), s.WrapError(err))
+		}
+		if err := printTuple(stdio, out, t); err != nil {
+			return err
+		}
 	}
-	c, err := env.NewClient(s, cli.FailFast)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	e := &exportPrinter{env: env, client: c, request: client.ExportRequest{Consistency: consistency}}
-	return e.printTuples(ctx, env.Out)
+	return out.Flush()
 }
 
 // readFilters parses the filters in args, and those on standard input for "-".
@@ -99,78 +106,19 @@ func readFilters(ctx context.Context, stdio *cli.IO, args []string) ([]tuple.Fil
 	return filters, nil
 }
 
-// A filterRead visits the tuples that match one filter.
-type filterRead struct {
-	env         *cli.Env
-	filter      tuple.Filter
-	consistency *pb.Consistency
-	visit       func([]tuple.Tuple) error
-
-	// limit is the number of tuples that may still be read. If it is 0, there is no limit, unless
-	// hasReachedLimit is set.
-	limit           uint32
-	hasReachedLimit bool
-
-	// cursor is the position after the last tuple that was received.
-	cursor string
-
-	// token is the consistency token of the view. It is empty until the first message arrives.
-	token string
+// printTuple prints a tuple in the form that "pemba tuple write -" and "pemba import" read.
+func printTuple(stdio *cli.IO, out *bufio.Writer, t tuple.Tuple) error {
+	if stdio.JSON {
+		return cli.PrintJSON(out, cli.TupleToJSON(t))
+	}
+	_, _ = out.WriteString(t.String())
+	return out.WriteByte('\n')
 }
 
-// run reads the tuples and passes them to visit. If more tuples remain, it prints the cursor.
-func (r *filterRead) run(ctx context.Context, s *cli.Servers) error {
-	stream := &cli.Stream[pb.TupleServiceClient, pb.ReadRequest, pb.ReadResponse]{
-		Client: pb.NewTupleServiceClient, Method: pb.TupleServiceClient.Read,
-		NextRequest: r.request, Handle: r.handle,
-	}
-	if err := stream.Run(ctx, s); err != nil {
-		return cli.WithCursor(err, r.token != "", r.cursor)
-	}
-	if r.cursor != "" {
-		fmt.Fprintf(r.env.Err, "more: --cursor %s\n", r.cursor)
-	}
-	return nil
-}
-
-// request returns the request that starts or resumes the read, or nil if the read is complete.
-func (r *filterRead) request() *pb.ReadRequest {
-	if r.token != "" {
-		if r.cursor == "" || r.hasReachedLimit {
-			return nil
-		}
-		// The cursor selects the view.
-		r.consistency = nil
-	}
-	return &pb.ReadRequest{
-		Tenant: r.env.Tenant, Filter: cli.FilterMessage(r.filter), Consistency: r.consistency, Limit: r.limit, Cursor: r.cursor,
-	}
-}
-
-// handle records the position after one message of the stream, and visits its tuples.
-func (r *filterRead) handle(reply *pb.ReadResponse) error {
-	r.token = reply.GetToken()
-	r.cursor = reply.GetCursor()
-	if r.limit > 0 {
-		received := uint32(len(reply.GetTuples()))
-		r.hasReachedLimit = received >= r.limit
-		r.limit -= min(received, r.limit)
-	}
-	tuples := make([]tuple.Tuple, len(reply.GetTuples()))
-	for i, m := range reply.GetTuples() {
-		tuples[i] = cli.TupleFrom(m)
-	}
-	return r.visit(tuples)
-}
-
-// printTuples prints tuples in the form that "pemba tuple write -" and "pemba import" read, and
-// flushes out.
+// printTuples prints tuples with printTuple, and flushes out.
 func printTuples(stdio *cli.IO, out *bufio.Writer, tuples []tuple.Tuple) error {
 	for _, t := range tuples {
-		if !stdio.JSON {
-			_, _ = out.WriteString(t.String())
-			_ = out.WriteByte('\n')
-		} else if err := cli.PrintJSON(out, cli.TupleToJSON(t)); err != nil {
+		if err := printTuple(stdio, out, t); err != nil {
 			return err
 		}
 	}

@@ -45,12 +45,12 @@ func printResult(stdio *cli.IO, r bulk.Result) error {
 
 // wrapBatchError converts an error of package bulk for the command line. If a server has refused an
 // update, the error then names its line or argument.
-func wrapBatchError(c *cli.Client, err error) error {
+func wrapBatchError(s *cli.Servers, err error) error {
 	var failed *bulk.BatchError
 	if !errors.As(err, &failed) {
-		return c.WrapError(err)
+		return s.WrapError(err)
 	}
-	return cli.WithInputs(c.WrapError(err), inputsOf(failed.Batch))
+	return cli.WithInputs(s.WrapError(err), inputsOf(failed.Batch))
 }
 
 // inputsOf returns the inputs that a batch was parsed from. An update without one is named by its tuple.
@@ -69,7 +69,7 @@ func inputsOf(batch []bulk.Update) []cli.Input {
 // wrapWriteError converts an error of bulk.Plan.Write for the command line. It says how many tuples
 // were written before the error, and whether the outcome of the last batch is unknown. op chooses the
 // wording.
-func wrapWriteError(c *cli.Client, err error, op client.Op, written uint64) error {
+func wrapWriteError(s *cli.Servers, err error, op client.Op, written uint64) error {
 	participle, advice := "written", "writing it again is safe"
 	switch op {
 	case client.Delete:
@@ -80,9 +80,9 @@ func wrapWriteError(c *cli.Client, err error, op client.Op, written uint64) erro
 	var failed *bulk.BatchError
 	if errors.As(err, &failed) {
 		unknownText := fmt.Sprintf("it is unknown whether the last batch of %s was %s; %s", cli.TuplesText(len(failed.Batch)), participle, advice)
-		err = cli.WithInputs(c.WrapWriteError(err, unknownText), inputsOf(failed.Batch))
+		err = cli.WithInputs(s.WrapWriteError(err, unknownText), inputsOf(failed.Batch))
 	}
-	return withCount(c.WrapError(err), written, participle)
+	return withCount(s.WrapError(err), written, participle)
 }
 
 // withCount adds to err how many tuples were written or deleted before it, unless there were none.

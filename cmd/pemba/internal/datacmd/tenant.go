@@ -35,18 +35,18 @@ With --store-name, the tenant is an OpenFGA store, and NAME is the store's ID. I
   pemba schema write --tenant acme schema.zed
   pemba tenant create 01J0000000000000000000SH0P --store-name shop`,
 		Args: cli.ExactArgs(1),
-	}, env.WithClient(cli.FailFast, func(ctx context.Context, c *cli.Client, args []string) (err error) {
+	}, func(ctx context.Context, s *cli.Servers, args []string) (err error) {
 		var token string
 		if cmd.Flags().Changed("store-name") {
-			token, err = c.CreateStore(ctx, args[0], storeName)
+			token, err = s.CreateStore(ctx, args[0], storeName)
 		} else {
-			token, err = c.CreateTenant(ctx, args[0])
+			token, err = s.CreateTenant(ctx, args[0])
 		}
 		if err != nil {
-			return c.WrapWriteError(err, "it is unknown whether the tenant was created; creating it again is safe")
+			return s.WrapWriteError(err, "it is unknown whether the tenant was created; creating it again is safe")
 		}
 		return cli.PrintToken(env.IO, token)
-	}))
+	})
 	cmd.Flags().StringVar(&storeName, "store-name", "", "create an OpenFGA store with this `TEXT` as its name")
 	return cmd
 }
@@ -58,17 +58,17 @@ func newTenantListCommand(env *cli.Env) *cobra.Command {
 		Long: `List the tenants, one per line. Each name is followed by a tab and the memory that the tenant
 holds, as "pemba tenant limit" counts it. An OpenFGA store has its name in a third column.`,
 		Args: cli.ExactArgs(0),
-	}, env.WithClient(cli.FailFast, func(ctx context.Context, c *cli.Client, _ []string) error {
-		for t, err := range c.ListTenants(ctx) {
+	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
+		for t, err := range s.ListTenants(ctx) {
 			if err != nil {
-				return c.WrapError(err)
+				return s.WrapError(err)
 			}
 			if err := printTenant(env.IO, t); err != nil {
 				return err
 			}
 		}
 		return nil
-	}))
+	})
 }
 
 // tenantJSON is a tenant as commands print it with --json.
@@ -107,12 +107,12 @@ func newTenantDeleteCommand(env *cli.Env) *cobra.Command {
 tenant with the same name later, it refuses consistency tokens of the old one.`,
 		Example: "  pemba tenant delete acme --yes",
 		Args:    cli.ExactArgs(1),
-	}, env.WithClient(cli.FailFast, func(ctx context.Context, c *cli.Client, args []string) error {
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		if !yes {
 			return fmt.Errorf("this deletes tenant %q with its schema and all its tuples and cannot be undone; confirm with --yes", args[0])
 		}
-		return c.WrapWriteError(c.DeleteTenant(ctx, args[0]), "it is unknown whether the tenant was deleted; deleting it again is safe")
-	}))
+		return s.WrapWriteError(s.DeleteTenant(ctx, args[0]), "it is unknown whether the tenant was deleted; deleting it again is safe")
+	})
 	cmd.Flags().BoolVar(&yes, "yes", false, "confirm")
 	return cmd
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/client/bulk"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -70,8 +71,8 @@ func (d *tenantDiff) run(ctx context.Context, s *cli.Servers, args []string) err
 		return err
 	}
 	d.out = bufio.NewWriter(d.env.Out)
-	stream := &cli.Stream[pb.TenantServiceClient, pb.DiffTenantsRequest, pb.DiffTenantsResponse]{
-		Client: pb.NewTenantServiceClient, Method: pb.TenantServiceClient.DiffTenants, Handle: d.handle,
+	stream := &client.Stream[pb.TenantServiceClient, pb.DiffTenantsRequest, pb.DiffTenantsResponse]{
+		Stub: pb.NewTenantServiceClient, Method: pb.TenantServiceClient.DiffTenants, Handle: d.handle,
 		NextRequest: func() *pb.DiffTenantsRequest {
 			if d.hasBegun && d.cursor == "" {
 				return nil
@@ -79,7 +80,7 @@ func (d *tenantDiff) run(ctx context.Context, s *cli.Servers, args []string) err
 			return &pb.DiffTenantsRequest{Tenant: args[0], NewTenant: args[1], Cursor: d.cursor}
 		},
 	}
-	return stream.Run(ctx, s)
+	return cli.Receive(ctx, s, stream)
 }
 
 func (d *tenantDiff) handle(reply *pb.DiffTenantsResponse) error {

@@ -43,7 +43,7 @@ func tenantLimit(ctx context.Context, s *cli.Servers, name, maxSize string) (*pb
 	switch maxSize {
 	case "":
 		query := &pb.GetTenantLimitRequest{Tenant: name}
-		reply, err := cli.Call(ctx, s.Once, pb.NewTenantServiceClient, pb.TenantServiceClient.GetTenantLimit, query)
+		reply, err := pb.NewTenantServiceClient(s).GetTenantLimit(ctx, query)
 		return reply.GetLimit(), err
 	case "none":
 		request.Limit = &pb.SetTenantLimitRequest_Unlimited{Unlimited: true}
@@ -56,9 +56,9 @@ func tenantLimit(ctx context.Context, s *cli.Servers, name, maxSize string) (*pb
 		}
 		request.Limit = &pb.SetTenantLimitRequest_MaxSizeBytes{MaxSizeBytes: int64(size)}
 	}
-	reply, err := cli.Call(ctx, s.Once, pb.NewTenantServiceClient, pb.TenantServiceClient.SetTenantLimit, request)
+	reply, err := pb.NewTenantServiceClient(s).SetTenantLimit(ctx, request)
 	if err != nil {
-		return nil, s.WrapUnknownOutcome(err, "it is unknown whether the limit was set; setting it again is safe")
+		return nil, s.WrapWriteError(err, "it is unknown whether the limit was set; setting it again is safe")
 	}
 	return reply.GetLimit(), nil
 }

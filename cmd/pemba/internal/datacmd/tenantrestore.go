@@ -42,21 +42,21 @@ OpenFGA clients reach it only if the tenant's name is a ULID.`,
 		Example: `  pemba tenant restore nightly.backup --tenant shop --as shop-old
   pemba tenant diff shop-old shop`,
 		Args: cli.ExactArgs(1),
-	}, env.WithClient(cli.Retrying, r.run))
+	}, cli.Retrying(r.run))
 	cmd.Flags().StringVar(&r.newName, "as", "", "`NAME` of the restored tenant (default: the old one, which must not exist any more)")
 	r.Add(cmd)
 	return cmd
 }
 
-func (r *tenantRestore) run(ctx context.Context, c *cli.Client, args []string) error {
+func (r *tenantRestore) run(ctx context.Context, s *cli.Servers, args []string) error {
 	source := cmp.Or(r.env.Tenant, authz.DefaultTenant)
 	target := cmp.Or(r.newName, source)
 	archive, err := r.Open(ctx, args[0])
 	if err != nil {
 		return err
 	}
-	result, err := migrate.FromArchive(ctx, c.Client, archive, source, target, &movePrinter{stdio: r.env.IO, client: c})
-	switch wrapped := c.WrapError(err); {
+	result, err := migrate.FromArchive(ctx, s.Client, archive, source, target, &movePrinter{stdio: r.env.IO, servers: s})
+	switch wrapped := s.WrapError(err); {
 	case errors.As(err, new(*migrate.StageError)):
 		return &cli.HintError{Err: wrapped, OnSignal: true, Hint: "repeat the command to continue, or give up with: " + deleteTenantCommand(target)}
 	case cli.CodeOf(wrapped) == codes.AlreadyExists && r.newName == "":

@@ -34,7 +34,7 @@ there, nothing is written. The command needs the scopes read and write.
 		Example: `  pemba tuple undo "$before" "$after" --dry-run
   pemba tuple undo "$before" "$after" --filter document:readme --only deleted --yes`,
 		Args: cli.ExactArgs(2),
-	}, env.WithClient(cli.Retrying, u.run))
+	}, cli.Retrying(u.run))
 	f := cmd.Flags()
 	f.StringVar(&u.filter, "filter", "", "only tuples that match this `FILTER`")
 	f.StringVar(&u.onlyKind, "only", "", "only one `KIND` of change: deleted, changed or added")
@@ -54,7 +54,7 @@ type undo struct {
 
 // run finds the changes between the two tokens in args, prints the plan, asks for confirmation, and
 // writes the reversals.
-func (u *undo) run(ctx context.Context, c *cli.Client, args []string) error {
+func (u *undo) run(ctx context.Context, s *cli.Servers, args []string) error {
 	kind, err := parseChangeKind(u.onlyKind)
 	if err := errors.Join(err, checkBatch(u.batch)); err != nil {
 		return err
@@ -63,16 +63,16 @@ func (u *undo) run(ctx context.Context, c *cli.Client, args []string) error {
 	if err != nil {
 		return err
 	}
-	changes, err := bulk.NewUndo(ctx, c.Client, bulk.UndoConfig{From: args[0], To: args[1], Filter: filter, Only: kind})
+	changes, err := bulk.NewUndo(ctx, s.Client, bulk.UndoConfig{From: args[0], To: args[1], Filter: filter, Only: kind})
 	if err != nil {
-		return c.WrapError(err)
+		return s.WrapError(err)
 	}
 	if err := u.printPlan(changes); err != nil || u.dryRun {
 		return err
 	}
 	plan, err := changes.Plan(ctx, bulk.Config{BatchSize: u.batch, AllowUnsafe: true})
 	if err != nil {
-		return wrapBatchError(c, err)
+		return wrapBatchError(s, err)
 	}
 	cli.WarnOfHazards(u.env.IO, plan.Hazards()...)
 	if plan.Len() > 0 && !u.yes {
@@ -82,7 +82,7 @@ func (u *undo) run(ctx context.Context, c *cli.Client, args []string) error {
 	}
 	result, err := plan.Write(ctx)
 	if err != nil {
-		err = wrapWriteError(c, err, client.Touch, result.Written)
+		err = wrapWriteError(s, err, client.Touch, result.Written)
 		if result.Written > 0 {
 			return &cli.HintError{Err: err, Hint: "repeat the command to continue", OnSignal: true}
 		}

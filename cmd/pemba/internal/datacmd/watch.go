@@ -2,13 +2,14 @@ package datacmd
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"fmt"
 
 	"github.com/spf13/cobra"
 
+	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
 func newTupleWatchCommand(env *cli.Env) *cobra.Command {
@@ -30,7 +31,7 @@ standard error. With --json, each revision is one line with its token.`,
   pemba tuple watch --from $(pemba tuple export --out all.tuples) --types doc,folder --json`,
 		Args: cli.ExactArgs(0),
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error { return w.run(ctx, s) })
-	cmd.Flags().StringVar(&w.startToken, "from", "", "start after the revision of this `TOKEN`")
+	cmd.Flags().StringVar(&w.from, "from", "", "start after the revision of this `TOKEN`")
 	cmd.Flags().StringSliceVar(&w.types, "types", nil, "only changes of objects of these `TYPES`, separated by commas")
 	cmd.Flags().StringVar(&w.filter, "filter", "", "only changes of tuples that match this `FILTER`, for example @user:eve")
 	cmd.Flags().BoolVar(&w.tokens, "tokens", false, "print the consistency token of each revision")
@@ -43,101 +44,66 @@ type watch struct {
 	types  []string
 	filter string
 	tokens bool
+	from   string
 
-	// startToken is the token after which the next stream begins. It starts as the value of --from.
-	startToken string
+	out *bufio.Writer
 
-	out           *bufio.Writer
-	filterMessage *pb.TupleFilter
-
-	// completeToken is the token up to which all changes have been printed, and printedToken is the
-	// last token that has appeared in the output.
-	completeToken, printedToken string
-
-	// changes and schemaChanged hold what has arrived of the current revision.
-	changes       []*pb.TupleChange
-	schemaChanged bool
+	// printedToken is the last token that has appeared in the output.
+	printedToken string
 }
 
 func (w *watch) run(ctx context.Context, s *cli.Servers) error {
-	filter, err := cli.OptionalFilter(w.filter)
+	filter, err := parseOptionalFilter(w.filter)
 	if err != nil {
 		return err
 	}
-	w.filterMessage = filter
 	w.out = bufio.NewWriter(w.env.Out)
-	stream := &cli.Stream[pb.TupleServiceClient, pb.WatchRequest, pb.WatchResponse]{
-		Client: pb.NewTupleServiceClient, Method: pb.TupleServiceClient.Watch,
-		NextRequest: w.request, Handle: w.handle,
-		IdleTimeout: max(s.Timeout, cli.WatchIdleTimeout), OnDisconnect: w.reportDisconnect, Retry: cli.RetryForever,
+	request := client.WatchRequest{From: w.from, Types: w.types, Filter: filter, Heartbeats: true, IdleTimeout: max(s.Timeout, cli.WatchIdleTimeout)}
+	request.OnDisconnect = func(err error) {
+		why := ""
+		if err != nil {
+			why = ": " + cli.FormatError(s.WrapError(err))
+		}
+		fmt.Fprintf(w.env.Err, "pemba: the watch was interrupted and resumes%s\n", why)
 	}
-	err = stream.Run(ctx, s)
-	return cli.ResumeFrom(w.completeToken, err)
-}
-
-// clearRevision forgets what has arrived of the current revision.
-func (w *watch) clearRevision() {
-	w.changes = w.changes[:0]
-	w.schemaChanged = false
-}
-
-func (w *watch) request() *pb.WatchRequest {
-	// The server sends an incomplete revision again.
-	w.clearRevision()
-	return &pb.WatchRequest{Tenant: w.env.Tenant, From: w.startToken, ObjectTypes: w.types, Filter: w.filterMessage}
-}
-
-func (w *watch) reportDisconnect(err error) {
-	why := ""
-	if err != nil {
-		why = ": " + cli.FormatError(err)
+	// All changes up to completeToken have been printed.
+	completeToken := ""
+	for revision, err := range s.Watch(ctx, request) {
+		if err == nil {
+			err = cmp.Or(w.print(revision), w.out.Flush())
+		}
+		if err != nil {
+			return cli.ResumeFrom(completeToken, s.WrapError(err))
+		}
+		completeToken = revision.Token
 	}
-	fmt.Fprintf(w.env.Err, "pemba: the watch was interrupted and resumes%s\n", why)
+	return nil
 }
 
-// handle collects the changes in one message. A message with a token completes the revision, which is
-// then printed.
-func (w *watch) handle(reply *pb.WatchResponse) error {
-	w.changes = append(w.changes, reply.GetChanges()...)
-	w.schemaChanged = w.schemaChanged || reply.GetSchemaChanged()
-	if reply.GetToken() == "" {
-		return nil
-	}
-	err := w.print(reply.GetToken())
-	w.clearRevision()
-	if err == nil {
-		err = w.out.Flush()
-	}
-	w.startToken = reply.GetToken()
-	w.completeToken = reply.GetToken()
-	return err
-}
-
-// print prints the current revision, which ends at token.
-func (w *watch) print(token string) error {
-	empty := len(w.changes) == 0 && !w.schemaChanged
-	if empty && token == w.printedToken {
+func (w *watch) print(r client.Revision) error {
+	empty := len(r.Changes) == 0 && !r.SchemaChanged
+	if empty && r.Token == w.printedToken {
 		return nil
 	}
 	if w.env.JSON {
-		w.printedToken = token
-		return cli.PrintJSON(w.out, jsonRevision(w.changes, w.schemaChanged, token))
+		w.printedToken = r.Token
+		return cli.PrintJSON(w.out, jsonRevision(r))
 	}
-	if w.schemaChanged {
+	if r.SchemaChanged {
 		_, _ = w.out.WriteString("schema changed\n")
 	}
-	for _, c := range w.changes {
+	for _, c := range r.Changes {
 		sign := "+ "
-		if c.GetOperation() == pb.TupleChange_OPERATION_DELETED {
+		if c.Deleted {
 			sign = "- "
 		}
 		_, _ = w.out.WriteString(sign)
-		_, _ = w.out.WriteString(cli.TupleFrom(c.GetTuple()).String())
+		_, _ = w.out.WriteString(c.Tuple.String())
 		_ = w.out.WriteByte('\n')
 	}
 	if w.tokens {
-		w.printedToken = token
-		_, _ = w.out.WriteString("token " + token + "\n")
+		w.printedToken = r.Token
+		_, _ = w.out.WriteString("token " + r.Token + "\n")
 	}
 	return nil
 }
@@ -155,11 +121,11 @@ type changeJSON struct {
 	Tuple     cli.TupleJSON `json:"tuple"`
 }
 
-func jsonRevision(changes []*pb.TupleChange, schema bool, token string) revisionJSON {
-	r := revisionJSON{Schema: schema, Token: token}
-	for _, c := range changes {
-		j := changeJSON{Operation: "touched", Tuple: cli.TupleToJSON(cli.TupleFrom(c.GetTuple()))}
-		if c.GetOperation() == pb.TupleChange_OPERATION_DELETED {
+func jsonRevision(revision client.Revision) revisionJSON {
+	r := revisionJSON{Schema: revision.SchemaChanged, Token: revision.Token}
+	for _, c := range revision.Changes {
+		j := changeJSON{Operation: "touched", Tuple: cli.TupleToJSON(c.Tuple)}
+		if c.Deleted {
 			j.Operation = "deleted"
 		}
 		r.Changes = append(r.Changes, j)

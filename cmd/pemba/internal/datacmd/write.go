@@ -60,7 +60,7 @@ func (o *writeOptions) config(stdio *cli.IO) bulk.Config {
 }
 
 // writeTuples applies the operation to the tuples that args name, and prints the result.
-func writeTuples(ctx context.Context, env *cli.Env, c *cli.Client, args []string, o writeOptions) error {
+func writeTuples(ctx context.Context, env *cli.Env, s *cli.Servers, args []string, o writeOptions) error {
 	if err := checkBatch(o.batch); err != nil {
 		return err
 	}
@@ -68,11 +68,11 @@ func writeTuples(ctx context.Context, env *cli.Env, c *cli.Client, args []string
 	if readsStdin && o.print && o.op != client.Replace {
 		// A program may wait for its tuples to be printed before it sends more.
 		fmt.Fprintln(env.Err, "warning: with --print, tuples are written in the order of the input; put those that take access away first")
-		plan, err := bulk.NewUnorderedPlan(c.Client, parseUpdates(expandArgs(args, cli.Lines(ctx, env.In)), o.op), o.config(env.IO))
+		plan, err := bulk.NewUnorderedPlan(s.Client, parseUpdates(expandArgs(args, cli.Lines(ctx, env.In)), o.op), o.config(env.IO))
 		if err != nil {
 			return err
 		}
-		return writePlan(ctx, env, c, plan, o)
+		return writePlan(ctx, env, s, plan, o)
 	}
 	// Planning reads the input more than once, so standard input has to be stored first.
 	var stdin inputs
@@ -84,23 +84,23 @@ func writeTuples(ctx context.Context, env *cli.Env, c *cli.Client, args []string
 		defer release()
 		stdin = cli.FileLines(ctx, data, "")
 	}
-	plan, err := bulk.NewPlan(ctx, c.Client, parseUpdates(expandArgs(args, stdin), o.op), o.config(env.IO))
+	plan, err := bulk.NewPlan(ctx, s.Client, parseUpdates(expandArgs(args, stdin), o.op), o.config(env.IO))
 	if errors.Is(err, bulk.ErrReplaceNotAtomic) {
 		return fmt.Errorf("--replace is one atomic write of up to %d different tuples and %d KiB; replace fewer relations at a time",
 			bulk.MaxBatchSize, bulk.MaxBatchBytes>>10)
 	}
 	if err != nil {
-		return wrapBatchError(c, err)
+		return wrapBatchError(s, err)
 	}
 	cli.WarnOfHazards(env.IO, plan.Hazards()...)
-	return writePlan(ctx, env, c, plan, o)
+	return writePlan(ctx, env, s, plan, o)
 }
 
 // writePlan writes the tuples of a plan and prints the result.
-func writePlan(ctx context.Context, env *cli.Env, c *cli.Client, plan *bulk.Plan, o writeOptions) error {
+func writePlan(ctx context.Context, env *cli.Env, s *cli.Servers, plan *bulk.Plan, o writeOptions) error {
 	result, err := plan.Write(ctx)
 	if err != nil {
-		return wrapWriteError(c, err, o.op, result.Written)
+		return wrapWriteError(s, err, o.op, result.Written)
 	}
 	switch expired := plan.Expired(); {
 	case expired == 1:

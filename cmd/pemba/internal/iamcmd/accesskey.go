@@ -28,8 +28,7 @@ func newAccessKeyListCommand(env *cli.Env) *cobra.Command {
 		Short: "List the static keys of a service account, by default of the caller",
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
 		return printRows(env.IO, "ID KEY_ID CREATED LAST_USED DESCRIPTION", func(token string) ([]*awspb.AccessKey, string, error) {
-			r, err := cli.Call(ctx, s.Once, newAccessKeys, awspb.AccessKeyServiceClient.List,
-				&awspb.ListAccessKeysRequest{ServiceAccountId: account, PageSize: pageSize, PageToken: token})
+			r, err := newAccessKeys(s).List(ctx, &awspb.ListAccessKeysRequest{ServiceAccountId: account, PageSize: pageSize, PageToken: token})
 			return r.GetAccessKeys(), r.GetNextPageToken(), err
 		}, func(k *awspb.AccessKey) []string {
 			return []string{k.GetId(), k.GetKeyId(), timeText(k.GetCreatedAt()), timeText(k.GetLastUsedAt()), k.GetDescription()}
@@ -42,7 +41,7 @@ func newAccessKeyListCommand(env *cli.Env) *cobra.Command {
 func newAccessKeyGetCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{textArg("ID")}, &cobra.Command{Use: "get", Short: "Print what is known about a static key"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
-			k, err := cli.Call(ctx, s.Once, newAccessKeys, awspb.AccessKeyServiceClient.Get, &awspb.GetAccessKeyRequest{AccessKeyId: args[0]})
+			k, err := newAccessKeys(s).Get(ctx, &awspb.GetAccessKeyRequest{AccessKeyId: args[0]})
 			if err != nil {
 				return err
 			}
@@ -125,7 +124,7 @@ service account, which requires the permission iam.serviceAccounts.createToken o
 		if lifetime != 0 {
 			r.Duration = durationpb.New(lifetime)
 		}
-		created, err := cli.Call(ctx, s.Retrying, awspb.NewTemporaryAccessKeyServiceClient, awspb.TemporaryAccessKeyServiceClient.CreateEphemeral, r)
+		created, err := awspb.NewTemporaryAccessKeyServiceClient(s.Retrying()).CreateEphemeral(ctx, r)
 		if err != nil {
 			return err
 		}

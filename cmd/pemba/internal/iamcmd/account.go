@@ -23,8 +23,7 @@ func newAccountListCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{folderArg}, &cobra.Command{Use: "list", Short: "List the service accounts of a folder"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			return printRows(env.IO, "ID NAME STATUS DESCRIPTION", func(token string) ([]*iampb.ServiceAccount, string, error) {
-				r, err := cli.Call(ctx, s.Once, newAccounts, iampb.ServiceAccountServiceClient.List,
-					&iampb.ListServiceAccountsRequest{FolderId: args[0], PageSize: pageSize, PageToken: token})
+				r, err := newAccounts(s).List(ctx, &iampb.ListServiceAccountsRequest{FolderId: args[0], PageSize: pageSize, PageToken: token})
 				return r.GetServiceAccounts(), r.GetNextPageToken(), err
 			}, func(m *iampb.ServiceAccount) []string {
 				return []string{m.GetId(), m.GetName(), accountStatus(m), m.GetDescription()}
@@ -37,7 +36,7 @@ func accountStatus(m *iampb.ServiceAccount) string { return strings.ToLower(m.Ge
 func newAccountGetCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{accountArg}, &cobra.Command{Use: "get", Short: "Print a service account"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
-			m, err := cli.Call(ctx, s.Once, newAccounts, iampb.ServiceAccountServiceClient.Get, &iampb.GetServiceAccountRequest{ServiceAccountId: args[0]})
+			m, err := newAccounts(s).Get(ctx, &iampb.GetServiceAccountRequest{ServiceAccountId: args[0]})
 			if err != nil {
 				return err
 			}

@@ -27,8 +27,7 @@ func newAPIKeyListCommand(env *cli.Env) *cobra.Command {
 		Short: "List the API keys of a service account, by default of the caller",
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
 		return printRows(env.IO, "ID SECRET SCOPES LAST-USED DESCRIPTION", func(token string) ([]*iampb.ApiKey, string, error) {
-			r, err := cli.Call(ctx, s.Once, newAPIKeys, iampb.ApiKeyServiceClient.List,
-				&iampb.ListApiKeysRequest{ServiceAccountId: account, PageSize: pageSize, PageToken: token})
+			r, err := newAPIKeys(s).List(ctx, &iampb.ListApiKeysRequest{ServiceAccountId: account, PageSize: pageSize, PageToken: token})
 			return r.GetApiKeys(), r.GetNextPageToken(), err
 		}, func(k *iampb.ApiKey) []string {
 			return []string{k.GetId(), k.GetMaskedSecret(), scopesText(k), cmp.Or(timeText(k.GetLastUsedAt()), "never"), k.GetDescription()}
@@ -51,7 +50,7 @@ func apiKeyFields(k *iampb.ApiKey) []string {
 func newAPIKeyGetCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{textArg("ID")}, &cobra.Command{Use: "get", Short: "Print an API key without its secret"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
-			k, err := cli.Call(ctx, s.Once, newAPIKeys, iampb.ApiKeyServiceClient.Get, &iampb.GetApiKeyRequest{ApiKeyId: args[0]})
+			k, err := newAPIKeys(s).Get(ctx, &iampb.GetApiKeyRequest{ApiKeyId: args[0]})
 			if err != nil {
 				return err
 			}
@@ -131,7 +130,7 @@ func newAPIKeyScopesCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, nil, &cobra.Command{Use: "scopes", Short: "List the scopes that API keys can have"},
 		func(ctx context.Context, s *cli.Servers, _ []string) error {
 			return printRows(env.IO, "SCOPE", func(token string) ([]*wrapperspb.StringValue, string, error) {
-				r, err := cli.Call(ctx, s.Once, newAPIKeys, iampb.ApiKeyServiceClient.ListScopes, &iampb.ListApiKeyScopesRequest{PageSize: pageSize, PageToken: token})
+				r, err := newAPIKeys(s).ListScopes(ctx, &iampb.ListApiKeyScopesRequest{PageSize: pageSize, PageToken: token})
 				var page []*wrapperspb.StringValue
 				for _, scope := range r.GetScopes() {
 					page = append(page, wrapperspb.String(scope))

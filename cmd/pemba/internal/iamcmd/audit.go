@@ -40,7 +40,7 @@ have the permission audit-trails.events.list, for example with the role auditor.
 		missing := ""
 		err := printRows(env.IO, "TIME EVENT STATUS BY RESOURCE", func(token string) ([]*iamv1.AuditEvent, string, error) {
 			request.PageToken = token
-			r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListAuditEvents, request)
+			r, err := newAdmin(s).ListAuditEvents(ctx, request)
 			if len(r.GetMissingMembers()) > 0 {
 				missing = strings.Join(r.GetMissingMembers(), ", ")
 			}

@@ -65,7 +65,7 @@ func (o *authorizeOptions) run(ctx context.Context, stdio *cli.IO, s *cli.Server
 	if err := o.complete(r, args); err != nil {
 		return err
 	}
-	reply, err := cli.Call(ctx, s.Once, iamv1.NewAccessServiceClient, iamv1.AccessServiceClient.Authorize, r)
+	reply, err := iamv1.NewAccessServiceClient(s).Authorize(ctx, r)
 	if err != nil {
 		return err
 	}
@@ -214,7 +214,7 @@ server requires keys, the command needs one, like "pemba check".`,
 			request.IamToken = ""
 			request.ApiKey = token
 		}
-		r, err := cli.Call(ctx, s.Once, iamv1.NewAccessServiceClient, iamv1.AccessServiceClient.Authenticate, request)
+		r, err := iamv1.NewAccessServiceClient(s).Authenticate(ctx, request)
 		if err != nil {
 			return err
 		}

@@ -38,8 +38,7 @@ shows them.`,
 			return err
 		}
 		return printRows(env.IO, "", func(token string) ([]*iamv1.AccessBinding, string, error) {
-			r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListAccessBindings,
-				&iamv1.ListAccessBindingsRequest{Resource: resource, PageSize: pageSize, PageToken: token})
+			r, err := newAdmin(s).ListAccessBindings(ctx, &iamv1.ListAccessBindingsRequest{Resource: resource, PageSize: pageSize, PageToken: token})
 			return r.GetAccessBindings(), r.GetNextPageToken(), err
 		}, func(b *iamv1.AccessBinding) []string { return []string{b.GetRoleId(), holderText(b)} })
 	})

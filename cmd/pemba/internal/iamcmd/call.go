@@ -31,9 +31,9 @@ const pageSize = 1000
 func callMutation[C, Q, R any](ctx context.Context, s *cli.Servers, action string, client func(grpc.ClientConnInterface) C,
 	method func(C, context.Context, *Q, ...grpc.CallOption) (*R, error), request *Q) (*R, error) {
 	ctx = metadata.AppendToOutgoingContext(ctx, "idempotency-key", uuid.NewString())
-	reply, err := cli.Call(ctx, s.Retrying, client, method, request)
+	reply, err := method(client(s.Retrying()), ctx, request)
 	if err != nil {
-		return nil, s.WrapUnknownOutcome(err, action+": the outcome is unknown; check the current state before you try again")
+		return nil, s.WrapWriteError(err, action+": the outcome is unknown; check the current state before you try again")
 	}
 	return reply, nil
 }
@@ -47,7 +47,7 @@ func callOperation[C, Q any](ctx context.Context, s *cli.Servers, action string,
 		return nil, err
 	}
 	if failed := op.GetError(); failed != nil {
-		return nil, fmt.Errorf("operation %s failed: %w", op.GetId(), s.WrapError(status.ErrorProto(failed)))
+		return nil, fmt.Errorf("operation %s failed: %w", op.GetId(), &cli.RemoteError{Addr: s.PreferredAddr(), Status: status.FromProto(failed)})
 	}
 	return op, nil
 }

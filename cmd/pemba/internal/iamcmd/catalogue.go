@@ -28,7 +28,7 @@ To add your own service to it, use "pemba iam apply".`,
 
 // readCatalogue returns the source text of the cluster's catalogue.
 func readCatalogue(ctx context.Context, s *cli.Servers) ([]byte, error) {
-	r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.GetCatalogue, &iamv1.GetCatalogueRequest{})
+	r, err := newAdmin(s).GetCatalogue(ctx, &iamv1.GetCatalogueRequest{})
 	return r.GetSource(), err
 }
 

@@ -21,8 +21,7 @@ func newCloudListCommand(env *cli.Env) *cobra.Command {
 	cmd := authenticatedCommand(env, nil, &cobra.Command{Use: "list", Short: "List the clouds that the caller may view"},
 		func(ctx context.Context, s *cli.Servers, _ []string) error {
 			return printRows(env.IO, "ID NAME ORGANIZATION LABELS", func(token string) ([]*rmpb.Cloud, string, error) {
-				r, err := cli.Call(ctx, s.Once, newClouds, rmpb.CloudServiceClient.List,
-					&rmpb.ListCloudsRequest{OrganizationId: organization, PageSize: pageSize, PageToken: token})
+				r, err := newClouds(s).List(ctx, &rmpb.ListCloudsRequest{OrganizationId: organization, PageSize: pageSize, PageToken: token})
 				return r.GetClouds(), r.GetNextPageToken(), err
 			}, func(c *rmpb.Cloud) []string {
 				return []string{c.GetId(), c.GetName(), c.GetOrganizationId(), labelsText(c.GetLabels())}
@@ -35,7 +34,7 @@ func newCloudListCommand(env *cli.Env) *cobra.Command {
 func newCloudGetCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{cloudArg}, &cobra.Command{Use: "get", Short: "Print a cloud"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
-			c, err := cli.Call(ctx, s.Once, newClouds, rmpb.CloudServiceClient.Get, &rmpb.GetCloudRequest{CloudId: args[0]})
+			c, err := newClouds(s).Get(ctx, &rmpb.GetCloudRequest{CloudId: args[0]})
 			if err != nil {
 				return err
 			}

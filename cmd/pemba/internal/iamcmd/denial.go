@@ -42,7 +42,7 @@ func runWhyLine(ctx context.Context, stdio *cli.IO, s *cli.Servers, text string)
 	if err != nil {
 		return fmt.Errorf("--line: %w", err)
 	}
-	reply, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.Why, request)
+	reply, err := newAdmin(s).Why(ctx, request)
 	if failover.Reason(err) == apierr.TokenTooOld {
 		return &cli.HintError{
 			Err: fmt.Errorf("the decision of %s is beyond the history retention (--history-retention), so it cannot be explained", line.Time.Format(time.RFC3339)),

@@ -18,7 +18,7 @@ func newWhoamiCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, nil, &cobra.Command{
 		Use: "whoami", Short: "Print who you are, and the organizations in which you have roles",
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
-		r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.GetCaller, &iamv1.GetCallerRequest{})
+		r, err := newAdmin(s).GetCaller(ctx, &iamv1.GetCallerRequest{})
 		if err != nil {
 			return err
 		}
@@ -60,7 +60,7 @@ func printPermissions(ctx context.Context, env *cli.Env, s *cli.Servers, resourc
 	request := &iamv1.ListCallerPermissionsRequest{Resource: resource, Prefix: prefix, PageSize: pageSize}
 	all := &iamv1.ListCallerPermissionsResponse{}
 	for {
-		r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListCallerPermissions, request)
+		r, err := newAdmin(s).ListCallerPermissions(ctx, request)
 		if err != nil {
 			return err
 		}
@@ -90,7 +90,7 @@ something in it. "pemba iam whoami" prints your organizations.`,
 		Example: "  pemba iam search acme ann",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		return printRows(env.IO, "SUBJECT NAME IN EMAIL", func(token string) ([]*iamv1.NamedSubject, string, error) {
-			r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.SearchSubjects,
+			r, err := newAdmin(s).SearchSubjects(ctx,
 				&iamv1.SearchSubjectsRequest{OrganizationId: args[0], Query: strings.Join(args[1:], ""), PageSize: pageSize, PageToken: token})
 			return r.GetSubjects(), r.GetNextPageToken(), err
 		}, func(n *iamv1.NamedSubject) []string {

@@ -21,7 +21,7 @@ func newFederatedCredentialListCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{accountArg}, &cobra.Command{Use: "list", Short: "List the federated credentials of a service account"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			return printRows(env.IO, "ID FEDERATION SUBJECT", func(token string) ([]*workloadpb.FederatedCredential, string, error) {
-				r, err := cli.Call(ctx, s.Once, newFederatedCredentials, workloadpb.FederatedCredentialServiceClient.List,
+				r, err := newFederatedCredentials(s).List(ctx,
 					&workloadpb.ListFederatedCredentialsRequest{ServiceAccountId: args[0], PageSize: pageSize, PageToken: token})
 				return r.GetFederatedCredentials(), r.GetNextPageToken(), err
 			}, func(k *workloadpb.FederatedCredential) []string {
@@ -33,8 +33,7 @@ func newFederatedCredentialListCommand(env *cli.Env) *cobra.Command {
 func newFederatedCredentialGetCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{textArg("ID")}, &cobra.Command{Use: "get", Short: "Print a federated credential"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
-			k, err := cli.Call(ctx, s.Once, newFederatedCredentials, workloadpb.FederatedCredentialServiceClient.Get,
-				&workloadpb.GetFederatedCredentialRequest{FederatedCredentialId: args[0]})
+			k, err := newFederatedCredentials(s).Get(ctx, &workloadpb.GetFederatedCredentialRequest{FederatedCredentialId: args[0]})
 			if err != nil {
 				return err
 			}

@@ -30,8 +30,7 @@ func newFederationListCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{organizationArg}, &cobra.Command{Use: "list", Short: "List the federations of an organization"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			return printRows(env.IO, "ID NAME DESCRIPTION", func(token string) ([]*samlpb.Federation, string, error) {
-				r, err := cli.Call(ctx, s.Once, newFederations, samlpb.FederationServiceClient.List,
-					&samlpb.ListFederationsRequest{OrganizationId: args[0], PageSize: pageSize, PageToken: token})
+				r, err := newFederations(s).List(ctx, &samlpb.ListFederationsRequest{OrganizationId: args[0], PageSize: pageSize, PageToken: token})
 				return r.GetFederations(), r.GetNextPageToken(), err
 			}, func(f *samlpb.Federation) []string { return []string{f.GetId(), f.GetName(), f.GetDescription()} })
 		})
@@ -42,7 +41,7 @@ func newFederationGetCommand(env *cli.Env) *cobra.Command {
 		Use:   "get",
 		Short: "Print a federation; \"pemba iam provider get\" shows how its users sign in",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		f, err := cli.Call(ctx, s.Once, newFederations, samlpb.FederationServiceClient.Get, &samlpb.GetFederationRequest{FederationId: args[0]})
+		f, err := newFederations(s).Get(ctx, &samlpb.GetFederationRequest{FederationId: args[0]})
 		if err != nil {
 			return err
 		}
@@ -150,7 +149,7 @@ func newFederationUsersCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{federationArg}, &cobra.Command{Use: "users", Short: "List the users of a federation"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			return printRows(env.IO, "ID NAME", func(token string) ([]*ompb.UserAccount, string, error) {
-				r, err := cli.Call(ctx, s.Once, newFederations, samlpb.FederationServiceClient.ListUserAccounts,
+				r, err := newFederations(s).ListUserAccounts(ctx,
 					&samlpb.ListFederatedUserAccountsRequest{FederationId: args[0], PageSize: pageSize, PageToken: token})
 				return r.GetUserAccounts(), r.GetNextPageToken(), err
 			}, userCells)

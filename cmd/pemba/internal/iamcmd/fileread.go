@@ -93,7 +93,7 @@ func (f fileServer) Children(ctx context.Context, n *iamfile.Node, k *iamfile.Ki
 	switch k {
 	case iamfile.Organization:
 		return fetchNodes(func(token string) ([]*ompb.Organization, string, error) {
-			r, err := cli.Call(ctx, f.Once, newOrganizations, ompb.OrganizationServiceClient.List, &ompb.ListOrganizationsRequest{PageSize: pageSize, PageToken: token})
+			r, err := newOrganizations(f).List(ctx, &ompb.ListOrganizationsRequest{PageSize: pageSize, PageToken: token})
 			return r.GetOrganizations(), r.GetNextPageToken(), err
 		}, func(m *ompb.Organization) *iamfile.Node {
 			out := nodeOf(m)
@@ -104,7 +104,7 @@ func (f fileServer) Children(ctx context.Context, n *iamfile.Node, k *iamfile.Ki
 		return f.clouds(ctx, n.ID)
 	case iamfile.Folder:
 		return fetchNodes(func(token string) ([]*rmpb.Folder, string, error) {
-			r, err := cli.Call(ctx, f.Once, newFolders, rmpb.FolderServiceClient.List, &rmpb.ListFoldersRequest{CloudId: n.ID, PageSize: pageSize, PageToken: token})
+			r, err := newFolders(f).List(ctx, &rmpb.ListFoldersRequest{CloudId: n.ID, PageSize: pageSize, PageToken: token})
 			return r.GetFolders(), r.GetNextPageToken(), err
 		}, func(m *rmpb.Folder) *iamfile.Node {
 			out := nodeOf(m)
@@ -113,8 +113,7 @@ func (f fileServer) Children(ctx context.Context, n *iamfile.Node, k *iamfile.Ki
 		})
 	case iamfile.Account:
 		return fetchNodes(func(token string) ([]*iampb.ServiceAccount, string, error) {
-			r, err := cli.Call(ctx, f.Once, newAccounts, iampb.ServiceAccountServiceClient.List,
-				&iampb.ListServiceAccountsRequest{FolderId: n.ID, PageSize: pageSize, PageToken: token})
+			r, err := newAccounts(f).List(ctx, &iampb.ListServiceAccountsRequest{FolderId: n.ID, PageSize: pageSize, PageToken: token})
 			return r.GetServiceAccounts(), r.GetNextPageToken(), err
 		}, func(m *iampb.ServiceAccount) *iamfile.Node {
 			out := nodeOf(m)
@@ -123,8 +122,7 @@ func (f fileServer) Children(ctx context.Context, n *iamfile.Node, k *iamfile.Ki
 		})
 	case iamfile.WorkloadFederation:
 		return fetchNodes(func(token string) ([]*oidcpb.Federation, string, error) {
-			r, err := cli.Call(ctx, f.Once, newWorkloadFederations, oidcpb.FederationServiceClient.List,
-				&oidcpb.ListFederationsRequest{FolderId: n.ID, PageSize: pageSize, PageToken: token})
+			r, err := newWorkloadFederations(f).List(ctx, &oidcpb.ListFederationsRequest{FolderId: n.ID, PageSize: pageSize, PageToken: token})
 			return r.GetFederations(), r.GetNextPageToken(), err
 		}, func(m *oidcpb.Federation) *iamfile.Node {
 			out := nodeOf(m)
@@ -144,21 +142,19 @@ func (f fileServer) subjectsAndRoles(ctx context.Context, id string, k *iamfile.
 	switch k {
 	case iamfile.Group:
 		return fetchNodes(func(token string) ([]*ompb.Group, string, error) {
-			r, err := cli.Call(ctx, f.Once, newGroups, ompb.GroupServiceClient.List, &ompb.ListGroupsRequest{OrganizationId: id, PageSize: pageSize, PageToken: token})
+			r, err := newGroups(f).List(ctx, &ompb.ListGroupsRequest{OrganizationId: id, PageSize: pageSize, PageToken: token})
 			return r.GetGroups(), r.GetNextPageToken(), err
 		}, func(m *ompb.Group) *iamfile.Node { return nodeOf(m) })
 	case iamfile.Role:
 		return fetchNodes(func(token string) ([]*iamv1.Role, string, error) {
-			r, err := cli.Call(ctx, f.Once, newAdmin, iamv1.AdminServiceClient.ListRoles,
-				&iamv1.ListRolesRequest{OrganizationId: id, PageSize: pageSize, PageToken: token})
+			r, err := newAdmin(f).ListRoles(ctx, &iamv1.ListRolesRequest{OrganizationId: id, PageSize: pageSize, PageToken: token})
 			return r.GetRoles(), r.GetNextPageToken(), err
 		}, func(m *iamv1.Role) *iamfile.Node {
 			return &iamfile.Node{ID: m.GetId(), Name: m.GetName(), Current: iamfile.Fields{"description": m.GetDescription()}}
 		})
 	case iamfile.User:
 		return fetchNodes(func(token string) ([]*iamv1.User, string, error) {
-			r, err := cli.Call(ctx, f.Once, newAdmin, iamv1.AdminServiceClient.ListUsers,
-				&iamv1.ListUsersRequest{OrganizationId: id, PageSize: pageSize, PageToken: token})
+			r, err := newAdmin(f).ListUsers(ctx, &iamv1.ListUsersRequest{OrganizationId: id, PageSize: pageSize, PageToken: token})
 			return r.GetUsers(), r.GetNextPageToken(), err
 		}, func(m *iamv1.User) *iamfile.Node {
 			if m.GetType() != string(iam.UserAccount) {
@@ -169,8 +165,7 @@ func (f fileServer) subjectsAndRoles(ctx context.Context, id string, k *iamfile.
 		})
 	case iamfile.Federation:
 		return fetchNodes(func(token string) ([]*samlpb.Federation, string, error) {
-			r, err := cli.Call(ctx, f.Once, newFederations, samlpb.FederationServiceClient.List,
-				&samlpb.ListFederationsRequest{OrganizationId: id, PageSize: pageSize, PageToken: token})
+			r, err := newFederations(f).List(ctx, &samlpb.ListFederationsRequest{OrganizationId: id, PageSize: pageSize, PageToken: token})
 			return r.GetFederations(), r.GetNextPageToken(), err
 		}, func(m *samlpb.Federation) *iamfile.Node {
 			out := nodeOf(m)
@@ -181,8 +176,7 @@ func (f fileServer) subjectsAndRoles(ctx context.Context, id string, k *iamfile.
 		})
 	case iamfile.FederatedUser:
 		return fetchNodes(func(token string) ([]*ompb.UserAccount, string, error) {
-			r, err := cli.Call(ctx, f.Once, newFederations, samlpb.FederationServiceClient.ListUserAccounts,
-				&samlpb.ListFederatedUserAccountsRequest{FederationId: id, PageSize: pageSize, PageToken: token})
+			r, err := newFederations(f).ListUserAccounts(ctx, &samlpb.ListFederatedUserAccountsRequest{FederationId: id, PageSize: pageSize, PageToken: token})
 			return r.GetUserAccounts(), r.GetNextPageToken(), err
 		}, func(m *ompb.UserAccount) *iamfile.Node {
 			return &iamfile.Node{ID: m.GetId(), Name: m.GetSamlUserAccount().GetNameId()}
@@ -195,8 +189,7 @@ func (f fileServer) subjectsAndRoles(ctx context.Context, id string, k *iamfile.
 // clouds looks for one among the cloud's operations.
 func (f fileServer) clouds(ctx context.Context, organization string) ([]*iamfile.Node, error) {
 	all, err := fetchNodes(func(token string) ([]*rmpb.Cloud, string, error) {
-		r, err := cli.Call(ctx, f.Once, newClouds, rmpb.CloudServiceClient.List,
-			&rmpb.ListCloudsRequest{OrganizationId: organization, PageSize: pageSize, PageToken: token})
+		r, err := newClouds(f).List(ctx, &rmpb.ListCloudsRequest{OrganizationId: organization, PageSize: pageSize, PageToken: token})
 		return r.GetClouds(), r.GetNextPageToken(), err
 	}, func(m *rmpb.Cloud) *iamfile.Node { return nodeOf(m) })
 	for _, n := range all {
@@ -235,11 +228,11 @@ func (f fileServer) Complete(ctx context.Context, n *iamfile.Node) error {
 		}
 		return missingPermission(err)
 	case iamfile.Role:
-		r, err := cli.Call(ctx, f.Once, newAdmin, iamv1.AdminServiceClient.GetRole, &iamv1.GetRoleRequest{RoleId: n.ID})
+		r, err := newAdmin(f).GetRole(ctx, &iamv1.GetRoleRequest{RoleId: n.ID})
 		n.Current["permissions"] = r.GetRole().GetPermissions()
 		return missingPermission(err)
 	case iamfile.Federation:
-		r, err := cli.Call(ctx, f.Once, newAdmin, iamv1.AdminServiceClient.GetIdentityProvider, &iamv1.GetIdentityProviderRequest{FederationId: n.ID})
+		r, err := newAdmin(f).GetIdentityProvider(ctx, &iamv1.GetIdentityProviderRequest{FederationId: n.ID})
 		p := r.GetIdentityProvider()
 		n.Current["issuer"] = p.GetIssuer()
 		n.Current["client_ids"] = p.GetClientIds()
@@ -259,8 +252,7 @@ func (f fileServer) Complete(ctx context.Context, n *iamfile.Node) error {
 // Members implements iamfile.Server.
 func (f fileServer) Members(ctx context.Context, group *iamfile.Node) ([]iam.Subject, error) {
 	all, err := allPages(func(token string) ([]*ompb.GroupMember, string, error) {
-		r, err := cli.Call(ctx, f.Once, newGroups, ompb.GroupServiceClient.ListMembers,
-			&ompb.ListGroupMembersRequest{GroupId: group.ID, PageSize: pageSize, PageToken: token})
+		r, err := newGroups(f).ListMembers(ctx, &ompb.ListGroupMembersRequest{GroupId: group.ID, PageSize: pageSize, PageToken: token})
 		return r.GetMembers(), r.GetNextPageToken(), err
 	})
 	var out []iam.Subject
@@ -273,7 +265,7 @@ func (f fileServer) Members(ctx context.Context, group *iamfile.Node) ([]iam.Sub
 // Credentials implements iamfile.Server.
 func (f fileServer) Credentials(ctx context.Context, account *iamfile.Node) ([]*iamfile.Credential, error) {
 	all, err := allPages(func(token string) ([]*workloadpb.FederatedCredential, string, error) {
-		r, err := cli.Call(ctx, f.Once, newFederatedCredentials, workloadpb.FederatedCredentialServiceClient.List,
+		r, err := newFederatedCredentials(f).List(ctx,
 			&workloadpb.ListFederatedCredentialsRequest{ServiceAccountId: account.ID, PageSize: pageSize, PageToken: token})
 		return r.GetFederatedCredentials(), r.GetNextPageToken(), err
 	})
@@ -291,7 +283,7 @@ func resourceOfNode(n *iamfile.Node) *iamv1.Resource {
 // Bindings implements iamfile.Server.
 func (f fileServer) Bindings(ctx context.Context, node *iamfile.Node) ([]iam.Binding, error) {
 	all, err := allPages(func(token string) ([]*iamv1.AccessBinding, string, error) {
-		r, err := cli.Call(ctx, f.Once, newAdmin, iamv1.AdminServiceClient.ListAccessBindings,
+		r, err := newAdmin(f).ListAccessBindings(ctx,
 			&iamv1.ListAccessBindingsRequest{Resource: resourceOfNode(node), IncludeExpired: f.includeExpired, PageSize: pageSize, PageToken: token})
 		return r.GetAccessBindings(), r.GetNextPageToken(), err
 	})
@@ -307,12 +299,12 @@ func (f fileServer) Bindings(ctx context.Context, node *iamfile.Node) ([]iam.Bin
 func (f fileServer) Allows(ctx context.Context, name string, node *iamfile.Node) (bool, error) {
 	if name == iamfile.Operator {
 		// Only operators may list registrars, so this harmless request shows whether the caller is one.
-		_, err := cli.Call(ctx, f.Once, newAdmin, iamv1.AdminServiceClient.ListRegistrars, &iamv1.ListRegistrarsRequest{})
+		_, err := newAdmin(f).ListRegistrars(ctx, &iamv1.ListRegistrarsRequest{})
 		if cli.CodeOf(err) == codes.PermissionDenied {
 			return false, nil
 		}
 		return err == nil, err
 	}
-	r, err := cli.Call(ctx, f.Once, newAdmin, iamv1.AdminServiceClient.Why, &iamv1.WhyRequest{Permission: name, Resource: resourceOfNode(node)})
+	r, err := newAdmin(f).Why(ctx, &iamv1.WhyRequest{Permission: name, Resource: resourceOfNode(node)})
 	return r.GetAllowed(), err
 }

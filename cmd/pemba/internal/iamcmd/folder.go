@@ -23,8 +23,7 @@ func newFolderListCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{cloudArg}, &cobra.Command{Use: "list", Short: "List the folders of a cloud"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			return printRows(env.IO, "ID NAME STATUS LABELS", func(token string) ([]*rmpb.Folder, string, error) {
-				r, err := cli.Call(ctx, s.Once, newFolders, rmpb.FolderServiceClient.List,
-					&rmpb.ListFoldersRequest{CloudId: args[0], PageSize: pageSize, PageToken: token})
+				r, err := newFolders(s).List(ctx, &rmpb.ListFoldersRequest{CloudId: args[0], PageSize: pageSize, PageToken: token})
 				return r.GetFolders(), r.GetNextPageToken(), err
 			}, func(f *rmpb.Folder) []string {
 				return []string{f.GetId(), f.GetName(), folderStatus(f), labelsText(f.GetLabels())}
@@ -39,7 +38,7 @@ func folderStatus(f *rmpb.Folder) string {
 func newFolderGetCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{folderArg}, &cobra.Command{Use: "get", Short: "Print a folder"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
-			f, err := cli.Call(ctx, s.Once, newFolders, rmpb.FolderServiceClient.Get, &rmpb.GetFolderRequest{FolderId: args[0]})
+			f, err := newFolders(s).Get(ctx, &rmpb.GetFolderRequest{FolderId: args[0]})
 			if err != nil {
 				return err
 			}

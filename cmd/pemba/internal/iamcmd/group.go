@@ -25,8 +25,7 @@ func newGroupListCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{organizationArg}, &cobra.Command{Use: "list", Short: "List the groups of an organization"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			return printRows(env.IO, "ID NAME DESCRIPTION", func(token string) ([]*ompb.Group, string, error) {
-				r, err := cli.Call(ctx, s.Once, newGroups, ompb.GroupServiceClient.List,
-					&ompb.ListGroupsRequest{OrganizationId: args[0], PageSize: pageSize, PageToken: token})
+				r, err := newGroups(s).List(ctx, &ompb.ListGroupsRequest{OrganizationId: args[0], PageSize: pageSize, PageToken: token})
 				return r.GetGroups(), r.GetNextPageToken(), err
 			}, func(g *ompb.Group) []string { return []string{g.GetId(), g.GetName(), g.GetDescription()} })
 		})
@@ -35,7 +34,7 @@ func newGroupListCommand(env *cli.Env) *cobra.Command {
 func newGroupGetCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{groupArg}, &cobra.Command{Use: "get", Short: "Print a group"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
-			g, err := cli.Call(ctx, s.Once, newGroups, ompb.GroupServiceClient.Get, &ompb.GetGroupRequest{GroupId: args[0]})
+			g, err := newGroups(s).Get(ctx, &ompb.GetGroupRequest{GroupId: args[0]})
 			if err != nil {
 				return err
 			}
@@ -89,8 +88,7 @@ func newGroupMembersCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{groupArg}, &cobra.Command{Use: "members", Short: "Print the members of a group, one per line"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			return printRows(env.IO, "", func(token string) ([]*ompb.GroupMember, string, error) {
-				r, err := cli.Call(ctx, s.Once, newGroups, ompb.GroupServiceClient.ListMembers,
-					&ompb.ListGroupMembersRequest{GroupId: args[0], PageSize: pageSize, PageToken: token})
+				r, err := newGroups(s).ListMembers(ctx, &ompb.ListGroupMembersRequest{GroupId: args[0], PageSize: pageSize, PageToken: token})
 				return r.GetMembers(), r.GetNextPageToken(), err
 			}, func(m *ompb.GroupMember) []string { return []string{m.GetSubjectType() + ":" + m.GetSubjectId()} })
 		})

@@ -28,7 +28,7 @@ func newGroupMappingCommand(env *cli.Env) *cobra.Command {
 
 // groupMappingOf returns the group mapping of a federation, or nil if it has none.
 func groupMappingOf(ctx context.Context, s *cli.Servers, federation string) (*ompb.GroupMapping, error) {
-	r, err := cli.Call(ctx, s.Once, newGroupMappings, ompb.GroupMappingServiceClient.Get, &ompb.GetGroupMappingRequest{FederationId: federation})
+	r, err := newGroupMappings(s).Get(ctx, &ompb.GetGroupMappingRequest{FederationId: federation})
 	if failover.Reason(err) == apierr.NoGroupMapping {
 		return nil, nil
 	}
@@ -39,8 +39,7 @@ func groupMappingOf(ctx context.Context, s *cli.Servers, federation string) (*om
 // federation without a mapping has an empty list.
 func groupMappingItems(ctx context.Context, s *cli.Servers, federation string) func(token string) ([]*ompb.GroupMappingItem, string, error) {
 	return func(token string) ([]*ompb.GroupMappingItem, string, error) {
-		r, err := cli.Call(ctx, s.Once, newGroupMappings, ompb.GroupMappingServiceClient.ListItems,
-			&ompb.ListGroupMappingItemsRequest{FederationId: federation, PageSize: pageSize, PageToken: token})
+		r, err := newGroupMappings(s).ListItems(ctx, &ompb.ListGroupMappingItemsRequest{FederationId: federation, PageSize: pageSize, PageToken: token})
 		if failover.Reason(err) == apierr.NoGroupMapping {
 			return nil, "", nil
 		}

@@ -125,8 +125,7 @@ func exchangeKey(ctx context.Context, s *cli.Servers, file string) (*iampb.Creat
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", file, err)
 		}
-		return cli.Call(ctx, s.Retrying, newTokens, iampb.IamTokenServiceClient.Create,
-			&iampb.CreateIamTokenRequest{Identity: &iampb.CreateIamTokenRequest_Jwt{Jwt: jwt}})
+		return newTokens(s.Retrying()).Create(ctx, &iampb.CreateIamTokenRequest{Identity: &iampb.CreateIamTokenRequest_Jwt{Jwt: jwt}})
 	}
 	reply, err := exchange()
 	if clock.Adjust(err) {

@@ -75,9 +75,9 @@ If the server requires keys, the command needs one: $PEMBA_KEY_FILE or $PEMBA_KE
 }
 
 func runInit(ctx context.Context, stdio *cli.IO, s *cli.Servers, file string, bits int, r *iamv1.InitializeRequest) error {
-	return createOwner(stdio, s, file, bits, func(publicKey string) (createdOwner, error) {
+	return createOwner(stdio, file, bits, func(publicKey string) (createdOwner, error) {
 		r.PublicKey = publicKey
-		return cli.Call(ctx, s.Retrying, iamv1.NewSetupServiceClient, iamv1.SetupServiceClient.Initialize, r)
+		return iamv1.NewSetupServiceClient(s.Retrying()).Initialize(ctx, r)
 	})
 }
 
@@ -94,7 +94,7 @@ type createdOwner interface {
 // createOwner generates a key in a new file, calls create to make an organization whose owner has that
 // key, and prints the new IDs. If an earlier run has left an incomplete key file, it reuses that key.
 // So create must be safe to repeat with the same key.
-func createOwner(stdio *cli.IO, s *cli.Servers, file string, bits int, create func(publicKey string) (createdOwner, error)) error {
+func createOwner(stdio *cli.IO, file string, bits int, create func(publicKey string) (createdOwner, error)) error {
 	f := readIncompleteKeyFile(file)
 	if f == nil {
 		var err error
@@ -105,7 +105,7 @@ func createOwner(stdio *cli.IO, s *cli.Servers, file string, bits int, create fu
 	}
 	reply, err := create(f.key.PublicKey)
 	if err != nil {
-		return f.handleFailure(s, err)
+		return f.handleFailure(err)
 	}
 	f.key.ID = reply.GetKeyId()
 	f.key.ServiceAccountID = reply.GetServiceAccountId()
@@ -119,8 +119,9 @@ func createOwner(stdio *cli.IO, s *cli.Servers, file string, bits int, create fu
 
 // handleFailure returns the error to report after the request with the key has failed. It keeps the
 // key file if this attempt or an earlier one may have succeeded. Otherwise it removes the file.
-func (f *keyFile) handleFailure(s *cli.Servers, err error) error {
-	mayHaveSucceeded := f.existed || s.OutcomeUnknown || errors.Is(err, context.Canceled)
+func (f *keyFile) handleFailure(err error) error {
+	remote, isRemote := errors.AsType[*cli.RemoteError](err)
+	mayHaveSucceeded := f.existed || isRemote && remote.MayHaveApplied || errors.Is(err, context.Canceled)
 	if mayHaveSucceeded && failover.Reason(err) != apierr.AlreadyInitialized {
 		return &cli.HintError{Err: err, OnSignal: true,
 			Hint: fmt.Sprintf("the outcome is unknown; repeat the same command, which continues with the key in %s", f.name)}

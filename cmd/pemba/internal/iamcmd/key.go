@@ -25,8 +25,7 @@ func newKeyListCommand(env *cli.Env) *cobra.Command {
 	cmd := authenticatedCommand(env, nil, &cobra.Command{Use: "list", Short: "List the keys of a service account, by default of the caller"},
 		func(ctx context.Context, s *cli.Servers, _ []string) error {
 			return printRows(env.IO, "ID ALGORITHM CREATED DESCRIPTION", func(token string) ([]*iampb.Key, string, error) {
-				r, err := cli.Call(ctx, s.Once, newKeys, iampb.KeyServiceClient.List,
-					&iampb.ListKeysRequest{ServiceAccountId: account, PageSize: pageSize, PageToken: token})
+				r, err := newKeys(s).List(ctx, &iampb.ListKeysRequest{ServiceAccountId: account, PageSize: pageSize, PageToken: token})
 				return r.GetKeys(), r.GetNextPageToken(), err
 			}, func(k *iampb.Key) []string {
 				return []string{k.GetId(), k.GetKeyAlgorithm().String(), timeText(k.GetCreatedAt()), k.GetDescription()}
@@ -39,7 +38,7 @@ func newKeyListCommand(env *cli.Env) *cobra.Command {
 func newKeyGetCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{textArg("ID")}, &cobra.Command{Use: "get", Short: "Print a public key"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
-			k, err := cli.Call(ctx, s.Once, newKeys, iampb.KeyServiceClient.Get, &iampb.GetKeyRequest{KeyId: args[0]})
+			k, err := newKeys(s).Get(ctx, &iampb.GetKeyRequest{KeyId: args[0]})
 			if err != nil {
 				return err
 			}

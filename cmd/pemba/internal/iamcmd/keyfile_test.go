@@ -25,8 +25,8 @@ func newKeyFileForTest(t *testing.T) *keyFile {
 // new organization.
 func TestKeyFile_StaysWhenTheOutcomeIsUnknown(t *testing.T) {
 	f := newKeyFileForTest(t)
-	lost := &cli.RemoteError{Addr: "here", Status: status.New(codes.DeadlineExceeded, "no answer")}
-	err := f.handleFailure(&cli.Servers{OutcomeUnknown: true}, lost)
+	lost := &cli.RemoteError{Addr: "here", Status: status.New(codes.DeadlineExceeded, "no answer"), MayHaveApplied: true}
+	err := f.handleFailure(lost)
 	var hint *cli.HintError
 	if !errors.As(err, &hint) || !hint.OnSignal {
 		t.Errorf("%v", err)
@@ -41,7 +41,7 @@ func TestKeyFile_StaysWhenTheOutcomeIsUnknown(t *testing.T) {
 func TestKeyFile_StaysWhenALaterAttemptIsRefused(t *testing.T) {
 	f := readIncompleteKeyFile(newKeyFileForTest(t).name)
 	refusal := &cli.RemoteError{Addr: "here", Status: status.New(codes.Unauthenticated, "this server requires a key")}
-	if err := f.handleFailure(&cli.Servers{}, refusal); !errors.Is(err, refusal) || readIncompleteKeyFile(f.name) == nil {
+	if err := f.handleFailure(refusal); !errors.Is(err, refusal) || readIncompleteKeyFile(f.name) == nil {
 		t.Error(err)
 	}
 }
@@ -49,7 +49,7 @@ func TestKeyFile_StaysWhenALaterAttemptIsRefused(t *testing.T) {
 func TestKeyFile_IsDeletedWhenTheServerRefuses(t *testing.T) {
 	f := newKeyFileForTest(t)
 	refusal := &cli.RemoteError{Addr: "here", Status: status.New(codes.FailedPrecondition, "the IAM is already initialized")}
-	if err := f.handleFailure(&cli.Servers{}, refusal); !errors.Is(err, refusal) {
+	if err := f.handleFailure(refusal); !errors.Is(err, refusal) {
 		t.Error(err)
 	}
 	if _, err := os.Stat(f.name); !errors.Is(err, os.ErrNotExist) {

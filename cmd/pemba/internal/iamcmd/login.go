@@ -81,7 +81,7 @@ func newLogoutCommand(env *cli.Env) *cobra.Command {
 		}
 		created, err := refreshLogin(ctx, env, s, l)
 		if err == nil {
-			_, err = cli.Call(withIAMToken(ctx, created.GetIamToken()), s.Retrying, iampb.NewRefreshTokenServiceClient, iampb.RefreshTokenServiceClient.Revoke,
+			_, err = iampb.NewRefreshTokenServiceClient(s.Retrying()).Revoke(withIAMToken(ctx, created.GetIamToken()),
 				&iampb.RevokeRefreshTokenRequest{Filter: &iampb.RevokeRefreshTokenRequest_RefreshToken{RefreshToken: l.RefreshToken}})
 		}
 		// The error invalid_grant means that the login has already ended.

@@ -155,13 +155,13 @@ func requestToken(ctx context.Context, env *cli.Env, s *cli.Servers, form url.Va
 	}
 	for range s.Addrs {
 		var reply *tokenReply
-		reply, err = postToken(ctx, client, scheme, s.Addr(), form)
+		reply, err = postToken(ctx, client, scheme, s.PreferredAddr(), form)
 		var refused *tokenError
 		isFinal := errors.As(err, &refused) && refused.Code != "temporarily_unavailable"
 		if err == nil || isFinal {
 			return reply, err
 		}
-		s.Advance()
+		s.PreferNext()
 	}
 	return nil, err
 }

@@ -35,7 +35,7 @@ type resolver func(kind, name string) (id string, err error)
 // newResolver returns a resolver that calls s with the IAM token in ctx.
 func newResolver(ctx context.Context, s *cli.Servers) resolver {
 	return func(kind, name string) (string, error) {
-		r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ResolveName, &iamv1.ResolveNameRequest{Kind: kind, Name: name})
+		r, err := newAdmin(s).ResolveName(ctx, &iamv1.ResolveNameRequest{Kind: kind, Name: name})
 		return r.GetId(), err
 	}
 }

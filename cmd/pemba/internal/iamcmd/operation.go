@@ -49,43 +49,35 @@ account, key or group, newest first.`,
 // such a resource.
 var operationPages = map[string]func(ctx context.Context, s *cli.Servers, id, token string) ([]*operationpb.Operation, string, error){
 	iam.OrganizationKind: func(ctx context.Context, s *cli.Servers, id, token string) ([]*operationpb.Operation, string, error) {
-		r, err := cli.Call(ctx, s.Once, newOrganizations, ompb.OrganizationServiceClient.ListOperations,
-			&ompb.ListOrganizationOperationsRequest{OrganizationId: id, PageSize: pageSize, PageToken: token})
+		r, err := newOrganizations(s).ListOperations(ctx, &ompb.ListOrganizationOperationsRequest{OrganizationId: id, PageSize: pageSize, PageToken: token})
 		return r.GetOperations(), r.GetNextPageToken(), err
 	},
 	iam.CloudKind: func(ctx context.Context, s *cli.Servers, id, token string) ([]*operationpb.Operation, string, error) {
-		r, err := cli.Call(ctx, s.Once, newClouds, rmpb.CloudServiceClient.ListOperations,
-			&rmpb.ListCloudOperationsRequest{CloudId: id, PageSize: pageSize, PageToken: token})
+		r, err := newClouds(s).ListOperations(ctx, &rmpb.ListCloudOperationsRequest{CloudId: id, PageSize: pageSize, PageToken: token})
 		return r.GetOperations(), r.GetNextPageToken(), err
 	},
 	iam.FolderKind: func(ctx context.Context, s *cli.Servers, id, token string) ([]*operationpb.Operation, string, error) {
-		r, err := cli.Call(ctx, s.Once, newFolders, rmpb.FolderServiceClient.ListOperations,
-			&rmpb.ListFolderOperationsRequest{FolderId: id, PageSize: pageSize, PageToken: token})
+		r, err := newFolders(s).ListOperations(ctx, &rmpb.ListFolderOperationsRequest{FolderId: id, PageSize: pageSize, PageToken: token})
 		return r.GetOperations(), r.GetNextPageToken(), err
 	},
 	iam.ServiceAccountKind: func(ctx context.Context, s *cli.Servers, id, token string) ([]*operationpb.Operation, string, error) {
-		r, err := cli.Call(ctx, s.Once, newAccounts, iampb.ServiceAccountServiceClient.ListOperations,
-			&iampb.ListServiceAccountOperationsRequest{ServiceAccountId: id, PageSize: pageSize, PageToken: token})
+		r, err := newAccounts(s).ListOperations(ctx, &iampb.ListServiceAccountOperationsRequest{ServiceAccountId: id, PageSize: pageSize, PageToken: token})
 		return r.GetOperations(), r.GetNextPageToken(), err
 	},
 	iam.KeyKind: func(ctx context.Context, s *cli.Servers, id, token string) ([]*operationpb.Operation, string, error) {
-		r, err := cli.Call(ctx, s.Once, newKeys, iampb.KeyServiceClient.ListOperations,
-			&iampb.ListKeyOperationsRequest{KeyId: id, PageSize: pageSize, PageToken: token})
+		r, err := newKeys(s).ListOperations(ctx, &iampb.ListKeyOperationsRequest{KeyId: id, PageSize: pageSize, PageToken: token})
 		return r.GetOperations(), r.GetNextPageToken(), err
 	},
 	iam.APIKeyKind: func(ctx context.Context, s *cli.Servers, id, token string) ([]*operationpb.Operation, string, error) {
-		r, err := cli.Call(ctx, s.Once, newAPIKeys, iampb.ApiKeyServiceClient.ListOperations,
-			&iampb.ListApiKeyOperationsRequest{ApiKeyId: id, PageSize: pageSize, PageToken: token})
+		r, err := newAPIKeys(s).ListOperations(ctx, &iampb.ListApiKeyOperationsRequest{ApiKeyId: id, PageSize: pageSize, PageToken: token})
 		return r.GetOperations(), r.GetNextPageToken(), err
 	},
 	iam.AccessKeyKind: func(ctx context.Context, s *cli.Servers, id, token string) ([]*operationpb.Operation, string, error) {
-		r, err := cli.Call(ctx, s.Once, newAccessKeys, awspb.AccessKeyServiceClient.ListOperations,
-			&awspb.ListAccessKeyOperationsRequest{AccessKeyId: id, PageSize: pageSize, PageToken: token})
+		r, err := newAccessKeys(s).ListOperations(ctx, &awspb.ListAccessKeyOperationsRequest{AccessKeyId: id, PageSize: pageSize, PageToken: token})
 		return r.GetOperations(), r.GetNextPageToken(), err
 	},
 	iam.GroupKind: func(ctx context.Context, s *cli.Servers, id, token string) ([]*operationpb.Operation, string, error) {
-		r, err := cli.Call(ctx, s.Once, newGroups, ompb.GroupServiceClient.ListOperations,
-			&ompb.ListGroupOperationsRequest{GroupId: id, PageSize: pageSize, PageToken: token})
+		r, err := newGroups(s).ListOperations(ctx, &ompb.ListGroupOperationsRequest{GroupId: id, PageSize: pageSize, PageToken: token})
 		return r.GetOperations(), r.GetNextPageToken(), err
 	},
 }
@@ -118,8 +110,7 @@ func dueText(op *operationpb.Operation) string {
 func newOperationGetCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{textArg("ID")}, &cobra.Command{Use: "get", Short: "Print an operation"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
-			op, err := cli.Call(ctx, s.Once, operationpb.NewOperationServiceClient, operationpb.OperationServiceClient.Get,
-				&operationpb.GetOperationRequest{OperationId: args[0]})
+			op, err := operationpb.NewOperationServiceClient(s).Get(ctx, &operationpb.GetOperationRequest{OperationId: args[0]})
 			if err != nil {
 				return err
 			}

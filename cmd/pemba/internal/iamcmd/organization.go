@@ -25,8 +25,7 @@ func newOrganizationListCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, nil, &cobra.Command{Use: "list", Short: "List the organizations that the caller may view"},
 		func(ctx context.Context, s *cli.Servers, _ []string) error {
 			return printRows(env.IO, "ID NAME TITLE", func(token string) ([]*ompb.Organization, string, error) {
-				r, err := cli.Call(ctx, s.Once, newOrganizations, ompb.OrganizationServiceClient.List,
-					&ompb.ListOrganizationsRequest{PageSize: pageSize, PageToken: token})
+				r, err := newOrganizations(s).List(ctx, &ompb.ListOrganizationsRequest{PageSize: pageSize, PageToken: token})
 				return r.GetOrganizations(), r.GetNextPageToken(), err
 			}, func(o *ompb.Organization) []string {
 				return []string{o.GetId(), o.GetName(), o.GetTitle()}
@@ -37,7 +36,7 @@ func newOrganizationListCommand(env *cli.Env) *cobra.Command {
 func newOrganizationGetCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{organizationArg}, &cobra.Command{Use: "get", Short: "Print an organization"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
-			o, err := cli.Call(ctx, s.Once, newOrganizations, ompb.OrganizationServiceClient.Get, &ompb.GetOrganizationRequest{OrganizationId: args[0]})
+			o, err := newOrganizations(s).Get(ctx, &ompb.GetOrganizationRequest{OrganizationId: args[0]})
 			if err != nil {
 				return err
 			}
@@ -59,12 +58,12 @@ owners of the first organization, may do this.`,
 		Example: "  pemba iam organization create globex --key-file globex.json",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		r.Name = args[0]
-		return createOwner(env.IO, s, file, int(bits), func(publicKey string) (createdOwner, error) {
+		return createOwner(env.IO, file, int(bits), func(publicKey string) (createdOwner, error) {
 			r.PublicKey = publicKey
 			// The idempotency key is derived from the public key, so that a later run with the same key file
 			// repeats the same request.
 			ctx := metadata.AppendToOutgoingContext(ctx, "idempotency-key", uuid.NewSHA1(uuid.Nil, []byte(publicKey)).String())
-			return cli.Call(ctx, s.Retrying, newAdmin, iamv1.AdminServiceClient.CreateOrganization, r)
+			return newAdmin(s.Retrying()).CreateOrganization(ctx, r)
 		})
 	})
 	// In this command --key-file names the file to create, so it is not short for --iam-key-file.
@@ -114,8 +113,7 @@ owners of the first organization, may do this. The first organization stays.`,
 		if err != nil {
 			return err
 		}
-		op, err := cli.Call(ctx, s.Once, operationpb.NewOperationServiceClient, operationpb.OperationServiceClient.Get,
-			&operationpb.GetOperationRequest{OperationId: r.GetOperationId()})
+		op, err := operationpb.NewOperationServiceClient(s).Get(ctx, &operationpb.GetOperationRequest{OperationId: r.GetOperationId()})
 		return printOperation(env.IO, op, err)
 	})
 	deletion.add(cmd)

@@ -44,7 +44,7 @@ func newProviderGetCommand(env *cli.Env) *cobra.Command {
 }
 
 func providerOf(ctx context.Context, s *cli.Servers, r *iamv1.GetIdentityProviderRequest) (*iamv1.GetIdentityProviderResponse, error) {
-	reply, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.GetIdentityProvider, r)
+	reply, err := newAdmin(s).GetIdentityProvider(ctx, r)
 	return reply, explainMissingIAM(err)
 }
 

@@ -46,15 +46,14 @@ func newQuotaListCommand(env *cli.Env) *cobra.Command {
 // quotasOf returns the quotas of all services for a resource. If the caller may not read those of some
 // services, it returns the other quotas together with the first PermissionDenied error.
 func quotasOf(ctx context.Context, s *cli.Servers, resource *iamv1.Resource) ([]*quotapb.QuotaLimit, error) {
-	services, err := cli.Call(ctx, s.Once, newQuotas, quotapb.QuotaLimitServiceClient.ListServices,
-		&quotapb.ListServicesRequest{ResourceType: resource.GetKind(), PageSize: pageSize})
+	services, err := newQuotas(s).ListServices(ctx, &quotapb.ListServicesRequest{ResourceType: resource.GetKind(), PageSize: pageSize})
 	if err != nil {
 		return nil, err
 	}
 	var all []*quotapb.QuotaLimit
 	var denied error
 	for _, service := range services.GetServices() {
-		r, err := cli.Call(ctx, s.Once, newQuotas, quotapb.QuotaLimitServiceClient.List, &quotapb.ListQuotaLimitsRequest{
+		r, err := newQuotas(s).List(ctx, &quotapb.ListQuotaLimitsRequest{
 			Resource: &quotapb.Resource{Type: resource.GetKind(), Id: resource.GetId()}, Service: service.GetId(), PageSize: pageSize,
 		})
 		if cli.CodeOf(err) == codes.PermissionDenied {

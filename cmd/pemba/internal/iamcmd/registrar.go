@@ -29,7 +29,7 @@ func newRegistrarListCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, nil, &cobra.Command{Use: "list", Short: "List the registrars of all services"},
 		func(ctx context.Context, s *cli.Servers, _ []string) error {
 			return printRows(env.IO, "SERVICE ACCOUNT", func(string) ([]*iamv1.Registrar, string, error) {
-				r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListRegistrars, &iamv1.ListRegistrarsRequest{})
+				r, err := newAdmin(s).ListRegistrars(ctx, &iamv1.ListRegistrarsRequest{})
 				return r.GetRegistrars(), "", err
 			}, func(r *iamv1.Registrar) []string {
 				return []string{r.GetService(), "serviceAccount:" + r.GetServiceAccountId()}

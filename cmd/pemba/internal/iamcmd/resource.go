@@ -27,8 +27,7 @@ func newResourceListCommand(env *cli.Env) *cobra.Command {
 			return err
 		}
 		return printRows(env.IO, "RESOURCE ACCOUNT", func(token string) ([]*iamv1.PlacedResource, string, error) {
-			r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListResources,
-				&iamv1.ListResourcesRequest{Parent: parent, Kind: args[1], PageSize: pageSize, PageToken: token})
+			r, err := newAdmin(s).ListResources(ctx, &iamv1.ListResourcesRequest{Parent: parent, Kind: args[1], PageSize: pageSize, PageToken: token})
 			return r.GetResources(), r.GetNextPageToken(), err
 		}, func(p *iamv1.PlacedResource) []string {
 			return []string{resourceText(p.GetResource()), p.GetServiceAccountId()}
@@ -45,7 +44,7 @@ func newResourceGetCommand(env *cli.Env) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.GetResource, &iamv1.GetResourceRequest{Resource: resource})
+		r, err := newAdmin(s).GetResource(ctx, &iamv1.GetResourceRequest{Resource: resource})
 		if err != nil {
 			return err
 		}
@@ -154,7 +153,7 @@ func newKindsCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, nil, &cobra.Command{Use: "kinds", Short: "List the kinds of resources"},
 		func(ctx context.Context, s *cli.Servers, _ []string) error {
 			return printRows(env.IO, "KIND PERMISSIONS IN ACCOUNTS", func(string) ([]*iamv1.Kind, string, error) {
-				r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListKinds, &iamv1.ListKindsRequest{})
+				r, err := newAdmin(s).ListKinds(ctx, &iamv1.ListKindsRequest{})
 				return r.GetKinds(), "", err
 			}, func(k *iamv1.Kind) []string {
 				return []string{k.GetId(), k.GetPermissionPrefix() + ".*", strings.Join(k.GetParentKinds(), ","), accountsText(k)}

@@ -56,7 +56,7 @@ incomplete.`,
 // organization does not hide the findings of the others, so it may return both findings and an error.
 func readFindings(ctx context.Context, s *cli.Servers, organizations []string, request *iamv1.ListFindingsRequest) ([]*iamv1.Finding, error) {
 	if len(organizations) == 0 {
-		self, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.GetCaller, &iamv1.GetCallerRequest{})
+		self, err := newAdmin(s).GetCaller(ctx, &iamv1.GetCallerRequest{})
 		if err != nil {
 			return nil, err
 		}
@@ -73,7 +73,7 @@ func readFindings(ctx context.Context, s *cli.Servers, organizations []string, r
 		request.OrganizationId = id
 		request.PageToken = ""
 		for isFirst := true; isFirst || request.GetPageToken() != ""; isFirst = false {
-			page, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListFindings, request)
+			page, err := newAdmin(s).ListFindings(ctx, request)
 			if err != nil {
 				failures = append(failures, err)
 				break

@@ -21,7 +21,7 @@ func newRoleListCommand(env *cli.Env) *cobra.Command {
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
 		return printRows(env.IO, "ID NAME DESCRIPTION", func(token string) ([]*iamv1.Role, string, error) {
 			r.PageToken = token
-			reply, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListRoles, r)
+			reply, err := newAdmin(s).ListRoles(ctx, r)
 			return reply.GetRoles(), reply.GetNextPageToken(), err
 		}, func(m *iamv1.Role) []string { return []string{m.GetId(), m.GetName(), m.GetDescription()} })
 	})
@@ -34,7 +34,7 @@ func newRoleGetCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{roleArg}, &cobra.Command{
 		Use: "get", Short: "Print a role with its permissions", Example: "  pemba iam role get compute.editor",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		reply, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.GetRole, &iamv1.GetRoleRequest{RoleId: args[0]})
+		reply, err := newAdmin(s).GetRole(ctx, &iamv1.GetRoleRequest{RoleId: args[0]})
 		if err != nil {
 			return err
 		}

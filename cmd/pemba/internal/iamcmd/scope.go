@@ -25,7 +25,7 @@ func newScopeListCommand(env *cli.Env) *cobra.Command {
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
 		return printRows(env.IO, "ACCOUNT NAME SCOPES TENANTS", func(token string) ([]*iamv1.AccountScopes, string, error) {
 			request.PageToken = token
-			r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListAccountScopes, request)
+			r, err := newAdmin(s).ListAccountScopes(ctx, request)
 			return r.GetAccounts(), r.GetNextPageToken(), err
 		}, func(a *iamv1.AccountScopes) []string {
 			tenants := cmp.Or(strings.Join(a.GetTenants(), ","), "-")

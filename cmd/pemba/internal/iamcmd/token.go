@@ -34,8 +34,7 @@ permission iam.serviceAccounts.createToken on that account.`,
 			err = newResolver(ctx, s).commandLine(cmd, nil, nil)
 		}
 		if err == nil && account != "" {
-			created, err = cli.Call(ctx, s.Retrying, newTokens, iampb.IamTokenServiceClient.CreateForServiceAccount,
-				&iampb.CreateIamTokenForServiceAccountRequest{ServiceAccountId: account})
+			created, err = newTokens(s.Retrying()).CreateForServiceAccount(ctx, &iampb.CreateIamTokenForServiceAccountRequest{ServiceAccountId: account})
 		}
 		return explainMissingIAM(printToken(env.IO, created, err))
 	})
@@ -72,7 +71,7 @@ needed besides the token itself.`,
 		if err != nil {
 			return err
 		}
-		reply, err := cli.Call(ctx, s.Retrying, newTokens, iampb.IamTokenServiceClient.Revoke, &iampb.RevokeIamTokenRequest{IamToken: token})
+		reply, err := newTokens(s.Retrying()).Revoke(ctx, &iampb.RevokeIamTokenRequest{IamToken: token})
 		return explainMissingIAM(printChange(env.IO, reply, err))
 	})
 	return cmd

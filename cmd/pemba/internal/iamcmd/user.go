@@ -21,8 +21,7 @@ func newUserListCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{organizationArg}, &cobra.Command{Use: "list", Short: "List the users of an organization"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			return printRows(env.IO, "ID TYPE LOGIN EMAIL", func(token string) ([]*iamv1.User, string, error) {
-				r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListUsers,
-					&iamv1.ListUsersRequest{OrganizationId: args[0], PageSize: pageSize, PageToken: token})
+				r, err := newAdmin(s).ListUsers(ctx, &iamv1.ListUsersRequest{OrganizationId: args[0], PageSize: pageSize, PageToken: token})
 				return r.GetUsers(), r.GetNextPageToken(), err
 			}, func(u *iamv1.User) []string { return []string{u.GetId(), u.GetType(), u.GetLogin(), u.GetEmail()} })
 		})
@@ -31,7 +30,7 @@ func newUserListCommand(env *cli.Env) *cobra.Command {
 func newUserGetCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{userArg}, &cobra.Command{Use: "get", Short: "Print a user"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
-			r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.GetUser, &iamv1.GetUserRequest{UserId: args[0]})
+			r, err := newAdmin(s).GetUser(ctx, &iamv1.GetUserRequest{UserId: args[0]})
 			if err != nil {
 				return err
 			}

@@ -89,7 +89,7 @@ func runWhy(ctx context.Context, stdio *cli.IO, s *cli.Servers, args []string) e
 		if err != nil {
 			return err
 		}
-		reply, err = cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.Why, request)
+		reply, err = newAdmin(s).Why(ctx, request)
 		if failover.Reason(err) != apierr.ResourceNotFound {
 			break
 		}
@@ -141,14 +141,12 @@ permission or role.`,
 		}
 		if len(args) == 1 {
 			return printRows(env.IO, namedGrantColumns, func(token string) ([]*iamv1.NamedGrant, string, error) {
-				r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListGrants,
-					&iamv1.ListGrantsRequest{Resource: resource, PageSize: pageSize, PageToken: token})
+				r, err := newAdmin(s).ListGrants(ctx, &iamv1.ListGrantsRequest{Resource: resource, PageSize: pageSize, PageToken: token})
 				return r.GetGrants(), r.GetNextPageToken(), err
 			}, namedGrantCells)
 		}
 		return printRows(env.IO, "", func(token string) ([]*iamv1.Subject, string, error) {
-			r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.Who,
-				&iamv1.WhoRequest{Resource: resource, Permission: args[1], PageSize: pageSize, PageToken: token})
+			r, err := newAdmin(s).Who(ctx, &iamv1.WhoRequest{Resource: resource, Permission: args[1], PageSize: pageSize, PageToken: token})
 			return r.GetSubjects(), r.GetNextPageToken(), err
 		}, func(subject *iamv1.Subject) []string { return []string{subjectText(subject)} })
 	})
@@ -187,7 +185,7 @@ which the subject has the permission.`,
 		}
 		if len(args) == 0 {
 			return printRows(env.IO, namedGrantColumns, func(token string) ([]*iamv1.NamedGrant, string, error) {
-				r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListCallerGrants, &iamv1.ListCallerGrantsRequest{PageSize: pageSize, PageToken: token})
+				r, err := newAdmin(s).ListCallerGrants(ctx, &iamv1.ListCallerGrantsRequest{PageSize: pageSize, PageToken: token})
 				return r.GetGrants(), r.GetNextPageToken(), err
 			}, namedGrantCells)
 		}
@@ -205,14 +203,13 @@ which the subject has the permission.`,
 		if listsResources {
 			kind = cmp.Or(shortKinds[kind], kind)
 			return printRows(env.IO, "", func(token string) ([]*iamv1.Resource, string, error) {
-				r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListAllowedResources,
+				r, err := newAdmin(s).ListAllowedResources(ctx,
 					&iamv1.ListAllowedResourcesRequest{Subject: subject, Permission: permission, Kind: kind, Parent: resource, PageSize: pageSize, PageToken: token})
 				return r.GetResources(), r.GetNextPageToken(), err
 			}, func(r *iamv1.Resource) []string { return []string{resourceText(r)} })
 		}
 		return printRows(env.IO, "ROLE TO ON", func(token string) ([]*iamv1.Grant, string, error) {
-			r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.What,
-				&iamv1.WhatRequest{Resource: resource, Subject: subject, PageSize: pageSize, PageToken: token})
+			r, err := newAdmin(s).What(ctx, &iamv1.WhatRequest{Resource: resource, Subject: subject, PageSize: pageSize, PageToken: token})
 			return r.GetGrants(), r.GetNextPageToken(), err
 		}, grantCells)
 	})

@@ -25,8 +25,7 @@ func newWorkloadFederationListCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{folderArg}, &cobra.Command{Use: "list", Short: "List the workload identity federations of a folder"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			return printRows(env.IO, "ID NAME STATUS ISSUER", func(token string) ([]*oidcpb.Federation, string, error) {
-				r, err := cli.Call(ctx, s.Once, newWorkloadFederations, oidcpb.FederationServiceClient.List,
-					&oidcpb.ListFederationsRequest{FolderId: args[0], PageSize: pageSize, PageToken: token})
+				r, err := newWorkloadFederations(s).List(ctx, &oidcpb.ListFederationsRequest{FolderId: args[0], PageSize: pageSize, PageToken: token})
 				return r.GetFederations(), r.GetNextPageToken(), err
 			}, func(f *oidcpb.Federation) []string {
 				return []string{f.GetId(), f.GetName(), workloadFederationStatus(f), f.GetIssuer()}
@@ -44,7 +43,7 @@ func workloadFederationStatus(f *oidcpb.Federation) string {
 func newWorkloadFederationGetCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{workloadFederationArg}, &cobra.Command{Use: "get", Short: "Print a workload identity federation"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
-			f, err := cli.Call(ctx, s.Once, newWorkloadFederations, oidcpb.FederationServiceClient.Get, &oidcpb.GetFederationRequest{FederationId: args[0]})
+			f, err := newWorkloadFederations(s).Get(ctx, &oidcpb.GetFederationRequest{FederationId: args[0]})
 			if err != nil {
 				return err
 			}

@@ -14,7 +14,9 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
 
+	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/internal/audit"
@@ -89,8 +91,10 @@ func (o *auditOptions) run(ctx context.Context, s *cli.Servers, _ []string) erro
 		return err
 	}
 	o.out = bufio.NewWriter(o.env.Out)
-	stream := &cli.Stream[pb.AuditServiceClient, pb.ReadAuditTrailRequest, pb.ReadAuditTrailResponse]{
-		Client: pb.NewAuditServiceClient, Method: pb.AuditServiceClient.ReadAuditTrail, Handle: o.handle, LargeMessages: true,
+	stream := &client.Stream[pb.AuditServiceClient, pb.ReadAuditTrailRequest, pb.ReadAuditTrailResponse]{
+		Stub: pb.NewAuditServiceClient, Method: pb.AuditServiceClient.ReadAuditTrail, Handle: o.handle,
+		// One message holds a whole transaction.
+		CallOptions: []grpc.CallOption{grpc.MaxCallRecvMsgSize(1 << 30)},
 		NextRequest: func() *pb.ReadAuditTrailRequest {
 			r := &pb.ReadAuditTrailRequest{
 				Tenant: o.tenant, Caller: o.caller, From: o.startToken, Follow: o.follow, Since: o.since.Proto(), Until: o.until.Proto(),
@@ -103,9 +107,9 @@ func (o *auditOptions) run(ctx context.Context, s *cli.Servers, _ []string) erro
 		IdleTimeout: max(s.Timeout, cli.WatchIdleTimeout),
 	}
 	if o.follow {
-		stream.Retry = cli.RetryForever
+		stream.Kind = client.Endless
 	}
-	if err := stream.Run(ctx, s); err != nil {
+	if err := cli.Receive(ctx, s, stream); err != nil {
 		return cli.ResumeFrom(o.startToken, err)
 	}
 	return nil

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/codes"
 
+	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/internal/backup"
 	"github.com/pemba-authz/pemba/internal/restore"
@@ -158,8 +159,8 @@ func (b *backupOptions) destination() (storage backup.Storage, name string, err 
 // receiveBackup asks a server for an archive and writes it to w. tenant is empty for the whole cluster.
 func receiveBackup(ctx context.Context, s *cli.Servers, tenant string, w io.Writer, p *cli.Progress) error {
 	var count int64
-	stream := &cli.Stream[pb.ClusterServiceClient, pb.BackupRequest, pb.BackupResponse]{
-		Client: pb.NewClusterServiceClient, Method: pb.ClusterServiceClient.Backup,
+	stream := &client.Stream[pb.ClusterServiceClient, pb.BackupRequest, pb.BackupResponse]{
+		Stub: pb.NewClusterServiceClient, Method: pb.ClusterServiceClient.Backup,
 		Handle: func(reply *pb.BackupResponse) error {
 			n, err := w.Write(reply.GetData())
 			count += int64(n)
@@ -170,8 +171,8 @@ func receiveBackup(ctx context.Context, s *cli.Servers, tenant string, w io.Writ
 	defer func() { p.Done(count >> 20) }()
 	stream.NextRequest = func() *pb.BackupRequest { return &pb.BackupRequest{OnlyTenant: tenant} }
 	// Another server cannot continue an archive, because it would write one at another revision.
-	stream.Retry = cli.RetryUntilReceived
-	return stream.Run(ctx, s)
+	stream.Kind = client.Unrepeatable
+	return cli.Receive(ctx, s, stream)
 }
 
 // archiveCommand makes cmd a command that reads the archives at the location in its argument, without

@@ -127,7 +127,7 @@ func (n *bundleNode) open(ctx context.Context, s *cli.Servers) {
 		n.noteMissing("all files", err)
 		return
 	}
-	status, err := cli.Call(ctx, server.Once, pb.NewClusterServiceClient, pb.ClusterServiceClient.Status, &pb.StatusRequest{Nodes: true})
+	status, err := pb.NewClusterServiceClient(server).Status(ctx, &pb.StatusRequest{Nodes: true})
 	if slices.Contains([]codes.Code{codes.Unavailable, codes.Unauthenticated, codes.PermissionDenied}, cli.CodeOf(err)) {
 		n.noteMissing("all files", err)
 		server.Close()
@@ -193,9 +193,9 @@ func (n *bundleNode) collectDiagnostics(ctx context.Context, cpuProfile time.Dur
 				continue
 			}
 			request.Duration = durationpb.New(cpuProfile)
-			n.server.Timeout += cpuProfile
+			n.server = n.server.WithTimeout(n.server.Timeout + cpuProfile)
 		}
-		reply, err := cli.Call(ctx, n.server.Once, pb.NewClusterServiceClient, pb.ClusterServiceClient.Diagnose, request)
+		reply, err := pb.NewClusterServiceClient(n.server).Diagnose(ctx, request)
 		switch {
 		case err == nil:
 			n.files[f.name] = reply.GetData()

@@ -71,9 +71,9 @@ You do not need this command if the node's --join lists addresses of the cluster
 // unknown outcome, but tells the user how to find out.
 func changeMembers[Q, R any](ctx context.Context, s *cli.Servers,
 	method func(pb.ClusterServiceClient, context.Context, *Q, ...grpc.CallOption) (*R, error), request *Q) (*R, error) {
-	reply, err := cli.Call(ctx, s.Once, pb.NewClusterServiceClient, method, request)
+	reply, err := method(pb.NewClusterServiceClient(s), ctx, request)
 	if err != nil {
-		return nil, s.WrapUnknownOutcome(err, "the outcome is unknown; run \"pemba cluster status\" to see it")
+		return nil, s.WrapWriteError(err, "the outcome is unknown; run \"pemba cluster status\" to see it")
 	}
 	return reply, nil
 }

@@ -61,7 +61,7 @@ upgrade would fail.`,
 }
 
 func (u *upgradeCheck) run(ctx context.Context, s *cli.Servers, _ []string) error {
-	node, err := cli.Call(ctx, s.Retrying, pb.NewClusterServiceClient, pb.ClusterServiceClient.Discover, &pb.DiscoverRequest{})
+	node, err := pb.NewClusterServiceClient(s.Retrying()).Discover(ctx, &pb.DiscoverRequest{})
 	if err != nil {
 		return err
 	}

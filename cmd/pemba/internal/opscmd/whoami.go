@@ -29,7 +29,7 @@ and your rights: scopes, tenants, expiry and limits. The server's keys file sets
 }
 
 func runWhoami(ctx context.Context, stdio *cli.IO, s *cli.Servers, _ []string) error {
-	r, err := cli.Call(ctx, s.Once, pb.NewCallerServiceClient, pb.CallerServiceClient.WhoAmI, &pb.WhoAmIRequest{})
+	r, err := pb.NewCallerServiceClient(s).WhoAmI(ctx, &pb.WhoAmIRequest{})
 	if err != nil {
 		return err
 	}

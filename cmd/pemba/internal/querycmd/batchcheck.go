@@ -97,7 +97,7 @@ func (b *batchCheck) flush(ctx context.Context) error {
 		return nil
 	}
 	request := &pb.BatchCheckRequest{Tenant: b.env.Tenant, Items: b.items, ContextualTuples: b.contextual, Consistency: b.consistency}
-	reply, err := cli.Call(ctx, b.servers.Once, pb.NewPermissionServiceClient, pb.PermissionServiceClient.BatchCheck, request)
+	reply, err := pb.NewPermissionServiceClient(b.servers).BatchCheck(ctx, request)
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
@@ -33,8 +34,8 @@ func listCandidates(ctx context.Context, env *cli.Env, s *cli.Servers, request *
 	request.Limit = cmp.Or(request.Limit, defaultCandidates)
 	var found []candidateJSON
 	var last *pb.ListObjectsResponse
-	stream := &cli.Stream[pb.PermissionServiceClient, pb.ListObjectsRequest, pb.ListObjectsResponse]{
-		Client: pb.NewPermissionServiceClient, Method: pb.PermissionServiceClient.ListObjects,
+	stream := &client.Stream[pb.PermissionServiceClient, pb.ListObjectsRequest, pb.ListObjectsResponse]{
+		Stub: pb.NewPermissionServiceClient, Method: pb.PermissionServiceClient.ListObjects,
 		NextRequest: func() *pb.ListObjectsRequest {
 			// Candidates have no cursor, so a new stream starts from the beginning.
 			found = nil
@@ -53,7 +54,7 @@ func listCandidates(ctx context.Context, env *cli.Env, s *cli.Servers, request *
 			return nil
 		},
 	}
-	if err := stream.Run(ctx, s); err != nil {
+	if err := cli.Receive(ctx, s, stream); err != nil {
 		return err
 	}
 	if last.GetTooManyCandidates() {

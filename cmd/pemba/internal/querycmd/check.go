@@ -82,7 +82,7 @@ func runCheck(ctx context.Context, env *cli.Env, s *cli.Servers, args []string, 
 	if o.explain {
 		return runWhy(ctx, env.IO, s, &pb.ExplainRequest{Check: request})
 	}
-	reply, err := cli.Call(ctx, s.Once, pb.NewPermissionServiceClient, pb.PermissionServiceClient.Check, request)
+	reply, err := pb.NewPermissionServiceClient(s).Check(ctx, request)
 	if err != nil {
 		return err
 	}

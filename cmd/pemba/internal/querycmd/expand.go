@@ -51,7 +51,7 @@ func runExpand(ctx context.Context, env *cli.Env, s *cli.Servers, args []string,
 	if err != nil {
 		return err
 	}
-	reply, err := cli.Call(ctx, s.Once, pb.NewPermissionServiceClient, pb.PermissionServiceClient.Expand, &pb.ExpandRequest{
+	reply, err := pb.NewPermissionServiceClient(s).Expand(ctx, &pb.ExpandRequest{
 		Tenant: env.Tenant, Object: cli.ObjectMessage(object), Permission: args[1], ContextJson: o.context,
 		ContextualTuples: contextual, Consistency: consistency, Depth: o.depth, MaxNodes: o.maxNodes,
 	})

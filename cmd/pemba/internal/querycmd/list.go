@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
@@ -94,11 +95,11 @@ func listObjects(ctx context.Context, env *cli.Env, s *cli.Servers, args []strin
 	if len(o.through) > 0 {
 		return listCandidates(ctx, env, s, request())
 	}
-	stream := &cli.Stream[pb.PermissionServiceClient, pb.ListObjectsRequest, pb.ListObjectsResponse]{
-		Client: pb.NewPermissionServiceClient, Method: pb.PermissionServiceClient.ListObjects, NextRequest: request,
+	stream := &client.Stream[pb.PermissionServiceClient, pb.ListObjectsRequest, pb.ListObjectsResponse]{
+		Stub: pb.NewPermissionServiceClient, Method: pb.PermissionServiceClient.ListObjects, NextRequest: request,
 		Handle: func(r *pb.ListObjectsResponse) error { return handlePart(l, r, r.GetObjects()) },
 	}
-	return l.end(stream.Run(ctx, s))
+	return l.end(cli.Receive(ctx, s, stream))
 }
 
 func newListSubjectsCommand(env *cli.Env) *cobra.Command {
@@ -143,8 +144,8 @@ func listSubjects(ctx context.Context, env *cli.Env, s *cli.Servers, args []stri
 	}
 	l.subjects = true
 	l.name = func(id string) string { return tuple.Subject{Type: typ, ID: id, Relation: relation}.String() }
-	stream := &cli.Stream[pb.PermissionServiceClient, pb.ListSubjectsRequest, pb.ListSubjectsResponse]{
-		Client: pb.NewPermissionServiceClient, Method: pb.PermissionServiceClient.ListSubjects,
+	stream := &client.Stream[pb.PermissionServiceClient, pb.ListSubjectsRequest, pb.ListSubjectsResponse]{
+		Stub: pb.NewPermissionServiceClient, Method: pb.PermissionServiceClient.ListSubjects,
 		NextRequest: func() *pb.ListSubjectsRequest {
 			if !l.prepareNextStream() {
 				return nil
@@ -157,5 +158,5 @@ func listSubjects(ctx context.Context, env *cli.Env, s *cli.Servers, args []stri
 		},
 		Handle: func(r *pb.ListSubjectsResponse) error { return handlePart(l, r, r.GetSubjects()) },
 	}
-	return l.end(stream.Run(ctx, s))
+	return l.end(cli.Receive(ctx, s, stream))
 }

@@ -48,7 +48,7 @@ func listPermissions(ctx context.Context, env *cli.Env, s *cli.Servers, args []s
 	if err != nil {
 		return err
 	}
-	reply, err := cli.Call(ctx, s.Once, pb.NewPermissionServiceClient, pb.PermissionServiceClient.ListPermissions, &pb.ListPermissionsRequest{
+	reply, err := pb.NewPermissionServiceClient(s).ListPermissions(ctx, &pb.ListPermissionsRequest{
 		Tenant: env.Tenant, Object: cli.ObjectMessage(object), Subject: cli.SubjectMessage(subject),
 		ContextJson: o.context, ContextualTuples: contextual, Consistency: consistency,
 	})

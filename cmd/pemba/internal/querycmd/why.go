@@ -60,7 +60,7 @@ This works within the history retention.`,
 // runWhy asks for the explanation of a decision and prints it. If the request asks for remedies, as
 // "pemba why" does, it prints the short reason. Otherwise it prints the whole evaluation.
 func runWhy(ctx context.Context, stdio *cli.IO, s *cli.Servers, request *pb.ExplainRequest) error {
-	reply, err := cli.Call(ctx, s.Once, pb.NewPermissionServiceClient, pb.PermissionServiceClient.Explain, request)
+	reply, err := pb.NewPermissionServiceClient(s).Explain(ctx, request)
 	if err != nil {
 		return err
 	}

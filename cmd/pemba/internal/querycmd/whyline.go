@@ -70,7 +70,7 @@ func runWhyLine(ctx context.Context, env *cli.Env, s *cli.Servers, text string, 
 		fmt.Fprintln(env.Err, "warning: the context of the check was not recorded; supply it with --context and --contextual")
 	}
 	request := &pb.ExplainRequest{Check: check, Remedies: true, Audit: audit, DecisionTime: timestamppb.New(line.Time), Model: line.Model}
-	reply, err := cli.Call(ctx, s.Once, pb.NewPermissionServiceClient, pb.PermissionServiceClient.Explain, request)
+	reply, err := pb.NewPermissionServiceClient(s).Explain(ctx, request)
 	switch answer := reply.GetAnswer(); {
 	case failover.Reason(err) == apierr.TokenTooOld:
 		return &cli.HintError{

@@ -93,14 +93,9 @@ func readSchema(ctx context.Context, env *cli.Env, s *cli.Servers, o *readOption
 	if err != nil {
 		return err
 	}
-	c, err := env.NewClient(s, cli.FailFast)
+	schema, err := s.ReadSchema(ctx, client.ReadSchemaRequest{Consistency: consistency, Version: o.version})
 	if err != nil {
-		return err
-	}
-	defer c.Close()
-	schema, err := c.ReadSchema(ctx, client.ReadSchemaRequest{Consistency: consistency, Version: o.version})
-	if err != nil {
-		return c.WrapError(err)
+		return s.WrapError(err)
 	}
 	if env.JSON {
 		return cli.PrintJSON(env.Out, map[string]any{"schema": schema.Text, "token": schema.Token})

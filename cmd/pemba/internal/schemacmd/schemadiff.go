@@ -120,9 +120,9 @@ func diffSchema(ctx context.Context, env *cli.Env, s *cli.Servers, name string, 
 	if o.impactTime != 0 {
 		request.ImpactTime = durationpb.New(o.impactTime)
 		// The timeout is split among the servers, and each of them needs the whole time for the comparison.
-		s.Timeout += o.impactTime * time.Duration(len(s.Addrs))
+		s = s.WithTimeout(s.Timeout + o.impactTime*time.Duration(len(s.Addrs)))
 	}
-	reply, err := cli.Call(ctx, s.Once, pb.NewSchemaServiceClient, pb.SchemaServiceClient.DiffSchema, request)
+	reply, err := pb.NewSchemaServiceClient(s).DiffSchema(ctx, request)
 	if err != nil {
 		return err
 	}

@@ -26,9 +26,9 @@ func newSchemaHistoryCommand(env *cli.Env) *cobra.Command {
 what they changed. Authors are shown only with the scope audit. Writing the text that is already
 in force adds no version. "pemba schema read --version N" prints a version.`,
 		Args: cli.ExactArgs(0),
-	}, env.WithClient(cli.FailFast, func(ctx context.Context, c *cli.Client, _ []string) error {
-		return c.WrapError(schemaHistory(ctx, env, c, flags))
-	}))
+	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
+		return s.WrapError(schemaHistory(ctx, env, s, flags))
+	})
 	flags.Add(cmd)
 	return cmd
 }
@@ -43,13 +43,13 @@ type schemaVersion struct {
 	Changes []string `json:"changes"`
 }
 
-func schemaHistory(ctx context.Context, env *cli.Env, c *cli.Client, flags *cli.ConsistencyFlags) error {
+func schemaHistory(ctx context.Context, env *cli.Env, s *cli.Servers, flags *cli.ConsistencyFlags) error {
 	consistency, err := flags.Message()
 	if err != nil {
 		return err
 	}
 	request := &pb.SchemaHistoryRequest{Tenant: env.Tenant, Consistency: consistency}
-	history, err := pb.NewSchemaServiceClient(c.RetryingConn()).SchemaHistory(ctx, request)
+	history, err := pb.NewSchemaServiceClient(s).SchemaHistory(ctx, request)
 	if err != nil {
 		return err
 	}
@@ -60,7 +60,7 @@ func schemaHistory(ctx context.Context, env *cli.Env, c *cli.Client, flags *cli.
 	var versions []schemaVersion
 	previous := &schema.Schema{}
 	for _, v := range slices.Backward(history.GetVersions()) {
-		current, err := readParsedSchema(ctx, c, client.ReadSchemaRequest{Version: v.GetNumber(), Consistency: client.Exactly(history.GetToken())})
+		current, err := readParsedSchema(ctx, s, client.ReadSchemaRequest{Version: v.GetNumber(), Consistency: client.Exactly(history.GetToken())})
 		if err != nil {
 			return fmt.Errorf("read version %d: %w", v.GetNumber(), err)
 		}
@@ -78,8 +78,8 @@ func schemaHistory(ctx context.Context, env *cli.Env, c *cli.Client, flags *cli.
 	return printSchemaVersions(env.IO, versions)
 }
 
-func readParsedSchema(ctx context.Context, c *cli.Client, request client.ReadSchemaRequest) (*schema.Schema, error) {
-	stored, err := c.ReadSchema(ctx, request)
+func readParsedSchema(ctx context.Context, s *cli.Servers, request client.ReadSchemaRequest) (*schema.Schema, error) {
+	stored, err := s.ReadSchema(ctx, request)
 	if err != nil {
 		return nil, err
 	}

@@ -126,7 +126,7 @@ func (r *schemaReplay) addCheck(ctx context.Context, line decisionlog.Line) erro
 // the request with the rest.
 func (r *schemaReplay) flush(ctx context.Context) error {
 	for len(r.checks) > 0 {
-		reply, err := cli.Call(ctx, r.servers.RetryingRateLimited, pb.NewSchemaServiceClient, pb.SchemaServiceClient.DiffChecks,
+		reply, err := pb.NewSchemaServiceClient(r.servers.Retrying()).DiffChecks(ctx,
 			&pb.DiffChecksRequest{Tenant: r.tenant, Schema: r.source, Checks: r.checks, Consistency: cli.Exactly(r.diff.GetToken())})
 		if err != nil {
 			return err

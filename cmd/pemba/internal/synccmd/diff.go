@@ -34,13 +34,13 @@ or rows that cannot be tuples.
 ` + sourceHelp,
 		Example: `  pemba sync diff sync.yaml
   pemba sync diff --from members.txt --relation 'team#member@user'`,
-	}, env.WithClient(cli.FailFast, func(ctx context.Context, c *cli.Client, args []string) error {
-		comparison, err := source.compare(ctx, env, c, args)
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		comparison, err := source.compare(ctx, env, s, args)
 		if err == nil && len(comparison.Differences)+len(comparison.BadRows) > 0 {
 			return cli.ExitStatus(cli.ExitNo)
 		}
 		return err
-	}))
+	})
 	source.add(cmd)
 	return cmd
 }
@@ -53,18 +53,18 @@ type sourceFlags struct {
 }
 
 // add adds the flags to cmd, and makes it require either a file or a list.
-func (s *sourceFlags) add(cmd *cobra.Command) {
-	s.databaseFlags.add(cmd)
-	cmd.Flags().StringVar(&s.from, "from", "", "compare with the list in the file `TUPLES` (\"-\" for standard input) instead of a database")
-	cmd.Flags().StringArrayVar(&s.relations, "relation", nil, "a `SHAPE` of the list's tuples, such as doc#viewer@user; can be repeated")
+func (f *sourceFlags) add(cmd *cobra.Command) {
+	f.databaseFlags.add(cmd)
+	cmd.Flags().StringVar(&f.from, "from", "", "compare with the list in the file `TUPLES` (\"-\" for standard input) instead of a database")
+	cmd.Flags().StringArrayVar(&f.relations, "relation", nil, "a `SHAPE` of the list's tuples, such as doc#viewer@user; can be repeated")
 	cli.OnlyWith(cmd, cli.Setting{Flag: "from"}, "relation")
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		switch {
-		case s.from == "":
+		case f.from == "":
 			return cli.ExactArgs(1)(cmd, args)
 		case len(args) > 0:
 			return cli.UsageError(cmd, "give either FILE or --from")
-		case len(s.relations) == 0:
+		case len(f.relations) == 0:
 			return cli.UsageError(cmd, "--from needs --relation, such as --relation 'doc#viewer@user'")
 		}
 		return cli.RefuseFlags(cmd, "with --from", "database-url-file", "allow-new-database")
@@ -72,45 +72,45 @@ func (s *sourceFlags) add(cmd *cobra.Command) {
 }
 
 // compare compares the tenant with the source, and prints the result.
-func (s *sourceFlags) compare(ctx context.Context, env *cli.Env, c *cli.Client, args []string) (comparison *dbsync.Comparison, err error) {
-	if s.from == "" {
-		comparison, err = s.compareDatabase(ctx, c, args[0])
+func (f *sourceFlags) compare(ctx context.Context, env *cli.Env, s *cli.Servers, args []string) (comparison *dbsync.Comparison, err error) {
+	if f.from == "" {
+		comparison, err = f.compareDatabase(ctx, s, args[0])
 	} else {
-		comparison, err = s.compareList(ctx, env.IO, c)
+		comparison, err = f.compareList(ctx, env.IO, s)
 	}
 	if err != nil {
-		return nil, c.WrapError(err)
+		return nil, s.WrapError(err)
 	}
 	return comparison, printComparison(ctx, env.IO, comparison)
 }
 
-func (s *sourceFlags) compareDatabase(ctx context.Context, c *cli.Client, path string) (*dbsync.Comparison, error) {
-	file, url, err := s.load(path)
+func (f *sourceFlags) compareDatabase(ctx context.Context, s *cli.Servers, path string) (*dbsync.Comparison, error) {
+	file, url, err := f.load(path)
 	if err != nil {
 		return nil, err
 	}
-	return dbsync.CompareDatabase(ctx, c.Client, file, url)
+	return dbsync.CompareDatabase(ctx, s.Client, file, url)
 }
 
-func (s *sourceFlags) compareList(ctx context.Context, stdio *cli.IO, c *cli.Client) (*dbsync.Comparison, error) {
+func (f *sourceFlags) compareList(ctx context.Context, stdio *cli.IO, s *cli.Servers) (*dbsync.Comparison, error) {
 	var shapes []tuple.Shape
-	for _, text := range s.relations {
+	for _, text := range f.relations {
 		shape, err := tuple.ParseShape(text)
 		if err != nil {
 			return nil, fmt.Errorf("--relation: %w", err)
 		}
 		shapes = append(shapes, shape)
 	}
-	data, release, err := stdio.OpenRereadable(ctx, s.from)
+	data, release, err := stdio.OpenRereadable(ctx, f.from)
 	if err != nil {
 		return nil, err
 	}
 	defer release()
-	name := s.from
+	name := f.from
 	if name == "-" {
 		name = ""
 	}
-	return dbsync.CompareList(ctx, c.Client, shapes, func(yield func(tuple.Tuple, error) bool) {
+	return dbsync.CompareList(ctx, s.Client, shapes, func(yield func(tuple.Tuple, error) bool) {
 		for line, err := range cli.CompleteLines(ctx, data, name) {
 			if err != nil {
 				yield(tuple.Tuple{}, err)

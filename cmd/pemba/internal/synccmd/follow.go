@@ -33,7 +33,7 @@ delete more than 100 tuples and 5 % of a relation without --max-delete. Deletion
 have marked do not count.`,
 		Example: "  pemba sync follow sync.yaml --admin-addr :9090",
 		Args:    cli.ExactArgs(1),
-	}, env.WithClient(cli.Retrying, f.run))
+	}, cli.Retrying(f.run))
 	f.database.add(cmd)
 	addOverrideFlags(cmd, &f.overrides)
 	flags := cmd.Flags()
@@ -53,7 +53,7 @@ type followCommand struct {
 	adminAddr, logFormat   string
 }
 
-func (f *followCommand) run(ctx context.Context, c *cli.Client, args []string) error {
+func (f *followCommand) run(ctx context.Context, s *cli.Servers, args []string) error {
 	if err := f.checkFlags(); err != nil {
 		return err
 	}
@@ -65,7 +65,7 @@ func (f *followCommand) run(ctx context.Context, c *cli.Client, args []string) e
 	if f.logFormat == "json" || f.env.JSON {
 		log = slog.New(slog.NewJSONHandler(f.env.Err, nil))
 	}
-	follower := dbsync.NewFollower(c.Client, dbsync.FollowerConfig{
+	follower := dbsync.NewFollower(s.Client, dbsync.FollowerConfig{
 		File: file, DatabaseURL: url, MaxDelete: f.overrides.MaxDelete, AllowNewDatabase: f.overrides.AllowNewDatabase,
 		CompareEvery: f.compareEvery, Takeover: f.takeover, Log: log, RereadURL: f.database.rereadURL,
 	})
@@ -76,7 +76,7 @@ func (f *followCommand) run(ctx context.Context, c *cli.Client, args []string) e
 		}
 		defer stop()
 	}
-	return c.WrapError(follower.Run(ctx))
+	return s.WrapError(follower.Run(ctx))
 }
 
 func (f *followCommand) checkFlags() error {

@@ -34,7 +34,7 @@ so that an older snapshot never overwrites a newer one.
 ` + sourceHelp,
 		Example: `  pemba sync run sync.yaml
   pemba sync run --from members.txt --relation 'team#member@user' --yes`,
-	}, env.WithClient(cli.Retrying, r.run))
+	}, cli.Retrying(r.run))
 	r.source.add(r.cmd)
 	addOverrideFlags(r.cmd, &r.overrides)
 	r.cmd.Flags().BoolVar(&r.yes, "yes", false, "write without asking")
@@ -50,17 +50,17 @@ type runCommand struct {
 	yes       bool
 }
 
-func (r *runCommand) run(ctx context.Context, c *cli.Client, args []string) error {
+func (r *runCommand) run(ctx context.Context, s *cli.Servers, args []string) error {
 	if err := checkOverrides(r.overrides); err != nil {
 		return err
 	}
-	comparison, err := r.source.compare(ctx, r.env, c, args)
+	comparison, err := r.source.compare(ctx, r.env, s, args)
 	if err != nil {
 		return err
 	}
-	repair, err := dbsync.NewRepair(ctx, c.Client, comparison, r.overrides)
+	repair, err := dbsync.NewRepair(ctx, s.Client, comparison, r.overrides)
 	if err != nil {
-		return c.WrapError(err)
+		return s.WrapError(err)
 	}
 	if held := len(comparison.Differences) - repair.Len(); held > 0 {
 		fmt.Fprintf(r.env.Err, "warning: only revocations are written until the bad rows are fixed; held back: %s\n", cli.TuplesText(held))
@@ -72,10 +72,10 @@ func (r *runCommand) run(ctx context.Context, c *cli.Client, args []string) erro
 		}
 	}
 	if err := repair.Register(ctx); err != nil {
-		return c.WrapError(err)
+		return s.WrapError(err)
 	}
 	if repair.Len() > 0 {
-		if err := r.write(ctx, c, repair); err != nil {
+		if err := r.write(ctx, s, repair); err != nil {
 			return err
 		}
 	}
@@ -86,15 +86,15 @@ func (r *runCommand) run(ctx context.Context, c *cli.Client, args []string) erro
 }
 
 // write writes the repair, and prints its undo and its token.
-func (r *runCommand) write(ctx context.Context, c *cli.Client, repair *dbsync.Repair) error {
-	before, err := bulk.Checkpoint(ctx, c.Client, "")
+func (r *runCommand) write(ctx context.Context, s *cli.Servers, repair *dbsync.Repair) error {
+	before, err := bulk.Checkpoint(ctx, s.Client, "")
 	if err != nil {
-		return c.WrapError(err)
+		return s.WrapError(err)
 	}
 	result, err := repair.Write(ctx)
 	if err != nil {
 		hasChanged := result.Written > 0 || cli.IsUnknownOutcome(err)
-		err = c.WrapWriteError(err, "it is unknown whether the last write took effect")
+		err = s.WrapWriteError(err, "it is unknown whether the last write took effect")
 		if !hasChanged {
 			return err
 		}

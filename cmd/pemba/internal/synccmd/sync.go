@@ -29,18 +29,18 @@ a sync is registered, nobody else can write tuples of these shapes. An idle sync
 pemba only remembers its database and its last "pemba sync run". Runs with --from appear under a
 name that begins with "list-". To remove an idle sync, release and resume it.`,
 		Args: cli.ExactArgs(0),
-	}, env.WithClient(cli.FailFast, func(ctx context.Context, c *cli.Client, _ []string) error {
-		syncs, _, err := c.ListSyncs(ctx, env.Tenant)
+	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
+		syncs, _, err := s.ListSyncs(ctx, env.Tenant)
 		if err != nil {
-			return c.WrapError(err)
+			return s.WrapError(err)
 		}
-		for _, s := range syncs {
-			if err := printSync(env.IO, s); err != nil {
+		for _, sync := range syncs {
+			if err := printSync(env.IO, sync); err != nil {
 				return err
 			}
 		}
 		return nil
-	}))
+	})
 }
 
 func printSync(stdio *cli.IO, s client.Sync) error {
@@ -67,9 +67,9 @@ down. The tuples stay, and everybody may write them again. The sync can neither 
 register until you run "pemba sync resume". This needs the scope "schema", and is audited.`,
 		Example: "  pemba sync release shop",
 		Args:    cli.ExactArgs(1),
-	}, env.WithClient(cli.FailFast, func(ctx context.Context, c *cli.Client, args []string) error {
-		return c.WrapWriteError(c.ReleaseSync(ctx, env.Tenant, args[0]), "it is unknown whether the sync was released; releasing it again is safe")
-	}))
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		return s.WrapWriteError(s.ReleaseSync(ctx, env.Tenant, args[0]), "it is unknown whether the sync was released; releasing it again is safe")
+	})
 }
 
 func newResumeCommand(env *cli.Env) *cobra.Command {
@@ -81,7 +81,7 @@ undoes the changes that were made by hand. So make them in the database first. T
 scope "schema", and is audited.`,
 		Example: "  pemba sync resume shop",
 		Args:    cli.ExactArgs(1),
-	}, env.WithClient(cli.FailFast, func(ctx context.Context, c *cli.Client, args []string) error {
-		return c.WrapWriteError(c.ResumeSync(ctx, env.Tenant, args[0]), `it is unknown whether the sync was resumed; "pemba sync list" shows its state`)
-	}))
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		return s.WrapWriteError(s.ResumeSync(ctx, env.Tenant, args[0]), `it is unknown whether the sync was resumed; "pemba sync list" shows its state`)
+	})
 }

@@ -1,0 +1,86 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/pemba-authz/pemba/internal/failover"
+)
+
+// A StreamKind says when a [Stream] is opened again after a temporary error.
+type StreamKind uint8
+
+const (
+	// Resumable streams are opened again until Config.Timeout passes without a message.
+	Resumable StreamKind = iota
+
+	// Endless streams, such as watches, are opened again until their context ends, even if a server ends them.
+	Endless
+
+	// Unrepeatable streams are not opened again once a message has arrived.
+	Unrepeatable
+)
+
+// A Stream reads a server-streaming method that this package does not wrap, such as that of the audit
+// trail. If the stream breaks, it opens a new one, on another server if necessary.
+type Stream[C, Q, R any] struct {
+	// Stub and Method name the method, for example pb.NewAuditServiceClient and pb.AuditServiceClient.ReadAuditTrail.
+	Stub   func(grpc.ClientConnInterface) C
+	Method func(C, context.Context, *Q, ...grpc.CallOption) (grpc.ServerStreamingClient[R], error)
+
+	// NextRequest returns the request for each new stream, which must continue after the last message. It
+	// returns nil if everything has been received.
+	NextRequest func() *Q
+
+	// Handle processes one message. If it returns an error, Run stops.
+	Handle func(*R) error
+
+	Kind StreamKind
+
+	// IdleTimeout is the maximum time between two messages, after which another server is tried. The
+	// default is Config.Timeout.
+	IdleTimeout time.Duration
+
+	// OnDisconnect, if it is not nil, is called when a stream breaks after it has delivered a message.
+	// Its argument is an *Error, or nil if the server has ended the stream.
+	OnDisconnect func(error)
+
+	// CallOptions apply to each stream.
+	CallOptions []grpc.CallOption
+}
+
+// Run reads messages until the stream is complete. It waits while the caller is over its rate limit.
+// The error is that of Handle, or an *Error.
+func (st *Stream[C, Q, R]) Run(ctx context.Context, c *Client) error {
+	call := c.pool.NewCall(c.firstServer(), c.policy(failover.Policy{Timeout: c.config.Timeout, Endless: st.Kind == Endless, WaitForRateLimit: true}))
+	stream := failover.Stream[R]{Handle: st.Handle, IdleTimeout: cmp.Or(st.IdleTimeout, c.config.Timeout)}
+	stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[R], error) {
+		request := st.NextRequest()
+		if request == nil {
+			return nil, failover.ErrStop
+		}
+		return st.Method(st.Stub(conn), c.headers.forRequest(ctx, request), request, st.CallOptions...)
+	}
+	stream.OnError = func(s *failover.Server, err error, received bool) {
+		switch {
+		case st.Kind == Unrepeatable && received:
+			call.Stop()
+		case st.OnDisconnect == nil || !received || ctx.Err() != nil:
+			// There is nobody to tell, no stream had begun, or the caller has ended the call.
+		case errors.Is(err, failover.ErrStreamEnded):
+			st.OnDisconnect(nil)
+		case failover.IsTemporary(err) || failover.IsRateLimit(err):
+			st.OnDisconnect(errorOf(s.Addr, err))
+		}
+	}
+	s, err := stream.Run(ctx, &call)
+	if err != nil && failover.Status(err) == nil {
+		// The error is not from gRPC, so Handle has returned it.
+		return err
+	}
+	return c.callError(ctx, s, err)
+}
