@@ -1,5 +1,5 @@
 // Package failover connects to several servers of one cluster, and moves calls and streams to
-// another server when one fails. Package client and the command line share it.
+// another server when one fails.
 package failover
 
 import (

@@ -2,7 +2,6 @@ package failover
 
 import (
 	"cmp"
-	"context"
 
 	"google.golang.org/grpc/metadata"
 
@@ -42,16 +41,6 @@ func SetTenant(md metadata.MD, tenant string) {
 	if fitsHeader(tenant) {
 		md[TenantHeader] = []string{tenant}
 	}
-}
-
-// WithTenantOf returns a context whose calls name the tenant of request, by the rules of SetTenant.
-func WithTenantOf(ctx context.Context, request any) context.Context {
-	md, ok := metadata.FromOutgoingContext(ctx) // md is a copy
-	if !ok {
-		md = metadata.MD{}
-	}
-	SetTenant(md, TenantOf(request))
-	return metadata.NewOutgoingContext(ctx, md)
 }
 
 // fitsHeader reports whether name has 1 to maxTenantBytes characters, all of them visible ASCII.

@@ -64,12 +64,12 @@ func TestTenantOf_KnowsEveryRequestWithATenant(t *testing.T) {
 	}
 }
 
-func TestWithTenantOf_ReplacesTheHeaderOnlyWithAPossibleName(t *testing.T) {
-	ctx := metadata.AppendToOutgoingContext(t.Context(), "Pemba-Tenant", "earlier")
+func TestSetTenant_ReplacesTheHeaderOnlyWithAPossibleName(t *testing.T) {
 	for tenant, want := range map[string]string{
 		"shop": "shop", "": "earlier", "a b": "earlier", "a\n": "earlier", "café": "earlier", strings.Repeat("a", 9000): "earlier",
 	} {
-		md, _ := metadata.FromOutgoingContext(WithTenantOf(ctx, &pb.DeleteTenantRequest{Name: tenant}))
+		md := metadata.Pairs("Pemba-Tenant", "earlier")
+		SetTenant(md, TenantOf(&pb.DeleteTenantRequest{Name: tenant}))
 		if got := md.Get(TenantHeader); !slices.Equal(got, []string{want}) {
 			t.Errorf("the tenant %.20q: got the header %.20q, want %q", tenant, got, want)
 		}
