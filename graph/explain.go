@@ -67,7 +67,7 @@ func (g *Graph) Explain(ctx context.Context, v store.View, q *Question) (*Explan
 	}
 	x.isDeep = errors.As(err, new(*LimitError))
 	e.Root = x.run(atom{r.Program, r.Object}, e)
-	e.TotalReads = e.Reads + x.w.reads
+	e.TotalReads = e.Reads + x.reads()
 	x.end()
 	if x.err != nil {
 		return &Explanation{TotalReads: e.TotalReads}, fmt.Errorf("explain: %w", x.err)
@@ -87,13 +87,18 @@ func hasReasons(err error) bool {
 
 // run returns the root step for e. It sets x.err if the steps do not add up to the decision in e.
 func (x *explainer) run(root atom, e *Explanation) *Step {
-	s := x.show(root)
 	outcome := outcomeOf(e)
+	// The grant comes first, because the steps may use up the limits.
+	var grant *Grant
+	if outcome != OutcomeDenied {
+		grant = x.grantOf(x.derive(x.definition(root), 0, outcome))
+	}
+	s := x.show(root)
 	unreached := s.Outcome == OutcomeSkipped && outcome == OutcomeDenied
 	if x.err == nil && s.Outcome != outcome && !unreached && !x.isPartial() {
 		x.err = fmt.Errorf("%s is %v by Check and %v by its parts", x.w.nameOf(root), outcome, s.Outcome)
 	}
-	s.Outcome, s.Missing, s.Err = outcome, e.Missing, e.Err
+	s.Outcome, s.Missing, s.Err, s.Grant = outcome, e.Missing, e.Err, grant
 	return s
 }
 
@@ -101,5 +106,9 @@ func outcomeOf(e *Explanation) Outcome {
 	if e.Err != "" {
 		return OutcomeFailed
 	}
-	return [...]Outcome{Denied: OutcomeDenied, Conditional: OutcomeConditional, Allowed: OutcomeAllowed}[e.Decision]
+	return e.Decision.outcome()
+}
+
+func (d Decision) outcome() Outcome {
+	return [...]Outcome{Denied: OutcomeDenied, Conditional: OutcomeConditional, Allowed: OutcomeAllowed}[d]
 }

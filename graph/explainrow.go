@@ -65,6 +65,35 @@ func (x *explainer) eachNamed(a atom, shape int32, yield func(f edge)) {
 	}
 }
 
+// eachUserset yields the tuples of a with the given shape whose userset may be one of the subjects or contain one.
+// It does not evaluate the usersets, and may yield a tuple twice.
+func (x *explainer) eachUserset(a atom, shape int32, depth int, yield func(f edge)) {
+	w := x.w
+	sh := &w.g.shapes[shape]
+	yieldNamed := func(n store.ObjectID) {
+		if s, ok := w.rowTupleOf(a.object, sh, n); ok {
+			yield(x.edgeOf(&s, shape, sh.program, depth))
+		}
+	}
+	for i := range w.subjects {
+		if s := &w.subjects[i]; s.Program == sh.program {
+			yieldNamed(s.ID)
+		}
+	}
+	if c, ok := w.groupsOf(sh.program); ok {
+		for _, m := range w.groups.all[c.from:c.to] {
+			if m.program == sh.program {
+				yieldNamed(m.object)
+			}
+		}
+		return
+	}
+	row := x.row(a.object, shape)
+	for i := range row {
+		yield(x.edgeOf(&row[i], shape, sh.program, depth))
+	}
+}
+
 // eachArrow yields the tuples that the arrow e follows from a's object. For .all() these are all visible
 // tuples. For other arrows they are the tuples that the schema allows to lead to a subject.
 func (x *explainer) eachArrow(a atom, e *schema.Arrow, depth int, yield func(f edge)) {
@@ -102,6 +131,21 @@ func (x *explainer) row(n store.ObjectID, shape int32) []rowTuple {
 	x.canContinue()
 	x.rows[key] = row
 	return row
+}
+
+// edgeOf returns the edge from tuple s to program on its subject. The bounds of the edge are those of the
+// tuple alone.
+func (x *explainer) edgeOf(s *rowTuple, shape, program int32, depth int) edge {
+	x.scan()
+	return edge{rowTuple: s, shape: shape, to: atom{program, s.subject}, depth: depth, bounds: exactly(s.value)}
+}
+
+// scan accounts for work on cached tuples. They do not count as reads, so the walk would never pause for them.
+func (x *explainer) scan() {
+	x.scanned++
+	if x.scanned%pauseEvery == 0 && x.err == nil {
+		x.err = x.w.pause()
+	}
 }
 
 // follow returns the edge of tuple s. Its bounds are the intersection of the tuple's own value and the value

@@ -86,7 +86,7 @@ func (x *explainer) explain(s *Step, a atom, pos position) {
 	switch {
 	case !x.decide(a, pos.depth).isAllowed():
 		x.confirm(a, x.evaluate(a, e, pos.depth))
-	case !x.prove(func(hops int) bool { return x.proveAtom(a, pos.depth, hops) }):
+	case !x.derive(part{a, e}, pos.depth, OutcomeAllowed).isCertain():
 		x.markUnproved(s, a)
 		return
 	}
@@ -133,10 +133,10 @@ func (x *explainer) part(a atom, e schema.Expr, pos position) *Step {
 	return s
 }
 
-// evaluatePart returns the value of an expression in a's definition. An expression that has been proved
+// evaluatePart returns the value of an expression in a's definition. An expression with a certain derivation
 // is allowed without further evaluation.
 func (x *explainer) evaluatePart(a atom, e schema.Expr, pos position) bounds {
-	if _, proved := x.proof.branches[part{a, e}]; proved {
+	if x.derived[part{a, e}].isCertain() {
 		return exactly(value{truth: allowed})
 	}
 	return x.evaluate(a, e, pos.depth)
@@ -144,18 +144,35 @@ func (x *explainer) evaluatePart(a atom, e schema.Expr, pos position) bounds {
 
 // provedBranch returns the branch by which e allows the subjects. It reports false if e does not allow
 // them, or if no path was found.
-func (x *explainer) provedBranch(a atom, e schema.Expr, pos position) (proofBranch, bool) {
+func (x *explainer) provedBranch(a atom, e schema.Expr, pos position) (branch, bool) {
 	if x.evaluatePart(a, e, pos).isAllowed() {
-		x.prove(func(hops int) bool { return x.provePart(a, e, pos.depth, hops) })
+		if d := x.derive(part{a, e}, pos.depth, OutcomeAllowed); d.isCertain() {
+			return d.branch, true
+		}
 	}
-	branch, ok := x.proof.branches[part{a, e}]
-	return branch, ok
+	return branch{}, false
 }
 
+// children adds a step for each operand to s.
 func (x *explainer) children(s *Step, a atom, operands []schema.Expr, pos position) {
 	for _, e := range operands {
-		s.Children = append(s.Children, x.part(a, e, pos))
+		child := x.part(a, e, pos)
+		s.Children = append(s.Children, child)
+		x.addGrant(s, child, part{a, e}, pos.depth)
 	}
+}
+
+// addGrant sets the grant of operand, the step of p, if its parent is a step whose operands have grants.
+func (x *explainer) addGrant(parent, operand *Step, p part, depth int) {
+	needsAll := parent.Kind == StepIntersection || parent.Kind == StepExclusion || parent.Kind == StepAll
+	if !needsAll || parent.Outcome == OutcomeAllowed || operand.Outcome <= OutcomeDenied {
+		return
+	}
+	var d *derivation
+	if x.work <= maxPathWork {
+		d = x.derive(p, depth, operand.Outcome)
+	}
+	operand.Grant = x.grantOf(d)
 }
 
 // union explains the one operand that allows the subjects, or all operands if there is none.
@@ -189,7 +206,7 @@ func (x *explainer) arrow(s *Step, a atom, e *schema.Arrow, pos position) {
 		return
 	}
 	if branch, ok := x.provedBranch(a, e, pos); ok && !e.All {
-		s.Children = []*Step{x.tuple(a, &branch.tuple, pos)}
+		s.Children = []*Step{x.tuple(a, &branch.tuple.edge, pos)}
 		return
 	}
 	x.tuples(s, a, e, pos)
@@ -199,7 +216,7 @@ func (x *explainer) arrow(s *Step, a atom, e *schema.Arrow, pos position) {
 // most relevant tuples.
 func (x *explainer) direct(s *Step, a atom, e schema.Expr, pos position) {
 	if branch, ok := x.provedBranch(a, e, pos); ok {
-		s.Children = []*Step{x.tuple(a, &branch.tuple, pos)}
+		s.Children = []*Step{x.tuple(a, &branch.tuple.edge, pos)}
 		return
 	}
 	x.tuples(s, a, e, pos)
@@ -210,7 +227,12 @@ func (x *explainer) tuples(s *Step, a atom, e schema.Expr, pos position) {
 	t := x.topEdges(a, e, pos.depth)
 	s.Note = cmp.Or(s.Note, t.note)
 	for i := range t.edges {
-		s.Children = append(s.Children, x.tuple(a, &t.edges[i], pos))
+		f := &t.edges[i]
+		child := x.tuple(a, f, pos)
+		s.Children = append(s.Children, child)
+		if len(child.Children) > 0 {
+			x.addGrant(s, child.Children[0], x.definition(f.to), f.depth)
+		}
 	}
 	if t.rest != "" {
 		x.stepCount++

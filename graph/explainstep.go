@@ -83,6 +83,10 @@ type Step struct {
 	Err string
 	// Note is an optional remark for a human reader.
 	Note string
+	// Grant holds the paths that lead to an outcome other than denied or skipped, up to the object of this step. It is
+	// set for the root, and for the operands of an intersection, an exclusion or .all() that is not allowed. An operand
+	// of .all() is the child of one of its tuples.
+	Grant *Grant
 	// Children are the steps that the outcome depends on. The most relevant tuples come first.
 	Children []*Step
 }

@@ -25,7 +25,14 @@ type explainer struct {
 	parts map[part]bounds
 	rows  map[rowKey][]rowTuple
 	tops  map[part]*topEdges
-	proof proof
+
+	// derived holds the results of derive, and the first certain derivation of every expression that it has met.
+	derived map[part]*derivation
+	// links holds the one link of each path, and pathSteps the one step of each tuple on a path.
+	links     map[linkKey]*link
+	pathSteps map[tupleKey]*Step
+	// work is the work of all searches for paths, and marks counts their calls of buildsOn.
+	work, marks int
 
 	// scanned counts the tuples that have been looked at.
 	scanned int
@@ -113,7 +120,9 @@ func newExplainer(ctx context.Context, g *Graph, v store.View, r *Resolved, subj
 		tops:       map[part]*topEdges{},
 		inProgress: map[atom]bool{},
 		shown:      map[atom]bool{},
-		proof:      proof{proved: map[atom]bool{}, branches: map[part]proofBranch{}, path: map[atom]bool{}, deadEnds: map[atom]int{}},
+		derived:    map[part]*derivation{},
+		links:      map[linkKey]*link{},
+		pathSteps:  map[tupleKey]*Step{},
 	}
 }
 
@@ -121,6 +130,9 @@ func (x *explainer) end() {
 	x.w.end()
 	walks.Put(x.w)
 }
+
+// reads returns the cost so far. The search for paths counts too, because it works on cached tuples.
+func (x *explainer) reads() int { return x.w.reads + x.work/grantWork }
 
 // isPartial reports whether a limit has been reached, so that the values of the explanation may
 // legitimately differ from those of the check.

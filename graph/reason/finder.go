@@ -9,7 +9,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// finder extracts paths of tuples from the steps of an explanation.
+// finder collects near misses from the steps of an explanation. Their paths are the grants of those steps.
 type finder struct {
 	root *graph.Step
 	// explained maps each relation or permission to the step that explains it in full. firstMention builds it.
@@ -24,13 +24,7 @@ type finder struct {
 	partial []Access
 	// isPartial is set if the explanation leaves out tuples.
 	isPartial bool
-	// visits counts the calls of follow.
-	visits int
 }
-
-// maxVisits is the number of calls after which follow stops descending and truncates its paths. Following
-// steps in a cycle could otherwise take very long.
-const maxVisits = 10_000
 
 // name is a relation or permission of an object.
 type name struct {
@@ -67,76 +61,46 @@ func (f *finder) index(s *graph.Step) {
 // accessOf returns the paths that lead to the outcome of e, which must be allowed, conditional or failed.
 func accessOf(e *graph.Explanation, assumed map[tuple.Key]*graph.Step) Access {
 	a := Access{IsConditional: e.Decision == graph.Conditional && assumed == nil}
-	f := finder{root: e.Root, assumed: assumed}
-	f.follow(&a, e.Root, nil)
+	f := finder{assumed: assumed}
+	f.add(&a, e.Root.Grant, nil)
 	return a
 }
 
-// follow adds to a the paths that give step s its outcome. above holds the tuples that lead from the
-// question's object to s. If all paths run in a cycle, follow adds nothing and reports false.
-func (f *finder) follow(a *Access, s *graph.Step, above []*graph.Step) bool {
-	s = f.firstMention(s)
-	f.visits++
-	switch {
-	case s.Kind == graph.StepTuple:
-		above = append(slices.Clip(above), f.original(s))
-	case s.Kind == graph.StepExclusion:
-		return f.followExclusion(a, s, above)
-	case s.Kind == graph.StepIntersection || s.Kind == graph.StepAll:
-		return f.followAll(a, s, above)
-	case s.Kind == graph.StepCycle:
-		return s.Outcome == graph.OutcomeFailed && a.add(above)
-	}
-	if len(s.Children) == 0 || f.visits > maxVisits {
-		a.Truncated = a.Truncated || len(s.Children) > 0 || s.Kind == graph.StepSkipped
-		return a.add(above)
-	}
-	return slices.ContainsFunc(s.Children, func(c *graph.Step) bool {
-		return (c.Outcome == s.Outcome || s.Kind == graph.StepTuple) && f.follow(a, c, above)
-	})
-}
-
-// followExclusion records the paths through the base of the exclusion s in the access a. It reports
-// whether there are any. Paths that put the subject on the right side go to a.Excluded.
-func (f *finder) followExclusion(a *Access, s *graph.Step, above []*graph.Step) bool {
-	if !f.follow(a, s.Children[0], above) {
-		return false
-	}
-	if s.Children[1].Outcome > graph.OutcomeDenied {
-		var minus Access
-		f.follow(&minus, s.Children[1], nil)
-		a.Excluded = append(a.Excluded, minus.Paths...)
-	}
-	return true
-}
-
-// followAll adds to a the paths of every operand of the intersection s that is not denied. If one of them has
-// no path, it adds nothing and reports false.
-func (f *finder) followAll(a *Access, s *graph.Step, above []*graph.Step) bool {
-	before := *a
-	for _, c := range s.Children {
-		if c.Outcome > graph.OutcomeDenied && !f.follow(a, c, above) {
-			*a = before
-			return false
+// add adds the paths of a grant to a. above holds the tuples that lead from the question's object to the
+// object of the grant.
+func (f *finder) add(a *Access, grant *graph.Grant, above []*graph.Step) {
+	a.Truncated = a.Truncated || grant.Truncated
+	for _, chain := range grant.Paths {
+		path := f.pathOf(chain, above)
+		same := func(x, y *graph.Step) bool { return *x.Tuple == *y.Tuple }
+		switch {
+		case slices.ContainsFunc(a.Paths, func(p Path) bool { return slices.EqualFunc(p, path, same) }):
+			// Another operand needs the same path.
+		case len(a.Paths) == graph.MaxGrantPaths:
+			a.Truncated = true
+		default:
+			a.Paths = append(a.Paths, path)
 		}
 	}
-	return true
+	f.exclude(a, grant.Excluded)
 }
 
-// add adds the tuples in above as a path, unless a already has that path or is full. It always returns true.
-func (a *Access) add(above []*graph.Step) bool {
-	path := Path(slices.Clone(above))
-	slices.Reverse(path)
-	same := func(x, y *graph.Step) bool { return *x.Tuple == *y.Tuple }
-	if slices.ContainsFunc(a.Paths, func(p Path) bool { return slices.EqualFunc(p, path, same) }) {
-		return true
+// exclude adds paths to a.Excluded.
+func (f *finder) exclude(a *Access, chains [][]*graph.Step) {
+	for _, chain := range chains {
+		a.Excluded = append(a.Excluded, f.pathOf(chain, nil))
 	}
-	if len(a.Paths) == graph.MaxGrantPaths {
-		a.Truncated = true
-		return true
+}
+
+// pathOf returns the path that begins with chain, and continues to the question's object through the tuples in above.
+func (f *finder) pathOf(chain, above []*graph.Step) (path Path) {
+	for _, s := range chain {
+		path = append(path, f.original(s))
 	}
-	a.Paths = append(a.Paths, path)
-	return true
+	for _, s := range slices.Backward(above) {
+		path = append(path, s)
+	}
+	return path
 }
 
 // original returns the step of the stored tuple if s is an assumed tuple, and otherwise s.
@@ -161,9 +125,13 @@ func (f *finder) find(s *graph.Step, objectName string, above []*graph.Step) {
 		}
 		above = append(slices.Clip(above), f.original(s))
 	case graph.StepExclusion:
-		if s.Children[0].Outcome > graph.OutcomeDenied {
+		if s.Children[0].Grant != nil {
 			var a Access
-			f.follow(&a, s, above)
+			f.add(&a, s.Children[0].Grant, above)
+			if ban := s.Children[1].Grant; ban != nil {
+				a.Truncated = a.Truncated || ban.Truncated
+				f.exclude(&a, ban.Paths)
+			}
 			f.excluded = append(f.excluded, a)
 		} else {
 			f.find(s.Children[0], objectName, above)
@@ -190,8 +158,11 @@ func (f *finder) findPartial(s *graph.Step, objectName string, above []*graph.St
 	var a Access
 	for _, c := range s.Children {
 		switch {
-		case c.Outcome > graph.OutcomeDenied:
-			f.follow(&a, c, above)
+		case c.Grant != nil:
+			f.add(&a, c.Grant, above)
+		case c.Outcome > graph.OutcomeDenied && len(c.Children) > 0 && c.Children[0].Grant != nil:
+			// This is a tuple of .all().
+			f.add(&a, c.Children[0].Grant, append(slices.Clip(above), f.original(c)))
 		case c.Kind == graph.StepTuple && len(c.Children) > 0:
 			a.Missing = append(a.Missing, nameOf(c.Children[0], objectName))
 		case c.Kind == graph.StepTuple:
@@ -200,7 +171,7 @@ func (f *finder) findPartial(s *graph.Step, objectName string, above []*graph.St
 			a.Missing = append(a.Missing, nameOf(c, objectName))
 		}
 	}
-	if len(a.Paths) > 0 && len(a.Missing) > 0 {
+	if (len(a.Paths) > 0 || a.Truncated) && len(a.Missing) > 0 {
 		f.partial = append(f.partial, a)
 	}
 }

@@ -9,18 +9,14 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-const (
-	// MaxGrants limits the length of Reason.Access for a subject that is not denied.
-	MaxGrants = 20
-	// maxGrantsTuples limits the tuples of all elements of Grants.Access together, except for the first.
-	maxGrantsTuples = 2000
-)
+// MaxGrants limits the length of Reason.Access for a subject that is not denied.
+const MaxGrants = 20
 
 // Grants is a decision with the ways in which the subject has access.
 type Grants struct {
 	Decision graph.Decision
-	// Access holds the unconditional ways first, and the shortest first among equals. It is empty only if
-	// the subject is denied.
+	// Access holds the unconditional ways first, and the shortest first among equals. It is empty if the
+	// subject is denied, or if the limit of reads is reached before the first way is found.
 	Access []Access
 	// HasMore is set if there may be further ways.
 	HasMore bool
@@ -31,32 +27,12 @@ type Grants struct {
 // It usually costs as much as a few checks. If the check fails, it returns that error, and only Reads is set.
 func FindGrants(ctx context.Context, g *graph.Graph, v store.View, q *graph.Question, limit int) (Grants, error) {
 	found, err := g.Grants(ctx, v, q, limit)
-	if err != nil || found.Decision == graph.Denied {
-		return Grants{Reads: found.Reads}, err
-	}
 	out := Grants{Decision: found.Decision, HasMore: found.HasMore, Reads: found.Reads}
-	isConditional := found.Decision == graph.Conditional
-	if len(found.List) == 0 || found.List[0].IsConditional != isConditional {
-		// The search has stopped before it found a grant that accounts for the decision. An explanation has one.
-		e, err := g.Explain(ctx, v, q)
-		out.Reads += e.TotalReads
-		if err != nil {
-			return Grants{Reads: out.Reads}, err
-		}
-		out.Access, out.HasMore = []Access{accessOf(e, nil)}, true
-		return out, nil
-	}
-	tuples := 0
-	for i, grant := range found.List {
-		a := Access{Paths: pathsOf(grant.Paths), Excluded: pathsOf(grant.Excluded), IsConditional: grant.IsConditional}
-		tuples += a.length()
-		if i > 0 && tuples > maxGrantsTuples {
-			out.HasMore = true
-			break
-		}
+	for _, grant := range found.List {
+		a := Access{Paths: pathsOf(grant.Paths), Excluded: pathsOf(grant.Excluded), IsConditional: grant.IsConditional, Truncated: grant.Truncated}
 		out.Access = append(out.Access, a)
 	}
-	return out, nil
+	return out, err
 }
 
 func pathsOf(chains [][]*graph.Step) []Path {
@@ -76,7 +52,7 @@ func (r *Reason) FindAllAccess(ctx context.Context, g *graph.Graph, v store.View
 	}
 	r.HasMore = true
 	grants, err := FindGrants(ctx, g, v, q, MaxGrants)
-	if err != nil {
+	if err != nil || len(grants.Access) == 0 {
 		return unlessQuestionError(err)
 	}
 	r.Access, r.HasMore = grants.Access, grants.HasMore

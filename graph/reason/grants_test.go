@@ -63,7 +63,7 @@ func isChain(p reason.Path, q graph.Question, tuples []tuple.Tuple) bool {
 func TestGrants_AgreeWithTheOracle(t *testing.T) {
 	several, complete, incomplete := 0, 0, 0
 	oracletest.ForEachSeed(t, 200, func(seed uint64) {
-		kinds := random.Kinds{Negation: seed%4 > 1, Traits: seed%2 == 0, NegativeCycles: seed%8 == 7}
+		kinds := random.Kinds{Negation: seed%4 > 1, Traits: seed%2 == 0, NegativeCycles: seed%8 == 7, Dense: seed%5 == 0}
 		w := oracletest.NewWorld(t, seed, kinds)
 		for _, a := range w.History(3) {
 			if a.Answer.Value != oracle.Allowed && a.Answer.Value != oracle.Conditional {
@@ -82,7 +82,7 @@ func TestGrants_AgreeWithTheOracle(t *testing.T) {
 			}
 			for i, way := range r.Access {
 				if way.Truncated || way.IsConditional && r.HasMore && len(r.Access) == 1 {
-					continue // It may come from an explanation, whose conditional paths can end at a failure.
+					continue // The only way of a conditional answer may begin at a failure.
 				}
 				if slices.ContainsFunc(way.Paths, func(p reason.Path) bool { return !isChain(p, a.Question, tuples) }) {
 					fail("way %d has a path that is no chain from the subject to the object", i)
@@ -130,7 +130,7 @@ func requireIntactWay(w *oracletest.World, a oracletest.Asked, r *reason.Reason,
 const sharingSchema = `
 caveat daytime(hour int) { hour < 18 }
 definition user {}
-definition group { relation member: user | group#member }
+definition group { relation member: user | user with daytime | group#member }
 definition folder {
   relation viewer: user | group#member
   permission view = viewer
@@ -144,6 +144,8 @@ definition document {
   permission twice = view + viewer
   permission both = (viewer + editor) & (viewer + folder->view)
   permission unblocked = viewer - blocked
+  permission approved = viewer & editor
+  permission everywhere = folder.all(view)
   permission either = viewer + (editor - viewer)
 }`
 
@@ -192,13 +194,17 @@ func explainMia(t *testing.T, permission string, tuples ...string) *reason.Reaso
 	return r
 }
 
-func TestGrants_CountTheirWorkAsReads(t *testing.T) {
-	// Twelve groups that all contain each other have few tuples, but millions of paths.
-	tuples := []string{"document:d#viewer@group:g0#member", "group:g1#member@user:mia"}
-	for i := range 12 * 12 {
-		tuples = append(tuples, fmt.Sprintf("group:g%d#member@group:g%d#member", i/12, i%12))
+// clique returns the tuples of n groups that all contain each other.
+func clique(n int) (tuples []string) {
+	for i := range n * n {
+		tuples = append(tuples, fmt.Sprintf("group:g%d#member@group:g%d#member", i/n, i%n))
 	}
-	g, v, q := askMia(t, "view", tuples...)
+	return tuples
+}
+
+func TestGrants_CountTheirWorkAsReads(t *testing.T) {
+	// The groups have few tuples, but the search has to compare very many paths.
+	g, v, q := askMia(t, "view", append(clique(60), "document:d#viewer@group:g0#member", "group:g1#member@user:mia")...)
 	grants, err := reason.FindGrants(t.Context(), g, v, q, reason.MaxGrants)
 	if err != nil || !grants.HasMore || grants.Reads < 50_000 {
 		t.Errorf("got %d reads, HasMore %v and the error %v, want at least 50,000 reads and HasMore", grants.Reads, grants.HasMore, err)
@@ -246,18 +252,75 @@ func TestGrants_ListEachWayOnce(t *testing.T) {
 
 // Both worlds have far too many paths to visit: 2^30 in the layers of groups, and 14! in the groups that all contain each other.
 func TestGrants_StopAtTheirLimits(t *testing.T) {
-	layers, clique := []string{"group:30-0#member@user:mia"}, []string{"group:14-0#member@user:mia"}
+	layers := []string{"document:d#viewer@group:0-0#member", "group:30-0#member@user:mia"}
 	for i := range 30 * 4 {
 		layers = append(layers, fmt.Sprintf("group:%d-%d#member@group:%d-%d#member", i/4, i%2, i/4+1, i/2%2))
 	}
-	for i := range 15 * 15 {
-		clique = append(clique, fmt.Sprintf("group:%d-0#member@group:%d-0#member", i/15, i%15))
-	}
-	for want, groups := range map[int][]string{reason.MaxGrants: layers, 2: clique} {
-		r := explainMia(t, "view", append(groups, "document:d#viewer@group:0-0#member", "document:d#viewer@user:mia")...)
+	const want = reason.MaxGrants
+	for _, groups := range [][]string{layers, append(clique(15), "document:d#viewer@group:g0#member", "group:g14#member@user:mia")} {
+		r := explainMia(t, "view", append(groups, "document:d#viewer@user:mia")...)
 		if len(r.Access) < want || !r.HasMore || len(r.Access[0].Paths[0]) != 1 || !strings.Contains(r.String(), "there may be more paths") {
 			t.Errorf("got %d ways, want at least %d with the direct one first, and a note that there may be more:\n%s", len(r.Access), want, r)
 		}
+	}
+}
+
+// In n groups that all contain each other, a path from the first to the last passes through any sequence of the others.
+func TestGrants_AreTheShortestInDenseCycles(t *testing.T) {
+	for _, c := range []struct {
+		groups int
+		// want counts the ways by their number of tuples.
+		want    map[int]int
+		hasMore bool
+	}{
+		{4, map[int]int{3: 1, 4: 2, 5: 2}, false},
+		{5, map[int]int{3: 1, 4: 3, 5: 6, 6: 6}, false},
+		{6, map[int]int{3: 1, 4: 4, 5: 12, 6: 3}, true},
+		{30, map[int]int{3: 1, 4: 19}, true},
+	} {
+		last := fmt.Sprintf("group:g%d#member@user:mia", c.groups-1)
+		g, v, q := askMia(t, "view", append(clique(c.groups), "document:d#viewer@group:g0#member", last)...)
+		grants, err := reason.FindGrants(t.Context(), g, v, q, reason.MaxGrants)
+		got := map[int]int{}
+		for _, a := range grants.Access {
+			got[len(a.Paths[0])]++
+		}
+		if err != nil || !cmp.Equal(got, c.want) || grants.HasMore != c.hasMore {
+			t.Errorf("%d groups: got the lengths %v, HasMore %v and the error %v, want %v and %v", c.groups, got, grants.HasMore, err, c.want, c.hasMore)
+		}
+	}
+}
+
+// Every kind of answer finds its path through groups that all contain each other, and through a caveat behind them.
+func TestReason_FindsItsPathInDenseCycles(t *testing.T) {
+	const path = "user:mia -member-> group:g39 -member-> group:g0 -viewer-> document:d"
+	for _, c := range []struct {
+		permission string
+		hour       any
+		want       string
+	}{{"view", 12.0, "yes:"}, {"view", nil, "conditional:"}, {"view", "noon", "error:"}, {"view", 20.0, "no:"}, {"approved", 12.0, "no:"}} {
+		g, v, q := askMia(t, c.permission, append(clique(40), "document:d#viewer@group:g0#member", "group:g39#member@user:mia[daytime]")...)
+		if c.hour != nil {
+			q.Context = map[string]any{"hour": c.hour}
+		}
+		r, err := reason.Explain(t.Context(), g, v, q)
+		if r.Root == nil {
+			t.Fatal(err)
+		}
+		if text := r.String(); !strings.HasPrefix(text, c.want) || !strings.Contains(text, path) || r.Access[0].Truncated {
+			t.Errorf("%s at %v: got\n%s\nwant %q with the path %s", c.permission, c.hour, text, c.want, path)
+		}
+	}
+}
+
+func TestGrants_SayThatTheyAreTruncated(t *testing.T) {
+	var tuples []string
+	for i := range graph.MaxGrantPaths + 1 {
+		tuples = append(tuples, fmt.Sprintf("document:d#folder@folder:f%d", i), fmt.Sprintf("folder:f%d#viewer@user:mia", i))
+	}
+	r := explainMia(t, "everywhere", tuples...)
+	if len(r.Access) != 1 || len(r.Access[0].Paths) != graph.MaxGrantPaths || !r.Access[0].Truncated || !r.HasMore {
+		t.Errorf("got\n%s\nwant one truncated way with %d paths, and a note that there may be more", r, graph.MaxGrantPaths)
 	}
 }
 

@@ -286,7 +286,9 @@ func (s *search) candidates(r *Reason, set []graph.Override) []graph.Override {
 		c.toAllow(e.Root)
 		return c.tuples
 	}
-	c.hide(accessOf(e, nil).Paths)
+	if e.Root.Grant != nil {
+		c.hide(e.Root.Grant.Paths)
+	}
 	c.toExclude(e.Root)
 	return c.tuples
 }
@@ -309,7 +311,7 @@ func (c *candidates) add(t graph.Override) {
 }
 
 // hide adds a deletion for each stored tuple on the paths.
-func (c *candidates) hide(paths []Path) {
+func (c *candidates) hide(paths [][]*graph.Step) {
 	for _, p := range paths {
 		for _, s := range p {
 			if k := s.Tuple.Key(); !s.Contextual {
@@ -337,10 +339,8 @@ func (c *candidates) toAllow(root *graph.Step) {
 			}
 		case graph.StepExclusion:
 			steps = steps[:1]
-			if s.Children[1].Outcome > graph.OutcomeDenied {
-				var minus Access
-				c.follow(&minus, s.Children[1], nil)
-				c.hide(minus.Paths)
+			if ban := s.Children[1].Grant; ban != nil {
+				c.hide(ban.Paths)
 			}
 		}
 		queue = append(queue, steps...)

@@ -287,7 +287,6 @@ func (b *builder) addPaths(ctx context.Context, row *Row) error {
 			}
 		}
 		row.Paths = append(row.Paths, p)
-		row.HasMorePaths = row.HasMorePaths || a.Truncated
 		size += p.bytes()
 	}
 	return b.grow(size)

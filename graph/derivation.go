@@ -1,0 +1,182 @@
+package graph
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/pemba-authz/pemba/store"
+)
+
+// A derivation is one way in which an expression is not denied. It is the form that a Grant has during a
+// search. Only its mark changes after it is built.
+type derivation struct {
+	// of is the expression. It is zero for the intermediate results of an intersection.
+	of     part
+	branch branch
+	// below holds the derivations that this one builds on directly, or nil.
+	below [2]*derivation
+	// paths holds the paths that are needed together. A nil path has no tuples.
+	paths []*link
+	bans  []*ban
+	doubt doubt
+	// isTruncated is set if paths or bans are left out, because there are more than MaxGrantPaths.
+	isTruncated bool
+	// mark is the value of explainer.marks when buildsOn last visited the derivation.
+	mark int
+}
+
+// A branch is the alternative that a derivation takes.
+type branch struct {
+	// child is the index of an operand.
+	child int
+	// tuple is the chosen tuple of an arrow or a relation.
+	tuple *pathTuple
+}
+
+// A pathTuple is a tuple of the object of an atom.
+type pathTuple struct {
+	atom atom
+	edge edge
+}
+
+// tupleKey identifies a tuple.
+type tupleKey struct {
+	rowKey
+	subject store.ObjectID
+}
+
+func (t *pathTuple) key() tupleKey {
+	return tupleKey{rowKey{t.atom.object, t.edge.shape}, t.edge.rowTuple.subject}
+}
+
+// A link is a path: its tuple that is nearest to the object, and the rest. Equal paths have the same address.
+type link struct {
+	tuple  *pathTuple
+	rest   *link
+	length int
+}
+
+// linkKey identifies a link.
+type linkKey struct {
+	tupleKey
+	rest *link
+}
+
+// A ban is the right side of an exclusion that is conditional or has failed.
+type ban struct {
+	part
+	depth   int
+	outcome Outcome
+}
+
+// doubt is the set of reasons why a derivation does not simply allow the subjects. A lower doubt has the same or a
+// higher value, so the derivation with the lowest doubt accounts for the outcome of its expression.
+type doubt uint8
+
+const (
+	noDoubt doubt = 0
+	// byFailure means that the derivation depends on a failed caveat, a negative cycle or the depth limit.
+	byFailure doubt = 1
+	// byContext means that it depends on a caveat whose context is missing.
+	byContext doubt = 2
+)
+
+// doubtOf returns the doubt of a value that is not denied.
+func (x *explainer) doubtOf(b bounds) (d doubt) {
+	if x.outcome(b) == OutcomeFailed {
+		d |= byFailure
+	}
+	if b.high.truth == conditional {
+		d |= byContext
+	}
+	return d
+}
+
+// emptyDerivation returns the derivation with which a path begins.
+func emptyDerivation(d doubt) *derivation { return &derivation{paths: []*link{nil}, doubt: d} }
+
+// isCertain reports whether d exists and allows the subjects.
+func (d *derivation) isCertain() bool { return d != nil && d.doubt == noDoubt }
+
+// extend returns the derivation of u.by that builds on d.
+func (s *pathSearch) extend(d *derivation, u use) *derivation {
+	out := &derivation{
+		of: u.by.part, branch: u.branch, below: [2]*derivation{d},
+		paths: d.paths, bans: d.bans, doubt: d.doubt | u.doubt, isTruncated: d.isTruncated,
+	}
+	if u.ban != nil {
+		out.bans = appendNew(out.bans, []*ban{u.ban}, &out.isTruncated)
+	}
+	if t := u.branch.tuple; t != nil {
+		out.paths = make([]*link, len(d.paths))
+		for i, rest := range d.paths {
+			key := linkKey{t.key(), rest}
+			if s.links[key] == nil {
+				s.spend(1)
+				s.links[key] = &link{tuple: t, rest: rest, length: 1 + rest.len()}
+			}
+			out.paths[i] = s.links[key]
+		}
+	}
+	return out
+}
+
+// join returns the derivation that needs both a and b.
+func join(a, b *derivation) *derivation {
+	out := &derivation{below: [2]*derivation{a, b}, doubt: a.doubt | b.doubt, isTruncated: a.isTruncated || b.isTruncated}
+	out.paths = appendNew(a.paths, b.paths, &out.isTruncated)
+	out.bans = appendNew(a.bans, b.bans, &out.isTruncated)
+	return out
+}
+
+// appendNew returns the elements of both lists, each once, and changes neither list. It keeps at most
+// MaxGrantPaths elements, and sets isTruncated if there are more.
+func appendNew[T comparable](list, more []T, isTruncated *bool) []T {
+	list = slices.Clip(list)
+	for _, element := range more {
+		switch {
+		case slices.Contains(list, element):
+			// The list already has it.
+		case len(list) == MaxGrantPaths:
+			*isTruncated = true
+		default:
+			list = append(list, element)
+		}
+	}
+	return list
+}
+
+// implies reports whether d adds nothing to other: it needs every path of other, and is no more certain or complete.
+func (d *derivation) implies(other *derivation) bool {
+	isMissing := func(path *link) bool { return !slices.Contains(d.paths, path) }
+	return other.doubt&^d.doubt == 0 && (d.isTruncated || !other.isTruncated) && !slices.ContainsFunc(other.paths, isMissing)
+}
+
+// compareDerivations sorts by doubt, and then by the number of tuples. Truncated derivations count as the longest.
+func compareDerivations(a, b *derivation) int {
+	switch {
+	case a.doubt != b.doubt:
+		return cmp.Compare(a.doubt, b.doubt)
+	case a.isTruncated == b.isTruncated:
+		return cmp.Compare(a.len(), b.len())
+	case a.isTruncated:
+		return 1
+	}
+	return -1
+}
+
+// len returns the number of tuples on the paths of d.
+func (d *derivation) len() int {
+	n := 0
+	for _, path := range d.paths {
+		n += path.len()
+	}
+	return n
+}
+
+func (l *link) len() int {
+	if l == nil {
+		return 0
+	}
+	return l.length
+}

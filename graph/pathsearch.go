@@ -1,0 +1,418 @@
+package graph
+
+import (
+	"slices"
+
+	"github.com/pemba-authz/pemba/schema"
+)
+
+// pathSearch finds the derivations of one expression. It is the only search for paths: explanations ask it for
+// one derivation, and Grants for several.
+//
+// It expands expressions breadth first, from the object towards the subjects, and skips the atoms that the walk
+// denies. Each expression is expanded once, and becomes a vertex. Derivations then travel back, from a vertex to
+// the vertices that use it. So a derivation builds only on earlier ones, and never runs in a circle. A vertex
+// keeps only its best derivations, so the work grows with the number of tuples and not with the number of paths.
+type pathSearch struct {
+	*explainer
+	// limit is the number of derivations that a vertex keeps.
+	limit int
+	// maxWork is the value of explainer.work at which the search stops.
+	maxWork  int
+	vertices map[part]*vertex
+	// operands is a stack of vertices to expand on the current object. Those in the queue are a tuple further
+	// away, and wait until the stack is empty.
+	operands, queue []*vertex
+	// news holds the derivations that have not been passed on yet, the oldest first.
+	news []news
+	// hasMore is set if a derivation was dropped for a limit.
+	hasMore bool
+}
+
+// A vertex is an expression, or the intersection of the first operands of an expression. In the second case, its part is zero.
+type vertex struct {
+	part
+	// depth is the distance of the expression's object from the question's object.
+	depth      int
+	isExpanded bool
+	// best is sorted by compareDerivations.
+	best []*derivation
+	uses []use
+}
+
+// A use says how a derivation of one vertex leads to a derivation of another.
+type use struct {
+	by     *vertex
+	branch branch
+	// doubt is that of the branch's tuple, or of the right side of an exclusion.
+	doubt doubt
+	// ban is the right side of an exclusion, unless that is denied.
+	ban *ban
+	// other is the second operand of an intersection.
+	other *vertex
+}
+
+// news is a derivation that a vertex has accepted.
+type news struct {
+	vertex     *vertex
+	derivation *derivation
+}
+
+const (
+	// maxPathWork limits the work of all searches for single derivations in one explanation. It is enough for a
+	// search through the maxExplained tuples that an explanation may read.
+	maxPathWork = 4_000_000
+	// maxGrantWork limits the work of the search for further grants.
+	maxGrantWork = 1_000_000
+	// grantWork is the cost of comparing a path with those of a vertex. A vertex, a use and an offer cost 1.
+	grantWork = 20
+	// searchBytes estimates the memory of a vertex, a use, a link or a derivation.
+	searchBytes = 128
+)
+
+// derive returns a short derivation that accounts for the outcome of p, which must not be denied. If it reaches a
+// limit first, it returns a less certain derivation or nil.
+func (x *explainer) derive(p part, depth int, outcome Outcome) *derivation {
+	if d, known := x.derived[p]; known {
+		return d
+	}
+	s := &pathSearch{explainer: x, limit: 1, maxWork: maxPathWork, vertices: map[part]*vertex{}}
+	root := s.vertexOf(p, depth)
+	enough := [...]doubt{OutcomeAllowed: noDoubt, OutcomeFailed: byFailure, OutcomeConditional: byContext}[outcome]
+	s.run(root, func() bool { return len(root.best) > 0 && root.best[0].doubt <= enough })
+	x.derived[p] = nil
+	if len(root.best) > 0 {
+		x.derived[p] = root.best[0]
+	}
+	return x.derived[p]
+}
+
+// deriveAll returns up to limit derivations of p, the best first, and reports whether there may be more. first is
+// the result of derive, which remains if the search ends early.
+func (x *explainer) deriveAll(p part, first *derivation, limit int) (list []*derivation, hasMore bool) {
+	// A search that keeps one derivation does not notice others.
+	s := &pathSearch{explainer: x, limit: max(limit, 2), maxWork: x.work + maxGrantWork, vertices: map[part]*vertex{}}
+	root := s.vertexOf(p, 0)
+	root.best = []*derivation{first}
+	s.run(root, func() bool { return false })
+	hasMore = s.hasMore || len(root.best) > limit || !s.hasWork() || !x.canContinue()
+	return root.best[:min(limit, len(root.best))], hasMore
+}
+
+// run searches from root until isDone reports true, nothing is left to do, or a limit is reached.
+func (s *pathSearch) run(root *vertex, isDone func() bool) {
+	s.queue = []*vertex{root}
+	for s.hasWork() && !isDone() {
+		switch {
+		case len(s.news) > 0:
+			n := s.news[0]
+			s.news = s.news[1:]
+			s.passOn(n)
+		case !s.canContinue():
+			return
+		case len(s.operands) > 0:
+			v := s.operands[len(s.operands)-1]
+			s.operands = s.operands[:len(s.operands)-1]
+			s.expand(v)
+		case len(s.queue) > 0:
+			v := s.queue[0]
+			s.queue = s.queue[1:]
+			s.expand(v)
+		default:
+			return
+		}
+	}
+}
+
+func (s *pathSearch) hasWork() bool { return s.work <= s.maxWork && s.err == nil }
+
+// spend accounts for one unit of work, and for the given number of values that the search keeps in memory.
+func (s *pathSearch) spend(values int) {
+	s.work++
+	s.w.memory.kept += values * searchBytes
+	s.scan()
+}
+
+// definition returns the whole expression of a.
+func (x *explainer) definition(a atom) part {
+	return part{a, x.w.g.programs[a.program].source.Rewrite}
+}
+
+func (s *pathSearch) vertexOf(p part, depth int) *vertex {
+	v := s.vertices[p]
+	if v == nil {
+		s.spend(1)
+		v = &vertex{part: p, depth: depth}
+		s.vertices[p] = v
+	}
+	v.depth = min(v.depth, depth)
+	return v
+}
+
+// expand connects v to the vertices that it depends on, and gives it the derivations that depend on none.
+func (s *pathSearch) expand(v *vertex) {
+	if v.isExpanded {
+		return
+	}
+	v.isExpanded = true
+	if d := s.derived[v.part]; s.limit == 1 && d.isCertain() {
+		s.offer(v, d)
+		return
+	}
+	if v.part == s.definition(v.atom) && !s.enter(v) {
+		return
+	}
+	// The operands are reversed on the stack, so that they are expanded in the order of the schema.
+	defer func(n int) { slices.Reverse(s.operands[n:]) }(len(s.operands))
+	switch e := v.expr.(type) {
+	case *schema.Ref:
+		s.connect(s.operand(s.definition(s.resolveRef(v.atom, e)), v.depth), use{by: v})
+	case *schema.Nil, *schema.Self:
+		if s.evaluate(v.atom, e, v.depth).isAllowed() {
+			s.apply(use{by: v}, emptyDerivation(noDoubt))
+		}
+	case *schema.Union:
+		for i, child := range e.Children {
+			s.connect(s.operand(part{v.atom, child}, v.depth), use{by: v, branch: branch{child: i}})
+		}
+	case *schema.Intersection:
+		s.expandIntersection(v, e)
+	case *schema.Exclusion:
+		s.expandExclusion(v, e)
+	case *schema.Arrow:
+		if e.All {
+			s.expandAll(v, e)
+		} else {
+			s.expandArrow(v, e)
+		}
+	default: // *schema.This or nil
+		s.expandRelation(v)
+	}
+}
+
+// enter reports whether the search must look into v, which is the definition of an atom. Paths end at an atom
+// that is a subject of the question, or that lies beyond the depth limit.
+func (s *pathSearch) enter(v *vertex) bool {
+	if s.w.member(v.program, v.object).truth == allowed {
+		s.apply(use{by: v}, emptyDerivation(noDoubt))
+		return false
+	}
+	if !s.w.canGrant(v.program) {
+		return false
+	}
+	outcome := s.outcome(s.decide(v.atom, v.depth))
+	if outcome == OutcomeFailed && v.depth > s.w.limits.Depth {
+		s.apply(use{by: v}, emptyDerivation(byFailure))
+		return false
+	}
+	return outcome > OutcomeDenied
+}
+
+// operand returns the vertex of an expression on the current object, and schedules its expansion.
+func (s *pathSearch) operand(p part, depth int) *vertex {
+	v := s.vertexOf(p, depth)
+	s.operands = append(s.operands, v)
+	return v
+}
+
+func (s *pathSearch) expandIntersection(v *vertex, e *schema.Intersection) {
+	// A limit that is reached below a denied intersection must not suggest that there are more grants.
+	if s.limit > 1 && s.evaluate(v.atom, e, v.depth).isDenied() {
+		return
+	}
+	var operands []*vertex
+	for _, child := range e.Children {
+		operands = append(operands, s.operand(part{v.atom, child}, v.depth))
+	}
+	s.intersect(v, operands)
+}
+
+func (s *pathSearch) expandExclusion(v *vertex, e *schema.Exclusion) {
+	minus := s.evaluate(v.atom, e.Minus, v.depth)
+	spared := s.outcome(minus.not())
+	if spared <= OutcomeDenied {
+		return
+	}
+	u := use{by: v, doubt: s.doubtOf(minus.not())}
+	if spared != OutcomeAllowed {
+		u.ban = &ban{part{v.atom, e.Minus}, v.depth, s.outcome(minus)}
+	}
+	s.connect(s.operand(part{v.atom, e.Base}, v.depth), u)
+}
+
+func (s *pathSearch) expandAll(v *vertex, e *schema.Arrow) {
+	if s.outcome(s.evaluate(v.atom, e, v.depth)) <= OutcomeDenied {
+		return
+	}
+	var operands []*vertex
+	s.eachArrow(v.atom, e, v.depth, func(f edge) {
+		s.spend(1)
+		operand := &vertex{}
+		s.connectTuple(operand, v.atom, f)
+		operands = append(operands, operand)
+	})
+	s.intersect(v, operands)
+}
+
+func (s *pathSearch) expandArrow(v *vertex, e *schema.Arrow) {
+	for _, h := range s.w.g.hopsOf(v.program, e) {
+		if h.target < 0 || !s.w.canGrant(h.target) || !s.canContinue() {
+			continue
+		}
+		row := s.row(v.object, h.shape)
+		for i := range row {
+			s.connectTuple(v, v.atom, s.edgeOf(&row[i], h.shape, h.target, v.depth+1))
+		}
+	}
+}
+
+// expandRelation looks first at the tuples that name a subject or its wildcard. If one of them is all that the
+// search needs, it does not read the usersets.
+func (s *pathSearch) expandRelation(v *vertex) {
+	connect := func(f edge) { s.connectTuple(v, v.atom, f) }
+	shapes := s.w.g.programs[v.program].shapes
+	for i := shapes.from; i < shapes.to; i++ {
+		if s.w.g.shapes[i].form != userset {
+			s.eachNamed(v.atom, i, connect)
+		}
+	}
+	if s.limit == 1 && s.derived[v.part].isCertain() {
+		return
+	}
+	for i := shapes.from; i < shapes.to && s.canContinue(); i++ {
+		if sh := &s.w.g.shapes[i]; sh.form == userset && s.w.canGrant(sh.program) {
+			s.eachUserset(v.atom, i, s.usersetDepth(sh.program, v.depth), connect)
+		}
+	}
+}
+
+// connectTuple lets v use f, a tuple of a's object, unless the tuple does not count.
+func (s *pathSearch) connectTuple(v *vertex, a atom, f edge) {
+	s.work++
+	own := exactly(f.rowTuple.value)
+	if s.outcome(own) <= OutcomeDenied || !s.hasWork() {
+		return
+	}
+	u := use{by: v, branch: branch{tuple: &pathTuple{a, f}}, doubt: s.doubtOf(own)}
+	if f.to.program < 0 {
+		s.apply(u, emptyDerivation(noDoubt))
+		return
+	}
+	below := s.vertexOf(s.definition(f.to), f.depth)
+	s.queue = append(s.queue, below)
+	s.connect(below, u)
+}
+
+// intersect lets v use one derivation of each operand together. It combines two vertices at a time.
+func (s *pathSearch) intersect(v *vertex, operands []*vertex) {
+	if len(operands) == 0 {
+		return
+	}
+	left := operands[0]
+	for _, right := range operands[1:] {
+		both := &vertex{}
+		s.connect(left, use{by: both, other: right})
+		s.connect(right, use{by: both, other: left, branch: branch{child: 1}})
+		left = both
+	}
+	s.connect(left, use{by: v})
+}
+
+// connect adds a use to v, and applies it to the derivations that v already has.
+func (s *pathSearch) connect(v *vertex, u use) {
+	s.spend(1)
+	v.uses = append(v.uses, u)
+	for _, d := range slices.Clone(v.best) {
+		s.apply(u, d)
+	}
+	// A cycle through .all() has no derivation of its own. Its path ends where it returns to an undecided atom.
+	if b := s.known[s.values[v.atom]]; v.isExpanded && b.isUndecided() && v.part == s.definition(v.atom) {
+		s.apply(u, emptyDerivation(s.doubtOf(b)))
+	}
+}
+
+// passOn applies all uses of a vertex to its new derivation, unless better ones have replaced it.
+func (s *pathSearch) passOn(n news) {
+	if !slices.Contains(n.vertex.best, n.derivation) {
+		return
+	}
+	for _, u := range n.vertex.uses {
+		s.apply(u, n.derivation)
+	}
+}
+
+// apply offers to u.by the derivations that build on d.
+func (s *pathSearch) apply(u use, d *derivation) {
+	switch {
+	case !s.hasWork(), s.limit == 1 && len(u.by.best) > 0 && u.by.best[0].doubt == noDoubt:
+		// Nothing can be gained.
+	case u.other == nil:
+		s.offer(u.by, s.extend(d, u))
+	default:
+		for _, other := range u.other.best {
+			// The paths are kept in the order of the operands.
+			if u.branch.child == 0 {
+				s.offer(u.by, join(d, other))
+			} else {
+				s.offer(u.by, join(other, d))
+			}
+		}
+	}
+}
+
+// offer adds d to the derivations of v if it is among the best.
+func (s *pathSearch) offer(v *vertex, d *derivation) {
+	s.spend(0)
+	switch {
+	case s.limit > 1:
+		if !s.insert(v, d) {
+			return
+		}
+	case len(v.best) > 0 && v.best[0].doubt <= d.doubt:
+		// The search is breadth first, so the earlier derivation is about as short.
+		return
+	default:
+		v.best = []*derivation{d}
+		if d.isCertain() && v.isExpanded {
+			s.derived[v.part] = d
+		}
+	}
+	s.spend(1)
+	s.news = append(s.news, news{v, d})
+}
+
+// insert adds d to the sorted derivations of v, and reports whether it is new and among the best.
+func (s *pathSearch) insert(v *vertex, d *derivation) bool {
+	s.work += grantWork * len(d.paths)
+	if slices.ContainsFunc(v.best, d.implies) || v.isExpanded && s.buildsOn(d, v.part) {
+		return false
+	}
+	v.best = slices.DeleteFunc(v.best, func(other *derivation) bool { return other.implies(d) })
+	v.best = append(v.best, d)
+	slices.SortStableFunc(v.best, compareDerivations)
+	if len(v.best) > s.limit {
+		v.best, s.hasMore = v.best[:s.limit], true
+	}
+	return slices.Contains(v.best, d)
+}
+
+// buildsOn reports whether d builds on a derivation of p, directly or not.
+func (s *pathSearch) buildsOn(d *derivation, p part) bool {
+	s.marks++
+	for stack := []*derivation{d}; len(stack) > 0; {
+		s.spend(0)
+		top := stack[len(stack)-1]
+		stack = stack[:len(stack)-1]
+		for _, below := range top.below {
+			if below == nil || below.mark == s.marks {
+				continue
+			}
+			if below.of == p {
+				return true
+			}
+			below.mark = s.marks
+			stack = append(stack, below)
+		}
+	}
+	return false
+}
