@@ -31,19 +31,16 @@ import { useFields } from "../ui/hooks";
 import { Card, Page } from "../ui/layout";
 import { Alert, Empty, ErrorAlert, Loaded } from "../ui/states";
 import { count, Lines, Name, sentence, utc, visible } from "../ui/text";
-import { Remedies } from "./Remedies";
+import { Remedies, type Check } from "./Remedies";
 
 type Question = Record<"subject" | "permission" | "object" | "context", string>;
 
-const checkOf = (q: Question) => ({
+const checkOf = (q: Question): Check => ({
   subject: parseSubject(q.subject),
   permission: q.permission,
   object: parseObject(q.object),
   contextJson: q.context,
 });
-
-/** The fields of a CheckRequest that come from the form. */
-export type Check = ReturnType<typeof checkOf>;
 
 export function Ask() {
   const { tenant } = useSession();

@@ -8,11 +8,19 @@ import type { Remedy } from "../gen/pemba/v1/permission_pb";
 import { ChangeCommands, ChangeDialog, ChangeLines } from "../tuples/Change";
 import { manySubjects } from "../tuples/Impact";
 import { ManagedNotice, useManaged } from "../tuples/managed";
+import type { parseObject, parseSubject } from "../tuples/names";
 import { Button } from "../ui/Button";
 import { Badge, Card } from "../ui/layout";
 import { Loaded } from "../ui/states";
 import { count, visible } from "../ui/text";
-import type { Check } from "./Ask";
+
+/** The fields of a CheckRequest that come from the form. */
+export type Check = {
+  subject: ReturnType<typeof parseSubject>;
+  permission: string;
+  object: ReturnType<typeof parseObject>;
+  contextJson: string;
+};
 
 // The number of changes that are shown before the user asks for more.
 const shown = 3;

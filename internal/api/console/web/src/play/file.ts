@@ -4,8 +4,7 @@
 import { Code, ConnectError } from "@connectrpc/connect";
 import { playground, refresh } from "../api/engine";
 import { send } from "../api/transport";
-import type { Change } from "../tuples/Change";
-import { keyOf, tupleText, yamlBlock } from "../tuples/names";
+import { keyOf, tupleText, yamlBlock, type Change } from "../tuples/names";
 import { Stored } from "../ui/stored";
 
 /** The sections of a validation file. This mirrors the Go type validationfile.Sections. */

@@ -23,19 +23,12 @@ import { toast } from "../ui/Toast";
 import { IdField, NameField, RelationField } from "./fields";
 import { Impact } from "./Impact";
 import { ManagedNotice, useManaged } from "./managed";
-import { keyOf, parseObject, parseParts, parseSubject, relationsOf, tupleText } from "./names";
+import { keyOf, parseObject, parseParts, parseSubject, relationsOf, tupleText, type Change } from "./names";
 import { Command, TupleLine } from "./parts";
 import { ReasonField, withReason } from "./reason";
 
 // How far the cluster's time is ahead of the browser's, in milliseconds. The refusal of a request ID reveals it.
 let clockOffset = 0;
-
-export interface Change {
-  add: Tuple[];
-  delete: Tuple[];
-  /** Lets an OpenFGA store accept tuples that only an older model allows. It is for changes that restore tuples. */
-  allowOlderModels?: boolean;
-}
 
 export const ChangeLines = ({ change }: { change: Change }) => (
   <div className="stack tight">

@@ -10,6 +10,14 @@ export interface Named {
   relation?: string;
 }
 
+/** The tuples that one write adds and deletes. */
+export interface Change {
+  add: Tuple[];
+  delete: Tuple[];
+  /** Lets an OpenFGA store accept tuples that only an older model allows. It is for changes that restore tuples. */
+  allowOlderModels?: boolean;
+}
+
 /** Reads type, type:id, type#relation or type:id#relation. Absent parts are "". */
 export function parseParts(text: string) {
   const [, type = "", id = "", relation = ""] = text.match(/^([^:#]*)(?::([^#]*))?(?:#(.*))?$/s) ?? [];
