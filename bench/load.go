@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/internal/system/proc"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -147,7 +148,7 @@ func (l *Load) Run(ctx context.Context) (Result, error) {
 
 	// Start the clock and run all callers. The first failure cancels the others.
 	cpu := usedCPU()
-	allBefore, busyBefore := MachineTimes()
+	allBefore, busyBefore := proc.MachineTimes()
 	sched := l.begin(ctx)
 	answerTimes.begin(sched.start, l.Duration)
 	stop := l.supervise(ctx, answerTimes, cancel)
@@ -162,7 +163,7 @@ func (l *Load) Run(ctx context.Context) (Result, error) {
 	wg.Wait()
 	stop()
 	cpu = usedCPU() - cpu
-	allAfter, busyAfter := MachineTimes()
+	allAfter, busyAfter := proc.MachineTimes()
 	if err := context.Cause(ctx); err != nil {
 		return Result{}, fmt.Errorf("run %s load: %w", l.Op, err)
 	}

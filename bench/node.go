@@ -29,8 +29,8 @@ type Node struct {
 // readyLine matches the line that a node prints when it is ready, and captures its address.
 var readyLine = regexp.MustCompile(`serves gRPC on (\S+),`)
 
-// StartNode starts a node and waits until it is ready. The node is killed when ctx ends. The caller
-// must call Close.
+// StartNode starts a node on a free loopback port and waits until it is ready. The node is killed when
+// ctx ends. The caller must call Close.
 func StartNode(ctx context.Context, binary string, flags ...string) (*Node, error) {
 	dir, err := os.MkdirTemp("", "pemba-bench-*")
 	if err != nil {
@@ -46,7 +46,10 @@ func StartNode(ctx context.Context, binary string, flags ...string) (*Node, erro
 
 // Start restarts the node after Stop and waits until it is ready. Addr may change.
 func (n *Node) Start(ctx context.Context) error {
-	args := append([]string{"serve"}, n.flags...)
+	args := append([]string{"serve", "--listen", "127.0.0.1:0", "--admin-addr", "off"}, n.flags...)
+	if !slices.Contains(n.flags, "--log-level") {
+		args = append(args, "--log-level", "warn")
+	}
 	if !slices.Contains(n.flags, "--database") {
 		args = append(args, "--data-dir", n.dir)
 	}

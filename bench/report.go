@@ -1,14 +1,11 @@
 package bench
 
 import (
-	"bufio"
-	"fmt"
-	"os"
 	"runtime"
 	"runtime/debug"
-	"strconv"
-	"strings"
 	"time"
+
+	"github.com/pemba-authz/pemba/internal/system/proc"
 )
 
 // A Report holds the results of a measurement and the conditions under which it was made.
@@ -63,55 +60,9 @@ type Machine struct {
 // ThisMachine describes the current machine. Unknown fields are zero.
 func ThisMachine() Machine {
 	m := Machine{OS: runtime.GOOS, Arch: runtime.GOARCH, CPUs: runtime.GOMAXPROCS(0), Go: runtime.Version()}
-	m.CPU = procField("/proc/cpuinfo", "model name")
-	m.MemoryMB = procKilobytes("/proc/meminfo", "MemTotal") / 1024
+	m.CPU = proc.ProcessorModel()
+	m.MemoryMB = proc.MachineMemory() >> 20
 	return m
-}
-
-// ResidentMemory returns the resident memory of a process in bytes, or 0 if it is unknown.
-func ResidentMemory(pid int) int64 {
-	return procKilobytes("/proc/"+strconv.Itoa(pid)+"/status", "VmRSS") * 1024
-}
-
-// MachineTimes returns the processor time of the whole machine since it started, and the part of it
-// in which the processors were busy. Both are zero if they are unknown.
-func MachineTimes() (all, busy time.Duration) {
-	// The unit of /proc/stat is the same on all common architectures.
-	const tick = 10 * time.Millisecond
-	text, err := os.ReadFile("/proc/stat")
-	if err != nil {
-		return 0, 0
-	}
-	var user, nice, system, idle, ioWait, irq, softIRQ, steal time.Duration
-	if _, err := fmt.Sscanf(string(text), "cpu %d %d %d %d %d %d %d %d", &user, &nice, &system, &idle, &ioWait, &irq, &softIRQ, &steal); err != nil {
-		return 0, 0
-	}
-	busy = (user + nice + system + irq + softIRQ + steal) * tick
-	return busy + (idle+ioWait)*tick, busy
-}
-
-// procKilobytes reads a field such as "123 kB" from a file in /proc.
-func procKilobytes(path, name string) int64 {
-	number, _, _ := strings.Cut(procField(path, name), " ")
-	n, _ := strconv.ParseInt(number, 10, 64)
-	return n
-}
-
-// procField returns the value from the first line of the form "name : value" in a file under /proc.
-// It returns "" if there is no such line.
-func procField(path, name string) string {
-	f, err := os.Open(path)
-	if err != nil {
-		return ""
-	}
-	defer f.Close()
-	for lines := bufio.NewScanner(f); lines.Scan(); {
-		key, value, ok := strings.Cut(lines.Text(), ":")
-		if ok && strings.TrimSpace(key) == name {
-			return strings.TrimSpace(value)
-		}
-	}
-	return ""
 }
 
 // releaseCommit is set by the linker in release builds. To be reproducible, those builds carry no

@@ -15,7 +15,6 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
-	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
 // Requests of each kind are in the log of slow requests, with the tuples that they have read.
@@ -90,4 +89,4 @@ func TestLogSlow_CoversEveryFrontDoor(t *testing.T) {
 	}
 }
 
-var question = &pembav1.CheckRequest{Object: &pembav1.Object{Type: "doc", Id: "a"}, Permission: "view", Subject: &pembav1.Subject{Type: "user", Id: "ann"}}
+var question = &pb.CheckRequest{Object: &pb.Object{Type: "doc", Id: "a"}, Permission: "view", Subject: &pb.Subject{Type: "user", Id: "ann"}}

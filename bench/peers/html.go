@@ -34,7 +34,7 @@ svg{width:100%;height:auto}
 Workload {{.Population.Workload}}, {{.Population.Tuples}} tuples, seed {{.Population.Seed}}.
 {{.Rounds}} rounds of {{.Seconds}} s, systems in turn; consistency {{.Consistency}}, {{.Connections}} connections.
 {{.Agreed}} questions and lists were answered alike by all that took part.
-Load averages before: {{.LoadBefore}}.{{range $name, $s := .Systems}} {{$name}}: {{$s}}.{{end}}
+{{range $name, $s := .Systems}}{{$name}}: {{$s}}. {{end}}
 Empty columns: did not take part, or not measured. Nothing is estimated.</p>
 {{range .Tables}}<h3>{{.Title}}</h3><table><tr><th></th>{{range $.Names}}<th>{{.}}</th>{{end}}</tr>
 {{range .Rows}}<tr>{{range .}}<td>{{.}}</td>{{end}}</tr>{{end}}</table>{{end}}
@@ -49,14 +49,6 @@ func (r *report) html(out io.Writer) error {
 	for i := range r.Rows {
 		p.Tables = append(p.Tables, r.Rows[i].table(r.Rows[i].point.String()))
 		p.draw(latencies(&r.Rows[i]))
-	}
-	for i := range r.Sweeps {
-		s := &r.Sweeps[i]
-		p.draw(s.curve("checks/s", func(f *figures) float64 { return f.PerSecond }))
-		p.draw(s.curve("p99, µs", func(f *figures) float64 { return f.P99 }))
-		for k := range s.Rows {
-			p.Tables = append(p.Tables, s.Rows[k].table(s.title(k)))
-		}
 	}
 	return pageTemplate.Execute(out, p)
 }
@@ -84,26 +76,6 @@ func latencies(r *row) chart.Chart {
 			l.Points = append(l.Points, [2]float64{q.Share, max(q.Time, 1)})
 		}
 		c.Lines = append(c.Lines, l)
-	}
-	return c
-}
-
-// curve draws a figure against the parameter of the sweep. The value 0 is drawn at 1, because the
-// axis is logarithmic.
-func (s *sweep) curve(y string, figure func(*figures) float64) chart.Chart {
-	c := chart.Chart{Title: y + " over " + s.Parameter, X: chart.Axis{Label: s.Parameter}, Y: chart.Axis{Label: y}}
-	for _, name := range systemNames {
-		l := chart.Line{Name: name}
-		for i := range s.Rows {
-			if f := s.Rows[i].Systems[name]; f != nil && figure(f) > 0 {
-				l.Points = append(l.Points, [2]float64{float64(max(s.Rows[i].Value, 1)), figure(f)})
-			}
-		}
-		c.Lines = append(c.Lines, l)
-	}
-	for i := range s.Rows {
-		v := s.Rows[i].Value
-		c.X.Ticks = append(c.X.Ticks, chart.Tick{At: float64(max(v, 1)), Text: chart.Short(float64(v))})
 	}
 	return c
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -20,8 +21,7 @@ type report struct {
 	Commit  string        `json:"commit"`
 	Machine bench.Machine `json:"machine"`
 	// Command is the command line of this program.
-	Command string `json:"command"`
-	machineLoad
+	Command     string      `json:"command"`
 	Population  bench.Plan  `json:"population"`
 	Consistency consistency `json:"consistency"`
 	Connections int         `json:"connections"`
@@ -33,9 +33,8 @@ type report struct {
 	// Systems has an entry for each system that took part.
 	Systems map[string]*installation `json:"systems"`
 	// Agreed counts the checks and lists that all systems answered alike.
-	Agreed int     `json:"agreed"`
-	Rows   []row   `json:"rows"`
-	Sweeps []sweep `json:"sweeps,omitempty"`
+	Agreed int   `json:"agreed"`
+	Rows   []row `json:"rows"`
 }
 
 // An installation describes a server and how long it took to import the population.
@@ -48,11 +47,12 @@ type installation struct {
 
 // String lists the programs.
 func (i *installation) String() string {
+	const unknown = "not known"
 	var all []string
 	for _, p := range i.Programs {
-		all = append(all, fmt.Sprintf("%s, `%s`", orUnknown(p.Version), orUnknown(p.Command)))
+		all = append(all, fmt.Sprintf("%s, `%s`", cmp.Or(p.Version, unknown), cmp.Or(p.Command, unknown)))
 	}
-	return orUnknown(strings.Join(all, "; "))
+	return cmp.Or(strings.Join(all, "; "), unknown)
 }
 
 // figureRows are the rows of a table. A cell is empty if there is no value.
@@ -141,12 +141,6 @@ func (r *report) print(out io.Writer) error {
 		header(r.Rows[i].point.String())
 		r.Rows[i].eachLine(line)
 	}
-	for i := range r.Sweeps {
-		for k := range r.Sweeps[i].Rows {
-			header(r.Sweeps[i].title(k))
-			r.Sweeps[i].Rows[k].eachLine(line)
-		}
-	}
 	return w.Flush()
 }
 
@@ -177,20 +171,14 @@ func (r *row) eachLine(line func(name string, cells []string)) {
 	}
 }
 
-// write writes the report to a JSON file and an HTML file, and appends it to a Markdown file. It skips
-// each format whose file name is empty.
-func (r *report) write(jsonFile, markdownFile, htmlFile string) error {
+// write writes the report to a JSON file and an HTML file. It skips each format whose file name is empty.
+func (r *report) write(jsonFile, htmlFile string) error {
 	if jsonFile != "" {
 		data, err := json.MarshalIndent(r, "", "  ")
 		if err != nil {
 			return err
 		}
 		if err := os.WriteFile(jsonFile, append(data, '\n'), 0o644); err != nil {
-			return err
-		}
-	}
-	if markdownFile != "" {
-		if err := r.appendMarkdown(markdownFile); err != nil {
 			return err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/pemba-authz/pemba/bench"
 	"github.com/pemba-authz/pemba/bench/chart"
 	"github.com/pemba-authz/pemba/bench/results"
+	"github.com/pemba-authz/pemba/internal/system/proc"
 )
 
 const (
@@ -65,7 +66,7 @@ func measureScale(ctx context.Context, binary string, s setting, tuples int) (sc
 	if err != nil {
 		return p, err
 	}
-	node, err := bench.StartNode(ctx, binary, "--listen", "127.0.0.1:0", "--admin-addr", "off", "--log-level", "warn")
+	node, err := bench.StartNode(ctx, binary)
 	if err != nil {
 		return p, err
 	}
@@ -81,7 +82,7 @@ func measureScale(ctx context.Context, binary string, s setting, tuples int) (sc
 	}
 
 	// Restart the node and time it until it has answered one check.
-	memory := bench.ResidentMemory(node.Process().Pid)
+	memory := proc.ResidentMemory(node.Process().Pid)
 	node.Stop()
 	start := time.Now()
 	if err := node.Start(ctx); err != nil {
@@ -102,7 +103,7 @@ func measureScale(ctx context.Context, binary string, s setting, tuples int) (sc
 		return p, err
 	}
 	p.p50, p.p99 = series[0].P50, series[0].P99
-	p.memory = float64(max(memory, bench.ResidentMemory(node.Process().Pid))) / (1 << 20)
+	p.memory = float64(max(memory, proc.ResidentMemory(node.Process().Pid))) / (1 << 20)
 	return p, nil
 }
 

@@ -122,10 +122,10 @@ type home struct {
 // homes lists every third-party library that the module uses. A commit that adds a library must say
 // why it is needed.
 var homes = []home{
-	{"github.com/hashicorp/raft", []string{"cluster", "bench", "internal/testing/testcluster"}}, // bench compares pemba with plain Raft
-	{"github.com/hashicorp/raft-boltdb", []string{"cluster", "bench"}},
-	{"github.com/hashicorp/go-hclog", []string{"cluster", "bench"}},
-	{"go.etcd.io/bbolt", []string{"cluster", "bench"}},
+	{"github.com/hashicorp/raft", []string{"cluster", "internal/testing/testcluster"}},
+	{"github.com/hashicorp/raft-boltdb", []string{"cluster"}},
+	{"github.com/hashicorp/go-hclog", []string{"cluster"}},
+	{"go.etcd.io/bbolt", []string{"cluster"}},
 	{"github.com/go-jose/go-jose", []string{"internal/oidc"}}, // verifies OpenID Connect ID tokens
 	{"golang.org/x/oauth2", []string{"cmd", "internal/oidc"}}, // signs users in at an identity provider
 	{"github.com/golang-jwt/jwt", []string{"internal/iam"}},   // signs and verifies the JWTs of service accounts
@@ -148,7 +148,8 @@ var homes = []home{
 	{"github.com/planetscale/vtprotobuf", []string{"proto"}}, // encodes checks faster than the protobuf library
 	{"go.opentelemetry.io/otel", []string{"internal/telemetry"}},
 	{"github.com/prometheus/client_golang", []string{"server", "cmd/pemba/internal/synccmd"}},
-	{"github.com/prometheus/common", []string{"server"}}, // writes metrics as text
+	{"github.com/prometheus/common", []string{"server"}},               // writes metrics as text
+	{"github.com/prometheus/procfs", []string{"internal/system/proc"}}, // parses /proc
 	{"github.com/google/uuid", []string{"cluster", "internal/authz", "internal/validationfile", "client", "cmd", "bench", "internal/testing"}},
 	{"github.com/oklog/ulid", []string{"internal/authz", "internal/migrate"}},      // generates the IDs of OpenFGA stores and models
 	{"github.com/KimMachineGun/automemlimit", []string{"internal/system/gc"}},      // reads the memory limit of a container
@@ -163,7 +164,6 @@ var homes = []home{
 	{"github.com/HdrHistogram/hdrhistogram-go", []string{"bench", "cmd"}},
 	// A sync follows PostgreSQL with this driver.
 	{"github.com/jackc/pgx", []string{"internal/pglog", "internal/dbsync", "internal/testing", "examples"}},
-	{"github.com/lib/pq", []string{"bench/search"}}, // this separate module benchmarks searches in PostgreSQL
 	{"golang.org/x/mod/semver", []string{"internal/authz"}},
 	{"golang.org/x/sys", []string{"cluster", "cmd", "store", "bench", "internal/system/gc", "internal/testing"}},
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/pemba-authz/pemba/bench"
 	"github.com/pemba-authz/pemba/internal/failover"
+	"github.com/pemba-authz/pemba/internal/system/proc"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -30,19 +32,16 @@ func (c *spawnedCluster) start(ctx context.Context, n int, flags ...string) erro
 	}
 	// Without this, piping the output to head would kill this process and leave the nodes running.
 	signal.Ignore(syscall.SIGPIPE)
-	level := "warn"
-	if n > 1 {
-		// Nodes log warnings about each other when they are stopped.
-		level = "error"
-	}
 	for i := range n {
-		args := append([]string{"--listen", "127.0.0.1:0", "--admin-addr", "off", "--log-level", level}, flags...)
+		args := slices.Clone(flags)
 		if n > 1 {
 			addr, err := bench.FreeAddress()
 			if err != nil {
 				return err
 			}
 			args = append(args, "--node-id", fmt.Sprint("n", i+1), "--raft-addr", addr, "--insecure-nodes")
+			// Nodes log warnings about each other when they are stopped.
+			args = append(args, "--log-level", "error")
 		}
 		if i > 0 {
 			args = append(args, "--join", c.addrs())
@@ -112,7 +111,7 @@ func (c spawnedCluster) resident() int64 {
 	if len(c) == 0 {
 		return 0
 	}
-	return bench.ResidentMemory(c[0].Process().Pid)
+	return proc.ResidentMemory(c[0].Process().Pid)
 }
 
 // stop ends the nodes and removes their data.

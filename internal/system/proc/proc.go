@@ -1,0 +1,108 @@
+// Package proc reads from /proc how much memory and processor time processes use. Benchmarks and tests
+// use it. On systems without /proc, everything is unknown.
+package proc
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/prometheus/procfs"
+)
+
+// tick is the unit of processor times in proc(5) on all Linux systems.
+const tick = 10 * time.Millisecond
+
+// ResidentMemory returns the resident memory of a process in bytes, or 0 if it is unknown.
+func ResidentMemory(pid int) int64 {
+	p, err := procfs.NewProc(pid)
+	if err != nil {
+		return 0
+	}
+	status, err := p.NewStatus()
+	if err != nil {
+		return 0
+	}
+	return int64(status.VmRSS)
+}
+
+// ProcessorTime returns the total processor time of the given processes and all their descendants.
+func ProcessorTime(roots ...int) (time.Duration, error) {
+	all, err := procfs.AllProcs()
+	if err != nil {
+		return 0, err
+	}
+	stats := make(map[int]procfs.ProcStat)
+	for _, p := range all {
+		// An error means that the process has just ended, and its time now counts for its parent.
+		if stat, err := p.Stat(); err == nil {
+			stats[p.PID] = stat
+		}
+	}
+	counted := make(map[int]bool)
+	for _, pid := range roots {
+		if _, ok := stats[pid]; !ok {
+			return 0, fmt.Errorf("there is no process %d", pid)
+		}
+		counted[pid] = true
+	}
+	// Add the children of counted processes until a pass finds no new ones.
+	for more := true; more; {
+		more = false
+		for pid, stat := range stats {
+			if !counted[pid] && counted[stat.PPID] {
+				counted[pid] = true
+				more = true
+			}
+		}
+	}
+	var used time.Duration
+	for pid := range counted {
+		// CUTime and CSTime are the times of the children that have ended.
+		s := stats[pid]
+		used += time.Duration(int(s.UTime+s.STime)+s.CUTime+s.CSTime) * tick
+	}
+	return used, nil
+}
+
+// MachineTimes returns the processor time of the whole machine since it started, and the part of it
+// in which the processors were busy. Both are zero if they are unknown.
+func MachineTimes() (all, busy time.Duration) {
+	fs, err := procfs.NewDefaultFS()
+	if err != nil {
+		return 0, 0
+	}
+	stat, err := fs.Stat()
+	if err != nil {
+		return 0, 0
+	}
+	t := stat.CPUTotal
+	busy = time.Duration((t.User + t.Nice + t.System + t.IRQ + t.SoftIRQ + t.Steal) * float64(time.Second))
+	return busy + time.Duration((t.Idle+t.Iowait)*float64(time.Second)), busy
+}
+
+// MachineMemory returns the memory of the machine in bytes, or 0 if it is unknown.
+func MachineMemory() int64 {
+	fs, err := procfs.NewDefaultFS()
+	if err != nil {
+		return 0
+	}
+	info, err := fs.Meminfo()
+	if err != nil || info.MemTotalBytes == nil {
+		return 0
+	}
+	return int64(*info.MemTotalBytes)
+}
+
+// ProcessorModel returns the name of the machine's processor, or "" if it is unknown. It reads the file
+// itself, because procfs.FS.CPUInfo compiles only for Linux.
+func ProcessorModel() string {
+	text, _ := os.ReadFile("/proc/cpuinfo")
+	for line := range strings.Lines(string(text)) {
+		if key, value, _ := strings.Cut(line, ":"); strings.TrimSpace(key) == "model name" {
+			return strings.TrimSpace(value)
+		}
+	}
+	return ""
+}
