@@ -6,12 +6,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
+	"github.com/pemba-authz/pemba/internal/iam"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
@@ -83,5 +85,33 @@ func TestMetrics_CountCredentials(t *testing.T) {
 				t.Errorf("%s is %v, want %v", series, got[series], want)
 			}
 		}
+	}
+}
+
+func TestCredentialMetrics_CountManyKeysAsOther(t *testing.T) {
+	m := newCredentialMetrics(true)
+	use := func(key int) {
+		m.count(iam.CredentialUse{Credential: "api_key", AccountID: "account", KeyID: fmt.Sprint("key", key)})
+	}
+	for key := range maxCountedKeys + 5 {
+		use(key)
+	}
+	use(7)
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(m.authentications)
+	families, err := registry.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	byKey := map[string]float64{}
+	for _, series := range families[0].GetMetric() {
+		for _, label := range series.GetLabel() {
+			if label.GetName() == "key_id" {
+				byKey[label.GetValue()] = series.GetCounter().GetValue()
+			}
+		}
+	}
+	if len(byKey) != maxCountedKeys+1 || byKey["other"] != 5 || byKey["key7"] != 2 {
+		t.Errorf("got %d series, %v uses of other keys and %v of key7, want %d, 5 and 2", len(byKey), byKey["other"], byKey["key7"], maxCountedKeys+1)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -76,9 +77,8 @@ func (m *metricSources) collect(out chan<- prometheus.Metric) {
 	if text := m.backups(); text != nil {
 		e.backups(backup.ParseState(text))
 	}
-	if m.iamLayer.Service != nil {
-		e.credentials(m.iamLayer.CredentialCounts(), m.iamLayer.countsKeys)
-	}
+	m.iamLayer.credentials.tokens.Collect(out)
+	m.iamLayer.credentials.authentications.Collect(out)
 	if m.tls != nil {
 		t := m.tls.current()
 		e.certificates("client", t.expires, t.authorityExpires)
@@ -350,20 +350,62 @@ func (w metricWriter) backups(s backup.State) {
 	}
 }
 
-// credentials sends the uses of IAM credentials. If byKey is set, each key has its own series.
-func (w metricWriter) credentials(all []iam.CredentialCount, byKey bool) {
-	const created, createdHelp = "pemba_iam_tokens_created_total", "Requests for IAM tokens, by credential and gRPC code."
-	const used, usedHelp = "pemba_iam_authentications_total",
-		"Authenticated requests and refused ones, by credential and gRPC code; an IAM token counts as the credential that it was created with."
-	for _, c := range all {
-		labels := []string{"credential", c.Credential, "code", guard.GRPCCode(c.Code).String()}
-		if byKey {
-			labels = append(labels, "service_account", c.AccountID, "key_id", c.KeyID)
-		}
-		if c.Event == iam.TokenCreated {
-			w.counter(created, createdHelp, c.N, labels...)
-		} else {
-			w.counter(used, usedHelp, c.N, labels...)
-		}
+// maxCountedKeys limits the keys of service accounts that have series of their own. All later keys are
+// counted as "other".
+const maxCountedKeys = 1000
+
+// credentialMetrics counts the uses of IAM credentials. It is safe for concurrent use.
+type credentialMetrics struct {
+	tokens, authentications *prometheus.CounterVec
+	// byKey is IAMConfig.MetricsByKey.
+	byKey bool
+
+	mu sync.Mutex
+	// keys holds the IDs of the keys that have series of their own. It is guarded by mu.
+	keys map[string]bool
+}
+
+func newCredentialMetrics(byKey bool) *credentialMetrics {
+	labels := []string{"credential", "code"}
+	if byKey {
+		labels = append(labels, "service_account", "key_id")
 	}
+	return &credentialMetrics{
+		tokens: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "pemba_iam_tokens_created_total",
+			Help: "Requests for IAM tokens, by credential and gRPC code.",
+		}, labels),
+		authentications: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "pemba_iam_authentications_total",
+			Help: "Authenticated requests and refused ones, by credential and gRPC code; an IAM token counts as the credential that it was created with.",
+		}, labels),
+		byKey: byKey,
+		keys:  map[string]bool{},
+	}
+}
+
+func (m *credentialMetrics) count(use iam.CredentialUse) {
+	counters := m.authentications
+	if use.Event == iam.TokenCreated {
+		counters = m.tokens
+	}
+	code := guard.GRPCCode(use.Code).String()
+	switch {
+	case !m.byKey:
+		counters.WithLabelValues(use.Credential, code).Inc()
+	case use.KeyID == "" || m.admit(use.KeyID):
+		counters.WithLabelValues(use.Credential, code, use.AccountID, use.KeyID).Inc()
+	default:
+		counters.WithLabelValues(use.Credential, code, "other", "other").Inc()
+	}
+}
+
+// admit gives a key its own series if there is room, and reports whether the key has them.
+func (m *credentialMetrics) admit(key string) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if len(m.keys) < maxCountedKeys {
+		m.keys[key] = true
+	}
+	return m.keys[key]
 }

@@ -18,7 +18,7 @@ func TestTable_IsWellFormed(t *testing.T) {
 			if !upperSnakeCase.MatchString(string(entry.Reason)) {
 				t.Errorf("got the reason %q, want upper snake case", entry.Reason)
 			}
-			if entry.Code == 0 || entry.Code > MaxCode || entry.Code.String() == "" {
+			if entry.Code == 0 || entry.Code.String() == "" {
 				t.Errorf("%s: got the code %d, want one of the Code constants", entry.Reason, entry.Code)
 			}
 			if !twoSentences.MatchString(entry.Description) {

@@ -37,9 +37,6 @@ const (
 	CodeDataLoss Code = 15
 	// CodeUnauthenticated means that the caller could not be identified.
 	CodeUnauthenticated Code = 16
-
-	// MaxCode is the greatest Code.
-	MaxCode = CodeUnauthenticated
 )
 
 var codeNames = map[Code]string{

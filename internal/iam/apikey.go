@@ -233,7 +233,7 @@ func (s *Service) apiKeyCaller(v *authz.ReservedView, secret string) (*Caller, e
 			return nil, err
 		}
 	}
-	s.credentials.count(Authenticated, apiKeyCredential, c.Subject.ID, c.KeyID, nil)
+	s.reportUse(Authenticated, apiKeyCredential, c.Subject.ID, c.KeyID, nil)
 	s.uses.noteCaller(c, v.Time)
 	return c, nil
 }
@@ -243,7 +243,7 @@ func (s *Service) countRefusedAPIKey(v *authz.ReservedView, secret string, err e
 	id, _ := credential.HashedID(apiKeyPrefix, secret)
 	// If the key does not exist, the account is empty.
 	account, _ := parentOf(v, Resource{APIKeyKind, id})
-	s.credentials.count(Authenticated, apiKeyCredential, account.ID, id, err)
+	s.reportUse(Authenticated, apiKeyCredential, account.ID, id, err)
 }
 
 // newAPIKeyCaller verifies an API key against its stored record and caches the caller.

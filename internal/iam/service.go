@@ -44,8 +44,9 @@ type Config struct {
 	// themselves.
 	Strict bool
 
-	// CountKeys makes CredentialCounts report each key of a service account separately.
-	CountKeys bool
+	// OnCredentialUse, if not nil, is called for each use of a credential. Calls are concurrent, and
+	// the request waits for them.
+	OnCredentialUse func(CredentialUse)
 
 	// OldestCatalogue returns the lowest version (catalogue.Number) of the built-in role catalogue
 	// among all nodes of the cluster, or 0 if some node does not report its version. Leave it nil
@@ -79,7 +80,6 @@ type Service struct {
 	// signInLog limits how often ConsoleSignIn, which anybody can call, writes to the log.
 	signInLog authz.Rights
 
-	credentials credentialCounts
 	// keyGeneration lets one call at a time generate an RSA key, which takes up to seconds. Each organization
 	// that waits may be the next, however many calls it has.
 	keyGeneration *work.Budget
@@ -105,10 +105,6 @@ func New(c Config) *Service {
 	s.revocations = revocationLimit{subjectLimit: maxSubjectRevocations, counts: map[Subject]int{}}
 	s.signInLog.Rate = authz.NewLimit(1)
 	s.callers.seed = maphash.MakeSeed()
-	s.credentials.byKey = c.CountKeys
-	s.credentials.keys = map[string]*keyCounts{}
-	s.credentials.other.account = otherKeysLabel
-	s.credentials.other.key = otherKeysLabel
 	s.tenant = c.Service.ReservedTenant(Tenant, s.schema)
 	s.tenant.OnTimeReset(countExpired)
 	return s

@@ -85,7 +85,7 @@ func (s *Service) signer(v *authz.ReservedView, g *Signature) (*Caller, error) {
 	if err == nil && c.Subject.Type == ServiceAccount && c.Impersonator == (Subject{}) {
 		account, key = c.Subject.ID, c.KeyID
 	}
-	s.credentials.count(Authenticated, keyType, account, key, err)
+	s.reportUse(Authenticated, keyType, account, key, err)
 	return c, err
 }
 

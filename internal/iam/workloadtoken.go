@@ -17,7 +17,7 @@ import (
 func (s *Service) workloadToken(ctx context.Context, call *Call, accountID, idToken string) (token string, expiresAt int64, err error) {
 	var linked FederatedCredential
 	// The metrics get empty IDs unless a credential is found.
-	defer func() { s.credentials.count(TokenCreated, federatedCredential, linked.AccountID, linked.ID, err) }()
+	defer func() { s.reportUse(TokenCreated, federatedCredential, linked.AccountID, linked.ID, err) }()
 	v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
 	if err != nil {
 		return "", 0, err

@@ -71,6 +71,8 @@ func metricReference() string {
 						args[i] = ""
 					}
 					add(strings.Replace(fun.Sel.Name, "timeCounter", "counter", 1), args)
+				case "NewCounterVec":
+					add("counter", args)
 				case "NewDesc", "NewHistogram":
 					add("histogram", args)
 				}

@@ -4,27 +4,34 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"testing"
 
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// counts returns the counts of an event by credential and code.
-func (s *testIAM) counts(event CredentialEvent) map[string]uint64 {
-	out := map[string]uint64{}
-	for _, c := range s.CredentialCounts() {
-		if c.Event == event {
-			out[fmt.Sprint(c.Credential, " ", c.Code, " ", c.AccountID, " ", c.KeyID)] += c.N
-		}
+// countUses reopens the service. The function that it returns counts the uses of credentials since then,
+// by credential, code, account and key.
+func (s *testIAM) countUses() (counts func(CredentialEvent) map[string]int) {
+	var mu sync.Mutex
+	all := map[CredentialEvent]map[string]int{Authenticated: {}, TokenCreated: {}}
+	s.Service = s.open(Config{Master: s.config.Master, OnCredentialUse: func(u CredentialUse) {
+		mu.Lock()
+		defer mu.Unlock()
+		all[u.Event][fmt.Sprint(u.Credential, " ", u.Code, " ", u.AccountID, " ", u.KeyID)]++
+	}})
+	return func(event CredentialEvent) map[string]int {
+		mu.Lock()
+		defer mu.Unlock()
+		return maps.Clone(all[event])
 	}
-	return out
 }
 
 // The service provides the six credential counters that Yandex Cloud's monitoring has.
 func TestFacts_CountersOfCredentials(t *testing.T) {
 	s := newTestIAM(t)
-	s.Service = s.open(Config{Master: s.config.Master, CountKeys: true})
+	counts := s.countUses()
 	ctx := t.Context()
 	robot := s.newAccount("robot", s.folder())
 	authorized, err := s.AddKey(ctx, s.owner, robot.ID, "", otherKeys().public)
@@ -70,9 +77,9 @@ func TestFacts_CountersOfCredentials(t *testing.T) {
 			s.refuses("ACCOUNT_SUSPENDED", err)
 		}},
 	} {
-		before := s.counts(row.event)
+		before := counts(row.event)
 		row.do()
-		after := s.counts(row.event)
+		after := counts(row.event)
 		if after[row.want] != before[row.want]+1 {
 			t.Errorf("%s: %q is %d, was %d; all: %v", row.name, row.want, after[row.want], before[row.want], slices.Sorted(maps.Keys(after)))
 		}
@@ -80,30 +87,16 @@ func TestFacts_CountersOfCredentials(t *testing.T) {
 }
 
 // A change that is retried counts as one authentication.
-func TestCredentialCounts_EachCallOnce(t *testing.T) {
+func TestCredentialUse_IsReportedOnceForEachCall(t *testing.T) {
 	s := newTestIAM(t)
 	call := *s.owner
-	before := s.counts(Authenticated)["authorized_key OK  "]
+	counts := s.countUses()
 	for range 3 {
 		if _, err := s.begin(t.Context(), &call); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if got := s.counts(Authenticated)["authorized_key OK  "]; got != before+1 {
-		t.Errorf("the authentication was counted %d times, want once", got-before)
-	}
-}
-
-func TestCredentialCounts_ManyKeysCountAsOther(t *testing.T) {
-	c := &credentialCounts{byKey: true, keys: map[string]*keyCounts{}}
-	for i := range maxCountedKeys + 5 {
-		c.count(Authenticated, apiKeyCredential, "account", fmt.Sprint("key", i), nil)
-	}
-	c.count(Authenticated, apiKeyCredential, "account", "key7", nil)
-	if n := c.other.n[Authenticated][apiKeyCredential][0].Load(); n != 5 || len(c.keys) != maxCountedKeys {
-		t.Errorf("got %d events of other keys and %d counted keys, want 5 and maxCountedKeys", n, len(c.keys))
-	}
-	if n := c.keys["key7"].n[Authenticated][apiKeyCredential][0].Load(); n != 2 {
-		t.Errorf("key7 is counted %d times, want 2", n)
+	if got := counts(Authenticated)[fmt.Sprint("authorized_key OK ", s.AccountID, " ", s.KeyID)]; got != 1 {
+		t.Errorf("the authentication was counted %d times, want once", got)
 	}
 }
