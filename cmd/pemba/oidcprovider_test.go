@@ -33,7 +33,7 @@ func startOIDCProvider(t *testing.T) *oidcProvider {
 	t.Helper()
 	modules := os.Getenv("NODE_MODULES")
 	if modules == "" {
-		t.Fatal(`NODE_MODULES is not set; run "make integration ONLY=signin"`)
+		t.Fatal(`NODE_MODULES is not set; run "make integration ONLY=node"`)
 	}
 	cmd := exec.Command("node", "--input-type=module", "--eval", harness.ReadFile(t, "testdata/oidcprovider/provider.mjs"))
 	// Node.js looks for packages in its working directory.

@@ -13,7 +13,7 @@ import (
 func TestWorkflows_PassActionlint(t *testing.T) {
 	actionlint := os.Getenv("ACTIONLINT_BINARY")
 	if actionlint == "" {
-		t.Skip("set ACTIONLINT_BINARY, or run: make integration ONLY=generate")
+		t.Skip("set ACTIONLINT_BINARY, or run: make integration ONLY=node")
 	}
 	pullRequest, deployment := guideWorkflows(t)
 	dir := t.TempDir()

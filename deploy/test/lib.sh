@@ -1,4 +1,4 @@
-# Helpers for the scripts that "make integration ONLY=deploy" runs.
+# Helpers for the scripts that "make deploy-test" runs.
 set -Eeuo pipefail
 trap 'echo "$0:$LINENO: failed: $BASH_COMMAND" >&2; tail -n 20 "$WORK"/*.log >&2' ERR
 

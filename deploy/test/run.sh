@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds releases for this machine with the release tool $1, and tests them. PARTS selects the
-# tests. "make integration ONLY=deploy" runs this script.
+# tests. "make deploy-test" runs this script.
 set -euo pipefail
 tool=$(realpath "$1")
 cd "$(dirname "$0")/../.."

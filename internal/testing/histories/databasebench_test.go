@@ -24,12 +24,24 @@ import (
 )
 
 const (
-	benchTenants = 1000
 	benchCallers = 192
 	// A turn measures one side for turnTime, after it has sent the same requests for warmUpTime.
 	warmUpTime = 300 * time.Millisecond
 	turnTime   = 700 * time.Millisecond
 )
+
+// scaled returns a size or a duration, or a tenth of it if PEMBA_BENCH_SMALL is set. "make ci" sets it,
+// because it only checks that the benchmarks work.
+func scaled[T ~int | ~int64](full T) T {
+	if isSmall {
+		return full / 10
+	}
+	return full
+}
+
+var isSmall = os.Getenv("PEMBA_BENCH_SMALL") != ""
+
+func benchTenants() int { return scaled(1000) }
 
 // A benchLoad is a closed loop of requests.
 type benchLoad struct {
@@ -49,7 +61,7 @@ func benchTenant(i int) string { return fmt.Sprint("t", i) }
 
 // route returns a random tenant, and the node to which a proxy that hashes tenants would send it.
 func (s *benchSide) route() (node int, tenant string) {
-	i := rand.IntN(benchTenants)
+	i := rand.IntN(benchTenants())
 	return i % len(s.nodes), benchTenant(i)
 }
 
@@ -88,7 +100,7 @@ func newBenchSide(b *testing.B, config setup) *benchSide {
 	s := &benchSide{databaseSite: newDatabaseSite(b, config)}
 	var next atomic.Int64
 	harness.NoError(b, concurrently(32, func() error {
-		for i := int(next.Add(1)) - 1; i < benchTenants; i = int(next.Add(1)) - 1 {
+		for i := int(next.Add(1)) - 1; i < benchTenants(); i = int(next.Add(1)) - 1 {
 			node := i % len(s.nodes)
 			if err := s.createTenant(node, benchTenant(i)); err != nil {
 				return err
@@ -131,8 +143,8 @@ func (s *benchSide) rate(b *testing.B, load benchLoad) float64 {
 		}))
 		return float64(sent.Load()) / time.Since(began).Seconds()
 	}
-	run(warmUpTime)
-	return run(turnTime)
+	run(scaled(warmUpTime))
+	return run(scaled(turnTime))
 }
 
 // compareTurns runs two turns in each iteration, in alternating order. It reports the medians of the rates,
@@ -203,7 +215,7 @@ func BenchmarkDatabase_RaftVersusEarlier(b *testing.B) {
 func BenchmarkDatabase_Load(b *testing.B) {
 	url := pgtest.Start(b, durableSettings...).NewDatabase(b).OwnerURL
 	s := newDatabaseSite(b, setup{program: buildProgram(b, false), nodes: 1, databases: []string{url}}, "empty")
-	for _, size := range []int{10_000, 1_000_000} {
+	for _, size := range []int{scaled(10_000), scaled(1_000_000)} {
 		b.Run(fmt.Sprint(size, "-tuples"), func(b *testing.B) {
 			tenant := benchTenant(size)
 			s.fill(tenant, size)

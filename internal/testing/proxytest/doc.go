@@ -1,3 +1,3 @@
 // Package proxytest runs pemba behind nginx and HAProxy, with the configurations of proxies.md and database.md
-// in docs/operations. "make integration ONLY=proxies" runs it, and "make sim-tenants" its long test.
+// in docs/operations. "make integration ONLY=proxies" runs it, and "make sim-database" its long test.
 package proxytest

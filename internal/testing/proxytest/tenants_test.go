@@ -202,11 +202,11 @@ func visitAll(t *testing.T, r *rand.Rand, customers []*customer, f visit) {
 	harness.NoError(t, context.Cause(ctx))
 }
 
-// sizeFromEnvironment returns the value of a variable that "make sim-tenants" sets, or skips the test.
+// sizeFromEnvironment returns the value of a variable that "make sim-database" sets, or skips the test.
 func sizeFromEnvironment(t *testing.T, name string) int {
 	t.Helper()
 	if os.Getenv(name) == "" {
-		t.Skipf(`%s is not set; run "make sim-tenants"`, name)
+		t.Skipf(`%s is not set; run "make sim-database"`, name)
 	}
 	n, err := strconv.Atoi(os.Getenv(name))
 	if err != nil || n <= 0 {

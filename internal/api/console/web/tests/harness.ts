@@ -14,7 +14,7 @@ import { createInterface } from "node:readline";
 export { expect };
 
 const binary = process.env.PEMBA_BINARY;
-if (!binary) throw new Error('PEMBA_BINARY is not set; run "make integration ONLY=browser"');
+if (!binary) throw new Error('PEMBA_BINARY is not set; run "make integration ONLY=console"');
 
 /** Runs a command of pemba and returns its output. It throws unless the exit status is 0. */
 export const pemba = (args: string[], input?: string) => execFileSync(binary, args, { input, encoding: "utf8", stdio: "pipe" });
