@@ -15,16 +15,19 @@ import (
 const tick = 10 * time.Millisecond
 
 // ResidentMemory returns the resident memory of a process in bytes, or 0 if it is unknown.
-func ResidentMemory(pid int) int64 {
+func ResidentMemory(pid int) int64 { return int64(statusOf(pid).VmRSS) }
+
+// AnonymousMemory is like ResidentMemory, but leaves out mapped files, such as the program itself.
+func AnonymousMemory(pid int) int64 { return int64(statusOf(pid).RssAnon) }
+
+// statusOf returns the status of a process, or the zero value if it is unknown.
+func statusOf(pid int) procfs.ProcStatus {
 	p, err := procfs.NewProc(pid)
 	if err != nil {
-		return 0
+		return procfs.ProcStatus{}
 	}
-	status, err := p.NewStatus()
-	if err != nil {
-		return 0
-	}
-	return int64(status.VmRSS)
+	status, _ := p.NewStatus()
+	return status
 }
 
 // ProcessorTime returns the total processor time of the given processes and all their descendants.

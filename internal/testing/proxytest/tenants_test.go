@@ -8,7 +8,6 @@ import (
 	"iter"
 	"math/rand/v2"
 	"os"
-	"regexp"
 	"slices"
 	"strconv"
 	"sync"
@@ -18,6 +17,7 @@ import (
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/internal/oracle"
+	"github.com/pemba-authz/pemba/internal/system/proc"
 	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/oracletest"
 	"github.com/pemba-authz/pemba/internal/testing/pgtest"
@@ -215,8 +215,6 @@ func sizeFromEnvironment(t *testing.T, name string) int {
 	return n
 }
 
-var anonymousMemory = regexp.MustCompile(`RssAnon:\s+(\d+) kB`)
-
 // watchMemory samples the anonymous memory of a process until the test ends, and keeps the largest value, in bytes.
 // The kernel's own peak is of no use here: it includes the pages of the program file, which come and go.
 func watchMemory(t *testing.T, p *process.Node) *atomic.Int64 {
@@ -226,12 +224,8 @@ func watchMemory(t *testing.T, p *process.Node) *atomic.Int64 {
 		defer ticker.Stop()
 		for t.Context().Err() == nil {
 			<-ticker.C
-			// A process that has ended has no status, and the test then fails elsewhere.
-			status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.PID()))
-			if match := anonymousMemory.FindSubmatch(status); match != nil {
-				kiB := harness.Must(strconv.ParseInt(string(match[1]), 10, 64))
-				peak.Store(max(peak.Load(), kiB<<10))
-			}
+			// A process that has ended has no memory, and the test then fails elsewhere.
+			peak.Store(max(peak.Load(), proc.AnonymousMemory(p.PID())))
 		}
 	}()
 	return &peak
