@@ -2,6 +2,10 @@
 //
 // The output is reproducible: it depends only on the sources, the version of Go and the flags. All
 // timestamps come from the -time flag, and all lists are sorted.
+//
+// GoReleaser could write the archives, packages and checksums reproducibly, but not the rest. Its
+// images need a Docker daemon or a base image from a registry, its SBOM needs another program, and it
+// writes neither the chart nor the licence notices. Most of this command would remain beside it.
 package main
 
 import (
