@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -70,7 +71,7 @@ func TestFreshness_NeedsAnAnswerNotAMessage(t *testing.T) {
 		_, wire := raft.NewInmemTransport("wire")
 		wire.Connect("late", l.transports[late.addr()])
 		delayed := &raft.AppendEntriesRequest{RPCHeader: headerOf(l.nodes[leader].Node), Term: late.raft.CurrentTerm(), LeaderCommitIndex: late.raft.CommitIndex()}
-		must(0, wire.AppendEntries("late", "late", delayed, new(raft.AppendEntriesResponse)))
+		harness.Must(0, wire.AppendEntries("late", "late", delayed, new(raft.AppendEntriesResponse)))
 		if late.store.Revision() >= rev {
 			t.Fatal("it has what was written while it was cut off")
 		}
@@ -178,12 +179,12 @@ func TestRecover_LeavesOneWorkingMember(t *testing.T) {
 }
 
 func TestRecover_InterruptedIsNotForgotten(t *testing.T) {
-	cfg := must(testConfig(fastDir(t)).withDefaults())
+	cfg := harness.Must(testConfig(fastDir(t)).withDefaults())
 	n := open(t, cfg)
 	propose(t, n, write(1))
 	closed(t, n)
 	n = unstarted(cfg)
-	must(0, errors.Join(n.beginRecovery(nil), n.disk.Close()))
+	harness.Must(0, errors.Join(n.beginRecovery(nil), n.disk.Close()))
 	if n, err := Start(cfg); err == nil {
 		n.Close()
 		t.Fatal("it starts")

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/internal/clock"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -105,7 +106,7 @@ func TestClock_LeaderWithAWrongClockNeitherAnswersNorLeads(t *testing.T) {
 			l.setClocks(0, leader)
 			l.wantTime(t, 0, ids...)
 			l.wantClockAlarm(t, false, ids...)
-			must(n.TransferLeadership(t.Context(), leader))
+			harness.Must(n.TransferLeadership(t.Context(), leader))
 		})
 	}
 }
@@ -198,7 +199,7 @@ func TestClock_SlewedClockMovesNoTimeAhead(t *testing.T) {
 			l.clock(slow).Add(int64(time.Second / 4))
 			gained[slow].Add(int64(time.Second / 4))
 			if rest == behind/4 {
-				must(l.running(slow).TransferLeadership(t.Context(), slow))
+				harness.Must(l.running(slow).TransferLeadership(t.Context(), slow))
 			}
 			propose(t, l.running(followers(slow, ids)[0]), write(1))
 		}

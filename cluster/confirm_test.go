@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pemba-authz/pemba/cluster/internal/transport"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 func TestConfirm_DoesNotWaitForTheDisk(t *testing.T) {
@@ -69,7 +70,7 @@ func TestConfirm_NodesThatMayNotVoteReportNothing(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		ids := l.startThree(t, nil)
 		n := l.nodes[followers(l.leaderOf(t, ids...), ids)[0]]
-		must(0, n.transport.Abstain())
+		harness.Must(0, n.transport.Abstain())
 		if r := n.termReport(); r != (TermReport{}) {
 			t.Errorf("on a superseded node: got %+v, want an empty report", r)
 		}

@@ -7,22 +7,24 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // copyOf copies the disk of a stopped node without snapshots.
 func copyOf(t *testing.T, d *Disk) *Disk {
 	t.Helper()
 	to := labDisk()
-	for i := must(d.Log.FirstIndex()); i <= must(d.Log.LastIndex()); i++ {
+	for i := harness.Must(d.Log.FirstIndex()); i <= harness.Must(d.Log.LastIndex()); i++ {
 		var e raft.Log
 		if err := errors.Join(d.Log.GetLog(i, &e), to.Log.StoreLog(&e)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for _, key := range []string{"CurrentTerm", "LastVoteTerm"} {
-		must(0, to.Stable.SetUint64([]byte(key), must(d.Stable.GetUint64([]byte(key)))))
+		harness.Must(0, to.Stable.SetUint64([]byte(key), harness.Must(d.Stable.GetUint64([]byte(key)))))
 	}
-	must(0, to.Identity.Save(slices.Clone(must(d.Identity.Load()))))
+	harness.Must(0, to.Identity.Save(slices.Clone(harness.Must(d.Identity.Load()))))
 	return to
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pemba-authz/pemba/cluster/internal/disk"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -82,7 +83,7 @@ func damage(t testing.TB, name string, change func([]byte) []byte) {
 func newestSnapshot(cfg Config) (raft.SnapshotMeta, string) {
 	d := unstarted(cfg).disk
 	defer d.Close()
-	newest := must(d.Snapshots.Newest())
+	newest := harness.Must(d.Snapshots.Newest())
 	return newest, filepath.Join(cfg.DataDir, "snapshots", newest.ID)
 }
 
@@ -174,10 +175,10 @@ func TestCorrupt_MissingFilesRefused(t *testing.T) {
 func TestCorrupt_EmptyLogBesideSnapshotRefused(t *testing.T) {
 	fresh := func(t *testing.T) []byte {
 		name := filepath.Join(t.TempDir(), "raft.db")
-		if err := must(disk.OpenLogFile(name)).Close(); err != nil {
+		if err := harness.Must(disk.OpenLogFile(name)).Close(); err != nil {
 			t.Fatal(err)
 		}
-		return must(os.ReadFile(name))
+		return harness.Must(os.ReadFile(name))
 	}
 	for want, content := range map[string]func(*testing.T) []byte{
 		"it is empty":                func(*testing.T) []byte { return nil },
@@ -203,10 +204,10 @@ func forgetCluster(t *testing.T, cfg Config) {
 	t.Helper()
 	damage(t, filepath.Join(cfg.DataDir, "node.json"), func(text []byte) []byte {
 		var fields map[string]any
-		must(0, json.Unmarshal(text, &fields))
+		harness.Must(0, json.Unmarshal(text, &fields))
 		delete(fields, "cluster_id")
 		delete(fields, "checksum")
-		return must(json.Marshal(fields))
+		return harness.Must(json.Marshal(fields))
 	})
 }
 
@@ -217,8 +218,8 @@ func TestCorrupt_TermBehindSnapshotRefused(t *testing.T) {
 		cfg, want := writtenDir(t, nil)
 		newest, _ := newestSnapshot(cfg)
 		term := newest.Term - 1 + uint64(ahead)
-		b := must(disk.OpenLogFile(filepath.Join(cfg.DataDir, "raft.db")))
-		err := errors.Join(b.DeleteRange(1, must(b.LastIndex())), b.SetUint64([]byte("CurrentTerm"), term), b.Close())
+		b := harness.Must(disk.OpenLogFile(filepath.Join(cfg.DataDir, "raft.db")))
+		err := errors.Join(b.DeleteRange(1, harness.Must(b.LastIndex())), b.SetUint64([]byte("CurrentTerm"), term), b.Close())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -246,7 +247,7 @@ func dirWithoutSnapshot(t *testing.T) (cfg Config, path string, sound []byte, wa
 	want = stateOf(t, n)
 	closed(t, n)
 	path = filepath.Join(cfg.DataDir, "raft.db")
-	return cfg, path, must(os.ReadFile(path)), want
+	return cfg, path, harness.Must(os.ReadFile(path)), want
 }
 
 // With a damaged configuration, the node would wait for a leader for ever.
@@ -277,8 +278,8 @@ func TestCorrupt_NotAMemberRefused(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg, path, _, _ := dirWithoutSnapshot(t)
-			b := must(disk.OpenLogFile(path))
-			last := must(b.LastIndex())
+			b := harness.Must(disk.OpenLogFile(path))
+			last := harness.Must(b.LastIndex())
 			e := &raft.Log{Index: last + 1, Term: 9, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(data)}
 			err := errors.Join(b.StoreLogs(disk.WithChecksums([]*raft.Log{e})), b.SetUint64([]byte("CurrentTerm"), 9), b.Close())
 			if err != nil {
@@ -293,12 +294,12 @@ func TestCorrupt_NotAMemberRefused(t *testing.T) {
 // call the data corrupt.
 func TestOpen_SaysThatALaterVersionWroteTheLog(t *testing.T) {
 	cfg, path, _, _ := dirWithoutSnapshot(t)
-	b := must(disk.OpenLogFile(path))
+	b := harness.Must(disk.OpenLogFile(path))
 	later := write(9)
 	later.FeatureLevel = store.FeatureLevel + 1
 	entry := store.Entry{Commands: []store.Command{later}}
 	data := entry.Append(nil)
-	e := &raft.Log{Index: must(b.LastIndex()) + 1, Term: 9, Type: raft.LogCommand, Data: data, Extensions: disk.ChecksumOf(raft.LogCommand, data)}
+	e := &raft.Log{Index: harness.Must(b.LastIndex()) + 1, Term: 9, Type: raft.LogCommand, Data: data, Extensions: disk.ChecksumOf(raft.LogCommand, data)}
 	if err := errors.Join(b.StoreLogs(disk.WithChecksums([]*raft.Log{e})), b.SetUint64([]byte("CurrentTerm"), 9), b.Close()); err != nil {
 		t.Fatal(err)
 	}
@@ -316,8 +317,8 @@ func TestOpen_CompletesAnInterruptedBootstrap(t *testing.T) {
 		t.Fatal("founded")
 	}
 	path := filepath.Join(cfg.DataDir, "raft.db")
-	b := must(disk.OpenLogFile(path))
-	err := errors.Join(b.DeleteRange(1, must(b.LastIndex())), b.SetUint64([]byte("CurrentTerm"), 1), b.Close())
+	b := harness.Must(disk.OpenLogFile(path))
+	err := errors.Join(b.DeleteRange(1, harness.Must(b.LastIndex())), b.SetUint64([]byte("CurrentTerm"), 1), b.Close())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -349,7 +350,7 @@ func TestCorrupt_AnyByteOfTheLog(t *testing.T) {
 	t.Run("long", func(t *testing.T) {
 		cfg, want := writtenDir(t, nil)
 		path := filepath.Join(cfg.DataDir, "raft.db")
-		anyByte(t, cfg, path, must(os.ReadFile(path)), want, 60)
+		anyByte(t, cfg, path, harness.Must(os.ReadFile(path)), want, 60)
 	})
 	t.Run("young", func(t *testing.T) {
 		cfg, path, sound, want := dirWithoutSnapshot(t)

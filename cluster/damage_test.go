@@ -19,6 +19,7 @@ import (
 	"github.com/pemba-authz/pemba/cluster/internal/transport"
 	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/internal/audit"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // entryDamage lists ways to damage a copy of a log entry.
@@ -122,7 +123,7 @@ func TestDamage_FollowerRefusesDamagedRequests(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		m := startMissedWrites(t, l)
 		from, to := l.transports[m.leader.addr()], raft.ServerAddress(m.good.addr())
-		last := must(m.good.disk.LastEntry())
+		last := harness.Must(m.good.disk.LastEntry())
 		next := logAt(t, m.leader.Node, m.index)
 		next.Index, next.Extensions = last.Index+1, nil
 		for name, change := range entryDamage {
@@ -137,7 +138,7 @@ func TestDamage_FollowerRefusesDamagedRequests(t *testing.T) {
 		}
 
 		var file bytes.Buffer
-		must(m.leader.store.Capture().WriteTo(&file))
+		harness.Must(m.leader.store.Capture().WriteTo(&file))
 		intact := file.Bytes()
 		for name, content := range map[string][]byte{"content": flipped(intact, len(intact)/2), "end": intact[:len(intact)-1], "metadata": intact} {
 			r := &raft.InstallSnapshotRequest{
@@ -175,7 +176,7 @@ func TestDamage_OfAnEntryThatIsNotAppliedStopsTheNodeWithoutAPanic(t *testing.T)
 func TestDamage_InTheLeadersSnapshotDoesNotSpread(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		m := startMissedWrites(t, l)
-		must(0, m.leader.Snapshot())
+		harness.Must(0, m.leader.Snapshot())
 		snapshots := m.leader.cfg.Disk.Snapshots.(*memorySnapshots)
 		snapshots.mu.Lock()
 		snapshots.state = flipped(snapshots.state, len(snapshots.state)/2)
@@ -189,8 +190,8 @@ func TestDamage_InTheLeadersSnapshotDoesNotSpread(t *testing.T) {
 // overwrite changes a file in place, as a faulty disk does under a running node.
 func overwrite(t *testing.T, name string, change func([]byte) []byte) {
 	t.Helper()
-	f := must(os.OpenFile(name, os.O_WRONLY, 0))
-	_, err := f.Write(change(must(os.ReadFile(name))))
+	f := harness.Must(os.OpenFile(name, os.O_WRONLY, 0))
+	_, err := f.Write(change(harness.Must(os.ReadFile(name))))
 	if err := errors.Join(err, f.Close()); err != nil {
 		t.Fatal(err)
 	}
@@ -245,10 +246,10 @@ func TestDamage_SingleNodeFindsItAndSavesItsState(t *testing.T) {
 			for i := range 80 {
 				propose(t, n, write(i))
 				if i == 40 {
-					must(0, n.Snapshot())
+					harness.Must(0, n.Snapshot())
 				}
 			}
-			file := must(filepath.Glob(filepath.Join(cfg.DataDir, c.pattern)))[0]
+			file := harness.Must(filepath.Glob(filepath.Join(cfg.DataDir, c.pattern)))[0]
 			overwrite(t, file, c.change)
 			want := stateOf(t, n)
 			n.disk.Verify(t.Context())
@@ -315,14 +316,14 @@ func TestDamage_AuditFileRaisesTheAlarm(t *testing.T) {
 		eventually(t, "a sealed file", func() bool {
 			next++
 			propose(t, nodes[0], write(next))
-			must(0, sick.disk.Trail.Sync())
-			sealed = must(filepath.Glob(filepath.Join(sick.cfg.AuditDir, "changes", "*.zst")))
+			harness.Must(0, sick.disk.Trail.Sync())
+			sealed = harness.Must(filepath.Glob(filepath.Join(sick.cfg.AuditDir, "changes", "*.zst")))
 			return len(sealed) > 0
 		})
-		must(0, sick.Wait(t.Context(), nodes[0].store.Revision()))
+		harness.Must(0, sick.Wait(t.Context(), nodes[0].store.Revision()))
 		synctest.Wait()
 		damage(t, sealed[0], func(b []byte) []byte { return flipped(b, len(b)/2) })
-		if got := must(sick.disk.Trail.ChangesPart(t.Context(), audit.Request{})); got.After == 0 && len(got.Lines) > 0 {
+		if got := harness.Must(sick.disk.Trail.ChangesPart(t.Context(), audit.Request{})); got.After == 0 && len(got.Lines) > 0 {
 			t.Fatalf("got the records %q from the damaged file, want a gap", got.Lines)
 		}
 		if got := alarmText(sick, member.AlarmDamagedFile); !strings.Contains(got, sealed[0]) {
@@ -334,18 +335,18 @@ func TestDamage_AuditFileRaisesTheAlarm(t *testing.T) {
 func TestDamage_StartRemovesWhatTheSnapshotCovers(t *testing.T) {
 	cfg, want := writtenDir(t, nil)
 	newest, newestDir := newestSnapshot(cfg)
-	b := must(disk.OpenLogFile(filepath.Join(cfg.DataDir, "raft.db")))
+	b := harness.Must(disk.OpenLogFile(filepath.Join(cfg.DataDir, "raft.db")))
 	var e raft.Log
-	must(0, b.GetLog(newest.Index-3, &e))
+	harness.Must(0, b.GetLog(newest.Index-3, &e))
 	entryDamage["term"](&e)
-	must(0, errors.Join(b.StoreLog(&e), b.Close()))
-	for _, dir := range must(filepath.Glob(filepath.Join(cfg.DataDir, "snapshots", "*"))) {
+	harness.Must(0, errors.Join(b.StoreLog(&e), b.Close()))
+	for _, dir := range harness.Must(filepath.Glob(filepath.Join(cfg.DataDir, "snapshots", "*"))) {
 		if dir != newestDir {
 			damage(t, filepath.Join(dir, "meta.json"), replacing("{", "z"))
 		}
 	}
 	n := open(t, cfg)
-	if got, first := stateOf(t, n), must(n.disk.Log.FirstIndex()); got != want || first != e.Index+1 {
+	if got, first := stateOf(t, n), harness.Must(n.disk.Log.FirstIndex()); got != want || first != e.Index+1 {
 		t.Errorf("got the state %v and a log from entry %d, want %v and %d", got, first, want, e.Index+1)
 	}
 }
@@ -366,15 +367,15 @@ func TestDamage_ReceivedSnapshotThatCannotBeLoadedIsRemoved(t *testing.T) {
 	cfg, want := writtenDir(t, nil)
 	n := open(t, cfg)
 	snaps := n.disk.Snapshots
-	before := must(snaps.Newest())
-	sink := must(snaps.Create(before.Version, before.Index+1000, before.Term, before.Configuration, before.ConfigurationIndex, n.transport))
-	must(0, errors.Join(fsmSnapshot{n.store.Capture()}.Persist(sink), sink.Close()))
+	before := harness.Must(snaps.Newest())
+	sink := harness.Must(snaps.Create(before.Version, before.Index+1000, before.Term, before.Configuration, before.ConfigurationIndex, n.transport))
+	harness.Must(0, errors.Join(fsmSnapshot{n.store.Capture()}.Persist(sink), sink.Close()))
 	_, content, err := snaps.Open(sink.ID())
-	must(0, errors.Join(err, content.Close()))
+	harness.Must(0, errors.Join(err, content.Close()))
 	if err := n.newFSM().Restore(io.NopCloser(strings.NewReader("unreadable"))); err == nil {
 		t.Fatal("the snapshot was loaded")
 	}
-	if got := must(snaps.Newest()); got.ID != before.ID {
+	if got := harness.Must(snaps.Newest()); got.ID != before.ID {
 		t.Errorf("the newest snapshot is %s, want %s", got.ID, before.ID)
 	}
 	closed(t, n)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pemba-authz/pemba/cluster/internal/disk"
 	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -228,7 +229,7 @@ func TestDiskSpace_FollowerCatchesUpAtOnce(t *testing.T) {
 			for i := range last + 1 {
 				propose(t, leader, write(i))
 			}
-			must(0, leader.Snapshot())
+			harness.Must(0, leader.Snapshot())
 			l.reconnect(full)
 			<-time.After(32 * time.Second)
 			if has(t, l.nodes[full].Node, last) {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pemba-authz/pemba/cluster/internal/wait"
 	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -39,7 +40,7 @@ func writeCanary(t *testing.T, nodes ...*Node) {
 
 // canaryOf returns the memory of the canary record in n's store.
 func canaryOf(n *Node) []byte {
-	value, _, _ := must(n.store.View(DefaultTenant, 0)).Record(canaryKey)
+	value, _, _ := harness.Must(n.store.View(DefaultTenant, 0)).Record(canaryKey)
 	return value
 }
 
@@ -48,7 +49,7 @@ func flipRecord(n *Node, at int) { canaryOf(n)[at] ^= 1 }
 
 // flipName flips a bit in the name of an object, which its index then no longer finds.
 func flipName(n *Node) {
-	v := must(n.store.View(DefaultTenant, 0))
+	v := harness.Must(n.store.View(DefaultTenant, 0))
 	_, id := v.ObjectName(v.FindObject(v.Symbols().Lookup("doc"), fmt.Sprint(canaryTuple)))
 	*unsafe.StringData(id) ^= 1
 }
@@ -86,7 +87,7 @@ func (l *lab) replace(t *testing.T, id, finding string) {
 
 	others := slices.Sorted(maps.Keys(l.nodes))
 	leader := l.running(l.leaderOf(t, others...))
-	must(0, leader.RemoveNode(t.Context(), id, false))
+	harness.Must(0, leader.RemoveNode(t.Context(), id, false))
 	if got := string(leader.systemRecord(store.RemovalRecord)); !strings.HasPrefix(got, id) {
 		t.Errorf("got the record %q for replicas, want one that names %s", got, id)
 	}
@@ -140,7 +141,7 @@ func TestDivergence_StopsTheOutvotedNodeDuringWrites(t *testing.T) {
 						_, _ = nodes[(c.sick+1)%3].Propose(ctx, write(i)) // fails while the leader changes
 					}
 				}()
-				must(nodes[c.asked].Nodes(t.Context(), true))
+				harness.Must(nodes[c.asked].Nodes(t.Context(), true))
 				l.replace(t, sick.cfg.NodeID, "a majority of the voters had")
 				stop()
 				requireNoDivergence(t, slices.Concat(nodes[:c.sick], nodes[c.sick+1:])...)
@@ -157,7 +158,7 @@ func TestDivergence_RaisesOnlyAnAlarmWithoutAMajority(t *testing.T) {
 		nodes := l.startWithCanary(t, func(c *Config) { c.VerifyInterval = time.Minute })
 		flipRecord(nodes[1], 0)
 		l.cut(nodes[2].cfg.NodeID)
-		must(nodes[0].Nodes(t.Context(), true))
+		harness.Must(nodes[0].Nodes(t.Context(), true))
 		requireOnlyAlarms(t, nodes[:2]...)
 
 		// The nodes try again by themselves.
@@ -181,7 +182,7 @@ func TestDivergence_IgnoresTheHashesOfOtherVersions(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		nodes := l.startWithCanary(t, func(c *Config) { c.Version = fmt.Sprint(c.NodeID == "n2") })
 		flipRecord(l.running("n2"), 0)
-		must(nodes[0].Nodes(t.Context(), true))
+		harness.Must(nodes[0].Nodes(t.Context(), true))
 		<-time.After(3 * time.Second)
 		requireNoDivergence(t, nodes...)
 		flipRecord(l.running("n2"), 0)
@@ -202,7 +203,7 @@ func TestIndexDamage_IsRebuiltByARestart(t *testing.T) {
 		nodes := l.startWithCanary(t, nil)
 		sick := l.nodes[nodes[1].cfg.NodeID]
 		flipName(sick.Node)
-		must(nodes[0].Nodes(t.Context(), true))
+		harness.Must(nodes[0].Nodes(t.Context(), true))
 		requireRestart(t, sick.Node)
 		l.kill(sick.cfg.NodeID)
 		n := l.start(t, sick.cfg)
@@ -220,7 +221,7 @@ func TestIndexDamage_OnAllNodesStopsNone(t *testing.T) {
 		for _, n := range nodes {
 			flipName(n)
 		}
-		must(nodes[1].Nodes(t.Context(), true))
+		harness.Must(nodes[1].Nodes(t.Context(), true))
 		requireOnlyAlarms(t, nodes...)
 		propose(t, nodes[2], write(1))
 	})
@@ -237,11 +238,11 @@ func TestIndexDamage_StopsASingleNodeWithoutASnapshot(t *testing.T) {
 		propose(t, n, c)
 	}
 	flipName(n)
-	if s := must(n.Nodes(t.Context(), true))[0]; !strings.Contains(s.HashProblem, store.ErrDamaged.Error()) {
+	if s := harness.Must(n.Nodes(t.Context(), true))[0]; !strings.Contains(s.HashProblem, store.ErrDamaged.Error()) {
 		t.Fatalf("got the status %+v, want the damage as the reason for no hash", s)
 	}
 	requireRestart(t, n)
-	must(0, n.Shutdown(time.Now().Add(time.Minute)))
+	harness.Must(0, n.Shutdown(time.Now().Add(time.Minute)))
 	n = open(t, cfg)
 	if got := n.Status().SnapshotIndex; got != 0 || !has(t, n, canaryTuple) {
 		t.Errorf("got a snapshot at %d and the tuple: %v; want no snapshot, and the tuple", got, has(t, n, canaryTuple))
@@ -259,7 +260,7 @@ func TestDivergence_RaisesNoFalseAlarm(t *testing.T) {
 			c.Store.CollectMin = 50 * int(c.NodeID[1]-'0')
 		})
 		leader, reloading, lagging := nodes[0], nodes[1], nodes[2]
-		first := must(leader.store.View(DefaultTenant, 0)).Generation()
+		first := harness.Must(leader.store.View(DefaultTenant, 0)).Generation()
 		for round := range 8 {
 			// An import with expiring tuples, and the restore of a tenant, run beside the hashes.
 			done := make(chan error, 1)
@@ -276,20 +277,20 @@ func TestDivergence_RaisesNoFalseAlarm(t *testing.T) {
 				// The test checks below that the node has reloaded.
 				time.AfterFunc(time.Millisecond, func() { _ = reloading.memory.reload() })
 			}
-			must(leader.Nodes(t.Context(), true))
+			harness.Must(leader.Nodes(t.Context(), true))
 			if err := <-done; err != nil {
 				t.Fatal(err)
 			}
 			<-time.After(3 * time.Second)
 			requireNoDivergence(t, nodes...)
 		}
-		statuses := must(leader.Nodes(t.Context(), true))
+		statuses := harness.Must(leader.Nodes(t.Context(), true))
 		for _, s := range statuses {
 			if s.Hash == nil || *s.Hash != *statuses[0].Hash {
 				t.Errorf("got %+v, want the hash of the first node", s)
 			}
 		}
-		isCompacted := must(leader.store.View(DefaultTenant, 0)).Generation() != first
+		isCompacted := harness.Must(leader.store.View(DefaultTenant, 0)).Generation() != first
 		isInstalled := lagging.Status().SnapshotIndex > 0
 		reloads := log.matching("reload the state")
 		if !isCompacted || has(t, leader, 0) || !isInstalled || len(reloads) != 1 || !strings.Contains(reloads[0], "level=WARN") {

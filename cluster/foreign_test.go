@@ -9,6 +9,7 @@ import (
 
 	"github.com/pemba-authz/pemba/cluster/internal/disk"
 	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // alarmText returns the text of n's alarm with the given cause, or "" if it is not active.
@@ -69,7 +70,7 @@ func TestForeign_LeaderAddressIsTakenOver(t *testing.T) {
 		for _, id := range append(slices.Clone(rest), "n4") {
 			eventually(t, "an alarm on "+id, func() bool { return strings.Contains(alarmText(l.nodes[id].Node, member.AlarmForeignNode), theirs) })
 		}
-		nodes := must(reader.Nodes(t.Context(), false))
+		nodes := harness.Must(reader.Nodes(t.Context(), false))
 		if got := nodes[slices.Index(ids, leader)].Problem; !strings.Contains(got, theirs) {
 			t.Errorf("got the problem %q, want the other cluster's ID", got)
 		}
@@ -110,7 +111,7 @@ func TestRecover_CopiesWithClocksBehindGetDifferentGenerations(t *testing.T) {
 		cfg.Disk = labDisk()
 		cfg.Now = func() int64 { return 1 }
 		n := unstarted(cfg)
-		must(0, n.disk.Identity.Change(func(id *disk.Identity) error {
+		harness.Must(0, n.disk.Identity.Change(func(id *disk.Identity) error {
 			id.Generation = previous
 			return nil
 		}))

@@ -17,6 +17,7 @@ import (
 
 	"github.com/pemba-authz/pemba/cluster/internal/disk"
 	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -53,7 +54,7 @@ func TestDataDir_OfAnotherFormatIsRefusedUntouched(t *testing.T) {
 		closed(t, n)
 		name := filepath.Join(cfg.DataDir, "node.json")
 		field := func(format int) []byte { return fmt.Appendf(nil, `"format": %d`, format) }
-		text := bytes.Replace(must(os.ReadFile(name)), field(disk.Format), field(format), 1)
+		text := bytes.Replace(harness.Must(os.ReadFile(name)), field(disk.Format), field(format), 1)
 		// A copy of a directory may lack LOCK, and an interrupted restore leaves its staging directory.
 		err := errors.Join(os.WriteFile(name, text, 0o600), os.Remove(filepath.Join(cfg.DataDir, "LOCK")),
 			os.Mkdir(filepath.Join(cfg.DataDir, "restore.tmp"), 0o700))
@@ -84,12 +85,12 @@ func TestDataDir_OfAnotherFormatIsRefusedUntouched(t *testing.T) {
 // An operator who edits the format in node.json must get the same advice, and not a panic.
 func TestOpen_RefusesALogOfAnEarlierFormat(t *testing.T) {
 	cfg, path, _, _ := dirWithoutSnapshot(t)
-	b := must(disk.OpenLogFile(path))
+	b := harness.Must(disk.OpenLogFile(path))
 	entry := store.Entry{Commands: []store.Command{write(9)}}
 	data := entry.Append(nil)
 	// The first byte of an entry is its format version.
 	data[0]--
-	e := &raft.Log{Index: must(b.LastIndex()) + 1, Term: 9, Type: raft.LogCommand, Data: data, Extensions: disk.ChecksumOf(raft.LogCommand, data)}
+	e := &raft.Log{Index: harness.Must(b.LastIndex()) + 1, Term: 9, Type: raft.LogCommand, Data: data, Extensions: disk.ChecksumOf(raft.LogCommand, data)}
 	if err := errors.Join(b.StoreLogs(disk.WithChecksums([]*raft.Log{e})), b.SetUint64([]byte("CurrentTerm"), 9), b.Close()); err != nil {
 		t.Fatal(err)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pemba-authz/pemba/cluster/internal/disk"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -120,17 +121,10 @@ func stateOf(t testing.TB, n *Node) state {
 	return state{rev, sum}
 }
 
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
-}
-
 // replay applies the entries of n's log after s's revision to s.
 func replay(t testing.TB, n *Node, s *store.Store) {
 	t.Helper()
-	last := must(n.disk.Log.LastIndex())
+	last := harness.Must(n.disk.Log.LastIndex())
 	for i := s.Revision() + 1; i <= last; i++ {
 		var e raft.Log
 		if err := n.disk.Log.GetLog(i, &e); err != nil {
@@ -218,4 +212,4 @@ func headerOf(n *Node) raft.RPCHeader {
 }
 
 // unstarted returns a node whose disk is open, but which does not run.
-func unstarted(cfg Config) *Node { return must(newNode(must(cfg.withDefaults()))) }
+func unstarted(cfg Config) *Node { return harness.Must(newNode(harness.Must(cfg.withDefaults()))) }

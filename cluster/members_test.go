@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pemba-authz/pemba/cluster/internal/disk"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // threeNodes is a cluster of three with in-memory transports and without Peers, to
@@ -42,7 +43,7 @@ func openThree(t *testing.T) *threeNodes {
 		c.connect(i)
 		cfg := testConfig("")
 		cfg.NodeID, cfg.Transport, cfg.Disk = fmt.Sprintf("n%d", i+1), c.transports[i], inMemory()
-		conf := must(cfg.withDefaults())
+		conf := harness.Must(cfg.withDefaults())
 		if err := raft.BootstrapCluster(conf.raftConfig(), checksumLog{cfg.Disk.Log}, cfg.Disk.Stable, cfg.Disk.Snapshots, c.transports[i], members); err != nil {
 			t.Fatal(err)
 		}

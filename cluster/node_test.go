@@ -15,6 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/hashicorp/raft"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -122,7 +123,7 @@ func TestSnapshot_TwoStoresOnOneLogAgree(t *testing.T) {
 			}
 		}
 	}
-	_, r, err := n.disk.Snapshots.Open(must(n.disk.Snapshots.List())[0].ID)
+	_, r, err := n.disk.Snapshots.Open(harness.Must(n.disk.Snapshots.List())[0].ID)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -158,7 +159,7 @@ func TestOpen_WarnsWhileItWaitsForALeader(t *testing.T) {
 		cfg.Disk, cfg.Logger = inMemory(), slog.New(slog.NewTextHandler(log, nil))
 		_, cfg.Transport = raft.NewInmemTransport("n1")
 		members := raft.Configuration{Servers: []raft.Server{{ID: "n1", Address: "n1"}, {ID: "n2", Address: "n2"}}}
-		conf := must(cfg.withDefaults())
+		conf := harness.Must(cfg.withDefaults())
 		err := raft.BootstrapCluster(conf.raftConfig(), checksumLog{cfg.Disk.Log}, cfg.Disk.Stable, cfg.Disk.Snapshots, cfg.Transport, members)
 		if err != nil {
 			t.Fatal(err)

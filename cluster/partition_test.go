@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // proposeWithTimeout is Propose with a timeout of two seconds.
@@ -107,7 +109,7 @@ func TestPartition_MinorityNeitherWritesNorReads(t *testing.T) {
 				}
 				l.heal()
 				l.leaderOf(t, ids...)
-				rev := must(l.nodes[few[0]].ReadIndex(t.Context()))
+				rev := harness.Must(l.nodes[few[0]].ReadIndex(t.Context()))
 				if err := l.nodes[few[0]].Wait(t.Context(), rev); err != nil || !has(t, l.nodes[few[0]].Node, 1) {
 					t.Error("after healing it misses a write", err)
 				}
@@ -143,7 +145,7 @@ func TestPartition_OneWay(t *testing.T) {
 		propose(t, l.nodes[now].Node, write(2))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if rev, err := l.nodes[mute].ReadIndex(ctx); err == nil && rev < must(l.nodes[now].ReadIndex(t.Context())) {
+		if rev, err := l.nodes[mute].ReadIndex(ctx); err == nil && rev < harness.Must(l.nodes[now].ReadIndex(t.Context())) {
 			t.Errorf("the one that nobody hears says that %d is the latest", rev)
 		}
 		l.heal()
@@ -283,7 +285,7 @@ func (l *lab) load(t *testing.T, ids ...string) (g *ledger, end func()) {
 func (l *lab) caughtUp(t *testing.T, g *ledger, ids ...string) {
 	t.Helper()
 	n := l.nodes[l.leaderOf(t, ids...)].Node
-	if err := n.Wait(t.Context(), max(g.acknowledged(), must(n.ReadIndex(t.Context())))); err != nil {
+	if err := n.Wait(t.Context(), max(g.acknowledged(), harness.Must(n.ReadIndex(t.Context())))); err != nil {
 		t.Fatal(err)
 	}
 	g.check(t, n)

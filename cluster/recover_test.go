@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -232,7 +233,7 @@ func TestRecover_PredecessorEndsAtTheLastCommittedWrite(t *testing.T) {
 		}
 		var r Recovered
 		for range 2 { // the first attempt applies the whole log
-			r = must(Recover(cfg))
+			r = harness.Must(Recover(cfg))
 			cfg.Disk.Log = raft.NewInmemStore() // it is empty now; InmemStore miscounts if an empty log is cut
 		}
 		if r.Revision <= kept {
@@ -240,7 +241,7 @@ func TestRecover_PredecessorEndsAtTheLastCommittedWrite(t *testing.T) {
 		}
 		n = l.start(t, cfg)
 		l.awaitReady(t, id)
-		got := slices.Collect(must(n.Store().View(systemTenant, 0)).Predecessors())
+		got := slices.Collect(harness.Must(n.Store().View(systemTenant, 0)).Predecessors())
 		if want := (store.Predecessor{Cluster: store.ClusterDigest(cluster), Incarnation: 1, Revision: kept}); len(got) != 1 || got[0] != want {
 			t.Errorf("%v, want %v", got, want)
 		}

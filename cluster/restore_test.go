@@ -14,6 +14,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -116,9 +117,7 @@ func TestRestore_RefusesDirectoriesInUse(t *testing.T) {
 	running := open(t, testConfig(t.TempDir()))
 	defer closed(t, running)
 	foreign := t.TempDir()
-	if err := os.WriteFile(filepath.Join(foreign, "letter.txt"), []byte("x"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	harness.WriteFile(t, filepath.Join(foreign, "letter.txt"), "x")
 	for _, dir := range []string{running.cfg.DataDir, foreign} {
 		load := func(*store.Store, string) ([]store.Command, error) {
 			t.Errorf("%s: the archive was read", dir)
@@ -142,7 +141,7 @@ func TestRestore_RefusesDirectoriesInUse(t *testing.T) {
 // The node that restores first waits for the others, and writes files of its own during that time.
 func TestRestore_ReplacesTheFilesOfANodeThatHasWaited(t *testing.T) {
 	file, _ := someState(t)
-	cfg := must(testConfig(t.TempDir()).withDefaults())
+	cfg := harness.Must(testConfig(t.TempDir()).withDefaults())
 	d := unstarted(cfg).disk
 	if err := errors.Join(d.Probe(), d.SaveWatermark(d.SavedWatermark()), d.Close()); err != nil {
 		t.Fatal(err)

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -86,7 +87,7 @@ func TestRaiseHorizon_DiscardsMuchHistoryInSeveralCommands(t *testing.T) {
 		for range 270 {
 			goal = propose(t, n, c).Revision
 		}
-		out := must(n.housekeeper.raiseHorizon(goal))
+		out := harness.Must(n.housekeeper.raiseHorizon(goal))
 		if got := n.Store().Horizon(); got != goal || out.Revision != goal+2 {
 			t.Errorf("got the horizon %d after %d commands, want %d after 2", got, out.Revision-goal, goal)
 		}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/cluster/internal/disk"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // olderCopy restarts the node id, and returns its configuration with a copy of its disk at that moment.
@@ -59,12 +60,12 @@ func TestRollback_IsNotSuspectedAfterRestartsOrReplacement(t *testing.T) {
 			for i := range 2 * disk.MinTrailingLogs {
 				propose(t, leader, write(i))
 			}
-			must(0, leader.Snapshot())
+			harness.Must(0, leader.Snapshot())
 			l.start(t, cfg)
 			l.awaitReady(t, id)
 		}
 		l.kill(id)
-		must(0, leader.RemoveNode(t.Context(), id, false))
+		harness.Must(0, leader.RemoveNode(t.Context(), id, false))
 		cfg.Disk, cfg.BootstrapExpect = labDisk(), 0
 		l.start(t, cfg)
 		l.awaitReady(t, id)

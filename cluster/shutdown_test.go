@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -22,7 +23,7 @@ func growLog(t *testing.T, n *Node, bytes int) {
 	for i := range bytes / size {
 		// Random data cannot be compressed, so its snapshot needs several writes.
 		record := bulk(i, size)
-		must(rand.NewChaCha8([32]byte{byte(i)}).Read(record.Value))
+		harness.Must(rand.NewChaCha8([32]byte{byte(i)}).Read(record.Value))
 		propose(t, n, store.Command{Kind: store.KindWrite, Tenant: DefaultTenant, Actor: "test", Records: []store.RecordUpdate{record}})
 	}
 }

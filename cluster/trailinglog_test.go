@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 
 	"github.com/pemba-authz/pemba/cluster/internal/disk"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // Followers take their own snapshots and keep as much of the log as the leader.
@@ -26,7 +27,7 @@ func TestTrailingLog_FollowersTruncateByBytes(t *testing.T) {
 			if n.Status().SnapshotIndex == 0 {
 				t.Errorf("%s has taken no snapshot", id)
 			}
-			first, last := must(n.disk.Log.FirstIndex()), must(n.disk.Log.LastIndex())
+			first, last := harness.Must(n.disk.Log.FirstIndex()), harness.Must(n.disk.Log.LastIndex())
 			all, behind := int64(0), int64(0)
 			for i := first; i <= last; i++ {
 				size := int64(len(logAt(t, n.Node, i).Data)) + disk.EntryOverhead

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"crypto/tls"
 	"encoding/base64"
-	"errors"
 	"log/slog"
 	"net/http"
 	"os"
@@ -23,6 +22,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/clock"
 	"github.com/pemba-authz/pemba/internal/oidc/oidctest"
 	"github.com/pemba-authz/pemba/internal/system"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/testcerts"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -47,9 +47,7 @@ func (c client) expect(who, token string, want *pembav1.WhoAmIResponse) {
 func writeFile(t testing.TB, lines ...string) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "keys")
-	if err := os.WriteFile(file, []byte(strings.Join(lines, "\n")), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	harness.WriteFile(t, file, strings.Join(lines, "\n"))
 	return file
 }
 
@@ -237,23 +235,13 @@ func TestCallers_RateLimitWarningsAboutAnIssuerThatIsDown(t *testing.T) {
 	part := base64.RawURLEncoding.EncodeToString
 	token := part([]byte(`{"alg":"ES256","kid":"k"}`)) + "." + part([]byte("{}")) + "." + part(make([]byte, 64))
 	for range 3 {
-		if _, err := c.find(t.Context(), token, ""); err == nil || asError(t, err).Reason != "ISSUER_UNAVAILABLE" {
+		if _, err := c.find(t.Context(), token, ""); err == nil || harness.ErrorAs[*authz.Error](t, err).Reason != "ISSUER_UNAVAILABLE" {
 			t.Fatal(err)
 		}
 	}
 	if n := strings.Count(log.String(), "cannot be verified"); n != 1 {
 		t.Errorf("%d lines:\n%s", n, &log)
 	}
-}
-
-// asError returns the *authz.Error in err. It fails the test if there is none.
-func asError(t testing.TB, err error) *authz.Error {
-	t.Helper()
-	e, ok := errors.AsType[*authz.Error](err)
-	if !ok {
-		t.Fatalf("got the error %v, want an *authz.Error", err)
-	}
-	return e
 }
 
 func TestCallers_ExpireByTheClustersTime(t *testing.T) {

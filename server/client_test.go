@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -27,6 +26,7 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	iampb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
@@ -213,7 +213,5 @@ func (k *keys) add(t *testing.T, name string, restrictions ...string) {
 func (k *keys) write(t *testing.T, without string) {
 	t.Helper()
 	lines := slices.DeleteFunc(slices.Clone(k.lines), func(l string) bool { return strings.HasPrefix(l, without+" ") })
-	if err := os.WriteFile(k.file, []byte(strings.Join(lines, "\n")+"\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	harness.WriteFile(t, k.file, strings.Join(lines, "\n")+"\n")
 }

@@ -1,9 +1,10 @@
 package server
 
 import (
-	"os"
 	"strings"
 	"testing"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 func TestConfig_IssuersAreHosts(t *testing.T) {
@@ -130,9 +131,7 @@ func TestIAMConfig_ReadsAFileWhoseNameCouldBeAKey(t *testing.T) {
 	if _, _, err := c.loadKeys(); err == nil || strings.Contains(err.Error(), name) {
 		t.Errorf("without the file: %v", err)
 	}
-	if err := os.WriteFile(name, []byte(name), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	harness.WriteFile(t, name, name)
 	if key, _, err := c.loadKeys(); key == nil || err != nil {
 		t.Errorf("with the file: %v", err)
 	}

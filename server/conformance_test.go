@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -31,6 +30,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/audit"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -322,11 +322,8 @@ func TestConformance_RulesStayAsReleased(t *testing.T) {
 			rules[m.Name] = "no-key"
 		}
 	}
-	released, err := os.ReadFile("testdata/scopes.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for line := range strings.Lines(string(released)) {
+	released := harness.ReadFile(t, "testdata/scopes.txt")
+	for line := range strings.Lines(released) {
 		name, want, _ := strings.Cut(strings.TrimSpace(line), " ")
 		if got, ok := rules[name]; !ok || got != strings.TrimSpace(want) {
 			t.Errorf("%s needs %q, want %q", name, got, strings.TrimSpace(want))

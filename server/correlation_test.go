@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/pemba-authz/pemba/internal/iam/credential"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -86,11 +87,8 @@ func TestCorrelationID_IsWhereTheOriginalHasIt(t *testing.T) {
 // loggedIDs returns the correlation IDs in a file of JSON lines.
 func loggedIDs(t *testing.T, name string) (ids []string) {
 	t.Helper()
-	text, err := os.ReadFile(name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for line := range strings.Lines(string(text)) {
+	text := harness.ReadFile(t, name)
+	for line := range strings.Lines(text) {
 		var fields struct {
 			ID string `json:"correlation_id"`
 		}

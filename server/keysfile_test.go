@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -13,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 func TestKeysFile_ABrokenLineIsNamed(t *testing.T) {
@@ -120,9 +120,7 @@ func TestKeysFile_HalfALineGivesNoRights(t *testing.T) {
 		{line + " may=watch", "check read"},
 		{line + " may=watch", "watch"}, // nothing has followed
 	} {
-		if err := os.WriteFile(file, []byte(step.text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		harness.WriteFile(t, file, step.text)
 		table.check(true)
 		client, ok := table.current().verify("k")
 		if !ok || client.Rights == nil || strings.Join(client.Rights.Scopes.Names(), " ") != step.want {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/oidc/oidctest"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/testcerts"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -137,9 +138,7 @@ func TestReload_WaitsForHalfWrittenFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 		before := table.current()
-		if err := os.WriteFile(file, []byte(half), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		harness.WriteFile(t, file, half)
 		for _, isPeriodic := range []bool{false, false, true, false} {
 			table.check(isPeriodic)
 			if table.current() != before {

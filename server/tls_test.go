@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/pemba-authz/pemba/internal/system"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/testcerts"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -94,9 +95,7 @@ func TestTLS_FollowsItsFilesAndKeepsThemWhenTheyBreak(t *testing.T) {
 		t.Fatal(err)
 	}
 	expect("renewed", 3, 1)
-	if err := os.WriteFile(cert, []byte("nonsense"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	harness.WriteFile(t, cert, "nonsense")
 	expect("overwritten", 3, 2)
 	if err := os.Remove(cert); err != nil {
 		t.Fatal(err)

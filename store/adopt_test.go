@@ -3,13 +3,15 @@ package store
 import (
 	"bytes"
 	"testing"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 func TestAdopt_ReplacesDroppedData(t *testing.T) {
 	s := indexedStore(t, 5)
 	_, want := s.Hash()
 	var file bytes.Buffer
-	must[int64](t)(s.Capture().WriteTo(&file))
+	harness.Must(s.Capture().WriteTo(&file))
 	loaded := New(Options{Symbols: s.Symbols()})
 	if err := loaded.Restore(&file); err != nil {
 		t.Fatal(err)

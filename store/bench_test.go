@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"testing"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -40,7 +41,7 @@ func nth(i int) tuple.Tuple {
 
 func BenchmarkView_Find(b *testing.B) {
 	s := filled(b, 100_000)
-	v := must[View](b)(s.View("default", 0))
+	v := harness.Must(s.View("default", 0))
 	y := s.Symbols()
 	shape := y.LookupShape(Shape{y.Lookup("doc"), y.Lookup("viewer"), y.Lookup("user"), 0})
 	var objects, subjects [1024]ObjectID
@@ -63,7 +64,7 @@ func BenchmarkView_Find(b *testing.B) {
 
 func BenchmarkView_FindObject(b *testing.B) {
 	s := filled(b, 100_000)
-	v := must[View](b)(s.View("default", 0))
+	v := harness.Must(s.View("default", 0))
 	typ := s.Symbols().Lookup("doc")
 	var ids [1024]string
 	for i := range ids {
@@ -77,7 +78,7 @@ func BenchmarkView_FindObject(b *testing.B) {
 
 func BenchmarkView_Forward(b *testing.B) {
 	s := filled(b, 100_000)
-	v := must[View](b)(s.View("default", 0))
+	v := harness.Must(s.View("default", 0))
 	y := s.Symbols()
 	shape := y.LookupShape(Shape{y.Lookup("doc"), y.Lookup("parent"), y.Lookup("folder"), 0})
 	object := v.FindObject(y.Lookup("doc"), "doc-77")
@@ -156,7 +157,7 @@ func heapBytes() uint64 {
 func BenchmarkView_Random(b *testing.B) {
 	const n = 1_000_000
 	s := filled(b, n)
-	v := must[View](b)(s.View("default", 0))
+	v := harness.Must(s.View("default", 0))
 	y := s.Symbols()
 	shape := y.LookupShape(Shape{y.Lookup("doc"), y.Lookup("viewer"), y.Lookup("user"), 0})
 	doc, user := y.Lookup("doc"), y.Lookup("user")

@@ -1,6 +1,10 @@
 package store
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
+)
 
 func TestApply_CountsUpToALimit(t *testing.T) {
 	s := ready(t)
@@ -11,7 +15,7 @@ func TestApply_CountsUpToALimit(t *testing.T) {
 	}
 	want := func(code Code, used string) {
 		t.Helper()
-		v := must[View](t)(s.View("default", rev))
+		v := harness.Must(s.View("default", rev))
 		if got, _, _ := v.Record("used"); string(got) != used {
 			t.Fatalf("used: %q, want %q", got, used)
 		}

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 func TestDecodeEntry_SharesNothingWithItsData(t *testing.T) {
@@ -12,7 +14,7 @@ func TestDecodeEntry_SharesNothingWithItsData(t *testing.T) {
 	c.Records = []RecordUpdate{{Key: "k", Value: []byte("v")}}
 	want := Entry{Commands: []Command{c}}
 	data := want.Append(nil)
-	got := must[Entry](t)(DecodeEntry(data))
+	got := harness.Must(DecodeEntry(data))
 	for i := range data {
 		data[i] = '!'
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -130,7 +131,7 @@ func TestApply_DoesNotDependOnCompactionsOrRestores(t *testing.T) {
 					compare(t, stores[0], stores[1], nil)
 					compare(t, stores[0], stores[2], nil)
 					var snapshot bytes.Buffer
-					must[int64](t)(stores[log.r.IntN(len(stores))].Capture().WriteTo(&snapshot))
+					harness.Must(stores[log.r.IntN(len(stores))].Capture().WriteTo(&snapshot))
 					stores[2] = New(compacting)
 					if err := stores[2].Restore(&snapshot); err != nil {
 						t.Fatal(err)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -32,7 +33,7 @@ func TestExpired_AgreesWithTheScan(t *testing.T) {
 		for name, s := range h.stores {
 			for _, at := range []int64{s.Time() / 2, s.Time(), math.MaxInt64} {
 				var want []tuple.Key
-				for tp := range must[View](t)(s.View("default", 0)).Tuples(tuple.Filter{}) {
+				for tp := range harness.Must(s.View("default", 0)).Tuples(tuple.Filter{}) {
 					if tp.Expires != 0 && tp.Expires <= at {
 						want = append(want, tp.Key())
 					}
@@ -73,7 +74,7 @@ func TestDeleteExpired_KeepsRenewedTuples(t *testing.T) {
 		outs := apply(t, s, 3, write(t, OpTouch, "doc:a#banned@user:*"+renewed), racing[0])
 		again := apply(t, s, 4, DeleteExpired(write(t, OpDelete), s.Expired("default", now, 10))...)
 		var got []string
-		for tp := range must[View](t)(s.View("default", 0)).Tuples(tuple.Filter{}) {
+		for tp := range harness.Must(s.View("default", 0)).Tuples(tuple.Filter{}) {
 			got = append(got, tp.String())
 		}
 		diff := cmp.Diff([]string{"doc:a#banned@group:g", "doc:a#banned@user:*" + renewed}, got)

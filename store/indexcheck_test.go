@@ -60,7 +60,7 @@ func TestVerifiedHash_FindsDamage(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := indexedStore(t, maxListed+10)
-			must[[32]byte](t)(s.Capture().VerifiedHash(t.Context()))
+			harness.Must(s.Capture().VerifiedHash(t.Context()))
 			damage(s, defaultGeneration(s))
 			if _, err := s.Capture().VerifiedHash(t.Context()); !errors.Is(err, ErrDamaged) {
 				t.Errorf("got the error %v, want ErrDamaged", err)
@@ -114,7 +114,7 @@ func TestVerifiedHash_MissesNoFlippedBitThatMatters(t *testing.T) {
 		slots := *(*index.shards.Load())[0].slots.Load()
 		add(unsafe.Pointer(&slots[0]), 8*len(slots))
 	}
-	want, wantAnswers := must[[32]byte](t)(s.Capture().VerifiedHash(t.Context())), answersOf(s, names)
+	want, wantAnswers := harness.Must(s.Capture().VerifiedHash(t.Context())), answersOf(s, names)
 	for i := range 1500 {
 		region := regions[i%len(regions)]
 		at, bit := random.IntN(len(region)), byte(1)<<random.IntN(8)

@@ -3,6 +3,8 @@ package store
 import (
 	"fmt"
 	"testing"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // BenchmarkIter_Next reads a row of 10,000 tuples, once without deleted versions and once with
@@ -18,7 +20,7 @@ func BenchmarkIter_Next(b *testing.B) {
 					apply(b, s, uint64(3+2*i), write(b, OpTouch, fmt.Sprintf("doc:a#viewer@user:%d[ip]", i)))
 				}
 			}
-			v := must[View](b)(s.View("default", 0))
+			v := harness.Must(s.View("default", 0))
 			y := s.Symbols()
 			shape := y.LookupShape(Shape{y.Lookup("doc"), y.Lookup("viewer"), y.Lookup("user"), 0})
 			object := v.FindObject(y.Lookup("doc"), "a")

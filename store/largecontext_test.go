@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -25,13 +26,13 @@ func TestSnapshot_SplitsSectionsWithLargeContexts(t *testing.T) {
 		t.Fatalf("got %+v, want OK", out)
 	}
 	var file bytes.Buffer
-	must[int64](t)(s.Capture().WriteTo(&file))
+	harness.Must(s.Capture().WriteTo(&file))
 	restored := New(Options{})
 	if err := restored.Restore(&file); err != nil {
 		t.Fatal(err)
 	}
 	last := c.Updates[n-1].Tuple
-	if got, _ := must[View](t)(restored.View(c.Tenant, 0)).Stored(last.Key()); got != last {
+	if got, _ := harness.Must(restored.View(c.Tenant, 0)).Stored(last.Key()); got != last {
 		t.Errorf("the last tuple is %.80s, want %.80s", got, last)
 	}
 }

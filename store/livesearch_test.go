@@ -8,6 +8,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -97,7 +98,7 @@ func TestLiveSearch_AgreesWithAScan(t *testing.T) {
 				}
 			})
 			for rev := uint64(2); rev < 90; rev++ {
-				c := crowdedWrite(r, must[View](t)(stores[0].View("default", 0)), int64(rev))
+				c := crowdedWrite(r, harness.Must(stores[0].View("default", 0)), int64(rev))
 				for _, s := range stores {
 					apply(t, s, rev, c, Command{Kind: KindHorizon, Horizon: rev - min(rev, 6)})
 					compareSearches(t, r, s, changed)
@@ -114,7 +115,7 @@ func TestLiveSearch_AgreesWithAScan(t *testing.T) {
 // compareSearches compares the answers of the indexes and counters for random filters with a scan.
 func compareSearches(t *testing.T, r *rand.Rand, s *Store, changed map[string]uint64) {
 	t.Helper()
-	v := must[View](t)(s.View("default", 0))
+	v := harness.Must(s.View("default", 0))
 	all := slices.Collect(v.Tuples(tuple.Filter{}))
 	for range 60 {
 		example := crowdedTuple(r, 0)
@@ -187,7 +188,7 @@ func TestBlock_FindsRowsWithoutSearchingAllKeys(t *testing.T) {
 	const n = 1000
 	apply(t, s, 2, many(OpTouch, n, func(i int) string { return fmt.Sprintf("doc:a#r%d@user:ann", i) }))
 	for _, s := range []*Store{s, restored(t, s)} {
-		v := must[View](t)(s.View("default", 0))
+		v := harness.Must(s.View("default", 0))
 		p, at := v.g.objects.at(v.FindObject(v.g.syms.Lookup("doc"), "a"))
 		keys, values, _ := p.blockAt(uint64(uint32(p.headers[at+wordSecond])))
 		// A linear search would find nothing any more.

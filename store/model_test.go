@@ -12,6 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -278,7 +279,7 @@ func sorted(tuples []tuple.Tuple) []tuple.Tuple {
 
 func content(t testing.TB, s *Store, tenant string, rev uint64) []tuple.Tuple {
 	t.Helper()
-	v := must[View](t)(s.View(tenant, rev))
+	v := harness.Must(s.View(tenant, rev))
 	var out []tuple.Tuple
 	for _, typ := range []string{"doc", "folder"} {
 		out = slices.AppendSeq(out, v.Tuples(tuple.Filter{Type: typ}))
@@ -417,7 +418,7 @@ func compareViews(t *testing.T, s *Store, tenant string, m *model) {
 		if diff := cmp.Diff(sorted(tuples), content(t, s, tenant, rev)); diff != "" {
 			t.Fatalf("tenant %s at revision %d: %s", tenant, rev, diff)
 		}
-		compareRows(t, must[View](t)(s.View(tenant, rev)), tuples)
+		compareRows(t, harness.Must(s.View(tenant, rev)), tuples)
 	}
 }
 

@@ -3,11 +3,13 @@ package store
 import (
 	"fmt"
 	"testing"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 func TestFindObjects_AgreesWithFindObject(t *testing.T) {
 	s := filled(t, 3000)
-	v := must[View](t)(s.View("default", 0))
+	v := harness.Must(s.View("default", 0))
 	doc, user := s.Symbols().Lookup("doc"), s.Symbols().Lookup("user")
 	for _, n := range []int{0, 1, 7, lookupBatch - 1, lookupBatch, 3*lookupBatch + 1} {
 		var keys []ObjectKey
@@ -31,7 +33,7 @@ func TestFindObjects_AgreesWithFindObject(t *testing.T) {
 }
 
 func TestFindObjects_FindsNothingInAnEmptyTenant(t *testing.T) {
-	v := must[View](t)(ready(t).View("default", 0))
+	v := harness.Must(ready(t).View("default", 0))
 	out := []ObjectID{7, 7}
 	keys := []ObjectKey{{Type: 1, ID: "x"}, {}}
 	v.Seek(&keys[1], 1, "x")

@@ -1,9 +1,13 @@
 package store
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
+)
 
 func TestObjectNames_AgreesWithObjectName(t *testing.T) {
-	v := must[View](t)(filled(t, 3000).View("default", 0))
+	v := harness.Must(filled(t, 3000).View("default", 0))
 	for _, n := range []int{0, 1, lookupBatch, 3*lookupBatch + 1} {
 		var objects []ObjectID
 		for i := range n {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -14,7 +15,7 @@ func TestObjects_AgreeWithTheTuples(t *testing.T) {
 	eachSeed(t, 150, func(t *testing.T, h *history) {
 		for rev := h.horizon(); rev <= h.last; rev += 1 + uint64(h.r.IntN(4)) {
 			for name, s := range h.stores {
-				v := must[View](t)(s.View("default", rev))
+				v := harness.Must(s.View("default", rev))
 				types := map[string]bool{}
 				want, got := map[tuple.Object]int{}, map[tuple.Object]int{}
 				for tp := range v.Tuples(tuple.Filter{}) {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/internal/testing/allocations"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/work"
 )
 
@@ -39,7 +40,7 @@ func TestOwnerSize_SurvivesCompactionsAndRestores(t *testing.T) {
 		}
 		if step%20 == 0 {
 			var snapshot bytes.Buffer
-			must[int64](t)(restored.Capture().WriteTo(&snapshot))
+			harness.Must(restored.Capture().WriteTo(&snapshot))
 			if err := restored.Restore(&snapshot); err != nil {
 				t.Fatal(err)
 			}

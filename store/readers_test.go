@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -48,7 +49,7 @@ func TestView_StaysIntactWhileMemoryIsReclaimed(t *testing.T) {
 			c.Updates = append(c.Updates, u)
 		}
 		apply(t, s, rev, c, Command{Kind: KindHorizon, Horizon: rev - min(rev, 3)})
-		generations[must[View](t)(s.View("default", 0)).Generation()] = true
+		generations[harness.Must(s.View("default", 0)).Generation()] = true
 	}
 	done.Store(true)
 	others.Wait()

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // TestApply_RecordEquals checks PreRecordEquals, including that it sees the effects of earlier
@@ -62,7 +64,7 @@ func TestRecordVersions_AgreeWithTheModel(t *testing.T) {
 	eachSeed(t, 150, func(t *testing.T, h *history) {
 		for rev := h.horizon(); rev <= h.last; rev++ {
 			for name, s := range h.stores {
-				v := must[View](t)(s.View("default", rev))
+				v := harness.Must(s.View("default", rev))
 				for _, key := range []string{SchemaRecord, "1", "2", "none"} {
 					got, want := v.RecordVersions(key), h.models["default"].versions(key, h.horizon(), rev)
 					if diff := cmp.Diff(want, got); diff != "" {
@@ -98,7 +100,7 @@ func TestRecordVersions_CanBeRead(t *testing.T) {
 	apply(t, s, 14, put("e"), put("f"))
 	apply(t, s, 15, put("g"), put(""))
 	apply(t, s, 16, Command{Kind: KindHorizon, Horizon: 5})
-	v := must[View](t)(s.View("default", 0))
+	v := harness.Must(s.View("default", 0))
 	revs := v.RecordVersions("k")
 	if diff := cmp.Diff([]uint64{14, 10, 8, 4}, revs); diff != "" {
 		t.Fatal(diff)
@@ -106,7 +108,7 @@ func TestRecordVersions_CanBeRead(t *testing.T) {
 	slices.Reverse(revs)
 	var got []string
 	for _, rev := range revs {
-		value, at, _ := must[View](t)(s.View("default", max(rev, 5))).Record("k")
+		value, at, _ := harness.Must(s.View("default", max(rev, 5))).Record("k")
 		got = append(got, fmt.Sprint(at, string(value)))
 	}
 	if diff := cmp.Diff([]string{"4b", "8c", "10d", "14f"}, got); diff != "" {

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 func TestRecords_AgreeWithTheView(t *testing.T) {
@@ -18,7 +20,7 @@ func TestRecords_AgreeWithTheView(t *testing.T) {
 	put(4, RecordUpdate{Key: "b/1", Delete: true})
 	put(5, RecordUpdate{Key: "b/1", Value: []byte("again")})
 	list := func(rev uint64, prefix string) (out []string) {
-		for k, v := range must[View](t)(s.View("default", rev)).Records(prefix) {
+		for k, v := range harness.Must(s.View("default", rev)).Records(prefix) {
 			out = append(out, fmt.Sprintf("%s=%s", k, v))
 		}
 		return out

@@ -8,6 +8,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -101,7 +102,7 @@ func (w *rowWorld) at(rev uint64) (out []tuple.Tuple) {
 }
 
 func (w *rowWorld) hold(rev uint64) {
-	w.held = append(w.held, heldRows{must[View](w)(w.s.View("default", rev)), w.at(rev)})
+	w.held = append(w.held, heldRows{harness.Must(w.s.View("default", rev)), w.at(rev)})
 }
 
 // check compares everything that the view shows with the expected content.
@@ -177,7 +178,7 @@ func TestRows_OfAnySizeShowWhatWasWritten(t *testing.T) {
 					rev++
 					apply(t, w.s, rev, Command{Kind: KindHorizon, Horizon: rev - 30})
 				}
-				generations[must[View](t)(w.s.View("default", 0)).Generation()] = true
+				generations[harness.Must(w.s.View("default", 0)).Generation()] = true
 				if rev%90 == 0 {
 					for _, h := range w.held {
 						w.check(h)

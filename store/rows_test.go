@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -146,7 +147,7 @@ func TestRows_VisitEveryRow(t *testing.T) {
 			Subject: tuple.Subject{Type: "user", ID: fmt.Sprint("u", n)},
 		}
 		apply(t, s, uint64(n)+1, Command{Kind: KindWrite, Tenant: "default", Updates: []Update{{Op: OpCreate, Tuple: tp}}})
-		v := must[View](t)(s.View("default", 0))
+		v := harness.Must(s.View("default", 0))
 		y := v.Symbols()
 		o, u := v.FindObject(y.Lookup("doc"), "d"), v.FindObject(y.Lookup("user"), fmt.Sprint("u", n))
 		shape := y.LookupShape(shapeOf(y.Lookup, tp))

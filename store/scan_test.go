@@ -6,6 +6,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -15,9 +16,9 @@ func TestTuples_OrderDependsOnlyOnTheView(t *testing.T) {
 	eachSeed(t, 150, func(t *testing.T, h *history) {
 		for rev := h.horizon(); rev <= h.last; rev += 1 + uint64(h.r.IntN(4)) {
 			for _, f := range someFilters {
-				want := slices.Collect(must[View](t)(h.stores["plain"].View("default", rev)).Tuples(f))
+				want := slices.Collect(harness.Must(h.stores["plain"].View("default", rev)).Tuples(f))
 				for name, s := range h.stores {
-					got := slices.Collect(must[View](t)(s.View("default", rev)).Tuples(f))
+					got := slices.Collect(harness.Must(s.View("default", rev)).Tuples(f))
 					if diff := cmp.Diff(want, got); diff != "" {
 						t.Fatalf("%s store, revision %d, filter %+v: %s", name, rev, f, diff)
 					}
@@ -32,7 +33,7 @@ func TestScan_PagesAddUpToTheFullScan(t *testing.T) {
 	eachSeed(t, 150, func(t *testing.T, h *history) {
 		for rev := h.horizon(); rev <= h.last; rev += 1 + uint64(h.r.IntN(4)) {
 			for _, f := range someFilters {
-				want := slices.Collect(must[View](t)(h.stores["plain"].View("default", rev)).Tuples(f))
+				want := slices.Collect(harness.Must(h.stores["plain"].View("default", rev)).Tuples(f))
 				if diff := cmp.Diff(want, h.pages(t, rev, f)); diff != "" {
 					t.Fatalf("revision %d, filter %+v: %s", rev, f, diff)
 				}
@@ -45,7 +46,7 @@ func (h *history) pages(t *testing.T, rev uint64, f tuple.Filter) (out []tuple.T
 	t.Helper()
 	names := []string{"plain", "collecting", "restored"}
 	for {
-		v := must[View](t)(h.stores[names[h.r.IntN(3)]].View("default", rev))
+		v := harness.Must(h.stores[names[h.r.IntN(3)]].View("default", rev))
 		var after *tuple.Key
 		if len(out) > 0 {
 			last := out[len(out)-1].Key()
@@ -70,7 +71,7 @@ func TestTuples_AreOrderedByCreationOrShape(t *testing.T) {
 	apply(t, s, 2, write(t, OpTouch, "doc:a#viewer@user:x", "doc:a#editor@user:x", "doc:b#viewer@user:x"))
 	apply(t, s, 3, write(t, OpTouch, "doc:a#viewer@user:*", "doc:a#viewer@group:g#member", "doc:a#viewer@group:g"))
 	apply(t, s, 4, write(t, OpTouch, "doc:a#viewer@user:x[ip]", "doc:a#viewer@user:y"))
-	v := must[View](t)(s.View("default", 0))
+	v := harness.Must(s.View("default", 0))
 	for want, f := range map[*[]string]tuple.Filter{
 		{"doc:a#editor@user:x", "doc:b#viewer@user:x", "doc:a#viewer@user:*", "doc:a#viewer@group:g#member",
 			"doc:a#viewer@group:g", "doc:a#viewer@user:x[ip]", "doc:a#viewer@user:y"}: {},
@@ -107,7 +108,7 @@ func TestScan_ReportsATupleThatIsNotThere(t *testing.T) {
 		{3, tuple.Filter{Type: "doc", Relation: "x"}, "doc:b#viewer@user:x", false},    // not selected
 		{3, tuple.Filter{Type: "doc", SubjectType: "g"}, "doc:b#viewer@user:x", false}, // not selected
 	} {
-		v := must[View](t)(s.View("default", c.rev))
+		v := harness.Must(s.View("default", c.rev))
 		key, yielded := parse(t, c.key).Key(), 0
 		ok := v.Scan(c.f, &key, nil, func(tuple.Tuple) bool { yielded++; return true })
 		if ok != c.ok {
@@ -124,7 +125,7 @@ func TestScanShapes_AgreesWithTheScan(t *testing.T) {
 	eachSeed(t, 100, func(t *testing.T, h *history) {
 		for rev := h.horizon(); rev <= h.last; rev += 1 + uint64(h.r.IntN(4)) {
 			for name, s := range h.stores {
-				v := must[View](t)(s.View("default", rev))
+				v := harness.Must(s.View("default", rev))
 				e := EmptyShape{Type: "doc", Relation: "viewer", SubjectType: "user", Wildcard: h.r.IntN(3) == 0,
 					Caveat: []string{"", "ip", "neverseen"}[h.r.IntN(3)], AnyCaveat: h.r.IntN(2) == 0,
 					Expiring: h.r.IntN(2) == 0, AnyExpiring: h.r.IntN(2) == 0}
@@ -156,7 +157,7 @@ func TestScanByAge_PagesHaveTheOrderOfTheFullScan(t *testing.T) {
 	eachSeed(t, 40, func(t *testing.T, h *history) {
 		for rev := h.horizon(); rev <= h.last; rev += 1 + uint64(h.r.IntN(8)) {
 			for name, s := range h.stores {
-				v := must[View](t)(s.View("default", rev))
+				v := harness.Must(s.View("default", rev))
 				for _, f := range someFilters {
 					var got, want []tuple.Tuple
 					for stored := range v.Tuples(tuple.Filter{}) {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -29,7 +30,7 @@ func churned(t *testing.T, rounds int) *Store {
 
 // A scan must be cancellable even while its filter matches nothing.
 func TestScan_CanStopBetweenResults(t *testing.T) {
-	v := must[View](t)(churned(t, 40).View("default", 0))
+	v := harness.Must(churned(t, 40).View("default", 0))
 	for name, f := range map[string]tuple.Filter{
 		"all":        {Type: "folder"},
 		"an object":  {Type: "doc", ID: "a"},
@@ -47,7 +48,7 @@ func TestScan_CanStopBetweenResults(t *testing.T) {
 
 func TestScan_AgreesWithTuples(t *testing.T) {
 	eachSeed(t, 50, func(t *testing.T, h *history) {
-		v := must[View](t)(h.stores["plain"].View("default", 0))
+		v := harness.Must(h.stores["plain"].View("default", 0))
 		always := func() bool { return true }
 		for _, f := range someFilters {
 			var want, got []tuple.Tuple
@@ -85,7 +86,7 @@ func TestIter_NextWithinAgreesWithNext(t *testing.T) {
 	y := s.Symbols()
 	shape := y.LookupShape(Shape{y.Lookup("doc"), y.Lookup("viewer"), y.Lookup("user"), 0})
 	for rev := uint64(1); rev <= s.Revision(); rev++ {
-		v := must[View](t)(s.View("default", rev))
+		v := harness.Must(s.View("default", rev))
 		a := v.FindObject(y.Lookup("doc"), "a")
 		var want, got []TupleVersion
 		skipped := 0

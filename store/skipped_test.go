@@ -1,6 +1,10 @@
 package store
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
+)
 
 // TestIter_SkippedCountsWhatTheViewDoesNotShow reads a row at a revision in the
 // middle of its history.
@@ -11,7 +15,7 @@ func TestIter_SkippedCountsWhatTheViewDoesNotShow(t *testing.T) {
 	apply(t, s, 4, write(t, OpTouch, "doc:a#viewer@user:4", "doc:a#viewer@user:1[ip]"))
 	y := s.Symbols()
 	shape := y.LookupShape(Shape{y.Lookup("doc"), y.Lookup("viewer"), y.Lookup("user"), 0})
-	v := must[View](t)(s.View("default", 3))
+	v := harness.Must(s.View("default", 3))
 	it := v.Forward(v.FindObject(y.Lookup("doc"), "a"), shape)
 	// From newest to oldest, the row holds user:1[ip] and user:4, which are newer than the view, then
 	// user:3, the deleted user:2, and the first version of user:1.
@@ -37,7 +41,7 @@ func TestFindCounted_CountsVersionsLaterThanTheView(t *testing.T) {
 		ok      bool
 		skipped int
 	}{{1, false, 8}, {2, true, 7}, {9, true, 0}} {
-		v := must[View](t)(s.View("default", c.rev))
+		v := harness.Must(s.View("default", c.rev))
 		o, u := v.FindObject(y.Lookup("doc"), "a"), v.FindObject(y.Lookup("user"), "x")
 		f, ok, skipped := v.FindCounted(o, shape, u)
 		if g, also := v.Find(o, shape, u); ok != c.ok || skipped != c.skipped || g != f || also != ok {

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -140,7 +141,7 @@ func hostileCommands(t testing.TB, now uint64) map[string]Command {
 		"@user:ann", "@user:ann#m0", "doc@user:ann", "doc@user:ann#m1", "#viewer@user:ann", "doc#viewer@user:ann", "@user:long",
 		"doc:wide@user:ann", "doc:wide#viewer@user:ann", "doc:wide@user:ann#m0", "doc:wide#viewer@user:ann#m0",
 	} {
-		all["absent "+text] = guarded(Precondition{Kind: PreTuplesAbsent, Filter: must[tuple.Filter](t)(tuple.ParseFilter(text))})
+		all["absent "+text] = guarded(Precondition{Kind: PreTuplesAbsent, Filter: harness.Must(tuple.ParseFilter(text))})
 	}
 	return all
 }
@@ -231,7 +232,7 @@ func TestDeletedBytes_StopsAtRowsAndVersionsThatItWouldHaveToSkip(t *testing.T) 
 	for _, op := range []Op{OpTouch, OpDelete} {
 		apply(t, s, s.Revision()+1, many(op, 1000, func(i int) string { return fmt.Sprintf("doc:dead#viewer@user:%d", i) }))
 	}
-	v := must[View](t)(s.View("default", 0))
+	v := harness.Must(s.View("default", 0))
 	const limit = 10_000
 	for _, text := range []string{"doc:wide#viewer@user:ann", "doc:dead#viewer@user:ann"} {
 		if got := v.DeletedBytes(write(t, OpReplace, text).Updates, limit); got != limit {
@@ -366,7 +367,7 @@ func TestApply_CopiesPagesInProportionToTheirGrowth(t *testing.T) {
 		const tuples, maxWordsPerTuple = 16_000, 200
 		for i := range tuples {
 			apply(t, s, s.Revision()+1, write(t, OpTouch, text(i)))
-			p, _ := must[View](t)(s.View("default", 0)).g.objects.at(1)
+			p, _ := harness.Must(s.View("default", 0)).g.objects.at(1)
 			if p != last {
 				copied += len(p.body)
 				last = p

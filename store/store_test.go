@@ -15,16 +15,6 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-func must[T any](t testing.TB) func(T, error) T {
-	return func(v T, err error) T {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-		return v
-	}
-}
-
 // parse parses a tuple, and stops the test if the text is invalid.
 var parse = harness.Tuple
 
@@ -320,7 +310,7 @@ func TestCollect_ReclaimsRecords(t *testing.T) {
 	if st := s.Stats(); st.Records != 1 || st.Changes != 0 {
 		t.Fatalf("got %+v, want 1 record version and no changes", st)
 	}
-	v := must[View](t)(s.View("default", 0))
+	v := harness.Must(s.View("default", 0))
 	if value, rev, ok := v.Record("k"); !ok || rev != 999 || value[0] != byte(999%256) {
 		t.Fatalf("got %v from revision %d (found: %v), want the value of revision 999", value, rev, ok)
 	}
@@ -344,7 +334,7 @@ func TestApply_PanicsOnWhatItCannotRead(t *testing.T) {
 func TestView_KeepsItsContentWhileTheStoreCollects(t *testing.T) {
 	s := ready(t)
 	apply(t, s, 2, write(t, OpTouch, "doc:a#viewer@user:x"))
-	old := must[View](t)(s.View("default", 2))
+	old := harness.Must(s.View("default", 2))
 	apply(t, s, 3, write(t, OpDelete, "doc:a#viewer@user:x"))
 	for rev := uint64(4); rev < 3000; rev++ {
 		apply(t, s, rev, write(t, []Op{OpTouch, OpDelete}[rev%2], "doc:b#viewer@user:x"))

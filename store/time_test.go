@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/internal/clock"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 const testYear = 365 * 24 * time.Hour
@@ -151,7 +152,7 @@ func TestTimeline_ReturnsFromAJump(t *testing.T) {
 	second := write(t, OpTouch, "doc:b#viewer@user:a")
 	second.Tenant = "t"
 	after := s.do(second).Revision
-	v := must[View](t)(s.View("t", 0))
+	v := harness.Must(s.View("t", 0))
 	for rev, want := range map[uint64]time.Time{during: s.now, after: s.now} {
 		if got, _ := v.ChangedAt(rev); !got.Equal(want) {
 			t.Errorf("revision %d changed at %v, want %v", rev, got, want)
@@ -170,7 +171,7 @@ func TestApply_RevokesTuplesThatLookExpired(t *testing.T) {
 		s.do(grant)
 		s.pass(2 * time.Hour)
 		s.want(name, revocation, OK, false)
-		if _, isStored := must[View](t)(s.View("t", 0)).Stored(grant.Updates[0].Tuple.Key()); isStored {
+		if _, isStored := harness.Must(s.View("t", 0)).Stored(grant.Updates[0].Tuple.Key()); isStored {
 			t.Errorf("%s has left the tuple, want it to be deleted", name)
 		}
 	}

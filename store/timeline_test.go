@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -69,7 +70,7 @@ func TestTimeline_SurvivesCompactionsAndSnapshots(t *testing.T) {
 		}
 		if rev%37 == 0 {
 			var snapshot bytes.Buffer
-			must[int64](t)(stores[1].Capture().WriteTo(&snapshot))
+			harness.Must(stores[1].Capture().WriteTo(&snapshot))
 			if err := stores[1].Restore(&snapshot); err != nil {
 				t.Fatal(err)
 			}
@@ -79,10 +80,10 @@ func TestTimeline_SurvivesCompactionsAndSnapshots(t *testing.T) {
 			if _, got := s.Hash(); got != want {
 				t.Fatalf("revision %d: got the hash %x, want %x", rev, got, want)
 			}
-			checkTimes(t, fmt.Sprintf("store %d at %d", i, rev), must[View](t)(s.View("s", 0)), horizon, written, changed)
+			checkTimes(t, fmt.Sprintf("store %d at %d", i, rev), harness.Must(s.View("s", 0)), horizon, written, changed)
 		}
 	}
-	if g := must[View](t)(stores[0].View("s", 0)).g; g.versions.len() > 100 || g.timeline.seconds.n > 20 {
+	if g := harness.Must(stores[0].View("s", 0)).g; g.versions.len() > 100 || g.timeline.seconds.n > 20 {
 		t.Errorf("%d versions and %d second marks are left, want at most 100 and 20", g.versions.len(), g.timeline.seconds.n)
 	}
 }
@@ -123,7 +124,7 @@ func TestAllChanges_HasChangesWithoutNetEffect(t *testing.T) {
 	apply(t, s, 3, write(t, OpCreate, b), write(t, OpDelete, a, b), write(t, OpCreate, a), write(t, OpTouch, a+"[ip]"), write(t, OpTouch, a+"[ip]"))
 	apply(t, s, 4, write(t, OpDelete, a))
 	var snapshot bytes.Buffer
-	must[int64](t)(s.Capture().WriteTo(&snapshot))
+	harness.Must(s.Capture().WriteTo(&snapshot))
 	restored := New(Options{})
 	if err := restored.Restore(&snapshot); err != nil {
 		t.Fatal(err)

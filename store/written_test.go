@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -33,7 +34,7 @@ func TestNoneWritten_IsExactBesideOtherWrites(t *testing.T) {
 		{Type: "doc"}: true, {IDPrefix: "ne"}: true, {ID: "new"}: true, {SubjectID: "cat"}: true,
 	} {
 		s := busyStore(t)
-		got, err := must[View](t)(s.View("default", 0)).HasWritten(f, 2, t.Context().Err)
+		got, err := harness.Must(s.View("default", 0)).HasWritten(f, 2, t.Context().Err)
 		if got != want || err != nil {
 			t.Errorf("%+v: HasWritten returned %v and %v, want %v", f, got, err, want)
 		}
@@ -84,7 +85,7 @@ func TestNoneWritten_SucceedsWhileTheTenantKeepsWriting(t *testing.T) {
 }
 
 func TestHasWritten_StopsWhenAskedTo(t *testing.T) {
-	v := must[View](t)(busyStore(t).View("default", 0))
+	v := harness.Must(busyStore(t).View("default", 0))
 	if _, err := v.HasWritten(tuple.Filter{Type: "doc"}, 2, func() error { return context.Canceled }); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v, want the error of pause", err)
 	}

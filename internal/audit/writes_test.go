@@ -5,6 +5,8 @@ import (
 	"os"
 	"testing"
 	"time"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 func writesAfter(t *testing.T, trail *Trail, after, until uint64) (int, error) {
@@ -58,9 +60,7 @@ func TestWrites_NoticesDamage(t *testing.T) {
 	if err := trail.Sync(); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(trail.changes.sealedName(&segment{until: 3}), []byte("damaged"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	harness.WriteFile(t, trail.changes.sealedName(&segment{until: 3}), "damaged")
 	if _, err := writesAfter(t, trail, 2, 3); !errors.Is(err, ErrGap) {
 		t.Errorf("from the damaged file: got %v, want ErrGap", err)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/audit"
 	"github.com/pemba-authz/pemba/internal/consistencytoken"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -74,8 +75,8 @@ func (n lateTrail) AuditedRevisionBefore(ctx context.Context, at time.Time) (uin
 // withLateTrail returns w as a node would serve it whose audit trail begins now, and that trail. The trail is
 // still filling.
 func (w *world) withLateTrail() (*world, *audit.Trail) {
-	trail := must[*audit.Trail](w.t)(audit.Open(w.t.TempDir(), audit.Options{Now: w.cluster.Clock().Now, Log: slog.New(slog.DiscardHandler)}))
-	w.t.Cleanup(func() { must[int](w.t)(0, trail.Close()) })
+	trail := harness.Must(audit.Open(w.t.TempDir(), audit.Options{Now: w.cluster.Clock().Now, Log: slog.New(slog.DiscardHandler)}))
+	w.t.Cleanup(func() { harness.Must(0, trail.Close()) })
 	trail.Restored(w.cluster.Store().Revision())
 	trail.Applied(w.cluster.Store().Revision()+1, 1)
 	return &world{New(lateTrail{w.cluster, trail}, w.checker, Options{}), w.t}, trail

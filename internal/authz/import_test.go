@@ -2,7 +2,6 @@ package authz
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -12,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -136,7 +136,7 @@ func TestImport_BatchesHaveTheCorrelationID(t *testing.T) {
 	w := newWorld(t)
 	node := submitRecorder{w.cluster, make(chan string, 1)}
 	s := New(node, w.checker, Options{CorrelationID: func(context.Context) string { return "order-4711" }})
-	i := must[*Import](t)(s.Import(t.Context(), ann, ImportRequest{ID: "load"}))
+	i := harness.Must(s.Import(t.Context(), ann, ImportRequest{ID: "load"}))
 	if err := feed(t.Context(), t, i, 1, 1); err != nil {
 		t.Fatal(err)
 	}
@@ -246,17 +246,7 @@ func TestImport_RefusesBadInput(t *testing.T) {
 	if err == nil || reasonOf(t, err) != "NOT_IN_SCHEMA" {
 		t.Fatalf("got %v", err)
 	}
-	if field := asError(t, err).Field; field != "batch.tuples[1].relation" {
+	if field := harness.ErrorAs[*Error](t, err).Field; field != "batch.tuples[1].relation" {
 		t.Errorf("field is %s", field)
 	}
-}
-
-// asError returns the *Error in err. It fails the test if there is none.
-func asError(t testing.TB, err error) *Error {
-	t.Helper()
-	e, ok := errors.AsType[*Error](err)
-	if !ok {
-		t.Fatalf("got the error %v, want an *Error", err)
-	}
-	return e
 }

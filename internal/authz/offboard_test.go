@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -95,8 +96,8 @@ func TestOffboard_GivesNobodyAccess(t *testing.T) {
 		if _, _, err := w.WriteSchema(t.Context(), ann, WriteSchemaRequest{Tenant: tenant, Source: bans}); err != nil {
 			t.Fatal(err)
 		}
-		must[WriteResult](t)(w.Write(t.Context(), ann, WriteRequest{Tenant: tenant, Updates: updates(t, Touch, strings.Fields(c.tuples)...)}))
-		w.wantOffboarding(OffboardRequest{Tenant: tenant, Subject: must[tuple.Subject](t)(tuple.ParseSubject(c.subject))}, c.want)
+		harness.Must(w.Write(t.Context(), ann, WriteRequest{Tenant: tenant, Updates: updates(t, Touch, strings.Fields(c.tuples)...)}))
+		w.wantOffboarding(OffboardRequest{Tenant: tenant, Subject: harness.Must(tuple.ParseSubject(c.subject))}, c.want)
 	}
 }
 
@@ -109,10 +110,10 @@ func TestOffboard_KeepsManagedTuples(t *testing.T) {
 
 func TestOffboard_KeepsTheBansOfOlderModels(t *testing.T) {
 	w := newStoreWorld(t)
-	must[string](t)(w.WriteModel(t.Context(), ann, w.id, Model{Original: []byte("1"), Schema: bans}))
+	harness.Must(w.WriteModel(t.Context(), ann, w.id, Model{Original: []byte("1"), Schema: bans}))
 	tuples := updates(t, Touch, "doc:a#viewer@user:*", "doc:a#banned@group:g#member", "group:g#member@user:mia", "doc:b#banned@user:mia", "doc:c#owner@user:mia")
-	must[WriteResult](t)(w.Write(t.Context(), ann, WriteRequest{Tenant: w.id, Updates: tuples}))
-	must[string](t)(w.WriteModel(t.Context(), ann, w.id, Model{Original: []byte("2"), Schema: secondModel}))
+	harness.Must(w.Write(t.Context(), ann, WriteRequest{Tenant: w.id, Updates: tuples}))
+	harness.Must(w.WriteModel(t.Context(), ann, w.id, Model{Original: []byte("2"), Schema: secondModel}))
 	w.wantOffboarding(OffboardRequest{Tenant: w.id, Subject: mia}, "deleted [doc:c] kept [doc:b group:g] ownerless [doc:c] remaining []")
 }
 

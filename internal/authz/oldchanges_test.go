@@ -61,11 +61,11 @@ func (w *storeWorld) writeRandomly(seed uint64) (revisions []uint64) {
 			if r.IntN(8) == 0 {
 				c.Records = []store.RecordUpdate{{Key: store.MetadataRecord, Value: fmt.Appendf(nil, `{"round":%d}`, round)}}
 			}
-			all = append(all, must[member.Pending](w.t)(w.cluster.Submit(w.t.Context(), c)))
+			all = append(all, harness.Must(w.cluster.Submit(w.t.Context(), c)))
 		}
 		for _, p := range all {
-			out := must[store.Outcome](w.t)(p.Wait(w.t.Context()))
-			must[int](w.t)(0, out.Err())
+			out := harness.Must(p.Wait(w.t.Context()))
+			harness.Must(0, out.Err())
 			revisions = append(revisions, out.Revision)
 		}
 		if round == 5 {
@@ -85,7 +85,7 @@ func TestOldChanges_EqualThoseOfTheHistory(t *testing.T) {
 		all := map[string][]string{}
 		all["watch"] = drain(t, w.watch(WatchRequest{Tenant: w.id, From: from}))
 		all["filtered watch"] = drain(t, w.watch(WatchRequest{Tenant: w.id, From: from, AnyOf: []tuple.Filter{{Type: "doc", ID: "1"}}}))
-		all["differences"] = must[[]string](t)(w.world.changes(t.Context(), ChangesRequest{Tenant: w.id, From: from}))
+		all["differences"] = harness.Must(w.world.changes(t.Context(), ChangesRequest{Tenant: w.id, From: from}))
 		slices.Sort(all["differences"])
 		for _, offset := range []time.Duration{-time.Hour, 1500 * time.Millisecond, 5 * time.Second} {
 			all[offset.String()], _ = w.changes(StoreChanges{Start: start.Add(offset), Limit: 7})
@@ -98,10 +98,10 @@ func TestOldChanges_EqualThoseOfTheHistory(t *testing.T) {
 	var tokens []string
 	for r := (StoreChanges{Store: w.id, Start: start, Limit: 1}); len(tokens) < len(want["-1h0m0s"]); tokens = append(tokens, r.Token) {
 		_, next, err := w.ReadStoreChanges(t.Context(), r)
-		r.Token = must[string](t)(next, err)
+		r.Token = harness.Must(next, err)
 	}
 	for _, horizon := range []uint64{revisions[0], revisions[30], w.cluster.Store().Revision()} {
-		must[store.Outcome](t)(w.propose(t.Context(), store.Command{Kind: store.KindHorizon, Horizon: horizon}))
+		harness.Must(w.propose(t.Context(), store.Command{Kind: store.KindHorizon, Horizon: horizon}))
 		if diff := cmp.Diff(want, readAll()); diff != "" {
 			t.Errorf("horizon %d (-history +trail): %s", horizon, diff)
 		}
@@ -120,7 +120,7 @@ func TestOldChanges_NetEffectOfOneRevision(t *testing.T) {
 		{Deleted: []string{same, changed}, Written: []string{brief, changed + "[first]"}},
 		{Deleted: []string{brief, changed + "[first]"}, Written: []string{same, changed + "[second]"}},
 	} {
-		must[int](t)(0, old.add(&r))
+		harness.Must(0, old.add(&r))
 	}
 	got := old.differences()
 	if len(got) != 1 || got[0].Old.String() != changed || got[0].New.String() != changed+"[second]" {
@@ -133,7 +133,7 @@ func TestWatch_StopsAtMetadataThatTheTrailHasCut(t *testing.T) {
 	from := w.currentToken()
 	w.touch("doc:a#viewer@user:ann")
 	long := WriteRequest{Updates: updates(t, Touch, "doc:b#viewer@user:ann"), Metadata: `{"note":"` + strings.Repeat("x", 5000) + `"}`}
-	must[WriteResult](t)(w.Write(t.Context(), ann, long))
+	harness.Must(w.Write(t.Context(), ann, long))
 	w.forgetHistory(w.touch("group:g#member@user:ann"))
 	if diff := cmp.Diff([]string{"+doc:a#viewer@user:ann ", "TOKEN_TOO_OLD"}, drain(t, w.watch(WatchRequest{From: from}))); diff != "" {
 		t.Errorf("all types: %s", diff)
@@ -153,9 +153,9 @@ func TestOldChanges_NeverComeFromAnotherTenantOfTheSameName(t *testing.T) {
 	watch := w.watch(WatchRequest{Tenant: w.id})
 	w.put("doc:first#viewer@user:ann")
 	_, token := w.changes(StoreChanges{Start: start, Limit: 10})
-	must[int](t)(0, w.DeleteTenant(t.Context(), ann, w.id))
-	record := must[store.RecordUpdate](t)((&FGAStore{ID: w.id, Name: "again", Created: start}).record())
-	must[store.Outcome](t)(w.propose(t.Context(), store.Command{Kind: store.KindCreateTenant, Tenant: w.id, Records: []store.RecordUpdate{record}}))
+	harness.Must(0, w.DeleteTenant(t.Context(), ann, w.id))
+	record := harness.Must((&FGAStore{ID: w.id, Name: "again", Created: start}).record())
+	harness.Must(w.propose(t.Context(), store.Command{Kind: store.KindCreateTenant, Tenant: w.id, Records: []store.RecordUpdate{record}}))
 	w.model(firstModel)
 	w.put("doc:second#viewer@user:ann")
 	w.forget()
@@ -182,14 +182,14 @@ func TestReadStoreChanges_RefusesAStartBeforeARestore(t *testing.T) {
 // restoreStore replaces w's store by a restored one with a model and tuples.
 func (w *storeWorld) restoreStore(model string, texts ...string) {
 	ctx := w.t.Context()
-	must[int](w.t)(0, w.DeleteTenant(ctx, ann, w.id))
-	must[int](w.t)(0, w.BeginRestore(ctx, ann, RestoreRequest{Tenant: w.id, Source: "copy", Store: &FGAStore{ID: w.id, Name: "copy", Created: w.pass(0)}}))
+	harness.Must(0, w.DeleteTenant(ctx, ann, w.id))
+	harness.Must(0, w.BeginRestore(ctx, ann, RestoreRequest{Tenant: w.id, Source: "copy", Store: &FGAStore{ID: w.id, Name: "copy", Created: w.pass(0)}}))
 	r := StoreImport{Tenant: w.id, Restoring: true, Model: &Model{ID: w.id, Original: []byte("original"), Schema: model}}
 	for _, u := range updates(w.t, Touch, texts...) {
 		r.Writes = append(r.Writes, u.Tuple)
 	}
-	must[string](w.t)(w.ImportStore(ctx, ann, r))
-	must[string](w.t)(w.FinishRestore(ctx, ann, RestoreEnd{Tenant: w.id, Source: "copy", Tuples: int64(len(texts))}))
+	harness.Must(w.ImportStore(ctx, ann, r))
+	harness.Must(w.FinishRestore(ctx, ann, RestoreEnd{Tenant: w.id, Source: "copy", Tuples: int64(len(texts))}))
 }
 
 // A search of the trail must make progress in every call, even if it has no time and finds nothing.
@@ -226,9 +226,9 @@ func TestWatch_OldChangesAreChargedAndReadInBatches(t *testing.T) {
 	}
 	w.forgetHistory(w.currentToken())
 	ctx := w.stream(t.Context())
-	watch := must[*Watch](t)(w.Watch(ctx, WatchRequest{From: from}))
+	watch := harness.Must(w.Watch(ctx, WatchRequest{From: from}))
 	before := w.scheduler.Load().Charged
-	r := must[WatchedRevision](t)(watch.Next(ctx, time.Minute))
+	r := harness.Must(watch.Next(ctx, time.Minute))
 	if len(r.Tuples) != 2000 || len(watch.ready) > 0 || watch.releasePlace == nil {
 		t.Errorf("got %d changes and %d buffered revisions, want 2000, none, and a place for large watches", len(r.Tuples), len(watch.ready))
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -28,8 +29,8 @@ func (w *storeWorld) outcomesOf(text string, allowOlderModels bool) []string {
 	_, orderErr := w.OrderUpdates(ctx, OrderRequest{Tenant: w.id, Updates: touch, AllowOlderModels: allowOlderModels})
 	_, writeErr := w.Write(ctx, ann, WriteRequest{Tenant: w.id, Updates: touch, AllowOlderModels: allowOlderModels})
 	_, deleteErr := w.PreviewWrite(ctx, PreviewRequest{Tenant: w.id, Updates: updates(w.t, Delete, text)}, time.Minute)
-	must[int](w.t)(0, deleteErr)
-	i := must[*Import](w.t)(w.Import(ctx, ann, ImportRequest{Tenant: w.id, AllowOlderModels: allowOlderModels}))
+	harness.Must(0, deleteErr)
+	i := harness.Must(w.Import(ctx, ann, ImportRequest{Tenant: w.id, AllowOlderModels: allowOlderModels}))
 	importErr := i.Add(ctx, 1, []tuple.Tuple{touch[0].Tuple})
 	if importErr == nil {
 		_, importErr = i.Next(ctx)
@@ -78,7 +79,7 @@ func TestStore_AcceptsWhatAnOlderModelAllowsOnlyOnRequest(t *testing.T) {
 	w.want("the ban", "denied", w.decideBy(old, "doc:a", "user:mal", ""))
 	w.want("everybody else", "allowed", w.decideBy(old, "doc:a", "user:ann", ""))
 	touches := updates(t, Touch, "doc:b#editor@user:ann", "doc:b#barred@user:mal")
-	order := must[*Order](t)(w.OrderUpdates(t.Context(), OrderRequest{Tenant: w.id, Updates: touches, AllowOlderModels: true}))
+	order := harness.Must(w.OrderUpdates(t.Context(), OrderRequest{Tenant: w.id, Updates: touches, AllowOlderModels: true}))
 	w.want("steps", []schema.Step{schema.StepGrant, schema.StepRevoke}, []schema.Step{order.Updates[0].Step, order.Updates[1].Step})
 	if got := w.change(StoreWrite{}, "doc:b#barred@user:mal"); got == "ok" {
 		t.Error("OpenFGA's write with the newest model: got ok, want an error")
@@ -102,8 +103,8 @@ func TestStore_RemembersEveryShapeOfALargeCopy(t *testing.T) {
 		texts[i] = fmt.Sprintf("doc:a#legacy%d@user:ann", i)
 	}
 	w.restoreStore(secondModel, texts...)
-	must[WriteResult](t)(w.Write(t.Context(), ann, WriteRequest{Tenant: w.id, Updates: updates(t, Delete, texts...)}))
-	must[WriteResult](t)(w.Write(t.Context(), ann, WriteRequest{Tenant: w.id, Updates: updates(t, Touch, texts...), AllowOlderModels: true}))
+	harness.Must(w.Write(t.Context(), ann, WriteRequest{Tenant: w.id, Updates: updates(t, Delete, texts...)}))
+	harness.Must(w.Write(t.Context(), ann, WriteRequest{Tenant: w.id, Updates: updates(t, Touch, texts...), AllowOlderModels: true}))
 }
 
 // SpiceDB's bulk import uses CreateAll, and cannot ask for older models.
@@ -122,7 +123,7 @@ func TestPreviewWrite_ReportsALiftedBanOfAnOlderModel(t *testing.T) {
 	w.put("doc:a#viewer@user:mal", "doc:a#barred@user:mal")
 	w.model(firstModel)
 	request := PreviewRequest{Tenant: w.id, Updates: updates(t, Delete, "doc:a#viewer@user:mal", "doc:a#barred@user:mal")}
-	w.want("lifted bans", []int{1}, must[*WritePreview](t)(w.PreviewWrite(t.Context(), request, time.Minute)).LiftedBans)
+	w.want("lifted bans", []int{1}, harness.Must(w.PreviewWrite(t.Context(), request, time.Minute)).LiftedBans)
 }
 
 func TestStore_ReportsTheUnsafeRelationsOfAnOlderModel(t *testing.T) {
@@ -133,13 +134,13 @@ func TestStore_ReportsTheUnsafeRelationsOfAnOlderModel(t *testing.T) {
 	w.put(texts...)
 	w.model(firstModel)
 	want := []string{"doc#barred"}
-	order := must[*Order](t)(w.OrderUpdates(t.Context(), OrderRequest{Tenant: w.id, Updates: updates(t, Delete, texts...)}))
+	order := harness.Must(w.OrderUpdates(t.Context(), OrderRequest{Tenant: w.id, Updates: updates(t, Delete, texts...)}))
 	w.want("the order", want, order.Unsafe)
 	err := w.DeleteMatching(t.Context(), ann, DeleteMatchingRequest{Tenant: w.id, Filter: tuple.Filter{Type: "doc", ID: "a"}}, func(d Deletion) error {
 		w.want("the deletion", want, d.Unsafe)
 		return nil
 	})
-	must[int](t)(0, err)
+	harness.Must(0, err)
 }
 
 func TestPreviewWrite_ShowsThatATupleOfAnOlderModelReplacesAGrant(t *testing.T) {
@@ -148,7 +149,7 @@ func TestPreviewWrite_ShowsThatATupleOfAnOlderModelReplacesAGrant(t *testing.T) 
 	w.model(banningModel)
 	w.put("doc:a#viewer@user:ann")
 	request := PreviewRequest{Tenant: w.id, Updates: updates(t, Touch, "doc:a#viewer@user:ann[near]"), AllowOlderModels: true}
-	preview := must[*WritePreview](t)(w.PreviewWrite(t.Context(), request, time.Minute))
+	preview := harness.Must(w.PreviewWrite(t.Context(), request, time.Minute))
 	if len(preview.Impact.Permissions) == 0 {
 		t.Errorf("got %+v, want a loss of access", preview)
 	}
@@ -159,7 +160,7 @@ func TestOrderUpdates_DeletesTheBansOfAnOlderModelLast(t *testing.T) {
 	w.model(banningModel)
 	w.model(firstModel)
 	deletions := updates(t, Delete, "doc:a#viewer@user:mal", "doc:a#barred@user:mal")
-	order := must[*Order](t)(w.OrderUpdates(t.Context(), OrderRequest{Tenant: w.id, Updates: deletions}))
+	order := harness.Must(w.OrderUpdates(t.Context(), OrderRequest{Tenant: w.id, Updates: deletions}))
 	w.want("steps", []schema.Step{schema.StepRevoke, schema.StepGrant}, []schema.Step{order.Updates[0].Step, order.Updates[1].Step})
 }
 
@@ -174,5 +175,5 @@ func TestDeleteMatching_DeletesTheBansOfAnOlderModelLast(t *testing.T) {
 		w.want("eve", "denied", w.decideBy(old, "doc:a", "user:eve", ""))
 		return nil
 	})
-	must[int](t)(0, err)
+	harness.Must(0, err)
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -29,7 +30,7 @@ func (w *world) wantOrphans(err error, parts ...string) {
 	if err == nil || reasonOf(w.t, err) != "SCHEMA_ORPHANS_TUPLES" {
 		w.t.Fatalf("want orphans, got %v", err)
 	}
-	e := asError(w.t, err)
+	e := harness.ErrorAs[*Error](w.t, err)
 	for _, part := range parts {
 		if text := e.Message + e.Fix; !strings.Contains(text, part) {
 			w.t.Errorf("%s lacks %q", text, part)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"testing"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -41,7 +42,7 @@ func (w *world) beginIncarnation() {
 func TestRecovery_EndsTheWritesOfRunningRequests(t *testing.T) {
 	w := newWorld(t).withOwnLog()
 	running := &world{w.open(t.Context(), ""), t}
-	i := must[*Import](t)(w.Import(t.Context(), ann, ImportRequest{ID: "load"}))
+	i := harness.Must(w.Import(t.Context(), ann, ImportRequest{ID: "load"}))
 	w.beginIncarnation()
 	if err := feed(t.Context(), t, i, 1, 1); reasonOf(t, err) != "NOT_READY" {
 		t.Errorf("the import returned %v, want NOT_READY", err)
@@ -56,7 +57,7 @@ func TestRecovery_EndsTheWritesOfRunningRequests(t *testing.T) {
 func TestRecovery_EndsTheCursorsOfRunningStreams(t *testing.T) {
 	w := newWorld(t)
 	w.touch("doc:a#viewer@user:ann")
-	p := must[*page](t)(w.page(t.Context(), "", Consistency{}, "", [16]byte{}))
+	p := harness.Must(w.page(t.Context(), "", Consistency{}, "", [16]byte{}))
 	w.beginIncarnation()
 	if _, err := w.page(t.Context(), "", Consistency{}, p.cursor(nil), [16]byte{}); !hasReason(err, "OLD_INCARNATION") {
 		t.Errorf("a cursor into the data before the recovery returned %v, want OLD_INCARNATION", err)

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -147,7 +148,7 @@ func TestReplica_DoesNotResumeAfterARestore(t *testing.T) {
 	}
 	node.data = data(store.Command{Kind: store.KindIncarnation, NewIncarnation: 2})
 	_, last := c.load(t)
-	if _, err := w.OpenReplica(t.Context(), ann, ReplicaRequest{From: last.Token}); err == nil || asError(t, err).Reason != "OLD_INCARNATION" {
+	if _, err := w.OpenReplica(t.Context(), ann, ReplicaRequest{From: last.Token}); err == nil || harness.ErrorAs[*Error](t, err).Reason != "OLD_INCARNATION" {
 		t.Errorf("resumed: %v", err)
 	}
 }

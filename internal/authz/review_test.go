@@ -6,13 +6,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
 // reviewText returns the rows of a review, each with the authors of its first path, or the reason of its error.
 func (w *world) reviewText(ctx context.Context, target string, r ReviewRequest) string {
 	w.t.Helper()
-	r.Target = must[tuple.Subject](w.t)(tuple.ParseSubject(target))
+	r.Target = harness.Must(tuple.ParseSubject(target))
 	var out []string
 	err := w.Review(ctx, r, func(got *Review) error {
 		err := got.FindAuthors(ctx)
@@ -35,7 +36,7 @@ func TestReview_AuthorsNeedTheScopeAudit(t *testing.T) {
 	w := newWorld(t)
 	before := w.touch("doc:a#viewer@group:g#member", "group:g#member@user:mia")
 	for _, op := range []Op{Delete, Touch} {
-		must[WriteResult](t)(w.Write(t.Context(), Caller{Name: "bob"}, WriteRequest{Updates: updates(t, op, "group:g#member@user:mia")}))
+		harness.Must(w.Write(t.Context(), Caller{Name: "bob"}, WriteRequest{Updates: updates(t, op, "group:g#member@user:mia")}))
 	}
 	reader := WithRights(t.Context(), &Rights{Scopes: ScopeRead | ScopeCheck})
 	for _, c := range [][2]string{

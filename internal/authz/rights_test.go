@@ -163,7 +163,7 @@ func TestRights_RestoredTenants(t *testing.T) {
 func text(t *testing.T, err error) string {
 	t.Helper()
 	reasonOf(t, err)
-	e := *asError(t, err)
+	e := *harness.ErrorAs[*Error](t, err)
 	e.Err = nil
 	data, jsonErr := json.Marshal(e)
 	if jsonErr != nil {
@@ -357,7 +357,7 @@ func TestLimit(t *testing.T) {
 			}
 		}
 		expect("at first", admitted(), 100)
-		err := asError(t, r.Admit())
+		err := harness.ErrorAs[*Error](t, r.Admit())
 		if err.Reason != "RATE_LIMIT" || err.Code() != apierr.CodeResourceExhausted || err.Retry != 10*time.Millisecond {
 			t.Errorf("got %+v", err)
 		}
@@ -371,7 +371,7 @@ func TestLimit(t *testing.T) {
 		}
 		// A batch of this size overdraws the allowance of one second.
 		CountChecks(ctx, 200)
-		if err := asError(t, r.Admit()); err.Retry != 1010*time.Millisecond {
+		if err := harness.ErrorAs[*Error](t, r.Admit()); err.Retry != 1010*time.Millisecond {
 			t.Errorf("after a batch: %+v", err)
 		}
 		<-time.After(time.Hour)

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 
 	"github.com/pemba-authz/pemba/internal/testing/allocations"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/work"
 )
 
@@ -93,7 +94,7 @@ func TestTenantSize_CountsCompiledSchemas(t *testing.T) {
 	}
 	var size, heap int64
 	isClose := func() bool {
-		size = must[TenantLimit](t)(w.TenantLimit(t.Context(), "shop")).Size
+		size = harness.Must(w.TenantLimit(t.Context(), "shop")).Size
 		heap = allocations.LiveHeap() - before
 		return size > heap*2/3 && size < heap*3/2
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
@@ -51,24 +52,14 @@ func newStoreWorld(t testing.TB) *storeWorld {
 	clock := new(atomic.Int64)
 	clock.Store(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC).UnixNano())
 	w := newWorldOf(t, cluster.Config{Now: clock.Load})
-	return &storeWorld{w, must[FGAStore](t)(w.CreateStore(t.Context(), ann, "shop")).ID, clock}
-}
-
-func must[T any](t testing.TB) func(T, error) T {
-	return func(v T, err error) T {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-		return v
-	}
+	return &storeWorld{w, harness.Must(w.CreateStore(t.Context(), ann, "shop")).ID, clock}
 }
 
 func modelOf(text string) Model { return Model{Original: []byte("original of " + text), Schema: text} }
 
 func (w *storeWorld) model(text string) string {
 	w.t.Helper()
-	return must[string](w.t)(w.WriteModel(w.t.Context(), ann, w.id, modelOf(text)))
+	return harness.Must(w.WriteModel(w.t.Context(), ann, w.id, modelOf(text)))
 }
 
 // change writes the tuples in texts, and deletes those that begin with "-". It returns "ok", or the reason
@@ -78,7 +69,7 @@ func (w *storeWorld) change(r StoreWrite, texts ...string) string {
 	r.Store = w.id
 	for _, text := range texts {
 		text, isDelete := strings.CutPrefix(text, "-")
-		if t := must[tuple.Tuple](w.t)(tuple.ParseTuple(text)); isDelete {
+		if t := harness.Must(tuple.ParseTuple(text)); isDelete {
 			r.Deletes = append(r.Deletes, t.Key())
 		} else {
 			r.Writes = append(r.Writes, t)
@@ -92,7 +83,7 @@ func outcomeOf(t testing.TB, err error) string {
 	t.Helper()
 	var e *Error
 	if !errors.As(err, &e) {
-		must[int](t)(0, err)
+		harness.Must(0, err)
 		return "ok"
 	}
 	return strings.TrimSpace(reasonOf(t, err) + " " + e.Field)
@@ -129,11 +120,11 @@ func TestStores_AreListedByNameAndRights(t *testing.T) {
 	w, ctx := newStoreWorld(t), t.Context()
 	all := []string{w.id}
 	for i := range 12 {
-		all = append(all, must[FGAStore](t)(w.CreateStore(ctx, ann, fmt.Sprint("name ", i/10))).ID)
+		all = append(all, harness.Must(w.CreateStore(ctx, ann, fmt.Sprint("name ", i/10))).ID)
 	}
 	// This tenant's name is a ULID, but the tenant is not a store.
 	const plain = "01ARZ3NDEKTSV4RRFFQ69G5FAV"
-	must[string](t)(w.CreateTenant(ctx, ann, plain))
+	harness.Must(w.CreateTenant(ctx, ann, plain))
 	list := func(ctx context.Context, name string, limit int) (ids []string) {
 		for from := ""; ; {
 			stores, next, err := w.Stores(ctx, name, from, limit)
@@ -163,7 +154,7 @@ func TestStores_AreListedByNameAndRights(t *testing.T) {
 	w.want("delete a tenant", "UNKNOWN_TENANT tenant", outcomeOf(t, w.DeleteStore(ctx, ann, plain)))
 	_, err = w.WriteStore(limited, ann, StoreWrite{Store: w.id})
 	w.want("write to another's store", "UNKNOWN_TENANT tenant", outcomeOf(t, err))
-	w.want("store", FGAStore{w.id, "shop", time.Unix(0, w.clock.Load()).UTC()}, must[FGAStore](t)(w.Store(ctx, w.id)))
+	w.want("store", FGAStore{w.id, "shop", time.Unix(0, w.clock.Load()).UTC()}, harness.Must(w.Store(ctx, w.id)))
 	tenants, _, _ := w.Tenants(ctx, "", 2)
 	w.want("names", []string{"", "shop"}, []string{tenants[0].StoreName, tenants[1].StoreName})
 	w.want("delete", "ok", outcomeOf(t, w.DeleteStore(ctx, ann, w.id)))
@@ -182,7 +173,7 @@ func TestWriteModel_IDsGrowAndContentIsStoredOnce(t *testing.T) {
 	}
 	w.want("import", "ok", importFuture())
 	large := Model{Original: make([]byte, 256<<10), Schema: firstModel + "\n//" + strings.Repeat("x", 50_000)}
-	must[string](t)(w.WriteModel(ctx, ann, w.id, large))
+	harness.Must(w.WriteModel(ctx, ann, w.id, large))
 	before := w.cluster.Store().OwnerSize(w.id, work.Tenant(w.id))
 	ids := make([]string, 20)
 	var wg sync.WaitGroup
@@ -215,7 +206,7 @@ func TestWriteModel_IDsGrowAndContentIsStoredOnce(t *testing.T) {
 	w.want("pages of 3 MiB", 2, pages)
 	w.want("order of commits", ids, listed[2:])
 	w.want("ascending", true, slices.IsSorted(listed))
-	w.want("oldest", future, must[Model](t)(w.Model(ctx, w.id, listed[0])))
+	w.want("oldest", future, harness.Must(w.Model(ctx, w.id, listed[0])))
 	future.Original = []byte("other")
 	w.want("other content", "MODEL_CONFLICT model.id", importFuture())
 }
@@ -235,7 +226,7 @@ func TestWriteModel_HasLimits(t *testing.T) {
 	w.want("assertions of no model", "UNKNOWN_MODEL model", assert(w.id, 1))
 	w.want("assertions", "ok", assert(id, 6000))
 	w.want("assertions again", "ok", assert(id, 7000))
-	w.want("read", 7000, len(must[[]byte](t)(w.Assertions(ctx, w.id, id))))
+	w.want("read", 7000, len(harness.Must(w.Assertions(ctx, w.id, id))))
 	w.want("no assertions", "ok", assert(id, 0))
 	w.setLimit(w.id, 200<<10)
 	w.want("full", "TENANT_FULL tenant", write(Model{Original: make([]byte, MaxModelBytes), Schema: firstModel}))
@@ -245,7 +236,7 @@ func TestWriteModel_HasLimits(t *testing.T) {
 // contextual caveat must not get each other's answers.
 func TestModelSelector_ModelsAndContextsShareNoAnswers(t *testing.T) {
 	w := newStoreWorld(t)
-	checker := must[*check.Checker](t)(check.New(check.Options{Eager: true}))
+	checker := harness.Must(check.New(check.Options{Eager: true}))
 	defer checker.Close()
 	w.Service = New(w.cluster, checker, Options{})
 	first := w.model(firstModel)
@@ -287,7 +278,7 @@ func TestModelSelector_ContextsThatDoNotFitAreInvisible(t *testing.T) {
 	w.put(`doc:a#view@user:ann[near:{"distance":1,"most":9}]`)
 	for id, want := range map[string]string{model("distance int"): "denied", model("distance int, most bool"): "denied", fitting: "allowed"} {
 		w.want("check", want, w.decideBy(id, "doc:a", "user:ann", `{"most":true}`))
-		list := must[*List](t)(w.ListSubjects(t.Context(), ListSubjectsRequest{
+		list := harness.Must(w.ListSubjects(t.Context(), ListSubjectsRequest{
 			Tenant: w.id, Model: ModelSelector{ID: id}, Object: tuple.Object{Type: "doc", ID: "a"}, Permission: "view", Type: "user",
 		}))
 		listed := "denied"
@@ -346,8 +337,8 @@ func TestStore_OtherAPIsUseTheNewestModel(t *testing.T) {
 	_, err = w.Write(ctx, ann, WriteRequest{Tenant: w.id, Updates: updates(t, Touch, "doc:d#owner@user:ann")})
 	w.want("write", "NOT_IN_SCHEMA updates[0].tuple.relation", outcomeOf(t, err))
 	deletion := updates(t, Delete, "doc:a#editor@user:ann")
-	must[*Order](t)(w.OrderUpdates(ctx, OrderRequest{Tenant: w.id, Updates: deletion}))
-	must[WriteResult](t)(w.Write(ctx, ann, WriteRequest{Tenant: w.id, Updates: deletion}))
+	harness.Must(w.OrderUpdates(ctx, OrderRequest{Tenant: w.id, Updates: deletion}))
+	harness.Must(w.Write(ctx, ann, WriteRequest{Tenant: w.id, Updates: deletion}))
 	var done Deletion
 	request := DeleteMatchingRequest{Tenant: w.id, Filter: tuple.Filter{Type: "doc", Relation: "editor"}, All: true}
 	w.want("delete by filter", "ok", outcomeOf(t, w.DeleteMatching(ctx, ann, request, func(d Deletion) error { done = d; return nil })))
@@ -357,7 +348,7 @@ func TestStore_OtherAPIsUseTheNewestModel(t *testing.T) {
 // forget moves the horizon to the newest revision.
 func (w *storeWorld) forget() {
 	w.t.Helper()
-	must[store.Outcome](w.t)(w.propose(w.t.Context(), store.Command{Kind: store.KindHorizon, Horizon: w.cluster.Store().Revision()}))
+	harness.Must(w.propose(w.t.Context(), store.Command{Kind: store.KindHorizon, Horizon: w.cluster.Store().Revision()}))
 }
 
 // The largest model takes three commands. No model appears before the last one, and a page has room for only one.
@@ -366,9 +357,9 @@ func TestWriteModel_AcceptsTheLargestModel(t *testing.T) {
 	for _, fill := range []string{"a", "b"} {
 		m := Model{Original: []byte(strings.Repeat(fill, MaxModelBytes)), Schema: firstModel + "\n//"}
 		m.Schema += strings.Repeat(fill, schema.MaxSource-len(m.Schema))
-		before := modelIndexAt(must[store.View](t)(w.latestView(w.id))).newest
-		m.ID = must[string](t)(w.WriteModel(ctx, ann, w.id, m))
-		previous := must[store.View](t)(w.cluster.Store().View(w.id, w.cluster.Store().Revision()-1))
+		before := modelIndexAt(harness.Must(w.latestView(w.id))).newest
+		m.ID = harness.Must(w.WriteModel(ctx, ann, w.id, m))
+		previous := harness.Must(w.cluster.Store().View(w.id, w.cluster.Store().Revision()-1))
 		w.want("newest model before the last command", before, modelIndexAt(previous).newest)
 		page, _, err := w.Models(ctx, w.id, "", 100)
 		if err != nil || len(page) != 1 || page[0].ID != m.ID || page[0].Schema != m.Schema || string(page[0].Original) != string(m.Original) {

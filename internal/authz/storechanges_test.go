@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -73,7 +74,7 @@ func TestReadStoreChanges_PagesAddUp(t *testing.T) {
 	w.pass(31 * time.Minute) // more than half the retention
 	w.put("-doc:a#viewer@user:ann", "folder:g#viewer@user:ann", "doc:c#viewer@user:ann")
 	start := w.pass(1200 * time.Millisecond)
-	must[WriteResult](t)(w.Write(t.Context(), ann, WriteRequest{Tenant: w.id, Updates: updates(t, Touch, "doc:b#viewer@user:ann[near]")}))
+	harness.Must(w.Write(t.Context(), ann, WriteRequest{Tenant: w.id, Updates: updates(t, Touch, "doc:b#viewer@user:ann[near]")}))
 	all := []string{
 		"00:00:00 doc:a#viewer@user:ann", "00:00:00 folder:f#viewer@user:ann", "00:00:00 doc:b#viewer@user:ann",
 		"00:31:00 -doc:a#viewer@user:ann", "00:31:00 folder:g#viewer@user:ann", "00:31:00 doc:c#viewer@user:ann",
@@ -92,7 +93,7 @@ func TestReadStoreChanges_PagesAddUp(t *testing.T) {
 	_, token = w.changes(StoreChanges{Limit: 1, Type: "doc"})
 	got, _ = w.changes(StoreChanges{Limit: 1, Token: token})
 	w.want("another type", []string{"OTHER_TYPE cursor"}, got)
-	w.id = must[FGAStore](t)(w.CreateStore(t.Context(), ann, "other")).ID
+	w.id = harness.Must(w.CreateStore(t.Context(), ann, "other")).ID
 	got, _ = w.changes(StoreChanges{Limit: 1, Type: "doc", Token: token})
 	w.want("another store", []string{"OTHER_REQUEST cursor"}, got)
 }
@@ -114,7 +115,7 @@ func TestReadStoreChanges_NeverHasAGap(t *testing.T) {
 	_, token = w.changes(StoreChanges{Limit: 10, Token: first})
 	w.forget()
 	late, trail := w.withLateTrail()
-	must[int](t)(0, trail.Fill(t.Context(), nil))
+	harness.Must(0, trail.Fill(t.Context(), nil))
 	w.world = late
 	w.put("doc:b#viewer@user:ann")
 	want := []string{"00:01:01 doc:b#viewer@user:ann"}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/internal/clock"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -47,7 +48,7 @@ func TestTime_OutvotedNodeDoesNotAnswer(t *testing.T) {
 	comparison := w.cluster.Clock().Compare()
 	comparison.Add(clock.Reading{Wall: int64(2 * time.Hour)})
 	comparison.End(1)
-	token := w.token(must[store.View](t)(w.cluster.Store().View(DefaultTenant, 0)))
+	token := w.token(harness.Must(w.cluster.Store().View(DefaultTenant, 0)))
 	for _, c := range []Consistency{{Mode: Any}, {Mode: Latest}, {Mode: Exactly, Token: token}} {
 		_, checkErr := w.Evaluator(t.Context(), "", ModelSelector{}, c)
 		_, readErr := w.Read(t.Context(), ReadRequest{Filter: tuple.Filter{Type: "doc"}, Consistency: c})
@@ -55,7 +56,7 @@ func TestTime_OutvotedNodeDoesNotAnswer(t *testing.T) {
 			t.Errorf("mode %d: got %v and %v, want NOT_READY", c.Mode, checkErr, readErr)
 		}
 	}
-	grant := must[tuple.Tuple](t)(tuple.ParseTuple("doc:a#viewer@user:ann"))
+	grant := harness.Must(tuple.ParseTuple("doc:a#viewer@user:ann"))
 	if _, err := w.Write(t.Context(), ann, WriteRequest{Updates: []Update{{Op: Touch, Tuple: grant}}}); reasonOf(t, err) != "NOT_READY" || w.Serving() {
 		t.Errorf("got %v for a write and serving %v, want NOT_READY and false", err, w.Serving())
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/pgtest"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
@@ -23,7 +24,7 @@ func age(t *testing.T, db *pgtest.Database, d time.Duration) {
 // awaitMaintenance returns when the node has maintained all tenants that are due.
 func awaitMaintenance(t *testing.T, db *pgtest.Database, n *Node) {
 	t.Helper()
-	eventually(t, "no tenant is due", func() bool {
+	harness.Eventually(t, "no tenant is due", func() bool {
 		if err := n.maintainDue(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -192,7 +193,7 @@ func TestRestore_ContinuesWithTheSnapshotThatHasReplacedIt(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the load waits", func() bool { return loading.usage.size.Load() > 0 })
+	harness.Eventually(t, "the load waits", func() bool { return loading.usage.size.Load() > 0 })
 	fillAndSave(t, l)
 	db.Exec(t, `DELETE FROM pemba_log.snapshots WHERE revision = 3; DELETE FROM pemba_log.entries WHERE tenant = 'shop' AND revision < 5`)
 	leave()
@@ -220,7 +221,7 @@ func TestCompact_FreesDeletedTuplesWithinTheMemory(t *testing.T) {
 			l = latest(t, openNode(t, Config{URL: db.OwnerURL, MemoryLimit: limit, Keep: []string{"shop"}}), "shop")
 			before := l.usage.size.Load()
 			propose(t, l, store.Command{Kind: store.KindHorizon, Horizon: last.Revision}, store.OK)
-			eventually(t, "the tenant has shrunk", func() bool {
+			harness.Eventually(t, "the tenant has shrunk", func() bool {
 				if err := l.compact(t.Context()); err != nil {
 					t.Log(err)
 				}

@@ -13,22 +13,11 @@ import (
 	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/internal/admission"
 	"github.com/pemba-authz/pemba/internal/system/gc"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/testing/pgtest"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
-
-// eventually calls isDone until it returns true, for at most a minute.
-func eventually(t testing.TB, what string, isDone func() bool) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	for !isDone() {
-		if !sleep(ctx, 5*time.Millisecond) {
-			t.Fatalf("waited in vain until %s", what)
-		}
-	}
-}
 
 // asCaller returns the context of a request of the named caller.
 func asCaller(t testing.TB, name string) context.Context {
@@ -119,7 +108,7 @@ func TestEvict_FreesEverythingOnceNoViewIsLeft(t *testing.T) {
 	db := newDatabaseForTest(t)
 	createMany(t, db, 1, 1000)
 	n := openNode(t, Config{URL: db.OwnerURL})
-	eventually(t, "the logs of the start are released", func() bool {
+	harness.Eventually(t, "the logs of the start are released", func() bool {
 		runtime.GC()
 		return n.memory.sum(forEvicted) == 0
 	})
@@ -139,7 +128,7 @@ func TestEvict_FreesEverythingOnceNoViewIsLeft(t *testing.T) {
 		t.Errorf("while a view is held, %d bytes count as evicted and %d as loaded, want %d and %d", got, n.DataSize(), size, before)
 	}
 	runtime.KeepAlive(view)
-	eventually(t, "the memory and the symbols are released", func() bool {
+	harness.Eventually(t, "the memory and the symbols are released", func() bool {
 		runtime.GC()
 		return n.memory.sum(forEvicted, forLoad, forCopy) == 0 && n.symbols.Lookup("viewer") == 0
 	})

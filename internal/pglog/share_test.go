@@ -13,6 +13,7 @@ import (
 
 	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/internal/audit"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -77,7 +78,7 @@ func TestAppend_OnlyTheLargeEntriesOfACallerWithManyStatementsWait(t *testing.T)
 		t.Errorf("beyond its caller's share, the log has advanced to revision %d, want %d", got, before)
 	}
 	leave()
-	eventually(t, "the caller can write again", func() bool {
+	harness.Eventually(t, "the caller can write again", func() bool {
 		_, err := own.Propose(t.Context(), large("t0"))
 		return err == nil
 	})
@@ -210,7 +211,7 @@ func TestPinnedTenants_NamesOnlyTheEvictedDataThatIsStillHeld(t *testing.T) {
 		result <- err
 	}()
 	var pinned []string
-	eventually(t, "the node asks to end slow readers", func() bool {
+	harness.Eventually(t, "the node asks to end slow readers", func() bool {
 		pinned = n.PinnedTenants()
 		return len(pinned) > 0
 	})

@@ -11,20 +11,22 @@ import (
 
 	"github.com/hashicorp/raft"
 	"go.etcd.io/bbolt"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // logFileWith returns the path and the content of a log file with the given number of entries.
 func logFileWith(t *testing.T, entries uint64) (path string, sound []byte) {
 	t.Helper()
 	path = filepath.Join(t.TempDir(), "raft.db")
-	f := must(OpenLogFile(path))
-	must(0, f.SetUint64(termKey, 2))
+	f := harness.Must(OpenLogFile(path))
+	harness.Must(0, f.SetUint64(termKey, 2))
 	var logs []*raft.Log
 	for i := range entries {
 		logs = append(logs, &raft.Log{Index: i + 1, Term: 2, Data: bytes.Repeat([]byte("data"), 20)})
 	}
-	must(0, errors.Join(f.StoreLogs(WithChecksums(logs)), f.Close()))
-	return path, must(os.ReadFile(path))
+	harness.Must(0, errors.Join(f.StoreLogs(WithChecksums(logs)), f.Close()))
+	return path, harness.Must(os.ReadFile(path))
 }
 
 // A damaged meta page may be the newer one, without which the last write is lost.
@@ -100,9 +102,9 @@ func useBolt(path string) (err error) {
 // the last log entry lost.
 func TestCheckBolt_LostElementRefused(t *testing.T) {
 	path, sound := logFileWith(t, 200)
-	b := &boltFile{f: must(os.Open(path)), size: int64(len(sound)), seen: map[uint64]bool{}}
+	b := &boltFile{f: harness.Must(os.Open(path)), size: int64(len(sound)), seen: map[uint64]bool{}}
 	defer b.f.Close()
-	root := must(b.readMeta())
+	root := harness.Must(b.readMeta())
 	if err := b.walk(root, new(keyOrder)); err != nil {
 		t.Fatal(err)
 	}
@@ -142,13 +144,13 @@ func (w *writesOnUnlock) Unlock() {
 }
 
 func TestCheckBoltInUse_BlocksWritesOnlyAfterADeletion(t *testing.T) {
-	f := must(OpenLogFile(filepath.Join(t.TempDir(), "raft.db")))
+	f := harness.Must(OpenLogFile(filepath.Join(t.TempDir(), "raft.db")))
 	defer f.Close()
 	var last uint64
 	appendEntries := func() {
 		for range 100 {
 			last++
-			must(0, errors.Join(f.StoreLog(&raft.Log{Index: last, Data: make([]byte, 500)}), f.SetUint64([]byte("term"), last)))
+			harness.Must(0, errors.Join(f.StoreLog(&raft.Log{Index: last, Data: make([]byte, 500)}), f.SetUint64([]byte("term"), last)))
 		}
 	}
 	appendEntries()
@@ -157,7 +159,7 @@ func TestCheckBoltInUse_BlocksWritesOnlyAfterADeletion(t *testing.T) {
 		t.Errorf("beside appends: got the error %v and %d locks, want no error and 1 lock", err, appends.unlocks)
 	}
 	deletions := &writesOnUnlock{write: func() {
-		must(0, f.DeleteRange(1, last))
+		harness.Must(0, f.DeleteRange(1, last))
 		appendEntries()
 	}}
 	if err := checkBoltInUse(f.path, deletions); err != nil || deletions.unlocks != 2 {

@@ -10,26 +10,20 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pemba-authz/pemba/internal/clock"
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
-
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
-}
 
 // damage replaces a file by a new one with changed content.
 func damage(t *testing.T, name string, change func([]byte) []byte) {
 	t.Helper()
-	data := must(os.ReadFile(name))
-	must(0, errors.Join(os.Remove(name), os.WriteFile(name, change(data), 0o600)))
+	data := harness.Must(os.ReadFile(name))
+	harness.Must(0, errors.Join(os.Remove(name), os.WriteFile(name, change(data), 0o600)))
 }
 
 // open opens a new data directory. stop is Options.Stop.
 func open(t *testing.T, stop chan struct{}) *Disk {
 	t.Helper()
-	d := must(Open(Options{NodeID: "n1", DataDir: t.TempDir(), Logger: hclog.NewNullLogger(), Stop: stop}))
+	d := harness.Must(Open(Options{NodeID: "n1", DataDir: t.TempDir(), Logger: hclog.NewNullLogger(), Stop: stop}))
 	t.Cleanup(func() { d.Close() })
 	return d
 }
@@ -37,7 +31,7 @@ func open(t *testing.T, stop chan struct{}) *Disk {
 func TestSavedWatermark_IgnoresADamagedFile(t *testing.T) {
 	d := open(t, nil)
 	want := clock.Watermark{Resets: 1, Time: 2}
-	must(0, d.SaveWatermark(want))
+	harness.Must(0, d.SaveWatermark(want))
 	if got := d.SavedWatermark(); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}

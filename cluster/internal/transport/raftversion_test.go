@@ -1,23 +1,21 @@
 package transport
 
 import (
-	"os"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/pemba-authz/pemba/internal/testing/harness"
 )
 
 // This package and package disk rely on behaviour that the Raft libraries do not promise, and a change of that behaviour
 // may break safety without failing another test. So every new version needs a review.
 func TestRaft_HasTheReviewedVersion(t *testing.T) {
 	reviewed := []string{"github.com/hashicorp/raft v1.7.3", "github.com/hashicorp/raft-boltdb/v2 v2.3.1"}
-	text, err := os.ReadFile("../../../go.mod")
-	if err != nil {
-		t.Fatal(err)
-	}
+	text := harness.ReadFile(t, "../../../go.mod")
 	// The search also finds replace directives.
 	var got []string
-	for line := range strings.Lines(string(text)) {
+	for line := range strings.Lines(text) {
 		if strings.Contains(line, "github.com/hashicorp/raft") {
 			got = append(got, strings.TrimSpace(line))
 		}
