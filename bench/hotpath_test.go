@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/graph"
-	"github.com/pemba-authz/pemba/internal/authz"
-	"github.com/pemba-authz/pemba/internal/testing/allocations"
 	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/test/allocations"
 	"github.com/pemba-authz/pemba/tuple"
 )
 

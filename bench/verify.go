@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/graph"
-	"github.com/pemba-authz/pemba/internal/oracle"
+	"github.com/pemba-authz/pemba/graph/oracle"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/tuple"
@@ -31,7 +31,7 @@ func (e *WrongAnswerError) Error() string {
 		len(e.Wrong), e.Verified, strings.Join(e.Wrong[:min(shown, len(e.Wrong))], "; "))
 }
 
-// Verify compares a server's answers about p with those of the reference evaluator in internal/oracle,
+// Verify compares a server's answers about p with those of the reference evaluator in graph/oracle,
 // which works on newly generated tuples. If any differ, it returns a *WrongAnswerError.
 func (p *Population) Verify(answers []Answered) error {
 	byPart := make(map[int][]Answered)

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/testing/testserver"
+	"github.com/pemba-authz/pemba/test/testserver"
 	"github.com/pemba-authz/pemba/tuple"
 )
 

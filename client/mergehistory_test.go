@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/testing/testserver"
+	"github.com/pemba-authz/pemba/test/testserver"
 )
 
 // Concurrent callers write, check and cancel at random, with every consistency. They check both tuples

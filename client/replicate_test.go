@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/testing/testserver"
+	"github.com/pemba-authz/pemba/test/testserver"
 )
 
 // Replicate does not flood the server with pings if MaxAge is not set.

@@ -7,8 +7,8 @@ import (
 	"net"
 	"time"
 
+	"github.com/pemba-authz/pemba/audit"
 	"github.com/pemba-authz/pemba/cluster/internal/wait"
-	"github.com/pemba-authz/pemba/internal/audit"
 )
 
 var errNoLink = errors.New("no link")

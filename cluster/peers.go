@@ -4,11 +4,11 @@ import (
 	"context"
 	"net"
 
-	"github.com/pemba-authz/pemba/internal/audit"
+	"github.com/pemba-authz/pemba/audit"
 	"github.com/pemba-authz/pemba/store"
 )
 
-// Peers connects this node to other members. Package internal/api/node implements it
+// Peers connects this node to other members. Package api/node implements it
 // over gRPC; tests use an in-memory implementation.
 type Peers interface {
 	// Serve starts to answer connections on lis with s, and uses dial to

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/cluster/internal/disk"
-	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/test/harness"
 )
 
 // olderCopy restarts the node id, and returns its configuration with a copy of its disk at that moment.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/pemba-authz/pemba/internal/audit"
+	"github.com/pemba-authz/pemba/audit"
 )
 
 // forgetAudit simulates the worst effect of a power failure on a node's audit trail. It keeps only

@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 
 	"github.com/pemba-authz/pemba/cluster/internal/disk"
-	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/test/harness"
 )
 
 // Followers take their own snapshots and keep as much of the log as the leader.

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/pemba-authz/pemba/internal/testing/allocations"
-	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/test/allocations"
+	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
 

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pemba-authz/pemba/internal/testing/allocations"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/test/allocations"
 )
 
 // numbered repeats pattern n times, with each # replaced by the number of the repetition.

@@ -1,5 +1,5 @@
 version: v2
-# The description of pemba.v1 for HTTP clients; internal/openapi converts it to OpenAPI 3.
+# The description of pemba.v1 for HTTP clients; api/openapi converts it to OpenAPI 3.
 inputs:
   - directory: proto
     paths:

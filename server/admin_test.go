@@ -20,7 +20,7 @@ import (
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 
-	"github.com/pemba-authz/pemba/internal/testing/testcerts"
+	"github.com/pemba-authz/pemba/test/testcerts"
 )
 
 // get sends a GET request to the server's admin listener and returns the status and the body.

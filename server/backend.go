@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
+	"github.com/pemba-authz/pemba/audit"
+	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/cluster"
-	"github.com/pemba-authz/pemba/internal/audit"
-	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )

@@ -11,10 +11,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/cluster"
-	"github.com/pemba-authz/pemba/internal/authz"
-	"github.com/pemba-authz/pemba/internal/backup"
 	"github.com/pemba-authz/pemba/internal/system"
+	"github.com/pemba-authz/pemba/store/backup"
 )
 
 // BackupConfig configures scheduled backups. One node at a time makes them, so all nodes should have

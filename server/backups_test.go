@@ -11,12 +11,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/cluster"
-	"github.com/pemba-authz/pemba/internal/authz"
-	"github.com/pemba-authz/pemba/internal/backup"
-	"github.com/pemba-authz/pemba/internal/testing/testcluster"
 	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/store/backup"
+	"github.com/pemba-authz/pemba/test/testcluster"
 )
 
 // A backedUp is a cluster with scheduled backups. It has the voters n1 and n2 and the nonvoter n3.

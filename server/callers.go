@@ -10,12 +10,12 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/cluster/member"
-	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/iam"
 	"github.com/pemba-authz/pemba/internal/apierr"
-	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/clock"
-	"github.com/pemba-authz/pemba/internal/iam"
 )
 
 // callers authenticates clients and finds their rights.

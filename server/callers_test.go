@@ -18,13 +18,13 @@ import (
 	"google.golang.org/protobuf/testing/protocmp"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/iam/oidc/oidctest"
 	"github.com/pemba-authz/pemba/internal/clock"
-	"github.com/pemba-authz/pemba/internal/oidc/oidctest"
 	"github.com/pemba-authz/pemba/internal/system"
-	"github.com/pemba-authz/pemba/internal/testing/harness"
-	"github.com/pemba-authz/pemba/internal/testing/testcerts"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/test/testcerts"
 )
 
 // whoami calls WhoAmI and returns the response. If the call fails, the name in the result is the

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/api/guard"
-	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/authz"
 )
 
 // A callerLine is a valid line of a keys file.

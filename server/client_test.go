@@ -26,8 +26,8 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	"github.com/pemba-authz/pemba/internal/testing/harness"
 	iampb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+	"github.com/pemba-authz/pemba/test/harness"
 )
 
 // A client is a test's connection to a server.

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pemba-authz/pemba/api/node"
 	"github.com/pemba-authz/pemba/cluster"
-	"github.com/pemba-authz/pemba/internal/api/node"
 	"github.com/pemba-authz/pemba/internal/system"
 )
 

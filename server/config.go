@@ -9,13 +9,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pemba-authz/pemba/api/console"
+	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/api/openfga"
+	"github.com/pemba-authz/pemba/api/spicedb"
+	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/internal/admission"
-	"github.com/pemba-authz/pemba/internal/api/console"
-	"github.com/pemba-authz/pemba/internal/api/guard"
-	"github.com/pemba-authz/pemba/internal/api/openfga"
-	"github.com/pemba-authz/pemba/internal/api/spicedb"
-	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/system"
 	"github.com/pemba-authz/pemba/internal/system/gc"
 )

@@ -25,13 +25,13 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	"github.com/pemba-authz/pemba/internal/api/console"
-	"github.com/pemba-authz/pemba/internal/api/guard"
-	"github.com/pemba-authz/pemba/internal/audit"
-	"github.com/pemba-authz/pemba/internal/authz"
-	"github.com/pemba-authz/pemba/internal/iam/credential"
-	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/api/console"
+	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/audit"
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/iam/credential"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/test/harness"
 )
 
 // The conformance tests call every method and route that is registered with the guard, and know only
@@ -361,7 +361,7 @@ func TestConformance_Tenants(t *testing.T) {
 		case isRecorded, m.Scopes == authz.ScopeAudit: // the trail is filtered instead
 		case !failed:
 			t.Errorf("%s answers about a foreign tenant: %q", m.Name, theirs)
-		case m.Tenant == "store_id": // The tests of internal/api/openfga have stores, and a request for each method
+		case m.Tenant == "store_id": // The tests of api/openfga have stores, and a request for each method
 		case m.Route != "" && !strings.Contains(theirs, "implement"):
 			t.Errorf("%s fails before it looks for the tenant; add a request to examples: %q", m.Name, theirs)
 		}

@@ -23,10 +23,10 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	"github.com/pemba-authz/pemba/internal/api/guard"
-	"github.com/pemba-authz/pemba/internal/testing/allocations"
-	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/api/guard"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/test/allocations"
+	"github.com/pemba-authz/pemba/test/harness"
 )
 
 // These are the bounds that every method must keep. SECURITY.md states them.

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/oidc"
-	"github.com/pemba-authz/pemba/internal/oidc/oidctest"
+	"github.com/pemba-authz/pemba/iam/oidc"
+	"github.com/pemba-authz/pemba/iam/oidc/oidctest"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 

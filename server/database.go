@@ -11,12 +11,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/authz"
-	"github.com/pemba-authz/pemba/internal/iam"
-	"github.com/pemba-authz/pemba/internal/iam/catalogue"
-	"github.com/pemba-authz/pemba/internal/pglog"
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/iam"
+	"github.com/pemba-authz/pemba/iam/catalogue"
 	"github.com/pemba-authz/pemba/internal/system"
 	"github.com/pemba-authz/pemba/internal/system/faulty"
+	"github.com/pemba-authz/pemba/pglog"
 	"github.com/pemba-authz/pemba/store"
 )
 

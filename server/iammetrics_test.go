@@ -13,13 +13,13 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
-	"github.com/pemba-authz/pemba/internal/iam"
-	"github.com/pemba-authz/pemba/internal/iam/credential"
+	"github.com/pemba-authz/pemba/iam"
+	"github.com/pemba-authz/pemba/iam/credential"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
 // newToken exchanges an assertion for an IAM token through Yandex Cloud's API, whose messages
-// only internal/api/iam imports.
+// only api/iam imports.
 func newToken(ctx context.Context, t *testing.T, conn *grpc.ClientConn, jwt string) (string, error) {
 	t.Helper()
 	var messages [2]protoreflect.Message

@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/api/guard"
-	"github.com/pemba-authz/pemba/internal/authz"
-	"github.com/pemba-authz/pemba/internal/iam/credential"
+	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/iam/credential"
 	iampb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )

@@ -12,11 +12,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/api/console"
-	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/api/console"
+	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/iam/oidc"
 	"github.com/pemba-authz/pemba/internal/apierr"
-	"github.com/pemba-authz/pemba/internal/authz"
-	"github.com/pemba-authz/pemba/internal/oidc"
 	"github.com/pemba-authz/pemba/internal/system"
 )
 

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/api/guard"
 )
 
 const (

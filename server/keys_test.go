@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pemba-authz/pemba/internal/testing/allocations"
+	"github.com/pemba-authz/pemba/test/allocations"
 )
 
 func TestKeys_EachKeyHasItsName(t *testing.T) {

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/api/guard"
-	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/authz"
 )
 
 // A keysFile parses the file named by Config.KeysFile. "#" begins a comment. A line has one of three

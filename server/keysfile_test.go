@@ -11,8 +11,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/pemba-authz/pemba/internal/authz"
-	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/test/harness"
 )
 
 func TestKeysFile_ABrokenLineIsNamed(t *testing.T) {

@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"log/slog"
 
+	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/internal/apierr"
-	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/system"
-	"github.com/pemba-authz/pemba/internal/validationfile"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
+	"github.com/pemba-authz/pemba/validationfile"
 )
 
 // A policy holds the validated schema and tuples of the file that Config.Load names. With only

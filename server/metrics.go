@@ -10,18 +10,18 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc/codes"
 
+	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/audit"
+	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/cluster/member"
-	"github.com/pemba-authz/pemba/internal/api/guard"
-	"github.com/pemba-authz/pemba/internal/audit"
-	"github.com/pemba-authz/pemba/internal/authz"
-	"github.com/pemba-authz/pemba/internal/backup"
+	"github.com/pemba-authz/pemba/iam"
 	"github.com/pemba-authz/pemba/internal/decisionlog"
-	"github.com/pemba-authz/pemba/internal/iam"
-	"github.com/pemba-authz/pemba/internal/pglog"
 	"github.com/pemba-authz/pemba/internal/telemetry"
 	"github.com/pemba-authz/pemba/internal/work"
+	"github.com/pemba-authz/pemba/pglog"
 	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/store/backup"
 )
 
 // metricSources refers to the parts of a running node that the metrics describe. Each scrape reads their

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pemba-authz/pemba/internal/testing/testcerts"
+	"github.com/pemba-authz/pemba/test/testcerts"
 )
 
 // A node warns if peers with the same authorities and names would refuse its certificate.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/pemba-authz/pemba/internal/api/console"
+	"github.com/pemba-authz/pemba/api/console"
 )
 
 // play sends a validation file to a node's playground.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pemba-authz/pemba/internal/iam/credential"
+	"github.com/pemba-authz/pemba/iam/credential"
 )
 
 func TestTrustedProxies_OneClientCannotBlockSignIn(t *testing.T) {

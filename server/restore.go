@@ -9,8 +9,8 @@ import (
 	"runtime/debug"
 	"sync"
 
-	"github.com/pemba-authz/pemba/internal/backup"
-	"github.com/pemba-authz/pemba/internal/restore"
+	"github.com/pemba-authz/pemba/server/restore"
+	"github.com/pemba-authz/pemba/store/backup"
 )
 
 // RestoreConfig makes new nodes restore a backup instead of bootstrapping an empty cluster. It has no

@@ -7,9 +7,9 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/internal/apierr"
-	"github.com/pemba-authz/pemba/internal/authz"
 )
 
 // testTenants implements Config.Testing. It accepts every bearer key and gives each its own tenant.

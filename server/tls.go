@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/api/guard"
 	"github.com/pemba-authz/pemba/internal/system"
 )
 

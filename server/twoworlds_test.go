@@ -23,15 +23,15 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/dynamicpb"
 
-	"github.com/pemba-authz/pemba/internal/api/guard"
-	"github.com/pemba-authz/pemba/internal/authz"
-	"github.com/pemba-authz/pemba/internal/oidc/oidctest"
-	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/iam/oidc/oidctest"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/test/harness"
 )
 
 // Two nodes differ only in tenants that a caller may not use. Every method and HTTP route must give that caller
-// the same answers, errors and pages on both. Package internal/api/iam does the same for the methods of organizations.
+// the same answers, errors and pages on both. Package api/iam does the same for the methods of organizations.
 func TestConformance_NoAnswerDependsOnAnotherTenant(t *testing.T) {
 	issuer := oidctest.NewProvider(t).URL
 	alone, crowded := observeWorld(t, issuer, false), observeWorld(t, issuer, true)

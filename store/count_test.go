@@ -3,7 +3,7 @@ package store
 import (
 	"testing"
 
-	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/test/harness"
 )
 
 func TestApply_CountsUpToALimit(t *testing.T) {

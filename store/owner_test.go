@@ -7,9 +7,9 @@ import (
 	"runtime"
 	"testing"
 
-	"github.com/pemba-authz/pemba/internal/testing/allocations"
-	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/internal/work"
+	"github.com/pemba-authz/pemba/test/allocations"
+	"github.com/pemba-authz/pemba/test/harness"
 )
 
 // The size of an organization must depend only on what it has written and on the horizon, whatever

@@ -7,7 +7,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/test/harness"
 )
 
 // TestApply_RecordEquals checks PreRecordEquals, including that it sees the effects of earlier

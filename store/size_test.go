@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pemba-authz/pemba/internal/testing/allocations"
 	"github.com/pemba-authz/pemba/internal/work"
+	"github.com/pemba-authz/pemba/test/allocations"
 	"github.com/pemba-authz/pemba/tuple"
 )
 

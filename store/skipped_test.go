@@ -3,7 +3,7 @@ package store
 import (
 	"testing"
 
-	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/test/harness"
 )
 
 // TestIter_SkippedCountsWhatTheViewDoesNotShow reads a row at a revision in the

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/internal/clock"
-	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/test/harness"
 )
 
 const testYear = 365 * 24 * time.Hour

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/graph"
-	"github.com/pemba-authz/pemba/internal/oracle"
+	"github.com/pemba-authz/pemba/graph/oracle"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/tuple"
 )

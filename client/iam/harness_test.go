@@ -12,11 +12,11 @@ import (
 	orgv1 "github.com/yandex-cloud/go-genproto/yandex/cloud/organizationmanager/v1"
 
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/internal/iam/credential"
-	"github.com/pemba-authz/pemba/internal/testing/harness"
-	"github.com/pemba-authz/pemba/internal/testing/testmode"
+	"github.com/pemba-authz/pemba/iam/credential"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 	"github.com/pemba-authz/pemba/server"
+	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/test/testmode"
 	"github.com/pemba-authz/pemba/tuple"
 )
 

@@ -15,8 +15,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/iam/credential"
 	"github.com/pemba-authz/pemba/internal/failover"
-	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
 
 const (

@@ -9,8 +9,8 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/store"
 )
 

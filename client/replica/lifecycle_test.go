@@ -14,11 +14,11 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/internal/testing/freeport"
-	"github.com/pemba-authz/pemba/internal/testing/harness"
-	"github.com/pemba-authz/pemba/internal/testing/testserver"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/server"
+	"github.com/pemba-authz/pemba/test/freeport"
+	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/test/testserver"
 	"github.com/pemba-authz/pemba/tuple"
 )
 

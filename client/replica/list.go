@@ -5,8 +5,8 @@ import (
 	"context"
 	"iter"
 
+	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/tuple"
 )
 

@@ -5,9 +5,9 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/internal/testing/harness"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/server"
+	"github.com/pemba-authz/pemba/test/harness"
 )
 
 // The removed node may have had wrong data, and nobody knows which replicas have copied it.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/test/harness"
 )
 
 // Each schema makes a permission depend on one more type, so that a partial copy is replaced while

@@ -5,9 +5,9 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/internal/testing/freeport"
-	"github.com/pemba-authz/pemba/internal/testing/harness"
-	"github.com/pemba-authz/pemba/internal/testing/testserver"
+	"github.com/pemba-authz/pemba/test/freeport"
+	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/test/testserver"
 )
 
 // While one server after the other is killed, the copy continues on another one, without a new

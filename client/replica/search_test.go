@@ -14,7 +14,7 @@ import (
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/graph"
-	"github.com/pemba-authz/pemba/internal/oracle"
+	"github.com/pemba-authz/pemba/graph/oracle"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/server"
 	"github.com/pemba-authz/pemba/tuple"

@@ -17,9 +17,9 @@ import (
 
 	"github.com/pemba-authz/pemba/cmd/pemba/commands"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/testing/harness"
-	"github.com/pemba-authz/pemba/internal/testing/testcerts"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/test/testcerts"
 )
 
 // A served is a server that runs in the test's own process.

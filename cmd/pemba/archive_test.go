@@ -9,8 +9,8 @@ import (
 
 	"github.com/pemba-authz/pemba/cmd/pemba/commands"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/backup"
 	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/store/backup"
 )
 
 // These archives have correct checksums, but "pemba restore" refuses them before it writes anything.

@@ -8,8 +8,8 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/testing/testserver"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/test/testserver"
 )
 
 // A statusServer is a node that reports a fixed status.

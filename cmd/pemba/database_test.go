@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/test/harness"
 )
 
 func TestConfig_ChecksADatabaseWithoutShowingItsPassword(t *testing.T) {

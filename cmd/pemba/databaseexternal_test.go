@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/testing/harness"
-	"github.com/pemba-authz/pemba/internal/testing/pgtest"
+	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/test/pgtest"
 )
 
 // expect runs a command, and fails unless it has the exit status and prints the text. It returns the standard output.

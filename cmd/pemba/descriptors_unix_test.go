@@ -14,10 +14,10 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/cluster/member"
-	"github.com/pemba-authz/pemba/internal/testing/freeport"
-	"github.com/pemba-authz/pemba/internal/testing/harness"
-	"github.com/pemba-authz/pemba/internal/testing/process"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/test/freeport"
+	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/test/process"
 )
 
 // startLimited runs "pemba serve" as a process with a limit on its open file descriptors. The process

@@ -13,9 +13,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/commands"
-	"github.com/pemba-authz/pemba/internal/testing/harness"
-	"github.com/pemba-authz/pemba/internal/testing/process"
-	"github.com/pemba-authz/pemba/internal/validationfile"
+	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/test/process"
+	"github.com/pemba-authz/pemba/validationfile"
 )
 
 const typeScriptTutorial = "../../docs/getting-started/tutorial-typescript.md"

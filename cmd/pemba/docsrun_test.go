@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/testing/freeport"
+	"github.com/pemba-authz/pemba/test/freeport"
 )
 
 // mark separates the outputs of two commands.

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pemba-authz/pemba/internal/authz"
-	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/server"
+	"github.com/pemba-authz/pemba/test/harness"
 )
 
 const (

@@ -12,8 +12,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/server"
+	"github.com/pemba-authz/pemba/test/harness"
 )
 
 // generateData has a schema, and a program in each language that uses its generated code in the same way.

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/test/harness"
 )
 
 func TestGenerateExternal_GoVet(t *testing.T) {
@@ -18,7 +18,7 @@ func TestGenerateExternal_GoVet(t *testing.T) {
 }
 
 func TestGenerateExternal_TypeScript(t *testing.T) {
-	tsc, err := filepath.Abs("../../internal/api/console/web/node_modules/.bin/tsc")
+	tsc, err := filepath.Abs("../../api/console/web/node_modules/.bin/tsc")
 	if err != nil {
 		t.Fatal(err)
 	}

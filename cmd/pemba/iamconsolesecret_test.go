@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/oidc/oidctest"
-	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/iam/oidc/oidctest"
+	"github.com/pemba-authz/pemba/test/harness"
 )
 
 func TestIAM_ConsoleClientSecret(t *testing.T) {

@@ -11,14 +11,14 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/commands"
-	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/test/harness"
 )
 
 // TestIAMDocs_TheirCodeIsTested checks that the code on the pages is the same as code that is compiled and run.
 func TestIAMDocs_TheirCodeIsTested(t *testing.T) {
 	const services, example = "../../docs/guides/iam-services.md", "../../examples/documents/"
 	for _, c := range []struct{ page, language, source string }{
-		{"../../docs/guides/iam-api.md", "go", harness.ReadFile(t, "../../internal/api/iam/sdktest/example_test.go")},
+		{"../../docs/guides/iam-api.md", "go", harness.ReadFile(t, "../../api/iam/sdktest/example_test.go")},
 		{services, "go", harness.ReadFile(t, example+"main.go") + harness.ReadFile(t, example+"service.go")},
 		{services, "python", harness.ReadFile(t, example+"can_read.py")},
 	} {

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/oidc/oidctest"
-	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/iam/oidc/oidctest"
+	"github.com/pemba-authz/pemba/test/harness"
 )
 
 func TestIAMApply_GroupMapping(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/oidc/oidctest"
+	"github.com/pemba-authz/pemba/iam/oidc/oidctest"
 )
 
 // signIn runs "pemba iam login" and opens the page whose address it prints.

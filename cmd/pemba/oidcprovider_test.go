@@ -17,8 +17,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pemba-authz/pemba/internal/testing/harness"
-	"github.com/pemba-authz/pemba/internal/testing/process"
+	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/test/process"
 )
 
 // An oidcProvider is a server of the IAM together with an identity provider, the npm package oidc-provider.

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/pemba-authz/pemba/internal/testing/process"
+	"github.com/pemba-authz/pemba/test/process"
 )
 
 // The command prints its link, opens the browser, and leaves nothing behind.

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/test/harness"
 )
 
 // TestCrash_ImportAndWatchResume kills a node with SIGKILL while one client imports a file and another one

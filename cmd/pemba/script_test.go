@@ -18,7 +18,7 @@ import (
 	"filippo.io/age"
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"github.com/pemba-authz/pemba/internal/testing/freeport"
+	"github.com/pemba-authz/pemba/test/freeport"
 )
 
 // TestMain lets the test binary act as pemba when scripts and tests start it.

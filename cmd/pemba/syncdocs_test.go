@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pemba-authz/pemba/internal/testing/pgtest"
+	"github.com/pemba-authz/pemba/test/pgtest"
 )
 
 func TestSyncExample_PrintsWhatItsPageSays(t *testing.T) {

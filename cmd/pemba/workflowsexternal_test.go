@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/test/harness"
 )
 
 func TestWorkflows_PassActionlint(t *testing.T) {

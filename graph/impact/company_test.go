@@ -9,9 +9,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/pemba-authz/pemba/graph/impact"
-	"github.com/pemba-authz/pemba/internal/testing/oracletest"
-	"github.com/pemba-authz/pemba/internal/testing/random"
 	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/test/oracletest"
+	"github.com/pemba-authz/pemba/test/random"
 )
 
 func TestCompany_SchemaChanges(t *testing.T) {

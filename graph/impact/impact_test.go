@@ -7,10 +7,10 @@ import (
 
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/graph/impact"
-	"github.com/pemba-authz/pemba/internal/testing/oracletest"
-	"github.com/pemba-authz/pemba/internal/testing/random"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/test/oracletest"
+	"github.com/pemba-authz/pemba/test/random"
 	"github.com/pemba-authz/pemba/tuple"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/graph/reason"
-	"github.com/pemba-authz/pemba/internal/testing/oracletest"
-	"github.com/pemba-authz/pemba/internal/testing/random"
+	"github.com/pemba-authz/pemba/test/oracletest"
+	"github.com/pemba-authz/pemba/test/random"
 	"github.com/pemba-authz/pemba/tuple"
 )
 

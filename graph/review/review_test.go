@@ -14,13 +14,13 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/graph/oracle"
 	"github.com/pemba-authz/pemba/graph/reason"
 	"github.com/pemba-authz/pemba/graph/review"
-	"github.com/pemba-authz/pemba/internal/oracle"
 	"github.com/pemba-authz/pemba/internal/system/pace"
-	"github.com/pemba-authz/pemba/internal/testing/oracletest"
-	"github.com/pemba-authz/pemba/internal/testing/random"
 	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/test/oracletest"
+	"github.com/pemba-authz/pemba/test/random"
 	"github.com/pemba-authz/pemba/tuple"
 )
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/testing/allocations"
+	"github.com/pemba-authz/pemba/test/allocations"
 )
 
 func TestBucketOf_IsTheFirstBoundThatIsNotBelow(t *testing.T) {

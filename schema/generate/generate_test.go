@@ -9,8 +9,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/test/harness"
 )
 
 // The tests of cmd/pemba compile the generated code, and run the programs in testdata against a node.

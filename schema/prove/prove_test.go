@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/internal/system/pace"
-	"github.com/pemba-authz/pemba/internal/testing/harness"
 	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/test/harness"
 )
 
 func parseSchema(t *testing.T, text string) *schema.Schema {

@@ -8,11 +8,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pemba-authz/pemba/internal/oracle"
+	"github.com/pemba-authz/pemba/graph/oracle"
 	"github.com/pemba-authz/pemba/internal/system/pace"
-	"github.com/pemba-authz/pemba/internal/testing/harness"
-	"github.com/pemba-authz/pemba/internal/testing/random"
 	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/test/random"
 	"github.com/pemba-authz/pemba/tuple"
 )
 

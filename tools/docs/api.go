@@ -150,6 +150,6 @@ func apiReference(pkg string, blocks map[string]*protoBlock) string {
 		}
 	}
 	return "See also [scopes](../operations/keys.md#restrictions), [errors](errors.md), " +
-		"[JSON over HTTP](../getting-started/http.md) and [OpenAPI](../../internal/api/native/openapi.json).\n\n" +
+		"[JSON over HTTP](../getting-started/http.md) and [OpenAPI](../../api/native/openapi.json).\n\n" +
 		index.String() + "- [Messages and enums](#messages-and-enums)\n" + services.String() + "\n## Messages and enums\n" + types.String()
 }

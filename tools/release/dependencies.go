@@ -17,7 +17,7 @@ import (
 
 const (
 	noticesName     = "THIRD_PARTY_NOTICES.txt"
-	consoleLicences = "internal/api/console/static/licenses.txt"
+	consoleLicences = "api/console/static/licenses.txt"
 )
 
 // A module is a Go module, or the standard library, that contributes packages to a program.

@@ -21,7 +21,7 @@ import (
 )
 
 // port is the single port for connections between members. A connection begins with the protocol
-// version and a byte that selects Raft or the service of package internal/api/node, so the address
+// version and a byte that selects Raft or the service of package api/node, so the address
 // in Raft's configuration is sufficient to reach both. If TLS is enabled, it protects these bytes, too.
 type port struct {
 	net.Listener
@@ -265,7 +265,7 @@ func (p *port) sendHandshake(conn net.Conn, kind byte) error {
 	return errOtherLineage
 }
 
-// dialNode connects to the service of package internal/api/node at addr.
+// dialNode connects to the service of package api/node at addr.
 func (p *port) dialNode(ctx context.Context, addr string) (net.Conn, error) {
 	return p.dial(ctx, addr, connNode)
 }

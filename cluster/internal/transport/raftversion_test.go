@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/test/harness"
 )
 
 // This package and package disk rely on behaviour that the Raft libraries do not promise, and a change of that behaviour

@@ -1,4 +1,4 @@
-// Package faulty contains deliberate bugs that the fault harness (internal/testing/histories) must
+// Package faulty contains deliberate bugs that the fault harness (test/histories) must
 // detect. It also has the hooks for disk and network faults that cannot be injected from outside the
 // program. Both are compiled only with the build tag "faults". Without the tag, every bug is the
 // constant false, and the compiler removes the hooks.

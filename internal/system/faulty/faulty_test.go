@@ -10,7 +10,7 @@ import (
 func TestFaults_Build(t *testing.T) {
 	args := []string{"build", "-tags", "faults", "."}
 	if !testing.Short() {
-		args = append(args, "../../../cluster", "../../../check", "../../../store", "../../authz")
+		args = append(args, "../../../cluster", "../../../check", "../../../store", "../../../authz")
 	}
 	cmd := exec.Command("go", args...)
 	if out, err := cmd.CombinedOutput(); err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/pemba-authz/pemba/bench"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/internal/decisionlog"
-	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/test/harness"
 )
 
 func TestSelectChecks_SkipsWhatCannotBeSent(t *testing.T) {

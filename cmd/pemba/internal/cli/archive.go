@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/pemba-authz/pemba/internal/backup"
+	"github.com/pemba-authz/pemba/store/backup"
 )
 
 // ArchiveFlags holds the flags of commands that read backup archives.

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pemba-authz/pemba/internal/system"
-	"github.com/pemba-authz/pemba/internal/validationfile"
+	"github.com/pemba-authz/pemba/validationfile"
 )
 
 // FileKindHelp describes the rules of validationfile.Read in the help of a command.

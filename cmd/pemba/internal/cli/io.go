@@ -9,7 +9,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/pemba-authz/pemba/internal/validationfile"
+	"github.com/pemba-authz/pemba/validationfile"
 )
 
 // IO holds the standard streams of a command and the format of its output.

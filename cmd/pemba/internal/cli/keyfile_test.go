@@ -25,7 +25,7 @@ import (
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/internal/failover"
-	"github.com/pemba-authz/pemba/internal/testing/testcerts"
+	"github.com/pemba-authz/pemba/test/testcerts"
 )
 
 // putKey writes a key file, or removes it if the key is "missing".

@@ -19,7 +19,7 @@ import (
 	"github.com/pemba-authz/pemba/client/bulk"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/internal/system"
-	"github.com/pemba-authz/pemba/internal/validationfile"
+	"github.com/pemba-authz/pemba/validationfile"
 )
 
 // NewImportCommand returns "pemba import".

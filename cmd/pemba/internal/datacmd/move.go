@@ -8,9 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/authz"
-	"github.com/pemba-authz/pemba/internal/migrate"
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/migrate"
 )
 
 const moveHelp = `--from-spicedb copies the schema and the tuples of a running SpiceDB at one revision, instead

@@ -6,7 +6,7 @@ import (
 
 	"github.com/pemba-authz/pemba/client/bulk"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/migrate"
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/migrate"
 )
 
 // A movePrinter is the migrate.Reporter of the command line. It also prints the outcome of a move.

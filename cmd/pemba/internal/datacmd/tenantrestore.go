@@ -9,9 +9,9 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/codes"
 
+	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/authz"
-	"github.com/pemba-authz/pemba/internal/migrate"
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/migrate"
 )
 
 // tenantRestore is "pemba tenant restore" with its flags.

@@ -12,10 +12,10 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/iam"
-	"github.com/pemba-authz/pemba/internal/iam/catalogue"
-	"github.com/pemba-authz/pemba/internal/iam/credential"
-	"github.com/pemba-authz/pemba/internal/iam/iamfile"
+	"github.com/pemba-authz/pemba/iam"
+	"github.com/pemba-authz/pemba/iam/catalogue"
+	"github.com/pemba-authz/pemba/iam/credential"
+	"github.com/pemba-authz/pemba/iam/iamfile"
 )
 
 // applyOptions holds the flags of "pemba iam apply".

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/iam"
+	"github.com/pemba-authz/pemba/iam"
 )
 
 // An argument declares what a positional argument or the value of a flag is. The help and the lookup of

@@ -18,7 +18,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/iam"
+	"github.com/pemba-authz/pemba/iam"
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 

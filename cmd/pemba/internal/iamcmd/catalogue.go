@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/iam/catalogue"
+	"github.com/pemba-authz/pemba/iam/catalogue"
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 

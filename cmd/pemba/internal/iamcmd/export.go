@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/iam/iamfile"
+	"github.com/pemba-authz/pemba/iam/iamfile"
 )
 
 func newExportCommand(env *cli.Env) *cobra.Command {

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pemba-authz/pemba/internal/iam/iamfile"
+	"github.com/pemba-authz/pemba/iam/iamfile"
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 

@@ -6,7 +6,7 @@ import (
 	"os"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/iam/credential"
+	"github.com/pemba-authz/pemba/iam/credential"
 	"github.com/pemba-authz/pemba/internal/system"
 )
 

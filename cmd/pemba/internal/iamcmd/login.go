@@ -17,7 +17,7 @@ import (
 	"golang.org/x/oauth2"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/oidc"
+	"github.com/pemba-authz/pemba/iam/oidc"
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 

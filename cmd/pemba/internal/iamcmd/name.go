@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/iam"
+	"github.com/pemba-authz/pemba/iam"
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 

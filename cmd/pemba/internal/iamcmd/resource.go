@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/iam"
+	"github.com/pemba-authz/pemba/iam"
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pemba-authz/pemba/internal/audit"
+	"github.com/pemba-authz/pemba/audit"
 )
 
 func TestRecordText_CannotForgeLines(t *testing.T) {

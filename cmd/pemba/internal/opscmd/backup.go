@@ -16,10 +16,10 @@ import (
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/backup"
-	"github.com/pemba-authz/pemba/internal/restore"
 	"github.com/pemba-authz/pemba/internal/system/gc"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/server/restore"
+	"github.com/pemba-authz/pemba/store/backup"
 )
 
 // NewBackupCommand returns the command "pemba backup" with its subcommands.

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/check"
-	"github.com/pemba-authz/pemba/internal/authz"
-	"github.com/pemba-authz/pemba/internal/iam"
+	"github.com/pemba-authz/pemba/iam"
 	"github.com/pemba-authz/pemba/store"
 )
 

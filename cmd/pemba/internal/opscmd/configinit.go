@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/clusterconfig"
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/clusterconfig"
 )
 
 func newConfigInitCommand(stdio *cli.IO) *cobra.Command {

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/pglog"
+	"github.com/pemba-authz/pemba/pglog"
 	"github.com/pemba-authz/pemba/server"
 )
 

@@ -11,10 +11,10 @@ import (
 
 	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/backup"
-	"github.com/pemba-authz/pemba/internal/restore"
 	"github.com/pemba-authz/pemba/internal/system/gc"
 	"github.com/pemba-authz/pemba/server"
+	"github.com/pemba-authz/pemba/server/restore"
+	"github.com/pemba-authz/pemba/store/backup"
 )
 
 // restoreOptions holds the flags of "pemba restore".

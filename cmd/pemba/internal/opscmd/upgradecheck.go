@@ -13,9 +13,9 @@ import (
 
 	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/backup"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/store/backup"
 )
 
 // An upgradeCheck holds the flags of "pemba cluster upgrade-check" and collects its results.

@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/validationfile"
 	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/validationfile"
 )
 
 type formatOptions struct{ write, check bool }

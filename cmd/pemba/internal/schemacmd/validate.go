@@ -12,10 +12,10 @@ import (
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/graph"
-	"github.com/pemba-authz/pemba/internal/validationfile"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
+	"github.com/pemba-authz/pemba/validationfile"
 )
 
 // NewValidateCommand returns the command "pemba validate".

@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"github.com/pemba-authz/pemba/internal/dbsync"
+	"github.com/pemba-authz/pemba/dbsync"
 	"github.com/pemba-authz/pemba/internal/system"
 )
 

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/dbsync"
-	"github.com/pemba-authz/pemba/internal/testing/harness"
+	"github.com/pemba-authz/pemba/dbsync"
+	"github.com/pemba-authz/pemba/test/harness"
 )
 
 func get(status dbsync.Status, path string) *httptest.ResponseRecorder {

@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/dbsync"
-	"github.com/pemba-authz/pemba/internal/dbsync/syncfile"
+	"github.com/pemba-authz/pemba/dbsync"
+	"github.com/pemba-authz/pemba/dbsync/syncfile"
 	"github.com/pemba-authz/pemba/internal/system"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/dbsync"
+	"github.com/pemba-authz/pemba/dbsync"
 	"github.com/pemba-authz/pemba/tuple"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/pemba-authz/pemba/client/bulk"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/dbsync"
+	"github.com/pemba-authz/pemba/dbsync"
 )
 
 func newRunCommand(env *cli.Env) *cobra.Command {

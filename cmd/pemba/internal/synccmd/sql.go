@@ -6,8 +6,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/dbsync/postgres"
-	"github.com/pemba-authz/pemba/internal/dbsync/syncfile"
+	"github.com/pemba-authz/pemba/dbsync/postgres"
+	"github.com/pemba-authz/pemba/dbsync/syncfile"
 )
 
 func newSQLCommand(env *cli.Env) *cobra.Command {

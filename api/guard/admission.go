@@ -1,0 +1,143 @@
+package guard
+
+import (
+	"context"
+	"strings"
+
+	"google.golang.org/grpc/metadata"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/internal/work"
+)
+
+// An Authenticator identifies the sender of a request. It gets either a bearer token, such as a key or
+// an ID token, or the name in the client's certificate. The other argument is "", and both are "" if
+// the request has no credentials. Its errors are of type *authz.Error, such as ErrNoKey.
+//
+// An Authenticator must be safe for concurrent use, and its running time must not reveal which part of
+// a key is right. It must return Equal Rights for a caller until that caller's rights change.
+type Authenticator func(ctx context.Context, token, certificate string) (Caller, error)
+
+// Keys returns an Authenticator that requires a key, and allows everything to callers that have one.
+// find returns the name that a key belongs to, or false if the key is unknown.
+func Keys(find func(key string) (name string, ok bool)) Authenticator {
+	return func(_ context.Context, key, _ string) (Caller, error) {
+		if key == "" {
+			return Caller{}, ErrNoKey
+		}
+		name, ok := find(key)
+		if !ok {
+			return Caller{}, ErrWrongKey
+		}
+		return Caller{Name: name, Credential: CredentialKey}, nil
+	}
+}
+
+// authorize authenticates the caller. It returns an error if the caller lacks a scope or exceeds its
+// rate limit.
+func (c *call) authorize() (err error) {
+	s, m := c.server, c.method
+	if m.Auth != AuthKey || s.Authenticator == nil {
+		c.caller = c.conn.certificate
+		return nil
+	}
+	c.caller, err = c.authenticate()
+	if err != nil {
+		s.unauthenticated.add(c.source().address, m.Name, DomainError(err))
+		return err
+	}
+	if m.isBridge { // the inner call checks the scopes and counts the request
+		return c.caller.Rights.WithinLimits()
+	}
+	if err := c.caller.Rights.Require(m.Scopes, m.Name); err != nil {
+		return err
+	}
+	return c.caller.Rights.Admit()
+}
+
+// reauthorize returns an error if the credentials of an open stream have been revoked, or if its
+// rights have changed.
+func (c *call) reauthorize() error {
+	client, err := c.authenticate()
+	if err != nil && c.caller.Credential == CredentialIAMToken && DomainError(err).Reason == apierr.ExpiredKey {
+		// Clients renew IAM tokens regularly, so they can resume the stream.
+		return errTokenEnded
+	}
+	if err != nil || client.Rights.Equal(c.caller.Rights) {
+		return err
+	}
+	if err := client.Rights.Require(c.method.Scopes, c.method.Name); err != nil {
+		return err
+	}
+	return errRightsChanged
+}
+
+// findShare returns the pool that a call counts against, and the owner whose share it uses.
+func (c *call) findShare() (*pool, work.Owner) {
+	s, m := c.server, c.method
+	switch {
+	case m.Auth == AuthKey:
+		return s.pools.clients, c.ownerOf(&c.caller)
+	case m.Auth == AuthFrontDoor && m.subject != nil:
+		subject, organization := m.subject(c)
+		switch {
+		case subject == "":
+			// The caller is anonymous.
+		case organization == "":
+			return s.pools.clients, work.Owner{Kind: kindSubject, Name: subject}
+		default:
+			return s.pools.clients, work.Owner{Kind: work.KindOrganization, Name: organization, Caller: subject}
+		}
+	case m.Auth == AuthLogin:
+		return s.pools.logins, c.addressOwner()
+	case m.Auth == AuthProbe:
+		// Many clients behind one proxy may watch health. That would exhaust the share of their address,
+		// so a stream counts against its caller if the caller is known.
+		if m.IsStream && s.Authenticator == nil {
+			return s.pools.clients, c.ownerOf(&c.caller)
+		}
+		if m.IsStream {
+			if client, err := c.authenticate(); err == nil {
+				return s.pools.clients, c.ownerOf(&client)
+			}
+		}
+		return s.pools.probes, c.addressOwner()
+	}
+	return s.pools.anonymous, c.addressOwner()
+}
+
+var (
+	// ErrNoKey is the error of an Authenticator for a request without credentials.
+	ErrNoKey = &authz.Error{Reason: apierr.NoKey, Message: "this server requires a key",
+		Fix: `send "authorization: Bearer KEY"; the pemba command reads the key from --key-file, --key or PEMBA_KEY`}
+	// ErrWrongKey is the error of an Authenticator for an unknown key.
+	ErrWrongKey = &authz.Error{Reason: apierr.WrongKey, Message: "the key is not valid on this server",
+		Fix: `use a key from the server's keys file; "pemba key create" creates one`}
+
+	errRightsChanged = &authz.Error{Reason: apierr.RightsChanged, Message: "what the caller may do has changed",
+		Fix: "open the stream again"}
+	errTokenEnded = &authz.Error{Reason: apierr.RightsChanged, Message: "the IAM token of the stream has expired",
+		Fix: "open the stream again with a new token"}
+)
+
+// authenticate passes the request's bearer token to the Authenticator. If the request has no
+// authorization header, it passes the name in the client's certificate instead.
+func (c *call) authenticate() (Caller, error) {
+	values := metadata.ValueFromIncomingContext(c, "authorization")
+	if len(values) == 0 {
+		client, err := c.server.Authenticator(c, "", c.conn.certificate.Name)
+		client.Expires = c.conn.certificate.Expires
+		return client, err
+	}
+	const scheme = "Bearer "
+	switch text := values[0]; {
+	case len(values) > 1 || len(text) < len(scheme) || !strings.EqualFold(text[:len(scheme)], scheme):
+		return Caller{}, ErrNoKey
+	case len(text) == len(scheme):
+		// The Authenticator would take an empty token for a missing one.
+		return Caller{}, ErrWrongKey
+	default:
+		return c.server.Authenticator(c, text[len(scheme):], "")
+	}
+}

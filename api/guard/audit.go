@@ -1,0 +1,49 @@
+package guard
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/pemba-authz/pemba/audit"
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/internal/apierr"
+)
+
+// record reports a failed call. If a limit has refused the call, record logs and counts it. If the
+// caller was not allowed to make the call, record adds it to the audit trail. It ignores other errors.
+// A Check that answers "denied" has not failed.
+func (c *call) record(ctx context.Context, e *authz.Error) {
+	isTooBig := e.Reason == apierr.TooLong || e.Reason == apierr.TooLarge || e.Reason == apierr.TooMany
+	isLimit := e.Code() == apierr.CodeResourceExhausted || isTooBig || e == errArrivalTimeout
+	if isLimit {
+		c.server.overLimit.add(c.callerName(), c.method.Name, e)
+	}
+	r := audit.Refusal{Call: audit.CallOf(ctx), Method: c.method.Name, Reason: string(e.Reason), Message: e.Message}
+	switch tenant := c.caller.Rights.ForeignTenant(e); {
+	case c.server.Refused == nil:
+		// The server has no audit trail.
+		return
+	case tenant != "":
+		// The caller was told that the tenant does not exist, but the audit trail gets the true reason.
+		r.Tenant = tenant
+		r.Code = apierr.CodePermissionDenied.String()
+		r.Reason = string(apierr.TenantOutOfScope)
+		r.Message = "the caller may not use the tenant " + tenant
+	case e.Reason == apierr.MissingScope:
+		r.Code = e.Code().String()
+		r.Tenant = cmp.Or(r.Tenant, c.auditedTenant(e.Tenant))
+	case e.Code() == apierr.CodeUnauthenticated, e.Code() == apierr.CodePermissionDenied, e.Reason == apierr.RateLimit:
+		r.Code = e.Code().String()
+	default:
+		return
+	}
+	caller := c.auditCaller()
+	r.Caller = cmp.Or(r.Caller, caller.Name)
+	r.Address = caller.Address
+	r.CorrelationID = c.correlationID()
+	c.server.Refused(r)
+}
+
+// RecordItem reports that one message of a stream has failed while the stream continues. As for a
+// failed call, the error goes to the log of limits or to the audit trail if it belongs there.
+func RecordItem(ctx context.Context, err error) { callOf(ctx).record(ctx, DomainError(err)) }

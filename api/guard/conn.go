@@ -1,0 +1,286 @@
+package guard
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"google.golang.org/grpc/peer"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/internal/work"
+)
+
+// A conn is the connection of a client. Requests find it in their context, as the AuthInfo of their peer.
+type conn struct {
+	// Conn is the TLS connection, or the socket if there is no TLS.
+	net.Conn
+	// raw is the socket.
+	raw   net.Conn
+	table *connTable
+	// head holds bytes that were read from Conn to detect the protocol. Read returns them first.
+	head []byte
+	// served is closed when the HTTP server has finished with the connection.
+	served chan struct{}
+
+	// peer is the other end of the socket, and isProxy says whether it is a trusted proxy. For the
+	// address of a request, use call.source.
+	peer    source
+	isProxy bool
+	// certificate is the caller that the client's verified certificate identifies. It is zero if the
+	// client has none.
+	certificate Caller
+	// stop ends the goroutine of watchCertificate. It is nil if there is no such goroutine.
+	stop func()
+
+	// unansweredBytes is the memory of the gRPC calls that have begun since the last call of awaitWrite.
+	// Only the goroutine that reads from the connection uses it.
+	unansweredBytes int
+
+	// owner is the caller that the connection counts against, which is the first verified one, or
+	// proxiesOwner. It is nil while the connection is anonymous.
+	owner atomic.Pointer[work.Owner]
+
+	mu sync.Mutex
+	// lingering has the calls whose handlers have returned, but whose responses are still in gRPC's queue. It is nil
+	// once the connection is closed. Guarded by mu.
+	lingering map[*call]struct{}
+}
+
+// AuthType implements credentials.AuthInfo.
+func (c *conn) AuthType() string { return "pemba" }
+
+// connOf returns the connection of a gRPC client's call or of an HTTP request.
+func connOf(ctx context.Context) *conn {
+	// Neither step can fail, because port.ServerHandshake and http.Server.ConnContext make every
+	// connection the AuthInfo of its peer.
+	p, _ := peer.FromContext(ctx)
+	return p.AuthInfo.(*conn)
+}
+
+func (c *conn) Read(b []byte) (int, error) {
+	if len(c.head) == 0 {
+		return c.Conn.Read(b)
+	}
+	n := copy(b, c.head)
+	c.head = c.head[n:]
+	return n, nil
+}
+
+func (c *conn) Close() error {
+	if c.stop != nil {
+		c.stop()
+	}
+	defer c.table.remove(c)
+	return c.Conn.Close()
+}
+
+// CloseWrite shuts down only the sending side. net/http uses it so that a client that is still sending
+// can read the last response, such as an error about its headers.
+func (c *conn) CloseWrite() error {
+	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
+		return half.CloseWrite()
+	}
+	return nil
+}
+
+// addLingering adds a call to c.lingering. If the connection is closed, it adds nothing and reports false.
+func (c *conn) addLingering(call *call) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.lingering != nil {
+		c.lingering[call] = struct{}{}
+	}
+	return c.lingering != nil
+}
+
+func (c *conn) removeLingering(call *call) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.lingering, call)
+}
+
+// releaseLingering marks the connection as closed and releases its lingering calls. gRPC drops the
+// responses of a closed connection without freeing them, so nothing else would release these calls.
+func (c *conn) releaseLingering() {
+	c.mu.Lock()
+	calls := c.lingering
+	c.lingering = nil
+	c.mu.Unlock()
+	for call := range calls {
+		call.mu.Lock()
+		call.releaseResponsesLocked()
+		call.mu.Unlock()
+	}
+}
+
+// sweepInterval is how often sweep runs, and so how long a closed connection may still be counted.
+const sweepInterval = 250 * time.Millisecond
+
+// A connTable counts and limits connections. A connection is anonymous until a verified caller uses it.
+// If there are too many anonymous connections, the table closes an old one. Refusing the new one would
+// also lock out callers that are about to show credentials.
+//
+// The connections of a trusted proxy carry the requests of many clients, so the limit for one address
+// does not suit them. All trusted proxies together count as one verified caller instead. Connections
+// beyond that caller's share are treated like any other.
+type connTable struct {
+	// clients divides the connections that have an owner among their owners.
+	clients *budget
+	// maxAnonymous limits anonymous connections.
+	maxAnonymous int
+	proxies      Proxies
+	refusals     *refusalLog
+
+	// mu guards the fields below.
+	mu   sync.Mutex
+	open map[*conn]struct{}
+	// anonymous lists the anonymous connections of each network, oldest first. It has no empty lists.
+	anonymous  map[string][]*conn
+	nAnonymous int
+	// isSweeping is true while a timer is set to call sweep.
+	isSweeping bool
+}
+
+// proxiesOwner is the owner of the connections of trusted proxies.
+var proxiesOwner = work.Owner{Kind: "trusted", Name: "proxies"}
+
+// newConnTable returns a table for limit connections, of which a quarter may be anonymous.
+func newConnTable(limit int, proxies Proxies, refusals *refusalLog) *connTable {
+	anonymous := max(limit/4, 2)
+	return &connTable{
+		clients:      &budget{Budget: work.Budget{Name: "connections", Size: int64(max(limit-anonymous, 1))}, pool: ClientPool, reason: apierr.TooManyConnections},
+		maxAnonymous: anonymous, refusals: refusals, proxies: proxies, open: map[*conn]struct{}{}, anonymous: map[string][]*conn{},
+	}
+}
+
+// add counts a new connection. If that exceeds a limit, add closes an older one.
+func (t *connTable) add(raw net.Conn) *conn {
+	c := &conn{Conn: raw, raw: raw, table: t, served: make(chan struct{}), lingering: map[*call]struct{}{}}
+	c.peer, c.isProxy = t.proxies.peer(raw.RemoteAddr())
+	if victim := t.insert(c); victim != nil {
+		victim.raw.Close()
+		t.remove(victim)
+		t.refusals.add(victim.peer.address, "", &authz.Error{Reason: apierr.TooManyConnections,
+			Message: fmt.Sprintf("closed the oldest connection without credentials; this node's limit is %d, of which each address gets a share", t.maxAnonymous)})
+	}
+	return c
+}
+
+// insert adds c to the table. If another connection must make room, insert removes and returns it. That
+// is the oldest of c's network if this network has used its share, or else the oldest of the network that
+// has the most.
+func (t *connTable) insert(c *conn) (victim *conn) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.open[c] = struct{}{}
+	if !t.isSweeping {
+		t.isSweeping = true
+		time.AfterFunc(sweepInterval, t.sweep)
+	}
+	if c.isProxy && t.clients.Take(proxiesOwner, 1) == nil {
+		c.owner.Store(&proxiesOwner)
+		return nil
+	}
+	// Every connection begins as an anonymous one, so an address gets the part of an owner here.
+	sameNetwork := t.anonymous[c.peer.network]
+	share := work.Share(work.OwnerPart, int64(t.maxAnonymous), int64(t.nAnonymous-len(sameNetwork)), 0)
+	if int64(len(sameNetwork)) >= max(share, 1) {
+		victim = sameNetwork[0]
+	} else if t.nAnonymous >= t.maxAnonymous {
+		victim = slices.MaxFunc(slices.Collect(maps.Values(t.anonymous)), func(a, b []*conn) int { return len(a) - len(b) })[0]
+	}
+	if victim != nil {
+		t.removeLocked(victim)
+	}
+	t.anonymous[c.peer.network] = append(t.anonymous[c.peer.network], c)
+	t.nAnonymous++
+	return victim
+}
+
+// assign makes a verified caller the owner of a connection, unless the connection has an owner. It
+// returns an error if the caller's share of connections is used up.
+func (t *connTable) assign(c *conn, owner work.Owner) error {
+	if c.owner.Load() != nil {
+		return nil
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if _, isOpen := t.open[c]; !isOpen || c.owner.Load() != nil {
+		return nil
+	}
+	if err := t.clients.take(owner, 1); err != nil {
+		return err
+	}
+	t.removeAnonymousLocked(c)
+	c.owner.Store(new(owner))
+	return nil
+}
+
+// remove releases everything that a closed connection holds. Calling it again does no harm.
+func (t *connTable) remove(c *conn) {
+	t.mu.Lock()
+	t.removeLocked(c)
+	t.mu.Unlock()
+	c.releaseLingering()
+}
+
+func (t *connTable) removeLocked(c *conn) {
+	if _, isOpen := t.open[c]; !isOpen {
+		return
+	}
+	delete(t.open, c)
+	if owner := c.owner.Load(); owner != nil {
+		t.clients.Release(*owner, 1)
+	} else {
+		t.removeAnonymousLocked(c)
+	}
+}
+
+func (t *connTable) removeAnonymousLocked(c *conn) {
+	t.nAnonymous--
+	t.anonymous[c.peer.network] = slices.DeleteFunc(t.anonymous[c.peer.network], func(other *conn) bool { return other == c })
+	if len(t.anonymous[c.peer.network]) == 0 {
+		delete(t.anonymous, c.peer.network)
+	}
+}
+
+// sweep removes the connections that have been closed without conn.Close. That happens in plaintext,
+// where gRPC gets the socket itself.
+func (t *connTable) sweep() {
+	t.mu.Lock()
+	open := slices.Collect(maps.Keys(t.open))
+	t.isSweeping = len(open) > 0
+	if t.isSweeping {
+		time.AfterFunc(sweepInterval, t.sweep)
+	}
+	t.mu.Unlock()
+	for _, c := range open {
+		if isClosed(c.raw) {
+			t.remove(c)
+		}
+	}
+}
+
+// isClosed reports whether Close has been called on a socket. It makes no system call.
+func isClosed(c net.Conn) bool {
+	socket, ok := c.(syscall.Conn)
+	if !ok {
+		return false
+	}
+	raw, err := socket.SyscallConn()
+	return err != nil || raw.Control(func(uintptr) {}) != nil
+}
+
+func (t *connTable) usage() []Usage {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return []Usage{t.clients.usage(), {Pool: "anonymous", Limit: t.clients.Name, Used: int64(t.nAnonymous), Max: int64(t.maxAnonymous)}}
+}

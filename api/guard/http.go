@@ -1,0 +1,268 @@
+package guard
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"net"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/internal/system"
+)
+
+// A Handler answers HTTP requests for a front door. The context of a request works like that of a
+// gRPC call: the headers are its incoming metadata, the client is its peer, and the functions of
+// this package find the caller in it.
+type Handler struct {
+	// Pattern selects the requests, in the syntax of http.ServeMux.
+	Pattern string
+	Handler http.Handler
+	Rule    Rule
+
+	// Body is the format of the request's body. The guard reads the body and checks its limits before
+	// it calls Handler. By default, Handler gets no body.
+	Body BodyFormat
+
+	// Refuse writes a refusal by the guard in the front door's format. The default is WriteError.
+	Refuse func(http.ResponseWriter, *authz.Error)
+
+	// Subject verifies the callers of a route with AuthFrontDoor. If it is nil, all callers count as
+	// anonymous.
+	Subject SubjectFunc
+}
+
+// PublicRoute is the rule for pages that everybody may read.
+var PublicRoute = Rule{Kind: KindCheck, Auth: AuthNone}
+
+// httpService is the service name under which HTTP requests appear in metrics and traces.
+const httpService = "http"
+
+// A route is an HTTP path with what serveHTTP needs to know about it. Handle, Transcode and Gateway
+// differ only in the routes that they make.
+type route struct {
+	server *Server
+	method *method
+
+	// prepare may change the guard's copy of the request. It returns the format of the body.
+	prepare func(*http.Request) BodyFormat
+	// serve answers an admitted request whose body has been read. If it returns an error, it
+	// has written nothing.
+	serve func(*exchange, *http.Request) error
+	// refuse writes an error in the front door's format. It gets the request as the client sent it.
+	refuse func(http.ResponseWriter, *http.Request, *authz.Error)
+}
+
+// handlerRoute registers the rule of h and returns its route.
+func (s *Server) handlerRoute(h Handler) *route {
+	m := s.addMethod(&method{
+		Method:  Method{Rule: h.Rule, Name: h.Pattern, IsRoute: true, IsStream: h.Rule.Kind == KindLongStream || h.Rule.Interruptible},
+		service: httpService, shortName: h.Pattern, subject: h.Subject,
+	})
+	if h.Refuse == nil {
+		h.Refuse = WriteError
+	}
+	return &route{
+		server: s, method: m,
+		prepare: func(*http.Request) BodyFormat { return h.Body },
+		serve: func(x *exchange, r *http.Request) error {
+			h.Handler.ServeHTTP(x, r)
+			return nil
+		},
+		refuse: func(w http.ResponseWriter, _ *http.Request, e *authz.Error) { h.Refuse(w, e) },
+	}
+}
+
+// ServeHTTP guards and answers a request. Every HTTP route is served here.
+func (rt *route) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	c := rt.server.newCall(metadata.NewIncomingContext(r.Context(), headersOf(r)), rt.method, protocolHTTP)
+	c.http = &exchange{ResponseWriter: w, call: c, route: rt, request: r, begun: time.Now()}
+	_ = c.dispatch(c.serveHTTP) // writes the error itself
+}
+
+// serveHTTP reads the body of an admitted request and passes the request to its route.
+func (c *call) serveHTTP(ctx context.Context) error {
+	x := c.http
+	// Only a copy of the request may change. net/http uses the original's Body to decide whether
+	// another request can follow on the connection.
+	r := x.request.WithContext(ctx)
+	if wildcard := c.method.Tenant; wildcard != "" {
+		c.slow.SetTenant(r.PathValue(wildcard))
+	}
+	format := x.route.prepare(r)
+	body, err := c.readBody(r, format)
+	if err != nil {
+		return err
+	}
+	if format != BodyNone {
+		x.body = body
+	}
+	x.bodyReader.Reset(x.body)
+	r.Body = &x.bodyReader
+	if c.method.IsStream {
+		disableBuffering(x)
+		defer c.startWatchdog()()
+	}
+	t := c.beginWork()
+	if !c.method.isBridge {
+		c.endDecoding(t)
+	} else if err := c.prepareDecoding(t, len(body)); err != nil {
+		// A bridge decodes the body before it makes the inner call, which takes the slot away.
+		return err
+	}
+	return x.route.serve(x, r)
+}
+
+// noBufferingHeader, with the value "no", tells proxies to pass on each message of a stream at once.
+const noBufferingHeader = "X-Accel-Buffering"
+
+func disableBuffering(w http.ResponseWriter) { w.Header().Set(noBufferingHeader, "no") }
+
+// headersOf returns the headers of a request as gRPC metadata.
+func headersOf(r *http.Request) metadata.MD {
+	headers := make(metadata.MD, len(r.Header))
+	for name, values := range r.Header {
+		headers[strings.ToLower(name)] = values
+	}
+	return headers
+}
+
+// checkOrigin refuses requests from web pages of other origins, because any page can send requests to
+// its visitor's machine. A server without authentication on a loopback address also refuses foreign
+// names in the Host header, because a page could make its own name resolve to loopback (DNS rebinding).
+func (s *Server) checkOrigin(r *http.Request) error {
+	if err := s.origins.Check(r); err != nil {
+		return &authz.Error{Reason: apierr.ForeignOrigin, Message: "the request comes from a web page of another origin",
+			Fix: "send it from a program or from a page of this server, or start the server with --allow-origin; behind a proxy, set --public-url", Err: err}
+	}
+	if s.Authenticator != nil && !s.AcceptsAnyKey {
+		return nil
+	}
+	host := (&url.URL{Host: r.Host}).Hostname() // without port and brackets
+	if s.PublicURL != nil && strings.EqualFold(host, s.PublicURL.Hostname()) {
+		return nil
+	}
+	if p, ok := peer.FromContext(r.Context()); !ok || host == "" || system.IsLoopback(host) || !isLoopback(p.LocalAddr) {
+		return nil
+	}
+	return &authz.Error{Reason: apierr.ForeignHost, Message: "the Host header does not name this machine",
+		Fix: "without keys, a loopback address answers only as localhost or by its IP address; " +
+			"start the server with --public-url or --keys-file to use other names"}
+}
+
+func isLoopback(a net.Addr) bool {
+	host, _, err := net.SplitHostPort(a.String())
+	return err == nil && system.IsLoopback(host)
+}
+
+// An exchange is an HTTP request with its response. As an http.ResponseWriter, it remembers the
+// status and limits the time that each write may take.
+type exchange struct {
+	http.ResponseWriter
+	call  *call
+	route *route
+	// request is the request as the client sent it.
+	request *http.Request
+	begun   time.Time
+
+	body       []byte
+	bodyReader bodyReader
+
+	// status is the status of the response. It is 0 until the response has begun.
+	status int
+	// err is the reason why the request has failed. See SetError.
+	err *authz.Error
+
+	// The following fields are for bridges.
+
+	// isForwarded is true once a gRPC method has been called.
+	isForwarded bool
+	// retry is the Error.Retry of the inner call, for the Retry-After header.
+	retry atomic.Int64
+	// translation is the state of a Transcoding's request.
+	translation translation
+	// hasPipe is true once a Gateway has started a stream handler. The HTTP request then continues to decode
+	// and encode messages.
+	hasPipe bool
+	// streams counts the stream handlers that a Gateway has started.
+	streams sync.WaitGroup
+}
+
+// SetError tells the audit trail and the metrics why a handler has refused a request. WriteError calls
+// it. A handler that writes errors in another way must call it, with the writer that it was given.
+func SetError(w http.ResponseWriter, err *authz.Error) {
+	if x, ok := w.(*exchange); ok {
+		x.err = err
+	}
+}
+
+// code returns the gRPC code under which metrics count the response.
+func (e *exchange) code() codes.Code {
+	if e.err != nil {
+		return GRPCCode(e.err.Code())
+	}
+	return codeOf(e.status)
+}
+
+func (e *exchange) WriteHeader(status int) {
+	// The Connect protocol has no code for a wrong method, so its writer has chosen another status.
+	if e.err != nil && e.err.Reason == apierr.WrongMethod {
+		status = http.StatusMethodNotAllowed
+	}
+	if status == http.StatusTooManyRequests && e.Header().Get("Retry-After") == "" {
+		retry := time.Duration(e.retry.Load())
+		if e.err != nil {
+			retry = e.err.Retry
+		}
+		e.Header().Set("Retry-After", strconv.Itoa(max(1, int(math.Ceil(retry.Seconds())))))
+	}
+	if e.status == 0 && status >= http.StatusOK {
+		e.status = status
+	}
+	e.ResponseWriter.WriteHeader(status)
+}
+
+func (e *exchange) Write(b []byte) (int, error) {
+	if e.hasPipe {
+		defer e.call.task.Suspend().Resume(e.call)
+	} else {
+		// The response is ready, and from now on the client may be slow.
+		e.call.task.End()
+	}
+	if e.status == 0 {
+		e.status = http.StatusOK
+	}
+	// net/http allows twice MaxStall for a whole response. A stream may take longer, so each late write
+	// gets a new deadline.
+	if now := time.Now(); now.Sub(e.begun) > e.call.server.MaxStall {
+		if err := http.NewResponseController(e).SetWriteDeadline(now.Add(e.call.method.maxStall)); err != nil {
+			return 0, err
+		}
+	}
+	e.call.sends.Add(1)
+	defer e.call.sends.Add(1)
+	return e.ResponseWriter.Write(b)
+}
+
+// FlushError sends buffered data to the client. http.ResponseController calls it.
+func (e *exchange) FlushError() error {
+	defer e.call.task.Suspend().Resume(e.call)
+	e.status = cmp.Or(e.status, http.StatusOK)
+	e.call.sends.Add(1)
+	defer e.call.sends.Add(1)
+	return http.NewResponseController(e.ResponseWriter).Flush()
+}
+
+// Unwrap lets http.ResponseController reach the underlying writer.
+func (e *exchange) Unwrap() http.ResponseWriter { return e.ResponseWriter }

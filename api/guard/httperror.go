@@ -1,0 +1,83 @@
+package guard
+
+import (
+	"encoding/json"
+	"net/http"
+
+	"google.golang.org/grpc/codes"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/internal/apierr"
+)
+
+// HTTPStatus returns the HTTP status of a gRPC code.
+func HTTPStatus(code codes.Code) int {
+	for _, row := range errorTable {
+		if GRPCCode(row.code) == code {
+			return row.http
+		}
+	}
+	if code == codes.Unimplemented {
+		return http.StatusNotImplemented
+	}
+	return http.StatusInternalServerError
+}
+
+// codeOf returns the gRPC code under which metrics count a response with the given HTTP status.
+func codeOf(status int) codes.Code {
+	for _, row := range errorTable {
+		if row.http == status {
+			return GRPCCode(row.code)
+		}
+	}
+	switch {
+	case status < 400:
+		return codes.OK
+	case status < 500:
+		return codes.InvalidArgument
+	}
+	return codes.Internal
+}
+
+// statusOf returns the HTTP status of an error.
+func statusOf(e *authz.Error) int {
+	switch e.Reason {
+	case apierr.TooLong, apierr.MessageTooLarge:
+		return http.StatusRequestEntityTooLarge
+	case apierr.WrongMethod:
+		return http.StatusMethodNotAllowed
+	}
+	return rowOf(e.Code()).http
+}
+
+// WriteHeader writes the status and the headers of an error response whose body will be JSON.
+func WriteHeader(w http.ResponseWriter, e *authz.Error) {
+	status := statusOf(e)
+	if status == http.StatusUnauthorized {
+		w.Header().Set("WWW-Authenticate", "Bearer")
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(status)
+}
+
+// WriteError writes an error as JSON, with the field names of pemba.v1.Error.
+func WriteError(w http.ResponseWriter, e *authz.Error) {
+	SetError(w, e)
+	WriteHeader(w, e)
+	_ = json.NewEncoder(w).Encode(struct { // fails only if the client is gone
+		Reason  apierr.Reason `json:"reason"`
+		Message string        `json:"message"`
+		Field   string        `json:"field,omitempty"`
+		Fix     string        `json:"fix,omitempty"`
+	}{e.Reason, e.Message, e.Field, e.Fix})
+}
+
+// unknownPath handles requests for paths that no front door has.
+var unknownPath = Handler{Pattern: "/", Rule: PublicRoute, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	WriteError(w, unknownPathError(r))
+})}
+
+func unknownPathError(r *http.Request) *authz.Error {
+	return &authz.Error{Reason: apierr.UnknownPath, Message: "this server has nothing at this path for " + r.Method,
+		Fix: "check path and method; some methods are available only over gRPC"}
+}

@@ -1,0 +1,282 @@
+package guard
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/pemba-authz/pemba/authz"
+)
+
+// maxExplainedDepth limits how deep explainJSON follows nested messages, because each level reads its
+// part of the text again.
+const maxExplainedDepth = 8
+
+// explainJSON returns the error for a request of type d that protojson has refused with cause. The
+// error names the field, and says what the API expects there. It quotes names, but never a value,
+// which may be a secret.
+//
+// protojson alone decides what is valid. explainJSON only looks up the position in its error.
+func explainJSON(text []byte, d protoreflect.MessageDescriptor, cause error) *authz.Error {
+	if !json.Valid(text) {
+		line, column := positionAt(text, syntaxErrorOffset(text))
+		return jsonError("", fmt.Sprintf("it is not valid JSON at line %d, column %d", line, column), "check the quotes, commas and brackets there")
+	}
+	offset, found := offsetOf(text, cause)
+	if !found {
+		return malformed("it is not what the API expects")
+	}
+	leadingSpace := len(text) - len(bytes.TrimLeft(text, jsonSpace))
+	return jsonFault{value: bytes.Trim(text, jsonSpace), offset: offset - leadingSpace}.inMessage(d)
+}
+
+const jsonSpace = " \t\r\n"
+
+// syntaxErrorOffset returns the offset of the byte that makes text invalid JSON.
+func syntaxErrorOffset(text []byte) int {
+	syntax, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(text, new(struct{})))
+	if !ok {
+		return 0
+	}
+	return int(syntax.Offset) - 1
+}
+
+// explainParameter returns the error for an unknown or invalid parameter in the URL of a REST request
+// of type d. The parameter's name is a path of fields, such as "filter.name".
+func explainParameter(name string, d protoreflect.MessageDescriptor) *authz.Error {
+	var field protoreflect.FieldDescriptor
+	for key := range strings.SplitSeq(name, ".") {
+		if d == nil {
+			return jsonError(name, fmt.Sprintf("unknown parameter %q", name), "")
+		}
+		field = fieldOf(d, key)
+		if field == nil {
+			return jsonError(name, fmt.Sprintf("unknown parameter %q", name), adviceForKey(key, d))
+		}
+		d = field.Message()
+	}
+	return jsonError(name, fmt.Sprintf("the parameter %q must be %s", name, formOf(field).text), "")
+}
+
+// jsonError returns the error for a problem in the field with the given path, which may be empty.
+func jsonError(path, problem, fix string) *authz.Error {
+	e := malformed(problem)
+	e.Field = path
+	e.Fix = cmp.Or(fix, e.Fix)
+	return e
+}
+
+// positionAt returns the line and the column of the byte at offset. Both count from 1.
+func positionAt(text []byte, offset int) (line, column int) {
+	before := text[:max(offset, 0)]
+	lineStart := bytes.LastIndexByte(before, '\n') + 1
+	return bytes.Count(before, []byte("\n")) + 1, utf8.RuneCount(before[lineStart:]) + 1
+}
+
+var protojsonPosition = regexp.MustCompile(`\(line (\d+):(\d+)\)`)
+
+// offsetOf returns the offset in text of the position that an error of protojson names.
+func offsetOf(text []byte, cause error) (offset int, found bool) {
+	match := protojsonPosition.FindStringSubmatch(cause.Error())
+	if match == nil {
+		return 0, false
+	}
+	line, lineErr := strconv.Atoi(match[1])
+	column, columnErr := strconv.Atoi(match[2])
+	if lineErr != nil || columnErr != nil {
+		return 0, false
+	}
+	for range line - 1 {
+		offset += bytes.IndexByte(text[offset:], '\n') + 1
+	}
+	for range column - 1 {
+		_, size := utf8.DecodeRune(text[offset:])
+		offset += size
+	}
+	return offset, true
+}
+
+// A jsonFault is a JSON value that contains the position of an error.
+type jsonFault struct {
+	// value is valid JSON without surrounding space.
+	value json.RawMessage
+	// offset is the position of the error within value. It is negative if the error is in the value's key.
+	offset int
+	// path leads from the request to the value, as in "updates[2].tuple". It is empty for the request itself.
+	path string
+	// depth is the number of messages around the value.
+	depth int
+}
+
+// child returns the member of an object, or the element of a list, that contains the error. Its path
+// is not set. For an object, keys has the keys up to that of the child. For a list, it has as many
+// empty strings. If the error is not inside an object or list, keys is empty.
+func (f jsonFault) child() (child jsonFault, keys []string) {
+	isObject := f.value[0] == '{'
+	if f.offset <= 0 || !isObject && f.value[0] != '[' {
+		return jsonFault{}, nil
+	}
+	// A json.Decoder would copy the value several times at each level of a large request.
+	for rest := skipSeparators(f.value[1:]); rest[0] != '}' && rest[0] != ']'; {
+		key := ""
+		if isObject {
+			var quoted []byte
+			quoted, rest = cutValue(rest)
+			_ = json.Unmarshal(quoted, &key) // the key is a valid string
+		}
+		keys = append(keys, key)
+		start := len(f.value) - len(rest)
+		child.value, rest = cutValue(rest)
+		if f.offset < start+len(child.value) {
+			child.offset = f.offset - start
+			child.depth = f.depth
+			return child, keys
+		}
+	}
+	return jsonFault{}, nil
+}
+
+// cutValue returns the key or value at the beginning of text, and the rest from the next token on. text must be
+// the remainder of a valid JSON object or list.
+func cutValue(text []byte) (value, rest []byte) {
+	depth, isInString := 0, false
+	for i := 0; ; i++ {
+		switch c := text[i]; {
+		case isInString && c == '\\':
+			i++
+		case c == '"':
+			isInString = !isInString
+		case isInString:
+		case depth == 0 && strings.IndexByte(jsonSpace+",:}]", c) >= 0:
+			return text[:i], skipSeparators(text[i:])
+		case c == '{' || c == '[':
+			depth++
+		case c == '}' || c == ']':
+			depth--
+		}
+	}
+}
+
+func skipSeparators(text []byte) []byte { return bytes.TrimLeft(text, jsonSpace+",:") }
+
+// inMessage explains the error in a value that should be a message of type d.
+func (f jsonFault) inMessage(d protoreflect.MessageDescriptor) *authz.Error {
+	if form, isSpecial := wellKnownForms[d.FullName()]; isSpecial {
+		return f.mismatch(form, "")
+	}
+	if f.value[0] != '{' {
+		return f.mismatch(jsonForm{text: "an object"}, listFields(d))
+	}
+	child, keys := f.child()
+	if len(keys) == 0 || f.depth == maxExplainedDepth {
+		return jsonError(f.path, f.name()+" has invalid content", "")
+	}
+	key := keys[len(keys)-1]
+	field := fieldOf(d, key)
+	child.path = strings.TrimPrefix(f.path+"."+Truncate(key, MaxQuoted), ".")
+	child.depth++
+	switch {
+	case field == nil:
+		return jsonError(child.path, fmt.Sprintf("unknown field %q in %s", Truncate(key, MaxQuoted), f.name()), adviceForKey(key, d))
+	case child.offset < 0:
+		return child.conflict(field, keys[:len(keys)-1])
+	case field.IsList():
+		return child.inList(field)
+	case field.IsMap():
+		return child.inMap(field)
+	}
+	return child.inElement(field)
+}
+
+// conflict explains why a known field cannot follow the earlier keys of its object.
+func (f jsonFault) conflict(field protoreflect.FieldDescriptor, earlier []string) *authz.Error {
+	rival := ""
+	for _, key := range earlier {
+		other := fieldOf(field.ContainingMessage(), key)
+		if other == field {
+			return jsonError(f.path, f.name()+" appears twice", "send it once")
+		}
+		if other != nil && other.ContainingOneof() != nil && other.ContainingOneof() == field.ContainingOneof() {
+			rival = key
+		}
+	}
+	return jsonError(f.path, fmt.Sprintf("%s cannot be combined with %q", f.name(), rival), "send only one of them")
+}
+
+// inList explains the error in the value of a repeated field.
+func (f jsonFault) inList(field protoreflect.FieldDescriptor) *authz.Error {
+	child, keys := f.child()
+	if f.value[0] != '[' || len(keys) == 0 {
+		return f.mismatch(jsonForm{text: "a list"}, "put its elements in square brackets, even if there is only one")
+	}
+	child.path = fmt.Sprintf("%s[%d]", f.path, len(keys)-1)
+	return child.inElement(field)
+}
+
+// inMap explains the error in the value of a map field.
+func (f jsonFault) inMap(field protoreflect.FieldDescriptor) *authz.Error {
+	child, keys := f.child()
+	if f.value[0] != '{' || len(keys) == 0 {
+		return f.mismatch(jsonForm{text: "an object"}, `write it as {"KEY": VALUE}`)
+	}
+	child.path = f.path + "." + Truncate(keys[len(keys)-1], MaxQuoted)
+	if child.offset < 0 {
+		return jsonError(child.path, "the key of "+child.name()+" is invalid or appears twice", "")
+	}
+	return child.inElement(field.MapValue())
+}
+
+// inElement explains the error in a single value of a field.
+func (f jsonFault) inElement(field protoreflect.FieldDescriptor) *authz.Error {
+	if field.Message() != nil {
+		return f.inMessage(field.Message())
+	}
+	hint := ""
+	var name string
+	if field.Enum() != nil && json.Unmarshal(f.value, &name) == nil {
+		hint = hintForName(strings.ToUpper(name), enumNames(field.Enum()))
+	}
+	return f.mismatch(formOf(field), hint)
+}
+
+// mismatch returns the error for a value that does not have the wanted form.
+func (f jsonFault) mismatch(want jsonForm, fix string) *authz.Error {
+	return jsonError(f.path, f.name()+" must be "+want.insteadOf(jsonTypeOf(f.value)), fix)
+}
+
+// name returns how a message refers to the value.
+func (f jsonFault) name() string {
+	if f.path == "" {
+		return "the body"
+	}
+	return strconv.Quote(f.path)
+}
+
+// adviceForKey returns advice for a key that names no field of d.
+func adviceForKey(key string, d protoreflect.MessageDescriptor) string {
+	return cmp.Or(hintForName(key, jsonNames(d)), hintForField(key, d), listFields(d))
+}
+
+// listFields returns advice that lists the fields of d.
+func listFields(d protoreflect.MessageDescriptor) string {
+	if d.Fields().Len() == 0 {
+		return "it has no fields, so write {}"
+	}
+	return "its fields are " + strings.Join(jsonNames(d), ", ")
+}
+
+func jsonNames(d protoreflect.MessageDescriptor) []string {
+	names := make([]string, d.Fields().Len())
+	for i := range names {
+		names[i] = d.Fields().Get(i).JSONName()
+	}
+	return names
+}

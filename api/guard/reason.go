@@ -1,0 +1,49 @@
+package guard
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"google.golang.org/grpc/metadata"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/internal/apierr"
+)
+
+const (
+	// reasonHeader says why the caller makes a change, in percent-encoded UTF-8. It is a header, so that
+	// the clients of every front door can send it.
+	reasonHeader = "pemba-reason"
+	// maxReasonBytes limits the decoded reason.
+	maxReasonBytes = 1000
+)
+
+// reasonOf returns the decoded reason of a request, or "" if it has none. A reason is one line of text
+// that can neither control a terminal nor reorder the text around it.
+func reasonOf(ctx context.Context) (string, error) {
+	values := metadata.ValueFromIncomingContext(ctx, reasonHeader)
+	if len(values) == 0 {
+		return "", nil
+	}
+	reason, err := url.PathUnescape(values[0])
+	switch {
+	case err != nil || len(values) > 1 || !utf8.ValidString(reason):
+		return "", &authz.Error{Reason: apierr.InvalidField, Field: "reason", Message: "the header " + reasonHeader + " is malformed",
+			Fix: "send it once, as percent-encoded UTF-8; write a percent sign as %25"}
+	case len(reason) > maxReasonBytes:
+		return "", &authz.Error{Reason: apierr.TooLong, Field: "reason", Message: fmt.Sprintf("the reason has %d bytes", len(reason)),
+			Fix: fmt.Sprintf("send at most %d", maxReasonBytes), Metadata: map[string]string{"limit": fmt.Sprint(maxReasonBytes)}}
+	case strings.ContainsFunc(reason, isControl):
+		return "", &authz.Error{Reason: apierr.InvalidField, Field: "reason", Message: "the reason contains a line break or another control character",
+			Fix: "write one line of plain text"}
+	}
+	return reason, nil
+}
+
+func isControl(r rune) bool {
+	return unicode.In(r, unicode.Cc, unicode.Bidi_Control, unicode.Zl, unicode.Zp)
+}

@@ -1,0 +1,28 @@
+package guard
+
+import (
+	"context"
+	"errors"
+	"testing"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/internal/apierr"
+)
+
+func TestReauthorize_AStreamWithAnIAMToken(t *testing.T) {
+	newCaller := func() Caller {
+		return Caller{Credential: CredentialIAMToken, Rights: &authz.Rights{Scopes: authz.ScopeWatch, Tenants: []string{"shop"}}}
+	}
+	var refusal error
+	server := &Server{}
+	server.Authenticator = func(context.Context, string, string) (Caller, error) { return newCaller(), refusal }
+	c := &call{server: server, method: &method{}, conn: &conn{}, caller: newCaller()}
+	c.Context = t.Context()
+	if err := c.reauthorize(); err != nil {
+		t.Errorf("with equal rights: got %v, want the stream to continue", err)
+	}
+	refusal = &authz.Error{Reason: apierr.ExpiredKey}
+	if err := c.reauthorize(); !errors.Is(err, errTokenEnded) {
+		t.Errorf("after the expiry: got %v, want an error after which clients resume", err)
+	}
+}

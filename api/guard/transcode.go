@@ -1,0 +1,293 @@
+package guard
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"regexp"
+	"strings"
+
+	"connectrpc.com/connect"
+	"connectrpc.com/vanguard"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/internal/apierr"
+)
+
+// A Transcoding serves registered gRPC services to HTTP clients, as JSON or REST and in the protocols
+// Connect and gRPC-Web. The library vanguard translates each request into a call within this process,
+// and that call passes through the guard like any other.
+type Transcoding struct {
+	// Services lists the full names of registered services. Their protobuf descriptors must be linked into
+	// the program.
+	Services []string
+
+	// Patterns lists the paths of the services, in the syntax of http.ServeMux. Each has the credentials
+	// that a request needs before its body is read. After that, the rule of the method applies.
+	Patterns map[string]Auth
+
+	// Prepare may change the headers and the URL of a request before its body is read. Afterwards,
+	// the Content-Type must say how the body is encoded. Optional.
+	Prepare func(*http.Request)
+
+	// Wrap wraps the handler that translates requests, for example to change the format of responses.
+	// The guard has read the body by then. Optional.
+	Wrap func(http.Handler) http.Handler
+
+	// Refuse writes the error for a request that reaches no method, in the front door's format. It gets
+	// the request as the client sent it. Required.
+	Refuse func(http.ResponseWriter, *http.Request, *authz.Error)
+
+	// NoQuery refuses POST requests with query parameters, which the services would ignore.
+	NoQuery bool
+
+	// Subject and MaxRequestBytes should be the same as in the Service values of the services.
+	Subject         SubjectFunc
+	MaxRequestBytes int
+}
+
+// Transcode adds paths for HTTP/1.1 that lead to gRPC services. Like http.ServeMux, it panics
+// if they are invalid.
+func (s *Server) Transcode(t Transcoding) {
+	var services []*vanguard.Service
+	for _, name := range t.Services {
+		services = append(services, vanguard.NewService(name, http.HandlerFunc(s.callTranscoded)))
+		if err := s.enablePlainJSON(name); err != nil {
+			panic(fmt.Errorf("guard: transcode %s: %w", name, err))
+		}
+	}
+	translator, err := vanguard.NewTranscoder(services,
+		vanguard.WithCodec(strictJSON),
+		vanguard.WithCompression(vanguard.CompressionGzip, nil /* responses are not compressed */, func() connect.Decompressor { return uncompressed{} }),
+		vanguard.WithDefaultServiceOptions(vanguard.WithTargetProtocols(vanguard.ProtocolGRPC), vanguard.WithTargetCodecs(vanguard.CodecProto),
+			vanguard.WithNoTargetCompression()),
+	)
+	if err != nil {
+		panic(fmt.Errorf("guard: transcode %v: %w", t.Patterns, err))
+	}
+	var handler http.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if m := s.plainJSONMethod(r); m != nil {
+			s.servePlainJSON(translationOf(r), r, m)
+		} else {
+			translator.ServeHTTP(w, r)
+		}
+	})
+	if t.Wrap != nil {
+		handler = t.Wrap(handler)
+	}
+	for pattern := range t.Patterns {
+		s.paths.Handle(pattern, s.transcodingRoutes(t, pattern, handler))
+	}
+}
+
+var errQuery = &authz.Error{Reason: apierr.MalformedRequest, Message: "this path takes no query parameters", Fix: "send all fields in the body"}
+
+// strictJSON returns the JSON codec of transcoded services. It rejects unknown fields, because a misspelled
+// field would otherwise be ignored. It writes fields with default values, because scripts look for them.
+func strictJSON(types vanguard.TypeResolver) vanguard.Codec {
+	return jsonCodec{vanguard.JSONCodec{
+		MarshalOptions:   protojson.MarshalOptions{Resolver: types, EmitDefaultValues: true},
+		UnmarshalOptions: protojson.UnmarshalOptions{Resolver: types},
+	}}
+}
+
+// jsonCodec ends each message with a newline, so that responses look right in a terminal. It also refuses
+// some empty fields. See Unmarshal.
+type jsonCodec struct{ vanguard.JSONCodec }
+
+func (c jsonCodec) MarshalAppend(base []byte, m proto.Message) ([]byte, error) {
+	text, err := c.JSONCodec.MarshalAppend(base, m)
+	return append(text, '\n'), err
+}
+
+// uncompressed rejects compressed frames, because vanguard does not limit their expanded size.
+type uncompressed struct{}
+
+func (uncompressed) Reset(io.Reader) error {
+	return errors.New("compressed requests are not supported")
+}
+func (uncompressed) Read([]byte) (int, error) { return 0, io.EOF }
+func (uncompressed) Close() error             { return nil }
+
+// transcodingRoutes returns the handler for one of the patterns of t.
+func (s *Server) transcodingRoutes(t Transcoding, pattern string, translator http.Handler) http.Handler {
+	// The inner call has the deadline and takes the slots. Here, the kind only selects the budget
+	// for the body.
+	rule := Rule{Kind: KindWrite, Auth: t.Patterns[pattern], MaxRequestBytes: t.MaxRequestBytes}
+	general := &route{
+		server: s, prepare: t.prepare, refuse: t.Refuse,
+		method: s.completeMethod(&method{
+			Method:  Method{Rule: rule, Name: pattern, IsRoute: true},
+			service: httpService, shortName: pattern, subject: t.Subject, isBridge: true,
+		}),
+		serve: func(x *exchange, r *http.Request) error {
+			if t.NoQuery && r.Method == http.MethodPost && r.URL.RawQuery != "" {
+				return errQuery
+			}
+			x.translation.exchange = x
+			translator.ServeHTTP(&x.translation, r)
+			return x.translation.refusal()
+		},
+	}
+	// If the path names a gRPC method, the request has that method's name and budget from the start.
+	byPath := map[string]*route{}
+	for _, m := range s.methods {
+		if m.IsRoute || !strings.HasPrefix(m.path, pattern) {
+			continue
+		}
+		named := *general
+		named.method = new(*general.method)
+		named.method.Name = m.Name
+		named.method.maxStall = m.maxStall
+		if m.isQuestion() {
+			named.method.Kind = KindCheck
+		}
+		byPath[m.path] = &named
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		cmp.Or(byPath[r.URL.Path], general).ServeHTTP(w, r)
+	})
+}
+
+// prepare lets the front door change the request, and returns the format of the body. Every content
+// type that is not known to be binary counts as JSON, so that no type avoids the limit of objects.
+func (t Transcoding) prepare(r *http.Request) BodyFormat {
+	// The front door and vanguard change these, but Refuse gets the original request.
+	r.Header = r.Header.Clone()
+	r.URL = new(*r.URL)
+	if t.Prepare != nil {
+		t.Prepare(r)
+	}
+	switch media := r.Header.Get("Content-Type"); {
+	case media == "application/proto":
+		return BodyOther
+	case media == "application/connect+proto", media == "application/grpc-web", media == "application/grpc-web+proto":
+		return bodyFrames
+	case strings.HasPrefix(media, "application/connect+"), strings.HasPrefix(media, "application/grpc"):
+		return bodyJSONFrames
+	}
+	return BodyJSON
+}
+
+// A translation is the http.ResponseWriter that vanguard gets. Whatever vanguard writes before a
+// method has been called is an error. The translation keeps that error from the client, so that the
+// front door can write it in its own format.
+type translation struct {
+	*exchange
+
+	// errorStatus and errorBody are vanguard's error response. errorStatus is 0 if there is none.
+	errorStatus int
+	errorBody   bytes.Buffer
+	// readErr is the error of reading or decoding the body.
+	readErr error
+	// refusedMethod is the method whose request vanguard could not translate, if it has got that far.
+	refusedMethod *method
+}
+
+func translationOf(r *http.Request) *translation { return &callOf(r.Context()).http.translation }
+
+func (t *translation) WriteHeader(status int) {
+	if t.isForwarded {
+		// gRPC sets this header to nil, which would keep net/http from adding it.
+		delete(t.Header(), "Date")
+		t.exchange.WriteHeader(status)
+		return
+	}
+	t.errorStatus = cmp.Or(t.errorStatus, status)
+}
+
+func (t *translation) Write(b []byte) (int, error) {
+	if !t.isForwarded {
+		return t.errorBody.Write(b)
+	}
+	return t.exchange.Write(b)
+}
+
+// Flush implements http.Flusher. Without it, vanguard would unwrap the writer and flush past the translation.
+func (t *translation) Flush() { _ = t.FlushError() } // fails only if the client is gone
+
+// FlushError sends buffered data to the client, but only once a method has been called.
+func (t *translation) FlushError() error {
+	if !t.isForwarded {
+		return nil
+	}
+	return t.exchange.FlushError()
+}
+
+// callTranscoded passes a request that vanguard has translated to the gRPC server. vanguard translates
+// the body while it is read, and may write an error meanwhile. gRPC would read in one goroutine and
+// write in another, so callTranscoded reads the whole body first.
+func (s *Server) callTranscoded(w http.ResponseWriter, r *http.Request) {
+	t := translationOf(r)
+	message, err := io.ReadAll(r.Body)
+	if err == nil && t.errorStatus != 0 {
+		// If vanguard cannot decode the body, it reports EOF at first, and the codec's error on the next read.
+		_, err = r.Body.Read(make([]byte, 1))
+	}
+	_ = r.Body.Close() // returns vanguard's buffers
+	if err != nil || t.errorStatus != 0 {
+		t.readErr = err
+		t.refusedMethod = s.methodAt(r.URL.Path)
+		return
+	}
+	if len(message) == 0 {
+		message = make([]byte, frameHeaderBytes) // the frame of an empty message
+	}
+	if m := s.methodAt(r.URL.Path); m != nil && m.IsStream {
+		disableBuffering(t)
+	}
+	t.isForwarded = true
+	r.Body = io.NopCloser(bytes.NewReader(message))
+	// If the client's header reached gRPC, gRPC would compress the response.
+	r.Header.Del("Grpc-Encoding")
+	s.grpc.ServeHTTP(w, r)
+}
+
+// refusal returns the reason why no method was called, or nil if one was.
+func (t *translation) refusal() error {
+	if t.isForwarded {
+		return nil
+	}
+	if explained, ok := errors.AsType[*authz.Error](t.readErr); ok {
+		return explained
+	}
+	r := t.request
+	switch t.errorStatus {
+	case http.StatusNotFound:
+		return unknownPathError(r)
+	case http.StatusHTTPVersionNotSupported:
+		return &authz.Error{Reason: apierr.GRPCOnly, Message: "clients of this method send a stream, which is possible only over gRPC",
+			Fix: "use a gRPC client"}
+	case http.StatusMethodNotAllowed:
+		return &authz.Error{Reason: apierr.WrongMethod, Message: "this path does not support the HTTP method " + r.Method,
+			Fix: "use " + t.Header().Get("Allow")}
+	}
+	e := t.explain()
+	e.Err = t.readErr
+	return e
+}
+
+// These expressions match the parts of vanguard's errors that clients may see. They leave out the values that
+// the errors quote, which may be secrets. Quotes may be escaped, because vanguard writes its errors as JSON.
+var (
+	refusedParameter = regexp.MustCompile(`(?:unknown field in field path|invalid parameter) \\?"([^"\\]{1,100})\\?"`)
+	safeErrorText    = regexp.MustCompile(`compressed requests are not supported|request should have no body`)
+)
+
+// explain says why vanguard has refused the request, without quoting any of its values.
+func (t *translation) explain() *authz.Error {
+	text := t.errorBody.String()
+	match := refusedParameter.FindStringSubmatch(text)
+	if match == nil {
+		return malformed(cmp.Or(safeErrorText.FindString(text), "it is incomplete or not valid JSON"))
+	}
+	if t.refusedMethod == nil || t.refusedMethod.requestType == nil {
+		return malformed(fmt.Sprintf("invalid parameter %q", match[1]))
+	}
+	return explainParameter(match[1], t.refusedMethod.requestType.Descriptor())
+}

@@ -1,0 +1,250 @@
+package iam
+
+import (
+	"context"
+
+	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/authz"
+	core "github.com/pemba-authz/pemba/iam"
+	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// These limits on requests are documented in access_service.proto.
+const (
+	maxIAMToken         = 4096 // bytes
+	maxAPIKey           = 256  // bytes
+	maxConsistencyToken = 256  // bytes
+)
+
+// An accessServer implements pemba.iam.v1.AccessService. Its callers are the services of a cloud,
+// which authenticate with one of the server's API keys or with an IAM token that has scopes.
+type accessServer struct {
+	pb.UnimplementedAccessServiceServer
+	interceptor *interceptor
+}
+
+var accessRule = guard.Rule{Kind: guard.KindCheck, Scopes: authz.ScopeCheck}
+
+func (ic *interceptor) accessService() Mounted {
+	return Mounted{Desc: &pb.AccessService_ServiceDesc, Impl: &accessServer{interceptor: ic}, Status: ic.status, Rules: guard.Rules{
+		"Authenticate":  accessRule,
+		"Authorize":     accessRule,
+		"BulkAuthorize": accessRule,
+		"VerifyChunks":  accessRule,
+	}}
+}
+
+// Authenticate returns the subject to whom an IAM token, an API key or a request signature belongs. If the
+// request names an organization, it also returns the subject's groups there.
+func (s *accessServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
+	signature, err := checkCredential(r)
+	if err != nil {
+		return nil, err
+	}
+	consistency, err := consistencyOf(r.GetConsistency())
+	if err != nil {
+		return nil, err
+	}
+	var c *core.Caller
+	var groups []*core.Group
+	switch iam := s.interceptor.iam; {
+	case r.GetOrganizationId() != "":
+		c, groups, err = iam.AuthenticateIn(ctx, r.GetOrganizationId(), r.GetIamToken(), signature, consistency)
+	case signature != nil:
+		c, err = iam.AuthenticateSignature(ctx, signature, consistency)
+	case r.GetApiKey() != "":
+		c, err = iam.AuthenticateAPIKey(ctx, r.GetApiKey(), consistency)
+	default:
+		c, err = iam.Authenticate(ctx, r.GetIamToken(), consistency)
+	}
+	if err != nil {
+		return nil, accessError(err, consistency)
+	}
+	return &pb.AuthenticateResponse{Caller: pbCaller(c), Groups: mapSlice(groups, func(g *core.Group) *pb.CallerGroup {
+		return &pb.CallerGroup{Id: g.ID, Name: g.Name}
+	})}, nil
+}
+
+// checkCredential validates the one credential in r. If that is a signature, it returns the signature.
+func checkCredential(r *pb.AuthenticateRequest) (*core.Signature, error) {
+	token, apiKey, signature := r.GetIamToken(), r.GetApiKey(), r.GetSignature()
+	switch {
+	case apiKey != "" && (token != "" || signature != nil):
+		return nil, invalid("api_key", "another identity is set, too", "send only one of them")
+	case token != "" && signature != nil:
+		return nil, invalid("signature", "iam_token is set, too", "send only one of them")
+	case apiKey != "" && r.GetOrganizationId() != "":
+		return nil, invalid("api_key", "an API key has no groups, because they would bypass its scopes", "send an IAM token, or leave out organization_id")
+	case signature != nil:
+		return signatureOf(signature)
+	case apiKey != "":
+		return nil, checkAPIKey(apiKey)
+	}
+	return nil, checkToken(token)
+}
+
+// Authorize reports whether a subject has a permission on a resource.
+func (s *accessServer) Authorize(ctx context.Context, r *pb.AuthorizeRequest) (*pb.AuthorizeResponse, error) {
+	request, err := authorizeRequestOf(r)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := s.interceptor.iam.Authorize(ctx, request)
+	if err != nil {
+		return nil, accessError(err, request.Consistency)
+	}
+	out := &pb.AuthorizeResponse{Decision: decisionOf(answer.Allowed), Caller: pbCaller(answer.Caller), Token: answer.Token}
+	if request.Explain {
+		out.ResourcePath = pbResources(answer.Path)
+		if answer.Binding != nil {
+			out.Grant = pbGrant(*answer.Binding)
+		}
+		out.MissingScope = pbMissingScope(answer.MissingScope)
+	}
+	return out, nil
+}
+
+func pbMissingScope(m *core.MissingScope) *pb.MissingScope {
+	if m == nil {
+		return nil
+	}
+	return &pb.MissingScope{AnyOf: m.AnyOf}
+}
+
+// authorizeRequestOf converts and validates an AuthorizeRequest.
+func authorizeRequestOf(r *pb.AuthorizeRequest) (*core.AuthorizeRequest, error) {
+	request := &core.AuthorizeRequest{Permission: r.GetPermission(), Explain: r.GetExplain()}
+	var err error
+	switch who := r.GetIdentity().(type) {
+	case *pb.AuthorizeRequest_IamToken:
+		request.Token = who.IamToken
+		err = checkToken(who.IamToken)
+	case *pb.AuthorizeRequest_ApiKey:
+		request.APIKey = who.ApiKey
+		err = checkAPIKey(who.ApiKey)
+	case *pb.AuthorizeRequest_Signature:
+		request.Signature, err = signatureOf(who.Signature)
+	case *pb.AuthorizeRequest_Subject:
+		request.Subject, err = requireSubject(who.Subject.GetType(), who.Subject.GetId())
+	case *pb.AuthorizeRequest_Anonymous:
+		// A request without credentials and without a subject is anonymous.
+	default:
+		err = noIdentity()
+	}
+	if err != nil {
+		return nil, err
+	}
+	request.Consistency, err = consistencyOf(r.GetConsistency())
+	if err != nil {
+		return nil, err
+	}
+	request.Path, err = pathOf("resource_path", r.GetResourcePath())
+	return request, err
+}
+
+// BulkAuthorize checks several permissions and resources for one subject. The response says allowed
+// only if none of the results is a denial.
+func (s *accessServer) BulkAuthorize(ctx context.Context, r *pb.BulkAuthorizeRequest) (*pb.BulkAuthorizeResponse, error) {
+	request, err := bulkRequestOf(r)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := s.interceptor.iam.BulkAuthorize(ctx, request)
+	if err != nil {
+		return nil, accessError(err, request.Consistency)
+	}
+	out := &pb.BulkAuthorizeResponse{Allowed: true, Caller: pbCaller(answer.Caller), Token: answer.Token}
+	for i := range answer.Results {
+		result := &answer.Results[i]
+		out.Allowed = out.Allowed && result.Allowed
+		out.Results = append(out.Results, actionResult(result))
+	}
+	return out, nil
+}
+
+func actionResult(r *core.ActionResult) *pb.ActionResult {
+	out := &pb.ActionResult{Decision: decisionOf(r.Allowed), Permission: r.Permission, ResourcePath: pbResources(r.Path), Index: uint32(r.Index),
+		MissingScope: pbMissingScope(r.MissingScope)}
+	if r.Binding != nil {
+		out.Grant = pbGrant(*r.Binding)
+	}
+	return out
+}
+
+// bulkRequestOf converts and validates a BulkAuthorizeRequest.
+func bulkRequestOf(r *pb.BulkAuthorizeRequest) (*core.BulkRequest, error) {
+	request := &core.BulkRequest{Explain: r.GetExplain()}
+	var err error
+	switch who := r.GetIdentity().(type) {
+	case *pb.BulkAuthorizeRequest_IamToken:
+		request.Token = who.IamToken
+		err = checkToken(who.IamToken)
+	case *pb.BulkAuthorizeRequest_ApiKey:
+		request.APIKey = who.ApiKey
+		err = checkAPIKey(who.ApiKey)
+	case *pb.BulkAuthorizeRequest_Signature:
+		request.Signature, err = signatureOf(who.Signature)
+	case *pb.BulkAuthorizeRequest_Subject:
+		request.Subject, err = requireSubject(who.Subject.GetType(), who.Subject.GetId())
+	case *pb.BulkAuthorizeRequest_Anonymous:
+		// A request without credentials and without a subject is anonymous.
+	default:
+		err = noIdentity()
+	}
+	if err != nil {
+		return nil, err
+	}
+	switch r.GetResultFilter() {
+	case pb.BulkAuthorizeRequest_RESULT_FILTER_UNSPECIFIED:
+		request.Filter = core.AllResults
+	case pb.BulkAuthorizeRequest_RESULT_FILTER_FIRST_FAILED:
+		request.Filter = core.FirstFailed
+	case pb.BulkAuthorizeRequest_RESULT_FILTER_ALL_FAILED:
+		request.Filter = core.AllFailed
+	default:
+		return nil, invalid("result_filter", "unknown filter", "leave it out, or ask for FIRST_FAILED or ALL_FAILED")
+	}
+	request.Consistency, err = consistencyOf(r.GetConsistency())
+	if err != nil {
+		return nil, err
+	}
+	return request, copyQuestions(r, request)
+}
+
+// copyQuestions copies the checks of r into request. The message lists them as single actions, or
+// as a matrix of permissions and resource paths.
+func copyQuestions(r *pb.BulkAuthorizeRequest, request *core.BulkRequest) error {
+	for i, a := range r.GetActions() {
+		path, err := pathOf(elementField("actions", i)+".resource_path", a.GetResourcePath())
+		if err != nil {
+			return err
+		}
+		request.Actions = append(request.Actions, core.Action{Permission: a.GetPermission(), Path: path})
+	}
+	request.Permissions = r.GetMatrix().GetPermissions()
+	for i, p := range r.GetMatrix().GetResourcePaths() {
+		path, err := pathOf(elementField("matrix.resource_paths", i)+".path", p.GetPath())
+		if err != nil {
+			return err
+		}
+		request.Paths = append(request.Paths, path)
+	}
+	return nil
+}
+
+// decisionOf converts a decision to its API value. It is the only function in this package that
+// returns DECISION_ALLOWED.
+func decisionOf(allowed bool) pembav1.Decision {
+	if allowed {
+		return pembav1.Decision_DECISION_ALLOWED
+	}
+	return pembav1.Decision_DECISION_DENIED
+}
+
+func pbCaller(c *core.Caller) *pb.Caller {
+	return &pb.Caller{
+		Subject: pbSubject(c.Subject), Impersonator: pbSubject(c.Impersonator),
+		KeyId: c.KeyID, TokenId: c.TokenID, ExpiresAt: c.ExpiresAt, SessionName: c.SessionName,
+	}
+}

@@ -1,0 +1,58 @@
+package iam
+
+import (
+	"context"
+
+	"github.com/yandex-cloud/go-genproto/yandex/cloud/access"
+	"github.com/yandex-cloud/go-genproto/yandex/cloud/operation"
+
+	core "github.com/pemba-authz/pemba/iam"
+)
+
+// bindings returns the methods that list, set and update the access bindings of resources of the
+// given kind. Every service whose resources can have access bindings includes these three methods.
+func (ic *interceptor) bindings(kind string) []method {
+	resource := func(id string) core.Resource { return core.Resource{Kind: kind, ID: id} }
+	return []method{
+		rpc("ListAccessBindings", func(ctx context.Context, call *core.Call, r *access.ListAccessBindingsRequest) (*access.ListAccessBindingsResponse, error) {
+			found, next, err := ic.iam.Bindings(ctx, call, resource(r.GetResourceId()), pageIn(r))
+			return &access.ListAccessBindingsResponse{AccessBindings: mapSlice(found, protoBinding), NextPageToken: next}, err
+		}),
+		rpc(setBindings, func(ctx context.Context, call *core.Call, r *access.SetAccessBindingsRequest) (*operation.Operation, error) {
+			op, err := ic.iam.SetBindings(ctx, call, resource(r.GetResourceId()), mapSlice(r.GetAccessBindings(), bindingOf))
+			return operationOf(call, op, err)
+		}),
+		rpc(updateBindings, func(ctx context.Context, call *core.Call, r *access.UpdateAccessBindingsRequest) (*operation.Operation, error) {
+			op, err := ic.iam.UpdateBindings(ctx, call, resource(r.GetResourceId()), mapSlice(r.GetAccessBindingDeltas(), deltaOf))
+			return operationOf(call, op, err)
+		}),
+	}
+}
+
+// bindingOnlyService returns Yandex Cloud's service for k with only its access binding methods. The
+// other methods of that service are implemented by the server that owns the resources.
+func (ic *interceptor) bindingOnlyService(k bindingOnlyKind) Mounted {
+	return ic.service("yandex.cloud."+k.service, "yandex/cloud/"+k.file, ic.bindings(k.kind)...)
+}
+
+func bindingOf(b *access.AccessBinding) core.Binding {
+	return core.Binding{RoleID: b.GetRoleId(), Subject: core.Subject{Type: core.SubjectType(b.GetSubject().GetType()), ID: b.GetSubject().GetId()}}
+}
+
+func protoBinding(b core.Binding) *access.AccessBinding {
+	return &access.AccessBinding{RoleId: b.RoleID, Subject: &access.Subject{Id: b.Subject.ID, Type: string(b.Subject.Type)}}
+}
+
+// deltaOf converts a change to an access binding. Request validation has already rejected unknown
+// actions.
+func deltaOf(d *access.AccessBindingDelta) core.BindingDelta {
+	return core.BindingDelta{Remove: d.GetAction() == access.AccessBindingAction_REMOVE, Binding: bindingOf(d.GetAccessBinding())}
+}
+
+func protoDelta(d core.BindingDelta) *access.AccessBindingDelta {
+	action := access.AccessBindingAction_ADD
+	if d.Remove {
+		action = access.AccessBindingAction_REMOVE
+	}
+	return &access.AccessBindingDelta{Action: action, AccessBinding: protoBinding(d.Binding)}
+}

@@ -1,0 +1,68 @@
+package iam
+
+import (
+	"cmp"
+	"context"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/yandex-cloud/go-genproto/yandex/cloud/endpoint"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/pemba-authz/pemba/authz"
+	core "github.com/pemba-authz/pemba/iam"
+	"github.com/pemba-authz/pemba/internal/apierr"
+)
+
+// endpoints returns the service endpoint.ApiEndpointService, which SDKs ask for the addresses of the
+// other services. It reports the same address for all of them. public is Config.Address.
+func (ic *interceptor) endpoints(public string) Mounted {
+	ids := endpointIDs()
+	return ic.service("yandex.cloud.endpoint.ApiEndpointService", "yandex/cloud/endpoint/api_endpoint_service.proto",
+		withoutAuth(rpc("Get", func(ctx context.Context, _ *core.Call, r *endpoint.GetApiEndpointRequest) (*endpoint.ApiEndpoint, error) {
+			id := r.GetApiEndpointId()
+			if !slices.Contains(ids, id) {
+				return nil, &authz.Error{Reason: apierr.EndpointNotFound, Field: "api_endpoint_id", Value: id,
+					Message: "this server has no service with this ID", Fix: "list the endpoints to see the supported services"}
+			}
+			address, err := endpointAddress(ctx, public)
+			return &endpoint.ApiEndpoint{Id: id, Address: address}, err
+		})),
+		withoutAuth(rpc("List", func(ctx context.Context, _ *core.Call, _ *endpoint.ListApiEndpointsRequest) (*endpoint.ListApiEndpointsResponse, error) {
+			address, err := endpointAddress(ctx, public)
+			endpoints := mapSlice(ids, func(id string) *endpoint.ApiEndpoint { return &endpoint.ApiEndpoint{Id: id, Address: address} })
+			return &endpoint.ListApiEndpointsResponse{Endpoints: endpoints}, err
+		})),
+	)
+}
+
+// hostPort matches HOST[:PORT].
+var hostPort = regexp.MustCompile(`^([\w.-]{1,253}|\[[[:xdigit:]:.]{2,45}\])(?::(\d{1,5}))?$`)
+
+// endpointAddress returns the address that clients should use. That is public if it is set, and
+// otherwise the host of the request, for which the client has already verified the certificate.
+// The response is marked as not cacheable. Otherwise one client could poison a shared cache with a
+// host of its choice, and other clients would send their credentials there.
+func endpointAddress(ctx context.Context, public string) (string, error) {
+	if err := grpc.SetHeader(ctx, metadata.Pairs("cache-control", "no-store")); err != nil || public != "" {
+		return public, err
+	}
+	m := hostPort.FindStringSubmatch(strings.Join(metadata.ValueFromIncomingContext(ctx, ":authority"), ","))
+	if m == nil {
+		return "", invalid("host", "the request does not name the server as HOST:PORT", "set the header Host, or start the server with --public-url")
+	}
+	host, port := m[1], m[2]
+	return host + ":" + cmp.Or(port, "443"), nil
+}
+
+// endpointIDs returns the sorted IDs under which SDKs look up the services that this node serves.
+func endpointIDs() []string {
+	ids := []string{"endpoint", "iam", "operation", "organization-manager", "organizationmanager", "quota-manager", "resource-manager", "resourcemanager"}
+	for _, k := range bindingOnlyKinds {
+		ids = append(ids, k.endpoint)
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids)
+}

@@ -1,0 +1,51 @@
+package iam
+
+import (
+	"context"
+
+	workloadv1 "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1/workload"
+	"github.com/yandex-cloud/go-genproto/yandex/cloud/operation"
+
+	core "github.com/pemba-authz/pemba/iam"
+)
+
+// federatedCredentialService serves iam.v1.workload.FederatedCredentialService.
+type federatedCredentialService struct{ *interceptor }
+
+func (s federatedCredentialService) mounted() Mounted {
+	return s.service("yandex.cloud.iam.v1.workload.FederatedCredentialService", "yandex/cloud/iam/v1/workload/federated_credential_service.proto",
+		rpc("Get", s.get), rpc("List", s.list), rpc("Create", s.create), rpc("Delete", s.delete))
+}
+
+func (s federatedCredentialService) get(
+	ctx context.Context, call *core.Call, r *workloadv1.GetFederatedCredentialRequest,
+) (*workloadv1.FederatedCredential, error) {
+	k, err := s.iam.FederatedCredential(ctx, call, r.GetFederatedCredentialId())
+	if err != nil {
+		return nil, err
+	}
+	return protoFederatedCredential(k), nil
+}
+
+func (s federatedCredentialService) list(
+	ctx context.Context, call *core.Call, r *workloadv1.ListFederatedCredentialsRequest,
+) (*workloadv1.ListFederatedCredentialsResponse, error) {
+	found, next, err := s.iam.FederatedCredentials(ctx, call, r.GetServiceAccountId(), pageIn(r))
+	return &workloadv1.ListFederatedCredentialsResponse{FederatedCredentials: mapSlice(found, protoFederatedCredential), NextPageToken: next}, err
+}
+
+func (s federatedCredentialService) create(ctx context.Context, call *core.Call, r *workloadv1.CreateFederatedCredentialRequest) (*operation.Operation, error) {
+	op, err := s.iam.CreateFederatedCredential(ctx, call, r.GetServiceAccountId(), r.GetFederationId(), r.GetExternalSubjectId())
+	return operationOf(call, op, err)
+}
+
+func (s federatedCredentialService) delete(ctx context.Context, call *core.Call, r *workloadv1.DeleteFederatedCredentialRequest) (*operation.Operation, error) {
+	op, err := s.iam.DeleteFederatedCredential(ctx, call, r.GetFederatedCredentialId())
+	return operationOf(call, op, err)
+}
+
+func protoFederatedCredential(k *core.FederatedCredential) *workloadv1.FederatedCredential {
+	return &workloadv1.FederatedCredential{
+		Id: k.ID, ServiceAccountId: k.AccountID, FederationId: k.FederationID, ExternalSubjectId: k.Workload, CreatedAt: protoTime(k.CreatedAt),
+	}
+}

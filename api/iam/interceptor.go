@@ -1,0 +1,186 @@
+package iam
+
+import (
+	"context"
+	"crypto/sha256"
+	"log/slog"
+	"slices"
+	"strings"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/authz"
+	core "github.com/pemba-authz/pemba/iam"
+)
+
+// An interceptor runs the steps that the methods of Yandex Cloud's API and of AdminService share. It
+// reads the request metadata, validates the request against the rules in its .proto file, and sets
+// the response headers.
+type interceptor struct {
+	iam *core.Service
+	log *slog.Logger
+
+	// rejections limits the rate at which rejected token requests are logged. Nil means no limit.
+	rejections *authz.Rights
+}
+
+// A method is one RPC of a service that interceptor.service assembles without generated stubs.
+type method struct {
+	name string
+	// rules holds the constraints that a request must meet.
+	rules *rules
+	// newRequest returns an empty request message.
+	newRequest func() proto.Message
+	// handle answers a decoded and validated request.
+	handle func(ctx context.Context, call *core.Call, r proto.Message) (proto.Message, error)
+	// hasSecrets is set if the request type has fields that must stay out of the audit trail.
+	hasSecrets bool
+	// auth says how callers authenticate. The IAM token in the metadata is used only if auth is
+	// guard.AuthFrontDoor.
+	auth guard.Auth
+	// unsupportedReason is the error message of a method that is not implemented. It is empty for
+	// all other methods.
+	unsupportedReason string
+}
+
+// rpc returns a method with the given name that is handled by do. Q is the request message, R is a
+// pointer to Q, and A is the response. By default, callers authenticate with an IAM token.
+func rpc[Q any, R interface {
+	*Q
+	proto.Message
+}, A proto.Message](name string, do func(context.Context, *core.Call, R) (A, error)) method {
+	request := R(new(Q)).ProtoReflect().Descriptor()
+	return method{
+		name: name, auth: guard.AuthFrontDoor, rules: rulesOf(request), hasSecrets: hasSecrets(request),
+		newRequest: func() proto.Message { return R(new(Q)) },
+		handle: func(ctx context.Context, call *core.Call, r proto.Message) (proto.Message, error) {
+			return do(ctx, call, r.(R))
+		},
+	}
+}
+
+// withoutAuth returns a copy of m that anyone may call without credentials.
+func withoutAuth(m method) method {
+	m.auth = guard.AuthNone
+	return m
+}
+
+// asLogin returns a copy of m that takes its credentials from the request message instead of the
+// metadata.
+func asLogin(m method) method {
+	m.auth = guard.AuthLogin
+	return m
+}
+
+// rule returns the rule that package guard enforces for m. The name of the method tells whether it
+// only reads.
+func (m *method) rule() guard.Rule {
+	otherReads := []string{"Why", "Who", "What", "SearchSubjects", "ResolveName"}
+	if strings.HasPrefix(m.name, "Get") || strings.HasPrefix(m.name, "List") || slices.Contains(otherReads, m.name) {
+		return guard.Rule{Kind: guard.KindCheck, Auth: m.auth}
+	}
+	return guard.Rule{Kind: guard.KindWrite, Auth: m.auth}
+}
+
+// unsupported returns methods with the given names that fail with UNIMPLEMENTED and the message why.
+func unsupported(why string, names ...string) []method {
+	var out []method
+	for _, name := range names {
+		out = append(out, method{name: name, auth: guard.AuthFrontDoor, unsupportedReason: why})
+	}
+	return out
+}
+
+// service assembles a gRPC service from methods. file is the path of the service's .proto file.
+func (ic *interceptor) service(name, file string, methods ...method) Mounted {
+	desc := &grpc.ServiceDesc{ServiceName: name, HandlerType: (*any)(nil), Metadata: file}
+	rules := guard.Rules{}
+	for _, m := range methods {
+		rules[m.name] = m.rule()
+		fullMethod := "/" + name + "/" + m.name
+		desc.Methods = append(desc.Methods, grpc.MethodDesc{
+			MethodName: m.name,
+			// The handler can ignore the gRPC interceptor, because the server installs none for unary calls.
+			Handler: func(_ any, ctx context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
+				return ic.serve(ctx, fullMethod, &m, decode)
+			},
+		})
+	}
+	return Mounted{Desc: desc, Impl: ic, Rules: rules, Status: ic.status, Subject: ic.subject, IDPlacement: guard.IDAlwaysInHeader}
+}
+
+// subject implements guard.SubjectFunc. It identifies the caller by the IAM token in the metadata.
+func (ic *interceptor) subject(ctx context.Context) (subject, group string) {
+	// A malformed header is ignored here, because serve reports it.
+	token, _ := bearer(metadata.ValueFromIncomingContext(ctx, "authorization"))
+	if token == "" {
+		return "", ""
+	}
+	return ic.iam.TokenSubject(ctx, token)
+}
+
+// serve handles one call of m, sets the response headers and converts errors to gRPC statuses.
+// fullMethod has the form "/SERVICE/METHOD".
+func (ic *interceptor) serve(ctx context.Context, fullMethod string, m *method, decode func(any) error) (any, error) {
+	in := readMetadata(ctx)
+	// The method names the audit event, also of a call that is refused because of its metadata.
+	in.call.Method = fullMethod
+	answer, err := ic.answer(ctx, fullMethod, m, &in, decode)
+	if in.call.Seen != "" {
+		// Setting headers fails if gRPC has already answered, as it does for a request that is too
+		// large. That is worth a warning only if the call has succeeded.
+		if headerErr := grpc.SetHeader(ctx, metadata.Pairs(tokenHeader, in.call.Seen)); headerErr != nil && err == nil {
+			ic.log.Warn("cannot send headers", "method", fullMethod, "error", headerErr)
+		}
+	}
+	if err != nil {
+		if ic.iam != nil {
+			ic.iam.DescribeRefusal(ctx, &in.call, err)
+		}
+		return nil, ic.statusError(fullMethod, in.call.RequestID, err)
+	}
+	return answer, nil
+}
+
+// answer decodes and validates a request and passes it to the handler of m.
+func (ic *interceptor) answer(ctx context.Context, fullMethod string, m *method, in *incoming, decode func(any) error) (proto.Message, error) {
+	if m.unsupportedReason != "" {
+		return nil, unimplemented(m.unsupportedReason)
+	}
+	// Methods that need no IAM token ignore the authorization header, because SDKs send expired
+	// tokens with them.
+	isOpen := m.auth != guard.AuthFrontDoor
+	if in.err != nil && !(isOpen && in.isUnauthenticated()) {
+		return nil, in.err
+	}
+	if isOpen {
+		in.call.Token = ""
+	}
+	r := m.newRequest()
+	if err := decode(r); err != nil {
+		return nil, err
+	}
+	if err := m.rules.check(r.ProtoReflect()); err != nil {
+		return nil, err
+	}
+	if in.call.Idempotency != "" {
+		in.call.Request = digest(fullMethod, r)
+	}
+	in.call.Parameters = func() []byte { return parametersOf(r, m.hasSecrets) }
+	return m.handle(ctx, &in.call, r)
+}
+
+// digest returns a hash of a method name and a request, which detects an idempotency key that is
+// reused for a different request. The hash may change between versions of pemba. That is acceptable
+// because idempotency keys are short-lived.
+func digest(method string, r proto.Message) [32]byte {
+	data, err := proto.MarshalOptions{Deterministic: true}.Marshal(r)
+	if err != nil {
+		// This cannot happen, because r was just decoded.
+		data = nil
+	}
+	return sha256.Sum256(append([]byte(method+"\x00"), data...))
+}

@@ -1,0 +1,38 @@
+package iam
+
+import (
+	"net/http"
+	"strings"
+
+	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/authz"
+)
+
+// JSON returns the configuration with which package guard serves a pemba.iam.v1 service over HTTP,
+// as plain JSON and to Connect and gRPC-Web clients. The service comes from Own or OwnWithout.
+func JSON(service Mounted) guard.Transcoding {
+	name := service.Desc.ServiceName
+	// Only services whose callers send IAM tokens have a Subject function. The others take API keys.
+	auth := guard.AuthKey
+	if service.Subject != nil {
+		auth = guard.AuthFrontDoor
+	}
+	return guard.Transcoding{
+		Services: []string{name}, Patterns: map[string]guard.Auth{"/" + name + "/": auth},
+		NoQuery: true, Subject: service.Subject, MaxRequestBytes: service.MaxRequestBytes,
+		Prepare: prepareJSON,
+		Refuse: func(w http.ResponseWriter, r *http.Request, e *authz.Error) {
+			prepareJSON(r)
+			guard.WriteConnectError(w, r, service.Status(e))
+		},
+	}
+}
+
+// prepareJSON adds the headers that make r a request of the Connect protocol. Any body other than
+// binary protobuf or gRPC-Web is treated as JSON, because curl sends a form content type by default.
+func prepareJSON(r *http.Request) {
+	r.Header.Set("Connect-Protocol-Version", "1")
+	if media := r.Header.Get("Content-Type"); media != "application/proto" && !strings.HasPrefix(media, "application/grpc") {
+		r.Header.Set("Content-Type", "application/json")
+	}
+}

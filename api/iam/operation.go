@@ -1,0 +1,142 @@
+package iam
+
+import (
+	"context"
+	"time"
+
+	"github.com/yandex-cloud/go-genproto/yandex/cloud/operation"
+	"google.golang.org/genproto/googleapis/rpc/code"
+	"google.golang.org/genproto/googleapis/rpc/status"
+	"google.golang.org/protobuf/types/known/anypb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pemba-authz/pemba/authz"
+	core "github.com/pemba-authz/pemba/iam"
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// operations returns the service operation.OperationService, which gets and cancels operations.
+func (ic *interceptor) operations() Mounted {
+	return ic.service("yandex.cloud.operation.OperationService", "yandex/cloud/operation/operation_service.proto",
+		rpc("Get", func(ctx context.Context, call *core.Call, r *operation.GetOperationRequest) (*operation.Operation, error) {
+			op, err := ic.iam.Operation(ctx, call, r.GetOperationId())
+			return operationOf(call, op, err)
+		}),
+		rpc("Cancel", func(ctx context.Context, call *core.Call, r *operation.CancelOperationRequest) (*operation.Operation, error) {
+			op, err := ic.iam.CancelOperation(ctx, call, r.GetOperationId())
+			return operationOf(call, op, err)
+		}),
+	)
+}
+
+// operationOf converts the results of a core.Service method that returns an operation. It also stores
+// the operation's consistency token in call, from where it goes into the response headers.
+func operationOf(call *core.Call, op *core.Operation, err error) (*operation.Operation, error) {
+	if err != nil {
+		return nil, err
+	}
+	if op.Token != "" {
+		call.Seen = op.Token
+	}
+	return protoOperation(op)
+}
+
+func protoOperation(op *core.Operation) (*operation.Operation, error) {
+	result := outcomeOf(op)
+	out := &operation.Operation{
+		Id: op.ID, Description: op.Description, CreatedAt: protoTime(op.CreatedAt), CreatedBy: op.CreatedBy,
+		ModifiedAt: protoTime(op.ModifiedAt), Done: op.Done, Metadata: result.metadata,
+	}
+	// Yandex Cloud's message has no field for the impersonator, so the description names them.
+	if op.Impersonator != (core.Subject{}) {
+		out.Description += ", impersonated by " + op.Impersonator.String()
+	}
+	switch {
+	case !op.Done:
+		return out, nil
+	case op.Canceled:
+		out.Result = &operation.Operation_Error{Error: &status.Status{Code: int32(code.Code_CANCELLED), Message: "the operation was canceled before it started"}}
+		return out, nil
+	}
+	response, err := anypb.New(result.response)
+	if err != nil {
+		return nil, internalError("encode an operation's response", err)
+	}
+	out.Result = &operation.Operation_Response{Response: response}
+	return out, nil
+}
+
+func protoOperations(ops []*core.Operation) ([]*operation.Operation, error) {
+	return tryMapSlice(ops, protoOperation)
+}
+
+// operationsOn returns one page of the operations on a resource, and the token of the next page.
+func (ic *interceptor) operationsOn(ctx context.Context, call *core.Call, kind, id string, r pagedRequest) ([]*operation.Operation, string, error) {
+	ops, next, err := ic.iam.Operations(ctx, call, core.Resource{Kind: kind, ID: id}, pageIn(r))
+	if err != nil {
+		return nil, "", err
+	}
+	out, err := protoOperations(ops)
+	return out, next, err
+}
+
+// pagedRequest is implemented by the requests of all list methods that have pagination.
+type pagedRequest interface {
+	GetPageSize() int64
+	GetPageToken() string
+}
+
+func pageIn(r pagedRequest) core.Page {
+	return core.Page{Size: r.GetPageSize(), Token: r.GetPageToken()}
+}
+
+// tryMapSlice returns the results of calling translate on each element of in. It stops at the first
+// error.
+func tryMapSlice[A, B any](in []A, translate func(A) (B, error)) ([]B, error) {
+	out := make([]B, 0, len(in))
+	for _, a := range in {
+		b, err := translate(a)
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, b)
+	}
+	return out, nil
+}
+
+// mapSlice returns the results of calling translate on each element of in.
+func mapSlice[A, B any](in []A, translate func(A) B) []B {
+	out := make([]B, 0, len(in))
+	for _, a := range in {
+		out = append(out, translate(a))
+	}
+	return out
+}
+
+// protoTime converts Unix nanoseconds to a timestamp. It returns nil for 0, which means "not set".
+func protoTime(ns int64) *timestamppb.Timestamp {
+	if ns == 0 {
+		return nil
+	}
+	return timestamppb.New(time.Unix(0, ns))
+}
+
+// timeOf converts a timestamp to Unix nanoseconds. It returns 0, which means "not set", only if t is
+// nil.
+func timeOf(t *timestamppb.Timestamp) int64 {
+	if t == nil {
+		return 0
+	}
+	// ExpiryOf does not overflow for a distant time.
+	ns, ok := tuple.ExpiryOf(t.AsTime())
+	if !ok {
+		// An empty timestamp means 1970. It must not become 0, which as an expiry would mean "never".
+		return 1
+	}
+	return ns
+}
+
+func internalError(what string, err error) *authz.Error {
+	return &authz.Error{Reason: apierr.Internal, Message: what, Err: err}
+}

@@ -1,0 +1,194 @@
+package native
+
+import (
+	"slices"
+	"strconv"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/audit"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+const (
+	// maxAuditToken limits the size of a position in the audit trail, in bytes. The token has a
+	// part for every node that was ever a member of the cluster.
+	maxAuditToken = 4 << 10
+	// auditPollInterval is how often a stream that follows the trail looks for new records.
+	auditPollInterval = time.Second
+	// maxAuditLimit is the largest number of records that a client may request as one page.
+	maxAuditLimit = 1000
+)
+
+// An auditServer implements pemba.v1.AuditService.
+type auditServer struct {
+	pembav1.UnimplementedAuditServiceServer
+	base
+}
+
+// ReadAuditTrail streams the audit records that match the request. With a limit, it sends a single
+// page. Otherwise it reads to the end of the trail, and then waits for new records if the request
+// sets follow.
+func (s *auditServer) ReadAuditTrail(r *pembav1.ReadAuditTrailRequest, stream grpc.ServerStreamingServer[pembav1.ReadAuditTrailResponse]) error {
+	query, err := auditQueryOf(r)
+	if err != nil {
+		return err
+	}
+	ctx := stream.Context()
+	if query.Limit > 0 {
+		page, err := s.service.Audit(ctx, query)
+		if err != nil {
+			return err
+		}
+		return stream.Send(protoAudit(page, r))
+	}
+	var missing []string
+	for lastSent := (time.Time{}); ; {
+		guard.SetResumeToken(ctx, query.From)
+		page, err := s.service.Audit(ctx, query)
+		if err != nil {
+			return err
+		}
+		// An empty page is sent only as a heartbeat, as the last message, or to report that the set
+		// of missing nodes has changed.
+		isLast := page.End && !r.GetFollow()
+		isHeartbeatDue := time.Since(lastSent) >= s.heartbeat
+		if len(page.Records) > 0 || isHeartbeatDue || isLast || !slices.Equal(missing, page.Missing) {
+			if err := stream.Send(protoAudit(page, r)); err != nil {
+				return err
+			}
+			lastSent = time.Now()
+			missing = page.Missing
+		}
+		query.From = page.Next
+		if !page.End {
+			continue
+		}
+		if !r.GetFollow() {
+			return nil
+		}
+		select {
+		case <-time.After(auditPollInterval):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+func auditQueryOf(r *pembav1.ReadAuditTrailRequest) (audit.Query, error) {
+	q := audit.Query{Tenant: r.GetTenant(), Caller: r.GetCaller(), From: r.GetFrom(), NewestFirst: r.GetNewestFirst(), Limit: int(r.GetLimit())}
+	switch {
+	case len(q.From) > maxAuditToken:
+		return q, tooLong("from", len(q.From), maxAuditToken)
+	case q.Limit > maxAuditLimit:
+		return q, invalid("limit", strconv.Itoa(q.Limit), "ask for at most 1,000 records at a time")
+	case r.GetFollow() && (q.NewestFirst || q.Limit > 0):
+		return q, invalid("follow", "true", "omit newest_first and limit")
+	}
+	if r.GetObject() != nil {
+		o := objectOf(r.GetObject())
+		if err := o.Validate("object"); err != nil {
+			return q, tupleFieldError("object", err)
+		}
+		q.Object = o.String()
+	}
+	for _, f := range []struct {
+		name      string
+		timestamp *timestamppb.Timestamp
+		target    *time.Time
+	}{{"since", r.GetSince(), &q.Since}, {"until", r.GetUntil(), &q.Until}} {
+		if f.timestamp == nil {
+			continue
+		}
+		*f.target = f.timestamp.AsTime()
+		// Later times do not fit into Unix nanoseconds.
+		if f.timestamp.CheckValid() != nil || f.target.Year() < 1970 || f.target.Year() > 2261 {
+			return q, invalid(f.name, f.target.Format(time.RFC3339Nano), "a time between 1970 and 2261")
+		}
+	}
+	return q, nil
+}
+
+func protoAudit(p *audit.Page, r *pembav1.ReadAuditTrailRequest) *pembav1.ReadAuditTrailResponse {
+	out := &pembav1.ReadAuditTrailResponse{Token: p.Next, MissingNodes: p.Missing, Complete: p.End}
+	for _, record := range p.Records {
+		var moreDeleted, moreWritten uint32
+		record.Deleted, moreDeleted = selectTuples(record.Deleted, r)
+		record.Written, moreWritten = selectTuples(record.Written, r)
+		translated := protoRecord(&record)
+		translated.MoreDeleted, translated.MoreWritten = moreDeleted, moreWritten
+		out.Records = append(out.Records, translated)
+	}
+	return out
+}
+
+// selectTuples applies the request's max_tuples to the tuples of one record. If max_tuples is set
+// and the request names an object, it selects only tuples about that object. The result more is the
+// number of tuples that were left out.
+func selectTuples(all []string, r *pembav1.ReadAuditTrailRequest) (selected []string, more uint32) {
+	if r.GetMaxTuples() == 0 {
+		return all, 0
+	}
+	object := objectOf(r.GetObject()).String()
+	for _, text := range all {
+		if len(selected) < int(r.GetMaxTuples()) && (r.GetObject() == nil || audit.IsAbout(text, object)) {
+			selected = append(selected, text)
+		}
+	}
+	return selected, uint32(len(all) - len(selected))
+}
+
+var auditKinds = map[audit.Kind]pembav1.AuditRecord_Kind{
+	audit.KeysFile:     pembav1.AuditRecord_KIND_KEYS_FILE,
+	audit.Write:        pembav1.AuditRecord_KIND_WRITE,
+	audit.CreateTenant: pembav1.AuditRecord_KIND_CREATE_TENANT,
+	audit.DeleteTenant: pembav1.AuditRecord_KIND_DELETE_TENANT,
+	audit.Recover:      pembav1.AuditRecord_KIND_RECOVER,
+	audit.TimeChange:   pembav1.AuditRecord_KIND_TIME_CHANGE,
+	audit.Refused:      pembav1.AuditRecord_KIND_REFUSED,
+	audit.Gap:          pembav1.AuditRecord_KIND_GAP,
+	audit.Replica:      pembav1.AuditRecord_KIND_REPLICATE,
+	audit.Export:       pembav1.AuditRecord_KIND_EXPORT,
+	audit.Backup:       pembav1.AuditRecord_KIND_BACKUP,
+	audit.Credential:   pembav1.AuditRecord_KIND_CREDENTIAL,
+}
+
+func protoRecord(r *audit.Record) *pembav1.AuditRecord {
+	out := &pembav1.AuditRecord{
+		Id: r.ID, Kind: auditKinds[r.Kind], Time: timestamppb.New(r.Time), Revision: r.Revision, Tenant: r.Tenant, Caller: r.Caller, Address: r.Address,
+		RequestId: r.RequestID, Deleted: protoTuples(r.Deleted), Written: protoTuples(r.Written), RecordKeys: r.Records, Schema: r.Schema, Event: r.Event,
+		AfterRevision: r.After, TokenBefore: r.TokenBefore, TokenAfter: r.TokenAfter,
+		MetadataJson: r.Metadata, MetadataCut: r.IsMetadataCut, ContextsOmitted: r.HasOmittedContexts, CorrelationId: r.CorrelationID,
+	}
+	// Only records that describe calls have a count.
+	if r.Count > 0 {
+		out.Refused = &pembav1.RefusedCall{NodeId: r.Node, Method: r.Method, Code: r.Code, Reason: r.Reason, Message: r.Message, Count: uint64(r.Count)}
+		if !r.Last.IsZero() {
+			out.Refused.LastTime = timestamppb.New(r.Last)
+		}
+	} else {
+		out.Reason = r.Reason
+	}
+	if r.Kind == audit.TimeChange {
+		out.TimeChange = r.Message
+	}
+	if r.Kind == audit.KeysFile {
+		out.KeysFile = &pembav1.KeysFileChange{NodeId: r.Node, Message: r.Message}
+	}
+	return out
+}
+
+// protoTuples parses the tuples of an audit record and converts them to messages. It ignores parse
+// errors, because the tuples were validated when they were written.
+func protoTuples(texts []string) []*pembav1.Tuple {
+	var out []*pembav1.Tuple
+	for _, text := range texts {
+		t, _ := tuple.ParseTuple(text)
+		out = append(out, protoTuple(t))
+	}
+	return out
+}

@@ -1,0 +1,56 @@
+package native
+
+import (
+	"slices"
+
+	"google.golang.org/grpc"
+
+	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/internal/work"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/store/backup"
+)
+
+// backupPart is the largest number of archive bytes in one message.
+const backupPart = 256 << 10
+
+// Backup streams a backup archive to the client. It waits for the caller's earlier backups to end.
+func (s *clusterServer) Backup(r *pembav1.BackupRequest, stream grpc.ServerStreamingServer[pembav1.BackupResponse]) error {
+	ctx := stream.Context()
+	// Writing an archive takes 4 bytes for each object and several megabytes of buffers.
+	release, err := s.backups.Acquire(ctx, work.Of(ctx).Owner())
+	if err != nil {
+		return authz.WorkError(err)
+	}
+	defer release()
+	var b *authz.Backup
+	if r.GetOnlyTenant() == "" {
+		b, err = s.service.Backup(ctx, guard.AuditCaller(ctx))
+	} else {
+		b, err = s.service.BackupTenant(ctx, guard.AuditCaller(ctx), r.GetOnlyTenant())
+	}
+	if err != nil {
+		return err
+	}
+	source := backup.NewSource(b.Data, backup.Manifest{Time: b.Time, Level: b.Level, Version: s.version, Partial: b.IsPartial})
+	return source.Write(backupStream{stream})
+}
+
+// A backupStream is an io.Writer that sends its input to the client as BackupResponse messages.
+type backupStream struct {
+	stream grpc.ServerStreamingServer[pembav1.BackupResponse]
+}
+
+func (b backupStream) Write(p []byte) (sent int, err error) {
+	for part := range slices.Chunk(p, backupPart) {
+		if err := b.stream.Context().Err(); err != nil {
+			return sent, err
+		}
+		if err := b.stream.Send(&pembav1.BackupResponse{Data: part}); err != nil {
+			return sent, err
+		}
+		sent += len(part)
+	}
+	return sent, nil
+}

@@ -1,0 +1,60 @@
+package native
+
+import (
+	"log/slog"
+	"time"
+
+	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/internal/telemetry"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// base holds the dependencies that the gRPC services of this package share.
+type base struct {
+	service *authz.Service
+	// heartbeat is how long a watch or an audit stream stays silent before it sends its token.
+	heartbeat time.Duration
+	// log receives the details of internal errors, which clients must not see.
+	log *slog.Logger
+	// tracer records spans. It is nil if tracing is off.
+	tracer *telemetry.Tracer
+	// slow logs the slow checks of StreamCheck. It is nil if the slow-request log is off.
+	slow *guard.SlowLog
+}
+
+// consistencyOf converts the consistency of a request. A request without one gets authz.Any.
+func consistencyOf(c *pembav1.Consistency) (authz.Consistency, error) {
+	switch level := c.GetLevel().(type) {
+	case *pembav1.Consistency_AtLeast:
+		return withToken(authz.AtLeast, "consistency.at_least", level.AtLeast)
+	case *pembav1.Consistency_Exactly:
+		return withToken(authz.Exactly, "consistency.exactly", level.Exactly)
+	case *pembav1.Consistency_Latest:
+		return authz.Consistency{Mode: authz.Latest}, nil
+	}
+	if len(c.ProtoReflect().GetUnknown()) > 0 {
+		// The client asks for a mode that this version does not know. Falling back to the weakest
+		// mode could return staler data than the client accepts.
+		return authz.Consistency{}, invalid("consistency", "", "use any, at_least, exactly or latest")
+	}
+	return authz.Consistency{Mode: authz.Any}, nil
+}
+
+// withToken returns a consistency with the given mode, after checking its token with tokenOf.
+func withToken(mode authz.ConsistencyMode, field, token string) (authz.Consistency, error) {
+	token, err := tokenOf(field, token)
+	return authz.Consistency{Mode: mode, Token: token}, err
+}
+
+// tokenOf returns token, or an error about field if token is empty or too long. Parsing the token
+// is left to authz.Service.
+func tokenOf(field, token string) (string, error) {
+	if token == "" {
+		return "", missing(field, "send the token of a write or of another response")
+	}
+	if len(token) > maxTokenBytes {
+		return "", tooLong(field, len(token), maxTokenBytes)
+	}
+	return token, nil
+}

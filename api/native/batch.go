@@ -1,0 +1,123 @@
+package native
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pemba-authz/pemba/authz"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// A batchBuffer holds the questions of a batch and their results. Buffers are pooled, so that a
+// batch does not have to allocate these slices.
+type batchBuffer struct {
+	questions []authz.Question
+	results   []authz.BatchResult
+}
+
+var batchBuffers = sync.Pool{New: func() any { return new(batchBuffer) }}
+
+// maxPooledQuestions is the capacity of the largest buffer that is returned to the pool.
+const maxPooledQuestions = 256
+
+func (b *batchBuffer) release() {
+	if cap(b.questions) <= maxPooledQuestions {
+		clear(b.questions)
+		clear(b.results)
+		batchBuffers.Put(b)
+	}
+}
+
+// BatchCheck answers several checks at the same revision. It returns r to a pool, so the caller must
+// not use r afterwards.
+func (s *permissionServer) BatchCheck(ctx context.Context, r *pembav1.BatchCheckRequest) (*pembav1.BatchCheckResponse, error) {
+	defer r.ReturnToVTPool()
+	buffer := batchBuffers.Get().(*batchBuffer)
+	defer buffer.release()
+	if err := buffer.translate(ctx, r.GetItems()); err != nil {
+		return nil, err
+	}
+	contextual, err := contextualTuplesOf(ctx, r.GetContextualTuples())
+	if err != nil {
+		return nil, err
+	}
+	consistency, err := consistencyOf(r.GetConsistency())
+	if err != nil {
+		return nil, err
+	}
+	ctx, span := s.tracer.Part(ctx, "check")
+	answer, err := s.service.BatchCheck(ctx, authz.BatchRequest{
+		Tenant: r.GetTenant(), Questions: buffer.questions, Contextual: contextual, Consistency: consistency, Buffer: buffer.results,
+		ContextualOnly: authz.ContextualOnly(r.GetContextualOnly()),
+	})
+	if span.Traced() {
+		traceBatch(span, &answer, err)
+	}
+	if err != nil {
+		return nil, withConsistencyField(err, consistency)
+	}
+	reply := &pembav1.BatchCheckResponse{Results: s.batchResults(answer.Results), Token: answer.Token, DecisionTime: &timestamppb.Timestamp{}}
+	reply.DecisionTime.Seconds, reply.DecisionTime.Nanos = splitNanos(answer.Time)
+	return reply, nil
+}
+
+// translate converts items into b.questions and makes room in b.results for one result per item.
+func (b *batchBuffer) translate(ctx context.Context, items []*pembav1.BatchCheckItem) error {
+	n := len(items)
+	if n == 0 {
+		return missing("items", "send at least one check")
+	}
+	if n > maxItems {
+		return tooMany("items", n, maxItems)
+	}
+	b.questions = slices.Grow(b.questions[:0], n)
+	b.results = slices.Grow(b.results[:0], n)[:n]
+	// contexts maps the text of a caveat context to its values, so that equal contexts are decoded once.
+	var contexts map[string]map[string]any
+	for i, item := range items {
+		question := authz.Question{Object: objectOf(item.GetObject()), Permission: item.GetPermission(), Subject: subjectOf(item.GetSubject())}
+		text := item.GetContextJson()
+		question.Context = contexts[text]
+		if text != "" && question.Context == nil {
+			err := authz.Yield(ctx)
+			if err == nil {
+				question.Context, err = contextOf(elementPath("items", i)+".context_json", text)
+			}
+			if err != nil {
+				return err
+			}
+			if contexts == nil {
+				contexts = map[string]map[string]any{}
+			}
+			contexts[text] = question.Context
+		}
+		b.questions = append(b.questions, question)
+	}
+	return nil
+}
+
+// batchResults converts the results of a batch to messages. The messages share one allocation.
+func (s *permissionServer) batchResults(answers []authz.BatchResult) []*pembav1.BatchCheckResult {
+	buffer := make([]struct {
+		result pembav1.BatchCheckResult
+		work   pembav1.Work
+	}, len(answers))
+	results := make([]*pembav1.BatchCheckResult, len(answers))
+	for i := range answers {
+		source := &answers[i]
+		r := &buffer[i].result
+		results[i] = r
+		if source.Err != nil {
+			r.Error = s.itemError(elementPath("items", i), source.Err)
+			continue
+		}
+		r.Decision = decisionOf(source.Decision)
+		r.MissingContext = source.Missing
+		r.Work = &buffer[i].work
+		r.Work.Steps, r.Work.Reads = clampInt32(source.Steps), clampInt32(source.Reads)
+	}
+	return results
+}

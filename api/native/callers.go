@@ -1,0 +1,37 @@
+package native
+
+import (
+	"context"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/authz"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// A callerServer implements pemba.v1.CallerService.
+type callerServer struct {
+	pembav1.UnimplementedCallerServiceServer
+}
+
+// WhoAmI returns the name, the rights and the expiry time of the credential that made the call.
+func (callerServer) WhoAmI(ctx context.Context, _ *pembav1.WhoAmIRequest) (*pembav1.WhoAmIResponse, error) {
+	c := guard.CallerOf(ctx)
+	out := &pembav1.WhoAmIResponse{Name: c.Name, Credential: c.Credential, Scopes: authz.AllScopes.Names()}
+	// A caller without Rights may do everything. A caller with Rights expires when its credential or
+	// its rights do, whichever is earlier.
+	expires := c.Expires
+	if r := c.Rights; r != nil {
+		out.Scopes = r.Scopes.Names()
+		out.Tenants = r.Tenants
+		out.RequestsPerSecond = uint32(r.Rate.PerSecond())
+		if !r.Expires.IsZero() && (expires.IsZero() || r.Expires.Before(expires)) {
+			expires = r.Expires
+		}
+	}
+	if !expires.IsZero() {
+		out.ExpireTime = timestamppb.New(expires)
+	}
+	return out, nil
+}

@@ -1,0 +1,90 @@
+package native
+
+import (
+	"context"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pemba-authz/pemba/authz"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// Check reports whether a subject has a permission on an object.
+func (s *permissionServer) Check(ctx context.Context, r *pembav1.CheckRequest) (*pembav1.CheckResponse, error) {
+	request, err := checkRequestOf(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	ctx, span := s.tracer.Part(ctx, "check")
+	answer, err := s.service.Check(ctx, request)
+	if span.Traced() {
+		traceCheck(span, &answer, err)
+	}
+	if err != nil {
+		return nil, withConsistencyField(err, request.Consistency)
+	}
+	return newCheckResponse(&answer.Answer, answer.Token, answer.Time), nil
+}
+
+func checkRequestOf(ctx context.Context, r *pembav1.CheckRequest) (request authz.CheckRequest, err error) {
+	switch {
+	case r.GetObject() == nil:
+		return request, missing("object", "set it to the object to check")
+	case r.GetPermission() == "":
+		return request, missingPermission()
+	case r.GetSubject() == nil:
+		return request, missing("subject", "set it to the subject to check")
+	}
+	request.Tenant = r.GetTenant()
+	request.Question, err = questionOf("context_json", r)
+	if err != nil {
+		return request, err
+	}
+	request.ContextualOnly = authz.ContextualOnly(r.GetContextualOnly())
+	request.Contextual, err = contextualTuplesOf(ctx, r.GetContextualTuples())
+	if err != nil {
+		return request, err
+	}
+	request.Consistency, err = consistencyOf(r.GetConsistency())
+	return request, err
+}
+
+// A questionMessage is a message that describes one check: a CheckRequest or a BatchCheckItem.
+type questionMessage interface {
+	GetObject() *pembav1.Object
+	GetPermission() string
+	GetSubject() *pembav1.Subject
+	GetContextJson() string
+}
+
+// questionOf converts m to a question. If the caveat context of m is invalid, the error names
+// contextField as the field at fault.
+func questionOf(contextField string, m questionMessage) (authz.Question, error) {
+	context, err := contextOf(contextField, m.GetContextJson())
+	return authz.Question{
+		Object: objectOf(m.GetObject()), Permission: m.GetPermission(), Subject: subjectOf(m.GetSubject()), Context: context,
+	}, err
+}
+
+func missingPermission() error {
+	return missing("permission", "set it to a permission or relation of the object's type")
+}
+
+// newCheckResponse builds a response and its nested messages in a single allocation. The time is in
+// Unix nanoseconds.
+func newCheckResponse(a *authz.Answer, token string, time int64) *pembav1.CheckResponse {
+	reply := &struct {
+		response pembav1.CheckResponse
+		work     pembav1.Work
+		time     timestamppb.Timestamp
+	}{}
+	r := &reply.response
+	r.Decision = decisionOf(a.Decision)
+	r.MissingContext = a.Missing
+	r.Token = token
+	r.Work = &reply.work
+	r.DecisionTime = &reply.time
+	r.Work.Steps, r.Work.Reads = clampInt32(a.Steps), clampInt32(a.Reads)
+	r.DecisionTime.Seconds, r.DecisionTime.Nanos = splitNanos(time)
+	return r
+}

@@ -1,0 +1,269 @@
+package native
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+
+	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/internal/work"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// maxWaiting limits the extra goroutines of one stream. Each of them answers a request that is slow
+// or that may wait for another node or for a revision. At the limit, such requests occupy the
+// stream's workers, which then stop receiving.
+const maxWaiting = 1024
+
+// maxInlineTime is how long a worker may spend on one answer before a new worker replaces it.
+const maxInlineTime = 2 * time.Millisecond
+
+// An answer may have to wait for the client, and an item with an error takes about 700 bytes. So each item of a batch
+// with more than maxFreeItems adds bytesPerItem to its request. See guard.Inbox.
+const (
+	bytesPerItem = 64
+	maxFreeItems = 16
+)
+
+// A checkStream serves one StreamCheck call. A few worker goroutines take turns receiving: each
+// worker answers the request that it has received, while the next worker receives. A request is
+// therefore read only when a worker is free, and gRPC's flow control slows down the client.
+type checkStream struct {
+	server *permissionServer
+	stream grpc.ServerStream
+	ctx    context.Context
+	inbox  guard.Inbox
+
+	// receiving and sending serialize the calls of RecvMsg and of SendMsg, as gRPC requires.
+	receiving sync.Mutex
+	sending   sync.Mutex
+	// waiting counts the stream's extra goroutines, up to maxWaiting.
+	waiting atomic.Int32
+	workers sync.WaitGroup
+}
+
+// StreamCheck answers a stream of checks and batches. The answers may be sent in any order.
+func (s *permissionServer) StreamCheck(stream grpc.BidiStreamingServer[pembav1.StreamCheckRequest, pembav1.StreamCheckResponse]) error {
+	// One header cannot report the age of the data behind each answer. Sending the header now makes
+	// guard.ReportAge fail, so answers from unusually stale data are refused.
+	if err := stream.SendHeader(nil); err != nil {
+		return err
+	}
+	ctx := stream.Context()
+	// Every check looks up the caller's rights. In the outermost context they are found at once.
+	ctx = authz.WithRights(ctx, authz.RightsOf(ctx))
+	c := &checkStream{server: s, stream: stream, ctx: ctx, inbox: guard.InboxOf(ctx)}
+	ended := make(chan error, 1)
+	n := max(2, runtime.GOMAXPROCS(0))
+	for range n {
+		c.startWorker(ended)
+	}
+	go func() {
+		c.workers.Wait()
+		close(ended)
+	}()
+	// gRPC releases workers that are still receiving or sending when the handler returns.
+	select {
+	case err := <-ended:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// startWorker runs c.work in a new goroutine. If the worker fails, its error is sent to ended,
+// unless ended already holds an error.
+func (c *checkStream) startWorker(ended chan<- error) {
+	c.workers.Go(func() {
+		if err := c.work(func() { c.startWorker(ended) }); err != nil {
+			select {
+			case ended <- err:
+			default:
+			}
+		}
+	})
+}
+
+// work receives and answers requests until the client closes its side of the stream. If an answer
+// takes longer than maxInlineTime, work calls replace to start another worker, so that later
+// requests do not wait. It then finishes the slow answer and returns.
+func (c *checkStream) work(replace func()) (err error) {
+	// When the timer fires, it sends the result of c.reserve here. Nil means that the worker was
+	// not replaced.
+	replaced := make(chan func(), 1)
+	timer := time.AfterFunc(time.Hour, func() {
+		release := c.reserve()
+		if release != nil {
+			// This worker is still running, because it waits for replaced. So c.workers.Wait cannot
+			// return before the new worker has been added.
+			replace()
+		}
+		replaced <- release
+	})
+	// The timer runs only while a request is being answered.
+	timer.Stop()
+	ctx, task := work.Fork(c.ctx)
+	for c.ctx.Err() == nil {
+		request, held, err := c.receive()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		if mayWait(request) && c.answerAsync(request, held) {
+			continue
+		}
+		timer.Reset(maxInlineTime)
+		err = c.send(c.server.streamAnswer(ctx, task, request), held)
+		if !timer.Stop() {
+			if release := <-replaced; release != nil {
+				release()
+				return err
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return c.ctx.Err()
+}
+
+// receive returns the next request, and the bytes that it holds until it is answered. It is safe for concurrent use.
+func (c *checkStream) receive() (request *pembav1.StreamCheckRequest, held int64, err error) {
+	request = new(pembav1.StreamCheckRequest)
+	c.receiving.Lock()
+	defer c.receiving.Unlock()
+	if err := c.stream.RecvMsg(request); err != nil {
+		return nil, 0, err
+	}
+	// A batch with too many items gets a single error.
+	if items := len(request.GetBatch().GetItems()); items > maxFreeItems && items <= maxItems {
+		held, err = c.inbox.KeepWithAnswer(items * bytesPerItem)
+		return request, held, err
+	}
+	return request, c.inbox.Keep(), nil
+}
+
+// mayWait reports whether the consistency of r may make the answer wait for another node or for a
+// revision that this node has not applied yet.
+func mayWait(r *pembav1.StreamCheckRequest) bool {
+	var consistency *pembav1.Consistency
+	switch q := r.GetQuestion().(type) {
+	case *pembav1.StreamCheckRequest_Check:
+		consistency = q.Check.GetConsistency()
+	case *pembav1.StreamCheckRequest_Batch:
+		consistency = q.Batch.GetConsistency()
+	}
+	switch consistency.GetLevel().(type) {
+	case *pembav1.Consistency_AtLeast, *pembav1.Consistency_Exactly, *pembav1.Consistency_Latest:
+		return true
+	}
+	return false
+}
+
+// reserve counts one extra goroutine against the limits of the stream and of its caller, and returns
+// the function that undoes this. It returns nil if either limit has been reached.
+func (c *checkStream) reserve() (release func()) {
+	if c.waiting.Add(1) <= maxWaiting {
+		if releaseRequest := guard.AcquireRequest(c.ctx); releaseRequest != nil {
+			return func() {
+				releaseRequest()
+				c.waiting.Add(-1)
+			}
+		}
+	}
+	c.waiting.Add(-1)
+	return nil
+}
+
+// answerAsync answers a request in a new goroutine. If reserve allows no further goroutine, it does
+// nothing and returns false.
+func (c *checkStream) answerAsync(request *pembav1.StreamCheckRequest, held int64) bool {
+	release := c.reserve()
+	if release == nil {
+		return false
+	}
+	c.workers.Go(func() {
+		defer release()
+		ctx, task := work.Fork(c.ctx)
+		// Sending fails only if the stream is broken, which the workers notice when they receive.
+		_ = c.send(c.server.streamAnswer(ctx, task, request), held)
+	})
+	return true
+}
+
+// send sends one response, and releases the bytes that its request has held. It is safe for concurrent use.
+func (c *checkStream) send(reply *pembav1.StreamCheckResponse, held int64) error {
+	defer c.inbox.Release(held)
+	c.sending.Lock()
+	defer c.sending.Unlock()
+	return c.stream.SendMsg(reply)
+}
+
+// streamAnswer answers one request of a stream and records its metrics and its trace. An error or a
+// panic becomes an error response to that request and does not end the stream. task is that of ctx,
+// and is begun for this request.
+func (s *permissionServer) streamAnswer(ctx context.Context, task *work.Task, request *pembav1.StreamCheckRequest) (reply *pembav1.StreamCheckResponse) {
+	meter, name := s.checks, "StreamCheck/Check"
+	if request.GetBatch() != nil {
+		meter, name = s.batches, "StreamCheck/BatchCheck"
+	}
+	measurement := meter.Begin()
+	task.Begin(ctx)
+	defer task.End()
+	if check := request.GetCheck(); check == nil || check.GetContextJson() != "" || len(check.GetContextualTuples()) > 0 {
+		guard.ChargeTenant(ctx, cmp.Or(request.GetBatch().GetTenant(), check.GetTenant(), authz.DefaultTenant))
+	}
+	ctx, span := s.tracer.Sample(ctx, pembav1.PermissionService_ServiceDesc.ServiceName, name)
+	slow := s.slow.Begin()
+	if slow != nil {
+		slow.SetTenant(cmp.Or(request.GetBatch().GetTenant(), request.GetCheck().GetTenant(), authz.DefaultTenant))
+	}
+	defer func() {
+		if p := recover(); p != nil {
+			reply = s.streamError(request.GetId(), guard.PanicError(p))
+		}
+		slow.End(ctx, name, codes.Code(reply.GetError().GetCode()))
+		endItem(measurement, span, reply.GetError())
+	}()
+	reply, err := s.streamDecide(ctx, request)
+	if err != nil {
+		guard.RecordItem(ctx, err)
+		reply = s.streamError(request.GetId(), cmp.Or(context.Cause(ctx), err))
+	}
+	return reply
+}
+
+// streamDecide admits one request of a stream under the caller's rights, and then runs its check or
+// batch.
+func (s *permissionServer) streamDecide(ctx context.Context, request *pembav1.StreamCheckRequest) (*pembav1.StreamCheckResponse, error) {
+	if err := authz.RightsOf(ctx).Admit(); err != nil {
+		return nil, err
+	}
+	reply := &pembav1.StreamCheckResponse{Id: request.GetId()}
+	switch q := request.GetQuestion().(type) {
+	case *pembav1.StreamCheckRequest_Check:
+		answer, err := s.Check(ctx, q.Check)
+		reply.Answer = &pembav1.StreamCheckResponse_Check{Check: answer}
+		return reply, err
+	case *pembav1.StreamCheckRequest_Batch:
+		answer, err := s.BatchCheck(ctx, q.Batch)
+		reply.Answer = &pembav1.StreamCheckResponse_Batch{Batch: answer}
+		return reply, err
+	}
+	return nil, missing("question", "send a check or a batch")
+}
+
+func (s *permissionServer) streamError(id uint64, err error) *pembav1.StreamCheckResponse {
+	return &pembav1.StreamCheckResponse{Id: id, Answer: &pembav1.StreamCheckResponse_Error{Error: s.itemError("", err)}}
+}

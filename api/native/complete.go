@@ -1,0 +1,43 @@
+package native
+
+import (
+	"cmp"
+	"context"
+	"strconv"
+
+	"github.com/pemba-authz/pemba/authz"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// These are the default and the maximum number of objects that CompleteId returns.
+const (
+	defaultCompletions = 20
+	maxCompletions     = 100
+)
+
+// CompleteId returns stored objects of a type whose IDs match a query, for search boxes.
+func (s *tupleServer) CompleteId(ctx context.Context, r *pembav1.CompleteIdRequest) (*pembav1.CompleteIdResponse, error) {
+	limit := cmp.Or(int(r.GetLimit()), defaultCompletions)
+	if limit > maxCompletions {
+		return nil, invalid("limit", strconv.Itoa(limit), "ask for at most 100 objects")
+	}
+	if n := len(r.GetQuery()); n > tuple.MaxIDLen {
+		return nil, tooLong("query", n, tuple.MaxIDLen)
+	}
+	consistency, err := consistencyOf(r.GetConsistency())
+	if err != nil {
+		return nil, err
+	}
+	c, err := s.service.CompleteID(ctx, authz.CompleteRequest{
+		Tenant: r.GetTenant(), Type: r.GetType(), Query: r.GetQuery(), Limit: limit, Consistency: consistency,
+	})
+	if err != nil {
+		return nil, withConsistencyField(err, consistency)
+	}
+	reply := &pembav1.CompleteIdResponse{More: c.HasMore, Truncated: c.IsTruncated, Token: c.Token}
+	for _, o := range c.Objects {
+		reply.Objects = append(reply.Objects, &pembav1.Object{Type: o.Type, Id: o.ID})
+	}
+	return reply, nil
+}

@@ -1,0 +1,27 @@
+package native
+
+import (
+	"time"
+
+	"github.com/pemba-authz/pemba/authz"
+)
+
+// Config configures the native API. Request limits and deadlines are configured in package guard.
+type Config struct {
+	// Service answers the requests. It is required.
+	Service *authz.Service
+
+	// Version is shown by ClusterService.Status.
+	Version string
+
+	// BackupRecord returns the encoded backup.State of the cluster. It is nil if no backups are
+	// scheduled.
+	BackupRecord func() []byte
+
+	// Diagnose answers ClusterService.Diagnose. Without it, that method is not implemented.
+	Diagnose DiagnoseFunc
+
+	// Heartbeat is the time after which a watch without changes sends its token.
+	// The default is 5 seconds.
+	Heartbeat time.Duration
+}

@@ -1,0 +1,252 @@
+package native
+
+import (
+	"context"
+	"math"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pemba-authz/pemba/authz"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+const (
+	// maxLevels limits the depth of the trees that Expand and Explain return. Most protobuf
+	// libraries reject messages that nest more than 100 levels. The margin leaves room for the
+	// response that holds the tree and for the tuples in its leaves.
+	maxLevels = 90
+)
+
+// Expand returns the tree of relations and tuples that make up a permission on an object.
+func (s *permissionServer) Expand(ctx context.Context, r *pembav1.ExpandRequest) (*pembav1.ExpandResponse, error) {
+	request, err := expandRequestOf(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	var reply *pembav1.ExpandResponse
+	err = s.service.Expand(ctx, request, func(e *authz.Expansion) error {
+		e.Tree.Cut(maxLevels)
+		var text strings.Builder
+		if err := e.Tree.WriteText(&text); err != nil {
+			return err
+		}
+		reply = &pembav1.ExpandResponse{
+			Tree: protoTree(e.Tree), Text: text.String(),
+			Work:  &pembav1.Work{Steps: clampInt32(e.Cost.Steps), Reads: clampInt32(e.Cost.Reads)},
+			Token: e.Token, DecisionTime: timestamppb.New(time.Unix(0, e.Time)),
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, withConsistencyField(err, request.Consistency)
+	}
+	return reply, nil
+}
+
+func expandRequestOf(ctx context.Context, r *pembav1.ExpandRequest) (request authz.ExpandRequest, err error) {
+	switch {
+	case r.GetObject() == nil:
+		return request, missing("object", "set it to an object")
+	case r.GetPermission() == "":
+		return request, missingPermission()
+	case r.GetMaxNodes() > authz.MaxExpandNodes:
+		return request, tooMany("max_nodes", int(r.GetMaxNodes()), authz.MaxExpandNodes)
+	}
+	request = authz.ExpandRequest{
+		Tenant: r.GetTenant(), Object: objectOf(r.GetObject()), Permission: r.GetPermission(),
+		Depth: int(r.GetDepth()), MaxNodes: int(r.GetMaxNodes()),
+	}
+	request.Context, err = contextOf("context_json", r.GetContextJson())
+	if err != nil {
+		return request, err
+	}
+	request.Contextual, err = contextualTuplesOf(ctx, r.GetContextualTuples())
+	if err != nil {
+		return request, err
+	}
+	request.Consistency, err = consistencyOf(r.GetConsistency())
+	return request, err
+}
+
+// protoTree converts an expansion tree to its message. The constants for kinds and caveat states
+// have the same numbers in package authz and in the .proto files.
+func protoTree(t *authz.Tree) *pembav1.ExpandNode {
+	n := &pembav1.ExpandNode{
+		Kind: pembav1.ExpandNode_Kind(t.Kind), Relation: t.Relation, Text: t.Text,
+		Caveat: pembav1.ExpandNode_CaveatState(t.Caveat), MissingContext: t.Missing, Error: t.Err,
+	}
+	if t.Object.Type != "" {
+		n.Object = &pembav1.Object{Type: t.Object.Type, Id: t.Object.ID}
+	}
+	if t.Tuple != nil {
+		n.Tuple = protoTuple(*t.Tuple)
+	}
+	for _, c := range t.Children {
+		n.Children = append(n.Children, protoTree(c))
+	}
+	return n
+}
+
+// Explain answers one check and returns the reasons for the decision.
+func (s *permissionServer) Explain(ctx context.Context, r *pembav1.ExplainRequest) (*pembav1.ExplainResponse, error) {
+	if r.GetCheck() == nil {
+		return nil, missing("check", "send a valid check request")
+	}
+	request, err := checkRequestOf(ctx, r.GetCheck())
+	if err != nil {
+		return nil, withFieldPrefix("check", err)
+	}
+	decisionTime, err := decisionTimeOf(r.GetDecisionTime(), request.Consistency)
+	if err != nil {
+		return nil, err
+	}
+	request.Model.ID = r.GetModel()
+	e, err := s.service.Explain(ctx, authz.ExplainRequest{
+		CheckRequest: request, Remedies: r.GetRemedies(), Sufficient: r.GetSufficient(), Audit: r.GetAudit(), Time: decisionTime,
+	})
+	if err != nil {
+		return nil, withFieldPrefix("check", withConsistencyField(err, request.Consistency))
+	}
+	e.Why.Root.Cut(maxLevels)
+	var text strings.Builder
+	if err := e.Why.WriteText(&text); err != nil {
+		return nil, err
+	}
+	reply := &pembav1.ExplainResponse{
+		Answer: newCheckResponse(&e.Answer, e.Token, e.Time),
+		Why:    protoStep(e.Why.Root),
+		Text:   text.String(),
+		Reason: protoReason(e),
+	}
+	for i := range e.Why.Remedies {
+		reply.Remedies = append(reply.Remedies, protoRemedy(&e.Why.Remedies[i]))
+	}
+	reply.RemediesTruncated = e.Why.Truncated
+	if !e.AuditSince.IsZero() {
+		reply.AuditSince = timestamppb.New(e.AuditSince)
+	}
+	// If the check has failed, the reply has the explanation and the error, but no decision.
+	if e.Err != nil {
+		reply.Answer.Decision = pembav1.Decision_DECISION_UNSPECIFIED
+		reply.Error = s.itemError("check", e.Err)
+		return reply, nil
+	}
+	if e.IsSufficient {
+		reply.Sufficient = &pembav1.SufficientTuples{}
+		for _, t := range e.Sufficient {
+			reply.Sufficient.Tuples = append(reply.Sufficient.Tuples, protoTuple(t))
+		}
+	}
+	// The extreme values mean that the period in which the decision holds is open at that end.
+	if e.Since != math.MinInt64 {
+		reply.Since = timestamppb.New(time.Unix(0, e.Since))
+	}
+	if e.Until != math.MaxInt64 {
+		reply.Until = timestamppb.New(time.Unix(0, e.Until))
+	}
+	return reply, nil
+}
+
+// decisionTimeOf converts the time of a past decision to Unix nanoseconds. It returns 0 if t is nil.
+// A time is valid only together with the consistency mode Exactly.
+func decisionTimeOf(t *timestamppb.Timestamp, c authz.Consistency) (int64, error) {
+	const field = "decision_time"
+	switch {
+	case t == nil:
+		return 0, nil
+	case !t.IsValid() || t.GetSeconds() <= 0 || t.GetSeconds() >= math.MaxInt64/int64(time.Second):
+		return 0, invalid(field, t.AsTime().Format(time.RFC3339), "use the time of a decision, from 1970 to 2262")
+	case c.Mode != authz.Exactly:
+		return 0, invalid(field, t.AsTime().Format(time.RFC3339), "also set check.consistency.exactly to the token of the decision")
+	}
+	return t.AsTime().UnixNano(), nil
+}
+
+// protoStep converts a step of an explanation, with its children, to a message. The constants for
+// kinds and outcomes have the same numbers in package authz and in the .proto files.
+func protoStep(t *authz.Step) *pembav1.ExplainStep {
+	n := &pembav1.ExplainStep{
+		Kind: pembav1.ExplainStep_Kind(t.Kind), Outcome: pembav1.ExplainStep_Outcome(t.Outcome), Relation: t.Relation, Text: t.Text,
+		Expired: t.Expired, Contextual: t.Contextual, MissingContext: t.Missing, Error: t.Err, Note: t.Note,
+	}
+	if t.Object.Type != "" {
+		n.Object = &pembav1.Object{Type: t.Object.Type, Id: t.Object.ID}
+	}
+	if t.Tuple != nil {
+		n.Tuple = protoTuple(*t.Tuple)
+	}
+	n.Caveat = protoCaveatUse(t.Caveat)
+	for _, c := range t.Children {
+		n.Children = append(n.Children, protoStep(c))
+	}
+	return n
+}
+
+func protoCaveatUse(c *authz.CaveatUse) *pembav1.ExplainStep_CaveatUse {
+	if c == nil {
+		return nil
+	}
+	return &pembav1.ExplainStep_CaveatUse{
+		Name: c.Name, Expression: c.Expression, ContextJson: c.Context,
+		Outcome: pembav1.ExplainStep_Outcome(c.Outcome), MissingContext: c.Missing, Error: c.Err,
+	}
+}
+
+func protoReason(e *authz.Explained) *pembav1.Reason {
+	p := &pembav1.Reason{Text: e.Why.String(), MoreAccess: e.Why.HasMore}
+	for _, a := range e.Why.Access {
+		p.Access = append(p.Access, &pembav1.Reason_Access{
+			GrantedBy: protoPaths(e, a.Paths), CancelledBy: protoPaths(e, a.Excluded), Missing: a.Missing, Truncated: a.Truncated,
+			Conditional: a.IsConditional,
+		})
+	}
+	p.Unknown = protoUnknown(e.Why.Unknown)
+	return p
+}
+
+func protoUnknown(all []authz.UnknownID) (out []*pembav1.Reason_Unknown) {
+	for _, u := range all {
+		out = append(out, &pembav1.Reason_Unknown{Object: &pembav1.Object{Type: u.Type, Id: u.ID}, SimilarId: u.Similar})
+	}
+	return out
+}
+
+// protoPaths converts paths of tuples. It adds who wrote each stored tuple, if e has that information.
+func protoPaths(e *authz.Explained, paths []authz.Path) []*pembav1.Reason_Path {
+	out := make([]*pembav1.Reason_Path, len(paths))
+	for i, p := range paths {
+		out[i] = &pembav1.Reason_Path{}
+		for _, s := range p {
+			t := &pembav1.Reason_PathTuple{Tuple: protoTuple(*s.Tuple), Expired: s.Expired, Contextual: s.Contextual, Caveat: protoCaveatUse(s.Caveat)}
+			if r := e.Written[s.Tuple.Key()]; r != nil && !s.Contextual {
+				t.Written = &pembav1.Reason_Written{Time: timestamppb.New(r.Time), Caller: r.Caller, Revision: r.Revision, Reason: r.Reason}
+			}
+			out[i].Tuples = append(out[i].Tuples, t)
+		}
+	}
+	return out
+}
+
+func protoRemedy(m *authz.Remedy) *pembav1.Remedy {
+	p := &pembav1.Remedy{
+		Permissions: protoEffect(&m.Permissions), Objects: protoEffect(&m.Objects), Subjects: protoEffect(&m.Subjects),
+		Impact: protoImpact(&m.Impact), Complete: m.Impact.IsComplete(), Text: m.Text(),
+		OtherSubjects: clampInt32(m.OtherSubjects), OtherObjects: clampInt32(m.OtherObjects),
+	}
+	for _, t := range m.Changes {
+		if authz.IsDeletion(t) {
+			p.Delete = append(p.Delete, protoTuple(t.Tuple))
+		} else {
+			p.Add = append(p.Add, protoTuple(t.Tuple))
+		}
+	}
+	return p
+}
+
+func protoEffect(e *authz.Effect) *pembav1.Remedy_Effect {
+	return &pembav1.Remedy_Effect{
+		GainedCount: int64(e.Gained.Count), Gained: e.Gained.First, LostCount: int64(e.Lost.Count), Lost: e.Lost.First, Truncated: e.Truncated,
+	}
+}

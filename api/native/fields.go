@@ -1,0 +1,114 @@
+package native
+
+import (
+	"errors"
+	"strings"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/internal/apierr"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// Errors from package authz name the field at fault in that package's own terms. The functions in
+// this file rewrite those names as paths in the .proto messages. They run only when a request fails.
+
+// fieldSuffixes maps the last part of a field path in package authz to its name in the .proto files.
+var fieldSuffixes = []struct{ domain, proto string }{
+	{"caveat.context", "caveat.context_json"},
+	{"context", "context_json"},
+	{"metadata", "metadata_json"},
+	{"caveat", "caveat.name"},
+	{"expiration", "expires"},
+	// An element of contextual_tuples is itself the tuple, so the path has no ".tuple".
+	{"].tuple", "]"},
+}
+
+// protoPath converts a field path of package authz to the path in the .proto messages.
+func protoPath(field string) string {
+	for _, end := range fieldSuffixes {
+		before, ok := strings.CutSuffix(field, end.domain)
+		if !ok {
+			continue
+		}
+		// A suffix counts only if it is a whole element of the path.
+		applies := before == "" || before[len(before)-1] == '.'
+		if end.domain[0] == ']' {
+			applies = strings.HasPrefix(field, "contextual_tuples[")
+		}
+		if applies {
+			return before + end.proto
+		}
+	}
+	return field
+}
+
+// withFieldRenamed returns a copy of err in whose field path the prefix from is replaced by to. It returns
+// err itself if err is not an *authz.Error or its field path does not start with from.
+func withFieldRenamed(err error, from, to string) error {
+	var e *authz.Error
+	if !errors.As(err, &e) {
+		return err
+	}
+	rest, ok := strings.CutPrefix(e.Field, from)
+	if !ok {
+		return err
+	}
+	moved := *e
+	moved.Field = to + rest
+	return &moved
+}
+
+// withFieldPrefix returns a copy of err whose field path starts with field and a dot. It returns err
+// itself if err names no field.
+func withFieldPrefix(field string, err error) error {
+	var e *authz.Error
+	if !errors.As(err, &e) || e.Field == "" {
+		return err
+	}
+	moved := *e
+	moved.Field = field + "." + e.Field
+	return &moved
+}
+
+// withConsistencyField rewrites an error about the consistency token so that it names the request field
+// that carried the token: consistency.at_least or consistency.exactly. An out-of-range error without
+// a field also counts as such an error, because only the token can select an unreadable revision.
+func withConsistencyField(err error, c authz.Consistency) error {
+	var field string
+	switch c.Mode {
+	case authz.AtLeast:
+		field = "consistency.at_least"
+	case authz.Exactly:
+		field = "consistency.exactly"
+	default:
+		return err
+	}
+	var e *authz.Error
+	if errors.As(err, &e) && e.Code() == apierr.CodeOutOfRange && e.Field == "" {
+		moved := *e
+		moved.Field, moved.Value = field, c.Token
+		return &moved
+	}
+	return withFieldRenamed(err, "consistency.token", field)
+}
+
+// withPreconditionField rewrites an error about the filter or the token of a precondition so that it names
+// the field that the client set, such as preconditions[0].tuples_match.
+func withPreconditionField(err error, preconditions []*pembav1.Precondition) error {
+	for i, p := range preconditions {
+		field := elementPath("preconditions", i)
+		switch p.GetCondition().(type) {
+		case *pembav1.Precondition_TuplesMatch:
+			err = withFieldRenamed(err, field+".filter", field+".tuples_match")
+		case *pembav1.Precondition_TuplesAbsent:
+			err = withFieldRenamed(err, field+".filter", field+".tuples_absent")
+		case *pembav1.Precondition_RowUnchanged_:
+			err = withFieldRenamed(err, field+".since", field+".row_unchanged.since")
+		case *pembav1.Precondition_SchemaUnchanged:
+			err = withFieldRenamed(err, field+".since", field+".schema_unchanged")
+		case *pembav1.Precondition_UpdatesUnchanged:
+			err = withFieldRenamed(err, field+".since", field+".updates_unchanged")
+		}
+	}
+	return err
+}

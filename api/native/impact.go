@@ -1,0 +1,111 @@
+package native
+
+import (
+	"context"
+	"time"
+
+	"github.com/pemba-authz/pemba/authz"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// These are the default and the maximum time for computing who gains and loses access by a change.
+const (
+	defaultImpactTime = 2 * time.Second
+	maxImpactTime     = 30 * time.Second
+)
+
+// impactTimeOf returns how long DiffSchema may spend on computing who gains and loses access. It
+// returns 0 if the request does not ask for that.
+func impactTimeOf(r *pembav1.DiffSchemaRequest) (time.Duration, error) {
+	const field = "impact_time"
+	d := r.GetImpactTime()
+	switch {
+	case d == nil && r.GetImpact():
+		return defaultImpactTime, nil
+	case d == nil:
+		return 0, nil
+	case !r.GetImpact():
+		return 0, invalid(field, d.AsDuration().String(), "set impact, too")
+	case !d.IsValid() || d.AsDuration() <= 0 || d.AsDuration() > maxImpactTime:
+		return 0, invalid(field, d.AsDuration().String(), "use a time of up to 30s")
+	}
+	return d.AsDuration(), nil
+}
+
+// maxPreviewUpdates is the maximum number of updates in a preview.
+const maxPreviewUpdates = 100
+
+// PreviewWrite reports who would gain and lose access by a write, without applying the write.
+func (s *tupleServer) PreviewWrite(ctx context.Context, r *pembav1.PreviewWriteRequest) (*pembav1.PreviewWriteResponse, error) {
+	if n := len(r.GetUpdates()); n > maxPreviewUpdates {
+		return nil, tooMany("updates", n, maxPreviewUpdates)
+	}
+	write, err := writeRequestOf(ctx, &pembav1.WriteRequest{Updates: r.GetUpdates()})
+	if err != nil {
+		return nil, err
+	}
+	request := authz.PreviewRequest{Tenant: r.GetTenant(), Updates: write.Updates, AllowOlderModels: r.GetAllowOlderModels()}
+	p, err := s.service.PreviewWrite(ctx, request, defaultImpactTime)
+	if err != nil {
+		return nil, err
+	}
+	reply := &pembav1.PreviewWriteResponse{Permissions: protoImpact(&p.Impact), Text: p.Impact.String(), Complete: p.Impact.IsComplete(), Token: p.Token}
+	for _, i := range p.Unchanged {
+		reply.UnchangedUpdates = append(reply.UnchangedUpdates, uint32(i))
+	}
+	reply.Unknown = protoUnknown(p.Unknown)
+	for _, i := range p.LiftedBans {
+		reply.LiftedBans = append(reply.LiftedBans, uint32(i))
+		reply.Text += "warning: this lifts the ban " + write.Updates[i].Tuple.Key().String() + "\n"
+	}
+	for _, k := range p.Kept {
+		kept := &pembav1.KeptAccess{
+			Object: &pembav1.Object{Type: k.Object.Type, Id: k.Object.ID}, Permission: k.Permission,
+			Subject: &pembav1.Subject{Type: k.Subject.Type, Id: k.Subject.ID, Relation: k.Subject.Relation},
+			Text:    k.String(),
+		}
+		reply.Kept = append(reply.Kept, kept)
+		reply.Text += kept.Text + "\n"
+	}
+	return reply, nil
+}
+
+func protoImpact(r *authz.Impact) []*pembav1.PermissionImpact {
+	var out []*pembav1.PermissionImpact
+	for i, p := range r.Permissions {
+		single := authz.Impact{Permissions: r.Permissions[i : i+1]}
+		out = append(out, &pembav1.PermissionImpact{
+			Type: p.Type, Permission: p.Name, Complete: p.IsComplete, Text: single.Summary(), Subjects: clampInt32(p.Subjects()),
+			GainedCount: int64(p.Gained.Count), Gained: protoAccessChanges(p.Gained.Sample),
+			LostCount: int64(p.Lost.Count), Lost: protoAccessChanges(p.Lost.Sample),
+			UncertainCount: int64(p.Uncertain.Count), Uncertain: protoAccessChanges(p.Uncertain.Sample),
+		})
+	}
+	return out
+}
+
+func protoAccessChanges(all []authz.AccessChange) []*pembav1.AccessChange {
+	out := make([]*pembav1.AccessChange, len(all))
+	for i, a := range all {
+		out[i] = &pembav1.AccessChange{
+			Object:  &pembav1.Object{Type: a.Object.Type, Id: a.Object.ID},
+			Subject: &pembav1.Subject{Type: a.Subject.Type, Id: a.Subject.ID, Relation: a.Subject.Relation},
+			Before:  decisionOfOutcome(a.Before), After: decisionOfOutcome(a.After),
+		}
+	}
+	return out
+}
+
+// decisionOfOutcome converts an outcome to a decision. The constants of authz.Outcome have the same
+// numbers as those of pembav1.ExplainStep_Outcome.
+func decisionOfOutcome(o authz.Outcome) pembav1.Decision {
+	switch pembav1.ExplainStep_Outcome(o) {
+	case pembav1.ExplainStep_OUTCOME_ALLOWED:
+		return pembav1.Decision_DECISION_ALLOWED
+	case pembav1.ExplainStep_OUTCOME_CONDITIONAL:
+		return pembav1.Decision_DECISION_CONDITIONAL
+	case pembav1.ExplainStep_OUTCOME_DENIED:
+		return pembav1.Decision_DECISION_DENIED
+	}
+	return pembav1.Decision_DECISION_UNSPECIFIED
+}

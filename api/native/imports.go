@@ -1,0 +1,147 @@
+package native
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"runtime/debug"
+
+	"google.golang.org/grpc"
+
+	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/internal/work"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+type importStream = grpc.BidiStreamingServer[pembav1.ImportRequest, pembav1.ImportResponse]
+
+// Import writes a stream of batches of tuples. A separate goroutine receives the batches, while the
+// handler tells the client which batches have become durable.
+func (s *tupleServer) Import(stream importStream) error {
+	ctx := stream.Context()
+	run, err := s.startImport(ctx, stream)
+	if err != nil {
+		return err
+	}
+	if err := s.sendProgress(stream, run, false); err != nil {
+		run.Abandon(ctx)
+		return err
+	}
+	// A batch counts against the caller's share until it is durable. kept has the bytes of each such batch, oldest
+	// first. Beside the window, one batch is being added and one awaited.
+	kept := make(chan int64, authz.ImportWindow+2)
+	received := make(chan error, 1)
+	go func() { received <- receiveBatches(ctx, stream, run, kept) }()
+	err = s.reportImport(ctx, stream, run, kept)
+	if err == nil {
+		err = <-received
+	}
+	if err == nil {
+		err = run.Finish(ctx)
+	}
+	if err != nil {
+		run.Abandon(ctx)
+		return err
+	}
+	return s.sendProgress(stream, run, true)
+}
+
+// startImport receives the first message of the stream and starts or resumes the import that the
+// message describes.
+func (s *tupleServer) startImport(ctx context.Context, stream importStream) (*authz.Import, error) {
+	first, err := stream.Recv()
+	if errors.Is(err, io.EOF) {
+		return nil, missing("start", "the first message of an import must be a start")
+	}
+	if err != nil {
+		return nil, err
+	}
+	guard.InboxOf(ctx).Keep()
+	start := first.GetStart()
+	if start == nil {
+		return nil, missing("start", "the first message of an import must be a start")
+	}
+	run, err := s.service.Import(ctx, guard.AuditCaller(ctx), authz.ImportRequest{
+		Tenant: start.GetTenant(), ID: start.GetImportId(), Resume: start.GetResume(), Restoring: start.GetRestoring(), AllowOlderModels: start.GetAllowOlderModels(),
+	})
+	if err != nil {
+		return nil, withFieldPrefix("start", err)
+	}
+	return run, nil
+}
+
+// reportImport sends a progress message whenever a batch has become durable. It returns after the
+// last batch.
+func (s *tupleServer) reportImport(ctx context.Context, stream importStream, run *authz.Import, kept <-chan int64) error {
+	for {
+		more, err := run.Next(ctx)
+		if err != nil || !more {
+			return err
+		}
+		guard.InboxOf(ctx).Release(<-kept)
+		if err := s.sendProgress(stream, run, false); err != nil {
+			return err
+		}
+	}
+}
+
+func (s *tupleServer) sendProgress(stream importStream, run *authz.Import, complete bool) error {
+	sequence, token := run.Progress()
+	reply := &pembav1.ImportResponse{DurableSequence: sequence, Token: token, Complete: complete, Counts: protoCounts(run.Counts())}
+	return stream.Send(reply)
+}
+
+// receiveBatches adds the client's batches to run. At the end of the stream or at the first error it
+// closes run, so that the batches received until then are still committed and reported.
+func receiveBatches(ctx context.Context, stream importStream, run *authz.Import, kept chan<- int64) (err error) {
+	defer run.Close()
+	// The guard recovers panics only in the handler's own goroutine.
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("receive batches: panic: %v\n%s", p, debug.Stack())
+		}
+	}()
+	for {
+		request, err := stream.Recv()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		tuples, err := batchOf(ctx, request)
+		if err != nil {
+			return err
+		}
+		kept <- guard.InboxOf(ctx).Keep()
+		if err := run.Add(ctx, request.GetBatch().GetSequence(), tuples); err != nil {
+			return err
+		}
+	}
+}
+
+// batchOf translates a batch. The stream has no active task, so batchOf begins one.
+func batchOf(ctx context.Context, r *pembav1.ImportRequest) ([]tuple.Tuple, error) {
+	ctx, task := work.BeginStep(ctx)
+	defer task.End()
+	switch n := len(r.GetBatch().GetTuples()); {
+	case r.GetBatch() == nil:
+		return nil, missing("batch", "after the start, send batches")
+	case n == 0:
+		return nil, missing("batch.tuples", "a batch needs at least one tuple")
+	case n > authz.MaxUpdates:
+		return nil, tooMany("batch.tuples", n, authz.MaxUpdates)
+	}
+	tuples := make([]tuple.Tuple, len(r.GetBatch().GetTuples()))
+	for i, p := range r.GetBatch().GetTuples() {
+		t, err := tupleOf(ctx, elementPath("batch.tuples", i), p)
+		if err != nil {
+			return nil, err
+		}
+		tuples[i] = t
+	}
+	return tuples, nil
+}

@@ -1,0 +1,131 @@
+package native
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pemba-authz/pemba/api/guard"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// touchMany makes anna a viewer of n more documents, whose IDs end with suffix.
+func touchMany(t *testing.T, f *fixture, n int, suffix string) {
+	tuples := make([]string, n)
+	for i := range tuples {
+		tuples[i] = fmt.Sprintf("doc:%d%s#viewer@user:anna", i, suffix)
+	}
+	f.touch(t, tuples...)
+}
+
+func getDocument(t *testing.T, url, path, request string, into proto.Message) {
+	t.Helper()
+	reply, body := jsonMethod{path: path, request: request}.post(t, url, "application/json")
+	if err := protojson.Unmarshal(body, into); err != nil || reply.StatusCode != http.StatusOK {
+		t.Fatalf("got %s %s: status %d, %v, want 200", path, request, reply.StatusCode, err)
+	}
+}
+
+func TestJSON_AListIsOneDocument(t *testing.T) {
+	f, url := serveJSON(t, guard.Config{})
+	touchMany(t, f, 598, "")
+	for _, limit := range []int{0, 15, 16, 80, 599, 600, 601} {
+		seen, page := map[string]bool{}, &pembav1.ListObjectsResponse{}
+		for more := true; more; more = page.Cursor != "" {
+			request := fmt.Sprintf(`{"type": "doc", "permission": "view", %s, "limit": %d, "cursor": %q}`, anna, limit, page.Cursor)
+			getDocument(t, url, pembav1.PermissionService_ListObjects_FullMethodName, request, page)
+			if n := len(page.Objects); int64(n) != page.Count || page.Cursor != "" && n != limit || page.Token == "" {
+				t.Fatalf("limit %d: %d objects, count %d, cursor %q, token %q", limit, n, page.Count, page.Cursor, page.Token)
+			}
+			for _, o := range page.Objects {
+				seen[o.Id] = true
+			}
+		}
+		if len(seen) != 600 {
+			t.Errorf("limit %d: the pages have %d objects, want 600", limit, len(seen))
+		}
+	}
+	var export pembav1.ExportResponse
+	getDocument(t, url, pembav1.TupleService_Export_FullMethodName, "", &export)
+	if len(export.Tuples) != 600 || export.Schema == "" || export.Cursor != "" {
+		t.Errorf("the export has %d tuples, the schema %q and the cursor %q, want 600 tuples, a schema and no cursor",
+			len(export.Tuples), export.Schema, export.Cursor)
+	}
+}
+
+func TestJSON_ALargeListIsAnErrorOrLines(t *testing.T) {
+	f, url := serveJSON(t, guard.Config{MaxBytes: 2 << 20})
+	touchMany(t, f, 3000, strings.Repeat("x", 100))
+	read := jsonMethod{path: pembav1.TupleService_Read_FullMethodName, request: `{"filter": {"type": "doc"}}`}
+	// Together these requests exceed the caller's memory limit, unless each one releases its bytes.
+	for range 5 {
+		if reply, body := read.post(t, url, "*/*"); reply.StatusCode != http.StatusBadRequest || !json.Valid(body) ||
+			!bytes.Contains(body, []byte("RESPONSE_TOO_LARGE")) {
+			t.Fatalf("status %d: got %.300s, want RESPONSE_TOO_LARGE", reply.StatusCode, body)
+		}
+	}
+	export := jsonMethod{path: pembav1.TupleService_Export_FullMethodName, request: "{}"}
+	if _, body := export.post(t, url, "*/*"); !bytes.Contains(body, []byte(jsonLines)) || bytes.Contains(body, []byte("pages")) {
+		t.Errorf("Export has no pages, but its error is %.300s", body)
+	}
+	if _, body := read.post(t, url, jsonLines); bytes.Count(body, []byte(`"anna"`)) != 3002 {
+		t.Errorf("the lines have %d tuples, want 3002", bytes.Count(body, []byte(`"anna"`)))
+	}
+}
+
+func TestJSONStream_AFailureIsNeverAShortList(t *testing.T) {
+	w := httptest.NewRecorder()
+	s := &jsonStream{ResponseWriter: w, document: newJSONDocument(streamResponses[pembav1.TupleService_Read_FullMethodName])}
+	if _, err := s.document.add([]byte(`{"tuples": [{}], "token": "a", "cursor": "b"}`)); err != nil {
+		t.Fatal(err)
+	}
+	s.Flush()
+	if err := s.writeEnd([]byte(`{"error": {"code": "unavailable"}}`)); err != nil || w.Code != http.StatusServiceUnavailable ||
+		w.Body.String() != `{"code":"unavailable"}`+"\n" {
+		t.Errorf("status %d: got %s, %v, want the error unavailable", w.Code, w.Body, err)
+	}
+}
+
+func TestJSONDocument_MergesFields(t *testing.T) {
+	// Each case lists the messages of a stream, followed by the document that they merge into.
+	for path, c := range map[string][]string{
+		pembav1.ClusterService_Backup_FullMethodName: {`{"data":"YQ=="}`, `{"data":"YmM="}`, `{"data":"YWJj"}`},
+		pembav1.TupleService_ReadChanges_FullMethodName: {`{"changes":[],"schemaChanged":true,"token":"a"}`, `{"changes":[],"schemaChanged":false,"token":"b"}`,
+			`{"changes":[],"schemaChanged":true,"token":"b"}`},
+		pembav1.AuditService_ReadAuditTrail_FullMethodName: {`{"records":[{}],"missingNodes":["n2"]}`, `{"records":[{},{}],"missingNodes":[]}`,
+			`{"records":[{},{},{}],"missingNodes":[]}`},
+	} {
+		d := newJSONDocument(streamResponses[path])
+		for _, message := range c[:2] {
+			if _, err := d.add([]byte(message)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		var got strings.Builder
+		if err := d.writeTo(&got); err != nil || got.String() != c[2]+"\n" {
+			t.Errorf("%s: got %s, %v, want %s", path, &got, err, c[2])
+		}
+	}
+}
+
+func TestJSONStream_LinesOnlyOnRequest(t *testing.T) {
+	for accept, want := range map[string]bool{
+		"": false, "*/*": false, "application/json, application/x-ndjson": false, "application/x-ndjson;q=0": false,
+		"application/x-ndjson": true, "Application/X-NDJSON, application/json": true, "application/json;q=0.5, application/x-ndjson": true,
+	} {
+		if prefersLines(http.Header{"Accept": {accept}}) != want {
+			t.Errorf("Accept: %s: want %t", accept, want)
+		}
+	}
+	if audit := pembav1.AuditService_ReadAuditTrail_FullMethodName; !isEndless(audit, []byte(`{"follow": true}`)) ||
+		isEndless(audit, []byte(`{"follow": false}`)) {
+		t.Error("only an audit trail with follow has no end")
+	}
+}

@@ -1,0 +1,105 @@
+package native
+
+import (
+	"context"
+	"slices"
+
+	"github.com/pemba-authz/pemba/authz"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// A list is streamed in parts, one per message. The first part has firstListPart results, so that it
+// arrives early. Each further part is listPartGrowth times larger, up to maxListPart results,
+// because large messages cost less per result.
+const (
+	firstListPart  = 16
+	listPartGrowth = 4
+	maxListPart    = 512
+)
+
+// sendList streams the results of list. It converts each result with fill, and passes each part to
+// send together with the counts so far. It calls send at least once. If countOnly is set, it sends
+// only the final counts.
+func sendList[R any](ctx context.Context, list *authz.List, countOnly bool,
+	fill func(*R, authz.Listed), send func([]*R, authz.ListCount) error) error {
+	if countOnly {
+		n, err := list.Count(ctx)
+		if err != nil {
+			return err
+		}
+		return send(nil, n)
+	}
+	var n authz.ListCount
+	var part listPart[R]
+	var sendErr error
+	err := list.Each(ctx, func(r authz.Listed) bool {
+		n.Add(&r)
+		fill(part.add(), r)
+		if part.isFull() {
+			sendErr = send(part.take(), n)
+		}
+		return sendErr == nil
+	})
+	switch {
+	case sendErr != nil:
+		return sendErr
+	case err != nil:
+		return err
+	}
+	return send(part.take(), n)
+}
+
+// A listPart collects the results for the next message of a list. It reuses their memory for the
+// following message. That is safe because a message has been encoded or copied when Send returns.
+type listPart[R any] struct {
+	// results has one element for each result that fits into the current message.
+	results []*R
+	// used is the number of elements of results that have been filled.
+	used int
+}
+
+// add returns the element that receives the next result. The element may hold an earlier result, so
+// the caller must set all its fields.
+func (p *listPart[R]) add() *R {
+	if p.used == 0 {
+		size := max(firstListPart, min(listPartGrowth*len(p.results), maxListPart))
+		buffer := make([]R, size-len(p.results))
+		p.results = slices.Grow(p.results, len(buffer))
+		for i := range buffer {
+			p.results = append(p.results, &buffer[i])
+		}
+	}
+	p.used++
+	return p.results[p.used-1]
+}
+
+func (p *listPart[R]) isFull() bool { return p.used == len(p.results) }
+
+// take returns the collected results and empties the part. They are valid until the next call of add.
+func (p *listPart[R]) take() []*R {
+	results := p.results[:p.used]
+	p.used = 0
+	return results
+}
+
+func (s *permissionServer) fillObject(out *pembav1.ListedObject, r authz.Listed) {
+	if r.Err != nil {
+		*out = pembav1.ListedObject{Id: r.ID, Error: s.itemError("", r.Err)}
+		return
+	}
+	out.Id = r.ID
+	out.Decision = decisionOf(r.Decision)
+	out.MissingContext = r.Missing
+	out.Error = nil
+}
+
+func (s *permissionServer) fillSubject(out *pembav1.ListedSubject, r authz.Listed) {
+	if r.Err != nil {
+		*out = pembav1.ListedSubject{Id: r.ID, Error: s.itemError("", r.Err)}
+		return
+	}
+	out.Id = r.ID
+	out.Decision = decisionOf(r.Decision)
+	out.MissingContext = r.Missing
+	out.Error = nil
+}

@@ -1,0 +1,123 @@
+package native
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pemba-authz/pemba/authz"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// ListObjects streams the objects of a type on which a subject has a permission.
+func (s *permissionServer) ListObjects(r *pembav1.ListObjectsRequest, stream grpc.ServerStreamingServer[pembav1.ListObjectsResponse]) error {
+	request, err := listObjectsOf(stream.Context(), r)
+	if err != nil {
+		return err
+	}
+	if len(r.GetThrough()) > 0 {
+		return s.listCandidates(r, request, stream)
+	}
+	ctx := stream.Context()
+	list, err := s.service.ListObjects(ctx, request)
+	if err != nil {
+		return withConsistencyField(err, request.Consistency)
+	}
+	now := timestamppb.New(time.Unix(0, list.Time))
+	return sendList(stream.Context(), list, r.GetCountOnly(), s.fillObject, func(results []*pembav1.ListedObject, n authz.ListCount) error {
+		return stream.Send(&pembav1.ListObjectsResponse{
+			Objects: results, Cursor: list.Cursor(), Token: list.Token, DecisionTime: now,
+			Count: n.Results, ConditionalCount: n.Conditional, UndecidedCount: n.Undecided,
+		})
+	})
+}
+
+func listObjectsOf(ctx context.Context, r *pembav1.ListObjectsRequest) (request authz.ListObjectsRequest, err error) {
+	switch {
+	case r.GetType() == "":
+		return request, missing("type", "set it to the type of the objects")
+	case r.GetPermission() == "":
+		return request, missing("permission", "set it to a permission or relation of the type")
+	case r.GetSubject() == nil:
+		return request, missing("subject", "set it to the subject to check")
+	}
+	request = authz.ListObjectsRequest{
+		Tenant: r.GetTenant(), Type: r.GetType(), Permission: r.GetPermission(), Subject: subjectOf(r.GetSubject()),
+		Prefix: r.GetIdPrefix(), Limit: int(r.GetLimit()),
+	}
+	request.Context, err = contextOf("context_json", r.GetContextJson())
+	if err != nil {
+		return request, err
+	}
+	request.ContextualOnly = authz.ContextualOnly(r.GetContextualOnly())
+	request.Contextual, err = contextualTuplesOf(ctx, r.GetContextualTuples())
+	if err != nil {
+		return request, err
+	}
+	request.Cursor, err = cursorOf(r.GetCursor())
+	if err != nil {
+		return request, err
+	}
+	request.Consistency, err = consistencyOf(r.GetConsistency())
+	return request, err
+}
+
+// ListSubjects streams the subjects of a type that have a permission on an object.
+func (s *permissionServer) ListSubjects(r *pembav1.ListSubjectsRequest, stream grpc.ServerStreamingServer[pembav1.ListSubjectsResponse]) error {
+	request, err := listSubjectsOf(stream.Context(), r)
+	if err != nil {
+		return err
+	}
+	ctx := stream.Context()
+	list, err := s.service.ListSubjects(ctx, request)
+	if err != nil {
+		return withConsistencyField(err, request.Consistency)
+	}
+	now := timestamppb.New(time.Unix(0, list.Time))
+	return sendList(stream.Context(), list, r.GetCountOnly(), s.fillSubject, func(results []*pembav1.ListedSubject, n authz.ListCount) error {
+		return stream.Send(&pembav1.ListSubjectsResponse{
+			Subjects: results, Cursor: list.Cursor(), Token: list.Token, DecisionTime: now,
+			Count: n.Results, ConditionalCount: n.Conditional, UndecidedCount: n.Undecided, ExceptedCount: n.Excepted,
+		})
+	})
+}
+
+func listSubjectsOf(ctx context.Context, r *pembav1.ListSubjectsRequest) (request authz.ListSubjectsRequest, err error) {
+	switch {
+	case r.GetObject() == nil:
+		return request, missing("object", "set it to the object to check")
+	case r.GetPermission() == "":
+		return request, missingPermission()
+	case r.GetSubjectType() == "":
+		return request, missing("subject_type", "set it to the type of the subjects")
+	}
+	request = authz.ListSubjectsRequest{
+		Tenant: r.GetTenant(), Object: objectOf(r.GetObject()), Permission: r.GetPermission(),
+		Type: r.GetSubjectType(), Relation: r.GetSubjectRelation(), Prefix: r.GetIdPrefix(), Limit: int(r.GetLimit()),
+	}
+	request.Context, err = contextOf("context_json", r.GetContextJson())
+	if err != nil {
+		return request, err
+	}
+	request.Contextual, err = contextualTuplesOf(ctx, r.GetContextualTuples())
+	if err != nil {
+		return request, err
+	}
+	request.Cursor, err = cursorOf(r.GetCursor())
+	if err != nil {
+		return request, err
+	}
+	request.Consistency, err = consistencyOf(r.GetConsistency())
+	return request, err
+}
+
+// cursorOf returns text, or an error if text is too long for a cursor. Parsing the cursor is left to
+// authz.Service.
+func cursorOf(text string) (string, error) {
+	if len(text) > authz.MaxCursorLen {
+		return "", tooLong("cursor", len(text), authz.MaxCursorLen)
+	}
+	return text, nil
+}

@@ -1,0 +1,53 @@
+package native
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pemba-authz/pemba/authz"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// ListPermissions checks the permissions of an object for one subject and returns the decisions.
+func (s *permissionServer) ListPermissions(ctx context.Context, r *pembav1.ListPermissionsRequest) (*pembav1.ListPermissionsResponse, error) {
+	if r.GetObject() == nil {
+		return nil, missing("object", "set it to an object")
+	}
+	if r.GetSubject() == nil {
+		return nil, missing("subject", "set it to the subject to check")
+	}
+	request := authz.CheckRequest{Tenant: r.GetTenant()}
+	request.Object = objectOf(r.GetObject())
+	request.Subject = subjectOf(r.GetSubject())
+	var err error
+	request.Context, err = contextOf("context_json", r.GetContextJson())
+	if err != nil {
+		return nil, err
+	}
+	request.ContextualOnly = authz.ContextualOnly(r.GetContextualOnly())
+	request.Contextual, err = contextualTuplesOf(ctx, r.GetContextualTuples())
+	if err != nil {
+		return nil, err
+	}
+	request.Consistency, err = consistencyOf(r.GetConsistency())
+	if err != nil {
+		return nil, err
+	}
+	a, err := s.service.ListPermissions(ctx, request)
+	if err != nil {
+		return nil, withConsistencyField(err, request.Consistency)
+	}
+	reply := &pembav1.ListPermissionsResponse{Token: a.Token, DecisionTime: timestamppb.New(time.Unix(0, a.Time))}
+	for i := range a.Permissions {
+		p := &a.Permissions[i]
+		listed := &pembav1.ListedPermission{Name: p.Name, Decision: decisionOf(p.Decision), MissingContext: p.Missing}
+		if p.Err != nil {
+			listed.Decision = pembav1.Decision_DECISION_UNSPECIFIED
+			listed.Error = s.itemError(p.Name, p.Err)
+		}
+		reply.Permissions = append(reply.Permissions, listed)
+	}
+	return reply, nil
+}

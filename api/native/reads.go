@@ -1,0 +1,167 @@
+package native
+
+import (
+	"context"
+
+	"google.golang.org/grpc"
+
+	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/authz"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// A message in a stream of tuples is sent once it has readBatch tuples or batchBytes bytes. Its last
+// tuple may take it beyond batchBytes.
+const (
+	readBatch  = 256
+	batchBytes = 1 << 20
+)
+
+// batchLen returns the number of leading items that go into the next message. It stops at limit
+// items, or as soon as their total size reaches batchBytes.
+func batchLen[T any](items []T, limit int, sizeOf func(T) int) int {
+	n := 0
+	for size := 0; n < min(len(items), limit) && size < batchBytes; n++ {
+		size += sizeOf(items[n])
+	}
+	return n
+}
+
+// Read streams the tuples that match a filter, all at the same revision.
+func (s *tupleServer) Read(r *pembav1.ReadRequest, stream grpc.ServerStreamingServer[pembav1.ReadResponse]) error {
+	if r.GetFilter() == nil {
+		return missing("filter", "set at least the type of the objects or a subject")
+	}
+	filter, err := filterWithoutListsOf("filter", r.GetFilter())
+	if err != nil {
+		return err
+	}
+	request := authz.ReadRequest{Tenant: r.GetTenant(), Filter: filter, Limit: int(r.GetLimit()), IncludeExpired: r.GetIncludeExpired()}
+	request.Selection = authz.Selection{IDs: r.GetFilter().GetIds(), SubjectIDs: r.GetFilter().GetSubject().GetIds(), Relations: r.GetFilter().GetRelations()}
+	request.Cursor, err = cursorOf(r.GetCursor())
+	if err != nil {
+		return err
+	}
+	request.Consistency, err = consistencyOf(r.GetConsistency())
+	if err != nil {
+		return err
+	}
+	ctx := stream.Context()
+	reading, err := s.service.Read(ctx, request)
+	if err != nil {
+		return withConsistencyField(err, request.Consistency)
+	}
+	return sendTuples(stream.Context(), reading, func(tuples []*pembav1.Tuple, cursor string) error {
+		return stream.Send(&pembav1.ReadResponse{Tuples: tuples, Token: reading.Token, Cursor: cursor})
+	})
+}
+
+// Export streams a tenant's schema and tuples, all at the same revision. Only the first message has
+// the schema.
+func (s *tupleServer) Export(r *pembav1.ExportRequest, stream grpc.ServerStreamingServer[pembav1.ExportResponse]) error {
+	filter, err := optionalFilterOf("filter", r.GetFilter())
+	if err != nil {
+		return err
+	}
+	cursor, err := cursorOf(r.GetCursor())
+	if err != nil {
+		return err
+	}
+	consistency, err := consistencyOf(r.GetConsistency())
+	if err != nil {
+		return err
+	}
+	ctx := stream.Context()
+	request := authz.ReadRequest{Tenant: r.GetTenant(), Filter: filter, Consistency: consistency, Cursor: cursor}
+	reading, err := s.service.Export(ctx, guard.AuditCaller(ctx), request)
+	if err != nil {
+		return withConsistencyField(err, consistency)
+	}
+	schema := reading.Schema
+	return sendTuples(stream.Context(), reading, func(tuples []*pembav1.Tuple, cursor string) error {
+		reply := &pembav1.ExportResponse{Schema: schema, Tuples: tuples, Token: reading.Token, Cursor: cursor}
+		schema = ""
+		return stream.Send(reply)
+	})
+}
+
+// sendTuples passes the tuples of reading to send in batches, each with the cursor that continues
+// after it. It calls send at least once.
+func sendTuples(ctx context.Context, reading *authz.Reading, send func(tuples []*pembav1.Tuple, cursor string) error) error {
+	var batch []*pembav1.Tuple
+	var sendErr error
+	size := 0
+	err := reading.Each(ctx, func(t tuple.Tuple) bool {
+		batch = append(batch, protoTuple(t))
+		size += t.Size()
+		if len(batch) == readBatch || size >= batchBytes {
+			sendErr = send(batch, reading.Cursor())
+			batch, size = nil, 0
+		}
+		return sendErr == nil
+	})
+	switch {
+	case sendErr != nil:
+		return sendErr
+	case err != nil:
+		return err
+	}
+	return send(batch, reading.Cursor())
+}
+
+// DeleteMatching deletes the tuples that match a filter and streams its progress.
+func (s *tupleServer) DeleteMatching(r *pembav1.DeleteMatchingRequest, stream grpc.ServerStreamingServer[pembav1.DeleteMatchingResponse]) error {
+	if r.GetFilter() == nil {
+		return missing("filter", "set at least the type of the objects or a subject")
+	}
+	filter, err := filterOf("filter", r.GetFilter())
+	if err != nil {
+		return err
+	}
+	request := authz.DeleteMatchingRequest{
+		Tenant: r.GetTenant(), Filter: filter, Limit: r.GetLimit(), All: r.GetAll(), Expired: r.GetExpiredOnly(), Metadata: r.GetMetadataJson(),
+	}
+	ctx := stream.Context()
+	return s.service.DeleteMatching(ctx, guard.AuditCaller(ctx), request, func(d authz.Deletion) error {
+		return stream.Send(&pembav1.DeleteMatchingResponse{
+			Deleted: d.Deleted, Complete: d.Complete, Atomic: d.Atomic, Token: d.Token, StartToken: d.Start, UnsafeRelations: d.Unsafe,
+		})
+	})
+}
+
+// ReadChanges streams the changes between two tokens.
+func (s *tupleServer) ReadChanges(r *pembav1.ReadChangesRequest, stream grpc.ServerStreamingServer[pembav1.ReadChangesResponse]) error {
+	filter, err := optionalFilterOf("filter", r.GetFilter())
+	if err != nil {
+		return err
+	}
+	if _, err := tokenOf("from", r.GetFrom()); err != nil {
+		return err
+	}
+	ctx := stream.Context()
+	request := authz.ChangesRequest{Tenant: r.GetTenant(), From: r.GetFrom(), To: r.GetTo(), Filter: filter}
+	return s.service.ReadChanges(ctx, request, func(part authz.Changes) error {
+		for n, rest := 0, part.Tuples; len(rest) > 0; rest = rest[n:] {
+			// A difference holds up to two tuples, so a message takes half as many.
+			n = batchLen(rest, readBatch/2, differenceSize)
+			reply := &pembav1.ReadChangesResponse{}
+			for _, d := range rest[:n] {
+				reply.Changes = append(reply.Changes, protoDifference(d))
+			}
+			if err := stream.Send(reply); err != nil {
+				return err
+			}
+		}
+		return stream.Send(&pembav1.ReadChangesResponse{SchemaChanged: part.Schema, Token: part.Token})
+	})
+}
+
+func differenceSize(d authz.Difference) (size int) {
+	for _, t := range []*tuple.Tuple{d.Old, d.New} {
+		if t != nil {
+			size += t.Size()
+		}
+	}
+	return size
+}

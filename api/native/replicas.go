@@ -1,0 +1,172 @@
+package native
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/proto/codec"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+const (
+	// These three limit the number of permissions, the number of types and the length of the version
+	// string in the first message of Replicate.
+	maxReplicaPermissions = 1000
+	maxReplicaTypes       = 10_000
+	maxReplicaVersion     = 128
+	// replicaMessageBytes limits the total size of the encoded revisions in one message.
+	replicaMessageBytes = 1 << 20
+)
+
+// Replicate streams a snapshot of a tenant, followed by the tenant's changes, to a client that keeps
+// a replica. The client's first message starts the stream, and its later messages are pings.
+func (s *tupleServer) Replicate(stream grpc.BidiStreamingServer[pembav1.ReplicateRequest, pembav1.ReplicateResponse]) error {
+	ctx, cancel := context.WithCancel(stream.Context())
+	defer cancel()
+	first, err := stream.Recv()
+	if err != nil {
+		return err
+	}
+	guard.InboxOf(ctx).Keep()
+	request, err := replicaRequestOf(first.GetStart())
+	if err != nil {
+		return err
+	}
+	replica, err := s.service.OpenReplica(ctx, guard.AuditCaller(ctx), request)
+	if err != nil {
+		return err
+	}
+	defer replica.Close()
+	replica.Ping(ctx, first.GetPing())
+	// Receive pings until the stream ends.
+	go func() {
+		defer cancel()
+		for {
+			r, err := stream.Recv()
+			if err != nil {
+				return
+			}
+			replica.Ping(ctx, r.GetPing())
+		}
+	}()
+	for {
+		part, err := replica.Next(ctx)
+		if err != nil {
+			return err
+		}
+		if err := sendReplicaPart(stream.SendMsg, &part); err != nil {
+			return err
+		}
+	}
+}
+
+func replicaRequestOf(r *pembav1.ReplicateStart) (authz.ReplicaRequest, error) {
+	request := authz.ReplicaRequest{
+		Tenant: r.GetTenant(), Permissions: r.GetPermissions(), From: r.GetFrom(), Types: r.GetObjectTypes(), Version: r.GetVersion(),
+	}
+	switch {
+	case r == nil:
+		return request, missing("start", "the first message starts the replica")
+	case len(request.From) > maxTokenBytes:
+		return request, tooLong("start.from", len(request.From), maxTokenBytes)
+	case len(request.Version) > maxReplicaVersion:
+		return request, tooLong("start.version", len(request.Version), maxReplicaVersion)
+	case len(request.Types) > maxReplicaTypes:
+		return request, tooMany("start.object_types", len(request.Types), maxReplicaTypes)
+	case len(request.Permissions) > maxReplicaPermissions:
+		return request, tooMany("start.permissions", len(request.Permissions), maxReplicaPermissions)
+	}
+	for i, p := range request.Permissions {
+		if typ, name, ok := strings.Cut(p, "#"); !ok || !tuple.ValidType(typ) || !tuple.ValidName(name) {
+			return request, invalid(elementPath("start.permissions", i), p, "TYPE#PERMISSION, for example document#view")
+		}
+	}
+	for i, typ := range request.Types {
+		// Replicas with the same list of types share their encoded changes. Without this check, the
+		// single name "a b" could be mistaken for the list of the two types a and b.
+		if !tuple.ValidType(typ) {
+			return request, invalid(elementPath("start.object_types", i), typ, "the types that the replica's first message had")
+		}
+	}
+	return request, nil
+}
+
+// sendReplicaPart sends one part of a replica's stream. A part with changes may take several messages.
+// Any other part takes one, which holds a piece of the snapshot, a count or the answer to a ping.
+func sendReplicaPart(send func(any) error, part *authz.ReplicaPart) error {
+	if part.Changes != nil {
+		messages, err := encodeChanges(part.Changes)
+		for _, m := range messages {
+			if err := send(m); err != nil {
+				return err
+			}
+		}
+		return err
+	}
+	reply := &pembav1.ReplicateResponse{Token: part.Token}
+	if part.First || part.Snapshot != nil {
+		reply.Snapshot = &pembav1.ReplicateSnapshot{First: part.First, ObjectTypes: part.Types, Data: part.Snapshot}
+		if part.First {
+			reply.Snapshot.Tuples = uint64(part.Tuples)
+		}
+	}
+	if part.Counted {
+		reply.Tuples = proto.Uint64(uint64(part.Tuples))
+	}
+	if part.Ping != 0 {
+		reply.Ping = part.Ping
+		reply.Age = durationpb.New(part.Age)
+		reply.Time = timestamppb.New(time.Unix(0, part.Time))
+	}
+	return send(reply)
+}
+
+// encodedChanges is the cached result of encodeChanges.
+type encodedChanges struct {
+	messages []codec.Encoded
+	err      error
+}
+
+// encodeChanges encodes c as messages of limited size, the last of which carries the token. The
+// result is cached in c, so that all replicas that receive c share one encoding.
+func encodeChanges(c *authz.ReplicaChanges) ([]codec.Encoded, error) {
+	out := c.Encoded(func() any {
+		out := &encodedChanges{}
+		reply := &pembav1.ReplicateResponse{}
+		freeBytes := replicaMessageBytes
+		flush := func() {
+			m, err := proto.Marshal(reply)
+			out.messages = append(out.messages, m)
+			out.err = errors.Join(out.err, err)
+			reply = &pembav1.ReplicateResponse{}
+			freeBytes = replicaMessageBytes
+		}
+		for _, r := range c.Revisions {
+			// A revision that does not fit into the current message is split across messages.
+			for len(r.Entry) > freeBytes {
+				reply.Revisions = append(reply.Revisions, &pembav1.ReplicateRevision{Revision: r.Revision, Entry: r.Entry[:freeBytes], Incomplete: true})
+				r.Entry = r.Entry[freeBytes:]
+				flush()
+			}
+			reply.Revisions = append(reply.Revisions, &pembav1.ReplicateRevision{Revision: r.Revision, Entry: r.Entry})
+			freeBytes -= len(r.Entry)
+		}
+		reply.Token = c.Token
+		if c.Counted {
+			reply.Tuples = proto.Uint64(uint64(c.Tuples))
+		}
+		flush()
+		return out
+	}).(*encodedChanges)
+	return out.messages, out.err
+}

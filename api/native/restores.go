@@ -1,0 +1,105 @@
+package native
+
+import (
+	"context"
+
+	"google.golang.org/grpc"
+
+	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/authz"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// BeginRestore creates a tenant to restore data into. Until FinishRestore, only imports can access
+// the tenant.
+func (s *tenantServer) BeginRestore(ctx context.Context, r *pembav1.BeginRestoreRequest) (*pembav1.BeginRestoreResponse, error) {
+	request := authz.RestoreRequest{Tenant: r.GetTenant(), Source: r.GetSource(), Schema: r.GetSchema(), Tokens: r.GetTokens()}
+	if st := r.GetStore(); st != nil {
+		request.Store = &authz.FGAStore{Name: st.GetName(), Created: st.GetCreateTime().AsTime()}
+	}
+	if err := s.service.BeginRestore(ctx, guard.AuditCaller(ctx), request); err != nil {
+		return nil, err
+	}
+	return &pembav1.BeginRestoreResponse{}, nil
+}
+
+// FinishRestore ends a restore and makes the tenant available to all requests.
+func (s *tenantServer) FinishRestore(ctx context.Context, r *pembav1.FinishRestoreRequest) (*pembav1.FinishRestoreResponse, error) {
+	end := authz.RestoreEnd{Tenant: r.GetTenant(), Source: r.GetSource(), Tuples: int64(r.GetTuples())}
+	token, err := s.service.FinishRestore(ctx, guard.AuditCaller(ctx), end)
+	if err != nil {
+		return nil, err
+	}
+	return &pembav1.FinishRestoreResponse{Token: token}, nil
+}
+
+// ImportStore adds an authorization model to an OpenFGA store, and writes and deletes its tuples.
+func (s *tenantServer) ImportStore(ctx context.Context, r *pembav1.ImportStoreRequest) (*pembav1.ImportStoreResponse, error) {
+	if n := len(r.GetWrites()) + len(r.GetDeletes()); n > authz.MaxUpdates {
+		return nil, tooMany("writes", n, authz.MaxUpdates)
+	}
+	request := authz.StoreImport{Tenant: r.GetTenant(), Restoring: r.GetRestoring(), Assertions: r.GetModel().GetAssertions()}
+	if m := r.GetModel(); m != nil {
+		request.Model = &authz.Model{ID: m.GetId(), Original: m.GetOriginal(), Schema: m.GetSchema()}
+	}
+	for i, p := range r.GetWrites() {
+		t, err := tupleOf(ctx, elementPath("writes", i), p)
+		if err != nil {
+			return nil, err
+		}
+		request.Writes = append(request.Writes, t)
+	}
+	for i, p := range r.GetDeletes() {
+		t, err := tupleOf(ctx, elementPath("deletes", i), p)
+		if err != nil {
+			return nil, err
+		}
+		request.Deletes = append(request.Deletes, t.Key())
+	}
+	token, err := s.service.Retrying().ImportStore(ctx, guard.AuditCaller(ctx), request)
+	if err != nil {
+		return nil, err
+	}
+	return &pembav1.ImportStoreResponse{Token: token}, nil
+}
+
+// DiffTenants streams the tuples that differ between two tenants.
+func (s *tenantServer) DiffTenants(r *pembav1.DiffTenantsRequest, stream grpc.ServerStreamingServer[pembav1.DiffTenantsResponse]) error {
+	cursor, err := cursorOf(r.GetCursor())
+	if err != nil {
+		return err
+	}
+	ctx := stream.Context()
+	diff, err := s.service.DiffTenants(ctx, authz.DiffTenantsRequest{Old: r.GetTenant(), New: r.GetNewTenant(), Cursor: cursor})
+	if err != nil {
+		return err
+	}
+	for more := true; more; {
+		found, err := diff.Next(stream.Context())
+		if err != nil {
+			return err
+		}
+		reply := &pembav1.DiffTenantsResponse{Cursor: diff.Cursor()}
+		for _, d := range found {
+			reply.Differences = append(reply.Differences, protoDifference(d))
+		}
+		if err := stream.Send(reply); err != nil {
+			return err
+		}
+		more = reply.Cursor != ""
+	}
+	return nil
+}
+
+func protoDifference(d authz.Difference) *pembav1.TupleDifference {
+	return &pembav1.TupleDifference{Old: protoTupleOrNil(d.Old), New: protoTupleOrNil(d.New)}
+}
+
+// protoTupleOrNil converts a tuple to its message. It returns nil if t is nil.
+func protoTupleOrNil(t *tuple.Tuple) *pembav1.Tuple {
+	if t == nil {
+		return nil
+	}
+	return protoTuple(*t)
+}

@@ -1,0 +1,209 @@
+package native
+
+import (
+	"bufio"
+	"context"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/authz"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// A reviewServer implements pemba.v1.ReviewService.
+type reviewServer struct {
+	pembav1.UnimplementedReviewServiceServer
+	base
+}
+
+// Review streams a review. It sends the summary before it searches the audit trail for authors.
+func (s *reviewServer) Review(r *pembav1.ReviewRequest, stream grpc.ServerStreamingServer[pembav1.ReviewResponse]) error {
+	if r.GetTarget() == nil {
+		return missing("target", "set it to an object or a subject")
+	}
+	consistency, err := consistencyOf(r.GetConsistency())
+	if err != nil {
+		return err
+	}
+	request := authz.ReviewRequest{
+		Tenant: r.GetTenant(), Target: subjectOf(r.GetTarget()), AsSubject: r.GetAsSubject(), Permission: r.GetPermission(),
+		Limit: int(r.GetLimit()), Consistency: consistency,
+	}
+	ctx := stream.Context()
+	out := reviewSender{ctx, stream.Send}
+	err = s.service.Review(ctx, request, func(review *authz.Review) error {
+		err := out.sendSummary(review)
+		if err == nil && r.GetAuthors() {
+			err = review.FindAuthors(ctx)
+		}
+		if err == nil {
+			err = out.send(&pembav1.ReviewResponse{Authors: review.Authors})
+		}
+		switch {
+		case err != nil:
+			return err
+		case r.GetCsv():
+			return out.sendCSV(review)
+		}
+		return out.sendRows(review)
+	})
+	if err != nil {
+		return withConsistencyField(err, consistency)
+	}
+	return nil
+}
+
+// PreviewOffboarding streams what Offboard would do.
+func (s *reviewServer) PreviewOffboarding(r *pembav1.PreviewOffboardingRequest, stream grpc.ServerStreamingServer[pembav1.PreviewOffboardingResponse]) error {
+	if r.GetSubject() == nil {
+		return missing("subject", "set it to the subject to offboard")
+	}
+	ctx := stream.Context()
+	return s.service.PreviewOffboarding(ctx, authz.OffboardRequest{Tenant: r.GetTenant(), Subject: subjectOf(r.GetSubject())}, func(o *authz.Offboarding) error {
+		return sendOffboarding(ctx, o, func(part *pembav1.Offboarding) error {
+			return stream.Send(&pembav1.PreviewOffboardingResponse{Offboarding: part})
+		})
+	})
+}
+
+// Offboard deletes the tuples of a preview, and streams the result.
+func (s *reviewServer) Offboard(r *pembav1.OffboardRequest, stream grpc.ServerStreamingServer[pembav1.OffboardResponse]) error {
+	switch {
+	case r.GetSubject() == nil:
+		return missing("subject", "set it to the subject to offboard")
+	case r.GetPlan() == "":
+		return missing("plan", "send the plan that PreviewOffboarding has returned")
+	}
+	ctx := stream.Context()
+	request := authz.OffboardRequest{Tenant: r.GetTenant(), Subject: subjectOf(r.GetSubject()), Plan: r.GetPlan()}
+	return s.service.Offboard(ctx, guard.AuditCaller(ctx), request, func(o *authz.Offboarding) error {
+		return sendOffboarding(ctx, o, func(part *pembav1.Offboarding) error {
+			return stream.Send(&pembav1.OffboardResponse{Offboarding: part})
+		})
+	})
+}
+
+func sendOffboarding(ctx context.Context, o *authz.Offboarding, send func(*pembav1.Offboarding) error) error {
+	remaining := reviewSender{ctx, func(part *pembav1.ReviewResponse) error { return send(&pembav1.Offboarding{Remaining: part}) }}
+	if err := send(&pembav1.Offboarding{Plan: o.Plan, StartToken: o.Start}); err != nil {
+		return err
+	}
+	err := sendParts(ctx, len(o.Deleted), func(i int) *pembav1.Tuple { return protoTuple(o.Deleted[i]) },
+		func(part []*pembav1.Tuple) error { return send(&pembav1.Offboarding{Deleted: part}) })
+	if err != nil {
+		return err
+	}
+	err = sendParts(ctx, len(o.Kept), func(i int) *pembav1.KeptTuple {
+		return &pembav1.KeptTuple{Tuple: protoTuple(o.Kept[i].Tuple), Why: o.Kept[i].Why}
+	},
+		func(part []*pembav1.KeptTuple) error { return send(&pembav1.Offboarding{Kept: part}) })
+	if err != nil {
+		return err
+	}
+	err = sendParts(ctx, len(o.Ownerless), func(i int) *pembav1.Object { return &pembav1.Object{Type: o.Ownerless[i].Type, Id: o.Ownerless[i].ID} },
+		func(part []*pembav1.Object) error { return send(&pembav1.Offboarding{Ownerless: part}) })
+	if err != nil {
+		return err
+	}
+	if err := remaining.sendSummary(o.Remaining); err != nil {
+		return err
+	}
+	return remaining.sendRows(o.Remaining)
+}
+
+// reviewPartBytes is the size at which a part of a review or an offboarding is sent.
+const reviewPartBytes = 128 << 10
+
+// sendParts passes the n elements that element returns to send, in parts of about reviewPartBytes.
+func sendParts[M proto.Message](ctx context.Context, n int, element func(i int) M, send func([]M) error) error {
+	for i := 0; i < n; {
+		if err := authz.Yield(ctx); err != nil {
+			return err
+		}
+		var part []M
+		for size := 0; i < n && size < reviewPartBytes; i++ {
+			part = append(part, element(i))
+			size += proto.Size(part[len(part)-1])
+		}
+		if err := send(part); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// A reviewSender streams the parts of a review.
+type reviewSender struct {
+	ctx  context.Context
+	send func(*pembav1.ReviewResponse) error
+}
+
+func (s reviewSender) sendSummary(r *authz.Review) error {
+	err := s.send(&pembav1.ReviewResponse{
+		Incomplete: r.Incomplete, IsSubject: r.IsSubject, Unknown: r.Unknown, Token: r.Token, DecisionTime: timestamppb.New(time.Unix(0, r.Time)),
+	})
+	if err != nil {
+		return err
+	}
+	lines, err := r.Summary(r.IsSubject, func() error { return authz.Yield(s.ctx) })
+	if err != nil {
+		return err
+	}
+	return sendParts(s.ctx, len(lines), func(i int) *pembav1.ReviewLine {
+		l := &lines[i]
+		return &pembav1.ReviewLine{
+			Permission: l.Permission, Type: l.Type, Kind: pembav1.ReviewLine_Kind(l.Kind), Via: l.Via, Text: l.Text,
+			RowCount: uint32(l.Rows), ConditionalCount: uint32(l.Conditional), ExpiringCount: uint32(l.Expiring),
+		}
+	}, func(part []*pembav1.ReviewLine) error { return s.send(&pembav1.ReviewResponse{Summary: part}) })
+}
+
+func (s reviewSender) sendRows(r *authz.Review) error {
+	err := sendParts(s.ctx, len(r.Tuples), func(i int) *pembav1.ReviewTuple {
+		t := &pembav1.ReviewTuple{Tuple: protoTuple(r.Tuples[i]), Author: r.Writes[i].Author, Reason: r.Writes[i].Reason}
+		if r.Writes[i].Time != 0 {
+			t.WriteTime = timestamppb.New(time.Unix(0, r.Writes[i].Time))
+		}
+		return t
+	}, func(part []*pembav1.ReviewTuple) error { return s.send(&pembav1.ReviewResponse{Tuples: part}) })
+	if err != nil {
+		return err
+	}
+	return sendParts(s.ctx, len(r.Rows), func(i int) *pembav1.ReviewRow { return protoReviewRow(&r.Rows[i]) },
+		func(part []*pembav1.ReviewRow) error { return s.send(&pembav1.ReviewResponse{Rows: part}) })
+}
+
+func protoReviewRow(r *authz.ReviewRow) *pembav1.ReviewRow {
+	row := &pembav1.ReviewRow{
+		Subject: &pembav1.Subject{Type: r.Subject.Type, Id: r.Subject.ID, Relation: r.Subject.Relation}, Permission: r.Permission,
+		Object: &pembav1.Object{Type: r.Object.Type, Id: r.Object.ID}, Decision: decisionOfOutcome(r.Outcome), Note: r.Note, MorePaths: r.HasMorePaths,
+	}
+	if expires := r.Expires(); expires != 0 {
+		row.Expires = timestamppb.New(tuple.ExpiryTime(expires))
+	}
+	for _, p := range r.Paths {
+		row.Paths = append(row.Paths, &pembav1.ReviewPath{Tuples: p.Tuples, Kind: pembav1.ReviewLine_Kind(p.Kind), Via: p.Via})
+	}
+	return row
+}
+
+func (s reviewSender) sendCSV(r *authz.Review) error {
+	out := bufio.NewWriterSize(s, reviewPartBytes)
+	if err := r.WriteCSV(out); err != nil {
+		return err
+	}
+	return out.Flush()
+}
+
+// Write sends a part of a CSV file.
+func (s reviewSender) Write(p []byte) (int, error) {
+	if err := authz.Yield(s.ctx); err != nil {
+		return 0, err
+	}
+	return len(p), s.send(&pembav1.ReviewResponse{Csv: [][]byte{p}})
+}

@@ -1,0 +1,102 @@
+package native
+
+import (
+	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/authz"
+)
+
+// These tables have one rule for each method of a service. Package guard enforces the rule before
+// the method runs. Kind selects the limits and the deadline, Scopes lists the rights that the caller
+// needs, and Tenant is the path of the request field that names the tenant.
+var (
+	permissionRules = guard.Rules{
+		"Check":           {Kind: guard.KindCheck, Scopes: authz.ScopeCheck, Tenant: "tenant"},
+		"BatchCheck":      {Kind: guard.KindCheck, Scopes: authz.ScopeCheck, Tenant: "tenant"},
+		"StreamCheck":     {Kind: guard.KindLongStream, Scopes: authz.ScopeCheck, Tenant: "check.tenant"},
+		"ListPermissions": {Kind: guard.KindCheck, Scopes: authz.ScopeCheck, Tenant: "tenant"},
+		"ListObjects":     {Kind: guard.KindRead, Scopes: authz.ScopeCheck, Tenant: "tenant"},
+		"ListSubjects":    {Kind: guard.KindRead, Scopes: authz.ScopeCheck, Tenant: "tenant"},
+		"Expand":          {Kind: guard.KindRead, Scopes: authz.ScopeRead, Tenant: "tenant"},
+		"Explain":         {Kind: guard.KindRead, Scopes: authz.ScopeRead, Tenant: "check.tenant"},
+	}
+
+	tupleRules = guard.Rules{
+		"Read":         {Kind: guard.KindRead, Scopes: authz.ScopeRead, Tenant: "tenant"},
+		"CompleteId":   {Kind: guard.KindRead, Scopes: authz.ScopeRead, Tenant: "tenant"},
+		"PreviewWrite": {Kind: guard.KindRead, Scopes: authz.ScopeRead, Tenant: "tenant"},
+		"Export":       {Kind: guard.KindRead, Scopes: authz.ScopeRead, Tenant: "tenant"},
+		"ReadChanges":  {Kind: guard.KindRead, Scopes: authz.ScopeRead, Tenant: "tenant", Interruptible: true},
+		"Watch":        {Kind: guard.KindLongStream, Scopes: authz.ScopeWatch, Tenant: "tenant"},
+		"Replicate":    {Kind: guard.KindLongStream, Scopes: authz.ScopeRead | authz.ScopeWatch, Tenant: "start.tenant"},
+		"Write":        {Kind: guard.KindWrite, Scopes: authz.ScopeWrite, Tenant: "tenant"},
+		"Import":       {Kind: guard.KindLongStream, Scopes: authz.ScopeWrite, Tenant: "start.tenant"},
+		// OrderUpdates writes nothing, but its requests are as large as those of Write.
+		"OrderUpdates": {Kind: guard.KindWrite, Scopes: authz.ScopeWrite, Tenant: "tenant"},
+		// DeleteMatching is limited like a read, because it holds a view of the data while it runs.
+		"DeleteMatching": {Kind: guard.KindRead, Scopes: authz.ScopeWrite, Tenant: "tenant", Interruptible: true},
+	}
+
+	schemaRules = guard.Rules{
+		"ReadSchema":     {Kind: guard.KindCheck, Scopes: authz.ScopeRead, Tenant: "tenant"},
+		"DescribeSchema": {Kind: guard.KindCheck, Scopes: authz.ScopeRead, Tenant: "tenant"},
+		"SchemaHistory":  {Kind: guard.KindCheck, Scopes: authz.ScopeRead, Tenant: "tenant"},
+		"ValidateSchema": {Kind: guard.KindRead, Scopes: authz.ScopeRead},
+		"DiffChecks":     {Kind: guard.KindRead, Scopes: authz.ScopeRead | authz.ScopeCheck, Tenant: "tenant"},
+		"WriteSchema":    {Kind: guard.KindWrite, Scopes: authz.ScopeSchema, Tenant: "tenant"},
+		// DiffSchema has a longer deadline, because it may spend maxImpactTime on computing the impact.
+		"DiffSchema": {Kind: guard.KindRead, Scopes: authz.ScopeRead, Tenant: "tenant", TimeoutFactor: 2},
+	}
+
+	tenantRules = guard.Rules{
+		// ListTenants does not need ScopeTenant, which would also let a reader delete tenants.
+		"ListTenants":    {Kind: guard.KindCheck, Scopes: authz.ScopeRead},
+		"DiffTenants":    {Kind: guard.KindRead, Scopes: authz.ScopeRead, Tenant: "tenant"},
+		"GetTenantLimit": {Kind: guard.KindCheck, Scopes: authz.ScopeRead, Tenant: "tenant"},
+		"SetTenantLimit": {Kind: guard.KindWrite, Scopes: authz.ScopeCluster, Tenant: "tenant"},
+		"CreateTenant":   {Kind: guard.KindWrite, Scopes: authz.ScopeTenant, Tenant: "name"},
+		"DeleteTenant":   {Kind: guard.KindWrite, Scopes: authz.ScopeTenant, Tenant: "name"},
+		"BeginRestore":   {Kind: guard.KindWrite, Scopes: restoreScopes, Tenant: "tenant"},
+		"ImportStore":    {Kind: guard.KindWrite, Scopes: restoreScopes, Tenant: "tenant"},
+		"FinishRestore":  {Kind: guard.KindWrite, Scopes: restoreScopes, Tenant: "tenant"},
+	}
+
+	syncRules = guard.Rules{
+		"ListSyncs":    {Kind: guard.KindCheck, Scopes: authz.ScopeRead, Tenant: "tenant"},
+		"RegisterSync": {Kind: guard.KindWrite, Scopes: authz.ScopeRead | authz.ScopeWrite, Tenant: "tenant"},
+		"ReleaseSync":  {Kind: guard.KindWrite, Scopes: authz.ScopeSchema, Tenant: "tenant"},
+		"ResumeSync":   {Kind: guard.KindWrite, Scopes: authz.ScopeSchema, Tenant: "tenant"},
+	}
+
+	reviewRules = guard.Rules{
+		"Review":             {Kind: guard.KindRead, Scopes: authz.ScopeRead | authz.ScopeCheck, Tenant: "tenant"},
+		"PreviewOffboarding": {Kind: guard.KindRead, Scopes: authz.ScopeRead | authz.ScopeCheck, Tenant: "tenant"},
+		// Offboard is limited like a read, because it holds a view of the data while it runs.
+		"Offboard": {Kind: guard.KindRead, Scopes: authz.ScopeRead | authz.ScopeCheck | authz.ScopeWrite, Tenant: "tenant"},
+	}
+
+	clusterRules = guard.Rules{
+		// Discover needs no API key, because a node that is looking for its cluster has none.
+		"Discover":           {Kind: guard.KindCheck, Auth: guard.AuthProbe, MaxRequestBytes: 1 << 10},
+		"Status":             {Kind: guard.KindCheck, Scopes: authz.ScopeCluster},
+		"AddNode":            {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},
+		"RemoveNode":         {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},
+		"PromoteNode":        {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},
+		"DemoteNode":         {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},
+		"TransferLeadership": {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},
+		"ResetTime":          {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},
+		"HoldLevel":          {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},
+		// Diagnose has a longer deadline, because a CPU profile takes time.
+		"Diagnose": {Kind: guard.KindRead, Scopes: authz.ScopeCluster, TimeoutFactor: 2},
+		// Backup has a longer deadline, because its client may be uploading to slow remote storage.
+		"Backup": {Kind: guard.KindRead, Scopes: authz.ScopeBackup, Interruptible: true, TimeoutFactor: 4},
+	}
+
+	auditRules  = guard.Rules{"ReadAuditTrail": {Kind: guard.KindLongStream, Scopes: authz.ScopeAudit, Tenant: "tenant"}}
+	callerRules = guard.Rules{"WhoAmI": {Kind: guard.KindCheck}}
+
+	// The benchmark and reflection services return no tenant data, so they need no scope.
+	benchRules      = guard.Rules{"Echo": {Kind: guard.KindCheck}, "BatchEcho": {Kind: guard.KindCheck}, "StreamEcho": {Kind: guard.KindLongStream}}
+	reflectionRules = guard.Rules{"ServerReflectionInfo": {Kind: guard.KindLongStream}}
+)
+
+const restoreScopes = authz.ScopeTenant | authz.ScopeSchema | authz.ScopeWrite

@@ -1,0 +1,190 @@
+package native
+
+import (
+	"context"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/authz"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// A schemaServer implements pemba.v1.SchemaService.
+type schemaServer struct {
+	pembav1.UnimplementedSchemaServiceServer
+	base
+}
+
+// WriteSchema replaces a tenant's schema.
+func (s *schemaServer) WriteSchema(ctx context.Context, r *pembav1.WriteSchemaRequest) (*pembav1.WriteSchemaResponse, error) {
+	switch n := len(r.GetSchema()); {
+	case n == 0:
+		return nil, missing("schema", "send the text of a schema")
+	case n > maxSchemaBytes:
+		return nil, tooLong("schema", n, maxSchemaBytes)
+	}
+	since := r.GetIfUnchangedSince()
+	if len(since) > maxTokenBytes {
+		return nil, tooLong("if_unchanged_since", len(since), maxTokenBytes)
+	}
+	token, warnings, err := s.service.WriteSchema(ctx, guard.AuditCaller(ctx), authz.WriteSchemaRequest{
+		Tenant:            r.GetTenant(),
+		Source:            r.GetSchema(),
+		IfUnchangedSince:  since,
+		AllowUnusedValues: r.GetAllowUnusedValues(),
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &pembav1.WriteSchemaResponse{Token: token, Warnings: protoWarnings(warnings)}, nil
+}
+
+func protoWarnings(warnings []authz.Warning) []*pembav1.SchemaWarning {
+	var out []*pembav1.SchemaWarning
+	for _, w := range warnings {
+		out = append(out, &pembav1.SchemaWarning{Name: w.Name, Message: w.Message, Line: clampInt32(w.Line), Column: clampInt32(w.Column)})
+	}
+	return out
+}
+
+// ReadSchema returns a tenant's schema.
+func (s *schemaServer) ReadSchema(ctx context.Context, r *pembav1.ReadSchemaRequest) (*pembav1.ReadSchemaResponse, error) {
+	consistency, err := consistencyOf(r.GetConsistency())
+	if err != nil {
+		return nil, err
+	}
+	var source, token string
+	if r.GetVersion() == 0 {
+		source, token, err = s.service.ReadSchema(ctx, r.GetTenant(), consistency)
+	} else {
+		source, token, err = s.service.ReadSchemaVersion(ctx, r.GetTenant(), r.GetVersion(), consistency)
+	}
+	if err != nil {
+		return nil, withConsistencyField(err, consistency)
+	}
+	now, err := s.service.Time(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &pembav1.ReadSchemaResponse{Schema: source, Token: token, Time: timestamppb.New(now)}, nil
+}
+
+// DescribeSchema returns the types of a tenant's schema.
+func (s *schemaServer) DescribeSchema(ctx context.Context, r *pembav1.DescribeSchemaRequest) (*pembav1.DescribeSchemaResponse, error) {
+	consistency, err := consistencyOf(r.GetConsistency())
+	if err != nil {
+		return nil, err
+	}
+	types, token, err := s.service.Definitions(ctx, r.GetTenant(), consistency)
+	if err != nil {
+		return nil, withConsistencyField(err, consistency)
+	}
+	return &pembav1.DescribeSchemaResponse{Types: protoTypes(types), Token: token}, nil
+}
+
+func protoTypes(types []*authz.Definition) []*pembav1.ObjectType {
+	var out []*pembav1.ObjectType
+	for _, t := range types {
+		described := &pembav1.ObjectType{Name: t.Name}
+		for _, r := range t.Relations {
+			relation := &pembav1.ObjectType_Relation{Name: r.Name, Permission: r.IsPermission(), Expression: authz.Expression(r)}
+			for _, k := range r.Types {
+				relation.Subjects = append(relation.Subjects, k.String())
+				relation.SubjectKinds = append(relation.SubjectKinds, &pembav1.ObjectType_SubjectKind{
+					Type: k.Type, Relation: k.Relation, Wildcard: k.Wildcard, Caveat: k.Caveat, Expiration: k.Expiration,
+				})
+			}
+			described.Relations = append(described.Relations, relation)
+		}
+		out = append(out, described)
+	}
+	return out
+}
+
+// ValidateSchema returns the errors and warnings of a schema without storing the schema.
+func (s *schemaServer) ValidateSchema(ctx context.Context, r *pembav1.ValidateSchemaRequest) (*pembav1.ValidateSchemaResponse, error) {
+	if n := len(r.GetSchema()); n > maxSchemaBytes {
+		return nil, tooLong("schema", n, maxSchemaBytes)
+	}
+	d, err := s.service.ValidateSchema(ctx, r.GetSchema())
+	if err != nil {
+		return nil, err
+	}
+	reply := &pembav1.ValidateSchemaResponse{Warnings: protoWarnings(d.Warnings), Formatted: d.Formatted, Types: protoTypes(d.Types), Caveats: d.Caveats}
+	for _, e := range d.Errors {
+		reply.Errors = append(reply.Errors, &pembav1.SchemaError{
+			Message: e.Message, Line: clampInt32(e.Line), Column: clampInt32(e.Col), Word: truncate(e.Word), Hint: e.Hint,
+		})
+	}
+	return reply, nil
+}
+
+// DiffSchema reports how a proposed schema differs from the tenant's schema, without storing it.
+func (s *schemaServer) DiffSchema(ctx context.Context, r *pembav1.DiffSchemaRequest) (*pembav1.DiffSchemaResponse, error) {
+	if n := len(r.GetSchema()); n > maxSchemaBytes {
+		return nil, tooLong("schema", n, maxSchemaBytes)
+	}
+	consistency, err := consistencyOf(r.GetConsistency())
+	if err != nil {
+		return nil, err
+	}
+	request := authz.DiffSchemaRequest{Tenant: r.GetTenant(), Source: r.GetSchema(), Consistency: consistency, AllowUnusedValues: r.GetAllowUnusedValues()}
+	request.Impact, err = impactTimeOf(r)
+	if err != nil {
+		return nil, err
+	}
+	d, err := s.service.DiffSchema(ctx, request)
+	if err != nil {
+		return nil, withConsistencyField(err, consistency)
+	}
+	reply := &pembav1.DiffSchemaResponse{Warnings: protoWarnings(d.Warnings), Text: d.Text, Token: d.Token, HasSchema: d.HasSchema, HasTuples: d.HasTuples}
+	if d.Refusal != nil {
+		reply.Refusal = d.Refusal.Error()
+	}
+	for _, e := range d.Effects {
+		reply.Effects = append(reply.Effects, &pembav1.SchemaEffect{Kind: protoChangeKind(e.Kind), Type: e.Type, Name: e.Name})
+	}
+	for _, c := range d.Changes {
+		reply.Changes = append(reply.Changes, protoSchemaChange(c))
+	}
+	for _, o := range d.Orphans {
+		reply.Orphans = append(reply.Orphans, &pembav1.OrphanedTuples{Shape: o.Shape, Count: o.Count, Examples: o.Examples, Problem: o.Problem, Fix: o.Fix})
+	}
+	if r.GetImpact() {
+		reply.Impact = &pembav1.SchemaImpact{Permissions: protoImpact(&d.Impact), Text: d.Impact.String(), Complete: d.Impact.IsComplete()}
+	}
+	return reply, nil
+}
+
+// SchemaHistory lists the last versions of a tenant's schema.
+func (s *schemaServer) SchemaHistory(ctx context.Context, r *pembav1.SchemaHistoryRequest) (*pembav1.SchemaHistoryResponse, error) {
+	consistency, err := consistencyOf(r.GetConsistency())
+	if err != nil {
+		return nil, err
+	}
+	history, err := s.service.SchemaHistory(ctx, r.GetTenant(), consistency)
+	if err != nil {
+		return nil, withConsistencyField(err, consistency)
+	}
+	reply := &pembav1.SchemaHistoryResponse{Token: history.Token, OldestToken: history.OldestToken}
+	for _, v := range history.Versions {
+		version := &pembav1.SchemaVersion{Number: v.Number, Bytes: int64(v.Bytes), WriteTime: timestamppb.New(v.Time), Author: v.Author}
+		reply.Versions = append(reply.Versions, version)
+	}
+	return reply, nil
+}
+
+// protoChangeKind converts the kind of a change. The .proto file lists the kinds in the same order as
+// package authz, but numbers them from 1 instead of 0.
+func protoChangeKind(kind authz.ChangeKind) pembav1.SchemaChange_Kind {
+	return pembav1.SchemaChange_Kind(kind + 1)
+}
+
+func protoSchemaChange(c authz.Change) *pembav1.SchemaChange {
+	out := &pembav1.SchemaChange{Kind: protoChangeKind(c.Kind), Type: c.Type, Name: c.Name, Before: c.Before, After: c.After, Text: c.Text}
+	for _, e := range c.Effects {
+		out.Effects = append(out.Effects, e.String())
+	}
+	return out
+}

@@ -1,0 +1,189 @@
+package native
+
+import (
+	"context"
+	"strconv"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pemba-authz/pemba/authz"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// These limits on requests are documented in the .proto files.
+const (
+	maxContextBytes  = 64 << 10 // bytes of caveat context in one check
+	maxItems         = 1000     // checks in one batch
+	maxPreconditions = 100      // preconditions in one write
+	maxSchemaBytes   = 1 << 20  // bytes in the text of a schema
+	maxTokenBytes    = 256      // bytes in a consistency token
+)
+
+// objectOf converts an object without validating it. A nil message becomes the zero Object, which
+// fails validation later because its names are empty.
+func objectOf(o *pembav1.Object) tuple.Object {
+	return tuple.Object{Type: o.GetType(), ID: o.GetId()}
+}
+
+func subjectOf(s *pembav1.Subject) tuple.Subject {
+	return plainSubject(s.GetType(), s.GetId(), s.GetRelation())
+}
+
+// plainSubject returns the subject with the given parts. The relation "..." (tuple.Plain) means that
+// the subject has no relation, and becomes the empty string.
+func plainSubject(typ, id, relation string) tuple.Subject {
+	sub := tuple.Subject{Type: typ, ID: id, Relation: relation}
+	if sub.Relation == tuple.Plain {
+		sub.Relation = ""
+	}
+	return sub
+}
+
+// tupleOf converts and validates a tuple. field is the tuple's path in the request, for errors.
+func tupleOf(ctx context.Context, field string, p *pembav1.Tuple) (tuple.Tuple, error) {
+	t := tuple.Tuple{
+		Object:   objectOf(p.GetObject()),
+		Relation: p.GetRelation(),
+		Subject:  subjectOf(p.GetSubject()),
+	}
+	if err := t.Key().Validate(); err != nil {
+		return tuple.Tuple{}, tupleFieldError(field, err)
+	}
+	if c := p.GetCaveat(); c != nil {
+		if err := authz.Yield(ctx); err != nil {
+			return tuple.Tuple{}, err
+		}
+		context, err := tuple.CanonicalContext([]byte(c.GetContextJson()))
+		if err != nil {
+			return tuple.Tuple{}, tupleFieldError(field, err)
+		}
+		t.Caveat = c.GetName()
+		if !tuple.ValidType(t.Caveat) {
+			return tuple.Tuple{}, invalid(field+".caveat.name", t.Caveat, "a caveat that the schema declares, or no caveat at all")
+		}
+		t.Context = context
+	}
+	expires, err := expiryOf(field, p.GetExpires())
+	if err != nil {
+		return tuple.Tuple{}, err
+	}
+	t.Expires = expires
+	return t, nil
+}
+
+// expiryOf converts the expiry time of a tuple to Unix nanoseconds. It returns 0 if p is nil.
+func expiryOf(field string, p *timestamppb.Timestamp) (int64, error) {
+	if p == nil {
+		return 0, nil
+	}
+	expires, ok := tuple.ExpiryOf(p.AsTime())
+	if p.CheckValid() != nil || !ok {
+		return 0, invalid(field+".expires", p.AsTime().Format(time.RFC3339Nano), "an expiry must be between 1970 and 9999")
+	}
+	return expires, nil
+}
+
+// contextualTuplesOf converts and validates the contextual tuples of a request.
+func contextualTuplesOf(ctx context.Context, ps []*pembav1.Tuple) ([]tuple.Tuple, error) {
+	const field = "contextual_tuples"
+	if len(ps) == 0 {
+		return nil, nil
+	}
+	if len(ps) > authz.MaxContextual {
+		return nil, tooMany(field, len(ps), authz.MaxContextual)
+	}
+	ts := make([]tuple.Tuple, len(ps))
+	for i, p := range ps {
+		t, err := tupleOf(ctx, elementPath(field, i), p)
+		if err != nil {
+			return nil, err
+		}
+		ts[i] = t
+	}
+	return ts, nil
+}
+
+// contextOf decodes the JSON caveat context of a check. It returns nil if text is empty.
+func contextOf(field, text string) (map[string]any, error) {
+	if text == "" {
+		return nil, nil
+	}
+	if len(text) > maxContextBytes {
+		return nil, tooLong(field, len(text), maxContextBytes)
+	}
+	m, err := tuple.DecodeContext([]byte(text))
+	if err != nil {
+		return nil, invalid(field, text, err.Error())
+	}
+	return m, nil
+}
+
+// filterOf converts and validates a filter. field is the filter's path in the request, for errors.
+func filterOf(field string, p *pembav1.TupleFilter) (tuple.Filter, error) {
+	if len(p.GetIds())+len(p.GetRelations())+len(p.GetSubject().GetIds()) > 0 {
+		return tuple.Filter{}, invalid(field, "", "only Read accepts lists of IDs or relations; use id and relation")
+	}
+	return filterWithoutListsOf(field, p)
+}
+
+// filterWithoutListsOf is like filterOf, but ignores the lists of IDs and relations.
+func filterWithoutListsOf(field string, p *pembav1.TupleFilter) (tuple.Filter, error) {
+	f := tuple.Filter{
+		Type:            p.GetType(),
+		ID:              p.GetId(),
+		IDPrefix:        p.GetIdPrefix(),
+		Relation:        p.GetRelation(),
+		SubjectType:     p.GetSubject().GetType(),
+		SubjectID:       p.GetSubject().GetId(),
+		SubjectRelation: p.GetSubject().GetRelation(),
+	}
+	if p.GetSubject() != nil && f.SubjectType+f.SubjectID+f.SubjectRelation == "" {
+		return f, missing(field+".subject.type", "a subject filter needs the type of the subject, or another field")
+	}
+	if err := f.Validate(); err != nil {
+		return f, tupleFieldError(field, err)
+	}
+	return f, nil
+}
+
+// optionalFilterOf converts and validates an optional filter. If p is nil, it returns the zero Filter,
+// which matches every tuple.
+func optionalFilterOf(field string, p *pembav1.TupleFilter) (tuple.Filter, error) {
+	if p == nil {
+		return tuple.Filter{}, nil
+	}
+	return filterOf(field, p)
+}
+
+// protoTuple converts a tuple to its message.
+func protoTuple(t tuple.Tuple) *pembav1.Tuple {
+	p := &pembav1.Tuple{
+		Object:   &pembav1.Object{Type: t.Object.Type, Id: t.Object.ID},
+		Relation: t.Relation,
+		Subject:  &pembav1.Subject{Type: t.Subject.Type, Id: t.Subject.ID, Relation: t.Subject.Relation},
+	}
+	if t.Caveat != "" {
+		p.Caveat = &pembav1.Caveat{Name: t.Caveat, ContextJson: t.Context}
+	}
+	if t.Expires != 0 {
+		p.Expires = timestamppb.New(tuple.ExpiryTime(t.Expires))
+	}
+	return p
+}
+
+// elementPath returns the path of element i of a repeated field, such as "items[3]".
+func elementPath(field string, i int) string { return field + "[" + strconv.Itoa(i) + "]" }
+
+// validateRow returns an error if o is not a valid object or relation is not a valid name. Together
+// they identify a row: the tuples that share an object and a relation.
+func validateRow(field string, o tuple.Object, relation string) error {
+	if err := o.Validate("object"); err != nil {
+		return tupleFieldError(field, err)
+	}
+	if !tuple.ValidName(relation) {
+		return invalid(field+".relation", relation, "the name of a relation of the schema")
+	}
+	return nil
+}

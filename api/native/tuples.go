@@ -1,0 +1,143 @@
+package native
+
+import (
+	"context"
+
+	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/authz"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// A tupleServer implements pemba.v1.TupleService.
+type tupleServer struct {
+	pembav1.UnimplementedTupleServiceServer
+	base
+}
+
+// Write applies a list of tuple updates atomically, provided that all preconditions hold.
+func (s *tupleServer) Write(ctx context.Context, r *pembav1.WriteRequest) (*pembav1.WriteResponse, error) {
+	request, err := writeRequestOf(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	request.Sync, err = fenceOf(r.GetSync())
+	if err != nil {
+		return nil, err
+	}
+	result, err := s.service.Write(ctx, guard.AuditCaller(ctx), request)
+	if err != nil {
+		return nil, withPreconditionField(err, r.GetPreconditions())
+	}
+	return &pembav1.WriteResponse{Token: result.Token, Counts: protoCounts(result.Counts)}, nil
+}
+
+func protoCounts(n authz.WriteCounts) *pembav1.WriteCounts {
+	return &pembav1.WriteCounts{Created: uint64(n.Created), Changed: uint64(n.Changed), Deleted: uint64(n.Deleted), Unchanged: uint64(n.Unchanged)}
+}
+
+// OrderUpdates assigns each update to a step, so that a client can split a large change into several
+// writes and apply them in a safe order. It writes nothing.
+func (s *tupleServer) OrderUpdates(ctx context.Context, r *pembav1.OrderUpdatesRequest) (*pembav1.OrderUpdatesResponse, error) {
+	write, err := writeRequestOf(ctx, &pembav1.WriteRequest{Updates: r.GetUpdates()})
+	if err != nil {
+		return nil, err
+	}
+	request := authz.OrderRequest{Tenant: r.GetTenant(), Updates: write.Updates, Schema: r.GetSchema(), AllowOlderModels: r.GetAllowOlderModels()}
+	order, err := s.service.OrderUpdates(ctx, request)
+	if err != nil {
+		return nil, err
+	}
+	reply := &pembav1.OrderUpdatesResponse{UnsafeRelations: order.Unsafe, SchemaChanges: order.SchemaChanges}
+	for _, u := range order.Updates {
+		reply.Updates = append(reply.Updates, &pembav1.OrderedUpdate{Step: uint32(u.Step), Replaces: u.Replaces, RelationMayReplace: u.RelationMayReplace})
+	}
+	return reply, nil
+}
+
+func writeRequestOf(ctx context.Context, r *pembav1.WriteRequest) (authz.WriteRequest, error) {
+	request := authz.WriteRequest{Tenant: r.GetTenant(), RequestID: r.GetRequestId(), Metadata: r.GetMetadataJson(), AllowOlderModels: r.GetAllowOlderModels()}
+	switch updates, preconditions := len(r.GetUpdates()), len(r.GetPreconditions()); {
+	case updates == 0:
+		return request, missing("updates", "send at least one update")
+	case updates > authz.MaxUpdates:
+		return request, tooMany("updates", updates, authz.MaxUpdates)
+	case preconditions > maxPreconditions:
+		return request, tooMany("preconditions", preconditions, maxPreconditions)
+	}
+	request.Updates = make([]authz.Update, len(r.GetUpdates()))
+	for i, p := range r.GetUpdates() {
+		update, err := updateOf(ctx, elementPath("updates", i), p)
+		if err != nil {
+			return request, err
+		}
+		request.Updates[i] = update
+	}
+	for i, p := range r.GetPreconditions() {
+		precondition, err := preconditionOf(elementPath("preconditions", i), p)
+		if err != nil {
+			return request, err
+		}
+		request.Preconditions = append(request.Preconditions, precondition)
+	}
+	return request, nil
+}
+
+func updateOf(ctx context.Context, field string, p *pembav1.Update) (authz.Update, error) {
+	var update authz.Update
+	switch p.GetOperation() {
+	case pembav1.Update_OPERATION_CREATE:
+		update.Op = authz.Create
+	case pembav1.Update_OPERATION_TOUCH:
+		update.Op = authz.Touch
+	case pembav1.Update_OPERATION_DELETE:
+		update.Op = authz.Delete
+	case pembav1.Update_OPERATION_REPLACE:
+		update.Op = authz.Replace
+	default:
+		return update, invalid(field+".operation", p.GetOperation().String(), "OPERATION_CREATE, OPERATION_TOUCH, OPERATION_DELETE or OPERATION_REPLACE")
+	}
+	if p.GetTuple() == nil {
+		return update, missing(field+".tuple", "an update needs a tuple")
+	}
+	var err error
+	update.Tuple, err = tupleOf(ctx, field+".tuple", p.GetTuple())
+	return update, err
+}
+
+func preconditionOf(field string, p *pembav1.Precondition) (authz.Precondition, error) {
+	var err error
+	precondition := authz.Precondition{}
+	switch c := p.GetCondition().(type) {
+	case *pembav1.Precondition_TuplesMatch:
+		precondition.Kind = authz.TuplesMatch
+		precondition.Filter, err = filterOf(field+".tuples_match", c.TuplesMatch)
+	case *pembav1.Precondition_TuplesAbsent:
+		precondition.Kind = authz.TuplesAbsent
+		precondition.Filter, err = filterOf(field+".tuples_absent", c.TuplesAbsent)
+	case *pembav1.Precondition_RowUnchanged_:
+		return rowUnchangedOf(field+".row_unchanged", c.RowUnchanged)
+	case *pembav1.Precondition_SchemaUnchanged:
+		precondition.Kind = authz.SchemaUnchanged
+		precondition.Since, err = tokenOf(field+".schema_unchanged", c.SchemaUnchanged)
+	case *pembav1.Precondition_UpdatesUnchanged:
+		precondition.Kind = authz.UpdatesUnchanged
+		precondition.Since, err = tokenOf(field+".updates_unchanged", c.UpdatesUnchanged)
+	default:
+		err = missing(field, "set one of its conditions")
+	}
+	return precondition, err
+}
+
+func rowUnchangedOf(field string, p *pembav1.Precondition_RowUnchanged) (authz.Precondition, error) {
+	precondition := authz.Precondition{
+		Kind:     authz.RowUnchanged,
+		Object:   objectOf(p.GetObject()),
+		Relation: p.GetRelation(),
+	}
+	if err := validateRow(field, precondition.Object, precondition.Relation); err != nil {
+		return precondition, err
+	}
+	var err error
+	precondition.Since, err = tokenOf(field+".since", p.GetSince())
+	return precondition, err
+}

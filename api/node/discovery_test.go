@@ -1,0 +1,126 @@
+package node
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"net"
+	"strings"
+	"testing"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/pemba-authz/pemba/cluster/member"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/test/harness"
+)
+
+// impostor answers Discover like a node.
+type impostor struct {
+	pembav1.UnimplementedClusterServiceServer
+	protocol int32
+}
+
+func (i impostor) Discover(context.Context, *pembav1.DiscoverRequest) (*pembav1.DiscoverResponse, error) {
+	return &pembav1.DiscoverResponse{NodeId: "n7", Protocol: i.protocol}, nil
+}
+
+// An answer counts only if the certificate is valid for the requested host and
+// signed by a trusted authority.
+func TestDiscovery_VerifiesCertificates(t *testing.T) {
+	ours, theirs := newAuthority(t), newAuthority(t)
+	for _, c := range []struct {
+		name   string
+		issuer *authority // signs the server's certificate
+		host   string     // the name in the certificate
+		trust  *authority
+		found  bool
+	}{
+		{"right", ours, "localhost", ours, true},
+		{"another authority", theirs, "localhost", ours, false},
+		{"the system's authorities", ours, "localhost", nil, false},
+		{"another name", ours, "elsewhere", ours, false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			lis := harness.Listen(t)
+			conf := &tls.Config{Certificates: c.issuer.tls(c.host).Server.Certificates, ClientAuth: tls.RequireAnyClientCert}
+			s := grpc.NewServer(grpc.Creds(credentials.NewTLS(conf)))
+			pembav1.RegisterClusterServiceServer(s, impostor{protocol: member.Protocol})
+			go func() { _ = s.Serve(lis) }()
+			t.Cleanup(s.Stop)
+			_, port, _ := net.SplitHostPort(lis.Addr().String())
+			d := NewDiscovery(&DiscoveryTLS{
+				Roots: func() (*x509.CertPool, error) {
+					if c.trust == nil {
+						return nil, nil
+					}
+					pool := x509.NewCertPool()
+					pool.AddCert(c.trust.cert)
+					return pool, nil
+				},
+				Certificate: func() (*tls.Certificate, error) { return &ours.tls("n1").Client.Certificates[0], nil },
+			})
+			found, err := d.Discover(deadline(t), net.JoinHostPort("localhost", port))
+			if (err == nil && found[0].NodeID == "n7") != c.found {
+				t.Errorf("got %v, %v; want the node to be found: %v", found, err, c.found)
+			}
+			found, err = NewDiscovery(nil).Discover(deadline(t), net.JoinHostPort("localhost", port))
+			if err == nil || !strings.HasPrefix(err.Error(), "ask client port") {
+				t.Errorf("in plaintext: got %v, %v; want an error about the client port", found, err)
+			}
+		})
+	}
+}
+
+func TestDiscovery_FailsWithoutAuthorities(t *testing.T) {
+	broken := errors.New("the file is gone")
+	d := NewDiscovery(&DiscoveryTLS{Roots: func() (*x509.CertPool, error) { return nil, broken }})
+	if _, err := d.Discover(deadline(t), "127.0.0.1:1"); !errors.Is(err, broken) {
+		t.Errorf("got %v", err)
+	}
+}
+
+// Before a node creates a cluster, it must know about every address that did
+// not answer.
+func TestDiscovery_ReportsUnreachableAddresses(t *testing.T) {
+	lis := harness.Listen(t)
+	s := grpc.NewServer()
+	pembav1.RegisterClusterServiceServer(s, impostor{protocol: member.Protocol})
+	go func() { _ = s.Serve(lis) }()
+	t.Cleanup(s.Stop)
+	_, port, _ := net.SplitHostPort(lis.Addr().String())
+	for _, c := range []struct {
+		ips   []string
+		found int
+		all   bool
+	}{
+		{[]string{"127.0.0.1"}, 1, true},
+		{[]string{"127.0.0.1", "127.0.0.2"}, 1, false},
+		{[]string{"127.0.0.2"}, 0, false},
+		{[]string{"127.0.0.1", "::1"}, 1, true}, // the same node, which listens on IPv4 only
+		{[]string{"127.0.0.1", "127.0.0.2", "::1"}, 1, false},
+	} {
+		found, err := discoverAll(deadline(t), c.ips, port, "nodes:"+port, insecure.NewCredentials())
+		if len(found) != c.found || (err == nil) != c.all {
+			t.Errorf("%v: found %v: %v", c.ips, found, err)
+		}
+	}
+}
+
+// A node must neither join a cluster of another protocol nor create one with such nodes.
+func TestDiscovery_RefusesNodesOfAnotherProtocol(t *testing.T) {
+	for protocol, want := range map[int32]error{0: store.ErrOlderVersion, member.Protocol + 1: store.ErrNewerVersion} {
+		lis := harness.Listen(t)
+		s := grpc.NewServer()
+		pembav1.RegisterClusterServiceServer(s, impostor{protocol: protocol})
+		go func() { _ = s.Serve(lis) }()
+		t.Cleanup(s.Stop)
+		if found, err := NewDiscovery(nil).Discover(deadline(t), lis.Addr().String()); len(found) > 0 || !errors.Is(err, want) {
+			t.Errorf("protocol %d: got %v, %v; want no node and %v", protocol, found, err, want)
+		}
+	}
+}

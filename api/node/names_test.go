@@ -1,0 +1,171 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"net"
+	"sync/atomic"
+	"testing"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/test/harness"
+)
+
+func (m *testMember) name() cluster.NodeName {
+	s := m.Info()
+	return cluster.NodeName{Cluster: s.ClusterID, Generation: s.Generation, ID: s.NodeID}
+}
+
+// alone starts a cluster with the single member n1.
+func alone(t *testing.T) (*testMember, *Peers) {
+	t.Helper()
+	m := start(t, config(t, "n1"), harness.Listen(t))
+	ready(t, m)
+	return m, m.cfg.Peers.(*Peers)
+}
+
+// otherNames returns names that differ from name in one respect each.
+func otherNames(name cluster.NodeName) map[string]cluster.NodeName {
+	return map[string]cluster.NodeName{
+		"another cluster":    {Cluster: "other", Generation: name.Generation, ID: name.ID},
+		"another generation": {Cluster: name.Cluster, Generation: name.Generation + 1, ID: name.ID},
+		"another member":     {Cluster: name.Cluster, Generation: name.Generation, ID: "n2"},
+		"no cluster":         {ID: name.ID},
+	}
+}
+
+// closedMethods returns a function for each method that p has registered, except for the three that
+// nodes without a cluster need. The function calls its method with an empty request.
+func closedMethods(t *testing.T, p *Peers) map[string]func(context.Context, grpc.ClientConnInterface) error {
+	t.Helper()
+	calls := map[string]func(context.Context, grpc.ClientConnInterface) error{}
+	for service, info := range p.server.GetServiceInfo() {
+		for _, m := range info.Methods {
+			if m.Name == "Discover" || m.Name == "Promise" || m.Name == "Invite" {
+				continue
+			}
+			method := "/" + service + "/" + m.Name
+			calls[m.Name] = func(ctx context.Context, c grpc.ClientConnInterface) error {
+				if !m.IsClientStream && !m.IsServerStream {
+					return c.Invoke(ctx, method, &emptypb.Empty{}, &emptypb.Empty{})
+				}
+				stream, err := c.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, method)
+				if err != nil {
+					return err
+				}
+				// If the stream has ended, RecvMsg returns the reason.
+				_ = stream.SendMsg(&emptypb.Empty{})
+				return stream.RecvMsg(&emptypb.Empty{})
+			}
+		}
+	}
+	if calls["Propose"] == nil || calls["ReadIndex"] == nil {
+		t.Fatalf("got %d methods, want all of the node service", len(calls))
+	}
+	return calls
+}
+
+func TestNames_EveryMethodRefusesCallsForAnotherNode(t *testing.T) {
+	m, p := alone(t)
+	// This connection checks nothing, so only the server can refuse.
+	conn, err := p.connect(m.Info().Addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	contexts := map[string]context.Context{"no name": deadline(t)}
+	for what, name := range otherNames(m.name()) {
+		contexts[what] = metadata.AppendToOutgoingContext(deadline(t), nameKey, encodeName(name))
+	}
+	for method, call := range closedMethods(t, p) {
+		for what, ctx := range contexts {
+			if err := call(ctx, conn); status.Code(err) != codes.PermissionDenied {
+				t.Errorf("%s for %s: got %v, want a refusal", method, what, err)
+			}
+		}
+	}
+	if alarms := m.Status().Alarms; len(alarms) > 0 {
+		t.Errorf("got %v, want no alarm because of callers", alarms)
+	}
+}
+
+func TestNames_EveryMethodDiscardsAnswersOfAnotherNode(t *testing.T) {
+	m, own := alone(t)
+	// The other node checks nothing and answers every call, so only the client can refuse.
+	var header atomic.Pointer[metadata.MD]
+	other := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
+		return errors.Join(stream.SendHeader(*header.Load()), stream.SendMsg(&emptypb.Empty{}))
+	}))
+	l := harness.Listen(t)
+	go func() { _ = other.Serve(l) }()
+	defer other.Stop()
+	p := New(nil)
+	defer p.Close()
+	p.Serve(own.service, nil, func(ctx context.Context, addr string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "tcp", addr)
+	})
+	conn, err := p.conn(l.Addr().String(), m.name())
+	if err != nil {
+		t.Fatal(err)
+	}
+	answerAs := func(name cluster.NodeName) { header.Store(&metadata.MD{nameKey: {encodeName(name)}}) }
+	for method, call := range closedMethods(t, own) {
+		answerAs(m.name())
+		if err := call(deadline(t), conn); err != nil {
+			t.Errorf("%s answered by the right node: %v", method, err)
+		}
+		for what, name := range otherNames(m.name()) {
+			answerAs(name)
+			if err := call(deadline(t), conn); !errors.As(err, new(*cluster.WrongNodeError)) {
+				t.Errorf("%s answered by %s: got %v, want a WrongNodeError", method, what, err)
+			}
+		}
+		header.Store(&metadata.MD{})
+		if err := call(deadline(t), conn); err == nil {
+			t.Errorf("%s answered without a name: got no error", method)
+		}
+	}
+}
+
+func TestNames_ConnectionThatReachesAnotherProcessIsRefused(t *testing.T) {
+	first, p := alone(t)
+	second, _ := alone(t)
+	var target atomic.Pointer[testMember]
+	target.Store(first)
+	conns := make(chan net.Conn, 64)
+	client := New(nil)
+	defer client.Close()
+	client.Serve(p.service, nil, func(ctx context.Context, _ string) (net.Conn, error) {
+		conn, err := p.dial(ctx, target.Load().Info().Addr)
+		if err == nil {
+			conns <- conn
+		}
+		return conn, err
+	})
+	peer := client.Peer("leader:7", first.name())
+	if _, err := peer.ReadIndex(deadline(t), cluster.TermReport{}); err != nil {
+		t.Fatal(err)
+	}
+	target.Store(second)
+	(<-conns).Close()
+	for ctx := deadline(t); ; {
+		_, err := peer.ReadIndex(ctx, cluster.TermReport{})
+		if errors.As(err, new(*cluster.WrongNodeError)) {
+			break
+		}
+		if status.Code(err) != codes.Unavailable {
+			t.Fatalf("got %v, want a broken connection and then a WrongNodeError", err)
+		}
+	}
+	if _, err := peer.Propose(deadline(t)); !errors.Is(err, cluster.ErrNotProposed) {
+		t.Errorf("opening a stream: got %v, want %v", err, cluster.ErrNotProposed)
+	}
+	if s, err := peer.Info(deadline(t)); err != nil || s.ClusterID != second.name().Cluster {
+		t.Errorf("got %+v, %v; want the description of the second node", s, err)
+	}
+}

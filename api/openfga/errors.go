@@ -1,0 +1,230 @@
+package openfga
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strings"
+
+	fga "github.com/openfga/api/proto/openfga/v1"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/internal/apierr"
+)
+
+// An errorCode is one of OpenFGA's numeric error codes. OpenFGA sends it in place of the standard gRPC
+// status code.
+type errorCode int32
+
+const (
+	invalidArgument  = errorCode(codes.InvalidArgument)
+	exhausted        = errorCode(codes.ResourceExhausted)
+	conflict         = errorCode(codes.Aborted)
+	noKey            = errorCode(fga.AuthErrorCode_bearer_token_missing)
+	wrongKey         = errorCode(fga.AuthErrorCode_unauthenticated)
+	forbidden        = errorCode(fga.AuthErrorCode_forbidden)
+	malformed        = errorCode(fga.ErrorCode_validation_error)
+	unknownModel     = errorCode(fga.ErrorCode_authorization_model_not_found)
+	tooComplex       = errorCode(fga.ErrorCode_authorization_model_resolution_too_complex)
+	emptyWrite       = errorCode(fga.ErrorCode_invalid_write_input)
+	duplicateTuple   = errorCode(fga.ErrorCode_cannot_allow_duplicate_tuples_in_one_request)
+	invalidToken     = errorCode(fga.ErrorCode_invalid_continuation_token)
+	writeFailed      = errorCode(fga.ErrorCode_write_failed_due_to_invalid_input)
+	noModel          = errorCode(fga.ErrorCode_latest_authorization_model_not_found)
+	unknownType      = errorCode(fga.ErrorCode_type_not_found)
+	unknownRelation  = errorCode(fga.ErrorCode_relation_not_found)
+	invalidTuple     = errorCode(fga.ErrorCode_invalid_tuple)
+	invalidPageSize  = errorCode(fga.ErrorCode_page_size_invalid)
+	tokenOfOtherType = errorCode(fga.ErrorCode_query_string_type_continuation_token_mismatch)
+	overLimit        = errorCode(fga.ErrorCode_exceeded_entity_limit)
+	invalidModel     = errorCode(fga.ErrorCode_invalid_authorization_model)
+	canceled         = errorCode(fga.ErrorCode_cancelled)
+	invalidStartTime = errorCode(fga.ErrorCode_invalid_start_time)
+	internalError    = errorCode(fga.InternalErrorCode_internal_error)
+	timeout          = errorCode(fga.InternalErrorCode_deadline_exceeded)
+	unknownPath      = errorCode(fga.NotFoundErrorCode_undefined_endpoint)
+	unknownStore     = errorCode(fga.NotFoundErrorCode_store_id_not_found)
+	unimplemented    = errorCode(fga.NotFoundErrorCode_unimplemented)
+)
+
+// byReason and byCode map pemba's errors to OpenFGA's codes. byReason takes precedence, and an error
+// that is in neither map becomes internalError. OpenFGA's SDKs retry after HTTP status 429 or 5xx. A
+// write with an unknown outcome must not be retried, so it maps to conflict (409).
+var (
+	byReason = map[apierr.Reason]errorCode{
+		apierr.NoKey:           noKey,
+		apierr.CaveatFailed:    malformed,
+		apierr.UnknownModel:    unknownModel,
+		apierr.NoModel:         noModel,
+		apierr.NoSchema:        noModel,
+		apierr.DepthLimit:      tooComplex,
+		apierr.NestingLimit:    tooComplex,
+		apierr.ReadsLimit:      tooComplex,
+		apierr.NodesLimit:      tooComplex,
+		apierr.TimeLimit:       tooComplex,
+		apierr.DuplicateUpdate: duplicateTuple,
+		apierr.TupleExists:     writeFailed,
+		apierr.TupleMissing:    writeFailed,
+		apierr.ManagedRelation: writeFailed,
+		apierr.TupleDiffers:    conflict,
+		apierr.OtherType:       tokenOfOtherType,
+		apierr.StartTooOld:     invalidStartTime,
+		apierr.TooMany:         overLimit,
+		apierr.TooLong:         overLimit,
+		apierr.MessageTooLarge: overLimit,
+		apierr.TooLarge:        overLimit,
+		apierr.ModelTooLarge:   overLimit,
+		apierr.InvalidSchema:   invalidModel,
+	}
+	byCode = map[apierr.Code]errorCode{
+		apierr.CodeUnauthenticated:   wrongKey,
+		apierr.CodePermissionDenied:  forbidden,
+		apierr.CodeInvalidArgument:   malformed,
+		apierr.CodeNotFound:          unknownStore,
+		apierr.CodeAborted:           conflict,
+		apierr.CodeUnknownOutcome:    conflict,
+		apierr.CodeResourceExhausted: exhausted,
+		apierr.CodeCanceled:          canceled,
+		apierr.CodeDeadlineExceeded:  timeout,
+	}
+)
+
+// codeOf returns the OpenFGA code of e. A code that was set with withCode overrides the tables.
+func codeOf(e *authz.Error) errorCode {
+	if n, ok := e.Err.(errorCode); ok { //nolint:errorlint // only the code of e itself counts
+		return n
+	}
+	if n, ok := byReason[e.Reason]; ok {
+		return n
+	}
+	if e.Field == "cursor" {
+		return invalidToken
+	}
+	return cmp.Or(byCode[e.Code()], internalError)
+}
+
+// withCode returns a copy of e that is reported with the OpenFGA code n. It is for errors whose code
+// in OpenFGA depends on the method. The audit trail and the metrics still see pemba's own reason.
+func withCode(e *authz.Error, n errorCode) *authz.Error {
+	coded := *e
+	coded.Err = n
+	return &coded
+}
+
+// Error returns the name of the code, as it appears in HTTP responses.
+func (c errorCode) Error() string {
+	switch c {
+	case exhausted:
+		return fga.InternalErrorCode_resource_exhausted.String()
+	case conflict, invalidArgument:
+		return codes.Code(c).String()
+	}
+	i := int32(c)
+	return cmp.Or(fga.AuthErrorCode_name[i], fga.ErrorCode_name[i], fga.InternalErrorCode_name[i], fga.NotFoundErrorCode_name[i])
+}
+
+// standardCode returns the standard gRPC code that has the same HTTP status as c. OpenFGA groups its
+// codes in ranges, and each range has one status.
+func (c errorCode) standardCode() codes.Code {
+	switch {
+	case c < noKey:
+		return codes.Code(c)
+	case c < forbidden:
+		return codes.Unauthenticated
+	case c < malformed:
+		return codes.PermissionDenied
+	case c < internalError:
+		return codes.InvalidArgument
+	case c < unknownPath:
+		return codes.Internal
+	}
+	return codes.NotFound
+}
+
+// MaxErrorText limits the length of an error message, in bytes. A message may quote a large context.
+const MaxErrorText = 800
+
+// messageOf returns the message of e in OpenFGA's wording. The messages about existing and missing
+// tuples must start exactly as OpenFGA's do, because applications match them.
+func messageOf(e *authz.Error) string {
+	e = guard.Shorten(e, MaxErrorText)
+	switch e.Reason {
+	case apierr.UnknownTenant:
+		return fmt.Sprintf("there is no store %q, or the caller may not use it", guard.Truncate(e.Value, guard.MaxQuoted))
+	case apierr.TupleExists:
+		return "cannot write a tuple which already exists: " + describeKey(e.Value)
+	case apierr.TupleMissing:
+		return "cannot delete a tuple which does not exist: " + describeKey(e.Value)
+	case apierr.TupleDiffers:
+		return "attempted to write a tuple which already exists with a different condition: " + describeKey(e.Value)
+	case apierr.UnknownOutcome:
+		return e.Message + ": read to find out whether it has taken effect"
+	case apierr.NotInSchema, apierr.InvalidField:
+		// If the error is about an element of a list, such as "writes[3]", name it in the message.
+		if item, _, ok := strings.Cut(e.Field, "]"); ok && !strings.HasPrefix(e.Message, item) {
+			return item + "]: " + e.Error()
+		}
+	}
+	return e.Error()
+}
+
+// describeKey rewrites a tuple key of the form object#relation@user as OpenFGA prints it in errors.
+func describeKey(key string) string {
+	object, rest, _ := strings.Cut(key, "#")
+	relation, user, _ := strings.Cut(rest, "@")
+	return fmt.Sprintf("user: '%s', relation: '%s', object: '%s'", strings.TrimSuffix(user, "#..."), relation, object)
+}
+
+// Status converts e to a gRPC status error with OpenFGA's code and message. The status details are the
+// same as in pemba's native API.
+func Status(e *authz.Error) error {
+	st := guard.NewStatus(guard.Shorten(e, MaxErrorText), guard.Domain).Proto()
+	st.Code = int32(codeOf(e))
+	st.Message = messageOf(e)
+	return status.ErrorProto(st)
+}
+
+// HTTPStatus returns the HTTP status that OpenFGA would send for e.
+func HTTPStatus(e *authz.Error) int { return codeOf(e).httpStatus() }
+
+func (c errorCode) httpStatus() int { return guard.HTTPStatus(c.standardCode()) }
+
+// IsNegativeCycle reports whether err says that a decision depends on its own negation. OpenFGA answers
+// such a check with false instead of an error.
+func IsNegativeCycle(err error) bool {
+	e, ok := errors.AsType[*authz.Error](err)
+	return ok && e.Reason == apierr.NegativeCycle
+}
+
+func invalid(field, value, fix string) *authz.Error {
+	return &authz.Error{Reason: apierr.InvalidField, Field: field, Value: value,
+		Message: fmt.Sprintf("%s %q is not valid", field, guard.Truncate(value, guard.MaxQuoted)), Fix: fix}
+}
+
+// Missing returns the error for a required field that a request does not have.
+func Missing(field string) *authz.Error {
+	return &authz.Error{Reason: apierr.MissingField, Field: field, Message: field + " is required"}
+}
+
+// TooMany returns the error for a list with more items than its limit.
+func TooMany(field string, n, limit int) *authz.Error {
+	return &authz.Error{Reason: apierr.TooMany, Field: field,
+		Message: fmt.Sprintf("%s has %d items", field, n), Fix: fmt.Sprintf("send at most %d", limit)}
+}
+
+// inItem prefixes the field and the message of e with the list element field[i]. It modifies and
+// returns e.
+func inItem(e *authz.Error, field string, i int) *authz.Error {
+	item := fmt.Sprintf("%s[%d]", field, i)
+	e.Field = item + "." + e.Field
+	e.Message = item + ": " + e.Message
+	return e
+}
+
+// UnknownPath returns the error for an endpoint that the server does not offer.
+func UnknownPath(message, fix string) *authz.Error {
+	return &authz.Error{Reason: apierr.UnknownPath, Message: message, Fix: fix, Err: unknownPath}
+}

@@ -1,0 +1,26 @@
+package openfga_test
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/server"
+	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/test/openfgatest"
+)
+
+func TestWrite_RefusesManagedRelations(t *testing.T) {
+	e, _ := openfgatest.Open(t, server.Config{})
+	store, _ := e.CreateStore(t.Context(), docsModel)
+	registration := &pembav1.RegisterSyncRequest{Tenant: store, Name: "shop", Shapes: []string{"doc#viewer@user"}}
+	_, err := pembav1.NewSyncServiceClient(e.Conn).RegisterSync(t.Context(), registration)
+	harness.NoError(t, err)
+	for _, list := range []string{"writes", "deletes"} {
+		r := e.OverHTTP("Write", requestOf("Write", `"`+list+`":{"tuple_keys":[`+annKey+`]}`, store, ""), nil)
+		if r.Status != http.StatusBadRequest || !strings.Contains(r.Message, `the sync "shop" manages`) {
+			t.Errorf("%s: got %+v, want the status 400 and the name of the sync", list, r)
+		}
+	}
+}

@@ -1,0 +1,160 @@
+package openfga
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	fga "github.com/openfga/api/proto/openfga/v1"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/schema/openfga"
+)
+
+// WriteAuthorizationModel adds a model to a store. Requests that name no model use it from then on.
+func (s *server) WriteAuthorizationModel(ctx context.Context, r *fga.WriteAuthorizationModelRequest) (*fga.WriteAuthorizationModelResponse, error) {
+	if err := checkIDs(r.GetStoreId(), ""); err != nil {
+		return nil, err
+	}
+	m := &fga.AuthorizationModel{SchemaVersion: r.GetSchemaVersion(), TypeDefinitions: r.GetTypeDefinitions(), Conditions: r.GetConditions()}
+	// The encoding is deterministic, so that equal models can be recognized and stored only once.
+	original, err := proto.MarshalOptions{Deterministic: true}.Marshal(m)
+	if err != nil {
+		return nil, fmt.Errorf("encode model: %w", err)
+	}
+	if len(original) > authz.MaxModelBytes {
+		return nil, &authz.Error{Reason: apierr.ModelTooLarge, Message: fmt.Sprintf("the model has %d bytes", len(original)),
+			Fix: fmt.Sprintf("the limit is %d", authz.MaxModelBytes)}
+	}
+	if e := validate(r); e != nil {
+		if e.Reason != apierr.TooMany {
+			e.Reason = apierr.InvalidSchema
+		}
+		return nil, e
+	}
+	text, err := model.TextWithPauses(func() error { return authz.Yield(ctx) }, m)
+	if stopped, ok := errors.AsType[*authz.Error](err); ok {
+		return nil, stopped
+	}
+	if err != nil {
+		return nil, modelError(err.Error())
+	}
+	id, err := s.service.WriteModel(ctx, guard.AuditCaller(ctx), r.GetStoreId(), authz.Model{Original: original, Schema: text})
+	// Drop the line and column of a schema error. They refer to the generated text, which the caller
+	// has never seen.
+	if e, ok := errors.AsType[*schema.Error](err); ok {
+		return nil, modelError(e.Message)
+	}
+	return &fga.WriteAuthorizationModelResponse{AuthorizationModelId: id}, err
+}
+
+func modelError(message string) *authz.Error {
+	return &authz.Error{Reason: apierr.InvalidSchema, Message: message}
+}
+
+// ReadAuthorizationModel returns a model as it was written.
+func (s *server) ReadAuthorizationModel(ctx context.Context, r *fga.ReadAuthorizationModelRequest) (*fga.ReadAuthorizationModelResponse, error) {
+	if e := validate(r); e != nil {
+		return nil, e
+	}
+	stored, err := s.service.Model(ctx, r.GetStoreId(), r.GetId())
+	if err != nil {
+		return nil, err
+	}
+	m, err := newModel(stored)
+	return &fga.ReadAuthorizationModelResponse{AuthorizationModel: m}, err
+}
+
+// ReadAuthorizationModels returns a page of models, newest first.
+func (s *server) ReadAuthorizationModels(ctx context.Context, r *fga.ReadAuthorizationModelsRequest) (*fga.ReadAuthorizationModelsResponse, error) {
+	if e := validate(r); e != nil {
+		return nil, e
+	}
+	models, next, err := s.service.Models(ctx, r.GetStoreId(), r.GetContinuationToken(), pageSizeOf(r.GetPageSize()))
+	if err != nil {
+		return nil, err
+	}
+	out := &fga.ReadAuthorizationModelsResponse{ContinuationToken: next}
+	for _, stored := range models {
+		if err := authz.Yield(ctx); err != nil {
+			return nil, err
+		}
+		m, err := newModel(stored)
+		if err != nil {
+			return nil, err
+		}
+		out.AuthorizationModels = append(out.AuthorizationModels, m)
+	}
+	return out, nil
+}
+
+func newModel(stored authz.Model) (*fga.AuthorizationModel, error) {
+	m := &fga.AuthorizationModel{}
+	if err := proto.Unmarshal(stored.Original, m); err != nil {
+		return nil, fmt.Errorf("decode model %s: %w", stored.ID, err)
+	}
+	m.Id = stored.ID
+	return m, nil
+}
+
+// WriteAssertions replaces the assertions of a model. It checks that they are valid for the model, but
+// does not evaluate them.
+func (s *server) WriteAssertions(ctx context.Context, r *fga.WriteAssertionsRequest) (*fga.WriteAssertionsResponse, error) {
+	if e := validate(r); e != nil {
+		return nil, e
+	}
+	// Models never change, so any revision that contains the model is fresh enough.
+	evaluator, err := s.service.Evaluator(ctx, r.GetStoreId(), selectModel(r.GetAuthorizationModelId()), authz.Consistency{Mode: authz.Any})
+	if err != nil {
+		return nil, err
+	}
+	for i, a := range r.GetAssertions() {
+		if err := authz.Yield(ctx); err != nil {
+			return nil, err
+		}
+		if e := checkAssertion(ctx, &evaluator, a); e != nil {
+			return nil, inItem(e, "assertions", i)
+		}
+	}
+	data, err := proto.MarshalOptions{Deterministic: true}.Marshal(&fga.Assertions{Assertions: r.GetAssertions()})
+	if err != nil {
+		return nil, fmt.Errorf("encode assertions: %w", err)
+	}
+	return &fga.WriteAssertionsResponse{}, s.service.WriteAssertions(ctx, guard.AuditCaller(ctx), r.GetStoreId(), evaluator.Model, data)
+}
+
+func checkAssertion(ctx context.Context, evaluator *authz.Evaluator, a *fga.Assertion) *authz.Error {
+	q, e := questionOf(a.GetTupleKey(), a.GetContext())
+	if e != nil {
+		return e
+	}
+	contextual, e := contextualOf(ctx, a.GetContextualTuples())
+	if e != nil {
+		return e
+	}
+	if err := evaluator.Validate(ctx, &q, contextual); err != nil {
+		return guard.DomainError(err)
+	}
+	return nil
+}
+
+// ReadAssertions returns the assertions of a model.
+func (s *server) ReadAssertions(ctx context.Context, r *fga.ReadAssertionsRequest) (*fga.ReadAssertionsResponse, error) {
+	if e := validate(r); e != nil {
+		return nil, e
+	}
+	data, err := s.service.Assertions(ctx, r.GetStoreId(), r.GetAuthorizationModelId())
+	if err != nil {
+		return nil, err
+	}
+	var stored fga.Assertions
+	if err := proto.Unmarshal(data, &stored); err != nil {
+		return nil, fmt.Errorf("decode assertions: %w", err)
+	}
+	setHeader(ctx, ModelHeader, r.GetAuthorizationModelId())
+	return &fga.ReadAssertionsResponse{AuthorizationModelId: r.GetAuthorizationModelId(), Assertions: stored.GetAssertions()}, nil
+}

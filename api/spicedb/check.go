@@ -1,0 +1,188 @@
+package spicedb
+
+import (
+	"context"
+	"math"
+
+	v1 "github.com/authzed/authzed-go/proto/authzed/api/v1"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/structpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// A checkMessage is a message that describes one check: a CheckPermissionRequest or an item of a bulk
+// request.
+type checkMessage interface {
+	GetResource() *v1.ObjectReference
+	GetPermission() string
+	GetSubject() *v1.SubjectReference
+	GetContext() *structpb.Struct
+}
+
+func (b *base) questionOf(m checkMessage) (authz.Question, error) {
+	context, err := b.contextOf(m.GetContext())
+	return authz.Question{Object: objectOf(m.GetResource()), Permission: m.GetPermission(), Subject: subjectOf(m.GetSubject()), Context: context}, err
+}
+
+var permissionships = [...]v1.CheckPermissionResponse_Permissionship{
+	authz.Denied:      v1.CheckPermissionResponse_PERMISSIONSHIP_NO_PERMISSION,
+	authz.Conditional: v1.CheckPermissionResponse_PERMISSIONSHIP_CONDITIONAL_PERMISSION,
+	authz.Allowed:     v1.CheckPermissionResponse_PERMISSIONSHIP_HAS_PERMISSION,
+}
+
+// tenantAndConsistency returns the tenant and the consistency of a request that has no cursor.
+func (b *base) tenantAndConsistency(ctx context.Context, c *v1.Consistency) (string, authz.Consistency, error) {
+	tenant := b.begin(ctx)
+	consistency, err := consistencyOf(c)
+	return tenant, consistency, err
+}
+
+// wantsTrace reports whether the client asks for a debug trace, in the request or in a header.
+func wantsTrace(ctx context.Context, withTracing bool) bool {
+	return withTracing || hasHeader(ctx, requestTraceHeader) || hasHeader(ctx, gatewayPrefix+requestTraceHeader)
+}
+
+func (s *permissionServer) CheckPermission(ctx context.Context, r *v1.CheckPermissionRequest) (*v1.CheckPermissionResponse, error) {
+	q, err := s.questionOf(r)
+	if err != nil {
+		return nil, err
+	}
+	tenant, consistency, err := s.tenantAndConsistency(ctx, r.GetConsistency())
+	if err != nil {
+		return nil, err
+	}
+	if wantsTrace(ctx, r.GetWithTracing()) {
+		return s.checkWithTrace(ctx, authz.BatchRequest{Tenant: tenant, Questions: []authz.Question{q}, Consistency: consistency})
+	}
+	answer, err := s.service.Check(ctx, authz.CheckRequest{Tenant: tenant, Question: q, Consistency: consistency})
+	if err != nil {
+		return nil, err
+	}
+	return newCheckResponse(&answer.Answer, answer.Token), nil
+}
+
+// checkWithTrace answers a batch that holds a single check, and attaches the check's debug trace to the
+// response.
+func (s *permissionServer) checkWithTrace(ctx context.Context, r authz.BatchRequest) (*v1.CheckPermissionResponse, error) {
+	answer, traces, err := s.traceBatch(ctx, r, maxMessageBytes)
+	if err != nil {
+		return nil, err
+	}
+	result := &answer.Results[0]
+	if result.Err != nil {
+		return nil, result.Err
+	}
+	reply := newCheckResponse(&result.Answer, answer.Token)
+	reply.DebugTrace = traces[0]
+	return reply, nil
+}
+
+func newCheckResponse(a *authz.Answer, token string) *v1.CheckPermissionResponse {
+	reply := &v1.CheckPermissionResponse{
+		CheckedAt:         &v1.ZedToken{Token: token},
+		Permissionship:    permissionships[a.Decision],
+		PartialCaveatInfo: partialInfo(a.Decision, a.Missing),
+	}
+	// Until is math.MaxInt64 if the decision does not expire.
+	if a.Until != math.MaxInt64 {
+		reply.OptionalExpiresAt = timestamppb.New(tuple.ExpiryTime(a.Until))
+	}
+	return reply
+}
+
+func (s *permissionServer) CheckBulkPermissions(ctx context.Context, r *v1.CheckBulkPermissionsRequest) (*v1.CheckBulkPermissionsResponse, error) {
+	return s.checkBulk(ctx, r, wantsTrace(ctx, r.GetWithTracing()))
+}
+
+// checkBulk answers the checks of r at one revision. A check that fails gets its own error, but an
+// invalid context fails the whole request.
+func (s *permissionServer) checkBulk(ctx context.Context, r *v1.CheckBulkPermissionsRequest, withTraces bool) (*v1.CheckBulkPermissionsResponse, error) {
+	items := r.GetItems()
+	if len(items) > authz.MaxBulkChecks {
+		return nil, tooMany(tooManyChecks, "check", len(items), authz.MaxBulkChecks)
+	}
+	questions := make([]authz.Question, len(items))
+	for i, item := range items {
+		if item.GetContext() != nil {
+			if err := authz.Yield(ctx); err != nil {
+				return nil, err
+			}
+		}
+		var err error
+		questions[i], err = s.questionOf(item)
+		if err != nil {
+			e := *guard.DomainError(err)
+			e.Field = elementPath("items", i)
+			return nil, &e
+		}
+	}
+	tenant, consistency, err := s.tenantAndConsistency(ctx, r.GetConsistency())
+	if err != nil {
+		return nil, err
+	}
+	request := authz.BatchRequest{Tenant: tenant, Questions: questions, Consistency: consistency}
+	var answer authz.BatchAnswer
+	var traces []*v1.DebugInformation
+	if withTraces {
+		answer, traces, err = s.traceBatch(ctx, request, maxMessageBytes-maxItemErrorBytes-proto.Size(r))
+	} else {
+		answer, err = s.service.BatchCheck(ctx, request)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if ctx.Err() != nil {
+		// Nobody would read the errors of the items, which take long to build.
+		return nil, context.Cause(ctx)
+	}
+	return &v1.CheckBulkPermissionsResponse{CheckedAt: &v1.ZedToken{Token: answer.Token}, Pairs: s.pairsOf(items, answer.Results, traces)}, nil
+}
+
+// maxItemErrorBytes limits the total size of the detailed errors in a bulk response. Beyond it, errors
+// lose their details and their messages are truncated.
+const maxItemErrorBytes = 1 << 20
+
+// pairsOf pairs each item of a bulk request with its result. traces is either nil or has one element
+// per item.
+func (s *permissionServer) pairsOf(
+	items []*v1.CheckBulkPermissionsRequestItem, results []authz.BatchResult, traces []*v1.DebugInformation,
+) []*v1.CheckBulkPermissionsPair {
+	// The messages of all pairs share one allocation.
+	memory := make([]struct {
+		pair     v1.CheckBulkPermissionsPair
+		response v1.CheckBulkPermissionsPair_Item
+		item     v1.CheckBulkPermissionsResponseItem
+	}, len(items))
+	pairs := make([]*v1.CheckBulkPermissionsPair, len(items))
+	errorBytes := 0
+	for i, r := range results {
+		m := &memory[i]
+		pairs[i] = &m.pair
+		m.pair.Request = items[i]
+		if r.Err != nil {
+			guard.LogInternal(s.log, r.Err, "item", i)
+			e := status.Convert(statusOf(guard.DomainError(r.Err))).Proto()
+			errorBytes += proto.Size(e)
+			if errorBytes > maxItemErrorBytes {
+				const shortMessageBytes = 80
+				e.Message = guard.Truncate(e.Message, shortMessageBytes)
+				e.Details = nil
+			}
+			m.pair.Response = &v1.CheckBulkPermissionsPair_Error{Error: e}
+			continue
+		}
+		m.pair.Response = &m.response
+		m.response.Item = &m.item
+		m.item.Permissionship = permissionships[r.Decision]
+		m.item.PartialCaveatInfo = partialInfo(r.Decision, r.Missing)
+		if traces != nil {
+			m.item.DebugTrace = traces[i]
+		}
+	}
+	return pairs
+}

@@ -1,0 +1,287 @@
+package spicedb
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"regexp"
+	"strconv"
+	"strings"
+
+	v1 "github.com/authzed/authzed-go/proto/authzed/api/v1"
+	"google.golang.org/grpc/codes"
+
+	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// errorDomain is the domain in the ErrorInfo details of SpiceDB's errors. Their reasons are the names
+// of the v1.ErrorReason values.
+const errorDomain = "authzed.com"
+
+// An errorRow is an entry of the error table: the gRPC code and the reason that SpiceDB's clients
+// expect. The reason 0 is ERROR_REASON_UNSPECIFIED.
+type errorRow struct {
+	code   codes.Code
+	reason v1.ErrorReason
+}
+
+// errorTable maps pemba's error reasons to SpiceDB's. A reason that is not listed keeps pemba's code.
+//
+// SpiceDB's clients retry after UNKNOWN, UNAVAILABLE, ABORTED, INTERNAL and RESOURCE_EXHAUSTED, even for
+// writes. An error may therefore have one of these codes only if nothing was written.
+var errorTable = tableOf(map[errorRow][]apierr.Reason{
+	{codes.InvalidArgument, 0}: {
+		apierr.MissingField, apierr.InvalidField, apierr.TooMany, apierr.TooLong, apierr.MessageTooLarge,
+		apierr.TooLarge, apierr.InvalidWrite, apierr.BroadFilter, apierr.MalformedRequest, apierr.UnknownField,
+		apierr.MalformedToken, apierr.ForeignToken, apierr.OldIncarnation, apierr.OtherTenant,
+	},
+	{codes.InvalidArgument, v1.ErrorReason_ERROR_REASON_INVALID_SUBJECT_TYPE}:                            {apierr.NotInSchema},
+	{codes.InvalidArgument, v1.ErrorReason_ERROR_REASON_CAVEAT_PARAMETER_TYPE_ERROR}:                     {apierr.InvalidContext},
+	{codes.InvalidArgument, v1.ErrorReason_ERROR_REASON_CAVEAT_EVALUATION_ERROR}:                         {apierr.CaveatFailed},
+	{codes.InvalidArgument, v1.ErrorReason_ERROR_REASON_SCHEMA_TYPE_ERROR}:                               {apierr.SchemaOrphansTuples},
+	{codes.InvalidArgument, v1.ErrorReason_ERROR_REASON_UPDATES_ON_SAME_RELATIONSHIP}:                    {apierr.DuplicateUpdate},
+	{codes.InvalidArgument, v1.ErrorReason_ERROR_REASON_TOO_MANY_RELATIONSHIPS_FOR_TRANSACTIONAL_DELETE}: {apierr.TooManyMatches, apierr.NotAtomic},
+	{codes.FailedPrecondition, 0}: {
+		apierr.UnknownTenant, apierr.TenantRestoring, apierr.Level, apierr.Expensive, apierr.NegativeCycle,
+		apierr.ReadsLimit, apierr.NodesLimit, apierr.TimeLimit, apierr.ResponseTooLarge, apierr.TenantHasModels,
+		apierr.SchemaChanged, apierr.RequestIDReused, apierr.TooManyReplaced, apierr.ManagedRelation, apierr.PartlyDeleted,
+	},
+	{codes.FailedPrecondition, v1.ErrorReason_ERROR_REASON_UNKNOWN_DEFINITION}:                   {apierr.UnknownType, apierr.NoSchema},
+	{codes.FailedPrecondition, v1.ErrorReason_ERROR_REASON_UNKNOWN_RELATION_OR_PERMISSION}:       {apierr.UnknownRelation},
+	{codes.FailedPrecondition, v1.ErrorReason_ERROR_REASON_SCHEMA_TYPE_ERROR}:                    {apierr.InvalidSchema},
+	{codes.FailedPrecondition, v1.ErrorReason_ERROR_REASON_WRITE_OR_DELETE_PRECONDITION_FAILURE}: {apierr.PreconditionFailed},
+	{codes.FailedPrecondition, v1.ErrorReason_ERROR_REASON_INVALID_CURSOR}:                       {apierr.MalformedCursor, apierr.OtherRequest},
+	{codes.FailedPrecondition, v1.ErrorReason_ERROR_REASON_MAXIMUM_DEPTH_EXCEEDED}:               {apierr.DepthLimit, apierr.NestingLimit},
+	{codes.AlreadyExists, v1.ErrorReason_ERROR_REASON_ATTEMPT_TO_RECREATE_RELATIONSHIP}:          {apierr.TupleExists},
+	{codes.OutOfRange, 0}: {apierr.TokenAhead, apierr.TokenTooOld},
+	{codes.OutOfRange, v1.ErrorReason_ERROR_REASON_INVALID_CURSOR}:     {apierr.CursorTooOld},
+	{codes.Aborted, v1.ErrorReason_ERROR_REASON_SERIALIZATION_FAILURE}: {apierr.Conflict},
+	{codes.Unauthenticated, 0}:                                         {apierr.NoKey},
+	{codes.PermissionDenied, 0}: {
+		apierr.WrongKey, apierr.ExpiredKey, apierr.InvalidIDToken, apierr.MissingScope, apierr.UnlistedCaller,
+		apierr.TenantOutOfScope, apierr.ReservedTenant, apierr.ForeignOrigin, apierr.ForeignHost,
+	},
+	{codes.ResourceExhausted, 0}: {
+		apierr.Overloaded, apierr.TooManyReads, apierr.TooManyStreams, apierr.TooManyRequests, apierr.TooManyConnections,
+		apierr.TooManyBytes, apierr.RateLimit, apierr.TenantFull, apierr.StoreFull,
+		apierr.SlowReader,
+	},
+	{codes.Unavailable, 0}: {
+		apierr.NotReady, apierr.Stale, apierr.NoLeader, apierr.NoDatabase, apierr.DiskFull, apierr.SchemaBusy,
+		apierr.ShuttingDown, apierr.RightsChanged, apierr.IssuerUnavailable, apierr.AuditIncomplete,
+	},
+	{codes.DeadlineExceeded, 0}: {
+		apierr.UnknownOutcome, apierr.RequestIDTooOld, apierr.RequestIDInFuture, apierr.DeadlineExceeded,
+	},
+	{codes.Canceled, 0}: {apierr.Canceled},
+	{codes.Internal, 0}: {apierr.Internal},
+	{codes.DataLoss, 0}: {apierr.TenantDamaged},
+})
+
+// These rows are for cases that SpiceDB distinguishes, although pemba has no separate reason for
+// them. They are chosen by refine, or by a handler that calls withRow.
+var (
+	invalidFilter        = errorRow{codes.InvalidArgument, v1.ErrorReason_ERROR_REASON_INVALID_FILTER}
+	emptyPrecondition    = errorRow{codes.InvalidArgument, v1.ErrorReason_ERROR_REASON_EMPTY_PRECONDITION}
+	wildcardNotAllowed   = errorRow{codes.InvalidArgument, v1.ErrorReason_ERROR_REASON_WILDCARD_NOT_ALLOWED}
+	permissionUpdated    = errorRow{codes.InvalidArgument, v1.ErrorReason_ERROR_REASON_CANNOT_UPDATE_PERMISSION}
+	schemaSyntax         = errorRow{codes.InvalidArgument, v1.ErrorReason_ERROR_REASON_SCHEMA_PARSE_ERROR}
+	tooManyUpdates       = errorRow{codes.InvalidArgument, v1.ErrorReason_ERROR_REASON_TOO_MANY_UPDATES_IN_REQUEST}
+	tooManyPreconditions = errorRow{codes.InvalidArgument, v1.ErrorReason_ERROR_REASON_TOO_MANY_PRECONDITIONS_IN_REQUEST}
+	tooManyChecks        = errorRow{codes.InvalidArgument, v1.ErrorReason_ERROR_REASON_TOO_MANY_CHECKS_IN_REQUEST}
+	contextTooLong       = errorRow{codes.InvalidArgument, v1.ErrorReason_ERROR_REASON_MAX_RELATIONSHIP_CONTEXT_SIZE}
+	metadataTooLong      = errorRow{codes.InvalidArgument, v1.ErrorReason_ERROR_REASON_TRANSACTION_METADATA_TOO_LARGE}
+	unknownCaveat        = errorRow{codes.FailedPrecondition, v1.ErrorReason_ERROR_REASON_UNKNOWN_CAVEAT}
+	noSchemaToRead       = errorRow{codes.NotFound, 0}
+	tooManyFilters       = errorRow{codes.InvalidArgument, 0}
+)
+
+// tableOf inverts rows, so that a reason leads to its row.
+func tableOf(rows map[errorRow][]apierr.Reason) map[apierr.Reason]errorRow {
+	table := map[apierr.Reason]errorRow{}
+	for r, reasons := range rows {
+		for _, reason := range reasons {
+			table[reason] = r
+		}
+	}
+	return table
+}
+
+// rowOf returns the SpiceDB code and reason for one of pemba's error reasons.
+func rowOf(reason apierr.Reason) errorRow {
+	if r, ok := errorTable[reason]; ok {
+		return r
+	}
+	return errorRow{code: guard.GRPCCode(reason.Code())}
+}
+
+// statusOf converts e to the gRPC status error that SpiceDB would return. pemba's own reason is kept in
+// the metadata as pemba_reason.
+func statusOf(e *authz.Error) error {
+	out := authz.Error{Reason: e.Reason, Message: e.Message, Fix: e.Fix, Retry: e.Retry, Metadata: map[string]string{"pemba_reason": string(e.Reason)}}
+	maps.Copy(out.Metadata, e.Metadata)
+	r := refine(e, out.Metadata)
+	// If the error is about an element of a list, such as "updates[3]", name it in the message.
+	if item, _, isItem := strings.Cut(e.Field, "]"); isItem && e.Reason != apierr.PreconditionFailed {
+		out.Message = item + "]: " + e.Message
+	}
+	switch {
+	case e.Reason == apierr.UnknownOutcome:
+		out.Fix = "read the relationships to find out, or repeat it with TOUCH"
+	case r.code != guard.GRPCCode(e.Code()):
+		// pemba's retry delay belongs to pemba's code. A negative value leaves the delay out.
+		out.Retry = -1
+	}
+	return guard.NewForeignStatus(guard.Shorten(&out, maxErrorText), r.code, r.reason.String(), errorDomain).Err()
+}
+
+// maxErrorText limits the length of an error message, in bytes.
+const maxErrorText = 1200
+
+// refine returns the most specific SpiceDB code and reason for e. It also adds to metadata the entries
+// that SpiceDB's clients expect with that reason.
+func refine(e *authz.Error, metadata map[string]string) errorRow {
+	switch {
+	case e.Field == "cursor" && e.Code() == apierr.CodeInvalidArgument:
+		return rowOf(apierr.MalformedCursor)
+	case e.Field == "metadata" && e.Reason == apierr.TooLong:
+		metadata["maximum_allowed_metadata_byte_size"] = strconv.Itoa(authz.MaxMetadataBytes)
+		return metadataTooLong
+	}
+	if chosen, ok := errors.AsType[errorRow](e.Err); ok {
+		return chosen
+	}
+	if unknown, ok := errors.AsType[*schema.UnknownError](e.Err); ok {
+		return refineUnknown(e.Reason, unknown.Value, unknown.Type, metadata)
+	}
+	if refused, ok := errors.AsType[*schema.NotAllowedError](e.Err); ok && e.Reason == apierr.NotInSchema {
+		return refineNotAllowed(refused, metadata)
+	}
+	switch e.Reason {
+	case apierr.InvalidField:
+		if e.Value == tuple.Wildcard {
+			return wildcardNotAllowed
+		} else if strings.Contains(e.Field, "filter") {
+			return invalidFilter
+		}
+	case apierr.InvalidSchema:
+		first, ok := errors.AsType[*schema.Error](e.Err)
+		if ok && first.Line > 0 {
+			// SpiceDB counts lines and columns from 0.
+			line, column := strconv.Itoa(first.Line-1), strconv.Itoa(first.Col-1)
+			maps.Copy(metadata, map[string]string{
+				"start_line_number": line, "end_line_number": line, "start_column_position": column, "end_column_position": column, "source_code": first.Word,
+			})
+		}
+		if ok && first.Syntax {
+			return schemaSyntax
+		}
+	case apierr.InvalidContext, apierr.CaveatFailed:
+		metadata["caveat_name"] = e.Metadata["caveat"]
+	case apierr.DepthLimit, apierr.NestingLimit:
+		metadata["maximum_depth_allowed"] = e.Metadata["limit"]
+	case apierr.TupleExists, apierr.DuplicateUpdate:
+		metadata["relationship"] = e.Value
+		if t, err := tuple.ParseTuple(e.Value); err == nil {
+			maps.Copy(metadata, map[string]string{
+				"resource_type": t.Object.Type, "resource_object_id": t.Object.ID, "resource_relation": t.Relation,
+				"subject_type": t.Subject.Type, "subject_object_id": t.Subject.ID, "subject_relation": t.Subject.Relation,
+			})
+		}
+	}
+	return rowOf(e.Reason)
+}
+
+// These patterns match the names that SpiceDB's schema language allows. Any other name is reported as
+// malformed instead of unknown.
+var (
+	typeName     = regexp.MustCompile(`^([a-z][a-z0-9_]{0,63}/)*[a-z][a-z0-9_]{0,63}$`)
+	relationName = regexp.MustCompile(`^[a-z][a-z0-9_]{0,63}$`)
+)
+
+// refineUnknown returns the row for an unknown type or relation, and adds the name to metadata. For a
+// relation, ofType is the type in which it was looked up.
+func refineUnknown(reason apierr.Reason, name, ofType string, metadata map[string]string) errorRow {
+	switch {
+	case reason == apierr.UnknownType && typeName.MatchString(name):
+		metadata["definition_name"] = name
+	case reason == apierr.UnknownRelation && relationName.MatchString(name):
+		metadata["definition_name"], metadata["relation_or_permission_name"] = ofType, name
+	default:
+		return rowOf(apierr.InvalidField)
+	}
+	return rowOf(reason)
+}
+
+// refineNotAllowed returns the row for a tuple that the schema does not allow, and adds the offending
+// name to metadata.
+func refineNotAllowed(e *schema.NotAllowedError, metadata map[string]string) errorRow {
+	switch e.Kind {
+	case schema.UnknownType:
+		return refineUnknown(apierr.UnknownType, e.Value, "", metadata)
+	case schema.UnknownRelation:
+		return refineUnknown(apierr.UnknownRelation, e.Value, e.Type, metadata)
+	case schema.TupleOnPermission:
+		metadata["permission_name"] = e.Value
+		return permissionUpdated
+	case schema.InvalidContext:
+		metadata["parameter_name"] = e.Value
+		return rowOf(apierr.InvalidContext)
+	case schema.UnknownCaveat:
+		metadata["caveat_name"] = e.Value
+		return unknownCaveat
+	}
+	return rowOf(apierr.NotInSchema)
+}
+
+// Error implements error, so that withRow can store a row as the cause of an *authz.Error.
+func (r errorRow) Error() string { return r.reason.String() }
+
+// withRow returns a copy of e that is reported with the code and reason in r, overriding errorTable.
+func withRow(e *authz.Error, r errorRow) *authz.Error {
+	out := *e
+	out.Err = r
+	return &out
+}
+
+// domainError returns the *authz.Error in err's chain if it has the given reason, and otherwise nil.
+func domainError(err error, reason apierr.Reason) *authz.Error {
+	if e, ok := errors.AsType[*authz.Error](err); ok && e.Reason == reason {
+		return e
+	}
+	return nil
+}
+
+// invalid returns the error for a field whose value cannot be used. fix tells the client what to do.
+func invalid(field, message, fix string) *authz.Error {
+	return &authz.Error{Reason: apierr.InvalidField, Field: field, Message: message, Fix: fix}
+}
+
+// invalidValue converts a *tuple.FieldError to an API error. field is the path of the tuple or filter
+// in the request. Any other error, including nil, is returned unchanged.
+func invalidValue(field string, err error) error {
+	e, ok := errors.AsType[*tuple.FieldError](err)
+	if !ok {
+		return err
+	}
+	out := invalid(field+"."+e.Field, fmt.Sprintf("%s %q is not valid", e.Field, guard.Truncate(e.Value, guard.MaxQuoted)), e.Hint)
+	out.Value = e.Value
+	return out
+}
+
+// tooMany returns the error for a request that has n elements where limit are allowed. noun names one
+// element: "update", "precondition", "check" or "filter".
+func tooMany(r errorRow, noun string, n, limit int) error {
+	e := &authz.Error{Reason: apierr.TooMany, Message: fmt.Sprintf("the request has %d %ss", n, noun), Fix: fmt.Sprintf("send at most %d at a time", limit),
+		Metadata: map[string]string{noun + "_count": strconv.Itoa(n), "maximum_" + noun + "s_allowed": strconv.Itoa(limit)}}
+	return withRow(e, r)
+}
+
+// responseTooLarge returns the error for a response message that would exceed maxMessageBytes.
+func responseTooLarge(what, fix string) error {
+	return &authz.Error{Reason: apierr.ResponseTooLarge, Message: what + " would be larger than the 4 MiB that clients accept", Fix: fix}
+}

@@ -1,0 +1,146 @@
+package spicedb
+
+import (
+	"cmp"
+
+	v1 "github.com/authzed/authzed-go/proto/authzed/api/v1"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// lookupPermissionship converts the decision of a lookup result. Every decision that is not conditional
+// becomes HAS_PERMISSION. Denied subjects are sent only as exclusions from a wildcard, where
+// HAS_PERMISSION means "is certainly excluded".
+func lookupPermissionship(d authz.Decision) v1.LookupPermissionship {
+	if d == authz.Conditional {
+		return v1.LookupPermissionship_LOOKUP_PERMISSIONSHIP_CONDITIONAL_PERMISSION
+	}
+	return v1.LookupPermissionship_LOOKUP_PERMISSIONSHIP_HAS_PERMISSION
+}
+
+// eachListed calls use for each result of list. It stops and returns the error if a result could not
+// be decided or if use fails.
+func eachListed(stream grpc.ServerStream, list *authz.List, use func(authz.Listed) error) error {
+	var failed error
+	err := list.Each(stream.Context(), func(r authz.Listed) bool {
+		failed = r.Err
+		if failed == nil {
+			failed = use(r)
+		}
+		return failed == nil
+	})
+	return cmp.Or(failed, err)
+}
+
+func (s *permissionServer) LookupResources(r *v1.LookupResourcesRequest, stream grpc.ServerStreamingServer[v1.LookupResourcesResponse]) (err error) {
+	request := authz.ListObjectsRequest{
+		Tenant: s.begin(stream.Context()), Type: r.GetResourceObjectType(), Permission: r.GetPermission(),
+		Subject: subjectOf(r.GetSubject()), Limit: int(r.GetOptionalLimit()),
+	}
+	request.Context, err = s.contextOf(r.GetContext())
+	if err != nil {
+		return err
+	}
+	request.Consistency, request.Cursor, err = startOf(r.GetConsistency(), r.GetOptionalCursor())
+	if err != nil {
+		return err
+	}
+	list, err := s.service.ListObjects(stream.Context(), request)
+	if err != nil {
+		return err
+	}
+	reply := &v1.LookupResourcesResponse{LookedUpAt: &v1.ZedToken{Token: list.Token}, AfterResultCursor: &v1.Cursor{}}
+	return eachListed(stream, list, func(r authz.Listed) error {
+		reply.ResourceObjectId = r.ID
+		reply.AfterResultCursor.Token = list.CursorAfter()
+		reply.Permissionship = lookupPermissionship(r.Decision)
+		reply.PartialCaveatInfo = partialInfo(r.Decision, r.Missing)
+		return stream.Send(reply)
+	})
+}
+
+// LookupSubjects streams the subjects that have a permission on a resource. It sends the wildcard last,
+// because that message must list all the subjects that are excluded from it.
+func (s *permissionServer) LookupSubjects(r *v1.LookupSubjectsRequest, stream grpc.ServerStreamingServer[v1.LookupSubjectsResponse]) error {
+	list, err := s.listSubjects(stream, r)
+	if err != nil {
+		return err
+	}
+	send := func(r authz.Listed, excluded []*v1.ResolvedSubject) error {
+		return stream.Send(subjectResponse(list.Token, resolvedSubject(r), excluded))
+	}
+	var (
+		wildcard      authz.Listed // stays Denied unless the list contains the wildcard
+		excluded      []*v1.ResolvedSubject
+		excludedBytes int
+	)
+	withWildcard := r.GetWildcardOption() != v1.LookupSubjectsRequest_WILDCARD_OPTION_EXCLUDE_WILDCARDS
+	err = eachListed(stream, list, func(r authz.Listed) error {
+		if r.ID == tuple.Wildcard {
+			wildcard = r
+			return nil
+		}
+		if withWildcard && r.IsException {
+			subject := resolvedSubject(r)
+			excluded = append(excluded, subject)
+			// The response has each ID a second time, in a deprecated field.
+			const framingBytes = 6
+			excludedBytes += proto.Size(subject) + len(r.ID) + framingBytes
+			if excludedBytes > maxMessageBytes {
+				return responseTooLarge("the subjects that are excluded from the wildcard", `use "pemba list subjects", which streams them`)
+			}
+			// A subject that only exclusions mention is not a result of its own.
+			if r.IsNegated {
+				return nil
+			}
+		}
+		if r.Decision == authz.Denied {
+			return nil
+		}
+		return send(r, nil)
+	})
+	if err != nil || !withWildcard || wildcard.Decision == authz.Denied {
+		return err
+	}
+	return send(wildcard, excluded)
+}
+
+func (s *permissionServer) listSubjects(stream grpc.ServerStream, r *v1.LookupSubjectsRequest) (list *authz.List, err error) {
+	request := authz.ListSubjectsRequest{
+		Tenant: s.begin(stream.Context()), Object: objectOf(r.GetResource()), Permission: r.GetPermission(),
+		Type: r.GetSubjectObjectType(), Relation: r.GetOptionalSubjectRelation(), Exceptions: true,
+	}
+	if r.GetOptionalConcreteLimit() != 0 {
+		return nil, unimplemented("the limit of LookupSubjects", "omit it, and cancel the call when you have enough")
+	}
+	request.Context, err = s.contextOf(r.GetContext())
+	if err != nil {
+		return nil, err
+	}
+	request.Consistency, err = consistencyOf(r.GetConsistency())
+	if err != nil {
+		return nil, err
+	}
+	return s.service.ListSubjects(stream.Context(), request)
+}
+
+func resolvedSubject(r authz.Listed) *v1.ResolvedSubject {
+	return &v1.ResolvedSubject{SubjectObjectId: r.ID, Permissionship: lookupPermissionship(r.Decision), PartialCaveatInfo: partialInfo(r.Decision, r.Missing)}
+}
+
+// subjectResponse returns the response for one subject. It also sets the deprecated fields, because
+// older clients read them.
+func subjectResponse(token string, s *v1.ResolvedSubject, excluded []*v1.ResolvedSubject) *v1.LookupSubjectsResponse {
+	var ids []string
+	for _, e := range excluded {
+		ids = append(ids, e.GetSubjectObjectId())
+	}
+	return &v1.LookupSubjectsResponse{
+		LookedUpAt: &v1.ZedToken{Token: token}, Subject: s, ExcludedSubjects: excluded,
+		//nolint:staticcheck // deprecated, but older clients read these fields
+		SubjectObjectId: s.GetSubjectObjectId(), Permissionship: s.GetPermissionship(), PartialCaveatInfo: s.GetPartialCaveatInfo(), ExcludedSubjectIds: ids,
+	}
+}

@@ -1,0 +1,150 @@
+package spicedb
+
+import (
+	"context"
+	"math"
+
+	v1 "github.com/authzed/authzed-go/proto/authzed/api/v1"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/structpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// traceBatch answers the questions of r, and returns a trace for each question that has no error.
+// Together the traces take about maxBytes. Each may use an equal share of the bytes that the
+// earlier traces have left.
+func (s *permissionServer) traceBatch(ctx context.Context, r authz.BatchRequest, maxBytes int) (authz.BatchAnswer, []*v1.DebugInformation, error) {
+	// overhead is the size of a result in a bulk response, without its trace.
+	const overhead = 32
+	traces := make([]*v1.DebugInformation, len(r.Questions))
+	answer, err := s.service.TraceBatch(ctx, r, func(traced authz.Trace) {
+		i := traced.Index
+		t := tracer{schema: traced.Schema, subject: protoSubject(r.Questions[i].Subject), bytesLeft: maxBytes/(len(traces)-i) - overhead}
+		traces[i] = &v1.DebugInformation{Check: t.trace(traced.Root, 1)}
+		if traced.Answer.Until != math.MaxInt64 {
+			traces[i].Check.OptionalExpiresAt = timestamppb.New(tuple.ExpiryTime(traced.Answer.Until))
+		}
+		if len(traced.Source) <= t.bytesLeft {
+			traces[i].SchemaUsed = traced.Source
+		}
+		maxBytes -= proto.Size(traces[i]) + overhead
+	})
+	return answer, traces, err
+}
+
+// A tracer converts the explanation of a check to a SpiceDB debug trace. The trace keeps only the steps
+// for relations and permissions, and omits the steps for operators and tuples.
+type tracer struct {
+	schema    *schema.Schema
+	subject   *v1.SubjectReference
+	bytesLeft int
+}
+
+var traceResults = [...]v1.CheckDebugTrace_Permissionship{
+	authz.OutcomeDenied:      v1.CheckDebugTrace_PERMISSIONSHIP_NO_PERMISSION,
+	authz.OutcomeConditional: v1.CheckDebugTrace_PERMISSIONSHIP_CONDITIONAL_PERMISSION,
+	authz.OutcomeAllowed:     v1.CheckDebugTrace_PERMISSIONSHIP_HAS_PERMISSION,
+}
+
+// trace converts the step of a relation or permission, with as many of its descendants as fit into the
+// limits on depth and size.
+func (t *tracer) trace(s *authz.Step, level int) *v1.CheckDebugTrace {
+	out := &v1.CheckDebugTrace{
+		Resource: protoObject(s.Object), Permission: s.Relation, PermissionType: v1.CheckDebugTrace_PERMISSION_TYPE_RELATION,
+		Subject: t.subject, Result: traceResults[s.Outcome], Resolution: &v1.CheckDebugTrace_WasCachedResult{},
+	}
+	if t.schema.Definition(s.Object.Type).Relation(s.Relation).IsPermission() {
+		out.PermissionType = v1.CheckDebugTrace_PERMISSION_TYPE_PERMISSION
+	}
+	out.CaveatEvaluationInfo = caveatInfo(s, t.bytesLeft)
+	const nesting = 12 // bytes for the tags and lengths that embed the step in its parent
+	t.bytesLeft -= proto.Size(out) + nesting
+	children := subproblems(nil, s)
+	if len(children) == 0 && s.Kind != authz.StepSkipped && s.Kind != authz.StepCycle {
+		// Leave the list of subproblems unset. The zed tool then shows the subject below an allowed step.
+		return out
+	}
+	problems := &v1.CheckDebugTrace_SubProblems{}
+	out.Resolution = &v1.CheckDebugTrace_SubProblems_{SubProblems: problems}
+	for _, step := range children {
+		neededBytes := proto.Size(t.subject) + len(step.Object.Type) + len(step.Object.ID) + maxStepBytes
+		if level == maxLevels || t.bytesLeft < neededBytes {
+			break
+		}
+		problems.Traces = append(problems.Traces, t.trace(step, level+1))
+	}
+	return out
+}
+
+// maxStepBytes is the usual size of a step without its object, subject and caveat.
+const maxStepBytes = 128
+
+// subproblems appends to found the closest descendants of s that are steps for relations or
+// permissions. It leaves out the steps that were not evaluated.
+func subproblems(found []*authz.Step, s *authz.Step) []*authz.Step {
+	for _, child := range s.Children {
+		if child.Relation == "" {
+			found = subproblems(found, child)
+		} else if child.Outcome != authz.OutcomeSkipped {
+			found = append(found, child)
+		}
+	}
+	return found
+}
+
+var caveatResults = [...]v1.CaveatEvalInfo_Result{
+	authz.OutcomeDenied:      v1.CaveatEvalInfo_RESULT_FALSE,
+	authz.OutcomeConditional: v1.CaveatEvalInfo_RESULT_MISSING_SOME_CONTEXT,
+	authz.OutcomeAllowed:     v1.CaveatEvalInfo_RESULT_TRUE,
+}
+
+// caveatInfo describes the caveat that explains the outcome of s, or returns nil if there is no such
+// caveat. For a conditional step it never returns nil, because the zed tool would crash. If the
+// description exceeds maxBytes, the caveat's expression and context are omitted.
+func caveatInfo(s *authz.Step, maxBytes int) *v1.CaveatEvalInfo {
+	info := &v1.CaveatEvalInfo{Result: caveatResults[s.Outcome]}
+	c := findCaveat(s, s.Outcome)
+	if s.Outcome == authz.OutcomeConditional {
+		info.PartialCaveatInfo = &v1.PartialCaveatInfo{MissingRequiredContext: s.Missing}
+	} else if c == nil {
+		return nil
+	}
+	if c == nil {
+		return info
+	}
+	info.CaveatName = c.Name
+	info.Expression = c.Expression
+	info.Context = protoStruct(c.Context)
+	for name, value := range info.Context.GetFields() {
+		// Each level of a value takes up to three levels of protobuf messages, and a trace of maxLevels
+		// leaves few of the 100 levels that clients accept.
+		const maxDepth = 3
+		if depthOf(value) > maxDepth {
+			info.Context.Fields[name] = structpb.NewStringValue("(nested too deeply)")
+		}
+	}
+	if proto.Size(info) > maxBytes {
+		info.Expression, info.Context = "", nil
+	}
+	return info
+}
+
+// findCaveat returns the first caveat on the tuples of s that has the given outcome, or nil. For a
+// conditional outcome, it also searches the relations and permissions below s.
+func findCaveat(s *authz.Step, outcome authz.Outcome) *authz.CaveatUse {
+	for _, child := range s.Children {
+		if child.Caveat != nil && child.Caveat.Outcome == outcome && child.Outcome == outcome {
+			return child.Caveat
+		}
+		if child.Outcome == outcome && (child.Relation == "" || outcome == authz.OutcomeConditional) {
+			if c := findCaveat(child, outcome); c != nil {
+				return c
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,275 @@
+package authz
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pemba-authz/pemba/audit"
+	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/internal/consistencytoken"
+	"github.com/pemba-authz/pemba/internal/work"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// Audit reads the audit trail of the whole cluster, including reserved tenants. A caller that is
+// limited to some tenants sees only the records of these tenants and the gaps in the trail. It does
+// not see the records of a deleted tenant that had the same name. Audit replaces q.Match and q.MayUse for it.
+func (s *Service) Audit(ctx context.Context, q audit.Query) (*audit.Page, error) {
+	rights := RightsOf(ctx)
+	if rights == nil || rights.Tenants == nil {
+		return s.readAudit(ctx, q)
+	}
+	// Catch up first, because this node may not know yet that a tenant was deleted.
+	wait, cancel := context.WithTimeout(ctx, auditWait)
+	defer cancel()
+	if err := s.catchUp(wait); err != nil {
+		return nil, err
+	}
+	// A query for one tenant neither reads the records of others nor waits for them.
+	if q.Tenant == "" && len(rights.Tenants) == 1 && !strings.HasSuffix(rights.Tenants[0], "*") {
+		q.Tenant = rights.Tenants[0]
+	}
+	if q.Tenant != "" && !rights.Reaches(q.Tenant) {
+		q.Tenant = hiddenPrefix + q.Tenant
+	}
+	filter := &auditFilter{ctx: ctx, service: s, rights: rights, tenants: map[string][]member.Tenant{}}
+	q.Match = filter.selects
+	q.MayUse = rights.Reaches
+	page, err := s.readSealedAudit(ctx, q)
+	if filter.err != nil {
+		return nil, nodeError(filter.err)
+	}
+	return page, err
+}
+
+// An auditFilter selects the records that a caller who is limited to some tenants may see.
+type auditFilter struct {
+	ctx     context.Context
+	service *Service
+	rights  *Rights
+	// tenants caches the result of Directory.Describe for each name.
+	tenants map[string][]member.Tenant
+	// err is the first error of selects. The page is unusable then.
+	err error
+}
+
+func (f *auditFilter) selects(r *audit.Record) bool {
+	if f.err != nil || !f.rights.Reaches(r.Tenant) {
+		return false
+	}
+	found, isKnown := f.tenants[r.Tenant]
+	if !isKnown || r.Kind == audit.CreateTenant {
+		ctx, cancel := context.WithTimeout(f.ctx, auditWait)
+		defer cancel()
+		found, f.err = f.service.opts.Directory.Describe(ctx, []string{r.Tenant})
+		f.tenants[r.Tenant] = found
+	}
+	return len(found) == 1 && isOfTenant(r, found[0])
+}
+
+// readSealedAudit works like readAudit for a caller who sees only a part of the trail. A position tells where the
+// records of others are, so such a caller can neither read nor forge one.
+func (s *Service) readSealedAudit(ctx context.Context, q audit.Query) (*audit.Page, error) {
+	secret := s.node.Store().Secret()
+	if len(secret) == 0 {
+		return nil, notReady()
+	}
+	if q.From != "" {
+		position, ok := unseal(secret, q.From)
+		if !ok {
+			return nil, auditError(ctx, audit.ErrPosition)
+		}
+		q.From = position
+	}
+	page, err := s.readAudit(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	page.Next = seal(secret, page.Next)
+	return page, nil
+}
+
+// readAudit returns a page of the audit trail. It checks no rights.
+func (s *Service) readAudit(ctx context.Context, q audit.Query) (*audit.Page, error) {
+	endRead, err := s.beginAuditRead(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer endRead()
+	ctx, step := work.BeginStep(ctx)
+	defer step.End()
+	page, err := s.cluster.Audit(ctx, q)
+	if err != nil {
+		return nil, auditError(ctx, err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, auditWait)
+	defer cancel()
+	tenants, err := s.tenantsOf(ctx, page.Records)
+	if err != nil {
+		return nil, err
+	}
+	for i := range page.Records {
+		if t, exists := tenants[page.Records[i].Tenant]; exists {
+			addTokens(&page.Records[i], t)
+		}
+	}
+	return page, nil
+}
+
+// tenantsOf describes the tenants that now have the names in the records.
+func (s *Service) tenantsOf(ctx context.Context, records []audit.Record) (map[string]member.Tenant, error) {
+	names := make([]string, len(records))
+	for i := range records {
+		names[i] = records[i].Tenant
+	}
+	slices.Sort(names)
+	found, err := s.opts.Directory.Describe(ctx, slices.Compact(names))
+	if err != nil {
+		return nil, nodeError(err)
+	}
+	tenants := make(map[string]member.Tenant, len(found))
+	for _, t := range found {
+		tenants[t.Name] = t
+	}
+	return tenants, nil
+}
+
+// maxAuditReads limits the reads of the audit trail that one owner has in progress, because each holds
+// decompressed records and a page.
+const maxAuditReads = 2
+
+// beginAuditRead waits until the owner of the request may read the audit trail. The caller must call end.
+func (s *Service) beginAuditRead(ctx context.Context) (end func(), err error) {
+	end, err = s.auditReads.Acquire(ctx, work.Of(ctx).Owner())
+	if err != nil {
+		return nil, contextError(err)
+	}
+	return end, nil
+}
+
+// auditWait limits the wait for a leader, because a stream of records has no deadline.
+const auditWait = 10 * time.Second
+
+// isOfTenant reports whether r is about t, and not about a deleted tenant with the same name. The
+// incarnation of a tenant is the revision of its first change.
+func isOfTenant(r *audit.Record, t member.Tenant) bool {
+	return max(r.Revision, r.Incarnation) >= t.Incarnation
+}
+
+// recordCall adds to the audit trail a call that changes nothing but reveals much data.
+func (s *Service) recordCall(ctx context.Context, kind audit.Kind, by Caller, tenant, method string) {
+	s.record(ctx, audit.Refusal{Kind: kind, Call: audit.Call{Caller: by.Name, Tenant: tenant}, Address: by.Address, Method: method})
+}
+
+// record adds a call to the audit trail, with the correlation ID of its request.
+func (s *Service) record(ctx context.Context, r audit.Refusal) {
+	r.CorrelationID = s.correlationID(ctx)
+	s.cluster.Refused(r)
+}
+
+// correlationID returns the correlation ID of the request that ctx belongs to, or "" if there is none.
+func (s *Service) correlationID(ctx context.Context) string {
+	if s.opts.CorrelationID == nil {
+		return ""
+	}
+	return s.opts.CorrelationID(ctx)
+}
+
+// addTokens adds to the record of a write the consistency tokens before and after it. It adds none
+// if the tenant is deleted or reserved, or if the cluster has been restored since the write.
+func addTokens(r *audit.Record, t member.Tenant) {
+	if r.Kind != audit.Write || strings.HasPrefix(r.Tenant, "_") || r.Revision <= t.Incarnation || r.ClusterIncarnation() != t.ClusterIncarnation {
+		return
+	}
+	p := consistencytoken.Position{Cluster: t.Cluster, Incarnation: t.ClusterIncarnation, Tenant: t.Incarnation, Revision: r.Revision}
+	r.TokenAfter = p.String()
+	p.Revision--
+	r.TokenBefore = p.String()
+}
+
+// auditError converts an error of the audit trail.
+func auditError(ctx context.Context, err error) *Error {
+	switch {
+	case errors.Is(err, audit.ErrPosition):
+		// The error quotes no position, because the caller may know only its sealed form.
+		return &Error{Reason: apierr.InvalidField, Field: "from", Message: audit.ErrPosition.Error(),
+			Fix: "send what an earlier answer in the same order has returned"}
+	case errors.Is(err, audit.ErrFilling):
+		return &Error{Reason: apierr.AuditIncomplete, Message: err.Error(), Fix: "ask another node, or try again in a minute"}
+	case errors.Is(err, member.ErrNoTrail):
+		return &Error{Reason: apierr.NoAuditTrail, Message: err.Error(), Fix: "start it with a data directory"}
+	case ctx.Err() != nil:
+		return contextError(ctx.Err())
+	}
+	return nodeError(err)
+}
+
+// maxSearchTime limits the time that findWritten searches the audit trail.
+const maxSearchTime = 30 * time.Second
+
+// findWritten returns the results of audit.Trail.Written for tuples of v. t is the task of the request.
+func (s *Service) findWritten(ctx context.Context, v store.View, t *task, tuples []tuple.Tuple) ([]*audit.Record, time.Time, error) {
+	// Give up the slot, because the audit trail may wait for the state machine.
+	t.release()
+	endRead, err := s.beginAuditRead(ctx)
+	if err != nil {
+		return nil, time.Time{}, err
+	}
+	defer endRead()
+	search, cancel := context.WithTimeout(ctx, beforeDeadline(ctx, maxSearchTime))
+	defer cancel()
+	records, since, err := s.node.Written(ctx, v.Tenant(), v.Incarnation(), v.Revision(), tuples, func() bool { return t.Pause(search) == nil })
+	if err != nil {
+		return nil, time.Time{}, auditError(ctx, err)
+	}
+	return records, since, nil
+}
+
+// addWritten looks up when and by whom each stored tuple in e.Why was written, and adds the results
+// to e. t is the task of the question.
+func (s *Service) addWritten(ctx context.Context, v store.View, t *task, e *Explained) error {
+	tuples := e.Why.Stored()
+	records, since, err := s.findWritten(ctx, v, t, tuples)
+	if err != nil {
+		return err
+	}
+	e.AuditSince = since
+	e.Written = map[tuple.Key]*audit.Record{}
+	e.Why.Written = map[tuple.Key]string{}
+	for i, r := range records {
+		text := "at an unknown time"
+		switch {
+		case r != nil && r.Caller != "":
+			text = fmt.Sprintf("at %s by %s", r.Time.Format(time.RFC3339), r.Caller)
+		case r != nil:
+			text = "at " + r.Time.Format(time.RFC3339)
+		case !since.IsZero():
+			text = "before " + since.Format(time.RFC3339)
+		}
+		if r != nil && r.Reason != "" {
+			text += fmt.Sprintf(", reason %q", r.Reason)
+		}
+		key := tuples[i].Key()
+		e.Written[key] = r
+		e.Why.Written[key] = text
+	}
+	return nil
+}
+
+// Record adds to the audit trail a call about the reserved tenant that changed nothing.
+func (rt *ReservedTenant) Record(r audit.Refusal) {
+	r.Tenant = rt.tenant
+	rt.cluster.Refused(r)
+}
+
+// Audit reads the tenant's part of the audit trail. The filters of q must select only what the caller may see.
+func (rt *ReservedTenant) Audit(ctx context.Context, q audit.Query) (*audit.Page, error) {
+	q.Tenant = rt.tenant
+	return rt.readSealedAudit(ctx, q)
+}

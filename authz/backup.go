@@ -1,0 +1,62 @@
+package authz
+
+import (
+	"context"
+	"time"
+
+	"github.com/pemba-authz/pemba/audit"
+	"github.com/pemba-authz/pemba/store"
+)
+
+// A Backup holds the data of a cluster at one revision. Package backup writes it to an archive.
+type Backup struct {
+	Data *store.Capture
+	// Time is the time of the capture, in whole seconds.
+	Time time.Time
+	// Level is the feature level that a node needs to read Data.
+	Level int
+	// IsPartial says that Data holds only one tenant.
+	IsPartial bool
+}
+
+// Backup captures the data of the whole cluster, including reserved tenants. The backup contains
+// every write that was acknowledged before the call. Backup does not check rights, so only callers
+// who may see everything must reach it.
+func (s *Service) Backup(ctx context.Context, by Caller) (*Backup, error) {
+	log, err := s.opts.Directory.OpenAll()
+	if err != nil {
+		return nil, operationError(err)
+	}
+	s = s.withLog(log, "")
+	if err := s.catchUp(ctx); err != nil {
+		return nil, err
+	}
+	capture := s.node.Store().Capture()
+	if capture.IsDropped() {
+		return nil, notReady()
+	}
+	return s.newBackup(ctx, by, "", capture), nil
+}
+
+// BackupTenant works like Backup for one tenant, which must not be reserved.
+func (s *Service) BackupTenant(ctx context.Context, by Caller, tenant string) (*Backup, error) {
+	s = s.open(ctx, tenant)
+	name, err := s.tenantName(ctx, tenant)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.catchUp(ctx); err != nil {
+		return nil, err
+	}
+	capture, err := s.node.Store().CaptureTenant(name)
+	if err != nil {
+		return nil, s.viewError(err)
+	}
+	return s.newBackup(ctx, by, name, capture), nil
+}
+
+// newBackup records a backup in the audit trail, and returns it. tenant is empty for a backup of all tenants.
+func (s *Service) newBackup(ctx context.Context, by Caller, tenant string, capture *store.Capture) *Backup {
+	s.recordCall(ctx, audit.Backup, by, tenant, "pemba.v1.ClusterService/Backup")
+	return &Backup{Data: capture, Time: time.Unix(0, s.now()).UTC().Truncate(time.Second), Level: s.cluster.FeatureLevel(), IsPartial: tenant != ""}
+}

@@ -1,0 +1,232 @@
+package authz
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/pemba-authz/pemba/audit"
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/graph/reason"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// An ExpandRequest asks for the tree of a permission.
+type ExpandRequest struct {
+	Tenant      string
+	Object      tuple.Object
+	Permission  string
+	Context     map[string]any
+	Contextual  []tuple.Tuple
+	Consistency Consistency
+	// Depth is the maximum depth of the tree, counted in tuples. A negative value means no limit.
+	Depth int
+	// MaxNodes limits the size of the tree. Zero selects the default of package graph.
+	MaxNodes int
+	// Shallow leaves the other relations and permissions of the object unexpanded.
+	Shallow bool
+	// KeepUsersets leaves usersets unexpanded, so that only arrows are followed.
+	KeepUsersets bool
+}
+
+// An Expansion is a tree together with the view that it was read from.
+type Expansion struct {
+	Tree     *graph.Tree
+	Cost     graph.Cost
+	Token    string
+	Revision uint64
+	Time     int64
+}
+
+// Expand computes the tree of a permission, calls use with it, and returns the error of use. The
+// question keeps its scheduler slot while use runs, because converting a large tree takes as long
+// as computing it.
+func (s *Service) Expand(ctx context.Context, r ExpandRequest, use func(*Expansion) error) error {
+	s = s.open(ctx, r.Tenant)
+	ev, err := s.Evaluator(ctx, r.Tenant, ModelSelector{}, r.Consistency)
+	if err != nil {
+		return err
+	}
+	return ev.Expand(ctx, r, use)
+}
+
+// Expand computes the tree of a permission at the Evaluator's view, and passes it to use as
+// Service.Expand does. It ignores the request's tenant and consistency.
+func (ev *Evaluator) Expand(ctx context.Context, r ExpandRequest, use func(*Expansion) error) error {
+	t := &task{scheduler: ev.service.scheduler}
+	defer t.release()
+	lease := t.Lease(ctx)
+	defer lease.Release()
+	tree, cost, err := ev.graph.Expand(ctx, ev.view, &graph.ExpandQuestion{
+		Object:       r.Object,
+		Permission:   r.Permission,
+		Context:      r.Context,
+		Contextual:   r.Contextual,
+		Now:          ev.Time,
+		Limits:       ev.service.opts.Limits,
+		Scheduler:    treeScheduler{t, treeLease{lease}},
+		Depth:        r.Depth,
+		MaxNodes:     r.MaxNodes,
+		Shallow:      r.Shallow,
+		KeepUsersets: r.KeepUsersets,
+	})
+	if err == nil {
+		err = t.Pause(ctx)
+	}
+	if err != nil {
+		return questionErrorFor(ctx, err)
+	}
+	return use(&Expansion{Tree: tree, Cost: cost, Token: ev.Token, Revision: ev.Revision(), Time: ev.Time})
+}
+
+// A treeScheduler gives an expansion a lease that outlasts its walk, as the tree does.
+type treeScheduler struct {
+	*task
+	lease treeLease
+}
+
+func (s treeScheduler) Lease(context.Context) graph.Lease { return s.lease }
+
+// A treeLease is a lease that the walk can raise but not release.
+type treeLease struct{ graph.Lease }
+
+func (treeLease) Release() {}
+
+// These aliases let front doors read expansions and explanations without importing package graph.
+type (
+	Tree        = graph.Tree
+	TreeKind    = graph.TreeKind
+	Explanation = graph.Explanation
+	Step        = graph.Step
+	StepKind    = graph.StepKind
+	Outcome     = graph.Outcome
+	CaveatUse   = graph.CaveatUse
+	Reason      = reason.Reason
+	Path        = reason.Path
+	Effect      = reason.Effect
+	Remedy      = reason.Remedy
+	UnknownID   = reason.Unknown
+)
+
+// These are the constants of the types above that front doors need.
+const (
+	TreeRelation     = graph.TreeRelation
+	TreePermission   = graph.TreePermission
+	TreeSelf         = graph.TreeSelf
+	TreeUnion        = graph.TreeUnion
+	TreeIntersection = graph.TreeIntersection
+	TreeExclusion    = graph.TreeExclusion
+	TreeArrow        = graph.TreeArrow
+	TreeAll          = graph.TreeAll
+
+	CaveatFails = graph.CaveatFails
+
+	StepSkipped = graph.StepSkipped
+	StepCycle   = graph.StepCycle
+
+	OutcomeDenied      = graph.OutcomeDenied
+	OutcomeConditional = graph.OutcomeConditional
+	OutcomeAllowed     = graph.OutcomeAllowed
+	OutcomeSkipped     = graph.OutcomeSkipped
+)
+
+// IsDeletion reports whether a change of a Remedy deletes the tuple.
+func IsDeletion(change graph.Override) bool { return change.Effect == graph.EffectHide }
+
+// Explained is the result of Explain: an answer and the reason for it.
+type Explained struct {
+	CheckAnswer
+	Why *Reason
+	// Err is the *Error with which Check would fail, or nil. If it is set, there is no decision.
+	Err error
+
+	// Sufficient is a set of tuples that, without any others, leads to the same answer. It is valid
+	// only if IsSufficient is set.
+	Sufficient   []tuple.Tuple
+	IsSufficient bool
+
+	// Written maps each stored tuple in Why to the audit record that wrote it, if the request had
+	// Audit set. A nil record means that the tuple was written before AuditSince or, if AuditSince
+	// is zero, at an unknown time.
+	Written    map[tuple.Key]*audit.Record
+	AuditSince time.Time
+}
+
+// An ExplainRequest asks why a question has its answer.
+type ExplainRequest struct {
+	CheckRequest
+	// Remedies also searches for changes of tuples that would change the decision.
+	Remedies bool
+	// Sufficient also searches for the tuples that a test needs to reproduce the answer.
+	Sufficient bool
+	// Audit also looks up in the audit trail who wrote the tuples. It requires ScopeAudit.
+	Audit bool
+	// Time is the time at which expiries are evaluated, in Unix nanoseconds. The default is now.
+	Time int64
+}
+
+// Explain answers a question without the cache, and returns the reason for the answer. It ignores
+// all of r.Model but the ID, which may be combined with any consistency.
+func (s *Service) Explain(ctx context.Context, r ExplainRequest) (*Explained, error) {
+	s = s.open(ctx, r.Tenant)
+	if r.Audit {
+		if err := RightsOf(ctx).requireIn(cmp.Or(r.Tenant, DefaultTenant), ScopeAudit, "the audit trail"); err != nil {
+			return nil, err
+		}
+	}
+	v, err := s.view(ctx, r.Tenant, r.Consistency)
+	if err != nil {
+		return nil, err
+	}
+	g, _, err := s.graphOf(ctx, v)
+	if err == nil && r.Model.ID != "" {
+		g, _, err = s.modelGraph(ctx, v, r.Model.ID)
+	}
+	if err == nil {
+		err = r.ContextualOnly.verify(g, v, r.Subject)
+	}
+	if err != nil {
+		return nil, err
+	}
+	reading, err := s.readClock(ctx)
+	if err != nil {
+		return nil, err
+	}
+	now := cmp.Or(r.Time, reading.Time())
+	t := &task{scheduler: s.scheduler}
+	defer t.release()
+	q := graph.Question{
+		Object: r.Object, Permission: r.Permission, Subjects: append([]tuple.Subject{r.Subject}, r.Implied...),
+		Context: r.Context, Contextual: r.Contextual, Now: now, Limits: s.opts.Limits, Scheduler: t,
+	}
+	why, err := reason.Explain(ctx, g, v, &q)
+	// A failed check can still be explained if it has a root step. Its error is reported below.
+	if why.Root == nil {
+		return nil, questionErrorFor(ctx, err)
+	}
+	if err := why.FindAllAccess(ctx, g, v, &q); err != nil {
+		return nil, questionErrorFor(ctx, err)
+	}
+	if r.Remedies {
+		if err := why.FindRemedies(ctx, g, v, &q); err != nil {
+			return nil, questionErrorFor(ctx, err)
+		}
+	}
+	out := &Explained{CheckAnswer: CheckAnswer{Token: s.token(v), Revision: v.Revision(), Time: now}, Why: why}
+	if r.Audit {
+		if err := s.addWritten(ctx, v, t, out); err != nil {
+			return nil, err
+		}
+	}
+	out.Answer = Answer{Decision: why.Decision, Missing: why.Missing, Steps: why.Steps, Reads: why.Reads, Since: why.Since, Until: why.Until}
+	if err != nil {
+		out.Err = questionErrorFor(ctx, err)
+	} else if r.Sufficient {
+		out.Sufficient, out.IsSufficient, err = why.Sufficient(ctx, g, &q)
+		if err != nil {
+			return nil, questionErrorFor(ctx, err)
+		}
+	}
+	why.LimitContexts()
+	return out, nil
+}

@@ -1,0 +1,156 @@
+package authz
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pemba-authz/pemba/audit"
+	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/internal/work"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// An oldRevision holds the changes of a revision that is older than the history, rebuilt from the audit trail.
+// It has no field for the authors, addresses or reasons of writes, which need ScopeAudit. See CHANGES.md.
+type oldRevision struct {
+	revision uint64
+	time     time.Time
+	// deleted holds the earlier tuples that the revision deleted or replaced. Their context may be
+	// tuple.OmittedContext.
+	deleted []tuple.Tuple
+	// created holds the versions of tuples that the revision created, in their order.
+	created []createdTuple
+	// live maps a key to its index in created, unless the revision has deleted that version again.
+	live map[tuple.Key]int
+
+	hasSchema     bool
+	metadata      string
+	isMetadataCut bool
+}
+
+type createdTuple struct {
+	tuple tuple.Tuple
+	// isDeleted says that a later command of the same revision deleted or replaced the tuple.
+	isDeleted bool
+}
+
+// oldRevisions reads a small batch of a tenant's revisions in (after, next] from the audit trail, where
+// after < next <= until. Call it after the store has answered ErrHorizon for the same range. That answer proves
+// that the range belongs to the current tenant of this name. If the trail lacks the revisions, the error has the
+// reason CHANGES_UNAVAILABLE. The caller must not hold a slot.
+func (s *Service) oldRevisions(ctx context.Context, tenant string, after, until uint64) (revisions []oldRevision, next uint64, err error) {
+	// The history takes over as soon as it can, because it omits nothing.
+	q := audit.WritesQuery{Tenant: tenant, After: after, Until: min(until, max(s.node.Store().Horizon(), after+1))}
+	_, q.ClusterIncarnation = s.clusterIncarnation()
+	err = s.readTrail(ctx, func(ctx context.Context) (err error) {
+		var records []audit.Record
+		records, next, err = s.node.AuditedWrites(ctx, q)
+		if err != nil {
+			return err
+		}
+		for i := range records {
+			r := &records[i]
+			if i == 0 || r.Revision != records[i-1].Revision {
+				revisions = append(revisions, oldRevision{revision: r.Revision, live: map[tuple.Key]int{}})
+			}
+			if err := revisions[len(revisions)-1].add(r); err != nil {
+				return fmt.Errorf("record %s of the audit trail: %w", r.ID, err)
+			}
+		}
+		return nil
+	})
+	return revisions, next, err
+}
+
+// readTrail calls read, which reads changes from the audit trail, and charges its time to the owner of ctx.
+func (s *Service) readTrail(ctx context.Context, read func(context.Context) error) error {
+	endRead, err := s.beginAuditRead(ctx)
+	if err != nil {
+		return err
+	}
+	defer endRead()
+	ctx, step := work.BeginStep(ctx)
+	defer step.End()
+	switch err := read(ctx); {
+	case errors.Is(err, audit.ErrGap), errors.Is(err, member.ErrNoTrail):
+		return changesUnavailable(fmt.Sprintf("some of the changes are older than the history, and %v", err))
+	case err != nil:
+		return auditError(ctx, err)
+	}
+	return nil
+}
+
+func changesUnavailable(message string) *Error {
+	return &Error{Reason: apierr.ChangesUnavailable, Message: message,
+		Fix: `restore the tenant from a backup under another name, and compare the two with "pemba tenant diff"`}
+}
+
+// add adds the next command of the revision.
+func (o *oldRevision) add(r *audit.Record) error {
+	o.time = r.Time
+	o.hasSchema = o.hasSchema || slices.Contains(r.Records, store.SchemaRecord)
+	if r.Metadata != "" {
+		o.metadata, o.isMetadataCut = r.Metadata, r.IsMetadataCut
+	}
+	for _, text := range r.Deleted {
+		t, err := tuple.ParseTuple(text)
+		if err != nil {
+			return err
+		}
+		if i, ok := o.live[t.Key()]; ok {
+			o.created[i].isDeleted = true
+			delete(o.live, t.Key())
+		} else {
+			o.deleted = append(o.deleted, t)
+		}
+	}
+	for _, text := range r.Written {
+		t, err := tuple.ParseTuple(text)
+		if err != nil {
+			return err
+		}
+		o.live[t.Key()] = len(o.created)
+		o.created = append(o.created, createdTuple{tuple: t})
+	}
+	return nil
+}
+
+// differences returns the net effect of the revision, as store.Store.Changes does: first the deleted tuples,
+// and then the new and changed ones.
+func (o *oldRevision) differences() (all []Difference) {
+	replaced := map[tuple.Key]*tuple.Tuple{}
+	for i, t := range o.deleted {
+		if _, ok := o.live[t.Key()]; ok {
+			replaced[t.Key()] = &o.deleted[i]
+		} else {
+			all = append(all, Difference{Old: &o.deleted[i]})
+		}
+	}
+	for i, c := range o.created {
+		old := replaced[c.tuple.Key()]
+		if !c.isDeleted && (old == nil || *old != c.tuple) {
+			all = append(all, Difference{Old: old, New: &o.created[i].tuple})
+		}
+	}
+	return all
+}
+
+// allChanges returns every creation and deletion of the revision. Their order is that of store.Store.AllChanges,
+// except among the deletions at the beginning.
+func (o *oldRevision) allChanges() (all []TupleChange) {
+	for _, t := range o.deleted {
+		all = append(all, TupleChange{Deleted: true, Tuple: t})
+	}
+	for _, c := range o.created {
+		all = append(all, TupleChange{Tuple: c.tuple})
+		if c.isDeleted {
+			all = append(all, TupleChange{Deleted: true, Tuple: c.tuple})
+		}
+	}
+	return all
+}

@@ -1,0 +1,179 @@
+package authz
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+const banningModel = `
+definition user {}
+caveat near(distance int, most int) { distance <= most }
+definition doc {
+	relation viewer: user | user:*
+	relation barred: user | user with near
+	permission view = viewer - barred
+}`
+
+// outcomesOf passes a tuple to each native call that validates tuples, and returns their outcomes.
+func (w *storeWorld) outcomesOf(text string, allowOlderModels bool) []string {
+	ctx, touch := w.t.Context(), updates(w.t, Touch, text)
+	_, previewErr := w.PreviewWrite(ctx, PreviewRequest{Tenant: w.id, Updates: touch, AllowOlderModels: allowOlderModels}, time.Minute)
+	_, orderErr := w.OrderUpdates(ctx, OrderRequest{Tenant: w.id, Updates: touch, AllowOlderModels: allowOlderModels})
+	_, writeErr := w.Write(ctx, ann, WriteRequest{Tenant: w.id, Updates: touch, AllowOlderModels: allowOlderModels})
+	_, deleteErr := w.PreviewWrite(ctx, PreviewRequest{Tenant: w.id, Updates: updates(w.t, Delete, text)}, time.Minute)
+	harness.Must(0, deleteErr)
+	i := harness.Must(w.Import(ctx, ann, ImportRequest{Tenant: w.id, AllowOlderModels: allowOlderModels}))
+	importErr := i.Add(ctx, 1, []tuple.Tuple{touch[0].Tuple})
+	if importErr == nil {
+		_, importErr = i.Next(ctx)
+	}
+	var outcomes []string
+	for _, err := range []error{previewErr, orderErr, writeErr, importErr} {
+		reason, _, _ := strings.Cut(outcomeOf(w.t, err), " ")
+		if e, ok := errors.AsType[*Error](err); ok && strings.Contains(e.Fix, "allow_older_models") {
+			reason = onRequest
+		}
+		outcomes = append(outcomes, reason)
+	}
+	return outcomes
+}
+
+// onRequest is the outcome of a call that refuses a tuple, and says that allow_older_models would accept it.
+const onRequest = "on request"
+
+// wantOutcomes checks the outcomes of ordinary calls, and that AllowOlderModels changes only onRequest, to "ok".
+func (w *storeWorld) wantOutcomes(wanted map[string]string) {
+	w.t.Helper()
+	for text, want := range wanted {
+		w.want(text, []string{want, want, want, want}, w.outcomesOf(text, false))
+		if want == onRequest {
+			want = "ok"
+		}
+		w.want(text+" with older models", []string{want, want, want, want}, w.outcomesOf(text, true))
+	}
+}
+
+func TestStore_AcceptsWhatAnOlderModelAllowsOnlyOnRequest(t *testing.T) {
+	w := newStoreWorld(t)
+	old := w.model(banningModel)
+	w.model(firstModel)
+	w.model(secondModel)
+	w.model(secondModel)
+	w.wantOutcomes(map[string]string{
+		"doc:a#viewer@user:*":                      onRequest,
+		"doc:a#editor@user:ann":                    onRequest,
+		"doc:a#barred@user:mal":                    onRequest,
+		`doc:a#barred@user:eve[near:{"most":1}]`:   onRequest,
+		`doc:a#barred@user:eve[near:{"most":"x"}]`: "NOT_IN_SCHEMA",
+		"doc:a#bared@user:mal":                     "NOT_IN_SCHEMA",
+		"doc:a#barred@user:*":                      "NOT_IN_SCHEMA",
+	})
+	w.want("the ban", "denied", w.decideBy(old, "doc:a", "user:mal", ""))
+	w.want("everybody else", "allowed", w.decideBy(old, "doc:a", "user:ann", ""))
+	touches := updates(t, Touch, "doc:b#editor@user:ann", "doc:b#barred@user:mal")
+	order := harness.Must(w.OrderUpdates(t.Context(), OrderRequest{Tenant: w.id, Updates: touches, AllowOlderModels: true}))
+	w.want("steps", []schema.Step{schema.StepGrant, schema.StepRevoke}, []schema.Step{order.Updates[0].Step, order.Updates[1].Step})
+	if got := w.change(StoreWrite{}, "doc:b#barred@user:mal"); got == "ok" {
+		t.Error("OpenFGA's write with the newest model: got ok, want an error")
+	}
+}
+
+func TestStore_AcceptsTheShapesOfItsCopy(t *testing.T) {
+	w := newStoreWorld(t)
+	w.restoreStore(secondModel, "doc:a#legacy@user:ann", `doc:a#viewer@user:ann[near:{"most":1}]`)
+	w.wantOutcomes(map[string]string{
+		"doc:b#legacy@user:ben":                    onRequest,
+		"doc:b#legacy@user:*":                      "NOT_IN_SCHEMA",
+		`doc:b#viewer@user:ben[near:{"most":"x"}]`: "NOT_IN_SCHEMA",
+	})
+}
+
+func TestStore_RemembersEveryShapeOfALargeCopy(t *testing.T) {
+	w := newStoreWorld(t)
+	texts := make([]string, 2*store.MaxRecords)
+	for i := range texts {
+		texts[i] = fmt.Sprintf("doc:a#legacy%d@user:ann", i)
+	}
+	w.restoreStore(secondModel, texts...)
+	harness.Must(w.Write(t.Context(), ann, WriteRequest{Tenant: w.id, Updates: updates(t, Delete, texts...)}))
+	harness.Must(w.Write(t.Context(), ann, WriteRequest{Tenant: w.id, Updates: updates(t, Touch, texts...), AllowOlderModels: true}))
+}
+
+// SpiceDB's bulk import uses CreateAll, and cannot ask for older models.
+func TestCreateAll_RefusesTheBanOfAnOlderModel(t *testing.T) {
+	w := newStoreWorld(t)
+	w.model(banningModel)
+	w.model(firstModel)
+	ban := updates(t, Create, "doc:a#barred@user:mal")[0].Tuple
+	_, err := w.CreateAll(t.Context(), ann, w.id, func(yield func(tuple.Tuple, error) bool) { yield(ban, nil) })
+	w.want("reason", "NOT_IN_SCHEMA", string(reasonOf(t, err)))
+}
+
+func TestPreviewWrite_ReportsALiftedBanOfAnOlderModel(t *testing.T) {
+	w := newStoreWorld(t)
+	w.model(banningModel)
+	w.put("doc:a#viewer@user:mal", "doc:a#barred@user:mal")
+	w.model(firstModel)
+	request := PreviewRequest{Tenant: w.id, Updates: updates(t, Delete, "doc:a#viewer@user:mal", "doc:a#barred@user:mal")}
+	w.want("lifted bans", []int{1}, harness.Must(w.PreviewWrite(t.Context(), request, time.Minute)).LiftedBans)
+}
+
+func TestStore_ReportsTheUnsafeRelationsOfAnOlderModel(t *testing.T) {
+	w := newStoreWorld(t)
+	deleteAtOnce(t, 1)
+	w.model(strings.Replace(banningModel, "viewer - barred", "(viewer - barred) + (barred - viewer)", 1))
+	texts := []string{"doc:a#barred@user:mal", "doc:a#barred@user:eve"}
+	w.put(texts...)
+	w.model(firstModel)
+	want := []string{"doc#barred"}
+	order := harness.Must(w.OrderUpdates(t.Context(), OrderRequest{Tenant: w.id, Updates: updates(t, Delete, texts...)}))
+	w.want("the order", want, order.Unsafe)
+	err := w.DeleteMatching(t.Context(), ann, DeleteMatchingRequest{Tenant: w.id, Filter: tuple.Filter{Type: "doc", ID: "a"}}, func(d Deletion) error {
+		w.want("the deletion", want, d.Unsafe)
+		return nil
+	})
+	harness.Must(0, err)
+}
+
+func TestPreviewWrite_ShowsThatATupleOfAnOlderModelReplacesAGrant(t *testing.T) {
+	w := newStoreWorld(t)
+	w.model(firstModel)
+	w.model(banningModel)
+	w.put("doc:a#viewer@user:ann")
+	request := PreviewRequest{Tenant: w.id, Updates: updates(t, Touch, "doc:a#viewer@user:ann[near]"), AllowOlderModels: true}
+	preview := harness.Must(w.PreviewWrite(t.Context(), request, time.Minute))
+	if len(preview.Impact.Permissions) == 0 {
+		t.Errorf("got %+v, want a loss of access", preview)
+	}
+}
+
+func TestOrderUpdates_DeletesTheBansOfAnOlderModelLast(t *testing.T) {
+	w := newStoreWorld(t)
+	w.model(banningModel)
+	w.model(firstModel)
+	deletions := updates(t, Delete, "doc:a#viewer@user:mal", "doc:a#barred@user:mal")
+	order := harness.Must(w.OrderUpdates(t.Context(), OrderRequest{Tenant: w.id, Updates: deletions}))
+	w.want("steps", []schema.Step{schema.StepRevoke, schema.StepGrant}, []schema.Step{order.Updates[0].Step, order.Updates[1].Step})
+}
+
+func TestDeleteMatching_DeletesTheBansOfAnOlderModelLast(t *testing.T) {
+	w := newStoreWorld(t)
+	deleteAtOnce(t, 2)
+	old := w.model(banningModel)
+	w.put("doc:a#barred@user:mal", "doc:a#barred@user:eve", "doc:a#viewer@user:ann", "doc:a#viewer@user:mal", "doc:a#viewer@user:eve")
+	w.model(firstModel)
+	err := w.DeleteMatching(t.Context(), ann, DeleteMatchingRequest{Tenant: w.id, Filter: tuple.Filter{Type: "doc", ID: "a"}}, func(Deletion) error {
+		w.want("mal", "denied", w.decideBy(old, "doc:a", "user:mal", ""))
+		w.want("eve", "denied", w.decideBy(old, "doc:a", "user:eve", ""))
+		return nil
+	})
+	harness.Must(0, err)
+}

@@ -1,0 +1,98 @@
+package authz
+
+import (
+	"context"
+	"testing"
+
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/test/harness"
+)
+
+// otherLog is a second log on a node, which shows the given data.
+type otherLog struct {
+	Log
+	data *store.Store
+}
+
+func (l *otherLog) Store() *store.Store { return l.data }
+
+// otherLogDirectory finds every tenant in a log that is not the node's own.
+type otherLogDirectory struct {
+	Directory
+	log Log
+}
+
+func (d otherLogDirectory) Open(context.Context, string) (Log, error)   { return d.log, nil }
+func (d otherLogDirectory) Follow(context.Context, string) (Log, error) { return d.log, nil }
+
+// withOwnLog returns a world like w, in which the tenants have a log of their own.
+func (w *world) withOwnLog() *world {
+	log := &otherLog{w.cluster, w.cluster.Store()}
+	return &world{New(w.cluster, w.checker, Options{Directory: otherLogDirectory{SharedLog(w.cluster), log}}), w.t}
+}
+
+func (w *world) beginIncarnation() {
+	w.t.Helper()
+	if _, err := w.propose(w.t.Context(), store.Command{Kind: store.KindIncarnation, NewIncarnation: 2}); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+// The last token of such a request would otherwise vouch for earlier writes that may be lost.
+func TestRecovery_EndsTheWritesOfRunningRequests(t *testing.T) {
+	w := newWorld(t).withOwnLog()
+	running := &world{w.open(t.Context(), ""), t}
+	i := harness.Must(w.Import(t.Context(), ann, ImportRequest{ID: "load"}))
+	w.beginIncarnation()
+	if err := feed(t.Context(), t, i, 1, 1); reasonOf(t, err) != "NOT_READY" {
+		t.Errorf("the import returned %v, want NOT_READY", err)
+	}
+	_, err := running.Write(t.Context(), ann, WriteRequest{Updates: updates(t, Touch, "doc:a#viewer@user:ann")})
+	if reasonOf(t, err) != "NOT_READY" {
+		t.Errorf("the write returned %v, want NOT_READY", err)
+	}
+	w.touch("doc:a#viewer@user:ann")
+}
+
+func TestRecovery_EndsTheCursorsOfRunningStreams(t *testing.T) {
+	w := newWorld(t)
+	w.touch("doc:a#viewer@user:ann")
+	p := harness.Must(w.page(t.Context(), "", Consistency{}, "", [16]byte{}))
+	w.beginIncarnation()
+	if _, err := w.page(t.Context(), "", Consistency{}, p.cursor(nil), [16]byte{}); !hasReason(err, "OLD_INCARNATION") {
+		t.Errorf("a cursor into the data before the recovery returned %v, want OLD_INCARNATION", err)
+	}
+}
+
+func TestRecovery_EndsReadChanges(t *testing.T) {
+	defer func(step uint64) { watchStep = step }(watchStep)
+	watchStep = 1
+	w := newWorld(t)
+	from := w.touch("doc:a#viewer@user:ann")
+	w.touch("doc:b#viewer@user:ann")
+	w.touch("doc:c#viewer@user:ann")
+	parts := 0
+	err := w.ReadChanges(t.Context(), ChangesRequest{From: from}, func(Changes) error {
+		parts++
+		if parts == 1 {
+			w.beginIncarnation()
+		}
+		return nil
+	})
+	if parts != 1 || !hasReason(err, "OLD_INCARNATION") {
+		t.Errorf("got %d parts and the error %v, want one part and OLD_INCARNATION", parts, err)
+	}
+}
+
+// A database has lost the creation of the tenant, and it was created again. Only the cluster's digest differs then.
+func TestRecovery_EndsTheReplicasOfALostTenant(t *testing.T) {
+	w := newWorld(t)
+	stream := w.openReplica(ReplicaRequest{})
+	other := newWorld(t).cluster.Store()
+	_, last := stream.load(t)
+	stream.service = w.withLog(&otherLog{w.cluster, other}, DefaultTenant)
+	stream.Ping(t.Context(), 1)
+	if part, err := stream.Next(t.Context()); !hasReason(err, "OLD_INCARNATION") || stream.token() != last.Token {
+		t.Errorf("got %+v, the error %v and the token %s, want OLD_INCARNATION and %s", part, err, stream.token(), last.Token)
+	}
+}

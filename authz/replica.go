@@ -1,0 +1,356 @@
+package authz
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/pemba-authz/pemba/audit"
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/internal/work"
+	"github.com/pemba-authz/pemba/store"
+)
+
+// A ReplicaRequest asks for the stream that feeds a replica of a tenant.
+type ReplicaRequest struct {
+	Tenant string
+	// Permissions limits the stream to the tuples that these permissions depend on. Each has the form
+	// TYPE#PERMISSION. If it is empty, the stream has all tuples.
+	Permissions []string
+	// From is the token at which an existing replica resumes. Without it, the stream starts with a
+	// snapshot.
+	From string
+	// Types holds the object types that the existing replica has. It is used only if both Permissions
+	// and From are set.
+	Types []string
+	// Version is the client's version of pemba.
+	Version string
+}
+
+// A ReplicaStream produces a snapshot of a tenant and then its changes. Only Ping may be called
+// concurrently with other methods.
+type ReplicaStream struct {
+	service     *Service
+	tenant      string
+	incarnation uint64
+	history     historyID
+	permissions []string
+	// types holds the object types whose tuples are sent. If it is nil, all tuples are sent.
+	types []string
+	// feed supplies the changes. It is nil until the first snapshot has been sent.
+	feed *replicaFeed
+
+	// needsSnapshot reports that a new snapshot must begin.
+	needsSnapshot bool
+	// snapshot is the snapshot that is being sent, if any, and part is the index of its next part.
+	snapshot *replicaSnapshot
+	part     int
+	// lastPartAt is when Next returned the last part. readTime is the total time that the client took
+	// to read the earlier parts.
+	lastPartAt time.Time
+	readTime   time.Duration
+
+	// sentRevision is the revision up to which all changes have been sent.
+	sentRevision uint64
+	// countedAt is when the number of tuples was last sent.
+	countedAt time.Time
+	// ping is the newest ping that has no answer yet. pinged, whose capacity is 1, signals a new ping.
+	ping   atomic.Pointer[replicaPing]
+	pinged chan struct{}
+	// caughtUpAt is when the stream last had nothing left to send, in Unix nanoseconds.
+	caughtUpAt atomic.Int64
+}
+
+// A replicaPing records the state of the node at the moment when a ping arrived.
+type replicaPing struct {
+	number uint64
+	// revision is the node's revision. It includes everything that was committed more than age ago.
+	revision uint64
+	age      time.Duration
+	// time is the node's time, in Unix nanoseconds.
+	time int64
+	// err says why the node could not read its clock.
+	err error
+}
+
+// A ReplicaPart is one message of a ReplicaStream. It may be empty.
+type ReplicaPart struct {
+	// First reports that a new snapshot begins, which replaces all data of the replica.
+	First bool
+	// Types accompanies First, and holds the object types in the snapshot. Empty means all types.
+	Types []string
+	// Tuples is an estimate of the tuples in the snapshot if First is set. If Counted is set, it is
+	// the exact number of tuples at Token.
+	Tuples  int64
+	Counted bool
+	// Snapshot holds the next bytes of the snapshot.
+	Snapshot []byte
+	// Token is the token up to which everything has been sent. It is empty while the snapshot is
+	// incomplete.
+	Token string
+
+	// Changes, if set, is the only content of the message.
+	Changes *ReplicaChanges
+
+	// Ping, unless it is zero, answers the ping with this number: all data that the node had when the
+	// ping arrived has been sent. Age is the maximum age of the node's data at that moment, and Time
+	// is the node's time at that moment, in Unix nanoseconds.
+	Ping uint64
+	Age  time.Duration
+	Time int64
+}
+
+// OpenReplica starts the stream for a replica, and records that in the audit trail. The client must
+// be allowed to read and watch the whole tenant. Close the stream after use.
+func (s *Service) OpenReplica(ctx context.Context, by Caller, r ReplicaRequest) (*ReplicaStream, error) {
+	s = s.follow(ctx, r.Tenant)
+	if err := s.checkReplicaVersion(r.Version); err != nil {
+		return nil, err
+	}
+	name, err := s.tenantName(ctx, r.Tenant)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.checkFresh(); err != nil {
+		return nil, err
+	}
+	rs := &ReplicaStream{service: s, tenant: name, permissions: r.Permissions, needsSnapshot: r.From == "", pinged: make(chan struct{}, 1)}
+	rs.history = historyOf(s.node)
+	if r.From != "" {
+		rs.sentRevision, err = s.revisionOfToken(ctx, name, r.From, "from")
+		if err != nil {
+			return nil, err
+		}
+	}
+	v, err := s.node.Store().View(name, rs.sentRevision)
+	if err != nil {
+		return nil, s.watchError(err)
+	}
+	s.serve(ctx, name)
+	rs.incarnation = v.Incarnation()
+	needed, unknown, err := s.replicaTypes(ctx, v, r.Permissions)
+	switch {
+	case err != nil:
+		return nil, err
+	case unknown != nil && r.From == "":
+		// A replica that resumes tolerates a permission that the schema no longer has.
+		return nil, unknown
+	case r.From != "" && needed != nil:
+		// The copy must not be nil, which would mean all types.
+		rs.types = append([]string{}, r.Types...)
+		slices.Sort(rs.types)
+		rs.needsSnapshot = !rs.hasTypes(needed)
+	}
+	if !rs.needsSnapshot {
+		if err := s.replicas.subscribe(rs); err != nil {
+			return nil, err
+		}
+	}
+	s.recordCall(ctx, audit.Replica, by, name, "pemba.v1.TupleService/Replicate")
+	rs.caughtUpAt.Store(time.Now().UnixNano())
+	s.replicas.add(rs)
+	return rs, nil
+}
+
+// replicaTypes returns the object types that the permissions depend on at v, or nil if there are no
+// permissions. A permission that the schema lacks adds no types. unknown is the error for the first
+// such permission.
+func (s *Service) replicaTypes(ctx context.Context, v store.View, permissions []string) (types []string, unknown, err error) {
+	if len(permissions) == 0 {
+		return nil, nil, nil
+	}
+	ctx, step := work.BeginStep(ctx)
+	defer step.End()
+	g, _, err := s.graphOf(ctx, v)
+	if err != nil {
+		return nil, nil, err
+	}
+	needed := map[string]bool{}
+	for i, p := range permissions {
+		if err := Yield(ctx); err != nil {
+			return nil, nil, err
+		}
+		typ, name, _ := strings.Cut(p, "#")
+		dependencies, err := g.DependsOnTypes(typ, name)
+		if err != nil && unknown == nil {
+			unknown = questionError(err).underField(fmt.Sprintf("permissions[%d]", i))
+		}
+		for _, typ := range dependencies {
+			needed[typ] = true
+		}
+	}
+	// The result must not be nil, which would mean all types.
+	types = slices.AppendSeq([]string{}, maps.Keys(needed))
+	slices.Sort(types)
+	return types, unknown, nil
+}
+
+// hasTypes reports whether the replica contains the tuples of these types.
+func (rs *ReplicaStream) hasTypes(types []string) bool {
+	return !slices.ContainsFunc(types, func(t string) bool { return !includesType(rs.types, t) })
+}
+
+// includesType reports whether a sorted list of types includes typ. A nil list includes all types.
+func includesType(types []string, typ string) bool {
+	_, isFound := slices.BinarySearch(types, typ)
+	return isFound || types == nil
+}
+
+// Close ends the stream and releases its resources.
+func (rs *ReplicaStream) Close() {
+	rs.endSnapshot()
+	rs.service.replicas.remove(rs)
+}
+
+// Ping asks the stream to announce when it has sent everything that the node has now. n must increase
+// with each call. If the node's clock may be wrong, the stream ends instead, because the replica would take its time.
+func (rs *ReplicaStream) Ping(ctx context.Context, n uint64) {
+	node := rs.service.node
+	// Read the age before the revision, so that the revision is at least as new as the age says.
+	p := &replicaPing{number: n, age: node.LastContact()}
+	p.revision = node.Store().Revision()
+	now, err := rs.service.readClock(ctx)
+	p.time, p.err = now.Time(), err
+	rs.ping.Store(p)
+	select {
+	case rs.pinged <- struct{}{}:
+	default:
+	}
+}
+
+// Next waits for the next message. It fails with the reason STALE if the node's data is no longer
+// fresh.
+func (rs *ReplicaStream) Next(ctx context.Context) (ReplicaPart, error) {
+	for {
+		if err := rs.service.checkFresh(); err != nil {
+			return ReplicaPart{}, err
+		}
+		if rs.needsSnapshot || rs.snapshot != nil {
+			return rs.nextOfSnapshot(ctx)
+		}
+		ping := rs.ping.Load()
+		if ping != nil && ping.err != nil {
+			return ReplicaPart{}, ping.err
+		}
+		changes, changed, err := rs.feed.next(ctx, rs.sentRevision)
+		// Check for a restore only now, so that neither the changes nor the ping can be from after one.
+		if historyOf(rs.service.node) != rs.history {
+			return ReplicaPart{}, &Error{Reason: apierr.OldIncarnation, Field: "from", Message: "this cluster was restored", Fix: "start again without a token"}
+		}
+		if err != nil {
+			return ReplicaPart{}, err
+		}
+		// This check comes late for the same reason.
+		if rs.sentRevision < lastRemoval(rs.service.node.Store()) {
+			rs.needsSnapshot = true
+			continue
+		}
+		if changes != nil {
+			rs.needsSnapshot, err = rs.needsMoreTypes(ctx, changes)
+			if err != nil {
+				return ReplicaPart{}, err
+			}
+			if rs.needsSnapshot {
+				continue
+			}
+			rs.sentRevision = changes.until
+			if changes.Counted {
+				rs.countedAt = time.Now()
+			}
+			return ReplicaPart{Changes: changes}, nil
+		}
+
+		// Everything has been sent. Answer a pending ping, or wait for news.
+		rs.caughtUpAt.Store(time.Now().UnixNano())
+		if ping != nil && ping.revision <= rs.sentRevision {
+			rs.ping.CompareAndSwap(ping, nil)
+			part := ReplicaPart{Token: rs.token(), Ping: ping.number, Age: ping.age, Time: ping.time}
+			rs.addTupleCount(&part)
+			return part, nil
+		}
+		select {
+		case <-changed:
+		case <-rs.pinged:
+		case <-ctx.Done():
+			return ReplicaPart{}, contextError(context.Cause(ctx))
+		}
+	}
+}
+
+// lastRemoval returns the revision at which a member was last removed, or 0. Its data may have been wrong,
+// and nobody knows which replicas have received data from it, so all that are older must start again.
+func lastRemoval(data *store.Store) uint64 {
+	if _, exists := data.Tenant(store.SystemTenant); !exists {
+		return 0
+	}
+	v, err := data.View(store.SystemTenant, 0)
+	if err != nil {
+		// The tenant is never deleted or dropped.
+		return 0
+	}
+	_, rev, _ := v.Record(store.RemovalRecord)
+	return rev
+}
+
+// addTupleCount adds the number of tuples to part, if it is due. The feed adds the number only to
+// messages with changes, so in an idle tenant a replica would otherwise never notice that it has
+// lost a change.
+func (rs *ReplicaStream) addTupleCount(part *ReplicaPart) {
+	if time.Since(rs.countedAt) < countInterval {
+		return
+	}
+	n, rev, err := rs.service.node.Store().CountTuples(rs.tenant, rs.incarnation, rs.types)
+	// If the store has moved on, a later message carries the number.
+	if err == nil && rev == rs.sentRevision {
+		part.Counted, part.Tuples = true, n
+		rs.countedAt = time.Now()
+	}
+}
+
+// sleep waits for d, which may be negative. It returns an error if ctx has ended by then.
+func sleep(ctx context.Context, d time.Duration) error {
+	if d > 0 {
+		defer work.Suspend(ctx).Resume(ctx)
+		timer := time.NewTimer(d)
+		defer timer.Stop()
+		select {
+		case <-timer.C:
+		case <-ctx.Done():
+		}
+	}
+	if ctx.Err() != nil {
+		return contextError(context.Cause(ctx))
+	}
+	return nil
+}
+
+// token returns the token of the revision up to which everything has been sent.
+func (rs *ReplicaStream) token() string {
+	return rs.history.position(rs.incarnation, rs.sentRevision).String()
+}
+
+// needsMoreTypes reports whether the changes contain a schema with which the permissions depend on
+// object types that the replica lacks.
+func (rs *ReplicaStream) needsMoreTypes(ctx context.Context, changes *ReplicaChanges) (bool, error) {
+	for _, r := range changes.Revisions {
+		if rs.types == nil || !r.hasSchema {
+			continue
+		}
+		v, err := rs.service.node.Store().View(rs.tenant, r.Revision)
+		if err != nil {
+			return false, rs.service.watchError(err)
+		}
+		needed, _, err := rs.service.replicaTypes(ctx, v, rs.permissions)
+		if err != nil {
+			return false, err
+		}
+		if !rs.hasTypes(needed) {
+			return true, nil
+		}
+	}
+	return false, nil
+}

@@ -1,0 +1,93 @@
+package authz
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// reviewText returns the rows of a review, each with the authors of its first path, or the reason of its error.
+func (w *world) reviewText(ctx context.Context, target string, r ReviewRequest) string {
+	w.t.Helper()
+	r.Target = harness.Must(tuple.ParseSubject(target))
+	var out []string
+	err := w.Review(ctx, r, func(got *Review) error {
+		err := got.FindAuthors(ctx)
+		for _, row := range got.Rows {
+			out = append(out, fmt.Sprint(row.Subject, " ", row.Permission, " ", row.Object))
+			for _, i := range row.Paths[0].Tuples {
+				out = append(out, got.Writes[i].Author)
+			}
+		}
+		out = append(out, got.Incomplete, got.Unknown)
+		return err
+	})
+	if err != nil {
+		return reasonOf(w.t, err)
+	}
+	return strings.Join(strings.Fields(strings.Join(out, " ")), " ")
+}
+
+func TestReview_AuthorsNeedTheScopeAudit(t *testing.T) {
+	w := newWorld(t)
+	before := w.touch("doc:a#viewer@group:g#member", "group:g#member@user:mia")
+	for _, op := range []Op{Delete, Touch} {
+		harness.Must(w.Write(t.Context(), Caller{Name: "bob"}, WriteRequest{Updates: updates(t, op, "group:g#member@user:mia")}))
+	}
+	reader := WithRights(t.Context(), &Rights{Scopes: ScopeRead | ScopeCheck})
+	for _, c := range [][2]string{
+		{w.reviewText(t.Context(), "doc:a", ReviewRequest{}), "user:mia view doc:a bob ann"},
+		{w.reviewText(t.Context(), "doc:a", ReviewRequest{Consistency: Consistency{Exactly, before}}), "user:mia view doc:a ann ann"},
+		{w.reviewText(reader, "doc:a", ReviewRequest{}), "user:mia view doc:a"},
+	} {
+		if c[0] != c[1] {
+			t.Errorf("got %q, want %q", c[0], c[1])
+		}
+	}
+}
+
+func TestReview_Targets(t *testing.T) {
+	w := newWorld(t)
+	w.touch("doc:a#viewer@group:g#member", "group:g#member@user:mia", "doc:b#banned@user:eve")
+	reader := WithRights(t.Context(), &Rights{Scopes: ScopeRead | ScopeCheck})
+	check := func(target string, r ReviewRequest, want string) {
+		t.Helper()
+		if got := w.reviewText(reader, target, r); got != want {
+			t.Errorf("%s with %+v: got %q, want %q", target, r, got, want)
+		}
+	}
+	check("user:mia", ReviewRequest{}, "user:mia member group:g user:mia view doc:a")
+	check("user:mia", ReviewRequest{Limit: 1}, "user:mia member group:g it stopped at the limit of 1 row")
+	check("user:mia", ReviewRequest{Limit: 1, Permission: "viewer"}, "user:mia viewer doc:a")
+	check("group:g", ReviewRequest{}, "user:mia member group:g")
+	check("group:g", ReviewRequest{AsSubject: true}, "")
+	check("group:g#member", ReviewRequest{Permission: "view"}, "group:g#member view doc:a")
+	check("doc:b", ReviewRequest{}, "")
+	check("doc:typo", ReviewRequest{}, "UNKNOWN_OBJECT")
+	check("user:typo", ReviewRequest{}, "UNKNOWN_OBJECT")
+	check("user:*", ReviewRequest{}, "INVALID_FIELD")
+	check("dok:a", ReviewRequest{}, "UNKNOWN_TYPE")
+	check("group:g#typo", ReviewRequest{}, "UNKNOWN_RELATION")
+	check("doc:a", ReviewRequest{Permission: "member"}, "UNKNOWN_RELATION")
+	w.touch("doc:b#viewer@user:*")
+	check("user:typo", ReviewRequest{}, "user:typo view doc:b user:typo appears in no tuple")
+}
+
+func TestReview_CoversRelationsThatNoPermissionUses(t *testing.T) {
+	w := newWorld(t)
+	w.schema(`definition user {}
+definition team {
+	relation parent: team
+	relation admin: user
+	relation member: user
+	permission manage = admin + parent->manage
+}`)
+	w.touch("team:a#admin@user:ann", "team:a#member@user:mia", "team:a#parent@team:b")
+	if got, want := w.reviewText(t.Context(), "team:a", ReviewRequest{}), "user:ann manage team:a ann user:mia member team:a ann"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

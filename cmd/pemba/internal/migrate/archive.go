@@ -1,0 +1,115 @@
+package migrate
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/client"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/store/backup"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// FromArchive restores the tenant oldName of an archive as the new tenant newName. It loads the whole
+// tenant into this process. If an earlier call with the same archive was interrupted, it continues
+// that restore. Nothing is compared, so the Result has only Tenant, Token and Tuples.
+func FromArchive(ctx context.Context, c *client.Client, archive *backup.Archive, oldName, newName string, reporter Reporter) (Result, error) {
+	if err := requireTenant(&archive.Manifest, oldName); err != nil {
+		return Result{}, err
+	}
+	data, err := loadTenant(ctx, archive, oldName)
+	if err != nil {
+		return Result{}, err
+	}
+	view, err := data.View(oldName, 0)
+	if err != nil {
+		return Result{}, err
+	}
+	schemaText, _, _ := view.Record(store.SchemaRecord)
+	r := restore{client: c, reporter: reporter, request: &pb.BeginRestoreRequest{
+		Tenant: newName, Source: archiveID(&archive.Manifest, oldName), Schema: string(schemaText), Tokens: authz.NewestTokens(data, view),
+	}}
+	if st, ok := authz.StoreAt(view); ok {
+		r.request.Store = &pb.Store{Name: st.Name, CreateTime: timestamppb.New(st.Created)}
+	}
+	if err := r.begin(ctx); err != nil {
+		return Result{}, err
+	}
+	result, err := r.copyView(ctx, view)
+	if err != nil {
+		return Result{}, &StageError{Copying, newName, err}
+	}
+	return result, nil
+}
+
+// requireTenant returns an error unless the archive has a tenant that can be restored by itself.
+func requireTenant(m *backup.Manifest, name string) error {
+	isReserved := func(name string) bool { return strings.HasPrefix(name, "_") }
+	if isReserved(name) {
+		return fmt.Errorf("tenant %q is reserved and can be restored only with the whole cluster", name)
+	}
+	if _, ok := m.Tuples[name]; ok {
+		return nil
+	}
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(m.Tuples)), isReserved)
+	if len(names) > maxExamples {
+		names = append(names[:maxExamples], "...")
+	}
+	return fmt.Errorf("the archive has no tenant %q; it has %s", name, strings.Join(names, ", "))
+}
+
+// loadTenant loads one tenant of an archive into a new store.
+func loadTenant(ctx context.Context, a *backup.Archive, name string) (*store.Store, error) {
+	snapshot, err := a.Snapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer snapshot.Close()
+	s := store.New(store.Options{})
+	return s, s.RestoreTenant(snapshot, name)
+}
+
+// archiveID identifies the data of a tenant in an archive, so that an interrupted restore can only
+// continue with the same data.
+func archiveID(m *backup.Manifest, tenant string) string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s %d %d %s", m.Cluster, m.Incarnation, m.Revision, tenant))
+	return fmt.Sprintf("%x", sum[:16])
+}
+
+// copyView writes the models and the tuples of a view, and finishes the restore.
+func (r restore) copyView(ctx context.Context, view store.View) (Result, error) {
+	result := Result{Tenant: r.request.GetTenant()}
+	for m, assertions := range authz.ModelsAt(view) {
+		model := &pb.StoreModel{Id: m.ID, Original: m.Original, Schema: m.Schema, Assertions: assertions}
+		request := &pb.ImportStoreRequest{Tenant: result.Tenant, Restoring: true, Model: model}
+		if _, err := tenantService(r.client).ImportStore(ctx, request); err != nil {
+			return Result{}, err
+		}
+	}
+	for _, n := range view.Shapes() {
+		result.Tuples += int(n)
+	}
+	if result.Tuples > 0 {
+		tuples := func(yield func(tuple.Tuple, error) bool) {
+			for t := range view.Tuples(tuple.Filter{}) {
+				if !yield(t, nil) {
+					return
+				}
+			}
+		}
+		if _, err := r.importTuples(ctx, tuples, r.request.GetSource()); err != nil {
+			return Result{}, err
+		}
+	}
+	token, err := r.finish(ctx, uint64(result.Tuples))
+	result.Token = token
+	return result, err
+}

@@ -1,0 +1,252 @@
+package dbsync
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/dbsync/postgres"
+	"github.com/pemba-authz/pemba/dbsync/syncfile"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// maxReadIDs is the largest number of IDs in one read.
+const maxReadIDs = 1000
+
+// A Comparison says how the tuples in pemba differ from one snapshot of a source.
+type Comparison struct {
+	// Differences and BadRows are ordered by shape as in the source's list of shapes, then by object and subject.
+	Differences []Difference
+	BadRows     []BadRow
+	// Warnings describes probable mistakes in the queries.
+	Warnings []string
+
+	// stored counts, for each shape, the tuples of pemba that were compared.
+	stored map[tuple.Shape]int
+	// token is the consistency token of the view that was compared. A follower's comparisons have none.
+	token string
+	// syncName and source are the name and the source under which a repair registers.
+	syncName, source string
+}
+
+// CompareDatabase compares the relations of a file, at one snapshot of the PostgreSQL database at url,
+// with the latest view of the client's tenant. It changes nothing and needs no triggers. It keeps all
+// rows in memory. No error contains the URL.
+func CompareDatabase(ctx context.Context, c *client.Client, file *syncfile.File, url string) (*Comparison, error) {
+	db, err := postgres.New(url, file)
+	if err != nil {
+		return nil, err
+	}
+	defer db.Close()
+	database, err := db.Source(ctx)
+	if err != nil {
+		return nil, err
+	}
+	report, err := db.Verify(ctx)
+	if err != nil {
+		return nil, err
+	}
+	r, token, err := readRules(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	shapes := shapesOf(file)
+	if err := r.requireQueries(shapes, report.Columns); err != nil {
+		return nil, err
+	}
+	snapshot, err := db.Snapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	matchers, err := readSnapshot(ctx, snapshot, r, shapes)
+	if err != nil {
+		return nil, err
+	}
+	comparison, err := compareAt(ctx, c, token, matchers)
+	if err != nil {
+		return nil, err
+	}
+	comparison.Warnings, comparison.syncName, comparison.source = report.Warnings, file.Name, database
+	return comparison, nil
+}
+
+// CompareList compares a list of tuples with those of the given shapes in the latest view of the client's
+// tenant. The list must be complete, and must yield an error otherwise. A tuple of another shape is an error.
+func CompareList(ctx context.Context, c *client.Client, shapes []tuple.Shape, list iter.Seq2[tuple.Tuple, error]) (*Comparison, error) {
+	r, token, err := readRules(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	var matchers []*matcher
+	byShape := map[tuple.Shape]*matcher{}
+	for _, shape := range shapes {
+		if err := r.requireShape(shape); err != nil {
+			return nil, err
+		}
+		if byShape[shape] == nil {
+			byShape[shape] = newMatcher(r, shape, keySet{IsAll: true}, r.now())
+			matchers = append(matchers, byShape[shape])
+		}
+	}
+	for t, err := range list {
+		if err != nil {
+			return nil, err
+		}
+		m := byShape[t.Shape()]
+		if m == nil {
+			return nil, fmt.Errorf("the tuple %s has the shape %s, which is not among the relations to compare; add the shape or remove the tuple", t.Key(), t.Shape())
+		}
+		m.addRow(postgres.Row{Object: t.Object.ID, Subject: t.Subject.ID, Caveat: t.Caveat, Context: t.Context, Expires: t.Expires})
+	}
+	comparison, err := compareAt(ctx, c, token, matchers)
+	if err != nil {
+		return nil, err
+	}
+	comparison.syncName, comparison.source = listName(shapes), listSource
+	return comparison, nil
+}
+
+// listSource is the source of all repairs from a list.
+const listSource = "list"
+
+// listName returns the name of the sync for lists of these shapes, in whatever order they are given.
+func listName(shapes []tuple.Shape) string {
+	var texts []string
+	for _, shape := range shapes {
+		texts = append(texts, shape.String())
+	}
+	slices.Sort(texts)
+	sum := sha256.Sum256([]byte(strings.Join(slices.Compact(texts), " ")))
+	return fmt.Sprintf("list-%x", sum[:6])
+}
+
+func shapesOf(file *syncfile.File) []tuple.Shape {
+	var shapes []tuple.Shape
+	for _, relation := range file.Relations {
+		shapes = append(shapes, relation.Shape)
+	}
+	return shapes
+}
+
+// readSnapshot returns a matcher with all rows for each shape. It closes the snapshot, so the locks on the
+// application's tables never wait for pemba.
+func readSnapshot(ctx context.Context, snapshot *postgres.Snapshot, r *rules, shapes []tuple.Shape) ([]*matcher, error) {
+	defer snapshot.Close()
+	var matchers []*matcher
+	for _, shape := range shapes {
+		m, err := readRows(ctx, snapshot, r, shape, keySet{IsAll: true})
+		if err != nil {
+			return nil, err
+		}
+		matchers = append(matchers, m)
+	}
+	return matchers, nil
+}
+
+// readRows returns a matcher with the rows of a shape that keys selects.
+func readRows(ctx context.Context, snapshot *postgres.Snapshot, r *rules, shape tuple.Shape, keys keySet) (*matcher, error) {
+	m := newMatcher(r, shape, keys, r.now())
+	err := snapshot.Rows(ctx, shape, postgres.Keys(keys), func(row postgres.Row) error {
+		m.addRow(row)
+		return nil
+	})
+	return m, err
+}
+
+// compareAt compares the rows in the matchers with the view of a consistency token.
+func compareAt(ctx context.Context, c *client.Client, token string, matchers []*matcher) (*Comparison, error) {
+	comparison, err := compare(ctx, c, client.Exactly(token), matchers, scope{})
+	if err != nil {
+		return nil, err
+	}
+	comparison.token = token
+	return comparison, nil
+}
+
+// compare compares the rows in the matchers with pemba's tuples. It clears matchers to free their memory.
+func compare(ctx context.Context, c *client.Client, consistency client.Consistency, matchers []*matcher, marks scope) (*Comparison, error) {
+	comparison := &Comparison{stored: map[tuple.Shape]int{}}
+	for i, m := range matchers {
+		matchers[i] = nil
+		for _, request := range readRequests(m.rules, m.shape, m.keys) {
+			request.Consistency = consistency
+			if err := readStored(ctx, c, request, m); err != nil {
+				return nil, fmt.Errorf("read %s: %w", m.shape, err)
+			}
+		}
+		comparison.add(m, m.rules.now(), marks[m.shape])
+	}
+	return comparison, nil
+}
+
+// readStored adds the tuples that a request finds to m.
+func readStored(ctx context.Context, c *client.Client, request client.ReadRequest, m *matcher) error {
+	request.WaitForRateLimit = true
+	// A tuple that has lost its row must go even if it looks expired, because the cluster's clocks may be ahead.
+	request.IncludeExpired = true
+	request.Page = new(client.Page)
+	return outlastRateLimit(ctx, func() error {
+		request.Cursor = request.Page.Cursor
+		for t, err := range c.ReadTuples(ctx, request) {
+			if err != nil {
+				return err
+			}
+			// A tuple whose object and subject are both selected is in the answers to two requests.
+			isRepeated := len(request.SubjectIDs) > 0 && m.keys.hasObject(t.Object.ID)
+			if !isRepeated {
+				m.addStored(t)
+			}
+		}
+		return nil
+	})
+}
+
+// outlastRateLimit repeats a call while the caller is over a rate limit. After a large read, that can take
+// longer than the client's timeout. A comparison that started again would repeat the read, and never finish.
+func outlastRateLimit(ctx context.Context, call func() error) error {
+	const pause = 200 * time.Millisecond
+	for {
+		err := call()
+		if !hasReason(err, client.ReasonRateLimit) || ctx.Err() != nil {
+			return err
+		}
+		sleep(ctx, pause)
+	}
+}
+
+// add finishes a matcher and adds its results.
+func (c *Comparison) add(m *matcher, now time.Time, marked keySet) {
+	differences, bad := m.finish(now, marked)
+	if len(c.Differences) == 0 {
+		c.Differences = differences // avoids a copy, which may be large
+	} else {
+		c.Differences = append(c.Differences, differences...)
+	}
+	c.BadRows = append(c.BadRows, bad...)
+	c.stored[m.shape] = m.stored
+}
+
+// readRequests returns the reads that together find the selected tuples of a shape.
+func readRequests(r *rules, shape tuple.Shape, keys keySet) []client.ReadRequest {
+	switch {
+	case len(r.restrictions(shape)) == 0:
+		// The schema has lost the shape, so there are no such tuples, and a read would fail.
+		return nil
+	case keys.IsAll:
+		return []client.ReadRequest{{Filter: shape.Filter()}}
+	}
+	isInvalid := func(id string) bool { return !tuple.ValidID(id) }
+	var requests []client.ReadRequest
+	for ids := range slices.Chunk(slices.DeleteFunc(slices.Clone(keys.Objects), isInvalid), maxReadIDs) {
+		requests = append(requests, client.ReadRequest{Filter: shape.Filter(), IDs: ids})
+	}
+	for ids := range slices.Chunk(slices.DeleteFunc(slices.Clone(keys.Subjects), isInvalid), maxReadIDs) {
+		requests = append(requests, client.ReadRequest{Filter: shape.Filter(), SubjectIDs: ids})
+	}
+	return requests
+}

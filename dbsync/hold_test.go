@@ -1,0 +1,130 @@
+package dbsync
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/pemba-authz/pemba/dbsync/postgres"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+func TestHold_AllowsOnlyRevocations(t *testing.T) {
+	r := testRules(t)
+	c := &Comparison{stored: map[tuple.Shape]int{}}
+	marks := scope{}
+	for _, relation := range []struct{ typ, name string }{{"doc", "viewer"}, {"doc", "banned"}, {"team", "member"}} {
+		shape := tuple.Shape{Type: relation.typ, Relation: relation.name, SubjectType: "user"}
+		marks[shape] = keySet{Objects: []string{"changed", "equal", "new", "old"}}
+		m := newMatcher(r, shape, keySet{IsAll: true}, testNow)
+		for _, object := range []string{"changed", "equal", "new"} {
+			m.addRow(postgres.Row{Object: object, Subject: "u"})
+		}
+		m.addStored(tupleOf(shape, pair{"changed", "u"}, condition{caveat: "limit"}))
+		for _, object := range []string{"equal", "old", "unmarked"} {
+			m.addStored(tupleOf(shape, pair{object, "u"}, condition{}))
+		}
+		c.add(m, testNow, marks[shape])
+	}
+	if got := len(c.writable(0)); got != 12 {
+		t.Errorf("without a hold, %d differences are writable, want 12", got)
+	}
+	const widerBan = "changed  doc:changed#banned@user:u[limit] to doc:changed#banned@user:u"
+	for _, h := range []Hold{HoldBadRows, HoldRefusedGrants, HoldSetup} {
+		wantLines(t, h.String(), c.writable(h), "surplus  doc:old#viewer@user:u", "surplus  doc:unmarked#viewer@user:u", widerBan, "missing  doc:new#banned@user:u")
+	}
+	wantLines(t, "too many deletions", c.writable(HoldMaxDelete|HoldBadRows), "surplus  doc:old#viewer@user:u", widerBan, "missing  doc:new#banned@user:u")
+	wantLines(t, "no room for bans", c.writable(HoldBadRows.afterRefusal()), "surplus  doc:old#viewer@user:u", "surplus  doc:unmarked#viewer@user:u")
+
+	banned := parseShape(t, "doc#banned@user")
+	marks[banned] = keySet{Objects: marks[banned].Objects, Subjects: []string{"bad", "other"}}
+	c.BadRows = []BadRow{{Shape: banned, Object: "a b", Subject: "bad", HoldsBackGrants: true}, {Shape: banned, Object: "equal", Subject: "a b"}}
+	want := map[tuple.Shape]postgres.Keys{
+		parseShape(t, "doc#viewer@user"):  {Objects: []string{"changed", "new"}},
+		banned:                            {Objects: []string{"old"}, Subjects: []string{"bad"}},
+		parseShape(t, "team#member@user"): {Objects: []string{"changed", "new", "old"}},
+	}
+	if diff := cmp.Diff(want, c.marksToKeep(HoldBadRows, marks)); diff != "" {
+		t.Errorf("kept marks (-want +got):\n%s", diff)
+	}
+}
+
+func TestRevokes_CountsNarrowerGrantsAndWiderBans(t *testing.T) {
+	r := testRules(t)
+	revokes := func(shape string, from, to condition) bool {
+		s, p := parseShape(t, shape), pair{"a", "u"}
+		return r.revokes(&Difference{Kind: Changed, Stored: new(tupleOf(s, p, from)), Tuple: tupleOf(s, p, to)})
+	}
+	for _, test := range []struct {
+		a, b condition
+		// isNarrower says that b is narrower than a. In no case is a narrower than b.
+		isNarrower bool
+	}{
+		{condition{}, condition{expires: 1}, true},
+		{condition{expires: 2}, condition{expires: 1}, true},
+		{condition{}, condition{caveat: "limit"}, true},
+		{condition{"limit", `{"n":1}`, 2}, condition{"limit", `{"n":1}`, 1}, true},
+		{condition{"limit", `{"n":1}`, 2}, condition{"limit", `{"n":2}`, 1}, false},
+		{condition{caveat: "limit"}, condition{caveat: "other"}, false},
+		{condition{expires: 1}, condition{caveat: "limit"}, false},
+	} {
+		var got []bool
+		for _, shape := range []string{"doc#viewer@user", "doc#banned@user", "team#member@user"} {
+			got = append(got, revokes(shape, test.a, test.b), revokes(shape, test.b, test.a))
+		}
+		if want := []bool{test.isNarrower, false, false, test.isNarrower, false, false}; !cmp.Equal(got, want) {
+			t.Errorf("%+v: got %v, want %v", test, got, want)
+		}
+	}
+}
+
+func TestRequireFewDeletions_CountsUnmarkedTuplesOfEachShape(t *testing.T) {
+	viewer, banned := parseShape(t, "doc#viewer@user"), parseShape(t, "doc#banned@user")
+	for _, test := range []struct {
+		unmarked, marked, stored, maxDelete int
+		isRefused                           bool
+	}{
+		{unmarked: 100, stored: 100},
+		{unmarked: 101, stored: 101, isRefused: true},
+		{unmarked: 101, stored: 2020},
+		{unmarked: 101, stored: 2019, isRefused: true},
+		{unmarked: 100, marked: 900, stored: 1000},
+		{unmarked: 200, stored: 200, maxDelete: 200},
+		{unmarked: 200, stored: 200, maxDelete: 199, isRefused: true},
+		{unmarked: 100, stored: 100, maxDelete: 1},
+	} {
+		c := &Comparison{stored: map[tuple.Shape]int{viewer: 100, banned: test.stored}}
+		add := func(n int, shape tuple.Shape, d Difference) {
+			for i := range n {
+				d.Tuple = tupleOf(shape, pair{fmt.Sprint(i), "u"}, condition{})
+				c.Differences = append(c.Differences, d)
+			}
+		}
+		add(100, viewer, Difference{Kind: Surplus})
+		add(500, banned, Difference{Kind: Missing})
+		add(test.marked, banned, Difference{Kind: Surplus, isMarked: true})
+		add(test.unmarked, banned, Difference{Kind: Surplus})
+		err := c.requireFewDeletions(test.maxDelete)
+		want := fmt.Sprintf("delete %d of the %d tuples of %s", test.unmarked, test.stored, banned)
+		if (err != nil) != test.isRefused || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("%+v: got %v", test, err)
+		}
+	}
+}
+
+func TestBadRowSet_ForgetsOnlyTheRowsThatWereComparedAgain(t *testing.T) {
+	shape := parseShape(t, "doc#banned@user")
+	ban, skipped := BadRow{Shape: shape, Object: "a b", Subject: "eve", HoldsBackGrants: true}, BadRow{Shape: shape, Object: "c", Subject: "d e"}
+	s := badRowSet{}
+	wantLines(t, "new rows", s.update(scope{shape: {IsAll: true}}, []BadRow{ban, skipped}), ban.String(), skipped.String())
+	wantLines(t, "new rows of a second round", s.update(scope{shape: {Objects: []string{"c"}}}, []BadRow{skipped}))
+	if len(s) != 2 || !s.holdsBackGrants() {
+		t.Errorf("after a round for another key: got %v, want both rows", s)
+	}
+	s.update(scope{shape: {Subjects: []string{"eve"}}}, nil)
+	if len(s) != 1 || s.holdsBackGrants() {
+		t.Errorf("after the fix: got %v, want only the skipped row", s)
+	}
+}

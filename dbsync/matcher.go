@@ -1,0 +1,139 @@
+package dbsync
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/pemba-authz/pemba/dbsync/postgres"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// noCondition is shared by all rows without a caveat and an expiry.
+var noCondition = &condition{}
+
+// A matcher finds the differences in one shape. Add all rows of the source, then the stored tuples, and
+// then call finish. It keeps the rows in memory, so neither side needs an order. It does no I/O.
+type matcher struct {
+	rules *rules
+	shape tuple.Shape
+	// keys selects the rows and tuples that the caller adds.
+	keys keySet
+	// now is the time at which rows count as expired, in Unix nanoseconds.
+	now int64
+
+	// wanted holds the valid rows for which no stored tuple has been added yet.
+	wanted map[joinedPair]*condition
+	// expired holds the expiries of the rows that have expired by now.
+	expired map[pair]int64
+	// bad holds the bad rows. No pair is in both bad and wanted.
+	bad map[pair]BadRow
+
+	stored      int
+	differences []Difference
+}
+
+func newMatcher(r *rules, shape tuple.Shape, keys keySet, now time.Time) *matcher {
+	return &matcher{
+		rules: r, shape: shape, keys: keys, now: now.UnixNano(),
+		wanted: map[joinedPair]*condition{}, expired: map[pair]int64{}, bad: map[pair]BadRow{},
+	}
+}
+
+// addRow adds a row of the source. The same row may be added several times.
+func (m *matcher) addRow(r postgres.Row) {
+	p := pair{r.Object, r.Subject}
+	if r.Expires != 0 && r.Expires <= m.now {
+		m.expired[p] = max(m.expired[p], r.Expires)
+		return
+	}
+	if _, isBad := m.bad[p]; isBad {
+		return
+	}
+	switch {
+	case m.shape.IsWildcard && r.Subject != tuple.Wildcard:
+		m.addBad(p, `the subject of a wildcard must be "*"`, true)
+	case !m.shape.IsWildcard && !tuple.ValidID(r.Subject):
+		// Nobody can check such a subject. It matters only if an arrow or a userset leads through it.
+		m.addBad(p, idProblem("subject", r.Subject), m.rules.hasRelations(m.shape.SubjectType))
+	case !tuple.ValidID(r.Object):
+		m.addBad(p, idProblem("object", r.Object), true)
+	default:
+		m.addIdentified(p, condition{r.Caveat, r.Context, r.Expires})
+	}
+}
+
+// addIdentified adds an unexpired row whose IDs are valid. Its context may be any text.
+func (m *matcher) addIdentified(p pair, c condition) {
+	var err error
+	c.context, err = tuple.CanonicalContext([]byte(c.context))
+	if err == nil {
+		err = m.rules.graph.CheckTuple(tupleOf(m.shape, p, c))
+	}
+	key := p.join()
+	earlier, isRepeated := m.wanted[key]
+	switch {
+	case err != nil:
+		m.addBad(p, err.Error(), true)
+	case c.context != "" && c.caveat == "":
+		m.addBad(p, "the row has a context, but no caveat", true)
+	case isRepeated && *earlier != c:
+		m.addBad(p, "two rows disagree about the caveat, the context or the expiry", true)
+	case c == condition{}:
+		m.wanted[key] = noCondition
+	default:
+		m.wanted[key] = new(c)
+	}
+}
+
+// addBad records a bad row. canMatter says that a check could depend on the tuple that the row stands for.
+func (m *matcher) addBad(p pair, problem string, canMatter bool) {
+	delete(m.wanted, p.join())
+	m.bad[p] = BadRow{Shape: m.shape, Object: p.object, Subject: p.subject, Problem: problem, HoldsBackGrants: canMatter && !m.rules.onlyGrants(m.shape)}
+}
+
+// addStored adds a tuple of pemba. Each tuple must be added once. Tuples of other shapes are ignored.
+func (m *matcher) addStored(t tuple.Tuple) {
+	if t.Shape() != m.shape {
+		return
+	}
+	m.stored++
+	p := pairOf(&t)
+	key := p.join()
+	want, isWanted := m.wanted[key]
+	delete(m.wanted, key)
+	switch {
+	case isWanted && *want == conditionOf(&t):
+		// The two sides agree.
+	case isWanted:
+		m.differences = append(m.differences, Difference{Kind: Changed, Tuple: tupleOf(m.shape, p, *want), Stored: new(t)})
+	case m.bad[p].HoldsBackGrants:
+		// The old tuple stays until its row is fixed.
+	case t.Expires != 0 && t.Expires == m.expired[p]:
+		// The tuple ends by itself. Deleting it by a clock that is ahead could end a ban early.
+	default:
+		m.differences = append(m.differences, Difference{Kind: Surplus, Tuple: t})
+	}
+}
+
+// finish returns the differences and the bad rows, both sorted by object and subject. now is a time after
+// the stored tuples were read, so that a tuple that has expired since the rows were read is not missing.
+func (m *matcher) finish(now time.Time, marked keySet) ([]Difference, []BadRow) {
+	differences := slices.Grow(m.differences, len(m.wanted))
+	for key, c := range m.wanted {
+		if c.expires == 0 || c.expires > now.UnixNano() {
+			differences = append(differences, Difference{Kind: Missing, Tuple: tupleOf(m.shape, key.split(), *c)})
+		}
+	}
+	for i := range differences {
+		d := &differences[i]
+		d.isMarked = marked.covers(pairOf(&d.Tuple))
+		d.isRevocation = m.rules.revokes(d)
+	}
+	slices.SortFunc(differences, func(a, b Difference) int { return pairOf(&a.Tuple).compare(pairOf(&b.Tuple)) })
+	var bad []BadRow
+	for _, p := range slices.SortedFunc(maps.Keys(m.bad), pair.compare) {
+		bad = append(bad, m.bad[p])
+	}
+	return differences, bad
+}

@@ -1,0 +1,82 @@
+// Package postgres is the part of a sync that speaks to PostgreSQL 13 or later. It generates the tables
+// and triggers, verifies the queries, reads snapshots and marks, and elects one follower. DESIGN.md
+// explains why no change is lost.
+package postgres
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/dbsync/syncfile"
+)
+
+// A DB is the database of one sync. It has two connections, which it opens on demand and again after a
+// failure. Its errors never contain the URL.
+//
+// A DB is not safe for concurrent use, but the function that Lead runs may call the other methods. They share
+// one connection with the Snapshot that they return, so close the Snapshot before the next call.
+type DB struct {
+	file *syncfile.File
+	// name is the name of the sync as an SQL literal.
+	name string
+	// id identifies this follower in the lease.
+	id string
+	// targets says what the marks of each source select.
+	targets map[string][]target
+
+	work connection
+	// layout is the result of the last successful Verify.
+	layout *layout
+	// fence is what Register or Finish last stored in the database.
+	fence client.SyncFence
+	// checkedAt is when Begin or HasWork last compared the fingerprint with the database.
+	checkedAt time.Time
+
+	// control belongs to Lead, which renews the lease while work is busy with a long comparison.
+	control connection
+}
+
+// connectTimeout applies unless the URL has a connect_timeout.
+const connectTimeout = 10 * time.Second
+
+// New returns the database at url without connecting to it. The error is a *SetupError.
+func New(url string, file *syncfile.File) (*DB, error) {
+	config, err := pgconn.ParseConfig(url)
+	if err != nil || url == "" {
+		// The parser's errors quote the URL.
+		return nil, setupErrorf("the URL of the database is invalid, or names a file that cannot be read; " +
+			"write it as postgres://USER:PASSWORD@HOST:PORT/DATABASE, and percent-encode special characters")
+	}
+	if config.ConnectTimeout == 0 {
+		config.ConnectTimeout = connectTimeout
+	}
+	config.RuntimeParams["client_encoding"] = "UTF8"
+	if config.RuntimeParams["application_name"] == "" {
+		config.RuntimeParams["application_name"] = "pemba sync " + file.Name
+	}
+	db := &DB{file: file, name: literal(file.Name), id: rand.Text(), targets: targetsBySource(file)}
+	db.work.config = config
+	db.control.config = config
+	return db, nil
+}
+
+// Close closes the connections. Call it after all other methods have returned.
+func (db *DB) Close() {
+	db.work.close()
+	db.control.close()
+}
+
+// Source identifies the database. It stays the same after a failover or a physical restore, and differs
+// for a copy that was loaded from a dump.
+func (db *DB) Source(ctx context.Context) (string, error) {
+	rows, err := db.work.query(ctx, `SELECT system_identifier, oid FROM pg_control_system(), pg_database WHERE datname = current_database()`)
+	if err != nil {
+		return "", fmt.Errorf("identify the database: %w", err)
+	}
+	return "postgres:" + rows[0][0] + "/" + rows[0][1], nil
+}

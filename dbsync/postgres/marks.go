@@ -1,0 +1,106 @@
+package postgres
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/pemba-authz/pemba/dbsync/syncfile"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// Keys selects the tuples of a relation that have one of the objects or one of the subjects. The keys are
+// the texts of values in the database, so they need not be valid IDs. NULL is "".
+type Keys struct {
+	// IsAll selects the whole relation.
+	IsAll             bool
+	Objects, Subjects []string
+}
+
+// With more keys or bytes than these, the marks of a relation become one mark for the whole relation.
+const (
+	maxKeys     = 100_000
+	maxKeyBytes = 16 << 20
+)
+
+// A keySet collects the marks of one relation in bounded memory.
+type keySet struct {
+	isAll bool
+	keys  map[side]map[string]bool
+	bytes int
+}
+
+// add adds a key. A nil key marks the whole relation.
+func (s *keySet) add(to side, key []byte) {
+	if s.isAll || key != nil && s.keys[to][string(key)] {
+		return
+	}
+	s.bytes += len(key)
+	if key == nil || to == noSide || s.bytes > maxKeyBytes || len(s.keys[objectSide])+len(s.keys[subjectSide]) == maxKeys {
+		*s = keySet{isAll: true}
+		return
+	}
+	s.keys[to][string(key)] = true
+}
+
+// targetsBySource maps the values of pemba.marks.source to the tuples that they select.
+func targetsBySource(file *syncfile.File) map[string][]target {
+	targets := map[string][]target{}
+	for _, t := range triggersOf(file) {
+		targets[t.source()] = t.targets
+	}
+	for _, relation := range file.Relations {
+		for _, side := range []side{objectSide, subjectSide, noSide} {
+			kept := target{relation.Shape, side}
+			targets[kept.source()] = []target{kept}
+		}
+	}
+	return targets
+}
+
+// isPending returns the condition for the marks of the sync. The last round has deleted all marks below
+// its xmin. Starting there skips their dead rows, which a long backup can keep from being vacuumed.
+func (db *DB) isPending() string {
+	return fmt.Sprintf("sync = %[1]s AND xid >= (SELECT coalesce(pg_snapshot_xmin(snapshot), '0') FROM pemba.syncs WHERE name = %[1]s)", db.name)
+}
+
+// marks returns the marks that the snapshot sees. It ignores those for other versions of the file, since
+// a follower starts with a whole comparison.
+func (s *Snapshot) marks(ctx context.Context) (map[tuple.Shape]Keys, error) {
+	sets := map[tuple.Shape]*keySet{}
+	err := s.stream(ctx, statement{sql: "SELECT DISTINCT source, key FROM pemba.marks WHERE " + s.db.isPending()}, func(values [][]byte) error {
+		for _, t := range s.db.targets[string(values[0])] {
+			if sets[t.shape] == nil {
+				sets[t.shape] = &keySet{keys: map[side]map[string]bool{objectSide: {}, subjectSide: {}}}
+			}
+			sets[t.shape].add(t.side, values[1])
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	marks := map[tuple.Shape]Keys{}
+	for shape, set := range sets {
+		marks[shape] = Keys{set.isAll, slices.Sorted(maps.Keys(set.keys[objectSide])), slices.Sorted(maps.Keys(set.keys[subjectSide]))}
+	}
+	return marks, nil
+}
+
+// encodeMarks returns the columns source and key for the marks that a round keeps.
+func encodeMarks(marks map[tuple.Shape]Keys) (sources, keys []string) {
+	add := func(t target, more ...string) {
+		sources = append(sources, slices.Repeat([]string{t.source()}, len(more))...)
+		keys = append(keys, more...)
+	}
+	for shape, k := range marks {
+		if k.IsAll {
+			add(target{shape, noSide}, "")
+			continue
+		}
+		add(target{shape, objectSide}, k.Objects...)
+		add(target{shape, subjectSide}, k.Subjects...)
+	}
+	return sources, keys
+}

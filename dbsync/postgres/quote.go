@@ -1,0 +1,58 @@
+package postgres
+
+import (
+	"strings"
+
+	"github.com/pemba-authz/pemba/dbsync/syncfile"
+)
+
+var (
+	literalEscaper = strings.NewReplacer(`'`, `''`, `\`, `\\`, `$`, `\044`)
+	elementEscaper = strings.NewReplacer(`"`, `\"`, `\`, `\\`)
+)
+
+// literal quotes text. The result does not depend on standard_conforming_strings. It has no dollar sign,
+// so it cannot end a dollar-quoted body.
+func literal(text string) string {
+	quoted := "'" + literalEscaper.Replace(text) + "'"
+	if strings.Contains(quoted, `\`) {
+		return "E" + quoted
+	}
+	return quoted
+}
+
+// functionBody quotes code, in the more readable way if that is safe.
+func functionBody(code string) string {
+	if strings.Contains(code, "$") {
+		return literal(code)
+	}
+	return "$mark$" + code + "$mark$"
+}
+
+func identifier(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
+
+func tableIdentifier(name syncfile.TableName) string {
+	if name.Schema == "" {
+		return identifier(name.Table)
+	}
+	return identifier(name.Schema) + "." + identifier(name.Table)
+}
+
+// arrayText returns the input form of an array with the given elements.
+func arrayText(elements []string) string {
+	quoted := make([]string, len(elements))
+	for i, element := range elements {
+		quoted[i] = `"` + elementEscaper.Replace(element) + `"`
+	}
+	return "{" + strings.Join(quoted, ",") + "}"
+}
+
+// array returns an SQL expression for an array of the given type.
+func array(elements []string, elementType string) string {
+	return literal(arrayText(elements)) + "::" + elementType + "[]"
+}
+
+// regclass returns an SQL expression for an array that holds the OID of a table.
+func regclass(name syncfile.TableName) string {
+	return "ARRAY[" + literal(tableIdentifier(name)) + "::regclass::oid]"
+}

@@ -1,0 +1,191 @@
+//go:build external
+
+package postgres_test
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/pemba-authz/pemba/dbsync/postgres"
+	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/test/pgtest"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+func TestSnapshot_SelectsRowsByKeysOfEveryType(t *testing.T) {
+	const id = "0a000000-0000-0000-0000-000000000001"
+	d := pgtest.Shared(t).NewDatabase(t)
+	d.Exec(t, `CREATE TABLE k (i smallint, u uuid, s text, n numeric); GRANT SELECT ON k TO PUBLIC;
+		INSERT INTO k VALUES (1, '`+id+`', 'a"\,é', 1.50), (-2, NULL, 'NULL', 2), (NULL, NULL, '', NULL)`)
+	for _, c := range []struct {
+		columns string
+		keys    postgres.Keys
+		want    string
+	}{
+		{"i AS object, s AS subject", postgres.Keys{}, ""},
+		{"i AS object, s AS subject", postgres.Keys{Objects: []string{"01", "x", "-2", "99999", "99999999999999999999"}}, "-2@NULL"},
+		{"i AS object, s AS subject", postgres.Keys{Objects: []string{""}, Subjects: []string{`a"\,é`, "NULL"}}, `-2@NULL 1@a"\,é @`},
+		{"u AS object, n AS subject", postgres.Keys{Objects: []string{"x", id}}, id + "@1.50"},
+		{"u AS object, n AS subject", postgres.Keys{Objects: []string{strings.ToUpper(id)}, Subjects: []string{"1.5", "2"}}, "@2"},
+	} {
+		db := open(t, d.FollowerURL, parse(t, fileOf("SELECT "+c.columns+" FROM k", "k: all")))
+		_, err := db.Verify(t.Context())
+		harness.NoError(t, err)
+		s, err := db.Snapshot(t.Context())
+		harness.NoError(t, err)
+		if got := pairs(t, s, c.keys); got != c.want {
+			t.Errorf("%s for %v: got %q, want %q", c.columns, c.keys, got, c.want)
+		}
+	}
+}
+
+func TestSnapshot_DecodesOptionalColumns(t *testing.T) {
+	file := parse(t, strings.Replace(fileOf(`SELECT 1 AS object, 'c' AS caveat, '{"a": 1}'::jsonb AS context, at::timestamptz AS expires
+		FROM unnest(ARRAY[NULL, 'infinity', '-infinity', '1960-01-01Z', '1970-01-01 00:00:01.5Z', '9999-01-01Z']) at`, ""), "@user", "@user:*", 1))
+	db := open(t, pgtest.Shared(t).NewDatabase(t).FollowerURL, file)
+	report, err := db.Verify(t.Context())
+	harness.NoError(t, err)
+	shape := file.Relations[0].Shape
+	if got := report.Columns[shape]; got != (postgres.Columns{HasCaveat: true, HasContext: true, HasExpires: true}) {
+		t.Errorf("got the columns %+v, want all", got)
+	}
+	s, err := db.Snapshot(t.Context())
+	harness.NoError(t, err)
+	var got, want []postgres.Row
+	harness.NoError(t, s.Rows(t.Context(), shape, postgres.Keys{IsAll: true}, func(row postgres.Row) error {
+		got = append(got, row)
+		return nil
+	}))
+	for _, expires := range []int64{0, tuple.Forever, 1, 1, 1.5e9, tuple.Forever} {
+		want = append(want, postgres.Row{Object: "1", Subject: "*", Caveat: "c", Context: `{"a": 1}`, Expires: expires})
+	}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("the rows differ (-want +got):\n%s", diff)
+	}
+}
+
+func TestSnapshot_NeverSeesATableEmptiedByALaterTruncate(t *testing.T) {
+	f := newFollower(t, shopTables+"INSERT INTO memberships VALUES (1, 'ann')", shopFile)
+	migration := pgtest.Connect(t, f.database.OwnerURL)
+	const reload = "TRUNCATE memberships; INSERT INTO memberships VALUES (1, 'ann')"
+	round := f.begin()
+	_, err := migration.Exec(t.Context(), "SET LOCAL lock_timeout = 1; "+reload)
+	wantErrorText(t, "TRUNCATE during a snapshot", err, "lock timeout")
+	round.Close()
+
+	_, err = migration.Exec(t.Context(), "BEGIN; "+reload)
+	harness.NoError(t, err)
+	_, err = f.Begin(t.Context())
+	wantError(t, "Begin during TRUNCATE", err, postgres.ErrBusy)
+
+	// The migration commits while the follower waits for its lock.
+	committed := make(chan error, 1)
+	go func() {
+		_, err := migration.Exec(t.Context(), `DO $$BEGIN
+			WHILE NOT EXISTS (SELECT FROM pg_locks WHERE relation = 'memberships'::regclass AND NOT granted) LOOP PERFORM pg_sleep(0.001); END LOOP;
+			END$$; COMMIT`)
+		committed <- err
+	}()
+	harness.Eventually(t, "the lock", func() bool {
+		round, err = f.Begin(t.Context())
+		return !errors.Is(err, postgres.ErrBusy)
+	})
+	harness.NoError(t, errors.Join(err, <-committed))
+	if got := pairs(t, round.Snapshot, postgres.Keys{IsAll: true}); got != "1@ann" {
+		t.Errorf("got the rows %q, want 1@ann", got)
+	}
+}
+
+func TestSnapshot_LimitsItsIdleTimeAndRefusesLaterPolicies(t *testing.T) {
+	f := newFollower(t, shopTables, shopFile)
+	round := f.begin()
+	if got := postgres.Setting(t, round.Snapshot, "idle_in_transaction_session_timeout"); got != "30s" {
+		t.Errorf("got the idle timeout %s, want 30s", got)
+	}
+	round.Close()
+	f.database.Exec(t, "ALTER TABLE users ENABLE ROW LEVEL SECURITY")
+	_, err := f.Begin(t.Context())
+	wantError(t, "Begin with row-level security", err, postgres.ErrChanged)
+	_, err = f.Verify(t.Context())
+	wantErrorText(t, "Verify with row-level security", err, "row-level security policy")
+}
+
+func TestSnapshot_NeverMixesInLaterDefinitions(t *testing.T) {
+	f := newFollower(t, partitionedTables+`CREATE VIEW hidden AS TABLE m; CREATE VIEW v AS TABLE hidden; GRANT SELECT ON v TO PUBLIC;
+		CREATE TABLE later AS SELECT 21 AS t, 'eve' AS u`, fileOf("SELECT t AS object, u AS subject FROM v", "m: {object: t}"))
+	round := f.begin()
+	for _, view := range []string{"v", "hidden"} {
+		_, err := pgtest.TryQuery(t.Context(), f.database.OwnerURL, "SET lock_timeout = 1; CREATE OR REPLACE VIEW "+view+" AS TABLE later")
+		wantErrorText(t, "replacing "+view+" during a snapshot", err, "lock timeout")
+	}
+	f.database.Exec(t, "ALTER TABLE m ATTACH PARTITION later DEFAULT")
+	err := round.Rows(t.Context(), members, postgres.Keys{IsAll: true}, func(postgres.Row) error { return nil })
+	wantError(t, "Rows after a partition was attached", err, postgres.ErrChanged)
+}
+
+func TestSnapshot_NeverReadsAnotherTableOfTheSameName(t *testing.T) {
+	for _, swap := range []string{"ALTER SCHEMA app RENAME TO old; ALTER SCHEMA next RENAME TO app", "ALTER SCHEMA next RENAME TO first"} {
+		d := pgtest.Shared(t).NewDatabase(t)
+		d.Exec(t, `CREATE SCHEMA app; CREATE SCHEMA next; CREATE TABLE app.m AS SELECT 1 AS t, 'ann' AS u; CREATE TABLE next.m (LIKE app.m);
+			GRANT USAGE ON SCHEMA next TO PUBLIC; GRANT SELECT ON next.m TO PUBLIC; ALTER DATABASE `+d.Name+" SET search_path = first, app")
+		round := startFollower(t, d, parse(t, partitionedFile)).begin()
+		d.Exec(t, "INSERT INTO next.m TABLE app.m;"+swap)
+		err := round.Rows(t.Context(), members, postgres.Keys{IsAll: true}, func(postgres.Row) error { return nil })
+		wantError(t, swap, err, postgres.ErrChanged)
+	}
+}
+
+func TestSnapshot_NoticesChangesOfNestedTypes(t *testing.T) {
+	f := newFollower(t, `CREATE TYPE listed AS ENUM ('a'); CREATE TYPE inner_kind AS ENUM ('a'); CREATE TYPE parsed AS ENUM ('a');
+		CREATE DOMAIN wrapped AS inner_kind; CREATE TYPE pair AS (w wrapped); CREATE TABLE m (t integer, u text, l listed[], p pair)`,
+		fileOf("SELECT t AS object, concat(l, to_jsonb(p), u::parsed) AS subject FROM m", "m: {object: t}"))
+	for _, change := range []string{
+		"ALTER TYPE listed RENAME VALUE 'a' TO 'b'",
+		"ALTER TYPE inner_kind RENAME VALUE 'a' TO 'b'",
+		"ALTER TYPE parsed RENAME VALUE 'a' TO 'b'",
+		"ALTER TYPE pair RENAME ATTRIBUTE w TO x",
+	} {
+		f.database.Exec(t, change)
+		_, err := f.Begin(t.Context())
+		wantError(t, change, err, postgres.ErrChanged)
+		f.register()
+	}
+}
+
+func TestSnapshot_NoticesChangesThatLeaveNoMarks(t *testing.T) {
+	f := newFollower(t, partitionedTables+`CREATE TYPE kind AS ENUM ('a'); ALTER TABLE m ADD k kind;
+		CREATE VIEW v AS TABLE m; GRANT SELECT ON v TO PUBLIC`, fileOf("SELECT t AS object, u AS subject FROM v", "m: {object: t}"))
+	f.app("INSERT INTO m VALUES (1, 'ann')")
+	for _, harmless := range []string{
+		"VACUUM FULL m", "ANALYZE m", "GRANT SELECT ON m TO PUBLIC", "CREATE TABLE other ()", postgres.InstallSQL(f.file, f.database.FollowerRole),
+	} {
+		f.database.Exec(t, harmless)
+		f.finish(f.begin(), postgres.Outcome{})
+	}
+	name := f.database.Query(t, "SELECT min(tgname) FROM pg_trigger WHERE tgrelid = 'low'::regclass")
+	for _, change := range []string{
+		"ALTER TABLE low DISABLE TRIGGER " + name + "; DELETE FROM low; ALTER TABLE low ENABLE ALWAYS TRIGGER " + name,
+		"ALTER TABLE m DETACH PARTITION low",
+		"ALTER TABLE m ATTACH PARTITION low FOR VALUES FROM (0) TO (10)",
+		"DROP TABLE high0",
+		"ALTER TYPE kind RENAME VALUE 'a' TO 'b'",
+		"CREATE OR REPLACE VIEW v AS SELECT * FROM m WHERE t > 1",
+		"ALTER VIEW v RENAME TO old; CREATE VIEW v AS SELECT t, u FROM m; GRANT SELECT ON v TO PUBLIC; DROP VIEW old",
+		"ALTER TABLE m ALTER k TYPE kind USING NULL",
+		"CREATE SCHEMA " + f.database.FollowerRole + "; CREATE VIEW " + f.database.FollowerRole + ".v AS TABLE m;" +
+			"GRANT USAGE ON SCHEMA " + f.database.FollowerRole + " TO PUBLIC; GRANT SELECT ON " + f.database.FollowerRole + ".v TO PUBLIC",
+	} {
+		f.database.Exec(t, change)
+		_, err := f.Begin(t.Context())
+		wantError(t, change, err, postgres.ErrChanged)
+		f.register()
+	}
+	f.database.Exec(t, "ALTER TABLE m DETACH PARTITION low")
+	harness.Eventually(t, "an idle follower to notice the change", func() bool {
+		_, err := f.HasWork(t.Context())
+		return errors.Is(err, postgres.ErrChanged)
+	})
+}

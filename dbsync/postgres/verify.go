@@ -1,0 +1,271 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/pemba-authz/pemba/dbsync/syncfile"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// A Report describes the queries that Verify has accepted.
+type Report struct {
+	// Warnings are sentences that begin with the file, the line and the shape.
+	Warnings []string
+	Columns  map[tuple.Shape]Columns
+}
+
+// Verify checks that the result of each query depends only on its listed tables, and only in the way
+// that their keys say. It needs nothing of InstallSQL except the privilege to read. The errors include
+// *SetupError and ErrBusy. Call it before the first snapshot, and again after ErrChanged.
+//
+// The server logs the parse tree of each query. So that a follower that keeps starting again does not fill
+// that log, Verify returns its previous report while the fingerprint stays the same.
+func (db *DB) Verify(ctx context.Context) (Report, error) {
+	s, err := db.Snapshot(ctx)
+	if errors.Is(err, ErrChanged) {
+		return db.verify(ctx)
+	}
+	if err != nil {
+		return Report{}, err
+	}
+	s.Close()
+	return db.layout.report, nil
+}
+
+func (db *DB) verify(ctx context.Context) (Report, error) {
+	db.layout = nil
+	if err := db.work.open(ctx); err != nil {
+		return Report{}, err
+	}
+	// The snapshot must not be newer than the definitions that are verified, or the fingerprint would hide a change.
+	s, err := db.begin(ctx, "SELECT")
+	if err != nil {
+		return Report{}, err
+	}
+	defer s.Close()
+	report := Report{Columns: map[tuple.Shape]Columns{}}
+	queries := map[tuple.Shape]query{}
+	var relations []catalogEntry
+	var types []string
+	for _, relation := range db.file.Relations {
+		where := fmt.Sprintf("%s:%d: %s", db.file.Path, relation.Line, relation.Shape)
+		v := verifier{snapshot: s, relation: relation}
+		if err := v.verify(ctx); err != nil {
+			return Report{}, fmt.Errorf("%s: %w", where, err)
+		}
+		for _, warning := range v.warnings {
+			report.Warnings = append(report.Warnings, where+": "+warning)
+		}
+		report.Columns[relation.Shape] = Columns{v.query.has("caveat"), v.query.has("context"), v.query.has("expires")}
+		queries[relation.Shape] = v.query
+		relations = append(relations, v.relations...)
+		types = append(types, v.types...)
+	}
+	l, err := s.newLayout(ctx, queries, relations, types)
+	if err != nil {
+		return Report{}, err
+	}
+	l.report = report
+	db.layout = l
+	return report, nil
+}
+
+// A verifier verifies the query of one relation.
+type verifier struct {
+	snapshot *Snapshot
+	relation syncfile.Relation
+
+	query query
+	// relations holds the tables and views that the query reads or lists.
+	relations []catalogEntry
+	// types holds the OIDs of the types of the query's expressions.
+	types    []string
+	warnings []string
+}
+
+func (v *verifier) warnf(format string, args ...any) {
+	warning := fmt.Sprintf(format, args...)
+	if !slices.Contains(v.warnings, warning) {
+		v.warnings = append(v.warnings, warning)
+	}
+}
+
+func (v *verifier) verify(ctx context.Context) error {
+	tree, err := v.parse(ctx)
+	if err != nil {
+		return err
+	}
+	if err := v.verifyFunctions(ctx, tree); err != nil {
+		return err
+	}
+	v.types = captures(typeField, tree)
+	read, err := v.catalog(ctx, "SELECT unnest("+array(captures(relationField, tree), "oid")+")")
+	if err != nil {
+		return err
+	}
+	families := make([][]catalogEntry, len(v.relation.Tables))
+	for i, table := range v.relation.Tables {
+		families[i], err = v.catalog(ctx, withFamily(regclass(table.Name))+" SELECT oid FROM family")
+		if err != nil {
+			return err
+		}
+		if slices.ContainsFunc(families[i], func(e catalogEntry) bool { return e.kind == viewKind }) {
+			return setupErrorf("%s is a view, which cannot have the triggers; list the tables that it reads instead", table.Name)
+		}
+	}
+	listed := slices.Concat(families...)
+	v.relations = slices.Concat(read, listed)
+	for _, e := range v.relations {
+		if err := requireTracked(e, listed); err != nil {
+			return err
+		}
+	}
+	// Planning also checks the privileges.
+	if _, err := v.scans(ctx, "true"); err != nil {
+		return err
+	}
+	for i, table := range v.relation.Tables {
+		if !slices.ContainsFunc(families[i], func(e catalogEntry) bool { return slices.Contains(read, e) }) {
+			v.warnf("the query does not read the table %s; remove it from \"tables\"", table.Name)
+		}
+		for _, key := range keysOf(table) {
+			if err := v.verifyKey(ctx, table.Name, families[i], key); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// parse sets v.query, and returns the text of its parse tree with all views expanded. Unlike a plan, the
+// tree still has the tables that the planner removes or prunes, and the functions that it inlines or evaluates.
+func (v *verifier) parse(ctx context.Context) (tree string, err error) {
+	s := v.snapshot
+	if _, err := s.run(ctx, "SET LOCAL client_min_messages = log; SET LOCAL debug_pretty_print = off; SET LOCAL debug_print_rewritten = on"); err != nil {
+		return "", err
+	}
+	s.db.work.parseTree = ""
+	fields, err := s.describe(ctx, "SELECT *"+fromClause(v.relation))
+	if err != nil {
+		return "", err
+	}
+	tree = s.db.work.parseTree
+	if _, err := s.run(ctx, "SET LOCAL debug_print_rewritten = off"); err != nil {
+		return "", err
+	}
+	if !strings.Contains(tree, "{QUERY") {
+		return "", setupErrorf("the server did not send the parse tree of the query; connect to PostgreSQL itself, or through a pooler that forwards notices")
+	}
+	v.query, err = newQuery(v.relation, fields)
+	return tree, err
+}
+
+// These expressions match parts of a parse tree.
+var (
+	relationField = regexp.MustCompile(`:relid\s+(\d+)`)
+	typeField     = regexp.MustCompile(`:(?:var|const|result)type\s+(\d+)`)
+	functionField = regexp.MustCompile(`:(?:funcid|opfuncid|aggfnoid|winfnoid)\s+(\d+)`)
+	// The operations 0 to 8 are CURRENT_DATE and the like. The others are CURRENT_USER and the like.
+	timeValue    = regexp.MustCompile(`\{SQLVALUEFUNCTION\s+:op\s+[0-8]\s`)
+	sessionValue = regexp.MustCompile(`\{SQLVALUEFUNCTION\s+:op\s+(9|\d\d)\s|\{TABLESAMPLECLAUSE`)
+)
+
+// timeLiteral matches the literals that the parser replaces with the current time.
+var timeLiteral = regexp.MustCompile(`(?i)'\s*(now|today|tomorrow|yesterday)\s*'`)
+
+func captures(pattern *regexp.Regexp, text string) []string {
+	var values []string
+	for _, match := range pattern.FindAllStringSubmatch(text, -1) {
+		values = append(values, match[1])
+	}
+	return values
+}
+
+// These expressions match the signatures of built-in functions that are not immutable.
+var (
+	timeFunction = regexp.MustCompile(`^(now|timeofday|(clock|statement|transaction)_timestamp)\(|^age\([^,]*$`)
+	// A stateFunction reads tables, catalogs or the session, although it is declared as stable.
+	stateFunction = regexp.MustCompile(`^(pg_|has_|txid_|current_|session_|system_user|inet_|row_security|to_reg|enum_)|_to_xml|_description\(`)
+)
+
+// verifyFunctions refuses functions whose result can change while their arguments stay the same.
+func (v *verifier) verifyFunctions(ctx context.Context, tree string) error {
+	// Objects that initdb did not create have OIDs from 16384. Only a superuser can define a function in C,
+	// so its declaration is trusted. The operators of citext and ltree are examples.
+	rows, err := v.snapshot.run(ctx, `
+		SELECT proname || '(' || oidvectortypes(proargtypes) || ')', provolatile, p.oid < 16384, lanname IN ('c', 'internal') AND prokind = 'f'
+		FROM pg_proc p JOIN pg_language l ON l.oid = prolang WHERE p.oid = ANY (`+array(captures(functionField, tree), "oid")+") ORDER BY 1")
+	if err != nil {
+		return err
+	}
+	dependsOnTime := timeValue.MatchString(tree) || timeLiteral.MatchString(v.relation.Query)
+	for _, row := range rows {
+		signature, isImmutable, isVolatile, isBuiltIn, isCompiled := row[0], row[1] == "i", row[1] == "v", row[2] == sqlTrue, row[3] == sqlTrue
+		switch {
+		case isImmutable && (isBuiltIn || isCompiled):
+		case !isBuiltIn:
+			return setupErrorf("the query calls the user-defined function %s, whose reads cannot be tracked; write its logic into the query or a view", signature)
+		case timeFunction.MatchString(signature):
+			dependsOnTime = true
+		case isVolatile || stateFunction.MatchString(signature):
+			return setupErrorf("the query calls %s, whose result can change without a change to the listed tables; remove the call", signature)
+		}
+	}
+	if sessionValue.MatchString(tree) {
+		return setupErrorf("the query uses TABLESAMPLE or a value of the session such as CURRENT_USER, so the tables do not determine its result; remove that part")
+	}
+	if dependsOnTime {
+		v.warnf("the query depends on the current time, whose passing only a whole comparison notices; return the time as the column expires instead")
+	}
+	return nil
+}
+
+// A catalogEntry describes a table, a view or another row of pg_class.
+type catalogEntry struct {
+	oid  string
+	name syncfile.TableName
+	kind string
+}
+
+// These are values of pg_class.relkind.
+const (
+	tableKind            = "r"
+	partitionedTableKind = "p"
+	viewKind             = "v"
+	materializedViewKind = "m"
+	foreignTableKind     = "f"
+)
+
+// catalog returns the entries for the OIDs that an SQL query selects.
+func (v *verifier) catalog(ctx context.Context, oids string) ([]catalogEntry, error) {
+	rows, err := v.snapshot.run(ctx,
+		"SELECT c.oid, nspname, relname, relkind FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE c.oid IN ("+oids+") ORDER BY 1")
+	var entries []catalogEntry
+	for _, row := range rows {
+		entries = append(entries, catalogEntry{row[0], syncfile.TableName{Schema: row[1], Table: row[2]}, row[3]})
+	}
+	return entries, err
+}
+
+// requireTracked returns an error unless triggers on the listed tables would notice all changes to e.
+func requireTracked(e catalogEntry, listed []catalogEntry) error {
+	switch e.kind {
+	case viewKind:
+		return nil
+	case materializedViewKind:
+		return setupErrorf("the query reads the materialized view %s, which changes without triggers; read its tables instead", e.name)
+	case foreignTableKind:
+		return setupErrorf(`the query reads the foreign table %s, which changes without triggers; sync its database, or use "pemba sync run --from"`, e.name)
+	case tableKind, partitionedTableKind:
+		if !slices.Contains(listed, e) {
+			return setupErrorf(`the query reads the table %s, which is not listed; add it to "tables" as {object: COLUMN}, {subject: COLUMN} or "all"`, e.name)
+		}
+		return nil
+	}
+	return setupErrorf("the query reads %s, which is not a table and cannot have triggers; remove it from the query", e.name)
+}

@@ -1,0 +1,174 @@
+package dbsync
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/client/bulk"
+	"github.com/pemba-authz/pemba/dbsync/postgres"
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// rules says which tuples a schema allows, and which changes take access away. It is immutable.
+type rules struct {
+	text  string
+	graph *graph.Graph
+	// clusterTime is what the cluster's clock showed no later than readAt.
+	clusterTime, readAt time.Time
+}
+
+// at returns a copy of r that knows the cluster's current time.
+func (r rules) at(clusterTime time.Time) *rules {
+	r.clusterTime, r.readAt = clusterTime, time.Now()
+	return &r
+}
+
+// now returns the time by which rows count as expired. It is the earlier of this machine's and the cluster's, because a
+// clock that is ahead must not keep a ban from being written.
+func (r *rules) now() time.Time {
+	local := time.Now()
+	if cluster := r.clusterTime.Add(local.Sub(r.readAt)); cluster.Before(local) {
+		return cluster
+	}
+	return local
+}
+
+// newRules compiles the text of a schema that a server has accepted.
+func newRules(text string) (*rules, error) {
+	parsed, err := schema.Parse(text)
+	if err == nil {
+		err = schema.ValidateStored(parsed)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read the tenant's schema: %w", err)
+	}
+	g, err := graph.Compile(parsed, store.New(store.Options{}).Symbols())
+	if err != nil {
+		return nil, fmt.Errorf("compile the tenant's schema: %w", err)
+	}
+	return &rules{text: text, graph: g}, nil
+}
+
+// readRules returns the rules of the tenant's latest schema, and the consistency token of that view.
+func readRules(ctx context.Context, c *client.Client) (r *rules, token string, err error) {
+	stored, err := readSchema(ctx, c)
+	if err != nil {
+		return nil, "", err
+	}
+	r, err = newRules(stored.Text)
+	if err != nil {
+		return nil, "", err
+	}
+	return r.at(stored.Time), stored.Token, nil
+}
+
+// readSchema returns the tenant's latest schema.
+func readSchema(ctx context.Context, c *client.Client) (stored client.Schema, err error) {
+	err = outlastRateLimit(ctx, func() error {
+		stored, err = c.ReadSchema(ctx, client.ReadSchemaRequest{Consistency: client.Latest()})
+		return err
+	})
+	return stored, err
+}
+
+// restrictions returns the combinations of caveat and expiry with which the schema allows a shape.
+func (r *rules) restrictions(shape tuple.Shape) []schema.TypeRestriction {
+	definition := r.graph.Schema().Definition(shape.Type)
+	if definition == nil || definition.Relation(shape.Relation) == nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(definition.Relation(shape.Relation).Types), func(t schema.TypeRestriction) bool {
+		return t.Type != shape.SubjectType || t.Relation != shape.SubjectRelation || t.Wildcard != shape.IsWildcard
+	})
+}
+
+// requireShape returns an error unless the schema allows some tuples of a shape.
+func (r *rules) requireShape(shape tuple.Shape) error {
+	if len(r.restrictions(shape)) > 0 {
+		return nil
+	}
+	return fmt.Errorf("%s: %w", shape, r.graph.Schema().ExplainNotAllowed(tupleOf(shape, pair{"ID", "ID"}, condition{})))
+}
+
+// requireQueries returns an error unless the queries of all shapes fit the schema.
+func (r *rules) requireQueries(shapes []tuple.Shape, columns map[tuple.Shape]postgres.Columns) error {
+	for _, shape := range shapes {
+		if err := r.requireColumns(shape, columns[shape]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// requireColumns returns an error unless a query with the given columns fits the schema.
+func (r *rules) requireColumns(shape tuple.Shape, c postgres.Columns) error {
+	if err := r.requireShape(shape); err != nil {
+		return err
+	}
+	var allowsCaveat, allowsExpiry, isPossible bool
+	for _, t := range r.restrictions(shape) {
+		allowsCaveat = allowsCaveat || t.Caveat != ""
+		allowsExpiry = allowsExpiry || t.Expiration
+		isPossible = isPossible || (t.Caveat == "" || c.HasCaveat) && (!t.Expiration || c.HasExpires)
+	}
+	switch {
+	case c.HasContext && !c.HasCaveat:
+		return fmt.Errorf(`%s: the query has the column "context" without the column "caveat"; add the name of the caveat`, shape)
+	case c.HasCaveat && !allowsCaveat:
+		return fmt.Errorf(`%s: the query has the column "caveat", but the schema allows no caveat here; change one of them`, shape)
+	case c.HasExpires && !allowsExpiry:
+		return fmt.Errorf(`%s: the query has the column "expires", but the schema allows no expiry here; change one of them`, shape)
+	case !isPossible:
+		return fmt.Errorf(`%s: the schema accepts only "%s"; add the column "caveat" or "expires" to the query`, shape, r.restrictions(shape)[0])
+	}
+	return nil
+}
+
+// onlyGrants reports whether the tuples of a shape can only give access.
+func (r *rules) onlyGrants(shape tuple.Shape) bool {
+	return r.graph.Dependencies().Polarity(shape.Type, shape.Relation) == schema.Grants
+}
+
+// revokes reports whether the repair of d can only take access away.
+func (r *rules) revokes(d *Difference) bool {
+	change := schema.TupleChange{Type: d.Tuple.Object.Type, Relation: d.Tuple.Relation, Delete: d.Kind == Surplus}
+	if d.Kind == Changed {
+		// A narrower condition acts like a deletion, and a wider one like a new tuple.
+		before, after := conditionOf(d.Stored), conditionOf(&d.Tuple)
+		change.Delete = after.implies(before)
+		if !change.Delete && !before.implies(after) {
+			return false
+		}
+	}
+	return r.graph.Dependencies().Step(change) == schema.StepRevoke
+}
+
+// hasRelations reports whether a type has relations or permissions.
+func (r *rules) hasRelations(typ string) bool {
+	definition := r.graph.Schema().Definition(typ)
+	return definition != nil && len(definition.Relations) > 0
+}
+
+// hazards returns the reasons why a large change of the given shapes may have no safe order.
+func (r *rules) hazards(shapes []tuple.Shape) []bulk.Hazard {
+	var changes []schema.TupleChange
+	var conditional []string
+	for _, shape := range shapes {
+		changes = append(changes,
+			schema.TupleChange{Type: shape.Type, Relation: shape.Relation}, schema.TupleChange{Type: shape.Type, Relation: shape.Relation, Delete: true})
+		if slices.ContainsFunc(r.restrictions(shape), func(t schema.TypeRestriction) bool { return t.Caveat != "" || t.Expiration }) {
+			conditional = append(conditional, shape.String())
+		}
+	}
+	hazards := []bulk.Hazard{
+		{Kind: bulk.MixedRelations, Names: r.graph.Dependencies().Unsafe(changes, false)},
+		{Kind: bulk.ReplacedConditions, Names: conditional},
+	}
+	return slices.DeleteFunc(hazards, func(h bulk.Hazard) bool { return len(h.Names) == 0 })
+}

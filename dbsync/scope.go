@@ -1,0 +1,60 @@
+package dbsync
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/pemba-authz/pemba/dbsync/postgres"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// A keySet selects the tuples of one shape that have one of its objects or one of its subjects, or all
+// of them. Both lists are sorted. The zero value selects nothing.
+type keySet postgres.Keys
+
+func (k keySet) hasObject(id string) bool {
+	_, found := slices.BinarySearch(k.Objects, id)
+	return found
+}
+
+func (k keySet) hasSubject(id string) bool {
+	_, found := slices.BinarySearch(k.Subjects, id)
+	return found
+}
+
+// covers reports whether k selects the tuple with the IDs in p.
+func (k keySet) covers(p pair) bool {
+	return k.IsAll || k.hasObject(p.object) || k.hasSubject(p.subject)
+}
+
+// narrowTo returns the keys of k that select one of the given tuples.
+func (k keySet) narrowTo(pairs []pair) postgres.Keys {
+	objects, subjects := map[string]bool{}, map[string]bool{}
+	for _, p := range pairs {
+		if k.hasObject(p.object) {
+			objects[p.object] = true
+		}
+		if k.hasSubject(p.subject) {
+			subjects[p.subject] = true
+		}
+	}
+	return postgres.Keys{IsAll: k.IsAll, Objects: slices.Sorted(maps.Keys(objects)), Subjects: slices.Sorted(maps.Keys(subjects))}
+}
+
+// A scope selects tuples of several shapes.
+type scope map[tuple.Shape]keySet
+
+// scopeOf returns the scope of a snapshot's marks. It sorts their lists in place.
+func scopeOf(marks map[tuple.Shape]postgres.Keys) scope {
+	s := scope{}
+	for shape, keys := range marks {
+		slices.Sort(keys.Objects)
+		slices.Sort(keys.Subjects)
+		// All tuples of a wildcard shape have the same subject.
+		if shape.IsWildcard && len(keys.Subjects) > 0 {
+			keys = postgres.Keys{IsAll: true}
+		}
+		s[shape] = keySet(keys)
+	}
+	return s
+}

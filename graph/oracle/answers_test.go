@@ -1,0 +1,205 @@
+package oracle_test
+
+import (
+	"context"
+	"math"
+	"testing"
+
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/graph/oracle"
+	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/test/oracletest"
+	"github.com/pemba-authz/pemba/test/random"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// checkAt returns the complete answer of the walk.
+func checkAt(t testing.TB, w *world, rev uint64, q graph.Question) (graph.Answer, error) {
+	t.Helper()
+	v, err := w.Store.View(oracletest.Tenant, rev)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return w.Graph.Check(context.Background(), v, &q)
+}
+
+func TestOracle_AnswerHoldsForItsTime(t *testing.T) {
+	timed := 0
+	oracletest.ForEachSeed(t, 150, func(seed uint64) {
+		w := newWorld(t, seed, random.Everything)
+		for _, a := range w.History(4) {
+			first, err := checkAt(t, w, a.Rev, a.Question)
+			if err != nil {
+				continue
+			}
+			now := a.Question.Now
+			if now < first.Since || now >= first.Until {
+				t.Fatalf("seed %d: got an answer that holds from %d until %d, want one that holds at %d", seed, first.Since, first.Until, now)
+			}
+			for _, at := range []int64{first.Since, first.Until - 1, random.Time(w.Rand), random.Time(w.Rand)} {
+				if at < first.Since || at >= first.Until || at == math.MinInt64 || at == math.MaxInt64-1 {
+					continue
+				}
+				timed++
+				a.Question.Now = at
+				if got := oracletest.Ask(t, w.Graph, w.Store, a.Rev, a.Question); got.Value != a.Answer.Value {
+					c := testCase{w.Schema, w.Tuples[a.Rev], a.Question}
+					t.Fatalf("seed %d: got %v at %d, want %v as at %d (it holds from %d until %d)\n%s",
+						seed, got, at, a.Answer, now, first.Since, first.Until, c.scenario("?"))
+				}
+			}
+		}
+	})
+	if timed < oracletest.MinCases(100) {
+		t.Errorf("got %d answers that are bounded in time, want at least %d", timed, oracletest.MinCases(100))
+	}
+}
+
+// TestOracle_ContextOnlyDecides: an answer that does not depend on a parameter stays
+// the same with it, and with all parameters no answer is conditional.
+func TestOracle_ContextOnlyDecides(t *testing.T) {
+	decided := 0
+	oracletest.ForEachSeed(t, 150, func(seed uint64) {
+		w := newWorld(t, seed, random.Kinds{Negation: true, Traits: true})
+		full := map[string]any{}
+		for len(full) < parameters(w.Schema) {
+			full = random.Context(w.Rand, w.Schema)
+		}
+		for _, a := range w.History(4) {
+			q := a.Question
+			q.Context = map[string]any{}
+			for name, value := range full {
+				q.Context[name] = value
+			}
+			for name, value := range a.Question.Context {
+				q.Context[name] = value
+			}
+			got := oracletest.Ask(t, w.Graph, w.Store, a.Rev, q)
+			definite := a.Answer.Value == oracle.Allowed || a.Answer.Value == oracle.Denied
+			if got.Value == oracle.Conditional || definite && got.Value != a.Answer.Value {
+				c := testCase{w.Schema, w.Tuples[a.Rev], q}
+				t.Fatalf("seed %d: got %v with more context, want an answer that is consistent with %v\n%s", seed, got, a.Answer, c.scenario("?"))
+			}
+			if a.Answer.Value == oracle.Conditional {
+				decided++
+			}
+		}
+	})
+	if decided < oracletest.MinCases(100) {
+		t.Errorf("got %d conditional answers that were decided, want at least %d", decided, oracletest.MinCases(100))
+	}
+}
+
+func parameters(s *schema.Schema) int {
+	n := 0
+	for _, c := range s.Caveats {
+		n += len(c.Params)
+	}
+	return n
+}
+
+// TestOracle_LimitsOnlyFail: with lower limits, the answer is the same or an error.
+func TestOracle_LimitsOnlyFail(t *testing.T) {
+	failed := 0
+	oracletest.ForEachSeed(t, 125, func(seed uint64) {
+		kinds := random.Everything
+		kinds.Dense = seed%2 == 0
+		w := newWorld(t, seed, kinds)
+		for _, a := range w.History(3) {
+			q := a.Question
+			q.Limits.Depth = 1 + w.Rand.IntN(4)
+			if w.Rand.IntN(3) == 0 {
+				q.Limits.Reads = 1 + w.Rand.IntN(20)
+			}
+			got := oracletest.Ask(t, w.Graph, w.Store, a.Rev, q)
+			if got.Value == oracle.Failed && a.Answer.Value != oracle.Failed {
+				failed++
+			} else if got.Value != a.Answer.Value {
+				c := testCase{w.Schema, w.Tuples[a.Rev], q}
+				t.Fatalf("seed %d: got %v within %+v, want %v or an error\n%s", seed, got, q.Limits, a.Answer, c.scenario("?"))
+			}
+		}
+	})
+	if failed < oracletest.MinCases(100) {
+		t.Errorf("got %d questions that met a limit, want at least %d", failed, oracletest.MinCases(100))
+	}
+}
+
+// TestOracle_ChangedAnswerDependsOnAChangedShape: a cached answer is valid as long
+// as no shape in Depends has changed.
+func TestOracle_ChangedAnswerDependsOnAChangedShape(t *testing.T) {
+	changed := 0
+	oracletest.ForEachSeed(t, 125, func(seed uint64) {
+		w := newWorld(t, seed, random.Everything)
+		as := w.History(3)
+		for range 20 {
+			changed += w.compareChange(as)
+		}
+	})
+	if changed < oracletest.MinCases(100) {
+		t.Errorf("got %d changed answers, want at least %d", changed, oracletest.MinCases(100))
+	}
+}
+
+// compareChange writes a tuple and returns the number of answers that it has
+// changed.
+func (w *world) compareChange(as []oracletest.Asked) int {
+	changed, before := 0, uint64(len(w.Entries))
+	rev := w.Write(1)
+	touched := w.changedShapes(before, rev)
+	for _, a := range as {
+		old := oracletest.Ask(w.T, w.Graph, w.Store, before, a.Question)
+		now := oracletest.Ask(w.T, w.Graph, w.Store, rev, a.Question)
+		if old.Value == now.Value {
+			continue
+		}
+		changed++
+		if !w.dependsOn(rev, &a.Question, touched) {
+			c := testCase{w.Schema, w.Tuples[rev], a.Question}
+			w.T.Fatalf("seed %d: got %v after a change that Depends does not list, want %v as before\n%s", w.Seed, now, old, c.scenario("?"))
+		}
+	}
+	return changed
+}
+
+// changedShapes returns the shapes of all differences between two revisions.
+func (w *world) changedShapes(a, b uint64) map[store.ShapeID]bool {
+	count := map[tuple.Tuple]int{}
+	for _, t := range w.Tuples[a] {
+		count[t]++
+	}
+	for _, t := range w.Tuples[b] {
+		count[t]--
+	}
+	y, out := w.Store.Symbols(), map[store.ShapeID]bool{}
+	for t, n := range count {
+		if n == 0 {
+			continue
+		}
+		sh := store.Shape{Type: y.Lookup(t.Object.Type), Relation: y.Lookup(t.Relation),
+			SubjectType: y.Lookup(t.Subject.Type), SubjectRelation: y.Lookup(t.Subject.Relation)}
+		if t.Subject.IsWildcard() {
+			sh.SubjectRelation = store.SymWildcard
+		}
+		out[y.LookupShape(sh)] = true
+	}
+	return out
+}
+
+func (w *world) dependsOn(rev uint64, q *graph.Question, shapes map[store.ShapeID]bool) bool {
+	v, err := w.Store.View(oracletest.Tenant, rev)
+	if err != nil {
+		w.T.Fatal(err)
+	}
+	r, err := w.Graph.Resolve(context.Background(), v, q)
+	if err != nil {
+		w.T.Fatal(err)
+	}
+	for _, id := range w.Graph.Depends(&r) {
+		if shapes[id] {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,145 @@
+package oracle_test
+
+import (
+	"context"
+	"fmt"
+	"reflect"
+	"slices"
+	"testing"
+
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/graph/oracle"
+	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/test/oracletest"
+	"github.com/pemba-authz/pemba/test/random"
+)
+
+// tally counts questions by the oracle's answer.
+type tally struct {
+	values    [oracle.Allowed + 1]int
+	undecided int // answers that depend on their own negation
+}
+
+func (c *tally) total() int {
+	n := 0
+	for _, v := range c.values {
+		n += v
+	}
+	return n
+}
+
+func (c *tally) share(v oracle.Value) float64 {
+	return 100 * float64(c.values[v]) / float64(max(1, c.total()))
+}
+
+func (c *tally) String() string {
+	return fmt.Sprintf("%d questions: %.1f %% allowed, %.1f %% denied, %.1f %% conditional, %.1f %% error; %d undecided",
+		c.total(), c.share(oracle.Allowed), c.share(oracle.Denied), c.share(oracle.Conditional), c.share(oracle.Failed), c.undecided)
+}
+
+func TestOracle_WalkAgrees(t *testing.T) {
+	var count tally
+	oracletest.ForEachSeed(t, 300, func(seed uint64) {
+		kinds := random.Everything
+		kinds.Dense = seed%3 == 0
+		w := newWorld(t, seed, kinds)
+		for range 4 {
+			w.Write(10 + w.Rand.IntN(30))
+			for range 4 {
+				compareAll(w, &count)
+			}
+		}
+	})
+	t.Log(&count)
+	for v, minimum := range map[oracle.Value]float64{oracle.Allowed: 15, oracle.Denied: 15, oracle.Conditional: 5, oracle.Failed: 3} {
+		if count.share(v) < minimum || count.share(v) > 60 {
+			t.Errorf("got %v for %.1f %% of the questions, want between %.1f and 60 %%", v, count.share(v), minimum)
+		}
+	}
+}
+
+// compareAll compares walk and oracle for one subject at a random revision.
+func compareAll(w *world, count *tally) {
+	rev := uint64(2 + w.Rand.IntN(len(w.Entries)-1))
+	base := random.Question(w.Rand, w.Schema)
+	table := w.Solve(rev, &base)
+	qs := oracletest.Questions(w.Rand, table, base, 8)
+	w.compareTogether(rev, qs)
+	for _, q := range qs {
+		got := oracletest.Ask(w.T, w.Graph, w.Store, rev, q)
+		want := table[oracle.Atom{q.Object, q.Permission}]
+		count.values[want.Value()]++
+		if want.Low != want.High {
+			count.undecided++
+		}
+		if why := disagreement(w.Schema, table, &q, got); why != "" {
+			c := testCase{w.Schema, w.Tuples[rev], q}
+			w.T.Fatalf("seed %d, revision %d: %s\nreduced:\n%s", w.Seed, rev, why, reduce(w.T, c))
+		}
+	}
+}
+
+// compareTogether checks that questions in a batch have the same answers and costs
+// as single questions.
+func (w *world) compareTogether(rev uint64, qs []graph.Question) {
+	v, err := w.Store.View(oracletest.Tenant, rev)
+	if err != nil {
+		w.T.Fatal(err)
+	}
+	w.Graph.SetSearchMode(graph.SearchAlways) // so that repeated questions have equal costs
+	defer w.Graph.SetSearchMode(w.SearchMode())
+	resolved, errs := make([]graph.Resolved, len(qs)), make([]error, len(qs))
+	w.Graph.ResolveAll(context.Background(), v, qs, resolved, errs)
+	rs := make([]*graph.Resolved, len(qs))
+	for i := range rs {
+		if errs[i] == nil && w.Rand.IntN(8) > 0 {
+			rs[i] = &resolved[i]
+		}
+	}
+	answers, failed := make([]graph.Answer, len(qs)), make([]error, len(qs))
+	w.Graph.CheckAll(context.Background(), v, rs, answers, failed)
+	for i := range qs {
+		want, wantErr := graph.Answer{}, error(nil)
+		if rs[i] != nil {
+			want, wantErr = w.Graph.Check(context.Background(), v, &qs[i])
+		}
+		if !reflect.DeepEqual(answers[i], want) || fmt.Sprint(failed[i]) != fmt.Sprint(wantErr) {
+			w.T.Fatalf("seed %d, revision %d: %+v: %+v %v together, %+v %v alone", w.Seed, rev, qs[i], answers[i], failed[i], want, wantErr)
+		}
+	}
+}
+
+// disagreement describes how the walk's answer contradicts the oracle, or returns
+// "".
+func disagreement(s *schema.Schema, table oracle.Table, q *graph.Question, got oracletest.Answer) string {
+	want := table[oracle.Atom{q.Object, q.Permission}].Value()
+	switch {
+	case got.Value != want:
+		return fmt.Sprintf("oracle: %v; walk: %v", want, got)
+	case want == oracle.Conditional:
+		return wrongMissing(s, q, got.Missing)
+	}
+	return ""
+}
+
+// wrongMissing checks the names in a conditional answer: at least one, and only
+// caveat parameters that the question does not provide.
+func wrongMissing(s *schema.Schema, q *graph.Question, missing []string) string {
+	var known []string
+	for _, c := range s.Caveats {
+		for _, p := range c.Params {
+			if _, given := q.Context[p.Name]; !given {
+				known = append(known, p.Name)
+			}
+		}
+	}
+	if len(missing) == 0 {
+		return "conditional on nothing"
+	}
+	for _, name := range missing {
+		if !slices.Contains(known, name) {
+			return fmt.Sprintf("conditional on %q, which is given or unknown", name)
+		}
+	}
+	return ""
+}

@@ -1,0 +1,438 @@
+package iam
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/internal/work"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// Reasons says whether a subject has a permission or a role on a resource, and lists
+// every binding that grants it.
+type Reasons struct {
+	Allowed bool
+	// Path holds the resource followed by its ancestors. Callers who ask about themselves
+	// and have no role on the resource do not get the ancestors.
+	Path []Resource
+	// Bindings are the bindings that grant the access, starting with those nearest to the
+	// resource. Each names either the subject itself or one of its groups.
+	Bindings []BindingAt
+	// SmallestRoles suggests roles that would give the access, the smallest first. It is set only if the
+	// access is denied and the caller may list the resource's bindings.
+	SmallestRoles []SuggestedRole
+	// Token is the consistency token of the view that was read.
+	Token string
+}
+
+// authorizeAccessQuery returns an error unless the caller may ask which access who has on a resource.
+// Callers may ask about themselves. To ask about another subject, they need permission to
+// list the resource's bindings.
+func (s *Service) authorizeAccessQuery(ctx context.Context, v *authz.ReservedView, caller *Caller, who Subject, resource Resource) error {
+	permission, err := s.permissionOn(v, resource, "listAccessBindings")
+	if err != nil {
+		return err
+	}
+	if who == caller.Subject {
+		return caller.requireNotRevokedOn(v, resource)
+	}
+	return caller.requirePermission(ctx, v, permission, resource)
+}
+
+// Why returns the bindings that give a subject a permission or a role on a resource.
+// Callers may ask about themselves; to ask about others they need permission to list
+// the resource's bindings.
+func (s *Service) Why(ctx context.Context, call *Call, who Subject, name string, resource Resource) (*Reasons, error) {
+	if err := who.check("subject"); err != nil {
+		return nil, err
+	}
+	v, caller, err := s.read(ctx, call)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.authorizeAccessQuery(ctx, v, caller, who, resource); err != nil {
+		return nil, err
+	}
+	out, err := s.reasons(ctx, v, who, name, resource)
+	if err != nil || out.Allowed {
+		return out, err
+	}
+	permission, err := s.permissionOn(v, resource, "listAccessBindings")
+	if err != nil {
+		return nil, err
+	}
+	mayList, err := caller.allows(ctx, v, permission, resource)
+	if err != nil {
+		return nil, err
+	}
+	if mayList {
+		return out, s.suggestRoles(ctx, v, v, caller, who, name, out)
+	}
+	// The caller asks about themselves. The resource may belong to another organization, so reveal its
+	// ancestors only to a caller with a role on it.
+	for range membershipOf(v, caller.identities()).effectiveBindings(v, out.Path) {
+		return out, nil
+	}
+	out.Path = out.Path[:1]
+	return out, nil
+}
+
+// reasons answers Why at a view, without checking who asks.
+func (s *Service) reasons(ctx context.Context, v *authz.ReservedView, who Subject, name string, resource Resource) (*Reasons, error) {
+	if _, err := s.schemaName(v, name); err != nil {
+		return nil, err
+	}
+	m, err := s.memberships(v, who)
+	if err != nil {
+		return nil, err
+	}
+	out := &Reasons{Token: v.Token}
+	if out.Allowed, err = holds(ctx, v, m.subjects(), name, resource); err != nil {
+		return nil, err
+	}
+	if out.Path, err = pathOf(v, resource); err != nil {
+		return nil, err
+	}
+	for binding := range m.effectiveBindings(v, out.Path) {
+		if ok, err := s.roleGrants(v, binding.RoleID, name); err != nil {
+			return nil, err
+		} else if ok {
+			out.Bindings = append(out.Bindings, binding.BindingAt)
+		}
+	}
+	if hasBindings := len(out.Bindings) > 0; out.Allowed != hasBindings {
+		return nil, internalError("explain a decision", fmt.Errorf("%s has %s on %s: %v, by %d bindings", who, name, resource, out.Allowed, len(out.Bindings)))
+	}
+	return out, nil
+}
+
+// subjects returns the subject with all its groups.
+func (m membership) subjects() []tuple.Subject {
+	var out []tuple.Subject
+	for t := range m {
+		out = append(out, t)
+	}
+	return out
+}
+
+// roleGrants reports whether holding role gives a subject name, which is a permission or
+// a role. A role gives itself, its permissions, and everything that its included roles give.
+func (s *Service) roleGrants(v *authz.ReservedView, role, name string) (bool, error) {
+	if role == name {
+		return true, nil
+	}
+	if isCustomRole(role) {
+		return v.Has(grantsTuple(role, name).Key()), nil
+	}
+	r, err := s.roleAt(v, role)
+	if err != nil || r == nil {
+		return false, err
+	}
+	if r.hasPermission(name) {
+		return true, nil
+	}
+	for _, included := range r.Includes {
+		if ok, err := s.roleGrants(v, included, name); err != nil || ok {
+			return ok, err
+		}
+	}
+	return false, nil
+}
+
+// Who lists the subjects that have a permission or a role on a resource: users,
+// service accounts, groups and system groups. It also lists the members of groups,
+// but not those of system groups.
+func (s *Service) Who(ctx context.Context, call *Call, name string, resource Resource, p Page) ([]Subject, string, error) {
+	l, err := s.list(ctx, call, p, "who "+name+" "+resource.String())
+	if err != nil {
+		return nil, "", err
+	}
+	if err := l.authorizeAction(ctx, resource, "listAccessBindings"); err != nil {
+		return nil, "", err
+	}
+	if _, err := s.schemaName(l.view, name); err != nil {
+		return nil, "", err
+	}
+	all, err := s.grantedSubjects(ctx, l.view, name, resource)
+	if err != nil {
+		return nil, "", err
+	}
+	from, to, next := l.pageBounds(len(all))
+	return all[from:to], next, nil
+}
+
+// subjectTypes are the types of subjects that a binding can name, in the order in which Who lists them.
+var subjectTypes = []SubjectType{UserAccount, FederatedUser, ServiceAccount, GroupSubject, System}
+
+// grantedSubjects returns the subjects of the bindings that grant a permission or role on a
+// resource, and the members of the groups among them. They are sorted by type and ID.
+func (s *Service) grantedSubjects(ctx context.Context, v *authz.ReservedView, name string, resource Resource) ([]Subject, error) {
+	path, err := pathOf(v, resource)
+	if err != nil {
+		return nil, err
+	}
+	found := map[Subject]bool{}
+	for _, r := range path {
+		for _, b := range bindingsOn(v, r) {
+			if err := authz.Yield(ctx); err != nil {
+				return nil, err
+			}
+			grants, err := s.roleGrants(v, b.RoleID, name)
+			if err != nil {
+				return nil, err
+			}
+			if !grants || found[b.Subject] {
+				continue
+			}
+			found[b.Subject] = true
+			if b.Subject.Type != GroupSubject {
+				continue
+			}
+			members := tuple.Filter{Type: groupType, ID: b.Subject.ID, Relation: memberRelation}
+			if err := scan(ctx, v, members, func(t tuple.Tuple) { found[subjectOf(t.Subject)] = true }); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return slices.SortedFunc(maps.Keys(found), func(a, b Subject) int {
+		return cmp.Or(cmp.Compare(slices.Index(subjectTypes, a.Type), slices.Index(subjectTypes, b.Type)), cmp.Compare(a.ID, b.ID))
+	}), nil
+}
+
+// What lists the bindings that apply to a subject on a resource, including inherited
+// ones, nearest first. Without a resource it lists all bindings of the subject and
+// its groups. Callers who ask about another subject see only the bindings in
+// organizations whose bindings they may list.
+func (s *Service) What(ctx context.Context, call *Call, who Subject, resource Resource, p Page) ([]BindingAt, string, error) {
+	if err := who.check("subject"); err != nil {
+		return nil, "", err
+	}
+	l, err := s.list(ctx, call, p, "what "+who.String()+" "+resource.String())
+	if err != nil {
+		return nil, "", err
+	}
+	m, err := s.memberships(l.view, who)
+	if err != nil {
+		return nil, "", err
+	}
+	var all []BindingAt
+	if resource == (Resource{}) {
+		all, err = l.visibleGrants(ctx, m, who)
+	} else {
+		all, err = l.bindingsOn(ctx, m, who, resource)
+	}
+	if err != nil {
+		return nil, "", err
+	}
+	from, to, next := l.pageBounds(len(all))
+	return all[from:to], next, nil
+}
+
+// bindingsOn returns the direct and inherited bindings that apply to who on a resource.
+// The membership m must be that of who.
+func (l *listing) bindingsOn(ctx context.Context, m membership, who Subject, resource Resource) ([]BindingAt, error) {
+	if err := l.s.authorizeAccessQuery(ctx, l.current, l.caller, who, resource); err != nil {
+		return nil, err
+	}
+	path, err := pathOf(l.view, resource)
+	if err != nil {
+		return nil, err
+	}
+	var out []BindingAt
+	for binding := range m.effectiveBindings(l.view, path) {
+		out = append(out, binding.BindingAt)
+	}
+	return out, nil
+}
+
+// visibleGrants returns the bindings of who and its groups, which m lists. Callers who ask
+// about another subject get only the bindings in organizations whose bindings they may
+// list. Bindings of a public group, such as allUsers, are left out unless who is that group.
+func (l *listing) visibleGrants(ctx context.Context, m membership, who Subject) ([]BindingAt, error) {
+	for _, public := range []tuple.Subject{allUsers, authenticated} {
+		if public != who.tuple() {
+			delete(m, public)
+		}
+	}
+	canList := map[string]bool{}
+	return l.sortedGrants(ctx, m.grants(ctx, l.view), func(organization string) (ok bool, err error) {
+		if slices.Contains(l.caller.revokedIn, organization) {
+			return false, nil
+		}
+		if who == l.caller.Subject {
+			return true, nil
+		}
+		ok, isKnown := canList[organization]
+		if !isKnown {
+			ok, err = l.caller.allows(ctx, l.current, listOrganizationBindings, Resource{OrganizationKind, organization})
+			canList[organization] = ok
+		}
+		return ok, err
+	})
+}
+
+const listOrganizationBindings = "organization-manager.organizations.listAccessBindings"
+
+// grant is a binding and the organization that contains its resource.
+type grant struct {
+	BindingAt
+	organization string
+}
+
+// grants yields all bindings of m's subjects, or an error as its last element. If m has a public group, that includes
+// bindings of all organizations.
+func (m membership) grants(ctx context.Context, v *authz.ReservedView) iter.Seq2[grant, error] {
+	return func(yield func(grant, error) bool) {
+		for who := range m {
+			for t := range v.Tuples(tuple.Filter{Type: resourceType, SubjectType: who.Type, SubjectID: who.ID, SubjectRelation: relationFilter(who)}) {
+				if err := authz.Yield(ctx); err != nil {
+					yield(grant{}, err)
+					return
+				}
+				if !isRole(t.Relation) {
+					continue
+				}
+				b := bindingOf(t)
+				top, _, err := organizationAbove(v, b.Resource)
+				if !yield(grant{b, top.ID}, err) || err != nil {
+					return
+				}
+			}
+		}
+	}
+}
+
+// maxScannedPublic is the highest number of the public bindings of all organizations that grantsCovering reads.
+const maxScannedPublic = 1000
+
+// grantsCovering yields the bindings of m's subjects in one organization, and possibly others, or an error as its last element.
+// If the cluster has many public bindings, it visits the organization's resources instead of reading them all.
+func (m membership) grantsCovering(ctx context.Context, v *authz.ReservedView, organization Resource) iter.Seq2[grant, error] {
+	if !hasManyPublicBindings(v) {
+		return m.grants(ctx, v)
+	}
+	return func(yield func(grant, error) bool) {
+		for pending := []Resource{organization}; len(pending) > 0; {
+			r := pending[len(pending)-1]
+			pending = pending[:len(pending)-1]
+			for _, t := range m.bindingsOn(v, r) {
+				if !yield(grant{bindingOf(t), organization.ID}, nil) {
+					return
+				}
+			}
+			below := tuple.Filter{Type: resourceType, Relation: parentRelation, SubjectType: resourceType, SubjectID: r.String()}
+			err := scan(ctx, v, below, func(t tuple.Tuple) { pending = append(pending, resourceOf(t.Object.ID)) })
+			if err := cmp.Or(err, authz.Yield(ctx)); err != nil {
+				yield(grant{}, err)
+				return
+			}
+		}
+	}
+}
+
+func hasManyPublicBindings(v *authz.ReservedView) bool {
+	n := 0
+	for _, id := range []string{AllUsers, AllAuthenticatedUsers} {
+		for range withExpired(v).Tuples(grantedTo(Subject{System, id})) {
+			n++
+			if n > maxScannedPublic {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// sortedGrants returns the grants in the organizations that selects accepts, ordered by resource.
+// They count against the memory for large questions, because they can take more than they do in the store.
+func (l *listing) sortedGrants(ctx context.Context, grants iter.Seq2[grant, error], selects func(organization string) (bool, error)) ([]BindingAt, error) {
+	const bindingBytes, bindingsPerRaise = 256, 1024
+	lease := l.s.tenant.Scheduler().Memory.Lease(work.Of(ctx).Owner())
+	defer lease.Release()
+	var out []BindingAt
+	for g, err := range grants {
+		if err != nil {
+			return nil, err
+		}
+		isSelected, err := selects(g.organization)
+		if err != nil {
+			return nil, err
+		}
+		if !isSelected {
+			continue
+		}
+		out = append(out, g.BindingAt)
+		if len(out)%bindingsPerRaise != 0 {
+			continue
+		}
+		if err := lease.Raise(int64(len(out)) * bindingBytes); err != nil {
+			return nil, authz.WorkError(err)
+		}
+	}
+	slices.SortFunc(out, func(a, b BindingAt) int {
+		if a.Resource == b.Resource {
+			return compareBindings(a.Binding, b.Binding)
+		}
+		if a.Resource.Kind == b.Resource.Kind {
+			return strings.Compare(a.Resource.ID, b.Resource.ID)
+		}
+		return strings.Compare(a.Resource.String(), b.Resource.String())
+	})
+	return out, nil
+}
+
+// SubjectBindings lists the bindings of a subject and its groups on an organization
+// and everything below it.
+func (s *Service) SubjectBindings(ctx context.Context, call *Call, subjectID, organizationID string, p Page) ([]BindingAt, string, error) {
+	if err := checkID("organization_id", organizationID); err != nil {
+		return nil, "", err
+	}
+	l, err := s.list(ctx, call, p, "subject "+subjectID+" "+organizationID)
+	if err != nil {
+		return nil, "", err
+	}
+	if err := l.authorizeAction(ctx, Resource{OrganizationKind, organizationID}, "listAccessBindings"); err != nil {
+		return nil, "", err
+	}
+	who, err := subjectWithID(l.view, subjectID)
+	if err != nil {
+		return nil, "", err
+	}
+	m, err := s.memberships(l.view, who)
+	if err != nil {
+		return nil, "", err
+	}
+	grants := m.grantsCovering(ctx, l.view, Resource{OrganizationKind, organizationID})
+	all, err := l.sortedGrants(ctx, grants, func(organization string) (bool, error) { return organization == organizationID, nil })
+	if err != nil {
+		return nil, "", err
+	}
+	from, to, next := l.pageBounds(len(all))
+	return all[from:to], next, nil
+}
+
+// subjectWithID finds out which type of subject has the given ID, and returns that subject.
+func subjectWithID(v *authz.ReservedView, id string) (Subject, error) {
+	if system := (Subject{System, id}); system.check("subject_id") == nil {
+		return system, nil
+	}
+	if _, ok := v.Record(accountKey(id)); ok {
+		return Subject{ServiceAccount, id}, nil
+	}
+	if _, ok := v.Record(groupKey(id)); ok {
+		return Subject{GroupSubject, id}, nil
+	}
+	var u User
+	if found, err := load(v, userKey(id), &u); err != nil || found {
+		return u.Subject(), err
+	}
+	return Subject{}, &Error{Reason: apierr.SubjectNotFound, Field: "subject_id", Value: id,
+		Message: "unknown subject " + id, Fix: "check the ID"}
+}

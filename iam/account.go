@@ -1,0 +1,254 @@
+package iam
+
+import (
+	"context"
+	"slices"
+
+	"github.com/pemba-authz/pemba/iam/credential"
+	"github.com/pemba-authz/pemba/internal/apierr"
+)
+
+// Account is a service account.
+type Account struct {
+	ID        string `json:"id"`
+	FolderID  string `json:"folderId"`
+	CloudID   string `json:"cloudId"`   // the name is unique within this cloud
+	CreatedAt int64  `json:"createdAt"` // Unix nanoseconds
+	About
+	Suspended bool `json:"suspended,omitempty"`
+	// ExpiresAt is the time in Unix nanoseconds from which the account can no longer
+	// authenticate. Zero means that the account does not expire.
+	ExpiresAt int64 `json:"expiresAt,omitempty"`
+	// Scopes is what an operator has allowed the account outside the IAM.
+	Scopes ScopeGrant `json:"scopes,omitzero"`
+}
+
+func (a *Account) resource() Resource { return Resource{ServiceAccountKind, a.ID} }
+
+func (a *Account) subject() Subject { return Subject{ServiceAccount, a.ID} }
+
+// AccountUpdate changes the named fields of an account.
+type AccountUpdate struct {
+	ID string
+	About
+	ExpiresAt int64
+	// Fields selects what to change: FieldName, FieldDescription, FieldLabels or FieldExpiresAt.
+	Fields []string
+}
+
+// CreateAccount creates a service account in a folder.
+func (s *Service) CreateAccount(ctx context.Context, call *Call, folder string, about About, expiresAt int64) (*Operation, error) {
+	if err := checkID("folder_id", folder); err != nil {
+		return nil, err
+	}
+	if err := about.check(); err != nil {
+		return nil, err
+	}
+	return s.change(ctx, call, "CreateServiceAccount", "Create service account", func(c *change) error {
+		parent := Resource{FolderKind, folder}
+		f, err := c.activeFolder(folder)
+		if err != nil {
+			return err
+		}
+		if err := c.require("iam.serviceAccounts.create", parent); err != nil {
+			return err
+		}
+		a := &Account{ID: credential.NewID(iamIDPrefix), FolderID: folder, CloudID: f.CloudID, CreatedAt: c.view.Time, About: about, ExpiresAt: expiresAt}
+		if err := c.checkExpiry(expiresAt); err != nil {
+			return err
+		}
+		if err := c.claimName(Resource{CloudKind, f.CloudID}, ServiceAccountKind, a.Name, a.ID); err != nil {
+			return err
+		}
+		c.putAccount(a)
+		c.add(a.resource().parentTuple(parent))
+		c.op.Resource = a.resource()
+		c.op.Parent = parent
+		c.op.Account = a
+		return nil
+	})
+}
+
+// checkExpiry rejects an expiry time, in Unix nanoseconds, that is not in the future.
+// Zero means no expiry and is valid.
+func (c *change) checkExpiry(ns int64) error {
+	if ns != 0 && ns <= c.view.Time {
+		return invalid("expires_at", "", "the time is in the past", "use a time in the future, or none")
+	}
+	return nil
+}
+
+// putAccount writes an account and, if it is suspended or expires, the record that
+// stops it from authenticating.
+func (c *change) putAccount(a *Account) {
+	c.put(accountKey(a.ID), a)
+	if a.Suspended || a.ExpiresAt != 0 {
+		c.put(disabledKey(a.ID), disabledRecord{Suspended: a.Suspended, ExpiresAt: a.ExpiresAt})
+	} else {
+		c.drop(disabledKey(a.ID))
+	}
+}
+
+// dropAccount deletes the records of an account, its name and its scopes.
+func (c *change) dropAccount(a *Account) {
+	c.drop(accountKey(a.ID))
+	c.drop(disabledKey(a.ID))
+	c.releaseName(Resource{CloudKind, a.CloudID}, ServiceAccountKind, a.Name)
+	if !a.Scopes.IsZero() {
+		c.remove(a.scopesEntry())
+	}
+}
+
+// account loads a service account and checks that the caller has the given permission on it.
+func (c *change) account(id, permission string) (*Account, error) {
+	if err := checkID("service_account_id", id); err != nil {
+		return nil, err
+	}
+	var a Account
+	r := Resource{ServiceAccountKind, id}
+	if found, err := c.load(accountKey(id), &a); err != nil || !found {
+		return nil, orNotFound(err, r)
+	}
+	return &a, c.require(permission, r)
+}
+
+// Account returns a service account.
+func (s *Service) Account(ctx context.Context, call *Call, id string) (*Account, error) {
+	if err := checkID("service_account_id", id); err != nil {
+		return nil, err
+	}
+	v, caller, err := s.read(ctx, call)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.authorizeAction(ctx, v, caller, Resource{ServiceAccountKind, id}, "get"); err != nil {
+		return nil, err
+	}
+	var a Account
+	if found, err := load(v, accountKey(id), &a); err != nil || !found {
+		return nil, orNotFound(err, Resource{ServiceAccountKind, id})
+	}
+	return &a, nil
+}
+
+// Accounts lists the service accounts of a folder by name. If name is set, it
+// returns only the account with that name.
+func (s *Service) Accounts(ctx context.Context, call *Call, folder, name string, p Page) ([]*Account, string, error) {
+	if err := checkID("folder_id", folder); err != nil {
+		return nil, "", err
+	}
+	parent := Resource{FolderKind, folder}
+	l, err := s.list(ctx, call, p, "accounts "+folder+" "+name)
+	if err != nil {
+		return nil, "", err
+	}
+	if err := l.requirePermission(ctx, "iam.serviceAccounts.list", parent); err != nil {
+		return nil, "", err
+	}
+	return pageByName[Account](ctx, l, parent, ServiceAccountKind, name)
+}
+
+// UpdateAccount changes an account's metadata.
+func (s *Service) UpdateAccount(ctx context.Context, call *Call, u AccountUpdate) (*Operation, error) {
+	if err := u.About.checkUpdate(); err != nil {
+		return nil, err
+	}
+	return s.change(ctx, call, "UpdateServiceAccount", "Update service account", func(c *change) error {
+		a, err := c.account(u.ID, "iam.serviceAccounts.update")
+		if err != nil {
+			return err
+		}
+		name := a.Name
+		a.update(u.About, u.Fields)
+		if slices.Contains(u.Fields, FieldExpiresAt) {
+			if err := c.checkExpiry(u.ExpiresAt); err != nil {
+				return err
+			}
+			if err := c.authorizeExpiryChange(a, u.ExpiresAt); err != nil {
+				return err
+			}
+			a.ExpiresAt = u.ExpiresAt
+		}
+		if err := c.rename(Resource{CloudKind, a.CloudID}, ServiceAccountKind, name, a.Name, a.ID); err != nil {
+			return err
+		}
+		c.putAccount(a)
+		c.op.Resource = a.resource()
+		c.op.Account = a
+		return nil
+	})
+}
+
+// authorizeExpiryChange returns an error unless the caller may set an account's expiry time.
+// A later expiry extends the account's access and an earlier one takes access away, so the
+// two cases need different rights.
+func (c *change) authorizeExpiryChange(a *Account, expiresAt int64) error {
+	if expiresAt == a.ExpiresAt {
+		return nil
+	}
+	extends := expiresAt == 0 || a.ExpiresAt != 0 && expiresAt > a.ExpiresAt
+	if extends {
+		return c.authorizeActAs(a.subject())
+	}
+	if err := c.authorizeAccessRemoval(a.subject()); err != nil {
+		return err
+	}
+	return c.requireOwnerRolesOf(a.subject())
+}
+
+// SuspendAccount stops an account from authenticating until ReactivateAccount.
+func (s *Service) SuspendAccount(ctx context.Context, call *Call, id string) (*Operation, error) {
+	return s.setSuspended(ctx, call, id, true, "SuspendServiceAccount", "Suspend service account", "iam.serviceAccounts.suspend")
+}
+
+// ReactivateAccount reverses SuspendAccount.
+func (s *Service) ReactivateAccount(ctx context.Context, call *Call, id string) (*Operation, error) {
+	return s.setSuspended(ctx, call, id, false, "ReactivateServiceAccount", "Reactivate service account", "iam.serviceAccounts.reactivate")
+}
+
+// setSuspended suspends or reactivates a service account.
+func (s *Service) setSuspended(ctx context.Context, call *Call, id string, suspend bool, kind, description, permission string) (*Operation, error) {
+	return s.change(ctx, call, kind, description, func(c *change) error {
+		a, err := c.account(id, permission)
+		if err != nil {
+			return err
+		}
+		if a.Suspended == suspend {
+			return newError(apierr.AccountState, "the service account is already in this state", "no change is necessary")
+		}
+		// Reactivation gives the account all its access back, so the caller must be allowed to
+		// act as the account.
+		authorize := c.authorizeActAs
+		if suspend {
+			authorize = c.authorizeAccessRemoval
+		}
+		if err := authorize(a.subject()); err != nil {
+			return err
+		}
+		a.Suspended = suspend
+		c.write.Revokes = suspend
+		c.putAccount(a)
+		c.op.Resource = a.resource()
+		c.op.Account = a
+		return nil
+	})
+}
+
+// DeleteAccount deletes an account, its keys, the bindings on it and the bindings
+// that name it as subject.
+func (s *Service) DeleteAccount(ctx context.Context, call *Call, id string) (*Operation, error) {
+	op, err := s.change(ctx, call, "DeleteServiceAccount", "Delete service account", func(c *change) error {
+		a, err := c.account(id, "iam.serviceAccounts.delete")
+		if err != nil {
+			return err
+		}
+		if err := c.requireUnused(a); err != nil {
+			return err
+		}
+		c.dropAccount(a)
+		c.op.Resource = a.resource()
+		return c.removeReferences(a.resource(), a.subject())
+	})
+	a := Account{ID: id}
+	return s.finishDeletion(ctx, op, err, deletion{Resource: a.resource(), Subject: a.subject()})
+}

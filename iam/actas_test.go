@@ -1,0 +1,159 @@
+package iam
+
+import (
+	"testing"
+	"time"
+
+	"github.com/pemba-authz/pemba/authz"
+)
+
+// takeovers tries every way to gain the access of a service account, and returns the error of
+// each attempt by name. The account must be suspended and about to expire, as target creates it.
+func (w *sampleOrg) takeovers(call *Call, account Subject) map[string]error {
+	ctx := w.t.Context()
+	errs := map[string]error{}
+	_, errs["let it authenticate again"] = w.ReactivateAccount(ctx, call, account.ID)
+	// Make the account active, whether or not the reactivation was allowed.
+	w.put(disabledKey(account.ID), map[string]bool{})
+	w.commit(false)
+	_, errs["let it live longer"] = w.UpdateAccount(ctx, call, AccountUpdate{ID: account.ID, Fields: []string{FieldExpiresAt}})
+	_, errs["add a key"] = w.AddKey(ctx, call, account.ID, "", otherKeys().public)
+	_, _, errs["create a key"] = w.CreateKey(ctx, call, account.ID, "", 2048)
+	_, _, errs["create an access key"] = w.CreateAccessKey(ctx, call, account.ID, "")
+	_, errs["create an ephemeral key"] = w.CreateEphemeralKey(ctx, call, EphemeralKeyRequest{AccountID: account.ID, SessionName: "x"})
+	_, _, _, errs["create a token"] = w.CreateTokenFor(ctx, call, account.ID)
+	_, errs["run as it"] = w.Register(ctx, call, Resource{"compute.instance", "vm" + account.ID}, w.folder, RunsAs{AccountID: account.ID})
+	return errs
+}
+
+// target creates a service account in the state that takeovers expects.
+func (w *sampleOrg) target(name string) Subject {
+	a := &Account{ID: name, FolderID: w.folder.ID, CloudID: w.cloud.ID, Suspended: true, ExpiresAt: time.Now().UnixNano() + int64(time.Hour)}
+	w.put(accountKey(name), a)
+	w.put(disabledKey(name), disabledRecord{a.Suspended, a.ExpiresAt})
+	w.below(a.resource(), w.folder)
+	return a.subject()
+}
+
+// With Config.Strict, an editor cannot grant admin. Creating a key for an account
+// with that role must not be a way around it.
+func TestActAs_StrictRequiresAllRolesOfTheAccount(t *testing.T) {
+	w := newSampleOrg(t, true)
+	keeper := w.addAccount("keeper", w.folder)
+	w.grant("iam.admin", keeper, w.folder)
+	w.put(registrarsKey, map[string][]string{"compute": {"keeper"}})
+	deployer, member, plain := w.target("deployer"), w.target("member"), w.target("plain")
+	w.grant("compute.admin", deployer, w.folder)
+	w.grant("compute.viewer", w.addGroup("computing", w.org, member), w.folder)
+	w.grant("iam.viewer", plain, w.folder)
+	w.commit(false)
+
+	for _, account := range []Subject{deployer, member} {
+		for what, err := range w.takeovers(w.as(keeper), account) {
+			if reason(err) != "PERMISSION_DENIED" {
+				t.Errorf("%s of %s, which has more roles than the caller: got %v, want PERMISSION_DENIED", what, account, err)
+			}
+		}
+	}
+	for what, err := range w.takeovers(w.as(keeper), plain) {
+		if err != nil {
+			t.Errorf("%s of an account with fewer roles than the caller: got %v, want success", what, err)
+		}
+	}
+
+	// Removing access, as one does to stop an attack, needs only the ordinary permission.
+	k, err := w.AddKey(t.Context(), w.as(w.cloudOwner), deployer.ID, "", otherKeys().public)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = w.DeleteKey(t.Context(), w.as(keeper), k.ID)
+	w.refused(err, "")
+	_, err = w.UpdateAccount(t.Context(), w.as(keeper), AccountUpdate{
+		ID: deployer.ID, ExpiresAt: time.Now().UnixNano() + int64(30*time.Minute), Fields: []string{FieldExpiresAt},
+	})
+	w.refused(err, "")
+	w.put(accountKey(deployer.ID), &Account{ID: deployer.ID, FolderID: w.folder.ID, CloudID: w.cloud.ID})
+	w.commit(false)
+	_, err = w.SuspendAccount(t.Context(), w.as(keeper), deployer.ID)
+	w.refused(err, "")
+}
+
+// Only owners can delete a cloud or grant a custom role that permits it. A folder's
+// admin must not gain that permission by creating a key for an account that has the
+// role, or by joining a group.
+func TestActAs_OwnersPermissionsRequireThem(t *testing.T) {
+	w := newSampleOrg(t, false)
+	op, err := w.CreateRole(t.Context(), w.as(w.orgOwner), w.org.ID, "deleter", "", []string{"resource-manager.clouds.delete"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	direct, member := w.target("direct"), w.target("member")
+	deleters := w.addGroup("deleters", w.org, member)
+	w.grant("organization-manager.groups.admin", w.admin, w.org)
+	w.commit(false)
+	if err := w.update(w.orgOwner, w.cloud, plus(op.Role.ID, direct), plus(op.Role.ID, deleters)); err != nil {
+		t.Fatal(err)
+	}
+	for _, account := range []Subject{direct, member} {
+		for what, err := range w.takeovers(w.as(w.admin), account) {
+			if r := reason(err); r != "PERMISSION_DENIED" && r != "NOT_REGISTRAR" {
+				t.Errorf("%s of %s: got %v, want PERMISSION_DENIED or NOT_REGISTRAR", what, account, err)
+			}
+		}
+	}
+	join := []MemberDelta{{Member: w.admin}}
+	_, err = w.UpdateGroupMembers(t.Context(), w.as(w.admin), deleters.ID, join)
+	w.refused(err, "PERMISSION_DENIED")
+	_, err = w.UpdateGroupMembers(t.Context(), w.as(w.cloudOwner), deleters.ID, join)
+	// The caller has the owners' permission, but may not change the group's members.
+	w.refused(err, "PERMISSION_DENIED")
+	_, err = w.UpdateGroupMembers(t.Context(), w.as(w.orgOwner), deleters.ID, join)
+	w.refused(err, "")
+	_, err = w.AddKey(t.Context(), w.as(w.cloudOwner), direct.ID, "", otherKeys().public)
+	w.refused(err, "")
+}
+
+// Registrars can register resources in all organizations. An admin of a registrar's
+// folder must not gain that by creating a key for it.
+func TestActAs_RegistrarsRequireARegistrar(t *testing.T) {
+	w := newSampleOrg(t, false)
+	compute := w.target("compute-service")
+	w.put(registrarsKey, map[string][]string{"compute": {compute.ID}})
+	w.grant("iam.serviceAccounts.keyAdmin", compute, w.folder)
+	w.commit(false)
+	for what, err := range w.takeovers(w.as(w.admin), compute) {
+		if reason(err) != "NOT_REGISTRAR" {
+			t.Errorf("%s: got %v, want NOT_REGISTRAR", what, err)
+		}
+	}
+	_, err := w.AddKey(t.Context(), w.as(w.orgOwner), compute.ID, "", otherKeys().public) // orgOwner is an operator
+	w.refused(err, "")
+	_, err = w.AddKey(t.Context(), w.as(compute), "", "", otherKeys().public)
+	w.refused(err, "")
+}
+
+// A token obtained by impersonation must not create credentials, because they would stay valid
+// after the token is revoked.
+func TestActAs_NotWithATokenByImpersonation(t *testing.T) {
+	w := newSampleOrg(t, false)
+	third := w.target("third")
+	w.put(registrarsKey, map[string][]string{"compute": {w.admin.ID}})
+	w.commit(false)
+	token, _, _, err := w.CreateTokenFor(t.Context(), w.as(w.orgOwner), w.admin.ID)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, account := range []Subject{third, w.admin} {
+		for what, err := range w.takeovers(&Call{Token: token}, account) {
+			if account == w.admin && (what == "let it authenticate again" || what == "let it live longer") {
+				continue // the account is neither suspended nor expiring
+			}
+			if reason(err) != "IMPERSONATION_CHAIN" {
+				t.Errorf("%s of %s: got %v, want IMPERSONATION_CHAIN", what, account, err)
+			}
+		}
+	}
+	if _, err := w.Authenticate(t.Context(), token, authz.Consistency{Mode: authz.Latest}); err != nil {
+		t.Error("the token is good for nothing else, either:", err)
+	}
+}

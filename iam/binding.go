@@ -1,0 +1,114 @@
+package iam
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/iam/catalogue"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// Binding grants a role to a subject on a resource.
+type Binding struct {
+	RoleID  string  `json:"roleId"`
+	Subject Subject `json:"subject"`
+	// ExpiresAt is the time from which the binding grants nothing, in Unix nanoseconds. Zero means that a
+	// stored binding is permanent, and that a request keeps the expiry of an existing binding.
+	ExpiresAt int64 `json:"expiresAt,omitempty"`
+}
+
+// key returns the binding without its expiry. A resource has at most one binding with each key.
+func (b Binding) key() Binding { return Binding{RoleID: b.RoleID, Subject: b.Subject} }
+
+// BindingAt is a binding and its resource.
+type BindingAt struct {
+	Resource Resource `json:"resource"`
+	Binding
+}
+
+// BindingDelta adds a binding or removes one.
+type BindingDelta struct {
+	Remove  bool    `json:"remove,omitempty"`
+	Binding Binding `json:"binding"`
+}
+
+const (
+	// MaxBindings is the maximum number of bindings on one resource.
+	MaxBindings = 1000
+	// MaxBindingDeltas is the maximum number of deltas in one call of UpdateBindings.
+	MaxBindingDeltas = maxRequestItems
+)
+
+func compareBindings(a, b Binding) int {
+	return cmp.Or(cmp.Compare(a.RoleID, b.RoleID), cmp.Compare(a.Subject.Type, b.Subject.Type), cmp.Compare(a.Subject.ID, b.Subject.ID))
+}
+
+// tuple returns the tuple that stores the binding. For a custom role, change.add and change.remove also write its other tuples.
+func (b BindingAt) tuple() tuple.Tuple {
+	if isCustomRole(b.RoleID) {
+		return b.customTuples()[0]
+	}
+	return tuple.Tuple{Object: b.Resource.object(), Relation: catalogue.RelationOf(b.RoleID), Subject: b.Subject.tuple(), Expires: b.ExpiresAt}
+}
+
+// bindingOf converts a tuple of a role relation back to a binding. Always use it to read such a tuple, whose object or
+// subject need not be that of the binding.
+func bindingOf(t tuple.Tuple) BindingAt {
+	if isCustomBinding(t) {
+		return customBindingOf(t)
+	}
+	return BindingAt{resourceOf(t.Object.ID), Binding{RoleID: roleOf(t.Relation), Subject: subjectOf(t.Subject), ExpiresAt: t.Expires}}
+}
+
+// isRole reports whether a relation stores bindings of a role.
+func isRole(relation string) bool { return strings.HasPrefix(relation, rolePrefix) }
+
+// roleOf returns the ID of the role whose bindings a relation stores. Relation names have
+// '_' where role IDs have '-'. This is reversible, because role IDs never contain '_'.
+func roleOf(relation string) string {
+	return strings.ReplaceAll(strings.TrimPrefix(relation, rolePrefix), "_", "-")
+}
+
+// bindingsOn returns the bindings on a resource, sorted by role and subject.
+func bindingsOn(v *authz.ReservedView, resource Resource) []Binding {
+	var out []Binding
+	for t := range v.TuplesOf(resource.object(), isRole) {
+		out = append(out, bindingOf(t).Binding)
+	}
+	slices.SortFunc(out, compareBindings)
+	return out
+}
+
+// Bindings lists the bindings on a resource, sorted by role and subject.
+func (s *Service) Bindings(ctx context.Context, call *Call, resource Resource, p Page) ([]Binding, string, error) {
+	return s.listBindings(ctx, call, resource, p, false)
+}
+
+// StoredBindings is like Bindings, but includes the expired bindings that are still stored.
+func (s *Service) StoredBindings(ctx context.Context, call *Call, resource Resource, p Page) ([]Binding, string, error) {
+	return s.listBindings(ctx, call, resource, p, true)
+}
+
+func (s *Service) listBindings(ctx context.Context, call *Call, resource Resource, p Page, includeExpired bool) ([]Binding, string, error) {
+	name := "bindings "
+	if includeExpired {
+		name = "stored bindings "
+	}
+	l, err := s.list(ctx, call, p, name+resource.String())
+	if err != nil {
+		return nil, "", err
+	}
+	if err := l.authorizeAction(ctx, resource, "listAccessBindings"); err != nil {
+		return nil, "", err
+	}
+	v := l.view
+	if includeExpired {
+		v = withExpired(v)
+	}
+	all := bindingsOn(v, resource)
+	from, to, next := l.pageBounds(len(all))
+	return all[from:to], next, nil
+}

@@ -1,0 +1,353 @@
+package iam
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// bindingsTTL is how long the record of a resource's last binding change is kept.
+// It must exceed the time between reading a view and committing a change.
+const bindingsTTL = time.Hour
+
+// bindingsKey returns the key of the record that holds the ID of the last operation on a
+// resource's bindings. SetBindings uses this record to detect concurrent changes.
+func bindingsKey(resource Resource) string { return "bindings/" + resource.String() }
+
+// SetBindings replaces all bindings of a resource, including those that are added
+// concurrently. It leaves out bindings that have expired. See staysExpired.
+func (s *Service) SetBindings(ctx context.Context, call *Call, resource Resource, bindings []Binding) (*Operation, error) {
+	if len(bindings) > MaxBindings {
+		return nil, tooManyBindings(0, len(bindings), resource)
+	}
+	for i, b := range bindings {
+		if err := b.check(); err != nil {
+			return nil, atField(setField(i), err)
+		}
+	}
+	return s.change(ctx, call, "SetAccessBindings", "Set access bindings", func(c *change) error {
+		b, err := c.beginBindings(resource)
+		if err != nil {
+			return err
+		}
+		return b.set(bindings)
+	})
+}
+
+// UpdateBindings adds and removes bindings on a resource. If several deltas name the
+// same binding, the last one counts. Removing a missing binding has no effect, and
+// neither has adding an existing one, unless the delta gives it another expiry.
+func (s *Service) UpdateBindings(ctx context.Context, call *Call, resource Resource, deltas []BindingDelta) (*Operation, error) {
+	if len(deltas) == 0 || len(deltas) > MaxBindingDeltas {
+		return nil, invalid("access_binding_deltas", "", "a call can change 1 to 1000 access bindings", "use several calls")
+	}
+	for i, d := range deltas {
+		if err := d.Binding.check(); err != nil {
+			return nil, atField(updateField(i), err)
+		}
+	}
+	return s.change(ctx, call, "UpdateAccessBindings", "Update access bindings", func(c *change) error {
+		b, err := c.beginBindings(resource)
+		if err != nil {
+			return err
+		}
+		return b.update(deltas)
+	})
+}
+
+// setField and updateField return the name of the i-th binding in a request, for errors.
+func setField(i int) string    { return fmt.Sprintf("access_bindings[%d]", i) }
+func updateField(i int) string { return fmt.Sprintf("access_binding_deltas[%d].access_binding", i) }
+
+// tooManyBindings returns the error for a change that would raise the number of bindings
+// on a resource from before to after, which is over the limit.
+func tooManyBindings(before, after int, resource Resource) *Error {
+	return &Error{Reason: apierr.TooManyBindings, Value: resource.String(),
+		Message: fmt.Sprintf("%s would have %d access bindings; the limit is %d", resource, after, MaxBindings),
+		Fix:     "grant roles to groups instead of single subjects",
+		Err:     &LimitError{Name: "iam.accessBindings.count", Limit: MaxBindings, Usage: int64(before), Required: int64(after)}}
+}
+
+// check refuses a malformed binding. It reads no stored data.
+func (b *Binding) check() error {
+	if b.RoleID == "" || len(b.RoleID) > maxRoleID {
+		return invalid("role_id", b.RoleID, "invalid role ID", "use a role from \"pemba iam roles list\"")
+	}
+	if tuple.ExpiryTime(b.ExpiresAt).Year() > LastExpiryYear {
+		return invalid(FieldExpiresAt, "", fmt.Sprintf("the time is after the year %d", LastExpiryYear), "use an earlier time, or none")
+	}
+	return b.Subject.check("subject")
+}
+
+// bindingsChange collects the changes that one call makes to the bindings of one resource.
+type bindingsChange struct {
+	c        *change
+	resource Resource
+	// organization is the ID of the organization that contains the resource.
+	organization string
+	// before maps the keys of the bindings that existed before the change to their ExpiresAt. The map
+	// expired does the same for the bindings that have expired but are still stored.
+	before, expired map[Binding]int64
+	// count is the number of bindings after the edits made so far.
+	count int
+	// adds is true if the change adds at least one binding.
+	adds bool
+	// changesTemporary is true if the change sets an expiry or removes a binding that has one.
+	changesTemporary bool
+	// removed lists the bindings that the change removes.
+	removed []BindingAt
+	// subjects and grants cache the results of requireSubject and authorizeGrant.
+	subjects map[Subject]error
+	grants   map[string]error
+}
+
+// beginBindings checks that the caller may change the bindings of a resource, and starts
+// to collect the changes.
+func (c *change) beginBindings(resource Resource) (*bindingsChange, error) {
+	permission, err := c.s.permissionOn(c.view, resource, "updateAccessBindings")
+	if err != nil {
+		return nil, err
+	}
+	if err := c.require(permission, resource); err != nil {
+		return nil, err
+	}
+	b := &bindingsChange{
+		c: c, resource: resource, before: map[Binding]int64{}, expired: map[Binding]int64{}, subjects: map[Subject]error{}, grants: map[string]error{},
+	}
+	if b.organization, err = c.organizationOf(resource); err != nil {
+		return nil, err
+	}
+	for _, old := range bindingsOn(withExpired(c.view), resource) {
+		if old.hasExpired(c.view.Time) {
+			b.expired[old.key()] = old.ExpiresAt
+		} else {
+			b.before[old.key()] = old.ExpiresAt
+		}
+	}
+	b.count = len(b.before)
+	c.op.Resource = resource
+	c.put(bindingsKey(resource), c.op.ID)
+	c.expire(bindingsKey(resource), bindingsTTL)
+	return b, nil
+}
+
+// organizationOf returns the organization of a resource and requires that the resource
+// still exists at commit.
+func (c *change) organizationOf(resource Resource) (organization string, err error) {
+	top, ok, err := organizationAbove(c.view, resource)
+	if err != nil || !ok {
+		return "", orNotFound(err, resource)
+	}
+	if resource == top {
+		c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: organizationKey(resource.ID)})
+		return resource.ID, nil
+	}
+	parent, _ := parentOf(c.view, resource)
+	c.requireTuple(resource.parentTuple(parent).Key())
+	return top.ID, nil
+}
+
+// requireTuple requires that a tuple still exists at commit.
+func (c *change) requireTuple(k tuple.Key) {
+	if !c.requiredTuples[k] {
+		c.requiredTuples[k] = true
+		c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.TupleExists, Key: k})
+	}
+}
+
+// set replaces all bindings with wanted. Bindings that already exist are not written again.
+// They cannot disappear before the commit, because the commit fails if the resource's
+// bindings or the record of one of the subjects have changed.
+func (b *bindingsChange) set(wanted []Binding) error {
+	b.c.write.Require = append(b.c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: bindingsKey(b.resource)})
+	// expiries maps the key of each wanted binding to its ExpiresAt.
+	expiries := map[Binding]int64{}
+	// unchanged holds the keys of the wanted bindings that stay stored, although they have expired.
+	unchanged := map[Binding]bool{}
+	for i, binding := range wanted {
+		if b.staysExpired(binding) {
+			stored, isStored := b.expired[binding.key()]
+			unchanged[binding.key()] = isStored && (binding.ExpiresAt == 0 || binding.ExpiresAt >= stored)
+			continue
+		}
+		if first, isRepeated := expiries[binding.key()]; isRepeated {
+			if first != binding.ExpiresAt {
+				return atField(setField(i), invalid(FieldExpiresAt, "", "the access binding is listed twice with different expiries", "list it once"))
+			}
+			continue
+		}
+		expiries[binding.key()] = binding.ExpiresAt
+		if err := b.requireSubject(binding.Subject); err != nil {
+			return atField(setField(i), err)
+		}
+		if old, exists := b.before[binding.key()]; exists && (binding.ExpiresAt == 0 || binding.ExpiresAt == old) {
+			continue
+		}
+		if err := b.add(binding); err != nil {
+			return atField(setField(i), err)
+		}
+	}
+	// Expired bindings go, too, because they would be valid again if the clocks are ahead.
+	for _, old := range bindingsOn(withExpired(b.c.view), b.resource) {
+		if _, isWanted := expiries[old.key()]; isWanted || unchanged[old.key()] {
+			continue
+		}
+		if err := b.remove(old); err != nil {
+			return err
+		}
+	}
+	return b.finish()
+}
+
+// update applies deltas. It writes all of them, even those without effect at this
+// view, because a concurrent change may commit first.
+func (b *bindingsChange) update(deltas []BindingDelta) error {
+	last := map[Binding]int{}
+	for i, d := range deltas {
+		last[d.Binding.key()] = i
+	}
+	if slices.ContainsFunc(deltas, func(d BindingDelta) bool { return !d.Remove && d.Binding.ExpiresAt == 0 }) {
+		b.requireSameExpiries()
+	}
+	for i, d := range deltas {
+		if last[d.Binding.key()] != i {
+			continue
+		}
+		do := b.add
+		if d.Remove {
+			do = b.remove
+		}
+		if err := do(d.Binding); err != nil {
+			return atField(updateField(i), err)
+		}
+	}
+	return b.finish()
+}
+
+// add adds a binding after checking that the role fits the resource and that the
+// caller may grant it.
+func (b *bindingsChange) add(binding Binding) error {
+	r, err := b.role(binding.RoleID)
+	if err != nil {
+		return err
+	}
+	if err := r.checkGrantable(b.resource, binding.Subject); err != nil {
+		return err
+	}
+	if err := b.requireSubject(binding.Subject); err != nil {
+		return err
+	}
+	if err := b.authorizeGrant(r); err != nil {
+		return err
+	}
+	binding.ExpiresAt, err = b.expiryFor(binding, r)
+	if err != nil {
+		return err
+	}
+	b.c.add(BindingAt{b.resource, binding}.tuple())
+	b.adds = true
+	delete(b.expired, binding.key())
+	old, exists := b.before[binding.key()]
+	if !exists {
+		b.count++
+	}
+	if !exists || old != binding.ExpiresAt {
+		b.c.op.Deltas = append(b.c.op.Deltas, BindingDelta{Binding: binding})
+		return b.c.warnOfExposure(BindingAt{b.resource, binding}, b.organization)
+	}
+	return nil
+}
+
+// authorizeGrant returns an error unless the caller may grant a role on the resource. It caches
+// the result for each role.
+func (b *bindingsChange) authorizeGrant(r *Role) error {
+	err, known := b.grants[r.ID]
+	if !known {
+		err = b.c.authorizeGrant(r, b.resource)
+		b.grants[r.ID] = err
+	}
+	return err
+}
+
+// remove removes a binding if the caller may revoke it. An existing binding can be
+// removed even if its role can no longer be granted here.
+func (b *bindingsChange) remove(binding Binding) error {
+	binding = binding.key()
+	expiresAt, exists := b.before[binding]
+	_, isExpired := b.expired[binding]
+	r, err := b.role(binding.RoleID)
+	switch {
+	case isNoRole(err) && (exists || isExpired):
+		// The role is unknown, but its binding exists and must remain removable.
+		r = &Role{ID: binding.RoleID}
+	case err != nil:
+		return err
+	}
+	// Only owners can remove an owner.
+	if r.owner {
+		if err := b.c.require(r.ID, b.resource); err != nil {
+			return err
+		}
+	}
+	b.c.remove(BindingAt{b.resource, binding}.tuple())
+	b.removed = append(b.removed, BindingAt{b.resource, binding})
+	delete(b.expired, binding)
+	if exists {
+		b.count--
+		b.changesTemporary = b.changesTemporary || expiresAt != 0
+		b.c.op.Deltas = append(b.c.op.Deltas, BindingDelta{Remove: true, Binding: binding})
+	}
+	return nil
+}
+
+// finish checks the limit on the number of bindings, and that the resource keeps an owner.
+func (b *bindingsChange) finish() error {
+	b.c.write.Revokes = !b.adds
+	// Concurrent updates can leave a resource over the limit, so reject only changes that
+	// increase the number.
+	if b.count > MaxBindings && b.count > len(b.before) {
+		return tooManyBindings(len(b.before), b.count, b.resource)
+	}
+	if err := b.finishTemporary(); err != nil {
+		return err
+	}
+	return b.c.keepOwners(b.removed)
+}
+
+// role returns a role of the catalogue or of the resource's organization.
+func (b *bindingsChange) role(id string) (*Role, error) {
+	r, err := b.c.roleAt(id)
+	if err != nil {
+		return nil, err
+	}
+	if r == nil || r.OrganizationID != "" && r.OrganizationID != b.organization {
+		return nil, &Error{Reason: apierr.RoleNotFound, Field: "role_id", Value: id,
+			Message: fmt.Sprintf("there is no role %q in this organization", id), Fix: "\"pemba iam roles list\" shows all roles"}
+	}
+	return r, nil
+}
+
+func isNoRole(err error) bool {
+	var e *Error
+	return errors.As(err, &e) && e.Reason == apierr.RoleNotFound
+}
+
+// checkGrantable refuses a role that cannot be granted on this kind of resource or to this
+// type of subject.
+func (r *Role) checkGrantable(resource Resource, who Subject) error {
+	if !r.isGrantableOn(resource.Kind) {
+		return &Error{Reason: apierr.RoleNotForKind, Field: "role_id", Value: r.ID,
+			Message: fmt.Sprintf("role %s cannot be granted on a %s", r.ID, resource.Kind), Fix: "grant it on one of " + strings.Join(r.Kinds, ", ")}
+	}
+	if r.owner && who.Type == System {
+		return invalid("subject", who.String(), "only users, service accounts and groups can be owners", "grant the role to one of these")
+	}
+	return nil
+}

@@ -1,0 +1,180 @@
+package iam
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/pemba-authz/pemba/authz"
+)
+
+// Action is one question of a BulkRequest.
+type Action struct {
+	Permission string
+	Path       []Resource // the resource, followed by its ancestors
+}
+
+// BulkFilter selects which results of a BulkRequest are returned.
+type BulkFilter uint8
+
+// Values of BulkFilter.
+const (
+	// AllResults returns the result of every action.
+	AllResults BulkFilter = iota
+	// FirstFailed returns only the first action that is denied, if there is one.
+	FirstFailed
+	// AllFailed returns all actions that are denied.
+	AllFailed
+)
+
+// MaxActions is the maximum number of actions in one BulkRequest.
+const MaxActions = maxRequestItems
+
+// actionsPerPause is the number of actions that are decided between two pauses.
+const actionsPerPause = 16
+
+// BulkRequest asks about many actions of one caller at a single view.
+type BulkRequest struct {
+	// Token, APIKey, Signature and Subject identify the caller, as in AuthorizeRequest.
+	Token     string
+	APIKey    string
+	Signature *Signature
+	Subject   Subject
+
+	// Actions lists the questions.
+	Actions []Action
+	// Permissions and Paths are an alternative to Actions. They form a matrix, in which
+	// every permission is checked on every path.
+	Permissions []string
+	Paths       [][]Resource
+
+	Filter      BulkFilter
+	Explain     bool
+	Consistency authz.Consistency
+}
+
+// ActionResult is the answer to one action.
+type ActionResult struct {
+	// Action is the question. With Explain, its path is extended up to the organization.
+	Action
+	// Index is the position of the action in the request. For a matrix, it is the index of
+	// the permission times len(Paths), plus the index of the path.
+	Index   int
+	Allowed bool
+	// Binding is a binding that allows the action. It is set only with Explain.
+	Binding *BindingAt
+	// MissingScope is set, with Explain, if the API key's scopes do not include the permission.
+	MissingScope *MissingScope
+}
+
+// BulkAnswer holds the results that the request's filter selects, in the order of the
+// actions. The results of a matrix are ordered by permission and then by path.
+type BulkAnswer struct {
+	Caller  *Caller // shared, must not be modified
+	Results []ActionResult
+	Token   string // consistency token of the view
+}
+
+// BulkAuthorize answers each action like Authorize. If one action fails with an
+// error, the whole request fails.
+func (s *Service) BulkAuthorize(ctx context.Context, r *BulkRequest) (_ *BulkAnswer, err error) {
+	actions, field, err := r.actions()
+	if err != nil {
+		return nil, err
+	}
+	authz.CountChecks(ctx, len(actions))
+
+	// Record every action in the decision log on return, even if the request fails.
+	var (
+		view    authz.ReservedView
+		caller  *Caller
+		allowed [MaxActions]bool
+	)
+	defer func() {
+		for i, a := range actions {
+			question := func() authz.ReservedQuestion { return loggedQuestion(caller, r.Subject, a) }
+			s.tenant.RecordCheck(ctx, &view, r.Consistency.Mode, allowed[i], err, question)
+		}
+	}()
+	v, err := s.view(ctx, r.Consistency)
+	if err != nil {
+		return nil, err
+	}
+	view = *v
+	if caller, err = s.callerOfRequest(v, r.Token, r.APIKey, r.Signature, r.Subject); err != nil {
+		return nil, err
+	}
+	defer v.ShareTurn()()
+	out := &BulkAnswer{Caller: caller, Token: v.Token}
+	for i, a := range actions {
+		if i%actionsPerPause == actionsPerPause-1 {
+			if err := v.Yield(ctx); err != nil {
+				return nil, err
+			}
+		}
+		result, err := s.answer(ctx, v, caller, a, r.Explain)
+		if err != nil {
+			return nil, atField(fmt.Sprintf("%s[%d]", field, i), err)
+		}
+		allowed[i] = result.Allowed
+		if result.Allowed && r.Filter != AllResults {
+			continue
+		}
+		result.Index = i
+		out.Results = append(out.Results, result)
+		if r.Filter == FirstFailed {
+			// The remaining actions are not decided, so keep them out of the decision log.
+			actions = actions[:i+1]
+			break
+		}
+	}
+	return out, nil
+}
+
+// actions returns the questions of the request, with a matrix expanded into a list. It
+// also returns the name of the request field that holds them, for use in errors.
+func (r *BulkRequest) actions() (actions []Action, field string, err error) {
+	matrix := len(r.Permissions) > 0 || len(r.Paths) > 0
+	n := len(r.Actions)
+	if matrix {
+		if n > 0 {
+			return nil, "", invalid("actions", "", "actions and a matrix are both set", "send only one of them")
+		}
+		// Check the factors first, so that their product cannot overflow.
+		if len(r.Permissions) > MaxActions || len(r.Paths) > MaxActions {
+			n = MaxActions + 1
+		} else {
+			n = len(r.Permissions) * len(r.Paths)
+		}
+	}
+	if n == 0 || n > MaxActions {
+		return nil, "", invalid("actions", "", fmt.Sprintf("a request must have 1 to %d actions", MaxActions), "split the request")
+	}
+	if !matrix {
+		return r.Actions, "actions", nil
+	}
+	for _, p := range r.Permissions {
+		for _, path := range r.Paths {
+			actions = append(actions, Action{p, path})
+		}
+	}
+	return actions, "matrix", nil
+}
+
+// answer decides one action and, if explain is set, adds the explanation.
+func (s *Service) answer(ctx context.Context, v *authz.ReservedView, caller *Caller, a Action, explain bool) (ActionResult, error) {
+	out := ActionResult{Action: a}
+	grantedAt, err := s.decide(ctx, v, caller, a.Permission, a.Path)
+	if err != nil {
+		return out, err
+	}
+	out.Allowed = grantedAt >= 0
+	if !explain {
+		return out, nil
+	}
+	out.Binding, out.Path, err = s.explain(ctx, v, caller, a.Permission, a.Path, grantedAt)
+	if err != nil {
+		return out, err
+	}
+	out.MissingScope, err = s.missingScope(v, caller, a.Permission)
+	return out, err
+}

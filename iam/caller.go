@@ -1,0 +1,382 @@
+package iam
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/iam/credential"
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// Caller is an authenticated subject, or an anonymous one.
+type Caller struct {
+	// Subject is who makes the call. It is zero for an anonymous caller.
+	Subject Subject
+	// Impersonator is the subject that requested a token in order to act as Subject. It is
+	// zero if Subject authenticated itself.
+	Impersonator Subject
+	// KeyID identifies the caller's API key or static access key, or the credential that the
+	// caller's token was created with. It is empty if there is no such credential.
+	KeyID   string
+	TokenID string
+	// ExpiresAt is the expiry of the token or key in Unix seconds, or 0 if it does not expire.
+	ExpiresAt int64
+	// SessionName is the name that was given to an ephemeral access key, for use in logs.
+	SessionName string
+
+	// scoped is true if the caller used an API key, which is valid only for the permissions
+	// in its scopes.
+	scoped bool
+	scopes []string
+
+	// revokedIn lists the organizations in which the token's login has been revoked.
+	revokedIn []string
+	// organization is the ID of the organization that the subject belongs to. It is set only
+	// for tokens and ephemeral keys, and not for user accounts, which organizations share.
+	organization string
+
+	// subjects holds Subject, followed by the system groups that contain it.
+	subjects []tuple.Subject
+	// dependsOn lists the records that authentication has read. The Caller is valid only
+	// while they are unchanged.
+	dependsOn []authz.Requirement
+	// validUntil is the time in Unix nanoseconds at which the Caller becomes invalid even if no
+	// record changes. Zero means never.
+	validUntil int64
+	// usedAt is the last time of use that was reported to lastUses, in Unix nanoseconds.
+	usedAt atomic.Int64
+	// rights caches the result of TokenRights. It comes from the account's record, which is in dependsOn.
+	rights atomic.Pointer[authz.Rights]
+}
+
+// AuditName returns the name of the caller in the audit trail.
+func (c *Caller) AuditName() string {
+	if c.Impersonator == (Subject{}) {
+		return c.Subject.String()
+	}
+	return c.Subject.String() + " impersonated by " + c.Impersonator.String()
+}
+
+// IsAnonymous reports whether the call carries no authentication.
+func (c *Caller) IsAnonymous() bool { return c.Subject == Subject{} }
+
+var (
+	allUsers      = Subject{System, AllUsers}.tuple()
+	authenticated = Subject{System, AllAuthenticatedUsers}.tuple()
+)
+
+// caller returns the caller that a token authenticates at a view, and counts the
+// authentication in the metrics. An empty token yields the anonymous caller. The result is
+// shared and must not be modified.
+func (s *Service) caller(v *authz.ReservedView, token string) (*Caller, error) {
+	if token == "" {
+		return anonymous, nil
+	}
+	c, claims, err := s.callerOfToken(v, token)
+	s.reportClaims(claims, err)
+	return c, err
+}
+
+// callerOfCall authenticates the token of a call. A change that is retried authenticates
+// its caller again, but only the first authentication is counted in the metrics.
+func (s *Service) callerOfCall(v *authz.ReservedView, call *Call) (*Caller, error) {
+	if call.isCounted && call.Token != "" {
+		c, _, err := s.callerOfToken(v, call.Token)
+		return c, err
+	}
+	call.isCounted = true
+	return s.caller(v, call.Token)
+}
+
+// callerOfToken verifies a token and returns its caller and its claims. The claims are nil
+// if the token is malformed, wrongly signed or expired.
+func (s *Service) callerOfToken(v *authz.ReservedView, token string) (*Caller, *credential.Claims, error) {
+	claims, err := s.verifyToken(v, token)
+	if err != nil {
+		return nil, nil, err
+	}
+	c, err := s.callerOfClaims(v, callerKey{claims: claims}, claims, "")
+	return c, claims, err
+}
+
+// callerOfClaims returns the caller that verified claims describe, from the cache if possible.
+// It checks that the token is not revoked, and that its subject and credential are still
+// valid. For an ephemeral access key, session is the session name. Otherwise it is empty.
+func (s *Service) callerOfClaims(v *authz.ReservedView, key callerKey, claims *credential.Claims, session string) (*Caller, error) {
+	if claims.TimeResets < v.TimeResets() {
+		return nil, newError(apierr.TokenExpired, "The token has expired, because an operator has reset the time since it was issued", "get a new one")
+	}
+	if isFromFuture(v, claims.IssuedAt*1e9) {
+		return nil, newError(apierr.TokenExpired, "The token was issued while the clocks were ahead", "get a new one")
+	}
+	if c := s.callers.find(v, key); c != nil {
+		return c, nil
+	}
+	c := &Caller{
+		Subject:      Subject{SubjectType(claims.SubjectType), claims.SubjectID},
+		Impersonator: Subject{SubjectType(claims.ImpersonatorType), claims.ImpersonatorID},
+		KeyID:        claims.KeyID,
+		TokenID:      claims.ID,
+		ExpiresAt:    claims.ExpiresAt,
+		SessionName:  session,
+	}
+	if err := c.requireNotRevoked(v); err != nil {
+		return nil, err
+	}
+	for _, who := range []Subject{c.Subject, c.Impersonator} {
+		if err := c.requireUsable(v, who); err != nil {
+			return nil, err
+		}
+	}
+	if err := c.requireCredential(v, claims); err != nil {
+		return nil, err
+	}
+	if c.Subject.Type != UserAccount {
+		path, err := homeOf(v, c.Subject, "")
+		if err != nil {
+			return nil, err
+		}
+		if len(path) > 0 {
+			c.organization = path[len(path)-1].ID
+		}
+	}
+	return c, s.completeCaller(v, key, c)
+}
+
+// isFromFuture reports whether a credential was issued more than a minute after the time of v, in Unix nanoseconds.
+// Such a credential would otherwise outlast its maximum lifetime.
+func isFromFuture(v *authz.ReservedView, issuedAt int64) bool {
+	return issuedAt > v.Time+int64(time.Minute)
+}
+
+// requireCredential rejects a token if the key, login or federated credential that it was
+// created with is no longer valid. The prefix of c.KeyID tells which of these it was.
+func (c *Caller) requireCredential(v *authz.ReservedView, claims *credential.Claims) error {
+	switch {
+	case c.KeyID == "":
+		return nil
+	case strings.HasPrefix(c.KeyID, federatedCredentialPrefix):
+		return c.requireFederatedCredential(v, claims)
+	case strings.HasPrefix(c.KeyID, loginPrefix):
+		return c.requireLogin(v, c.KeyID)
+	}
+	if _, ok := v.Record(keyKey(c.KeyID)); !ok {
+		return newError(apierr.KeyDeleted, "the key that was used to create the token has been deleted", "create a token with another key")
+	}
+	c.dependsOn = append(c.dependsOn, authz.Requirement{Kind: authz.RecordUnchanged, Record: keyKey(c.KeyID)})
+	return nil
+}
+
+// anonymous is the caller of all calls without authentication.
+var anonymous = &Caller{subjects: []tuple.Subject{allUsers}}
+
+// completeCaller adds the caller's system groups and caches the caller.
+func (s *Service) completeCaller(v *authz.ReservedView, key callerKey, c *Caller) error {
+	implied, err := s.systemGroups(v, c.Subject)
+	if err != nil {
+		return err
+	}
+	c.subjects = append([]tuple.Subject{c.Subject.tuple()}, implied...)
+	s.callers.put(v, key, c)
+	return nil
+}
+
+// callerOfSubject returns the caller for a subject that another service has already authenticated.
+func (s *Service) callerOfSubject(v *authz.ReservedView, who Subject) (*Caller, error) {
+	switch {
+	case who == (Subject{}) || who == Subject{System, AllUsers}:
+		return anonymous, nil
+	case who.Type == GroupSubject || who.Type == System:
+		return nil, invalid("subject", who.String(), "the caller must be a user or a service account", "send one of these, or none for an anonymous caller")
+	}
+	key := callerKey{subject: who}
+	if c := s.callers.find(v, key); c != nil {
+		return c, nil
+	}
+	if err := who.check("subject"); err != nil {
+		return nil, err
+	}
+	c := &Caller{Subject: who}
+	if err := c.requireUsable(v, who); err != nil {
+		return nil, err
+	}
+	return c, s.completeCaller(v, key, c)
+}
+
+// verifyToken verifies a token's signature and lifetime.
+func (s *Service) verifyToken(v *authz.ReservedView, token string) (*credential.Claims, error) {
+	ring, err := s.keyring(v)
+	if err != nil {
+		return nil, err
+	}
+	claims, err := s.tokens.Verify(token, ring.public)
+	if err != nil && credential.IsAPIKey(token) {
+		return nil, newError(apierr.InvalidToken, "The token is an API key", "use an IAM token")
+	}
+	if err != nil {
+		return nil, newError(apierr.InvalidToken, "The token is invalid: "+err.Error(), "get a new one")
+	}
+	if claims.ExpiresAt <= v.Time/1e9 {
+		return nil, newError(apierr.TokenExpired, "The token has expired", "get a new one")
+	}
+	return claims, nil
+}
+
+// requireNotRevoked rejects a revoked token, and makes the caller depend on the token
+// staying unrevoked.
+func (c *Caller) requireNotRevoked(v *authz.ReservedView) error {
+	for _, key := range revocationKeys(c.TokenID) {
+		if _, revoked := v.Record(key); revoked {
+			return newError(apierr.TokenRevoked, "The token has been revoked", "get a new one")
+		}
+		c.dependsOn = append(c.dependsOn, authz.Requirement{Kind: authz.RecordIs, Record: key})
+	}
+	return nil
+}
+
+// requireUsable rejects a subject that does not exist, is suspended or has expired. It adds
+// the records that it reads to c.dependsOn, and lowers c.validUntil to the subject's expiry.
+// The zero subject is accepted.
+func (c *Caller) requireUsable(v *authz.ReservedView, who Subject) error {
+	if who == (Subject{}) {
+		return nil
+	}
+	key := accountKey(who.ID)
+	if who.Type != ServiceAccount {
+		key = userKey(who.ID)
+	}
+	found, federation, err := isKnown(v, key, who)
+	if err != nil {
+		return err
+	}
+	if federation != "" {
+		f, err := federationAt(v, federation)
+		if err != nil {
+			return err
+		}
+		// The users of a federation count as deleted as soon as its deletion has started.
+		found = found && (f == nil || !f.Deleting)
+		c.dependsOn = append(c.dependsOn, authz.Requirement{Kind: authz.RecordUnchanged, Record: federationKey(federation)})
+	}
+	if !found {
+		return newError(apierr.AccountDeleted, who.String()+" does not exist", "check the ID, or use another account")
+	}
+	expiresAt, err := requireEnabled(v, who)
+	if err != nil {
+		return err
+	}
+	if expiresAt != 0 && (c.validUntil == 0 || expiresAt < c.validUntil) {
+		c.validUntil = expiresAt
+	}
+	c.dependsOn = append(c.dependsOn,
+		authz.Requirement{Kind: authz.RecordUnchanged, Record: key},
+		authz.Requirement{Kind: authz.RecordUnchanged, Record: disabledKey(who.ID)})
+	return nil
+}
+
+// isKnown reports whether the service account or user who exists in the record with the
+// given key. For a federated user, it also returns the ID of the federation.
+func isKnown(v *authz.ReservedView, key string, who Subject) (exists bool, federation string, err error) {
+	if who.Type == ServiceAccount {
+		_, ok := v.Record(key)
+		return ok, "", nil
+	}
+	var u User
+	found, err := load(v, key, &u)
+	return found && u.Type == who.Type, u.FederationID, err
+}
+
+// disabledRecord is the record of an account or user that is suspended or has an expiry time.
+// Other accounts and users have no such record.
+type disabledRecord struct {
+	Suspended bool `json:"suspended,omitempty"`
+	// ExpiresAt is the expiry time in Unix nanoseconds, or 0 if there is none.
+	ExpiresAt int64 `json:"expiresAt,omitempty"`
+}
+
+// requireEnabled rejects a suspended or expired account. Otherwise it returns the
+// account's expiry time in Unix nanoseconds, or 0 if the account does not expire.
+func requireEnabled(v *authz.ReservedView, who Subject) (expiresAt int64, err error) {
+	var state disabledRecord
+	_, err = load(v, disabledKey(who.ID), &state)
+	switch {
+	case err != nil:
+		return 0, err
+	case state.Suspended:
+		return 0, newError(apierr.AccountSuspended, who.String()+" is suspended", "reactivate it first")
+	case state.ExpiresAt != 0 && state.ExpiresAt <= v.Time:
+		return 0, newError(apierr.AccountExpired, who.String()+" has expired", "extend its expiry")
+	}
+	return state.ExpiresAt, nil
+}
+
+// systemGroups returns the system groups that a subject is automatically a member of. Every
+// subject is in allUsers and allAuthenticatedUsers. A user is also in the group of all users
+// of their federation and of each of their organizations.
+func (s *Service) systemGroups(v *authz.ReservedView, who Subject) ([]tuple.Subject, error) {
+	if who == (Subject{}) {
+		return nil, nil
+	}
+	out := []tuple.Subject{allUsers, authenticated}
+	if who.Type != UserAccount && who.Type != FederatedUser {
+		return out, nil
+	}
+	var u User
+	if _, err := load(v, userKey(who.ID), &u); err != nil {
+		return nil, err
+	}
+	for _, id := range u.Organizations {
+		out = append(out, Subject{System, "group:organization:" + id + ":users"}.tuple())
+	}
+	if u.FederationID != "" {
+		out = append(out, Subject{System, "group:federation:" + u.FederationID + ":users"}.tuple())
+	}
+	return out, nil
+}
+
+// identities returns the caller's subject, followed by its system groups. A Caller that did
+// not come from authentication, such as the zero value, counts as anonymous.
+func (c *Caller) identities() []tuple.Subject {
+	if c.subjects == nil {
+		return anonymous.subjects
+	}
+	return c.subjects
+}
+
+// Authenticate returns the caller that a token authenticates.
+func (s *Service) Authenticate(ctx context.Context, token string, consistency authz.Consistency) (*Caller, error) {
+	if token == "" {
+		return nil, newError(apierr.NoToken, "the IAM token is missing", "send an IAM token")
+	}
+	v, err := s.view(ctx, consistency)
+	if err != nil {
+		return nil, err
+	}
+	return s.caller(v, token)
+}
+
+// TokenSubject returns the subject of a token and the organization that the subject belongs
+// to. The organization is empty for a user account, and both results are empty for an invalid
+// token. TokenSubject reads this node's data, which may be stale, so use it for accounting
+// and never for access decisions.
+func (s *Service) TokenSubject(ctx context.Context, token string) (subject, organization string) {
+	v, err := s.view(ctx, authz.Consistency{Mode: authz.Any})
+	if err != nil {
+		return "", ""
+	}
+	c, _, err := s.callerOfToken(v, token)
+	if err != nil {
+		return "", ""
+	}
+	return c.Subject.String(), c.organization
+}
+
+func isUnknownTenant(err error) bool {
+	var e *Error
+	return errors.As(err, &e) && e.Reason == apierr.UnknownTenant
+}

@@ -1,0 +1,209 @@
+package iam
+
+import (
+	"fmt"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/iam/catalogue"
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// These limits bound one command of a cascading deletion. They are far below the engine's
+// limits, so that other commands are not delayed. They are variables so that tests can
+// lower them.
+var (
+	cascadeTuples  = 2_000
+	cascadeRecords = 250 // each record also adds a requirement to the command
+	cascadeCounts  = 80  // quota counters
+)
+
+// cascade removes everything that refers to a deleted resource or subject, by adding writes
+// to a change. That may be more than one command can hold. The methods therefore report
+// whether they are done. If they return false, the caller must commit the change and
+// continue with a new one.
+type cascade struct {
+	c *change
+	// removed holds the tuples that this cascade has already removed.
+	removed map[tuple.Key]bool
+}
+
+func newCascade(c *change) *cascade { return &cascade{c, map[tuple.Key]bool{}} }
+
+// isFull reports whether the command has reached one of its size limits.
+func (w *cascade) isFull() bool {
+	return len(w.c.write.Updates) >= cascadeTuples || len(w.c.write.Records) >= cascadeRecords || len(w.c.write.Counts) >= cascadeCounts
+}
+
+// removeTuples removes the tuples that match f, except those with the relation keep. It
+// returns false if the command became full before all of them were removed. It also removes
+// expired bindings, which would be valid again if the cluster's time were set back.
+func (w *cascade) removeTuples(f tuple.Filter, keep string) bool {
+	for t := range withExpired(w.c.view).Tuples(f) {
+		if t.Relation == keep || w.removed[t.Key()] {
+			continue
+		}
+		if w.isFull() {
+			return false
+		}
+		for _, stored := range storedWith(t) {
+			w.removed[stored.Key()] = true
+		}
+		w.c.remove(t)
+	}
+	return true
+}
+
+// removeSubject removes the bindings and group memberships of a subject.
+func (w *cascade) removeSubject(who Subject) bool {
+	f := grantedTo(who)
+	if !w.removeTuples(f, "") {
+		return false
+	}
+	if who.Type == GroupSubject {
+		return w.removeTuples(tuple.Filter{Type: groupType, ID: who.ID}, "")
+	}
+	f.Type = groupType
+	markers := markersOf(who.ID)
+	return w.removeTuples(f, "") && w.removeTuples(tuple.Filter{Type: markers.Type, ID: markers.ID}, "")
+}
+
+// grantedTo returns a filter for all tuples that relate a resource to who. Most of these
+// tuples are access bindings.
+func grantedTo(who Subject) tuple.Filter {
+	t := who.tuple()
+	return tuple.Filter{Type: resourceType, SubjectType: t.Type, SubjectID: t.ID, SubjectRelation: relationFilter(t)}
+}
+
+// removeResource removes all tuples of a resource. The parent tuple goes last, so that a
+// later command can still find a partly removed resource through its parent.
+func (w *cascade) removeResource(r Resource) bool {
+	if r.Kind == FederatedCredentialKind {
+		return w.removeFederatedCredential(r.ID)
+	}
+	f := tuple.Filter{Type: resourceType, ID: r.String()}
+	return w.removeTuples(f, parentRelation) && w.removeTuples(f, "")
+}
+
+// removeCredentials removes the children of a service account, which are its keys and the
+// credentials that other services have registered. None of these has children of its own.
+func (w *cascade) removeCredentials(account Resource) bool {
+	parent := account.subject()
+	for t := range w.c.view.Tuples(tuple.Filter{Type: resourceType, Relation: parentRelation, SubjectType: parent.Type, SubjectID: parent.ID}) {
+		if w.removed[t.Key()] {
+			continue
+		}
+		if w.isFull() {
+			return false
+		}
+		r := resourceOf(t.Object.ID)
+		w.c.dropCredential(r)
+		if !w.removeResource(r) {
+			return false
+		}
+	}
+	return true
+}
+
+// removeAll removes everything that refers to the resource r or to the subject who. Either
+// may be zero. The bindings of a group are removed before its members.
+func (w *cascade) removeAll(r Resource, who Subject) bool {
+	if who != (Subject{}) && !w.removeSubject(who) {
+		return false
+	}
+	if r.Kind == ServiceAccountKind && !w.removeCredentials(r) {
+		return false
+	}
+	if r.Kind == WorkloadFederationKind && !w.removeCredentialsOf(r.ID) {
+		return false
+	}
+	return r == (Resource{}) || w.removeResource(r)
+}
+
+// removeReferences removes everything that refers to a resource r and a subject who that
+// the change deletes. Either may be zero. If one command cannot hold all the removals, it
+// schedules a job, and the operation is done only when the job has finished.
+//
+// References that concurrent changes add are removed by maintenance an hour or two later.
+// Until then they grant nothing, because their target does not exist.
+func (c *change) removeReferences(r Resource, who Subject) error {
+	c.write.Revokes = true
+	if r != (Resource{}) {
+		if err := c.recordAncestors(r); err != nil {
+			return err
+		}
+	}
+	if who != (Subject{}) {
+		if err := c.authorizeAccessRemoval(who); err != nil {
+			return err
+		}
+	}
+	if !newCascade(c).removeAll(r, who) {
+		c.saveJob(&deletion{Resource: r, Subject: who, Operations: []string{c.op.ID}})
+		c.op.Done = false
+	}
+	c.recheckLater(r, who)
+	return nil
+}
+
+// authorizeAccessRemoval returns an error unless the caller may delete or suspend who. If who owns
+// a cloud or an organization, the caller must own it too, and another owner must remain.
+func (c *change) authorizeAccessRemoval(who Subject) error {
+	if err := c.requireDirectOwnerRolesOf(who); err != nil {
+		return err
+	}
+	return c.keepOwnersWithout(who)
+}
+
+// requireDirectOwnerRolesOf returns an error unless the caller owns every cloud and organization
+// that who owns through a direct binding. This keeps non-owners from removing an owner, and
+// from joining a group of owners.
+func (c *change) requireDirectOwnerRolesOf(who Subject) error {
+	for _, role := range []string{CloudOwner, OrganizationOwner} {
+		f := grantedTo(who)
+		f.Relation = catalogue.RelationOf(role)
+		hasRole := false
+		for t := range c.view.Tuples(f) {
+			hasRole = true
+			if err := c.require(role, resourceOf(t.Object.ID)); err != nil {
+				return err
+			}
+		}
+		// Fail the commit if who becomes an owner in the meantime.
+		if !hasRole {
+			c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.NoTuple, Filter: f})
+		}
+	}
+	return nil
+}
+
+// lateReferences is the record of a deleted resource and subject. When the record expires,
+// maintenance removes references to them that were added concurrently with the deletion.
+type lateReferences struct {
+	Resource Resource `json:"resource,omitzero"`
+	Subject  Subject  `json:"subject,omitzero"`
+}
+
+const recheckPrefix = "stragglers/"
+
+// recheckLater schedules a second search for references to a deleted resource and subject.
+func (c *change) recheckLater(r Resource, who Subject) {
+	key := recheckPrefix + r.String() + "/" + who.String()
+	if _, scheduled := c.view.Record(key); !scheduled {
+		c.put(key, lateReferences{r, who})
+		c.expire(key, 0)
+	}
+}
+
+// requireUnused returns an error if a resource, such as a virtual machine, runs as the account.
+func (c *change) requireUnused(a *Account) error {
+	if r, isInUse := resourceRunningAs(c.view, a); isInUse {
+		e := newError(apierr.AccountInUse, fmt.Sprintf("%s runs as the service account %s", r, a.ID), "change or delete it first")
+		e.Metadata = map[string]string{"resource": r.String()}
+		return e
+	}
+	for _, f := range runsAsFilters(a) {
+		c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.NoTuple, Filter: f})
+	}
+	return nil
+}

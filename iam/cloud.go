@@ -1,0 +1,195 @@
+package iam
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/iam/credential"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// Cloud contains folders.
+type Cloud struct {
+	ID             string `json:"id"`
+	OrganizationID string `json:"organizationId"`
+	CreatedAt      int64  `json:"createdAt"` // Unix nanoseconds
+	About
+	Status      Status `json:"status,omitempty"`
+	DeleteAfter int64  `json:"deleteAfter,omitempty"` // Unix nanoseconds
+}
+
+func (c *Cloud) resource() Resource { return Resource{CloudKind, c.ID} }
+
+// CloudUpdate changes the named fields of a cloud.
+type CloudUpdate struct {
+	ID string
+	About
+	// Fields selects what to change: FieldName, FieldDescription or FieldLabels.
+	Fields []string
+}
+
+// CreateCloud creates a cloud in an organization and makes the caller its owner. The caller
+// needs permission to create clouds, except that any user of the organization may create a
+// cloud while the organization has none.
+func (s *Service) CreateCloud(ctx context.Context, call *Call, organizationID string, about About) (*Operation, error) {
+	if err := checkID("organization_id", organizationID); err != nil {
+		return nil, err
+	}
+	if err := about.check(); err != nil {
+		return nil, err
+	}
+	return s.change(ctx, call, "CreateCloud", "Create cloud", func(c *change) error {
+		parent := Resource{OrganizationKind, organizationID}
+		if _, err := c.activeOrganization(organizationID); err != nil {
+			return err
+		}
+		if err := c.authorizeCreateCloud(parent); err != nil {
+			return err
+		}
+		cloud := &Cloud{ID: credential.NewID(containerIDPrefix), OrganizationID: organizationID, CreatedAt: c.view.Time, About: about}
+		if err := c.claimName(parent, CloudKind, cloud.Name, cloud.ID); err != nil {
+			return err
+		}
+		c.put(cloudKey(cloud.ID), cloud)
+		c.add(cloud.resource().parentTuple(parent))
+		c.add(roleTuple(CloudOwner, cloud.resource(), c.caller.Subject))
+		c.op.Resource = cloud.resource()
+		c.op.Parent = parent
+		c.op.Cloud = cloud
+		return nil
+	})
+}
+
+// roleTuple returns the tuple that grants a role to who on a resource.
+func roleTuple(role string, resource Resource, who Subject) tuple.Tuple {
+	return BindingAt{resource, Binding{RoleID: role, Subject: who}}.tuple()
+}
+
+// authorizeCreateCloud refuses callers that may not create a cloud in an organization.
+func (c *change) authorizeCreateCloud(organization Resource) error {
+	const permission = "resource-manager.clouds.create"
+	if ok, err := c.callerHas(permission, organization); err != nil || ok {
+		return err
+	}
+	// Without the permission, a user of the organization may still create its first cloud.
+	var clouds int
+	if _, err := c.load(cloudsKey(organization.ID), &clouds); err != nil {
+		return err
+	}
+	user := userTuple(organization, c.caller.Subject).Key()
+	if clouds > 0 || !c.view.Has(user) {
+		return denied(c.caller.Subject, permission, organization)
+	}
+	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.TupleExists, Key: user})
+	return c.caller.requireNotRevokedOn(c.view, organization)
+}
+
+// cloudsKey returns the key of the record that counts the clouds in an organization. The
+// quota of clouds uses the same record.
+func cloudsKey(organizationID string) string { return "clouds/" + organizationID }
+
+// cloud loads a cloud and checks that the caller has the given permission on it.
+func (c *change) cloud(id, permission string) (*Cloud, error) {
+	if err := checkID("cloud_id", id); err != nil {
+		return nil, err
+	}
+	var cloud Cloud
+	found, err := c.load(cloudKey(id), &cloud)
+	if err != nil || !found {
+		return nil, orNotFound(err, Resource{CloudKind, id})
+	}
+	return &cloud, c.require(permission, cloud.resource())
+}
+
+// cloudRecord reads the record of a cloud that must exist.
+func (c *change) cloudRecord(id string) (*Cloud, error) {
+	var cloud Cloud
+	found, err := load(c.view, cloudKey(id), &cloud)
+	if err == nil && !found {
+		err = internalError("read a cloud", fmt.Errorf("no cloud %q", id))
+	}
+	return &cloud, err
+}
+
+// Cloud returns a cloud.
+func (s *Service) Cloud(ctx context.Context, call *Call, id string) (*Cloud, error) {
+	var c Cloud
+	if err := s.get(ctx, call, "cloud_id", Resource{CloudKind, id}, cloudKey(id), &c); err != nil {
+		return nil, err
+	}
+	return &c, nil
+}
+
+// Clouds lists the clouds that the caller may get, sorted by name. It lists those in the given organization or,
+// if organizationID is empty, in the caller's own organizations. If name is not empty, it selects the clouds with that name.
+func (s *Service) Clouds(ctx context.Context, call *Call, organizationID, name string, p Page) ([]*Cloud, string, error) {
+	l, err := s.list(ctx, call, p, "clouds "+organizationID+" "+name)
+	if err != nil {
+		return nil, "", err
+	}
+	organizations := []string{organizationID}
+	if organizationID == "" {
+		organizations, err = organizationsOfSubject(l.view, l.caller.Subject)
+		if err != nil {
+			return nil, "", err
+		}
+	} else if _, ok := l.current.Record(organizationKey(organizationID)); !ok {
+		return nil, "", notFound(Resource{OrganizationKind, organizationID})
+	}
+	var ids []string
+	for _, o := range organizations {
+		clouds, err := children(ctx, l.view, Resource{OrganizationKind, o}, CloudKind)
+		if err != nil {
+			return nil, "", err
+		}
+		ids = append(ids, clouds...)
+	}
+	return visiblePageByName[Cloud](ctx, l, "resource-manager.clouds.get", CloudKind, ids, name)
+}
+
+// UpdateCloud changes a cloud's metadata.
+func (s *Service) UpdateCloud(ctx context.Context, call *Call, u CloudUpdate) (*Operation, error) {
+	if err := u.About.checkUpdate(); err != nil {
+		return nil, err
+	}
+	return s.change(ctx, call, "UpdateCloud", "Update cloud", func(c *change) error {
+		cloud, err := c.cloud(u.ID, "resource-manager.clouds.update")
+		if err != nil {
+			return err
+		}
+		if cloud.Status == Deleting {
+			return beingDeleted(cloud.resource())
+		}
+		name := cloud.Name
+		cloud.update(u.About, u.Fields)
+		if err := c.rename(Resource{OrganizationKind, cloud.OrganizationID}, CloudKind, name, cloud.Name, cloud.ID); err != nil {
+			return err
+		}
+		c.put(cloudKey(cloud.ID), cloud)
+		c.op.Resource = cloud.resource()
+		c.op.Cloud = cloud
+		return nil
+	})
+}
+
+// DeleteCloud deletes a cloud with all its folders at the time deleteAfter, in Unix
+// nanoseconds. Zero means in 24 hours. Until then, CancelOperation can cancel the deletion.
+func (s *Service) DeleteCloud(ctx context.Context, call *Call, id string, deleteAfter int64) (*Operation, error) {
+	op, err := s.change(ctx, call, "DeleteCloud", "Delete cloud", func(c *change) error {
+		cloud, err := c.cloud(id, "resource-manager.clouds.delete")
+		if err != nil {
+			return err
+		}
+		if err := c.keepOwnersOutside(Resource{OrganizationKind, cloud.OrganizationID}, cloud.resource()); err != nil {
+			return err
+		}
+		cloud.Status, cloud.DeleteAfter, err = c.deleteLater(cloud.resource(), cloud.Status, deleteAfter)
+		if err != nil {
+			return err
+		}
+		c.put(cloudKey(cloud.ID), cloud)
+		return nil
+	})
+	return s.finishDeletion(ctx, op, err, deletion{Resource: Resource{CloudKind, id}})
+}

@@ -1,0 +1,188 @@
+package iam
+
+import (
+	"strings"
+	"unsafe"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/iam/catalogue"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// The schema has no relation for each custom role. A binding of such a role is therefore stored as three tuples, each of
+// which names the whole binding and indexes it in another way. They are always written and deleted together. See ROLES.md.
+//
+//	iam.resource:KIND/ID#r.custom@iam.grant:ROLE/SUBJECT    by resource
+//	iam.resource:ROLE/KIND/ID#r.custom@SUBJECT              by subject
+//	iam.holder:SUBJECT/KIND/ID#role@iam.role:ROLE           by subject and resource, and by role
+//
+// The IDs of roles and subjects contain no '/'. For groups and system groups, other types take the place of iam.grant,
+// so that a decision can skip the sorts of subjects that have no binding on a resource.
+const (
+	customRelation  = rolePrefix + "custom"
+	grantType       = "iam.grant"
+	groupGrantType  = "iam.groupGrant"
+	systemGrantType = "iam.systemGrant"
+	holderType      = "iam.holder"
+	roleRelation    = "role"
+	roleType        = "iam.role"
+)
+
+var (
+	grantRows = [...]authz.Row{
+		{Type: resourceType, Relation: customRelation, SubjectType: grantType},
+		{Type: resourceType, Relation: customRelation, SubjectType: groupGrantType},
+		{Type: resourceType, Relation: customRelation, SubjectType: systemGrantType},
+	}
+	holderRow = authz.Row{Type: holderType, Relation: roleRelation, SubjectType: roleType}
+	// memberRows describes the members of groups, for each type of member.
+	memberRows = [...]authz.Row{
+		{Type: groupType, Relation: memberRelation, SubjectType: "iam." + string(UserAccount)},
+		{Type: groupType, Relation: memberRelation, SubjectType: "iam." + string(ServiceAccount)},
+		{Type: groupType, Relation: memberRelation, SubjectType: "iam." + string(FederatedUser)},
+	}
+)
+
+// isCustomRole reports whether id has the form of a custom role's ID.
+func isCustomRole(id string) bool { return strings.HasPrefix(id, catalogue.CustomRolePrefix) }
+
+// customTuples returns the tuples that store a binding of a custom role, in the order shown above.
+func (b BindingAt) customTuples() []tuple.Tuple {
+	resource := b.Resource.String()
+	subject := b.Subject.String()
+	all := []tuple.Tuple{
+		{Object: b.Resource.object(), Relation: customRelation, Subject: tuple.Subject{Type: grantTypeOf(b.Subject.Type), ID: b.RoleID + "/" + subject}},
+		{Object: tuple.Object{Type: resourceType, ID: b.RoleID + "/" + resource}, Relation: customRelation, Subject: b.Subject.tuple()},
+		{Object: tuple.Object{Type: holderType, ID: subject + "/" + resource}, Relation: roleRelation, Subject: tuple.Subject{Type: roleType, ID: b.RoleID}},
+	}
+	for i := range all {
+		all[i].Expires = b.ExpiresAt
+	}
+	return all
+}
+
+// grantTypeOf returns the type of the tuple's subject in the first tuple of a binding.
+func grantTypeOf(t SubjectType) string {
+	switch t {
+	case GroupSubject:
+		return groupGrantType
+	case System:
+		return systemGrantType
+	}
+	return grantType
+}
+
+// isGrant reports whether t is the first tuple of a custom role's binding, whose object is the resource.
+func isGrant(t tuple.Tuple) bool {
+	return t.Subject.Type == grantType || t.Subject.Type == groupGrantType || t.Subject.Type == systemGrantType
+}
+
+// isCustomBinding reports whether t is one of the tuples that store a binding of a custom role.
+func isCustomBinding(t tuple.Tuple) bool {
+	return t.Relation == customRelation || t.Object.Type == holderType
+}
+
+// customBindingOf returns the binding that t stores. It accepts each of the three tuples.
+func customBindingOf(t tuple.Tuple) BindingAt {
+	var resource, role, subject string
+	switch {
+	case isGrant(t):
+		resource = t.Object.ID
+		role, subject, _ = strings.Cut(t.Subject.ID, "/")
+	case t.Object.Type == holderType:
+		role = t.Subject.ID
+		subject, resource, _ = strings.Cut(t.Object.ID, "/")
+	default:
+		subject = subjectOf(t.Subject).String()
+		role, resource, _ = strings.Cut(t.Object.ID, "/")
+	}
+	subjectType, subjectID, _ := strings.Cut(subject, ":")
+	return BindingAt{resourceOf(resource), Binding{RoleID: role, Subject: Subject{SubjectType(subjectType), subjectID}, ExpiresAt: t.Expires}}
+}
+
+// storedWith returns t and the tuples that must be written or deleted with it. All have the expiry of t.
+func storedWith(t tuple.Tuple) []tuple.Tuple {
+	if !isCustomBinding(t) {
+		return []tuple.Tuple{t}
+	}
+	return customBindingOf(t).customTuples()
+}
+
+// bindingsOfRole returns a filter that selects one tuple for each binding of a custom role.
+func bindingsOfRole(id string) tuple.Filter {
+	return tuple.Filter{Type: holderType, Relation: roleRelation, SubjectType: roleType, SubjectID: id}
+}
+
+// maxListedGroups is the highest number of a subject's groups that a decision looks up one by one.
+const maxListedGroups = 64
+
+// holdsByCustomRole reports whether a custom role gives a permission or role on a resource.
+// The role may be granted on the resource or an ancestor, to one of the identities or to a group of identities[0].
+//
+// It makes at most one lookup for each identity and group on each level of the hierarchy. So its cost
+// does not depend on the number of roles, or on other organizations.
+func holdsByCustomRole(v *authz.ReservedView, identities []tuple.Subject, name string, resource authz.Object) bool {
+	return v.AnyOnPath(resource, &parentRow, maxLevels, grantRows[:], func(level string, row int) bool {
+		granted := grantRows[row].SubjectType
+		for _, t := range identities {
+			who := subjectOf(t)
+			if grantTypeOf(who.Type) == granted && isHolder(v, who, name, level) {
+				return true
+			}
+		}
+		return granted == groupGrantType && isHolderByGroup(v, identities[0], name, level)
+	})
+}
+
+// isHolderByGroup reports whether isHolder is true for a group that contains member.
+func isHolderByGroup(v *authz.ReservedView, member tuple.Subject, name, resource string) bool {
+	var buffer [maxListedGroups]string
+	for _, id := range candidateGroups(v, member, resource, buffer[:]) {
+		if isHolder(v, Subject{GroupSubject, id}, name, resource) {
+			return true
+		}
+	}
+	return false
+}
+
+// isHolder reports whether who itself has a custom role on the resource itself that gives the permission or role name.
+func isHolder(v *authz.ReservedView, who Subject, name, resource string) bool {
+	// Build the holder's ID on the stack, which makes Authorize about 5 % faster. Reaches does not keep the string.
+	var buffer [160]byte
+	id := append(buffer[:0], who.Type...)
+	id = append(id, ':')
+	id = append(id, who.ID...)
+	id = append(id, '/')
+	id = append(id, resource...)
+	return v.Reaches(unsafe.String(&id[0], len(id)), &holderRow, &grantsRow, name)
+}
+
+// candidateGroups returns IDs of groups that contain member, including all that have a custom role on the resource.
+// The result may use buffer.
+func candidateGroups(v *authz.ReservedView, member tuple.Subject, resource string, buffer []string) []string {
+	for i := range memberRows {
+		if memberRows[i].SubjectType != member.Type {
+			continue
+		}
+		groups, complete := v.ObjectsOf(&memberRows[i], member.ID, buffer)
+		if complete {
+			return groups
+		}
+		// Any organization can put a user account into any number of groups, but the bindings of a resource are limited.
+		// Copy v, so that it escapes to the heap only in this case.
+		escaping := *v
+		return grantedGroupsOf(&escaping, member, resourceOf(resource))
+	}
+	return nil
+}
+
+// grantedGroupsOf returns the IDs of the groups that contain member and have a custom role on a resource.
+func grantedGroupsOf(v *authz.ReservedView, member tuple.Subject, resource Resource) (ids []string) {
+	for t := range v.TuplesOf(resource.object(), func(relation string) bool { return relation == customRelation }) {
+		who := customBindingOf(t).Subject
+		if who.Type == GroupSubject && v.Has(tuple.Key{Object: tuple.Object{Type: groupType, ID: who.ID}, Relation: memberRelation, Subject: member}) {
+			ids = append(ids, who.ID)
+		}
+	}
+	return ids
+}

@@ -1,0 +1,292 @@
+package iam
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+const (
+	defaultDeleteDelay = 24 * time.Hour
+	maxDeleteDelay     = 365 * 24 * time.Hour
+	// maxJobOperations limits the number of operations that can wait for one job.
+	maxJobOperations = 16
+)
+
+// deletion is a stored job for a deletion that may need several commands. After each command,
+// any node can continue the job. What the job does depends on its Resource and Subject:
+//
+//   - For a folder, cloud, organization or federation, it deletes the resource and its contents.
+//   - For an organization and a user, it removes the user's access in that organization.
+//   - For the kind groupMappingJob, it removes the memberships that a group mapping has created.
+//   - Otherwise, it removes the references to a resource or subject that is already deleted.
+type deletion struct {
+	Resource Resource `json:"resource"`
+	Subject  Subject  `json:"subject,omitzero"`
+	// Operations holds the IDs of the operations that are done when the job is.
+	Operations []string `json:"operations"`
+	// DeleteAfter is the earliest time at which the job may start, in Unix nanoseconds.
+	DeleteAfter int64 `json:"deleteAfter,omitempty"`
+	// Markers identifies the mapping items whose memberships a groupMappingJob removes.
+	Markers []marker `json:"markers,omitempty"`
+}
+
+func (d *deletion) key() string { return "deletion/" + d.Resource.String() + "/" + d.Subject.String() }
+
+// isDue reports whether the job may start.
+func (d *deletion) isDue(now int64) bool { return d.DeleteAfter <= now }
+
+// listEntry returns the tuple that adds the job to the list of all jobs.
+func (d *deletion) listEntry() tuple.Tuple {
+	return tuple.Tuple{Object: deletionsObject, Relation: holdsRelation, Subject: tuple.Subject{Type: recordType, ID: d.key()}}
+}
+
+// deletionsObject is the object whose tuples list all unfinished jobs.
+var deletionsObject = tuple.Object{Type: expiryType, ID: "deletions"}
+
+// saveJob stores a job and adds it to the list of unfinished jobs.
+func (c *change) saveJob(d *deletion) {
+	c.put(d.key(), d)
+	c.add(d.listEntry())
+}
+
+// deleteLater schedules the deletion of a folder, cloud or organization that currently has the
+// given status. deleteAfter is in Unix nanoseconds, and 0 selects the default delay. It returns the
+// new status of the resource and the time of the deletion.
+func (c *change) deleteLater(r Resource, status Status, deleteAfter int64) (Status, int64, error) {
+	c.write.Revokes = true
+	switch now := c.view.Time; {
+	case deleteAfter == 0:
+		deleteAfter = now + int64(defaultDeleteDelay)
+	case deleteAfter > now+int64(maxDeleteDelay):
+		return status, 0, invalid("delete_after", "", "the time is more than a year ahead", "use an earlier time")
+	}
+	if status == Deleting {
+		return status, 0, beingDeleted(r)
+	}
+	d := deletion{Resource: r}
+	if _, err := c.load(d.key(), &d); err != nil {
+		return status, 0, err
+	}
+	if len(d.Operations) == maxJobOperations {
+		return status, 0, newError(apierr.TooManyOperations, "too many operations are waiting for this deletion", "wait until they have finished")
+	}
+	d.Operations = append(d.Operations, c.op.ID)
+	d.DeleteAfter = deleteAfter
+	// A caller who passes the current time means "now", which need not wait for the watermark. An
+	// earlier time may still be in the future by the caller's clock, if the cluster's clocks are ahead.
+	isNow := d.isDue(c.view.Time) && c.view.Time-deleteAfter <= int64(time.Minute)
+	isImmediate := isNow || d.isDue(c.view.Watermark())
+	if isImmediate {
+		d.DeleteAfter = 0
+	}
+	c.saveJob(&d)
+	c.op.Resource = r
+	c.op.Done = false
+	c.op.DeleteAfter = deleteAfter
+	if err := c.recordAncestors(r); err != nil {
+		return status, 0, err
+	}
+	if isImmediate {
+		return Deleting, deleteAfter, nil
+	}
+	return PendingDeletion, deleteAfter, nil
+}
+
+// keepOwnersOutside checks that an ancestor, which is a cloud or an organization, keeps an owner when
+// a resource is deleted with all service accounts in it. If one of those accounts is an owner, the
+// caller must be an owner too.
+func (c *change) keepOwnersOutside(ancestor, deleted Resource) error {
+	return c.keepOtherOwners(ancestor, deleted.String(), func(who Subject) (bool, error) {
+		path, err := pathOf(c.view, Resource{ServiceAccountKind, who.ID})
+		return who.Type == ServiceAccount && slices.Contains(path, deleted), err
+	})
+}
+
+// keepOtherOwners checks that a cloud or organization keeps an owner when the subjects for which
+// isGone returns true lose their access. If one of those subjects is an owner, the caller must be
+// an owner too. The description names these subjects in the error message.
+func (c *change) keepOtherOwners(resource Resource, description string, isGone func(Subject) (bool, error)) error {
+	role := ownerRoleOf(resource.Kind)
+	row := roleTuple(role, resource, Subject{})
+	losesOwner := false
+	var others []Subject
+	for t := range c.view.Tuples(tuple.Filter{Type: row.Object.Type, ID: row.Object.ID, Relation: row.Relation}) {
+		who := subjectOf(t.Subject)
+		losesAccess, err := isGone(who)
+		if err != nil {
+			return err
+		}
+		if losesAccess {
+			losesOwner = true
+		} else {
+			others = append(others, who)
+		}
+	}
+	if losesOwner {
+		if err := c.require(role, resource); err != nil {
+			return err
+		}
+		if !slices.ContainsFunc(others, func(who Subject) bool { return c.canOwn(who, resource) }) {
+			return newError(apierr.LastOwner, fmt.Sprintf("%s would have no owner without %s", resource, description), "add another owner first")
+		}
+	}
+	c.write.Require = append(c.write.Require, c.rowUnmodified(row.Object, row.Relation))
+	return nil
+}
+
+// finishDeletion takes the results of a change that may have scheduled the job d, and runs that job if
+// it is due. It returns the operation in its new state. If the job fails or the call's deadline
+// passes, it returns op unchanged, and background maintenance completes the job later.
+func (s *Service) finishDeletion(ctx context.Context, op *Operation, err error, d deletion) (*Operation, error) {
+	if err != nil || op.Done {
+		return op, err
+	}
+	if err := s.runJob(ctx, d.key()); err != nil {
+		s.config.Log.Info("a deletion continues in the background", "deletion", d.key(), "error", err)
+		return op, nil
+	}
+	v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
+	if err != nil {
+		return op, nil
+	}
+	var done Operation
+	if found, err := load(v, operationKey(op.ID), &done); err != nil || !found {
+		return op, err
+	}
+	done.Token = v.Token
+	return &done, nil
+}
+
+// runJob runs a job to completion, if it is due.
+func (s *Service) runJob(ctx context.Context, key string) error {
+	conflicts := 0
+	for {
+		more, err := s.runJobStep(ctx, key)
+		switch {
+		case isConflict(err) && conflicts < maxAttempts:
+			conflicts++
+		case err != nil:
+			return err
+		case !more:
+			return nil
+		}
+	}
+}
+
+// runJobStep commits one command of a job and reports whether there may be more to
+// do.
+func (s *Service) runJobStep(ctx context.Context, key string) (more bool, err error) {
+	v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
+	if err != nil {
+		return false, err
+	}
+	c := s.systemChange(ctx, v)
+	var d deletion
+	if found, err := c.load(key, &d); err != nil || !found || !d.isDue(v.Watermark()) {
+		return false, err
+	}
+
+	// The first command only marks a folder, cloud or organization as being deleted, if it is not
+	// marked yet. Later commands delete the contents.
+	marked := false
+	status := EventRunning
+	if d.Subject == (Subject{}) {
+		if marked, err = c.markDeleting(d.Resource); err != nil {
+			return false, err
+		}
+	}
+	if !marked {
+		w := newCascade(c)
+		gone, err := w.runJob(&d)
+		// Commit any progress that was made before an error. The next step then tries the rest again.
+		if err != nil && len(c.write.Updates) == 0 {
+			return false, err
+		}
+		more = !gone || err != nil
+		if !more {
+			status = EventDone
+			if err := c.endJob(&d, false); err != nil {
+				return false, err
+			}
+		}
+	}
+	if err := c.setJobEvent(&d, status); err != nil {
+		return false, err
+	}
+	_, err = c.commit(maintenanceCaller)
+	return more || marked, err
+}
+
+// markDeleting sets the status of a folder, cloud or organization to Deleting. After that has
+// committed nothing can be created in it, so a later view shows all its contents.
+func (c *change) markDeleting(r Resource) (marked bool, err error) {
+	switch r.Kind {
+	case FolderKind:
+		var f Folder
+		found, err := c.load(folderKey(r.ID), &f)
+		if err != nil || !found || f.Status == Deleting {
+			return false, err
+		}
+		f.Status = Deleting
+		c.put(folderKey(r.ID), &f)
+		return true, nil
+	case CloudKind:
+		var cloud Cloud
+		found, err := c.load(cloudKey(r.ID), &cloud)
+		if err != nil || !found || cloud.Status == Deleting {
+			return false, err
+		}
+		cloud.Status = Deleting
+		c.put(cloudKey(r.ID), &cloud)
+		return true, nil
+	case OrganizationKind:
+		var o Organization
+		found, err := c.load(organizationKey(r.ID), &o)
+		if err != nil || !found || o.Status == Deleting {
+			return false, err
+		}
+		o.Status = Deleting
+		c.put(organizationKey(r.ID), &o)
+		return true, nil
+	}
+	return false, nil
+}
+
+// endJob deletes a job and marks its operations as done.
+func (c *change) endJob(d *deletion, canceled bool) error {
+	c.drop(d.key())
+	c.remove(d.listEntry())
+	for _, id := range d.Operations {
+		var op Operation
+		found, err := c.load(operationKey(id), &op)
+		if err != nil {
+			return err
+		}
+		if found {
+			op.Done = true
+			op.Canceled = canceled
+			op.ModifiedAt = c.view.Time
+			c.put(operationKey(id), &op)
+			c.expire(operationKey(id), operationTTL)
+		}
+	}
+	return nil
+}
+
+// systemChange starts a change that the server makes on its own behalf. No limit on memory
+// applies to it, so a change that a caller can repeat must reset write.IsMaintenance.
+func (s *Service) systemChange(ctx context.Context, v *authz.ReservedView) *change {
+	return &change{
+		ctx: ctx, s: s, call: &Call{}, view: v, caller: &Caller{}, requiredTuples: map[tuple.Key]bool{},
+		write: authz.ReservedWrite{At: v, IsMaintenance: true},
+	}
+}
+
+// maintenanceCaller is the name of background maintenance in the audit log.
+var maintenanceCaller = authz.Caller{Name: "system:janitor"}

@@ -1,0 +1,145 @@
+package iam
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/pemba-authz/pemba/authz"
+)
+
+// SuggestedRole is a role that would allow a denied request.
+type SuggestedRole struct {
+	Role *Role
+	// On is the resource itself or, if the role cannot be granted there, the nearest ancestor on which it can.
+	On Resource
+}
+
+// maxSuggestedRoles limits Reasons.SmallestRoles.
+const maxSuggestedRoles = 3
+
+// suggestRoles fills in out.SmallestRoles for a request that is denied at the view v. They are the roles with the
+// fewest permissions that would give who the permission or role name. A role that only adds permissions to an
+// earlier one is left out, unless it can be granted on a lower level. Custom roles count only if the caller
+// may see them at the view current.
+func (s *Service) suggestRoles(ctx context.Context, v, current *authz.ReservedView, caller *Caller, who Subject, name string, out *Reasons) error {
+	path := out.Path
+	organization := path[len(path)-1]
+	seesCustomRoles, err := caller.allows(ctx, current, getOrganization, organization)
+	if err != nil {
+		return err
+	}
+	var ids []string
+	if seesCustomRoles {
+		ids, err = customRoleIDs(ctx, v, organization.ID)
+		if err != nil {
+			return err
+		}
+	}
+	known, err := s.catalogueAt(v)
+	if err != nil {
+		return err
+	}
+	for _, r := range known.Roles() {
+		ids = append(ids, r.ID)
+	}
+	all, err := s.rolesGranting(ctx, v, ids, name)
+	if err != nil {
+		return err
+	}
+	slices.SortFunc(all, func(a, b *Role) int {
+		return cmp.Or(cmp.Compare(len(a.Permissions), len(b.Permissions)), cmp.Compare(a.ID, b.ID))
+	})
+	for _, r := range all {
+		level := slices.IndexFunc(path, func(on Resource) bool { return r.checkGrantable(on, who) == nil })
+		isCovered := slices.ContainsFunc(out.SmallestRoles, func(earlier SuggestedRole) bool {
+			return slices.Index(path, earlier.On) <= level && r.hasAllPermissionsOf(earlier.Role)
+		})
+		if level >= 0 && !isCovered && len(out.SmallestRoles) < maxSuggestedRoles {
+			out.SmallestRoles = append(out.SmallestRoles, SuggestedRole{r, path[level]})
+		}
+	}
+	return nil
+}
+
+// rolesGranting returns those of the roles with the given IDs that give the permission or role name.
+func (s *Service) rolesGranting(ctx context.Context, v *authz.ReservedView, ids []string, name string) ([]*Role, error) {
+	var all []*Role
+	for _, id := range ids {
+		if err := authz.Yield(ctx); err != nil {
+			return nil, err
+		}
+		grants, err := s.roleGrants(v, id, name)
+		if err != nil {
+			return nil, err
+		}
+		if !grants {
+			continue
+		}
+		r, err := s.roleAt(v, id)
+		if err != nil || r == nil {
+			return nil, orNotFound(err, Resource{RoleKind, id})
+		}
+		all = append(all, r)
+	}
+	return all, nil
+}
+
+// hasAllPermissionsOf reports whether r grants every permission that other grants.
+func (r *Role) hasAllPermissionsOf(other *Role) bool {
+	return !slices.ContainsFunc(other.Permissions, func(p string) bool { return !r.hasPermission(p) })
+}
+
+// PastDecision is a request to Authorize as the decision log has recorded it.
+type PastDecision struct {
+	Subject Subject
+	Action
+	// Token is the consistency token of the decision. Time is its time, in Unix nanoseconds.
+	Token string
+	Time  int64
+}
+
+// WhyDecided works like Why at the revision and the time of a past decision, which must be within the history
+// retention. It explains the first resource of the path that was stored, because the others had no bindings.
+//
+// Even callers who ask about themselves need the permission to list that resource's bindings, and they need it
+// now. If the resource has been moved or deleted, they need it where the resource was.
+func (s *Service) WhyDecided(ctx context.Context, call *Call, d PastDecision) (*Reasons, error) {
+	if err := d.Subject.check("subject"); err != nil {
+		return nil, err
+	}
+	if len(d.Path) == 0 || len(d.Path) > maxPath {
+		return nil, invalid("ancestors", "", "the path is empty or too long", "send the path of the decision")
+	}
+	current, caller, err := s.read(ctx, call)
+	if err != nil {
+		return nil, err
+	}
+	past, err := s.view(ctx, authz.Consistency{Mode: authz.Exactly, Token: d.Token})
+	if err != nil {
+		return nil, err
+	}
+	past.Time = d.Time
+	// If no resource was stored, permissionOn reports that the first one does not exist.
+	resource := d.Path[max(0, slices.IndexFunc(d.Path, func(r Resource) bool { return resourceExists(past, r) }))]
+	permission, err := s.permissionOn(past, resource, "listAccessBindings")
+	if err != nil {
+		return nil, err
+	}
+	path, err := pathOf(past, resource)
+	if err != nil {
+		return nil, err
+	}
+	scope, mayList, err := scopeOf(current, path)
+	if err == nil && mayList {
+		mayList, err = caller.allows(ctx, current, permission, scope)
+	}
+	if err != nil || !mayList {
+		return nil, orElse(err, denied(caller.Subject, permission, resource))
+	}
+	out, err := s.reasons(ctx, past, d.Subject, d.Permission, resource)
+	if err != nil || out.Allowed {
+		return out, err
+	}
+	return out, s.suggestRoles(ctx, past, current, caller, d.Subject, d.Permission, out)
+}

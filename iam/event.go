@@ -1,0 +1,339 @@
+package iam
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"slices"
+	"strings"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/iam/credential"
+)
+
+// Event describes a change to the audit trail. It is stored as JSON with the command that
+// makes the change, and contains only what cannot be derived from the tuples of that
+// command. It never contains secrets.
+type Event struct {
+	// Readers is for the index of the audit trail, and must be the first field. See encodeEvent.
+	Readers string `json:"readers,omitempty"`
+
+	// Kind is the kind of change, such as "CreateFolder". eventTypes maps it to a public name.
+	Kind      string      `json:"kind"`
+	Status    EventStatus `json:"status,omitempty"`
+	Operation string      `json:"operation,omitempty"`
+
+	// Path is the changed resource with its ancestors at that time, the resource first. It is
+	// empty if the change affects all organizations.
+	Path EventPath `json:"path,omitempty"`
+	// NewPath is the path after a move. Readers who do not see the event at Path get it at NewPath.
+	NewPath EventPath `json:"newPath,omitempty"`
+	// Name is the name that the changed resource had at that time.
+	Name string `json:"name,omitempty"`
+
+	// Organizations is set instead of Path if the change was made in several organizations.
+	// Each of them sees the event as its own and does not learn about the others.
+	Organizations []string `json:"organizations,omitempty"`
+	// Personal is set instead of Path if the event concerns a user account and no organization in
+	// particular, as a sign-in does. Only operators see such an event.
+	Personal bool `json:"personal,omitempty"`
+
+	// Subject is the caller. It is zero for changes that the server makes itself.
+	Subject      Subject `json:"subject,omitzero"`
+	Impersonator Subject `json:"impersonator,omitzero"`
+	// For is the end user on whose behalf the caller acted. See Call.UserToken.
+	For Subject `json:"for,omitzero"`
+	// KeyID and TokenID identify the credentials that the caller used.
+	KeyID   string `json:"keyId,omitempty"`
+	TokenID string `json:"tokenId,omitempty"`
+
+	// Method is the API method, such as "/yandex.cloud.iam.v1.KeyService/List". It is set
+	// for calls that were refused or that stored nothing.
+	Method     string `json:"method,omitempty"`
+	Parameters []byte `json:"parameters,omitempty"`
+	RequestID  string `json:"requestId,omitempty"`
+	UserAgent  string `json:"userAgent,omitempty"`
+
+	Users   []string `json:"users,omitempty"`   // IDs of affected users
+	Logins  []string `json:"logins,omitempty"`  // IDs of affected refresh tokens
+	Revoked string   `json:"revoked,omitempty"` // ID of a revoked IAM token
+}
+
+// EventPath is a resource followed by its ancestors. Almost every event has a path, so it is
+// encoded compactly, as KIND/ID pairs separated by spaces.
+type EventPath []Resource
+
+// MarshalText implements encoding.TextMarshaler.
+func (p EventPath) MarshalText() ([]byte, error) {
+	var text []byte
+	for _, r := range p {
+		text = append(append(text, r.String()...), ' ')
+	}
+	return bytes.TrimSuffix(text, []byte{' '}), nil
+}
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (p *EventPath) UnmarshalText(text []byte) error {
+	*p = nil
+	for r := range strings.FieldsSeq(string(text)) {
+		*p = append(*p, resourceOf(r))
+	}
+	return nil
+}
+
+// EventStatus is the state of an operation at the time of an event.
+type EventStatus string
+
+const (
+	EventDone EventStatus = ""
+	// EventStarted marks the start of a deletion that is delayed or needs several commands.
+	EventStarted   EventStatus = "STARTED"
+	EventRunning   EventStatus = "RUNNING"
+	EventCancelled EventStatus = "CANCELLED"
+)
+
+// Kinds of events for changes without an operation.
+const (
+	initializeEvent        = "Initialize"
+	createSigningKeyEvent  = "CreateSigningKey"
+	deleteSigningKeysEvent = "DeleteSigningKeys"
+	createDataKeyEvent     = "CreateDataKey"
+	replaceMasterKeyEvent  = "ReplaceMasterKey"
+	abandonMasterKeyEvent  = "AbandonMasterKey"
+	updateCatalogueEvent   = "UpdateCatalogue"
+	loginEvent             = "CreateRefreshToken"
+	revokeTokenEvent       = "RevokeToken"
+	impersonationEvent     = "CreateTokenForAccount"
+	ephemeralKeyEvent      = "CreateEphemeralKey"
+	// gapEvent stands for lost events that no cluster member has any more.
+	gapEvent = "LostEvents"
+)
+
+// event builds the audit event that describes the change and its operation.
+func (c *change) event() (*Event, error) {
+	op := c.op
+	e := c.call.event(op.Kind)
+	e.Operation = op.ID
+	if !op.Done {
+		e.Status = EventStarted
+	}
+	e.setCaller(c.caller)
+	if c.user != nil {
+		e.For = c.user.Subject
+	}
+	for _, u := range op.Users {
+		e.Users = append(e.Users, u.ID)
+	}
+	if op.User != nil {
+		e.Users = append(e.Users, op.User.ID)
+	}
+	e.Users = append(e.Users, op.SubjectIDs...)
+	e.Users = e.Users[c.reportedUsers:]
+	e.Logins = op.LoginIDs
+	e.Organizations = op.Organizations
+	e.Personal = op.Personal
+	e.NewPath = c.newPath
+	path, err := op.path(c.view)
+	if err != nil {
+		return nil, err
+	}
+	return e, c.locate(e, path)
+}
+
+// event returns a new event with the request ID, user agent and parameters of the call.
+func (c *Call) event(kind string) *Event {
+	e := &Event{Kind: kind, RequestID: c.RequestID, UserAgent: shortText(c.UserAgent, maxUserAgent)}
+	if c.Parameters != nil {
+		e.Parameters = c.Parameters()
+	}
+	return e
+}
+
+// setCaller records c as the caller of the event.
+func (e *Event) setCaller(c *Caller) {
+	e.Subject = c.Subject
+	e.Impersonator = c.Impersonator
+	e.KeyID = c.KeyID
+	e.TokenID = c.TokenID
+}
+
+// setBearer records the holder of a token as the caller of the event.
+func (e *Event) setBearer(t *credential.Claims) {
+	e.Subject = Subject{SubjectType(t.SubjectType), t.SubjectID}
+	e.Impersonator = Subject{SubjectType(t.ImpersonatorType), t.ImpersonatorID}
+	e.KeyID = t.KeyID
+	e.TokenID = t.ID
+}
+
+// path returns the resource of the operation and its ancestors.
+func (op *Operation) path(v *authz.ReservedView) ([]Resource, error) {
+	_, exists := parentOf(v, op.Resource)
+	switch {
+	case op.Resource == Resource{}:
+		return nil, nil
+	case len(op.Above) > 0:
+		return append([]Resource{op.Resource}, op.Above...), nil
+	case exists || op.Parent == Resource{}:
+		return pathOf(v, op.Resource)
+	}
+	// The resource is not in the hierarchy yet, so its ancestors are found through its parent.
+	above, err := pathOf(v, op.Parent)
+	return append([]Resource{op.Resource}, above...), err
+}
+
+// locate sets the path of the event and the name of its resource.
+func (c *change) locate(e *Event, path []Resource) error {
+	if len(path) == 0 {
+		return nil
+	}
+	e.Path = path
+	key := namedRecord(path[0])
+	if key == "" {
+		return nil
+	}
+	// Prefer the record that this change writes, because it may create or rename the resource.
+	value, _ := c.view.Record(key)
+	for _, u := range c.write.Records {
+		if u.Key == key && !u.Delete {
+			value = u.Value
+		}
+	}
+	var err error
+	e.Name, err = nameIn(value)
+	return err
+}
+
+// namedRecord returns the key of the record that contains a resource's name, or "" if resources
+// of this kind have no name.
+func namedRecord(r Resource) string {
+	switch r.Kind {
+	case OrganizationKind:
+		return organizationKey(r.ID)
+	case CloudKind:
+		return cloudKey(r.ID)
+	case FolderKind:
+		return folderKey(r.ID)
+	case ServiceAccountKind:
+		return accountKey(r.ID)
+	case GroupKind:
+		return groupKey(r.ID)
+	case RoleKind:
+		return roleKey(r.ID)
+	case FederationKind:
+		return federationKey(r.ID)
+	case WorkloadFederationKind:
+		return workloadFederationKey(r.ID)
+	}
+	return ""
+}
+
+// nameIn returns the "name" field of a JSON record, or "" if record is nil.
+func nameIn(record []byte) (string, error) {
+	if record == nil {
+		return "", nil
+	}
+	var named struct {
+		Name string `json:"name"`
+	}
+	if err := json.Unmarshal(record, &named); err != nil {
+		return "", internalError("read a name", err)
+	}
+	return named.Name, nil
+}
+
+// operatorsReader is the reader of the events that belong to no organization. The lists of the first organization include them.
+const operatorsReader = "operators"
+
+// encodeEvent encodes e together with the IDs of the organizations whose lists may include it.
+func encodeEvent(e *Event) []byte {
+	ids := slices.Concat(organizationsOf(e.Path, nil), organizationsOf(e.NewPath, nil), e.Organizations)
+	e.Readers = cmp.Or(strings.Join(slices.Compact(ids), " "), operatorsReader)
+	return encode(e)
+}
+
+// setEvent adds an event to the command of a change, and notes which organizations the change concerns.
+func (c *change) setEvent(e *Event) {
+	c.write.Event = encodeEvent(e)
+	c.organizations = organizationsOf(e.Path, e.Organizations)
+}
+
+// setJobEvent adds the audit event for one command of a deletion job. The event has no caller,
+// because the event that started the job already names the caller. A job without an operation,
+// such as the cleanup after a deleted user, has no events.
+func (c *change) setJobEvent(d *deletion, status EventStatus) error {
+	if len(d.Operations) == 0 {
+		return nil
+	}
+	var op Operation
+	if found, err := load(c.view, operationKey(d.Operations[0]), &op); err != nil || !found {
+		return err
+	}
+	path, err := op.path(c.view)
+	if err != nil {
+		return err
+	}
+	if op.Resource.Kind == OrganizationKind && status == EventRunning {
+		// Hide this step from operators, who may learn that the organization was deleted but not
+		// what it contained.
+		path = path[:1]
+	}
+	e := &Event{Kind: op.Kind, Status: status, Operation: op.ID}
+	if err := c.locate(e, path); err != nil {
+		return err
+	}
+	c.setEvent(e)
+	return nil
+}
+
+// setLoginEvent adds the audit event for a new login.
+func (c *change) setLoginEvent(call *Call, l *Login) error {
+	e := call.event(loginEvent)
+	e.Subject = l.subject()
+	e.Users = []string{l.UserID}
+	e.Logins = []string{l.ID}
+	return c.setCallerEvent(e, l.FederationID)
+}
+
+// setRevokedEvent adds the audit event for the revocation of an IAM token. Whoever holds a token
+// may revoke it, so the event names the token's subject as the caller.
+func (c *change) setRevokedEvent(call *Call, t *credential.Claims) error {
+	e := call.event(revokeTokenEvent)
+	e.setBearer(t)
+	e.Revoked = t.ID
+	return c.setCallerEvent(e, "")
+}
+
+// setCallerEvent adds an audit event that concerns its own caller, e.Subject. If that is a
+// federated user who is not stored yet, federationID must name the user's federation.
+func (c *change) setCallerEvent(e *Event, federationID string) error {
+	path, err := homeOf(c.view, e.Subject, federationID)
+	if err != nil {
+		return err
+	}
+	if err := c.locate(e, path); err != nil {
+		return err
+	}
+	e.Personal = len(path) == 0
+	c.setEvent(e)
+	if e.Personal {
+		c.userAccount = e.Subject
+	}
+	return nil
+}
+
+// homeOf returns the resource path under which events about a subject are filed. The path starts
+// at the service account itself, or at the federation of a federated user. For a user account it is empty, because any
+// organization can add the account, and that must not change what the others see. federationID is used only if the user is not stored yet.
+func homeOf(v *authz.ReservedView, who Subject, federationID string) ([]Resource, error) {
+	if who.Type == ServiceAccount {
+		return pathOf(v, Resource{ServiceAccountKind, who.ID})
+	}
+	u := User{FederationID: federationID}
+	if _, err := load(v, userKey(who.ID), &u); err != nil {
+		return nil, err
+	}
+	if u.FederationID != "" {
+		return pathOf(v, Resource{FederationKind, u.FederationID})
+	}
+	return nil, nil
+}

@@ -1,0 +1,39 @@
+package iam
+
+import (
+	"encoding/json"
+	"iter"
+
+	"github.com/pemba-authz/pemba/authz"
+)
+
+// expiringRecords lists the kinds of records that have a field "expiresAt" in Unix nanoseconds.
+var expiringRecords = []struct{ kind, prefix string }{
+	{"accounts", disabledKey("")},
+	{"API keys", apiKeyKey("")},
+	{"logins", loginRecords},
+}
+
+// countExpired counts the accounts and credentials that a reset of the cluster's time would make valid
+// again, at most. It is an authz.ExpiryCounter.
+func countExpired(records func(prefix string) iter.Seq2[string, []byte], since, until int64) ([]authz.Revived, error) {
+	var counts []authz.Revived
+	for _, r := range expiringRecords {
+		count := 0
+		for key, value := range records(r.prefix) {
+			var record struct {
+				ExpiresAt int64 `json:"expiresAt"`
+			}
+			if err := json.Unmarshal(value, &record); err != nil {
+				return nil, internalError("read the record "+key, err)
+			}
+			if since < record.ExpiresAt && record.ExpiresAt <= until {
+				count++
+			}
+		}
+		if count > 0 {
+			counts = append(counts, authz.Revived{Kind: r.kind, Count: count})
+		}
+	}
+	return counts, nil
+}

@@ -1,0 +1,260 @@
+package iam
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/iam/credential"
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// FederatedCredential lets one workload, such as a CI job, act as a service account. The workload
+// authenticates with an ID token that a WorkloadFederation accepts.
+type FederatedCredential struct {
+	ID           string `json:"id"`
+	AccountID    string `json:"accountId"`
+	FederationID string `json:"federationId"`
+	// Workload must equal the "sub" claim of the workload's ID tokens.
+	Workload  string `json:"workload"`
+	CreatedAt int64  `json:"createdAt"` // Unix nanoseconds
+}
+
+const (
+	// federatedCredentialPrefix is the prefix of the IDs of federated credentials. It shows that a
+	// token's KeyID refers to a federated credential.
+	federatedCredentialPrefix = "ajw"
+
+	// maxFederatedCredentials limits the federated credentials of one account and of one
+	// federation. It bounds the work of changing a federation, which checks every linked account.
+	maxFederatedCredentials = 200
+
+	maxWorkload = 1000 // characters
+)
+
+func (c *FederatedCredential) resource() Resource { return Resource{FederatedCredentialKind, c.ID} }
+
+// listEntry returns the tuple that adds the credential to its federation's list of credentials.
+func (c *FederatedCredential) listEntry() tuple.Tuple {
+	return tuple.Tuple{Object: credentialsOf(c.FederationID), Relation: holdsRelation, Subject: tuple.Subject{Type: recordType, ID: federatedCredentialKey(c.ID)}}
+}
+
+// federatedCredentialID is the inverse of federatedCredentialKey.
+func federatedCredentialID(key string) string {
+	return strings.TrimPrefix(key, federatedCredentialKey(""))
+}
+
+// CreateFederatedCredential links a workload of a federation to an account of the same
+// organization. The caller needs permissions on both, and must be allowed to act as the
+// account.
+func (s *Service) CreateFederatedCredential(ctx context.Context, call *Call, accountID, federationID, workload string) (*Operation, error) {
+	if workload == "" || !isText(workload, maxWorkload*utf8.UTFMax) || utf8.RuneCountInString(workload) > maxWorkload {
+		return nil, invalid("external_subject_id", workload, "invalid subject", "use the claim \"sub\" of the workload's ID tokens: 1 to 1,000 printable characters")
+	}
+	return s.change(ctx, call, "CreateFederatedCredential", "Create federated credential", func(c *change) error {
+		a, err := c.account(accountID, "iam.federatedCredentials.create")
+		if err != nil {
+			return err
+		}
+		if err := c.authorizeActAs(a.subject()); err != nil {
+			return err
+		}
+		f, err := c.workloadFederation(federationID, "iam.workloadIdentityFederations.use")
+		if err != nil {
+			return err
+		}
+		if err := c.requireSameOrganization(a, f); err != nil {
+			return err
+		}
+		k := &FederatedCredential{ID: credential.NewID(federatedCredentialPrefix), AccountID: a.ID, FederationID: f.ID, Workload: workload, CreatedAt: c.view.Time}
+		if err := c.checkCredentialLimits(k); err != nil {
+			return err
+		}
+		c.put(federatedCredentialKey(k.ID), k)
+		c.add(k.resource().parentTuple(a.resource()))
+		c.add(k.listEntry())
+		c.op.Resource = k.resource()
+		c.op.Parent = a.resource()
+		c.op.FederatedCredential = k
+		return nil
+	})
+}
+
+// requireSameOrganization returns an error unless the account and the federation are in the same
+// organization and both their folders are active.
+func (c *change) requireSameOrganization(a *Account, f *WorkloadFederation) error {
+	var organizations [2]string
+	for i, id := range []string{a.FolderID, f.FolderID} {
+		folder, err := c.activeFolder(id)
+		if err != nil {
+			return err
+		}
+		cloud, err := c.activeCloud(folder.CloudID)
+		if err != nil {
+			return err
+		}
+		organizations[i] = cloud.OrganizationID
+	}
+	if organizations[0] != organizations[1] {
+		return newError(apierr.OtherOrganization, fmt.Sprintf("%s and %s belong to different organizations", a.resource(), f.resource()),
+			"create a federation in the organization of the service account")
+	}
+	return nil
+}
+
+// checkCredentialLimits rejects a new credential that duplicates an existing one or would exceed
+// maxFederatedCredentials. The commit fails if the federation's credentials change concurrently.
+func (c *change) checkCredentialLimits(k *FederatedCredential) error {
+	list := credentialsOf(k.FederationID)
+	c.write.Require = append(c.write.Require, c.rowUnmodified(list, holdsRelation))
+	federationCount := 0
+	for range c.view.Tuples(tuple.Filter{Type: list.Type, ID: list.ID, Relation: holdsRelation}) {
+		federationCount++
+	}
+	accountCredentials, err := federatedCredentials(c.ctx, c.view, k.AccountID)
+	if err != nil {
+		return err
+	}
+	for _, other := range accountCredentials {
+		if other.FederationID == k.FederationID && other.Workload == k.Workload {
+			message := fmt.Sprintf("the federated credential %s already links this subject to the service account", other.ID)
+			return alreadyExists("external_subject_id", k.Workload, message)
+		}
+	}
+	if max(federationCount, len(accountCredentials)) >= maxFederatedCredentials {
+		return newError(apierr.TooManyCredentials,
+			fmt.Sprintf("a service account and a workload identity federation can each have at most %d federated credentials", maxFederatedCredentials),
+			"delete one, or use another account or another federation with the same issuer")
+	}
+	return nil
+}
+
+// federatedCredentials returns the federated credentials of an account, newest first.
+func federatedCredentials(ctx context.Context, v *authz.ReservedView, accountID string) ([]*FederatedCredential, error) {
+	ids, err := children(ctx, v, Resource{ServiceAccountKind, accountID}, FederatedCredentialKind)
+	if err != nil {
+		return nil, err
+	}
+	var all []*FederatedCredential
+	for _, id := range ids {
+		var k FederatedCredential
+		if found, err := load(v, federatedCredentialKey(id), &k); err != nil {
+			return nil, err
+		} else if found {
+			all = append(all, &k)
+		}
+	}
+	return all, nil
+}
+
+// FederatedCredential returns a federated credential.
+func (s *Service) FederatedCredential(ctx context.Context, call *Call, id string) (*FederatedCredential, error) {
+	var k FederatedCredential
+	if err := s.get(ctx, call, "federated_credential_id", Resource{FederatedCredentialKind, id}, federatedCredentialKey(id), &k); err != nil {
+		return nil, err
+	}
+	return &k, nil
+}
+
+// FederatedCredentials lists the federated credentials of an account, newest first.
+func (s *Service) FederatedCredentials(ctx context.Context, call *Call, accountID string, p Page) ([]*FederatedCredential, string, error) {
+	if err := checkID("service_account_id", accountID); err != nil {
+		return nil, "", err
+	}
+	l, err := s.list(ctx, call, p, "federated credentials "+accountID)
+	if err != nil {
+		return nil, "", err
+	}
+	if err := l.requirePermission(ctx, "iam.federatedCredentials.list", Resource{ServiceAccountKind, accountID}); err != nil {
+		return nil, "", err
+	}
+	all, err := federatedCredentials(ctx, l.view, accountID)
+	if err != nil {
+		return nil, "", err
+	}
+	from, to, next := l.pageBounds(len(all))
+	return all[from:to], next, nil
+}
+
+// DeleteFederatedCredential deletes a federated credential. Tokens that were issued for it
+// become invalid.
+func (s *Service) DeleteFederatedCredential(ctx context.Context, call *Call, id string) (*Operation, error) {
+	if err := checkID("federated_credential_id", id); err != nil {
+		return nil, err
+	}
+	return s.change(ctx, call, "DeleteFederatedCredential", "Delete federated credential", func(c *change) error {
+		k := FederatedCredential{ID: id}
+		if found, err := c.load(federatedCredentialKey(id), &k); err != nil || !found {
+			return orNotFound(err, k.resource())
+		}
+		if err := c.require("iam.federatedCredentials.delete", k.resource()); err != nil {
+			return err
+		}
+		if err := c.requireOwnerRolesOf(Subject{ServiceAccount, k.AccountID}); err != nil {
+			return err
+		}
+		c.op.Resource = k.resource()
+		c.op.Parent = Resource{ServiceAccountKind, k.AccountID}
+		// This also deletes the credential's record.
+		return c.removeReferences(k.resource(), Subject{})
+	})
+}
+
+// federationOfCredential returns the workload federation of the federated credential with the given ID.
+func federationOfCredential(v *authz.ReservedView, id string) (f WorkloadFederation, found bool, err error) {
+	var k FederatedCredential
+	found, err = load(v, federatedCredentialKey(id), &k)
+	if err == nil && found {
+		found, err = load(v, workloadFederationKey(k.FederationID), &f)
+	}
+	return f, found, err
+}
+
+// requireFederatedCredential rejects a workload's token if its federated credential or its
+// federation has been deleted. It also rejects the token if the federation is disabled now, or was
+// disabled at any time since the token was issued.
+func (c *Caller) requireFederatedCredential(v *authz.ReservedView, claims *credential.Claims) error {
+	f, found, err := federationOfCredential(v, claims.KeyID)
+	switch {
+	case err != nil:
+		return err
+	case !found:
+		return newError(apierr.KeyDeleted, "the federated credential that was used to create the token has been deleted",
+			"link the workload to the service account again")
+	case f.Disabled || claims.TimesDisabled < f.TimesDisabled:
+		return newError(apierr.FederationDisabled, "the workload identity federation has been disabled since the token was created",
+			"get a new token once it is enabled")
+	}
+	for _, key := range []string{federatedCredentialKey(claims.KeyID), workloadFederationKey(f.ID)} {
+		c.dependsOn = append(c.dependsOn, authz.Requirement{Kind: authz.RecordUnchanged, Record: key})
+	}
+	return nil
+}
+
+// removeFederatedCredential deletes a federated credential, and returns false if the command
+// became full first. It begins with the bindings on the credential. The record and the entries
+// in the lists of the account and the federation are then removed together, in one command.
+func (w *cascade) removeFederatedCredential(id string) bool {
+	k := FederatedCredential{ID: id}
+	resource := tuple.Filter{Type: resourceType, ID: k.resource().String()}
+	if !w.removeTuples(resource, parentRelation) || w.isFull() {
+		return false
+	}
+	lists := tuple.Filter{Type: expiryType, SubjectType: recordType, SubjectID: federatedCredentialKey(id), SubjectRelation: tuple.Plain}
+	for _, f := range []tuple.Filter{resource, lists} {
+		for t := range w.c.view.Tuples(f) {
+			if w.removed[t.Key()] {
+				continue
+			}
+			w.removed[t.Key()] = true
+			w.c.remove(t)
+			if t.Object.Type == expiryType {
+				w.c.drop(federatedCredentialKey(id))
+			}
+		}
+	}
+	return true
+}

@@ -1,0 +1,159 @@
+package iam
+
+import (
+	"context"
+
+	"github.com/pemba-authz/pemba/iam/credential"
+)
+
+// Status is the lifecycle state of a folder, cloud or organization. New resources can be created
+// in it only while it is Active.
+type Status string
+
+const (
+	Active          Status = ""                // the default, not stored
+	PendingDeletion Status = "pendingDeletion" // will be deleted at DeleteAfter
+	Deleting        Status = "deleting"
+)
+
+// Folder contains resources.
+type Folder struct {
+	ID        string `json:"id"`
+	CloudID   string `json:"cloudId"`
+	CreatedAt int64  `json:"createdAt"` // Unix nanoseconds
+	About
+	Status      Status `json:"status,omitempty"`
+	DeleteAfter int64  `json:"deleteAfter,omitempty"` // Unix nanoseconds
+}
+
+func (f *Folder) resource() Resource { return Resource{FolderKind, f.ID} }
+
+// FolderUpdate changes the named fields of a folder.
+type FolderUpdate struct {
+	ID string
+	About
+	// Fields selects what to change: FieldName, FieldDescription or FieldLabels.
+	Fields []string
+}
+
+// CreateFolder creates a folder in a cloud.
+func (s *Service) CreateFolder(ctx context.Context, call *Call, cloudID string, about About) (*Operation, error) {
+	if err := checkID("cloud_id", cloudID); err != nil {
+		return nil, err
+	}
+	if err := about.check(); err != nil {
+		return nil, err
+	}
+	return s.change(ctx, call, "CreateFolder", "Create folder", func(c *change) error {
+		parent := Resource{CloudKind, cloudID}
+		if _, err := c.activeCloud(cloudID); err != nil {
+			return err
+		}
+		if err := c.require("resource-manager.folders.create", parent); err != nil {
+			return err
+		}
+		f := &Folder{ID: credential.NewID(containerIDPrefix), CloudID: cloudID, CreatedAt: c.view.Time, About: about}
+		if err := c.claimName(parent, FolderKind, f.Name, f.ID); err != nil {
+			return err
+		}
+		c.put(folderKey(f.ID), f)
+		c.add(f.resource().parentTuple(parent))
+		c.op.Resource = f.resource()
+		c.op.Parent = parent
+		c.op.Folder = f
+		return nil
+	})
+}
+
+// folder loads a folder and checks that the caller has the given permission on it.
+func (c *change) folder(id, permission string) (*Folder, error) {
+	if err := checkID("folder_id", id); err != nil {
+		return nil, err
+	}
+	var f Folder
+	found, err := c.load(folderKey(id), &f)
+	if err != nil || !found {
+		return nil, orNotFound(err, Resource{FolderKind, id})
+	}
+	return &f, c.require(permission, f.resource())
+}
+
+// Folder returns a folder.
+func (s *Service) Folder(ctx context.Context, call *Call, id string) (*Folder, error) {
+	var f Folder
+	if err := s.get(ctx, call, "folder_id", Resource{FolderKind, id}, folderKey(id), &f); err != nil {
+		return nil, err
+	}
+	return &f, nil
+}
+
+// Folders lists the folders of a cloud by name. If name is set, it returns only the
+// folder with that name.
+func (s *Service) Folders(ctx context.Context, call *Call, cloudID, name string, p Page) ([]*Folder, string, error) {
+	if err := checkID("cloud_id", cloudID); err != nil {
+		return nil, "", err
+	}
+	parent := Resource{CloudKind, cloudID}
+	l, err := s.list(ctx, call, p, "folders "+cloudID+" "+name)
+	if err != nil {
+		return nil, "", err
+	}
+	if err := l.requirePermission(ctx, "resource-manager.folders.list", parent); err != nil {
+		return nil, "", err
+	}
+	return pageByName[Folder](ctx, l, parent, FolderKind, name)
+}
+
+// UpdateFolder changes a folder's metadata.
+func (s *Service) UpdateFolder(ctx context.Context, call *Call, u FolderUpdate) (*Operation, error) {
+	if err := u.About.checkUpdate(); err != nil {
+		return nil, err
+	}
+	return s.change(ctx, call, "UpdateFolder", "Update folder", func(c *change) error {
+		f, err := c.folder(u.ID, "resource-manager.folders.update")
+		if err != nil {
+			return err
+		}
+		if f.Status == Deleting {
+			return beingDeleted(f.resource())
+		}
+		name := f.Name
+		f.update(u.About, u.Fields)
+		if err := c.rename(Resource{CloudKind, f.CloudID}, FolderKind, name, f.Name, f.ID); err != nil {
+			return err
+		}
+		c.put(folderKey(f.ID), f)
+		c.op.Resource = f.resource()
+		c.op.Folder = f
+		return nil
+	})
+}
+
+// DeleteFolder deletes a folder with everything in it at the time deleteAfter, in Unix
+// nanoseconds. Zero means in 24 hours, and a time in the past means immediately. Until then, the
+// folder has the status PendingDeletion, and CancelOperation can restore it. The deletion takes
+// several commands and is not atomic. The operation is done when everything has been deleted.
+func (s *Service) DeleteFolder(ctx context.Context, call *Call, id string, deleteAfter int64) (*Operation, error) {
+	op, err := s.change(ctx, call, "DeleteFolder", "Delete folder", func(c *change) error {
+		f, err := c.folder(id, "resource-manager.folders.delete")
+		if err != nil {
+			return err
+		}
+		cloud, err := c.cloudRecord(f.CloudID)
+		if err != nil {
+			return err
+		}
+		for _, above := range []Resource{cloud.resource(), {OrganizationKind, cloud.OrganizationID}} {
+			if err := c.keepOwnersOutside(above, f.resource()); err != nil {
+				return err
+			}
+		}
+		f.Status, f.DeleteAfter, err = c.deleteLater(f.resource(), f.Status, deleteAfter)
+		if err != nil {
+			return err
+		}
+		c.put(folderKey(f.ID), f)
+		return nil
+	})
+	return s.finishDeletion(ctx, op, err, deletion{Resource: Resource{FolderKind, id}})
+}

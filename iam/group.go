@@ -1,0 +1,212 @@
+package iam
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/iam/credential"
+	"github.com/pemba-authz/pemba/internal/apierr"
+)
+
+// Group is a set of users and service accounts of one organization. Roles can be
+// granted to it.
+type Group struct {
+	ID             string `json:"id"`
+	OrganizationID string `json:"organizationId"`
+	CreatedAt      int64  `json:"createdAt"` // Unix nanoseconds
+	About
+}
+
+func (g *Group) resource() Resource { return Resource{GroupKind, g.ID} }
+
+// GroupUpdate changes the named fields of a group.
+type GroupUpdate struct {
+	ID string
+	About
+	// Fields selects what to change: FieldName, FieldDescription or FieldLabels.
+	Fields []string
+}
+
+// CreateGroup creates a group in an organization. Names of groups may contain
+// capital letters, dots and '_'.
+func (s *Service) CreateGroup(ctx context.Context, call *Call, organizationID string, about About) (*Operation, error) {
+	if err := checkID("organization_id", organizationID); err != nil {
+		return nil, err
+	}
+	if err := checkGroupName(about.Name); err != nil {
+		return nil, err
+	}
+	if err := about.checkDescriptionAndLabels(); err != nil {
+		return nil, err
+	}
+	return s.change(ctx, call, "CreateGroup", "Create group", func(c *change) error {
+		parent := Resource{OrganizationKind, organizationID}
+		if _, err := c.activeOrganization(organizationID); err != nil {
+			return err
+		}
+		if err := c.require("organization-manager.groups.create", parent); err != nil {
+			return err
+		}
+		g := &Group{ID: credential.NewID(iamIDPrefix), OrganizationID: organizationID, CreatedAt: c.view.Time, About: about}
+		if err := c.claimName(parent, GroupKind, g.Name, g.ID); err != nil {
+			return err
+		}
+		c.put(groupKey(g.ID), g)
+		c.add(g.resource().parentTuple(parent))
+		c.op.Resource = g.resource()
+		c.op.Parent = parent
+		c.op.Group = g
+		return nil
+	})
+}
+
+func checkGroupName(name string) error {
+	if groupNamePattern.MatchString(name) {
+		return nil
+	}
+	return invalid("name", name, "invalid group name", "use 1 to 63 letters, digits, '-', '_' and '.', beginning with a letter and ending with a letter or digit")
+}
+
+// group loads a group and checks that the caller has the given permission on it.
+func (c *change) group(id, permission string) (*Group, error) {
+	if err := checkID("group_id", id); err != nil {
+		return nil, err
+	}
+	var g Group
+	found, err := c.load(groupKey(id), &g)
+	if err != nil || !found {
+		return nil, orNotFound(err, Resource{GroupKind, id})
+	}
+	return &g, c.require(permission, g.resource())
+}
+
+// Group returns a group.
+func (s *Service) Group(ctx context.Context, call *Call, id string) (*Group, error) {
+	var g Group
+	if err := s.get(ctx, call, "group_id", Resource{GroupKind, id}, groupKey(id), &g); err != nil {
+		return nil, err
+	}
+	return &g, nil
+}
+
+// Groups lists the groups of an organization by name. If name is set, it returns
+// only the group with that name.
+func (s *Service) Groups(ctx context.Context, call *Call, organizationID, name string, p Page) ([]*Group, string, error) {
+	if err := checkID("organization_id", organizationID); err != nil {
+		return nil, "", err
+	}
+	parent := Resource{OrganizationKind, organizationID}
+	l, err := s.list(ctx, call, p, "groups "+organizationID+" "+name)
+	if err != nil {
+		return nil, "", err
+	}
+	if err := l.requirePermission(ctx, "organization-manager.groups.list", parent); err != nil {
+		return nil, "", err
+	}
+	return pageByName[Group](ctx, l, parent, GroupKind, name)
+}
+
+// UpdateGroup changes a group's metadata.
+func (s *Service) UpdateGroup(ctx context.Context, call *Call, u GroupUpdate) (*Operation, error) {
+	if u.Name != "" {
+		if err := checkGroupName(u.Name); err != nil {
+			return nil, err
+		}
+	}
+	if err := u.About.checkDescriptionAndLabels(); err != nil {
+		return nil, err
+	}
+	return s.change(ctx, call, "UpdateGroup", "Update group", func(c *change) error {
+		g, err := c.group(u.ID, "organization-manager.groups.update")
+		if err != nil {
+			return err
+		}
+		name := g.Name
+		g.update(u.About, u.Fields)
+		if err := c.rename(Resource{OrganizationKind, g.OrganizationID}, GroupKind, name, g.Name, g.ID); err != nil {
+			return err
+		}
+		c.put(groupKey(g.ID), g)
+		c.op.Resource = g.resource()
+		c.op.Group = g
+		return nil
+	})
+}
+
+// DeleteGroup deletes a group with its memberships and bindings. If the group owns a cloud or an
+// organization, the caller must own it too.
+func (s *Service) DeleteGroup(ctx context.Context, call *Call, id string) (*Operation, error) {
+	op, err := s.change(ctx, call, "DeleteGroup", "Delete group", func(c *change) error {
+		g, err := c.group(id, "organization-manager.groups.delete")
+		if err != nil {
+			return err
+		}
+		c.releaseName(Resource{OrganizationKind, g.OrganizationID}, GroupKind, g.Name)
+		c.drop(groupKey(id))
+		c.op.Resource = g.resource()
+		// Fail if a member is added concurrently. That member would be left in the deleted group.
+		c.write.Require = append(c.write.Require, c.rowUnmodified(g.members(), memberRelation))
+		return c.removeReferences(g.resource(), g.subject())
+	})
+	g := Group{ID: id}
+	return s.finishDeletion(ctx, op, err, deletion{Resource: g.resource(), Subject: g.subject()})
+}
+
+// deleteGroup deletes a group of an organization that is being deleted.
+func (w *cascade) deleteGroup(r Resource) (gone bool, err error) {
+	c := w.c
+	g := Group{ID: r.ID}
+	if found, err := c.load(groupKey(r.ID), &g); err != nil {
+		return false, err
+	} else if found {
+		c.drop(groupKey(r.ID))
+		c.releaseName(Resource{OrganizationKind, g.OrganizationID}, GroupKind, g.Name)
+		c.recheckLater(r, g.subject())
+	}
+	return w.removeAll(r, g.subject()), nil
+}
+
+func (g *Group) subject() Subject { return Subject{GroupSubject, g.ID} }
+
+// maxGroupBindings is the maximum number of bindings that authorizeGrantRolesOf examines.
+const maxGroupBindings = 1_000
+
+// authorizeGrantRolesOf returns an error unless the caller could grant every role that who holds.
+// Adding a member to a group and acting as a service account both pass on those roles, so they
+// must not let the caller bypass the restrictions of authorizeGrant.
+func (c *change) authorizeGrantRolesOf(who Subject) error {
+	// roles caches the results of restrictedRole by role ID.
+	roles := map[string]*Role{}
+	examined := 0
+	for t := range c.view.Tuples(grantedTo(who)) {
+		if err := authz.Yield(c.ctx); err != nil {
+			return err
+		}
+		if !isRole(t.Relation) {
+			continue
+		}
+		b := bindingOf(t)
+		role, known := roles[b.RoleID]
+		if !known {
+			var err error
+			if role, err = c.restrictedRole(b.RoleID); err != nil {
+				return err
+			}
+			roles[b.RoleID] = role
+		}
+		if role == nil {
+			continue
+		}
+		examined++
+		if examined > maxGroupBindings {
+			return newError(apierr.TooManyBindingsToCompare,
+				fmt.Sprintf("%s has more than %d access bindings, which is too many to check whether you have the same permissions", who, maxGroupBindings),
+				"distribute them over several groups or accounts")
+		}
+		if err := c.authorizeGrant(role, b.Resource); err != nil {
+			return err
+		}
+	}
+	return nil
+}

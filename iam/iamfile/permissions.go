@@ -1,0 +1,159 @@
+package iamfile
+
+import (
+	"context"
+	"slices"
+
+	"github.com/pemba-authz/pemba/iam/catalogue"
+)
+
+// A requirement is a permission or an owner's role that the caller must have on a node.
+type requirement struct {
+	name string
+	node *Node
+}
+
+// missing returns the permissions that the caller lacks for the steps of the plan. The server may
+// still refuse a step for other reasons, such as the rules of strict mode.
+func (p *planner) missing(ctx context.Context) (MissingPermissions, error) {
+	known := map[requirement]bool{}
+	seen := map[requirement]bool{}
+	var missing MissingPermissions
+	for _, s := range p.Steps {
+		if s.Action == SetService {
+			isOperator, err := p.server.Allows(ctx, Operator, s.Node)
+			if err != nil {
+				return nil, err
+			}
+			if !isOperator && !seen[requirement{Operator, s.Node}] {
+				missing = append(missing, &Denied{Operator, s.Node})
+			}
+			seen[requirement{Operator, s.Node}] = true
+			continue
+		}
+		for _, needed := range s.requirements(p.Catalogue) {
+			if p.Catalogue.HasPermission(needed.name) && !p.serverCatalogue.HasPermission(needed.name) {
+				// The server cannot answer for a permission that this plan declares.
+				continue
+			}
+			needed.node = nearestExisting(needed.node)
+			if needed.node == nil || seen[needed] {
+				continue
+			}
+			seen[needed] = true
+			ok, err := allows(ctx, p.server, known, needed)
+			if err != nil {
+				return nil, err
+			}
+			if !ok {
+				missing = append(missing, &Denied{needed.name, needed.node})
+			}
+		}
+	}
+	return missing, nil
+}
+
+// withoutCovered leaves out each permission that is also missing on an ancestor, because granting it
+// there is enough.
+func (m MissingPermissions) withoutCovered() MissingPermissions {
+	return slices.DeleteFunc(slices.Clone(m), func(d *Denied) bool {
+		return slices.ContainsFunc(m, func(other *Denied) bool {
+			return other.Permission == d.Permission && other.On != d.On && d.On.isIn(other.On)
+		})
+	})
+}
+
+// allows reports whether the caller meets a requirement, and caches the answers in known. It asks
+// about the ancestors first, so that one question can settle a permission for a whole subtree.
+func allows(ctx context.Context, server Server, known map[requirement]bool, needed requirement) (bool, error) {
+	// The recursion ends at the root, on which nothing can be granted.
+	if needed.node.Kind == nil {
+		return false, nil
+	}
+	if ok, asked := known[needed]; asked {
+		return ok, nil
+	}
+	ok, err := allows(ctx, server, known, requirement{needed.name, needed.node.Parent})
+	if err == nil && !ok && needed.node.Kind.Resource != "" {
+		ok, err = server.Allows(ctx, needed.name, needed.node)
+	}
+	known[needed] = ok
+	return ok, err
+}
+
+// nearestExisting returns n, or its nearest ancestor that exists on the server. It returns nil for a
+// cloud that the plan creates and for everything in it, because the caller will own that cloud.
+func nearestExisting(n *Node) *Node {
+	for n.ID == "" {
+		if n.Kind == Cloud {
+			return nil
+		}
+		n = n.Parent
+	}
+	return n
+}
+
+// requirements returns the permissions and roles that the caller needs for the step.
+func (s *Step) requirements(c *catalogue.Catalogue) []requirement {
+	n := s.Node
+	checkedNode := n
+	if n.Kind.OnParent {
+		checkedNode = n.Parent
+	}
+	switch s.Action {
+	case Create:
+		all := []requirement{{n.Kind.Create, n.Parent}}
+		if n.Kind == Federation && n.Text("issuer") != "" {
+			all = append(all, requirement{n.Kind.Update, n})
+		}
+		if len(n.Map("quotas")) > 0 {
+			all = append(all, requirement{Operator, n.Parent})
+		}
+		return append(all, s.roleRequirements()...)
+	case Update:
+		all := s.roleRequirements()
+		if slices.Contains(s.Fields, "quotas") {
+			all = append(all, requirement{Operator, n})
+		}
+		if !slices.Equal(s.Fields, []string{"quotas"}) {
+			all = append(all, requirement{n.Kind.Update, checkedNode})
+		}
+		return all
+	case Delete:
+		return []requirement{{n.Kind.Delete, checkedNode}}
+	case Link:
+		return []requirement{{"iam.federatedCredentials.create", n}, {"iam.workloadIdentityFederations.use", s.Credential.Federation}}
+	case Unlink:
+		return []requirement{{"iam.federatedCredentials.delete", n}}
+	case MapGroups:
+		return s.Mapping.requirements(n)
+	case Members:
+		return []requirement{{"organization-manager.groups.updateMembers", n}}
+	}
+
+	// The remaining action is Bind.
+	kind, _ := c.Kind(n.Kind.Resource)
+	all := []requirement{{kind.Permissions + ".updateAccessBindings", n}}
+	for _, g := range slices.Concat(s.Grant, s.Revoke) {
+		if r, ok := c.Role(g.Role.ID); ok && r.Owner {
+			all = append(all, requirement{r.ID, n})
+		}
+	}
+	return all
+}
+
+// roleRequirements returns the permissions that the step adds to a custom role. The caller can put
+// only permissions into a role that they have themselves.
+func (s *Step) roleRequirements() []requirement {
+	if s.Node.Kind != Role {
+		return nil
+	}
+	var all []requirement
+	current, _ := s.Node.Current["permissions"].([]string)
+	for _, permission := range s.Node.List("permissions") {
+		if !slices.Contains(current, permission) {
+			all = append(all, requirement{permission, s.Node.Parent})
+		}
+	}
+	return all
+}

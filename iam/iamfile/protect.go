@@ -1,0 +1,156 @@
+package iamfile
+
+import (
+	"context"
+	"slices"
+
+	"github.com/pemba-authz/pemba/iam"
+)
+
+// ownersOf returns the keys of the users and service accounts that own an organization or a cloud
+// after the steps planned so far. Like the server, it does not count groups. Callers update the
+// returned map.
+func (p *planner) ownersOf(ctx context.Context, n *Node) map[string]bool {
+	if known, ok := p.owners[n]; ok {
+		return known
+	}
+	owners := map[string]bool{}
+	p.owners[n] = owners
+	for _, g := range p.bindingsOn(ctx, n) {
+		if p.isOwnerRole(g.Role) && g.Subject.Type != "group" {
+			owners[g.Subject.key()] = true
+		}
+	}
+	return owners
+}
+
+// recordOwners adds the owners that the given grants create to the owners of n.
+func (p *planner) recordOwners(ctx context.Context, n *Node, grants []Grant) {
+	for _, g := range grants {
+		if p.isOwnerRole(g.Role) && g.Subject.Type != "group" {
+			p.ownersOf(ctx, n)[g.Subject.key()] = true
+		}
+	}
+}
+
+// bindingsOn returns the access bindings of n. For a cloud that the plan creates, it returns the
+// binding that the server will add to make the caller the owner.
+func (p *planner) bindingsOn(ctx context.Context, n *Node) []Grant {
+	if n.Kind == Cloud && n.ID == "" {
+		return []Grant{{Role: GrantedRole{ID: iam.CloudOwner}, Subject: p.subject(p.Caller)}}
+	}
+	return p.bindings(ctx, n)
+}
+
+// allowRevocation reports whether the plan can revoke an access binding, and updates the owners of n
+// if so. It refuses to revoke the bindings of the caller and of the last owner. As an exception, a
+// caller who owns the organization can give up the ownership of a cloud.
+func (p *planner) allowRevocation(ctx context.Context, n *Node, g Grant) bool {
+	ownsThroughOrganization := n.Kind == Cloud && g.Role.ID == iam.CloudOwner && p.ownersOf(ctx, n.Parent)[p.Caller.String()]
+	if p.isCaller(g.Subject) && !ownsThroughOrganization {
+		p.keep("%s on %s for %s: it runs this command", g.Role, n, g.Subject.textIn(n))
+		return false
+	}
+	if !p.isOwnerRole(g.Role) || g.Subject.Type == "group" {
+		return true
+	}
+	owners := p.ownersOf(ctx, n)
+	if len(owners) == 1 && owners[g.Subject.key()] {
+		p.keep("%s on %s for %s: it is the last owner", g.Role, n, g.Subject.textIn(n))
+		return false
+	}
+	delete(owners, g.Subject.key())
+	return true
+}
+
+// subjectsIn returns the keys of the users, service accounts and groups that deleting n would delete.
+func (p *planner) subjectsIn(ctx context.Context, n *Node) map[string]bool {
+	all := map[string]bool{}
+	if typ, ok := subjectTypes[n.Kind]; ok {
+		all[Subject{Type: typ, Node: n}.key()] = true
+	}
+	for _, k := range n.Kind.Children {
+		for _, c := range p.children(ctx, n, k) {
+			for key := range p.subjectsIn(ctx, c) {
+				all[key] = true
+			}
+		}
+	}
+	return all
+}
+
+// allowDeletion reports whether the plan can delete n. If not, it records the reason. It refuses to
+// delete:
+//   - a node that a file refers to
+//   - the caller, a node that contains the caller, and the caller's groups
+//   - a workload identity federation through which the caller can sign in
+//   - a role that is still granted
+//   - the last owner of an organization or a cloud
+func (p *planner) allowDeletion(ctx context.Context, n *Node) bool {
+	var needed []Position
+	for node, position := range p.referenced {
+		if node.isIn(n) {
+			needed = append(needed, position)
+		}
+	}
+	if len(needed) > 0 {
+		first := slices.MinFunc(needed, Position.compare)
+		p.errorAt(first, "--prune would delete %s, which this line needs; declare it", n)
+		return false
+	}
+	gone := p.subjectsIn(ctx, n)
+	switch {
+	case gone[p.Caller.String()], n.Kind == Group && slices.ContainsFunc(p.members(ctx, n), p.isCaller):
+		p.keep("%s: it is or contains the account that runs this command", n)
+		return false
+	case n.Kind == WorkloadFederation && p.signsInCaller(ctx, n):
+		p.keep("%s: the account that runs this command can sign in with it", n)
+		return false
+	case n.Kind == Role:
+		if p.granted == nil {
+			p.granted = p.grantedRoles(ctx, n.Parent, map[*Node]bool{})
+		}
+		if p.granted[n] {
+			p.keep("%s: it is granted", n)
+		}
+		return !p.granted[n]
+	}
+	return p.allowOwnerLoss(ctx, n, gone)
+}
+
+func (p *planner) isCaller(who Subject) bool { return who.key() == p.Caller.String() }
+
+// allowOwnerLoss reports whether the organization and its clouds each keep an owner if n is deleted
+// together with the subjects in gone. If so, it removes these subjects from the recorded owners.
+func (p *planner) allowOwnerLoss(ctx context.Context, n *Node, gone map[string]bool) bool {
+	if len(gone) == 0 || n.Kind == Group {
+		return true
+	}
+	organization := n.enclosing(Organization)
+	owned := append([]*Node{organization}, p.children(ctx, organization, Cloud)...)
+	for _, r := range owned {
+		if !r.isIn(n) && !r.Deleting && !p.keepsAnOwner(ctx, r, gone) {
+			p.keep("%s: it is or contains the last owner of %s", n, r)
+			return false
+		}
+	}
+	for _, r := range owned {
+		for key := range gone {
+			delete(p.ownersOf(ctx, r), key)
+		}
+	}
+	return true
+}
+
+// keepsAnOwner reports whether the organization or cloud r has an owner who is not in gone. It also
+// returns true if r has no owners to lose.
+func (p *planner) keepsAnOwner(ctx context.Context, r *Node, gone map[string]bool) bool {
+	lost := false
+	for key := range p.ownersOf(ctx, r) {
+		if !gone[key] {
+			return true
+		}
+		lost = true
+	}
+	return !lost
+}

@@ -1,0 +1,152 @@
+package iamfile
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/pemba-authz/pemba/iam/catalogue"
+)
+
+// serviceTree returns a root whose children are the declared services of c, with their kinds and roles.
+func serviceTree(c *catalogue.Catalogue) *Node {
+	root := &Node{loaded: map[*Kind]bool{Service: true}}
+	for _, s := range c.Services() {
+		n := &Node{Kind: Service, Name: s.Name, ID: s.Name, loaded: map[*Kind]bool{ServiceKind: true, ServiceRole: true}}
+		root.add(n)
+		for id, k := range s.Kinds {
+			n.add(&Node{Kind: ServiceKind, Name: id, ID: id, Current: Fields{"plural": k.Plural, "parents": k.Parents, "actions": k.Actions}})
+		}
+		for id, r := range s.Roles {
+			n.add(&Node{Kind: ServiceRole, Name: id, ID: id, Current: Fields{"description": r.Description, "includes": r.Includes, "permissions": r.Permissions}})
+		}
+	}
+	return root
+}
+
+// changeServices adds the steps that create and update the services of the files, and adds these services to
+// p.Catalogue. It returns the steps that delete their unlisted kinds and roles. Those must come last, when other
+// steps have revoked the roles. Services that no file mentions always stay, because they may belong to other teams.
+func (p *planner) changeServices(ctx context.Context, files []*Declaration) (removals []*Step) {
+	root := serviceTree(p.Catalogue)
+	for _, d := range files {
+		if d.Kind == Service {
+			p.declare(ctx, root, d)
+		}
+	}
+	declared := p.declared
+	p.declared = nil
+	for _, n := range declared {
+		if n.Kind == Service {
+			removals = append(removals, p.changeService(ctx, n)...)
+		}
+	}
+	return removals
+}
+
+// changeService does the work of changeServices for the service n.
+func (p *planner) changeService(ctx context.Context, n *Node) (removals []*Step) {
+	entries := slices.Concat(sortedByName(n.children[ServiceKind]), sortedByName(n.children[ServiceRole]))
+	if len(entries) == 0 {
+		// The service does not exist, and the file declares nothing in it.
+		return nil
+	}
+	// The server replaces a service as a whole, so the steps for its entries become the parts of one step.
+	first := len(p.Steps)
+	p.change(ctx, n)
+	var kept []*Node
+	var deletions []*Step
+	for _, entry := range entries {
+		switch {
+		case entry.Declared != nil:
+			p.change(ctx, entry)
+		case n.Declared.Children[entry.Kind] == nil:
+			// The file does not have this section.
+		case p.Prune:
+			deletions = append(deletions, &Step{Action: Delete, Node: entry})
+			continue
+		default:
+			p.Unlisted++
+		}
+		kept = append(kept, entry)
+	}
+	changes := slices.Clone(p.Steps[first:])
+	p.Steps = p.Steps[:first]
+	if len(kept) == 0 {
+		deletions = append(deletions, &Step{Action: Delete, Node: n})
+	}
+
+	if len(changes) > 0 {
+		step, next, err := p.serviceStep(n, entries, changes)
+		if err != nil && len(deletions) > 0 {
+			// The old entries contradict the new ones, so they cannot stay until the end.
+			step, next, err = p.serviceStep(n, kept, slices.Concat(changes, deletions))
+			deletions = nil
+		}
+		if err != nil {
+			p.serviceError(n, entries, err)
+			return nil
+		}
+		p.Steps = append(p.Steps, step)
+		p.Catalogue = next
+	}
+	if len(deletions) == 0 {
+		return nil
+	}
+	step, _, err := p.serviceStep(n, kept, deletions)
+	if err != nil {
+		p.serviceError(n, entries, err)
+		return nil
+	}
+	return []*Step{step}
+}
+
+// serviceStep returns the step that gives the service n these kinds and roles, and the catalogue after that step.
+func (p *planner) serviceStep(n *Node, entries []*Node, parts []*Step) (*Step, *catalogue.Catalogue, error) {
+	s := p.Catalogue.Service(n.Name)
+	s.Kinds = map[string]catalogue.ServiceKind{}
+	s.Roles = map[string]catalogue.ServiceRole{}
+	for _, e := range entries {
+		if e.Kind == ServiceKind {
+			s.Kinds[e.Name] = catalogue.ServiceKind{Plural: e.Text("plural"), Parents: e.List("parents"), Actions: e.Map("actions")}
+		} else {
+			s.Roles[e.Name] = catalogue.ServiceRole{Description: e.Text("description"), Includes: e.List("includes"), Permissions: e.List("permissions")}
+		}
+	}
+	next, err := p.Catalogue.WithService(s)
+	return &Step{Action: SetService, Node: n, Service: s, parts: parts}, next, err
+}
+
+// serviceError records a mistake in the service n, at the line of the entry that it concerns if a file has that entry.
+func (p *planner) serviceError(n *Node, entries []*Node, err error) {
+	position := n.Declared.Position
+	if mistake, ok := errors.AsType[*catalogue.ServiceError](err); ok {
+		for _, e := range entries {
+			if e.Name == mistake.Entry && e.Declared != nil {
+				position = e.Declared.Position
+			}
+		}
+	}
+	p.errorAt(position, "%v", err)
+}
+
+// services returns the section with all declared services, or nil if there are none. It leaves them out
+// unless the caller is an operator, because nobody else could apply the file once a service has changed.
+func (e *exporter) services(ctx context.Context) *yaml.Node {
+	root := serviceTree(e.catalogue)
+	all := root.children[Service]
+	if len(all) == 0 {
+		return nil
+	}
+	isOperator, err := e.server.Allows(ctx, Operator, root)
+	if e.failed(root, err) {
+		return nil
+	}
+	if !isOperator {
+		e.skip("the section %s: only operators can export it", Service.Section)
+		return nil
+	}
+	return e.section(ctx, Service, all)
+}

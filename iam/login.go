@@ -1,0 +1,474 @@
+package iam
+
+import (
+	"cmp"
+	"context"
+	"crypto/subtle"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/iam/credential"
+	"github.com/pemba-authz/pemba/iam/oidc"
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// Login is the stored state of one sign-in. A user gets a login in exchange for an ID token, and
+// can then use its refresh token to get IAM tokens. A login is never extended, because only a new
+// sign-in shows that the identity provider still accepts the user.
+type Login struct {
+	ID     string `json:"id"`
+	UserID string `json:"userId"`
+	// FederationID is the user's federation. It is empty for a user account.
+	FederationID string `json:"federationId,omitempty"`
+	// Issuer is the identity provider that authenticated the user.
+	Issuer string `json:"issuer"`
+	// ClientID is the OAuth client that the user signed in with.
+	ClientID string `json:"clientId"`
+	// Restricted is the value that Provider.Restricted had at sign-in. The login ends when
+	// that value changes.
+	Restricted int `json:"restricted,omitempty"`
+	// Restored is the result of restoredClusterID at sign-in. The login is not valid in a cluster
+	// that was restored from a backup afterwards.
+	Restored  string `json:"restored,omitempty"`
+	UserAgent string `json:"userAgent,omitempty"`
+	CreatedAt int64  `json:"createdAt"` // Unix nanoseconds
+	// TimeResets is how often an operator had reset the time at the sign-in.
+	TimeResets uint32 `json:"timeResets,omitempty"`
+	// AgeChanges is Provider.AgeChanges at the sign-in.
+	AgeChanges uint32 `json:"ageChanges,omitempty"`
+	// ExpiresAt is the latest time at which the login ends, in Unix nanoseconds. Changes of
+	// the provider can end it earlier. The method end returns the actual time.
+	ExpiresAt int64 `json:"expiresAt"`
+	// Hash is the hash of the refresh token. It is nil for a login to the web console.
+	Hash []byte `json:"hash"`
+
+	// RevokedIn lists the IDs of the organizations in which the login has been revoked. The
+	// login stays valid in the user's other organizations.
+	// Call applyRevocations to complete the stored list.
+	RevokedIn []string `json:"revokedIn,omitempty"`
+	// LastRevocation is the highest number in User.Revocations at sign-in.
+	LastRevocation int `json:"lastRevocation,omitempty"`
+
+	// LastUsedAt is the time of the last use in Unix nanoseconds, or 0 if none is recorded.
+	LastUsedAt int64 `json:"-"`
+}
+
+const (
+	// maxLogins limits the logins of one user. Logins to the web console are counted
+	// separately, with the same limit.
+	maxLogins    = 20
+	maxUserAgent = 256 // bytes
+)
+
+const loginRecords = "login/"
+
+func loginKey(id string) string { return loginRecords + id }
+
+// loginsOf is the object that lists the logins of a user.
+func loginsOf(userID string) tuple.Object {
+	return tuple.Object{Type: expiryType, ID: "logins/" + userID}
+}
+
+// listEntry returns the tuple that adds the login to the list of the user's logins.
+func (l *Login) listEntry() tuple.Tuple {
+	return tuple.Tuple{Object: loginsOf(l.UserID), Relation: holdsRelation, Subject: tuple.Subject{Type: recordType, ID: loginKey(l.ID)}}
+}
+
+// isConsole reports whether this is a login to the web console, which has no refresh token.
+func (l *Login) isConsole() bool { return l.Hash == nil }
+
+// subject returns the user.
+func (l *Login) subject() Subject {
+	if l.FederationID == "" {
+		return Subject{UserAccount, l.UserID}
+	}
+	return Subject{FederatedUser, l.UserID}
+}
+
+// loginsAt returns the logins of a user that have not ended by now, oldest first. To end logins, pass
+// v.Watermark, because a login that has ended after the watermark may become valid again.
+func loginsAt(v *authz.ReservedView, userID string, now int64) ([]*Login, error) {
+	var u User
+	if _, err := load(v, userKey(userID), &u); err != nil {
+		return nil, err
+	}
+	var out []*Login
+	o := loginsOf(userID)
+	for t := range v.Tuples(tuple.Filter{Type: o.Type, ID: o.ID, Relation: holdsRelation}) {
+		var l Login
+		if found, err := load(v, t.Subject.ID, &l); err != nil {
+			return nil, err
+		} else if !found {
+			continue
+		}
+		var err error
+		if l.ExpiresAt, err = l.end(v); err != nil {
+			return nil, err
+		}
+		if l.ExpiresAt <= now {
+			continue
+		}
+		if l.LastUsedAt, err = lastUse(v, l.ID); err != nil {
+			return nil, err
+		}
+		l.applyRevocations(&u)
+		out = append(out, &l)
+	}
+	slices.SortFunc(out, func(a, b *Login) int { return cmp.Or(cmp.Compare(a.CreatedAt, b.CreatedAt), cmp.Compare(a.ID, b.ID)) })
+	return out, nil
+}
+
+// dropEndedLogins deletes up to maxLogins stored logins of a user that are not in current. Logins
+// that ended early do not count toward the limit, so they could otherwise pile up until they expire.
+func (c *change) dropEndedLogins(userID string, current []*Login) {
+	o := loginsOf(userID)
+	n := 0
+	for t := range c.view.Tuples(tuple.Filter{Type: o.Type, ID: o.ID, Relation: holdsRelation}) {
+		id := strings.TrimPrefix(t.Subject.ID, loginRecords)
+		if n < maxLogins && !slices.ContainsFunc(current, func(l *Login) bool { return l.ID == id }) {
+			c.dropLogin(&Login{ID: id})
+			n++
+		}
+	}
+}
+
+// dropLogin deletes a login and removes it from the lists of its user and of expiring records.
+func (c *change) dropLogin(l *Login) {
+	c.drop(loginKey(l.ID))
+	c.drop(lastUseKey(l.ID))
+	for t := range c.view.Tuples(tuple.Filter{Type: expiryType, SubjectType: recordType, SubjectID: loginKey(l.ID), SubjectRelation: tuple.Plain}) {
+		c.remove(t)
+	}
+}
+
+// Session holds the tokens that a successful sign-in or refresh returns.
+type Session struct {
+	// Token is the IAM token.
+	Token string
+	// ExpiresAt is the expiry of Token in Unix seconds.
+	ExpiresAt int64
+	// ExpiresIn is the number of seconds for which Token is valid.
+	ExpiresIn int64
+	// RefreshToken is set only if the call has started a new login that can be refreshed.
+	RefreshToken string
+}
+
+// login verifies an ID token, starts a login for the user that it names, and returns the tokens
+// of that login. For user accounts, federationID is empty.
+func (s *Service) login(ctx context.Context, call *Call, federationID, idToken string) (session *Session, err error) {
+	defer func() { s.reportUse(TokenCreated, idTokenCredential, "", "", err) }()
+	for range maxAttempts {
+		v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
+		if err != nil {
+			return nil, err
+		}
+		p, err := providerAt(v, federationID)
+		if err != nil {
+			return nil, err
+		}
+		if !p.isSet() {
+			return nil, unknownAudience(federationID)
+		}
+		// Only sign-ins to the web console have a code verifier. Their token must be for its client.
+		if call.codeVerifier != "" {
+			p.ClientIDs = []string{p.consoleClient()}
+		}
+		claims, err := s.verifyIDToken(ctx, call, &p, idToken)
+		if err != nil {
+			return nil, err
+		}
+		c := s.systemChange(ctx, v)
+		c.write.IsMaintenance = false
+		c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: providerKey(federationID)})
+		claims.TrustEmail = p.TrustEmail
+		l, refreshToken, err := c.login(call, federationID, &p, claims)
+		if err != nil {
+			return nil, asSignedTokenError(err)
+		}
+		token, err := c.commit(authz.Caller{Name: l.subject().String(), Address: call.Address})
+		if isConflict(err) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		// Read a view that includes the new login, and the user if this sign-in created them.
+		if v, err = s.view(ctx, authz.Consistency{Mode: authz.AtLeast, Token: token}); err != nil {
+			return nil, err
+		}
+		session, err := s.session(v, call, l)
+		if err != nil {
+			return nil, err
+		}
+		session.RefreshToken = refreshToken
+		return session, nil
+	}
+	return nil, &Error{Reason: apierr.TooBusy, Message: "the logins of this user keep changing", Fix: "try again later"}
+}
+
+// verifyIDToken returns the claims of an ID token that may start a login.
+func (s *Service) verifyIDToken(ctx context.Context, call *Call, p *Provider, idToken string) (*oidc.Claims, error) {
+	claims, err := s.issuersOf(p.OrganizationID).Verify(ctx, p.Issuer, p.ClientIDs, idToken)
+	if err != nil {
+		return nil, asUnverifiedTokenError(err)
+	}
+	if call.codeVerifier != "" {
+		err = claims.CheckNonce(call.codeVerifier)
+	}
+	return claims, cmp.Or(claims.CheckClient(p.ClientIDs), err)
+}
+
+// asUnverifiedTokenError wraps an error from contacting the issuer in an *IDTokenError that is not
+// marked as signed, which hides the reason from the sender. Otherwise anonymous callers could use
+// the errors to explore this server's network. An *IDTokenError or *Error is returned unchanged.
+func asUnverifiedTokenError(err error) error {
+	var tokenErr *IDTokenError
+	var iamErr *Error
+	if errors.As(err, &tokenErr) || errors.As(err, &iamErr) {
+		return err
+	}
+	return &IDTokenError{Err: err}
+}
+
+// asSignedTokenError converts a "not found" or "unauthenticated" error about an ID token's subject
+// into an *IDTokenError. The token's signature has been verified, so the sender may learn the
+// reason.
+func asSignedTokenError(err error) error {
+	var e *Error
+	if errors.As(err, &e) && (e.Code() == apierr.CodeNotFound || e.Code() == apierr.CodeUnauthenticated) {
+		return &IDTokenError{IsSigned: true, Err: err}
+	}
+	return err
+}
+
+// login collects the writes for a new login of the user that the verified claims name. It returns
+// the login and its refresh token, which is empty for the web console. If the user has too many
+// logins, the oldest ones are deleted.
+func (c *change) login(call *Call, federationID string, p *Provider, claims *oidc.Claims) (*Login, string, error) {
+	if err := c.useIDToken(p.Issuer, claims); err != nil {
+		return nil, "", err
+	}
+	mapping, err := c.groupMapping(federationID)
+	if err != nil {
+		return nil, "", err
+	}
+	if err := c.completeClaims(call.AccessToken, federationID, p, mapping, claims); err != nil {
+		return nil, "", err
+	}
+	u, err := c.userOf(federationID, p, claims)
+	if err != nil {
+		return nil, "", err
+	}
+	if err := c.setMappedGroups(u, mapping, p, claims); err != nil {
+		return nil, "", err
+	}
+
+	// Create the login. A login to the web console is short and has no refresh token.
+	now := c.view.Time
+	age := p.maxLoginAge()
+	l := &Login{
+		ID: credential.NewID(loginPrefix), UserID: u.ID, FederationID: federationID,
+		Issuer: p.Issuer, ClientID: p.clientOf(claims), Restricted: p.Restricted, AgeChanges: p.AgeChanges, Restored: restoredClusterID(c.view),
+		UserAgent: shortText(call.UserAgent, maxUserAgent), CreatedAt: now, TimeResets: c.view.TimeResets(), LastRevocation: u.lastRevocation(),
+	}
+	var token string
+	if call.codeVerifier == "" {
+		token = credential.NewRefreshToken(l.ID)
+		l.Hash = credential.HashRefreshToken(token)
+	} else {
+		age = min(age, consoleLoginAge)
+	}
+	l.ExpiresAt = now + int64(age)
+
+	// Make room among the user's logins of the same type, and store the new one.
+	all, err := loginsAt(c.view, u.ID, c.view.Watermark())
+	if err != nil {
+		return nil, "", err
+	}
+	c.dropEndedLogins(u.ID, all)
+	all = slices.DeleteFunc(all, func(other *Login) bool { return other.isConsole() != l.isConsole() })
+	for len(all) >= maxLogins {
+		c.dropLogin(all[0])
+		all = all[1:]
+	}
+	c.write.Require = append(c.write.Require, c.rowUnmodified(loginsOf(u.ID), holdsRelation))
+	c.put(loginKey(l.ID), l)
+	c.add(l.listEntry())
+	c.expire(loginKey(l.ID), age)
+	return l, token, c.setLoginEvent(call, l)
+}
+
+// completeClaims fetches claims from the issuer's UserInfo endpoint if the ID token lacks the
+// user's name, groups or email address and the sign-in would use them. If the endpoint cannot be
+// read, the sign-in continues only if the missing claims are optional.
+func (c *change) completeClaims(accessToken, federationID string, p *Provider, m *GroupMapping, claims *oidc.Claims) error {
+	f, err := federationAt(c.view, federationID)
+	if err != nil || accessToken == "" {
+		return err
+	}
+	_, nameErr := p.nameIn(claims)
+	needsGroups := len(m.activeItems()) > 0 && claims.Lacks(p.groupsClaim())
+	required := nameErr != nil || needsGroups
+	wantsEmail := f != nil && f.CreateUsers && claims.Lacks("email")
+	wanted := needsGroups || claims.Lacks(p.nameClaim()) || wantsEmail
+	if !wanted {
+		return nil
+	}
+	err = c.s.issuersOf(p.OrganizationID).AddUserInfo(c.ctx, p.Issuer, claims, accessToken)
+	// An *IDTokenError means that the access token belongs to another user, which is never tolerated.
+	var refused *IDTokenError
+	if err == nil || !required && !errors.As(err, &refused) {
+		return nil
+	}
+	return asUnverifiedTokenError(err)
+}
+
+// userOf returns the user that the verified claims name. If there is no such user and the
+// federation has CreateUsers set, it creates the user.
+func (c *change) userOf(federationID string, p *Provider, claims *oidc.Claims) (*User, error) {
+	name, err := p.nameIn(claims)
+	if err != nil {
+		return nil, err
+	}
+	if federationID == "" {
+		u := User{Type: UserAccount}
+		id, found := c.view.Record(nameKey(u.loginScope(), userKind, name))
+		if !found {
+			return nil, unknownUser(name)
+		}
+		return c.usableUser(string(id))
+	}
+	f, err := c.federationRecord(federationID)
+	if err != nil {
+		return nil, err
+	}
+	u, err := c.federatedUser(f, name)
+	switch {
+	case err != nil:
+		return nil, err
+	case u != nil:
+		return c.usableUser(u.ID)
+	case !f.CreateUsers:
+		return nil, unknownUser(name)
+	}
+	if _, err := c.activeOrganization(f.OrganizationID); err != nil {
+		return nil, err
+	}
+	return c.createFederatedUser(f, name, verifiedEmail(claims))
+}
+
+func unknownUser(name string) *Error {
+	return &Error{Reason: apierr.UserNotFound, Value: name, Message: fmt.Sprintf("there is no user %q", name), Fix: "have an administrator add you"}
+}
+
+// usableUser loads a user and returns an error if the user is suspended or does not exist.
+func (c *change) usableUser(id string) (*User, error) {
+	var u User
+	if found, err := c.load(userKey(id), &u); err != nil || !found {
+		return nil, orNotFound(err, Resource{userKind, id})
+	}
+	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: disabledKey(id)})
+	_, err := requireEnabled(c.view, u.Subject())
+	return &u, err
+}
+
+// shortText makes a client's text safe to store. It truncates the text to maxBytes and drops
+// invalid UTF-8. If unprintable characters remain, it returns "".
+func shortText(text string, maxBytes int) string {
+	text = strings.ToValidUTF8(text[:min(len(text), maxBytes)], "")
+	if !isText(text, maxBytes) {
+		return ""
+	}
+	return text
+}
+
+// session makes an IAM token for a login.
+func (s *Service) session(v *authz.ReservedView, call *Call, l *Login) (*Session, error) {
+	who := l.subject()
+	claims := credential.Claims{SubjectType: string(who.Type), SubjectID: who.ID, KeyID: l.ID}
+	token, expiresAt, seen, err := s.mint(v, claims, l.ExpiresAt/1e9)
+	if err != nil {
+		return nil, err
+	}
+	call.Seen = seen
+	s.uses.record(l.ID, v.Time)
+	return &Session{Token: token, ExpiresAt: expiresAt, ExpiresIn: expiresAt - v.Time/1e9}, nil
+}
+
+func loginEnded() *Error {
+	return newError(apierr.LoginEnded, "the login has ended", "sign in again")
+}
+
+// requireLogin rejects a caller whose login has expired, was revoked, or has ended because the
+// identity provider's settings changed. It also limits the caller's validity to that of the login.
+func (c *Caller) requireLogin(v *authz.ReservedView, id string) error {
+	var l Login
+	found, err := load(v, loginKey(id), &l)
+	if err != nil || !found {
+		return orElse(err, loginEnded())
+	}
+	end, err := l.end(v)
+	if err != nil || end <= v.Time {
+		return orElse(err, loginEnded())
+	}
+	if c.validUntil == 0 || end < c.validUntil {
+		c.validUntil = end
+	}
+	c.ExpiresAt = min(c.ExpiresAt, end/1e9)
+	// The caller already depends on this record. See requireUsable.
+	u, err := userAt(v, l.UserID)
+	if err != nil {
+		return err
+	}
+	l.applyRevocations(u)
+	c.revokedIn = l.RevokedIn
+	// A service account has a login only if a user impersonates it. Such a token ends when the
+	// login is revoked in the account's organization.
+	if c.Subject.Type == ServiceAccount {
+		if revoked, err := c.isRevokedOn(v, Resource{ServiceAccountKind, c.Subject.ID}); err != nil || revoked {
+			return orElse(err, loginEnded())
+		}
+	}
+	c.dependsOn = append(c.dependsOn,
+		authz.Requirement{Kind: authz.RecordUnchanged, Record: loginKey(id)},
+		authz.Requirement{Kind: authz.RecordUnchanged, Record: providerKey(l.FederationID)})
+	return nil
+}
+
+// Refresh exchanges a refresh token for an IAM token. The IAM token is valid no longer than the
+// login that the refresh token belongs to.
+func (s *Service) Refresh(ctx context.Context, call *Call, token string) (session *Session, err error) {
+	defer func() { s.reportUse(TokenCreated, refreshTokenCredential, "", "", err) }()
+	call.kind = loginEvent
+	id, ok := credential.LoginOf(token)
+	if !ok {
+		return nil, invalidRefreshToken()
+	}
+	v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
+	if err != nil {
+		return nil, err
+	}
+	var l Login
+	found, err := load(v, loginKey(id), &l)
+	if err != nil || !found {
+		return nil, orElse(err, invalidRefreshToken())
+	}
+	hashMatches := subtle.ConstantTimeCompare(credential.HashRefreshToken(token), l.Hash) == 1
+	if !hashMatches || l.ExpiresAt <= v.Time || isFromFuture(v, l.CreatedAt) {
+		return nil, invalidRefreshToken()
+	}
+	l.ExpiresAt, err = l.end(v)
+	// Compare whole seconds, because that is the precision of a token's expiry.
+	if err != nil || l.ExpiresAt/1e9 <= v.Time/1e9 {
+		return nil, orElse(err, loginEnded())
+	}
+	return s.session(v, call, &l)
+}
+
+func invalidRefreshToken() *Error {
+	return newError(apierr.InvalidRefreshToken, "the refresh token is invalid, has expired or was revoked", "sign in again")
+}

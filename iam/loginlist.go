@@ -1,0 +1,157 @@
+package iam
+
+import (
+	"context"
+	"crypto/subtle"
+	"slices"
+
+	"github.com/pemba-authz/pemba/iam/credential"
+	"github.com/pemba-authz/pemba/internal/apierr"
+)
+
+// Logins lists the logins of a user, oldest first. An empty userID means the caller. To list the
+// logins of another user, the caller needs the permission iam.refreshTokens.list on one of that
+// user's organizations, and sees only the logins through a federation. Operators see all logins.
+func (s *Service) Logins(ctx context.Context, call *Call, userID string, p Page) ([]*Login, string, error) {
+	l, err := s.list(ctx, call, p, "logins "+userID)
+	if err != nil {
+		return nil, "", err
+	}
+	if userID == "" {
+		userID = l.caller.Subject.ID
+	}
+	scope := loginScope{everywhere: true}
+	if userID != l.caller.Subject.ID {
+		u, err := userAt(l.current, userID)
+		if err != nil {
+			return nil, "", err
+		}
+		// The permission checks are methods of a change. This change is never committed.
+		c := s.systemChange(ctx, l.current).withCaller(l.caller)
+		scope, err = c.loginScope("iam.refreshTokens.list", u)
+		if err != nil {
+			return nil, "", err
+		}
+	}
+	all, err := loginsAt(l.view, userID, l.view.Time)
+	if err != nil {
+		return nil, "", err
+	}
+	all = slices.DeleteFunc(all, func(login *Login) bool { return !scope.shows(login) })
+	from, to, next := l.pageBounds(len(all))
+	return all[from:to], next, nil
+}
+
+// LoginFilter selects logins of one user. If ID or RefreshToken is set, it selects that single
+// login. Otherwise it selects all logins that match the remaining fields.
+type LoginFilter struct {
+	ID           string
+	RefreshToken string
+	// UserID is the user whose logins are selected. If it is empty, the caller is meant.
+	UserID string
+	// ClientID and UserAgent narrow the selection if they are not empty.
+	ClientID  string
+	UserAgent string
+}
+
+// RevokeLogins ends the selected logins, which invalidates their refresh tokens and IAM tokens.
+// The operation lists the IDs of those that its readers may know of.
+//
+// If the caller is the user, an operator or the holder of the refresh token, the logins end
+// everywhere. Otherwise they end only in the user's organizations on which the caller has the
+// permission iam.refreshTokens.revoke. Such a caller cannot see the logins of a user account, so f.ClientID and
+// f.UserAgent do not narrow them, and they all end there.
+func (s *Service) RevokeLogins(ctx context.Context, call *Call, f LoginFilter) (*Operation, error) {
+	return s.change(ctx, call, "RevokeRefreshToken", "Revoke refresh tokens", func(c *change) error {
+		userID, selected, err := c.selectLogins(&f)
+		if err != nil {
+			return err
+		}
+
+		// Find the organizations in which the caller may end these logins.
+		u := User{ID: userID}
+		if _, err := c.load(userKey(userID), &u); err != nil {
+			return err
+		}
+		scope := loginScope{everywhere: true, organizations: u.Organizations}
+		hasToken := f.ID == "" && f.RefreshToken != ""
+		if userID != c.caller.Subject.ID && !hasToken {
+			if scope, err = c.loginScope("iam.refreshTokens.revoke", &u); err != nil {
+				return err
+			}
+		}
+		for _, l := range selected {
+			l.applyRevocations(&u)
+		}
+		selected = slices.DeleteFunc(selected, scope.excludes)
+		if len(selected) == 0 && f.ID != "" {
+			return noLogin()
+		}
+
+		c.op.SubjectIDs = []string{userID}
+		c.describeRevocation(&u, selected, scope, f.ID != "")
+		c.write.Revokes = true
+		if !scope.everywhere && f.ID == "" && u.FederationID == "" {
+			c.revokeUnnamedLogins(selected, &u, scope)
+			return nil
+		}
+		for _, l := range selected {
+			c.revokeLogin(l, &u, scope)
+		}
+		return nil
+	})
+}
+
+// describeRevocation decides which organizations see the operation that revokes logins of u, and which of the logins it
+// lists. The flag isByID says that the caller has named the only login by its ID.
+func (c *change) describeRevocation(u *User, logins []*Login, scope loginScope, isByID bool) {
+	switch {
+	case scope.everywhere && u.FederationID == "":
+		c.op.Personal = true
+	case len(scope.organizations) == 1:
+		c.op.Resource = Resource{OrganizationKind, scope.organizations[0]}
+	default:
+		c.op.Organizations = scope.organizations
+	}
+	for _, l := range logins {
+		// Otherwise an organization could find out when a user signs in, by revoking the user's logins again and again.
+		if isByID || scope.shows(l) {
+			c.op.LoginIDs = append(c.op.LoginIDs, l.ID)
+		}
+	}
+}
+
+func noLogin() *Error {
+	return &Error{Reason: apierr.LoginNotFound, Message: "there is no such refresh token", Fix: "it may have been revoked already"}
+}
+
+// selectLogins returns the selected logins and their user.
+func (c *change) selectLogins(f *LoginFilter) (userID string, selected []*Login, err error) {
+	if f.ID == "" && f.RefreshToken == "" {
+		userID = f.UserID
+		if userID == "" {
+			userID = c.caller.Subject.ID
+		}
+		all, err := loginsAt(c.view, userID, c.view.Watermark())
+		return userID, slices.DeleteFunc(all, func(l *Login) bool {
+			otherClient := f.ClientID != "" && l.ClientID != f.ClientID
+			otherAgent := f.UserAgent != "" && l.UserAgent != f.UserAgent
+			return otherClient || otherAgent
+		}), err
+	}
+
+	// The filter names one login. A refresh token selects its login only if its secret is right.
+	id := f.ID
+	if id == "" {
+		id, _ = credential.LoginOf(f.RefreshToken)
+	}
+	var l Login
+	found, err := c.load(loginKey(id), &l)
+	if err == nil && found && f.ID == "" {
+		found = subtle.ConstantTimeCompare(credential.HashRefreshToken(f.RefreshToken), l.Hash) == 1
+	}
+	if err != nil || !found {
+		return "", nil, orElse(err, noLogin())
+	}
+	return l.UserID, []*Login{&l}, nil
+}

@@ -1,0 +1,158 @@
+package iam
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/internal/apierr"
+)
+
+// loginScope is the set of organizations in which a caller may manage a user's logins. Any
+// organization can add any user account, so an organization that revokes a login must not affect
+// the user's access to other organizations.
+type loginScope struct {
+	// everywhere is true if the caller may end the logins completely.
+	everywhere bool
+	// organizations holds the IDs of the organizations in scope. A revocation appears in their
+	// operations and audit events, unless it is personal.
+	organizations []string
+}
+
+// excludes reports whether a login is already revoked in every organization of the scope.
+func (s loginScope) excludes(l *Login) bool {
+	return !s.everywhere && l.isRevokedInAll(s.organizations)
+}
+
+// shows reports whether the caller may learn that a login exists. An organization may end all logins of its users in its own
+// resources, but it knows only of those through its own federations, whose users belong to no other.
+func (s loginScope) shows(l *Login) bool {
+	return s.everywhere || l.FederationID != ""
+}
+
+func (l *Login) isRevokedInAll(organizations []string) bool {
+	return !slices.ContainsFunc(organizations, func(id string) bool { return !slices.Contains(l.RevokedIn, id) })
+}
+
+// loginScope returns those of a user's organizations on which the caller has a permission. For
+// operators, the scope is unlimited. If the scope would be empty, it returns an error, which does
+// not reveal organizations that the caller does not belong to.
+func (c *change) loginScope(permission string, u *User) (loginScope, error) {
+	// Operators are the owners of the first organization.
+	first, err := firstOrganization(c.view)
+	if err != nil {
+		return loginScope{}, err
+	}
+	if ok, err := c.callerHas(OrganizationOwner, first); err != nil || ok {
+		all := u.Organizations
+		if !slices.Contains(all, first.ID) {
+			all = append(slices.Clip(all), first.ID)
+		}
+		return loginScope{everywhere: true, organizations: all}, err
+	}
+	var scope loginScope
+	for _, id := range u.Organizations {
+		if ok, err := c.callerHas(permission, Resource{OrganizationKind, id}); err != nil {
+			return scope, err
+		} else if ok {
+			scope.organizations = append(scope.organizations, id)
+		}
+	}
+	if len(scope.organizations) > 0 {
+		return scope, nil
+	}
+
+	// The caller is refused. Name an organization only if the caller belongs to it.
+	for _, id := range u.Organizations {
+		if ok, err := c.belongsTo(c.caller.Subject, id); err != nil || ok {
+			return scope, orElse(err, denied(c.caller.Subject, permission, Resource{OrganizationKind, id}))
+		}
+	}
+	return scope, &Error{Reason: apierr.PermissionDenied, Value: permission,
+		Message:  fmt.Sprintf("%s lacks the permission %s on an organization of the user %s", c.caller.Subject, permission, u.ID),
+		Fix:      "ask an administrator of the user's organization",
+		Metadata: map[string]string{"permission": permission, "subject": c.caller.Subject.String()}}
+}
+
+// revokeLogin revokes a login of u in the organizations of scope. If the login is then valid in
+// none of the user's organizations, it is deleted.
+func (c *change) revokeLogin(l *Login, u *User, scope loginScope) {
+	for _, id := range scope.organizations {
+		if !slices.Contains(l.RevokedIn, id) {
+			l.RevokedIn = append(l.RevokedIn, id)
+		}
+	}
+	if scope.everywhere || l.isRevokedInAll(u.Organizations) {
+		c.dropLogin(l)
+		return
+	}
+	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: loginKey(l.ID)})
+	c.put(loginKey(l.ID), l)
+}
+
+// revokeUnnamedLogins revokes logins of u that the caller has selected without their IDs, and stores u. It also revokes all
+// logins that the organizations of scope cannot see, without writing them. Otherwise the memory that the
+// revocation takes would tell an organization whether the user has signed in since its last one.
+func (c *change) revokeUnnamedLogins(logins []*Login, u *User, scope loginScope) {
+	for _, l := range logins {
+		isValidElsewhere := slices.ContainsFunc(u.Organizations, func(id string) bool {
+			return !slices.Contains(scope.organizations, id) && !slices.Contains(l.RevokedIn, id)
+		})
+		if scope.shows(l) || !isValidElsewhere {
+			c.revokeLogin(l, u, scope)
+		}
+	}
+	if u.Revocations == nil {
+		u.Revocations = map[string]int{}
+	}
+	next := u.lastRevocation() + 1
+	for _, id := range scope.organizations {
+		u.Revocations[id] = next
+	}
+	c.put(userKey(u.ID), u)
+}
+
+// lastRevocation returns the highest number in u.Revocations, or 0 if there is none.
+func (u *User) lastRevocation() int {
+	last := 0
+	for _, number := range u.Revocations {
+		last = max(last, number)
+	}
+	return last
+}
+
+// applyRevocations adds to l.RevokedIn the organizations that have revoked this login of u without seeing it.
+func (l *Login) applyRevocations(u *User) {
+	for id, number := range u.Revocations {
+		if number > l.LastRevocation && !slices.Contains(l.RevokedIn, id) {
+			l.RevokedIn = append(l.RevokedIn, id)
+		}
+	}
+}
+
+// isRevokedOn reports whether the caller's login has been revoked in the organization of one of
+// the resources.
+func (c *Caller) isRevokedOn(v *authz.ReservedView, resources ...Resource) (bool, error) {
+	if len(c.revokedIn) == 0 {
+		return false, nil
+	}
+	for _, r := range resources {
+		if top, _, err := organizationAbove(v, r); err != nil || slices.Contains(c.revokedIn, top.ID) {
+			return err == nil, err
+		}
+	}
+	return false, nil
+}
+
+// requireNotRevokedOn returns an error if the caller's login has been revoked in the organization
+// of a resource. Permission checks already include this test. Code that lets a caller do
+// something without a permission check must call it explicitly.
+func (c *Caller) requireNotRevokedOn(v *authz.ReservedView, resource Resource) error {
+	if revoked, err := c.isRevokedOn(v, resource); err != nil || !revoked {
+		return err
+	}
+	e := loginEnded()
+	e.Message = "the login has been revoked in the organization of " + resource.String()
+	e.Metadata = map[string]string{"resource": resource.String()}
+	return e
+}

@@ -1,0 +1,254 @@
+package iam
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+const (
+	maintenancePeriod = 2 * time.Second
+	// expiryLagHours is the minimum number of hours that expired records are kept, to
+	// allow for clock differences between nodes.
+	expiryLagHours = 1
+	// maxHours limits the hourly expiry buckets that one command examines.
+	maxHours = 1_000
+	// maxExpired limits the records that one command deletes.
+	maxExpired = 200
+)
+
+// maintenanceRecord stores the progress of background maintenance.
+type maintenanceRecord struct {
+	// Hour is the last expiry bucket that has been emptied, in hours since 1970.
+	Hour int64 `json:"hour"`
+}
+
+const maintenanceKey = "janitor"
+
+// RunMaintenance runs background maintenance until ctx ends. It must be called on every node.
+//
+// The leader runs deletions that are due, deletes expired records and old operations, retires signing
+// keys and updates the role catalogue. Every node stores when credentials were last used, and compiles
+// a changed schema before a request needs it.
+func (s *Service) RunMaintenance(ctx context.Context) {
+	var workers sync.WaitGroup
+	workers.Go(func() { s.tenant.Follow(ctx) })
+	defer workers.Wait()
+	tick := time.NewTicker(maintenancePeriod)
+	defer tick.Stop()
+	lastUsesWritten := time.Now()
+	var operationsCleaned time.Time
+	// An error that repeats is logged only once a minute.
+	var lastError string
+	var lastLogged time.Time
+	for {
+		select {
+		case <-ctx.Done():
+			s.writeLastUses(context.WithoutCancel(ctx))
+			return
+		case <-tick.C:
+		}
+		if time.Since(lastUsesWritten) >= lastUsePeriod {
+			lastUsesWritten = time.Now()
+			s.writeLastUses(ctx)
+		}
+		var err error
+		if s.lacksSigningKey(ctx) {
+			// A database can be recovered while nodes are running. Nobody can sign in, so no node waits for the leader.
+			err = s.CompleteRestore(ctx)
+		} else if s.tenant.IsLeader() {
+			err = s.maintain(ctx)
+			if time.Since(operationsCleaned) >= operationCleanupPeriod {
+				operationsCleaned = time.Now()
+				err = errors.Join(err, s.deleteOldOperations(ctx))
+			}
+		}
+		if err == nil || ctx.Err() != nil {
+			continue
+		}
+		if err.Error() == lastError && time.Since(lastLogged) < time.Minute {
+			continue
+		}
+		lastError = err.Error()
+		lastLogged = time.Now()
+		s.config.Log.Warn("maintenance of the IAM failed and will be retried", "error", err)
+	}
+}
+
+// lastExpiredHour returns the last expiry bucket whose records may be deleted at the time ns. The time is
+// in Unix nanoseconds, and the result is in hours since 1970.
+func lastExpiredHour(ns int64) int64 { return ns/int64(time.Hour) - expiryLagHours }
+
+// maintain does all maintenance that is due. An error in one part does not stop the
+// others.
+func (s *Service) maintain(ctx context.Context) error {
+	v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
+	if isNotInitialized(err) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	var errs []error
+	for t := range v.Tuples(tuple.Filter{Type: deletionsObject.Type, ID: deletionsObject.ID, Relation: holdsRelation}) {
+		var d deletion
+		if found, err := load(v, t.Subject.ID, &d); err != nil || !found || !d.isDue(v.Watermark()) {
+			errs = append(errs, err)
+			continue
+		}
+		errs = append(errs, s.runJob(ctx, t.Subject.ID))
+	}
+	for more := true; more && err == nil; {
+		more, err = s.deleteExpired(ctx)
+	}
+	errs = append(errs, err)
+	errs = append(errs, s.retireKeys(ctx))
+	errs = append(errs, s.updateCatalogue(ctx))
+	return errors.Join(errs...)
+}
+
+func isNotInitialized(err error) bool {
+	var e *Error
+	return errors.As(err, &e) && e.Reason == apierr.IAMNotInitialized
+}
+
+// deleteExpired deletes one command's worth of expired records and reports whether there
+// may be more.
+func (s *Service) deleteExpired(ctx context.Context) (more bool, err error) {
+	v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
+	if err != nil {
+		return false, err
+	}
+	c := s.systemChange(ctx, v)
+	var progress maintenanceRecord
+	if _, err := c.load(maintenanceKey, &progress); err != nil {
+		return false, err
+	}
+	upTo := lastExpiredHour(v.Watermark())
+	// If the time has been set back, the hours that follow fill again.
+	isAhead := progress.Hour > lastExpiredHour(v.Time)
+	if isAhead {
+		progress.Hour = upTo
+	}
+	begin := progress.Hour
+	w := newCascade(c)
+	for progress.Hour < min(upTo, begin+maxHours) && !w.isFull() {
+		gone, err := w.deleteHour(progress.Hour + 1)
+		if err != nil {
+			return false, err
+		}
+		if !gone {
+			break
+		}
+		progress.Hour++
+	}
+	// If nothing has expired, store the progress only once a day, so that an idle cluster
+	// rarely writes.
+	if len(c.write.Updates) == 0 && progress.Hour < begin+24 && !isAhead {
+		return false, nil
+	}
+	c.put(maintenanceKey, progress)
+	_, err = c.commit(maintenanceCaller)
+	if isConflict(err) {
+		return true, nil
+	}
+	return progress.Hour < upTo, err
+}
+
+// deleteHour deletes the records that expire in an hour, as many as one command can hold. It reports
+// whether all of them are gone.
+func (w *cascade) deleteHour(hour int64) (gone bool, err error) {
+	c := w.c
+	// A bucket is numbered by the end of its hour, so its times begin one hour earlier.
+	o := expiryBucket((hour - 1) * int64(time.Hour))
+	for t := range c.view.Tuples(tuple.Filter{Type: o.Type, ID: o.ID, Relation: holdsRelation}) {
+		key := t.Subject.ID
+		if len(c.write.Records) >= maxExpired || w.isFull() {
+			return false, nil
+		}
+		if slices.ContainsFunc(c.write.Records, func(r authz.RecordUpdate) bool { return r.Key == key }) {
+			return false, nil // one command cannot change a record twice
+		}
+		done, err := w.deleteExpired(key)
+		if err != nil || !done {
+			return false, err
+		}
+		w.removed[t.Key()] = true
+		c.remove(t)
+	}
+	return true, nil
+}
+
+// deleteExpired deletes an expired record and everything that belongs to it.
+func (w *cascade) deleteExpired(key string) (done bool, err error) {
+	c := w.c
+	switch {
+	case strings.HasPrefix(key, "operation/"):
+		var op Operation
+		found, err := c.load(key, &op)
+		if err != nil || !found {
+			return err == nil, err
+		}
+		if !op.Done {
+			c.expire(key, operationTTL)
+			return true, nil
+		}
+		if remaining := op.ModifiedAt + int64(operationTTL) - c.view.Watermark(); remaining > 0 {
+			// The operation finished after it was first scheduled to expire, so keep it longer.
+			c.expire(key, time.Duration(remaining))
+			return true, nil
+		}
+		if !w.removeTuples(tuple.Filter{Type: operationType, ID: op.ID}, "") {
+			return false, nil
+		}
+	case strings.HasPrefix(key, loginRecords):
+		var l Login
+		found, err := c.load(key, &l)
+		if err != nil || !found {
+			return err == nil, err
+		}
+		c.drop(lastUseKey(l.ID))
+		c.remove(l.listEntry())
+	case strings.HasPrefix(key, usedIDTokenRecords):
+		// A concurrent sign-in may add a token to the record, which must then stay.
+		c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: key})
+	case strings.HasPrefix(key, recheckPrefix):
+		var remaining lateReferences
+		found, err := c.load(key, &remaining)
+		if err != nil || !found {
+			return err == nil, err
+		}
+		if !w.recheck(&remaining) {
+			return false, nil
+		}
+	}
+	c.drop(key)
+	return true, nil
+}
+
+// recheck removes references that were added while their target was being deleted. It reports
+// whether all of them fit into the command.
+func (w *cascade) recheck(late *lateReferences) (done bool) {
+	c := w.c
+	if late.Resource != (Resource{}) {
+		// Services choose the IDs of their resources, so the same ID may exist
+		// again.
+		if _, found := parentOf(c.view, late.Resource); found {
+			return true
+		}
+		c.write.Require = append(c.write.Require, c.rowUnmodified(late.Resource.object(), parentRelation))
+	}
+	if late.Subject.Type == UserAccount || late.Subject.Type == FederatedUser {
+		if _, found := c.view.Record(userKey(late.Subject.ID)); found {
+			return true
+		}
+	}
+	return w.removeAll(late.Resource, late.Subject)
+}

@@ -1,0 +1,104 @@
+package iam
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/apierr"
+)
+
+// commit commits the writes of the change, and returns their consistency token. What they add is
+// charged to an organization, whose quota of memory and whose share of the store then apply.
+func (c *change) commit(by authz.Caller) (token string, err error) {
+	payers, err := c.payers()
+	if err != nil {
+		return "", err
+	}
+	if len(payers) == 0 {
+		token, err = c.s.tenant.Commit(c.ctx, by, c.write)
+		return token, c.overLimit(err)
+	}
+	for _, payer := range payers {
+		token, err = c.commitAs(by, Resource{OrganizationKind, payer})
+		if !isOutOfRoom(err) {
+			break
+		}
+	}
+	return token, err
+}
+
+// isOutOfRoom reports whether err has refused a write that another organization might have room for.
+func isOutOfRoom(err error) bool {
+	if e, ok := errors.AsType[*Error](err); ok {
+		return e.Reason == apierr.QuotaExceeded && e.Value == memoryQuota.id || e.Reason == apierr.StoreFull || e.Reason == apierr.DiskFull
+	}
+	return false
+}
+
+// commitAs commits the writes of the change, and charges them to the organization payer.
+func (c *change) commitAs(by authz.Caller, payer Resource) (token string, err error) {
+	limit, hasLimit := c.s.limitOf(c.view, &memoryQuota, payer)
+	c.write.Organization = payer.ID
+	c.write.Limit = 0
+	if hasLimit {
+		c.write.Limit = max(limit, 1)
+	}
+	token, err = c.s.tenant.Commit(c.ctx, by, c.write)
+	if full, ok := errors.AsType[*member.StoreFullError](err); ok && full.IsLimit {
+		size := c.s.tenant.OrganizationSize(payer.ID)
+		return "", &Error{Reason: apierr.QuotaExceeded, Value: memoryQuota.id,
+			Message:  fmt.Sprintf("%s has reached its quota %s of %d bytes: %s", payer, memoryQuota.id, limit, full.Message),
+			Fix:      full.Fix + `, or ask an operator to raise the limit with "pemba iam quota set"`,
+			Metadata: map[string]string{"resource": payer.String()},
+			Err:      &LimitError{Name: memoryQuota.id, Limit: limit, Usage: size, Required: max(size, limit) + 1}}
+	}
+	return token, c.overLimit(err)
+}
+
+// payers returns the IDs of the organizations that the change may be charged to, the smallest first: the
+// one that its event concerns, or else that of its caller. A user account may belong to several. The first
+// one with room pays, because any organization can add any user account, and must not be able to block
+// the account by being full.
+//
+// The sign-ins of a user account are charged to the first organization before any other, whose usage of memory would
+// show when they happen.
+func (c *change) payers() ([]string, error) {
+	ids := c.organizations
+	who := cmp.Or(c.userAccount, c.caller.Subject)
+	if len(ids) == 0 && who != (Subject{}) {
+		var err error
+		ids, err = organizationsOfSubject(c.view, who)
+		if err != nil {
+			return nil, err
+		}
+	}
+	sizeOf := c.s.tenant.OrganizationSize
+	ids = slices.SortedFunc(slices.Values(ids), func(a, b string) int { return cmp.Compare(sizeOf(a), sizeOf(b)) })
+	if c.userAccount == (Subject{}) {
+		return ids, nil
+	}
+	first, err := firstOrganization(c.view)
+	return append([]string{first.ID}, ids...), err
+}
+
+// organizationsOf returns the ID of the organization at the end of path or, if there is none, shared.
+func organizationsOf(path []Resource, shared []string) []string {
+	if len(path) > 0 && path[len(path)-1].Kind == OrganizationKind {
+		return []string{path[len(path)-1].ID}
+	}
+	return shared
+}
+
+// isOwnerDeleted reports whether a record is charged to an organization that no longer exists.
+func isOwnerDeleted(v *authz.ReservedView, key string) bool {
+	id := v.RecordOrganization(key)
+	if id == "" {
+		return false
+	}
+	_, exists := v.Record(organizationKey(id))
+	return !exists
+}

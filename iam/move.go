@@ -1,0 +1,159 @@
+package iam
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/internal/apierr"
+)
+
+// manageFolderAccess is the permission that a move requires on both folders.
+const manageFolderAccess = "resource-manager.folders.updateAccessBindings"
+
+// Move puts a registered resource into another folder of its organization, together with its bindings and
+// its descendants. None of them may run as a service account, because that must be in the same folder.
+//
+// The caller must be a registrar of the resource's service or an operator. The user of Call.UserToken, or
+// else the caller, must be allowed to manage access in both folders, because a move changes who has access.
+func (s *Service) Move(ctx context.Context, call *Call, r Resource, folderID string) (*Operation, error) {
+	if err := checkID("folder_id", folderID); err != nil {
+		return nil, err
+	}
+	return s.change(ctx, call, "MoveResource", "Move resource", func(c *change) error { return c.move(r, Resource{FolderKind, folderID}) })
+}
+
+// move cannot create a cycle or deepen the tree, because no folder is below a registered resource.
+func (c *change) move(r, to Resource) error {
+	kind, err := c.authorizeRegistration(r)
+	if err != nil {
+		return err
+	}
+	path, err := c.requireActive(r)
+	if err != nil {
+		return err
+	}
+	if !slices.Contains(kind.Parents, FolderKind) {
+		return invalid("resource.kind", r.Kind, fmt.Sprintf("a %s cannot be in a folder", r.Kind), "it can only be in a "+strings.Join(kind.Parents, " or a "))
+	}
+	from := slices.IndexFunc(path, func(p Resource) bool { return p.Kind == FolderKind })
+	if from < 0 {
+		return invalid("resource", r.String(), "the resource is not in a folder", "register a new resource in the folder instead")
+	}
+	if err := c.authorizeMove(r, path[from:], to); err != nil {
+		return err
+	}
+	destination, err := c.requireActive(to)
+	if err != nil {
+		return atField("folder_id", err)
+	}
+	if destination[len(destination)-1] != path[len(path)-1] {
+		return invalid("folder_id", to.ID, "the folder belongs to another organization", "use a folder of the resource's organization")
+	}
+	// A resource with many bindings keeps its parent until a job has removed them.
+	job := deletion{Resource: r}
+	if isUnregistered, err := c.load(job.key(), &job); err != nil || isUnregistered {
+		return orElse(err, beingDeleted(r))
+	}
+	c.op.Resource = r
+	c.op.Parent = to
+	if path[1] == to {
+		return nil
+	}
+	if err := c.requireNoAccounts(r); err != nil {
+		return err
+	}
+	c.remove(r.parentTuple(path[1]))
+	c.add(r.parentTuple(to))
+	c.newPath = append([]Resource{r}, destination...)
+	return nil
+}
+
+// authorizeMove returns an error unless the end user, or else the caller, may move r to the folder to. The
+// path from holds r's folder and its ancestors.
+func (c *change) authorizeMove(r Resource, from []Resource, to Resource) error {
+	if c.user != nil {
+		// Check as the end user, and switch back to the caller on return.
+		defer c.withCaller(c.caller)
+		c.withCaller(c.user)
+	}
+	for _, folder := range []Resource{from[0], to} {
+		if err := c.require(manageFolderAccess, folder); err != nil {
+			return err
+		}
+	}
+	if !c.s.config.Strict {
+		return nil
+	}
+	// The move grants the roles that r will inherit, so the mover must hold what they permit in r's service.
+	destination, err := pathOf(c.view, to)
+	if err != nil {
+		return err
+	}
+	roles := map[string]bool{}
+	for _, above := range slices.DeleteFunc(destination, func(above Resource) bool { return slices.Contains(from, above) }) {
+		for _, b := range bindingsOn(c.view, above) {
+			roles[b.RoleID] = true
+		}
+	}
+	permissions, err := c.permissionsInService(roles, serviceOf(r.Kind))
+	if err != nil {
+		return err
+	}
+	return c.requireAllPermissions(permissions, r)
+}
+
+// permissionsInService returns the sorted permissions of a service that at least one of the roles grants.
+func (c *change) permissionsInService(roleIDs map[string]bool, service string) ([]string, error) {
+	all := map[string]bool{}
+	for id := range roleIDs {
+		role, err := c.roleAt(id)
+		if err != nil || role == nil {
+			return nil, orNotFound(err, Resource{RoleKind, id})
+		}
+		for _, p := range role.Permissions {
+			if serviceOf(p) == service {
+				all[p] = true
+			}
+		}
+	}
+	return slices.Sorted(maps.Keys(all)), nil
+}
+
+// requireNoAccounts returns an error if r or one of its descendants runs as a service account. It makes
+// the commit fail if one does by then.
+func (c *change) requireNoAccounts(r Resource) error {
+	for below, err := range subtree(c.ctx, c.view, r, func(Resource) bool { return true }) {
+		if err != nil {
+			return err
+		}
+		if accountsOf(c.view, below) != (RunsAs{}) {
+			e := newError(apierr.OtherFolder, fmt.Sprintf("%s runs as a service account, which must be in the same folder", below),
+				"remove the account from it first, or register a new resource in the other folder")
+			e.Metadata = map[string]string{"resource": below.String()}
+			return e
+		}
+	}
+	c.write.Require = append(c.write.Require,
+		c.rowUnmodified(r.object(), accountRelation),
+		c.rowUnmodified(r.object(), nodeAccountRelation),
+		authz.Requirement{Kind: authz.RecordUnchanged, Record: accountBelowKey(r)})
+	return nil
+}
+
+// accountBelowKey returns the key of the record that changes whenever a descendant of a registered resource
+// gets a service account. A move requires it to be unchanged, because it cannot name every descendant.
+func accountBelowKey(r Resource) string { return "account-below/" + r.String() }
+
+// announceAccount makes concurrent moves of r's ancestors fail. The path must contain these ancestors.
+func (c *change) announceAccount(r Resource, path []Resource) {
+	for _, above := range path {
+		if above != r && !slices.Contains(builtInKinds, above.Kind) {
+			c.put(accountBelowKey(above), c.op.ID)
+			c.expire(accountBelowKey(above), bindingsTTL)
+		}
+	}
+}

@@ -1,0 +1,378 @@
+package iam
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/iam/catalogue"
+	"github.com/pemba-authz/pemba/internal/apierr"
+)
+
+// UserKind selects both user accounts and federated users in ResolveName.
+const UserKind = userKind
+
+// maxNameBytes limits the text that ResolveName accepts, and maxListedMatches the matches that its error lists.
+const (
+	maxNameBytes     = 512
+	maxListedMatches = 5
+)
+
+// nameScopes has an entry for each kind of resource that has names. The entry lists the kinds that lead from an
+// organization down to the resource in which these names are unique.
+var nameScopes = map[string][]string{
+	OrganizationKind: {}, CloudKind: {}, GroupKind: {}, RoleKind: {}, FederationKind: {},
+	FolderKind: {CloudKind}, ServiceAccountKind: {CloudKind}, WorkloadFederationKind: {CloudKind, FolderKind},
+}
+
+var generatedID = regexp.MustCompile("^(" +
+	strings.Join([]string{organizationIDPrefix, containerIDPrefix, iamIDPrefix, catalogue.CustomRolePrefix, workloadFederationIDPrefix}, "|") +
+	")[0-9a-v]{17}$")
+
+// HasNames reports whether resources of a kind have names. Those of other services have only IDs.
+func HasNames(kind string) bool {
+	_, ok := nameScopes[kind]
+	return ok
+}
+
+// IsID reports whether text has the form of the ID of a user or of a resource that has a name. Such a text is never
+// looked up as a name. Otherwise somebody could name their own resource after the ID of another, and get its roles.
+func IsID(text string) bool { return generatedID.MatchString(text) }
+
+// ResolveName returns the ID of the one resource or user that has a name. The argument kind is a kind for which
+// HasNames is true, UserAccount, FederatedUser or UserKind.
+//
+// A name is a path such as acme/shop/production, whose leading parts may be IDs. A caller with roles in only one
+// organization may leave out the leading parts, and the folder of a service account. A user account is named by its
+// login alone. An ID, which includes that of a role in the catalogue, is returned as it is.
+//
+// Only what the caller may see can match, so a hidden resource gives the same error as a missing one. More than one
+// match is an error.
+func (s *Service) ResolveName(ctx context.Context, call *Call, kind, name string) (string, error) {
+	l, err := s.list(ctx, call, Page{}, "name")
+	if err != nil {
+		return "", err
+	}
+	isUser := kind == UserKind || kind == string(UserAccount) || kind == string(FederatedUser)
+	if !isUser && !HasNames(kind) {
+		return "", invalid("kind", kind, "this kind has no names", "use the ID")
+	}
+	if name == "" || !isText(name, maxNameBytes) {
+		return "", invalid("name", "", "invalid name", "use 1 to 512 bytes of printable text, such as acme/shop/production")
+	}
+	c, err := s.catalogueAt(l.view)
+	if err != nil {
+		return "", err
+	}
+	_, isRole := c.Role(name)
+	if IsID(name) || kind == RoleKind && isRole {
+		return name, nil
+	}
+	search := &nameSearch{listing: l, name: name}
+	if err := search.run(ctx, kind); err != nil {
+		return "", err
+	}
+	return search.result(kind)
+}
+
+// A nameSearch finds everything that has a name and that the caller may see.
+type nameSearch struct {
+	*listing
+	name string
+	// grants holds the caller's bindings by the ID of their organization.
+	grants map[string][]BindingAt
+	// matches holds the path of each match, the match first.
+	matches [][]NamedResource
+}
+
+// run searches the organizations in which the caller has a role. Public bindings do not count, because anybody can create them.
+func (n *nameSearch) run(ctx context.Context, kind string) error {
+	all, err := n.callerGrants(ctx)
+	if err != nil {
+		return err
+	}
+	n.grants = map[string][]BindingAt{}
+	for _, b := range all {
+		top, _, err := organizationAbove(n.view, b.Resource)
+		if err != nil {
+			return err
+		}
+		n.grants[top.ID] = append(n.grants[top.ID], b)
+	}
+	for id := range n.grants {
+		organization := Resource{OrganizationKind, id}
+		if HasNames(kind) {
+			err = n.searchResources(ctx, organization, kind)
+		} else {
+			err = n.searchUsers(ctx, organization, kind)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (n *nameSearch) searchResources(ctx context.Context, organization Resource, kind string) error {
+	parts := strings.Split(n.name, "/")
+	if kind == OrganizationKind {
+		return n.consider(ctx, organization, organization, parts)
+	}
+	scopeKind, scopes := OrganizationKind, []string{organization.ID}
+	if kinds := nameScopes[kind]; len(kinds) > 0 {
+		var err error
+		scopeKind = kinds[len(kinds)-1]
+		scopes, err = descendants(ctx, n.view, organization, kinds...)
+		if err != nil {
+			return err
+		}
+	}
+	for _, scope := range scopes {
+		id, found := n.view.Record(nameKey(Resource{scopeKind, scope}, kind, parts[len(parts)-1]))
+		if !found {
+			continue
+		}
+		if err := n.consider(ctx, organization, Resource{kind, string(id)}, parts); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// consider adds r to the matches if its path ends with parts and the caller may see it.
+func (n *nameSearch) consider(ctx context.Context, organization, r Resource, parts []string) error {
+	if err := authz.Yield(ctx); err != nil {
+		return err
+	}
+	path, err := namedPath(n.view, r)
+	if err != nil {
+		return err
+	}
+	if r.Kind == RoleKind {
+		// A role has no parent in the tree of resources.
+		top, err := nameResource(n.view, organization)
+		if err != nil {
+			return err
+		}
+		path = []NamedResource{path[0], top}
+	}
+	isMatch := endsWith(path, parts)
+	if r.Kind == ServiceAccountKind && len(path) > 1 {
+		withoutFolder := slices.Delete(slices.Clone(path), 1, 2)
+		isMatch = isMatch || endsWith(withoutFolder, parts)
+	}
+	if !isMatch {
+		return nil
+	}
+	return n.addIfVisible(ctx, organization, path)
+}
+
+// endsWith reports whether parts, which lead downwards, name the last levels of path, which leads upwards.
+func endsWith(path []NamedResource, parts []string) bool {
+	if len(parts) > len(path) {
+		return false
+	}
+	for i, part := range parts {
+		r := path[len(parts)-1-i]
+		if part != r.ID && (IsID(part) || part != r.Name) {
+			return false
+		}
+	}
+	return true
+}
+
+// searchUsers finds the users of an organization. In their paths, the type of a user takes the place of a kind.
+func (n *nameSearch) searchUsers(ctx context.Context, organization Resource, kind string) error {
+	if kind != string(FederatedUser) {
+		if err := n.considerUser(ctx, organization, User{Type: UserAccount, Login: n.name}, nil); err != nil {
+			return err
+		}
+	}
+	if kind == string(UserAccount) {
+		return nil
+	}
+	federations, err := children(ctx, n.view, organization, FederationKind)
+	if err != nil {
+		return err
+	}
+	// Users may choose their names. So a name with a slash needs the whole path, and cannot pass for another path.
+	parts := strings.SplitN(n.name, "/", 3)
+	last := len(parts) - 1
+	for _, id := range federations {
+		f, err := federationAt(n.view, id)
+		if err != nil {
+			return err
+		}
+		if f == nil {
+			continue
+		}
+		if err := n.considerUser(ctx, organization, User{Type: FederatedUser, FederationID: id, Login: f.nameID(parts[last])}, parts[:last]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// considerUser adds the user with the login of wanted to the matches, if the user belongs to the organization, the path
+// of their federation ends with parts, and the caller may see them.
+func (n *nameSearch) considerUser(ctx context.Context, organization Resource, wanted User, parts []string) error {
+	id, found := n.view.Record(nameKey(wanted.loginScope(), userKind, wanted.Login))
+	if !found {
+		return nil
+	}
+	u, err := userAt(n.view, string(id))
+	if err != nil || !slices.Contains(u.Organizations, organization.ID) {
+		return err
+	}
+	parent := organization
+	if u.FederationID != "" {
+		parent = Resource{FederationKind, u.FederationID}
+	}
+	above, err := namedPath(n.view, parent)
+	if err != nil || !endsWith(above, parts) {
+		return err
+	}
+	user := NamedResource{Resource{string(u.Type), u.ID}, u.Name()}
+	return n.addIfVisible(ctx, organization, append([]NamedResource{user}, above...))
+}
+
+// addIfVisible adds a match, unless it has been found already or is hidden from the caller.
+func (n *nameSearch) addIfVisible(ctx context.Context, organization Resource, path []NamedResource) error {
+	r := path[0].Resource
+	if slices.ContainsFunc(n.matches, func(m []NamedResource) bool { return m[0].Resource == r }) {
+		return nil
+	}
+	// Users and roles have no bindings, so the permissions on their federation or organization count.
+	governed := r
+	if !HasNames(r.Kind) || r.Kind == RoleKind {
+		governed = path[1].Resource
+	}
+	isVisible, err := n.hasPermissionsWithin(ctx, governed)
+	if err == nil && !isVisible {
+		isVisible, err = n.isShownByGrants(ctx, organization, r)
+	}
+	if err == nil && (isVisible || r.ID == n.caller.Subject.ID) {
+		n.matches = append(n.matches, path)
+	}
+	return err
+}
+
+// hasPermissionsWithin reports whether the caller has a permission on r that applies to r or to something that r can contain.
+func (n *nameSearch) hasPermissionsWithin(ctx context.Context, r Resource) (bool, error) {
+	c, err := n.s.catalogueAt(n.view)
+	if err != nil {
+		return false, err
+	}
+	prefixes := c.PermissionPrefixesWithin(r.Kind)
+	path, err := pathOf(n.view, r)
+	if err != nil {
+		return false, err
+	}
+	for b := range membershipOf(n.view, n.caller.identities()).effectiveBindings(n.view, path) {
+		permissions, err := n.s.permissionsFrom(ctx, n.view, n.caller, b.BindingAt)
+		if err != nil {
+			return false, err
+		}
+		if slices.ContainsFunc(permissions, func(p string) bool { return prefixes[p[:max(strings.LastIndexByte(p, '.'), 0)]] }) {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// isShownByGrants reports whether the caller's bindings in an organization let them learn the name of r with
+// CallerGrants, Grants or SearchSubjects. Callers who may grant roles also see the custom roles, and callers who may
+// list bindings see the user accounts, whose logins are not secret.
+func (n *nameSearch) isShownByGrants(ctx context.Context, organization, r Resource) (bool, error) {
+	isInBindings := !slices.Contains([]string{OrganizationKind, CloudKind, FolderKind, FederationKind, WorkloadFederationKind}, r.Kind)
+	mentions := func(b Binding) bool { return b.RoleID == r.ID || b.Subject.ID == r.ID }
+	for _, g := range n.grants[organization.ID] {
+		path, err := pathOf(n.view, g.Resource)
+		if err != nil {
+			return false, err
+		}
+		if slices.Contains(path, r) || mentions(g.Binding) {
+			return true, nil
+		}
+		permissions, err := n.s.permissionsFrom(ctx, n.view, n.caller, g)
+		if err != nil {
+			return false, err
+		}
+		if isInBindings && hasAction(permissions, "updateAccessBindings") {
+			return true, nil
+		}
+		list, err := n.s.permissionOn(n.view, g.Resource, "listAccessBindings")
+		if err != nil {
+			return false, err
+		}
+		if !isInBindings || !slices.Contains(permissions, list) {
+			continue
+		}
+		isBoundOn := func(above Resource) bool { return slices.ContainsFunc(bindingsOn(n.view, above), mentions) }
+		if r.Kind == string(UserAccount) || slices.ContainsFunc(path, isBoundOn) {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// result returns the ID of the only match.
+func (n *nameSearch) result(kind string) (string, error) {
+	if len(n.matches) == 1 {
+		path := n.matches[0]
+		if len(n.grants) > 1 && !n.isWholePath(path) {
+			return "", invalid("name", n.name, fmt.Sprintf("you have roles in several organizations, so the name %q needs its whole path", n.name),
+				"its only match is "+pathText(path))
+		}
+		return path[0].ID, nil
+	}
+	if len(n.matches) == 0 {
+		return "", &Error{Reason: apierr.ResourceNotFound, Field: "name", Value: n.name,
+			Message: fmt.Sprintf("there is no %s %q that you may see", kind, n.name), Fix: "check the name, or use the ID"}
+	}
+	var texts []string
+	for _, path := range n.matches {
+		texts = append(texts, pathText(path)+" ("+path[0].ID+")")
+	}
+	slices.Sort(texts)
+	listed := strings.Join(texts[:min(len(texts), maxListedMatches)], ", ")
+	return "", invalid("name", n.name, fmt.Sprintf("the name %q is ambiguous; its %d matches include %s", n.name, len(texts), listed),
+		"use a longer path or the ID")
+}
+
+// isWholePath reports whether the name can only mean the given match, whatever other organizations create. Any of them can
+// give the caller a role, and would otherwise receive the commands with a short name that is missing or hidden elsewhere.
+func (n *nameSearch) isWholePath(match []NamedResource) bool {
+	parts := strings.Split(n.name, "/")
+	return len(parts) >= len(match) || IsID(parts[0]) || match[0].Kind == string(UserAccount)
+}
+
+// namedPath returns a resource and its ancestors with their names, the resource first.
+func namedPath(v *authz.ReservedView, r Resource) ([]NamedResource, error) {
+	path, err := pathOf(v, r)
+	if err != nil {
+		return nil, err
+	}
+	named := make([]NamedResource, len(path))
+	for i, p := range path {
+		named[i], err = nameResource(v, p)
+		if err != nil {
+			return nil, err
+		}
+	}
+	return named, nil
+}
+
+// pathText formats the result of namedPath from the organization down, such as acme/shop/production. It uses the ID
+// of a resource that has no name.
+func pathText(path []NamedResource) string {
+	var parts []string
+	for _, r := range slices.Backward(path) {
+		parts = append(parts, cmp.Or(r.Name, r.ID))
+	}
+	return strings.Join(parts, "/")
+}

@@ -1,0 +1,105 @@
+package iam
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/internal/work"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+const (
+	// maxOperationBytes is the approximate limit on the total size of finished operations.
+	maxOperationBytes = 64 << 20
+
+	// operationOverhead is the size of an operation's tuples, names and index entries, in
+	// bytes.
+	operationOverhead = 600
+
+	// operationCleanupPeriod is how often the leader deletes the operations beyond the limit. In between, the
+	// admission of stored data bounds them.
+	operationCleanupPeriod = time.Minute
+
+	// maxDeletedOperations limits the operations that one command deletes.
+	maxDeletedOperations = 1_000
+)
+
+// deleteOldOperations deletes the oldest finished operations beyond the limit.
+func (s *Service) deleteOldOperations(ctx context.Context) error {
+	for more := true; more; {
+		v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
+		if isNotInitialized(err) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		w := newCascade(s.systemChange(ctx, v))
+		if more, err = w.deleteOldOperations(s.maxOperationBytes); err != nil {
+			return err
+		}
+		// A finished operation does not change, so the command has no requirements, and two
+		// nodes may delete the same one.
+		if len(w.c.write.Updates) > 0 {
+			if _, err := w.c.commit(maintenanceCaller); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// deleteOldOperations adds the deletion of old operations to the command, and reports whether more
+// remain than the command can hold. It walks the expiry buckets from newest to oldest, keeps the
+// operations that fit into their organization's share of limit bytes, and deletes the finished ones
+// beyond that and those of deleted organizations. It skips the buckets that expire within about a day, because
+// maintenance deletes those soon and they also hold idempotency keys.
+func (w *cascade) deleteOldOperations(limit int64) (more bool, err error) {
+	c := w.c
+	now := c.view.Time
+	kept := &work.Budget{Size: limit, Part: work.DataPart}
+	for expiry := now + int64(operationTTL); expiry > now+int64(idempotencyTTL+time.Hour); expiry -= int64(time.Hour) {
+		bucket := expiryBucket(expiry)
+		for t := range c.view.Tuples(tuple.Filter{Type: bucket.Type, ID: bucket.ID, Relation: holdsRelation}) { // newest first
+			key := t.Subject.ID
+			record, found := c.view.Record(key)
+			if !found || !strings.HasPrefix(key, "operation/") {
+				continue
+			}
+			owner := work.Organization(c.view.RecordOrganization(key))
+			if !isOwnerDeleted(c.view, key) && kept.Take(owner, int64(len(record))+operationOverhead) == nil {
+				continue
+			}
+			if len(c.write.Records) == maxDeletedOperations {
+				return true, nil
+			}
+			if err := w.deleteOperation(t); err != nil {
+				return false, err
+			}
+		}
+	}
+	return false, nil
+}
+
+// deleteOperation takes a tuple of an expiry bucket and deletes the operation that it lists. It keeps
+// an operation that is not done. It also keeps one that finished in a later hour than it started,
+// because a later bucket is responsible for that operation.
+func (w *cascade) deleteOperation(listed tuple.Tuple) error {
+	c := w.c
+	var op Operation
+	if _, err := load(c.view, listed.Subject.ID, &op); err != nil {
+		return err
+	}
+	if !op.Done || expiryBucket(op.ModifiedAt+int64(operationTTL)) != listed.Object {
+		return nil
+	}
+	c.drop(listed.Subject.ID)
+	c.remove(listed)
+	// Do not use removeTuples here, because it stops at the smaller size limit of a cascade.
+	for t := range c.view.Tuples(tuple.Filter{Type: operationType, ID: op.ID}) {
+		c.remove(t)
+	}
+	return nil
+}

@@ -1,0 +1,219 @@
+package iam
+
+import (
+	"fmt"
+	"iter"
+	"slices"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/iam/catalogue"
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// Roles of owners. They permit everything on a cloud or an organization, and only
+// owners can grant or revoke them.
+const (
+	CloudOwner        = "resource-manager.clouds.owner"
+	OrganizationOwner = "organization-manager.organizations.owner"
+)
+
+// ownerRoleOf returns the owner's role for a kind of resource, or "" if resources of
+// that kind need no owner.
+func ownerRoleOf(kind string) string {
+	switch kind {
+	case CloudKind:
+		return CloudOwner
+	case OrganizationKind:
+		return OrganizationOwner
+	}
+	return ""
+}
+
+// keepOwners returns an error if removing the bindings in gone would leave a cloud or an
+// organization without an owner. Only users and service accounts that have a direct binding and
+// can authenticate count as owners. Groups do not count, because they may be empty.
+//
+// The commit requires that one remaining owner is still an owner, so that two concurrent changes
+// cannot remove the last two owners.
+func (c *change) keepOwners(gone []BindingAt) error {
+	removed := map[BindingAt]bool{}
+	for _, b := range gone {
+		removed[b] = true
+	}
+	checked := map[Resource]bool{}
+	for _, b := range gone {
+		if b.RoleID != ownerRoleOf(b.Resource.Kind) || checked[b.Resource] {
+			continue
+		}
+		checked[b.Resource] = true
+		if err := c.keepOwner(b.Resource, b.RoleID, removed); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// keepOwner looks for an owner of a resource who remains after the change. It first examines the
+// bindings that the change adds, and then the stored bindings that are not in removed.
+func (c *change) keepOwner(resource Resource, role string, removed map[BindingAt]bool) error {
+	for _, u := range c.write.Updates {
+		if u.Op == authz.Delete || u.Tuple.Object != resource.object() || u.Tuple.Relation != catalogue.RelationOf(role) {
+			continue
+		}
+		if b := bindingOf(u.Tuple); c.canOwn(b.Subject, resource) {
+			return nil
+		}
+	}
+	o := resource.object()
+	for t := range c.view.Tuples(tuple.Filter{Type: o.Type, ID: o.ID, Relation: catalogue.RelationOf(role)}) {
+		b := bindingOf(t)
+		if removed[b] || !c.canOwn(b.Subject, resource) {
+			continue
+		}
+		c.requireTuple(t.Key())
+		return nil
+	}
+	return newError(apierr.LastOwner, fmt.Sprintf("%s would have no owner", resource), "grant "+role+" to another subject first")
+}
+
+// canOwn reports whether who counts as an owner of a resource. That takes a user or service account
+// that belongs to the resource's organization, can authenticate, and has no expiry time. If so,
+// the commit requires that this is still true. An owner binding alone is not enough, because the
+// bindings of a user who has left the organization are removed with a delay.
+func (c *change) canOwn(who Subject, resource Resource) bool {
+	key := userKey(who.ID)
+	switch who.Type {
+	case ServiceAccount:
+		key = accountKey(who.ID)
+	case UserAccount, FederatedUser:
+		// The key is already that of a user's record.
+	default:
+		return false
+	}
+	top, _, err := organizationAbove(c.view, resource)
+	if err != nil {
+		return false
+	}
+	belongs, err := c.belongsTo(who, top.ID)
+	_, suspendedOrExpiring := c.view.Record(disabledKey(who.ID))
+	if err != nil || !belongs || suspendedOrExpiring {
+		return false
+	}
+	if f, err := c.federationOf(who); err != nil || f != nil && f.Deleting {
+		return false
+	}
+	for _, k := range []string{key, disabledKey(who.ID)} {
+		c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: k})
+	}
+	return true
+}
+
+// keepOwnersWithout returns an error if a cloud or an organization would have no owner without who.
+func (c *change) keepOwnersWithout(who Subject) error {
+	return c.keepOwners(slices.Collect(ownerBindings(c.view, who)))
+}
+
+// ownerBindings yields the bindings that make who a direct owner of a cloud or an organization.
+func ownerBindings(v *authz.ReservedView, who Subject) iter.Seq[BindingAt] {
+	return func(yield func(BindingAt) bool) {
+		for _, role := range []string{CloudOwner, OrganizationOwner} {
+			f := grantedTo(who)
+			f.Relation = catalogue.RelationOf(role)
+			for t := range v.Tuples(f) {
+				if !yield(bindingOf(t)) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// authorizeActAs returns an error unless the caller may act as a service account or a user. Every
+// operation that gives somebody the account's access calls it, such as creating a key, running a
+// resource as the account, reactivating it, or changing how users sign in. Operations that only
+// remove access do not call it, because they are needed to stop an attack.
+//
+// The rules are:
+//
+//   - A token obtained by impersonation is always refused, because a key created with it would
+//     stay valid after the token is revoked.
+//   - If the account has scopes, the caller must be an operator, even if it is that account.
+//   - Otherwise, accounts and users may act as themselves.
+//   - If the account may register the resources of a service, the caller must be allowed to, too.
+//   - If the account or one of its groups has an owner role, or permissions reserved for owners,
+//     the caller must have the same role or permissions.
+//   - With Config.Strict, the caller must have every permission of the account and its groups.
+func (c *change) authorizeActAs(account Subject) error {
+	if err := c.requireNoImpersonation(account.String()); err != nil {
+		return err
+	}
+	if err := c.requireOperatorForScopes(account); err != nil {
+		return err
+	}
+	if account == c.caller.Subject {
+		return nil
+	}
+	if account.Type == ServiceAccount { // users cannot be registrars
+		if err := c.requireRegistrarRightsOf(account); err != nil {
+			return err
+		}
+	}
+	return c.eachIdentity(account, c.authorizeGrantRolesOf)
+}
+
+// requireNoImpersonation rejects a caller whose token was obtained by impersonation. The error reports
+// target as the account that the caller tried to act as.
+func (c *change) requireNoImpersonation(target string) error {
+	if c.caller.Impersonator == (Subject{}) {
+		return nil
+	}
+	return &Error{Reason: apierr.ImpersonationChain, Value: target,
+		Message: fmt.Sprintf("the token for %s was created by %s through impersonation, and such tokens cannot create credentials or act as other accounts",
+			c.caller.Subject, c.caller.Impersonator),
+		Fix: fmt.Sprintf("use a token that %s created itself", c.caller.Impersonator)}
+}
+
+// requireOwnerRolesOf returns an error unless the caller owns every cloud and organization that
+// an account owns, whether directly or through a group.
+func (c *change) requireOwnerRolesOf(account Subject) error {
+	if account == c.caller.Subject {
+		return nil
+	}
+	return c.eachIdentity(account, func(who Subject) error {
+		for b := range ownerBindings(c.view, who) {
+			if err := c.require(b.RoleID, b.Resource); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// eachIdentity calls do for an account or user, and then for each group that it belongs to. It
+// skips the public groups, because every caller is in them too.
+func (c *change) eachIdentity(account Subject, do func(who Subject) error) error {
+	if err := do(account); err != nil {
+		return err
+	}
+	t := account.tuple()
+	memberships := tuple.Filter{Type: groupType, Relation: memberRelation, SubjectType: t.Type, SubjectID: t.ID, SubjectRelation: relationFilter(t)}
+	for g := range c.view.Tuples(memberships) {
+		if err := do(Subject{GroupSubject, g.Object.ID}); err != nil {
+			return err
+		}
+	}
+	implied, err := c.s.systemGroups(c.view, account)
+	if err != nil {
+		return err
+	}
+	for _, g := range implied {
+		if g == allUsers || g == authenticated {
+			continue
+		}
+		if err := do(subjectOf(g)); err != nil {
+			return err
+		}
+	}
+	return nil
+}

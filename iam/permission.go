@@ -1,0 +1,77 @@
+package iam
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/iam/catalogue"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// allows reports whether the caller has a permission, or a role, on a resource.
+func (c *Caller) allows(ctx context.Context, v *authz.ReservedView, name string, resource Resource) (bool, error) {
+	// One call can check the permissions for each binding of an account, or for each entry of a list.
+	if err := authz.Yield(ctx); err != nil {
+		return false, err
+	}
+	if revoked, err := c.isRevokedOn(v, resource); err != nil || revoked {
+		return false, err
+	}
+	return holds(ctx, v, c.identities(), name, resource)
+}
+
+// holds reports whether a binding gives a permission or role on a resource to one of the identities, or to a group of
+// identities[0]. The name must be in the catalogue or be the ID of a custom role.
+func holds(ctx context.Context, v *authz.ReservedView, identities []tuple.Subject, name string, resource Resource) (bool, error) {
+	o := resource.object()
+	return holdsOn(ctx, v, identities, name, catalogue.NameOf(name), o, v.Find(&parentRow, o.ID))
+}
+
+// holdsOn implements holds for callers that already have inSchema, the schema's form of name, and have found the resource o.
+// The engine decides for the roles of the catalogue. It does not know the custom roles.
+func holdsOn(ctx context.Context, v *authz.ReservedView, identities []tuple.Subject, name, inSchema string, o tuple.Object, found authz.Object) (bool, error) {
+	if !isCustomRole(name) {
+		a, err := v.CheckSet(ctx, o, inSchema, identities)
+		if err != nil {
+			return false, err
+		}
+		if a.Decision == authz.Allowed {
+			return true, nil
+		}
+	}
+	return holdsByCustomRole(v, identities, name, found), nil
+}
+
+// requirePermission returns an error if the caller lacks a permission.
+func (c *Caller) requirePermission(ctx context.Context, v *authz.ReservedView, permission string, resource Resource) error {
+	ok, err := c.allows(ctx, v, permission, resource)
+	if err != nil {
+		return err
+	}
+	if !ok {
+		return orElse(c.requireNotRevokedOn(v, resource), denied(c.Subject, permission, resource))
+	}
+	return nil
+}
+
+// grantingBinding returns a binding that gives the caller a permission or role on a resource, or
+// nil if there is none. The decision stays valid as long as the binding's tuples exist and its role is
+// unchanged, because the IAM's schema has no exclusions.
+func (s *Service) grantingBinding(ctx context.Context, v *authz.ReservedView, c *Caller, name string, resource Resource) (*effectiveBinding, error) {
+	if ok, err := c.allows(ctx, v, name, resource); err != nil || !ok {
+		return nil, err
+	}
+	path, err := pathOf(v, resource)
+	if err != nil {
+		return nil, err
+	}
+	for b := range membershipOf(v, c.identities()).effectiveBindings(v, path) {
+		if ok, err := s.roleGrants(v, b.RoleID, name); err != nil {
+			return nil, err
+		} else if ok {
+			return &b, nil
+		}
+	}
+	return nil, internalError("find what allows", fmt.Errorf("%s has %s on %s, but no binding that gives it", c.Subject, name, resource))
+}

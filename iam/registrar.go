@@ -1,0 +1,179 @@
+package iam
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/pemba-authz/pemba/iam/catalogue"
+	"github.com/pemba-authz/pemba/internal/apierr"
+)
+
+// Registrar is a service account that may register resources of a service.
+type Registrar struct {
+	Service   string // such as "compute", which owns the kinds compute.*
+	AccountID string
+}
+
+// maxRegistrars limits the number of registrars of one service.
+const maxRegistrars = 100
+
+// registrarsKey is the key of the record that maps each service to the IDs of its registrars. Being
+// a registrar is not a role, because administrators of a folder could grant a role to themselves.
+const registrarsKey = "registrars"
+
+// serviceOf returns the service that owns a kind of resource.
+func serviceOf(kind string) string {
+	service, _, _ := strings.Cut(kind, ".")
+	return service
+}
+
+// registrars returns the account IDs of each service's registrars. It makes the commit fail if
+// they change in the meantime.
+func (c *change) registrars() (map[string][]string, error) {
+	all := map[string][]string{}
+	_, err := c.load(registrarsKey, &all)
+	return all, err
+}
+
+// requireRegistrar refuses callers that are neither a registrar of a service nor an
+// operator. IDs of resources are unique across all folders, so any other caller
+// could claim the ID of a foreign resource and become its administrator.
+func (c *change) requireRegistrar(service string) error {
+	all, err := c.registrars()
+	if err != nil {
+		return err
+	}
+	who := c.caller.Subject
+	if who.Type == ServiceAccount && slices.Contains(all[service], who.ID) {
+		return nil
+	}
+	// Operators are the owners of the first organization.
+	first, err := firstOrganization(c.view)
+	if err != nil {
+		return err
+	}
+	if ok, err := c.callerHas(OrganizationOwner, first); err != nil || ok {
+		return err
+	}
+	account := "serviceAccount:ID"
+	if who.Type == ServiceAccount {
+		account = who.String()
+	}
+	return &Error{Reason: apierr.NotRegistrar, Value: service,
+		Message:  fmt.Sprintf("%s may not register resources of the service %s", who, service),
+		Fix:      fmt.Sprintf("if this account belongs to that service, have an operator run: pemba iam registrar add %s %s", service, account),
+		Metadata: map[string]string{"service": service, "subject": who.String()}}
+}
+
+// requireRegistrarRightsOf finds the services that have the given account as a registrar. It returns
+// an error unless the caller may register resources for all of them.
+func (c *change) requireRegistrarRightsOf(account Subject) error {
+	all, err := c.registrars()
+	if err != nil {
+		return err
+	}
+	for _, service := range slices.Sorted(maps.Keys(all)) {
+		if slices.Contains(all[service], account.ID) {
+			if err := c.requireRegistrar(service); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// AddRegistrar lets a service account register and unregister the resources of a
+// service, in every organization. The caller must be an operator.
+func (s *Service) AddRegistrar(ctx context.Context, call *Call, r Registrar) (*Operation, error) {
+	return s.changeRegistrars(ctx, call, r, "AddRegistrar", "Add registrar", func(c *change, ids []string) ([]string, error) {
+		known, err := s.catalogueAt(c.view)
+		if err != nil {
+			return nil, err
+		}
+		if !slices.ContainsFunc(known.Kinds(), func(k *catalogue.Kind) bool { return serviceOf(k.ID) == r.Service }) {
+			return nil, invalid("service", r.Service, "this service has no resource kinds", "use the part of a kind before the dot; \"pemba iam kinds\" lists all kinds")
+		}
+		var a Account
+		if found, err := c.load(accountKey(r.AccountID), &a); err != nil || !found {
+			return nil, orNotFound(err, Resource{ServiceAccountKind, r.AccountID})
+		}
+		if slices.Contains(ids, r.AccountID) {
+			return ids, nil
+		}
+		if len(ids) == maxRegistrars {
+			return nil, &Error{Reason: apierr.TooManyRegistrars, Value: r.Service,
+				Message: fmt.Sprintf("the service %s has %d registrars, the maximum", r.Service, maxRegistrars), Fix: "remove one first",
+				Err: &LimitError{Name: "iam.registrars.count", Limit: maxRegistrars, Usage: maxRegistrars, Required: maxRegistrars + 1}}
+		}
+		return append(ids, r.AccountID), nil
+	})
+}
+
+// RemoveRegistrar stops a service account from registering the resources of a service. Resources
+// that it has already registered are kept. The caller must be an operator.
+func (s *Service) RemoveRegistrar(ctx context.Context, call *Call, r Registrar) (*Operation, error) {
+	return s.changeRegistrars(ctx, call, r, "RemoveRegistrar", "Remove registrar", func(c *change, ids []string) ([]string, error) {
+		c.write.Revokes = true
+		i := slices.Index(ids, r.AccountID)
+		if i < 0 {
+			return nil, &Error{Reason: apierr.RegistrarNotFound, Value: r.AccountID,
+				Message: fmt.Sprintf("%s is not a registrar of the service %q", Subject{ServiceAccount, r.AccountID}, r.Service),
+				Fix:     "\"pemba iam registrar list\" shows all registrars"}
+		}
+		return slices.Delete(ids, i, i+1), nil
+	})
+}
+
+// changeRegistrars replaces the account IDs of the registrars of r.Service with the result of edit.
+func (s *Service) changeRegistrars(ctx context.Context, call *Call, r Registrar, kind, description string,
+	edit func(c *change, ids []string) ([]string, error)) (*Operation, error) {
+	if err := checkID("service_account_id", r.AccountID); err != nil {
+		return nil, err
+	}
+	return s.change(ctx, call, kind, description, func(c *change) error {
+		if err := c.requireOperator(); err != nil {
+			return err
+		}
+		all, err := c.registrars()
+		if err != nil {
+			return err
+		}
+		if all[r.Service], err = edit(c, all[r.Service]); err != nil {
+			return err
+		}
+		if len(all[r.Service]) == 0 {
+			delete(all, r.Service)
+		}
+		c.put(registrarsKey, all)
+		return nil
+	})
+}
+
+// Registrars lists all registrars, sorted by service. The caller must be an operator.
+func (s *Service) Registrars(ctx context.Context, call *Call) ([]Registrar, error) {
+	v, caller, err := s.read(ctx, call)
+	if err != nil {
+		return nil, err
+	}
+	first, err := firstOrganization(v)
+	if err != nil {
+		return nil, err
+	}
+	if err := caller.requirePermission(ctx, v, OrganizationOwner, first); err != nil {
+		return nil, err
+	}
+	all := map[string][]string{}
+	if _, err := load(v, registrarsKey, &all); err != nil {
+		return nil, err
+	}
+	var out []Registrar
+	for _, service := range slices.Sorted(maps.Keys(all)) {
+		for _, id := range all[service] {
+			out = append(out, Registrar{service, id})
+		}
+	}
+	return out, nil
+}

@@ -1,0 +1,88 @@
+package iam
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/iam/catalogue"
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// The tuples iam.role:ROLE#grants@iam.permission:NAME index what the record of a custom role contains. There is one for
+// each permission, and one for the role's own ID, because a role can be checked like a permission.
+const (
+	grantsRelation = "grants"
+	permissionType = "iam.permission"
+)
+
+var grantsRow = authz.Row{Type: roleType, Relation: grantsRelation, SubjectType: permissionType}
+
+func grantsTuple(role, name string) tuple.Tuple {
+	return tuple.Tuple{Object: tuple.Object{Type: roleType, ID: role}, Relation: grantsRelation, Subject: tuple.Subject{Type: permissionType, ID: name}}
+}
+
+// rolesOf returns the object whose tuples list the custom roles of an organization.
+func rolesOf(organization string) tuple.Object {
+	return tuple.Object{Type: expiryType, ID: "roles/" + organization}
+}
+
+// listEntry returns the tuple that adds a custom role to the list of its organization.
+func (r *Role) listEntry() tuple.Tuple {
+	return tuple.Tuple{Object: rolesOf(r.OrganizationID), Relation: holdsRelation, Subject: tuple.Subject{Type: recordType, ID: r.ID}}
+}
+
+// customRoleIDs returns the IDs of an organization's custom roles, newest first.
+func customRoleIDs(ctx context.Context, v *authz.ReservedView, organization string) (ids []string, err error) {
+	list := rolesOf(organization)
+	err = scan(ctx, v, tuple.Filter{Type: list.Type, ID: list.ID, Relation: holdsRelation}, func(t tuple.Tuple) { ids = append(ids, t.Subject.ID) })
+	return ids, err
+}
+
+// grantingRoles returns a filter that selects one tuple for each custom role that has a permission.
+func grantingRoles(permission string) tuple.Filter {
+	return tuple.Filter{Type: roleType, Relation: grantsRelation, SubjectType: permissionType, SubjectID: permission}
+}
+
+// roleWithPermission returns the ID of a custom role of any organization that has a permission.
+func roleWithPermission(v *authz.ReservedView, permission string) (id string, found bool) {
+	for t := range v.Tuples(grantingRoles(permission)) {
+		return t.Object.ID, true
+	}
+	return "", false
+}
+
+// usedPermissions returns the permissions of a catalogue that at least one custom role has.
+func usedPermissions(v *authz.ReservedView, c *catalogue.Catalogue) []string {
+	return slices.DeleteFunc(slices.Clone(c.Permissions()), func(permission string) bool {
+		_, isUsed := roleWithPermission(v, permission)
+		return !isUsed
+	})
+}
+
+// requireRemovedPermissionsUnused returns an error if a custom role has a permission that the catalogue current has and
+// next lacks. It makes the commit fail if a role has got one by then.
+func (c *change) requireRemovedPermissionsUnused(current, next *catalogue.Catalogue) error {
+	var requirements []authz.Requirement
+	for _, p := range current.Permissions() {
+		if next.HasPermission(p) {
+			continue
+		}
+		if id, isUsed := roleWithPermission(c.view, p); isUsed {
+			return newError(apierr.PermissionInUse, fmt.Sprintf("the catalogue lacks permission %s, which custom role %s has", p, id),
+				"keep it, or remove it from the role first")
+		}
+		requirements = append(requirements, authz.Requirement{Kind: authz.NoTuple, Filter: grantingRoles(p)})
+	}
+	if len(c.write.Require)+len(requirements) > maxRequirements {
+		// One command cannot name them all. This requirement is stricter, so use it only now: one busy organization can keep it failing.
+		requirements = []authz.Requirement{{Kind: authz.RecordUnchanged, Record: roleEditsKey}}
+	}
+	c.write.Require = append(c.write.Require, requirements...)
+	return nil
+}
+
+// roleEditsKey is the key of the counter of the changes that have added permissions to a custom role.
+const roleEditsKey = "custom-role-edits"

@@ -1,0 +1,64 @@
+package iam
+
+import (
+	"sync/atomic"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/iam/catalogue"
+	"github.com/pemba-authz/pemba/internal/apierr"
+)
+
+// schemaNames maps permissions and roles of a catalogue to their names in the schema.
+type schemaNames struct {
+	catalogue *catalogue.Catalogue
+	inSchema  map[string]string
+	// checkedAt is the StateID of the last view that was found to have this catalogue, or 0.
+	checkedAt atomic.Uint64
+}
+
+// schemaName returns the name that a permission or role has in the schema, or "" for a custom role. Any other name is an
+// error, so that callers cannot query the schema's internal relations.
+func (s *Service) schemaName(v *authz.ReservedView, name string) (string, error) {
+	names, err := s.namesAt(v)
+	if err != nil {
+		return "", err
+	}
+	if inSchema, ok := names.inSchema[name]; ok {
+		return inSchema, nil
+	}
+	if _, custom := v.Record(roleKey(name)); custom {
+		return "", nil
+	}
+	return "", &Error{Reason: apierr.UnknownPermission, Field: "permission", Value: name,
+		Message: "unknown permission or role", Fix: "use a permission or a role from the catalogue"}
+}
+
+// namesAt returns the schema names for the catalogue of a view. It caches the result.
+func (s *Service) namesAt(v *authz.ReservedView) (*schemaNames, error) {
+	names := s.names.Load()
+	stateID := v.StateID()
+	if names != nil && stateID != 0 && names.checkedAt.Load() == stateID {
+		return names, nil
+	}
+	c, err := s.catalogueAt(v)
+	if err != nil {
+		return nil, err
+	}
+	if names == nil || names.catalogue != c {
+		names = namesOf(c)
+		s.names.Store(names)
+	}
+	names.checkedAt.Store(stateID)
+	return names, nil
+}
+
+func namesOf(c *catalogue.Catalogue) *schemaNames {
+	n := &schemaNames{catalogue: c, inSchema: map[string]string{}}
+	for _, p := range c.Permissions() {
+		n.inSchema[p] = catalogue.NameOf(p)
+	}
+	for _, r := range c.Roles() {
+		n.inSchema[r.ID] = catalogue.NameOf(r.ID)
+	}
+	return n
+}

@@ -1,0 +1,205 @@
+package iam
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/pemba-authz/pemba/authz"
+)
+
+var checksShop = ScopeGrant{Names: []string{"check"}, Tenants: []string{"shop"}}
+
+func (s *testIAM) setScopes(who Subject, g ScopeGrant) *ScopesSet {
+	s.t.Helper()
+	set, err := s.SetAccountScopes(s.t.Context(), s.owner, who.ID, g)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	return set
+}
+
+// wantRights fails the test unless TokenRights refuses the token of a call for the given reason, or
+// accepts it if that is empty.
+func (s *testIAM) wantRights(when string, call *Call, want string) {
+	s.t.Helper()
+	if _, _, err := s.TokenRights(call.Token); reason(err) != want {
+		s.t.Errorf("%s: got %v, want the reason %q", when, err, want)
+	}
+}
+
+func TestScopes_EndWithTheGrantTheKeyAndTheAccount(t *testing.T) {
+	s, ctx := newTestIAM(t), t.Context()
+	service := s.newAccount("service", s.folder())
+	key, err := s.AddKey(ctx, s.owner, service.ID, "", otherKeys().public)
+	if err != nil {
+		t.Fatal(err)
+	}
+	call := s.withKey(key.ID, service.ID, otherKeys())
+	s.wantRights("before the grant", call, "INVALID_TOKEN")
+	s.setScopes(service, ScopeGrant{Names: []string{"write", "check", "write"}, Tenants: []string{"b", "a", "b"}})
+	s.done(s.UpdateAccount(ctx, s.owner, AccountUpdate{ID: service.ID, About: About{Description: "x"}, Fields: []string{FieldDescription}}))
+	want := &authz.Rights{Scopes: authz.ScopeCheck | authz.ScopeWrite, Tenants: []string{"a", "b"}, AsksIAM: true}
+	if _, got, err := s.TokenRights(call.Token); !want.Equal(got) {
+		t.Errorf("got %+v, %v, want %+v", got, err, want)
+	}
+	s.setScopes(service, ScopeGrant{Names: []string{"check"}})
+	if _, got, err := s.TokenRights(call.Token); got.Reaches("a") || got.Reaches("default") || got.May(authz.ScopeWrite) {
+		t.Errorf("without tenants: got %+v, %v, want no tenant and only check", got, err)
+	}
+	s.setScopes(service, ScopeGrant{})
+	s.wantRights("after the removal", call, "INVALID_TOKEN")
+
+	s.setScopes(service, checksShop)
+	s.done(s.SuspendAccount(ctx, s.owner, service.ID))
+	s.wantRights("while suspended", call, "ACCOUNT_SUSPENDED")
+	s.done(s.ReactivateAccount(ctx, s.owner, service.ID))
+	s.wantRights("after the reactivation", call, "")
+	s.done(s.DeleteKey(ctx, s.owner, key.ID))
+	s.wantRights("without the key", call, "KEY_DELETED")
+
+	call = s.as(service)
+	s.wantRights("with another token", call, "")
+	s.done(s.DeleteAccount(ctx, s.owner, service.ID))
+	s.wantRights("without the account", call, "ACCOUNT_DELETED")
+	if listed, _, err := s.ScopedAccounts(ctx, s.owner, "", Page{}); len(listed) > 0 || err != nil {
+		t.Errorf("got %v, %v, want no accounts", listed, err)
+	}
+	s.setScopes(s.root(), checksShop)
+	call = s.owner
+	s.wantRights("before the expiry", call, "")
+	s.pass(13 * time.Hour)
+	s.wantRights("after the expiry", call, "TOKEN_EXPIRED")
+}
+
+func TestScopes_AreOnlyForServiceAccountsAndByName(t *testing.T) {
+	s := newTestIAM(t)
+	var many []string
+	for i := range maxScopeTenants + 1 {
+		many = append(many, fmt.Sprint("t", i))
+	}
+	for _, g := range []ScopeGrant{
+		{[]string{"cluster"}, []string{"shop"}}, {[]string{"check", "backup"}, []string{"shop"}}, {[]string{"all"}, []string{"shop"}},
+		{[]string{"check"}, []string{"*"}}, {[]string{"check"}, []string{"shop*"}}, {[]string{"audit"}, []string{Tenant}}, {[]string{"check"}, []string{""}},
+		{[]string{"audit"}, nil}, {nil, []string{"shop"}}, {[]string{"check"}, many},
+	} {
+		if _, err := s.SetAccountScopes(t.Context(), s.owner, s.AccountID, g); reason(err) != "INVALID_FIELD" {
+			t.Errorf("%v: got %v, want INVALID_FIELD", g, err)
+		}
+	}
+	ann := s.newUser("ann")
+	for _, id := range []string{ann.ID, s.newGroup("staff", ann).ID} {
+		_, err := s.SetAccountScopes(t.Context(), s.owner, id, checksShop)
+		s.refuses("RESOURCE_NOT_FOUND", err)
+	}
+	s.wantRights("a user", s.as(ann), "INVALID_TOKEN")
+}
+
+// Not even the owner of the account's cloud, another account with the same scopes, or the account itself can act as it.
+func TestActAs_ScopesRequireAnOperator(t *testing.T) {
+	w := newSampleOrg(t, false)
+	service := w.target("service")
+	w.put(registrarsKey, map[string][]string{"compute": {w.admin.ID, w.cloudOwner.ID}})
+	w.commit(false)
+	for _, who := range []Subject{service, w.admin} {
+		_, err := w.SetAccountScopes(t.Context(), w.as(w.orgOwner), who.ID, checksShop)
+		w.refused(err, "")
+	}
+	for _, caller := range []Subject{w.admin, w.cloudOwner} {
+		errs := w.takeovers(w.as(caller), service)
+		_, _, errs["create an API key"] = w.CreateAPIKey(t.Context(), w.as(caller), APIKey{AccountID: service.ID})
+		for what, err := range errs {
+			if reason(err) != "ACCOUNT_HAS_SCOPES" {
+				t.Errorf("%s as %s: got %v, want ACCOUNT_HAS_SCOPES", what, caller, err)
+			}
+		}
+	}
+	for what, err := range w.takeovers(w.as(w.orgOwner), service) {
+		w.refused(atField(what, err), "")
+	}
+
+	_, err := w.AddKey(t.Context(), w.as(w.admin), w.admin.ID, "", otherKeys().public)
+	w.refused(err, "ACCOUNT_HAS_SCOPES")
+	_, err = w.CreateEphemeralKey(t.Context(), w.as(w.admin), EphemeralKeyRequest{SessionName: "own"})
+	w.refused(err, "")
+}
+
+// The editors of a federation could have made it trust their own keys, and have undone that.
+func TestScopes_AreNotForEarlierTokensOfWorkloads(t *testing.T) {
+	w := newWorkloads(t)
+	early := &Call{Token: w.exchange()}
+	w.setScopes(w.account, checksShop)
+	late := &Call{Token: w.exchange()}
+	w.wantRights("exchanged before the grant", early, "INVALID_TOKEN")
+	w.wantRights("exchanged after the grant", late, "")
+
+	// The ID of a token from impersonation begins with that of the requesting token, which has scopes here.
+	other := w.newAccount("other", w.folder())
+	w.give("iam.serviceAccounts.tokenCreator", w.account, w.folder())
+	token, _, _, err := w.CreateTokenFor(t.Context(), late, other.ID)
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.setScopes(other, checksShop)
+	w.wantRights("impersonated by the workload before the grant", &Call{Token: token}, "INVALID_TOKEN")
+}
+
+func TestScopes_TheGrantListsOrExcludesEarlierCredentials(t *testing.T) {
+	s, ctx := newTestIAM(t), t.Context()
+	service := s.newAccount("service", s.folder())
+	admin := s.as(s.newAccount("admin", s.folder(), "admin"))
+	impersonate := func(as *Call, id string) *Call {
+		token, _, _, err := s.CreateTokenFor(ctx, as, id)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return &Call{Token: token}
+	}
+	early := impersonate(admin, service.ID)
+	key, err := s.AddKey(ctx, admin, service.ID, "", otherKeys().public)
+	if err != nil {
+		t.Fatal(err)
+	}
+	federation := s.done(s.CreateWorkloadFederation(ctx, admin, WorkloadFederation{
+		FolderID: s.FolderID, About: About{Name: "ci"}, Issuer: "https://example.com", KeySetURL: "https://example.com/keys", Audiences: []string{"a"},
+	})).WorkloadFederation
+	link := s.done(s.CreateFederatedCredential(ctx, admin, service.ID, federation.ID, "job")).Resource
+	vm := Resource{"compute.instance", "vm"}
+	s.done(s.Register(ctx, s.owner, vm, s.folder(), RunsAs{AccountID: service.ID}))
+
+	got := s.setScopes(service, checksShop).Credentials
+	slices.SortFunc(got, func(a, b Resource) int { return strings.Compare(a.Kind, b.Kind) })
+	if diff := cmp.Diff([]Resource{vm, link, key.resource()}, got); diff != "" {
+		t.Error(diff)
+	}
+	s.wantRights("impersonated before the grant", early, "INVALID_TOKEN")
+	s.wantRights("impersonated by an operator", impersonate(s.owner, service.ID), "")
+	_, err = s.CreateFederatedCredential(ctx, admin, service.ID, federation.ID, "mine")
+	s.refuses("ACCOUNT_HAS_SCOPES", err)
+	federation.KeySetURL = "https://example.com/mine"
+	_, err = s.UpdateWorkloadFederation(ctx, admin, WorkloadFederationUpdate{*federation, []string{FieldKeySetURL}})
+	s.refuses("ACCOUNT_HAS_SCOPES", err)
+	_, err = s.SetAccountScopes(ctx, impersonate(s.owner, s.AccountID), service.ID, ScopeGrant{Names: []string{"write"}, Tenants: []string{"shop"}})
+	s.refuses("IMPERSONATION_CHAIN", err)
+}
+
+// A key whose creation was authorized before the grant must not be stored after it.
+func TestScopes_StopAChangeInProgress(t *testing.T) {
+	s := newTestIAM(t)
+	service := s.newAccount("service", s.folder())
+	attempts := 0
+	_, err := s.change(t.Context(), s.as(s.newAccount("admin", s.folder(), "admin")), "CreateKey", "", func(c *change) error {
+		c.op.Resource = s.folder()
+		err := c.authorizeActAs(service)
+		attempts++
+		if attempts == 1 {
+			s.setScopes(service, checksShop)
+		}
+		return err
+	})
+	s.refuses("ACCOUNT_HAS_SCOPES", err)
+}

@@ -1,0 +1,176 @@
+package iam
+
+import (
+	"context"
+	"hash/maphash"
+	"log/slog"
+	"sync/atomic"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/iam/credential"
+	"github.com/pemba-authz/pemba/iam/oidc"
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/internal/work"
+)
+
+// Tenant is the reserved tenant that stores all IAM data. Only this package writes
+// it.
+const Tenant = "_iam"
+
+// Config configures a Service.
+type Config struct {
+	// Service is the authorization service that stores and evaluates everything.
+	// Required.
+	Service *authz.Service
+
+	// Master is the key that encrypts the IAM's stored secrets. It must be the same on every
+	// node. Required.
+	Master *credential.MasterKey
+
+	// Old is the previous master key while that key is being replaced. The node can then decrypt
+	// secrets with either key. Optional.
+	Old *credential.MasterKey
+
+	// Audiences lists additional values that are accepted as the "aud" claim of the JWTs that
+	// service accounts exchange for IAM tokens. The audience that Yandex Cloud's SDKs send is
+	// always accepted.
+	Audiences []string
+
+	// Issuers verifies the ID tokens of people and workloads. The default is a verifier with the
+	// zero oidc.Config.
+	Issuers *oidc.Verifier
+
+	// Strict allows subjects to grant only roles whose permissions they hold
+	// themselves.
+	Strict bool
+
+	// OnCredentialUse, if not nil, is called for each use of a credential. Calls are concurrent, and
+	// the request waits for them.
+	OnCredentialUse func(CredentialUse)
+
+	// OldestCatalogue returns the lowest version (catalogue.Number) of the built-in role catalogue
+	// among all nodes of the cluster, or 0 if some node does not report its version. Leave it nil
+	// if this node is the only one.
+	OldestCatalogue func(context.Context) int
+
+	// Log receives details that clients must not see. The default is slog.Default().
+	Log *slog.Logger
+}
+
+// Service is the IAM of one node. It is safe for concurrent use.
+type Service struct {
+	tenant *authz.ReservedTenant
+	config Config
+	tokens *credential.Tokens
+
+	// ring, data, catalogue and names cache what has been decoded from the stored records: the signing
+	// keys, the data key, the role catalogue, and the catalogue's names in the schema.
+	ring      atomic.Pointer[keyring]
+	data      atomic.Pointer[dataKey]
+	catalogue atomic.Pointer[cachedCatalogue]
+	names     atomic.Pointer[schemaNames]
+
+	callers callerCache
+	uses    lastUses
+
+	// maxOperationBytes has the value of the constant. Only tests change it.
+	maxOperationBytes int64
+	revocations       revocationLimit
+	redemptions       authz.RedemptionLimits
+	// signInLog limits how often ConsoleSignIn, which anybody can call, writes to the log.
+	signInLog authz.Rights
+
+	// keyGeneration lets one call at a time generate an RSA key, which takes up to seconds. Each organization
+	// that waits may be the next, however many calls it has.
+	keyGeneration *work.Budget
+}
+
+// maxCachedTokens is the number of verified tokens in the cache.
+const maxCachedTokens = 1 << 16
+
+// New returns the IAM of a node. Call it once per authorization service.
+func New(c Config) *Service {
+	if c.Log == nil {
+		c.Log = slog.Default()
+	}
+	if c.Issuers == nil {
+		c.Issuers = oidc.New(oidc.Config{})
+	}
+	s := &Service{
+		config:        c,
+		tokens:        credential.NewTokens(maxCachedTokens),
+		keyGeneration: &work.Budget{Size: 1},
+	}
+	s.maxOperationBytes = maxOperationBytes
+	s.revocations = revocationLimit{subjectLimit: maxSubjectRevocations, counts: map[Subject]int{}}
+	s.signInLog.Rate = authz.NewLimit(1)
+	s.callers.seed = maphash.MakeSeed()
+	s.tenant = c.Service.ReservedTenant(Tenant, s.schema)
+	s.tenant.OnTimeReset(countExpired)
+	return s
+}
+
+// Call holds what all requests have in common.
+type Call struct {
+	// Token is the caller's IAM token. It is empty for an anonymous call.
+	Token string
+	// UserToken is the IAM token of the end user for whom a service registers a resource. Optional.
+	UserToken string
+	// AccessToken is the identity provider's access token, with which Exchange can read the
+	// UserInfo endpoint. Optional.
+	AccessToken string
+	// Address is the client's network address.
+	Address   string
+	UserAgent string
+	RequestID string
+	// Idempotency is the idempotency key. Optional.
+	Idempotency string
+	// Request is a digest of the method and its request. It must be set if Idempotency is.
+	Request     [32]byte
+	Consistency authz.Consistency
+
+	// Method is the name of the API method, for the audit trail.
+	Method string
+	// Parameters returns the encoded request for the audit trail, without secrets and limited to
+	// 4 KiB. It is called only for changes and may be nil.
+	Parameters func() []byte
+
+	// Stale makes reads use Consistency. Otherwise they are linearizable.
+	Stale bool
+
+	// isCounted is true once the call's authentication has been counted in the metrics.
+	isCounted bool
+	// kind is the kind of change that the call attempts. It is empty for reads.
+	kind string
+	// audience is the federation or service account that a sign-in is for.
+	audience string
+	// codeVerifier is the PKCE verifier of a sign-in to the web console. It is empty otherwise.
+	codeVerifier string
+
+	// Seen is an output. The Service sets it to the consistency token of the view that the call
+	// has read, or of the first view that includes the call's change.
+	Seen string
+}
+
+func (c *Call) consistency() authz.Consistency {
+	if c.Stale {
+		return c.Consistency
+	}
+	return authz.Consistency{Mode: authz.Latest}
+}
+
+// view returns a view with the given consistency. It fails if the IAM is not initialized.
+func (s *Service) view(ctx context.Context, c authz.Consistency) (*authz.ReservedView, error) {
+	v, err := s.tenant.View(ctx, c)
+	if err != nil {
+		return nil, orNotInitialized(err)
+	}
+	if !v.HasSchema() {
+		return nil, notInitialized()
+	}
+	return &v, nil
+}
+
+func notInitialized() *Error {
+	return newError(apierr.IAMNotInitialized, "the IAM is not initialized", "run \"pemba iam init\" once")
+}

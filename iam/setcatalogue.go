@@ -1,0 +1,173 @@
+package iam
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/iam/catalogue"
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// Catalogue returns the source of the current catalogue. The result is shared: do not change it.
+func (s *Service) Catalogue(ctx context.Context, call *Call) (source []byte, err error) {
+	v, _, err := s.read(ctx, call)
+	if err != nil {
+		return nil, err
+	}
+	c, err := s.catalogueAt(v)
+	if err != nil {
+		return nil, err
+	}
+	return c.Source(), nil
+}
+
+// Kinds lists the kinds of resources in the current catalogue by ID. The result is
+// shared: do not change it.
+func (s *Service) Kinds(ctx context.Context, call *Call) ([]*catalogue.Kind, error) {
+	v, _, err := s.read(ctx, call)
+	if err != nil {
+		return nil, err
+	}
+	c, err := s.catalogueAt(v)
+	if err != nil {
+		return nil, err
+	}
+	return c.Kinds(), nil
+}
+
+// SetService declares a service for all organizations, or replaces its declaration. An empty declaration
+// deletes the service and its registrars. The caller must be an operator.
+//
+// declared.Version must be the service's current version, or 0 for a new service. Kinds that have resources,
+// roles that are granted and permissions that custom roles have cannot be removed.
+func (s *Service) SetService(ctx context.Context, call *Call, declared catalogue.Service) (*Operation, error) {
+	return s.change(ctx, call, "SetService", "Set service", func(c *change) error {
+		// Check the permission first, because parsing a catalogue is expensive.
+		if err := c.requireOperator(); err != nil {
+			return err
+		}
+		current, err := s.catalogueAt(c.view)
+		if err != nil {
+			return err
+		}
+		if declared.IsEmpty() && declared.Version == 0 {
+			return invalid("kinds", "", "a new service needs at least one kind", "declare its kinds, or send its version to delete it")
+		}
+		previous := current.Service(declared.Name)
+		if previous.DeclaresSame(declared) {
+			return nil
+		}
+		if previous.Version != declared.Version {
+			return newError(apierr.ServiceChanged,
+				fmt.Sprintf("the service %.100q has version %d, but this change is based on version %d", declared.Name, previous.Version, declared.Version),
+				"somebody else has changed it; review that change and try again")
+		}
+		next, err := current.WithService(declared)
+		if err != nil {
+			return invalid("service", "", err.Error(), "correct the declaration")
+		}
+		if err := c.requireRemovedUnused(current, next); err != nil {
+			return err
+		}
+		if declared.IsEmpty() {
+			// A later service of the same name must not inherit the registrars.
+			registrars, err := c.registrars()
+			if err != nil {
+				return err
+			}
+			delete(registrars, declared.Name)
+			c.put(registrarsKey, registrars)
+		}
+		return c.replaceCatalogue(current, next)
+	})
+}
+
+// catalogueUse records which kinds and roles are in use, with one resource as an example for each.
+type catalogueUse struct {
+	kinds map[string]Resource
+	// relations is indexed by catalogue.RelationOf.
+	relations map[string]Resource
+}
+
+// catalogueUseAt finds the kinds that have resources and the roles that are granted. It reads all tuples of the IAM.
+// Expired bindings count while they are stored, because the store does not remove a relation that has any tuple.
+func catalogueUseAt(ctx context.Context, v *authz.ReservedView) (catalogueUse, error) {
+	used := catalogueUse{kinds: map[string]Resource{}, relations: map[string]Resource{}}
+	err := scan(ctx, withExpired(v), tuple.Filter{Type: resourceType}, func(t tuple.Tuple) {
+		r := resourceOf(t.Object.ID)
+		used.relations[t.Relation] = r
+		if t.Relation == parentRelation {
+			used.kinds[r.Kind] = r
+		}
+	})
+	return used, err
+}
+
+// removedEntries returns the IDs of the kinds and roles of current that next lacks.
+func removedEntries(current, next *catalogue.Catalogue) (kinds, roles []string) {
+	for _, k := range current.Kinds() {
+		if _, stays := next.Kind(k.ID); !stays {
+			kinds = append(kinds, k.ID)
+		}
+	}
+	for _, r := range current.Roles() {
+		if _, stays := next.Role(r.ID); !stays {
+			roles = append(roles, r.ID)
+		}
+	}
+	return kinds, roles
+}
+
+// requireRemovedUnused returns an error if next lacks a kind that has resources or a role that is granted.
+func (c *change) requireRemovedUnused(current, next *catalogue.Catalogue) error {
+	kinds, roles := removedEntries(current, next)
+	if len(kinds)+len(roles) == 0 {
+		return nil
+	}
+	used, err := catalogueUseAt(c.ctx, c.view)
+	if err != nil {
+		return err
+	}
+	for _, id := range kinds {
+		if r, inUse := used.kinds[id]; inUse {
+			return newError(apierr.KindInUse, fmt.Sprintf("the kind %s still has resources, such as %s", id, r), "keep the kind, or unregister them first")
+		}
+	}
+	for _, id := range roles {
+		if r, inUse := used.relations[catalogue.RelationOf(id)]; inUse {
+			return newError(apierr.RoleInUse, fmt.Sprintf("the role %s is still granted, for example on %s", id, r),
+				"keep the role, or remove its access bindings first; a temporary one counts until a day after its expiry")
+		}
+	}
+	return nil
+}
+
+// registrationsKey returns the key of the record that counts how often a resource of a kind has been registered.
+// The removal of a kind requires that this record is unchanged, so that it conflicts with a concurrent registration.
+func registrationsKey(kind string) string { return "registrations/" + kind }
+
+// replaceCatalogue replaces the current catalogue with next. The caller must have made sure that the kinds
+// and roles that next lacks are unused at the change's view. The commit fails if one is in use by then.
+func (c *change) replaceCatalogue(current, next *catalogue.Catalogue) error {
+	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: catalogueKey})
+	// A schema that does not compile would disable the IAM.
+	if err := c.s.tenant.CheckSchema(c.ctx, next.Schema()); err != nil {
+		return err
+	}
+	kinds, roles := removedEntries(current, next)
+	for _, id := range kinds {
+		c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: registrationsKey(id)})
+		c.drop(registrationsKey(id))
+	}
+	for _, id := range roles {
+		c.write.RemovedRelations = append(c.write.RemovedRelations, authz.Relation{Type: resourceType, Name: catalogue.RelationOf(id)})
+	}
+	if err := c.requireRemovedPermissionsUnused(current, next); err != nil {
+		return err
+	}
+	c.putBytes(catalogueKey, zip(next.Source()))
+	c.write.WriteSchema = true
+	return nil
+}

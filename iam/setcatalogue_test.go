@@ -1,0 +1,170 @@
+package iam
+
+import (
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/iam/catalogue"
+	"github.com/pemba-authz/pemba/test/harness"
+)
+
+// without returns the shipped catalogue without lines that have one of the prefixes.
+func without(prefixes ...string) []byte {
+	var out []string
+	for line := range strings.SplitSeq(string(catalogue.ShippedSource()), "\n") {
+		keep := true
+		for _, p := range prefixes {
+			keep = keep && !strings.HasPrefix(line, p)
+		}
+		if keep {
+			out = append(out, line)
+		}
+	}
+	return []byte(strings.Join(out, "\n"))
+}
+
+// newMinimalIAM returns an IAM with the minimal catalogue, which compiles much faster than the full one.
+func newMinimalIAM(t *testing.T) *testIAM {
+	t.Helper()
+	s := newEmptyIAM(t)
+	var err error
+	s.Initialized, err = s.Initialize(t.Context(), authz.Caller{Name: "test"}, InitializeRequest{PublicPEM: rootKeys().public, Minimal: true})
+	harness.NoError(t, err)
+	s.renew()
+	return s
+}
+
+// serviceNamed returns a service with the kinds NAME.book and NAME.page, and the role NAME.reader.
+func serviceNamed(name string, version int64) catalogue.Service {
+	return catalogue.Service{
+		Name: name, Version: version,
+		Kinds: map[string]catalogue.ServiceKind{
+			name + ".book": {},
+			name + ".page": {Parents: []string{name + ".book"}, Actions: map[string]string{"read": "viewer", "publish": "none"}},
+		},
+		Roles: map[string]catalogue.ServiceRole{name + ".reader": {Permissions: []string{name + ".pages.read"}}},
+	}
+}
+
+func TestSetService_ProtectsItsResources(t *testing.T) {
+	s := newMinimalIAM(t)
+	s.done(s.SetService(t.Context(), s.owner, serviceNamed("billing", 0)))
+	book := Resource{"billing.book", "b"}
+	page := Resource{"billing.page", "p"}
+	s.done(s.Register(t.Context(), s.owner, book, s.folder(), RunsAs{}))
+	s.done(s.Register(t.Context(), s.owner, page, book, RunsAs{}))
+	ann := s.newUser("ann")
+	s.give("billing.reader", ann, book)
+	admin := s.newAccount("admin", s.folder(), "admin")
+	for _, c := range []struct {
+		who    Subject
+		action string
+		want   bool
+	}{{ann, "read", true}, {ann, "get", false}, {admin, "read", true}, {admin, "publish", false}, {s.root(), "publish", true}} {
+		if got := s.can(c.who, "billing.pages."+c.action, page); got != c.want {
+			t.Errorf("%s, %s: got %v, want %v", c.who, c.action, got, c.want)
+		}
+	}
+}
+
+// The permission is checked before the declaration, so that other callers cannot make a node parse a catalogue.
+func TestSetService_IsForOperatorsOnly(t *testing.T) {
+	s := newMinimalIAM(t)
+	admin := s.newAccount("admin", s.folder())
+	s.give("admin", admin, s.organization())
+	_, err := s.SetService(t.Context(), &Call{}, serviceNamed("iam", 0))
+	s.refuses("NO_TOKEN", err)
+	_, err = s.SetService(t.Context(), s.as(admin), serviceNamed("iam", 0))
+	s.refuses("PERMISSION_DENIED", err)
+	_, err = s.SetService(t.Context(), s.owner, serviceNamed("iam", 0))
+	s.refuses("INVALID_FIELD", err)
+	_, err = s.SetService(t.Context(), s.owner, catalogue.Service{Name: "iam"})
+	s.refuses("INVALID_FIELD", err)
+}
+
+func TestSetService_KeepsWhatIsInUse(t *testing.T) {
+	s := newMinimalIAM(t)
+	ctx := t.Context()
+	s.done(s.SetService(ctx, s.owner, serviceNamed("notes", 0)))
+	book := Resource{"notes.book", "b"}
+	ann := s.newUser("ann")
+	s.done(s.Register(ctx, s.owner, book, s.folder(), RunsAs{}))
+	s.give("notes.reader", ann, s.folder())
+	custom := s.done(s.CreateRole(ctx, s.owner, s.OrganizationID, "mine", "", []string{"notes.pages.publish"})).Role
+	s.done(s.AddRegistrar(ctx, s.owner, Registrar{"notes", s.AccountID}))
+	remove := func() (*Operation, error) {
+		return s.SetService(ctx, s.owner, catalogue.Service{Name: "notes", Version: 1})
+	}
+
+	_, err := remove()
+	s.refuses("KIND_IN_USE", err)
+	s.done(s.Unregister(ctx, s.owner, book))
+	_, err = remove()
+	s.refuses("ROLE_IN_USE", err)
+	s.done(s.UpdateBindings(ctx, s.owner, s.folder(), []BindingDelta{minus("notes.reader", ann)}))
+	_, err = remove()
+	s.refuses("PERMISSION_IN_USE", err)
+	s.done(s.DeleteRole(ctx, s.owner, custom.ID))
+	s.done(remove())
+
+	_, err = s.Register(ctx, s.owner, book, s.folder(), RunsAs{})
+	s.refuses("INVALID_FIELD", err)
+	if got, err := s.Registrars(ctx, s.owner); err != nil || len(got) > 0 {
+		t.Errorf("got the registrars %v and the error %v, want none", got, err)
+	}
+}
+
+// A removal must not be committed if the service has come into use since the removal was evaluated.
+func TestSetService_LosesARaceWithAUse(t *testing.T) {
+	s := newMinimalIAM(t)
+	ctx := t.Context()
+	for name, use := range map[string]func(){
+		"registered": func() { s.done(s.Register(ctx, s.owner, Resource{"registered.book", "b"}, s.folder(), RunsAs{})) },
+		"granted":    func() { s.give("granted.reader", s.root(), s.folder()) },
+		"combined": func() {
+			s.done(s.CreateRole(ctx, s.owner, s.OrganizationID, "mine", "", []string{"combined.pages.read"}))
+		},
+	} {
+		s.done(s.SetService(ctx, s.owner, serviceNamed(name, 0)))
+		c := s.systemChange(ctx, s.now())
+		current, err := s.catalogueAt(c.view)
+		harness.NoError(t, err)
+		next, err := current.WithService(catalogue.Service{Name: name})
+		harness.NoError(t, err)
+		harness.NoError(t, c.replaceCatalogue(current, next))
+		use()
+		if _, err := c.commit(maintenanceCaller); err == nil {
+			t.Errorf("%s: the removal was committed, want a refusal", name)
+		}
+	}
+}
+
+func TestSetService_LosesNoConcurrentChange(t *testing.T) {
+	s := newMinimalIAM(t)
+	names := []string{"a", "b", "d", "e"}
+	var wg sync.WaitGroup
+	for _, name := range names {
+		call := *s.owner
+		wg.Go(func() {
+			if _, err := s.SetService(t.Context(), &call, serviceNamed(name, 0)); err != nil {
+				t.Errorf("service %s: %v", name, err)
+			}
+		})
+	}
+	wg.Wait()
+	c, err := s.catalogueAt(s.now())
+	harness.NoError(t, err)
+	if !slices.EqualFunc(c.Services(), names, func(got catalogue.Service, want string) bool { return got.Name == want }) {
+		t.Errorf("got the services %v, want %q", c.Services(), names)
+	}
+
+	// A change that is based on an old version succeeds only if it changes nothing.
+	stale := serviceNamed("a", 0)
+	s.done(s.SetService(t.Context(), s.owner, stale))
+	stale.Roles = nil
+	_, err = s.SetService(t.Context(), s.owner, stale)
+	s.refuses("SERVICE_CHANGED", err)
+}

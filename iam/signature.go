@@ -1,0 +1,186 @@
+package iam
+
+import (
+	"context"
+	"crypto/hmac"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/iam/credential"
+	"github.com/pemba-authz/pemba/internal/apierr"
+)
+
+// Signature is the AWS Signature Version 4 of a request to another service.
+type Signature struct {
+	AccessKeyID string
+	// SessionToken is the session token of an ephemeral key. It is empty for a static key.
+	SessionToken string
+	// StringToSign is the text that the client signed. It includes the hash of the request.
+	StringToSign string
+	// Alternative is a second text that the client may have signed instead. Optional.
+	Alternative string
+	Signature   string // hexadecimal
+	SignedAt    int64  // Unix seconds
+	// ExpiresIn is the lifetime of a presigned URL in seconds. It is 0 if the signature came
+	// in a header.
+	ExpiresIn int64
+	Region    string
+	Service   string
+}
+
+// maxSignatureAge is how far a signature's time may differ from this node's clock. AWS uses the
+// same limit.
+const maxSignatureAge = 15 * 60 // seconds
+
+// checkTime rejects a signature that has expired or is dated too far in the future. The time
+// now is in Unix seconds.
+func (g *Signature) checkTime(now int64) error {
+	life := int64(maxSignatureAge)
+	if g.ExpiresIn != 0 {
+		life = g.ExpiresIn
+	}
+	switch age := now - g.SignedAt; {
+	case age > life && g.ExpiresIn != 0:
+		return newError(apierr.SignatureExpired, "the presigned URL has expired", "create a new one")
+	case age > life || age < -maxSignatureAge:
+		return newError(apierr.SignatureExpired,
+			fmt.Sprintf("the time of the signature differs from the server's by %s; the limit is 15m", time.Duration(age)*time.Second),
+			"set the client's clock, and sign each request when you send it")
+	}
+	return nil
+}
+
+// isSignedWith reports whether the signature was made with the given secret key, and whether the
+// signed text names the time, region and service of g.
+func (g *Signature) isSignedWith(secret string) bool {
+	day, scope := g.scope()
+	signs := func(text string) bool {
+		want := credential.SignV4(secret, day, g.Region, g.Service, text)
+		return hmac.Equal([]byte(want), []byte(g.Signature)) && strings.HasPrefix(text, "AWS4-HMAC-SHA256"+scope)
+	}
+	return signs(g.StringToSign) || g.Alternative != "" && signs(g.Alternative)
+}
+
+// scope returns the day of the signature as YYYYMMDD, and the two lines that follow the algorithm
+// name in every string to sign. These lines hold the timestamp and the credential scope.
+func (g *Signature) scope() (day, lines string) {
+	timestamp := time.Unix(g.SignedAt, 0).UTC().Format("20060102T150405Z")
+	day, _, _ = strings.Cut(timestamp, "T")
+	return day, "\n" + timestamp + "\n" + day + "/" + g.Region + "/" + g.Service + "/aws4_request\n"
+}
+
+// signer returns the caller that a signature authenticates at a view, and counts the
+// authentication.
+func (s *Service) signer(v *authz.ReservedView, g *Signature) (*Caller, error) {
+	keyType := accessKeyCredential
+	if g.SessionToken != "" {
+		keyType = ephemeralKeyCredential
+	}
+	c, err := s.verifySignature(v, g)
+	// Attribute the authentication to an account only if the account itself has signed.
+	var account, key string
+	if err == nil && c.Subject.Type == ServiceAccount && c.Impersonator == (Subject{}) {
+		account, key = c.Subject.ID, c.KeyID
+	}
+	s.reportUse(Authenticated, keyType, account, key, err)
+	return c, err
+}
+
+// verifySignature returns the caller that a signature authenticates. An unknown access key takes
+// as long and returns the same error as a wrong signature, so that nobody can probe for keys.
+func (s *Service) verifySignature(v *authz.ReservedView, g *Signature) (*Caller, error) {
+	if err := g.checkTime(v.Time / 1e9); err != nil {
+		return nil, err
+	}
+	data, err := s.dataKey(v)
+	if err != nil {
+		return nil, err
+	}
+	if data == nil {
+		return nil, signatureMismatch()
+	}
+	if g.SessionToken != "" {
+		return s.sessionSigner(v, data, g)
+	}
+	k, secret, err := data.accessKey(v, credential.ParseAccessKeyID(g.AccessKeyID))
+	if err != nil {
+		return nil, err
+	}
+	if !g.isSignedWith(secret) || k.ID == decoyID {
+		return nil, signatureMismatch()
+	}
+	c, err := s.accessKeyCaller(v, k)
+	if err == nil {
+		s.uses.noteCaller(c, v.Time)
+	}
+	return c, err
+}
+
+// AuthenticateSignature returns the caller that a signature authenticates.
+func (s *Service) AuthenticateSignature(ctx context.Context, g *Signature, consistency authz.Consistency) (*Caller, error) {
+	v, err := s.view(ctx, consistency)
+	if err != nil {
+		return nil, err
+	}
+	return s.signer(v, g)
+}
+
+func signatureMismatch() *Error {
+	return newError(apierr.SignatureMismatch, "the signature is wrong, or there is no such access key",
+		"check the key ID, the secret key and the region, and that no proxy changes the request")
+}
+
+// accessKey returns a static key and its decrypted secret. If there is no usable key with this ID,
+// it returns the decoy key, so that verification takes equally long. Callers must reject the decoy.
+func (d *dataKey) accessKey(v *authz.ReservedView, id string) (*AccessKey, string, error) {
+	record, ok := v.Record(accessKeyKey(id))
+	if !ok {
+		record = d.decoy
+	}
+	var k AccessKey
+	if err := json.Unmarshal(record, &k); err != nil {
+		return nil, "", internalError("read an access key", err)
+	}
+	// A key that was encrypted with a discarded data key counts as missing. No key has an empty
+	// ID, so the call returns the decoy.
+	if dataKeyID, _ := credential.SealedUnder(k.Sealed); dataKeyID != d.ID() {
+		return d.accessKey(v, "")
+	}
+	secret, err := d.Open(k.Sealed, accessKeyContext(k.ID))
+	if err != nil {
+		return nil, "", internalError("open an access key", err)
+	}
+	return &k, string(secret), nil
+}
+
+// accessKeyCaller returns the caller for a static key whose signature has been verified.
+func (s *Service) accessKeyCaller(v *authz.ReservedView, k *AccessKey) (*Caller, error) {
+	key := callerKey{signer: k.ID}
+	if c := s.callers.find(v, key); c != nil {
+		return c, nil
+	}
+	c := &Caller{
+		Subject: Subject{ServiceAccount, k.AccountID}, KeyID: k.ID,
+		dependsOn: []authz.Requirement{{Kind: authz.RecordUnchanged, Record: accessKeyKey(k.ID)}},
+	}
+	if err := c.requireUsable(v, c.Subject); err != nil {
+		return nil, err
+	}
+	return c, s.completeCaller(v, key, c)
+}
+
+// sessionSigner verifies a signature that was made with an ephemeral key, and returns its caller.
+func (s *Service) sessionSigner(v *authz.ReservedView, data *dataKey, g *Signature) (*Caller, error) {
+	session, secret, ok := data.sessions.OpenSession(g.SessionToken)
+	// The signature is verified first, so that a forged token takes as long as a genuine one.
+	if !g.isSignedWith(secret) || !ok || session.AccessKeyID != g.AccessKeyID {
+		return nil, signatureMismatch()
+	}
+	if session.ExpiresAt <= v.Time/1e9 {
+		return nil, newError(apierr.TokenExpired, "The session token has expired", "get a new ephemeral key")
+	}
+	return s.callerOfClaims(v, callerKey{signer: session.AccessKeyID}, &session.Claims, session.Name)
+}

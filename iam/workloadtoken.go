@@ -1,0 +1,91 @@
+package iam
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/iam/credential"
+	"github.com/pemba-authz/pemba/iam/oidc"
+)
+
+// workloadToken exchanges the ID token of a workload for an IAM token of a service account
+// that the workload is linked to. No other authentication is needed. The token is valid
+// until expiresAt, in Unix seconds. A rejected ID token is an *oidc.Error.
+func (s *Service) workloadToken(ctx context.Context, call *Call, accountID, idToken string) (token string, expiresAt int64, err error) {
+	var linked FederatedCredential
+	// The metrics get empty IDs unless a credential is found.
+	defer func() { s.reportUse(TokenCreated, federatedCredential, linked.AccountID, linked.ID, err) }()
+	v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
+	if err != nil {
+		return "", 0, err
+	}
+	call.Seen = v.Token
+	found, err := s.workloadCredential(ctx, v, accountID, idToken)
+	if err != nil {
+		return "", 0, err
+	}
+	linked = *found
+	claims := credential.Claims{SubjectType: string(ServiceAccount), SubjectID: accountID, KeyID: linked.ID}
+	token, expiresAt, _, err = s.mint(v, claims, 0)
+	return token, expiresAt, err
+}
+
+// workloadCredential returns the federated credential that links an ID token's subject to a service
+// account. Several federations may have the token's issuer, so it tries each linked one in turn.
+func (s *Service) workloadCredential(ctx context.Context, v *authz.ReservedView, accountID, idToken string) (*FederatedCredential, error) {
+	all, err := federatedCredentials(ctx, v, accountID)
+	if err != nil {
+		return nil, err
+	}
+	issuer := oidc.UnverifiedIssuer(idToken)
+	var rejected error = &oidc.Error{Err: fmt.Errorf("no federation with the issuer %q is linked to the service account %s", issuer, accountID)}
+	tried := map[string]bool{}
+	for _, k := range all {
+		if tried[k.FederationID] {
+			continue
+		}
+		tried[k.FederationID] = true
+		var f WorkloadFederation
+		found, err := load(v, workloadFederationKey(k.FederationID), &f)
+		if err != nil {
+			return nil, err
+		}
+		if !found || f.Issuer != issuer {
+			continue
+		}
+		workload, err := s.workloadOf(ctx, v, &f, idToken)
+		if err == nil {
+			i := slices.IndexFunc(all, func(k *FederatedCredential) bool { return k.FederationID == f.ID && k.Workload == workload })
+			if i >= 0 {
+				return all[i], nil
+			}
+			err = &oidc.Error{IsSigned: true, Err: fmt.Errorf("its subject %q is not linked to the service account %s", workload, accountID)}
+		}
+		// Keep an error from a federation that verified the signature, because it is the most specific.
+		var earlier *oidc.Error
+		if !errors.As(rejected, &earlier) || !earlier.IsSigned {
+			rejected = err
+		}
+	}
+	return nil, rejected
+}
+
+// workloadOf returns the subject of an ID token that a federation accepts.
+func (s *Service) workloadOf(ctx context.Context, v *authz.ReservedView, f *WorkloadFederation, idToken string) (string, error) {
+	// If the folder is gone, the result is empty, and the federation uses the share of the provider of user accounts.
+	organization, _, err := organizationAbove(v, Resource{FolderKind, f.FolderID})
+	if err != nil {
+		return "", err
+	}
+	claims, err := s.issuersOf(organization.ID).VerifyWithKeys(ctx, f.Issuer, f.KeySetURL, f.Audiences, idToken)
+	if err != nil {
+		return "", err
+	}
+	if f.Disabled {
+		return "", &oidc.Error{IsSigned: true, Err: fmt.Errorf("the workload identity federation %s is disabled", f.ID)}
+	}
+	return claims.Subject, nil
+}

@@ -1,0 +1,168 @@
+//go:build external
+
+package pglog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/test/pgtest"
+)
+
+func TestRotateHosts_StillPrefersTLS(t *testing.T) {
+	c, err := pgconn.ParseConfig("postgres://a,b/pemba?sslmode=prefer")
+	if err != nil {
+		t.Fatal(err)
+	}
+	rotateHosts(c, 3)
+	got := fmt.Sprint(c.Host, " ", c.TLSConfig != nil)
+	for _, f := range c.Fallbacks {
+		got += fmt.Sprint(", ", f.Host, " ", f.TLSConfig != nil)
+	}
+	if want := "b true, b false, a true, a false"; got != want {
+		t.Errorf("the hosts and their use of TLS are %q, want %q", got, want)
+	}
+}
+
+// Operators use logical replication to upgrade PostgreSQL. It makes updates of tables without an identity fail.
+func TestTables_HaveAReplicaIdentity(t *testing.T) {
+	db := newDatabaseForTest(t)
+	openNode(t, Config{URL: db.OwnerURL})
+	lacking := db.Query(t, `SELECT coalesce(string_agg(relname, ', '), 'none') FROM pg_class AS c
+		WHERE relnamespace = 'pemba_log'::regnamespace AND relkind = 'r' AND relreplident <> 'f'
+			AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary)`)
+	if got := strings.TrimSpace(lacking); got != "none" {
+		t.Errorf("the tables without a replica identity are %s, want none", got)
+	}
+}
+
+func TestCommit_LeavesAReplacedPrimaryThatKeepsRunning(t *testing.T) {
+	if testing.Short() {
+		t.Skip("the test starts three servers")
+	}
+	g := pgtest.StartGroup(t, pgtest.GroupConfig{})
+	database := g.Primary.NewDatabase(t)
+	url := database.At(g.Addrs()...).OwnerURL
+	l := create(t, openNode(t, Config{URL: url}), "shop")
+	stranded := openNode(t, Config{URL: database.OwnerURL})
+	old := g.Failover(t)
+	harness.Eventually(t, "a write succeeds on the new primary", func() bool {
+		// This only shortens the wait for the timeout.
+		old.CancelWaits(t)
+		_, err := l.Propose(t.Context(), change("shop", store.OpTouch, "ann"))
+		return err == nil
+	})
+
+	// whileCancelling calls f, and ends the waits of the old primary until f returns.
+	whileCancelling := func(what string, f func() error) {
+		done := make(chan error, 1)
+		go func() { done <- f() }()
+		harness.Eventually(t, what, func() bool {
+			old.CancelWaits(t)
+			return len(done) > 0
+		})
+		if err := <-done; err != nil {
+			t.Errorf("%s: %v", what, err)
+		}
+	}
+	whileCancelling("a node starts although the old primary is listed first", func() error {
+		n, err := Open(t.Context(), Config{URL: url, Log: l.node.log})
+		if err == nil {
+			n.Close()
+		}
+		return err
+	})
+	whileCancelling("a node that knows only the old primary lists no tenants", func() error {
+		defer stranded.Close()
+		if tenants, err := stranded.List(t.Context(), "", 10); !errors.Is(err, member.ErrNoDatabase) {
+			return fmt.Errorf("got %d tenants and the error %q, want ErrNoDatabase", len(tenants), fmt.Sprint(err))
+		}
+		return nil
+	})
+	// The rounds may reach the new primary while the other pool has connected to the old one.
+	whileCancelling("the other pool leaves the old primary by itself", func() error {
+		d, err := newDatabase(url, l.node.log)
+		if err != nil {
+			return err
+		}
+		defer d.close()
+		for range 2 {
+			_, err = d.commit(t.Context(), d.other, scanEach(nil, nil), `SELECT 1`)
+		}
+		return err
+	})
+}
+
+func TestAppend_EntriesAfterAHeadFailOnlyTheirTenant(t *testing.T) {
+	db := newDatabaseForTest(t)
+	n := openNode(t, Config{URL: db.OwnerURL})
+	broken, healthy := create(t, n, "broken"), create(t, n, "healthy")
+	db.Exec(t, `INSERT INTO pemba_log.entries (tenant, revision, id, timeline, data) VALUES ('broken', 2, 1, 1, '')`)
+	var batch []*appendRequest
+	for _, l := range []*Log{broken, healthy} {
+		e := newEntry(encode([]store.Command{change(l.tenant, store.OpTouch, "ann")}))
+		batch = append(batch, &appendRequest{after: new(l.currentHead()), entry: &e})
+	}
+	if err := n.sendAppends(t.Context(), n.db.shared, batch); err != nil || !has(latest(t, n, "healthy"), "ann") {
+		t.Errorf("the batch returned %v, want the entry of the healthy tenant to be appended", err)
+	}
+	_, err := broken.Propose(t.Context(), change("broken", store.OpTouch, "ann"))
+	if !errors.Is(err, member.ErrDamaged) || !errors.Is(err, member.ErrNotProposed) {
+		t.Errorf("a write returned %v, want ErrDamaged and ErrNotProposed", err)
+	}
+	propose(t, n.Log, store.Command{Kind: store.KindDeleteTenant, Tenant: "broken"}, store.OK)
+	propose(t, create(t, n, "broken"), change("broken", store.OpTouch, "ann"), store.OK)
+}
+
+func TestAppend_DoesNotRepeatAbandonedWrites(t *testing.T) {
+	l := openNode(t, Config{URL: newDatabaseForTest(t).OwnerURL}).newLog(t.Context(), "shop")
+	// The test takes the place of the worker.
+	l.isWorking = true
+	var waiting []member.Pending
+	for _, user := range []string{"abandoned", "awaited"} {
+		p, err := l.Submit(t.Context(), change("shop", store.OpTouch, user))
+		if err != nil {
+			t.Fatal(err)
+		}
+		waiting = append(waiting, p)
+	}
+	g := l.takeGroup()
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := waiting[0].Wait(ended); !errors.Is(err, member.ErrUnknownOutcome) {
+		t.Errorf("a write that was given up on its way returned %v, want an unknown outcome", err)
+	}
+	l.putBack(g)
+	if again := l.takeGroup().proposals; len(again) != 1 || again[0] != g.proposals[1] {
+		t.Errorf("%d writes are sent again, want only the one whose caller waits", len(again))
+	}
+}
+
+func TestSync_LostEntryIsRememberedUntilItIsReported(t *testing.T) {
+	db := newDatabaseForTest(t)
+	n := openNode(t, Config{URL: db.OwnerURL})
+	l := create(t, n, "shop")
+	propose(t, l, change("shop", store.OpTouch, "lost"), store.OK)
+	db.Exec(t, `ALTER TABLE pemba_log.heads ADD CONSTRAINT no_recovery CHECK (safe_revision IS NULL);
+		DELETE FROM pemba_log.entries WHERE tenant = 'shop' AND revision > 1;
+		UPDATE pemba_log.heads SET (revision, entry_id) = (SELECT revision, id FROM pemba_log.entries WHERE tenant = 'shop') WHERE tenant = 'shop'`)
+	if _, err := l.ReadIndex(t.Context()); err == nil {
+		t.Fatal("the log answers although its recovery cannot begin")
+	}
+	db.Exec(t, `ALTER TABLE pemba_log.heads DROP CONSTRAINT no_recovery`)
+	harness.Eventually(t, "the tenant answers", func() bool {
+		_, err := n.Open(t.Context(), "shop")
+		return err == nil
+	})
+	if _, incarnation := latest(t, n, "shop").Store().Cluster(); incarnation == 1 {
+		t.Error("the incarnation is still 1, so the token of the lost write is accepted")
+	}
+}

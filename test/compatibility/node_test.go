@@ -1,0 +1,124 @@
+//go:build external && unix
+
+package compatibility
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"os/exec"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/pemba-authz/pemba/iam/credential"
+	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/test/process"
+)
+
+const (
+	// masterKey is the IAM's master key in all fixtures. It is not a secret.
+	masterKey = "0000000000000000000000000000000000000000000000000000000000000000"
+	// forever is a retention of 100 years, so that the age of a fixture does not matter.
+	forever = "876000h"
+	// ownerKey is the file with the key of the service account that owns the IAM's organization.
+	ownerKey = "owner.json"
+)
+
+func TestMain(m *testing.M) { process.Main(m) }
+
+// A node is a process of "pemba serve". Relative paths in its flags and in commands refer to dir.
+type node struct {
+	t      *testing.T
+	dir    string
+	addr   string
+	server *process.Node
+	// iamToken is a token of the owner, or empty before the first call of the IAM.
+	iamToken string
+}
+
+// command prepares a command of the binary under test.
+func command(t *testing.T, dir string, args ...string) *exec.Cmd {
+	t.Helper()
+	cmd := process.Pemba(t, args...)
+	cmd.Dir = dir
+	cmd.Env = []string{"HOME=" + dir, "PEMBA_TIMEOUT=1m"}
+	return cmd
+}
+
+// start starts a node that keeps all history unless flags say otherwise, and waits until it is ready. The node takes no
+// snapshot when it stops.
+func start(t *testing.T, dir string, flags ...string) *node {
+	t.Helper()
+	cmd := command(t, dir, append([]string{"serve", "--shutdown-timeout", "0"}, flags...)...)
+	cmd.Env = append(cmd.Env, "PEMBA_IAM_MASTER_KEY="+masterKey, "PEMBA_HISTORY_RETENTION="+forever, "PEMBA_AUDIT_KEEP="+forever)
+	server := process.StartNode(t, cmd)
+	return &node{t: t, dir: dir, addr: server.AwaitReady(), server: server}
+}
+
+func (n *node) stop() {
+	n.t.Helper()
+	n.server.Stop(syscall.SIGTERM, 0)
+}
+
+// run runs a command against the node, and returns its output.
+func (n *node) run(args ...string) string {
+	n.t.Helper()
+	cmd := command(n.t, n.dir, args...)
+	cmd.Env = append(cmd.Env, "PEMBA_ADDR="+n.addr, "PEMBA_IAM_KEY_FILE="+ownerKey)
+	return process.Run(n.t, cmd)
+}
+
+// A document is a JSON object.
+type document = map[string]any
+
+// call sends a request over HTTP, and returns the answer with the additional field "http_status". The request has the
+// method GET if body is empty. Requests to the IAM come from its owner.
+func (n *node) call(path, body string) document {
+	n.t.Helper()
+	method := http.MethodPost
+	if body == "" {
+		method = http.MethodGet
+	}
+	request, err := http.NewRequestWithContext(harness.Context(n.t), method, "http://"+n.addr+path, strings.NewReader(body))
+	harness.NoError(n.t, err)
+	request.Header.Set("Content-Type", "application/json")
+	if strings.HasPrefix(path, "/pemba.iam.") {
+		if n.iamToken == "" {
+			n.iamToken = n.signIn()
+		}
+		request.Header.Set("Authorization", "Bearer "+n.iamToken)
+	}
+	response, err := http.DefaultClient.Do(request)
+	harness.NoError(n.t, err)
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
+	harness.NoError(n.t, err)
+	answer := document{"http_status": float64(response.StatusCode)}
+	if len(text) > 0 {
+		if err := json.Unmarshal(text, &answer); err != nil {
+			n.t.Fatalf("%s: got %s, want a JSON object: %v", path, text, err)
+		}
+	}
+	return answer
+}
+
+// signIn returns an IAM token of the owner. It signs the assertion with the node's time, which is not that of
+// this machine if the machine's clock is behind the fixture's.
+func (n *node) signIn() string {
+	n.t.Helper()
+	now, err := time.Parse(time.RFC3339Nano, fmt.Sprint(n.call(checkPath, question("default", "doc:memo", "ann", latest))["decisionTime"]))
+	harness.NoError(n.t, err)
+	key, err := credential.ParseKeyFile([]byte(readFile(n.t, n.dir, ownerKey)))
+	harness.NoError(n.t, err)
+	assertion, err := key.Assertion(now, credential.VendorAudience)
+	harness.NoError(n.t, err)
+	answer := n.call("/iam/v1/tokens", fmt.Sprintf(`{"jwt": %q}`, assertion))
+	token, ok := answer["iamToken"].(string)
+	if !ok {
+		n.t.Fatalf("got %v, want an IAM token for the owner's key", answer)
+	}
+	return token
+}

@@ -1,0 +1,121 @@
+//go:build linux
+
+package histories
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"time"
+
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/store/backup"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// backupContent records one backup: when it was taken, and the tuples that restoring it produced.
+type backupContent struct {
+	operation
+	tuples map[tuple.Key]content
+}
+
+// backUp takes a backup of a random node, restores it in memory and records the result. It repeats
+// this until ctx ends.
+func (c *client) backUp(ctx context.Context) {
+	for pause(ctx, 300*time.Millisecond) {
+		n := c.anyNode()
+		a := &backupContent{operation: operation{client: c.number, node: n.name(), call: c.history.now()}}
+		data, err := c.receiveBackup(ctx, n)
+		c.expect("backup", n, err)
+		if err != nil {
+			continue
+		}
+		a.ret = c.history.now()
+		if err := a.restore(data); err != nil {
+			c.history.violation("backup of %s cannot be restored: %v", n.name(), err)
+			continue
+		}
+		c.history.addBackup(a)
+	}
+}
+
+func (c *client) receiveBackup(ctx context.Context, n *node) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*attemptTimeout)
+	defer cancel()
+	stream, err := pb.NewClusterServiceClient(c.cluster.conns[n.index]).Backup(ctx, &pb.BackupRequest{})
+	if err != nil {
+		return nil, err
+	}
+	var data []byte
+	for {
+		reply, err := stream.Recv()
+		if errors.Is(err, io.EOF) {
+			return data, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		data = append(data, reply.GetData()...)
+	}
+}
+
+// restore restores the backup in data into a new store, checks the store against the backup's
+// manifest, and saves the revision and the tuples in c.
+func (c *backupContent) restore(data []byte) error {
+	r, err := backup.NewReader(bytes.NewReader(data))
+	if err != nil {
+		return err
+	}
+	s := store.New(store.Options{})
+	if err := s.Restore(r); err != nil {
+		return err
+	}
+	if err := s.Verify(); err != nil {
+		return err
+	}
+	v, err := s.View("default", 0)
+	if err != nil {
+		return err
+	}
+	c.rev = s.Revision()
+	c.tuples = map[tuple.Key]content{}
+	for t := range v.Tuples(tuple.Filter{}) {
+		c.tuples[t.Key()] = contentOf(t)
+	}
+	if c.rev != r.Manifest.Revision || int64(len(c.tuples)) != r.Manifest.Tuples["default"] {
+		return fmt.Errorf("it has %d tuples at revision %d, its manifest says %+v", len(c.tuples), c.rev, r.Manifest)
+	}
+	return nil
+}
+
+func (h *history) addBackup(a *backupContent) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.backups = append(h.backups, a)
+}
+
+// wrongBackups returns a finding for each backup whose tuples differ from the result of replaying
+// the log up to the backup's revision.
+func (v *verifier) wrongBackups() []string {
+	var out []string
+	all := slices.Clone(v.history.backups)
+	slices.SortFunc(all, func(a, b *backupContent) int { return cmp.Compare(a.rev, b.rev) })
+	state := map[tuple.Key]content{}
+	next := 0
+	for _, a := range all {
+		for ; next < len(v.log) && v.log[next].rev <= a.rev; next++ {
+			maps.Copy(state, v.log[next].changes)
+		}
+		maps.DeleteFunc(state, func(_ tuple.Key, c content) bool { return !c.present })
+		if !maps.Equal(state, a.tuples) {
+			out = append(out, fmt.Sprintf("of %s at revision %d has %v, want %v", a.node, a.rev, a.tuples, state))
+		}
+	}
+	return out
+}

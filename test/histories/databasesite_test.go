@@ -1,0 +1,185 @@
+//go:build linux && external
+
+package histories
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/test/pgtest"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// A databaseRoute is a database with one proxy for each node. So each node can lose its connections
+// alone, and can follow a failover at its own time.
+type databaseRoute struct {
+	db      *pgtest.Database
+	proxies []*pgtest.Proxy
+}
+
+// newDatabaseRoute creates a database on server, and makes the nodes of s use it.
+func newDatabaseRoute(t testing.TB, server *pgtest.Server, s *setup) *databaseRoute {
+	r := &databaseRoute{db: server.NewDatabase(t)}
+	for range s.nodes {
+		proxy := pgtest.NewProxy(t, server.Addr())
+		r.proxies = append(r.proxies, proxy)
+		s.databases = append(s.databases, r.db.At(proxy.Addr()).OwnerURL)
+	}
+	return r
+}
+
+// redirect moves all nodes to another server.
+func (r *databaseRoute) redirect(to *pgtest.Server) {
+	for _, proxy := range r.proxies {
+		proxy.Redirect(to.Addr())
+		proxy.Cut()
+	}
+}
+
+// A databaseSite is a set of nodes for tests that cause one fault step by step. Its tenants have the schema
+// clientTenantSchema, and all its tuples make a user a viewer of the same document.
+type databaseSite struct {
+	t testing.TB
+	*cluster
+}
+
+func newDatabaseSite(t testing.TB, s setup, tenants ...string) *databaseSite {
+	t.Helper()
+	c, err := launch(t.Context(), t.TempDir(), s)
+	harness.NoError(t, err)
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Log(c.logs())
+		}
+		c.close()
+	})
+	site := &databaseSite{t, c}
+	for _, tenant := range tenants {
+		harness.NoError(t, site.createTenant(0, tenant))
+	}
+	return site
+}
+
+// createTenant creates a tenant with its schema. It is safe for concurrent use.
+func (s *databaseSite) createTenant(node int, name string) error {
+	ctx, cancel := context.WithTimeout(s.t.Context(), nodeTimeout)
+	defer cancel()
+	return retryUntil(ctx, func() error {
+		_, err := pb.NewTenantServiceClient(s.conns[node]).CreateTenant(ctx, &pb.CreateTenantRequest{Name: name})
+		if err != nil && status.Code(err) != codes.AlreadyExists {
+			return err
+		}
+		_, err = pb.NewSchemaServiceClient(s.conns[node]).WriteSchema(ctx, &pb.WriteSchemaRequest{Tenant: name, Schema: clientTenantSchema})
+		return err
+	})
+}
+
+func viewer(user string) tuple.Tuple {
+	t := access
+	t.Subject.ID = user
+	return t
+}
+
+// newWrite returns a request with a request ID, so that it can be repeated.
+func newWrite(tenant string, updates ...*pb.Update) *pb.WriteRequest {
+	return &pb.WriteRequest{Tenant: tenant, Updates: updates, RequestId: uuid.Must(uuid.NewV7()).String()}
+}
+
+// tryWrite sends a request once, and returns its token.
+func (s *databaseSite) tryWrite(ctx context.Context, node int, request *pb.WriteRequest) (string, error) {
+	reply, err := pb.NewTupleServiceClient(s.conns[node]).Write(ctx, request)
+	return reply.GetToken(), err
+}
+
+// write repeats a request until it is acknowledged, and returns its token.
+func (s *databaseSite) write(node int, request *pb.WriteRequest) (token string) {
+	s.t.Helper()
+	s.retry(func(ctx context.Context) (err error) {
+		token, err = s.tryWrite(ctx, node, request)
+		return err
+	})
+	return token
+}
+
+// startWrite sends a request once, on another goroutine. The channel receives the result.
+func (s *databaseSite) startWrite(ctx context.Context, node int, request *pb.WriteRequest) <-chan error {
+	result := make(chan error, 1)
+	tuples := pb.NewTupleServiceClient(s.conns[node])
+	go func() {
+		_, err := tuples.Write(ctx, request)
+		result <- err
+	}()
+	return result
+}
+
+// tryCheck asks once whether user is a viewer.
+func (s *databaseSite) tryCheck(ctx context.Context, node int, tenant, user string, c *pb.Consistency) (allowed bool, err error) {
+	reply, err := pb.NewPermissionServiceClient(s.conns[node]).Check(ctx, &pb.CheckRequest{
+		Tenant: tenant, Object: wireObject(access.Object), Permission: access.Relation, Subject: wireSubject(viewer(user).Subject), Consistency: c,
+	})
+	return reply.GetDecision() == pb.Decision_DECISION_ALLOWED, err
+}
+
+// isViewer returns the first answer that a node gives at consistency "latest".
+func (s *databaseSite) isViewer(node int, tenant, user string) (allowed bool) {
+	s.t.Helper()
+	s.retry(func(ctx context.Context) (err error) {
+		allowed, err = s.tryCheck(ctx, node, tenant, user, consistency(latest, ""))
+		return err
+	})
+	return allowed
+}
+
+// retry calls f until it succeeds. It stops the test after an error that no fault explains.
+func (s *databaseSite) retry(f func(context.Context) error) {
+	s.t.Helper()
+	ctx := harness.Within(s.t, nodeTimeout)
+	harness.NoError(s.t, retryUntil(ctx, func() error {
+		err := f(ctx)
+		if why := unexpectedError(err); why != "" {
+			s.t.Fatalf("got %s, want an answer or a temporary error", why)
+		}
+		return err
+	}))
+}
+
+// requireViewer returns an error unless the first answer of every node at consistency "latest" is want.
+func (s *databaseSite) requireViewer(tenant, user string, want bool) (err error) {
+	s.t.Helper()
+	for i, n := range s.nodes {
+		if got := s.isViewer(i, tenant, user); got != want {
+			err = errors.Join(err, fmt.Errorf("wrong answer of %s about %s in %s: got %v, want %v", n.name(), user, tenant, got, want))
+		}
+	}
+	return err
+}
+
+// suspend stops the process of a node, and returns the function that continues it.
+func (s *databaseSite) suspend(node int) (resume func()) {
+	harness.NoError(s.t, s.nodes[node].signal(syscall.SIGSTOP, false))
+	return func() { harness.NoError(s.t, s.nodes[node].signal(syscall.SIGCONT, false)) }
+}
+
+// refusalTime is how long a test waits for an answer that must not come. On a busy machine, a wrong
+// answer may come later and be missed, but a correct node never fails the test.
+const refusalTime = 700 * time.Millisecond
+
+// cancelWaits cancels every commit of server that waits for a standby, until result has a value, and returns that value.
+func cancelWaits(t testing.TB, server *pgtest.Server, result <-chan error) error {
+	t.Helper()
+	harness.Eventually(t, "the request ends", func() bool {
+		server.CancelWaits(t)
+		return len(result) > 0
+	})
+	return <-result
+}

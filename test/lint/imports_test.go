@@ -1,0 +1,288 @@
+package lint
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+// A row assigns a directory to a layer of the architecture, called a floor, and lists the packages
+// of this module that its non-test code may import. Higher floors build on lower ones.
+type row struct {
+	dir   string // the row also covers all subdirectories
+	floor int
+	may   []string
+}
+
+// everything lets a row import any package on its floor or below.
+const everything = "*"
+
+// plan lists the allowed imports of every package. A package follows the first row that covers its
+// directory.
+var plan = []row{
+	{"cmd/pemba/internal/cli", 9, []string{everything}},
+	{"cmd/pemba/internal/datacmd", 9, []string{everything, "cmd/pemba/internal/cli"}},
+	{"cmd/pemba/internal/synccmd", 9, []string{everything, "cmd/pemba/internal/cli"}},
+	{"cmd/pemba/internal/querycmd", 9, []string{everything, "cmd/pemba/internal/cli"}},
+	{"cmd/pemba/internal/schemacmd", 9, []string{everything, "cmd/pemba/internal/cli"}},
+	{"cmd/pemba/internal/opscmd", 9, []string{everything, "cmd/pemba/internal/cli"}},
+	{"cmd/pemba/internal/iamcmd", 9, []string{everything, "cmd/pemba/internal/cli"}},
+	{"cmd/pemba/internal/benchcmd", 9, []string{everything, "cmd/pemba/internal/cli"}},
+	{"cmd", 9, []string{everything}},
+	{"bench", 9, []string{everything, "graph/oracle"}}, // benchmarks verify their answers with the oracle
+	{"examples", 9, []string{everything}},
+	{"cmd/pemba/internal/migrate", 9, []string{
+		"client", "schema/openfga", "authz", "store/backup", "internal/failover", "internal/system", "proto", "schema", "store", "tuple",
+	}},
+	{"dbsync", 9, []string{"client", "graph", "internal/system", "schema", "store", "tuple"}},
+	{"cmd/pemba/internal/clusterconfig", 9, []string{"server", "cluster", "internal/system"}},
+	{"server", 8, []string{everything}},
+	{"api/guard", 6, []string{
+		"store", "audit", "authz", "proto", "schema", "internal/clock", "internal/telemetry", "internal/system", "internal/work",
+	}},
+	{"api/spicedb", 7, []string{"authz", "tuple", "proto", "schema", "api/guard", "internal/work"}},
+	{"api/openfga", 7, []string{"authz", "tuple", "proto", "schema", "api/guard", "internal/system/pace"}},
+	// AuthZEN reports errors in the same way as OpenFGA.
+	{"api/authzen", 7, []string{"authz", "tuple", "api/guard", "api/openfga"}},
+	// This API serves other nodes, not clients.
+	{"api/node", 7, []string{"audit", "internal/clock", "cluster", "cluster/member", "store", "proto"}},
+	{"api/console", 7, []string{"authz", "validationfile", "api/guard", "iam/oidc", "internal/work"}},
+	{"api", 7, []string{
+		"audit", "authz", "store/backup", "iam", "tuple", "proto", "internal/telemetry", "api/guard", "cluster/member",
+		"internal/work",
+	}},
+	{"server/restore", 6, []string{"iam", "store/backup", "cluster", "store"}},
+	{"iam/iamfile", 5, []string{"iam"}},
+	{"iam", 5, []string{"cluster/member", "audit", "authz", "tuple", "iam/oidc", "internal/work"}},
+	// authz must not import cluster or backup, so that services that embed a replica link neither
+	// Raft nor an S3 client.
+	{"authz", 4, []string{
+		"internal/admission", "audit", "check", "graph", "cluster/member", "schema", "store", "tuple",
+		"internal/clock", "internal/consistencytoken", "internal/decisionlog",
+		"internal/system/pace", "internal/system/stripe", "internal/system/throttle", "internal/work",
+	}},
+	{"check", 3, []string{"graph", "schema", "store", "tuple", "internal/system/stripe"}},
+	{"internal/admission", 3, []string{"cluster/member", "store", "internal/work"}},
+	{"pglog", 3, []string{"internal/admission", "cluster/member", "store", "tuple", "audit", "internal/clock", "internal/system", "internal/work"}},
+	{"cluster/member", 3, []string{"store", "internal/clock", "internal/system", "internal/work"}},
+	{"cluster", 3, []string{"internal/admission", "store", "tuple", "audit", "internal/clock", "internal/system", "internal/work"}},
+	{"validationfile", 7, []string{"graph", "schema", "store", "tuple", "schema/openfga", "internal/system"}},
+	{"audit", 2, []string{"store", "tuple", "internal/system", "internal/work"}},
+	{"store/backup", 2, []string{"store", "internal/system"}},
+	{"graph/impact", 2, []string{"graph", "schema", "store", "tuple"}},
+	{"graph/reason", 2, []string{"graph", "schema", "store", "tuple"}},
+	{"graph/review", 2, []string{"graph", "schema", "store", "tuple", "internal/system/pace"}},
+	{"graph", 2, []string{"schema", "store", "tuple", "internal/system/pace", "internal/system/prefetch"}},
+	{"internal/decisionlog", 1, []string{"tuple", "internal/system", "internal/work"}},
+	{"schema/generate", 1, []string{"schema"}},
+	{"schema", 1, []string{"tuple", "internal/system/pace"}},
+	{"store", 1, []string{"tuple", "internal/clock", "internal/system/prefetch", "internal/work"}},
+	{"tuple", 0, nil},
+	{"client/pembatest", 9, []string{everything}}, // runs a whole server inside an application's tests
+	{"client/bulk", 9, []string{"client", "tuple"}},
+	{"client/iam", 9, []string{"client", "proto", "tuple", "internal/failover", "iam/credential"}},
+	{"client/replica", 9, []string{"authz", "check", "client", "store", "tuple", "internal/decisionlog", "internal/system/stripe"}},
+	{"client", 1, []string{"proto", "tuple", "internal/failover", "internal/consistencytoken", "internal/system"}},
+	{"internal/failover", 1, []string{"proto"}},
+	{"proto", 0, nil},
+	{"internal/apierr", 0, nil}, // every package may import it
+	{"internal/work", 0, nil},
+	{"internal/clock", 0, nil},
+	{"internal/telemetry", 0, nil},
+	{"internal/consistencytoken", 0, nil},
+	{"iam/oidc", 0, []string{"internal/work"}},
+	{"internal/system", 0, nil},
+	{"api/openapi", 1, []string{"proto"}},
+	{"graph/oracle", testFloor, []string{everything}},
+	{"test", testFloor, []string{everything}},
+}
+
+// testFloor is the floor of test helpers. The tests of every package may import them.
+const testFloor = 10
+
+// wholeNodeTests lists the packages whose external tests configure a whole node, because they test
+// keys, tenants and the audit trail through a foreign protocol.
+var wholeNodeTests = []string{"api/openfga", "api/authzen"}
+
+// wire lists the packages that may import gRPC and protobuf.
+var wire = []string{
+	"api", "internal/failover", "cmd/pemba/internal/migrate", "client", "cmd", "bench", "proto", "server", "internal/telemetry", "test",
+	"validationfile",  // reads OpenFGA's models, which are protobuf messages
+	"examples/outbox", // its test delays and loses calls
+}
+
+// A home lists the directories that may import a third-party library. It also applies to tests.
+type home struct {
+	// library is an import path. The home also covers all packages below it.
+	library string
+	// dirs are the allowed directories. If dirs is nil, only tests and their helpers may use the library.
+	dirs []string
+}
+
+// homes lists every third-party library that the module uses. A commit that adds a library must say
+// why it is needed.
+var homes = []home{
+	{"github.com/hashicorp/raft", []string{"cluster", "test/testcluster"}},
+	{"github.com/hashicorp/raft-boltdb", []string{"cluster"}},
+	{"github.com/hashicorp/go-hclog", []string{"cluster"}},
+	{"go.etcd.io/bbolt", []string{"cluster"}},
+	{"github.com/go-jose/go-jose", []string{"iam/oidc"}}, // verifies OpenID Connect ID tokens
+	{"golang.org/x/oauth2", []string{"cmd", "iam/oidc"}}, // signs users in at an identity provider
+	{"github.com/golang-jwt/jwt", []string{"iam"}},       // signs and verifies the JWTs of service accounts
+	// Yandex Cloud's API.
+	{"github.com/yandex-cloud/go-genproto", []string{"api/iam", "client/iam", "cmd", "test"}},
+	{"cel.dev/cel-go", []string{"schema"}},
+	{"github.com/dgraph-io/ristretto", []string{"check"}},
+	{"connectrpc.com/vanguard", []string{"api/guard"}},              // serves gRPC services as REST and JSON
+	{"connectrpc.com/connect", []string{"api/guard", "api/native"}}, // writes errors in the client's protocol
+	{"github.com/rs/cors", []string{"api/guard"}},                   // answers the CORS preflight requests of browsers
+	{"github.com/grpc-ecosystem/grpc-gateway", []string{"api"}},     // runs the HTTP gateways of the compatible APIs
+	// The definitions of SpiceDB's API, and its client.
+	{"github.com/authzed/authzed-go", []string{"api/spicedb", "cmd/pemba/internal/migrate", "cmd", "bench", "test"}},
+	{"github.com/getkin/kin-openapi", nil}, // generates and tests the OpenAPI description
+	{"google.golang.org/grpc", wire},
+	{"github.com/openfga/language", []string{"cmd", "validationfile", "test/openfgatest"}}, // OpenFGA's modelling language
+	{"github.com/openfga/api/proto", wire},                                                 // OpenFGA's API definitions
+	{"google.golang.org/protobuf", wire},
+	{"google.golang.org/genproto", wire},
+	{"github.com/planetscale/vtprotobuf", []string{"proto"}}, // encodes checks faster than the protobuf library
+	{"go.opentelemetry.io/otel", []string{"internal/telemetry"}},
+	{"github.com/prometheus/client_golang", []string{"server", "cmd/pemba/internal/synccmd"}},
+	{"github.com/prometheus/common", []string{"server"}},               // writes metrics as text
+	{"github.com/prometheus/procfs", []string{"internal/system/proc"}}, // parses /proc
+	{"github.com/google/uuid", []string{"cluster", "authz", "validationfile", "client", "cmd", "bench", "test"}},
+	{"github.com/oklog/ulid", []string{"authz", "cmd/pemba/internal/migrate"}}, // generates the IDs of OpenFGA stores and models
+	{"github.com/KimMachineGun/automemlimit", []string{"internal/system/gc"}},  // reads the memory limit of a container
+	{"github.com/klauspost/compress", []string{"audit", "store"}},              // provides zstd, which is much faster than gzip
+	{"filippo.io/age", []string{"store/backup", "test"}},                       // encrypts backups in a standard format
+	{"github.com/minio/minio-go", []string{"store/backup", "api/iam"}},         // stores backups in S3, and signs S3 requests in tests
+	{"github.com/spf13/cobra", []string{"cmd"}},
+	{"github.com/spf13/pflag", []string{"cmd"}},
+	{"go.yaml.in/yaml", []string{
+		"cmd", "bench", "cmd/pemba/internal/clusterconfig", "dbsync", "validationfile", "iam/iamfile", "test",
+	}},
+	{"github.com/HdrHistogram/hdrhistogram-go", []string{"bench", "cmd"}},
+	// A sync follows PostgreSQL with this driver.
+	{"github.com/jackc/pgx", []string{"pglog", "dbsync", "test", "examples"}},
+	{"golang.org/x/mod/semver", []string{"authz"}},
+	{"golang.org/x/sys", []string{"cluster", "cmd", "store", "bench", "internal/system/gc", "test"}},
+
+	{"github.com/openfga/go-sdk", nil},
+	{"pgregory.net/rapid", nil},
+	{"github.com/google/go-cmp", nil},
+	{"github.com/cockroachdb/datadriven", nil},
+	{"github.com/rogpeppe/go-internal", nil},
+	{"github.com/anishathalye/porcupine", nil},
+	{"github.com/johannesboyne/gofakes3", nil},
+}
+
+func TestImports_FollowTheFloorPlan(t *testing.T) {
+	for _, f := range goFiles(t) {
+		from, ok := rowOf(f.dir)
+		if !ok {
+			t.Errorf("%s: package %s has no row in the floor plan", f.path, f.dir)
+			continue
+		}
+		for _, path := range f.imports() {
+			dir, isInModule := strings.CutPrefix(path, module+"/")
+			if isInModule && !mayImport(f, from, dir) {
+				t.Errorf("%s: %s may not import %s", f.path, f.dir, dir)
+			}
+		}
+	}
+}
+
+func TestImports_KeepLibrariesAtHome(t *testing.T) {
+	for _, f := range goFiles(t) {
+		for _, path := range f.imports() {
+			first, _, _ := strings.Cut(path, "/")
+			if !strings.Contains(first, ".") || strings.HasPrefix(path, module+"/") {
+				continue
+			}
+			i := slices.IndexFunc(homes, func(h home) bool { return isOrBelow(path, h.library) })
+			switch {
+			case i < 0:
+				t.Errorf("%s: %s has no home; list it with a reason", f.path, path)
+			case homes[i].dirs == nil && !f.test && !within(f.dir, []string{"test", "api/openapi"}):
+				t.Errorf("%s: %s is for tests only", f.path, path)
+			case f.test && within(f.dir, []string{"cmd", "server"}):
+				// Tests of a whole node may use any listed library, because they inject faults everywhere.
+			case homes[i].dirs != nil && !within(f.dir, homes[i].dirs):
+				t.Errorf("%s: %s is at home in %s only", f.path, path, strings.Join(homes[i].dirs, ", "))
+			}
+		}
+	}
+}
+
+// mayImport reports whether the file f, which the row from covers, may import the package in dir.
+// Tests may also import the packages on lower floors and the test helpers. The tests of the packages in
+// wholeNodeTests may also import package server and each other.
+func mayImport(f goFile, from row, dir string) bool {
+	if within(dir, []string{f.dir, from.dir}) || dir == "internal/system/faulty" || dir == "internal/apierr" {
+		return true
+	}
+	to, ok := rowOf(dir)
+	if !ok {
+		return false
+	}
+	if f.test && (to.floor < from.floor || to.floor == testFloor) {
+		return true
+	}
+	if f.test && slices.Contains(wholeNodeTests, f.dir) && (dir == "server" || slices.Contains(wholeNodeTests, dir)) {
+		return true
+	}
+	if slices.Contains(from.may, everything) && to.floor <= from.floor && !within(to.dir, []string{"cmd"}) {
+		return true
+	}
+	return within(dir, from.may)
+}
+
+func rowOf(dir string) (row, bool) {
+	i := slices.IndexFunc(plan, func(r row) bool { return within(dir, []string{r.dir}) })
+	if i < 0 {
+		return row{}, false
+	}
+	return plan[i], true
+}
+
+// isOrBelow reports whether path is library, one of its packages or one of its
+// major versions.
+func isOrBelow(path, library string) bool {
+	return path == library || strings.HasPrefix(path, library+"/")
+}
+
+func TestMayImport_AppliesTheTable(t *testing.T) {
+	for _, c := range []struct {
+		dir, to string
+		test    bool
+		want    bool
+	}{
+		{"check", "graph", false, true},
+		{"check", "cluster", false, false},
+		{"check", "cluster", true, false},
+		{"graph", "authz", true, false},
+		{"api/native", "proto/pemba/v1", false, true},
+		{"api/native", "graph", false, false},
+		{"api/native", "cluster", true, true},
+		{"api/openfga", "schema", false, true},
+		{"store", "test/scenario", false, false},
+		{"store", "test/scenario", true, true},
+		{"store", "internal/system/faulty", false, true},
+		{"bench", "cmd/pemba", false, false},
+		{"cmd/pemba/internal/datacmd", "cmd/pemba/internal/cli", false, true},
+		{"cmd/pemba/internal/datacmd", "cmd/pemba/internal/opscmd", false, false},
+		{"bench", "server", false, true},
+		{"server", "api/native", false, true},
+		{"server", "bench", true, false},
+		{"api/native", "server", true, false},
+		{"api/openfga", "server", true, true},
+		{"api/openfga", "server", false, false},
+		{"bench", "graph/oracle", false, true},
+		{"bench", "test/scenario", false, false},
+	} {
+		from, _ := rowOf(c.dir)
+		if got := mayImport(goFile{dir: c.dir, test: c.test}, from, c.to); got != c.want {
+			t.Errorf("may %s (test %v) import %s: got %v, want %v", c.dir, c.test, c.to, got, c.want)
+		}
+	}
+}

@@ -1,0 +1,3 @@
+// Package openfgatest has the helpers that the tests of api/openfga and api/authzen
+// share. It starts a whole node, and sends the same requests to it over gRPC and over HTTP.
+package openfgatest

@@ -1,0 +1,213 @@
+package oracletest
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/graph/impact"
+	"github.com/pemba-authz/pemba/graph/oracle"
+	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/test/random"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// Rank orders values for comparisons: conditional and failed are equal and lie
+// between denied and allowed.
+var Rank = [...]int{oracle.Denied: 0, oracle.Conditional: 1, oracle.Failed: 1, oracle.Allowed: 2}
+
+// An AccessKey identifies a question.
+type AccessKey struct {
+	Object     tuple.Object
+	Permission string
+	Subject    tuple.Subject
+}
+
+// unknownID is an ID that no tuple has. It stands for the subjects that only a wildcard reaches.
+const unknownID = "nobody-has-heard-of"
+
+// A Truth has the answers of the oracle before and after a change. It omits the questions that are
+// denied both times.
+type Truth struct {
+	// Worlds holds the schema and the tuples before and after the change.
+	Worlds [2]*oracle.World
+	// Answers holds the answers without a context, before and after the change.
+	Answers map[AccessKey][2]oracle.Value
+	// differs is true for the questions whose answers differ in a random context.
+	differs map[AccessKey]bool
+}
+
+// NewTruth solves all questions for the schemas and tuples before and after a change. The subjects
+// are the objects in the tuples, one unknown object of each type, and the given usersets.
+func NewTruth(t testing.TB, r *rand.Rand, schemas [2]*schema.Schema, tuples [2][]tuple.Tuple, now int64, usersets ...tuple.Subject) *Truth {
+	t.Helper()
+	out := &Truth{differs: map[AccessKey]bool{}}
+	subjects := map[tuple.Subject]bool{}
+	for side, s := range schemas {
+		var err error
+		out.Worlds[side], err = oracle.NewWorld(s, tuples[side])
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, d := range s.Definitions {
+			subjects[tuple.Subject{Type: d.Name, ID: unknownID}] = true
+		}
+	}
+	for _, tup := range slices.Concat(tuples[0], tuples[1]) {
+		for _, o := range []tuple.Object{tup.Object, tup.Subject.Object()} {
+			if o.ID != tuple.Wildcard {
+				subjects[tuple.Subject{Type: o.Type, ID: o.ID}] = true
+			}
+		}
+	}
+	for _, s := range usersets {
+		subjects[s] = true
+	}
+	out.Answers = solveBoth(out.Worlds, subjects, nil, now)
+	if len(schemas[0].Caveats) > 0 {
+		for k, values := range solveBoth(out.Worlds, subjects, random.Context(r, schemas[0]), now) {
+			// A context with wrong types makes caveats fail that are decided without it.
+			out.differs[k] = values[0] != values[1] && values[0] != oracle.Failed && values[1] != oracle.Failed
+		}
+	}
+	return out
+}
+
+// solveBoth returns the answers for all subjects in both worlds. It omits the questions that are
+// denied in both, and those about a wildcard or an unknown object.
+func solveBoth(worlds [2]*oracle.World, subjects map[tuple.Subject]bool, context map[string]any, now int64) map[AccessKey][2]oracle.Value {
+	answers := map[AccessKey][2]oracle.Value{}
+	for s := range subjects {
+		for side, w := range worlds {
+			if w.Schema.Definition(s.Type) == nil {
+				continue
+			}
+			for atom, bounds := range oracle.Solve(w, &graph.Question{Object: s.Object(), Subjects: []tuple.Subject{s}, Context: context, Now: now}) {
+				if atom.Object.ID == unknownID || atom.Object.ID == tuple.Wildcard || bounds.Value() == oracle.Denied {
+					continue
+				}
+				k := AccessKey{Object: atom.Object, Permission: atom.Relation, Subject: s}
+				values := answers[k]
+				values[side] = bounds.Value()
+				answers[k] = values
+			}
+		}
+	}
+	return answers
+}
+
+// Direction returns 1 if the change gives access, -1 if it takes access away, and 0 otherwise.
+func (w *Truth) Direction(k AccessKey) int {
+	return cmp.Compare(Rank[w.Answers[k][1]], Rank[w.Answers[k][0]])
+}
+
+// Contradiction describes how an impact is wrong, or returns "" if it is right. The impact must
+// cover the member extra, even if that is not a permission. It must omit the questions for which
+// isLeftOut is true.
+func (w *Truth) Contradiction(got *impact.Result, extra impact.Member, isLeftOut func(AccessKey) bool) string {
+	// claimed holds the direction of each question in the impact's samples. isCut marks the members
+	// whose samples are not complete.
+	claimed := map[AccessKey]int{}
+	isCut := map[impact.Member]bool{}
+
+	// Everything that the impact claims must be true.
+	for _, p := range got.Permissions {
+		isCut[p.Member] = !p.IsComplete
+		for i, accesses := range []impact.Accesses{p.Lost, p.Uncertain, p.Gained} {
+			direction := i - 1 // as Direction returns it
+			objects, subjects := map[tuple.Object]bool{}, map[tuple.Subject]bool{}
+			for _, a := range accesses.Sample {
+				k := AccessKey{a.Object, p.Name, a.Subject}
+				if a.Subject.IsWildcard() {
+					k.Subject.ID = unknownID
+				}
+				_, isTwice := claimed[k]
+				// An uncertain access must have been conditional or failed before the change.
+				isWronglyUncertain := direction == 0 && Rank[w.Answers[k][0]] != Rank[oracle.Conditional]
+				if isTwice || isLeftOut(k) || w.Direction(k) != direction || isWronglyUncertain {
+					return fmt.Sprintf("%v is in the impact with the direction %d, but has the answers %v", k, direction, w.Answers[k])
+				}
+				claimed[k] = direction
+				objects[a.Object] = true
+				subjects[a.Subject] = true
+			}
+			hasWrongCounts := accesses.Count != len(accesses.Sample) || accesses.Objects != len(objects) ||
+				!accesses.HasWildcard && accesses.Subjects != len(subjects)
+			switch {
+			case !p.IsComplete && accesses.Count+accesses.Objects+accesses.Subjects > 0:
+				return fmt.Sprintf("%v is incomplete, but has a number", p.Member)
+			case p.IsComplete && len(accesses.Sample) < accesses.Count && len(accesses.Sample) == remedyExamples:
+				isCut[p.Member] = true // the others are not known
+			case p.IsComplete && hasWrongCounts:
+				return fmt.Sprintf("%v has wrong counts: %+v", p.Member, accesses)
+			}
+		}
+	}
+
+	// Every change must be claimed, by name or through a wildcard.
+	for k := range w.Answers {
+		m := impact.Member{Type: k.Object.Type, Name: k.Permission}
+		isUnchanged := w.Direction(k) == 0 && !w.differs[k]
+		if isUnchanged || isCut[m] || isLeftOut(k) || m != extra && !w.IsCompared(m) {
+			continue
+		}
+		wildcardKey := k
+		wildcardKey.Subject.ID = unknownID
+		if _, isNamed := claimed[k]; !isNamed {
+			if direction, ok := claimed[wildcardKey]; !ok || direction != w.Direction(k) || k.Subject.Relation != "" {
+				return fmt.Sprintf("%v has the answers %v, but is not in the impact", k, w.Answers[k])
+			}
+		}
+	}
+	return ""
+}
+
+// remedyExamples is the length of the samples of a remedy.
+const remedyExamples = 20
+
+// IsCompared reports whether an impact includes m if m changes. It does if m is computed or is a
+// permission, or if nothing else refers to m.
+func (w *Truth) IsCompared(m impact.Member) bool {
+	if !isUsed(w.Worlds[0].Schema, m) && !isUsed(w.Worlds[1].Schema, m) {
+		return true
+	}
+	for _, side := range w.Worlds {
+		if d := side.Schema.Definition(m.Type); d != nil && d.Relation(m.Name) != nil {
+			if d.Relation(m.Name).Rewrite != nil || slices.Contains(d.Permissions(), m.Name) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// isUsed reports whether another relation or permission names m.
+func isUsed(s *schema.Schema, m impact.Member) bool {
+	for _, d := range s.Definitions {
+		for _, r := range d.Relations {
+			var names []impact.Member
+			for _, t := range r.Types {
+				names = append(names, impact.Member{Type: t.Type, Name: t.Relation})
+			}
+			// Visit the parts of the rewrite breadth first.
+			for todo := []schema.Expr{r.Rewrite}; len(todo) > 0 && r.Rewrite != nil; todo = append(todo[1:], schema.Children(todo[0])...) {
+				switch e := todo[0].(type) {
+				case *schema.Ref:
+					names = append(names, impact.Member{Type: d.Name, Name: e.Name})
+				case *schema.Arrow:
+					names = append(names, impact.Member{Type: d.Name, Name: e.Tupleset})
+					for _, t := range d.Relation(e.Tupleset).Types {
+						names = append(names, impact.Member{Type: t.Type, Name: e.Target})
+					}
+				}
+			}
+			if (impact.Member{Type: d.Name, Name: r.Name}) != m && slices.Contains(names, m) {
+				return true
+			}
+		}
+	}
+	return false
+}

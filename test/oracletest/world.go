@@ -1,0 +1,294 @@
+// Package oracletest generates random stores for the tests that compare packages graph, impact and
+// reason with package oracle.
+package oracletest
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/graph/oracle"
+	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/test/random"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// Tenant is the tenant that holds the tuples of a World.
+const Tenant = "default"
+
+// ForEachSeed calls f with consecutive seeds: n times, or for the duration PEMBA_SIM.
+// A short run has a twelfth of the seeds. PEMBA_SEED sets the first seed.
+func ForEachSeed(t *testing.T, n int, f func(seed uint64)) {
+	t.Helper()
+	first, duration := harness.Simulation(t)
+	if testing.Short() {
+		n = (n + 11) / 12
+	}
+	done := func(i int) bool { return i >= n }
+	if duration > 0 {
+		end := time.Now().Add(duration)
+		done = func(int) bool { return time.Now().After(end) }
+	}
+	i := 0
+	for ; !done(i) && !t.Failed(); i++ {
+		f(first + uint64(i))
+	}
+	t.Logf("%d worlds from seed %d", i, first)
+}
+
+// MinCases returns how often a case must occur for a test to be meaningful, given the number for
+// a full run. A short run has fewer worlds, so its counts are lower and vary more.
+func MinCases(full int) int {
+	if testing.Short() {
+		return full / 50
+	}
+	return full
+}
+
+// A World is a store with a random schema and random writes, and a copy of its tuples at each
+// revision.
+type World struct {
+	T      testing.TB
+	Seed   uint64
+	Rand   *rand.Rand
+	Schema *schema.Schema
+	// Caveats is the oracle's form of Schema, without tuples. It holds the compiled caveats.
+	Caveats *oracle.World
+	Store   *store.Store
+	Graph   *graph.Graph
+	// Entries is the log. Entries[i] has the revision i+1.
+	Entries [][]byte
+	// Tuples holds the tuples that exist at each revision that Write returned.
+	Tuples map[uint64][]tuple.Tuple
+}
+
+// NewWorld returns a World with a random schema and no tuples. The seed determines all its choices.
+func NewWorld(t testing.TB, seed uint64, kinds random.Kinds) *World {
+	w := &World{T: t, Seed: seed, Rand: rand.New(rand.NewPCG(seed, 0)), Tuples: map[uint64][]tuple.Tuple{}}
+	w.Schema = random.Schema(w.Rand, kinds)
+	w.Store = store.New(store.Options{CollectMin: 1})
+	if seed%2 == 0 {
+		w.shareMaskBits()
+	}
+	var err error
+	w.Graph, err = graph.Compile(w.Schema, w.Store.Symbols())
+	if err != nil {
+		t.Fatalf("seed %d: %v", seed, err)
+	}
+	w.Graph.SetSearchMode(w.SearchMode())
+	w.Caveats, err = oracle.NewWorld(w.Schema, nil)
+	if err != nil {
+		t.Fatalf("seed %d: %v", seed, err)
+	}
+	w.Apply(store.Command{Kind: store.KindInit, ClusterID: "c", Tenant: Tenant})
+	return w
+}
+
+// SearchMode makes worlds use the shortcut for unions always, never or randomly.
+func (w *World) SearchMode() graph.SearchMode { return graph.SearchMode(w.Seed / 3 % 3) }
+
+// shareMaskBits numbers the schema's shapes so that most of them share bits in masks, as in
+// a large schema.
+func (w *World) shareMaskBits() {
+	w.T.Helper()
+	// Compile the schema with scratch symbols, to learn which shapes it has.
+	scratch := store.New(store.Options{}).Symbols()
+	symbols := w.Store.Symbols()
+	if _, err := graph.Compile(w.Schema, scratch); err != nil {
+		w.T.Fatalf("seed %d: %v", w.Seed, err)
+	}
+	// addFiller interns the n-th of a series of shapes that only use up IDs.
+	addFiller := func(table *store.Symbols, n int) store.ShapeID {
+		sym := table.Intern("other")
+		return table.InternShape(store.Shape{Type: sym, Relation: table.Intern(strconv.Itoa(n)), SubjectType: sym})
+	}
+	copySymbol := func(s store.Sym) store.Sym {
+		if s == store.SymWildcard {
+			return s
+		}
+		return symbols.Intern(scratch.Name(s))
+	}
+	// Intern each shape in the store. Once the IDs have passed the first few bits of a mask, use up the
+	// other bits with fillers.
+	const bits, limit = 64, 3
+	end := addFiller(scratch, 0)
+	n := 0
+	for id := store.ShapeID(1); id < end; id++ {
+		sh := scratch.Shape(id)
+		lastID := symbols.InternShape(store.Shape{
+			Type: copySymbol(sh.Type), Relation: copySymbol(sh.Relation), SubjectType: copySymbol(sh.SubjectType), SubjectRelation: copySymbol(sh.SubjectRelation),
+		})
+		for ; lastID%bits > limit && lastID%bits < bits-1; n++ {
+			lastID = addFiller(symbols, n)
+		}
+	}
+}
+
+// Apply applies a command to the store and returns the new revision.
+func (w *World) Apply(c store.Command) uint64 {
+	e := store.Entry{Commands: []store.Command{c}}
+	w.Entries = append(w.Entries, e.Append(nil))
+	rev := uint64(len(w.Entries))
+	for _, o := range w.Store.Apply(rev, w.Entries[rev-1]) {
+		if err := o.Err(); err != nil {
+			w.T.Fatalf("seed %d: %v", w.Seed, err)
+		}
+	}
+	return rev
+}
+
+// Write touches up to n random tuples and deletes some others.
+func (w *World) Write(n int) uint64 {
+	live := map[tuple.Key]tuple.Tuple{}
+	for _, t := range w.Tuples[uint64(len(w.Entries))] {
+		live[t.Key()] = t
+	}
+	c := store.Command{Kind: store.KindWrite, Tenant: Tenant, Time: random.Begin}
+	for _, t := range random.Tuples(w.Rand, w.Schema, n, true) {
+		_, exists := live[t.Key()]
+		op := store.OpTouch
+		if exists && w.Rand.IntN(2) == 0 {
+			op = store.OpDelete
+			delete(live, t.Key())
+		} else {
+			live[t.Key()] = t
+		}
+		c.Updates = append(c.Updates, store.Update{Op: op, Tuple: t})
+	}
+	rev := w.Apply(c)
+	for _, t := range live {
+		w.Tuples[rev] = append(w.Tuples[rev], t)
+	}
+	slices.SortFunc(w.Tuples[rev], func(a, b tuple.Tuple) int { return cmp.Compare(a.Key().String(), b.Key().String()) })
+	return rev
+}
+
+// Solve returns the oracle's table at rev.
+func (w *World) Solve(rev uint64, q *graph.Question) oracle.Table {
+	world := *w.Caveats
+	world.Tuples = w.Tuples[rev]
+	return oracle.Solve(&world, q)
+}
+
+// An Answer is the part of the result of a check that must be equal in all runs.
+type Answer struct {
+	Value   oracle.Value
+	Missing []string
+	Err     string
+}
+
+func (a Answer) String() string { return fmt.Sprintf("%v %q %s", a.Value, a.Missing, a.Err) }
+
+// NewAnswer converts the result of a check.
+func NewAnswer(a graph.Answer, err error) Answer {
+	if err != nil {
+		return Answer{Value: oracle.Failed, Err: err.Error()}
+	}
+	return Answer{Value: [...]oracle.Value{oracle.Denied, oracle.Conditional, oracle.Allowed}[a.Decision], Missing: a.Missing}
+}
+
+// Ask returns the walk's answer.
+func Ask(t testing.TB, g *graph.Graph, s *store.Store, rev uint64, q graph.Question) Answer {
+	t.Helper()
+	v, err := s.View(Tenant, rev)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return NewAnswer(g.Check(context.Background(), v, &q))
+}
+
+// Questions returns questions about atoms of a table, with a balanced choice of
+// values: up to n of each, and half as many denied ones.
+func Questions(r *rand.Rand, table oracle.Table, base graph.Question, n int) []graph.Question {
+	byValue := map[oracle.Value][]oracle.Atom{}
+	for a, b := range table {
+		if a.Object.ID != tuple.Wildcard {
+			byValue[b.Value()] = append(byValue[b.Value()], a)
+		}
+	}
+	var out []graph.Question
+	for v := oracle.Denied; v <= oracle.Allowed; v++ {
+		atoms := byValue[v]
+		slices.SortFunc(atoms, func(a, b oracle.Atom) int {
+			return cmp.Or(cmp.Compare(a.Object.String(), b.Object.String()), cmp.Compare(a.Relation, b.Relation))
+		})
+		r.Shuffle(len(atoms), func(i, j int) { atoms[i], atoms[j] = atoms[j], atoms[i] })
+		limit := n
+		if v == oracle.Denied {
+			limit = n / 2
+		}
+		for _, a := range atoms[:min(limit, len(atoms))] {
+			q := base
+			q.Object = a.Object
+			q.Permission = a.Relation
+			out = append(out, q)
+		}
+	}
+	return out
+}
+
+// Asked is a question with its answer at a revision.
+type Asked struct {
+	Rev      uint64
+	Question graph.Question
+	Answer   Answer
+}
+
+// History writes n times and asks a few questions after each write.
+func (w *World) History(n int) []Asked {
+	var out []Asked
+	for range n {
+		rev := w.Write(10 + w.Rand.IntN(30))
+		base := random.Question(w.Rand, w.Schema)
+		table := w.Solve(rev, &base)
+		for _, q := range Questions(w.Rand, table, base, 4) {
+			out = append(out, Asked{rev, q, Ask(w.T, w.Graph, w.Store, rev, q)})
+		}
+	}
+	return out
+}
+
+// TouchAll writes the tuples and returns the newest view. It does not record them in w.Tuples.
+func (w *World) TouchAll(tuples []tuple.Tuple) store.View {
+	write := store.Command{Kind: store.KindWrite, Tenant: Tenant, Time: random.Begin}
+	for _, t := range tuples {
+		write.Updates = append(write.Updates, store.Update{Op: store.OpTouch, Tuple: t})
+	}
+	if len(tuples) == 0 {
+		return ViewOf(w.T, w.Store, 0)
+	}
+	return ViewOf(w.T, w.Store, w.Apply(write))
+}
+
+// HasOverride reports whether one of the overrides has the key.
+func HasOverride(overrides []graph.Override, key tuple.Key) bool {
+	return slices.ContainsFunc(overrides, func(o graph.Override) bool { return o.Key() == key })
+}
+
+// ViewOf returns a view or fails the test.
+func ViewOf(t testing.TB, s *store.Store, rev uint64) store.View {
+	t.Helper()
+	v, err := s.View(Tenant, rev)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return v
+}
+
+// Distinct removes each tuple whose key has occurred earlier. It modifies the slice.
+func Distinct(tuples []tuple.Tuple) []tuple.Tuple {
+	seen := map[tuple.Key]bool{}
+	return slices.DeleteFunc(tuples, func(t tuple.Tuple) bool {
+		isDuplicate := seen[t.Key()]
+		seen[t.Key()] = true
+		return isDuplicate
+	})
+}

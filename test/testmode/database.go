@@ -1,0 +1,33 @@
+//go:build external
+
+package testmode
+
+import (
+	"testing"
+
+	"github.com/pemba-authz/pemba/test/pgtest"
+)
+
+// unused holds the databases of tests that have ended. Emptying one is much faster than creating one.
+var unused = make(chan *pgtest.Database, 64)
+
+// emptyDatabase returns the URL of a database without pemba's tables.
+func emptyDatabase(t testing.TB) string {
+	t.Helper()
+	var db *pgtest.Database
+	select {
+	case db = <-unused:
+		db.Exec(t, "DROP SCHEMA IF EXISTS pemba_log CASCADE")
+	default:
+		db = pgtest.Shared(t).NewDatabase(t)
+	}
+	t.Cleanup(func() {
+		// The server may still execute the last statements of a closed node.
+		db.Exec(t, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = current_user AND pid <> pg_backend_pid()")
+		select {
+		case unused <- db:
+		default:
+		}
+	})
+	return db.OwnerURL
+}

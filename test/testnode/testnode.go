@@ -1,0 +1,48 @@
+// Package testnode opens a single-node cluster and its service for tests. It has no listener, so the
+// tests of every API can use it. Package testserver adds the native API.
+package testnode
+
+import (
+	"cmp"
+	"testing"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/check"
+	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/test/recordkind"
+)
+
+// Open starts a single-node cluster that is closed when the test ends. Unless c says otherwise, the
+// node keeps its data in a temporary directory and logs nothing. The test fails if it leaves a record of an unknown kind.
+func Open(t testing.TB, c cluster.Config) *cluster.Node {
+	t.Helper()
+	if c.DataDir == "" {
+		c.DataDir = t.TempDir()
+	}
+	c.Logger = cmp.Or(c.Logger, harness.Discard)
+	node, err := cluster.Open(harness.Context(t), c)
+	harness.NoError(t, err)
+	t.Cleanup(func() {
+		recordkind.Check(t, node.Store())
+		if err := node.Close(); err != nil {
+			t.Errorf("close the node: got the error %q, want none", err)
+		}
+	})
+	return node
+}
+
+// Checker returns a checker that is closed when the test ends.
+func Checker(t testing.TB, o check.Options) *check.Checker {
+	t.Helper()
+	checker, err := check.New(o)
+	harness.NoError(t, err)
+	t.Cleanup(checker.Close)
+	return checker
+}
+
+// Service returns the service of a new Backend. The node and the checker have the default settings.
+func Service(t testing.TB, o authz.Options) *authz.Service {
+	t.Helper()
+	return OpenBackend(t, cluster.Config{}).Service(t, o)
+}

@@ -1,0 +1,75 @@
+package testserver
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"runtime"
+	"sync"
+	"testing"
+	"testing/synctest"
+
+	"google.golang.org/grpc/test/bufconn"
+
+	"github.com/pemba-authz/pemba/test/harness"
+)
+
+// Virtual is the in-memory network of the test that InVirtualTime is running. Outside such a test,
+// it is nil.
+var Virtual *Network
+
+// InVirtualTime runs f in a bubble of synctest, so that timeouts take no time and do not depend
+// on the load of the machine. Servers and clients must use Virtual, so t must not be parallel.
+func InVirtualTime(t *testing.T, f func(t *testing.T)) {
+	t.Helper()
+	Virtual = new(Network)
+	defer func() { Virtual = nil }()
+	// The race detector has one context for all timers of a bubble and crashes when two
+	// processors use it (Go 1.26, runtime/time.go, unlockAndRun).
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	synctest.Test(t, f)
+}
+
+// Listen returns a listener on the network Virtual if there is one, and on a free loopback port otherwise.
+func Listen(t testing.TB) net.Listener {
+	t.Helper()
+	if Virtual != nil {
+		return Virtual.Listen()
+	}
+	return harness.Listen(t)
+}
+
+// A Network connects clients to servers in memory.
+type Network struct {
+	mu sync.Mutex
+	// servers[i] is the listener with port i+1. It is guarded by mu.
+	servers []*bufconn.Listener
+}
+
+// Listen returns a new listener with a unique address.
+func (n *Network) Listen() net.Listener {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	l := bufconn.Listen(64 << 10)
+	n.servers = append(n.servers, l)
+	return listener{l, &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: len(n.servers)}}
+}
+
+type listener struct {
+	*bufconn.Listener
+	addr net.Addr
+}
+
+func (l listener) Addr() net.Addr { return l.addr }
+
+// Dial connects to the listener with the address addr. Pass it to grpc.WithContextDialer.
+func (n *Network) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	var port int
+	if _, err := fmt.Sscanf(addr, "127.0.0.1:%d", &port); err != nil {
+		return nil, err
+	}
+	n.mu.Lock()
+	l := n.servers[port-1]
+	n.mu.Unlock()
+	return l.DialContext(ctx)
+}
