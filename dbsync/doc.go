@@ -3,4 +3,6 @@
 // CompareDatabase and CompareList find the differences once, and a Repair writes them. A Follower
 // compares everything, and then follows the marks that triggers leave in PostgreSQL. The package prints
 // nothing. See DESIGN.md.
+//
+// This package is not part of the supported API and may change in any version.
 package dbsync

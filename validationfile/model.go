@@ -22,7 +22,7 @@ func (f *File) setModel(name string, data []byte, firstLine int) error {
 	m, err := f.parseModel(name, data)
 	var text string
 	if err == nil {
-		text, err = model.Text(m)
+		text, err = openfga.Text(m)
 	}
 	if err == nil {
 		err = validateModelText(text)

@@ -3,4 +3,6 @@
 //
 // The package only converts requests, responses and errors. All decisions are made by the module's
 // top-level package iam, which is imported under the name core.
+//
+// This package is not part of the supported API and may change in any version.
 package iam

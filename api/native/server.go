@@ -1,5 +1,7 @@
 // Package native serves pemba's own API, pemba.v1, over gRPC and as JSON. It only converts requests,
 // responses and errors. All decisions are made by package authz.
+//
+// This package is not part of the supported API and may change in any version.
 package native
 
 import (

@@ -36,7 +36,7 @@ func (s *server) WriteAuthorizationModel(ctx context.Context, r *fga.WriteAuthor
 		}
 		return nil, e
 	}
-	text, err := model.TextWithPauses(func() error { return authz.Yield(ctx) }, m)
+	text, err := openfga.TextWithPauses(func() error { return authz.Yield(ctx) }, m)
 	if stopped, ok := errors.AsType[*authz.Error](err); ok {
 		return nil, stopped
 	}

@@ -2,6 +2,8 @@
 //
 // The users of a server can enter the URLs of issuers. So that they cannot use the server to reach
 // hosts behind its firewall, a Verifier connects only to public addresses by default.
+//
+// This package is not part of the supported API and may change in any version.
 package oidc
 
 import (

@@ -1,4 +1,4 @@
-package model
+package openfga
 
 import (
 	"errors"

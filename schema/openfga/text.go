@@ -1,6 +1,8 @@
-// Package model translates OpenFGA authorization models to pemba's schema language. It rejects the
+// Package openfga translates OpenFGA authorization models to pemba's schema language. It rejects the
 // same models as OpenFGA does.
-package model
+//
+// This package is not part of the supported API and may change in any version.
+package openfga
 
 import (
 	"errors"

@@ -1,4 +1,6 @@
 // Package restore starts a new cluster from an archive, for the server and the command line.
+//
+// This package is not part of the supported API and may change in any version.
 package restore
 
 import (

@@ -18,4 +18,6 @@
 //
 // The tests of the zip files also write them with the current binary, and read them back. They have the build tag "external".
 // Run them with "make integration ONLY=compatibility".
+//
+// This package is not part of the supported API and may change in any version.
 package compatibility

@@ -1,4 +1,6 @@
 // Package freeport chooses ports for programs that tests start.
+//
+// This package is not part of the supported API and may change in any version.
 package freeport
 
 import (

@@ -1,6 +1,8 @@
 // Package iamload generates large IAM data sets for tests and benchmarks. A data set has
 // organizations, clouds, folders, resources, users, groups and access bindings, and comes with
 // questions about them. The same plan always produces the same data.
+//
+// This package is not part of the supported API and may change in any version.
 package iamload
 
 import (

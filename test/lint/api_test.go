@@ -10,11 +10,16 @@ import (
 // supported lists the packages whose API other modules can rely on.
 var supported = []string{"client", "tuple", "schema", "server", "proto"}
 
+// isSupported reports whether other modules can rely on the package in dir. Two packages below supported ones are exceptions.
+func isSupported(dir string) bool {
+	return within(dir, supported) && !isInternal(dir) && !within(dir, []string{"schema/openfga", "server/restore"})
+}
+
 func TestAPI_OtherPackagesSayThatTheyMayChange(t *testing.T) {
 	const notice = "This package is not part of the supported API and may change in any version."
 	hasNotice := map[string]bool{}
 	for _, f := range goFiles(t) {
-		if !f.test && f.ast.Name.Name != "main" && !within(f.dir, supported) && !isInternal(f.dir) {
+		if !f.test && f.ast.Name.Name != "main" && !isSupported(f.dir) && !isInternal(f.dir) {
 			hasNotice[f.dir] = hasNotice[f.dir] || strings.Contains(f.ast.Doc.Text(), notice)
 		}
 	}
@@ -29,7 +34,7 @@ func TestAPI_OtherPackagesSayThatTheyMayChange(t *testing.T) {
 // modules cannot or should not import those. A type is exempt if a supported package has an alias for it.
 func TestAPI_SupportedPackagesNeedNoOthers(t *testing.T) {
 	for _, f := range goFiles(t) {
-		if f.test || !within(f.dir, supported) || isInternal(f.dir) {
+		if f.test || !isSupported(f.dir) {
 			continue
 		}
 		unsupported := map[string]bool{}
@@ -39,7 +44,7 @@ func TestAPI_SupportedPackagesNeedNoOthers(t *testing.T) {
 			if spec.Name != nil {
 				name = spec.Name.Name
 			}
-			unsupported[name] = own && (!within(dir, supported) || isInternal(dir))
+			unsupported[name] = own && !isSupported(dir)
 		}
 		var visit func(ast.Node) bool
 		visit = func(n ast.Node) bool {

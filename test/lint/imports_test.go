@@ -21,40 +21,35 @@ const everything = "*"
 // directory.
 var plan = []row{
 	{"cmd/pemba/internal/cli", 9, []string{everything}},
-	{"cmd/pemba/internal/datacmd", 9, []string{everything, "cmd/pemba/internal/cli"}},
+	{"cmd/pemba/internal/migrate", 9, []string{"client", "authz", "internal/failover", "internal/system", "proto", "schema", "store", "tuple"}},
+	{"cmd/pemba/internal/clusterconfig", 9, []string{"server", "cluster", "internal/system"}},
+	{"cmd/pemba/internal/datacmd", 9, []string{everything, "cmd/pemba/internal/cli", "cmd/pemba/internal/migrate"}},
 	{"cmd/pemba/internal/synccmd", 9, []string{everything, "cmd/pemba/internal/cli"}},
 	{"cmd/pemba/internal/querycmd", 9, []string{everything, "cmd/pemba/internal/cli"}},
 	{"cmd/pemba/internal/schemacmd", 9, []string{everything, "cmd/pemba/internal/cli"}},
-	{"cmd/pemba/internal/opscmd", 9, []string{everything, "cmd/pemba/internal/cli"}},
+	{"cmd/pemba/internal/opscmd", 9, []string{everything, "cmd/pemba/internal/cli", "cmd/pemba/internal/clusterconfig"}},
 	{"cmd/pemba/internal/iamcmd", 9, []string{everything, "cmd/pemba/internal/cli"}},
 	{"cmd/pemba/internal/benchcmd", 9, []string{everything, "cmd/pemba/internal/cli"}},
 	{"cmd", 9, []string{everything}},
 	{"bench", 9, []string{everything, "graph/oracle"}}, // benchmarks verify their answers with the oracle
 	{"examples", 9, []string{everything}},
-	{"cmd/pemba/internal/migrate", 9, []string{
-		"client", "schema/openfga", "authz", "store/backup", "internal/failover", "internal/system", "proto", "schema", "store", "tuple",
-	}},
 	{"dbsync", 9, []string{"client", "graph", "internal/system", "schema", "store", "tuple"}},
-	{"cmd/pemba/internal/clusterconfig", 9, []string{"server", "cluster", "internal/system"}},
+	{"server/restore", 6, []string{"iam", "cluster", "store"}},
 	{"server", 8, []string{everything}},
-	{"api/guard", 6, []string{
-		"store", "audit", "authz", "proto", "schema", "internal/clock", "internal/telemetry", "internal/system", "internal/work",
-	}},
+	{"api/guard", 6, []string{"store", "audit", "authz", "proto", "schema", "internal/clock", "internal/telemetry", "internal/system", "internal/work"}},
 	{"api/spicedb", 7, []string{"authz", "tuple", "proto", "schema", "api/guard", "internal/work"}},
 	{"api/openfga", 7, []string{"authz", "tuple", "proto", "schema", "api/guard", "internal/system/pace"}},
 	// AuthZEN reports errors in the same way as OpenFGA.
 	{"api/authzen", 7, []string{"authz", "tuple", "api/guard", "api/openfga"}},
 	// This API serves other nodes, not clients.
-	{"api/node", 7, []string{"audit", "internal/clock", "cluster", "cluster/member", "store", "proto"}},
+	{"api/node", 7, []string{"audit", "internal/clock", "cluster", "store", "proto"}},
 	{"api/console", 7, []string{"authz", "validationfile", "api/guard", "iam/oidc", "internal/work"}},
-	{"api", 7, []string{
-		"audit", "authz", "store/backup", "iam", "tuple", "proto", "internal/telemetry", "api/guard", "cluster/member",
-		"internal/work",
-	}},
-	{"server/restore", 6, []string{"iam", "store/backup", "cluster", "store"}},
+	{"api/openapi", 7, []string{"proto"}},
+	{"api", 7, []string{"audit", "authz", "store/backup", "iam", "tuple", "proto", "internal/telemetry", "api/guard", "cluster/member", "internal/work"}},
 	{"iam/iamfile", 5, []string{"iam"}},
-	{"iam", 5, []string{"cluster/member", "audit", "authz", "tuple", "iam/oidc", "internal/work"}},
-	// authz must not import cluster or backup, so that services that embed a replica link neither
+	{"iam/oidc", 5, []string{"internal/work"}},
+	{"iam", 5, []string{"cluster/member", "audit", "authz", "tuple", "internal/work"}},
+	// authz must not import cluster or store/backup, so that services that embed a replica link neither
 	// Raft nor an S3 client.
 	{"authz", 4, []string{
 		"internal/admission", "audit", "check", "graph", "cluster/member", "schema", "store", "tuple",
@@ -66,16 +61,18 @@ var plan = []row{
 	{"pglog", 3, []string{"internal/admission", "cluster/member", "store", "tuple", "audit", "internal/clock", "internal/system", "internal/work"}},
 	{"cluster/member", 3, []string{"store", "internal/clock", "internal/system", "internal/work"}},
 	{"cluster", 3, []string{"internal/admission", "store", "tuple", "audit", "internal/clock", "internal/system", "internal/work"}},
-	{"validationfile", 7, []string{"graph", "schema", "store", "tuple", "schema/openfga", "internal/system"}},
+	{"validationfile", 3, []string{"graph", "schema", "store", "tuple", "internal/system"}},
 	{"audit", 2, []string{"store", "tuple", "internal/system", "internal/work"}},
-	{"store/backup", 2, []string{"store", "internal/system"}},
+	{"graph/oracle", testFloor, []string{everything}},
 	{"graph/impact", 2, []string{"graph", "schema", "store", "tuple"}},
 	{"graph/reason", 2, []string{"graph", "schema", "store", "tuple"}},
 	{"graph/review", 2, []string{"graph", "schema", "store", "tuple", "internal/system/pace"}},
 	{"graph", 2, []string{"schema", "store", "tuple", "internal/system/pace", "internal/system/prefetch"}},
 	{"internal/decisionlog", 1, []string{"tuple", "internal/system", "internal/work"}},
 	{"schema/generate", 1, []string{"schema"}},
+	{"schema/openfga", 1, []string{"schema", "tuple", "internal/system/pace"}},
 	{"schema", 1, []string{"tuple", "internal/system/pace"}},
+	{"store/backup", 1, []string{"store", "internal/system"}},
 	{"store", 1, []string{"tuple", "internal/clock", "internal/system/prefetch", "internal/work"}},
 	{"tuple", 0, nil},
 	{"client/pembatest", 9, []string{everything}}, // runs a whole server inside an application's tests
@@ -90,10 +87,7 @@ var plan = []row{
 	{"internal/clock", 0, nil},
 	{"internal/telemetry", 0, nil},
 	{"internal/consistencytoken", 0, nil},
-	{"iam/oidc", 0, []string{"internal/work"}},
 	{"internal/system", 0, nil},
-	{"api/openapi", 1, []string{"proto"}},
-	{"graph/oracle", testFloor, []string{everything}},
 	{"test", testFloor, []string{everything}},
 }
 
@@ -107,7 +101,7 @@ var wholeNodeTests = []string{"api/openfga", "api/authzen"}
 // wire lists the packages that may import gRPC and protobuf.
 var wire = []string{
 	"api", "internal/failover", "cmd/pemba/internal/migrate", "client", "cmd", "bench", "proto", "server", "internal/telemetry", "test",
-	"validationfile",  // reads OpenFGA's models, which are protobuf messages
+	"validationfile",  // they read OpenFGA's models, which are protobuf messages
 	"examples/outbox", // its test delays and loses calls
 }
 

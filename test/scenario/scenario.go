@@ -33,6 +33,8 @@
 //
 // Successful writes of schemas and tuples are numbered from 1. The arguments at, from and since
 // refer to these numbers.
+//
+// This package is not part of the supported API and may change in any version.
 package scenario
 
 import (

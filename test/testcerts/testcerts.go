@@ -1,4 +1,6 @@
 // Package testcerts makes certificates for tests.
+//
+// This package is not part of the supported API and may change in any version.
 package testcerts
 
 import (

@@ -7,6 +7,8 @@
 //   - "mixed" is one of the previous two, depending on the name of the test. It halves the time of a run.
 //
 // The last three need the build tag "external".
+//
+// This package is not part of the supported API and may change in any version.
 package testmode
 
 import (

@@ -1,4 +1,6 @@
 // Package oidctest runs an OpenID Connect issuer inside a test.
+//
+// This package is not part of the supported API and may change in any version.
 package oidctest
 
 import (

@@ -94,7 +94,7 @@ func (s *openFGASource) readModels(ctx context.Context) (models []*pb.StoreModel
 		return nil, nil, err
 	}
 	for i, m := range slices.Backward(newestFirst) {
-		text, err := model.Text(m)
+		text, err := openfga.Text(m)
 		if err != nil && i == 0 {
 			return nil, nil, fmt.Errorf("the newest model, %s: %w", m.GetId(), err)
 		}
