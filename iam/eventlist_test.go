@@ -364,7 +364,7 @@ func TestEvents_RefusesTimesOutOfRange(t *testing.T) {
 func TestEvents_CostDoesNotGrowWithOtherOrganizations(t *testing.T) {
 	w := newTwoCompanies(t)
 	searched := func() int {
-		page := must(w.tenant.Audit(t.Context(), audit.Query{Organizations: []string{w.a.OrganizationID}}))(t)
+		page := harness.Must(w.tenant.Audit(t.Context(), audit.Query{Organizations: []string{w.a.OrganizationID}}))
 		if len(page.Records) == 0 || !page.End {
 			t.Fatalf("got %+v, want all events of the organization", page)
 		}

@@ -168,13 +168,13 @@ func TestIsolation_NoTokenAnswerDependsOnAnotherOrganization(t *testing.T) {
 		if hasOther {
 			private, public := sharedKey()
 			operator := &core.Call{Token: w.token(t, w.key)}
-			made := must(w.iam.CreateOrganization(deadline(t), operator, core.InitializeRequest{OrganizationName: "two", PublicPEM: public}))(t).Initialized
+			made := harness.Must(w.iam.CreateOrganization(deadline(t), operator, core.InitializeRequest{OrganizationName: "two", PublicPEM: public})).Initialized
 			other := *w.site
 			other.Initialized, other.key = made, keyFile(made.KeyID, made.AccountID, private)
 			other.ctx = w.as(t, w.token(t, other.key))
 			there := &tokenSite{site: &other, issuer: w.issuer, url: w.url, federation: other.federation(t, "staff").GetId()}
-			must(there.federations().AddUserAccounts(there.ctx,
-				&samlv1.AddFederatedUserAccountsRequest{FederationId: there.federation, NameIds: []string{"ann", "bob"}}))(t)
+			harness.Must(there.federations().AddUserAccounts(there.ctx,
+				&samlv1.AddFederatedUserAccountsRequest{FederationId: there.federation, NameIds: []string{"ann", "bob"}}))
 			there.provide(t, w.issuer.URL)
 			if code, reply := there.post(t, there.exchange(nil).Encode()); code != http.StatusOK {
 				t.Fatal("the sign-in to the other organization:", code, reply)

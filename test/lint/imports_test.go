@@ -101,7 +101,7 @@ var wholeNodeTests = []string{"api/openfga", "api/authzen"}
 // wire lists the packages that may import gRPC and protobuf.
 var wire = []string{
 	"api", "internal/failover", "cmd/pemba/internal/migrate", "client", "cmd", "bench", "proto", "server", "internal/telemetry", "test",
-	"validationfile",  // they read OpenFGA's models, which are protobuf messages
+	"schema/openfga", "validationfile", // they read OpenFGA's models, which are protobuf messages
 	"examples/outbox", // its test delays and loses calls
 }
 
