@@ -52,7 +52,7 @@ func (s *Server) callDirect(ctx context.Context, m *method, request any) (proto.
 	headers := responseHeaders{path: m.path, header: callOf(ctx).http.Header()}
 	c := s.newCall(grpc.NewContextWithServerTransportStream(ctx, headers), m, protocolDirect)
 	c.receiveDirect = func(into any) error {
-		defer c.endDecoding(c.beginWork())
+		defer c.endDecoding(c.beginWork(len(c.http.body)))
 		proto.Merge(asMessage(into), asMessage(request))
 		c.noteTenant(into)
 		return nil
@@ -201,7 +201,7 @@ func (s *pipeServer) RecvMsg(into any) error {
 		if !ok {
 			return io.EOF
 		}
-		defer c.endDecoding(c.beginWork())
+		defer c.endDecoding(c.beginWork(len(c.http.body)))
 		proto.Merge(asMessage(into), request)
 		c.noteTenant(into)
 		return nil

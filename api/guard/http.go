@@ -114,7 +114,7 @@ func (c *call) serveHTTP(ctx context.Context) error {
 		disableBuffering(x)
 		defer c.startWatchdog()()
 	}
-	t := c.beginWork()
+	t := c.beginWork(len(body))
 	if !c.method.isBridge {
 		c.endDecoding(t)
 	} else if err := c.prepareDecoding(t, len(body)); err != nil {

@@ -65,12 +65,12 @@ func (c *call) receive(into any) (held int64, err error) {
 		return held, err
 	}
 	defer data.Free()
-	if !isCompressed && size < minEarlyCharge && c.method.Kind == KindLongStream {
+	if !isCompressed && size < work.LargeMessage && c.method.Kind == KindLongStream {
 		// A task of its own would cost more than decoding this message.
 		return held, c.decode(data, into)
 	}
 	if !isCompressed {
-		t := c.beginWork()
+		t := c.beginWork(size)
 		defer c.endDecoding(t)
 		c.chargeEarly(t, data)
 		return c.holdAndDecode(t, data, held, into)
@@ -89,7 +89,7 @@ func (c *call) receive(into any) (held int64, err error) {
 	if err != nil {
 		return held, err
 	}
-	t := c.beginWork()
+	t := c.beginWork(size)
 	defer c.endDecoding(t)
 	if err := c.prepareDecoding(t, size); err != nil {
 		return held, err

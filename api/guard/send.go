@@ -89,7 +89,7 @@ func (c *call) encode(response any) (*outgoing, error) {
 // its responses can be much larger than its request, so marshal charges their encoding itself.
 func (c *call) marshal(response any) (mem.BufferSlice, error) {
 	if c.method.Kind == KindLongStream && c.method.Scopes&(authz.ScopeWatch|authz.ScopeAudit) != 0 {
-		defer c.beginWork().End()
+		defer c.beginWork(0).End()
 	}
 	return codec.Codec{}.Marshal(response)
 }

@@ -2,6 +2,8 @@ package guard
 
 import (
 	"context"
+	"encoding/binary"
+	"io"
 	"strings"
 
 	"google.golang.org/grpc/mem"
@@ -9,31 +11,32 @@ import (
 
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/internal/work"
+	"github.com/pemba-authz/pemba/store"
 )
 
-// largeMessage is the size in bytes from which decoding a request needs a slot of the scheduler. Decoding
+// hugeMessage is the size in bytes from which decoding a request needs a slot of the scheduler. Decoding
 // cannot pause, and takes up to a few milliseconds for this size.
-const largeMessage = 256 << 10
+const hugeMessage = 256 << 10
 
-// beginWork is called when a request or a message of a stream has arrived, before it is decompressed and
-// decoded. It may wait for a short slot. It returns the task of this work, which the caller passes to endDecoding.
+// beginWork is called when a request or a message of a stream has arrived, before it is decompressed to size bytes
+// and decoded. It may wait for a short slot. It returns the task of this work, which the caller passes to endDecoding.
 //
 // A call has one task from its first message until it ends. A long stream has a task for each message
 // instead, because it mostly waits, and several goroutines may work for it. Health probes have none, so that
 // nothing delays them.
-func (c *call) beginWork() *work.Task {
+func (c *call) beginWork(size int) *work.Task {
 	switch {
 	case c.pool == c.server.pools.probes:
 		return nil
 	case c.method.Kind == KindLongStream:
 		t := new(work.Task)
 		t.InitFrom(&c.task)
-		t.Begin(c)
+		t.BeginMessage(c, size)
 		return t
 	case c.method.isUpload && c.task.IsActive():
 		c.task.Resume(c)
 	default:
-		c.task.Begin(c)
+		c.task.BeginMessage(c, size)
 	}
 	return &c.task
 }
@@ -41,7 +44,7 @@ func (c *call) beginWork() *work.Task {
 // prepareDecoding waits until t may decode size bytes. It fails if the client has left by then.
 func (c *call) prepareDecoding(t *work.Task, size int) error {
 	var err error
-	if size >= largeMessage {
+	if size >= hugeMessage {
 		err = t.AcquireToDecode(c)
 	} else if c.Context.Err() != nil {
 		// Asking the parent does not bring the call closer to starting its timer.
@@ -53,36 +56,52 @@ func (c *call) prepareDecoding(t *work.Task, size int) error {
 	return nil
 }
 
-// minEarlyCharge is the size in bytes from which a message is charged to its tenant before it is decoded.
-const minEarlyCharge = 512
-
-// chargeEarly charges t to the tenant of a message that is about to be decoded, if that tenant is easy to find.
-// Otherwise the tenants behind one key would wait for each other's decoding. Most encoders write fields in the
-// order of their numbers, and the tenant is usually the first.
+// chargeEarly charges t to the tenant of a large message that is about to be decoded, if that tenant is easy to find.
+// Otherwise the tenants behind one key would wait for each other's decoding.
 func (c *call) chargeEarly(t *work.Task, data mem.BufferSlice) {
-	if data.Len() < minEarlyCharge {
+	if data.Len() < work.LargeMessage {
 		return
 	}
-	t.NoteLarge()
 	switch m := c.method; {
 	case m.Tenant == CallerTenant:
 		c.chargeTenant(t, Tenant(c))
 	case len(m.tenantPath) == 1:
-		if name := firstField(data[0].ReadOnlyData(), m.tenantPath[0].Number()); name != "" {
+		if name := findTenant(data, m.tenantPath[0].Number()); name != "" {
 			c.chargeTenant(t, name)
 		}
 	}
 }
 
-// firstField returns a string field if it is the first field in head, which is the beginning of an encoded
-// message. Otherwise it returns "".
-func firstField(head []byte, want protowire.Number) string {
-	number, kind, tagBytes := protowire.ConsumeTag(head)
-	if tagBytes < 0 || number != want || kind != protowire.BytesType {
-		return ""
+// maxSkippedFields limits the work of findTenant.
+const maxSkippedFields = 64
+
+// findTenant returns the string field with the number want in an encoded message, without decoding the other fields. It
+// returns "" if the field is not among the first ones, or cannot be the name of a tenant.
+func findTenant(message mem.BufferSlice, want protowire.Number) string {
+	r := message.Reader()
+	defer r.Close()
+	for range maxSkippedFields {
+		tag, tagErr := binary.ReadUvarint(r)
+		length, lengthErr := binary.ReadUvarint(r)
+		number, kind := protowire.DecodeTag(tag)
+		switch {
+		case tagErr != nil || lengthErr != nil:
+			return ""
+		case kind == protowire.VarintType:
+			// The second number was the field's value.
+		case kind != protowire.BytesType || length > uint64(r.Remaining()):
+			return ""
+		case number != want:
+			_, _ = r.Discard(int(length)) // the message is long enough
+		case length > store.MaxTenantName:
+			return ""
+		default:
+			name := make([]byte, length)
+			_, _ = io.ReadFull(r, name) // the message is long enough
+			return string(name)
+		}
 	}
-	value, _ := protowire.ConsumeString(head[tagBytes:]) // empty if the value is cut off
-	return value
+	return ""
 }
 
 // chargeTenant charges the rest of t to a tenant, if that tenant exists and the caller may use it.

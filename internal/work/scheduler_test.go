@@ -87,8 +87,9 @@ func TestTask_CheapWorkTakesNoLock(t *testing.T) {
 func TestTask_IsChargedForItsTimeButNotForWaiting(t *testing.T) {
 	simulate(t, 2, func(t *testing.T, s *Scheduler, _ func(int, func(context.Context))) {
 		ctx, gateway := t.Context(), Owner{Kind: "caller", Name: "gateway"}
-		task := s.begin(ctx, Caller{Owner: gateway, HasManyTenants: true})
-		task.NoteLarge()
+		task := new(Task)
+		task.Init(s, Caller{Owner: gateway, HasManyTenants: true})
+		task.BeginMessage(ctx, LargeMessage)
 		<-time.After(time.Second)
 		task.Serve(ctx, "shop")
 		<-time.After(2 * time.Second)
@@ -279,6 +280,30 @@ func TestSlots_LimitShortWorkOnlyWhileOthersAreServed(t *testing.T) {
 		<-time.After(activityWindow + activityPrecision)
 		if got := flood.mostDuring(50 * time.Millisecond); got <= 3 {
 			t.Errorf("alone again: got %d at a time, want no limit", got)
+		}
+	})
+}
+
+func TestSlots_ASmallRequestDoesNotWaitForTheDecodingOfOtherTenants(t *testing.T) {
+	simulate(t, 2, func(t *testing.T, s *Scheduler, spawn func(int, func(context.Context))) {
+		const decoding = maxWorkWithoutSlot / 2
+		gateway := Caller{Owner: Owner{Kind: "key", Name: "gateway"}, HasManyTenants: true}
+		request := func(ctx context.Context, tenant string, size int, decoding time.Duration) {
+			task := new(Task)
+			task.Init(s, gateway)
+			task.BeginMessage(ctx, size)
+			defer task.End()
+			<-time.After(decoding)
+			task.Serve(ctx, tenant)
+		}
+		spawn(200, func(ctx context.Context) { request(ctx, "flood", LargeMessage, decoding) })
+		for range 20 {
+			<-time.After(20 * time.Millisecond)
+			begun := time.Now()
+			request(t.Context(), "other", LargeMessage-1, 0)
+			if got := time.Since(begun); got > decoding {
+				t.Fatalf("got a wait of %v, want at most the %v for decoding one message", got, decoding)
+			}
 		}
 	})
 }

@@ -39,7 +39,10 @@ type slot struct {
 	expiry *time.Timer
 }
 
-// requestShort queues a short slot for t. It returns nil if t needs none. A task that has already run goes to the front.
+// requestShort queues a short slot for t. It returns nil if t needs none.
+//
+// A task that has already run goes to the front. So does a small request whose tenant is not known yet, because
+// it must not wait while the large requests of the caller's other tenants are decoded.
 func (s *Scheduler) requestShort(t *Task, now time.Duration) *slot {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -52,7 +55,7 @@ func (s *Scheduler) requestShort(t *Task, now time.Duration) *slot {
 		return nil
 	}
 	wanted := &slot{account: a, granted: make(chan struct{})}
-	if t.ran > 0 {
+	if t.ran > 0 || t.caller.HasManyTenants && !t.isServing && !t.isLarge {
 		wanted.place = a.forShort.PushFront(wanted)
 	} else {
 		wanted.place = a.forShort.PushBack(wanted)

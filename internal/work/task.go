@@ -62,7 +62,7 @@ type progress struct {
 	state taskState
 	// isServing is set by the first call of Serve.
 	isServing bool
-	// isLarge is set by NoteLarge.
+	// isLarge says that the task has begun with a large message.
 	isLarge bool
 
 	// slot is the slot that the task has been granted, or nil.
@@ -101,13 +101,20 @@ func (t *Task) InitFrom(parent *Task) {
 
 // Begin starts the task. If it needs a short slot, Begin first waits for one, or for the end of ctx. The
 // caller must call End, and may then begin the task again.
-func (t *Task) Begin(ctx context.Context) {
+func (t *Task) Begin(ctx context.Context) { t.BeginMessage(ctx, 0) }
+
+// LargeMessage is the size in bytes from which decoding a message costs enough to be charged separately.
+const LargeMessage = 512
+
+// BeginMessage works like Begin, for a task that first decodes a message of size bytes. For a large message, the
+// time until Serve is charged to the caller. For others, Serve does not read the clock, and the tenant is charged for all.
+func (t *Task) BeginMessage(ctx context.Context, size int) {
 	if t == nil {
 		return
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.progress = progress{}
+	t.progress = progress{isLarge: size >= LargeMessage}
 	t.owner = t.caller.Owner
 	t.run(ctx, t.scheduler.now())
 }
@@ -159,17 +166,6 @@ func (t *Task) Worked() time.Duration {
 		t.readClock()
 	}
 	return t.ran
-}
-
-// NoteLarge says that the request is large enough to cost something before Serve is called. That time is then
-// charged to the caller. For other requests, Serve does not read the clock, and the tenant is charged for all.
-func (t *Task) NoteLarge() {
-	if t == nil {
-		return
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.isLarge = true
 }
 
 // Serve says that the task is about to use the data of a tenant that exists. If the caller has many
