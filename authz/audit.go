@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/audit"
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/consistencytoken"
 	"github.com/pemba-authz/pemba/internal/work"
@@ -38,7 +38,7 @@ func (s *Service) Audit(ctx context.Context, q audit.Query) (*audit.Page, error)
 	if q.Tenant != "" && !rights.Reaches(q.Tenant) {
 		q.Tenant = hiddenPrefix + q.Tenant
 	}
-	filter := &auditFilter{ctx: ctx, service: s, rights: rights, tenants: map[string][]member.Tenant{}}
+	filter := &auditFilter{ctx: ctx, service: s, rights: rights, tenants: map[string][]commitlog.Tenant{}}
 	q.Match = filter.selects
 	q.MayUse = rights.Reaches
 	page, err := s.readSealedAudit(ctx, q)
@@ -54,7 +54,7 @@ type auditFilter struct {
 	service *Service
 	rights  *Rights
 	// tenants caches the result of Directory.Describe for each name.
-	tenants map[string][]member.Tenant
+	tenants map[string][]commitlog.Tenant
 	// err is the first error of selects. The page is unusable then.
 	err error
 }
@@ -123,7 +123,7 @@ func (s *Service) readAudit(ctx context.Context, q audit.Query) (*audit.Page, er
 }
 
 // tenantsOf describes the tenants that now have the names in the records.
-func (s *Service) tenantsOf(ctx context.Context, records []audit.Record) (map[string]member.Tenant, error) {
+func (s *Service) tenantsOf(ctx context.Context, records []audit.Record) (map[string]commitlog.Tenant, error) {
 	names := make([]string, len(records))
 	for i := range records {
 		names[i] = records[i].Tenant
@@ -133,7 +133,7 @@ func (s *Service) tenantsOf(ctx context.Context, records []audit.Record) (map[st
 	if err != nil {
 		return nil, nodeError(err)
 	}
-	tenants := make(map[string]member.Tenant, len(found))
+	tenants := make(map[string]commitlog.Tenant, len(found))
 	for _, t := range found {
 		tenants[t.Name] = t
 	}
@@ -158,7 +158,7 @@ const auditWait = 10 * time.Second
 
 // isOfTenant reports whether r is about t, and not about a deleted tenant with the same name. The
 // incarnation of a tenant is the revision of its first change.
-func isOfTenant(r *audit.Record, t member.Tenant) bool {
+func isOfTenant(r *audit.Record, t commitlog.Tenant) bool {
 	return max(r.Revision, r.Incarnation) >= t.Incarnation
 }
 
@@ -183,7 +183,7 @@ func (s *Service) correlationID(ctx context.Context) string {
 
 // addTokens adds to the record of a write the consistency tokens before and after it. It adds none
 // if the tenant is deleted or reserved, or if the cluster has been restored since the write.
-func addTokens(r *audit.Record, t member.Tenant) {
+func addTokens(r *audit.Record, t commitlog.Tenant) {
 	if r.Kind != audit.Write || strings.HasPrefix(r.Tenant, "_") || r.Revision <= t.Incarnation || r.ClusterIncarnation() != t.ClusterIncarnation {
 		return
 	}
@@ -202,7 +202,7 @@ func auditError(ctx context.Context, err error) *Error {
 			Fix: "send what an earlier answer in the same order has returned"}
 	case errors.Is(err, audit.ErrFilling):
 		return &Error{Reason: apierr.AuditIncomplete, Message: err.Error(), Fix: "ask another node, or try again in a minute"}
-	case errors.Is(err, member.ErrNoTrail):
+	case errors.Is(err, commitlog.ErrNoTrail):
 		return &Error{Reason: apierr.NoAuditTrail, Message: err.Error(), Fix: "start it with a data directory"}
 	case ctx.Err() != nil:
 		return contextError(ctx.Err())

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/pemba-authz/pemba/internal/decisionlog"
+	"github.com/pemba-authz/pemba/audit/decisionlog"
 	"github.com/pemba-authz/pemba/internal/system/stripe"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/tuple"

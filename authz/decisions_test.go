@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pemba-authz/pemba/audit/decisionlog"
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/graph/oracle"
-	"github.com/pemba-authz/pemba/internal/decisionlog"
 	"github.com/pemba-authz/pemba/tuple"
 )
 

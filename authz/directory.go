@@ -4,7 +4,7 @@ import (
 	"context"
 	"strings"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -27,9 +27,9 @@ type Directory interface {
 	Peek(tenant string) Log
 	// List describes up to limit tenants whose names sort after the given name, in that order. It includes
 	// reserved tenants, and loads none.
-	List(ctx context.Context, after string, limit int) ([]member.Tenant, error)
+	List(ctx context.Context, after string, limit int) ([]commitlog.Tenant, error)
 	// Describe describes those of the named tenants that exist, in no particular order. It loads none.
-	Describe(ctx context.Context, names []string) ([]member.Tenant, error)
+	Describe(ctx context.Context, names []string) ([]commitlog.Tenant, error)
 }
 
 // open returns the service for the log of a request's tenant. Every method that takes a tenant begins with it.
@@ -118,8 +118,8 @@ func (d sharedLog) Follow(context.Context, string) (Log, error) { return d.log, 
 func (d sharedLog) OpenAll() (Log, error)                       { return d.log, nil }
 func (d sharedLog) Peek(string) Log                             { return d.log }
 
-func (d sharedLog) List(_ context.Context, after string, limit int) ([]member.Tenant, error) {
-	var tenants []member.Tenant
+func (d sharedLog) List(_ context.Context, after string, limit int) ([]commitlog.Tenant, error) {
+	var tenants []commitlog.Tenant
 	for _, t := range d.log.Store().TenantsAfter(after, limit) {
 		tenants = append(tenants, d.describe(t))
 	}
@@ -130,8 +130,8 @@ func (d sharedLog) List(_ context.Context, after string, limit int) ([]member.Te
 	return tenants, nil
 }
 
-func (d sharedLog) Describe(_ context.Context, names []string) ([]member.Tenant, error) {
-	var tenants []member.Tenant
+func (d sharedLog) Describe(_ context.Context, names []string) ([]commitlog.Tenant, error) {
+	var tenants []commitlog.Tenant
 	for _, name := range names {
 		if t, exists := d.log.Store().Tenant(name); exists {
 			tenants = append(tenants, d.describe(t))
@@ -140,8 +140,8 @@ func (d sharedLog) Describe(_ context.Context, names []string) ([]member.Tenant,
 	return tenants, nil
 }
 
-func (d sharedLog) describe(info store.TenantInfo) member.Tenant {
-	t := member.Tenant{TenantInfo: info}
+func (d sharedLog) describe(info store.TenantInfo) commitlog.Tenant {
+	t := commitlog.Tenant{TenantInfo: info}
 	t.Cluster, t.ClusterIncarnation = d.log.Store().Identity()
 	// The tenant may have been deleted in the meantime.
 	if v, err := d.log.Store().View(info.Name, 0); err == nil {

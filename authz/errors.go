@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/commitlog/clock"
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/internal/apierr"
-	"github.com/pemba-authz/pemba/internal/clock"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
@@ -246,40 +246,40 @@ func contextError(err error) *Error {
 func nodeError(err error) *Error {
 	is := func(target error) bool { return errors.Is(err, target) }
 	switch {
-	case is(member.ErrUnknownOutcome):
+	case is(commitlog.ErrUnknownOutcome):
 		return &Error{Reason: apierr.UnknownOutcome, Message: "the outcome of the write is unknown",
 			Fix: "repeat it with the same request ID", Err: err}
 	case is(clock.ErrWrong):
 		return &Error{Reason: apierr.NotReady, Message: clock.ErrWrong.Error(), Fix: "try another node", Err: err}
-	case is(member.ErrDiskHangs):
+	case is(commitlog.ErrDiskHangs):
 		return &Error{Reason: apierr.NotReady, Message: "this node cannot follow the leader because its disk hangs", Fix: "try another node", Err: err}
-	case is(member.ErrNotLeader):
+	case is(commitlog.ErrNotLeader):
 		return &Error{Reason: apierr.NoLeader, Message: "the cluster has no leader at the moment",
 			Fix: "try again later", Err: err}
-	case is(member.ErrNoDatabase):
+	case is(commitlog.ErrNoDatabase):
 		return &Error{Reason: apierr.NoDatabase, Message: "the database is not available at the moment", Fix: "try again later", Err: err}
-	case is(member.ErrDamaged):
+	case is(commitlog.ErrDamaged):
 		return &Error{Reason: apierr.TenantDamaged, Message: "the stored data of this tenant cannot be read",
 			Fix: "ask the operator, who finds the cause in the node's log", Err: err}
-	case is(member.ErrNoRoom):
+	case is(commitlog.ErrNoRoom):
 		return &Error{Reason: apierr.Overloaded, Message: "this node has no room to load the tenant at the moment, because other requests hold its memory",
 			Fix: "try again later", Retry: time.Second, Err: err}
-	case is(member.ErrEvicted):
+	case is(commitlog.ErrEvicted):
 		return &Error{Reason: apierr.NotReady, Message: "this node has evicted the tenant to make room for others", Fix: "try again", Err: err}
-	case is(member.ErrLevel):
+	case is(commitlog.ErrLevel):
 		return &Error{Reason: apierr.Level, Message: "not every member of the cluster supports this yet",
 			Fix: "upgrade all members", Err: err}
-	case is(member.ErrOverloaded):
+	case is(commitlog.ErrOverloaded):
 		return writesOverloaded(err)
-	case is(member.ErrTooLarge):
+	case is(commitlog.ErrTooLarge):
 		return &Error{Reason: apierr.TooLarge, Field: "updates", Message: fmt.Sprintf("the write is larger than %d bytes", store.MaxCommandBytes),
 			Fix: "send fewer or smaller tuples at a time", Err: err}
-	case is(member.ErrDiskFull):
+	case is(commitlog.ErrDiskFull):
 		return &Error{Reason: apierr.DiskFull, Message: "the write was refused because a node's disk is almost full",
 			Fix: "free space on the disk of the data directory", Err: err}
-	case is(member.ErrStoreFull):
+	case is(commitlog.ErrStoreFull):
 		e := &Error{Reason: apierr.StoreFull, Message: "the cluster's memory is almost full", Fix: "delete data, or raise --memory-limit", Err: err}
-		if full, ok := errors.AsType[*member.StoreFullError](err); ok {
+		if full, ok := errors.AsType[*commitlog.StoreFullError](err); ok {
 			e.Reason, e.Message, e.Fix = full.Reason(), full.Message, full.Fix
 		}
 		if e.Reason == apierr.TenantFull {
@@ -287,10 +287,10 @@ func nodeError(err error) *Error {
 			e.Fix += `, or ask the operator to raise the limit with "pemba tenant limit"`
 		}
 		return e
-	case is(member.ErrFuture):
+	case is(commitlog.ErrFuture):
 		return &Error{Reason: apierr.TokenAhead, Message: "the token is ahead of the cluster",
 			Fix: "use a token from this cluster", Err: err}
-	case is(member.ErrClosed), is(member.ErrFailed):
+	case is(commitlog.ErrClosed), is(commitlog.ErrFailed):
 		return &Error{Reason: apierr.ShuttingDown, Message: "this node is shutting down", Fix: "try another node", Err: err}
 	}
 	return contextError(err)
@@ -319,13 +319,13 @@ func unknownTenant(name string) *Error {
 		Message: fmt.Sprintf("there is no tenant %q", truncate(name)), Fix: "use an existing tenant; \"pemba whoami\" shows which ones the caller may use"}
 }
 
-// writesOverloaded converts member.ErrOverloaded. Only a refusal by this node has the numbers of the owner.
+// writesOverloaded converts commitlog.ErrOverloaded. Only a refusal by this node has the numbers of the owner.
 func writesOverloaded(err error) *Error {
 	if refusal, ok := errors.AsType[*work.BudgetError](err); ok {
 		e := BudgetError(apierr.Overloaded, refusal)
 		e.Err = err
 		return e
 	}
-	return &Error{Reason: apierr.Overloaded, Message: "this tenant or organization has used its share of the leader's budget " + member.QueueBudgetName,
-		Fix: "send fewer writes at a time and try again", Metadata: map[string]string{"budget": member.QueueBudgetName}, Err: err}
+	return &Error{Reason: apierr.Overloaded, Message: "this tenant or organization has used its share of the leader's budget " + commitlog.QueueBudgetName,
+		Fix: "send fewer writes at a time and try again", Metadata: map[string]string{"budget": commitlog.QueueBudgetName}, Err: err}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/pemba-authz/pemba/graph"
-	"github.com/pemba-authz/pemba/internal/clock"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -22,7 +21,7 @@ type Evaluator struct {
 	tenant string
 	mode   ConsistencyMode
 	// watermark belongs to Time.
-	watermark clock.Watermark
+	watermark store.Watermark
 
 	// Model is the ID of the store's model. It is empty if the ModelSelector was the zero value.
 	Model string

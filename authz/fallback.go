@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 )
 
 const (
@@ -16,7 +16,7 @@ const (
 	leaderPollInterval = 100 * time.Millisecond
 )
 
-// errLostLeader says that the node has no leader. member.ErrNotLeader can also mean that the leader is slow.
+// errLostLeader says that the node has no leader. commitlog.ErrNotLeader can also mean that the leader is slow.
 var errLostLeader = errors.New("the node has lost its leader")
 
 // DefaultMode returns the mode for requests that name none, in the APIs whose clients expect to read their
@@ -73,7 +73,7 @@ func (s *Service) readIndexWhileLed(ctx context.Context) error {
 	}
 	defer time.AfterFunc(leaderPollInterval, poll).Stop()
 	err := s.readIndex(ctx)
-	isUnconfirmed := errors.Is(err, member.ErrNotLeader) || errors.Is(err, member.ErrNoDatabase)
+	isUnconfirmed := errors.Is(err, commitlog.ErrNotLeader) || errors.Is(err, commitlog.ErrNoDatabase)
 	switch {
 	case err == nil:
 		return nil

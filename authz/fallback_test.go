@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
@@ -26,7 +26,7 @@ func (n *cutOffNode) HasLeader() bool            { return n.hasLeader.Load() }
 
 func (n *cutOffNode) ReadIndex(ctx context.Context) (uint64, error) {
 	if n.givesUp {
-		return 0, member.ErrNotLeader
+		return 0, commitlog.ErrNotLeader
 	}
 	n.waiting()
 	<-ctx.Done()

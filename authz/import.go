@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -83,7 +83,7 @@ type importBatch struct {
 	value, before []byte // the record's values after this batch and after the previous one
 	updates       []Update
 	command       store.Command
-	pending       member.Pending
+	pending       commitlog.Pending
 }
 
 // Import starts or resumes an import. Call Progress on the result to learn where to continue. ctx must last as

@@ -10,7 +10,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/tuple"
@@ -127,7 +127,7 @@ type submitRecorder struct {
 	ids chan string
 }
 
-func (n submitRecorder) Submit(ctx context.Context, c store.Command) (member.Pending, error) {
+func (n submitRecorder) Submit(ctx context.Context, c store.Command) (commitlog.Pending, error) {
 	n.ids <- c.CorrelationID
 	return n.Node.Submit(ctx, c)
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/audit"
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
@@ -77,7 +77,7 @@ func (s *Service) readTrail(ctx context.Context, read func(context.Context) erro
 	ctx, step := work.BeginStep(ctx)
 	defer step.End()
 	switch err := read(ctx); {
-	case errors.Is(err, audit.ErrGap), errors.Is(err, member.ErrNoTrail):
+	case errors.Is(err, audit.ErrGap), errors.Is(err, commitlog.ErrNoTrail):
 		return changesUnavailable(fmt.Sprintf("some of the changes are older than the history, and %v", err))
 	case err != nil:
 		return auditError(ctx, err)

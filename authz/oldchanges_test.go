@@ -11,7 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/pemba-authz/pemba/audit"
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/tuple"
@@ -47,7 +47,7 @@ func (w *storeWorld) writeRandomly(seed uint64) (revisions []uint64) {
 	r := rand.New(rand.NewPCG(seed, 0))
 	for round := range 12 {
 		w.pass(700 * time.Millisecond)
-		var all []member.Pending
+		var all []commitlog.Pending
 		for range 6 {
 			c := store.Command{Kind: store.KindWrite, Tenant: []string{w.id, w.id, DefaultTenant}[r.IntN(3)]}
 			for _, id := range r.Perm(6)[:1+r.IntN(4)] {

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
@@ -12,7 +13,7 @@ import (
 type NodeInfo = member.NodeInfo
 
 // NodeStatus is the status of a member as seen by others.
-type NodeStatus = member.NodeStatus
+type NodeStatus = commitlog.NodeStatus
 
 // NodeInfo describes this node. It also works while the node is not ready.
 func (s *Service) NodeInfo() NodeInfo { return s.cluster.Info() }

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/pemba-authz/pemba/audit/decisionlog"
 	"github.com/pemba-authz/pemba/internal/apierr"
-	"github.com/pemba-authz/pemba/internal/decisionlog"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/tuple"
 )

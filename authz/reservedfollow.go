@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -64,7 +64,7 @@ func (rt *ReservedTenant) Follow(ctx context.Context) {
 		waitCtx, cancel := context.WithTimeout(ctx, maxFollowInterval)
 		err := rt.node.Wait(waitCtx, upTo+1)
 		cancel()
-		isTemporary := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, member.ErrDiskHangs)
+		isTemporary := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, commitlog.ErrDiskHangs)
 		if err != nil && !isTemporary || ctx.Err() != nil {
 			return
 		}

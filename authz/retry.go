@@ -10,7 +10,7 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -41,7 +41,7 @@ func (s *Service) replicate(ctx context.Context, c store.Command) (store.Outcome
 		return s.replicateWithRetries(ctx, c)
 	}
 	out, err := s.replicateOnce(ctx, c)
-	if c.RequestID == "" || !errors.Is(err, member.ErrStoreFull) {
+	if c.RequestID == "" || !errors.Is(err, commitlog.ErrStoreFull) {
 		return out, err
 	}
 	// The refusal would be wrong if an earlier attempt has succeeded.
@@ -68,7 +68,7 @@ func (s *Service) replicateWithRetries(ctx context.Context, c store.Command) (st
 		c.RequestID = s.newRequestID()
 		out, err = s.replicateOnce(ctx, c)
 	}
-	if errors.Is(err, member.ErrUnknownOutcome) {
+	if errors.Is(err, commitlog.ErrUnknownOutcome) {
 		return s.retry(ctx, c, err)
 	}
 	return out, err
@@ -81,7 +81,7 @@ func (s *Service) proposeRepeatable(ctx context.Context, c store.Command, done .
 	ctx, cancel := context.WithTimeout(ctx, maxRetryTime)
 	defer cancel()
 	out, err := s.replicateOnce(ctx, c)
-	if s.retries && errors.Is(err, member.ErrUnknownOutcome) {
+	if s.retries && errors.Is(err, commitlog.ErrUnknownOutcome) {
 		out, err = s.retry(ctx, c, err)
 		if err == nil && slices.Contains(done, out.Code) {
 			return nil
@@ -113,7 +113,7 @@ func (s *Service) retry(ctx context.Context, c store.Command, unknown error) (st
 		if err == nil && !isRefusedForItsTime(out) {
 			return out, nil
 		}
-		if err == nil || errors.Is(err, member.ErrClosed) || errors.Is(err, member.ErrFailed) || s.checkNotRecovered() != nil {
+		if err == nil || errors.Is(err, commitlog.ErrClosed) || errors.Is(err, commitlog.ErrFailed) || s.checkNotRecovered() != nil {
 			// The store refuses the request ID, the node has stopped, or the log has been recovered. No attempt can tell.
 			break
 		}

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -30,7 +30,7 @@ func (w *world) hooked(hook func(attempt int, propose func() (store.Outcome, err
 	}}, w.checker, Options{})
 }
 
-var errNoLeader = fmt.Errorf("%w: %w", member.ErrNotProposed, member.ErrNotLeader)
+var errNoLeader = fmt.Errorf("%w: %w", commitlog.ErrNotProposed, commitlog.ErrNotLeader)
 
 func TestRetrying_WritesOnce(t *testing.T) {
 	for _, when := range []string{"before the error", "late", "never"} {
@@ -43,7 +43,7 @@ func TestRetrying_WritesOnce(t *testing.T) {
 				if when == "before the error" {
 					_, _ = propose()
 				}
-				return store.Outcome{}, member.ErrUnknownOutcome
+				return store.Outcome{}, commitlog.ErrUnknownOutcome
 			case 2:
 				return store.Outcome{}, errNoLeader
 			}
@@ -67,7 +67,7 @@ func TestRetrying_EndsBeforeTheServerDoes(t *testing.T) {
 		if attempt == 100 {
 			return propose()
 		}
-		return store.Outcome{}, member.ErrUnknownOutcome
+		return store.Outcome{}, commitlog.ErrUnknownOutcome
 	}).Retrying()
 	s.opts.Retries = retries
 	if _, err := s.Write(t.Context(), ann, WriteRequest{Updates: updates(t, Create, "doc:a#viewer@user:ann")}); !hasReason(err, "UNKNOWN_OUTCOME") {
@@ -77,7 +77,7 @@ func TestRetrying_EndsBeforeTheServerDoes(t *testing.T) {
 
 func TestRetrying_SaysWhetherTheOutcomeIsKnown(t *testing.T) {
 	w := newWorld(t)
-	for first, want := range map[error]apierr.Code{errNoLeader: apierr.CodeUnavailable, member.ErrUnknownOutcome: apierr.CodeUnknownOutcome} {
+	for first, want := range map[error]apierr.Code{errNoLeader: apierr.CodeUnavailable, commitlog.ErrUnknownOutcome: apierr.CodeUnknownOutcome} {
 		ctx, cancel := context.WithCancel(t.Context())
 		s := w.hooked(func(attempt int, _ func() (store.Outcome, error)) (store.Outcome, error) {
 			if attempt == 1 {
@@ -104,7 +104,7 @@ func TestRetrying_CreatesAndDeletesAStoreOnce(t *testing.T) {
 			if takesEffect {
 				_, _ = propose()
 			}
-			return store.Outcome{}, member.ErrUnknownOutcome
+			return store.Outcome{}, commitlog.ErrUnknownOutcome
 		}).Retrying()
 		created, err := s.CreateStore(t.Context(), ann, "docs")
 		if stores, _, _ := s.Stores(t.Context(), "", "", 10); err != nil || len(stores) != 1 || stores[0].ID != created.ID {

@@ -14,11 +14,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pemba-authz/pemba/audit/decisionlog"
 	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/internal/apierr"
-	"github.com/pemba-authz/pemba/internal/decisionlog"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -192,7 +193,7 @@ type Caller struct {
 }
 
 // DefaultTenant is the tenant of requests that do not name one.
-const DefaultTenant = member.DefaultTenant
+const DefaultTenant = commitlog.DefaultTenant
 
 // tenantName validates the tenant of a request, and applies the default. It refuses reserved names,
 // which begin with "_". Every request for a tenant calls it, so it also enforces the caller's rights:

@@ -7,7 +7,8 @@ import (
 	"github.com/pemba-authz/pemba/audit"
 	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/cluster/member"
-	"github.com/pemba-authz/pemba/internal/clock"
+	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/commitlog/clock"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -40,8 +41,8 @@ type Upstream struct {
 
 // These are the upstreams of a member of a Raft cluster, and of a node that uses a database.
 var (
-	Leader   = Upstream{"a leader", member.ErrNotLeader}
-	Database = Upstream{"its database", member.ErrNoDatabase}
+	Leader   = Upstream{"a leader", commitlog.ErrNotLeader}
+	Database = Upstream{"its database", commitlog.ErrNoDatabase}
 )
 
 // A Log is a Source that also accepts writes. It orders the changes of one tenant, or of several.
@@ -63,7 +64,7 @@ type proposer interface {
 	// Retention returns the history retention. It is negative if the history is kept forever.
 	Retention() time.Duration
 	Propose(ctx context.Context, c store.Command) (store.Outcome, error)
-	Submit(ctx context.Context, c store.Command) (member.Pending, error)
+	Submit(ctx context.Context, c store.Command) (commitlog.Pending, error)
 
 	Written(
 		ctx context.Context, tenant string, incarnation, revision uint64, tuples []tuple.Tuple, shouldContinue func() bool,
@@ -79,7 +80,7 @@ type operator interface {
 	FeatureLevel() int
 	Status() member.Status
 	Info() member.NodeInfo
-	Nodes(ctx context.Context, hash bool) ([]member.NodeStatus, error)
+	Nodes(ctx context.Context, hash bool) ([]commitlog.NodeStatus, error)
 	AddNode(ctx context.Context, clientAddr string) (id string, err error)
 	Operate(ctx context.Context, o member.Operation) (string, error)
 	HoldLevel(ctx context.Context, hold bool, caller, address string) (level int, err error)

@@ -7,7 +7,7 @@ import (
 	"iter"
 	"strings"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
@@ -206,15 +206,15 @@ const maxListed = 10_000
 
 // visibleTenants yields the tenants whose names sort after the given name, in that order. It omits reserved
 // tenants, and does not visit those that the caller may not use. expected is the number of tenants that the caller probably needs.
-func (s *Service) visibleTenants(ctx context.Context, after string, expected int) iter.Seq2[member.Tenant, error] {
-	return func(yield func(member.Tenant, error) bool) {
+func (s *Service) visibleTenants(ctx context.Context, after string, expected int) iter.Seq2[commitlog.Tenant, error] {
+	return func(yield func(commitlog.Tenant, error) bool) {
 		ranges := RightsOf(ctx).tenantRanges()
 		firsts, err := s.describeFirsts(ctx, ranges, after)
 		if err != nil {
-			yield(member.Tenant{}, err)
+			yield(commitlog.Tenant{}, err)
 			return
 		}
-		visit := func(t member.Tenant) bool { return strings.HasPrefix(t.Name, "_") || yield(t, nil) }
+		visit := func(t commitlog.Tenant) bool { return strings.HasPrefix(t.Name, "_") || yield(t, nil) }
 		for _, r := range ranges {
 			if t, exists := firsts[r.first]; exists && !visit(t) {
 				return
@@ -240,7 +240,7 @@ func (s *Service) visibleTenants(ctx context.Context, after string, expected int
 }
 
 // describeFirsts returns the tenants with which the ranges begin, as far as they exist and sort after the given name.
-func (s *Service) describeFirsts(ctx context.Context, ranges []tenantRange, after string) (map[string]member.Tenant, error) {
+func (s *Service) describeFirsts(ctx context.Context, ranges []tenantRange, after string) (map[string]commitlog.Tenant, error) {
 	var names []string
 	for _, r := range ranges {
 		if r.first > after {
@@ -258,7 +258,7 @@ func (s *Service) describeFirsts(ctx context.Context, ranges []tenantRange, afte
 		// The node is loading a snapshot, so the records of the stores may have been missing.
 		return nil, notReady()
 	}
-	firsts := map[string]member.Tenant{}
+	firsts := map[string]commitlog.Tenant{}
 	for _, t := range tenants {
 		firsts[t.Name] = t
 	}
@@ -266,13 +266,13 @@ func (s *Service) describeFirsts(ctx context.Context, ranges []tenantRange, afte
 }
 
 // allTenants works like visibleTenants, but omits no tenant.
-func (s *Service) allTenants(ctx context.Context, after string, expected int) iter.Seq2[member.Tenant, error] {
-	return func(yield func(member.Tenant, error) bool) {
+func (s *Service) allTenants(ctx context.Context, after string, expected int) iter.Seq2[commitlog.Tenant, error] {
+	return func(yield func(commitlog.Tenant, error) bool) {
 		// A call of List may visit all tenants, so ask for more each time that the caller needs more.
 		for n := expected; ; n = min(4*n, maxListed) {
 			tenants, err := s.opts.Directory.List(ctx, after, n)
 			if err != nil {
-				yield(member.Tenant{}, nodeError(err))
+				yield(commitlog.Tenant{}, nodeError(err))
 				return
 			}
 			for _, t := range tenants {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -17,21 +17,21 @@ type sortedDirectory struct {
 	described *int
 }
 
-func (d sortedDirectory) find(limit int, matches func(string) bool) (tenants []member.Tenant) {
+func (d sortedDirectory) find(limit int, matches func(string) bool) (tenants []commitlog.Tenant) {
 	for _, name := range d.names {
 		if matches(name) && len(tenants) < limit {
-			tenants = append(tenants, member.Tenant{TenantInfo: store.TenantInfo{Name: name}})
+			tenants = append(tenants, commitlog.Tenant{TenantInfo: store.TenantInfo{Name: name}})
 		}
 	}
 	*d.described += len(tenants)
 	return tenants
 }
 
-func (d sortedDirectory) List(_ context.Context, after string, limit int) ([]member.Tenant, error) {
+func (d sortedDirectory) List(_ context.Context, after string, limit int) ([]commitlog.Tenant, error) {
 	return d.find(limit, func(name string) bool { return name > after }), nil
 }
 
-func (d sortedDirectory) Describe(_ context.Context, names []string) ([]member.Tenant, error) {
+func (d sortedDirectory) Describe(_ context.Context, names []string) ([]commitlog.Tenant, error) {
 	return d.find(len(names), func(name string) bool { return slices.Contains(names, name) }), nil
 }
 

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pemba-authz/pemba/commitlog/clock"
 	"github.com/pemba-authz/pemba/internal/apierr"
-	"github.com/pemba-authz/pemba/internal/clock"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -166,7 +166,7 @@ func (s *Service) ResetTime(ctx context.Context, by Caller, confirmed time.Durat
 	}
 	out, err := s.cluster.Propose(ctx, store.Command{
 		Kind: store.KindResetTime, Actor: by.Name, Address: by.Address, Reason: by.Reason,
-		Time: now.Wall, Watermark: clock.Watermark{Resets: now.Watermark.Resets + 1, Time: now.Wall},
+		Time: now.Wall, Watermark: store.Watermark{Resets: now.Watermark.Resets + 1, Time: now.Wall},
 	})
 	if err := errors.Join(err, out.Err()); err != nil {
 		return operationError(err)

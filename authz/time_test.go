@@ -9,7 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/pemba-authz/pemba/cluster"
-	"github.com/pemba-authz/pemba/internal/clock"
+	"github.com/pemba-authz/pemba/commitlog/clock"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/tuple"
@@ -32,7 +32,7 @@ func newTimedWorld(t *testing.T) *timedWorld {
 
 // raiseWatermark moves the watermark an hour ahead, as clocks do that are wrong for long. The wall clock stays right.
 func (w *timedWorld) raiseWatermark() {
-	w.cluster.Clock().Raise(clock.Watermark{Time: w.wall.Load() + int64(time.Hour)})
+	w.cluster.Clock().Raise(store.Watermark{Time: w.wall.Load() + int64(time.Hour)})
 }
 
 func TestTime_ReadsDoNotFollowAClockBelowTheWatermark(t *testing.T) {

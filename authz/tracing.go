@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -58,7 +58,7 @@ func (s *Service) replicateOnce(ctx context.Context, c store.Command) (store.Out
 	ctx, done := s.startSpan(ctx, "propose")
 	c.CorrelationID = s.correlationID(ctx)
 	out, err := s.node.Propose(ctx, c)
-	if errors.Is(err, member.ErrStoreFull) && c.RequestID != "" && c.OnlyRevokes() {
+	if errors.Is(err, commitlog.ErrStoreFull) && c.RequestID != "" && c.OnlyRevokes() {
 		// A revocation must not fail for the memory of its request ID.
 		c.ForgetsRequests = true
 		out, err = s.node.Propose(ctx, c)

@@ -6,7 +6,7 @@ import (
 	"hash/maphash"
 	"sync/atomic"
 
-	"github.com/pemba-authz/pemba/internal/decisionlog"
+	"github.com/pemba-authz/pemba/audit/decisionlog"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
 )

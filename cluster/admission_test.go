@@ -8,8 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/pemba-authz/pemba/cluster/member"
-	"github.com/pemba-authz/pemba/internal/admission"
+	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/commitlog/admission"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -67,9 +67,9 @@ func (s *sharedStore) command(owner work.Owner, tuples int, revokes bool) store.
 }
 
 // try proposes c, and returns the leader's refusal or nil.
-func (s *sharedStore) try(c store.Command) *member.StoreFullError {
+func (s *sharedStore) try(c store.Command) *commitlog.StoreFullError {
 	out, err := s.Propose(s.t.Context(), c)
-	full, isFull := errors.AsType[*member.StoreFullError](err)
+	full, isFull := errors.AsType[*commitlog.StoreFullError](err)
 	if !isFull && (err != nil || out.Err() != nil) {
 		s.t.Errorf("got %v and %v, want success or a full store", err, out.Err())
 	}
@@ -77,7 +77,7 @@ func (s *sharedStore) try(c store.Command) *member.StoreFullError {
 }
 
 // fill writes until the leader refuses, and returns the refusal.
-func (s *sharedStore) fill(owner work.Owner, revokes bool) *member.StoreFullError {
+func (s *sharedStore) fill(owner work.Owner, revokes bool) *commitlog.StoreFullError {
 	for _, tuples := range []int{50, 1} {
 		for s.store.Size() < 2*sharedLimit && s.try(s.command(owner, tuples, revokes)) == nil {
 		}

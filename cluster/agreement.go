@@ -7,7 +7,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 )
 
 // A tally holds the hashes that the voters have reported in one round.
@@ -70,7 +70,7 @@ func (vf *verifier) judgeIndex(damage error, t tally) {
 		vf.fail(fmt.Errorf("%w; check the memory of the machine, and start the node again, which rebuilds its indexes", damage))
 		return
 	}
-	vf.alarms.Raise(member.AlarmNoAgreement, fmt.Sprintf("The node's check of its indexes has failed: %s. No majority of the voters has passed the same check, "+
+	vf.alarms.Raise(commitlog.AlarmNoAgreement, fmt.Sprintf("The node's check of its indexes has failed: %s. No majority of the voters has passed the same check, "+
 		"so the node continues, but it may give wrong answers. Restart one node at a time, and run \"pemba cluster status --hash\".", problemText(damage)))
 }
 
@@ -81,7 +81,7 @@ func (vf *verifier) judgeHash(own StateHash, t tally) (isConfirmed bool) {
 	others := strings.Join(t.contradicting(own), ", ")
 	switch {
 	case hasMajority && agreed == own:
-		vf.alarms.Clear(member.AlarmNoAgreement)
+		vf.alarms.Clear(commitlog.AlarmNoAgreement)
 		return true
 	case others == "":
 		// Too few voters have a hash at this revision.
@@ -89,7 +89,7 @@ func (vf *verifier) judgeHash(own StateHash, t tally) (isConfirmed bool) {
 		vf.stopForGood(fmt.Sprintf("at revision %d, its state had the hash %.16s, but a majority of the voters had %.16s; check the memory of its machine",
 			own.Revision, own, agreed))
 	default:
-		vf.alarms.Raise(member.AlarmNoAgreement, fmt.Sprintf(
+		vf.alarms.Raise(commitlog.AlarmNoAgreement, fmt.Sprintf(
 			"At revision %d, the state differed from that of %s, and no majority of the %d voters had the same state. Some node gives wrong answers. "+
 				"Start the voters that are down, and run \"pemba cluster status --hash\".", own.Revision, others, t.voters))
 	}

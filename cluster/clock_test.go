@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/cluster/member"
-	"github.com/pemba-authz/pemba/internal/clock"
+	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/commitlog/clock"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/test/harness"
 )
@@ -54,7 +54,7 @@ func (l *lab) wantClockAlarm(t *testing.T, want bool, ids ...string) {
 	t.Helper()
 	for _, id := range ids {
 		alarms := l.running(id).Status().Alarms
-		if got := slices.ContainsFunc(alarms, func(a member.Alarm) bool { return a.Cause == member.AlarmClockWrong }); got != want {
+		if got := slices.ContainsFunc(alarms, func(a commitlog.Alarm) bool { return a.Cause == commitlog.AlarmClockWrong }); got != want {
 			t.Errorf("%s has the alarms %v, want clock_wrong to be %v", id, alarms, want)
 		}
 	}
@@ -175,7 +175,7 @@ func TestClock_StepBackOfAllRevivesNothingUntilAReset(t *testing.T) {
 
 		n := l.running(followers(l.leaderOf(t, ids...), ids)[0])
 		wall := n.Clock().Read().Wall
-		propose(t, n, store.Command{Kind: store.KindResetTime, Time: wall, Watermark: clock.Watermark{Resets: 1, Time: wall}})
+		propose(t, n, store.Command{Kind: store.KindResetTime, Time: wall, Watermark: store.Watermark{Resets: 1, Time: wall}})
 		<-time.After(2 * clock.CompareInterval)
 		l.wantTime(t, -time.Hour, ids...)
 		l.wantClockAlarm(t, false, ids...)
@@ -219,7 +219,7 @@ func TestTimeFile_KeepsTheWatermarkAcrossARestart(t *testing.T) {
 	cfg := testConfig(fastDir(t))
 	cfg.Now, cfg.Mono = wall.Load, func() int64 { return 0 }
 	n := open(t, cfg)
-	want := clock.Watermark{Time: wall.Add(int64(time.Hour))}
+	want := store.Watermark{Time: wall.Add(int64(time.Hour))}
 	n.Clock().Raise(want)
 	if err := n.Close(); err != nil {
 		t.Fatal(err)

@@ -15,8 +15,8 @@ import (
 	"github.com/pemba-authz/pemba/cluster/internal/disk"
 	"github.com/pemba-authz/pemba/cluster/internal/transport"
 	"github.com/pemba-authz/pemba/cluster/internal/wait"
-	"github.com/pemba-authz/pemba/cluster/member"
-	"github.com/pemba-authz/pemba/internal/clock"
+	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/commitlog/clock"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -27,7 +27,7 @@ type core struct {
 	log       *slog.Logger
 	store     *store.Store
 	clock     *clock.Clock
-	alarms    *member.Alarms
+	alarms    *commitlog.Alarms
 	applied   *appliedWaiters
 	disk      *disk.Disk
 	transport *transport.Transport
@@ -68,7 +68,7 @@ func newCore(cfg Config) *core {
 		closed: make(chan struct{}), ready: make(chan struct{}), startErr: make(chan error, 1), failed: make(chan struct{}),
 	}
 	n.ctx, n.stop = context.WithCancel(context.Background())
-	n.alarms = member.NewAlarms(n.log)
+	n.alarms = commitlog.NewAlarms(n.log)
 	n.applied = &appliedWaiters{store: n.store}
 	return n
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/pemba-authz/pemba/cluster/internal/disk"
 	"github.com/pemba-authz/pemba/cluster/internal/wait"
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 )
 
 // The disk must never be full, because a failed write of the log ends the process. So each node
@@ -96,10 +96,10 @@ const diskInterval = 500 * time.Millisecond
 func (h *health) watchDisks() {
 	for isRunning := true; isRunning; isRunning = wait.Sleep(h.ctx, diskInterval) {
 		if h.isDiskLow() {
-			h.alarms.Raise(member.AlarmDiskFull, fmt.Sprintf("The disk of the data directory has less than %d MiB free, which is the reserve for "+
+			h.alarms.Raise(commitlog.AlarmDiskFull, fmt.Sprintf("The disk of the data directory has less than %d MiB free, which is the reserve for "+
 				"changes that take access away. Delete other files, or enlarge the disk.", h.cfg.MinFreeDisk>>20))
 		} else {
-			h.alarms.Clear(member.AlarmDiskFull)
+			h.alarms.Clear(commitlog.AlarmDiskFull)
 		}
 		var others []voterDisk
 		if h.IsLeader() || !h.HasLeader() {

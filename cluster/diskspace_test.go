@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/cluster/internal/disk"
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/test/harness"
 )
@@ -196,8 +196,8 @@ func TestDiskSpace_ReserveIsKeptForRevocations(t *testing.T) {
 					t.Errorf("%s low, %s: got %v, want no error", low, name, err)
 				}
 			}
-			if !isAlarmActive(follower, member.AlarmDiskFull) {
-				t.Errorf("%s low: got the alarms %v on a follower, want %s", low, follower.Status().Alarms, member.AlarmDiskFull)
+			if !isAlarmActive(follower, commitlog.AlarmDiskFull) {
+				t.Errorf("%s low: got the alarms %v on a follower, want %s", low, follower.Status().Alarms, commitlog.AlarmDiskFull)
 			}
 			setFree(31 << 20)
 			if _, err := follower.Propose(t.Context(), revocations(follower)["ban"]); !errors.Is(err, ErrDiskFull) {

@@ -13,7 +13,7 @@ import (
 	"unsafe"
 
 	"github.com/pemba-authz/pemba/cluster/internal/wait"
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/test/harness"
 )
@@ -101,7 +101,7 @@ func (l *lab) replace(t *testing.T, id, finding string) {
 func requireNoDivergence(t *testing.T, nodes ...*Node) {
 	t.Helper()
 	for _, n := range nodes {
-		if n.Err() != nil || isAlarmActive(n, member.AlarmNoAgreement) {
+		if n.Err() != nil || isAlarmActive(n, commitlog.AlarmNoAgreement) {
 			t.Fatalf("%s: got the error %v and the alarms %v, want neither", n.cfg.NodeID, n.Err(), n.alarms.Active())
 		}
 	}
@@ -112,7 +112,7 @@ func requireOnlyAlarms(t *testing.T, nodes ...*Node) {
 	t.Helper()
 	<-time.After(3 * time.Second)
 	for _, n := range nodes {
-		if !n.Ready() || !isAlarmActive(n, member.AlarmNoAgreement) {
+		if !n.Ready() || !isAlarmActive(n, commitlog.AlarmNoAgreement) {
 			t.Errorf("got the error %v and the status %+v, want a ready node with the alarm no_agreement", n.Err(), n.Status())
 		}
 	}

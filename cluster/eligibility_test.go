@@ -8,11 +8,11 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 )
 
 // testCause is a cause of restrictions that the node never lifts itself.
-const testCause member.AlarmCause = "test"
+const testCause commitlog.AlarmCause = "test"
 
 // except returns ids without the given ones.
 func except(ids []string, omitted ...string) []string {
@@ -25,7 +25,7 @@ func TestEligibility_LeaderHandsOverToTheHealthyVoter(t *testing.T) {
 		old := l.leaderOf(t, ids...)
 		followers := except(ids, old)
 		l.nodes[followers[0]].leadership.restrict(testCause, neverLead)
-		l.nodes[old].leadership.restrict(member.AlarmDamagedFile, leadAsLastResort)
+		l.nodes[old].leadership.restrict(commitlog.AlarmDamagedFile, leadAsLastResort)
 		eventually(t, "the healthy voter leads", l.nodes[followers[1]].IsLeader)
 	})
 }
@@ -36,7 +36,7 @@ func TestEligibility_LastResortKeepsLeadingWithoutASuccessor(t *testing.T) {
 		leader := l.nodes[l.leaderOf(t, ids...)]
 		term := leader.raft.CurrentTerm()
 		for _, id := range append(except(ids, leader.cfg.NodeID), leader.cfg.NodeID) {
-			l.nodes[id].leadership.restrict(member.AlarmDamagedFile, leadAsLastResort)
+			l.nodes[id].leadership.restrict(commitlog.AlarmDamagedFile, leadAsLastResort)
 		}
 		<-time.After(10 * time.Second)
 		if !leader.transport.LeadsIn(term) {
@@ -75,7 +75,7 @@ func TestEligibility_LeaderHandsOverAfterFailedTransfers(t *testing.T) {
 		for _, id := range ids {
 			old.transport.NoteFailedTransfer(raft.ServerID(id))
 		}
-		old.leadership.restrict(member.AlarmDamagedFile, leadAsLastResort)
+		old.leadership.restrict(commitlog.AlarmDamagedFile, leadAsLastResort)
 		eventually(t, "another node leads", func() bool { return l.leaderOf(t, ids...) != old.cfg.NodeID })
 	})
 }
@@ -105,7 +105,7 @@ func TestEligibility_LeadershipSettlesOnTheBestNode(t *testing.T) {
 					case full:
 						free[id].Store(50 << 20)
 					case damaged:
-						l.nodes[id].leadership.restrict(member.AlarmDamagedFile, leadAsLastResort)
+						l.nodes[id].leadership.restrict(commitlog.AlarmDamagedFile, leadAsLastResort)
 					case wrongClock:
 						l.nodes[id].leadership.restrict(testCause, neverLead)
 					}

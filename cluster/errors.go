@@ -5,24 +5,24 @@ import (
 	"fmt"
 
 	"github.com/pemba-authz/pemba/cluster/internal/disk"
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 )
 
-// Errors of proposals and reads; see package member.
+// Errors of proposals and reads; see package commitlog.
 var (
-	ErrNotProposed    = member.ErrNotProposed
-	ErrUnknownOutcome = member.ErrUnknownOutcome
-	ErrNotLeader      = member.ErrNotLeader
-	ErrOverloaded     = member.ErrOverloaded
-	ErrTooLarge       = member.ErrTooLarge
-	ErrDiskFull       = member.ErrDiskFull
-	ErrDiskHangs      = member.ErrDiskHangs
-	ErrStoreFull      = member.ErrStoreFull
-	ErrFuture         = member.ErrFuture
-	ErrClosed         = member.ErrClosed
-	ErrFailed         = member.ErrFailed
-	ErrLevel          = member.ErrLevel
-	ErrNoTrail        = member.ErrNoTrail
+	ErrNotProposed    = commitlog.ErrNotProposed
+	ErrUnknownOutcome = commitlog.ErrUnknownOutcome
+	ErrNotLeader      = commitlog.ErrNotLeader
+	ErrOverloaded     = commitlog.ErrOverloaded
+	ErrTooLarge       = commitlog.ErrTooLarge
+	ErrDiskFull       = commitlog.ErrDiskFull
+	ErrDiskHangs      = commitlog.ErrDiskHangs
+	ErrStoreFull      = commitlog.ErrStoreFull
+	ErrFuture         = commitlog.ErrFuture
+	ErrClosed         = commitlog.ErrClosed
+	ErrFailed         = commitlog.ErrFailed
+	ErrLevel          = commitlog.ErrLevel
+	ErrNoTrail        = commitlog.ErrNoTrail
 )
 
 // Errors that end a node although its disk is healthy.

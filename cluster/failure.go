@@ -3,7 +3,7 @@ package cluster
 import (
 	"errors"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -18,7 +18,7 @@ type Failure struct {
 	// RefusedError. It is empty for other errors.
 	Reason  string
 	Message string
-	// Fix is set only for a RefusedError or a member.StoreFullError, and says what to do about it.
+	// Fix is set only for a RefusedError or a commitlog.StoreFullError, and says what to do about it.
 	Fix string
 }
 
@@ -48,7 +48,7 @@ func FailureOf(err error) Failure {
 	if errors.As(err, &refused) {
 		return Failure{Certain: true, Reason: string(refused.Reason), Message: refused.Message, Fix: refused.Fix}
 	}
-	if full, ok := errors.AsType[*member.StoreFullError](err); ok {
+	if full, ok := errors.AsType[*commitlog.StoreFullError](err); ok {
 		return Failure{Certain: true, Reason: string(full.Reason()), Message: full.Message, Fix: full.Fix}
 	}
 	for _, r := range reasons {
@@ -64,7 +64,7 @@ func FailureOf(err error) Failure {
 // wraps ErrNotProposed or ErrUnknownOutcome and the original cause.
 func (f Failure) Err() error {
 	if isLimit := f.Reason == string(apierr.TenantFull); isLimit || f.Reason == string(apierr.StoreFull) {
-		return notProposed(&member.StoreFullError{IsLimit: isLimit, Message: f.Message, Fix: f.Fix})
+		return notProposed(&commitlog.StoreFullError{IsLimit: isLimit, Message: f.Message, Fix: f.Fix})
 	}
 	if f.Fix != "" {
 		return &RefusedError{apierr.Reason(f.Reason), f.Message, f.Fix}

@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/cluster/internal/disk"
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/test/harness"
 )
 
 // alarmText returns the text of n's alarm with the given cause, or "" if it is not active.
-func alarmText(n *Node, cause member.AlarmCause) string {
+func alarmText(n *Node, cause commitlog.AlarmCause) string {
 	for _, a := range n.alarms.Active() {
 		if a.Cause == cause {
 			return a.Detail
@@ -68,7 +68,7 @@ func TestForeign_LeaderAddressIsTakenOver(t *testing.T) {
 		l.heal()
 		theirs, _ := stranger.Store().Cluster()
 		for _, id := range append(slices.Clone(rest), "n4") {
-			eventually(t, "an alarm on "+id, func() bool { return strings.Contains(alarmText(l.nodes[id].Node, member.AlarmForeignNode), theirs) })
+			eventually(t, "an alarm on "+id, func() bool { return strings.Contains(alarmText(l.nodes[id].Node, commitlog.AlarmForeignNode), theirs) })
 		}
 		nodes := harness.Must(reader.Nodes(t.Context(), false))
 		if got := nodes[slices.Index(ids, leader)].Problem; !strings.Contains(got, theirs) {
@@ -79,7 +79,7 @@ func TestForeign_LeaderAddressIsTakenOver(t *testing.T) {
 		}
 
 		l.kill(leader)
-		eventually(t, "the end of the alarm", func() bool { return alarmText(reader, member.AlarmForeignNode) == "" })
+		eventually(t, "the end of the alarm", func() bool { return alarmText(reader, commitlog.AlarmForeignNode) == "" })
 		l.start(t, old)
 		l.awaitReady(t, leader)
 	})
@@ -94,7 +94,7 @@ func TestForeign_NodeAtAJoinAddressDoesNotStopAMember(t *testing.T) {
 		l.kill("n2")
 		// At first, the foreign node is the only one that answers.
 		n := l.start(t, n1)
-		eventually(t, "an alarm", func() bool { return alarmText(n, member.AlarmForeignNode) != "" })
+		eventually(t, "an alarm", func() bool { return alarmText(n, commitlog.AlarmForeignNode) != "" })
 		l.start(t, n2)
 		l.awaitReady(t, "n1", "n2")
 		propose(t, n, write(1))

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 )
 
 // health watches this node's disk and clock, and receives the damage that is found in its files. It raises the
@@ -27,9 +27,9 @@ func (h *health) reportDamage(damage *CorruptError) {
 		return
 	}
 	h.log.Error("a file is damaged", "file", damage.File, "err", damage.Err)
-	h.alarms.Raise(member.AlarmDamagedFile, fmt.Sprintf("%s is damaged: %v. Check the disk, and replace the node. "+
+	h.alarms.Raise(commitlog.AlarmDamagedFile, fmt.Sprintf("%s is damaged: %v. Check the disk, and replace the node. "+
 		"If it is the only one, make a backup before you restart it.", damage.File, damage.Err))
 	h.leadership.needsSnapshot.Store(true)
 	// The node may be unable to bring a follower up to date, but it still serves clients.
-	h.leadership.restrict(member.AlarmDamagedFile, leadAsLastResort)
+	h.leadership.restrict(commitlog.AlarmDamagedFile, leadAsLastResort)
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/cluster/internal/wait"
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 )
 
 // leadership decides whether this node should lead, and hands leadership over if it should not.
@@ -27,7 +27,7 @@ type leadership struct {
 
 	mu sync.Mutex
 	// reasons holds the restriction for each cause. Guarded by mu.
-	reasons map[member.AlarmCause]restriction
+	reasons map[commitlog.AlarmCause]restriction
 	// restricted is notified when a reason is added.
 	restricted wait.Signal
 }
@@ -49,21 +49,21 @@ const (
 const lastResortTimeouts = 3
 
 // restrict adds or replaces the reason with the given cause. Callers may repeat the call.
-func (ld *leadership) restrict(cause member.AlarmCause, r restriction) {
+func (ld *leadership) restrict(cause commitlog.AlarmCause, r restriction) {
 	ld.mu.Lock()
 	defer ld.mu.Unlock()
 	if ld.reasons[cause] == r {
 		return
 	}
 	if ld.reasons == nil {
-		ld.reasons = map[member.AlarmCause]restriction{}
+		ld.reasons = map[commitlog.AlarmCause]restriction{}
 	}
 	ld.reasons[cause] = r
 	ld.restricted.Notify()
 }
 
 // lift removes the reason with the given cause, if there is one.
-func (ld *leadership) lift(cause member.AlarmCause) {
+func (ld *leadership) lift(cause commitlog.AlarmCause) {
 	ld.mu.Lock()
 	defer ld.mu.Unlock()
 	delete(ld.reasons, cause)

@@ -4,25 +4,26 @@ import (
 	"github.com/pemba-authz/pemba/cluster/internal/disk"
 	"github.com/pemba-authz/pemba/cluster/internal/transport"
 	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 )
 
-// These types describe a node and its cluster. They are defined in package member, so that programs
+// These types describe a node and its cluster. They are defined in the packages member and commitlog, so that programs
 // can use them without importing Raft.
 type (
 	Status        = member.Status
 	Member        = member.Member
-	MemoryUse     = member.MemoryUse
-	NodeStatus    = member.NodeStatus
+	MemoryUse     = commitlog.MemoryUse
+	NodeStatus    = commitlog.NodeStatus
 	NodeInfo      = member.NodeInfo
 	Stage         = member.Stage
-	StateHash     = member.StateHash
+	StateHash     = commitlog.StateHash
 	Operation     = member.Operation
 	OperationKind = member.OperationKind
-	Pending       = member.Pending
+	Pending       = commitlog.Pending
 )
 
 // DefaultTenant is the first tenant of every new cluster.
-const DefaultTenant = member.DefaultTenant
+const DefaultTenant = commitlog.DefaultTenant
 
 // The kinds of operations.
 const (

@@ -15,7 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pemba-authz/pemba/cluster/internal/wait"
-	"github.com/pemba-authz/pemba/internal/admission"
+	"github.com/pemba-authz/pemba/commitlog/admission"
 	"github.com/pemba-authz/pemba/store"
 )
 

@@ -3,14 +3,14 @@ package cluster
 import (
 	"sync/atomic"
 
-	"github.com/pemba-authz/pemba/cluster/member"
-	"github.com/pemba-authz/pemba/internal/admission"
+	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/commitlog/admission"
 	"github.com/pemba-authz/pemba/store"
 )
 
 // proposal is one caller's command.
 type proposal struct {
-	member.Ticket
+	commitlog.Ticket
 	// data is the encoded command.
 	data []byte
 	// localOnly forbids forwarding. It is set for commands that another member has forwarded, and for

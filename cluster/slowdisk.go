@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/cluster/internal/wait"
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/system/faulty"
 )
 
@@ -70,15 +70,15 @@ func (h *health) checkDiskSpeed(speed *diskSpeed) {
 	if problem == "" {
 		if speed.isSlow && time.Since(speed.slowAt) >= recoveryTimeouts*h.cfg.HeartbeatTimeout {
 			speed.isSlow, speed.isReplaceable = false, false
-			h.leadership.lift(member.AlarmSlowDisk)
+			h.leadership.lift(commitlog.AlarmSlowDisk)
 			h.transport.SetDiskSlow(false)
-			h.alarms.Clear(member.AlarmSlowDisk)
+			h.alarms.Clear(commitlog.AlarmSlowDisk)
 		}
 		return
 	}
 	speed.isSlow = true
 	speed.slowAt = time.Now()
-	h.alarms.Raise(member.AlarmSlowDisk, problem+" Check the disk of the data directory and the other programs that write to it, or replace the node.")
+	h.alarms.Raise(commitlog.AlarmSlowDisk, problem+" Check the disk of the data directory and the other programs that write to it, or replace the node.")
 	h.transport.SetDiskSlow(true)
 	if time.Since(speed.comparedAt) >= h.cfg.ElectionTimeout && !faulty.KeepSlowLeader {
 		h.compareDisks(speed)
@@ -115,10 +115,10 @@ func (h *health) compareDisks(speed *diskSpeed) {
 	}
 	speed.isReplaceable = len(faster) > 0
 	if !speed.isReplaceable {
-		h.leadership.lift(member.AlarmSlowDisk)
+		h.leadership.lift(commitlog.AlarmSlowDisk)
 		return
 	}
-	h.leadership.restrict(member.AlarmSlowDisk, leadAsLastResort)
+	h.leadership.restrict(commitlog.AlarmSlowDisk, leadAsLastResort)
 	if h.IsLeader() && h.isDiskHanging() {
 		h.requestTakeover(faster)
 	}

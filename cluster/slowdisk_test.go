@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pemba-authz/pemba/cluster/internal/wait"
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 )
 
 // hanging is a latency that outlasts every test, but not the node's WriteDeadline.
@@ -146,8 +146,8 @@ func (c *slowCluster) requireSameLeader(t *testing.T, term uint64) {
 	}
 }
 
-func isAlarmActive(n *Node, cause member.AlarmCause) bool {
-	return slices.ContainsFunc(n.Status().Alarms, func(a member.Alarm) bool { return a.Cause == cause })
+func isAlarmActive(n *Node, cause commitlog.AlarmCause) bool {
+	return slices.ContainsFunc(n.Status().Alarms, func(a commitlog.Alarm) bool { return a.Cause == cause })
 }
 
 func TestSlowDisk_LeaderIsReplaced(t *testing.T) {
@@ -174,11 +174,11 @@ func TestSlowDisk_LeaderIsReplaced(t *testing.T) {
 						})
 					}
 					writers.Wait()
-					if sick.IsLeader() || !isAlarmActive(sick, member.AlarmSlowDisk) {
+					if sick.IsLeader() || !isAlarmActive(sick, commitlog.AlarmSlowDisk) {
 						t.Errorf("got the status %+v, want a follower with an alarm", sick.Status())
 					}
 					c.disks[c.leader].set(0)
-					eventually(t, "the alarm ends", func() bool { return !isAlarmActive(sick, member.AlarmSlowDisk) })
+					eventually(t, "the alarm ends", func() bool { return !isAlarmActive(sick, commitlog.AlarmSlowDisk) })
 					if got := sick.leadership.strictest(); got != unrestricted {
 						t.Errorf("got the restriction %v after the recovery, want none", got)
 					}
@@ -253,8 +253,8 @@ func TestSlowDisk_LeaderStaysIfItIsNeeded(t *testing.T) {
 				t.Errorf("writes paused for %v, want at most 5s", got)
 			}
 			c.requireSameLeader(t, term)
-			if n := c.nodes[c.leader].Node; !isAlarmActive(n, member.AlarmSlowDisk) {
-				t.Errorf("got the alarms %v, want %s", n.Status().Alarms, member.AlarmSlowDisk)
+			if n := c.nodes[c.leader].Node; !isAlarmActive(n, commitlog.AlarmSlowDisk) {
+				t.Errorf("got the alarms %v, want %s", n.Status().Alarms, commitlog.AlarmSlowDisk)
 			}
 		})
 	}
@@ -295,7 +295,7 @@ func TestSlowDisk_FollowerDoesNotBecomeLeader(t *testing.T) {
 		c.disks[c.followers[0]].set(300 * time.Millisecond)
 		eventually(t, "the follower is restricted", func() bool { return sick.leadership.strictest() != unrestricted })
 		_, err := c.nodes[c.leader].TransferLeadership(t.Context(), c.followers[0])
-		if !errors.As(err, new(*RefusedError)) || !isAlarmActive(sick, member.AlarmSlowDisk) {
+		if !errors.As(err, new(*RefusedError)) || !isAlarmActive(sick, commitlog.AlarmSlowDisk) {
 			t.Errorf("got %v and the alarms %v, want a refused transfer and an alarm", err, sick.Status().Alarms)
 		}
 		c.kill(c.leader)
@@ -317,7 +317,7 @@ func TestSlowDisk_StatusDoesNotWaitForTheDisk(t *testing.T) {
 		<-time.After(10 * time.Second)
 		began := time.Now()
 		nodes, err := n.Nodes(t.Context(), false)
-		if err != nil || len(nodes[0].Alarms) != 1 || !isAlarmActive(n, member.AlarmSlowDisk) || time.Since(began) > 0 {
+		if err != nil || len(nodes[0].Alarms) != 1 || !isAlarmActive(n, commitlog.AlarmSlowDisk) || time.Since(began) > 0 {
 			t.Errorf("got %+v and %v after %v, want an alarm at once", nodes, err, time.Since(began))
 		}
 	})

@@ -12,7 +12,7 @@ import (
 
 	"github.com/pemba-authz/pemba/cluster/internal/disk"
 	"github.com/pemba-authz/pemba/cluster/internal/transport"
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 )
 
 // While a node was down, the cluster may have been recovered from a lost quorum without it. The
@@ -184,10 +184,10 @@ func (j *joiner) updateForeignAlarm(ctx context.Context) {
 	})
 	found = slices.DeleteFunc(found, func(s string) bool { return s == "" })
 	if len(found) == 0 {
-		j.alarms.Clear(member.AlarmForeignNode)
+		j.alarms.Clear(commitlog.AlarmForeignNode)
 		return
 	}
-	j.alarms.Raise(member.AlarmForeignNode, strings.Join(found, " ")+
+	j.alarms.Raise(commitlog.AlarmForeignNode, strings.Join(found, " ")+
 		" No data is exchanged with it. Start the member again, at any address, or remove it with \"pemba cluster remove\".")
 }
 

@@ -10,7 +10,7 @@ import (
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/iam/oidc/oidctest"
-	"github.com/pemba-authz/pemba/internal/clock"
+	"github.com/pemba-authz/pemba/store"
 )
 
 // timedStaff is a staff whose node can tell a jump of its clock from the passing of time.
@@ -45,7 +45,7 @@ func (w *timedStaff) jump(by time.Duration) {
 // reset lets the watermark catch up with a jump by testJump, takes the jump back, and resets the time.
 func (w *timedStaff) reset() {
 	w.t.Helper()
-	w.node.Clock().Raise(clock.Watermark{Time: w.clock.Load()})
+	w.node.Clock().Raise(store.Watermark{Time: w.clock.Load()})
 	w.pass(0)
 	w.clock.Add(-int64(testJump))
 	if err := w.tenant.ResetTime(w.t.Context(), authz.Caller{}, testJump); err != nil {
@@ -105,7 +105,7 @@ func TestPlanTimeReset_CountsTheCredentials(t *testing.T) {
 	if _, _, err := w.CreateAPIKey(t.Context(), w.owner, APIKey{AccountID: w.AccountID, ExpiresAt: w.clock.Load() + int64(time.Hour)}); err != nil {
 		t.Fatal(err)
 	}
-	w.node.Clock().Raise(clock.Watermark{Time: w.clock.Load() + int64(13*time.Hour)})
+	w.node.Clock().Raise(store.Watermark{Time: w.clock.Load() + int64(13*time.Hour)})
 	plan, err := w.tenant.PlanTimeReset(t.Context())
 	want := []authz.Revived{{Tenant: Tenant, Kind: "API keys", Count: 1}, {Tenant: Tenant, Kind: "logins", Count: 1}}
 	if diff := cmp.Diff(want, plan.Revived); err != nil || diff != "" {

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
@@ -48,7 +48,7 @@ func (c *change) commitAs(by authz.Caller, payer Resource) (token string, err er
 		c.write.Limit = max(limit, 1)
 	}
 	token, err = c.s.tenant.Commit(c.ctx, by, c.write)
-	if full, ok := errors.AsType[*member.StoreFullError](err); ok && full.IsLimit {
+	if full, ok := errors.AsType[*commitlog.StoreFullError](err); ok && full.IsLimit {
 		size := c.s.tenant.OrganizationSize(payer.ID)
 		return "", &Error{Reason: apierr.QuotaExceeded, Value: memoryQuota.id,
 			Message:  fmt.Sprintf("%s has reached its quota %s of %d bytes: %s", payer, memoryQuota.id, limit, full.Message),

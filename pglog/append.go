@@ -8,7 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -84,7 +84,7 @@ func (l *Log) appendGroup(needsSync bool) error {
 	case r.outcome == copyIsOutdated:
 		return l.syncOutdated()
 	case r.outcome == logIsDamaged:
-		return l.closeDamaged(fmt.Errorf("%w: the log has entry %d, which is after its head", member.ErrDamaged, g.entry.revision))
+		return l.closeDamaged(fmt.Errorf("%w: the log has entry %d, which is after its head", commitlog.ErrDamaged, g.entry.revision))
 	case needsSync:
 		return l.sync()
 	}

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 )
 
 const (
@@ -58,7 +58,7 @@ func (b *batcher[R]) do(request R, cost int) error {
 	b.mu.Lock()
 	if b.isClosed {
 		b.mu.Unlock()
-		return member.ErrClosed
+		return commitlog.ErrClosed
 	}
 	b.queue = append(b.queue, c)
 	b.mu.Unlock()
@@ -139,7 +139,7 @@ func (b *batcher[R]) close() {
 	defer b.mu.Unlock()
 	b.isClosed = true
 	for _, c := range b.queue {
-		c.done <- member.ErrClosed
+		c.done <- commitlog.ErrClosed
 	}
 	b.queue = nil
 }

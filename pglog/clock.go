@@ -8,7 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/pemba-authz/pemba/internal/clock"
+	"github.com/pemba-authz/pemba/commitlog/clock"
 )
 
 //go:embed clock.sql

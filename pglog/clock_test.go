@@ -8,8 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/cluster/member"
-	"github.com/pemba-authz/pemba/internal/clock"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/test/pgtest"
@@ -52,7 +51,7 @@ func withRequestID(tenant, user string, offset time.Duration) store.Command {
 }
 
 func hasClockAlarm(n *Node) bool {
-	return slices.ContainsFunc(n.alarms.Active(), func(a member.Alarm) bool { return a.Cause == member.AlarmClockWrong })
+	return slices.ContainsFunc(n.alarms.Active(), func(a commitlog.Alarm) bool { return a.Cause == commitlog.AlarmClockWrong })
 }
 
 func TestClock_FollowsAJumpOfTheDatabaseAndItsReturn(t *testing.T) {
@@ -95,7 +94,7 @@ func TestClock_StaysAtTheWatermarkUntilAReset(t *testing.T) {
 	propose(t, latest(t, n, "shop"), withRequestID("shop", "bob", 0), store.OK)
 
 	wall := n.Clock().Read().Wall
-	propose(t, n.Log, store.Command{Kind: store.KindResetTime, Time: wall, Watermark: clock.Watermark{Resets: 1, Time: wall}}, store.OK)
+	propose(t, n.Log, store.Command{Kind: store.KindResetTime, Time: wall, Watermark: store.Watermark{Resets: 1, Time: wall}}, store.OK)
 	wantOffset(t, "the time of another node after the reset", latestTime(t, other), -year)
 	propose(t, latest(t, other, "shop"), withRequestID("shop", "cat", -year), store.OK)
 	wantOffset(t, "the tenant's watermark", latest(t, n, "shop").Store().Watermark().Time, -year)

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 )
 
 // maxDamaged limits the tenants that the alarm about damage remembers.
@@ -15,7 +15,7 @@ const maxDamaged = 20
 // damagedTenants keeps the alarm about damage active for as long as a node knows of a tenant that it cannot
 // read, even if it has evicted the tenant's log. It is safe for concurrent use.
 type damagedTenants struct {
-	alarms *member.Alarms
+	alarms *commitlog.Alarms
 
 	// mu guards heads, which has the head at which each tenant could not be read.
 	mu    sync.Mutex
@@ -49,10 +49,10 @@ func (d *damagedTenants) list() []head {
 // updateAlarm raises or clears the alarm. The caller must hold d.mu.
 func (d *damagedTenants) updateAlarm() {
 	if len(d.heads) == 0 {
-		d.alarms.Clear(member.AlarmDamagedTenant)
+		d.alarms.Clear(commitlog.AlarmDamagedTenant)
 		return
 	}
-	d.alarms.Raise(member.AlarmDamagedTenant,
+	d.alarms.Raise(commitlog.AlarmDamagedTenant,
 		fmt.Sprintf("The data of the tenants %q cannot be read. The node's log says why.", slices.Sorted(maps.Keys(d.heads))))
 }
 

@@ -15,7 +15,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/system/faulty"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -212,7 +212,7 @@ var errLocked = fmt.Errorf("%w: another transaction has locked the tenant", errN
 // statement together with the commit, so a paused node holds no lock. read receives the rows before the commit
 // has ended, so the caller may use them only if the result is nil.
 //
-// began is the monotonic time before the transaction. The error wraps member.ErrNoDatabase. Unless it also
+// began is the monotonic time before the transaction. The error wraps commitlog.ErrNoDatabase. Unless it also
 // wraps errNotCommitted, the outcome is unknown.
 func (d *database) commit(ctx context.Context, pool *pgxpool.Pool, read func(pgx.Rows) error, sql string, args ...any) (began int64, err error) {
 	limited, cancel := context.WithTimeout(ctx, statementTimeout)
@@ -294,7 +294,7 @@ func (d *database) noteFailure(ctx context.Context, pool *pgxpool.Pool, resets u
 }
 
 // query runs a statement that needs no confirmation, and passes its rows to read, which may be nil. Its error
-// wraps member.ErrNoDatabase.
+// wraps commitlog.ErrNoDatabase.
 func (d *database) query(ctx context.Context, pool *pgxpool.Pool, read func(pgx.Rows) error, sql string, args ...any) error {
 	limited, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
@@ -329,8 +329,8 @@ func scanEach(use func(), dest ...any) func(pgx.Rows) error {
 	}
 }
 
-func unavailable(why error) error { return fmt.Errorf("%w: %w", member.ErrNoDatabase, why) }
+func unavailable(why error) error { return fmt.Errorf("%w: %w", commitlog.ErrNoDatabase, why) }
 
-func notProposed(why error) error { return fmt.Errorf("%w: %w", member.ErrNotProposed, why) }
+func notProposed(why error) error { return fmt.Errorf("%w: %w", commitlog.ErrNotProposed, why) }
 
-func unknownOutcome(why error) error { return fmt.Errorf("%w: %w", member.ErrUnknownOutcome, why) }
+func unknownOutcome(why error) error { return fmt.Errorf("%w: %w", commitlog.ErrUnknownOutcome, why) }

@@ -11,7 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/test/pgtest"
@@ -82,7 +82,7 @@ func TestCommit_LeavesAReplacedPrimaryThatKeepsRunning(t *testing.T) {
 	})
 	whileCancelling("a node that knows only the old primary lists no tenants", func() error {
 		defer stranded.Close()
-		if tenants, err := stranded.List(t.Context(), "", 10); !errors.Is(err, member.ErrNoDatabase) {
+		if tenants, err := stranded.List(t.Context(), "", 10); !errors.Is(err, commitlog.ErrNoDatabase) {
 			return fmt.Errorf("got %d tenants and the error %q, want ErrNoDatabase", len(tenants), fmt.Sprint(err))
 		}
 		return nil
@@ -115,7 +115,7 @@ func TestAppend_EntriesAfterAHeadFailOnlyTheirTenant(t *testing.T) {
 		t.Errorf("the batch returned %v, want the entry of the healthy tenant to be appended", err)
 	}
 	_, err := broken.Propose(t.Context(), change("broken", store.OpTouch, "ann"))
-	if !errors.Is(err, member.ErrDamaged) || !errors.Is(err, member.ErrNotProposed) {
+	if !errors.Is(err, commitlog.ErrDamaged) || !errors.Is(err, commitlog.ErrNotProposed) {
 		t.Errorf("a write returned %v, want ErrDamaged and ErrNotProposed", err)
 	}
 	propose(t, n.Log, store.Command{Kind: store.KindDeleteTenant, Tenant: "broken"}, store.OK)
@@ -126,7 +126,7 @@ func TestAppend_DoesNotRepeatAbandonedWrites(t *testing.T) {
 	l := openNode(t, Config{URL: newDatabaseForTest(t).OwnerURL}).newLog(t.Context(), "shop")
 	// The test takes the place of the worker.
 	l.isWorking = true
-	var waiting []member.Pending
+	var waiting []commitlog.Pending
 	for _, user := range []string{"abandoned", "awaited"} {
 		p, err := l.Submit(t.Context(), change("shop", store.OpTouch, user))
 		if err != nil {
@@ -137,7 +137,7 @@ func TestAppend_DoesNotRepeatAbandonedWrites(t *testing.T) {
 	g := l.takeGroup()
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := waiting[0].Wait(ended); !errors.Is(err, member.ErrUnknownOutcome) {
+	if _, err := waiting[0].Wait(ended); !errors.Is(err, commitlog.ErrUnknownOutcome) {
 		t.Errorf("a write that was given up on its way returned %v, want an unknown outcome", err)
 	}
 	l.putBack(g)

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -97,11 +97,11 @@ func (n *Node) loadKept(ctx context.Context) error {
 		}
 		for i, tenant := range batch {
 			err := n.await(ctx, results[i])
-			for errors.Is(err, member.ErrNoRoom) {
+			for errors.Is(err, commitlog.ErrNoRoom) {
 				_, err = n.Open(ctx, tenant)
 			}
 			// Damage closes only its tenant, and has been logged.
-			if err != nil && !errors.Is(err, member.ErrDamaged) {
+			if err != nil && !errors.Is(err, commitlog.ErrDamaged) {
 				return fmt.Errorf("load tenant %s: %w", tenant, err)
 			}
 		}

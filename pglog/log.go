@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/pemba-authz/pemba/cluster/member"
-	"github.com/pemba-authz/pemba/internal/admission"
+	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/commitlog/admission"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -44,7 +44,7 @@ type Log struct {
 	mu sync.Mutex
 	// head is the newest head whose entries are all in store. Only the worker changes it.
 	head  head
-	queue member.Queue[*proposal]
+	queue commitlog.Queue[*proposal]
 	// nextSync is what the callers of ReadIndex wait for. It is nil if none has come since the worker's step began.
 	nextSync *syncResult
 	// announced is the highest revision that announce has received since the worker's step began, or 0.
@@ -104,8 +104,8 @@ func (l *Log) HasLeader() bool {
 }
 
 // ReadIndex waits until the store has every entry that was acknowledged before the call, and returns its
-// revision. It loads the tenant if necessary. The error wraps member.ErrNoDatabase, member.ErrDamaged,
-// member.ErrStoreFull, member.ErrNoRoom, member.ErrEvicted, member.ErrClosed or a *work.BudgetError, or is
+// revision. It loads the tenant if necessary. The error wraps commitlog.ErrNoDatabase, commitlog.ErrDamaged,
+// commitlog.ErrStoreFull, commitlog.ErrNoRoom, commitlog.ErrEvicted, commitlog.ErrClosed or a *work.BudgetError, or is
 // the cause of ctx.
 func (l *Log) ReadIndex(ctx context.Context) (uint64, error) {
 	err := l.await(ctx, l.requestSync())
@@ -121,21 +121,21 @@ func (l *Log) await(ctx context.Context, result *syncResult) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	case <-l.node.running.Done():
-		return member.ErrClosed
+		return commitlog.ErrClosed
 	}
 }
 
-// CheckAhead returns member.ErrFuture if the database has not committed a revision. Otherwise the store
+// CheckAhead returns commitlog.ErrFuture if the database has not committed a revision. Otherwise the store
 // has applied the revision when CheckAhead returns nil.
 func (l *Log) CheckAhead(ctx context.Context, rev uint64) error {
 	newest, err := l.ReadIndex(ctx)
 	if err == nil && newest < rev {
-		return member.ErrFuture
+		return commitlog.ErrFuture
 	}
 	return err
 }
 
-// Wait returns once the store has applied rev. The error is the cause of ctx or member.ErrClosed.
+// Wait returns once the store has applied rev. The error is the cause of ctx or commitlog.ErrClosed.
 func (l *Log) Wait(ctx context.Context, rev uint64) error {
 	if l.store.Revision() >= rev {
 		return nil
@@ -151,7 +151,7 @@ func (l *Log) Wait(ctx context.Context, rev uint64) error {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-l.node.running.Done():
-			return member.ErrClosed
+			return commitlog.ErrClosed
 		}
 	}
 }
@@ -234,7 +234,7 @@ func (l *Log) step(hasCommands, needsSync bool) error {
 	var err error
 	switch {
 	case l.copy.isClosed:
-		err = member.ErrEvicted
+		err = commitlog.ErrEvicted
 	case hasCommands && l.Ready() && l.head.exists():
 		err = l.appendGroup(needsSync)
 	default:

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -76,7 +76,7 @@ func (n *Node) maintainDue(ctx context.Context) error {
 		}
 		n.start(func() {
 			defer func() { <-n.maintainers }()
-			if err := n.maintainTenant(ctx, tenant, at); err != nil && ctx.Err() == nil && !errors.Is(err, member.ErrEvicted) {
+			if err := n.maintainTenant(ctx, tenant, at); err != nil && ctx.Err() == nil && !errors.Is(err, commitlog.ErrEvicted) {
 				n.log.Warn("maintain a tenant", "tenant", tenant, "err", err)
 			}
 		})
@@ -135,7 +135,7 @@ func (l *Log) maintain(ctx context.Context) (revision uint64, next int64, err er
 	case err != nil:
 		return 0, 0, fmt.Errorf("save a snapshot: %w", err)
 	case !l.Ready():
-		return 0, 0, member.ErrEvicted
+		return 0, 0, commitlog.ErrEvicted
 	case !isSettled:
 		return revision, 0, nil
 	case retention < 0:
@@ -157,7 +157,7 @@ func (l *Log) maintain(ctx context.Context) (revision uint64, next int64, err er
 // expiredRetention returns how long the tenant keeps its expired tuples, so that explanations can name them.
 func (l *Log) expiredRetention() time.Duration {
 	if strings.HasPrefix(l.tenant, "_") {
-		return max(l.Retention(), member.ReservedExpiredRetention)
+		return max(l.Retention(), commitlog.ReservedExpiredRetention)
 	}
 	return l.Retention()
 }
@@ -167,7 +167,7 @@ func (l *Log) deleteExpired(ctx context.Context, h *head) error {
 	// A restore, which has another name, ends by comparing its number of tuples with that of its source.
 	for hasMore := h.name == l.tenant; hasMore; {
 		keys := l.store.Expired(l.tenant, l.node.watermark()-int64(l.expiredRetention()), maxExpiredTuples)
-		var all []member.Pending
+		var all []commitlog.Pending
 		for _, c := range store.DeleteExpired(store.Command{Kind: store.KindWrite, Tenant: l.tenant, Incarnation: h.tenantIncarnation, Actor: actor}, keys) {
 			p, err := l.Submit(ctx, c)
 			if err != nil {

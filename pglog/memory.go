@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/work"
 )
 
@@ -41,7 +41,7 @@ const (
 )
 
 // errTooLarge refuses a tenant that has grown while all nodes had more memory than this one.
-var errTooLarge = &member.StoreFullError{Message: "the tenant is too large for the memory of this node", Fix: "raise --memory-limit"}
+var errTooLarge = &commitlog.StoreFullError{Message: "the tenant is too large for the memory of this node", Fix: "raise --memory-limit"}
 
 // A chargeKind says what a part of the memory is used for.
 type chargeKind uint8
@@ -193,7 +193,7 @@ func loadBytes(size int64) int64 { return size + size/4 + min(size, 8<<20) }
 
 // reserve raises c, which only the calling goroutine may change, so that it covers the load of a tenant of the
 // given size. It evicts logs, and waits for other loads and for requests that hold evicted logs. The error is
-// errTooLarge if the tenant can never fit, member.ErrNoRoom if it does not fit now, or the cause of ctx.
+// errTooLarge if the tenant can never fit, commitlog.ErrNoRoom if it does not fit now, or the cause of ctx.
 func (m *memory) reserve(ctx context.Context, caller work.Owner, c *charge, size int64) error {
 	if c.bytes == 0 && size > m.part(hugePercent) {
 		// Huge loads begin in the order of their arrival. Otherwise a caller's next load would always take the room
@@ -223,7 +223,7 @@ func (m *memory) reserve(ctx context.Context, caller work.Owner, c *charge, size
 			return context.Cause(ctx)
 		}
 	}
-	return member.ErrNoRoom
+	return commitlog.ErrNoRoom
 }
 
 // collect forces a garbage collection if that may release evicted logs. Collections take at most a fifth of the time.

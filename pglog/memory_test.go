@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/cluster/member"
-	"github.com/pemba-authz/pemba/internal/admission"
+	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/commitlog/admission"
 	"github.com/pemba-authz/pemba/internal/system/gc"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
@@ -99,7 +99,7 @@ func TestOpen_ACallerThatScansReplacesItsOwnTenants(t *testing.T) {
 	<-signal.Done()
 	_, viewErr := oldest.Store().View(oldest.tenant, 0)
 	_, err := oldest.Propose(t.Context(), change(oldest.tenant, store.OpTouch, "ann"))
-	if oldest.Ready() || !errors.Is(viewErr, store.ErrDropped) || !errors.Is(err, member.ErrEvicted) || !errors.Is(err, member.ErrNotProposed) {
+	if oldest.Ready() || !errors.Is(viewErr, store.ErrDropped) || !errors.Is(err, commitlog.ErrEvicted) || !errors.Is(err, commitlog.ErrNotProposed) {
 		t.Errorf("the evicted log of a follower returned %v for a view and %v for a write, want ErrDropped and ErrEvicted", viewErr, err)
 	}
 }
@@ -163,12 +163,12 @@ func TestOpen_RefusesWhatDoesNotFit(t *testing.T) {
 	db := newDatabaseForTest(t)
 	size := createMany(t, db, 2, 2000)
 	n := openNode(t, Config{URL: db.OwnerURL, MemoryLimit: size})
-	other := latest(t, n, member.DefaultTenant)
-	if _, err := n.Open(t.Context(), "t0"); !errors.Is(err, member.ErrStoreFull) || n.find(other.tenant) != other {
+	other := latest(t, n, commitlog.DefaultTenant)
+	if _, err := n.Open(t.Context(), "t0"); !errors.Is(err, commitlog.ErrStoreFull) || n.find(other.tenant) != other {
 		t.Errorf("opening a tenant that is too large returned %v, want ErrStoreFull and no eviction", err)
 	}
 	db.Exec(t, `UPDATE pemba_log.heads SET size = 0`)
-	if _, err := n.Open(t.Context(), "t1"); !errors.Is(err, member.ErrStoreFull) || n.memory.sum(forLoad) != 0 {
+	if _, err := n.Open(t.Context(), "t1"); !errors.Is(err, commitlog.ErrStoreFull) || n.memory.sum(forLoad) != 0 {
 		t.Errorf("opening a tenant that is larger than its estimate returned %v, want ErrStoreFull and no reservation", err)
 	}
 	propose(t, n.Log, store.Command{Kind: store.KindDeleteTenant, Tenant: "t0"}, store.OK)
@@ -183,7 +183,7 @@ func TestOpen_LargeLoadsWaitOnlyForThoseOfTheirCaller(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	open(ctx, t, n, member.DefaultTenant)
+	open(ctx, t, n, commitlog.DefaultTenant)
 	open(asCaller(t, "other"), t, n, "t1")
 	if waiting.Ready() {
 		t.Error("a caller has more large loads than it may have")
@@ -241,7 +241,7 @@ func fillUp(t *testing.T, l *Log, owner string) (count int) {
 			c.Updates = append(c.Updates, store.Update{Op: store.OpTouch, Tuple: viewer(fmt.Sprint(owner, count+i))})
 		}
 		c.Organization = owner
-		if _, err := l.Propose(t.Context(), c); errors.Is(err, member.ErrStoreFull) && errors.Is(err, member.ErrNotProposed) {
+		if _, err := l.Propose(t.Context(), c); errors.Is(err, commitlog.ErrStoreFull) && errors.Is(err, commitlog.ErrNotProposed) {
 			return count
 		} else if err != nil {
 			t.Fatal(err)
@@ -265,7 +265,7 @@ func TestPropose_RefusesGrowthBeyondTheSmallestNode(t *testing.T) {
 		users[i] = fmt.Sprint("banned", i)
 	}
 	ban := change("shop", store.OpTouch, users...)
-	if _, err := l.Propose(t.Context(), ban); !errors.Is(err, member.ErrStoreFull) {
+	if _, err := l.Propose(t.Context(), ban); !errors.Is(err, commitlog.ErrStoreFull) {
 		t.Errorf("an ordinary write returned %v, want ErrStoreFull", err)
 	}
 	exempt := change("shop", store.OpTouch, "operator")
@@ -325,7 +325,7 @@ func TestPropose_ALimitCoversTheLog(t *testing.T) {
 		_, err = l.Propose(t.Context(), flood)
 		n.evict(l)
 	}
-	if got := latest(t, n, "shop").currentHead().logBytes; !errors.Is(err, member.ErrStoreFull) || got > flood.Limit*2*9/8 {
+	if got := latest(t, n, "shop").currentHead().logBytes; !errors.Is(err, commitlog.ErrStoreFull) || got > flood.Limit*2*9/8 {
 		t.Errorf("got %v after %d bytes of entries, want ErrStoreFull after at most 2.25 MiB", err, got)
 	}
 }

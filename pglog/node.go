@@ -17,9 +17,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pemba-authz/pemba/cluster/member"
-	"github.com/pemba-authz/pemba/internal/admission"
-	"github.com/pemba-authz/pemba/internal/clock"
+	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/commitlog/admission"
+	"github.com/pemba-authz/pemba/commitlog/clock"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -49,10 +49,10 @@ type Config struct {
 	HistoryRetention time.Duration
 	// MemoryLimit is the memory of the process in bytes, or 0 for no limit.
 	MemoryLimit int64
-	// Version, MaxDepth, RoleCatalogue and Keys are only reported; see member.NodeStatus.
+	// Version, MaxDepth, RoleCatalogue and Keys are only reported; see commitlog.NodeStatus.
 	Version                 string
 	MaxDepth, RoleCatalogue int
-	Keys                    member.KeySource
+	Keys                    commitlog.KeySource
 	// AuditKeep and AuditSize limit the age and the bytes of the audit trail of all nodes together. Package audit
 	// has the defaults.
 	AuditKeep time.Duration
@@ -105,7 +105,7 @@ type Node struct {
 	queueBudget *work.Budget
 
 	roster   *roster
-	alarms   *member.Alarms
+	alarms   *commitlog.Alarms
 	damaged  *damagedTenants
 	counters counters
 
@@ -127,9 +127,9 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		}
 	}
 	n := &Node{config: c, log: c.Log, symbols: store.New(store.Options{}).Symbols(), savers: make(chan struct{}, maxSavers)}
-	n.roster, n.alarms = newRoster(), member.NewAlarms(c.Log)
+	n.roster, n.alarms = newRoster(), commitlog.NewAlarms(c.Log)
 	n.memory, n.maintainers = newMemory(c.MemoryLimit, n.makeRoom), make(chan struct{}, maxMaintainers)
-	n.queueBudget = member.NewQueueBudget(c.MemoryLimit)
+	n.queueBudget = commitlog.NewQueueBudget(c.MemoryLimit)
 	n.callerLoads, n.largeLoads = &work.Budget{Limit: maxCallerLoads}, &work.Budget{Limit: 1}
 	n.callerConnections = &work.Budget{Limit: maxCallerConnections}
 	n.damaged = &damagedTenants{alarms: n.alarms, heads: map[string]head{}}
@@ -183,12 +183,12 @@ func (n *Node) load(ctx context.Context) error {
 	}
 	if h := n.currentHead(); !h.exists() {
 		// The watermark of a new database starts at its clock.
-		n.clock.Raise(clock.Watermark{Time: n.clock.Read().Wall})
+		n.clock.Raise(store.Watermark{Time: n.clock.Read().Wall})
 		if err := n.shareWatermark(ctx, n.db.other); err != nil {
 			return fmt.Errorf("save the watermark: %w", err)
 		}
 		// The system tenant comes last, so that an interrupted start is repeated. Other nodes may do the same.
-		for _, tenant := range []string{member.DefaultTenant, store.SystemTenant} {
+		for _, tenant := range []string{commitlog.DefaultTenant, store.SystemTenant} {
 			if _, err := n.Propose(ctx, store.Command{Kind: store.KindCreateTenant, Tenant: tenant, Actor: actor, IsExempt: true}); err != nil {
 				return fmt.Errorf("create tenant %s: %w", tenant, err)
 			}
@@ -199,7 +199,7 @@ func (n *Node) load(ctx context.Context) error {
 	n.start(func() { n.confirmAll(n.running) })
 	for _, tenant := range n.config.Reserved {
 		// Damage closes only its tenant, and has been logged.
-		if _, err := n.Open(ctx, tenant); err != nil && !errors.Is(err, member.ErrDamaged) {
+		if _, err := n.Open(ctx, tenant); err != nil && !errors.Is(err, commitlog.ErrDamaged) {
 			return fmt.Errorf("load tenant %s: %w", tenant, err)
 		}
 	}
@@ -213,7 +213,7 @@ func (n *Node) load(ctx context.Context) error {
 	return nil
 }
 
-// Close stops the node, and closes its connections. Requests that wait end with member.ErrClosed.
+// Close stops the node, and closes its connections. Requests that wait end with commitlog.ErrClosed.
 func (n *Node) Close() {
 	n.startMu.Lock()
 	n.stop()

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/test/pgtest"
 	"github.com/pemba-authz/pemba/tuple"
@@ -153,7 +153,7 @@ func TestFollow_SeesWritesOfOtherNodesWithoutAsking(t *testing.T) {
 	if err := follower.Wait(t.Context(), out.Revision); err != nil || !has(follower, "ann") {
 		t.Errorf("the follower lacks the write after a wait that returned %v", err)
 	}
-	if err := follower.CheckAhead(t.Context(), out.Revision+100); !errors.Is(err, member.ErrFuture) {
+	if err := follower.CheckAhead(t.Context(), out.Revision+100); !errors.Is(err, commitlog.ErrFuture) {
 		t.Errorf("CheckAhead of a future revision returned %v, want ErrFuture", err)
 	}
 }
@@ -246,7 +246,7 @@ func TestSync_DamageClosesOnlyItsTenant(t *testing.T) {
 				damaged, healthy = healthy, damaged
 			}
 			n := openNode(t, Config{URL: db.OwnerURL})
-			if _, err := n.Open(t.Context(), damaged); !errors.Is(err, member.ErrDamaged) {
+			if _, err := n.Open(t.Context(), damaged); !errors.Is(err, commitlog.ErrDamaged) {
 				t.Errorf("opening the damaged tenant returned %v, want ErrDamaged", err)
 			}
 			latest(t, n, healthy)
@@ -280,7 +280,7 @@ func TestSync_LostEntryBeginsAnIncarnation(t *testing.T) {
 			for range laterWrites {
 				propose(t, latest(t, other, "shop"), change("shop", store.OpDelete, "eve"), store.OK)
 			}
-			if _, err := paused.Propose(t.Context(), change("shop", store.OpTouch, "stale")); !errors.Is(err, member.ErrNotProposed) {
+			if _, err := paused.Propose(t.Context(), change("shop", store.OpTouch, "stale")); !errors.Is(err, commitlog.ErrNotProposed) {
 				t.Errorf("a write that was decided on the lost data returned %v, want ErrNotProposed", err)
 			}
 			propose(t, paused, change("shop", store.OpTouch, "ann"), store.OK)
@@ -292,7 +292,7 @@ func TestSync_LostEntryBeginsAnIncarnation(t *testing.T) {
 			}
 			wantSameState(t, paused, latest(t, other, "shop"))
 			beat(t, other)
-			if !hasAlarm(other, member.AlarmLostWrites) {
+			if !hasAlarm(other, commitlog.AlarmLostWrites) {
 				t.Error("the other node has no alarm about the loss")
 			}
 		})

@@ -28,7 +28,7 @@ CREATE TABLE pemba_log.nodes (
     is_running boolean NOT NULL,
     level integer NOT NULL,
     memory_limit bigint NOT NULL,
-    -- status is a member.NodeStatus as JSON.
+    -- status is a commitlog.NodeStatus as JSON.
     status text NOT NULL
 );
 

@@ -5,15 +5,15 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/pemba-authz/pemba/cluster/member"
-	"github.com/pemba-authz/pemba/internal/admission"
+	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/commitlog/admission"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
 
-// A proposal is one caller's command. It implements member.Pending.
+// A proposal is one caller's command. It implements commitlog.Pending.
 type proposal struct {
-	member.Ticket
+	commitlog.Ticket
 	log   *Log
 	data  []byte
 	claim admission.Claim
@@ -29,7 +29,7 @@ type proposal struct {
 }
 
 // Propose appends c to the log and returns its outcome, which this node's store has applied. It sets c's time.
-// Every error wraps either member.ErrNotProposed or member.ErrUnknownOutcome, and a cause. An Outcome other
+// Every error wraps either commitlog.ErrNotProposed or commitlog.ErrUnknownOutcome, and a cause. An Outcome other
 // than OK is not an error.
 //
 // A command that creates or deletes a tenant may name any tenant. Other commands must name that of the log.
@@ -44,12 +44,12 @@ func (l *Log) Propose(ctx context.Context, c store.Command) (store.Outcome, erro
 	return p.Wait(ctx)
 }
 
-// Submit queues c and returns without waiting for the outcome. Its error always wraps member.ErrNotProposed.
+// Submit queues c and returns without waiting for the outcome. Its error always wraps commitlog.ErrNotProposed.
 // c must not create, open or delete a tenant.
 //
 // Commands that one goroutine submits are applied in the order of the calls. Only a command whose outcome is
 // unknown may be applied after later ones.
-func (l *Log) Submit(ctx context.Context, c store.Command) (member.Pending, error) {
+func (l *Log) Submit(ctx context.Context, c store.Command) (commitlog.Pending, error) {
 	if c.Actor != actor {
 		// An import holds its log for long.
 		l.noteUse()
@@ -60,12 +60,12 @@ func (l *Log) Submit(ctx context.Context, c store.Command) (member.Pending, erro
 	p := &proposal{log: l, data: c.Append(nil), queuedAt: monotonic(), done: make(chan struct{})}
 	switch {
 	case len(p.data) > store.MaxCommandBytes:
-		return nil, notProposed(fmt.Errorf("%w: %d bytes, at most %d", member.ErrTooLarge, len(p.data), store.MaxCommandBytes))
+		return nil, notProposed(fmt.Errorf("%w: %d bytes, at most %d", commitlog.ErrTooLarge, len(p.data), store.MaxCommandBytes))
 	case c.Kind == store.KindWrite && logOf(c.Tenant) != l.tenant:
 		return nil, notProposed(fmt.Errorf("a write to tenant %q was sent to the log of %q", c.Tenant, l.tenant))
 	}
 	p.claim = admission.ClaimOf(&c, p.data)
-	p.Ticket = member.NewTicket(ctx, &c, len(p.data), l.store)
+	p.Ticket = commitlog.NewTicket(ctx, &c, len(p.data), l.store)
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -82,13 +82,13 @@ func (l *Log) prepare(ctx context.Context, c *store.Command) error {
 		return context.Cause(ctx)
 	}
 	if l.node.running.Err() != nil {
-		return member.ErrClosed
+		return commitlog.ErrClosed
 	}
 	now, err := l.node.clock.Verified(ctx)
 	if err != nil {
 		return err
 	}
-	c.SetTime(now)
+	c.SetTime(now.Time(), now.Watermark)
 	c.FeatureLevel = l.node.FeatureLevel()
 	if err := c.Validate(); err != nil {
 		return fmt.Errorf("validate command: %w", err)
@@ -108,7 +108,7 @@ func (p *proposal) Wait(ctx context.Context) (store.Outcome, error) {
 	case <-ctx.Done():
 		return p.abandon(context.Cause(ctx))
 	case <-p.log.node.running.Done():
-		return p.abandon(member.ErrClosed)
+		return p.abandon(commitlog.ErrClosed)
 	}
 }
 

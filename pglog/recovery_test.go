@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/test/pgtest"
 )
@@ -58,13 +58,13 @@ func TestRecovery_KeepsOnlyTheTokensBeforeTheLoss(t *testing.T) {
 	for n.sendHeartbeat(t.Context()) != nil && sleep(t.Context(), failurePause) {
 		// The node replaces its broken connections.
 	}
-	if !hasAlarm(n, member.AlarmLostWrites) {
+	if !hasAlarm(n, commitlog.AlarmLostWrites) {
 		t.Error("the node has no alarm after the loss")
 	}
 	n.Close()
 
 	n = openNode(t, Config{URL: db.OwnerURL})
-	if !hasAlarm(n, member.AlarmLostWrites) {
+	if !hasAlarm(n, commitlog.AlarmLostWrites) {
 		t.Error("a new node has no alarm before the recovery")
 	}
 	if reused := propose(t, latest(t, n, "shop"), change("shop", store.OpTouch, "bob"), store.OK); reused.Revision != lost.Revision {
@@ -82,7 +82,7 @@ func TestRecovery_KeepsOnlyTheTokensBeforeTheLoss(t *testing.T) {
 		}
 	}
 	beat(t, n)
-	if hasAlarm(n, member.AlarmLostWrites) {
+	if hasAlarm(n, commitlog.AlarmLostWrites) {
 		t.Error("the alarm has not ended with the recovery")
 	}
 }
@@ -101,7 +101,7 @@ func TestRecovery_MarksAllHeadsAndKeepsNoTokenOfTheSameTimeline(t *testing.T) {
 	recoverDatabase(t, db.OwnerURL)
 	resume()
 	beat(t, n)
-	if got := safeRevisions(t, latest(t, n, "shop")); !slices.Equal(got, []uint64{0}) || hasAlarm(n, member.AlarmLostWrites) {
+	if got := safeRevisions(t, latest(t, n, "shop")); !slices.Equal(got, []uint64{0}) || hasAlarm(n, commitlog.AlarmLostWrites) {
 		t.Errorf("got valid tokens up to the revisions %v and the alarms %v, want none of either", got, n.Status().Alarms)
 	}
 	if missed := strings.TrimSpace(db.Query(t, `SELECT count(*) FROM pemba_log.heads WHERE incarnation = 1`)); missed != "0" {
@@ -116,12 +116,12 @@ func TestDamage_RaisesAnAlarmUntilTheTenantIsDeleted(t *testing.T) {
 	db.Exec(t, `UPDATE pemba_log.entries SET data = data || 'x'::bytea WHERE tenant = 'shop'`)
 	_, err := reader.Open(t.Context(), "shop")
 	reader.forgetDeletedDamage()
-	if !errors.Is(err, member.ErrDamaged) || !hasAlarm(reader, member.AlarmDamagedTenant) {
+	if !errors.Is(err, commitlog.ErrDamaged) || !hasAlarm(reader, commitlog.AlarmDamagedTenant) {
 		t.Errorf("got the error %v and the alarms %v, want both to report the damage", err, reader.Status().Alarms)
 	}
 	propose(t, writer.Log, store.Command{Kind: store.KindDeleteTenant, Tenant: "shop"}, store.OK)
 	reader.forgetDeletedDamage()
-	if hasAlarm(reader, member.AlarmDamagedTenant) {
+	if hasAlarm(reader, commitlog.AlarmDamagedTenant) {
 		t.Error("the alarm has not ended with the deletion")
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/audit"
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -120,7 +120,7 @@ func (n *Node) fillAudit(ctx context.Context, tenant string, target uint64) erro
 			err = n.storeGap(ctx, tenant, done, gapEnd, failure)
 		default:
 			err = n.replay(ctx, tenant, done, target)
-			if errors.Is(err, errTrimmed) || errors.Is(err, member.ErrDamaged) || errors.Is(err, errNoNodeHasRoom) {
+			if errors.Is(err, errTrimmed) || errors.Is(err, commitlog.ErrDamaged) || errors.Is(err, errNoNodeHasRoom) {
 				failure, err = err, nil
 			}
 		}
@@ -211,7 +211,7 @@ func (r *replay) rowOf(ctx context.Context, e *entry) (*auditRow, error) {
 	}
 	decoded, err := store.DecodeEntry(data)
 	if err != nil {
-		return nil, fmt.Errorf("%w: entry %d: %w", member.ErrDamaged, e.revision, err)
+		return nil, fmt.Errorf("%w: entry %d: %w", commitlog.ErrDamaged, e.revision, err)
 	}
 	if isHeadChange(decoded.Commands) {
 		r.dropCopy()
@@ -220,7 +220,7 @@ func (r *replay) rowOf(ctx context.Context, e *entry) (*auditRow, error) {
 	if r.copy == nil {
 		err := r.load(ctx, e.revision-1)
 		isOld := func(c store.Command) bool { return c.Time > 0 && c.Time < r.node.watermark()-int64(maxReplayDelay) }
-		if errors.Is(err, member.ErrStoreFull) && slices.ContainsFunc(decoded.Commands, isOld) {
+		if errors.Is(err, commitlog.ErrStoreFull) && slices.ContainsFunc(decoded.Commands, isOld) {
 			return nil, fmt.Errorf("%w: %w", errNoNodeHasRoom, err)
 		}
 		if err != nil {

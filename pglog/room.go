@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/admission"
+	"github.com/pemba-authz/pemba/commitlog/admission"
 	"github.com/pemba-authz/pemba/store"
 )
 

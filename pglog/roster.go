@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -101,9 +101,9 @@ func (n *Node) sendHeartbeat(ctx context.Context) error {
 	}
 	r.last.Store(&h)
 	if h.hasLoss {
-		n.alarms.Raise(member.AlarmLostWrites, `The database has lost acknowledged commits. Run "pemba database recover".`)
+		n.alarms.Raise(commitlog.AlarmLostWrites, `The database has lost acknowledged commits. Run "pemba database recover".`)
 	} else {
-		n.alarms.Clear(member.AlarmLostWrites)
+		n.alarms.Clear(commitlog.AlarmLostWrites)
 	}
 	return nil
 }

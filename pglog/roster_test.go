@@ -7,7 +7,7 @@ import (
 	"log/slog"
 	"testing"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -26,7 +26,7 @@ func pauseHeartbeats(n *Node) (resume func()) {
 	return n.roster.mu.Unlock
 }
 
-func hasAlarm(n *Node, cause member.AlarmCause) bool {
+func hasAlarm(n *Node, cause commitlog.AlarmCause) bool {
 	for _, a := range n.Status().Alarms {
 		if a.Cause == cause {
 			return true
@@ -61,7 +61,7 @@ func TestRoster_LeaseAndLimitFollowTheRunningNodes(t *testing.T) {
 	want("the node that returns", small, false, 1<<30)
 	large.Close()
 	want("after the holder has stopped", small, true, 1<<30)
-	if hasAlarm(small, member.AlarmLostWrites) {
+	if hasAlarm(small, commitlog.AlarmLostWrites) {
 		t.Error("a row that has expired has raised the alarm about a loss")
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/audit"
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/test/harness"
@@ -45,7 +45,7 @@ func TestWithinShare_OnlyTheCallerWithManyStatementsWaits(t *testing.T) {
 			return err
 		},
 	} {
-		if err := request(briefly(greedy, t)); !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, member.ErrUnknownOutcome) {
+		if err := request(briefly(greedy, t)); !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, commitlog.ErrUnknownOutcome) {
 			t.Errorf("a %s beyond the caller's share returned %v, want it to wait and to have no effect", name, err)
 		}
 		if err := request(asCaller(t, "modest")); err != nil {
@@ -204,8 +204,8 @@ func TestPinnedTenants_NamesOnlyTheEvictedDataThatIsStillHeld(t *testing.T) {
 	held := evict("held", 40<<20)
 	result := make(chan error, 1)
 	go func() {
-		err := member.ErrNoRoom
-		for errors.Is(err, member.ErrNoRoom) {
+		err := commitlog.ErrNoRoom
+		for errors.Is(err, commitlog.ErrNoRoom) {
 			err = n.memory.reserve(t.Context(), work.Owner{}, &charge{}, 30<<20)
 		}
 		result <- err

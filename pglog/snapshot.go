@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -66,9 +66,9 @@ func (n *Node) restore(ctx context.Context, s *store.Store, h *head, from *snaps
 	case errors.Is(err, store.ErrTooLarge):
 		return errTooLarge
 	case err != nil:
-		return fmt.Errorf("%w: the snapshot at revision %d: %w", member.ErrDamaged, from.at.revision, err)
+		return fmt.Errorf("%w: the snapshot at revision %d: %w", commitlog.ErrDamaged, from.at.revision, err)
 	case s.Revision() != from.at.revision || clusterID != h.identity.clusterID():
-		return fmt.Errorf("%w: the snapshot at revision %d has other content", member.ErrDamaged, from.at.revision)
+		return fmt.Errorf("%w: the snapshot at revision %d has other content", commitlog.ErrDamaged, from.at.revision)
 	}
 	return nil
 }

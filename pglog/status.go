@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -36,13 +37,13 @@ func (n *Node) Status() member.Status {
 
 func (n *Node) state() string {
 	if n.HasLeader() {
-		return member.StateConnected
+		return commitlog.StateConnected
 	}
-	return member.StateDisconnected
+	return commitlog.StateDisconnected
 }
 
-func (n *Node) memoryUse() member.MemoryUse {
-	return member.MemoryUse{Used: n.DataSize(), Limit: n.config.MemoryLimit}
+func (n *Node) memoryUse() commitlog.MemoryUse {
+	return commitlog.MemoryUse{Used: n.DataSize(), Limit: n.config.MemoryLimit}
 }
 
 // Info describes this node to anyone who asks. A node of a Raft cluster finds no stage and no address to join.
@@ -51,10 +52,10 @@ func (n *Node) Info() member.NodeInfo {
 }
 
 // ownStatus describes this node to the others.
-func (n *Node) ownStatus() member.NodeStatus {
+func (n *Node) ownStatus() commitlog.NodeStatus {
 	c := &n.config
-	s := member.NodeStatus{
-		ID: c.NodeID, State: member.StateConnected, Version: c.Version, Level: store.FeatureLevel,
+	s := commitlog.NodeStatus{
+		ID: c.NodeID, State: commitlog.StateConnected, Version: c.Version, Level: store.FeatureLevel,
 		MaxDepth: c.MaxDepth, RoleCatalogue: c.RoleCatalogue, Keys: c.Keys.Current(), Memory: n.memoryUse(), Alarms: n.alarms.Active(),
 	}
 	if addr := n.roster.clientAddr.Load(); addr != nil {
@@ -65,14 +66,14 @@ func (n *Node) ownStatus() member.NodeStatus {
 
 // Nodes describes the running nodes as of their last heartbeats, ordered by ID. If the database does not
 // answer, it describes only this node, and says why in the field Problem. hash must be false.
-func (n *Node) Nodes(ctx context.Context, hash bool) ([]member.NodeStatus, error) {
+func (n *Node) Nodes(ctx context.Context, hash bool) ([]commitlog.NodeStatus, error) {
 	if hash {
 		return nil, errNoHashes
 	}
 	const timeout = 2 * time.Second
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	nodes := []member.NodeStatus{n.ownStatus()}
+	nodes := []commitlog.NodeStatus{n.ownStatus()}
 	var status []byte
 	var silence time.Duration
 	err := n.withinShare(ctx, func(ctx context.Context) error {
@@ -84,20 +85,20 @@ func (n *Node) Nodes(ctx context.Context, hash bool) ([]member.NodeStatus, error
 	if err != nil || !n.HasLeader() {
 		// A primary that has been replaced answers with old rows.
 		own := nodes[0]
-		return []member.NodeStatus{{ID: own.ID, ClientAddr: own.ClientAddr, Problem: member.ErrNoDatabase.Error(), Alarms: own.Alarms}}, nil
+		return []commitlog.NodeStatus{{ID: own.ID, ClientAddr: own.ClientAddr, Problem: commitlog.ErrNoDatabase.Error(), Alarms: own.Alarms}}, nil
 	}
-	slices.SortStableFunc(nodes, func(a, b member.NodeStatus) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortStableFunc(nodes, func(a, b commitlog.NodeStatus) int { return cmp.Compare(a.ID, b.ID) })
 	return nodes, nil
 }
 
 // decodeStatus returns the status in a row of the table nodes, whose last heartbeat was silence ago.
-func decodeStatus(data []byte, silence time.Duration) member.NodeStatus {
-	var s member.NodeStatus
+func decodeStatus(data []byte, silence time.Duration) commitlog.NodeStatus {
+	var s commitlog.NodeStatus
 	if err := json.Unmarshal(data, &s); err != nil {
-		return member.NodeStatus{ID: s.ID, Problem: "its status cannot be read"}
+		return commitlog.NodeStatus{ID: s.ID, Problem: "its status cannot be read"}
 	}
 	if silence > silentAfter {
-		return member.NodeStatus{ID: s.ID, ClientAddr: s.ClientAddr, Problem: fmt.Sprintf("no heartbeat for %v", silence.Round(time.Second))}
+		return commitlog.NodeStatus{ID: s.ID, ClientAddr: s.ClientAddr, Problem: fmt.Sprintf("no heartbeat for %v", silence.Round(time.Second))}
 	}
 	s.LastContact = silence
 	return s

@@ -6,7 +6,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/system/faulty"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -73,7 +73,7 @@ func (l *Log) sync() (err error) {
 	switch {
 	case errors.Is(err, errTrimmed):
 		// No writer can have trimmed the log that often. The result must not wrap an error that is retryable.
-		err = l.closeDamaged(fmt.Errorf("%w: %s", member.ErrDamaged, err.Error()))
+		err = l.closeDamaged(fmt.Errorf("%w: %s", commitlog.ErrDamaged, err.Error()))
 	case isRetryable(err):
 		err = unavailable(err)
 	}
@@ -103,7 +103,7 @@ func (l *Log) advance(h *head, began int64) error {
 	case errors.Is(err, errTrimmed):
 		c.store = nil
 		return err
-	case errors.Is(err, member.ErrDamaged), errors.Is(err, member.ErrStoreFull):
+	case errors.Is(err, commitlog.ErrDamaged), errors.Is(err, commitlog.ErrStoreFull):
 		return l.closeDamaged(err)
 	case err != nil:
 		return err
@@ -152,7 +152,7 @@ func (l *Log) reach(h *head) error {
 		}
 	}
 	if c.applied.id != h.id {
-		return fmt.Errorf("%w: entry %d is not the one that the head names", member.ErrDamaged, h.revision)
+		return fmt.Errorf("%w: entry %d is not the one that the head names", commitlog.ErrDamaged, h.revision)
 	}
 	return nil
 }
@@ -219,7 +219,7 @@ func (l *Log) closeDamaged(err error) error {
 	l.store.Drop(store.SystemTenant)
 	l.drop()
 	l.copy.damage, l.copy.damagedAt = err, monotonic()
-	if errors.Is(err, member.ErrDamaged) {
+	if errors.Is(err, commitlog.ErrDamaged) {
 		l.node.damaged.add(l.copy.base)
 	}
 	l.node.log.Error("a tenant is closed, because it cannot be loaded", "tenant", l.tenant, "err", err)

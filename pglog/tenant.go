@@ -6,8 +6,8 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/pemba-authz/pemba/cluster/member"
-	"github.com/pemba-authz/pemba/internal/admission"
+	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/commitlog/admission"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -103,7 +103,7 @@ func (n *Node) awaitHead(ctx context.Context, tenant string) (head, error) {
 	case <-ctx.Done():
 		return head{}, context.Cause(ctx)
 	case <-n.running.Done():
-		return head{}, member.ErrClosed
+		return head{}, commitlog.ErrClosed
 	}
 }
 
@@ -163,16 +163,16 @@ func (n *Node) changeHead(c *headChange) (revision uint64, err error) {
 }
 
 // List describes up to limit tenants whose names sort after the given name, in that order. It reads only heads,
-// and includes every change that was acknowledged before the call. The error wraps member.ErrNoDatabase, or is
+// and includes every change that was acknowledged before the call. The error wraps commitlog.ErrNoDatabase, or is
 // the cause of ctx.
-func (n *Node) List(ctx context.Context, after string, limit int) ([]member.Tenant, error) {
+func (n *Node) List(ctx context.Context, after string, limit int) ([]commitlog.Tenant, error) {
 	// PostgreSQL refuses other texts, which a page token may contain.
 	after, _, _ = strings.Cut(strings.ToValidUTF8(after, "\x7f"), "\x00")
 	return n.describe(ctx, `name > $1 ORDER BY name LIMIT $2`, after, limit)
 }
 
 // Describe works like List for those of the named tenants that exist, in no particular order.
-func (n *Node) Describe(ctx context.Context, names []string) ([]member.Tenant, error) {
+func (n *Node) Describe(ctx context.Context, names []string) ([]commitlog.Tenant, error) {
 	var valid []string
 	for _, name := range names {
 		if store.ValidTenant(name) {
@@ -185,9 +185,9 @@ func (n *Node) Describe(ctx context.Context, names []string) ([]member.Tenant, e
 	return n.describe(ctx, `name = ANY ($1)`, valid)
 }
 
-func (n *Node) describe(ctx context.Context, condition string, args ...any) ([]member.Tenant, error) {
-	var tenants []member.Tenant
-	var t member.Tenant
+func (n *Node) describe(ctx context.Context, condition string, args ...any) ([]commitlog.Tenant, error) {
+	var tenants []commitlog.Tenant
+	var t commitlog.Tenant
 	var bytes []byte
 	read := scanEach(func() {
 		var id identity

@@ -10,7 +10,7 @@ import (
 
 	"github.com/pemba-authz/pemba/api/guard"
 	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -20,7 +20,7 @@ func TestBudgets_AddUpToTheMemoryLimit(t *testing.T) {
 	const dataPercent = 70
 	for limit := int64(minBudgetedMemory); limit <= 1<<40; limit += limit / 3 {
 		c := Config{MemoryLimit: limit}.withDefaults()
-		maxSchema, queue := limit/schemaMemoryDivisor, member.NewQueueBudget(limit)
+		maxSchema, queue := limit/schemaMemoryDivisor, commitlog.NewQueueBudget(limit)
 		parts := map[string]int64{
 			"data":         limit / 100 * dataPercent,
 			"decisions":    c.CacheSize,
@@ -41,7 +41,7 @@ func TestBudgets_AddUpToTheMemoryLimit(t *testing.T) {
 		if work.Share(work.OwnerPart, min(parts["questions"], parts["compilations"]), 0, 0) < maxSchema {
 			t.Errorf("a limit of %d bytes: the largest schema fits into no share", limit)
 		}
-		if queue.MaxShare(work.Owner{}) < store.MaxCommandBytes+member.CommandOverhead {
+		if queue.MaxShare(work.Owner{}) < store.MaxCommandBytes+commitlog.CommandOverhead {
 			t.Errorf("a limit of %d bytes: the largest command fits into no share", limit)
 		}
 	}

@@ -12,10 +12,10 @@ import (
 
 	"github.com/pemba-authz/pemba/api/guard"
 	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/commitlog/clock"
 	"github.com/pemba-authz/pemba/iam"
 	"github.com/pemba-authz/pemba/internal/apierr"
-	"github.com/pemba-authz/pemba/internal/clock"
 )
 
 // callers authenticates clients and finds their rights.
@@ -60,14 +60,14 @@ func (c *callers) useClock(nodeClock *clock.Clock) {
 }
 
 // keySource describes the accepted keys for the node's status. Nodes without a keys file have a digest of their own.
-func (c *callers) keySource() member.KeySource {
+func (c *callers) keySource() commitlog.KeySource {
 	started := time.Now()
-	return func() member.KeySet {
+	return func() commitlog.KeySet {
 		if c == nil {
-			return member.KeySet{Digest: "none", Age: time.Since(started)}
+			return commitlog.KeySet{Digest: "none", Age: time.Since(started)}
 		}
 		table := c.table.current()
-		return member.KeySet{Digest: table.digest, Age: time.Since(table.since)}
+		return commitlog.KeySet{Digest: table.digest, Age: time.Since(table.since)}
 	}
 }
 

@@ -19,8 +19,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/commitlog/clock"
 	"github.com/pemba-authz/pemba/iam/oidc/oidctest"
-	"github.com/pemba-authz/pemba/internal/clock"
 	"github.com/pemba-authz/pemba/internal/system"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/test/harness"

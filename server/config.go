@@ -14,8 +14,8 @@ import (
 	"github.com/pemba-authz/pemba/api/openfga"
 	"github.com/pemba-authz/pemba/api/spicedb"
 	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/commitlog/admission"
 	"github.com/pemba-authz/pemba/graph"
-	"github.com/pemba-authz/pemba/internal/admission"
 	"github.com/pemba-authz/pemba/internal/system"
 	"github.com/pemba-authz/pemba/internal/system/gc"
 )

@@ -8,7 +8,7 @@ import (
 	"os"
 
 	"github.com/pemba-authz/pemba/api/guard"
-	"github.com/pemba-authz/pemba/internal/decisionlog"
+	"github.com/pemba-authz/pemba/audit/decisionlog"
 	"github.com/pemba-authz/pemba/internal/system"
 	"github.com/pemba-authz/pemba/internal/telemetry"
 )

@@ -12,11 +12,11 @@ import (
 
 	"github.com/pemba-authz/pemba/api/guard"
 	"github.com/pemba-authz/pemba/audit"
+	"github.com/pemba-authz/pemba/audit/decisionlog"
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/check"
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/iam"
-	"github.com/pemba-authz/pemba/internal/decisionlog"
 	"github.com/pemba-authz/pemba/internal/telemetry"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/pglog"
@@ -262,9 +262,9 @@ func (w metricWriter) database(a pglog.Activity) {
 }
 
 // alarms sends a sample for every cause, so that an alert can tell a healthy node from a missing metric.
-func (w metricWriter) alarms(active []member.Alarm, raised map[member.AlarmCause]uint64) {
-	for _, cause := range member.AlarmCauses() {
-		isActive := slices.ContainsFunc(active, func(a member.Alarm) bool { return a.Cause == cause })
+func (w metricWriter) alarms(active []commitlog.Alarm, raised map[commitlog.AlarmCause]uint64) {
+	for _, cause := range commitlog.AlarmCauses() {
+		isActive := slices.ContainsFunc(active, func(a commitlog.Alarm) bool { return a.Cause == cause })
 		w.gauge("pemba_alarm", "1 while the node has an alarm with this cause; the runbook has an entry for each.", boolValue(isActive), "cause", string(cause))
 		w.counter("pemba_alarms_raised_total", "Alarms that have become active, also those that ended between two scrapes.", raised[cause], "cause", string(cause))
 	}

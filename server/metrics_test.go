@@ -6,13 +6,13 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 )
 
 func TestMetrics_HaveASampleForEachCauseOfAnAlarm(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(prometheus.CollectorFunc(func(out chan<- prometheus.Metric) {
-		metricWriter{out}.alarms([]member.Alarm{{Cause: member.AlarmSlowDisk}}, map[member.AlarmCause]uint64{member.AlarmSlowDisk: 1, member.AlarmDiskFull: 2})
+		metricWriter{out}.alarms([]commitlog.Alarm{{Cause: commitlog.AlarmSlowDisk}}, map[commitlog.AlarmCause]uint64{commitlog.AlarmSlowDisk: 1, commitlog.AlarmDiskFull: 2})
 	}))
 	families, err := registry.Gather()
 	if err != nil {
@@ -23,7 +23,7 @@ func TestMetrics_HaveASampleForEachCauseOfAnAlarm(t *testing.T) {
 	for i, sample := range families[0].GetMetric() {
 		got[sample.GetLabel()[0].GetValue()] = [2]float64{sample.GetGauge().GetValue(), families[1].GetMetric()[i].GetCounter().GetValue()}
 	}
-	for _, cause := range member.AlarmCauses() {
+	for _, cause := range commitlog.AlarmCauses() {
 		want[string(cause)] = [2]float64{}
 	}
 	want["slow_disk"] = [2]float64{1, 1}

@@ -3,22 +3,39 @@ package store
 import (
 	"encoding/binary"
 	"time"
-
-	"github.com/pemba-authz/pemba/internal/clock"
 )
+
+// ClockTolerance is the largest difference at which the clocks of two nodes agree.
+const ClockTolerance = 10 * time.Second
+
+// A Watermark is a time that has certainly been reached. Every step that cannot be undone is based on it.
+// The zero value means that no watermark is known.
+type Watermark struct {
+	// Resets counts how often an operator has lowered the watermark. Time never falls otherwise.
+	Resets uint32
+	Time   int64
+}
+
+// Replaces reports whether w is newer than other: it follows a later reset, or the same reset and is higher.
+func (w Watermark) Replaces(other Watermark) bool {
+	if w.Resets != other.Resets {
+		return w.Resets > other.Resets
+	}
+	return w.Time > other.Time
+}
 
 // Time returns the time at which the newest command was decided, in Unix nanoseconds. It falls if a wall clock
 // returns from a wrong time, but it is never before the watermark.
 func (s *Store) Time() int64 { return s.state.Load().time }
 
 // Watermark returns the newest watermark of all applied commands.
-func (s *Store) Watermark() clock.Watermark { return s.state.Load().watermark }
+func (s *Store) Watermark() Watermark { return s.state.Load().watermark }
 
-// SetTime gives c the time and the watermark of r, unless c is a KindResetTime command, which brings its own.
-func (c *Command) SetTime(r clock.Reading) {
+// SetTime gives c a time and a watermark, unless c is a KindResetTime command, which brings its own.
+func (c *Command) SetTime(now int64, w Watermark) {
 	if c.Kind != KindResetTime {
-		c.Time = r.Time()
-		c.Watermark = r.Watermark
+		c.Time = now
+		c.Watermark = w
 	}
 }
 
@@ -45,7 +62,7 @@ func (a *applier) followTime(c *Command) {
 // first version that the command may have created.
 func (a *applier) noteChange(g *generation, first uint32) {
 	now := a.state.time
-	if g.timeline.endsAfter(now + int64(clock.Tolerance)) {
+	if g.timeline.endsAfter(now + int64(ClockTolerance)) {
 		g.timeline.setBack(now)
 		if g.compaction != nil {
 			g.compaction.to.timeline.setBack(now)
@@ -57,18 +74,18 @@ func (a *applier) noteChange(g *generation, first uint32) {
 	}
 }
 
-func appendWatermark(dst []byte, w clock.Watermark) []byte {
+func appendWatermark(dst []byte, w Watermark) []byte {
 	dst = binary.AppendUvarint(dst, uint64(w.Resets))
 	return binary.AppendVarint(dst, w.Time)
 }
 
 // watermark reads what appendWatermark has written.
-func (r *reader) watermark() clock.Watermark {
-	return clock.Watermark{Resets: uint32(r.uvarint()), Time: r.varint()}
+func (r *reader) watermark() Watermark {
+	return Watermark{Resets: uint32(r.uvarint()), Time: r.varint()}
 }
 
 // oldestWatermark reads what a snapshot of oldestSnapshotFormat has in the place of the watermark.
-func (r *reader) oldestWatermark() clock.Watermark {
+func (r *reader) oldestWatermark() Watermark {
 	skipList := func(numbersPerElement int) {
 		for range numbersPerElement * r.count(len(r.data), numbersPerElement) {
 			r.uvarint()
@@ -81,5 +98,5 @@ func (r *reader) oldestWatermark() clock.Watermark {
 	reached := r.varint()
 	skipList(3) // the jumps of the time
 	skipList(4) // their corrections, which only void credentials that a restore ends anyway
-	return clock.Watermark{Resets: resets, Time: reached}
+	return Watermark{Resets: resets, Time: reached}
 }

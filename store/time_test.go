@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/clock"
 	"github.com/pemba-authz/pemba/test/harness"
 )
 
@@ -34,7 +33,7 @@ func newTimedStore(t *testing.T) *timedStore {
 func (s *timedStore) do(c Command) Outcome {
 	s.t.Helper()
 	c.Time = s.now.UnixNano()
-	c.Watermark = clock.Watermark{Resets: s.resets, Time: c.Time - int64(s.jumped)}
+	c.Watermark = Watermark{Resets: s.resets, Time: c.Time - int64(s.jumped)}
 	out := apply(s.t, s.Store, s.Revision()+1, c)[0]
 	var snapshot bytes.Buffer
 	if _, err := s.Capture().WriteTo(&snapshot); err != nil {
@@ -90,15 +89,15 @@ func TestApply_DecidesByTheCommandsTimeButNotBelowTheWatermark(t *testing.T) {
 	for i, step := range []struct {
 		why       string
 		time      int64
-		watermark clock.Watermark
+		watermark Watermark
 		want      int64
 	}{
-		{"a jump", 900, clock.Watermark{Time: 100}, 900},
-		{"a command without a time", 0, clock.Watermark{}, 900},
-		{"the return from the jump", 110, clock.Watermark{Time: 105}, 110},
-		{"a leader with an older watermark", 50, clock.Watermark{Time: 50}, 105},
-		{"a reset", 20, clock.Watermark{Resets: 1, Time: 20}, 20},
-		{"a command from before the reset", 120, clock.Watermark{Time: 120}, 20},
+		{"a jump", 900, Watermark{Time: 100}, 900},
+		{"a command without a time", 0, Watermark{}, 900},
+		{"the return from the jump", 110, Watermark{Time: 105}, 110},
+		{"a leader with an older watermark", 50, Watermark{Time: 50}, 105},
+		{"a reset", 20, Watermark{Resets: 1, Time: 20}, 20},
+		{"a command from before the reset", 120, Watermark{Time: 120}, 20},
 	} {
 		apply(t, s, uint64(i+1), Command{Kind: KindHorizon, Time: step.time, Watermark: step.watermark})
 		if s.Time() != step.want {

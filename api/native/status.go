@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/work"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/store/backup"
@@ -66,7 +66,7 @@ func (s *clusterServer) Status(ctx context.Context, r *pembav1.StatusRequest) (*
 		out := protoNode(n)
 		if n.Keys.Digest != "" {
 			// Callers get a number, because a digest would let them test guesses of a weak key.
-			first := slices.IndexFunc(nodes, func(other member.NodeStatus) bool { return other.Keys.Digest == n.Keys.Digest })
+			first := slices.IndexFunc(nodes, func(other commitlog.NodeStatus) bool { return other.Keys.Digest == n.Keys.Digest })
 			out.KeySet = clampInt32(first + 1)
 			out.KeySetAge = durationpb.New(n.Keys.Age)
 		}
@@ -89,7 +89,7 @@ func (s *clusterServer) backupStatus() *pembav1.BackupStatus {
 	return nil
 }
 
-func protoAlarms(alarms []member.Alarm) []*pembav1.Alarm {
+func protoAlarms(alarms []commitlog.Alarm) []*pembav1.Alarm {
 	var messages []*pembav1.Alarm
 	for _, a := range alarms {
 		messages = append(messages, &pembav1.Alarm{Cause: string(a.Cause), Detail: a.Detail})

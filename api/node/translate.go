@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/cluster"
-	"github.com/pemba-authz/pemba/cluster/member"
-	"github.com/pemba-authz/pemba/internal/clock"
+	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/commitlog/clock"
 	nodev1 "github.com/pemba-authz/pemba/proto/pemba/node/v1"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -150,13 +150,13 @@ func statusIn(r *nodev1.StatusResponse) cluster.NodeStatus {
 		Ready: r.GetReady(), Term: r.GetTerm(), Applied: r.GetAppliedRevision(), CommitIndex: r.GetCommitIndex(), LastLogIndex: r.GetLastLogIndex(),
 		LastContact: time.Duration(r.GetLastContact()), DiskFull: r.GetDiskFull(), MaxDepth: int(r.GetMaxDepth()),
 		RoleCatalogue: int(r.GetRoleCatalogue()), Memory: cluster.MemoryUse{Used: r.GetMemoryUsed(), Limit: r.GetMemoryLimit()},
-		Clock:  clock.Reading{Wall: r.GetClock(), Watermark: clock.Watermark{Resets: r.GetTimeResets(), Time: r.GetWatermark()}},
-		Keys:   member.KeySet{Digest: r.GetKeysDigest(), Age: time.Duration(r.GetKeysAge())},
+		Clock:  clock.Reading{Wall: r.GetClock(), Watermark: store.Watermark{Resets: r.GetTimeResets(), Time: r.GetWatermark()}},
+		Keys:   commitlog.KeySet{Digest: r.GetKeysDigest(), Age: time.Duration(r.GetKeysAge())},
 		Alarms: alarmsIn(r.GetAlarms()),
 	}
 }
 
-func alarmsOut(alarms []member.Alarm) []*nodev1.Alarm {
+func alarmsOut(alarms []commitlog.Alarm) []*nodev1.Alarm {
 	var messages []*nodev1.Alarm
 	for _, a := range alarms {
 		messages = append(messages, &nodev1.Alarm{Cause: string(a.Cause), Detail: a.Detail})
@@ -164,10 +164,10 @@ func alarmsOut(alarms []member.Alarm) []*nodev1.Alarm {
 	return messages
 }
 
-func alarmsIn(messages []*nodev1.Alarm) []member.Alarm {
-	var alarms []member.Alarm
+func alarmsIn(messages []*nodev1.Alarm) []commitlog.Alarm {
+	var alarms []commitlog.Alarm
 	for _, m := range messages {
-		alarms = append(alarms, member.Alarm{Cause: member.AlarmCause(m.GetCause()), Detail: m.GetDetail()})
+		alarms = append(alarms, commitlog.Alarm{Cause: commitlog.AlarmCause(m.GetCause()), Detail: m.GetDetail()})
 	}
 	return alarms
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/cluster"
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -27,7 +27,7 @@ func TestDiskReport_KeepsEveryField(t *testing.T) {
 }
 
 func TestStatus_KeepsAlarms(t *testing.T) {
-	want := []member.Alarm{{Cause: member.AlarmSlowDisk, Detail: "A sync took 3s."}, {Cause: "of_a_later_version", Detail: "Details."}}
+	want := []commitlog.Alarm{{Cause: commitlog.AlarmSlowDisk, Detail: "A sync took 3s."}, {Cause: "of_a_later_version", Detail: "Details."}}
 	got := statusIn(statusOut(cluster.NodeStatus{Alarms: want})).Alarms
 	if !slices.Equal(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)

@@ -16,7 +16,7 @@ import (
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/cluster"
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/test/openfgatest"
@@ -29,14 +29,14 @@ type faultyNode struct{ *cluster.Node }
 func (n faultyNode) Propose(ctx context.Context, c store.Command) (store.Outcome, error) {
 	switch faultOf(ctx) {
 	case "no-leader":
-		return store.Outcome{}, member.ErrNotLeader
+		return store.Outcome{}, commitlog.ErrNotLeader
 	case "overload":
-		return store.Outcome{}, member.ErrOverloaded
+		return store.Outcome{}, commitlog.ErrOverloaded
 	case "lost-outcome":
 		_, _ = n.Node.Propose(ctx, c)
 		fallthrough
 	case "unknown-outcome":
-		return store.Outcome{}, member.ErrUnknownOutcome
+		return store.Outcome{}, commitlog.ErrUnknownOutcome
 	}
 	return n.Node.Propose(ctx, c)
 }

@@ -22,7 +22,7 @@ import (
 	"github.com/pemba-authz/pemba/api/guard"
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/cluster"
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/test/testnode"
@@ -60,7 +60,7 @@ func (d *lossyDirectory) Open(ctx context.Context, tenant string) (authz.Log, er
 type lossyLog struct{ authz.Log }
 
 func (lossyLog) Propose(context.Context, store.Command) (store.Outcome, error) {
-	return store.Outcome{}, member.ErrUnknownOutcome
+	return store.Outcome{}, commitlog.ErrUnknownOutcome
 }
 
 // open starts a fixture whose clock is now. If now is nil, it uses the real clock.

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pemba-authz/pemba/audit/decisionlog"
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/internal/decisionlog"
 	"github.com/pemba-authz/pemba/tuple"
 )
 

@@ -15,9 +15,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/cmd/pemba/commands"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/test/testcerts"
 )
@@ -146,12 +146,12 @@ func TestRunbook_HasARowForEachAlarm(t *testing.T) {
 	text := harness.ReadFile(t, runbook)
 	_, rest, _ := strings.Cut(text, "\n## Alarms\n")
 	section, _, _ := strings.Cut(rest, "\n## ")
-	var got []member.AlarmCause
+	var got []commitlog.AlarmCause
 	for _, row := range regexp.MustCompile("(?m)^\\| `(\\w+)` \\|").FindAllStringSubmatch(section, -1) {
-		got = append(got, member.AlarmCause(row[1]))
+		got = append(got, commitlog.AlarmCause(row[1]))
 	}
 	slices.Sort(got)
-	if want := slices.Sorted(slices.Values(member.AlarmCauses())); !slices.Equal(got, want) {
+	if want := slices.Sorted(slices.Values(commitlog.AlarmCauses())); !slices.Equal(got, want) {
 		t.Errorf("got rows for the causes %v, want %v", got, want)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -16,14 +16,14 @@ import (
 const alarmTimeout = time.Minute
 
 // hasAlarm reports whether status has an alarm with the given cause.
-func hasAlarm(status *pb.StatusResponse, cause member.AlarmCause) bool {
+func hasAlarm(status *pb.StatusResponse, cause commitlog.AlarmCause) bool {
 	return slices.ContainsFunc(status.GetAlarms(), func(a *pb.Alarm) bool { return a.GetCause() == string(cause) })
 }
 
 // checkFalseAlarms records a violation if n reports damage in memory or on disk that no fault has caused.
 func (c *client) checkFalseAlarms(n *node, status *pb.StatusResponse) {
-	blamesMemory := hasAlarm(status, member.AlarmNoAgreement) && c.cluster.flips.Load() == 0
-	blamesDisk := hasAlarm(status, member.AlarmDamagedFile) && !n.wasDamaged.Load()
+	blamesMemory := hasAlarm(status, commitlog.AlarmNoAgreement) && c.cluster.flips.Load() == 0
+	blamesDisk := hasAlarm(status, commitlog.AlarmDamagedFile) && !n.wasDamaged.Load()
 	if blamesMemory || blamesDisk {
 		c.history.violation("false alarm on %s: %v", status.GetNodeId(), status.GetAlarms())
 	}
@@ -41,7 +41,7 @@ func (c *cluster) awaitNoAlarms(ctx context.Context) error {
 				return err
 			}
 			for _, a := range status.GetAlarms() {
-				if a.GetCause() != string(member.AlarmSlowDisk) {
+				if a.GetCause() != string(commitlog.AlarmSlowDisk) {
 					return fmt.Errorf("node %s still has the alarm %s: %s", n.name(), a.GetCause(), a.GetDetail())
 				}
 			}

@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/pemba-authz/pemba/internal/clock"
+	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/test/harness"
 )
 
@@ -30,7 +30,7 @@ func open(t *testing.T, stop chan struct{}) *Disk {
 
 func TestSavedWatermark_IgnoresADamagedFile(t *testing.T) {
 	d := open(t, nil)
-	want := clock.Watermark{Resets: 1, Time: 2}
+	want := store.Watermark{Resets: 1, Time: 2}
 	harness.Must(0, d.SaveWatermark(want))
 	if got := d.SavedWatermark(); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
@@ -39,7 +39,7 @@ func TestSavedWatermark_IgnoresADamagedFile(t *testing.T) {
 		b[timeFileSumAt-1] ^= 1
 		return b
 	})
-	if got := d.SavedWatermark(); got != (clock.Watermark{}) {
+	if got := d.SavedWatermark(); got != (store.Watermark{}) {
 		t.Errorf("got %+v from a damaged file, want no watermark", got)
 	}
 }

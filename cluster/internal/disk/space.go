@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 )
 
 // The disk must never be full, because a failed write of the log ends the process. So each node keeps a
@@ -46,11 +46,11 @@ func (d *Disk) Room(r Reserve) (int64, error) {
 
 func (d *Disk) bytesOf(r Reserve) int64 { return d.opts.MinFreeDisk / 4 * int64(r) }
 
-// RequireRoom returns member.ErrDiskFull if less than r would be free after writing size bytes.
+// RequireRoom returns commitlog.ErrDiskFull if less than r would be free after writing size bytes.
 func (d *Disk) RequireRoom(size int64, r Reserve) error {
 	room, err := d.Room(r)
 	if err != nil || room >= size {
 		return err
 	}
-	return fmt.Errorf("%w: node %s has %d MiB free, and needs %d MiB", member.ErrDiskFull, d.opts.NodeID, (room+d.bytesOf(r))>>20, (size+d.bytesOf(r))>>20)
+	return fmt.Errorf("%w: node %s has %d MiB free, and needs %d MiB", commitlog.ErrDiskFull, d.opts.NodeID, (room+d.bytesOf(r))>>20, (size+d.bytesOf(r))>>20)
 }

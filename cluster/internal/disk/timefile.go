@@ -6,7 +6,7 @@ import (
 	"hash/crc32"
 	"os"
 
-	"github.com/pemba-authz/pemba/internal/clock"
+	"github.com/pemba-authz/pemba/store"
 )
 
 // timeFile is the file in which a node saves its watermark. An idle cluster writes no commands, so without this
@@ -23,7 +23,7 @@ const (
 )
 
 // SaveWatermark overwrites timeFile in place, so that it never becomes empty.
-func (d *Disk) SaveWatermark(w clock.Watermark) error {
+func (d *Disk) SaveWatermark(w store.Watermark) error {
 	if d.dir == nil {
 		return nil
 	}
@@ -39,13 +39,13 @@ func (d *Disk) SaveWatermark(w clock.Watermark) error {
 }
 
 // SavedWatermark returns the watermark in timeFile. It returns the zero value if there is no intact file.
-func (d *Disk) SavedWatermark() clock.Watermark {
+func (d *Disk) SavedWatermark() store.Watermark {
 	if d.dir == nil {
-		return clock.Watermark{}
+		return store.Watermark{}
 	}
 	b, err := os.ReadFile(d.dir.file(timeFile))
 	if err != nil || len(b) != timeFileBytes || binary.LittleEndian.Uint32(b[timeFileSumAt:]) != crc32.Checksum(b[:timeFileSumAt], castagnoli) {
-		return clock.Watermark{}
+		return store.Watermark{}
 	}
-	return clock.Watermark{Resets: binary.LittleEndian.Uint32(b), Time: int64(binary.LittleEndian.Uint64(b[timeFileTimeAt:]))}
+	return store.Watermark{Resets: binary.LittleEndian.Uint32(b), Time: int64(binary.LittleEndian.Uint64(b[timeFileTimeAt:]))}
 }

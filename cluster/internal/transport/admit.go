@@ -13,6 +13,7 @@ import (
 
 	"github.com/pemba-authz/pemba/cluster/internal/disk"
 	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
@@ -29,7 +30,7 @@ func (t *Transport) admit(rpc raft.RPC) error {
 	_, isTransfer := rpc.Command.(*raft.TimeoutNowRequest)
 	switch {
 	case t.node.Err() != nil:
-		return member.ErrFailed
+		return commitlog.ErrFailed
 	case t.VoteStatus() == Superseded:
 		return errSuperseded
 	case t.VoteStatus() == Unverified && isElection(rpc):
@@ -99,7 +100,7 @@ func (t *Transport) admitEntries(rpc raft.RPC) error {
 // withDiskFullReason puts the reason DISK_FULL before an error that wraps ErrDiskFull. Raft's
 // transport sends errors only as text, and the leader must recognize this one whatever its wording.
 func withDiskFullReason(err error) error {
-	if errors.Is(err, member.ErrDiskFull) {
+	if errors.Is(err, commitlog.ErrDiskFull) {
 		return fmt.Errorf("%s: %w", apierr.DiskFull, err)
 	}
 	return err

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/system/faulty"
 )
 
@@ -199,7 +199,7 @@ func (t *Transport) send(rpc raft.RPC) {
 	select {
 	case t.inbox.admitted <- rpc:
 	case <-t.ctx.Done():
-		refuse(rpc, member.ErrClosed)
+		refuse(rpc, commitlog.ErrClosed)
 	}
 }
 

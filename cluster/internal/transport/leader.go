@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pemba-authz/pemba/cluster/internal/wait"
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 )
 
 // announcement identifies the sender of a heartbeat.
@@ -108,13 +108,13 @@ func (t *Transport) Await(future raft.Future) error {
 }
 
 // ProposalError converts Raft's error for a command or a change of the members. The result wraps
-// member.ErrNotProposed only if Raft has refused the entry before it reached the log.
+// commitlog.ErrNotProposed only if Raft has refused the entry before it reached the log.
 func ProposalError(err error) error {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
-		return fmt.Errorf("%w: %w: %w", member.ErrNotProposed, member.ErrNotLeader, err)
+		return fmt.Errorf("%w: %w: %w", commitlog.ErrNotProposed, commitlog.ErrNotLeader, err)
 	case errors.Is(err, raft.ErrEnqueueTimeout):
-		return fmt.Errorf("%w: %w: %w", member.ErrNotProposed, member.ErrOverloaded, err)
+		return fmt.Errorf("%w: %w: %w", commitlog.ErrNotProposed, commitlog.ErrOverloaded, err)
 	}
-	return fmt.Errorf("%w: %w", member.ErrUnknownOutcome, err)
+	return fmt.Errorf("%w: %w", commitlog.ErrUnknownOutcome, err)
 }

@@ -68,7 +68,7 @@ func (t *Transport) NoteFailedTransfer(id raft.ServerID) {
 
 // TransferLeadership transfers leadership to a voter for which HasFailedTransfer is false. It returns once this node
 // no longer leads, and takes at most three election timeouts. Other errors than ErrIneligible and ErrTransferring wrap
-// member.ErrNotProposed or member.ErrUnknownOutcome.
+// commitlog.ErrNotProposed or commitlog.ErrUnknownOutcome.
 func (t *Transport) TransferLeadership(target raft.Server) error {
 	if t.transfers.isBusy.Swap(true) {
 		return ErrTransferring

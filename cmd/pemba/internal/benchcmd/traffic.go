@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pemba-authz/pemba/audit/decisionlog"
 	"github.com/pemba-authz/pemba/bench"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/decisionlog"
 )
 
 // maxQuestions limits the number of checks in --questions, and so their memory to a few GiB. A

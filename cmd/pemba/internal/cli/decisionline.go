@@ -6,7 +6,7 @@ import (
 	"io"
 	"strings"
 
-	"github.com/pemba-authz/pemba/internal/decisionlog"
+	"github.com/pemba-authz/pemba/audit/decisionlog"
 )
 
 // ReadDecisionLine parses one line of a decision log. If text is "-", it reads the line from standard input.

@@ -7,7 +7,7 @@ import (
 	"iter"
 	"os"
 
-	"github.com/pemba-authz/pemba/internal/decisionlog"
+	"github.com/pemba-authz/pemba/audit/decisionlog"
 	"github.com/pemba-authz/pemba/internal/system"
 )
 

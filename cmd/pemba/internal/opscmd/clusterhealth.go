@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/commitlog"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -25,8 +25,8 @@ type healthCriteria struct {
 // validate returns an error if an ignored cause does not exist.
 func (c healthCriteria) validate() error {
 	for _, cause := range c.ignoredAlarms {
-		if !slices.Contains(member.AlarmCauses(), member.AlarmCause(cause)) {
-			return fmt.Errorf("--ignore-alarm: there is no cause %q; the causes are %v", cause, member.AlarmCauses())
+		if !slices.Contains(commitlog.AlarmCauses(), commitlog.AlarmCause(cause)) {
+			return fmt.Errorf("--ignore-alarm: there is no cause %q; the causes are %v", cause, commitlog.AlarmCauses())
 		}
 	}
 	return nil
@@ -41,7 +41,7 @@ func (c healthCriteria) faults(r *pb.StatusResponse) []string {
 		}
 	}
 	if r.GetState() == pb.NodeState_NODE_STATE_DISCONNECTED && len(faults) == 0 {
-		faults = append(faults, fmt.Sprintf("node %s: %v", r.GetNodeId(), member.ErrNoDatabase))
+		faults = append(faults, fmt.Sprintf("node %s: %v", r.GetNodeId(), commitlog.ErrNoDatabase))
 	}
 	for _, a := range alarmsOf(r) {
 		if !slices.Contains(c.ignoredAlarms, a.cause) {

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pemba-authz/pemba/audit/decisionlog"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/decisionlog"
 )
 
 // maxReplayExamples limits the example questions that are printed for each group.

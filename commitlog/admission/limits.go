@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -62,7 +62,7 @@ func (c *Claim) requireSize(size, maxSize int64) error {
 	if c.compiledSize > 0 {
 		uses += fmt.Sprintf(", of which the compiled schema takes %d KiB", c.compiledSize>>10)
 	}
-	return &member.StoreFullError{
+	return &commitlog.StoreFullError{
 		IsLimit: true, Message: fmt.Sprintf("%s, and this write would exceed its limit of %d KiB", uses, c.limit>>10),
 		Fix: "delete data, whose space is free once it has left the history",
 	}
@@ -106,7 +106,7 @@ func (c *Claim) requireLog(logged int64, periodEnd time.Time) error {
 	if c.isLogged || logged+c.logBytes() <= maxLogged {
 		return nil
 	}
-	return &member.StoreFullError{
+	return &commitlog.StoreFullError{
 		IsLimit: true,
 		Message: fmt.Sprintf("%s has added %d KiB to the log in this hour, and this write would exceed twice its limit of %d KiB", c.owner, logged>>10, c.limit>>10),
 		Fix:     fmt.Sprintf("wait %v", time.Until(periodEnd).Round(time.Second)),

@@ -1,4 +1,4 @@
-package member
+package commitlog
 
 // An Alarm says that a node is running but unhealthy, and needs an operator's attention.
 type Alarm struct {

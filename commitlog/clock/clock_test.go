@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/pemba-authz/pemba/store"
 )
 
 const (
@@ -29,7 +31,7 @@ func newVoters(t *testing.T, count int) *voters {
 	v := &voters{t: t, ahead: make([]time.Duration, count), isDown: make([]bool, count)}
 	for i := range count {
 		c := New(func() (int64, int64) { return start + v.mono + int64(v.ahead[i]), v.mono })
-		c.Raise(Watermark{Time: start})
+		c.Raise(store.Watermark{Time: start})
 		v.clocks = append(v.clocks, c)
 	}
 	v.compare()
@@ -154,7 +156,7 @@ func TestWatermark_StandsStillWhileTheClockIsOutvoted(t *testing.T) {
 	v.wantProblem(0, false, "reset-time")
 
 	// A watermark that is too high all the same waits for the others.
-	v.clocks[0].Raise(Watermark{Time: v.clocks[1].Read().Time() + int64(time.Minute)})
+	v.clocks[0].Raise(store.Watermark{Time: v.clocks[1].Read().Time() + int64(time.Minute)})
 	v.compare()
 	v.wantProblem(0, true, "Wait for twice that time")
 	v.run(2 * time.Minute)
@@ -165,7 +167,7 @@ func TestWatermark_FollowsThatOfAMajority(t *testing.T) {
 	v := newVoters(t, 3)
 	v.set(time.Hour, time.Hour, time.Hour)
 	for i, want := range []time.Duration{0, time.Hour} {
-		v.clocks[i+1].Raise(Watermark{Time: start + int64(time.Hour)})
+		v.clocks[i+1].Raise(store.Watermark{Time: start + int64(time.Hour)})
 		v.compare()
 		v.want(time.Hour, want)
 	}
@@ -177,7 +179,7 @@ func TestWatermark_StaysLowAfterAReset(t *testing.T) {
 	v.run(2 * time.Hour)
 	v.set(0, 0, 0)
 	old := v.clocks[0].Read().Watermark
-	v.clocks[0].Raise(Watermark{Resets: 1, Time: start + v.mono})
+	v.clocks[0].Raise(store.Watermark{Resets: 1, Time: start + v.mono})
 	v.clocks[0].Raise(old)
 	v.run(time.Minute)
 	v.want(0, 0)

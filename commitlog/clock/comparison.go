@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/internal/system/faulty"
+	"github.com/pemba-authz/pemba/store"
 )
 
 const (
@@ -67,7 +68,7 @@ func (p *Comparison) End(voters int) bool {
 	defer c.mu.Unlock()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	c.advance(Watermark{})
+	c.advance(store.Watermark{})
 	old := c.verdict.Load()
 	next := &verdict{isFinal: true, skew: p.wall - p.mono, replaced: make(chan struct{})}
 	if wall, mono := c.source(); !next.covers(wall, mono) || time.Duration(mono-p.mono) > maxComparisonTime {
@@ -101,7 +102,7 @@ func (p *Comparison) End(voters int) bool {
 	}
 	c.verdict.Store(next)
 	// The new anchor pauses or resumes the watermark.
-	c.advance(Watermark{})
+	c.advance(store.Watermark{})
 	close(old.replaced)
 	return true
 }
@@ -127,7 +128,7 @@ func (p *Comparison) followMajority(quorum int) {
 	}
 	slices.Sort(walls)
 	if reached, ok := c.shown.add(walls[len(walls)-quorum], p.mono); ok {
-		c.advance(Watermark{Resets: c.Read().Watermark.Resets, Time: reached})
+		c.advance(store.Watermark{Resets: c.Read().Watermark.Resets, Time: reached})
 	}
 }
 

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -46,8 +46,8 @@ func (l *Ledger) Expire() {
 	l.isMeasured = false
 }
 
-// Admit returns an error if there is no room for c. The error is a *member.StoreFullError, or wraps
-// member.ErrDiskFull. Otherwise the caller must call Settle when the command has its outcome or will not be sent.
+// Admit returns an error if there is no room for c. The error is a *commitlog.StoreFullError, or wraps
+// commitlog.ErrDiskFull. Otherwise the caller must call Settle when the command has its outcome or will not be sent.
 func (l *Ledger) Admit(c *Claim, disk Disk) error {
 	if c.data == nil {
 		return nil
@@ -144,7 +144,7 @@ func (l *Ledger) takeMemory(c *Claim) error {
 		}
 		what = fmt.Sprintf("%s has used its share of the reserve for revocations on %s", c.owner, m.Node)
 	}
-	return &member.StoreFullError{
+	return &commitlog.StoreFullError{
 		Message: "the memory is almost full: " + what, Fix: "delete data, whose space is free once it has left the history, or raise --memory-limit",
 	}
 }

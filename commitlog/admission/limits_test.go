@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -42,7 +42,7 @@ func (s *shop) repeat(t *testing.T, next func(i int) store.Command) (bytes int64
 	t.Helper()
 	for i := range 10_000 {
 		c := next(i)
-		if err := s.try(c); errors.Is(err, member.ErrStoreFull) {
+		if err := s.try(c); errors.Is(err, commitlog.ErrStoreFull) {
 			return bytes
 		}
 		bytes += int64(len(c.Append(nil))) + logOverhead

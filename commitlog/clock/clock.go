@@ -13,11 +13,12 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/internal/system/faulty"
+	"github.com/pemba-authz/pemba/store"
 )
 
 const (
 	// Tolerance is the largest difference at which two clocks agree.
-	Tolerance = 10 * time.Second
+	Tolerance = store.ClockTolerance
 	// CompareInterval is how often the owner of a Clock compares it with the voters' clocks.
 	CompareInterval = time.Second
 	// SaveInterval is how often the owner of a Clock saves its watermark.
@@ -32,26 +33,10 @@ const (
 // ErrWrong means that the node must neither answer nor lead, because its clock may be wrong.
 var ErrWrong = errors.New("the clock of this node is not known to agree with the voters' clocks")
 
-// A Watermark is a time that has certainly been reached. Every step that cannot be undone is based on it.
-// The zero value means that no watermark is known.
-type Watermark struct {
-	// Resets counts how often an operator has lowered the watermark. Time never falls otherwise.
-	Resets uint32
-	Time   int64
-}
-
-// Replaces reports whether w is newer than other: it follows a later reset, or the same reset and is higher.
-func (w Watermark) Replaces(other Watermark) bool {
-	if w.Resets != other.Resets {
-		return w.Resets > other.Resets
-	}
-	return w.Time > other.Time
-}
-
 // A Reading is what a node's clock shows at one moment.
 type Reading struct {
 	Wall      int64
-	Watermark Watermark
+	Watermark store.Watermark
 }
 
 // Time returns the time by which the node decides.
@@ -99,7 +84,7 @@ type anchor struct {
 // watermarkAt returns the watermark at a later value of the monotonic clock. It advances at full speed up to the
 // wall clock, and at half speed while it is ahead of it. A step of the wall clock counts only from the next
 // anchor on, so the result never falls.
-func (a *anchor) watermarkAt(mono int64) Watermark {
+func (a *anchor) watermarkAt(mono int64) store.Watermark {
 	w := a.Watermark
 	if w.Time == 0 || a.isPaused {
 		return w
@@ -145,7 +130,7 @@ func NewManual(now func() int64) *Clock {
 	})
 	c.isManual = true
 	c.verdict.Store(&verdict{isFinal: true, replaced: make(chan struct{})})
-	c.Raise(Watermark{Time: max(now(), 1)})
+	c.Raise(store.Watermark{Time: max(now(), 1)})
 	return c
 }
 
@@ -219,7 +204,7 @@ func (c *Clock) Problem() string { return c.verdict.Load().problem }
 
 // Raise adopts w if it replaces the clock's watermark. w comes from the log or from the saved watermark. In a
 // cluster that has never had a watermark, it is the wall clock.
-func (c *Clock) Raise(w Watermark) {
+func (c *Clock) Raise(w store.Watermark) {
 	if !w.Replaces(c.Read().Watermark) {
 		return
 	}
@@ -229,7 +214,7 @@ func (c *Clock) Raise(w Watermark) {
 }
 
 // advance sets a new anchor, whose watermark is at least w. The caller holds mu.
-func (c *Clock) advance(w Watermark) {
+func (c *Clock) advance(w store.Watermark) {
 	r, mono := c.read()
 	if w.Resets > r.Watermark.Resets {
 		// What the clocks showed before a reset must not raise the watermark again.

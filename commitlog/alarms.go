@@ -1,4 +1,4 @@
-package member
+package commitlog
 
 import (
 	"log/slog"

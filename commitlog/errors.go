@@ -1,9 +1,4 @@
-// Package member defines the status, operations and errors of the members of a cluster. Package
-// cluster exports them under the same names. They are in a separate package so that read-only
-// programs can use them without linking Raft.
-//
-// This package is not part of the supported API and may change in any version.
-package member
+package commitlog
 
 import (
 	"context"
