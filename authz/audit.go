@@ -224,7 +224,7 @@ func (s *Service) findWritten(ctx context.Context, v store.View, t *task, tuples
 	defer endRead()
 	search, cancel := context.WithTimeout(ctx, beforeDeadline(ctx, maxSearchTime))
 	defer cancel()
-	records, since, err := s.node.Written(ctx, v.Tenant(), v.Incarnation(), v.Revision(), tuples, func() bool { return t.Pause(search) == nil })
+	records, since, err := s.log().Written(ctx, v.Tenant(), v.Incarnation(), v.Revision(), tuples, func() bool { return t.Pause(search) == nil })
 	if err != nil {
 		return nil, time.Time{}, auditError(ctx, err)
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/audit"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -19,14 +20,10 @@ type Backup struct {
 	IsPartial bool
 }
 
-// Backup captures the data of the whole cluster, including reserved tenants. The backup contains
+// Backup captures a log that holds all tenants, including the reserved ones. The backup contains
 // every write that was acknowledged before the call. Backup does not check rights, so only callers
 // who may see everything must reach it.
-func (s *Service) Backup(ctx context.Context, by Caller) (*Backup, error) {
-	log, err := s.opts.Directory.OpenAll()
-	if err != nil {
-		return nil, operationError(err)
-	}
+func (s *Service) Backup(ctx context.Context, by Caller, log commitlog.Log) (*Backup, error) {
 	s = s.withLog(log, "")
 	if err := s.catchUp(ctx); err != nil {
 		return nil, err

@@ -145,3 +145,9 @@ func schemaError(err error) *Error {
 		Message: strings.Join(all, "; "), Fix: "correct the schema; \"pemba validate\" checks it without a server", Err: err,
 		Metadata: map[string]string{"line": fmt.Sprint(first.Line), "column": fmt.Sprint(first.Col), "hint": first.Hint}}
 }
+
+// CompileGenerated reports whether a node could compile text as the generated schema of a reserved tenant at v.
+func CompileGenerated(v store.View, text string) error {
+	_, err := compileGenerated(func() error { return nil }, text, v.Symbols().NewUser())
+	return err
+}

@@ -123,6 +123,9 @@ func notReady() *Error {
 // catchUp waits until the store includes every write that was acknowledged before
 // the call.
 func (s *Service) catchUp(ctx context.Context) error {
+	if s.isReader {
+		return &Error{Reason: apierr.NotReady, Message: "a replica does not know the latest revision", Fix: "ask the cluster"}
+	}
 	if err := s.readIndex(ctx); err != nil {
 		return nodeError(err)
 	}

@@ -7,35 +7,35 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/store"
 )
 
 // setNode makes the service use node for all tenants.
 func (s *Service) setNode(node Node) {
-	s.cluster, s.node, s.opts.Directory = node, node, SharedLog(node)
+	s.cluster, s.node, s.opts.Directory = node, node, commitlog.SharedLog(node)
 }
 
 // closedDirectory notes the tenants that are opened, and fails to load them.
 type closedDirectory struct {
-	Directory
+	commitlog.Directory
 	opened *[]string
 }
 
 var errNotLoaded = &Error{Message: "the test loads no tenant"}
 
-func (d closedDirectory) Open(_ context.Context, tenant string) (Log, error) {
+func (d closedDirectory) Open(_ context.Context, tenant string) (commitlog.Log, error) {
 	*d.opened = append(*d.opened, tenant)
 	return nil, errNotLoaded
 }
 
-func (d closedDirectory) Follow(ctx context.Context, tenant string) (Log, error) {
+func (d closedDirectory) Follow(ctx context.Context, tenant string) (commitlog.Log, error) {
 	return d.Open(ctx, tenant)
 }
 
 // methodsWithoutTenant lists the methods of Service that need the data of no tenant.
 var methodsWithoutTenant = []string{
-	"AddNode", "Audit", "Backup", "CreateStore", "DeleteStore", "DeleteTenant", "DemoteNode", "HoldLevel", "Nodes", "PlanTimeReset", "PromoteNode",
-	"RemoveNode", "ResetTime", "Time", "Restoring", "Stores", "Tenants", "TransferLeadership", "ValidateSchema",
+	"Audit", "Backup", "CreateStore", "DeleteStore", "DeleteTenant", "PlanTimeReset", "ResetTime", "Time", "Restoring", "Stores", "Tenants", "ValidateSchema",
 }
 
 // someName is valid as the name of a tenant, and as the ID of a store or a model.
@@ -46,7 +46,7 @@ const someName = "01HZZZZZZZZZZZZZZZZZZZZZZZ"
 func callTenantMethods(ctx context.Context, t *testing.T, check func(t *testing.T, opened []string, err error)) {
 	var opened []string
 	node := newWorld(t).cluster
-	service := reflect.ValueOf(New(node, nil, Options{Directory: closedDirectory{SharedLog(node), &opened}}))
+	service := reflect.ValueOf(New(node, nil, Options{Directory: closedDirectory{commitlog.SharedLog(node), &opened}}))
 	for method, call := range service.Methods() {
 		signature := call.Type()
 		if signature.NumIn() == 0 || signature.In(0) != reflect.TypeFor[context.Context]() || slices.Contains(methodsWithoutTenant, method.Name) {
@@ -104,7 +104,7 @@ func TestOpen_LoadsNoTenantOutsideTheRightsOfTheCaller(t *testing.T) {
 
 func TestDeleteStore_DeletesAStoreThatCannotBeLoaded(t *testing.T) {
 	w := newStoreWorld(t)
-	s := New(w.cluster, nil, Options{Directory: closedDirectory{SharedLog(w.cluster), new([]string)}})
+	s := New(w.cluster, nil, Options{Directory: closedDirectory{commitlog.SharedLog(w.cluster), new([]string)}})
 	if err := s.DeleteStore(t.Context(), ann, w.id); err != nil || w.IsLoaded(w.id) {
 		t.Errorf("got the error %v, want none and the store to be gone", err)
 	}

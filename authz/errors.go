@@ -251,6 +251,8 @@ func nodeError(err error) *Error {
 			Fix: "repeat it with the same request ID", Err: err}
 	case is(clock.ErrWrong):
 		return &Error{Reason: apierr.NotReady, Message: clock.ErrWrong.Error(), Fix: "try another node", Err: err}
+	case is(store.ErrDropped):
+		return notReady()
 	case is(commitlog.ErrDiskHangs):
 		return &Error{Reason: apierr.NotReady, Message: "this node cannot follow the leader because its disk hangs", Fix: "try another node", Err: err}
 	case is(commitlog.ErrNotLeader):

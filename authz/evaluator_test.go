@@ -7,6 +7,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -61,7 +62,7 @@ func TestBatchCheck_AnswersTogetherAsOneByOne(t *testing.T) {
 
 // A sourceOf is a Source that calls asked whenever it is asked for the age of its data.
 type sourceOf struct {
-	Source
+	commitlog.Source
 	asked func()
 }
 

@@ -18,20 +18,6 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-type databaseDirectory struct{ *pglog.Node }
-
-func (d databaseDirectory) Open(ctx context.Context, tenant string) (Log, error) {
-	return d.Node.Open(ctx, tenant)
-}
-
-func (d databaseDirectory) Follow(ctx context.Context, tenant string) (Log, error) {
-	return d.Node.Follow(ctx, tenant)
-}
-
-func (d databaseDirectory) OpenAll() (Log, error) { return nil, pglog.ErrNoWholeBackup }
-
-func (d databaseDirectory) Peek(tenant string) Log { return d.Node.Peek(tenant) }
-
 // newSmallWorld returns a world on a node with a database, which has room for about 25,000 tuples.
 func newSmallWorld(t *testing.T) (*world, *pglog.Node) {
 	t.Helper()
@@ -45,7 +31,7 @@ func newSmallWorld(t *testing.T) (*world, *pglog.Node) {
 		t.Fatal(err)
 	}
 	t.Cleanup(checker.Close)
-	w := &world{New(node, checker, Options{Directory: databaseDirectory{node}}), t}
+	w := &world{New(node, checker, Options{Directory: node.Directory()}), t}
 	w.schema(docs)
 	w.touch("doc:a#viewer@user:ann")
 	return w, node

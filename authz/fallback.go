@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"time"
-
-	"github.com/pemba-authz/pemba/commitlog"
 )
 
 const (
@@ -47,7 +45,7 @@ func (s *Service) catchUpOrFallBack(ctx context.Context) error {
 	case age > s.opts.MaxStaleness:
 		return s.stale(s.opts.MaxStaleness)
 	case s.opts.ReportAge == nil || !s.opts.ReportAge(ctx, age):
-		return nodeError(s.opts.Upstream.absent)
+		return nodeError(s.opts.Upstream.ErrAbsent)
 	}
 	return nil
 }
@@ -73,7 +71,7 @@ func (s *Service) readIndexWhileLed(ctx context.Context) error {
 	}
 	defer time.AfterFunc(leaderPollInterval, poll).Stop()
 	err := s.readIndex(ctx)
-	isUnconfirmed := errors.Is(err, commitlog.ErrNotLeader) || errors.Is(err, commitlog.ErrNoDatabase)
+	isUnconfirmed := errors.Is(err, s.opts.Upstream.ErrAbsent)
 	switch {
 	case err == nil:
 		return nil
@@ -84,5 +82,5 @@ func (s *Service) readIndexWhileLed(ctx context.Context) error {
 }
 
 func (s *Service) hasLostLeader() bool {
-	return s.node.LastContact() > fallBackAfter && !s.node.HasLeader()
+	return s.node.LastContact() > fallBackAfter && !s.log().HasLeader()
 }

@@ -230,7 +230,7 @@ func (i *Import) submit(ctx context.Context, b *importBatch) error {
 	c.Records, c.Preconditions = append(c.Records, progress.Records...), progress.Preconditions
 	c.CorrelationID = i.service.correlationID(ctx)
 	b.command = c
-	b.pending, err = i.service.node.Submit(ctx, c)
+	b.pending, err = i.service.log().Submit(ctx, c)
 	if err != nil {
 		return batchError(proposeError(err))
 	}

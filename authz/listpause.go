@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/internal/work"
 )
@@ -53,7 +54,7 @@ type listWalk struct {
 // A listKey identifies a list. Lists with equal keys have the same results.
 type listKey struct {
 	// log gives incarnation and revision their meaning.
-	log                   Log
+	log                   commitlog.Source
 	query                 [16]byte
 	graph                 *graph.Graph
 	incarnation, revision uint64

@@ -49,7 +49,7 @@ func (s *Service) oldRevisions(ctx context.Context, tenant string, after, until 
 	_, q.ClusterIncarnation = s.clusterIncarnation()
 	err = s.readTrail(ctx, func(ctx context.Context) (err error) {
 		var records []audit.Record
-		records, next, err = s.node.AuditedWrites(ctx, q)
+		records, next, err = s.log().AuditedWrites(ctx, q)
 		if err != nil {
 			return err
 		}

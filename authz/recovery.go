@@ -1,6 +1,7 @@
 package authz
 
 import (
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/consistencytoken"
 )
@@ -16,7 +17,7 @@ type historyID struct {
 	incarnation uint64
 }
 
-func historyOf(source Source) historyID {
+func historyOf(source commitlog.Source) historyID {
 	cluster, incarnation := source.Store().Identity()
 	return historyID{cluster, incarnation}
 }

@@ -4,13 +4,14 @@ import (
 	"context"
 	"testing"
 
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/test/harness"
 )
 
 // otherLog is a second log on a node, which shows the given data.
 type otherLog struct {
-	Log
+	commitlog.Log
 	data *store.Store
 }
 
@@ -18,17 +19,17 @@ func (l *otherLog) Store() *store.Store { return l.data }
 
 // otherLogDirectory finds every tenant in a log that is not the node's own.
 type otherLogDirectory struct {
-	Directory
-	log Log
+	commitlog.Directory
+	log commitlog.Log
 }
 
-func (d otherLogDirectory) Open(context.Context, string) (Log, error)   { return d.log, nil }
-func (d otherLogDirectory) Follow(context.Context, string) (Log, error) { return d.log, nil }
+func (d otherLogDirectory) Open(context.Context, string) (commitlog.Log, error)   { return d.log, nil }
+func (d otherLogDirectory) Follow(context.Context, string) (commitlog.Log, error) { return d.log, nil }
 
 // withOwnLog returns a world like w, in which the tenants have a log of their own.
 func (w *world) withOwnLog() *world {
 	log := &otherLog{w.cluster, w.cluster.Store()}
-	return &world{New(w.cluster, w.checker, Options{Directory: otherLogDirectory{SharedLog(w.cluster), log}}), w.t}
+	return &world{New(w.cluster, w.checker, Options{Directory: otherLogDirectory{commitlog.SharedLog(w.cluster), log}}), w.t}
 }
 
 func (w *world) beginIncarnation() {

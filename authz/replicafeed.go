@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/system/faulty"
 	"github.com/pemba-authz/pemba/internal/work"
@@ -61,7 +62,7 @@ type replicaFeed struct {
 // A feedKey identifies the changes that a feed reads.
 type feedKey struct {
 	// log gives the incarnations and revisions their meaning.
-	log Log
+	log commitlog.Source
 	// tenant is needed because tenants that were created by one log entry have the same incarnation.
 	tenant  string
 	history historyID

@@ -16,7 +16,6 @@ import (
 
 	"github.com/pemba-authz/pemba/audit/decisionlog"
 	"github.com/pemba-authz/pemba/check"
-	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/internal/apierr"
@@ -26,10 +25,10 @@ import (
 
 // Options configures a Service. The zero value of each field selects its default.
 type Options struct {
-	// Directory finds the log of each tenant. The default is the SharedLog of the Node.
-	Directory Directory
-	// Upstream is what confirms that the node's data is up to date. The default is Leader.
-	Upstream Upstream
+	// Directory finds the log of each tenant. The default is the commitlog.SharedLog of the Node.
+	Directory commitlog.Directory
+	// Upstream is what confirms that the node's data is up to date. The default is commitlog.Leader.
+	Upstream commitlog.Upstream
 	// MaxStaleness is how long a node keeps answering at Any and AtLeast after its last contact with a
 	// leader. The default is DefaultMaxStaleness. Reserved tenants and watches never use data older
 	// than that default.
@@ -55,7 +54,7 @@ type Options struct {
 	QuestionMemory int64
 	// DefaultLimit is the limit, in bytes, of tenants and organizations for which operators have set none. The default is no limit.
 	DefaultLimit int64
-	// Now replaces the node's clock, for replicas and tests. It returns Unix nanoseconds.
+	// Now replaces the node's clock, for tests. It returns Unix nanoseconds.
 	Now func() int64
 	// MinReplicaVersion is the oldest version of pemba that a replica may have, such as v1.2.3. By
 	// default every version is accepted.
@@ -86,7 +85,7 @@ const DefaultMaxSchemaMemory = 1 << 30
 type Service struct {
 	*core
 	// node is the log of the tenant that open has found. Before that, it is the node's own log.
-	node Log
+	node commitlog.Source
 	// opened is the name of that tenant. It stays empty if the tenant is in the log that the Service already had.
 	opened string
 	// openedIn is the history that the log had then. It is zero unless open has found another log.
@@ -137,15 +136,20 @@ type core struct {
 // New returns a service for an open node. The caller must close node and checker after the last call
 // of the service has returned.
 func New(node Node, checker *check.Checker, opts Options) *Service {
-	opts.Upstream = cmp.Or(opts.Upstream, Leader)
+	if opts.Directory == nil {
+		opts.Directory = commitlog.SharedLog(node)
+	}
+	s := &Service{core: newCore(checker, opts), node: opts.Directory.Peek(store.SystemTenant)}
+	s.cluster = node
+	return s
+}
+
+func newCore(checker *check.Checker, opts Options) *core {
+	opts.Upstream = cmp.Or(opts.Upstream, commitlog.Leader)
 	opts.MaxStaleness = cmp.Or(opts.MaxStaleness, DefaultMaxStaleness)
 	opts.SchemaCache = cmp.Or(opts.SchemaCache, DefaultSchemaCache)
 	opts.MaxSchemaMemory = cmp.Or(opts.MaxSchemaMemory, DefaultMaxSchemaMemory)
-	if opts.Directory == nil {
-		opts.Directory = SharedLog(node)
-	}
-	s := &Service{node: opts.Directory.Peek(store.SystemTenant), core: &core{
-		cluster:      node,
+	c := &core{
 		checker:      checker,
 		creating:     work.Budget{Limit: 1},
 		opts:         opts,
@@ -157,10 +161,10 @@ func New(node Node, checker *check.Checker, opts Options) *Service {
 		largeWatches: work.Budget{Limit: maxLargeWatches},
 		auditReads:   work.Budget{Limit: maxAuditReads},
 		replicas:     newReplicas(),
-	}}
-	s.scheduler.Memory.Reclaim = s.pausedWalks.stopAllOf
-	s.scheduler.Memory.Size = opts.QuestionMemory
-	return s
+	}
+	c.scheduler.Memory.Reclaim = c.pausedWalks.stopAllOf
+	c.scheduler.Memory.Size = opts.QuestionMemory
+	return c
 }
 
 // CompilationMemory returns the size of the budget for compiling stored schemas. One owner's share of it suffices for the largest schema.
@@ -224,22 +228,6 @@ func (s *Service) tenantName(ctx context.Context, name string) (string, error) {
 		name = hiddenPrefix + name
 	}
 	return name, nil
-}
-
-// Status describes a node.
-type Status struct {
-	member.Status
-	// LastContact is how long ago the node's data was last known to be up to date. It is zero on a
-	// standalone node.
-	LastContact time.Duration
-}
-
-// Member is one node of the cluster.
-type Member = member.Member
-
-// Status returns the status of this node.
-func (s *Service) Status() Status {
-	return Status{s.cluster.Status(), s.cluster.LastContact()}
 }
 
 // Ready reports whether the node has caught up after its start.

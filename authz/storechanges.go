@@ -74,7 +74,7 @@ func (s *Service) ReadStoreChanges(ctx context.Context, r StoreChanges) (changes
 	d.add(r.Store)
 	c := &changeReader{service: s, latest: v, typ: r.Type, out: timedPage{limit: r.Limit}, page: page{service: s, query: d.sum()}}
 	now := time.Unix(0, s.now())
-	retention := s.node.Retention()
+	retention := s.log().Retention()
 	err = c.begin(ctx, r, now, retention)
 	if err == nil && c.isInitial {
 		c.page.position, err = s.readPage(ctx, &c.page, tuple.Filter{Type: r.Type}, &c.out)
@@ -129,7 +129,7 @@ func (c *changeReader) begin(ctx context.Context, r StoreChanges, now time.Time,
 // beginInTrail sets the position for a start time that is older than the history.
 func (c *changeReader) beginInTrail(ctx context.Context, start time.Time) error {
 	err := c.service.readTrail(ctx, func(ctx context.Context) (err error) {
-		c.revision, err = c.service.node.AuditedRevisionBefore(ctx, start)
+		c.revision, err = c.service.log().AuditedRevisionBefore(ctx, start)
 		return err
 	})
 	if err != nil {

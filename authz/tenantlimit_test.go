@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -215,16 +216,16 @@ func TestCreation_OfEveryKindCountsAndGetsTheDefaultLimit(t *testing.T) {
 }
 
 // withDroppedLimits is a directory that has dropped the data of LimitsTenant, as it does with a damaged log.
-type withDroppedLimits struct{ Directory }
+type withDroppedLimits struct{ commitlog.Directory }
 
-func (d withDroppedLimits) Peek(tenant string) Log {
+func (d withDroppedLimits) Peek(tenant string) commitlog.Log {
 	if tenant == LimitsTenant {
 		return droppedLog{d.Directory.Peek(tenant)}
 	}
 	return d.Directory.Peek(tenant)
 }
 
-type droppedLog struct{ Log }
+type droppedLog struct{ commitlog.Log }
 
 func (droppedLog) Store() *store.Store {
 	s := store.New(store.Options{})

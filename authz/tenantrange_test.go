@@ -12,7 +12,7 @@ import (
 
 // sortedDirectory is a Directory of names, which counts the tenants that it describes.
 type sortedDirectory struct {
-	Directory
+	commitlog.Directory
 	names     []string
 	described *int
 }
@@ -43,7 +43,7 @@ func TestTenants_VisitsOnlyThoseThatTheCallerMayUse(t *testing.T) {
 	slices.Sort(names)
 	node := newWorld(t).cluster
 	var described int
-	s := New(node, nil, Options{Directory: sortedDirectory{SharedLog(node), names, &described}})
+	s := New(node, nil, Options{Directory: sortedDirectory{commitlog.SharedLog(node), names, &described}})
 	for _, patterns := range [][]string{
 		{}, {"z", "b", "b", "none", "_iam"}, {"z*", "ab", "a*", "a", "ab*"}, {"a", "ab*", "m1999*", "_*"}, {"a-*", "a1", "y*"},
 	} {

@@ -19,7 +19,7 @@ func (s *Service) now() int64 {
 	if s.opts.Now != nil {
 		return s.opts.Now()
 	}
-	return s.cluster.Clock().Read().Time()
+	return s.node.Clock().Read().Time()
 }
 
 // readClock returns the time by which to decide, and the watermark, on which every step that cannot be undone is
@@ -30,7 +30,7 @@ func (s *Service) readClock(ctx context.Context) (clock.Reading, error) {
 		applied.Time = max(s.opts.Now(), applied.Time)
 		return clock.Reading{Wall: applied.Time, Watermark: applied}, nil
 	}
-	now, err := s.cluster.Clock().Verified(ctx)
+	now, err := s.node.Clock().Verified(ctx)
 	if err != nil {
 		return now, nodeError(err)
 	}
@@ -169,10 +169,10 @@ func (s *Service) ResetTime(ctx context.Context, by Caller, confirmed time.Durat
 		Time: now.Wall, Watermark: store.Watermark{Resets: now.Watermark.Resets + 1, Time: now.Wall},
 	})
 	if err := errors.Join(err, out.Err()); err != nil {
-		return operationError(err)
+		return OperationError(err)
 	}
 	if err := s.cluster.Wait(ctx, out.Revision); err != nil {
-		return operationError(err)
+		return OperationError(err)
 	}
 	return nil
 }

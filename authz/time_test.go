@@ -9,6 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/commitlog/clock"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/test/harness"
@@ -169,17 +170,17 @@ func TestResetTime_RevivesWhatItAnnounces(t *testing.T) {
 }
 
 // emptyLog is a log whose store has no tenant.
-type emptyLog struct{ Log }
+type emptyLog struct{ commitlog.Log }
 
 func (emptyLog) Store() *store.Store { return store.New(store.Options{}) }
 
 // evictedDirectory has not loaded one of its tenants.
 type evictedDirectory struct {
-	Directory
+	commitlog.Directory
 	evicted string
 }
 
-func (d evictedDirectory) Peek(tenant string) Log {
+func (d evictedDirectory) Peek(tenant string) commitlog.Log {
 	if tenant == d.evicted {
 		return emptyLog{d.Directory.Peek(tenant)}
 	}

@@ -57,11 +57,11 @@ func (s *Service) replicateOnce(ctx context.Context, c store.Command) (store.Out
 	defer cancel()
 	ctx, done := s.startSpan(ctx, "propose")
 	c.CorrelationID = s.correlationID(ctx)
-	out, err := s.node.Propose(ctx, c)
+	out, err := s.log().Propose(ctx, c)
 	if errors.Is(err, commitlog.ErrStoreFull) && c.RequestID != "" && c.OnlyRevokes() {
 		// A revocation must not fail for the memory of its request ID.
 		c.ForgetsRequests = true
-		out, err = s.node.Propose(ctx, c)
+		out, err = s.log().Propose(ctx, c)
 	}
 	done(err)
 	return out, err
@@ -74,7 +74,7 @@ func (s *Service) readIndex(ctx context.Context) (err error) {
 	defer cancel()
 	ctx, done := s.startSpan(ctx, "read index")
 	defer func() { done(err) }()
-	rev, err := s.node.ReadIndex(ctx)
+	rev, err := s.log().ReadIndex(ctx)
 	if err != nil {
 		return err
 	}
@@ -88,8 +88,11 @@ func (s *Service) awaitRevision(ctx context.Context, rev uint64) (err error) {
 	defer cancel()
 	ctx, done := s.startSpan(ctx, "wait for revision")
 	defer func() { done(err) }()
-	if err := s.node.CheckAhead(ctx, rev); err != nil {
-		return err
+	// A replica cannot tell, so its wait is short.
+	if !s.isReader {
+		if err := s.log().CheckAhead(ctx, rev); err != nil {
+			return err
+		}
 	}
 	return s.node.Wait(ctx, rev)
 }

@@ -141,7 +141,7 @@ func TestDivergence_StopsTheOutvotedNodeDuringWrites(t *testing.T) {
 						_, _ = nodes[(c.sick+1)%3].Propose(ctx, write(i)) // fails while the leader changes
 					}
 				}()
-				harness.Must(nodes[c.asked].Nodes(t.Context(), true))
+				harness.Must(nodes[c.asked].HashNodes(t.Context()))
 				l.replace(t, sick.cfg.NodeID, "a majority of the voters had")
 				stop()
 				requireNoDivergence(t, slices.Concat(nodes[:c.sick], nodes[c.sick+1:])...)
@@ -158,7 +158,7 @@ func TestDivergence_RaisesOnlyAnAlarmWithoutAMajority(t *testing.T) {
 		nodes := l.startWithCanary(t, func(c *Config) { c.VerifyInterval = time.Minute })
 		flipRecord(nodes[1], 0)
 		l.cut(nodes[2].cfg.NodeID)
-		harness.Must(nodes[0].Nodes(t.Context(), true))
+		harness.Must(nodes[0].HashNodes(t.Context()))
 		requireOnlyAlarms(t, nodes[:2]...)
 
 		// The nodes try again by themselves.
@@ -182,7 +182,7 @@ func TestDivergence_IgnoresTheHashesOfOtherVersions(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		nodes := l.startWithCanary(t, func(c *Config) { c.Version = fmt.Sprint(c.NodeID == "n2") })
 		flipRecord(l.running("n2"), 0)
-		harness.Must(nodes[0].Nodes(t.Context(), true))
+		harness.Must(nodes[0].HashNodes(t.Context()))
 		<-time.After(3 * time.Second)
 		requireNoDivergence(t, nodes...)
 		flipRecord(l.running("n2"), 0)
@@ -203,7 +203,7 @@ func TestIndexDamage_IsRebuiltByARestart(t *testing.T) {
 		nodes := l.startWithCanary(t, nil)
 		sick := l.nodes[nodes[1].cfg.NodeID]
 		flipName(sick.Node)
-		harness.Must(nodes[0].Nodes(t.Context(), true))
+		harness.Must(nodes[0].HashNodes(t.Context()))
 		requireRestart(t, sick.Node)
 		l.kill(sick.cfg.NodeID)
 		n := l.start(t, sick.cfg)
@@ -221,7 +221,7 @@ func TestIndexDamage_OnAllNodesStopsNone(t *testing.T) {
 		for _, n := range nodes {
 			flipName(n)
 		}
-		harness.Must(nodes[1].Nodes(t.Context(), true))
+		harness.Must(nodes[1].HashNodes(t.Context()))
 		requireOnlyAlarms(t, nodes...)
 		propose(t, nodes[2], write(1))
 	})
@@ -238,7 +238,7 @@ func TestIndexDamage_StopsASingleNodeWithoutASnapshot(t *testing.T) {
 		propose(t, n, c)
 	}
 	flipName(n)
-	if s := harness.Must(n.Nodes(t.Context(), true))[0]; !strings.Contains(s.HashProblem, store.ErrDamaged.Error()) {
+	if s := harness.Must(n.HashNodes(t.Context()))[0]; !strings.Contains(s.HashProblem, store.ErrDamaged.Error()) {
 		t.Fatalf("got the status %+v, want the damage as the reason for no hash", s)
 	}
 	requireRestart(t, n)
@@ -277,14 +277,14 @@ func TestDivergence_RaisesNoFalseAlarm(t *testing.T) {
 				// The test checks below that the node has reloaded.
 				time.AfterFunc(time.Millisecond, func() { _ = reloading.memory.reload() })
 			}
-			harness.Must(leader.Nodes(t.Context(), true))
+			harness.Must(leader.HashNodes(t.Context()))
 			if err := <-done; err != nil {
 				t.Fatal(err)
 			}
 			<-time.After(3 * time.Second)
 			requireNoDivergence(t, nodes...)
 		}
-		statuses := harness.Must(leader.Nodes(t.Context(), true))
+		statuses := harness.Must(leader.HashNodes(t.Context()))
 		for _, s := range statuses {
 			if s.Hash == nil || *s.Hash != *statuses[0].Hash {
 				t.Errorf("got %+v, want the hash of the first node", s)

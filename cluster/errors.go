@@ -55,10 +55,6 @@ var (
 	ErrNotEmpty         = disk.ErrNotEmpty
 )
 
-func notProposed(why error) error { return fmt.Errorf("%w: %w", ErrNotProposed, why) }
-
-func unknownOutcome(why error) error { return fmt.Errorf("%w: %w", ErrUnknownOutcome, why) }
-
 // failedBy returns the error that callers get from a failed node. It wraps ErrFailed and why.
 func failedBy(why error) error {
 	if isExpectedEnd(why) {

@@ -64,7 +64,7 @@ func FailureOf(err error) Failure {
 // wraps ErrNotProposed or ErrUnknownOutcome and the original cause.
 func (f Failure) Err() error {
 	if isLimit := f.Reason == string(apierr.TenantFull); isLimit || f.Reason == string(apierr.StoreFull) {
-		return notProposed(&commitlog.StoreFullError{IsLimit: isLimit, Message: f.Message, Fix: f.Fix})
+		return commitlog.NotProposed(&commitlog.StoreFullError{IsLimit: isLimit, Message: f.Message, Fix: f.Fix})
 	}
 	if f.Fix != "" {
 		return &RefusedError{apierr.Reason(f.Reason), f.Message, f.Fix}

@@ -6,12 +6,15 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/store"
 )
 
 // level2Actor marks the writes that stand for a new feature of level 2. That level exists only in
 // these tests.
 const level2Actor = "level 2"
+
+var operatorAnn = commitlog.Actor{Name: "ann", Address: "10.0.0.1"}
 
 func level2Write() store.Command {
 	c := write(1)
@@ -91,7 +94,7 @@ func TestLevel_IsHeldUntilItIsReleased(t *testing.T) {
 			if i > 0 {
 				continue
 			}
-			if level, err := l.nodes[id].HoldLevel(t.Context(), true, "ann", "10.0.0.1"); level != 1 || err != nil {
+			if level, err := l.nodes[id].HoldLevel(t.Context(), operatorAnn, true); level != 1 || err != nil {
 				t.Fatalf("hold: got level %d, %v; want 1", level, err)
 			}
 		}
@@ -105,7 +108,7 @@ func TestLevel_IsHeldUntilItIsReleased(t *testing.T) {
 		}
 		restart("n2", 1)
 		restart("n2", 2)
-		if level, err := l.nodes["n3"].HoldLevel(t.Context(), false, "ann", "10.0.0.1"); level != 1 || err != nil {
+		if level, err := l.nodes["n3"].HoldLevel(t.Context(), operatorAnn, false); level != 1 || err != nil {
 			t.Fatalf("release: got level %d, %v; want 1", level, err)
 		}
 		eventually(t, "level 2", func() bool { return l.nodes["n1"].FeatureLevel() == 2 && !l.nodes["n1"].Status().LevelHeld })
@@ -127,7 +130,7 @@ func TestLevel_OfANodeAloneHoldsWhenOthersMayJoin(t *testing.T) {
 			t.Errorf("got %v, %v; want OK", out, err)
 		}
 		var refused *RefusedError
-		if _, err := alone.HoldLevel(t.Context(), true, "ann", "10.0.0.1"); !errors.As(err, &refused) {
+		if _, err := alone.HoldLevel(t.Context(), operatorAnn, true); !errors.As(err, &refused) {
 			t.Errorf("it holds its level: %v", err)
 		}
 		if err := alone.Close(); err != nil {
@@ -148,7 +151,7 @@ func TestLevel_IsHeldWhileANodeIsAlone(t *testing.T) {
 		cfg := l.config("n1")
 		l.start(t, cfg)
 		l.awaitReady(t, "n1")
-		if level, err := l.nodes["n1"].HoldLevel(t.Context(), true, "ann", "10.0.0.1"); level != 1 || err != nil {
+		if level, err := l.nodes["n1"].HoldLevel(t.Context(), operatorAnn, true); level != 1 || err != nil {
 			t.Fatalf("hold: got level %d, %v; want 1", level, err)
 		}
 		l.kill("n1")
@@ -160,7 +163,7 @@ func TestLevel_IsHeldWhileANodeIsAlone(t *testing.T) {
 		if _, err := alone.Propose(t.Context(), level2Write()); !errors.Is(err, ErrLevel) {
 			t.Errorf("got %v, want ErrLevel", err)
 		}
-		if level, err := alone.HoldLevel(t.Context(), false, "ann", "10.0.0.1"); level != 2 || err != nil {
+		if level, err := alone.HoldLevel(t.Context(), operatorAnn, false); level != 2 || err != nil {
 			t.Errorf("release: got level %d, %v; want 2", level, err)
 		}
 		if err := alone.Close(); err != nil {
@@ -181,7 +184,7 @@ func TestLevel_EndsAMemberThatGoesBackTooLate(t *testing.T) {
 				setVersion(c, 2)
 			}
 		})
-		if _, err := l.nodes["n2"].HoldLevel(t.Context(), true, "ann", "10.0.0.1"); err != nil {
+		if _, err := l.nodes["n2"].HoldLevel(t.Context(), operatorAnn, true); err != nil {
 			t.Fatal(err)
 		}
 		cfg := l.nodes["n1"].cfg
@@ -191,7 +194,7 @@ func TestLevel_EndsAMemberThatGoesBackTooLate(t *testing.T) {
 		l.awaitReady(t, ids...)
 		<-time.After(10 * time.Second)
 		l.kill("n1")
-		if _, err := l.nodes[l.leaderOf(t, "n2", "n3")].HoldLevel(t.Context(), false, "ann", "10.0.0.1"); err != nil {
+		if _, err := l.nodes[l.leaderOf(t, "n2", "n3")].HoldLevel(t.Context(), operatorAnn, false); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, "level 2", func() bool { return l.nodes["n2"].FeatureLevel() == 2 })

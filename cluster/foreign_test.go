@@ -70,7 +70,7 @@ func TestForeign_LeaderAddressIsTakenOver(t *testing.T) {
 		for _, id := range append(slices.Clone(rest), "n4") {
 			eventually(t, "an alarm on "+id, func() bool { return strings.Contains(alarmText(l.nodes[id].Node, commitlog.AlarmForeignNode), theirs) })
 		}
-		nodes := harness.Must(reader.Nodes(t.Context(), false))
+		nodes := reader.Nodes(t.Context())
 		if got := nodes[slices.Index(ids, leader)].Problem; !strings.Contains(got, theirs) {
 			t.Errorf("got the problem %q, want the other cluster's ID", got)
 		}

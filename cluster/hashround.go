@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -76,7 +77,7 @@ func (h *hashRounds) add(marker string) (*hashRound, error) {
 		return nil, nil
 	}
 	if len(h.open) == maxOpenRounds {
-		return nil, notProposed(fmt.Errorf("%w: the node is busy with %d other hashes", ErrOverloaded, maxOpenRounds))
+		return nil, commitlog.NotProposed(fmt.Errorf("%w: the node is busy with %d other hashes", ErrOverloaded, maxOpenRounds))
 	}
 	r := &hashRound{marker: marker, isWaiting: true, captured: make(chan *store.Capture, 1), hashed: make(chan struct{})}
 	r.ctx, r.cancel = context.WithCancelCause(h.ctx)

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pemba-authz/pemba/cluster/internal/transport"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
@@ -129,16 +130,16 @@ func (ms *membership) lockMembership(ctx context.Context) error {
 	select {
 	case ms.lock <- struct{}{}:
 	case <-ctx.Done():
-		return notProposed(context.Cause(ctx))
+		return commitlog.NotProposed(context.Cause(ctx))
 	case <-ms.ctx.Done():
-		return notProposed(ErrClosed)
+		return commitlog.NotProposed(ErrClosed)
 	}
 	// If the node is ready, prepareCluster has completed.
 	if t := ms.leaderTerm.Load(); t != nil && t.isReady() && ms.Ready() {
 		return nil
 	}
 	ms.unlockMembership()
-	return notProposed(ErrNotLeader)
+	return commitlog.NotProposed(ErrNotLeader)
 }
 
 func (ms *membership) unlockMembership() { <-ms.lock }

@@ -370,7 +370,7 @@ func TestNodes_HashesAgreeDuringWrites(t *testing.T) {
 		}
 		for range 10 {
 			<-time.After(37 * time.Millisecond)
-			nodes, err := l.nodes["n2"].Nodes(t.Context(), true)
+			nodes, err := l.nodes["n2"].HashNodes(t.Context())
 			if err != nil || len(nodes) != 3 {
 				t.Fatal(nodes, err)
 			}
@@ -383,7 +383,7 @@ func TestNodes_HashesAgreeDuringWrites(t *testing.T) {
 		stop()
 		<-time.After(5 * time.Second)
 		l.cut("n3")
-		nodes, err := l.nodes["n1"].Nodes(t.Context(), true)
+		nodes, err := l.nodes["n1"].HashNodes(t.Context())
 		if err != nil || len(nodes) != 3 || nodes[2].Problem == "" || nodes[1].Hash == nil || *nodes[1].Hash != *nodes[0].Hash {
 			t.Errorf("got %+v, %v; want two nodes with equal hashes and a third with a problem", nodes, err)
 		}

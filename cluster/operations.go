@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
@@ -33,13 +34,13 @@ func (ms *membership) operateOnce(ctx context.Context, o Operation) (string, err
 		return ms.perform(ctx, o)
 	}
 	if to.addr == "" {
-		return "", notProposed(ErrNotLeader)
+		return "", commitlog.NotProposed(ErrNotLeader)
 	}
 	peer := ms.leaderPeer(to)
 	// Detect an unreachable leader before the request is sent; afterwards its
 	// outcome would be unknown.
 	if _, err := peer.Info(ctx); err != nil {
-		return "", notProposed(fmt.Errorf("%w: leader %s at %s: %s", ErrNotLeader, to.id, to.addr, err.Error()))
+		return "", commitlog.NotProposed(fmt.Errorf("%w: leader %s at %s: %s", ErrNotLeader, to.id, to.addr, err.Error()))
 	}
 	return peer.Operate(ctx, o)
 }
@@ -70,7 +71,7 @@ func (ms *membership) perform(ctx context.Context, o Operation) (string, error) 
 		if _, err := ms.transfer(ctx, ""); err != nil {
 			return "", err
 		}
-		return "", notProposed(ErrNotLeader) // the caller retries with the next leader
+		return "", commitlog.NotProposed(ErrNotLeader) // the caller retries with the next leader
 	}
 	switch o.Kind {
 	case Remove:
@@ -227,14 +228,14 @@ func (ms *membership) transfer(ctx context.Context, to string) (string, error) {
 		case id != "" && id != ms.cfg.NodeID:
 			return id, nil
 		case ms.IsLeader() && ms.raft.CurrentTerm() > term:
-			return "", unknownOutcome(errors.New("transfer leadership: the other node lost the election, and this node is the leader again"))
+			return "", commitlog.UnknownOutcome(errors.New("transfer leadership: the other node lost the election, and this node is the leader again"))
 		}
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return "", unknownOutcome(context.Cause(ctx))
+			return "", commitlog.UnknownOutcome(context.Cause(ctx))
 		case <-ms.ctx.Done():
-			return "", unknownOutcome(ErrClosed)
+			return "", commitlog.UnknownOutcome(ErrClosed)
 		}
 	}
 }
@@ -254,7 +255,7 @@ func (ms *membership) addNode(ctx context.Context, clientAddr string) (id string
 			"start it with --raft-addr and --join, and use its client address"}
 	}
 	if err != nil && ctx.Err() != nil {
-		return "", notProposed(context.Cause(ctx))
+		return "", commitlog.NotProposed(context.Cause(ctx))
 	}
 	if len(infos) != 1 {
 		return "", &RefusedError{apierr.NotFresh, fmt.Sprintf("%s resolves to %d nodes", clientAddr, len(infos)), "use the address of one node"}
@@ -270,9 +271,9 @@ func (ms *membership) addNode(ctx context.Context, clientAddr string) (id string
 		select {
 		case <-time.After(minBackoff):
 		case <-ctx.Done():
-			return s.NodeID, unknownOutcome(fmt.Errorf("wait for node %s to join: %w", s.NodeID, context.Cause(ctx)))
+			return s.NodeID, commitlog.UnknownOutcome(fmt.Errorf("wait for node %s to join: %w", s.NodeID, context.Cause(ctx)))
 		case <-ms.ctx.Done():
-			return s.NodeID, unknownOutcome(ErrClosed)
+			return s.NodeID, commitlog.UnknownOutcome(ErrClosed)
 		}
 	}
 }

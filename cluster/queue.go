@@ -40,13 +40,13 @@ const (
 // unless the result has just arrived.
 func (p *proposal) abandon(why error) (store.Outcome, error) {
 	if p.state.CompareAndSwap(queued, abandoned) {
-		return store.Outcome{}, notProposed(why)
+		return store.Outcome{}, commitlog.NotProposed(why)
 	}
 	select {
 	case <-p.done: // the result arrived at the same moment
 		return p.out, p.err
 	default:
-		return store.Outcome{}, unknownOutcome(why)
+		return store.Outcome{}, commitlog.UnknownOutcome(why)
 	}
 }
 
@@ -93,6 +93,6 @@ func (q *proposer) close() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.isClosed = true
-	finishAll(q.queue.Remove((*proposal).take), notProposed(ErrClosed))
+	finishAll(q.queue.Remove((*proposal).take), commitlog.NotProposed(ErrClosed))
 	close(q.inFlight)
 }

@@ -99,8 +99,8 @@ func (e *recordEdit) commit() error {
 		return err
 	}
 	c := store.Command{Kind: store.KindWrite, Tenant: systemTenant, Actor: actor, Records: e.updates, Preconditions: e.preconditions}
-	if o := e.membership.operation.Load(); o != nil && o.Caller != "" {
-		c.Actor, c.Address = o.Caller, o.Address
+	if o := e.membership.operation.Load(); o != nil && o.By.Name != "" {
+		c.Actor, c.Address = o.By.Name, o.By.Address
 	}
 	_, err := e.membership.proposer.proposeLocal(c)
 	return err

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pemba-authz/pemba/cluster/internal/disk"
 	"github.com/pemba-authz/pemba/cluster/internal/transport"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -39,7 +40,7 @@ func (l localSender) send(g Group, n int) func() []Result {
 			if i < len(outs) {
 				results[i].Outcome = outs[i]
 			} else {
-				results[i].Err = unknownOutcome(errors.New("the state machine gave no outcome"))
+				results[i].Err = commitlog.UnknownOutcome(errors.New("the state machine gave no outcome"))
 			}
 		}
 		return results
@@ -150,7 +151,7 @@ func (s *remoteSender) receive(n int) []Result {
 	if err != nil {
 		s.broken.Store(true)
 		s.cancel()
-		return allFailed(n, unknownOutcome(fmt.Errorf("leader %s at %s: %w", s.route.id, s.route.addr, err)))
+		return allFailed(n, commitlog.UnknownOutcome(fmt.Errorf("leader %s at %s: %w", s.route.id, s.route.addr, err)))
 	}
 	return results
 }

@@ -316,9 +316,9 @@ func TestSlowDisk_StatusDoesNotWaitForTheDisk(t *testing.T) {
 		d.set(hanging)
 		<-time.After(10 * time.Second)
 		began := time.Now()
-		nodes, err := n.Nodes(t.Context(), false)
-		if err != nil || len(nodes[0].Alarms) != 1 || !isAlarmActive(n, commitlog.AlarmSlowDisk) || time.Since(began) > 0 {
-			t.Errorf("got %+v and %v after %v, want an alarm at once", nodes, err, time.Since(began))
+		nodes := n.Nodes(t.Context())
+		if len(nodes[0].Alarms) != 1 || !isAlarmActive(n, commitlog.AlarmSlowDisk) || time.Since(began) > 0 {
+			t.Errorf("got %+v after %v, want an alarm at once", nodes, time.Since(began))
 		}
 	})
 }

@@ -40,7 +40,7 @@ func TestHash_WorksAtTheNextFeatureLevel(t *testing.T) {
 		eventually(t, "level 2", func() bool { return n.FeatureLevel() == 2 })
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		nodes, err := n.Nodes(ctx, true)
+		nodes, err := n.HashNodes(ctx)
 		if err != nil || len(nodes) != 3 {
 			t.Fatalf("got %d nodes and the error %v, want 3 nodes", len(nodes), err)
 		}

@@ -1,15 +1,11 @@
 package commitlog
 
 import (
-	"context"
 	"errors"
+	"fmt"
 
 	"github.com/pemba-authz/pemba/internal/apierr"
-	"github.com/pemba-authz/pemba/store"
 )
-
-// DefaultTenant is the first tenant of every new cluster.
-const DefaultTenant = "default"
 
 // Errors of proposals. Every error of Propose wraps exactly one of these two.
 var (
@@ -48,12 +44,6 @@ var (
 	ErrNoTrail = errors.New("this node has no audit trail")
 )
 
-// Pending is a submitted command.
-type Pending interface {
-	// Wait returns the command's outcome, like Propose.
-	Wait(ctx context.Context) (store.Outcome, error)
-}
-
 // A StoreFullError says why there is no room for a command. It wraps ErrStoreFull.
 type StoreFullError struct {
 	// IsLimit says that the owner has reached its own limit, rather than its share of the memory.
@@ -74,3 +64,9 @@ func (e *StoreFullError) Reason() apierr.Reason {
 	}
 	return apierr.StoreFull
 }
+
+// NotProposed returns an error that wraps ErrNotProposed and why.
+func NotProposed(why error) error { return fmt.Errorf("%w: %w", ErrNotProposed, why) }
+
+// UnknownOutcome returns an error that wraps ErrUnknownOutcome and why.
+func UnknownOutcome(why error) error { return fmt.Errorf("%w: %w", ErrUnknownOutcome, why) }

@@ -7,6 +7,32 @@ import (
 	"github.com/pemba-authz/pemba/commitlog/clock"
 )
 
+// Health is a node's view of itself. The fields are read one after the other, so they may belong to slightly
+// different moments.
+type Health struct {
+	NodeID string
+	// State is Leader, Follower, Candidate or Shutdown with Raft, and StateConnected or StateDisconnected with a database.
+	State       string
+	Ready       bool
+	ClusterID   string
+	Incarnation uint64
+	// LastContact is the result of Source.LastContact for the node's own records.
+	LastContact time.Duration
+	Memory      MemoryUse
+	// AuditGaps is the number of places where changes are missing from the audit trail on the node's own disk.
+	AuditGaps int
+
+	// Level is the cluster's feature level.
+	Level int
+	// LevelHeld says that the level does not rise until an operator releases it.
+	LevelHeld bool
+
+	// Alarms lists what is wrong with this node.
+	Alarms []Alarm
+	// AlarmsRaised says how often each alarm has become active since the node started.
+	AlarmsRaised map[AlarmCause]uint64
+}
+
 // These are the states of a node that uses a database instead of Raft.
 const (
 	// StateConnected means that the database has recently confirmed a commit of the node.
@@ -29,7 +55,7 @@ func (u MemoryUse) Share() float64 {
 	return float64(u.Used) / float64(u.Limit)
 }
 
-// NodeStatus describes a member to other members and operators.
+// NodeStatus describes a node to other nodes and operators. With a database, the fields about Raft and hashes are zero.
 type NodeStatus struct {
 	ID         string
 	Addr       string // address of the node port

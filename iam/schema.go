@@ -3,7 +3,6 @@ package iam
 import (
 	"bytes"
 	"compress/gzip"
-	"context"
 	"fmt"
 	"io"
 	"sync"
@@ -41,6 +40,16 @@ func (s *Service) catalogueAt(v *authz.ReservedView) (*catalogue.Catalogue, erro
 	if cached := s.catalogue.Load(); cached != nil && unsafe.SliceData(cached.record) == unsafe.SliceData(record) && len(cached.record) == len(record) {
 		return cached.Catalogue, nil
 	}
+	c, err := readCatalogue(record)
+	if err != nil {
+		return nil, err
+	}
+	s.catalogue.Store(&cachedCatalogue{record, c})
+	return c, nil
+}
+
+// readCatalogue parses the record of a catalogue.
+func readCatalogue(record []byte) (*catalogue.Catalogue, error) {
 	source, err := unzip(record)
 	if err != nil {
 		return nil, internalError("read the catalogue", err)
@@ -49,7 +58,6 @@ func (s *Service) catalogueAt(v *authz.ReservedView) (*catalogue.Catalogue, erro
 	if err != nil {
 		return nil, internalError("read the catalogue", err)
 	}
-	s.catalogue.Store(&cachedCatalogue{record, c})
 	return c, nil
 }
 
@@ -113,11 +121,16 @@ func resourceExists(v *authz.ReservedView, r Resource) bool {
 	return ok
 }
 
-// CompileSchema compiles the schema from the stored catalogue, and returns an
-// error if that fails. It returns nil if the IAM is not initialized.
-func (s *Service) CompileSchema(ctx context.Context) error {
-	if _, err := s.view(ctx, authz.Consistency{}); !isNotInitialized(err) {
-		return err
+// GenerateSchema returns the schema for the catalogue in the IAM's tenant, whose records it reads with record. It needs
+// no running node.
+func GenerateSchema(record func(key string) (value []byte, revision uint64, ok bool)) (string, error) {
+	value, _, ok := record(catalogueKey)
+	if !ok {
+		return "", notInitialized()
 	}
-	return nil
+	c, err := readCatalogue(value)
+	if err != nil {
+		return "", err
+	}
+	return c.Schema(), nil
 }

@@ -116,7 +116,7 @@ func (l *Log) putBack(g *group) {
 	var awaited []*proposal
 	for _, p := range g.proposals {
 		if p.isAbandoned {
-			p.finish(store.Outcome{}, notProposed(context.Canceled))
+			p.finish(store.Outcome{}, commitlog.NotProposed(context.Canceled))
 		} else {
 			awaited = append(awaited, p)
 		}
@@ -132,7 +132,7 @@ func (g *group) finish(err error, isPublished bool) {
 			p.finish(g.outcomes[i], nil)
 		} else {
 			// The entry is missing without an error if the node had to load a later snapshot.
-			p.finish(store.Outcome{}, unknownOutcome(cmp.Or(err, errTrimmed)))
+			p.finish(store.Outcome{}, commitlog.UnknownOutcome(cmp.Or(err, errTrimmed)))
 		}
 	}
 }

@@ -48,7 +48,7 @@ func (c *databaseClock) observe(t, began time.Time) {
 }
 
 // Clock returns the node's clock, whose wall clock is the database's.
-func (n *Node) Clock() *clock.Clock { return n.clock }
+func (l *Log) Clock() *clock.Clock { return l.node.clock }
 
 // Now returns the node's time, even if its clock has just stepped. Decisions use Clock.Verified instead.
 func (n *Node) Now() time.Time { return n.clock.Now() }

@@ -330,7 +330,3 @@ func scanEach(use func(), dest ...any) func(pgx.Rows) error {
 }
 
 func unavailable(why error) error { return fmt.Errorf("%w: %w", commitlog.ErrNoDatabase, why) }
-
-func notProposed(why error) error { return fmt.Errorf("%w: %w", commitlog.ErrNotProposed, why) }
-
-func unknownOutcome(why error) error { return fmt.Errorf("%w: %w", commitlog.ErrUnknownOutcome, why) }

@@ -267,7 +267,7 @@ func (l *Log) refuseQueued(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, p := range l.queue.Remove(func(*proposal) bool { return true }) {
-		p.finish(store.Outcome{}, notProposed(err))
+		p.finish(store.Outcome{}, commitlog.NotProposed(err))
 	}
 }
 

@@ -55,14 +55,14 @@ func (l *Log) Submit(ctx context.Context, c store.Command) (commitlog.Pending, e
 		l.noteUse()
 	}
 	if err := l.prepare(ctx, &c); err != nil {
-		return nil, notProposed(err)
+		return nil, commitlog.NotProposed(err)
 	}
 	p := &proposal{log: l, data: c.Append(nil), queuedAt: monotonic(), done: make(chan struct{})}
 	switch {
 	case len(p.data) > store.MaxCommandBytes:
-		return nil, notProposed(fmt.Errorf("%w: %d bytes, at most %d", commitlog.ErrTooLarge, len(p.data), store.MaxCommandBytes))
+		return nil, commitlog.NotProposed(fmt.Errorf("%w: %d bytes, at most %d", commitlog.ErrTooLarge, len(p.data), store.MaxCommandBytes))
 	case c.Kind == store.KindWrite && logOf(c.Tenant) != l.tenant:
-		return nil, notProposed(fmt.Errorf("a write to tenant %q was sent to the log of %q", c.Tenant, l.tenant))
+		return nil, commitlog.NotProposed(fmt.Errorf("a write to tenant %q was sent to the log of %q", c.Tenant, l.tenant))
 	}
 	p.claim = admission.ClaimOf(&c, p.data)
 	p.Ticket = commitlog.NewTicket(ctx, &c, len(p.data), l.store)
@@ -70,7 +70,7 @@ func (l *Log) Submit(ctx context.Context, c store.Command) (commitlog.Pending, e
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := l.queue.Add(p); err != nil {
-		return nil, notProposed(err)
+		return nil, commitlog.NotProposed(err)
 	}
 	l.startWorker()
 	return p, nil
@@ -119,13 +119,13 @@ func (p *proposal) abandon(why error) (store.Outcome, error) {
 	defer p.log.mu.Unlock()
 	p.isAbandoned = true
 	if len(p.log.queue.Remove(func(other *proposal) bool { return other == p })) > 0 {
-		p.finish(store.Outcome{}, notProposed(why))
+		p.finish(store.Outcome{}, commitlog.NotProposed(why))
 	}
 	select {
 	case <-p.done:
 		return p.out, p.err
 	default:
-		return store.Outcome{}, unknownOutcome(why)
+		return store.Outcome{}, commitlog.UnknownOutcome(why)
 	}
 }
 

@@ -102,7 +102,7 @@ func TestRecovery_MarksAllHeadsAndKeepsNoTokenOfTheSameTimeline(t *testing.T) {
 	resume()
 	beat(t, n)
 	if got := safeRevisions(t, latest(t, n, "shop")); !slices.Equal(got, []uint64{0}) || hasAlarm(n, commitlog.AlarmLostWrites) {
-		t.Errorf("got valid tokens up to the revisions %v and the alarms %v, want none of either", got, n.Status().Alarms)
+		t.Errorf("got valid tokens up to the revisions %v and the alarms %v, want none of either", got, n.Health().Alarms)
 	}
 	if missed := strings.TrimSpace(db.Query(t, `SELECT count(*) FROM pemba_log.heads WHERE incarnation = 1`)); missed != "0" {
 		t.Errorf("the recovery has missed %s heads", missed)
@@ -117,7 +117,7 @@ func TestDamage_RaisesAnAlarmUntilTheTenantIsDeleted(t *testing.T) {
 	_, err := reader.Open(t.Context(), "shop")
 	reader.forgetDeletedDamage()
 	if !errors.Is(err, commitlog.ErrDamaged) || !hasAlarm(reader, commitlog.AlarmDamagedTenant) {
-		t.Errorf("got the error %v and the alarms %v, want both to report the damage", err, reader.Status().Alarms)
+		t.Errorf("got the error %v and the alarms %v, want both to report the damage", err, reader.Health().Alarms)
 	}
 	propose(t, writer.Log, store.Command{Kind: store.KindDeleteTenant, Tenant: "shop"}, store.OK)
 	reader.forgetDeletedDamage()

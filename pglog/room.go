@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/commitlog/admission"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -32,7 +33,7 @@ func (l *Log) admit(proposals []*proposal) (admitted []*proposal, growth int64) 
 	admitted = slices.DeleteFunc(proposals, func(p *proposal) bool {
 		err := l.ledger.Admit(&p.claim, admission.Disk{})
 		if err != nil {
-			p.finish(store.Outcome{}, notProposed(err))
+			p.finish(store.Outcome{}, commitlog.NotProposed(err))
 			return true
 		}
 		growth += p.claim.Growth()

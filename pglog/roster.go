@@ -147,15 +147,15 @@ func (n *Node) FeatureLevel() int { return n.roster.last.Load().level }
 func (n *Node) smallestLimit() int64 { return n.roster.last.Load().smallestLimit }
 
 // HoldLevel keeps the feature level from rising if hold is true, and lets it rise again otherwise. It returns
-// the level. caller and address identify the operator in the audit trail.
-func (n *Node) HoldLevel(ctx context.Context, hold bool, caller, address string) (level int, err error) {
+// the level. by identifies the operator in the audit trail.
+func (n *Node) HoldLevel(ctx context.Context, by commitlog.Actor, hold bool) (level int, err error) {
 	// The record is only there for the audit trail.
 	update := store.RecordUpdate{Key: "held", Value: []byte("yes")}
 	if !hold {
 		update = store.RecordUpdate{Key: "held", Delete: true}
 	}
 	out, err := n.Propose(ctx, store.Command{
-		Kind: store.KindWrite, Tenant: store.SystemTenant, Actor: caller, Address: address, Records: []store.RecordUpdate{update},
+		Kind: store.KindWrite, Tenant: store.SystemTenant, Actor: by.Name, Address: by.Address, Records: []store.RecordUpdate{update},
 	})
 	if err != nil {
 		return 0, err
@@ -164,11 +164,11 @@ func (n *Node) HoldLevel(ctx context.Context, hold bool, caller, address string)
 		return 0, err
 	}
 	if _, err := n.db.commit(ctx, n.db.other, scanEach(nil), `UPDATE pemba_log.shared_state SET is_level_held = $1`, hold); err != nil {
-		return 0, unknownOutcome(err)
+		return 0, commitlog.UnknownOutcome(err)
 	}
 	// The caller's deadline must not look like a failure of the database.
 	if err := n.sendHeartbeat(n.running); err != nil {
-		return 0, unknownOutcome(err)
+		return 0, commitlog.UnknownOutcome(err)
 	}
 	return n.FeatureLevel(), nil
 }

@@ -27,7 +27,7 @@ func pauseHeartbeats(n *Node) (resume func()) {
 }
 
 func hasAlarm(n *Node, cause commitlog.AlarmCause) bool {
-	for _, a := range n.Status().Alarms {
+	for _, a := range n.Health().Alarms {
 		if a.Cause == cause {
 			return true
 		}
@@ -48,7 +48,7 @@ func TestRoster_LeaseAndLimitFollowTheRunningNodes(t *testing.T) {
 	}
 	want("the older node", small, true, 1<<30)
 	want("the younger node", large, false, 1<<30)
-	if nodes, err := large.Nodes(t.Context(), false); err != nil || len(nodes) != 2 {
+	if nodes := large.Nodes(t.Context()); len(nodes) != 2 {
 		t.Errorf("got the nodes %+v and the error %v, want two nodes with the same ID", nodes, err)
 	}
 
@@ -69,7 +69,7 @@ func TestRoster_LeaseAndLimitFollowTheRunningNodes(t *testing.T) {
 func TestRoster_LevelRisesUnlessHeldAndExcludesOldNodes(t *testing.T) {
 	db := newDatabaseForTest(t)
 	n := openNode(t, Config{URL: db.OwnerURL})
-	if _, err := n.HoldLevel(t.Context(), true, "ann", ""); err != nil || !n.Status().LevelHeld {
+	if _, err := n.HoldLevel(t.Context(), commitlog.Actor{Name: "ann"}, true); err != nil || !n.Health().LevelHeld {
 		t.Fatalf("the level is not held after HoldLevel has returned %v", err)
 	}
 	db.Exec(t, `UPDATE pemba_log.shared_state SET level = 0`)
@@ -77,7 +77,7 @@ func TestRoster_LevelRisesUnlessHeldAndExcludesOldNodes(t *testing.T) {
 	if got := n.FeatureLevel(); got != 0 {
 		t.Errorf("the held level has risen to %d", got)
 	}
-	if level, err := n.HoldLevel(t.Context(), false, "ann", ""); err != nil || level != store.FeatureLevel {
+	if level, err := n.HoldLevel(t.Context(), commitlog.Actor{Name: "ann"}, false); err != nil || level != store.FeatureLevel {
 		t.Errorf("the release returned the level %d and the error %v, want %d", level, err, store.FeatureLevel)
 	}
 

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -23,12 +22,11 @@ func (n *Node) Announce(ctx context.Context, clientAddr string) {
 	_ = n.sendHeartbeat(ctx)
 }
 
-// Status describes this node. Its cluster ID is that of the system tenant, and it has no revisions, because
-// each tenant has its own.
-func (n *Node) Status() member.Status {
+// Health describes this node. Its cluster ID is that of the system tenant.
+func (n *Node) Health() commitlog.Health {
 	h := n.roster.last.Load()
-	s := member.Status{
-		NodeID: n.config.NodeID, State: n.state(), Ready: n.Ready(), DiskFree: -1, Memory: n.memoryUse(),
+	s := commitlog.Health{
+		NodeID: n.config.NodeID, State: n.state(), Ready: n.Ready(), LastContact: n.LastContact(), Memory: n.memoryUse(),
 		Level: h.level, LevelHeld: h.isLevelHeld, Alarms: n.alarms.Active(), AlarmsRaised: n.alarms.TimesRaised(),
 	}
 	s.ClusterID, s.Incarnation = n.store.Cluster()
@@ -46,11 +44,6 @@ func (n *Node) memoryUse() commitlog.MemoryUse {
 	return commitlog.MemoryUse{Used: n.DataSize(), Limit: n.config.MemoryLimit}
 }
 
-// Info describes this node to anyone who asks. A node of a Raft cluster finds no stage and no address to join.
-func (n *Node) Info() member.NodeInfo {
-	return member.NodeInfo{NodeID: n.config.NodeID, Level: store.FeatureLevel, Protocol: member.Protocol}
-}
-
 // ownStatus describes this node to the others.
 func (n *Node) ownStatus() commitlog.NodeStatus {
 	c := &n.config
@@ -65,11 +58,8 @@ func (n *Node) ownStatus() commitlog.NodeStatus {
 }
 
 // Nodes describes the running nodes as of their last heartbeats, ordered by ID. If the database does not
-// answer, it describes only this node, and says why in the field Problem. hash must be false.
-func (n *Node) Nodes(ctx context.Context, hash bool) ([]commitlog.NodeStatus, error) {
-	if hash {
-		return nil, errNoHashes
-	}
+// answer, it describes only this node, and says why in the field Problem.
+func (n *Node) Nodes(ctx context.Context) []commitlog.NodeStatus {
 	const timeout = 2 * time.Second
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -85,10 +75,10 @@ func (n *Node) Nodes(ctx context.Context, hash bool) ([]commitlog.NodeStatus, er
 	if err != nil || !n.HasLeader() {
 		// A primary that has been replaced answers with old rows.
 		own := nodes[0]
-		return []commitlog.NodeStatus{{ID: own.ID, ClientAddr: own.ClientAddr, Problem: commitlog.ErrNoDatabase.Error(), Alarms: own.Alarms}}, nil
+		return []commitlog.NodeStatus{{ID: own.ID, ClientAddr: own.ClientAddr, Problem: commitlog.ErrNoDatabase.Error(), Alarms: own.Alarms}}
 	}
 	slices.SortStableFunc(nodes, func(a, b commitlog.NodeStatus) int { return cmp.Compare(a.ID, b.ID) })
-	return nodes, nil
+	return nodes
 }
 
 // decodeStatus returns the status in a row of the table nodes, whose last heartbeat was silence ago.

@@ -31,11 +31,11 @@ type headChange struct {
 // lists of tenants are correct as soon as the entry is committed.
 func (l *Log) changeTenant(ctx context.Context, c store.Command) (store.Outcome, error) {
 	if err := l.prepare(ctx, &c); err != nil {
-		return store.Outcome{}, notProposed(err)
+		return store.Outcome{}, commitlog.NotProposed(err)
 	}
 	claim := admission.ClaimOf(&c, c.Append(nil))
 	if err := l.ledger.Admit(&claim, admission.Disk{}); err != nil {
-		return store.Outcome{}, notProposed(err)
+		return store.Outcome{}, commitlog.NotProposed(err)
 	}
 	out, err := l.commitTenantChange(ctx, c)
 	l.ledger.Settle(&claim, out)
@@ -45,7 +45,7 @@ func (l *Log) changeTenant(ctx context.Context, c store.Command) (store.Outcome,
 	// The caller's next step may need the result in its own log, and other callers expect it in the node's log.
 	if logOf(c.Tenant) == l.tenant {
 		if _, err := l.ReadIndex(ctx); err != nil {
-			return store.Outcome{}, unknownOutcome(err)
+			return store.Outcome{}, commitlog.UnknownOutcome(err)
 		}
 	}
 	if loaded := l.node.find(logOf(c.Tenant)); loaded != nil && loaded != l {
@@ -60,7 +60,7 @@ func (l *Log) commitTenantChange(ctx context.Context, c store.Command) (store.Ou
 	for ctx.Err() == nil {
 		h, err := l.node.awaitHead(ctx, logOf(c.Tenant))
 		if err != nil {
-			return store.Outcome{}, notProposed(err)
+			return store.Outcome{}, commitlog.NotProposed(err)
 		}
 		change, code := l.planChange(h, c)
 		if code != store.OK {
@@ -78,14 +78,14 @@ func (l *Log) commitTenantChange(ctx context.Context, c store.Command) (store.Ou
 			// Another node is changing the head, or has changed it.
 			sleep(ctx, failurePause)
 		case !isSent, errors.Is(err, errNotCommitted):
-			return store.Outcome{}, notProposed(err)
+			return store.Outcome{}, commitlog.NotProposed(err)
 		case err != nil:
-			return store.Outcome{}, unknownOutcome(err)
+			return store.Outcome{}, commitlog.UnknownOutcome(err)
 		default:
 			return store.Outcome{Revision: revision}, nil
 		}
 	}
-	return store.Outcome{}, notProposed(context.Cause(ctx))
+	return store.Outcome{}, commitlog.NotProposed(context.Cause(ctx))
 }
 
 // awaitHead returns the head of a tenant from the next round, unless ctx ends first.

@@ -4,9 +4,11 @@ import (
 	"context"
 	"time"
 
+	"github.com/pemba-authz/pemba/api/native"
 	"github.com/pemba-authz/pemba/audit"
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -15,6 +17,7 @@ import (
 // this package knows which. The methods without a comment are those of cluster.Node.
 type backend interface {
 	authz.Node
+	native.Node
 	AwaitReady(ctx context.Context) error
 	Failed() <-chan struct{}
 	Err() error
@@ -28,16 +31,16 @@ type backend interface {
 	AuditShortfalls() map[string]audit.Shortfall
 	BackupRecord() []byte
 
-	// directory returns the value of authz.Options.Directory.
-	directory() authz.Directory
+	// Directory returns the value of authz.Options.Directory.
+	Directory() commitlog.Directory
 	// stats describes the data in memory.
 	stats() store.Stats
 	// upstream returns the value of authz.Options.Upstream.
-	upstream() authz.Upstream
+	upstream() commitlog.Upstream
 	// announce is called when the node is ready, and serves clients at addr.
 	announce(ctx context.Context, addr string)
 	// collect sends the metrics that the other backend does not have.
-	collect(w metricWriter, s *authz.Status)
+	collect(w metricWriter)
 	// forwardsWrites reports whether another node commits the writes that this one receives.
 	forwardsWrites() bool
 	// runBackups makes scheduled backups until ctx ends.
@@ -47,14 +50,14 @@ type backend interface {
 // raftBackend has all tenants in one Raft log.
 type raftBackend struct{ *cluster.Node }
 
-func (b raftBackend) directory() authz.Directory { return authz.SharedLog(b.Node) }
-func (b raftBackend) PinnedTenants() []string    { return nil }
-func (b raftBackend) stats() store.Stats         { return b.Store().Stats() }
-func (b raftBackend) forwardsWrites() bool       { return b.Status().State != "Leader" }
+func (b raftBackend) Directory() commitlog.Directory { return commitlog.SharedLog(b.Node) }
+func (b raftBackend) PinnedTenants() []string        { return nil }
+func (b raftBackend) stats() store.Stats             { return b.Store().Stats() }
+func (b raftBackend) forwardsWrites() bool           { return b.Status().State != "Leader" }
 
-func (b raftBackend) upstream() authz.Upstream                { return authz.Leader }
-func (b raftBackend) announce(context.Context, string)        {}
-func (b raftBackend) collect(w metricWriter, s *authz.Status) { w.raft(s) }
+func (b raftBackend) upstream() commitlog.Upstream     { return commitlog.Leader }
+func (b raftBackend) announce(context.Context, string) {}
+func (b raftBackend) collect(w metricWriter)           { w.raft(b.Status()) }
 
 func (b raftBackend) runBackups(ctx context.Context, s *Server, service *authz.Service) {
 	c := &s.config

@@ -157,11 +157,11 @@ func (b *backups) releaseClaim(ctx context.Context) {
 // isReachablePeer reports whether id names another node that answers. Only such a node can still
 // be working on the backup that it has claimed.
 func (b *backups) isReachablePeer(ctx context.Context, id string) bool {
-	nodes, err := b.node.Nodes(ctx, false)
-	if err != nil || id == b.node.Status().NodeID {
+	if id == b.node.Status().NodeID {
 		// This node does not call isReachablePeer during a backup, so its own claim is stale.
 		return false
 	}
+	nodes := b.node.Nodes(ctx)
 	i := slices.IndexFunc(nodes, func(n cluster.NodeStatus) bool { return n.ID == id })
 	return i >= 0 && nodes[i].Problem == ""
 }
@@ -229,7 +229,7 @@ func (b *backups) save(ctx context.Context, s *backup.State) error {
 	if err != nil {
 		return err
 	}
-	data, err := b.service.Backup(ctx, authz.Caller{Name: "system:backup"})
+	data, err := b.service.Backup(ctx, authz.Caller{Name: "system:backup"}, b.node)
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/iam"
 	"github.com/pemba-authz/pemba/iam/catalogue"
 	"github.com/pemba-authz/pemba/internal/system"
@@ -152,26 +153,10 @@ func (b databaseBackend) Shutdown(time.Time) error {
 	return nil
 }
 
-func (b databaseBackend) directory() authz.Directory                          { return databaseDirectory(b) }
 func (b databaseBackend) stats() store.Stats                                  { return b.Stats() }
 func (b databaseBackend) forwardsWrites() bool                                { return false }
 func (b databaseBackend) runBackups(context.Context, *Server, *authz.Service) {}
 
-func (b databaseBackend) upstream() authz.Upstream                  { return authz.Database }
+func (b databaseBackend) upstream() commitlog.Upstream              { return commitlog.Database }
 func (b databaseBackend) announce(ctx context.Context, addr string) { b.Announce(ctx, addr) }
-func (b databaseBackend) collect(w metricWriter, _ *authz.Status)   { w.database(b.Activity()) }
-
-// databaseDirectory implements authz.Directory, whose types package pglog cannot name.
-type databaseDirectory struct{ *pglog.Node }
-
-func (d databaseDirectory) Open(ctx context.Context, tenant string) (authz.Log, error) {
-	return d.Node.Open(ctx, tenant)
-}
-
-func (d databaseDirectory) Follow(ctx context.Context, tenant string) (authz.Log, error) {
-	return d.Node.Follow(ctx, tenant)
-}
-
-func (d databaseDirectory) OpenAll() (authz.Log, error) { return nil, pglog.ErrNoWholeBackup }
-
-func (d databaseDirectory) Peek(tenant string) authz.Log { return d.Node.Peek(tenant) }
+func (b databaseBackend) collect(w metricWriter)                    { w.database(b.Activity()) }

@@ -15,6 +15,7 @@ import (
 	"github.com/pemba-authz/pemba/audit/decisionlog"
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/check"
+	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/iam"
 	"github.com/pemba-authz/pemba/internal/telemetry"
@@ -36,9 +37,10 @@ type metricSources struct {
 	heap     *heapWatch
 	// budgets are those that do not belong to the guard.
 	budgets  []*work.Budget
-	upstream authz.Upstream
+	upstream commitlog.Upstream
+	health   func() commitlog.Health
 	// backend sends the metrics of Raft or of the database.
-	backend func(metricWriter, *authz.Status)
+	backend func(metricWriter)
 	// backups returns the encoded state of scheduled backups, or nil if there has been none.
 	backups func() []byte
 	// auditShortfalls returns how much too short each log of the audit trail is.
@@ -68,9 +70,8 @@ func (m *metricSources) collect(out chan<- prometheus.Metric) {
 	e.decisions(m.service.Checks(), m.decisions.Dropped())
 	e.replicas(m.service.Replicas())
 	e.foreignTokens(m.service.ForeignTokens())
-	status := m.service.Status()
-	e.node(&status, m.service.Serving(), m.version)
-	m.backend(e, &status)
+	e.node(m.health(), m.service.Serving(), m.version)
+	m.backend(e)
 	e.audit(m.auditShortfalls())
 	e.store(m.stats())
 	e.cache(m.checker.Stats())
@@ -208,7 +209,7 @@ func (w metricWriter) foreignTokens(refused, latest uint64) {
 }
 
 // node sends the state of the node and of its memory.
-func (w metricWriter) node(s *authz.Status, isServing bool, version string) {
+func (w metricWriter) node(s commitlog.Health, isServing bool, version string) {
 	w.gauge("pemba_info", "Information about the node; always 1.", 1, "node_id", s.NodeID, "cluster_id", s.ClusterID, "version", version)
 	w.gauge("pemba_ready", "1 if the node can answer requests.", boolValue(isServing))
 	w.gauge("pemba_audit_gaps", "Places in the node's audit trail where changes are missing.", float64(s.AuditGaps))
@@ -220,7 +221,7 @@ func (w metricWriter) node(s *authz.Status, isServing bool, version string) {
 var raftStates = []string{"leader", "follower", "candidate", "shutdown"}
 
 // raft sends the state of the node's Raft instance and of its disk.
-func (w metricWriter) raft(s *authz.Status) {
+func (w metricWriter) raft(s cluster.Status) {
 	for _, state := range raftStates {
 		w.gauge("pemba_raft_state", "1 for the node's current Raft state.", boolValue(strings.EqualFold(s.State, state)), "state", state)
 	}

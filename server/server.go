@@ -344,7 +344,7 @@ func (s *Server) serve(ctx context.Context, node backend, m *monitor, listener n
 	defer stopAfterFunc()
 	heap := &heapWatch{log: c.Log, limit: c.budgetedMemory(), live: c.liveHeap, pinnedTenants: node.PinnedTenants}
 	service := authz.New(node, checker, authz.Options{
-		Directory:           node.directory(),
+		Directory:           node.Directory(),
 		Upstream:            node.upstream(),
 		StartSpan:           m.spanStarter(node),
 		SchemaCache:         c.SchemaCacheSize,
@@ -405,9 +405,13 @@ func (s *Server) serve(ctx context.Context, node backend, m *monitor, listener n
 	guardServer := c.newGuard(guardConfig)
 	guardServer.Handle(guard.Handler{Pattern: "GET /healthz", Handler: http.HandlerFunc(guardServer.ServeHealth),
 		Rule: guard.Rule{Kind: guard.KindCheck, Auth: guard.AuthProbe}})
-	native.Register(guardServer, native.Config{
-		Service: service, Version: c.Version, BackupRecord: node.BackupRecord, Diagnose: diagnostics{c, m.metrics}.diagnose,
-	})
+	nativeConfig := native.Config{
+		Service: service, Node: node, Version: c.Version, BackupRecord: node.BackupRecord, Diagnose: diagnostics{c, m.metrics}.diagnose,
+	}
+	if raft, ok := node.(raftBackend); ok {
+		nativeConfig.Raft = raft
+	}
+	native.Register(guardServer, nativeConfig)
 	spicedb.Register(guardServer, spicedb.Config{Service: service, Version: c.Version, ContextLimit: c.SpiceDBContextLimit})
 	openfga.Register(guardServer, openfga.Config{
 		Service: service, ListLimit: c.OpenFGAListLimit, BatchLimit: c.OpenFGABatchLimit, ChangesLimit: c.OpenFGAChangesLimit,
@@ -433,6 +437,7 @@ func (s *Server) serve(ctx context.Context, node backend, m *monitor, listener n
 		checker:   checker,
 		stats:     node.stats,
 		upstream:  node.upstream(),
+		health:    node.Health,
 		backend:   node.collect,
 		iamLayer:  iamLayer,
 		heap:      heap,

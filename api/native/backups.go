@@ -25,10 +25,13 @@ func (s *clusterServer) Backup(r *pembav1.BackupRequest, stream grpc.ServerStrea
 	}
 	defer release()
 	var b *authz.Backup
-	if r.GetOnlyTenant() == "" {
-		b, err = s.service.Backup(ctx, guard.AuditCaller(ctx))
-	} else {
+	switch {
+	case r.GetOnlyTenant() != "":
 		b, err = s.service.BackupTenant(ctx, guard.AuditCaller(ctx), r.GetOnlyTenant())
+	case s.raft == nil:
+		return errNoWholeBackup
+	default:
+		b, err = s.service.Backup(ctx, guard.AuditCaller(ctx), s.raft)
 	}
 	if err != nil {
 		return err

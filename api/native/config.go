@@ -11,6 +11,11 @@ type Config struct {
 	// Service answers the requests. It is required.
 	Service *authz.Service
 
+	// Node answers the requests of operators. It is required for ClusterService.
+	Node Node
+	// Raft is set only on a member of a Raft cluster. Without it, the requests that need it fail with RAFT_ONLY.
+	Raft Raft
+
 	// Version is shown by ClusterService.Status.
 	Version string
 

@@ -110,7 +110,10 @@ func serverWith(t testing.TB, dir string, g guard.Config, amend func(*Config), o
 	t.Helper()
 	backend := testnode.OpenBackend(t, cluster.Config{DataDir: dir})
 	config := Config{
-		Service: backend.Service(t, options), Version: "test",
+		Service: backend.Service(t, options), Node: backend.Node, Version: "test",
+	}
+	if raft, ok := backend.Node.(Raft); ok {
+		config.Raft = raft
 	}
 	amend(&config)
 	g.MaxReads, g.MaxStall = cmp.Or(g.MaxReads, 1), cmp.Or(g.MaxStall, time.Minute)

@@ -7,12 +7,19 @@ import (
 
 	"github.com/pemba-authz/pemba/api/guard"
 	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
 // Discover describes this node to another node that is looking for a cluster to form or join.
 func (s *clusterServer) Discover(context.Context, *pembav1.DiscoverRequest) (*pembav1.DiscoverResponse, error) {
-	info := s.service.NodeInfo()
+	var info member.NodeInfo
+	if s.raft != nil {
+		info = s.raft.Info()
+	} else {
+		info = member.OutsiderInfo(s.node.Health().NodeID)
+	}
 	return &pembav1.DiscoverResponse{
 		NodeId: info.NodeID, DiskId: info.DiskID, Address: info.Addr, Stage: string(info.Stage), ClusterId: info.ClusterID,
 		Expect: clampInt32(info.Expect), Level: clampInt32(info.Level), LeaderAddress: info.Leader, ProposerId: info.Proposer,
@@ -20,7 +27,7 @@ func (s *clusterServer) Discover(context.Context, *pembav1.DiscoverRequest) (*pe
 	}, nil
 }
 
-func protoNode(n authz.NodeStatus) *pembav1.NodeStatus {
+func protoNode(n commitlog.NodeStatus) *pembav1.NodeStatus {
 	out := &pembav1.NodeStatus{
 		Id: n.ID, Address: n.Addr, ClientAddress: n.ClientAddr, Voter: n.Voter, Problem: n.Problem, State: stateOf(n.State),
 		Version: n.Version, Level: clampInt32(n.Level), Ready: n.Ready, Term: n.Term, AppliedRevision: n.Applied,
@@ -39,40 +46,34 @@ func (s *clusterServer) AddNode(ctx context.Context, r *pembav1.AddNodeRequest) 
 	if r.GetClientAddress() == "" {
 		return nil, missing("client_address", "set it to the client address of the new node, for example 10.0.0.4:50051")
 	}
-	id, err := s.service.AddNode(ctx, r.GetClientAddress())
+	if s.raft == nil {
+		return nil, errNoMembers
+	}
+	id, err := s.raft.AddNode(ctx, r.GetClientAddress())
 	if err != nil {
-		return nil, err
+		return nil, authz.OperationError(err)
 	}
 	return &pembav1.AddNodeResponse{Id: id}, nil
 }
 
 // RemoveNode removes a member from the cluster.
 func (s *clusterServer) RemoveNode(ctx context.Context, r *pembav1.RemoveNodeRequest) (*pembav1.RemoveNodeResponse, error) {
-	if r.GetId() == "" {
-		return nil, missingID()
-	}
-	return &pembav1.RemoveNodeResponse{}, s.service.RemoveNode(ctx, guard.AuditCaller(ctx), r.GetId(), r.GetForce())
+	return &pembav1.RemoveNodeResponse{}, s.changeMember(ctx, member.Operation{Kind: member.Remove, ID: r.GetId(), Force: r.GetForce()})
 }
 
 // PromoteNode turns a nonvoting member into a voter.
 func (s *clusterServer) PromoteNode(ctx context.Context, r *pembav1.PromoteNodeRequest) (*pembav1.PromoteNodeResponse, error) {
-	if r.GetId() == "" {
-		return nil, missingID()
-	}
-	return &pembav1.PromoteNodeResponse{}, s.service.PromoteNode(ctx, guard.AuditCaller(ctx), r.GetId())
+	return &pembav1.PromoteNodeResponse{}, s.changeMember(ctx, member.Operation{Kind: member.Promote, ID: r.GetId()})
 }
 
 // DemoteNode turns a voter into a nonvoting member.
 func (s *clusterServer) DemoteNode(ctx context.Context, r *pembav1.DemoteNodeRequest) (*pembav1.DemoteNodeResponse, error) {
-	if r.GetId() == "" {
-		return nil, missingID()
-	}
-	return &pembav1.DemoteNodeResponse{}, s.service.DemoteNode(ctx, guard.AuditCaller(ctx), r.GetId(), r.GetForce())
+	return &pembav1.DemoteNodeResponse{}, s.changeMember(ctx, member.Operation{Kind: member.Demote, ID: r.GetId(), Force: r.GetForce()})
 }
 
 // TransferLeadership makes another voter the leader.
 func (s *clusterServer) TransferLeadership(ctx context.Context, r *pembav1.TransferLeadershipRequest) (*pembav1.TransferLeadershipResponse, error) {
-	leader, err := s.service.TransferLeadership(ctx, r.GetId())
+	leader, err := s.operate(ctx, member.Operation{Kind: member.Transfer, ID: r.GetId()})
 	if err != nil {
 		return nil, err
 	}
@@ -82,13 +83,37 @@ func (s *clusterServer) TransferLeadership(ctx context.Context, r *pembav1.Trans
 // HoldLevel stops the cluster from raising its feature level, or lets it rise again if the request
 // sets release.
 func (s *clusterServer) HoldLevel(ctx context.Context, r *pembav1.HoldLevelRequest) (*pembav1.HoldLevelResponse, error) {
-	level, err := s.service.HoldLevel(ctx, guard.AuditCaller(ctx), !r.GetRelease())
+	level, err := s.node.HoldLevel(ctx, actorOf(ctx), !r.GetRelease())
 	if err != nil {
-		return nil, err
+		return nil, authz.OperationError(err)
 	}
 	return &pembav1.HoldLevelResponse{Level: clampInt32(level)}, nil
 }
 
-func missingID() error {
-	return missing("id", "use the ID of a member from \"pemba cluster status\"")
+// changeMember asks the leader to perform o on the member that it names.
+func (s *clusterServer) changeMember(ctx context.Context, o member.Operation) error {
+	if o.ID == "" {
+		return missing("id", "use the ID of a member from \"pemba cluster status\"")
+	}
+	o.By = actorOf(ctx)
+	_, err := s.operate(ctx, o)
+	return err
+}
+
+// operate asks the leader to perform o. For a transfer, answer is the new leader's ID.
+func (s *clusterServer) operate(ctx context.Context, o member.Operation) (answer string, err error) {
+	if s.raft == nil {
+		return "", errNoMembers
+	}
+	answer, err = s.raft.Operate(ctx, o)
+	if err != nil {
+		return "", authz.OperationError(err)
+	}
+	return answer, nil
+}
+
+// actorOf returns what the audit trail records about the caller of an operation.
+func actorOf(ctx context.Context) commitlog.Actor {
+	by := guard.AuditCaller(ctx)
+	return commitlog.Actor{Name: by.Name, Address: by.Address}
 }

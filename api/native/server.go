@@ -21,7 +21,9 @@ const maxBareRequest = 256 << 10
 // Register adds the pemba.v1 services, their JSON endpoints and gRPC reflection to a server.
 func Register(server *guard.Server, c Config) {
 	b := base{service: c.Service, heartbeat: cmp.Or(c.Heartbeat, 5*time.Second), log: server.Log, tracer: server.Tracer, slow: server.SlowLog}
-	cluster := &clusterServer{base: b, version: c.Version, backupRecord: c.BackupRecord, diagnose: c.Diagnose, backups: &work.Budget{Limit: 1}}
+	cluster := &clusterServer{
+		base: b, node: c.Node, raft: c.Raft, version: c.Version, backupRecord: c.BackupRecord, diagnose: c.Diagnose, backups: &work.Budget{Limit: 1},
+	}
 	server.Register(
 		guard.Service{Desc: &pembav1.PermissionService_ServiceDesc, Impl: newPermissionServer(b, server.Meter), Rules: permissionRules, Status: statusOf},
 		guard.Service{Desc: &pembav1.TupleService_ServiceDesc, Impl: &tupleServer{base: b}, Rules: tupleRules, Status: statusOf},

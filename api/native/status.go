@@ -8,6 +8,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/work"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -18,6 +20,8 @@ import (
 type clusterServer struct {
 	pembav1.UnimplementedClusterServiceServer
 	base
+	node         Node
+	raft         Raft // see Config.Raft
 	version      string
 	backupRecord func() []byte // see Config.BackupRecord
 	diagnose     DiagnoseFunc  // see Config.Diagnose
@@ -25,40 +29,35 @@ type clusterServer struct {
 	backups *work.Budget
 }
 
+// unknownDiskFree is the value of StatusResponse.DiskFreeBytes for a node that has no disk to measure.
+const unknownDiskFree = -1
+
 // Status describes the cluster as this node sees it.
 func (s *clusterServer) Status(ctx context.Context, r *pembav1.StatusRequest) (*pembav1.StatusResponse, error) {
-	st := s.service.Status()
+	h := s.node.Health()
 	reply := &pembav1.StatusResponse{
-		NodeId:           st.NodeID,
-		State:            stateOf(st.State),
-		Ready:            st.Ready,
-		LeaderId:         st.Leader,
-		Term:             st.Term,
-		CommitIndex:      st.CommitIndex,
-		AppliedRevision:  st.Applied,
-		LastLogIndex:     st.LastLogIndex,
-		HorizonRevision:  st.Horizon,
-		ClusterId:        st.ClusterID,
-		Incarnation:      st.Incarnation,
-		LastContact:      durationpb.New(st.LastContact),
-		SnapshotIndex:    st.SnapshotIndex,
-		LogBytes:         st.LogBytes,
-		DiskFreeBytes:    st.DiskFree,
+		NodeId:           h.NodeID,
+		State:            stateOf(h.State),
+		Ready:            h.Ready,
+		ClusterId:        h.ClusterID,
+		Incarnation:      h.Incarnation,
+		LastContact:      durationpb.New(h.LastContact),
+		DiskFreeBytes:    unknownDiskFree,
 		Version:          s.version,
-		MemoryUsedBytes:  st.Memory.Used,
-		MemoryLimitBytes: st.Memory.Limit,
-		Level:            clampInt32(st.Level),
-		LevelHeld:        st.LevelHeld,
+		MemoryUsedBytes:  h.Memory.Used,
+		MemoryLimitBytes: h.Memory.Limit,
+		Level:            clampInt32(h.Level),
+		LevelHeld:        h.LevelHeld,
 		Backup:           s.backupStatus(),
-		Alarms:           protoAlarms(st.Alarms),
+		Alarms:           protoAlarms(h.Alarms),
 	}
-	for _, m := range st.Members {
-		reply.Members = append(reply.Members, &pembav1.Member{Id: m.ID, Address: m.Addr, Voter: m.Voter})
+	if s.raft != nil {
+		addRaftStatus(reply, s.raft.Status())
 	}
 	if !r.GetNodes() && !r.GetHash() {
 		return reply, nil
 	}
-	nodes, err := s.service.Nodes(ctx, r.GetHash())
+	nodes, err := s.nodes(ctx, r.GetHash())
 	if err != nil {
 		return nil, err
 	}
@@ -73,6 +72,37 @@ func (s *clusterServer) Status(ctx context.Context, r *pembav1.StatusRequest) (*
 		reply.Nodes = append(reply.Nodes, out)
 	}
 	return reply, nil
+}
+
+// addRaftStatus sets the fields of reply that only a member of a Raft cluster has.
+func addRaftStatus(reply *pembav1.StatusResponse, st member.Status) {
+	reply.LeaderId = st.Leader
+	reply.Term = st.Term
+	reply.CommitIndex = st.CommitIndex
+	reply.AppliedRevision = st.Applied
+	reply.LastLogIndex = st.LastLogIndex
+	reply.HorizonRevision = st.Horizon
+	reply.SnapshotIndex = st.SnapshotIndex
+	reply.LogBytes = st.LogBytes
+	reply.DiskFreeBytes = st.DiskFree
+	for _, m := range st.Members {
+		reply.Members = append(reply.Members, &pembav1.Member{Id: m.ID, Address: m.Addr, Voter: m.Voter})
+	}
+}
+
+// nodes describes all nodes. If hash is set, each one also hashes its state.
+func (s *clusterServer) nodes(ctx context.Context, hash bool) ([]commitlog.NodeStatus, error) {
+	if !hash {
+		return s.node.Nodes(ctx), nil
+	}
+	if s.raft == nil {
+		return nil, errNoHashes
+	}
+	nodes, err := s.raft.HashNodes(ctx)
+	if err != nil {
+		return nil, authz.OperationError(err)
+	}
+	return nodes, nil
 }
 
 // backupStatus returns the state of the scheduled backups, or nil if there is nothing to report.

@@ -84,7 +84,7 @@ func (p *peer) Invite(ctx context.Context, addr string) error {
 }
 
 func (p *peer) Operate(ctx context.Context, o cluster.Operation) (string, error) {
-	r := &nodev1.OperateRequest{Kind: string(o.Kind), Id: o.ID, Force: o.Force, Caller: o.Caller, Address: o.Address}
+	r := &nodev1.OperateRequest{Kind: string(o.Kind), Id: o.ID, Force: o.Force, Caller: o.By.Name, Address: o.By.Address}
 	leader, err := invoke(ctx, p, nodev1.NodeServiceClient.Operate, r, (*nodev1.OperateResponse).GetLeaderId)
 	// An error that is still a gRPC status comes from the connection, so the request may have arrived.
 	if _, isStatus := status.FromError(err); isStatus && err != nil {

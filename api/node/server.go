@@ -11,6 +11,7 @@ import (
 
 	"github.com/pemba-authz/pemba/audit"
 	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/commitlog"
 	nodev1 "github.com/pemba-authz/pemba/proto/pemba/node/v1"
 )
 
@@ -122,7 +123,7 @@ func (s *server) Invite(ctx context.Context, r *nodev1.InviteRequest) (*nodev1.I
 
 func (s *server) Operate(ctx context.Context, r *nodev1.OperateRequest) (*nodev1.OperateResponse, error) {
 	leader, err := s.service.Operate(ctx, cluster.Operation{
-		Kind: cluster.OperationKind(r.GetKind()), ID: r.GetId(), Force: r.GetForce(), Caller: r.GetCaller(), Address: r.GetAddress(),
+		Kind: cluster.OperationKind(r.GetKind()), ID: r.GetId(), Force: r.GetForce(), By: commitlog.Actor{Name: r.GetCaller(), Address: r.GetAddress()},
 	})
 	return responseOrStatus(leader, err, func(id string) *nodev1.OperateResponse { return &nodev1.OperateResponse{LeaderId: id} })
 }

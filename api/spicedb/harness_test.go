@@ -45,11 +45,11 @@ type fixture struct {
 
 // A lossyDirectory has logs that can drop a write and report its outcome as unknown.
 type lossyDirectory struct {
-	authz.Directory
+	commitlog.Directory
 	loses atomic.Bool
 }
 
-func (d *lossyDirectory) Open(ctx context.Context, tenant string) (authz.Log, error) {
+func (d *lossyDirectory) Open(ctx context.Context, tenant string) (commitlog.Log, error) {
 	log, err := d.Directory.Open(ctx, tenant)
 	if err == nil && d.loses.Load() {
 		return lossyLog{log}, nil
@@ -57,7 +57,7 @@ func (d *lossyDirectory) Open(ctx context.Context, tenant string) (authz.Log, er
 	return log, err
 }
 
-type lossyLog struct{ authz.Log }
+type lossyLog struct{ commitlog.Log }
 
 func (lossyLog) Propose(context.Context, store.Command) (store.Outcome, error) {
 	return store.Outcome{}, commitlog.ErrUnknownOutcome

@@ -10,14 +10,16 @@ import (
 	"github.com/pemba-authz/pemba/audit/decisionlog"
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/check"
+	"github.com/pemba-authz/pemba/commitlog/clock"
 	"github.com/pemba-authz/pemba/store"
 )
 
-// A dataset is one local copy of a tenant. It implements authz.Source, so the code that evaluates
+// A dataset is one local copy of a tenant. It implements commitlog.Source, so the code that evaluates
 // consistency modes, tokens and checks is the same as in a server.
 type dataset struct {
 	tenant string
 	store  *store.Store
+	clock  *clock.Clock
 	reader *authz.Reader
 
 	// fresh is nil until the server has answered a first ping.
@@ -67,8 +69,9 @@ var errBehind = errors.New("the replica does not have the revision yet")
 
 func newDataset(tenant string, loaded *store.Store, checker *check.Checker, maxStaleness time.Duration, log *decisionlog.Log) *dataset {
 	d := &dataset{tenant: tenant, store: loaded, marks: []revisionTime{{time.Now(), loaded.Revision()}}}
+	d.clock = clock.NewManual(d.now)
 	d.reader = authz.NewReader(d, checker, authz.Options{
-		MaxStaleness: maxStaleness, Now: d.now,
+		MaxStaleness: maxStaleness,
 		// With a cache of one byte, the reader keeps only the two newest schemas.
 		SchemaCache: 1,
 		// The program chose MaxStaleness itself, so it need not be told the age of the data.
@@ -89,19 +92,23 @@ func elapsedSince(t time.Time) time.Duration {
 }
 
 // now estimates the server's current time in Unix nanoseconds. The estimate can lag by up to the age
-// of the data, but is never ahead, because a tuple that bans a user must not expire early.
+// of the data, but is never ahead, because a tuple that bans a user must not expire early. It is 0
+// before the first ping, when the dataset is too stale to answer.
 func (d *dataset) now() int64 {
 	f := d.fresh.Load()
+	if f == nil {
+		return 0
+	}
 	return f.now + int64(time.Since(f.receivedAt))
 }
 
-// Store implements authz.Source.
+// Store implements commitlog.Source.
 func (d *dataset) Store() *store.Store { return d.store }
 
-// Ready implements authz.Source. A dataset is complete before questions reach it.
+// Ready implements commitlog.Source. A dataset is complete before questions reach it.
 func (d *dataset) Ready() bool { return true }
 
-// LastContact implements authz.Source.
+// LastContact implements commitlog.Source.
 func (d *dataset) LastContact() time.Duration {
 	f := d.fresh.Load()
 	if f == nil {
@@ -110,7 +117,7 @@ func (d *dataset) LastContact() time.Duration {
 	return f.age + elapsedSince(f.pingSentAt)
 }
 
-// Wait implements authz.Source. It gives up after tokenWait, because asking the cluster is then faster.
+// Wait implements commitlog.Source. It gives up after tokenWait, because asking the cluster is then faster.
 func (d *dataset) Wait(ctx context.Context, rev uint64) error {
 	if d.store.Revision() >= rev {
 		return nil
@@ -132,11 +139,8 @@ func (d *dataset) Wait(ctx context.Context, rev uint64) error {
 	}
 }
 
-// CheckAhead implements authz.Source.
-func (d *dataset) CheckAhead(context.Context, uint64) error { return nil }
-
-// ReadIndex implements authz.Source. It always fails, because only the cluster knows the latest revision.
-func (d *dataset) ReadIndex(context.Context) (uint64, error) { return 0, errBehind }
+// Clock implements commitlog.Source.
+func (d *dataset) Clock() *clock.Clock { return d.clock }
 
 // apply applies the changes of a revision. It ignores revisions that the copy already has.
 func (d *dataset) apply(rev uint64, entry []byte) error {

@@ -9,8 +9,8 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -276,4 +276,4 @@ func (l *snapshotLoader) end() (*store.Store, error) {
 	return l.store, <-l.result
 }
 
-var _ authz.Source = (*dataset)(nil)
+var _ commitlog.Source = (*dataset)(nil)

@@ -1,5 +1,7 @@
 package member
 
+import "github.com/pemba-authz/pemba/commitlog"
+
 // Operation is an operator's request to the leader.
 type Operation struct {
 	Kind OperationKind
@@ -9,8 +11,8 @@ type Operation struct {
 	// Force removes or demotes a voter even if the reachable voters that remain are not a majority.
 	Force bool
 
-	// Caller and Address identify the operator in the audit trail.
-	Caller, Address string
+	// By identifies the operator in the audit trail.
+	By commitlog.Actor
 }
 
 // OperationKind is the kind of an Operation.

@@ -5,18 +5,17 @@
 // This package is not part of the supported API and may change in any version.
 package member
 
-import "github.com/pemba-authz/pemba/commitlog"
+import (
+	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/store"
+)
 
-// Status is this node's view of itself and its cluster. The fields are read one
-// after the other, so they may belong to slightly different moments.
+// Status is a member's view of itself and its cluster. The fields are read one after the other, so they may belong to
+// slightly different moments.
 type Status struct {
-	NodeID      string
-	State       string // Leader, Follower, Candidate or Shutdown
-	Ready       bool
-	Leader      string // the leader's node ID, or "" if it is unknown
-	Term        uint64
-	ClusterID   string
-	Incarnation uint64
+	commitlog.Health
+	Leader string // the leader's node ID, or "" if it is unknown
+	Term   uint64
 
 	// CommitIndex is the highest log index that this node knows to be committed.
 	CommitIndex uint64
@@ -31,19 +30,6 @@ type Status struct {
 	LogBytes int64
 	// DiskFree is the free disk space in bytes, or -1 if it is unknown.
 	DiskFree int64
-	Memory   commitlog.MemoryUse
-	// AuditGaps is the number of places in the audit trail where changes are missing.
-	AuditGaps int
-
-	// Level is the cluster's feature level.
-	Level int
-	// LevelHeld says that the level does not rise until an operator releases it.
-	LevelHeld bool
-
-	// Alarms lists what is wrong with this node.
-	Alarms []commitlog.Alarm
-	// AlarmsRaised says how often each alarm has become active since the node started.
-	AlarmsRaised map[commitlog.AlarmCause]uint64
 
 	Members []Member
 }
@@ -82,6 +68,11 @@ type NodeInfo struct {
 	// Protocol is the version of the messages that the node exchanges with other nodes. It is set
 	// only in the description that a node gives of itself, because other versions are refused.
 	Protocol int
+}
+
+// OutsiderInfo describes a node that does not use Raft. Members find no stage and no address to join in it.
+func OutsiderInfo(nodeID string) NodeInfo {
+	return NodeInfo{NodeID: nodeID, Level: store.FeatureLevel, Protocol: Protocol}
 }
 
 // Stage is the progress of a node on its way into a cluster. It determines

@@ -121,8 +121,8 @@ func New(source Source) *Clock {
 	return c
 }
 
-// NewManual returns a clock for tests that set the time. It trusts now, and needs no comparisons. Its watermark
-// follows now at once.
+// NewManual returns a clock whose time another party sets, such as a test or the server of a replica. It trusts now,
+// and needs no comparisons. Its watermark follows now at once.
 func NewManual(now func() int64) *Clock {
 	c := New(func() (wall, mono int64) {
 		t := now()

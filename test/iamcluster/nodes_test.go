@@ -290,7 +290,7 @@ func TestJanitor_RunsOnTheLeaderAndResumesOnTheNext(t *testing.T) {
 		if w.isGone(leader, call, first) {
 			t.Fatal("got a finished deletion, want only the leader to do maintenance")
 		}
-		if _, err := leader.engine.TransferLeadership(w.requestContext(), follower.id); err != nil {
+		if _, err := leader.node.Operate(w.requestContext(), cluster.Operation{Kind: cluster.Transfer, ID: follower.id}); err != nil {
 			t.Fatal(err)
 		}
 		w.eventually("the folder goes", func() bool { return w.isGone(leader, call, first) })

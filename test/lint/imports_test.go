@@ -52,11 +52,11 @@ var plan = []row{
 	// authz must not import cluster or store/backup, so that services that embed a replica link neither
 	// Raft nor an S3 client.
 	{"authz", 4, []string{
-		"commitlog", "audit", "check", "graph", "cluster/member", "schema", "store", "tuple", "internal/consistencytoken",
+		"commitlog", "audit", "check", "graph", "schema", "store", "tuple", "internal/consistencytoken",
 		"internal/system/pace", "internal/system/stripe", "internal/system/throttle", "internal/work",
 	}},
 	{"check", 3, []string{"graph", "schema", "store", "tuple", "internal/system/stripe"}},
-	{"pglog", 3, []string{"commitlog", "cluster/member", "store", "tuple", "audit", "internal/system", "internal/work"}},
+	{"pglog", 3, []string{"commitlog", "store", "tuple", "audit", "internal/system", "internal/work"}},
 	{"cluster/member", 3, []string{"commitlog", "store"}},
 	{"cluster", 3, []string{"commitlog", "store", "tuple", "audit", "internal/system", "internal/work"}},
 	{"validationfile", 3, []string{"graph", "schema", "store", "tuple", "internal/system"}},

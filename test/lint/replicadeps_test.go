@@ -8,7 +8,7 @@ import (
 
 // A service that embeds a replica must not link Raft, an S3 client or the server.
 func TestImports_ReplicasLinkNoServerCode(t *testing.T) {
-	serverOnly := []string{"github.com/hashicorp/raft", "go.etcd.io/bbolt", "github.com/minio", "filippo.io/age", "server", "api", "store/backup"}
+	serverOnly := []string{"github.com/hashicorp/raft", "go.etcd.io/bbolt", "github.com/minio", "filippo.io/age", "cluster", "pglog", "server", "api", "store/backup"}
 	cmd := exec.Command("go", "list", "-deps", "./client/replica")
 	cmd.Dir = root
 	out, err := cmd.Output()
@@ -18,7 +18,7 @@ func TestImports_ReplicasLinkNoServerCode(t *testing.T) {
 	deps := strings.Fields(string(out))
 	for _, dep := range deps {
 		own, _ := strings.CutPrefix(dep, module+"/")
-		if own == "cluster" || within(own, serverOnly) {
+		if within(own, serverOnly) {
 			t.Errorf("client/replica depends on %s", dep)
 		}
 	}

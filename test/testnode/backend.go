@@ -8,15 +8,24 @@ import (
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/pglog"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/test/testmode"
 )
 
+// A Node is an authz.Node and a native.Node. The tests of package native use this package, so it cannot name the latter.
+type Node interface {
+	authz.Node
+	Health() commitlog.Health
+	Nodes(ctx context.Context) []commitlog.NodeStatus
+	HoldLevel(ctx context.Context, by commitlog.Actor, hold bool) (level int, err error)
+}
+
 // A Backend is a node of the mode that package testmode selects.
 type Backend struct {
-	Node      authz.Node
-	Directory authz.Directory
+	Node      Node
+	Directory commitlog.Directory
 	// Refused adds a refusal to the audit trail.
 	Refused func(audit.Refusal)
 }
@@ -27,7 +36,7 @@ func OpenBackend(t testing.TB, c cluster.Config) Backend {
 	t.Helper()
 	if testmode.UsesRaft() {
 		node := Open(t, c)
-		return Backend{node, authz.SharedLog(node), node.Refused}
+		return Backend{node, commitlog.SharedLog(node), node.Refused}
 	}
 	storage := testmode.NewStorage(t)
 	node, err := pglog.Open(harness.Context(t), pglog.Config{
@@ -37,7 +46,7 @@ func OpenBackend(t testing.TB, c cluster.Config) Backend {
 	})
 	harness.NoError(t, err)
 	t.Cleanup(node.Close)
-	return Backend{node, directory{node}, node.Refused}
+	return Backend{node, node.Directory(), node.Refused}
 }
 
 // Service returns a service on the node, with a checker that has the default settings.
@@ -46,18 +55,3 @@ func (b Backend) Service(t testing.TB, o authz.Options) *authz.Service {
 	o.Directory = b.Directory
 	return authz.New(b.Node, Checker(t, check.Options{}), o)
 }
-
-// directory implements authz.Directory for a database, as package server does.
-type directory struct{ *pglog.Node }
-
-func (d directory) Open(ctx context.Context, tenant string) (authz.Log, error) {
-	return d.Node.Open(ctx, tenant)
-}
-
-func (d directory) Follow(ctx context.Context, tenant string) (authz.Log, error) {
-	return d.Node.Follow(ctx, tenant)
-}
-
-func (d directory) OpenAll() (authz.Log, error) { return nil, pglog.ErrNoWholeBackup }
-
-func (d directory) Peek(tenant string) authz.Log { return d.Node.Peek(tenant) }

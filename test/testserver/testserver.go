@@ -21,6 +21,7 @@ import (
 
 // A Node is a single-node cluster.
 type Node struct {
+	node    testnode.Node
 	service *authz.Service
 	t       testing.TB
 }
@@ -28,13 +29,19 @@ type Node struct {
 // Open starts a node. It closes when the test ends.
 func Open(t testing.TB) *Node {
 	t.Helper()
-	return &Node{testnode.Service(t, authz.Options{}), t}
+	return open(t, cluster.Config{})
 }
 
 // OpenAt is like Open, but the node's clock stands still at now.
 func OpenAt(t testing.TB, now time.Time) *Node {
 	t.Helper()
-	return &Node{testnode.OpenBackend(t, cluster.Config{Now: now.UnixNano}).Service(t, authz.Options{}), t}
+	return open(t, cluster.Config{Now: now.UnixNano})
+}
+
+func open(t testing.TB, c cluster.Config) *Node {
+	t.Helper()
+	backend := testnode.OpenBackend(t, c)
+	return &Node{backend.Node, backend.Service(t, authz.Options{}), t}
 }
 
 // WriteSchema writes the schema of the default tenant.
@@ -88,7 +95,9 @@ func (n *Node) ServeOn(addr string, c Config) *Server {
 		config.Authenticator = guard.Keys(c.Keys)
 	}
 	server := guard.New(config)
-	native.Register(server, native.Config{Service: n.service, Heartbeat: c.Heartbeat})
+	// A node with a database has no Raft.
+	raft, _ := n.node.(native.Raft)
+	native.Register(server, native.Config{Service: n.service, Node: n.node, Raft: raft, Heartbeat: c.Heartbeat})
 	s := &Server{Addr: listener.Addr().String(), guard: server, served: make(chan struct{})}
 	go func() {
 		defer close(s.served)

@@ -3,22 +3,21 @@ package opscmd
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"strings"
 	"time"
 
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/check"
+	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/commitlog/clock"
 	"github.com/pemba-authz/pemba/iam"
 	"github.com/pemba-authz/pemba/store"
 )
 
-// A loadedData presents a store that was loaded from an archive as an authz.Node, so that an
-// authz.Service can read it. It implements only the methods of authz.Source.
+// A loadedData presents a store that was loaded from an archive as a commitlog.Source. It never changes.
 type loadedData struct {
-	// Node is nil. It only supplies the remaining methods, which panic if they are called.
-	authz.Node
 	store *store.Store
+	clock *clock.Clock
 }
 
 func (d loadedData) Store() *store.Store { return d.store }
@@ -27,11 +26,14 @@ func (d loadedData) Ready() bool { return true }
 
 func (d loadedData) LastContact() time.Duration { return 0 }
 
-func (d loadedData) Wait(context.Context, uint64) error { return nil }
+func (d loadedData) Clock() *clock.Clock { return d.clock }
 
-func (d loadedData) CheckAhead(context.Context, uint64) error { return nil }
-
-func (d loadedData) ReadIndex(context.Context) (uint64, error) { return d.store.Revision(), nil }
+func (d loadedData) Wait(_ context.Context, rev uint64) error {
+	if rev > d.store.Revision() {
+		return commitlog.ErrFuture
+	}
+	return nil
+}
 
 // compileSchemas compiles the schema of every tenant and of the IAM, and returns their number.
 func compileSchemas(ctx context.Context, data *store.Store) (n int, err error) {
@@ -42,7 +44,7 @@ func compileSchemas(ctx context.Context, data *store.Store) (n int, err error) {
 	}
 	defer checker.Close()
 	// There is no cluster that could be asked for the time, so the time is that of the archive.
-	service := authz.New(loadedData{store: data}, checker, authz.Options{Now: data.Time})
+	reader := authz.NewReader(loadedData{data, clock.NewManual(data.Time)}, checker, authz.Options{})
 	const pageSize = 100
 	after := ""
 	for {
@@ -61,12 +63,12 @@ func compileSchemas(ctx context.Context, data *store.Store) (n int, err error) {
 			}
 			switch {
 			case t.Name == iam.Tenant:
-				err = iam.New(iam.Config{Service: service, Log: slog.New(slog.DiscardHandler)}).CompileSchema(ctx)
+				err = compileIAMSchema(view)
 			case strings.HasPrefix(t.Name, "_"):
 				// Skip the other tenants that belong to the server itself.
 				continue
 			default:
-				_, err = service.Evaluator(ctx, t.Name, authz.ModelSelector{}, authz.Consistency{})
+				err = reader.Refresh(ctx, t.Name)
 			}
 			if err != nil {
 				return n, fmt.Errorf("the schema of tenant %s does not compile: %w", t.Name, err)
@@ -74,4 +76,13 @@ func compileSchemas(ctx context.Context, data *store.Store) (n int, err error) {
 			n++
 		}
 	}
+}
+
+// compileIAMSchema compiles the schema that the catalogue in a view of the IAM's tenant generates.
+func compileIAMSchema(view store.View) error {
+	text, err := iam.GenerateSchema(view.Record)
+	if err != nil {
+		return err
+	}
+	return authz.CompileGenerated(view, text)
 }

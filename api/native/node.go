@@ -1,0 +1,41 @@
+package native
+
+import (
+	"context"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/internal/apierr"
+)
+
+// A Node answers the requests of operators that every node knows. *cluster.Node and *pglog.Node implement it.
+type Node interface {
+	// Health describes this node. It also works while the node is not ready.
+	Health() commitlog.Health
+	// Nodes describes all nodes, ordered by ID.
+	Nodes(ctx context.Context) []commitlog.NodeStatus
+	// HoldLevel stops the feature level from rising or, if hold is false, lets it rise again. It returns the current level.
+	HoldLevel(ctx context.Context, by commitlog.Actor, hold bool) (level int, err error)
+}
+
+// Raft answers the requests of operators that only a member of a Raft cluster knows. Its log holds all tenants. See
+// cluster.Node for the meaning of the methods.
+type Raft interface {
+	commitlog.Log
+	Status() member.Status
+	Info() member.NodeInfo
+	HashNodes(ctx context.Context) ([]commitlog.NodeStatus, error)
+	AddNode(ctx context.Context, clientAddr string) (id string, err error)
+	Operate(ctx context.Context, o member.Operation) (string, error)
+}
+
+// These errors answer the requests that need Config.Raft.
+var (
+	errNoMembers = &authz.Error{Reason: apierr.RaftOnly, Message: "nodes that use a database have no members and no leader",
+		Fix: "start or stop nodes as you need them"}
+	errNoHashes = &authz.Error{Reason: apierr.RaftOnly, Message: "nodes that use a database hold different tenants, so they have no common hash",
+		Fix: "omit --hash"}
+	errNoWholeBackup = &authz.Error{Reason: apierr.RaftOnly, Message: "nodes that use a database cannot back up all tenants at once",
+		Fix: `back up the database with PostgreSQL's tools, or one tenant with "pemba backup --tenant"`}
+)

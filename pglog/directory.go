@@ -1,0 +1,23 @@
+package pglog
+
+import (
+	"context"
+
+	"github.com/pemba-authz/pemba/commitlog"
+)
+
+// Directory returns the directory of the node's logs.
+func (n *Node) Directory() commitlog.Directory { return directory{n} }
+
+// directory gives the methods of Node that find a log the result types of commitlog.Directory.
+type directory struct{ *Node }
+
+func (d directory) Open(ctx context.Context, tenant string) (commitlog.Log, error) {
+	return d.Node.Open(ctx, tenant)
+}
+
+func (d directory) Follow(ctx context.Context, tenant string) (commitlog.Log, error) {
+	return d.Node.Follow(ctx, tenant)
+}
+
+func (d directory) Peek(tenant string) commitlog.Log { return d.Node.Peek(tenant) }
