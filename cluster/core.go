@@ -47,8 +47,9 @@ type core struct {
 	stop context.CancelFunc
 	// loops counts the goroutines that Close waits for before it stops Raft.
 	loops sync.WaitGroup
-	// closed is closed when Close stops waiting.
-	closed chan struct{}
+	// running ends when the node has failed or Close stops waiting. Its cause is the error for those who still wait.
+	running context.Context
+	end     context.CancelCauseFunc
 
 	// ready is closed once the node has caught up after its start.
 	ready     chan struct{}
@@ -65,9 +66,10 @@ type core struct {
 func newCore(cfg Config) *core {
 	n := &core{
 		cfg: cfg, log: cfg.Logger.With("node", cfg.NodeID), store: store.New(cfg.Store), clock: cfg.clock, process: newProcessID(),
-		closed: make(chan struct{}), ready: make(chan struct{}), startErr: make(chan error, 1), failed: make(chan struct{}),
+		ready: make(chan struct{}), startErr: make(chan error, 1), failed: make(chan struct{}),
 	}
 	n.ctx, n.stop = context.WithCancel(context.Background())
+	n.running, n.end = context.WithCancelCause(context.Background())
 	n.alarms = commitlog.NewAlarms(n.log)
 	n.applied = &appliedWaiters{store: n.store}
 	return n
@@ -101,6 +103,7 @@ func (n *core) fail(err error) {
 	n.failOnce.Do(func() {
 		n.err = err
 		close(n.failed)
+		n.end(failedBy(err))
 		if isExpectedEnd(err) {
 			n.log.Error("the node stops", "why", err)
 		} else {

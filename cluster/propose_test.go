@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pemba-authz/pemba/cluster/internal/transport"
-	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/commitlog/queue"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -177,7 +177,7 @@ func TestPropose_LimitsWhatARevisionDeletes(t *testing.T) {
 		for _, p := range pending {
 			out, err := p.Wait(t.Context())
 			commands[out.Revision]++
-			if err != nil || out.Code != store.OK || commands[out.Revision] > 1+commitlog.MaxGroupDeleted/(tuples*len(context)) {
+			if err != nil || out.Code != store.OK || commands[out.Revision] > 1+queue.MaxGroupDeleted/(tuples*len(context)) {
 				t.Fatalf("operation %d: %+v, %v; commands by revision: %v", op, out, err, commands)
 			}
 		}
@@ -191,7 +191,7 @@ func TestPropose_LargeCommandsBeginAGroup(t *testing.T) {
 	var pending []Pending
 	for i := range maxInFlight + 4 {
 		c := write(i)
-		for j := range commitlog.MaxEstimatedUpdates {
+		for j := range queue.MaxEstimatedUpdates {
 			tp := viewer(i)
 			tp.Subject.ID = fmt.Sprint("more", j)
 			c.Updates = append(c.Updates, store.Update{Op: store.OpDelete, Tuple: tp})
@@ -277,7 +277,7 @@ func TestPropose_RefusesOverLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, g := gated(t, nil)
 		// There is room for two small commands.
-		n.QueueBudget().Limit = 3 * commitlog.CommandOverhead
+		n.QueueBudget().Limit = 3 * queue.CommandOverhead
 		big := write(1)
 		big.Records = []store.RecordUpdate{{Key: "big", Value: make([]byte, store.MaxCommandBytes)}}
 		if _, err := n.Propose(t.Context(), big); !errors.Is(err, ErrTooLarge) || !errors.Is(err, ErrNotProposed) {

@@ -38,7 +38,7 @@ func (n *Node) close() error {
 		}
 	}
 	isDown := isIdle && n.withCloseTimeout(func() { _ = n.raft.Shutdown().Error() })
-	close(n.closed)
+	n.end(ErrClosed)
 	if !isDown {
 		return fmt.Errorf("close node: %w", errors.Join(errors.New("the disk or the cluster did not respond before the timeout"), n.Err()))
 	}

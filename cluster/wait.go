@@ -80,10 +80,8 @@ func (n *core) Wait(ctx context.Context, rev uint64) error {
 		return context.Cause(ctx)
 	case <-n.stalled.Changed():
 		return ErrDiskHangs
-	case <-n.failed:
-		return failedBy(n.Err())
-	case <-n.closed:
-		return ErrClosed
+	case <-n.running.Done():
+		return context.Cause(n.running)
 	}
 }
 

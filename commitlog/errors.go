@@ -70,3 +70,6 @@ func NotProposed(why error) error { return fmt.Errorf("%w: %w", ErrNotProposed, 
 
 // UnknownOutcome returns an error that wraps ErrUnknownOutcome and why.
 func UnknownOutcome(why error) error { return fmt.Errorf("%w: %w", ErrUnknownOutcome, why) }
+
+// QueueBudgetName is the name of the budget for the commands that wait to be proposed.
+const QueueBudgetName = "queued_writes"

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/commitlog/queue"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -95,33 +96,20 @@ func (l *Log) appendGroup(needsSync bool) error {
 // have been refused.
 func (l *Log) takeGroup() *group {
 	l.mu.Lock()
-	proposals := l.queue.TakeGroup(func(*proposal) bool { return true })
+	proposals := l.queue.TakeGroup()
 	l.mu.Unlock()
 	proposals, growth := l.admit(proposals)
 	if len(proposals) == 0 {
 		return nil
 	}
-	commands := make([][]byte, 0, len(proposals))
-	for _, p := range proposals {
-		commands = append(commands, p.data)
-	}
-	return &group{proposals: proposals, entry: newEntry(store.JoinEntry(commands)), growth: growth}
+	return &group{proposals: proposals, entry: newEntry(queue.Entry(proposals)), growth: growth}
 }
 
-// putBack queues the commands of g again, after an append that has had no effect. It drops those whose callers have
-// stopped waiting, because a head that stays locked could otherwise let them take effect hours later.
+// putBack queues the commands of g again, after an append that has had no effect.
 func (l *Log) putBack(g *group) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	var awaited []*proposal
-	for _, p := range g.proposals {
-		if p.isAbandoned {
-			p.finish(store.Outcome{}, commitlog.NotProposed(context.Canceled))
-		} else {
-			awaited = append(awaited, p)
-		}
-	}
-	l.queue.PutBack(awaited)
+	l.queue.PutBack(g.proposals)
 }
 
 // finish gives the commands their outcomes if the entry has been applied and isPublished is set. Otherwise the
@@ -129,10 +117,10 @@ func (l *Log) putBack(g *group) {
 func (g *group) finish(err error, isPublished bool) {
 	for i, p := range g.proposals {
 		if g.outcomes != nil && isPublished {
-			p.finish(g.outcomes[i], nil)
+			p.Finish(g.outcomes[i], nil)
 		} else {
 			// The entry is missing without an error if the node had to load a later snapshot.
-			p.finish(store.Outcome{}, commitlog.UnknownOutcome(cmp.Or(err, errTrimmed)))
+			p.Finish(store.Outcome{}, commitlog.UnknownOutcome(cmp.Or(err, errTrimmed)))
 		}
 	}
 }

@@ -3,7 +3,6 @@
 package pglog
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -120,30 +119,6 @@ func TestAppend_EntriesAfterAHeadFailOnlyTheirTenant(t *testing.T) {
 	}
 	propose(t, n.Log, store.Command{Kind: store.KindDeleteTenant, Tenant: "broken"}, store.OK)
 	propose(t, create(t, n, "broken"), change("broken", store.OpTouch, "ann"), store.OK)
-}
-
-func TestAppend_DoesNotRepeatAbandonedWrites(t *testing.T) {
-	l := openNode(t, Config{URL: newDatabaseForTest(t).OwnerURL}).newLog(t.Context(), "shop")
-	// The test takes the place of the worker.
-	l.isWorking = true
-	var waiting []commitlog.Pending
-	for _, user := range []string{"abandoned", "awaited"} {
-		p, err := l.Submit(t.Context(), change("shop", store.OpTouch, user))
-		if err != nil {
-			t.Fatal(err)
-		}
-		waiting = append(waiting, p)
-	}
-	g := l.takeGroup()
-	ended, cancel := context.WithCancel(t.Context())
-	cancel()
-	if _, err := waiting[0].Wait(ended); !errors.Is(err, commitlog.ErrUnknownOutcome) {
-		t.Errorf("a write that was given up on its way returned %v, want an unknown outcome", err)
-	}
-	l.putBack(g)
-	if again := l.takeGroup().proposals; len(again) != 1 || again[0] != g.proposals[1] {
-		t.Errorf("%d writes are sent again, want only the one whose caller waits", len(again))
-	}
 }
 
 func TestSync_LostEntryIsRememberedUntilItIsReported(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/commitlog/admission"
+	"github.com/pemba-authz/pemba/commitlog/queue"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -44,7 +45,7 @@ type Log struct {
 	mu sync.Mutex
 	// head is the newest head whose entries are all in store. Only the worker changes it.
 	head  head
-	queue commitlog.Queue[*proposal]
+	queue queue.Queue[*proposal]
 	// nextSync is what the callers of ReadIndex wait for. It is nil if none has come since the worker's step began.
 	nextSync *syncResult
 	// announced is the highest revision that announce has received since the worker's step began, or 0.
@@ -256,9 +257,7 @@ func (l *Log) syncForQueue() error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, p := range l.queue.Remove(func(p *proposal) bool { return p.queuedAt <= began }) {
-		p.finish(store.Outcome{Code: store.CodeTenantUnknown, Detail: l.tenant}, nil)
-	}
+	l.queue.FinishIf(func(p *proposal) bool { return p.queuedAt <= began }, store.Outcome{Code: store.CodeTenantUnknown, Detail: l.tenant}, nil)
 	return nil
 }
 
@@ -266,9 +265,7 @@ func (l *Log) syncForQueue() error {
 func (l *Log) refuseQueued(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, p := range l.queue.Remove(func(*proposal) bool { return true }) {
-		p.finish(store.Outcome{}, commitlog.NotProposed(err))
-	}
+	l.queue.RefuseAll(err)
 }
 
 // publish lets readers see the working copy, which has reached h. began is the monotonic time before the

@@ -20,6 +20,7 @@ import (
 	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/commitlog/admission"
 	"github.com/pemba-authz/pemba/commitlog/clock"
+	"github.com/pemba-authz/pemba/commitlog/queue"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -109,9 +110,9 @@ type Node struct {
 	damaged  *damagedTenants
 	counters counters
 
-	// running ends when the node closes. startMu keeps goroutines from starting after that.
+	// running ends with commitlog.ErrClosed when the node closes. startMu keeps goroutines from starting after that.
 	running    context.Context
-	stop       context.CancelFunc
+	stop       context.CancelCauseFunc
 	startMu    sync.RWMutex
 	goroutines sync.WaitGroup
 }
@@ -129,7 +130,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	n := &Node{config: c, log: c.Log, symbols: store.New(store.Options{}).Symbols(), savers: make(chan struct{}, maxSavers)}
 	n.roster, n.alarms = newRoster(), commitlog.NewAlarms(c.Log)
 	n.memory, n.maintainers = newMemory(c.MemoryLimit, n.makeRoom), make(chan struct{}, maxMaintainers)
-	n.queueBudget = commitlog.NewQueueBudget(c.MemoryLimit)
+	n.queueBudget = queue.NewBudget(c.MemoryLimit)
 	n.callerLoads, n.largeLoads = &work.Budget{Limit: maxCallerLoads}, &work.Budget{Limit: 1}
 	n.callerConnections = &work.Budget{Limit: maxCallerConnections}
 	n.damaged = &damagedTenants{alarms: n.alarms, heads: map[string]head{}}
@@ -143,7 +144,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	if c.Now != nil {
 		n.clock = clock.NewManual(c.Now)
 	}
-	n.running, n.stop = context.WithCancel(context.Background())
+	n.running, n.stop = context.WithCancelCause(context.Background())
 	n.trail = newTrail(n)
 	n.Log = n.register(n.running, store.SystemTenant)
 	n.startSenders()
@@ -216,7 +217,7 @@ func (n *Node) load(ctx context.Context) error {
 // Close stops the node, and closes its connections. Requests that wait end with commitlog.ErrClosed.
 func (n *Node) Close() {
 	n.startMu.Lock()
-	n.stop()
+	n.stop(commitlog.ErrClosed)
 	n.startMu.Unlock()
 	n.goroutines.Wait()
 	n.trail.close()

@@ -6,26 +6,16 @@ import (
 	"strings"
 
 	"github.com/pemba-authz/pemba/commitlog"
-	"github.com/pemba-authz/pemba/commitlog/admission"
+	"github.com/pemba-authz/pemba/commitlog/queue"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
 
-// A proposal is one caller's command. It implements commitlog.Pending.
+// A proposal is one caller's command.
 type proposal struct {
-	commitlog.Ticket
-	log   *Log
-	data  []byte
-	claim admission.Claim
+	queue.Proposal
 	// queuedAt is a monotonic time.
 	queuedAt int64
-	// isAbandoned says that the caller has stopped waiting. Guarded by the log's mu.
-	isAbandoned bool
-
-	// done is closed after out and err have been set.
-	done chan struct{}
-	out  store.Outcome
-	err  error
 }
 
 // Propose appends c to the log and returns its outcome, which this node's store has applied. It sets c's time.
@@ -57,15 +47,13 @@ func (l *Log) Submit(ctx context.Context, c store.Command) (commitlog.Pending, e
 	if err := l.prepare(ctx, &c); err != nil {
 		return nil, commitlog.NotProposed(err)
 	}
-	p := &proposal{log: l, data: c.Append(nil), queuedAt: monotonic(), done: make(chan struct{})}
-	switch {
-	case len(p.data) > store.MaxCommandBytes:
-		return nil, commitlog.NotProposed(fmt.Errorf("%w: %d bytes, at most %d", commitlog.ErrTooLarge, len(p.data), store.MaxCommandBytes))
-	case c.Kind == store.KindWrite && logOf(c.Tenant) != l.tenant:
+	p := &proposal{queuedAt: monotonic()}
+	if err := p.Init(ctx, l.node.running, &c, l.store); err != nil {
+		return nil, commitlog.NotProposed(err)
+	}
+	if c.Kind == store.KindWrite && logOf(c.Tenant) != l.tenant {
 		return nil, commitlog.NotProposed(fmt.Errorf("a write to tenant %q was sent to the log of %q", c.Tenant, l.tenant))
 	}
-	p.claim = admission.ClaimOf(&c, p.data)
-	p.Ticket = commitlog.NewTicket(ctx, &c, len(p.data), l.store)
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -76,7 +64,7 @@ func (l *Log) Submit(ctx context.Context, c store.Command) (commitlog.Pending, e
 	return p, nil
 }
 
-// prepare sets the time and the feature level of c, and validates it.
+// prepare sets the time and the feature level of c.
 func (l *Log) prepare(ctx context.Context, c *store.Command) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -90,49 +78,11 @@ func (l *Log) prepare(ctx context.Context, c *store.Command) error {
 	}
 	c.SetTime(now.Time(), now.Watermark)
 	c.FeatureLevel = l.node.FeatureLevel()
-	if err := c.Validate(); err != nil {
-		return fmt.Errorf("validate command: %w", err)
-	}
 	return nil
 }
 
 // logOf returns the name of the log that holds a tenant.
 func logOf(tenant string) string { return strings.TrimPrefix(tenant, store.RestoringPrefix) }
-
-// Wait returns the command's outcome; see Log.Propose.
-func (p *proposal) Wait(ctx context.Context) (store.Outcome, error) {
-	defer work.Suspend(ctx).Resume(ctx)
-	select {
-	case <-p.done:
-		return p.out, p.err
-	case <-ctx.Done():
-		return p.abandon(context.Cause(ctx))
-	case <-p.log.node.running.Done():
-		return p.abandon(commitlog.ErrClosed)
-	}
-}
-
-// abandon is called when the caller stops waiting for p, for the reason why. If p is still queued, it will
-// never be sent. Otherwise the outcome is unknown, unless the result has just arrived.
-func (p *proposal) abandon(why error) (store.Outcome, error) {
-	p.log.mu.Lock()
-	defer p.log.mu.Unlock()
-	p.isAbandoned = true
-	if len(p.log.queue.Remove(func(other *proposal) bool { return other == p })) > 0 {
-		p.finish(store.Outcome{}, commitlog.NotProposed(why))
-	}
-	select {
-	case <-p.done:
-		return p.out, p.err
-	default:
-		return store.Outcome{}, commitlog.UnknownOutcome(why)
-	}
-}
-
-func (p *proposal) finish(out store.Outcome, err error) {
-	p.out, p.err = out, err
-	close(p.done)
-}
 
 // QueueBudget returns the budget of the commands that wait to be appended to any log, for metrics.
 func (n *Node) QueueBudget() *work.Budget { return n.queueBudget }

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/commitlog/admission"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -31,12 +30,12 @@ func (l *Log) admit(proposals []*proposal) (admitted []*proposal, growth int64) 
 	// Other nodes may have written.
 	l.ledger.Expire()
 	admitted = slices.DeleteFunc(proposals, func(p *proposal) bool {
-		err := l.ledger.Admit(&p.claim, admission.Disk{})
+		err := l.ledger.Admit(&p.Claim, admission.Disk{})
 		if err != nil {
-			p.finish(store.Outcome{}, commitlog.NotProposed(err))
+			p.Refuse(err)
 			return true
 		}
-		growth += p.claim.Growth()
+		growth += p.Claim.Growth()
 		return false
 	})
 	return admitted, growth
@@ -49,7 +48,7 @@ func (l *Log) settle(g *group) {
 		if g.outcomes != nil {
 			out = g.outcomes[i]
 		}
-		l.ledger.Settle(&p.claim, out)
+		l.ledger.Settle(&p.Claim, out)
 	}
 }
 

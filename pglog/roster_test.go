@@ -49,7 +49,7 @@ func TestRoster_LeaseAndLimitFollowTheRunningNodes(t *testing.T) {
 	want("the older node", small, true, 1<<30)
 	want("the younger node", large, false, 1<<30)
 	if nodes := large.Nodes(t.Context()); len(nodes) != 2 {
-		t.Errorf("got the nodes %+v and the error %v, want two nodes with the same ID", nodes, err)
+		t.Errorf("got the nodes %+v, want two nodes with the same ID", nodes)
 	}
 
 	resume := pauseHeartbeats(small)

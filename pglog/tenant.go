@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"strings"
 
 	"github.com/pemba-authz/pemba/commitlog"
@@ -32,6 +33,9 @@ type headChange struct {
 func (l *Log) changeTenant(ctx context.Context, c store.Command) (store.Outcome, error) {
 	if err := l.prepare(ctx, &c); err != nil {
 		return store.Outcome{}, commitlog.NotProposed(err)
+	}
+	if err := c.Validate(); err != nil {
+		return store.Outcome{}, commitlog.NotProposed(fmt.Errorf("validate command: %w", err))
 	}
 	claim := admission.ClaimOf(&c, c.Append(nil))
 	if err := l.ledger.Admit(&claim, admission.Disk{}); err != nil {

@@ -4,7 +4,7 @@ package server
 // would refuse ordinary requests.
 const minBudgetedMemory = 256 << 20
 
-// The budgets are the memory limit divided by these numbers. guard.Config.WithMemory and commitlog.NewQueueBudget
+// The budgets are the memory limit divided by these numbers. guard.Config.WithMemory and queue.NewBudget
 // derive the others. Together with the stored data, they all fit into the limit.
 const (
 	decisionCacheDivisor = 32

@@ -10,7 +10,7 @@ import (
 
 	"github.com/pemba-authz/pemba/api/guard"
 	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/commitlog/queue"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -20,7 +20,7 @@ func TestBudgets_AddUpToTheMemoryLimit(t *testing.T) {
 	const dataPercent = 70
 	for limit := int64(minBudgetedMemory); limit <= 1<<40; limit += limit / 3 {
 		c := Config{MemoryLimit: limit}.withDefaults()
-		maxSchema, queue := limit/schemaMemoryDivisor, commitlog.NewQueueBudget(limit)
+		maxSchema, queued := limit/schemaMemoryDivisor, queue.NewBudget(limit)
 		parts := map[string]int64{
 			"data":         limit / 100 * dataPercent,
 			"decisions":    c.CacheSize,
@@ -28,7 +28,7 @@ func TestBudgets_AddUpToTheMemoryLimit(t *testing.T) {
 			"questions":    limit / questionDivisor,
 			"compilations": authz.CompilationMemory(maxSchema),
 			"messages":     guard.Config{}.WithMemory(limit).BudgetedMemory(),
-			"queue":        queue.Size,
+			"queue":        queued.Size,
 		}
 		var sum int64
 		for _, bytes := range parts {
@@ -41,7 +41,7 @@ func TestBudgets_AddUpToTheMemoryLimit(t *testing.T) {
 		if work.Share(work.OwnerPart, min(parts["questions"], parts["compilations"]), 0, 0) < maxSchema {
 			t.Errorf("a limit of %d bytes: the largest schema fits into no share", limit)
 		}
-		if queue.MaxShare(work.Owner{}) < store.MaxCommandBytes+commitlog.CommandOverhead {
+		if queued.MaxShare(work.Owner{}) < store.MaxCommandBytes+queue.CommandOverhead {
 			t.Errorf("a limit of %d bytes: the largest command fits into no share", limit)
 		}
 	}

@@ -1,12 +1,16 @@
-package commitlog
+// Package queue holds the commands that wait to enter a log, and forms the groups that share an entry. Raft and
+// PostgreSQL use the same queue, so they are fair in the same way, and tell a caller the same about an outcome.
+//
+// This package is not part of the supported API and may change in any version.
+package queue
 
 import (
 	"context"
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -33,9 +37,6 @@ const (
 	MaxEstimatedUpdates = 2000
 )
 
-// QueueBudgetName is the name of the budget for the commands that wait to be proposed.
-const QueueBudgetName = "queued_writes"
-
 // The budget of the queue is the memory limit divided by queueDivisor, within these bounds in bytes.
 const (
 	queueDivisor   = 64
@@ -43,65 +44,19 @@ const (
 	maxQueuedBytes = 64 << 20
 )
 
-// NewQueueBudget returns the budget for the queued commands of a node with the given memory limit, which may be 0 for none.
-func NewQueueBudget(memoryLimit int64) *work.Budget {
-	b := &work.Budget{Name: QueueBudgetName, Size: maxQueuedBytes}
+// NewBudget returns the budget for the queued commands of a node with the given memory limit, which may be 0 for none.
+func NewBudget(memoryLimit int64) *work.Budget {
+	b := &work.Budget{Name: commitlog.QueueBudgetName, Size: maxQueuedBytes}
 	if memoryLimit > 0 {
 		b.Size = min(max(memoryLimit/queueDivisor, minQueuedBytes), maxQueuedBytes)
 	}
 	return b
 }
 
-// A Ticket is what a Queue knows about a command. The elements of a Queue embed it.
-type Ticket struct {
-	tenant string
-	// owner is whose share of the budget the command uses, and bytes is how much of it.
-	owner work.Owner
-	bytes int64
-	// cost estimates the work of replicating and applying the command, in bytes of ordinary updates.
-	cost int
-	// deleted estimates the bytes of the tuples that the command deletes.
-	deleted int
-	// hasMetadata says that the command carries transaction metadata. No other command of its tenant
-	// may then share its revision.
-	hasMetadata bool
-	// rank is the command's place in the queue.
-	rank int64
-}
-
-func (t *Ticket) ticket() *Ticket { return t }
-
-// NewTicket returns the ticket of c, which has size bytes when it is encoded, and will be applied to s.
-func NewTicket(ctx context.Context, c *store.Command, size int, s *store.Store) Ticket {
-	t := Ticket{
-		tenant: strings.TrimPrefix(c.Tenant, store.RestoringPrefix), owner: QueueOwner(ctx, c.Tenant),
-		bytes: int64(size) + CommandOverhead, cost: size + preconditionBytes*len(c.Preconditions),
-		hasMetadata: slices.ContainsFunc(c.Records, func(r store.RecordUpdate) bool { return r.Key == store.MetadataRecord }),
-	}
-	if len(c.Updates) > MaxEstimatedUpdates {
-		t.deleted = MaxGroupDeleted + 1
-	} else if v, err := s.View(c.Tenant, 0); err == nil {
-		t.deleted = v.DeletedBytes(c.Updates, MaxGroupDeleted+1)
-	}
-	return t
-}
-
-// QueueOwner returns the owner of a command for a tenant. The commands of a reserved tenant belong to the
-// organization whose request ctx is, if it is one. A leader does not learn that for forwarded commands.
-func QueueOwner(ctx context.Context, tenant string) work.Owner {
-	tenant = strings.TrimPrefix(tenant, store.RestoringPrefix)
-	if strings.HasPrefix(tenant, "_") {
-		if owner := work.Of(ctx).Owner(); owner.Kind == work.KindOrganization {
-			return owner
-		}
-	}
-	return work.Tenant(tenant)
-}
-
 // A Queue holds the commands that wait to be proposed, and forms groups of them. Owners get their turns by bytes, in
 // the order of start-time fair queueing (Goyal, Vin and Cheng, 1996): a command is ranked by the cost that its own
 // owner has queued before it, and so passes the backlog of others. A Queue is not safe for concurrent use.
-type Queue[P interface{ ticket() *Ticket }] struct {
+type Queue[P Element] struct {
 	// Budget limits the bytes of the commands. Several queues may share one. It must be set.
 	Budget *work.Budget
 
@@ -113,14 +68,14 @@ type Queue[P interface{ ticket() *Ticket }] struct {
 	rank int64
 }
 
-// Len returns the number of queued commands.
+// Len returns the number of queued commands, including those whose callers have stopped waiting.
 func (q *Queue[P]) Len() int { return len(q.commands) }
 
-// Add queues p behind all commands of at most its rank. The error wraps ErrOverloaded and a *work.BudgetError.
+// Add queues p behind all commands of at most its rank. The error wraps commitlog.ErrOverloaded and a *work.BudgetError.
 func (q *Queue[P]) Add(p P) error {
-	t := p.ticket()
+	t := p.proposal()
 	if err := q.Budget.Take(t.owner, t.bytes); err != nil {
-		return fmt.Errorf("%w: %w", ErrOverloaded, err)
+		return fmt.Errorf("%w: %w", commitlog.ErrOverloaded, err)
 	}
 	t.rank = max(q.rank, q.nextRanks[t.owner])
 	if q.nextRanks == nil {
@@ -128,42 +83,57 @@ func (q *Queue[P]) Add(p P) error {
 	}
 	q.nextRanks[t.owner] = t.rank + int64(t.cost) + CommandOverhead
 	i := len(q.commands)
-	for i > 0 && q.commands[i-1].ticket().rank > t.rank {
+	for i > 0 && q.commands[i-1].proposal().rank > t.rank {
 		i--
 	}
 	q.commands = slices.Insert(q.commands, i, p)
 	return nil
 }
 
-// PutBack returns a group to the front of the queue, after an attempt that has certainly had no effect.
+// PutBack returns a group to the front of the queue, after an attempt that has certainly had no effect. It drops the
+// commands whose callers have stopped waiting, because they could otherwise take effect hours later.
 func (q *Queue[P]) PutBack(group []P) {
-	q.commands = slices.Insert(q.commands, 0, group...)
+	var awaited []P
 	for _, p := range group {
-		q.Budget.Force(p.ticket().owner, p.ticket().bytes)
+		t := p.proposal()
+		if !t.state.CompareAndSwap(taken, queued) {
+			t.Refuse(context.Canceled)
+			continue
+		}
+		q.Budget.Force(t.owner, t.bytes)
+		awaited = append(awaited, p)
 	}
+	q.commands = slices.Insert(q.commands, 0, awaited...)
 }
 
-// Remove removes and returns the selected commands.
-func (q *Queue[P]) Remove(isSelected func(P) bool) (removed []P) {
+// FinishIf removes the selected commands, and gives their callers a result.
+func (q *Queue[P]) FinishIf(isSelected func(P) bool, out store.Outcome, err error) {
 	q.commands = slices.DeleteFunc(q.commands, func(p P) bool {
 		if !isSelected(p) {
 			return false
 		}
-		q.Budget.Release(p.ticket().owner, p.ticket().bytes)
-		removed = append(removed, p)
+		t := p.proposal()
+		q.Budget.Release(t.owner, t.bytes)
+		if t.take() {
+			t.Finish(out, err)
+		}
 		return true
 	})
-	return removed
 }
 
-// TakeGroup removes the next group from the queue and returns it. It calls take for each command that it removes, and
-// drops the command if the result is false.
+// RefuseAll removes all commands, and tells their callers why they were not proposed.
+func (q *Queue[P]) RefuseAll(why error) {
+	q.FinishIf(func(P) bool { return true }, store.Outcome{}, commitlog.NotProposed(why))
+}
+
+// TakeGroup removes the next group from the queue and returns it. The caller must finish its commands, or put them back.
+// Commands whose callers have stopped waiting are dropped.
 //
 // A command stays in the queue if it must not share a revision with the group, or if the group
 // would delete too much. The later commands of its tenant then stay, too, to preserve their order,
 // while those of other tenants may pass. No command starves, because every group begins with the
 // first one in the queue.
-func (q *Queue[P]) TakeGroup(take func(P) bool) (group []P) {
+func (q *Queue[P]) TakeGroup() (group []P) {
 	// blocked contains the tenants that get no further command into this group.
 	blocked := map[string]bool{}
 	// The commands that stay are collected in q.commands[:kept].
@@ -172,12 +142,12 @@ func (q *Queue[P]) TakeGroup(take func(P) bool) (group []P) {
 	var cost, deleted int
 	for ; i < len(q.commands) && len(group) < maxGroup; i++ {
 		p := q.commands[i]
-		t := p.ticket()
+		t := p.proposal()
 		if len(group) > 0 && cost+t.cost > maxGroupBytes && !blocked[t.tenant] {
 			break
 		}
 		deletesTooMuch := len(group) > 0 && deleted+t.deleted > MaxGroupDeleted
-		hasSameTenant := func(other P) bool { return other.ticket().tenant == t.tenant }
+		hasSameTenant := func(other P) bool { return other.proposal().tenant == t.tenant }
 		if blocked[t.tenant] || deletesTooMuch || t.hasMetadata && slices.ContainsFunc(group, hasSameTenant) {
 			blocked[t.tenant] = true
 			q.commands[kept] = p
@@ -186,7 +156,7 @@ func (q *Queue[P]) TakeGroup(take func(P) bool) (group []P) {
 		}
 		q.Budget.Release(t.owner, t.bytes)
 		q.rank = max(q.rank, t.rank)
-		if !take(p) {
+		if !t.take() {
 			continue
 		}
 		if len(group) > 0 {

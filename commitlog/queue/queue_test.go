@@ -1,18 +1,20 @@
-package commitlog
+package queue
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
 
 type command struct {
-	Ticket
+	Proposal
 	name string
 }
 
@@ -22,12 +24,20 @@ type testQueue struct {
 }
 
 func newTestQueue(t *testing.T) *testQueue {
-	return &testQueue{Queue: Queue[*command]{Budget: NewQueueBudget(0)}, t: t}
+	return &testQueue{Queue: Queue[*command]{Budget: NewBudget(0)}, t: t}
 }
 
 func (q *testQueue) command(tenant string, size int) *command {
-	return &command{Ticket: NewTicket(q.t.Context(), &store.Command{Tenant: tenant}, size, store.New(store.Options{}))}
+	return q.commandOf(&store.Command{Tenant: tenant}, size)
 }
+
+func (q *testQueue) commandOf(c *store.Command, size int) *command {
+	p := &command{Proposal: Proposal{running: q.t.Context(), done: make(chan struct{})}}
+	p.estimate(q.t.Context(), c, size, emptyStore)
+	return p
+}
+
+var emptyStore = store.New(store.Options{})
 
 func (q *testQueue) add(c *command) *command {
 	if err := q.Add(c); err != nil {
@@ -36,11 +46,9 @@ func (q *testQueue) add(c *command) *command {
 	return c
 }
 
-func (q *testQueue) take() []*command { return q.TakeGroup(func(*command) bool { return true }) }
-
 // drain returns all groups, and checks that nothing stays counted.
 func (q *testQueue) drain() (groups [][]*command) {
-	for group := q.take(); group != nil; group = q.take() {
+	for group := q.TakeGroup(); group != nil; group = q.TakeGroup() {
 		groups = append(groups, group)
 	}
 	if q.Budget.Used() != 0 || len(q.nextRanks) != 0 {
@@ -54,19 +62,19 @@ func TestQueue_AnOwnerLeavesRoomAndIsPassed(t *testing.T) {
 		q := newTestQueue(t)
 		var backlog []*command
 		var err error
-		for first := q.command("shop", c.size); err == nil; {
-			next := &command{Ticket: first.Ticket}
+		for err == nil {
+			next := q.command("shop", c.size)
 			err = q.Add(next)
 			if err == nil {
 				backlog = append(backlog, next)
 			}
 		}
 		full, ok := errors.AsType[*work.BudgetError](err)
-		if !ok || !errors.Is(err, ErrOverloaded) || full.Owner != work.Tenant("shop") || len(backlog) != c.want {
+		if !ok || !errors.Is(err, commitlog.ErrOverloaded) || full.Owner != work.Tenant("shop") || len(backlog) != c.want {
 			t.Fatalf("got %v after %d commands, want a refusal of tenant shop after %d", err, len(backlog), c.want)
 		}
-		q.PutBack(q.take())
-		taken := q.take()
+		q.PutBack(q.TakeGroup())
+		taken := q.TakeGroup()
 		other := q.add(q.command("bank", 10))
 		rest := slices.Concat(q.drain()...)
 		if rest[0] != other {
@@ -105,7 +113,7 @@ func TestQueue_GroupsUpToLimits(t *testing.T) {
 	// Preconditions cost more than their bytes.
 	guarded := &store.Command{Tenant: "shop", Preconditions: make([]store.Precondition, store.MaxPreconditions)}
 	for range 2 {
-		q.add(&command{Ticket: NewTicket(t.Context(), guarded, 10, store.New(store.Options{}))})
+		q.add(q.commandOf(guarded, 10))
 	}
 	var got []int
 	for _, group := range q.drain() {
@@ -120,7 +128,7 @@ func TestQueue_OtherTenantsPassCommandsThatWait(t *testing.T) {
 	q := newTestQueue(t)
 	// Each name consists of a tenant, a number, and optionally "m" for metadata or "d" for a large deletion.
 	for _, name := range strings.Fields("a1m a2m b1 a3 b2 a4m c1d b3m c2d c3 b4 d1") {
-		c := &command{Ticket: Ticket{tenant: name[:1], hasMetadata: name[2:] == "m"}, name: name}
+		c := &command{Proposal: Proposal{tenant: name[:1], hasMetadata: name[2:] == "m"}, name: name}
 		if name[2:] == "d" {
 			c.deleted = MaxGroupDeleted + 1
 		}
@@ -139,15 +147,49 @@ func TestQueue_OtherTenantsPassCommandsThatWait(t *testing.T) {
 	}
 }
 
-func TestQueueOwner_IsTheOrganizationInAReservedTenant(t *testing.T) {
+func TestOwnerOf_IsTheOrganizationInAReservedTenant(t *testing.T) {
 	acme := work.Owner{Kind: work.KindOrganization, Name: "acme"}
 	var task work.Task
 	task.Init(work.NewScheduler(1), work.Caller{Owner: acme})
 	ctx := work.With(t.Context(), &task)
-	if got := QueueOwner(ctx, "_iam"); got != acme {
+	if got := ownerOf(ctx, "_iam"); got != acme {
 		t.Errorf("got %v, want %v", got, acme)
 	}
-	if got := QueueOwner(t.Context(), "_iam"); got != work.Tenant("_iam") {
+	if got := ownerOf(t.Context(), "_iam"); got != work.Tenant("_iam") {
 		t.Errorf("without a request: got %v, want the tenant", got)
+	}
+}
+
+func TestQueue_SendsNoCommandWhoseCallerHasLeft(t *testing.T) {
+	q := newTestQueue(t)
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	leave := func(c *command, want error) {
+		t.Helper()
+		if _, err := c.Wait(ended); !errors.Is(err, want) || !errors.Is(err, context.Canceled) {
+			t.Errorf("got the error %v, want %v because of the context", err, want)
+		}
+	}
+	var all []*command
+	for range 4 {
+		all = append(all, q.add(q.command("shop", 1)))
+	}
+	leave(all[0], commitlog.ErrNotProposed)
+	group := q.TakeGroup()
+	leave(all[1], commitlog.ErrUnknownOutcome)
+	q.PutBack(group)
+	leave(all[2], commitlog.ErrNotProposed)
+	if again := slices.Concat(q.drain()...); len(group) != 3 || !slices.Equal(again, all[3:]) {
+		t.Errorf("got %d commands and then %d, want 3 and then only the one whose caller waits", len(group), len(again))
+	}
+}
+
+func TestRefuseAll_AnswersEachCallerOnce(t *testing.T) {
+	q := newTestQueue(t)
+	left, waiting := q.add(q.command("shop", 1)), q.add(q.command("shop", 1))
+	_, _ = left.abandon(context.Canceled)
+	q.RefuseAll(commitlog.ErrClosed)
+	if _, err := waiting.Wait(t.Context()); !errors.Is(err, commitlog.ErrNotProposed) || !errors.Is(err, commitlog.ErrClosed) || q.drain() != nil {
+		t.Errorf("got the error %v, want ErrNotProposed, ErrClosed and an empty queue", err)
 	}
 }

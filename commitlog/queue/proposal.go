@@ -1,0 +1,150 @@
+package queue
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/commitlog/admission"
+	"github.com/pemba-authz/pemba/internal/work"
+	"github.com/pemba-authz/pemba/store"
+)
+
+// A Proposal is one caller's command on its way into a log. It implements commitlog.Pending. The elements of a Queue
+// embed it.
+type Proposal struct {
+	// Claim is the room that the command needs.
+	Claim admission.Claim
+	// data is the encoded command.
+	data   []byte
+	tenant string
+	// owner is whose share of the budget the command uses, and bytes is how much of it.
+	owner work.Owner
+	bytes int64
+	// cost estimates the work of replicating and applying the command, in bytes of ordinary updates.
+	cost int
+	// deleted estimates the bytes of the tuples that the command deletes.
+	deleted int
+	// hasMetadata says that the command carries transaction metadata. No other command of its tenant
+	// may then share its revision.
+	hasMetadata bool
+	// rank is the command's place in the queue.
+	rank int64
+
+	// running ends when the log can give no more outcomes.
+	running context.Context
+	// state decides who calls Finish: whoever has changed it from queued.
+	state atomic.Uint32
+	// done is closed after out and err have been set.
+	done chan struct{}
+	out  store.Outcome
+	err  error
+}
+
+// These are the states of a Proposal.
+const (
+	queued = iota
+	// taken means that the command may reach the log. Only Queue.PutBack makes it queued again.
+	taken
+	// abandoned means that the caller has stopped waiting. It is final.
+	abandoned
+)
+
+// An Element is a pointer to a Proposal, or to a struct that embeds one.
+type Element interface{ proposal() *Proposal }
+
+func (p *Proposal) proposal() *Proposal { return p }
+
+// Init validates and encodes c, which the caller of ctx proposes and which will be applied to s. running ends when the log
+// can give no more outcomes, and its cause says why.
+func (p *Proposal) Init(ctx, running context.Context, c *store.Command, s *store.Store) error {
+	if err := c.Validate(); err != nil {
+		return fmt.Errorf("validate command: %w", err)
+	}
+	p.data = c.Append(nil)
+	if len(p.data) > store.MaxCommandBytes {
+		return fmt.Errorf("%w: %d bytes, at most %d", commitlog.ErrTooLarge, len(p.data), store.MaxCommandBytes)
+	}
+	p.Claim = admission.ClaimOf(c, p.data)
+	p.running = running
+	p.done = make(chan struct{})
+	p.estimate(ctx, c, len(p.data), s)
+	return nil
+}
+
+// estimate sets the fields by which a Queue orders and groups c, which has size bytes when it is encoded.
+func (p *Proposal) estimate(ctx context.Context, c *store.Command, size int, s *store.Store) {
+	p.tenant = strings.TrimPrefix(c.Tenant, store.RestoringPrefix)
+	p.owner = ownerOf(ctx, c.Tenant)
+	p.bytes = int64(size) + CommandOverhead
+	p.cost = size + preconditionBytes*len(c.Preconditions)
+	p.hasMetadata = slices.ContainsFunc(c.Records, func(r store.RecordUpdate) bool { return r.Key == store.MetadataRecord })
+	if len(c.Updates) > MaxEstimatedUpdates {
+		p.deleted = MaxGroupDeleted + 1
+	} else if v, err := s.View(c.Tenant, 0); err == nil {
+		p.deleted = v.DeletedBytes(c.Updates, MaxGroupDeleted+1)
+	}
+}
+
+// ownerOf returns the owner of a command for a tenant. The commands of a reserved tenant belong to the
+// organization whose request ctx is, if it is one. A leader does not learn that for forwarded commands.
+func ownerOf(ctx context.Context, tenant string) work.Owner {
+	tenant = strings.TrimPrefix(tenant, store.RestoringPrefix)
+	if strings.HasPrefix(tenant, "_") {
+		if owner := work.Of(ctx).Owner(); owner.Kind == work.KindOrganization {
+			return owner
+		}
+	}
+	return work.Tenant(tenant)
+}
+
+// Wait returns the command's outcome; see commitlog.Log.
+func (p *Proposal) Wait(ctx context.Context) (store.Outcome, error) {
+	defer work.Suspend(ctx).Resume(ctx)
+	select {
+	case <-p.done:
+		return p.out, p.err
+	case <-ctx.Done():
+		return p.abandon(context.Cause(ctx))
+	case <-p.running.Done():
+		return p.abandon(context.Cause(p.running))
+	}
+}
+
+// abandon is called when the caller stops waiting for p, for the reason why. If p is still queued, it will never be
+// sent. Otherwise the outcome is unknown, unless the result has just arrived.
+func (p *Proposal) abandon(why error) (store.Outcome, error) {
+	if p.state.Swap(abandoned) == queued {
+		p.Refuse(why)
+	}
+	select {
+	case <-p.done:
+		return p.out, p.err
+	default:
+		return store.Outcome{}, commitlog.UnknownOutcome(why)
+	}
+}
+
+// take changes the state of p to taken, and reports whether its caller was still waiting.
+func (p *Proposal) take() bool { return p.state.CompareAndSwap(queued, taken) }
+
+// Finish gives the caller the result of a command that a Queue has returned. It must be called once.
+func (p *Proposal) Finish(out store.Outcome, err error) {
+	p.out, p.err = out, err
+	close(p.done)
+}
+
+// Refuse finishes a command that will never reach the log, for the reason why.
+func (p *Proposal) Refuse(why error) { p.Finish(store.Outcome{}, commitlog.NotProposed(why)) }
+
+// Entry returns the log entry that holds the commands of a group.
+func Entry[P Element](group []P) []byte {
+	commands := make([][]byte, len(group))
+	for i, p := range group {
+		commands[i] = p.proposal().data
+	}
+	return store.JoinEntry(commands)
+}
