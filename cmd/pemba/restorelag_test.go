@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -67,7 +68,10 @@ definition doc {
 	// Make the third node the leader.
 	for name, n := range c.nodes {
 		if n != leader && name != lagging {
-			retry(t, func() error { _, err := here.TransferLeadership(harness.Context(t), name); return err })
+			retry(t, func() error {
+				_, err := leader.Operate(harness.Context(t), cluster.Operation{Kind: cluster.Transfer, ID: name})
+				return err
+			})
 		}
 	}
 	c.gates[lagging].Lock()

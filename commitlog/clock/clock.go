@@ -2,6 +2,8 @@
 // Both storage modes use it. cluster/HEALTH.md explains the rules and their limits.
 //
 // All times are in Unix nanoseconds.
+//
+// This package is not part of the supported API and may change in any version.
 package clock
 
 import (

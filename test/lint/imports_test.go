@@ -77,7 +77,7 @@ var plan = []row{
 	{"client/pembatest", 9, []string{everything}}, // runs a whole server inside an application's tests
 	{"client/bulk", 9, []string{"client", "tuple"}},
 	{"client/iam", 9, []string{"client", "proto", "tuple", "internal/failover", "iam/credential"}},
-	{"client/replica", 9, []string{"authz", "check", "client", "store", "tuple", "audit/decisionlog", "internal/system/stripe"}},
+	{"client/replica", 9, []string{"authz", "check", "client", "commitlog", "store", "tuple", "audit/decisionlog", "internal/system/stripe"}},
 	{"client", 1, []string{"proto", "tuple", "internal/failover", "internal/consistencytoken", "internal/system"}},
 	{"internal/failover", 1, []string{"proto"}},
 	{"proto", 0, nil},
