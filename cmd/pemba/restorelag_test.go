@@ -69,8 +69,10 @@ definition doc {
 	for name, n := range c.nodes {
 		if n != leader && name != lagging {
 			retry(t, func() error {
-				_, err := leader.Operate(harness.Context(t), cluster.Operation{Kind: cluster.Transfer, ID: name})
-				return err
+				if _, err := leader.Operate(harness.Context(t), cluster.Operation{Kind: cluster.Transfer, ID: name}); err != nil {
+					return authz.OperationError(err)
+				}
+				return nil
 			})
 		}
 	}
