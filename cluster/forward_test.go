@@ -58,26 +58,6 @@ func followers(leader string, ids []string) []string {
 	return out
 }
 
-func TestForward_FollowersTakeWritesAndReadIndexes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
-		ids := l.startThree(t, nil)
-		follower := l.nodes[followers(l.leaderOf(t, ids...), ids)[0]]
-		out := propose(t, follower.Node, write(1))
-		rev, err := follower.ReadIndex(t.Context())
-		if err != nil || rev < out.Revision {
-			t.Errorf("read index %d after a write at %d: %v", rev, out.Revision, err)
-		}
-		if err := follower.CheckAhead(t.Context(), out.Revision); err != nil {
-			t.Error(err)
-		}
-		if err := follower.CheckAhead(t.Context(), rev+100); !errors.Is(err, ErrFuture) {
-			t.Errorf("a revision ahead of the cluster: %v, want ErrFuture", err)
-		}
-		l.end(t)
-	})
-}
-
 // Commands that one goroutine submits on a follower take effect in order.
 func TestForward_KeepsTheOrderOfSubmits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

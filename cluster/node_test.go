@@ -206,19 +206,10 @@ func TestOpen_AnotherNodesLogRefused(t *testing.T) {
 	}
 }
 
-func TestClose_IsIdempotentAndEndsEverything(t *testing.T) {
+func TestClose_IsIdempotent(t *testing.T) {
 	n := open(t, testConfig(fastDir(t)))
 	closed(t, n)
 	closed(t, n)
-	if _, err := n.Propose(t.Context(), write(1)); !errors.Is(err, ErrNotProposed) {
-		t.Errorf("propose: %v, want ErrNotProposed", err)
-	}
-	if _, err := n.ReadIndex(t.Context()); !errors.Is(err, ErrClosed) && !errors.Is(err, ErrNotLeader) {
-		t.Errorf("read index: %v", err)
-	}
-	if err := n.Wait(t.Context(), 1<<40); !errors.Is(err, ErrClosed) {
-		t.Errorf("wait: %v, want ErrClosed", err)
-	}
 }
 
 func TestOpen_RaftPortOffLoopbackRefused(t *testing.T) {

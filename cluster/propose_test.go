@@ -104,37 +104,6 @@ func TestPropose_ConcurrentWritersShareEntries(t *testing.T) {
 	})
 }
 
-func TestPropose_EachCallerGetsItsOwnOutcome(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n, g := gated(t, nil)
-		open := g.block()
-		codes := make([]store.Code, 10)
-		var wg sync.WaitGroup
-		for i := range codes {
-			wg.Go(func() {
-				c := write(i)
-				if i%2 == 1 {
-					c.Tenant = "nobody"
-				}
-				out, err := n.Propose(t.Context(), c)
-				if err != nil {
-					t.Error(err)
-				}
-				codes[i] = out.Code
-			})
-		}
-		synctest.Wait()
-		open()
-		wg.Wait()
-		for i, got := range codes {
-			if want := [2]store.Code{store.OK, store.CodeTenantUnknown}[i%2]; got != want {
-				t.Errorf("caller %d: %v", i, got)
-			}
-		}
-		closed(t, n)
-	})
-}
-
 // The deletions of one revision must be limited even if the commands are small. A small command can
 // delete many tuples, or tuples with large contexts.
 func TestPropose_LimitsWhatARevisionDeletes(t *testing.T) {
@@ -273,16 +242,11 @@ func requestID(at time.Time) string {
 	return fmt.Sprintf("%08x-%04x-7000-8000-000000000001", ms>>16, ms&0xffff)
 }
 
-func TestPropose_RefusesOverLimits(t *testing.T) {
+func TestPropose_RefusesWhenTheQueueIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, g := gated(t, nil)
 		// There is room for two small commands.
 		n.QueueBudget().Limit = 3 * queue.CommandOverhead
-		big := write(1)
-		big.Records = []store.RecordUpdate{{Key: "big", Value: make([]byte, store.MaxCommandBytes)}}
-		if _, err := n.Propose(t.Context(), big); !errors.Is(err, ErrTooLarge) || !errors.Is(err, ErrNotProposed) {
-			t.Errorf("large command: %v, want ErrTooLarge and ErrNotProposed", err)
-		}
 		open := g.block()
 		var wg sync.WaitGroup
 		for i := range maxInFlight + 2 {

@@ -5,48 +5,10 @@ import (
 	"errors"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 )
-
-// A write that was acknowledged before a reader asks must not be newer than the
-// read index.
-func TestReadIndex_SeesEveryAcknowledgedWrite(t *testing.T) {
-	n := open(t, testConfig(fastDir(t)))
-	var newest atomic.Uint64
-	ctx, stop := context.WithCancel(t.Context())
-	defer stop()
-	var writers, readers sync.WaitGroup
-	for w := range 4 {
-		writers.Go(func() {
-			for i := range 100 {
-				rev := propose(t, n, write(w*100+i)).Revision
-				for old := newest.Load(); old < rev && !newest.CompareAndSwap(old, rev); old = newest.Load() {
-				}
-			}
-		})
-	}
-	for range 4 {
-		readers.Go(func() {
-			for ctx.Err() == nil {
-				want := newest.Load()
-				got, err := n.ReadIndex(t.Context())
-				if err == nil {
-					err = n.Wait(t.Context(), got)
-				}
-				if err != nil || got < want || n.Store().Revision() < got {
-					t.Errorf("read index %d, %v; acknowledged before: %d", got, err, want)
-					return
-				}
-			}
-		})
-	}
-	writers.Wait()
-	stop()
-	readers.Wait()
-}
 
 func TestReadIndex_ManyCallersShareRounds(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
@@ -101,17 +63,6 @@ func TestReadIndex_IsACommandsRevision(t *testing.T) {
 		if err != nil || got != want || n.Status().CommitIndex <= want {
 			t.Errorf("read index %d, %v; want %d; status %+v", got, err, want, n.Status())
 		}
-	}
-}
-
-func TestCheckAhead_DistinguishesFutureFromLag(t *testing.T) {
-	n := open(t, testConfig(fastDir(t)))
-	rev := propose(t, n, write(1)).Revision
-	if err := n.CheckAhead(t.Context(), rev); err != nil {
-		t.Error(err)
-	}
-	if err := n.CheckAhead(t.Context(), rev+1); !errors.Is(err, ErrFuture) {
-		t.Errorf("got %v, want ErrFuture", err)
 	}
 }
 

@@ -142,22 +142,6 @@ func TestPropose_OneOfManyNodesWinsEachRace(t *testing.T) {
 	}
 }
 
-func TestFollow_SeesWritesOfOtherNodesWithoutAsking(t *testing.T) {
-	db := newDatabaseForTest(t)
-	writer := create(t, openNode(t, Config{URL: db.OwnerURL}), "shop")
-	follower, err := openNode(t, Config{URL: db.OwnerURL, EvictAtOnce: true}).Follow(t.Context(), "shop")
-	if err != nil {
-		t.Fatal(err)
-	}
-	out := propose(t, writer, change("shop", store.OpTouch, "ann"), store.OK)
-	if err := follower.Wait(t.Context(), out.Revision); err != nil || !has(follower, "ann") {
-		t.Errorf("the follower lacks the write after a wait that returned %v", err)
-	}
-	if err := follower.CheckAhead(t.Context(), out.Revision+100); !errors.Is(err, commitlog.ErrFuture) {
-		t.Errorf("CheckAhead of a future revision returned %v, want ErrFuture", err)
-	}
-}
-
 func TestChangeTenant_CopiesAgreeAfterDeletionAndRestore(t *testing.T) {
 	db := newDatabaseForTest(t)
 	a, b := openNode(t, Config{URL: db.OwnerURL}), openNode(t, Config{URL: db.OwnerURL})

@@ -9,7 +9,11 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/internal/consistencytoken"
 	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/test/logtest"
+	"github.com/pemba-authz/pemba/tuple"
 )
 
 // A copy that is old, because its snapshot took long or the program was suspended, is usable as
@@ -168,4 +172,14 @@ func TestHandle_LimitsTheMemoryOfAGrowingCopy(t *testing.T) {
 	if err := f.handle(part); !errors.Is(err, errTooLarge) {
 		t.Errorf("got %v, want %v", err, errTooLarge)
 	}
+}
+
+func TestDataset_KeepsTheContractOfASource(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	logtest.Source(t, w.open(Config{}).data.Load(), func(written tuple.Tuple) uint64 {
+		position, err := consistencytoken.Parse(w.touch(written.String()))
+		harness.NoError(t, err)
+		return position.Revision
+	})
 }
