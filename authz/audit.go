@@ -23,12 +23,12 @@ import (
 func (s *Service) Audit(ctx context.Context, q audit.Query) (*audit.Page, error) {
 	rights := RightsOf(ctx)
 	if rights == nil || rights.Tenants == nil {
-		return s.readAudit(ctx, q)
+		return s.trail.read(ctx, q)
 	}
 	// Catch up first, because this node may not know yet that a tenant was deleted.
 	wait, cancel := context.WithTimeout(ctx, auditWait)
 	defer cancel()
-	if err := s.catchUp(wait); err != nil {
+	if err := s.own.catchUp(wait); err != nil {
 		return nil, err
 	}
 	// A query for one tenant neither reads the records of others nor waits for them.
@@ -36,16 +36,23 @@ func (s *Service) Audit(ctx context.Context, q audit.Query) (*audit.Page, error)
 		q.Tenant = rights.Tenants[0]
 	}
 	if q.Tenant != "" && !rights.Reaches(q.Tenant) {
-		q.Tenant = hiddenPrefix + q.Tenant
+		q.Tenant = noTenant
 	}
 	filter := &auditFilter{ctx: ctx, service: s, rights: rights, tenants: map[string][]commitlog.Tenant{}}
 	q.Match = filter.selects
 	q.MayUse = rights.Reaches
-	page, err := s.readSealedAudit(ctx, q)
+	page, err := s.trail.readSealed(ctx, q)
 	if filter.err != nil {
 		return nil, nodeError(filter.err)
 	}
 	return page, err
+}
+
+// An auditTrail reads the node's audit trail within a budget, and adds calls to it.
+type auditTrail struct {
+	service *Service
+	// reads enforces maxAuditReads.
+	reads work.Budget
 }
 
 // An auditFilter selects the records that a caller who is limited to some tenants may see.
@@ -73,10 +80,10 @@ func (f *auditFilter) selects(r *audit.Record) bool {
 	return len(found) == 1 && isOfTenant(r, found[0])
 }
 
-// readSealedAudit works like readAudit for a caller who sees only a part of the trail. A position tells where the
+// readSealed works like read for a caller who sees only a part of the trail. A position tells where the
 // records of others are, so such a caller can neither read nor forge one.
-func (s *Service) readSealedAudit(ctx context.Context, q audit.Query) (*audit.Page, error) {
-	secret := s.node.Store().Secret()
+func (a *auditTrail) readSealed(ctx context.Context, q audit.Query) (*audit.Page, error) {
+	secret := a.service.own.Store().Secret()
 	if len(secret) == 0 {
 		return nil, notReady()
 	}
@@ -87,7 +94,7 @@ func (s *Service) readSealedAudit(ctx context.Context, q audit.Query) (*audit.Pa
 		}
 		q.From = position
 	}
-	page, err := s.readAudit(ctx, q)
+	page, err := a.read(ctx, q)
 	if err != nil {
 		return nil, err
 	}
@@ -95,22 +102,22 @@ func (s *Service) readSealedAudit(ctx context.Context, q audit.Query) (*audit.Pa
 	return page, nil
 }
 
-// readAudit returns a page of the audit trail. It checks no rights.
-func (s *Service) readAudit(ctx context.Context, q audit.Query) (*audit.Page, error) {
-	endRead, err := s.beginAuditRead(ctx)
+// read returns a page of the audit trail. It checks no rights.
+func (a *auditTrail) read(ctx context.Context, q audit.Query) (*audit.Page, error) {
+	endRead, err := a.beginRead(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer endRead()
 	ctx, step := work.BeginStep(ctx)
 	defer step.End()
-	page, err := s.cluster.Audit(ctx, q)
+	page, err := a.service.cluster.Audit(ctx, q)
 	if err != nil {
 		return nil, auditError(ctx, err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, auditWait)
 	defer cancel()
-	tenants, err := s.tenantsOf(ctx, page.Records)
+	tenants, err := a.tenantsOf(ctx, page.Records)
 	if err != nil {
 		return nil, err
 	}
@@ -123,13 +130,13 @@ func (s *Service) readAudit(ctx context.Context, q audit.Query) (*audit.Page, er
 }
 
 // tenantsOf describes the tenants that now have the names in the records.
-func (s *Service) tenantsOf(ctx context.Context, records []audit.Record) (map[string]commitlog.Tenant, error) {
+func (a *auditTrail) tenantsOf(ctx context.Context, records []audit.Record) (map[string]commitlog.Tenant, error) {
 	names := make([]string, len(records))
 	for i := range records {
 		names[i] = records[i].Tenant
 	}
 	slices.Sort(names)
-	found, err := s.opts.Directory.Describe(ctx, slices.Compact(names))
+	found, err := a.service.opts.Directory.Describe(ctx, slices.Compact(names))
 	if err != nil {
 		return nil, nodeError(err)
 	}
@@ -144,9 +151,9 @@ func (s *Service) tenantsOf(ctx context.Context, records []audit.Record) (map[st
 // decompressed records and a page.
 const maxAuditReads = 2
 
-// beginAuditRead waits until the owner of the request may read the audit trail. The caller must call end.
-func (s *Service) beginAuditRead(ctx context.Context) (end func(), err error) {
-	end, err = s.auditReads.Acquire(ctx, work.Of(ctx).Owner())
+// beginRead waits until the owner of the request may read the audit trail. The caller must call end.
+func (a *auditTrail) beginRead(ctx context.Context) (end func(), err error) {
+	end, err = a.reads.Acquire(ctx, work.Of(ctx).Owner())
 	if err != nil {
 		return nil, contextError(err)
 	}
@@ -163,14 +170,14 @@ func isOfTenant(r *audit.Record, t commitlog.Tenant) bool {
 }
 
 // recordCall adds to the audit trail a call that changes nothing but reveals much data.
-func (s *Service) recordCall(ctx context.Context, kind audit.Kind, by Caller, tenant, method string) {
-	s.record(ctx, audit.Refusal{Kind: kind, Call: audit.Call{Caller: by.Name, Tenant: tenant}, Address: by.Address, Method: method})
+func (a *auditTrail) recordCall(ctx context.Context, kind audit.Kind, by Caller, tenant, method string) {
+	a.record(ctx, audit.Refusal{Kind: kind, Call: audit.Call{Caller: by.Name, Tenant: tenant}, Address: by.Address, Method: method})
 }
 
 // record adds a call to the audit trail, with the correlation ID of its request.
-func (s *Service) record(ctx context.Context, r audit.Refusal) {
-	r.CorrelationID = s.correlationID(ctx)
-	s.cluster.Refused(r)
+func (a *auditTrail) record(ctx context.Context, r audit.Refusal) {
+	r.CorrelationID = a.service.correlationID(ctx)
+	a.service.cluster.Refused(r)
 }
 
 // correlationID returns the correlation ID of the request that ctx belongs to, or "" if there is none.
@@ -214,17 +221,17 @@ func auditError(ctx context.Context, err error) *Error {
 const maxSearchTime = 30 * time.Second
 
 // findWritten returns the results of audit.Trail.Written for tuples of v. t is the task of the request.
-func (s *Service) findWritten(ctx context.Context, v store.View, t *task, tuples []tuple.Tuple) ([]*audit.Record, time.Time, error) {
+func (l *openLog) findWritten(ctx context.Context, v store.View, t *task, tuples []tuple.Tuple) ([]*audit.Record, time.Time, error) {
 	// Give up the slot, because the audit trail may wait for the state machine.
 	t.release()
-	endRead, err := s.beginAuditRead(ctx)
+	endRead, err := l.service.trail.beginRead(ctx)
 	if err != nil {
 		return nil, time.Time{}, err
 	}
 	defer endRead()
 	search, cancel := context.WithTimeout(ctx, beforeDeadline(ctx, maxSearchTime))
 	defer cancel()
-	records, since, err := s.log().Written(ctx, v.Tenant(), v.Incarnation(), v.Revision(), tuples, func() bool { return t.Pause(search) == nil })
+	records, since, err := l.full().Written(ctx, v.Tenant(), v.Incarnation(), v.Revision(), tuples, func() bool { return t.Pause(search) == nil })
 	if err != nil {
 		return nil, time.Time{}, auditError(ctx, err)
 	}
@@ -233,9 +240,9 @@ func (s *Service) findWritten(ctx context.Context, v store.View, t *task, tuples
 
 // addWritten looks up when and by whom each stored tuple in e.Why was written, and adds the results
 // to e. t is the task of the question.
-func (s *Service) addWritten(ctx context.Context, v store.View, t *task, e *Explained) error {
+func (tn *Tenant) addWritten(ctx context.Context, v store.View, t *task, e *Explained) error {
 	tuples := e.Why.Stored()
-	records, since, err := s.findWritten(ctx, v, t, tuples)
+	records, since, err := tn.log.findWritten(ctx, v, t, tuples)
 	if err != nil {
 		return err
 	}
@@ -264,12 +271,12 @@ func (s *Service) addWritten(ctx context.Context, v store.View, t *task, e *Expl
 
 // Record adds to the audit trail a call about the reserved tenant that changed nothing.
 func (rt *ReservedTenant) Record(r audit.Refusal) {
-	r.Tenant = rt.tenant
-	rt.cluster.Refused(r)
+	r.Tenant = rt.tenant.name.stored
+	rt.tenant.service.cluster.Refused(r)
 }
 
 // Audit reads the tenant's part of the audit trail. The filters of q must select only what the caller may see.
 func (rt *ReservedTenant) Audit(ctx context.Context, q audit.Query) (*audit.Page, error) {
-	q.Tenant = rt.tenant
-	return rt.readSealedAudit(ctx, q)
+	q.Tenant = rt.tenant.name.stored
+	return rt.tenant.service.trail.readSealed(ctx, q)
 }

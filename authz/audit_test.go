@@ -52,11 +52,11 @@ func TestExplain_SaysWhoWroteTheTuples(t *testing.T) {
 	const renewed = "doc:a#viewer@user:ann[expiration:2100-01-01T00:00:00Z]"
 	for i, text := range []string{"doc:a#viewer@user:ann", renewed, "doc:b#viewer@user:ann"} {
 		by := Caller{Name: fmt.Sprintf("writer %d", i)}
-		if _, err := w.Write(t.Context(), by, WriteRequest{Updates: updates(t, Touch, text)}); err != nil {
+		if _, err := w.open().Write(t.Context(), by, WriteRequest{Updates: updates(t, Touch, text)}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	e, err := w.Explain(t.Context(), ExplainRequest{CheckRequest: ask("doc:a", "view", "user:ann"), Audit: true})
+	e, err := w.open().Explain(t.Context(), ExplainRequest{CheckRequest: ask("doc:a", "view", "user:ann"), Audit: true})
 	if err != nil {
 		t.Fatal(err)
 	}

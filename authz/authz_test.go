@@ -20,6 +20,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/consistencytoken"
 	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/test/recordkind"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -41,6 +42,24 @@ var ann = Caller{Name: "ann", Address: "127.0.0.1:1"}
 type world struct {
 	*Service
 	t testing.TB
+	// name is the tenant that the helpers use. The default is DefaultTenant.
+	name string
+}
+
+// in returns a world whose helpers use another tenant.
+func (w *world) in(name string) *world { return &world{w.Service, w.t, name} }
+
+// open returns the world's tenant for a caller who may do everything.
+func (w *world) open() *Tenant { return w.openFor(w.t.Context()) }
+
+// defaultTenant returns the default tenant of a service that belongs to no world.
+func defaultTenant(t testing.TB, s *Service) *Tenant {
+	return new(harness.Must(s.Tenant(t.Context(), "")))
+}
+
+// openFor returns the world's tenant for the caller of ctx.
+func (w *world) openFor(ctx context.Context) *Tenant {
+	return new(harness.Must(w.Tenant(ctx, w.name)))
 }
 
 func newWorld(t testing.TB) *world { return newWorldOf(t, cluster.Config{}) }
@@ -67,14 +86,14 @@ func newWorldOf(t testing.TB, c cluster.Config) *world {
 			t.Error(err)
 		}
 	})
-	w := &world{New(node, checker, Options{}), t}
+	w := &world{New(node, checker, Options{}), t, ""}
 	w.schema(docs)
 	return w
 }
 
 func (w *world) schema(source string) string {
 	w.t.Helper()
-	token, _, err := w.WriteSchema(w.t.Context(), ann, WriteSchemaRequest{Source: source})
+	token, _, err := w.open().Schemas().Write(w.t.Context(), ann, WriteSchemaRequest{Source: source})
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -96,7 +115,7 @@ func updates(t testing.TB, op Op, texts ...string) []Update {
 
 func (w *world) touch(texts ...string) string {
 	w.t.Helper()
-	result, err := w.Write(w.t.Context(), ann, WriteRequest{Updates: updates(w.t, Touch, texts...)})
+	result, err := w.open().Write(w.t.Context(), ann, WriteRequest{Updates: updates(w.t, Touch, texts...)})
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -111,7 +130,7 @@ func ask(object, permission, subject string) CheckRequest {
 
 func (w *world) decide(r CheckRequest) string {
 	w.t.Helper()
-	a, err := w.Check(w.t.Context(), r)
+	a, err := w.Check(w.t.Context(), w.name, r)
 	if err != nil {
 		return reasonOf(w.t, err)
 	}
@@ -135,7 +154,7 @@ func TestCheck_EveryConsistency(t *testing.T) {
 	w := newWorld(t)
 	before := w.touch("doc:a#viewer@user:ann")
 	r := ask("doc:a", "view", "user:ann")
-	after, err := w.Write(t.Context(), ann, WriteRequest{Updates: updates(t, Delete, "doc:a#viewer@user:ann")})
+	after, err := w.open().Write(t.Context(), ann, WriteRequest{Updates: updates(t, Delete, "doc:a#viewer@user:ann")})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -149,7 +168,7 @@ func TestCheck_EveryConsistency(t *testing.T) {
 		}
 	}
 	r.Consistency = Consistency{Exactly, before}
-	if a, _ := w.Check(t.Context(), r); a.Token != before {
+	if a, _ := w.Check(t.Context(), w.name, r); a.Token != before {
 		t.Errorf("the answer at %s carries %s", before, a.Token)
 	}
 }
@@ -161,7 +180,7 @@ func TestCheck_LatestSeesEveryAcknowledgedWrite(t *testing.T) {
 		wg.Go(func() {
 			for j := range 20 {
 				subject := fmt.Sprintf("user:%d-%d", i, j)
-				if _, err := w.Write(t.Context(), ann, WriteRequest{Updates: updates(t, Create, "doc:a#viewer@"+subject)}); err != nil {
+				if _, err := w.open().Write(t.Context(), ann, WriteRequest{Updates: updates(t, Create, "doc:a#viewer@"+subject)}); err != nil {
 					t.Error(err)
 					return
 				}
@@ -237,9 +256,6 @@ func TestCheck_ErrorsAreNamed(t *testing.T) {
 		"UNKNOWN_TYPE":     ask("dok:a", "view", "user:ann"),
 		"UNKNOWN_RELATION": ask("doc:a", "vew", "user:ann"),
 		"INVALID_FIELD":    ask("doc:a", "view", "user:*"),
-		"UNKNOWN_TENANT":   with(base, func(r *CheckRequest) { r.Tenant = "nobody" }),
-		"UNKNOWN_TENANT ":  with(base, func(r *CheckRequest) { r.Tenant = "no body" }),
-		"RESERVED_TENANT":  with(base, func(r *CheckRequest) { r.Tenant = "_iam" }),
 		"INVALID_CONTEXT":  with(base, func(r *CheckRequest) { r.Context = map[string]any{"distance": "far"} }),
 		"NOT_IN_SCHEMA":    with(base, func(r *CheckRequest) { r.Contextual = []tuple.Tuple{updates(t, Touch, "doc:a#viewer@doc:b")[0].Tuple} }),
 		"conditional":      base,
@@ -248,9 +264,14 @@ func TestCheck_ErrorsAreNamed(t *testing.T) {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
+	for name, want := range map[string]string{"nobody": "UNKNOWN_TENANT", "no body": "UNKNOWN_TENANT", "_iam": "RESERVED_TENANT"} {
+		if got := w.in(name).decide(base); got != want {
+			t.Errorf("tenant %q: got %s, want %s", name, got, want)
+		}
+	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := w.Check(ctx, base); reasonOf(t, err) != "CANCELED" {
+	if _, err := w.Check(ctx, w.name, base); reasonOf(t, err) != "CANCELED" {
 		t.Error(err)
 	}
 }
@@ -270,7 +291,7 @@ func TestWrite_ErrorsAreNamed(t *testing.T) {
 		return WriteRequest{Updates: updates(t, Touch, "doc:b#viewer@user:ann"), Preconditions: []Precondition{p}}
 	}
 	id := uuid.Must(uuid.NewV7()).String()
-	if _, err := w.Write(t.Context(), ann, WriteRequest{RequestID: id, Updates: updates(t, Touch, "doc:c#viewer@user:ann")}); err != nil {
+	if _, err := w.open().Write(t.Context(), ann, WriteRequest{RequestID: id, Updates: updates(t, Touch, "doc:c#viewer@user:ann")}); err != nil {
 		t.Fatal(err)
 	}
 	for _, tt := range []struct {
@@ -293,13 +314,13 @@ func TestWrite_ErrorsAreNamed(t *testing.T) {
 		{"REQUEST_ID_TOO_OLD", "request_id", WriteRequest{RequestID: "01890000-0000-7000-8000-000000000000", Updates: updates(t, Touch, "doc:d#viewer@user:ann")}},
 		{"INVALID_FIELD", "request_id", WriteRequest{RequestID: "x", Updates: updates(t, Touch, "doc:d#viewer@user:ann")}},
 	} {
-		_, err := w.Write(t.Context(), ann, tt.r)
+		_, err := w.open().Write(t.Context(), ann, tt.r)
 		var e *Error
 		if reasonOf(t, err) != tt.reason || errors.As(err, &e) && (e.Field != tt.field || e.Fix == "") {
 			t.Errorf("got %s at %q (%v), want %s at %q", e.Reason, e.Field, e, tt.reason, tt.field)
 		}
 	}
-	if _, err := w.Write(t.Context(), ann, pre(Precondition{Kind: SchemaUnchanged, Since: token})); err != nil {
+	if _, err := w.open().Write(t.Context(), ann, pre(Precondition{Kind: SchemaUnchanged, Since: token})); err != nil {
 		t.Error(err)
 	}
 }
@@ -312,7 +333,7 @@ func TestWrite_ConcurrentReplacementsLeaveOne(t *testing.T) {
 		movers.Go(func() {
 			for k := range 5 {
 				r := WriteRequest{Updates: updates(t, Replace, fmt.Sprintf("doc:a#viewer@user:%d-%d", i, k))}
-				if _, err := w.Write(t.Context(), ann, r); err != nil {
+				if _, err := w.open().Write(t.Context(), ann, r); err != nil {
 					t.Error(err)
 				}
 			}
@@ -332,7 +353,7 @@ func TestWrite_ReplacesNoMoreThanACommandHolds(t *testing.T) {
 	}
 	w.touch(users...)
 	w.touch("doc:a#viewer@group:eng#member")
-	_, err := w.Write(t.Context(), ann, WriteRequest{Updates: updates(t, Replace, "doc:b#viewer@user:x", "doc:a#viewer@user:x")})
+	_, err := w.open().Write(t.Context(), ann, WriteRequest{Updates: updates(t, Replace, "doc:b#viewer@user:x", "doc:a#viewer@user:x")})
 	var e *Error
 	if reasonOf(t, err) != "TOO_MANY_REPLACED" || errors.As(err, &e) && (e.Code() != apierr.CodeFailedPrecondition || e.Field != "updates[1].tuple") {
 		t.Errorf("got %+v", e)
@@ -355,12 +376,12 @@ func TestWrite_PassedExpiryEndsAnOlderGrant(t *testing.T) {
 func TestWrite_SameRequestIDReturnsTheSameToken(t *testing.T) {
 	w := newWorld(t)
 	r := WriteRequest{RequestID: uuid.Must(uuid.NewV7()).String(), Updates: updates(t, Create, "doc:a#viewer@user:ann")}
-	first, err := w.Write(t.Context(), ann, r)
+	first, err := w.open().Write(t.Context(), ann, r)
 	if err != nil {
 		t.Fatal(err)
 	}
 	w.touch("doc:b#viewer@user:ann")
-	again, err := w.Write(t.Context(), ann, r)
+	again, err := w.open().Write(t.Context(), ann, r)
 	if err != nil || again.Token != first.Token {
 		t.Fatalf("%s, %v; want %s", again.Token, err, first.Token)
 	}
@@ -370,20 +391,20 @@ func TestWriteSchema_RefusesToOrphanTuples(t *testing.T) {
 	w := newWorld(t)
 	w.touch("doc:a#viewer@user:*")
 	narrower := strings.Replace(docs, "user:* |", "", 1)
-	_, _, err := w.WriteSchema(t.Context(), ann, WriteSchemaRequest{Source: narrower})
+	_, _, err := w.open().Schemas().Write(t.Context(), ann, WriteSchemaRequest{Source: narrower})
 	if reasonOf(t, err) != "SCHEMA_ORPHANS_TUPLES" || !strings.Contains(err.Error(), "1 stored tuple of doc#viewer: user:* (1), for example doc:a#viewer@user:*") {
 		t.Fatal(err)
 	}
 	mayNotRead := WithRights(t.Context(), &Rights{Scopes: ScopeSchema})
-	_, _, err = w.WriteSchema(mayNotRead, ann, WriteSchemaRequest{Source: narrower})
+	_, _, err = w.openFor(mayNotRead).Schemas().Write(mayNotRead, ann, WriteSchemaRequest{Source: narrower})
 	if e := (*Error)(nil); !errors.As(err, &e) || strings.Contains(fmt.Sprint(e.Message, e.Metadata), "doc:a") {
 		t.Errorf("without the scope read: %+v", e)
 	}
-	if _, err := w.Write(t.Context(), ann, WriteRequest{Updates: updates(t, Delete, "doc:a#viewer@user:*")}); err != nil {
+	if _, err := w.open().Write(t.Context(), ann, WriteRequest{Updates: updates(t, Delete, "doc:a#viewer@user:*")}); err != nil {
 		t.Fatal(err)
 	}
 	w.schema(narrower)
-	if _, err := w.Write(t.Context(), ann, WriteRequest{Updates: updates(t, Touch, "doc:a#viewer@user:*")}); reasonOf(t, err) != "NOT_IN_SCHEMA" {
+	if _, err := w.open().Write(t.Context(), ann, WriteRequest{Updates: updates(t, Touch, "doc:a#viewer@user:*")}); reasonOf(t, err) != "NOT_IN_SCHEMA" {
 		t.Fatal(err)
 	}
 }
@@ -391,14 +412,14 @@ func TestWriteSchema_RefusesToOrphanTuples(t *testing.T) {
 func TestWriteSchema_IfUnchangedSince(t *testing.T) {
 	w := newWorld(t)
 	token := w.touch("doc:a#viewer@user:ann")
-	second, _, err := w.WriteSchema(t.Context(), ann, WriteSchemaRequest{Source: docs + "\n", IfUnchangedSince: token})
+	second, _, err := w.open().Schemas().Write(t.Context(), ann, WriteSchemaRequest{Source: docs + "\n", IfUnchangedSince: token})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := w.WriteSchema(t.Context(), ann, WriteSchemaRequest{Source: docs, IfUnchangedSince: token}); reasonOf(t, err) != "SCHEMA_CHANGED" {
+	if _, _, err := w.open().Schemas().Write(t.Context(), ann, WriteSchemaRequest{Source: docs, IfUnchangedSince: token}); reasonOf(t, err) != "SCHEMA_CHANGED" {
 		t.Fatal(err)
 	}
-	source, _, err := w.ReadSchema(t.Context(), "", Consistency{Exactly, second})
+	source, _, err := w.open().Schemas().Read(t.Context(), Consistency{Exactly, second})
 	if err != nil || source != docs+"\n" {
 		t.Fatalf("%q, %v", source, err)
 	}
@@ -406,7 +427,7 @@ func TestWriteSchema_IfUnchangedSince(t *testing.T) {
 
 func TestWriteSchema_ReportsThePosition(t *testing.T) {
 	w := newWorld(t)
-	_, _, err := w.WriteSchema(t.Context(), ann, WriteSchemaRequest{Source: "definition doc {\n\trelation viewer: usr\n}"})
+	_, _, err := w.open().Schemas().Write(t.Context(), ann, WriteSchemaRequest{Source: "definition doc {\n\trelation viewer: usr\n}"})
 	var e *Error
 	if reasonOf(t, err) != "INVALID_SCHEMA" || !errors.As(err, &e) || e.Metadata["line"] != "2" || e.Value != "usr" {
 		t.Fatalf("%#v", err)
@@ -424,7 +445,7 @@ func TestWrites_RaceWithSchemas(t *testing.T) {
 			for j := range 30 {
 				text := fmt.Sprintf("doc:%d-%d#viewer@user:*", i, j)
 				for _, op := range []Op{Touch, Delete} {
-					_, err := w.Write(t.Context(), ann, WriteRequest{Updates: updates(t, op, text)})
+					_, err := w.open().Write(t.Context(), ann, WriteRequest{Updates: updates(t, op, text)})
 					if err != nil && !slices.Contains([]string{"NOT_IN_SCHEMA", "SCHEMA_BUSY"}, reasonOf(t, err)) {
 						t.Error(err)
 					}
@@ -434,7 +455,7 @@ func TestWrites_RaceWithSchemas(t *testing.T) {
 	}
 	wg.Go(func() {
 		for j := range 60 {
-			_, _, err := w.WriteSchema(t.Context(), ann, WriteSchemaRequest{Source: []string{narrower, docs}[j%2]})
+			_, _, err := w.open().Schemas().Write(t.Context(), ann, WriteSchemaRequest{Source: []string{narrower, docs}[j%2]})
 			if err != nil && !slices.Contains([]string{"SCHEMA_ORPHANS_TUPLES", "SCHEMA_BUSY"}, reasonOf(t, err)) {
 				t.Error(err)
 			}
@@ -445,7 +466,7 @@ func TestWrites_RaceWithSchemas(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	g, _, err := w.graphOf(t.Context(), v)
+	g, _, err := w.open().graphOf(t.Context(), v)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -459,15 +480,15 @@ func TestWrites_RaceWithSchemas(t *testing.T) {
 func TestWrite_RetryAfterASchemaChangeLearnsTheOutcome(t *testing.T) {
 	w := newWorld(t)
 	r := WriteRequest{RequestID: uuid.Must(uuid.NewV7()).String(), Updates: updates(t, Create, "doc:a#viewer@user:*")}
-	first, err := w.Write(t.Context(), ann, r)
+	first, err := w.open().Write(t.Context(), ann, r)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := w.Write(t.Context(), ann, WriteRequest{Updates: updates(t, Delete, "doc:a#viewer@user:*")}); err != nil {
+	if _, err := w.open().Write(t.Context(), ann, WriteRequest{Updates: updates(t, Delete, "doc:a#viewer@user:*")}); err != nil {
 		t.Fatal(err)
 	}
 	w.schema(strings.Replace(docs, "user:* |", "", 1))
-	again, err := w.Write(t.Context(), ann, r)
+	again, err := w.open().Write(t.Context(), ann, r)
 	if err != nil || again.Token != first.Token {
 		t.Fatalf("%s, %v; want %s", again.Token, err, first.Token)
 	}
@@ -476,7 +497,7 @@ func TestWrite_RetryAfterASchemaChangeLearnsTheOutcome(t *testing.T) {
 // The schema changes between the validation of a write and its proposal.
 func TestWrite_IsBoundToTheSchemaItWasValidatedAgainst(t *testing.T) {
 	w := newWorld(t)
-	c, err := w.writeCommand(t.Context(), DefaultTenant, ann, WriteRequest{Updates: updates(t, Touch, "doc:a#viewer@user:*")})
+	c, err := w.open().writeCommand(t.Context(), ann, WriteRequest{Updates: updates(t, Touch, "doc:a#viewer@user:*")})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -492,7 +513,7 @@ func TestRead_SelectsLiveTuplesOfOneView(t *testing.T) {
 	past := tuple.FormatTime(time.Now().Add(-time.Hour).UnixNano())
 	token := w.touch("doc:a#viewer@user:ann", "doc:a#viewer@user:old[expiration:"+past+"]", "doc:b#banned@user:ann")
 	w.touch("doc:c#viewer@user:ann")
-	reading, err := w.Read(t.Context(), ReadRequest{Filter: tuple.Filter{Type: "doc"}, Consistency: Consistency{Exactly, token}})
+	reading, err := w.open().Read(t.Context(), ReadRequest{Filter: tuple.Filter{Type: "doc"}, Consistency: Consistency{Exactly, token}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -504,7 +525,7 @@ func TestRead_SelectsLiveTuplesOfOneView(t *testing.T) {
 	if diff := cmp.Diff([]string{"doc:a#viewer@user:ann", "doc:b#banned@user:ann"}, got); diff != "" {
 		t.Fatal(diff)
 	}
-	if _, err := w.Read(t.Context(), ReadRequest{Filter: tuple.Filter{Type: "dok"}}); reasonOf(t, err) != "UNKNOWN_TYPE" {
+	if _, err := w.open().Read(t.Context(), ReadRequest{Filter: tuple.Filter{Type: "dok"}}); reasonOf(t, err) != "UNKNOWN_TYPE" {
 		t.Fatal(err)
 	}
 }
@@ -512,7 +533,7 @@ func TestRead_SelectsLiveTuplesOfOneView(t *testing.T) {
 func TestBatchCheck_ItemsFailIndependently(t *testing.T) {
 	w := newWorld(t)
 	w.touch("doc:a#viewer@user:ann")
-	a, err := w.BatchCheck(t.Context(), BatchRequest{Questions: []Question{
+	a, err := w.BatchCheck(t.Context(), w.name, BatchRequest{Questions: []Question{
 		ask("doc:a", "view", "user:ann").Question, ask("doc:a", "view", "user:bob").Question, ask("doc:a", "vew", "user:ann").Question,
 	}})
 	if err != nil {

@@ -24,36 +24,31 @@ type Backup struct {
 // every write that was acknowledged before the call. Backup does not check rights, so only callers
 // who may see everything must reach it.
 func (s *Service) Backup(ctx context.Context, by Caller, log commitlog.Log) (*Backup, error) {
-	s = s.withLog(log, "")
-	if err := s.catchUp(ctx); err != nil {
+	all := openLog{service: s, Source: log}
+	if err := all.catchUp(ctx); err != nil {
 		return nil, err
 	}
-	capture := s.node.Store().Capture()
+	capture := log.Store().Capture()
 	if capture.IsDropped() {
 		return nil, notReady()
 	}
 	return s.newBackup(ctx, by, "", capture), nil
 }
 
-// BackupTenant works like Backup for one tenant, which must not be reserved.
-func (s *Service) BackupTenant(ctx context.Context, by Caller, tenant string) (*Backup, error) {
-	s = s.open(ctx, tenant)
-	name, err := s.tenantName(ctx, tenant)
-	if err != nil {
+// Backup works like Service.Backup for one tenant.
+func (tn *Tenant) Backup(ctx context.Context, by Caller) (*Backup, error) {
+	if err := tn.log.catchUp(ctx); err != nil {
 		return nil, err
 	}
-	if err := s.catchUp(ctx); err != nil {
-		return nil, err
-	}
-	capture, err := s.node.Store().CaptureTenant(name)
+	capture, err := tn.log.Store().CaptureTenant(tn.name.stored)
 	if err != nil {
-		return nil, s.viewError(err)
+		return nil, tn.viewError(err)
 	}
-	return s.newBackup(ctx, by, name, capture), nil
+	return tn.service.newBackup(ctx, by, tn.name.stored, capture), nil
 }
 
 // newBackup records a backup in the audit trail, and returns it. tenant is empty for a backup of all tenants.
 func (s *Service) newBackup(ctx context.Context, by Caller, tenant string, capture *store.Capture) *Backup {
-	s.recordCall(ctx, audit.Backup, by, tenant, "pemba.v1.ClusterService/Backup")
+	s.trail.recordCall(ctx, audit.Backup, by, tenant, "pemba.v1.ClusterService/Backup")
 	return &Backup{Data: capture, Time: time.Unix(0, s.now()).UTC().Truncate(time.Second), Level: s.cluster.FeatureLevel(), IsPartial: tenant != ""}
 }

@@ -28,7 +28,7 @@ func TestRead_EndsWithItsContext(t *testing.T) {
 	w := newWorld(t)
 	w.fill(10_000)
 	for _, f := range []tuple.Filter{{Type: "doc"}, {Type: "group"}} {
-		reading, err := w.Read(t.Context(), ReadRequest{Filter: f})
+		reading, err := w.open().Read(t.Context(), ReadRequest{Filter: f})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -53,7 +53,7 @@ func TestDeleteMatching_EndsWithItsContext(t *testing.T) {
 	w.fill(10_000)
 	deleteAtOnce(t, 10)
 	ctx, cancel := context.WithCancel(t.Context())
-	err := w.DeleteMatching(ctx, ann, DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc"}, All: true}, func(d Deletion) error {
+	err := w.openFor(ctx).DeleteMatching(ctx, ann, DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc"}, All: true}, func(d Deletion) error {
 		cancel()
 		return nil
 	})
@@ -94,7 +94,7 @@ func TestDiffSchema_EndsWithItsContext(t *testing.T) {
 	w.touch("doc:a#viewer@user:ann")
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	_, err := w.DiffSchema(ctx, DiffSchemaRequest{Source: "definition user {}"})
+	_, err := w.openFor(ctx).Schemas().Diff(ctx, DiffSchemaRequest{Source: "definition user {}"})
 	if err == nil || reasonOf(t, err) != "CANCELED" {
 		t.Errorf("got %v", err)
 	}

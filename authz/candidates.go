@@ -34,8 +34,7 @@ type Candidates struct {
 // ListCandidates returns candidates such that every result of ListObjects matches one of them. See
 // graph.ListCandidates for the meaning of through. If there are more than r.Limit candidates (by
 // default 10,000), the answer has TooMany set. The answer has no pages, so r.Cursor must be empty.
-func (s *Service) ListCandidates(ctx context.Context, r ListObjectsRequest, through []string) (*Candidates, error) {
-	s = s.open(ctx, r.Tenant)
+func (tn *Tenant) ListCandidates(ctx context.Context, r ListObjectsRequest, through []string) (*Candidates, error) {
 	switch {
 	case r.Cursor != "":
 		return nil, &Error{Reason: apierr.InvalidField, Field: "cursor", Message: "candidates have no pages", Fix: "omit the cursor, or through"}
@@ -48,7 +47,7 @@ func (s *Service) ListCandidates(ctx context.Context, r ListObjectsRequest, thro
 	}
 	entry := r.entry("candidates")
 	var ev Evaluator
-	err := ev.open(ctx, s, r.Tenant, ModelSelector{}, r.Consistency)
+	err := ev.open(ctx, tn, ModelSelector{}, r.Consistency)
 	if err == nil {
 		err = r.ContextualOnly.verify(ev.graph, ev.view, r.Subject)
 	}
@@ -56,11 +55,11 @@ func (s *Service) ListCandidates(ctx context.Context, r ListObjectsRequest, thro
 		ev.recordList(ctx, &entry, err)
 		return nil, err
 	}
-	t := task{scheduler: s.scheduler}
+	t := task{scheduler: tn.service.scheduler}
 	defer t.release()
 	q := graph.ObjectsQuestion{
 		Type: r.Type, Permission: r.Permission, Subjects: append([]tuple.Subject{r.Subject}, r.Implied...),
-		Context: r.Context, Contextual: r.Contextual, Now: ev.Time, Limits: s.opts.Limits, Scheduler: &t, Prefix: r.Prefix,
+		Context: r.Context, Contextual: r.Contextual, Now: ev.Time, Limits: tn.service.opts.Limits, Scheduler: &t, Prefix: r.Prefix,
 	}
 	found := &Candidates{Token: ev.Token, Time: ev.Time}
 	cost, err := ev.graph.ListCandidates(ctx, ev.view, &q, through, func(c Candidate) bool {

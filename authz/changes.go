@@ -14,7 +14,6 @@ import (
 
 // A ChangesRequest selects the changes of tuples between two consistency tokens.
 type ChangesRequest struct {
-	Tenant string
 	// From and To are tokens. The request selects the changes after the revision of From, up to and
 	// including the revision of To. The default of To is the latest revision.
 	From string
@@ -36,13 +35,12 @@ type Changes struct {
 // ReadChanges passes the requested changes to yield, oldest first. It calls yield at least once.
 // Recent changes come from the store's history. Older ones come from the audit trail. If any change
 // is in neither, the error has the reason CHANGES_UNAVAILABLE.
-func (s *Service) ReadChanges(ctx context.Context, r ChangesRequest, yield func(Changes) error) error {
-	s = s.open(ctx, r.Tenant)
-	v, err := s.view(ctx, r.Tenant, Consistency{Mode: Latest})
+func (tn *Tenant) ReadChanges(ctx context.Context, r ChangesRequest, yield func(Changes) error) error {
+	v, err := tn.view(ctx, Consistency{Mode: Latest})
 	if err != nil {
 		return err
 	}
-	revision, until, err := s.changesRange(ctx, v, r)
+	revision, until, err := tn.changesRange(ctx, v, r)
 	if err != nil {
 		return err
 	}
@@ -51,13 +49,13 @@ func (s *Service) ReadChanges(ctx context.Context, r ChangesRequest, yield func(
 	for {
 		var part Changes
 		if revision < until {
-			part, revision, err = s.nextChanges(ctx, v, revision, until)
+			part, revision, err = tn.nextChanges(ctx, v, revision, until)
 			if err != nil {
 				return err
 			}
 		}
 		// This check follows the read, so that no change can be from after a recovery.
-		if err := s.checkCluster(position, "from", r.From); err != nil {
+		if err := tn.log.checkCluster(position, "from", r.From); err != nil {
 			return err
 		}
 		part.Tuples = slices.DeleteFunc(part.Tuples, func(d Difference) bool { return !r.Filter.Matches(d.tuple()) })
@@ -66,7 +64,7 @@ func (s *Service) ReadChanges(ctx context.Context, r ChangesRequest, yield func(
 				"changes up to revision %d are older than the history, and their contexts were too large for the audit trail", revision))
 		}
 		position.Revision = revision
-		part.Token = s.tokenOf(position)
+		part.Token = tn.service.tokenOf(position)
 		if err := yield(part); err != nil || revision == until {
 			return err
 		}
@@ -74,9 +72,9 @@ func (s *Service) ReadChanges(ctx context.Context, r ChangesRequest, yield func(
 }
 
 // changesRange validates r and returns the revisions of its tokens.
-func (s *Service) changesRange(ctx context.Context, v store.View, r ChangesRequest) (after, until uint64, err error) {
+func (tn *Tenant) changesRange(ctx context.Context, v store.View, r ChangesRequest) (after, until uint64, err error) {
 	if r.Filter != (tuple.Filter{}) {
-		g, _, err := s.graphOf(ctx, v)
+		g, _, err := tn.graphOf(ctx, v)
 		if err != nil {
 			return 0, 0, err
 		}
@@ -84,11 +82,11 @@ func (s *Service) changesRange(ctx context.Context, v store.View, r ChangesReque
 			return 0, 0, err
 		}
 	}
-	after, err = s.revisionOfToken(ctx, v.Tenant(), r.From, "from")
+	after, err = tn.revisionOfToken(ctx, r.From, "from")
 	if err != nil || r.To == "" {
 		return after, max(after, v.Revision()), err
 	}
-	until, err = s.revisionOfToken(ctx, v.Tenant(), r.To, "to")
+	until, err = tn.revisionOfToken(ctx, r.To, "to")
 	if err == nil && until < after {
 		err = &Error{Reason: apierr.InvalidField, Field: "to", Message: "the second token is older than the first", Fix: "swap them"}
 	}
@@ -96,32 +94,32 @@ func (s *Service) changesRange(ctx context.Context, v store.View, r ChangesReque
 }
 
 // nextChanges returns the changes of v's tenant in (after, next], where after < next <= until.
-func (s *Service) nextChanges(ctx context.Context, v store.View, after, until uint64) (part Changes, next uint64, err error) {
-	t, err := s.acquireSlot(ctx)
+func (tn *Tenant) nextChanges(ctx context.Context, v store.View, after, until uint64) (part Changes, next uint64, err error) {
+	t, err := acquireSlot(ctx, tn.service.scheduler)
 	if err != nil {
 		return part, 0, err
 	}
 	defer t.release()
-	part, next, err = s.historyChanges(v, after, until)
+	part, next, err = tn.historyChanges(v, after, until)
 	if errors.Is(err, store.ErrHorizon) {
 		// Give up the slot, because the audit trail may wait for the state machine.
 		t.release()
-		return s.auditedChanges(ctx, v, after, until)
+		return tn.auditedChanges(ctx, v, after, until)
 	}
 	if err != nil {
-		return part, 0, s.viewError(err)
+		return part, 0, tn.viewError(err)
 	}
 	return part, next, nil
 }
 
 // historyChanges reads the changes in (after, next] from the store's history, where next <= until.
-func (s *Service) historyChanges(v store.View, after, until uint64) (part Changes, next uint64, err error) {
-	revisions, next, err := s.node.Store().Changes(v.Tenant(), v.Incarnation(), after, min(until, after+watchStep), maxWatched)
+func (tn *Tenant) historyChanges(v store.View, after, until uint64) (part Changes, next uint64, err error) {
+	revisions, next, err := tn.log.Store().Changes(v.Tenant(), v.Incarnation(), after, min(until, after+watchStep), maxWatched)
 	if err != nil {
 		return part, 0, err
 	}
 	for _, r := range revisions {
-		before, err := s.node.Store().View(v.Tenant(), r.Revision-1)
+		before, err := tn.log.Store().View(v.Tenant(), r.Revision-1)
 		if err != nil {
 			return part, 0, err
 		}
@@ -141,8 +139,8 @@ func (s *Service) historyChanges(v store.View, after, until uint64) (part Change
 }
 
 // auditedChanges reads the changes in (after, next] from the audit trail, where next <= until.
-func (s *Service) auditedChanges(ctx context.Context, v store.View, after, until uint64) (part Changes, next uint64, err error) {
-	revisions, next, err := s.oldRevisions(ctx, v.Tenant(), after, until)
+func (tn *Tenant) auditedChanges(ctx context.Context, v store.View, after, until uint64) (part Changes, next uint64, err error) {
+	revisions, next, err := tn.log.oldRevisions(ctx, v.Tenant(), after, until)
 	if err != nil {
 		return part, 0, err
 	}

@@ -19,7 +19,7 @@ import (
 )
 
 func (w *world) changes(ctx context.Context, r ChangesRequest) (texts []string, err error) {
-	err = w.ReadChanges(ctx, r, func(part Changes) error {
+	err = w.openFor(ctx).ReadChanges(ctx, r, func(part Changes) error {
 		for _, d := range part.Tuples {
 			texts = append(texts, fmt.Sprint(d.Old, " > ", d.New))
 		}
@@ -30,7 +30,7 @@ func (w *world) changes(ctx context.Context, r ChangesRequest) (texts []string, 
 
 func (w *world) forgetHistory(token string) {
 	p, _ := consistencytoken.Parse(token)
-	if _, err := w.propose(w.t.Context(), store.Command{Kind: store.KindHorizon, Horizon: p.Revision}); err != nil {
+	if _, err := w.own.propose(w.t.Context(), store.Command{Kind: store.KindHorizon, Horizon: p.Revision}); err != nil {
 		w.t.Fatal(err)
 	}
 }
@@ -39,7 +39,8 @@ func TestReadChanges_AreTheSameInHistoryAndAuditTrail(t *testing.T) {
 	w := newWorld(t)
 	from := w.touch("doc:a#viewer@user:ann", "doc:a#viewer@user:ben")
 	middle := w.touch(`doc:a#viewer@user:ann[near:{"most":1}]`, "doc:b#viewer@user:ann")
-	to, err := w.Write(t.Context(), ann, WriteRequest{Updates: append(updates(t, Delete, "doc:a#viewer@user:ben"), updates(t, Touch, "doc:a#banned@user:eve")...)})
+	both := append(updates(t, Delete, "doc:a#viewer@user:ben"), updates(t, Touch, "doc:a#banned@user:eve")...)
+	to, err := w.open().Write(t.Context(), ann, WriteRequest{Updates: both})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -79,7 +80,7 @@ func (w *world) withLateTrail() (*world, *audit.Trail) {
 	w.t.Cleanup(func() { harness.Must(0, trail.Close()) })
 	trail.Restored(w.cluster.Store().Revision())
 	trail.Applied(w.cluster.Store().Revision()+1, 1)
-	return &world{New(lateTrail{w.cluster, trail}, w.checker, Options{}), w.t}, trail
+	return &world{New(lateTrail{w.cluster, trail}, w.checker, Options{}), w.t, ""}, trail
 }
 
 func TestReadChanges_RefusesAGap(t *testing.T) {
@@ -106,7 +107,7 @@ func TestReadChanges_RefusesAGap(t *testing.T) {
 
 func TestAudit_OmitsLargeDeletedContexts(t *testing.T) {
 	w := newWorld(t)
-	_, _, err := w.WriteSchema(t.Context(), ann, WriteSchemaRequest{Source: `definition user {}
+	_, _, err := w.open().Schemas().Write(t.Context(), ann, WriteSchemaRequest{Source: `definition user {}
 		caveat noted(note string) { note != "" }
 		definition doc { relation viewer: user | user with noted }`})
 	if err != nil {
@@ -118,7 +119,7 @@ func TestAudit_OmitsLargeDeletedContexts(t *testing.T) {
 		tuples = append(tuples, fmt.Sprintf(`doc:a#viewer@user:%d[noted:{"note":%q}]`, i, strings.Repeat("<", 65_000)))
 	}
 	from := w.touch(tuples...)
-	to, err := w.Write(t.Context(), ann, WriteRequest{Updates: updates(t, Replace, "doc:a#viewer@user:ann")})
+	to, err := w.open().Write(t.Context(), ann, WriteRequest{Updates: updates(t, Replace, "doc:a#viewer@user:ann")})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -41,9 +41,7 @@ var UnnamedID = rand.Text()
 
 // A CheckRequest is a question together with the data from which to answer it.
 type CheckRequest struct {
-	// Tenant names the tenant. The default is DefaultTenant.
-	Tenant string
-	Model  ModelSelector
+	Model ModelSelector
 	Question
 	// Contextual holds tuples that exist only for this request.
 	Contextual     []tuple.Tuple
@@ -62,10 +60,9 @@ type CheckAnswer struct {
 
 // Check chooses a view and answers one question. It counts and logs the decision or the failure.
 // Errors have type *Error.
-func (s *Service) Check(ctx context.Context, r CheckRequest) (CheckAnswer, error) {
-	s = s.open(ctx, r.Tenant)
+func (tn *Tenant) Check(ctx context.Context, r CheckRequest) (CheckAnswer, error) {
 	var ev Evaluator
-	err := ev.open(ctx, s, r.Tenant, r.Model, r.Consistency)
+	err := ev.open(ctx, tn, r.Model, r.Consistency)
 	if err == nil && r.ContextualOnly != "" {
 		err = r.ContextualOnly.verify(ev.graph, ev.view, r.Subject)
 	}
@@ -82,7 +79,6 @@ func (s *Service) Check(ctx context.Context, r CheckRequest) (CheckAnswer, error
 
 // A BatchRequest holds questions that are answered at one view and time.
 type BatchRequest struct {
-	Tenant      string
 	Model       ModelSelector
 	Questions   []Question
 	Consistency Consistency
@@ -143,10 +139,9 @@ type BatchAnswer struct {
 // its result, and does not affect the others.
 //
 // The batch is scheduled as a whole. If it is cancelled or refused, its remaining questions get that error.
-func (s *Service) BatchCheck(ctx context.Context, r BatchRequest) (BatchAnswer, error) {
-	s = s.open(ctx, r.Tenant)
+func (tn *Tenant) BatchCheck(ctx context.Context, r BatchRequest) (BatchAnswer, error) {
 	var ev Evaluator
-	err := ev.open(ctx, s, r.Tenant, r.Model, r.Consistency)
+	err := ev.open(ctx, tn, r.Model, r.Consistency)
 	if err == nil {
 		err = r.ContextualOnly.verifyBatch(ev.graph, ev.view, r.Questions)
 	}
@@ -180,10 +175,9 @@ type Trace struct {
 // TraceBatch answers and records the questions as BatchCheck does, but without the cache. It calls
 // use with the trace of each question that has no error. Traces show tuples, so the caller needs
 // ScopeRead.
-func (s *Service) TraceBatch(ctx context.Context, r BatchRequest, use func(Trace)) (BatchAnswer, error) {
-	s = s.open(ctx, r.Tenant)
+func (tn *Tenant) TraceBatch(ctx context.Context, r BatchRequest, use func(Trace)) (BatchAnswer, error) {
 	var ev Evaluator
-	if err := ev.open(ctx, s, r.Tenant, r.Model, r.Consistency); err != nil {
+	if err := ev.open(ctx, tn, r.Model, r.Consistency); err != nil {
 		ev.recordFailures(ctx, &r, 0, err)
 		return BatchAnswer{}, err
 	}
@@ -194,7 +188,7 @@ func (s *Service) TraceBatch(ctx context.Context, r BatchRequest, use func(Trace
 	out := ev.newBatchAnswer(&r)
 	text, _, _ := ev.view.Record(store.SchemaRecord)
 	source := string(text)
-	t := &task{scheduler: s.scheduler}
+	t := &task{scheduler: tn.service.scheduler}
 	defer t.release()
 	for i := range r.Questions {
 		if err := t.Pause(ctx); err != nil {

@@ -15,6 +15,19 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
+// A compiler compiles schemas within their budgets, and caches those that are stored.
+type compiler struct {
+	scheduler *work.Scheduler
+	// symbols returns the table that the stores of all logs use.
+	symbols func() *store.Symbols
+	// maxMemory is Options.MaxSchemaMemory.
+	maxMemory int64
+	graphs    graphs
+	// storing limits the memory of stored schemas on their way into graphs. It is not part of the scheduler's
+	// Memory, because a request may need a stored schema while it holds a draft.
+	storing work.Budget
+}
+
 // parse parses a schema of at most maxSource bytes, and reserves the memory for validating and
 // compiling it, apart from its regular expressions. It returns that number of bytes, too.
 func parse(pause schema.Pauser, reserve reserveFunc, source string, maxSource int) (*schema.Schema, int64, error) {
@@ -60,13 +73,18 @@ type standalone struct {
 
 func (s *standalone) release() { s.lease.Release() }
 
-// compileStandalone compiles a schema that is not in force. The caller must release the result, and must
+// standalone compiles a schema that is not in force. The caller must release the result, and must
 // not hold another one while it calls. Errors have type *Error.
-func (s *Service) compileStandalone(ctx context.Context, source string, maxSource int) (*standalone, error) {
+func (c *compiler) standalone(ctx context.Context, source string) (*standalone, error) {
+	return c.standaloneWithin(ctx, source, schema.MaxSource, c.maxMemory)
+}
+
+// standaloneWithin works like standalone, with other limits for the text and for the memory, in bytes.
+func (c *compiler) standaloneWithin(ctx context.Context, source string, maxSource int, maxMemory int64) (*standalone, error) {
 	out := &standalone{}
 	var err error
-	out.lease, err = s.withDraftMemory(ctx, func(pause schema.Pauser, reserve reserveFunc) (err error) {
-		out.graph, err = compile(pause, reserve, source, maxSource, s.node.Store().Symbols().NewUser(), func(ast *schema.Schema) (err error) {
+	out.lease, err = c.withDraftMemory(ctx, maxMemory, func(pause schema.Pauser, reserve reserveFunc) (err error) {
+		out.graph, err = compile(pause, reserve, source, maxSource, c.symbols().NewUser(), func(ast *schema.Schema) (err error) {
 			out.warnings, err = pause.Validate(ast)
 			return err
 		})
@@ -76,8 +94,8 @@ func (s *Service) compileStandalone(ctx context.Context, source string, maxSourc
 }
 
 // compiledSize checks that a schema compiles, and returns the size of the result in bytes.
-func (s *Service) compiledSize(ctx context.Context, source string, maxSource int) (int64, error) {
-	compiled, err := s.compileStandalone(ctx, source, maxSource)
+func (c *compiler) compiledSize(ctx context.Context, source string) (int64, error) {
+	compiled, err := c.standalone(ctx, source)
 	if err != nil {
 		return 0, err
 	}
@@ -86,28 +104,24 @@ func (s *Service) compiledSize(ctx context.Context, source string, maxSource int
 }
 
 // withDraftMemory runs attempt in a slot, within the memory for large questions. See
-// withSchemaMemory. It refuses a schema that needs more than Options.MaxSchemaMemory, unless the server
-// has generated it. The caller must release the lease. Errors have type *Error.
-func (s *Service) withDraftMemory(ctx context.Context, attempt func(schema.Pauser, reserveFunc) error) (*work.Lease, error) {
+// withSchemaMemory. It refuses a schema that needs more than maxMemory bytes.
+// The caller must release the lease. Errors have type *Error.
+func (c *compiler) withDraftMemory(ctx context.Context, maxMemory int64, attempt func(schema.Pauser, reserveFunc) error) (*work.Lease, error) {
 	owner := work.Of(ctx).Owner()
-	isGenerated := s.reservedTenant(s.reservedName) != nil
-	lease := s.scheduler.Memory.Lease(owner)
+	lease := c.scheduler.Memory.Lease(owner)
 	isKept := false
 	defer func() {
 		if !isKept {
 			lease.Release()
 		}
 	}()
-	err := s.withSchemaMemory(ctx, lease, func(reserve reserveFunc) error {
-		t, err := s.acquireSlot(ctx)
+	err := c.withSchemaMemory(ctx, lease, func(reserve reserveFunc) error {
+		t, err := acquireSlot(ctx, c.scheduler)
 		if err != nil {
 			return err
 		}
 		defer t.release()
-		if !isGenerated {
-			reserve = refusingAbove(s.opts.MaxSchemaMemory, owner, reserve)
-		}
-		return attempt(t.pauser(ctx), reserve)
+		return attempt(t.pauser(ctx), refusingAbove(maxMemory, owner, reserve))
 	})
 	if refused, ok := errors.AsType[*Error](err); ok {
 		return nil, refused

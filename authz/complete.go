@@ -10,7 +10,6 @@ import (
 
 // A CompleteRequest asks for the objects whose ID matches Query.
 type CompleteRequest struct {
-	Tenant string
 	// Type limits the search to one object type. By default it covers all types of the schema.
 	Type string
 	// Query has up to maxQueryWords words, separated by spaces. An ID must contain all of them, in any case.
@@ -44,17 +43,16 @@ const (
 
 // CompleteID returns the objects whose IDs match r.Query best. It looks up the IDs that equal the
 // query first, so they are found even if the search for others is cut short.
-func (s *Service) CompleteID(ctx context.Context, r CompleteRequest) (*Completion, error) {
-	s = s.open(ctx, r.Tenant)
+func (tn *Tenant) CompleteID(ctx context.Context, r CompleteRequest) (*Completion, error) {
 	matches, err := newIDMatches(r.Query, r.Limit)
 	if err != nil {
 		return nil, err
 	}
-	v, err := s.view(ctx, r.Tenant, r.Consistency)
+	v, err := tn.view(ctx, r.Consistency)
 	if err != nil {
 		return nil, err
 	}
-	g, _, err := s.graphOf(ctx, v)
+	g, _, err := tn.graphOf(ctx, v)
 	if err != nil {
 		return nil, err
 	}
@@ -64,9 +62,9 @@ func (s *Service) CompleteID(ctx context.Context, r CompleteRequest) (*Completio
 			return nil, err
 		}
 	}
-	t := &task{scheduler: s.scheduler}
+	t := &task{scheduler: tn.service.scheduler}
 	defer t.release()
-	out := &Completion{Token: s.token(v)}
+	out := &Completion{Token: tn.log.token(v)}
 	versions := 0
 	// spend counts the work of n versions, and reports whether the search may continue.
 	spend := func(n int) bool {

@@ -16,7 +16,7 @@ func TestCompleteID_SaysThatItWasCutShort(t *testing.T) {
 	}
 	w.touch(append(tuples, "doc:z#viewer@user:zoe")...)
 	for versions, want := range map[int]string{0: "[doc:z user:zoe] false", store.ScanStep: "[doc:z] true"} {
-		c, err := w.CompleteID(t.Context(), CompleteRequest{Query: "z", Limit: 10, maxVersions: versions})
+		c, err := w.open().CompleteID(t.Context(), CompleteRequest{Query: "z", Limit: 10, maxVersions: versions})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -40,7 +40,7 @@ func TestCompleteID_IgnoresCaseAndFindsParts(t *testing.T) {
 		{"ΣΈΑΣ", 10, "[user:Οδυσσέας] false"},
 		{"rosi", 10, "[] false"},
 	} {
-		got, err := w.CompleteID(t.Context(), CompleteRequest{Query: c.query, Limit: c.limit})
+		got, err := w.open().CompleteID(t.Context(), CompleteRequest{Query: c.query, Limit: c.limit})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -48,7 +48,7 @@ func TestCompleteID_IgnoresCaseAndFindsParts(t *testing.T) {
 			t.Errorf("%q: got %s and truncated %t, want %s", c.query, text, got.IsTruncated, c.want)
 		}
 	}
-	if _, err := w.CompleteID(t.Context(), CompleteRequest{Query: strings.Repeat("a ", maxQueryWords+1), Limit: 1}); err == nil {
+	if _, err := w.open().CompleteID(t.Context(), CompleteRequest{Query: strings.Repeat("a ", maxQueryWords+1), Limit: 1}); err == nil {
 		t.Error("got no error for too many words")
 	}
 }
@@ -61,7 +61,7 @@ func TestCompleteID_CountsTheBytesOfLongIDs(t *testing.T) {
 		tuples = append(tuples, fmt.Sprintf("doc:%0*d#viewer@user:ann", idBytes, i))
 	}
 	w.touch(append(tuples, "doc:a#viewer@user:zoe")...)
-	got, err := w.CompleteID(t.Context(), CompleteRequest{Query: "zo", Limit: 1, maxVersions: store.ScanStep})
+	got, err := w.open().CompleteID(t.Context(), CompleteRequest{Query: "zo", Limit: 1, maxVersions: store.ScanStep})
 	if err != nil || !got.IsTruncated || len(got.Objects) > 0 {
 		t.Errorf("got %+v and %v, want a search that was cut short", got, err)
 	}

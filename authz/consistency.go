@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/consistencytoken"
 	"github.com/pemba-authz/pemba/internal/system/faulty"
@@ -40,33 +41,33 @@ type Consistency struct {
 	Token string
 }
 
-// view returns the view of tenant that satisfies c.
-func (s *Service) view(ctx context.Context, tenant string, c Consistency) (store.View, error) {
-	name, err := s.tenantName(ctx, tenant)
-	if err != nil {
-		return store.View{}, err
+// view returns the view that satisfies c.
+func (tn *Tenant) view(ctx context.Context, c Consistency) (store.View, error) {
+	if c.Mode == LatestOrAny && tn.isReserved {
+		c.Mode = Latest
 	}
+	var err error
 	switch c.Mode {
 	case Any:
-		err = s.checkAge(ctx)
+		err = tn.checkAge(ctx)
 	case AfterForeign:
-		s.foreign.latest.Add(1)
+		tn.service.foreign.latest.Add(1)
 		fallthrough
 	case Latest:
-		err = s.catchUp(ctx)
+		err = tn.log.catchUp(ctx)
 	case LatestOrAny:
-		err = s.catchUpOrFallBack(ctx)
+		err = tn.log.catchUpOrFallBack(ctx)
 	default:
-		return s.viewOfToken(ctx, name, c)
+		return tn.viewOfToken(ctx, c)
 	}
 	if err != nil {
 		return store.View{}, err
 	}
-	v, err := s.node.Store().View(name, 0)
+	v, err := tn.log.Store().View(tn.name.stored, 0)
 	if err != nil {
-		return v, s.viewError(err)
+		return v, tn.viewError(err)
 	}
-	s.serve(ctx, name)
+	tn.serve(ctx)
 	return v, nil
 }
 
@@ -76,12 +77,12 @@ func (s *Service) freshLimit() time.Duration {
 }
 
 // checkFresh returns an error if local data may be older than freshLimit.
-func (s *Service) checkFresh() error {
-	if !s.node.Ready() {
+func (l *openLog) checkFresh() error {
+	if !l.Ready() {
 		return notReady()
 	}
-	if s.node.LastContact() > s.freshLimit() && !faulty.StaleAny {
-		return s.stale(s.freshLimit())
+	if l.LastContact() > l.service.freshLimit() && !faulty.StaleAny {
+		return l.service.stale(l.service.freshLimit())
 	}
 	return nil
 }
@@ -90,16 +91,16 @@ func (s *Service) checkFresh() error {
 // is older than freshLimit but within Options.MaxStaleness is accepted only if Options.ReportAge
 // can tell the caller its age. After a restart, the age counts as infinite until the node has had
 // contact with a leader.
-func (s *Service) checkAge(ctx context.Context) error {
-	err := s.checkFresh()
-	if err == nil || s.reservedName != "" || s.opts.MaxStaleness <= DefaultMaxStaleness || !s.node.Ready() {
+func (tn *Tenant) checkAge(ctx context.Context) error {
+	err := tn.log.checkFresh()
+	if err == nil || tn.isReserved || tn.service.opts.MaxStaleness <= DefaultMaxStaleness || !tn.log.Ready() {
 		return err
 	}
-	age := s.node.LastContact()
-	if age > s.opts.MaxStaleness {
-		return s.stale(s.opts.MaxStaleness)
+	age := tn.log.LastContact()
+	if age > tn.service.opts.MaxStaleness {
+		return tn.service.stale(tn.service.opts.MaxStaleness)
 	}
-	if s.opts.ReportAge == nil || !s.opts.ReportAge(ctx, age) {
+	if tn.service.opts.ReportAge == nil || !tn.service.opts.ReportAge(ctx, age) {
 		return err
 	}
 	return nil
@@ -112,8 +113,8 @@ func (s *Service) stale(limit time.Duration) *Error {
 
 // freshFor returns how much longer this node stays fresh without contact with a leader. It returns
 // at least 10 ms, to prevent busy loops.
-func (s *Service) freshFor() time.Duration {
-	return max(s.freshLimit()-s.node.LastContact(), 10*time.Millisecond)
+func (l *openLog) freshFor() time.Duration {
+	return max(l.service.freshLimit()-l.LastContact(), 10*time.Millisecond)
 }
 
 func notReady() *Error {
@@ -122,11 +123,11 @@ func notReady() *Error {
 
 // catchUp waits until the store includes every write that was acknowledged before
 // the call.
-func (s *Service) catchUp(ctx context.Context) error {
-	if s.isReader {
+func (l *openLog) catchUp(ctx context.Context) error {
+	if _, isLog := l.Source.(commitlog.Log); !isLog {
 		return &Error{Reason: apierr.NotReady, Message: "a replica does not know the latest revision", Fix: "ask the cluster"}
 	}
-	if err := s.readIndex(ctx); err != nil {
+	if err := l.readIndex(ctx); err != nil {
 		return nodeError(err)
 	}
 	return nil
@@ -136,38 +137,38 @@ func (s *Service) catchUp(ctx context.Context) error {
 const tokenField = "consistency.token"
 
 // viewOfToken returns the view for the modes AtLeast and Exactly.
-func (s *Service) viewOfToken(ctx context.Context, tenant string, c Consistency) (store.View, error) {
+func (tn *Tenant) viewOfToken(ctx context.Context, c Consistency) (store.View, error) {
 	p, err := consistencytoken.Parse(c.Token)
 	if err != nil {
 		return store.View{}, malformedToken(tokenField, c.Token)
 	}
-	if err := s.awaitToken(ctx, p, tenant, tokenField, c.Token); err != nil {
+	if err := tn.awaitToken(ctx, p, tokenField, c.Token); err != nil {
 		if c.Mode == AtLeast {
-			return s.viewAfterRestore(ctx, tenant, c.Token, p, err)
+			return tn.viewAfterRestore(ctx, c.Token, p, err)
 		}
 		return store.View{}, err
 	}
 	revision := p.Revision
 	if c.Mode == AtLeast {
-		if err := s.checkAge(ctx); err != nil {
+		if err := tn.checkAge(ctx); err != nil {
 			return store.View{}, err
 		}
 		// Revision 0 selects the newest view.
 		revision = 0
 	}
-	v, err := s.node.Store().View(tenant, revision)
+	v, err := tn.log.Store().View(tn.name.stored, revision)
 	switch {
 	case err != nil:
-		return v, s.viewError(err)
+		return v, tn.viewError(err)
 	case v.Incarnation() != p.Tenant:
 		// The tenant was deleted and created again during the wait.
 		return v, otherTenant(tokenField, c.Token)
 	}
 	// The log may have been recovered since the token was checked.
-	if err := s.checkCluster(p, tokenField, c.Token); err != nil {
+	if err := tn.log.checkCluster(p, tokenField, c.Token); err != nil {
 		return v, err
 	}
-	s.serve(ctx, tenant)
+	tn.serve(ctx)
 	return v, nil
 }
 
@@ -175,37 +176,37 @@ func (s *Service) viewOfToken(ctx context.Context, tenant string, c Consistency)
 // cluster and tenant. It fails immediately if the cluster has not committed the revision. The wait
 // must come first, because a lagging node may not know yet that the tenant was created or the
 // cluster restored, and would refuse a valid token.
-func (s *Service) awaitToken(ctx context.Context, p consistencytoken.Position, tenant, field, token string) error {
-	if !s.node.Ready() {
+func (tn *Tenant) awaitToken(ctx context.Context, p consistencytoken.Position, field, token string) error {
+	if !tn.log.Ready() {
 		return notReady()
 	}
-	digest, incarnation := s.clusterIncarnation()
-	if !s.isReader && (incarnation == 0 || p.Cluster == digest && p.Incarnation > incarnation) {
+	digest, incarnation := tn.log.clusterIncarnation()
+	if incarnation == 0 || p.Cluster == digest && p.Incarnation > incarnation {
 		// The token may be from after a creation or a recovery that this node has not seen yet.
-		if err := s.catchUp(ctx); err != nil {
+		if err := tn.log.catchUp(ctx); err != nil {
 			return err
 		}
-		digest, incarnation = s.clusterIncarnation()
+		digest, incarnation = tn.log.clusterIncarnation()
 	}
 	if incarnation == 0 {
 		// The tenant has never had a log.
-		return unknownTenant(tenant)
+		return unknownTenant(tn.name.shown)
 	}
-	if p.Cluster == digest && p.Incarnation >= incarnation && p.Revision > s.node.Store().Revision() && !faulty.NoWait {
-		if err := s.awaitRevision(ctx, p.Revision); err != nil {
+	if p.Cluster == digest && p.Incarnation >= incarnation && p.Revision > tn.log.Store().Revision() && !faulty.NoWait {
+		if err := tn.log.awaitRevision(ctx, p.Revision); err != nil {
 			return nodeError(err)
 		}
 	}
-	if err := s.checkCluster(p, field, token); err != nil {
+	if err := tn.log.checkCluster(p, field, token); err != nil {
 		return err
 	}
-	return s.checkTenant(p, tenant, field, token)
+	return tn.checkTenant(p, field, token)
 }
 
 // checkCluster checks that p belongs to this cluster and was issued after the last
 // restore.
-func (s *Service) checkCluster(p consistencytoken.Position, field, token string) error {
-	switch digest, incarnation := s.clusterIncarnation(); {
+func (l *openLog) checkCluster(p consistencytoken.Position, field, token string) error {
+	switch digest, incarnation := l.clusterIncarnation(); {
 	case p.Cluster != digest:
 		return &Error{Reason: apierr.ForeignToken, Field: field, Value: token,
 			Message: "the token belongs to another cluster or tenant, or is from before a restore", Fix: "use a token of this tenant in this cluster"}
@@ -217,11 +218,11 @@ func (s *Service) checkCluster(p consistencytoken.Position, field, token string)
 }
 
 // checkTenant checks that p belongs to the current incarnation of the tenant.
-func (s *Service) checkTenant(p consistencytoken.Position, tenant, field, token string) error {
-	info, ok := s.node.Store().Tenant(tenant)
+func (tn *Tenant) checkTenant(p consistencytoken.Position, field, token string) error {
+	info, ok := tn.log.Store().Tenant(tn.name.stored)
 	switch {
 	case !ok:
-		return s.unknownTenant(tenant)
+		return tn.log.unknownTenant(tn.name)
 	case info.Incarnation != p.Tenant:
 		return otherTenant(field, token)
 	case p.Revision < p.Tenant:
@@ -249,14 +250,14 @@ type issuedToken struct {
 }
 
 // token returns the token of v's revision.
-func (s *Service) token(v store.View) string {
-	return s.tokenAt(v.Incarnation(), v.Revision())
+func (l *openLog) token(v store.View) string {
+	return l.tokenAt(v.Incarnation(), v.Revision())
 }
 
 // tokenAt returns the token of revision rev for the tenant with the given incarnation.
-func (s *Service) tokenAt(tenant, rev uint64) string {
-	digest, incarnation := s.clusterIncarnation()
-	return s.tokenOf(consistencytoken.Position{Cluster: digest, Incarnation: incarnation, Tenant: tenant, Revision: rev})
+func (l *openLog) tokenAt(tenant, rev uint64) string {
+	digest, incarnation := l.clusterIncarnation()
+	return l.service.tokenOf(consistencytoken.Position{Cluster: digest, Incarnation: incarnation, Tenant: tenant, Revision: rev})
 }
 
 // tokenOf returns the text of p.
@@ -269,4 +270,9 @@ func (s *Service) tokenOf(p consistencytoken.Position) string {
 	next := &issuedToken{p, p.String()}
 	slot.Store(next)
 	return next.text
+}
+
+// clusterIncarnation returns the digest of the cluster's UUID and its incarnation.
+func (l *openLog) clusterIncarnation() (digest [16]byte, incarnation uint64) {
+	return l.Store().Identity()
 }

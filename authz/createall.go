@@ -16,9 +16,8 @@ import (
 // if it fails. It is atomic if the tuples fit into one write. Otherwise it writes them in order, and
 // an *Error states how many are durable. After an unknown outcome, more may be durable. An error
 // from the iterator is returned unchanged.
-func (s *Service) CreateAll(ctx context.Context, by Caller, tenant string, tuples iter.Seq2[tuple.Tuple, error]) (created uint64, err error) {
-	s = s.open(ctx, tenant)
-	v, err := s.view(ctx, tenant, Consistency{Mode: Latest})
+func (tn *Tenant) CreateAll(ctx context.Context, by Caller, tuples iter.Seq2[tuple.Tuple, error]) (created uint64, err error) {
+	v, err := tn.view(ctx, Consistency{Mode: Latest})
 	if err != nil {
 		return 0, err
 	}
@@ -27,7 +26,7 @@ func (s *Service) CreateAll(ctx context.Context, by Caller, tenant string, tuple
 	size := 0
 	maxBytes := updateBytes(nil)
 	flush := func() error {
-		if _, err := s.write(ctx, by, WriteRequest{Tenant: tenant, Updates: batch}, incarnation); err != nil {
+		if _, err := tn.write(ctx, by, WriteRequest{Updates: batch}, incarnation); err != nil {
 			return creationError(err, created)
 		}
 		created += uint64(len(batch))

@@ -34,7 +34,7 @@ func TestCreateAll_IsAtomicUpToOneCommand(t *testing.T) {
 		viewer := func(id string) tuple.Tuple {
 			return tuple.Tuple{Object: tuple.Object{Type: "doc", ID: id}, Relation: "viewer", Subject: tuple.Subject{Type: "user", ID: "ann"}}
 		}
-		created, err := w.CreateAll(t.Context(), ann, "", func(yield func(tuple.Tuple, error) bool) {
+		created, err := w.open().CreateAll(t.Context(), ann, func(yield func(tuple.Tuple, error) bool) {
 			for k := range c.n {
 				if !yield(viewer(fmt.Sprintf("%d%0*d", i, c.idLen, k)), nil) {
 					return

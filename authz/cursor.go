@@ -141,8 +141,8 @@ func (d digest) sum() (out [16]byte) {
 
 // A page holds the view, the time and the start position of one page of an answer.
 type page struct {
-	service *Service
-	view    store.View
+	tenant *Tenant
+	view   store.View
 	// history is that of view. A stream may still use the page after a recovery.
 	history historyID
 	graph   *graph.Graph
@@ -158,19 +158,19 @@ type page struct {
 
 // page returns the page that starts at the cursor from. If from is empty, it returns the first
 // page, at a view that satisfies c.
-func (s *Service) page(ctx context.Context, tenant string, c Consistency, from string, query [16]byte) (*page, error) {
-	p := &page{service: s, query: query}
+func (tn *Tenant) page(ctx context.Context, c Consistency, from string, query [16]byte) (*page, error) {
+	p := &page{tenant: tn, query: query}
 	var err error
 	if from == "" {
-		p.view, err = s.view(ctx, tenant, c)
+		p.view, err = tn.view(ctx, c)
 		if err != nil {
 			return nil, err
 		}
-		p.history = historyOf(s.node)
-	} else if err := s.resumePage(ctx, tenant, from, p); err != nil {
+		p.history = historyOf(tn.log.Source)
+	} else if err := tn.resumePage(ctx, from, p); err != nil {
 		return nil, err
 	}
-	now, err := s.readClock(ctx)
+	now, err := tn.log.readClock(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -180,31 +180,27 @@ func (s *Service) page(ctx context.Context, tenant string, c Consistency, from s
 		return nil, cursorError(apierr.CursorTooOld, from, "the cursor is from a time when the clocks were ahead", "start again without a cursor")
 	}
 	p.watermark = now.Watermark.Time
-	s.serve(ctx, p.view.Tenant())
-	p.graph, _, err = s.graphOf(ctx, p.view)
+	tn.serve(ctx)
+	p.graph, _, err = tn.graphOf(ctx, p.view)
 	return p, err
 }
 
 // resumePage validates the cursor from, and sets the view, the time and the position of p from it.
-func (s *Service) resumePage(ctx context.Context, tenant, from string, p *page) error {
-	name, err := s.tenantName(ctx, tenant)
+func (tn *Tenant) resumePage(ctx context.Context, from string, p *page) error {
+	cur, err := tn.awaitCursor(ctx, from, p.query)
 	if err != nil {
 		return err
 	}
-	cur, err := s.awaitCursor(ctx, name, from, p.query)
-	if err != nil {
-		return err
-	}
-	v, err := s.node.Store().View(name, cur.revision)
+	v, err := tn.log.Store().View(tn.name.stored, cur.revision)
 	switch {
 	case errors.Is(err, store.ErrHorizon):
 		return cursorError(apierr.CursorTooOld, from, "the cursor's revision is no longer readable", "start again without a cursor")
 	case err != nil:
-		return s.viewError(err)
+		return tn.viewError(err)
 	case v.Incarnation() != cur.tenant:
 		return otherTenant("cursor", from)
 	}
-	p.view, p.history = v, historyOf(s.node)
+	p.view, p.history = v, historyOf(tn.log.Source)
 	p.now = cur.now
 	p.position = cur.position
 	if p.position == nil {
@@ -215,14 +211,14 @@ func (s *Service) resumePage(ctx context.Context, tenant, from string, p *page) 
 }
 
 // awaitCursor decodes the cursor from, checks that it belongs to the request with the digest query, and waits
-// until the store has applied its revision. tenant is a result of tenantName.
-func (s *Service) awaitCursor(ctx context.Context, tenant, from string, query [16]byte) (cursor, error) {
-	if !s.node.Ready() {
+// until the store has applied its revision.
+func (tn *Tenant) awaitCursor(ctx context.Context, from string, query [16]byte) (cursor, error) {
+	if !tn.log.Ready() {
 		// The node may not know the cluster's secret yet.
 		return cursor{}, notReady()
 	}
-	cur, ok := parseCursor(from, s.node.Store().Secret())
-	switch _, incarnation := s.clusterIncarnation(); {
+	cur, ok := parseCursor(from, tn.log.Store().Secret())
+	switch _, incarnation := tn.log.clusterIncarnation(); {
 	case !ok:
 		return cur, cursorError(apierr.MalformedCursor, from, "this is not a cursor of this cluster", "send the cursor exactly as you received it")
 	case cur.query != query:
@@ -231,8 +227,8 @@ func (s *Service) awaitCursor(ctx context.Context, tenant, from string, query [1
 		return cur, cursorError(apierr.OldIncarnation, from, "the cursor is from before this cluster was restored", "start again without a cursor")
 	}
 	position := consistencytoken.Position{Incarnation: cur.incarnation, Tenant: cur.tenant, Revision: cur.revision}
-	position.Cluster, _ = s.clusterIncarnation()
-	return cur, s.awaitToken(ctx, position, tenant, "cursor", from)
+	position.Cluster, _ = tn.log.clusterIncarnation()
+	return cur, tn.awaitToken(ctx, position, "cursor", from)
 }
 
 func cursorError(reason apierr.Reason, text, message, fix string) *Error {
@@ -246,7 +242,7 @@ func (p *page) cursor(position []byte) string {
 		now: p.now, position: position,
 	}
 	if p.mac == nil {
-		p.mac = newMAC(p.service.node.Store().Secret())
+		p.mac = newMAC(p.tenant.log.Store().Secret())
 	}
 	return c.text(p.mac)
 }

@@ -18,7 +18,7 @@ func checkCursors(w *world, list func(cursor string) (results, cursors []string)
 	late := updates(w.t, Touch, "doc:a9#viewer@user:ann")
 	for _, op := range []Op{Touch, Delete} {
 		late[0].Op = op
-		if _, err := w.Write(w.t.Context(), ann, WriteRequest{Updates: late}); err != nil {
+		if _, err := w.open().Write(w.t.Context(), ann, WriteRequest{Updates: late}); err != nil {
 			w.t.Fatal(err)
 		}
 		for i, cursor := range cursors {
@@ -44,7 +44,7 @@ func TestCursorAfter_ContinuesAfterEveryResult(t *testing.T) {
 		{ID: "a1", SubjectType: "user", SubjectID: "ann"}: 2, {IDPrefix: "a", Relation: "member", SubjectType: "user", SubjectID: "ann"}: 3,
 	} {
 		got := checkCursors(w, func(cursor string) (results, cursors []string) {
-			reading, err := w.Export(t.Context(), ann, ReadRequest{Filter: f, Cursor: cursor, Consistency: latest})
+			reading, err := w.open().Export(t.Context(), ann, ReadRequest{Filter: f, Cursor: cursor, Consistency: latest})
 			if err == nil {
 				err = reading.Each(t.Context(), func(tp tuple.Tuple) bool {
 					results = append(results, tp.String())
@@ -64,7 +64,7 @@ func TestCursorAfter_ContinuesAfterEveryResult(t *testing.T) {
 	got := checkCursors(w, func(cursor string) (results, cursors []string) {
 		r := objectsOf("user:ann")
 		r.Cursor, r.Consistency = cursor, latest
-		l, err := w.ListObjects(t.Context(), r)
+		l, err := w.ListObjects(t.Context(), w.name, r)
 		if err == nil {
 			err = l.Each(t.Context(), func(x Listed) bool {
 				results = append(results, x.ID)

@@ -1,9 +1,7 @@
 package authz
 
 import (
-	"cmp"
 	"context"
-	"strings"
 	"sync/atomic"
 
 	"github.com/pemba-authz/pemba/audit/decisionlog"
@@ -51,18 +49,26 @@ func checkOutcome(d Decision, err error) decisionlog.Outcome {
 	return outcomes[d]
 }
 
-// isRecorded reports whether the service counts and logs a question. Questions about reserved
-// tenants are internal, and are not recorded. A Reader records only if it has a decision log. It
-// never records failures, because the replica then asks the cluster, which records the question.
-func (s *Service) isRecorded(hasFailed bool) bool {
-	return s.reservedName == "" && (!s.isReader || s.opts.DecisionLog != nil && !hasFailed)
+// A recording says which questions about a tenant are counted and logged.
+type recording uint8
+
+const (
+	recordAll recording = iota
+	// recordAnswers is for a replica with a decision log. After a failure it asks the cluster, which records the question.
+	recordAnswers
+	// recordNothing is for other replicas, and for reserved tenants, whose questions are internal.
+	recordNothing
+)
+
+func (r recording) includes(hasFailed bool) bool {
+	return r == recordAll || r == recordAnswers && !hasFailed
 }
 
 // recordCheck counts and logs one check.
 func (ev *Evaluator) recordCheck(ctx context.Context, q *Question, contextual []tuple.Tuple, a *Answer, err error) {
 	s := ev.service
 	o := checkOutcome(a.Decision, err)
-	if !s.isRecorded(err != nil) {
+	if !ev.recording.includes(err != nil) {
 		return
 	}
 	s.checks.add(o, 1)
@@ -81,7 +87,7 @@ func (ev *Evaluator) recordChecks(ctx context.Context, batch *BatchRequest, resu
 		counts[checkOutcome(results[i].Decision, results[i].Err)]++
 	}
 	s := ev.service
-	if !s.isRecorded(counts[decisionlog.Failed] > 0) {
+	if !ev.recording.includes(counts[decisionlog.Failed] > 0) {
 		return
 	}
 	for o, n := range counts {
@@ -115,7 +121,7 @@ func (ev *Evaluator) recordList(ctx context.Context, e *decisionlog.Entry, err e
 	if err != nil {
 		e.Outcome, e.Error = decisionlog.Failed, string(contextError(err).Reason)
 	}
-	if ev.service.isRecorded(err != nil) && ev.service.opts.DecisionLog.Samples(e.Outcome) {
+	if ev.recording.includes(err != nil) && ev.service.opts.DecisionLog.Samples(e.Outcome) {
 		e.Subject = loggedSubject(e.Subject)
 		lines := ev.beginLines(ctx)
 		lines.Add(e)
@@ -141,8 +147,8 @@ func (rt *ReservedTenant) RecordCheck(
 	if isAllowed && err == nil {
 		o = decisionlog.Allowed
 	}
-	rt.checks.add(o, 1)
-	if !rt.opts.DecisionLog.Samples(o) {
+	rt.tenant.service.checks.add(o, 1)
+	if !rt.tenant.service.opts.DecisionLog.Samples(o) {
 		return
 	}
 	q := describe()
@@ -150,7 +156,7 @@ func (rt *ReservedTenant) RecordCheck(
 	if err != nil {
 		e.Error = string(contextError(err).Reason)
 	}
-	ev := Evaluator{service: rt.Service, tenant: rt.tenant, mode: mode, Token: v.Token, Time: v.Time}
+	ev := Evaluator{service: rt.tenant.service, tenant: rt.tenant.name.stored, mode: mode, Token: v.Token, Time: v.Time}
 	lines := ev.beginLines(ctx)
 	lines.Add(&e)
 	lines.End()
@@ -159,11 +165,10 @@ func (rt *ReservedTenant) RecordCheck(
 // beginLines starts the lines of one request in the decision log. The caller must call End.
 func (ev *Evaluator) beginLines(ctx context.Context) *decisionlog.Batch {
 	o := &ev.service.opts
-	r := decisionlog.Request{Time: ev.Time, Tenant: cmp.Or(ev.tenant, DefaultTenant), Token: ev.Token, Consistency: modeNames[ev.mode]}
+	r := decisionlog.Request{Time: ev.Time, Tenant: ev.tenant, Token: ev.Token, Consistency: modeNames[ev.mode]}
 	if ev.Token == "" {
 		// The request failed before it had a view.
 		r.Time = ev.service.now()
-		r.Tenant = strings.TrimPrefix(r.Tenant, hiddenPrefix)
 	} else if ev.Model != "" && ev.Model != modelIndexAt(ev.view).newest {
 		// The log names the model only if it is not the newest one.
 		r.Model = ev.Model

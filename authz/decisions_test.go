@@ -56,16 +56,16 @@ func TestDecisionLog_LinesAgreeWithTheOracleAndWithExplain(t *testing.T) {
 	var readers sync.WaitGroup
 	for range 40 {
 		readers.Go(func() {
-			if _, err := w.BatchCheck(t.Context(), BatchRequest{Questions: allQuestions()}); err != nil {
+			if _, err := w.BatchCheck(t.Context(), w.name, BatchRequest{Questions: allQuestions()}); err != nil {
 				t.Error(err)
 			}
 			for _, q := range allQuestions() {
-				if _, err := w.Check(t.Context(), CheckRequest{Question: q}); err != nil {
+				if _, err := w.Check(t.Context(), w.name, CheckRequest{Question: q}); err != nil {
 					t.Error(err)
 				}
 			}
 		})
-		if _, err := w.Write(t.Context(), ann, WriteRequest{Updates: randomUpdate(t, r, now.Load())}); err != nil {
+		if _, err := w.open().Write(t.Context(), ann, WriteRequest{Updates: randomUpdate(t, r, now.Load())}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -76,7 +76,7 @@ func TestDecisionLog_LinesAgreeWithTheOracleAndWithExplain(t *testing.T) {
 	lines := map[string]uint64{}
 	for l, err := range decisionlog.Read(strings.NewReader(out.String()), "log", func(w string) { t.Error(w) }) {
 		at := Consistency{Mode: Exactly, Token: l.Token}
-		p, viewErr := w.Evaluator(t.Context(), l.Tenant, ModelSelector{}, at)
+		p, viewErr := w.in(l.Tenant).open().Evaluator(t.Context(), ModelSelector{}, at)
 		if err := cmp.Or(err, viewErr); err != nil {
 			t.Fatal(err)
 		}
@@ -88,7 +88,7 @@ func TestDecisionLog_LinesAgreeWithTheOracleAndWithExplain(t *testing.T) {
 		table := oracle.Solve(reference, &graph.Question{
 			Object: l.Object, Permission: l.Permission, Subjects: []tuple.Subject{l.Subject}, Context: values, Now: l.Time.UnixNano(),
 		})
-		e, err := w.Explain(t.Context(), ExplainRequest{Time: l.Time.UnixNano(),
+		e, err := w.open().Explain(t.Context(), ExplainRequest{Time: l.Time.UnixNano(),
 			CheckRequest: CheckRequest{Question: Question{Object: l.Object, Permission: l.Permission, Subject: l.Subject, Context: values}, Consistency: at}})
 		if err != nil {
 			t.Fatal(err)
@@ -113,25 +113,25 @@ func TestDecisionLog_LinesAgreeWithTheOracleAndWithExplain(t *testing.T) {
 func TestDecisionLog_RecordsChecksThatGetNoView(t *testing.T) {
 	w := newWorld(t)
 	qs := allQuestions()[:2]
-	batch := BatchRequest{Tenant: "absent", Questions: qs}
+	batch := BatchRequest{Questions: qs}
 	tests := map[string]struct {
 		call func(*Service) error
 		want int
 	}{
 		"Check": {func(s *Service) error {
-			_, err := s.Check(t.Context(), CheckRequest{Tenant: "absent", Question: qs[0]})
+			_, err := s.Check(t.Context(), "absent", CheckRequest{Question: qs[0]})
 			return err
 		}, 1},
 		"Check of a tenant that is not a store": {func(s *Service) error {
-			_, err := s.Check(t.Context(), CheckRequest{Tenant: DefaultTenant, Model: ModelSelector{RequireStore: true}, Question: qs[0]})
+			_, err := s.Check(t.Context(), DefaultTenant, CheckRequest{Model: ModelSelector{RequireStore: true}, Question: qs[0]})
 			return err
 		}, 1},
 		"BatchCheck": {func(s *Service) error {
-			_, err := s.BatchCheck(t.Context(), batch)
+			_, err := s.BatchCheck(t.Context(), "absent", batch)
 			return err
 		}, 2},
 		"TraceBatch": {func(s *Service) error {
-			_, err := s.TraceBatch(t.Context(), batch, func(Trace) {})
+			_, err := s.TraceBatch(t.Context(), "absent", batch, func(Trace) {})
 			return err
 		}, 2},
 	}
@@ -154,16 +154,16 @@ func TestDecisionLog_RecordsChecksThatGetNoView(t *testing.T) {
 
 func TestDecisionLog_RecordsListsThatGetNoView(t *testing.T) {
 	w := newWorld(t)
-	check := CheckRequest{Tenant: "absent", Question: allQuestions()[0]}
+	check := CheckRequest{Question: allQuestions()[0]}
 	for name, call := range map[string]func(*Service) (any, error){
 		"ListObjects of a tenant that is not a store": func(s *Service) (any, error) {
-			return s.ListObjects(t.Context(), ListObjectsRequest{Tenant: DefaultTenant, Model: ModelSelector{RequireStore: true}})
+			return s.ListObjects(t.Context(), DefaultTenant, ListObjectsRequest{Model: ModelSelector{RequireStore: true}})
 		},
 		"ListSubjects": func(s *Service) (any, error) {
-			return s.ListSubjects(t.Context(), ListSubjectsRequest{Tenant: "absent"})
+			return s.ListSubjects(t.Context(), "absent", ListSubjectsRequest{})
 		},
-		"ListPermissions": func(s *Service) (any, error) { return s.ListPermissions(t.Context(), check) },
-		"ListActions":     func(s *Service) (any, error) { return s.ListActions(t.Context(), check, "") },
+		"ListPermissions": func(s *Service) (any, error) { return s.ListPermissions(t.Context(), "absent", check) },
+		"ListActions":     func(s *Service) (any, error) { return s.ListActions(t.Context(), "absent", check, "") },
 	} {
 		var out strings.Builder
 		log := decisionlog.New(&out, decisionlog.Config{})
@@ -188,7 +188,7 @@ func TestDiffChecks_EqualsTheDifferencesOfTwoTenants(t *testing.T) {
 	diff := func(source string) (indexes []int) {
 		// The first call gets no time, so it compares only one question and the loop must continue it.
 		for first := 0; first < len(qs); {
-			d, err := w.DiffChecks(t.Context(), DiffChecksRequest{
+			d, err := w.open().Schemas().DiffChecks(t.Context(), DiffChecksRequest{
 				Source: source, Questions: qs[first:], Contextual: make([][]tuple.Tuple, len(qs)), Time: time.Duration(first) * time.Minute,
 			})
 			if err != nil {
@@ -212,8 +212,8 @@ func TestDiffChecks_EqualsTheDifferencesOfTwoTenants(t *testing.T) {
 		update := randomUpdate(t, r, time.Now().Add(time.Hour).UnixNano())
 		var results [2][]BatchResult
 		for i, w := range []*world{w, other} {
-			_, writeErr := w.Write(t.Context(), ann, WriteRequest{Updates: update})
-			a, err := w.BatchCheck(t.Context(), BatchRequest{Questions: qs, Consistency: Consistency{Mode: Latest}})
+			_, writeErr := w.open().Write(t.Context(), ann, WriteRequest{Updates: update})
+			a, err := w.BatchCheck(t.Context(), w.name, BatchRequest{Questions: qs, Consistency: Consistency{Mode: Latest}})
 			results[i] = a.Results
 			if cmp.Or(writeErr, err) != nil {
 				t.Fatal(writeErr, err)

@@ -15,12 +15,12 @@ func TestDeleteMatching_CatchesUpWithWritesSinceItsView(t *testing.T) {
 	for i := range 16 {
 		w.touch(fmt.Sprintf("doc:%d-old#viewer@user:ann", i))
 		r := &DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc", IDPrefix: fmt.Sprint(i, "-")}}
-		reading, err := w.Read(t.Context(), ReadRequest{Filter: r.Filter, Consistency: Consistency{Mode: Latest}})
+		reading, err := w.open().Read(t.Context(), ReadRequest{Filter: r.Filter, Consistency: Consistency{Mode: Latest}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		deleters = append(deleters, &deleter{
-			service: w.Service, reading: reading, by: ann, request: r, progress: func(Deletion) error { return nil },
+			tenant: w.open(), reading: reading, by: ann, request: r, progress: func(Deletion) error { return nil },
 			maxBytes: updateBytes(nil), requireNoNewMatch: true, remaining: defaultDeletions,
 		})
 	}

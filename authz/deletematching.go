@@ -30,7 +30,6 @@ var maxAtomicDeletes = store.MaxUpdates
 
 // A DeleteMatchingRequest selects the tuples to delete.
 type DeleteMatchingRequest struct {
-	Tenant string
 	Filter tuple.Filter
 	// Limit is the maximum number of tuples to delete. The default is 1,000,000.
 	Limit uint64
@@ -79,20 +78,19 @@ type Deletion struct {
 // An atomic deletion starts again if a matching tuple was written after its view, so that no
 // matching tuple exists at its revision. After several such attempts, a deletion with preconditions
 // fails, and any other deletion leaves the newest tuples in place.
-func (s *Service) DeleteMatching(ctx context.Context, by Caller, r DeleteMatchingRequest, progress func(Deletion) error) error {
-	s = s.open(ctx, r.Tenant)
+func (tn *Tenant) DeleteMatching(ctx context.Context, by Caller, r DeleteMatchingRequest, progress func(Deletion) error) error {
 	if err := checkMetadata(r.Metadata); err != nil {
 		return err
 	}
 	// A strict deletion tells whether anything matches, so prefixes would spell out all IDs, one character at a time.
 	if r.Filter.IDPrefix != "" {
-		if err := RightsOf(ctx).requireIn(cmp.Or(r.Tenant, DefaultTenant), ScopeRead, "a deletion by a prefix of IDs"); err != nil {
+		if err := RightsOf(ctx).requireIn(tn.name.shown, ScopeRead, "a deletion by a prefix of IDs"); err != nil {
 			return err
 		}
 	}
 	var incarnation uint64
 	for attempt := 1; attempt <= maxRevalidations; attempt++ {
-		reading, err := s.Read(ctx, ReadRequest{Tenant: r.Tenant, Filter: r.Filter, IncludeExpired: true, Consistency: Consistency{Mode: Latest}})
+		reading, err := tn.Read(ctx, ReadRequest{Filter: r.Filter, IncludeExpired: true, Consistency: Consistency{Mode: Latest}})
 		if err != nil {
 			return err
 		}
@@ -112,7 +110,7 @@ func (s *Service) DeleteMatching(ctx context.Context, by Caller, r DeleteMatchin
 		// The last attempt accepts new matches, unless the deletion has preconditions.
 		acceptsNewMatches := attempt == maxRevalidations && len(r.Preconditions) == 0
 		d := &deleter{
-			service:           s,
+			tenant:            tn,
 			reading:           reading,
 			by:                by,
 			request:           &r,
@@ -225,7 +223,7 @@ func (d *deleter) isCounted(t tuple.Tuple) bool { return !d.request.CountsUnexpi
 
 // plan returns, in order, the steps that have tuples to delete. It also sets d.report.Unsafe.
 func (d *deleter) plan(ctx context.Context) ([]schema.Step, error) {
-	if err := d.service.prepareDependencies(ctx, d.reading.page.graph); err != nil {
+	if err := prepareDependencies(ctx, d.tenant.service.scheduler, d.reading.page.graph); err != nil {
 		return nil, err
 	}
 	var changes []schema.TupleChange
@@ -268,7 +266,7 @@ func (d *deleter) plan(ctx context.Context) ([]schema.Step, error) {
 	}
 	g := d.reading.page.graph
 	if isAtomic := matches <= maxAtomicDeletes && size <= d.maxBytes && counted <= d.remaining; !isAtomic && !d.request.Expired {
-		d.olderSteps, err = d.service.findOlderSteps(ctx, d.reading.page.view, g, changes)
+		d.olderSteps, err = d.tenant.findOlderSteps(ctx, d.reading.page.view, g, changes)
 		if err != nil {
 			return nil, err
 		}
@@ -326,7 +324,7 @@ func deletionOf(t tuple.Tuple) Update {
 
 // A deleter deletes the matching tuples of one view. It makes one attempt of DeleteMatching.
 type deleter struct {
-	service  *Service
+	tenant   *Tenant
 	reading  *Reading
 	by       Caller
 	request  *DeleteMatchingRequest
@@ -397,7 +395,7 @@ func (d *deleter) flush(ctx context.Context, requireNoNewMatch bool) error {
 		return err
 	}
 	for len(d.batch)+len(d.request.Preconditions) > 0 {
-		r := WriteRequest{Tenant: d.request.Tenant, Updates: d.batch, Preconditions: d.request.Preconditions, Metadata: d.request.Metadata}
+		r := WriteRequest{Updates: d.batch, Preconditions: d.request.Preconditions, Metadata: d.request.Metadata}
 		if d.request.Expired {
 			r.Preconditions = absentOrExpired(d.batch)
 			r.deletesExpired = true
@@ -405,7 +403,7 @@ func (d *deleter) flush(ctx context.Context, requireNoNewMatch bool) error {
 		if requireNoNewMatch {
 			r.storePreconditions = []store.Precondition{{Kind: store.PreNoneWritten, Filter: d.request.Filter, Since: since}}
 		}
-		result, err := d.service.write(ctx, d.by, r, view.Incarnation())
+		result, err := d.tenant.write(ctx, d.by, r, view.Incarnation())
 		var refused *store.OutcomeError
 		switch {
 		case err == nil:
@@ -434,7 +432,7 @@ func (d *deleter) flush(ctx context.Context, requireNoNewMatch bool) error {
 // errNewMatch if one of the tuples matches the filter.
 func (d *deleter) catchUp(ctx context.Context) (uint64, error) {
 	view := d.reading.page.view
-	latest, err := d.service.latestView(view.Tenant())
+	latest, err := d.tenant.latestView()
 	if err != nil {
 		return 0, err
 	}

@@ -17,7 +17,7 @@ import (
 func deleteBy(t *testing.T, s *Service, r DeleteMatchingRequest) (last Deletion, reason string) {
 	t.Helper()
 	r.All = true
-	if err := s.DeleteMatching(t.Context(), ann, r, func(d Deletion) error { last = d; return nil }); err != nil {
+	if err := defaultTenant(t, s).DeleteMatching(t.Context(), ann, r, func(d Deletion) error { last = d; return nil }); err != nil {
 		reason = reasonOf(t, err)
 	}
 	return last, reason
@@ -64,7 +64,7 @@ func TestDeleteMatching_StopsWhenItLosesItsLock(t *testing.T) {
 	w.touch("doc:a#viewer@user:1", "doc:a#viewer@user:2", "doc:a#viewer@user:3", "doc:a#viewer@user:4")
 	unlocked := Precondition{Kind: TuplesAbsent, Filter: tuple.Filter{Type: "doc", ID: "lock"}}
 	request := DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc", ID: "a"}, Preconditions: []Precondition{unlocked}}
-	err := w.DeleteMatching(t.Context(), ann, request, func(Deletion) error {
+	err := w.open().DeleteMatching(t.Context(), ann, request, func(Deletion) error {
 		w.touch("doc:lock#viewer@user:other")
 		return nil
 	})
@@ -104,13 +104,14 @@ func TestDeleteMatching_LeavesNoMatchAtItsRevision(t *testing.T) {
 
 func TestWatch_ReturnsMetadata(t *testing.T) {
 	w := newWorld(t)
-	watch, err := w.Watch(t.Context(), WatchRequest{})
+	watch, err := w.Watch(t.Context(), w.name, WatchRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	longest := `{"a":"` + strings.Repeat("x", MaxMetadataBytes-8) + `"}`
 	for i, metadata := range []string{longest, longest, ""} {
-		if _, err := w.Write(t.Context(), ann, WriteRequest{Updates: updates(t, Touch, fmt.Sprintf("doc:a#viewer@user:%d", i)), Metadata: metadata}); err != nil {
+		request := WriteRequest{Updates: updates(t, Touch, fmt.Sprintf("doc:a#viewer@user:%d", i)), Metadata: metadata}
+		if _, err := w.open().Write(t.Context(), ann, request); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -129,7 +130,7 @@ func TestWatch_ReturnsMetadata(t *testing.T) {
 	for metadata, want := range map[string]string{
 		longest + " ": "TOO_LONG", "[]": "INVALID_FIELD", `{"a":1e999}`: "INVALID_FIELD", "{\"a\":\"\xff\"}": "INVALID_FIELD",
 	} {
-		_, err := w.Write(t.Context(), ann, WriteRequest{Updates: updates(t, Touch, "doc:a#viewer@user:ann"), Metadata: metadata})
+		_, err := w.open().Write(t.Context(), ann, WriteRequest{Updates: updates(t, Touch, "doc:a#viewer@user:ann"), Metadata: metadata})
 		if err == nil || reasonOf(t, err) != want {
 			t.Errorf("%.30q: %v", metadata, err)
 		}

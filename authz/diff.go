@@ -47,7 +47,6 @@ type SchemaDiff struct {
 
 // A DiffSchemaRequest asks for a comparison of the schema in Source with the schema in force.
 type DiffSchemaRequest struct {
-	Tenant      string
 	Source      string
 	Consistency Consistency
 	// Impact is the time to spend on finding who gains or loses access. Zero skips that search.
@@ -56,21 +55,21 @@ type DiffSchemaRequest struct {
 	AllowUnusedValues bool
 }
 
-// DiffSchema compares a schema with the one in force at a view that satisfies
+// Diff compares a schema with the one in force at a view that satisfies
 // r.Consistency.
-func (s *Service) DiffSchema(ctx context.Context, r DiffSchemaRequest) (*SchemaDiff, error) {
-	s = s.open(ctx, r.Tenant)
-	v, err := s.view(ctx, r.Tenant, r.Consistency)
+func (s Schemas) Diff(ctx context.Context, r DiffSchemaRequest) (*SchemaDiff, error) {
+	tn := s.tenant
+	v, err := tn.view(ctx, r.Consistency)
 	if err != nil {
 		return nil, err
 	}
-	compiled, err := s.compileStandalone(ctx, r.Source, schema.MaxSource)
+	compiled, err := tn.service.compiler.standalone(ctx, r.Source)
 	if err != nil {
 		return nil, err
 	}
 	defer compiled.release()
 	next := compiled.graph
-	d := &SchemaDiff{Warnings: warningsOf(compiled.warnings), Token: s.token(v)}
+	d := &SchemaDiff{Warnings: warningsOf(compiled.warnings), Token: tn.log.token(v)}
 
 	// A tenant without a schema is compared as if its schema were empty.
 	old := &schema.Schema{}
@@ -78,12 +77,12 @@ func (s *Service) DiffSchema(ctx context.Context, r DiffSchemaRequest) (*SchemaD
 	change := &schemaChange{}
 	_, _, d.HasSchema = v.Record(store.SchemaRecord)
 	if d.HasSchema {
-		current, _, err = s.graphOf(ctx, v)
+		current, _, err = tn.graphOf(ctx, v)
 		if err != nil {
 			return nil, err
 		}
 		old = current.Schema()
-		change, err = s.schemaChangeOf(ctx, current, next, r.AllowUnusedValues)
+		change, err = s.changeOf(ctx, current, next, r.AllowUnusedValues)
 		if err != nil {
 			return nil, err
 		}
@@ -92,16 +91,16 @@ func (s *Service) DiffSchema(ctx context.Context, r DiffSchemaRequest) (*SchemaD
 		d.HasTuples = true
 		break
 	}
-	d.Refusal, err = s.schemaRefusal(ctx, v, r.Source, next)
+	d.Refusal, err = s.refusal(ctx, v, r.Source, next)
 	if err != nil {
 		return nil, err
 	}
-	t, err := s.acquireSlot(ctx)
+	t, err := acquireSlot(ctx, tn.service.scheduler)
 	if err != nil {
 		return nil, err
 	}
 	defer t.release()
-	now, err := s.readClock(ctx)
+	now, err := tn.log.readClock(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -124,7 +123,7 @@ func (s *Service) DiffSchema(ctx context.Context, r DiffSchemaRequest) (*SchemaD
 	d.Text = text.String()
 	// A tenant without a schema has no tuples, so nobody's access changes.
 	if r.Impact > 0 && current != nil {
-		d.Impact, err = s.compare(ctx, v, t, r.Impact, impact.Question{Old: current, New: next, Changes: d.Changes})
+		d.Impact, err = tn.compare(ctx, v, t, r.Impact, impact.Question{Old: current, New: next, Changes: d.Changes})
 		if err != nil {
 			return nil, err
 		}
@@ -132,21 +131,22 @@ func (s *Service) DiffSchema(ctx context.Context, r DiffSchemaRequest) (*SchemaD
 	return d, nil
 }
 
-// schemaRefusal returns why the tenant of v could not get the schema next, whose text is source, even
+// refusal returns why the tenant of v could not get the schema next, whose text is source, even
 // without orphans. The refusal is nil if it could.
-func (s *Service) schemaRefusal(ctx context.Context, v store.View, source string, next *graph.Graph) (refusal *Error, err error) {
+func (s Schemas) refusal(ctx context.Context, v store.View, source string, next *graph.Graph) (refusal *Error, err error) {
+	tn := s.tenant
 	if isStore(v) {
 		return tenantHasModels(v.Tenant()), nil
 	}
-	limit, err := s.limitOf(v.Tenant())
+	limit, err := tn.service.limitOf(v.Tenant())
 	if err != nil || limit.MaxSize == NoLimit {
 		return nil, err
 	}
-	records, err := s.schemaRecords(ctx, v, Caller{}, source)
+	records, err := s.records(ctx, v, Caller{}, source)
 	if err != nil {
 		return nil, err
 	}
-	err = s.previewLimit(&store.Command{Tenant: v.Tenant(), Records: records, CompiledSize: next.Size()})
+	err = tn.log.previewLimit(&store.Command{Tenant: v.Tenant(), Records: records, CompiledSize: next.Size()})
 	if errors.As(err, &refusal) {
 		return refusal, nil
 	}

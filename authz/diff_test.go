@@ -15,7 +15,7 @@ func TestDiffSchema_ShowsWhoGainsAndLosesAccess(t *testing.T) {
 		"doc:b#viewer@user:*", `doc:b#banned@user:eve`, `doc:c#viewer@user:cat[near:{"most":3}]`)
 	next := strings.Replace(strings.Replace(docs, " | user:*", "", 1), "viewer - banned", "viewer\n\tpermission share = banned", 1)
 	request := DiffSchemaRequest{Source: next, Impact: time.Hour}
-	d, err := w.DiffSchema(t.Context(), request)
+	d, err := w.open().Schemas().Diff(t.Context(), request)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -31,7 +31,7 @@ doc#share: gained 2 times
 	}
 	// This is too little time to compare any object.
 	request.Impact = time.Nanosecond
-	if d, err = w.DiffSchema(t.Context(), request); err != nil {
+	if d, err = w.open().Schemas().Diff(t.Context(), request); err != nil {
 		t.Fatal(err)
 	}
 	if got, want := d.Impact.String(), "inconclusive: the comparison of doc#view, doc#share was cut short, so anybody may gain or lose access\n"; got != want {

@@ -6,13 +6,11 @@ import (
 
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/internal/apierr"
-	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
 // A DiffChecksRequest asks which checks the schema in Source would decide differently.
 type DiffChecksRequest struct {
-	Tenant string
 	Source string
 	// Questions are the checks to compare. A wildcard subject stands for a subject that occurs in no
 	// tuple.
@@ -41,18 +39,18 @@ type ChecksDiff struct {
 
 // DiffChecks decides questions with the schema in force and with another one, at one view and time.
 // It does not use the cache, and its decisions are not recorded.
-func (s *Service) DiffChecks(ctx context.Context, r DiffChecksRequest) (*ChecksDiff, error) {
-	s = s.open(ctx, r.Tenant)
-	ev, err := s.Evaluator(ctx, r.Tenant, ModelSelector{}, r.Consistency)
+func (s Schemas) DiffChecks(ctx context.Context, r DiffChecksRequest) (*ChecksDiff, error) {
+	tn := s.tenant
+	ev, err := tn.Evaluator(ctx, ModelSelector{}, r.Consistency)
 	if err != nil {
 		return nil, err
 	}
-	compiled, err := s.compileStandalone(ctx, r.Source, schema.MaxSource)
+	compiled, err := tn.service.compiler.standalone(ctx, r.Source)
 	if err != nil {
 		return nil, err
 	}
 	defer compiled.release()
-	t := &task{scheduler: s.scheduler}
+	t := &task{scheduler: tn.service.scheduler}
 	defer t.release()
 	out := &ChecksDiff{Token: ev.Token}
 	end := time.Now().Add(beforeDeadline(ctx, r.Time))
@@ -68,7 +66,7 @@ func (s *Service) DiffChecks(ctx context.Context, r DiffChecksRequest) (*ChecksD
 		for j, g := range [...]*graph.Graph{ev.graph, compiled.graph} {
 			results[j].Answer, err = g.Check(ctx, ev.view, &graph.Question{
 				Object: q.Object, Permission: q.Permission, Subjects: []tuple.Subject{q.Subject},
-				Context: q.Context, Contextual: r.Contextual[i], Now: ev.Time, Limits: s.opts.Limits, Scheduler: t,
+				Context: q.Context, Contextual: r.Contextual[i], Now: ev.Time, Limits: tn.service.opts.Limits, Scheduler: t,
 			})
 			if err != nil {
 				e := questionErrorFor(ctx, err)

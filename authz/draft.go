@@ -24,7 +24,7 @@ type Draft struct {
 // reported in Draft.Errors, not as an error.
 func (s *Service) ValidateSchema(ctx context.Context, source string) (*Draft, error) {
 	var d *Draft
-	reserved, err := s.withDraftMemory(ctx, func(pause schema.Pauser, reserve reserveFunc) (err error) {
+	reserved, err := s.compiler.withDraftMemory(ctx, s.opts.MaxSchemaMemory, func(pause schema.Pauser, reserve reserveFunc) (err error) {
 		d, err = describeDraft(ctx, pause, reserve, source)
 		return err
 	})

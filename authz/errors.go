@@ -299,11 +299,10 @@ func nodeError(err error) *Error {
 }
 
 // viewError converts the error of a view that cannot be read.
-func (s *Service) viewError(err error) *Error {
-	var tenant *store.TenantError
+func (tn *Tenant) viewError(err error) *Error {
 	switch {
-	case errors.As(err, &tenant):
-		return s.unknownTenant(tenant.Tenant)
+	case errors.As(err, new(*store.TenantError)):
+		return tn.log.unknownTenant(tn.name)
 	case errors.Is(err, store.ErrDropped):
 		return notReady()
 	case errors.Is(err, store.ErrHorizon):
@@ -313,10 +312,9 @@ func (s *Service) viewError(err error) *Error {
 	return internal(err)
 }
 
-// unknownTenant returns the error for a tenant that does not exist. It removes this package's
-// internal prefixes from name.
+// unknownTenant returns the error for a tenant that does not exist. name may begin with store.RestoringPrefix.
 func unknownTenant(name string) *Error {
-	name = strings.TrimPrefix(strings.TrimPrefix(name, hiddenPrefix), store.RestoringPrefix)
+	name = strings.TrimPrefix(name, store.RestoringPrefix)
 	return &Error{Reason: apierr.UnknownTenant, Field: "tenant", Value: name,
 		Message: fmt.Sprintf("there is no tenant %q", truncate(name)), Fix: "use an existing tenant; \"pemba whoami\" shows which ones the caller may use"}
 }

@@ -51,14 +51,14 @@ func TestWatch_ReportsWhyItsContextEnded(t *testing.T) {
 		ctx, cancel := context.WithCancelCause(ctx)
 		cancel(going)
 		return ctx, func(error) {}
-	}}), t}
+	}}), t, ""}
 	p, err := consistencytoken.Parse(w.touch("doc:a#viewer@user:ann"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	p.Revision += 10
 	for range 100 {
-		_, err = stopping.Watch(t.Context(), WatchRequest{From: p.String()})
+		_, err = stopping.Watch(t.Context(), stopping.name, WatchRequest{From: p.String()})
 		if reasonOf(t, err) != "TOKEN_AHEAD" { // the node had already answered
 			break
 		}

@@ -17,9 +17,11 @@ type Evaluator struct {
 	graph   *graph.Graph
 	// task, if set, is shared by all questions. Otherwise each question has its own task.
 	task *task
-	// tenant and mode are the values from the request. Only the decision log uses them.
-	tenant string
-	mode   ConsistencyMode
+	// tenant, mode and recording are for the decision log. The Evaluator does not hold its Tenant, which can
+	// therefore stay on the stack of a check.
+	tenant    string
+	mode      ConsistencyMode
+	recording recording
 	// watermark belongs to Time.
 	watermark store.Watermark
 
@@ -48,10 +50,9 @@ type ModelSelector struct {
 
 // Evaluator returns an Evaluator for a view of the tenant that satisfies c. Errors have type *Error.
 // To answer checks, call Check or BatchCheck instead.
-func (s *Service) Evaluator(ctx context.Context, tenant string, m ModelSelector, c Consistency) (Evaluator, error) {
-	s = s.open(ctx, tenant)
+func (tn *Tenant) Evaluator(ctx context.Context, m ModelSelector, c Consistency) (Evaluator, error) {
 	var ev Evaluator
-	if err := ev.open(ctx, s, tenant, m, c); err != nil {
+	if err := ev.open(ctx, tn, m, c); err != nil {
 		return Evaluator{}, err
 	}
 	return ev, nil
@@ -59,37 +60,36 @@ func (s *Service) Evaluator(ctx context.Context, tenant string, m ModelSelector,
 
 // open chooses the view, schema and time of ev, which must be the zero value. It first stores what
 // the decision log needs to know about the request, so that ev can also record open's own failure.
-func (ev *Evaluator) open(ctx context.Context, s *Service, tenant string, m ModelSelector, c Consistency) error {
-	ev.service = s
-	ev.tenant = tenant
+func (ev *Evaluator) open(ctx context.Context, tn *Tenant, m ModelSelector, c Consistency) error {
+	ev.service, ev.tenant, ev.recording = tn.service, tn.name.shown, tn.recording
 	ev.mode = c.Mode
 	if m.RequireStore || m.ID != "" {
-		return ev.openModel(ctx, m)
+		return ev.openModel(ctx, tn, m)
 	}
 	// A Reader prepares its newest view in advance, which spares most questions the lookups below.
-	if newest := s.newest.Load(); newest != nil && c.Mode == Any && tenant == newest.view.Tenant() {
+	if newest := tn.service.newest.Load(); newest != nil && c.Mode == Any {
 		// Check the age before the revision, so that the view is at least as new as the age says.
-		if err := s.checkAge(ctx); err != nil {
+		if err := tn.checkAge(ctx); err != nil {
 			return err
 		}
-		if newest.Revision() == s.node.Store().Revision() {
-			return ev.use(ctx, newest.view, newest.graph, newest.Token)
+		if newest.Revision() == tn.log.Store().Revision() {
+			return ev.use(ctx, tn, newest.view, newest.graph, newest.Token)
 		}
 	}
-	v, err := s.view(ctx, tenant, c)
+	v, err := tn.view(ctx, c)
 	if err != nil {
 		return err
 	}
-	g, _, err := s.graphOf(ctx, v)
+	g, _, err := tn.graphOf(ctx, v)
 	if err != nil {
 		return err
 	}
-	return ev.use(ctx, v, g, s.token(v))
+	return ev.use(ctx, tn, v, g, tn.log.token(v))
 }
 
 // use makes ev answer from view v with graph g, at the current time.
-func (ev *Evaluator) use(ctx context.Context, v store.View, g *graph.Graph, token string) error {
-	now, err := ev.service.readClock(ctx)
+func (ev *Evaluator) use(ctx context.Context, tn *Tenant, v store.View, g *graph.Graph, token string) error {
+	now, err := tn.log.readClock(ctx)
 	if err != nil {
 		return err
 	}
@@ -113,7 +113,7 @@ func (ev *Evaluator) Revision() uint64 { return ev.view.Revision() }
 func (ev *Evaluator) Schema() *schema.Schema { return ev.graph.Schema() }
 
 // Validate checks that the schema allows the question and the contextual tuples. If not, it returns
-// the error that Service.Check would return.
+// the error that Tenant.Check would return.
 func (ev *Evaluator) Validate(ctx context.Context, q *Question, contextual []tuple.Tuple) error {
 	buffer := newQuestionBuffer(ev)
 	defer buffer.release(1)

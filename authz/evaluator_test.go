@@ -36,14 +36,14 @@ func TestBatchCheck_AnswersTogetherAsOneByOne(t *testing.T) {
 			qs[i].Context = map[string]any{"distance": float64(r.IntN(9))}
 		}
 	}
-	batch, err := w.BatchCheck(t.Context(), BatchRequest{Questions: qs})
+	batch, err := w.BatchCheck(t.Context(), w.name, BatchRequest{Questions: qs})
 	if err != nil {
 		t.Fatal(err)
 	}
 	out := batch.Results
 	decided := 0
 	for i := range qs {
-		want, wantErr := w.Check(t.Context(), CheckRequest{Question: qs[i]})
+		want, wantErr := w.Check(t.Context(), w.name, CheckRequest{Question: qs[i]})
 		if wantErr != nil {
 			if reason := reasonOf(t, wantErr); out[i].Err == nil || reasonOf(t, out[i].Err) != reason {
 				t.Errorf("%+v: %v together, want %v", qs[i], out[i].Err, wantErr)
@@ -76,8 +76,8 @@ func (s sourceOf) LastContact() time.Duration {
 func TestRefresh_ViewsAreNotOlderThanTheAgeThatWasChecked(t *testing.T) {
 	w := newWorld(t)
 	asked := func() {}
-	r := NewReader(sourceOf{w.cluster, func() { asked() }}, w.checker, Options{Now: w.now})
-	if err := r.Refresh(t.Context(), DefaultTenant); err != nil {
+	r := NewReader(sourceOf{w.cluster, func() { asked() }}, DefaultTenant, w.checker, Options{Now: w.now})
+	if err := r.Refresh(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	var token string
@@ -85,7 +85,7 @@ func TestRefresh_ViewsAreNotOlderThanTheAgeThatWasChecked(t *testing.T) {
 		asked = func() {}
 		token = w.touch("doc:a#banned@user:ann")
 	}
-	if got, err := r.Token(t.Context(), DefaultTenant, Consistency{}); err != nil || got != token {
+	if got, err := r.Token(t.Context(), Consistency{}); err != nil || got != token {
 		t.Errorf("%v: the view lacks what was written before the age was checked", err)
 	}
 }
@@ -93,7 +93,7 @@ func TestRefresh_ViewsAreNotOlderThanTheAgeThatWasChecked(t *testing.T) {
 // A program that is older than the cluster may get a schema that it cannot compile.
 func TestRefresh_CompilesABadSchemaOnce(t *testing.T) {
 	w := newWorld(t)
-	r := NewReader(w.cluster, w.checker, Options{Now: w.now})
+	r := NewReader(w.cluster, DefaultTenant, w.checker, Options{Now: w.now})
 	write := func(text string) {
 		records := []store.RecordUpdate{{Key: store.SchemaRecord, Value: []byte(text)}}
 		if text == "" {
@@ -104,13 +104,13 @@ func TestRefresh_CompilesABadSchemaOnce(t *testing.T) {
 		}
 	}
 	write("from the future")
-	first := r.Refresh(t.Context(), DefaultTenant)
+	first := r.Refresh(t.Context())
 	write("")
-	if again := r.Refresh(t.Context(), DefaultTenant); first == nil || again != first { //nolint:errorlint // the test wants the very same error
+	if again := r.Refresh(t.Context()); first == nil || again != first { //nolint:errorlint // the test wants the very same error
 		t.Errorf("after a change: %v; before: %v", again, first)
 	}
 	write(docs)
-	if err := r.Refresh(t.Context(), DefaultTenant); err != nil {
+	if err := r.Refresh(t.Context()); err != nil {
 		t.Error(err)
 	}
 }

@@ -31,7 +31,7 @@ func newSmallWorld(t *testing.T) (*world, *pglog.Node) {
 		t.Fatal(err)
 	}
 	t.Cleanup(checker.Close)
-	w := &world{New(node, checker, Options{Directory: node.Directory()}), t}
+	w := &world{New(node, checker, Options{Directory: node.Directory()}), t, ""}
 	w.schema(docs)
 	w.touch("doc:a#viewer@user:ann")
 	return w, node
@@ -62,7 +62,7 @@ func crowdOut(t *testing.T, w *world, node *pglog.Node) {
 
 func TestEviction_EndsAnImport(t *testing.T) {
 	w, node := newSmallWorld(t)
-	run, err := w.Import(t.Context(), ann, ImportRequest{})
+	run, err := w.Import(t.Context(), ann, w.name, ImportRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -95,11 +95,11 @@ func TestEviction_EndsStreamsAndFreesTheTenant(t *testing.T) {
 
 	streams, endStreams := context.WithCancel(ctx)
 	defer endStreams()
-	watch, err := w.Watch(streams, WatchRequest{})
+	watch, err := w.Watch(streams, w.name, WatchRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	replica, err := w.OpenReplica(streams, ann, ReplicaRequest{From: watch.Token()})
+	replica, err := w.OpenReplica(streams, ann, w.name, ReplicaRequest{From: watch.Token()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -123,9 +123,9 @@ func TestEviction_EndsStreamsAndFreesTheTenant(t *testing.T) {
 
 	for {
 		runtime.GC()
-		w.graphs.mu.Lock()
-		schemas := len(w.graphs.texts) + len(w.graphs.byTenant)
-		w.graphs.mu.Unlock()
+		w.compiler.graphs.mu.Lock()
+		schemas := len(w.compiler.graphs.texts) + len(w.compiler.graphs.byTenant)
+		w.compiler.graphs.mu.Unlock()
 		symbol := node.Store().Symbols().Lookup("banned")
 		if schemas == 0 && symbol == 0 && log.Value() == nil {
 			break
@@ -138,7 +138,7 @@ func TestEviction_EndsStreamsAndFreesTheTenant(t *testing.T) {
 	if got := w.decide(question); got != allowed || got != Allowed.String() {
 		t.Errorf("after the next load, the check returns %s, want %s", got, Allowed)
 	}
-	if _, err := w.Watch(ctx, WatchRequest{From: token}); err != nil {
+	if _, err := w.Watch(ctx, w.name, WatchRequest{From: token}); err != nil {
 		t.Errorf("resume the watch: %v", err)
 	}
 }

@@ -16,7 +16,7 @@ func TestDeleteMatching_DeletesExpiredTuples(t *testing.T) {
 	w.touch("doc:a#viewer@user:old[expiration:2001-01-01T00:00:00Z]", "doc:b#viewer@user:ann")
 	var done Deletion
 	f := tuple.Filter{Type: "doc", ID: "a"}
-	err := w.DeleteMatching(t.Context(), ann, DeleteMatchingRequest{Filter: f, All: true}, func(d Deletion) error { done = d; return nil })
+	err := w.open().DeleteMatching(t.Context(), ann, DeleteMatchingRequest{Filter: f, All: true}, func(d Deletion) error { done = d; return nil })
 	if err != nil || done.Deleted != 1 || !done.Complete {
 		t.Fatalf("%+v, %v", done, err)
 	}
@@ -35,7 +35,7 @@ func TestDeleteMatching_OfExpiredKeepsTheOthers(t *testing.T) {
 	first := true
 	var done Deletion
 	r := DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc"}, All: true, Expired: true}
-	err := w.DeleteMatching(t.Context(), ann, r, func(d Deletion) error {
+	err := w.open().DeleteMatching(t.Context(), ann, r, func(d Deletion) error {
 		done = d
 		if first {
 			first = false

@@ -13,7 +13,6 @@ import (
 
 // An ExpandRequest asks for the tree of a permission.
 type ExpandRequest struct {
-	Tenant      string
 	Object      tuple.Object
 	Permission  string
 	Context     map[string]any
@@ -41,9 +40,8 @@ type Expansion struct {
 // Expand computes the tree of a permission, calls use with it, and returns the error of use. The
 // question keeps its scheduler slot while use runs, because converting a large tree takes as long
 // as computing it.
-func (s *Service) Expand(ctx context.Context, r ExpandRequest, use func(*Expansion) error) error {
-	s = s.open(ctx, r.Tenant)
-	ev, err := s.Evaluator(ctx, r.Tenant, ModelSelector{}, r.Consistency)
+func (tn *Tenant) Expand(ctx context.Context, r ExpandRequest, use func(*Expansion) error) error {
+	ev, err := tn.Evaluator(ctx, ModelSelector{}, r.Consistency)
 	if err != nil {
 		return err
 	}
@@ -51,7 +49,7 @@ func (s *Service) Expand(ctx context.Context, r ExpandRequest, use func(*Expansi
 }
 
 // Expand computes the tree of a permission at the Evaluator's view, and passes it to use as
-// Service.Expand does. It ignores the request's tenant and consistency.
+// Tenant.Expand does. It ignores the request's consistency.
 func (ev *Evaluator) Expand(ctx context.Context, r ExpandRequest, use func(*Expansion) error) error {
 	t := &task{scheduler: ev.service.scheduler}
 	defer t.release()
@@ -167,20 +165,19 @@ type ExplainRequest struct {
 
 // Explain answers a question without the cache, and returns the reason for the answer. It ignores
 // all of r.Model but the ID, which may be combined with any consistency.
-func (s *Service) Explain(ctx context.Context, r ExplainRequest) (*Explained, error) {
-	s = s.open(ctx, r.Tenant)
+func (tn *Tenant) Explain(ctx context.Context, r ExplainRequest) (*Explained, error) {
 	if r.Audit {
-		if err := RightsOf(ctx).requireIn(cmp.Or(r.Tenant, DefaultTenant), ScopeAudit, "the audit trail"); err != nil {
+		if err := RightsOf(ctx).requireIn(tn.name.shown, ScopeAudit, "the audit trail"); err != nil {
 			return nil, err
 		}
 	}
-	v, err := s.view(ctx, r.Tenant, r.Consistency)
+	v, err := tn.view(ctx, r.Consistency)
 	if err != nil {
 		return nil, err
 	}
-	g, _, err := s.graphOf(ctx, v)
+	g, _, err := tn.graphOf(ctx, v)
 	if err == nil && r.Model.ID != "" {
-		g, _, err = s.modelGraph(ctx, v, r.Model.ID)
+		g, _, err = tn.modelGraph(ctx, v, r.Model.ID)
 	}
 	if err == nil {
 		err = r.ContextualOnly.verify(g, v, r.Subject)
@@ -188,16 +185,16 @@ func (s *Service) Explain(ctx context.Context, r ExplainRequest) (*Explained, er
 	if err != nil {
 		return nil, err
 	}
-	reading, err := s.readClock(ctx)
+	reading, err := tn.log.readClock(ctx)
 	if err != nil {
 		return nil, err
 	}
 	now := cmp.Or(r.Time, reading.Time())
-	t := &task{scheduler: s.scheduler}
+	t := &task{scheduler: tn.service.scheduler}
 	defer t.release()
 	q := graph.Question{
 		Object: r.Object, Permission: r.Permission, Subjects: append([]tuple.Subject{r.Subject}, r.Implied...),
-		Context: r.Context, Contextual: r.Contextual, Now: now, Limits: s.opts.Limits, Scheduler: t,
+		Context: r.Context, Contextual: r.Contextual, Now: now, Limits: tn.service.opts.Limits, Scheduler: t,
 	}
 	why, err := reason.Explain(ctx, g, v, &q)
 	// A failed check can still be explained if it has a root step. Its error is reported below.
@@ -212,9 +209,9 @@ func (s *Service) Explain(ctx context.Context, r ExplainRequest) (*Explained, er
 			return nil, questionErrorFor(ctx, err)
 		}
 	}
-	out := &Explained{CheckAnswer: CheckAnswer{Token: s.token(v), Revision: v.Revision(), Time: now}, Why: why}
+	out := &Explained{CheckAnswer: CheckAnswer{Token: tn.log.token(v), Revision: v.Revision(), Time: now}, Why: why}
 	if r.Audit {
-		if err := s.addWritten(ctx, v, t, out); err != nil {
+		if err := tn.addWritten(ctx, v, t, out); err != nil {
 			return nil, err
 		}
 	}

@@ -20,7 +20,7 @@ var errLostLeader = errors.New("the node has lost its leader")
 // DefaultMode returns the mode for requests that name none, in the APIs whose clients expect to read their
 // own writes. It is Latest unless Options.FallBackToAny is set.
 func (s *Service) DefaultMode() ConsistencyMode {
-	if s.opts.FallBackToAny && s.reservedName == "" {
+	if s.opts.FallBackToAny {
 		return LatestOrAny
 	}
 	return Latest
@@ -28,59 +28,61 @@ func (s *Service) DefaultMode() ConsistencyMode {
 
 // catchUpOrFallBack waits as catchUp does. If the node has no leader, it accepts the local data instead, provided
 // that the data is within Options.MaxStaleness and the caller can be told its age.
-func (s *Service) catchUpOrFallBack(ctx context.Context) error {
-	if s.DefaultMode() == Latest {
-		return s.catchUp(ctx)
+func (l *openLog) catchUpOrFallBack(ctx context.Context) error {
+	if l.service.DefaultMode() == Latest {
+		return l.catchUp(ctx)
 	}
-	err := s.readIndexWhileLed(ctx)
+	err := l.readIndexWhileLed(ctx)
 	if err == nil {
 		return nil
 	}
 	if !errors.Is(err, errLostLeader) {
 		return nodeError(err)
 	}
-	switch age := s.node.LastContact(); {
-	case !s.node.Ready():
+	switch age := l.LastContact(); {
+	case !l.Ready():
 		return notReady()
-	case age > s.opts.MaxStaleness:
-		return s.stale(s.opts.MaxStaleness)
-	case s.opts.ReportAge == nil || !s.opts.ReportAge(ctx, age):
-		return nodeError(s.opts.Upstream.ErrAbsent)
+	case age > l.service.opts.MaxStaleness:
+		return l.service.stale(l.service.opts.MaxStaleness)
+	case l.service.opts.ReportAge == nil || !l.service.opts.ReportAge(ctx, age):
+		return nodeError(l.service.opts.Upstream.ErrAbsent)
 	}
 	return nil
 }
 
 // readIndexWhileLed works like readIndex, but returns errLostLeader as soon as the node has lost its
 // leader, instead of waiting for a new one. A leader that does not answer in time is still a leader.
-func (s *Service) readIndexWhileLed(ctx context.Context) error {
-	if s.hasLostLeader() {
+func (l *openLog) readIndexWhileLed(ctx context.Context) error {
+	if l.hasLostLeader() {
 		return errLostLeader
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+	// The timer gets a copy, so that l can stay on the stack of a check.
+	polled := *l
 	var poll func()
 	poll = func() {
 		switch {
 		case ctx.Err() != nil:
 			// The wait is over.
-		case s.hasLostLeader():
+		case polled.hasLostLeader():
 			cancel(errLostLeader)
 		default:
 			time.AfterFunc(leaderPollInterval, poll)
 		}
 	}
 	defer time.AfterFunc(leaderPollInterval, poll).Stop()
-	err := s.readIndex(ctx)
-	isUnconfirmed := errors.Is(err, s.opts.Upstream.ErrAbsent)
+	err := l.readIndex(ctx)
+	isUnconfirmed := errors.Is(err, l.service.opts.Upstream.ErrAbsent)
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(context.Cause(ctx), errLostLeader), isUnconfirmed && s.hasLostLeader():
+	case errors.Is(context.Cause(ctx), errLostLeader), isUnconfirmed && l.hasLostLeader():
 		return errLostLeader
 	}
 	return err
 }
 
-func (s *Service) hasLostLeader() bool {
-	return s.node.LastContact() > fallBackAfter && !s.log().HasLeader()
+func (l *openLog) hasLostLeader() bool {
+	return l.LastContact() > fallBackAfter && !l.full().HasLeader()
 }

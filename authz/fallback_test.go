@@ -1,6 +1,7 @@
 package authz
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync/atomic"
@@ -71,14 +72,11 @@ func TestDefaultMode_FallsBackOnlyWithoutALeader(t *testing.T) {
 				return !c.hasNoHeaders
 			}})
 			r := ask("doc:a", "view", "user:ann")
-			r.Tenant, r.Model, r.Consistency = w.id, ModelSelector{ID: c.model, RequireStore: true}, Consistency{Mode: s.DefaultMode()}
+			r.Model, r.Consistency = ModelSelector{ID: c.model, RequireStore: true}, Consistency{Mode: s.DefaultMode()}
 			if c.isLatest {
 				r.Consistency.Mode = Latest
 			}
-			if c.store != "" {
-				r.Tenant = c.store
-			}
-			_, err := s.Check(ctx, r)
+			_, err := s.Check(ctx, cmp.Or(c.store, w.id), r)
 			if got := fmt.Sprint(outcomeOf(t, err), " ", told); got != c.want {
 				t.Errorf("got %s, want %s", got, c.want)
 			}

@@ -87,59 +87,71 @@ func recordID(source []byte) *byte { return unsafe.SliceData(source) }
 
 // graphOf returns the compiled schema in force at v and its revision. Concurrent
 // callers share one compilation.
-func (s *Service) graphOf(ctx context.Context, v store.View) (*graph.Graph, uint64, error) {
+func (tn *Tenant) graphOf(ctx context.Context, v store.View) (*graph.Graph, uint64, error) {
 	source, rev, ok := v.Record(store.SchemaRecord)
 	if !ok {
 		return nil, 0, &Error{Reason: apierr.NoSchema,
 			Message: fmt.Sprintf("tenant %q has no schema", v.Tenant()), Fix: `write one with "pemba schema write" or "pemba import"`}
 	}
-	g, err := s.graphOfText(ctx, v, source)
+	g, err := tn.graphOfText(ctx, v, source)
 	return g, rev, err
 }
 
 // graphOfText returns the compiled form of source, which is a record in v. It is either the schema
 // record or the text of a model.
-func (s *Service) graphOfText(ctx context.Context, v store.View, source []byte) (*graph.Graph, error) {
-	if g := s.graphs.find(source); g != nil {
+func (tn *Tenant) graphOfText(ctx context.Context, v store.View, source []byte) (*graph.Graph, error) {
+	if g := tn.service.compiler.graphs.find(source); g != nil {
 		return g, nil
 	}
+	return tn.awaitGraph(ctx, v, source)
+}
+
+// awaitGraph compiles source for graphOfText, or joins the compilation that is running.
+func (tn *Tenant) awaitGraph(ctx context.Context, v store.View, source []byte) (*graph.Graph, error) {
+	// The compilation may outlast the request. It gets a copy, so that tn can stay on the stack of a check.
+	tenant := *tn
 	var key textKey
 	origin := schemaOrigin{tenant: tenantIDOf(v)}
-	reserved := s.reservedTenant(v.Tenant())
+	reserved := tn.service.reservedTenant(v.Tenant())
 	if reserved != nil {
 		key.record = recordID(source)
 		_, origin.reservedRevision, _ = v.Record(store.SchemaRecord)
 	} else {
 		key.digest = sha256.Sum256(source)
 	}
-	isCurrent := s.isCurrentSchema(v, source)
+	isCurrent := tn.isCurrentSchema(source)
 	if !isCurrent {
 		// A request that wants only cheap answers must not start the compilation of an older schema.
-		t, err := s.acquireSlot(ctx)
+		t, err := acquireSlot(ctx, tn.service.scheduler)
 		if err != nil {
 			return nil, err
 		}
 		t.release()
 	}
 	defer work.Suspend(ctx).Resume(ctx)
-	g, err := s.graphs.get(ctx, origin, source, key, func(isAwaited func() bool) (*graph.Graph, int, error) {
+	g, err := tn.service.compiler.graphs.get(ctx, origin, source, key, func(isAwaited func() bool) (*graph.Graph, int, error) {
 		// The compilation serves all requests of the tenant, so it has its own task and no deadline.
 		var t work.Task
 		ctx := work.With(context.Background(), &t)
-		t.Init(s.scheduler, work.Caller{Owner: work.Tenant(v.Tenant()), IsUrgent: isCurrent})
+		t.Init(tenant.service.scheduler, work.Caller{Owner: work.Tenant(v.Tenant()), IsUrgent: isCurrent})
 		t.Begin(ctx)
 		defer t.End()
-		return s.compileAt(ctx, v, reserved, source, func() error {
+		pause := func() error {
 			// The schema in force is finished even if nobody waits. Otherwise questions with a short
 			// deadline would never be answered.
-			if !isAwaited() && !s.isCurrentSchema(v, source) {
+			if !isAwaited() && !tenant.isCurrentSchema(source) {
 				return errUnawaited
 			}
 			if err := t.Pause(ctx); err != nil {
 				return contextError(err)
 			}
 			return nil
-		})
+		}
+		if reserved != nil {
+			return reserved.compile(v, pause)
+		}
+		g, err := tenant.service.compiler.stored(ctx, v, source, pause)
+		return g, len(source), err
 	})
 	switch {
 	case err == nil:
@@ -159,9 +171,9 @@ var errUnawaited = errors.New("no request waits for the schema")
 // request waits for the result.
 type compileFunc func(isAwaited func() bool) (*graph.Graph, int, error)
 
-// isCurrentSchema reports whether source is the current schema record of v's tenant.
-func (s *Service) isCurrentSchema(v store.View, source []byte) bool {
-	now, err := s.latestView(v.Tenant())
+// isCurrentSchema reports whether source is the current schema record of the tenant.
+func (tn *Tenant) isCurrentSchema(source []byte) bool {
+	now, err := tn.latestView()
 	if err != nil {
 		return false
 	}
@@ -169,28 +181,13 @@ func (s *Service) isCurrentSchema(v store.View, source []byte) bool {
 	return recordID(newest) == recordID(source)
 }
 
-// compileAt compiles the schema whose record in v is source, and also returns the length of its
-// text. rt is nil unless the tenant is reserved, in which case rt generates the text.
-func (s *Service) compileAt(ctx context.Context, v store.View, rt *ReservedTenant, source []byte, pause schema.Pauser) (*graph.Graph, int, error) {
-	if rt == nil {
-		g, err := s.compileStored(ctx, v, source, pause)
-		return g, len(source), err
-	}
-	text, err := rt.generateSchema(ReservedView{Evaluator{service: rt.Service, view: v, Token: rt.token(v), Time: rt.now()}})
-	if err != nil {
-		return nil, 0, err
-	}
-	g, err := compileGenerated(pause, text, v.Symbols().NewUser())
-	return g, len(text), err
-}
-
-// compileStored compiles a schema record of v within the budget for stored schemas.
-func (s *Service) compileStored(ctx context.Context, v store.View, source []byte, pause schema.Pauser) (g *graph.Graph, err error) {
-	lease := s.compiling.Lease(work.Tenant(v.Tenant()))
+// stored compiles a schema record of v within the budget for stored schemas.
+func (c *compiler) stored(ctx context.Context, v store.View, source []byte, pause schema.Pauser) (g *graph.Graph, err error) {
+	lease := c.storing.Lease(work.Tenant(v.Tenant()))
 	defer lease.Release()
-	err = s.withSchemaMemory(ctx, lease, func(reserve reserveFunc) error {
+	err = c.withSchemaMemory(ctx, lease, func(reserve reserveFunc) error {
 		compiled, err := compile(pause, reserve, string(source), schema.MaxSource, v.Symbols().NewUser(), pause.ValidateStored)
-		if err == nil && !s.isReader {
+		if err == nil {
 			// Otherwise each of many concurrent writes would compute its own copy, outside the budget.
 			err = compiled.PrepareDependencies(pause)
 		}

@@ -47,7 +47,7 @@ func TestGraphs_BelongToOneHistory(t *testing.T) {
 func (w *world) restore(from *world) {
 	w.t.Helper()
 	var snapshot bytes.Buffer
-	if _, err := from.node.Store().Capture().WriteTo(&snapshot); err != nil {
+	if _, err := from.own.Store().Capture().WriteTo(&snapshot); err != nil {
 		w.t.Fatal(err)
 	}
 	if err := w.cluster.Store().Restore(&snapshot); err != nil {
@@ -61,14 +61,14 @@ func (w *world) tenant(name, schema string) {
 	if _, err := w.CreateTenant(w.t.Context(), ann, name); err != nil {
 		w.t.Fatal(err)
 	}
-	if _, _, err := w.WriteSchema(w.t.Context(), ann, WriteSchemaRequest{Tenant: name, Source: schema}); err != nil {
+	if _, _, err := w.in(name).open().Schemas().Write(w.t.Context(), ann, WriteSchemaRequest{Source: schema}); err != nil {
 		w.t.Fatal(err)
 	}
 }
 
 func (w *world) graphAt(tenant string) *graph.Graph {
 	w.t.Helper()
-	p, err := w.Evaluator(w.t.Context(), tenant, ModelSelector{}, Consistency{})
+	p, err := w.in(tenant).open().Evaluator(w.t.Context(), ModelSelector{}, Consistency{})
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -103,7 +103,7 @@ func TestGraphs_TenantsShareNoAnswers(t *testing.T) {
 	w.Service = New(w.cluster, eager, Options{})
 	write := func(tenant string, op Op, texts ...string) {
 		t.Helper()
-		if _, err := w.Write(t.Context(), ann, WriteRequest{Tenant: tenant, Updates: updates(t, op, texts...)}); err != nil {
+		if _, err := w.in(tenant).open().Write(t.Context(), ann, WriteRequest{Updates: updates(t, op, texts...)}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -132,7 +132,7 @@ func TestGraphs_TenantsShareNoAnswers(t *testing.T) {
 		if user == 0 {
 			q.Subjects = append(q.Subjects, tuple.Subject{Type: "user", ID: "u1"})
 		}
-		p, err := w.Evaluator(t.Context(), tenant, ModelSelector{}, Consistency{})
+		p, err := w.in(tenant).open().Evaluator(t.Context(), ModelSelector{}, Consistency{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -184,7 +184,7 @@ func TestGraphs_AreBoundedAndFoundAgain(t *testing.T) {
 	if got := w.decide(ask("doc:a", "view", "user:ann")); got != "denied" {
 		t.Fatal(got)
 	}
-	w.graphs.maxBytes = w.graphs.size * 9 / 2
+	w.compiler.graphs.maxBytes = w.compiler.graphs.size * 9 / 2
 	var tokens []string
 	for i := range 10 {
 		tokens = append(tokens, w.schema(docs+strings.Repeat("\n", i)))
@@ -199,7 +199,7 @@ func TestGraphs_AreBoundedAndFoundAgain(t *testing.T) {
 		}
 	}
 	// The share of one tenant is three quarters.
-	w.graphs.check(t, 3)
+	w.compiler.graphs.check(t, 3)
 }
 
 // check verifies the size accounting of the cache, which must hold the given number of schemas.

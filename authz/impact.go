@@ -27,7 +27,6 @@ const maxImpactExamples = 20
 
 // A PreviewRequest describes a write to preview.
 type PreviewRequest struct {
-	Tenant  string
 	Updates []Update
 	// AllowOlderModels is as in WriteRequest.
 	AllowOlderModels bool
@@ -50,30 +49,29 @@ type WritePreview struct {
 
 // PreviewWrite validates updates as Write does, and compares who has access with and without them
 // at the latest view. It spends at most limit on the comparison, and writes nothing.
-func (s *Service) PreviewWrite(ctx context.Context, r PreviewRequest, limit time.Duration) (*WritePreview, error) {
-	s = s.open(ctx, r.Tenant)
-	v, err := s.view(ctx, r.Tenant, Consistency{Mode: Latest})
+func (tn *Tenant) PreviewWrite(ctx context.Context, r PreviewRequest, limit time.Duration) (*WritePreview, error) {
+	v, err := tn.view(ctx, Consistency{Mode: Latest})
 	if err != nil {
 		return nil, err
 	}
-	g, _, err := s.graphOf(ctx, v)
+	g, _, err := tn.graphOf(ctx, v)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.checkUpdatesAt(ctx, v, g, r.Updates, r.AllowOlderModels); err != nil {
+	if err := tn.checkUpdatesAt(ctx, v, g, r.Updates, r.AllowOlderModels); err != nil {
 		return nil, err
 	}
 	changes := make([]schema.TupleChange, len(r.Updates))
 	for i, u := range r.Updates {
 		changes[i] = changeOf(u)
 	}
-	steps, err := s.findOlderSteps(ctx, v, g, changes)
+	steps, err := tn.findOlderSteps(ctx, v, g, changes)
 	if err != nil {
 		return nil, err
 	}
-	out := &WritePreview{Token: s.token(v)}
+	out := &WritePreview{Token: tn.log.token(v)}
 	q := impact.Question{Old: g, New: g}
-	reading, err := s.readClock(ctx)
+	reading, err := tn.log.readClock(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -105,14 +103,14 @@ func (s *Service) PreviewWrite(ctx context.Context, r PreviewRequest, limit time
 			out.LiftedBans = append(out.LiftedBans, i)
 		}
 	}
-	t := &task{scheduler: s.scheduler}
+	t := &task{scheduler: tn.service.scheduler}
 	defer t.release()
-	kept, err := reason.FindKept(ctx, g, v, graph.Question{Overrides: q.Tuples, Now: now, Limits: s.opts.Limits, Scheduler: t})
+	kept, err := reason.FindKept(ctx, g, v, graph.Question{Overrides: q.Tuples, Now: now, Limits: tn.service.opts.Limits, Scheduler: t})
 	if err != nil {
 		return nil, questionErrorFor(ctx, err)
 	}
 	out.Kept = kept
-	out.Impact, err = s.compare(ctx, v, t, limit, q)
+	out.Impact, err = tn.compare(ctx, v, t, limit, q)
 	if err != nil {
 		return nil, err
 	}
@@ -130,13 +128,13 @@ func (p *WritePreview) addUnknown(ctx context.Context, v store.View, key tuple.K
 }
 
 // compare searches for the impact of the change in q, and spends at most limit on it.
-func (s *Service) compare(ctx context.Context, v store.View, t *task, limit time.Duration, q impact.Question) (Impact, error) {
-	now, err := s.readClock(ctx)
+func (tn *Tenant) compare(ctx context.Context, v store.View, t *task, limit time.Duration, q impact.Question) (Impact, error) {
+	now, err := tn.log.readClock(ctx)
 	if err != nil {
 		return Impact{}, err
 	}
 	q.Now = now.Time()
-	q.Limits = s.opts.Limits
+	q.Limits = tn.service.opts.Limits
 	q.Scheduler = t
 	q.Examples = maxImpactExamples
 	// The time must be positive, because zero would mean no limit.

@@ -26,7 +26,7 @@ func TestPreviewWrite_ReportsWhatChangesLater(t *testing.T) {
 		{Touch, "doc:a#viewer@user:bob" + year("2100"), ""}, // the group remains
 		{Touch, "doc:a#viewer@user:ann" + year("9999"), ""},
 	} {
-		p, err := w.PreviewWrite(t.Context(), PreviewRequest{Updates: updates(t, c.op, c.tuple)}, time.Minute)
+		p, err := w.open().PreviewWrite(t.Context(), PreviewRequest{Updates: updates(t, c.op, c.tuple)}, time.Minute)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -52,7 +52,7 @@ func TestPreviewWrite_SaysWhoKeepsAccessAndWhichBansAreLifted(t *testing.T) {
 		{[]string{"doc:a#banned@user:mia"}, "[]"}, // It does not exist, so it grants nothing.
 		{[]string{"doc:a#banned@user:ann", "doc:a#banned@user:eve"}, "[1]"},
 	} {
-		p, err := w.PreviewWrite(t.Context(), PreviewRequest{Updates: updates(t, Delete, c.deleted...)}, time.Minute)
+		p, err := w.open().PreviewWrite(t.Context(), PreviewRequest{Updates: updates(t, Delete, c.deleted...)}, time.Minute)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -73,7 +73,7 @@ func TestPreviewWrite_SaysWhoKeepsAccessThroughMorePathsThanAreListed(t *testing
 		w.touch(fmt.Sprintf("group:g%d#member@user:mia", i), fmt.Sprintf("doc:a#viewer@group:g%d#member", i))
 	}
 	for i := range 21 {
-		p, err := w.PreviewWrite(t.Context(), PreviewRequest{Updates: updates(t, Delete, fmt.Sprintf("group:g%d#member@user:mia", i))}, time.Minute)
+		p, err := w.open().PreviewWrite(t.Context(), PreviewRequest{Updates: updates(t, Delete, fmt.Sprintf("group:g%d#member@user:mia", i))}, time.Minute)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -89,7 +89,7 @@ func TestPreviewWrite_NamesUnknownIDs(t *testing.T) {
 	w.schema(docs)
 	w.touch("doc:a#viewer@user:mia")
 	written := updates(t, Touch, "doc:a#viewer@user:Mia", "doc:a#banned@user:Mia", "doc:new#viewer@user:mia")
-	p, err := w.PreviewWrite(t.Context(), PreviewRequest{Updates: written}, time.Minute)
+	p, err := w.open().PreviewWrite(t.Context(), PreviewRequest{Updates: written}, time.Minute)
 	if err != nil {
 		t.Fatal(err)
 	}

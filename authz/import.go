@@ -23,13 +23,12 @@ const maxImportID = 128
 
 // An ImportRequest starts or resumes an import.
 type ImportRequest struct {
-	Tenant string
 	// ID names the import, so that it can be resumed. An import without an ID cannot be resumed.
 	ID string
 	// Resume continues after the last durable batch of the import with this ID.
 	Resume bool
 
-	// Restoring says that Tenant is being restored; see BeginRestore.
+	// Restoring says that the tenant is being restored; see BeginRestore.
 	Restoring bool
 	// AllowOlderModels is as in WriteRequest.
 	AllowOlderModels bool
@@ -43,9 +42,8 @@ type ImportRequest struct {
 // batches take effect in order and only once, and a second import with the same ID makes the first
 // one fail. An import without an ID uses a random name for its record.
 type Import struct {
-	service     *Service
+	tenant      *Tenant
 	by          Caller
-	tenant      string
 	incarnation uint64
 	// key is the key of the progress record.
 	key string
@@ -88,25 +86,23 @@ type importBatch struct {
 
 // Import starts or resumes an import. Call Progress on the result to learn where to continue. ctx must last as
 // long as the import.
-func (s *Service) Import(ctx context.Context, by Caller, r ImportRequest) (*Import, error) {
+func (s *Service) Import(ctx context.Context, by Caller, tenant string, r ImportRequest) (*Import, error) {
 	// An import may run for hours. If it kept an evicted log, that log could grow beyond the node's memory.
-	s = s.follow(ctx, r.Tenant)
-	name, err := s.tenantName(ctx, r.Tenant)
+	tn, err := s.follow(ctx, tenant)
 	if err != nil {
 		return nil, err
 	}
-	if r.Restoring && !strings.HasPrefix(name, hiddenPrefix) {
-		s = s.restoring(name)
-		name = s.reservedName
+	if r.Restoring {
+		tn = tn.restoring()
 	}
-	v, err := s.view(ctx, name, Consistency{Mode: Latest})
+	v, err := tn.view(ctx, Consistency{Mode: Latest})
 	if err != nil {
 		return nil, err
 	}
-	if _, _, err := s.graphOf(ctx, v); err != nil {
+	if _, _, err := tn.graphOf(ctx, v); err != nil {
 		return nil, err
 	}
-	i := &Import{service: s, by: by, tenant: name, incarnation: v.Incarnation(), inFlight: make(chan *importBatch, ImportWindow)}
+	i := &Import{tenant: &tn, by: by, incarnation: v.Incarnation(), inFlight: make(chan *importBatch, ImportWindow)}
 	i.allowOlderModels = r.AllowOlderModels
 	i.resumable = r.ID != ""
 	if !i.resumable {
@@ -135,7 +131,7 @@ func (s *Service) Import(ctx context.Context, by Caller, r ImportRequest) (*Impo
 			return nil, internal(err)
 		}
 		i.durable = record.sequence
-		i.token = s.token(v)
+		i.token = tn.log.token(v)
 	}
 	i.added = i.durable
 	return i, i.takeOver(ctx)
@@ -152,7 +148,7 @@ func validImportID(id string) bool {
 func (i *Import) takeOver(ctx context.Context) error {
 	i.durableRecord = i.record(i.durable)
 	i.addedRecord = i.durableRecord
-	_, err := i.service.propose(ctx, i.recordCommand(i.durableRecord))
+	_, err := i.tenant.log.propose(ctx, i.recordCommand(i.durableRecord))
 	return err
 }
 
@@ -208,11 +204,11 @@ func (i *Import) Close() { close(i.inFlight) }
 
 // submit validates b against this node's schema and proposes it.
 func (i *Import) submit(ctx context.Context, b *importBatch) error {
-	seen := i.service.node.Store().Revision()
+	seen := i.tenant.log.Store().Revision()
 	c, err := i.commandOf(ctx, b)
 	if err != nil {
 		var retry bool
-		retry, err = i.service.shouldRevalidate(ctx, seen, err)
+		retry, err = i.tenant.log.shouldRevalidate(ctx, seen, err)
 		if retry {
 			c, err = i.commandOf(ctx, b)
 		}
@@ -220,17 +216,17 @@ func (i *Import) submit(ctx context.Context, b *importBatch) error {
 	if err != nil {
 		return batchError(err)
 	}
-	if err := i.service.checkNotRecovered(); err != nil {
+	if err := i.tenant.log.checkNotRecovered(); err != nil {
 		return err
 	}
 	if c.Incarnation != i.incarnation {
-		return unknownTenant(i.tenant)
+		return unknownTenant(i.tenant.name.shown)
 	}
 	progress := i.recordCommand(b.value, store.Precondition{Kind: store.PreRecordEquals, Record: i.key, Value: b.before})
 	c.Records, c.Preconditions = append(c.Records, progress.Records...), progress.Preconditions
-	c.CorrelationID = i.service.correlationID(ctx)
+	c.CorrelationID = i.tenant.service.correlationID(ctx)
 	b.command = c
-	b.pending, err = i.service.log().Submit(ctx, c)
+	b.pending, err = i.tenant.log.full().Submit(ctx, c)
 	if err != nil {
 		return batchError(proposeError(err))
 	}
@@ -239,9 +235,9 @@ func (i *Import) submit(ctx context.Context, b *importBatch) error {
 
 // commandOf validates b against this node's schema, and returns its command with the tenant's limit.
 func (i *Import) commandOf(ctx context.Context, b *importBatch) (store.Command, error) {
-	c, err := i.service.writeCommand(ctx, i.tenant, i.by, WriteRequest{Updates: b.updates, AllowOlderModels: i.allowOlderModels})
+	c, err := i.tenant.writeCommand(ctx, i.by, WriteRequest{Updates: b.updates, AllowOlderModels: i.allowOlderModels})
 	if err == nil {
-		err = i.service.addLimit(&c)
+		err = i.tenant.log.addLimit(&c)
 	}
 	return c, err
 }
@@ -283,7 +279,7 @@ func (i *Import) Next(ctx context.Context) (bool, error) {
 	i.mu.Unlock()
 	i.durable = b.sequence
 	i.durableRecord = b.value
-	i.token = i.service.tokenAt(i.incarnation, rev)
+	i.token = i.tenant.log.tokenAt(i.incarnation, rev)
 	return true, nil
 }
 
@@ -304,7 +300,7 @@ func (i *Import) awaitOutcome(ctx context.Context, b *importBatch) (rev uint64, 
 		case out.Code != store.CodeSchemaChanged:
 			return 0, batchError(outcomeError(out, &b.command))
 		}
-		if err := i.service.node.Wait(ctx, out.Revision); err != nil {
+		if err := i.tenant.log.Wait(ctx, out.Revision); err != nil {
 			return 0, nodeError(err)
 		}
 		if err := i.resubmit(ctx); err != nil {
@@ -334,12 +330,12 @@ func (i *Import) resubmit(ctx context.Context) error {
 
 // Finish deletes the progress record of an import whose batches are all durable.
 func (i *Import) Finish(ctx context.Context) error {
-	out, err := i.service.replicate(ctx, i.recordCommand(nil, store.Precondition{Kind: store.PreRecordEquals, Record: i.key, Value: i.durableRecord}))
+	out, err := i.tenant.log.replicate(ctx, i.recordCommand(nil, store.Precondition{Kind: store.PreRecordEquals, Record: i.key, Value: i.durableRecord}))
 	if err != nil {
 		return proposeError(err)
 	}
 	if out.Code != store.OK && out.Code != store.CodePrecondition {
-		return outcomeError(out, &store.Command{Tenant: i.tenant})
+		return outcomeError(out, &store.Command{Tenant: i.tenant.name.stored})
 	}
 	return nil
 }
@@ -353,5 +349,5 @@ func (i *Import) Abandon(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
-	_, _ = i.service.replicate(ctx, i.recordCommand(nil))
+	_, _ = i.tenant.log.replicate(ctx, i.recordCommand(nil))
 }

@@ -62,7 +62,7 @@ func feed(ctx context.Context, t testing.TB, i *Import, from, to int) error {
 
 func (w *world) all() []string {
 	w.t.Helper()
-	r, err := w.Export(w.t.Context(), ann, ReadRequest{Consistency: Consistency{Mode: Latest}})
+	r, err := w.open().Export(w.t.Context(), ann, ReadRequest{Consistency: Consistency{Mode: Latest}})
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -88,14 +88,14 @@ func TestImport_KilledAtEveryBoundaryResumes(t *testing.T) {
 	const batches = 8
 	for cut := range batches + 1 {
 		w := newWorld(t)
-		first, err := w.Import(t.Context(), ann, ImportRequest{ID: "load"})
+		first, err := w.Import(t.Context(), ann, w.name, ImportRequest{ID: "load"})
 		if err != nil {
 			t.Fatal(err)
 		}
 		if err := feed(t.Context(), t, first, 1, cut); err != nil {
 			t.Fatal(err)
 		}
-		second, err := w.Import(t.Context(), ann, ImportRequest{ID: "load", Resume: true})
+		second, err := w.Import(t.Context(), ann, w.name, ImportRequest{ID: "load", Resume: true})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -111,7 +111,7 @@ func TestImport_KilledAtEveryBoundaryResumes(t *testing.T) {
 		if diff := cmp.Diff(wantBatches(1, batches), w.all()); diff != "" {
 			t.Fatal(diff)
 		}
-		third, err := w.Import(t.Context(), ann, ImportRequest{ID: "load", Resume: true})
+		third, err := w.Import(t.Context(), ann, w.name, ImportRequest{ID: "load", Resume: true})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -136,7 +136,7 @@ func TestImport_BatchesHaveTheCorrelationID(t *testing.T) {
 	w := newWorld(t)
 	node := submitRecorder{w.cluster, make(chan string, 1)}
 	s := New(node, w.checker, Options{CorrelationID: func(context.Context) string { return "order-4711" }})
-	i := harness.Must(s.Import(t.Context(), ann, ImportRequest{ID: "load"}))
+	i := harness.Must(s.Import(t.Context(), ann, DefaultTenant, ImportRequest{ID: "load"}))
 	if err := feed(t.Context(), t, i, 1, 1); err != nil {
 		t.Fatal(err)
 	}
@@ -148,7 +148,7 @@ func TestImport_BatchesHaveTheCorrelationID(t *testing.T) {
 func TestImport_LaterRunEndsTheEarlier(t *testing.T) {
 	w := newWorld(t)
 	begin := func() *Import {
-		i, err := w.Import(t.Context(), ann, ImportRequest{ID: "load"})
+		i, err := w.Import(t.Context(), ann, w.name, ImportRequest{ID: "load"})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -169,7 +169,7 @@ func TestImport_KeepsItsOrderWhileTheSchemaChanges(t *testing.T) {
 		w := newWorld(t)
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 		defer cancel()
-		i, err := w.Import(ctx, ann, ImportRequest{ID: id})
+		i, err := w.Import(ctx, ann, w.name, ImportRequest{ID: id})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -180,7 +180,7 @@ func TestImport_KeepsItsOrderWhileTheSchemaChanges(t *testing.T) {
 		go func() {
 			defer close(done)
 			for range settled {
-				if _, _, err := w.WriteSchema(ctx, ann, WriteSchemaRequest{Source: fmt.Sprintf("%s\n// %d", docs, changed.Load())}); err == nil {
+				if _, _, err := w.openFor(ctx).Schemas().Write(ctx, ann, WriteSchemaRequest{Source: fmt.Sprintf("%s\n// %d", docs, changed.Load())}); err == nil {
 					changed.Add(1)
 				}
 			}
@@ -223,14 +223,18 @@ func TestImport_KeepsItsOrderWhileTheSchemaChanges(t *testing.T) {
 
 func TestImport_RefusesBadInput(t *testing.T) {
 	w := newWorld(t)
-	for _, r := range []ImportRequest{{ID: "a b"}, {ID: string(make([]byte, 200))}, {Resume: true}, {Tenant: "nobody"}, {Tenant: "_own"}} {
-		if _, err := w.Import(t.Context(), ann, r); err == nil {
+	for _, r := range []ImportRequest{{ID: "a b"}, {ID: string(make([]byte, 200))}, {Resume: true}} {
+		if _, err := w.Import(t.Context(), ann, w.name, r); err == nil {
 			t.Errorf("%+v was accepted", r)
 		} else {
 			reasonOf(t, err)
 		}
 	}
-	i, err := w.Import(t.Context(), ann, ImportRequest{})
+	for name, want := range map[string]string{"nobody": "UNKNOWN_TENANT", "_own": "RESERVED_TENANT"} {
+		_, err := w.Import(t.Context(), ann, name, ImportRequest{})
+		w.wantReason(err, want)
+	}
+	i, err := w.Import(t.Context(), ann, w.name, ImportRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}

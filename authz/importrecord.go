@@ -56,14 +56,14 @@ func parseImportRecord(value []byte) (r importRecord, err error) {
 
 // record returns the record's value for the progress up to sequence.
 func (i *Import) record(sequence uint64) []byte {
-	return importRecord{sequence: sequence, nonce: i.nonce, time: i.service.now() / int64(time.Second)}.value()
+	return importRecord{sequence: sequence, nonce: i.nonce, time: i.tenant.service.now() / int64(time.Second)}.value()
 }
 
 // recordCommand returns a command that sets the progress record to value, or deletes the record if
 // value is nil.
 func (i *Import) recordCommand(value []byte, pre ...store.Precondition) store.Command {
 	return store.Command{
-		Kind: store.KindWrite, Tenant: i.tenant, Incarnation: i.incarnation, Actor: i.by.Name, Address: i.by.Address, Reason: i.by.Reason,
+		Kind: store.KindWrite, Tenant: i.tenant.name.stored, Incarnation: i.incarnation, Actor: i.by.Name, Address: i.by.Address, Reason: i.by.Reason,
 		Records: []store.RecordUpdate{{Key: i.key, Value: value, Delete: value == nil}}, Preconditions: pre,
 		// A full store must still accept an import that only takes access away, such as a list of bans.
 		Revokes: true,
@@ -78,7 +78,7 @@ func (i *Import) deleteAbandoned(ctx context.Context, v store.View) error {
 	cleanup := i.recordCommand(nil)
 	cleanup.Records = nil
 	unfinished := 0
-	cutoff := i.service.node.Store().Watermark().Time/int64(time.Second) - int64(importTTL/time.Second)
+	cutoff := i.tenant.log.Store().Watermark().Time/int64(time.Second) - int64(importTTL/time.Second)
 	for key, value := range v.Records(importKey) {
 		r, err := parseImportRecord(value)
 		switch {
@@ -98,7 +98,7 @@ func (i *Import) deleteAbandoned(ctx context.Context, v store.View) error {
 	}
 	if len(cleanup.Records) > 0 {
 		// On failure, a later import deletes them.
-		_, _ = i.service.replicate(ctx, cleanup)
+		_, _ = i.tenant.log.replicate(ctx, cleanup)
 	}
 	return nil
 }

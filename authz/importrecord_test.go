@@ -26,7 +26,7 @@ func (w *world) imports() (ids []string) {
 
 func (w *world) begin(r ImportRequest) *Import {
 	w.t.Helper()
-	i, err := w.Import(w.t.Context(), ann, r)
+	i, err := w.Import(w.t.Context(), ann, w.name, r)
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -36,7 +36,7 @@ func (w *world) begin(r ImportRequest) *Import {
 // ago returns a world on the same node whose clock is behind by d.
 func (w *world) ago(d time.Duration) *world {
 	back := func() int64 { return time.Now().Add(-d).UnixNano() }
-	return &world{New(w.cluster, w.checker, Options{Now: back}), w.t}
+	return &world{New(w.cluster, w.checker, Options{Now: back}), w.t, ""}
 }
 
 // The record of an import is deleted after importTTL, unless another run has continued the import.
@@ -65,7 +65,7 @@ func TestImport_ExpiresUnlessResumed(t *testing.T) {
 func TestImport_BatchesRenewItsTTL(t *testing.T) {
 	w := newWorld(t)
 	now := time.Now().Add(-2 * importTTL)
-	slow := &world{New(w.cluster, w.checker, Options{Now: func() int64 { return now.UnixNano() }}), t}
+	slow := &world{New(w.cluster, w.checker, Options{Now: func() int64 { return now.UnixNano() }}), t, ""}
 	i := slow.begin(ImportRequest{ID: "slow"})
 	now = time.Now()
 	if err := feed(t.Context(), t, i, 1, 3); err != nil {
@@ -86,12 +86,12 @@ func TestImport_UnfinishedOnesAreBounded(t *testing.T) {
 			value := importRecord{sequence: 1, time: at.Unix()}.value()
 			c.Records = append(c.Records, store.RecordUpdate{Key: fmt.Sprintf("%s%d", importKey, i), Value: value})
 		}
-		if _, err := w.propose(t.Context(), c); err != nil {
+		if _, err := w.own.propose(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}
 	}
 	fill(time.Now())
-	_, err := w.Import(t.Context(), ann, ImportRequest{ID: "more"})
+	_, err := w.Import(t.Context(), ann, w.name, ImportRequest{ID: "more"})
 	if err == nil || reasonOf(t, err) != "TOO_MANY_IMPORTS" {
 		t.Fatalf("got %v", err)
 	}

@@ -13,7 +13,6 @@ import (
 
 // A ListObjectsRequest asks for the objects of a type on which a subject has a permission.
 type ListObjectsRequest struct {
-	Tenant           string
 	Model            ModelSelector
 	Type, Permission string
 	Subject          tuple.Subject
@@ -35,7 +34,6 @@ type ListObjectsRequest struct {
 // A ListSubjectsRequest asks for the subjects that have a permission on an object. The fields that
 // it shares with ListObjectsRequest have the same meaning.
 type ListSubjectsRequest struct {
-	Tenant     string
 	Model      ModelSelector
 	Object     tuple.Object
 	Permission string
@@ -83,22 +81,21 @@ type List struct {
 }
 
 // ListObjects returns the objects for which Check would not answer "denied".
-func (s *Service) ListObjects(ctx context.Context, r ListObjectsRequest) (*List, error) {
-	s = s.open(ctx, r.Tenant)
+func (tn *Tenant) ListObjects(ctx context.Context, r ListObjectsRequest) (*List, error) {
 	d := newDigest("objects")
 	subject := r.Subject
 	if subject.ID == UnnamedID {
 		// UnnamedID differs between nodes, but a cursor must be valid on all of them.
 		subject.ID = tuple.Wildcard
 	}
-	d.add(r.Tenant, r.Type, r.Permission, subject.String(), r.Prefix)
+	d.add(tn.name.shown, r.Type, r.Permission, subject.String(), r.Prefix)
 	for _, implied := range r.Implied {
 		d.add(implied.String())
 	}
 	if err := d.addContext(r.Context, r.Contextual); err != nil {
 		return nil, err
 	}
-	l, err := s.list(ctx, r.Tenant, r.Model, r.Consistency, r.Cursor, d, r.entry("objects"))
+	l, err := tn.list(ctx, r.Model, r.Consistency, r.Cursor, d, r.entry("objects"))
 	if err != nil {
 		return nil, err
 	}
@@ -121,7 +118,7 @@ func (l *List) askObjects(r ListObjectsRequest) *List {
 	l.entry = r.entry("objects")
 	q := graph.ObjectsQuestion{
 		Type: r.Type, Permission: r.Permission, Subjects: append([]tuple.Subject{r.Subject}, r.Implied...),
-		Context: r.Context, Contextual: r.Contextual, Now: l.Time, Limits: l.page.service.opts.Limits, Scheduler: l.task, Prefix: r.Prefix,
+		Context: r.Context, Contextual: r.Contextual, Now: l.Time, Limits: l.page.tenant.service.opts.Limits, Scheduler: l.task, Prefix: r.Prefix,
 	}
 	l.walk = func(ctx context.Context, skip uint64, yield func(Listed) bool) (graph.Cost, error) {
 		q.Skip = skip
@@ -133,14 +130,13 @@ func (l *List) askObjects(r ListObjectsRequest) *List {
 }
 
 // ListSubjects returns the subjects for which Check would not answer "denied".
-func (s *Service) ListSubjects(ctx context.Context, r ListSubjectsRequest) (*List, error) {
-	s = s.open(ctx, r.Tenant)
+func (tn *Tenant) ListSubjects(ctx context.Context, r ListSubjectsRequest) (*List, error) {
 	d := newDigest("subjects")
-	d.add(r.Tenant, r.Object.String(), r.Permission, r.Type, r.Relation, r.Prefix)
+	d.add(tn.name.shown, r.Object.String(), r.Permission, r.Type, r.Relation, r.Prefix)
 	if err := d.addContext(r.Context, r.Contextual); err != nil {
 		return nil, err
 	}
-	l, err := s.list(ctx, r.Tenant, r.Model, r.Consistency, r.Cursor, d, r.entry())
+	l, err := tn.list(ctx, r.Model, r.Consistency, r.Cursor, d, r.entry())
 	if err != nil {
 		return nil, err
 	}
@@ -162,7 +158,7 @@ func (l *List) askSubjects(r ListSubjectsRequest) *List {
 	l.entry = r.entry()
 	q := graph.SubjectsQuestion{
 		Object: r.Object, Permission: r.Permission, Type: r.Type, Relation: r.Relation, Exceptions: r.Exceptions,
-		Context: r.Context, Contextual: r.Contextual, Now: l.Time, Limits: l.page.service.opts.Limits, Scheduler: l.task, Prefix: r.Prefix,
+		Context: r.Context, Contextual: r.Contextual, Now: l.Time, Limits: l.page.tenant.service.opts.Limits, Scheduler: l.task, Prefix: r.Prefix,
 	}
 	l.walk = func(ctx context.Context, skip uint64, yield func(Listed) bool) (graph.Cost, error) {
 		q.Skip = skip
@@ -175,19 +171,17 @@ func (l *List) askSubjects(r ListSubjectsRequest) *List {
 
 // list chooses the view and the position of a list, to which the caller then adds the question.
 // If list fails, it logs entry as failed.
-func (s *Service) list(
-	ctx context.Context, tenant string, model ModelSelector, c Consistency, cursor string, query digest, entry decisionlog.Entry,
-) (*List, error) {
+func (tn *Tenant) list(ctx context.Context, model ModelSelector, c Consistency, cursor string, query digest, entry decisionlog.Entry) (*List, error) {
 	if model.ID != "" {
 		query.add("model", model.ID)
 	}
 	var origin Evaluator
-	p, err := origin.openPage(ctx, s, tenant, model, c, cursor, query.sum())
+	p, err := origin.openPage(ctx, tn, model, c, cursor, query.sum())
 	if err != nil {
 		origin.recordList(ctx, &entry, err)
 		return nil, err
 	}
-	l := &List{Token: origin.Token, Revision: p.view.Revision(), Time: p.now, page: p, origin: origin, task: &task{scheduler: s.scheduler}}
+	l := &List{Token: origin.Token, Revision: p.view.Revision(), Time: p.now, page: p, origin: origin, task: &task{scheduler: tn.service.scheduler}}
 	if p.position == nil {
 		return l, nil
 	}
@@ -203,25 +197,23 @@ func (s *Service) list(
 
 // openPage initializes ev for one page of a list, and returns that page. The first page chooses a
 // view as a check does. A later page takes the view and the time from its cursor.
-func (ev *Evaluator) openPage(
-	ctx context.Context, s *Service, tenant string, model ModelSelector, c Consistency, cursor string, query [16]byte,
-) (*page, error) {
+func (ev *Evaluator) openPage(ctx context.Context, tn *Tenant, model ModelSelector, c Consistency, cursor string, query [16]byte) (*page, error) {
 	if cursor == "" {
-		if err := ev.open(ctx, s, tenant, model, c); err != nil {
+		if err := ev.open(ctx, tn, model, c); err != nil {
 			return nil, err
 		}
-		return &page{service: s, view: ev.view, history: historyOf(s.node), graph: ev.graph, now: ev.Time, query: query}, nil
+		return &page{tenant: tn, view: ev.view, history: historyOf(tn.log.Source), graph: ev.graph, now: ev.Time, query: query}, nil
 	}
-	*ev = Evaluator{service: s, tenant: tenant, mode: Exactly, Model: model.ID}
-	p, err := s.page(ctx, tenant, c, cursor, query)
+	*ev = Evaluator{service: tn.service, tenant: tn.name.shown, recording: tn.recording, mode: Exactly, Model: model.ID}
+	p, err := tn.page(ctx, c, cursor, query)
 	if err == nil && model.ID != "" {
-		p.graph, _, err = s.modelGraph(ctx, p.view, model.ID)
+		p.graph, _, err = tn.modelGraph(ctx, p.view, model.ID)
 	}
 	if err != nil {
 		return nil, err
 	}
 	ev.view = p.view
-	ev.Token = s.token(p.view)
+	ev.Token = tn.log.token(p.view)
 	ev.Time = p.now
 	return p, nil
 }
@@ -253,7 +245,7 @@ func (l *List) Each(ctx context.Context, yield func(Listed) bool) error {
 		err = listError(ctx, err)
 	}
 	// A replica that abandons a list asks the cluster instead, and the cluster records it.
-	if !isAbandoned || !l.origin.service.isReader {
+	if !isAbandoned || l.origin.recording == recordAll {
 		l.origin.recordList(ctx, &l.entry, err)
 	}
 	l.done = !stopped && err == nil

@@ -19,7 +19,7 @@ func objectsOf(subject string) ListObjectsRequest {
 func (w *world) objects(r ListObjectsRequest) (ids []string, pages int) {
 	w.t.Helper()
 	for {
-		l, err := w.ListObjects(w.t.Context(), r)
+		l, err := w.ListObjects(w.t.Context(), w.name, r)
 		if err != nil {
 			w.t.Fatal(err)
 		}
@@ -56,7 +56,7 @@ func TestListObjects_PagesAreOneList(t *testing.T) {
 		t.Fatalf("%d listed", len(whole))
 	}
 	r.Limit = 10
-	first, err := w.ListObjects(t.Context(), r)
+	first, err := w.ListObjects(t.Context(), w.name, r)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -78,7 +78,7 @@ func TestCursor_IsBoundToItsRequestAndTenant(t *testing.T) {
 	w.touch("doc:a#viewer@user:ann", "doc:b#viewer@user:ann", "doc:c#viewer@user:ann")
 	r := objectsOf("user:ann")
 	r.Limit = 1
-	l, err := w.ListObjects(t.Context(), r)
+	l, err := w.ListObjects(t.Context(), w.name, r)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -101,7 +101,7 @@ func TestCursor_IsBoundToItsRequestAndTenant(t *testing.T) {
 	} {
 		bad := r
 		change(&bad)
-		if _, err := w.ListObjects(t.Context(), bad); err == nil || reasonOf(t, err) != strings.TrimSpace(want) {
+		if _, err := w.ListObjects(t.Context(), w.name, bad); err == nil || reasonOf(t, err) != strings.TrimSpace(want) {
 			t.Errorf("want %s, got %v", want, err)
 		}
 	}
@@ -111,7 +111,7 @@ func TestCursor_IsBoundToItsRequestAndTenant(t *testing.T) {
 	if _, err := w.CreateTenant(t.Context(), ann, DefaultTenant); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := w.ListObjects(t.Context(), r); err == nil || reasonOf(t, err) != "OTHER_TENANT" {
+	if _, err := w.ListObjects(t.Context(), w.name, r); err == nil || reasonOf(t, err) != "OTHER_TENANT" {
 		t.Errorf("in a new tenant of the same name: %v", err)
 	}
 }
@@ -122,7 +122,7 @@ func TestListSubjects_WithWildcardAndExceptions(t *testing.T) {
 	got := map[string]string{}
 	for _, object := range []string{"doc:a", "doc:b"} {
 		o, _ := tuple.ParseObject(object)
-		l, err := w.ListSubjects(t.Context(), ListSubjectsRequest{Object: o, Permission: "view", Type: "user"})
+		l, err := w.ListSubjects(t.Context(), w.name, ListSubjectsRequest{Object: o, Permission: "view", Type: "user"})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -154,7 +154,7 @@ func TestRead_PagesAreOneRead(t *testing.T) {
 		read := func(limit int) (out []string) {
 			r := ReadRequest{Filter: f, Limit: limit}
 			for {
-				reading, err := w.Read(t.Context(), r)
+				reading, err := w.open().Read(t.Context(), r)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -206,7 +206,7 @@ func TestDeleteMatching_OfASubject(t *testing.T) {
 		from := w.cluster.Store().Revision()
 		var done Deletion
 		r := DeleteMatchingRequest{Filter: tuple.Filter{SubjectType: "user", SubjectID: tt.subject}}
-		if err := w.DeleteMatching(t.Context(), ann, r, func(d Deletion) error { done = d; return nil }); err != nil {
+		if err := w.open().DeleteMatching(t.Context(), ann, r, func(d Deletion) error { done = d; return nil }); err != nil {
 			t.Fatal(err)
 		}
 		done.Token, done.Start = "", ""
@@ -217,7 +217,7 @@ func TestDeleteMatching_OfASubject(t *testing.T) {
 	if diff := cmp.Diff([]string{"doc:a#viewer@group:eve#member", "doc:b#viewer@user:ann"}, w.all()); diff != "" {
 		t.Error(diff)
 	}
-	_, err := w.Read(t.Context(), ReadRequest{Filter: tuple.Filter{Relation: "veiwer", SubjectType: "user", SubjectID: "eve"}})
+	_, err := w.open().Read(t.Context(), ReadRequest{Filter: tuple.Filter{Relation: "veiwer", SubjectType: "user", SubjectID: "eve"}})
 	if got := reasonOf(t, err); got != "UNKNOWN_RELATION" || !strings.Contains(err.Error(), "viewer") {
 		t.Errorf("a relation that no type has: %v", err)
 	}
@@ -232,7 +232,7 @@ func TestDeleteMatching_StopsAtItsLimit(t *testing.T) {
 	w.touch(append(texts, "doc:b#viewer@user:1")...)
 	f, _ := tuple.ParseFilter("doc:a")
 	run := func(limit uint64) (steps []Deletion) {
-		err := w.DeleteMatching(t.Context(), ann, DeleteMatchingRequest{Filter: f, Limit: limit}, func(d Deletion) error {
+		err := w.open().DeleteMatching(t.Context(), ann, DeleteMatchingRequest{Filter: f, Limit: limit}, func(d Deletion) error {
 			if d.Token == "" {
 				t.Error("a deletion without a token")
 			}
@@ -277,7 +277,7 @@ func TestCount_IsThatOfTheList(t *testing.T) {
 			r.Limit, r.Prefix = limit, prefix
 			var got ListCount
 			for more := true; more; more = r.Cursor != "" {
-				l, err := w.ListObjects(t.Context(), r)
+				l, err := w.ListObjects(t.Context(), w.name, r)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -299,7 +299,7 @@ func TestCount_ReportsExceptionsFromWildcards(t *testing.T) {
 	w := newWorld(t)
 	w.touch("doc:a#viewer@user:*", "doc:a#banned@user:bob", "doc:a#viewer@user:ann")
 	o, _ := tuple.ParseObject("doc:a")
-	l, err := w.ListSubjects(t.Context(), ListSubjectsRequest{Object: o, Permission: "view", Type: "user"})
+	l, err := w.ListSubjects(t.Context(), w.name, ListSubjectsRequest{Object: o, Permission: "view", Type: "user"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -317,7 +317,7 @@ func TestCount_PastItsLimitIsNoNumber(t *testing.T) {
 		texts = append(texts, fmt.Sprintf("doc:%02d#viewer@user:ann", i))
 	}
 	w.touch(texts...)
-	l, err := w.ListObjects(t.Context(), objectsOf("user:ann"))
+	l, err := w.ListObjects(t.Context(), w.name, objectsOf("user:ann"))
 	if err != nil {
 		t.Fatal(err)
 	}

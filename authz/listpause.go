@@ -64,7 +64,7 @@ type listKey struct {
 // walkPage calls take for each result after l.position, until take returns false.
 func (l *List) walkPage(ctx context.Context, take func(Listed) bool) error {
 	p := l.page
-	paused := &p.service.pausedWalks
+	paused := &p.tenant.service.pausedWalks
 	hasPages := l.limit != 0 && !l.noIDs && p.query != [16]byte{}
 	if !hasPages || l.position+uint64(l.limit) < minPausePosition {
 		cost, err := l.walk(ctx, l.position, take)
@@ -73,7 +73,7 @@ func (l *List) walkPage(ctx context.Context, take func(Listed) bool) error {
 	}
 
 	// Resume a paused walk of this list, if there is one.
-	key := listKey{log: p.service.node, query: p.query, graph: p.graph, incarnation: p.view.Incarnation(), revision: p.view.Revision(), now: p.now}
+	key := listKey{log: p.tenant.log.Source, query: p.query, graph: p.graph, incarnation: p.view.Incarnation(), revision: p.view.Revision(), now: p.now}
 	pageTask := l.task
 	if w := paused.take(key, l.position); w != nil {
 		// The limits on reads and time apply to all pages of a walk together. A new walk skips some of
@@ -120,7 +120,7 @@ func (l *List) runWalk(ctx context.Context, w *listWalk, take func(Listed) bool)
 	w.position = l.position
 	w.charged = w.progress.Reads
 	w.owner = work.Of(ctx).Owner()
-	l.page.service.pausedWalks.put(w)
+	l.page.tenant.service.pausedWalks.put(w)
 	return nil
 }
 

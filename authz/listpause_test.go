@@ -29,7 +29,7 @@ func TestListObjects_LatePagesDoNotRepeatWork(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		r.Cursor, r.Limit = cursor, limit
-		l, err := w.ListObjects(ctx, r)
+		l, err := w.ListObjects(ctx, w.name, r)
 		if err != nil {
 			t.Fatal(err)
 		}

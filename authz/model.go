@@ -10,7 +10,6 @@ import (
 
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/internal/apierr"
-	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -31,17 +30,17 @@ const maxModelAttempts = 1000
 // WriteModel adds a model to a store, and returns the ID that it has chosen for the model. The
 // model's text becomes the tenant's schema. Stored tuples never prevent the write. A tuple that a
 // model does not allow is invisible to that model.
-func (s *Service) WriteModel(ctx context.Context, by Caller, storeID string, m Model) (id string, err error) {
-	s = s.open(ctx, storeID)
-	if _, err := s.storeView(ctx, storeID, Any); err != nil {
+func (s *Store) WriteModel(ctx context.Context, by Caller, m Model) (id string, err error) {
+	tn := &s.tenant
+	if _, err := tn.storeView(ctx, Any); err != nil {
 		return "", err
 	}
-	size, err := s.checkModel(ctx, m)
+	size, err := tn.service.compiler.checkModel(ctx, m)
 	if err != nil {
 		return "", err
 	}
-	err = s.changeModels(ctx, by, storeID, func(c *modelChange) (err error) {
-		m.ID, err = nextModelID(ulid.Timestamp(time.Unix(0, s.now())), c.index.newest)
+	err = s.changeModels(ctx, by, func(c *modelChange) (err error) {
+		m.ID, err = nextModelID(ulid.Timestamp(time.Unix(0, tn.service.now())), c.index.newest)
 		if err == nil {
 			c.addModel(m, size)
 		}
@@ -55,20 +54,21 @@ func (s *Service) WriteModel(ctx context.Context, by Caller, storeID string, m M
 
 // checkModel returns an error if m's original has an invalid size or its schema does not compile.
 // Otherwise it returns the size of the compiled schema in bytes.
-func (s *Service) checkModel(ctx context.Context, m Model) (int64, error) {
+func (c *compiler) checkModel(ctx context.Context, m Model) (int64, error) {
 	if len(m.Original) == 0 || len(m.Original) > MaxModelBytes {
 		return 0, &Error{Reason: apierr.ModelTooLarge, Field: "model",
 			Message: fmt.Sprintf("the model has %d bytes", len(m.Original)), Fix: fmt.Sprintf("use 1 to %d bytes", MaxModelBytes)}
 	}
-	return s.compiledSize(ctx, m.Schema, schema.MaxSource)
+	return c.compiledSize(ctx, m.Schema)
 }
 
 // changeModels calls change at the latest view, and proposes the records that it has collected. If
 // another change of the models came first, changeModels starts again. It also does so after it has
 // written the first part of a change that is too large for one command.
-func (s *Service) changeModels(ctx context.Context, by Caller, storeID string, change func(*modelChange) error) error {
+func (s *Store) changeModels(ctx context.Context, by Caller, change func(*modelChange) error) error {
+	tn := &s.tenant
 	for range maxModelAttempts {
-		v, err := s.storeView(ctx, storeID, Latest)
+		v, err := tn.storeView(ctx, Latest)
 		if err != nil {
 			return err
 		}
@@ -82,7 +82,7 @@ func (s *Service) changeModels(ctx context.Context, by Caller, storeID string, c
 			c = part.command(by)
 		}
 		c.CompiledSize = collected.compiledSize
-		_, err = s.propose(ctx, c)
+		_, err = tn.log.propose(ctx, c)
 		if err == nil && isPart {
 			continue
 		}
@@ -95,18 +95,18 @@ func (s *Service) changeModels(ctx context.Context, by Caller, storeID string, c
 
 // importModel adds a model under its existing ID, and sets its assertions. Repeating a call is
 // harmless. Models must be imported in the order of their IDs.
-func (s *Service) importModel(ctx context.Context, by Caller, storeID string, m Model, assertions []byte) error {
+func (s *Store) importModel(ctx context.Context, by Caller, m Model, assertions []byte) error {
 	if !ValidULID(m.ID) {
 		return &Error{Reason: apierr.InvalidField, Field: "model.id", Value: m.ID, Message: "invalid model ID", Fix: "use a ULID"}
 	}
 	if err := checkAssertions(assertions); err != nil {
 		return err
 	}
-	size, err := s.checkModel(ctx, m)
+	size, err := s.tenant.service.compiler.checkModel(ctx, m)
 	if err != nil {
 		return err
 	}
-	return s.changeModels(ctx, by, storeID, func(c *modelChange) error {
+	return s.changeModels(ctx, by, func(c *modelChange) error {
 		old, _, exists := modelAt(c.view, m.ID)
 		switch {
 		case m.ID > c.index.newest:
@@ -123,19 +123,19 @@ func (s *Service) importModel(ctx context.Context, by Caller, storeID string, m 
 
 // modelView returns a view of a store at DefaultMode. Only the latest data can show that a model does not
 // exist, so if the view lacks the model, it catches up and looks again.
-func (s *Service) modelView(ctx context.Context, storeID, model string) (store.View, error) {
-	mode := s.DefaultMode()
-	v, err := s.storeView(ctx, storeID, mode)
+func (s *Store) modelView(ctx context.Context, model string) (store.View, error) {
+	tn := &s.tenant
+	mode := tn.service.DefaultMode()
+	v, err := tn.storeView(ctx, mode)
 	if err == nil && mode != Latest && modelText(v, model) == nil {
-		return s.storeView(ctx, storeID, Latest)
+		return tn.storeView(ctx, Latest)
 	}
 	return v, err
 }
 
 // Model returns a model, at DefaultMode.
-func (s *Service) Model(ctx context.Context, storeID, id string) (Model, error) {
-	s = s.open(ctx, storeID)
-	v, err := s.modelView(ctx, storeID, id)
+func (s *Store) Model(ctx context.Context, id string) (Model, error) {
+	v, err := s.modelView(ctx, id)
 	if err != nil {
 		return Model{}, err
 	}
@@ -148,13 +148,13 @@ func (s *Service) Model(ctx context.Context, storeID, id string) (Model, error) 
 
 // Models returns up to limit models of a store, newest first, at DefaultMode. A page of large
 // models may be shorter. To get the next page, pass next as from. After the last page, next is empty.
-func (s *Service) Models(ctx context.Context, storeID, from string, limit int) (models []Model, next string, err error) {
-	s = s.open(ctx, storeID)
-	v, err := s.storeView(ctx, storeID, s.DefaultMode())
+func (s *Store) Models(ctx context.Context, from string, limit int) (models []Model, next string, err error) {
+	tn := &s.tenant
+	v, err := tn.storeView(ctx, tn.service.DefaultMode())
 	if err != nil {
 		return nil, "", err
 	}
-	id, err := s.keyOfCursor(from, "models", storeID)
+	id, err := tn.log.keyOfCursor(from, "models", tn.name.shown)
 	if err != nil {
 		return nil, "", err
 	}
@@ -168,7 +168,7 @@ func (s *Service) Models(ctx context.Context, storeID, from string, limit int) (
 		}
 		size += len(m.Original)
 		if len(models) == limit || size > modelPageBytes {
-			return models, s.cursorOfKey(id, "models", storeID), nil
+			return models, tn.log.cursorOfKey(id, "models", tn.name.shown), nil
 		}
 		models = append(models, m)
 		id = previous
@@ -177,12 +177,11 @@ func (s *Service) Models(ctx context.Context, storeID, from string, limit int) (
 }
 
 // WriteAssertions replaces the assertions of a model, which this package does not interpret.
-func (s *Service) WriteAssertions(ctx context.Context, by Caller, storeID, model string, data []byte) error {
-	s = s.open(ctx, storeID)
+func (s *Store) WriteAssertions(ctx context.Context, by Caller, model string, data []byte) error {
 	if err := checkAssertions(data); err != nil {
 		return err
 	}
-	return s.changeModels(ctx, by, storeID, func(c *modelChange) error {
+	return s.changeModels(ctx, by, func(c *modelChange) error {
 		if modelText(c.view, model) == nil {
 			return unknownModel(model)
 		}
@@ -201,9 +200,8 @@ func checkAssertions(data []byte) error {
 
 // Assertions returns the assertions of a model at DefaultMode, or nil if it has none. The
 // caller must not change the result.
-func (s *Service) Assertions(ctx context.Context, storeID, model string) ([]byte, error) {
-	s = s.open(ctx, storeID)
-	v, err := s.modelView(ctx, storeID, model)
+func (s *Store) Assertions(ctx context.Context, model string) ([]byte, error) {
+	v, err := s.modelView(ctx, model)
 	if err != nil {
 		return nil, err
 	}
@@ -216,22 +214,21 @@ func (s *Service) Assertions(ctx context.Context, storeID, model string) ([]byte
 
 // openModel is the part of open that selects a view of a store and one of its models. A
 // node that lacks the store or the model catches up and tries again.
-func (ev *Evaluator) openModel(ctx context.Context, m ModelSelector) error {
-	s := ev.service
-	v, err := s.storeView(ctx, ev.tenant, ev.mode)
+func (ev *Evaluator) openModel(ctx context.Context, tn *Tenant, m ModelSelector) error {
+	v, err := tn.storeView(ctx, ev.mode)
 	if err != nil {
 		return err
 	}
-	g, id, err := s.modelGraph(ctx, v, m.ID)
+	g, id, err := tn.modelGraph(ctx, v, m.ID)
 	if err != nil {
 		if ev.mode != Latest && (hasReason(err, apierr.UnknownModel) || hasReason(err, apierr.NoModel)) {
 			ev.mode = Latest
-			return ev.openModel(ctx, m)
+			return ev.openModel(ctx, tn, m)
 		}
 		return err
 	}
 	ev.Model = id
-	if err := ev.use(ctx, v, g, s.token(v)); err != nil {
+	if err := ev.use(ctx, tn, v, g, tn.log.token(v)); err != nil {
 		return err
 	}
 	if m.OnSelect != nil {
@@ -242,20 +239,20 @@ func (ev *Evaluator) openModel(ctx context.Context, m ModelSelector) error {
 
 // modelGraph returns the compiled form and the ID of a model. If model is empty, it uses the newest.
 // Models with different texts have different graphs, and so share no cached answers.
-func (s *Service) modelGraph(ctx context.Context, v store.View, model string) (g *graph.Graph, id string, err error) {
+func (tn *Tenant) modelGraph(ctx context.Context, v store.View, model string) (g *graph.Graph, id string, err error) {
 	switch newest := modelIndexAt(v).newest; {
 	case model == "" && newest == "":
 		return nil, "", &Error{Reason: apierr.NoModel,
 			Message: fmt.Sprintf("store %s has no model", v.Tenant()), Fix: "write one first"}
 	case model == "" || model == newest:
-		g, _, err = s.graphOf(ctx, v)
+		g, _, err = tn.graphOf(ctx, v)
 		return g, newest, err
 	}
 	text := modelText(v, model)
 	if text == nil {
 		return nil, "", unknownModel(model)
 	}
-	g, err = s.graphOfText(ctx, v, text)
+	g, err = tn.graphOfText(ctx, v, text)
 	return g, model, err
 }
 

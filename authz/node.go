@@ -23,9 +23,6 @@ type Node interface {
 	Refused(r audit.Refusal)
 }
 
-// log returns s.node as a log. Only the source of a Reader is none, and a Reader neither writes nor reads at Latest.
-func (s *Service) log() commitlog.Log { return s.node.(commitlog.Log) }
-
 // OperationError converts the error with which a node has failed an operator's request.
 func OperationError(err error) *Error {
 	// This interface matches *cluster.RefusedError, whose package authz must not import.

@@ -32,7 +32,6 @@ const (
 
 // An OffboardRequest names the subject whose tuples are to be deleted.
 type OffboardRequest struct {
-	Tenant  string
 	Subject tuple.Subject
 	// Plan is the Offboarding.Plan of a preview. PreviewOffboarding ignores it.
 	Plan string
@@ -70,8 +69,8 @@ var keptTexts = map[impact.Risk]string{
 
 // PreviewOffboarding calls use with what Offboard would do at the latest view, and returns the error of use.
 // A subject that appears in no tuple is not an error, so that an offboarding can be repeated. Remaining.Unknown is then set.
-func (s *Service) PreviewOffboarding(ctx context.Context, r OffboardRequest, use func(*Offboarding) error) error {
-	s = s.open(ctx, r.Tenant)
+func (s Reviews) PreviewOffboarding(ctx context.Context, r OffboardRequest, use func(*Offboarding) error) error {
+	tn := s.tenant
 	return s.planOffboarding(ctx, r, func(ev *Evaluator, o *Offboarding, lease graph.Lease) error {
 		hidden := make([]graph.Override, 0, len(o.Deleted))
 		for _, t := range o.Deleted {
@@ -83,7 +82,7 @@ func (s *Service) PreviewOffboarding(ctx context.Context, r OffboardRequest, use
 				hidden = append(hidden, graph.Hide(t.Key()))
 			}
 		}
-		if err := ev.findRemaining(ctx, r, o, hidden, lease); err != nil {
+		if err := ev.findRemaining(ctx, tn, r, o, hidden, lease); err != nil {
 			return err
 		}
 		o.Remaining.Unknown = ev.findUnknown(ctx, r.Subject)
@@ -96,8 +95,8 @@ func (s *Service) PreviewOffboarding(ctx context.Context, r OffboardRequest, use
 //
 // It plans again at the latest view, and deletes nothing unless the plan is still r.Plan. More than 10,000 tuples take
 // several writes. If Offboard fails between them, nobody has gained access, and a new preview shows what is left.
-func (s *Service) Offboard(ctx context.Context, by Caller, r OffboardRequest, use func(*Offboarding) error) error {
-	s = s.open(ctx, r.Tenant)
+func (s Reviews) Offboard(ctx context.Context, by Caller, r OffboardRequest, use func(*Offboarding) error) error {
+	tn := s.tenant
 	return s.planOffboarding(ctx, r, func(ev *Evaluator, o *Offboarding, lease graph.Lease) error {
 		if o.Plan != r.Plan {
 			return &Error{Reason: apierr.PreconditionFailed, Field: "plan", Value: r.Plan, Metadata: map[string]string{"deleted": "0"},
@@ -108,11 +107,11 @@ func (s *Service) Offboard(ctx context.Context, by Caller, r OffboardRequest, us
 		unchanged := []Precondition{{Kind: SchemaUnchanged, Since: o.Start}, {Kind: UpdatesUnchanged, Since: o.Start}}
 		after := Consistency{Mode: Exactly, Token: o.Start}
 		for _, batch := range o.batches {
-			request := WriteRequest{Tenant: r.Tenant, Preconditions: unchanged}
+			request := WriteRequest{Preconditions: unchanged}
 			for _, t := range batch {
 				request.Updates = append(request.Updates, deletionOf(t))
 			}
-			result, err := s.write(ctx, by, request, ev.view.Incarnation())
+			result, err := tn.write(ctx, by, request, ev.view.Incarnation())
 			if hasReason(err, apierr.PreconditionFailed) {
 				return &Error{Reason: apierr.PreconditionFailed, Message: "the schema or the tuples to delete have changed during the offboarding",
 					Fix: "preview the offboarding again", Err: err}
@@ -122,12 +121,12 @@ func (s *Service) Offboard(ctx context.Context, by Caller, r OffboardRequest, us
 			}
 			after.Token = result.Token
 		}
-		changed, err := s.Evaluator(ctx, r.Tenant, ModelSelector{}, after)
+		changed, err := tn.Evaluator(ctx, ModelSelector{}, after)
 		if err != nil {
 			return err
 		}
 		changed.task = ev.task
-		if err := changed.findRemaining(ctx, r, o, nil, lease); err != nil {
+		if err := changed.findRemaining(ctx, tn, r, o, nil, lease); err != nil {
 			return err
 		}
 		return use(o)
@@ -138,7 +137,7 @@ func (s *Service) Offboard(ctx context.Context, by Caller, r OffboardRequest, us
 var banName = regexp.MustCompile(`ban(s|ned)?($|_)|block|blacklist|den(y|ied)|disabl|exclu|forbid|restrict|revok|suspend`)
 
 // findRemaining sets o.Remaining to the access that the subject has without the hidden tuples.
-func (ev *Evaluator) findRemaining(ctx context.Context, r OffboardRequest, o *Offboarding, hidden []graph.Override, lease graph.Lease) error {
+func (ev *Evaluator) findRemaining(ctx context.Context, tn *Tenant, r OffboardRequest, o *Offboarding, hidden []graph.Override, lease graph.Lease) error {
 	if err := ev.graph.PrepareDependencies(ev.task.pauser(ctx)); err != nil {
 		return err
 	}
@@ -149,7 +148,7 @@ func (ev *Evaluator) findRemaining(ctx context.Context, r OffboardRequest, o *Of
 		return ev.graph.Dependencies().IsOnlySubtracted(p.Type, p.Name) && banName.MatchString(strings.ToLower(p.Name))
 	})
 	var err error
-	o.Remaining, err = ev.review(ctx, request, review.Question{Permissions: permissions, Overrides: hidden}, lease)
+	o.Remaining, err = ev.review(ctx, tn, request, review.Question{Permissions: permissions, Overrides: hidden}, lease)
 	if err != nil {
 		return err
 	}
@@ -164,12 +163,13 @@ func (ev *Evaluator) findRemaining(ctx context.Context, r OffboardRequest, o *Of
 }
 
 // planOffboarding plans an offboarding at the latest view. It calls use with that view, the plan, and an empty lease.
-func (s *Service) planOffboarding(ctx context.Context, r OffboardRequest, use func(*Evaluator, *Offboarding, graph.Lease) error) error {
-	ev, err := s.Evaluator(ctx, r.Tenant, ModelSelector{}, Consistency{Mode: Latest})
+func (s Reviews) planOffboarding(ctx context.Context, r OffboardRequest, use func(*Evaluator, *Offboarding, graph.Lease) error) error {
+	tn := s.tenant
+	ev, err := tn.Evaluator(ctx, ModelSelector{}, Consistency{Mode: Latest})
 	if err != nil {
 		return err
 	}
-	ev.task = &task{scheduler: s.scheduler}
+	ev.task = &task{scheduler: tn.service.scheduler}
 	defer ev.task.release()
 	planLease, reviewLease := ev.task.Lease(ctx), ev.task.Lease(ctx)
 	defer planLease.Release()
@@ -182,7 +182,7 @@ func (s *Service) planOffboarding(ctx context.Context, r OffboardRequest, use fu
 	if err != nil {
 		return err
 	}
-	risks, err := ev.risksOf(ctx, tuples)
+	risks, err := ev.risksOf(ctx, tn, tuples)
 	if err != nil {
 		return err
 	}
@@ -251,10 +251,9 @@ func (ev *Evaluator) offboardedTuples(ctx context.Context, subject tuple.Subject
 }
 
 // risksOf returns the risk of deleting each of the tuples, which is the highest under any model of the tenant.
-func (ev *Evaluator) risksOf(ctx context.Context, tuples []tuple.Tuple) ([]impact.Risk, error) {
+func (ev *Evaluator) risksOf(ctx context.Context, tn *Tenant, tuples []tuple.Tuple) ([]impact.Risk, error) {
 	ctx, cancel := context.WithTimeout(ctx, maxPlanTime)
 	defer cancel()
-	s := ev.service
 	source, _, _ := ev.view.Record(store.SchemaRecord)
 	sources := map[string][]byte{contentDigest(source): source}
 	for key := range ev.view.Records(modelKey) {
@@ -270,14 +269,14 @@ func (ev *Evaluator) risksOf(ctx context.Context, tuples []tuple.Tuple) ([]impac
 		for _, digest := range slices.Sorted(maps.Keys(sources)) {
 			// A holder of a slot must not wait for a schema to be compiled.
 			ev.task.release()
-			g, err := s.graphOfText(ctx, ev.view, sources[digest])
+			g, err := tn.graphOfText(ctx, ev.view, sources[digest])
 			if err == nil {
 				err = g.PrepareDependencies(ev.task.pauser(ctx))
 			}
 			if err != nil {
 				return nil, err
 			}
-			q := &impact.Question{Old: g, New: g, Now: ev.Watermark(), Limits: s.opts.Limits, Scheduler: ev.task, Reads: maxRiskReads}
+			q := &impact.Question{Old: g, New: g, Now: ev.Watermark(), Limits: tn.service.opts.Limits, Scheduler: ev.task, Reads: maxRiskReads}
 			isModelStable, err := impact.RaiseRisks(ctx, ev.view, q, tuples, risks)
 			if err != nil {
 				return nil, questionErrorFor(ctx, err)

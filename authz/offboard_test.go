@@ -40,7 +40,7 @@ func offboardingText(o *Offboarding) string {
 // preview returns the request that confirms the preview of r, and the text of that preview.
 func (w *world) preview(r OffboardRequest) (confirmed OffboardRequest, text string) {
 	w.t.Helper()
-	err := w.PreviewOffboarding(w.t.Context(), r, func(o *Offboarding) error {
+	err := w.open().Reviews().PreviewOffboarding(w.t.Context(), r, func(o *Offboarding) error {
 		r.Plan, text = o.Plan, offboardingText(o)
 		return nil
 	})
@@ -54,7 +54,7 @@ func (w *world) preview(r OffboardRequest) (confirmed OffboardRequest, text stri
 func (w *world) wantOffboarding(r OffboardRequest, want string) {
 	w.t.Helper()
 	r, previewed := w.preview(r)
-	err := w.Offboard(w.t.Context(), ann, r, func(o *Offboarding) error {
+	err := w.open().Reviews().Offboard(w.t.Context(), ann, r, func(o *Offboarding) error {
 		if got := offboardingText(o); got != want || previewed != want {
 			w.t.Errorf("got the preview %q and the result %q, want %q", previewed, got, want)
 		}
@@ -93,11 +93,11 @@ func TestOffboard_GivesNobodyAccess(t *testing.T) {
 		if _, err := w.CreateTenant(t.Context(), ann, tenant); err != nil {
 			t.Fatal(err)
 		}
-		if _, _, err := w.WriteSchema(t.Context(), ann, WriteSchemaRequest{Tenant: tenant, Source: bans}); err != nil {
+		if _, _, err := w.in(tenant).open().Schemas().Write(t.Context(), ann, WriteSchemaRequest{Source: bans}); err != nil {
 			t.Fatal(err)
 		}
-		harness.Must(w.Write(t.Context(), ann, WriteRequest{Tenant: tenant, Updates: updates(t, Touch, strings.Fields(c.tuples)...)}))
-		w.wantOffboarding(OffboardRequest{Tenant: tenant, Subject: harness.Must(tuple.ParseSubject(c.subject))}, c.want)
+		harness.Must(w.in(tenant).open().Write(t.Context(), ann, WriteRequest{Updates: updates(t, Touch, strings.Fields(c.tuples)...)}))
+		w.in(tenant).wantOffboarding(OffboardRequest{Subject: harness.Must(tuple.ParseSubject(c.subject))}, c.want)
 	}
 }
 
@@ -110,11 +110,11 @@ func TestOffboard_KeepsManagedTuples(t *testing.T) {
 
 func TestOffboard_KeepsTheBansOfOlderModels(t *testing.T) {
 	w := newStoreWorld(t)
-	harness.Must(w.WriteModel(t.Context(), ann, w.id, Model{Original: []byte("1"), Schema: bans}))
+	harness.Must(w.store(t.Context()).WriteModel(t.Context(), ann, Model{Original: []byte("1"), Schema: bans}))
 	tuples := updates(t, Touch, "doc:a#viewer@user:*", "doc:a#banned@group:g#member", "group:g#member@user:mia", "doc:b#banned@user:mia", "doc:c#owner@user:mia")
-	harness.Must(w.Write(t.Context(), ann, WriteRequest{Tenant: w.id, Updates: tuples}))
-	harness.Must(w.WriteModel(t.Context(), ann, w.id, Model{Original: []byte("2"), Schema: secondModel}))
-	w.wantOffboarding(OffboardRequest{Tenant: w.id, Subject: mia}, "deleted [doc:c] kept [doc:b group:g] ownerless [doc:c] remaining []")
+	harness.Must(w.in(w.id).open().Write(t.Context(), ann, WriteRequest{Updates: tuples}))
+	harness.Must(w.store(t.Context()).WriteModel(t.Context(), ann, Model{Original: []byte("2"), Schema: secondModel}))
+	w.in(w.id).wantOffboarding(OffboardRequest{Subject: mia}, "deleted [doc:c] kept [doc:b group:g] ownerless [doc:c] remaining []")
 }
 
 func TestOffboard_RefusesAnOutdatedPreview(t *testing.T) {
@@ -128,7 +128,7 @@ func TestOffboard_RefusesAnOutdatedPreview(t *testing.T) {
 	} {
 		r, _ := w.preview(OffboardRequest{Subject: mia})
 		change()
-		w.wantReason(w.Offboard(t.Context(), ann, r, func(*Offboarding) error { return nil }), "PRECONDITION_FAILED")
+		w.wantReason(w.open().Reviews().Offboard(t.Context(), ann, r, func(*Offboarding) error { return nil }), "PRECONDITION_FAILED")
 		if got := w.decide(ask("doc:b", "view", "user:mia")); got != "allowed" {
 			t.Fatalf("after a refused offboarding: got %s, want allowed", got)
 		}
@@ -141,7 +141,7 @@ func TestOffboard_CanBeRepeatedWithAWarning(t *testing.T) {
 	w.touch("doc:a#viewer@user:mia", "doc:b#viewer@user:*")
 	w.wantOffboarding(OffboardRequest{Subject: mia}, "deleted [doc:a] kept [] ownerless [] remaining [doc:b]")
 	w.wantOffboarding(OffboardRequest{Subject: mia}, "deleted [] kept [] ownerless [] remaining [doc:b]")
-	err := w.PreviewOffboarding(t.Context(), OffboardRequest{Subject: mia}, func(o *Offboarding) error {
+	err := w.open().Reviews().PreviewOffboarding(t.Context(), OffboardRequest{Subject: mia}, func(o *Offboarding) error {
 		if want := "user:mia appears in no tuple"; o.Remaining.Unknown != want {
 			t.Errorf("got the warning %q, want %q", o.Remaining.Unknown, want)
 		}
@@ -210,7 +210,7 @@ func TestOffboard_InSeveralWritesGivesNoAccessBetweenThem(t *testing.T) {
 	for revision := start; revision <= w.cluster.Store().Revision(); revision++ {
 		for _, doc := range []string{"doc:a", "doc:b"} {
 			r := ask(doc, "view", "user:mia")
-			r.Consistency = Consistency{Exactly, w.tokenAt(w.incarnation(), revision)}
+			r.Consistency = Consistency{Exactly, w.own.tokenAt(w.incarnation(), revision)}
 			if got := w.decide(r); got != "denied" {
 				t.Errorf("%s at revision %d: got %s, want denied", doc, revision, got)
 			}

@@ -43,13 +43,13 @@ type createdTuple struct {
 // after < next <= until. Call it after the store has answered ErrHorizon for the same range. That answer proves
 // that the range belongs to the current tenant of this name. If the trail lacks the revisions, the error has the
 // reason CHANGES_UNAVAILABLE. The caller must not hold a slot.
-func (s *Service) oldRevisions(ctx context.Context, tenant string, after, until uint64) (revisions []oldRevision, next uint64, err error) {
+func (l *openLog) oldRevisions(ctx context.Context, tenant string, after, until uint64) (revisions []oldRevision, next uint64, err error) {
 	// The history takes over as soon as it can, because it omits nothing.
-	q := audit.WritesQuery{Tenant: tenant, After: after, Until: min(until, max(s.node.Store().Horizon(), after+1))}
-	_, q.ClusterIncarnation = s.clusterIncarnation()
-	err = s.readTrail(ctx, func(ctx context.Context) (err error) {
+	q := audit.WritesQuery{Tenant: tenant, After: after, Until: min(until, max(l.Store().Horizon(), after+1))}
+	_, q.ClusterIncarnation = l.clusterIncarnation()
+	err = l.service.trail.readChanges(ctx, func(ctx context.Context) (err error) {
 		var records []audit.Record
-		records, next, err = s.log().AuditedWrites(ctx, q)
+		records, next, err = l.full().AuditedWrites(ctx, q)
 		if err != nil {
 			return err
 		}
@@ -67,9 +67,9 @@ func (s *Service) oldRevisions(ctx context.Context, tenant string, after, until 
 	return revisions, next, err
 }
 
-// readTrail calls read, which reads changes from the audit trail, and charges its time to the owner of ctx.
-func (s *Service) readTrail(ctx context.Context, read func(context.Context) error) error {
-	endRead, err := s.beginAuditRead(ctx)
+// readChanges calls read, which reads changes from the audit trail, and charges its time to the owner of ctx.
+func (a *auditTrail) readChanges(ctx context.Context, read func(context.Context) error) error {
+	endRead, err := a.beginRead(ctx)
 	if err != nil {
 		return err
 	}

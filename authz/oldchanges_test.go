@@ -20,7 +20,7 @@ import (
 // drain describes each revision that a watch delivers up to the newest one, and then the reason of its error, if any.
 func drain(t *testing.T, w *Watch) (lines []string) {
 	t.Helper()
-	for w.deliveredRevision < w.service.node.Store().Revision() {
+	for w.deliveredRevision < w.tenant.log.Store().Revision() {
 		r, err := w.Next(t.Context(), 0)
 		if err != nil {
 			return append(lines, reasonOf(t, err))
@@ -78,14 +78,14 @@ func (w *storeWorld) writeRandomly(seed uint64) (revisions []uint64) {
 func TestOldChanges_EqualThoseOfTheHistory(t *testing.T) {
 	w := newStoreWorld(t)
 	w.model(firstModel)
-	from := w.tokenAt(w.incarnationOf(w.id), w.cluster.Store().Revision())
+	from := w.own.tokenAt(w.incarnationOf(w.id), w.cluster.Store().Revision())
 	start := w.pass(time.Second)
 	revisions := w.writeRandomly(1)
 	readAll := func() map[string][]string {
 		all := map[string][]string{}
-		all["watch"] = drain(t, w.watch(WatchRequest{Tenant: w.id, From: from}))
-		all["filtered watch"] = drain(t, w.watch(WatchRequest{Tenant: w.id, From: from, AnyOf: []tuple.Filter{{Type: "doc", ID: "1"}}}))
-		all["differences"] = harness.Must(w.world.changes(t.Context(), ChangesRequest{Tenant: w.id, From: from}))
+		all["watch"] = drain(t, w.in(w.id).watch(WatchRequest{From: from}))
+		all["filtered watch"] = drain(t, w.in(w.id).watch(WatchRequest{From: from, AnyOf: []tuple.Filter{{Type: "doc", ID: "1"}}}))
+		all["differences"] = harness.Must(w.world.in(w.id).changes(t.Context(), ChangesRequest{From: from}))
 		slices.Sort(all["differences"])
 		for _, offset := range []time.Duration{-time.Hour, 1500 * time.Millisecond, 5 * time.Second} {
 			all[offset.String()], _ = w.changes(StoreChanges{Start: start.Add(offset), Limit: 7})
@@ -96,12 +96,12 @@ func TestOldChanges_EqualThoseOfTheHistory(t *testing.T) {
 
 	// Keep a token for each position, also within revisions.
 	var tokens []string
-	for r := (StoreChanges{Store: w.id, Start: start, Limit: 1}); len(tokens) < len(want["-1h0m0s"]); tokens = append(tokens, r.Token) {
-		_, next, err := w.ReadStoreChanges(t.Context(), r)
+	for r := (StoreChanges{Start: start, Limit: 1}); len(tokens) < len(want["-1h0m0s"]); tokens = append(tokens, r.Token) {
+		_, next, err := w.store(t.Context()).ReadChanges(t.Context(), r)
 		r.Token = harness.Must(next, err)
 	}
 	for _, horizon := range []uint64{revisions[0], revisions[30], w.cluster.Store().Revision()} {
-		harness.Must(w.propose(t.Context(), store.Command{Kind: store.KindHorizon, Horizon: horizon}))
+		harness.Must(w.own.propose(t.Context(), store.Command{Kind: store.KindHorizon, Horizon: horizon}))
 		if diff := cmp.Diff(want, readAll()); diff != "" {
 			t.Errorf("horizon %d (-history +trail): %s", horizon, diff)
 		}
@@ -133,7 +133,7 @@ func TestWatch_StopsAtMetadataThatTheTrailHasCut(t *testing.T) {
 	from := w.currentToken()
 	w.touch("doc:a#viewer@user:ann")
 	long := WriteRequest{Updates: updates(t, Touch, "doc:b#viewer@user:ann"), Metadata: `{"note":"` + strings.Repeat("x", 5000) + `"}`}
-	harness.Must(w.Write(t.Context(), ann, long))
+	harness.Must(w.open().Write(t.Context(), ann, long))
 	w.forgetHistory(w.touch("group:g#member@user:ann"))
 	if diff := cmp.Diff([]string{"+doc:a#viewer@user:ann ", "TOKEN_TOO_OLD"}, drain(t, w.watch(WatchRequest{From: from}))); diff != "" {
 		t.Errorf("all types: %s", diff)
@@ -150,12 +150,12 @@ func TestOldChanges_NeverComeFromAnotherTenantOfTheSameName(t *testing.T) {
 	w := newStoreWorld(t)
 	w.model(firstModel)
 	start := w.pass(time.Second)
-	watch := w.watch(WatchRequest{Tenant: w.id})
+	watch := w.in(w.id).watch(WatchRequest{})
 	w.put("doc:first#viewer@user:ann")
 	_, token := w.changes(StoreChanges{Start: start, Limit: 10})
 	harness.Must(0, w.DeleteTenant(t.Context(), ann, w.id))
 	record := harness.Must((&FGAStore{ID: w.id, Name: "again", Created: start}).record())
-	harness.Must(w.propose(t.Context(), store.Command{Kind: store.KindCreateTenant, Tenant: w.id, Records: []store.RecordUpdate{record}}))
+	harness.Must(w.own.propose(t.Context(), store.Command{Kind: store.KindCreateTenant, Tenant: w.id, Records: []store.RecordUpdate{record}}))
 	w.model(firstModel)
 	w.put("doc:second#viewer@user:ann")
 	w.forget()
@@ -188,7 +188,7 @@ func (w *storeWorld) restoreStore(model string, texts ...string) {
 	for _, u := range updates(w.t, Touch, texts...) {
 		r.Writes = append(r.Writes, u.Tuple)
 	}
-	harness.Must(w.ImportStore(ctx, ann, r))
+	harness.Must(w.Stores().Import(ctx, ann, r))
 	harness.Must(w.FinishRestore(ctx, ann, RestoreEnd{Tenant: w.id, Source: "copy", Tuples: int64(len(texts))}))
 }
 
@@ -206,7 +206,7 @@ func TestReadStoreChanges_ALongSearchContinues(t *testing.T) {
 	w.put(many...)
 	w.put("folder:f#viewer@user:ann")
 	w.forget()
-	first, next, err := w.ReadStoreChanges(t.Context(), StoreChanges{Store: w.id, Type: "folder", Start: start, Limit: 10})
+	first, next, err := w.store(t.Context()).ReadChanges(t.Context(), StoreChanges{Type: "folder", Start: start, Limit: 10})
 	if err != nil || len(first) > 0 {
 		t.Fatalf("got %v and %v, want an empty page", first, err)
 	}
@@ -226,7 +226,7 @@ func TestWatch_OldChangesAreChargedAndReadInBatches(t *testing.T) {
 	}
 	w.forgetHistory(w.currentToken())
 	ctx := w.stream(t.Context())
-	watch := harness.Must(w.Watch(ctx, WatchRequest{From: from}))
+	watch := harness.Must(w.Watch(ctx, w.name, WatchRequest{From: from}))
 	before := w.scheduler.Load().Charged
 	r := harness.Must(watch.Next(ctx, time.Minute))
 	if len(r.Tuples) != 2000 || len(watch.ready) > 0 || watch.releasePlace == nil {

@@ -22,11 +22,11 @@ type olderTuples map[tuple.Tuple]bool
 
 // findOlderTuples returns the tuples among updates that g refuses, but that an older model allows or whose shape
 // was copied into the store. g is the schema of v. The result is empty unless v shows a complete store.
-func (s *Service) findOlderTuples(ctx context.Context, v store.View, g *graph.Graph, updates []Update) (olderTuples, error) {
+func (tn *Tenant) findOlderTuples(ctx context.Context, v store.View, g *graph.Graph, updates []Update) (olderTuples, error) {
 	if !isStore(v) || strings.HasPrefix(v.Tenant(), store.RestoringPrefix) {
 		return nil, nil
 	}
-	search := olderSearch{service: s}
+	search := olderSearch{tenant: *tn}
 	for _, u := range updates {
 		if u.Op != Delete {
 			search.refused = append(search.refused, u.Tuple)
@@ -65,11 +65,11 @@ type olderSteps map[schema.TupleChange]schema.Step
 
 // findOlderSteps orders each change that g cannot order by the newest model that has its relation. Otherwise
 // a ban of an older model would count as a grant. g is the schema of v.
-func (s *Service) findOlderSteps(ctx context.Context, v store.View, g *graph.Graph, changes []schema.TupleChange) (olderSteps, error) {
+func (tn *Tenant) findOlderSteps(ctx context.Context, v store.View, g *graph.Graph, changes []schema.TupleChange) (olderSteps, error) {
 	if !isStore(v) {
 		return nil, nil
 	}
-	search := olderSearch{service: s}
+	search := olderSearch{tenant: *tn}
 	seen := map[tuple.Tuple]bool{}
 	for _, c := range changes {
 		if t := (tuple.Tuple{Object: tuple.Object{Type: c.Type}, Relation: c.Relation}); !seen[t] {
@@ -126,7 +126,8 @@ func (o olderSteps) addUnsafe(unsafe []string) []string {
 
 // An olderSearch looks for a model that accepts each of some tuples.
 type olderSearch struct {
-	service *Service
+	// tenant is a copy, so that the Tenant of a write can stay on its stack.
+	tenant Tenant
 	// refused holds the tuples that no model has accepted so far.
 	refused []tuple.Tuple
 }
@@ -150,9 +151,9 @@ func (o *olderSearch) tryModel(ctx context.Context, v store.View, text []byte, a
 	if err != nil || !isNamed {
 		return err
 	}
-	g, err := o.service.graphOfText(ctx, v, text)
+	g, err := o.tenant.graphOfText(ctx, v, text)
 	if err == nil {
-		err = o.service.prepareDependencies(ctx, g)
+		err = prepareDependencies(ctx, o.tenant.service.scheduler, g)
 	}
 	if err != nil {
 		return err
@@ -163,7 +164,7 @@ func (o *olderSearch) tryModel(ctx context.Context, v store.View, text []byte, a
 // isAnyNamedIn reports whether text contains the relation of a refused tuple. It keeps a misspelled relation
 // from compiling every model.
 func (o *olderSearch) isAnyNamedIn(ctx context.Context, text []byte) (bool, error) {
-	t := &task{scheduler: o.service.scheduler}
+	t := &task{scheduler: o.tenant.service.scheduler}
 	defer t.release()
 	for i, refused := range o.refused {
 		if i > 0 && refused.Relation == o.refused[i-1].Relation {
@@ -181,7 +182,7 @@ func (o *olderSearch) isAnyNamedIn(ctx context.Context, text []byte) (bool, erro
 
 // try removes the tuples that g accepts from o.refused.
 func (o *olderSearch) try(ctx context.Context, g *graph.Graph, accepts func(*graph.Graph, tuple.Tuple) bool) error {
-	t := &task{scheduler: o.service.scheduler}
+	t := &task{scheduler: o.tenant.service.scheduler}
 	defer t.release()
 	remaining := o.refused[:0]
 	for i, candidate := range o.refused {

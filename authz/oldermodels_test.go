@@ -25,12 +25,12 @@ definition doc {
 // outcomesOf passes a tuple to each native call that validates tuples, and returns their outcomes.
 func (w *storeWorld) outcomesOf(text string, allowOlderModels bool) []string {
 	ctx, touch := w.t.Context(), updates(w.t, Touch, text)
-	_, previewErr := w.PreviewWrite(ctx, PreviewRequest{Tenant: w.id, Updates: touch, AllowOlderModels: allowOlderModels}, time.Minute)
-	_, orderErr := w.OrderUpdates(ctx, OrderRequest{Tenant: w.id, Updates: touch, AllowOlderModels: allowOlderModels})
-	_, writeErr := w.Write(ctx, ann, WriteRequest{Tenant: w.id, Updates: touch, AllowOlderModels: allowOlderModels})
-	_, deleteErr := w.PreviewWrite(ctx, PreviewRequest{Tenant: w.id, Updates: updates(w.t, Delete, text)}, time.Minute)
+	_, previewErr := w.in(w.id).openFor(ctx).PreviewWrite(ctx, PreviewRequest{Updates: touch, AllowOlderModels: allowOlderModels}, time.Minute)
+	_, orderErr := w.in(w.id).openFor(ctx).OrderUpdates(ctx, OrderRequest{Updates: touch, AllowOlderModels: allowOlderModels})
+	_, writeErr := w.in(w.id).openFor(ctx).Write(ctx, ann, WriteRequest{Updates: touch, AllowOlderModels: allowOlderModels})
+	_, deleteErr := w.in(w.id).openFor(ctx).PreviewWrite(ctx, PreviewRequest{Updates: updates(w.t, Delete, text)}, time.Minute)
 	harness.Must(0, deleteErr)
-	i := harness.Must(w.Import(ctx, ann, ImportRequest{Tenant: w.id, AllowOlderModels: allowOlderModels}))
+	i := harness.Must(w.Import(ctx, ann, w.id, ImportRequest{AllowOlderModels: allowOlderModels}))
 	importErr := i.Add(ctx, 1, []tuple.Tuple{touch[0].Tuple})
 	if importErr == nil {
 		_, importErr = i.Next(ctx)
@@ -79,7 +79,7 @@ func TestStore_AcceptsWhatAnOlderModelAllowsOnlyOnRequest(t *testing.T) {
 	w.want("the ban", "denied", w.decideBy(old, "doc:a", "user:mal", ""))
 	w.want("everybody else", "allowed", w.decideBy(old, "doc:a", "user:ann", ""))
 	touches := updates(t, Touch, "doc:b#editor@user:ann", "doc:b#barred@user:mal")
-	order := harness.Must(w.OrderUpdates(t.Context(), OrderRequest{Tenant: w.id, Updates: touches, AllowOlderModels: true}))
+	order := harness.Must(w.in(w.id).open().OrderUpdates(t.Context(), OrderRequest{Updates: touches, AllowOlderModels: true}))
 	w.want("steps", []schema.Step{schema.StepGrant, schema.StepRevoke}, []schema.Step{order.Updates[0].Step, order.Updates[1].Step})
 	if got := w.change(StoreWrite{}, "doc:b#barred@user:mal"); got == "ok" {
 		t.Error("OpenFGA's write with the newest model: got ok, want an error")
@@ -103,8 +103,8 @@ func TestStore_RemembersEveryShapeOfALargeCopy(t *testing.T) {
 		texts[i] = fmt.Sprintf("doc:a#legacy%d@user:ann", i)
 	}
 	w.restoreStore(secondModel, texts...)
-	harness.Must(w.Write(t.Context(), ann, WriteRequest{Tenant: w.id, Updates: updates(t, Delete, texts...)}))
-	harness.Must(w.Write(t.Context(), ann, WriteRequest{Tenant: w.id, Updates: updates(t, Touch, texts...), AllowOlderModels: true}))
+	harness.Must(w.in(w.id).open().Write(t.Context(), ann, WriteRequest{Updates: updates(t, Delete, texts...)}))
+	harness.Must(w.in(w.id).open().Write(t.Context(), ann, WriteRequest{Updates: updates(t, Touch, texts...), AllowOlderModels: true}))
 }
 
 // SpiceDB's bulk import uses CreateAll, and cannot ask for older models.
@@ -113,7 +113,7 @@ func TestCreateAll_RefusesTheBanOfAnOlderModel(t *testing.T) {
 	w.model(banningModel)
 	w.model(firstModel)
 	ban := updates(t, Create, "doc:a#barred@user:mal")[0].Tuple
-	_, err := w.CreateAll(t.Context(), ann, w.id, func(yield func(tuple.Tuple, error) bool) { yield(ban, nil) })
+	_, err := w.in(w.id).open().CreateAll(t.Context(), ann, func(yield func(tuple.Tuple, error) bool) { yield(ban, nil) })
 	w.want("reason", "NOT_IN_SCHEMA", string(reasonOf(t, err)))
 }
 
@@ -122,8 +122,8 @@ func TestPreviewWrite_ReportsALiftedBanOfAnOlderModel(t *testing.T) {
 	w.model(banningModel)
 	w.put("doc:a#viewer@user:mal", "doc:a#barred@user:mal")
 	w.model(firstModel)
-	request := PreviewRequest{Tenant: w.id, Updates: updates(t, Delete, "doc:a#viewer@user:mal", "doc:a#barred@user:mal")}
-	w.want("lifted bans", []int{1}, harness.Must(w.PreviewWrite(t.Context(), request, time.Minute)).LiftedBans)
+	request := PreviewRequest{Updates: updates(t, Delete, "doc:a#viewer@user:mal", "doc:a#barred@user:mal")}
+	w.want("lifted bans", []int{1}, harness.Must(w.in(w.id).open().PreviewWrite(t.Context(), request, time.Minute)).LiftedBans)
 }
 
 func TestStore_ReportsTheUnsafeRelationsOfAnOlderModel(t *testing.T) {
@@ -134,9 +134,9 @@ func TestStore_ReportsTheUnsafeRelationsOfAnOlderModel(t *testing.T) {
 	w.put(texts...)
 	w.model(firstModel)
 	want := []string{"doc#barred"}
-	order := harness.Must(w.OrderUpdates(t.Context(), OrderRequest{Tenant: w.id, Updates: updates(t, Delete, texts...)}))
+	order := harness.Must(w.in(w.id).open().OrderUpdates(t.Context(), OrderRequest{Updates: updates(t, Delete, texts...)}))
 	w.want("the order", want, order.Unsafe)
-	err := w.DeleteMatching(t.Context(), ann, DeleteMatchingRequest{Tenant: w.id, Filter: tuple.Filter{Type: "doc", ID: "a"}}, func(d Deletion) error {
+	err := w.in(w.id).open().DeleteMatching(t.Context(), ann, DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc", ID: "a"}}, func(d Deletion) error {
 		w.want("the deletion", want, d.Unsafe)
 		return nil
 	})
@@ -148,8 +148,8 @@ func TestPreviewWrite_ShowsThatATupleOfAnOlderModelReplacesAGrant(t *testing.T) 
 	w.model(firstModel)
 	w.model(banningModel)
 	w.put("doc:a#viewer@user:ann")
-	request := PreviewRequest{Tenant: w.id, Updates: updates(t, Touch, "doc:a#viewer@user:ann[near]"), AllowOlderModels: true}
-	preview := harness.Must(w.PreviewWrite(t.Context(), request, time.Minute))
+	request := PreviewRequest{Updates: updates(t, Touch, "doc:a#viewer@user:ann[near]"), AllowOlderModels: true}
+	preview := harness.Must(w.in(w.id).open().PreviewWrite(t.Context(), request, time.Minute))
 	if len(preview.Impact.Permissions) == 0 {
 		t.Errorf("got %+v, want a loss of access", preview)
 	}
@@ -160,7 +160,7 @@ func TestOrderUpdates_DeletesTheBansOfAnOlderModelLast(t *testing.T) {
 	w.model(banningModel)
 	w.model(firstModel)
 	deletions := updates(t, Delete, "doc:a#viewer@user:mal", "doc:a#barred@user:mal")
-	order := harness.Must(w.OrderUpdates(t.Context(), OrderRequest{Tenant: w.id, Updates: deletions}))
+	order := harness.Must(w.in(w.id).open().OrderUpdates(t.Context(), OrderRequest{Updates: deletions}))
 	w.want("steps", []schema.Step{schema.StepRevoke, schema.StepGrant}, []schema.Step{order.Updates[0].Step, order.Updates[1].Step})
 }
 
@@ -170,7 +170,7 @@ func TestDeleteMatching_DeletesTheBansOfAnOlderModelLast(t *testing.T) {
 	old := w.model(banningModel)
 	w.put("doc:a#barred@user:mal", "doc:a#barred@user:eve", "doc:a#viewer@user:ann", "doc:a#viewer@user:mal", "doc:a#viewer@user:eve")
 	w.model(firstModel)
-	err := w.DeleteMatching(t.Context(), ann, DeleteMatchingRequest{Tenant: w.id, Filter: tuple.Filter{Type: "doc", ID: "a"}}, func(Deletion) error {
+	err := w.in(w.id).open().DeleteMatching(t.Context(), ann, DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc", ID: "a"}}, func(Deletion) error {
 		w.want("mal", "denied", w.decideBy(old, "doc:a", "user:mal", ""))
 		w.want("eve", "denied", w.decideBy(old, "doc:a", "user:eve", ""))
 		return nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -15,7 +16,6 @@ import (
 
 // An OrderRequest describes a change that needs several writes.
 type OrderRequest struct {
-	Tenant string
 	// Updates has at least one update for each combination of object type, relation and operation in
 	// the change.
 	Updates []Update
@@ -48,46 +48,45 @@ type OrderedUpdate struct {
 }
 
 // OrderUpdates validates the updates and orders them, at the latest view. It writes nothing.
-func (s *Service) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, error) {
-	s = s.open(ctx, r.Tenant)
-	v, err := s.view(ctx, r.Tenant, Consistency{Mode: Latest})
+func (tn *Tenant) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, error) {
+	v, err := tn.view(ctx, Consistency{Mode: Latest})
 	if err != nil {
 		return nil, err
 	}
 	order := &Order{}
-	stored := s.storedRelations(v)
+	stored := storedRelations(v)
 	var g *graph.Graph
 	if r.Schema == "" {
-		g, _, err = s.graphOf(ctx, v)
+		g, _, err = tn.graphOf(ctx, v)
 	} else {
 		if err := RightsOf(ctx).requireIn(v.Tenant(), ScopeSchema, "ordering updates for a new schema"); err != nil {
 			return nil, err
 		}
 		var next *standalone
-		next, err = s.compileStandalone(ctx, r.Schema, schema.MaxSource)
+		next, err = tn.service.compiler.standalone(ctx, r.Schema)
 		if err != nil {
 			return nil, err
 		}
 		defer next.release()
 		g = next.graph
 		if len(stored) > 0 {
-			order.SchemaChanges, err = s.changedParts(ctx, v, g)
+			order.SchemaChanges, err = tn.changedParts(ctx, v, g)
 		}
 	}
 	if err == nil {
-		err = s.prepareDependencies(ctx, g)
+		err = prepareDependencies(ctx, tn.service.scheduler, g)
 	}
 	if err != nil {
 		return nil, err
 	}
-	older, err := s.findOlderTuples(ctx, v, g, r.Updates)
+	older, err := tn.findOlderTuples(ctx, v, g, r.Updates)
 	if err != nil {
 		return nil, err
 	}
-	t := &task{scheduler: s.scheduler}
+	t := &task{scheduler: tn.service.scheduler}
 	defer t.release()
 	changes := make([]schema.TupleChange, len(r.Updates))
-	reading, err := s.readClock(ctx)
+	reading, err := tn.log.readClock(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -118,7 +117,7 @@ func (s *Service) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 		return nil, err
 	}
 	t.release()
-	steps, err := s.findOlderSteps(ctx, v, g, changes)
+	steps, err := tn.findOlderSteps(ctx, v, g, changes)
 	if err != nil {
 		return nil, err
 	}
@@ -130,18 +129,18 @@ func (s *Service) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 }
 
 // prepareDependencies does the work of the first call of g.Dependencies under the scheduler.
-func (s *Service) prepareDependencies(ctx context.Context, g *graph.Graph) error {
+func prepareDependencies(ctx context.Context, scheduler *work.Scheduler, g *graph.Graph) error {
 	if g.HasDependencies() {
 		return nil
 	}
-	t := &task{scheduler: s.scheduler}
+	t := &task{scheduler: scheduler}
 	defer t.release()
 	return g.PrepareDependencies(t.pauser(ctx))
 }
 
 // storedRelations returns a map whose keys are the relations that have tuples. The value reports
 // whether any tuple of the relation has a caveat or an expiry.
-func (s *Service) storedRelations(v store.View) map[schema.TupleChange]bool {
+func storedRelations(v store.View) map[schema.TupleChange]bool {
 	symbols := v.Symbols()
 	stored := map[schema.TupleChange]bool{}
 	for traits := range v.Shapes() {
@@ -153,12 +152,12 @@ func (s *Service) storedRelations(v store.View) map[schema.TupleChange]bool {
 }
 
 // changedParts returns the names of the parts in which next differs from the schema in force.
-func (s *Service) changedParts(ctx context.Context, v store.View, next *graph.Graph) (changed []string, err error) {
-	old, _, err := s.graphOf(ctx, v)
+func (tn *Tenant) changedParts(ctx context.Context, v store.View, next *graph.Graph) (changed []string, err error) {
+	old, _, err := tn.graphOf(ctx, v)
 	if err != nil {
 		return nil, err
 	}
-	t, err := s.acquireSlot(ctx)
+	t, err := acquireSlot(ctx, tn.service.scheduler)
 	if err != nil {
 		return nil, err
 	}

@@ -19,7 +19,7 @@ func TestWrite_CountsAlsoWhenItIsRepeated(t *testing.T) {
 		updates(t, Touch, "doc:a#viewer@user:same", "doc:a#viewer@user:narrowed[near]", "doc:a#viewer@user:new", "doc:a#viewer@user:renewed"),
 		updates(t, Delete, "doc:a#viewer@user:gone", "doc:a#viewer@user:Gone")...)}
 	for range 2 {
-		got, err := w.Write(t.Context(), ann, r)
+		got, err := w.open().Write(t.Context(), ann, r)
 		if want := (WriteCounts{Created: 2, Changed: 1, Deleted: 1, Unchanged: 2}); err != nil || got.Counts != want {
 			t.Errorf("%+v, %v", got.Counts, err)
 		}
@@ -30,11 +30,11 @@ func TestWrite_UpdatesUnchangedSeesOnlyItsOwnTuples(t *testing.T) {
 	w := newWorld(t)
 	since := w.touch("doc:a#viewer@user:kept", "doc:a#viewer@user:changed", "doc:a#viewer@user:deleted")
 	w.touch("doc:a#viewer@user:changed[near]", "doc:a#viewer@user:created", "doc:a#viewer@user:brief")
-	if _, err := w.Write(t.Context(), ann, WriteRequest{Updates: updates(t, Delete, "doc:a#viewer@user:deleted", "doc:a#viewer@user:brief")}); err != nil {
+	if _, err := w.open().Write(t.Context(), ann, WriteRequest{Updates: updates(t, Delete, "doc:a#viewer@user:deleted", "doc:a#viewer@user:brief")}); err != nil {
 		t.Fatal(err)
 	}
 	for user, holds := range map[string]bool{"kept": true, "unknown": true, "changed": false, "deleted": false, "created": false, "brief": false} {
-		_, err := w.Write(t.Context(), ann, WriteRequest{
+		_, err := w.open().Write(t.Context(), ann, WriteRequest{
 			Updates: updates(t, Touch, "doc:a#viewer@user:"+user), Preconditions: []Precondition{{Kind: UpdatesUnchanged, Since: since}},
 		})
 		if (err == nil) != holds || err != nil && reasonOf(t, err) != "PRECONDITION_FAILED" {
@@ -62,7 +62,7 @@ func TestWrite_AFullTenantAcceptsRevocations(t *testing.T) {
 		{[]string{"doc:a#viewer@user:2[expiration:2100-01-01T00:00:00Z]"}, true},
 		{[]string{"doc:a#viewer@user:2[expiration:2101-01-01T00:00:00Z]"}, false},
 	} {
-		_, err := w.Write(t.Context(), ann, WriteRequest{Updates: updates(t, Touch, tt.tuples...)})
+		_, err := w.open().Write(t.Context(), ann, WriteRequest{Updates: updates(t, Touch, tt.tuples...)})
 		if (err == nil) != tt.fits || err != nil && reasonOf(t, err) != "TENANT_FULL" {
 			t.Errorf("%v: %v", tt.tuples, err)
 		}
@@ -74,11 +74,11 @@ func TestDeleteMatching_DeletesGrantsBeforeBans(t *testing.T) {
 	deleteAtOnce(t, 1)
 	w.touch("doc:a#banned@user:eve", "doc:a#viewer@user:eve")
 	r := DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc"}}
-	if err := w.DeleteMatching(t.Context(), ann, r, nil); reasonOf(t, err) != "BROAD_FILTER" {
+	if err := w.open().DeleteMatching(t.Context(), ann, r, nil); reasonOf(t, err) != "BROAD_FILTER" {
 		t.Fatal(err)
 	}
 	r.All = true
-	err := w.DeleteMatching(t.Context(), ann, r, func(d Deletion) error {
+	err := w.open().DeleteMatching(t.Context(), ann, r, func(d Deletion) error {
 		if got := w.decide(ask("doc:a", "view", "user:eve")); got != "denied" || d.Unsafe != nil {
 			t.Errorf("after %+v, the banned user is %s", d, got)
 		}
@@ -95,7 +95,7 @@ func TestDeleteMatching_WarnsBeforeItsFirstWrite(t *testing.T) {
 	w.schema("definition user {}\ndefinition doc { relation in: user; relation all: doc; permission view = all.all(in) }")
 	w.touch("doc:a#all@doc:b", "doc:a#all@doc:c")
 	var first *Deletion
-	err := w.DeleteMatching(t.Context(), ann, DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc", ID: "a"}}, func(d Deletion) error {
+	err := w.open().DeleteMatching(t.Context(), ann, DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc", ID: "a"}}, func(d Deletion) error {
 		if first == nil {
 			first = &d
 		}
@@ -109,7 +109,7 @@ func TestDeleteMatching_WarnsBeforeItsFirstWrite(t *testing.T) {
 // A refused batch must stop the batches after it, because they may grant access that it was to restrict.
 func TestImport_WithoutAnIDStopsAtARefusedBatch(t *testing.T) {
 	w := newWorldOf(t, cluster.Config{Store: store.Options{MaxVersions: 64}})
-	run, err := w.Import(t.Context(), ann, ImportRequest{})
+	run, err := w.Import(t.Context(), ann, w.name, ImportRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -127,7 +127,7 @@ func TestImport_WithoutAnIDStopsAtARefusedBatch(t *testing.T) {
 	}
 	// The command of Abandon is applied after the second batch.
 	run.Abandon(t.Context())
-	v, _ := w.latestView(DefaultTenant)
+	v, _ := w.open().latestView()
 	for key := range v.Records(importKey) {
 		t.Errorf("record %s is left", key)
 	}

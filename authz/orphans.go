@@ -44,10 +44,10 @@ type schemaChange struct {
 	caveats []*graph.CaveatChange
 }
 
-// schemaChangeOf returns the shapes of tuples that old allows and next may not. For allowUnused, see
+// changeOf returns the shapes of tuples that old allows and next may not. For allowUnused, see
 // WriteSchemaRequest.AllowUnusedValues.
-func (s *Service) schemaChangeOf(ctx context.Context, old, next *graph.Graph, allowUnused bool) (*schemaChange, error) {
-	t := &task{scheduler: s.scheduler}
+func (s Schemas) changeOf(ctx context.Context, old, next *graph.Graph, allowUnused bool) (*schemaChange, error) {
+	t := &task{scheduler: s.tenant.service.scheduler}
 	defer t.release()
 	removed, changed, err := old.Conflicts(t.pauser(ctx), next, allowUnused)
 	if err != nil {
@@ -156,13 +156,14 @@ func (c *schemaChange) describe(i int, problem *graph.StoredContextError) Orphan
 // clearOrphans returns an error if v has orphans that have not expired. Otherwise it deletes the
 // expired orphans, so that the new schema will allow every stored tuple. hadExpired reports that it
 // has found some, in which case v is outdated.
-func (s *Service) clearOrphans(ctx context.Context, by Caller, v store.View, c *schemaChange) (hadExpired bool, err error) {
-	reading, err := s.readClock(ctx)
+func (s Schemas) clearOrphans(ctx context.Context, by Caller, v store.View, c *schemaChange) (hadExpired bool, err error) {
+	tn := s.tenant
+	reading, err := tn.log.readClock(ctx)
 	if err != nil {
 		return false, err
 	}
 	now := reading.Watermark.Time
-	t := &task{scheduler: s.scheduler}
+	t := &task{scheduler: tn.service.scheduler}
 	defer t.release()
 	found, hadExpired, err := c.orphans(ctx, t, v, now)
 	switch {
@@ -196,14 +197,15 @@ func (s *Service) clearOrphans(ctx context.Context, by Caller, v store.View, c *
 
 // deleteExpired deletes expired tuples of v's tenant, and waits until this node has applied the
 // deletion. If a tuple has been renewed in the meantime, some tuples remain, which is not an error.
-func (s *Service) deleteExpired(ctx context.Context, by Caller, v store.View, keys []tuple.Key) error {
+func (s Schemas) deleteExpired(ctx context.Context, by Caller, v store.View, keys []tuple.Key) error {
+	tn := s.tenant
 	template := store.Command{Kind: store.KindWrite, Tenant: v.Tenant(), Incarnation: v.Incarnation(), Actor: by.Name, Address: by.Address, Reason: by.Reason}
 	for _, c := range store.DeleteExpired(template, keys) {
-		out, err := s.replicate(ctx, c)
+		out, err := tn.log.replicate(ctx, c)
 		if err != nil {
 			return proposeError(err)
 		}
-		if err := s.node.Wait(ctx, out.Revision); err != nil {
+		if err := tn.log.Wait(ctx, out.Revision); err != nil {
 			return nodeError(err)
 		}
 	}

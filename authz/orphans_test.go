@@ -21,7 +21,7 @@ const (
 func withCaveat(caveat string) string { return strings.Replace(docs, nearCaveat, caveat, 1) }
 
 func (w *world) trySchema(source string) error {
-	_, _, err := w.WriteSchema(w.t.Context(), ann, WriteSchemaRequest{Source: source})
+	_, _, err := w.open().Schemas().Write(w.t.Context(), ann, WriteSchemaRequest{Source: source})
 	return err
 }
 
@@ -53,7 +53,7 @@ func TestWriteSchema_KeepsStoredValues(t *testing.T) {
 		"caveat near(distance double, most double) { distance <= most }":          "",
 		"caveat near(distance int, most int, ok bool) { distance <= most && ok }": "",
 	} {
-		d, err := w.DiffSchema(t.Context(), DiffSchemaRequest{Source: withCaveat(caveat)})
+		d, err := w.open().Schemas().Diff(t.Context(), DiffSchemaRequest{Source: withCaveat(caveat)})
 		if err != nil || (len(d.Orphans) == 0) != (problem == "") {
 			t.Fatalf("diff of %s: %+v, %v", caveat, d, err)
 		}
@@ -74,9 +74,9 @@ func TestWriteSchema_VoidsAStoredValueOnlyOnRequest(t *testing.T) {
 	w.wantOrphans(w.trySchema(voiding), nearTuple, "--allow-unused-values")
 
 	// The request allows unused values, but not those that no longer fit.
-	_, _, err := w.WriteSchema(t.Context(), ann, WriteSchemaRequest{Source: withCaveat(renamedNear), AllowUnusedValues: true})
+	_, _, err := w.open().Schemas().Write(t.Context(), ann, WriteSchemaRequest{Source: withCaveat(renamedNear), AllowUnusedValues: true})
 	w.wantOrphans(err, "not a parameter")
-	if _, _, err := w.WriteSchema(t.Context(), ann, WriteSchemaRequest{Source: voiding, AllowUnusedValues: true}); err != nil {
+	if _, _, err := w.open().Schemas().Write(t.Context(), ann, WriteSchemaRequest{Source: voiding, AllowUnusedValues: true}); err != nil {
 		t.Errorf("got %v, want no error", err)
 	}
 }
@@ -110,7 +110,7 @@ func TestWriteSchema_IgnoresRacingWritesThatFit(t *testing.T) {
 	token := w.touch(nearTuple)
 	w.race(`doc:b#viewer@user:ann[near:{"most":11}]`)
 	source := withCaveat("caveat near(distance double, most double) { distance <= most }")
-	if _, _, err := w.WriteSchema(t.Context(), ann, WriteSchemaRequest{Source: source, IfUnchangedSince: token}); err != nil {
+	if _, _, err := w.open().Schemas().Write(t.Context(), ann, WriteSchemaRequest{Source: source, IfUnchangedSince: token}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -121,12 +121,13 @@ func TestCheck_FailsForValuesThatDoNotFit(t *testing.T) {
 		w := newWorld(t)
 		w.touch(nearTuple, "doc:b#viewer@user:ann")
 		record := store.RecordUpdate{Key: store.SchemaRecord, Value: []byte(withCaveat(caveat))}
-		if _, err := w.propose(t.Context(), store.Command{Kind: store.KindWrite, Tenant: "default", Records: []store.RecordUpdate{record}}); err != nil {
+		if _, err := w.own.propose(t.Context(), store.Command{Kind: store.KindWrite, Tenant: "default", Records: []store.RecordUpdate{record}}); err != nil {
 			t.Fatal(err)
 		}
 		r := ask("doc:a", "view", "user:ann")
 		r.Context, _ = tuple.DecodeContext([]byte(`{"distance":500,"limit":1000}`))
-		if _, err := w.Check(t.Context(), r); err == nil || reasonOf(t, err) != "CAVEAT_FAILED" || !strings.Contains(err.Error(), `stores a value for "most"`) {
+		if _, err := w.Check(t.Context(), w.name, r); err == nil || reasonOf(t, err) != "CAVEAT_FAILED" ||
+			!strings.Contains(err.Error(), `stores a value for "most"`) {
 			t.Errorf("%s: %v", caveat, err)
 		}
 		if got := w.decide(ask("doc:b", "view", "user:ann")); got != "allowed" {
@@ -151,7 +152,7 @@ func TestWriteSchema_DeletesExpiredOrphans(t *testing.T) {
 		texts = append(texts, fmt.Sprintf("doc:d%d#viewer@user:ann%s", i, longAgo))
 	}
 	w.touch(texts...)
-	if d, err := w.DiffSchema(t.Context(), DiffSchemaRequest{Source: next}); err != nil || len(d.Orphans) > 0 {
+	if d, err := w.open().Schemas().Diff(t.Context(), DiffSchemaRequest{Source: next}); err != nil || len(d.Orphans) > 0 {
 		t.Fatalf("%+v, %v", d, err)
 	}
 	const renewed = "doc:d1#viewer@user:ann[expiration:2099-01-01T00:00:00Z]"

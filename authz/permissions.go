@@ -26,9 +26,8 @@ type PermissionsAnswer struct {
 
 // ListPermissions answers r for every permission of the object's type, or for every relation if
 // it has no permissions. r.Permission is ignored.
-func (s *Service) ListPermissions(ctx context.Context, r CheckRequest) (*PermissionsAnswer, error) {
-	s = s.open(ctx, r.Tenant)
-	ev, err := s.permissionsEvaluator(ctx, &r)
+func (tn *Tenant) ListPermissions(ctx context.Context, r CheckRequest) (*PermissionsAnswer, error) {
+	ev, err := tn.permissionsEvaluator(ctx, &r)
 	if err != nil {
 		return nil, err
 	}
@@ -61,9 +60,8 @@ func (s *Service) ListPermissions(ctx context.Context, r CheckRequest) (*Permiss
 //
 // If after is not empty, it must name an action, and only later actions are listed. Denied actions
 // are left out. r.Permission is ignored.
-func (s *Service) ListActions(ctx context.Context, r CheckRequest, after string) ([]ListedPermission, error) {
-	s = s.open(ctx, r.Tenant)
-	ev, err := s.permissionsEvaluator(ctx, &r)
+func (tn *Tenant) ListActions(ctx context.Context, r CheckRequest, after string) ([]ListedPermission, error) {
+	ev, err := tn.permissionsEvaluator(ctx, &r)
 	if err != nil {
 		return nil, err
 	}
@@ -117,9 +115,9 @@ func withoutDenied(names []string, results []BatchResult) []ListedPermission {
 
 // permissionsEvaluator chooses the view for a list of permissions. If there is none, it logs the
 // list as failed.
-func (s *Service) permissionsEvaluator(ctx context.Context, r *CheckRequest) (*Evaluator, error) {
+func (tn *Tenant) permissionsEvaluator(ctx context.Context, r *CheckRequest) (*Evaluator, error) {
 	ev := &Evaluator{}
-	err := ev.open(ctx, s, r.Tenant, r.Model, r.Consistency)
+	err := ev.open(ctx, tn, r.Model, r.Consistency)
 	if err == nil {
 		err = r.ContextualOnly.verify(ev.graph, ev.view, r.Subject)
 	}

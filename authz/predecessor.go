@@ -67,29 +67,29 @@ func provenanceOf(data *store.Store, v store.View, p consistencytoken.Position) 
 // viewAfterRestore gives a second chance to a token that awaitToken has refused at AtLeast. It returns
 // the newest view if the restored data contains the token's revision. Otherwise it returns an error,
 // or the latest view if Options.ForeignTokensLatest is set.
-func (s *Service) viewAfterRestore(ctx context.Context, tenant, token string, p consistencytoken.Position, refused error) (store.View, error) {
-	digest, incarnation := s.clusterIncarnation()
+func (tn *Tenant) viewAfterRestore(ctx context.Context, token string, p consistencytoken.Position, refused error) (store.View, error) {
+	digest, incarnation := tn.log.clusterIncarnation()
 	isOwn := p.Cluster == digest && p.Incarnation == incarnation
-	if !s.node.Ready() || ctx.Err() != nil || isOwn && !hasReason(refused, apierr.OtherTenant) {
+	if !tn.log.Ready() || ctx.Err() != nil || isOwn && !hasReason(refused, apierr.OtherTenant) {
 		return store.View{}, refused
 	}
 	// Check the age before taking the view, so that the view is at least as new as the age says.
-	tooOld := s.checkAge(ctx)
-	v, err := s.node.Store().View(tenant, 0)
+	tooOld := tn.checkAge(ctx)
+	v, err := tn.log.Store().View(tn.name.stored, 0)
 	if err != nil {
-		return v, s.viewError(err)
+		return v, tn.viewError(err)
 	}
-	origin := provenanceOf(s.node.Store(), v, p)
+	origin := provenanceOf(tn.log.Store(), v, p)
 	switch {
 	case origin == contained:
 		return v, tooOld
 	case origin == ofOtherTenant, origin == unrelated && isOwn:
 		return store.View{}, otherTenant(tokenField, token)
-	case s.opts.ForeignTokensLatest:
-		s.foreign.latest.Add(1)
-		return s.view(ctx, tenant, Consistency{Mode: Latest})
+	case tn.service.opts.ForeignTokensLatest:
+		tn.service.foreign.latest.Add(1)
+		return tn.view(ctx, Consistency{Mode: Latest})
 	}
-	s.foreign.refused.Add(1)
+	tn.service.foreign.refused.Add(1)
 	if origin == unrelated {
 		return store.View{}, refused
 	}

@@ -37,7 +37,7 @@ func (w *world) restored(archive []byte, o Options) *world {
 		w.t.Fatal(err)
 	}
 	w.t.Cleanup(func() { node.Close() })
-	next := &world{New(node, w.checker, o), w.t}
+	next := &world{New(node, w.checker, o), w.t, ""}
 	for i := 0; node.Store().Revision() <= w.cluster.Store().Revision()+2; i++ {
 		next.touch(fmt.Sprintf("doc:other#viewer@user:u%d", i))
 	}
@@ -68,8 +68,8 @@ func (w *world) restoreTenant(archive []byte, name string) {
 func (w *world) wantAtLeast(tenant, token, want string) {
 	w.t.Helper()
 	r := ask("doc:none", "view", "user:ann")
-	r.Tenant, r.Consistency = tenant, Consistency{AtLeast, token}
-	if got := w.decide(r); got != want {
+	r.Consistency = Consistency{AtLeast, token}
+	if got := w.in(tenant).decide(r); got != want {
 		w.t.Errorf("%s, want %s", got, want)
 	}
 }
@@ -109,7 +109,7 @@ func TestPredecessors_ChainOfRestores(t *testing.T) {
 	if got := b.decide(r); got != "FOREIGN_TOKEN" {
 		t.Error("exactly:", got)
 	}
-	if _, err := b.Watch(t.Context(), WatchRequest{From: first}); err == nil {
+	if _, err := b.Watch(t.Context(), b.name, WatchRequest{From: first}); err == nil {
 		t.Error("a watch resumes in another history")
 	}
 }

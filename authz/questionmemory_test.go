@@ -44,7 +44,7 @@ func (w *world) listAs(owner string, limit int, atEnd func()) error {
 	ctx := work.With(context.Background(), &t)
 	r := objectsOf("user:ann")
 	r.Limit = limit
-	l, err := w.ListObjects(ctx, r)
+	l, err := w.ListObjects(ctx, w.name, r)
 	if err != nil {
 		return err
 	}
@@ -105,7 +105,7 @@ func TestQuestionMemory_IsSharedAmongOwners(t *testing.T) {
 
 	memory.Size = size / 4
 	q := Question{Object: tuple.Object{Type: "doc", ID: "all"}, Permission: "view", Subject: tuple.Subject{Type: "user", ID: "bob"}}
-	if _, err := w.Check(t.Context(), CheckRequest{Question: q}); err == nil || reasonOf(t, err) != "OVERLOADED" || memory.Used() != 0 {
+	if _, err := w.Check(t.Context(), w.name, CheckRequest{Question: q}); err == nil || reasonOf(t, err) != "OVERLOADED" || memory.Used() != 0 {
 		t.Errorf("a large check: got %v, and %d bytes held afterwards, want OVERLOADED and 0", err, memory.Used())
 	}
 }
@@ -116,7 +116,7 @@ func TestQuestionMemory_CoversExpansionsAndExplanations(t *testing.T) {
 	all := tuple.Object{Type: "doc", ID: "all"}
 	var held int64
 	expand := func() error {
-		return w.Expand(t.Context(), ExpandRequest{Object: all, Permission: "group", MaxNodes: 100_000}, func(*Expansion) error {
+		return w.open().Expand(t.Context(), ExpandRequest{Object: all, Permission: "group", MaxNodes: 100_000}, func(*Expansion) error {
 			held = memory.Used()
 			return nil
 		})
@@ -132,10 +132,10 @@ func TestQuestionMemory_CoversExpansionsAndExplanations(t *testing.T) {
 	// The check ends at its first group, but the explanation reads them all.
 	memory.Size = 128 << 10
 	r := CheckRequest{Question: Question{Object: all, Permission: "view", Subject: tuple.Subject{Type: "user", ID: "ann"}}}
-	if _, err := w.Check(t.Context(), r); err != nil {
+	if _, err := w.Check(t.Context(), w.name, r); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := w.Explain(t.Context(), ExplainRequest{CheckRequest: r}); err == nil || reasonOf(t, err) != "OVERLOADED" || memory.Used() != 0 {
+	if _, err := w.open().Explain(t.Context(), ExplainRequest{CheckRequest: r}); err == nil || reasonOf(t, err) != "OVERLOADED" || memory.Used() != 0 {
 		t.Errorf("an explanation: got %v, and %d bytes held afterwards, want OVERLOADED and 0", err, memory.Used())
 	}
 }

@@ -13,7 +13,6 @@ import (
 
 // A ReadRequest asks for the tuples that a filter selects.
 type ReadRequest struct {
-	Tenant string
 	Filter tuple.Filter
 	// Selection narrows Filter. Export does not accept it.
 	Selection Selection
@@ -53,16 +52,15 @@ type Reading struct {
 }
 
 // Read returns the stored tuples that the filter selects.
-func (s *Service) Read(ctx context.Context, r ReadRequest) (*Reading, error) {
-	s = s.open(ctx, r.Tenant)
+func (tn *Tenant) Read(ctx context.Context, r ReadRequest) (*Reading, error) {
 	d := newDigest("read")
-	d.add(r.Tenant)
+	d.add(tn.name.shown)
 	d.addFilter(r.Filter)
 	r.Selection.addTo(d)
 	if r.IncludeExpired {
 		d.add("expired")
 	}
-	reading, err := s.openReading(ctx, &r, d.sum())
+	reading, err := tn.openReading(ctx, &r, d.sum())
 	if err != nil {
 		return nil, err
 	}
@@ -79,15 +77,14 @@ func (s *Service) Read(ctx context.Context, r ReadRequest) (*Reading, error) {
 
 // Export returns the schema and the unexpired tuples that the filter selects. Unlike Read, it accepts
 // an empty filter, which selects all tuples. The audit trail records each export.
-func (s *Service) Export(ctx context.Context, by Caller, r ReadRequest) (*Reading, error) {
-	s = s.open(ctx, r.Tenant)
+func (tn *Tenant) Export(ctx context.Context, by Caller, r ReadRequest) (*Reading, error) {
 	d := newDigest("export")
-	d.add(r.Tenant)
+	d.add(tn.name.shown)
 	all := r.Filter == tuple.Filter{}
 	if !all {
 		d.addFilter(r.Filter)
 	}
-	reading, err := s.openReading(ctx, &r, d.sum())
+	reading, err := tn.openReading(ctx, &r, d.sum())
 	if err != nil {
 		return nil, err
 	}
@@ -98,23 +95,23 @@ func (s *Service) Export(ctx context.Context, by Caller, r ReadRequest) (*Readin
 	}
 	text, _, _ := reading.page.view.Record(store.SchemaRecord)
 	reading.Schema = string(text)
-	s.recordCall(ctx, audit.Export, by, reading.page.view.Tenant(), cmp.Or(r.Method, "pemba.v1.TupleService/Export"))
+	tn.service.trail.recordCall(ctx, audit.Export, by, reading.page.view.Tenant(), cmp.Or(r.Method, "pemba.v1.TupleService/Export"))
 	return reading, nil
 }
 
 // openReading returns a Reading for the page that request asks for. query is the request's digest.
-func (s *Service) openReading(ctx context.Context, request *ReadRequest, query [16]byte) (*Reading, error) {
-	p, err := s.page(ctx, request.Tenant, request.Consistency, request.Cursor, query)
+func (tn *Tenant) openReading(ctx context.Context, request *ReadRequest, query [16]byte) (*Reading, error) {
+	p, err := tn.page(ctx, request.Consistency, request.Cursor, query)
 	if err != nil {
 		return nil, err
 	}
-	return s.readingOf(p, request.Filter, request.Limit)
+	return tn.readingOf(p, request.Filter, request.Limit)
 }
 
 // readingOf returns a Reading of the tuples that f selects, starting at p's position. A limit of
 // zero means no limit.
-func (s *Service) readingOf(p *page, f tuple.Filter, limit int) (*Reading, error) {
-	r := &Reading{Token: s.token(p.view), page: p, task: task{scheduler: s.scheduler}, filter: f, limit: limit}
+func (tn *Tenant) readingOf(p *page, f tuple.Filter, limit int) (*Reading, error) {
+	r := &Reading{Token: tn.log.token(p.view), page: p, task: task{scheduler: tn.service.scheduler}, filter: f, limit: limit}
 	if len(p.position) > 0 {
 		t, err := tuple.ParseTuple(string(p.position))
 		if err != nil {

@@ -11,26 +11,29 @@ import (
 // A Reader answers questions from a Source exactly as a Service does, but accepts no writes. It is
 // safe for concurrent use, except that calls of Refresh must not overlap.
 type Reader struct {
-	service *Service
+	tenant *Tenant
 	// refused is the last schema record that Refresh could not compile, and err is the cause.
 	refused []byte
 	err     error
 }
 
-// NewReader returns a Reader. The caller must close checker after the last call of the Reader has returned.
-func NewReader(source commitlog.Source, checker *check.Checker, opts Options) *Reader {
-	s := &Service{core: newCore(checker, opts), node: source}
-	s.isReader = true
-	return &Reader{service: s}
+// NewReader returns a Reader of one tenant. The caller must close checker after the last call of the Reader has returned.
+func NewReader(source commitlog.Source, tenant string, checker *check.Checker, opts Options) *Reader {
+	s := newService(source, checker, opts)
+	tn := &Tenant{service: s, log: s.own, name: tenantName{stored: tenant, shown: tenant}, recording: recordNothing}
+	if opts.DecisionLog != nil {
+		tn.recording = recordAnswers
+	}
+	return &Reader{tenant: tn}
 }
 
-// Refresh prepares the newest view of a tenant and compiles its schema, so that questions need not do
+// Refresh prepares the newest view and compiles its schema, so that questions need not do
 // that. It fails if there is no usable schema, but does not check the age of the data. Call it after
 // each change, and also periodically, because the view stays in memory until the next call.
-func (r *Reader) Refresh(ctx context.Context, tenant string) error {
-	s := r.service
-	s.newest.Store(nil)
-	v, err := s.node.Store().View(tenant, 0)
+func (r *Reader) Refresh(ctx context.Context) error {
+	tn := r.tenant
+	tn.service.newest.Store(nil)
+	v, err := tn.log.Store().View(tn.name.stored, 0)
 	if err != nil {
 		return err
 	}
@@ -39,9 +42,9 @@ func (r *Reader) Refresh(ctx context.Context, tenant string) error {
 		// Do not spend milliseconds on the same failure after every change.
 		return r.err
 	}
-	g, _, err := s.graphOf(ctx, v)
+	g, _, err := tn.graphOf(ctx, v)
 	if err == nil {
-		s.newest.Store(&Evaluator{service: s, view: v, graph: g, tenant: tenant, Token: s.token(v)})
+		tn.service.newest.Store(&Evaluator{view: v, graph: g, Token: tn.log.token(v)})
 	} else if ctx.Err() == nil {
 		r.refused, r.err = source, err
 	}
@@ -49,37 +52,37 @@ func (r *Reader) Refresh(ctx context.Context, tenant string) error {
 }
 
 // Token returns the consistency token of the view from which a question at c would be answered.
-func (r *Reader) Token(ctx context.Context, tenant string, c Consistency) (string, error) {
-	ev, err := r.service.Evaluator(ctx, tenant, ModelSelector{}, c)
+func (r *Reader) Token(ctx context.Context, c Consistency) (string, error) {
+	ev, err := r.tenant.Evaluator(ctx, ModelSelector{}, c)
 	if err != nil {
 		return "", err
 	}
 	return ev.Token, nil
 }
 
-// Check answers one question. See Service.Check.
+// Check answers one question. See Tenant.Check.
 func (r *Reader) Check(ctx context.Context, q CheckRequest) (CheckAnswer, error) {
-	return r.service.Check(ctx, q)
+	return r.tenant.Check(ctx, q)
 }
 
-// BatchCheck answers several questions at one view. See Service.BatchCheck.
+// BatchCheck answers several questions at one view. See Tenant.BatchCheck.
 func (r *Reader) BatchCheck(ctx context.Context, q BatchRequest) (BatchAnswer, error) {
-	return r.service.BatchCheck(ctx, q)
+	return r.tenant.BatchCheck(ctx, q)
 }
 
-// ListObjects lists the objects on which a subject has a permission. See Service.ListObjects. A Reader
+// ListObjects lists the objects on which a subject has a permission. See Tenant.ListObjects. A Reader
 // does not support cursors.
 func (r *Reader) ListObjects(ctx context.Context, q ListObjectsRequest) (*List, error) {
-	return r.service.ListObjects(ctx, q)
+	return r.tenant.ListObjects(ctx, q)
 }
 
-// ListCandidates returns the candidates for a list of objects. See Service.ListCandidates.
+// ListCandidates returns the candidates for a list of objects. See Tenant.ListCandidates.
 func (r *Reader) ListCandidates(ctx context.Context, q ListObjectsRequest, through []string) (*Candidates, error) {
-	return r.service.ListCandidates(ctx, q, through)
+	return r.tenant.ListCandidates(ctx, q, through)
 }
 
-// ListSubjects lists the subjects that have a permission on an object. See Service.ListSubjects. A
+// ListSubjects lists the subjects that have a permission on an object. See Tenant.ListSubjects. A
 // Reader does not support cursors.
 func (r *Reader) ListSubjects(ctx context.Context, q ListSubjectsRequest) (*List, error) {
-	return r.service.ListSubjects(ctx, q)
+	return r.tenant.ListSubjects(ctx, q)
 }

@@ -29,8 +29,8 @@ func (h historyID) position(tenant, revision uint64) consistencytoken.Position {
 
 // checkNotRecovered returns an error if the log has been recovered since the request opened it. The request
 // must then write no more, because the data that it has read and its earlier writes may be lost.
-func (s *Service) checkNotRecovered() error {
-	if s.openedIn == (historyID{}) || s.openedIn == historyOf(s.node) {
+func (l *openLog) checkNotRecovered() error {
+	if l.openedIn == (historyID{}) || l.openedIn == historyOf(l.Source) {
 		return nil
 	}
 	return &Error{Reason: apierr.NotReady, Message: "the tenant was recovered during the request", Fix: "try again"}

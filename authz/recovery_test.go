@@ -29,12 +29,12 @@ func (d otherLogDirectory) Follow(context.Context, string) (commitlog.Log, error
 // withOwnLog returns a world like w, in which the tenants have a log of their own.
 func (w *world) withOwnLog() *world {
 	log := &otherLog{w.cluster, w.cluster.Store()}
-	return &world{New(w.cluster, w.checker, Options{Directory: otherLogDirectory{commitlog.SharedLog(w.cluster), log}}), w.t}
+	return &world{New(w.cluster, w.checker, Options{Directory: otherLogDirectory{commitlog.SharedLog(w.cluster), log}}), w.t, ""}
 }
 
 func (w *world) beginIncarnation() {
 	w.t.Helper()
-	if _, err := w.propose(w.t.Context(), store.Command{Kind: store.KindIncarnation, NewIncarnation: 2}); err != nil {
+	if _, err := w.own.propose(w.t.Context(), store.Command{Kind: store.KindIncarnation, NewIncarnation: 2}); err != nil {
 		w.t.Fatal(err)
 	}
 }
@@ -42,8 +42,8 @@ func (w *world) beginIncarnation() {
 // The last token of such a request would otherwise vouch for earlier writes that may be lost.
 func TestRecovery_EndsTheWritesOfRunningRequests(t *testing.T) {
 	w := newWorld(t).withOwnLog()
-	running := &world{w.open(t.Context(), ""), t}
-	i := harness.Must(w.Import(t.Context(), ann, ImportRequest{ID: "load"}))
+	running := w.open()
+	i := harness.Must(w.Import(t.Context(), ann, w.name, ImportRequest{ID: "load"}))
 	w.beginIncarnation()
 	if err := feed(t.Context(), t, i, 1, 1); reasonOf(t, err) != "NOT_READY" {
 		t.Errorf("the import returned %v, want NOT_READY", err)
@@ -58,9 +58,9 @@ func TestRecovery_EndsTheWritesOfRunningRequests(t *testing.T) {
 func TestRecovery_EndsTheCursorsOfRunningStreams(t *testing.T) {
 	w := newWorld(t)
 	w.touch("doc:a#viewer@user:ann")
-	p := harness.Must(w.page(t.Context(), "", Consistency{}, "", [16]byte{}))
+	p := harness.Must(w.open().page(t.Context(), Consistency{}, "", [16]byte{}))
 	w.beginIncarnation()
-	if _, err := w.page(t.Context(), "", Consistency{}, p.cursor(nil), [16]byte{}); !hasReason(err, "OLD_INCARNATION") {
+	if _, err := w.open().page(t.Context(), Consistency{}, p.cursor(nil), [16]byte{}); !hasReason(err, "OLD_INCARNATION") {
 		t.Errorf("a cursor into the data before the recovery returned %v, want OLD_INCARNATION", err)
 	}
 }
@@ -73,7 +73,7 @@ func TestRecovery_EndsReadChanges(t *testing.T) {
 	w.touch("doc:b#viewer@user:ann")
 	w.touch("doc:c#viewer@user:ann")
 	parts := 0
-	err := w.ReadChanges(t.Context(), ChangesRequest{From: from}, func(Changes) error {
+	err := w.open().ReadChanges(t.Context(), ChangesRequest{From: from}, func(Changes) error {
 		parts++
 		if parts == 1 {
 			w.beginIncarnation()
@@ -91,7 +91,8 @@ func TestRecovery_EndsTheReplicasOfALostTenant(t *testing.T) {
 	stream := w.openReplica(ReplicaRequest{})
 	other := newWorld(t).cluster.Store()
 	_, last := stream.load(t)
-	stream.service = w.withLog(&otherLog{w.cluster, other}, DefaultTenant)
+	stream.tenant = w.open()
+	stream.tenant.log.Source = &otherLog{w.cluster, other}
 	stream.Ping(t.Context(), 1)
 	if part, err := stream.Next(t.Context()); !hasReason(err, "OLD_INCARNATION") || stream.token() != last.Token {
 		t.Errorf("got %+v, the error %v and the token %s, want OLD_INCARNATION and %s", part, err, stream.token(), last.Token)

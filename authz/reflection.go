@@ -18,29 +18,29 @@ type SchemaComparison struct {
 	Token string
 }
 
-// CompareSchema compares the schema in force with the one in source, and passes the result to visit. Unlike
+// Compare compares the schema in force with the one in source, and passes the result to visit. Unlike
 // DiffSchema, it reads no tuples. The memory of the new schema is reserved only until visit returns.
-func (s *Service) CompareSchema(ctx context.Context, tenant, source string, c Consistency, visit func(*SchemaComparison) error) error {
-	s = s.open(ctx, tenant)
-	v, err := s.view(ctx, tenant, c)
+func (s Schemas) Compare(ctx context.Context, source string, c Consistency, visit func(*SchemaComparison) error) error {
+	tn := s.tenant
+	v, err := tn.view(ctx, c)
 	if err != nil {
 		return err
 	}
-	comparison := &SchemaComparison{Old: &schema.Schema{}, Token: s.token(v)}
+	comparison := &SchemaComparison{Old: &schema.Schema{}, Token: tn.log.token(v)}
 	if _, _, hasSchema := v.Record(store.SchemaRecord); hasSchema {
-		current, _, err := s.graphOf(ctx, v)
+		current, _, err := tn.graphOf(ctx, v)
 		if err != nil {
 			return err
 		}
 		comparison.Old = current.Schema()
 	}
-	compiled, err := s.compileStandalone(ctx, source, schema.MaxSource)
+	compiled, err := tn.service.compiler.standalone(ctx, source)
 	if err != nil {
 		return err
 	}
 	defer compiled.release()
 	comparison.New = compiled.graph.Schema()
-	t := &task{scheduler: s.scheduler}
+	t := &task{scheduler: tn.service.scheduler}
 	comparison.Changes, err = schema.Diff(t.pauser(ctx), comparison.Old, comparison.New)
 	t.release()
 	if err != nil {
@@ -92,7 +92,7 @@ type referenceSearch func(d *schema.Dependencies, pause schema.Pauser, typ, name
 
 // references runs a search under the scheduler.
 func (ev *Evaluator) references(ctx context.Context, search referenceSearch, typ, name string) ([]schema.Reference, error) {
-	if err := ev.service.prepareDependencies(ctx, ev.graph); err != nil {
+	if err := prepareDependencies(ctx, ev.service.scheduler, ev.graph); err != nil {
 		return nil, contextError(err)
 	}
 	t := &task{scheduler: ev.service.scheduler}

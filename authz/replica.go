@@ -17,7 +17,6 @@ import (
 
 // A ReplicaRequest asks for the stream that feeds a replica of a tenant.
 type ReplicaRequest struct {
-	Tenant string
 	// Permissions limits the stream to the tuples that these permissions depend on. Each has the form
 	// TYPE#PERMISSION. If it is empty, the stream has all tuples.
 	Permissions []string
@@ -34,8 +33,7 @@ type ReplicaRequest struct {
 // A ReplicaStream produces a snapshot of a tenant and then its changes. Only Ping may be called
 // concurrently with other methods.
 type ReplicaStream struct {
-	service     *Service
-	tenant      string
+	tenant      *Tenant
 	incarnation uint64
 	history     historyID
 	permissions []string
@@ -106,33 +104,32 @@ type ReplicaPart struct {
 
 // OpenReplica starts the stream for a replica, and records that in the audit trail. The client must
 // be allowed to read and watch the whole tenant. Close the stream after use.
-func (s *Service) OpenReplica(ctx context.Context, by Caller, r ReplicaRequest) (*ReplicaStream, error) {
-	s = s.follow(ctx, r.Tenant)
-	if err := s.checkReplicaVersion(r.Version); err != nil {
-		return nil, err
-	}
-	name, err := s.tenantName(ctx, r.Tenant)
+func (s *Service) OpenReplica(ctx context.Context, by Caller, tenant string, r ReplicaRequest) (*ReplicaStream, error) {
+	tn, err := s.follow(ctx, tenant)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.checkFresh(); err != nil {
+	if err := s.checkReplicaVersion(r.Version); err != nil {
 		return nil, err
 	}
-	rs := &ReplicaStream{service: s, tenant: name, permissions: r.Permissions, needsSnapshot: r.From == "", pinged: make(chan struct{}, 1)}
-	rs.history = historyOf(s.node)
+	if err := tn.log.checkFresh(); err != nil {
+		return nil, err
+	}
+	rs := &ReplicaStream{tenant: &tn, permissions: r.Permissions, needsSnapshot: r.From == "", pinged: make(chan struct{}, 1)}
+	rs.history = historyOf(tn.log.Source)
 	if r.From != "" {
-		rs.sentRevision, err = s.revisionOfToken(ctx, name, r.From, "from")
+		rs.sentRevision, err = tn.revisionOfToken(ctx, r.From, "from")
 		if err != nil {
 			return nil, err
 		}
 	}
-	v, err := s.node.Store().View(name, rs.sentRevision)
+	v, err := tn.log.Store().View(tn.name.stored, rs.sentRevision)
 	if err != nil {
-		return nil, s.watchError(err)
+		return nil, tn.watchError(err)
 	}
-	s.serve(ctx, name)
+	tn.serve(ctx)
 	rs.incarnation = v.Incarnation()
-	needed, unknown, err := s.replicaTypes(ctx, v, r.Permissions)
+	needed, unknown, err := tn.replicaTypes(ctx, v, r.Permissions)
 	switch {
 	case err != nil:
 		return nil, err
@@ -150,7 +147,7 @@ func (s *Service) OpenReplica(ctx context.Context, by Caller, r ReplicaRequest) 
 			return nil, err
 		}
 	}
-	s.recordCall(ctx, audit.Replica, by, name, "pemba.v1.TupleService/Replicate")
+	s.trail.recordCall(ctx, audit.Replica, by, tn.name.stored, "pemba.v1.TupleService/Replicate")
 	rs.caughtUpAt.Store(time.Now().UnixNano())
 	s.replicas.add(rs)
 	return rs, nil
@@ -159,13 +156,13 @@ func (s *Service) OpenReplica(ctx context.Context, by Caller, r ReplicaRequest) 
 // replicaTypes returns the object types that the permissions depend on at v, or nil if there are no
 // permissions. A permission that the schema lacks adds no types. unknown is the error for the first
 // such permission.
-func (s *Service) replicaTypes(ctx context.Context, v store.View, permissions []string) (types []string, unknown, err error) {
+func (tn *Tenant) replicaTypes(ctx context.Context, v store.View, permissions []string) (types []string, unknown, err error) {
 	if len(permissions) == 0 {
 		return nil, nil, nil
 	}
 	ctx, step := work.BeginStep(ctx)
 	defer step.End()
-	g, _, err := s.graphOf(ctx, v)
+	g, _, err := tn.graphOf(ctx, v)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -203,17 +200,17 @@ func includesType(types []string, typ string) bool {
 // Close ends the stream and releases its resources.
 func (rs *ReplicaStream) Close() {
 	rs.endSnapshot()
-	rs.service.replicas.remove(rs)
+	rs.tenant.service.replicas.remove(rs)
 }
 
 // Ping asks the stream to announce when it has sent everything that the node has now. n must increase
 // with each call. If the node's clock may be wrong, the stream ends instead, because the replica would take its time.
 func (rs *ReplicaStream) Ping(ctx context.Context, n uint64) {
-	node := rs.service.node
+	node := rs.tenant.log.Source
 	// Read the age before the revision, so that the revision is at least as new as the age says.
 	p := &replicaPing{number: n, age: node.LastContact()}
 	p.revision = node.Store().Revision()
-	now, err := rs.service.readClock(ctx)
+	now, err := rs.tenant.log.readClock(ctx)
 	p.time, p.err = now.Time(), err
 	rs.ping.Store(p)
 	select {
@@ -226,7 +223,7 @@ func (rs *ReplicaStream) Ping(ctx context.Context, n uint64) {
 // fresh.
 func (rs *ReplicaStream) Next(ctx context.Context) (ReplicaPart, error) {
 	for {
-		if err := rs.service.checkFresh(); err != nil {
+		if err := rs.tenant.log.checkFresh(); err != nil {
 			return ReplicaPart{}, err
 		}
 		if rs.needsSnapshot || rs.snapshot != nil {
@@ -238,14 +235,14 @@ func (rs *ReplicaStream) Next(ctx context.Context) (ReplicaPart, error) {
 		}
 		changes, changed, err := rs.feed.next(ctx, rs.sentRevision)
 		// Check for a restore only now, so that neither the changes nor the ping can be from after one.
-		if historyOf(rs.service.node) != rs.history {
+		if historyOf(rs.tenant.log.Source) != rs.history {
 			return ReplicaPart{}, &Error{Reason: apierr.OldIncarnation, Field: "from", Message: "this cluster was restored", Fix: "start again without a token"}
 		}
 		if err != nil {
 			return ReplicaPart{}, err
 		}
 		// This check comes late for the same reason.
-		if rs.sentRevision < lastRemoval(rs.service.node.Store()) {
+		if rs.sentRevision < lastRemoval(rs.tenant.log.Store()) {
 			rs.needsSnapshot = true
 			continue
 		}
@@ -303,7 +300,7 @@ func (rs *ReplicaStream) addTupleCount(part *ReplicaPart) {
 	if time.Since(rs.countedAt) < countInterval {
 		return
 	}
-	n, rev, err := rs.service.node.Store().CountTuples(rs.tenant, rs.incarnation, rs.types)
+	n, rev, err := rs.tenant.log.Store().CountTuples(rs.tenant.name.stored, rs.incarnation, rs.types)
 	// If the store has moved on, a later message carries the number.
 	if err == nil && rev == rs.sentRevision {
 		part.Counted, part.Tuples = true, n
@@ -340,11 +337,11 @@ func (rs *ReplicaStream) needsMoreTypes(ctx context.Context, changes *ReplicaCha
 		if rs.types == nil || !r.hasSchema {
 			continue
 		}
-		v, err := rs.service.node.Store().View(rs.tenant, r.Revision)
+		v, err := rs.tenant.log.Store().View(rs.tenant.name.stored, r.Revision)
 		if err != nil {
-			return false, rs.service.watchError(err)
+			return false, rs.tenant.watchError(err)
 		}
-		needed, _, err := rs.service.replicaTypes(ctx, v, rs.permissions)
+		needed, _, err := rs.tenant.replicaTypes(ctx, v, rs.permissions)
 		if err != nil {
 			return false, err
 		}

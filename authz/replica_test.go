@@ -17,7 +17,7 @@ import (
 // openReplica opens a replica stream that is closed at the end of the test.
 func (w *world) openReplica(r ReplicaRequest) *ReplicaStream {
 	w.t.Helper()
-	c, err := w.OpenReplica(w.t.Context(), ann, r)
+	c, err := w.OpenReplica(w.t.Context(), ann, w.name, r)
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -62,7 +62,7 @@ func TestReplica_SendsASnapshotAndThenChanges(t *testing.T) {
 	w.touch("doc:a#viewer@user:ann", "doc:b#viewer@user:bob")
 	c := w.openReplica(ReplicaRequest{})
 	s, last := c.load(t)
-	if n, rev, err := s.CountTuples(DefaultTenant, 0, nil); n != 2 || err != nil || last.Token != w.tokenAt(c.incarnation, rev) ||
+	if n, rev, err := s.CountTuples(DefaultTenant, 0, nil); n != 2 || err != nil || last.Token != w.own.tokenAt(c.incarnation, rev) ||
 		!last.Counted || last.Tuples != 2 {
 		t.Fatalf("%d tuples at revision %d, %v; the last message is %+v", n, rev, err, last)
 	}
@@ -149,10 +149,10 @@ func TestReplica_Resumes(t *testing.T) {
 	if part := again.next(t, func(p ReplicaPart) bool { return p.Changes != nil || p.First }); !part.First {
 		t.Errorf("with other types: %+v", part)
 	}
-	if _, err := w.OpenReplica(t.Context(), ann, ReplicaRequest{From: "nonsense"}); reasonOf(t, err) != "MALFORMED_TOKEN" {
+	if _, err := w.OpenReplica(t.Context(), ann, w.name, ReplicaRequest{From: "nonsense"}); reasonOf(t, err) != "MALFORMED_TOKEN" {
 		t.Errorf("with a malformed token: %v", err)
 	}
-	if _, err := w.OpenReplica(t.Context(), ann, ReplicaRequest{Permissions: []string{"doc#viewr"}}); reasonOf(t, err) != "UNKNOWN_RELATION" ||
+	if _, err := w.OpenReplica(t.Context(), ann, w.name, ReplicaRequest{Permissions: []string{"doc#viewr"}}); reasonOf(t, err) != "UNKNOWN_RELATION" ||
 		!strings.Contains(err.Error(), "viewer") {
 		t.Errorf("with an unknown permission: %v", err)
 	}
@@ -191,7 +191,7 @@ func TestReplica_NeedsTheMinimumVersion(t *testing.T) {
 	ordered := []string{"(devel)", "v0.9.0", "v1.0.0-rc.1", "v1.0.0-rc.2", "v1.0.0-rc.10", "v1.0.0", "v1.0.2+dirty", "v1.0.10", "v1.2.0", "v2.0.0"}
 	for i, version := range ordered {
 		for j := 1; j < len(ordered); j++ {
-			s := &Service{core: &core{opts: Options{MinReplicaVersion: ordered[j]}}}
+			s := &Service{opts: Options{MinReplicaVersion: ordered[j]}}
 			if err := s.checkReplicaVersion(version); (err == nil) != (i >= j) {
 				t.Errorf("%s with the minimum %s: %v", version, ordered[j], err)
 			}
@@ -213,7 +213,7 @@ func TestReplicaFeed_HasEveryRevisionOnce(t *testing.T) {
 		revisions []uint64
 	}
 	var readers []*reader
-	from := w.tokenAt(w.incarnationOf(DefaultTenant), w.cluster.Store().Revision())
+	from := w.own.tokenAt(w.incarnationOf(DefaultTenant), w.cluster.Store().Revision())
 	for range 3 {
 		readers = append(readers, &reader{ReplicaStream: w.openReplica(ReplicaRequest{From: from})})
 	}

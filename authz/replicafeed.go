@@ -38,8 +38,8 @@ const (
 // A replicaFeed reads the changes of a tenant for all replicas with the same object types. They all get
 // the same messages at the same time.
 type replicaFeed struct {
-	service *Service
-	key     feedKey
+	tenant *Tenant
+	key    feedKey
 	// types holds the sorted object types whose changes are sent. If it is nil, all changes are sent.
 	types []string
 	// replicas is the number of subscribers. It is guarded by the mutex of Service.replicas.
@@ -121,12 +121,12 @@ func (reg *replicas) subscribe(stream *ReplicaStream) error {
 	defer reg.mu.Unlock()
 	reg.leave(stream)
 	key := feedKey{
-		log: stream.service.node, tenant: stream.tenant, history: stream.history, incarnation: stream.incarnation,
+		log: stream.tenant.log.Source, tenant: stream.tenant.name.stored, history: stream.history, incarnation: stream.incarnation,
 		types: typesKey(stream.types),
 	}
 	f := reg.feeds[key]
 	if f == nil {
-		owner := work.Tenant(stream.tenant)
+		owner := work.Tenant(stream.tenant.name.stored)
 		if refusal, ok := errors.AsType[*work.BudgetError](reg.feeding.Take(owner, 1)); ok {
 			e := BudgetError(apierr.TooManyStreams, refusal)
 			e.Retry = time.Second
@@ -135,11 +135,11 @@ func (reg *replicas) subscribe(stream *ReplicaStream) error {
 		}
 		// The feed runs until its last replica leaves, and its work belongs to the tenant.
 		task := new(work.Task)
-		task.Init(stream.service.scheduler, work.Caller{Owner: owner})
+		task.Init(stream.tenant.service.scheduler, work.Caller{Owner: owner})
 		ctx, stop := context.WithCancel(work.With(context.Background(), task))
 		f = &replicaFeed{
-			service: stream.service, key: key, types: stream.types, stop: stop,
-			until: stream.service.node.Store().Revision(), changed: make(chan struct{}),
+			tenant: stream.tenant, key: key, types: stream.types, stop: stop,
+			until: stream.tenant.log.Store().Revision(), changed: make(chan struct{}),
 		}
 		reg.feeds[key] = f
 		go func() {
@@ -177,7 +177,7 @@ func (reg *replicas) leave(stream *ReplicaStream) {
 
 // run publishes changes until ctx ends.
 func (f *replicaFeed) run(ctx context.Context) error {
-	node := f.service.node
+	node := f.tenant.log.Source
 	// The feed has published everything up to the revision published, and has read everything up to
 	// read. The revisions in between have no changes for the replicas. unpublishedSince is when read
 	// first passed published, and is zero while the two are equal.
@@ -269,13 +269,13 @@ func (f *replicaFeed) next(ctx context.Context, after uint64) (changes *ReplicaC
 	}
 
 	// The replica is behind the feed's messages, so read its changes from the store.
-	changes, err = f.read(ctx, f.service.node.Store(), after, until)
+	changes, err = f.read(ctx, f.tenant.log.Store(), after, until)
 	return changes, nil, err
 }
 
 // read reads and encodes the changes in (after, until]. If there are many, it stops before until.
 func (f *replicaFeed) read(ctx context.Context, data *store.Store, after, until uint64) (changes *ReplicaChanges, err error) {
-	err = f.service.readChanges(ctx, f.key.tenant, func() (err error) {
+	err = f.tenant.service.readChanges(ctx, f.key.tenant, func() (err error) {
 		changes, err = f.changesBetween(data, after, until)
 		return err
 	})
@@ -286,7 +286,7 @@ func (f *replicaFeed) read(ctx context.Context, data *store.Store, after, until 
 func (f *replicaFeed) changesBetween(data *store.Store, after, until uint64) (*ReplicaChanges, error) {
 	revisions, next, err := data.Changes(f.key.tenant, f.key.incarnation, after, until, maxWatched)
 	if err != nil {
-		return nil, f.service.watchError(err)
+		return nil, f.tenant.watchError(err)
 	}
 	changes := &ReplicaChanges{after: after}
 	for _, r := range revisions {
@@ -296,7 +296,7 @@ func (f *replicaFeed) changesBetween(data *store.Store, after, until uint64) (*R
 		}
 		entry, err := f.entry(data, r)
 		if err != nil {
-			return nil, f.service.watchError(err)
+			return nil, f.tenant.watchError(err)
 		}
 		if entry != nil {
 			changes.Revisions = append(changes.Revisions, ReplicaRevision{Revision: r.Revision, Entry: entry, hasSchema: r.Schema})

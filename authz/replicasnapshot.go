@@ -114,23 +114,22 @@ func startSnapshot(from io.WriterTo) *replicaSnapshot {
 
 // beginSnapshot starts the snapshot that rs sends next, and sets the stream's object types to match it.
 func (rs *ReplicaStream) beginSnapshot(ctx context.Context) error {
-	s := rs.service
 	for range snapshotAttempts {
-		v, err := s.node.Store().View(rs.tenant, 0)
+		v, err := rs.tenant.log.Store().View(rs.tenant.name.stored, 0)
 		if err != nil {
-			return s.watchError(err)
+			return rs.tenant.watchError(err)
 		}
 		if v.Incarnation() != rs.incarnation {
-			return unknownTenant(rs.tenant)
+			return unknownTenant(rs.tenant.name.shown)
 		}
-		types, _, err := s.replicaTypes(ctx, v, rs.permissions)
+		types, _, err := rs.tenant.replicaTypes(ctx, v, rs.permissions)
 		if err != nil {
 			return err
 		}
 		_, schema, _ := v.Record(store.SchemaRecord)
 		found, err := rs.capture(types, schema)
 		if err != nil {
-			return s.watchError(err)
+			return rs.tenant.watchError(err)
 		}
 		if found != nil {
 			rs.snapshot, rs.types = found, types
@@ -145,17 +144,17 @@ func (rs *ReplicaStream) beginSnapshot(ctx context.Context) error {
 // capture starts a snapshot of some object types. It returns nil if the schema is no longer that of schemaRevision,
 // because the replica's permissions could then need other types.
 func (rs *ReplicaStream) capture(types []string, schemaRevision uint64) (*replicaSnapshot, error) {
-	data := rs.service.node.Store()
-	tuples, countedRevision, err := data.CountTuples(rs.tenant, rs.incarnation, types)
+	data := rs.tenant.log.Store()
+	tuples, countedRevision, err := data.CountTuples(rs.tenant.name.stored, rs.incarnation, types)
 	if err != nil {
 		return nil, err
 	}
-	capture, err := data.CaptureReplica(rs.tenant, rs.incarnation, types)
+	capture, err := data.CaptureReplica(rs.tenant.name.stored, rs.incarnation, types)
 	if err != nil {
 		return nil, err
 	}
 	capture.Yield = new(throttle.Throttle).Yield
-	v, err := data.View(rs.tenant, capture.Revision())
+	v, err := data.View(rs.tenant.name.stored, capture.Revision())
 	if err != nil {
 		return nil, err
 	}
@@ -208,7 +207,7 @@ func (reg *replicas) acquireSlot(ctx context.Context, stream *ReplicaStream) (ac
 	defer reg.waiting.Add(-1)
 	waiting, cancel := context.WithTimeout(ctx, heartbeatInterval)
 	defer cancel()
-	acquired = reg.sending.Await(waiting, work.Tenant(stream.tenant), 1) == nil
+	acquired = reg.sending.Await(waiting, work.Tenant(stream.tenant.name.stored), 1) == nil
 	if !acquired && ctx.Err() != nil {
 		return false, contextError(context.Cause(ctx))
 	}
@@ -216,7 +215,7 @@ func (reg *replicas) acquireSlot(ctx context.Context, stream *ReplicaStream) (ac
 }
 
 func (reg *replicas) releaseSlot(stream *ReplicaStream) {
-	reg.sending.Release(work.Tenant(stream.tenant), 1)
+	reg.sending.Release(work.Tenant(stream.tenant.name.stored), 1)
 }
 
 var errSlowReplica = &Error{Reason: apierr.SlowReader,
@@ -226,18 +225,18 @@ var errSlowReplica = &Error{Reason: apierr.SlowReader,
 // isSlow reports whether other replicas are waiting while this client reads its snapshot too slowly.
 func (rs *ReplicaStream) isSlow() bool {
 	allowed := readGracePeriod + time.Duration(rs.part*snapshotPartBytes)*time.Second/minReadRate
-	return rs.service.replicas.waiting.Load() > 0 && rs.readTime > allowed
+	return rs.tenant.service.replicas.waiting.Load() > 0 && rs.readTime > allowed
 }
 
 // nextOfSnapshot returns the next part of the snapshot. While it waits for a slot or for the part to be
 // written, it returns an empty message every heartbeatInterval.
 func (rs *ReplicaStream) nextOfSnapshot(ctx context.Context) (ReplicaPart, error) {
 	if rs.snapshot == nil {
-		if acquired, err := rs.service.replicas.acquireSlot(ctx, rs); !acquired {
+		if acquired, err := rs.tenant.service.replicas.acquireSlot(ctx, rs); !acquired {
 			return ReplicaPart{}, err
 		}
 		if err := rs.beginSnapshot(ctx); err != nil {
-			rs.service.replicas.releaseSlot(rs)
+			rs.tenant.service.replicas.releaseSlot(rs)
 			return ReplicaPart{}, err
 		}
 	} else {
@@ -264,7 +263,7 @@ func (rs *ReplicaStream) nextOfSnapshot(ctx context.Context) (ReplicaPart, error
 		part.Counted = rs.snapshot.isCounted
 		part.Tuples = rs.snapshot.tuples
 		rs.endSnapshot()
-		if err := rs.service.replicas.subscribe(rs); err != nil {
+		if err := rs.tenant.service.replicas.subscribe(rs); err != nil {
 			return ReplicaPart{}, err
 		}
 	}
@@ -276,6 +275,6 @@ func (rs *ReplicaStream) endSnapshot() {
 	if rs.snapshot != nil {
 		close(rs.snapshot.abandoned)
 		rs.snapshot = nil
-		rs.service.replicas.releaseSlot(rs)
+		rs.tenant.service.replicas.releaseSlot(rs)
 	}
 }

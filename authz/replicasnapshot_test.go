@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/store"
-	"github.com/pemba-authz/pemba/test/harness"
 )
 
 // A storeNode is a node that serves the data of another store.
@@ -46,7 +45,7 @@ func TestReplica_NeverSendsAnotherTenant(t *testing.T) {
 	w.Service = New(&storeNode{w.cluster, data}, w.checker, Options{})
 	replicas := map[string]*ReplicaStream{}
 	for _, name := range []string{"a", "b"} {
-		replicas[name] = w.openReplica(ReplicaRequest{Tenant: name})
+		replicas[name] = w.in(name).openReplica(ReplicaRequest{})
 		copied, _ := replicas[name].load(t)
 		if _, ok := copied.Tenant(name); !ok {
 			t.Errorf("the replica of tenant %s contains %v", name, copied.Tenants())
@@ -100,7 +99,7 @@ func TestReplica_StalledClientsLeaveSlotsForOthers(t *testing.T) {
 			tenant string
 			want   bool
 		}{{"shop", true}, {"shop", true}, {"shop", false}, {"outlet", true}, {"outlet", false}, {"bank", true}, {"late", false}} {
-			if got, err := all.acquireSlot(t.Context(), &ReplicaStream{tenant: c.tenant}); got != c.want || err != nil {
+			if got, err := all.acquireSlot(t.Context(), &ReplicaStream{tenant: &Tenant{name: tenantName{stored: c.tenant}}}); got != c.want || err != nil {
 				t.Errorf("replica %d, of %s: got %v and %v, want %v", i, c.tenant, got, err, c.want)
 			}
 		}
@@ -148,7 +147,7 @@ func TestReplica_DoesNotResumeAfterARestore(t *testing.T) {
 	}
 	node.data = data(store.Command{Kind: store.KindIncarnation, NewIncarnation: 2})
 	_, last := c.load(t)
-	if _, err := w.OpenReplica(t.Context(), ann, ReplicaRequest{From: last.Token}); err == nil || harness.ErrorAs[*Error](t, err).Reason != "OLD_INCARNATION" {
+	if _, err := w.OpenReplica(t.Context(), ann, w.name, ReplicaRequest{From: last.Token}); !hasReason(err, "OLD_INCARNATION") {
 		t.Errorf("resumed: %v", err)
 	}
 }

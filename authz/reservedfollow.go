@@ -38,16 +38,16 @@ func (rt *ReservedTenant) Follow(ctx context.Context) {
 	for {
 		// Compile the newest schema, and record the moment if this node has no newer one.
 		now := time.Now()
-		lag := rt.node.LastContact()
-		upTo := rt.node.Store().Revision()
-		if v, err := rt.node.Store().View(rt.tenant, 0); err == nil {
+		lag := rt.tenant.log.LastContact()
+		upTo := rt.tenant.log.Store().Revision()
+		if v, err := rt.tenant.log.Store().View(rt.tenant.name.stored, 0); err == nil {
 			ready := rt.isReady(v)
 			if !ready {
 				// An error is not reported here, because every request that needs the schema gets it.
-				_, _, err = rt.graphOf(ctx, v)
+				_, _, err = rt.tenant.graphOf(ctx, v)
 				now = time.Now()
-				lag = rt.node.LastContact()
-				ready = err == nil && rt.node.Store().Revision() == v.Revision()
+				lag = rt.tenant.log.LastContact()
+				ready = err == nil && rt.tenant.log.Store().Revision() == v.Revision()
 			}
 			if ready {
 				rt.compiled.Store(&compiledView{incarnation: v.Incarnation(), revision: v.Revision(), seenAt: now, lag: lag})
@@ -62,7 +62,7 @@ func (rt *ReservedTenant) Follow(ctx context.Context) {
 		}
 		pause.Reset(minFollowInterval)
 		waitCtx, cancel := context.WithTimeout(ctx, maxFollowInterval)
-		err := rt.node.Wait(waitCtx, upTo+1)
+		err := rt.tenant.log.Wait(waitCtx, upTo+1)
 		cancel()
 		isTemporary := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, commitlog.ErrDiskHangs)
 		if err != nil && !isTemporary || ctx.Err() != nil {
@@ -80,7 +80,7 @@ func (rt *ReservedTenant) compiledGraph(v store.View) *graph.Graph {
 	if !ok {
 		return nil
 	}
-	return rt.graphs.find(source)
+	return rt.tenant.service.compiler.graphs.find(source)
 }
 
 // viewBefore returns the last view before v's schema was written, as a substitute for v. It does so
@@ -98,10 +98,10 @@ func (rt *ReservedTenant) viewBefore(v store.View) (before store.View, ok bool) 
 	if compiled == nil || !written || compiled.incarnation != v.Incarnation() || compiled.revision >= rev {
 		return v, false
 	}
-	if age := compiled.lag + time.Since(compiled.seenAt); age > rt.freshLimit() {
+	if age := compiled.lag + time.Since(compiled.seenAt); age > rt.tenant.service.freshLimit() {
 		return v, false
 	}
-	before, err := rt.node.Store().View(rt.tenant, rev-1)
+	before, err := rt.tenant.log.Store().View(rt.tenant.name.stored, rev-1)
 	if err != nil || before.Incarnation() != compiled.incarnation || !rt.isReady(before) {
 		return v, false
 	}

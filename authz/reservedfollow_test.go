@@ -67,8 +67,8 @@ func TestFollow_AnyUsesTheOldViewWhileCompiling(t *testing.T) {
 	l.writeRoles(t, "viewer slow")
 	<-slow.begun
 	at := reservedView(t, l)
-	if at.Revision() >= l.node.Store().Revision() || at.Revision() < before.Revision() || at.decide(t, "viewer", "user:ann") != "allowed" {
-		t.Errorf("revision %d of %d", at.Revision(), l.node.Store().Revision())
+	if at.Revision() >= l.tenant.log.Store().Revision() || at.Revision() < before.Revision() || at.decide(t, "viewer", "user:ann") != "allowed" {
+		t.Errorf("revision %d of %d", at.Revision(), l.tenant.log.Store().Revision())
 	}
 	for _, c := range []Consistency{{Mode: Latest}, {Mode: AtLeast, Token: at.Token}} {
 		hurry, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
@@ -106,7 +106,7 @@ func TestViewBefore_IsOfASchemaThatIsReady(t *testing.T) {
 	_, l, slow := followed(t)
 	l.writeRoles(t, "viewer slow")
 	<-slow.begun
-	v, err := l.node.Store().View(l.tenant, 0)
+	v, err := l.tenant.log.Store().View(l.tenant.name.stored, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -114,7 +114,7 @@ func TestViewBefore_IsOfASchemaThatIsReady(t *testing.T) {
 	if !ok {
 		t.Fatal("no view before")
 	}
-	l.graphs.inUse.Clear()
+	l.tenant.service.compiler.graphs.inUse.Clear()
 	if _, ok := l.viewBefore(v); ok {
 		t.Errorf("the schema at %d is not ready", before.Revision())
 	}
@@ -126,12 +126,12 @@ func TestViewBefore_IsNotOlderThanTheMark(t *testing.T) {
 	w := newWorld(t)
 	l := newReservedTenant(t, w)
 	reservedView(t, l)
-	old, err := l.node.Store().View(l.tenant, 0)
+	old, err := l.tenant.log.Store().View(l.tenant.name.stored, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	l.writeRoles(t, "viewer")
-	v, err := l.node.Store().View(l.tenant, 0)
+	v, err := l.tenant.log.Store().View(l.tenant.name.stored, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -154,7 +154,7 @@ func TestViewBefore_IsNotOlderThanTheMark(t *testing.T) {
 	// Once the new schema is compiled, the older view is not needed, even if it was used more recently.
 	l.compiled.Store(&compiledView{v.Incarnation(), old.Revision(), time.Now(), 0})
 	for _, view := range []store.View{v, old} {
-		if _, _, err := l.graphOf(t.Context(), view); err != nil {
+		if _, _, err := l.tenant.graphOf(t.Context(), view); err != nil {
 			t.Fatal(err)
 		}
 	}

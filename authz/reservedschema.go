@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
+	"math"
 	"sync/atomic"
 
 	"github.com/pemba-authz/pemba/graph"
@@ -21,6 +22,17 @@ type generatedSchema struct {
 // schema is large, and its text is usually the same after a restore and on all nodes that run in
 // one process, as they do in tests.
 var lastGenerated atomic.Pointer[generatedSchema]
+
+// compile generates and compiles the schema at v, and also returns the length of its text.
+func (rt *ReservedTenant) compile(v store.View, pause schema.Pauser) (*graph.Graph, int, error) {
+	s := rt.tenant.service
+	text, err := rt.generateSchema(ReservedView{Evaluator{service: s, recording: recordNothing, view: v, Token: rt.tenant.log.token(v), Time: s.now()}})
+	if err != nil {
+		return nil, 0, err
+	}
+	g, err := compileGenerated(pause, text, v.Symbols().NewUser())
+	return g, len(text), err
+}
 
 // compileGenerated compiles the schema of a reserved tenant. If the previous call had the same
 // text, compileGenerated reuses its work.
@@ -43,8 +55,13 @@ func compileGenerated(pause schema.Pauser, text string, syms *store.Symbols) (*g
 // schema cannot be read at all. It takes as long as compiling: half a second for a
 // large schema.
 func (rt *ReservedTenant) CheckSchema(ctx context.Context, text string) error {
-	_, err := rt.compiledSize(ctx, text, maxReservedSchema)
-	return err
+	// The generator limits the size of the schema, so no limit applies to its memory.
+	compiled, err := rt.tenant.service.compiler.standaloneWithin(ctx, text, maxReservedSchema, math.MaxInt64)
+	if err != nil {
+		return err
+	}
+	compiled.release()
+	return nil
 }
 
 // checkReservedUpdate validates an update of a reserved tenant. Unlike checkUpdate, it accepts the

@@ -19,15 +19,15 @@ import (
 // maxReservedSchema is the maximum size of a generated schema, in bytes.
 const maxReservedSchema = 16 << 20
 
-// A ReservedTenant gives a package exclusive access to a reserved tenant. The embedded Service answers
+// A ReservedTenant gives a package exclusive access to a reserved tenant. Its views answer
 // questions about that tenant. The tenant's data consists of tuples and named records, which one write
 // can change together. A ReservedTenant is safe for concurrent use.
 //
 // The schema is generated from the stored data, and the record store.SchemaRecord holds only a version
 // number. Every write that changes the input of the generator must set ReservedWrite.WriteSchema.
 type ReservedTenant struct {
-	*Service
-	tenant         string
+	// tenant can be kept, because the log of a reserved tenant is always in memory.
+	tenant         *Tenant
 	generateSchema func(v ReservedView) (string, error)
 	// countExpired is the function that OnTimeReset has set, if any.
 	countExpired ExpiryCounter
@@ -39,8 +39,8 @@ type ReservedTenant struct {
 // already open. schema generates the text of the schema from a view, and must depend on nothing else.
 // It is called whenever a version of the schema must be compiled.
 func (s *Service) ReservedTenant(tenant string, schema func(v ReservedView) (string, error)) *ReservedTenant {
-	service := &Service{core: s.core, node: s.opts.Directory.Peek(tenant), opened: tenant, reservedName: tenant}
-	rt := &ReservedTenant{Service: service, tenant: tenant, generateSchema: schema}
+	rt := &ReservedTenant{tenant: s.peek(tenant), generateSchema: schema}
+	rt.tenant.isReserved, rt.tenant.recording = true, recordNothing
 	s.reservedMu.Lock()
 	defer s.reservedMu.Unlock()
 	if s.reserved == nil {
@@ -54,26 +54,28 @@ func (s *Service) ReservedTenant(tenant string, schema func(v ReservedView) (str
 }
 
 // reservedTenant returns the open reserved tenant with this name, or nil if there is none.
-func (c *core) reservedTenant(tenant string) *ReservedTenant {
-	c.reservedMu.RLock()
-	defer c.reservedMu.RUnlock()
-	return c.reserved[tenant]
+func (s *Service) reservedTenant(tenant string) *ReservedTenant {
+	s.reservedMu.RLock()
+	defer s.reservedMu.RUnlock()
+	return s.reserved[tenant]
 }
 
 // Secret returns random bytes that are the same on every node and never change. Use them to
 // authenticate values that are given to clients. Secret returns nil before the cluster has started.
-func (rt *ReservedTenant) Secret() []byte { return rt.node.Store().Secret() }
+func (rt *ReservedTenant) Secret() []byte { return rt.tenant.log.Store().Secret() }
 
 // IsLeader reports whether this node is the leader, for work that only one node
 // should do.
-func (rt *ReservedTenant) IsLeader() bool { return rt.node.Ready() && rt.cluster.IsLeader() }
+func (rt *ReservedTenant) IsLeader() bool {
+	return rt.tenant.log.Ready() && rt.tenant.service.cluster.IsLeader()
+}
 
 // Now returns the node's time in Unix nanoseconds, even if its clock is wrong. Decisions use the time of a view.
-func (rt *ReservedTenant) Now() int64 { return rt.now() }
+func (rt *ReservedTenant) Now() int64 { return rt.tenant.service.now() }
 
 // Create creates the tenant if it does not exist.
 func (rt *ReservedTenant) Create(ctx context.Context, by Caller) error {
-	_, err := rt.propose(ctx, store.Command{Kind: store.KindCreateTenant, Tenant: rt.tenant, Actor: by.Name, Address: by.Address})
+	_, err := rt.tenant.log.propose(ctx, store.Command{Kind: store.KindCreateTenant, Tenant: rt.tenant.name.stored, Actor: by.Name, Address: by.Address})
 	if hasReason(err, apierr.TenantExists) {
 		return nil
 	}
@@ -86,10 +88,20 @@ type ReservedView struct {
 	Evaluator
 }
 
+// view returns the data that satisfies c. The tenant is opened once for all callers, so their rights are checked here.
+func (rt *ReservedTenant) view(ctx context.Context, c Consistency) (store.View, error) {
+	if rights := RightsOf(ctx); rights != nil && !rights.AsksIAM && !rights.Reaches(rt.tenant.name.stored) {
+		hidden := *rt.tenant
+		hidden.name.stored = noTenant
+		return hidden.view(ctx, c)
+	}
+	return rt.tenant.view(ctx, c)
+}
+
 // View returns a view that satisfies c. The error has the reason UNKNOWN_TENANT if
 // the tenant does not exist.
 func (rt *ReservedTenant) View(ctx context.Context, c Consistency) (ReservedView, error) {
-	v, err := rt.view(ctx, "", c)
+	v, err := rt.view(ctx, c)
 	if err != nil {
 		return ReservedView{}, err
 	}
@@ -104,7 +116,7 @@ func (rt *ReservedTenant) View(ctx context.Context, c Consistency) (ReservedView
 	}
 	var g *graph.Graph
 	if _, _, ok := v.Record(store.SchemaRecord); ok {
-		g, _, err = rt.graphOf(ctx, v)
+		g, _, err = rt.tenant.graphOf(ctx, v)
 		if err != nil {
 			return ReservedView{}, err
 		}
@@ -115,7 +127,7 @@ func (rt *ReservedTenant) View(ctx context.Context, c Consistency) (ReservedView
 // StoredView returns a view with the consistency Any that has only tuples and records. It answers no
 // questions, so it never waits for a schema to be compiled.
 func (rt *ReservedTenant) StoredView() (ReservedView, error) {
-	v, err := rt.view(context.Background(), "", Consistency{Mode: Any})
+	v, err := rt.view(context.Background(), Consistency{Mode: Any})
 	if err != nil {
 		return ReservedView{}, err
 	}
@@ -124,17 +136,17 @@ func (rt *ReservedTenant) StoredView() (ReservedView, error) {
 
 // ViewAt returns the view of a revision, waiting until this node has applied it.
 func (rt *ReservedTenant) ViewAt(ctx context.Context, revision uint64) (ReservedView, error) {
-	v, err := rt.view(ctx, "", Consistency{})
+	v, err := rt.view(ctx, Consistency{})
 	if err != nil {
 		return ReservedView{}, err
 	}
-	return rt.View(ctx, Consistency{Mode: Exactly, Token: rt.tokenAt(v.Incarnation(), revision)})
+	return rt.View(ctx, Consistency{Mode: Exactly, Token: rt.tenant.log.tokenAt(v.Incarnation(), revision)})
 }
 
 // viewOf returns a ReservedView of v at the current time. g is the compiled schema, or nil for a view that answers no questions.
 func (rt *ReservedTenant) viewOf(ctx context.Context, v store.View, g *graph.Graph) (ReservedView, error) {
-	view := ReservedView{Evaluator{service: rt.Service}}
-	err := view.use(ctx, v, g, rt.token(v))
+	view := ReservedView{Evaluator{service: rt.tenant.service, recording: recordNothing}}
+	err := view.use(ctx, rt.tenant, v, g, rt.tenant.log.token(v))
 	return view, err
 }
 
@@ -284,11 +296,14 @@ func (e *OverLimit) Error() string {
 // OrganizationSize estimates the memory, in bytes, of the tuples and records that the writes of an organization
 // have left on this node, including their history.
 func (rt *ReservedTenant) OrganizationSize(id string) int64 {
-	return rt.node.Store().OwnerSize(rt.tenant, work.Organization(id))
+	return rt.tenant.log.Store().OwnerSize(rt.tenant.name.stored, work.Organization(id))
 }
 
+// Scheduler returns the scheduler of the service.
+func (rt *ReservedTenant) Scheduler() *work.Scheduler { return rt.tenant.service.scheduler }
+
 // DefaultLimit returns Options.DefaultLimit.
-func (rt *ReservedTenant) DefaultLimit() int64 { return rt.opts.DefaultLimit }
+func (rt *ReservedTenant) DefaultLimit() int64 { return rt.tenant.service.opts.DefaultLimit }
 
 // Commit makes a write durable. It validates the tuples against the schema at w.At, which must still
 // be in force. Existing tuples can always be deleted.
@@ -302,16 +317,16 @@ func (rt *ReservedTenant) Commit(ctx context.Context, by Caller, w ReservedWrite
 	if err != nil {
 		return "", err
 	}
-	out, err := rt.replicate(ctx, c)
+	out, err := rt.tenant.log.replicate(ctx, c)
 	if err != nil {
 		return "", proposeError(err)
 	}
 	switch out.Code {
 	case store.OK:
-		return rt.tokenAt(c.Incarnation, out.Revision), nil
+		return rt.tenant.log.tokenAt(c.Incarnation, out.Revision), nil
 	case store.CodePrecondition, store.CodeSchemaChanged, store.CodeTenantIncarnation, store.CodeAlreadyExists, store.CodeHorizon:
 		// The conflicting data may be newer than this node's view.
-		if err := rt.node.Wait(ctx, out.Revision); err != nil {
+		if err := rt.tenant.log.Wait(ctx, out.Revision); err != nil {
 			return "", nodeError(err)
 		}
 		e := outcomeError(out, &c)
@@ -336,7 +351,7 @@ func (rt *ReservedTenant) Commit(ctx context.Context, by Caller, w ReservedWrite
 func (rt *ReservedTenant) commandOf(ctx context.Context, by Caller, w *ReservedWrite) (c store.Command, implicit int, err error) {
 	v := w.At
 	c = store.Command{
-		Kind: store.KindWrite, Tenant: rt.tenant, Incarnation: v.view.Incarnation(),
+		Kind: store.KindWrite, Tenant: rt.tenant.name.stored, Incarnation: v.view.Incarnation(),
 		Actor: by.Name, Address: by.Address, Updates: w.Updates, Records: w.Records, Counts: w.Counts, Event: w.Event,
 		Organization: w.Organization, Limit: w.Limit, Revokes: w.Revokes, IsExempt: w.IsMaintenance,
 	}
@@ -349,7 +364,7 @@ func (rt *ReservedTenant) commandOf(ctx context.Context, by Caller, w *ReservedW
 		// Require that there is still no schema when the write is applied.
 		c.Preconditions = append(c.Preconditions, store.Precondition{Kind: store.PreRecordEquals, Record: store.SchemaRecord})
 		implicit = 1
-	} else if err := rt.checkEach(ctx, v.graph, w.Updates, checkReservedUpdate); err != nil {
+	} else if err := checkEach(ctx, rt.tenant.service.scheduler, v.graph, w.Updates, checkReservedUpdate); err != nil {
 		return c, implicit, err
 	}
 	if w.WriteSchema {
@@ -357,7 +372,7 @@ func (rt *ReservedTenant) commandOf(ctx context.Context, by Caller, w *ReservedW
 		c.Records = append(slices.Clip(c.Records), version)
 	}
 	for _, r := range w.RemovedRelations {
-		c.Empty = append(c.Empty, rt.shapesOf(v.graph, r)...)
+		c.Empty = append(c.Empty, shapesOf(v.graph, r)...)
 	}
 	for _, r := range w.Require {
 		c.Preconditions = append(c.Preconditions, r.precondition(v.Revision()))
@@ -374,7 +389,7 @@ func nextVersion(source []byte) []byte {
 }
 
 // shapesOf returns the shapes of tuples that a relation allows.
-func (rt *ReservedTenant) shapesOf(g *graph.Graph, r Relation) []store.EmptyShape {
+func shapesOf(g *graph.Graph, r Relation) []store.EmptyShape {
 	d := g.Schema().Definition(r.Type)
 	if d == nil || d.Relation(r.Name) == nil {
 		return nil

@@ -280,65 +280,32 @@ func TestReserved_IsClosedToOthers(t *testing.T) {
 	w := newWorld(t)
 	l := newReservedTenant(t, w)
 	token := commit(t, l, ReservedWrite{At: reservedView(t, l), Updates: updates(t, Create, "thing:a#r.viewer@user:ann")})
-	tuples := updates(t, Touch, "thing:a#r.viewer@user:eve")
 	thing, eve := tuple.Object{Type: "thing", ID: "a"}, tuple.Subject{Type: "user", ID: "eve"}
 	q := Question{Object: thing, Permission: "viewer", Subject: eve}
 	for name, call := range map[string]func(ctx context.Context) error{
 		"check": func(ctx context.Context) error {
-			_, err := w.Check(ctx, CheckRequest{Tenant: "_test", Question: q})
+			_, err := w.Check(ctx, "_test", CheckRequest{Question: q})
 			return err
 		},
 		"batch": func(ctx context.Context) error {
-			_, err := w.BatchCheck(ctx, BatchRequest{Tenant: "_test", Questions: []Question{q}})
+			_, err := w.BatchCheck(ctx, "_test", BatchRequest{Questions: []Question{q}})
 			return err
 		},
-		"evaluator": func(ctx context.Context) error {
-			_, err := w.Evaluator(ctx, "_test", ModelSelector{}, Consistency{})
-			return err
-		},
-		"explain": func(ctx context.Context) error {
-			_, err := w.Explain(ctx, ExplainRequest{CheckRequest: CheckRequest{Tenant: "_test", Question: q}})
-			return err
-		},
-		"expand": func(ctx context.Context) error {
-			err := w.Expand(ctx, ExpandRequest{Tenant: "_test", Object: thing, Permission: "viewer"}, func(*Expansion) error { return nil })
-			return err
-		},
+		"tenant": func(ctx context.Context) error { _, err := w.Tenant(ctx, "_test"); return err },
+		"store":  func(ctx context.Context) error { _, err := w.Stores().Open(ctx, "_test"); return err },
 		"list objects": func(ctx context.Context) error {
-			_, err := w.ListObjects(ctx, ListObjectsRequest{Tenant: "_test", Type: "thing", Permission: "viewer", Subject: eve})
+			_, err := w.ListObjects(ctx, "_test", ListObjectsRequest{Type: "thing", Permission: "viewer", Subject: eve})
 			return err
 		},
 		"list subjects": func(ctx context.Context) error {
-			_, err := w.ListSubjects(ctx, ListSubjectsRequest{Tenant: "_test", Object: thing, Permission: "viewer", Type: "user"})
+			_, err := w.ListSubjects(ctx, "_test", ListSubjectsRequest{Object: thing, Permission: "viewer", Type: "user"})
 			return err
-		},
-		"read": func(ctx context.Context) error { _, err := w.Read(ctx, ReadRequest{Tenant: "_test"}); return err },
-		"export": func(ctx context.Context) error {
-			_, err := w.Export(ctx, ann, ReadRequest{Tenant: "_test"})
-			return err
-		},
-		"write": func(ctx context.Context) error {
-			_, err := w.Write(ctx, ann, WriteRequest{Tenant: "_test", Updates: tuples})
-			return err
-		},
-		"delete": func(ctx context.Context) error {
-			return w.DeleteMatching(ctx, ann, DeleteMatchingRequest{Tenant: "_test", Filter: tuple.Filter{Type: "thing"}}, func(Deletion) error { return nil })
 		},
 		"import": func(ctx context.Context) error {
-			_, err := w.Import(ctx, ann, ImportRequest{Tenant: "_test"})
+			_, err := w.Import(ctx, ann, "_test", ImportRequest{})
 			return err
 		},
-		"write schema": func(ctx context.Context) error {
-			_, _, err := w.WriteSchema(ctx, ann, WriteSchemaRequest{Tenant: "_test", Source: "definition user {}"})
-			return err
-		},
-		"read schema": func(ctx context.Context) error { _, _, err := w.ReadSchema(ctx, "_test", Consistency{}); return err },
-		"history":     func(ctx context.Context) error { _, err := w.SchemaHistory(ctx, "_test", Consistency{}); return err },
-		"diff": func(ctx context.Context) error {
-			_, err := w.DiffSchema(ctx, DiffSchemaRequest{Tenant: "_test", Source: "definition user {}"})
-			return err
-		},
-		"watch":         func(ctx context.Context) error { _, err := w.Watch(ctx, WatchRequest{Tenant: "_test"}); return err },
+		"watch":         func(ctx context.Context) error { _, err := w.Watch(ctx, "_test", WatchRequest{}); return err },
 		"create tenant": func(ctx context.Context) error { _, err := w.CreateTenant(ctx, ann, "_test"); return err },
 		"delete tenant": func(ctx context.Context) error { return w.DeleteTenant(ctx, ann, "_test") },
 	} {
@@ -346,7 +313,7 @@ func TestReserved_IsClosedToOthers(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if _, err := w.Check(t.Context(), CheckRequest{Question: q, Consistency: Consistency{Exactly, token}}); err == nil || reasonOf(t, err) != "OTHER_TENANT" {
+	if _, err := w.Check(t.Context(), w.name, CheckRequest{Question: q, Consistency: Consistency{Exactly, token}}); !hasReason(err, "OTHER_TENANT") {
 		t.Errorf("with a layer's token: %v", err)
 	}
 	if n := len(slices.Collect(reservedView(t, l).Tuples(tuple.Filter{}))); n != 1 {
@@ -372,12 +339,9 @@ func TestReserved_SchemaIsCompiledAgainAfterARestore(t *testing.T) {
 	}
 }
 
-func TestReserved_ReachesNoOtherReservedTenant(t *testing.T) {
+func TestReserved_IsOpenedOnlyOnce(t *testing.T) {
 	w := newWorld(t)
-	l := newReservedTenant(t, w)
-	if _, err := l.Service.Evaluator(t.Context(), "_other", ModelSelector{}, Consistency{}); err == nil || reasonOf(t, err) != "RESERVED_TENANT" {
-		t.Errorf("got %v", err)
-	}
+	newReservedTenant(t, w)
 	defer func() {
 		if recover() == nil {
 			t.Error("opened twice")
@@ -386,13 +350,28 @@ func TestReserved_ReachesNoOtherReservedTenant(t *testing.T) {
 	w.ReservedTenant("_test", reservedSchema)
 }
 
+// All callers share one ReservedTenant, so each view must check the rights of its own caller.
+func TestReserved_ViewsCheckTheRightsOfEachCaller(t *testing.T) {
+	w := newWorld(t)
+	rt := newReservedTenant(t, w)
+	for rights, want := range map[*Rights]string{
+		{Tenants: []string{"*"}}:                "UNKNOWN_TENANT",
+		{Tenants: []string{"*"}, AsksIAM: true}: "",
+		{Tenants: []string{"_test"}}:            "",
+		{}:                                      "",
+	} {
+		_, err := rt.View(WithRights(t.Context(), rights), Consistency{})
+		w.wantReason(err, want)
+	}
+}
+
 // The store shares its room for request IDs among tenants, but all organizations of the IAM are in one
 // tenant. If their commands had request IDs, one organization could make those of another too old.
 func TestReserved_CommitsUseNoRequestIDs(t *testing.T) {
 	w := newWorld(t)
 	rt := newReservedTenant(t, w)
 	commit(t, rt, ReservedWrite{At: reservedView(t, rt), Updates: updates(t, Touch, "thing:a#r.viewer@user:ann")})
-	if got := rt.node.Store().Stats().Requests; got != 0 {
+	if got := rt.tenant.log.Store().Stats().Requests; got != 0 {
 		t.Errorf("got %d stored request IDs, want none", got)
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/pemba-authz/pemba/internal/apierr"
-	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -33,16 +32,16 @@ type RestoreRequest struct {
 	Schema string
 	// Tokens holds the newest consistency tokens that the data contains. See NewestTokens.
 	Tokens []string
-	// Store is set if the tenant is an OpenFGA store. The models that ImportStore adds later replace
+	// Store is set if the tenant is an OpenFGA store. The models that Stores.Import adds later replace
 	// Schema.
 	Store *FGAStore
 }
 
 // BeginRestore creates a closed tenant. The tenant accepts only FinishRestore, DeleteTenant, and calls
-// of Import and ImportStore that set Restoring. After an interruption, BeginRestore can be repeated
+// of Import and Stores.Import that set Restoring. After an interruption, BeginRestore can be repeated
 // with the same source.
 func (s *Service) BeginRestore(ctx context.Context, by Caller, r RestoreRequest) error {
-	s, name, err := s.openNew(ctx, r.Tenant)
+	tn, err := s.openNew(ctx, r.Tenant)
 	switch {
 	case err != nil:
 		return err
@@ -68,45 +67,45 @@ func (s *Service) BeginRestore(ctx context.Context, by Caller, r RestoreRequest)
 		records = append(records, record)
 	}
 	if r.Schema != "" {
-		size, err := s.compiledSize(ctx, r.Schema, schema.MaxSource)
+		size, err := s.compiler.compiledSize(ctx, r.Schema)
 		if err != nil {
 			return err
 		}
 		records = append(records, store.RecordUpdate{Key: store.SchemaRecord, Value: []byte(r.Schema)})
 		if r.Store == nil {
-			first, err := s.schemaVersionRecord(ctx, 1, s.now(), by, r.Schema)
+			first, err := tn.Schemas().versionRecord(ctx, 1, s.now(), by, r.Schema)
 			if err != nil {
 				return err
 			}
 			records = append(records, first)
 		}
-		if err := s.previewLimit(&store.Command{Tenant: name, Records: records, CompiledSize: size}); err != nil {
+		if err := tn.log.previewLimit(&store.Command{Tenant: tn.name.stored, Records: records, CompiledSize: size}); err != nil {
 			return err
 		}
 	}
 
 	// Create the closed tenant, unless an earlier call has done so, and write the records.
-	if err := s.catchUp(ctx); err != nil {
+	if err := tn.log.catchUp(ctx); err != nil {
 		return err
 	}
-	if _, exists := s.node.Store().Tenant(name); exists {
-		return outcomeError(store.Outcome{Code: store.CodeTenantExists}, &store.Command{Tenant: name})
+	if _, exists := tn.log.Store().Tenant(tn.name.stored); exists {
+		return outcomeError(store.Outcome{Code: store.CodeTenantExists}, &store.Command{Tenant: tn.name.stored})
 	}
-	closed := s.restoring(name)
-	_, err = closed.propose(ctx, store.Command{
-		Kind: store.KindCreateTenant, Tenant: closed.reservedName, Actor: by.Name, Address: by.Address, Reason: by.Reason,
+	closed := tn.restoring()
+	_, err = closed.log.propose(ctx, store.Command{
+		Kind: store.KindCreateTenant, Tenant: closed.name.stored, Actor: by.Name, Address: by.Address, Reason: by.Reason,
 	})
 	if err != nil && !hasReason(err, apierr.TenantExists) {
 		return err
 	}
-	_, err = closed.propose(ctx, store.Command{
-		Kind: store.KindWrite, Tenant: closed.reservedName, Actor: by.Name, Address: by.Address, Reason: by.Reason, Records: records,
+	_, err = closed.log.propose(ctx, store.Command{
+		Kind: store.KindWrite, Tenant: closed.name.stored, Actor: by.Name, Address: by.Address, Reason: by.Reason, Records: records,
 		// Without a value, this precondition requires that the record does not exist.
 		Preconditions: []store.Precondition{{Kind: store.PreRecordEquals, Record: restoreRecord}},
 	})
 	if hasReason(err, apierr.PreconditionFailed) {
 		// An earlier call has begun the restore. It must have had the same source.
-		_, err = closed.restoredView(ctx, closed.reservedName, r.Source)
+		_, err = closed.restoredView(ctx, r.Source)
 	}
 	return err
 }
@@ -123,17 +122,17 @@ type RestoreEnd struct {
 // FinishRestore opens a restored tenant for all calls, and returns the token of its first view.
 // It may be repeated after an unknown outcome.
 func (s *Service) FinishRestore(ctx context.Context, by Caller, r RestoreEnd) (token string, err error) {
-	s, name, err := s.openNew(ctx, r.Tenant)
+	tn, err := s.openNew(ctx, r.Tenant)
 	if err != nil {
 		return "", err
 	}
-	closed := s.restoring(name)
-	v, err := closed.restoredView(ctx, closed.reservedName, r.Source)
+	closed := tn.restoring()
+	v, err := closed.restoredView(ctx, r.Source)
 	if hasReason(err, apierr.UnknownTenant) {
 		// An earlier call may have finished the restore already.
-		v, err = s.restoredView(ctx, name, r.Source)
+		v, err = tn.restoredView(ctx, r.Source)
 		if err == nil {
-			return s.tokenAt(v.Incarnation(), v.Incarnation()), nil
+			return tn.log.tokenAt(v.Incarnation(), v.Incarnation()), nil
 		}
 	}
 	if err != nil {
@@ -147,30 +146,24 @@ func (s *Service) FinishRestore(ctx context.Context, by Caller, r RestoreEnd) (t
 		return "", &Error{Reason: apierr.RestoreIncomplete, Field: "tuples", Value: fmt.Sprint(r.Tuples),
 			Message: fmt.Sprintf("the restored tenant has %d tuples instead of %d", tuples, r.Tuples), Fix: "import all tuples, then finish the restore"}
 	}
-	out, err := s.propose(ctx, store.Command{
-		Kind: store.KindOpenTenant, Tenant: name, Incarnation: v.Incarnation(), Actor: by.Name, Address: by.Address, Reason: by.Reason,
+	out, err := tn.log.propose(ctx, store.Command{
+		Kind: store.KindOpenTenant, Tenant: tn.name.stored, Incarnation: v.Incarnation(), Actor: by.Name, Address: by.Address, Reason: by.Reason,
 	})
 	if err != nil {
 		return "", err
 	}
-	return s.tokenAt(out.Revision, out.Revision), nil
+	return tn.log.tokenAt(out.Revision, out.Revision), nil
 }
 
-// restoring returns a service for the closed tenant that will be called name once it is restored.
-func (s *Service) restoring(name string) *Service {
-	return &Service{core: s.core, node: s.node, opened: s.opened, openedIn: s.openedIn, reservedName: store.RestoringPrefix + name}
-}
-
-// restoredView returns the latest view of a tenant. It fails unless the tenant was restored from source.
-func (s *Service) restoredView(ctx context.Context, tenant, source string) (store.View, error) {
-	v, err := s.view(ctx, tenant, Consistency{Mode: Latest})
+// restoredView returns the latest view. It fails unless the tenant was restored from source.
+func (tn *Tenant) restoredView(ctx context.Context, source string) (store.View, error) {
+	v, err := tn.view(ctx, Consistency{Mode: Latest})
 	if err != nil {
 		return v, err
 	}
 	if from, _, _ := v.Record(restoreRecord); string(from) != source {
-		name := strings.TrimPrefix(tenant, store.RestoringPrefix)
-		return v, &Error{Reason: apierr.RestoreConflict, Field: "tenant", Value: name,
-			Message: fmt.Sprintf("tenant %q was created from other data", truncate(name)), Fix: "delete it first, or use another name"}
+		return v, &Error{Reason: apierr.RestoreConflict, Field: "tenant", Value: tn.name.shown,
+			Message: fmt.Sprintf("tenant %q was created from other data", truncate(tn.name.shown)), Fix: "delete it first, or use another name"}
 	}
 	return v, nil
 }
@@ -189,16 +182,6 @@ func (s *Service) Restoring(ctx context.Context) ([]string, error) {
 		}
 	}
 	return names, nil
-}
-
-// unknownTenant returns the error for a tenant that does not exist or is being restored.
-func (s *Service) unknownTenant(name string) *Error {
-	if _, restoring := s.node.Store().Tenant(store.RestoringPrefix + name); !restoring {
-		return unknownTenant(name)
-	}
-	return &Error{Reason: apierr.TenantRestoring, Field: "tenant", Value: name,
-		Message: fmt.Sprintf("tenant %q is being restored", truncate(name)),
-		Fix:     "wait until it is complete; if the restore was interrupted, repeat it or delete the tenant"}
 }
 
 // hasReason reports whether err is or wraps an *Error with this reason.

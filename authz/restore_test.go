@@ -1,6 +1,7 @@
 package authz
 
 import (
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -29,7 +30,7 @@ func (w *world) beginRestore(source string) {
 // loadRestored imports the first n tuples of restored.
 func (w *world) loadRestored(n int) {
 	w.t.Helper()
-	i, err := w.Import(w.t.Context(), ann, ImportRequest{Tenant: "old", ID: "s1", Resume: true, Restoring: true})
+	i, err := w.Import(w.t.Context(), ann, "old", ImportRequest{ID: "s1", Resume: true, Restoring: true})
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -61,55 +62,64 @@ func (w *world) finishRestore(source string, tuples int) (token, reason string) 
 
 // questions calls every method that reads or writes a tenant, and returns the reason of each error.
 func (w *world) questions(tenant string) map[string]string {
-	ctx, token := w.t.Context(), w.tokenAt(1, w.cluster.Store().Revision())
+	ctx, token := w.t.Context(), w.own.tokenAt(1, w.cluster.Store().Revision())
 	check := ask("doc:a", "view", "user:ben")
-	check.Tenant = tenant
+	tn, openErr := w.Tenant(ctx, tenant)
 	all := tuple.Filter{Type: "doc"}
 	calls := map[string]func() error{
-		"check":   func() error { _, err := w.Check(ctx, check); return err },
-		"explain": func() error { _, err := w.Explain(ctx, ExplainRequest{CheckRequest: check}); return err },
-		"expand": func() error {
-			return w.Expand(ctx, ExpandRequest{Tenant: tenant, Object: check.Object, Permission: "view"}, func(*Expansion) error { return nil })
-		},
+		"check": func() error { _, err := w.Check(ctx, tenant, check); return err },
 		"list objects": func() error {
-			_, err := w.ListObjects(ctx, ListObjectsRequest{Tenant: tenant, Type: "doc", Permission: "view", Subject: check.Subject})
+			_, err := w.ListObjects(ctx, tenant, ListObjectsRequest{Type: "doc", Permission: "view", Subject: check.Subject})
 			return err
 		},
 		"latest": func() error {
 			r := check
 			r.Consistency.Mode = Latest
-			_, err := w.Check(ctx, r)
+			_, err := w.Check(ctx, tenant, r)
 			return err
 		},
 		"at a token": func() error {
 			r := check
 			r.Consistency = Consistency{AtLeast, token}
-			_, err := w.Check(ctx, r)
+			_, err := w.Check(ctx, tenant, r)
 			return err
 		},
-		"evaluator":   func() error { _, err := w.Evaluator(ctx, tenant, ModelSelector{}, Consistency{}); return err },
-		"permissions": func() error { _, err := w.ListPermissions(ctx, check); return err },
-		"read":        func() error { _, err := w.Read(ctx, ReadRequest{Tenant: tenant, Filter: all}); return err },
-		"export":      func() error { _, err := w.Export(ctx, ann, ReadRequest{Tenant: tenant}); return err },
-		"watch":       func() error { _, err := w.Watch(ctx, WatchRequest{Tenant: tenant}); return err },
-		"schema":      func() error { _, _, err := w.ReadSchema(ctx, tenant, Consistency{}); return err },
-		"history":     func() error { _, err := w.SchemaHistory(ctx, tenant, Consistency{}); return err },
-		"import":      func() error { _, err := w.Import(ctx, ann, ImportRequest{Tenant: tenant}); return err },
+		"permissions": func() error { _, err := w.ListPermissions(ctx, tenant, check); return err },
+		"watch":       func() error { _, err := w.Watch(ctx, tenant, WatchRequest{}); return err },
+		"import":      func() error { _, err := w.Import(ctx, ann, tenant, ImportRequest{}); return err },
 		"diff":        func() error { _, err := w.DiffTenants(ctx, DiffTenantsRequest{Old: tenant}); return err },
 		"diff new":    func() error { _, err := w.DiffTenants(ctx, DiffTenantsRequest{New: tenant}); return err },
+		"create":      func() error { _, err := w.CreateTenant(ctx, ann, tenant); return err },
+	}
+	ofTenant := map[string]func() error{
+		"explain": func() error { _, err := tn.Explain(ctx, ExplainRequest{CheckRequest: check}); return err },
+		"expand": func() error {
+			return tn.Expand(ctx, ExpandRequest{Object: check.Object, Permission: "view"}, func(*Expansion) error { return nil })
+		},
+		"evaluator": func() error {
+			_, err := tn.Evaluator(ctx, ModelSelector{}, Consistency{})
+			return err
+		},
+		"read":    func() error { _, err := tn.Read(ctx, ReadRequest{Filter: all}); return err },
+		"export":  func() error { _, err := tn.Export(ctx, ann, ReadRequest{}); return err },
+		"schema":  func() error { _, _, err := tn.Schemas().Read(ctx, Consistency{}); return err },
+		"history": func() error { _, err := tn.Schemas().History(ctx, Consistency{}); return err },
 		"write": func() error {
-			_, err := w.Write(ctx, ann, WriteRequest{Tenant: tenant, Updates: updates(w.t, Touch, "doc:a#viewer@user:ben")})
+			_, err := tn.Write(ctx, ann, WriteRequest{Updates: updates(w.t, Touch, "doc:a#viewer@user:ben")})
 			return err
 		},
 		"write schema": func() error {
-			_, _, err := w.WriteSchema(ctx, ann, WriteSchemaRequest{Tenant: tenant, Source: docs})
+			_, _, err := tn.Schemas().Write(ctx, ann, WriteSchemaRequest{Source: docs})
 			return err
 		},
-		"create": func() error { _, err := w.CreateTenant(ctx, ann, tenant); return err },
 		"delete": func() error {
-			return w.DeleteMatching(ctx, ann, DeleteMatchingRequest{Tenant: tenant, Filter: all}, func(Deletion) error { return nil })
+			return tn.DeleteMatching(ctx, ann, DeleteMatchingRequest{Filter: all}, func(Deletion) error { return nil })
 		},
 	}
+	if openErr != nil {
+		ofTenant = map[string]func() error{"open": func() error { return openErr }}
+	}
+	maps.Copy(calls, ofTenant)
 	reasons := map[string]string{}
 	for name, call := range calls {
 		if err := call(); err == nil {
@@ -163,12 +173,12 @@ func TestRestore_AnswersNothingUntilComplete(t *testing.T) {
 		t.Errorf("the audit trail of the new tenant: %+v, %v", page, err)
 	}
 	r := ask("doc:a", "view", "user:ben")
-	r.Tenant, r.Consistency = "old", Consistency{Exactly, token}
-	if got := w.decide(r); got != "denied" {
+	r.Consistency = Consistency{Exactly, token}
+	if got := w.in("old").decide(r); got != "denied" {
 		t.Errorf("the banned user: %s", got)
 	}
 	r.Subject.ID = "ann"
-	if w.decide(r) != "allowed" {
+	if w.in("old").decide(r) != "allowed" {
 		t.Error("nobody else may view")
 	}
 	v, err := w.cluster.Store().View("old", 0)
@@ -182,7 +192,7 @@ func TestRestore_AnswersNothingUntilComplete(t *testing.T) {
 	if diff := cmp.Diff(restored, got); diff != "" {
 		t.Error(diff)
 	}
-	if history, err := w.SchemaHistory(t.Context(), "old", Consistency{}); err != nil || len(history.Versions) != 1 {
+	if history, err := w.in("old").open().Schemas().History(t.Context(), Consistency{}); err != nil || len(history.Versions) != 1 {
 		t.Errorf("got the schema history %+v and the error %v, want one version", history, err)
 	}
 	if got, err := w.Restoring(t.Context()); err != nil || got != nil {
@@ -223,7 +233,7 @@ func TestRestore_Refuses(t *testing.T) {
 			t.Errorf("finish %s: %v, want %s", tenant, err, want)
 		}
 	}
-	if _, err := w.Import(t.Context(), ann, ImportRequest{Tenant: "taken", Restoring: true}); err == nil || reasonOf(t, err) != "UNKNOWN_TENANT" {
+	if _, err := w.Import(t.Context(), ann, "taken", ImportRequest{Restoring: true}); err == nil || reasonOf(t, err) != "UNKNOWN_TENANT" {
 		t.Errorf("import into a tenant that is not being restored: %v", err)
 	}
 }
@@ -251,7 +261,7 @@ func TestRestore_ByACallerWithSomeTenants(t *testing.T) {
 	w.beginRestore("s1")
 	for tenants, want := range map[string]string{"shop": "UNKNOWN_TENANT", "old": ""} {
 		ctx := WithRights(t.Context(), &Rights{Scopes: AllScopes, Tenants: []string{tenants}})
-		i, err := w.Import(ctx, ann, ImportRequest{Tenant: "old", ID: "s1", Restoring: true})
+		i, err := w.Import(ctx, ann, "old", ImportRequest{ID: "s1", Restoring: true})
 		if want != "" {
 			if err == nil || reasonOf(t, err) != want || strings.Contains(err.Error(), "_") {
 				t.Errorf("import with tenants=%s: %v", tenants, err)

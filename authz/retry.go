@@ -23,66 +23,55 @@ const (
 	retryPause = 50 * time.Millisecond
 )
 
-// Retrying returns a service for protocols that have no request IDs. It gives each write a request ID,
-// and repeats the write while its outcome is unknown, until the context ends or 30 seconds have passed.
-// Only then does it report an unknown outcome. After any other error, the write has not taken effect
-// and never will. It also repeats the creation and deletion of OpenFGA stores, but not of other
-// tenants.
-func (s *Service) Retrying() *Service {
-	retrying := *s
-	retrying.retries = true
-	return &retrying
-}
-
-// replicate proposes c and returns its outcome. In a Retrying service, it repeats a write whose outcome
+// replicate proposes c and returns its outcome. With l.retries, it repeats a write whose outcome
 // is unknown.
-func (s *Service) replicate(ctx context.Context, c store.Command) (store.Outcome, error) {
-	if s.retries && c.Kind == store.KindWrite && c.RequestID == "" {
-		return s.replicateWithRetries(ctx, c)
+func (l *openLog) replicate(ctx context.Context, c store.Command) (store.Outcome, error) {
+	if l.retries && c.Kind == store.KindWrite && c.RequestID == "" {
+		return l.replicateWithRetries(ctx, c)
 	}
-	out, err := s.replicateOnce(ctx, c)
+	out, err := l.replicateOnce(ctx, c)
 	if c.RequestID == "" || !errors.Is(err, commitlog.ErrStoreFull) {
 		return out, err
 	}
 	// The refusal would be wrong if an earlier attempt has succeeded.
-	if err := s.readIndex(ctx); err != nil {
+	if err := l.readIndex(ctx); err != nil {
 		return store.Outcome{}, err
 	}
-	if earlier, ok := s.earlierOutcome(&c); ok {
+	if earlier, ok := l.earlierOutcome(&c); ok {
 		return earlier, nil
 	}
 	return out, err
 }
 
 // replicateWithRetries gives c a request ID, and proposes it until its outcome is known.
-func (s *Service) replicateWithRetries(ctx context.Context, c store.Command) (store.Outcome, error) {
+func (l *openLog) replicateWithRetries(ctx context.Context, c store.Command) (store.Outcome, error) {
 	ctx, cancel := context.WithTimeout(ctx, maxRetryTime)
 	defer cancel()
-	c.RequestID = s.newRequestID()
-	out, err := s.replicateOnce(ctx, c)
+	c.RequestID = l.newRequestID()
+	out, err := l.replicateOnce(ctx, c)
 	if err == nil && isRefusedForItsTime(out) {
 		// This node has just started, and did not know the cluster's time yet.
-		if err := s.readIndex(ctx); err != nil {
+		if err := l.readIndex(ctx); err != nil {
 			return store.Outcome{}, err
 		}
-		c.RequestID = s.newRequestID()
-		out, err = s.replicateOnce(ctx, c)
+		c.RequestID = l.newRequestID()
+		out, err = l.replicateOnce(ctx, c)
 	}
 	if errors.Is(err, commitlog.ErrUnknownOutcome) {
-		return s.retry(ctx, c, err)
+		return l.retry(ctx, c, err)
 	}
 	return out, err
 }
 
-// proposeRepeatable proposes a command that cannot take effect twice, so a Retrying service can repeat
-// it without a request ID. If a repetition ends with one of the codes in done, an earlier attempt has
+// proposeRepeatable proposes a command that cannot take effect twice, so with l.retries it is repeated
+// without a request ID. If a repetition ends with one of the codes in done, an earlier attempt has
 // taken effect, which counts as success.
-func (s *Service) proposeRepeatable(ctx context.Context, c store.Command, done ...store.Code) error {
+func (l *openLog) proposeRepeatable(ctx context.Context, c store.Command, done ...store.Code) error {
 	ctx, cancel := context.WithTimeout(ctx, maxRetryTime)
 	defer cancel()
-	out, err := s.replicateOnce(ctx, c)
-	if s.retries && errors.Is(err, commitlog.ErrUnknownOutcome) {
-		out, err = s.retry(ctx, c, err)
+	out, err := l.replicateOnce(ctx, c)
+	if l.retries && errors.Is(err, commitlog.ErrUnknownOutcome) {
+		out, err = l.retry(ctx, c, err)
 		if err == nil && slices.Contains(done, out.Code) {
 			return nil
 		}
@@ -99,21 +88,21 @@ func (s *Service) proposeRepeatable(ctx context.Context, c store.Command, done .
 // retry repeats a command whose outcome is unknown. It never returns the error of a later attempt,
 // which says nothing about the first attempt. An outcome from the store is conclusive, because either
 // the store has kept it under the request ID, or the schema or tenant that the command requires is gone.
-func (s *Service) retry(ctx context.Context, c store.Command, unknown error) (store.Outcome, error) {
+func (l *openLog) retry(ctx context.Context, c store.Command, unknown error) (store.Outcome, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	if s.opts.Retries != nil {
-		defer context.AfterFunc(s.opts.Retries, cancel)()
+	if l.service.opts.Retries != nil {
+		defer context.AfterFunc(l.service.opts.Retries, cancel)()
 	}
 	for sleep(ctx, retryPause) == nil {
-		if out, ok := s.earlierOutcome(&c); ok {
+		if out, ok := l.earlierOutcome(&c); ok {
 			return out, nil
 		}
-		out, err := s.replicateOnce(ctx, c)
+		out, err := l.replicateOnce(ctx, c)
 		if err == nil && !isRefusedForItsTime(out) {
 			return out, nil
 		}
-		if err == nil || errors.Is(err, commitlog.ErrClosed) || errors.Is(err, commitlog.ErrFailed) || s.checkNotRecovered() != nil {
+		if err == nil || errors.Is(err, commitlog.ErrClosed) || errors.Is(err, commitlog.ErrFailed) || l.checkNotRecovered() != nil {
 			// The store refuses the request ID, the node has stopped, or the log has been recovered. No attempt can tell.
 			break
 		}
@@ -129,14 +118,14 @@ func isRefusedForItsTime(out store.Outcome) bool {
 }
 
 // requestTime returns the time that a new request ID should contain.
-func (s *Service) requestTime() time.Time {
-	return time.Unix(0, max(s.now(), s.node.Store().Watermark().Time))
+func (l *openLog) requestTime() time.Time {
+	return time.Unix(0, max(l.service.now(), l.Store().Watermark().Time))
 }
 
 // newRequestID returns a UUIDv7 with the node's time, because the wall clock may be behind the watermark.
-func (s *Service) newRequestID() string {
+func (l *openLog) newRequestID() string {
 	id := uuid.New()
 	// The first 8 bytes are 48 bits of Unix milliseconds, the version 7, and 12 zero bits.
-	binary.BigEndian.PutUint64(id[:], uint64(s.requestTime().UnixMilli())<<16|0x7000)
+	binary.BigEndian.PutUint64(id[:], uint64(l.requestTime().UnixMilli())<<16|0x7000)
 	return id.String()
 }

@@ -21,22 +21,22 @@ func TestWrite_RetryLearnsTheFirstOutcome(t *testing.T) {
 		RequestID: newID(), Updates: updates(t, Touch, "doc:a#viewer@user:ann"),
 		Preconditions: []Precondition{{Kind: TuplesAbsent, Filter: tuple.Filter{Type: "doc", ID: "a", Relation: "banned", SubjectType: "user", SubjectID: "ann"}}},
 	}
-	first, err := w.Write(t.Context(), ann, happened)
+	first, err := w.open().Write(t.Context(), ann, happened)
 	if err != nil {
 		t.Fatal(err)
 	}
 	refused := WriteRequest{RequestID: newID(), Updates: updates(t, Create, "doc:a#banned@user:eve")}
-	if _, err := w.Write(t.Context(), ann, refused); reasonOf(t, err) != "TUPLE_EXISTS" {
+	if _, err := w.open().Write(t.Context(), ann, refused); reasonOf(t, err) != "TUPLE_EXISTS" {
 		t.Fatal(err)
 	}
-	if _, err := w.Write(t.Context(), ann, WriteRequest{Updates: updates(t, Delete, "doc:a#banned@user:eve")}); err != nil {
+	if _, err := w.open().Write(t.Context(), ann, WriteRequest{Updates: updates(t, Delete, "doc:a#banned@user:eve")}); err != nil {
 		t.Fatal(err)
 	}
 	w.schema(strings.Replace(strings.Replace(docs, "relation banned: user", "", 1), "viewer - banned", "viewer", 1))
-	if again, err := w.Write(t.Context(), ann, happened); err != nil || again.Token != first.Token {
+	if again, err := w.open().Write(t.Context(), ann, happened); err != nil || again.Token != first.Token {
 		t.Errorf("the write that happened: %s, %v; want %s", again.Token, err, first.Token)
 	}
-	if _, err := w.Write(t.Context(), ann, refused); err == nil || reasonOf(t, err) != "TUPLE_EXISTS" {
+	if _, err := w.open().Write(t.Context(), ann, refused); err == nil || reasonOf(t, err) != "TUPLE_EXISTS" {
 		t.Errorf("the write that was refused: %v", err)
 	}
 }
@@ -51,13 +51,13 @@ func TestWrite_IsNotRefusedByALaggingNode(t *testing.T) {
 			cancel()
 		}
 		return ctx, func(error) { cancel() }
-	}}), t}
+	}}), t, ""}
 	r := WriteRequest{Updates: updates(t, Touch, "doc:a#nothing@user:ann")}
-	if _, err := alone.Write(t.Context(), ann, r); reasonOf(t, err) != "CANCELED" {
+	if _, err := alone.open().Write(t.Context(), ann, r); reasonOf(t, err) != "CANCELED" {
 		t.Errorf("a first try: %v", err)
 	}
 	r.RequestID = newID()
-	if _, err := alone.Write(t.Context(), ann, r); reasonOf(t, err) != "CANCELED" {
+	if _, err := alone.open().Write(t.Context(), ann, r); reasonOf(t, err) != "CANCELED" {
 		t.Errorf("a retry: %v", err)
 	}
 }

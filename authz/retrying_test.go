@@ -51,8 +51,8 @@ func TestRetrying_WritesOnce(t *testing.T) {
 				_, _ = delayed()
 			}
 			return propose()
-		}).Retrying()
-		result, err := s.Write(t.Context(), ann, WriteRequest{Updates: updates(t, Create, "doc:a#viewer@user:ann")})
+		})
+		result, err := retrying(t, s).Write(t.Context(), ann, WriteRequest{Updates: updates(t, Create, "doc:a#viewer@user:ann")})
 		if err != nil || result.Counts.Created != 1 {
 			t.Errorf("the first attempt takes effect %s: %+v, %v", when, result, err)
 		}
@@ -68,9 +68,9 @@ func TestRetrying_EndsBeforeTheServerDoes(t *testing.T) {
 			return propose()
 		}
 		return store.Outcome{}, commitlog.ErrUnknownOutcome
-	}).Retrying()
+	})
 	s.opts.Retries = retries
-	if _, err := s.Write(t.Context(), ann, WriteRequest{Updates: updates(t, Create, "doc:a#viewer@user:ann")}); !hasReason(err, "UNKNOWN_OUTCOME") {
+	if _, err := retrying(t, s).Write(t.Context(), ann, WriteRequest{Updates: updates(t, Create, "doc:a#viewer@user:ann")}); !hasReason(err, "UNKNOWN_OUTCOME") {
 		t.Error(err)
 	}
 }
@@ -85,8 +85,8 @@ func TestRetrying_SaysWhetherTheOutcomeIsKnown(t *testing.T) {
 			}
 			cancel()
 			return store.Outcome{}, errNoLeader
-		}).Retrying()
-		_, _, err := s.WriteSchema(ctx, ann, WriteSchemaRequest{Source: docs + "\n"})
+		})
+		_, _, err := retrying(t, s).Schemas().Write(ctx, ann, WriteSchemaRequest{Source: docs + "\n"})
 		if e := new(Error); !errors.As(err, &e) || e.Code() != want {
 			t.Errorf("after %v: %v", first, err)
 		}
@@ -105,14 +105,17 @@ func TestRetrying_CreatesAndDeletesAStoreOnce(t *testing.T) {
 				_, _ = propose()
 			}
 			return store.Outcome{}, commitlog.ErrUnknownOutcome
-		}).Retrying()
-		created, err := s.CreateStore(t.Context(), ann, "docs")
-		if stores, _, _ := s.Stores(t.Context(), "", "", 10); err != nil || len(stores) != 1 || stores[0].ID != created.ID {
+		})
+		created, err := s.Stores().Create(t.Context(), ann, "docs")
+		if stores, _, _ := s.Stores().List(t.Context(), "", "", 10); err != nil || len(stores) != 1 || stores[0].ID != created.ID {
 			t.Fatalf("the first attempt takes effect: %v; create: %v, stores %v", takesEffect, err, stores)
 		}
-		err = s.DeleteStore(t.Context(), ann, created.ID)
+		err = s.Stores().Delete(t.Context(), ann, created.ID)
 		if _, exists := w.cluster.Store().Tenant(created.ID); err != nil || exists {
 			t.Errorf("the first attempt takes effect: %v; delete: %v", takesEffect, err)
 		}
 	}
 }
+
+// retrying returns the default tenant of s, which repeats writes.
+func retrying(t *testing.T, s *Service) *Tenant { return new(defaultTenant(t, s).Retrying()) }

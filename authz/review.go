@@ -22,9 +22,14 @@ const (
 	maxReviewTime = 20 * time.Second
 )
 
+// Reviews reviews access in a tenant, and offboards its subjects.
+type Reviews struct{ tenant *Tenant }
+
+// Reviews returns the reviews of the tenant.
+func (tn *Tenant) Reviews() Reviews { return Reviews{tn} }
+
 // A ReviewRequest asks who has access to an object, or what a subject has access to.
 type ReviewRequest struct {
-	Tenant string
 	// Target is reviewed as a subject if AsSubject is set, if it is a userset, or if its type has no relations.
 	// Otherwise it is reviewed as an object.
 	Target    tuple.Subject
@@ -52,18 +57,19 @@ type Review struct {
 	Authors string
 
 	request   ReviewRequest
+	tenant    *Tenant
 	evaluator *Evaluator
 }
 
 // Review computes a review, calls use with it, and returns the error of use. The review counts as the memory of a
 // question until then. A target that appears in no tuple is an error, unless it has access through wildcards.
-func (s *Service) Review(ctx context.Context, r ReviewRequest, use func(*Review) error) error {
-	s = s.open(ctx, r.Tenant)
-	ev, err := s.Evaluator(ctx, r.Tenant, ModelSelector{}, r.Consistency)
+func (s Reviews) Review(ctx context.Context, r ReviewRequest, use func(*Review) error) error {
+	tn := s.tenant
+	ev, err := tn.Evaluator(ctx, ModelSelector{}, r.Consistency)
 	if err != nil {
 		return err
 	}
-	ev.task = &task{scheduler: s.scheduler}
+	ev.task = &task{scheduler: tn.service.scheduler}
 	defer ev.task.release()
 	if err := ev.validateTarget("target", r.Target); err != nil {
 		return err
@@ -76,7 +82,7 @@ func (s *Service) Review(ctx context.Context, r ReviewRequest, use func(*Review)
 	}
 	lease := ev.task.Lease(ctx)
 	defer lease.Release()
-	out, err := ev.review(ctx, r, q, lease)
+	out, err := ev.review(ctx, tn, r, q, lease)
 	if err != nil {
 		return err
 	}
@@ -167,7 +173,7 @@ func checkedNames(s *schema.Schema, d *schema.Definition) []string {
 }
 
 // review answers r with the permissions and overrides of q. ev must have a task.
-func (ev *Evaluator) review(ctx context.Context, r ReviewRequest, q review.Question, lease graph.Lease) (*Review, error) {
+func (ev *Evaluator) review(ctx context.Context, tn *Tenant, r ReviewRequest, q review.Question, lease graph.Lease) (*Review, error) {
 	q.Target, q.IsSubject = r.Target, r.AsSubject
 	q.MaxRows = min(cmp.Or(r.Limit, maxReviewRows), maxReviewRows)
 	q.Time = beforeDeadline(ctx, maxReviewTime)
@@ -178,7 +184,7 @@ func (ev *Evaluator) review(ctx context.Context, r ReviewRequest, q review.Quest
 	}
 	return &Review{
 		Review: result, IsSubject: r.AsSubject, Token: ev.Token, Time: ev.Time,
-		Writes: make([]review.Write, len(result.Tuples)), Authors: "not requested", request: r, evaluator: ev,
+		Writes: make([]review.Write, len(result.Tuples)), Authors: "not requested", request: r, tenant: tn, evaluator: ev,
 	}, nil
 }
 
@@ -190,7 +196,7 @@ func (r *Review) FindAuthors(ctx context.Context) error {
 		return nil
 	}
 	ev := r.evaluator
-	records, since, err := ev.service.findWritten(ctx, ev.view, ev.task, r.Tuples)
+	records, since, err := r.tenant.log.findWritten(ctx, ev.view, ev.task, r.Tuples)
 	if hasReason(err, apierr.NoAuditTrail) || hasReason(err, apierr.AuditIncomplete) {
 		r.Authors = "left out, because this node has no complete audit trail"
 		return nil

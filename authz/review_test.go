@@ -15,7 +15,7 @@ func (w *world) reviewText(ctx context.Context, target string, r ReviewRequest) 
 	w.t.Helper()
 	r.Target = harness.Must(tuple.ParseSubject(target))
 	var out []string
-	err := w.Review(ctx, r, func(got *Review) error {
+	err := w.openFor(ctx).Reviews().Review(ctx, r, func(got *Review) error {
 		err := got.FindAuthors(ctx)
 		for _, row := range got.Rows {
 			out = append(out, fmt.Sprint(row.Subject, " ", row.Permission, " ", row.Object))
@@ -36,7 +36,7 @@ func TestReview_AuthorsNeedTheScopeAudit(t *testing.T) {
 	w := newWorld(t)
 	before := w.touch("doc:a#viewer@group:g#member", "group:g#member@user:mia")
 	for _, op := range []Op{Delete, Touch} {
-		harness.Must(w.Write(t.Context(), Caller{Name: "bob"}, WriteRequest{Updates: updates(t, op, "group:g#member@user:mia")}))
+		harness.Must(w.open().Write(t.Context(), Caller{Name: "bob"}, WriteRequest{Updates: updates(t, op, "group:g#member@user:mia")}))
 	}
 	reader := WithRights(t.Context(), &Rights{Scopes: ScopeRead | ScopeCheck})
 	for _, c := range [][2]string{

@@ -179,7 +179,3 @@ func RightsOf(ctx context.Context) *Rights {
 	r, _ := ctx.Value(rightsKey{}).(*Rights)
 	return r
 }
-
-// hiddenPrefix is prepended to the name of a tenant that the caller may not use. No tenant has such a
-// name, so the request takes the same path and the same time as one for a tenant that does not exist.
-const hiddenPrefix = "!"

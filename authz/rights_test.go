@@ -54,7 +54,8 @@ func TestRights_ForeignTenantsDoNotExist(t *testing.T) {
 	if _, err := w.CreateTenant(limited, ann, "shop"); err != nil {
 		t.Fatal(err)
 	}
-	page, err := w.ListObjects(t.Context(), ListObjectsRequest{Type: "doc", Permission: "view", Subject: tuple.Subject{Type: "user", ID: "ann"}, Limit: 1})
+	w.tenant("bank", docs)
+	page, err := w.ListObjects(t.Context(), "bank", ListObjectsRequest{Type: "doc", Permission: "view", Subject: tuple.Subject{Type: "user", ID: "ann"}, Limit: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,8 +63,8 @@ func TestRights_ForeignTenantsDoNotExist(t *testing.T) {
 	check := func(c Consistency) func(context.Context, string) error {
 		return func(ctx context.Context, tenant string) error {
 			r := ask("doc:a", "view", "user:ann")
-			r.Tenant, r.Consistency = tenant, c
-			_, err := w.Check(ctx, r)
+			r.Consistency = c
+			_, err := w.Check(ctx, tenant, r)
 			return err
 		}
 	}
@@ -72,32 +73,32 @@ func TestRights_ForeignTenantsDoNotExist(t *testing.T) {
 		"check latest": check(Consistency{Mode: Latest}),
 		"check token":  check(Consistency{Mode: AtLeast, Token: token}),
 		"write": func(ctx context.Context, tenant string) error {
-			_, err := w.Write(ctx, ann, WriteRequest{Tenant: tenant, Updates: updates(t, Touch, "doc:a#viewer@user:eve")})
+			_, err := w.in(tenant).openFor(ctx).Write(ctx, ann, WriteRequest{Updates: updates(t, Touch, "doc:a#viewer@user:eve")})
 			return err
 		},
 		"write schema": func(ctx context.Context, tenant string) error {
-			_, _, err := w.WriteSchema(ctx, ann, WriteSchemaRequest{Tenant: tenant, Source: docs})
+			_, _, err := w.in(tenant).openFor(ctx).Schemas().Write(ctx, ann, WriteSchemaRequest{Source: docs})
 			return err
 		},
 		"watch": func(ctx context.Context, tenant string) error {
-			_, err := w.Watch(ctx, WatchRequest{Tenant: tenant})
+			_, err := w.Watch(ctx, tenant, WatchRequest{})
 			return err
 		},
 		"watch from": func(ctx context.Context, tenant string) error {
-			_, err := w.Watch(ctx, WatchRequest{Tenant: tenant, From: token})
+			_, err := w.Watch(ctx, tenant, WatchRequest{From: token})
 			return err
 		},
 		"import": func(ctx context.Context, tenant string) error {
-			_, err := w.Import(ctx, ann, ImportRequest{Tenant: tenant, ID: "i"})
+			_, err := w.Import(ctx, ann, tenant, ImportRequest{ID: "i"})
 			return err
 		},
 		"export": func(ctx context.Context, tenant string) error {
-			_, err := w.Export(ctx, ann, ReadRequest{Tenant: tenant})
+			_, err := w.in(tenant).openFor(ctx).Export(ctx, ann, ReadRequest{})
 			return err
 		},
 		"continue a list": func(ctx context.Context, tenant string) error {
-			_, err := w.ListObjects(ctx, ListObjectsRequest{
-				Tenant: tenant, Type: "doc", Permission: "view", Subject: tuple.Subject{Type: "user", ID: "ann"}, Cursor: cursor,
+			_, err := w.ListObjects(ctx, tenant, ListObjectsRequest{
+				Type: "doc", Permission: "view", Subject: tuple.Subject{Type: "user", ID: "ann"}, Cursor: cursor,
 			})
 			return err
 		},
@@ -150,8 +151,7 @@ func TestRights_RestoredTenants(t *testing.T) {
 		t.Errorf("delete another tenant: %v", err)
 	}
 	r := ask("doc:a", "view", "user:ann")
-	r.Tenant = "acme-old"
-	if _, err := w.Check(limited, r); err == nil || reasonOf(t, err) != "UNKNOWN_TENANT" {
+	if _, err := w.Check(limited, "acme-old", r); err == nil || reasonOf(t, err) != "UNKNOWN_TENANT" {
 		t.Errorf("ask another tenant: %v", err)
 	}
 	if _, err := w.FinishRestore(limited, ann, RestoreEnd{Tenant: "shop-old", Source: "backup"}); err != nil {
@@ -183,20 +183,20 @@ func TestRights_ErrorsQuoteStoredTuplesOnlyToReaders(t *testing.T) {
 			permission view = viewer + parent->view
 			permission alone = viewer - parent->alone
 		}`
-	harness.NoError(t, errorOfSchema(w.WriteSchema(t.Context(), ann, WriteSchemaRequest{Source: source})))
+	harness.NoError(t, errorOfSchema(w.open().Schemas().Write(t.Context(), ann, WriteSchemaRequest{Source: source})))
 	before := w.touch("doc:a#parent@doc:secret")
 	w.touch("doc:secret#viewer@user:bob[flagged]", "doc:secret#parent@doc:a", "doc:a#viewer@user:ann", "doc:secret#viewer@user:ann", "doc:a#editor@user:secret")
 	check := func(permission, subject string, values map[string]any) func(context.Context) error {
 		return func(ctx context.Context) error {
 			r := ask("doc:a", permission, subject)
 			r.Context, r.Consistency = values, Consistency{Mode: Latest}
-			_, err := w.Check(ctx, r)
+			_, err := w.Check(ctx, w.name, r)
 			return err
 		}
 	}
 	deleteEditors := func(ctx context.Context, p ...Precondition) error {
 		r := DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc", ID: "a", Relation: "editor"}, Preconditions: p}
-		return w.DeleteMatching(ctx, ann, r, func(Deletion) error { return nil })
+		return w.openFor(ctx).DeleteMatching(ctx, ann, r, func(Deletion) error { return nil })
 	}
 	for _, c := range []struct {
 		reason string
@@ -206,13 +206,13 @@ func TestRights_ErrorsQuoteStoredTuplesOnlyToReaders(t *testing.T) {
 		{"INVALID_CONTEXT", check("view", "user:bob", map[string]any{"flags": "none"})},
 		{"NEGATIVE_CYCLE", check("alone", "user:ann", nil)},
 		{"SCHEMA_ORPHANS_TUPLES", func(ctx context.Context) error {
-			return errorOfSchema(w.WriteSchema(ctx, ann, WriteSchemaRequest{Source: strings.Replace(source, "relation editor: user", "", 1)}))
+			return errorOfSchema(w.openFor(ctx).Schemas().Write(ctx, ann, WriteSchemaRequest{Source: strings.Replace(source, "relation editor: user", "", 1)}))
 		}},
 		{"PRECONDITION_FAILED", func(ctx context.Context) error {
 			return deleteEditors(ctx, Precondition{Kind: UpdatesUnchanged, Since: before})
 		}},
 		{"MANAGED_RELATION", func(ctx context.Context) error {
-			_, _, err := w.RegisterSync(t.Context(), ann, RegisterSyncRequest{Name: "shop", Shapes: []string{"doc#editor@user"}, Source: "main"})
+			_, _, err := w.open().Syncs().Register(t.Context(), ann, RegisterSyncRequest{Name: "shop", Shapes: []string{"doc#editor@user"}, Source: "main"})
 			harness.NoError(t, err)
 			return deleteEditors(ctx)
 		}},
@@ -235,7 +235,7 @@ func TestRights_ExplanationsNeedTheScopeOfWhatTheyShow(t *testing.T) {
 	r := ExplainRequest{CheckRequest: ask("doc:a", "view", "user:ann"), Audit: true}
 	for scopes, want := range map[Scopes]string{ScopeRead: "MISSING_SCOPE", ScopeRead | ScopeAudit: ""} {
 		got := ""
-		if _, err := w.Explain(WithRights(t.Context(), &Rights{Scopes: scopes}), r); err != nil {
+		if _, err := w.openFor(WithRights(t.Context(), &Rights{Scopes: scopes})).Explain(WithRights(t.Context(), &Rights{Scopes: scopes}), r); err != nil {
 			got = reasonOf(t, err)
 		}
 		if got != want {
@@ -399,11 +399,12 @@ func TestLimit(t *testing.T) {
 
 func TestRights_OnlyReadersDeleteByPrefix(t *testing.T) {
 	w := newWorld(t)
-	harness.NoError(t, errorOfSchema(w.WriteSchema(t.Context(), ann, WriteSchemaRequest{Source: "definition user {}\ndefinition doc { relation viewer: user }"})))
+	w.schema("definition user {}\ndefinition doc { relation viewer: user }")
 	w.touch("doc:secret#viewer@user:ann", "doc:secret#viewer@user:bob")
 	probe := func(scopes Scopes, prefix string) error {
 		r := DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc", IDPrefix: prefix}, All: true, Strict: true, Limit: 1}
-		return w.DeleteMatching(WithRights(t.Context(), &Rights{Scopes: scopes}), ann, r, func(Deletion) error { return nil })
+		ctx := WithRights(t.Context(), &Rights{Scopes: scopes})
+		return w.openFor(ctx).DeleteMatching(ctx, ann, r, func(Deletion) error { return nil })
 	}
 	for _, prefix := range []string{"s", "x"} {
 		if err := probe(ScopeWrite, prefix); err == nil || reasonOf(t, err) != "MISSING_SCOPE" {

@@ -75,8 +75,8 @@ func (t *task) release() {
 }
 
 // acquireSlot waits for a slot, for work that is always expensive. The caller must release the task.
-func (s *Service) acquireSlot(ctx context.Context) (*task, error) {
-	t := &task{scheduler: s.scheduler}
+func acquireSlot(ctx context.Context, scheduler *work.Scheduler) (*task, error) {
+	t := &task{scheduler: scheduler}
 	if err := t.Acquire(ctx); err != nil {
 		t.release()
 		return nil, contextError(err)
@@ -84,13 +84,14 @@ func (s *Service) acquireSlot(ctx context.Context) (*task, error) {
 	return t, nil
 }
 
-// serve tells the task of a request that it is about to use a tenant that exists.
-func (s *Service) serve(ctx context.Context, tenant string) {
-	if s.reservedName != "" {
+// serve tells the task of a request that it is about to use the tenant, which must exist.
+func (tn *Tenant) serve(ctx context.Context) {
+	owner := tn.name.stored
+	if tn.isReserved {
 		// The work for a reserved tenant belongs to its caller, such as an organization of the IAM.
-		tenant = ""
+		owner = ""
 	}
-	work.Of(ctx).Serve(ctx, tenant)
+	work.Of(ctx).Serve(ctx, owner)
 }
 
 // Yield lets other requests run, and ends a request that has been cancelled. A front door calls it between

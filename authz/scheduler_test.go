@@ -35,7 +35,7 @@ func TestList_WaitsAndEndsWithoutASlot(t *testing.T) {
 		"end":   func(*List) {},
 		"panic": func(*List) { panic("reader") },
 	} {
-		l, err := w.ListObjects(t.Context(), request)
+		l, err := w.ListObjects(t.Context(), w.name, request)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -75,7 +75,7 @@ definition doc { relation viewer: user | user with loops }`)
 			r.Questions[i].Context = map[string]any{"l": slices.Repeat([]any{1.0}, 100)}
 		}
 	}
-	answer, err := w.BatchCheck(ctx, r)
+	answer, err := w.BatchCheck(ctx, w.name, r)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -127,7 +127,7 @@ func TestCompile_EndsWithItsRequest(t *testing.T) {
 	w := newWorld(t)
 	source := wideSchema(100)
 	whole := cancelAfter(t, 1<<30)
-	if _, err := w.compiledSize(whole, source, len(source)); err != nil {
+	if _, err := w.compiler.compiledSize(whole, source); err != nil {
 		t.Fatal(err)
 	}
 	pauses := 1<<30 - whole.left.Load()
@@ -136,7 +136,7 @@ func TestCompile_EndsWithItsRequest(t *testing.T) {
 	}
 	for _, polls := range []int64{2, pauses / 4, pauses / 2, pauses - 5} {
 		ctx := cancelAfter(t, polls)
-		_, err := w.compiledSize(ctx, source, len(source))
+		_, err := w.compiler.compiledSize(ctx, source)
 		if err == nil || reasonOf(t, err) != "CANCELED" || ctx.left.Load() < -3 || w.scheduler.Load().Running != 0 {
 			t.Errorf("cancelled at pause %d: got %v after %d more pauses, want CANCELED at once, and no slot held", polls, err, -ctx.left.Load())
 		}
@@ -173,8 +173,7 @@ func TestServe_ChargesTheTenantOnlyIfItExists(t *testing.T) {
 	for tenant, want := range map[string]work.Owner{DefaultTenant: work.Tenant(DefaultTenant), "absent": gateway} {
 		ctx := w.request(t.Context(), work.Caller{Owner: gateway, HasManyTenants: true})
 		r := ask("doc:a", "view", "user:ann")
-		r.Tenant = tenant
-		_, _ = w.Check(ctx, r) // fails for the absent tenant
+		_, _ = w.Check(ctx, tenant, r) // fails for the absent tenant
 		if got := work.Of(ctx).Owner(); got != want {
 			t.Errorf("a check of tenant %s: got the owner %v, want %v", tenant, got, want)
 		}
@@ -203,7 +202,7 @@ func TestBatchCheck_DecodesWhatItSharesOnce(t *testing.T) {
 	allocations := func(n int) float64 {
 		r := BatchRequest{Questions: r.Questions[:n], Contextual: r.Contextual}
 		return testing.AllocsPerRun(3, func() {
-			answer, err := w.BatchCheck(t.Context(), r)
+			answer, err := w.BatchCheck(t.Context(), w.name, r)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -222,11 +221,11 @@ func TestBatchCheck_DecodesWhatItSharesOnce(t *testing.T) {
 func TestBatchCheck_EndsWithItsRequest(t *testing.T) {
 	w := newWorld(t)
 	r := w.sharingBatch(1000)
-	if _, err := w.BatchCheck(t.Context(), r); err != nil {
+	if _, err := w.BatchCheck(t.Context(), w.name, r); err != nil {
 		t.Fatal(err)
 	}
 	ctx := cancelAfter(t, 100)
-	answer, err := w.BatchCheck(ctx, r)
+	answer, err := w.BatchCheck(ctx, w.name, r)
 	if err != nil {
 		t.Fatal(err)
 	}

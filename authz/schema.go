@@ -11,9 +11,14 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
+// Schemas reads, compares and writes the schemas of a tenant.
+type Schemas struct{ tenant *Tenant }
+
+// Schemas returns the schemas of the tenant.
+func (tn *Tenant) Schemas() Schemas { return Schemas{tn} }
+
 // A WriteSchemaRequest replaces a tenant's schema.
 type WriteSchemaRequest struct {
-	Tenant string
 	Source string // text in the schema language
 	// IfUnchangedSince is an optional consistency token. The write fails if the schema has changed
 	// after its revision.
@@ -46,18 +51,14 @@ func warningsOf(found []schema.Warning) []Warning {
 	return out
 }
 
-// WriteSchema replaces a tenant's schema. It fails if the new schema does not allow a stored tuple or
+// Write replaces a tenant's schema. It fails if the new schema does not allow a stored tuple or
 // its context, unless that tuple has expired. Such expired tuples are deleted.
-func (s *Service) WriteSchema(ctx context.Context, by Caller, r WriteSchemaRequest) (token string, warnings []Warning, err error) {
-	s = s.open(ctx, r.Tenant)
-	name, err := s.tenantName(ctx, r.Tenant)
-	if err != nil {
-		return "", nil, err
+func (s Schemas) Write(ctx context.Context, by Caller, r WriteSchemaRequest) (token string, warnings []Warning, err error) {
+	tn := s.tenant
+	if _, err := tn.latestView(); err == nil {
+		tn.serve(ctx)
 	}
-	if _, err := s.latestView(name); err == nil {
-		s.serve(ctx, name)
-	}
-	compiled, err := s.compileStandalone(ctx, r.Source, schema.MaxSource)
+	compiled, err := tn.service.compiler.standalone(ctx, r.Source)
 	if err != nil {
 		return "", nil, err
 	}
@@ -70,12 +71,12 @@ func (s *Service) WriteSchema(ctx context.Context, by Caller, r WriteSchemaReque
 	var caughtUp, raced bool
 	for range maxRevalidations {
 		if r.SkipUnchanged {
-			if source, token, err := s.ReadSchema(ctx, name, Consistency{Mode: Latest}); err == nil && source == r.Source {
+			if source, token, err := s.Read(ctx, Consistency{Mode: Latest}); err == nil && source == r.Source {
 				return token, warnings, nil
 			}
 		}
-		seen := s.node.Store().Revision()
-		c, err := s.schemaCommand(ctx, name, by, &r, compiled.graph)
+		seen := tn.log.Store().Revision()
+		c, err := s.command(ctx, by, &r, compiled.graph)
 		if errors.Is(err, errDeletedExpired) {
 			raced = true
 			continue
@@ -84,13 +85,13 @@ func (s *Service) WriteSchema(ctx context.Context, by Caller, r WriteSchemaReque
 			if caughtUp {
 				return "", nil, err
 			}
-			caughtUp, err = s.shouldRevalidate(ctx, seen, err)
+			caughtUp, err = tn.log.shouldRevalidate(ctx, seen, err)
 			if caughtUp {
 				continue
 			}
 			return "", nil, err
 		}
-		out, err := s.replicate(ctx, c)
+		out, err := tn.log.replicate(ctx, c)
 		if err != nil {
 			e := proposeError(err)
 			if e.Reason == apierr.TooLarge {
@@ -101,14 +102,14 @@ func (s *Service) WriteSchema(ctx context.Context, by Caller, r WriteSchemaReque
 		isOutdated := out.Code == store.CodeSchemaChanged || out.Code == store.CodePrecondition || out.Code == store.CodeTenantIncarnation
 		switch {
 		case out.Code == store.OK:
-			return s.tokenAt(c.Incarnation, out.Revision), warnings, nil
+			return tn.log.tokenAt(c.Incarnation, out.Revision), warnings, nil
 		case out.Code == store.CodePrecondition && !isRace(out, &c) && r.IfUnchangedSince != "":
 			return "", nil, &Error{Reason: apierr.SchemaChanged, Field: "if_unchanged_since", Value: r.IfUnchangedSince,
 				Message: "the schema has changed since: " + out.Detail, Fix: "read it again and merge your changes"}
 		case !isRace(out, &c) && !isOutdated:
 			return "", nil, outcomeError(out, &c)
 		}
-		if err := s.node.Wait(ctx, out.Revision); err != nil {
+		if err := tn.log.Wait(ctx, out.Revision); err != nil {
 			return "", nil, nodeError(err)
 		}
 		raced = isRace(out, &c)
@@ -131,20 +132,21 @@ func isRace(o store.Outcome, c *store.Command) bool {
 // errDeletedExpired says that schemaCommand has deleted expired tuples, and must be called again.
 var errDeletedExpired = errors.New("expired tuples were deleted")
 
-// schemaCommand returns a command that replaces the schema that this node has now. The command fails
+// command returns a command that replaces the schema that this node has now. The command fails
 // if tuples that the new schema does not allow are written before it.
-func (s *Service) schemaCommand(ctx context.Context, tenant string, by Caller, r *WriteSchemaRequest, next *graph.Graph) (store.Command, error) {
-	c := store.Command{Kind: store.KindWrite, Tenant: tenant, Actor: by.Name, Address: by.Address, Reason: by.Reason}
+func (s Schemas) command(ctx context.Context, by Caller, r *WriteSchemaRequest, next *graph.Graph) (store.Command, error) {
+	tn := s.tenant
+	c := store.Command{Kind: store.KindWrite, Tenant: tn.name.stored, Actor: by.Name, Address: by.Address, Reason: by.Reason}
 	// Wait for the token before taking the view, so that the view is not older than the precondition.
 	var since uint64
 	if r.IfUnchangedSince != "" {
 		var err error
-		since, err = s.revisionOfToken(ctx, tenant, r.IfUnchangedSince, "if_unchanged_since")
+		since, err = tn.revisionOfToken(ctx, r.IfUnchangedSince, "if_unchanged_since")
 		if err != nil {
 			return c, err
 		}
 	}
-	v, err := s.latestView(tenant)
+	v, err := tn.latestView()
 	if err != nil {
 		return c, err
 	}
@@ -152,9 +154,9 @@ func (s *Service) schemaCommand(ctx context.Context, tenant string, by Caller, r
 		since = v.Revision()
 	}
 	if isStore(v) {
-		return c, tenantHasModels(tenant)
+		return c, tenantHasModels(tn.name.stored)
 	}
-	c.Records, err = s.schemaRecords(ctx, v, by, r.Source)
+	c.Records, err = s.records(ctx, v, by, r.Source)
 	if err != nil {
 		return c, err
 	}
@@ -168,7 +170,7 @@ func (s *Service) schemaCommand(ctx context.Context, tenant string, by Caller, r
 	if !written {
 		return c, nil
 	}
-	old, rev, err := s.graphOf(ctx, v)
+	old, rev, err := tn.graphOf(ctx, v)
 	if err != nil {
 		return c, err
 	}
@@ -177,7 +179,7 @@ func (s *Service) schemaCommand(ctx context.Context, tenant string, by Caller, r
 		// The precondition will fail. Report that rather than any orphans.
 		return c, nil
 	}
-	change, err := s.schemaChangeOf(ctx, old, next, r.AllowUnusedValues)
+	change, err := s.changeOf(ctx, old, next, r.AllowUnusedValues)
 	if err != nil {
 		return c, err
 	}

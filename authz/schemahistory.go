@@ -55,11 +55,11 @@ type SchemaHistory struct {
 	OldestToken string
 }
 
-// SchemaHistory returns the last schemas of a tenant at a view that satisfies c. It names their authors
+// History returns the last schemas of a tenant at a view that satisfies c. It names their authors
 // only to callers who may read the audit trail.
-func (s *Service) SchemaHistory(ctx context.Context, tenant string, c Consistency) (*SchemaHistory, error) {
-	s = s.open(ctx, tenant)
-	v, err := s.view(ctx, tenant, c)
+func (s Schemas) History(ctx context.Context, c Consistency) (*SchemaHistory, error) {
+	tn := s.tenant
+	v, err := tn.view(ctx, c)
 	if err != nil {
 		return nil, err
 	}
@@ -67,7 +67,7 @@ func (s *Service) SchemaHistory(ctx context.Context, tenant string, c Consistenc
 	if err != nil {
 		return nil, err
 	}
-	history := &SchemaHistory{Token: s.token(v)}
+	history := &SchemaHistory{Token: tn.log.token(v)}
 	for _, version := range stored {
 		if !RightsOf(ctx).May(ScopeAudit) {
 			version.Author = ""
@@ -75,17 +75,17 @@ func (s *Service) SchemaHistory(ctx context.Context, tenant string, c Consistenc
 		history.Versions = append(history.Versions, version.SchemaVersion)
 	}
 	if writes := v.RecordVersions(store.SchemaRecord); len(writes) > 0 {
-		oldest := max(slices.Min(writes), s.node.Store().Horizon(), v.Incarnation())
-		history.OldestToken = s.tokenAt(v.Incarnation(), oldest)
+		oldest := max(slices.Min(writes), tn.log.Store().Horizon(), v.Incarnation())
+		history.OldestToken = tn.log.tokenAt(v.Incarnation(), oldest)
 	}
 	return history, nil
 }
 
-// ReadSchemaVersion returns the text of a version in the schema history at a view that satisfies c, and
+// ReadVersion returns the text of a version in the schema history at a view that satisfies c, and
 // the token of that view.
-func (s *Service) ReadSchemaVersion(ctx context.Context, tenant string, number uint64, c Consistency) (source, token string, err error) {
-	s = s.open(ctx, tenant)
-	v, err := s.view(ctx, tenant, c)
+func (s Schemas) ReadVersion(ctx context.Context, number uint64, c Consistency) (source, token string, err error) {
+	tn := s.tenant
+	v, err := tn.view(ctx, c)
 	if err != nil {
 		return "", "", err
 	}
@@ -101,7 +101,7 @@ func (s *Service) ReadSchemaVersion(ctx context.Context, tenant string, number u
 	if err := s.copyWithPauses(ctx, &text, flate.NewReader(bytes.NewReader(stored[i].compressed))); err != nil {
 		return "", "", err
 	}
-	return text.String(), s.token(v), nil
+	return text.String(), tn.log.token(v), nil
 }
 
 func unknownSchemaVersion(tenant string, number uint64, stored []storedSchema) *Error {
@@ -143,9 +143,9 @@ func schemaVersionKey(number uint64) string {
 	return schemaHistoryKey + strconv.FormatUint(number%schemaVersions, 10)
 }
 
-// schemaRecords returns the record updates that replace the schema at v by source. Their command must
+// records returns the record updates that replace the schema at v by source. Their command must
 // fail if the schema has changed since v.
-func (s *Service) schemaRecords(ctx context.Context, v store.View, by Caller, source string) ([]store.RecordUpdate, error) {
+func (s Schemas) records(ctx context.Context, v store.View, by Caller, source string) ([]store.RecordUpdate, error) {
 	records := []store.RecordUpdate{{Key: store.SchemaRecord, Value: []byte(source)}}
 	inForce, _, hasSchema := v.Record(store.SchemaRecord)
 	if hasSchema && string(inForce) == source {
@@ -160,7 +160,7 @@ func (s *Service) schemaRecords(ctx context.Context, v store.View, by Caller, so
 	if len(stored) > 0 {
 		number = stored[0].Number + 1
 	}
-	version, err := s.schemaVersionRecord(ctx, number, s.now(), by, source)
+	version, err := s.versionRecord(ctx, number, s.tenant.service.now(), by, source)
 	if err != nil {
 		return nil, err
 	}
@@ -173,9 +173,9 @@ var schemaCompressors = sync.Pool{New: func() any {
 	return compressor
 }}
 
-// schemaVersionRecord returns the update that enters source into the schema history. now is in Unix
+// versionRecord returns the update that enters source into the schema history. now is in Unix
 // nanoseconds.
-func (s *Service) schemaVersionRecord(ctx context.Context, number uint64, now int64, by Caller, source string) (store.RecordUpdate, error) {
+func (s Schemas) versionRecord(ctx context.Context, number uint64, now int64, by Caller, source string) (store.RecordUpdate, error) {
 	var value bytes.Buffer
 	version := SchemaVersion{Number: number, Time: time.Unix(0, now).UTC().Truncate(time.Second), Author: by.Name, Bytes: len(source)}
 	if err := json.NewEncoder(&value).Encode(version); err != nil {
@@ -194,8 +194,8 @@ func (s *Service) schemaVersionRecord(ctx context.Context, number uint64, now in
 }
 
 // copyWithPauses copies from r to w under the scheduler. Neither may block.
-func (s *Service) copyWithPauses(ctx context.Context, w io.Writer, r io.Reader) error {
-	t := &task{scheduler: s.scheduler}
+func (s Schemas) copyWithPauses(ctx context.Context, w io.Writer, r io.Reader) error {
+	t := &task{scheduler: s.tenant.service.scheduler}
 	defer t.release()
 	for {
 		n, err := io.Copy(w, io.LimitReader(r, bytesPerPause))

@@ -19,13 +19,13 @@ func numberedSchema(n int) string { return fmt.Sprintf("%s\n// version %d", docs
 // schemaHistory returns the number, the author and the last line of each version.
 func (w *world) schemaHistory() []string {
 	w.t.Helper()
-	history, err := w.SchemaHistory(w.t.Context(), "", Consistency{Mode: Latest})
+	history, err := w.open().Schemas().History(w.t.Context(), Consistency{Mode: Latest})
 	if err != nil {
 		w.t.Fatal(err)
 	}
 	var lines []string
 	for _, v := range history.Versions {
-		source, _, err := w.ReadSchemaVersion(w.t.Context(), "", v.Number, Consistency{})
+		source, _, err := w.open().Schemas().ReadVersion(w.t.Context(), v.Number, Consistency{})
 		if err != nil || len(source) != v.Bytes {
 			w.t.Fatalf("version %d: got %d bytes and the error %v, want %d bytes", v.Number, len(source), err, v.Bytes)
 		}
@@ -53,7 +53,7 @@ func TestSchemaHistory_KeepsTheLastVersionsBeyondTheRetentionAndInBackups(t *tes
 	}
 	// These numbers share their record with the newest version.
 	for _, number := range []uint64{last - schemaVersions, last + schemaVersions} {
-		_, _, err := w.ReadSchemaVersion(t.Context(), "", number, Consistency{})
+		_, _, err := w.open().Schemas().ReadVersion(t.Context(), number, Consistency{})
 		w.wantReason(err, "UNKNOWN_SCHEMA_VERSION")
 	}
 }
@@ -62,11 +62,12 @@ func TestSchemaHistory_NamesAuthorsOnlyToAuditors(t *testing.T) {
 	w := newWorld(t)
 	later := time.Now().Add(time.Hour).UTC().Truncate(time.Second)
 	s := New(w.cluster, w.checker, Options{Now: later.UnixNano})
-	if _, _, err := s.WriteSchema(t.Context(), Caller{Name: "ben"}, WriteSchemaRequest{Source: numberedSchema(2)}); err != nil {
+	if _, _, err := defaultTenant(t, s).Schemas().Write(t.Context(), Caller{Name: "ben"}, WriteSchemaRequest{Source: numberedSchema(2)}); err != nil {
 		t.Fatal(err)
 	}
 	for scopes, author := range map[Scopes]string{AllScopes &^ ScopeAudit: "", ScopeRead | ScopeAudit: "ben"} {
-		history, err := w.SchemaHistory(WithRights(t.Context(), &Rights{Scopes: scopes}), "", Consistency{Mode: Latest})
+		ctx := WithRights(t.Context(), &Rights{Scopes: scopes})
+		history, err := w.openFor(ctx).Schemas().History(ctx, Consistency{Mode: Latest})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -86,7 +87,7 @@ func TestSchemaHistory_HoldsTheLargestSchemaAndCountsInTheSize(t *testing.T) {
 	}
 	w.schema(string(text))
 	w.forgetHistory(w.schema(docs))
-	source, _, err := w.ReadSchemaVersion(t.Context(), "", 2, Consistency{Mode: Latest})
+	source, _, err := w.open().Schemas().ReadVersion(t.Context(), 2, Consistency{Mode: Latest})
 	if err != nil || source != string(text) {
 		t.Errorf("got %d bytes and the error %v, want the %d bytes that were written", len(source), err, len(text))
 	}
@@ -110,7 +111,7 @@ func TestWriteSchema_RacingWriters(t *testing.T) {
 			}
 			return propose()
 		})
-		_, _, err := s.WriteSchema(t.Context(), Caller{Name: "ben"}, request)
+		_, _, err := defaultTenant(t, s).Schemas().Write(t.Context(), Caller{Name: "ben"}, request)
 		want := []string{"3 ben // version 3", "2 ann // version 2", "1 ann }"}
 		if isGuarded {
 			w.wantReason(err, "SCHEMA_CHANGED")
@@ -127,7 +128,7 @@ func TestDiffSchema_PredictsTheRefusalOfAFullTenant(t *testing.T) {
 	const limit = 64 << 10
 	w.setLimit(DefaultTenant, limit)
 	large := docs + "\n//" + strings.Repeat("x", limit)
-	d, err := w.DiffSchema(t.Context(), DiffSchemaRequest{Source: large, Consistency: Consistency{Mode: Latest}})
+	d, err := w.open().Schemas().Diff(t.Context(), DiffSchemaRequest{Source: large, Consistency: Consistency{Mode: Latest}})
 	if err != nil || d.Refusal == nil {
 		t.Fatalf("got %+v and the error %v, want a refusal", d, err)
 	}

@@ -18,12 +18,12 @@ type reserveFunc func(bytes int64) error
 // memory nor a slot, so waiting cannot deadlock.
 //
 // The caller must release the lease. The error is that of attempt, or the cause of ctx.
-func (s *Service) withSchemaMemory(ctx context.Context, lease *work.Lease, attempt func(reserveFunc) error) error {
+func (c *compiler) withSchemaMemory(ctx context.Context, lease *work.Lease, attempt func(reserveFunc) error) error {
 	for {
 		var needed int64
 		var shortage error
 		err := attempt(func(bytes int64) error {
-			needed = min(bytes, s.opts.MaxSchemaMemory)
+			needed = min(bytes, c.maxMemory)
 			shortage = lease.Raise(needed)
 			return shortage
 		})

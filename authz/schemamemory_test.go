@@ -44,11 +44,11 @@ func TestSchema_IsRefusedBeforeItTakesTooMuchMemory(t *testing.T) {
 	patterns := "caveat c(a string) { " + strings.Repeat(`a.matches("^\\pL{200}$") || `, 3) + "false }"
 	for name, call := range map[string]func(source string) error{
 		"write": func(source string) error {
-			_, _, err := w.WriteSchema(ctx, ann, WriteSchemaRequest{Source: source})
+			_, _, err := w.openFor(ctx).Schemas().Write(ctx, ann, WriteSchemaRequest{Source: source})
 			return err
 		},
 		"diff": func(source string) error {
-			_, err := w.DiffSchema(ctx, DiffSchemaRequest{Source: source})
+			_, err := w.openFor(ctx).Schemas().Diff(ctx, DiffSchemaRequest{Source: source})
 			return err
 		},
 		"validate": func(source string) error {
@@ -88,7 +88,7 @@ func TestTenantSize_CountsCompiledSchemas(t *testing.T) {
 	w.tenant("shop", partials("a", 50))
 	for _, prefix := range []string{"b", "c", "d"} {
 		w.graphAt("shop")
-		if _, _, err := w.WriteSchema(t.Context(), ann, WriteSchemaRequest{Tenant: "shop", Source: partials(prefix, 50)}); err != nil {
+		if _, _, err := w.in("shop").open().Schemas().Write(t.Context(), ann, WriteSchemaRequest{Source: partials(prefix, 50)}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -117,7 +117,7 @@ func TestTenantLimit_CountsTheSchemaInForce(t *testing.T) {
 	w.tenant("shop", partials("a", 2))
 	w.setLimit("shop", 1<<20)
 	write := func(source string) string {
-		_, _, err := w.WriteSchema(t.Context(), ann, WriteSchemaRequest{Tenant: "shop", Source: source})
+		_, _, err := w.in("shop").open().Schemas().Write(t.Context(), ann, WriteSchemaRequest{Source: source})
 		return outcomeOf(t, err)
 	}
 	if got := write(partials("a", 50)); got != "TENANT_FULL tenant" {
@@ -130,38 +130,38 @@ func TestTenantLimit_CountsTheSchemaInForce(t *testing.T) {
 		}
 		w.graphAt("shop")
 	}
-	if _, err := w.Write(t.Context(), ann, WriteRequest{Tenant: "shop", Updates: updates(t, Touch, "a1:x#a1@user:ann")}); err != nil {
+	if _, err := w.in("shop").open().Write(t.Context(), ann, WriteRequest{Updates: updates(t, Touch, "a1:x#a1@user:ann")}); err != nil {
 		t.Error(err)
 	}
 }
 
 func TestGraphs_OneTenantCannotEvictTheSchemasOfOthers(t *testing.T) {
 	w := newWorld(t)
-	w.graphs.maxBytes = 1 << 20
+	w.compiler.graphs.maxBytes = 1 << 20
 	w.tenant("bank", docs+"// bank")
 	kept := w.graphAt("bank")
 	w.tenant("shop", partials("a", 2))
 	for i := range 10 {
-		if _, _, err := w.WriteSchema(t.Context(), ann, WriteSchemaRequest{Tenant: "shop", Source: partials("a", 14) + fmt.Sprint("// ", i)}); err != nil {
+		if _, _, err := w.in("shop").open().Schemas().Write(t.Context(), ann, WriteSchemaRequest{Source: partials("a", 14) + fmt.Sprint("// ", i)}); err != nil {
 			t.Fatal(err)
 		}
 		w.graphAt("shop")
 	}
-	if got := w.graphAt("bank"); got != kept || w.graphs.size > w.graphs.maxBytes {
-		t.Errorf("got graph %d and a cache of %d bytes, want graph %d and at most %d bytes", got.ID(), w.graphs.size, kept.ID(), w.graphs.maxBytes)
+	if got := w.graphAt("bank"); got != kept || w.compiler.graphs.size > w.compiler.graphs.maxBytes {
+		t.Errorf("got graph %d and a cache of %d bytes, want graph %d and at most %d bytes", got.ID(), w.compiler.graphs.size, kept.ID(), w.compiler.graphs.maxBytes)
 	}
 }
 
 func TestSchemaMemory_OneOwnerLeavesRoomAndWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &Service{core: &core{opts: Options{MaxSchemaMemory: 150}}}
+		c := &compiler{maxMemory: 150}
 		b := &work.Budget{Size: 200}
 		granted := make(chan *work.Lease, 10)
 		// start asks for memory in two steps, and returns the lease if it is granted at once.
 		start := func(tenant string, bytes int64) *work.Lease {
 			go func() {
 				lease := b.Lease(work.Tenant(tenant))
-				if s.withSchemaMemory(t.Context(), lease, func(reserve reserveFunc) error { return cmp.Or(reserve(1), reserve(bytes)) }) == nil {
+				if c.withSchemaMemory(t.Context(), lease, func(reserve reserveFunc) error { return cmp.Or(reserve(1), reserve(bytes)) }) == nil {
 					granted <- lease
 				}
 			}()
@@ -187,11 +187,11 @@ func TestGraphs_AReservedSchemaLeavesHalfOfTheCacheToOthers(t *testing.T) {
 	w := newWorld(t)
 	w.tenant("large", partials("a", 14))
 	w.graphAt("large")
-	w.graphs.mu.Lock()
-	large := w.graphs.order.Back().Value.(*tenantSchema)
+	w.compiler.graphs.mu.Lock()
+	large := w.compiler.graphs.order.Back().Value.(*tenantSchema)
 	large.origin.reservedRevision = 1
-	w.graphs.maxBytes = large.text.size
-	w.graphs.mu.Unlock()
+	w.compiler.graphs.maxBytes = large.text.size
+	w.compiler.graphs.mu.Unlock()
 	w.tenant("bank", "definition bank {}")
 	kept := w.graphAt("bank")
 	w.tenant("shop", "definition shop {}")

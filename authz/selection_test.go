@@ -14,7 +14,7 @@ import (
 // readInPages returns the texts of the tuples that r selects. It reads them in pages of r.Limit tuples.
 func (w *world) readInPages(r ReadRequest) (texts []string, err error) {
 	for {
-		reading, err := w.Read(w.t.Context(), r)
+		reading, err := w.open().Read(w.t.Context(), r)
 		if err != nil {
 			return nil, err
 		}

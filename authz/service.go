@@ -9,7 +9,6 @@ import (
 	"cmp"
 	"context"
 	"runtime"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,7 +17,6 @@ import (
 	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/graph"
-	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -59,7 +57,7 @@ type Options struct {
 	// MinReplicaVersion is the oldest version of pemba that a replica may have, such as v1.2.3. By
 	// default every version is accepted.
 	MinReplicaVersion string
-	// Retries, if set, is a context whose end stops the retries of the service that Retrying returns.
+	// Retries, if set, is a context whose end stops the retries that Tenant.Retrying describes.
 	// During a shutdown, callers then learn of an unknown outcome before their connections close.
 	Retries context.Context
 	// StartSpan, if set, starts tracing spans.
@@ -81,43 +79,22 @@ const DefaultSchemaCache = 256 << 20
 // DefaultMaxSchemaMemory is the default of Options.MaxSchemaMemory.
 const DefaultMaxSchemaMemory = 1 << 30
 
-// A Service answers questions and accepts writes. It is safe for concurrent use.
+// A Service finds tenants, and holds what they share: the scheduler, the budgets and the caches. It is safe for concurrent use.
 type Service struct {
-	*core
-	// node is the log of the tenant that open has found. Before that, it is the node's own log.
-	node commitlog.Source
-	// opened is the name of that tenant. It stays empty if the tenant is in the log that the Service already had.
-	opened string
-	// openedIn is the history that the log had then. It is zero unless open has found another log.
-	openedIn historyID
-	// openErr says why open has found no log. tenantName returns it.
-	openErr error
-	// reservedName is the name of the reserved tenant that this Service may use. It is empty in the
-	// Service that front doors call.
-	reservedName string
-	// retries is set in the result of Retrying.
-	retries bool
-}
-
-// core is the state that a Service shares with the services derived from it, such as those of reserved
-// tenants.
-type core struct {
+	// own is the log of the node's own records.
+	own       openLog
 	cluster   Node
 	checker   *check.Checker
 	opts      Options
 	scheduler *work.Scheduler
-	graphs    graphs
+	compiler  compiler
+	trail     auditTrail
 	// creating has one place for each owner, and is held by the creations of tenants that Rights.MaxTenants limits.
 	creating    work.Budget
 	replicas    replicas
 	foreign     foreignTokens
 	pausedWalks pausedWalks
 	checks      *checkCounts
-	// compiling limits the memory of stored schemas on their way into graphs. It is not part of the scheduler's
-	// Memory, because a request may need a stored schema while it holds a draft.
-	compiling work.Budget
-	// isReader reports that the service belongs to a Reader.
-	isReader bool
 	// issued caches recent tokens. See tokenOf.
 	issued [64]atomic.Pointer[issuedToken]
 
@@ -125,8 +102,8 @@ type core struct {
 	newest atomic.Pointer[Evaluator]
 	// changeReads limits the watches and replica feeds that read changes at the same time. See readChanges.
 	changeReads work.Budget
-	// largeWatches and auditReads enforce maxLargeWatches and maxAuditReads.
-	largeWatches, auditReads work.Budget
+	// largeWatches enforces maxLargeWatches.
+	largeWatches work.Budget
 
 	// reservedMu guards reserved, which maps names to the reserved tenants that are open.
 	reservedMu sync.RWMutex
@@ -139,32 +116,39 @@ func New(node Node, checker *check.Checker, opts Options) *Service {
 	if opts.Directory == nil {
 		opts.Directory = commitlog.SharedLog(node)
 	}
-	s := &Service{core: newCore(checker, opts), node: opts.Directory.Peek(store.SystemTenant)}
+	s := newService(opts.Directory.Peek(store.SystemTenant), checker, opts)
 	s.cluster = node
 	return s
 }
 
-func newCore(checker *check.Checker, opts Options) *core {
+// newService returns the parts of a service that a Reader needs too. own is the log of the node's own records.
+func newService(own commitlog.Source, checker *check.Checker, opts Options) *Service {
 	opts.Upstream = cmp.Or(opts.Upstream, commitlog.Leader)
 	opts.MaxStaleness = cmp.Or(opts.MaxStaleness, DefaultMaxStaleness)
 	opts.SchemaCache = cmp.Or(opts.SchemaCache, DefaultSchemaCache)
 	opts.MaxSchemaMemory = cmp.Or(opts.MaxSchemaMemory, DefaultMaxSchemaMemory)
-	c := &core{
+	s := &Service{
 		checker:      checker,
 		creating:     work.Budget{Limit: 1},
 		opts:         opts,
 		checks:       new(checkCounts),
 		scheduler:    work.NewScheduler(runtime.GOMAXPROCS(0)),
-		graphs:       graphs{maxBytes: opts.SchemaCache, texts: map[textKey]*schemaText{}},
-		compiling:    work.Budget{Name: "compilation_memory", Size: CompilationMemory(opts.MaxSchemaMemory)},
 		changeReads:  work.Budget{Limit: int64(max(runtime.GOMAXPROCS(0)/2, 1))},
 		largeWatches: work.Budget{Limit: maxLargeWatches},
-		auditReads:   work.Budget{Limit: maxAuditReads},
 		replicas:     newReplicas(),
 	}
-	c.scheduler.Memory.Reclaim = c.pausedWalks.stopAllOf
-	c.scheduler.Memory.Size = opts.QuestionMemory
-	return c
+	s.own = openLog{service: s, Source: own}
+	s.trail = auditTrail{service: s, reads: work.Budget{Limit: maxAuditReads}}
+	s.compiler = compiler{
+		scheduler: s.scheduler,
+		symbols:   func() *store.Symbols { return s.own.Store().Symbols() },
+		maxMemory: opts.MaxSchemaMemory,
+		graphs:    graphs{maxBytes: opts.SchemaCache, texts: map[textKey]*schemaText{}},
+		storing:   work.Budget{Name: "compilation_memory", Size: CompilationMemory(opts.MaxSchemaMemory)},
+	}
+	s.scheduler.Memory.Reclaim = s.pausedWalks.stopAllOf
+	s.scheduler.Memory.Size = opts.QuestionMemory
+	return s
 }
 
 // CompilationMemory returns the size of the budget for compiling stored schemas. One owner's share of it suffices for the largest schema.
@@ -172,7 +156,7 @@ func CompilationMemory(maxSchemaMemory int64) int64 { return maxSchemaMemory/3*4
 
 // Budgets returns the budgets of the service that have a size, for metrics.
 func (s *Service) Budgets() []*work.Budget {
-	all := []*work.Budget{&s.scheduler.Memory, &s.compiling, &s.replicas.sending}
+	all := []*work.Budget{&s.scheduler.Memory, &s.compiler.storing, &s.replicas.sending}
 	if s.opts.DecisionLog != nil {
 		all = append(all, s.opts.DecisionLog.Budget())
 	}
@@ -183,11 +167,6 @@ func (s *Service) Budgets() []*work.Budget {
 // cursors stay valid.
 func (s *Service) DropPausedLists() { s.pausedWalks.stopIf(func(*listWalk) bool { return true }) }
 
-// clusterIncarnation returns the digest of the cluster's UUID and its incarnation.
-func (s *Service) clusterIncarnation() (digest [16]byte, incarnation uint64) {
-	return s.node.Store().Identity()
-}
-
 // A Caller identifies the client of a write. The audit trail records it, and each caller has its own
 // set of request IDs.
 type Caller struct {
@@ -196,44 +175,10 @@ type Caller struct {
 	Reason string
 }
 
-// DefaultTenant is the tenant of requests that do not name one.
-const DefaultTenant = commitlog.DefaultTenant
-
-// tenantName validates the tenant of a request, and applies the default. It refuses reserved names,
-// which begin with "_". Every request for a tenant calls it, so it also enforces the caller's rights:
-// if the caller may not use the tenant, it returns the name with hiddenPrefix.
-func (s *Service) tenantName(ctx context.Context, name string) (string, error) {
-	if s.openErr != nil {
-		return "", s.openErr
-	}
-	if name == "" {
-		name = cmp.Or(s.reservedName, DefaultTenant)
-	}
-	rights := RightsOf(ctx)
-	if rights != nil && rights.Default != "" && name == DefaultTenant {
-		name = rights.Default
-	}
-	switch {
-	case name == s.reservedName && rights != nil && rights.AsksIAM:
-		return name, nil
-	case name == s.reservedName, strings.HasPrefix(name, hiddenPrefix):
-		// The name is this Service's own reserved tenant, or the result of an earlier call.
-	case strings.HasPrefix(name, "_"):
-		return "", &Error{Reason: apierr.ReservedTenant, Field: "tenant", Value: name,
-			Message: "tenants whose names begin with \"_\" are reserved", Fix: "use another name"}
-	case !store.ValidTenant(name):
-		return "", unknownTenant(name)
-	}
-	if !strings.HasPrefix(name, hiddenPrefix) && !rights.Reaches(strings.TrimPrefix(name, store.RestoringPrefix)) {
-		name = hiddenPrefix + name
-	}
-	return name, nil
-}
-
 // Ready reports whether the node has caught up after its start.
 func (s *Service) Ready() bool { return s.cluster.Ready() }
 
 // Serving reports whether clients should prefer this node, because it is ready and has had recent
 // contact with a leader. If Options.MaxStaleness is longer than the default, a node that is not
 // serving may still answer at Any and AtLeast.
-func (s *Service) Serving() bool { return s.checkFresh() == nil }
+func (s *Service) Serving() bool { return s.own.checkFresh() == nil }

@@ -22,26 +22,26 @@ import (
 // committed, and the error must say so.
 func TestToken_AheadOfTheNodeIsNotAnUnknownTenant(t *testing.T) {
 	w := newWorld(t)
-	digest, current := w.clusterIncarnation()
+	digest, current := w.own.clusterIncarnation()
 	ahead := w.cluster.Store().Revision() + 10
 	later := consistencytoken.Position{Cluster: digest, Incarnation: current, Tenant: ahead, Revision: ahead}
 	reborn := consistencytoken.Position{Cluster: digest, Incarnation: current + 1, Tenant: w.incarnation(), Revision: ahead}
 	r := ask("doc:a", "view", "user:ann")
 	for _, level := range []ConsistencyMode{AtLeast, Exactly} {
-		r.Tenant, r.Consistency = "new", Consistency{level, later.String()}
-		if got := w.decide(r); got != "TOKEN_AHEAD" {
+		r.Consistency = Consistency{level, later.String()}
+		if got := w.in("new").decide(r); got != "TOKEN_AHEAD" {
 			t.Errorf("level %d, a tenant created later: %s", level, got)
 		}
-		r.Tenant, r.Consistency = "", Consistency{level, reborn.String()}
+		r.Consistency = Consistency{level, reborn.String()}
 		if got := w.decide(r); got != "TOKEN_AHEAD" {
 			t.Errorf("level %d, a later life: %s", level, got)
 		}
 	}
-	_, err := w.Watch(t.Context(), WatchRequest{Tenant: "new", From: later.String()})
+	_, err := w.Watch(t.Context(), "new", WatchRequest{From: later.String()})
 	if got := reasonOf(t, err); got != "TOKEN_AHEAD" {
 		t.Errorf("watch: %s", got)
 	}
-	_, err = w.Write(t.Context(), ann, WriteRequest{
+	_, err = w.open().Write(t.Context(), ann, WriteRequest{
 		Updates:       updates(t, Touch, "doc:a#viewer@user:ann"),
 		Preconditions: []Precondition{{Kind: SchemaUnchanged, Since: reborn.String()}},
 	})
@@ -71,7 +71,7 @@ func (nobody) Discover(context.Context, string) ([]cluster.NodeInfo, error) {
 func TestNotReady_IsNotTheCallersMistake(t *testing.T) {
 	w := newWorld(t)
 	token := w.touch("doc:a#viewer@user:ann", "doc:b#viewer@user:ann")
-	reading, err := w.Read(t.Context(), ReadRequest{Filter: tuple.Filter{Type: "doc"}, Limit: 1})
+	reading, err := w.open().Read(t.Context(), ReadRequest{Filter: tuple.Filter{Type: "doc"}, Limit: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -91,13 +91,13 @@ func TestNotReady_IsNotTheCallersMistake(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer checker.Close()
-	fresh := &world{New(node, checker, Options{}), t}
+	fresh := &world{New(node, checker, Options{}), t, ""}
 	r := ask("doc:a", "view", "user:ann")
 	r.Consistency = Consistency{AtLeast, token}
 	if got := fresh.decide(r); got != "NOT_READY" {
 		t.Errorf("token: %s", got)
 	}
-	_, err = fresh.Read(t.Context(), ReadRequest{Filter: tuple.Filter{Type: "doc"}, Cursor: reading.Cursor()})
+	_, err = fresh.open().Read(t.Context(), ReadRequest{Filter: tuple.Filter{Type: "doc"}, Cursor: reading.Cursor()})
 	if got := reasonOf(t, err); got != "NOT_READY" {
 		t.Errorf("cursor: %s", got)
 	}
@@ -112,7 +112,7 @@ func TestAtLeast_IsNoStalerThanAny(t *testing.T) {
 		t.Errorf("with a leader: %s", got)
 	}
 	// A negative MaxStaleness makes the node behave as if it had lost its leader long ago.
-	lost := &world{New(w.cluster, w.checker, Options{MaxStaleness: -time.Second}), t}
+	lost := &world{New(w.cluster, w.checker, Options{MaxStaleness: -time.Second}), t, ""}
 	if got := lost.decide(r); got != "STALE" {
 		t.Errorf("without a leader: %s", got)
 	}
@@ -128,20 +128,20 @@ func TestDeleteMatching_KeepsATenantCreatedAgain(t *testing.T) {
 		if _, err := w.CreateTenant(t.Context(), ann, "shop"); err != nil {
 			t.Fatal(err)
 		}
-		if _, _, err := w.WriteSchema(t.Context(), ann, WriteSchemaRequest{Tenant: "shop", Source: docs}); err != nil {
+		if _, _, err := w.in("shop").open().Schemas().Write(t.Context(), ann, WriteSchemaRequest{Source: docs}); err != nil {
 			t.Fatal(err)
 		}
 		var texts []string
 		for i := range n {
 			texts = append(texts, fmt.Sprintf("doc:%d#viewer@user:ann", i))
 		}
-		if _, err := w.Write(t.Context(), ann, WriteRequest{Tenant: "shop", Updates: updates(t, Touch, texts...)}); err != nil {
+		if _, err := w.in("shop").open().Write(t.Context(), ann, WriteRequest{Updates: updates(t, Touch, texts...)}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	fill()
 	first := true
-	err := w.DeleteMatching(t.Context(), ann, DeleteMatchingRequest{Tenant: "shop", Filter: tuple.Filter{Type: "doc"}, All: true}, func(Deletion) error {
+	err := w.in("shop").open().DeleteMatching(t.Context(), ann, DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc"}, All: true}, func(Deletion) error {
 		if first {
 			first = false
 			if err := w.DeleteTenant(t.Context(), ann, "shop"); err != nil {
@@ -157,7 +157,7 @@ func TestDeleteMatching_KeepsATenantCreatedAgain(t *testing.T) {
 		t.Errorf("the deletion ended with %s", got)
 	}
 	left := 0
-	reading, err := w.Read(t.Context(), ReadRequest{Tenant: "shop", Filter: tuple.Filter{Type: "doc"}, Consistency: Consistency{Mode: Latest}})
+	reading, err := w.in("shop").open().Read(t.Context(), ReadRequest{Filter: tuple.Filter{Type: "doc"}, Consistency: Consistency{Mode: Latest}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -178,7 +178,7 @@ func TestWrite_RefusedByTheCommandsBounds(t *testing.T) {
 			Kind: TuplesAbsent, Filter: tuple.Filter{Type: "doc", SubjectType: "user", SubjectID: fmt.Sprintf("u%d", i)},
 		})
 	}
-	_, err := w.Write(t.Context(), ann, r)
+	_, err := w.open().Write(t.Context(), ann, r)
 	if got := reasonOf(t, err); got != "INVALID_WRITE" {
 		t.Errorf("too many preconditions: %s", got)
 	}
@@ -188,10 +188,10 @@ func TestWrite_RefusedByTheCommandsBounds(t *testing.T) {
 func TestSchema_NotInForceLeavesNoNames(t *testing.T) {
 	w := newWorld(t)
 	w.touch("doc:a#viewer@user:ann")
-	if _, err := w.DiffSchema(t.Context(), DiffSchemaRequest{Source: "definition compared {}"}); err != nil {
+	if _, err := w.open().Schemas().Diff(t.Context(), DiffSchemaRequest{Source: "definition compared {}"}); err != nil {
 		t.Fatal(err)
 	}
-	_, _, err := w.WriteSchema(t.Context(), ann, WriteSchemaRequest{Source: "definition refused {}"})
+	_, _, err := w.open().Schemas().Write(t.Context(), ann, WriteSchemaRequest{Source: "definition refused {}"})
 	if got := reasonOf(t, err); got != "SCHEMA_ORPHANS_TUPLES" {
 		t.Fatal(got)
 	}

@@ -30,6 +30,34 @@ type FGAStore struct {
 	Created time.Time `json:"created"`
 }
 
+// Stores creates, finds and deletes the stores of the OpenFGA API. That API has no request IDs, so creations,
+// deletions and the writes of a Store are repeated as Tenant.Retrying describes.
+type Stores struct{ service *Service }
+
+// Stores returns the stores of the OpenFGA API.
+func (s *Service) Stores() Stores { return Stores{s} }
+
+// A Store holds the models and tuples of one store, as one request sees them. Its methods treat a tenant that is
+// not a store as unknown. Questions go to the Service, with a ModelSelector.
+type Store struct{ tenant Tenant }
+
+// Open works like Service.Tenant for a store, which has no default ID.
+func (s Stores) Open(ctx context.Context, id string) (Store, error) {
+	if id == "" {
+		return Store{}, missingTenant()
+	}
+	tn, err := s.service.Tenant(ctx, id)
+	if err != nil {
+		return Store{}, err
+	}
+	return Store{tn.Retrying()}, nil
+}
+
+// log returns the node's own log, which accepts the creation and the deletion of every store.
+func (s Stores) log() *openLog {
+	return &openLog{service: s.service, Source: s.service.own.Source, retries: true}
+}
+
 // ValidULID reports whether s can be the ID of a store or model.
 func ValidULID(s string) bool {
 	id, err := ulid.ParseStrict(s)
@@ -74,20 +102,20 @@ func (st FGAStore) record() (store.RecordUpdate, error) {
 	return store.RecordUpdate{Key: store.StoreRecord, Value: value}, nil
 }
 
-// CreateStore creates a store with a new ID. Names need not be unique.
-func (s *Service) CreateStore(ctx context.Context, by Caller, name string) (FGAStore, error) {
+// Create creates a store with a new ID. Names need not be unique.
+func (s Stores) Create(ctx context.Context, by Caller, name string) (FGAStore, error) {
 	if r := RightsOf(ctx); r != nil && r.Tenants != nil {
 		return FGAStore{}, &Error{Reason: apierr.TenantOutOfScope,
 			Message: "a caller that is limited to some tenants may not create a store", Fix: `use a key without "tenants="`}
 	}
-	now := time.Unix(0, s.now()).UTC()
+	now := time.Unix(0, s.service.now()).UTC()
 	id, err := ulid.New(ulid.Timestamp(now), ulid.DefaultEntropy())
 	if err != nil {
 		return FGAStore{}, internal(err)
 	}
 	st := FGAStore{ID: id.String(), Name: name, Created: now}
 	// The ID is unique, so if a repetition finds the tenant, an earlier attempt has created it.
-	if err := s.ensureStore(ctx, by, st); err != nil {
+	if err := s.log().ensureStore(ctx, by, st); err != nil {
 		return FGAStore{}, err
 	}
 	return st, nil
@@ -102,23 +130,23 @@ func CheckStoreID(id string) error {
 		Fix: "use a ULID: 26 digits and capital letters except I, L, O and U, the first of them from 0 to 7"}
 }
 
-// CreateStoreWithID works like CreateTenant, but creates a store. Its ID must be a ULID.
-func (s *Service) CreateStoreWithID(ctx context.Context, by Caller, id, name string) (token string, err error) {
+// CreateWithID works like CreateTenant, but creates a store. Its ID must be a ULID.
+func (s Stores) CreateWithID(ctx context.Context, by Caller, id, name string) (token string, err error) {
 	if err := CheckStoreID(id); err != nil {
 		return "", err
 	}
-	record, err := FGAStore{Name: name, Created: time.Unix(0, s.now()).UTC()}.record()
+	record, err := FGAStore{Name: name, Created: time.Unix(0, s.service.now()).UTC()}.record()
 	if e, ok := errors.AsType[*Error](err); ok && e.Field == "name" {
 		e.Field = "store_name"
 	}
 	if err != nil {
 		return "", err
 	}
-	return s.createTenant(ctx, by, id, []store.RecordUpdate{record})
+	return s.service.createTenant(ctx, by, id, []store.RecordUpdate{record})
 }
 
 // ensureStore creates a store, unless a tenant with its ID exists.
-func (s *Service) ensureStore(ctx context.Context, by Caller, st FGAStore) error {
+func (l *openLog) ensureStore(ctx context.Context, by Caller, st FGAStore) error {
 	record, err := st.record()
 	if err != nil {
 		return err
@@ -126,37 +154,37 @@ func (s *Service) ensureStore(ctx context.Context, by Caller, st FGAStore) error
 	c := store.Command{
 		Kind: store.KindCreateTenant, Tenant: st.ID, Actor: by.Name, Address: by.Address, Reason: by.Reason, Records: []store.RecordUpdate{record},
 	}
-	return s.proposeRepeatable(ctx, c, store.CodeTenantExists)
+	return l.proposeRepeatable(ctx, c, store.CodeTenantExists)
 }
 
-// LoadStore creates a store with the given ID if there is none. It then writes the store's first model together
+// Load creates a store with the given ID if there is none. It then writes the store's first model together
 // with the tuples, in one revision. If the store already has a model, it proposes nothing and returns false.
-func (s *Service) LoadStore(ctx context.Context, by Caller, id, name string, m Model, tuples []tuple.Tuple) (loaded bool, err error) {
-	s, id, err = s.openNew(ctx, id)
+func (s Stores) Load(ctx context.Context, by Caller, id, name string, m Model, tuples []tuple.Tuple) (loaded bool, err error) {
+	tn, err := s.service.openNew(ctx, id)
 	if err != nil {
 		return false, err
 	}
-	size, err := s.checkModel(ctx, m)
+	size, err := s.service.compiler.checkModel(ctx, m)
 	if err != nil {
 		return false, err
 	}
-	updates, err := s.checkFirstTuples(ctx, m.Schema, tuples)
+	updates, err := s.service.compiler.checkFirstTuples(ctx, m.Schema, tuples)
 	if err != nil {
 		return false, err
 	}
-	_, err = s.storeView(ctx, id, Latest)
+	_, err = tn.storeView(ctx, Latest)
 	if isAbsent(err) {
-		err = s.ensureStore(ctx, by, FGAStore{ID: id, Name: name, Created: time.Unix(0, s.now()).UTC()})
+		err = tn.log.ensureStore(ctx, by, FGAStore{ID: id, Name: name, Created: time.Unix(0, s.service.now()).UTC()})
 	}
 	if err != nil && !hasReason(err, apierr.TenantExists) {
 		return false, err
 	}
-	err = s.changeModels(ctx, by, id, func(c *modelChange) (err error) {
+	err = (&Store{tn}).changeModels(ctx, by, func(c *modelChange) (err error) {
 		loaded = c.index.newest == ""
 		if !loaded {
 			return nil
 		}
-		m.ID, err = nextModelID(ulid.Timestamp(time.Unix(0, s.now())), "")
+		m.ID, err = nextModelID(ulid.Timestamp(time.Unix(0, s.service.now())), "")
 		if err != nil {
 			return err
 		}
@@ -167,10 +195,10 @@ func (s *Service) LoadStore(ctx context.Context, by Caller, id, name string, m M
 	return loaded && err == nil, err
 }
 
-// Store returns a store, at DefaultMode.
-func (s *Service) Store(ctx context.Context, id string) (FGAStore, error) {
-	s = s.open(ctx, id)
-	v, err := s.storeView(ctx, id, s.DefaultMode())
+// Describe returns the name and the creation time of the store, at DefaultMode.
+func (s *Store) Describe(ctx context.Context) (FGAStore, error) {
+	tn := &s.tenant
+	v, err := tn.storeView(ctx, tn.service.DefaultMode())
 	if err != nil {
 		return FGAStore{}, err
 	}
@@ -178,46 +206,46 @@ func (s *Service) Store(ctx context.Context, id string) (FGAStore, error) {
 	return st, nil
 }
 
-// DeleteStore deletes a store with all its data. It treats a tenant that is not a store as unknown. Like
+// Delete deletes a store with all its data. It treats a tenant that is not a store as unknown. Like
 // DeleteTenant, it does not load the store.
-func (s *Service) DeleteStore(ctx context.Context, by Caller, id string) error {
+func (s Stores) Delete(ctx context.Context, by Caller, id string) error {
 	if id == "" {
 		return missingTenant()
 	}
-	name, err := s.tenantName(ctx, id)
+	name, err := resolveName(ctx, id)
 	if err != nil {
 		return err
 	}
-	if err := s.catchUp(ctx); err != nil {
+	if err := s.service.own.catchUp(ctx); err != nil {
 		return err
 	}
-	found, err := s.opts.Directory.Describe(ctx, []string{storedName(name)})
+	found, err := s.service.opts.Directory.Describe(ctx, []string{name.stored})
 	switch {
 	case err != nil:
 		return nodeError(err)
-	case s.node.Store().IsDropped():
+	case s.service.own.Store().IsDropped():
 		// The node is loading a snapshot, so the record of the store may have been missing.
 		return notReady()
 	case len(found) == 0 || found[0].StoreRecord == nil:
-		return s.unknownTenant(name)
+		return s.service.own.unknownTenant(name)
 	}
-	return s.proposeRepeatable(ctx, store.Command{
-		Kind: store.KindDeleteTenant, Tenant: name, Incarnation: found[0].Incarnation, Actor: by.Name, Address: by.Address, Reason: by.Reason,
+	return s.log().proposeRepeatable(ctx, store.Command{
+		Kind: store.KindDeleteTenant, Tenant: name.stored, Incarnation: found[0].Incarnation, Actor: by.Name, Address: by.Address, Reason: by.Reason,
 	}, store.CodeTenantUnknown, store.CodeTenantIncarnation)
 }
 
-// Stores returns up to limit of the stores that the caller may use, ordered by ID, at
+// List returns up to limit of the stores that the caller may use, ordered by ID, at
 // DefaultMode. If name is set, it returns only stores with that name. To get the next page, pass next as from.
 // After the last page, next is empty.
-func (s *Service) Stores(ctx context.Context, name, from string, limit int) (stores []FGAStore, next string, err error) {
-	if err := s.catchUpOrFallBack(ctx); err != nil {
+func (s Stores) List(ctx context.Context, name, from string, limit int) (stores []FGAStore, next string, err error) {
+	if err := s.service.own.catchUpOrFallBack(ctx); err != nil {
 		return nil, "", err
 	}
-	after, err := s.keyOfCursor(from, "stores", name)
+	after, err := s.service.own.keyOfCursor(from, "stores", name)
 	if err != nil {
 		return nil, "", err
 	}
-	for t, err := range s.visibleTenants(ctx, after, limit+1) {
+	for t, err := range s.service.visibleTenants(ctx, after, limit+1) {
 		if err != nil {
 			return nil, "", err
 		}
@@ -226,7 +254,7 @@ func (s *Service) Stores(ctx context.Context, name, from string, limit int) (sto
 		case !isStore || !ValidULID(t.Name) || name != "" && st.Name != name:
 			// The request does not select this tenant.
 		case len(stores) == limit:
-			return stores, s.cursorOfKey(stores[limit-1].ID, "stores", name), nil
+			return stores, s.service.own.cursorOfKey(stores[limit-1].ID, "stores", name), nil
 		default:
 			stores = append(stores, st)
 		}
@@ -234,19 +262,19 @@ func (s *Service) Stores(ctx context.Context, name, from string, limit int) (sto
 	return stores, "", nil
 }
 
-// storeView returns a view of a store. mode must need no token. A node that lacks the store catches
+// storeView returns a view of the tenant, which must be a store. mode must need no token. A node that lacks the store catches
 // up and looks again, so that a new store works on all nodes at once.
-func (s *Service) storeView(ctx context.Context, id string, mode ConsistencyMode) (store.View, error) {
-	if id == "" {
+func (tn *Tenant) storeView(ctx context.Context, mode ConsistencyMode) (store.View, error) {
+	if tn.name.isImplied {
 		// An empty ID must not select the default tenant.
 		return store.View{}, missingTenant()
 	}
-	v, err := s.view(ctx, id, Consistency{Mode: mode})
+	v, err := tn.view(ctx, Consistency{Mode: mode})
 	if err == nil && !isStore(v) {
-		err = unknownTenant(id)
+		err = unknownTenant(tn.name.shown)
 	}
 	if mode != Latest && isAbsent(err) {
-		return s.storeView(ctx, id, Latest)
+		return tn.storeView(ctx, Latest)
 	}
 	return v, err
 }
@@ -258,20 +286,20 @@ func isAbsent(err error) bool {
 
 // cursorOfKey returns a cursor that holds only a key, and is not bound to a view. kind and request
 // identify the request that it continues.
-func (s *Service) cursorOfKey(key, kind string, request ...string) string {
+func (l *openLog) cursorOfKey(key, kind string, request ...string) string {
 	d := newDigest(kind)
 	d.add(request...)
 	c := cursor{query: d.sum(), position: []byte(key)}
-	return c.text(newMAC(s.node.Store().Secret()))
+	return c.text(newMAC(l.Store().Secret()))
 }
 
 // keyOfCursor returns the key in a cursor that cursorOfKey has made. For an empty cursor it returns "".
-func (s *Service) keyOfCursor(from, kind string, request ...string) (string, error) {
+func (l *openLog) keyOfCursor(from, kind string, request ...string) (string, error) {
 	if from == "" {
 		return "", nil
 	}
-	c, ok := parseCursor(from, s.node.Store().Secret())
-	if !ok || from != s.cursorOfKey(string(c.position), kind, request...) {
+	c, ok := parseCursor(from, l.Store().Secret())
+	if !ok || from != l.cursorOfKey(string(c.position), kind, request...) {
 		return "", cursorError(apierr.MalformedCursor, from, "this is not a cursor of this request",
 			"send the cursor exactly as you received it, with the same request")
 	}

@@ -52,21 +52,25 @@ func newStoreWorld(t testing.TB) *storeWorld {
 	clock := new(atomic.Int64)
 	clock.Store(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC).UnixNano())
 	w := newWorldOf(t, cluster.Config{Now: clock.Load})
-	return &storeWorld{w, harness.Must(w.CreateStore(t.Context(), ann, "shop")).ID, clock}
+	return &storeWorld{w, harness.Must(w.Stores().Create(t.Context(), ann, "shop")).ID, clock}
+}
+
+// store returns the world's store for the caller of ctx.
+func (w *storeWorld) store(ctx context.Context) *Store {
+	return new(harness.Must(w.Stores().Open(ctx, w.id)))
 }
 
 func modelOf(text string) Model { return Model{Original: []byte("original of " + text), Schema: text} }
 
 func (w *storeWorld) model(text string) string {
 	w.t.Helper()
-	return harness.Must(w.WriteModel(w.t.Context(), ann, w.id, modelOf(text)))
+	return harness.Must(w.store(w.t.Context()).WriteModel(w.t.Context(), ann, modelOf(text)))
 }
 
 // change writes the tuples in texts, and deletes those that begin with "-". It returns "ok", or the reason
 // and the field of the error.
 func (w *storeWorld) change(r StoreWrite, texts ...string) string {
 	w.t.Helper()
-	r.Store = w.id
 	for _, text := range texts {
 		text, isDelete := strings.CutPrefix(text, "-")
 		if t := harness.Must(tuple.ParseTuple(text)); isDelete {
@@ -75,7 +79,7 @@ func (w *storeWorld) change(r StoreWrite, texts ...string) string {
 			r.Writes = append(r.Writes, t)
 		}
 	}
-	_, err := w.WriteStore(w.t.Context(), ann, r)
+	_, err := w.store(w.t.Context()).Write(w.t.Context(), ann, r)
 	return outcomeOf(w.t, err)
 }
 
@@ -109,7 +113,7 @@ func (w *storeWorld) decideBy(model, object, subject, context string, contextual
 	for _, u := range updates(w.t, Touch, contextual...) {
 		tuples = append(tuples, u.Tuple)
 	}
-	a, err := w.Check(w.t.Context(), CheckRequest{Tenant: w.id, Model: ModelSelector{ID: model, RequireStore: true}, Question: q, Contextual: tuples})
+	a, err := w.Check(w.t.Context(), w.id, CheckRequest{Model: ModelSelector{ID: model, RequireStore: true}, Question: q, Contextual: tuples})
 	if err != nil {
 		return reasonOf(w.t, err)
 	}
@@ -120,14 +124,14 @@ func TestStores_AreListedByNameAndRights(t *testing.T) {
 	w, ctx := newStoreWorld(t), t.Context()
 	all := []string{w.id}
 	for i := range 12 {
-		all = append(all, harness.Must(w.CreateStore(ctx, ann, fmt.Sprint("name ", i/10))).ID)
+		all = append(all, harness.Must(w.Stores().Create(ctx, ann, fmt.Sprint("name ", i/10))).ID)
 	}
 	// This tenant's name is a ULID, but the tenant is not a store.
 	const plain = "01ARZ3NDEKTSV4RRFFQ69G5FAV"
 	harness.Must(w.CreateTenant(ctx, ann, plain))
 	list := func(ctx context.Context, name string, limit int) (ids []string) {
 		for from := ""; ; {
-			stores, next, err := w.Stores(ctx, name, from, limit)
+			stores, next, err := w.Stores().List(ctx, name, from, limit)
 			if err != nil || len(stores) > limit {
 				t.Fatal(stores, err)
 			}
@@ -144,20 +148,20 @@ func TestStores_AreListedByNameAndRights(t *testing.T) {
 	w.want("all", all, list(ctx, "", 5))
 	w.want("by name", all[11:], list(ctx, "name 1", 1))
 	w.want("of a limited caller", all[3:4], list(limited, "", 1))
-	_, next, _ := w.Stores(ctx, "", "", 1)
-	_, _, err := w.Stores(ctx, "shop", next, 1)
+	_, next, _ := w.Stores().List(ctx, "", "", 1)
+	_, _, err := w.Stores().List(ctx, "shop", next, 1)
 	w.want("token of another request", "MALFORMED_CURSOR cursor", outcomeOf(t, err))
 
-	_, err = w.CreateStore(limited, ann, "mine")
+	_, err = w.Stores().Create(limited, ann, "mine")
 	w.want("create", "TENANT_OUT_OF_SCOPE", outcomeOf(t, err))
-	w.want("delete another's store", "UNKNOWN_TENANT tenant", outcomeOf(t, w.DeleteStore(limited, ann, w.id)))
-	w.want("delete a tenant", "UNKNOWN_TENANT tenant", outcomeOf(t, w.DeleteStore(ctx, ann, plain)))
-	_, err = w.WriteStore(limited, ann, StoreWrite{Store: w.id})
+	w.want("delete another's store", "UNKNOWN_TENANT tenant", outcomeOf(t, w.Stores().Delete(limited, ann, w.id)))
+	w.want("delete a tenant", "UNKNOWN_TENANT tenant", outcomeOf(t, w.Stores().Delete(ctx, ann, plain)))
+	_, err = w.store(limited).Write(limited, ann, StoreWrite{})
 	w.want("write to another's store", "UNKNOWN_TENANT tenant", outcomeOf(t, err))
-	w.want("store", FGAStore{w.id, "shop", time.Unix(0, w.clock.Load()).UTC()}, harness.Must(w.Store(ctx, w.id)))
+	w.want("store", FGAStore{w.id, "shop", time.Unix(0, w.clock.Load()).UTC()}, harness.Must(w.store(ctx).Describe(ctx)))
 	tenants, _, _ := w.Tenants(ctx, "", 2)
 	w.want("names", []string{"", "shop"}, []string{tenants[0].StoreName, tenants[1].StoreName})
-	w.want("delete", "ok", outcomeOf(t, w.DeleteStore(ctx, ann, w.id)))
+	w.want("delete", "ok", outcomeOf(t, w.Stores().Delete(ctx, ann, w.id)))
 	w.want("rest", all[1:], list(ctx, "", 100))
 }
 
@@ -168,19 +172,21 @@ func TestWriteModel_IDsGrowAndContentIsStoredOnce(t *testing.T) {
 	// The model comes from a server whose clock is ahead.
 	future.ID = "0AAAAAAAAAZZZZZZZZZZZZZZZZ"
 	importFuture := func() string {
-		_, err := w.ImportStore(ctx, ann, StoreImport{Tenant: w.id, Model: &future})
+		_, err := w.Stores().Import(ctx, ann, StoreImport{Tenant: w.id, Model: &future})
 		return outcomeOf(t, err)
 	}
 	w.want("import", "ok", importFuture())
 	large := Model{Original: make([]byte, 256<<10), Schema: firstModel + "\n//" + strings.Repeat("x", 50_000)}
-	harness.Must(w.WriteModel(ctx, ann, w.id, large))
+	harness.Must(w.store(ctx).WriteModel(ctx, ann, large))
 	before := w.cluster.Store().OwnerSize(w.id, work.Tenant(w.id))
+	// This store does not repeat writes, so no request IDs add to its size.
+	st := &Store{*w.in(w.id).open()}
 	ids := make([]string, 20)
 	var wg sync.WaitGroup
 	for i := range ids {
 		wg.Go(func() {
 			var err error
-			if ids[i], err = w.WriteModel(ctx, ann, w.id, large); err != nil {
+			if ids[i], err = st.WriteModel(ctx, ann, large); err != nil {
 				t.Error(err)
 			}
 		})
@@ -192,7 +198,7 @@ func TestWriteModel_IDsGrowAndContentIsStoredOnce(t *testing.T) {
 	var listed []string
 	pages := 0
 	for from := ""; pages == 0 || from != ""; pages++ {
-		models, next, err := w.Models(ctx, w.id, from, 100)
+		models, next, err := w.store(ctx).Models(ctx, from, 100)
 		from = next
 		if err != nil {
 			t.Fatal(err)
@@ -206,7 +212,7 @@ func TestWriteModel_IDsGrowAndContentIsStoredOnce(t *testing.T) {
 	w.want("pages of 3 MiB", 2, pages)
 	w.want("order of commits", ids, listed[2:])
 	w.want("ascending", true, slices.IsSorted(listed))
-	w.want("oldest", future, harness.Must(w.Model(ctx, w.id, listed[0])))
+	w.want("oldest", future, harness.Must(w.store(ctx).Model(ctx, listed[0])))
 	future.Original = []byte("other")
 	w.want("other content", "MODEL_CONFLICT model.id", importFuture())
 }
@@ -215,18 +221,18 @@ func TestWriteModel_HasLimits(t *testing.T) {
 	w, ctx := newStoreWorld(t), t.Context()
 	id := w.model(firstModel)
 	write := func(m Model) string {
-		_, err := w.WriteModel(ctx, ann, w.id, m)
+		_, err := w.store(ctx).WriteModel(ctx, ann, m)
 		return outcomeOf(t, err)
 	}
 	assert := func(model string, n int) string {
-		return outcomeOf(t, w.WriteAssertions(ctx, ann, w.id, model, make([]byte, n)))
+		return outcomeOf(t, w.store(ctx).WriteAssertions(ctx, ann, model, make([]byte, n)))
 	}
 	w.want("invalid", "INVALID_SCHEMA schema", write(modelOf("definition doc { relation a: nobody }")))
 	w.want("too large", "MODEL_TOO_LARGE model", write(Model{Original: make([]byte, MaxModelBytes+1), Schema: firstModel}))
 	w.want("assertions of no model", "UNKNOWN_MODEL model", assert(w.id, 1))
 	w.want("assertions", "ok", assert(id, 6000))
 	w.want("assertions again", "ok", assert(id, 7000))
-	w.want("read", 7000, len(harness.Must(w.Assertions(ctx, w.id, id))))
+	w.want("read", 7000, len(harness.Must(w.store(ctx).Assertions(ctx, id))))
 	w.want("no assertions", "ok", assert(id, 0))
 	w.setLimit(w.id, 200<<10)
 	w.want("full", "TENANT_FULL tenant", write(Model{Original: make([]byte, MaxModelBytes), Schema: firstModel}))
@@ -278,8 +284,8 @@ func TestModelSelector_ContextsThatDoNotFitAreInvisible(t *testing.T) {
 	w.put(`doc:a#view@user:ann[near:{"distance":1,"most":9}]`)
 	for id, want := range map[string]string{model("distance int"): "denied", model("distance int, most bool"): "denied", fitting: "allowed"} {
 		w.want("check", want, w.decideBy(id, "doc:a", "user:ann", `{"most":true}`))
-		list := harness.Must(w.ListSubjects(t.Context(), ListSubjectsRequest{
-			Tenant: w.id, Model: ModelSelector{ID: id}, Object: tuple.Object{Type: "doc", ID: "a"}, Permission: "view", Type: "user",
+		list := harness.Must(w.ListSubjects(t.Context(), w.id, ListSubjectsRequest{
+			Model: ModelSelector{ID: id}, Object: tuple.Object{Type: "doc", ID: "a"}, Permission: "view", Type: "user",
 		}))
 		listed := "denied"
 		err := list.Each(t.Context(), func(Listed) bool {
@@ -324,31 +330,30 @@ func TestWriteStore_DecidesAboutDuplicatesAndModels(t *testing.T) {
 
 func TestStore_OtherAPIsUseTheNewestModel(t *testing.T) {
 	w, ctx := newStoreWorld(t), t.Context()
-	_, _, err := w.WriteSchema(ctx, ann, WriteSchemaRequest{Tenant: w.id, Source: firstModel})
+	_, _, err := w.in(w.id).openFor(ctx).Schemas().Write(ctx, ann, WriteSchemaRequest{Source: firstModel})
 	w.want("schema", "TENANT_HAS_MODELS tenant", outcomeOf(t, err))
 	w.model(firstModel)
 	w.put("doc:a#editor@user:ann", "doc:b#editor@user:ann", "doc:c#editor@user:ann")
 	w.model(secondModel)
-	source, _, _ := w.ReadSchema(ctx, w.id, Consistency{})
+	source, _, _ := w.in(w.id).openFor(ctx).Schemas().Read(ctx, Consistency{})
 	w.want("newest text", secondModel, source)
 	r := ask("doc:a", "view", "user:ann")
-	r.Tenant = w.id
-	w.want("check", "denied", w.decide(r))
-	_, err = w.Write(ctx, ann, WriteRequest{Tenant: w.id, Updates: updates(t, Touch, "doc:d#owner@user:ann")})
+	w.want("check", "denied", w.in(w.id).decide(r))
+	_, err = w.in(w.id).openFor(ctx).Write(ctx, ann, WriteRequest{Updates: updates(t, Touch, "doc:d#owner@user:ann")})
 	w.want("write", "NOT_IN_SCHEMA updates[0].tuple.relation", outcomeOf(t, err))
 	deletion := updates(t, Delete, "doc:a#editor@user:ann")
-	harness.Must(w.OrderUpdates(ctx, OrderRequest{Tenant: w.id, Updates: deletion}))
-	harness.Must(w.Write(ctx, ann, WriteRequest{Tenant: w.id, Updates: deletion}))
+	harness.Must(w.in(w.id).openFor(ctx).OrderUpdates(ctx, OrderRequest{Updates: deletion}))
+	harness.Must(w.in(w.id).openFor(ctx).Write(ctx, ann, WriteRequest{Updates: deletion}))
 	var done Deletion
-	request := DeleteMatchingRequest{Tenant: w.id, Filter: tuple.Filter{Type: "doc", Relation: "editor"}, All: true}
-	w.want("delete by filter", "ok", outcomeOf(t, w.DeleteMatching(ctx, ann, request, func(d Deletion) error { done = d; return nil })))
+	request := DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc", Relation: "editor"}, All: true}
+	w.want("delete by filter", "ok", outcomeOf(t, w.in(w.id).open().DeleteMatching(ctx, ann, request, func(d Deletion) error { done = d; return nil })))
 	w.want("deleted", uint64(2), done.Deleted)
 }
 
 // forget moves the horizon to the newest revision.
 func (w *storeWorld) forget() {
 	w.t.Helper()
-	harness.Must(w.propose(w.t.Context(), store.Command{Kind: store.KindHorizon, Horizon: w.cluster.Store().Revision()}))
+	harness.Must(w.own.propose(w.t.Context(), store.Command{Kind: store.KindHorizon, Horizon: w.cluster.Store().Revision()}))
 }
 
 // The largest model takes three commands. No model appears before the last one, and a page has room for only one.
@@ -357,11 +362,11 @@ func TestWriteModel_AcceptsTheLargestModel(t *testing.T) {
 	for _, fill := range []string{"a", "b"} {
 		m := Model{Original: []byte(strings.Repeat(fill, MaxModelBytes)), Schema: firstModel + "\n//"}
 		m.Schema += strings.Repeat(fill, schema.MaxSource-len(m.Schema))
-		before := modelIndexAt(harness.Must(w.latestView(w.id))).newest
-		m.ID = harness.Must(w.WriteModel(ctx, ann, w.id, m))
+		before := modelIndexAt(harness.Must(w.in(w.id).open().latestView())).newest
+		m.ID = harness.Must(w.store(ctx).WriteModel(ctx, ann, m))
 		previous := harness.Must(w.cluster.Store().View(w.id, w.cluster.Store().Revision()-1))
 		w.want("newest model before the last command", before, modelIndexAt(previous).newest)
-		page, _, err := w.Models(ctx, w.id, "", 100)
+		page, _, err := w.store(ctx).Models(ctx, "", 100)
 		if err != nil || len(page) != 1 || page[0].ID != m.ID || page[0].Schema != m.Schema || string(page[0].Original) != string(m.Original) {
 			t.Fatalf("got %d models and the error %v, want only the model that was written", len(page), err)
 		}
@@ -381,9 +386,9 @@ func TestLoadStore_NeedsNoWriteIfTheStoreExists(t *testing.T) {
 	w, ctx := newStoreWorld(t), t.Context()
 	w.model(firstModel)
 	s := New(fullNode{w.cluster}, w.checker, Options{})
-	_, err := s.CreateStoreWithID(ctx, ann, w.id, "shop")
+	_, err := s.Stores().CreateWithID(ctx, ann, w.id, "shop")
 	w.want("creation", "TENANT_EXISTS", strings.Fields(outcomeOf(t, err))[0])
-	loaded, err := s.LoadStore(ctx, ann, w.id, "shop", Model{Original: []byte("original"), Schema: secondModel}, nil)
+	loaded, err := s.Stores().Load(ctx, ann, w.id, "shop", Model{Original: []byte("original"), Schema: secondModel}, nil)
 	if loaded || err != nil {
 		t.Errorf("got %v and the error %v, want false and no error", loaded, err)
 	}

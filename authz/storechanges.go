@@ -26,7 +26,6 @@ var maxPageTime = 2 * time.Second
 
 // StoreChanges asks for a page of the changes of a store.
 type StoreChanges struct {
-	Store string
 	// Type, if set, selects the changes of one object type.
 	Type string
 	// Token continues an earlier call, which has returned it as next.
@@ -40,10 +39,10 @@ type StoreChanges struct {
 // A changeReader holds the state of one call of ReadStoreChanges. It may first read the tuples that
 // exist at a revision, and then reads the changes after that revision.
 type changeReader struct {
-	service *Service
-	latest  store.View
-	typ     string
-	out     timedPage
+	tenant *Tenant
+	latest store.View
+	typ    string
+	out    timedPage
 
 	// page is the position among the initial tuples. Its view is at revision.
 	page page
@@ -57,24 +56,24 @@ type changeReader struct {
 	hasReadTrail bool
 }
 
-// ReadStoreChanges returns changes of tuples, oldest first, up to the latest revision. If the request
+// ReadChanges returns changes of tuples, oldest first, up to the latest revision. If the request
 // has neither a token nor a start time, the result begins with the tuples that existed half the history
 // retention ago, presented as writes. Changes that are older than the history come from the audit trail,
 // and their deletions may have tuple.OmittedContext. The call fails if some of the changes are in neither.
 //
 // next continues after the last change. If there are no changes, next is r.Token, unless that token is
 // old enough to need renewal. If an empty page has a new token, more changes may follow.
-func (s *Service) ReadStoreChanges(ctx context.Context, r StoreChanges) (changes []TimedTuple, next string, err error) {
-	s = s.open(ctx, r.Store)
-	v, err := s.storeView(ctx, r.Store, Latest)
+func (s *Store) ReadChanges(ctx context.Context, r StoreChanges) (changes []TimedTuple, next string, err error) {
+	tn := &s.tenant
+	v, err := tn.storeView(ctx, Latest)
 	if err != nil {
 		return nil, "", err
 	}
 	d := newDigest("changes")
-	d.add(r.Store)
-	c := &changeReader{service: s, latest: v, typ: r.Type, out: timedPage{limit: r.Limit}, page: page{service: s, query: d.sum()}}
-	now := time.Unix(0, s.now())
-	retention := s.log().Retention()
+	d.add(tn.name.shown)
+	c := &changeReader{tenant: tn, latest: v, typ: r.Type, out: timedPage{limit: r.Limit}, page: page{tenant: tn, query: d.sum()}}
+	now := time.Unix(0, tn.service.now())
+	retention := tn.log.full().Retention()
 	err = c.begin(ctx, r, now, retention)
 	if err == nil && c.isInitial {
 		c.page.position, err = s.readPage(ctx, &c.page, tuple.Filter{Type: r.Type}, &c.out)
@@ -119,17 +118,17 @@ func (c *changeReader) begin(ctx context.Context, r StoreChanges, now time.Time,
 	}
 	c.revision, _ = c.latest.RevisionBefore(start)
 	c.isInitial = true
-	c.page.view, err = c.service.node.Store().View(c.latest.Tenant(), c.revision)
+	c.page.view, err = c.tenant.log.Store().View(c.latest.Tenant(), c.revision)
 	if err != nil {
-		return c.service.viewError(err)
+		return c.tenant.viewError(err)
 	}
 	return nil
 }
 
 // beginInTrail sets the position for a start time that is older than the history.
 func (c *changeReader) beginInTrail(ctx context.Context, start time.Time) error {
-	err := c.service.readTrail(ctx, func(ctx context.Context) (err error) {
-		c.revision, err = c.service.log().AuditedRevisionBefore(ctx, start)
+	err := c.tenant.service.trail.readChanges(ctx, func(ctx context.Context) (err error) {
+		c.revision, err = c.tenant.log.full().AuditedRevisionBefore(ctx, start)
 		return err
 	})
 	if err != nil {
@@ -170,17 +169,17 @@ func (c *changeReader) typePrefix() []byte {
 // token returns the token for c's position. The position consists of typePrefix, c.skip and, while
 // initial tuples remain, the key of the last one that was read.
 func (c *changeReader) token(now time.Time) string {
-	_, incarnation := c.service.clusterIncarnation()
+	_, incarnation := c.tenant.log.clusterIncarnation()
 	token := cursor{
 		query: c.page.query, incarnation: incarnation, tenant: c.latest.Incarnation(), revision: c.revision, now: now.UnixNano(),
 		position: append(binary.AppendUvarint(c.typePrefix(), c.skip), c.page.position...),
 	}
-	return token.text(newMAC(c.service.node.Store().Secret()))
+	return token.text(newMAC(c.tenant.log.Store().Secret()))
 }
 
 // resume sets c's position from r.Token.
 func (c *changeReader) resume(ctx context.Context, r StoreChanges) error {
-	cur, err := c.service.awaitCursor(ctx, c.latest.Tenant(), r.Token, c.page.query)
+	cur, err := c.tenant.awaitCursor(ctx, r.Token, c.page.query)
 	if err != nil {
 		return err
 	}
@@ -196,7 +195,7 @@ func (c *changeReader) resume(ctx context.Context, r StoreChanges) error {
 	c.isInitial = n < len(position)
 	if c.isInitial {
 		// Only the initial tuples need a view, and so a revision within the history.
-		if err := c.service.resumePage(ctx, r.Store, r.Token, &c.page); err != nil {
+		if err := c.tenant.resumePage(ctx, r.Token, &c.page); err != nil {
 			return err
 		}
 	}
@@ -214,7 +213,7 @@ type timedRevision struct {
 // readChanges fills the page with changes. It advances to just before the first change that does not
 // fit, or to the latest revision, so that the token stays valid as long as possible.
 func (c *changeReader) readChanges(ctx context.Context) error {
-	t := task{scheduler: c.service.scheduler}
+	t := task{scheduler: c.tenant.service.scheduler}
 	defer t.release()
 	end := time.Now().Add(beforeDeadline(ctx, maxPageTime))
 	for c.revision < c.latest.Revision() && (!c.hasReadTrail || time.Now().Before(end)) {
@@ -242,9 +241,9 @@ func (c *changeReader) readChanges(ctx context.Context) error {
 // fromHistory reads the revisions in (c.revision, next] from the store's history.
 func (c *changeReader) fromHistory() (revisions []timedRevision, next uint64, err error) {
 	until := min(c.latest.Revision(), c.revision+watchStep)
-	all, next, err := c.service.node.Store().AllChanges(c.latest.Tenant(), c.latest.Incarnation(), c.revision, until, c.out.limit+1)
+	all, next, err := c.tenant.log.Store().AllChanges(c.latest.Tenant(), c.latest.Incarnation(), c.revision, until, c.out.limit+1)
 	if err != nil {
-		return nil, 0, c.service.viewError(err)
+		return nil, 0, c.tenant.viewError(err)
 	}
 	for _, r := range all {
 		changedAt, ok := c.latest.ChangedAt(r.Revision)
@@ -259,7 +258,7 @@ func (c *changeReader) fromHistory() (revisions []timedRevision, next uint64, er
 // fromTrail reads the revisions in (c.revision, next] from the audit trail.
 func (c *changeReader) fromTrail(ctx context.Context) (revisions []timedRevision, next uint64, err error) {
 	c.hasReadTrail = true
-	all, next, err := c.service.oldRevisions(ctx, c.latest.Tenant(), c.revision, c.latest.Revision())
+	all, next, err := c.tenant.log.oldRevisions(ctx, c.latest.Tenant(), c.revision, c.latest.Revision())
 	if err != nil {
 		return nil, 0, err
 	}

@@ -25,8 +25,8 @@ func timedTexts(tuples []TimedTuple) (texts []string) {
 // changes reads pages until the token stays the same, as OpenFGA's command line does.
 func (w *storeWorld) changes(r StoreChanges) (texts []string, token string) {
 	w.t.Helper()
-	for r.Store = w.id; ; r.Token = token {
-		changes, next, err := w.ReadStoreChanges(w.t.Context(), r)
+	for ; ; r.Token = token {
+		changes, next, err := w.store(w.t.Context()).ReadChanges(w.t.Context(), r)
 		if err != nil || len(changes) > r.Limit {
 			return append(texts, outcomeOf(w.t, err)), ""
 		}
@@ -41,8 +41,8 @@ func (w *storeWorld) changes(r StoreChanges) (texts []string, token string) {
 func TestReadStore_HasTimesAndNeedsNoModel(t *testing.T) {
 	w := newStoreWorld(t)
 	read := func(f tuple.Filter, limit int) (texts []string) {
-		for r := (StoreRead{Store: w.id, Filter: f, Limit: limit}); ; {
-			tuples, next, err := w.ReadStore(t.Context(), r)
+		for r := (StoreRead{Filter: f, Limit: limit}); ; {
+			tuples, next, err := w.store(t.Context()).Read(t.Context(), r)
 			if err != nil || len(tuples) > limit {
 				t.Fatal(tuples, err)
 			}
@@ -74,7 +74,7 @@ func TestReadStoreChanges_PagesAddUp(t *testing.T) {
 	w.pass(31 * time.Minute) // more than half the retention
 	w.put("-doc:a#viewer@user:ann", "folder:g#viewer@user:ann", "doc:c#viewer@user:ann")
 	start := w.pass(1200 * time.Millisecond)
-	harness.Must(w.Write(t.Context(), ann, WriteRequest{Tenant: w.id, Updates: updates(t, Touch, "doc:b#viewer@user:ann[near]")}))
+	harness.Must(w.in(w.id).open().Write(t.Context(), ann, WriteRequest{Updates: updates(t, Touch, "doc:b#viewer@user:ann[near]")}))
 	all := []string{
 		"00:00:00 doc:a#viewer@user:ann", "00:00:00 folder:f#viewer@user:ann", "00:00:00 doc:b#viewer@user:ann",
 		"00:31:00 -doc:a#viewer@user:ann", "00:31:00 folder:g#viewer@user:ann", "00:31:00 doc:c#viewer@user:ann",
@@ -93,7 +93,7 @@ func TestReadStoreChanges_PagesAddUp(t *testing.T) {
 	_, token = w.changes(StoreChanges{Limit: 1, Type: "doc"})
 	got, _ = w.changes(StoreChanges{Limit: 1, Token: token})
 	w.want("another type", []string{"OTHER_TYPE cursor"}, got)
-	w.id = harness.Must(w.CreateStore(t.Context(), ann, "other")).ID
+	w.id = harness.Must(w.Stores().Create(t.Context(), ann, "other")).ID
 	got, _ = w.changes(StoreChanges{Limit: 1, Type: "doc", Token: token})
 	w.want("another store", []string{"OTHER_REQUEST cursor"}, got)
 }

@@ -37,7 +37,6 @@ func (p *timedPage) isFull() bool { return len(p.tuples) >= p.limit || p.bytes >
 
 // StoreRead asks for a page of the tuples of a store.
 type StoreRead struct {
-	Store string
 	// Filter selects the tuples. The zero value selects all of them.
 	Filter tuple.Filter
 	// Mode is a mode without a token. It chooses the view of the first page, from which all later pages are read.
@@ -48,25 +47,25 @@ type StoreRead struct {
 	Limit int
 }
 
-// ReadStore returns a page of stored tuples, oldest first, whether or not a model allows them. After the
+// Read returns a page of stored tuples, oldest first, whether or not a model allows them. After the
 // last page, next is empty.
-func (s *Service) ReadStore(ctx context.Context, r StoreRead) (tuples []TimedTuple, next string, err error) {
-	s = s.open(ctx, r.Store)
+func (s *Store) Read(ctx context.Context, r StoreRead) (tuples []TimedTuple, next string, err error) {
+	tn := &s.tenant
 	if r.Filter != (tuple.Filter{}) {
 		if err := r.Filter.Validate(); err != nil {
 			return nil, "", questionError(err)
 		}
 	}
-	v, err := s.storeView(ctx, r.Store, r.Mode)
+	v, err := tn.storeView(ctx, r.Mode)
 	if err != nil {
 		return nil, "", err
 	}
 	d := newDigest("store")
-	d.add(r.Store)
+	d.add(tn.name.shown)
 	d.addFilter(r.Filter)
-	p := &page{service: s, view: v, history: historyOf(s.node), query: d.sum()}
+	p := &page{tenant: tn, view: v, history: historyOf(tn.log.Source), query: d.sum()}
 	if r.Token != "" {
-		if err := s.resumePage(ctx, r.Store, r.Token, p); err != nil {
+		if err := tn.resumePage(ctx, r.Token, p); err != nil {
 			return nil, "", err
 		}
 	}
@@ -80,8 +79,8 @@ func (s *Service) ReadStore(ctx context.Context, r StoreRead) (tuples []TimedTup
 
 // readPage fills the empty page out with the tuples that f selects, starting at p's position. It returns
 // the position after them, or nil if there are no more tuples.
-func (s *Service) readPage(ctx context.Context, p *page, f tuple.Filter, out *timedPage) (position []byte, err error) {
-	reading, err := s.readingOf(p, f, 0)
+func (s *Store) readPage(ctx context.Context, p *page, f tuple.Filter, out *timedPage) (position []byte, err error) {
+	reading, err := s.tenant.readingOf(p, f, 0)
 	if err != nil {
 		return nil, err
 	}

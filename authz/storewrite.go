@@ -14,7 +14,6 @@ import (
 
 // StoreWrite changes the tuples of a store atomically.
 type StoreWrite struct {
-	Store string
 	// Model is the ID of the model that must allow Writes. The default is the newest model.
 	Model  string
 	Writes []tuple.Tuple
@@ -27,16 +26,16 @@ type StoreWrite struct {
 	IgnoreMissing bool
 }
 
-// WriteStore changes the tuples of a store, and returns when the change is durable. It returns the ID
+// Write changes the tuples of a store, and returns when the change is durable. It returns the ID
 // of the model that it has used, or "" if the store has none. Whether a tuple exists is decided when
 // the write is applied.
-func (s *Service) WriteStore(ctx context.Context, by Caller, r StoreWrite) (model string, err error) {
-	s = s.open(ctx, r.Store)
+func (s *Store) Write(ctx context.Context, by Caller, r StoreWrite) (model string, err error) {
+	tn := &s.tenant
 	updates := updatesOf(r.Deletes, r.Writes, Create)
-	_, err = s.writeToStore(ctx, by, r.Store, updates, func(v store.View, c *store.Command) error {
+	_, err = s.write(ctx, by, updates, func(v store.View, c *store.Command) error {
 		c.AcceptEqual = r.IgnoreExisting
 		c.RefuseAbsent = !r.IgnoreMissing
-		g, id, err := s.modelGraph(ctx, v, r.Model)
+		g, id, err := tn.modelGraph(ctx, v, r.Model)
 		model = id
 		switch {
 		case len(r.Writes) == 0 && hasReason(err, apierr.NoModel):
@@ -44,7 +43,7 @@ func (s *Service) WriteStore(ctx context.Context, by Caller, r StoreWrite) (mode
 		case err != nil:
 			return err
 		case len(r.Writes) > 0:
-			if err := s.prepareDependencies(ctx, g); err != nil {
+			if err := prepareDependencies(ctx, tn.service.scheduler, g); err != nil {
 				return err
 			}
 			c.Revokes = onlyRevokes(g, v, updates)
@@ -53,7 +52,7 @@ func (s *Service) WriteStore(ctx context.Context, by Caller, r StoreWrite) (mode
 				_, c.SchemaRevision, _ = v.Record(store.SchemaRecord)
 			}
 		}
-		return s.checkEach(ctx, g, updates, checkStoreUpdate)
+		return checkEach(ctx, tn.service.scheduler, g, updates, checkStoreUpdate)
 	})
 	if err != nil {
 		return "", storeWriteError(err, len(r.Deletes))
@@ -73,29 +72,23 @@ func updatesOf(deletes []tuple.Key, writes []tuple.Tuple, writeOp Op) []Update {
 	return updates
 }
 
-// writeToStore writes updates to a store. validate checks them at this node's newest view, and completes
+// write writes updates to a store. validate checks them at this node's newest view, and completes
 // the command.
-func (s *Service) writeToStore(
-	ctx context.Context, by Caller, id string, updates []Update, validate func(store.View, *store.Command) error,
+func (s *Store) write(
+	ctx context.Context, by Caller, updates []Update, validate func(store.View, *store.Command) error,
 ) (WriteResult, error) {
-	if id == "" {
-		return WriteResult{}, missingTenant()
-	}
-	name, err := s.tenantName(ctx, id)
-	if err != nil {
-		return WriteResult{}, err
-	}
-	return s.writeValidated(ctx, func() (store.Command, error) {
-		v, err := s.latestView(name)
+	tn := &s.tenant
+	return tn.log.writeValidated(ctx, func() (store.Command, error) {
+		v, err := tn.latestView()
 		if err == nil && !isStore(v) {
-			err = unknownTenant(name)
+			err = unknownTenant(tn.name.shown)
 		}
 		if err != nil {
 			return store.Command{}, err
 		}
-		s.serve(ctx, name)
+		tn.serve(ctx)
 		c := store.Command{
-			Kind: store.KindWrite, Tenant: name, Incarnation: v.Incarnation(), Actor: by.Name, Address: by.Address, Reason: by.Reason, Updates: updates,
+			Kind: store.KindWrite, Tenant: tn.name.stored, Incarnation: v.Incarnation(), Actor: by.Name, Address: by.Address, Reason: by.Reason, Updates: updates,
 		}
 		if err := validate(v, &c); err != nil {
 			return c, err
@@ -169,19 +162,21 @@ type StoreImport struct {
 	Deletes []tuple.Key
 }
 
-// ImportStore writes the model and then the tuples, which need not fit any model. It returns the token
+// Import writes the model and then the tuples, which need not fit any model. It returns the token
 // of the tuples' write, or "" if the request has no tuples. Repeating a call is harmless.
-func (s *Service) ImportStore(ctx context.Context, by Caller, r StoreImport) (token string, err error) {
-	s, name, err := s.openNew(ctx, r.Tenant)
+func (s Stores) Import(ctx context.Context, by Caller, r StoreImport) (token string, err error) {
+	tn, err := s.service.openNew(ctx, r.Tenant)
 	if err != nil {
 		return "", err
 	}
 	if r.Restoring {
-		s = s.restoring(name)
-		name = s.reservedName
+		tn = tn.restoring()
+	} else {
+		tn = tn.Retrying()
 	}
+	st := Store{tn}
 	if r.Model != nil {
-		if err := s.importModel(ctx, by, name, *r.Model, r.Assertions); err != nil {
+		if err := st.importModel(ctx, by, *r.Model, r.Assertions); err != nil {
 			return "", err
 		}
 	}
@@ -189,9 +184,9 @@ func (s *Service) ImportStore(ctx context.Context, by Caller, r StoreImport) (to
 	if len(updates) == 0 {
 		return "", nil
 	}
-	result, err := s.writeToStore(ctx, by, name, updates, func(v store.View, c *store.Command) error {
+	result, err := st.write(ctx, by, updates, func(v store.View, c *store.Command) error {
 		c.Records = copiedShapeRecords(v, updates)
-		return s.checkEach(ctx, nil, updates, checkImported)
+		return checkEach(ctx, s.service.scheduler, nil, updates, checkImported)
 	})
 	return result.Token, storeWriteError(err, len(r.Deletes))
 }

@@ -20,7 +20,7 @@ func (w *world) stream(ctx context.Context) context.Context {
 
 // currentToken returns the token of the newest revision of the default tenant.
 func (w *world) currentToken() string {
-	return w.tokenAt(w.incarnationOf(DefaultTenant), w.cluster.Store().Revision())
+	return w.own.tokenAt(w.incarnationOf(DefaultTenant), w.cluster.Store().Revision())
 }
 
 // A long stream has no active task, so each of its steps must be charged by itself.
@@ -34,7 +34,7 @@ func TestStreams_AreCharged(t *testing.T) {
 			return err
 		},
 		"replica": func(ctx context.Context) error {
-			replica, err := w.OpenReplica(ctx, ann, ReplicaRequest{From: from})
+			replica, err := w.OpenReplica(ctx, ann, w.name, ReplicaRequest{From: from})
 			if err == nil {
 				defer replica.Close()
 				_, err = replica.Next(ctx)
@@ -57,10 +57,10 @@ func TestStreams_AreCharged(t *testing.T) {
 func TestStreams_ThatResumeBelongToTheirTenant(t *testing.T) {
 	w := newWorld(t)
 	watching, replicating := w.stream(t.Context()), w.stream(t.Context())
-	if _, err := w.Watch(watching, WatchRequest{From: w.currentToken()}); err != nil {
+	if _, err := w.Watch(watching, w.name, WatchRequest{From: w.currentToken()}); err != nil {
 		t.Fatal(err)
 	}
-	replica, err := w.OpenReplica(replicating, ann, ReplicaRequest{From: w.currentToken()})
+	replica, err := w.OpenReplica(replicating, ann, w.name, ReplicaRequest{From: w.currentToken()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -74,7 +74,7 @@ func TestAudit_OneOwnerReadsLittleAtATime(t *testing.T) {
 	w := newWorld(t)
 	busy := work.Caller{Owner: work.Tenant("busy")}
 	for range maxAuditReads {
-		end, err := w.beginAuditRead(w.request(t.Context(), busy))
+		end, err := w.trail.beginRead(w.request(t.Context(), busy))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -145,7 +145,7 @@ func TestReplica_FeedsOfOneTenantAreLimited(t *testing.T) {
 	for i := range maxTenantFeeds {
 		w.openReplica(request(i))
 	}
-	if _, err := w.OpenReplica(t.Context(), ann, request(maxTenantFeeds)); err == nil || reasonOf(t, err) != "TOO_MANY_STREAMS" {
+	if _, err := w.OpenReplica(t.Context(), ann, w.name, request(maxTenantFeeds)); err == nil || reasonOf(t, err) != "TOO_MANY_STREAMS" {
 		t.Errorf("one more set of types: got %v, want a refusal", err)
 	}
 	// A further replica may share a feed.

@@ -37,6 +37,12 @@ type Sync struct {
 	Sequence     uint64 `json:"-"`
 }
 
+// Syncs registers, releases and lists the syncs of a tenant.
+type Syncs struct{ tenant *Tenant }
+
+// Syncs returns the syncs of the tenant.
+func (tn *Tenant) Syncs() Syncs { return Syncs{tn} }
+
 // syncTableRecord is the key of the record that holds the JSON of a tenant's syncTable.
 const syncTableRecord = "sync-table"
 
@@ -58,7 +64,7 @@ func syncsOf(v store.View) (syncTable, error) {
 
 // A RegisterSyncRequest describes a sync.
 type RegisterSyncRequest struct {
-	Tenant, Name string
+	Name string
 	// Shapes holds the texts of the shapes to manage. A registration without shapes is for a single repair.
 	// It records Source and fences earlier repairs, and a released sync accepts it.
 	Shapes []string
@@ -70,23 +76,22 @@ type RegisterSyncRequest struct {
 	UnchangedSince string
 }
 
-// RegisterSync makes a new registration the only writer of some shapes, and ends the earlier registration
+// Register makes a new registration the only writer of some shapes, and ends the earlier registration
 // of the same sync. It returns the registration's random ID, and the token of the first view with it.
-func (s *Service) RegisterSync(ctx context.Context, by Caller, r RegisterSyncRequest) (registration, token string, err error) {
-	s = s.open(ctx, r.Tenant)
+func (s Syncs) Register(ctx context.Context, by Caller, r RegisterSyncRequest) (registration, token string, err error) {
 	if err := r.validate(); err != nil {
 		return "", "", err
 	}
 	first := SyncFence{Name: r.Name, Registration: rand.Text()}
-	change := syncChange{tenant: r.Tenant, name: r.Name, action: "register", fence: first.value(), edit: func(t syncTable) error { return t.register(&r) }}
+	change := syncChange{name: r.Name, action: "register", fence: first.value(), edit: func(t syncTable) error { return t.register(&r) }}
 	if r.UnchangedSince != "" {
-		earlier, err := s.view(ctx, r.Tenant, Consistency{Mode: Exactly, Token: r.UnchangedSince})
+		earlier, err := s.tenant.view(ctx, Consistency{Mode: Exactly, Token: r.UnchangedSince})
 		if err != nil {
 			return "", "", err
 		}
 		change.unchangedSince = earlier.Revision()
 	}
-	token, err = s.changeSync(ctx, by, change)
+	token, err = s.change(ctx, by, change)
 	if err != nil {
 		return "", "", err
 	}
@@ -159,11 +164,10 @@ func (t syncTable) register(r *RegisterSyncRequest) error {
 	return nil
 }
 
-// ReleaseSync ends the registration of a sync, and prevents new ones with shapes until ResumeSync is called.
+// Release ends the registration of a sync, and prevents new ones with shapes until ResumeSync is called.
 // Everybody may then write its shapes. Releasing a sync twice is not an error.
-func (s *Service) ReleaseSync(ctx context.Context, by Caller, tenant, name string) error {
-	s = s.open(ctx, tenant)
-	_, err := s.changeSync(ctx, by, syncChange{tenant: tenant, name: name, action: "release", edit: func(t syncTable) error {
+func (s Syncs) Release(ctx context.Context, by Caller, name string) error {
+	_, err := s.change(ctx, by, syncChange{name: name, action: "release", edit: func(t syncTable) error {
 		entry, exists := t[name]
 		if !exists {
 			return unknownSync(name)
@@ -175,11 +179,10 @@ func (s *Service) ReleaseSync(ctx context.Context, by Caller, tenant, name strin
 	return err
 }
 
-// ResumeSync lets a released sync register again. It forgets the sync's shapes, but keeps its source, because
+// Resume lets a released sync register again. It forgets the sync's shapes, but keeps its source, because
 // the database may have been replaced during an emergency. A sync without shapes or without a source is removed.
-func (s *Service) ResumeSync(ctx context.Context, by Caller, tenant, name string) error {
-	s = s.open(ctx, tenant)
-	_, err := s.changeSync(ctx, by, syncChange{tenant: tenant, name: name, action: "resume", edit: func(t syncTable) error {
+func (s Syncs) Resume(ctx context.Context, by Caller, name string) error {
+	_, err := s.change(ctx, by, syncChange{name: name, action: "resume", edit: func(t syncTable) error {
 		old := t[name]
 		if !old.IsReleased {
 			e := unknownSync(name)
@@ -202,7 +205,7 @@ func unknownSync(name string) *Error {
 
 // A syncChange changes the state of one sync.
 type syncChange struct {
-	tenant, name string
+	name string
 	// action names the change in the audit trail.
 	action string
 	// fence is the new value of the sync's fence record. If it is empty, the record is deleted.
@@ -213,14 +216,15 @@ type syncChange struct {
 	edit func(syncTable) error
 }
 
-// changeSync applies a change to the latest syncs of a tenant, and returns the token of the first view with it.
-func (s *Service) changeSync(ctx context.Context, by Caller, change syncChange) (token string, err error) {
+// change applies a change to the latest syncs of a tenant, and returns the token of the first view with it.
+func (s Syncs) change(ctx context.Context, by Caller, change syncChange) (token string, err error) {
+	tn := s.tenant
 	if !store.ValidTenant(change.name) {
 		return "", &Error{Reason: apierr.InvalidField, Field: "name", Value: change.name,
 			Message: fmt.Sprintf("%q is not a valid name of a sync", truncate(change.name)), Fix: "use a name that a tenant could have, such as shop"}
 	}
 	for range maxRevalidations {
-		v, err := s.view(ctx, change.tenant, Consistency{Mode: Latest})
+		v, err := tn.view(ctx, Consistency{Mode: Latest})
 		if err != nil {
 			return "", err
 		}
@@ -228,12 +232,12 @@ func (s *Service) changeSync(ctx context.Context, by Caller, change syncChange) 
 		if err != nil {
 			return "", err
 		}
-		out, err := s.replicate(ctx, c)
+		out, err := tn.log.replicate(ctx, c)
 		switch {
 		case err != nil:
 			return "", proposeError(err)
 		case out.Code == store.OK:
-			return s.tokenAt(c.Incarnation, out.Revision), nil
+			return tn.log.tokenAt(c.Incarnation, out.Revision), nil
 		case out.Code != store.CodePrecondition && out.Code != store.CodeHorizon:
 			return "", outcomeError(out, &c)
 		case c.Preconditions[out.Index].Record == fenceKey(change.name):
@@ -282,10 +286,10 @@ func (change *syncChange) command(v store.View, by Caller) (store.Command, error
 	return c, nil
 }
 
-// ListSyncs returns the syncs of a tenant at the latest revision, ordered by name, and the token of that view.
-func (s *Service) ListSyncs(ctx context.Context, tenant string) (syncs []Sync, token string, err error) {
-	s = s.open(ctx, tenant)
-	v, err := s.view(ctx, tenant, Consistency{Mode: Latest})
+// List returns the syncs of a tenant at the latest revision, ordered by name, and the token of that view.
+func (s Syncs) List(ctx context.Context) (syncs []Sync, token string, err error) {
+	tn := s.tenant
+	v, err := tn.view(ctx, Consistency{Mode: Latest})
 	if err != nil {
 		return nil, "", err
 	}
@@ -298,5 +302,5 @@ func (s *Service) ListSyncs(ctx context.Context, tenant string) (syncs []Sync, t
 		entry.Name, entry.Registration, entry.Sequence = name, fence.Registration, fence.Sequence
 		syncs = append(syncs, entry)
 	}
-	return syncs, s.token(v), nil
+	return syncs, tn.log.token(v), nil
 }

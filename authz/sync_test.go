@@ -13,7 +13,7 @@ import (
 // register registers the sync "shop" for the plain viewers of documents, and returns the fence of its first write.
 func (w *world) register() SyncFence {
 	w.t.Helper()
-	registration, _, err := w.RegisterSync(w.t.Context(), ann, RegisterSyncRequest{Name: "shop", Shapes: []string{"doc#viewer@user"}, Source: "main"})
+	registration, _, err := w.open().Syncs().Register(w.t.Context(), ann, RegisterSyncRequest{Name: "shop", Shapes: []string{"doc#viewer@user"}, Source: "main"})
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -29,7 +29,7 @@ func (w *world) wantReason(err error, want string) {
 }
 
 func (w *world) writeAs(fence SyncFence, op Op, text string) error {
-	_, err := w.Write(w.t.Context(), ann, WriteRequest{Updates: updates(w.t, op, text), Sync: fence})
+	_, err := w.open().Write(w.t.Context(), ann, WriteRequest{Updates: updates(w.t, op, text), Sync: fence})
 	return err
 }
 
@@ -47,9 +47,9 @@ func TestSync_OthersCannotWriteItsShapes(t *testing.T) {
 
 	deletion := DeleteMatchingRequest{Filter: tuple.Filter{SubjectType: "user", SubjectID: "ann"}}
 	ignore := func(Deletion) error { return nil }
-	w.wantReason(w.DeleteMatching(t.Context(), ann, deletion, ignore), "MANAGED_RELATION")
+	w.wantReason(w.open().DeleteMatching(t.Context(), ann, deletion, ignore), "MANAGED_RELATION")
 	deletion.Expired = true
-	w.wantReason(w.DeleteMatching(t.Context(), ann, deletion, ignore), "")
+	w.wantReason(w.open().DeleteMatching(t.Context(), ann, deletion, ignore), "")
 	if got := w.all(); !slices.Contains(got, "doc:a#banned@user:ann") || !slices.Contains(got, "doc:a#viewer@user:ann") {
 		t.Errorf("got %v, want both of Ann's live tuples", got)
 	}
@@ -69,7 +69,8 @@ func TestSync_OnlyTheNextFenceWrites(t *testing.T) {
 	w.wantReason(w.writeAs(second, Touch, viewer), "SYNC_FENCED")
 	w.wantReason(w.writeAs(first, Touch, viewer), "")
 	w.wantReason(w.writeAs(first, Delete, viewer), "SYNC_FENCED")
-	if syncs, _, err := w.ListSyncs(t.Context(), ""); err != nil || len(syncs) != 1 || syncs[0].Registration != first.Registration || syncs[0].Sequence != 1 {
+	if syncs, _, err := w.open().Syncs().List(t.Context()); err != nil || len(syncs) != 1 || syncs[0].Registration != first.Registration ||
+		syncs[0].Sequence != 1 {
 		t.Errorf("got %+v, %v; want the registration %s with one write", syncs, err, first.Registration)
 	}
 
@@ -81,7 +82,7 @@ func TestSync_OnlyTheNextFenceWrites(t *testing.T) {
 func TestSync_ARepairWritesOnlyUnmanagedShapes(t *testing.T) {
 	w := newWorld(t)
 	w.register()
-	registration, _, err := w.RegisterSync(t.Context(), Caller{}, RegisterSyncRequest{Name: "repair", Source: "list"})
+	registration, _, err := w.open().Syncs().Register(t.Context(), Caller{}, RegisterSyncRequest{Name: "repair", Source: "list"})
 	w.wantReason(err, "")
 	fence := SyncFence{Name: "repair", Registration: registration, Sequence: 1}
 	w.wantReason(w.writeAs(fence, Touch, "doc:a#viewer@user:ann"), "MANAGED_RELATION")
@@ -92,7 +93,7 @@ func TestSync_AConditionalRegistrationLosesARace(t *testing.T) {
 	w := newWorld(t)
 	request := RegisterSyncRequest{Name: "repair", Source: "list"}
 	register := func() (token string, err error) {
-		_, token, err = w.RegisterSync(t.Context(), Caller{}, request)
+		_, token, err = w.open().Syncs().Register(t.Context(), Caller{}, request)
 		return token, err
 	}
 	token, err := register()
@@ -108,11 +109,11 @@ func TestSync_AConditionalRegistrationLosesARace(t *testing.T) {
 
 func TestSync_AConditionalRegistrationNoticesOneThatWasReleased(t *testing.T) {
 	w := newWorld(t)
-	_, token, err := w.ListSyncs(t.Context(), "")
+	_, token, err := w.open().Syncs().List(t.Context())
 	w.wantReason(err, "")
 	w.wantReason(w.writeAs(w.register(), Delete, "doc:a#viewer@user:ann"), "")
-	w.wantReason(w.ReleaseSync(t.Context(), ann, "", "shop"), "")
-	_, _, err = w.RegisterSync(t.Context(), ann, RegisterSyncRequest{Name: "shop", Source: "main", UnchangedSince: token})
+	w.wantReason(w.open().Syncs().Release(t.Context(), ann, "shop"), "")
+	_, _, err = w.open().Syncs().Register(t.Context(), ann, RegisterSyncRequest{Name: "shop", Source: "main", UnchangedSince: token})
 	w.wantReason(err, "SYNC_FENCED")
 }
 
@@ -121,21 +122,21 @@ func TestSync_ReleaseAndResume(t *testing.T) {
 	fence := w.register()
 	register := func(name, source string, allowNewSource bool) error {
 		request := RegisterSyncRequest{Name: name, Shapes: []string{"doc#viewer@user"}, Source: source, AllowNewSource: allowNewSource}
-		_, _, err := w.RegisterSync(t.Context(), ann, request)
+		_, _, err := w.open().Syncs().Register(t.Context(), ann, request)
 		return err
 	}
 	w.wantReason(register("other", "main", false), "SYNC_CONFLICT")
 	w.wantReason(register("shop", "staging", false), "SYNC_SOURCE_CHANGED")
 	w.wantReason(register(strings.Repeat("x", 100), "main", false), "INVALID_FIELD")
-	w.wantReason(w.ResumeSync(t.Context(), ann, "", "shop"), "UNKNOWN_SYNC")
-	w.wantReason(w.ReleaseSync(t.Context(), ann, "", "shops"), "UNKNOWN_SYNC")
+	w.wantReason(w.open().Syncs().Resume(t.Context(), ann, "shop"), "UNKNOWN_SYNC")
+	w.wantReason(w.open().Syncs().Release(t.Context(), ann, "shops"), "UNKNOWN_SYNC")
 
-	w.wantReason(w.ReleaseSync(t.Context(), ann, "", "shop"), "")
+	w.wantReason(w.open().Syncs().Release(t.Context(), ann, "shop"), "")
 	w.wantReason(w.writeAs(fence, Touch, "doc:a#viewer@user:ann"), "SYNC_FENCED")
 	w.wantReason(w.writeAs(SyncFence{}, Touch, "doc:a#viewer@user:ann"), "")
 	w.wantReason(register("shop", "main", false), "SYNC_RELEASED")
 
-	w.wantReason(w.ResumeSync(t.Context(), ann, "", "shop"), "")
+	w.wantReason(w.open().Syncs().Resume(t.Context(), ann, "shop"), "")
 	w.wantReason(register("shop", "staging", false), "SYNC_SOURCE_CHANGED")
 	w.wantReason(register("shop", "main", false), "")
 	w.wantReason(register("shop", "staging", true), "")
@@ -144,7 +145,7 @@ func TestSync_ReleaseAndResume(t *testing.T) {
 func TestSync_WithoutShapesOnlyRecordsItsSource(t *testing.T) {
 	w := newWorld(t)
 	record := func(source string) error {
-		_, _, err := w.RegisterSync(t.Context(), ann, RegisterSyncRequest{Name: "shop", Source: source})
+		_, _, err := w.open().Syncs().Register(t.Context(), ann, RegisterSyncRequest{Name: "shop", Source: source})
 		return err
 	}
 	w.wantReason(record(""), "MISSING_FIELD")
@@ -152,8 +153,8 @@ func TestSync_WithoutShapesOnlyRecordsItsSource(t *testing.T) {
 	w.wantReason(record("main"), "SYNC_SOURCE_CHANGED")
 	w.wantReason(w.writeAs(SyncFence{}, Touch, "doc:a#viewer@user:ann"), "")
 
-	w.wantReason(w.ReleaseSync(t.Context(), ann, "", "shop"), "")
-	w.wantReason(w.ResumeSync(t.Context(), ann, "", "shop"), "")
+	w.wantReason(w.open().Syncs().Release(t.Context(), ann, "shop"), "")
+	w.wantReason(w.open().Syncs().Resume(t.Context(), ann, "shop"), "")
 	fence := w.register()
 	w.wantReason(record("main"), "SYNC_CONFLICT")
 	w.wantReason(w.writeAs(fence, Delete, "doc:a#viewer@user:ann"), "")
@@ -164,7 +165,7 @@ func TestSync_RegistersAndDeletesInAFullTenant(t *testing.T) {
 	w.setLimit(DefaultTenant, 256<<10)
 	w.fillToLimit("viewer")
 	w.setLimit(DefaultTenant, 128<<10)
-	registration, _, err := w.RegisterSync(t.Context(), ann, RegisterSyncRequest{Name: "shop", Shapes: []string{"doc#viewer@user", "doc#banned@user"}})
+	registration, _, err := w.open().Syncs().Register(t.Context(), ann, RegisterSyncRequest{Name: "shop", Shapes: []string{"doc#viewer@user", "doc#banned@user"}})
 	w.wantReason(err, "")
 	fence := SyncFence{Name: "shop", Registration: registration, Sequence: 1}
 	w.wantReason(w.writeAs(fence, Touch, "doc:a#viewer@user:ann"), "TENANT_FULL")
@@ -175,7 +176,7 @@ func TestSync_ImportsAndFirstLoadsRespectIt(t *testing.T) {
 	w := newWorld(t)
 	viewers := []tuple.Tuple{updates(t, Touch, "doc:a#viewer@user:ann")[0].Tuple}
 	w.register()
-	i, err := w.Import(t.Context(), ann, ImportRequest{})
+	i, err := w.Import(t.Context(), ann, w.name, ImportRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -183,16 +184,16 @@ func TestSync_ImportsAndFirstLoadsRespectIt(t *testing.T) {
 
 	_, err = w.CreateTenant(t.Context(), ann, "new")
 	w.wantReason(err, "")
-	_, _, err = w.RegisterSync(t.Context(), ann, RegisterSyncRequest{Tenant: "new", Name: "shop", Shapes: []string{"doc#viewer@user"}})
+	_, _, err = w.in("new").open().Syncs().Register(t.Context(), ann, RegisterSyncRequest{Name: "shop", Shapes: []string{"doc#viewer@user"}})
 	w.wantReason(err, "")
-	_, err = w.LoadTenant(t.Context(), ann, "new", docs, viewers)
+	_, err = w.in("new").open().Load(t.Context(), ann, docs, viewers)
 	w.wantReason(err, "MANAGED_RELATION")
 }
 
 func TestSync_OnlyOneOfTwoRacingSyncsGetsAShape(t *testing.T) {
 	w := newWorld(t)
 	w.setNode(&racingNode{w.cluster, func() { w.register() }})
-	_, _, err := w.RegisterSync(t.Context(), ann, RegisterSyncRequest{Name: "other", Shapes: []string{"doc#viewer@user"}})
+	_, _, err := w.open().Syncs().Register(t.Context(), ann, RegisterSyncRequest{Name: "other", Shapes: []string{"doc#viewer@user"}})
 	w.wantReason(err, "SYNC_CONFLICT")
 }
 
@@ -224,9 +225,9 @@ func TestSync_ManyShapesDoNotSlowDownAWrite(t *testing.T) {
 	for i := range maxSyncShapes {
 		request.Shapes = append(request.Shapes, fmt.Sprintf("doc#r%d@user", i))
 	}
-	_, _, err := w.RegisterSync(t.Context(), ann, request)
+	_, _, err := w.open().Syncs().Register(t.Context(), ann, request)
 	w.wantReason(err, "")
-	v, err := w.latestView(DefaultTenant)
+	v, err := w.open().latestView()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,56 +1,149 @@
 package authz
 
 import (
+	"context"
+	"errors"
+	"reflect"
+	"slices"
+	"strings"
 	"testing"
 
-	"github.com/pemba-authz/pemba/tuple"
+	"github.com/pemba-authz/pemba/audit/decisionlog"
+	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/test/harness"
 )
 
-func tuplesOf(updates []Update) (tuples []tuple.Tuple) {
-	for _, u := range updates {
-		tuples = append(tuples, u.Tuple)
-	}
-	return tuples
+// setNode makes the service use node for all tenants.
+func (s *Service) setNode(node Node) {
+	s.cluster, s.own.Source, s.opts.Directory = node, node, commitlog.SharedLog(node)
 }
 
-func TestLoadTenant_WritesOnlyTheFirstSchema(t *testing.T) {
-	w, ctx := newWorld(t), t.Context()
-	if _, err := w.CreateTenant(ctx, ann, "fresh"); err != nil {
-		t.Fatal(err)
-	}
-	one := tuplesOf(updates(t, Touch, "doc:a#viewer@user:ann"))
-	for _, c := range []struct {
-		schema string
-		tuples []tuple.Tuple
-		reason string
-	}{
-		{"definition", one, "INVALID_SCHEMA"},
-		{docs, tuplesOf(updates(t, Touch, "doc:a#viewer@user:ann", "doc:a#nothing@user:ann")), "NOT_IN_SCHEMA"},
-		{docs, append(one, one...), "DUPLICATE_UPDATE"},
-	} {
-		if _, err := w.LoadTenant(ctx, ann, "fresh", c.schema, c.tuples); err == nil || reasonOf(t, err) != c.reason {
-			t.Errorf("%v, want %s", err, c.reason)
+// closedDirectory notes the tenants that are opened, and fails to load them.
+type closedDirectory struct {
+	commitlog.Directory
+	opened *[]string
+}
+
+var errNotLoaded = &Error{Message: "the test loads no tenant"}
+
+func (d closedDirectory) Open(_ context.Context, tenant string) (commitlog.Log, error) {
+	*d.opened = append(*d.opened, tenant)
+	return nil, errNotLoaded
+}
+
+func (d closedDirectory) Follow(ctx context.Context, tenant string) (commitlog.Log, error) {
+	return d.Open(ctx, tenant)
+}
+
+// methodsWithoutTenant lists the methods of Service and Stores that need the data of no tenant.
+var methodsWithoutTenant = []string{
+	"Audit", "Backup", "DeleteTenant", "PlanTimeReset", "ResetTime", "Time", "Restoring", "Tenants", "ValidateSchema",
+	"Create", "Delete", "List",
+}
+
+// someName is valid as the name of a tenant, and as the ID of a store or a model.
+const someName = "01HZZZZZZZZZZZZZZZZZZZZZZZ"
+
+// callTenantMethods calls each method of a service and its Stores that takes a context and is not in methodsWithoutTenant.
+// All texts that may name a tenant are someName. check receives the tenants that the call has opened, and its error.
+func callTenantMethods(ctx context.Context, t *testing.T, check func(t *testing.T, opened []string, err error)) {
+	var opened []string
+	node := newWorld(t).cluster
+	s := New(node, nil, Options{Directory: closedDirectory{commitlog.SharedLog(node), &opened}})
+	calls := map[string]reflect.Value{}
+	for _, receiver := range []any{s, s.Stores()} {
+		for method, call := range reflect.ValueOf(receiver).Methods() {
+			calls[method.Name+" of "+reflect.TypeOf(receiver).String()] = call
 		}
 	}
-	// The refused attempts have left nothing behind. Schema and tuples appear at the same revision.
-	if loaded, err := w.LoadTenant(ctx, ann, "fresh", docs, one); !loaded || err != nil {
-		t.Fatalf("%v, %v", loaded, err)
+	for name, call := range calls {
+		method, _, _ := strings.Cut(name, " ")
+		signature := call.Type()
+		if signature.NumIn() == 0 || signature.In(0) != reflect.TypeFor[context.Context]() || slices.Contains(methodsWithoutTenant, method) {
+			continue
+		}
+		t.Run(name, func(t *testing.T) {
+			args := []reflect.Value{reflect.ValueOf(ctx)}
+			for i := 1; i < signature.NumIn(); i++ {
+				args = append(args, namingTenant(signature.In(i)))
+			}
+			opened = nil
+			results := call.Call(args)
+			err, _ := results[len(results)-1].Interface().(error)
+			check(t, opened, err)
+		})
 	}
-	r := ask("doc:a", "view", "user:ann")
-	r.Tenant = "fresh"
-	if got := w.decide(r); got != "allowed" {
-		t.Errorf("ann: %s", got)
+}
+
+// namingTenant returns an argument whose texts that may name a tenant are someName.
+func namingTenant(typ reflect.Type) reflect.Value {
+	arg := reflect.New(typ).Elem()
+	switch typ.Kind() {
+	case reflect.String:
+		arg.SetString(someName)
+	case reflect.Struct:
+		for _, name := range []string{"Tenant", "Old", "New"} {
+			if field := arg.FieldByName(name); field.Kind() == reflect.String {
+				field.SetString(someName)
+			}
+		}
 	}
-	history, err := w.SchemaHistory(ctx, "fresh", Consistency{})
-	if err != nil || len(history.Versions) != 1 {
-		t.Errorf("got the schema history %+v and the error %v, want one version", history, err)
+	return arg
+}
+
+func TestOpen_EveryMethodFindsTheLogOfItsTenant(t *testing.T) {
+	callTenantMethods(t.Context(), t, func(t *testing.T, opened []string, err error) {
+		if !slices.Contains(opened, someName) {
+			t.Errorf("the method opened %q, want its tenant; call Service.Tenant, or add it to methodsWithoutTenant", opened)
+		}
+		// A method may refuse its empty request first, but it must not answer from another log.
+		if e, ok := errors.AsType[*Error](err); !ok || isAbsent(e) {
+			t.Errorf("the method returned %v, want the error of the directory", err)
+		}
+	})
+}
+
+func TestOpen_LoadsNoTenantOutsideTheRightsOfTheCaller(t *testing.T) {
+	ctx := WithRights(t.Context(), &Rights{Scopes: AllScopes, Tenants: []string{"other"}})
+	callTenantMethods(ctx, t, func(t *testing.T, opened []string, _ error) {
+		if slices.Contains(opened, someName) || slices.Contains(opened, store.SystemTenant) {
+			t.Errorf("the method opened %q, want no tenant that the caller may not use", opened)
+		}
+	})
+}
+
+func TestDeleteStore_DeletesAStoreThatCannotBeLoaded(t *testing.T) {
+	w := newStoreWorld(t)
+	s := New(w.cluster, nil, Options{Directory: closedDirectory{commitlog.SharedLog(w.cluster), new([]string)}})
+	if err := s.Stores().Delete(t.Context(), ann, w.id); err != nil || w.IsLoaded(w.id) {
+		t.Errorf("got the error %v, want none and the store to be gone", err)
 	}
-	ben := tuplesOf(updates(t, Touch, "doc:a#viewer@user:ben"))
-	if loaded, err := w.LoadTenant(ctx, ann, "fresh", docs, ben); loaded || err != nil {
-		t.Errorf("again: %v, %v", loaded, err)
+}
+
+func TestOpen_FailureIsRecordedForEveryQuestion(t *testing.T) {
+	w, ctx := newWorld(t), t.Context()
+	var out strings.Builder
+	log := decisionlog.New(&out, decisionlog.Config{})
+	s := New(w.cluster, w.checker, Options{DecisionLog: log, Directory: closedDirectory{commitlog.SharedLog(w.cluster), new([]string)}})
+	check := ask("doc:a", "view", "user:ann")
+	batch := BatchRequest{Questions: []Question{check.Question, check.Question}}
+	wantFailure := func(_ any, err error) {
+		t.Helper()
+		if !errors.Is(err, errNotLoaded) {
+			t.Errorf("got the error %v, want that of the directory", err)
+		}
 	}
-	r.Subject.ID = "ben"
-	if got := w.decide(r); got != "denied" {
-		t.Errorf("ben: %s", got)
+	wantFailure(s.Check(ctx, "shop", check))
+	wantFailure(s.BatchCheck(ctx, "shop", batch))
+	wantFailure(s.TraceBatch(ctx, "shop", batch, nil))
+	wantFailure(s.ListObjects(ctx, "shop", ListObjectsRequest{}))
+	wantFailure(s.ListSubjects(ctx, "shop", ListSubjectsRequest{}))
+	wantFailure(s.ListCandidates(ctx, "shop", ListObjectsRequest{}, nil))
+	wantFailure(s.ListPermissions(ctx, "shop", check))
+	wantFailure(s.ListActions(ctx, "shop", check, ""))
+	harness.NoError(t, log.Close())
+	if logged, counted := strings.Count(out.String(), `"shop"`), s.Checks()["error"]; logged != 10 || counted != 5 {
+		t.Errorf("logged %d failures and counted %d, want 5 checks and 5 lists in the log, and 5 counted checks", logged, counted)
 	}
 }

@@ -47,36 +47,39 @@ type TenantDiff struct {
 
 // DiffTenants compares the latest tuples of two tenants. It ignores expired tuples.
 func (s *Service) DiffTenants(ctx context.Context, r DiffTenantsRequest) (*TenantDiff, error) {
-	newService := s.open(ctx, r.New)
-	name, err := newService.tenantName(ctx, r.New)
+	newTenant, err := s.Tenant(ctx, r.New)
 	if err != nil {
 		return nil, newTenantError(err)
 	}
+	oldTenant, err := s.Tenant(ctx, r.Old)
+	if err != nil {
+		return nil, err
+	}
 	query := newDigest("diff tenants")
 	query.add(r.Old, r.New)
-	p, err := s.open(ctx, r.Old).page(ctx, r.Old, Consistency{Mode: Latest}, r.Cursor, query.sum())
+	p, err := oldTenant.page(ctx, Consistency{Mode: Latest}, r.Cursor, query.sum())
 	if err != nil {
 		return nil, err
 	}
 	newToken, position, _ := bytes.Cut(p.position, []byte(" "))
 	other := *p
-	other.service = newService
+	other.tenant = &newTenant
 	switch {
-	case newService.node == p.service.node:
+	case newTenant.log.Source == oldTenant.log.Source:
 		// Tenants in one log are compared at one revision.
-		other.view, err = newService.node.Store().View(name, p.view.Revision())
+		other.view, err = newTenant.log.Store().View(newTenant.name.stored, p.view.Revision())
 		if err != nil {
-			err = newService.viewError(err)
+			err = newTenant.viewError(err)
 		}
 	case r.Cursor == "":
-		other.view, err = newService.view(ctx, name, Consistency{Mode: Latest})
+		other.view, err = newTenant.view(ctx, Consistency{Mode: Latest})
 	default:
-		other.view, err = newService.view(ctx, name, Consistency{Mode: Exactly, Token: string(newToken)})
+		other.view, err = newTenant.view(ctx, Consistency{Mode: Exactly, Token: string(newToken)})
 	}
 	if err != nil {
 		return nil, newTenantError(err)
 	}
-	d := &TenantDiff{page: p, newToken: newService.token(other.view)}
+	d := &TenantDiff{page: p, newToken: newTenant.log.token(other.view)}
 	for i, p := range []*page{p, &other} {
 		d.sides[i] = Reading{page: p, task: task{scheduler: s.scheduler}}
 	}

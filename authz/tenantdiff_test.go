@@ -43,7 +43,7 @@ func (w *world) newTenant(name string, texts ...string) {
 	if _, err := w.CreateTenant(w.t.Context(), ann, name); err != nil {
 		w.t.Fatal(err)
 	}
-	if _, err := w.LoadTenant(w.t.Context(), ann, name, docs, tuplesOf(updates(w.t, Touch, texts...))); err != nil {
+	if _, err := w.in(name).open().Load(w.t.Context(), ann, docs, tuplesOf(updates(w.t, Touch, texts...))); err != nil {
 		w.t.Fatal(err)
 	}
 }
@@ -85,7 +85,7 @@ func TestDiffTenants_ContinuesAtTheSameView(t *testing.T) {
 	for i := range texts {
 		texts[i] += "2"
 	}
-	if _, err := w.Write(t.Context(), ann, WriteRequest{Tenant: "new", Updates: updates(t, Touch, texts...)}); err != nil {
+	if _, err := w.in("new").open().Write(t.Context(), ann, WriteRequest{Updates: updates(t, Touch, texts...)}); err != nil {
 		t.Fatal(err)
 	}
 	r := DiffTenantsRequest{Old: "old", New: "new"}
@@ -97,7 +97,7 @@ func TestDiffTenants_ContinuesAtTheSameView(t *testing.T) {
 	if err != nil || len(found) != diffBatch {
 		t.Fatalf("%d differences, %v", len(found), err)
 	}
-	if _, err := w.Write(t.Context(), ann, WriteRequest{Tenant: "new", Updates: updates(t, Delete, texts...)}); err != nil {
+	if _, err := w.in("new").open().Write(t.Context(), ann, WriteRequest{Updates: updates(t, Delete, texts...)}); err != nil {
 		t.Fatal(err)
 	}
 	r.Cursor = first.Cursor()

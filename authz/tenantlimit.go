@@ -48,7 +48,7 @@ func (s *Service) SetTenantLimit(ctx context.Context, by Caller, tenant string, 
 	if _, err := s.TenantLimit(ctx, tenant); err != nil {
 		return TenantLimit{}, err
 	}
-	limits := s.peek(LimitsTenant)
+	limits := &s.peek(LimitsTenant).log
 	// The commands are exempt, because operators need to set limits most when the store is full.
 	c := store.Command{Kind: store.KindCreateTenant, Tenant: LimitsTenant, Actor: by.Name, Address: by.Address, Reason: by.Reason, IsExempt: true}
 	if !s.IsLoaded(LimitsTenant) {
@@ -70,11 +70,14 @@ func (s *Service) TenantLimit(ctx context.Context, tenant string) (TenantLimit, 
 	if tenant == "" {
 		return TenantLimit{}, &Error{Reason: apierr.InvalidField, Field: "tenant", Message: "the name of the tenant is missing", Fix: "name the tenant"}
 	}
-	if err := s.peek(LimitsTenant).catchUp(ctx); err != nil {
+	if err := s.peek(LimitsTenant).log.catchUp(ctx); err != nil {
 		return TenantLimit{}, err
 	}
-	s = s.open(ctx, tenant)
-	v, err := s.view(ctx, tenant, Consistency{Mode: Latest})
+	tn, err := s.Tenant(ctx, tenant)
+	if err != nil {
+		return TenantLimit{}, err
+	}
+	v, err := tn.view(ctx, Consistency{Mode: Latest})
 	if err != nil {
 		return TenantLimit{}, err
 	}
@@ -82,7 +85,7 @@ func (s *Service) TenantLimit(ctx context.Context, tenant string) (TenantLimit, 
 	if err != nil {
 		return TenantLimit{}, err
 	}
-	limit.Size = s.tenantSize(v.Tenant())
+	limit.Size = tn.log.tenantSize(v.Tenant())
 	return limit, nil
 }
 
@@ -108,22 +111,22 @@ func (s *Service) limitOf(tenant string) (TenantLimit, error) {
 }
 
 // tenantSize estimates the memory that a tenant holds on this node, in bytes.
-func (s *Service) tenantSize(tenant string) int64 {
-	size := s.node.Store().OwnerSize(tenant, work.Tenant(tenant))
-	if v, err := s.node.Store().View(tenant, 0); err == nil {
-		size += s.graphs.sizeOf(tenantIDOf(v))
+func (l *openLog) tenantSize(tenant string) int64 {
+	size := l.Store().OwnerSize(tenant, work.Tenant(tenant))
+	if v, err := l.Store().View(tenant, 0); err == nil {
+		size += l.service.compiler.graphs.sizeOf(tenantIDOf(v))
 	}
 	return size
 }
 
 // addLimit puts the limit of c's tenant into c, and the size of its compiled schemas unless c brings a new one.
 // While the node cannot read the limits, it fails, unless c only takes access away or only deletes.
-func (s *Service) addLimit(c *store.Command) error {
+func (l *openLog) addLimit(c *store.Command) error {
 	name := strings.TrimPrefix(c.Tenant, store.RestoringPrefix)
 	if strings.HasPrefix(name, "_") {
 		return nil
 	}
-	limit, err := s.limitOf(name)
+	limit, err := l.service.limitOf(name)
 	if err != nil && !c.OnlyRevokes() {
 		return err
 	}
@@ -131,26 +134,26 @@ func (s *Service) addLimit(c *store.Command) error {
 		return nil
 	}
 	c.Limit = limit.MaxSize
-	v, err := s.node.Store().View(c.Tenant, 0)
+	v, err := l.Store().View(c.Tenant, 0)
 	if err != nil {
 		// The tenant does not exist yet, or the command will fail.
 		return nil
 	}
-	if s.tenantSize(c.Tenant)+c.CompiledSize+c.Growth() > c.Limit {
+	if l.tenantSize(c.Tenant)+c.CompiledSize+c.Growth() > c.Limit {
 		// Older schemas can be compiled again, so they make room first.
 		inForce, _, _ := v.Record(store.SchemaRecord)
-		s.graphs.evictOthers(tenantIDOf(v), inForce)
+		l.service.compiler.graphs.evictOthers(tenantIDOf(v), inForce)
 	}
-	c.CompiledSize = cmp.Or(c.CompiledSize, s.graphs.sizeOf(tenantIDOf(v)))
+	c.CompiledSize = cmp.Or(c.CompiledSize, l.service.compiler.graphs.sizeOf(tenantIDOf(v)))
 	return nil
 }
 
 // previewLimit returns the error with which the limit of its tenant would refuse c.
-func (s *Service) previewLimit(c *store.Command) error {
-	if err := s.addLimit(c); err != nil {
+func (l *openLog) previewLimit(c *store.Command) error {
+	if err := l.addLimit(c); err != nil {
 		return err
 	}
-	if err := admission.RequireWithinLimit(s.node.Store(), c); err != nil {
+	if err := admission.RequireWithinLimit(l.Store(), c); err != nil {
 		return nodeError(err)
 	}
 	return nil
@@ -158,17 +161,18 @@ func (s *Service) previewLimit(c *store.Command) error {
 
 // beginCreation returns an error if the caller may use as many tenants as Rights.MaxTenants allows, not counting
 // the one with the given name. Otherwise the caller's other creations on this node wait until end is called.
-func (s *Service) beginCreation(ctx context.Context, name string) (end func(), err error) {
+func (l *openLog) beginCreation(ctx context.Context, name string) (end func(), err error) {
 	rights := RightsOf(ctx)
 	if rights == nil || rights.MaxTenants == 0 {
 		return func() {}, nil
 	}
 	owner := work.Of(ctx).Owner().Whole()
-	if err := s.creating.Await(ctx, owner, 1); err != nil {
+	creating := &l.service.creating
+	if err := creating.Await(ctx, owner, 1); err != nil {
 		return nil, contextError(err)
 	}
-	end = func() { s.creating.Release(owner, 1) }
-	if err := s.requireFewerTenants(ctx, name, rights.MaxTenants); err != nil {
+	end = func() { creating.Release(owner, 1) }
+	if err := l.requireFewerTenants(ctx, name, rights.MaxTenants); err != nil {
 		end()
 		return nil, err
 	}
@@ -177,12 +181,12 @@ func (s *Service) beginCreation(ctx context.Context, name string) (end func(), e
 
 // requireFewerTenants returns an error unless the caller may use fewer than limit tenants with other names than
 // the given one. Tenants that are being restored count.
-func (s *Service) requireFewerTenants(ctx context.Context, name string, limit int) error {
-	if err := s.catchUp(ctx); err != nil {
+func (l *openLog) requireFewerTenants(ctx context.Context, name string, limit int) error {
+	if err := l.catchUp(ctx); err != nil {
 		return err
 	}
 	count := 0
-	for t, err := range s.allTenants(ctx, store.RestoringPrefix, limit) {
+	for t, err := range l.service.allTenants(ctx, store.RestoringPrefix, limit) {
 		if err != nil {
 			return err
 		}
@@ -194,7 +198,7 @@ func (s *Service) requireFewerTenants(ctx context.Context, name string, limit in
 			count++
 		}
 	}
-	for t, err := range s.visibleTenants(ctx, "", limit) {
+	for t, err := range l.service.visibleTenants(ctx, "", limit) {
 		if err != nil {
 			return err
 		}

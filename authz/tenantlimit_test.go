@@ -21,7 +21,7 @@ func (w *world) fillToLimit(relation string) int {
 		for i := range 50 {
 			texts = append(texts, fmt.Sprintf("doc:%s%d#%s@user:ann", strings.Repeat(relation[:1], 1000), n+i, relation))
 		}
-		if _, err := w.Write(w.t.Context(), ann, WriteRequest{Updates: updates(w.t, Touch, texts...)}); err != nil {
+		if _, err := w.open().Write(w.t.Context(), ann, WriteRequest{Updates: updates(w.t, Touch, texts...)}); err != nil {
 			if reasonOf(w.t, err) != "TENANT_FULL" {
 				w.t.Fatal(err)
 			}
@@ -52,7 +52,7 @@ func TestTenantLimit_RefusesDataButNotRevocations(t *testing.T) {
 	}
 	r := DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc"}, All: true}
 	var token string
-	if err := w.DeleteMatching(t.Context(), ann, r, func(d Deletion) error { token = d.Token; return nil }); err != nil {
+	if err := w.open().DeleteMatching(t.Context(), ann, r, func(d Deletion) error { token = d.Token; return nil }); err != nil {
 		t.Fatal(err)
 	}
 	if n := w.fillToLimit("viewer"); n != 0 {
@@ -81,13 +81,13 @@ func TestTenantLimit_CountsWritesInFlight(t *testing.T) {
 		}
 		r := WriteRequest{Updates: updates(t, Touch, texts...)}
 		writers.Go(func() {
-			if _, err := w.Write(t.Context(), ann, r); err != nil && !hasReason(err, "TENANT_FULL") {
+			if _, err := w.open().Write(t.Context(), ann, r); err != nil && !hasReason(err, "TENANT_FULL") {
 				t.Error(err)
 			}
 		})
 	}
 	writers.Wait()
-	if got := w.tenantSize(DefaultTenant); got > limit*11/10 || got < 100<<10 {
+	if got := w.own.tenantSize(DefaultTenant); got > limit*11/10 || got < 100<<10 {
 		t.Errorf("got %d bytes, want one write or more, and at most about %d bytes", got, limit)
 	}
 }
@@ -108,7 +108,7 @@ func TestTenantLimit_CoversEmptyImports(t *testing.T) {
 	var err error
 	for i := 0; err == nil && i < 2000; i++ {
 		var run *Import
-		run, err = w.Import(t.Context(), ann, ImportRequest{ID: "empty"})
+		run, err = w.Import(t.Context(), ann, w.name, ImportRequest{ID: "empty"})
 		if err == nil {
 			err = run.Finish(t.Context())
 		}
@@ -126,7 +126,7 @@ func TestTenantLimit_NeverRefusesTheDeletionOfStoredTuples(t *testing.T) {
 	w.fillToLimit("viewer")
 	w.fillToLimit("banned")
 	remove := func(text string) error {
-		_, err := w.Write(t.Context(), ann, WriteRequest{RequestID: w.newRequestID(), Updates: updates(t, Delete, text)})
+		_, err := w.open().Write(t.Context(), ann, WriteRequest{RequestID: w.own.newRequestID(), Updates: updates(t, Delete, text)})
 		return err
 	}
 	var err error
@@ -139,15 +139,15 @@ func TestTenantLimit_NeverRefusesTheDeletionOfStoredTuples(t *testing.T) {
 	if !hasReason(err, "TENANT_FULL") {
 		t.Fatalf("deletions of absent tuples: got %v, want TENANT_FULL", err)
 	}
-	r := WriteRequest{RequestID: w.newRequestID(), Updates: updates(t, Delete, "doc:a#viewer@user:ann")}
-	first, err := w.Write(t.Context(), ann, r)
+	r := WriteRequest{RequestID: w.own.newRequestID(), Updates: updates(t, Delete, "doc:a#viewer@user:ann")}
+	first, err := w.open().Write(t.Context(), ann, r)
 	if err != nil {
 		t.Errorf("a deletion with a request ID: got %v, want success", err)
 	}
-	if again, err := w.Write(t.Context(), ann, r); err != nil || again != first {
+	if again, err := w.open().Write(t.Context(), ann, r); err != nil || again != first {
 		t.Errorf("its repetition: got %+v and %v, want %+v", again, err, first)
 	}
-	err = w.DeleteMatching(t.Context(), ann, DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc"}, All: true}, func(Deletion) error { return nil })
+	err = w.open().DeleteMatching(t.Context(), ann, DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc"}, All: true}, func(Deletion) error { return nil })
 	if left := w.all(); err != nil || len(left) > 0 {
 		t.Errorf("a deletion by filter: got %v and %d tuples left, want success and none", err, len(left))
 	}
@@ -189,11 +189,11 @@ func TestCreation_OfEveryKindCountsAndGetsTheDefaultLimit(t *testing.T) {
 			return err
 		},
 		"store": func(ctx context.Context, w *world) error {
-			_, err := w.CreateStore(ctx, ann, "shop")
+			_, err := w.Stores().Create(ctx, ann, "shop")
 			return err
 		},
 		"store with an ID": func(ctx context.Context, w *world) error {
-			_, err := w.CreateStoreWithID(ctx, ann, storeID, "shop")
+			_, err := w.Stores().CreateWithID(ctx, ann, storeID, "shop")
 			return err
 		},
 		"restore": func(ctx context.Context, w *world) error {
@@ -237,12 +237,12 @@ func TestTenantLimit_UnreadableLimitsRefuseDataButNotRevocations(t *testing.T) {
 	w := newWorld(t)
 	w.touch("doc:a#viewer@user:ann")
 	w.opts.Directory = withDroppedLimits{w.opts.Directory}
-	_, err := w.Write(t.Context(), ann, WriteRequest{Updates: updates(t, Touch, "doc:a#viewer@user:bob")})
+	_, err := w.open().Write(t.Context(), ann, WriteRequest{Updates: updates(t, Touch, "doc:a#viewer@user:bob")})
 	if err == nil || reasonOf(t, err) != "NOT_READY" {
 		t.Errorf("a grant returned %v, want NOT_READY", err)
 	}
 	w.touch("doc:a#banned@user:eve")
-	if _, err := w.Write(t.Context(), ann, WriteRequest{Updates: updates(t, Delete, "doc:a#viewer@user:ann")}); err != nil {
+	if _, err := w.open().Write(t.Context(), ann, WriteRequest{Updates: updates(t, Delete, "doc:a#viewer@user:ann")}); err != nil {
 		t.Errorf("a deletion returned %v, want success", err)
 	}
 }
@@ -253,7 +253,7 @@ func TestWatch_SleepsThroughOtherTenants(t *testing.T) {
 	if _, err := w.CreateTenant(t.Context(), ann, "quiet"); err != nil {
 		t.Fatal(err)
 	}
-	watch, err := w.Watch(t.Context(), WatchRequest{Tenant: "quiet"})
+	watch, err := w.Watch(t.Context(), "quiet", WatchRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -265,7 +265,7 @@ func TestWatch_SleepsThroughOtherTenants(t *testing.T) {
 	if _, isWoken := signal.Quiet(); isWoken {
 		t.Error("a write to another tenant wakes the watch")
 	}
-	token, _, err := w.WriteSchema(t.Context(), ann, WriteSchemaRequest{Tenant: "quiet", Source: docs})
+	token, _, err := w.in("quiet").open().Schemas().Write(t.Context(), ann, WriteSchemaRequest{Source: docs})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -52,7 +52,7 @@ func TestTenants_VisitsOnlyThoseThatTheCallerMayUse(t *testing.T) {
 		var got []string
 		described = 0
 		for after, more := "", true; more; {
-			var page []Tenant
+			var page []TenantSummary
 			var err error
 			page, more, err = s.Tenants(WithRights(t.Context(), rights), after, 2)
 			if err != nil {

@@ -19,18 +19,18 @@ func (s *Service) now() int64 {
 	if s.opts.Now != nil {
 		return s.opts.Now()
 	}
-	return s.node.Clock().Read().Time()
+	return s.own.Clock().Read().Time()
 }
 
 // readClock returns the time by which to decide, and the watermark, on which every step that cannot be undone is
 // based. It fails if the node's clock may be wrong. Call it after taking the view.
-func (s *Service) readClock(ctx context.Context) (clock.Reading, error) {
-	applied := s.node.Store().Watermark()
-	if s.opts.Now != nil {
-		applied.Time = max(s.opts.Now(), applied.Time)
+func (l *openLog) readClock(ctx context.Context) (clock.Reading, error) {
+	applied := l.Store().Watermark()
+	if l.service.opts.Now != nil {
+		applied.Time = max(l.service.opts.Now(), applied.Time)
 		return clock.Reading{Wall: applied.Time, Watermark: applied}, nil
 	}
-	now, err := s.node.Clock().Verified(ctx)
+	now, err := l.Clock().Verified(ctx)
 	if err != nil {
 		return now, nodeError(err)
 	}
@@ -43,7 +43,7 @@ func (s *Service) readClock(ctx context.Context) (clock.Reading, error) {
 
 // Time returns the time by which the node decides. It fails if the node's clock may be wrong.
 func (s *Service) Time(ctx context.Context) (time.Time, error) {
-	now, err := s.readClock(ctx)
+	now, err := s.own.readClock(ctx)
 	return time.Unix(0, now.Time()), err
 }
 
@@ -89,10 +89,10 @@ type Revived struct {
 
 // PlanTimeReset returns what ResetTime would do. It changes nothing, and loads no tenant.
 func (s *Service) PlanTimeReset(ctx context.Context) (TimeReset, error) {
-	if err := s.catchUp(ctx); err != nil {
+	if err := s.own.catchUp(ctx); err != nil {
 		return TimeReset{}, err
 	}
-	now, err := s.readClock(ctx)
+	now, err := s.own.readClock(ctx)
 	if err != nil {
 		return TimeReset{}, err
 	}
@@ -110,11 +110,11 @@ func (s *Service) PlanTimeReset(ctx context.Context) (TimeReset, error) {
 			return TimeReset{}, contextError(context.Cause(ctx))
 		}
 		holder := s.peek(tenant.Name)
-		if _, isLoaded := holder.node.Store().Tenant(tenant.Name); !isLoaded {
+		if _, isLoaded := holder.log.Store().Tenant(tenant.Name); !isLoaded {
 			plan.Unexamined++
 			continue
 		}
-		revived, err := holder.revivedIn(tenant.Name, since, until)
+		revived, err := holder.revivedIn(since, until)
 		if err != nil {
 			return TimeReset{}, err
 		}
@@ -126,9 +126,9 @@ func (s *Service) PlanTimeReset(ctx context.Context) (TimeReset, error) {
 	return plan, nil
 }
 
-// revivedIn counts what expired in a tenant after since and by until.
-func (s *Service) revivedIn(tenant string, since, until int64) ([]Revived, error) {
-	keys := s.node.Store().ExpiredBetween(tenant, since, until, maxRevived)
+// revivedIn counts what expired in the tenant after since and by until.
+func (tn *Tenant) revivedIn(since, until int64) ([]Revived, error) {
+	keys := tn.log.Store().ExpiredBetween(tn.name.stored, since, until, maxRevived)
 	counts := map[string]int{}
 	for _, k := range keys {
 		counts[k.Object.Type+"#"+k.Relation]++
@@ -137,13 +137,13 @@ func (s *Service) revivedIn(tenant string, since, until int64) ([]Revived, error
 	for _, relation := range slices.Sorted(maps.Keys(counts)) {
 		revived = append(revived, Revived{Kind: "tuples of " + relation, Count: counts[relation], IsPartial: len(keys) == maxRevived})
 	}
-	rt := s.reservedTenant(tenant)
+	rt := tn.service.reservedTenant(tn.name.stored)
 	if rt == nil || rt.countExpired == nil {
 		return revived, nil
 	}
-	v, err := s.node.Store().View(tenant, 0)
+	v, err := tn.log.Store().View(tn.name.stored, 0)
 	if err != nil {
-		return nil, s.viewError(err)
+		return nil, tn.viewError(err)
 	}
 	records, err := rt.countExpired(v.Records, since, until)
 	return append(revived, records...), err
@@ -153,10 +153,10 @@ func (s *Service) revivedIn(tenant string, since, until int64) ([]Revived, error
 // logins. confirmed is the TimeReset.Ahead that the operator has accepted. If the watermark is now further ahead,
 // or no longer ahead, nothing changes.
 func (s *Service) ResetTime(ctx context.Context, by Caller, confirmed time.Duration) error {
-	if err := s.catchUp(ctx); err != nil {
+	if err := s.own.catchUp(ctx); err != nil {
 		return err
 	}
-	now, err := s.readClock(ctx)
+	now, err := s.own.readClock(ctx)
 	if err != nil {
 		return err
 	}

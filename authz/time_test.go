@@ -49,16 +49,16 @@ func TestTime_OutvotedNodeDoesNotAnswer(t *testing.T) {
 	comparison := w.cluster.Clock().Compare()
 	comparison.Add(clock.Reading{Wall: int64(2 * time.Hour)})
 	comparison.End(1)
-	token := w.token(harness.Must(w.cluster.Store().View(DefaultTenant, 0)))
+	token := w.own.token(harness.Must(w.cluster.Store().View(DefaultTenant, 0)))
 	for _, c := range []Consistency{{Mode: Any}, {Mode: Latest}, {Mode: Exactly, Token: token}} {
-		_, checkErr := w.Evaluator(t.Context(), "", ModelSelector{}, c)
-		_, readErr := w.Read(t.Context(), ReadRequest{Filter: tuple.Filter{Type: "doc"}, Consistency: c})
+		_, checkErr := w.open().Evaluator(t.Context(), ModelSelector{}, c)
+		_, readErr := w.open().Read(t.Context(), ReadRequest{Filter: tuple.Filter{Type: "doc"}, Consistency: c})
 		if reasonOf(t, checkErr) != "NOT_READY" || reasonOf(t, readErr) != "NOT_READY" {
 			t.Errorf("mode %d: got %v and %v, want NOT_READY", c.Mode, checkErr, readErr)
 		}
 	}
 	grant := harness.Must(tuple.ParseTuple("doc:a#viewer@user:ann"))
-	if _, err := w.Write(t.Context(), ann, WriteRequest{Updates: []Update{{Op: Touch, Tuple: grant}}}); reasonOf(t, err) != "NOT_READY" || w.Serving() {
+	if _, err := w.open().Write(t.Context(), ann, WriteRequest{Updates: []Update{{Op: Touch, Tuple: grant}}}); reasonOf(t, err) != "NOT_READY" || w.Serving() {
 		t.Errorf("got %v for a write and serving %v, want NOT_READY and false", err, w.Serving())
 	}
 }
@@ -115,7 +115,7 @@ func TestResetTime_RevivesWhatItAnnounces(t *testing.T) {
 	}
 	w.checker.Wait()
 	request := ListObjectsRequest{Type: "doc", Permission: "view", Subject: tuple.Subject{Type: "user", ID: "bob"}, Limit: 1}
-	list, err := w.ListObjects(t.Context(), request)
+	list, err := w.ListObjects(t.Context(), w.name, request)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -147,7 +147,7 @@ func TestResetTime_RevivesWhatItAnnounces(t *testing.T) {
 		}
 	}
 	request.Cursor = list.Cursor()
-	if _, err := w.ListObjects(t.Context(), request); reasonOf(t, err) != "CURSOR_TOO_OLD" {
+	if _, err := w.ListObjects(t.Context(), w.name, request); reasonOf(t, err) != "CURSOR_TOO_OLD" {
 		t.Errorf("a cursor from the jump: got %v, want CURSOR_TOO_OLD", err)
 	}
 

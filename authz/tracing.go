@@ -39,29 +39,29 @@ func limitWait(ctx context.Context) (context.Context, context.CancelFunc) {
 }
 
 // replicateOnce proposes c within a tracing span, and does not repeat it after an unknown outcome.
-func (s *Service) replicateOnce(ctx context.Context, c store.Command) (store.Outcome, error) {
-	if err := s.checkNotRecovered(); err != nil {
+func (l *openLog) replicateOnce(ctx context.Context, c store.Command) (store.Outcome, error) {
+	if err := l.checkNotRecovered(); err != nil {
 		return store.Outcome{}, err
 	}
 	if c.Kind == store.KindCreateTenant && !c.IsExempt {
-		end, err := s.beginCreation(ctx, c.Owner().Name)
+		end, err := l.beginCreation(ctx, c.Owner().Name)
 		if err != nil {
 			return store.Outcome{}, err
 		}
 		defer end()
 	}
-	if err := s.addLimit(&c); err != nil {
+	if err := l.addLimit(&c); err != nil {
 		return store.Outcome{}, err
 	}
 	ctx, cancel := limitWait(ctx)
 	defer cancel()
-	ctx, done := s.startSpan(ctx, "propose")
-	c.CorrelationID = s.correlationID(ctx)
-	out, err := s.log().Propose(ctx, c)
+	ctx, done := l.service.startSpan(ctx, "propose")
+	c.CorrelationID = l.service.correlationID(ctx)
+	out, err := l.full().Propose(ctx, c)
 	if errors.Is(err, commitlog.ErrStoreFull) && c.RequestID != "" && c.OnlyRevokes() {
 		// A revocation must not fail for the memory of its request ID.
 		c.ForgetsRequests = true
-		out, err = s.log().Propose(ctx, c)
+		out, err = l.full().Propose(ctx, c)
 	}
 	done(err)
 	return out, err
@@ -69,30 +69,30 @@ func (s *Service) replicateOnce(ctx context.Context, c store.Command) (store.Out
 
 // readIndex waits until the store has applied everything that was committed before
 // the call.
-func (s *Service) readIndex(ctx context.Context) (err error) {
+func (l *openLog) readIndex(ctx context.Context) (err error) {
 	ctx, cancel := limitWait(ctx)
 	defer cancel()
-	ctx, done := s.startSpan(ctx, "read index")
+	ctx, done := l.service.startSpan(ctx, "read index")
 	defer func() { done(err) }()
-	rev, err := s.log().ReadIndex(ctx)
+	rev, err := l.full().ReadIndex(ctx)
 	if err != nil {
 		return err
 	}
-	return s.node.Wait(ctx, rev)
+	return l.Wait(ctx, rev)
 }
 
 // awaitRevision waits until the store has applied rev. It fails immediately if the
 // cluster has not committed rev.
-func (s *Service) awaitRevision(ctx context.Context, rev uint64) (err error) {
+func (l *openLog) awaitRevision(ctx context.Context, rev uint64) (err error) {
 	ctx, cancel := limitWait(ctx)
 	defer cancel()
-	ctx, done := s.startSpan(ctx, "wait for revision")
+	ctx, done := l.service.startSpan(ctx, "wait for revision")
 	defer func() { done(err) }()
 	// A replica cannot tell, so its wait is short.
-	if !s.isReader {
-		if err := s.log().CheckAhead(ctx, rev); err != nil {
+	if log, isLog := l.Source.(commitlog.Log); isLog {
+		if err := log.CheckAhead(ctx, rev); err != nil {
 			return err
 		}
 	}
-	return s.node.Wait(ctx, rev)
+	return l.Wait(ctx, rev)
 }

@@ -16,7 +16,6 @@ import (
 
 // A WatchRequest subscribes to the changes of a tenant.
 type WatchRequest struct {
-	Tenant string
 	// From is a consistency token. The watch starts after its revision. By default it starts now.
 	From string
 	// Types, unless it is empty, selects the changes of these object types.
@@ -46,8 +45,7 @@ type WatchedRevision struct {
 
 // A Watch is a stream of revisions. It is not safe for concurrent use.
 type Watch struct {
-	service     *Service
-	tenant      string
+	tenant      *Tenant
 	incarnation uint64
 	history     historyID
 	types       []string
@@ -85,39 +83,38 @@ const (
 var watchStep = uint64(4096)
 
 // Watch starts a watch of a tenant. Changes that are older than the history come from the audit trail.
-func (s *Service) Watch(ctx context.Context, r WatchRequest) (*Watch, error) {
-	s = s.follow(ctx, r.Tenant)
-	name, err := s.tenantName(ctx, r.Tenant)
+func (s *Service) Watch(ctx context.Context, tenant string, r WatchRequest) (*Watch, error) {
+	tn, err := s.follow(ctx, tenant)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.checkFresh(); err != nil {
+	if err := tn.log.checkFresh(); err != nil {
 		return nil, err
 	}
-	w := &Watch{service: s, tenant: name, types: r.Types, filter: r.Filter, anyOf: r.AnyOf}
-	w.history = historyOf(s.node)
+	w := &Watch{tenant: &tn, types: r.Types, filter: r.Filter, anyOf: r.AnyOf}
+	w.history = historyOf(tn.log.Source)
 	if r.From == "" {
-		v, err := s.view(ctx, name, Consistency{})
+		v, err := tn.view(ctx, Consistency{})
 		if err != nil {
 			return nil, err
 		}
 		w.deliveredRevision = v.Revision()
 		w.incarnation = v.Incarnation()
 	} else {
-		w.deliveredRevision, err = s.revisionOfToken(ctx, name, r.From, "from")
+		w.deliveredRevision, err = tn.revisionOfToken(ctx, r.From, "from")
 		if err != nil {
 			return nil, err
 		}
 		// The token has just been validated.
 		p, _ := consistencytoken.Parse(r.From)
 		w.history, w.incarnation = historyID{p.Cluster, p.Incarnation}, p.Tenant
-		s.serve(ctx, name)
+		tn.serve(ctx)
 	}
 	w.readRevision = w.deliveredRevision
 	if len(r.AnyOf) > 0 {
-		ev, err := s.Evaluator(ctx, name, ModelSelector{}, Consistency{Mode: Exactly, Token: w.Token()})
+		ev, err := tn.Evaluator(ctx, ModelSelector{}, Consistency{Mode: Exactly, Token: w.Token()})
 		if hasReason(err, apierr.TokenTooOld) {
-			ev, err = s.Evaluator(ctx, name, ModelSelector{}, Consistency{Mode: AtLeast, Token: w.Token()})
+			ev, err = tn.Evaluator(ctx, ModelSelector{}, Consistency{Mode: AtLeast, Token: w.Token()})
 		}
 		if err != nil {
 			return nil, err
@@ -133,12 +130,12 @@ func (s *Service) Watch(ctx context.Context, r WatchRequest) (*Watch, error) {
 
 // Token returns the token up to which all changes have been delivered.
 func (w *Watch) Token() string {
-	return w.service.tokenOf(w.history.position(w.incarnation, w.deliveredRevision))
+	return w.tenant.service.tokenOf(w.history.position(w.incarnation, w.deliveredRevision))
 }
 
 // checkHistory returns an error if a recovery has ended the history that the watch reads.
 func (w *Watch) checkHistory() error {
-	if historyOf(w.service.node) != w.history {
+	if historyOf(w.tenant.log.Source) != w.history {
 		return &Error{Reason: apierr.OldIncarnation, Field: "from", Message: "this cluster was restored", Fix: restartWatch}
 	}
 	return nil
@@ -149,13 +146,13 @@ func (w *Watch) checkHistory() error {
 // because the node may then be missing changes. The result counts as memory of the tenant until the next
 // call, or until ctx ends.
 func (w *Watch) Next(ctx context.Context, timeout time.Duration) (WatchedRevision, error) {
-	if err := w.service.checkFresh(); err != nil {
+	if err := w.tenant.log.checkFresh(); err != nil {
 		return WatchedRevision{}, err
 	}
 	if err := w.checkHistory(); err != nil {
 		return WatchedRevision{}, err
 	}
-	waitCtx, cancel := context.WithTimeout(ctx, min(timeout, w.service.freshFor()))
+	waitCtx, cancel := context.WithTimeout(ctx, min(timeout, w.tenant.log.freshFor()))
 	defer cancel()
 	for first := true; ; first = false {
 		// Deliver the revisions that have already been read.
@@ -195,7 +192,7 @@ func (w *Watch) Next(ctx context.Context, timeout time.Duration) (WatchedRevisio
 // Writes to other tenants do not wake it, but it advances w.deliveredRevision past their revisions.
 func (w *Watch) wait(ctx context.Context) bool {
 	if w.signal == nil {
-		w.signal, w.signalFrom = w.service.node.Store().NextChange(w.tenant)
+		w.signal, w.signalFrom = w.tenant.log.Store().NextChange(w.tenant.name.stored)
 	}
 	if w.deliveredRevision < w.signalFrom {
 		return true
@@ -224,7 +221,7 @@ func (w *Watch) selects(t tuple.Tuple) bool {
 // fillBuffer reads newly applied revisions into w.ready. If they are large, it first waits for a place, and
 // reads nothing if waitCtx ends before it has one.
 func (w *Watch) fillBuffer(ctx, waitCtx context.Context) error {
-	places, owner := &w.service.largeWatches, work.Tenant(w.tenant)
+	places, owner := &w.tenant.service.largeWatches, work.Tenant(w.tenant.name.stored)
 	size, err := w.read(ctx)
 	if err != nil || size <= largeWatchBytes {
 		return err
@@ -266,17 +263,17 @@ func (w *Watch) clearBuffer() {
 
 // read reads the requested changes of newly applied revisions into w.ready, and returns their memory in bytes.
 func (w *Watch) read(ctx context.Context) (size int, err error) {
-	s := w.service
 	var ready []store.Revision
 	var newest, next uint64
-	err = s.readChanges(ctx, w.tenant, func() (err error) {
-		newest = s.node.Store().Revision()
+	err = w.tenant.service.readChanges(ctx, w.tenant.name.stored, func() (err error) {
+		newest = w.tenant.log.Store().Revision()
 		if err := w.checkHistory(); err != nil {
 			return err
 		}
-		ready, next, err = s.node.Store().Changes(w.tenant, w.incarnation, w.deliveredRevision, min(newest, w.deliveredRevision+watchStep), maxBuffered)
+		until := min(newest, w.deliveredRevision+watchStep)
+		ready, next, err = w.tenant.log.Store().Changes(w.tenant.name.stored, w.incarnation, w.deliveredRevision, until, maxBuffered)
 		if err != nil {
-			return s.watchError(err)
+			return w.tenant.watchError(err)
 		}
 		for i := range ready {
 			ready[i].Tuples = w.requested(ready[i].Tuples)
@@ -306,7 +303,7 @@ func (w *Watch) readOld(ctx context.Context, until uint64) (ready []store.Revisi
 		// The horizon has moved since until was read.
 		return nil, w.deliveredRevision, nil
 	}
-	revisions, next, err := w.service.oldRevisions(ctx, w.tenant, w.deliveredRevision, until)
+	revisions, next, err := w.tenant.log.oldRevisions(ctx, w.tenant.name.stored, w.deliveredRevision, until)
 	if hasReason(err, apierr.ChangesUnavailable) {
 		return nil, 0, watchTooOld(contextError(err).Message)
 	}
@@ -382,8 +379,8 @@ func (s *Service) readChanges(ctx context.Context, tenant string, read func() er
 }
 
 // watchError converts an error of the store like viewError, but words an expired token for a watch.
-func (s *Service) watchError(err error) *Error {
-	e := s.viewError(err)
+func (tn *Tenant) watchError(err error) *Error {
+	e := tn.viewError(err)
 	if e.Reason == apierr.TokenTooOld {
 		e.Message = "the changes since this token are no longer available"
 		e.Fix = restartWatch

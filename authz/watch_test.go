@@ -40,7 +40,7 @@ func changes(t *testing.T, w *Watch) (out []string) {
 
 func (w *world) watch(r WatchRequest) *Watch {
 	w.t.Helper()
-	out, err := w.Watch(w.t.Context(), r)
+	out, err := w.Watch(w.t.Context(), w.name, r)
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -55,7 +55,7 @@ func TestWatch_ReportsWholeRevisionsInOrder(t *testing.T) {
 	w.touch("doc:a#viewer@user:ann") // no effect
 	middle := w.touch("doc:b#viewer@user:ann")
 	w.schema(docs + "\ndefinition more {}")
-	if _, err := w.Write(t.Context(), ann, WriteRequest{Updates: updates(t, Delete, "doc:a#viewer@user:ann")}); err != nil {
+	if _, err := w.open().Write(t.Context(), ann, WriteRequest{Updates: updates(t, Delete, "doc:a#viewer@user:ann")}); err != nil {
 		t.Fatal(err)
 	}
 	want := []string{
@@ -113,7 +113,7 @@ func TestWatch_EndsWithItsTenant(t *testing.T) {
 	if _, err := w.CreateTenant(t.Context(), ann, "acme"); err != nil {
 		t.Fatal(err)
 	}
-	watch := w.watch(WatchRequest{Tenant: "acme"})
+	watch := w.in("acme").watch(WatchRequest{})
 	if err := w.DeleteTenant(t.Context(), ann, "acme"); err != nil {
 		t.Fatal(err)
 	}
@@ -128,13 +128,13 @@ func TestWatch_RefusesForeignTokens(t *testing.T) {
 		t.Fatal(err)
 	}
 	here := w.touch("doc:a#viewer@user:ann")
-	for want, r := range map[string]WatchRequest{
-		"OTHER_TENANT":    {Tenant: "acme", From: here},
-		"MALFORMED_TOKEN": {From: "junk"},
-		"UNKNOWN_TENANT":  {Tenant: "nobody"},
-		"RESERVED_TENANT": {Tenant: "_x"},
+	for want, c := range map[string]struct{ tenant, from string }{
+		"OTHER_TENANT":    {"acme", here},
+		"MALFORMED_TOKEN": {"", "junk"},
+		"UNKNOWN_TENANT":  {"nobody", ""},
+		"RESERVED_TENANT": {"_x", ""},
 	} {
-		if _, err := w.Watch(t.Context(), r); err == nil || reasonOf(t, err) != want {
+		if _, err := w.Watch(t.Context(), c.tenant, WatchRequest{From: c.from}); err == nil || reasonOf(t, err) != want {
 			t.Errorf("want %s, got %v", want, err)
 		}
 	}
@@ -176,14 +176,13 @@ func TestTenants_AreApart(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := ask("doc:a", "view", "user:ann")
-	r.Tenant = "acme"
-	if got := w.decide(r); got != "NO_SCHEMA" {
+	if got := w.in("acme").decide(r); got != "NO_SCHEMA" {
 		t.Errorf("a new tenant answers %s", got)
 	}
-	if _, _, err := w.WriteSchema(t.Context(), ann, WriteSchemaRequest{Tenant: "acme", Source: docs}); err != nil {
+	if _, _, err := w.in("acme").open().Schemas().Write(t.Context(), ann, WriteSchemaRequest{Source: docs}); err != nil {
 		t.Fatal(err)
 	}
-	if got := w.decide(r); got != "denied" {
+	if got := w.in("acme").decide(r); got != "denied" {
 		t.Errorf("another tenant's tuple counts: %s", got)
 	}
 	for name, want := range map[string]string{"acme": "TENANT_EXISTS", "_own": "RESERVED_TENANT", "": "MISSING_FIELD", "a b": "INVALID_FIELD"} {
@@ -209,7 +208,7 @@ func TestWatch_EndsAtARecoveryAlthoughItHasChangesLeft(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := w.propose(t.Context(), store.Command{Kind: store.KindIncarnation, NewIncarnation: 2}); err != nil {
+	if _, err := w.own.propose(t.Context(), store.Command{Kind: store.KindIncarnation, NewIncarnation: 2}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := watch.Next(t.Context(), 0); reasonOf(t, err) != "OLD_INCARNATION" {

@@ -10,6 +10,7 @@ import (
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/consistencytoken"
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -61,7 +62,6 @@ type Precondition struct {
 
 // A WriteRequest changes tuples atomically.
 type WriteRequest struct {
-	Tenant        string
 	Updates       []Update
 	Preconditions []Precondition
 	// RequestID is an optional UUIDv7. Writes with the same ID take effect only once.
@@ -94,18 +94,13 @@ type WriteResult struct {
 // it is safe to repeat the write with the same request ID.
 //
 // An expiry in the past is valid. It ends an existing tuple with the same key.
-func (s *Service) Write(ctx context.Context, by Caller, r WriteRequest) (WriteResult, error) {
-	s = s.open(ctx, r.Tenant)
-	return s.write(ctx, by, r, 0)
+func (tn *Tenant) Write(ctx context.Context, by Caller, r WriteRequest) (WriteResult, error) {
+	return tn.write(ctx, by, r, 0)
 }
 
 // write implements Write. Unless incarnation is zero, it fails if that incarnation of the tenant has
 // been deleted and the tenant created again.
-func (s *Service) write(ctx context.Context, by Caller, r WriteRequest, incarnation uint64) (WriteResult, error) {
-	name, err := s.tenantName(ctx, r.Tenant)
-	if err != nil {
-		return WriteResult{}, err
-	}
+func (tn *Tenant) write(ctx context.Context, by Caller, r WriteRequest, incarnation uint64) (WriteResult, error) {
 	if r.RequestID != "" {
 		if _, err := store.RequestTime(r.RequestID); err != nil {
 			return WriteResult{}, tupleError(err)
@@ -114,42 +109,42 @@ func (s *Service) write(ctx context.Context, by Caller, r WriteRequest, incarnat
 	if err := checkMetadata(r.Metadata); err != nil {
 		return WriteResult{}, err
 	}
-	return s.writeValidated(ctx, func() (store.Command, error) { return s.writeCommand(ctx, name, by, r) }, incarnation)
+	return tn.log.writeValidated(ctx, func() (store.Command, error) { return tn.writeCommand(ctx, by, r) }, incarnation)
 }
 
 // writeValidated proposes the command that validate builds from this node's data. If that data turns out
 // to be outdated, it calls validate again. Unless incarnation is zero, it fails if the tenant has a
 // later incarnation.
-func (s *Service) writeValidated(ctx context.Context, validate func() (store.Command, error), incarnation uint64) (WriteResult, error) {
+func (l *openLog) writeValidated(ctx context.Context, validate func() (store.Command, error), incarnation uint64) (WriteResult, error) {
 	var caughtUp bool
 	for range maxRevalidations {
-		seen := s.node.Store().Revision()
+		seen := l.Store().Revision()
 		c, err := validate()
 		if incarnation != 0 && c.Incarnation > incarnation {
 			return WriteResult{}, unknownTenant(c.Tenant)
 		}
 		if err != nil {
-			if earlier, ok := s.earlierOutcome(&c); ok {
-				return s.writeResult(&c, earlier)
+			if earlier, ok := l.earlierOutcome(&c); ok {
+				return l.writeResult(&c, earlier)
 			}
 			if caughtUp {
 				return WriteResult{}, err
 			}
-			caughtUp, err = s.shouldRevalidate(ctx, seen, err)
+			caughtUp, err = l.shouldRevalidate(ctx, seen, err)
 			if caughtUp {
 				continue
 			}
 			return WriteResult{}, err
 		}
-		out, err := s.replicate(ctx, c)
+		out, err := l.replicate(ctx, c)
 		if err != nil {
 			return WriteResult{}, proposeError(err)
 		}
 		if out.Code != store.CodeSchemaChanged && out.Code != store.CodeTenantIncarnation {
-			return s.writeResult(&c, out)
+			return l.writeResult(&c, out)
 		}
 		// The schema or the tenant has changed. Wait for that change, and validate again.
-		if err := s.node.Wait(ctx, out.Revision); err != nil {
+		if err := l.Wait(ctx, out.Revision); err != nil {
 			return WriteResult{}, nodeError(err)
 		}
 	}
@@ -157,67 +152,67 @@ func (s *Service) writeValidated(ctx context.Context, validate func() (store.Com
 }
 
 // writeResult converts the outcome of c to a result or an error.
-func (s *Service) writeResult(c *store.Command, out store.Outcome) (WriteResult, error) {
+func (l *openLog) writeResult(c *store.Command, out store.Outcome) (WriteResult, error) {
 	if out.Code != store.OK {
 		e := outcomeError(out, c)
 		if isRefusedForItsTime(out) {
-			e.Metadata = apierr.TimeMetadata(s.requestTime())
+			e.Metadata = apierr.TimeMetadata(l.requestTime())
 		}
 		return WriteResult{}, e
 	}
-	return WriteResult{s.tokenAt(c.Incarnation, out.Revision), out.Counts}, nil
+	return WriteResult{l.tokenAt(c.Incarnation, out.Revision), out.Counts}, nil
 }
 
 // shouldRevalidate is called when this node has refused a write at revision seen. It catches up, and
 // reports whether newer data has arrived, with which the write should be validated again. If not, its
 // error is the one for the client. When the node cannot reach the cluster, that error replaces refused,
 // because newer data might allow the write, or an earlier attempt might have succeeded.
-func (s *Service) shouldRevalidate(ctx context.Context, seen uint64, refused error) (bool, error) {
+func (l *openLog) shouldRevalidate(ctx context.Context, seen uint64, refused error) (bool, error) {
 	var e *Error
 	if errors.As(refused, &e) && e.Code() == apierr.CodeUnavailable {
 		return false, refused
 	}
-	if err := s.readIndex(ctx); err != nil {
+	if err := l.readIndex(ctx); err != nil {
 		return false, nodeError(err)
 	}
-	return s.node.Store().Revision() > seen, refused
+	return l.Store().Revision() > seen, refused
 }
 
 // earlierOutcome returns the stored outcome of an earlier attempt. A retry must get that
 // outcome even if the schema no longer allows the write.
-func (s *Service) earlierOutcome(c *store.Command) (store.Outcome, bool) {
+func (l *openLog) earlierOutcome(c *store.Command) (store.Outcome, bool) {
 	if c.RequestID == "" {
 		return store.Outcome{}, false
 	}
-	return s.node.Store().RequestOutcome(c)
+	return l.Store().RequestOutcome(c)
 }
 
 func schemaBusy() *Error {
 	return &Error{Reason: apierr.SchemaBusy, Message: "the schema keeps changing", Fix: "try again later"}
 }
 
-// latestView returns this node's newest view of a tenant. It fails while the node is not ready, but does
+// latestView returns this node's newest view of the tenant. It fails while the node is not ready, but does
 // not ask the cluster for newer data.
-func (s *Service) latestView(tenant string) (store.View, error) {
-	if !s.node.Ready() {
+func (tn *Tenant) latestView() (store.View, error) {
+	if !tn.log.Ready() {
 		return store.View{}, notReady()
 	}
-	v, err := s.node.Store().View(tenant, 0)
+	v, err := tn.log.Store().View(tn.name.stored, 0)
 	if err != nil {
-		return v, s.viewError(err)
+		return v, tn.viewError(err)
 	}
 	return v, nil
 }
 
 // writeCommand validates r against this node's schema and returns a command that
 // requires that schema.
-func (s *Service) writeCommand(ctx context.Context, tenant string, by Caller, r WriteRequest) (store.Command, error) {
-	v, err := s.latestView(tenant)
+func (tn *Tenant) writeCommand(ctx context.Context, by Caller, r WriteRequest) (store.Command, error) {
+	v, err := tn.latestView()
 	if err != nil {
 		return store.Command{}, err
 	}
 	c := store.Command{
-		Kind: store.KindWrite, Tenant: tenant, Incarnation: v.Incarnation(),
+		Kind: store.KindWrite, Tenant: tn.name.stored, Incarnation: v.Incarnation(),
 		Actor: by.Name, Address: by.Address, Reason: by.Reason, RequestID: r.RequestID, Updates: r.Updates,
 	}
 	// Complete the command before validation, because earlierOutcome compares all of it.
@@ -234,23 +229,23 @@ func (s *Service) writeCommand(ctx context.Context, tenant string, by Caller, r 
 	if r.Sync.Name != "" {
 		r.Sync.addTo(&c)
 	}
-	s.serve(ctx, tenant)
-	g, rev, err := s.graphOf(ctx, v)
+	tn.serve(ctx)
+	g, rev, err := tn.graphOf(ctx, v)
 	if err == nil {
-		err = s.prepareDependencies(ctx, g)
+		err = prepareDependencies(ctx, tn.service.scheduler, g)
 	}
 	if err != nil {
 		return c, err
 	}
 	c.SchemaRevision = rev
 	c.Revokes = isFencedDeletion || onlyRevokes(g, v, r.Updates)
-	if err := s.validatePreconditions(ctx, g, tenant, r.Preconditions); err != nil {
+	if err := tn.validatePreconditions(ctx, g, r.Preconditions); err != nil {
 		return c, err
 	}
-	if err := s.checkUpdatesAt(ctx, v, g, r.Updates, r.AllowOlderModels); err != nil || r.deletesExpired {
+	if err := tn.checkUpdatesAt(ctx, v, g, r.Updates, r.AllowOlderModels); err != nil || r.deletesExpired {
 		return c, err
 	}
-	if strings.HasPrefix(tenant, store.RestoringPrefix) && isStore(v) {
+	if strings.HasPrefix(tn.name.stored, store.RestoringPrefix) && isStore(v) {
 		c.Records = append(c.Records, copiedShapeRecords(v, r.Updates)...)
 	}
 	err = requireWriter(v, &c, r.Sync.Name)
@@ -273,16 +268,16 @@ func updateCheck(v store.View, older olderTuples, allowOlderModels bool) func(*g
 }
 
 // checkUpdatesAt checks updates by the rules of v's tenant, whose schema is g.
-func (s *Service) checkUpdatesAt(ctx context.Context, v store.View, g *graph.Graph, updates []Update, allowOlderModels bool) error {
-	older, err := s.findOlderTuples(ctx, v, g, updates)
+func (tn *Tenant) checkUpdatesAt(ctx context.Context, v store.View, g *graph.Graph, updates []Update, allowOlderModels bool) error {
+	older, err := tn.findOlderTuples(ctx, v, g, updates)
 	if err != nil {
 		return err
 	}
-	return s.checkEach(ctx, g, updates, updateCheck(v, older, allowOlderModels))
+	return checkEach(ctx, tn.service.scheduler, g, updates, updateCheck(v, older, allowOlderModels))
 }
 
-func (s *Service) checkUpdates(ctx context.Context, g *graph.Graph, updates []Update) error {
-	return s.checkEach(ctx, g, updates, checkUpdate)
+func checkUpdates(ctx context.Context, scheduler *work.Scheduler, g *graph.Graph, updates []Update) error {
+	return checkEach(ctx, scheduler, g, updates, checkUpdate)
 }
 
 // updatesPerPause is the number of updates without a caveat context that are validated between two pauses.
@@ -291,10 +286,10 @@ const updatesPerPause = 32
 func hasContext(u Update) bool { return u.Tuple.Context != "" }
 
 // checkEach checks each update and refuses two updates of the same tuple.
-func (s *Service) checkEach(ctx context.Context, g *graph.Graph, updates []Update, check func(*graph.Graph, *Update) error) error {
+func checkEach(ctx context.Context, scheduler *work.Scheduler, g *graph.Graph, updates []Update, check func(*graph.Graph, *Update) error) error {
 	var t *task
 	if slices.ContainsFunc(updates, hasContext) || len(updates) > updatesPerPause {
-		t = &task{scheduler: s.scheduler}
+		t = &task{scheduler: scheduler}
 		defer t.release()
 	}
 	duplicate, first, hasDuplicate := store.FirstDuplicate(updates)
@@ -382,11 +377,11 @@ func (p *Precondition) hasToken() bool { return p.Kind != TuplesMatch && p.Kind 
 
 // validatePreconditions validates filters against the schema, and tokens against the
 // cluster.
-func (s *Service) validatePreconditions(ctx context.Context, g *graph.Graph, tenant string, in []Precondition) error {
+func (tn *Tenant) validatePreconditions(ctx context.Context, g *graph.Graph, in []Precondition) error {
 	for i, p := range in {
 		field := fmt.Sprintf("preconditions[%d]", i)
 		if p.hasToken() {
-			if _, err := s.revisionOfToken(ctx, tenant, p.Since, field+".since"); err != nil {
+			if _, err := tn.revisionOfToken(ctx, p.Since, field+".since"); err != nil {
 				return err
 			}
 		} else if err := p.Filter.ValidatePrecondition(); err != nil {
@@ -401,12 +396,12 @@ func (s *Service) validatePreconditions(ctx context.Context, g *graph.Graph, ten
 // revisionOfToken validates a token that marks a point in the tenant's history, and returns its
 // revision. It refuses a revision that the cluster has not reached, because a precondition with it
 // would always hold.
-func (s *Service) revisionOfToken(ctx context.Context, tenant, token, field string) (uint64, error) {
+func (tn *Tenant) revisionOfToken(ctx context.Context, token, field string) (uint64, error) {
 	p, err := consistencytoken.Parse(token)
 	if err != nil {
 		return 0, malformedToken(field, token)
 	}
-	return p.Revision, s.awaitToken(ctx, p, tenant, field, token)
+	return p.Revision, tn.awaitToken(ctx, p, field, token)
 }
 
 // proposeError converts the error of a proposal.

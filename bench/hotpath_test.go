@@ -12,6 +12,7 @@ import (
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/test/allocations"
+	"github.com/pemba-authz/pemba/test/testnode"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -118,7 +119,7 @@ func hotVariants(t testing.TB, i int, g *graph.Graph, view store.View, services 
 	for _, s := range services {
 		r := authz.CheckRequest{Question: authz.Question{Object: object, Permission: h.permission, Subject: subject, Context: given}}
 		variants = append(variants, hotVariant{s.name, false, func() (graph.Decision, error) {
-			a, err := s.Check(ctx, r)
+			a, err := s.Check(ctx, authz.DefaultTenant, r)
 			return a.Decision, err
 		}})
 	}
@@ -146,12 +147,12 @@ func decodeContext(t testing.TB, text string) map[string]any {
 func hotService(t testing.TB, cache int64) *authz.Service {
 	t.Helper()
 	s := service(t, cache)
-	if _, _, err := s.WriteSchema(t.Context(), authz.Caller{}, authz.WriteSchemaRequest{Source: hotSchema}); err != nil {
+	if _, _, err := testnode.Tenant(t, s, "").Schemas().Write(t.Context(), authz.Caller{}, authz.WriteSchemaRequest{Source: hotSchema}); err != nil {
 		t.Fatal(err)
 	}
 	var updates []authz.Update
 	flush := func() {
-		if _, err := s.Write(t.Context(), authz.Caller{}, authz.WriteRequest{Updates: updates}); err != nil {
+		if _, err := testnode.Tenant(t, s, "").Write(t.Context(), authz.Caller{}, authz.WriteRequest{Updates: updates}); err != nil {
 			t.Fatal(err)
 		}
 		updates = nil

@@ -48,7 +48,7 @@ func (w *timedStaff) reset() {
 	w.node.Clock().Raise(store.Watermark{Time: w.clock.Load()})
 	w.pass(0)
 	w.clock.Add(-int64(testJump))
-	if err := w.tenant.ResetTime(w.t.Context(), authz.Caller{}, testJump); err != nil {
+	if err := w.engine.ResetTime(w.t.Context(), authz.Caller{}, testJump); err != nil {
 		w.t.Fatal(err)
 	}
 	w.renew()
@@ -106,7 +106,7 @@ func TestPlanTimeReset_CountsTheCredentials(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.node.Clock().Raise(store.Watermark{Time: w.clock.Load() + int64(13*time.Hour)})
-	plan, err := w.tenant.PlanTimeReset(t.Context())
+	plan, err := w.engine.PlanTimeReset(t.Context())
 	want := []authz.Revived{{Tenant: Tenant, Kind: "API keys", Count: 1}, {Tenant: Tenant, Kind: "logins", Count: 1}}
 	if diff := cmp.Diff(want, plan.Revived); err != nil || diff != "" {
 		t.Errorf("got the error %v and this difference, want neither: %s", err, diff)

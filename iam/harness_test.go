@@ -43,8 +43,10 @@ type testIAM struct {
 	t     testing.TB
 	node  *cluster.Node
 	check *check.Checker
-	clock *atomic.Int64 // Unix nanoseconds
-	full  atomic.Bool   // the node reports that its memory is full
+	// engine belongs to the Service that was opened first.
+	engine *authz.Service
+	clock  *atomic.Int64 // Unix nanoseconds
+	full   atomic.Bool   // the node reports that its memory is full
 	// owner is a call authenticated as the first account, which owns everything.
 	owner *Call
 }
@@ -85,6 +87,9 @@ func (s *testIAM) open(c Config) *Service {
 		c.Issuers = oidc.New(oidc.Config{AllowHosts: []string{"localhost"}, Now: func() time.Time { return time.Unix(0, s.clock.Load()) }})
 	}
 	c.Service = authz.New(s.node, s.check, authz.Options{})
+	if s.engine == nil {
+		s.engine = c.Service
+	}
 	return New(c)
 }
 

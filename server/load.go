@@ -83,16 +83,16 @@ func readPolicy(log *slog.Logger, file string, o validationfile.Options) (*polic
 
 // loadStore makes the policy, which must have a model, the content of a store that has no model yet.
 func (p *policy) loadStore(ctx context.Context, service *authz.Service, by authz.Caller, id string) (loaded bool, err error) {
-	return service.LoadStore(ctx, by, id, cmp.Or(p.storeName, "test"), authz.Model{Original: p.model, Schema: p.schema}, p.tuples)
+	return service.Stores().Load(ctx, by, id, cmp.Or(p.storeName, "test"), authz.Model{Original: p.model, Schema: p.schema}, p.tuples)
 }
 
 // createStore creates the policy's store unless its ID is in use, and loads the model, if the policy has one. It
 // leaves a store alone that is being restored or copied.
 func (p *policy) createStore(ctx context.Context, service *authz.Service, by authz.Caller) (loaded bool, err error) {
-	_, err = service.CreateStoreWithID(ctx, by, p.storeID, cmp.Or(p.storeName, p.storeID))
+	_, err = service.Stores().CreateWithID(ctx, by, p.storeID, cmp.Or(p.storeName, p.storeID))
 	loaded = err == nil
 	if hasReason(err, apierr.TenantExists) {
-		_, err = service.Store(ctx, p.storeID)
+		err = requireStore(ctx, service, p.storeID)
 	}
 	switch {
 	case hasReason(err, apierr.TenantRestoring):
@@ -103,6 +103,24 @@ func (p *policy) createStore(ctx context.Context, service *authz.Service, by aut
 		return loaded, err
 	}
 	return p.loadStore(ctx, service, by, p.storeID)
+}
+
+// requireStore returns an error unless a tenant exists and is a store.
+func requireStore(ctx context.Context, service *authz.Service, id string) error {
+	found, err := service.Stores().Open(ctx, id)
+	if err == nil {
+		_, err = found.Describe(ctx)
+	}
+	return err
+}
+
+// loadTenant makes the policy the content of a tenant that has no schema yet.
+func (p *policy) loadTenant(ctx context.Context, service *authz.Service, by authz.Caller, name string) (loaded bool, err error) {
+	tenant, err := service.Tenant(ctx, name)
+	if err != nil {
+		return false, err
+	}
+	return tenant.Load(ctx, by, p.schema, p.tuples)
 }
 
 func hasReason(err error, reason apierr.Reason) bool {
@@ -125,7 +143,7 @@ func (s *Server) loadPolicy(ctx context.Context, service *authz.Service) error {
 		if p.storeID != "" {
 			loaded, err = p.createStore(ctx, service, by)
 		} else {
-			loaded, err = service.LoadTenant(ctx, by, tenant, p.schema, p.tuples)
+			loaded, err = p.loadTenant(ctx, service, by, tenant)
 		}
 		return err
 	})

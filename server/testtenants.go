@@ -68,6 +68,6 @@ func (t *testTenants) prepare(ctx context.Context, name string) error {
 	if t.policy == nil {
 		return nil
 	}
-	_, err = t.service.LoadTenant(ctx, by, name, t.policy.schema, t.policy.tuples)
+	_, err = t.policy.loadTenant(ctx, t.service, by, name)
 	return err
 }

@@ -22,8 +22,8 @@ func (s *server) Evaluation(ctx context.Context, r *pb.EvaluationRequest) (*pb.E
 	if e != nil {
 		return nil, e
 	}
-	answer, err := s.Service.Check(ctx, authz.CheckRequest{
-		Tenant: tenantOf(ctx, r.GetStoreId()), Model: authz.ModelSelector{ID: modelOf(ctx)}, Question: q, Consistency: s.consistency(),
+	answer, err := s.Service.Check(ctx, tenantOf(ctx, r.GetStoreId()), authz.CheckRequest{
+		Model: authz.ModelSelector{ID: modelOf(ctx)}, Question: q, Consistency: s.consistency(),
 	})
 	if err != nil && !isDenial(err) {
 		return nil, err
@@ -140,8 +140,8 @@ func (s *server) evaluate(ctx context.Context, store string, items []*pb.Evaluat
 			questions = append(questions, q)
 		}
 	}
-	batch, err := s.Service.BatchCheck(ctx, authz.BatchRequest{
-		Tenant: tenantOf(ctx, store), Model: authz.ModelSelector{ID: modelOf(ctx)}, Questions: questions, Consistency: s.consistency(),
+	batch, err := s.Service.BatchCheck(ctx, tenantOf(ctx, store), authz.BatchRequest{
+		Model: authz.ModelSelector{ID: modelOf(ctx)}, Questions: questions, Consistency: s.consistency(),
 	})
 	if err != nil {
 		return nil, err

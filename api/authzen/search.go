@@ -16,8 +16,8 @@ func (s *server) SubjectSearch(ctx context.Context, r *pb.SubjectSearchRequest) 
 	if e != nil {
 		return nil, e
 	}
-	list, err := s.Service.ListSubjects(ctx, authz.ListSubjectsRequest{
-		Tenant: tenantOf(ctx, r.GetStoreId()), Model: authz.ModelSelector{ID: modelOf(ctx)}, Consistency: s.consistency(), Cursor: r.GetPage().GetToken(),
+	list, err := s.Service.ListSubjects(ctx, tenantOf(ctx, r.GetStoreId()), authz.ListSubjectsRequest{
+		Model: authz.ModelSelector{ID: modelOf(ctx)}, Consistency: s.consistency(), Cursor: r.GetPage().GetToken(),
 		Object: q.Object, Permission: q.Permission, Type: q.Subject.Type, Context: q.Context,
 	})
 	if err != nil {
@@ -36,8 +36,8 @@ func (s *server) ResourceSearch(ctx context.Context, r *pb.ResourceSearchRequest
 	if e != nil {
 		return nil, e
 	}
-	list, err := s.Service.ListObjects(ctx, authz.ListObjectsRequest{
-		Tenant: tenantOf(ctx, r.GetStoreId()), Model: authz.ModelSelector{ID: modelOf(ctx)}, Consistency: s.consistency(), Cursor: r.GetPage().GetToken(),
+	list, err := s.Service.ListObjects(ctx, tenantOf(ctx, r.GetStoreId()), authz.ListObjectsRequest{
+		Model: authz.ModelSelector{ID: modelOf(ctx)}, Consistency: s.consistency(), Cursor: r.GetPage().GetToken(),
 		Type: q.Object.Type, Permission: q.Permission, Subject: q.Subject, Context: q.Context,
 	})
 	if err != nil {
@@ -94,9 +94,9 @@ func (s *server) ActionSearch(ctx context.Context, r *pb.ActionSearchRequest) (*
 		return nil, e
 	}
 	request := authz.CheckRequest{
-		Tenant: tenantOf(ctx, r.GetStoreId()), Model: authz.ModelSelector{ID: modelOf(ctx)}, Question: q, Consistency: s.consistency(),
+		Model: authz.ModelSelector{ID: modelOf(ctx)}, Question: q, Consistency: s.consistency(),
 	}
-	actions, err := s.Service.ListActions(ctx, request, r.GetPage().GetToken())
+	actions, err := s.Service.ListActions(ctx, tenantOf(ctx, r.GetStoreId()), request, r.GetPage().GetToken())
 	if err != nil {
 		return nil, err
 	}

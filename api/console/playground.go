@@ -216,7 +216,11 @@ func (p *Playground) replace(ctx context.Context, schema string, r *validationfi
 	if _, err := p.service.CreateTenant(ctx, caller, authz.DefaultTenant); err != nil {
 		return err
 	}
-	_, err = p.service.LoadTenant(ctx, caller, authz.DefaultTenant, schema, r.Tuples)
+	tenant, err := p.service.Tenant(ctx, authz.DefaultTenant)
+	if err != nil {
+		return err
+	}
+	_, err = tenant.Load(ctx, caller, schema, r.Tuples)
 	return err
 }
 

@@ -1,6 +1,7 @@
 package native
 
 import (
+	"context"
 	"slices"
 
 	"google.golang.org/grpc"
@@ -27,7 +28,7 @@ func (s *clusterServer) Backup(r *pembav1.BackupRequest, stream grpc.ServerStrea
 	var b *authz.Backup
 	switch {
 	case r.GetOnlyTenant() != "":
-		b, err = s.service.BackupTenant(ctx, guard.AuditCaller(ctx), r.GetOnlyTenant())
+		b, err = s.backupTenant(ctx, r.GetOnlyTenant())
 	case s.raft == nil:
 		return errNoWholeBackup
 	default:
@@ -56,4 +57,12 @@ func (b backupStream) Write(p []byte) (sent int, err error) {
 		sent += len(part)
 	}
 	return sent, nil
+}
+
+func (s *clusterServer) backupTenant(ctx context.Context, name string) (*authz.Backup, error) {
+	tenant, err := s.service.Tenant(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	return tenant.Backup(ctx, guard.AuditCaller(ctx))
 }

@@ -49,8 +49,8 @@ func (s *permissionServer) BatchCheck(ctx context.Context, r *pembav1.BatchCheck
 		return nil, err
 	}
 	ctx, span := s.tracer.Part(ctx, "check")
-	answer, err := s.service.BatchCheck(ctx, authz.BatchRequest{
-		Tenant: r.GetTenant(), Questions: buffer.questions, Contextual: contextual, Consistency: consistency, Buffer: buffer.results,
+	answer, err := s.service.BatchCheck(ctx, r.GetTenant(), authz.BatchRequest{
+		Questions: buffer.questions, Contextual: contextual, Consistency: consistency, Buffer: buffer.results,
 		ContextualOnly: authz.ContextualOnly(r.GetContextualOnly()),
 	})
 	if span.Traced() {

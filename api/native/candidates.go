@@ -12,7 +12,7 @@ import (
 )
 
 // listCandidates answers a ListObjects request that sets the field through. Instead of the objects,
-// it streams the candidates that authz.Service.ListCandidates finds, in at least one message.
+// it streams the candidates that authz.Tenant.ListCandidates finds, in at least one message.
 func (s *permissionServer) listCandidates(
 	r *pembav1.ListObjectsRequest, request authz.ListObjectsRequest, stream grpc.ServerStreamingServer[pembav1.ListObjectsResponse],
 ) error {
@@ -20,7 +20,7 @@ func (s *permissionServer) listCandidates(
 		return &authz.Error{Reason: apierr.InvalidField, Field: "count_only",
 			Message: "the number of candidates is not the number of objects", Fix: "omit count_only, or through"}
 	}
-	found, err := s.service.ListCandidates(stream.Context(), request, r.GetThrough())
+	found, err := s.service.ListCandidates(stream.Context(), r.GetTenant(), request, r.GetThrough())
 	if err != nil {
 		return withConsistencyField(err, request.Consistency)
 	}

@@ -16,7 +16,7 @@ func (s *permissionServer) Check(ctx context.Context, r *pembav1.CheckRequest) (
 		return nil, err
 	}
 	ctx, span := s.tracer.Part(ctx, "check")
-	answer, err := s.service.Check(ctx, request)
+	answer, err := s.service.Check(ctx, r.GetTenant(), request)
 	if span.Traced() {
 		traceCheck(span, &answer, err)
 	}
@@ -35,7 +35,6 @@ func checkRequestOf(ctx context.Context, r *pembav1.CheckRequest) (request authz
 	case r.GetSubject() == nil:
 		return request, missing("subject", "set it to the subject to check")
 	}
-	request.Tenant = r.GetTenant()
 	request.Question, err = questionOf("context_json", r)
 	if err != nil {
 		return request, err

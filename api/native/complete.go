@@ -29,8 +29,12 @@ func (s *tupleServer) CompleteId(ctx context.Context, r *pembav1.CompleteIdReque
 	if err != nil {
 		return nil, err
 	}
-	c, err := s.service.CompleteID(ctx, authz.CompleteRequest{
-		Tenant: r.GetTenant(), Type: r.GetType(), Query: r.GetQuery(), Limit: limit, Consistency: consistency,
+	tenant, err := s.service.Tenant(ctx, r.GetTenant())
+	if err != nil {
+		return nil, err
+	}
+	c, err := tenant.CompleteID(ctx, authz.CompleteRequest{
+		Type: r.GetType(), Query: r.GetQuery(), Limit: limit, Consistency: consistency,
 	})
 	if err != nil {
 		return nil, withConsistencyField(err, consistency)

@@ -19,7 +19,11 @@ func (s *schemaServer) DiffChecks(ctx context.Context, r *pembav1.DiffChecksRequ
 	if err != nil {
 		return nil, err
 	}
-	diff, err := s.service.DiffChecks(ctx, request)
+	tenant, err := s.service.Tenant(ctx, r.GetTenant())
+	if err != nil {
+		return nil, err
+	}
+	diff, err := tenant.Schemas().DiffChecks(ctx, request)
 	if err != nil {
 		return nil, withConsistencyField(err, request.Consistency)
 	}
@@ -50,7 +54,7 @@ func diffChecksRequestOf(ctx context.Context, r *pembav1.DiffChecksRequest) (req
 	case n > authz.MaxBulkChecks:
 		return request, tooMany("checks", n, authz.MaxBulkChecks)
 	}
-	request = authz.DiffChecksRequest{Tenant: r.GetTenant(), Source: r.GetSchema(), Time: diffChecksTime}
+	request = authz.DiffChecksRequest{Source: r.GetSchema(), Time: diffChecksTime}
 	for i, c := range r.GetChecks() {
 		if c.GetItem() == nil {
 			return request, missing(elementPath("checks", i)+".item", "set it to the question")

@@ -26,7 +26,11 @@ func (s *permissionServer) Expand(ctx context.Context, r *pembav1.ExpandRequest)
 		return nil, err
 	}
 	var reply *pembav1.ExpandResponse
-	err = s.service.Expand(ctx, request, func(e *authz.Expansion) error {
+	tenant, err := s.service.Tenant(ctx, r.GetTenant())
+	if err != nil {
+		return nil, err
+	}
+	err = tenant.Expand(ctx, request, func(e *authz.Expansion) error {
 		e.Tree.Cut(maxLevels)
 		var text strings.Builder
 		if err := e.Tree.WriteText(&text); err != nil {
@@ -55,7 +59,7 @@ func expandRequestOf(ctx context.Context, r *pembav1.ExpandRequest) (request aut
 		return request, tooMany("max_nodes", int(r.GetMaxNodes()), authz.MaxExpandNodes)
 	}
 	request = authz.ExpandRequest{
-		Tenant: r.GetTenant(), Object: objectOf(r.GetObject()), Permission: r.GetPermission(),
+		Object: objectOf(r.GetObject()), Permission: r.GetPermission(),
 		Depth: int(r.GetDepth()), MaxNodes: int(r.GetMaxNodes()),
 	}
 	request.Context, err = contextOf("context_json", r.GetContextJson())
@@ -103,7 +107,11 @@ func (s *permissionServer) Explain(ctx context.Context, r *pembav1.ExplainReques
 		return nil, err
 	}
 	request.Model.ID = r.GetModel()
-	e, err := s.service.Explain(ctx, authz.ExplainRequest{
+	tenant, err := s.service.Tenant(ctx, r.GetCheck().GetTenant())
+	if err != nil {
+		return nil, withFieldPrefix("check", err)
+	}
+	e, err := tenant.Explain(ctx, authz.ExplainRequest{
 		CheckRequest: request, Remedies: r.GetRemedies(), Sufficient: r.GetSufficient(), Audit: r.GetAudit(), Time: decisionTime,
 	})
 	if err != nil {

@@ -44,8 +44,12 @@ func (s *tupleServer) PreviewWrite(ctx context.Context, r *pembav1.PreviewWriteR
 	if err != nil {
 		return nil, err
 	}
-	request := authz.PreviewRequest{Tenant: r.GetTenant(), Updates: write.Updates, AllowOlderModels: r.GetAllowOlderModels()}
-	p, err := s.service.PreviewWrite(ctx, request, defaultImpactTime)
+	request := authz.PreviewRequest{Updates: write.Updates, AllowOlderModels: r.GetAllowOlderModels()}
+	tenant, err := s.service.Tenant(ctx, r.GetTenant())
+	if err != nil {
+		return nil, err
+	}
+	p, err := tenant.PreviewWrite(ctx, request, defaultImpactTime)
 	if err != nil {
 		return nil, err
 	}

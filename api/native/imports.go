@@ -64,8 +64,8 @@ func (s *tupleServer) startImport(ctx context.Context, stream importStream) (*au
 	if start == nil {
 		return nil, missing("start", "the first message of an import must be a start")
 	}
-	run, err := s.service.Import(ctx, guard.AuditCaller(ctx), authz.ImportRequest{
-		Tenant: start.GetTenant(), ID: start.GetImportId(), Resume: start.GetResume(), Restoring: start.GetRestoring(), AllowOlderModels: start.GetAllowOlderModels(),
+	run, err := s.service.Import(ctx, guard.AuditCaller(ctx), start.GetTenant(), authz.ImportRequest{
+		ID: start.GetImportId(), Resume: start.GetResume(), Restoring: start.GetRestoring(), AllowOlderModels: start.GetAllowOlderModels(),
 	})
 	if err != nil {
 		return nil, withFieldPrefix("start", err)

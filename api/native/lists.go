@@ -21,7 +21,7 @@ func (s *permissionServer) ListObjects(r *pembav1.ListObjectsRequest, stream grp
 		return s.listCandidates(r, request, stream)
 	}
 	ctx := stream.Context()
-	list, err := s.service.ListObjects(ctx, request)
+	list, err := s.service.ListObjects(ctx, r.GetTenant(), request)
 	if err != nil {
 		return withConsistencyField(err, request.Consistency)
 	}
@@ -44,7 +44,7 @@ func listObjectsOf(ctx context.Context, r *pembav1.ListObjectsRequest) (request 
 		return request, missing("subject", "set it to the subject to check")
 	}
 	request = authz.ListObjectsRequest{
-		Tenant: r.GetTenant(), Type: r.GetType(), Permission: r.GetPermission(), Subject: subjectOf(r.GetSubject()),
+		Type: r.GetType(), Permission: r.GetPermission(), Subject: subjectOf(r.GetSubject()),
 		Prefix: r.GetIdPrefix(), Limit: int(r.GetLimit()),
 	}
 	request.Context, err = contextOf("context_json", r.GetContextJson())
@@ -71,7 +71,7 @@ func (s *permissionServer) ListSubjects(r *pembav1.ListSubjectsRequest, stream g
 		return err
 	}
 	ctx := stream.Context()
-	list, err := s.service.ListSubjects(ctx, request)
+	list, err := s.service.ListSubjects(ctx, r.GetTenant(), request)
 	if err != nil {
 		return withConsistencyField(err, request.Consistency)
 	}
@@ -94,7 +94,7 @@ func listSubjectsOf(ctx context.Context, r *pembav1.ListSubjectsRequest) (reques
 		return request, missing("subject_type", "set it to the type of the subjects")
 	}
 	request = authz.ListSubjectsRequest{
-		Tenant: r.GetTenant(), Object: objectOf(r.GetObject()), Permission: r.GetPermission(),
+		Object: objectOf(r.GetObject()), Permission: r.GetPermission(),
 		Type: r.GetSubjectType(), Relation: r.GetSubjectRelation(), Prefix: r.GetIdPrefix(), Limit: int(r.GetLimit()),
 	}
 	request.Context, err = contextOf("context_json", r.GetContextJson())

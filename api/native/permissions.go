@@ -18,7 +18,7 @@ func (s *permissionServer) ListPermissions(ctx context.Context, r *pembav1.ListP
 	if r.GetSubject() == nil {
 		return nil, missing("subject", "set it to the subject to check")
 	}
-	request := authz.CheckRequest{Tenant: r.GetTenant()}
+	request := authz.CheckRequest{}
 	request.Object = objectOf(r.GetObject())
 	request.Subject = subjectOf(r.GetSubject())
 	var err error
@@ -35,7 +35,7 @@ func (s *permissionServer) ListPermissions(ctx context.Context, r *pembav1.ListP
 	if err != nil {
 		return nil, err
 	}
-	a, err := s.service.ListPermissions(ctx, request)
+	a, err := s.service.ListPermissions(ctx, r.GetTenant(), request)
 	if err != nil {
 		return nil, withConsistencyField(err, request.Consistency)
 	}

@@ -37,7 +37,7 @@ func (s *tupleServer) Read(r *pembav1.ReadRequest, stream grpc.ServerStreamingSe
 	if err != nil {
 		return err
 	}
-	request := authz.ReadRequest{Tenant: r.GetTenant(), Filter: filter, Limit: int(r.GetLimit()), IncludeExpired: r.GetIncludeExpired()}
+	request := authz.ReadRequest{Filter: filter, Limit: int(r.GetLimit()), IncludeExpired: r.GetIncludeExpired()}
 	request.Selection = authz.Selection{IDs: r.GetFilter().GetIds(), SubjectIDs: r.GetFilter().GetSubject().GetIds(), Relations: r.GetFilter().GetRelations()}
 	request.Cursor, err = cursorOf(r.GetCursor())
 	if err != nil {
@@ -48,7 +48,11 @@ func (s *tupleServer) Read(r *pembav1.ReadRequest, stream grpc.ServerStreamingSe
 		return err
 	}
 	ctx := stream.Context()
-	reading, err := s.service.Read(ctx, request)
+	tenant, err := s.service.Tenant(ctx, r.GetTenant())
+	if err != nil {
+		return err
+	}
+	reading, err := tenant.Read(ctx, request)
 	if err != nil {
 		return withConsistencyField(err, request.Consistency)
 	}
@@ -73,8 +77,12 @@ func (s *tupleServer) Export(r *pembav1.ExportRequest, stream grpc.ServerStreami
 		return err
 	}
 	ctx := stream.Context()
-	request := authz.ReadRequest{Tenant: r.GetTenant(), Filter: filter, Consistency: consistency, Cursor: cursor}
-	reading, err := s.service.Export(ctx, guard.AuditCaller(ctx), request)
+	request := authz.ReadRequest{Filter: filter, Consistency: consistency, Cursor: cursor}
+	tenant, err := s.service.Tenant(ctx, r.GetTenant())
+	if err != nil {
+		return err
+	}
+	reading, err := tenant.Export(ctx, guard.AuditCaller(ctx), request)
 	if err != nil {
 		return withConsistencyField(err, consistency)
 	}
@@ -120,10 +128,14 @@ func (s *tupleServer) DeleteMatching(r *pembav1.DeleteMatchingRequest, stream gr
 		return err
 	}
 	request := authz.DeleteMatchingRequest{
-		Tenant: r.GetTenant(), Filter: filter, Limit: r.GetLimit(), All: r.GetAll(), Expired: r.GetExpiredOnly(), Metadata: r.GetMetadataJson(),
+		Filter: filter, Limit: r.GetLimit(), All: r.GetAll(), Expired: r.GetExpiredOnly(), Metadata: r.GetMetadataJson(),
 	}
 	ctx := stream.Context()
-	return s.service.DeleteMatching(ctx, guard.AuditCaller(ctx), request, func(d authz.Deletion) error {
+	tenant, err := s.service.Tenant(ctx, r.GetTenant())
+	if err != nil {
+		return err
+	}
+	return tenant.DeleteMatching(ctx, guard.AuditCaller(ctx), request, func(d authz.Deletion) error {
 		return stream.Send(&pembav1.DeleteMatchingResponse{
 			Deleted: d.Deleted, Complete: d.Complete, Atomic: d.Atomic, Token: d.Token, StartToken: d.Start, UnsafeRelations: d.Unsafe,
 		})
@@ -140,8 +152,12 @@ func (s *tupleServer) ReadChanges(r *pembav1.ReadChangesRequest, stream grpc.Ser
 		return err
 	}
 	ctx := stream.Context()
-	request := authz.ChangesRequest{Tenant: r.GetTenant(), From: r.GetFrom(), To: r.GetTo(), Filter: filter}
-	return s.service.ReadChanges(ctx, request, func(part authz.Changes) error {
+	request := authz.ChangesRequest{From: r.GetFrom(), To: r.GetTo(), Filter: filter}
+	tenant, err := s.service.Tenant(ctx, r.GetTenant())
+	if err != nil {
+		return err
+	}
+	return tenant.ReadChanges(ctx, request, func(part authz.Changes) error {
 		for n, rest := 0, part.Tuples; len(rest) > 0; rest = rest[n:] {
 			// A difference holds up to two tuples, so a message takes half as many.
 			n = batchLen(rest, readBatch/2, differenceSize)

@@ -42,7 +42,7 @@ func (s *tupleServer) Replicate(stream grpc.BidiStreamingServer[pembav1.Replicat
 	if err != nil {
 		return err
 	}
-	replica, err := s.service.OpenReplica(ctx, guard.AuditCaller(ctx), request)
+	replica, err := s.service.OpenReplica(ctx, guard.AuditCaller(ctx), first.GetStart().GetTenant(), request)
 	if err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func (s *tupleServer) Replicate(stream grpc.BidiStreamingServer[pembav1.Replicat
 
 func replicaRequestOf(r *pembav1.ReplicateStart) (authz.ReplicaRequest, error) {
 	request := authz.ReplicaRequest{
-		Tenant: r.GetTenant(), Permissions: r.GetPermissions(), From: r.GetFrom(), Types: r.GetObjectTypes(), Version: r.GetVersion(),
+		Permissions: r.GetPermissions(), From: r.GetFrom(), Types: r.GetObjectTypes(), Version: r.GetVersion(),
 	}
 	switch {
 	case r == nil:

@@ -57,7 +57,7 @@ func (s *tenantServer) ImportStore(ctx context.Context, r *pembav1.ImportStoreRe
 		}
 		request.Deletes = append(request.Deletes, t.Key())
 	}
-	token, err := s.service.Retrying().ImportStore(ctx, guard.AuditCaller(ctx), request)
+	token, err := s.service.Stores().Import(ctx, guard.AuditCaller(ctx), request)
 	if err != nil {
 		return nil, err
 	}

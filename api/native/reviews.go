@@ -31,12 +31,16 @@ func (s *reviewServer) Review(r *pembav1.ReviewRequest, stream grpc.ServerStream
 		return err
 	}
 	request := authz.ReviewRequest{
-		Tenant: r.GetTenant(), Target: subjectOf(r.GetTarget()), AsSubject: r.GetAsSubject(), Permission: r.GetPermission(),
+		Target: subjectOf(r.GetTarget()), AsSubject: r.GetAsSubject(), Permission: r.GetPermission(),
 		Limit: int(r.GetLimit()), Consistency: consistency,
 	}
 	ctx := stream.Context()
 	out := reviewSender{ctx, stream.Send}
-	err = s.service.Review(ctx, request, func(review *authz.Review) error {
+	tenant, err := s.service.Tenant(ctx, r.GetTenant())
+	if err != nil {
+		return err
+	}
+	err = tenant.Reviews().Review(ctx, request, func(review *authz.Review) error {
 		err := out.sendSummary(review)
 		if err == nil && r.GetAuthors() {
 			err = review.FindAuthors(ctx)
@@ -64,7 +68,11 @@ func (s *reviewServer) PreviewOffboarding(r *pembav1.PreviewOffboardingRequest, 
 		return missing("subject", "set it to the subject to offboard")
 	}
 	ctx := stream.Context()
-	return s.service.PreviewOffboarding(ctx, authz.OffboardRequest{Tenant: r.GetTenant(), Subject: subjectOf(r.GetSubject())}, func(o *authz.Offboarding) error {
+	tenant, err := s.service.Tenant(ctx, r.GetTenant())
+	if err != nil {
+		return err
+	}
+	return tenant.Reviews().PreviewOffboarding(ctx, authz.OffboardRequest{Subject: subjectOf(r.GetSubject())}, func(o *authz.Offboarding) error {
 		return sendOffboarding(ctx, o, func(part *pembav1.Offboarding) error {
 			return stream.Send(&pembav1.PreviewOffboardingResponse{Offboarding: part})
 		})
@@ -80,8 +88,12 @@ func (s *reviewServer) Offboard(r *pembav1.OffboardRequest, stream grpc.ServerSt
 		return missing("plan", "send the plan that PreviewOffboarding has returned")
 	}
 	ctx := stream.Context()
-	request := authz.OffboardRequest{Tenant: r.GetTenant(), Subject: subjectOf(r.GetSubject()), Plan: r.GetPlan()}
-	return s.service.Offboard(ctx, guard.AuditCaller(ctx), request, func(o *authz.Offboarding) error {
+	request := authz.OffboardRequest{Subject: subjectOf(r.GetSubject()), Plan: r.GetPlan()}
+	tenant, err := s.service.Tenant(ctx, r.GetTenant())
+	if err != nil {
+		return err
+	}
+	return tenant.Reviews().Offboard(ctx, guard.AuditCaller(ctx), request, func(o *authz.Offboarding) error {
 		return sendOffboarding(ctx, o, func(part *pembav1.Offboarding) error {
 			return stream.Send(&pembav1.OffboardResponse{Offboarding: part})
 		})

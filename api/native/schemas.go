@@ -28,8 +28,11 @@ func (s *schemaServer) WriteSchema(ctx context.Context, r *pembav1.WriteSchemaRe
 	if len(since) > maxTokenBytes {
 		return nil, tooLong("if_unchanged_since", len(since), maxTokenBytes)
 	}
-	token, warnings, err := s.service.WriteSchema(ctx, guard.AuditCaller(ctx), authz.WriteSchemaRequest{
-		Tenant:            r.GetTenant(),
+	tenant, err := s.service.Tenant(ctx, r.GetTenant())
+	if err != nil {
+		return nil, err
+	}
+	token, warnings, err := tenant.Schemas().Write(ctx, guard.AuditCaller(ctx), authz.WriteSchemaRequest{
 		Source:            r.GetSchema(),
 		IfUnchangedSince:  since,
 		AllowUnusedValues: r.GetAllowUnusedValues(),
@@ -54,11 +57,15 @@ func (s *schemaServer) ReadSchema(ctx context.Context, r *pembav1.ReadSchemaRequ
 	if err != nil {
 		return nil, err
 	}
+	tenant, err := s.service.Tenant(ctx, r.GetTenant())
+	if err != nil {
+		return nil, err
+	}
 	var source, token string
 	if r.GetVersion() == 0 {
-		source, token, err = s.service.ReadSchema(ctx, r.GetTenant(), consistency)
+		source, token, err = tenant.Schemas().Read(ctx, consistency)
 	} else {
-		source, token, err = s.service.ReadSchemaVersion(ctx, r.GetTenant(), r.GetVersion(), consistency)
+		source, token, err = tenant.Schemas().ReadVersion(ctx, r.GetVersion(), consistency)
 	}
 	if err != nil {
 		return nil, withConsistencyField(err, consistency)
@@ -76,7 +83,11 @@ func (s *schemaServer) DescribeSchema(ctx context.Context, r *pembav1.DescribeSc
 	if err != nil {
 		return nil, err
 	}
-	types, token, err := s.service.Definitions(ctx, r.GetTenant(), consistency)
+	tenant, err := s.service.Tenant(ctx, r.GetTenant())
+	if err != nil {
+		return nil, err
+	}
+	types, token, err := tenant.Schemas().Definitions(ctx, consistency)
 	if err != nil {
 		return nil, withConsistencyField(err, consistency)
 	}
@@ -129,12 +140,16 @@ func (s *schemaServer) DiffSchema(ctx context.Context, r *pembav1.DiffSchemaRequ
 	if err != nil {
 		return nil, err
 	}
-	request := authz.DiffSchemaRequest{Tenant: r.GetTenant(), Source: r.GetSchema(), Consistency: consistency, AllowUnusedValues: r.GetAllowUnusedValues()}
+	request := authz.DiffSchemaRequest{Source: r.GetSchema(), Consistency: consistency, AllowUnusedValues: r.GetAllowUnusedValues()}
 	request.Impact, err = impactTimeOf(r)
 	if err != nil {
 		return nil, err
 	}
-	d, err := s.service.DiffSchema(ctx, request)
+	tenant, err := s.service.Tenant(ctx, r.GetTenant())
+	if err != nil {
+		return nil, err
+	}
+	d, err := tenant.Schemas().Diff(ctx, request)
 	if err != nil {
 		return nil, withConsistencyField(err, consistency)
 	}
@@ -163,7 +178,11 @@ func (s *schemaServer) SchemaHistory(ctx context.Context, r *pembav1.SchemaHisto
 	if err != nil {
 		return nil, err
 	}
-	history, err := s.service.SchemaHistory(ctx, r.GetTenant(), consistency)
+	tenant, err := s.service.Tenant(ctx, r.GetTenant())
+	if err != nil {
+		return nil, err
+	}
+	history, err := tenant.Schemas().History(ctx, consistency)
 	if err != nil {
 		return nil, withConsistencyField(err, consistency)
 	}

@@ -79,7 +79,7 @@ func TestImport_PanicWhileReceivingEndsThatImportOnly(t *testing.T) {
 	if _, err := f.schemas.WriteSchema(deadline(t), &pembav1.WriteSchemaRequest{Schema: testSchema}); err != nil {
 		t.Fatal(err)
 	}
-	run, err := service.Import(deadline(t), authz.Caller{}, authz.ImportRequest{})
+	run, err := service.Import(deadline(t), authz.Caller{}, authz.DefaultTenant, authz.ImportRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,8 +16,12 @@ type syncServer struct {
 
 // RegisterSync makes the caller the only writer of some shapes.
 func (s *syncServer) RegisterSync(ctx context.Context, r *pembav1.RegisterSyncRequest) (*pembav1.RegisterSyncResponse, error) {
-	registration, token, err := s.service.RegisterSync(ctx, guard.AuditCaller(ctx), authz.RegisterSyncRequest{
-		Tenant: r.GetTenant(), Name: r.GetName(), Shapes: r.GetShapes(), Source: r.GetSource(), AllowNewSource: r.GetAllowNewSource(),
+	tenant, err := s.service.Tenant(ctx, r.GetTenant())
+	if err != nil {
+		return nil, err
+	}
+	registration, token, err := tenant.Syncs().Register(ctx, guard.AuditCaller(ctx), authz.RegisterSyncRequest{
+		Name: r.GetName(), Shapes: r.GetShapes(), Source: r.GetSource(), AllowNewSource: r.GetAllowNewSource(),
 		UnchangedSince: r.GetUnchangedSince(),
 	})
 	if err != nil {
@@ -28,7 +32,11 @@ func (s *syncServer) RegisterSync(ctx context.Context, r *pembav1.RegisterSyncRe
 
 // ListSyncs returns the syncs of a tenant.
 func (s *syncServer) ListSyncs(ctx context.Context, r *pembav1.ListSyncsRequest) (*pembav1.ListSyncsResponse, error) {
-	syncs, token, err := s.service.ListSyncs(ctx, r.GetTenant())
+	tenant, err := s.service.Tenant(ctx, r.GetTenant())
+	if err != nil {
+		return nil, err
+	}
+	syncs, token, err := tenant.Syncs().List(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -43,7 +51,11 @@ func (s *syncServer) ListSyncs(ctx context.Context, r *pembav1.ListSyncsRequest)
 
 // ReleaseSync ends the registration of a sync.
 func (s *syncServer) ReleaseSync(ctx context.Context, r *pembav1.ReleaseSyncRequest) (*pembav1.ReleaseSyncResponse, error) {
-	if err := s.service.ReleaseSync(ctx, guard.AuditCaller(ctx), r.GetTenant(), r.GetName()); err != nil {
+	tenant, err := s.service.Tenant(ctx, r.GetTenant())
+	if err != nil {
+		return nil, err
+	}
+	if err := tenant.Syncs().Release(ctx, guard.AuditCaller(ctx), r.GetName()); err != nil {
 		return nil, err
 	}
 	return &pembav1.ReleaseSyncResponse{}, nil
@@ -51,7 +63,11 @@ func (s *syncServer) ReleaseSync(ctx context.Context, r *pembav1.ReleaseSyncRequ
 
 // ResumeSync lets a released sync register again.
 func (s *syncServer) ResumeSync(ctx context.Context, r *pembav1.ResumeSyncRequest) (*pembav1.ResumeSyncResponse, error) {
-	if err := s.service.ResumeSync(ctx, guard.AuditCaller(ctx), r.GetTenant(), r.GetName()); err != nil {
+	tenant, err := s.service.Tenant(ctx, r.GetTenant())
+	if err != nil {
+		return nil, err
+	}
+	if err := tenant.Syncs().Resume(ctx, guard.AuditCaller(ctx), r.GetName()); err != nil {
 		return nil, err
 	}
 	return &pembav1.ResumeSyncResponse{}, nil

@@ -26,7 +26,7 @@ func (s *tenantServer) CreateTenant(ctx context.Context, r *pembav1.CreateTenant
 	if r.GetStoreName() == "" {
 		token, err = s.service.CreateTenant(ctx, guard.AuditCaller(ctx), r.GetName())
 	} else {
-		token, err = s.service.CreateStoreWithID(ctx, guard.AuditCaller(ctx), r.GetName(), r.GetStoreName())
+		token, err = s.service.Stores().CreateWithID(ctx, guard.AuditCaller(ctx), r.GetName(), r.GetStoreName())
 	}
 	if err != nil {
 		return nil, withFieldRenamed(err, "tenant", "name")

@@ -24,7 +24,11 @@ func (s *tupleServer) Write(ctx context.Context, r *pembav1.WriteRequest) (*pemb
 	if err != nil {
 		return nil, err
 	}
-	result, err := s.service.Write(ctx, guard.AuditCaller(ctx), request)
+	tenant, err := s.service.Tenant(ctx, r.GetTenant())
+	if err != nil {
+		return nil, err
+	}
+	result, err := tenant.Write(ctx, guard.AuditCaller(ctx), request)
 	if err != nil {
 		return nil, withPreconditionField(err, r.GetPreconditions())
 	}
@@ -42,8 +46,12 @@ func (s *tupleServer) OrderUpdates(ctx context.Context, r *pembav1.OrderUpdatesR
 	if err != nil {
 		return nil, err
 	}
-	request := authz.OrderRequest{Tenant: r.GetTenant(), Updates: write.Updates, Schema: r.GetSchema(), AllowOlderModels: r.GetAllowOlderModels()}
-	order, err := s.service.OrderUpdates(ctx, request)
+	request := authz.OrderRequest{Updates: write.Updates, Schema: r.GetSchema(), AllowOlderModels: r.GetAllowOlderModels()}
+	tenant, err := s.service.Tenant(ctx, r.GetTenant())
+	if err != nil {
+		return nil, err
+	}
+	order, err := tenant.OrderUpdates(ctx, request)
 	if err != nil {
 		return nil, err
 	}
@@ -55,7 +63,7 @@ func (s *tupleServer) OrderUpdates(ctx context.Context, r *pembav1.OrderUpdatesR
 }
 
 func writeRequestOf(ctx context.Context, r *pembav1.WriteRequest) (authz.WriteRequest, error) {
-	request := authz.WriteRequest{Tenant: r.GetTenant(), RequestID: r.GetRequestId(), Metadata: r.GetMetadataJson(), AllowOlderModels: r.GetAllowOlderModels()}
+	request := authz.WriteRequest{RequestID: r.GetRequestId(), Metadata: r.GetMetadataJson(), AllowOlderModels: r.GetAllowOlderModels()}
 	switch updates, preconditions := len(r.GetUpdates()), len(r.GetPreconditions()); {
 	case updates == 0:
 		return request, missing("updates", "send at least one update")

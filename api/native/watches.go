@@ -23,7 +23,7 @@ func (s *tupleServer) Watch(r *pembav1.WatchRequest, stream grpc.ServerStreaming
 		return err
 	}
 	ctx := stream.Context()
-	watch, err := s.service.Watch(ctx, request)
+	watch, err := s.service.Watch(ctx, r.GetTenant(), request)
 	if err != nil {
 		return err
 	}
@@ -41,7 +41,7 @@ func (s *tupleServer) Watch(r *pembav1.WatchRequest, stream grpc.ServerStreaming
 }
 
 func watchRequestOf(r *pembav1.WatchRequest) (authz.WatchRequest, error) {
-	request := authz.WatchRequest{Tenant: r.GetTenant(), From: r.GetFrom(), Types: r.GetObjectTypes()}
+	request := authz.WatchRequest{From: r.GetFrom(), Types: r.GetObjectTypes()}
 	switch {
 	case len(request.From) > maxTokenBytes:
 		return request, tooLong("from", len(request.From), maxTokenBytes)

@@ -25,8 +25,8 @@ func (s *server) Check(ctx context.Context, r *fga.CheckRequest) (*fga.CheckResp
 	if err != nil {
 		return nil, err
 	}
-	answer, err := s.service.Check(ctx, authz.CheckRequest{
-		Tenant: r.GetStoreId(), Model: model, Question: q, Contextual: contextual, Consistency: consistency,
+	answer, err := s.service.Check(ctx, r.GetStoreId(), authz.CheckRequest{
+		Model: model, Question: q, Contextual: contextual, Consistency: consistency,
 	})
 	allowed, err := isAllowed(answer.Decision, answer.Missing, err)
 	if err != nil {
@@ -118,8 +118,8 @@ func (s *server) BatchCheck(ctx context.Context, r *fga.BatchCheckRequest) (*fga
 	if err != nil {
 		return nil, err
 	}
-	batch, err := s.service.BatchCheck(ctx, authz.BatchRequest{
-		Tenant: r.GetStoreId(), Model: model, Questions: questions, ContextualEach: contextual, Consistency: consistency,
+	batch, err := s.service.BatchCheck(ctx, r.GetStoreId(), authz.BatchRequest{
+		Model: model, Questions: questions, ContextualEach: contextual, Consistency: consistency,
 	})
 	if err != nil {
 		return nil, err

@@ -99,12 +99,11 @@ func (s *server) listObjects(ctx context.Context, r objectsMessage) (*authz.List
 		return nil, e
 	}
 	var err error
-	q.Tenant = r.GetStoreId()
 	q.Model, q.Consistency, err = s.modelAndConsistencyOf(r)
 	if err != nil {
 		return nil, err
 	}
-	return s.service.ListObjects(ctx, q)
+	return s.service.ListObjects(ctx, r.GetStoreId(), q)
 }
 
 // ListUsers returns the users of one type that have a relation with an object, at most
@@ -116,12 +115,11 @@ func (s *server) ListUsers(ctx context.Context, r *fga.ListUsersRequest) (*fga.L
 		return nil, e
 	}
 	var err error
-	q.Tenant = r.GetStoreId()
 	q.Model, q.Consistency, err = s.modelAndConsistencyOf(r)
 	if err != nil {
 		return nil, err
 	}
-	users, err := s.service.ListSubjects(ctx, q)
+	users, err := s.service.ListSubjects(ctx, r.GetStoreId(), q)
 	if err != nil {
 		return nil, err
 	}

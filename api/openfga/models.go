@@ -43,7 +43,11 @@ func (s *server) WriteAuthorizationModel(ctx context.Context, r *fga.WriteAuthor
 	if err != nil {
 		return nil, modelError(err.Error())
 	}
-	id, err := s.service.WriteModel(ctx, guard.AuditCaller(ctx), r.GetStoreId(), authz.Model{Original: original, Schema: text})
+	store, err := s.service.Stores().Open(ctx, r.GetStoreId())
+	if err != nil {
+		return nil, err
+	}
+	id, err := store.WriteModel(ctx, guard.AuditCaller(ctx), authz.Model{Original: original, Schema: text})
 	// Drop the line and column of a schema error. They refer to the generated text, which the caller
 	// has never seen.
 	if e, ok := errors.AsType[*schema.Error](err); ok {
@@ -61,7 +65,11 @@ func (s *server) ReadAuthorizationModel(ctx context.Context, r *fga.ReadAuthoriz
 	if e := validate(r); e != nil {
 		return nil, e
 	}
-	stored, err := s.service.Model(ctx, r.GetStoreId(), r.GetId())
+	store, err := s.service.Stores().Open(ctx, r.GetStoreId())
+	if err != nil {
+		return nil, err
+	}
+	stored, err := store.Model(ctx, r.GetId())
 	if err != nil {
 		return nil, err
 	}
@@ -74,7 +82,11 @@ func (s *server) ReadAuthorizationModels(ctx context.Context, r *fga.ReadAuthori
 	if e := validate(r); e != nil {
 		return nil, e
 	}
-	models, next, err := s.service.Models(ctx, r.GetStoreId(), r.GetContinuationToken(), pageSizeOf(r.GetPageSize()))
+	store, err := s.service.Stores().Open(ctx, r.GetStoreId())
+	if err != nil {
+		return nil, err
+	}
+	models, next, err := store.Models(ctx, r.GetContinuationToken(), pageSizeOf(r.GetPageSize()))
 	if err != nil {
 		return nil, err
 	}
@@ -107,8 +119,12 @@ func (s *server) WriteAssertions(ctx context.Context, r *fga.WriteAssertionsRequ
 	if e := validate(r); e != nil {
 		return nil, e
 	}
+	tenant, err := s.service.Tenant(ctx, r.GetStoreId())
+	if err != nil {
+		return nil, err
+	}
 	// Models never change, so any revision that contains the model is fresh enough.
-	evaluator, err := s.service.Evaluator(ctx, r.GetStoreId(), selectModel(r.GetAuthorizationModelId()), authz.Consistency{Mode: authz.Any})
+	evaluator, err := tenant.Evaluator(ctx, selectModel(r.GetAuthorizationModelId()), authz.Consistency{Mode: authz.Any})
 	if err != nil {
 		return nil, err
 	}
@@ -124,7 +140,11 @@ func (s *server) WriteAssertions(ctx context.Context, r *fga.WriteAssertionsRequ
 	if err != nil {
 		return nil, fmt.Errorf("encode assertions: %w", err)
 	}
-	return &fga.WriteAssertionsResponse{}, s.service.WriteAssertions(ctx, guard.AuditCaller(ctx), r.GetStoreId(), evaluator.Model, data)
+	store, err := s.service.Stores().Open(ctx, r.GetStoreId())
+	if err != nil {
+		return nil, err
+	}
+	return &fga.WriteAssertionsResponse{}, store.WriteAssertions(ctx, guard.AuditCaller(ctx), evaluator.Model, data)
 }
 
 func checkAssertion(ctx context.Context, evaluator *authz.Evaluator, a *fga.Assertion) *authz.Error {
@@ -147,7 +167,11 @@ func (s *server) ReadAssertions(ctx context.Context, r *fga.ReadAssertionsReques
 	if e := validate(r); e != nil {
 		return nil, e
 	}
-	data, err := s.service.Assertions(ctx, r.GetStoreId(), r.GetAuthorizationModelId())
+	store, err := s.service.Stores().Open(ctx, r.GetStoreId())
+	if err != nil {
+		return nil, err
+	}
+	data, err := store.Assertions(ctx, r.GetAuthorizationModelId())
 	if err != nil {
 		return nil, err
 	}

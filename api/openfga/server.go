@@ -98,7 +98,7 @@ func Register(guarded *guard.Server, c Config) {
 		desc.Methods[i].Handler = withValidatorCode(desc.Methods[i].Handler)
 	}
 	impl := &server{
-		service: c.Service.Retrying(), listLimit: cmp.Or(c.ListLimit, DefaultListLimit),
+		service: c.Service, listLimit: cmp.Or(c.ListLimit, DefaultListLimit),
 		batchLimit: cmp.Or(c.BatchLimit, DefaultBatchLimit), changesLimit: cmp.Or(c.ChangesLimit, DefaultChangesLimit),
 	}
 	guarded.Register(guard.Service{Desc: &desc, Impl: impl, Rules: rules, Status: Status, IDPlacement: guard.IDInHeader, MaxRequestBytes: maxRequestBytes})
@@ -147,7 +147,11 @@ func (s *server) evaluator(ctx context.Context, r modelRequest) (authz.Evaluator
 	if err != nil {
 		return authz.Evaluator{}, err
 	}
-	return s.service.Evaluator(ctx, r.GetStoreId(), model, consistency)
+	tenant, err := s.service.Tenant(ctx, r.GetStoreId())
+	if err != nil {
+		return authz.Evaluator{}, err
+	}
+	return tenant.Evaluator(ctx, model, consistency)
 }
 
 func (s *server) levelOf(c fga.ConsistencyPreference) (authz.ConsistencyMode, error) {

@@ -21,7 +21,11 @@ func (s *server) Write(ctx context.Context, r *fga.WriteRequest) (*fga.WriteResp
 	if e != nil {
 		return nil, e
 	}
-	model, err := s.service.WriteStore(ctx, guard.AuditCaller(ctx), w)
+	store, err := s.service.Stores().Open(ctx, r.GetStoreId())
+	if err != nil {
+		return nil, err
+	}
+	model, err := store.Write(ctx, guard.AuditCaller(ctx), w)
 	if model != "" {
 		setHeader(ctx, ModelHeader, model)
 	}
@@ -29,7 +33,7 @@ func (s *server) Write(ctx context.Context, r *fga.WriteRequest) (*fga.WriteResp
 }
 
 func (s *server) writeOf(ctx context.Context, r *fga.WriteRequest) (w authz.StoreWrite, err *authz.Error) {
-	w.Store, w.Model = r.GetStoreId(), r.GetAuthorizationModelId()
+	w.Model = r.GetAuthorizationModelId()
 	writes, deletes := r.GetWrites().GetTupleKeys(), r.GetDeletes().GetTupleKeys()
 	switch n := len(writes) + len(deletes); {
 	case r.GetWrites() != nil && len(writes) == 0:
@@ -92,8 +96,12 @@ func (s *server) Read(ctx context.Context, r *fga.ReadRequest) (*fga.ReadRespons
 	if err != nil {
 		return nil, err
 	}
-	tuples, next, err := s.service.ReadStore(ctx, authz.StoreRead{
-		Store: r.GetStoreId(), Filter: filter, Mode: level, Token: r.GetContinuationToken(), Limit: pageSizeOf(r.GetPageSize()),
+	store, err := s.service.Stores().Open(ctx, r.GetStoreId())
+	if err != nil {
+		return nil, err
+	}
+	tuples, next, err := store.Read(ctx, authz.StoreRead{
+		Filter: filter, Mode: level, Token: r.GetContinuationToken(), Limit: pageSizeOf(r.GetPageSize()),
 	})
 	if err != nil {
 		return nil, err
@@ -142,11 +150,15 @@ func (s *server) ReadChanges(ctx context.Context, r *fga.ReadChangesRequest) (*f
 	if int(r.GetPageSize().GetValue()) > s.changesLimit {
 		return nil, withCode(invalid("page_size", fmt.Sprint(r.GetPageSize().GetValue()), fmt.Sprintf("use at most %d", s.changesLimit)), invalidPageSize)
 	}
-	q := authz.StoreChanges{Store: r.GetStoreId(), Type: r.GetType(), Token: r.GetContinuationToken(), Limit: pageSizeOf(r.GetPageSize())}
+	q := authz.StoreChanges{Type: r.GetType(), Token: r.GetContinuationToken(), Limit: pageSizeOf(r.GetPageSize())}
 	if r.GetStartTime() != nil {
 		q.Start = r.GetStartTime().AsTime()
 	}
-	changes, next, err := s.service.ReadStoreChanges(ctx, q)
+	store, err := s.service.Stores().Open(ctx, r.GetStoreId())
+	if err != nil {
+		return nil, err
+	}
+	changes, next, err := store.ReadChanges(ctx, q)
 	if err != nil {
 		return nil, err
 	}

@@ -52,14 +52,14 @@ func (s *permissionServer) CheckPermission(ctx context.Context, r *v1.CheckPermi
 	if err != nil {
 		return nil, err
 	}
-	tenant, consistency, err := s.tenantAndConsistency(ctx, r.GetConsistency())
+	tenantName, consistency, err := s.tenantAndConsistency(ctx, r.GetConsistency())
 	if err != nil {
 		return nil, err
 	}
 	if wantsTrace(ctx, r.GetWithTracing()) {
-		return s.checkWithTrace(ctx, authz.BatchRequest{Tenant: tenant, Questions: []authz.Question{q}, Consistency: consistency})
+		return s.checkWithTrace(ctx, tenantName, authz.BatchRequest{Questions: []authz.Question{q}, Consistency: consistency})
 	}
-	answer, err := s.service.Check(ctx, authz.CheckRequest{Tenant: tenant, Question: q, Consistency: consistency})
+	answer, err := s.service.Check(ctx, tenantName, authz.CheckRequest{Question: q, Consistency: consistency})
 	if err != nil {
 		return nil, err
 	}
@@ -68,8 +68,8 @@ func (s *permissionServer) CheckPermission(ctx context.Context, r *v1.CheckPermi
 
 // checkWithTrace answers a batch that holds a single check, and attaches the check's debug trace to the
 // response.
-func (s *permissionServer) checkWithTrace(ctx context.Context, r authz.BatchRequest) (*v1.CheckPermissionResponse, error) {
-	answer, traces, err := s.traceBatch(ctx, r, maxMessageBytes)
+func (s *permissionServer) checkWithTrace(ctx context.Context, tenantName string, r authz.BatchRequest) (*v1.CheckPermissionResponse, error) {
+	answer, traces, err := s.traceBatch(ctx, tenantName, r, maxMessageBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -121,17 +121,17 @@ func (s *permissionServer) checkBulk(ctx context.Context, r *v1.CheckBulkPermiss
 			return nil, &e
 		}
 	}
-	tenant, consistency, err := s.tenantAndConsistency(ctx, r.GetConsistency())
+	tenantName, consistency, err := s.tenantAndConsistency(ctx, r.GetConsistency())
 	if err != nil {
 		return nil, err
 	}
-	request := authz.BatchRequest{Tenant: tenant, Questions: questions, Consistency: consistency}
+	request := authz.BatchRequest{Questions: questions, Consistency: consistency}
 	var answer authz.BatchAnswer
 	var traces []*v1.DebugInformation
 	if withTraces {
-		answer, traces, err = s.traceBatch(ctx, request, maxMessageBytes-maxItemErrorBytes-proto.Size(r))
+		answer, traces, err = s.traceBatch(ctx, tenantName, request, maxMessageBytes-maxItemErrorBytes-proto.Size(r))
 	} else {
-		answer, err = s.service.BatchCheck(ctx, request)
+		answer, err = s.service.BatchCheck(ctx, tenantName, request)
 	}
 	if err != nil {
 		return nil, err

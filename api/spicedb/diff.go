@@ -12,12 +12,16 @@ import (
 
 // DiffSchema returns what would change if the request's schema replaced the one in force.
 func (s *schemaServer) DiffSchema(ctx context.Context, r *v1.DiffSchemaRequest) (*v1.DiffSchemaResponse, error) {
-	tenant, consistency, err := s.tenantAndConsistency(ctx, r.GetConsistency())
+	tenantName, consistency, err := s.tenantAndConsistency(ctx, r.GetConsistency())
 	if err != nil {
 		return nil, err
 	}
 	reply := &v1.DiffSchemaResponse{}
-	err = s.service.CompareSchema(ctx, tenant, r.GetComparisonSchema(), consistency, func(c *authz.SchemaComparison) error {
+	tenant, err := s.open(ctx, tenantName)
+	if err != nil {
+		return nil, err
+	}
+	err = tenant.Schemas().Compare(ctx, r.GetComparisonSchema(), consistency, func(c *authz.SchemaComparison) error {
 		reply.ReadAt = &v1.ZedToken{Token: c.Token}
 		bytes := 0
 		for _, change := range c.Changes {

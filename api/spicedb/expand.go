@@ -14,15 +14,20 @@ import (
 )
 
 func (s *permissionServer) ExpandPermissionTree(ctx context.Context, r *v1.ExpandPermissionTreeRequest) (reply *v1.ExpandPermissionTreeResponse, err error) {
+	tenantName := s.begin(ctx)
 	request := authz.ExpandRequest{
-		Tenant: s.begin(ctx), Object: objectOf(r.GetResource()), Permission: r.GetPermission(),
+		Object: objectOf(r.GetResource()), Permission: r.GetPermission(),
 		Depth: maxLevels, KeepUsersets: true, MaxNodes: authz.MaxExpandNodes,
 	}
 	request.Consistency, err = consistencyOf(r.GetConsistency())
 	if err != nil {
 		return nil, err
 	}
-	err = s.service.Expand(ctx, request, func(e *authz.Expansion) error {
+	tenant, err := s.open(ctx, tenantName)
+	if err != nil {
+		return nil, err
+	}
+	err = tenant.Expand(ctx, request, func(e *authz.Expansion) error {
 		x := expander{expanded: map[tuple.Subject]*authz.Tree{}, bytesLeft: maxMessageBytes}
 		x.index(e.Tree)
 		reply = &v1.ExpandPermissionTreeResponse{ExpandedAt: &v1.ZedToken{Token: e.Token}, TreeRoot: x.relation(e.Tree, 1)}

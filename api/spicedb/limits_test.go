@@ -19,6 +19,7 @@ import (
 	"github.com/pemba-authz/pemba/api/guard"
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/test/testnode"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -272,7 +273,7 @@ func TestWatch_SplitsLargeRevisions(t *testing.T) {
 		t.Caveat, t.Context = "has", `{"data":[`+strings.Repeat("0,", 6000)+`0]}`
 		write.Updates = append(write.Updates, authz.Update{Op: authz.Touch, Tuple: t})
 	}
-	written := &v1.ZedToken{Token: harness.Must(f.service.Write(f.ctx, authz.Caller{}, write)).Token}
+	written := &v1.ZedToken{Token: harness.Must(testnode.Tenant(f.t, f.service, "").Write(f.ctx, authz.Caller{}, write)).Token}
 	stream := harness.Must(f.Watch(f.ctx, &v1.WatchRequest{OptionalStartCursor: from}))
 	messages := 0
 	for left := len(tuples); left > 0; messages++ {

@@ -36,8 +36,9 @@ func eachListed(stream grpc.ServerStream, list *authz.List, use func(authz.Liste
 }
 
 func (s *permissionServer) LookupResources(r *v1.LookupResourcesRequest, stream grpc.ServerStreamingServer[v1.LookupResourcesResponse]) (err error) {
+	tenantName := s.begin(stream.Context())
 	request := authz.ListObjectsRequest{
-		Tenant: s.begin(stream.Context()), Type: r.GetResourceObjectType(), Permission: r.GetPermission(),
+		Type: r.GetResourceObjectType(), Permission: r.GetPermission(),
 		Subject: subjectOf(r.GetSubject()), Limit: int(r.GetOptionalLimit()),
 	}
 	request.Context, err = s.contextOf(r.GetContext())
@@ -48,7 +49,7 @@ func (s *permissionServer) LookupResources(r *v1.LookupResourcesRequest, stream 
 	if err != nil {
 		return err
 	}
-	list, err := s.service.ListObjects(stream.Context(), request)
+	list, err := s.service.ListObjects(stream.Context(), tenantName, request)
 	if err != nil {
 		return err
 	}
@@ -109,8 +110,9 @@ func (s *permissionServer) LookupSubjects(r *v1.LookupSubjectsRequest, stream gr
 }
 
 func (s *permissionServer) listSubjects(stream grpc.ServerStream, r *v1.LookupSubjectsRequest) (list *authz.List, err error) {
+	tenantName := s.begin(stream.Context())
 	request := authz.ListSubjectsRequest{
-		Tenant: s.begin(stream.Context()), Object: objectOf(r.GetResource()), Permission: r.GetPermission(),
+		Object: objectOf(r.GetResource()), Permission: r.GetPermission(),
 		Type: r.GetSubjectObjectType(), Relation: r.GetOptionalSubjectRelation(), Exceptions: true,
 	}
 	if r.GetOptionalConcreteLimit() != 0 {
@@ -124,7 +126,7 @@ func (s *permissionServer) listSubjects(stream grpc.ServerStream, r *v1.LookupSu
 	if err != nil {
 		return nil, err
 	}
-	return s.service.ListSubjects(stream.Context(), request)
+	return s.service.ListSubjects(stream.Context(), tenantName, request)
 }
 
 func resolvedSubject(r authz.Listed) *v1.ResolvedSubject {

@@ -14,7 +14,8 @@ import (
 
 func (s *permissionServer) ReadRelationships(r *v1.ReadRelationshipsRequest, stream grpc.ServerStreamingServer[v1.ReadRelationshipsResponse]) (err error) {
 	ctx := stream.Context()
-	request := authz.ReadRequest{Tenant: s.begin(ctx), Limit: int(r.GetOptionalLimit())}
+	tenantName := s.begin(ctx)
+	request := authz.ReadRequest{Limit: int(r.GetOptionalLimit())}
 	request.Filter, err = filterOf("relationship_filter", r.GetRelationshipFilter())
 	if err != nil {
 		return err
@@ -23,7 +24,11 @@ func (s *permissionServer) ReadRelationships(r *v1.ReadRelationshipsRequest, str
 	if err != nil {
 		return err
 	}
-	reading, err := s.service.Read(ctx, request)
+	tenant, err := s.open(ctx, tenantName)
+	if err != nil {
+		return err
+	}
+	reading, err := tenant.Read(ctx, request)
 	if err != nil {
 		return err
 	}
@@ -96,7 +101,8 @@ func (s *permissionServer) openExport(r exportMessage, stream grpc.ServerStream)
 	ctx := stream.Context()
 	method, _ := grpc.Method(ctx)
 	// gRPC's method name starts with a slash, which the request leaves out.
-	request := authz.ReadRequest{Tenant: s.begin(ctx), Method: method[1:]}
+	tenantName := s.begin(ctx)
+	request := authz.ReadRequest{Method: method[1:]}
 	if f := r.GetOptionalRelationshipFilter(); f != nil {
 		request.Filter, err = filterOf("optional_relationship_filter", f)
 		if err != nil {
@@ -107,5 +113,9 @@ func (s *permissionServer) openExport(r exportMessage, stream grpc.ServerStream)
 	if err != nil {
 		return nil, err
 	}
-	return s.service.Export(ctx, guard.AuditCaller(ctx), request)
+	tenant, err := s.open(ctx, tenantName)
+	if err != nil {
+		return nil, err
+	}
+	return tenant.Export(ctx, guard.AuditCaller(ctx), request)
 }

@@ -21,7 +21,11 @@ type schemaServer struct {
 // ReadSchema returns the latest schema. The request cannot choose a consistency, and backup tools
 // export the tuples at the token of the response, so the read must not be stale.
 func (s *schemaServer) ReadSchema(ctx context.Context, _ *v1.ReadSchemaRequest) (*v1.ReadSchemaResponse, error) {
-	source, token, err := s.service.ReadSchema(ctx, s.begin(ctx), authz.Consistency{Mode: authz.Latest})
+	tenant, err := s.open(ctx, s.begin(ctx))
+	if err != nil {
+		return nil, err
+	}
+	source, token, err := tenant.Schemas().Read(ctx, authz.Consistency{Mode: authz.Latest})
 	if err != nil {
 		return nil, schemaNotFound(err)
 	}
@@ -38,11 +42,16 @@ func schemaNotFound(err error) error {
 }
 
 func (s *schemaServer) WriteSchema(ctx context.Context, r *v1.WriteSchemaRequest) (*v1.WriteSchemaResponse, error) {
-	request := authz.WriteSchemaRequest{Tenant: s.begin(ctx), Source: r.GetSchema(), SkipUnchanged: true}
+	tenantName := s.begin(ctx)
+	request := authz.WriteSchemaRequest{Source: r.GetSchema(), SkipUnchanged: true}
 	if strings.TrimSpace(request.Source) == "" {
 		return nil, invalid("schema", "the schema is empty", "write at least one definition")
 	}
-	token, _, err := s.service.WriteSchema(ctx, guard.AuditCaller(ctx), request)
+	tenant, err := s.open(ctx, tenantName)
+	if err != nil {
+		return nil, err
+	}
+	token, _, err := tenant.Schemas().Write(ctx, guard.AuditCaller(ctx), request)
 	if err != nil {
 		return nil, err
 	}
@@ -51,11 +60,15 @@ func (s *schemaServer) WriteSchema(ctx context.Context, r *v1.WriteSchemaRequest
 
 // evaluator returns an evaluator for the caller's tenant, at the requested consistency.
 func (s *schemaServer) evaluator(ctx context.Context, requested *v1.Consistency) (authz.Evaluator, error) {
-	tenant, consistency, err := s.tenantAndConsistency(ctx, requested)
+	tenantName, consistency, err := s.tenantAndConsistency(ctx, requested)
 	if err != nil {
 		return authz.Evaluator{}, err
 	}
-	return s.service.Evaluator(ctx, tenant, authz.ModelSelector{}, consistency)
+	tenant, err := s.open(ctx, tenantName)
+	if err != nil {
+		return authz.Evaluator{}, err
+	}
+	return tenant.Evaluator(ctx, authz.ModelSelector{}, consistency)
 }
 
 func (s *schemaServer) ReflectSchema(ctx context.Context, r *v1.ReflectSchemaRequest) (*v1.ReflectSchemaResponse, error) {

@@ -36,7 +36,7 @@ type Config struct {
 
 // Register adds authzed.api.v1 and its HTTP routes to a server.
 func Register(server *guard.Server, c Config) {
-	b := base{service: c.Service.Retrying(), version: versionOf(c.Version), log: server.Log, contextLimit: cmp.Or(c.ContextLimit, DefaultContextLimit)}
+	b := base{service: c.Service, version: versionOf(c.Version), log: server.Log, contextLimit: cmp.Or(c.ContextLimit, DefaultContextLimit)}
 	permissions, schemas := &permissionServer{base: b}, &schemaServer{base: b}
 	services := []guard.Service{
 		{Desc: &v1.PermissionsService_ServiceDesc, Impl: permissions, Rules: permissionRules},
@@ -145,4 +145,13 @@ var buildIdentifier = regexp.MustCompile(`[0-9A-Za-z-]+`)
 // metadata, SpiceDB's command-line tool zed contacts the internet to look for updates.
 func versionOf(pemba string) string {
 	return strings.Join(append([]string{"v1.56.0+pemba"}, buildIdentifier.FindAllString(pemba, -1)...), ".")
+}
+
+// open finds the tenant that begin has named. The protocol has no request IDs, so the tenant repeats writes itself.
+func (b *base) open(ctx context.Context, name string) (authz.Tenant, error) {
+	tenant, err := b.service.Tenant(ctx, name)
+	if err != nil {
+		return authz.Tenant{}, err
+	}
+	return tenant.Retrying(), nil
 }

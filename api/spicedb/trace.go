@@ -17,11 +17,13 @@ import (
 // traceBatch answers the questions of r, and returns a trace for each question that has no error.
 // Together the traces take about maxBytes. Each may use an equal share of the bytes that the
 // earlier traces have left.
-func (s *permissionServer) traceBatch(ctx context.Context, r authz.BatchRequest, maxBytes int) (authz.BatchAnswer, []*v1.DebugInformation, error) {
+func (s *permissionServer) traceBatch(
+	ctx context.Context, tenantName string, r authz.BatchRequest, maxBytes int,
+) (authz.BatchAnswer, []*v1.DebugInformation, error) {
 	// overhead is the size of a result in a bulk response, without its trace.
 	const overhead = 32
 	traces := make([]*v1.DebugInformation, len(r.Questions))
-	answer, err := s.service.TraceBatch(ctx, r, func(traced authz.Trace) {
+	answer, err := s.service.TraceBatch(ctx, tenantName, r, func(traced authz.Trace) {
 		i := traced.Index
 		t := tracer{schema: traced.Schema, subject: protoSubject(r.Questions[i].Subject), bytesLeft: maxBytes/(len(traces)-i) - overhead}
 		traces[i] = &v1.DebugInformation{Check: t.trace(traced.Root, 1)}

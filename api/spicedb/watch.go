@@ -26,11 +26,12 @@ type watchServer struct {
 // kinds of updates, because SpiceDB's command-line tool zed relies on that.
 func (s *watchServer) Watch(r *v1.WatchRequest, stream grpc.ServerStreamingServer[v1.WatchResponse]) error {
 	ctx := stream.Context()
-	request, err := s.requestOf(ctx, r)
+	tenantName := s.begin(ctx)
+	request, err := watchRequestOf(r)
 	if err != nil {
 		return err
 	}
-	watch, err := s.service.Watch(ctx, request)
+	watch, err := s.service.Watch(ctx, tenantName, request)
 	if err != nil {
 		return err
 	}
@@ -63,8 +64,8 @@ func (s *watchServer) Watch(r *v1.WatchRequest, stream grpc.ServerStreamingServe
 	}
 }
 
-func (s *watchServer) requestOf(ctx context.Context, r *v1.WatchRequest) (request authz.WatchRequest, err error) {
-	request = authz.WatchRequest{Tenant: s.begin(ctx), Types: r.GetOptionalObjectTypes()}
+func watchRequestOf(r *v1.WatchRequest) (request authz.WatchRequest, err error) {
+	request = authz.WatchRequest{Types: r.GetOptionalObjectTypes()}
 	filters := r.GetOptionalRelationshipFilters()
 	if len(request.Types) > 0 && len(filters) > 0 {
 		return request, invalid("optional_object_types", "the request has both object types and filters", "send only one of them")

@@ -22,7 +22,8 @@ import (
 const maxPreconditions = 1000
 
 func (s *permissionServer) WriteRelationships(ctx context.Context, r *v1.WriteRelationshipsRequest) (_ *v1.WriteRelationshipsResponse, err error) {
-	request := authz.WriteRequest{Tenant: s.begin(ctx), Metadata: jsonOf(r.GetOptionalTransactionMetadata())}
+	tenantName := s.begin(ctx)
+	request := authz.WriteRequest{Metadata: jsonOf(r.GetOptionalTransactionMetadata())}
 	request.Updates, err = updatesOf(ctx, r.GetUpdates())
 	if err != nil {
 		return nil, err
@@ -31,7 +32,11 @@ func (s *permissionServer) WriteRelationships(ctx context.Context, r *v1.WriteRe
 	if err != nil {
 		return nil, err
 	}
-	result, err := s.service.Write(ctx, guard.AuditCaller(ctx), request)
+	tenant, err := s.open(ctx, tenantName)
+	if err != nil {
+		return nil, err
+	}
+	result, err := tenant.Write(ctx, guard.AuditCaller(ctx), request)
 	if err != nil {
 		return nil, withPrecondition(err, request.Preconditions)
 	}
@@ -139,8 +144,9 @@ func withFilter(e *authz.Error, prefix string, f tuple.Filter) *authz.Error {
 }
 
 func (s *permissionServer) DeleteRelationships(ctx context.Context, r *v1.DeleteRelationshipsRequest) (_ *v1.DeleteRelationshipsResponse, err error) {
+	tenantName := s.begin(ctx)
 	request := authz.DeleteMatchingRequest{
-		Tenant: s.begin(ctx), All: true, CountsUnexpired: true, Metadata: jsonOf(r.GetOptionalTransactionMetadata()),
+		All: true, CountsUnexpired: true, Metadata: jsonOf(r.GetOptionalTransactionMetadata()),
 		Limit: cmp.Or(uint64(r.GetOptionalLimit()), math.MaxUint64), Strict: !r.GetOptionalAllowPartialDeletions(),
 	}
 	if r.GetOptionalCursor().GetToken() != "" {
@@ -155,7 +161,11 @@ func (s *permissionServer) DeleteRelationships(ctx context.Context, r *v1.Delete
 		return nil, err
 	}
 	var last authz.Deletion
-	err = s.service.DeleteMatching(ctx, guard.AuditCaller(ctx), request, func(d authz.Deletion) error {
+	tenant, err := s.open(ctx, tenantName)
+	if err != nil {
+		return nil, err
+	}
+	err = tenant.DeleteMatching(ctx, guard.AuditCaller(ctx), request, func(d authz.Deletion) error {
 		last = d
 		return nil
 	})
@@ -218,7 +228,11 @@ func importedTuples(ctx context.Context, receive func() ([]*v1.Relationship, err
 // createAll creates the relationships that receive returns, until receive returns io.EOF. A large import
 // takes several writes, so after an error the first created relationships remain stored.
 func (s *permissionServer) createAll(ctx context.Context, receive func() ([]*v1.Relationship, error)) (created uint64, err error) {
-	created, err = s.service.CreateAll(ctx, guard.AuditCaller(ctx), s.begin(ctx), importedTuples(ctx, receive))
+	tenant, err := s.open(ctx, s.begin(ctx))
+	if err != nil {
+		return 0, err
+	}
+	created, err = tenant.CreateAll(ctx, guard.AuditCaller(ctx), importedTuples(ctx, receive))
 	cause, ok := errors.AsType[*authz.Error](err)
 	if !ok {
 		return created, err

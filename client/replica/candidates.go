@@ -44,7 +44,7 @@ func (d *dataset) candidates(ctx context.Context, q *client.CandidatesRequest, c
 		return found, false
 	}
 	a, err := d.reader.ListCandidates(ctx, authz.ListObjectsRequest{
-		Tenant: d.tenant, Type: q.Type, Permission: q.Permission, Subject: question.Subject, Context: question.Context, Contextual: contextual,
+		Type: q.Type, Permission: q.Permission, Subject: question.Subject, Context: question.Context, Contextual: contextual,
 		ContextualOnly: authz.ContextualOnly(q.ContextualOnly), Consistency: consistency, Limit: max(q.Limit, 0),
 	}, q.Through)
 	switch {

@@ -64,7 +64,7 @@ func (d *dataset) check(ctx context.Context, q *client.CheckRequest, consistency
 		return answer, false
 	}
 	a, err := d.reader.Check(ctx, authz.CheckRequest{
-		Tenant: d.tenant, Question: question, Contextual: contextual, ContextualOnly: authz.ContextualOnly(q.ContextualOnly), Consistency: consistency,
+		Question: question, Contextual: contextual, ContextualOnly: authz.ContextualOnly(q.ContextualOnly), Consistency: consistency,
 	})
 	if err != nil {
 		return answer, false
@@ -115,7 +115,7 @@ func (d *dataset) batch(ctx context.Context, q *client.BatchRequest, consistency
 	if len(q.Questions) == 0 || len(q.Questions) > maxQuestions {
 		return answer, false
 	}
-	request := authz.BatchRequest{Tenant: d.tenant, Questions: make([]authz.Question, len(q.Questions)), Consistency: consistency}
+	request := authz.BatchRequest{Questions: make([]authz.Question, len(q.Questions)), Consistency: consistency}
 	request.ContextualOnly = authz.ContextualOnly(q.ContextualOnly)
 	for i, question := range q.Questions {
 		// The contextual tuples belong to the whole batch, so convert them only once.

@@ -17,7 +17,6 @@ import (
 // A dataset is one local copy of a tenant. It implements commitlog.Source, so the code that evaluates
 // consistency modes, tokens and checks is the same as in a server.
 type dataset struct {
-	tenant string
 	store  *store.Store
 	clock  *clock.Clock
 	reader *authz.Reader
@@ -68,9 +67,9 @@ const (
 var errBehind = errors.New("the replica does not have the revision yet")
 
 func newDataset(tenant string, loaded *store.Store, checker *check.Checker, maxStaleness time.Duration, log *decisionlog.Log) *dataset {
-	d := &dataset{tenant: tenant, store: loaded, marks: []revisionTime{{time.Now(), loaded.Revision()}}}
+	d := &dataset{store: loaded, marks: []revisionTime{{time.Now(), loaded.Revision()}}}
 	d.clock = clock.NewManual(d.now)
-	d.reader = authz.NewReader(d, checker, authz.Options{
+	d.reader = authz.NewReader(d, tenant, checker, authz.Options{
 		MaxStaleness: maxStaleness,
 		// With a cache of one byte, the reader keeps only the two newest schemas.
 		SchemaCache: 1,

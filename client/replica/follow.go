@@ -217,7 +217,7 @@ func (f *follower) apply(part *client.ReplicateMessage) error {
 			return err
 		}
 	}
-	err := f.data.reader.Refresh(context.Background(), f.replica.config.Tenant)
+	err := f.data.reader.Refresh(context.Background())
 	// The outer error hides its cause, as a server's would. The program should see the cause.
 	f.data.refused = cmp.Or(errors.Unwrap(err), err)
 	if len(part.Revisions) > 0 {

@@ -106,8 +106,8 @@ func repeat(t *testing.T, r *Replica, q client.BatchRequest, response client.Bat
 	if d == nil {
 		return a, false
 	}
-	reader := authz.NewReader(d, r.checker, authz.Options{Now: func() int64 { return response.Time.UnixNano() }})
-	request := authz.BatchRequest{Tenant: d.tenant, Consistency: authz.Consistency{Mode: authz.Exactly, Token: response.Token}}
+	reader := authz.NewReader(d, r.config.Tenant, r.checker, authz.Options{Now: func() int64 { return response.Time.UnixNano() }})
+	request := authz.BatchRequest{Consistency: authz.Consistency{Mode: authz.Exactly, Token: response.Token}}
 	for _, one := range q.Questions {
 		question, _, _ := questionOf(one.Object, one.Permission, one.Subject, one.Context, nil)
 		request.Questions = append(request.Questions, question)

@@ -29,7 +29,7 @@ func (r *Replica) ListObjects(ctx context.Context, q client.ListObjectsRequest) 
 		}
 		return collect(ctx, func() (*authz.List, error) {
 			return d.reader.ListObjects(ctx, authz.ListObjectsRequest{
-				Tenant: d.tenant, Type: q.Type, Permission: q.Permission, Subject: question.Subject, Context: question.Context, Contextual: contextual,
+				Type: q.Type, Permission: q.Permission, Subject: question.Subject, Context: question.Context, Contextual: contextual,
 				ContextualOnly: authz.ContextualOnly(q.ContextualOnly), Consistency: consistency, Prefix: q.IDPrefix, Limit: max(q.Limit, 0),
 			})
 		})
@@ -66,7 +66,7 @@ func (r *Replica) ListSubjects(ctx context.Context, q client.ListSubjectsRequest
 		}
 		return collect(ctx, func() (*authz.List, error) {
 			return d.reader.ListSubjects(ctx, authz.ListSubjectsRequest{
-				Tenant: d.tenant, Object: q.Object, Permission: q.Permission, Type: q.SubjectType, Relation: q.SubjectRelation,
+				Object: q.Object, Permission: q.Permission, Type: q.SubjectType, Relation: q.SubjectRelation,
 				Context: question.Context, Contextual: contextual, Consistency: consistency, Prefix: q.IDPrefix, Limit: max(q.Limit, 0),
 			})
 		})

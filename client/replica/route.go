@@ -106,7 +106,7 @@ func (r *Replica) remoteConsistency(ctx context.Context, tenant string, asked cl
 	}
 	if d, consistency, why := r.route(tenant, asked); why == local {
 		// If the copy is recent and has the requested revision, the copy's own revision is new enough.
-		if token, err := d.reader.Token(ctx, d.tenant, consistency); err == nil {
+		if token, err := d.reader.Token(ctx, consistency); err == nil {
 			return client.AtLeast(token), nil
 		}
 	}

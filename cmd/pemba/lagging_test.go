@@ -177,7 +177,7 @@ func TestRetry_ThroughANodeThatLags(t *testing.T) {
 			schema := func(source string) {
 				t.Helper()
 				retry(t, func() error {
-					_, _, err := here.WriteSchema(harness.Context(t), by, authz.WriteSchemaRequest{Source: source})
+					_, _, err := testnode.Tenant(t, here, "").Schemas().Write(harness.Context(t), by, authz.WriteSchemaRequest{Source: source})
 					return err
 				})
 			}
@@ -198,12 +198,12 @@ func TestRetry_ThroughANodeThatLags(t *testing.T) {
 			schema(schemas[1])
 			try, token := edit(authz.Create, uuid.Must(uuid.NewV7()).String()), ""
 			retry(t, func() error {
-				result, err := here.Write(harness.Context(t), by, try)
+				result, err := testnode.Tenant(t, here, "").Write(harness.Context(t), by, try)
 				token = result.Token
 				return err
 			})
 			retry(t, func() error {
-				_, err := here.Write(harness.Context(t), by, edit(authz.Delete, ""))
+				_, err := testnode.Tenant(t, here, "").Write(harness.Context(t), by, edit(authz.Delete, ""))
 				return err
 			})
 			schema(schemas[2])
@@ -211,7 +211,7 @@ func TestRetry_ThroughANodeThatLags(t *testing.T) {
 			go func() {
 				var again string
 				err := retryContext(harness.Context(t), func() error {
-					result, err := there.Write(harness.Context(t), by, try)
+					result, err := testnode.Tenant(t, there, "").Write(harness.Context(t), by, try)
 					again = result.Token
 					return err
 				})

@@ -31,7 +31,7 @@ definition doc {
 			if err != nil {
 				return err
 			}
-			i, err := here.Import(harness.Context(t), by, authz.ImportRequest{Tenant: "old", ID: "s", Resume: true, Restoring: true})
+			i, err := here.Import(harness.Context(t), by, "old", authz.ImportRequest{ID: "s", Resume: true, Restoring: true})
 			if err != nil {
 				return err
 			}
@@ -46,12 +46,12 @@ definition doc {
 			return err
 		}
 	}
-	view := authz.CheckRequest{Tenant: "old", Question: authz.Question{
+	view := authz.CheckRequest{Question: authz.Question{
 		Object: tuple.Object{Type: "doc", ID: "a"}, Permission: "view", Subject: tuple.Subject{Type: "user", ID: "ben"},
 	}}
 	refused := func() {
 		t.Helper()
-		a, err := there.Check(harness.Context(t), view)
+		a, err := there.Check(harness.Context(t), "old", view)
 		var e *authz.Error
 		// The node may also refuse because it has no contact with the leader.
 		if !errors.As(err, &e) || e.Reason != "TENANT_RESTORING" && e.Reason != "STALE" {
@@ -88,7 +88,7 @@ definition doc {
 	release()
 	view.Consistency.Mode = authz.AtLeast
 	retry(t, func() error {
-		a, err := there.Check(harness.Context(t), view)
+		a, err := there.Check(harness.Context(t), "old", view)
 		if err == nil && a.Decision != authz.Denied {
 			t.Errorf("the banned user: %v", a.Decision)
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/test/testnode"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -21,31 +22,31 @@ func TestStore_WorksAtOnceOnANodeThatLags(t *testing.T) {
 	newModel := func(relation string) {
 		text := fmt.Sprintf("definition user {}\ndefinition doc { relation %s: user }", relation)
 		retry(t, func() (err error) {
-			model, err = here.WriteModel(ctx, by, store, authz.Model{Original: []byte(text), Schema: text})
+			model, err = testnode.Store(t, here, store).WriteModel(ctx, by, authz.Model{Original: []byte(text), Schema: text})
 			return err
 		})
 	}
 	newStore := func(relation string) {
 		retry(t, func() error {
-			st, err := here.CreateStore(ctx, by, "shop")
+			st, err := here.Stores().Create(ctx, by, "shop")
 			store = st.ID
 			return err
 		})
 		newModel(relation)
 	}
 	ask := func(s *authz.Service, t tuple.Tuple) error {
-		_, err := s.Check(ctx, authz.CheckRequest{
-			Tenant: store, Model: authz.ModelSelector{ID: model, RequireStore: true},
+		_, err := s.Check(ctx, store, authz.CheckRequest{
+			Model:    authz.ModelSelector{ID: model, RequireStore: true},
 			Question: authz.Question{Object: t.Object, Permission: t.Relation, Subject: t.Subject},
 		})
 		return err
 	}
-	write := func(s *authz.Service, t tuple.Tuple) error {
-		_, err := s.WriteStore(ctx, by, authz.StoreWrite{Store: store, Writes: []tuple.Tuple{t}, IgnoreExisting: true})
+	write := func(s *authz.Service, written tuple.Tuple) error {
+		_, err := testnode.Store(t, s, store).Write(ctx, by, authz.StoreWrite{Writes: []tuple.Tuple{written}, IgnoreExisting: true})
 		return err
 	}
 	list := func(s *authz.Service, _ tuple.Tuple) error {
-		stores, _, err := s.Stores(ctx, "", "", 100)
+		stores, _, err := s.Stores().List(ctx, "", "", 100)
 		if err == nil && (len(stores) == 0 || stores[len(stores)-1].ID != store) {
 			err = fmt.Errorf("%s is not in %v", store, stores)
 		}

@@ -5,28 +5,29 @@ import (
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/test/testnode"
 )
 
 var tester = authz.Caller{Name: "test"}
 
 // wantDecision completes the request with a question, which has the form of a tuple, and checks the decision.
-func (r restored) wantDecision(request authz.CheckRequest, question string, want graph.Decision) {
+func (r restored) wantDecision(tenant string, request authz.CheckRequest, question string, want graph.Decision) {
 	r.t.Helper()
 	q := harness.Tuple(r.t, question)
 	request.Question = authz.Question{Object: q.Object, Permission: q.Relation, Subject: q.Subject}
-	r.wantEqual(request.Tenant+": "+question, harness.Must(r.authz.Check(r.t.Context(), request)).Decision, want)
+	r.wantEqual(tenant+": "+question, harness.Must(r.authz.Check(r.t.Context(), tenant, request)).Decision, want)
 }
 
-func (r restored) touch(request authz.WriteRequest, text string) error {
+func (r restored) touch(tenant string, request authz.WriteRequest, text string) error {
 	request.Updates = []authz.Update{{Op: authz.Touch, Tuple: harness.Tuple(r.t, text)}}
-	_, err := r.authz.Write(r.t.Context(), tester, request)
+	_, err := testnode.Tenant(r.t, r.authz, tenant).Write(r.t.Context(), tester, request)
 	return err
 }
 
 // The tenant "copy" was restored from an archive of "shop". Both accept a token from before the cluster's recovery.
 func (r restored) testTuples() {
 	for _, tenant := range []string{"shop", "copy"} {
-		request := authz.CheckRequest{Tenant: tenant, Consistency: authz.Consistency{Mode: authz.AtLeast, Token: r.fact("consistency token")}}
+		request := authz.CheckRequest{Consistency: authz.Consistency{Mode: authz.AtLeast, Token: r.fact("consistency token")}}
 		for question, want := range map[string]graph.Decision{
 			"doc:memo#view@user:ann":      graph.Allowed,
 			"doc:memo#view@user:deleted":  graph.Denied,
@@ -37,30 +38,30 @@ func (r restored) testTuples() {
 			"doc:public#view@user:ann":    graph.Allowed,
 			"doc:public#view@user:banned": graph.Denied,
 		} {
-			r.wantDecision(request, question, want)
+			r.wantDecision(tenant, request, question, want)
 		}
 	}
 }
 
 func (r restored) testTenants() {
 	t, ctx := r.t, r.t.Context()
-	r.wantEqual("number of schemas", len(harness.Must(r.authz.SchemaHistory(ctx, "shop", atLatest)).Versions), 2)
+	r.wantEqual("number of schemas", len(harness.Must(testnode.Tenant(r.t, r.authz, "shop").Schemas().History(ctx, atLatest)).Versions), 2)
 	r.wantEqual("size limit", harness.Must(r.authz.TenantLimit(ctx, "shop")).MaxSize, 100<<20)
-	_, _, err := r.authz.ReadSchema(ctx, "deleted", atLatest)
+	_, _, err := testnode.Tenant(r.t, r.authz, "deleted").Schemas().Read(ctx, atLatest)
 	r.wantReason("deleted tenant", err, apierr.UnknownTenant)
 	_, err = r.authz.FinishRestore(ctx, tester, authz.RestoreEnd{Tenant: "unfinished", Source: "source"})
 	r.wantReason("end of a tenant's restore", err, accepted)
 
-	resumed := harness.Must(r.authz.Import(ctx, tester, authz.ImportRequest{Tenant: "shop", ID: "unfinished", Resume: true}))
+	resumed := harness.Must(r.authz.Import(ctx, tester, "shop", authz.ImportRequest{ID: "unfinished", Resume: true}))
 	defer resumed.Close()
 	sequence, _ := resumed.Progress()
 	r.wantEqual("progress of an import", sequence, 7)
 
 	const managed = "group:staff#member@user:later"
-	r.wantReason("write of a managed relation", r.touch(authz.WriteRequest{Tenant: "shop"}, managed), apierr.ManagedRelation)
+	r.wantReason("write of a managed relation", r.touch("shop", authz.WriteRequest{}, managed), apierr.ManagedRelation)
 	fence := authz.SyncFence{Name: "staff", Registration: r.fact("sync registration"), Sequence: 2}
-	r.wantReason("next write of the sync", r.touch(authz.WriteRequest{Tenant: "shop", Sync: fence}, managed), accepted)
-	syncs, _, err := r.authz.ListSyncs(ctx, "shop")
+	r.wantReason("next write of the sync", r.touch("shop", authz.WriteRequest{Sync: fence}, managed), accepted)
+	syncs, _, err := testnode.Tenant(r.t, r.authz, "shop").Syncs().List(ctx)
 	if err != nil || len(syncs) != 1 || syncs[0].Source != "hr" {
 		t.Errorf(`got the syncs %+v and the error %v, want one sync with the source "hr"`, syncs, err)
 	}
@@ -68,13 +69,13 @@ func (r restored) testTenants() {
 
 func (r restored) testStore() {
 	ctx, id, older := r.t.Context(), r.fact("store"), r.fact("model older")
-	r.wantEqual("name", harness.Must(r.authz.Store(ctx, id)).Name, "documents")
-	r.wantDecision(authz.CheckRequest{Tenant: id, Model: authz.ModelSelector{RequireStore: true}}, "doc:memo#editor@user:ben", graph.Allowed)
-	r.wantDecision(authz.CheckRequest{Tenant: id, Model: authz.ModelSelector{ID: older}}, "doc:memo#reader@user:ann", graph.Allowed)
-	models, _, err := r.authz.Models(ctx, id, "", 10)
+	r.wantEqual("name", harness.Must(testnode.Store(r.t, r.authz, id).Describe(ctx)).Name, "documents")
+	r.wantDecision(id, authz.CheckRequest{Model: authz.ModelSelector{RequireStore: true}}, "doc:memo#editor@user:ben", graph.Allowed)
+	r.wantDecision(id, authz.CheckRequest{Model: authz.ModelSelector{ID: older}}, "doc:memo#reader@user:ann", graph.Allowed)
+	models, _, err := testnode.Store(r.t, r.authz, id).Models(ctx, "", 10)
 	r.wantReason("list of models", err, accepted)
 	r.wantEqual("number of models", len(models), 2)
-	r.wantEqual("model has assertions", len(harness.Must(r.authz.Assertions(ctx, id, older))) > 0, true)
+	r.wantEqual("model has assertions", len(harness.Must(testnode.Store(r.t, r.authz, id).Assertions(ctx, older))) > 0, true)
 	// No model allows this tuple, but one of its shape was copied into the store.
-	r.wantReason("write of a copied shape", r.touch(authz.WriteRequest{Tenant: id, AllowOlderModels: true}, "doc:memo#copied@user:later"), accepted)
+	r.wantReason("write of a copied shape", r.touch(id, authz.WriteRequest{AllowOlderModels: true}, "doc:memo#copied@user:later"), accepted)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/test/testnode"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -34,7 +35,7 @@ func (c *consumer) apply(t *testing.T, changed tuple.Tuple, isDeleted bool) {
 // resumers has a function for each way to bring a consumer up to date.
 var resumers = map[string]func(t *testing.T, m *member, store string, c *consumer) error{
 	"Watch": func(t *testing.T, m *member, store string, c *consumer) error {
-		watch, err := m.engine.Watch(t.Context(), authz.WatchRequest{Tenant: store, From: c.token})
+		watch, err := m.engine.Watch(t.Context(), store, authz.WatchRequest{From: c.token})
 		if err != nil {
 			return err
 		}
@@ -50,7 +51,7 @@ var resumers = map[string]func(t *testing.T, m *member, store string, c *consume
 		}
 	},
 	"ReadChanges": func(t *testing.T, m *member, store string, c *consumer) error {
-		return m.engine.ReadChanges(t.Context(), authz.ChangesRequest{Tenant: store, From: c.token}, func(part authz.Changes) error {
+		return testnode.Tenant(t, m.engine, store).ReadChanges(t.Context(), authz.ChangesRequest{From: c.token}, func(part authz.Changes) error {
 			for _, d := range part.Tuples {
 				if d.Old != nil {
 					c.apply(t, *d.Old, true)
@@ -65,7 +66,7 @@ var resumers = map[string]func(t *testing.T, m *member, store string, c *consume
 	},
 	"OpenFGA": func(t *testing.T, m *member, store string, c *consumer) error {
 		for {
-			changes, next, err := m.engine.ReadStoreChanges(t.Context(), authz.StoreChanges{Store: store, Token: c.token, Limit: 7})
+			changes, next, err := testnode.Store(t, m.engine, store).ReadChanges(t.Context(), authz.StoreChanges{Token: c.token, Limit: 7})
 			if err != nil || next == c.token {
 				return err
 			}
@@ -92,11 +93,11 @@ func TestConsumer_PausesAcrossHorizonSnapshotAndElection(t *testing.T) {
 			}
 		}
 		by, leader, absent := authz.Caller{Name: "app"}, w.leader(), w.follower()
-		store, err := leader.engine.CreateStore(t.Context(), by, "shop")
+		store, err := leader.engine.Stores().Create(t.Context(), by, "shop")
 		check(nil, err)
 		const model = "definition user {}\ndefinition doc { relation viewer: user }"
-		check(leader.engine.WriteModel(t.Context(), by, store.ID, authz.Model{Original: []byte(model), Schema: model}))
-		_, first, err := leader.engine.ReadSchema(t.Context(), store.ID, latest)
+		check(testnode.Store(t, leader.engine, store.ID).WriteModel(t.Context(), by, authz.Model{Original: []byte(model), Schema: model}))
+		_, first, err := testnode.Tenant(t, leader.engine, store.ID).Schemas().Read(t.Context(), latest)
 		check(nil, err)
 
 		// Each step writes two tuples and deletes an earlier one.
@@ -106,8 +107,8 @@ func TestConsumer_PausesAcrossHorizonSnapshotAndElection(t *testing.T) {
 		step := 0
 		write := func(steps int) {
 			for end := step + steps; step < end; step++ {
-				r := authz.StoreWrite{Store: store.ID, Writes: []tuple.Tuple{key(2*step + 1), key(2*step + 2)}, Deletes: []tuple.Key{key(step).Key()}, IgnoreMissing: true}
-				check(w.leader().engine.WriteStore(w.requestContext(), by, r))
+				r := authz.StoreWrite{Writes: []tuple.Tuple{key(2*step + 1), key(2*step + 2)}, Deletes: []tuple.Key{key(step).Key()}, IgnoreMissing: true}
+				check(testnode.Store(t, w.leader().engine, store.ID).Write(w.requestContext(), by, r))
 			}
 		}
 		write(5)

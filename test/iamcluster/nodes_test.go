@@ -10,6 +10,7 @@ import (
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/iam"
+	"github.com/pemba-authz/pemba/test/testnode"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -141,11 +142,11 @@ func TestWatch_EndsOnANodeThatIsCutOff(t *testing.T) {
 	withCluster(t, func(t *testing.T, w *fixture) {
 		leader, cut := w.leader(), w.follower()
 		schema := authz.WriteSchemaRequest{Source: "definition user {}\ndefinition doc { relation viewer: user }"}
-		from, _, err := leader.engine.WriteSchema(w.requestContext(), authz.Caller{Name: "test"}, schema)
+		from, _, err := testnode.Tenant(t, leader.engine, "").Schemas().Write(w.requestContext(), authz.Caller{Name: "test"}, schema)
 		if err != nil {
 			t.Fatal(err)
 		}
-		watch, err := cut.engine.Watch(w.requestContext(), authz.WatchRequest{From: from})
+		watch, err := cut.engine.Watch(w.requestContext(), authz.DefaultTenant, authz.WatchRequest{From: from})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -153,7 +154,7 @@ func TestWatch_EndsOnANodeThatIsCutOff(t *testing.T) {
 		since := time.Now()
 		doc := tuple.Tuple{Object: tuple.Object{Type: "doc", ID: "d"}, Relation: "viewer", Subject: tuple.Subject{Type: "user", ID: "ann"}}
 		write := authz.WriteRequest{Updates: []authz.Update{{Op: authz.Touch, Tuple: doc}}}
-		if _, err := leader.engine.Write(w.requestContext(), authz.Caller{Name: "test"}, write); err != nil {
+		if _, err := testnode.Tenant(t, leader.engine, "").Write(w.requestContext(), authz.Caller{Name: "test"}, write); err != nil {
 			t.Fatal(err)
 		}
 		for err == nil && time.Since(since) < time.Minute {
@@ -164,10 +165,10 @@ func TestWatch_EndsOnANodeThatIsCutOff(t *testing.T) {
 			t.Errorf("after %v: %v", d, err)
 		}
 		resume := authz.WatchRequest{From: watch.Token()}
-		if _, err := cut.engine.Watch(w.requestContext(), resume); !asError(err, &e) || e.Reason != "STALE" {
+		if _, err := cut.engine.Watch(w.requestContext(), authz.DefaultTenant, resume); !asError(err, &e) || e.Reason != "STALE" {
 			t.Errorf("a new watch there: %v", err)
 		}
-		if watch, err = leader.engine.Watch(w.requestContext(), resume); err != nil {
+		if watch, err = leader.engine.Watch(w.requestContext(), authz.DefaultTenant, resume); err != nil {
 			t.Fatal(err)
 		}
 		if r, err := watch.Next(w.requestContext(), time.Second); err != nil || len(r.Tuples) != 1 || r.Tuples[0].Tuple != doc {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/iam"
+	"github.com/pemba-authz/pemba/test/testnode"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -15,7 +16,7 @@ import (
 func TestMaxStaleness_IsForAnswersOfTenantsOnly(t *testing.T) {
 	withCluster(t, func(t *testing.T, w *fixture) {
 		schema := authz.WriteSchemaRequest{Source: "definition user {}\ndefinition doc { relation viewer: user }"}
-		token, _, err := w.leader().engine.WriteSchema(w.requestContext(), authz.Caller{Name: "test"}, schema)
+		token, _, err := testnode.Tenant(t, w.leader().engine, "").Schemas().Write(w.requestContext(), authz.Caller{Name: "test"}, schema)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -24,7 +25,7 @@ func TestMaxStaleness_IsForAnswersOfTenantsOnly(t *testing.T) {
 		question := authz.Question{Object: tuple.Object{Type: "doc", ID: "d"}, Permission: "viewer", Subject: tuple.Subject{Type: "user", ID: "ann"}}
 		asked := func(m *member, c authz.Consistency) string {
 			m.age = 0
-			if _, err := m.engine.Check(w.requestContext(), authz.CheckRequest{Question: question, Consistency: c}); err != nil {
+			if _, err := m.engine.Check(w.requestContext(), authz.DefaultTenant, authz.CheckRequest{Question: question, Consistency: c}); err != nil {
 				var e *authz.Error
 				if !asError(err, &e) {
 					t.Fatal(err)
@@ -60,7 +61,8 @@ func TestMaxStaleness_IsForAnswersOfTenantsOnly(t *testing.T) {
 			if got := w.ask(left, r, authz.Consistency{}); got != c.iam {
 				t.Errorf("after %v: got %s from the IAM, want %s", c.after, got, c.iam)
 			}
-			if _, err := left.engine.Watch(w.requestContext(), authz.WatchRequest{}); (err == nil) != (c.iam == "allowed") || left.engine.Serving() != (err == nil) {
+			_, err := left.engine.Watch(w.requestContext(), authz.DefaultTenant, authz.WatchRequest{})
+			if (err == nil) != (c.iam == "allowed") || left.engine.Serving() != (err == nil) {
 				t.Errorf("after %v: got the error %v from Watch and Serving() = %t, want the node to serve: %t", c.after, err, left.engine.Serving(), c.iam == "allowed")
 			}
 		}

@@ -48,3 +48,19 @@ func Service(t testing.TB, o authz.Options) *authz.Service {
 	t.Helper()
 	return OpenBackend(t, cluster.Config{}).Service(t, o)
 }
+
+// Tenant returns a tenant of a service, for one request. The default name is authz.DefaultTenant.
+func Tenant(t testing.TB, service *authz.Service, name string) *authz.Tenant {
+	t.Helper()
+	tenant, err := service.Tenant(t.Context(), name)
+	harness.NoError(t, err)
+	return &tenant
+}
+
+// Store returns a store of a service, for one request.
+func Store(t testing.TB, service *authz.Service, id string) *authz.Store {
+	t.Helper()
+	store, err := service.Stores().Open(t.Context(), id)
+	harness.NoError(t, err)
+	return &store
+}

@@ -47,7 +47,8 @@ func open(t testing.TB, c cluster.Config) *Node {
 // WriteSchema writes the schema of the default tenant.
 func (n *Node) WriteSchema(schema string) {
 	n.t.Helper()
-	if _, _, err := n.service.WriteSchema(n.t.Context(), authz.Caller{Name: "test"}, authz.WriteSchemaRequest{Source: schema}); err != nil {
+	schemas := testnode.Tenant(n.t, n.service, "").Schemas()
+	if _, _, err := schemas.Write(n.t.Context(), authz.Caller{Name: "test"}, authz.WriteSchemaRequest{Source: schema}); err != nil {
 		n.t.Fatal(err)
 	}
 }

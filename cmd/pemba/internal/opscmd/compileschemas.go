@@ -2,6 +2,7 @@ package opscmd
 
 import (
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"strings"
 	"time"
@@ -44,7 +45,8 @@ func compileSchemas(ctx context.Context, data *store.Store) (n int, err error) {
 	}
 	defer checker.Close()
 	// There is no cluster that could be asked for the time, so the time is that of the archive.
-	reader := authz.NewReader(loadedData{data, clock.NewManual(data.Time)}, checker, authz.Options{})
+	loaded := loadedData{data, clock.NewManual(data.Time)}
+	isCompiled := map[[sha256.Size]byte]bool{}
 	const pageSize = 100
 	after := ""
 	for {
@@ -58,17 +60,19 @@ func compileSchemas(ctx context.Context, data *store.Store) (n int, err error) {
 			if err != nil {
 				return n, err
 			}
-			if _, _, hasSchema := view.Record(store.SchemaRecord); !hasSchema {
+			text, _, hasSchema := view.Record(store.SchemaRecord)
+			if !hasSchema {
 				continue
 			}
-			switch {
+			switch digest := sha256.Sum256(text); {
 			case t.Name == iam.Tenant:
 				err = compileIAMSchema(view)
 			case strings.HasPrefix(t.Name, "_"):
 				// Skip the other tenants that belong to the server itself.
 				continue
-			default:
-				err = reader.Refresh(ctx, t.Name)
+			case !isCompiled[digest]:
+				isCompiled[digest] = true
+				err = authz.NewReader(loaded, t.Name, checker, authz.Options{}).Refresh(ctx)
 			}
 			if err != nil {
 				return n, fmt.Errorf("the schema of tenant %s does not compile: %w", t.Name, err)

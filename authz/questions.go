@@ -1,0 +1,94 @@
+package authz
+
+import (
+	"cmp"
+	"context"
+)
+
+// Every check and list is counted and logged, even if its tenant cannot be found. So front doors ask these
+// questions through the methods below, which record that failure.
+
+// unanswered returns an Evaluator that can only record a question for which Service.Tenant has failed.
+func (s *Service) unanswered(tenant string, c Consistency) *Evaluator {
+	return &Evaluator{service: s, tenant: cmp.Or(tenant, DefaultTenant), mode: c.Mode}
+}
+
+// Check finds a tenant and calls Tenant.Check.
+func (s *Service) Check(ctx context.Context, tenant string, r CheckRequest) (CheckAnswer, error) {
+	tn, err := s.Tenant(ctx, tenant)
+	if err != nil {
+		s.unanswered(tenant, r.Consistency).recordCheck(ctx, &r.Question, r.Contextual, &Answer{}, err)
+		return CheckAnswer{}, err
+	}
+	return tn.Check(ctx, r)
+}
+
+// BatchCheck finds a tenant and calls Tenant.BatchCheck.
+func (s *Service) BatchCheck(ctx context.Context, tenant string, r BatchRequest) (BatchAnswer, error) {
+	tn, err := s.Tenant(ctx, tenant)
+	if err != nil {
+		s.unanswered(tenant, r.Consistency).recordFailures(ctx, &r, 0, err)
+		return BatchAnswer{}, err
+	}
+	return tn.BatchCheck(ctx, r)
+}
+
+// TraceBatch finds a tenant and calls Tenant.TraceBatch.
+func (s *Service) TraceBatch(ctx context.Context, tenant string, r BatchRequest, use func(Trace)) (BatchAnswer, error) {
+	tn, err := s.Tenant(ctx, tenant)
+	if err != nil {
+		s.unanswered(tenant, r.Consistency).recordFailures(ctx, &r, 0, err)
+		return BatchAnswer{}, err
+	}
+	return tn.TraceBatch(ctx, r, use)
+}
+
+// ListObjects finds a tenant and calls Tenant.ListObjects.
+func (s *Service) ListObjects(ctx context.Context, tenant string, r ListObjectsRequest) (*List, error) {
+	tn, err := s.Tenant(ctx, tenant)
+	if err != nil {
+		s.unanswered(tenant, r.Consistency).recordList(ctx, new(r.entry("objects")), err)
+		return nil, err
+	}
+	return tn.ListObjects(ctx, r)
+}
+
+// ListSubjects finds a tenant and calls Tenant.ListSubjects.
+func (s *Service) ListSubjects(ctx context.Context, tenant string, r ListSubjectsRequest) (*List, error) {
+	tn, err := s.Tenant(ctx, tenant)
+	if err != nil {
+		s.unanswered(tenant, r.Consistency).recordList(ctx, new(r.entry()), err)
+		return nil, err
+	}
+	return tn.ListSubjects(ctx, r)
+}
+
+// ListCandidates finds a tenant and calls Tenant.ListCandidates.
+func (s *Service) ListCandidates(ctx context.Context, tenant string, r ListObjectsRequest, through []string) (*Candidates, error) {
+	tn, err := s.Tenant(ctx, tenant)
+	if err != nil {
+		s.unanswered(tenant, r.Consistency).recordList(ctx, new(r.entry("candidates")), err)
+		return nil, err
+	}
+	return tn.ListCandidates(ctx, r, through)
+}
+
+// ListPermissions finds a tenant and calls Tenant.ListPermissions.
+func (s *Service) ListPermissions(ctx context.Context, tenant string, r CheckRequest) (*PermissionsAnswer, error) {
+	tn, err := s.Tenant(ctx, tenant)
+	if err != nil {
+		s.unanswered(tenant, r.Consistency).recordList(ctx, new(permissionsEntry(&r.Question, r.Contextual)), err)
+		return nil, err
+	}
+	return tn.ListPermissions(ctx, r)
+}
+
+// ListActions finds a tenant and calls Tenant.ListActions.
+func (s *Service) ListActions(ctx context.Context, tenant string, r CheckRequest, after string) ([]ListedPermission, error) {
+	tn, err := s.Tenant(ctx, tenant)
+	if err != nil {
+		s.unanswered(tenant, r.Consistency).recordList(ctx, new(permissionsEntry(&r.Question, r.Contextual)), err)
+		return nil, err
+	}
+	return tn.ListActions(ctx, r, after)
+}

@@ -1,0 +1,244 @@
+package authz
+
+import (
+	"cmp"
+	"context"
+	"iter"
+	"strings"
+
+	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// A TenantSummary describes a tenant. The incarnation distinguishes it from deleted tenants
+// with the same name.
+type TenantSummary struct {
+	store.TenantInfo
+	// StoreName is the name of the OpenFGA store, or "" if the tenant is not a store.
+	StoreName string
+	// Size estimates the memory that the tenant holds on this node, in bytes.
+	Size int64
+}
+
+// CreateTenant creates an empty tenant and returns the token of its first view. It fails while a
+// tenant with that name is being restored, so that an application cannot take the name by mistake.
+func (s *Service) CreateTenant(ctx context.Context, by Caller, name string) (token string, err error) {
+	return s.createTenant(ctx, by, name, nil)
+}
+
+// createTenant works like CreateTenant, and gives the tenant its first records.
+func (s *Service) createTenant(ctx context.Context, by Caller, name string, records []store.RecordUpdate) (token string, err error) {
+	tn, err := s.openNew(ctx, name)
+	if err != nil {
+		return "", err
+	}
+	if err := tn.log.catchUp(ctx); err != nil {
+		return "", err
+	}
+	if _, isRestoring := tn.log.Store().Tenant(store.RestoringPrefix + name); isRestoring {
+		return "", tn.log.unknownTenant(tn.name)
+	}
+	c := store.Command{Kind: store.KindCreateTenant, Tenant: name, Actor: by.Name, Address: by.Address, Reason: by.Reason, Records: records}
+	if _, exists := tn.log.Store().Tenant(name); exists {
+		// A full cluster would refuse the command for another reason, and a node with a store to load could not start.
+		return "", outcomeError(store.Outcome{Code: store.CodeTenantExists}, &c)
+	}
+	out, err := tn.log.propose(ctx, c)
+	if err != nil {
+		return "", err
+	}
+	// The incarnation of a tenant is the revision that created it.
+	return tn.log.tokenAt(out.Revision, out.Revision), nil
+}
+
+// DeleteTenant deletes a tenant with all its data, even if the tenant is being restored. It does not load the
+// tenant, so it also deletes one that is damaged or too large.
+func (s *Service) DeleteTenant(ctx context.Context, by Caller, name string) error {
+	if name == "" {
+		return missingTenant()
+	}
+	resolved, err := resolveName(ctx, name)
+	if err != nil {
+		return err
+	}
+	for _, tenant := range []string{resolved.stored, store.RestoringPrefix + resolved.stored} {
+		_, err := s.own.propose(ctx, store.Command{Kind: store.KindDeleteTenant, Tenant: tenant, Actor: by.Name, Address: by.Address, Reason: by.Reason})
+		if !hasReason(err, apierr.UnknownTenant) {
+			return err
+		}
+	}
+	return unknownTenant(resolved.shown)
+}
+
+// Load writes the first schema of the tenant together with its tuples, in one
+// revision. If the tenant already has a schema or is a store, it changes nothing and returns false.
+func (tn *Tenant) Load(ctx context.Context, by Caller, source string, tuples []tuple.Tuple) (loaded bool, err error) {
+	updates, err := tn.service.compiler.checkFirstTuples(ctx, source, tuples)
+	if err != nil {
+		return false, err
+	}
+	v, err := tn.latestView()
+	if err != nil {
+		return false, err
+	}
+	if _, _, written := v.Record(store.SchemaRecord); written || isStore(v) {
+		return false, nil
+	}
+	records, err := tn.Schemas().records(ctx, v, by, source)
+	if err != nil {
+		return false, err
+	}
+	c := store.Command{
+		Kind: store.KindWrite, Tenant: tn.name.stored, Incarnation: v.Incarnation(),
+		Actor: by.Name, Address: by.Address, Reason: by.Reason, Updates: updates, Records: records,
+		// Without a value, this precondition requires that the record does not exist.
+		Preconditions: []store.Precondition{{Kind: store.PreRecordEquals, Record: store.SchemaRecord}},
+	}
+	if err := requireWriter(v, &c, ""); err != nil {
+		return false, err
+	}
+	out, err := tn.log.replicate(ctx, c)
+	switch {
+	case err != nil:
+		return false, proposeError(err)
+	case out.Code == store.CodeSchemaChanged:
+		return false, &Error{Reason: apierr.SchemaBusy, Message: "a sync has just registered in the tenant", Fix: "try again"}
+	case out.Code == store.CodePrecondition:
+		// Another node has loaded the tenant first.
+		return false, nil
+	case out.Code != store.OK:
+		return false, outcomeError(out, &c)
+	}
+	return true, nil
+}
+
+// checkFirstTuples checks tuples against a schema that has not been written yet, and returns the updates
+// that write them.
+func (c *compiler) checkFirstTuples(ctx context.Context, source string, tuples []tuple.Tuple) ([]Update, error) {
+	compiled, err := c.standalone(ctx, source)
+	if err != nil {
+		return nil, err
+	}
+	defer compiled.release()
+	updates := updatesOf(nil, tuples, Touch)
+	return updates, checkUpdates(ctx, c.scheduler, compiled.graph, updates)
+}
+
+func missingTenant() *Error {
+	return &Error{Reason: apierr.MissingField, Field: "tenant", Message: "tenant is missing", Fix: "set the name of the tenant"}
+}
+
+// Tenants returns up to limit tenants whose names sort after the given name, in that order, and reports
+// whether there are more. It does not catch up first. It omits reserved tenants and those that the caller may
+// not use.
+func (s *Service) Tenants(ctx context.Context, after string, limit int) (tenants []TenantSummary, more bool, err error) {
+	if err := s.own.checkFresh(); err != nil {
+		return nil, false, err
+	}
+	for t, err := range s.visibleTenants(ctx, after, limit+1) {
+		switch {
+		case err != nil:
+			return nil, false, err
+		case len(tenants) == limit:
+			return tenants, true, nil
+		}
+		st, _ := parseStore(t.Name, t.StoreRecord)
+		tenants = append(tenants, TenantSummary{t.TenantInfo, st.Name, cmp.Or(s.peek(t.Name).log.tenantSize(t.Name), t.Size)})
+	}
+	return tenants, false, nil
+}
+
+// maxListed limits the tenants that allTenants requests from the directory at once.
+const maxListed = 10_000
+
+// visibleTenants yields the tenants whose names sort after the given name, in that order. It omits reserved
+// tenants, and does not visit those that the caller may not use. expected is the number of tenants that the caller probably needs.
+func (s *Service) visibleTenants(ctx context.Context, after string, expected int) iter.Seq2[commitlog.Tenant, error] {
+	return func(yield func(commitlog.Tenant, error) bool) {
+		ranges := RightsOf(ctx).tenantRanges()
+		firsts, err := s.describeFirsts(ctx, ranges, after)
+		if err != nil {
+			yield(commitlog.Tenant{}, err)
+			return
+		}
+		visit := func(t commitlog.Tenant) bool { return strings.HasPrefix(t.Name, "_") || yield(t, nil) }
+		for _, r := range ranges {
+			if t, exists := firsts[r.first]; exists && !visit(t) {
+				return
+			}
+			isPassed := after > r.first && !strings.HasPrefix(after, r.first)
+			if !r.isPrefix || isPassed {
+				continue
+			}
+			for t, err := range s.allTenants(ctx, max(after, r.first), expected) {
+				if err != nil {
+					yield(t, err)
+					return
+				}
+				if !strings.HasPrefix(t.Name, r.first) {
+					break
+				}
+				if !visit(t) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// describeFirsts returns the tenants with which the ranges begin, as far as they exist and sort after the given name.
+func (s *Service) describeFirsts(ctx context.Context, ranges []tenantRange, after string) (map[string]commitlog.Tenant, error) {
+	var names []string
+	for _, r := range ranges {
+		if r.first > after {
+			names = append(names, r.first)
+		}
+	}
+	if len(names) == 0 {
+		return nil, nil
+	}
+	tenants, err := s.opts.Directory.Describe(ctx, names)
+	if err != nil {
+		return nil, nodeError(err)
+	}
+	if s.own.Store().IsDropped() {
+		// The node is loading a snapshot, so the records of the stores may have been missing.
+		return nil, notReady()
+	}
+	firsts := map[string]commitlog.Tenant{}
+	for _, t := range tenants {
+		firsts[t.Name] = t
+	}
+	return firsts, nil
+}
+
+// allTenants works like visibleTenants, but omits no tenant.
+func (s *Service) allTenants(ctx context.Context, after string, expected int) iter.Seq2[commitlog.Tenant, error] {
+	return func(yield func(commitlog.Tenant, error) bool) {
+		// A call of List may visit all tenants, so ask for more each time that the caller needs more.
+		for n := expected; ; n = min(4*n, maxListed) {
+			tenants, err := s.opts.Directory.List(ctx, after, n)
+			if err != nil {
+				yield(commitlog.Tenant{}, nodeError(err))
+				return
+			}
+			for _, t := range tenants {
+				after = t.Name
+				if !yield(t, nil) {
+					return
+				}
+			}
+			if len(tenants) < n {
+				return
+			}
+		}
+	}
+}
+
+// IsLoaded reports whether a tenant exists and is in this node's memory. It does not check rights.
+func (s *Service) IsLoaded(tenant string) bool {
+	_, exists := s.opts.Directory.Peek(tenant).Store().Tenant(tenant)
+	return exists
+}
