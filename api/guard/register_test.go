@@ -139,8 +139,7 @@ func TestStream_WaitsForBytes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := New(Config{Log: discard, MaxBytes: limit, MaxStall: maxStall})
 			s.Register(echo("a.Plain"))
-			changes := s.pools.clients.writeBytes
-			changes.Force(otherCaller, limit)
+			release := fill(s.pools.clients.writeBytes)
 			stream, err := client(t, s).NewStream(deadline(t), &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/a.Plain/Echo")
 			if err != nil {
 				t.Fatal(err)
@@ -150,7 +149,7 @@ func TestStream_WaitsForBytes(t *testing.T) {
 			}
 			if name == "continues" {
 				harness.Eventually(t, "the stream is open", func() bool { return s.pools.clients.requests.Used() == 1 })
-				changes.Release(otherCaller, limit)
+				release()
 			}
 			err = stream.RecvMsg(&emptypb.Empty{})
 			switch {

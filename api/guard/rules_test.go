@@ -150,20 +150,31 @@ func TestRules_CertificatesNameTheCaller(t *testing.T) {
 // otherCaller is a caller that differs from every client in the tests.
 var otherCaller = work.Tenant("other")
 
+// fill lets two other owners take their shares of b, which leaves a sixteenth.
+func fill(b *budget) (release func()) {
+	third := work.Tenant("third")
+	b.Force(otherCaller, b.Size*3/4)
+	b.Force(third, b.Size*3/16)
+	return func() {
+		b.Release(otherCaller, b.Size*3/4)
+		b.Release(third, b.Size*3/16)
+	}
+}
+
 func TestRules_Bytes(t *testing.T) {
 	const limit = 64 << 10
 	withAllProtocols(t, Config{MaxBytes: limit, MaxRequestBytes: 100 << 10}, noop, func(t *testing.T, s *fixture, ask func(request) string) {
 		if got := ask(request{bytes: 200 << 10}); got == "" {
 			t.Error("a request above the limit is served")
 		}
-		s.pools.clients.writeBytes.Force(otherCaller, limit)
+		release := fill(s.pools.clients.writeBytes)
 		if got := ask(request{bytes: 10 << 10}); got != "TOO_MANY_BYTES" {
 			t.Errorf("beside other large requests: got %q, want TOO_MANY_BYTES", got)
 		}
 		if got := ask(request{bytes: 100}); got != "" {
 			t.Errorf("a small request: got %q, want success", got)
 		}
-		s.pools.clients.writeBytes.Release(otherCaller, limit)
+		release()
 		if got := ask(request{bytes: 30 << 10}); got != "" {
 			t.Errorf("a large request, alone: got %q, want success", got)
 		}

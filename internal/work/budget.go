@@ -60,6 +60,8 @@ type Budget struct {
 	used int64
 	// held has the total of each owner, and a further entry for each of its callers.
 	held map[Owner]int64
+	// debts has the units that Force has taken beyond a share. They are not part of used and held.
+	debts map[Owner]int64
 	// waiters has a queue for each owner, oldest first.
 	waiters map[Owner][]*waiter
 }
@@ -84,21 +86,27 @@ func (e *BudgetError) Error() string {
 	return fmt.Sprintf("%s holds %d of this node's budget %s and needs %d more, but its share is %d", e.Owner, e.Held, e.Budget, e.Needed, e.Share)
 }
 
-// Take takes n units for an owner. If n is 0, it only checks that the owner is not above its share. The
-// error is a *BudgetError.
+// Take takes n units for an owner. If n is 0, it only checks that Force has not put the owner above its share.
+// The error is a *BudgetError.
 func (b *Budget) Take(owner Owner, n int64) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if !b.tryLocked(owner, n) {
-		return b.refusalLocked(owner, n)
+	if n == 0 && b.debts[owner] == 0 || b.tryLocked(owner, n) {
+		return nil
 	}
-	return nil
+	return b.refusalLocked(owner, n)
 }
 
-// Force takes n units even if that exceeds the owner's share. It is for memory that is already in use.
+// Force takes n units even if that exceeds the owner's share. It is for memory that is already in use. The excess
+// counts only against this owner, which could otherwise leave the others nothing.
 func (b *Budget) Force(owner Owner, n int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	held, share := b.shareLocked(owner)
+	if excess := min(n, held+n-share); excess > 0 {
+		addTo(&b.debts, owner, excess)
+		n -= excess
+	}
 	b.addLocked(owner, n)
 }
 
@@ -156,7 +164,11 @@ func (b *Budget) Exchange(ctx context.Context, owner Owner, held, n int64) error
 func (b *Budget) Used() int64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.used
+	used := b.used
+	for _, debt := range b.debts {
+		used += debt
+	}
+	return used
 }
 
 // Largest returns the owner that holds the most, and how much that is.
@@ -191,10 +203,10 @@ func (b *Budget) shareLocked(owner Owner) (held, share int64) {
 	total := b.held[owner.Whole()]
 	share = b.ownerShare(b.used - total)
 	if owner.Caller == "" {
-		return total, share
+		return total + b.debts[owner], share
 	}
 	held = b.held[owner]
-	return held, Share(b.part(), share, total-held, 0)
+	return held + b.debts[owner], Share(b.part(), share, total-held, 0)
 }
 
 // tryLocked takes n units if they fit into the owner's share, and reports whether they did.
@@ -206,23 +218,28 @@ func (b *Budget) tryLocked(owner Owner, n int64) bool {
 	return true
 }
 
-// addLocked adds n, which may be negative, to what an owner holds.
+// addLocked adds n, which may be negative, to what an owner holds. Returned units first repay its debt.
 func (b *Budget) addLocked(owner Owner, n int64) {
+	if repaid := min(-n, b.debts[owner]); repaid > 0 {
+		addTo(&b.debts, owner, -repaid)
+		n += repaid
+	}
 	b.used += n
-	b.countLocked(owner, n)
+	addTo(&b.held, owner, n)
 	if owner.Caller != "" {
-		b.countLocked(owner.Whole(), n)
+		addTo(&b.held, owner.Whole(), n)
 	}
 }
 
-func (b *Budget) countLocked(key Owner, n int64) {
-	if b.held == nil {
-		b.held = map[Owner]int64{}
+// addTo adds n to an entry of a map, which may be nil, and deletes the entry if the sum is 0.
+func addTo(sums *map[Owner]int64, key Owner, n int64) {
+	if *sums == nil {
+		*sums = map[Owner]int64{}
 	}
-	if held := b.held[key] + n; held != 0 {
-		b.held[key] = held
+	if sum := (*sums)[key] + n; sum != 0 {
+		(*sums)[key] = sum
 	} else {
-		delete(b.held, key)
+		delete(*sums, key)
 	}
 }
 

@@ -163,3 +163,25 @@ func TestBudget_OtherOwnersPassABacklog(t *testing.T) {
 		}
 	})
 }
+
+func TestBudget_ForcedUnitsLeaveOthersTheirShare(t *testing.T) {
+	b, bank := &Budget{Size: 64}, Tenant("bank")
+	billing, search := Owner{KindTenant, "shop", "billing"}, Owner{KindTenant, "shop", "search"}
+	b.Force(billing, 1000)
+	if b.Take(billing, 0) == nil || b.Used() != 1000 {
+		t.Errorf("got %d units in use, want 1000 and a refusal of their holder", b.Used())
+	}
+	// The share of billing is 36, which leaves 12 to its owner and 28 to the others.
+	if err := errors.Join(b.Take(search, 9), b.Take(bank, 14)); err != nil {
+		t.Errorf("others: got %v, want success", err)
+	}
+	// The units of the others have reduced the share of billing, but that is not its fault.
+	b.Release(billing, 1000-36)
+	if err := b.Take(billing, 0); err != nil {
+		t.Errorf("after the excess was returned: got %v, want success", err)
+	}
+	b.Release(billing, 36)
+	if used := b.Used(); used != 9+14 || len(b.debts) > 0 {
+		t.Errorf("got %d units in use and the debts %v, want 23 and none", used, b.debts)
+	}
+}
