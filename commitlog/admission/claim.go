@@ -42,6 +42,9 @@ type Claim struct {
 	isLogged bool
 	// isOverLimit says that the command was admitted only because it deletes stored tuples.
 	isOverLimit bool
+	// updates counts the updates of such a deletion, and hasConditions says that it has conditions.
+	updates       int
+	hasConditions bool
 }
 
 // ClaimOf returns the claim of c, whose encoding is data. The claim keeps data.
@@ -63,8 +66,9 @@ func (c *Claim) Growth() int64 { return c.growth }
 func (c *Claim) logBytes() int64 { return int64(len(c.data)) + logOverhead }
 
 // deletesStored reports whether the command writes no tuple, and consists mostly of deletions of tuples that s
-// holds. If it has conditions, it could fail and be repeated for ever, so it counts only if mayFail is true.
-func (c *Claim) deletesStored(s *store.Store, mayFail bool) bool {
+// holds. A deletion that might delete nothing could be repeated for ever, so it counts only while a, the account
+// of its owner, has few of those.
+func (c *Claim) deletesStored(s *store.Store, a account) bool {
 	if c.growth > maxDeletionGrowth {
 		return false
 	}
@@ -74,11 +78,26 @@ func (c *Claim) deletesStored(s *store.Store, mayFail bool) bool {
 	}
 	command := &entry.Commands[0]
 	writesTuples := slices.ContainsFunc(command.Updates, func(u store.Update) bool { return u.Op != store.OpDelete })
-	hasConditions := len(command.Preconditions) > 0 || command.RefuseAbsent
+	c.updates = len(command.Updates)
+	c.hasConditions = len(command.Preconditions) > 0 || command.RefuseAbsent
+	// The request ID may be old or used, and an earlier deletion may name the same tuples.
+	mayBeRepeated := command.RequestID != "" || a.inFlight > 0
 	v, err := s.View(c.tenant, 0)
-	if err != nil || writesTuples || hasConditions && !mayFail {
+	if err != nil || writesTuples || c.hasConditions && a.failed >= MinLimit || mayBeRepeated && a.repeated >= max(c.limit, MinLimit) {
 		return false
 	}
 	deleted := v.DeletedBytes(command.Updates, len(c.data))
 	return deleted > 0 && len(c.data) <= 2*deleted+maxDeletionExtra
+}
+
+// settlement returns what the outcome of a deletion beyond the limit adds to the account of its owner.
+func (c *Claim) settlement(out store.Outcome) account {
+	a := account{inFlight: -1}
+	switch {
+	case out.Code != store.OK && c.hasConditions:
+		a.failed = c.logBytes()
+	case out.Code != store.OK, out.Replayed, out.Counts.Unchanged > c.updates/2:
+		a.repeated = c.logBytes()
+	}
+	return a
 }

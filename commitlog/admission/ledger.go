@@ -71,6 +71,9 @@ func (l *Ledger) Admit(c *Claim, disk Disk) error {
 		c.isLogged = true
 		l.Limits.add(c, account{logged: c.logBytes()})
 	}
+	if c.isOverLimit {
+		l.Limits.add(c, account{inFlight: 1})
+	}
 	if l.inFlight == nil {
 		l.inFlight = map[work.Owner]int64{}
 	}
@@ -87,8 +90,8 @@ func (l *Ledger) Settle(c *Claim, out store.Outcome) {
 		return
 	}
 	c.isInFlight = false
-	if c.isOverLimit && out.Code != store.OK {
-		l.Limits.add(c, account{failed: c.logBytes()})
+	if c.isOverLimit {
+		l.Limits.add(c, c.settlement(out))
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

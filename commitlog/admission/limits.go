@@ -42,8 +42,12 @@ type accountKey struct {
 
 // An account counts the bytes that an owner has added to the log in this period.
 type account struct {
-	// logged counts the commands within the limit, and failed counts the deletions beyond it that have failed.
-	logged, failed int64
+	// logged counts the commands within the limit.
+	logged int64
+	// failed and repeated count the deletions beyond it that had no effect, because of their conditions or for another reason.
+	failed, repeated int64
+	// inFlight is the number of deletions beyond the limit that have no outcome yet.
+	inFlight int
 }
 
 // RequireWithinLimit returns the error that the limit of c's owner would cause if c were proposed now. It is for
@@ -77,7 +81,7 @@ func (l *Limits) require(s *store.Store, c *Claim, size int64) error {
 	}
 	sizeErr, logErr := c.requireSize(size, maxSize), c.requireLog(a.logged, periodEnd)
 	err := cmp.Or(sizeErr, logErr)
-	c.isOverLimit = err != nil && c.deletesStored(s, a.failed < MinLimit)
+	c.isOverLimit = err != nil && c.deletesStored(s, a)
 	if c.isOverLimit {
 		return nil
 	}
@@ -122,7 +126,11 @@ func (l *Limits) add(c *Claim, more account) (account, time.Time) {
 		l.accounts = map[accountKey]account{}
 	}
 	key := accountKey{c.owner, c.limit}
-	sum := account{logged: l.accounts[key].logged + more.logged, failed: l.accounts[key].failed + more.failed}
+	sum := l.accounts[key]
+	sum.logged += more.logged
+	sum.failed += more.failed
+	sum.repeated += more.repeated
+	sum.inFlight = max(sum.inFlight+more.inFlight, 0)
 	l.accounts[key] = sum
 	return sum, l.periodEnd
 }

@@ -124,3 +124,50 @@ func TestLimits_ANewLeaderDoesNotRenewTheEighth(t *testing.T) {
 	}
 	wantAbout(t, "bans", s.Store.OwnerSize("shop", owner), limit*9/8+3*MinLimit)
 }
+
+// newExhaustedShop returns a shop that has count tuples, and has used up the log of this hour.
+func newExhaustedShop(t *testing.T, count int) *shop {
+	s := newShop()
+	s.repeat(t, func(i int) store.Command { return update(store.OpTouch, i%count) })
+	s.repeat(t, func(int) store.Command { return update(store.OpDelete, count) })
+	return s
+}
+
+func TestLimits_CoverDeletionsWhoseRequestIDIsRefused(t *testing.T) {
+	s := newExhaustedShop(t, 2)
+	deletion := update(store.OpDelete, 0)
+	deletion.RequestID, deletion.ForgetsRequests = "0190163d-8694-739b-aea5-966c26f8ad91", true
+	wantAbout(t, "refused deletions", s.repeat(t, func(int) store.Command { return deletion }), shopLimit)
+	for i := range 2 {
+		if err := s.try(update(store.OpDelete, i)); err != nil {
+			t.Errorf("a deletion without a request ID: got %v, want success", err)
+		}
+	}
+}
+
+func TestLimits_CoverConcurrentDeletionsOfTheSameTuple(t *testing.T) {
+	const tuples, copies = 100, 50
+	s := newExhaustedShop(t, tuples)
+	var logged int64
+	for i := range tuples {
+		deletion := update(store.OpDelete, i)
+		var claims []*Claim
+		var entry [][]byte
+		for range copies {
+			if claim := ClaimOf(&deletion, deletion.Append(nil)); s.Admit(&claim, Disk{}) == nil {
+				claims = append(claims, &claim)
+				entry = append(entry, claim.data)
+				logged += claim.logBytes()
+			}
+		}
+		if len(claims) == 0 {
+			t.Fatalf("tuple %d: got only refusals, want one deletion", i)
+		}
+		for j, out := range s.Store.Apply(s.Store.Revision()+1, store.JoinEntry(entry)) {
+			s.Settle(claims[j], out)
+		}
+	}
+	if logged > shopLimit*5/4 {
+		t.Errorf("got %d bytes in the log, want little more than the limit of %d", logged, shopLimit)
+	}
+}
