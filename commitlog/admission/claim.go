@@ -42,9 +42,8 @@ type Claim struct {
 	isLogged bool
 	// isOverLimit says that the command was admitted only because it deletes stored tuples.
 	isOverLimit bool
-	// updates counts the updates of such a deletion, and hasConditions says that it has conditions.
-	updates       int
-	hasConditions bool
+	// updates counts the updates of such a deletion.
+	updates int
 }
 
 // ClaimOf returns the claim of c, whose encoding is data. The claim keeps data.
@@ -79,11 +78,11 @@ func (c *Claim) deletesStored(s *store.Store, a account) bool {
 	command := &entry.Commands[0]
 	writesTuples := slices.ContainsFunc(command.Updates, func(u store.Update) bool { return u.Op != store.OpDelete })
 	c.updates = len(command.Updates)
-	c.hasConditions = len(command.Preconditions) > 0 || command.RefuseAbsent
+	hasConditions := len(command.Preconditions) > 0 || command.RefuseAbsent
 	// The request ID may be old or used, and an earlier deletion may name the same tuples.
-	mayBeRepeated := command.RequestID != "" || a.inFlight > 0
+	mayBeWasted := hasConditions || command.RequestID != "" || a.inFlight > 0
 	v, err := s.View(c.tenant, 0)
-	if err != nil || writesTuples || c.hasConditions && a.failed >= MinLimit || mayBeRepeated && a.repeated >= max(c.limit, MinLimit) {
+	if err != nil || writesTuples || mayBeWasted && a.wasted >= max(c.limit, MinLimit) {
 		return false
 	}
 	deleted := v.DeletedBytes(command.Updates, len(c.data))
@@ -92,12 +91,8 @@ func (c *Claim) deletesStored(s *store.Store, a account) bool {
 
 // settlement returns what the outcome of a deletion beyond the limit adds to the account of its owner.
 func (c *Claim) settlement(out store.Outcome) account {
-	a := account{inFlight: -1}
-	switch {
-	case out.Code != store.OK && c.hasConditions:
-		a.failed = c.logBytes()
-	case out.Code != store.OK, out.Replayed, out.Counts.Unchanged > c.updates/2:
-		a.repeated = c.logBytes()
+	if out.Code != store.OK || out.Replayed || out.Counts.Unchanged > c.updates/2 {
+		return account{inFlight: -1, wasted: c.logBytes()}
 	}
-	return a
+	return account{inFlight: -1}
 }

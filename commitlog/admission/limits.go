@@ -44,8 +44,8 @@ type accountKey struct {
 type account struct {
 	// logged counts the commands within the limit.
 	logged int64
-	// failed and repeated count the deletions beyond it that had no effect, because of their conditions or for another reason.
-	failed, repeated int64
+	// wasted counts the deletions beyond it that had little or no effect.
+	wasted int64
 	// inFlight is the number of deletions beyond the limit that have no outcome yet.
 	inFlight int
 }
@@ -128,8 +128,7 @@ func (l *Limits) add(c *Claim, more account) (account, time.Time) {
 	key := accountKey{c.owner, c.limit}
 	sum := l.accounts[key]
 	sum.logged += more.logged
-	sum.failed += more.failed
-	sum.repeated += more.repeated
+	sum.wasted += more.wasted
 	sum.inFlight = max(sum.inFlight+more.inFlight, 0)
 	l.accounts[key] = sum
 	return sum, l.periodEnd

@@ -99,9 +99,7 @@ func TestLimits_CoverTheLogOfEachHour(t *testing.T) {
 			// A deletion that fails leaves its tuple for another attempt.
 			failing := update(store.OpDelete, 0)
 			failing.Preconditions = []store.Precondition{{Kind: store.PreRecordEquals, Record: "absent", Value: []byte("x")}}
-			if got := s.repeat(t, func(int) store.Command { return failing }); got > MinLimit+4<<10 {
-				t.Errorf("got %d bytes of failing deletions, want about %d", got, MinLimit)
-			}
+			wantAbout(t, "failing deletions", s.repeat(t, func(int) store.Command { return failing }), shopLimit)
 			if err := s.try(update(store.OpDelete, 0)); err != nil {
 				t.Errorf("the deletion of a stored tuple: got %v, want success", err)
 			}
