@@ -229,7 +229,7 @@ func TestWatch_OldChangesAreChargedAndReadInBatches(t *testing.T) {
 	watch := harness.Must(w.Watch(ctx, w.name, WatchRequest{From: from}))
 	before := w.scheduler.Load().Charged
 	r := harness.Must(watch.Next(ctx, time.Minute))
-	if len(r.Tuples) != 2000 || len(watch.ready) > 0 || watch.releasePlace == nil {
+	if len(r.Tuples) != 2000 || len(watch.ready) > 0 || watch.place.release == nil {
 		t.Errorf("got %d changes and %d buffered revisions, want 2000, none, and a place for large watches", len(r.Tuples), len(watch.ready))
 	}
 	if after := w.scheduler.Load().Charged; after <= before {

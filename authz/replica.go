@@ -41,6 +41,8 @@ type ReplicaStream struct {
 	types []string
 	// feed supplies the changes. It is nil until the first snapshot has been sent.
 	feed *replicaFeed
+	// place is held while the client receives a large message of changes.
+	place watchPlace
 
 	// needsSnapshot reports that a new snapshot must begin.
 	needsSnapshot bool
@@ -200,6 +202,7 @@ func includesType(types []string, typ string) bool {
 // Close ends the stream and releases its resources.
 func (rs *ReplicaStream) Close() {
 	rs.endSnapshot()
+	rs.place.leave()
 	rs.tenant.service.replicas.remove(rs)
 }
 
@@ -223,6 +226,7 @@ func (rs *ReplicaStream) Ping(ctx context.Context, n uint64) {
 // fresh.
 func (rs *ReplicaStream) Next(ctx context.Context) (ReplicaPart, error) {
 	for {
+		rs.place.leave()
 		if err := rs.tenant.log.checkFresh(); err != nil {
 			return ReplicaPart{}, err
 		}
@@ -233,7 +237,7 @@ func (rs *ReplicaStream) Next(ctx context.Context) (ReplicaPart, error) {
 		if ping != nil && ping.err != nil {
 			return ReplicaPart{}, ping.err
 		}
-		changes, changed, err := rs.feed.next(ctx, rs.sentRevision)
+		changes, changed, err := rs.nextChanges(ctx)
 		// Check for a restore only now, so that neither the changes nor the ping can be from after one.
 		if historyOf(rs.tenant.log.Source) != rs.history {
 			return ReplicaPart{}, &Error{Reason: apierr.OldIncarnation, Field: "from", Message: "this cluster was restored", Fix: "start again without a token"}
@@ -276,6 +280,26 @@ func (rs *ReplicaStream) Next(ctx context.Context) (ReplicaPart, error) {
 			return ReplicaPart{}, contextError(context.Cause(ctx))
 		}
 	}
+}
+
+// nextChanges works like replicaFeed.next, but waits for a place if the changes are large.
+func (rs *ReplicaStream) nextChanges(ctx context.Context) (*ReplicaChanges, <-chan struct{}, error) {
+	changes, changed, err := rs.feed.next(ctx, rs.sentRevision)
+	if err != nil || changes == nil || changes.size <= largeWatchBytes {
+		return changes, changed, err
+	}
+	places, owner := &rs.tenant.service.largeWatches, work.Tenant(rs.tenant.name.stored)
+	if places.Take(owner, 1) == nil {
+		rs.place.hold(ctx, func() { places.Release(owner, 1) })
+		return changes, changed, nil
+	}
+	// The stream must wait without the changes, and get them again.
+	release, err := places.Acquire(ctx, owner)
+	if err != nil {
+		return nil, nil, contextError(err)
+	}
+	rs.place.hold(ctx, release)
+	return rs.feed.next(ctx, rs.sentRevision)
 }
 
 // lastRemoval returns the revision at which a member was last removed, or 0. Its data may have been wrong,

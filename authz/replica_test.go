@@ -2,16 +2,19 @@ package authz
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pemba-authz/pemba/audit"
 	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/test/harness"
 )
 
 // openReplica opens a replica stream that is closed at the end of the test.
@@ -161,12 +164,14 @@ func TestReplica_Resumes(t *testing.T) {
 func TestReplica_WaitsForASlot(t *testing.T) {
 	w := newWorld(t)
 	w.touch("doc:a#viewer@user:ann")
-	w.replicas.sending.Force(work.Tenant("other"), maxSnapshots)
+	for i := range maxSnapshots {
+		w.replicas.sending.Force(work.Tenant(fmt.Sprint("other", i)), 1)
+	}
 	c := w.openReplica(ReplicaRequest{})
 	if part, err := c.Next(t.Context()); err != nil || part.First || part.Snapshot != nil {
 		t.Errorf("while others are being sent: %+v, %v", part, err)
 	}
-	w.replicas.sending.Release(work.Tenant("other"), 1)
+	w.replicas.sending.Release(work.Tenant("other0"), 1)
 	c.next(t, func(p ReplicaPart) bool { return p.First })
 }
 
@@ -247,6 +252,50 @@ func TestReplicaFeed_HasEveryRevisionOnce(t *testing.T) {
 			t.Errorf("replica %d has %v, want %v", i, r.revisions, want)
 		}
 	}
+}
+
+func TestReplicas_HoldFewLargeMessages(t *testing.T) {
+	w := newWorld(t)
+	from := w.own.tokenAt(w.incarnationOf(DefaultTenant), w.cluster.Store().Revision())
+	var streams []*ReplicaStream
+	for i := range maxLargeWatches + 1 {
+		// An unused type gives each replica a feed of its own.
+		types := []string{"doc", "folder", "group", "user", fmt.Sprint("unused", i)}
+		streams = append(streams, w.openReplica(ReplicaRequest{From: from, Permissions: []string{"doc#viewer"}, Types: types}))
+	}
+	var tuples []string
+	for i := range 1000 {
+		tuples = append(tuples, fmt.Sprintf("doc:%01000d#viewer@user:ann", i))
+	}
+	w.touch(tuples...)
+	isLarge := func(p ReplicaPart) bool { return p.Changes != nil && p.Changes.size > largeWatchBytes }
+	kept := 0
+	for _, rs := range streams[:maxLargeWatches] {
+		rs.next(t, isLarge)
+		rs.feed.mu.Lock()
+		for _, changes := range rs.feed.changes {
+			kept += changes.size
+		}
+		rs.feed.mu.Unlock()
+	}
+	if kept == 0 || kept > maxKeptBytes {
+		t.Errorf("the feeds keep %d bytes, want between 1 and %d", kept, maxKeptBytes)
+	}
+
+	last := streams[maxLargeWatches]
+	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+	defer cancel()
+	for ctx.Err() == nil {
+		if part, _ := last.Next(ctx); isLarge(part) {
+			t.Fatal("got a large message while all places are taken, want a wait")
+		}
+	}
+	for _, rs := range streams[:maxLargeWatches] {
+		rs.Close()
+	}
+	last.next(t, isLarge)
+	last.Close()
+	harness.Eventually(t, "the feeds have returned their bytes", func() bool { return w.replicas.keeping.Used() == 0 })
 }
 
 func (w *world) incarnationOf(tenant string) uint64 {

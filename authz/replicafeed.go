@@ -29,8 +29,10 @@ const (
 
 	// maxFeed is the number of messages that a feed keeps for replicas that are slightly behind.
 	maxFeed = 32
-	// maxFeedBytes limits the size of those messages. A replica that is further behind gets messages of its own.
-	maxFeedBytes = 2 << 20
+	// maxKeptBytes limits the size of those messages in all feeds of a node. A replica that is further behind gets messages of its own.
+	maxKeptBytes = 8 << 20
+	// A message ends with the revision that brings it to maxMessageBytes.
+	maxMessageBytes = 256 << 10
 	// maxTenantFeeds limits the feeds of one tenant, because each reads and keeps the tenant's changes by itself.
 	maxTenantFeeds = 64
 )
@@ -48,11 +50,10 @@ type replicaFeed struct {
 
 	// mu guards the fields below.
 	mu sync.Mutex
-	// changes holds the newest messages. Each begins at the revision where the previous one ends, and
-	// the last one ends at until. size is their total size in bytes.
+	// changes holds the newest messages, which count against replicas.keeping. Each begins at the revision where
+	// the previous one ends, and the last one ends at until.
 	changes []*ReplicaChanges
 	until   uint64
-	size    int
 	// err is set when the feed has ended.
 	err error
 	// changed is closed and replaced when a field above changes, and once every heartbeatInterval.
@@ -241,17 +242,31 @@ func (f *replicaFeed) publish(changes *ReplicaChanges, err error) {
 	defer f.mu.Unlock()
 	f.err = err
 	if changes != nil {
-		f.changes = append(f.changes, changes)
 		f.until = changes.until
-		f.size += changes.size
-		for len(f.changes) > maxFeed || f.size > maxFeedBytes && len(f.changes) > 1 {
-			f.size -= f.changes[0].size
-			f.changes[0] = nil
-			f.changes = f.changes[1:]
-		}
+		f.keep(changes)
+	}
+	for err != nil && len(f.changes) > 0 {
+		f.dropOldest()
 	}
 	close(f.changed)
 	f.changed = make(chan struct{})
+}
+
+// keep adds a message, unless it exceeds the tenant's share even without the older ones. The caller holds f.mu.
+func (f *replicaFeed) keep(changes *ReplicaChanges) {
+	for len(f.changes) == maxFeed || f.tenant.service.replicas.keeping.Take(work.Tenant(f.key.tenant), int64(changes.size)) != nil {
+		if len(f.changes) == 0 {
+			return
+		}
+		f.dropOldest()
+	}
+	f.changes = append(f.changes, changes)
+}
+
+// dropOldest drops the oldest message. The caller holds f.mu.
+func (f *replicaFeed) dropOldest() {
+	f.tenant.service.replicas.keeping.Release(work.Tenant(f.key.tenant), int64(f.changes[0].size))
+	f.changes = slices.Delete(f.changes, 0, 1)
 }
 
 // next returns the changes that follow revision after. If there are none yet, it returns a channel
@@ -290,7 +305,7 @@ func (f *replicaFeed) changesBetween(data *store.Store, after, until uint64) (*R
 	}
 	changes := &ReplicaChanges{after: after}
 	for _, r := range revisions {
-		if changes.size >= maxFeedBytes {
+		if changes.size >= maxMessageBytes {
 			next = r.Revision - 1
 			break
 		}

@@ -39,6 +39,7 @@ func newReplicas() replicas {
 	return replicas{
 		sending: work.Budget{Name: "replica_snapshots", Size: maxSnapshots, Limit: maxSnapshots / 2},
 		feeding: work.Budget{Name: "replica_feeds", Limit: maxTenantFeeds},
+		keeping: work.Budget{Name: "replica_changes", Size: maxKeptBytes},
 		open:    map[*ReplicaStream]struct{}{},
 		feeds:   map[feedKey]*replicaFeed{},
 	}
@@ -48,6 +49,8 @@ func newReplicas() replicas {
 type replicas struct {
 	// sending divides the slots for sending snapshots among tenants, and feeding limits the feeds of each tenant.
 	sending, feeding work.Budget
+	// keeping divides the bytes of the messages that feeds keep.
+	keeping work.Budget
 	// waiting is the number of streams that wait for a slot to send their snapshot.
 	waiting atomic.Int32
 

@@ -156,7 +156,7 @@ func CompilationMemory(maxSchemaMemory int64) int64 { return maxSchemaMemory/3*4
 
 // Budgets returns the budgets of the service that have a size, for metrics.
 func (s *Service) Budgets() []*work.Budget {
-	all := []*work.Budget{&s.scheduler.Memory, &s.compiler.storing, &s.replicas.sending}
+	all := []*work.Budget{&s.scheduler.Memory, &s.compiler.storing, &s.replicas.sending, &s.replicas.keeping}
 	if s.opts.DecisionLog != nil {
 		all = append(all, s.opts.DecisionLog.Budget())
 	}

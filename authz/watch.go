@@ -57,8 +57,7 @@ type Watch struct {
 	// deliveredRevision is set to readRevision.
 	ready        []store.Revision
 	readRevision uint64
-	// releasePlace is set while the watch holds a place in Service.largeWatches.
-	releasePlace func()
+	place        watchPlace
 
 	// signal announces the tenant's first change after signalFrom. It is nil until wait requests it.
 	signal     *store.Signal
@@ -71,8 +70,8 @@ const (
 	maxWatched = 4096
 	// maxBuffered is the same for a watch, which keeps the changes until its client has received them.
 	maxBuffered = 256
-	// maxLargeWatches limits the watches of one tenant that hold more than largeWatchBytes of changes. Each has
-	// its own copy, so one large write would otherwise take memory for every watch.
+	// maxLargeWatches limits the watches and replica streams of one tenant that hold more than largeWatchBytes of changes.
+	// Each may have its own copy, so one large write would otherwise take memory for every stream.
 	maxLargeWatches = 16
 	largeWatchBytes = 128 << 10
 	// changeBytes is the memory of a TupleChange in addition to the size of its tuple.
@@ -227,7 +226,7 @@ func (w *Watch) fillBuffer(ctx, waitCtx context.Context) error {
 		return err
 	}
 	if places.Take(owner, 1) == nil {
-		w.holdPlace(ctx, func() { places.Release(owner, 1) })
+		w.place.hold(ctx, func() { places.Release(owner, 1) })
 		return nil
 	}
 	// The watch must wait without the changes, and read them again.
@@ -237,28 +236,36 @@ func (w *Watch) fillBuffer(ctx, waitCtx context.Context) error {
 		// Next notices that its time is over.
 		return nil
 	}
-	w.holdPlace(ctx, release)
+	w.place.hold(ctx, release)
 	_, err = w.read(ctx)
 	return err
 }
 
-// holdPlace keeps a place in Service.largeWatches until clearBuffer is called or ctx ends.
-func (w *Watch) holdPlace(ctx context.Context, release func()) {
+// A watchPlace is a stream's place in Service.largeWatches. release is nil while the stream holds none.
+type watchPlace struct{ release func() }
+
+// hold keeps a place until leave is called or ctx ends.
+func (p *watchPlace) hold(ctx context.Context, release func()) {
 	stop := context.AfterFunc(ctx, release)
-	w.releasePlace = func() {
+	p.release = func() {
 		if stop() {
 			release()
 		}
 	}
 }
 
+// leave returns the place, if the stream holds one.
+func (p *watchPlace) leave() {
+	if p.release != nil {
+		p.release()
+		p.release = nil
+	}
+}
+
 // clearBuffer frees the memory of the revisions that have been delivered.
 func (w *Watch) clearBuffer() {
 	w.ready = nil
-	if w.releasePlace != nil {
-		w.releasePlace()
-		w.releasePlace = nil
-	}
+	w.place.leave()
 }
 
 // read reads the requested changes of newly applied revisions into w.ready, and returns their memory in bytes.

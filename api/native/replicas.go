@@ -24,8 +24,9 @@ const (
 	maxReplicaPermissions = 1000
 	maxReplicaTypes       = 10_000
 	maxReplicaVersion     = 128
-	// replicaMessageBytes limits the total size of the encoded revisions in one message.
-	replicaMessageBytes = 1 << 20
+	// replicaMessageBytes limits the total size of the encoded revisions in one message. gRPC queues a message
+	// of any size for a client that does not read, and no budget counts these.
+	replicaMessageBytes = 16 << 10
 )
 
 // Replicate streams a snapshot of a tenant, followed by the tenant's changes, to a client that keeps
