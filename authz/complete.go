@@ -48,11 +48,7 @@ func (tn *Tenant) CompleteID(ctx context.Context, r CompleteRequest) (*Completio
 	if err != nil {
 		return nil, err
 	}
-	v, err := tn.view(ctx, r.Consistency)
-	if err != nil {
-		return nil, err
-	}
-	g, _, err := tn.graphOf(ctx, v)
+	v, g, err := tn.viewAndGraph(ctx, r.Consistency)
 	if err != nil {
 		return nil, err
 	}

@@ -171,11 +171,7 @@ func (tn *Tenant) Explain(ctx context.Context, r ExplainRequest) (*Explained, er
 			return nil, err
 		}
 	}
-	v, err := tn.view(ctx, r.Consistency)
-	if err != nil {
-		return nil, err
-	}
-	g, _, err := tn.graphOf(ctx, v)
+	v, g, err := tn.viewAndGraph(ctx, r.Consistency)
 	if err == nil && r.Model.ID != "" {
 		g, _, err = tn.modelGraph(ctx, v, r.Model.ID)
 	}

@@ -85,6 +85,16 @@ type textKey struct {
 // an address.
 func recordID(source []byte) *byte { return unsafe.SliceData(source) }
 
+// viewAndGraph returns a view that satisfies c, and the compiled schema in force at that view.
+func (tn *Tenant) viewAndGraph(ctx context.Context, c Consistency) (store.View, *graph.Graph, error) {
+	v, err := tn.view(ctx, c)
+	if err != nil {
+		return v, nil, err
+	}
+	g, _, err := tn.graphOf(ctx, v)
+	return v, g, err
+}
+
 // graphOf returns the compiled schema in force at v and its revision. Concurrent
 // callers share one compilation.
 func (tn *Tenant) graphOf(ctx context.Context, v store.View) (*graph.Graph, uint64, error) {

@@ -30,11 +30,7 @@ type Definition = schema.Definition
 // are shared: do not modify them.
 func (s Schemas) Definitions(ctx context.Context, c Consistency) (types []*Definition, token string, err error) {
 	tn := s.tenant
-	v, err := tn.view(ctx, c)
-	if err != nil {
-		return nil, "", err
-	}
-	g, _, err := tn.graphOf(ctx, v)
+	v, g, err := tn.viewAndGraph(ctx, c)
 	if err != nil {
 		return nil, "", err
 	}

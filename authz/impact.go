@@ -50,11 +50,7 @@ type WritePreview struct {
 // PreviewWrite validates updates as Write does, and compares who has access with and without them
 // at the latest view. It spends at most limit on the comparison, and writes nothing.
 func (tn *Tenant) PreviewWrite(ctx context.Context, r PreviewRequest, limit time.Duration) (*WritePreview, error) {
-	v, err := tn.view(ctx, Consistency{Mode: Latest})
-	if err != nil {
-		return nil, err
-	}
-	g, _, err := tn.graphOf(ctx, v)
+	v, g, err := tn.viewAndGraph(ctx, Consistency{Mode: Latest})
 	if err != nil {
 		return nil, err
 	}

@@ -95,11 +95,8 @@ func (s *Service) Import(ctx context.Context, by Caller, tenant string, r Import
 	if r.Restoring {
 		tn = tn.restoring()
 	}
-	v, err := tn.view(ctx, Consistency{Mode: Latest})
+	v, _, err := tn.viewAndGraph(ctx, Consistency{Mode: Latest})
 	if err != nil {
-		return nil, err
-	}
-	if _, _, err := tn.graphOf(ctx, v); err != nil {
 		return nil, err
 	}
 	i := &Import{tenant: &tn, by: by, incarnation: v.Incarnation(), inFlight: make(chan *importBatch, ImportWindow)}

@@ -129,7 +129,7 @@ func isRace(o store.Outcome, c *store.Command) bool {
 		(o.Code == store.CodePrecondition || o.Code == store.CodeHorizon) && c.Preconditions[o.Index].Kind == store.PreParamsUnwritten
 }
 
-// errDeletedExpired says that schemaCommand has deleted expired tuples, and must be called again.
+// errDeletedExpired says that Schemas.command has deleted expired tuples, and must be called again.
 var errDeletedExpired = errors.New("expired tuples were deleted")
 
 // command returns a command that replaces the schema that this node has now. The command fails

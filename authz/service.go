@@ -79,7 +79,8 @@ const DefaultSchemaCache = 256 << 20
 // DefaultMaxSchemaMemory is the default of Options.MaxSchemaMemory.
 const DefaultMaxSchemaMemory = 1 << 30
 
-// A Service finds tenants, and holds what they share: the scheduler, the budgets and the caches. It is safe for concurrent use.
+// A Service finds tenants, and holds what they share: the scheduler, the budgets and the caches. It is
+// safe for concurrent use.
 type Service struct {
 	// own is the log of the node's own records.
 	own       openLog

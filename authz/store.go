@@ -30,8 +30,8 @@ type FGAStore struct {
 	Created time.Time `json:"created"`
 }
 
-// Stores creates, finds and deletes the stores of the OpenFGA API. That API has no request IDs, so creations,
-// deletions and the writes of a Store are repeated as Tenant.Retrying describes.
+// Stores creates, finds and deletes the stores of the OpenFGA API. That API has no request IDs, so Create,
+// Delete and the writes of an opened Store are repeated as Tenant.Retrying describes.
 type Stores struct{ service *Service }
 
 // Stores returns the stores of the OpenFGA API.
@@ -262,8 +262,8 @@ func (s Stores) List(ctx context.Context, name, from string, limit int) (stores 
 	return stores, "", nil
 }
 
-// storeView returns a view of the tenant, which must be a store. mode must need no token. A node that lacks the store catches
-// up and looks again, so that a new store works on all nodes at once.
+// storeView returns a view of the tenant, which must be a store. mode must need no token. A node that lacks the
+// store catches up and looks again, so that a new store works on all nodes at once.
 func (tn *Tenant) storeView(ctx context.Context, mode ConsistencyMode) (store.View, error) {
 	if tn.name.isImplied {
 		// An empty ID must not select the default tenant.

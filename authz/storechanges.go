@@ -36,7 +36,7 @@ type StoreChanges struct {
 	Limit int
 }
 
-// A changeReader holds the state of one call of ReadStoreChanges. It may first read the tuples that
+// A changeReader holds the state of one call of Store.ReadChanges. It may first read the tuples that
 // exist at a revision, and then reads the changes after that revision.
 type changeReader struct {
 	tenant *Tenant

@@ -74,9 +74,7 @@ func updatesOf(deletes []tuple.Key, writes []tuple.Tuple, writeOp Op) []Update {
 
 // write writes updates to a store. validate checks them at this node's newest view, and completes
 // the command.
-func (s *Store) write(
-	ctx context.Context, by Caller, updates []Update, validate func(store.View, *store.Command) error,
-) (WriteResult, error) {
+func (s *Store) write(ctx context.Context, by Caller, updates []Update, validate func(store.View, *store.Command) error) (WriteResult, error) {
 	tn := &s.tenant
 	return tn.log.writeValidated(ctx, func() (store.Command, error) {
 		v, err := tn.latestView()

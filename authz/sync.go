@@ -164,7 +164,7 @@ func (t syncTable) register(r *RegisterSyncRequest) error {
 	return nil
 }
 
-// Release ends the registration of a sync, and prevents new ones with shapes until ResumeSync is called.
+// Release ends the registration of a sync, and prevents new ones with shapes until Resume is called.
 // Everybody may then write its shapes. Releasing a sync twice is not an error.
 func (s Syncs) Release(ctx context.Context, by Caller, name string) error {
 	_, err := s.change(ctx, by, syncChange{name: name, action: "release", edit: func(t syncTable) error {
