@@ -143,7 +143,7 @@ func (tn *Tenant) awaitGraph(ctx context.Context, v store.View, source []byte) (
 		// The compilation serves all requests of the tenant, so it has its own task and no deadline.
 		var t work.Task
 		ctx := work.With(context.Background(), &t)
-		t.Init(tenant.service.scheduler, work.Caller{Owner: work.Tenant(v.Tenant()), IsUrgent: isCurrent})
+		t.Init(tenant.service.scheduler, work.TaskConfig{Owner: work.Tenant(v.Tenant()), IsUrgent: isCurrent})
 		t.Begin(ctx)
 		defer t.End()
 		pause := func() error {

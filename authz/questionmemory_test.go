@@ -40,7 +40,7 @@ func groupsWorld(t *testing.T) *world {
 // listAs lists the documents of ann on behalf of an owner, and calls atEnd while the list holds most.
 func (w *world) listAs(owner string, limit int, atEnd func()) error {
 	var t work.Task
-	t.Init(w.scheduler, work.Caller{Owner: work.Tenant(owner)})
+	t.Init(w.scheduler, work.TaskConfig{Owner: work.Tenant(owner)})
 	ctx := work.With(context.Background(), &t)
 	r := objectsOf("user:ann")
 	r.Limit = limit

@@ -136,7 +136,7 @@ func (reg *replicas) subscribe(stream *ReplicaStream) error {
 		}
 		// The feed runs until its last replica leaves, and its work belongs to the tenant.
 		task := new(work.Task)
-		task.Init(stream.tenant.service.scheduler, work.Caller{Owner: owner})
+		task.Init(stream.tenant.service.scheduler, work.TaskConfig{Owner: owner})
 		ctx, stop := context.WithCancel(work.With(context.Background(), task))
 		f = &replicaFeed{
 			tenant: stream.tenant, key: key, types: stream.types, stop: stop,

@@ -35,7 +35,7 @@ func (t *task) join(ctx context.Context) *work.Task {
 	case request != nil:
 		t.own.InitFrom(request)
 	default:
-		t.own.Init(t.scheduler, work.Caller{})
+		t.own.Init(t.scheduler, work.TaskConfig{})
 	}
 	t.own.Begin(ctx)
 	t.joined = &t.own

@@ -16,7 +16,7 @@ import (
 )
 
 // request returns the context of a request of a caller, as the guard makes it.
-func (w *world) request(ctx context.Context, caller work.Caller) context.Context {
+func (w *world) request(ctx context.Context, caller work.TaskConfig) context.Context {
 	task := new(work.Task)
 	task.Init(w.scheduler, caller)
 	task.Begin(ctx)
@@ -66,7 +66,7 @@ caveat loops(l list<int>) { l.all(x, l.all(y, x + y < 3)) }
 definition user {}
 definition doc { relation viewer: user | user with loops }`)
 	w.touch("doc:a#viewer@user:ann", "doc:a#viewer@user:bob[loops]")
-	ctx := w.request(t.Context(), work.Caller{IsCheapOnly: func(context.Context) bool { return true }})
+	ctx := w.request(t.Context(), work.TaskConfig{IsCheapOnly: func(context.Context) bool { return true }})
 	r := BatchRequest{Questions: make([]Question, 3*checkBatchSize)}
 	for i := range r.Questions {
 		r.Questions[i] = ask("doc:a", "viewer", "user:ann").Question
@@ -150,7 +150,7 @@ func TestCompile_TheSchemaInForceNeedsASlotOfItsTenant(t *testing.T) {
 	// Other owners take all slots, including the spare one.
 	var others []*work.Task
 	for i := range max(runtime.GOMAXPROCS(0)/2, 1) + 1 {
-		ctx := w.request(t.Context(), work.Caller{Owner: work.Tenant(fmt.Sprint("other", i))})
+		ctx := w.request(t.Context(), work.TaskConfig{Owner: work.Tenant(fmt.Sprint("other", i))})
 		if err := work.Of(ctx).Acquire(ctx); err != nil {
 			t.Fatal(err)
 		}
@@ -171,7 +171,7 @@ func TestServe_ChargesTheTenantOnlyIfItExists(t *testing.T) {
 	w := newWorld(t)
 	gateway := work.Owner{Kind: "caller", Name: "gateway"}
 	for tenant, want := range map[string]work.Owner{DefaultTenant: work.Tenant(DefaultTenant), "absent": gateway} {
-		ctx := w.request(t.Context(), work.Caller{Owner: gateway, HasManyTenants: true})
+		ctx := w.request(t.Context(), work.TaskConfig{Owner: gateway, HasManyTenants: true})
 		r := ask("doc:a", "view", "user:ann")
 		_, _ = w.Check(ctx, tenant, r) // fails for the absent tenant
 		if got := work.Of(ctx).Owner(); got != want {

@@ -168,14 +168,6 @@ func (s *Service) Budgets() []*work.Budget {
 // cursors stay valid.
 func (s *Service) DropPausedLists() { s.pausedWalks.stopIf(func(*listWalk) bool { return true }) }
 
-// A Caller identifies the client of a write. The audit trail records it, and each caller has its own
-// set of request IDs.
-type Caller struct {
-	Name, Address string
-	// Reason says why the caller makes a change, or is empty. The guard has validated it.
-	Reason string
-}
-
 // Ready reports whether the node has caught up after its start.
 func (s *Service) Ready() bool { return s.cluster.Ready() }
 

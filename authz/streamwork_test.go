@@ -14,7 +14,7 @@ import (
 // stream returns the context of a long stream of a key for all tenants, as the guard makes it.
 func (w *world) stream(ctx context.Context) context.Context {
 	task := new(work.Task)
-	task.Init(w.scheduler, work.Caller{Owner: work.Owner{Kind: "caller", Name: "gateway"}, HasManyTenants: true})
+	task.Init(w.scheduler, work.TaskConfig{Owner: work.Owner{Kind: "caller", Name: "gateway"}, HasManyTenants: true})
 	return work.With(ctx, task)
 }
 
@@ -72,7 +72,7 @@ func TestStreams_ThatResumeBelongToTheirTenant(t *testing.T) {
 
 func TestAudit_OneOwnerReadsLittleAtATime(t *testing.T) {
 	w := newWorld(t)
-	busy := work.Caller{Owner: work.Tenant("busy")}
+	busy := work.TaskConfig{Owner: work.Tenant("busy")}
 	for range maxAuditReads {
 		end, err := w.trail.beginRead(w.request(t.Context(), busy))
 		if err != nil {
@@ -85,7 +85,7 @@ func TestAudit_OneOwnerReadsLittleAtATime(t *testing.T) {
 	if _, err := w.Audit(w.request(ctx, busy), audit.Query{}); err == nil || reasonOf(t, err) != "DEADLINE_EXCEEDED" {
 		t.Errorf("the busy owner: got %v, want it to wait", err)
 	}
-	if _, err := w.Audit(w.request(t.Context(), work.Caller{Owner: work.Tenant("other")}), audit.Query{}); err != nil {
+	if _, err := w.Audit(w.request(t.Context(), work.TaskConfig{Owner: work.Tenant("other")}), audit.Query{}); err != nil {
 		t.Errorf("another owner: got %v, want a page", err)
 	}
 }

@@ -35,7 +35,7 @@ type Reasons struct {
 // authorizeAccessQuery returns an error unless the caller may ask which access who has on a resource.
 // Callers may ask about themselves. To ask about another subject, they need permission to
 // list the resource's bindings.
-func (s *Service) authorizeAccessQuery(ctx context.Context, v *authz.ReservedView, caller *Caller, who Subject, resource Resource) error {
+func (s *Service) authorizeAccessQuery(ctx context.Context, v *authz.ReservedView, caller *Principal, who Subject, resource Resource) error {
 	permission, err := s.permissionOn(v, resource, "listAccessBindings")
 	if err != nil {
 		return err

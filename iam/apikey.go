@@ -223,7 +223,7 @@ func (s *Service) DeleteAPIKey(ctx context.Context, call *Call, id string) (*Ope
 }
 
 // apiKeyCaller returns the caller that an API key authenticates at a view.
-func (s *Service) apiKeyCaller(v *authz.ReservedView, secret string) (*Caller, error) {
+func (s *Service) apiKeyCaller(v *authz.ReservedView, secret string) (*Principal, error) {
 	key := callerKey{apiKey: sha256.Sum256([]byte(secret))}
 	c := s.callers.find(v, key)
 	if c == nil {
@@ -247,7 +247,7 @@ func (s *Service) countRefusedAPIKey(v *authz.ReservedView, secret string, err e
 }
 
 // newAPIKeyCaller verifies an API key against its stored record and caches the caller.
-func (s *Service) newAPIKeyCaller(v *authz.ReservedView, key callerKey, secret string) (*Caller, error) {
+func (s *Service) newAPIKeyCaller(v *authz.ReservedView, key callerKey, secret string) (*Principal, error) {
 	id, hash := credential.HashedID(apiKeyPrefix, secret)
 	k, err := apiKeyAt(v, id)
 	switch {
@@ -258,7 +258,7 @@ func (s *Service) newAPIKeyCaller(v *authz.ReservedView, key callerKey, secret s
 	case k.ExpiresAt != 0 && k.ExpiresAt <= v.Time:
 		return nil, newError(apierr.APIKeyExpired, "the API key has expired", "extend its expiry or use another one")
 	}
-	c := &Caller{
+	c := &Principal{
 		Subject:    Subject{ServiceAccount, k.AccountID},
 		KeyID:      id,
 		ExpiresAt:  k.ExpiresAt / 1e9,
@@ -274,7 +274,7 @@ func (s *Service) newAPIKeyCaller(v *authz.ReservedView, key callerKey, secret s
 }
 
 // AuthenticateAPIKey returns the caller that an API key authenticates.
-func (s *Service) AuthenticateAPIKey(ctx context.Context, secret string, consistency authz.Consistency) (*Caller, error) {
+func (s *Service) AuthenticateAPIKey(ctx context.Context, secret string, consistency authz.Consistency) (*Principal, error) {
 	v, err := s.view(ctx, consistency)
 	if err != nil {
 		return nil, err
@@ -283,7 +283,7 @@ func (s *Service) AuthenticateAPIKey(ctx context.Context, secret string, consist
 }
 
 // inScope reports whether the caller's credential can be used for a permission.
-func (c *Caller) inScope(known *catalogue.Catalogue, permission string) bool {
+func (c *Principal) inScope(known *catalogue.Catalogue, permission string) bool {
 	return !c.scoped || known.InScope(c.scopes, permission)
 }
 
@@ -296,7 +296,7 @@ type MissingScope struct {
 
 // missingScope describes the scope that the caller's API key lacks for a permission. It
 // returns nil if the caller's credential can be used for the permission.
-func (s *Service) missingScope(v *authz.ReservedView, c *Caller, permission string) (*MissingScope, error) {
+func (s *Service) missingScope(v *authz.ReservedView, c *Principal, permission string) (*MissingScope, error) {
 	known, err := s.catalogueAt(v)
 	if err != nil || c.inScope(known, permission) {
 		return nil, err

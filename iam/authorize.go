@@ -35,7 +35,7 @@ type AuthorizeRequest struct {
 type Authorized struct {
 	Allowed bool
 	// Caller is the authenticated caller. It is shared and must not be modified.
-	Caller *Caller
+	Caller *Principal
 	// Token is the consistency token of the view that was read.
 	Token string
 
@@ -98,7 +98,7 @@ func (s *Service) Authorize(ctx context.Context, r *AuthorizeRequest) (out Autho
 // loggedQuestion describes a question for the decision log. If the request failed before
 // authentication, c is nil, and the log shows the subject that the request gave.
 // Oversized paths, kinds and IDs are truncated.
-func loggedQuestion(c *Caller, given Subject, a Action) authz.ReservedQuestion {
+func loggedQuestion(c *Principal, given Subject, a Action) authz.ReservedQuestion {
 	switch {
 	case c == nil:
 		// The log shows the given subject.
@@ -125,7 +125,7 @@ func orNotInitialized(err error) error {
 }
 
 // callerOfRequest returns the caller that a request asks about.
-func (s *Service) callerOfRequest(v *authz.ReservedView, token, apiKey string, g *Signature, who Subject) (*Caller, error) {
+func (s *Service) callerOfRequest(v *authz.ReservedView, token, apiKey string, g *Signature, who Subject) (*Principal, error) {
 	identities := 0
 	for _, isSet := range [...]bool{token != "", apiKey != "", g != nil, who != Subject{}} {
 		if isSet {
@@ -150,7 +150,7 @@ var parentRow = authz.Row{Type: resourceType, Relation: parentRelation, SubjectT
 
 // decide checks a permission along a path, as described at Authorize. It returns the index
 // of the path element on which the caller has the permission, or -1 if the request is denied.
-func (s *Service) decide(ctx context.Context, v *authz.ReservedView, c *Caller, permission string, path []Resource) (grantedAt int, err error) {
+func (s *Service) decide(ctx context.Context, v *authz.ReservedView, c *Principal, permission string, path []Resource) (grantedAt int, err error) {
 	name, err := s.schemaName(v, permission)
 	if err != nil {
 		return -1, err
@@ -275,7 +275,9 @@ func isKind(kind string) bool {
 
 // explain returns a binding that allows the request, and the path extended up to the
 // organization. grantedAt is the result of decide. If it is -1, the binding is nil.
-func (s *Service) explain(ctx context.Context, v *authz.ReservedView, c *Caller, name string, path []Resource, grantedAt int) (*BindingAt, []Resource, error) {
+func (s *Service) explain(
+	ctx context.Context, v *authz.ReservedView, c *Principal, name string, path []Resource, grantedAt int,
+) (*BindingAt, []Resource, error) {
 	fullPath := path
 	for i, r := range path {
 		if _, hasParent := parentOf(v, r); !hasParent {

@@ -69,7 +69,7 @@ type ActionResult struct {
 // BulkAnswer holds the results that the request's filter selects, in the order of the
 // actions. The results of a matrix are ordered by permission and then by path.
 type BulkAnswer struct {
-	Caller  *Caller // shared, must not be modified
+	Caller  *Principal // shared, must not be modified
 	Results []ActionResult
 	Token   string // consistency token of the view
 }
@@ -86,7 +86,7 @@ func (s *Service) BulkAuthorize(ctx context.Context, r *BulkRequest) (_ *BulkAns
 	// Record every action in the decision log on return, even if the request fails.
 	var (
 		view    authz.ReservedView
-		caller  *Caller
+		caller  *Principal
 		allowed [MaxActions]bool
 	)
 	defer func() {
@@ -161,7 +161,7 @@ func (r *BulkRequest) actions() (actions []Action, field string, err error) {
 }
 
 // answer decides one action and, if explain is set, adds the explanation.
-func (s *Service) answer(ctx context.Context, v *authz.ReservedView, caller *Caller, a Action, explain bool) (ActionResult, error) {
+func (s *Service) answer(ctx context.Context, v *authz.ReservedView, caller *Principal, a Action, explain bool) (ActionResult, error) {
 	out := ActionResult{Action: a}
 	grantedAt, err := s.decide(ctx, v, caller, a.Permission, a.Path)
 	if err != nil {

@@ -47,7 +47,7 @@ type callerSet [callerWays]atomic.Pointer[cachedCaller]
 // cachedCaller is an entry of a callerCache. It is immutable except for checkedAt.
 type cachedCaller struct {
 	key    callerKey
-	caller *Caller
+	caller *Principal
 	// records holds the values that the records in caller.dependsOn had, in the same order.
 	records []recordValue
 
@@ -81,7 +81,7 @@ func (k *callerCache) set(key callerKey) *callerSet {
 }
 
 // find returns the cached caller for key, or nil if there is none that is valid at v.
-func (k *callerCache) find(v *authz.ReservedView, key callerKey) *Caller {
+func (k *callerCache) find(v *authz.ReservedView, key callerKey) *Principal {
 	set := k.set(key)
 	for i := range set {
 		if known := set[i].Load(); known != nil && known.key == key {
@@ -116,7 +116,7 @@ func (k *cachedCaller) isValidAt(v *authz.ReservedView) bool {
 }
 
 // put caches a caller that was authenticated at v.
-func (k *callerCache) put(v *authz.ReservedView, key callerKey, c *Caller) {
+func (k *callerCache) put(v *authz.ReservedView, key callerKey, c *Principal) {
 	known := &cachedCaller{key: key, caller: c, records: make([]recordValue, len(c.dependsOn))}
 	for i := range c.dependsOn {
 		known.records[i].value, known.records[i].found = v.Record(c.dependsOn[i].Record)

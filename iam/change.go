@@ -24,9 +24,9 @@ type change struct {
 	s      *Service
 	call   *Call
 	view   *authz.ReservedView
-	caller *Caller
+	caller *Principal
 	// user is the end user on whose behalf the caller acts, or nil. See Call.UserToken.
-	user  *Caller
+	user  *Principal
 	op    *Operation
 	write authz.ReservedWrite
 
@@ -106,7 +106,7 @@ func (s *Service) begin(ctx context.Context, call *Call) (*change, error) {
 }
 
 // withCaller makes caller the one whose permissions the change checks, and returns c.
-func (c *change) withCaller(caller *Caller) *change {
+func (c *change) withCaller(caller *Principal) *change {
 	c.caller = caller
 	return c
 }

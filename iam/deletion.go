@@ -283,7 +283,7 @@ func (c *change) endJob(d *deletion, canceled bool) error {
 // applies to it, so a change that a caller can repeat must reset write.IsMaintenance.
 func (s *Service) systemChange(ctx context.Context, v *authz.ReservedView) *change {
 	return &change{
-		ctx: ctx, s: s, call: &Call{}, view: v, caller: &Caller{}, requiredTuples: map[tuple.Key]bool{},
+		ctx: ctx, s: s, call: &Call{}, view: v, caller: &Principal{}, requiredTuples: map[tuple.Key]bool{},
 		write: authz.ReservedWrite{At: v, IsMaintenance: true},
 	}
 }

@@ -22,7 +22,7 @@ const maxSuggestedRoles = 3
 // fewest permissions that would give who the permission or role name. A role that only adds permissions to an
 // earlier one is left out, unless it can be granted on a lower level. Custom roles count only if the caller
 // may see them at the view current.
-func (s *Service) suggestRoles(ctx context.Context, v, current *authz.ReservedView, caller *Caller, who Subject, name string, out *Reasons) error {
+func (s *Service) suggestRoles(ctx context.Context, v, current *authz.ReservedView, caller *Principal, who Subject, name string, out *Reasons) error {
 	path := out.Path
 	organization := path[len(path)-1]
 	seesCustomRoles, err := caller.allows(ctx, current, getOrganization, organization)

@@ -166,7 +166,7 @@ func (s *Service) SearchSubjects(ctx context.Context, call *Call, organization, 
 
 // authorizeSubjectSearch returns an error unless the caller may grant roles on at least one
 // resource in an organization. The error does not reveal whether the organization exists.
-func (s *Service) authorizeSubjectSearch(ctx context.Context, v *authz.ReservedView, caller *Caller, organization string) error {
+func (s *Service) authorizeSubjectSearch(ctx context.Context, v *authz.ReservedView, caller *Principal, organization string) error {
 	const manage = "organization-manager.organizations.updateAccessBindings"
 	if ok, err := caller.allows(ctx, v, manage, Resource{OrganizationKind, organization}); err != nil || ok {
 		return err

@@ -150,7 +150,7 @@ func (c *Call) event(kind string) *Event {
 }
 
 // setCaller records c as the caller of the event.
-func (e *Event) setCaller(c *Caller) {
+func (e *Event) setCaller(c *Principal) {
 	e.Subject = c.Subject
 	e.Impersonator = c.Impersonator
 	e.KeyID = c.KeyID

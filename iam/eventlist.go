@@ -145,7 +145,7 @@ func (s *Service) prepareEventReader(r *eventReader) error {
 type eventReader struct {
 	ctx    context.Context
 	view   *authz.ReservedView
-	caller *Caller
+	caller *Principal
 	// resource is EventQuery.On, which is zero if the query selects all resources.
 	resource Resource
 	// firstOrganization is the organization to which events without a path belong.

@@ -54,14 +54,14 @@ func (s *Service) isExposed(ctx context.Context, v *authz.ReservedView, a *Accou
 }
 
 // assumedCaller returns a caller with the access of any subject, including a group or a suspended account.
-func (s *Service) assumedCaller(v *authz.ReservedView, who Subject) (*Caller, error) {
+func (s *Service) assumedCaller(v *authz.ReservedView, who Subject) (*Principal, error) {
 	implied, err := s.systemGroups(v, who)
-	return &Caller{Subject: who, subjects: append([]tuple.Subject{who.tuple()}, implied...)}, err
+	return &Principal{Subject: who, subjects: append([]tuple.Subject{who.tuple()}, implied...)}, err
 }
 
 // actorsOf returns the subjects that can act as an account, sorted by name. If one of them is a service account whose
 // bindings the caller may list, those who can act as that account are included too. It does not expand groups.
-func (s *Service) actorsOf(ctx context.Context, v *authz.ReservedView, caller *Caller, a *Account, organization string) ([]NamedSubject, error) {
+func (s *Service) actorsOf(ctx context.Context, v *authz.ReservedView, caller *Principal, a *Account, organization string) ([]NamedSubject, error) {
 	var actors []NamedSubject
 	known := map[Subject]bool{a.subject(): true}
 	for pending := []Subject{a.subject()}; len(pending) > 0; pending = pending[1:] {

@@ -216,7 +216,7 @@ func federationOfCredential(v *authz.ReservedView, id string) (f WorkloadFederat
 // requireFederatedCredential rejects a workload's token if its federated credential or its
 // federation has been deleted. It also rejects the token if the federation is disabled now, or was
 // disabled at any time since the token was issued.
-func (c *Caller) requireFederatedCredential(v *authz.ReservedView, claims *credential.Claims) error {
+func (c *Principal) requireFederatedCredential(v *authz.ReservedView, claims *credential.Claims) error {
 	f, found, err := federationOfCredential(v, claims.KeyID)
 	switch {
 	case err != nil:

@@ -35,7 +35,7 @@ func (k *Key) resource() Resource { return Resource{KeyKind, k.ID} }
 
 // accountOrSelf validates and returns the given account ID. If the ID is empty, it returns the ID
 // of the caller, which must then be a service account.
-func (c *Caller) accountOrSelf(account string) (string, error) {
+func (c *Principal) accountOrSelf(account string) (string, error) {
 	if account != "" {
 		return account, checkID("service_account_id", account)
 	}

@@ -41,7 +41,7 @@ func (u *lastUses) record(id string, ns int64) {
 
 // noteCaller records that a caller's API key or access key was used. It takes the lock only once
 // an hour for each cached caller, so it is cheap enough to call for every request.
-func (u *lastUses) noteCaller(c *Caller, ns int64) {
+func (u *lastUses) noteCaller(c *Principal, ns int64) {
 	if last := c.usedAt.Load(); isLaterHour(last, ns) && c.usedAt.CompareAndSwap(last, ns) {
 		u.record(c.KeyID, ns)
 	}

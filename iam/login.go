@@ -405,7 +405,7 @@ func loginEnded() *Error {
 
 // requireLogin rejects a caller whose login has expired, was revoked, or has ended because the
 // identity provider's settings changed. It also limits the caller's validity to that of the login.
-func (c *Caller) requireLogin(v *authz.ReservedView, id string) error {
+func (c *Principal) requireLogin(v *authz.ReservedView, id string) error {
 	var l Login
 	found, err := load(v, loginKey(id), &l)
 	if err != nil || !found {

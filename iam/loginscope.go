@@ -132,7 +132,7 @@ func (l *Login) applyRevocations(u *User) {
 
 // isRevokedOn reports whether the caller's login has been revoked in the organization of one of
 // the resources.
-func (c *Caller) isRevokedOn(v *authz.ReservedView, resources ...Resource) (bool, error) {
+func (c *Principal) isRevokedOn(v *authz.ReservedView, resources ...Resource) (bool, error) {
 	if len(c.revokedIn) == 0 {
 		return false, nil
 	}
@@ -147,7 +147,7 @@ func (c *Caller) isRevokedOn(v *authz.ReservedView, resources ...Resource) (bool
 // requireNotRevokedOn returns an error if the caller's login has been revoked in the organization
 // of a resource. Permission checks already include this test. Code that lets a caller do
 // something without a permission check must call it explicitly.
-func (c *Caller) requireNotRevokedOn(v *authz.ReservedView, resource Resource) error {
+func (c *Principal) requireNotRevokedOn(v *authz.ReservedView, resource Resource) error {
 	if revoked, err := c.isRevokedOn(v, resource); err != nil || !revoked {
 		return err
 	}

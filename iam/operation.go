@@ -193,7 +193,7 @@ func (s *Service) Operation(ctx context.Context, call *Call, id string) (*Operat
 
 // authorizeGetOperation returns an error unless the caller may see op. For an operation that concerns
 // several organizations, the permission on any one of them is enough.
-func (s *Service) authorizeGetOperation(ctx context.Context, v *authz.ReservedView, caller *Caller, op *Operation) error {
+func (s *Service) authorizeGetOperation(ctx context.Context, v *authz.ReservedView, caller *Principal, op *Operation) error {
 	switch {
 	case op.CreatedBy == caller.Subject.ID:
 		return caller.requireNotRevokedOn(v, op.scope(v))
@@ -218,7 +218,7 @@ func noOperation(id string) *Error {
 // authorizeListOperations returns an error unless the caller may list the operations of op.scope. If
 // that scope is an ancestor of a deleted resource, it is also enough to have the listOperations
 // permission for the deleted resource's kind on the ancestor.
-func (s *Service) authorizeListOperations(ctx context.Context, v *authz.ReservedView, caller *Caller, op *Operation) error {
+func (s *Service) authorizeListOperations(ctx context.Context, v *authz.ReservedView, caller *Principal, op *Operation) error {
 	c, err := s.catalogueAt(v)
 	if err != nil {
 		return err

@@ -87,7 +87,7 @@ type listing struct {
 	// current is the view that this call requested. Permissions are checked against it, so that an
 	// old page token does not extend revoked access.
 	current *authz.ReservedView
-	caller  *Caller
+	caller  *Principal
 	size    int
 	offset  int
 }

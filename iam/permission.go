@@ -10,7 +10,7 @@ import (
 )
 
 // allows reports whether the caller has a permission, or a role, on a resource.
-func (c *Caller) allows(ctx context.Context, v *authz.ReservedView, name string, resource Resource) (bool, error) {
+func (c *Principal) allows(ctx context.Context, v *authz.ReservedView, name string, resource Resource) (bool, error) {
 	// One call can check the permissions for each binding of an account, or for each entry of a list.
 	if err := authz.Yield(ctx); err != nil {
 		return false, err
@@ -44,7 +44,7 @@ func holdsOn(ctx context.Context, v *authz.ReservedView, identities []tuple.Subj
 }
 
 // requirePermission returns an error if the caller lacks a permission.
-func (c *Caller) requirePermission(ctx context.Context, v *authz.ReservedView, permission string, resource Resource) error {
+func (c *Principal) requirePermission(ctx context.Context, v *authz.ReservedView, permission string, resource Resource) error {
 	ok, err := c.allows(ctx, v, permission, resource)
 	if err != nil {
 		return err
@@ -58,7 +58,7 @@ func (c *Caller) requirePermission(ctx context.Context, v *authz.ReservedView, p
 // grantingBinding returns a binding that gives the caller a permission or role on a resource, or
 // nil if there is none. The decision stays valid as long as the binding's tuples exist and its role is
 // unchanged, because the IAM's schema has no exclusions.
-func (s *Service) grantingBinding(ctx context.Context, v *authz.ReservedView, c *Caller, name string, resource Resource) (*effectiveBinding, error) {
+func (s *Service) grantingBinding(ctx context.Context, v *authz.ReservedView, c *Principal, name string, resource Resource) (*effectiveBinding, error) {
 	if ok, err := c.allows(ctx, v, name, resource); err != nil || !ok {
 		return nil, err
 	}

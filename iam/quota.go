@@ -157,7 +157,7 @@ func quotaServices(kind string) ([]string, error) {
 
 // authorizeGetQuotas returns an error unless the resource exists and the caller may read its quotas.
 // Either the service's own permission or the general one of the quota manager is enough.
-func (c *Caller) authorizeGetQuotas(ctx context.Context, v *authz.ReservedView, service string, resource Resource) error {
+func (c *Principal) authorizeGetQuotas(ctx context.Context, v *authz.ReservedView, service string, resource Resource) error {
 	if !resourceExists(v, resource) {
 		return notFound(resource)
 	}

@@ -10,7 +10,7 @@ import (
 
 // read returns a view with the consistency that a call requests, and the authenticated caller.
 // It rejects anonymous callers.
-func (s *Service) read(ctx context.Context, call *Call) (*authz.ReservedView, *Caller, error) {
+func (s *Service) read(ctx context.Context, call *Call) (*authz.ReservedView, *Principal, error) {
 	v, err := s.view(ctx, call.consistency())
 	if err != nil {
 		return nil, nil, err
@@ -20,7 +20,7 @@ func (s *Service) read(ctx context.Context, call *Call) (*authz.ReservedView, *C
 
 // readAt authenticates the caller at the view v and records the view's consistency token in call.
 // It rejects anonymous callers.
-func (s *Service) readAt(v *authz.ReservedView, call *Call) (*authz.ReservedView, *Caller, error) {
+func (s *Service) readAt(v *authz.ReservedView, call *Call) (*authz.ReservedView, *Principal, error) {
 	call.Seen = v.Token
 	caller, err := s.callerOfCall(v, call)
 	if err != nil {
@@ -34,7 +34,7 @@ func (s *Service) readAt(v *authz.ReservedView, call *Call) (*authz.ReservedView
 
 // authorizeAction returns an error unless a resource exists and the caller may perform an action
 // on it, such as "get" or "delete".
-func (s *Service) authorizeAction(ctx context.Context, v *authz.ReservedView, caller *Caller, resource Resource, action string) error {
+func (s *Service) authorizeAction(ctx context.Context, v *authz.ReservedView, caller *Principal, resource Resource, action string) error {
 	permission, err := s.permissionOn(v, resource, action)
 	if err != nil {
 		return err

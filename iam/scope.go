@@ -287,7 +287,7 @@ func tokenIDPrefixFor(v *authz.ReservedView, c *credential.Claims) (string, erro
 // TokenRights returns the caller of an IAM token and what its scopes allow. Both results are shared and
 // must not be modified. The error has the code UNAUTHENTICATED if the token is invalid or has no scopes.
 // TokenRights never waits. It reads this node's data, and fails if that is too old for the consistency Any.
-func (s *Service) TokenRights(token string) (*Caller, *authz.Rights, error) {
+func (s *Service) TokenRights(token string) (*Principal, *authz.Rights, error) {
 	v, err := s.tenant.StoredView()
 	if isUnknownTenant(err) {
 		return nil, nil, newError(apierr.InvalidToken, "the IAM is not initialized", "")

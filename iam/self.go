@@ -10,7 +10,7 @@ import (
 
 // Self describes the authenticated caller of a request.
 type Self struct {
-	Caller *Caller
+	Caller *Principal
 	Name   string
 	// Organizations lists the organizations in which the caller has a role, sorted by ID.
 	Organizations []NamedResource
@@ -125,7 +125,7 @@ func (s *Service) CallerPermissions(ctx context.Context, call *Call, resource Re
 
 // permissionsFrom returns the permissions that the binding b gives the caller. It verifies one of
 // them with a real check, so that it returns none if the caller's login is revoked there.
-func (s *Service) permissionsFrom(ctx context.Context, v *authz.ReservedView, caller *Caller, b BindingAt) ([]string, error) {
+func (s *Service) permissionsFrom(ctx context.Context, v *authz.ReservedView, caller *Principal, b BindingAt) ([]string, error) {
 	c, err := s.catalogueAt(v)
 	if err != nil {
 		return nil, err

@@ -74,7 +74,7 @@ func (g *Signature) scope() (day, lines string) {
 
 // signer returns the caller that a signature authenticates at a view, and counts the
 // authentication.
-func (s *Service) signer(v *authz.ReservedView, g *Signature) (*Caller, error) {
+func (s *Service) signer(v *authz.ReservedView, g *Signature) (*Principal, error) {
 	keyType := accessKeyCredential
 	if g.SessionToken != "" {
 		keyType = ephemeralKeyCredential
@@ -91,7 +91,7 @@ func (s *Service) signer(v *authz.ReservedView, g *Signature) (*Caller, error) {
 
 // verifySignature returns the caller that a signature authenticates. An unknown access key takes
 // as long and returns the same error as a wrong signature, so that nobody can probe for keys.
-func (s *Service) verifySignature(v *authz.ReservedView, g *Signature) (*Caller, error) {
+func (s *Service) verifySignature(v *authz.ReservedView, g *Signature) (*Principal, error) {
 	if err := g.checkTime(v.Time / 1e9); err != nil {
 		return nil, err
 	}
@@ -120,7 +120,7 @@ func (s *Service) verifySignature(v *authz.ReservedView, g *Signature) (*Caller,
 }
 
 // AuthenticateSignature returns the caller that a signature authenticates.
-func (s *Service) AuthenticateSignature(ctx context.Context, g *Signature, consistency authz.Consistency) (*Caller, error) {
+func (s *Service) AuthenticateSignature(ctx context.Context, g *Signature, consistency authz.Consistency) (*Principal, error) {
 	v, err := s.view(ctx, consistency)
 	if err != nil {
 		return nil, err
@@ -157,12 +157,12 @@ func (d *dataKey) accessKey(v *authz.ReservedView, id string) (*AccessKey, strin
 }
 
 // accessKeyCaller returns the caller for a static key whose signature has been verified.
-func (s *Service) accessKeyCaller(v *authz.ReservedView, k *AccessKey) (*Caller, error) {
+func (s *Service) accessKeyCaller(v *authz.ReservedView, k *AccessKey) (*Principal, error) {
 	key := callerKey{signer: k.ID}
 	if c := s.callers.find(v, key); c != nil {
 		return c, nil
 	}
-	c := &Caller{
+	c := &Principal{
 		Subject: Subject{ServiceAccount, k.AccountID}, KeyID: k.ID,
 		dependsOn: []authz.Requirement{{Kind: authz.RecordUnchanged, Record: accessKeyKey(k.ID)}},
 	}
@@ -173,7 +173,7 @@ func (s *Service) accessKeyCaller(v *authz.ReservedView, k *AccessKey) (*Caller,
 }
 
 // sessionSigner verifies a signature that was made with an ephemeral key, and returns its caller.
-func (s *Service) sessionSigner(v *authz.ReservedView, data *dataKey, g *Signature) (*Caller, error) {
+func (s *Service) sessionSigner(v *authz.ReservedView, data *dataKey, g *Signature) (*Principal, error) {
 	session, secret, ok := data.sessions.OpenSession(g.SessionToken)
 	// The signature is verified first, so that a forged token takes as long as a genuine one.
 	if !g.isSignedWith(secret) || !ok || session.AccessKeyID != g.AccessKeyID {

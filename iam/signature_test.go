@@ -19,7 +19,7 @@ func (s *testIAM) sign(keyID, secret, session string) *Signature {
 	return g
 }
 
-func (s *testIAM) signer(g *Signature) (*Caller, error) { return s.Service.signer(s.now(), g) }
+func (s *testIAM) signer(g *Signature) (*Principal, error) { return s.Service.signer(s.now(), g) }
 
 func (s *testIAM) newEphemeralKey(call *Call, r EphemeralKeyRequest) *EphemeralKey {
 	s.t.Helper()

@@ -54,7 +54,7 @@ func groupsWithMember(ctx context.Context, v *authz.ReservedView, who Subject, o
 //
 // The organization is required because any organization can add a user account to any number of its
 // groups. That must not make the user's calls fail elsewhere.
-func (s *Service) AuthenticateIn(ctx context.Context, organizationID, token string, g *Signature, at authz.Consistency) (*Caller, []*Group, error) {
+func (s *Service) AuthenticateIn(ctx context.Context, organizationID, token string, g *Signature, at authz.Consistency) (*Principal, []*Group, error) {
 	if err := checkID("organization_id", organizationID); err != nil {
 		return nil, nil, err
 	}

@@ -94,7 +94,7 @@ func (s *Service) CreateTokenFor(ctx context.Context, call *Call, accountID stri
 
 // recordCredential writes an audit event saying that a caller has obtained a credential for another
 // account. Such credentials are not stored, so there is no command that could carry the event.
-func (s *Service) recordCredential(v *authz.ReservedView, call *Call, caller *Caller, kind, accountID string) (err error) {
+func (s *Service) recordCredential(v *authz.ReservedView, call *Call, caller *Principal, kind, accountID string) (err error) {
 	// The audit trail merges identical events, so leave out everything that the caller can vary.
 	e := &Event{Kind: kind, Method: call.Method}
 	e.setCaller(caller)
@@ -115,7 +115,7 @@ func (s *Service) recordCredential(v *authz.ReservedView, call *Call, caller *Ca
 
 // impersonate checks that the caller may act as a service account, and returns the claims for a
 // credential that does so.
-func (s *Service) impersonate(ctx context.Context, v *authz.ReservedView, caller *Caller, accountID string) (credential.Claims, error) {
+func (s *Service) impersonate(ctx context.Context, v *authz.ReservedView, caller *Principal, accountID string) (credential.Claims, error) {
 	if err := checkID("service_account_id", accountID); err != nil {
 		return credential.Claims{}, err
 	}
@@ -189,7 +189,7 @@ func revocationKeys(tokenID string) []string {
 // Unix seconds, is a further limit.
 func (s *Service) setLifetime(v *authz.ReservedView, c *credential.Claims, until int64) error {
 	who := Subject{SubjectType(c.SubjectType), c.SubjectID}
-	var subject Caller
+	var subject Principal
 	if err := subject.requireUsable(v, who); err != nil {
 		return err
 	}

@@ -239,7 +239,7 @@ func (s *Service) User(ctx context.Context, call *Call, id string) (*User, error
 }
 
 // user returns a user as the caller may see them.
-func (c *Caller) user(ctx context.Context, v *authz.ReservedView, id string) (*User, error) {
+func (c *Principal) user(ctx context.Context, v *authz.ReservedView, id string) (*User, error) {
 	u, err := userAt(v, id)
 	if err != nil {
 		return nil, err
@@ -267,7 +267,7 @@ func (c *Caller) user(ctx context.Context, v *authz.ReservedView, id string) (*U
 // emailOf returns the email address of u that the caller may see. That is the
 // address stored by the organizations that both belong to. It is empty if there is no such
 // organization, or if their addresses differ.
-func (c *Caller) emailOf(v *authz.ReservedView, u *User) (string, error) {
+func (c *Principal) emailOf(v *authz.ReservedView, u *User) (string, error) {
 	callerOrganizations, err := organizationsOfSubject(v, c.Subject)
 	var emails []string
 	for _, id := range callerOrganizations {

@@ -70,7 +70,7 @@ func (w *workloads) exchange() string {
 	return token
 }
 
-func (w *workloads) whoIs(token string) (*Caller, error) {
+func (w *workloads) whoIs(token string) (*Principal, error) {
 	return w.Authenticate(w.t.Context(), token, authz.Consistency{Mode: authz.Latest})
 }
 

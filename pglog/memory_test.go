@@ -22,7 +22,7 @@ import (
 // asCaller returns the context of a request of the named caller.
 func asCaller(t testing.TB, name string) context.Context {
 	task := new(work.Task)
-	task.Init(work.NewScheduler(2), work.Caller{Owner: work.Owner{Kind: "caller", Name: name}})
+	task.Init(work.NewScheduler(2), work.TaskConfig{Owner: work.Owner{Kind: "caller", Name: name}})
 	return work.With(t.Context(), task)
 }
 

@@ -231,7 +231,7 @@ func TestOpen_ChargesTheLoadToItsCaller(t *testing.T) {
 	scheduler := work.NewScheduler(2)
 	// This task never begins, so only the load can be charged.
 	task := new(work.Task)
-	task.Init(scheduler, work.Caller{Owner: work.Tenant("t0")})
+	task.Init(scheduler, work.TaskConfig{Owner: work.Tenant("t0")})
 	open(work.With(t.Context(), task), t, n, "t0")
 	if load := scheduler.Load(); load.Charged == 0 || load.Running != 0 {
 		t.Errorf("after a load, %v have been charged and %d slots are held, want some time and no slot", load.Charged, load.Running)

@@ -96,7 +96,7 @@ func (c *callers) authenticator(service *iam.Service) guard.Authenticator {
 		return nil
 	}
 	c.iam = service
-	return func(ctx context.Context, token, certificate string) (guard.Caller, error) {
+	return func(ctx context.Context, token, certificate string) (authz.Caller, error) {
 		client, err := c.find(ctx, token, certificate)
 		if err != nil && c.clock != nil && c.clock.IsOutvoted() {
 			// The credential may only look expired, so the client must try another node.
@@ -118,9 +118,9 @@ var (
 
 // find implements guard.Authenticator. It identifies the caller by the bearer token, which is a key,
 // an IAM token or an ID token. Without a token, it uses the name of the client certificate.
-func (c *callers) find(ctx context.Context, token, certificate string) (guard.Caller, error) {
+func (c *callers) find(ctx context.Context, token, certificate string) (authz.Caller, error) {
 	table := c.table.current()
-	var client guard.Caller
+	var client authz.Caller
 	var ok bool
 	switch {
 	case token != "":
@@ -138,7 +138,7 @@ func (c *callers) find(ctx context.Context, token, certificate string) (guard.Ca
 	case certificate == "" || len(table.certificates) == 0:
 		return client, guard.ErrNoKey
 	default:
-		client = guard.Caller{Name: certificate, Credential: guard.CredentialCertificate}
+		client = authz.Caller{Name: certificate, Credential: guard.CredentialCertificate}
 		client.Rights, ok = table.certificates[certificate]
 		if !ok {
 			return client, unlistedCallerError("the certificate", certificate, "cert:"+escapeName(certificate))
@@ -153,9 +153,9 @@ func (c *callers) find(ctx context.Context, token, certificate string) (guard.Ca
 // findByIAMToken returns the caller of an IAM token, with the scopes of its service account. A refused
 // token gets the reasons of a refused key. So a service that passes a user's token to Authorize can tell
 // which of the two tokens is at fault.
-func (c *callers) findByIAMToken(token string) (guard.Caller, error) {
+func (c *callers) findByIAMToken(token string) (authz.Caller, error) {
 	if c.iam == nil {
-		return guard.Caller{}, errIAMToken
+		return authz.Caller{}, errIAMToken
 	}
 	account, rights, err := c.iam.TokenRights(token)
 	if e, ok := errors.AsType[*authz.Error](err); ok && e.Code() == apierr.CodeUnauthenticated {
@@ -163,30 +163,30 @@ func (c *callers) findByIAMToken(token string) (guard.Caller, error) {
 		if e.Reason == apierr.TokenExpired {
 			reason = apierr.ExpiredKey
 		}
-		return guard.Caller{}, &authz.Error{Reason: reason, Message: "the IAM token cannot be used in place of a key: " + e.Message, Fix: e.Fix}
+		return authz.Caller{}, &authz.Error{Reason: reason, Message: "the IAM token cannot be used in place of a key: " + e.Message, Fix: e.Fix}
 	}
 	if err != nil {
-		return guard.Caller{}, err
+		return authz.Caller{}, err
 	}
-	return guard.Caller{Name: account.AuditName(), Credential: guard.CredentialIAMToken, Expires: time.Unix(account.ExpiresAt, 0), Rights: rights}, nil
+	return authz.Caller{Name: account.AuditName(), Credential: guard.CredentialIAMToken, Expires: time.Unix(account.ExpiresAt, 0), Rights: rights}, nil
 }
 
 // findByIDToken verifies an ID token and returns its caller, with the rights of the first matching
 // line of the keys file. An ID token begins with "ey", the base64 encoding of the start of a JSON
 // object.
-func (c *callers) findByIDToken(ctx context.Context, table *callerTable, token string) (guard.Caller, error) {
+func (c *callers) findByIDToken(ctx context.Context, table *callerTable, token string) (authz.Caller, error) {
 	if c.tokens == nil || !strings.HasPrefix(token, "ey") {
-		return guard.Caller{}, guard.ErrWrongKey
+		return authz.Caller{}, guard.ErrWrongKey
 	}
 	claims, err := c.tokens.verify(ctx, token)
 	if err != nil {
-		return guard.Caller{}, err
+		return authz.Caller{}, err
 	}
 	prefix, name := c.tokens.config.callerName(claims)
 	if len(name) > maxSubject || strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsPrint(r) }) {
-		return guard.Caller{}, invalidIDToken(errors.New("its subject or name is not a text of up to 255 printable characters"))
+		return authz.Caller{}, invalidIDToken(errors.New("its subject or name is not a text of up to 255 printable characters"))
 	}
-	client := guard.Caller{Name: prefix + name, Credential: guard.CredentialIDToken, Expires: claims.Expiry}
+	client := authz.Caller{Name: prefix + name, Credential: guard.CredentialIDToken, Expires: claims.Expiry}
 	// The first line that matches decides, also if it refuses the token: a later one may allow more.
 	var line callerLine
 	var unverified error

@@ -101,7 +101,7 @@ func newCallerTable(lines []callerLine, previous *callerTable) *callerTable {
 		case guard.CredentialKey:
 			t.hashes = append(t.hashes, hashWords(l.hash))
 			t.lastUse = append(t.lastUse, l.lastUse)
-			t.clients = append(t.clients, guard.Caller{Name: l.name, Credential: l.kind, Rights: l.rights})
+			t.clients = append(t.clients, authz.Caller{Name: l.name, Credential: l.kind, Rights: l.rights})
 		case guard.CredentialCertificate:
 			t.certificates[l.name] = l.rights
 		default:

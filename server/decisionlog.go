@@ -62,5 +62,5 @@ func (c *DecisionLogConfig) open(log *slog.Logger) (*decisionlog.Log, error) {
 
 // originOf returns the caller's name and the trace ID of a request, for the decision log.
 func originOf(ctx context.Context) (caller, traceID string) {
-	return guard.AuditCaller(ctx).Name, telemetry.TraceID(ctx)
+	return guard.CallerOf(ctx).Name, telemetry.TraceID(ctx)
 }

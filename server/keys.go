@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/authz"
 )
 
 const (
@@ -79,7 +79,7 @@ func checkKeyName(name string) error {
 // made by NewKey have 256 random bits, so they need no slow password hash.
 type keyTable struct {
 	hashes  [][4]uint64
-	clients []guard.Caller
+	clients []authz.Caller
 	lastUse []*atomic.Int64 // Unix seconds
 }
 
@@ -93,9 +93,9 @@ func hashWords(sum [sha256.Size]byte) (w [4]uint64) {
 
 // verify returns the client that has this key and records the time of use. It compares the key's hash
 // with all hashes and without branches, so that its duration reveals nothing about other keys.
-func (t *keyTable) verify(key string) (guard.Caller, bool) {
+func (t *keyTable) verify(key string) (authz.Caller, bool) {
 	if len(key) > maxKeyLen {
-		return guard.Caller{}, false
+		return authz.Caller{}, false
 	}
 	var text [maxKeyLen]byte // keeps the conversion off the heap
 	given := hashWords(sha256.Sum256(text[:copy(text[:], key)]))
@@ -109,7 +109,7 @@ func (t *keyTable) verify(key string) (guard.Caller, bool) {
 		found |= -equal & uint64(i+1)
 	}
 	if found == 0 {
-		return guard.Caller{}, false
+		return authz.Caller{}, false
 	}
 	// Storing at most once per second keeps processors from competing for the cache line.
 	if now, last := time.Now().Unix(), t.lastUse[found-1]; last.Load() != now {

@@ -17,26 +17,26 @@ type testTenants struct {
 	service *authz.Service
 	// policy is what each new tenant contains. It is nil if Config.Load is not set.
 	policy *policy
-	// clients maps the name of each tenant that is ready to its guard.Caller.
+	// clients maps the name of each tenant that is ready to its authz.Caller.
 	clients sync.Map
 }
 
 // find implements guard.Authenticator. It creates a key's tenant when it first sees the key. A caller
 // without a key is unrestricted.
-func (t *testTenants) find(ctx context.Context, key, _ string) (guard.Caller, error) {
+func (t *testTenants) find(ctx context.Context, key, _ string) (authz.Caller, error) {
 	if key == "" {
-		return guard.Caller{}, nil
+		return authz.Caller{}, nil
 	}
 	name := t.tenantOf(key)
 	if client, ok := t.clients.Load(name); ok {
-		return client.(guard.Caller), nil
+		return client.(authz.Caller), nil
 	}
 	if err := t.prepare(ctx, name); err != nil {
-		return guard.Caller{}, err
+		return authz.Caller{}, err
 	}
 	rights := &authz.Rights{Scopes: authz.AllScopes &^ authz.ClusterScopes, Tenants: []string{name}, Default: name}
-	client, _ := t.clients.LoadOrStore(name, guard.Caller{Name: name, Credential: guard.CredentialKey, Rights: rights})
-	return client.(guard.Caller), nil
+	client, _ := t.clients.LoadOrStore(name, authz.Caller{Name: name, Credential: guard.CredentialKey, Rights: rights})
+	return client.(authz.Caller), nil
 }
 
 // hasStores reports whether the tenants are OpenFGA stores. Only a model can be the schema of a store.
@@ -55,7 +55,7 @@ func (t *testTenants) tenantOf(key string) string {
 // all steps, so none of them proceeds before the tenant is complete, even if another one is canceled halfway.
 // Only one of them writes the policy, because that write requires that the tenant has no schema.
 func (t *testTenants) prepare(ctx context.Context, name string) error {
-	by := authz.Caller{Name: name, Address: guard.AuditCaller(ctx).Address}
+	by := authz.Caller{Name: name, Address: guard.CallerOf(ctx).Address}
 	if t.hasStores() {
 		_, err := t.policy.loadStore(ctx, t.service, by, name)
 		return err

@@ -206,7 +206,7 @@ func (p *Playground) lock(ctx context.Context) error {
 func (p *Playground) replace(ctx context.Context, schema string, r *validationfile.Result) error {
 	// A client that disconnects halfway must not leave the tenant empty.
 	ctx = context.WithoutCancel(ctx)
-	caller := guard.AuditCaller(ctx)
+	caller := guard.CallerOf(ctx)
 	err := p.service.DeleteTenant(ctx, caller, authz.DefaultTenant)
 	e, isDomainError := errors.AsType[*authz.Error](err)
 	isNotFound := isDomainError && e.Code() == apierr.CodeNotFound

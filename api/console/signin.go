@@ -82,7 +82,7 @@ func (s *SignIn) redeem(ctx context.Context) (map[string]any, *authz.Error) {
 		return nil, &authz.Error{Reason: apierr.InvalidField, Message: "this is not a sign-in to the console",
 			Fix: "send a form with code, code_verifier and the console's redirect_uri"}
 	}
-	if err := s.redemptions.Admit(guard.AuditCaller(ctx).Address, s.Issuer); err != nil {
+	if err := s.redemptions.Admit(guard.CallerOf(ctx).Address, s.Issuer); err != nil {
 		return nil, guard.DomainError(err)
 	}
 	token, _, err := s.Verifier.Redeem(ctx, s.Issuer, s.Client, code)

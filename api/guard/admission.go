@@ -17,20 +17,20 @@ import (
 //
 // An Authenticator must be safe for concurrent use, and its running time must not reveal which part of
 // a key is right. It must return Equal Rights for a caller until that caller's rights change.
-type Authenticator func(ctx context.Context, token, certificate string) (Caller, error)
+type Authenticator func(ctx context.Context, token, certificate string) (authz.Caller, error)
 
 // Keys returns an Authenticator that requires a key, and allows everything to callers that have one.
 // find returns the name that a key belongs to, or false if the key is unknown.
 func Keys(find func(key string) (name string, ok bool)) Authenticator {
-	return func(_ context.Context, key, _ string) (Caller, error) {
+	return func(_ context.Context, key, _ string) (authz.Caller, error) {
 		if key == "" {
-			return Caller{}, ErrNoKey
+			return authz.Caller{}, ErrNoKey
 		}
 		name, ok := find(key)
 		if !ok {
-			return Caller{}, ErrWrongKey
+			return authz.Caller{}, ErrWrongKey
 		}
-		return Caller{Name: name, Credential: CredentialKey}, nil
+		return authz.Caller{Name: name, Credential: CredentialKey}, nil
 	}
 }
 
@@ -123,7 +123,7 @@ var (
 
 // authenticate passes the request's bearer token to the Authenticator. If the request has no
 // authorization header, it passes the name in the client's certificate instead.
-func (c *call) authenticate() (Caller, error) {
+func (c *call) authenticate() (authz.Caller, error) {
 	values := metadata.ValueFromIncomingContext(c, "authorization")
 	if len(values) == 0 {
 		client, err := c.server.Authenticator(c, "", c.conn.certificate.Name)
@@ -133,10 +133,10 @@ func (c *call) authenticate() (Caller, error) {
 	const scheme = "Bearer "
 	switch text := values[0]; {
 	case len(values) > 1 || len(text) < len(scheme) || !strings.EqualFold(text[:len(scheme)], scheme):
-		return Caller{}, ErrNoKey
+		return authz.Caller{}, ErrNoKey
 	case len(text) == len(scheme):
 		// The Authenticator would take an empty token for a missing one.
-		return Caller{}, ErrWrongKey
+		return authz.Caller{}, ErrWrongKey
 	default:
 		return c.server.Authenticator(c, text[len(scheme):], "")
 	}

@@ -137,6 +137,6 @@ func TestCertificateClient_RequiresAVerifiedCertificate(t *testing.T) {
 
 // limitedTo returns an Authenticator whose only caller may use these tenants.
 func limitedTo(tenants ...string) Authenticator {
-	caller := Caller{Name: "app", Credential: CredentialKey, Rights: &authz.Rights{Scopes: authz.AllScopes, Tenants: tenants}}
-	return func(context.Context, string, string) (Caller, error) { return caller, nil }
+	caller := authz.Caller{Name: "app", Credential: CredentialKey, Rights: &authz.Rights{Scopes: authz.AllScopes, Tenants: tenants}}
+	return func(context.Context, string, string) (authz.Caller, error) { return caller, nil }
 }

@@ -37,7 +37,7 @@ func (c *call) record(ctx context.Context, e *authz.Error) {
 	default:
 		return
 	}
-	caller := c.auditCaller()
+	caller := c.describeCaller()
 	r.Caller = cmp.Or(r.Caller, caller.Name)
 	r.Address = caller.Address
 	r.CorrelationID = c.correlationID()

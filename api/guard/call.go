@@ -54,7 +54,7 @@ type call struct {
 	// outer is the call of the HTTP request. It is set if protocol.isInner.
 	outer *call
 
-	caller Caller
+	caller authz.Caller
 	// reason is the caller's reason for a change, or "". See reasonOf.
 	reason string
 	// correlation is not used in an inner call, which has the ID of its outer call.
@@ -210,10 +210,10 @@ func (c *call) acquire() error {
 	if c.protocol.isInner() {
 		c.pool = c.outer.pool
 		c.owner = c.outer.owner
-		c.task.Init(c.server.Scheduler, c.workCaller())
+		c.task.Init(c.server.Scheduler, c.taskConfig())
 	} else {
 		c.pool, c.owner = c.findShare()
-		c.task.Init(c.server.Scheduler, c.workCaller())
+		c.task.Init(c.server.Scheduler, c.taskConfig())
 		if c.pool == c.server.pools.clients {
 			if err := c.server.conns.assign(c.conn, c.owner); err != nil {
 				return err

@@ -6,7 +6,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"strings"
-	"time"
 
 	"google.golang.org/grpc/metadata"
 
@@ -18,19 +17,7 @@ import (
 // cheapOnlyHeader marks a request that must fail instead of doing expensive work.
 const cheapOnlyHeader = "pemba-cheap-only"
 
-// A Caller is the sender of a request, as far as its credentials identify it.
-type Caller struct {
-	// Name identifies the caller in the audit trail. It is empty if the caller has no credentials.
-	Name string
-	// Credential is CredentialKey, CredentialCertificate, CredentialIDToken or CredentialIAMToken.
-	Credential string
-	// Expires is when the certificate or the token expires. It is zero for a key.
-	Expires time.Time
-	// Rights says what the caller may do. If it is nil, the caller may do everything.
-	Rights *authz.Rights
-}
-
-// These are the values of Caller.Credential.
+// These are the values of authz.Caller.Credential.
 const (
 	CredentialKey         = "key"
 	CredentialCertificate = "certificate"
@@ -49,7 +36,7 @@ const (
 )
 
 // ownerOf returns whose share a sender uses. More credentials for the same tenants give no larger share.
-func (c *call) ownerOf(caller *Caller) work.Owner {
+func (c *call) ownerOf(caller *authz.Caller) work.Owner {
 	r := caller.Rights
 	switch {
 	case r != nil && len(r.Tenants) == 1 && !strings.HasSuffix(r.Tenants[0], "*"):
@@ -67,27 +54,23 @@ func (c *call) addressOwner() work.Owner {
 	return work.Owner{Kind: kindAddress, Name: c.source().network}
 }
 
-// CallerOf returns the authenticated sender of the request that ctx belongs to. It returns the zero
-// Caller if ctx belongs to no request.
-func CallerOf(ctx context.Context) Caller {
+// CallerOf returns the sender of the request that ctx belongs to. Its name is that of its key or token, or else that
+// of its certificate, or else audit.Anonymous. Behind a trusted proxy, its address is that of the proxy's client. Front
+// doors must not use the address of the peer.
+func CallerOf(ctx context.Context) authz.Caller {
 	if c := callOf(ctx); c != nil {
-		return c.caller
-	}
-	return Caller{}
-}
-
-// AuditCaller returns the name, the address and the reason that the audit trail records for the request of ctx.
-// The name is that of the caller's key or ID token, or else that of its certificate. Behind a trusted
-// proxy, the address is that of the proxy's client. Front doors must not use the address of the peer.
-func AuditCaller(ctx context.Context) authz.Caller {
-	if c := callOf(ctx); c != nil {
-		return c.auditCaller()
+		return c.describeCaller()
 	}
 	return authz.Caller{Name: audit.Anonymous}
 }
 
-func (c *call) auditCaller() authz.Caller {
-	return authz.Caller{Name: cmp.Or(c.caller.Name, c.conn.certificate.Name, audit.Anonymous), Address: c.source().address, Reason: c.reason}
+// describeCaller adds to c.caller what its credential does not say. Most requests never need that.
+func (c *call) describeCaller() authz.Caller {
+	caller := c.caller
+	caller.Name = cmp.Or(caller.Name, c.conn.certificate.Name, audit.Anonymous)
+	caller.Address = c.source().address
+	caller.Reason = c.reason
+	return caller
 }
 
 // callerName returns the name of the caller for the log.
@@ -101,16 +84,16 @@ func (c *call) callerName() string {
 	return c.owner.String()
 }
 
-// workCaller returns on whose behalf an admitted call uses processor time. All callers without verified
+// taskConfig returns on whose behalf an admitted call uses processor time. All callers without verified
 // credentials share the time of their pool, unless the server requires no credentials.
-func (c *call) workCaller() work.Caller {
-	caller := work.Caller{Owner: c.owner.Whole(), IsCheapOnly: isCheapOnly}
+func (c *call) taskConfig() work.TaskConfig {
+	config := work.TaskConfig{Owner: c.owner.Whole(), IsCheapOnly: isCheapOnly}
 	if c.pool == c.server.pools.clients {
-		caller.HasManyTenants = c.owner.Kind != work.KindTenant && c.owner.Kind != work.KindOrganization
+		config.HasManyTenants = c.owner.Kind != work.KindTenant && c.owner.Kind != work.KindOrganization
 	} else {
-		caller.Owner = work.Owner{Kind: "pool", Name: c.pool.name}
+		config.Owner = work.Owner{Kind: "pool", Name: c.pool.name}
 	}
-	return caller
+	return config
 }
 
 // isCheapOnly reports whether the request of ctx has asked not to do expensive work.
@@ -120,12 +103,12 @@ func isCheapOnly(ctx context.Context) bool {
 
 // certificateCaller returns the caller that a connection's verified certificate identifies. It returns
 // the zero Caller if there is no such certificate.
-func certificateCaller(state *tls.ConnectionState) Caller {
+func certificateCaller(state *tls.ConnectionState) authz.Caller {
 	if len(state.VerifiedChains) == 0 {
-		return Caller{}
+		return authz.Caller{}
 	}
 	c := state.VerifiedChains[0][0]
-	return Caller{Name: nameOf(c), Credential: CredentialCertificate, Expires: c.NotAfter}
+	return authz.Caller{Name: nameOf(c), Credential: CredentialCertificate, Expires: c.NotAfter}
 }
 
 // nameOf returns the first URI of a certificate, or else its first DNS name, or else its common name.

@@ -36,7 +36,7 @@ type conn struct {
 	isProxy bool
 	// certificate is the caller that the client's verified certificate identifies. It is zero if the
 	// client has none.
-	certificate Caller
+	certificate authz.Caller
 	// stop ends the goroutine of watchCertificate. It is nil if there is no such goroutine.
 	stop func()
 

@@ -22,7 +22,7 @@ func TestEndReadersOf_SparesStreamsThatCannotHoldTheTenants(t *testing.T) {
 		{name: "idle watch", kind: KindLongStream},
 	} {
 		var s Server
-		c := &call{method: &method{}, caller: Caller{Rights: tc.rights}, protocol: protocolGRPC, hasEnded: true}
+		c := &call{method: &method{}, caller: authz.Caller{Rights: tc.rights}, protocol: protocolGRPC, hasEnded: true}
 		c.method.Kind = tc.kind
 		if tc.isSending {
 			c.sends.Add(1)

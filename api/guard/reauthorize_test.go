@@ -10,12 +10,12 @@ import (
 )
 
 func TestReauthorize_AStreamWithAnIAMToken(t *testing.T) {
-	newCaller := func() Caller {
-		return Caller{Credential: CredentialIAMToken, Rights: &authz.Rights{Scopes: authz.ScopeWatch, Tenants: []string{"shop"}}}
+	newCaller := func() authz.Caller {
+		return authz.Caller{Credential: CredentialIAMToken, Rights: &authz.Rights{Scopes: authz.ScopeWatch, Tenants: []string{"shop"}}}
 	}
 	var refusal error
 	server := &Server{}
-	server.Authenticator = func(context.Context, string, string) (Caller, error) { return newCaller(), refusal }
+	server.Authenticator = func(context.Context, string, string) (authz.Caller, error) { return newCaller(), refusal }
 	c := &call{server: server, method: &method{}, conn: &conn{}, caller: newCaller()}
 	c.Context = t.Context()
 	if err := c.reauthorize(); err != nil {

@@ -120,7 +120,7 @@ func noop(context.Context) {}
 
 func TestRules_Keys(t *testing.T) {
 	var caller authz.Caller
-	noteCaller := func(ctx context.Context) { caller = AuditCaller(ctx) }
+	noteCaller := func(ctx context.Context) { caller = CallerOf(ctx) }
 	withAllProtocols(t, Config{Authenticator: Keys(findKey)}, noteCaller, func(t *testing.T, _ *fixture, ask func(request) string) {
 		for key, want := range map[string]string{"": "NO_KEY", "Basic right": "NO_KEY", "Bearer wrong": "WRONG_KEY", "Bearer right": ""} {
 			r := request{headers: map[string]string{"authorization": key}}
@@ -128,7 +128,7 @@ func TestRules_Keys(t *testing.T) {
 				t.Errorf("%q: got %q, want %q", key, got, want)
 			}
 		}
-		if want := (authz.Caller{Name: "app", Address: "127.0.0.1"}); caller != want {
+		if want := (authz.Caller{Name: "app", Credential: CredentialKey, Address: "127.0.0.1"}); caller != want {
 			t.Errorf("the caller is %+v, want %+v", caller, want)
 		}
 	})
@@ -136,7 +136,7 @@ func TestRules_Keys(t *testing.T) {
 
 func TestRules_CertificatesNameTheCaller(t *testing.T) {
 	var caller authz.Caller
-	withAllProtocols(t, Config{}, func(ctx context.Context) { caller = AuditCaller(ctx) }, func(t *testing.T, s *fixture, ask func(request) string) {
+	withAllProtocols(t, Config{}, func(ctx context.Context) { caller = CallerOf(ctx) }, func(t *testing.T, s *fixture, ask func(request) string) {
 		want := "anonymous"
 		if s.tls != nil {
 			want = "billing"
@@ -204,11 +204,11 @@ func TestHTTP_AnonymousCallersDoNotBlockOthers(t *testing.T) {
 func TestHTTP_OneCallerLeavesBytesForOthers(t *testing.T) {
 	const limit = 1 << 20 // net/http reads up to 256 KiB of a body before it writes a refusal
 	greedy := &authz.Rights{Scopes: authz.AllScopes}
-	find := func(_ context.Context, key, _ string) (Caller, error) {
+	find := func(_ context.Context, key, _ string) (authz.Caller, error) {
 		if key == "greedy" {
-			return Caller{Name: key, Rights: greedy}, nil
+			return authz.Caller{Name: key, Rights: greedy}, nil
 		}
-		return Caller{Name: key}, nil
+		return authz.Caller{Name: key}, nil
 	}
 	withAndWithoutTLS(t, Config{Authenticator: find, MaxBytes: limit}, func(s *Server) {
 		s.Register(serviceWith("a.Service", func(context.Context) error { return nil }))

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/pemba-authz/pemba/audit"
+	"github.com/pemba-authz/pemba/authz"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -25,7 +26,7 @@ func TestSlowLog_LogsCallerMethodAndTenant(t *testing.T) {
 	c.SetTenant("shop")
 	c.SetTenant("other")
 	c.begun = c.begun.Add(-time.Second)
-	byKey := &call{pool: &pool{}, caller: Caller{Name: "shop", Credential: CredentialKey}, lazyDeadline: lazyDeadline{Context: t.Context()}}
+	byKey := &call{pool: &pool{}, caller: authz.Caller{Name: "shop", Credential: CredentialKey}, lazyDeadline: lazyDeadline{Context: t.Context()}}
 	c.End(byKey, "a.Service/Do", codes.NotFound)
 	ctx, c := audit.WithCall(t.Context()), l.Begin()
 	audit.Describe(ctx, audit.Call{Caller: "user:ann", Tenant: "_iam"})

@@ -66,7 +66,7 @@ func TestSource_IsForwardedOnlyByTrustedProxies(t *testing.T) {
 	}
 	for trusted, want := range map[string]source{"127.0.0.1": {"2001:db8::1", "2001:db8::/64"}, "127.0.0.2": {"127.0.0.1", "127.0.0.1"}} {
 		sources := make(chan source, 1)
-		note := func(ctx context.Context) { sources <- source{AuditCaller(ctx).Address, callOf(ctx).owner.Name} }
+		note := func(ctx context.Context) { sources <- source{CallerOf(ctx).Address, callOf(ctx).owner.Name} }
 		withAllProtocols(t, Config{TrustedProxies: proxies(t, trusted)}, note, func(t *testing.T, s *fixture, ask func(request) string) {
 			if reason := ask(request{headers: headers}); reason != "" {
 				t.Fatal(reason)

@@ -26,7 +26,10 @@ func Tenant(ctx context.Context) string {
 		// An empty or repeated header becomes a name that no tenant can have.
 		return cmp.Or(strings.Join(values, ","), "(empty)")
 	}
-	return cmp.Or(onlyTenant(CallerOf(ctx).Rights), authz.DefaultTenant)
+	if c := callOf(ctx); c != nil {
+		return cmp.Or(onlyTenant(c.caller.Rights), authz.DefaultTenant)
+	}
+	return authz.DefaultTenant
 }
 
 // onlyTenant returns the tenant that r is limited to, or "" if r allows more than one.

@@ -131,7 +131,8 @@ func TestTranscode_RefusesMalformedRequests(t *testing.T) {
 func TestTranscode_RefusesAboveTheLimitUnread(t *testing.T) {
 	busy := &authz.Rights{Scopes: authz.AllScopes, Rate: authz.NewLimit(1)}
 	authz.CountChecks(authz.WithRights(t.Context(), busy), 3600) // refused for an hour
-	withAndWithoutTLS(t, Config{Authenticator: func(context.Context, string, string) (Caller, error) { return Caller{Rights: busy}, nil }}, func(s *Server) {
+	findBusy := func(context.Context, string, string) (authz.Caller, error) { return authz.Caller{Rights: busy}, nil }
+	withAndWithoutTLS(t, Config{Authenticator: findBusy}, func(s *Server) {
 		s.Register(serviceWith("a.Service", func(context.Context) error { return nil }))
 		s.Transcode(testTranscoding)
 	}, func(t *testing.T, s *fixture) {

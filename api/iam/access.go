@@ -46,7 +46,7 @@ func (s *accessServer) Authenticate(ctx context.Context, r *pb.AuthenticateReque
 	if err != nil {
 		return nil, err
 	}
-	var c *core.Caller
+	var c *core.Principal
 	var groups []*core.Group
 	switch iam := s.interceptor.iam; {
 	case r.GetOrganizationId() != "":
@@ -242,7 +242,7 @@ func decisionOf(allowed bool) pembav1.Decision {
 	return pembav1.Decision_DECISION_DENIED
 }
 
-func pbCaller(c *core.Caller) *pb.Caller {
+func pbCaller(c *core.Principal) *pb.Caller {
 	return &pb.Caller{
 		Subject: pbSubject(c.Subject), Impersonator: pbSubject(c.Impersonator),
 		KeyId: c.KeyID, TokenId: c.TokenID, ExpiresAt: c.ExpiresAt, SessionName: c.SessionName,

@@ -26,9 +26,9 @@ const limitedKey = "key-of-another-shop"
 
 var limited = &authz.Rights{Scopes: authz.AllScopes, Tenants: []string{"other"}}
 
-func ownClients(ctx context.Context, key, certificate string) (guard.Caller, error) {
+func ownClients(ctx context.Context, key, certificate string) (authz.Caller, error) {
 	if key == limitedKey {
-		return guard.Caller{Name: "limited", Credential: guard.CredentialKey, Rights: limited}, nil
+		return authz.Caller{Name: "limited", Credential: guard.CredentialKey, Rights: limited}, nil
 	}
 	return guard.Keys(func(key string) (string, bool) { return "shop", key == serviceKey })(ctx, key, certificate)
 }

@@ -42,7 +42,7 @@ func (in *incoming) isUnauthenticated() bool {
 func readMetadata(ctx context.Context) incoming {
 	md, _ := metadata.FromIncomingContext(ctx)
 	in := incoming{call: core.Call{
-		RequestID: guard.CorrelationID(ctx), UserAgent: firstValue(md, "user-agent"), Address: guard.AuditCaller(ctx).Address,
+		RequestID: guard.CorrelationID(ctx), UserAgent: firstValue(md, "user-agent"), Address: guard.CallerOf(ctx).Address,
 		Idempotency: firstValue(md, idempotencyHeader),
 	}}
 	if key := in.call.Idempotency; key != "" && !guard.IsPrintableID(key) {

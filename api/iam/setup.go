@@ -32,7 +32,7 @@ func (s *setupServer) Initialize(ctx context.Context, r *pb.InitializeRequest) (
 		return nil, &authz.Error{Reason: apierr.NoMasterKey, Message: "this node does not serve the IAM because it has no master key",
 			Fix: `create one with "pemba iam master-key" and start every node with --iam-master-key-file`}
 	}
-	created, err := s.interceptor.iam.Initialize(ctx, authz.Caller{Name: "setup", Address: guard.AuditCaller(ctx).Address}, core.InitializeRequest{
+	created, err := s.interceptor.iam.Initialize(ctx, authz.Caller{Name: "setup", Address: guard.CallerOf(ctx).Address}, core.InitializeRequest{
 		OrganizationName: r.GetOrganizationName(), CloudName: r.GetCloudName(), FolderName: r.GetFolderName(),
 		AccountName: r.GetServiceAccountName(), PublicPEM: r.GetPublicKey(), Minimal: r.GetMinimal(),
 	})

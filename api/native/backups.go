@@ -32,7 +32,7 @@ func (s *clusterServer) Backup(r *pembav1.BackupRequest, stream grpc.ServerStrea
 	case s.raft == nil:
 		return errNoWholeBackup
 	default:
-		b, err = s.service.Backup(ctx, guard.AuditCaller(ctx), s.raft)
+		b, err = s.service.Backup(ctx, guard.CallerOf(ctx), s.raft)
 	}
 	if err != nil {
 		return err
@@ -64,5 +64,5 @@ func (s *clusterServer) backupTenant(ctx context.Context, name string) (*authz.B
 	if err != nil {
 		return nil, err
 	}
-	return tenant.Backup(ctx, guard.AuditCaller(ctx))
+	return tenant.Backup(ctx, guard.CallerOf(ctx))
 }

@@ -18,7 +18,10 @@ type callerServer struct {
 // WhoAmI returns the name, the rights and the expiry time of the credential that made the call.
 func (callerServer) WhoAmI(ctx context.Context, _ *pembav1.WhoAmIRequest) (*pembav1.WhoAmIResponse, error) {
 	c := guard.CallerOf(ctx)
-	out := &pembav1.WhoAmIResponse{Name: c.Name, Credential: c.Credential, Scopes: authz.AllScopes.Names()}
+	out := &pembav1.WhoAmIResponse{Credential: c.Credential, Scopes: authz.AllScopes.Names()}
+	if c.Credential != "" {
+		out.Name = c.Name
+	}
 	// A caller without Rights may do everything. A caller with Rights expires when its credential or
 	// its rights do, whichever is earlier.
 	expires := c.Expires

@@ -81,7 +81,7 @@ func TestStreamCheck_AnswersBehindExpensiveQuestions(t *testing.T) {
 	// Two other tenants take the only slot and the spare one.
 	var others [2]work.Task
 	for i := range others {
-		others[i].Init(scheduler, work.Caller{Owner: work.Tenant(strings.Repeat("x", i+1))})
+		others[i].Init(scheduler, work.TaskConfig{Owner: work.Tenant(strings.Repeat("x", i+1))})
 		others[i].Begin(t.Context())
 		if err := others[i].Acquire(t.Context()); err != nil {
 			t.Fatal(err)

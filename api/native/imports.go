@@ -64,7 +64,7 @@ func (s *tupleServer) startImport(ctx context.Context, stream importStream) (*au
 	if start == nil {
 		return nil, missing("start", "the first message of an import must be a start")
 	}
-	run, err := s.service.Import(ctx, guard.AuditCaller(ctx), start.GetTenant(), authz.ImportRequest{
+	run, err := s.service.Import(ctx, guard.CallerOf(ctx), start.GetTenant(), authz.ImportRequest{
 		ID: start.GetImportId(), Resume: start.GetResume(), Restoring: start.GetRestoring(), AllowOlderModels: start.GetAllowOlderModels(),
 	})
 	if err != nil {

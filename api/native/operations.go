@@ -114,6 +114,6 @@ func (s *clusterServer) operate(ctx context.Context, o member.Operation) (answer
 
 // actorOf returns what the audit trail records about the caller of an operation.
 func actorOf(ctx context.Context) commitlog.Actor {
-	by := guard.AuditCaller(ctx)
+	by := guard.CallerOf(ctx)
 	return commitlog.Actor{Name: by.Name, Address: by.Address}
 }

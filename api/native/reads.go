@@ -82,7 +82,7 @@ func (s *tupleServer) Export(r *pembav1.ExportRequest, stream grpc.ServerStreami
 	if err != nil {
 		return err
 	}
-	reading, err := tenant.Export(ctx, guard.AuditCaller(ctx), request)
+	reading, err := tenant.Export(ctx, guard.CallerOf(ctx), request)
 	if err != nil {
 		return withConsistencyField(err, consistency)
 	}
@@ -135,7 +135,7 @@ func (s *tupleServer) DeleteMatching(r *pembav1.DeleteMatchingRequest, stream gr
 	if err != nil {
 		return err
 	}
-	return tenant.DeleteMatching(ctx, guard.AuditCaller(ctx), request, func(d authz.Deletion) error {
+	return tenant.DeleteMatching(ctx, guard.CallerOf(ctx), request, func(d authz.Deletion) error {
 		return stream.Send(&pembav1.DeleteMatchingResponse{
 			Deleted: d.Deleted, Complete: d.Complete, Atomic: d.Atomic, Token: d.Token, StartToken: d.Start, UnsafeRelations: d.Unsafe,
 		})

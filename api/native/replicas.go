@@ -43,7 +43,7 @@ func (s *tupleServer) Replicate(stream grpc.BidiStreamingServer[pembav1.Replicat
 	if err != nil {
 		return err
 	}
-	replica, err := s.service.OpenReplica(ctx, guard.AuditCaller(ctx), first.GetStart().GetTenant(), request)
+	replica, err := s.service.OpenReplica(ctx, guard.CallerOf(ctx), first.GetStart().GetTenant(), request)
 	if err != nil {
 		return err
 	}

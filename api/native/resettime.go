@@ -17,7 +17,7 @@ func (s *clusterServer) ResetTime(ctx context.Context, r *pembav1.ResetTimeReque
 		return nil, err
 	}
 	if r.GetConfirm() != nil {
-		if err := s.service.ResetTime(ctx, guard.AuditCaller(ctx), r.GetConfirm().AsDuration()); err != nil {
+		if err := s.service.ResetTime(ctx, guard.CallerOf(ctx), r.GetConfirm().AsDuration()); err != nil {
 			return nil, err
 		}
 	}

@@ -18,7 +18,7 @@ func (s *tenantServer) BeginRestore(ctx context.Context, r *pembav1.BeginRestore
 	if st := r.GetStore(); st != nil {
 		request.Store = &authz.FGAStore{Name: st.GetName(), Created: st.GetCreateTime().AsTime()}
 	}
-	if err := s.service.BeginRestore(ctx, guard.AuditCaller(ctx), request); err != nil {
+	if err := s.service.BeginRestore(ctx, guard.CallerOf(ctx), request); err != nil {
 		return nil, err
 	}
 	return &pembav1.BeginRestoreResponse{}, nil
@@ -27,7 +27,7 @@ func (s *tenantServer) BeginRestore(ctx context.Context, r *pembav1.BeginRestore
 // FinishRestore ends a restore and makes the tenant available to all requests.
 func (s *tenantServer) FinishRestore(ctx context.Context, r *pembav1.FinishRestoreRequest) (*pembav1.FinishRestoreResponse, error) {
 	end := authz.RestoreEnd{Tenant: r.GetTenant(), Source: r.GetSource(), Tuples: int64(r.GetTuples())}
-	token, err := s.service.FinishRestore(ctx, guard.AuditCaller(ctx), end)
+	token, err := s.service.FinishRestore(ctx, guard.CallerOf(ctx), end)
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +57,7 @@ func (s *tenantServer) ImportStore(ctx context.Context, r *pembav1.ImportStoreRe
 		}
 		request.Deletes = append(request.Deletes, t.Key())
 	}
-	token, err := s.service.Stores().Import(ctx, guard.AuditCaller(ctx), request)
+	token, err := s.service.Stores().Import(ctx, guard.CallerOf(ctx), request)
 	if err != nil {
 		return nil, err
 	}

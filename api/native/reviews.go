@@ -93,7 +93,7 @@ func (s *reviewServer) Offboard(r *pembav1.OffboardRequest, stream grpc.ServerSt
 	if err != nil {
 		return err
 	}
-	return tenant.Reviews().Offboard(ctx, guard.AuditCaller(ctx), request, func(o *authz.Offboarding) error {
+	return tenant.Reviews().Offboard(ctx, guard.CallerOf(ctx), request, func(o *authz.Offboarding) error {
 		return sendOffboarding(ctx, o, func(part *pembav1.Offboarding) error {
 			return stream.Send(&pembav1.OffboardResponse{Offboarding: part})
 		})

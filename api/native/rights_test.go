@@ -19,8 +19,8 @@ import (
 // A mutableClient is a caller whose rights a test can change at any time.
 type mutableClient struct{ rights atomic.Pointer[authz.Rights] }
 
-func (c *mutableClient) find(context.Context, string, string) (guard.Caller, error) {
-	return guard.Caller{Name: "app", Credential: guard.CredentialKey, Rights: c.rights.Load()}, nil
+func (c *mutableClient) find(context.Context, string, string) (authz.Caller, error) {
+	return authz.Caller{Name: "app", Credential: guard.CredentialKey, Rights: c.rights.Load()}, nil
 }
 
 // serveLimited returns a server that has a schema and one tuple, and whose caller has the rights r.
@@ -136,8 +136,8 @@ func TestRights_MessagesOfBareStreamsCount(t *testing.T) {
 // One caller with many open streams must not occupy all the slots that the server has for streams.
 func TestRights_OneCallerDoesNotGetAllSlots(t *testing.T) {
 	callers := map[string]*authz.Rights{"greedy": {Scopes: authz.AllScopes}, "other": {Scopes: authz.AllScopes}}
-	find := func(_ context.Context, key, _ string) (guard.Caller, error) {
-		return guard.Caller{Name: key, Credential: guard.CredentialKey, Rights: callers[key]}, nil
+	find := func(_ context.Context, key, _ string) (authz.Caller, error) {
+		return authz.Caller{Name: key, Credential: guard.CredentialKey, Rights: callers[key]}, nil
 	}
 	f, _ := serverWith(t, t.TempDir(), guard.Config{Authenticator: find, MaxStreams: 4}, func(*Config) {}, authz.Options{})
 	watch := func(key string) error {

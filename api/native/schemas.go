@@ -32,7 +32,7 @@ func (s *schemaServer) WriteSchema(ctx context.Context, r *pembav1.WriteSchemaRe
 	if err != nil {
 		return nil, err
 	}
-	token, warnings, err := tenant.Schemas().Write(ctx, guard.AuditCaller(ctx), authz.WriteSchemaRequest{
+	token, warnings, err := tenant.Schemas().Write(ctx, guard.CallerOf(ctx), authz.WriteSchemaRequest{
 		Source:            r.GetSchema(),
 		IfUnchangedSince:  since,
 		AllowUnusedValues: r.GetAllowUnusedValues(),

@@ -20,7 +20,7 @@ func (s *syncServer) RegisterSync(ctx context.Context, r *pembav1.RegisterSyncRe
 	if err != nil {
 		return nil, err
 	}
-	registration, token, err := tenant.Syncs().Register(ctx, guard.AuditCaller(ctx), authz.RegisterSyncRequest{
+	registration, token, err := tenant.Syncs().Register(ctx, guard.CallerOf(ctx), authz.RegisterSyncRequest{
 		Name: r.GetName(), Shapes: r.GetShapes(), Source: r.GetSource(), AllowNewSource: r.GetAllowNewSource(),
 		UnchangedSince: r.GetUnchangedSince(),
 	})
@@ -55,7 +55,7 @@ func (s *syncServer) ReleaseSync(ctx context.Context, r *pembav1.ReleaseSyncRequ
 	if err != nil {
 		return nil, err
 	}
-	if err := tenant.Syncs().Release(ctx, guard.AuditCaller(ctx), r.GetName()); err != nil {
+	if err := tenant.Syncs().Release(ctx, guard.CallerOf(ctx), r.GetName()); err != nil {
 		return nil, err
 	}
 	return &pembav1.ReleaseSyncResponse{}, nil
@@ -67,7 +67,7 @@ func (s *syncServer) ResumeSync(ctx context.Context, r *pembav1.ResumeSyncReques
 	if err != nil {
 		return nil, err
 	}
-	if err := tenant.Syncs().Resume(ctx, guard.AuditCaller(ctx), r.GetName()); err != nil {
+	if err := tenant.Syncs().Resume(ctx, guard.CallerOf(ctx), r.GetName()); err != nil {
 		return nil, err
 	}
 	return &pembav1.ResumeSyncResponse{}, nil

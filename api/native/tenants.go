@@ -24,9 +24,9 @@ type tenantServer struct {
 func (s *tenantServer) CreateTenant(ctx context.Context, r *pembav1.CreateTenantRequest) (_ *pembav1.CreateTenantResponse, err error) {
 	var token string
 	if r.GetStoreName() == "" {
-		token, err = s.service.CreateTenant(ctx, guard.AuditCaller(ctx), r.GetName())
+		token, err = s.service.CreateTenant(ctx, guard.CallerOf(ctx), r.GetName())
 	} else {
-		token, err = s.service.Stores().CreateWithID(ctx, guard.AuditCaller(ctx), r.GetName(), r.GetStoreName())
+		token, err = s.service.Stores().CreateWithID(ctx, guard.CallerOf(ctx), r.GetName(), r.GetStoreName())
 	}
 	if err != nil {
 		return nil, withFieldRenamed(err, "tenant", "name")
@@ -66,7 +66,7 @@ func (s *tenantServer) ListTenants(ctx context.Context, r *pembav1.ListTenantsRe
 
 // DeleteTenant deletes a tenant and all its data.
 func (s *tenantServer) DeleteTenant(ctx context.Context, r *pembav1.DeleteTenantRequest) (*pembav1.DeleteTenantResponse, error) {
-	if err := s.service.DeleteTenant(ctx, guard.AuditCaller(ctx), r.GetName()); err != nil {
+	if err := s.service.DeleteTenant(ctx, guard.CallerOf(ctx), r.GetName()); err != nil {
 		return nil, withFieldRenamed(err, "tenant", "name")
 	}
 	return &pembav1.DeleteTenantResponse{}, nil
@@ -93,7 +93,7 @@ func (s *tenantServer) SetTenantLimit(ctx context.Context, r *pembav1.SetTenantL
 	case !isSize:
 		return nil, missing("limit", "set max_size_bytes, unlimited or use_default")
 	}
-	limit, err := s.service.SetTenantLimit(ctx, guard.AuditCaller(ctx), r.GetTenant(), maxSize)
+	limit, err := s.service.SetTenantLimit(ctx, guard.CallerOf(ctx), r.GetTenant(), maxSize)
 	if err != nil {
 		return nil, err
 	}

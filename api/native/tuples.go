@@ -28,7 +28,7 @@ func (s *tupleServer) Write(ctx context.Context, r *pembav1.WriteRequest) (*pemb
 	if err != nil {
 		return nil, err
 	}
-	result, err := tenant.Write(ctx, guard.AuditCaller(ctx), request)
+	result, err := tenant.Write(ctx, guard.CallerOf(ctx), request)
 	if err != nil {
 		return nil, withPreconditionField(err, r.GetPreconditions())
 	}

@@ -47,7 +47,7 @@ func (s *server) WriteAuthorizationModel(ctx context.Context, r *fga.WriteAuthor
 	if err != nil {
 		return nil, err
 	}
-	id, err := store.WriteModel(ctx, guard.AuditCaller(ctx), authz.Model{Original: original, Schema: text})
+	id, err := store.WriteModel(ctx, guard.CallerOf(ctx), authz.Model{Original: original, Schema: text})
 	// Drop the line and column of a schema error. They refer to the generated text, which the caller
 	// has never seen.
 	if e, ok := errors.AsType[*schema.Error](err); ok {
@@ -144,7 +144,7 @@ func (s *server) WriteAssertions(ctx context.Context, r *fga.WriteAssertionsRequ
 	if err != nil {
 		return nil, err
 	}
-	return &fga.WriteAssertionsResponse{}, store.WriteAssertions(ctx, guard.AuditCaller(ctx), evaluator.Model, data)
+	return &fga.WriteAssertionsResponse{}, store.WriteAssertions(ctx, guard.CallerOf(ctx), evaluator.Model, data)
 }
 
 func checkAssertion(ctx context.Context, evaluator *authz.Evaluator, a *fga.Assertion) *authz.Error {

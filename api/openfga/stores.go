@@ -14,7 +14,7 @@ func (s *server) CreateStore(ctx context.Context, r *fga.CreateStoreRequest) (*f
 	if e := validate(r); e != nil {
 		return nil, e
 	}
-	store, err := s.service.Stores().Create(ctx, guard.AuditCaller(ctx), r.GetName())
+	store, err := s.service.Stores().Create(ctx, guard.CallerOf(ctx), r.GetName())
 	created := timestamppb.New(store.Created)
 	return &fga.CreateStoreResponse{Id: store.ID, Name: store.Name, CreatedAt: created, UpdatedAt: created}, err
 }
@@ -38,7 +38,7 @@ func (s *server) DeleteStore(ctx context.Context, r *fga.DeleteStoreRequest) (*f
 	if e := validate(r); e != nil {
 		return nil, e
 	}
-	return &fga.DeleteStoreResponse{}, s.service.Stores().Delete(ctx, guard.AuditCaller(ctx), r.GetStoreId())
+	return &fga.DeleteStoreResponse{}, s.service.Stores().Delete(ctx, guard.CallerOf(ctx), r.GetStoreId())
 }
 
 // ListStores returns a page of the stores that the caller may use.

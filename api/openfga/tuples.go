@@ -25,7 +25,7 @@ func (s *server) Write(ctx context.Context, r *fga.WriteRequest) (*fga.WriteResp
 	if err != nil {
 		return nil, err
 	}
-	model, err := store.Write(ctx, guard.AuditCaller(ctx), w)
+	model, err := store.Write(ctx, guard.CallerOf(ctx), w)
 	if model != "" {
 		setHeader(ctx, ModelHeader, model)
 	}

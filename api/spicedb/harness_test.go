@@ -97,16 +97,16 @@ func newClients() guard.Authenticator {
 		"schema":     {Scopes: authz.ScopeSchema},
 	}
 	var changes atomic.Int64
-	return func(_ context.Context, key, _ string) (guard.Caller, error) {
+	return func(_ context.Context, key, _ string) (authz.Caller, error) {
 		if r, ok := rights[key]; ok {
-			return guard.Caller{Name: key, Credential: guard.CredentialKey, Rights: r}, nil
+			return authz.Caller{Name: key, Credential: guard.CredentialKey, Rights: r}, nil
 		} else if key == "changing" {
 			changed := &authz.Rights{Scopes: authz.AllScopes, Tenants: []string{"default", fmt.Sprint("tenant", changes.Add(1))}}
-			return guard.Caller{Name: key, Credential: guard.CredentialKey, Rights: changed}, nil
+			return authz.Caller{Name: key, Credential: guard.CredentialKey, Rights: changed}, nil
 		} else if key == "" {
-			return guard.Caller{}, guard.ErrNoKey
+			return authz.Caller{}, guard.ErrNoKey
 		}
-		return guard.Caller{}, guard.ErrWrongKey
+		return authz.Caller{}, guard.ErrWrongKey
 	}
 }
 

@@ -117,5 +117,5 @@ func (s *permissionServer) openExport(r exportMessage, stream grpc.ServerStream)
 	if err != nil {
 		return nil, err
 	}
-	return tenant.Export(ctx, guard.AuditCaller(ctx), request)
+	return tenant.Export(ctx, guard.CallerOf(ctx), request)
 }

@@ -51,7 +51,7 @@ func (s *schemaServer) WriteSchema(ctx context.Context, r *v1.WriteSchemaRequest
 	if err != nil {
 		return nil, err
 	}
-	token, _, err := tenant.Schemas().Write(ctx, guard.AuditCaller(ctx), request)
+	token, _, err := tenant.Schemas().Write(ctx, guard.CallerOf(ctx), request)
 	if err != nil {
 		return nil, err
 	}

@@ -36,7 +36,7 @@ func (s *permissionServer) WriteRelationships(ctx context.Context, r *v1.WriteRe
 	if err != nil {
 		return nil, err
 	}
-	result, err := tenant.Write(ctx, guard.AuditCaller(ctx), request)
+	result, err := tenant.Write(ctx, guard.CallerOf(ctx), request)
 	if err != nil {
 		return nil, withPrecondition(err, request.Preconditions)
 	}
@@ -165,7 +165,7 @@ func (s *permissionServer) DeleteRelationships(ctx context.Context, r *v1.Delete
 	if err != nil {
 		return nil, err
 	}
-	err = tenant.DeleteMatching(ctx, guard.AuditCaller(ctx), request, func(d authz.Deletion) error {
+	err = tenant.DeleteMatching(ctx, guard.CallerOf(ctx), request, func(d authz.Deletion) error {
 		last = d
 		return nil
 	})
@@ -232,7 +232,7 @@ func (s *permissionServer) createAll(ctx context.Context, receive func() ([]*v1.
 	if err != nil {
 		return 0, err
 	}
-	created, err = tenant.CreateAll(ctx, guard.AuditCaller(ctx), importedTuples(ctx, receive))
+	created, err = tenant.CreateAll(ctx, guard.CallerOf(ctx), importedTuples(ctx, receive))
 	cause, ok := errors.AsType[*authz.Error](err)
 	if !ok {
 		return created, err

@@ -150,7 +150,7 @@ func TestQueue_OtherTenantsPassCommandsThatWait(t *testing.T) {
 func TestOwnerOf_IsTheOrganizationInAReservedTenant(t *testing.T) {
 	acme := work.Owner{Kind: work.KindOrganization, Name: "acme"}
 	var task work.Task
-	task.Init(work.NewScheduler(1), work.Caller{Owner: acme})
+	task.Init(work.NewScheduler(1), work.TaskConfig{Owner: acme})
 	ctx := work.With(t.Context(), &task)
 	if got := ownerOf(ctx, "_iam"); got != acme {
 		t.Errorf("got %v, want %v", got, acme)

@@ -25,7 +25,7 @@ func (s *Scheduler) noteServed(t *Task, now time.Duration) {
 	if now-last.at < activityPrecision && (!isOther || now-last.otherAt < activityPrecision) {
 		return
 	}
-	next := &activity{owner: t.owner, caller: t.caller.Owner, at: now, otherAt: last.otherAt}
+	next := &activity{owner: t.owner, caller: t.config.Owner, at: now, otherAt: last.otherAt}
 	if isOther {
 		next.otherAt = last.at
 	}

@@ -14,17 +14,17 @@ import (
 // step is how long simulated work runs between two pauses, by the virtual clock.
 const step = 100 * time.Microsecond
 
-func (s *Scheduler) begin(ctx context.Context, c Caller) *Task {
+func (s *Scheduler) begin(ctx context.Context, c TaskConfig) *Task {
 	t := new(Task)
 	t.Init(s, c)
 	t.Begin(ctx)
 	return t
 }
 
-func of(tenant string) Caller { return Caller{Owner: Tenant(tenant)} }
+func of(tenant string) TaskConfig { return TaskConfig{Owner: Tenant(tenant)} }
 
 // work simulates a request that runs for length.
-func (s *Scheduler) work(ctx context.Context, c Caller, length time.Duration) error {
+func (s *Scheduler) work(ctx context.Context, c TaskConfig, length time.Duration) error {
 	t := s.begin(ctx, c)
 	defer t.End()
 	t.Serve(ctx, "")
@@ -74,7 +74,7 @@ func TestTask_CheapWorkTakesNoLock(t *testing.T) {
 		s := NewScheduler(2)
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		task := s.begin(t.Context(), Caller{HasManyTenants: true, IsCheapOnly: func(context.Context) bool { panic("asked for headers") }})
+		task := s.begin(t.Context(), TaskConfig{HasManyTenants: true, IsCheapOnly: func(context.Context) bool { panic("asked for headers") }})
 		task.Serve(t.Context(), "shop")
 		<-time.After(minCharge - 1)
 		if err := task.Pause(t.Context()); err != nil {
@@ -88,7 +88,7 @@ func TestTask_IsChargedForItsTimeButNotForWaiting(t *testing.T) {
 	simulate(t, 2, func(t *testing.T, s *Scheduler, _ func(int, func(context.Context))) {
 		ctx, gateway := t.Context(), Owner{Kind: "caller", Name: "gateway"}
 		task := new(Task)
-		task.Init(s, Caller{Owner: gateway, HasManyTenants: true})
+		task.Init(s, TaskConfig{Owner: gateway, HasManyTenants: true})
 		task.BeginMessage(ctx, LargeMessage)
 		<-time.After(time.Second)
 		task.Serve(ctx, "shop")
@@ -186,7 +186,7 @@ func TestSlots_RefuseOnlyTheOwnerAboveItsShare(t *testing.T) {
 	simulate(t, 2, func(t *testing.T, s *Scheduler, spawn func(int, func(context.Context))) {
 		var mu sync.Mutex
 		refused := map[string]int{}
-		ask := func(c Caller, n int) {
+		ask := func(c TaskConfig, n int) {
 			spawn(n, func(ctx context.Context) {
 				if e, ok := errors.AsType[*BudgetError](s.work(ctx, c, time.Hour)); ok {
 					mu.Lock()
@@ -203,7 +203,7 @@ func TestSlots_RefuseOnlyTheOwnerAboveItsShare(t *testing.T) {
 		ask(of("busy"), 1+MaxWaiting)
 		ask(of("other"), 40)
 		ask(of("third"), 2)
-		ask(Caller{Owner: Tenant("busy"), IsUrgent: true}, 5)
+		ask(TaskConfig{Owner: Tenant("busy"), IsUrgent: true}, 5)
 		mu.Lock()
 		defer mu.Unlock()
 		if got := s.Load(); len(refused) != 1 || got.Waiting > MaxWaiting+1 || got.Refused != uint64(refused["busy"]) {
@@ -226,7 +226,7 @@ func TestSlots_KeepASlotThatACancelledTaskWasGiven(t *testing.T) {
 
 func TestTask_CheapOnlyWorkFailsOrIsScheduled(t *testing.T) {
 	simulate(t, 2, func(t *testing.T, s *Scheduler, _ func(int, func(context.Context))) {
-		hedge := Caller{IsCheapOnly: func(context.Context) bool { return true }}
+		hedge := TaskConfig{IsCheapOnly: func(context.Context) bool { return true }}
 		begun := time.Now()
 		if err := s.work(t.Context(), hedge, time.Hour); !errors.Is(err, ErrExpensive) || time.Since(begun) > 2*maxWorkWithoutSlot {
 			t.Errorf("got %v after %v, want ErrExpensive after a millisecond", err, time.Since(begun))
@@ -287,7 +287,7 @@ func TestSlots_LimitShortWorkOnlyWhileOthersAreServed(t *testing.T) {
 func TestSlots_ASmallRequestDoesNotWaitForTheDecodingOfOtherTenants(t *testing.T) {
 	simulate(t, 2, func(t *testing.T, s *Scheduler, spawn func(int, func(context.Context))) {
 		const decoding = maxWorkWithoutSlot / 2
-		gateway := Caller{Owner: Owner{Kind: "key", Name: "gateway"}, HasManyTenants: true}
+		gateway := TaskConfig{Owner: Owner{Kind: "key", Name: "gateway"}, HasManyTenants: true}
 		request := func(ctx context.Context, tenant string, size int, decoding time.Duration) {
 			task := new(Task)
 			task.Init(s, gateway)

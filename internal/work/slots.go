@@ -55,7 +55,7 @@ func (s *Scheduler) requestShort(t *Task, now time.Duration) *slot {
 		return nil
 	}
 	wanted := &slot{account: a, granted: make(chan struct{})}
-	if t.ran > 0 || t.caller.HasManyTenants && !t.isServing && !t.isLarge {
+	if t.ran > 0 || t.config.HasManyTenants && !t.isServing && !t.isLarge {
 		wanted.place = a.forShort.PushFront(wanted)
 	} else {
 		wanted.place = a.forShort.PushBack(wanted)
@@ -76,11 +76,11 @@ func (s *Scheduler) requestLong(t *Task, now time.Duration) (*slot, error) {
 	share := Share(OwnerPart, MaxWaiting, int64(s.waiting)-waiting, 0)
 	if t.hasLongSlot() {
 		a.longIgnoredUntil = now + shortBetweenSlices
-	} else if waiting >= share && !t.caller.IsUrgent {
+	} else if waiting >= share && !t.config.IsUrgent {
 		s.refused++
 		return nil, &BudgetError{Budget: "expensive_requests", Owner: a.owner, Held: waiting, Needed: 1, Share: share}
 	}
-	wanted := &slot{account: a, isLong: true, isUrgent: t.caller.IsUrgent, isRenewal: t.sliceEnd != 0, firstPause: t.firstPause, granted: make(chan struct{})}
+	wanted := &slot{account: a, isLong: true, isUrgent: t.config.IsUrgent, isRenewal: t.sliceEnd != 0, firstPause: t.firstPause, granted: make(chan struct{})}
 	if waiting == 0 {
 		s.waitingOwners = append(s.waitingOwners, a)
 	}

@@ -16,8 +16,8 @@ const (
 	sendInterval = time.Millisecond
 )
 
-// A Caller says on whose behalf a task works.
-type Caller struct {
+// A TaskConfig says whose time a task uses, and how it is scheduled.
+type TaskConfig struct {
 	Owner Owner
 	// HasManyTenants says that the caller may use more than one tenant. Its work is charged to Owner only
 	// until Task.Serve names the tenant.
@@ -48,8 +48,8 @@ const (
 // graph.Scheduler.
 type Task struct {
 	scheduler *Scheduler
-	// caller has the owner with which the task begins.
-	caller Caller
+	// config has the owner with which the task begins.
+	config TaskConfig
 
 	// mu guards the fields below. It stays locked while the task waits for a slot.
 	mu    sync.Mutex
@@ -85,16 +85,16 @@ type progress struct {
 	refusal error
 }
 
-// Init prepares an unused task to work for a caller. It does not begin the task.
-func (t *Task) Init(s *Scheduler, c Caller) {
+// Init prepares an unused task. It does not begin the task.
+func (t *Task) Init(s *Scheduler, c TaskConfig) {
 	t.scheduler = s
-	t.caller = c
+	t.config = c
 	t.owner = c.Owner
 }
 
 // InitFrom prepares an unused task to work for the current owner of parent, which need not be active.
 func (t *Task) InitFrom(parent *Task) {
-	c := parent.caller
+	c := parent.config
 	c.Owner = parent.Owner()
 	t.Init(parent.scheduler, c)
 }
@@ -115,7 +115,7 @@ func (t *Task) BeginMessage(ctx context.Context, size int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.progress = progress{isLarge: size >= LargeMessage}
-	t.owner = t.caller.Owner
+	t.owner = t.config.Owner
 	t.run(ctx, t.scheduler.now())
 }
 
@@ -181,7 +181,7 @@ func (t *Task) Serve(ctx context.Context, tenant string) {
 		return
 	}
 	t.isServing = true
-	changesOwner := t.caller.HasManyTenants && tenant != "" && t.owner != Tenant(tenant)
+	changesOwner := t.config.HasManyTenants && tenant != "" && t.owner != Tenant(tenant)
 	switch {
 	case t.state != running && changesOwner:
 		t.owner = Tenant(tenant)
@@ -357,7 +357,7 @@ func (t *Task) pause(ctx context.Context, allowance time.Duration, rule cheapOnl
 }
 
 func (t *Task) wantsCheapOnly(ctx context.Context) bool {
-	return t.caller.IsCheapOnly != nil && t.caller.IsCheapOnly(ctx)
+	return t.config.IsCheapOnly != nil && t.config.IsCheapOnly(ctx)
 }
 
 // awaitLongSlot acquires a slot for the next time slice.

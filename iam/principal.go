@@ -13,8 +13,9 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Caller is an authenticated subject, or an anonymous one.
-type Caller struct {
+// A Principal is the subject that a token, a key or a signature of the IAM authenticates, or an anonymous one. It need
+// not be the sender of the request, which is an authz.Caller: a service passes the credentials of its own clients.
+type Principal struct {
 	// Subject is who makes the call. It is zero for an anonymous caller.
 	Subject Subject
 	// Impersonator is the subject that requested a token in order to act as Subject. It is
@@ -42,10 +43,10 @@ type Caller struct {
 
 	// subjects holds Subject, followed by the system groups that contain it.
 	subjects []tuple.Subject
-	// dependsOn lists the records that authentication has read. The Caller is valid only
+	// dependsOn lists the records that authentication has read. The Principal is valid only
 	// while they are unchanged.
 	dependsOn []authz.Requirement
-	// validUntil is the time in Unix nanoseconds at which the Caller becomes invalid even if no
+	// validUntil is the time in Unix nanoseconds at which the Principal becomes invalid even if no
 	// record changes. Zero means never.
 	validUntil int64
 	// usedAt is the last time of use that was reported to lastUses, in Unix nanoseconds.
@@ -55,7 +56,7 @@ type Caller struct {
 }
 
 // AuditName returns the name of the caller in the audit trail.
-func (c *Caller) AuditName() string {
+func (c *Principal) AuditName() string {
 	if c.Impersonator == (Subject{}) {
 		return c.Subject.String()
 	}
@@ -63,7 +64,7 @@ func (c *Caller) AuditName() string {
 }
 
 // IsAnonymous reports whether the call carries no authentication.
-func (c *Caller) IsAnonymous() bool { return c.Subject == Subject{} }
+func (c *Principal) IsAnonymous() bool { return c.Subject == Subject{} }
 
 var (
 	allUsers      = Subject{System, AllUsers}.tuple()
@@ -73,7 +74,7 @@ var (
 // caller returns the caller that a token authenticates at a view, and counts the
 // authentication in the metrics. An empty token yields the anonymous caller. The result is
 // shared and must not be modified.
-func (s *Service) caller(v *authz.ReservedView, token string) (*Caller, error) {
+func (s *Service) caller(v *authz.ReservedView, token string) (*Principal, error) {
 	if token == "" {
 		return anonymous, nil
 	}
@@ -84,7 +85,7 @@ func (s *Service) caller(v *authz.ReservedView, token string) (*Caller, error) {
 
 // callerOfCall authenticates the token of a call. A change that is retried authenticates
 // its caller again, but only the first authentication is counted in the metrics.
-func (s *Service) callerOfCall(v *authz.ReservedView, call *Call) (*Caller, error) {
+func (s *Service) callerOfCall(v *authz.ReservedView, call *Call) (*Principal, error) {
 	if call.isCounted && call.Token != "" {
 		c, _, err := s.callerOfToken(v, call.Token)
 		return c, err
@@ -95,7 +96,7 @@ func (s *Service) callerOfCall(v *authz.ReservedView, call *Call) (*Caller, erro
 
 // callerOfToken verifies a token and returns its caller and its claims. The claims are nil
 // if the token is malformed, wrongly signed or expired.
-func (s *Service) callerOfToken(v *authz.ReservedView, token string) (*Caller, *credential.Claims, error) {
+func (s *Service) callerOfToken(v *authz.ReservedView, token string) (*Principal, *credential.Claims, error) {
 	claims, err := s.verifyToken(v, token)
 	if err != nil {
 		return nil, nil, err
@@ -107,7 +108,7 @@ func (s *Service) callerOfToken(v *authz.ReservedView, token string) (*Caller, *
 // callerOfClaims returns the caller that verified claims describe, from the cache if possible.
 // It checks that the token is not revoked, and that its subject and credential are still
 // valid. For an ephemeral access key, session is the session name. Otherwise it is empty.
-func (s *Service) callerOfClaims(v *authz.ReservedView, key callerKey, claims *credential.Claims, session string) (*Caller, error) {
+func (s *Service) callerOfClaims(v *authz.ReservedView, key callerKey, claims *credential.Claims, session string) (*Principal, error) {
 	if claims.TimeResets < v.TimeResets() {
 		return nil, newError(apierr.TokenExpired, "The token has expired, because an operator has reset the time since it was issued", "get a new one")
 	}
@@ -117,7 +118,7 @@ func (s *Service) callerOfClaims(v *authz.ReservedView, key callerKey, claims *c
 	if c := s.callers.find(v, key); c != nil {
 		return c, nil
 	}
-	c := &Caller{
+	c := &Principal{
 		Subject:      Subject{SubjectType(claims.SubjectType), claims.SubjectID},
 		Impersonator: Subject{SubjectType(claims.ImpersonatorType), claims.ImpersonatorID},
 		KeyID:        claims.KeyID,
@@ -156,7 +157,7 @@ func isFromFuture(v *authz.ReservedView, issuedAt int64) bool {
 
 // requireCredential rejects a token if the key, login or federated credential that it was
 // created with is no longer valid. The prefix of c.KeyID tells which of these it was.
-func (c *Caller) requireCredential(v *authz.ReservedView, claims *credential.Claims) error {
+func (c *Principal) requireCredential(v *authz.ReservedView, claims *credential.Claims) error {
 	switch {
 	case c.KeyID == "":
 		return nil
@@ -173,10 +174,10 @@ func (c *Caller) requireCredential(v *authz.ReservedView, claims *credential.Cla
 }
 
 // anonymous is the caller of all calls without authentication.
-var anonymous = &Caller{subjects: []tuple.Subject{allUsers}}
+var anonymous = &Principal{subjects: []tuple.Subject{allUsers}}
 
 // completeCaller adds the caller's system groups and caches the caller.
-func (s *Service) completeCaller(v *authz.ReservedView, key callerKey, c *Caller) error {
+func (s *Service) completeCaller(v *authz.ReservedView, key callerKey, c *Principal) error {
 	implied, err := s.systemGroups(v, c.Subject)
 	if err != nil {
 		return err
@@ -187,7 +188,7 @@ func (s *Service) completeCaller(v *authz.ReservedView, key callerKey, c *Caller
 }
 
 // callerOfSubject returns the caller for a subject that another service has already authenticated.
-func (s *Service) callerOfSubject(v *authz.ReservedView, who Subject) (*Caller, error) {
+func (s *Service) callerOfSubject(v *authz.ReservedView, who Subject) (*Principal, error) {
 	switch {
 	case who == (Subject{}) || who == Subject{System, AllUsers}:
 		return anonymous, nil
@@ -201,7 +202,7 @@ func (s *Service) callerOfSubject(v *authz.ReservedView, who Subject) (*Caller, 
 	if err := who.check("subject"); err != nil {
 		return nil, err
 	}
-	c := &Caller{Subject: who}
+	c := &Principal{Subject: who}
 	if err := c.requireUsable(v, who); err != nil {
 		return nil, err
 	}
@@ -229,7 +230,7 @@ func (s *Service) verifyToken(v *authz.ReservedView, token string) (*credential.
 
 // requireNotRevoked rejects a revoked token, and makes the caller depend on the token
 // staying unrevoked.
-func (c *Caller) requireNotRevoked(v *authz.ReservedView) error {
+func (c *Principal) requireNotRevoked(v *authz.ReservedView) error {
 	for _, key := range revocationKeys(c.TokenID) {
 		if _, revoked := v.Record(key); revoked {
 			return newError(apierr.TokenRevoked, "The token has been revoked", "get a new one")
@@ -242,7 +243,7 @@ func (c *Caller) requireNotRevoked(v *authz.ReservedView) error {
 // requireUsable rejects a subject that does not exist, is suspended or has expired. It adds
 // the records that it reads to c.dependsOn, and lowers c.validUntil to the subject's expiry.
 // The zero subject is accepted.
-func (c *Caller) requireUsable(v *authz.ReservedView, who Subject) error {
+func (c *Principal) requireUsable(v *authz.ReservedView, who Subject) error {
 	if who == (Subject{}) {
 		return nil
 	}
@@ -339,9 +340,9 @@ func (s *Service) systemGroups(v *authz.ReservedView, who Subject) ([]tuple.Subj
 	return out, nil
 }
 
-// identities returns the caller's subject, followed by its system groups. A Caller that did
+// identities returns the caller's subject, followed by its system groups. A Principal that did
 // not come from authentication, such as the zero value, counts as anonymous.
-func (c *Caller) identities() []tuple.Subject {
+func (c *Principal) identities() []tuple.Subject {
 	if c.subjects == nil {
 		return anonymous.subjects
 	}
@@ -349,7 +350,7 @@ func (c *Caller) identities() []tuple.Subject {
 }
 
 // Authenticate returns the caller that a token authenticates.
-func (s *Service) Authenticate(ctx context.Context, token string, consistency authz.Consistency) (*Caller, error) {
+func (s *Service) Authenticate(ctx context.Context, token string, consistency authz.Consistency) (*Principal, error) {
 	if token == "" {
 		return nil, newError(apierr.NoToken, "the IAM token is missing", "send an IAM token")
 	}
