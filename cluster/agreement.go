@@ -70,8 +70,8 @@ func (vf *verifier) judgeIndex(damage error, t tally) {
 		vf.fail(fmt.Errorf("%w; check the memory of the machine, and start the node again, which rebuilds its indexes", damage))
 		return
 	}
-	vf.alarms.Raise(commitlog.AlarmNoAgreement, fmt.Sprintf("The node's check of its indexes has failed: %s. No majority of the voters has passed the same check, "+
-		"so the node continues, but it may give wrong answers. Restart one node at a time, and run \"pemba cluster status --hash\".", problemText(damage)))
+	vf.alarms.Raise(commitlog.AlarmNoAgreement, fmt.Sprintf("The node's check of its indexes has failed: %s. No majority of the voters has passed the same "+
+		"check, so the node continues, but it may give wrong answers. Restart one node at a time, and run \"pemba cluster status --hash\".", problemText(damage)))
 }
 
 // judgeHash compares this node's hash with those of the voters, and reports whether a majority has confirmed
