@@ -48,8 +48,6 @@ type workingCopy struct {
 	lockedAttempts int
 	// unmeasured is the size of the entries that have been applied since the last measurement.
 	unmeasured int64
-	// owners is the result of countOwners at the monotonic time ownersAt.
-	owners, ownersAt int64
 
 	// damage says why the tenant could not be loaded at base, and damagedAt when, in monotonic time.
 	damage    error
