@@ -117,7 +117,7 @@ func TestMetrics_HaveDocumentedNamesAndValues(t *testing.T) {
 		`pemba_ready`:                                                                           1,
 		`pemba_store_tuples`:                                                                    1,
 		`pemba_store_tenants`:                                                                   1,
-		`pemba_store_fullest_tenant_ratio{tenant="default"}`:                                    1. / 1_073_741_824,
+		`pemba_store_fullest_tenant_ratio{tenant="default"}`:                                    1. / (1<<30 - 1<<24),
 		`pemba_walks_total`:                                                                     2,
 		`pemba_cache_lookups_total{result="hit"}`:                                               0,
 		`pemba_limit_used{limit="streams",pool="clients"}`:                                      0,

@@ -125,7 +125,7 @@ var limitSections = []struct {
 					"1/{api/guard.responseDivisor} of the memory", "`--memory-limit`", TooManyBytes},
 			{"memory of large checks and lists, and of schemas that are being validated",
 				"1/{server.questionDivisor} of the memory", "`--memory-limit`", Overloaded},
-			{"writes that wait for the log", "{bytes cluster/member.maxQueuedBytes}, or 1/64 of the memory", "`--memory-limit`", Overloaded},
+			{"writes that wait for the log", "{bytes commitlog/queue.maxQueuedBytes}, or 1/64 of the memory", "`--memory-limit`", Overloaded},
 			{"expensive requests that wait for a processor", "{internal/work.MaxWaiting}", fixed, Overloaded},
 		}},
 	{"SpiceDB's API", "The reason is in the metadata `pemba_reason` of the [error](../spicedb.md#errors).", []limit{
