@@ -3,10 +3,12 @@
 package main
 
 import (
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -29,6 +31,23 @@ func pages(t *testing.T) []string {
 		t.Fatalf("%d and %d pages, %v", len(names), len(nested), err)
 	}
 	return append(names, nested...)
+}
+
+// allPages returns the Markdown files of the whole repository, including those that describe the design of packages.
+func allPages(t *testing.T) (names []string) {
+	t.Helper()
+	harness.NoError(t, filepath.WalkDir("../..", func(path string, d fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case d.IsDir() && slices.Contains([]string{".git", "bin", "dist", "node_modules", "testdata"}, d.Name()):
+			return filepath.SkipDir
+		case filepath.Ext(path) == ".md":
+			names = append(names, path)
+		}
+		return nil
+	}))
+	return names
 }
 
 // A docCommand is a command on a page, with the output that the page shows for it.
@@ -175,7 +194,7 @@ func TestDocs_DotsMatchAnything(t *testing.T) {
 }
 
 var (
-	link        = regexp.MustCompile(`\]\(([^)#:]*)(?:#([^) ]*))?(?: "[^"]*")?\)`)
+	link        = regexp.MustCompile(`\]\(([^)#: ]*)(?:#([^) ]*))?(?: "[^"]*")?\)`)
 	heading     = regexp.MustCompile(`(?m)^#+ (.*)$`)
 	notInAnchor = regexp.MustCompile(`[^\w -]`)
 )
@@ -194,7 +213,7 @@ func headings(t *testing.T, page string) map[string]bool {
 func TestDocs_LinksLeadToFilesAndHeadings(t *testing.T) {
 	// anchors maps each page to its anchors.
 	anchors := map[string]map[string]bool{}
-	for _, page := range append(pages(t), "../../README.md") {
+	for _, page := range allPages(t) {
 		text := harness.ReadFile(t, page)
 		for _, m := range link.FindAllStringSubmatch(text, -1) {
 			target := page
