@@ -51,13 +51,6 @@ type shape interface {
 	scratch(object, subject string) tuple.Tuple
 }
 
-// NewPopulation returns a population of the IAM workload with n tuples, where n is at least MinTuples.
-// If organizations is zero, there is one for every 10,000 tuples. Fewer organizations make lists
-// longer.
-func NewPopulation(n, organizations int, seed uint64) (*Population, error) {
-	return Plan{Workload: IAM, Tuples: n, Parts: max(0, organizations), Seed: seed}.Population()
-}
-
 // Plan returns the plan of p, with the defaults filled in.
 func (p *Population) Plan() Plan { return p.plan }
 

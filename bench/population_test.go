@@ -11,7 +11,7 @@ import (
 
 func population(t testing.TB, n int, seed uint64) *Population {
 	t.Helper()
-	p, err := NewPopulation(n, 0, seed)
+	p, err := Plan{Workload: IAM, Tuples: n, Seed: seed}.Population()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,11 +13,11 @@ func TestParse_RefusesWhatItWouldIgnore(t *testing.T) {
 		schema + "---\nassertions: {assertTrue: [a]}":   "f:2: there is more than one YAML document",
 		schema + "relationships: a\nrelationships: b\n": "f:3: duplicate key",
 	} {
-		if _, err := Parse("f", []byte(text)); err == nil || !strings.HasPrefix(err.Error(), want) {
+		if _, err := (Options{}).Parse("f", []byte(text)); err == nil || !strings.HasPrefix(err.Error(), want) {
 			t.Errorf("%q: %v, want %s", text, err, want)
 		}
 	}
-	if _, err := Parse("f", []byte("---\n"+schema+"---\n")); err != nil {
+	if _, err := (Options{}).Parse("f", []byte("---\n"+schema+"---\n")); err != nil {
 		t.Error(err)
 	}
 }

@@ -55,9 +55,6 @@ func Read(name string, data *io.SectionReader, o Options) (*File, error) {
 	return f, nil
 }
 
-// Parse is like Read with the default options, for a file in memory that must have a schema.
-func Parse(name string, data []byte) (*File, error) { return Options{}.Parse(name, data) }
-
 // Parse is like Read, for a file in memory that must have a schema.
 func (o Options) Parse(name string, data []byte) (*File, error) {
 	return withSchema(Read(name, inMemory(data), o))

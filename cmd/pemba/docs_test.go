@@ -274,7 +274,7 @@ func exampleLines(t *testing.T, page string) map[string]bool {
 	if err != nil {
 		t.Fatal(err)
 	}
-	file, err := validationfile.Parse(name, data)
+	file, err := validationfile.Options{}.Parse(name, data)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -306,7 +306,7 @@ func TestDocs_SchemasAreTheExamples(t *testing.T) {
 func TestDocs_RecipesShowTheirFiles(t *testing.T) {
 	for _, name := range recipeFiles(t) {
 		text := harness.ReadFile(t, name)
-		file, err := validationfile.Parse(name, []byte(text))
+		file, err := validationfile.Options{}.Parse(name, []byte(text))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -47,7 +47,7 @@ func TestExamples_RecipesAreProvedAndCovered(t *testing.T) {
 
 // If a permission had only assertTrue, a schema that allowed it to everybody would pass.
 func TestExamples_SaaSAssertsEveryPermissionBothWays(t *testing.T) {
-	f, err := validationfile.Parse("saas.yaml", []byte(examples.SaaS))
+	f, err := validationfile.Options{}.Parse("saas.yaml", []byte(examples.SaaS))
 	if err != nil {
 		t.Fatal(err)
 	}
