@@ -12,7 +12,8 @@ import (
 func TestMetrics_HaveASampleForEachCauseOfAnAlarm(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(prometheus.CollectorFunc(func(out chan<- prometheus.Metric) {
-		metricWriter{out}.alarms([]commitlog.Alarm{{Cause: commitlog.AlarmSlowDisk}}, map[commitlog.AlarmCause]uint64{commitlog.AlarmSlowDisk: 1, commitlog.AlarmDiskFull: 2})
+		raised := map[commitlog.AlarmCause]uint64{commitlog.AlarmSlowDisk: 1, commitlog.AlarmDiskFull: 2}
+		metricWriter{out}.alarms([]commitlog.Alarm{{Cause: commitlog.AlarmSlowDisk}}, raised)
 	}))
 	families, err := registry.Gather()
 	if err != nil {

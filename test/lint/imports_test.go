@@ -45,7 +45,9 @@ var plan = []row{
 	{"api/node", 7, []string{"audit", "commitlog", "cluster", "store", "proto"}},
 	{"api/console", 7, []string{"authz", "validationfile", "api/guard", "iam/oidc", "internal/work"}},
 	{"api/openapi", 7, []string{"proto"}},
-	{"api", 7, []string{"audit", "authz", "store/backup", "iam", "tuple", "proto", "internal/telemetry", "api/guard", "cluster/member", "commitlog", "internal/work"}},
+	{"api", 7, []string{
+		"audit", "authz", "store/backup", "iam", "tuple", "proto", "internal/telemetry", "api/guard", "cluster/member", "commitlog", "internal/work",
+	}},
 	{"iam/iamfile", 5, []string{"iam"}},
 	{"iam/oidc", 5, []string{"internal/work"}},
 	{"iam", 5, []string{"commitlog", "audit", "authz", "tuple", "internal/work"}},

@@ -8,7 +8,10 @@ import (
 
 // A service that embeds a replica must not link Raft, an S3 client or the server.
 func TestImports_ReplicasLinkNoServerCode(t *testing.T) {
-	serverOnly := []string{"github.com/hashicorp/raft", "go.etcd.io/bbolt", "github.com/minio", "filippo.io/age", "cluster", "pglog", "server", "api", "store/backup"}
+	serverOnly := []string{
+		"github.com/hashicorp/raft", "go.etcd.io/bbolt", "github.com/minio", "filippo.io/age",
+		"cluster", "pglog", "server", "api", "store/backup",
+	}
 	cmd := exec.Command("go", "list", "-deps", "./client/replica")
 	cmd.Dir = root
 	out, err := cmd.Output()
