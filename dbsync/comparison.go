@@ -12,6 +12,7 @@ import (
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/dbsync/postgres"
 	"github.com/pemba-authz/pemba/dbsync/syncfile"
+	"github.com/pemba-authz/pemba/internal/pgconnect"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -34,11 +35,12 @@ type Comparison struct {
 	syncName, source string
 }
 
-// CompareDatabase compares the relations of a file, at one snapshot of the PostgreSQL database at url,
+// CompareDatabase compares the relations of a file, at one snapshot of the PostgreSQL database, which may be a standby,
 // with the latest view of the client's tenant. It changes nothing and needs no triggers. It keeps all
 // rows in memory. No error contains the URL.
-func CompareDatabase(ctx context.Context, c *client.Client, file *syncfile.File, url string) (*Comparison, error) {
-	db, err := postgres.New(url, file)
+func CompareDatabase(ctx context.Context, c *client.Client, file *syncfile.File, config pgconnect.Config) (*Comparison, error) {
+	config.AcceptsStandby = true
+	db, err := postgres.New(config, file)
 	if err != nil {
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/pemba-authz/pemba/dbsync/postgres"
 	"github.com/pemba-authz/pemba/dbsync/syncfile"
 	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/internal/pgconnect"
 	"github.com/pemba-authz/pemba/internal/system/faulty"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -22,14 +23,11 @@ const (
 	maxBackoff = 2 * time.Second
 )
 
-// FollowerConfig configures a Follower. File and DatabaseURL are required.
+// FollowerConfig configures a Follower. File and Database are required.
 type FollowerConfig struct {
 	File *syncfile.File
-	// DatabaseURL is the URL of the PostgreSQL database. It appears in no error and no log.
-	DatabaseURL string
-	// RereadURL, if set, returns the current URL, or "" if it is not known. The follower calls it after each
-	// failure, because the password may have changed.
-	RereadURL func() string
+	// Database names the PostgreSQL database. Its URL appears in no error and no log.
+	Database pgconnect.Config
 
 	// MaxDelete and AllowNewDatabase have the same meaning as in Overrides. AllowNewDatabase applies only
 	// to the follower's first registration.
@@ -55,8 +53,6 @@ type Follower struct {
 
 	// Only the goroutine of Run uses the remaining fields.
 
-	// url is the URL of the database that is in use.
-	url string
 	// isVerified says that the setup was right once. From then on, the follower outlasts wrong setups.
 	isVerified bool
 	// database identifies the database of the last registration. It is empty before the first one.
@@ -70,7 +66,7 @@ type Follower struct {
 func NewFollower(c *client.Client, config FollowerConfig) *Follower {
 	config.CompareEvery = cmp.Or(config.CompareEvery, time.Hour)
 	return &Follower{
-		client: c, config: config, shapes: shapesOf(config.File), url: config.DatabaseURL,
+		client: c, config: config, shapes: shapesOf(config.File),
 		log:      cmp.Or(config.Log, slog.New(slog.DiscardHandler)).With("sync", config.File.Name),
 		board:    statusBoard{status: Status{State: StateStarting}, currentAt: time.Now()},
 		warnings: map[string]bool{}, badRows: badRowSet{},
@@ -87,11 +83,12 @@ type startError struct{ error }
 // schema, the triggers or the credentials are wrong at the start. After any other error it registers
 // again and compares everything. Call Run only once.
 func (f *Follower) Run(ctx context.Context) error {
-	db, err := postgres.New(f.url, f.config.File)
+	f.config.Database.Log = f.log
+	db, err := postgres.New(f.config.Database, f.config.File)
 	if err != nil {
 		return err
 	}
-	defer func() { db.Close() }()
+	defer db.Close()
 	backoff := minBackoff
 	for {
 		before := f.Status()
@@ -112,28 +109,7 @@ func (f *Follower) Run(ctx context.Context) error {
 		}
 		sleep(ctx, backoff)
 		backoff = min(2*backoff, maxBackoff)
-		db = f.renew(db)
 	}
-}
-
-// renew closes db and returns its successor if there is a new, valid URL. Otherwise it returns db.
-func (f *Follower) renew(db *postgres.DB) *postgres.DB {
-	if f.config.RereadURL == nil {
-		return db
-	}
-	url := f.config.RereadURL()
-	if url == "" || url == f.url {
-		return db
-	}
-	next, err := postgres.New(url, f.config.File)
-	if err != nil {
-		f.log.Warn("keeping the previous URL of the database", "err", err)
-		return db
-	}
-	f.log.Info("the URL of the database has changed")
-	db.Close()
-	f.url = url
-	return next
 }
 
 // report logs and counts the error that has ended an attempt.

@@ -3,10 +3,13 @@
 package dbsync
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -18,6 +21,7 @@ import (
 	"github.com/pemba-authz/pemba/client/bulk"
 	"github.com/pemba-authz/pemba/dbsync/postgres"
 	"github.com/pemba-authz/pemba/dbsync/syncfile"
+	"github.com/pemba-authz/pemba/internal/pgconnect"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/test/pgtest"
 	"github.com/pemba-authz/pemba/test/testserver"
@@ -70,7 +74,8 @@ func (s *shop) exec(statements string) {
 
 func (s *shop) newFollower(config FollowerConfig) *Follower {
 	// No lease ends because the machine is slow.
-	config.File, config.DatabaseURL, config.Takeover = s.file, s.db.FollowerURL, time.Minute
+	config.File, config.Takeover = s.file, time.Minute
+	config.Database = cmp.Or(config.Database, pgconnect.Config{URL: s.db.FollowerURL})
 	config.Log = slog.New(slog.NewTextHandler(s.t.Output(), nil))
 	return NewFollower(s.c, config)
 }
@@ -122,7 +127,7 @@ func (s *shop) wantNoToken(h Hold) {
 
 func (s *shop) wantNoDifference() {
 	s.t.Helper()
-	comparison, err := CompareDatabase(s.t.Context(), s.c, s.file, s.db.FollowerURL)
+	comparison, err := CompareDatabase(s.t.Context(), s.c, s.file, pgconnect.Config{URL: s.db.FollowerURL})
 	harness.NoError(s.t, err)
 	wantLines(s.t, "differences", comparison.Differences)
 }
@@ -342,14 +347,9 @@ func TestFollower_NeedsAFlagForAnotherDatabase(t *testing.T) {
 func TestFollower_TakesANewURLAfterAFailure(t *testing.T) {
 	s := newShop(t)
 	s.exec(`INSERT INTO bans VALUES ('a', 'eve')`)
-	// The file is missing, then half-written, and then complete.
-	urls := []string{"", "postgres://[", s.db.FollowerURL}
-	f := s.newFollower(FollowerConfig{RereadURL: func() string {
-		url := urls[0]
-		urls = urls[min(1, len(urls)-1):]
-		return url
-	}})
-	f.url = "postgres://nobody@127.0.0.1:1/none"
+	urlFile := filepath.Join(t.TempDir(), "url")
+	harness.NoError(t, os.WriteFile(urlFile, []byte("postgres://nobody@127.0.0.1:1/none"), 0o600))
+	f := s.newFollower(FollowerConfig{Database: pgconnect.Config{File: urlFile}})
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -359,6 +359,8 @@ func TestFollower_TakesANewURLAfterAFailure(t *testing.T) {
 			t.Errorf("the follower failed: %v", err)
 		}
 	})
+	harness.Eventually(t, "the first attempt fails", func() bool { return f.Status().State == StateFailing })
+	harness.NoError(t, os.WriteFile(urlFile, []byte(s.db.FollowerURL), 0o600))
 	s.await("doc:a#banned@user:eve")
 }
 
@@ -378,7 +380,7 @@ func TestFollower_RefusesAWrongSetupAtTheStart(t *testing.T) {
 func TestSession_FinishesNoRoundAfterAnotherRegistration(t *testing.T) {
 	s := newShop(t)
 	f := s.newFollower(FollowerConfig{})
-	db := harness.Must(postgres.New(s.db.FollowerURL, s.file))
+	db := harness.Must(postgres.New(pgconnect.Config{URL: s.db.FollowerURL}, s.file))
 	defer db.Close()
 	for _, statement := range []string{`INSERT INTO viewers VALUES ('a', 'ann')`, `DELETE FROM viewers`} {
 		old := &session{follower: f, db: db}

@@ -6,10 +6,9 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/jackc/pgx/v5/pgxpool"
-
 	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/commitlog/queue"
+	"github.com/pemba-authz/pemba/internal/pgconnect"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -182,7 +181,7 @@ func (l *Log) sendLargeAppend(r *appendRequest) error {
 }
 
 // sendAppends appends entries in one transaction. It waits for locked heads unless pool is the shared one.
-func (n *Node) sendAppends(ctx context.Context, pool *pgxpool.Pool, requests []*appendRequest) error {
+func (n *Node) sendAppends(ctx context.Context, pool *pgconnect.Lane, requests []*appendRequest) error {
 	var tenants []string
 	var versions, lastRevisions, lastIDs, ids, sizes []int64
 	var entries [][]byte

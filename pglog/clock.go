@@ -6,9 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgxpool"
-
 	"github.com/pemba-authz/pemba/commitlog/clock"
+	"github.com/pemba-authz/pemba/internal/pgconnect"
 )
 
 //go:embed clock.sql
@@ -75,7 +74,7 @@ func (n *Node) watchClock() {
 }
 
 // shareWatermark saves the node's watermark in the database, or adopts the saved one if that is newer.
-func (n *Node) shareWatermark(ctx context.Context, pool *pgxpool.Pool) error {
+func (n *Node) shareWatermark(ctx context.Context, pool *pgconnect.Lane) error {
 	w := n.clock.Read().Watermark
 	_, err := n.db.commit(ctx, pool, scanEach(nil, &w.Resets, &w.Time), `SELECT * FROM pemba_log.share_watermark($1, $2)`, w.Resets, w.Time)
 	if err == nil {

@@ -5,11 +5,11 @@ import (
 	"errors"
 	"io"
 	"net"
-	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/pemba-authz/pemba/internal/pgconnect"
 )
 
 // awaitAnswer returns when a primary answers or a server refuses the node, or with the cause of ctx. Nodes and
@@ -18,14 +18,14 @@ func (d *database) awaitAnswer(ctx context.Context) error {
 	const attemptsPerWarning = 30
 	for attempt := 0; ; attempt++ {
 		limited, cancel := context.WithTimeout(ctx, 30*time.Second)
-		err := d.other.Ping(limited)
+		err := d.withConnection(limited, func(c *pgconnect.Conn) error { return c.Ping(limited) })
 		cancel()
 		if ctx.Err() == nil && !isSilence(err) {
 			// checkSettings reports a refusal.
 			return nil
 		}
 		if ctx.Err() == nil && attempt%attemptsPerWarning == 0 {
-			d.log.Warn("waiting for the database, which does not answer", "err", oneLine(err))
+			d.log.Warn("waiting for the database, which does not answer", "err", pgconnect.OneLine(err))
 		}
 		if !sleep(ctx, time.Second) {
 			return context.Cause(ctx)
@@ -48,18 +48,15 @@ func (d *database) awaitCommit(ctx context.Context) error {
 	}
 }
 
-// isSilence reports whether err says that a server cannot be reached or is starting, and that none has refused the node.
+// isSilence reports whether err says that a server cannot be reached, is starting or is full, and that none has refused the node.
 func isSilence(err error) bool {
 	if refusal, ok := errors.AsType[*pgconn.PgError](err); ok {
-		return refusal.Code == "57P03"
+		return refusal.Code == "57P03" || refusal.Code == "53300"
 	}
 	_, isNetwork := errors.AsType[*net.OpError](err)
 	_, isLookup := errors.AsType[*net.DNSError](err)
 	return isNetwork || isLookup || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF)
 }
-
-// oneLine returns the text of an error of the driver, which has a line for each host.
-func oneLine(err error) string { return strings.Join(strings.Fields(err.Error()), " ") }
 
 // reachableAddr returns a HOST:PORT in a form that other machines can use. If its host is unspecified, such as
 // 0.0.0.0, the address from which this node connects to the database replaces it.
@@ -69,8 +66,8 @@ func (d *database) reachableAddr(ctx context.Context, addr string) string {
 		return addr
 	}
 	// After an error, the address stays as it is.
-	_ = d.other.AcquireFunc(ctx, func(c *pgxpool.Conn) error {
-		if local, ok := c.Conn().PgConn().Conn().LocalAddr().(*net.TCPAddr); ok {
+	_ = d.withConnection(ctx, func(c *pgconnect.Conn) error {
+		if local, ok := c.PgConn().Conn().LocalAddr().(*net.TCPAddr); ok {
 			addr = net.JoinHostPort(local.IP.String(), port)
 		}
 		return nil

@@ -6,16 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/internal/pgconnect"
 	"github.com/pemba-authz/pemba/internal/system/faulty"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -28,11 +27,6 @@ const (
 
 	// statementTimeout limits each exchange with the database, including the wait for a connection.
 	statementTimeout = 5 * time.Second
-	// sharedConnections has one connection for each sender of reads, and one each for the rounds, the appends,
-	// followChanges, sendHeartbeats and watchClock. So none of them ever waits for a connection.
-	sharedConnections = readSenders + 5
-	// otherConnections is the size of the pool for all other statements.
-	otherConnections = 6
 )
 
 //go:embed schema.sql
@@ -46,19 +40,20 @@ var maintenanceSQL string
 
 // database holds the connections of a node. It is safe for concurrent use.
 type database struct {
+	pool *pgconnect.Pool
 	// shared serves the short statements that many tenants depend on. other serves those that concern one
-	// tenant or one request, or may take long, so they cannot delay the rounds.
-	shared, other *pgxpool.Pool
-	clock         databaseClock
-	log           *slog.Logger
-	// rereadURL is Config.RereadURL. It is set before the first connection.
-	rereadURL func() (string, error)
+	// tenant or one request, or may take long. It gets half of the connections, so it cannot delay the rounds.
+	shared, other *pgconnect.Lane
+	// poolSize is the number of connections that the pool should have.
+	poolSize int
+	// schema holds the tables. Statements are written for DefaultSchema, and inSchema adapts them.
+	schema string
+	clock  databaseClock
+	log    *slog.Logger
 	// committedAt is the monotonic time at which the last successful commit began.
 	committedAt atomic.Int64
 	// isFailing says that a commit has failed, and that none has succeeded since.
 	isFailing atomic.Bool
-	// resets counts how often all connections were closed. Each time, new ones begin with the next host of the URL.
-	resets atomic.Uint64
 	// failures counts the statements that have failed.
 	failures atomic.Uint64
 }
@@ -66,82 +61,36 @@ type database struct {
 // warningKey is the key of the last warning in the custom data of a connection.
 const warningKey = "pemba.warning"
 
-// newDatabase prepares the connections, but opens none. Its errors do not contain the URL.
-func newDatabase(url string, log *slog.Logger) (*database, error) {
-	config, err := parseURL(url)
+// newDatabase begins to open the connections. The caller must close the result.
+func newDatabase(at Location, log *slog.Logger) (*database, error) {
+	connector, err := at.connector(log)
 	if err != nil {
 		return nil, err
 	}
-	conn := config.ConnConfig
-	// This mode prepares no named statements, which PgBouncer would not keep.
-	conn.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe
-	conn.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
-	if conn.ConnectTimeout == 0 {
-		// The timeout applies to each host, so a dead one leaves time for the next.
-		conn.ConnectTimeout = 2 * time.Second
-	}
-	if conn.RuntimeParams["application_name"] == "" {
-		conn.RuntimeParams["application_name"] = "pemba"
-	}
-	conn.OnNotice = func(c *pgconn.PgConn, notice *pgconn.Notice) {
+	pool := connector.NewPool(func(c *pgconn.PgConn, notice *pgconn.Notice) {
 		if notice.SeverityUnlocalized == "WARNING" {
 			c.CustomData()[warningKey] = notice.Message
 		}
-	}
-	d := &database{log: log}
-	config.BeforeConnect = func(_ context.Context, c *pgx.ConnConfig) error {
-		d.renewCredentials(c)
-		rotateHosts(&c.Config, d.resets.Load())
-		return nil
-	}
-	config.MaxConns = sharedConnections
-	d.shared, err = pgxpool.NewWithConfig(context.Background(), config.Copy())
-	if err != nil {
-		return nil, err
-	}
-	config.MaxConns = otherConnections
-	d.other, err = pgxpool.NewWithConfig(context.Background(), config)
-	if err != nil {
-		d.shared.Close()
-		return nil, err
-	}
-	return d, nil
+	})
+	return &database{pool: pool, shared: pool.Urgent, other: pool.Slow, poolSize: connector.PoolSize(), schema: at.schema(), log: log}, nil
 }
 
-// renewCredentials gives a new connection the user and the password that the URL has now. If that cannot be
-// read, the connection tries those from the start.
-func (d *database) renewCredentials(c *pgx.ConnConfig) {
-	if d.rereadURL == nil {
-		return
-	}
-	url, err := d.rereadURL()
+func (d *database) close() { d.pool.Close() }
+
+// inSchema returns SQL that uses the schema of the database instead of DefaultSchema. The search path cannot do
+// that, because PgBouncer does not keep it.
+func (d *database) inSchema(sql string) string {
+	return strings.ReplaceAll(sql, DefaultSchema, d.schema)
+}
+
+// withConnection calls use with a connection. It is for the start, whose statements may take longer than others.
+func (d *database) withConnection(ctx context.Context, use func(*pgconnect.Conn) error) error {
+	conn, err := d.other.Acquire(ctx)
 	if err != nil {
-		return
+		return fmt.Errorf("connect to a primary that accepts writes: %w", err)
 	}
-	if current, err := parseURL(url); err == nil {
-		c.User, c.Password = current.ConnConfig.User, current.ConnConfig.Password
-	}
-}
-
-// rotateHosts moves the first host of c to the end, the given number of times. A primary that has been replaced
-// still claims to accept writes, so a node that always began with it would never find the new one.
-func rotateHosts(c *pgconn.Config, times uint64) {
-	all := append([]*pgconn.FallbackConfig{{Host: c.Host, Port: c.Port, TLSConfig: c.TLSConfig}}, c.Fallbacks...)
-	// A host may have two elements, with and without TLS, whose order must stay.
-	starts := []int{0}
-	for i := 1; i < len(all); i++ {
-		if all[i].Host != all[i-1].Host || all[i].Port != all[i-1].Port {
-			starts = append(starts, i)
-		}
-	}
-	first := starts[times%uint64(len(starts))]
-	c.Host, c.Port, c.TLSConfig = all[first].Host, all[first].Port, all[first].TLSConfig
-	c.Fallbacks = slices.Concat(all[first+1:], all[:first])
-}
-
-func (d *database) close() {
-	d.shared.Close()
-	d.other.Close()
+	defer d.other.Release(conn)
+	return use(conn)
 }
 
 // prepare waits for the server, checks its settings, and creates the tables if they do not exist.
@@ -155,28 +104,38 @@ func (d *database) prepare(ctx context.Context) error {
 		return err
 	}
 	// The statements go out as one message, so a node that is paused cannot keep the lock.
-	_, err := d.other.Exec(ctx, fmt.Sprintf(`DO $create$ BEGIN
+	create := d.inSchema(fmt.Sprintf(`DO $create$ BEGIN
 		PERFORM pg_advisory_xact_lock(hashtext('pemba_log.format'));
-		IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = 'pemba_log') THEN CREATE SCHEMA pemba_log; END IF;
 		IF NOT EXISTS (SELECT FROM pg_tables WHERE schemaname = 'pemba_log' AND tablename = 'format') THEN
+			PERFORM set_config('role', (%s), true);
+			IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = 'pemba_log') THEN CREATE SCHEMA pemba_log; END IF;
 			EXECUTE $tables$ %s $tables$;
 			INSERT INTO pemba_log.format VALUES (%d);
 		END IF;
-	END $create$`, schemaSQL+auditSQL+nodesSQL+clockSQL+maintenanceSQL, Format), pgx.QueryExecModeSimpleProtocol)
+	END $create$`, ownerSQL, schemaSQL+auditSQL+nodesSQL+clockSQL+maintenanceSQL, Format))
+	err := d.withConnection(ctx, func(c *pgconnect.Conn) error { return c.PgConn().Exec(ctx, create).Close() })
 	if err != nil {
-		return fmt.Errorf("create the tables in the schema \"pemba_log\": %w", err)
+		return fmt.Errorf("create the tables in the schema %q: %w", d.schema, err)
 	}
 	return d.checkFormat(ctx)
 }
 
+// ownerSQL selects the role that gets the tables, which should outlive the login. That is the owner of the schema,
+// or of the database if there is no schema yet, provided that the login has been granted that role. Otherwise it
+// is the login. A superuser counts as a member of every role, so it must not follow the owner of the database.
+const ownerSQL = `SELECT coalesce((SELECT pg_get_userbyid(owner) FROM coalesce(
+		(SELECT nspowner FROM pg_namespace WHERE nspname = 'pemba_log'),
+		(SELECT datdba FROM pg_database WHERE datname = current_database() AND current_setting('is_superuser') = 'off')
+	) AS owner WHERE pg_has_role(owner, 'USAGE')), current_user)`
+
 // checkFormat returns an error unless the tables have the version Format.
 func (d *database) checkFormat(ctx context.Context) error {
 	var version int
-	if err := d.other.QueryRow(ctx, `SELECT version FROM pemba_log.format`).Scan(&version); err != nil {
+	if err := d.query(ctx, d.other, scanEach(nil, &version), `SELECT version FROM pemba_log.format`); err != nil {
 		return fmt.Errorf("read the version of the tables: %w", err)
 	}
 	if err := store.CheckFormat(version, Format); err != nil {
-		return fmt.Errorf("the tables in the schema \"pemba_log\" cannot be used: %w", err)
+		return fmt.Errorf("the tables in the schema %q cannot be used: %w", d.schema, err)
 	}
 	return nil
 }
@@ -185,11 +144,13 @@ func (d *database) checkFormat(ctx context.Context) error {
 func (d *database) checkSettings(ctx context.Context) error {
 	var version int
 	var commit, isolation, standbys string
-	err := d.other.QueryRow(ctx, `SELECT current_setting('server_version_num')::integer, current_setting('synchronous_commit'),
-		current_setting('default_transaction_isolation'), current_setting('synchronous_standby_names')`).Scan(&version, &commit, &isolation, &standbys)
+	err := d.withConnection(ctx, func(c *pgconnect.Conn) error {
+		return c.QueryRow(ctx, `SELECT current_setting('server_version_num')::integer, current_setting('synchronous_commit'),
+			current_setting('default_transaction_isolation'), current_setting('synchronous_standby_names')`).Scan(&version, &commit, &isolation, &standbys)
+	})
 	switch {
 	case err != nil:
-		return fmt.Errorf("connect to a primary that accepts writes: %w", err)
+		return err
 	case version < minServerVersion:
 		return fmt.Errorf("the server is PostgreSQL %d; use version %d or later", version/1_00_00, minServerVersion/1_00_00)
 	case commit == "off" || commit == "local":
@@ -214,24 +175,24 @@ var errLocked = fmt.Errorf("%w: another transaction has locked the tenant", errN
 //
 // began is the monotonic time before the transaction. The error wraps commitlog.ErrNoDatabase. Unless it also
 // wraps errNotCommitted, the outcome is unknown.
-func (d *database) commit(ctx context.Context, pool *pgxpool.Pool, read func(pgx.Rows) error, sql string, args ...any) (began int64, err error) {
+func (d *database) commit(ctx context.Context, pool *pgconnect.Lane, read func(pgx.Rows) error, sql string, args ...any) (began int64, err error) {
 	limited, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
-	resets := d.resets.Load()
 	conn, err := pool.Acquire(limited)
 	if err != nil {
 		err = fmt.Errorf("%w: %w", errNotCommitted, err)
-		d.noteFailure(ctx, pool, resets, err)
+		d.noteFailure(ctx, pool, err)
 		return 0, unavailable(err)
 	}
-	defer conn.Release()
-	notes := conn.Conn().PgConn().CustomData()
+	release := pool.Release
+	defer func() { release(conn) }()
+	notes := conn.PgConn().CustomData()
 	delete(notes, warningKey)
 
 	var now time.Time
 	var batch pgx.Batch
-	batch.Queue(`SELECT pemba_log.require_commit()`).QueryRow(func(row pgx.Row) error { return row.Scan(&now) })
-	batch.Queue(sql, args...).Query(read)
+	batch.Queue(d.inSchema(`SELECT pemba_log.require_commit()`)).QueryRow(func(row pgx.Row) error { return row.Scan(&now) })
+	batch.Queue(d.inSchema(sql), args...).Query(read)
 	if faulty.EarlyAck && strings.Contains(sql, "pemba_log.append") || faulty.StaleRead && strings.Contains(sql, "pemba_log.changed_heads") {
 		batch.Queue(`SELECT set_config('synchronous_commit', 'off', true)`)
 	}
@@ -249,7 +210,11 @@ func (d *database) commit(ctx context.Context, pool *pgxpool.Pool, read func(pgx
 		if isRolledBack(err) {
 			err = fmt.Errorf("%w: %w", errNotCommitted, err)
 		}
-		d.noteFailure(ctx, pool, resets, err)
+		// The server may be gone or replaced. But a statement of the other lane that was rolled back is itself at fault.
+		if ctx.Err() == nil && (pool == d.shared || !errors.Is(err, errNotCommitted)) {
+			release = pool.Abandon
+		}
+		d.noteFailure(ctx, pool, err)
 		return 0, unavailable(err)
 	}
 	d.clock.observe(now, sentAt)
@@ -272,33 +237,28 @@ func isRolledBack(err error) bool {
 	return class == "23" || class == "25" || class == "42" || class == "53" || class == "P0"
 }
 
-// noteFailure closes all connections after a failed commit, because they may lead to a server that is gone or
-// has been replaced. resets is the value of d.resets before that commit, so that several failures on the same
-// server count once. ctx is that of the caller.
-func (d *database) noteFailure(ctx context.Context, pool *pgxpool.Pool, resets uint64, err error) {
+// noteFailure counts and logs a failed commit. ctx is that of the caller.
+func (d *database) noteFailure(ctx context.Context, pool *pgconnect.Lane, err error) {
 	if ctx.Err() != nil {
 		return
 	}
 	d.failures.Add(1)
-	if pool != d.shared && errors.Is(err, errNotCommitted) {
-		// The pool is busy, or the statement is at fault.
-		return
-	}
-	if d.resets.CompareAndSwap(resets, resets+1) {
-		d.shared.Reset()
-		d.other.Reset()
-	}
 	if pool == d.shared && !d.isFailing.Swap(true) {
-		d.log.Warn("the database is not available", "err", oneLine(err))
+		d.log.Warn("the database is not available", "err", pgconnect.OneLine(err))
 	}
 }
 
 // query runs a statement that needs no confirmation, and passes its rows to read, which may be nil. Its error
 // wraps commitlog.ErrNoDatabase.
-func (d *database) query(ctx context.Context, pool *pgxpool.Pool, read func(pgx.Rows) error, sql string, args ...any) error {
+func (d *database) query(ctx context.Context, pool *pgconnect.Lane, read func(pgx.Rows) error, sql string, args ...any) error {
 	limited, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
-	rows, err := pool.Query(limited, sql, args...)
+	var rows pgx.Rows
+	conn, err := pool.Acquire(limited)
+	if err == nil {
+		defer pool.Release(conn)
+		rows, err = conn.Query(limited, d.inSchema(sql), args...)
+	}
 	if err == nil {
 		if read != nil {
 			err = read(rows)

@@ -8,28 +8,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jackc/pgx/v5/pgconn"
-
 	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/test/pgtest"
 )
-
-func TestRotateHosts_StillPrefersTLS(t *testing.T) {
-	c, err := pgconn.ParseConfig("postgres://a,b/pemba?sslmode=prefer")
-	if err != nil {
-		t.Fatal(err)
-	}
-	rotateHosts(c, 3)
-	got := fmt.Sprint(c.Host, " ", c.TLSConfig != nil)
-	for _, f := range c.Fallbacks {
-		got += fmt.Sprint(", ", f.Host, " ", f.TLSConfig != nil)
-	}
-	if want := "b true, b false, a true, a false"; got != want {
-		t.Errorf("the hosts and their use of TLS are %q, want %q", got, want)
-	}
-}
 
 // Operators use logical replication to upgrade PostgreSQL. It makes updates of tables without an identity fail.
 func TestTables_HaveAReplicaIdentity(t *testing.T) {
@@ -86,9 +69,8 @@ func TestCommit_LeavesAReplacedPrimaryThatKeepsRunning(t *testing.T) {
 		}
 		return nil
 	})
-	// The rounds may reach the new primary while the other pool has connected to the old one.
-	whileCancelling("the other pool leaves the old primary by itself", func() error {
-		d, err := newDatabase(url, l.node.log)
+	whileCancelling("the other lane leaves the old primary by itself", func() error {
+		d, err := newDatabase(Location{URL: url}, l.node.log)
 		if err != nil {
 			return err
 		}

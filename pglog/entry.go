@@ -7,9 +7,9 @@ import (
 	"hash/crc32"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/internal/pgconnect"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -92,7 +92,7 @@ func (n *Node) readEntries(h *head, after uint64, bytes int64) ([]entry, error) 
 	return r.entries, err
 }
 
-func (n *Node) sendReads(ctx context.Context, pool *pgxpool.Pool, requests []*readRequest) error {
+func (n *Node) sendReads(ctx context.Context, pool *pgconnect.Lane, requests []*readRequest) error {
 	var tenants []string
 	var afters, revisions, ids []int64
 	for _, r := range requests {

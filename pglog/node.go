@@ -28,13 +28,10 @@ import (
 // actor is the caller of the commands that a node proposes by itself.
 const actor = "system:database"
 
-// Config configures a Node. The zero value of each field but URL selects its default.
+// Config configures a Node. The zero value of each field selects its default, but URL or URLFile is required.
 type Config struct {
-	// URL names the database, in the form postgres://USER:PASSWORD@HOST:PORT/DATABASE. It may list several
-	// hosts, of which the node uses one that accepts writes. No error and no log line contains it.
-	URL string
-	// RereadURL, if set, returns the current URL. Each new connection takes its user and password from it.
-	RereadURL func() (string, error)
+	// URL, URLFile and Schema are those of Location.
+	URL, URLFile, Schema string
 	// NodeID names the node in the status and the audit trail.
 	NodeID string
 	// Keep holds patterns in the syntax of path.Match. The node loads the matching tenants before it is ready,
@@ -132,14 +129,13 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	n.memory, n.maintainers = newMemory(c.MemoryLimit, n.makeRoom), make(chan struct{}, maxMaintainers)
 	n.queueBudget = queue.NewBudget(c.MemoryLimit)
 	n.callerLoads, n.largeLoads = &work.Budget{Limit: maxCallerLoads}, &work.Budget{Limit: 1}
-	n.callerConnections = &work.Budget{Limit: maxCallerConnections}
 	n.damaged = &damagedTenants{alarms: n.alarms, heads: map[string]head{}}
 	var err error
-	n.db, err = newDatabase(c.URL, c.Log)
+	n.db, err = newDatabase(Location{URL: c.URL, File: c.URLFile, Schema: c.Schema}, c.Log)
 	if err != nil {
 		return nil, err
 	}
-	n.db.rereadURL = c.RereadURL
+	n.callerConnections = &work.Budget{Limit: int64(n.db.maxCallerConnections())}
 	n.clock = clock.New(n.db.clock.read)
 	if c.Now != nil {
 		n.clock = clock.NewManual(c.Now)

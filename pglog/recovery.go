@@ -41,8 +41,8 @@ type Timeline struct {
 }
 
 // OpenRecovery connects to the database, and describes it. It changes nothing. The caller must close the result.
-func OpenRecovery(ctx context.Context, url string) (*Recovery, error) {
-	db, err := newDatabase(url, slog.New(slog.DiscardHandler))
+func OpenRecovery(ctx context.Context, at Location) (*Recovery, error) {
+	db, err := newDatabase(at, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return nil, err
 	}
@@ -65,7 +65,7 @@ func (r *Recovery) describe(ctx context.Context) error {
 	}
 	err := r.db.checkFormat(ctx)
 	if refusal, ok := errors.AsType[*pgconn.PgError](err); ok && refusal.Code == "42P01" {
-		return errors.New("no node has ever used this database, so there is nothing to recover; check the URL")
+		return errors.New("no node has ever used this database, so there is nothing to recover; check the URL and the schema")
 	}
 	if err != nil {
 		return err

@@ -17,7 +17,7 @@ import (
 // recoverDatabase runs a recovery with the default timeline, and returns that timeline.
 func recoverDatabase(t *testing.T, url string) int64 {
 	t.Helper()
-	r, err := OpenRecovery(t.Context(), url)
+	r, err := OpenRecovery(t.Context(), Location{URL: url})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -89,7 +89,7 @@ func TestRecovery_KeepsOnlyTheTokensBeforeTheLoss(t *testing.T) {
 
 func TestRecovery_MarksAllHeadsAndKeepsNoTokenOfTheSameTimeline(t *testing.T) {
 	db := newDatabaseForTest(t)
-	if _, err := OpenRecovery(t.Context(), db.OwnerURL); err == nil || !strings.Contains(err.Error(), "nothing to recover") {
+	if _, err := OpenRecovery(t.Context(), Location{URL: db.OwnerURL}); err == nil || !strings.Contains(err.Error(), "nothing to recover") {
 		t.Errorf("got %v for an unused database, want a refusal", err)
 	}
 	n := openNode(t, Config{URL: db.OwnerURL})

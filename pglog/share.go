@@ -8,9 +8,9 @@ import (
 	"github.com/pemba-authz/pemba/internal/work"
 )
 
-// maxCallerConnections limits the statements of one caller's requests and large writes that use the pool
-// database.other or wait for it. The pool serves in the order of arrival, so a flood would otherwise delay all loads.
-const maxCallerConnections = otherConnections / 2
+// maxCallerConnections limits the statements of one caller's requests and large writes that use database.other
+// or wait for it, to half of that lane. It serves in the order of arrival, so a flood would otherwise delay all loads.
+func (d *database) maxCallerConnections() int { return max(1, d.poolSize/4) }
 
 // withinShare waits until the caller of ctx may use another connection, and then calls run. The context of run
 // ends only with the node, because the driver closes the connection of a cancelled statement, and a caller with

@@ -28,7 +28,7 @@ func briefly(ctx context.Context, t testing.TB) context.Context {
 func TestWithinShare_OnlyTheCallerWithManyStatementsWaits(t *testing.T) {
 	n := openNode(t, Config{URL: newDatabaseForTest(t).OwnerURL})
 	greedy := asCaller(t, "greedy")
-	for range maxCallerConnections {
+	for range n.db.maxCallerConnections() {
 		n.callerConnections.Force(work.Of(greedy).Owner(), 1)
 	}
 	for name, request := range map[string]func(context.Context) error{
@@ -61,7 +61,7 @@ func TestAppend_OnlyTheLargeEntriesOfACallerWithManyStatementsWait(t *testing.T)
 	greedy := asCaller(t, "greedy")
 	own, other := open(greedy, t, n, "t0"), open(asCaller(t, "modest"), t, n, "t1")
 	var leave func()
-	for range maxCallerConnections {
+	for range n.db.maxCallerConnections() {
 		leave, _ = n.callerConnections.Acquire(t.Context(), work.Of(greedy).Owner())
 	}
 	large := func(tenant string) store.Command {
@@ -99,12 +99,12 @@ func TestWithinShare_ACallerCannotCancelItsStatement(t *testing.T) {
 
 func TestNode_KeepsItsLeaseAndItsTimeWhileTheOtherPoolIsBusy(t *testing.T) {
 	n := openNode(t, Config{URL: newDatabaseForTest(t).OwnerURL})
-	for range otherConnections {
+	for range n.db.poolSize / 2 {
 		conn, err := n.db.other.Acquire(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer conn.Release()
+		defer n.db.other.Release(conn)
 	}
 	if err := errors.Join(n.sendHeartbeat(t.Context()), n.shareWatermark(t.Context(), n.db.shared)); err != nil {
 		t.Error(err)

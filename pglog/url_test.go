@@ -9,31 +9,6 @@ import (
 	"testing"
 )
 
-func TestParseURL_RefusesMisplacedPasswordsWithoutQuotingThem(t *testing.T) {
-	for _, url := range []string{
-		"postgres://ann:12/secret@db/pemba",
-		"postgres://ann:x@secret@db/pemba",
-		"postgres://ann:12?secret=@db/pemba",
-		"postgres://ann:12#secret@db/pemba",
-		"postgres://ann:%secret@db/pemba",
-		"postgres://ann:secret/pemba",
-		"postgres://ann@db/pemba&password=secret",
-		"postgres://ann:secret@db/pemba?sslmode=wrong",
-		"jdbc:postgresql://db/pemba?password=secret",
-		"ann:secret@db/pemba?sslmode=disable",
-		"host=db password=a secret port=5432",
-	} {
-		if err := CheckURL(url); err == nil || strings.Contains(err.Error(), "secret") {
-			t.Errorf("got %v for %s, want an error without the password", err, url)
-		}
-	}
-	for _, url := range []string{"postgresql://ann:a%40b%2F=@db1:5432,db2:5433/pemba?sslmode=require", "postgres:///pemba?host=/run/postgresql"} {
-		if err := CheckURL(url); err != nil {
-			t.Errorf("got %v for %s, want no error", err, url)
-		}
-	}
-}
-
 // cancelingWriter cancels a context when it receives a line of the log.
 type cancelingWriter struct{ cancel context.CancelCauseFunc }
 

@@ -15,7 +15,6 @@ import (
 	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/iam"
 	"github.com/pemba-authz/pemba/iam/catalogue"
-	"github.com/pemba-authz/pemba/internal/system"
 	"github.com/pemba-authz/pemba/internal/system/faulty"
 	"github.com/pemba-authz/pemba/pglog"
 	"github.com/pemba-authz/pemba/store"
@@ -29,6 +28,8 @@ type DatabaseConfig struct {
 	URL string
 	// URLFile names a file with the URL, which keeps a password out of the command line. It excludes URL.
 	URLFile string
+	// Schema is the schema with the tables. The default is "pemba_log". Installations that share a database need different ones.
+	Schema string
 	// Keep holds patterns such as "shop-*". The node loads the matching tenants before it is ready, and evicts
 	// them last.
 	Keep []string
@@ -45,6 +46,8 @@ func (c *Config) validateDatabase() error {
 	switch {
 	case !d.IsEnabled() && len(d.Keep) > 0:
 		return errors.New("--keep requires --database; without it, a node keeps all tenants in memory")
+	case !d.IsEnabled() && d.Schema != "":
+		return errors.New("--database-schema requires --database")
 	case !d.IsEnabled():
 		return nil
 	case c.DataDir != "":
@@ -61,34 +64,7 @@ func (c *Config) validateDatabase() error {
 			return fmt.Errorf("--keep %w", err)
 		}
 	}
-	_, err := d.ReadURL()
-	return err
-}
-
-// ReadURL returns the URL of the database, from URL or from URLFile. It fails unless exactly one of them is set
-// and the URL is valid. No error contains the URL.
-func (c *DatabaseConfig) ReadURL() (string, error) {
-	url, source := c.URL, "--database"
-	switch {
-	case !c.IsEnabled():
-		return "", errors.New("the database is missing; use --database or --database-file")
-	case c.URL != "" && c.URLFile != "":
-		return "", errors.New("--database and --database-file cannot be used together")
-	case c.URLFile != "":
-		data, err := system.ReadFile(c.URLFile)
-		if err != nil && (strings.Contains(c.URLFile, "://") || strings.ContainsAny(c.URLFile, "@=")) {
-			// The error must not quote the name, which may contain a password.
-			return "", errors.New("--database-file: the file cannot be read, and its name looks like a URL; use --database for a URL")
-		}
-		if err != nil {
-			return "", fmt.Errorf("--database-file: %w", err)
-		}
-		url, source = strings.TrimSpace(string(data)), "--database-file "+c.URLFile
-	}
-	if err := pglog.CheckURL(url); err != nil {
-		return "", fmt.Errorf("%s: %w", source, err)
-	}
-	return url, nil
+	return pglog.Location{URL: d.URL, File: d.URLFile, Schema: d.Schema}.Validate()
 }
 
 // databaseNodeID returns the default ID of a node that uses a database and listens on addr. It consists of the
@@ -110,13 +86,10 @@ func databaseNodeID(addr string) string {
 // openDatabase connects to the database, and loads the tenants that the node keeps.
 func (s *Server) openDatabase(ctx context.Context) (backend, error) {
 	c := &s.config
-	url, err := c.Database.ReadURL()
-	if err != nil {
-		return nil, err
-	}
 	node, err := pglog.Open(ctx, pglog.Config{
-		URL:              url,
-		RereadURL:        c.Database.ReadURL,
+		URL:              c.Database.URL,
+		URLFile:          c.Database.URLFile,
+		Schema:           c.Database.Schema,
 		NodeID:           c.NodeID,
 		Keep:             c.Database.Keep,
 		Reserved:         []string{iam.Tenant, authz.LimitsTenant},

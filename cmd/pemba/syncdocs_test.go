@@ -13,14 +13,16 @@ func TestSyncExample_PrintsWhatItsPageSays(t *testing.T) {
 	const page = "../../examples/sync/README.md"
 	db := pgtest.Shared(t).NewDatabase(t)
 	pgtest.Query(t, db.SuperuserURL, "CREATE ROLE pemba_sync LOGIN")
+	// The node starts first, because it would also read PEMBA_DATABASE.
+	addr := serveForTest(t)
 	t.Setenv("DATABASE_URL", db.OwnerURL)
-	t.Setenv("PEMBA_DATABASE_URL", strings.Replace(db.FollowerURL, db.FollowerRole, "pemba_sync", 1))
+	t.Setenv("PEMBA_DATABASE", strings.Replace(db.FollowerURL, db.FollowerRole, "pemba_sync", 1))
 	// A busy machine may need more than the default of the service to answer with "saved".
 	commands := console(t, page)
 	for i := range commands {
 		commands[i].command = strings.Replace(commands[i].command, "go run ./examples/sync", "go run ./examples/sync -wait 1m", 1)
 	}
-	for i, got := range runAll(t, commands, serveForTest(t)) {
+	for i, got := range runAll(t, commands, addr) {
 		if c := commands[i]; !matches(c.prints, got) {
 			t.Errorf("%s:%d: $ %s\ngot:\n%swant:\n%s", page, c.line, c.command, got, strings.Join(c.prints, "\n"))
 		}

@@ -2,51 +2,54 @@ package postgres
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pemba-authz/pemba/internal/pgconnect"
 )
 
 // A connection keeps no state in the server between transactions, so it works through a pooler. It is
 // not safe for concurrent use.
 type connection struct {
-	config *pgconn.Config
-	// pg is nil before the first use.
-	pg *pgconn.PgConn
+	connector *pgconnect.Connector
+	// conn is nil before the first use. pg is its lower level.
+	conn *pgconnect.Conn
+	pg   *pgconn.PgConn
 	// parseTree is the last parse tree that the server sent because of debug_print_rewritten.
 	parseTree string
 }
 
-// closeTimeout limits the wait for a server when a transaction or a connection ends.
+// closeTimeout limits the wait for a server when a transaction ends.
 const closeTimeout = 5 * time.Second
 
-// open connects unless the connection is open.
+// open connects unless the connection is open. It fails once if the other connection has moved to another server.
 func (c *connection) open(ctx context.Context) error {
-	if c.pg != nil && !c.pg.IsClosed() {
+	if c.conn != nil && !c.conn.IsClosed() {
+		if c.conn.IsOutdated() {
+			c.close()
+			return errors.New("the primary or the URL of the database has changed")
+		}
 		return nil
 	}
-	config := c.config.Copy()
-	config.OnNotice = func(_ *pgconn.PgConn, notice *pgconn.Notice) {
+	conn, err := c.connector.Connect(ctx, func(_ *pgconn.PgConn, notice *pgconn.Notice) {
 		if strings.HasPrefix(notice.Message, "rewritten parse tree") {
 			c.parseTree = notice.Detail
 		}
-	}
-	pg, err := pgconn.ConnectConfig(ctx, config)
+	})
 	if err != nil {
 		return connectError(ctx, err)
 	}
-	c.pg = pg
+	c.conn, c.pg = conn, conn.PgConn()
 	return nil
 }
 
 func (c *connection) close() {
-	if c.pg == nil {
-		return
+	if c.conn != nil {
+		c.conn.Close()
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
-	defer cancel()
-	_ = c.pg.Close(ctx) // The socket is closed in any case.
 }
 
 // query opens the connection if necessary, and runs statements outside a snapshot. They form one

@@ -11,10 +11,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
-
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/dbsync/syncfile"
+	"github.com/pemba-authz/pemba/internal/pgconnect"
 )
 
 // A DB is the database of one sync. It has two connections, which it opens on demand and again after a
@@ -43,27 +42,16 @@ type DB struct {
 	control connection
 }
 
-// connectTimeout applies unless the URL has a connect_timeout.
-const connectTimeout = 10 * time.Second
-
-// New returns the database at url without connecting to it. The error is a *SetupError.
-func New(url string, file *syncfile.File) (*DB, error) {
-	config, err := pgconn.ParseConfig(url)
-	if err != nil || url == "" {
-		// The parser's errors quote the URL.
-		return nil, setupErrorf("the URL of the database is invalid, or names a file that cannot be read; " +
-			"write it as postgres://USER:PASSWORD@HOST:PORT/DATABASE, and percent-encode special characters")
-	}
-	if config.ConnectTimeout == 0 {
-		config.ConnectTimeout = connectTimeout
-	}
-	config.RuntimeParams["client_encoding"] = "UTF8"
-	if config.RuntimeParams["application_name"] == "" {
-		config.RuntimeParams["application_name"] = "pemba sync " + file.Name
+// New returns a database without connecting to it. The error is a *SetupError.
+func New(config pgconnect.Config, file *syncfile.File) (*DB, error) {
+	config.Application = "pemba sync " + file.Name
+	connector, err := pgconnect.New(config)
+	if err != nil {
+		return nil, &SetupError{err.Error()}
 	}
 	db := &DB{file: file, name: literal(file.Name), id: rand.Text(), targets: targetsBySource(file)}
-	db.work.config = config
-	db.control.config = config
+	db.work.connector = connector
+	db.control.connector = connector
 	return db, nil
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/dbsync/postgres"
+	"github.com/pemba-authz/pemba/internal/pgconnect"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/test/pgtest"
 )
@@ -27,7 +28,7 @@ func TestErrors_NeverQuoteTheURL(t *testing.T) {
 		"postgres://hidden:hidden@127.0.0.1:1/hidden":                                     false,
 		"postgres:///db?host=/hidden":                                                     false,
 	} {
-		db, err := postgres.New(url, parse(t, shopFile))
+		db, err := postgres.New(pgconnect.Config{URL: url}, parse(t, shopFile))
 		if err == nil {
 			_, err = db.Source(t.Context())
 			db.Close()
@@ -86,7 +87,10 @@ func TestDB_AfterARestartAndOnAStandby(t *testing.T) {
 	server.RestartAsStandby(t)
 	_, err = pgtest.TryQuery(t.Context(), d.AppURL, "SELECT pemba.token('2s')")
 	wantErrorText(t, "pemba.token on a standby", err, "cannot run on a standby")
-	db := open(t, d.FollowerURL, f.file)
+	_, err = open(t, d.FollowerURL, f.file).Source(t.Context())
+	wantErrorText(t, "a follower on a standby", err, "accepts writes")
+	db := harness.Must(postgres.New(pgconnect.Config{URL: d.FollowerURL, AcceptsStandby: true}, f.file))
+	defer db.Close()
 	if got, err := db.Source(t.Context()); err != nil || got != source {
 		t.Errorf("got the source %q, %v on the standby, want %q", got, err, source)
 	}

@@ -11,6 +11,8 @@ import (
 	"syscall"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pemba-authz/pemba/internal/pgconnect"
 )
 
 var (
@@ -65,6 +67,8 @@ func queryError(ctx context.Context, err error) error {
 func connectError(ctx context.Context, err error) error {
 	server, isFromServer := errors.AsType[*pgconn.PgError](err)
 	switch {
+	case errors.As(err, new(*pgconnect.URLError)):
+		return &SetupError{err.Error()}
 	case !isFromServer:
 		return fmt.Errorf("cannot connect to the database: %w", networkCause(ctx, err))
 	case strings.HasPrefix(server.Code, invalidAuthorization):
@@ -81,6 +85,8 @@ func networkCause(ctx context.Context, err error) error {
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()
+	case errors.Is(err, pgconn.ErrReadOnlyConnection):
+		return errors.New("no server in the URL accepts writes")
 	case errors.As(err, &errno):
 		return errno
 	case errors.As(err, new(*net.DNSError)):

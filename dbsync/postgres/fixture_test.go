@@ -14,6 +14,7 @@ import (
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/dbsync/postgres"
 	"github.com/pemba-authz/pemba/dbsync/syncfile"
+	"github.com/pemba-authz/pemba/internal/pgconnect"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/test/pgtest"
 	"github.com/pemba-authz/pemba/tuple"
@@ -62,7 +63,7 @@ func fileOf(query, tables string) string {
 
 func open(tb testing.TB, url string, file *syncfile.File) *postgres.DB {
 	tb.Helper()
-	db, err := postgres.New(url, file)
+	db, err := postgres.New(pgconnect.Config{URL: url}, file)
 	harness.NoError(tb, err)
 	tb.Cleanup(db.Close)
 	return db

@@ -33,7 +33,7 @@ var plan = []row{
 	{"cmd", 9, []string{everything}},
 	{"bench", 9, []string{everything, "graph/oracle"}}, // benchmarks verify their answers with the oracle
 	{"examples", 9, []string{everything}},
-	{"dbsync", 9, []string{"client", "graph", "internal/system", "schema", "store", "tuple"}},
+	{"dbsync", 9, []string{"client", "graph", "internal/pgconnect", "internal/system", "schema", "store", "tuple"}},
 	{"server/restore", 6, []string{"iam", "cluster", "store"}},
 	{"server", 8, []string{everything}},
 	{"api/guard", 6, []string{"store", "audit", "authz", "proto", "schema", "commitlog/clock", "internal/telemetry", "internal/system", "internal/work"}},
@@ -58,7 +58,7 @@ var plan = []row{
 		"internal/system/pace", "internal/system/stripe", "internal/system/throttle", "internal/work",
 	}},
 	{"check", 3, []string{"graph", "schema", "store", "tuple", "internal/system/stripe"}},
-	{"pglog", 3, []string{"commitlog", "store", "tuple", "audit", "internal/system", "internal/work"}},
+	{"pglog", 3, []string{"commitlog", "store", "tuple", "audit", "internal/pgconnect", "internal/system", "internal/work"}},
 	{"cluster/member", 3, []string{"commitlog", "store"}},
 	{"cluster", 3, []string{"commitlog", "store", "tuple", "audit", "internal/system", "internal/work"}},
 	{"validationfile", 3, []string{"graph", "schema", "store", "tuple", "internal/system"}},
@@ -82,6 +82,7 @@ var plan = []row{
 	{"client/replica", 9, []string{"authz", "check", "client", "commitlog", "store", "tuple", "audit/decisionlog", "internal/system/stripe"}},
 	{"client", 1, []string{"proto", "tuple", "internal/failover", "internal/consistencytoken", "internal/system"}},
 	{"internal/failover", 1, []string{"proto"}},
+	{"internal/pgconnect", 1, []string{"internal/system"}},
 	{"proto", 0, nil},
 	{"internal/apierr", 0, nil}, // every package may import it
 	{"internal/work", 0, nil},
@@ -157,7 +158,7 @@ var homes = []home{
 	}},
 	{"github.com/HdrHistogram/hdrhistogram-go", []string{"bench", "cmd"}},
 	// A sync follows PostgreSQL with this driver.
-	{"github.com/jackc/pgx", []string{"pglog", "dbsync", "test", "examples"}},
+	{"github.com/jackc/pgx", []string{"internal/pgconnect", "pglog", "dbsync", "test", "examples"}},
 	{"golang.org/x/mod/semver", []string{"authz"}},
 	{"golang.org/x/sys", []string{"cluster", "cmd", "store", "bench", "internal/system/gc", "test"}},
 

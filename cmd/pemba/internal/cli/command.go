@@ -62,6 +62,13 @@ func FlagErrorText(err error) string {
 	return fmt.Sprintf("--%s %q: %s", f.Name, value, ValueErrorText(f, invalid.Unwrap()))
 }
 
+// AddDatabaseFlags adds --database and --database-file with their variables.
+func AddDatabaseFlags(cmd *cobra.Command, url, file *string) {
+	cmd.Flags().StringVar(url, "database", "", "`URL` of the PostgreSQL database")
+	cmd.Flags().StringVar(file, "database-file", "", "read the URL of --database from this `FILE`")
+	FromEnv(cmd, "database", "database-file")
+}
+
 // MayHoldPassword reports whether a value of f may contain the password of a database, so that it must not be
 // printed. That includes a URL that was given in place of its file.
 func MayHoldPassword(f *pflag.Flag, value string) bool {

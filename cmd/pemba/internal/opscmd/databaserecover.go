@@ -11,7 +11,6 @@ import (
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/pglog"
-	"github.com/pemba-authz/pemba/server"
 )
 
 // NewDatabaseCommand returns the command "pemba database" with its subcommands.
@@ -21,9 +20,19 @@ func NewDatabaseCommand(stdio *cli.IO) *cobra.Command {
 	return cmd
 }
 
+const schemaUsage = "`NAME` of the schema with the tables; installations that share a database need different ones (default: " + pglog.DefaultSchema + ")"
+
+// addLocationFlags adds the flags that name the tables of an installation, and --config, which may set them.
+func addLocationFlags(cmd *cobra.Command, l *pglog.Location) {
+	cli.AddDatabaseFlags(cmd, &l.URL, &l.File)
+	cmd.Flags().StringVar(&l.Schema, "database-schema", "", schemaUsage)
+	cli.FromEnv(cmd, "database-schema")
+	addConfig(cmd, flagSources{})
+}
+
 // databaseRecoverOptions holds the flags of "pemba database recover".
 type databaseRecoverOptions struct {
-	database    server.DatabaseConfig
+	database    pglog.Location
 	timeline    int64
 	yes, dryRun bool
 }
@@ -52,23 +61,19 @@ The command is safe to repeat, but then also ends the tokens that were issued si
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd.Context(), stdio) },
 	}
 	f := cmd.Flags()
-	f.StringVar(&o.database.URL, "database", "", "`URL` of the PostgreSQL database")
-	f.StringVar(&o.database.URLFile, "database-file", "", "read the URL of --database from this `FILE`")
 	f.Int64Var(&o.timeline, "timeline", 0, "`NUMBER` of the first timeline after the loss (default: the one that a node has noticed, or else the current one)")
 	f.BoolVar(&o.yes, "yes", false, "do not ask for confirmation")
 	f.BoolVar(&o.dryRun, "dry-run", false, "show what would happen, and change nothing")
 	f.BoolVar(&stdio.JSON, "json", false, "print JSON")
-	cli.FromEnv(cmd, "database", "database-file")
-	addConfig(cmd, flagSources{})
+	addLocationFlags(cmd, &o.database)
 	return cmd
 }
 
 func (o *databaseRecoverOptions) run(ctx context.Context, stdio *cli.IO) error {
-	url, err := o.database.ReadURL()
-	if err != nil {
+	if err := o.database.Validate(); err != nil {
 		return err
 	}
-	r, err := pglog.OpenRecovery(ctx, url)
+	r, err := pglog.OpenRecovery(ctx, o.database)
 	if err != nil {
 		return fmt.Errorf("--database: %w", err)
 	}

@@ -67,7 +67,7 @@ func (f *sourceFlags) add(cmd *cobra.Command) {
 		case len(f.relations) == 0:
 			return cli.UsageError(cmd, "--from needs --relation, such as --relation 'doc#viewer@user'")
 		}
-		return cli.RefuseFlags(cmd, "with --from", "database-url-file", "allow-new-database")
+		return cli.RefuseFlags(cmd, "with --from", "database", "database-file", "allow-new-database")
 	}
 }
 
@@ -85,11 +85,11 @@ func (f *sourceFlags) compare(ctx context.Context, env *cli.Env, s *cli.Servers,
 }
 
 func (f *sourceFlags) compareDatabase(ctx context.Context, s *cli.Servers, path string) (*dbsync.Comparison, error) {
-	file, url, err := f.load(path)
+	file, database, err := f.load(path)
 	if err != nil {
 		return nil, err
 	}
-	return dbsync.CompareDatabase(ctx, s.Client, file, url)
+	return dbsync.CompareDatabase(ctx, s.Client, file, database)
 }
 
 func (f *sourceFlags) compareList(ctx context.Context, stdio *cli.IO, s *cli.Servers) (*dbsync.Comparison, error) {

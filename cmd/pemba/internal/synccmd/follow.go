@@ -57,7 +57,7 @@ func (f *followCommand) run(ctx context.Context, s *cli.Servers, args []string) 
 	if err := f.checkFlags(); err != nil {
 		return err
 	}
-	file, url, err := f.database.load(args[0])
+	file, database, err := f.database.load(args[0])
 	if err != nil {
 		return err
 	}
@@ -66,8 +66,8 @@ func (f *followCommand) run(ctx context.Context, s *cli.Servers, args []string) 
 		log = slog.New(slog.NewJSONHandler(f.env.Err, nil))
 	}
 	follower := dbsync.NewFollower(s.Client, dbsync.FollowerConfig{
-		File: file, DatabaseURL: url, MaxDelete: f.overrides.MaxDelete, AllowNewDatabase: f.overrides.AllowNewDatabase,
-		CompareEvery: f.compareEvery, Takeover: f.takeover, Log: log, RereadURL: f.database.rereadURL,
+		File: file, Database: database, MaxDelete: f.overrides.MaxDelete, AllowNewDatabase: f.overrides.AllowNewDatabase,
+		CompareEvery: f.compareEvery, Takeover: f.takeover, Log: log,
 	})
 	if f.adminAddr != "" {
 		stop, err := serveAdmin(f.adminAddr, newAdminHandler(file.Name, follower.Status), log)

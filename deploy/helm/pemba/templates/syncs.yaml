@@ -52,7 +52,7 @@ spec:
             - sync
             - follow
             - /etc/pemba/sync/sync.yaml
-            - --database-url-file=/etc/pemba/database/url
+            - --database-file=/etc/pemba/database/url
             - --addr={{ join "," $addresses }}
             - --tls-ca=/etc/pemba/tls/ca.crt
             - --key-file=/etc/pemba/key/key

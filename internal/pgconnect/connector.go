@@ -1,0 +1,262 @@
+// Package pgconnect connects nodes and syncs to PostgreSQL. It reads the URL and its files again for each
+// connection, finds the primary among several hosts, and keeps a fixed number of connections. See DESIGN.md.
+package pgconnect
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pemba-authz/pemba/internal/system"
+)
+
+// These limit the attempt to connect to one host, unless the URL has a connect_timeout. Among several hosts, a
+// dead one must leave time for the next.
+const (
+	onlyHostTimeout = 5 * time.Second
+	eachHostTimeout = 2 * time.Second
+)
+
+// closeTimeout limits the time for telling a server that a connection ends.
+const closeTimeout = time.Second
+
+// Config configures a Connector. Exactly one of URL and File is required.
+type Config struct {
+	// URL is the value of --database, in the form postgres://USER:PASSWORD@HOST:PORT/DATABASE. It may list several hosts.
+	URL string
+	// File is the value of --database-file, which names a file with the URL. A pipe is read only once.
+	File string
+	// Schema is set if all statements name this schema. A URL with another search_path is then refused.
+	Schema string
+	// HasPool says that the caller uses NewPool. Otherwise a URL with pool_max_conns is refused.
+	HasPool bool
+	// AcceptsStandby leaves the choice of the server to target_session_attrs, for callers that only read.
+	AcceptsStandby bool
+	// Application is the default of application_name.
+	Application string
+	// Log, if set, is told when the file changes or becomes unusable.
+	Log *slog.Logger
+}
+
+// A Connector opens connections to the primary. It is safe for concurrent use.
+type Connector struct {
+	config   Config
+	poolSize int
+
+	// mu guards the remaining fields.
+	mu sync.Mutex
+	// url is the last valid URL. isFileInvalid says that the file has had no valid one since, which has been logged.
+	url           string
+	isFileInvalid bool
+	// server is the host of the newest connection, where the next attempt begins.
+	server server
+	// isSuspect says that a connection of the current generation was abandoned. The next attempt then tries server last.
+	isSuspect bool
+	// generation rises when a connection may lead to another server than the connections before it.
+	generation uint64
+}
+
+// A server is one host of a URL, with its database.
+type server struct {
+	host, database string
+	port           uint16
+}
+
+// New reads and validates the URL, but opens no connection. Its errors contain no part of the URL.
+func New(config Config) (*Connector, error) {
+	switch {
+	case config.URL == "" && config.File == "":
+		return nil, errors.New("the database is missing; use --database-file or --database, or set $PEMBA_DATABASE")
+	case config.URL != "" && config.File != "":
+		return nil, errors.New("--database and --database-file cannot be used together")
+	}
+	url, parsed, err := config.read()
+	if err != nil {
+		return nil, err
+	}
+	if info, err := os.Stat(config.File); err == nil && !info.Mode().IsRegular() {
+		config.URL, config.File = url, ""
+	}
+	config.Log = cmp.Or(config.Log, slog.New(slog.DiscardHandler))
+	return &Connector{config: config, poolSize: parsed.poolSize, url: url}, nil
+}
+
+// read returns the URL as it is now.
+func (c *Config) read() (string, parsedURL, error) {
+	url, source := strings.TrimSpace(c.URL), "--database"
+	if c.File != "" {
+		data, err := system.ReadFile(c.File)
+		if err != nil && (strings.Contains(c.File, "://") || strings.ContainsAny(c.File, "@=")) {
+			// The error must not quote the name, which may contain a password.
+			return "", parsedURL{}, errors.New("--database-file: the file cannot be read, and its name looks like a URL; use --database for a URL")
+		}
+		if err != nil {
+			return "", parsedURL{}, fmt.Errorf("--database-file: %w", err)
+		}
+		url, source = strings.TrimSpace(string(data)), "--database-file "+c.File
+	}
+	parsed, err := c.parse(url)
+	if err != nil {
+		return "", parsedURL{}, fmt.Errorf("%s: %w", source, err)
+	}
+	return url, parsed, nil
+}
+
+// PoolSize returns the number of connections that a Pool keeps. Only the first URL determines it.
+func (c *Connector) PoolSize() int { return c.poolSize }
+
+// reread returns the settings for a new connection. While the file is missing or invalid, it uses the last valid URL.
+func (c *Connector) reread() (*pgx.ConnConfig, error) {
+	url, parsed, err := c.config.read()
+	c.mu.Lock()
+	wasInvalid, previous := c.isFileInvalid, c.url
+	c.isFileInvalid, c.url = err != nil, cmp.Or(url, previous)
+	c.mu.Unlock()
+	if err == nil {
+		if url != previous {
+			c.config.Log.Info("the URL of the database has changed")
+		}
+		return parsed.config, nil
+	}
+	parsed, previousErr := c.config.parse(previous)
+	if previousErr != nil {
+		return nil, &URLError{err}
+	}
+	if !wasInvalid {
+		c.config.Log.Warn("keeping the previous URL of the database", "err", err)
+	}
+	return parsed.config, nil
+}
+
+// A URLError says that the URL or one of its files has become invalid. It contains no part of the URL.
+type URLError struct{ error }
+
+// Connect opens a connection to a server that accepts writes, and the caller must close it. onNotice, which may be
+// nil, receives the notices of the server. The error may name the user, the hosts and the database.
+//
+// The connection prepares no named statements, so it works through PgBouncer. A primary that has been replaced also
+// claims to accept writes, and only a commit can tell. So the caller must call Conn.Abandon if a commit fails.
+func (c *Connector) Connect(ctx context.Context, onNotice pgconn.NoticeHandler) (*Conn, error) {
+	return c.connect(ctx, onNotice, false)
+}
+
+// connect works like Connect. If staysOnServer is set, it tries no other host than that of the newest connection,
+// unless that host is suspect or has left the URL.
+func (c *Connector) connect(ctx context.Context, onNotice pgconn.NoticeHandler, staysOnServer bool) (*Conn, error) {
+	config, err := c.reread()
+	if err != nil {
+		return nil, err
+	}
+	servers := serversOf(config)
+	c.applyDefaults(config, len(servers))
+	config.OnNotice = onNotice
+
+	c.mu.Lock()
+	last, wasSuspect, generation := slices.Index(servers, c.server), c.isSuspect, c.generation
+	c.mu.Unlock()
+	switch {
+	case last < 0:
+	case wasSuspect:
+		servers = slices.Concat(servers[last+1:], servers[:last+1])
+	case staysOnServer:
+		servers = servers[last : last+1]
+	default:
+		servers = slices.Concat(servers[last:], servers[:last])
+	}
+
+	var failures []error
+	for _, s := range servers {
+		conn, err := pgx.ConnectConfig(ctx, onlyServer(config, s))
+		if err != nil {
+			failures = append(failures, err)
+			continue
+		}
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if s != c.server || wasSuspect && generation == c.generation {
+			c.server, c.isSuspect = s, false
+			c.generation++
+		}
+		return &Conn{Conn: conn, connector: c, generation: c.generation}, nil
+	}
+	return nil, errors.Join(failures...)
+}
+
+func (c *Connector) applyDefaults(config *pgx.ConnConfig, servers int) {
+	config.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe
+	if !c.config.AcceptsStandby {
+		config.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
+	}
+	if servers > 1 {
+		config.ConnectTimeout = cmp.Or(config.ConnectTimeout, eachHostTimeout)
+	}
+	config.ConnectTimeout = cmp.Or(config.ConnectTimeout, onlyHostTimeout)
+	config.RuntimeParams["client_encoding"] = "UTF8"
+	config.RuntimeParams["application_name"] = cmp.Or(config.RuntimeParams["application_name"], c.config.Application, "pemba")
+}
+
+// attemptsOf returns what the driver would try. A host may have two attempts, with and without TLS.
+func attemptsOf(config *pgx.ConnConfig) []*pgconn.FallbackConfig {
+	return append([]*pgconn.FallbackConfig{{Host: config.Host, Port: config.Port, TLSConfig: config.TLSConfig}}, config.Fallbacks...)
+}
+
+func serversOf(config *pgx.ConnConfig) []server {
+	var servers []server
+	for _, a := range attemptsOf(config) {
+		servers = append(servers, server{host: a.Host, port: a.Port, database: config.Database})
+	}
+	return slices.Compact(servers)
+}
+
+// onlyServer returns a copy of config without the other hosts.
+func onlyServer(config *pgx.ConnConfig, s server) *pgx.ConnConfig {
+	config = config.Copy()
+	attempts := slices.DeleteFunc(attemptsOf(config), func(a *pgconn.FallbackConfig) bool { return a.Host != s.host || a.Port != s.port })
+	config.Host, config.Port, config.TLSConfig, config.Fallbacks = s.host, s.port, attempts[0].TLSConfig, attempts[1:]
+	return config
+}
+
+// A Conn is a connection of a Connector. It is not safe for concurrent use.
+type Conn struct {
+	*pgx.Conn
+	connector  *Connector
+	generation uint64
+}
+
+// Close closes the connection. It may be called again.
+func (c *Conn) Close() {
+	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
+	defer cancel()
+	_ = c.Conn.Close(ctx) // The socket is closed in any case.
+}
+
+// Abandon closes the connection after a failed commit, and starts the search for the primary: the next connection
+// tries the other hosts first. Several failures on the same server count once.
+func (c *Conn) Abandon() {
+	c.Close()
+	c.connector.mu.Lock()
+	defer c.connector.mu.Unlock()
+	if c.generation == c.connector.generation {
+		c.connector.isSuspect = true
+	}
+}
+
+// IsOutdated reports whether a newer connection may lead to another server. The caller should then close this one.
+func (c *Conn) IsOutdated() bool {
+	c.connector.mu.Lock()
+	defer c.connector.mu.Unlock()
+	return c.generation != c.connector.generation
+}
+
+// OneLine returns the text of an error of Connect, which has a line for each host.
+func OneLine(err error) string { return strings.Join(strings.Fields(err.Error()), " ") }

@@ -1,0 +1,215 @@
+package pgconnect
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+const (
+	// connectPause separates two attempts to connect, because each costs the server a process.
+	connectPause = 50 * time.Millisecond
+	// refusalPause follows a failed attempt while other connections work.
+	refusalPause = time.Second
+)
+
+var errClosed = errors.New("the connections are closed")
+
+// A Pool keeps a fixed number of connections to one server, and works with those that it gets. One goroutine opens
+// them, so a statement never waits for a connection that the server refuses. It is safe for concurrent use.
+type Pool struct {
+	// Urgent may use all connections. Slow uses at most half of those that are open, but at least one.
+	Urgent, Slow *Lane
+
+	connector *Connector
+	onNotice  pgconn.NoticeHandler
+	// wake tells fill that a connection has been closed.
+	wake    chan struct{}
+	stop    context.CancelFunc
+	filling sync.WaitGroup
+
+	// mu guards the remaining fields, and Lane.lent.
+	mu sync.Mutex
+	// idle is a queue, so that all connections are used in turn, and no firewall or server ends one for being idle.
+	idle []*Conn
+	// waiting has the callers of Acquire in the order of their arrival.
+	waiting []*waiter
+	// isSearching withholds the idle connections from a failed commit until the next attempt to connect has ended.
+	isSearching bool
+	isClosed    bool
+}
+
+// A Lane is a class of statements that share a Pool.
+type Lane struct {
+	pool *Pool
+	// lent counts the connections that are in use.
+	lent int
+}
+
+// A waiter is a call of Acquire. conn or err is set before done is closed.
+type waiter struct {
+	lane *Lane
+	done chan struct{}
+	conn *Conn
+	err  error
+}
+
+// NewPool returns a pool that begins to open its connections. onNotice is that of Connect. The caller must close the pool.
+func (c *Connector) NewPool(onNotice pgconn.NoticeHandler) *Pool {
+	ctx, stop := context.WithCancel(context.Background())
+	p := &Pool{connector: c, onNotice: onNotice, wake: make(chan struct{}, 1), stop: stop}
+	p.Urgent, p.Slow = &Lane{pool: p}, &Lane{pool: p}
+	p.filling.Go(func() { p.fill(ctx) })
+	return p
+}
+
+// Close closes the idle connections, and the others when they are released.
+func (p *Pool) Close() {
+	p.stop()
+	p.filling.Wait()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.isClosed = true
+	p.dispatchLocked()
+}
+
+// Open returns the number of connections that the pool has.
+func (p *Pool) Open() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.openLocked()
+}
+
+func (p *Pool) openLocked() int { return len(p.idle) + p.Urgent.lent + p.Slow.lent }
+
+// fill opens the missing connections, one at a time, until ctx ends.
+func (p *Pool) fill(ctx context.Context) {
+	isShort := false
+	for ctx.Err() == nil {
+		var next <-chan time.Time
+		if p.Open() < p.connector.poolSize {
+			err := p.addConnection(ctx)
+			next = time.After(connectPause)
+			open := p.Open()
+			if err != nil && open > 0 && ctx.Err() == nil {
+				next = time.After(refusalPause)
+				if !isShort {
+					p.connector.config.Log.Warn("cannot open another connection to the database", "open", open, "wanted", p.connector.poolSize, "err", OneLine(err))
+				}
+			}
+			isShort = (isShort || err != nil && open > 0) && open < p.connector.poolSize
+		}
+		select {
+		case <-next:
+		case <-p.wake:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// addConnection makes one attempt to connect. If it fails and the pool has no connection, so do the waiting callers.
+func (p *Pool) addConnection(ctx context.Context) error {
+	p.mu.Lock()
+	hasOthers, wasSearching := p.openLocked() > 0, p.isSearching
+	p.mu.Unlock()
+	conn, err := p.connector.connect(ctx, p.onNotice, hasOthers)
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if wasSearching {
+		p.isSearching = false
+	}
+	if err == nil {
+		p.idle = append(p.idle, conn)
+	} else if p.openLocked() == 0 {
+		p.failWaitingLocked(err)
+	}
+	p.dispatchLocked()
+	return err
+}
+
+func (p *Pool) failWaitingLocked(err error) {
+	for _, w := range p.waiting {
+		w.err = err
+		close(w.done)
+	}
+	p.waiting = nil
+}
+
+// dispatchLocked closes the idle connections that must not be used again, and lends the others to the waiting callers.
+func (p *Pool) dispatchLocked() {
+	p.idle = slices.DeleteFunc(p.idle, func(c *Conn) bool {
+		if pg := c.PgConn(); !p.isClosed && !c.IsOutdated() && !pg.IsClosed() && !pg.IsBusy() && pg.TxStatus() == 'I' {
+			return false
+		}
+		c.Close()
+		select {
+		case p.wake <- struct{}{}:
+		default:
+		}
+		return true
+	})
+	if p.isClosed {
+		p.failWaitingLocked(errClosed)
+	}
+	p.waiting = slices.DeleteFunc(p.waiting, func(w *waiter) bool {
+		if len(p.idle) == 0 || p.isSearching || w.lane == p.Slow && p.Slow.lent >= max(1, p.openLocked()/2) {
+			return false
+		}
+		w.conn = p.idle[0]
+		p.idle = slices.Delete(p.idle, 0, 1)
+		w.lane.lent++
+		close(w.done)
+		return true
+	})
+}
+
+// Acquire waits for a connection, which the caller must pass to Release or Abandon exactly once. It fails if ctx
+// ends, or if the pool has no connection and cannot open one.
+func (l *Lane) Acquire(ctx context.Context) (*Conn, error) {
+	if ctx.Err() != nil {
+		return nil, ctx.Err()
+	}
+	p, w := l.pool, &waiter{lane: l, done: make(chan struct{})}
+	p.mu.Lock()
+	p.waiting = append(p.waiting, w)
+	p.dispatchLocked()
+	p.mu.Unlock()
+	select {
+	case <-w.done:
+		return w.conn, w.err
+	case <-ctx.Done():
+	}
+	p.mu.Lock()
+	p.waiting = slices.DeleteFunc(p.waiting, func(other *waiter) bool { return other == w })
+	p.mu.Unlock()
+	if w.conn != nil {
+		l.Release(w.conn)
+	}
+	return nil, fmt.Errorf("wait for a connection: %w", ctx.Err())
+}
+
+// Release returns a connection to the pool.
+func (l *Lane) Release(conn *Conn) { l.release(conn, false) }
+
+// Abandon ends the use of a connection whose commit has failed; see Conn.Abandon. The pool closes its other
+// connections only when it has a new one, because the server might give their places to other programs.
+func (l *Lane) Abandon(conn *Conn) {
+	conn.Abandon()
+	l.release(conn, true)
+}
+
+func (l *Lane) release(conn *Conn, hasFailed bool) {
+	p := l.pool
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	l.lent--
+	p.idle = append(p.idle, conn)
+	p.isSearching = p.isSearching || hasFailed && !conn.IsOutdated()
+	p.dispatchLocked()
+}

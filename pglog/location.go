@@ -1,0 +1,52 @@
+package pglog
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"log/slog"
+	"path"
+	"regexp"
+	"strings"
+
+	"github.com/pemba-authz/pemba/internal/pgconnect"
+	"github.com/pemba-authz/pemba/store"
+)
+
+// DefaultSchema holds the tables unless Location.Schema names another schema.
+const DefaultSchema = "pemba_log"
+
+// schemaName matches the names that are safe in SQL without quotes. PostgreSQL refuses its keywords by itself.
+var schemaName = regexp.MustCompile(`^[a-z_][a-z0-9_]{0,62}$`)
+
+// A Location says where an installation keeps its tables. No error and no log line contains the password.
+type Location struct {
+	// URL and File are those of pgconnect.Config. Exactly one of them is required.
+	URL, File string
+	// Schema defaults to DefaultSchema. Installations in different schemas share nothing.
+	Schema string
+}
+
+func (l Location) schema() string { return cmp.Or(l.Schema, DefaultSchema) }
+
+// Validate returns an error unless the URL and the schema are valid. It opens no connection.
+func (l Location) Validate() error {
+	_, err := l.connector(nil)
+	return err
+}
+
+func (l Location) connector(log *slog.Logger) (*pgconnect.Connector, error) {
+	if s := l.schema(); !schemaName.MatchString(s) || strings.HasPrefix(s, "pg_") {
+		return nil, errors.New("--database-schema: use up to 63 lowercase letters, digits and underscores, and begin with neither a digit nor pg_")
+	}
+	return pgconnect.New(pgconnect.Config{URL: l.URL, File: l.File, Schema: l.schema(), HasPool: true, Log: log})
+}
+
+// CheckPattern returns an error unless pattern is valid as an element of Config.Keep, and could match a tenant.
+func CheckPattern(pattern string) error {
+	_, err := path.Match(pattern, "")
+	if err != nil || !strings.ContainsAny(pattern, "*?[") && !store.ValidTenant(pattern) {
+		return fmt.Errorf("%q is neither the name of a tenant nor a pattern such as 'shop-*'", pattern)
+	}
+	return nil
+}
