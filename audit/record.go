@@ -286,7 +286,10 @@ func kindOf(e *store.Effect) Kind {
 	case store.KindResetTime:
 		return TimeChange
 	case store.KindWrite:
-		if len(e.Deleted)+len(e.Written)+len(c.Records)+len(c.Event) > 0 {
+		changes := len(e.Deleted) + len(e.Written) + len(c.Records) + len(c.Event)
+		// A sync reports every ten seconds, which changes no access.
+		isReport := len(c.Records) == 1 && strings.HasPrefix(c.Records[0].Key, store.SyncReportPrefix)
+		if changes > 1 || changes == 1 && !isReport {
 			return Write
 		}
 	}

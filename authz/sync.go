@@ -25,7 +25,7 @@ const (
 // only writer of its shapes.
 type Sync struct {
 	Name string `json:"-"`
-	// Shapes holds the sorted texts of the shapes of the last registration. See tuple.Shape.
+	// Shapes holds the sorted texts of the shapes that it has registered and not given up. See tuple.Shape.
 	Shapes []string `json:"shapes"`
 	// Source identifies the database of the last registration.
 	Source     string `json:"source,omitempty"`
@@ -35,6 +35,9 @@ type Sync struct {
 	// with each write, so they are stored in a record of their own. See SyncFence.
 	Registration string `json:"-"`
 	Sequence     uint64 `json:"-"`
+
+	// Health is zero if the sync has no shapes.
+	Health SyncHealth `json:"-"`
 }
 
 // Syncs registers, releases and lists the syncs of a tenant.
@@ -65,8 +68,8 @@ func syncsOf(v store.View) (syncTable, error) {
 // A RegisterSyncRequest describes a sync.
 type RegisterSyncRequest struct {
 	Name string
-	// Shapes holds the texts of the shapes to manage. A registration without shapes is for a single repair.
-	// It records Source and fences earlier repairs, and a released sync accepts it.
+	// Shapes holds the texts of the shapes to manage, besides those that the sync already has. A registration
+	// without shapes is for a single repair. It records Source and fences earlier repairs, and a released sync accepts it.
 	Shapes []string
 	Source string
 	// AllowNewSource accepts another Source than that of the sync's earlier registration.
@@ -120,7 +123,7 @@ func (r *RegisterSyncRequest) validate() error {
 
 func tooManyShapes(n int) *Error {
 	return &Error{Reason: apierr.TooMany, Field: "shapes", Message: fmt.Sprintf("the syncs of this tenant would have %d shapes", n),
-		Fix: fmt.Sprintf(`the limit is %d; "pemba sync release" and then "pemba sync resume" remove a sync that is no longer used`, maxSyncShapes)}
+		Fix: fmt.Sprintf(`the limit is %d; "pemba sync remove" removes a sync that is no longer used`, maxSyncShapes)}
 }
 
 // register enters the sync that r describes into t, unless that conflicts with what t holds.
@@ -141,59 +144,92 @@ func (t syncTable) register(r *RegisterSyncRequest) error {
 	}
 	if len(r.Shapes) == 0 && len(old.Shapes) > 0 {
 		return &Error{Reason: apierr.SyncConflict, Field: "shapes", Message: fmt.Sprintf("the sync %q manages shapes, and the registration has none", r.Name),
-			Fix: fmt.Sprintf(`name its shapes, or end it with "pemba sync release %s"`, r.Name)}
+			Fix: fmt.Sprintf(`name its shapes, or end it with "pemba sync remove %s"`, r.Name)}
 	}
-	shapes := slices.Compact(slices.Sorted(slices.Values(r.Shapes)))
-	total := max(len(shapes), 1)
-	for name, other := range t {
-		if name == r.Name {
+	// A shape that a registration has forgotten must stay with the sync, or nobody would notice that its revocations have stopped.
+	shapes := slices.Compact(slices.Sorted(slices.Values(slices.Concat(old.Shapes, r.Shapes))))
+	return t.manage(r.Name, Sync{Shapes: shapes, Source: r.Source})
+}
+
+// manage enters a sync into t, unless another one manages one of its shapes, or there are too many.
+func (t syncTable) manage(name string, entry Sync) error {
+	total := max(len(entry.Shapes), 1)
+	for otherName, other := range t {
+		if otherName == name {
 			continue
 		}
 		total += max(len(other.Shapes), 1)
 		for _, shape := range other.Shapes {
-			if _, isWanted := slices.BinarySearch(shapes, shape); isWanted && !other.IsReleased {
-				return &Error{Reason: apierr.SyncConflict, Field: "shapes", Value: shape, Message: fmt.Sprintf("the sync %q already manages %s", name, shape),
-					Fix: fmt.Sprintf(`remove the shape from one of the syncs, or end the other one with "pemba sync release %s"`, name)}
+			if _, isWanted := slices.BinarySearch(entry.Shapes, shape); isWanted && !other.IsReleased {
+				return &Error{Reason: apierr.SyncConflict, Field: "shapes", Value: shape, Message: fmt.Sprintf("the sync %q already manages %s", otherName, shape),
+					Fix: fmt.Sprintf(`remove the shape from one of the syncs, and run "pemba sync release NAME --relation %s" for that one`, shape)}
 			}
 		}
 	}
 	if total > maxSyncShapes {
 		return tooManyShapes(total)
 	}
-	t[r.Name] = Sync{Shapes: shapes, Source: r.Source}
+	t[name] = entry
 	return nil
 }
 
 // Release ends the registration of a sync, and prevents new ones with shapes until Resume is called.
 // Everybody may then write its shapes. Releasing a sync twice is not an error.
 func (s Syncs) Release(ctx context.Context, by Caller, name string) error {
-	_, err := s.change(ctx, by, syncChange{name: name, action: "release", edit: func(t syncTable) error {
-		entry, exists := t[name]
-		if !exists {
-			return unknownSync(name)
-		}
+	return s.changeKnown(ctx, by, name, "release", func(t syncTable, entry Sync) error {
 		entry.IsReleased = true
 		t[name] = entry
 		return nil
-	}})
-	return err
+	})
 }
 
-// Resume lets a released sync register again. It forgets the sync's shapes, but keeps its source, because
-// the database may have been replaced during an emergency. A sync without shapes or without a source is removed.
+// ReleaseShapes ends the registration of a sync, and takes some of its shapes away from it.
+func (s Syncs) ReleaseShapes(ctx context.Context, by Caller, name string, shapes []string) error {
+	if len(shapes) > maxSyncShapes {
+		return tooManyShapes(len(shapes))
+	}
+	return s.changeKnown(ctx, by, name, "release-shapes", func(t syncTable, entry Sync) error {
+		for _, shape := range shapes {
+			if !slices.Contains(entry.Shapes, shape) {
+				return &Error{Reason: apierr.InvalidField, Field: "shapes", Value: truncate(shape),
+					Message: fmt.Sprintf("the sync %q has no shape %q", name, truncate(shape)), Fix: `"pemba sync list" shows its shapes`}
+			}
+		}
+		entry.Shapes = slices.DeleteFunc(entry.Shapes, func(shape string) bool { return slices.Contains(shapes, shape) })
+		t[name] = entry
+		return nil
+	})
+}
+
+// Resume makes a released sync manage its shapes again, and lets it register.
 func (s Syncs) Resume(ctx context.Context, by Caller, name string) error {
-	_, err := s.change(ctx, by, syncChange{name: name, action: "resume", edit: func(t syncTable) error {
-		old := t[name]
-		if !old.IsReleased {
+	return s.changeKnown(ctx, by, name, "resume", func(t syncTable, entry Sync) error {
+		if !entry.IsReleased {
 			e := unknownSync(name)
 			e.Message = fmt.Sprintf("there is no released sync %q", name)
 			return e
 		}
+		entry.IsReleased = false
+		return t.manage(name, entry)
+	})
+}
+
+// Remove ends the registration of a sync, and forgets the sync. Its tuples stay.
+func (s Syncs) Remove(ctx context.Context, by Caller, name string) error {
+	return s.changeKnown(ctx, by, name, "remove", func(t syncTable, _ Sync) error {
 		delete(t, name)
-		if len(old.Shapes) > 0 && old.Source != "" {
-			t[name] = Sync{Source: old.Source}
-		}
 		return nil
+	})
+}
+
+// changeKnown ends the registration of an existing sync, and applies edit, which gets the sync's entry.
+func (s Syncs) changeKnown(ctx context.Context, by Caller, name, action string, edit func(syncTable, Sync) error) error {
+	_, err := s.change(ctx, by, syncChange{name: name, action: action, edit: func(t syncTable) error {
+		entry, exists := t[name]
+		if !exists {
+			return unknownSync(name)
+		}
+		return edit(t, entry)
 	}})
 	return err
 }
@@ -228,7 +264,7 @@ func (s Syncs) change(ctx context.Context, by Caller, change syncChange) (token 
 		if err != nil {
 			return "", err
 		}
-		c, err := change.command(v, by)
+		c, err := change.command(v, by, tn.service.now())
 		if err != nil {
 			return "", err
 		}
@@ -249,7 +285,7 @@ func (s Syncs) change(ctx context.Context, by Caller, change syncChange) (token 
 }
 
 // command returns a command that makes the change, provided that the syncs are still those in v.
-func (change *syncChange) command(v store.View, by Caller) (store.Command, error) {
+func (change *syncChange) command(v store.View, by Caller, now int64) (store.Command, error) {
 	stored, err := syncsOf(v)
 	if err != nil {
 		return store.Command{}, err
@@ -279,6 +315,15 @@ func (change *syncChange) command(v store.View, by Caller) (store.Command, error
 		// Comparing values would miss a registration that a release has deleted again.
 		c.Preconditions = append(c.Preconditions, store.Precondition{Kind: store.PreRecordUnchanged, Record: fenceKey(change.name), Since: change.unchangedSince})
 	}
+	// Only the first registration starts the age. A follower that keeps starting again must not look current.
+	_, _, hasReport := v.Record(reportKey(change.name))
+	if hasShapes := len(table[change.name].Shapes) > 0; hasShapes != hasReport {
+		update := store.RecordUpdate{Key: reportKey(change.name), Delete: true}
+		if hasShapes {
+			update = syncReport{CompleteAt: now, ReportedAt: now, Faults: []string{"no follower has reported yet"}}.update(change.name)
+		}
+		c.Records = append(c.Records, update)
+	}
 	if !slices.Equal(before, after) {
 		c.Records = append(c.Records,
 			store.RecordUpdate{Key: syncTableRecord, Value: after}, store.RecordUpdate{Key: store.SyncsRecord, Value: table.managers()})
@@ -300,6 +345,7 @@ func (s Syncs) List(ctx context.Context) (syncs []Sync, token string, err error)
 	for _, name := range slices.Sorted(maps.Keys(table)) {
 		entry, fence := table[name], fenceIn(v, name)
 		entry.Name, entry.Registration, entry.Sequence = name, fence.Registration, fence.Sequence
+		entry.Health = healthOf(v, name, entry, tn.service.now())
 		syncs = append(syncs, entry)
 	}
 	return syncs, tn.log.token(v), nil

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -136,10 +137,63 @@ func TestSync_ReleaseAndResume(t *testing.T) {
 	w.wantReason(w.writeAs(SyncFence{}, Touch, "doc:a#viewer@user:ann"), "")
 	w.wantReason(register("shop", "main", false), "SYNC_RELEASED")
 
+	w.wantReason(register("other", "main", false), "")
+	w.wantReason(w.open().Syncs().Resume(t.Context(), ann, "shop"), "SYNC_CONFLICT")
+	w.wantReason(w.open().Syncs().Remove(t.Context(), ann, "other"), "")
 	w.wantReason(w.open().Syncs().Resume(t.Context(), ann, "shop"), "")
+	w.wantReason(w.writeAs(SyncFence{}, Delete, "doc:a#viewer@user:ann"), "MANAGED_RELATION")
 	w.wantReason(register("shop", "staging", false), "SYNC_SOURCE_CHANGED")
 	w.wantReason(register("shop", "main", false), "")
 	w.wantReason(register("shop", "staging", true), "")
+}
+
+func TestSync_KeepsAShapeUntilItIsReleased(t *testing.T) {
+	w := newWorld(t)
+	w.register()
+	syncs := w.open().Syncs()
+	_, _, err := syncs.Register(t.Context(), ann, RegisterSyncRequest{Name: "shop", Source: "main", Shapes: []string{"doc#banned@user"}})
+	w.wantReason(err, "")
+	w.wantReason(w.writeAs(SyncFence{}, Touch, "doc:a#viewer@user:ann"), "MANAGED_RELATION")
+	w.wantReason(syncs.ReleaseShapes(t.Context(), ann, "shop", []string{"doc#viewers@user"}), "INVALID_FIELD")
+	w.wantReason(syncs.ReleaseShapes(t.Context(), ann, "shop", []string{"doc#viewer@user"}), "")
+	w.wantReason(w.writeAs(SyncFence{}, Touch, "doc:a#viewer@user:ann"), "")
+	w.wantReason(w.writeAs(SyncFence{}, Touch, "doc:a#banned@user:ann"), "MANAGED_RELATION")
+}
+
+func TestSync_IsLateUnlessItsRegistrationReports(t *testing.T) {
+	w := newWorld(t)
+	now := time.Now()
+	w.opts.Now = func() int64 { return now.UnixNano() }
+	register := func() SyncFence {
+		fence := w.register()
+		fence.Sequence = 0
+		return fence
+	}
+	want := func(what string, age time.Duration, faults ...string) {
+		t.Helper()
+		list, _, err := w.open().Syncs().List(t.Context())
+		w.wantReason(err, "")
+		for _, got := range []SyncHealth{list[0].Health, w.OldestSyncs(t.Context())[0].SyncHealth} {
+			if got.Age != age || got.IsLate() != (age > time.Minute) || !slices.Equal(got.Faults, faults) {
+				t.Errorf("%s: got %+v, want the age %v and the faults %q", what, got, age, faults)
+			}
+		}
+	}
+	old := register()
+	now = now.Add(2 * time.Minute)
+	fence := register()
+	want("after two registrations", 2*time.Minute, "no follower has reported for 2m0s", "no follower has reported yet")
+	w.wantReason(w.open().Syncs().Report(t.Context(), ann, old, now, nil), "SYNC_FENCED")
+	w.wantReason(w.open().Syncs().Report(t.Context(), ann, fence, now.Add(time.Hour), nil), "")
+	want("after a report from the future", 0)
+	now = now.Add(61 * time.Second)
+	w.wantReason(w.open().Syncs().Report(t.Context(), ann, fence, time.Time{}, []string{"a query fails"}), "")
+	want("after a report without a time", 61*time.Second, "a query fails")
+	w.wantReason(w.open().Syncs().Report(t.Context(), ann, fence, now.Add(-time.Second), nil), "")
+	want("after a complete round", time.Second)
+	if got := w.OldestSyncs(WithRights(t.Context(), &Rights{Tenants: []string{"other"}})); len(got) > 0 {
+		t.Errorf("got %v for the key of another tenant, want nothing", got)
+	}
 }
 
 func TestSync_WithoutShapesOnlyRecordsItsSource(t *testing.T) {
@@ -153,8 +207,7 @@ func TestSync_WithoutShapesOnlyRecordsItsSource(t *testing.T) {
 	w.wantReason(record("main"), "SYNC_SOURCE_CHANGED")
 	w.wantReason(w.writeAs(SyncFence{}, Touch, "doc:a#viewer@user:ann"), "")
 
-	w.wantReason(w.open().Syncs().Release(t.Context(), ann, "shop"), "")
-	w.wantReason(w.open().Syncs().Resume(t.Context(), ann, "shop"), "")
+	w.wantReason(w.open().Syncs().Remove(t.Context(), ann, "shop"), "")
 	fence := w.register()
 	w.wantReason(record("main"), "SYNC_CONFLICT")
 	w.wantReason(w.writeAs(fence, Delete, "doc:a#viewer@user:ann"), "")

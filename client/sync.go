@@ -2,6 +2,10 @@ package client
 
 import (
 	"context"
+	"errors"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
@@ -10,8 +14,8 @@ import (
 // A RegisterSyncRequest describes a sync, which is a program that copies tuples from another database.
 type RegisterSyncRequest struct {
 	Tenant, Name string
-	// Shapes lists the shapes that only this sync may write. A registration without shapes is for a single
-	// repair. It records Source and fences earlier repairs, and a released sync accepts it.
+	// Shapes lists the shapes that only this sync may write, besides those of its earlier registrations. A registration
+	// without shapes is for a single repair. It records Source and fences earlier repairs, and a released sync accepts it.
 	Shapes []tuple.Shape
 	// Source identifies the database, in up to 256 bytes. It must not be secret.
 	Source string
@@ -53,15 +57,45 @@ func (c *Client) RegisterSync(ctx context.Context, r RegisterSyncRequest) (SyncF
 	return SyncFence{Name: r.Name, Registration: reply.GetRegistration()}, nil
 }
 
+// A SyncReport says how far a sync has come.
+type SyncReport struct {
+	Tenant string
+	// Fence is the fence of the sync's last write or registration.
+	Fence SyncFence
+	// CompleteAt says that pemba has every change that the database has committed before this time. If it is zero, the
+	// time of the previous report stays.
+	CompleteAt time.Time
+	// Faults says what is wrong, in up to 20 sentences of up to 500 bytes.
+	Faults []string
+}
+
+// ReportSync records a report. Call it about every ten seconds, because a sync is late when its CompleteAt is a minute
+// ago. The call does not advance the fence, so repeating it is harmless.
+func (c *Client) ReportSync(ctx context.Context, r SyncReport) error {
+	request := &pb.ReportSyncRequest{
+		Tenant: c.tenant(r.Tenant), Sync: &pb.SyncFence{Name: r.Fence.Name, Registration: r.Fence.Registration, Sequence: r.Fence.Sequence}, Faults: r.Faults,
+	}
+	if !r.CompleteAt.IsZero() {
+		request.CompleteTime = timestamppb.New(r.CompleteAt)
+	}
+	return c.change(ctx, pb.SyncService_ReportSync_FullMethodName, request, new(pb.ReportSyncResponse))
+}
+
 // A Sync is the state of a sync in a tenant.
 type Sync struct {
 	// Fence is the fence of the sync's last write or registration. Without a registration, it has only a name.
 	Fence SyncFence
-	// Shapes holds the texts of the shapes of the last registration, sorted.
+	// Shapes holds the texts of the sync's shapes, sorted.
 	Shapes []string
 	Source string
 	// IsReleased says that the sync manages nothing, and cannot register shapes until it is resumed.
 	IsReleased bool
+
+	// Age is how old the changes of the database may be that pemba lacks. IsLate says that it is over a minute.
+	// Faults says what is wrong. All three are zero for a sync without shapes.
+	Age    time.Duration
+	IsLate bool
+	Faults []string
 }
 
 // ListSyncs returns the syncs of a tenant at the latest revision, ordered by name, and the consistency
@@ -75,6 +109,7 @@ func (c *Client) ListSyncs(ctx context.Context, tenant string) (syncs []Sync, to
 		syncs = append(syncs, Sync{
 			Fence:  SyncFence{Name: s.GetName(), Registration: s.GetRegistration(), Sequence: s.GetSequence()},
 			Shapes: s.GetShapes(), Source: s.GetSource(), IsReleased: s.GetReleased(),
+			Age: s.GetAge().AsDuration(), IsLate: s.GetLate(), Faults: s.GetFaults(),
 		})
 	}
 	return syncs, reply.GetToken(), nil
@@ -86,8 +121,25 @@ func (c *Client) ReleaseSync(ctx context.Context, tenant, name string) error {
 	return c.change(ctx, pb.SyncService_ReleaseSync_FullMethodName, &pb.ReleaseSyncRequest{Tenant: c.tenant(tenant), Name: name}, new(pb.ReleaseSyncResponse))
 }
 
-// ResumeSync lets a released sync register again, and keeps only its source. A sync without shapes or without
-// a source is removed.
+// ReleaseSyncShapes takes some shapes away from a sync, so that everybody may write them again. It also ends the
+// sync's registration. shapes must not be empty.
+func (c *Client) ReleaseSyncShapes(ctx context.Context, tenant, name string, shapes []tuple.Shape) error {
+	if len(shapes) == 0 {
+		return errors.New("there are no shapes to release")
+	}
+	request := &pb.ReleaseSyncRequest{Tenant: c.tenant(tenant), Name: name}
+	for _, shape := range shapes {
+		request.Shapes = append(request.Shapes, shape.String())
+	}
+	return c.change(ctx, pb.SyncService_ReleaseSync_FullMethodName, request, new(pb.ReleaseSyncResponse))
+}
+
+// RemoveSync ends a sync and forgets it. Its tuples stay, and everybody may write them.
+func (c *Client) RemoveSync(ctx context.Context, tenant, name string) error {
+	return c.change(ctx, pb.SyncService_RemoveSync_FullMethodName, &pb.RemoveSyncRequest{Tenant: c.tenant(tenant), Name: name}, new(pb.RemoveSyncResponse))
+}
+
+// ResumeSync makes a released sync manage its shapes again, and lets it register.
 func (c *Client) ResumeSync(ctx context.Context, tenant, name string) error {
 	return c.change(ctx, pb.SyncService_ResumeSync_FullMethodName, &pb.ResumeSyncRequest{Tenant: c.tenant(tenant), Name: name}, new(pb.ResumeSyncResponse))
 }

@@ -2,6 +2,8 @@ package commitlog
 
 import (
 	"context"
+	"iter"
+	"slices"
 
 	"github.com/pemba-authz/pemba/store"
 )
@@ -21,6 +23,8 @@ type Directory interface {
 	// Peek returns the log of a tenant if it is in memory, and otherwise one whose store lacks the tenant.
 	// It never waits. The logs of the reserved tenants that the server uses are always in memory.
 	Peek(tenant string) Log
+	// Loaded yields the logs that are in memory and ready, in no particular order. It never waits.
+	Loaded() iter.Seq[Log]
 	// List describes up to limit tenants whose names sort after the given name, in that order. It includes
 	// reserved tenants, and loads none.
 	List(ctx context.Context, after string, limit int) ([]Tenant, error)
@@ -36,6 +40,8 @@ type sharedLog struct{ log Log }
 func (d sharedLog) Open(context.Context, string) (Log, error)   { return d.log, nil }
 func (d sharedLog) Follow(context.Context, string) (Log, error) { return d.log, nil }
 func (d sharedLog) Peek(string) Log                             { return d.log }
+
+func (d sharedLog) Loaded() iter.Seq[Log] { return slices.Values([]Log{d.log}) }
 
 func (d sharedLog) List(_ context.Context, after string, limit int) ([]Tenant, error) {
 	var tenants []Tenant

@@ -2,6 +2,7 @@ package pglog
 
 import (
 	"context"
+	"iter"
 
 	"github.com/pemba-authz/pemba/commitlog"
 )
@@ -21,3 +22,13 @@ func (d directory) Follow(ctx context.Context, tenant string) (commitlog.Log, er
 }
 
 func (d directory) Peek(tenant string) commitlog.Log { return d.Node.Peek(tenant) }
+
+func (d directory) Loaded() iter.Seq[commitlog.Log] {
+	return func(yield func(commitlog.Log) bool) {
+		for l := range d.loaded() {
+			if l.Ready() && !yield(l) {
+				return
+			}
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"maps"
 	"slices"
 	"strings"
@@ -73,6 +74,7 @@ func (m *metricSources) collect(out chan<- prometheus.Metric) {
 	e.node(m.health(), m.service.Serving(), m.version)
 	m.backend(e)
 	e.audit(m.auditShortfalls())
+	e.syncs(m.service.OldestSyncs(context.Background()))
 	e.store(m.stats())
 	e.cache(m.checker.Stats())
 	if text := m.backups(); text != nil {
@@ -275,6 +277,14 @@ func (w metricWriter) audit(shortfalls map[string]audit.Shortfall) {
 	for log, s := range shortfalls {
 		w.gauge("pemba_audit_shortfall_seconds", "How much shorter than --audit-keep a log of the audit trail is because of its size, and who writes most of it.",
 			s.Missing.Seconds(), "log", log, "tenant", s.Tenant, "caller", s.Caller)
+	}
+}
+
+func (w metricWriter) syncs(oldest []authz.TenantSync) {
+	for _, s := range oldest {
+		w.gauge("pemba_sync_age_seconds", "How old the changes of a sync's database may be that the node lacks; only for the 100 oldest syncs.",
+			s.Age.Seconds(), "tenant", s.Tenant, "sync", s.Name)
+		w.gauge("pemba_sync_faults", `Faults of a sync, which "pemba sync list" shows.`, float64(len(s.Faults)), "tenant", s.Tenant, "sync", s.Name)
 	}
 }
 

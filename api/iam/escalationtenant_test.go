@@ -69,6 +69,8 @@ var tenantCalls = map[string]string{
 	"SyncService/RegisterSync":      `tenant: "TENANT" name: "s" shapes: "doc#viewer@user"`,
 	"SyncService/ListSyncs":         `tenant: "TENANT"`,
 	"SyncService/ReleaseSync":       `tenant: "TENANT" name: "s"`,
+	"SyncService/RemoveSync":        `tenant: "TENANT" name: "s"`,
+	"SyncService/ReportSync":        `tenant: "TENANT" sync { name: "s" registration: "r" }`,
 	"SyncService/ResumeSync":        `tenant: "TENANT" name: "s"`,
 	"TupleService/Write":            `tenant: "TENANT" updates { operation: OPERATION_TOUCH ` + aTuple + ` }`,
 	"TupleService/Read":             `tenant: "TENANT" ` + allTuples,

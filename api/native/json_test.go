@@ -80,6 +80,8 @@ var jsonRequests = map[string]string{
 	"SyncService/RegisterSync":          `{"name": "shop", "shapes": ["group#member@user"]}`,
 	"SyncService/ListSyncs":             `{}`,
 	"SyncService/ReleaseSync":           `{"name": "shop"}`,
+	"SyncService/RemoveSync":            `{"name": "none"}`,
+	"SyncService/ReportSync":            `{"sync": {"name": "none", "registration": "r"}, "faults": ["a query fails"]}`,
 	"SyncService/ResumeSync":            `{"name": "none"}`,
 	"AuditService/ReadAuditTrail":       `{"from": "no token"}`,
 	"ClusterService/Status":             `{}`,

@@ -63,6 +63,8 @@ var (
 	syncRules = guard.Rules{
 		"ListSyncs":    {Kind: guard.KindCheck, Scopes: authz.ScopeRead, Tenant: "tenant"},
 		"RegisterSync": {Kind: guard.KindWrite, Scopes: authz.ScopeRead | authz.ScopeWrite, Tenant: "tenant"},
+		"ReportSync":   {Kind: guard.KindWrite, Scopes: authz.ScopeRead | authz.ScopeWrite, Tenant: "tenant"},
+		"RemoveSync":   {Kind: guard.KindWrite, Scopes: authz.ScopeSchema, Tenant: "tenant"},
 		"ReleaseSync":  {Kind: guard.KindWrite, Scopes: authz.ScopeSchema, Tenant: "tenant"},
 		"ResumeSync":   {Kind: guard.KindWrite, Scopes: authz.ScopeSchema, Tenant: "tenant"},
 	}

@@ -57,6 +57,10 @@ func (s *clusterServer) Status(ctx context.Context, r *pembav1.StatusRequest) (*
 	if !r.GetNodes() && !r.GetHash() {
 		return reply, nil
 	}
+	for _, found := range s.service.OldestSyncs(ctx) {
+		reply.Syncs = append(reply.Syncs,
+			&pembav1.Sync{Tenant: found.Tenant, Name: found.Name, Age: durationpb.New(found.Age), Late: found.IsLate(), Faults: found.Faults})
+	}
 	nodes, err := s.nodes(ctx, r.GetHash())
 	if err != nil {
 		return nil, err

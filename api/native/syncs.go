@@ -2,6 +2,9 @@ package native
 
 import (
 	"context"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/pemba-authz/pemba/api/guard"
 	"github.com/pemba-authz/pemba/authz"
@@ -42,11 +45,35 @@ func (s *syncServer) ListSyncs(ctx context.Context, r *pembav1.ListSyncsRequest)
 	}
 	reply := &pembav1.ListSyncsResponse{Token: token}
 	for _, found := range syncs {
-		reply.Syncs = append(reply.Syncs, &pembav1.Sync{
+		out := &pembav1.Sync{
 			Name: found.Name, Shapes: found.Shapes, Source: found.Source, Released: found.IsReleased, Registration: found.Registration, Sequence: found.Sequence,
-		})
+		}
+		if len(found.Shapes) > 0 {
+			out.Age, out.Late, out.Faults = durationpb.New(found.Health.Age), found.Health.IsLate(), found.Health.Faults
+		}
+		reply.Syncs = append(reply.Syncs, out)
 	}
 	return reply, nil
+}
+
+// ReportSync records how far a sync has come.
+func (s *syncServer) ReportSync(ctx context.Context, r *pembav1.ReportSyncRequest) (*pembav1.ReportSyncResponse, error) {
+	tenant, err := s.service.Tenant(ctx, r.GetTenant())
+	if err != nil {
+		return nil, err
+	}
+	fence := authz.SyncFence{Name: r.GetSync().GetName(), Registration: r.GetSync().GetRegistration(), Sequence: r.GetSync().GetSequence()}
+	if n := len(fence.Name) + len(fence.Registration); n > maxTokenBytes {
+		return nil, tooLong("sync", n, maxTokenBytes)
+	}
+	var completeAt time.Time
+	if r.GetCompleteTime() != nil {
+		completeAt = r.GetCompleteTime().AsTime()
+	}
+	if err := tenant.Syncs().Report(ctx, guard.CallerOf(ctx), fence, completeAt, r.GetFaults()); err != nil {
+		return nil, err
+	}
+	return &pembav1.ReportSyncResponse{}, nil
 }
 
 // ReleaseSync ends the registration of a sync.
@@ -55,7 +82,12 @@ func (s *syncServer) ReleaseSync(ctx context.Context, r *pembav1.ReleaseSyncRequ
 	if err != nil {
 		return nil, err
 	}
-	if err := tenant.Syncs().Release(ctx, guard.CallerOf(ctx), r.GetName()); err != nil {
+	if len(r.GetShapes()) > 0 {
+		err = tenant.Syncs().ReleaseShapes(ctx, guard.CallerOf(ctx), r.GetName(), r.GetShapes())
+	} else {
+		err = tenant.Syncs().Release(ctx, guard.CallerOf(ctx), r.GetName())
+	}
+	if err != nil {
 		return nil, err
 	}
 	return &pembav1.ReleaseSyncResponse{}, nil
@@ -71,6 +103,18 @@ func (s *syncServer) ResumeSync(ctx context.Context, r *pembav1.ResumeSyncReques
 		return nil, err
 	}
 	return &pembav1.ResumeSyncResponse{}, nil
+}
+
+// RemoveSync ends a sync and forgets it.
+func (s *syncServer) RemoveSync(ctx context.Context, r *pembav1.RemoveSyncRequest) (*pembav1.RemoveSyncResponse, error) {
+	tenant, err := s.service.Tenant(ctx, r.GetTenant())
+	if err != nil {
+		return nil, err
+	}
+	if err := tenant.Syncs().Remove(ctx, guard.CallerOf(ctx), r.GetName()); err != nil {
+		return nil, err
+	}
+	return &pembav1.RemoveSyncResponse{}, nil
 }
 
 // fenceOf converts the fence of a write. It returns the zero value if the write has none.

@@ -47,6 +47,7 @@ var All = []Kind{
 	{Tenants, "sync-table", "the syncs, with their sources"},
 	{Tenants, "syncs", "the sync that manages each shape of tuples"},
 	{Tenants, "sync/", "the registration and the sequence number of a sync"},
+	{Tenants, "sync-report/", "the last report of a sync"},
 	{Tenants, "openfga/store", "the name of an OpenFGA store"},
 	{Tenants, "openfga/models", "the ID of the newest model"},
 	{Tenants, "openfga/model/", "the digests of a model's schema and original"},

@@ -270,7 +270,10 @@ type StatusResponse struct {
 	// State of the scheduled backups. It is absent until the first scheduled backup has ended.
 	Backup *BackupStatus `protobuf:"bytes,23,opt,name=backup,proto3" json:"backup,omitempty"`
 	// Active alarms of this node. Those of the other members are in nodes.
-	Alarms        []*Alarm `protobuf:"bytes,24,rep,name=alarms,proto3" json:"alarms,omitempty"`
+	Alarms []*Alarm `protobuf:"bytes,24,rep,name=alarms,proto3" json:"alarms,omitempty"`
+	// The oldest syncs of the tenants that are in this node's memory and that the caller may use: at
+	// most 100, the oldest first, without their shapes. They are set only together with nodes.
+	Syncs         []*Sync `protobuf:"bytes,25,rep,name=syncs,proto3" json:"syncs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -469,6 +472,13 @@ func (x *StatusResponse) GetBackup() *BackupStatus {
 func (x *StatusResponse) GetAlarms() []*Alarm {
 	if x != nil {
 		return x.Alarms
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetSyncs() []*Sync {
+	if x != nil {
+		return x.Syncs
 	}
 	return nil
 }
@@ -2046,10 +2056,10 @@ var File_pemba_v1_cluster_service_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_cluster_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1epemba/v1/cluster_service.proto\x12\bpemba.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"9\n" +
+	"\x1epemba/v1/cluster_service.proto\x12\bpemba.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bpemba/v1/sync_service.proto\"9\n" +
 	"\rStatusRequest\x12\x14\n" +
 	"\x05nodes\x18\x01 \x01(\bR\x05nodes\x12\x12\n" +
-	"\x04hash\x18\x02 \x01(\bR\x04hash\"\xff\x06\n" +
+	"\x04hash\x18\x02 \x01(\bR\x04hash\"\xa5\a\n" +
 	"\x0eStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12)\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x13.pemba.v1.NodeStateR\x05state\x12\x14\n" +
@@ -2077,7 +2087,8 @@ const file_pemba_v1_cluster_service_proto_rawDesc = "" +
 	"\n" +
 	"level_held\x18\x16 \x01(\bR\tlevelHeld\x12.\n" +
 	"\x06backup\x18\x17 \x01(\v2\x16.pemba.v1.BackupStatusR\x06backup\x12'\n" +
-	"\x06alarms\x18\x18 \x03(\v2\x0f.pemba.v1.AlarmR\x06alarms\"5\n" +
+	"\x06alarms\x18\x18 \x03(\v2\x0f.pemba.v1.AlarmR\x06alarms\x12$\n" +
+	"\x05syncs\x18\x19 \x03(\v2\x0e.pemba.v1.SyncR\x05syncs\"5\n" +
 	"\x05Alarm\x12\x14\n" +
 	"\x05cause\x18\x01 \x01(\tR\x05cause\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\"s\n" +
@@ -2261,7 +2272,8 @@ var file_pemba_v1_cluster_service_proto_goTypes = []any{
 	(*ResetTimeResponse)(nil),          // 27: pemba.v1.ResetTimeResponse
 	(*Revived)(nil),                    // 28: pemba.v1.Revived
 	(*durationpb.Duration)(nil),        // 29: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),      // 30: google.protobuf.Timestamp
+	(*Sync)(nil),                       // 30: pemba.v1.Sync
+	(*timestamppb.Timestamp)(nil),      // 31: google.protobuf.Timestamp
 }
 var file_pemba_v1_cluster_service_proto_depIdxs = []int32{
 	0,  // 0: pemba.v1.StatusResponse.state:type_name -> pemba.v1.NodeState
@@ -2270,44 +2282,45 @@ var file_pemba_v1_cluster_service_proto_depIdxs = []int32{
 	6,  // 3: pemba.v1.StatusResponse.nodes:type_name -> pemba.v1.NodeStatus
 	5,  // 4: pemba.v1.StatusResponse.backup:type_name -> pemba.v1.BackupStatus
 	4,  // 5: pemba.v1.StatusResponse.alarms:type_name -> pemba.v1.Alarm
-	30, // 6: pemba.v1.BackupStatus.time:type_name -> google.protobuf.Timestamp
-	0,  // 7: pemba.v1.NodeStatus.state:type_name -> pemba.v1.NodeState
-	29, // 8: pemba.v1.NodeStatus.last_contact:type_name -> google.protobuf.Duration
-	4,  // 9: pemba.v1.NodeStatus.alarms:type_name -> pemba.v1.Alarm
-	29, // 10: pemba.v1.NodeStatus.key_set_age:type_name -> google.protobuf.Duration
-	1,  // 11: pemba.v1.DiagnoseRequest.diagnostic:type_name -> pemba.v1.Diagnostic
-	29, // 12: pemba.v1.DiagnoseRequest.duration:type_name -> google.protobuf.Duration
-	29, // 13: pemba.v1.ResetTimeRequest.confirm:type_name -> google.protobuf.Duration
-	30, // 14: pemba.v1.ResetTimeResponse.time:type_name -> google.protobuf.Timestamp
-	29, // 15: pemba.v1.ResetTimeResponse.ahead:type_name -> google.protobuf.Duration
-	28, // 16: pemba.v1.ResetTimeResponse.revived:type_name -> pemba.v1.Revived
-	2,  // 17: pemba.v1.ClusterService.Status:input_type -> pemba.v1.StatusRequest
-	8,  // 18: pemba.v1.ClusterService.Discover:input_type -> pemba.v1.DiscoverRequest
-	10, // 19: pemba.v1.ClusterService.AddNode:input_type -> pemba.v1.AddNodeRequest
-	12, // 20: pemba.v1.ClusterService.RemoveNode:input_type -> pemba.v1.RemoveNodeRequest
-	14, // 21: pemba.v1.ClusterService.PromoteNode:input_type -> pemba.v1.PromoteNodeRequest
-	16, // 22: pemba.v1.ClusterService.DemoteNode:input_type -> pemba.v1.DemoteNodeRequest
-	18, // 23: pemba.v1.ClusterService.TransferLeadership:input_type -> pemba.v1.TransferLeadershipRequest
-	20, // 24: pemba.v1.ClusterService.Backup:input_type -> pemba.v1.BackupRequest
-	22, // 25: pemba.v1.ClusterService.HoldLevel:input_type -> pemba.v1.HoldLevelRequest
-	24, // 26: pemba.v1.ClusterService.Diagnose:input_type -> pemba.v1.DiagnoseRequest
-	26, // 27: pemba.v1.ClusterService.ResetTime:input_type -> pemba.v1.ResetTimeRequest
-	3,  // 28: pemba.v1.ClusterService.Status:output_type -> pemba.v1.StatusResponse
-	9,  // 29: pemba.v1.ClusterService.Discover:output_type -> pemba.v1.DiscoverResponse
-	11, // 30: pemba.v1.ClusterService.AddNode:output_type -> pemba.v1.AddNodeResponse
-	13, // 31: pemba.v1.ClusterService.RemoveNode:output_type -> pemba.v1.RemoveNodeResponse
-	15, // 32: pemba.v1.ClusterService.PromoteNode:output_type -> pemba.v1.PromoteNodeResponse
-	17, // 33: pemba.v1.ClusterService.DemoteNode:output_type -> pemba.v1.DemoteNodeResponse
-	19, // 34: pemba.v1.ClusterService.TransferLeadership:output_type -> pemba.v1.TransferLeadershipResponse
-	21, // 35: pemba.v1.ClusterService.Backup:output_type -> pemba.v1.BackupResponse
-	23, // 36: pemba.v1.ClusterService.HoldLevel:output_type -> pemba.v1.HoldLevelResponse
-	25, // 37: pemba.v1.ClusterService.Diagnose:output_type -> pemba.v1.DiagnoseResponse
-	27, // 38: pemba.v1.ClusterService.ResetTime:output_type -> pemba.v1.ResetTimeResponse
-	28, // [28:39] is the sub-list for method output_type
-	17, // [17:28] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	30, // 6: pemba.v1.StatusResponse.syncs:type_name -> pemba.v1.Sync
+	31, // 7: pemba.v1.BackupStatus.time:type_name -> google.protobuf.Timestamp
+	0,  // 8: pemba.v1.NodeStatus.state:type_name -> pemba.v1.NodeState
+	29, // 9: pemba.v1.NodeStatus.last_contact:type_name -> google.protobuf.Duration
+	4,  // 10: pemba.v1.NodeStatus.alarms:type_name -> pemba.v1.Alarm
+	29, // 11: pemba.v1.NodeStatus.key_set_age:type_name -> google.protobuf.Duration
+	1,  // 12: pemba.v1.DiagnoseRequest.diagnostic:type_name -> pemba.v1.Diagnostic
+	29, // 13: pemba.v1.DiagnoseRequest.duration:type_name -> google.protobuf.Duration
+	29, // 14: pemba.v1.ResetTimeRequest.confirm:type_name -> google.protobuf.Duration
+	31, // 15: pemba.v1.ResetTimeResponse.time:type_name -> google.protobuf.Timestamp
+	29, // 16: pemba.v1.ResetTimeResponse.ahead:type_name -> google.protobuf.Duration
+	28, // 17: pemba.v1.ResetTimeResponse.revived:type_name -> pemba.v1.Revived
+	2,  // 18: pemba.v1.ClusterService.Status:input_type -> pemba.v1.StatusRequest
+	8,  // 19: pemba.v1.ClusterService.Discover:input_type -> pemba.v1.DiscoverRequest
+	10, // 20: pemba.v1.ClusterService.AddNode:input_type -> pemba.v1.AddNodeRequest
+	12, // 21: pemba.v1.ClusterService.RemoveNode:input_type -> pemba.v1.RemoveNodeRequest
+	14, // 22: pemba.v1.ClusterService.PromoteNode:input_type -> pemba.v1.PromoteNodeRequest
+	16, // 23: pemba.v1.ClusterService.DemoteNode:input_type -> pemba.v1.DemoteNodeRequest
+	18, // 24: pemba.v1.ClusterService.TransferLeadership:input_type -> pemba.v1.TransferLeadershipRequest
+	20, // 25: pemba.v1.ClusterService.Backup:input_type -> pemba.v1.BackupRequest
+	22, // 26: pemba.v1.ClusterService.HoldLevel:input_type -> pemba.v1.HoldLevelRequest
+	24, // 27: pemba.v1.ClusterService.Diagnose:input_type -> pemba.v1.DiagnoseRequest
+	26, // 28: pemba.v1.ClusterService.ResetTime:input_type -> pemba.v1.ResetTimeRequest
+	3,  // 29: pemba.v1.ClusterService.Status:output_type -> pemba.v1.StatusResponse
+	9,  // 30: pemba.v1.ClusterService.Discover:output_type -> pemba.v1.DiscoverResponse
+	11, // 31: pemba.v1.ClusterService.AddNode:output_type -> pemba.v1.AddNodeResponse
+	13, // 32: pemba.v1.ClusterService.RemoveNode:output_type -> pemba.v1.RemoveNodeResponse
+	15, // 33: pemba.v1.ClusterService.PromoteNode:output_type -> pemba.v1.PromoteNodeResponse
+	17, // 34: pemba.v1.ClusterService.DemoteNode:output_type -> pemba.v1.DemoteNodeResponse
+	19, // 35: pemba.v1.ClusterService.TransferLeadership:output_type -> pemba.v1.TransferLeadershipResponse
+	21, // 36: pemba.v1.ClusterService.Backup:output_type -> pemba.v1.BackupResponse
+	23, // 37: pemba.v1.ClusterService.HoldLevel:output_type -> pemba.v1.HoldLevelResponse
+	25, // 38: pemba.v1.ClusterService.Diagnose:output_type -> pemba.v1.DiagnoseResponse
+	27, // 39: pemba.v1.ClusterService.ResetTime:output_type -> pemba.v1.ResetTimeResponse
+	29, // [29:40] is the sub-list for method output_type
+	18, // [18:29] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_cluster_service_proto_init() }
@@ -2315,6 +2328,7 @@ func file_pemba_v1_cluster_service_proto_init() {
 	if File_pemba_v1_cluster_service_proto != nil {
 		return
 	}
+	file_pemba_v1_sync_service_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

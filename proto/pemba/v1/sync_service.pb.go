@@ -9,6 +9,8 @@ package pembav1
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	durationpb "google.golang.org/protobuf/types/known/durationpb"
+	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -29,9 +31,10 @@ type RegisterSyncRequest struct {
 	// Name of the sync. The rules for names of tenants apply. Required.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// The shapes to manage, such as doc#viewer@user, doc#viewer@user:* or doc#viewer@team#member.
-	// No other sync may manage one of them. A registration without shapes is for a single repair: it
-	// records its source, and fences the writes of earlier repairs. It fails if the sync manages
-	// shapes. A released sync accepts it, and stays released.
+	// No other sync may manage one of them. The sync also keeps the shapes of its earlier
+	// registrations, until ReleaseSync names them. A registration without shapes is for a single
+	// repair: it records its source, and fences the writes of earlier repairs. It fails if the sync
+	// manages shapes. A released sync accepts it, and stays released.
 	Shapes []string `protobuf:"bytes,3,rep,name=shapes,proto3" json:"shapes,omitempty"`
 	// A text of up to 256 bytes that identifies the database, and is not secret. If the sync was
 	// registered with another source, the call fails with the reason SYNC_SOURCE_CHANGED.
@@ -237,6 +240,118 @@ func (x *SyncFence) GetSequence() uint64 {
 	return 0
 }
 
+// ReportSyncRequest says how far a sync has come.
+type ReportSyncRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the tenant. The default is "default".
+	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	// The fence of the sync's last write, or of its registration, whose sequence number is 0. With
+	// any other fence, the call fails with the reason SYNC_FENCED. Required.
+	Sync *SyncFence `protobuf:"bytes,2,opt,name=sync,proto3" json:"sync,omitempty"`
+	// pemba has every change that was committed in the database before this time. Without it, the
+	// time of the previous report stays. A time in the future counts as now.
+	CompleteTime *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=complete_time,json=completeTime,proto3" json:"complete_time,omitempty"`
+	// What is wrong, in up to 20 sentences of up to 500 bytes. The server cuts off the rest.
+	Faults        []string `protobuf:"bytes,4,rep,name=faults,proto3" json:"faults,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportSyncRequest) Reset() {
+	*x = ReportSyncRequest{}
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportSyncRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportSyncRequest) ProtoMessage() {}
+
+func (x *ReportSyncRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportSyncRequest.ProtoReflect.Descriptor instead.
+func (*ReportSyncRequest) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ReportSyncRequest) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *ReportSyncRequest) GetSync() *SyncFence {
+	if x != nil {
+		return x.Sync
+	}
+	return nil
+}
+
+func (x *ReportSyncRequest) GetCompleteTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.CompleteTime
+	}
+	return nil
+}
+
+func (x *ReportSyncRequest) GetFaults() []string {
+	if x != nil {
+		return x.Faults
+	}
+	return nil
+}
+
+// ReportSyncResponse means that the report is durable.
+type ReportSyncResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportSyncResponse) Reset() {
+	*x = ReportSyncResponse{}
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportSyncResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportSyncResponse) ProtoMessage() {}
+
+func (x *ReportSyncResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportSyncResponse.ProtoReflect.Descriptor instead.
+func (*ReportSyncResponse) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{4}
+}
+
 // ListSyncsRequest names a tenant.
 type ListSyncsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -248,7 +363,7 @@ type ListSyncsRequest struct {
 
 func (x *ListSyncsRequest) Reset() {
 	*x = ListSyncsRequest{}
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[3]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -260,7 +375,7 @@ func (x *ListSyncsRequest) String() string {
 func (*ListSyncsRequest) ProtoMessage() {}
 
 func (x *ListSyncsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[3]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -273,7 +388,7 @@ func (x *ListSyncsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSyncsRequest.ProtoReflect.Descriptor instead.
 func (*ListSyncsRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{3}
+	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ListSyncsRequest) GetTenant() string {
@@ -296,7 +411,7 @@ type ListSyncsResponse struct {
 
 func (x *ListSyncsResponse) Reset() {
 	*x = ListSyncsResponse{}
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[4]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -308,7 +423,7 @@ func (x *ListSyncsResponse) String() string {
 func (*ListSyncsResponse) ProtoMessage() {}
 
 func (x *ListSyncsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[4]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -321,7 +436,7 @@ func (x *ListSyncsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSyncsResponse.ProtoReflect.Descriptor instead.
 func (*ListSyncsResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{4}
+	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ListSyncsResponse) GetSyncs() []*Sync {
@@ -343,7 +458,7 @@ type Sync struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the sync.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// The shapes of its last registration.
+	// The shapes that it manages unless it is released.
 	Shapes []string `protobuf:"bytes,2,rep,name=shapes,proto3" json:"shapes,omitempty"`
 	// The source of its last registration.
 	Source string `protobuf:"bytes,3,opt,name=source,proto3" json:"source,omitempty"`
@@ -352,14 +467,23 @@ type Sync struct {
 	// ID of the current registration.
 	Registration string `protobuf:"bytes,5,opt,name=registration,proto3" json:"registration,omitempty"`
 	// Number of writes that the current registration has made.
-	Sequence      uint64 `protobuf:"varint,6,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	Sequence uint64 `protobuf:"varint,6,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	// How old the changes of the database may be that pemba lacks. Before the first complete copy, it
+	// counts from the first registration. It is absent for a sync without shapes.
+	Age *durationpb.Duration `protobuf:"bytes,7,opt,name=age,proto3" json:"age,omitempty"`
+	// True if the age is over a minute. Revocations may then be missing.
+	Late bool `protobuf:"varint,8,opt,name=late,proto3" json:"late,omitempty"`
+	// What is wrong, according to the last report. It also says if reports have stopped.
+	Faults []string `protobuf:"bytes,9,rep,name=faults,proto3" json:"faults,omitempty"`
+	// Name of the tenant. It is set only in StatusResponse.
+	Tenant        string `protobuf:"bytes,10,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Sync) Reset() {
 	*x = Sync{}
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[5]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -371,7 +495,7 @@ func (x *Sync) String() string {
 func (*Sync) ProtoMessage() {}
 
 func (x *Sync) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[5]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -384,7 +508,7 @@ func (x *Sync) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sync.ProtoReflect.Descriptor instead.
 func (*Sync) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{5}
+	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Sync) GetName() string {
@@ -429,20 +553,50 @@ func (x *Sync) GetSequence() uint64 {
 	return 0
 }
 
+func (x *Sync) GetAge() *durationpb.Duration {
+	if x != nil {
+		return x.Age
+	}
+	return nil
+}
+
+func (x *Sync) GetLate() bool {
+	if x != nil {
+		return x.Late
+	}
+	return false
+}
+
+func (x *Sync) GetFaults() []string {
+	if x != nil {
+		return x.Faults
+	}
+	return nil
+}
+
+func (x *Sync) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
 // ReleaseSyncRequest names a sync.
 type ReleaseSyncRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the tenant. The default is "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	// Name of the sync. Required.
-	Name          string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// If set, the sync only gives up these shapes, and may register again at once.
+	Shapes        []string `protobuf:"bytes,3,rep,name=shapes,proto3" json:"shapes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReleaseSyncRequest) Reset() {
 	*x = ReleaseSyncRequest{}
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[6]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -454,7 +608,7 @@ func (x *ReleaseSyncRequest) String() string {
 func (*ReleaseSyncRequest) ProtoMessage() {}
 
 func (x *ReleaseSyncRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[6]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -467,7 +621,7 @@ func (x *ReleaseSyncRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseSyncRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseSyncRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{6}
+	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ReleaseSyncRequest) GetTenant() string {
@@ -484,6 +638,13 @@ func (x *ReleaseSyncRequest) GetName() string {
 	return ""
 }
 
+func (x *ReleaseSyncRequest) GetShapes() []string {
+	if x != nil {
+		return x.Shapes
+	}
+	return nil
+}
+
 // ReleaseSyncResponse means that the sync can no longer write.
 type ReleaseSyncResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -493,7 +654,7 @@ type ReleaseSyncResponse struct {
 
 func (x *ReleaseSyncResponse) Reset() {
 	*x = ReleaseSyncResponse{}
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[7]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -505,7 +666,7 @@ func (x *ReleaseSyncResponse) String() string {
 func (*ReleaseSyncResponse) ProtoMessage() {}
 
 func (x *ReleaseSyncResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[7]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -518,7 +679,7 @@ func (x *ReleaseSyncResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseSyncResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseSyncResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{7}
+	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{9}
 }
 
 // ResumeSyncRequest names a sync.
@@ -534,7 +695,7 @@ type ResumeSyncRequest struct {
 
 func (x *ResumeSyncRequest) Reset() {
 	*x = ResumeSyncRequest{}
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[8]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -546,7 +707,7 @@ func (x *ResumeSyncRequest) String() string {
 func (*ResumeSyncRequest) ProtoMessage() {}
 
 func (x *ResumeSyncRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[8]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -559,7 +720,7 @@ func (x *ResumeSyncRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeSyncRequest.ProtoReflect.Descriptor instead.
 func (*ResumeSyncRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{8}
+	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ResumeSyncRequest) GetTenant() string {
@@ -585,7 +746,7 @@ type ResumeSyncResponse struct {
 
 func (x *ResumeSyncResponse) Reset() {
 	*x = ResumeSyncResponse{}
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[9]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -597,7 +758,7 @@ func (x *ResumeSyncResponse) String() string {
 func (*ResumeSyncResponse) ProtoMessage() {}
 
 func (x *ResumeSyncResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[9]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -610,14 +771,106 @@ func (x *ResumeSyncResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeSyncResponse.ProtoReflect.Descriptor instead.
 func (*ResumeSyncResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{9}
+	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{11}
+}
+
+// RemoveSyncRequest names a sync.
+type RemoveSyncRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the tenant. The default is "default".
+	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	// Name of the sync. Required.
+	Name          string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveSyncRequest) Reset() {
+	*x = RemoveSyncRequest{}
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveSyncRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveSyncRequest) ProtoMessage() {}
+
+func (x *RemoveSyncRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveSyncRequest.ProtoReflect.Descriptor instead.
+func (*RemoveSyncRequest) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *RemoveSyncRequest) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *RemoveSyncRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+// RemoveSyncResponse means that the sync can no longer write.
+type RemoveSyncResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveSyncResponse) Reset() {
+	*x = RemoveSyncResponse{}
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveSyncResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveSyncResponse) ProtoMessage() {}
+
+func (x *RemoveSyncResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveSyncResponse.ProtoReflect.Descriptor instead.
+func (*RemoveSyncResponse) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{13}
 }
 
 var File_pemba_v1_sync_service_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_sync_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1bpemba/v1/sync_service.proto\x12\bpemba.v1\"\xc4\x01\n" +
+	"\x1bpemba/v1/sync_service.proto\x12\bpemba.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xc4\x01\n" +
 	"\x13RegisterSyncRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -631,33 +884,53 @@ const file_pemba_v1_sync_service_proto_rawDesc = "" +
 	"\tSyncFence\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\"\n" +
 	"\fregistration\x18\x02 \x01(\tR\fregistration\x12\x1a\n" +
-	"\bsequence\x18\x03 \x01(\x04R\bsequence\"*\n" +
+	"\bsequence\x18\x03 \x01(\x04R\bsequence\"\xad\x01\n" +
+	"\x11ReportSyncRequest\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12'\n" +
+	"\x04sync\x18\x02 \x01(\v2\x13.pemba.v1.SyncFenceR\x04sync\x12?\n" +
+	"\rcomplete_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\fcompleteTime\x12\x16\n" +
+	"\x06faults\x18\x04 \x03(\tR\x06faults\"\x14\n" +
+	"\x12ReportSyncResponse\"*\n" +
 	"\x10ListSyncsRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\"O\n" +
 	"\x11ListSyncsResponse\x12$\n" +
 	"\x05syncs\x18\x01 \x03(\v2\x0e.pemba.v1.SyncR\x05syncs\x12\x14\n" +
-	"\x05token\x18\x02 \x01(\tR\x05token\"\xa6\x01\n" +
+	"\x05token\x18\x02 \x01(\tR\x05token\"\x97\x02\n" +
 	"\x04Sync\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06shapes\x18\x02 \x03(\tR\x06shapes\x12\x16\n" +
 	"\x06source\x18\x03 \x01(\tR\x06source\x12\x1a\n" +
 	"\breleased\x18\x04 \x01(\bR\breleased\x12\"\n" +
 	"\fregistration\x18\x05 \x01(\tR\fregistration\x12\x1a\n" +
-	"\bsequence\x18\x06 \x01(\x04R\bsequence\"@\n" +
+	"\bsequence\x18\x06 \x01(\x04R\bsequence\x12+\n" +
+	"\x03age\x18\a \x01(\v2\x19.google.protobuf.DurationR\x03age\x12\x12\n" +
+	"\x04late\x18\b \x01(\bR\x04late\x12\x16\n" +
+	"\x06faults\x18\t \x03(\tR\x06faults\x12\x16\n" +
+	"\x06tenant\x18\n" +
+	" \x01(\tR\x06tenant\"X\n" +
 	"\x12ReleaseSyncRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"\x15\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
+	"\x06shapes\x18\x03 \x03(\tR\x06shapes\"\x15\n" +
 	"\x13ReleaseSyncResponse\"?\n" +
 	"\x11ResumeSyncRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"\x14\n" +
-	"\x12ResumeSyncResponse2\xb7\x02\n" +
+	"\x12ResumeSyncResponse\"?\n" +
+	"\x11RemoveSyncRequest\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"\x14\n" +
+	"\x12RemoveSyncResponse2\xc9\x03\n" +
 	"\vSyncService\x12M\n" +
-	"\fRegisterSync\x12\x1d.pemba.v1.RegisterSyncRequest\x1a\x1e.pemba.v1.RegisterSyncResponse\x12D\n" +
+	"\fRegisterSync\x12\x1d.pemba.v1.RegisterSyncRequest\x1a\x1e.pemba.v1.RegisterSyncResponse\x12G\n" +
+	"\n" +
+	"ReportSync\x12\x1b.pemba.v1.ReportSyncRequest\x1a\x1c.pemba.v1.ReportSyncResponse\x12D\n" +
 	"\tListSyncs\x12\x1a.pemba.v1.ListSyncsRequest\x1a\x1b.pemba.v1.ListSyncsResponse\x12J\n" +
 	"\vReleaseSync\x12\x1c.pemba.v1.ReleaseSyncRequest\x1a\x1d.pemba.v1.ReleaseSyncResponse\x12G\n" +
 	"\n" +
-	"ResumeSync\x12\x1b.pemba.v1.ResumeSyncRequest\x1a\x1c.pemba.v1.ResumeSyncResponseB5Z3github.com/pemba-authz/pemba/proto/pemba/v1;pembav1b\x06proto3"
+	"ResumeSync\x12\x1b.pemba.v1.ResumeSyncRequest\x1a\x1c.pemba.v1.ResumeSyncResponse\x12G\n" +
+	"\n" +
+	"RemoveSync\x12\x1b.pemba.v1.RemoveSyncRequest\x1a\x1c.pemba.v1.RemoveSyncResponseB5Z3github.com/pemba-authz/pemba/proto/pemba/v1;pembav1b\x06proto3"
 
 var (
 	file_pemba_v1_sync_service_proto_rawDescOnce sync.Once
@@ -671,34 +944,47 @@ func file_pemba_v1_sync_service_proto_rawDescGZIP() []byte {
 	return file_pemba_v1_sync_service_proto_rawDescData
 }
 
-var file_pemba_v1_sync_service_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_pemba_v1_sync_service_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_pemba_v1_sync_service_proto_goTypes = []any{
-	(*RegisterSyncRequest)(nil),  // 0: pemba.v1.RegisterSyncRequest
-	(*RegisterSyncResponse)(nil), // 1: pemba.v1.RegisterSyncResponse
-	(*SyncFence)(nil),            // 2: pemba.v1.SyncFence
-	(*ListSyncsRequest)(nil),     // 3: pemba.v1.ListSyncsRequest
-	(*ListSyncsResponse)(nil),    // 4: pemba.v1.ListSyncsResponse
-	(*Sync)(nil),                 // 5: pemba.v1.Sync
-	(*ReleaseSyncRequest)(nil),   // 6: pemba.v1.ReleaseSyncRequest
-	(*ReleaseSyncResponse)(nil),  // 7: pemba.v1.ReleaseSyncResponse
-	(*ResumeSyncRequest)(nil),    // 8: pemba.v1.ResumeSyncRequest
-	(*ResumeSyncResponse)(nil),   // 9: pemba.v1.ResumeSyncResponse
+	(*RegisterSyncRequest)(nil),   // 0: pemba.v1.RegisterSyncRequest
+	(*RegisterSyncResponse)(nil),  // 1: pemba.v1.RegisterSyncResponse
+	(*SyncFence)(nil),             // 2: pemba.v1.SyncFence
+	(*ReportSyncRequest)(nil),     // 3: pemba.v1.ReportSyncRequest
+	(*ReportSyncResponse)(nil),    // 4: pemba.v1.ReportSyncResponse
+	(*ListSyncsRequest)(nil),      // 5: pemba.v1.ListSyncsRequest
+	(*ListSyncsResponse)(nil),     // 6: pemba.v1.ListSyncsResponse
+	(*Sync)(nil),                  // 7: pemba.v1.Sync
+	(*ReleaseSyncRequest)(nil),    // 8: pemba.v1.ReleaseSyncRequest
+	(*ReleaseSyncResponse)(nil),   // 9: pemba.v1.ReleaseSyncResponse
+	(*ResumeSyncRequest)(nil),     // 10: pemba.v1.ResumeSyncRequest
+	(*ResumeSyncResponse)(nil),    // 11: pemba.v1.ResumeSyncResponse
+	(*RemoveSyncRequest)(nil),     // 12: pemba.v1.RemoveSyncRequest
+	(*RemoveSyncResponse)(nil),    // 13: pemba.v1.RemoveSyncResponse
+	(*timestamppb.Timestamp)(nil), // 14: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 15: google.protobuf.Duration
 }
 var file_pemba_v1_sync_service_proto_depIdxs = []int32{
-	5, // 0: pemba.v1.ListSyncsResponse.syncs:type_name -> pemba.v1.Sync
-	0, // 1: pemba.v1.SyncService.RegisterSync:input_type -> pemba.v1.RegisterSyncRequest
-	3, // 2: pemba.v1.SyncService.ListSyncs:input_type -> pemba.v1.ListSyncsRequest
-	6, // 3: pemba.v1.SyncService.ReleaseSync:input_type -> pemba.v1.ReleaseSyncRequest
-	8, // 4: pemba.v1.SyncService.ResumeSync:input_type -> pemba.v1.ResumeSyncRequest
-	1, // 5: pemba.v1.SyncService.RegisterSync:output_type -> pemba.v1.RegisterSyncResponse
-	4, // 6: pemba.v1.SyncService.ListSyncs:output_type -> pemba.v1.ListSyncsResponse
-	7, // 7: pemba.v1.SyncService.ReleaseSync:output_type -> pemba.v1.ReleaseSyncResponse
-	9, // 8: pemba.v1.SyncService.ResumeSync:output_type -> pemba.v1.ResumeSyncResponse
-	5, // [5:9] is the sub-list for method output_type
-	1, // [1:5] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	2,  // 0: pemba.v1.ReportSyncRequest.sync:type_name -> pemba.v1.SyncFence
+	14, // 1: pemba.v1.ReportSyncRequest.complete_time:type_name -> google.protobuf.Timestamp
+	7,  // 2: pemba.v1.ListSyncsResponse.syncs:type_name -> pemba.v1.Sync
+	15, // 3: pemba.v1.Sync.age:type_name -> google.protobuf.Duration
+	0,  // 4: pemba.v1.SyncService.RegisterSync:input_type -> pemba.v1.RegisterSyncRequest
+	3,  // 5: pemba.v1.SyncService.ReportSync:input_type -> pemba.v1.ReportSyncRequest
+	5,  // 6: pemba.v1.SyncService.ListSyncs:input_type -> pemba.v1.ListSyncsRequest
+	8,  // 7: pemba.v1.SyncService.ReleaseSync:input_type -> pemba.v1.ReleaseSyncRequest
+	10, // 8: pemba.v1.SyncService.ResumeSync:input_type -> pemba.v1.ResumeSyncRequest
+	12, // 9: pemba.v1.SyncService.RemoveSync:input_type -> pemba.v1.RemoveSyncRequest
+	1,  // 10: pemba.v1.SyncService.RegisterSync:output_type -> pemba.v1.RegisterSyncResponse
+	4,  // 11: pemba.v1.SyncService.ReportSync:output_type -> pemba.v1.ReportSyncResponse
+	6,  // 12: pemba.v1.SyncService.ListSyncs:output_type -> pemba.v1.ListSyncsResponse
+	9,  // 13: pemba.v1.SyncService.ReleaseSync:output_type -> pemba.v1.ReleaseSyncResponse
+	11, // 14: pemba.v1.SyncService.ResumeSync:output_type -> pemba.v1.ResumeSyncResponse
+	13, // 15: pemba.v1.SyncService.RemoveSync:output_type -> pemba.v1.RemoveSyncResponse
+	10, // [10:16] is the sub-list for method output_type
+	4,  // [4:10] is the sub-list for method input_type
+	4,  // [4:4] is the sub-list for extension type_name
+	4,  // [4:4] is the sub-list for extension extendee
+	0,  // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_sync_service_proto_init() }
@@ -712,7 +998,7 @@ func file_pemba_v1_sync_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_sync_service_proto_rawDesc), len(file_pemba_v1_sync_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -20,9 +20,11 @@ const _ = grpc.SupportPackageIsVersion9
 
 const (
 	SyncService_RegisterSync_FullMethodName = "/pemba.v1.SyncService/RegisterSync"
+	SyncService_ReportSync_FullMethodName   = "/pemba.v1.SyncService/ReportSync"
 	SyncService_ListSyncs_FullMethodName    = "/pemba.v1.SyncService/ListSyncs"
 	SyncService_ReleaseSync_FullMethodName  = "/pemba.v1.SyncService/ReleaseSync"
 	SyncService_ResumeSync_FullMethodName   = "/pemba.v1.SyncService/ResumeSync"
+	SyncService_RemoveSync_FullMethodName   = "/pemba.v1.SyncService/RemoveSync"
 )
 
 // SyncServiceClient is the client API for SyncService service.
@@ -37,14 +39,19 @@ type SyncServiceClient interface {
 	// registration of the same sync, whose writes fail from then on. A read at latest after the
 	// response sees every change of these shapes that the new registration has not made.
 	RegisterSync(ctx context.Context, in *RegisterSyncRequest, opts ...grpc.CallOption) (*RegisterSyncResponse, error)
+	// ReportSync records up to which time pemba has the changes of a sync's database, and what is
+	// wrong. Call it about every ten seconds. A sync is late when that time is a minute ago. Reports
+	// are not audited.
+	ReportSync(ctx context.Context, in *ReportSyncRequest, opts ...grpc.CallOption) (*ReportSyncResponse, error)
 	// ListSyncs returns the syncs of a tenant at the latest revision.
 	ListSyncs(ctx context.Context, in *ListSyncsRequest, opts ...grpc.CallOption) (*ListSyncsResponse, error)
 	// ReleaseSync ends the registration of a sync, so that everybody may write its shapes again. Its
 	// tuples stay. The sync cannot register until ResumeSync is called.
 	ReleaseSync(ctx context.Context, in *ReleaseSyncRequest, opts ...grpc.CallOption) (*ReleaseSyncResponse, error)
-	// ResumeSync lets a released sync register again, and keeps only its source. A sync without
-	// shapes or without a source is removed.
+	// ResumeSync makes a released sync manage its shapes again, and lets it register.
 	ResumeSync(ctx context.Context, in *ResumeSyncRequest, opts ...grpc.CallOption) (*ResumeSyncResponse, error)
+	// RemoveSync ends a sync and forgets it. Its tuples stay, and everybody may write them.
+	RemoveSync(ctx context.Context, in *RemoveSyncRequest, opts ...grpc.CallOption) (*RemoveSyncResponse, error)
 }
 
 type syncServiceClient struct {
@@ -59,6 +66,16 @@ func (c *syncServiceClient) RegisterSync(ctx context.Context, in *RegisterSyncRe
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(RegisterSyncResponse)
 	err := c.cc.Invoke(ctx, SyncService_RegisterSync_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *syncServiceClient) ReportSync(ctx context.Context, in *ReportSyncRequest, opts ...grpc.CallOption) (*ReportSyncResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReportSyncResponse)
+	err := c.cc.Invoke(ctx, SyncService_ReportSync_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -95,6 +112,16 @@ func (c *syncServiceClient) ResumeSync(ctx context.Context, in *ResumeSyncReques
 	return out, nil
 }
 
+func (c *syncServiceClient) RemoveSync(ctx context.Context, in *RemoveSyncRequest, opts ...grpc.CallOption) (*RemoveSyncResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RemoveSyncResponse)
+	err := c.cc.Invoke(ctx, SyncService_RemoveSync_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // SyncServiceServer is the server API for SyncService service.
 // All implementations must embed UnimplementedSyncServiceServer
 // for forward compatibility.
@@ -107,14 +134,19 @@ type SyncServiceServer interface {
 	// registration of the same sync, whose writes fail from then on. A read at latest after the
 	// response sees every change of these shapes that the new registration has not made.
 	RegisterSync(context.Context, *RegisterSyncRequest) (*RegisterSyncResponse, error)
+	// ReportSync records up to which time pemba has the changes of a sync's database, and what is
+	// wrong. Call it about every ten seconds. A sync is late when that time is a minute ago. Reports
+	// are not audited.
+	ReportSync(context.Context, *ReportSyncRequest) (*ReportSyncResponse, error)
 	// ListSyncs returns the syncs of a tenant at the latest revision.
 	ListSyncs(context.Context, *ListSyncsRequest) (*ListSyncsResponse, error)
 	// ReleaseSync ends the registration of a sync, so that everybody may write its shapes again. Its
 	// tuples stay. The sync cannot register until ResumeSync is called.
 	ReleaseSync(context.Context, *ReleaseSyncRequest) (*ReleaseSyncResponse, error)
-	// ResumeSync lets a released sync register again, and keeps only its source. A sync without
-	// shapes or without a source is removed.
+	// ResumeSync makes a released sync manage its shapes again, and lets it register.
 	ResumeSync(context.Context, *ResumeSyncRequest) (*ResumeSyncResponse, error)
+	// RemoveSync ends a sync and forgets it. Its tuples stay, and everybody may write them.
+	RemoveSync(context.Context, *RemoveSyncRequest) (*RemoveSyncResponse, error)
 	mustEmbedUnimplementedSyncServiceServer()
 }
 
@@ -128,6 +160,9 @@ type UnimplementedSyncServiceServer struct{}
 func (UnimplementedSyncServiceServer) RegisterSync(context.Context, *RegisterSyncRequest) (*RegisterSyncResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RegisterSync not implemented")
 }
+func (UnimplementedSyncServiceServer) ReportSync(context.Context, *ReportSyncRequest) (*ReportSyncResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReportSync not implemented")
+}
 func (UnimplementedSyncServiceServer) ListSyncs(context.Context, *ListSyncsRequest) (*ListSyncsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListSyncs not implemented")
 }
@@ -136,6 +171,9 @@ func (UnimplementedSyncServiceServer) ReleaseSync(context.Context, *ReleaseSyncR
 }
 func (UnimplementedSyncServiceServer) ResumeSync(context.Context, *ResumeSyncRequest) (*ResumeSyncResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ResumeSync not implemented")
+}
+func (UnimplementedSyncServiceServer) RemoveSync(context.Context, *RemoveSyncRequest) (*RemoveSyncResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RemoveSync not implemented")
 }
 func (UnimplementedSyncServiceServer) mustEmbedUnimplementedSyncServiceServer() {}
 func (UnimplementedSyncServiceServer) testEmbeddedByValue()                     {}
@@ -172,6 +210,24 @@ func _SyncService_RegisterSync_Handler(srv interface{}, ctx context.Context, dec
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(SyncServiceServer).RegisterSync(ctx, req.(*RegisterSyncRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _SyncService_ReportSync_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReportSyncRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SyncServiceServer).ReportSync(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: SyncService_ReportSync_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SyncServiceServer).ReportSync(ctx, req.(*ReportSyncRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -230,6 +286,24 @@ func _SyncService_ResumeSync_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _SyncService_RemoveSync_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RemoveSyncRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SyncServiceServer).RemoveSync(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: SyncService_RemoveSync_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SyncServiceServer).RemoveSync(ctx, req.(*RemoveSyncRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // SyncService_ServiceDesc is the grpc.ServiceDesc for SyncService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -242,6 +316,10 @@ var SyncService_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _SyncService_RegisterSync_Handler,
 		},
 		{
+			MethodName: "ReportSync",
+			Handler:    _SyncService_ReportSync_Handler,
+		},
+		{
 			MethodName: "ListSyncs",
 			Handler:    _SyncService_ListSyncs_Handler,
 		},
@@ -252,6 +330,10 @@ var SyncService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ResumeSync",
 			Handler:    _SyncService_ResumeSync_Handler,
+		},
+		{
+			MethodName: "RemoveSync",
+			Handler:    _SyncService_RemoveSync_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

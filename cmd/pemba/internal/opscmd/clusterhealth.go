@@ -54,6 +54,17 @@ func (c healthCriteria) faults(r *pb.StatusResponse) []string {
 	return faults
 }
 
+// lateSyncs describes the syncs that are late.
+func lateSyncs(r *pb.StatusResponse) []string {
+	var late []string
+	for _, s := range r.GetSyncs() {
+		if s.GetLate() {
+			late = append(late, fmt.Sprintf("the sync %s of tenant %s is late", s.GetName(), s.GetTenant()))
+		}
+	}
+	return late
+}
+
 // problems returns the faults, followed by the first reason why the cluster has not settled yet. It
 // returns nothing for a healthy cluster.
 func (c healthCriteria) problems(r *pb.StatusResponse) []string {

@@ -32,6 +32,7 @@ func writeDatabaseStatus(out io.Writer, r *pb.StatusResponse) error {
 		fmt.Fprintf(w, "running\t%s\n", runningNodeText(r, n))
 	}
 	writeAlarms(w, r)
+	writeSyncs(w, r)
 	return w.Flush()
 }
 

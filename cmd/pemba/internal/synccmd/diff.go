@@ -93,13 +93,9 @@ func (f *sourceFlags) compareDatabase(ctx context.Context, s *cli.Servers, path 
 }
 
 func (f *sourceFlags) compareList(ctx context.Context, stdio *cli.IO, s *cli.Servers) (*dbsync.Comparison, error) {
-	var shapes []tuple.Shape
-	for _, text := range f.relations {
-		shape, err := tuple.ParseShape(text)
-		if err != nil {
-			return nil, fmt.Errorf("--relation: %w", err)
-		}
-		shapes = append(shapes, shape)
+	shapes, err := parseShapes(f.relations)
+	if err != nil {
+		return nil, err
 	}
 	data, release, err := stdio.OpenRereadable(ctx, f.from)
 	if err != nil {

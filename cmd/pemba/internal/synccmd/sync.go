@@ -5,29 +5,39 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/tuple"
 )
 
 // NewSyncCommand returns "pemba sync".
 func NewSyncCommand(env *cli.Env) *cobra.Command {
 	cmd := cli.Group("sync", "Manage the syncs that copy tuples from a database")
 	cmd.AddCommand(newDiffCommand(env), env.AddReasonFlag(newRunCommand(env)), newFollowCommand(env))
-	cmd.AddCommand(newSQLCommand(env), newListCommand(env), env.AddReasonFlag(newReleaseCommand(env)), env.AddReasonFlag(newResumeCommand(env)))
+	cmd.AddCommand(newSQLCommand(env), newListCommand(env))
+	cmd.AddCommand(env.AddReasonFlag(newRemoveCommand(env)), env.AddReasonFlag(newReleaseCommand(env)), env.AddReasonFlag(newResumeCommand(env)))
 	return cmd
 }
 
 func newListCommand(env *cli.Env) *cobra.Command {
 	return env.TenantCommand(&cobra.Command{
 		Use:   "list",
-		Short: "List the tenant's syncs and the relations that they manage",
-		Long: `List the tenant's syncs, one per line, with their state and the shapes of their tuples. While
-a sync is registered, nobody else can write tuples of these shapes. An idle sync manages nothing;
-pemba only remembers its database and its last "pemba sync run". Runs with --from appear under a
-name that begins with "list-". To remove an idle sync, release and resume it.`,
+		Short: "List the tenant's syncs with their ages, relations and faults",
+		Long: `List the tenant's syncs with their state, their age and the shapes of their tuples. The faults of
+a sync follow on lines of their own. The age says how old the changes of the database may be that
+pemba lacks. Followers report every ten seconds, so an age of that size is normal.
+
+  current   the age is under a minute
+  faulty    the age is under a minute, but the sync has faults
+  late      the age is over a minute, so revocations may be missing
+  released  everybody may write its tuples, and its followers wait
+  idle      it manages nothing; pemba only remembers the database of its last "pemba sync run"
+
+Runs with --from appear under a name that begins with "list-".`,
 		Args: cli.ExactArgs(0),
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
 		syncs, _, err := s.ListSyncs(ctx, env.Tenant)
@@ -44,41 +54,94 @@ name that begins with "list-". To remove an idle sync, release and resume it.`,
 }
 
 func printSync(stdio *cli.IO, s client.Sync) error {
-	state := "registered"
+	state, age := "current", s.Age.Round(time.Second).String()
 	switch {
 	case s.IsReleased:
 		state = "released"
 	case len(s.Shapes) == 0:
-		state = "idle"
+		state, age = "idle", "-"
+	case s.IsLate:
+		state = "late"
+	case len(s.Faults) > 0:
+		state = "faulty"
 	}
 	if stdio.JSON {
-		return cli.PrintJSON(stdio.Out, map[string]any{"name": s.Fence.Name, "state": state, "shapes": append([]string{}, s.Shapes...), "source": s.Source})
+		return cli.PrintJSON(stdio.Out, map[string]any{
+			"name": s.Fence.Name, "state": state, "shapes": append([]string{}, s.Shapes...), "source": s.Source,
+			"age_seconds": s.Age.Seconds(), "faults": append([]string{}, s.Faults...),
+		})
 	}
-	_, err := fmt.Fprintf(stdio.Out, "%s\t%s\t%s\n", s.Fence.Name, state, strings.Join(s.Shapes, " "))
+	text := fmt.Sprintf("%s\t%s\t%s\t%s\n", s.Fence.Name, state, age, strings.Join(s.Shapes, " "))
+	for _, fault := range s.Faults {
+		text += "\t" + cli.OneLine(fault) + "\n"
+	}
+	_, err := fmt.Fprint(stdio.Out, text)
 	return err
 }
 
-func newReleaseCommand(env *cli.Env) *cobra.Command {
+func newRemoveCommand(env *cli.Env) *cobra.Command {
 	return env.TenantCommand(&cobra.Command{
+		Use:   "remove NAME",
+		Short: "End a sync, and keep its tuples",
+		Long: `End a sync, and remove it from the list. Its tuples stay, and everybody may write them again.
+Its followers stop writing. To remove its triggers, apply the output of "pemba sync sql --remove".
+This needs the scope "schema", and is audited.`,
+		Example: "  pemba sync remove shop",
+		Args:    cli.ExactArgs(1),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		return s.WrapWriteError(s.RemoveSync(ctx, env.Tenant, args[0]), `it is unknown whether the sync was removed; "pemba sync list" shows its state`)
+	})
+}
+
+func newReleaseCommand(env *cli.Env) *cobra.Command {
+	var relations []string
+	cmd := env.TenantCommand(&cobra.Command{
 		Use:   "release NAME",
 		Short: "Stop a sync from managing its relations",
 		Long: `End the registration of a sync, for example to revoke access by hand while its database is
 down. The tuples stay, and everybody may write them again. The sync can neither write nor
-register until you run "pemba sync resume". This needs the scope "schema", and is audited.`,
-		Example: "  pemba sync release shop",
-		Args:    cli.ExactArgs(1),
+register until you run "pemba sync resume". This needs the scope "schema", and is audited.
+
+With --relation, the sync only gives up a relation that you have removed from its file, and
+continues with the others. The tuples of that relation stay.`,
+		Example: `  pemba sync release shop
+  pemba sync release shop --relation 'team#admin@user'`,
+		Args: cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		shapes, err := parseShapes(relations)
+		if err != nil {
+			return err
+		}
+		if len(shapes) > 0 {
+			return s.WrapWriteError(s.ReleaseSyncShapes(ctx, env.Tenant, args[0], shapes),
+				`it is unknown whether the relations were released; "pemba sync list" shows them`)
+		}
 		return s.WrapWriteError(s.ReleaseSync(ctx, env.Tenant, args[0]), "it is unknown whether the sync was released; releasing it again is safe")
 	})
+	cmd.Flags().StringArrayVar(&relations, "relation", nil, "release only this `SHAPE`, such as doc#viewer@user; can be repeated")
+	return cmd
+}
+
+// parseShapes parses the values of --relation.
+func parseShapes(texts []string) ([]tuple.Shape, error) {
+	var shapes []tuple.Shape
+	for _, text := range texts {
+		shape, err := tuple.ParseShape(text)
+		if err != nil {
+			return nil, fmt.Errorf("--relation: %w", err)
+		}
+		shapes = append(shapes, shape)
+	}
+	return shapes, nil
 }
 
 func newResumeCommand(env *cli.Env) *cobra.Command {
 	return env.TenantCommand(&cobra.Command{
 		Use:   "resume NAME",
-		Short: "Let a released sync register again",
-		Long: `Let a released sync register again. It then makes the tuples equal to its database, which
-undoes the changes that were made by hand. So make them in the database first. This needs the
-scope "schema", and is audited.`,
+		Short: "Let a released sync continue",
+		Long: `Make a released sync manage its relations again. Its follower then makes the tuples equal to the
+database, which undoes the changes that were made by hand. So make them in the database first.
+This needs the scope "schema", and is audited.`,
 		Example: "  pemba sync resume shop",
 		Args:    cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {

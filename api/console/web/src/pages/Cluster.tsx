@@ -1,10 +1,11 @@
-// The Cluster page shows the nodes, the leader, alarms, replication lag, memory and the last backup. It changes nothing.
+// The Cluster page shows the nodes, the leader, alarms, replication lag, memory, syncs and the last backup. It changes nothing.
 
 import { Crown } from "lucide-react";
 import type { ReactNode } from "react";
 import { api } from "../api/engine";
 import { useRead } from "../api/session";
 import { NodeState, type NodeStatus, type StatusResponse } from "../gen/pemba/v1/cluster_service_pb";
+import { healthOf, toneOf } from "../tuples/managed";
 import { Badge, Card, Facts, Page, Table } from "../ui/layout";
 import { Alert, Loaded } from "../ui/states";
 import { bytes, Name, number, sentence, Time, visible } from "../ui/text";
@@ -26,7 +27,7 @@ function Status({ status: s }: { status: StatusResponse }) {
   const usesDatabase = isConnected || s.state === NodeState.DISCONNECTED;
   const health = !(s.leaderId || isConnected)
     ? (["bad", usesDatabase ? "No database" : "No leader"] as const)
-    : ready < s.nodes.length || alarms.length > 0
+    : ready < s.nodes.length || alarms.length > 0 || s.syncs.some((sync) => sync.late)
       ? (["warn", "Degraded"] as const)
       : (["good", "Healthy"] as const);
   const tiles: Record<string, ReactNode[]> = {
@@ -85,6 +86,11 @@ function Status({ status: s }: { status: StatusResponse }) {
           ]}
         />
       </Card>
+      {s.syncs.map((sync) => (
+        <Alert key={`${sync.tenant} ${sync.name}`} tone={toneOf(sync)}>
+          The tenant <Name>{sync.tenant}</Name> has the sync <Name>{sync.name}</Name>. {healthOf(sync)}
+        </Alert>
+      ))}
       <Card title="Details">
         <Facts
           facts={{
