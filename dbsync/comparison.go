@@ -1,6 +1,7 @@
 package dbsync
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -40,16 +41,13 @@ type Comparison struct {
 // rows in memory. No error contains the URL.
 func CompareDatabase(ctx context.Context, c *client.Client, file *syncfile.File, config pgconnect.Config) (*Comparison, error) {
 	config.AcceptsStandby = true
-	db, err := postgres.New(config, file)
+	db, err := postgres.New(config, file.Name)
 	if err != nil {
 		return nil, err
 	}
 	defer db.Close()
-	database, err := db.Source(ctx)
-	if err != nil {
-		return nil, err
-	}
-	report, err := db.Verify(ctx)
+	db.Use(file)
+	source, err := db.Source(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -57,15 +55,11 @@ func CompareDatabase(ctx context.Context, c *client.Client, file *syncfile.File,
 	if err != nil {
 		return nil, err
 	}
-	shapes := shapesOf(file)
-	if err := r.requireQueries(shapes, report.Columns); err != nil {
-		return nil, err
-	}
 	snapshot, err := db.Snapshot(ctx)
 	if err != nil {
 		return nil, err
 	}
-	matchers, err := readSnapshot(ctx, snapshot, r, shapes)
+	matchers, err := readSnapshot(ctx, snapshot, r, file)
 	if err != nil {
 		return nil, err
 	}
@@ -73,7 +67,10 @@ func CompareDatabase(ctx context.Context, c *client.Client, file *syncfile.File,
 	if err != nil {
 		return nil, err
 	}
-	comparison.Warnings, comparison.syncName, comparison.source = report.Warnings, file.Name, database
+	for _, relation := range file.Relations {
+		comparison.Warnings = append(comparison.Warnings, snapshot.Reports[relation.Shape].Warnings...)
+	}
+	comparison.syncName, comparison.source = file.Name, source
 	return comparison, nil
 }
 
@@ -127,42 +124,28 @@ func listName(shapes []tuple.Shape) string {
 	return fmt.Sprintf("list-%x", sum[:6])
 }
 
-func shapesOf(file *syncfile.File) []tuple.Shape {
-	var shapes []tuple.Shape
-	for _, relation := range file.Relations {
-		shapes = append(shapes, relation.Shape)
-	}
-	return shapes
-}
-
 // readSnapshot returns a matcher with all rows for each shape. It closes the snapshot, so the locks on the
 // application's tables never wait for pemba.
-func readSnapshot(ctx context.Context, snapshot *postgres.Snapshot, r *rules, shapes []tuple.Shape) ([]*matcher, error) {
+func readSnapshot(ctx context.Context, snapshot *postgres.Snapshot, r *rules, file *syncfile.File) ([]*matcher, error) {
 	defer snapshot.Close()
-	var matchers []*matcher
-	for _, shape := range shapes {
-		m, err := readRows(ctx, snapshot, r, shape, keySet{IsAll: true})
-		if err != nil {
+	var all []*matcher
+	for _, relation := range file.Relations {
+		report := snapshot.Reports[relation.Shape]
+		if err := cmp.Or(report.Err, report.KeyErr, r.requireQuery(relation.Shapes, report.Columns)); err != nil {
 			return nil, err
 		}
-		matchers = append(matchers, m)
+		matchers := newMatchers(r, relation.Shapes, keySet{IsAll: true})
+		if err := snapshot.Rows(ctx, relation.Shape, postgres.Keys{IsAll: true}, matchers.addRow); err != nil {
+			return nil, err
+		}
+		all = append(all, matchers...)
 	}
-	return matchers, nil
-}
-
-// readRows returns a matcher with the rows of a shape that keys selects.
-func readRows(ctx context.Context, snapshot *postgres.Snapshot, r *rules, shape tuple.Shape, keys keySet) (*matcher, error) {
-	m := newMatcher(r, shape, keys, r.now())
-	err := snapshot.Rows(ctx, shape, postgres.Keys(keys), func(row postgres.Row) error {
-		m.addRow(row)
-		return nil
-	})
-	return m, err
+	return all, nil
 }
 
 // compareAt compares the rows in the matchers with the view of a consistency token.
 func compareAt(ctx context.Context, c *client.Client, token string, matchers []*matcher) (*Comparison, error) {
-	comparison, err := compare(ctx, c, client.Exactly(token), matchers, scope{})
+	comparison, err := compare(ctx, c, client.Exactly(token), matchers, scope{}, func() {})
 	if err != nil {
 		return nil, err
 	}
@@ -171,13 +154,14 @@ func compareAt(ctx context.Context, c *client.Client, token string, matchers []*
 }
 
 // compare compares the rows in the matchers with pemba's tuples. It clears matchers to free their memory.
-func compare(ctx context.Context, c *client.Client, consistency client.Consistency, matchers []*matcher, marks scope) (*Comparison, error) {
+// It calls progress whenever pemba has answered.
+func compare(ctx context.Context, c *client.Client, consistency client.Consistency, matchers []*matcher, marks scope, progress func()) (*Comparison, error) {
 	comparison := &Comparison{stored: map[tuple.Shape]int{}}
 	for i, m := range matchers {
 		matchers[i] = nil
 		for _, request := range readRequests(m.rules, m.shape, m.keys) {
 			request.Consistency = consistency
-			if err := readStored(ctx, c, request, m); err != nil {
+			if err := readStored(ctx, c, request, m, progress); err != nil {
 				return nil, fmt.Errorf("read %s: %w", m.shape, err)
 			}
 		}
@@ -187,17 +171,19 @@ func compare(ctx context.Context, c *client.Client, consistency client.Consisten
 }
 
 // readStored adds the tuples that a request finds to m.
-func readStored(ctx context.Context, c *client.Client, request client.ReadRequest, m *matcher) error {
+func readStored(ctx context.Context, c *client.Client, request client.ReadRequest, m *matcher, progress func()) error {
 	request.WaitForRateLimit = true
 	// A tuple that has lost its row must go even if it looks expired, because the cluster's clocks may be ahead.
 	request.IncludeExpired = true
 	request.Page = new(client.Page)
 	return outlastRateLimit(ctx, func() error {
+		defer progress()
 		request.Cursor = request.Page.Cursor
 		for t, err := range c.ReadTuples(ctx, request) {
 			if err != nil {
 				return err
 			}
+			progress()
 			// A tuple whose object and subject are both selected is in the answers to two requests.
 			isRepeated := len(request.SubjectIDs) > 0 && m.keys.hasObject(t.Object.ID)
 			if !isRepeated {

@@ -28,10 +28,12 @@ func (k Kind) String() string {
 // A Difference is a tuple in which pemba differs from the source.
 type Difference struct {
 	Kind Kind
-	// isMarked says that a trigger has marked the tuple's object, its subject or its whole relation.
+	// isMarked says that a trigger has marked the tuple's object or its subject.
 	isMarked bool
 	// isRevocation says that the repair of the difference can only take access away.
 	isRevocation bool
+	// needsConsent says that the difference is one of too many deletions.
+	needsConsent bool
 
 	// Tuple is the source's tuple, or pemba's if Kind is Surplus.
 	Tuple tuple.Tuple

@@ -4,13 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/dbsync/postgres"
-	"github.com/pemba-authz/pemba/dbsync/syncfile"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/pgconnect"
 	"github.com/pemba-authz/pemba/internal/system/faulty"
@@ -23,9 +24,10 @@ const (
 	maxBackoff = 2 * time.Second
 )
 
-// FollowerConfig configures a Follower. File and Database are required.
+// FollowerConfig configures a Follower. Name and Database are required.
 type FollowerConfig struct {
-	File *syncfile.File
+	// Name is the name of the sync. The database has its definition.
+	Name string
 	// Database names the PostgreSQL database. Its URL appears in no error and no log.
 	Database pgconnect.Config
 
@@ -38,6 +40,8 @@ type FollowerConfig struct {
 	CompareEvery time.Duration
 	// Takeover is how long the others wait for this follower if it is silent. The default is 5 seconds.
 	Takeover time.Duration
+	// ReportEvery is the least time between two reports to pemba. The default is 10 seconds.
+	ReportEvery time.Duration
 	// Log receives warnings, errors and changes of the state. The default discards them.
 	Log *slog.Logger
 }
@@ -47,14 +51,15 @@ type FollowerConfig struct {
 type Follower struct {
 	client *client.Client
 	config FollowerConfig
-	shapes []tuple.Shape
 	log    *slog.Logger
 	board  statusBoard
 
 	// Only the goroutine of Run uses the remaining fields.
 
-	// isVerified says that the setup was right once. From then on, the follower outlasts wrong setups.
-	isVerified bool
+	// hasStarted says that the follower has once reached both sides. From then on, it outlasts wrong setups.
+	hasStarted bool
+	// completeAt is the cluster's time before the snapshot of the last complete round, and reportAt is when the next report is due.
+	completeAt, reportAt time.Time
 	// database identifies the database of the last registration. It is empty before the first one.
 	database string
 	// warnings holds the warnings that have been logged.
@@ -65,9 +70,10 @@ type Follower struct {
 // NewFollower returns a follower for the client's tenant. It does nothing until Run is called.
 func NewFollower(c *client.Client, config FollowerConfig) *Follower {
 	config.CompareEvery = cmp.Or(config.CompareEvery, time.Hour)
+	config.ReportEvery = cmp.Or(config.ReportEvery, 10*time.Second)
 	return &Follower{
-		client: c, config: config, shapes: shapesOf(config.File),
-		log:      cmp.Or(config.Log, slog.New(slog.DiscardHandler)).With("sync", config.File.Name),
+		client: c, config: config,
+		log:      cmp.Or(config.Log, slog.New(slog.DiscardHandler)).With("sync", config.Name),
 		board:    statusBoard{status: Status{State: StateStarting}, currentAt: time.Now()},
 		warnings: map[string]bool{}, badRows: badRowSet{},
 	}
@@ -79,12 +85,12 @@ func (f *Follower) Status() Status { return f.board.read() }
 // A startError is an error that only a person can fix, and that occurs before the follower has done any work.
 type startError struct{ error }
 
-// Run follows the database until ctx ends, and then returns nil. It returns an error only if the file, the
-// schema, the triggers or the credentials are wrong at the start. After any other error it registers
-// again and compares everything. Call Run only once.
+// Run follows the database until ctx ends, and then returns nil. It returns an error only if, at the start,
+// the credentials, the database or the destination are wrong, or the sync is not installed. After any other
+// error it registers again and compares everything. Call Run only once.
 func (f *Follower) Run(ctx context.Context) error {
 	f.config.Database.Log = f.log
-	db, err := postgres.New(f.config.Database, f.config.File)
+	db, err := postgres.New(f.config.Database, f.config.Name)
 	if err != nil {
 		return err
 	}
@@ -102,24 +108,24 @@ func (f *Follower) Run(ctx context.Context) error {
 		if f.Status().Rounds > before.Rounds {
 			backoff = minBackoff
 		}
-		f.report(err)
+		f.logError(err)
 		for errors.Is(err, errReleased) {
-			sleep(ctx, confirmInterval)
-			_, _, err = f.readFence(ctx)
+			sleep(ctx, idleInterval)
+			_, _, err = f.readSync(ctx)
 		}
 		sleep(ctx, backoff)
 		backoff = min(2*backoff, maxBackoff)
 	}
 }
 
-// report logs and counts the error that has ended an attempt.
-func (f *Follower) report(err error) {
+// logError logs and counts the error that has ended an attempt.
+func (f *Follower) logError(err error) {
 	switch {
 	case errors.Is(err, errReleased):
 		if f.board.enter(StateReleased) {
 			f.log.Warn(`the sync has been released; waiting for "pemba sync resume"`)
 		}
-	case errors.Is(err, postgres.ErrChanged), errors.Is(err, postgres.ErrBusy), errors.Is(err, errSchemaChanged):
+	case errors.Is(err, postgres.ErrChanged), errors.Is(err, errSchemaChanged):
 		f.log.Info("starting again", "cause", err)
 	default:
 		f.board.enter(StateFailing)
@@ -132,66 +138,32 @@ func (f *Follower) report(err error) {
 	}
 }
 
-// attempt verifies the setup, waits for the lease, registers, and follows until the first error.
+// attempt waits for the lease, registers, and follows until the first error.
 func (f *Follower) attempt(ctx context.Context, db *postgres.DB) error {
-	s := &session{follower: f, db: db}
-	err := f.verify(ctx, s)
-	if err != nil && !f.isVerified && isPermanent(err) {
+	// A follower that could not register must not take the lease from one that can.
+	_, err := f.newSession(ctx, db)
+	if err != nil && !f.hasStarted && isPermanent(err) {
 		return startError{err}
 	}
 	if err != nil {
 		return err
 	}
-	f.isVerified = true
+	f.hasStarted = true
 	waiting := func() {
 		if f.board.enter(StateStandby) {
 			f.log.Info("waiting for the other follower")
 		}
 	}
 	return db.Lead(ctx, f.config.Takeover, waiting, func(ctx context.Context) error {
-		fence, err := f.register(ctx, db)
+		s, err := f.newSession(ctx, db)
 		if err != nil {
 			return err
 		}
-		if err := db.Register(ctx, fence); err != nil {
+		if err := s.register(ctx); err != nil {
 			return err
 		}
-		s.fence = fence
 		return s.run(ctx)
 	})
-}
-
-// verify checks the queries and the triggers, and sets the rules of s. Once the follower has started, a
-// wrong trigger or a query that no longer fits the schema must not stop revocations.
-func (f *Follower) verify(ctx context.Context, s *session) error {
-	report, err := s.db.Verify(ctx)
-	if err != nil {
-		return err
-	}
-	s.rules, _, err = readRules(ctx, f.client)
-	if err != nil {
-		return err
-	}
-	if err := s.rules.requireQueries(f.shapes, report.Columns); err != nil {
-		if !f.isVerified {
-			return &postgres.SetupError{Message: err.Error()}
-		}
-		f.warn(err.Error())
-	}
-	warnings, err := s.db.VerifyTriggers(ctx)
-	if err != nil {
-		if !f.isVerified || !isPermanent(err) {
-			return err
-		}
-		s.setupErr = err
-	}
-	for _, warning := range slices.Concat(report.Warnings, warnings) {
-		f.warn(warning)
-	}
-	for _, hazard := range s.rules.hazards(f.shapes) {
-		f.warn("a change that does not fit into one write may have no safe order, when " + hazard.String())
-	}
-	return nil
 }
 
 // warn logs a warning, unless it has done so before.
@@ -216,8 +188,8 @@ func isPermanent(err error) bool {
 var errReleased = errors.New("the sync has been released")
 
 // register makes this follower the only writer of its shapes, and returns its first fence.
-func (f *Follower) register(ctx context.Context, db *postgres.DB) (client.SyncFence, error) {
-	name := f.config.File.Name
+func (f *Follower) register(ctx context.Context, db *postgres.DB, shapes []tuple.Shape) (client.SyncFence, error) {
+	name := f.config.Name
 	database, err := db.Source(ctx)
 	if err != nil {
 		return client.SyncFence{}, err
@@ -230,7 +202,7 @@ func (f *Follower) register(ctx context.Context, db *postgres.DB) (client.SyncFe
 	if faulty.SyncNoFence {
 		return client.SyncFence{Name: name, Registration: "none"}, nil
 	}
-	request := client.RegisterSyncRequest{Name: name, Shapes: f.shapes, Source: database, AllowNewSource: isFirst && f.config.AllowNewDatabase}
+	request := client.RegisterSyncRequest{Name: name, Shapes: shapes, Source: database, AllowNewSource: isFirst && f.config.AllowNewDatabase}
 	fence, err := f.client.RegisterSync(ctx, request)
 	isFatal := isFirst && isPermanent(err)
 	switch {
@@ -248,21 +220,39 @@ func (f *Follower) register(ctx context.Context, db *postgres.DB) (client.SyncFe
 	return client.SyncFence{}, err
 }
 
-// readFence returns the sync's fence in the latest view, and the token of that view. The fence is zero if
+// readSync returns the state of the sync in the latest view, and the token of that view. The state is zero if
 // pemba does not know the sync. The error is errReleased if the sync has been released.
-func (f *Follower) readFence(ctx context.Context) (fence client.SyncFence, token string, err error) {
+func (f *Follower) readSync(ctx context.Context) (state client.Sync, token string, err error) {
 	syncs, token, err := f.client.ListSyncs(ctx, "")
 	if err != nil {
-		return client.SyncFence{}, "", err
+		return client.Sync{}, "", err
 	}
-	i := slices.IndexFunc(syncs, func(s client.Sync) bool { return s.Fence.Name == f.config.File.Name })
+	i := slices.IndexFunc(syncs, func(s client.Sync) bool { return s.Fence.Name == f.config.Name })
 	switch {
 	case i < 0:
-		return client.SyncFence{}, token, nil
+		return client.Sync{}, token, nil
 	case syncs[i].IsReleased:
-		return client.SyncFence{}, "", errReleased
+		return client.Sync{}, "", errReleased
 	}
-	return syncs[i].Fence, token, nil
+	return syncs[i], token, nil
+}
+
+// report tells pemba the time of the last complete round and the faults, if that is due. A failure only makes the sync look older.
+func (f *Follower) report(ctx context.Context, fence client.SyncFence, faults []Fault) {
+	if time.Now().Before(f.reportAt) {
+		return
+	}
+	f.reportAt = time.Now().Add(f.config.ReportEvery)
+	report := client.SyncReport{Fence: fence, CompleteAt: f.completeAt}
+	for _, fault := range faults {
+		report.Faults = append(report.Faults, strings.ToValidUTF8(fault.Detail, "?"))
+	}
+	if len(f.badRows) > 0 {
+		report.Faults = append(report.Faults, fmt.Sprintf(`bad rows: %d; "pemba sync diff" lists them`, len(f.badRows)))
+	}
+	if err := f.client.ReportSync(ctx, report); err != nil && ctx.Err() == nil {
+		f.log.Warn("cannot report to pemba", "err", err)
+	}
 }
 
 // sleep waits for d, or until ctx ends.

@@ -25,6 +25,7 @@ import (
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/test/pgtest"
 	"github.com/pemba-authz/pemba/test/testserver"
+	"github.com/pemba-authz/pemba/tuple"
 )
 
 const shopFile = `name: shop
@@ -67,6 +68,13 @@ func (s *shop) newDatabase() *pgtest.Database {
 	return db
 }
 
+// install stores another definition.
+func (s *shop) install(text string) {
+	s.t.Helper()
+	s.file = harness.Must(syncfile.Parse("sync.yaml", []byte(text)))
+	s.exec(postgres.InstallSQL(s.file, s.db.FollowerRole))
+}
+
 func (s *shop) exec(statements string) {
 	s.t.Helper()
 	s.db.Exec(s.t, statements)
@@ -74,7 +82,7 @@ func (s *shop) exec(statements string) {
 
 func (s *shop) newFollower(config FollowerConfig) *Follower {
 	// No lease ends because the machine is slow.
-	config.File, config.Takeover = s.file, time.Minute
+	config.Name, config.Takeover = s.file.Name, time.Minute
 	config.Database = cmp.Or(config.Database, pgconnect.Config{URL: s.db.FollowerURL})
 	config.Log = slog.New(slog.NewTextHandler(s.t.Output(), nil))
 	return NewFollower(s.c, config)
@@ -95,7 +103,7 @@ func (s *shop) follow(config FollowerConfig) (f *Follower, stop func()) {
 		cancel()
 		running.Wait()
 		// On a busy machine, the follower may not have had the time to give up its lease.
-		s.exec("UPDATE pemba.leases SET holder = NULL")
+		s.exec("UPDATE pemba_shop.lease SET holder = NULL")
 	}
 	s.t.Cleanup(stop)
 	harness.Eventually(s.t, "the first round", func() bool { return f.Status().Rounds > 0 })
@@ -109,19 +117,29 @@ func (s *shop) await(want ...string) {
 	harness.Eventually(s.t, fmt.Sprintf("the tuples %.300s", fmt.Sprint(want)), func() bool { return slices.Equal(stored(s.t, s.c), want) })
 }
 
-func (s *shop) awaitHold(f *Follower, want Hold) {
+func (s *shop) awaitFaults(f *Follower, want ...FaultKind) {
 	s.t.Helper()
-	harness.Eventually(s.t, fmt.Sprintf("the hold %q", want), func() bool { return f.Status().Hold == want })
+	harness.Eventually(s.t, fmt.Sprintf("the faults %q", want), func() bool {
+		return slices.EqualFunc(f.Status().Faults, want, func(fault Fault, kind FaultKind) bool { return fault.Kind == kind })
+	})
 }
 
 func (s *shop) token() (string, error) {
-	return pgtest.TryQuery(s.t.Context(), s.db.AppURL, "SELECT pemba.token('60s')")
+	return pgtest.TryQuery(s.t.Context(), s.db.AppURL, "SELECT pemba_shop.token('60s')")
 }
 
-func (s *shop) wantNoToken(h Hold) {
+func (s *shop) wantNoToken(cause FaultKind) {
 	s.t.Helper()
-	if token, err := s.token(); !strings.Contains(fmt.Sprint(err), h.String()) {
-		s.t.Errorf("got the token %q, %v; want an error with %q", token, err, h)
+	if token, err := s.token(); !strings.Contains(fmt.Sprint(err), obstacles[cause]) {
+		s.t.Errorf("got the token %q, %v; want an error with %q", token, err, obstacles[cause])
+	}
+}
+
+// wantRefusal fails the test unless a new follower ends with an error that contains a text.
+func (s *shop) wantRefusal(text string) {
+	s.t.Helper()
+	if err := s.newFollower(FollowerConfig{}).Run(harness.Context(s.t)); !strings.Contains(fmt.Sprint(err), text) {
+		s.t.Errorf("got %v, want an error with %q", err, text)
 	}
 }
 
@@ -162,17 +180,17 @@ func TestFollower_HoldsBackGrantsWhileABanIsBad(t *testing.T) {
 	s := newShop(t)
 	s.exec(`INSERT INTO viewers VALUES ('a', 'ann'), ('a', 'a b'); INSERT INTO bans VALUES ('a', 'eve'), ('a', 'old'), ('a', 'a b')`)
 	f, _ := s.follow(FollowerConfig{})
-	if got := f.Status(); got.Hold != 0 || got.BadRows != 2 {
+	if got := f.Status(); len(got.Faults) > 0 || got.BadRows != 2 {
 		t.Errorf("got %+v, want 2 skipped rows and no hold", got)
 	}
 	s.exec(`UPDATE bans SET caveat = 'unknown' WHERE who = 'eve'; INSERT INTO viewers VALUES ('b', 'eve')`)
-	s.wantNoToken(HoldBadRows)
+	s.wantNoToken(FaultBadRows)
 	s.exec(`DELETE FROM viewers WHERE who = 'ann'; UPDATE bans SET who = 'new' WHERE who = 'old'`)
-	s.wantNoToken(HoldBadRows)
+	s.wantNoToken(FaultBadRows)
 	wantStored(t, s.c, "doc:a#banned@user:eve", "doc:a#banned@user:old", "doc:a#banned@user:new")
 
 	s.exec(`UPDATE bans SET caveat = 'limit' WHERE who = 'eve'`)
-	s.awaitHold(f, 0)
+	s.awaitFaults(f)
 	wantStored(t, s.c, "doc:a#banned@user:eve[limit]", "doc:a#banned@user:new", "doc:b#viewer@user:eve")
 	harness.Must(s.token())
 }
@@ -184,7 +202,7 @@ func TestFollower_NeedsMaxDeleteOnlyForUnmarkedDeletions(t *testing.T) {
 	s.exec(`INSERT INTO viewers VALUES ('a', 'new'); INSERT INTO bans SELECT 'a', i FROM generate_series(1, 200) i; DELETE FROM bans`)
 	_, stop := s.follow(FollowerConfig{MaxDelete: 100})
 	s.exec(`INSERT INTO bans VALUES ('a', 'eve')`)
-	s.wantNoToken(HoldMaxDelete)
+	s.wantNoToken(FaultMaxDelete)
 	wantStored(t, s.c, slices.Concat(unmarked, numbered("doc:a#banned@user:%d", 200), []string{"doc:a#banned@user:eve"})...)
 
 	// The 200 bans were held back with their marks, so they still do not count.
@@ -199,12 +217,12 @@ func TestFollower_TakesNoMarkOfAWholeRelationForAConfirmation(t *testing.T) {
 	touch(t, s.c, bans...)
 	_, stop := s.follow(FollowerConfig{})
 	s.exec(`TRUNCATE bans`)
-	s.wantNoToken(HoldMaxDelete)
+	s.wantNoToken(FaultMaxDelete)
 
 	stop()
 	s.exec(`TRUNCATE bans; INSERT INTO bans VALUES ('a', 'eve')`)
 	_, stop = s.follow(FollowerConfig{})
-	s.wantNoToken(HoldMaxDelete)
+	s.wantNoToken(FaultMaxDelete)
 	wantStored(t, s.c, append(bans, "doc:a#banned@user:eve")...)
 
 	stop()
@@ -215,32 +233,57 @@ func TestFollower_TakesNoMarkOfAWholeRelationForAConfirmation(t *testing.T) {
 func TestFollower_HoldsDeletionsBeyondAQueryThatFails(t *testing.T) {
 	s := newShop(t)
 	s.exec(`ALTER TABLE bans ADD level text DEFAULT '1'`)
-	s.file = harness.Must(syncfile.Parse("sync.yaml", []byte(strings.Replace(shopFile, "FROM bans", "FROM bans WHERE level::int > 0", 1))))
+	s.install(strings.Replace(shopFile, "FROM bans", "FROM bans WHERE level::int > 0", 1))
 	bans := numbered("doc:a#banned@user:%d", 200)
 	touch(t, s.c, bans...)
 	_, stop := s.follow(FollowerConfig{})
-	s.wantNoToken(HoldMaxDelete)
+	s.wantNoToken(FaultMaxDelete)
 
 	stop()
 	s.exec(`INSERT INTO bans (doc, who, level) VALUES ('b', 'eve', 'x')`)
 	_, stop = s.follow(FollowerConfig{})
-	s.wantNoToken(HoldSetup)
+	s.wantNoToken(FaultQuery)
 
 	stop()
 	s.exec(`TRUNCATE bans`)
 	s.follow(FollowerConfig{})
-	s.wantNoToken(HoldMaxDelete)
+	s.wantNoToken(FaultMaxDelete)
 	wantStored(t, s.c, bans...)
 }
 
-func TestFollower_CountsNoDeletionOfATruncatedTable(t *testing.T) {
+func TestFollower_GuardsOnlyTheDeletionsOfATruncatedTableThatMayGiveAccess(t *testing.T) {
 	s := newShop(t)
-	s.exec(`INSERT INTO bans SELECT 'a', i FROM generate_series(1, 200) i`)
+	s.exec(`INSERT INTO bans SELECT 'a', i FROM generate_series(1, 200) i; INSERT INTO viewers SELECT doc, who FROM bans`)
+	_, stop := s.follow(FollowerConfig{})
+	s.exec(`TRUNCATE bans, viewers; INSERT INTO viewers VALUES ('b', 'new')`)
+	s.wantNoToken(FaultMaxDelete)
+	wantStored(t, s.c, numbered("doc:a#banned@user:%d", 200)...)
+	stop()
+	s.follow(FollowerConfig{MaxDelete: 200})
+	wantStored(t, s.c, "doc:b#viewer@user:new")
+}
+
+func TestFollower_RevokesWithoutConsentAfterTheFirstComparison(t *testing.T) {
+	s := newShop(t)
+	const fill = `INSERT INTO viewers SELECT i, 'ann' FROM generate_series(1, 200) i`
+	s.exec(fill)
 	_, stop := s.follow(FollowerConfig{})
 	stop()
-	s.exec(`TRUNCATE bans`)
-	s.follow(FollowerConfig{})
+	s.exec(`TRUNCATE viewers`)
+	_, stop = s.follow(FollowerConfig{})
 	wantStored(t, s.c)
+
+	// While the sync does not manage the relation, others write tuples that exist nowhere else.
+	stop()
+	harness.NoError(t, s.c.ReleaseSyncShapes(t.Context(), "", "shop", []tuple.Shape{s.file.Relations[0].Shape}))
+	viewers := numbered("doc:%d#viewer@user:ann", 200)
+	touch(t, s.c, viewers...)
+	for range 2 {
+		_, stop = s.follow(FollowerConfig{})
+		s.wantNoToken(FaultMaxDelete)
+		wantStored(t, s.c, viewers...)
+		stop()
+	}
 }
 
 func TestFollower_RevokesWhileTheTenantIsFull(t *testing.T) {
@@ -249,49 +292,219 @@ func TestFollower_RevokesWhileTheTenantIsFull(t *testing.T) {
 	f, _ := s.follow(FollowerConfig{CompareEvery: 200 * time.Millisecond})
 	s.node.LimitSize(128 << 10)
 	s.exec(`DELETE FROM viewers WHERE who = 'ann'; INSERT INTO viewers SELECT i, 'ann' FROM generate_series(1, 3000) i; INSERT INTO bans VALUES ('a', 'eve')`)
-	s.wantNoToken(HoldRefusedGrants)
+	s.wantNoToken(FaultFull)
 	wantStored(t, s.c, "doc:a#viewer@user:bob", "doc:a#banned@user:eve")
 
 	// These bans exceed the reserve.
 	s.exec(`DELETE FROM viewers WHERE who = 'bob'; INSERT INTO bans SELECT i, repeat('x', 500) || i FROM generate_series(1, 3000) i`)
-	s.wantNoToken(HoldRefusedGrants | HoldRefusedBans)
+	s.wantNoToken(FaultFull)
 	wantStored(t, s.c, "doc:a#banned@user:eve")
 	s.node.LimitSize(authz.NoLimit)
-	s.awaitHold(f, 0)
+	s.awaitFaults(f)
 	s.wantNoDifference()
 }
 
-func TestFollower_RevokesWhileATriggerIsMissing(t *testing.T) {
+func TestFollower_ComparesARelationInFullWhileItsMarksAreDoubtful(t *testing.T) {
+	for name, migration := range map[string]string{
+		"disabled triggers": `ALTER TABLE bans DISABLE TRIGGER USER`,
+		"enabled triggers":  `ALTER TABLE bans DISABLE TRIGGER USER; ALTER TABLE bans ENABLE TRIGGER USER`,
+		"a swapped table":   `CREATE TABLE next (LIKE bans); GRANT SELECT ON next TO PUBLIC; DROP TABLE bans; ALTER TABLE next RENAME TO bans`,
+		"a changed type":    `ALTER TABLE bans ALTER who TYPE char(3)`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newShop(t)
+			s.exec(`INSERT INTO viewers VALUES ('a', 'ann')`)
+			f, stop := s.follow(FollowerConfig{})
+			s.exec(migration)
+			s.awaitFaults(f, FaultTriggers)
+			before := harness.Must(s.token())
+			s.exec(`INSERT INTO bans VALUES ('b', 'eve'); INSERT INTO viewers VALUES ('b', 'eve'); DELETE FROM viewers WHERE who = 'ann'`)
+			harness.Must(s.token())
+			wantStored(t, s.c, "doc:b#banned@user:eve", "doc:b#viewer@user:eve")
+			for revision, err := range s.c.Watch(harness.Context(t), client.WatchRequest{From: before}) {
+				harness.NoError(t, err)
+				if written := slices.DeleteFunc(revision.Changes, func(c client.Change) bool { return c.Deleted }); len(written) > 0 {
+					if !strings.Contains(fmt.Sprint(written), "banned") {
+						t.Errorf("got %v first, want no grant before its ban", written)
+					}
+					break
+				}
+			}
+
+			stop()
+			s.exec(`DELETE FROM bans; DELETE FROM viewers`)
+			f, _ = s.follow(FollowerConfig{})
+			wantStored(t, s.c)
+			s.exec(`ALTER TABLE bans ALTER who TYPE text`)
+			s.install(shopFile)
+			s.awaitFaults(f)
+		})
+	}
+}
+
+func TestFollower_RevokesInOtherRelationsWhileAQueryFails(t *testing.T) {
+	for name, c := range map[string]struct{ migration, repair string }{
+		"a renamed column":   {`ALTER TABLE bans RENAME who TO person`, `ALTER TABLE bans RENAME person TO who`},
+		"a renamed table":    {`ALTER TABLE bans RENAME TO old`, `ALTER TABLE old RENAME TO bans`},
+		"a long lock":        {`BEGIN; LOCK bans`, `COMMIT`},
+		"row-level security": {`ALTER TABLE bans ENABLE ROW LEVEL SECURITY`, `CREATE POLICY everything ON bans USING (true)`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newShop(t)
+			s.exec(`INSERT INTO viewers VALUES ('a', 'ann'), ('a', 'bob'); INSERT INTO bans VALUES ('a', 'eve')`)
+			_, stop := s.follow(FollowerConfig{})
+			migrator := pgtest.Connect(t, s.db.OwnerURL)
+			harness.Must(migrator.Exec(t.Context(), c.migration))
+			s.exec(`DELETE FROM viewers WHERE who = 'ann'; INSERT INTO viewers VALUES ('b', 'new')`)
+			s.wantNoToken(FaultQuery)
+			wantStored(t, s.c, "doc:a#viewer@user:bob", "doc:a#banned@user:eve")
+
+			stop()
+			s.exec(`DELETE FROM viewers WHERE who = 'bob'`)
+			f, _ := s.follow(FollowerConfig{ReportEvery: time.Millisecond})
+			s.wantNoToken(FaultQuery)
+			wantStored(t, s.c, "doc:a#banned@user:eve")
+			if got := s.state().Faults; len(got) != 1 || !strings.Contains(got[0], "doc#banned@user") {
+				t.Errorf("got the faults %q in pemba, want one that names the relation", got)
+			}
+
+			harness.Must(migrator.Exec(t.Context(), c.repair))
+			s.awaitFaults(f)
+			wantStored(t, s.c, "doc:b#viewer@user:new", "doc:a#banned@user:eve")
+		})
+	}
+}
+
+// state returns what pemba knows about the sync.
+func (s *shop) state() client.Sync {
+	syncs, _, err := s.c.ListSyncs(s.t.Context(), "")
+	harness.NoError(s.t, err)
+	return syncs[0]
+}
+
+func TestFollower_ReportsOnlyTheTimeOfCompleteRounds(t *testing.T) {
 	s := newShop(t)
-	s.exec(`INSERT INTO viewers VALUES ('a', 'ann')`)
+	f, _ := s.follow(FollowerConfig{ReportEvery: time.Millisecond})
+	s.exec(`ALTER TABLE bans RENAME TO old`)
+	brokenAt := time.Now()
+	s.awaitFaults(f, FaultQuery)
+	rounds := f.Status().Rounds
+	harness.Eventually(t, "further reports", func() bool { return f.Status().Rounds > rounds+1 })
+	if broken, got := time.Since(brokenAt), s.state().Age; got < broken {
+		t.Errorf("got the age %v, want at least %v", got, broken)
+	}
+	s.exec(`ALTER TABLE old RENAME TO bans`)
+	s.awaitFaults(f)
+	if got := s.state(); got.Age >= time.Since(brokenAt) || len(got.Faults) > 0 {
+		t.Errorf("got %+v, want no faults, and a complete round after the migration", got)
+	}
+}
+
+func TestFollower_FollowsTheStoredDefinition(t *testing.T) {
+	s := newShop(t)
+	viewersOnly, _, _ := strings.Cut(shopFile, "  doc#banned@user")
+	s.install(viewersOnly)
+	s.exec(`INSERT INTO bans VALUES ('a', 'eve'); INSERT INTO viewers VALUES ('a', 'ann')`)
 	f, _ := s.follow(FollowerConfig{})
-	s.exec(`ALTER TABLE bans DISABLE TRIGGER USER; INSERT INTO bans VALUES ('b', 'eve'); INSERT INTO viewers VALUES ('b', 'eve')`)
-	s.awaitHold(f, HoldSetup)
-	s.exec(`DELETE FROM viewers WHERE who = 'ann'`)
-	s.await("doc:b#banned@user:eve")
-	s.db.Exec(t, postgres.InstallSQL(s.file, s.db.FollowerRole))
-	s.await("doc:b#banned@user:eve", "doc:b#viewer@user:eve")
+	s.install(shopFile)
+	harness.Must(s.token())
+	wantStored(t, s.c, "doc:a#viewer@user:ann", "doc:a#banned@user:eve")
+
+	// An older migration runs again.
+	s.install(viewersOnly)
+	s.exec(`UPDATE viewers SET who = 'bob'`)
+	s.wantNoToken(FaultQuery)
+	wantStored(t, s.c, "doc:a#banned@user:eve")
+	harness.NoError(t, s.c.ReleaseSyncShapes(t.Context(), "", "shop", []tuple.Shape{parseShape(t, "doc#banned@user")}))
+	s.awaitFaults(f)
+	wantStored(t, s.c, "doc:a#viewer@user:bob", "doc:a#banned@user:eve")
+}
+
+func TestFollower_WritesOnlyToItsDestination(t *testing.T) {
+	s := newShop(t)
+	s.exec(`INSERT INTO bans VALUES ('a', 'eve')`)
+	first := s.c
+	old, _ := s.follow(FollowerConfig{})
+	s.c = serve(t, testserver.Open(t))
+	s.wantRefusal("is bound to another cluster or tenant")
+	bind := func() { harness.NoError(t, Bind(t.Context(), s.c, "shop", pgconnect.Config{URL: s.db.FollowerURL})) }
+	bind()
+	f, _ := s.follow(FollowerConfig{})
+	s.exec(`INSERT INTO bans VALUES ('a', 'bob')`)
+	s.await("doc:a#banned@user:bob", "doc:a#banned@user:eve")
+	wantStored(t, first, "doc:a#banned@user:eve")
+	harness.Eventually(t, "the old follower to fail", func() bool { return old.Status().State == StateFailing })
+
+	// A follower that still runs does not bring a removed sync back.
+	harness.NoError(t, s.c.RemoveSync(t.Context(), "", "shop"))
+	harness.Eventually(t, "two failed attempts", func() bool { return f.Status().Errors >= 2 })
+	touch(t, s.c, "doc:a#banned@user:manual")
+	s.wantRefusal("has been removed")
+	bind()
+	s.await("doc:a#banned@user:bob", "doc:a#banned@user:eve")
+}
+
+func TestFollower_LetsOneQueryServeSeveralRelations(t *testing.T) {
+	s := newShop(t)
+	s.node.WriteSchema(strings.Replace(testSchema, "  relation guest:", "  relation editor: user\n  relation guest:", 1))
+	s.exec(`CREATE TABLE roles (doc text, who text, role text); INSERT INTO roles VALUES ('a', 'ann', 'viewer'), ('a', 'bob', 'editor'), ('a', 'ann', 'owner')`)
+	const file = `name: shop
+relations:
+  doc#viewer@user, doc#editor@user:
+    query: SELECT doc AS object, role AS relation, who AS subject FROM roles
+    tables: {roles: {object: doc}}
+`
+	s.install(file)
+	f, _ := s.follow(FollowerConfig{})
+	wantStored(t, s.c, "doc:a#viewer@user:ann", "doc:a#editor@user:bob")
+	s.exec(`UPDATE roles SET role = CASE role WHEN 'viewer' THEN 'editor' END`)
+	harness.Must(s.token())
+	wantStored(t, s.c, "doc:a#editor@user:ann")
+	s.awaitFaults(f)
+	harness.Eventually(t, "two skipped rows", func() bool { return f.Status().BadRows == 2 })
+
+	s.install(strings.Replace(file, "@user:", "@user, doc#banned@user:", 1))
+	s.wantNoToken(FaultQuery)
+}
+
+func TestCheck_FindsTheFaultsOfAllRelations(t *testing.T) {
+	s := newShop(t)
+	check := func(want ...string) {
+		t.Helper()
+		found, err := Check(t.Context(), s.file, pgconnect.Config{URL: s.db.FollowerURL})
+		harness.NoError(t, err)
+		if !slices.EqualFunc(found.Faults, want, strings.Contains) {
+			t.Errorf("got the faults %q, want %q", found.Faults, want)
+		}
+	}
+	check()
+	s.file = harness.Must(syncfile.Parse("sync.yaml", []byte(strings.Replace(shopFile, "FROM viewers", "FROM viewers WHERE who::int > 0", 1))))
+	check("another version of this file")
+	s.exec(`INSERT INTO viewers VALUES ('a', 'ann'); ALTER TABLE bans DISABLE TRIGGER USER`)
+	check("invalid input syntax", "the trigger for bans(who)", "another version")
+	s.exec(`ALTER TABLE viewers DROP expires;` + postgres.RemoveSQL(s.file))
+	check(`column "expires" does not exist`, "the trigger for bans(who)", "is not installed")
 }
 
 func TestFollower_RevokesWhileAQueryFailsForOneRow(t *testing.T) {
 	s := newShop(t)
 	s.exec(`ALTER TABLE viewers ADD level text DEFAULT '1'; INSERT INTO viewers SELECT chr(i), 'ann' FROM generate_series(97, 101) i`)
-	s.file = harness.Must(syncfile.Parse("sync.yaml", []byte(strings.Replace(shopFile, "FROM viewers", "FROM viewers WHERE level::int > 0", 1))))
+	s.install(strings.Replace(shopFile, "FROM viewers", "FROM viewers WHERE level::int > 0", 1))
 	_, stop := s.follow(FollowerConfig{})
 	s.exec(`UPDATE viewers SET level = CASE doc WHEN 'b' THEN 'x' ELSE '0' END WHERE doc <= 'c';
 		INSERT INTO viewers VALUES ('f', 'eve'); INSERT INTO bans VALUES ('f', 'eve')`)
-	s.wantNoToken(HoldSetup)
+	s.wantNoToken(FaultQuery)
 	wantStored(t, s.c, "doc:b#viewer@user:ann", "doc:d#viewer@user:ann", "doc:e#viewer@user:ann", "doc:f#banned@user:eve")
 
 	// The whole comparison of a successor fails, too.
 	stop()
 	s.exec(`DELETE FROM viewers WHERE doc = 'd'`)
 	f, _ := s.follow(FollowerConfig{CompareEvery: 200 * time.Millisecond})
-	s.wantNoToken(HoldSetup)
+	s.wantNoToken(FaultQuery)
 	wantStored(t, s.c, "doc:b#viewer@user:ann", "doc:e#viewer@user:ann", "doc:f#banned@user:eve")
 
 	s.exec(`UPDATE viewers SET level = '0' WHERE doc = 'b'`)
-	s.awaitHold(f, 0)
+	s.awaitFaults(f)
 	wantStored(t, s.c, "doc:e#viewer@user:ann", "doc:f#viewer@user:eve", "doc:f#banned@user:eve")
 }
 
@@ -300,7 +513,7 @@ func TestFollower_RepairsAndCountsDrift(t *testing.T) {
 	touch(t, s.c, "doc:a#viewer@user:surplus")
 	f, _ := s.follow(FollowerConfig{CompareEvery: 50 * time.Millisecond})
 	s.exec(`INSERT INTO viewers VALUES ('b', 'marked')`)
-	s.exec(`INSERT INTO bans VALUES ('a', 'eve'); DELETE FROM pemba.marks WHERE key = 'eve'`)
+	s.exec(`INSERT INTO bans VALUES ('a', 'eve'); DELETE FROM pemba_shop.marks WHERE key = 'eve'`)
 	s.await("doc:a#banned@user:eve", "doc:b#viewer@user:marked")
 	if got := f.Status().Drift; got != 1 {
 		t.Errorf("got a drift of %d tuples, want 1", got)
@@ -312,7 +525,7 @@ func TestFollower_UsesTheLatestSchema(t *testing.T) {
 	s.exec(`INSERT INTO viewers VALUES ('a b', 'ann')`)
 	f, _ := s.follow(FollowerConfig{})
 	s.node.WriteSchema(strings.Replace(testSchema, "viewer + guest - banned", "guest - viewer - banned", 1))
-	s.awaitHold(f, HoldBadRows)
+	s.awaitFaults(f, FaultBadRows)
 }
 
 func TestFollower_WaitsWhileItIsReleased(t *testing.T) {
@@ -336,9 +549,7 @@ func TestFollower_NeedsAFlagForAnotherDatabase(t *testing.T) {
 	_, stop := s.follow(FollowerConfig{})
 	stop()
 	s.db = s.newDatabase()
-	if err := s.newFollower(FollowerConfig{}).Run(harness.Context(t)); !strings.Contains(fmt.Sprint(err), "--allow-new-database") {
-		t.Errorf("got %v, want an error that names the flag", err)
-	}
+	s.wantRefusal("--allow-new-database")
 	wantStored(t, s.c, "doc:a#banned@user:eve")
 	s.follow(FollowerConfig{AllowNewDatabase: true})
 	wantStored(t, s.c)
@@ -364,39 +575,41 @@ func TestFollower_TakesANewURLAfterAFailure(t *testing.T) {
 	s.await("doc:a#banned@user:eve")
 }
 
-func TestFollower_RefusesAWrongSetupAtTheStart(t *testing.T) {
+func TestFollower_RefusesASyncThatIsNotInstalled(t *testing.T) {
 	s := newShop(t)
-	s.exec(`ALTER TABLE bans DISABLE TRIGGER USER`)
-	if err := s.newFollower(FollowerConfig{}).Run(harness.Context(t)); !strings.Contains(fmt.Sprint(err), "pemba sync sql") {
-		t.Errorf("without a trigger: got %v, want an error that names the command", err)
-	}
+	s.exec(postgres.RemoveSQL(s.file))
+	s.wantRefusal("pemba sync sql")
+}
+
+func TestFollower_RevokesWhileAQueryDoesNotFitTheSchema(t *testing.T) {
+	s := newShop(t)
 	s.node.WriteSchema(strings.ReplaceAll(testSchema, "banned", "blocked"))
-	if err := s.newFollower(FollowerConfig{}).Run(harness.Context(t)); !strings.Contains(fmt.Sprint(err), "is not a relation of doc") {
-		t.Errorf("without a relation: got %v, want an error that says so", err)
-	}
+	touch(t, s.c, "doc:a#viewer@user:surplus")
+	s.exec(`INSERT INTO viewers VALUES ('a', 'ann')`)
+	s.follow(FollowerConfig{})
+	s.wantNoToken(FaultQuery)
+	wantStored(t, s.c)
 }
 
 // The second statement leaves nothing to write, so only the round's own question can reveal the successor.
 func TestSession_FinishesNoRoundAfterAnotherRegistration(t *testing.T) {
 	s := newShop(t)
 	f := s.newFollower(FollowerConfig{})
-	db := harness.Must(postgres.New(pgconnect.Config{URL: s.db.FollowerURL}, s.file))
+	db := harness.Must(postgres.New(pgconnect.Config{URL: s.db.FollowerURL}, "shop"))
 	defer db.Close()
 	for _, statement := range []string{`INSERT INTO viewers VALUES ('a', 'ann')`, `DELETE FROM viewers`} {
-		old := &session{follower: f, db: db}
-		harness.NoError(t, f.verify(t.Context(), old))
+		old := harness.Must(f.newSession(t.Context(), db))
 		err := db.Lead(t.Context(), time.Minute, func() {}, func(ctx context.Context) error {
-			old.fence = harness.Must(f.register(ctx, db))
-			harness.NoError(t, db.Register(ctx, old.fence))
-			harness.Must(f.register(ctx, db))
+			harness.NoError(t, old.register(ctx))
+			harness.Must(f.register(ctx, db, s.file.Shapes()))
 			s.exec(statement)
-			return old.round(ctx, true)
+			return old.round(ctx)
 		})
 		if !errors.Is(err, errFenced) {
 			t.Errorf("%s: got %v, want %v", statement, err, errFenced)
 		}
 		wantStored(t, s.c)
-		if got := s.db.Query(t, "SELECT count(*) > 0 FROM pemba.marks"); got != "t" {
+		if got := s.db.Query(t, "SELECT count(*) > 0 FROM pemba_shop.marks"); got != "t" {
 			t.Errorf("%s: the marks were deleted", statement)
 		}
 	}

@@ -4,143 +4,101 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/pemba-authz/pemba/dbsync/postgres"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// A Hold is a set of reasons to write only revocations. It is zero if everything may be written.
-type Hold uint8
+// A hold says which differences must wait. Each one allows less than the one before it.
+type hold uint8
 
 const (
-	// HoldBadRows means that a row that may take access away cannot be a tuple.
-	HoldBadRows Hold = 1 << iota
-	// HoldMaxDelete means that a whole comparison would delete too many tuples. Revocations then need a mark.
-	HoldMaxDelete
-	// HoldRefusedGrants means that pemba has no room for more tuples.
-	HoldRefusedGrants
-	// HoldSetup means that a trigger is missing or wrong, or that a query fails. A ban may then go unnoticed.
-	HoldSetup
-	// HoldRefusedBans means that pemba has also used up its reserve for bans, so that only deletions are left.
-	// It is always set together with HoldRefusedGrants.
-	HoldRefusedBans
+	holdNothing hold = iota
+	// holdGrants allows only revocations, which are safe in any state.
+	holdGrants
+	// holdWrites allows only the revocations that delete a tuple, for a pemba that has no room even for bans.
+	holdWrites
 )
 
-// afterRefusal returns the hold for the next attempt, after pemba had no room for what h allows.
-func (h Hold) afterRefusal() Hold {
-	if h == 0 {
-		return HoldRefusedGrants
-	}
-	return h | HoldRefusedGrants | HoldRefusedBans
-}
-
-// String explains the reasons. It contains no data of the application.
-func (h Hold) String() string {
-	var reasons []string
-	for i, reason := range []string{
-		"a row that may take access away, such as a ban, cannot be written",
-		"a comparison would delete too many tuples",
-		"pemba refuses grants",
-		"a trigger is missing or wrong, or a query fails",
-		"pemba refuses bans",
-	} {
-		if h&(1<<i) != 0 {
-			reasons = append(reasons, reason)
-		}
-	}
-	return strings.Join(reasons, "; ")
-}
-
 // allows reports whether d may be repaired in spite of h.
-func (h Hold) allows(d *Difference) bool {
-	if h&HoldMaxDelete != 0 && !d.isMarked || h&HoldRefusedBans != 0 && d.Kind != Surplus {
+func (h hold) allows(d *Difference) bool {
+	switch {
+	case d.needsConsent:
 		return false
+	case h == holdWrites:
+		return d.isRevocation && d.Kind == Surplus
 	}
-	return h == 0 || d.isRevocation
+	return h == holdNothing || d.isRevocation
 }
 
 // writable returns the differences that may be repaired in spite of h.
-func (c *Comparison) writable(h Hold) []Difference {
-	if h == 0 {
-		return c.Differences
+func (c *Comparison) writable(h hold) []Difference {
+	isHeld := func(d Difference) bool { return !h.allows(&d) }
+	if !slices.ContainsFunc(c.Differences, isHeld) {
+		return c.Differences // avoids a copy, which may be large
 	}
-	var allowed []Difference
-	for i := range c.Differences {
-		if h.allows(&c.Differences[i]) {
-			allowed = append(allowed, c.Differences[i])
-		}
-	}
-	return allowed
+	return slices.DeleteFunc(slices.Clone(c.Differences), isHeld)
 }
 
-// marksToKeep returns the marks of the differences that h holds back, and of the bad rows that cause a hold.
-func (c *Comparison) marksToKeep(h Hold, marks scope) map[tuple.Shape]postgres.Keys {
-	unfinished := map[tuple.Shape][]pair{}
+// remainder says how a later round finds the differences that h holds back. keep has the marks of those that
+// have one. unmarked has the shapes of the others, which only a comparison in full finds again.
+func (c *Comparison) remainder(h hold, marks scope) (keep map[tuple.Shape]postgres.Keys, unmarked map[tuple.Shape]bool) {
+	marked, unmarked := map[tuple.Shape][]pair{}, map[tuple.Shape]bool{}
 	for i := range c.Differences {
-		if d := &c.Differences[i]; d.isMarked && !h.allows(d) {
-			unfinished[d.Tuple.Shape()] = append(unfinished[d.Tuple.Shape()], pairOf(&d.Tuple))
+		switch d := &c.Differences[i]; {
+		case h.allows(d):
+		case d.isMarked:
+			marked[d.Tuple.Shape()] = append(marked[d.Tuple.Shape()], pairOf(&d.Tuple))
+		default:
+			unmarked[d.Tuple.Shape()] = true
 		}
 	}
-	for _, b := range c.BadRows {
-		if p := (pair{b.Object, b.Subject}); b.HoldsBackGrants && marks[b.Shape].covers(p) {
-			unfinished[b.Shape] = append(unfinished[b.Shape], p)
-		}
-	}
-	keep := map[tuple.Shape]postgres.Keys{}
-	for shape, pairs := range unfinished {
+	keep = map[tuple.Shape]postgres.Keys{}
+	for shape, pairs := range marked {
 		keep[shape] = marks[shape].narrowTo(pairs)
 	}
-	return keep
+	return keep, unmarked
 }
 
-// A whole comparison may always delete freeDeletions tuples of a shape, and freePercent percent of them.
+// A comparison may always delete freeDeletions unmarked tuples of a shape, and freePercent percent of them.
 const (
 	freeDeletions = 100
 	freePercent   = 5
 )
 
-// requireFewDeletions returns an error if a whole comparison would delete too many unmarked tuples of one
-// shape. Such a deletion suggests a wrong source. Up to maxDelete deletions per shape are always allowed.
-func (c *Comparison) requireFewDeletions(maxDelete int) error {
+// guardDeletions makes the unmarked deletions of a shape wait if there are too many, which suggests a wrong source.
+// Up to maxDelete are always allowed. In the shapes that are in compared, revocations neither count nor wait. The
+// result has an error for each shape whose deletions wait.
+func (c *Comparison) guardDeletions(maxDelete int, compared map[tuple.Shape]bool) map[tuple.Shape]error {
+	isGuarded := func(d *Difference) bool {
+		return d.Kind == Surplus && !d.isMarked && !(d.isRevocation && compared[d.Tuple.Shape()])
+	}
 	deletions := map[tuple.Shape]int{}
-	var worst tuple.Shape
+	for i := range c.Differences {
+		if d := &c.Differences[i]; isGuarded(d) {
+			deletions[d.Tuple.Shape()]++
+		}
+	}
+	waiting := map[tuple.Shape]error{}
+	for shape, n := range deletions {
+		if n > max(freeDeletions, maxDelete) && n*100 > c.stored[shape]*freePercent {
+			waiting[shape] = fmt.Errorf("the comparison would delete %d of the %d tuples of %s; check the source and, if that is intended, add --max-delete %[1]d",
+				n, c.stored[shape], shape)
+		}
+	}
 	for i := range c.Differences {
 		d := &c.Differences[i]
-		if d.Kind != Surplus || d.isMarked {
-			continue
-		}
-		shape := d.Tuple.Shape()
-		deletions[shape]++
-		if n := deletions[shape]; n > max(freeDeletions, maxDelete, deletions[worst]) && n*100 > c.stored[shape]*freePercent {
-			worst = shape
-		}
+		d.needsConsent = isGuarded(d) && waiting[d.Tuple.Shape()] != nil
 	}
-	if deletions[worst] == 0 {
-		return nil
-	}
-	return fmt.Errorf("the comparison would delete %d of the %d tuples of %s; check the source and, if that is intended, add --max-delete %[1]d",
-		deletions[worst], c.stored[worst], worst)
+	return waiting
 }
 
-// distrustWholeMarks lets the mark of a whole relation count only for revocations. Call it while deletions wait
-// for a confirmation. Such a mark does not say what has changed, so any later change of a table that is listed
-// as "all" would otherwise confirm the deletion of all bans.
-func (c *Comparison) distrustWholeMarks(marks scope) {
-	for i := range c.Differences {
-		d := &c.Differences[i]
-		if !d.isRevocation && marks[d.Tuple.Shape()].IsAll {
-			d.isMarked = false
-		}
-	}
-}
-
-// holdOf returns HoldBadRows if one of the rows holds back grants, and otherwise zero.
-func holdOf(rows []BadRow) Hold {
+// holdOf returns holdGrants if one of the rows holds back grants.
+func holdOf(rows []BadRow) hold {
 	if slices.ContainsFunc(rows, func(b BadRow) bool { return b.HoldsBackGrants }) {
-		return HoldBadRows
+		return holdGrants
 	}
-	return 0
+	return holdNothing
 }
 
 // A badRowSet holds the bad rows that a follower knows of. A round sees only the rows of its keys.
@@ -161,12 +119,17 @@ func (s badRowSet) update(compared scope, found []BadRow) (added []BadRow) {
 	return added
 }
 
-// holdsBackGrants reports whether one of the rows holds back grants.
-func (s badRowSet) holdsBackGrants() bool {
+// faults returns a fault for each shape with a row that holds back grants.
+func (s badRowSet) faults() []Fault {
+	shapes := map[string]bool{}
 	for b := range s {
 		if b.HoldsBackGrants {
-			return true
+			shapes[b.Shape.String()] = true
 		}
 	}
-	return false
+	var faults []Fault
+	for _, shape := range slices.Sorted(maps.Keys(shapes)) {
+		faults = append(faults, Fault{FaultBadRows, shape + `: a row that may take access away cannot be a tuple; "pemba sync diff" lists it`})
+	}
+	return faults
 }

@@ -28,26 +28,23 @@ func TestHold_AllowsOnlyRevocations(t *testing.T) {
 		}
 		c.add(m, testNow, marks[shape])
 	}
-	if got := len(c.writable(0)); got != 12 {
+	if got := len(c.writable(holdNothing)); got != 12 {
 		t.Errorf("without a hold, %d differences are writable, want 12", got)
 	}
 	const widerBan = "changed  doc:changed#banned@user:u[limit] to doc:changed#banned@user:u"
-	for _, h := range []Hold{HoldBadRows, HoldRefusedGrants, HoldSetup} {
-		wantLines(t, h.String(), c.writable(h), "surplus  doc:old#viewer@user:u", "surplus  doc:unmarked#viewer@user:u", widerBan, "missing  doc:new#banned@user:u")
-	}
-	wantLines(t, "too many deletions", c.writable(HoldMaxDelete|HoldBadRows), "surplus  doc:old#viewer@user:u", widerBan, "missing  doc:new#banned@user:u")
-	wantLines(t, "no room for bans", c.writable(HoldBadRows.afterRefusal()), "surplus  doc:old#viewer@user:u", "surplus  doc:unmarked#viewer@user:u")
+	wantLines(t, "without grants", c.writable(holdGrants),
+		"surplus  doc:old#viewer@user:u", "surplus  doc:unmarked#viewer@user:u", widerBan, "missing  doc:new#banned@user:u")
+	wantLines(t, "no room for bans", c.writable(holdWrites), "surplus  doc:old#viewer@user:u", "surplus  doc:unmarked#viewer@user:u")
 
-	banned := parseShape(t, "doc#banned@user")
-	marks[banned] = keySet{Objects: marks[banned].Objects, Subjects: []string{"bad", "other"}}
-	c.BadRows = []BadRow{{Shape: banned, Object: "a b", Subject: "bad", HoldsBackGrants: true}, {Shape: banned, Object: "equal", Subject: "a b"}}
+	banned, member := parseShape(t, "doc#banned@user"), parseShape(t, "team#member@user")
 	want := map[tuple.Shape]postgres.Keys{
-		parseShape(t, "doc#viewer@user"):  {Objects: []string{"changed", "new"}},
-		banned:                            {Objects: []string{"old"}, Subjects: []string{"bad"}},
-		parseShape(t, "team#member@user"): {Objects: []string{"changed", "new", "old"}},
+		parseShape(t, "doc#viewer@user"): {Objects: []string{"changed", "new"}},
+		banned:                           {Objects: []string{"old"}},
+		member:                           {Objects: []string{"changed", "new", "old"}},
 	}
-	if diff := cmp.Diff(want, c.marksToKeep(HoldBadRows, marks)); diff != "" {
-		t.Errorf("kept marks (-want +got):\n%s", diff)
+	keep, unmarked := c.remainder(holdGrants, marks)
+	if diff := cmp.Diff(want, keep) + cmp.Diff(map[tuple.Shape]bool{banned: true, member: true}, unmarked); diff != "" {
+		t.Errorf("the remainder (-want +got):\n%s", diff)
 	}
 }
 
@@ -80,14 +77,17 @@ func TestRevokes_CountsNarrowerGrantsAndWiderBans(t *testing.T) {
 	}
 }
 
-func TestRequireFewDeletions_CountsUnmarkedTuplesOfEachShape(t *testing.T) {
+func TestGuardDeletions_CountsUnmarkedTuplesOfEachShape(t *testing.T) {
 	viewer, banned := parseShape(t, "doc#viewer@user"), parseShape(t, "doc#banned@user")
 	for _, test := range []struct {
-		unmarked, marked, stored, maxDelete int
-		isRefused                           bool
+		unmarked, marked, stored, maxDelete   int
+		areRevocations, isCompared, isRefused bool
 	}{
 		{unmarked: 100, stored: 100},
 		{unmarked: 101, stored: 101, isRefused: true},
+		{unmarked: 101, stored: 101, isCompared: true, isRefused: true},
+		{unmarked: 101, stored: 101, areRevocations: true, isRefused: true},
+		{unmarked: 101, stored: 101, areRevocations: true, isCompared: true},
 		{unmarked: 101, stored: 2020},
 		{unmarked: 101, stored: 2019, isRefused: true},
 		{unmarked: 100, marked: 900, stored: 1000},
@@ -105,8 +105,12 @@ func TestRequireFewDeletions_CountsUnmarkedTuplesOfEachShape(t *testing.T) {
 		add(100, viewer, Difference{Kind: Surplus})
 		add(500, banned, Difference{Kind: Missing})
 		add(test.marked, banned, Difference{Kind: Surplus, isMarked: true})
-		add(test.unmarked, banned, Difference{Kind: Surplus})
-		err := c.requireFewDeletions(test.maxDelete)
+		add(test.unmarked, banned, Difference{Kind: Surplus, isRevocation: test.areRevocations})
+		waiting := c.guardDeletions(test.maxDelete, map[tuple.Shape]bool{banned: test.isCompared})
+		if got, want := len(c.Differences)-len(c.writable(holdNothing)), len(waiting)*test.unmarked; got != want {
+			t.Errorf("%+v: got %d differences that wait, want %d", test, got, want)
+		}
+		err := waiting[banned]
 		want := fmt.Sprintf("delete %d of the %d tuples of %s", test.unmarked, test.stored, banned)
 		if (err != nil) != test.isRefused || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: got %v", test, err)
@@ -120,11 +124,11 @@ func TestBadRowSet_ForgetsOnlyTheRowsThatWereComparedAgain(t *testing.T) {
 	s := badRowSet{}
 	wantLines(t, "new rows", s.update(scope{shape: {IsAll: true}}, []BadRow{ban, skipped}), ban.String(), skipped.String())
 	wantLines(t, "new rows of a second round", s.update(scope{shape: {Objects: []string{"c"}}}, []BadRow{skipped}))
-	if len(s) != 2 || !s.holdsBackGrants() {
+	if len(s) != 2 || len(s.faults()) != 1 {
 		t.Errorf("after a round for another key: got %v, want both rows", s)
 	}
 	s.update(scope{shape: {Subjects: []string{"eve"}}}, nil)
-	if len(s) != 1 || s.holdsBackGrants() {
+	if len(s) != 1 || len(s.faults()) > 0 {
 		t.Errorf("after the fix: got %v, want only the skipped row", s)
 	}
 }

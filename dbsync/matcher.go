@@ -1,11 +1,14 @@
 package dbsync
 
 import (
+	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
 
 	"github.com/pemba-authz/pemba/dbsync/postgres"
+	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -29,6 +32,9 @@ type matcher struct {
 	// bad holds the bad rows. No pair is in both bad and wanted.
 	bad map[pair]BadRow
 
+	// undeclared holds the rows of a shared query that belong to none of its relations.
+	undeclared map[BadRow]bool
+
 	stored      int
 	differences []Difference
 }
@@ -36,8 +42,31 @@ type matcher struct {
 func newMatcher(r *rules, shape tuple.Shape, keys keySet, now time.Time) *matcher {
 	return &matcher{
 		rules: r, shape: shape, keys: keys, now: now.UnixNano(),
-		wanted: map[joinedPair]*condition{}, expired: map[pair]int64{}, bad: map[pair]BadRow{},
+		wanted: map[joinedPair]*condition{}, expired: map[pair]int64{}, bad: map[pair]BadRow{}, undeclared: map[BadRow]bool{},
 	}
+}
+
+// matchers has a matcher for each shape of one query.
+type matchers []*matcher
+
+func newMatchers(r *rules, shapes []tuple.Shape, keys keySet) matchers {
+	var all matchers
+	for _, shape := range shapes {
+		all = append(all, newMatcher(r, shape, keys, r.now()))
+	}
+	return all
+}
+
+// addRow passes a row of the query to the matcher of its relation. If there is none, the row is bad.
+func (all matchers) addRow(r postgres.Row) {
+	for _, m := range all {
+		if m.shape.Relation == r.Relation {
+			m.addRow(r)
+			return
+		}
+	}
+	problem := fmt.Sprintf("the query does not serve the relation %s", schema.QuoteWord(r.Relation))
+	all[0].undeclared[BadRow{Shape: all[0].shape, Object: r.Object, Subject: r.Subject, Problem: problem}] = true
 }
 
 // addRow adds a row of the source. The same row may be added several times.
@@ -125,15 +154,17 @@ func (m *matcher) finish(now time.Time, marked keySet) ([]Difference, []BadRow) 
 			differences = append(differences, Difference{Kind: Missing, Tuple: tupleOf(m.shape, key.split(), *c)})
 		}
 	}
+	// A mark of the whole relation does not say what has changed.
+	marked.IsAll = false
 	for i := range differences {
 		d := &differences[i]
 		d.isMarked = marked.covers(pairOf(&d.Tuple))
 		d.isRevocation = m.rules.revokes(d)
 	}
 	slices.SortFunc(differences, func(a, b Difference) int { return pairOf(&a.Tuple).compare(pairOf(&b.Tuple)) })
-	var bad []BadRow
-	for _, p := range slices.SortedFunc(maps.Keys(m.bad), pair.compare) {
-		bad = append(bad, m.bad[p])
-	}
+	bad := slices.AppendSeq(slices.Collect(maps.Values(m.bad)), maps.Keys(m.undeclared))
+	slices.SortFunc(bad, func(a, b BadRow) int {
+		return cmp.Or(pair{a.Object, a.Subject}.compare(pair{b.Object, b.Subject}), cmp.Compare(a.Problem, b.Problem))
+	})
 	return differences, bad
 }

@@ -1,9 +1,11 @@
 package dbsync
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/pemba-authz/pemba/client"
@@ -14,8 +16,8 @@ import (
 
 // Overrides confirms changes that are usually mistakes. The zero value confirms none.
 type Overrides struct {
-	// MaxDelete lets a whole comparison delete this number of unmarked tuples of each shape. It may always
-	// delete 100 tuples, and 5 % of them.
+	// MaxDelete lets a comparison delete this number of unmarked tuples of each shape. It may always delete 100
+	// tuples, and 5 % of them. For a follower, revocations count only in the first comparison of a shape.
 	MaxDelete int
 	// AllowNewDatabase accepts another database than that of the sync's last registration.
 	AllowNewDatabase bool
@@ -49,8 +51,8 @@ func NewRepair(ctx context.Context, c *client.Client, comparison *Comparison, ov
 	if err := comparison.requireNoConflict(syncs, overrides.AllowNewDatabase); err != nil {
 		return nil, err
 	}
-	if err := comparison.requireFewDeletions(overrides.MaxDelete); err != nil {
-		return nil, err
+	if waiting := comparison.guardDeletions(overrides.MaxDelete, nil); len(waiting) > 0 {
+		return nil, errors.Join(slices.SortedFunc(maps.Values(waiting), func(a, b error) int { return cmp.Compare(a.Error(), b.Error()) })...)
 	}
 	// The fence stops only other repairs, so these preconditions protect what other writers change.
 	preconditions := []client.Precondition{client.SchemaUnchanged(comparison.token), client.UpdatesUnchanged(comparison.token)}
@@ -139,25 +141,23 @@ func (r *Repair) Write(ctx context.Context) (result bulk.Result, err error) {
 		}
 		r.refusal = err
 	}
-	hold := holdOf(r.comparison.BadRows)
 	err = r.refusal
-	for isFull(err) && hold&HoldRefusedBans == 0 {
-		hold = hold.afterRefusal()
+	for h := holdOf(r.comparison.BadRows) + 1; isFull(err) && h <= holdWrites; h++ {
 		var revoked uint64
-		revoked, err = r.revoke(ctx, hold)
+		revoked, err = r.revoke(ctx, h)
 		result.Written += revoked
 	}
 	if err != nil {
 		return result, err
 	}
-	return result, fmt.Errorf("the repair has continued only with revocations, because %v: %w", hold, r.refusal)
+	return result, fmt.Errorf("the repair has continued only with the revocations for which pemba has room: %w", r.refusal)
 }
 
 // revoke writes what a hold allows, and returns the number of acknowledged updates. Some of them may have
 // been written already, so it cannot require that its tuples are unchanged.
-func (r *Repair) revoke(ctx context.Context, hold Hold) (written uint64, err error) {
+func (r *Repair) revoke(ctx context.Context, h hold) (written uint64, err error) {
 	config := bulk.Config{Preconditions: []client.Precondition{client.SchemaUnchanged(r.comparison.token)}}
-	plan, err := newPlan(ctx, r.client, r.comparison.writable(hold), config)
+	plan, err := newPlan(ctx, r.client, r.comparison.writable(h), config)
 	if err != nil {
 		return 0, err
 	}

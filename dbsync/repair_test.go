@@ -245,10 +245,12 @@ func TestCompare_ReadsEachSelectedTupleOnce(t *testing.T) {
 		keys.Objects = append(keys.Objects, fmt.Sprint(i))
 	}
 	viewer, lost := parseShape(t, "doc#viewer@user"), parseShape(t, "doc#lost@user")
-	marks := scopeOf(map[tuple.Shape]postgres.Keys{viewer: keys, lost: {IsAll: true}})
+	slices.Sort(keys.Objects)
+	slices.Sort(keys.Subjects)
+	marks := scope{viewer: keySet(keys), lost: {IsAll: true}}
 	matchers := []*matcher{newMatcher(testRules(t), viewer, marks[viewer], testNow), newMatcher(testRules(t), lost, marks[lost], testNow)}
 	matchers[0].addRow(postgres.Row{Object: "a", Subject: "ann"})
-	comparison, err := compare(t.Context(), c, client.Latest(), matchers, marks)
+	comparison, err := compare(t.Context(), c, client.Latest(), matchers, marks, func() {})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -33,11 +33,14 @@ func (r rules) at(clusterTime time.Time) *rules {
 // clock that is ahead must not keep a ban from being written.
 func (r *rules) now() time.Time {
 	local := time.Now()
-	if cluster := r.clusterTime.Add(local.Sub(r.readAt)); cluster.Before(local) {
+	if cluster := r.clusterNow(); cluster.Before(local) {
 		return cluster
 	}
 	return local
 }
+
+// clusterNow returns a time that the cluster's clock has reached.
+func (r *rules) clusterNow() time.Time { return r.clusterTime.Add(time.Since(r.readAt)) }
 
 // newRules compiles the text of a schema that a server has accepted.
 func newRules(text string) (*rules, error) {
@@ -96,10 +99,10 @@ func (r *rules) requireShape(shape tuple.Shape) error {
 	return fmt.Errorf("%s: %w", shape, r.graph.Schema().ExplainNotAllowed(tupleOf(shape, pair{"ID", "ID"}, condition{})))
 }
 
-// requireQueries returns an error unless the queries of all shapes fit the schema.
-func (r *rules) requireQueries(shapes []tuple.Shape, columns map[tuple.Shape]postgres.Columns) error {
+// requireQuery returns an error unless a query with the given columns fits the schema for all its shapes.
+func (r *rules) requireQuery(shapes []tuple.Shape, columns postgres.Columns) error {
 	for _, shape := range shapes {
-		if err := r.requireColumns(shape, columns[shape]); err != nil {
+		if err := r.requireColumns(shape, columns); err != nil {
 			return err
 		}
 	}
@@ -118,6 +121,9 @@ func (r *rules) requireColumns(shape tuple.Shape, c postgres.Columns) error {
 		isPossible = isPossible || (t.Caveat == "" || c.HasCaveat) && (!t.Expiration || c.HasExpires)
 	}
 	switch {
+	case c.HasRelation && !r.onlyGrants(shape):
+		// The row of a ban could have a misspelled value, and would be skipped.
+		return fmt.Errorf(`%s: the query has the column "relation", but this relation can take access away; give it a query of its own`, shape)
 	case c.HasContext && !c.HasCaveat:
 		return fmt.Errorf(`%s: the query has the column "context" without the column "caveat"; add the name of the caveat`, shape)
 	case c.HasCaveat && !allowsCaveat:

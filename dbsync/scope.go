@@ -38,23 +38,8 @@ func (k keySet) narrowTo(pairs []pair) postgres.Keys {
 			subjects[p.subject] = true
 		}
 	}
-	return postgres.Keys{IsAll: k.IsAll, Objects: slices.Sorted(maps.Keys(objects)), Subjects: slices.Sorted(maps.Keys(subjects))}
+	return postgres.Keys{Objects: slices.Sorted(maps.Keys(objects)), Subjects: slices.Sorted(maps.Keys(subjects))}
 }
 
 // A scope selects tuples of several shapes.
 type scope map[tuple.Shape]keySet
-
-// scopeOf returns the scope of a snapshot's marks. It sorts their lists in place.
-func scopeOf(marks map[tuple.Shape]postgres.Keys) scope {
-	s := scope{}
-	for shape, keys := range marks {
-		slices.Sort(keys.Objects)
-		slices.Sort(keys.Subjects)
-		// All tuples of a wildcard shape have the same subject.
-		if shape.IsWildcard && len(keys.Subjects) > 0 {
-			keys = postgres.Keys{IsAll: true}
-		}
-		s[shape] = keySet(keys)
-	}
-	return s
-}

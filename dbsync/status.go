@@ -24,11 +24,11 @@ const (
 // A Status describes a Follower at one moment.
 type Status struct {
 	State State
-	// Hold says why the follower holds back grants. It is zero on a standby, and after a release.
-	Hold Hold
+	// Faults says what is wrong. It is empty on a standby, and after a release. Do not change its elements.
+	Faults []Fault
 	// BadRows counts the rows that cannot be tuples. It is zero on a standby, and after a release.
 	BadRows int
-	// Lag is the time since the follower last knew that pemba had all committed changes. It is zero on a standby.
+	// Lag is the time since the snapshot of the last round that left pemba with all changes. It is zero on a standby.
 	Lag time.Duration
 
 	// Rounds counts the finished rounds, and Comparisons those that compared everything.
@@ -48,12 +48,7 @@ type statusBoard struct {
 	status Status
 	// currentAt is the time up to which pemba has all committed changes.
 	currentAt time.Time
-	// failedAt is when the follower last entered StateFailing.
-	failedAt time.Time
 }
-
-// failureMemory is how long after a failure a standby still doubts that the other follower does better.
-const failureMemory = 5 * time.Minute
 
 func (b *statusBoard) read() Status {
 	b.mu.Lock()
@@ -76,17 +71,13 @@ func (b *statusBoard) enter(state State) (isNew bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	isNew = b.status.State != state
+	if b.status.State == StateStandby {
+		// The lag of a successor begins at its takeover. The nodes know the age of the sync as a whole.
+		b.currentAt = time.Now()
+	}
 	b.status.State = state
 	if state == StateStandby || state == StateReleased {
-		b.status.Hold, b.status.BadRows = 0, 0
-	}
-	if state == StateFailing {
-		b.failedAt = time.Now()
-	}
-	// The leader reports the lag, and the lag of a successor begins at its takeover. But followers that fail in
-	// turn must keep counting, or no alert would fire.
-	if state == StateStandby && time.Since(b.failedAt) > failureMemory {
-		b.currentAt = time.Now()
+		b.status.Faults, b.status.BadRows = nil, 0
 	}
 	return isNew
 }

@@ -20,10 +20,16 @@ type connection struct {
 	pg   *pgconn.PgConn
 	// parseTree is the last parse tree that the server sent because of debug_print_rewritten.
 	parseTree string
+	// isUnconfirmed says that the server has stopped waiting for its synchronous standby, and reports success anyway.
+	isUnconfirmed bool
 }
 
-// closeTimeout limits the wait for a server when a transaction ends.
-const closeTimeout = 5 * time.Second
+const (
+	// closeTimeout limits the wait for a server when a transaction ends.
+	closeTimeout = 5 * time.Second
+	// commitTimeout limits the wait for a commit that needs the synchronous standby.
+	commitTimeout = 10 * time.Second
+)
 
 // open connects unless the connection is open. It fails once if the other connection has moved to another server.
 func (c *connection) open(ctx context.Context) error {
@@ -38,6 +44,7 @@ func (c *connection) open(ctx context.Context) error {
 		if strings.HasPrefix(notice.Message, "rewritten parse tree") {
 			c.parseTree = notice.Detail
 		}
+		c.isUnconfirmed = c.isUnconfirmed || notice.Routine == "SyncRepWaitForLSN"
 	})
 	if err != nil {
 		return connectError(ctx, err)
@@ -63,6 +70,26 @@ func (c *connection) query(ctx context.Context, statements string) ([][]string, 
 	const settings = `SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL search_path = pg_catalog, pg_temp;
 		SET LOCAL synchronous_commit = off; SET LOCAL jit = off; SET LOCAL enable_seqscan = off;`
 	return run(ctx, c.pg, settings+statements)
+}
+
+// commit works like query, but if the statements change a row, success means that the synchronous standby has
+// them and all earlier commits. A primary that has been replaced has no such standby. So after a failure,
+// the next connection tries the other hosts first.
+func (c *connection) commit(ctx context.Context, statements string) ([][]string, error) {
+	if err := c.open(ctx); err != nil {
+		return nil, err
+	}
+	limited, cancel := context.WithTimeout(ctx, commitTimeout)
+	defer cancel()
+	c.isUnconfirmed = false
+	rows, err := c.query(limited, "SET LOCAL synchronous_commit = on; SET LOCAL client_min_messages = warning;"+statements)
+	if ctx.Err() == nil && (c.isUnconfirmed || err != nil && limited.Err() != nil) {
+		err = errors.New("the database has not confirmed a commit; it may have lost its synchronous standby, or may no longer be the primary")
+	}
+	if ctx.Err() == nil && err != nil {
+		c.conn.Abandon()
+	}
+	return rows, err
 }
 
 // run sends statements in one message, and returns the rows of all of them as text. NULL becomes "".

@@ -1,6 +1,6 @@
 // Package postgres is the part of a sync that speaks to PostgreSQL 13 or later. It generates the tables
-// and triggers, verifies the queries, reads snapshots and marks, and elects one follower. DESIGN.md
-// explains why no change is lost.
+// and triggers, stores the definition, verifies the queries, reads snapshots and marks, and elects one
+// follower. DESIGN.md explains why no change is lost.
 //
 // This package is not part of the supported API and may change in any version.
 package postgres
@@ -9,7 +9,6 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
-	"time"
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/dbsync/syncfile"
@@ -22,37 +21,47 @@ import (
 // A DB is not safe for concurrent use, but the function that Lead runs may call the other methods. They share
 // one connection with the Snapshot that they return, so close the Snapshot before the next call.
 type DB struct {
-	file *syncfile.File
-	// name is the name of the sync as an SQL literal.
-	name string
+	// name is the name of the sync, and schema that of its schema as an SQL identifier.
+	name, schema string
 	// id identifies this follower in the lease.
 	id string
-	// targets says what the marks of each source select.
-	targets map[string][]target
+
+	// Use sets these three fields. targets says what the marks of each source select.
+	file      *syncfile.File
+	relations []*relation
+	targets   map[string][]target
+	// version is the value of currentVersion that Load has seen.
+	version string
 
 	work connection
-	// layout is the result of the last successful Verify.
-	layout *layout
 	// fence is what Register or Finish last stored in the database.
 	fence client.SyncFence
-	// checkedAt is when Begin or HasWork last compared the fingerprint with the database.
-	checkedAt time.Time
 
 	// control belongs to Lead, which renews the lease while work is busy with a long comparison.
-	control connection
+	control  connection
+	watchdog watchdog
 }
 
-// New returns a database without connecting to it. The error is a *SetupError.
-func New(config pgconnect.Config, file *syncfile.File) (*DB, error) {
-	config.Application = "pemba sync " + file.Name
+// New returns the database of the named sync without connecting to it. The error is a *SetupError. Call Load
+// or Use before the first snapshot.
+func New(config pgconnect.Config, name string) (*DB, error) {
+	config.Application = "pemba sync " + name
 	connector, err := pgconnect.New(config)
 	if err != nil {
 		return nil, &SetupError{err.Error()}
 	}
-	db := &DB{file: file, name: literal(file.Name), id: rand.Text(), targets: targetsBySource(file)}
+	db := &DB{name: name, schema: identifier(schemaOf(name)), id: rand.Text(), watchdog: watchdog{base: stallTimeout}}
 	db.work.connector = connector
 	db.control.connector = connector
 	return db, nil
+}
+
+// Use makes later snapshots run the queries of file, whatever the database has stored.
+func (db *DB) Use(file *syncfile.File) {
+	db.file, db.relations, db.targets = file, nil, targetsBySource(file)
+	for _, r := range file.Relations {
+		db.relations = append(db.relations, &relation{Relation: r})
+	}
 }
 
 // Close closes the connections. Call it after all other methods have returned.

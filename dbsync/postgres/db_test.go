@@ -28,7 +28,7 @@ func TestErrors_NeverQuoteTheURL(t *testing.T) {
 		"postgres://hidden:hidden@127.0.0.1:1/hidden":                                     false,
 		"postgres:///db?host=/hidden":                                                     false,
 	} {
-		db, err := postgres.New(pgconnect.Config{URL: url}, parse(t, shopFile))
+		db, err := postgres.New(pgconnect.Config{URL: url}, "shop")
 		if err == nil {
 			_, err = db.Source(t.Context())
 			db.Close()
@@ -62,7 +62,7 @@ func TestDB_AfterARestartAndOnAStandby(t *testing.T) {
 	server.Pause(t)
 	server.Resume(t)
 	server.Restart(t)
-	if err := round.Rows(t.Context(), members, postgres.Keys{IsAll: true}, func(postgres.Row) error { return nil }); err == nil {
+	if err := rowsError(t, round); err == nil {
 		t.Error("got no error from a snapshot that was lost")
 	}
 	wantError(t, "Finish after a restart", round.Finish(t.Context(), postgres.Outcome{Fence: f.fence}), postgres.ErrFenced)
@@ -76,26 +76,25 @@ func TestDB_AfterARestartAndOnAStandby(t *testing.T) {
 	d.Exec(t, "DROP TABLE flushes_the_registration")
 	harness.NoError(t, syscall.Kill(int(pgtest.Connect(t, d.AppURL).PgConn().PID()), syscall.SIGKILL))
 	harness.Eventually(t, "the follower to notice the recovery", func() bool {
-		s, err := f.Snapshot(t.Context())
+		next, err := f.Begin(t.Context())
 		if err == nil {
-			s.Close()
+			next.Close()
 		}
 		return errors.Is(err, postgres.ErrChanged)
 	})
 	wantError(t, "Finish after a recovery", round.Finish(t.Context(), postgres.Outcome{Fence: f.fence}), postgres.ErrFenced)
 
 	server.RestartAsStandby(t)
-	_, err = pgtest.TryQuery(t.Context(), d.AppURL, "SELECT pemba.token('2s')")
-	wantErrorText(t, "pemba.token on a standby", err, "cannot run on a standby")
+	_, err = pgtest.TryQuery(t.Context(), d.AppURL, "SELECT pemba_shop.token('2s')")
+	wantErrorText(t, "pemba_shop.token on a standby", err, "cannot run on a standby")
 	_, err = open(t, d.FollowerURL, f.file).Source(t.Context())
 	wantErrorText(t, "a follower on a standby", err, "accepts writes")
-	db := harness.Must(postgres.New(pgconnect.Config{URL: d.FollowerURL, AcceptsStandby: true}, f.file))
+	db := harness.Must(postgres.New(pgconnect.Config{URL: d.FollowerURL, AcceptsStandby: true}, "shop"))
+	db.Use(f.file)
 	defer db.Close()
 	if got, err := db.Source(t.Context()); err != nil || got != source {
 		t.Errorf("got the source %q, %v on the standby, want %q", got, err, source)
 	}
-	_, err = db.Verify(t.Context())
-	harness.NoError(t, err)
 	s, err := db.Snapshot(t.Context())
 	harness.NoError(t, err)
 	if got := pairs(t, s, postgres.Keys{IsAll: true}); got != "1@ann" {
@@ -117,19 +116,19 @@ func TestLead_TakesOverFromASilentHolder(t *testing.T) {
 			waiting := func() {
 				attempts++
 				if attempts == 3 {
-					holder.database.Exec(t, "UPDATE pemba.leases SET "+silence)
+					holder.database.Exec(t, "UPDATE pemba_shop.lease SET "+silence)
 				}
 			}
 			harness.NoError(t, second.Lead(t.Context(), 50*time.Millisecond, waiting, func(ctx context.Context) error {
 				fence := holder.fence
 				fence.Registration = "second"
-				return second.Register(ctx, fence)
+				return second.Register(ctx, "here", fence)
 			}))
 			if attempts != 3 {
 				t.Errorf("got the lease after %d refusals, want 3", attempts)
 			}
 			wantError(t, "Finish of the old holder", round.Finish(t.Context(), postgres.Outcome{Fence: holder.fence}), postgres.ErrFenced)
-			if got := holder.database.Query(t, "SELECT holder FROM pemba.leases"); got != "" {
+			if got := holder.database.Query(t, "SELECT holder FROM pemba_shop.lease"); got != "" {
 				t.Errorf("got the holder %q after Lead returned, want none", got)
 			}
 		})
@@ -141,11 +140,49 @@ func TestLead_RenewsTheLeaseUntilItIsLost(t *testing.T) {
 	f.resign()
 	err := f.Lead(t.Context(), 50*time.Millisecond, func() {}, func(ctx context.Context) error {
 		defer f.begin().Close()
-		first := f.database.Query(t, "SELECT expires FROM pemba.leases")
-		harness.Eventually(t, "a renewal during a round", func() bool { return f.database.Query(t, "SELECT expires FROM pemba.leases") != first })
-		f.database.Exec(t, "UPDATE pemba.leases SET holder = 'other'")
+		first := f.database.Query(t, "SELECT expires FROM pemba_shop.lease")
+		harness.Eventually(t, "a renewal during a round", func() bool { return f.database.Query(t, "SELECT expires FROM pemba_shop.lease") != first })
+		f.database.Exec(t, "UPDATE pemba_shop.lease SET holder = 'other'")
 		<-ctx.Done()
 		return ctx.Err()
 	})
 	wantError(t, "Lead", err, postgres.ErrFenced)
+}
+
+func TestLead_GivesUpTheLeaseWithoutProgress(t *testing.T) {
+	f := newFollower(t, shopTables, shopFile)
+	f.resign()
+	postgres.SetStallTimeout(f.DB, 100*time.Millisecond)
+	err := f.Lead(harness.Context(t), 50*time.Millisecond, func() {}, func(ctx context.Context) error {
+		<-ctx.Done()
+		return ctx.Err()
+	})
+	wantError(t, "Lead", err, postgres.ErrStalled)
+	if got := f.database.Query(t, "SELECT holder FROM pemba_shop.lease"); got != "" {
+		t.Errorf("got the holder %q, want none", got)
+	}
+}
+
+// A primary that has been replaced has no synchronous standby, and reports success if the wait for one is cancelled.
+func TestDB_NeedsTheSynchronousStandby(t *testing.T) {
+	server := pgtest.Start(t)
+	d := server.NewDatabase(t)
+	d.Exec(t, shopTables+"ALTER DATABASE "+d.Name+" SET synchronous_commit = off")
+	f := startFollower(t, d, parse(t, shopFile))
+	round := f.begin()
+	server.Set(t, "synchronous_standby_names", "absent")
+	// A commit waits only once the checkpointer has read the setting.
+	server.Query(t, "CHECKPOINT")
+	wantUnconfirmed := func(what string, call func() error) {
+		result := make(chan error, 1)
+		go func() { result <- call() }()
+		harness.Eventually(t, what+" to wait or to end", func() bool { return len(result) > 0 || server.CancelWaits(t) > 0 })
+		wantErrorText(t, what, <-result, "has not confirmed a commit")
+	}
+	wantUnconfirmed("Confirm", func() error { return round.Confirm(t.Context()) })
+	wantUnconfirmed("Register", func() error { return f.Register(t.Context(), "here", f.fence) })
+	d.Exec(t, "UPDATE pemba_shop.lease SET holder = NULL")
+	wantUnconfirmed("Lead", func() error {
+		return open(t, d.FollowerURL, f.file).Lead(t.Context(), time.Hour, func() {}, func(context.Context) error { return nil })
+	})
 }

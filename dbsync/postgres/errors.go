@@ -16,12 +16,16 @@ import (
 )
 
 var (
-	// ErrChanged means that the result of Verify is out of date, and that rows may have changed without marks.
-	ErrChanged = errors.New("the database has restarted, or its tables, views, partitions or triggers have changed")
+	// ErrChanged means that the result of Load is out of date.
+	ErrChanged = errors.New("the database has restarted, or the definition of the sync has changed")
 	// ErrFenced means that another follower has taken over, or that the database was restored.
 	ErrFenced = errors.New("another follower has taken over, or the database was restored")
-	// ErrBusy means that a lock was not granted in time. The call had no effect and may be repeated.
-	ErrBusy = errors.New("another transaction, such as a migration, has locked a table of the sync")
+	// ErrStalled means that a follower has given up its lease, because it has read and written nothing for too long.
+	ErrStalled = errors.New("the follower has read and written nothing for too long; look for a slow query or a silent connection")
+
+	// These two errors concern one relation, and may soon end by themselves.
+	errBusy         = errors.New("another transaction, such as a migration, has locked one of the tables")
+	errTablesChange = errors.New("a migration is changing the tables, or their privileges")
 )
 
 // A SetupError says that somebody must correct the file, the URL, the privileges or the triggers.
@@ -52,10 +56,9 @@ func queryError(ctx context.Context, err error) error {
 	message := fmt.Sprintf("%s (SQLSTATE %s)", server.Message, server.Code)
 	switch {
 	case server.Code == lockNotAvailable || server.Code == deadlockDetected:
-		return ErrBusy
+		return errBusy
 	case server.Code == insufficientPrivilege:
-		return setupErrorf(`%s; grant the sync's role SELECT on the views and the listed tables ("pemba sync sql" covers the tables), `+
-			"and BYPASSRLS if they have row-level security", message)
+		return setupErrorf(`%s; grant the sync's role SELECT on the views and the listed tables ("pemba sync sql" covers the tables)`, message)
 	case slices.ContainsFunc(setupClasses, func(class string) bool { return strings.HasPrefix(server.Code, class) }):
 		return &SetupError{message}
 	}
@@ -100,3 +103,5 @@ func networkCause(ctx context.Context, err error) error {
 }
 
 func isSetupError(err error) bool { return errors.As(err, new(*SetupError)) }
+
+func isTransient(err error) bool { return errors.Is(err, errBusy) || errors.Is(err, errTablesChange) }

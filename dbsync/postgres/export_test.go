@@ -2,7 +2,10 @@
 
 package postgres
 
-import "testing"
+import (
+	"testing"
+	"time"
+)
 
 // Setting returns the value of a setting inside a snapshot.
 func Setting(t *testing.T, s *Snapshot, name string) string {
@@ -13,3 +16,6 @@ func Setting(t *testing.T, s *Snapshot, name string) string {
 	}
 	return rows[0][0]
 }
+
+// SetStallTimeout shortens the time after which a follower without progress loses its lease.
+func SetStallTimeout(db *DB, timeout time.Duration) { db.watchdog.base = timeout }

@@ -63,10 +63,20 @@ func fileOf(query, tables string) string {
 
 func open(tb testing.TB, url string, file *syncfile.File) *postgres.DB {
 	tb.Helper()
-	db, err := postgres.New(pgconnect.Config{URL: url}, file)
+	db, err := postgres.New(pgconnect.Config{URL: url}, file.Name)
 	harness.NoError(tb, err)
+	db.Use(file)
 	tb.Cleanup(db.Close)
 	return db
+}
+
+// report takes a snapshot, and returns what it says about the shape members.
+func report(t *testing.T, db *postgres.DB) postgres.Report {
+	t.Helper()
+	s, err := db.Snapshot(t.Context())
+	harness.NoError(t, err)
+	s.Close()
+	return s.Reports[members]
 }
 
 // A follower does the database's part of rounds, step by step.
@@ -123,16 +133,15 @@ func startFollower(t *testing.T, d *pgtest.Database, file *syncfile.File) *follo
 	return f
 }
 
-// register verifies the setup and stores a new registration.
-func (f *follower) register() (warnings []string) {
+// register stores a new registration. It also takes a first snapshot, so that the next round does not mark everything.
+func (f *follower) register() {
 	f.t.Helper()
-	_, err := f.Verify(f.t.Context())
+	_, err := f.Load(f.t.Context())
 	harness.NoError(f.t, err)
-	warnings, err = f.VerifyTriggers(f.t.Context())
-	harness.NoError(f.t, err)
+	r := report(f.t, f.DB)
+	harness.NoError(f.t, errors.Join(r.Err, r.Doubt(), f.Claim(f.t.Context(), "here", nil)))
 	f.fence = client.SyncFence{Name: f.file.Name, Registration: fmt.Sprintf("%p%s+", f, f.fence.Registration)}
-	harness.NoError(f.t, f.Register(f.t.Context(), f.fence))
-	return warnings
+	harness.NoError(f.t, f.Register(f.t.Context(), "here", f.fence))
 }
 
 // app runs statements with the application's role.
@@ -167,9 +176,14 @@ func (f *follower) wantMarks(what, want string) {
 
 func (f *follower) hasWork() bool {
 	f.t.Helper()
-	hasWork, err := f.HasWork(f.t.Context())
+	hasMarks, hasCaller, err := f.HasWork(f.t.Context())
 	harness.NoError(f.t, err)
-	return hasWork
+	return hasMarks || hasCaller
+}
+
+// rowsError returns the error of reading all rows of the shape members.
+func rowsError(t *testing.T, round *postgres.Round) error {
+	return round.Rows(t.Context(), members, postgres.Keys{IsAll: true}, func(postgres.Row) {})
 }
 
 // formatKeys returns "all", or a text such as "1 2 @ann", in which subjects start with "@".
@@ -188,9 +202,8 @@ func formatKeys(keys postgres.Keys) string {
 func pairs(t *testing.T, s *postgres.Snapshot, keys postgres.Keys) string {
 	t.Helper()
 	var words []string
-	harness.NoError(t, s.Rows(t.Context(), members, keys, func(row postgres.Row) error {
+	harness.NoError(t, s.Rows(t.Context(), members, keys, func(row postgres.Row) {
 		words = append(words, row.Object+"@"+row.Subject)
-		return nil
 	}))
 	slices.Sort(words)
 	return strings.Join(slices.Compact(words), " ")

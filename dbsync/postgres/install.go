@@ -3,12 +3,13 @@ package postgres
 import (
 	_ "embed"
 	"fmt"
+	"regexp"
 	"strings"
 
 	"github.com/pemba-authz/pemba/dbsync/syncfile"
 )
 
-// The scripts have placeholders such as {{sync}}. Each is one DO statement, so it is atomic whether or
+// The scripts have placeholders such as {{schema}}. Each is one DO statement, so it is atomic whether or
 // not a migration tool starts a transaction.
 var (
 	//go:embed install.sql
@@ -19,35 +20,49 @@ var (
 	removeScript string
 )
 
-// waiterLockClass is the first key of the advisory lock that callers of pemba.token hold while they wait.
-// It is "pemb" in ASCII.
-const waiterLockClass = "1885695330"
+// schemaOf returns the name of the schema that holds everything of a sync.
+func schemaOf(sync string) string { return "pemba_" + sync }
 
-// InstallSQL returns a statement that creates or updates everything that a follower of file needs in the
-// database. role is the existing role of the follower. Applying the statement again is harmless.
+// waiterLock returns the keys of the advisory lock that callers of the function token hold while they wait.
+// The first one is "pemb" in ASCII.
+func waiterLock(sync string) string { return "1885695330, hashtext(" + literal(sync) + ")" }
+
+// definitionBody returns the code of the function that holds the text of a file.
+func definitionBody(file *syncfile.File) string {
+	quote := "$file_" + shortHash(file.Text) + "$"
+	return "SELECT " + quote + file.Text + quote
+}
+
+// definitionText finds the text of the file in the result of definitionBody.
+var definitionText = regexp.MustCompile(`(?s)^SELECT \$file_\w+\$(.*)\$file_\w+\$$`)
+
+// InstallSQL returns a statement that stores file in the database, and creates or updates everything that its
+// followers need. role is the existing role of the followers. Applying the statement again is harmless.
 func InstallSQL(file *syncfile.File, role string) string {
 	var functions strings.Builder
 	var names, tables []string
-	for _, t := range triggersOf(file) {
-		fmt.Fprintf(&functions, "  CREATE OR REPLACE FUNCTION pemba.%s() RETURNS trigger\n", t.name())
+	for _, t := range triggersOf(file.Name, file.Relations...) {
+		fmt.Fprintf(&functions, "  CREATE OR REPLACE FUNCTION %s.%s() RETURNS trigger\n", identifier(schemaOf(file.Name)), t.name())
 		fmt.Fprintf(&functions, "  LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS %s;\n\n", functionBody(t.body()))
 		names = append(names, literal(t.name()))
 		tables = append(tables, literal(tableIdentifier(t.table)))
 	}
-	return strings.NewReplacer(
-		"{{name}}", file.Name,
-		"{{sync}}", literal(file.Name),
+	return fill(strings.Replace(installScript, "{{token}}", tokenScript, 1), file.Name,
 		"{{role}}", literal(role),
 		"{{prefix}}", literal(triggerPrefix(file.Name)),
 		"{{tables}}", strings.Join(tables, ", "),
 		"{{triggers}}", strings.Join(names, ", "),
 		"{{functions}}\n", functions.String(),
-		"{{token}}\n", strings.ReplaceAll(tokenScript, "{{lock}}", waiterLockClass),
-	).Replace(installScript)
+		"{{definition}}", literal(definitionBody(file)),
+		"{{lock}}", waiterLock(file.Name),
+	)
 }
 
-// RemoveSQL returns a statement that removes the sync of file from the database. With the last sync, it
-// removes the schema pemba. Applying the statement again is harmless.
-func RemoveSQL(file *syncfile.File) string {
-	return strings.NewReplacer("{{name}}", file.Name, "{{sync}}", literal(file.Name), "{{prefix}}", literal(triggerPrefix(file.Name))).Replace(removeScript)
+// RemoveSQL returns a statement that removes the sync of file from the database. Applying it again is harmless.
+func RemoveSQL(file *syncfile.File) string { return fill(removeScript, file.Name) }
+
+// fill replaces the placeholders for the names of a sync, and those in pairs.
+func fill(script, sync string, pairs ...string) string {
+	pairs = append(pairs, "{{name}}", sync, "{{schema}}", identifier(schemaOf(sync)), "{{schema name}}", literal(schemaOf(sync)))
+	return strings.NewReplacer(pairs...).Replace(script)
 }

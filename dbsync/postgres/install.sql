@@ -2,6 +2,7 @@
 -- Apply it as the owner of the tables. It is one statement, and applying it again is harmless.
 DO $pemba$
 DECLARE
+  home CONSTANT text := {{schema name}};
   follower CONSTANT text := {{role}};
   tables CONSTANT regclass[] := ARRAY[{{tables}}]::regclass[];
   triggers CONSTANT text[] := ARRAY[{{triggers}}]::text[];
@@ -13,60 +14,83 @@ BEGIN
   IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = follower) THEN
     RAISE 'the role % does not exist', follower USING HINT = 'Create a role for the follower, or name another one with "pemba sync sql --role".';
   END IF;
+  SELECT nspname INTO item FROM pg_namespace n JOIN pg_class ON relnamespace = n.oid, aclexplode(relacl) JOIN pg_roles r ON r.oid = grantee
+  WHERE starts_with(nspname, 'pemba_') AND nspname <> home AND relname = 'marks' AND rolname = follower AND grantee <> relowner;
+  IF FOUND THEN
+    RAISE 'the role % already follows the sync in the schema %', follower, item.nspname
+      USING HINT = 'Create a role for each sync, and name it with "pemba sync sql --role".';
+  END IF;
 
-  -- All syncs of the database share these tables.
-  IF to_regnamespace('pemba') IS NULL THEN
-    CREATE SCHEMA pemba;
+  IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = home) THEN
+    CREATE SCHEMA {{schema}};
   END IF;
   -- The owner of the schema can replace its tables, and so run code with the privileges of the functions below.
-  SELECT nspowner AS owner, datdba INTO item FROM pg_namespace, pg_database WHERE nspname = 'pemba' AND datname = current_database();
+  SELECT nspowner AS owner, datdba INTO item FROM pg_namespace, pg_database WHERE nspname = home AND datname = current_database();
   IF NOT (pg_has_role(item.owner, current_user, 'MEMBER') OR pg_has_role(item.owner, item.datdba, 'MEMBER')
     OR item.owner IN (SELECT relowner FROM pg_class WHERE oid = ANY (tables))) THEN
-    RAISE 'the schema pemba belongs to the role %, which owns neither the database nor a listed table', item.owner::regrole
+    RAISE 'the schema % belongs to the role %, which owns neither the database nor a listed table', home, item.owner::regrole
       USING HINT = 'If you trust that role, apply this statement as that role. Otherwise drop the schema.';
   END IF;
-  IF to_regclass('pemba.marks') IS NULL THEN
-    CREATE TABLE pemba.syncs (
-      name text PRIMARY KEY,
+  IF to_regclass(format('%I.marks', home)) IS NULL THEN
+    -- The tables state and lease have one row each.
+    CREATE TABLE {{schema}}.state (
+      one boolean PRIMARY KEY DEFAULT true CHECK (one),
+      destination text,
+      compared text NOT NULL DEFAULT '',
       registration text,
       sequence numeric,
+      oldest_mark xid8 NOT NULL DEFAULT '0',
       rounds bigint NOT NULL DEFAULT 0,
       snapshot pg_snapshot,
       token text,
-      obstacle text,
-      holds_deletions boolean NOT NULL DEFAULT false
+      obstacle text
     );
-    CREATE TABLE pemba.leases (sync text PRIMARY KEY, holder text, expires timestamptz, renewed timestamptz);
-    CREATE TABLE pemba.marks (
+    CREATE TABLE {{schema}}.lease (one boolean PRIMARY KEY DEFAULT true CHECK (one), holder text, expires timestamptz, renewed timestamptz);
+    CREATE TABLE {{schema}}.marks (
       xid xid8 NOT NULL DEFAULT pg_current_xact_id(),
       is_kept boolean NOT NULL DEFAULT false,
-      sync text COLLATE "C" NOT NULL,
       source text COLLATE "C" NOT NULL,
       key text COLLATE "C"
     );
     -- To shorten the emptied table, autovacuum would take a lock that blocks the application's writes.
-    ALTER TABLE pemba.marks SET (vacuum_truncate = false);
-    CREATE INDEX ON pemba.marks (sync, xid);
+    ALTER TABLE {{schema}}.marks SET (vacuum_truncate = false);
+    CREATE INDEX ON {{schema}}.marks (xid);
     -- Without this, a publication FOR ALL TABLES would forbid deleting marks.
-    ALTER TABLE pemba.marks REPLICA IDENTITY FULL;
-    -- Default privileges must not let other roles forge tokens or delete marks.
-    FOR item IN
-      SELECT DISTINCT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END AS grantee
-      FROM pg_class, aclexplode(relacl) WHERE oid = 'pemba.syncs'::regclass AND grantee <> relowner
-    LOOP
-      EXECUTE format('REVOKE ALL ON pemba.syncs, pemba.leases, pemba.marks FROM %s', item.grantee);
-    END LOOP;
-    GRANT USAGE ON SCHEMA pemba TO PUBLIC;
+    ALTER TABLE {{schema}}.marks REPLICA IDENTITY FULL;
   END IF;
-  INSERT INTO pemba.syncs (name) VALUES ({{sync}}) ON CONFLICT DO NOTHING;
-  INSERT INTO pemba.leases (sync) VALUES ({{sync}}) ON CONFLICT DO NOTHING;
-  EXECUTE format('GRANT SELECT, UPDATE ON pemba.syncs, pemba.leases TO %I', follower);
-  EXECUTE format('GRANT SELECT, INSERT, UPDATE, DELETE ON pemba.marks TO %I', follower);
+  INSERT INTO {{schema}}.state DEFAULT VALUES ON CONFLICT DO NOTHING;
+  INSERT INTO {{schema}}.lease DEFAULT VALUES ON CONFLICT DO NOTHING;
+
+  -- Followers run the queries of this file. It is a function, because no privilege lets anybody but the owner change one.
+  CREATE OR REPLACE FUNCTION {{schema}}.definition() RETURNS text LANGUAGE sql AS {{definition}};
 
 {{token}}
-  GRANT EXECUTE ON FUNCTION pemba.token TO PUBLIC;
-
 {{functions}}
+  -- Remove the triggers that only earlier versions of the file needed.
+  FOR item IN
+    SELECT proname FROM pg_proc JOIN pg_namespace n ON n.oid = pronamespace
+    WHERE nspname = home AND starts_with(proname, {{prefix}}) AND proname <> ALL (triggers)
+  LOOP
+    EXECUTE format('DROP FUNCTION %I.%I CASCADE', home, item.proname);
+  END LOOP;
+
+  -- Default privileges and earlier grants must not let other roles forge marks, delete them, or overload a function.
+  FOR item IN
+    SELECT DISTINCT what, CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END AS grantee
+    FROM pg_namespace n, LATERAL (
+      SELECT format('SCHEMA %I', home), nspowner, nspacl
+      UNION ALL SELECT format('TABLE %I.%I', home, relname), relowner, relacl FROM pg_class WHERE relnamespace = n.oid
+      UNION ALL SELECT 'FUNCTION ' || oid::regprocedure, proowner, coalesce(proacl, acldefault('f', proowner)) FROM pg_proc WHERE pronamespace = n.oid
+    ) AS objects(what, owner, acl), aclexplode(acl)
+    WHERE nspname = home AND grantee <> owner
+  LOOP
+    EXECUTE format('REVOKE ALL ON %s FROM %s CASCADE', item.what, item.grantee);
+  END LOOP;
+  GRANT USAGE ON SCHEMA {{schema}} TO PUBLIC;
+  GRANT EXECUTE ON FUNCTION {{schema}}.token(interval) TO PUBLIC;
+  EXECUTE format('GRANT SELECT, UPDATE ON %1$I.state, %1$I.lease TO %2$I', home, follower);
+  EXECUTE format('GRANT SELECT, INSERT, UPDATE, DELETE ON %I.marks TO %I', home, follower);
+
   FOR i IN 1 .. cardinality(tables) LOOP
     SELECT relkind, relnamespace INTO item FROM pg_class WHERE oid = tables[i];
     IF item.relkind NOT IN ('r', 'p') THEN
@@ -76,43 +100,26 @@ BEGIN
       EXECUTE format('GRANT USAGE ON SCHEMA %s TO %I', item.relnamespace::regnamespace, follower);
     END IF;
     EXECUTE format('GRANT SELECT ON %s TO %I', tables[i], follower);
-    -- A role that may execute the function can forge marks, with a trigger on a table of its own.
-    FOR item IN
-      SELECT DISTINCT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END AS grantee
-      FROM pg_proc, aclexplode(coalesce(proacl, acldefault('f', proowner)))
-      WHERE pronamespace = 'pemba'::regnamespace AND proname = triggers[i] AND grantee <> proowner
-    LOOP
-      EXECUTE format('REVOKE ALL ON FUNCTION pemba.%I FROM %s', triggers[i], item.grantee);
-    END LOOP;
-    -- The owner of a partitioned table needs it, because each new partition gets a copy of the trigger.
+    -- The owner of a partitioned table needs the function, because each new partition gets a copy of the trigger.
     FOR item IN SELECT DISTINCT relowner FROM pg_partition_tree(tables[i]) JOIN pg_class ON oid = relid WHERE NOT isleaf LOOP
-      EXECUTE format('GRANT EXECUTE ON FUNCTION pemba.%I TO %s', triggers[i], item.relowner::regrole);
+      EXECUTE format('GRANT EXECUTE ON FUNCTION %I.%I TO %s', home, triggers[i], item.relowner::regrole);
     END LOOP;
 
-    -- The table, its partitions and its children each get two triggers.
+    -- The table, its partitions and its children each get the trigger.
     FOR item IN
       WITH RECURSIVE family(member, depth) AS (
         SELECT tables[i], 0 UNION SELECT inhrelid::regclass, depth + 1 FROM pg_inherits JOIN family ON inhparent = member
       )
-      SELECT member, triggers[i] || suffix AS name, events, level
-      FROM family, (VALUES ('', 'INSERT OR UPDATE OR DELETE', 'ROW'), ('_truncate', 'TRUNCATE', 'STATEMENT')) AS kinds(suffix, events, level)
-      ORDER BY depth
+      SELECT member FROM family ORDER BY depth
     LOOP
-      SELECT tgenabled INTO state FROM pg_trigger WHERE tgrelid = item.member AND tgname = item.name;
+      SELECT tgenabled INTO state FROM pg_trigger WHERE tgrelid = item.member AND tgname = triggers[i];
       IF NOT FOUND THEN
-        EXECUTE format('CREATE TRIGGER %I AFTER %s ON %s FOR EACH %s EXECUTE FUNCTION pemba.%I()', item.name, item.events, item.member, item.level, triggers[i]);
+        EXECUTE format('CREATE TRIGGER %1$I AFTER INSERT OR UPDATE OR DELETE ON %2$s FOR EACH ROW EXECUTE FUNCTION %3$I.%1$I()', triggers[i], item.member, home);
       END IF;
       IF state IS DISTINCT FROM 'A' THEN
-        EXECUTE format('ALTER TABLE %s ENABLE ALWAYS TRIGGER %I', item.member, item.name);
+        EXECUTE format('ALTER TABLE %s ENABLE ALWAYS TRIGGER %I', item.member, triggers[i]);
       END IF;
     END LOOP;
-  END LOOP;
-
-  -- Remove the triggers that only earlier versions of the file needed.
-  FOR item IN
-    SELECT proname FROM pg_proc WHERE pronamespace = 'pemba'::regnamespace AND starts_with(proname, {{prefix}}) AND proname <> ALL (triggers)
-  LOOP
-    EXECUTE format('DROP FUNCTION pemba.%I CASCADE', item.proname);
   END LOOP;
   PERFORM set_config('search_path', original_path, true);
 END

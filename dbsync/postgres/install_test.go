@@ -71,24 +71,21 @@ func TestTriggers_CoverPartitions(t *testing.T) {
 	f.wantMarks("after truncating a partition", "all")
 
 	f.database.Exec(t, "CREATE TABLE later PARTITION OF m DEFAULT")
-	if warnings := f.register(); len(warnings) != 1 || !strings.Contains(warnings[0], "later has no trigger for TRUNCATE") {
-		t.Errorf("got the warnings %q, want one about the new partition", warnings)
-	}
+	f.wantMarks("after adding a partition", "all")
 	f.app("INSERT INTO later VALUES (21, 'ann')")
 	f.wantMarks("in a new partition", "21")
 	f.app("TRUNCATE later")
-	_, err := f.Begin(t.Context())
-	wantError(t, "after truncating the new partition", err, postgres.ErrChanged)
+	f.wantMarks("after truncating the new partition", "all")
 }
 
 func TestTriggers_SurviveMigrationsOfTheKeyColumn(t *testing.T) {
 	f := newFollower(t, shopTables, shopFile)
 	app := pgtest.Connect(t, f.database.AppURL)
 	for i, migration := range []string{"SELECT", "ALTER TABLE memberships ALTER team_id TYPE bigint", "ALTER TABLE memberships RENAME team_id TO team"} {
-		f.database.Exec(t, migration+"; DELETE FROM pemba.marks")
+		f.database.Exec(t, migration+"; DELETE FROM pemba_shop.marks")
 		_, err := app.Exec(t.Context(), fmt.Sprintf("INSERT INTO memberships VALUES (%[1]d, 'ann'); DELETE FROM memberships", i))
 		harness.NoError(t, err)
-		if got := f.database.Query(t, fmt.Sprintf("SELECT count(*) FROM pemba.marks WHERE key = '%d' OR key IS NULL", i)); got != "2" {
+		if got := f.database.Query(t, fmt.Sprintf("SELECT count(*) FROM pemba_shop.marks WHERE key = '%d' OR key IS NULL", i)); got != "2" {
 			t.Errorf("after %s: got %s marks, want 2", migration, got)
 		}
 	}
@@ -99,14 +96,14 @@ func TestInstallSQL_KeepsVacuumFromShorteningTheMarks(t *testing.T) {
 	f := newFollower(t, shopTables, shopFile)
 	f.app("DELETE FROM users")
 	f.wantMarks("after the deletion", "@ann @bob")
-	f.database.Exec(t, "VACUUM pemba.marks")
-	if got := f.database.Query(t, "SELECT pg_relation_size('pemba.marks')"); got == "0" {
+	f.database.Exec(t, "VACUUM pemba_shop.marks")
+	if got := f.database.Query(t, "SELECT pg_relation_size('pemba_shop.marks')"); got == "0" {
 		t.Error("got an empty file after VACUUM, want it to keep its size")
 	}
 }
 
 func TestInstallSQL_QuotesNames(t *testing.T) {
-	const table = `"a'b\ $pemba$"."$mark$ ""{{sync}}"" %s"`
+	const table = `"a'b\ $pemba$"."$mark$ ""{{schema}}"" %s"`
 	const column = `"$mark$'\"`
 	yaml := func(name string) string { return "'" + strings.ReplaceAll(name, "'", "''") + "'" }
 	f := newFollower(t, fmt.Sprintf(`CREATE SCHEMA "a'b\ $pemba$"; CREATE TABLE %s (%s text)`, table, column),
@@ -119,7 +116,16 @@ func TestInstallSQL_IsIdempotentAndSeparatesSyncs(t *testing.T) {
 	shop := newFollower(t, shopTables, shopFile)
 	d := shop.database
 	pgtest.Query(t, d.SuperuserURL, "CREATE PUBLICATION everything FOR ALL TABLES")
-	other := startFollower(t, d, parse(t, strings.Replace(shopFile, "shop", "other", 1)))
+	otherFile := parse(t, strings.Replace(shopFile, "shop", "Other-1.x", 1))
+	_, err := pgtest.TryQuery(t.Context(), d.OwnerURL, postgres.InstallSQL(otherFile, d.FollowerRole))
+	wantErrorText(t, "with the role of the first sync", err, "already follows the sync in the schema pemba_shop")
+	second := *d
+	second.FollowerRole += "2"
+	second.FollowerURL = strings.Replace(d.FollowerURL, d.FollowerRole, second.FollowerRole, 1)
+	pgtest.Query(t, d.SuperuserURL, "CREATE ROLE "+second.FollowerRole+" LOGIN")
+	other := startFollower(t, &second, otherFile)
+	_, err = pgtest.TryQuery(t.Context(), second.FollowerURL, "DELETE FROM pemba_shop.marks")
+	wantErrorText(t, "deleting the marks of another sync", err, "permission denied")
 	installSync(t, d, shop.file)
 	shop.app("INSERT INTO memberships VALUES (1, 'ann')")
 	shop.wantMarks("in the first sync", "1")
@@ -127,24 +133,31 @@ func TestInstallSQL_IsIdempotentAndSeparatesSyncs(t *testing.T) {
 
 	const countTriggers = "SELECT count(*) FROM pg_trigger WHERE tgname LIKE 'pemba%'"
 	installSync(t, d, parse(t, fileOf("SELECT 1 AS object, id AS subject FROM users", "users: all")))
-	if got := d.Query(t, countTriggers); got != "6" {
-		t.Errorf("got %s triggers after a table left the file, want 6", got)
+	if got := d.Query(t, countTriggers); got != "3" {
+		t.Errorf("got %s triggers after a table left the file, want 3", got)
 	}
+	_, err = shop.Begin(t.Context())
+	wantError(t, "Begin with another definition", err, postgres.ErrChanged)
 	d.Exec(t, postgres.RemoveSQL(shop.file))
 	shop.app("INSERT INTO memberships VALUES (2, 'ann')")
 	other.wantMarks("after the first sync was removed", "2")
 	d.Exec(t, postgres.RemoveSQL(other.file)+postgres.RemoveSQL(other.file))
-	if got := d.Query(t, countTriggers+"; SELECT to_regnamespace('pemba') IS NULL"); got != "0\nt" {
+	if got := d.Query(t, countTriggers+"; SELECT count(*) FROM pg_namespace WHERE nspname LIKE 'pemba%'"); got != "0\n0" {
 		t.Errorf("got %q after removing all syncs, want no triggers and no schema", got)
 	}
 }
 
 func TestInstallSQL_LetsTheApplicationForgeNothing(t *testing.T) {
-	f := newFollower(t, shopTables+"ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO PUBLIC; GRANT CREATE ON SCHEMA public TO PUBLIC", shopFile)
+	f := newFollower(t, shopTables+`ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO PUBLIC; ALTER DEFAULT PRIVILEGES GRANT ALL ON SCHEMAS TO PUBLIC;
+		GRANT CREATE ON SCHEMA public TO PUBLIC`, shopFile)
+	const redefine = "CREATE OR REPLACE FUNCTION pemba_shop.definition() RETURNS text LANGUAGE sql AS 'SELECT NULL::text'"
+	_, err := pgtest.TryQuery(t.Context(), f.database.FollowerURL, redefine)
+	wantErrorText(t, "a follower that changes the definition", err, "permission denied")
 	function := f.database.Query(t, "SELECT min(tgfoid)::regprocedure FROM pg_trigger WHERE tgrelid = 'users'::regclass")
 	for _, attack := range []string{
-		"UPDATE pemba.syncs SET token = 'x'", "DELETE FROM pemba.marks", "TABLE pemba.marks", "UPDATE pemba.leases SET holder = 'x'",
+		"UPDATE pemba_shop.state SET token = 'x'", "DELETE FROM pemba_shop.marks", "TABLE pemba_shop.marks", "UPDATE pemba_shop.lease SET holder = 'x'",
 		"CREATE TEMP TABLE own (); CREATE TRIGGER forge AFTER TRUNCATE ON own EXECUTE FUNCTION " + function,
+		"CREATE FUNCTION pemba_shop.token(text) RETURNS text LANGUAGE sql AS 'SELECT $1'", redefine,
 	} {
 		_, err := pgtest.TryQuery(t.Context(), f.database.AppURL, attack)
 		wantErrorText(t, attack, err, "permission denied")
@@ -164,11 +177,11 @@ func TestInstallSQL_RefusesTheSchemaOfAStranger(t *testing.T) {
 	d := pgtest.Shared(t).NewDatabase(t)
 	d.Exec(t, partitionedTables)
 	install := postgres.InstallSQL(parse(t, partitionedFile), d.FollowerRole)
-	pgtest.Query(t, d.SuperuserURL, "CREATE SCHEMA pemba AUTHORIZATION "+d.AppRole)
+	pgtest.Query(t, d.SuperuserURL, "CREATE SCHEMA pemba_shop AUTHORIZATION "+d.AppRole)
 	_, err := pgtest.TryQuery(t.Context(), d.SuperuserURL, install)
-	wantErrorText(t, "with a schema of the application", err, "the schema pemba belongs to the role "+d.AppRole)
+	wantErrorText(t, "with a schema of the application", err, "the schema pemba_shop belongs to the role "+d.AppRole)
 
 	// The owner of the tables can add partitions although another role owns the functions.
-	pgtest.Query(t, d.SuperuserURL, "DROP SCHEMA pemba;"+install+install)
+	pgtest.Query(t, d.SuperuserURL, "DROP SCHEMA pemba_shop;"+install+install)
 	d.Exec(t, "CREATE TABLE later PARTITION OF m DEFAULT")
 }

@@ -5,32 +5,30 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-
-	"github.com/pemba-authz/pemba/tuple"
 )
 
-// A layout holds what Verify has learned about the database. It is valid while the fingerprint stays the same.
+// A layout holds what the verification of one relation has learned. It is valid while the fingerprint stays the same.
 type layout struct {
-	report  Report
-	queries map[tuple.Shape]query
-	// relations holds the OIDs of the listed tables, and of the tables and views that the queries read.
-	relations []string
-	// names is the text of an array with the names of relations, as the search path resolves them.
-	names string
-	// enums holds the OIDs of the enum types that the queries use, and composites those of the relations of their composite types.
-	enums, composites []string
-	// locks holds the statements that lock the listed tables and the views.
-	locks string
-	// partitioned holds the OIDs of the partitioned tables among relations.
+	report Report
+	query  query
+	// hasPolicies says that row-level security applies to the query, but hides nothing.
+	hasPolicies bool
+	// tables holds the OIDs of the listed tables and their partitions, and of the tables and views that the query reads.
+	tables []string
+	// partitioned holds the OIDs of the partitioned tables among them.
 	partitioned []string
-	// withoutTruncateTrigger holds the OIDs of the tables whose truncation leaves no mark.
-	withoutTruncateTrigger []string
-	fingerprint            string
-}
+	// enums holds the OIDs of the enum types that the query uses, and composites those of the relations of its composite types.
+	enums, composites []string
+	// locks holds the statement that locks the listed tables and the views.
+	locks string
+	// names is the value of currentNames.
+	names string
 
-// serverRun is an SQL expression whose value changes when the server restarts. Behind a pooler, no
-// connection fails to show that. After the crash of a backend, only the statistics start again.
-const serverRun = "concat(extract(epoch FROM pg_postmaster_start_time()), ' ', extract(epoch FROM pg_stat_get_bgwriter_stat_reset_time()))"
+	// fingerprint changes whenever the query may have another meaning, or a trigger may have missed a change.
+	fingerprint string
+	// files lists the files of the tables in the previous snapshot. TRUNCATE changes it. It is empty before the first snapshot.
+	files string
+}
 
 // withFamily returns a WITH clause for the table "family", which holds the given OIDs and those of their
 // partitions and children. oids is an SQL expression.
@@ -38,53 +36,69 @@ func withFamily(oids string) string {
 	return "WITH RECURSIVE family(oid) AS (SELECT unnest(" + oids + ") UNION SELECT inhrelid FROM pg_inherits JOIN family ON inhparent = family.oid)"
 }
 
-// newLayout describes the given tables, views and types.
-func (s *Snapshot) newLayout(ctx context.Context, queries map[tuple.Shape]query, relations []catalogEntry, types []string) (*layout, error) {
-	l := &layout{queries: queries}
-	for _, e := range relations {
-		l.relations = append(l.relations, e.oid)
+// newLayout describes the query that v has accepted.
+func (v *verifier) newLayout(ctx context.Context) (*layout, error) {
+	s := v.snapshot
+	l := &layout{report: v.report, query: v.query, hasPolicies: v.hasPolicies}
+	for _, e := range v.relations {
+		l.tables = append(l.tables, e.oid)
 		if e.kind == partitionedTableKind {
 			l.partitioned = append(l.partitioned, e.oid)
 		}
 	}
-	slices.Sort(l.relations)
-	l.relations = slices.Compact(l.relations)
+	slices.Sort(l.tables)
+	l.tables = slices.Compact(l.tables)
 	// A lock extends to partitions, and to the views below a view, for which the role needs no privileges.
 	views, err := s.run(ctx, `SELECT oid::regclass FROM pg_class WHERE relkind = 'v' AND has_schema_privilege(relnamespace, 'USAGE')
-		AND has_table_privilege(oid, 'SELECT') AND oid = ANY (`+array(l.relations, "oid")+")")
+		AND has_table_privilege(oid, 'SELECT') AND oid = ANY (`+array(l.tables, "oid")+")")
 	if err != nil {
 		return nil, err
 	}
 	names := slices.Concat(views...)
-	for _, t := range triggersOf(s.db.file) {
-		names = append(names, tableIdentifier(t.table))
+	for _, table := range v.relation.Tables {
+		names = append(names, tableIdentifier(table.Name))
 	}
 	if len(names) > 0 {
 		l.locks = "LOCK " + strings.Join(names, ", ") + " IN ACCESS SHARE MODE;"
 	}
 	// Locking checks the privileges.
 	if _, err := s.run(ctx, l.locks); err != nil {
-		return nil, fmt.Errorf("lock the tables of %s: %w", s.db.file.Path, err)
+		return nil, err
 	}
-	l.enums, l.composites, err = s.expandTypes(ctx, types)
+	l.enums, l.composites, err = s.expandTypes(ctx, v.types)
 	if err != nil {
 		return nil, err
 	}
-	l.fingerprint, err = s.fingerprint(ctx, l)
+	catalog, err := s.readCatalog(ctx, l)
 	if err != nil {
 		return nil, err
 	}
+	l.fingerprint, _ = catalog.describe(l)
 	// The names come last, so that they cannot be out of date while the fingerprint is current.
 	rows, err := s.run(ctx, "SELECT "+l.currentNames())
 	if err != nil {
 		return nil, err
 	}
 	l.names = rows[0][0]
-	return l, nil
+	if l.hasPolicies {
+		// A role may have changed between the first look at the policies and the names.
+		_, err = v.parse(ctx)
+	}
+	return l, err
 }
 
-// currentNames returns an SQL expression for the value of l.names. It ignores the snapshot, as the names in queries do.
-func (l *layout) currentNames() string { return array(l.relations, "regclass") + "::text" }
+// currentNames returns an SQL expression for the names of the tables, as the search path resolves them, and for the
+// roles that decide which policies apply. It ignores the snapshot, as queries do for both.
+func (l *layout) currentNames() string {
+	names := array(l.tables, "regclass") + "::text"
+	if !l.hasPolicies {
+		return names
+	}
+	return names + ` || ARRAY(
+		SELECT ROW(oid, rolbypassrls, rolsuper, ARRAY(SELECT g.oid FROM pg_roles g WHERE NOT r.rolsuper AND pg_has_role(r.oid, g.oid, 'USAGE') ORDER BY 1))
+		FROM pg_roles r WHERE rolname = current_user OR oid IN (SELECT relowner FROM pg_class WHERE relkind = 'v' AND oid = ANY (` + array(l.tables, "oid") + `))
+		ORDER BY oid)::text`
+}
 
 // expandTypes returns the values for layout.enums and layout.composites. It looks into arrays, domains and composite types.
 func (s *Snapshot) expandTypes(ctx context.Context, types []string) (enums, composites []string, err error) {
@@ -104,46 +118,98 @@ func (s *Snapshot) expandTypes(ctx context.Context, types []string) (enums, comp
 	return enums, composites, err
 }
 
-// requireSameTables returns ErrChanged if the queries can have read other tables than those of the snapshot. The
-// locks do not prevent attaching a partition, renaming a schema, or creating a table that hides another one.
-func (s *Snapshot) requireSameTables(ctx context.Context) error {
-	l := s.db.layout
+// changesDuringSnapshot returns statements that return a row if the query can have read other tables than those of the
+// snapshot. The locks do not prevent attaching a partition, renaming a schema, creating a table that hides
+// another one, or changing a role.
+func (l *layout) changesDuringSnapshot() string {
 	statements := "SELECT WHERE " + l.currentNames() + " <> " + literal(l.names)
 	if len(l.partitioned) > 0 {
 		// Unlike the table pg_inherits, the function ignores the snapshot.
 		statements += "; SELECT FROM unnest(" + array(l.partitioned, "oid") + `) AS parent, pg_partition_tree(parent)
 			WHERE level > 0 AND NOT EXISTS (SELECT FROM pg_inherits WHERE inhrelid = relid AND inhparent = parentrelid)`
 	}
-	rows, err := s.run(ctx, statements)
-	if err == nil && len(rows) > 0 {
-		return ErrChanged
-	}
-	return err
+	return statements
 }
 
-// fingerprint returns a text that changes whenever the result of a query can have changed without a mark.
+// compareLayouts takes the snapshot, and discards the layouts that are out of date. A patient call then returns
+// errTablesChange, so that the next attempt verifies them. Otherwise their relations fail.
+func (s *Snapshot) compareLayouts(ctx context.Context, isPatient bool) error {
+	var layouts []*layout
+	for _, r := range s.db.verified() {
+		layouts = append(layouts, r.layout)
+	}
+	catalog, err := s.readCatalog(ctx, layouts...)
+	if err != nil {
+		return err
+	}
+	for _, r := range s.db.verified() {
+		switch fingerprint, _ := catalog.describe(r.layout); {
+		case fingerprint == r.layout.fingerprint:
+		case isPatient:
+			r.layout, err = nil, errTablesChange
+		default:
+			s.db.fail(r, errTablesChange)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	for _, r := range s.db.verified() {
+		if _, files := catalog.describe(r.layout); files != r.layout.files {
+			r.layout.files = files
+			s.renewed = append(s.renewed, r.Shape)
+		}
+	}
+	return nil
+}
+
+// A catalog describes tables and types. Its keys are OIDs, with the prefix "table ", "file ", "enum " or "composite ".
+type catalog map[string]string
+
+// describe returns the values that layout.fingerprint and layout.files have in c. files is never empty.
+func (c catalog) describe(l *layout) (fingerprint, files string) {
+	join := func(prefix string, oids []string) string {
+		values := []string{prefix}
+		for _, oid := range oids {
+			values = append(values, c[prefix+oid])
+		}
+		return strings.Join(values, ",")
+	}
+	return join("table ", l.tables) + join("enum ", l.enums) + join("composite ", l.composites), join("file ", l.tables)
+}
+
+// readCatalog describes everything that the layouts depend on, with one statement.
 //
 // It uses the xmin of catalog rows instead of their content. So it also notices a trigger that was
 // disabled and enabled again, and an ALTER TABLE that rewrote a column without changing its type.
-func (s *Snapshot) fingerprint(ctx context.Context, l *layout) (string, error) {
-	rows, err := s.run(ctx, fmt.Sprintf(`%s
-		SELECT %s, sha256(textsend(string_agg(ROW(
-			c.oid, relname, relnamespace::regnamespace, pg_table_is_visible(c.oid), relowner, relrowsecurity, relforcerowsecurity,
-			CASE WHEN c.oid = ANY (%s) THEN relfilenode END,
+func (s *Snapshot) readCatalog(ctx context.Context, layouts ...*layout) (catalog, error) {
+	var tables, enums, composites []string
+	for _, l := range layouts {
+		tables, enums, composites = append(tables, l.tables...), append(enums, l.enums...), append(composites, l.composites...)
+	}
+	rows, err := s.run(ctx, fmt.Sprintf(`
+		SELECT 'table ', c.oid, sha256(textsend(ROW(
+			relname, relnamespace::regnamespace, pg_table_is_visible(c.oid), relowner, relrowsecurity, relforcerowsecurity,
+			CASE relkind WHEN 'v' THEN reloptions END,
 			ARRAY(SELECT xmin FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 ORDER BY attnum),
 			ARRAY(SELECT xmin FROM pg_inherits WHERE inhrelid = c.oid ORDER BY inhseqno),
+			ARRAY(SELECT inhrelid FROM pg_inherits WHERE inhparent = c.oid ORDER BY 1),
 			ARRAY(SELECT xmin FROM pg_rewrite WHERE ev_class = c.oid ORDER BY rulename),
+			ARRAY(SELECT xmin FROM pg_policy WHERE polrelid = c.oid ORDER BY polname),
 			ARRAY(SELECT indexrelid FROM pg_index WHERE indrelid = c.oid AND indisunique AND indisvalid ORDER BY 1),
 			ARRAY(SELECT ROW(xmin, (SELECT hashtext(prosrc) FROM pg_proc WHERE oid = tgfoid))
 				FROM pg_trigger WHERE tgrelid = c.oid AND starts_with(tgname, %s) ORDER BY tgname)
-		)::text, '' ORDER BY c.oid))),
-			ARRAY(SELECT xmin FROM pg_enum WHERE enumtypid = ANY (%s) ORDER BY oid),
-			ARRAY(SELECT xmin FROM pg_attribute WHERE attrelid = ANY (%s) ORDER BY attrelid, attnum)
-		FROM pg_class c WHERE c.oid = ANY (ARRAY(SELECT oid FROM family))`,
-		withFamily(array(l.relations, "oid")), serverRun, array(l.withoutTruncateTrigger, "oid"), literal(triggerPrefix(s.db.file.Name)),
-		array(l.enums, "oid"), array(l.composites, "oid")))
-	if err != nil {
-		return "", err
+		)::text))::text, relfilenode
+		FROM pg_class c WHERE c.oid = ANY (%s)
+		UNION ALL SELECT 'enum ', enumtypid, array_agg(xmin ORDER BY oid)::text, 0 FROM pg_enum WHERE enumtypid = ANY (%s) GROUP BY 2
+		UNION ALL SELECT 'composite ', attrelid, array_agg(xmin ORDER BY attnum)::text, 0 FROM pg_attribute WHERE attrelid = ANY (%s) GROUP BY 2`,
+		literal(triggerPrefix(s.db.name)), array(tables, "oid"), array(enums, "oid"), array(composites, "oid")))
+	c := catalog{}
+	for _, row := range rows {
+		c[row[0]+row[1]] = row[2]
+		if row[0] == "table " {
+			c["file "+row[1]] = row[3]
+		}
 	}
-	return strings.Join(rows[0], " "), nil
+	return c, err
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -13,15 +14,31 @@ const (
 	defaultTakeover = 5 * time.Second
 	// renewalsPerLease is the number of renewals, and of attempts by other followers, within that time.
 	renewalsPerLease = 5
-	// controlTimeout limits each statement on the second connection.
-	controlTimeout = 15 * time.Second
+	// stallTimeout is how long a follower keeps the lease while it reads and writes nothing.
+	stallTimeout = 30 * time.Second
 )
+
+// A watchdog notices that a follower has stopped working, although it still renews its lease.
+type watchdog struct {
+	// base is stallTimeout, except in tests.
+	base time.Duration
+	// hasProgress says that something was read or written since the last renewal.
+	hasProgress atomic.Bool
+	// stalls counts the leases that were lost since the last round. Each doubles the timeout, or a query that
+	// needs longer for its first row would stop the sync forever.
+	stalls atomic.Int32
+}
+
+// NoteProgress keeps the lease for another 30 seconds. Call it after reading or writing something in pemba.
+// It is safe for concurrent use.
+func (db *DB) NoteProgress() { db.watchdog.hasProgress.Store(true) }
 
 // Lead waits until this follower holds the sync's lease, and then calls lead. It calls waiting after each
 // attempt that finds another holder. takeover is how long the lease lasts without a renewal; 0 means 5 seconds.
 //
 // Lead renews the lease until lead returns, and then gives it up. If a renewal fails, Lead cancels the
-// context of lead and returns the reason, which is ErrFenced after a takeover. Otherwise it returns the error of lead.
+// context of lead and returns the reason, which is ErrFenced after a takeover, and ErrStalled if lead has made no
+// progress. Otherwise it returns the error of lead. The lease and its renewals need the synchronous standby.
 //
 // The lease only keeps followers from disturbing each other. Two of them can run lead at the same time,
 // and the fence makes that safe.
@@ -62,11 +79,19 @@ func (db *DB) Lead(ctx context.Context, takeover time.Duration, waiting func(), 
 
 // renewLease renews the lease at each tick. It returns nil when ctx ends.
 func (db *DB) renewLease(ctx context.Context, takeover time.Duration, ticks <-chan time.Time) error {
+	w := &db.watchdog
+	progressAt := time.Now()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-ticks:
+		}
+		if w.hasProgress.Swap(false) {
+			progressAt = time.Now()
+		} else if time.Since(progressAt) > w.base<<w.stalls.Load() {
+			w.stalls.Add(1)
+			return ErrStalled
 		}
 		isHeld, err := db.extendLease(ctx, takeover, "false")
 		switch {
@@ -82,15 +107,14 @@ func (db *DB) renewLease(ctx context.Context, takeover time.Duration, ticks <-ch
 
 // extendLease extends the lease if this follower holds it, or if the SQL condition isFree is true.
 func (db *DB) extendLease(ctx context.Context, takeover time.Duration, isFree string) (isHeld bool, err error) {
-	rows, err := db.queryControl(ctx, fmt.Sprintf(`
-		UPDATE pemba.leases SET holder = %[2]s, renewed = clock_timestamp(), expires = clock_timestamp() + '%[3]d ms'
-		WHERE sync = %[1]s AND (holder = %[2]s OR %[4]s);
-		SELECT holder FROM pemba.leases WHERE sync = %[1]s`, db.name, literal(db.id), takeover.Milliseconds(), isFree))
+	rows, err := db.control.commit(ctx, fmt.Sprintf(`
+		UPDATE %[1]s.lease SET holder = %[2]s, renewed = clock_timestamp(), expires = clock_timestamp() + '%[3]d ms' WHERE holder = %[2]s OR %[4]s;
+		SELECT holder FROM %[1]s.lease`, db.schema, literal(db.id), takeover.Milliseconds(), isFree))
 	if err != nil {
 		return false, fmt.Errorf("extend the lease of the follower: %w", err)
 	}
 	if len(rows) == 0 {
-		return false, setupErrorf(`the sync %s is not installed in the database; apply the statements of "pemba sync sql"`, db.file.Name)
+		return false, db.notInstalled()
 	}
 	return rows[0][0] == db.id, nil
 }
@@ -100,11 +124,10 @@ func (db *DB) releaseLease(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
 	// After an error, the lease expires by itself.
-	_, _ = db.queryControl(ctx, fmt.Sprintf("UPDATE pemba.leases SET holder = NULL WHERE sync = %s AND holder = %s", db.name, literal(db.id)))
+	_, _ = db.control.query(ctx, fmt.Sprintf("UPDATE %s.lease SET holder = NULL WHERE holder = %s", db.schema, literal(db.id)))
 }
 
-func (db *DB) queryControl(ctx context.Context, statements string) ([][]string, error) {
-	ctx, cancel := context.WithTimeout(ctx, controlTimeout)
-	defer cancel()
-	return db.control.query(ctx, statements)
+// holdsLease returns the SQL condition that this follower holds the lease.
+func (db *DB) holdsLease() string {
+	return fmt.Sprintf("EXISTS (SELECT FROM %s.lease WHERE holder = %s)", db.schema, literal(db.id))
 }

@@ -2,7 +2,6 @@ package postgres
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 
@@ -13,12 +12,12 @@ import (
 // Keys selects the tuples of a relation that have one of the objects or one of the subjects. The keys are
 // the texts of values in the database, so they need not be valid IDs. NULL is "".
 type Keys struct {
-	// IsAll selects the whole relation.
+	// IsAll selects the whole relation. Marks can have it besides some keys.
 	IsAll             bool
 	Objects, Subjects []string
 }
 
-// With more keys or bytes than these, the marks of a relation become one mark for the whole relation.
+// Beyond these numbers of keys or bytes, the marks of a relation become one mark for the whole relation.
 const (
 	maxKeys     = 100_000
 	maxKeyBytes = 16 << 20
@@ -33,50 +32,48 @@ type keySet struct {
 
 // add adds a key. A nil key marks the whole relation.
 func (s *keySet) add(to side, key []byte) {
-	if s.isAll || key != nil && s.keys[to][string(key)] {
-		return
+	switch {
+	case key != nil && s.keys[to][string(key)]:
+	case key == nil || to == noSide || s.bytes+len(key) > maxKeyBytes || len(s.keys[objectSide])+len(s.keys[subjectSide]) == maxKeys:
+		s.isAll = true
+	default:
+		s.bytes += len(key)
+		s.keys[to][string(key)] = true
 	}
-	s.bytes += len(key)
-	if key == nil || to == noSide || s.bytes > maxKeyBytes || len(s.keys[objectSide])+len(s.keys[subjectSide]) == maxKeys {
-		*s = keySet{isAll: true}
-		return
-	}
-	s.keys[to][string(key)] = true
 }
 
-// targetsBySource maps the values of pemba.marks.source to the tuples that they select.
+// targetsBySource maps the values of marks.source to the tuples that they select.
 func targetsBySource(file *syncfile.File) map[string][]target {
 	targets := map[string][]target{}
-	for _, t := range triggersOf(file) {
+	for _, t := range triggersOf(file.Name, file.Relations...) {
 		targets[t.source()] = t.targets
 	}
 	for _, relation := range file.Relations {
-		for _, side := range []side{objectSide, subjectSide, noSide} {
-			kept := target{relation.Shape, side}
-			targets[kept.source()] = []target{kept}
+		for _, shape := range relation.Shapes {
+			for _, side := range []side{objectSide, subjectSide} {
+				targets[target{shape, side}.source()] = []target{{relation.Shape, side}}
+			}
 		}
 	}
 	return targets
 }
 
-// isPending returns the condition for the marks of the sync. The last round has deleted all marks below
-// its xmin. Starting there skips their dead rows, which a long backup can keep from being vacuumed.
-func (db *DB) isPending() string {
-	return fmt.Sprintf("sync = %[1]s AND xid >= (SELECT coalesce(pg_snapshot_xmin(snapshot), '0') FROM pemba.syncs WHERE name = %[1]s)", db.name)
-}
+// isPending returns the condition for the marks that no round has deleted. The last round has deleted all marks
+// below its xmin. Starting there skips their dead rows, which a long backup can keep from being vacuumed.
+func (db *DB) isPending() string { return "xid >= (SELECT oldest_mark FROM " + db.schema + ".state)" }
 
 // marks returns the marks that the snapshot sees. It ignores those for other versions of the file, since
-// a follower starts with a whole comparison.
+// a follower starts each version with a whole comparison.
 func (s *Snapshot) marks(ctx context.Context) (map[tuple.Shape]Keys, error) {
 	sets := map[tuple.Shape]*keySet{}
-	err := s.stream(ctx, statement{sql: "SELECT DISTINCT source, key FROM pemba.marks WHERE " + s.db.isPending()}, func(values [][]byte) error {
+	pending := statement{sql: "SELECT DISTINCT source, key FROM " + s.db.schema + ".marks WHERE " + s.db.isPending()}
+	err := s.stream(ctx, pending, func(values [][]byte) {
 		for _, t := range s.db.targets[string(values[0])] {
 			if sets[t.shape] == nil {
 				sets[t.shape] = &keySet{keys: map[side]map[string]bool{objectSide: {}, subjectSide: {}}}
 			}
 			sets[t.shape].add(t.side, values[1])
 		}
-		return nil
 	})
 	if err != nil {
 		return nil, err
@@ -95,10 +92,6 @@ func encodeMarks(marks map[tuple.Shape]Keys) (sources, keys []string) {
 		keys = append(keys, more...)
 	}
 	for shape, k := range marks {
-		if k.IsAll {
-			add(target{shape, noSide}, "")
-			continue
-		}
 		add(target{shape, objectSide}, k.Objects...)
 		add(target{shape, subjectSide}, k.Subjects...)
 	}

@@ -17,6 +17,8 @@ import (
 
 // A Row is a row of a query. It need not be a valid tuple. NULL becomes "" or 0.
 type Row struct {
+	// Relation is the name of the query's only relation if the query has no such column.
+	Relation string
 	// Subject is "*" if the query of a wildcard has no such column.
 	Object, Subject string
 	Caveat          string
@@ -27,7 +29,7 @@ type Row struct {
 }
 
 // Columns says which optional columns a query has.
-type Columns struct{ HasCaveat, HasContext, HasExpires bool }
+type Columns struct{ HasRelation, HasCaveat, HasContext, HasExpires bool }
 
 // A keyType is the SQL type in which keys are compared with a column, so that its index can be used.
 type keyType string
@@ -42,7 +44,10 @@ const (
 // values of these types are equal exactly if their texts are.
 var keyTypes = map[uint32]keyType{21: integerKey, 23: integerKey, 20: integerKey, 2950: uuidKey, 25: textKey, 1043: textKey}
 
-const timestamptzOID = 1184
+const (
+	dateOID        = 1082
+	timestamptzOID = 1184
+)
 
 var canonicalUUID = regexp.MustCompile(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
 
@@ -62,6 +67,8 @@ func (t keyType) canHold(key string) bool {
 type query struct {
 	// from is a FROM clause that names the query q.
 	from string
+	// relation is the name of the relation of the first shape.
+	relation string
 	// types maps the names of the columns to the OIDs of their types.
 	types map[string]uint32
 }
@@ -70,21 +77,24 @@ type query struct {
 func fromClause(relation syncfile.Relation) string { return " FROM (\n" + relation.Query + "\n) AS q" }
 
 func newQuery(relation syncfile.Relation, fields []pgconn.FieldDescription) (query, error) {
-	q := query{from: fromClause(relation), types: map[string]uint32{}}
+	q := query{from: fromClause(relation), relation: relation.Shape.Relation, types: map[string]uint32{}}
 	for _, field := range fields {
 		// An ignored column such as expires_at would grant access forever.
-		if !slices.Contains([]string{"object", "subject", "caveat", "context", "expires"}, field.Name) || q.has(field.Name) {
-			return query{}, setupErrorf("the query has an unknown or repeated column %q; name its columns object, subject, caveat, context and expires", field.Name)
+		if !slices.Contains([]string{"object", "relation", "subject", "caveat", "context", "expires"}, field.Name) || q.has(field.Name) {
+			return query{}, setupErrorf("the query has an unknown or repeated column %q; its columns can be object, relation, subject, caveat, context and expires",
+				field.Name)
 		}
 		q.types[field.Name] = field.DataTypeOID
 	}
 	switch {
 	case !q.has("object") || !q.has("subject") && !relation.Shape.IsWildcard:
 		return query{}, setupErrorf("the query needs the columns object and subject; name them with AS")
+	case len(relation.Shapes) > 1 && !q.has("relation"):
+		return query{}, setupErrorf("the query serves several relations, so it needs the column relation; name it with AS")
 	case q.has("context") && !q.has("caveat"):
 		return query{}, setupErrorf("the query has the column context, but no column caveat; add the name of the caveat")
-	case q.has("expires") && q.types["expires"] != timestamptzOID:
-		return query{}, setupErrorf("the column expires must have the type timestamptz; convert it, for example with AT TIME ZONE 'UTC'")
+	case q.has("expires") && q.types["expires"] != timestamptzOID && q.types["expires"] != dateOID:
+		return query{}, setupErrorf("the column expires must have the type timestamptz or date; convert it, for example with AT TIME ZONE 'UTC'")
 	}
 	return q, nil
 }
@@ -102,8 +112,13 @@ func (q query) column(name, asType, fallback string) string {
 // statements returns the statements that select the rows for keys. Their columns are those of decodeRow.
 // Objects and subjects have separate statements, because a condition with OR could not use indexes across a join.
 func (q query) statements(keys Keys) []statement {
-	all := fmt.Sprintf("SELECT q.object::text, %s, %s, %s, %s%s", q.column("subject", "text", "'*'"),
-		q.column("caveat", "text", "NULL"), q.column("context", "text", "NULL"), q.column("expires", "timestamptz", "NULL"), q.from)
+	expires := q.column("expires", "timestamptz", "NULL")
+	if q.types["expires"] == dateOID {
+		// A plain cast would depend on the time zone of the session.
+		expires = "q.expires::timestamp AT TIME ZONE 'UTC'"
+	}
+	all := fmt.Sprintf("SELECT q.object::text, %s, %s, %s, %s, %s%s", q.column("relation", "text", literal(q.relation)),
+		q.column("subject", "text", "'*'"), q.column("caveat", "text", "NULL"), q.column("context", "text", "NULL"), expires, q.from)
 	if keys.IsAll {
 		return []statement{{sql: all}}
 	}
@@ -133,7 +148,10 @@ func (q query) restrict(all, column string, keys []string) []statement {
 }
 
 func decodeRow(values [][]byte) Row {
-	return Row{Object: string(values[0]), Subject: string(values[1]), Caveat: string(values[2]), Context: string(values[3]), Expires: decodeExpiry(values[4])}
+	return Row{
+		Object: string(values[0]), Relation: string(values[1]), Subject: string(values[2]),
+		Caveat: string(values[3]), Context: string(values[4]), Expires: decodeExpiry(values[5]),
+	}
 }
 
 // decodeExpiry decodes a timestamptz, which counts microseconds since 2000. The extreme values mean infinity.

@@ -10,9 +10,10 @@ import (
 // maxFailedQueries limits the failures in one call of ReadableRows. One bad key among 100,000 causes 18.
 const maxFailedQueries = 64
 
-// ReadableRows continues a round in which Rows has returned a *SetupError, for example because a cast fails
+// ReadableRows continues a round in which Rows has failed, for example because a cast fails
 // for one row. It splits the keys until their queries succeed, and calls visit for the rows of those queries.
 // It returns the keys whose rows it has visited completely, in their original order. keys.IsAll is ignored.
+// It fails only if the snapshot is lost.
 func (r *Round) ReadableRows(ctx context.Context, shape tuple.Shape, keys Keys, visit func(Row)) (Keys, error) {
 	b := bisection{round: r, shape: shape, visit: visit}
 	if err := b.rollBack(ctx); err != nil {
@@ -40,20 +41,14 @@ func (b *bisection) read(ctx context.Context, ids []string, keysOf func([]string
 		return nil, nil
 	}
 	var rows []Row
-	err := b.round.Rows(ctx, b.shape, keysOf(ids), func(row Row) error {
-		rows = append(rows, row)
-		return nil
-	})
-	if err == nil {
+	readErr := b.round.Rows(ctx, b.shape, keysOf(ids), func(row Row) { rows = append(rows, row) })
+	if readErr == nil {
 		for _, row := range rows {
 			b.visit(row)
 		}
 		return ids, nil
 	}
-	if !isSetupError(err) {
-		return nil, err
-	}
-	if err := b.rollBack(ctx); err != nil || len(ids) == 1 {
+	if err := b.rollBack(ctx); err != nil || len(ids) == 1 || !isSetupError(readErr) {
 		return nil, err
 	}
 	first, err := b.read(ctx, ids[:len(ids)/2], keysOf)

@@ -41,7 +41,7 @@ func TestRound_DeletesOnlyTheMarksOfItsSnapshot(t *testing.T) {
 			f.finish(round, postgres.Outcome{})
 			f.wantMarks("after the commits during a round", "1 2")
 			f.wantMarks("without changes", "")
-			if got := d.Query(t, "SELECT count(*) FROM pemba.marks"); got != "0" {
+			if got := d.Query(t, "SELECT count(*) FROM pemba_shop.marks"); got != "0" {
 				t.Errorf("got %s marks at the end, want 0", got)
 			}
 		})
@@ -61,14 +61,15 @@ func TestRound_KeepsMarksWithoutCausingWork(t *testing.T) {
 	f.app("INSERT INTO memberships VALUES (3, 'ann')")
 	f.register()
 	f.wantMarks("with kept marks", `1 3 @ @NULL @a'"\$,{}`)
-	keep(postgres.Keys{IsAll: true})
-	f.wantMarks("with a kept relation", "all")
 }
 
 func TestRound_IsFenced(t *testing.T) {
 	for name, interfere := range map[string]func(*follower){
 		"by another follower":  func(f *follower) { f.resign(); startFollower(f.t, f.database, f.file) },
-		"by an older sequence": func(f *follower) { f.database.Exec(f.t, "UPDATE pemba.syncs SET sequence = 0") },
+		"by an older sequence": func(f *follower) { f.database.Exec(f.t, "UPDATE pemba_shop.state SET sequence = 0") },
+		"by another destination": func(f *follower) {
+			harness.NoError(f.t, open(f.t, f.database.FollowerURL, f.file).Bind(f.t.Context(), "there"))
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFollower(t, shopTables, shopFile)
@@ -78,15 +79,15 @@ func TestRound_IsFenced(t *testing.T) {
 			round.Close()
 			interfere(f)
 			wantError(t, "Finish", round.Finish(t.Context(), postgres.Outcome{Fence: f.fence.Next(), Token: "late"}), postgres.ErrFenced)
-			if got := f.database.Query(t, "SELECT count(*) FROM pemba.marks, pemba.syncs WHERE token IS DISTINCT FROM 'late'"); got != "1" {
+			if got := f.database.Query(t, "SELECT count(*) FROM pemba_shop.marks, pemba_shop.state WHERE token IS DISTINCT FROM 'late'"); got != "1" {
 				t.Errorf("got %s marks without the late token, want 1", got)
 			}
 			_, err := f.Begin(t.Context())
 			wantError(t, "Begin", err, postgres.ErrFenced)
-			_, err = f.HasWork(t.Context())
+			_, _, err = f.HasWork(t.Context())
 			wantError(t, "HasWork", err, postgres.ErrFenced)
 			f.resign()
-			wantError(t, "Register without the lease", f.Register(t.Context(), f.fence), postgres.ErrFenced)
+			wantError(t, "Register without the lease", f.Register(t.Context(), "here", f.fence), postgres.ErrFenced)
 		})
 	}
 }
@@ -95,7 +96,7 @@ func TestRound_DeletesMarksThatWereLoadedFromADump(t *testing.T) {
 	f := newFollower(t, shopTables, shopFile)
 	f.wantMarks("at the start", "")
 	f.app("INSERT INTO memberships VALUES (1, 'ann'), (2, 'ann')")
-	f.database.Exec(t, "UPDATE pemba.marks SET xid = CASE key WHEN '1' THEN '3' ELSE '9000000000' END::xid8")
+	f.database.Exec(t, "UPDATE pemba_shop.marks SET xid = CASE key WHEN '1' THEN '3' ELSE '9000000000' END::xid8")
 	f.register()
 	f.wantMarks("after the restore", "1 2")
 	f.wantMarks("in the next round", "")
@@ -103,8 +104,8 @@ func TestRound_DeletesMarksThatWereLoadedFromADump(t *testing.T) {
 
 func TestRound_TurnsTooManyMarksIntoAll(t *testing.T) {
 	f := newFollower(t, shopTables, shopFile)
-	f.database.Exec(t, "INSERT INTO pemba.marks (sync, source, key) SELECT 'shop', 'users(id)', i FROM generate_series(0, 100000) i")
+	f.database.Exec(t, "INSERT INTO pemba_shop.marks (source, key) SELECT 'users(id)', i FROM generate_series(0, 100000) i")
 	f.wantMarks("with many keys", "all")
-	f.database.Exec(t, "INSERT INTO pemba.marks (sync, source, key) SELECT 'shop', 'users(id)', i || repeat('x', 1 << 20) FROM generate_series(1, 17) i")
+	f.database.Exec(t, "INSERT INTO pemba_shop.marks (source, key) SELECT 'users(id)', i || repeat('x', 1 << 20) FROM generate_series(1, 17) i")
 	f.wantMarks("with long keys", "all")
 }

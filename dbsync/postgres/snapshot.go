@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -14,7 +15,12 @@ import (
 // blocks migrations of the listed tables, so close it as soon as its rows have been read. The server ends
 // it after 30 idle seconds.
 type Snapshot struct {
+	// Reports has an entry for each relation of the file, under its first shape.
+	Reports map[tuple.Shape]Report
+
 	db *DB
+	// renewed holds the relations that may have changed without marks since the previous snapshot.
+	renewed []tuple.Shape
 	// pg is the connection of the transaction. If it fails, the snapshot must not continue on a new one.
 	pg       *pgconn.PgConn
 	isClosed bool
@@ -22,41 +28,90 @@ type Snapshot struct {
 
 // beginSnapshot starts the transaction. None of its statements takes the snapshot yet.
 //
-// The lock timeout is below the default deadlock_timeout, so in a deadlock with a migration, the follower
-// yields. The next two settings end the transaction of a follower that is paused between or during
-// statements. Without row_security, a query fails if a policy applies to it.
-const beginSnapshot = `BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL lock_timeout = '500ms';
+// The first two settings end the transaction of a follower that is paused between or during statements.
+// Without row_security, a query fails if a policy applies to it.
+const beginSnapshot = `BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY;
 	SET LOCAL idle_in_transaction_session_timeout = '30s'; SET LOCAL tcp_user_timeout = '30s';
 	SET LOCAL row_security = off; SET LOCAL jit = off;`
 
+// Both lock timeouts are below the default deadlock_timeout, so in a deadlock with a migration, the follower yields.
+const (
+	waitForLocks = "SET LOCAL lock_timeout = '500ms';"
+	skipLocks    = "SET LOCAL lock_timeout = '20ms';"
+)
+
+// patientAttempts is how often a snapshot waits for a migration before it leaves out the relations that
+// the migration blocks. So short migrations only delay a round, which stays complete.
+const patientAttempts = 4
+
 var errSnapshotClosed = errors.New("the snapshot of the database is closed")
 
-// Snapshot takes a snapshot for the queries that Verify has accepted. It needs neither the triggers nor a
-// primary. The errors include ErrBusy and ErrChanged.
+// Snapshot verifies the relations whose tables are new or have changed, and takes a snapshot. It needs neither
+// the triggers nor a primary. What concerns only one relation is in its report, and is not an error.
 func (db *DB) Snapshot(ctx context.Context) (*Snapshot, error) {
-	if db.layout == nil {
-		return nil, ErrChanged
-	}
 	if err := db.work.open(ctx); err != nil {
+		return nil, err
+	}
+	for attempt := 0; ; attempt++ {
+		isPatient := attempt < patientAttempts
+		s, err := db.trySnapshot(ctx, isPatient)
+		if !isPatient || !isTransient(err) {
+			return s, err
+		}
+	}
+}
+
+func (db *DB) trySnapshot(ctx context.Context, isPatient bool) (*Snapshot, error) {
+	if err := db.verifyRelations(ctx, isPatient); err != nil {
 		return nil, err
 	}
 	// The locks must come first. After TRUNCATE, a rewriting ALTER TABLE, or a view that switches to a new
 	// table, an older snapshot would see no rows.
-	s, err := db.begin(ctx, db.layout.locks)
-	if isSetupError(err) {
-		// Verify was able to take these locks, and its next call says what has changed.
-		return nil, fmt.Errorf("%w: %s", ErrChanged, err.Error())
-	}
+	s, err := db.beginLocked(ctx, isPatient)
 	if err != nil {
 		return nil, err
 	}
-	fingerprint, err := s.fingerprint(ctx, db.layout)
-	if err == nil && fingerprint != db.layout.fingerprint {
-		err = ErrChanged
-	}
-	if err != nil {
+	if err := s.compareLayouts(ctx, isPatient); err != nil {
 		s.Close()
 		return nil, err
+	}
+	s.Reports = map[tuple.Shape]Report{}
+	for _, r := range db.relations {
+		s.Reports[r.Shape] = Report{Err: r.err}
+		if r.layout != nil {
+			s.Reports[r.Shape] = r.layout.report
+		}
+	}
+	return s, nil
+}
+
+// beginLocked starts a transaction that has locked the tables of all verified relations. A relation whose locks
+// it cannot take fails, except that a patient call returns errBusy.
+func (db *DB) beginLocked(ctx context.Context, isPatient bool) (*Snapshot, error) {
+	if isPatient {
+		locks := waitForLocks
+		for _, r := range db.verified() {
+			locks += r.layout.locks
+		}
+		s, err := db.begin(ctx, locks)
+		if !isSetupError(err) {
+			return s, err
+		}
+	}
+	s, err := db.begin(ctx, skipLocks)
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range db.verified() {
+		_, lockErr := s.run(ctx, "SAVEPOINT locks;"+r.layout.locks+"RELEASE locks")
+		if lockErr == nil {
+			continue
+		}
+		if _, err := s.run(ctx, "ROLLBACK TO locks; RELEASE locks"); err != nil {
+			s.Close()
+			return nil, lockErr
+		}
+		db.fail(r, lockErr)
 	}
 	return s, nil
 }
@@ -84,27 +139,47 @@ func (s *Snapshot) Close() {
 	s.isClosed = true
 }
 
-// Rows calls visit for the rows of a relation that keys selects, in no particular order and possibly more
-// than once. It holds only one row in memory. visit must not use the snapshot. The errors include
-// that of visit, and ErrChanged. After an error, the rows that were visited must not be used.
-func (s *Snapshot) Rows(ctx context.Context, shape tuple.Shape, keys Keys, visit func(Row) error) error {
-	q, ok := s.db.layout.queries[shape]
-	if !ok {
-		return fmt.Errorf("%s has no relation %s", s.db.file.Path, shape)
+// Rows calls visit for the rows that keys selects from the relation with the given first shape, in no particular
+// order and possibly more than once. It holds only one row in memory. visit must not use the snapshot. After
+// an error, the rows that were visited must not be used.
+func (s *Snapshot) Rows(ctx context.Context, shape tuple.Shape, keys Keys, visit func(Row)) error {
+	r := s.db.relations[slices.IndexFunc(s.db.relations, func(r *relation) bool { return r.Shape == shape })]
+	if r.layout == nil {
+		return r.err
 	}
-	for _, statement := range q.statements(keys) {
-		err := s.stream(ctx, statement, func(values [][]byte) error { return visit(decodeRow(values)) })
-		if err != nil {
-			return fmt.Errorf("query %s: %w", shape, err)
+	err := s.rows(ctx, r.layout, keys, visit)
+	if isTransient(err) {
+		s.db.fail(r, err)
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", s.db.place(r), err)
+	}
+	return nil
+}
+
+func (s *Snapshot) rows(ctx context.Context, l *layout, keys Keys, visit func(Row)) error {
+	if l.hasPolicies {
+		if _, err := s.run(ctx, "SET LOCAL row_security = on"); err != nil {
+			return err
 		}
 	}
-	return s.requireSameTables(ctx)
+	for _, statement := range l.query.statements(keys) {
+		if err := s.stream(ctx, statement, func(values [][]byte) { visit(decodeRow(values)) }); err != nil {
+			return err
+		}
+	}
+	rows, err := s.run(ctx, "SET LOCAL row_security = off;"+l.changesDuringSnapshot())
+	if err == nil && len(rows) > 0 {
+		return errTablesChange
+	}
+	return err
 }
 
 func (s *Snapshot) run(ctx context.Context, statements string) ([][]string, error) {
 	if s.isClosed {
 		return nil, errSnapshotClosed
 	}
+	defer s.db.NoteProgress()
 	return run(ctx, s.pg, statements)
 }
 
@@ -116,21 +191,20 @@ type statement struct {
 
 // stream calls visit with the values of each row in PostgreSQL's binary format. NULL is nil. The values
 // are valid only during the call.
-func (s *Snapshot) stream(ctx context.Context, st statement, visit func(values [][]byte) error) error {
+func (s *Snapshot) stream(ctx context.Context, st statement, visit func(values [][]byte)) error {
 	if s.isClosed {
 		return errSnapshotClosed
 	}
 	const binaryFormat = 1
 	reader := s.pg.ExecParams(ctx, st.sql, st.parameters, nil, nil, []int16{binaryFormat})
-	var visitErr error
-	for visitErr == nil && reader.NextRow() {
-		visitErr = visit(reader.Values())
+	for reader.NextRow() {
+		s.db.NoteProgress()
+		visit(reader.Values())
 	}
-	_, err := reader.Close()
-	if visitErr == nil && err != nil {
+	if _, err := reader.Close(); err != nil {
 		return queryError(ctx, err)
 	}
-	return visitErr
+	return nil
 }
 
 // describe parses a statement without running it, and returns its columns.

@@ -3,9 +3,10 @@
 package postgres_test
 
 import (
-	"errors"
+	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -32,8 +33,6 @@ func TestSnapshot_SelectsRowsByKeysOfEveryType(t *testing.T) {
 		{"u AS object, n AS subject", postgres.Keys{Objects: []string{strings.ToUpper(id)}, Subjects: []string{"1.5", "2"}}, "@2"},
 	} {
 		db := open(t, d.FollowerURL, parse(t, fileOf("SELECT "+c.columns+" FROM k", "k: all")))
-		_, err := db.Verify(t.Context())
-		harness.NoError(t, err)
 		s, err := db.Snapshot(t.Context())
 		harness.NoError(t, err)
 		if got := pairs(t, s, c.keys); got != c.want {
@@ -46,24 +45,31 @@ func TestSnapshot_DecodesOptionalColumns(t *testing.T) {
 	file := parse(t, strings.Replace(fileOf(`SELECT 1 AS object, 'c' AS caveat, '{"a": 1}'::jsonb AS context, at::timestamptz AS expires
 		FROM unnest(ARRAY[NULL, 'infinity', '-infinity', '1960-01-01Z', '1970-01-01 00:00:01.5Z', '9999-01-01Z']) at`, ""), "@user", "@user:*", 1))
 	db := open(t, pgtest.Shared(t).NewDatabase(t).FollowerURL, file)
-	report, err := db.Verify(t.Context())
-	harness.NoError(t, err)
-	shape := file.Relations[0].Shape
-	if got := report.Columns[shape]; got != (postgres.Columns{HasCaveat: true, HasContext: true, HasExpires: true}) {
-		t.Errorf("got the columns %+v, want all", got)
-	}
 	s, err := db.Snapshot(t.Context())
 	harness.NoError(t, err)
+	shape := file.Relations[0].Shape
+	if got := s.Reports[shape].Columns; got != (postgres.Columns{HasCaveat: true, HasContext: true, HasExpires: true}) {
+		t.Errorf("got the columns %+v, want all but the relation", got)
+	}
 	var got, want []postgres.Row
-	harness.NoError(t, s.Rows(t.Context(), shape, postgres.Keys{IsAll: true}, func(row postgres.Row) error {
-		got = append(got, row)
-		return nil
-	}))
+	harness.NoError(t, s.Rows(t.Context(), shape, postgres.Keys{IsAll: true}, func(row postgres.Row) { got = append(got, row) }))
 	for _, expires := range []int64{0, tuple.Forever, 1, 1, 1.5e9, tuple.Forever} {
-		want = append(want, postgres.Row{Object: "1", Subject: "*", Caveat: "c", Context: `{"a": 1}`, Expires: expires})
+		want = append(want, postgres.Row{Object: "1", Relation: "member", Subject: "*", Caveat: "c", Context: `{"a": 1}`, Expires: expires})
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("the rows differ (-want +got):\n%s", diff)
+	}
+}
+
+func TestSnapshot_EndsAccessWhenADateBeginsInUTC(t *testing.T) {
+	d := pgtest.Shared(t).NewDatabase(t)
+	d.Exec(t, "ALTER DATABASE "+d.Name+" SET timezone = 'Asia/Tokyo'")
+	s, err := open(t, d.FollowerURL, parse(t, fileOf("SELECT 1 AS object, 2 AS subject, '1970-01-02'::date AS expires", ""))).Snapshot(t.Context())
+	harness.NoError(t, err)
+	var got time.Duration
+	harness.NoError(t, s.Rows(t.Context(), members, postgres.Keys{IsAll: true}, func(row postgres.Row) { got = time.Duration(row.Expires) }))
+	if got != 24*time.Hour {
+		t.Errorf("got an expiry %v after 1970 began, want 24h", got)
 	}
 }
 
@@ -78,8 +84,15 @@ func TestSnapshot_NeverSeesATableEmptiedByALaterTruncate(t *testing.T) {
 
 	_, err = migration.Exec(t.Context(), "BEGIN; "+reload)
 	harness.NoError(t, err)
-	_, err = f.Begin(t.Context())
-	wantError(t, "Begin during TRUNCATE", err, postgres.ErrBusy)
+	round = f.begin()
+	wantErrorText(t, "a round during TRUNCATE", round.Reports[members].Err, "has locked one of the tables")
+	wantErrorText(t, "the rows during TRUNCATE", rowsError(t, round), "has locked one of the tables")
+	round.Close()
+	_, err = migration.Exec(t.Context(), "ROLLBACK")
+	harness.NoError(t, err)
+	harness.Eventually(t, "the end of the fault", func() bool { return report(t, f.DB).Err == nil })
+	_, err = migration.Exec(t.Context(), "BEGIN; "+reload)
+	harness.NoError(t, err)
 
 	// The migration commits while the follower waits for its lock.
 	committed := make(chan error, 1)
@@ -90,10 +103,11 @@ func TestSnapshot_NeverSeesATableEmptiedByALaterTruncate(t *testing.T) {
 		committed <- err
 	}()
 	harness.Eventually(t, "the lock", func() bool {
-		round, err = f.Begin(t.Context())
-		return !errors.Is(err, postgres.ErrBusy)
+		round.Close()
+		round = f.begin()
+		return round.Reports[members].Err == nil
 	})
-	harness.NoError(t, errors.Join(err, <-committed))
+	harness.NoError(t, <-committed)
 	if got := pairs(t, round.Snapshot, postgres.Keys{IsAll: true}); got != "1@ann" {
 		t.Errorf("got the rows %q, want 1@ann", got)
 	}
@@ -107,10 +121,38 @@ func TestSnapshot_LimitsItsIdleTimeAndRefusesLaterPolicies(t *testing.T) {
 	}
 	round.Close()
 	f.database.Exec(t, "ALTER TABLE users ENABLE ROW LEVEL SECURITY")
-	_, err := f.Begin(t.Context())
-	wantError(t, "Begin with row-level security", err, postgres.ErrChanged)
-	_, err = f.Verify(t.Context())
-	wantErrorText(t, "Verify with row-level security", err, "row-level security policy")
+	wantErrorText(t, "with row-level security", report(t, f.DB).Err, "row-level security")
+}
+
+func TestSnapshot_AcceptsPoliciesOnlyWhileTheyHideNothing(t *testing.T) {
+	const open = "CREATE POLICY everything ON users FOR SELECT TO $follower USING (true)"
+	for name, change := range map[string]string{
+		"a narrower policy":    "ALTER POLICY everything ON users USING (id <> 'ann')",
+		"no policy":            "DROP POLICY everything ON users",
+		"a restrictive policy": "CREATE POLICY less ON users AS RESTRICTIVE USING (id <> 'ann')",
+		"another role":         "GRANT $app TO $follower",
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := pgtest.Shared(t).NewDatabase(t)
+			roles := strings.NewReplacer("$follower", d.FollowerRole, "$app", d.AppRole)
+			d.Exec(t, shopTables+roles.Replace(`INSERT INTO memberships VALUES (1, 'ann'); ALTER TABLE users ENABLE ROW LEVEL SECURITY;
+				CREATE TABLE "secret {(" (id text); CREATE POLICY own ON users USING (id = current_setting('app.user') OR id IN (TABLE "secret {("));
+				CREATE POLICY of_app ON users AS RESTRICTIVE TO $app USING (false);`+open))
+			f := startFollower(t, d, parse(t, shopFile))
+			round := f.begin()
+			if got := pairs(t, round.Snapshot, postgres.Keys{Subjects: []string{"ann"}}); got != "1@ann" {
+				t.Errorf("got the rows %q, want 1@ann", got)
+			}
+			round.Close()
+			pgtest.Query(t, d.SuperuserURL, roles.Replace(change))
+			round = f.begin()
+			if err := rowsError(t, round); err == nil {
+				t.Error("got no error from a query whose rows may be hidden")
+			}
+			round.Close()
+			harness.Eventually(t, "the refusal", func() bool { return strings.Contains(fmt.Sprint(report(t, f.DB).Err), "row-level security") })
+		})
+	}
 }
 
 func TestSnapshot_NeverMixesInLaterDefinitions(t *testing.T) {
@@ -122,8 +164,8 @@ func TestSnapshot_NeverMixesInLaterDefinitions(t *testing.T) {
 		wantErrorText(t, "replacing "+view+" during a snapshot", err, "lock timeout")
 	}
 	f.database.Exec(t, "ALTER TABLE m ATTACH PARTITION later DEFAULT")
-	err := round.Rows(t.Context(), members, postgres.Keys{IsAll: true}, func(postgres.Row) error { return nil })
-	wantError(t, "Rows after a partition was attached", err, postgres.ErrChanged)
+	err := rowsError(t, round)
+	wantErrorText(t, "Rows after a partition was attached", err, "is changing the tables")
 }
 
 func TestSnapshot_NeverReadsAnotherTableOfTheSameName(t *testing.T) {
@@ -133,8 +175,8 @@ func TestSnapshot_NeverReadsAnotherTableOfTheSameName(t *testing.T) {
 			GRANT USAGE ON SCHEMA next TO PUBLIC; GRANT SELECT ON next.m TO PUBLIC; ALTER DATABASE `+d.Name+" SET search_path = first, app")
 		round := startFollower(t, d, parse(t, partitionedFile)).begin()
 		d.Exec(t, "INSERT INTO next.m TABLE app.m;"+swap)
-		err := round.Rows(t.Context(), members, postgres.Keys{IsAll: true}, func(postgres.Row) error { return nil })
-		wantError(t, swap, err, postgres.ErrChanged)
+		err := rowsError(t, round)
+		wantErrorText(t, swap, err, "is changing the tables")
 	}
 }
 
@@ -149,9 +191,8 @@ func TestSnapshot_NoticesChangesOfNestedTypes(t *testing.T) {
 		"ALTER TYPE pair RENAME ATTRIBUTE w TO x",
 	} {
 		f.database.Exec(t, change)
-		_, err := f.Begin(t.Context())
-		wantError(t, change, err, postgres.ErrChanged)
-		f.register()
+		f.wantMarks(change, "all")
+		f.wantMarks("in the next round", "")
 	}
 }
 
@@ -159,11 +200,12 @@ func TestSnapshot_NoticesChangesThatLeaveNoMarks(t *testing.T) {
 	f := newFollower(t, partitionedTables+`CREATE TYPE kind AS ENUM ('a'); ALTER TABLE m ADD k kind;
 		CREATE VIEW v AS TABLE m; GRANT SELECT ON v TO PUBLIC`, fileOf("SELECT t AS object, u AS subject FROM v", "m: {object: t}"))
 	f.app("INSERT INTO m VALUES (1, 'ann')")
+	f.wantMarks("at the start", "1")
 	for _, harmless := range []string{
-		"VACUUM FULL m", "ANALYZE m", "GRANT SELECT ON m TO PUBLIC", "CREATE TABLE other ()", postgres.InstallSQL(f.file, f.database.FollowerRole),
+		"VACUUM m", "ANALYZE m", "GRANT SELECT ON m TO PUBLIC", "CREATE TABLE other ()", postgres.InstallSQL(f.file, f.database.FollowerRole),
 	} {
 		f.database.Exec(t, harmless)
-		f.finish(f.begin(), postgres.Outcome{})
+		f.wantMarks(harmless, "")
 	}
 	name := f.database.Query(t, "SELECT min(tgname) FROM pg_trigger WHERE tgrelid = 'low'::regclass")
 	for _, change := range []string{
@@ -179,13 +221,7 @@ func TestSnapshot_NoticesChangesThatLeaveNoMarks(t *testing.T) {
 			"GRANT USAGE ON SCHEMA " + f.database.FollowerRole + " TO PUBLIC; GRANT SELECT ON " + f.database.FollowerRole + ".v TO PUBLIC",
 	} {
 		f.database.Exec(t, change)
-		_, err := f.Begin(t.Context())
-		wantError(t, change, err, postgres.ErrChanged)
-		f.register()
+		f.wantMarks(change, "all")
+		f.wantMarks("in the next round", "")
 	}
-	f.database.Exec(t, "ALTER TABLE m DETACH PARTITION low")
-	harness.Eventually(t, "an idle follower to notice the change", func() bool {
-		_, err := f.HasWork(t.Context())
-		return errors.Is(err, postgres.ErrChanged)
-	})
 }

@@ -1,41 +1,36 @@
-  -- pemba.token waits until pemba has every change that was committed before the call, and returns a
+  -- This function waits until pemba has every change that was committed before the call, and returns a
   -- consistency token for "at least". Errors: PB001 timeout, PB002 changes are held back, PB003 wrong use.
-  CREATE OR REPLACE FUNCTION pemba.token(timeout interval, sync text DEFAULT NULL) RETURNS text
+  CREATE OR REPLACE FUNCTION {{schema}}.token(timeout interval) RETURNS text
   LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $token$
   DECLARE
     started CONSTANT timestamptz := clock_timestamp();
     waited interval;
     call record;
-    round pemba.syncs;
+    round {{schema}}.state;
   BEGIN
     IF timeout IS NULL OR timeout <= '0s' THEN
-      RAISE 'pemba.token needs a positive timeout, such as ''2s''' USING ERRCODE = 'PB003';
+      RAISE 'token() needs a positive timeout, such as ''2s''' USING ERRCODE = 'PB003';
     ELSIF pg_is_in_recovery() THEN
-      RAISE 'pemba.token cannot run on a standby, which may lack recent commits; call it on the primary' USING ERRCODE = 'PB003';
+      RAISE 'token() cannot run on a standby, which may lack recent commits; call it on the primary' USING ERRCODE = 'PB003';
     ELSIF current_setting('transaction_isolation') <> 'read committed' THEN
-      RAISE 'pemba.token needs the isolation level READ COMMITTED; call it in a transaction of that level' USING ERRCODE = 'PB003';
+      RAISE 'token() needs the isolation level READ COMMITTED; call it in a transaction of that level' USING ERRCODE = 'PB003';
     ELSIF pg_current_xact_id_if_assigned() IS NOT NULL THEN
-      RAISE 'pemba.token cannot wait for the writes of its own transaction; call it after the commit' USING ERRCODE = 'PB003';
+      RAISE 'token() cannot wait for the writes of its own transaction; call it after the commit' USING ERRCODE = 'PB003';
     END IF;
-    SELECT name, rounds, pg_current_snapshot() AS snapshot, count(*) OVER () AS matches INTO call FROM pemba.syncs WHERE name = sync OR sync IS NULL;
-    IF NOT FOUND THEN
-      RAISE 'the database has no sync named %', sync USING ERRCODE = 'PB003';
-    ELSIF call.matches > 1 THEN
-      RAISE 'the database has several syncs; name one, as in pemba.token(''2s'', %)', quote_literal(call.name) USING ERRCODE = 'PB003';
-    END IF;
+    SELECT rounds, pg_current_snapshot() AS snapshot INTO call FROM {{schema}}.state;
 
     BEGIN
       LOOP
         -- The lock asks the follower for a round, even if there are no marks.
-        PERFORM pg_try_advisory_xact_lock_shared({{lock}}, hashtext(call.name));
+        PERFORM pg_try_advisory_xact_lock_shared({{lock}});
         waited := clock_timestamp() - started;
         IF waited >= timeout THEN
-          RAISE 'the sync % has not caught up within %; check that its follower is running', call.name, timeout USING ERRCODE = 'PB001';
+          RAISE 'the sync {{name}} has not caught up within %; "pemba sync list" shows its state', timeout USING ERRCODE = 'PB001';
         END IF;
         PERFORM pg_sleep_for(least(greatest(waited / 10, '2ms'), '50ms', timeout - waited));
         -- The round must have ended after the call, and have seen every transaction that the call saw.
-        SELECT * INTO round FROM pemba.syncs s
-        WHERE s.name = call.name AND s.rounds <> call.rounds AND pg_snapshot_xmax(s.snapshot) >= pg_snapshot_xmax(call.snapshot)
+        SELECT * INTO round FROM {{schema}}.state s
+        WHERE s.rounds <> call.rounds AND pg_snapshot_xmax(s.snapshot) >= pg_snapshot_xmax(call.snapshot)
           AND NOT EXISTS (SELECT FROM pg_snapshot_xip(s.snapshot) AS running WHERE pg_visible_in_snapshot(running, call.snapshot));
         IF FOUND THEN
           -- Only an error releases the lock before the caller's transaction ends.
@@ -46,7 +41,7 @@
       NULL;
     END;
     IF round.token IS NULL THEN
-      RAISE 'the sync % is holding back changes: %', call.name, round.obstacle USING ERRCODE = 'PB002';
+      RAISE 'the sync {{name}} is holding back changes: %', round.obstacle USING ERRCODE = 'PB002';
     END IF;
     RETURN round.token;
   END $token$;

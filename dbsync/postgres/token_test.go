@@ -10,7 +10,7 @@ import (
 	"github.com/pemba-authz/pemba/test/pgtest"
 )
 
-// callToken calls pemba.token in the background, and returns once the call waits. The channel gets the
+// callToken calls pemba_shop.token in the background, and returns once the call waits. The channel gets the
 // token or the text of the error.
 func (f *follower) callToken() <-chan string {
 	f.t.Helper()
@@ -23,12 +23,12 @@ func (f *follower) callToken() <-chan string {
 	go func() {
 		defer close(ended)
 		var token string
-		if err := conn.QueryRow(f.t.Context(), "SELECT pemba.token('1 min')").Scan(&token); err != nil {
+		if err := conn.QueryRow(f.t.Context(), "SELECT pemba_shop.token('1 min')").Scan(&token); err != nil {
 			token = err.Error()
 		}
 		result <- token
 	}()
-	harness.Eventually(f.t, "the call of pemba.token", func() bool {
+	harness.Eventually(f.t, "the call of pemba_shop.token", func() bool {
 		return f.database.Query(f.t, `SELECT count(*) FROM pg_locks JOIN pg_database d ON d.oid = database
 			WHERE locktype = 'advisory' AND datname = current_database()`) == "1"
 	})
@@ -51,7 +51,7 @@ func TestToken_WaitsForARoundThatSawTheCommit(t *testing.T) {
 		result := f.callToken()
 		f.finish(early, postgres.Outcome{Token: "old"})
 		// This call gives the first one the time to accept the old token.
-		_, err = pgtest.TryQuery(t.Context(), f.database.AppURL, "SELECT pemba.token('150ms')")
+		_, err = pgtest.TryQuery(t.Context(), f.database.AppURL, "SELECT pemba_shop.token('150ms')")
 		wantErrorText(t, "without a further round", err, "has not caught up within")
 		f.finish(f.begin(), postgres.Outcome{Token: "new"})
 		if got := <-result; got != "new" {
@@ -77,6 +77,10 @@ func TestToken_AsksForARoundEvenWithoutMarks(t *testing.T) {
 	}
 
 	result = f.callToken()
+	// A round that decides nothing leaves the caller waiting.
+	f.finish(f.begin(), postgres.Outcome{})
+	_, err := pgtest.TryQuery(t.Context(), f.database.AppURL, "SELECT pemba_shop.token('150ms')")
+	wantErrorText(t, "after a round that decides nothing", err, "has not caught up within")
 	f.finish(f.begin(), postgres.Outcome{Obstacle: "a ban is unwritten"})
 	if got, want := <-result, "ERROR: the sync shop is holding back changes: a ban is unwritten (SQLSTATE PB002)"; got != want {
 		t.Errorf("got %q, want %q", got, want)
@@ -85,13 +89,10 @@ func TestToken_AsksForARoundEvenWithoutMarks(t *testing.T) {
 
 func TestToken_RefusesWrongUse(t *testing.T) {
 	f := newFollower(t, shopTables, shopFile)
-	installSync(t, f.database, parse(t, "name: other"+shopFile[len("name: shop"):]))
 	for statements, want := range map[string]string{
-		"SELECT pemba.token(NULL, 'shop')":                                        "positive timeout",
-		"SELECT pemba.token('2s')":                                                "several syncs",
-		"SELECT pemba.token('2s', 'x')":                                           "no sync named x",
-		"BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT pemba.token('2s', 'shop')": "READ COMMITTED",
-		"BEGIN; SAVEPOINT s; DELETE FROM users; SELECT pemba.token('2s', 'shop')": "its own transaction",
+		"SELECT pemba_shop.token(NULL)":                                        "positive timeout",
+		"BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT pemba_shop.token('2s')": "READ COMMITTED",
+		"BEGIN; SAVEPOINT s; DELETE FROM users; SELECT pemba_shop.token('2s')": "its own transaction",
 	} {
 		_, err := pgtest.TryQuery(t.Context(), f.database.AppURL, statements)
 		wantErrorText(t, statements, err, want)

@@ -34,18 +34,18 @@ func keysOf(table syncfile.Table) []tableKey {
 	return slices.DeleteFunc(keys, func(k tableKey) bool { return k.column == "" })
 }
 
-// A target says which tuples the key of a mark selects.
+// A target says which tuples the key of a mark selects. Its shape identifies a relation of the file.
 type target struct {
 	shape tuple.Shape
 	side  side
 }
 
-// source is the value of pemba.marks.source for the marks that a round keeps for t.
+// source is the value of marks.source for the marks that a round keeps for t.
 func (t target) source() string { return t.shape.String() + " " + string(t.side) }
 
 // A trigger marks the values of one column for one sync. In the database, it consists of a function, and
-// on each partition a trigger for rows and a trigger for TRUNCATE. Relations that use the same column
-// share it, so that the application writes only one mark.
+// a trigger on each partition. Relations that use the same column share it, so that the application writes
+// only one mark. TRUNCATE needs no trigger; see layout.files.
 type trigger struct {
 	sync  string
 	table syncfile.TableName
@@ -54,16 +54,16 @@ type trigger struct {
 	targets []target
 }
 
-// triggersOf returns the triggers that a file needs, in the order of their first use.
-func triggersOf(file *syncfile.File) []trigger {
+// triggersOf returns the triggers that some relations of a sync need, in the order of their first use.
+func triggersOf(sync string, relations ...syncfile.Relation) []trigger {
 	var triggers []trigger
-	for _, relation := range file.Relations {
+	for _, relation := range relations {
 		for _, table := range relation.Tables {
 			for _, key := range keysOf(table) {
 				i := slices.IndexFunc(triggers, func(t trigger) bool { return t.table == table.Name && t.column == key.column })
 				if i < 0 {
 					i = len(triggers)
-					triggers = append(triggers, trigger{sync: file.Name, table: table.Name, column: key.column})
+					triggers = append(triggers, trigger{sync: sync, table: table.Name, column: key.column})
 				}
 				triggers[i].targets = append(triggers[i].targets, target{relation.Shape, key.side})
 			}
@@ -72,7 +72,7 @@ func triggersOf(file *syncfile.File) []trigger {
 	return triggers
 }
 
-// source is the value of pemba.marks.source for the marks of t.
+// source is the value of marks.source for the marks of t.
 func (t trigger) source() string {
 	if t.column == "" {
 		return t.table.String()
@@ -89,7 +89,7 @@ func shortHash(text string) string {
 	return fmt.Sprintf("%x", sum[:6])
 }
 
-// name is the name of the function and of the trigger for rows.
+// name is the name of the function and of the trigger.
 func (t trigger) name() string { return triggerPrefix(t.sync) + shortHash(t.source()) }
 
 // body returns the code of the function. A NULL key marks whole relations. That is also the result if a
@@ -97,7 +97,7 @@ func (t trigger) name() string { return triggerPrefix(t.sync) + shortHash(t.sour
 // cast, concat cannot call code that the table's owner has defined. PL/pgSQL prepares each expression again
 // in every transaction, so the code evaluates as few of them as possible.
 func (t trigger) body() string {
-	insert := fmt.Sprintf("INSERT INTO pemba.marks (sync, source, key) VALUES (%s, %s,", literal(t.sync), literal(t.source()))
+	insert := fmt.Sprintf("INSERT INTO %s.marks (source, key) VALUES (%s,", identifier(schemaOf(t.sync)), literal(t.source()))
 	if t.column == "" {
 		return fmt.Sprintf(`
   BEGIN
@@ -130,58 +130,26 @@ func (t trigger) body() string {
   END `, insert, identifier(t.column))
 }
 
-// These values of pg_trigger.tgtype mean AFTER INSERT OR UPDATE OR DELETE FOR EACH ROW, and AFTER TRUNCATE.
-const (
-	rowTriggerType      = 29
-	truncateTriggerType = 32
-)
+// rowTriggerType is the value of pg_trigger.tgtype for AFTER INSERT OR UPDATE OR DELETE FOR EACH ROW.
+const rowTriggerType = 29
 
-// VerifyTriggers checks that the statements of InstallSQL have been applied, and that every listed table
-// and all its partitions and children have their triggers. Call it after Verify. Its errors are those of
-// Verify, and ErrChanged.
-//
-// PostgreSQL copies only row triggers to a new partition. So a missing trigger for TRUNCATE is only a
-// warning, and truncating such a table causes ErrChanged instead of a mark.
-func (db *DB) VerifyTriggers(ctx context.Context) (warnings []string, err error) {
-	s, err := db.Snapshot(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer s.Close()
-	fix := fmt.Sprintf(`apply the statements that "pemba sync sql %s --role ROLE" prints`, db.file.Path)
-	rows, err := s.run(ctx, "SELECT FROM pemba.syncs JOIN pemba.leases ON sync = name WHERE name = "+db.name+" AND NOT EXISTS (SELECT FROM pemba.marks LIMIT 0)")
-	if isSetupError(err) || err == nil && len(rows) == 0 {
-		return nil, setupErrorf("the sync %s is not installed in the database, or this role may not use its tables; %s", db.file.Name, fix)
-	}
-	if err != nil {
-		return nil, err
-	}
-	updated := *db.layout
-	updated.withoutTruncateTrigger = nil
-	for _, t := range triggersOf(db.file) {
-		exists := fmt.Sprintf(`EXISTS (SELECT FROM pg_trigger t JOIN pg_proc p ON p.oid = tgfoid
-			WHERE tgrelid = family.oid AND tgenabled = 'A' AND tgqual IS NULL AND tgattr = '' AND prosecdef AND proname = %s
-			AND btrim(replace(prosrc, E'\r', '')) = btrim(%s) AND tgtype =`, literal(t.name()), literal(t.body()))
-		rows, err := s.run(ctx, fmt.Sprintf("%s SELECT oid, oid::regclass, %s %d), %s %d) FROM family",
-			withFamily(regclass(t.table)), exists, rowTriggerType, exists, truncateTriggerType))
+// applyAgain is the remedy for everything that InstallSQL repairs.
+const applyAgain = `apply the output of "pemba sync sql"`
+
+// verifyTriggers returns a *SetupError unless every listed table and all its partitions and children have their triggers.
+func (v *verifier) verifyTriggers(ctx context.Context) error {
+	for _, t := range triggersOf(v.snapshot.db.name, v.relation) {
+		rows, err := v.snapshot.run(ctx, fmt.Sprintf(`%s SELECT oid::regclass FROM family WHERE NOT EXISTS (
+			SELECT FROM pg_trigger JOIN pg_proc p ON p.oid = tgfoid JOIN pg_namespace n ON n.oid = pronamespace
+			WHERE tgrelid = family.oid AND tgenabled = 'A' AND tgqual IS NULL AND tgattr = '' AND tgtype = %d AND prosecdef
+			AND nspname = %s AND proname = %s AND tgname = proname AND btrim(replace(prosrc, E'\r', '')) = btrim(%s))`,
+			withFamily(regclass(t.table)), rowTriggerType, literal(schemaOf(t.sync)), literal(t.name()), literal(t.body())))
 		if err != nil {
-			return nil, err
+			return err
 		}
-		for _, row := range rows {
-			oid, name, hasRowTrigger, hasTruncateTrigger := row[0], row[1], row[2] == sqlTrue, row[3] == sqlTrue
-			if !hasRowTrigger {
-				return nil, setupErrorf("on the table %s, the trigger for %s is missing, changed or not ENABLE ALWAYS; %s", name, t.source(), fix)
-			}
-			if !hasTruncateTrigger && !slices.Contains(updated.withoutTruncateTrigger, oid) {
-				updated.withoutTruncateTrigger = append(updated.withoutTruncateTrigger, oid)
-				warnings = append(warnings, fmt.Sprintf("the table %s has no trigger for TRUNCATE, so truncating it causes a whole comparison; %s", name, fix))
-			}
+		if len(rows) > 0 {
+			return setupErrorf("on the table %s, the trigger for %s is missing, changed or not ENABLE ALWAYS; %s", rows[0][0], t.source(), applyAgain)
 		}
 	}
-	updated.fingerprint, err = s.fingerprint(ctx, &updated)
-	if err != nil {
-		return nil, err
-	}
-	db.layout = &updated
-	return warnings, nil
+	return nil
 }

@@ -1,98 +1,71 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/pemba-authz/pemba/dbsync/syncfile"
-	"github.com/pemba-authz/pemba/tuple"
 )
 
-// A Report describes the queries that Verify has accepted.
-type Report struct {
-	// Warnings are sentences that begin with the file, the line and the shape.
-	Warnings []string
-	Columns  map[tuple.Shape]Columns
-}
-
-// Verify checks that the result of each query depends only on its listed tables, and only in the way
-// that their keys say. It needs nothing of InstallSQL except the privilege to read. The errors include
-// *SetupError and ErrBusy. Call it before the first snapshot, and again after ErrChanged.
-//
-// The server logs the parse tree of each query. So that a follower that keeps starting again does not fill
-// that log, Verify returns its previous report while the fingerprint stays the same.
-func (db *DB) Verify(ctx context.Context) (Report, error) {
-	s, err := db.Snapshot(ctx)
-	if errors.Is(err, ErrChanged) {
-		return db.verify(ctx)
-	}
-	if err != nil {
-		return Report{}, err
-	}
-	s.Close()
-	return db.layout.report, nil
-}
-
-func (db *DB) verify(ctx context.Context) (Report, error) {
-	db.layout = nil
-	if err := db.work.open(ctx); err != nil {
-		return Report{}, err
+// verify checks that the result of a relation's query depends only on its listed tables, and finds out whether
+// its keys and triggers mark every change. It needs nothing of InstallSQL except the privilege to read.
+func (db *DB) verify(ctx context.Context, r *relation, waitsForLocks bool) (*layout, error) {
+	timeout := skipLocks
+	if waitsForLocks {
+		timeout = waitForLocks
 	}
 	// The snapshot must not be newer than the definitions that are verified, or the fingerprint would hide a change.
-	s, err := db.begin(ctx, "SELECT")
+	s, err := db.begin(ctx, timeout+"SET LOCAL row_security = on; SELECT")
 	if err != nil {
-		return Report{}, err
+		return nil, err
 	}
 	defer s.Close()
-	report := Report{Columns: map[tuple.Shape]Columns{}}
-	queries := map[tuple.Shape]query{}
-	var relations []catalogEntry
-	var types []string
-	for _, relation := range db.file.Relations {
-		where := fmt.Sprintf("%s:%d: %s", db.file.Path, relation.Line, relation.Shape)
-		v := verifier{snapshot: s, relation: relation}
-		if err := v.verify(ctx); err != nil {
-			return Report{}, fmt.Errorf("%s: %w", where, err)
-		}
-		for _, warning := range v.warnings {
-			report.Warnings = append(report.Warnings, where+": "+warning)
-		}
-		report.Columns[relation.Shape] = Columns{v.query.has("caveat"), v.query.has("context"), v.query.has("expires")}
-		queries[relation.Shape] = v.query
-		relations = append(relations, v.relations...)
-		types = append(types, v.types...)
+	v := verifier{snapshot: s, relation: r.Relation, place: db.place(r)}
+	if err := v.verify(ctx); err != nil {
+		return nil, err
 	}
-	l, err := s.newLayout(ctx, queries, relations, types)
-	if err != nil {
-		return Report{}, err
-	}
-	l.report = report
-	db.layout = l
-	return report, nil
+	return v.newLayout(ctx)
 }
 
 // A verifier verifies the query of one relation.
 type verifier struct {
 	snapshot *Snapshot
 	relation syncfile.Relation
+	// place is the beginning of the texts in report.
+	place string
 
-	query query
+	query       query
+	hasPolicies bool
 	// relations holds the tables and views that the query reads or lists.
 	relations []catalogEntry
 	// types holds the OIDs of the types of the query's expressions.
-	types    []string
-	warnings []string
+	types  []string
+	report Report
 }
 
 func (v *verifier) warnf(format string, args ...any) {
-	warning := fmt.Sprintf(format, args...)
-	if !slices.Contains(v.warnings, warning) {
-		v.warnings = append(v.warnings, warning)
+	warning := v.place + ": " + fmt.Sprintf(format, args...)
+	if !slices.Contains(v.report.Warnings, warning) {
+		v.report.Warnings = append(v.report.Warnings, warning)
 	}
+}
+
+// doubt runs a check of the marks. It stores the first *SetupError in found, and returns other errors.
+func (v *verifier) doubt(ctx context.Context, found *error, check func() error) error {
+	if _, err := v.snapshot.run(ctx, "SAVEPOINT doubt"); err != nil {
+		return err
+	}
+	err := check()
+	if !isSetupError(err) {
+		return err
+	}
+	*found = cmp.Or(*found, fmt.Errorf("%s: %w", v.place, err))
+	_, err = v.snapshot.run(ctx, "ROLLBACK TO doubt")
+	return err
 }
 
 func (v *verifier) verify(ctx context.Context) error {
@@ -134,15 +107,16 @@ func (v *verifier) verify(ctx context.Context) error {
 			v.warnf("the query does not read the table %s; remove it from \"tables\"", table.Name)
 		}
 		for _, key := range keysOf(table) {
-			if err := v.verifyKey(ctx, table.Name, families[i], key); err != nil {
+			if err := v.doubt(ctx, &v.report.KeyErr, func() error { return v.verifyKey(ctx, table.Name, families[i], key) }); err != nil {
 				return err
 			}
 		}
 	}
-	return nil
+	v.report.Columns = Columns{v.query.has("relation"), v.query.has("caveat"), v.query.has("context"), v.query.has("expires")}
+	return v.doubt(ctx, &v.report.TriggerErr, func() error { return v.verifyTriggers(ctx) })
 }
 
-// parse sets v.query, and returns the text of its parse tree with all views expanded. Unlike a plan, the
+// parse sets v.query, and returns the text of its parse tree with all views expanded and without policies. Unlike a plan, the
 // tree still has the tables that the planner removes or prunes, and the functions that it inlines or evaluates.
 func (v *verifier) parse(ctx context.Context) (tree string, err error) {
 	s := v.snapshot
@@ -160,6 +134,10 @@ func (v *verifier) parse(ctx context.Context) (tree string, err error) {
 	}
 	if !strings.Contains(tree, "{QUERY") {
 		return "", setupErrorf("the server did not send the parse tree of the query; connect to PostgreSQL itself, or through a pooler that forwards notices")
+	}
+	tree, v.hasPolicies, err = removeOpenPolicies(tree)
+	if err != nil {
+		return "", err
 	}
 	v.query, err = newQuery(v.relation, fields)
 	return tree, err

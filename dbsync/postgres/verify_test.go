@@ -3,6 +3,7 @@
 package postgres_test
 
 import (
+	"cmp"
 	"errors"
 	"strings"
 	"testing"
@@ -29,6 +30,9 @@ const verifiedTables = `
 	CREATE TABLE child (PRIMARY KEY (t)) INHERITS (parent);
 	CREATE TABLE secret (t integer, u integer);
 	ALTER TABLE secret ENABLE ROW LEVEL SECURITY;
+	CREATE TABLE open (t integer PRIMARY KEY, u integer);
+	ALTER TABLE open ENABLE ROW LEVEL SECURITY;
+	CREATE POLICY everything ON open USING (true);
 	CREATE VIEW owners_view AS SELECT * FROM secret;
 	CREATE VIEW active AS SELECT m.t, m.u FROM m JOIN u ON u.id = m.u WHERE ok;
 	CREATE MATERIALIZED VIEW frozen AS SELECT * FROM m;
@@ -75,6 +79,7 @@ func TestVerify_AcceptsOnlyQueriesWhoseChangesAreMarked(t *testing.T) {
 		{fromM + "m UNION " + fromM + "parts", byObject + ", parts: {object: t}", ""},
 		{fromM + "parent", "parent: {object: t}", ""},
 		{fromM + "parts1", "parts: {object: t}", ""},
+		{fromM + "open", "open: {object: t}", ""},
 		{fromM + "owners_view", "secret: all", ""},
 		{"SELECT t AS object, max(u) AS subject FROM m GROUP BY t", byObject, ""},
 		{`SELECT "T ""x" AS object, "user" AS subject FROM "A b"."order"`, `'"A b".order': {object: '"T ""x"', subject: user}`, ""},
@@ -108,6 +113,7 @@ func TestVerify_AcceptsOnlyQueriesWhoseChangesAreMarked(t *testing.T) {
 		{fromM + "mixed", "mixed: all", "error: foreign table public.mixed1"},
 		{fromM + "secret", "secret: all", "error: row-level security"},
 		{fromM + "strangers_view", "secret: all", "error: row-level security"},
+		{fromM + "open UNION " + fromM + "strangers_view", "open: all, secret: all", "error: row-level security"},
 		{fromM + "private", byObject, "error: permission denied"},
 		{fromM + "m", "missing: all", `error: "missing" does not exist`},
 
@@ -154,20 +160,21 @@ func TestVerify_AcceptsOnlyQueriesWhoseChangesAreMarked(t *testing.T) {
 
 		{"SELECT t AS object FROM m", byObject, "error: needs the columns"},
 		{"SELECT id AS object, id AS subject, at AS expires_at FROM u", "u: all", `error: column "expires_at"`},
-		{"SELECT id AS object, id AS subject, at::date AS expires FROM u", "u: all", "error: timestamptz"},
+		{"SELECT id AS object, id AS subject, at::timestamp AS expires FROM u", "u: all", "error: timestamptz"},
 		{fromM + "m WHERE t = $1", byObject, "error: parameter"},
 		{fromM + "m) q; DELETE FROM m; SELECT * FROM (SELECT 1", byObject, "error: multiple commands"},
 	} {
 		db := open(t, d.FollowerURL, parse(t, fileOf(c.query, c.tables)))
-		report, err := db.Verify(t.Context())
+		found := report(t, db)
 		db.Close()
+		err := cmp.Or(found.Err, found.KeyErr)
 		got := ""
 		if errors.As(err, new(*postgres.SetupError)) {
 			got = "error: " + err.Error()
 		} else if err != nil {
 			got = "other error: " + err.Error()
-		} else if len(report.Warnings) > 0 {
-			got = "warning: " + strings.Join(report.Warnings, "\n")
+		} else if len(found.Warnings) > 0 {
+			got = "warning: " + strings.Join(found.Warnings, "\n")
 		}
 		kind, part, _ := strings.Cut(c.want, ": ")
 		if !strings.HasPrefix(got, kind) || !strings.Contains(got, part) || c.want == "" && got != "" {
@@ -182,9 +189,8 @@ func TestVerify_RepeatsItsWorkOnlyAfterAChange(t *testing.T) {
 	f.database.Exec(t, "DROP INDEX memberships_user_id_idx")
 	for want, change := range []string{"SELECT", "ALTER TABLE users ADD name text"} {
 		f.database.Exec(t, change)
-		report, err := f.Verify(t.Context())
-		if err != nil || len(report.Warnings) != want {
-			t.Errorf("after %s: got the warnings %q, %v, want %d", change, report.Warnings, err, want)
+		if got := report(t, f.DB); got.Err != nil || len(got.Warnings) != want {
+			t.Errorf("after %s: got %+v, want %d warnings", change, got, want)
 		}
 	}
 }
@@ -194,21 +200,17 @@ func TestVerifyTriggers_RefusesWhatCouldMissAChange(t *testing.T) {
 	d.Exec(t, shopTables)
 	file := parse(t, shopFile)
 	db := open(t, d.FollowerURL, file)
-	verify := func() error {
-		_, err := db.Verify(t.Context())
-		harness.NoError(t, err)
-		_, err = db.VerifyTriggers(t.Context())
-		return err
-	}
+	verify := func() error { return report(t, db).TriggerErr }
 	d.Exec(t, "GRANT SELECT ON users, memberships TO "+d.FollowerRole)
-	wantErrorText(t, "before the installation", verify(), "the sync shop is not installed")
+	_, err := db.Load(t.Context())
+	wantErrorText(t, "before the installation", err, "the sync shop is not installed")
 	installSync(t, d, file)
 	name := d.Query(t, "SELECT min(tgname) FROM pg_trigger WHERE tgrelid = 'users'::regclass")
 	for _, damage := range []string{
 		"ALTER TABLE users DISABLE TRIGGER USER",
 		"ALTER TABLE users ENABLE TRIGGER " + name,
 		"DROP TRIGGER " + name + " ON users",
-		"CREATE OR REPLACE FUNCTION pemba." + name + "() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS 'BEGIN RETURN NULL; END'",
+		"CREATE OR REPLACE FUNCTION pemba_shop." + name + "() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS 'BEGIN RETURN NULL; END'",
 		"CREATE TABLE admins () INHERITS (users)",
 	} {
 		d.Exec(t, damage)

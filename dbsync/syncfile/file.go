@@ -25,13 +25,27 @@ type File struct {
 	Path string
 	// Name identifies the sync, both in the tenant and in the database.
 	Name string
+	// Text is the content of the file.
+	Text string
 	// Relations has the order of the file. It is not empty, and its shapes are distinct.
 	Relations []Relation
 }
 
-// A Relation says which tuples of one shape must exist.
+// Shapes returns the shapes of all relations, in the order of the file.
+func (f *File) Shapes() []tuple.Shape {
+	var shapes []tuple.Shape
+	for _, relation := range f.Relations {
+		shapes = append(shapes, relation.Shapes...)
+	}
+	return shapes
+}
+
+// A Relation says which tuples of one shape must exist, or of several shapes that share a query.
 type Relation struct {
+	// Shape is the first of Shapes, and identifies the Relation.
 	Shape tuple.Shape
+	// Shapes differ only in the names of their relations.
+	Shapes []tuple.Shape
 	// Query is a SELECT statement without a final semicolon. It returns one row for each tuple.
 	Query string
 	// Tables lists the tables that the query reads.
@@ -77,7 +91,12 @@ func Parse(path string, data []byte) (*File, error) {
 	if err := decoder.Decode(&second); !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("%s: the file has more than one YAML document; give each sync its own file", path)
 	}
-	return p.file(document.Content[0])
+	file, err := p.file(document.Content[0])
+	if err != nil {
+		return nil, err
+	}
+	file.Text = string(data)
+	return file, nil
 }
 
 type parser struct{ path string }
@@ -86,8 +105,16 @@ func (p parser) errorf(at *yaml.Node, format string, args ...any) error {
 	return fmt.Errorf("%s:%d: %w", p.path, at.Line, fmt.Errorf(format, args...))
 }
 
-// validName matches the names that the server accepts for a sync.
-var validName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,63}$`)
+// validName matches the names that the server accepts for a sync, and that fit into the name of a PostgreSQL schema.
+var validName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,56}$`)
+
+// CheckName returns an error unless a sync can have this name. The error does not quote the name.
+func CheckName(name string) error {
+	if !validName.MatchString(name) {
+		return errors.New("the name of a sync has 1 to 57 letters, digits, '-', '_' and '.', and does not start with '-' or '.'")
+	}
+	return nil
+}
 
 func (p parser) file(node *yaml.Node) (*File, error) {
 	fields, err := p.fields(node, "the file", "name", "relations")
@@ -98,8 +125,8 @@ func (p parser) file(node *yaml.Node) (*File, error) {
 	if name == nil || relations == nil {
 		return nil, p.errorf(node, `the file needs the keys "name" and "relations"`)
 	}
-	if !validName.MatchString(text(name)) {
-		return nil, p.errorf(name, "the name of a sync has 1 to 64 letters, digits, '-', '_' and '.', and does not start with '-' or '.'")
+	if err := CheckName(text(name)); err != nil {
+		return nil, p.errorf(name, "%w", err)
 	}
 	entries, err := p.entries(relations, `"relations"`)
 	if err != nil {
@@ -114,16 +141,42 @@ func (p parser) file(node *yaml.Node) (*File, error) {
 		if err != nil {
 			return nil, err
 		}
+		earlier := file.Shapes()
+		for _, shape := range relation.Shapes {
+			if slices.Contains(earlier, shape) {
+				return nil, p.errorf(e.key, "%s is listed twice; give it one query", shape)
+			}
+			earlier = append(earlier, shape)
+		}
 		file.Relations = append(file.Relations, relation)
 	}
 	return file, nil
 }
 
-func (p parser) relation(e entry) (Relation, error) {
-	shape, err := tuple.ParseShape(e.key.Value)
-	if err != nil {
-		return Relation{}, p.errorf(e.key, "%w", err)
+// shapes parses the key of a relation, which lists shapes between commas.
+func (p parser) shapes(key *yaml.Node) ([]tuple.Shape, error) {
+	var shapes []tuple.Shape
+	for text := range strings.SplitSeq(key.Value, ",") {
+		shape, err := tuple.ParseShape(strings.TrimSpace(text))
+		if err != nil {
+			return nil, p.errorf(key, "%w", err)
+		}
+		shapes = append(shapes, shape)
+		renamed := shape
+		renamed.Relation = shapes[0].Relation
+		if renamed != shapes[0] {
+			return nil, p.errorf(key, "%s and %s cannot share a query, because they differ in more than the relation", shapes[0], shape)
+		}
 	}
+	return shapes, nil
+}
+
+func (p parser) relation(e entry) (Relation, error) {
+	shapes, err := p.shapes(e.key)
+	if err != nil {
+		return Relation{}, err
+	}
+	shape := shapes[0]
 	fields, err := p.fields(e.value, shape.String(), "query", "tables")
 	if err != nil {
 		return Relation{}, err
@@ -131,7 +184,7 @@ func (p parser) relation(e entry) (Relation, error) {
 	if fields["query"] == nil || fields["tables"] == nil {
 		return Relation{}, p.errorf(e.key, `%s needs the keys "query" and "tables"`, shape)
 	}
-	relation := Relation{Shape: shape, Query: strings.TrimRight(text(fields["query"]), "; \t\r\n"), Line: e.key.Line}
+	relation := Relation{Shape: shape, Shapes: shapes, Query: strings.TrimRight(text(fields["query"]), "; \t\r\n"), Line: e.key.Line}
 	if relation.Query == "" || strings.ContainsRune(relation.Query, 0) {
 		return Relation{}, p.errorf(fields["query"], "the query of %s must be the text of a SELECT statement", shape)
 	}

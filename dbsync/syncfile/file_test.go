@@ -28,7 +28,7 @@ func TestParse_ReadsEveryForm(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := &File{Path: "sync.yaml", Name: "shop", Relations: []Relation{
+	want := &File{Path: "sync.yaml", Name: "shop", Text: example, Relations: []Relation{
 		{Shape: tuple.Shape{Type: "team", Relation: "member", SubjectType: "user"}, Query: "SELECT 1", Line: 3, Tables: []Table{
 			{Name: TableName{Table: "memberships"}, Object: "team_id", Subject: "userId", Line: 7},
 			{Name: TableName{Schema: "app", Table: `a."B`}, Subject: "id", Line: 8},
@@ -36,6 +36,9 @@ func TestParse_ReadsEveryForm(t *testing.T) {
 		}},
 		{Shape: tuple.Shape{Type: "doc", Relation: "viewer", SubjectType: "user", IsWildcard: true}, Query: "SELECT 2", Line: 10},
 	}}
+	for i, relation := range want.Relations {
+		want.Relations[i].Shapes = []tuple.Shape{relation.Shape}
+	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("the file differs (-want +got):\n%s", diff)
 	}
@@ -55,6 +58,8 @@ func TestParse_RefusesMistakesWithTheirLine(t *testing.T) {
 		{"tables: {}", "tables: {a: {subject: b}}", "sync.yaml:12: the subject of doc#viewer@user:* is always"},
 		{"doc#viewer@user:*", "team#member@user", `sync.yaml:10: "team#member@user" is already on line 3`},
 		{"doc#viewer@user:*", "doc#viewer", "sync.yaml:10: "},
+		{"doc#viewer@user:*", "team#admin@user, team#member@user", "sync.yaml:10: team#member@user is listed twice"},
+		{"doc#viewer@user:*", "doc#viewer@user, doc#owner@team", "sync.yaml:10: doc#viewer@user and doc#owner@team cannot share a query"},
 		{"SELECT 2", "';'", "sync.yaml:11: the query of"},
 		{"settings: all", "memberships: all", "sync.yaml:9: the table memberships is listed twice"},
 		{"settings: all", "settings:", "sync.yaml:9: list the table settings as"},

@@ -146,21 +146,18 @@ groups:
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#nodes-evict-tenants-all-the-time
   - name: pemba-sync
     rules:
-      # The range remembers a sync whose followers have all disappeared.
+      # The nodes know the age, so this also fires if no follower runs. A node that is cut off overstates it.
       - alert: PembaSyncBehind
-        expr: >-
-          label_replace(max by (job, sync) (max_over_time(pemba_sync_state[1d])) unless on (job, sync) pemba_sync_state{state="leading"} == 1, "problem", "has no active follower", "", "")
-          or label_replace(max by (job, sync) (pemba_sync_lag_seconds) > 30, "problem", "lags", "", "")
-          or label_replace(max by (job, sync, reason) (pemba_sync_held) == 1, "problem", "holds back changes", "", "")
+        expr: min by (job, tenant, sync) (pemba_sync_age_seconds) > 60
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: The sync {{ $labels.sync }} {{ $labels.problem }}{{ with $labels.reason }} because of {{ . }}{{ end }}, so revocations may not reach pemba.
+          summary: The sync {{ $labels.sync }} of tenant {{ $labels.tenant }} is late, so revocations may not reach pemba.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-sync-is-behind
       - alert: PembaSyncNeedsAttention
         expr: >-
           label_replace(up{job=~"pemba-sync.*"} == 0 or pemba_sync_state{state=~"starting|failing"} == 1, "problem", "has a follower that does not work", "", "")
-          or label_replace(max by (job, sync) (pemba_sync_bad_rows) > 0, "problem", "has bad rows", "", "")
+          or label_replace(min by (job, tenant, sync) (pemba_sync_faults) > 0, "problem", "has faults", "", "")
           or label_replace(sum by (job, sync) (increase(pemba_sync_drift_tuples_total[2h])) > 0, "problem", "has found drift", "", "")
         for: 5m
         labels: {severity: warning}

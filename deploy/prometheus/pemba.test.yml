@@ -157,66 +157,38 @@ tests:
       - {series: 'pemba_sync_state{job="pemba-sync",instance="f1",sync="shop",state="leading"}', values: 1x20 stale _x4 0x200}
       - {series: 'pemba_sync_state{job="pemba-sync",instance="f2",sync="shop",state="leading"}', values: 0x22 1x200}
       - {series: 'pemba_sync_state{job="pemba-sync",instance="f2",sync="shop",state="standby"}', values: 1x22 0x200}
-      - {series: 'pemba_sync_lag_seconds{job="pemba-sync",instance="f2",sync="shop"}', values: 0x22 15 30 45 0x200}
-      - {series: 'pemba_sync_held{job="pemba-sync",instance="f2",sync="shop",reason="bad_rows"}', values: 0x200}
-      - {series: 'pemba_sync_bad_rows{job="pemba-sync",instance="f2",sync="shop"}', values: 0x200}
+      - {series: 'pemba_sync_age_seconds{job="pemba",instance="n1",tenant="t",sync="shop"}', values: 5x20 20 35 50 65 5x200}
+      - {series: 'pemba_sync_age_seconds{job="pemba",instance="cut-off",tenant="t",sync="shop"}', values: 5+15x200}
+      - {series: 'pemba_sync_faults{job="pemba",instance="n1",tenant="t",sync="shop"}', values: 0x22 1x2 0x200}
       - {series: 'pemba_sync_drift_tuples_total{job="pemba-sync",instance="f2",sync="shop"}', values: 7x200}
     promql_expr_test:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 5m45s}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 6m30s}
       - {expr: 'ALERTS', eval_time: 30m}
 
-  - name: syncs without an active follower
+  - name: syncs that are late, have faults, find drift, or have followers that do not work
     interval: 15s
     input_series:
-      - {series: 'pemba_sync_state{job="pemba-sync",instance="f1",sync="shop",state="leading"}', values: 1x200}
-      - {series: 'pemba_sync_state{job="pemba-sync",instance="f2",sync="gone",state="leading"}', values: 1x10 stale}
-      - {series: 'pemba_sync_state{job="pemba-sync",instance="f3",sync="released",state="leading"}', values: 0x200}
-      - {series: 'pemba_sync_state{job="pemba-sync",instance="f3",sync="released",state="released"}', values: 1x200}
+      - {series: 'pemba_sync_age_seconds{job="pemba",instance="n1",tenant="t",sync="gone"}', values: 0+15x200}
+      - {series: 'pemba_sync_age_seconds{job="pemba",instance="n2",tenant="t",sync="gone"}', values: 0+15x200}
+      - {series: 'pemba_sync_age_seconds{job="pemba",instance="n1",tenant="t",sync="shop"}', values: 5x200}
+      - {series: 'pemba_sync_faults{job="pemba",instance="n1",tenant="t",sync="shop"}', values: 1x200}
+      - {series: 'pemba_sync_drift_tuples_total{job="pemba-sync",instance="f1",sync="shop"}', values: 0x10 1x200}
       - {series: 'pemba_sync_state{job="pemba-sync-eu",instance="f4",sync="shop",state="failing"}', values: 1x200}
       - {series: 'up{job="pemba-sync-new",instance="f5"}', values: 0x200}
     promql_expr_test:
-      - expr: 'count by (alertname, job, sync) (ALERTS{alertstate="firing"})'
-        eval_time: 30m
-        exp_samples:
-          - {labels: '{alertname="PembaSyncBehind",job="pemba-sync",sync="gone"}', value: 1}
-          - {labels: '{alertname="PembaSyncBehind",job="pemba-sync",sync="released"}', value: 1}
-          - {labels: '{alertname="PembaSyncBehind",job="pemba-sync-eu",sync="shop"}', value: 1}
-          - {labels: '{alertname="PembaSyncNeedsAttention",job="pemba-sync-eu",sync="shop"}', value: 1}
-          - {labels: '{alertname="PembaSyncNeedsAttention",job="pemba-sync-new"}', value: 1}
-
-  - name: a sync that lags, holds back changes, has bad rows and finds drift
-    interval: 15s
-    input_series:
-      - {series: 'pemba_sync_lag_seconds{job="pemba-sync",instance="f1",sync="shop"}', values: 0+15x200}
-      - {series: 'pemba_sync_lag_seconds{job="pemba-sync",instance="f2",sync="shop"}', values: 0x200}
-      - {series: 'pemba_sync_held{job="pemba-sync",instance="f1",sync="shop",reason="max_delete"}', values: 1x200}
-      - {series: 'pemba_sync_held{job="pemba-sync",instance="f1",sync="shop",reason="bad_rows"}', values: 1x200}
-      - {series: 'pemba_sync_held{job="pemba-sync",instance="f1",sync="shop",reason="setup"}', values: 0x200}
-      - {series: 'pemba_sync_bad_rows{job="pemba-sync",instance="f1",sync="shop"}', values: 3x200}
-      - {series: 'pemba_sync_drift_tuples_total{job="pemba-sync",instance="f1",sync="shop"}', values: 0x10 1x200}
-    promql_expr_test:
-      - expr: 'count by (alertname, problem, reason) (ALERTS{alertstate="firing",sync="shop"})'
+      - expr: 'count by (job, problem) (ALERTS{alertstate="firing",alertname="PembaSyncNeedsAttention"})'
         eval_time: 10m
         exp_samples:
-          - {labels: '{alertname="PembaSyncBehind",problem="lags"}', value: 1}
-          - {labels: '{alertname="PembaSyncBehind",problem="holds back changes",reason="max_delete"}', value: 1}
-          - {labels: '{alertname="PembaSyncBehind",problem="holds back changes",reason="bad_rows"}', value: 1}
-          - {labels: '{alertname="PembaSyncNeedsAttention",problem="has bad rows"}', value: 1}
-          - {labels: '{alertname="PembaSyncNeedsAttention",problem="has found drift"}', value: 1}
+          - {labels: '{job="pemba",problem="has faults"}', value: 1}
+          - {labels: '{job="pemba-sync",problem="has found drift"}', value: 1}
+          - {labels: '{job="pemba-sync-eu",problem="has a follower that does not work"}', value: 1}
+          - {labels: '{job="pemba-sync-new",problem="has a follower that does not work"}', value: 1}
     alert_rule_test:
       - alertname: PembaSyncBehind
-        eval_time: 10m
+        eval_time: 3m
         exp_alerts:
-          - exp_labels: {severity: critical, problem: lags, job: pemba-sync, sync: shop}
+          - exp_labels: {severity: critical, job: pemba, tenant: t, sync: gone}
             exp_annotations:
-              summary: The sync shop lags, so revocations may not reach pemba.
-              runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-sync-is-behind
-          - exp_labels: {severity: critical, problem: holds back changes, job: pemba-sync, sync: shop, reason: max_delete}
-            exp_annotations:
-              summary: The sync shop holds back changes because of max_delete, so revocations may not reach pemba.
-              runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-sync-is-behind
-          - exp_labels: {severity: critical, problem: holds back changes, job: pemba-sync, sync: shop, reason: bad_rows}
-            exp_annotations:
-              summary: The sync shop holds back changes because of bad_rows, so revocations may not reach pemba.
+              summary: The sync gone of tenant t is late, so revocations may not reach pemba.
               runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-sync-is-behind

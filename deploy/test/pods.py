@@ -52,7 +52,7 @@ def check_values():
     for wrong in ["replicas=2", "replica=3", "backup.to=/backups", "backup.every=1d", "restore.identitySecret=x", "tls.existingSecret=x,tls.extraNames={y}",
                   "tls.extraNames={10.0.0.1}", "resources.limit.memory=1Gi", "storage.size=0Gi", "podSecurityContext.runAsUser=0", "podSecurityContext.user=1",
                   "affinity.node=1", r"commonLabels.app\.kubernetes\.io/name=x",
-                  "syncs.a.file=f,syncs.a.keySecret=k", "syncs.a.file=f,syncs.a.keySecret=k,syncs.a.databaseSecret=d,syncs.a.replica=1",
+                  "syncs.a.keySecret=k", "syncs.a.keySecret=k,syncs.a.databaseSecret=d,syncs.a.replica=1",
                   "replicas=8", "database.keep={a}", "extraArgs={--database=postgres://}"]:
         assert not succeeds("helm", "template", CHART, "--set", wrong), wrong
     database = ["helm", "template", CHART, "--set", "database.existingSecret=d,replicas=2,monitoring.enabled=true"]
@@ -79,8 +79,8 @@ def check_all_features():
               "serviceAccount.annotations.a=b", "service.type=LoadBalancer", "networkPolicy.clients[0].podSelector.matchLabels.a=b", "extraArgs={--history-retention=2h}",
               "store.id=01J0000000000000000000SH0P", "store.existingConfigMap=model",
               "extraEnv[0].name=A", "extraVolumes[0].name=x", "extraVolumes[0].configMap.name=x", "extraVolumeMounts[0].name=x", "extraVolumeMounts[0].mountPath=/x",
-              "syncs.a.file=f", "syncs.a.databaseSecret=d", "syncs.a.keySecret=k", "syncs.a.tenant=t", "syncs.a.replicas=1", "syncs.a.extraArgs={--max-delete=5000}",
-              "syncs.a.resources.limits.memory=2Gi", "syncs.b.file=f", "syncs.b.databaseSecret=d", "syncs.b.keySecret=k"]
+              "syncs.a.name=A_1", "syncs.a.databaseSecret=d", "syncs.a.keySecret=k", "syncs.a.tenant=t", "syncs.a.replicas=1", "syncs.a.extraArgs={--max-delete=5000}",
+              "syncs.a.resources.limits.memory=2Gi", "syncs.b.databaseSecret=d", "syncs.b.keySecret=k"]
     manifests = run("helm", "template", "all", CHART, "-n", "features", "--set", ",".join(values))
     run("kubectl", "apply", "--dry-run=server", "--validate=strict", "--warnings-as-errors", "-f", "-", stdin=manifests)
 
@@ -105,7 +105,7 @@ def check_as_dependency():
               "pemba": {"enabled": True, "nonvoters": 1, "tls": {"existingSecret": "t"}, "keys": {"lines": ["k"]},
                         "image": {"repository": "images.example.com/team/pemba", "tag": "v1", "pullSecrets": ["a"]},
                         "commonLabels": {"team": "authz"}, "commonAnnotations": {"owner": "ann"}, "affinity": {"podAntiAffinity": {required: [apart]}},
-                        "syncs": {"a": {"file": "f", "databaseSecret": "d", "keySecret": "k", **extras}}, **extras}}
+                        "syncs": {"a": {"databaseSecret": "d", "keySecret": "k", **extras}}, **extras}}
     template = ["helm", "template", "shop", platform, "-n", "features", "-f", "-"]
     # The objects of operators cannot be validated here.
     for text in run(*template, "--set", "pemba.monitoring.enabled=true,pemba.tls.existingSecret=", stdin=json.dumps(values)).split("\n---\n"):
@@ -211,7 +211,7 @@ def check_sync(pemba):
     pemba("tenant", "create", "shop")
     pemba("schema", "write", example / "schema.zed", "--tenant", "shop")
 
-    shop = {"file": (example / "sync.yaml").read_text(), "databaseSecret": "shop-database", "keySecret": "shop-key", "tenant": "shop"}
+    shop = {"databaseSecret": "shop-database", "keySecret": "shop-key", "tenant": "shop"}
     pods = [pod for pod in install(6, nonvoters=1, syncs={"shop": shop}) if "-sync-" in pod["metadata"]["name"]]
     followers = [Machine(f"follower{i}", []) for i in range(2)]
     for machine, pod in zip(followers, pods, strict=True):
@@ -221,7 +221,7 @@ def check_sync(pemba):
         wait_for(f"the probes of {machine.name}", lambda: answers_probes(machine, pod))
     for machine, user in zip(followers, ["ann", "eve"]):
         sql(f"DELETE FROM memberships WHERE user_id = '{user}'; INSERT INTO memberships VALUES ('support', '{user}')")
-        pemba("check", "team:support", "member", f"user:{user}", "--tenant", "shop", "--at-least", sql("SELECT pemba.token('1min')"))
+        pemba("check", "team:support", "member", f"user:{user}", "--tenant", "shop", "--at-least", sql("SELECT pemba_shop.token('1min')"))
         machine.stop()
     print("chart: two followers are ready, and one takes over from the other", flush=True)
 

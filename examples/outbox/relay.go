@@ -28,13 +28,27 @@ type Relay struct {
 
 	// fence belongs to the last registration or write. It is zero if the relay has to register.
 	fence client.SyncFence
+	// reportedAt is the time in the last report.
+	reportedAt time.Time
 }
+
+// batchSize is the limit in the query pending.
+const batchSize = 1000
 
 // Run relays until ctx ends. It logs errors and tries again.
 func (r *Relay) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		var wait time.Duration
+		start := time.Now()
 		relayed, err := r.relay(ctx)
+		if err == nil && relayed < batchSize && start.Sub(r.reportedAt) >= 10*time.Second {
+			// pemba has all changes from before start. Without such reports, it calls the sync late.
+			r.reportedAt = start
+			err = r.Pemba.ReportSync(ctx, client.SyncReport{Fence: r.fence, CompleteAt: start})
+			if err != nil {
+				r.fence = client.SyncFence{}
+			}
+		}
 		switch {
 		case err != nil:
 			slog.Error("cannot relay the outbox", "error", err)

@@ -101,7 +101,7 @@ func (s *service) awaitSync(ctx context.Context) error {
 	s.waiting.Lock()
 	defer s.waiting.Unlock()
 	var token string
-	if err := s.db.QueryRow(ctx, "SELECT pemba.token($1)", s.wait).Scan(&token); err != nil {
+	if err := s.db.QueryRow(ctx, "SELECT pemba_shop.token($1)", s.wait).Scan(&token); err != nil {
 		return err
 	}
 	atLeast := client.AtLeast(token)

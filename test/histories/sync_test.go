@@ -180,7 +180,8 @@ func TestSync_LargeChangesAllowNothingThatBothEndsDeny(t *testing.T) {
 	}
 	s := newSyncWorld(t, nodes, postgres, "")
 	s.commit("INSERT INTO users SELECT generate_series(1, 100), 0", "INSERT INTO docs SELECT generate_series(1, 120), 1, 0")
-	s.addFollower(s.cluster.addresses(), s.db.FollowerURL, quickTakeover)
+	// The truncation of the bans needs consent.
+	s.addFollower(s.cluster.addresses(), s.db.FollowerURL, quickTakeover, "--max-delete=20000")
 	s.awaitToken()
 	end := time.Now().Add(length)
 	for i := 0; i < 2 || time.Now().Before(end); i++ {

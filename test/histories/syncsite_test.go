@@ -42,7 +42,7 @@ type syncSite struct {
 type syncSetup struct {
 	setup
 	postgres *pgtest.Server
-	// tables is SQL, schema is pemba's schema, and file is the text of the sync file.
+	// tables is SQL, schema is pemba's schema, and file is the text of the file of a sync named "test".
 	tables, schema, file string
 }
 
@@ -72,11 +72,16 @@ func newSyncSite(t testing.TB, config syncSetup) *syncSite {
 	}))
 	s.db = s.postgres.NewDatabase(t)
 	s.db.Exec(t, config.tables)
-	harness.NoError(t, os.WriteFile(s.file, []byte(config.file), 0o600))
-	sql, err := exec.Command(config.program.path, "sync", "sql", s.file, "--role", s.db.FollowerRole).Output()
-	harness.NoError(t, err)
-	s.db.Exec(t, string(sql))
+	s.db.Exec(t, s.installSQL(config.file))
 	return s
+}
+
+// installSQL replaces the sync file, and returns the statement that installs it.
+func (s *syncSite) installSQL(text string) string {
+	harness.NoError(s.t, os.WriteFile(s.file, []byte(text), 0o600))
+	sql, err := exec.Command(s.cluster.program.path, "sync", "sql", s.file, "--role", s.db.FollowerRole).Output()
+	harness.NoError(s.t, err)
+	return string(sql)
 }
 
 func (s *syncSite) dial(config pemba.Config) *pemba.Client {
@@ -100,7 +105,7 @@ func (s *syncSite) addFollower(addresses, databaseURL string, flags ...string) *
 	f.dir = s.t.TempDir()
 	f.sandbox = s.cluster.net.sandboxes[0]
 	f.env = append([]string{"PEMBA_DATABASE=" + databaseURL}, s.cluster.env...)
-	f.args = append([]string{"sync", "follow", s.file, "--addr", addresses, "--admin-addr", f.adminAddr}, flags...)
+	f.args = append([]string{"sync", "follow", "test", "--addr", addresses, "--admin-addr", f.adminAddr}, flags...)
 	s.followers = append(s.followers, f)
 	s.start(f)
 	s.t.Cleanup(func() {
@@ -179,13 +184,14 @@ func (s *syncSite) commit(statements ...string) {
 	}))
 }
 
-// awaitToken waits until pemba has all committed changes.
-func (s *syncSite) awaitToken() {
+// awaitToken waits until pemba has all committed changes, and returns their token.
+func (s *syncSite) awaitToken() string {
 	s.t.Helper()
 	w := &syncWorker{site: s}
 	defer w.close()
-	_, err := w.token(harness.Within(s.t, nodeTimeout))
+	token, err := w.token(harness.Within(s.t, nodeTimeout))
 	harness.NoError(s.t, err)
+	return token
 }
 
 // A syncFault injects a fault, and returns the function that ends it.

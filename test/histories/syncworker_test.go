@@ -66,10 +66,10 @@ func (w *syncWorker) commit(ctx context.Context, statements ...string) (step int
 	return step, err
 }
 
-// token calls pemba.token until it succeeds or ctx ends.
+// token calls token() until it succeeds or ctx ends.
 func (w *syncWorker) token(ctx context.Context) (token string, err error) {
 	err = retryUntil(ctx, func() error {
-		return w.use(ctx, func(conn *pgx.Conn) error { return conn.QueryRow(ctx, "SELECT pemba.token('1s')").Scan(&token) })
+		return w.use(ctx, func(conn *pgx.Conn) error { return conn.QueryRow(ctx, "SELECT pemba_test.token('1s')").Scan(&token) })
 	})
 	return token, err
 }
@@ -105,7 +105,7 @@ func (w *syncWorker) changeRandomly(ctx context.Context, rng *rand.Rand, counts 
 }
 
 // revokeRepeatedly grants and revokes the access of user 99, whom no other worker grants anything, until ctx
-// ends. After each revocation, it asks all nodes with the result of pemba.token.
+// ends. After each revocation, it asks all nodes with the result of token().
 func (w *syncWorker) revokeRepeatedly(ctx context.Context, rng *rand.Rand, counts *syncCounts) {
 	defer w.close()
 	const grant = `INSERT INTO users VALUES (99, 0) ON CONFLICT (id) DO UPDATE SET disabled = 0;
@@ -117,7 +117,7 @@ func (w *syncWorker) revokeRepeatedly(ctx context.Context, rng *rand.Rand, count
 		revocation := revocations[rng.IntN(len(revocations))]
 		allowed, denied := w.commitAndAsk(ctx, revocation)
 		if len(allowed) > 0 {
-			w.site.t.Errorf("after %q and pemba.token, got allowed from %v, want denied", revocation, allowed)
+			w.site.t.Errorf("after %q and token(), got allowed from %v, want denied", revocation, allowed)
 		}
 		if len(wasAllowed) > 0 && len(denied) > 0 {
 			counts.revocations.Add(1)

@@ -87,8 +87,8 @@ store:
 # nodeSelector, tolerations, priorityClassName, podAnnotations, podLabels and podSecurityContext.
 syncs: {}
 #  shop:
-#    # The text of the sync file, for example from --set-file syncs.shop.file=sync.yaml. Required.
-#    file: ""
+#    # The name in the sync's file, which the database has stored. Default: the key above.
+#    name: ""
 #    # A Secret with the database's URL, as url. It is mounted at /etc/pemba/database, so it can also hold
 #    # the files that the URL names, as in sslrootcert=/etc/pemba/database/ca.crt. Required.
 #    databaseSecret: shop-database

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -59,13 +60,7 @@ func newAdminHandler(name string, status func() dbsync.Status) http.Handler {
 	return mux
 }
 
-var (
-	states = []dbsync.State{dbsync.StateStarting, dbsync.StateStandby, dbsync.StateLeading, dbsync.StateReleased, dbsync.StateFailing}
-	// holdLabels holds the values of the label "reason".
-	holdLabels = map[dbsync.Hold]string{
-		dbsync.HoldBadRows: "bad_rows", dbsync.HoldMaxDelete: "max_delete", dbsync.HoldRefusedGrants: "refused_grants", dbsync.HoldSetup: "setup",
-	}
-)
+var states = []dbsync.State{dbsync.StateStarting, dbsync.StateStandby, dbsync.StateLeading, dbsync.StateReleased, dbsync.StateFailing}
 
 // collect sends the metrics that describe s.
 func collect(s dbsync.Status, out chan<- prometheus.Metric) {
@@ -76,10 +71,11 @@ func collect(s dbsync.Status, out chan<- prometheus.Metric) {
 	for _, state := range states {
 		send(gauge, "pemba_sync_state", "1 for the follower's state, otherwise 0.", oneIf(s.State == state), prometheus.Labels{"state": string(state)})
 	}
-	for hold, label := range holdLabels {
-		send(gauge, "pemba_sync_held", "1 while grants are held back for this reason, otherwise 0.", oneIf(s.Hold&hold != 0), prometheus.Labels{"reason": label})
+	for _, kind := range dbsync.FaultKinds() {
+		has := slices.ContainsFunc(s.Faults, func(f dbsync.Fault) bool { return f.Kind == kind })
+		send(gauge, "pemba_sync_fault", "1 while the sync has a fault for this reason, otherwise 0.", oneIf(has), prometheus.Labels{"reason": string(kind)})
 	}
-	send(gauge, "pemba_sync_lag_seconds", "Time since the follower last knew that pemba had all committed changes; 0 on a standby.", s.Lag.Seconds(), nil)
+	send(gauge, "pemba_sync_lag_seconds", "Time since the follower's last complete round; 0 on a standby.", s.Lag.Seconds(), nil)
 	send(gauge, "pemba_sync_bad_rows", "Rows that cannot be tuples.", float64(s.BadRows), nil)
 	send(counter, "pemba_sync_rounds_total", "Finished rounds.", float64(s.Rounds), nil)
 	send(counter, "pemba_sync_comparisons_total", "Finished comparisons of all tuples.", float64(s.Comparisons), nil)

@@ -30,11 +30,11 @@ func TestAdmin_IsReadyUnlessTheFollowerStartsOrFails(t *testing.T) {
 }
 
 func TestAdmin_ServesTheStatusAsMetrics(t *testing.T) {
-	status := dbsync.Status{State: dbsync.StateLeading, Hold: dbsync.HoldMaxDelete, Lag: 1500 * time.Millisecond, Drift: 3}
+	status := dbsync.Status{State: dbsync.StateLeading, Faults: []dbsync.Fault{{Kind: dbsync.FaultMaxDelete}}, Lag: 1500 * time.Millisecond, Drift: 3}
 	got := get(status, "/metrics").Body.String()
 	for _, want := range []string{
 		`pemba_sync_state{state="leading",sync="shop"} 1`, `pemba_sync_state{state="failing",sync="shop"} 0`,
-		`pemba_sync_held{reason="max_delete",sync="shop"} 1`, `pemba_sync_held{reason="bad_rows",sync="shop"} 0`,
+		`pemba_sync_fault{reason="max_delete",sync="shop"} 1`, `pemba_sync_fault{reason="bad_rows",sync="shop"} 0`,
 		`pemba_sync_lag_seconds{sync="shop"} 1.5`, `pemba_sync_drift_tuples_total{sync="shop"} 3`, `pemba_sync_errors_total{sync="shop"} 0`,
 	} {
 		if !strings.Contains(got, want+"\n") {
@@ -45,10 +45,11 @@ func TestAdmin_ServesTheStatusAsMetrics(t *testing.T) {
 
 func TestAdmin_ServesTheMetricsThatAlertsAndDocsName(t *testing.T) {
 	served := get(dbsync.Status{}, "/metrics").Body.String()
+	ofNodes := harness.ReadFile(t, "../../../../docs/reference/metrics.md")
 	for _, file := range []string{"deploy/prometheus/pemba.rules.yml", "docs/operations/runbook.md", "docs/guides/sync.md"} {
 		text := harness.ReadFile(t, "../../../../"+file)
 		for _, name := range regexp.MustCompile(`\bpemba_sync_\w+`).FindAllString(text, -1) {
-			if !strings.Contains(served, "# TYPE "+name+" ") {
+			if !strings.Contains(served, "# TYPE "+name+" ") && !strings.Contains(ofNodes, "`"+name+"`") {
 				t.Errorf("%s: there is no %s", file, name)
 			}
 		}

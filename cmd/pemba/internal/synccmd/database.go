@@ -27,12 +27,24 @@ func (d *databaseFlags) load(path string) (*syncfile.File, pgconnect.Config, err
 		return nil, pgconnect.Config{}, errors.New("expected the name of a file, not the URL of the database; put the URL into $PEMBA_DATABASE or a file")
 	}
 	file, err := syncfile.Load(path)
-	return file, pgconnect.Config{URL: d.url, File: d.urlFile}, err
+	return file, d.config(), err
+}
+
+func (d *databaseFlags) config() pgconnect.Config {
+	return pgconnect.Config{URL: d.url, File: d.urlFile}
+}
+
+// checkName returns an error unless an argument is the name of a sync. The error does not quote it, because it may be a URL.
+func checkName(name string) error {
+	if strings.HasSuffix(name, ".yaml") || strings.HasSuffix(name, ".yml") {
+		return errors.New(`expected the name of the sync, not its file; the database has the file from "pemba sync sql"`)
+	}
+	return syncfile.CheckName(name)
 }
 
 // addOverrideFlags adds the flags that confirm changes that are usually mistakes.
 func addOverrideFlags(cmd *cobra.Command, o *dbsync.Overrides) {
-	cmd.Flags().IntVar(&o.MaxDelete, "max-delete", 0, "let a comparison delete up to `N` tuples of each relation, even if that is more than 100 and 5 %")
+	cmd.Flags().IntVar(&o.MaxDelete, "max-delete", 0, "let a comparison delete up to `N` unmarked tuples of each relation, even if that is more than 100 and 5 %")
 	cmd.Flags().BoolVar(&o.AllowNewDatabase, "allow-new-database", false, "accept another database than the one that the sync last copied from")
 }
 

@@ -15,23 +15,27 @@ import (
 func newFollowCommand(env *cli.Env) *cobra.Command {
 	f := &followCommand{env: env}
 	cmd := env.TenantCommand(&cobra.Command{
-		Use:   "follow FILE",
+		Use:   "follow NAME",
 		Short: "Keep the tuples equal to a PostgreSQL database",
-		Long: `Become the only writer of the relations in FILE, compare them with the database, and then follow
-its changes until interrupted. The database needs the triggers that "pemba sync sql" prints.
+		Long: `Become the only writer of the relations of the sync NAME, compare them with the database, and
+then follow its changes until interrupted. The database has the sync's definition and triggers
+from "pemba sync sql", and the follower notices when they change.
 ` + urlHelp + `
 
 Up to 10,000 tuples (and 2 MiB) change atomically, from one snapshot of the database to a later
 one. Larger changes take access away first; if no order is safe, a warning says so at the start.
 
-A second follower waits, and takes over within seconds. A wrong setup at the start ends the
-command with status 2. After any other failure, the follower tries again and compares everything.
+The first follower binds the sync to its cluster and tenant; see "pemba sync bind". A second
+follower waits, and takes over within seconds. Wrong credentials, another destination or a sync
+that is not installed end the command at its start, with status 2. After any other failure, the
+follower tries again.
 
-The follower holds back grants, and continues with revocations, while a row that may take access
-away cannot be a tuple, while a query fails, while pemba is full, or while a comparison would
-delete more than 100 tuples and 5 % of a relation without --max-delete. Deletions that triggers
-have marked do not count.`,
-		Example: "  pemba sync follow sync.yaml --admin-addr :9090",
+A relation with missing or disabled triggers is compared in full every few seconds. The follower
+holds back grants, and continues with revocations, while a query fails or is blocked, while a
+row that may take access away cannot be a tuple, while pemba is full, or while deletions wait for
+--max-delete. They wait if they are more than 100 and 5 % of a relation, if no trigger has marked
+their keys, and if they may give access or belong to the relation's first comparison.`,
+		Example: "  pemba sync follow shop --admin-addr :9090",
 		Args:    cli.ExactArgs(1),
 	}, cli.Retrying(f.run))
 	f.database.add(cmd)
@@ -57,8 +61,8 @@ func (f *followCommand) run(ctx context.Context, s *cli.Servers, args []string) 
 	if err := f.checkFlags(); err != nil {
 		return err
 	}
-	file, database, err := f.database.load(args[0])
-	if err != nil {
+	name := args[0]
+	if err := checkName(name); err != nil {
 		return err
 	}
 	log := slog.New(slog.NewTextHandler(f.env.Err, nil))
@@ -66,11 +70,11 @@ func (f *followCommand) run(ctx context.Context, s *cli.Servers, args []string) 
 		log = slog.New(slog.NewJSONHandler(f.env.Err, nil))
 	}
 	follower := dbsync.NewFollower(s.Client, dbsync.FollowerConfig{
-		File: file, Database: database, MaxDelete: f.overrides.MaxDelete, AllowNewDatabase: f.overrides.AllowNewDatabase,
+		Name: name, Database: f.database.config(), MaxDelete: f.overrides.MaxDelete, AllowNewDatabase: f.overrides.AllowNewDatabase,
 		CompareEvery: f.compareEvery, Takeover: f.takeover, Log: log,
 	})
 	if f.adminAddr != "" {
-		stop, err := serveAdmin(f.adminAddr, newAdminHandler(file.Name, follower.Status), log)
+		stop, err := serveAdmin(f.adminAddr, newAdminHandler(name, follower.Status), log)
 		if err != nil {
 			return err
 		}

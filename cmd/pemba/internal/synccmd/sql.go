@@ -15,15 +15,15 @@ func newSQLCommand(env *cli.Env) *cobra.Command {
 	var remove bool
 	cmd := &cobra.Command{
 		Use:   "sql FILE",
-		Short: "Print the tables, triggers and grants that a follower needs",
-		Long: `Print the SQL that prepares PostgreSQL for "pemba sync follow". It creates the schema "pemba",
-the function pemba.token, and triggers on the listed tables and their partitions. It also lets
-the follower's role read these tables. Create that role first. The application needs no new
-privileges.
+		Short: "Print the SQL that installs a sync in a database",
+		Long: `Print the SQL that prepares PostgreSQL for "pemba sync follow". It creates the schema pemba_NAME
+with a copy of FILE and the function token, and triggers on the listed tables. It also lets the
+followers' role read these tables. Create that role first; each sync needs its own. The
+application needs no new privileges.
 
 The output is one statement for your migration tool. Apply it as the owner of the tables. Apply
-it again after you change "tables" in the file or the type of a key column, and after you add
-partitions. Repeating it is harmless. This command connects to nothing.`,
+it again after each change of FILE, and when "pemba sync check" says so. Running followers notice
+that. Repeating it is harmless. This command connects to nothing.`,
 		Example: `  pemba sync sql sync.yaml --role pemba_sync > migrations/0042_pemba.up.sql
   pemba sync sql sync.yaml --remove > migrations/0042_pemba.down.sql`,
 		Args: cli.ExactArgs(1),

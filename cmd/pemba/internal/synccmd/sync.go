@@ -18,7 +18,7 @@ import (
 func NewSyncCommand(env *cli.Env) *cobra.Command {
 	cmd := cli.Group("sync", "Manage the syncs that copy tuples from a database")
 	cmd.AddCommand(newDiffCommand(env), env.AddReasonFlag(newRunCommand(env)), newFollowCommand(env))
-	cmd.AddCommand(newSQLCommand(env), newListCommand(env))
+	cmd.AddCommand(newSQLCommand(env), newCheckCommand(env), newBindCommand(env), newListCommand(env))
 	cmd.AddCommand(env.AddReasonFlag(newRemoveCommand(env)), env.AddReasonFlag(newReleaseCommand(env)), env.AddReasonFlag(newResumeCommand(env)))
 	return cmd
 }

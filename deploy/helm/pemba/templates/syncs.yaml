@@ -12,14 +12,6 @@
 {{- end }}
 {{- end }}
 ---
-apiVersion: v1
-kind: ConfigMap
-metadata:
-  name: {{ $name }}
-  {{- include "pemba.metadata" (dict "root" $ "labels" (fromYaml $selector)) | nindent 2 }}
-data:
-  sync.yaml: {{ toJson $s.file }}
----
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -32,8 +24,9 @@ spec:
   template:
     metadata:
       labels: {{- merge (fromYaml $selector) $v.podLabels $v.commonLabels | toYaml | nindent 8 }}
-      {{- /* A follower reads its file only at the start, so a new file must replace the pods. */}}
-      annotations: {{- merge (dict "checksum/file" (sha256sum $s.file)) $v.podAnnotations $v.commonAnnotations | toYaml | nindent 8 }}
+      {{- with merge (dict) $v.podAnnotations $v.commonAnnotations }}
+      annotations: {{- toYaml . | nindent 8 }}
+      {{- end }}
     spec:
       {{- include "pemba.podSpec" $ | nindent 6 }}
       securityContext:
@@ -51,7 +44,7 @@ spec:
           args:
             - sync
             - follow
-            - /etc/pemba/sync/sync.yaml
+            - {{ $s.name | default $sync | quote }}
             - --database-file=/etc/pemba/database/url
             - --addr={{ join "," $addresses }}
             - --tls-ca=/etc/pemba/tls/ca.crt
@@ -83,14 +76,12 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
           volumeMounts:
-            {{- range list "sync" "database" "key" "tls" }}
+            {{- range list "database" "key" "tls" }}
             - {name: {{ . }}, mountPath: /etc/pemba/{{ . }}, readOnly: true}
             {{- end }}
             {{- with $s.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
         {{- with $s.extraContainers }}{{ toYaml . | nindent 8 }}{{ end }}
       volumes:
-        - name: sync
-          configMap: {name: {{ $name }}}
         - name: database
           secret: {secretName: {{ quote $s.databaseSecret }}, defaultMode: 0440}
         - name: key

@@ -1,0 +1,59 @@
+package dbsync
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/pemba-authz/pemba/dbsync/postgres"
+	"github.com/pemba-authz/pemba/dbsync/syncfile"
+	"github.com/pemba-authz/pemba/internal/pgconnect"
+)
+
+// Findings lists what Check has found.
+type Findings struct {
+	// Faults would hold back grants, or make a follower compare a relation in full all the time.
+	Faults []string
+	// Warnings describes probable mistakes in the queries.
+	Warnings []string
+}
+
+// Check verifies the queries, tables and triggers of a file as a follower would, runs each query once, and
+// compares the file with the stored definition. It changes nothing, and needs no pemba.
+func Check(ctx context.Context, file *syncfile.File, database pgconnect.Config) (Findings, error) {
+	database.AcceptsStandby = true
+	db, err := postgres.New(database, file.Name)
+	if err != nil {
+		return Findings{}, err
+	}
+	defer db.Close()
+	db.Use(file)
+	var found Findings
+	for _, relation := range file.Relations {
+		// Each relation gets its own snapshot, because a query that fails ends one.
+		snapshot, err := db.Snapshot(ctx)
+		if err != nil {
+			return Findings{}, err
+		}
+		report := snapshot.Reports[relation.Shape]
+		queryErr := snapshot.Rows(ctx, relation.Shape, postgres.Keys{IsAll: true}, func(postgres.Row) {})
+		snapshot.Close()
+		for _, fault := range []error{queryErr, report.KeyErr, report.TriggerErr} {
+			if fault != nil {
+				found.Faults = append(found.Faults, fault.Error())
+			}
+		}
+		found.Warnings = append(found.Warnings, report.Warnings...)
+	}
+	stored, err := db.Definition(ctx)
+	switch {
+	case errors.As(err, new(*postgres.SetupError)):
+		found.Faults = append(found.Faults, err.Error())
+	case err != nil:
+		return Findings{}, err
+	case strings.ReplaceAll(stored.Text, "\r", "") != strings.ReplaceAll(file.Text, "\r", ""):
+		found.Faults = append(found.Faults, fmt.Sprintf(`%s: the database has another version of this file; apply the output of "pemba sync sql"`, file.Path))
+	}
+	return found, nil
+}

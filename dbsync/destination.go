@@ -1,0 +1,54 @@
+package dbsync
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/dbsync/postgres"
+	"github.com/pemba-authz/pemba/internal/consistencytoken"
+	"github.com/pemba-authz/pemba/internal/pgconnect"
+)
+
+// destinationOf identifies the cluster and the tenant of a consistency token. A restore of either changes the result.
+func destinationOf(token string) (string, error) {
+	position, err := consistencytoken.Parse(token)
+	if err != nil {
+		return "", fmt.Errorf("identify the cluster and the tenant: %w", err)
+	}
+	return fmt.Sprintf("%x/%d", position.Cluster, position.Tenant), nil
+}
+
+// Bind makes the client's cluster and tenant the only destination of the named sync. It also lets the followers
+// of a sync that was removed register it again.
+func Bind(ctx context.Context, c *client.Client, name string, database pgconnect.Config) error {
+	db, err := postgres.New(database, name)
+	if err != nil {
+		return err
+	}
+	defer db.Close()
+	_, token, err := c.ListSyncs(ctx, "")
+	if err != nil {
+		return err
+	}
+	destination, err := destinationOf(token)
+	if err != nil {
+		return err
+	}
+	return db.Bind(ctx, destination)
+}
+
+// requireDestination returns an error unless a follower may write an installed sync to a destination. known is
+// the state of the sync there. All followers share the marks, so a second destination would silently miss revocations.
+func requireDestination(installed postgres.Installation, destination string, known client.Sync) error {
+	var problem string
+	switch {
+	case installed.Destination != "" && installed.Destination != destination:
+		problem = "is bound to another cluster or tenant; each tenant needs a sync of its own. If it has moved or was restored"
+	case installed.HasRegistered && known.Fence.Name == "":
+		problem = "has been removed from the tenant; to start it again"
+	default:
+		return nil
+	}
+	return &postgres.SetupError{Message: fmt.Sprintf(`the sync %q %s, run "pemba sync bind %[1]s"`, installed.File.Name, problem)}
+}

@@ -1,0 +1,55 @@
+package dbsync
+
+import (
+	"slices"
+	"strings"
+)
+
+// A FaultKind says what is wrong with a sync, and so what its follower does. The values appear in metrics.
+type FaultKind string
+
+const (
+	// FaultQuery means that a relation cannot be read, does not fit the schema, or has vanished from the definition.
+	FaultQuery FaultKind = "query"
+	// FaultBadRows means that a row that may take access away cannot be a tuple.
+	FaultBadRows FaultKind = "bad_rows"
+	// FaultMaxDelete means that too many deletions wait for the consent of a person.
+	FaultMaxDelete FaultKind = "max_delete"
+	// FaultFull means that pemba has no room for more tuples.
+	FaultFull FaultKind = "full"
+	// FaultTriggers means that the marks of a relation may lack changes, so that it is compared in full all the
+	// time. This is the only kind that does not hold back grants.
+	FaultTriggers FaultKind = "triggers"
+)
+
+// FaultKinds returns all kinds.
+func FaultKinds() []FaultKind {
+	return []FaultKind{FaultQuery, FaultBadRows, FaultMaxDelete, FaultFull, FaultTriggers}
+}
+
+// obstacles explains the kinds that hold back grants. Every role of the database can read these texts, so they
+// contain no data of the application.
+var obstacles = map[FaultKind]string{
+	FaultQuery:     "a query fails, is blocked or is missing",
+	FaultBadRows:   "a row that may take access away, such as a ban, cannot be written",
+	FaultMaxDelete: "a comparison would delete too many tuples",
+	FaultFull:      "pemba is full",
+}
+
+// A Fault is something that a person must repair, unless it ends by itself.
+type Fault struct {
+	Kind FaultKind
+	// Detail says what is wrong and what to do. It may quote data of the application.
+	Detail string
+}
+
+// obstacleOf explains why the faults hold back grants. It returns "" if they do not.
+func obstacleOf(faults []Fault) string {
+	var reasons []string
+	for _, f := range faults {
+		if reason := obstacles[f.Kind]; reason != "" && !slices.Contains(reasons, reason) {
+			reasons = append(reasons, reason)
+		}
+	}
+	return strings.Join(reasons, "; ")
+}

@@ -1,0 +1,122 @@
+package postgres
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/pemba-authz/pemba/dbsync/syncfile"
+)
+
+// An Installation is what the database knows about a sync.
+type Installation struct {
+	// File is the definition that InstallSQL has stored.
+	File *syncfile.File
+	// Destination identifies the cluster and the tenant to which the sync is bound. It is empty before the first follower.
+	Destination string
+	// HasRegistered says that a follower has registered at the destination.
+	HasRegistered bool
+	// Compared holds the texts of the shapes whose first comparison is over.
+	Compared []string
+}
+
+// serverRun is an SQL expression whose value changes when the server restarts. Behind a pooler, no
+// connection fails to show that. After the crash of a backend, only the statistics start again.
+const serverRun = "concat(extract(epoch FROM pg_postmaster_start_time()), ' ', extract(epoch FROM pg_stat_get_bgwriter_stat_reset_time()))"
+
+// storedDefinition returns an SQL expression for the code of the function that holds the definition. Unlike a call
+// of the function, it obeys the snapshot.
+func (db *DB) storedDefinition() string {
+	return `(SELECT prosrc FROM pg_proc JOIN pg_namespace n ON n.oid = pronamespace
+		WHERE nspname = ` + literal(schemaOf(db.name)) + ` AND proname = 'definition' AND pronargs = 0)`
+}
+
+// currentVersion returns an SQL expression whose value changes with the definition, and when the server restarts.
+func (db *DB) currentVersion() string {
+	return "concat(" + serverRun + ", ' ', encode(sha256(textsend(" + db.storedDefinition() + ")), 'hex'))"
+}
+
+func (db *DB) notInstalled() error {
+	return setupErrorf("the sync %s is not installed in the database, or this role may not use its tables; check the name, and %s", db.name, applyAgain)
+}
+
+// Load reads the installation, and uses its definition from now on. The errors include *SetupError.
+func (db *DB) Load(ctx context.Context) (Installation, error) {
+	rows, err := db.work.query(ctx, fmt.Sprintf(`SELECT %[1]s, %[2]s, destination, registration IS NOT NULL, compared
+		FROM %[3]s.state, %[3]s.lease WHERE NOT EXISTS (SELECT FROM %[3]s.marks LIMIT 0)`, db.storedDefinition(), db.currentVersion(), db.schema))
+	if db.isConnected(ctx) && (isSetupError(err) || err == nil && len(rows) == 0) {
+		return Installation{}, db.notInstalled()
+	}
+	if err != nil {
+		return Installation{}, err
+	}
+	row := rows[0]
+	// The server logs a parse tree for each verification, so a follower that keeps starting again keeps its results.
+	if row[1] != db.version {
+		file, err := db.parseDefinition(row[0])
+		if err != nil {
+			return Installation{}, err
+		}
+		db.Use(file)
+		db.version = row[1]
+	}
+	return Installation{File: db.file, Destination: row[2], HasRegistered: row[3] == sqlTrue, Compared: strings.Fields(row[4])}, nil
+}
+
+// Definition returns the definition that the database has stored. It needs no privileges. The errors include *SetupError.
+func (db *DB) Definition(ctx context.Context) (*syncfile.File, error) {
+	rows, err := db.work.query(ctx, "SELECT "+db.storedDefinition())
+	if err != nil {
+		return nil, err
+	}
+	return db.parseDefinition(rows[0][0])
+}
+
+func (db *DB) parseDefinition(body string) (*syncfile.File, error) {
+	match := definitionText.FindStringSubmatch(body)
+	if match == nil {
+		return nil, db.notInstalled()
+	}
+	file, err := syncfile.Parse(schemaOf(db.name)+".definition", []byte(match[1]))
+	if err != nil {
+		return nil, setupErrorf("%v; %s", err, applyAgain)
+	}
+	if file.Name != db.name {
+		return nil, db.notInstalled()
+	}
+	return file, nil
+}
+
+// Claim binds the sync to a destination if it has none, and replaces Installation.Compared. Call it inside Lead,
+// before the registration in pemba. The error is ErrFenced if the sync has another destination.
+func (db *DB) Claim(ctx context.Context, destination string, compared []string) error {
+	return db.commitFenced(ctx, "bind the sync", fmt.Sprintf(
+		"UPDATE %s.state SET destination = %[2]s, compared = %[3]s WHERE coalesce(destination, %[2]s) = %[2]s AND %[4]s RETURNING 1",
+		db.schema, literal(destination), literal(strings.Join(compared, " ")), db.holdsLease()))
+}
+
+// Bind binds the sync to another destination. The followers of the earlier one can finish no further round.
+func (db *DB) Bind(ctx context.Context, destination string) error {
+	if _, err := db.Load(ctx); err != nil {
+		return err
+	}
+	return db.commitFenced(ctx, "bind the sync", fmt.Sprintf(
+		"UPDATE %s.state SET destination = %s, registration = NULL, snapshot = NULL, token = NULL RETURNING 1", db.schema, literal(destination)))
+}
+
+// commitFenced commits statements on the synchronous standby. It returns ErrFenced if they return no row.
+func (db *DB) commitFenced(ctx context.Context, action, statements string) error {
+	rows, err := db.work.commit(ctx, statements)
+	if err != nil {
+		return fmt.Errorf("%s: %w", action, err)
+	}
+	if len(rows) == 0 {
+		return ErrFenced
+	}
+	return nil
+}
+
+// isConnected reports whether the connection has outlived the last error, which then concerns only its statement.
+func (db *DB) isConnected(ctx context.Context) bool {
+	return ctx.Err() == nil && db.work.pg != nil && !db.work.pg.IsClosed()
+}

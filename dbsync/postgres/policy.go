@@ -1,0 +1,66 @@
+package postgres
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// These expressions match parts of a parse tree.
+var (
+	// policiesField begins the conditions that row-level security puts on one table, all of which must hold. The
+	// permissive policies form one condition together, and each restrictive policy adds another.
+	policiesField = regexp.MustCompile(`\s:securityQuals\s+\(`)
+	trueNode      = regexp.MustCompile(`^\{CONST\s+:consttype\s+16\s[^{}]*:constisnull\s+false\s[^{}]*\[[\s0]*\s1\s[\s0]*\]\s*\}$`)
+	orNode        = regexp.MustCompile(`^\{BOOLEXPR\s+:boolop\s+or\s+:args\s+\(`)
+)
+
+// removeOpenPolicies returns a parse tree without the conditions of row-level security, and whether it had any.
+// It fails unless each is "true", or an OR with that operand. The server has already chosen the policies for the
+// roles, also below views. The other operands may read anything, because the planner discards them.
+func removeOpenPolicies(tree string) (rest string, hasPolicies bool, err error) {
+	for {
+		field := policiesField.FindStringIndex(tree)
+		if field == nil {
+			return tree, hasPolicies, nil
+		}
+		conditions, after := splitNodes(tree[field[1]:])
+		if len(conditions) != 1 || !isAlwaysTrue(conditions[0]) {
+			return "", false, setupErrorf("row-level security may hide rows from the sync's role, or from the owner of a view; " +
+				"give that role a policy FOR SELECT USING (true) and exempt it from restrictive policies, or give it BYPASSRLS")
+		}
+		tree, hasPolicies = tree[:field[0]]+after, true
+	}
+}
+
+func isAlwaysTrue(node string) bool {
+	if start := orNode.FindString(node); start != "" {
+		operands, _ := splitNodes(node[len(start):])
+		return slices.ContainsFunc(operands, trueNode.MatchString)
+	}
+	return trueNode.MatchString(node)
+}
+
+// splitNodes splits the text after the opening parenthesis of a list into the list's nodes and the text after
+// the list. It returns no nodes if the list does not end. Names escape their brackets with a backslash.
+func splitNodes(text string) (nodes []string, after string) {
+	var depth, start int
+	for i := 0; i < len(text); i++ {
+		switch text[i] {
+		case '\\':
+			i++
+		case '{', '(':
+			depth++
+		case '}', ')':
+			depth--
+			if depth < 0 {
+				return nodes, text[i+1:]
+			}
+			if depth == 0 {
+				nodes = append(nodes, strings.TrimSpace(text[start:i+1]))
+				start = i + 1
+			}
+		}
+	}
+	return nil, ""
+}

@@ -1,0 +1,247 @@
+package dbsync
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/dbsync/postgres"
+	"github.com/pemba-authz/pemba/dbsync/syncfile"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// A round compares one snapshot of the database with pemba. It is complete if no relation is stale and no fault holds
+// back grants. Only a complete round writes grants and stores a token. Every round writes revocations.
+type round struct {
+	*session
+	source *postgres.Round
+	start  time.Time
+	// isWhole says that the round compares all relations in full. isRetry says that it does so with stale ones.
+	isWhole, isRetry bool
+
+	// marks and read say for each shape what is marked, and which rows the matchers have.
+	marks, read scope
+	matchers    []*matcher
+	// trusted holds the shapes whose differences should all have marks.
+	trusted map[tuple.Shape]bool
+	// faults holds the faults that every round finds again. The others are in session.stale.
+	faults []Fault
+}
+
+// round takes a snapshot, writes the differences that it may, and deletes the snapshot's marks.
+func (s *session) round(ctx context.Context) error {
+	f := s.follower
+	r := &round{session: s, start: time.Now(), marks: scope{}, read: scope{}, trusted: map[tuple.Shape]bool{}, faults: slices.Clone(s.vanished)}
+	r.isWhole = !r.start.Before(s.compareAt)
+	r.isRetry = len(s.stale) > 0 && !r.start.Before(s.retryAt)
+	clusterStart := s.rules.clusterNow()
+	comparison, err := r.compare(ctx)
+	if err != nil {
+		return err
+	}
+	schemaToken, err := s.confirmSchema(ctx)
+	if err != nil {
+		return err
+	}
+	r.judge(comparison)
+
+	h := holdNothing
+	if len(s.stale) > 0 || obstacleOf(r.faults) != "" {
+		h = holdGrants
+	}
+	var refusal []Fault
+	token, err := s.write(ctx, comparison.writable(h), schemaToken)
+	for isFull(err) && h < holdWrites {
+		h, refusal = h+1, []Fault{{FaultFull, "pemba refuses writes: " + err.Error()}}
+		token, err = s.write(ctx, comparison.writable(h), schemaToken)
+	}
+	if err != nil {
+		return err
+	}
+
+	outcome := postgres.Outcome{Fence: s.fence, Compared: s.comparedShapes()}
+	outcome.Keep = r.remember(comparison, h, refusal)
+	faults := r.allFaults(refusal)
+	if h == holdNothing {
+		outcome.Token = token
+	} else {
+		outcome.Obstacle = obstacleOf(faults)
+	}
+	if err := r.source.Finish(ctx, outcome); err != nil {
+		return err
+	}
+	s.isUndecided = outcome.Token == "" && outcome.Obstacle == ""
+	if h == holdNothing {
+		f.completeAt = clusterStart
+		f.board.setCurrent(r.start)
+	}
+	f.report(ctx, s.fence, faults)
+	r.publish(faults, len(comparison.Differences))
+	return nil
+}
+
+// compare reads the rows of a new snapshot, makes sure that it is one of the real primary, and compares them with pemba.
+func (r *round) compare(ctx context.Context) (comparison *Comparison, err error) {
+	r.source, err = r.db.Begin(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer r.source.Close()
+	readAt := time.Now()
+	for _, relation := range r.file.Relations {
+		if err := r.readRelation(ctx, relation); err != nil {
+			return nil, err
+		}
+	}
+	if err := r.source.Confirm(ctx); err != nil {
+		return nil, err
+	}
+	comparison, err = compare(ctx, r.follower.client, client.Latest(), r.matchers, r.marks, r.db.NoteProgress)
+	// A whole comparison says nothing about the cost of the stale relations.
+	if r.isRetry && !r.isWhole {
+		r.retryAt = time.Now().Add(max(minRetryInterval, retryFactor*time.Since(readAt)))
+	}
+	return comparison, err
+}
+
+// readRelation reads the marked rows of a relation, or all of them. If its query fails for some row, the marked keys
+// without such a row are still read, so that their revocations continue. It fails only if the snapshot is lost.
+func (r *round) readRelation(ctx context.Context, relation syncfile.Relation) error {
+	report := r.source.Reports[relation.Shape]
+	if report.Err != nil {
+		r.stale[relation.Shape] = []Fault{{FaultQuery, report.Err.Error()}}
+		return nil
+	}
+	r.noteReport(relation, report)
+	marks := r.source.Marks[relation.Shape]
+	_, isStale := r.stale[relation.Shape]
+	keys := marks
+	keys.IsAll = marks.IsAll || r.isWhole || r.isRetry && isStale
+	if !keys.IsAll && len(keys.Objects)+len(keys.Subjects) == 0 {
+		return nil
+	}
+	matchers := newMatchers(r.rules, relation.Shapes, keySet(keys))
+	if queryErr := r.source.Rows(ctx, relation.Shape, keys, matchers.addRow); queryErr != nil {
+		r.stale[relation.Shape] = []Fault{{FaultQuery, queryErr.Error()}}
+		matchers = newMatchers(r.rules, relation.Shapes, keySet{})
+		var err error
+		keys, err = r.source.ReadableRows(ctx, relation.Shape, keys, matchers.addRow)
+		if err != nil {
+			return errors.Join(queryErr, err)
+		}
+	}
+	if keys.IsAll {
+		delete(r.stale, relation.Shape)
+	}
+	for _, m := range matchers {
+		m.keys = keySet(keys)
+		r.marks[m.shape], r.read[m.shape] = keySet(marks), m.keys
+		r.trusted[m.shape] = !isStale && !marks.IsAll && !r.compareAt.IsZero()
+	}
+	r.matchers = append(r.matchers, matchers...)
+	return nil
+}
+
+// noteReport records what is wrong with a relation whose query can be run.
+func (r *round) noteReport(relation syncfile.Relation, report postgres.Report) {
+	for _, warning := range report.Warnings {
+		r.follower.warn(warning)
+	}
+	if err := r.rules.requireQuery(relation.Shapes, report.Columns); err != nil {
+		r.faults = append(r.faults, Fault{FaultQuery, err.Error()})
+	}
+	if doubt := report.Doubt(); doubt != nil {
+		r.faults = append(r.faults, Fault{FaultTriggers, doubt.Error()})
+		r.addStale(relation.Shape)
+	}
+}
+
+// addStale makes the relation with a shape stale, and adds some faults to it.
+func (r *round) addStale(shape tuple.Shape, faults ...Fault) {
+	i := slices.IndexFunc(r.file.Relations, func(relation syncfile.Relation) bool { return slices.Contains(relation.Shapes, shape) })
+	first := r.file.Relations[i].Shape
+	r.stale[first] = append(r.stale[first], faults...)
+}
+
+// judge finds the faults in the result of the comparison: bad rows, too many deletions, and drift.
+func (r *round) judge(comparison *Comparison) {
+	r.logBadRows(r.read, comparison.BadRows)
+	r.faults = append(r.faults, r.follower.badRows.faults()...)
+	waiting := comparison.guardDeletions(r.follower.config.MaxDelete, r.compared)
+	for _, shape := range r.file.Shapes() {
+		if err := waiting[shape]; err != nil {
+			r.addStale(shape, Fault{FaultMaxDelete, err.Error()})
+		} else if r.read[shape].IsAll {
+			r.compared[shape] = true
+		}
+	}
+	var drift uint64
+	var example Difference
+	for _, d := range comparison.Differences {
+		if !d.isMarked && r.trusted[d.Tuple.Shape()] {
+			drift++
+			example = d
+		}
+	}
+	if drift > 0 && r.isWhole {
+		r.follower.log.Error("the periodic comparison has found differences that no trigger has marked", "tuples", drift, "example", example.String())
+		r.follower.board.update(func(status *Status) { status.Drift += drift })
+	}
+}
+
+// remember makes sure that a later round finds what h has held back. It returns the marks to keep.
+func (r *round) remember(comparison *Comparison, h hold, refusal []Fault) map[tuple.Shape]postgres.Keys {
+	keep, unmarked := comparison.remainder(h, r.marks)
+	for shape := range unmarked {
+		r.addStale(shape, refusal...)
+	}
+	return keep
+}
+
+// allFaults returns the faults of the round and of the stale relations, each once.
+func (r *round) allFaults(refusal []Fault) []Fault {
+	found := slices.Concat(r.faults, refusal)
+	for _, relation := range r.file.Relations {
+		found = append(found, r.stale[relation.Shape]...)
+	}
+	var faults []Fault
+	for _, fault := range found {
+		if !slices.Contains(faults, fault) {
+			faults = append(faults, fault)
+		}
+	}
+	return faults
+}
+
+// publish logs what has changed, updates the status, and schedules the next whole comparison.
+func (r *round) publish(faults []Fault, differences int) {
+	f := r.follower
+	before := f.Status().Faults
+	for _, fault := range faults {
+		switch {
+		case slices.Contains(before, fault):
+		case fault.Kind == FaultTriggers:
+			f.log.Warn("comparing a relation in full every few seconds", "cause", fault.Detail)
+		default:
+			f.log.Error("holding back grants, and continuing with revocations", "cause", fault.Detail)
+		}
+	}
+	if len(before) > 0 && len(faults) == 0 {
+		f.log.Info("the sync has no more faults")
+	}
+	if r.compareAt.IsZero() {
+		f.log.Info("following the database", "differences", differences, "took", time.Since(r.start).Round(time.Millisecond))
+	}
+	if r.isWhole {
+		r.compareAt = time.Now().Add(f.config.CompareEvery)
+	}
+	f.board.update(func(status *Status) {
+		status.Faults = faults
+		status.Rounds++
+		if r.isWhole {
+			status.Comparisons++
+		}
+	})
+}
