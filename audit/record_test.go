@@ -51,3 +51,15 @@ func TestAppendChange_MarksOmittedContexts(t *testing.T) {
 		}
 	}
 }
+
+func TestKindOf_LeavesOutOnlyTheReportsOfSyncs(t *testing.T) {
+	report, fence := store.RecordUpdate{Key: store.SyncReportPrefix + "shop"}, store.RecordUpdate{Key: "sync/shop"}
+	for _, c := range []struct {
+		records []store.RecordUpdate
+		want    Kind
+	}{{[]store.RecordUpdate{report}, ""}, {[]store.RecordUpdate{fence}, Write}, {[]store.RecordUpdate{report, fence}, Write}} {
+		if got := kindOf(&store.Effect{Command: &store.Command{Kind: store.KindWrite, Records: c.records}}); got != c.want {
+			t.Errorf("%v: got the kind %q, want %q", c.records, got, c.want)
+		}
+	}
+}

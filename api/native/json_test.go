@@ -106,7 +106,7 @@ type outcome struct {
 // volatile lists the JSON names of the fields whose values differ from call to call.
 var volatile = map[string]bool{"token": true, "decisionTime": true, "work": true, "cursor": true, "text": true, "since": true, "lastContact": true,
 	"commitIndex": true, "appliedRevision": true, "lastLogIndex": true, "logBytes": true, "diskFreeBytes": true, "memoryUsedBytes": true, "data": true,
-	"time": true, "registration": true}
+	"time": true, "registration": true, "age": true}
 
 func (o *outcome) add(t *testing.T, m proto.Message) {
 	t.Helper()

@@ -382,10 +382,10 @@ func TestDocs_PythonCodeOfTheSearchPageIsTheExample(t *testing.T) {
 	}
 }
 
-// The code in the guide to syncs must be copied from the examples, which have tests.
+// The code in the guide to syncs must be copied from the examples, which have tests, or from the tests of the follower.
 func TestDocs_CodeOfTheSyncGuideIsTested(t *testing.T) {
 	var examples strings.Builder
-	for _, file := range []string{"sync/sync.yaml", "sync/service.go", "outbox/tables.sql", "outbox/relay.go"} {
+	for _, file := range []string{"sync/sync.yaml", "sync/service.go", "outbox/tables.sql", "outbox/relay.go", "../dbsync/follower_test.go"} {
 		examples.WriteString(harness.ReadFile(t, "../../examples/"+file))
 	}
 	for _, language := range []string{"yaml", "go", "sql"} {

@@ -33,7 +33,7 @@ var plan = []row{
 	{"cmd", 9, []string{everything}},
 	{"bench", 9, []string{everything, "graph/oracle"}}, // benchmarks verify their answers with the oracle
 	{"examples", 9, []string{everything}},
-	{"dbsync", 9, []string{"client", "graph", "internal/pgconnect", "internal/system", "schema", "store", "tuple"}},
+	{"dbsync", 9, []string{"client", "graph", "internal/consistencytoken", "internal/pgconnect", "internal/system", "schema", "store", "tuple"}},
 	{"server/restore", 6, []string{"iam", "cluster", "store"}},
 	{"server", 8, []string{everything}},
 	{"api/guard", 6, []string{"store", "audit", "authz", "proto", "schema", "commitlog/clock", "internal/telemetry", "internal/system", "internal/work"}},

@@ -125,7 +125,7 @@ test("managed relations are read-only until their sync is released", async ({ pa
   server.run(["tuple", "write", "page:1#reader@user:ann", "page:2#reader@user:*"]);
   const data = { name: "shop", shapes: ["page#reader@user"] };
   await expect(await page.request.post(`http://${server.addr}/pemba.v1.SyncService/RegisterSync`, { data })).toBeOK();
-  const notice = /The sync shop manages page#reader@user\. .* change them in its database/;
+  const notice = /The sync shop manages page#reader@user\. .* change them in its database\. .* No follower has reported/;
 
   await page.goto(`${server.url}#/ask?subject=user:ann&permission=reader&object=page:1`);
   await expect(page.locator(".remedies")).toContainText(notice);
