@@ -43,6 +43,9 @@ type Error struct {
 	Err error
 }
 
+// A ContextualError is the cause of an Error about a contextual tuple. It has that tuple.
+type ContextualError = graph.ContextualError
+
 // Code returns the status code of e's reason. Each front door translates it to its protocol.
 func (e *Error) Code() apierr.Code { return e.Reason.Code() }
 
@@ -120,7 +123,9 @@ func questionError(err error) *Error {
 	)
 	switch {
 	case errors.As(err, &contextual):
-		return tupleError(contextual.Err).underField(fmt.Sprintf("contextual_tuples[%d]", contextual.Index))
+		e := tupleError(contextual.Err).underField(fmt.Sprintf("contextual_tuples[%d]", contextual.Index))
+		e.Err = contextual
+		return e
 	case errors.As(err, &unknown):
 		return unknownError(unknown)
 	case errors.As(err, &caveat):

@@ -183,7 +183,7 @@ func (g *Graph) resolveContextual(ctx context.Context, v store.View, q *Question
 		}
 		if seen[o.Key()] {
 			err := &schema.NotAllowedError{Kind: schema.DuplicateTuple, Field: "tuple", Value: o.Key().String(), Message: "is a duplicate contextual tuple"}
-			return &ContextualError{Index: i, Err: err}
+			return &ContextualError{Index: i, Tuple: o.Tuple, Err: err}
 		}
 		seen[o.Key()] = true
 		needsPause := len(o.Context) > maxUnpausedContext || (i+1)%contextualPerPause == 0
@@ -193,7 +193,7 @@ func (g *Graph) resolveContextual(ctx context.Context, v store.View, q *Question
 			}
 		}
 		if err := g.addContextual(v, o, r); err != nil {
-			return &ContextualError{Index: i, Err: err}
+			return &ContextualError{Index: i, Tuple: o.Tuple, Err: err}
 		}
 	}
 	// The rows have stopped growing, so pointers into them stay valid.

@@ -3,6 +3,8 @@ package graph
 import (
 	"fmt"
 	"strings"
+
+	"github.com/pemba-authz/pemba/tuple"
 )
 
 // LimitError means that a question exceeds one of its limits.
@@ -63,6 +65,8 @@ func (e *CaveatError) Unwrap() error { return e.Err }
 type ContextualError struct {
 	// Index is the position of the tuple in Contextual. Overrides are numbered after those tuples.
 	Index int
+	// Tuple is the invalid tuple.
+	Tuple tuple.Tuple
 	// Err is a *schema.NotAllowedError or a *tuple.FieldError.
 	Err error
 }

@@ -43,7 +43,7 @@ func decodeContext(field string, context *structpb.Struct, isValid func(string) 
 			Message: fmt.Sprintf("%s has %d bytes", field, n), Fix: fmt.Sprintf("the limit is %d", maxContextBytes)}
 	}
 	if err := checkValue(structpb.NewStructValue(context), 0, isValid); err != nil {
-		return nil, &authz.Error{Reason: apierr.InvalidContext, Field: field, Message: field + " " + err.Error()}
+		return nil, &authz.Error{Reason: apierr.InvalidContext, Field: field, Message: field + " " + err.Error(), Err: err}
 	}
 	return context.AsMap(), nil
 }

@@ -94,8 +94,8 @@ var (
 
 // codeOf returns the OpenFGA code of e. A code that was set with withCode overrides the tables.
 func codeOf(e *authz.Error) errorCode {
-	if n, ok := e.Err.(errorCode); ok { //nolint:errorlint // only the code of e itself counts
-		return n
+	if coded, ok := e.Err.(codedError); ok { //nolint:errorlint // only the code of e itself counts
+		return coded.errorCode
 	}
 	if n, ok := byReason[e.Reason]; ok {
 		return n
@@ -110,9 +110,18 @@ func codeOf(e *authz.Error) errorCode {
 // in OpenFGA depends on the method. The audit trail and the metrics still see pemba's own reason.
 func withCode(e *authz.Error, n errorCode) *authz.Error {
 	coded := *e
-	coded.Err = n
+	coded.Err = codedError{n, e.Err}
 	return &coded
 }
+
+// A codedError is the cause that withCode gives to an error.
+type codedError struct {
+	errorCode
+	// cause is the previous cause of the error. It may be nil.
+	cause error
+}
+
+func (e codedError) Unwrap() error { return e.cause }
 
 // Error returns the name of the code, as it appears in HTTP responses.
 func (c errorCode) Error() string {
@@ -147,35 +156,22 @@ func (c errorCode) standardCode() codes.Code {
 // MaxErrorText limits the length of an error message, in bytes. A message may quote a large context.
 const MaxErrorText = 800
 
-// messageOf returns the message of e in OpenFGA's wording. The messages about existing and missing
-// tuples must start exactly as OpenFGA's do, because applications match them.
+// messageOf returns the message of e, with the markers that OpenFGA's message would have.
 func messageOf(e *authz.Error) string {
 	e = guard.Shorten(e, MaxErrorText)
+	message := e.Error()
 	switch e.Reason {
 	case apierr.UnknownTenant:
-		return fmt.Sprintf("there is no store %q, or the caller may not use it", guard.Truncate(e.Value, guard.MaxQuoted))
-	case apierr.TupleExists:
-		return "cannot write a tuple which already exists: " + describeKey(e.Value)
-	case apierr.TupleMissing:
-		return "cannot delete a tuple which does not exist: " + describeKey(e.Value)
-	case apierr.TupleDiffers:
-		return "attempted to write a tuple which already exists with a different condition: " + describeKey(e.Value)
+		message = fmt.Sprintf("there is no store %q, or the caller may not use it", guard.Truncate(e.Value, guard.MaxQuoted))
 	case apierr.UnknownOutcome:
-		return e.Message + ": read to find out whether it has taken effect"
+		message = e.Message + ": read to find out whether it has taken effect"
 	case apierr.NotInSchema, apierr.InvalidField:
 		// If the error is about an element of a list, such as "writes[3]", name it in the message.
 		if item, _, ok := strings.Cut(e.Field, "]"); ok && !strings.HasPrefix(e.Message, item) {
-			return item + "]: " + e.Error()
+			message = item + "]: " + message
 		}
 	}
-	return e.Error()
-}
-
-// describeKey rewrites a tuple key of the form object#relation@user as OpenFGA prints it in errors.
-func describeKey(key string) string {
-	object, rest, _ := strings.Cut(key, "#")
-	relation, user, _ := strings.Cut(rest, "@")
-	return fmt.Sprintf("user: '%s', relation: '%s', object: '%s'", strings.TrimSuffix(user, "#..."), relation, object)
+	return withMarkers(e, message)
 }
 
 // Status converts e to a gRPC status error with OpenFGA's code and message. The status details are the
@@ -226,5 +222,5 @@ func inItem(e *authz.Error, field string, i int) *authz.Error {
 
 // UnknownPath returns the error for an endpoint that the server does not offer.
 func UnknownPath(message, fix string) *authz.Error {
-	return &authz.Error{Reason: apierr.UnknownPath, Message: message, Fix: fix, Err: unknownPath}
+	return withCode(&authz.Error{Reason: apierr.UnknownPath, Message: message, Fix: fix}, unknownPath)
 }

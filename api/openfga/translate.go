@@ -147,6 +147,7 @@ func contextualOf(ctx context.Context, keys []*fga.TupleKey) (tuples []tuple.Tup
 				// The request was cancelled or refused.
 				return nil, err
 			}
+			err = withKey(err, key)
 			// An error in the condition keeps its general code.
 			if !strings.HasPrefix(err.Field, "condition") {
 				err = withCode(err, invalidTuple)

@@ -19,7 +19,7 @@ func (s *server) Write(ctx context.Context, r *fga.WriteRequest) (*fga.WriteResp
 	}
 	w, e := s.writeOf(ctx, r)
 	if e != nil {
-		return nil, e
+		return nil, withWrittenKey(e, r)
 	}
 	store, err := s.service.Stores().Open(ctx, r.GetStoreId())
 	if err != nil {
@@ -29,7 +29,7 @@ func (s *server) Write(ctx context.Context, r *fga.WriteRequest) (*fga.WriteResp
 	if model != "" {
 		setHeader(ctx, ModelHeader, model)
 	}
-	return &fga.WriteResponse{}, err
+	return &fga.WriteResponse{}, withWrittenKey(err, r)
 }
 
 func (s *server) writeOf(ctx context.Context, r *fga.WriteRequest) (w authz.StoreWrite, err *authz.Error) {

@@ -129,6 +129,9 @@ func statusOf(e *authz.Error) error {
 	if item, _, isItem := strings.Cut(e.Field, "]"); isItem && e.Reason != apierr.PreconditionFailed {
 		out.Message = item + "]: " + e.Message
 	}
+	if marker := markerOf(e, r, out.Metadata); marker != "" {
+		out.Message = marker + ": " + out.Message
+	}
 	switch {
 	case e.Reason == apierr.UnknownOutcome:
 		out.Fix = "read the relationships to find out, or repeat it with TOUCH"

@@ -1,0 +1,181 @@
+package openfga
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+
+	fga "github.com/openfga/api/proto/openfga/v1"
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// A marker is a part of one of OpenFGA's error messages that applications search for, so it belongs to
+// the API. An error has a marker only if OpenFGA would refuse the same request with it. Applications drop a tuple
+// that is called invalid and repeat the write, so a marker on a refusal of pemba's own would lose a tuple in silence.
+const (
+	markNoModel        = "No authorization models found"
+	markExists         = "cannot write a tuple which already exists: %s: " + markExistsOrMissing
+	markMissing        = "cannot delete a tuple which does not exist: %s: " + markExistsOrMissing
+	markDiffers        = "attempted to write a tuple which already exists with a different condition: %s"
+	markInvalidTuple   = "Invalid tuple '%s'. Reason: "
+	markNoType         = "type '%s' not found"
+	markNoRelation     = "relation '%s#%s' not found"
+	markUserNotAllowed = "%s is not an allowed type restriction for '%s#%s'"
+	// OpenFGA ends both of its messages with the same words.
+	markExistsOrMissing = "tuple to be written already existed or the tuple to be deleted did not exist"
+)
+
+// withMarkers returns message, which has pemba's own words for e, after the markers that OpenFGA's error would have.
+func withMarkers(e *authz.Error, message string) string {
+	switch e.Reason {
+	case apierr.NoModel, apierr.NoSchema:
+		return markNoModel + ": " + message
+	case apierr.TupleExists:
+		return fmt.Sprintf(markExists, describeKey(e.Value))
+	case apierr.TupleMissing:
+		return fmt.Sprintf(markMissing, describeKey(e.Value))
+	case apierr.TupleDiffers:
+		return fmt.Sprintf(markDiffers, describeKey(e.Value))
+	case apierr.UnknownType, apierr.UnknownRelation:
+		if unknown, ok := errors.AsType[*schema.UnknownError](e); ok {
+			return unknownNameMarker(unknown.Type, unknown.Value) + ": " + message
+		}
+	case apierr.NotInSchema, apierr.InvalidField, apierr.InvalidContext:
+		if key := refusedKey(e); key != nil && isInvalidInOpenFGA(e, key) {
+			return invalidTupleMarkers(e, key) + message
+		}
+	}
+	return message
+}
+
+// describeKey rewrites a tuple key of the form object#relation@user as OpenFGA prints it in errors.
+func describeKey(key string) string {
+	object, rest, _ := strings.Cut(key, "#")
+	relation, user, _ := strings.Cut(rest, "@")
+	return fmt.Sprintf("user: '%s', relation: '%s', object: '%s'", strings.TrimSuffix(user, "#..."), relation, object)
+}
+
+// unknownNameMarker returns the marker for a relation that ofType lacks or, if ofType is empty, for an unknown type.
+func unknownNameMarker(ofType, name string) string {
+	if ofType == "" {
+		return fmt.Sprintf(markNoType, guard.Truncate(name, tuple.MaxTypeLen))
+	}
+	return fmt.Sprintf(markNoRelation, ofType, guard.Truncate(name, tuple.MaxTypeLen))
+}
+
+// invalidTupleMarkers returns the start of the message for e, which refuses the tuple key.
+func invalidTupleMarkers(e *authz.Error, key *fga.TupleKey) string {
+	text := key.GetObject() + "#" + key.GetRelation() + "@" + key.GetUser()
+	isAboutCondition := strings.Contains(e.Field, "].caveat") || strings.Contains(e.Field, "].condition")
+	if isAboutCondition && key.GetCondition() != nil {
+		text += " (condition " + key.GetCondition().GetName() + ")"
+	}
+	markers := fmt.Sprintf(markInvalidTuple, text)
+	refused, ok := errors.AsType[*schema.NotAllowedError](e)
+	switch {
+	case !ok:
+		// The tuple is malformed.
+	case refused.Kind == schema.UnknownType, refused.Kind == schema.UnknownRelation:
+		markers += unknownNameMarker(refused.Type, refused.Value) + ": "
+	case refused.Kind == schema.SubjectNotAccepted, refused.Kind == schema.TupleOnPermission:
+		markers += fmt.Sprintf(markUserNotAllowed, describeUserType(key.GetUser()), splitObject(key.GetObject()).Type, key.GetRelation()) + ": "
+	}
+	return markers
+}
+
+// describeUserType returns the type of a well-formed user as OpenFGA prints it in errors.
+func describeUserType(user string) string {
+	switch s, _ := splitUser(user); {
+	case s.IsWildcard():
+		return "the typed wildcard '" + user + "'"
+	case s.Relation != "":
+		return "'" + s.Type + "#" + s.Relation + "'"
+	default:
+		return "type '" + s.Type + "'"
+	}
+}
+
+// isInvalidInOpenFGA reports whether OpenFGA, too, would call the tuple key invalid, which e refuses.
+func isInvalidInOpenFGA(e *authz.Error, key *fga.TupleKey) bool {
+	switch {
+	case key.Validate() != nil:
+		// The generated validators come first, and have other messages.
+		return false
+	case errors.Is(e, errControl):
+		return true
+	case strings.HasSuffix(e.Field, ".context"):
+		// The limits on a context, and the refusal of rounded numbers, are pemba's own.
+		return e.Reason == apierr.NotInSchema && !hasRoundedNumber(key.GetCondition().GetContext().GetFields()[e.Value])
+	}
+	return true
+}
+
+// hasRoundedNumber reports whether v contains a number that may be the result of rounding an integer.
+func hasRoundedNumber(v *structpb.Value) bool {
+	nested := slices.AppendSeq(slices.Clone(v.GetListValue().GetValues()), maps.Values(v.GetStructValue().GetFields()))
+	return math.Abs(v.GetNumberValue()) > authz.MaxExactInteger || slices.ContainsFunc(nested, hasRoundedNumber)
+}
+
+// A keyError is the cause of an error about one tuple of a request.
+type keyError struct {
+	key *fga.TupleKey
+	// cause is the previous cause of the error. It may be nil.
+	cause error
+}
+
+func (e *keyError) Error() string { return fmt.Sprint("refuse tuple: ", e.cause) }
+
+func (e *keyError) Unwrap() error { return e.cause }
+
+// withKey returns a copy of e that is known to be about the tuple key.
+func withKey(e *authz.Error, key *fga.TupleKey) *authz.Error {
+	keyed := *e
+	keyed.Err = &keyError{key: key, cause: e.Err}
+	return &keyed
+}
+
+// refusedKey returns the tuple of the request that e is about, or nil if there is none.
+func refusedKey(e *authz.Error) *fga.TupleKey {
+	if keyed, ok := errors.AsType[*keyError](e); ok {
+		return keyed.key
+	}
+	if contextual, ok := errors.AsType[*authz.ContextualError](e); ok {
+		key, _ := newTupleKey(contextual.Tuple) // cannot fail for a tuple that tupleOf has made
+		return key
+	}
+	return nil
+}
+
+// withWrittenKey adds the tuple to an error about one tuple of r. It returns other errors unchanged.
+func withWrittenKey(err error, r *fga.WriteRequest) error {
+	e, ok := errors.AsType[*authz.Error](err)
+	if !ok {
+		return err
+	}
+	var i int
+	if _, scanErr := fmt.Sscanf(e.Field, "writes[%d]", &i); scanErr == nil {
+		return withKey(e, r.GetWrites().GetTupleKeys()[i])
+	}
+	if _, scanErr := fmt.Sscanf(e.Field, "deletes[%d]", &i); scanErr == nil {
+		// In a deletion, OpenFGA examines only the form of the user.
+		if key := r.GetDeletes().GetTupleKeys()[i]; key.Validate() == nil && isMalformedUser(key.GetUser()) {
+			return withKey(e, &fga.TupleKey{Object: key.GetObject(), Relation: key.GetRelation(), User: key.GetUser()})
+		}
+	}
+	return err
+}
+
+// isMalformedUser reports whether OpenFGA refuses to delete the tuples of a user. It accepts a user without a type.
+func isMalformedUser(user string) bool {
+	s, err := userOf(user)
+	return strings.ContainsAny(user, ":#") && (err != nil || !s.IsWildcard() && !tuple.ValidID(s.ID))
+}

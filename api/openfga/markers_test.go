@@ -1,0 +1,60 @@
+package openfga_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/pemba-authz/pemba/server"
+	"github.com/pemba-authz/pemba/test/openfgatest"
+)
+
+// Applications take the text between "Invalid tuple '" and the next quote, drop that tuple, and repeat the request.
+func TestMarkers_NameExactlyTheTuplesThatOpenFGACallsInvalid(t *testing.T) {
+	e, _ := openfgatest.Open(t, server.Config{})
+	store, _ := e.CreateStore(t.Context(), "type user\ntype doc\n  relations\n    define viewer: [user, user with small]\n    define view: viewer\n"+
+		"condition small(x: int) {\n  x < 10\n}")
+	key := func(object, relation, user, more string) string {
+		return fmt.Sprintf(`{"object":%q,"relation":%q,"user":%q%s}`, object, relation, user, more)
+	}
+	small := func(x string) string { return `,"condition":{"name":"small","context":{"x":` + x + `}}` }
+	longest := "doc:" + strings.Repeat("a", 252)
+	for _, c := range []struct{ list, key, want string }{
+		{"writes", key("doc:b", "editor", "user:bob", ""), "doc:b#editor@user:bob"},
+		{"writes", key("doc:b", "editor", "user:bob", small("1")), "doc:b#editor@user:bob"},
+		{"writes", key(longest, "view", "user:bob", ""), longest + "#view@user:bob"},
+		{"writes", key("doc:b", "viewer", "user:a b", ""), "doc:b#viewer@user:a b"},
+		{"writes", key("doc:b", "viewer", "bob", ""), "doc:b#viewer@bob"},
+		{"writes", key("doc:", "viewer", "user:bob", ""), "doc:#viewer@user:bob"},
+		{"writes", key("doc:b", "viewer", "user:bob", small(`"many"`)), "doc:b#viewer@user:bob (condition small)"},
+		{"writes", key("doc:b", "viewer", "user:bob", small(`"a\tb"`)), "doc:b#viewer@user:bob (condition small)"},
+		{"deletes", key("doc:b", "viewer", "user:", ""), "doc:b#viewer@user:"},
+		{"contextual_tuples", key("doc:b", "viewer", "user:*", ""), "doc:b#viewer@user:*"},
+		{"contextual_tuples", key("doc:b", "viewer", "bob", ""), "doc:b#viewer@bob"},
+		// OpenFGA refuses these with other words.
+		{"writes", key(longest+"a", "viewer", "user:bob", ""), ""},
+		{"writes", key("doc:a b", "viewer", "user:bob", ""), ""},
+		{"writes", annKey, ""},
+		// These refusals are pemba's own.
+		{"writes", key("doc:b", "viewer", "user:bob", small("9007199254740994")), ""},
+		{"writes", key("doc:b", "viewer", "user:bob", small(`"`+strings.Repeat("1", 70_000)+`"`)), ""},
+		{"contextual_tuples", key("doc:b", "viewer", "user:bob", small("9007199254740994")), ""},
+		{"deletes", key("doc:b", "viewer", "bob", ""), ""},
+	} {
+		method, fields := "Write", `"`+c.list+`":{"tuple_keys":[`+annKey+`,`+c.key+`]}`
+		switch c.list {
+		case "writes":
+			fields += `,"deletes":{"tuple_keys":[` + key("doc:old", "viewer", "user:eve", "") + `]}`
+		case "contextual_tuples":
+			// The repeated tuple is dropped, which must not change the tuple that the error names.
+			method, fields = "Check", `"tuple_key":`+annKey+`,"contextual_tuples":{"tuple_keys":[`+annKey+`,`+annKey+`,`+c.key+`]}`
+		}
+		for name, call := range openfgatest.Protocols {
+			r := call(e, method, requestOf(method, fields, store, ""), nil)
+			_, rest, _ := strings.Cut(r.Message, "Invalid tuple '")
+			if got, _, _ := strings.Cut(rest, "'"); got != c.want || r.Message == "" {
+				t.Errorf("%s, %s %.100s: got the error %q, want one that names the tuple %q", name, c.list, c.key, r.Message, c.want)
+			}
+		}
+	}
+}
