@@ -10,28 +10,56 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// A jsonDocument merges the JSON messages of a response stream into a single JSON object. Repeated
-// message fields and bytes fields are concatenated. Any other field, such as a cursor or a count,
-// takes its value from the last message, unless it is listed in stickyFields.
+// A jsonDocument merges the JSON messages of a response stream into a single JSON object. Lists of results
+// and bytes are concatenated, and nested messages are merged in the same way. Any other field takes the last
+// value that is not its default, unless it is listed in progressFields.
 type jsonDocument struct {
-	fields protoreflect.FieldDescriptors
-	// parts holds the collected pieces of each field's value, indexed like fields. The pieces of a
-	// bytes field are raw bytes instead of JSON, because base64 strings cannot be concatenated.
-	parts [][]json.RawMessage
+	fields []jsonField
 }
 
-// stickyFields lists the fields whose value is not overwritten by a default value in a later message.
-var stickyFields = map[protoreflect.FullName]bool{
-	"pemba.v1.ExportResponse.schema":                   true,
-	"pemba.v1.ReadChangesResponse.schema_changed":      true,
-	"pemba.v1.DeleteMatchingResponse.unsafe_relations": true,
+// A jsonField collects the value of one field of a jsonDocument.
+type jsonField struct {
+	protoreflect.FieldDescriptor
+	// parts holds the pieces of the value. The pieces of a single bytes value are raw bytes instead of
+	// JSON, because base64 strings cannot be concatenated.
+	parts []json.RawMessage
+	// nested replaces parts for a message that is merged. It is nil until the field has been set.
+	nested *jsonDocument
 }
 
-func newJSONDocument(response protoreflect.MessageDescriptor) *jsonDocument {
-	return &jsonDocument{fields: response.Fields(), parts: make([][]json.RawMessage, response.Fields().Len())}
+// progressFields names the fields that describe the stream so far. Only their value in the last message
+// counts, even if it is the default.
+var progressFields = map[protoreflect.Name]bool{"cursor": true, "missing_nodes": true}
+
+func newJSONDocument(message protoreflect.MessageDescriptor) *jsonDocument {
+	d := &jsonDocument{}
+	for i := range message.Fields().Len() {
+		d.fields = append(d.fields, jsonField{FieldDescriptor: message.Fields().Get(i)})
+	}
+	return d
 }
 
-func isResultList(f protoreflect.FieldDescriptor) bool { return f.IsList() && f.Message() != nil }
+// isResultList reports whether each message has further elements of f. Other lists are repeated as a whole.
+func (f *jsonField) isResultList() bool {
+	return f.IsList() && (f.Message() != nil || f.Kind() == protoreflect.BytesKind)
+}
+
+// isNested reports whether f is a single message that is a JSON object, unlike a timestamp.
+func (f *jsonField) isNested() bool {
+	return !f.IsList() && f.Message() != nil && f.Message().ParentFile().Package() != "google.protobuf"
+}
+
+// isDefault reports whether value is the JSON for the default of f.
+func (f *jsonField) isDefault(value json.RawMessage) bool {
+	switch string(value) {
+	case `""`, "[]", "false", "0":
+		return true
+	case `"0"`:
+		// JSON has 64-bit numbers as strings.
+		return f.Kind() != protoreflect.StringKind
+	}
+	return false
+}
 
 // add merges the next message into the document and returns the number of bytes by which the
 // document has grown. The message must be encoded with its default-valued fields included.
@@ -40,71 +68,97 @@ func (d *jsonDocument) add(message []byte) (added int, err error) {
 	if err := json.Unmarshal(message, &values); err != nil {
 		return 0, err
 	}
-	for i, parts := range d.parts {
-		f := d.fields.Get(i)
+	for i := range d.fields {
+		f := &d.fields[i]
 		value := values[f.JSONName()]
-		isDefault := value == nil || string(value) == `""` || string(value) == "[]" || string(value) == "false"
-		switch {
-		case isResultList(f):
-			if isDefault {
-				continue
-			}
-			// Strip the brackets, so that writeTo can join the elements of all messages.
-			value = value[1 : len(value)-1]
-		case f.Kind() == protoreflect.BytesKind:
-			var data []byte
-			if err := json.Unmarshal(value, &data); err != nil {
-				return 0, err
-			}
-			value = data
-		case value == nil, len(parts) > 0 && isDefault && stickyFields[f.FullName()]:
-			// The message has no new value for the field, so any earlier value stays.
+		if value == nil || string(value) == "null" {
 			continue
-		case len(parts) > 0:
-			// The new value replaces the previous one.
-			added -= len(parts[0])
-			parts = parts[:0]
 		}
-		added += len(value)
-		d.parts[i] = append(parts, value)
+		n, err := f.add(value)
+		if err != nil {
+			return 0, err
+		}
+		added += n
 	}
 	return max(added, 0), nil
+}
+
+// add merges the next value into f, and returns the number of bytes by which f has grown or shrunk.
+func (f *jsonField) add(value json.RawMessage) (added int, err error) {
+	switch {
+	case f.isNested():
+		if f.nested == nil {
+			f.nested = newJSONDocument(f.Message())
+		}
+		return f.nested.add(value)
+	case f.isResultList():
+		if f.isDefault(value) {
+			return 0, nil
+		}
+		// Strip the brackets, so that write can join the elements of all messages.
+		value = value[1 : len(value)-1]
+	case f.Kind() == protoreflect.BytesKind:
+		var data []byte
+		if err := json.Unmarshal(value, &data); err != nil {
+			return 0, err
+		}
+		value = data
+	case len(f.parts) == 0:
+		// This is the first value.
+	case f.isDefault(value) && !progressFields[f.Name()]:
+		return 0, nil
+	default:
+		// The new value replaces the previous one.
+		added = -len(f.parts[0])
+		f.parts = f.parts[:0]
+	}
+	f.parts = append(f.parts, value)
+	return added + len(value), nil
 }
 
 // writeTo writes the document as one line.
 func (d *jsonDocument) writeTo(out io.Writer) error {
 	w := bufio.NewWriter(out) // keeps the first error
+	d.write(w)
+	_ = w.WriteByte('\n')
+	return w.Flush()
+}
+
+func (d *jsonDocument) write(w *bufio.Writer) {
 	separator := ""
 	_ = w.WriteByte('{')
-	for i, parts := range d.parts {
-		f := d.fields.Get(i)
-		if len(parts) == 0 && !isResultList(f) {
-			continue
-		}
-		fmt.Fprintf(w, "%s%q:", separator, f.JSONName())
-		separator = ","
-		switch {
-		case isResultList(f):
-			_ = w.WriteByte('[')
-			for j, part := range parts {
-				if j > 0 {
-					_ = w.WriteByte(',')
-				}
-				_, _ = w.Write(part)
-			}
-			_ = w.WriteByte(']')
-		case f.Kind() == protoreflect.BytesKind:
-			_ = w.WriteByte('"')
-			encoder := base64.NewEncoder(base64.StdEncoding, w)
-			for _, part := range parts {
-				_, _ = encoder.Write(part)
-			}
-			encoder.Close()
-			_ = w.WriteByte('"')
-		default:
-			_, _ = w.Write(parts[0])
+	for _, f := range d.fields {
+		if len(f.parts) > 0 || f.nested != nil || f.isResultList() {
+			fmt.Fprintf(w, "%s%q:", separator, f.JSONName())
+			separator = ","
+			f.write(w)
 		}
 	}
-	_, _ = w.WriteString("}\n")
-	return w.Flush()
+	_ = w.WriteByte('}')
+}
+
+func (f *jsonField) write(w *bufio.Writer) {
+	switch {
+	case f.isNested():
+		f.nested.write(w)
+	case f.isResultList():
+		_ = w.WriteByte('[')
+		for i, part := range f.parts {
+			if i > 0 {
+				_ = w.WriteByte(',')
+			}
+			_, _ = w.Write(part)
+		}
+		_ = w.WriteByte(']')
+	case f.Kind() == protoreflect.BytesKind:
+		_ = w.WriteByte('"')
+		encoder := base64.NewEncoder(base64.StdEncoding, w)
+		for _, part := range f.parts {
+			_, _ = encoder.Write(part)
+		}
+		encoder.Close()
+		_ = w.WriteByte('"')
+	default:
+		_, _ = w.Write(f.parts[0])
+	}
 }
