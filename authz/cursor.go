@@ -10,6 +10,8 @@ import (
 	"errors"
 	"fmt"
 	"hash"
+	"hash/crc32"
+	"strings"
 
 	"github.com/pemba-authz/pemba/commitlog/clock"
 	"github.com/pemba-authz/pemba/graph"
@@ -31,6 +33,10 @@ const (
 // A cursor records where a page ended: the request, the view, the time and the position in the
 // results. Its text is authenticated with the cluster's secret. Clients therefore cannot forge a
 // cursor, and the position needs no validation.
+//
+// A list needs a cursor for each result, so it signs one without a position, and appends an offset to that
+// text. The offset needs no signature: whoever changes it only skips or repeats results of their own list.
+// It has a checksum, so that a damaged cursor is refused.
 type cursor struct {
 	query       [16]byte // digest of the request
 	incarnation uint64   // the cluster's incarnation
@@ -38,6 +44,30 @@ type cursor struct {
 	revision    uint64
 	now         int64
 	position    []byte
+	// offset is the position in a list, and hasOffset says that the text has one.
+	offset    uint64
+	hasOffset bool
+}
+
+// offsetSeparator stands between the signed text of a cursor and its offset.
+const offsetSeparator = "."
+
+// A listCursors makes the cursors of one list.
+type listCursors struct {
+	signed string
+	// checksum is that of signed.
+	checksum uint32
+}
+
+func newListCursors(signed string) listCursors {
+	return listCursors{signed: signed, checksum: crc32.ChecksumIEEE([]byte(signed))}
+}
+
+// at returns the text of the cursor with an offset.
+func (c listCursors) at(offset uint64) string {
+	raw := binary.AppendUvarint(make([]byte, 0, binary.MaxVarintLen64+crc32.Size), offset)
+	raw = binary.BigEndian.AppendUint32(raw, crc32.Update(c.checksum, crc32.IEEETable, raw))
+	return c.signed + offsetSeparator + base64.RawURLEncoding.EncodeToString(raw)
 }
 
 // text encodes c and signs it with mac.
@@ -64,9 +94,23 @@ func appendMAC(dst []byte, mac hash.Hash, raw []byte) []byte {
 	return mac.Sum(dst)[:len(dst)+macBytes]
 }
 
-// parseCursor decodes the result of cursor.text. It refuses every text that was not signed with
-// this secret.
+// parseCursor decodes the result of cursor.text or of listCursors.at. It refuses every text that was
+// not signed with this secret.
 func parseCursor(text string, secret []byte) (c cursor, ok bool) {
+	signed, suffix, hasOffset := strings.Cut(text, offsetSeparator)
+	c, ok = parseSigned(signed, secret)
+	if !ok || !hasOffset {
+		return c, ok
+	}
+	// The comparison below finds any fault in the suffix.
+	raw, _ := base64.RawURLEncoding.DecodeString(suffix)
+	c.offset, _ = binary.Uvarint(raw)
+	c.hasOffset = true
+	return c, text == newListCursors(signed).at(c.offset)
+}
+
+// parseSigned decodes the result of cursor.text.
+func parseSigned(text string, secret []byte) (c cursor, ok bool) {
 	if len(secret) == 0 || len(text) > MaxCursorLen || len(text) < len(cursorPrefix) || text[:len(cursorPrefix)] != cursorPrefix {
 		return c, false
 	}
@@ -152,6 +196,9 @@ type page struct {
 	watermark int64
 	// position is where the page starts. It is nil for the first page.
 	position []byte
+	// offset and hasOffset are those of the page's cursor.
+	offset    uint64
+	hasOffset bool
 	// mac signs the cursors of the page. It is created on first use.
 	mac hash.Hash
 }
@@ -203,6 +250,7 @@ func (tn *Tenant) resumePage(ctx context.Context, from string, p *page) error {
 	p.view, p.history = v, historyOf(tn.log.Source)
 	p.now = cur.now
 	p.position = cur.position
+	p.offset, p.hasOffset = cur.offset, cur.hasOffset
 	if p.position == nil {
 		// A nil position would mark the first page.
 		p.position = []byte{}
@@ -220,7 +268,7 @@ func (tn *Tenant) awaitCursor(ctx context.Context, from string, query [16]byte) 
 	cur, ok := parseCursor(from, tn.log.Store().Secret())
 	switch _, incarnation := tn.log.clusterIncarnation(); {
 	case !ok:
-		return cur, cursorError(apierr.MalformedCursor, from, "this is not a cursor of this cluster", "send the cursor exactly as you received it")
+		return cur, malformedCursor(from)
 	case cur.query != query:
 		return cur, cursorError(apierr.OtherRequest, from, "the cursor belongs to another request", "repeat the request that returned it; only the limit may differ")
 	case cur.incarnation < incarnation:
@@ -229,6 +277,10 @@ func (tn *Tenant) awaitCursor(ctx context.Context, from string, query [16]byte) 
 	position := consistencytoken.Position{Incarnation: cur.incarnation, Tenant: cur.tenant, Revision: cur.revision}
 	position.Cluster, _ = tn.log.clusterIncarnation()
 	return cur, tn.awaitToken(ctx, position, "cursor", from)
+}
+
+func malformedCursor(text string) *Error {
+	return cursorError(apierr.MalformedCursor, text, "this is not a cursor of this cluster", "send the cursor exactly as you received it")
 }
 
 func cursorError(reason apierr.Reason, text, message, fix string) *Error {

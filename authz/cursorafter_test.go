@@ -81,3 +81,29 @@ func TestCursorAfter_ContinuesAfterEveryResult(t *testing.T) {
 		t.Error(diff)
 	}
 }
+
+func TestCursorAfter_ADamagedCursorOfAListIsRefused(t *testing.T) {
+	w := newWorld(t)
+	w.touch("doc:a#viewer@user:ann", "doc:b#viewer@user:ann")
+	r := objectsOf("user:ann")
+	r.Limit, r.Consistency = 1, Consistency{Mode: Latest}
+	l, err := w.ListObjects(t.Context(), w.name, r)
+	if err == nil {
+		err = l.Each(t.Context(), func(Listed) bool { return true })
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	cursor := l.CursorAfter()
+	for i := 1; i < len(cursor); i++ {
+		other := "A"
+		if cursor[i] == 'A' {
+			other = "B"
+		}
+		for _, r.Cursor = range []string{cursor[:i], cursor[:i] + other + cursor[i+1:], cursor + other} {
+			if _, err := w.ListObjects(t.Context(), w.name, r); !hasReason(err, "MALFORMED_CURSOR") {
+				t.Errorf("%s in place of %s: got %v, want MALFORMED_CURSOR", r.Cursor, cursor, err)
+			}
+		}
+	}
+}

@@ -2,8 +2,6 @@ package authz
 
 import (
 	"context"
-	"encoding/binary"
-	"fmt"
 
 	"github.com/pemba-authz/pemba/audit/decisionlog"
 	"github.com/pemba-authz/pemba/graph"
@@ -70,6 +68,8 @@ type List struct {
 	noIDs bool
 	// position is the position after the last result that was yielded.
 	position uint64
+	// cursors is set when the first cursor is needed.
+	cursors listCursors
 	// done reports that there are no more results.
 	done bool
 	// progress is updated by walk while it runs.
@@ -177,22 +177,16 @@ func (tn *Tenant) list(ctx context.Context, model ModelSelector, c Consistency, 
 	}
 	var origin Evaluator
 	p, err := origin.openPage(ctx, tn, model, c, cursor, query.sum())
+	if err == nil && cursor != "" && !p.hasOffset {
+		err = malformedCursor(cursor)
+	}
 	if err != nil {
 		origin.recordList(ctx, &entry, err)
 		return nil, err
 	}
-	l := &List{Token: origin.Token, Revision: p.view.Revision(), Time: p.now, page: p, origin: origin, task: &task{scheduler: tn.service.scheduler}}
-	if p.position == nil {
-		return l, nil
-	}
-	position, n := binary.Uvarint(p.position)
-	if n != len(p.position) || n <= 0 {
-		err := internal(fmt.Errorf("cursor of a list has position %x", p.position))
-		origin.recordList(ctx, &entry, err)
-		return nil, err
-	}
-	l.position = position
-	return l, nil
+	return &List{
+		Token: origin.Token, Revision: p.view.Revision(), Time: p.now, page: p, position: p.offset, origin: origin, task: &task{scheduler: tn.service.scheduler},
+	}, nil
 }
 
 // openPage initializes ev for one page of a list, and returns that page. The first page chooses a
@@ -267,8 +261,10 @@ func (l *List) Cursor() string {
 // CursorAfter returns a cursor that continues after the last result. Unlike Cursor, it also returns
 // one at the end of the list, where it leads to an empty page. The yield function of Each may call it.
 func (l *List) CursorAfter() string {
-	var position [binary.MaxVarintLen64]byte
-	return l.page.cursor(binary.AppendUvarint(position[:0], l.position))
+	if l.cursors.signed == "" {
+		l.cursors = newListCursors(l.page.cursor(nil))
+	}
+	return l.cursors.at(l.position)
 }
 
 // listError converts an error that ended a list.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"reflect"
 	"time"
 
 	"google.golang.org/grpc"
@@ -35,10 +36,29 @@ func transportOf(ctx context.Context) (transportStream, error) {
 	stream := grpc.ServerTransportStreamFromContext(ctx)
 	transport, ok := stream.(transportStream)
 	if !ok {
-		return nil, fmt.Errorf("this program links google.golang.org/grpc v%s, whose stream type %T lacks methods that pemba needs; "+
-			"pemba supports v%s.x, so select that version in go.mod", grpc.Version, stream, supportedGRPC)
+		return nil, unsupportedStream(stream)
 	}
 	return transport, nil
+}
+
+func unsupportedStream(stream any) error {
+	return fmt.Errorf("this program links google.golang.org/grpc v%s, whose stream type %T lacks methods that pemba needs; "+
+		"pemba supports v%s.x, so select that version in go.mod", grpc.Version, stream, supportedGRPC)
+}
+
+// writeFramed queues messages that have their headers already. It reports false if the stream has ended. It needs
+// reflection, because the last parameter of gRPC's method has an internal type.
+func writeFramed(transport transportStream, data mem.BufferSlice) bool {
+	write := reflect.ValueOf(transport).MethodByName("Write")
+	var noHeader []byte
+	options := reflect.New(write.Type().In(2).Elem())
+	return write.Call([]reflect.Value{reflect.ValueOf(noHeader), reflect.ValueOf(data), options})[0].IsNil()
+}
+
+// canWriteFramed reports whether transport has the method that writeFramed calls.
+func canWriteFramed(transport transportStream) bool {
+	write := reflect.ValueOf(transport).MethodByName("Write")
+	return write.IsValid() && write.Type().String() == "func([]uint8, mem.BufferSlice, *transport.WriteOptions) error"
 }
 
 // ProbeGRPC returns an error if the guard cannot work with the version of gRPC that the program
@@ -47,7 +67,10 @@ func transportOf(ctx context.Context) (transportStream, error) {
 // fail with an internal error.
 func ProbeGRPC() error {
 	return probe(func(ctx context.Context) error {
-		_, err := transportOf(ctx)
+		transport, err := transportOf(ctx)
+		if err == nil && !canWriteFramed(transport) {
+			return unsupportedStream(transport)
+		}
 		return err
 	})
 }

@@ -52,11 +52,15 @@ func (c *call) encode(response any) (*outgoing, error) {
 	if err != nil {
 		return nil, err
 	}
-	size := data.Len()
 	// The bytes of an already encoded response are shared by many calls, so no call is charged for them.
 	if _, isShared := response.(codec.Encoded); isShared {
-		size = 0
+		return c.newOutgoing(data, 0)
 	}
+	return c.newOutgoing(data, data.Len())
+}
+
+// newOutgoing takes over data, which has exactly one buffer, and counts size bytes against the caller's share.
+func (c *call) newOutgoing(data mem.BufferSlice, size int) (*outgoing, error) {
 	held, err := c.acquireResponse(size)
 	if err != nil {
 		data.Free()

@@ -41,23 +41,34 @@ func (s *serverStream) RecvMsg(m any) error {
 
 func (s *serverStream) SendMsg(m any) error {
 	c := s.call
-	// Sending is still allowed at shutdown, so that the health service can report NOT_SERVING.
-	if err := c.aborted.Load(); err != nil && err != errShuttingDown {
+	if err := c.sendRefusal(); err != nil {
 		return err
 	}
 	response, err := c.encode(m)
 	if err != nil {
 		return err
 	}
+	return c.send(func() error { return s.ServerStream.SendMsg(response) })
+}
+
+// sendRefusal returns the error of an aborted call, which may send no more. Sending is still allowed at
+// shutdown, so that the health service can report NOT_SERVING.
+func (c *call) sendRefusal() error {
+	if err := c.aborted.Load(); err != nil && err != errShuttingDown {
+		return err
+	}
+	return nil
+}
+
+// send calls write, which passes a response to gRPC, and lets the watchdog and the scheduler see if it blocks.
+func (c *call) send(write func() error) error {
 	c.sends.Add(1)
+	defer c.sends.Add(1)
 	if c.method.Kind == KindLongStream {
 		// The task of a long stream is never active, so there is nothing to suspend.
-		err = s.ServerStream.SendMsg(response)
-	} else {
-		err = c.task.Send(c, func() error { return s.ServerStream.SendMsg(response) })
+		return write()
 	}
-	c.sends.Add(1)
-	return err
+	return c.task.Send(c, write)
 }
 
 var errShuttingDown = &authz.Error{Reason: apierr.ShuttingDown, Message: "this node is shutting down", Fix: "try another node"}

@@ -8,6 +8,7 @@ import (
 	fga "github.com/openfga/api/proto/openfga/v1"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/pemba-authz/pemba/api/guard"
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/tuple"
@@ -42,16 +43,19 @@ func (s *server) streamObjects(r *fga.StreamedListObjectsRequest, stream fga.Ope
 		return err
 	}
 	var ids []string
+	batch := guard.NewBatch(stream)
+	reply := &fga.StreamedListObjectsResponse{}
 	flush := func() error {
 		// A slow client must not hold one of the slots that limit concurrent expensive requests.
 		list.ReleaseSlot()
 		for _, id := range ids {
-			if err := stream.Send(&fga.StreamedListObjectsResponse{Object: r.GetType() + ":" + id}); err != nil {
+			reply.Object = r.GetType() + ":" + id
+			if err := batch.Send(reply); err != nil {
 				return err
 			}
 		}
 		ids = ids[:0]
-		return nil
+		return batch.Flush()
 	}
 	const noLimit = 0
 	err = eachAllowed(ctx, list, noLimit, func(id string) error {

@@ -227,7 +227,7 @@ func (c *goldenCall) overHTTP(ctx context.Context, conn *grpc.ClientConn) error 
 var (
 	shorthand    = regexp.MustCompile(`<[^<> ]*:[^<> ]*>`)
 	variable     = regexp.MustCompile(`\$(t\d+|c\d+|ahead)`)
-	tokenText    = regexp.MustCompile(`p[tc]1_[\w-]+`)
+	tokenText    = regexp.MustCompile(`pt1_[\w-]+|pc1_[\w.-]+`)
 	objectJSON   = regexp.MustCompile(`\{"objectType":"([^"]*)","objectId":"([^"]*)"\}`)
 	subjectJSON  = regexp.MustCompile(`\{"object":<([^>]*)>(?:,"optionalRelation":"([^"]*)")?\}`)
 	relationJSON = regexp.MustCompile(`\{"resource":<([^>]*)>,"relation":"([^"]*)","subject":<([^>]*)>\}`)

@@ -11,7 +11,9 @@ import (
 	"time"
 
 	v1 "github.com/authzed/authzed-go/proto/authzed/api/v1"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
@@ -309,4 +311,58 @@ func TestContextLimit_CanBeRaised(t *testing.T) {
 			t.Errorf("limit %d: got %v, want success %v", limit, err, wantOK)
 		}
 	}
+}
+
+// The results leave the server in batches, and share one signature.
+func TestLookupResources_EachCursorOfALongListResumesAfterItsResult(t *testing.T) {
+	f := open(t, nil, guard.Config{})
+	f.writeSchema(viewerSchema)
+	ann := tuple.Subject{Type: "user", ID: "ann"}
+	tuples := make([]tuple.Tuple, 900)
+	for i := range tuples {
+		tuples[i] = tuple.Tuple{Object: tuple.Object{Type: "doc", ID: fmt.Sprint(i)}, Relation: "viewer", Subject: ann}
+	}
+	fresh := &v1.Consistency{Requirement: &v1.Consistency_AtLeastAsFresh{AtLeastAsFresh: f.touch(tuples)}}
+	lookUp := func(after *v1.Cursor, limit uint32) (ids []string, cursors []*v1.Cursor) {
+		results := harness.Must(readAll(f.LookupResources(f.ctx, &v1.LookupResourcesRequest{
+			Consistency: fresh, ResourceObjectType: "doc", Permission: "view", Subject: protoSubject(ann), OptionalCursor: after, OptionalLimit: limit,
+		})))
+		for _, r := range results {
+			ids, cursors = append(ids, r.GetResourceObjectId()), append(cursors, r.GetAfterResultCursor())
+		}
+		return ids, cursors
+	}
+	all, cursors := lookUp(nil, 0)
+	if distinct := slices.Compact(slices.Sorted(slices.Values(all))); len(all) != len(tuples) || len(distinct) != len(tuples) {
+		t.Fatalf("got %d results with %d different IDs, want %d", len(all), len(distinct), len(tuples))
+	}
+	for i, cursor := range cursors {
+		want := all[i+1 : min(i+3, len(all))]
+		if got, _ := lookUp(cursor, 2); !slices.Equal(got, want) {
+			t.Fatalf("after result %d: got %v, want %v", i, got, want)
+		}
+	}
+}
+
+// A batch of results counts against its caller, and does not keep the guard from ending the stream.
+func TestLookupSubjects_EndsIfTheClientStopsReading(t *testing.T) {
+	f := open(t, nil, guard.Config{MaxStall: 2 * time.Second})
+	f.writeSchema(viewerSchema)
+	fresh := &v1.Consistency{Requirement: &v1.Consistency_AtLeastAsFresh{AtLeastAsFresh: f.touch(viewers(500, 1000))}}
+	conn := harness.Must(grpc.NewClient(f.conn.Target(), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStaticStreamWindowSize(64<<10)))
+	defer conn.Close()
+	used := func(limit string) int64 {
+		all := f.guard.Usage()
+		return all[slices.IndexFunc(all, func(u guard.Usage) bool { return u.Limit == limit && u.Pool == guard.ClientPool })].Used
+	}
+	stream := harness.Must(v1.NewPermissionsServiceClient(conn).LookupSubjects(f.ctx, &v1.LookupSubjectsRequest{
+		Consistency: fresh, Resource: protoObject(tuple.Object{Type: "doc", ID: "a"}), Permission: "view", SubjectObjectType: "user",
+	}))
+	harness.Must(stream.Recv())
+	harness.Eventually(t, "the unread results count", func() bool { return used("response_bytes") > 32<<10 })
+	harness.Eventually(t, "the guard ends the call", func() bool { return used("reads") == 0 })
+	if _, err := readAll(stream, nil); infoOf(err).GetMetadata()["pemba_reason"] != "SLOW_READER" {
+		t.Errorf("got %v, want SLOW_READER", err)
+	}
+	harness.Eventually(t, "the results no longer count", func() bool { return used("response_bytes") == 0 })
 }

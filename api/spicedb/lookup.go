@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pemba-authz/pemba/api/guard"
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -54,13 +55,15 @@ func (s *permissionServer) LookupResources(r *v1.LookupResourcesRequest, stream 
 		return err
 	}
 	reply := &v1.LookupResourcesResponse{LookedUpAt: &v1.ZedToken{Token: list.Token}, AfterResultCursor: &v1.Cursor{}}
-	return eachListed(stream, list, func(r authz.Listed) error {
+	batch := guard.NewBatch(stream)
+	err = eachListed(stream, list, func(r authz.Listed) error {
 		reply.ResourceObjectId = r.ID
 		reply.AfterResultCursor.Token = list.CursorAfter()
 		reply.Permissionship = lookupPermissionship(r.Decision)
 		reply.PartialCaveatInfo = partialInfo(r.Decision, r.Missing)
-		return stream.Send(reply)
+		return batch.Send(reply)
 	})
+	return cmp.Or(err, batch.Flush())
 }
 
 // LookupSubjects streams the subjects that have a permission on a resource. It sends the wildcard last,
@@ -70,8 +73,9 @@ func (s *permissionServer) LookupSubjects(r *v1.LookupSubjectsRequest, stream gr
 	if err != nil {
 		return err
 	}
+	batch := guard.NewBatch(stream)
 	send := func(r authz.Listed, excluded []*v1.ResolvedSubject) error {
-		return stream.Send(subjectResponse(list.Token, resolvedSubject(r), excluded))
+		return batch.Send(subjectResponse(list.Token, resolvedSubject(r), excluded))
 	}
 	var (
 		wildcard      authz.Listed // stays Denied unless the list contains the wildcard
@@ -103,10 +107,10 @@ func (s *permissionServer) LookupSubjects(r *v1.LookupSubjectsRequest, stream gr
 		}
 		return send(r, nil)
 	})
-	if err != nil || !withWildcard || wildcard.Decision == authz.Denied {
-		return err
+	if err == nil && withWildcard && wildcard.Decision != authz.Denied {
+		err = send(wildcard, excluded)
 	}
-	return send(wildcard, excluded)
+	return cmp.Or(err, batch.Flush())
 }
 
 func (s *permissionServer) listSubjects(stream grpc.ServerStream, r *v1.LookupSubjectsRequest) (list *authz.List, err error) {

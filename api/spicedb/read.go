@@ -33,14 +33,15 @@ func (s *permissionServer) ReadRelationships(r *v1.ReadRelationshipsRequest, str
 		return err
 	}
 	var sendErr error
+	batch := guard.NewBatch(stream)
 	reply := &v1.ReadRelationshipsResponse{ReadAt: &v1.ZedToken{Token: reading.Token}, AfterResultCursor: &v1.Cursor{}}
 	err = reading.Each(ctx, func(t tuple.Tuple) bool {
 		reply.Relationship = protoTuple(t)
 		reply.AfterResultCursor.Token = reading.CursorAfter()
-		sendErr = stream.Send(reply)
+		sendErr = batch.Send(reply)
 		return sendErr == nil
 	})
-	return cmp.Or(sendErr, err)
+	return cmp.Or(sendErr, err, batch.Flush())
 }
 
 // An exportMessage is the request of ExportBulkRelationships or of its experimental version.
