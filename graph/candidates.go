@@ -24,15 +24,23 @@ type Candidate struct {
 //
 // It calls yield once for each candidate, until yield returns false. Every object that ListObjects would
 // list matches a candidate, but other objects may match too. q.Prefix applies only to candidates without
-// a Relation, and q.Skip and q.NoIDs are ignored. The limit of reads applies to the whole call.
+// a Relation, and q.Skip and q.NoIDs are ignored. The limit of reads applies to the whole call, apart
+// from the bounded estimates that choose an operand of each intersection.
 func (g *Graph) ListCandidates(ctx context.Context, v store.View, q *ObjectsQuestion, through []string, yield func(Candidate) bool) (Cost, error) {
 	r, err := g.resolveObjects(ctx, v, q)
 	if err != nil {
 		return Cost{}, err
 	}
-	plan, err := g.planCandidates(r.Program, through)
+	shapes, err := g.throughShapes(r.Program, through)
 	if err != nil {
 		return Cost{}, err
+	}
+	operands := newOperandChooser(ctx, g, v, r, shapes)
+	plan := newCandidatePlan(g, r.Program, shapes, operands)
+	plan.addProgram(r.Program)
+	plan.rest.complete(1)
+	if operands.err != nil {
+		return operands.cost, fmt.Errorf("list candidates: %w", operands.err)
 	}
 	var cost Cost
 	seen := map[Candidate]bool{}
@@ -66,6 +74,7 @@ func (g *Graph) ListCandidates(ctx context.Context, v store.View, q *ObjectsQues
 	}
 	addObject := func(id string) bool { return add("", tuple.Subject{Type: q.Type, ID: id}) }
 	list(r.Program, selection{prefix: q.Prefix, index: plan.rest.index}, addObject)
+	cost.Steps, cost.Reads = cost.Steps+operands.cost.Steps, cost.Reads+operands.cost.Reads
 	if err != nil {
 		return cost, fmt.Errorf("list candidates: %w", err)
 	}
@@ -91,8 +100,8 @@ type candidatePlan struct {
 
 	// added holds the rewrites that add has handled.
 	added map[int32]bool
-	// hasArrow caches the result of leadsToArrow for each rewrite.
-	hasArrow map[int32]bool
+	// operands chooses the operand of each intersection.
+	operands *operandChooser
 }
 
 // candidateArrow is an arrow over the tuples of one shape.
@@ -102,9 +111,9 @@ type candidateArrow struct {
 	target   int32
 }
 
-// planCandidates splits a program into the arrows over the relations in through, and the rest.
-func (g *Graph) planCandidates(program int32, through []string) (*candidatePlan, error) {
-	p := &candidatePlan{g: g, through: map[int32]string{}, rest: newReverseIndexBuilder(g), added: map[int32]bool{}, hasArrow: map[int32]bool{}}
+// throughShapes maps each shape of the relations in through to the name of its relation. They belong to the type of program.
+func (g *Graph) throughShapes(program int32, through []string) (map[int32]string, error) {
+	shapes := map[int32]string{}
 	typ := g.programs[program].typ
 	for _, name := range through {
 		relation, ok := g.types[typ].relations[name]
@@ -115,16 +124,20 @@ func (g *Graph) planCandidates(program int32, through []string) (*candidatePlan,
 			return nil, &tuple.FieldError{Field: "through", Value: name, Hint: "this is a permission; name a relation that the application stores as a column"}
 		}
 		for s := g.programs[relation].shapes.from; s < g.programs[relation].shapes.to; s++ {
-			p.through[s] = name
+			shapes[s] = name
 		}
 	}
+	return shapes, nil
+}
+
+// newCandidatePlan returns an empty plan for listing program. The caller adds to it, and then completes its rest.
+func newCandidatePlan(g *Graph, program int32, through map[int32]string, operands *operandChooser) *candidatePlan {
+	p := &candidatePlan{g: g, through: through, rest: newReverseIndexBuilder(g), added: map[int32]bool{}, operands: operands}
 	p.rest.number(program)
 	// If the permission refers to itself, the reference means the whole permission and not only the
 	// rest, so it must get a number of its own.
 	delete(p.rest.index.numbers, program)
-	p.addProgram(program)
-	p.rest.complete(1)
-	return p, nil
+	return p
 }
 
 // addProgram adds a relation or permission of the listed type to the plan.
@@ -153,11 +166,10 @@ func (p *candidatePlan) add(i int32) {
 			p.add(k)
 		}
 	case r.op == opIntersection:
-		children := g.children[r.from:r.to]
-		p.add(children[max(slices.IndexFunc(children, p.leadsToArrow), 0)])
+		p.add(p.operands.choose(i))
 	case r.op == opExclusion:
 		p.add(r.from)
-	case p.isArrow(r):
+	case g.isArrowThrough(r, p.through):
 		for _, h := range g.hops[r.from:r.to] {
 			sh := &g.shapes[h.shape]
 			a := candidateArrow{relation: p.through[h.shape], subject: tuple.Subject{Type: g.types[sh.typ].name}, target: h.target}
@@ -173,29 +185,7 @@ func (p *candidatePlan) add(i int32) {
 	}
 }
 
-// isArrow reports whether r is an arrow over one of the relations that the caller stores.
-func (p *candidatePlan) isArrow(r rewrite) bool {
-	return (r.op == opArrow || r.op == opAll) && r.from < r.to && p.through[p.g.hops[r.from].shape] != ""
-}
-
-// leadsToArrow reports whether adding rewrite i would add an arrow. In cycles it may miss one,
-// which makes the candidates more numerous, but not wrong.
-func (p *candidatePlan) leadsToArrow(i int32) bool {
-	found, done := p.hasArrow[i]
-	if done {
-		return found
-	}
-	p.hasArrow[i] = false
-	switch r := p.g.rewrites[i]; r.op {
-	case opCall:
-		found = p.leadsToArrow(p.g.programs[r.from].body)
-	case opUnion, opIntersection:
-		found = slices.ContainsFunc(p.g.children[r.from:r.to], p.leadsToArrow)
-	case opExclusion:
-		found = p.leadsToArrow(r.from)
-	default:
-		found = p.isArrow(r)
-	}
-	p.hasArrow[i] = found
-	return found
+// isArrowThrough reports whether r is an arrow over one of the relations that the caller stores.
+func (g *Graph) isArrowThrough(r rewrite, through map[int32]string) bool {
+	return (r.op == opArrow || r.op == opAll) && r.from < r.to && through[g.hops[r.from].shape] != ""
 }

@@ -126,6 +126,8 @@ type selection struct {
 	// index holds the edges that a list of objects follows. If it is nil, the list follows all edges
 	// that lead to the requested permission.
 	index *reverseIndex
+	// lastPosition, if not nil, receives the number of candidates when the list ends.
+	lastPosition *uint64
 }
 
 // begin resets l for the question in l.r, which the caller must have set.
@@ -148,6 +150,9 @@ func (l *list) begin(ctx context.Context, g *Graph, v store.View, yield func(Lis
 // references to the question. The answer holds the cost of the list and the time for which it is valid.
 func (l *list) end(deciders ...*decider) (Answer, error) {
 	l.flush()
+	if l.lastPosition != nil {
+		*l.lastPosition = l.position
+	}
 	out := Answer{Steps: l.steps, Reads: l.rows.reads, Since: l.rows.since, Until: l.rows.until}
 	err := l.rows.err
 	l.rows.memory.list = nil
