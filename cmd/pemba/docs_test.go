@@ -348,6 +348,19 @@ func TestDocs_GoCodeOfTheTutorialIsTheExample(t *testing.T) {
 	}
 }
 
+func TestDocs_GoCodeOfTheEmbeddingGuideIsTheExample(t *testing.T) {
+	source := harness.ReadFile(t, "../../server/example_test.go")
+	found := blocks(t, "../../docs/guides/embedding.md", "go")
+	if len(found) == 0 {
+		t.Error("the guide has no Go code")
+	}
+	for _, code := range found {
+		if !strings.Contains(source, code) {
+			t.Errorf("not in server/example_test.go:\n%s", code)
+		}
+	}
+}
+
 // The code in the other tutorials must be copied from the example that their commands run.
 func TestDocs_CodeOfTheOtherTutorialsIsTheExample(t *testing.T) {
 	const sharing = "../../examples/sharing/"
