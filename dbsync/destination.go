@@ -8,6 +8,7 @@ import (
 	"github.com/pemba-authz/pemba/dbsync/postgres"
 	"github.com/pemba-authz/pemba/internal/consistencytoken"
 	"github.com/pemba-authz/pemba/internal/pgconnect"
+	"github.com/pemba-authz/pemba/internal/system/faulty"
 )
 
 // destinationOf identifies the cluster and the tenant of a consistency token. A restore of either changes the result.
@@ -45,7 +46,8 @@ func requireDestination(installed postgres.Installation, destination string, kno
 	switch {
 	case installed.Destination != "" && installed.Destination != destination:
 		problem = "is bound to another cluster or tenant; each tenant needs a sync of its own. If it has moved or was restored"
-	case installed.HasRegistered && known.Fence.Name == "":
+	case installed.HasRegistered && len(known.Shapes) == 0 && !faulty.SyncNoFence:
+		// A later "pemba sync run" makes the name known again, but without shapes.
 		problem = "has been removed from the tenant; to start it again"
 	default:
 		return nil

@@ -435,10 +435,12 @@ func TestFollower_WritesOnlyToItsDestination(t *testing.T) {
 	wantStored(t, first, "doc:a#banned@user:eve")
 	harness.Eventually(t, "the old follower to fail", func() bool { return old.Status().State == StateFailing })
 
-	// A follower that still runs does not bring a removed sync back.
+	// A follower that still runs does not bring a removed sync back, not even after a single repair.
+	source := s.state().Source
 	harness.NoError(t, s.c.RemoveSync(t.Context(), "", "shop"))
 	harness.Eventually(t, "two failed attempts", func() bool { return f.Status().Errors >= 2 })
 	touch(t, s.c, "doc:a#banned@user:manual")
+	harness.Must(s.c.RegisterSync(t.Context(), client.RegisterSyncRequest{Name: "shop", Source: source}))
 	s.wantRefusal("has been removed")
 	bind()
 	s.await("doc:a#banned@user:bob", "doc:a#banned@user:eve")

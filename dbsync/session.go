@@ -85,9 +85,6 @@ func (f *Follower) newSession(ctx context.Context, db *postgres.DB) (*session, e
 	if err != nil {
 		return nil, err
 	}
-	if faulty.SyncNoFence {
-		known.Fence.Name = f.config.Name
-	}
 	if err := requireDestination(installed, s.destination, known); err != nil {
 		return nil, err
 	}
