@@ -136,6 +136,10 @@ func (s *migratedSite) migrate(m migration, during func()) {
 		up += ";" + s.installSQL(m.file)
 	}
 	s.db.Exec(s.t, up)
+	// The comparison that the migration causes must come first, or it would also find the revocations that have no marks.
+	if !m.stopsTokens {
+		s.awaitToken()
+	}
 	s.db.Exec(s.t, revokeRest)
 	revokedAt := time.Now()
 	during()
