@@ -22,6 +22,9 @@ jobs:
           go-version: "1.26"
           check-latest: true
           cache: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 22
       - run: make vulncheck
       - run: make release
       - uses: actions/upload-artifact@v6

@@ -6,7 +6,7 @@ tool=$(realpath "$1")
 cd "$(dirname "$0")/../.."
 PATH=$PATH:/usr/sbin
 [ "$(id -u)" = 0 ] || { echo "$0: chroots and network namespaces need root" >&2; exit 2; }
-for program in mmdebstrap systemd-analyze rpm buildah ip openssl curl python3 node promtool psql helm kubectl kube-apiserver kube-controller-manager etcd docker-compose actionlint; do
+for program in mmdebstrap systemd-analyze rpm buildah ip openssl curl python3 node npm promtool psql helm kubectl kube-apiserver kube-controller-manager etcd docker-compose actionlint; do
 	command -v $program >/dev/null || { echo "$0: $program is missing; see deploy/README.md" >&2; exit 2; }
 done
 

@@ -1,7 +1,7 @@
 // Command release writes all the files of a release to a directory. Run it with "make release".
 //
-// The output is reproducible: it depends only on the sources, the version of Go and the flags. All
-// timestamps come from the -time flag, and all lists are sorted.
+// The output is reproducible: it depends only on the sources, the versions of Go and zlib, and the flags. All
+// timestamps come from the -time flag or are constant, and all lists are sorted.
 //
 // GoReleaser could write the archives, packages and checksums reproducibly, but not the rest. Its
 // images need a Docker daemon or a base image from a registry, its SBOM needs another program, and it
@@ -106,7 +106,7 @@ func (r *release) assemble(platforms []string) error {
 		log.Print("packing the image")
 		err = r.addImage(forLinux, notices)
 	}
-	return cmp.Or(err, r.addChart())
+	return cmp.Or(err, r.addChart(), r.addClients())
 }
 
 // write creates dir and writes all files into it. It writes SHA256SUMS last, so a directory without

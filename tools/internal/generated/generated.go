@@ -26,7 +26,7 @@ func (f Files) Check(t *testing.T) {
 		if got, err := os.ReadFile(name); err != nil {
 			t.Error(err)
 		} else if string(got) != want {
-			t.Errorf(`%s is out of date; run "make docs"`, name)
+			t.Errorf(`%s is out of date; run "make proto docs"`, name)
 		}
 	}
 }

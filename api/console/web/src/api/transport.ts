@@ -4,6 +4,7 @@ import { create, merge, type DescMessage, type MessageShape } from "@bufbuild/pr
 import { Code, ConnectError, type Interceptor } from "@connectrpc/connect";
 import { createConnectTransport } from "@connectrpc/connect-web";
 import { QueryClient } from "@tanstack/react-query";
+import type { Reason } from "../../../../../sdk/typescript/src/reasons";
 import { ErrorInfoSchema } from "../gen/google/rpc/error_details_pb";
 
 /** The URL of the server, with a slash at the end. A proxy may serve it under a path. */
@@ -58,5 +59,5 @@ export async function merged<Schema extends DescMessage, M extends MessageShape<
 export function failureOf(error: unknown) {
   const e = ConnectError.from(error);
   const [info] = e.findDetails(ErrorInfoSchema);
-  return { code: e.code, message: e.rawMessage, reason: info?.reason ?? "", metadata: info?.metadata ?? {} };
+  return { code: e.code, message: e.rawMessage, reason: (info?.reason ?? "") as Reason | "", metadata: info?.metadata ?? {} };
 }

@@ -1,0 +1,90 @@
+#!/usr/bin/env python3
+"""Builds the npm package and the wheel of the clients. It needs Python 3.11 and npm.
+
+Usage: pack.py VERSION DIRECTORY
+
+The files depend only on the sources and the version, not on the time, the umask or the version of a packaging tool.
+"""
+
+import base64
+import gzip
+import hashlib
+import io
+import json
+import re
+import subprocess
+import sys
+import tarfile
+import tempfile
+import tomllib
+import zipfile
+from pathlib import Path
+
+SDK = Path(__file__).resolve().parent
+
+# npm gives all files of a package this time.
+NPM_TIME = 499162500
+
+
+def pack_typescript(version: str, out: Path) -> None:
+    source = SDK / "typescript"
+    if not (source / "node_modules").exists():
+        subprocess.run(["npm", "ci", "--silent", "--ignore-scripts", "--no-audit", "--no-fund"], cwd=source, check=True)
+    with tempfile.TemporaryDirectory() as compiled:
+        subprocess.run([source / "node_modules/.bin/tsc", "--project", source, "--outDir", compiled], check=True)
+        files = {f"dist/{path.name}": path.read_bytes() for path in Path(compiled).iterdir()}
+    manifest = json.loads((source / "package.json").read_text()) | {"version": version}
+    del manifest["scripts"], manifest["devDependencies"]
+    files["package.json"] = json.dumps(manifest, indent=2).encode() + b"\n"
+
+    archive = io.BytesIO()
+    with tarfile.open(fileobj=archive, mode="w") as tar:
+        for name, data in sorted(files.items()):
+            entry = tarfile.TarInfo(f"package/{name}")
+            entry.size, entry.mtime = len(data), NPM_TIME
+            tar.addfile(entry, io.BytesIO(data))
+    (out / f"pemba-authz-client-{version}.tgz").write_bytes(gzip.compress(archive.getvalue(), mtime=NPM_TIME))
+
+
+def python_version(version: str) -> str:
+    """Translates a semantic version to one of PEP 440, such as 1.2.3-rc.1 to 1.2.3rc1."""
+    release, _, prerelease = version.partition("-")
+    if not prerelease:
+        return release
+    if match := re.fullmatch(r"(alpha|beta|rc|dev)\.?(\d+)", prerelease):
+        return release + {"alpha": "a", "beta": "b", "rc": "rc", "dev": ".dev"}[match[1]] + match[2]
+    return f"{release}.dev0+{prerelease.lower()}"
+
+
+def pack_python(version: str, out: Path) -> None:
+    source = SDK / "python"
+    project = tomllib.loads((source / "pyproject.toml").read_text())["project"]
+    metadata = ["Metadata-Version: 2.1", f"Name: {project['name']}", f"Version: {version}", f"Summary: {project['description']}"]
+    metadata += [f"Requires-Python: {project['requires-python']}"] + [f"Requires-Dist: {name}" for name in project["dependencies"]]
+    for extra, names in project["optional-dependencies"].items():
+        metadata += [f"Provides-Extra: {extra}"] + [f'Requires-Dist: {name}; extra == "{extra}"' for name in names]
+
+    stem = f"{project['name'].replace('-', '_')}-{version}"
+    files = {f"pemba/{path.name}": path.read_bytes() for path in sorted((source / "pemba").iterdir()) if path.suffix in (".py", ".typed")}
+    files[f"{stem}.dist-info/METADATA"] = "\n".join(metadata).encode() + b"\n"
+    files[f"{stem}.dist-info/WHEEL"] = b"Wheel-Version: 1.0\nGenerator: pack.py\nRoot-Is-Purelib: true\nTag: py3-none-any\n"
+    record = ""
+    for name, data in files.items():
+        digest = base64.urlsafe_b64encode(hashlib.sha256(data).digest()).decode().rstrip("=")
+        record += f"{name},sha256={digest},{len(data)}\n"
+    files[f"{stem}.dist-info/RECORD"] = f"{record}{stem}.dist-info/RECORD,,\n".encode()
+
+    with zipfile.ZipFile(out / f"{stem}-py3-none-any.whl", "w") as wheel:
+        for name, data in files.items():
+            entry = zipfile.ZipInfo(name)
+            entry.external_attr = 0o100644 << 16
+            wheel.writestr(entry, data, zipfile.ZIP_DEFLATED)
+
+
+if __name__ == "__main__":
+    if len(sys.argv) != 3:
+        sys.exit(__doc__)
+    directory = Path(sys.argv[2])
+    directory.mkdir(parents=True, exist_ok=True)
+    pack_typescript(sys.argv[1], directory)
+    pack_python(python_version(sys.argv[1]), directory)

@@ -1,0 +1,17 @@
+"""The Python client for pemba. Client blocks, and AsyncClient has the same methods for asyncio."""
+
+from ._blocking import Client
+from ._client import AsyncClient
+from ._errors import Code, PembaError
+from ._model import (
+    Answer, AtLeast, BatchAnswer, Candidates, Caveat, Change, Check, Consistency, Context, Decision, Deletion, Exactly, Explanation, Filter,
+    ListedSubject, Object, ObjectQuery, Result, Revision, Subject, SubjectQuery, Tuple, WriteResult, is_valid_id,
+)
+from ._search import RowQuery, SearchPage
+from .reasons import Reason
+
+__all__ = [
+    "Answer", "AsyncClient", "AtLeast", "BatchAnswer", "Candidates", "Caveat", "Change", "Check", "Client", "Code", "Consistency", "Context", "Decision",
+    "Deletion", "Exactly", "Explanation", "Filter", "ListedSubject", "Object", "ObjectQuery", "PembaError", "Reason", "Result", "Revision", "RowQuery",
+    "SearchPage", "Subject", "SubjectQuery", "Tuple", "WriteResult", "is_valid_id",
+]

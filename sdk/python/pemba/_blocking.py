@@ -1,0 +1,117 @@
+"""Client, which runs the code of AsyncClient with input and output that block.
+
+A coroutine needs an event loop only if it suspends. With _BlockingIO it never does, so one step runs it to its end.
+"""
+
+import functools
+import ssl
+import time
+from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Generator, Iterable, Sequence
+from typing import Any, Concatenate, ParamSpec, TypeVar
+
+import httpx
+
+from ._client import AsyncClient
+from ._model import Consistency, ObjectQuery, Tuple
+from ._search import Row, RowQuery, SearchPage
+from ._transport import IO, http_settings
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+class _BlockingIO(IO):
+    def __init__(self, tls: ssl.SSLContext | None) -> None:
+        self._blocking_http = httpx.Client(**http_settings(tls))
+
+    async def post(self, url: str, headers: dict[str, str], body: bytes, timeout: float) -> AsyncGenerator[tuple[int, bytes], None]:
+        with self._blocking_http.stream("POST", url, headers=headers, content=body, timeout=timeout) as response:
+            yield response.status_code, b""
+            for chunk in response.iter_bytes():
+                yield response.status_code, chunk
+
+    async def sleep(self, seconds: float) -> None:
+        time.sleep(seconds)
+
+    async def close(self) -> None:
+        self._blocking_http.close()
+
+
+class _Core(AsyncClient):
+    _io = _BlockingIO
+
+
+def _finish(awaitable: Awaitable[T]) -> T:
+    try:
+        awaitable.__await__().send(None)
+    except StopIteration as end:
+        result: T = end.value
+        return result
+    raise RuntimeError("a call of the blocking client has waited for an event loop")
+
+
+def _blocking(method: Callable[Concatenate[AsyncClient, P], Coroutine[Any, Any, T]]) -> Callable[Concatenate["Client", P], T]:
+    def call(self: "Client", /, *args: P.args, **kwargs: P.kwargs) -> T:
+        return _finish(method(self._core, *args, **kwargs))
+
+    functools.update_wrapper(call, method)
+    return call
+
+
+def _iterating(method: Callable[Concatenate[AsyncClient, P], AsyncGenerator[T, None]]) -> Callable[Concatenate["Client", P], Generator[T, None, None]]:
+    def call(self: "Client", /, *args: P.args, **kwargs: P.kwargs) -> Generator[T, None, None]:
+        items = method(self._core, *args, **kwargs)
+        try:
+            while True:
+                yield _finish(anext(items))
+        except StopAsyncIteration:
+            return
+        finally:
+            _finish(items.aclose())
+
+    functools.update_wrapper(call, method)
+    return call
+
+
+class Client:
+    """A blocking client for one pemba cluster, with the arguments and the methods of AsyncClient. Threads may share it."""
+
+    def __init__(
+        self, urls: Sequence[str], *, key: str | None = None, tls: ssl.SSLContext | None = None, insecure: bool = False,
+        tenant: str = "default", timeout: float = 5.0, read_your_writes: bool = False,
+    ) -> None:
+        self._core = _Core(urls, key=key, tls=tls, insecure=insecure, tenant=tenant, timeout=timeout, read_your_writes=read_your_writes)
+
+    def __enter__(self) -> "Client":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    close = _blocking(AsyncClient.close)
+    check = _blocking(AsyncClient.check)
+    decide = _blocking(AsyncClient.decide)
+    batch_check = _blocking(AsyncClient.batch_check)
+    explain = _blocking(AsyncClient.explain)
+    list_objects = _iterating(AsyncClient.list_objects)
+    list_subjects = _iterating(AsyncClient.list_subjects)
+    read_tuples = _iterating(AsyncClient.read_tuples)
+    list_candidates = _blocking(AsyncClient.list_candidates)
+    write = _blocking(AsyncClient.write)
+    delete_matching = _blocking(AsyncClient.delete_matching)
+    watch = _iterating(AsyncClient.watch)
+
+    def search(
+        self, query: ObjectQuery, *, rows: Callable[[RowQuery[Row]], Sequence[Row]], id: Callable[[Row], str], page_size: int,
+        after: Row | None = None, through: Sequence[str] = (), max_checks: int = 20_000, max_candidates: int = 10_000,
+        tenant: str | None = None, consistency: Consistency | None = None, contextual: Iterable[Tuple] = (),
+    ) -> SearchPage[Row]:
+        """Is like AsyncClient.search, but rows is an ordinary function."""
+
+        async def read_rows(row_query: RowQuery[Row]) -> Sequence[Row]:
+            return rows(row_query)
+
+        return _finish(self._core.search(
+            query, rows=read_rows, id=id, page_size=page_size, after=after, through=through, max_checks=max_checks, max_candidates=max_candidates,
+            tenant=tenant, consistency=consistency, contextual=contextual,
+        ))

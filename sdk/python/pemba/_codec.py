@@ -1,0 +1,106 @@
+"""Converts the values of _model from and to the JSON of pemba.v1. A node reads null as a missing field."""
+
+import json
+from datetime import datetime, timezone
+from typing import Any
+
+from . import wire
+from ._errors import item_error, no_decision
+from ._model import UNSET, AtLeast, Caveat, Check, Consistency, Context, Decision, Exactly, Filter, Object, ObjectQuery, Result, Subject, SubjectQuery, Tuple
+
+Message = dict[str, Any]
+
+
+def encode_time(time: object) -> str:
+    if not isinstance(time, datetime):
+        raise TypeError(f"a value of the type {type(time).__name__} cannot be written as JSON")
+    if time.utcoffset() is None:
+        raise ValueError(f"a time needs a time zone, but {time} has none")
+    return time.astimezone(timezone.utc).isoformat().replace("+00:00", "Z")
+
+
+def encode_context(context: Context | None) -> str:
+    return "" if context is None else json.dumps(dict(context), allow_nan=False, default=encode_time)
+
+
+def encode_object(o: Object) -> Message:
+    return {"type": o.type, "id": o.id}
+
+
+def encode_subject(s: Subject) -> Message:
+    return {"type": s.type, "id": s.id, "relation": s.relation}
+
+
+def encode_check(c: Check) -> Message:
+    return {"object": encode_object(c.object), "permission": c.permission, "subject": encode_subject(c.subject), "contextJson": encode_context(c.context)}
+
+
+def encode_object_query(q: ObjectQuery) -> Message:
+    return {"type": q.type, "permission": q.permission, "subject": encode_subject(q.subject), "contextJson": encode_context(q.context)}
+
+
+def encode_subject_query(q: SubjectQuery) -> Message:
+    return {
+        "object": encode_object(q.object), "permission": q.permission, "contextJson": encode_context(q.context),
+        "subjectType": q.subject_type, "subjectRelation": q.subject_relation,
+    }
+
+
+def encode_tuple(t: Tuple) -> Message:
+    message: Message = {"object": encode_object(t.object), "relation": t.relation, "subject": encode_subject(t.subject)}
+    if t.caveat is not None:
+        message["caveat"] = {"name": t.caveat.name, "contextJson": encode_context(t.caveat.context)}
+    if t.expires is not None:
+        message["expires"] = encode_time(t.expires)
+    return message
+
+
+def encode_filter(f: Filter) -> Message:
+    def given(**fields: Any) -> Message:
+        return {name: value for name, value in fields.items() if value is not UNSET}
+
+    subject = given(type=f.subject_type, id=f.subject_id, relation=f.subject_relation)
+    return given(type=f.type, id=f.id, idPrefix=f.id_prefix, relation=f.relation, subject=subject or UNSET)
+
+
+def encode_consistency(consistency: Consistency) -> Message:
+    if isinstance(consistency, AtLeast) and consistency.token:
+        return {"atLeast": consistency.token}
+    if isinstance(consistency, Exactly) and consistency.token:
+        return {"exactly": consistency.token}
+    if consistency in ("any", "latest"):
+        return {str(consistency): {}}
+    raise ValueError('a consistency must be "any", "latest", AtLeast(TOKEN) or Exactly(TOKEN), and the token must not be empty')
+
+
+def decode_context(text: str) -> Context | None:
+    return json.loads(text) if text else None
+
+
+def decode_subject(s: wire.Subject) -> Subject:
+    return Subject(s["type"], s["id"], s["relation"])
+
+
+def decode_tuple(t: wire.Tuple) -> Tuple:
+    caveat = Caveat(t["caveat"]["name"], decode_context(t["caveat"]["contextJson"])) if "caveat" in t else None
+    expires = datetime.fromisoformat(t["expires"]) if "expires" in t else None
+    return Tuple(Object(t["object"]["type"], t["object"]["id"]), t["relation"], decode_subject(t["subject"]), caveat, expires)
+
+
+_DECISIONS: dict[wire.Decision, Decision] = {"DECISION_ALLOWED": "allowed", "DECISION_DENIED": "denied", "DECISION_CONDITIONAL": "conditional"}
+
+
+def decode_result(message: Any) -> Result:
+    """Translates a message with a decision. A decision that this client does not know becomes an error."""
+    if message.get("error"):
+        return Result(None, [], item_error(message["error"]))
+    if message.get("decision") not in _DECISIONS:
+        return Result(None, [], no_decision())
+    return Result(_DECISIONS[message["decision"]], message.get("missingContext", []), None)
+
+
+def require_decision(message: Any) -> Result:
+    result = decode_result(message)
+    if result.error:
+        raise result.error
+    return result

@@ -1,0 +1,100 @@
+"""Errors, and what they say about repeating a request. The rules are those of internal/failover/errors.go."""
+
+import json
+from collections.abc import Mapping
+from typing import Any, Literal, cast, get_args
+
+from . import wire
+from .reasons import Reason
+
+# The names of the gRPC status codes, in the order of their numbers.
+Code = Literal[
+    "ok", "canceled", "unknown", "invalid_argument", "deadline_exceeded", "not_found", "already_exists", "permission_denied", "resource_exhausted",
+    "failed_precondition", "aborted", "out_of_range", "unimplemented", "internal", "unavailable", "data_loss", "unauthenticated",
+]
+_CODES: dict[int, Code] = dict(enumerate(get_args(Code)))
+
+_TEMPORARY_REASONS: set[Reason] = {
+    "UNKNOWN_OUTCOME", "CANCELED", "OVERLOADED", "TOO_MANY_READS", "TOO_MANY_STREAMS", "TOO_MANY_REQUESTS", "TOO_MANY_BYTES", "SLOW_READER",
+}
+
+
+class PembaError(Exception):
+    """A failure of a node or of the connection. It never means "denied". Wrong arguments raise TypeError or ValueError instead.
+
+    Attributes:
+        reason: The cause, for programs. It is None if the error comes from the connection.
+        field: The path of the request's invalid field.
+        metadata: Further details, such as "value" and "fix".
+        url: The node that has returned the error.
+        request_id: After a write with the reason UNKNOWN_OUTCOME, the ID with which it is safe to repeat it.
+    """
+
+    def __init__(
+        self, message: str, code: Code = "unknown", *, reason: Reason | None = None, field: str | None = None,
+        metadata: Mapping[str, str] | None = None, url: str | None = None, request_id: str | None = None,
+    ) -> None:
+        super().__init__(message)
+        self.code: Code = code
+        self.reason: Reason | None = reason
+        self.field = field
+        self.metadata = metadata or {}
+        self.url = url
+        self.request_id = request_id
+
+    @property
+    def is_temporary(self) -> bool:
+        """Whether the same call may succeed later. After UNKNOWN_OUTCOME, the failed call may also have taken effect."""
+        return self.code in ("unavailable", "deadline_exceeded") or self.reason in _TEMPORARY_REASONS
+
+
+def may_have_applied(error: PembaError) -> bool:
+    """Reports whether a request that was sent and failed with this error may have taken effect."""
+    if error.code in ("unavailable", "unknown"):
+        return error.reason in (None, "UNKNOWN_OUTCOME")
+    return error.code in ("deadline_exceeded", "canceled", "internal")
+
+
+def is_conclusive(error: PembaError) -> bool:
+    """Reports whether a node has looked up the request ID before it failed, so that no earlier attempt has taken effect."""
+    return error.code == "already_exists" or error.reason == "PRECONDITION_FAILED"
+
+
+def unknown_outcome(last: PembaError, fix: str, request_id: str | None = None) -> PembaError:
+    """Returns the error of a change that may have taken effect although its last attempt has failed."""
+    message = f"the outcome is unknown: {fix}; the last attempt failed: {last}"
+    return PembaError(message, "unknown", reason="UNKNOWN_OUTCOME", url=last.url, request_id=request_id)
+
+
+def no_decision() -> PembaError:
+    return PembaError("the node's response has no decision that this client knows", "internal", reason="NO_DECISION")
+
+
+def ended_early() -> PembaError:
+    return PembaError("the response has ended before it was complete", "unavailable")
+
+
+def item_error(e: wire.Error) -> PembaError:
+    """Translates the error of one item of a batch or a list."""
+    metadata = {"value": e["value"], "fix": e["fix"]}
+    return PembaError(e["message"], _CODES.get(e["code"], "unknown"), reason=cast(Reason, e["reason"]), field=e["field"] or None, metadata=metadata)
+
+
+def failure_error(url: str, failure: Any) -> PembaError:
+    """Translates the JSON of a failed call."""
+    details = {name: value for detail in failure.get("details", []) for name, value in detail.get("debug", {}).items()}
+    field = next((violation["field"] for violation in details.get("fieldViolations", [])), None)
+    return PembaError(failure.get("message", ""), failure["code"], reason=details.get("reason"), field=field, metadata=details.get("metadata"), url=url)
+
+
+def response_error(url: str, status: int, body: bytes) -> PembaError:
+    """Translates a response whose status is not 200. It may come from a proxy."""
+    try:
+        failure = json.loads(body)
+    except ValueError:
+        failure = None
+    if isinstance(failure, dict) and failure.get("code") in _CODES.values():
+        return failure_error(url, failure)
+    may_have_reached_node = status >= 500 or status in (408, 429)
+    code: Code = "unavailable" if may_have_reached_node else "failed_precondition" if status >= 400 else "unknown"
+    return PembaError(f"{url} has answered with the HTTP status {status}, but not as a pemba node does", code, url=url)

@@ -1,0 +1,61 @@
+"""The values of a search, which fills a page with the permitted rows of a database. docs/search.md explains the method."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Generic, TypeVar
+
+from ._model import Candidates, Result, is_valid_id
+
+Row = TypeVar("Row")
+
+# A node's limit on the checks in a batch.
+MAX_BATCH = 1000
+
+
+@dataclass(frozen=True)
+class RowQuery(Generic[Row]):
+    """Says which rows a search needs next."""
+
+    # Selects the rows that follow it. If it is None, the query starts at the first row.
+    after: Row | None
+    limit: int
+    # If it is set, all permitted rows match this filter. Add it to the query.
+    candidates: Candidates | None
+
+
+@dataclass
+class SearchPage(Generic[Row]):
+    # The allowed rows, in order. All were checked at the same revision.
+    rows: list[Row]
+    # The row after which the next page begins, or None at the end. The next page may turn out to be empty.
+    next: Row | None
+    # The page is short because of max_checks. "next" may then be a row that the subject must not see, so encrypt its position.
+    incomplete: bool = False
+    # The number of rows that were left out because caveat parameters were missing.
+    conditional: int = 0
+    # The number of rows that were left out because no tuple can have their ID.
+    invalid: int = 0
+    # The consistency token of the checks. It is None if there were no rows to check.
+    token: str | None = None
+
+
+def fill(page: SearchPage[Row], page_size: int, rows: list[tuple[Row, str]], results: Iterator[Result]) -> bool:
+    """Adds the allowed rows to the page until it is full, and reports whether it has consumed all of them.
+
+    Each row comes with its ID, and each valid ID has one result.
+    """
+    for row, id in rows:
+        if len(page.rows) == page_size:
+            return False
+        page.next = row
+        if not is_valid_id(id):
+            page.invalid += 1
+            continue
+        result = next(results)
+        if result.error:
+            raise result.error
+        if result.allowed:
+            page.rows.append(row)
+        elif result.decision == "conditional":
+            page.conditional += 1
+    return True

@@ -1,0 +1,104 @@
+// Errors, and what they say about repeating a request. The rules are those of internal/failover/errors.go.
+
+import type { Reason } from "./reasons.js";
+import type * as wire from "./wire.js";
+
+/** The names of the gRPC status codes, in the order of their numbers. */
+const CODES = [
+  "ok", "canceled", "unknown", "invalid_argument", "deadline_exceeded", "not_found", "already_exists", "permission_denied", "resource_exhausted",
+  "failed_precondition", "aborted", "out_of_range", "unimplemented", "internal", "unavailable", "data_loss", "unauthenticated",
+] as const;
+
+export type Code = (typeof CODES)[number];
+
+type Details = Partial<Pick<PembaError, "reason" | "field" | "metadata" | "url" | "requestId" | "cause">>;
+
+/** A failure of a node or of the connection. It never means "denied". Wrong arguments cause a TypeError instead. */
+export class PembaError extends Error {
+  override readonly name = "PembaError";
+  readonly code: Code;
+  /** The cause, for programs. It is undefined if the error comes from the connection. */
+  readonly reason: Reason | undefined;
+  /** The path of the request's invalid field. */
+  readonly field: string | undefined;
+  /** Further details, such as "value" and "fix". */
+  readonly metadata: Readonly<Record<string, string>>;
+  /** The node that has returned the error. */
+  readonly url: string | undefined;
+  /** After a write with the reason UNKNOWN_OUTCOME, the ID with which it is safe to repeat it. */
+  readonly requestId: string | undefined;
+
+  constructor(code: Code, message: string, details: Details = {}) {
+    super(message, details.cause === undefined ? {} : { cause: details.cause });
+    this.code = code;
+    this.reason = details.reason;
+    this.field = details.field;
+    this.metadata = details.metadata ?? {};
+    this.url = details.url;
+    this.requestId = details.requestId;
+  }
+
+  /** Whether the same call may succeed later. After UNKNOWN_OUTCOME, the failed call may also have taken effect. */
+  get isTemporary(): boolean {
+    return this.code === "unavailable" || this.code === "deadline_exceeded" || TEMPORARY_REASONS.includes(this.reason);
+  }
+}
+
+const TEMPORARY_REASONS: readonly (Reason | undefined)[] = [
+  "UNKNOWN_OUTCOME", "CANCELED", "OVERLOADED", "TOO_MANY_READS", "TOO_MANY_STREAMS", "TOO_MANY_REQUESTS", "TOO_MANY_BYTES", "SLOW_READER",
+];
+
+/** Reports whether a request that was sent and failed with this error may have taken effect. */
+export function mayHaveApplied({ code, reason }: PembaError): boolean {
+  if (code === "unavailable" || code === "unknown") return reason === undefined || reason === "UNKNOWN_OUTCOME";
+  return code === "deadline_exceeded" || code === "canceled" || code === "internal";
+}
+
+/** Reports whether a node has looked up the request ID before it failed, so that no earlier attempt has taken effect. */
+export function isConclusive(error: PembaError): boolean {
+  return error.code === "already_exists" || error.reason === "PRECONDITION_FAILED";
+}
+
+/** Returns the error of a change that may have taken effect although its last attempt has failed. */
+export function unknownOutcome(last: PembaError, fix: string, requestId?: string): PembaError {
+  const message = `the outcome is unknown: ${fix}; the last attempt failed: ${last.message}`;
+  return new PembaError("unknown", message, { reason: "UNKNOWN_OUTCOME", url: last.url, requestId, cause: last });
+}
+
+export function noDecision(): PembaError {
+  return new PembaError("internal", "the node's response has no decision that this client knows", { reason: "NO_DECISION" });
+}
+
+/** Translates the error of one item of a batch or a list. */
+export function itemError(e: wire.Error): PembaError {
+  return new PembaError(CODES[e.code] ?? "unknown", e.message, {
+    reason: e.reason as Reason, field: e.field || undefined, metadata: { value: e.value, fix: e.fix },
+  });
+}
+
+/** The JSON of a failed call. */
+export interface Failure {
+  code: Code;
+  message: string;
+  details?: { debug?: { reason?: Reason; metadata?: Record<string, string>; fieldViolations?: { field: string }[] } }[];
+}
+
+export function failureError(url: string, failure: Failure): PembaError {
+  const details = (failure.details ?? []).map((detail) => detail.debug);
+  const info = details.find((detail) => detail?.reason);
+  const field = details.find((detail) => detail?.fieldViolations)?.fieldViolations?.[0]?.field;
+  return new PembaError(failure.code, failure.message, { reason: info?.reason, metadata: info?.metadata, field, url });
+}
+
+/** Translates a response whose status is not 200. It may come from a proxy. */
+export function responseError(url: string, status: number, body: string): PembaError {
+  try {
+    const failure: Failure = JSON.parse(body);
+    if (CODES.includes(failure.code)) return failureError(url, failure);
+  } catch {
+    // The body is not pemba's, so only the status has a meaning.
+  }
+  const mayHaveReachedNode = status >= 500 || status === 408 || status === 429;
+  const code = mayHaveReachedNode ? "unavailable" : status >= 400 ? "failed_precondition" : "unknown";
+  return new PembaError(code, `${url} has answered with the HTTP status ${status}, but not as a pemba node does`, { url });
+}

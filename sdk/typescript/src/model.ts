@@ -1,0 +1,200 @@
+// The values that callers pass and get, and their conversion from and to JSON.
+// Each conversion refuses unknown properties, because a misspelled "expires" would grant access forever.
+
+import { itemError, noDecision, type PembaError } from "./errors.js";
+import type * as wire from "./wire.js";
+
+/** What access is about, such as document:plan. */
+export interface ObjectRef {
+  readonly type: string;
+  readonly id: string;
+}
+
+/** Who has access. With a relation it is a userset, such as group:eng#member. In a tuple, the ID "*" is the wildcard. */
+export interface Subject extends ObjectRef {
+  readonly relation?: string;
+}
+
+export type Json = null | boolean | number | bigint | string | Date | readonly Json[] | Context;
+
+/** Values for the parameters of caveats. Use a bigint for an integer above 2^53. */
+export type Context = { readonly [name: string]: Json | undefined };
+
+export interface Tuple {
+  readonly object: ObjectRef;
+  readonly relation: string;
+  readonly subject: Subject;
+  readonly caveat?: { readonly name: string; readonly context?: Context };
+  readonly expires?: Date;
+}
+
+/** Selects the tuples that match all its properties. A property that is undefined or empty is an error, because it would match everything. */
+export interface Filter {
+  readonly type?: string;
+  readonly id?: string;
+  readonly idPrefix?: string;
+  readonly relation?: string;
+  readonly subjectType?: string;
+  readonly subjectId?: string;
+  readonly subjectRelation?: string;
+}
+
+/** How recent the data of a read must be; see docs/consistency.md. */
+export type Consistency = "any" | "latest" | { readonly atLeast: string } | { readonly exactly: string };
+
+/** Asks whether a subject has a permission on an object. */
+export interface Check {
+  readonly object: ObjectRef;
+  readonly permission: string;
+  readonly subject: Subject;
+  readonly context?: Context;
+}
+
+/** Asks for the objects of a type on which a subject has a permission. */
+export interface ObjectQuery {
+  readonly type: string;
+  readonly permission: string;
+  readonly subject: Subject;
+  readonly context?: Context;
+}
+
+/** Asks for the subjects of a type that have a permission on an object. With subjectRelation, it asks for usersets. */
+export interface SubjectQuery {
+  readonly object: ObjectRef;
+  readonly permission: string;
+  readonly subjectType: string;
+  readonly subjectRelation?: string;
+  readonly context?: Context;
+}
+
+export type Decision = "allowed" | "denied" | "conditional";
+
+export interface Result {
+  /** True only if the decision is "allowed". */
+  readonly allowed: boolean;
+  /** Undefined if and only if error is set. */
+  readonly decision: Decision | undefined;
+  /** The caveat parameters that a conditional decision lacks. */
+  readonly missing: readonly string[];
+  readonly error?: PembaError;
+}
+
+/** A decision, with the consistency token of the revision that was read. */
+export interface Answer extends Result {
+  readonly decision: Decision;
+  readonly token: string;
+}
+
+/** Reports whether a tuple can have an object with this ID. The wildcard is not a valid ID. */
+export function isValidId(id: string): boolean {
+  return typeof id === "string" && id !== "*" && /^[^# \p{Cc}\p{Cs}]+$/u.test(id) && Buffer.byteLength(id) <= 1024;
+}
+
+/** Throws a TypeError if rest, which is what destructuring has left over, has a property. */
+export function refuseUnknown(what: string, rest: object): void {
+  for (const name in rest) throw new TypeError(`${what} has the unknown property "${name}"`);
+}
+
+export function encodeObject({ type, id, ...rest }: ObjectRef) {
+  refuseUnknown("an object", rest);
+  return { type, id };
+}
+
+export function encodeSubject({ type, id, relation, ...rest }: Subject) {
+  refuseUnknown("a subject", rest);
+  return { type, id, relation };
+}
+
+export function encodeContext(context: Context | undefined): string | undefined {
+  if (context === undefined) return undefined;
+  return JSON.stringify(context, function (this: Context, name, value: unknown) {
+    // JSON.stringify would turn these values into null or {} without a word.
+    const isLost = typeof value === "number" ? !Number.isFinite(value) : value instanceof Map || value instanceof Set;
+    if (isLost || (value === null && this[name] !== null)) throw new TypeError(`the value of "${name}" cannot be written as JSON`);
+    return typeof value === "bigint" ? String(value) : value;
+  });
+}
+
+export function encodeCheck({ object, permission, subject, context, ...rest }: Check) {
+  refuseUnknown("a check", rest);
+  return { object: encodeObject(object), permission, subject: encodeSubject(subject), contextJson: encodeContext(context) };
+}
+
+export function encodeObjectQuery({ type, permission, subject, context, ...rest }: ObjectQuery) {
+  refuseUnknown("a list of objects", rest);
+  return { type, permission, subject: encodeSubject(subject), contextJson: encodeContext(context) };
+}
+
+export function encodeSubjectQuery({ object, permission, subjectType, subjectRelation, context, ...rest }: SubjectQuery) {
+  refuseUnknown("a list of subjects", rest);
+  return { object: encodeObject(object), permission, subjectType, subjectRelation, contextJson: encodeContext(context) };
+}
+
+function encodeCaveat({ name, context, ...rest }: NonNullable<Tuple["caveat"]>) {
+  refuseUnknown("a caveat", rest);
+  return { name, contextJson: encodeContext(context) };
+}
+
+export function encodeTuple({ object, relation, subject, caveat, expires, ...rest }: Tuple) {
+  refuseUnknown("a tuple", rest);
+  return {
+    object: encodeObject(object),
+    relation,
+    subject: encodeSubject(subject),
+    caveat: caveat === undefined ? undefined : encodeCaveat(caveat),
+    expires: expires === undefined ? undefined : expires.toISOString(),
+  };
+}
+
+export function encodeFilter(filter: Filter) {
+  const { type, id, idPrefix, relation, subjectType, subjectId, subjectRelation, ...rest } = filter;
+  refuseUnknown("a filter", rest);
+  for (const [name, value] of Object.entries(filter)) {
+    if (!value) throw new TypeError(`the property "${name}" of a filter is empty; omit it to match everything`);
+  }
+  const hasSubject = subjectType || subjectId || subjectRelation;
+  return { type, id, idPrefix, relation, subject: hasSubject && { type: subjectType, id: subjectId, relation: subjectRelation } };
+}
+
+export function encodeConsistency(consistency: Consistency): object {
+  if (consistency === "any" || consistency === "latest") return { [consistency]: {} };
+  const [first, ...others] = Object.entries(consistency);
+  if (first && others.length === 0 && ["atLeast", "exactly"].includes(first[0]) && first[1]) return { [first[0]]: first[1] };
+  throw new TypeError(`a consistency must be "any", "latest", { atLeast: TOKEN } or { exactly: TOKEN }, and the token must not be empty`);
+}
+
+export function decodeSubject({ type, id, relation }: wire.Subject): Subject {
+  return relation ? { type, id, relation } : { type, id };
+}
+
+export function decodeTuple({ object, relation, subject, caveat, expires }: wire.Tuple): Tuple {
+  return {
+    object: { type: object!.type, id: object!.id },
+    relation,
+    subject: decodeSubject(subject!),
+    ...(caveat && { caveat: { name: caveat.name, context: JSON.parse(caveat.contextJson || "{}") } }),
+    ...(expires && { expires: new Date(expires) }),
+  };
+}
+
+const DECISIONS = new Map<wire.Decision | undefined, Decision>([
+  ["DECISION_ALLOWED", "allowed"], ["DECISION_DENIED", "denied"], ["DECISION_CONDITIONAL", "conditional"],
+]);
+
+type Decided = { decision?: wire.Decision; missingContext?: string[]; error?: wire.Error };
+
+/** Translates a decision. One that this client does not know becomes an error. */
+export function decodeResult(message: Decided): Result {
+  const decision = DECISIONS.get(message.decision);
+  if (message.error || !decision) {
+    return { allowed: false, decision: undefined, missing: [], error: message.error ? itemError(message.error) : noDecision() };
+  }
+  return { allowed: decision === "allowed", decision, missing: message.missingContext ?? [] };
+}
+
+/** Translates a decision, and throws if there is none. */
+export function decodeAnswer(message: Decided, token: string): Answer {
+  const { allowed, decision, missing, error } = decodeResult(message);
+  if (!decision) throw error;
+  return { allowed, decision, missing, token };
+}
