@@ -20,7 +20,13 @@ import (
 	"github.com/pemba-authz/pemba/validationfile"
 )
 
-const typeScriptTutorial = "../../docs/getting-started/tutorial-typescript.md"
+const (
+	typeScriptTutorial = "../../docs/getting-started/tutorial-typescript.md"
+	pythonTutorial     = "../../docs/getting-started/tutorial-python.md"
+)
+
+// clientPages lists the pages whose commands need the packages of the clients for TypeScript and Python.
+var clientPages = []string{typeScriptTutorial, pythonTutorial, "../../docs/search.md"}
 
 // pages returns the pages of the documentation.
 func pages(t *testing.T) []string {
@@ -141,8 +147,8 @@ func TestDocs_CommandsPrintWhatThePagesSay(t *testing.T) {
 			if testing.Short() && (isRecipe || len(commands) > 10 || runsProgram(commands, "pemba bench")) {
 				t.Skip("starts many processes, or runs a benchmark")
 			}
-			if page == typeScriptTutorial {
-				t.Skip(`it needs npm packages; run "make integration ONLY=node"`)
+			if slices.Contains(clientPages, page) {
+				t.Skip(`it needs the packages of the clients; run "make integration ONLY=clients"`)
 			}
 			t.Parallel()
 			for _, program := range []string{"curl", "openssl", "python3"} {
@@ -365,7 +371,7 @@ func TestDocs_GoCodeOfTheEmbeddingGuideIsTheExample(t *testing.T) {
 func TestDocs_CodeOfTheOtherTutorialsIsTheExample(t *testing.T) {
 	const sharing = "../../examples/sharing/"
 	for _, c := range []struct{ page, language, service, test string }{
-		{"../../docs/getting-started/tutorial-python.md", "python", "service.py", "test_service.py"},
+		{pythonTutorial, "python", "service.py", "test_service.py"},
 		{typeScriptTutorial, "ts", "service.ts", "service.test.ts"},
 	} {
 		source := harness.ReadFile(t, sharing+c.service) + harness.ReadFile(t, sharing+c.test)

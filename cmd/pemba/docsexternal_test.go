@@ -2,9 +2,17 @@
 
 package main
 
-import "testing"
+import (
+	"path/filepath"
+	"testing"
+)
 
-// "make integration ONLY=node" installs the packages of the example and compiles it before this test runs.
-func TestDocsExternal_TypeScriptTutorial(t *testing.T) {
-	runPage(t, typeScriptTutorial, console(t, typeScriptTutorial))
+// "make integration ONLY=clients" installs the packages of the examples and compiles them before this test runs.
+func TestDocsExternal_PagesOfTheClients(t *testing.T) {
+	for _, page := range clientPages {
+		t.Run(filepath.Base(page), func(t *testing.T) {
+			t.Parallel()
+			runPage(t, page, console(t, page))
+		})
+	}
 }

@@ -18,14 +18,11 @@ func TestGenerateExternal_GoVet(t *testing.T) {
 }
 
 func TestGenerateExternal_TypeScript(t *testing.T) {
-	tsc, err := filepath.Abs("../../api/console/web/node_modules/.bin/tsc")
-	if err != nil {
-		t.Fatal(err)
-	}
 	modules, err := filepath.Abs("../../examples/sharing/node_modules")
 	if err != nil {
 		t.Fatal(err)
 	}
+	tsc := filepath.Join(modules, ".bin", "tsc")
 	dir := t.TempDir()
 	if err := os.Symlink(modules, filepath.Join(dir, "node_modules")); err != nil {
 		t.Fatal(err)
@@ -46,7 +43,6 @@ func TestGenerateExternal_TypeScript(t *testing.T) {
 	requireWrongUsesToFail(t, program, use, tsc, "--project", dir)
 }
 
-// TestGenerateExternal_Python also checks the types if the variable MYPY names that program.
 func TestGenerateExternal_Python(t *testing.T) {
 	dir := t.TempDir()
 	generateSample(t, filepath.Join(dir, "policy.py"), "--lang", "python")
@@ -54,12 +50,19 @@ func TestGenerateExternal_Python(t *testing.T) {
 	program := harness.WriteFile(t, filepath.Join(dir, "use.py"), use)
 	runSampleProgram(t, "python3", program)
 	unusual := generateUnusual(t, "python", ".py")
-	for _, name := range unusual {
-		runToEnd(t, "python3", name)
-	}
-	if mypy := os.Getenv("MYPY"); mypy != "" {
-		command := []string{mypy, "--strict", "--python-version", "3.10", "--cache-dir", t.TempDir(), program}
-		runToEnd(t, append(command, unusual...)...)
-		requireWrongUsesToFail(t, program, use, command...)
+	runToEnd(t, append([]string{"python3", "-c", "import runpy, sys; [runpy.run_path(name) for name in sys.argv[1:]]"}, unusual...)...)
+	mypy := []string{"python3", "-m", "mypy", "--strict", program}
+	runToEnd(t, append(mypy, unusual...)...)
+	requireWrongUsesToFail(t, program, use, mypy...)
+}
+
+// The examples are checked against the generated code that is committed beside them.
+func TestGenerateExternal_CodeOfTheExamplesIsCurrent(t *testing.T) {
+	const sharing = "../../examples/sharing/"
+	for language, file := range map[string]string{"typescript": "policy.ts", "python": "policy.py"} {
+		_, code, _ := pemba("", "schema", "generate", sharing+"policy.yaml", "--lang", language)
+		if code != harness.ReadFile(t, sharing+file) {
+			t.Errorf("%s is out of date; in examples/sharing, run: pemba schema generate policy.yaml --lang %s --out %[1]s", file, language)
+		}
 	}
 }

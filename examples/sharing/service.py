@@ -1,136 +1,85 @@
 #!/usr/bin/env python3
-"""A service that shares documents. It calls pemba's JSON API with the standard library.
+"""A service that shares documents.
 
-Usage: service.py [HOST:PORT]. docs/getting-started/tutorial-python.md explains it,
-and policy.yaml has its schema.
+Usage: service.py [HOST:PORT]. docs/getting-started/tutorial-python.md explains it.
+policy.yaml has its schema, from which "pemba schema generate" writes policy.py.
 """
-import json
+import logging
 import os
-import re
-import ssl
+import socket
 import sys
-import threading
-import urllib.error
-import urllib.request
-from http import HTTPStatus
-from http.client import HTTPException
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from urllib.parse import unquote, urlsplit
 
-AUTHORITY, KEY = os.environ.get("PEMBA_TLS_CA"), os.environ.get("PEMBA_KEY")
-TLS = ssl.create_default_context(cafile=AUTHORITY) if AUTHORITY else None
-URL = f"{'https' if TLS else 'http'}://{os.environ.get('PEMBA_ADDR', '127.0.0.1:50051')}"
-ID = re.compile(r"[A-Za-z0-9_-]{1,100}")  # of this service's users and documents
+import pemba
+import uvicorn
+from fastapi import Depends, FastAPI, Header, HTTPException, Request, Response
+from pemba.fastapi import require
 
+import policy
 
-class PembaError(Exception):
-    """There is no answer. It never means "denied"."""
+ADDRS, SCHEME = os.environ.get("PEMBA_ADDR", "127.0.0.1:50051"), os.environ.get("PEMBA_SCHEME", "http")
+client = pemba.AsyncClient([f"{SCHEME}://{addr}" for addr in ADDRS.split(",")], key=os.environ.get("PEMBA_KEY"), read_your_writes=True)
+
+app = FastAPI()
 
 
-def call(method, request):
-    """Returns the response of a method of pemba.v1."""
-    headers = {"Content-Type": "application/json"}
-    if KEY:
-        headers["Authorization"] = f"Bearer {KEY}"
-    request = urllib.request.Request(f"{URL}/pemba.v1.{method}", json.dumps(request).encode(), headers)
-    try:
-        with urllib.request.urlopen(request, timeout=5, context=TLS) as response:
-            return json.load(response)
-    except urllib.error.HTTPError as error:
-        raise PembaError(f"{method}: {error.read().decode()}") from error
-    except (OSError, HTTPException, ValueError) as error:
-        raise PembaError(f"{method}: {error}") from error
+def user_of(x_user: str = Header("")) -> policy.UserSubject:  # only a login proxy may set this header
+    if not pemba.is_valid_id(x_user):
+        raise HTTPException(401)
+    return policy.user_subject(x_user)
 
 
-# Every question is answered from data that contains the last write. A service with several instances
-# keeps the token in its database, or always asks for the latest data.
-LATEST = {"latest": {}}
-consistency = LATEST
-writing = threading.Lock()  # so that an older token does not replace a newer one
+def context_of(request: Request) -> pemba.Context:
+    return policy.FromNetworkContext(address=request.client.host) if request.client else {}
 
 
-def set_reader(document, user, is_reader):
-    global consistency
-    update = {
-        "operation": "OPERATION_TOUCH" if is_reader else "OPERATION_DELETE",
-        "tuple": {"object": {"type": "document", "id": document}, "relation": "reader", "subject": {"type": "user", "id": user}},
-    }
-    with writing:
-        consistency = LATEST  # a write that fails may still take effect
-        consistency = {"atLeast": call("TupleService/Write", {"updates": [update]})["token"]}
+def may_view(id: str, user: policy.UserSubject = Depends(user_of), context: pemba.Context = Depends(context_of)) -> pemba.Check:
+    return policy.document_view_check(id, user, context)
 
 
-def question(user, permission, address):
-    return {
-        "subject": {"type": "user", "id": user},
-        "permission": permission,
-        "contextJson": json.dumps({"address": address}),
-        "consistency": consistency,
-    }
+def may_share(id: str, user: policy.UserSubject = Depends(user_of)) -> pemba.Check:
+    return policy.document_share_check(id, user)
 
 
-def is_allowed(user, permission, document, address):
-    request = {"object": {"type": "document", "id": document}, **question(user, permission, address)}
-    return call("PermissionService/Check", request)["decision"] == "DECISION_ALLOWED"
+@app.get("/documents/{id}", dependencies=[require(client, may_view)])
+async def read_document(id: str) -> dict[str, str]:
+    return {"id": id}
 
 
-def visible_documents(user, address):
-    request = {"type": "document", "limit": 1000, **question(user, "view", address)}
-    while True:
-        page = call("PermissionService/ListObjects", request)
-        for row in page["objects"]:
-            if row.get("error"):
-                raise PembaError(f"document {row['id']}: {row['error']['message']}")
-            if row["decision"] == "DECISION_ALLOWED":  # a list also has conditional rows
-                yield row["id"]
-        if not page["cursor"]:
-            return
-        request["cursor"] = page["cursor"]
+def reader_tuple(id: str, reader: str) -> pemba.Tuple:
+    # The ID "*" would be the wildcard, so refuse it like any other invalid ID.
+    if not pemba.is_valid_id(reader):
+        raise HTTPException(400)
+    return policy.document_reader_tuple(id, policy.user_subject(reader))
 
 
-def route(method, path, user, address):
-    """Returns the status and the body of a response."""
-    if not ID.fullmatch(user):
-        return HTTPStatus.UNAUTHORIZED, None
-    if not all(ID.fullmatch(part) for part in path):
-        return HTTPStatus.BAD_REQUEST, None
-    match method, path:
-        case "GET", ["documents"]:
-            return HTTPStatus.OK, sorted(visible_documents(user, address))
-        case "GET", ["documents", document]:
-            if not is_allowed(user, "view", document, address):
-                return HTTPStatus.FORBIDDEN, None
-            return HTTPStatus.OK, {"id": document}
-        case (("PUT" | "DELETE"), ["documents", document, "readers", reader]):
-            if not is_allowed(user, "share", document, address):
-                return HTTPStatus.FORBIDDEN, None
-            set_reader(document, reader, method == "PUT")
-            return HTTPStatus.OK, {}
-    return HTTPStatus.NOT_FOUND, None
+@app.put("/documents/{id}/readers/{reader}", dependencies=[require(client, may_share)])
+async def add_reader(id: str, reader: str) -> dict[str, str]:
+    await client.write(touch=[reader_tuple(id, reader)])
+    return {}
 
 
-class Handler(BaseHTTPRequestHandler):
-    def respond(self):
-        path = [unquote(part) for part in urlsplit(self.path).path.split("/")[1:]]
-        user = self.headers.get("X-User", "")  # only a login proxy may set this header
-        try:
-            status, body = route(self.command, path, user, self.client_address[0])
-        except PembaError as error:
-            print(error, file=sys.stderr)
-            status, body = HTTPStatus.SERVICE_UNAVAILABLE, None
-        self.send_response(status)
-        self.send_header("Content-Type", "application/json")
-        self.end_headers()
-        self.wfile.write(json.dumps({"error": status.phrase} if body is None else body).encode() + b"\n")
+@app.delete("/documents/{id}/readers/{reader}", dependencies=[require(client, may_share)])
+async def remove_reader(id: str, reader: str) -> dict[str, str]:
+    await client.write(delete=[reader_tuple(id, reader)])
+    return {}
 
-    do_GET = do_PUT = do_DELETE = respond
 
-    def log_request(self, *_):
-        """Keeps the terminal free of a line for each request."""
+@app.get("/documents")
+async def list_documents(user: policy.UserSubject = Depends(user_of), context: pemba.Context = Depends(context_of)) -> list[str]:
+    return sorted([id async for id in client.list_objects(policy.document_view_objects(user, context))])
 
+
+async def unavailable(_: Request, error: Exception) -> Response:
+    """A PembaError means that there is no answer, never "denied"."""
+    logging.error("%s", error)
+    return Response(status_code=503)
+
+
+app.add_exception_handler(pemba.PembaError, unavailable)
 
 if __name__ == "__main__":
     host, port = (sys.argv[1] if len(sys.argv) > 1 else "127.0.0.1:8080").split(":")
-    server = ThreadingHTTPServer((host, int(port)), Handler)
-    print(f"http://{host}:{server.server_port}", flush=True)
-    server.serve_forever()
+    listener = socket.create_server((host, int(port)))
+    print(f"http://{host}:{listener.getsockname()[1]}", flush=True)
+    # Without proxy_headers=False, a caller on this machine could choose its address with the header X-Forwarded-For.
+    uvicorn.Server(uvicorn.Config(app, log_level="warning", proxy_headers=False)).run([listener])

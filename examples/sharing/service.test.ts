@@ -1,20 +1,25 @@
 // Tests service.ts against a node that was started with "pemba serve --testing --load policy.yaml".
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
+import { once } from "node:events";
+import type { AddressInfo } from "node:net";
 import { test } from "node:test";
 
 process.env.PEMBA_KEY = randomUUID(); // a new key gets a fresh copy of policy.yaml
-const { route } = await import("./service.js");
+const { app } = await import("./service.js");
+const server = app.listen(0, "127.0.0.1").unref();
+await once(server, "listening");
 
 async function status(user: string, method: string, path: string): Promise<number> {
-  const [code] = await route(method, path.split("/"), user, "127.0.0.1");
-  return code;
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}${path}`;
+  return (await fetch(url, { method, headers: { "X-User": user } })).status;
 }
 
-test("Ben reads only while the plan is shared", async () => {
-  assert.equal(await status("ben", "GET", "documents/plan"), 403);
-  assert.equal(await status("ann", "PUT", "documents/plan/readers/ben"), 200);
-  assert.equal(await status("ben", "GET", "documents/plan"), 200);
-  assert.equal(await status("ann", "DELETE", "documents/plan/readers/ben"), 200);
-  assert.equal(await status("ben", "GET", "documents/plan"), 403);
+test("Ben reads only while the plan is shared", async (t) => {
+  t.after(() => server.closeAllConnections());
+  assert.equal(await status("ben", "GET", "/documents/plan"), 403);
+  assert.equal(await status("ann", "PUT", "/documents/plan/readers/ben"), 200);
+  assert.equal(await status("ben", "GET", "/documents/plan"), 200);
+  assert.equal(await status("ann", "DELETE", "/documents/plan/readers/ben"), 200);
+  assert.equal(await status("ben", "GET", "/documents/plan"), 403);
 });

@@ -1,90 +1,64 @@
-// A service that shares documents. It calls pemba with SpiceDB's SDK, whose types make a misspelled
-// field an error. docs/getting-started/tutorial-typescript.md explains it, and policy.yaml has its schema.
-import { readFileSync, realpathSync } from "node:fs";
-import { createServer, STATUS_CODES } from "node:http";
+// A service that shares documents. docs/getting-started/tutorial-typescript.md explains it.
+// policy.yaml has its schema, from which "pemba schema generate" writes policy.ts.
+import { realpathSync } from "node:fs";
 import type { AddressInfo } from "node:net";
 import { fileURLToPath } from "node:url";
-import { protobuf, v1 } from "@authzed/authzed-node";
-import { Metadata } from "@grpc/grpc-js";
+import { Client, isValidId, PembaError } from "@pemba-authz/client";
+import { requirePermission } from "@pemba-authz/client/express";
+import express, { type ErrorRequestHandler, type Request } from "express";
+import * as policy from "./policy.js";
 
-const { PEMBA_ADDR = "127.0.0.1:50051", PEMBA_KEY = "none", PEMBA_TLS_CA } = process.env;
-const pemba = (
-  PEMBA_TLS_CA
-    ? v1.NewClientWithCustomCert(PEMBA_KEY, PEMBA_ADDR, readFileSync(PEMBA_TLS_CA))
-    : v1.NewClient(PEMBA_KEY, PEMBA_ADDR, v1.ClientSecurity.INSECURE_PLAINTEXT_CREDENTIALS)
-).promises;
+const { PEMBA_ADDR = "127.0.0.1:50051", PEMBA_KEY, PEMBA_SCHEME = "http" } = process.env;
+const pemba = new Client({ urls: PEMBA_ADDR.split(",").map((addr) => `${PEMBA_SCHEME}://${addr}`), key: PEMBA_KEY, readYourWrites: true });
 
-const ID = /^[A-Za-z0-9_-]{1,100}$/; // of this service's users and documents
-const documentOf = (objectId: string): v1.ObjectReference => ({ objectType: "document", objectId });
-const userOf = (objectId: string): v1.SubjectReference => ({ object: { objectType: "user", objectId }, optionalRelation: "" });
-const deadline = () => ({ deadline: Date.now() + 5000 });
+export const app = express();
 
-// Every question is answered from data that contains the last write. A service with several instances
-// keeps the token in its database, or always asks for the latest data.
-const latest: v1.Consistency = { requirement: { oneofKind: "fullyConsistent", fullyConsistent: true } };
-let consistency = latest;
-let writing: Promise<unknown> = Promise.resolve(); // so that an older token does not replace a newer one
+type DocumentRequest = Request<{ id: string }>;
+type ReaderRequest = Request<{ id: string; reader: string }>;
 
-function setReader(document: string, user: string, isReader: boolean): Promise<void> {
-  const { TOUCH, DELETE } = v1.RelationshipUpdate_Operation;
-  const request = v1.WriteRelationshipsRequest.create({
-    updates: [{ operation: isReader ? TOUCH : DELETE, relationship: { resource: documentOf(document), relation: "reader", subject: userOf(user) } }],
-  });
-  const written = writing.then(async () => {
-    consistency = latest; // a write that fails may still take effect
-    const { writtenAt } = await pemba.writeRelationships(request, new Metadata(), deadline());
-    consistency = { requirement: { oneofKind: "atLeastAsFresh", atLeastAsFresh: writtenAt! } };
-  });
-  writing = written.catch(() => {});
-  return written;
-}
+const userOf = (request: Request) => policy.userSubject(request.get("X-User") ?? ""); // only a login proxy may set this header
+const contextOf = (request: Request) => policy.fromNetworkContext({ address: request.ip });
 
-async function isAllowed(user: string, permission: string, document: string, address: string): Promise<boolean> {
-  const request = v1.CheckPermissionRequest.create({
-    resource: documentOf(document), permission, subject: userOf(user), context: protobuf.Struct.fromJson({ address }), consistency,
-  });
-  const { permissionship } = await pemba.checkPermission(request, new Metadata(), deadline());
-  return permissionship === v1.CheckPermissionResponse_Permissionship.HAS_PERMISSION;
-}
+const mayView = requirePermission(pemba, (request: DocumentRequest) => policy.documentViewCheck(request.params.id, userOf(request), contextOf(request)));
+const mayShare = requirePermission(pemba, (request: ReaderRequest) => policy.documentShareCheck(request.params.id, userOf(request)));
 
-async function visibleDocuments(user: string, address: string): Promise<string[]> {
-  const request = v1.LookupResourcesRequest.create({
-    resourceObjectType: "document", permission: "view", subject: userOf(user), context: protobuf.Struct.fromJson({ address }), consistency,
-  });
-  const rows = await pemba.lookupResources(request, new Metadata(), deadline());
-  // A list also has conditional rows.
-  return rows.filter((row) => row.permissionship === v1.LookupPermissionship.HAS_PERMISSION).map((row) => row.resourceObjectId);
-}
-
-// Returns the status and the body of a response. An exception means that there is no answer, never "denied".
-export async function route(method: string, path: string[], user: string, address: string): Promise<[number, object?]> {
-  if (!ID.test(user)) return [401];
-  if (!path.every((part) => ID.test(part))) return [400];
-  const [collection, document, relation, reader] = path;
-  if (collection !== "documents") return [404];
-  if (method === "GET" && path.length === 1) return [200, (await visibleDocuments(user, address)).sort()];
-  if (method === "GET" && path.length === 2) return (await isAllowed(user, "view", document, address)) ? [200, { id: document }] : [403];
-  if ((method === "PUT" || method === "DELETE") && path.length === 4 && relation === "readers") {
-    if (!(await isAllowed(user, "share", document, address))) return [403];
-    await setReader(document, reader, method === "PUT");
-    return [200, {}];
-  }
-  return [404];
-}
-
-const server = createServer(async (request, response) => {
-  const path = request.url!.split("?")[0].split("/").slice(1);
-  const user = String(request.headers["x-user"] ?? ""); // only a login proxy may set this header
-  const [status, body] = await route(request.method!, path, user, request.socket.remoteAddress!).catch((error): [number, object?] => {
-    console.error(String(error));
-    return [503];
-  });
-  response.writeHead(status, { "Content-Type": "application/json" });
-  response.end(JSON.stringify(body ?? { error: STATUS_CODES[status] }) + "\n");
+app.get("/documents/:id", mayView, (request, response) => {
+  response.json({ id: request.params.id });
 });
+
+// The ID "*" would be the wildcard, so refuse it like any other invalid ID.
+app.param("reader", (_request, response, next, reader) => (isValidId(reader) ? next() : response.sendStatus(400)));
+
+app.put("/documents/:id/readers/:reader", mayShare, async ({ params }, response) => {
+  await pemba.write({ touch: [policy.documentReaderTuple(params.id, policy.userSubject(params.reader))] });
+  response.json({});
+});
+
+app.delete("/documents/:id/readers/:reader", mayShare, async ({ params }, response) => {
+  await pemba.write({ delete: [policy.documentReaderTuple(params.id, policy.userSubject(params.reader))] });
+  response.json({});
+});
+
+app.get("/documents", async (request, response) => {
+  if (!isValidId(userOf(request).id)) return response.sendStatus(401);
+  const ids = [];
+  for await (const id of pemba.listObjects(policy.documentViewObjects(userOf(request), contextOf(request)))) ids.push(id);
+  response.json(ids.sort());
+});
+
+// A PembaError means that there is no answer, never "denied".
+const unavailable: ErrorRequestHandler = (error, _request, response, next) => {
+  if (!(error instanceof PembaError)) return next(error);
+  console.error(error.message);
+  response.sendStatus(503);
+};
+app.use(unavailable);
 
 // Listen only if this file runs as a program, and not when a test imports it.
 if (realpathSync(process.argv[1]) === fileURLToPath(import.meta.url)) {
   const [host, port] = (process.argv[2] ?? "127.0.0.1:8080").split(":");
-  server.listen(Number(port), host, () => console.log(`http://${host}:${(server.address() as AddressInfo).port}`));
+  const server = app.listen(Number(port), host, (error) => {
+    if (error) throw error;
+    console.log(`http://${host}:${(server.address() as AddressInfo).port}`);
+  });
 }

@@ -3,21 +3,21 @@ import os
 import unittest
 import uuid
 
+from fastapi.testclient import TestClient
+
 os.environ["PEMBA_KEY"] = str(uuid.uuid4())  # a new key gets a fresh copy of policy.yaml
 import service
 
 
-def status(user, method, path):
-    return service.route(method, path.split("/"), user, "127.0.0.1")[0]
-
-
 class SharingTest(unittest.TestCase):
-    def test_ben_reads_only_while_the_plan_is_shared(self):
-        self.assertEqual(status("ben", "GET", "documents/plan"), 403)
-        self.assertEqual(status("ann", "PUT", "documents/plan/readers/ben"), 200)
-        self.assertEqual(status("ben", "GET", "documents/plan"), 200)
-        self.assertEqual(status("ann", "DELETE", "documents/plan/readers/ben"), 200)
-        self.assertEqual(status("ben", "GET", "documents/plan"), 403)
+    def test_ben_reads_only_while_the_plan_is_shared(self) -> None:
+        ann, ben = {"X-User": "ann"}, {"X-User": "ben"}
+        with TestClient(service.app) as http:
+            self.assertEqual(http.get("/documents/plan", headers=ben).status_code, 403)
+            self.assertEqual(http.put("/documents/plan/readers/ben", headers=ann).status_code, 200)
+            self.assertEqual(http.get("/documents/plan", headers=ben).status_code, 200)
+            self.assertEqual(http.delete("/documents/plan/readers/ben", headers=ann).status_code, 200)
+            self.assertEqual(http.get("/documents/plan", headers=ben).status_code, 403)
 
 
 if __name__ == "__main__":

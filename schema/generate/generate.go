@@ -2,8 +2,7 @@
 // or type checker refuses a removed permission, and a subject of the wrong type.
 //
 // The code has a constant for each name in the schema, a type for each kind of subject, and functions that
-// return tuples and checks. It needs no library of its own. Go code returns the values of package client, and
-// TypeScript and Python code return the messages of SpiceDB's API as plain objects.
+// return tuples and checks for pemba's client in that language. For TypeScript and Python, there are also functions for lists.
 package generate
 
 import (
@@ -68,6 +67,7 @@ func Code(s *schema.Schema, c Config) (string, error) {
 	names := newScope(c.Language)
 	functions := names.templateFunctions()
 	functions["paramType"] = paramTypes[c.Language].of
+	functions["literals"] = literals
 	u := &unions{language: c.Language, large: map[string]largeUnion{}}
 	functions["union"] = u.of
 	functions["largeUnions"] = func() map[string]largeUnion { return u.large }

@@ -43,6 +43,17 @@ type relation struct {
 
 func (r relation) String() string { return r.Type + "#" + r.Name }
 
+// HolderTypes returns the types of the plain subjects among the holders.
+func (r relation) HolderTypes() []string {
+	var types []string
+	for _, kind := range r.Holders {
+		if kind.Relation == "" {
+			types = append(types, kind.Type)
+		}
+	}
+	return types
+}
+
 // A tupleForm is the tuples of a relation that have the same caveat or none, and all have an expiry or none.
 type tupleForm struct {
 	Name       name

@@ -19,11 +19,11 @@ var paramTypes = map[Language]typeTable{
 	},
 	TypeScript: {
 		"bool": "boolean", "string": "string", "int": "number | bigint", "uint": "number | bigint", "double": "number", "bytes": "string", "duration": "string",
-		"timestamp": "Date", "ipaddress": "string", "any": "Json", "list": "ReadonlyArray<%s>", "map": "{ readonly [key: string]: %s }",
+		"timestamp": "Date", "ipaddress": "string", "any": "pemba.Json", "list": "ReadonlyArray<%s>", "map": "{ readonly [key: string]: %s }",
 	},
 	Python: {
 		"bool": "bool", "string": "str", "int": "int", "uint": "int", "double": "float", "bytes": "str", "duration": "str",
-		"timestamp": "str", "ipaddress": "str", "any": "Any", "list": "list[%s]", "map": "dict[str, %s]",
+		"timestamp": "datetime", "ipaddress": "str", "any": "Any", "list": "list[%s]", "map": "dict[str, %s]",
 	},
 }
 
@@ -32,6 +32,11 @@ func (table typeTable) of(t schema.ParamType) string {
 		return table[t.Name]
 	}
 	return fmt.Sprintf(table[t.Name], table.of(*t.Elem))
+}
+
+// literals returns the names of a schema as string literals with a separator between them. No name needs an escape.
+func literals(names []string, separator string) string {
+	return `"` + strings.Join(names, `"`+separator+`"`) + `"`
 }
 
 // maxGoUnion is the largest number of terms that Go's compiler accepts in one union.

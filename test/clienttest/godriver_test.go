@@ -1,0 +1,226 @@
+//go:build external
+
+package clienttest
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// A goDriver runs the commands with the Go client. The comments of its methods describe the commands of all drivers.
+type goDriver struct {
+	ctx    context.Context
+	client *client.Client
+}
+
+func runGoDriver(ctx context.Context, in io.ReadCloser, out io.WriteCloser) {
+	defer in.Close()
+	defer out.Close()
+	d := &goDriver{ctx: ctx}
+	commands := map[string]func([]string) (string, error){
+		"connect": d.connect, "check": d.check, "checks": d.checks, "batch": d.batch, "explain": d.explain, "write": d.write, "purge": d.purge,
+		"objects": d.objects, "subjects": d.subjects, "read": d.read, "search": d.search, "watch": d.watch,
+	}
+	for lines := bufio.NewScanner(in); lines.Scan(); {
+		words := strings.Fields(lines.Text())
+		fmt.Fprintln(out, orError(commands[words[0]](words[1:])))
+	}
+	if d.client != nil {
+		d.client.Close()
+	}
+}
+
+// orError returns the answer, or "error" and the reason if there is one.
+func orError(answer string, err error) string {
+	if err == nil {
+		return answer
+	}
+	if e, ok := errors.AsType[*client.Error](err); ok {
+		return strings.TrimSpace("error " + string(e.Reason))
+	}
+	return "refused"
+}
+
+func userOf(id string) tuple.Subject    { return tuple.Subject{Type: "user", ID: id} }
+func documentOf(id string) tuple.Object { return tuple.Object{Type: "document", ID: id} }
+func number(text string) int            { return harness.Must(strconv.Atoi(text)) }
+
+// connect TENANT SECONDS KEY ADDR... replaces the client. The key "-" means none.
+func (d *goDriver) connect(args []string) (string, error) {
+	c, err := client.Dial(client.Config{
+		Tenant: args[0], Timeout: time.Duration(number(args[1])) * time.Second, Key: strings.Trim(args[2], "-"), Addrs: args[3:], ReadYourWrites: true,
+	})
+	if err != nil {
+		return "", err
+	}
+	if d.client != nil {
+		d.client.Close()
+	}
+	d.client = c
+	return "ok", nil
+}
+
+// check DOCUMENT PERMISSION USER [HOUR] answers with the decision, and with whether it counts as allowed.
+func (d *goDriver) check(args []string) (string, error) {
+	request := client.CheckRequest{Object: documentOf(args[0]), Permission: args[1], Subject: userOf(args[2])}
+	if len(args) > 3 {
+		request.Context = map[string]any{"hour": number(args[3])}
+	}
+	answer, err := d.client.Check(d.ctx, request)
+	return fmt.Sprint(answer.Decision, " ", answer.Allowed()), err
+}
+
+// checks USER DOCUMENT/PERMISSION... runs concurrent checks, and answers with their results.
+func (d *goDriver) checks(args []string) (string, error) {
+	results := make([]string, len(args)-1)
+	var running sync.WaitGroup
+	for i, arg := range args[1:] {
+		document, permission, _ := strings.Cut(arg, "/")
+		running.Go(func() {
+			isAllowed, err := d.client.Allowed(d.ctx, documentOf(document), permission, userOf(args[0]))
+			results[i] = orError(strconv.FormatBool(isAllowed), err)
+		})
+	}
+	running.Wait()
+	return strings.Join(results, ", "), nil
+}
+
+// batch is like checks, but makes one call.
+func (d *goDriver) batch(args []string) (string, error) {
+	var request client.BatchRequest
+	for _, arg := range args[1:] {
+		document, permission, _ := strings.Cut(arg, "/")
+		request.Questions = append(request.Questions, client.Question{Object: documentOf(document), Permission: permission, Subject: userOf(args[0])})
+	}
+	answer, err := d.client.BatchCheck(d.ctx, request)
+	var results []string
+	for _, r := range answer.Results {
+		results = append(results, orError(strconv.FormatBool(r.Allowed()), r.Err))
+	}
+	return strings.Join(results, ", "), err
+}
+
+// explain DOCUMENT USER answers with the decision and the first line of the text.
+func (d *goDriver) explain(args []string) (string, error) {
+	e, err := d.client.Explain(d.ctx, client.ExplainRequest{Check: client.CheckRequest{Object: documentOf(args[0]), Permission: "view", Subject: userOf(args[1])}})
+	line, _, _ := strings.Cut(e.Text, "\n")
+	return fmt.Sprint(e.Decision, " ", line), err
+}
+
+// write OPERATION DOCUMENT USER [ABSENT] changes a viewer, if the document ABSENT has no tuples. It answers with the
+// numbers of created and deleted tuples, and the token.
+func (d *goDriver) write(args []string) (string, error) {
+	op := map[string]client.Op{"create": client.Create, "touch": client.Touch, "delete": client.Delete, "replace": client.Replace}[args[0]]
+	viewer := tuple.Tuple{Object: documentOf(args[1]), Relation: "viewer", Subject: userOf(args[2])}
+	request := client.WriteRequest{Updates: []client.Update{{Op: op, Tuple: viewer}}}
+	if len(args) > 3 {
+		request.Preconditions = []client.Precondition{client.TuplesAbsent(tuple.Filter{Type: "document", ID: args[3]})}
+	}
+	result, err := d.client.Write(d.ctx, request)
+	return fmt.Sprintf("+%d -%d %s", result.Created, result.Deleted, result.Token), err
+}
+
+// purge [DOCUMENT] deletes the tuples of a document, and answers with their number and the token.
+func (d *goDriver) purge(args []string) (string, error) {
+	deletion, err := d.client.DeleteMatching(d.ctx, client.DeleteRequest{Filter: tuple.Filter{Type: "document", ID: strings.Join(args, "")}})
+	return fmt.Sprintf("-%d %s", deletion.Deleted, deletion.Token), err
+}
+
+// sorted joins the texts of the items of a list, except for empty ones.
+func sorted[T any](items iter.Seq2[T, error], text func(T) string) (string, error) {
+	var texts []string
+	for item, err := range items {
+		if err != nil {
+			return "", err
+		}
+		texts = append(texts, strings.Fields(text(item))...)
+	}
+	slices.Sort(texts)
+	return strings.Join(texts, " "), nil
+}
+
+// objects USER answers with the documents that the user may view.
+func (d *goDriver) objects(args []string) (string, error) {
+	request := client.ListObjectsRequest{Type: "document", Permission: "view", Subject: userOf(args[0])}
+	return sorted(d.client.ListObjects(d.ctx, request), func(l client.Listed) string {
+		if l.Decision != client.Allowed {
+			return ""
+		}
+		return l.ID
+	})
+}
+
+// subjects DOCUMENT answers with the listed users and their decisions.
+func (d *goDriver) subjects(args []string) (string, error) {
+	request := client.ListSubjectsRequest{Object: documentOf(args[0]), Permission: "view", SubjectType: "user"}
+	return sorted(d.client.ListSubjects(d.ctx, request), func(l client.Listed) string { return l.ID + "=" + l.Decision.String() })
+}
+
+// read DOCUMENT answers with the relation, the subject and the caveat of each tuple of the document.
+func (d *goDriver) read(args []string) (string, error) {
+	request := client.ReadRequest{Filter: tuple.Filter{Type: "document", ID: args[0]}}
+	return sorted(d.client.ReadTuples(d.ctx, request), func(t tuple.Tuple) string { return t.Relation + "/" + t.Subject.ID + "/" + t.Caveat })
+}
+
+// search USER PAGE_SIZE MAX_CHECKS DOCUMENT/FOLDER... reads all pages of the given rows. It answers with the limit of each
+// query, which has an "f" if it had a filter, and with each page as [ROWS INCOMPLETE CONDITIONAL INVALID].
+func (d *goDriver) search(args []string) (string, error) {
+	var trace []string
+	table := args[3:]
+	idOf := func(row string) string { return strings.Split(row, "/")[0] }
+	request := client.SearchRequest[string]{
+		Type: "document", Permission: "view", Subject: userOf(args[0]), Through: []string{"folder"}, PageSize: number(args[1]), MaxChecks: number(args[2]), ID: idOf,
+	}
+	request.Rows = func(_ context.Context, q client.RowQuery[string]) ([]string, error) {
+		rows, entry := slices.Clone(table), strconv.Itoa(q.Limit)
+		if q.After != nil {
+			rows = rows[slices.Index(rows, *q.After)+1:]
+		}
+		if c := q.Candidates; c != nil {
+			entry += "f"
+			rows = slices.DeleteFunc(rows, func(row string) bool {
+				id, folder, _ := strings.Cut(row, "/")
+				return !slices.Contains(c.IDs, id) && !slices.Contains(c.SubjectIDs("folder"), folder)
+			})
+		}
+		trace = append(trace, entry)
+		return rows[:min(len(rows), q.Limit)], nil
+	}
+	for {
+		page, err := client.Search(d.ctx, d.client, request)
+		trace = append(trace, fmt.Sprintf("[%s %t %d %d]", strings.Join(page.Rows, ","), page.Incomplete, page.Conditional, page.Invalid))
+		if page.Next == nil {
+			return strings.Join(trace, " "), err
+		}
+		request.After = page.Next
+	}
+}
+
+// watch TOKEN COUNT answers with the numbers of written and deleted tuples in the next revisions.
+func (d *goDriver) watch(args []string) (string, error) {
+	var revisions []string
+	for revision, err := range d.client.Watch(d.ctx, client.WatchRequest{From: args[0]}) {
+		if err != nil {
+			return "", err
+		}
+		written := slices.DeleteFunc(slices.Clone(revision.Changes), func(c client.Change) bool { return c.Deleted })
+		revisions = append(revisions, fmt.Sprintf("+%d -%d", len(written), len(revision.Changes)-len(written)))
+		if len(revisions) == number(args[1]) {
+			break
+		}
+	}
+	return strings.Join(revisions, ", "), nil
+}

@@ -1,0 +1,296 @@
+//go:build external
+
+package clienttest
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/internal/consistencytoken"
+	"github.com/pemba-authz/pemba/test/freeport"
+	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/test/process"
+)
+
+func TestMain(m *testing.M) { process.Main(m) }
+
+type scenario struct {
+	name string
+	run  func(*session)
+}
+
+// scenarios run through every client.
+var scenarios = []scenario{
+	{"OnlyAllowedIsAllowed", func(s *session) {
+		s.store("document:plan#viewer@user:ann", "document:shift#viewer@user:ann[on_duty]")
+		s.want("check plan view ann", "allowed true")
+		s.want("check plan view ben", "denied false")
+		s.want("check shift view ann", "conditional false")
+		s.want("check shift view ann 10", "allowed true")
+		s.want("check shift view ann 8", "denied false")
+		s.want("check plan veiw ann", "error UNKNOWN_RELATION")
+		s.want("explain plan ben", "denied no: user:ben cannot view document:plan")
+		// These are more checks than one merged request holds.
+		const questions, results = " plan/view shift/view plan/veiw menu/view", ", true, false, error UNKNOWN_RELATION, false"
+		for _, command := range []string{"checks", "batch"} {
+			s.want(command+" ann"+strings.Repeat(questions, 20), strings.Repeat(results, 20)[2:])
+		}
+	}},
+	{"Lists", func(s *session) {
+		s.store("document:plan#viewer@user:ann", "document:shift#viewer@user:ann[on_duty]", "document:news#viewer@user:*", "document:news#banned@user:rex")
+		s.want("objects ann", "news plan")
+		s.want("objects rex", "")
+		s.want("objects *", "error INVALID_FIELD")
+		s.want("subjects news", "*=allowed rex=denied")
+		s.want("subjects shift", "ann=conditional")
+		s.want("read news", "banned/rex/ viewer/*/")
+		s.want("read shift", "viewer/ann/on_duty")
+	}},
+	{"Search", func(s *session) {
+		s.store("folder:f#viewer@user:ann", "document:a#folder@folder:f", "document:b#folder@folder:f", "document:b#banned@user:ann",
+			"document:c#viewer@user:ann[on_duty]", "document:d#viewer@user:ann", "document:e#folder@folder:f")
+		const rows = " x1/g x#2/g a/f x3/g x4/g x5/g b/f c/g d/g x6/g e/f"
+		s.want("search ann 2 100"+rows, "4 4f [a/f,d/g false 1 1] 4 [e/f false 0 0]")
+		s.want("search ann 2 5"+rows, "4 1f [a/f true 0 1] 4 [d/g,e/f false 1 0] 4 [ false 0 0]")
+		s.want("search nobody 2 100"+rows, "4 [ false 0 1]")
+	}},
+	{"Writes", func(s *session) {
+		s.want("write create plan ann", "+1 -0 TOKEN")
+		s.want("write create plan ann", "error TUPLE_EXISTS")
+		s.want("write touch plan ann", "+0 -0 TOKEN")
+		s.want("write touch menu ann plan", "error PRECONDITION_FAILED")
+		s.want("write replace plan ben menu", "+1 -1 TOKEN")
+		s.want("purge", "error BROAD_FILTER")
+		s.want("purge plan", "-1 TOKEN")
+		s.want("read plan", "")
+	}},
+	{"EveryReadSendsTheTokenOfTheLastRevocation", func(s *session) {
+		for _, revocation := range [][2]string{{"write delete plan eve", "+0 -1 TOKEN"}, {"purge plan", "-1 TOKEN"}} {
+			s.want("write create plan eve", "+1 -0 TOKEN")
+			token := s.want(revocation[0], revocation[1])
+			for command, want := range map[string]string{
+				"check plan view eve": "denied false", "checks eve plan/view plan/view": "false, false", "batch eve plan/view": "false",
+				"explain plan eve": "denied no: user:eve cannot view document:plan", "objects eve": "", "subjects plan": "", "read plan": "",
+				"search eve 1 10 plan/f": "2 [ false 0 0]",
+			} {
+				s.proxy.takeRequests()
+				s.want(command, want)
+				if !strings.Contains(s.proxy.takeRequests(), token) {
+					s.t.Errorf("%s after %s: got a request without the token, want one with it", command, revocation[0])
+				}
+			}
+		}
+	}},
+	{"ATokenOfADeletedTenantIsDropped", func(s *session) {
+		for command, want := range map[string]string{"check plan view eve": "denied false", "objects eve": ""} {
+			s.want("write create plan eve", "+1 -0 TOKEN")
+			harness.NoError(s.t, s.cluster.admin.DeleteTenant(s.t.Context(), s.tenant))
+			s.createTenant()
+			s.want(command, want)
+		}
+	}},
+	{"ListsAndWatchesResumeWithoutGapsOrDuplicates", func(s *session) {
+		var ids, tuples []string
+		for i := range 4000 {
+			ids = append(ids, fmt.Sprintf("%060d", i))
+			tuples = append(tuples, "document:"+ids[i]+"#viewer@user:ann")
+		}
+		before := s.change(client.Touch, "document:plan#viewer@user:ben")
+		s.store(tuples...)
+		s.change(client.Delete, "document:plan#viewer@user:ben")
+		for command, want := range map[string]string{"objects ann": strings.Join(ids, " "), "watch " + before + " 2": "+4000 -0, +0 -1"} {
+			wasCut := s.proxy.cutResponse(200_000)
+			s.want(command, want)
+			if !wasCut() {
+				s.t.Errorf("%s: got a short response, want one that is cut", command)
+			}
+		}
+	}},
+	{"ALostResponseIsAnUnknownOutcome", func(s *session) {
+		s.connect(2)
+		s.proxy.mute()
+		s.want("write create plan ann", "error UNKNOWN_OUTCOME")
+	}},
+	{"NoNodeIsAnErrorAndNoUnknownOutcome", func(s *session) {
+		s.want("connect default 1 - "+freeport.Addr()+" "+freeport.Addr(), "ok")
+		// On a busy machine, an attempt can time out before fetch reports that it has sent nothing.
+		harness.Eventually(s.t, "the write fails without a reason", func() bool { return s.ask("write create plan ann") == "error" })
+		s.want("checks ann plan/view plan/view", "error, error")
+	}},
+	{"ADeadNodeIsSkipped", func(s *session) {
+		// The client begins at a random node.
+		for i := range 5 {
+			s.want(fmt.Sprint("connect ", s.tenant, " 120 - ", freeport.Addr(), " ", s.proxy.addrs[0]), "ok")
+			s.want(fmt.Sprint("write create plan user", i), "+1 -0 TOKEN")
+		}
+	}},
+	{"AKeyNeedsTLS", func(s *session) {
+		s.want("connect default 1 secret 192.0.2.1:50051", "refused")
+		s.want("connect default 1 secret localhost:50051 [::1]:50051 127.0.0.2:50051", "ok")
+	}},
+}
+
+// httpScenarios run through the clients for TypeScript and Python only. Package client tests the same rules in its own ways, except that it
+// repeats a deletion without a limit.
+var httpScenarios = []scenario{
+	{"MistakesAreRefused", func(s *session) { s.want("mistakes", "refused") }},
+	{"AWrongClockIsCorrected", func(s *session) {
+		for i, seconds := range []string{"3600", "-3600", "0"} {
+			s.want("skew "+seconds, "ok")
+			s.want(fmt.Sprint("write create plan user", i), "+1 -0 TOKEN")
+		}
+	}},
+	{"AnOlderTokenDoesNotReplaceANewerOne", func(s *session) {
+		type position = consistencytoken.Position
+		for _, c := range []struct {
+			first, second position
+			isSecondNewer bool
+		}{
+			{position{Revision: 256}, position{Revision: 255}, false},
+			{position{Revision: 127}, position{Revision: 128}, true},
+			{position{Revision: 1<<60 + 1}, position{Revision: 1 << 60}, false},
+			{position{Tenant: 2, Revision: 1}, position{Tenant: 1, Revision: 900}, false},
+			{position{Incarnation: 1, Revision: 900}, position{Incarnation: 2, Revision: 1}, true},
+			{position{Revision: 900}, position{Cluster: [16]byte{1}, Revision: 1}, true},
+		} {
+			if got := s.want(fmt.Sprint("newest ", c.first, " ", c.second), "TOKEN"); (got == c.second.String()) != c.isSecondNewer {
+				s.t.Errorf("got the token %s after %s and %s, want the second: %t", got, c.first, c.second, c.isSecondNewer)
+			}
+		}
+	}},
+	{"ADeletionIsNotRepeated", func(s *session) {
+		s.store("document:plan#viewer@user:ann")
+		s.proxy.mute()
+		s.send("purge plan")
+		harness.Eventually(s.t, "the deletion takes effect", func() bool { return !s.isViewer("plan", "ann") })
+		s.store("document:plan#viewer@user:ben")
+		s.proxy.cut()
+		s.wantAnswer("purge plan", "error UNKNOWN_OUTCOME")
+		if !s.isViewer("plan", "ben") {
+			s.t.Error("got a second deletion, want one")
+		}
+	}},
+	{"StrangeResponsesAreErrors", func(s *session) {
+		const part = `{"result": {"objects": [{"id": "plan", "decision": "DECISION_ALLOWED"}], "cursor": "more"}}` + "\n"
+		for _, c := range []struct {
+			status              int
+			body, command, want string
+		}{
+			{200, `{"decision": "DECISION_PERHAPS"}`, "check plan view ann", "error NO_DECISION"},
+			{200, `{"results": [{"decision": "DECISION_ALLOWED"}]}`, "batch ann plan/view menu/view", "error NO_DECISION"},
+			{200, `{"results": [{"decision": "DECISION_ALLOWED"}]}`, "checks ann plan/view menu/view", "error NO_DECISION, error NO_DECISION"},
+			{200, part, "objects ann", "error"},
+			{403, `{"decision": "DECISION_ALLOWED"}`, "check plan view ann", "error"},
+			{307, "", "check plan view ann", "error"},
+			{413, "<html>", "write create plan ann", "error"},
+		} {
+			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				w.Header().Set("Location", "http://"+s.proxy.addrs[0]+r.URL.Path)
+				w.WriteHeader(c.status)
+				_, _ = io.WriteString(w, c.body)
+			}))
+			s.want(fmt.Sprint("connect ", s.tenant, " 120 - ", server.URL), "ok")
+			s.want(c.command, c.want)
+			server.Close()
+		}
+	}},
+	{"AnUnknownCertificateIsRefused", func(s *session) {
+		server := httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { s.t.Error("got a request with the key, want none") }))
+		defer server.Close()
+		s.want("connect default 1 secret "+server.URL, "ok")
+		s.want("check plan view ann", "error")
+	}},
+}
+
+func TestScenarios(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t)
+	// The scenarios mostly wait, so all clients run at once, however few cores there are.
+	var running sync.WaitGroup
+	for _, name := range clients {
+		running.Go(func() {
+			t.Run(name, func(t *testing.T) {
+				s, list := startSession(t, c, name), scenarios
+				if name != "Go" {
+					list = append(list[:len(list):len(list)], httpScenarios...)
+				}
+				for _, scenario := range list {
+					t.Run(scenario.name, func(t *testing.T) {
+						s.reset(t)
+						scenario.run(s)
+					})
+				}
+			})
+		})
+	}
+	running.Wait()
+	t.Run("TheLeaderIsKilled", func(t *testing.T) { testKilledLeader(t, c) })
+}
+
+// testKilledLeader kills the leader while three instances of each client are busy: one has lost the response to a
+// write, one watches that write, and one keeps granting and revoking access.
+func testKilledLeader(t *testing.T, c *cluster) {
+	type trio struct{ writer, watcher, revoker *session }
+	var trios []trio
+	for _, name := range clients {
+		trios = append(trios, trio{startSession(t, c, name), startSession(t, c, name), startSession(t, c, name)})
+	}
+	for _, s := range trios {
+		s.writer.reset(t)
+		s.revoker.reset(t)
+		s.watcher.tenant, s.watcher.proxy = s.writer.tenant, startProxy(t, c.addrs)
+		s.watcher.connect(120)
+		s.watcher.send("watch " + s.writer.change(client.Touch, "document:first#viewer@user:ann") + " 3")
+
+		// The write takes effect and is undone by somebody else. If it took effect again, Eve would be back.
+		s.writer.proxy.mute()
+		s.writer.send("write create plan eve")
+		harness.Eventually(t, "the write takes effect", func() bool { return s.writer.isViewer("plan", "eve") })
+		s.writer.change(client.Delete, "document:plan#viewer@user:eve")
+	}
+
+	var isKilled atomic.Bool
+	var started, running sync.WaitGroup
+	defer running.Wait()
+	defer isKilled.Store(true)
+	for _, s := range trios {
+		started.Add(1)
+		hasStarted := sync.OnceFunc(started.Done)
+		running.Go(func() {
+			defer hasStarted()
+			for roundsAfterKill := 0; roundsAfterKill < 10 && !t.Failed(); {
+				s.revoker.want("write create plan eve", "+1 -0 TOKEN")
+				s.revoker.want("check plan view eve", "allowed true")
+				s.revoker.want("write delete plan eve", "+0 -1 TOKEN")
+				s.revoker.want("check plan view eve", "denied false")
+				hasStarted()
+				if isKilled.Load() {
+					roundsAfterKill++
+				}
+			}
+		})
+	}
+	started.Wait()
+	c.killLeader(t)
+	isKilled.Store(true)
+
+	for _, s := range trios {
+		s.writer.proxy.cut()
+		s.watcher.proxy.cut()
+	}
+	for _, s := range trios {
+		s.writer.wantAnswer("the repeated write", "+1 -0 TOKEN")
+		if s.writer.isViewer("plan", "eve") {
+			t.Errorf("%s: got a write that took effect twice, want once", s.writer.name)
+		}
+		s.writer.change(client.Touch, "document:last#viewer@user:ann", "document:last#viewer@user:ben")
+		s.watcher.wantAnswer("the watch", "+1 -0, +0 -1, +2 -0")
+	}
+}

@@ -1,0 +1,216 @@
+//go:build external
+
+package clienttest
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/pemba-authz/pemba/client"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/test/freeport"
+	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/test/process"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+const schema = `
+caveat on_duty(hour int) { hour >= 9 }
+definition user {}
+definition folder { relation viewer: user }
+definition document {
+	relation folder: folder
+	relation viewer: user | user:* | user with on_duty
+	relation banned: user
+	permission view = (viewer + folder->viewer) - banned
+}`
+
+var clients = []string{"Go", "TypeScript", "Python", "AsyncPython"}
+
+// A cluster has three nodes, and a Go client that reaches them without a proxy.
+type cluster struct {
+	addrs   []string
+	nodes   map[string]*process.Node // by ID
+	admin   *client.Client
+	tenants atomic.Int32
+}
+
+func startCluster(t *testing.T) *cluster {
+	c := &cluster{addrs: []string{freeport.Addr(), freeport.Addr(), freeport.Addr()}, nodes: map[string]*process.Node{}}
+	for i, addr := range c.addrs {
+		id := fmt.Sprint("n", i+1)
+		c.nodes[id] = process.StartNode(t, process.Pemba(t, "serve", "--node-id", id, "--data-dir", filepath.Join(t.TempDir(), "data"), "--listen", addr,
+			"--raft-addr", freeport.Addr(), "--join", strings.Join(c.addrs, ","), "--bootstrap-expect", "3"))
+	}
+	for _, node := range c.nodes {
+		node.AwaitReady()
+	}
+	c.admin = harness.Must(client.Dial(client.Config{Addrs: c.addrs, Timeout: 2 * time.Minute}))
+	t.Cleanup(func() { c.admin.Close() })
+	return c
+}
+
+func (c *cluster) killLeader(t *testing.T) {
+	harness.Eventually(t, "a node names the leader", func() bool {
+		status, err := pb.NewClusterServiceClient(c.admin.RetryingConn()).Status(t.Context(), &pb.StatusRequest{})
+		if err != nil || status.GetLeaderId() == "" {
+			return false
+		}
+		c.nodes[status.GetLeaderId()].Kill()
+		return true
+	})
+}
+
+// A session is a running driver, with a tenant and a proxy of its own.
+type session struct {
+	t        *testing.T
+	cluster  *cluster
+	name     string
+	tenant   string
+	proxy    *proxy
+	commands io.Writer
+	answers  chan string
+}
+
+// startSession starts the driver of the named client. Call reset before the first command.
+func startSession(t *testing.T, c *cluster, name string) *session {
+	s := &session{t: t, cluster: c, name: name, answers: make(chan string, 1)}
+	stdin, commands, err := os.Pipe()
+	harness.NoError(t, err)
+	answers, stdout, err := os.Pipe()
+	harness.NoError(t, err)
+	s.commands = commands
+	t.Cleanup(func() { commands.Close() })
+	if name == "Go" {
+		go runGoDriver(t.Context(), stdin, stdout)
+	} else {
+		cmd := driverCommand(t, name)
+		cmd.Stdin, cmd.Stdout = stdin, stdout
+		process.Start(t, cmd)
+		stdin.Close()
+		stdout.Close()
+	}
+	go func() {
+		defer close(s.answers)
+		defer answers.Close()
+		lines := bufio.NewScanner(answers)
+		lines.Buffer(nil, 16<<20)
+		for lines.Scan() {
+			s.answers <- lines.Text()
+		}
+	}()
+	return s
+}
+
+func driverCommand(t *testing.T, name string) *exec.Cmd {
+	if name != "TypeScript" {
+		return exec.Command("python3", "testdata/driver.py", name)
+	}
+	// Node.js looks for packages beside the script.
+	dir := t.TempDir()
+	harness.NoError(t, os.Symlink(harness.Must(filepath.Abs(sharing+"node_modules")), filepath.Join(dir, "node_modules")))
+	return exec.Command("node", harness.WriteFile(t, filepath.Join(dir, "driver.mjs"), harness.ReadFile(t, "testdata/driver.mjs")))
+}
+
+// reset gives the driver a new client with a new tenant and a new proxy, for the test t.
+func (s *session) reset(t *testing.T) {
+	s.t = t
+	s.tenant = fmt.Sprint("tenant", s.cluster.tenants.Add(1))
+	s.proxy = startProxy(t, s.cluster.addrs)
+	s.createTenant()
+	s.connect(120)
+}
+
+func (s *session) createTenant() {
+	_, err := s.cluster.admin.CreateTenant(s.t.Context(), s.tenant)
+	harness.NoError(s.t, err)
+	written, err := s.cluster.admin.WriteSchema(s.t.Context(), client.WriteSchemaRequest{Tenant: s.tenant, Schema: schema})
+	harness.NoError(s.t, err)
+	s.awaitEverywhere(written.Token)
+}
+
+// awaitEverywhere waits until every node has the revision of a token.
+func (s *session) awaitEverywhere(token string) {
+	for _, addr := range s.cluster.addrs {
+		node := harness.Must(client.Dial(client.Config{Addrs: []string{addr}, Timeout: 2 * time.Minute}))
+		_, err := node.ReadSchema(s.t.Context(), client.ReadSchemaRequest{Tenant: s.tenant, Consistency: client.AtLeast(token)})
+		node.Close()
+		harness.NoError(s.t, err)
+	}
+}
+
+// connect replaces the driver's client, and waits until the new one has a connection.
+func (s *session) connect(timeoutSeconds int) {
+	s.want(fmt.Sprint("connect ", s.tenant, " ", timeoutSeconds, " - ", strings.Join(s.proxy.addrs, " ")), "ok")
+	// An error without a reason is a timeout on a busy machine.
+	harness.Eventually(s.t, "the client gets an answer", func() bool { return s.ask("check none view none") != "error" })
+}
+
+// change writes tuples past the client under test, and returns the token.
+func (s *session) change(op client.Op, tuples ...string) string {
+	request := client.WriteRequest{Tenant: s.tenant}
+	for _, t := range harness.Tuples(s.t, tuples...) {
+		request.Updates = append(request.Updates, client.Update{Op: op, Tuple: t})
+	}
+	written, err := s.cluster.admin.Write(s.t.Context(), request)
+	harness.NoError(s.t, err)
+	return written.Token
+}
+
+// store writes tuples past the client under test, and waits until every node has them.
+func (s *session) store(tuples ...string) { s.awaitEverywhere(s.change(client.Touch, tuples...)) }
+
+// isViewer asks past the client under test, at the latest revision.
+func (s *session) isViewer(document, user string) bool {
+	answer, err := s.cluster.admin.Check(s.t.Context(), client.CheckRequest{
+		Tenant: s.tenant, Object: tuple.Object{Type: "document", ID: document}, Permission: "viewer", Subject: userOf(user), Consistency: client.Latest(),
+	})
+	harness.NoError(s.t, err)
+	return answer.Allowed()
+}
+
+func (s *session) send(command string) { fmt.Fprintln(s.commands, command) }
+
+func (s *session) ask(command string) string {
+	s.send(command)
+	return s.receive()
+}
+
+func (s *session) receive() string {
+	select {
+	case answer, isOpen := <-s.answers:
+		if !isOpen {
+			return "the driver has ended"
+		}
+		return answer
+	case <-time.After(5 * time.Minute):
+		return "no answer"
+	}
+}
+
+var tokenPattern = regexp.MustCompile(`pt1_[\w-]+`)
+
+// want runs a command and compares its answer, in which TOKEN stands for a consistency token. It returns that token.
+func (s *session) want(command, want string) string {
+	s.t.Helper()
+	s.send(command)
+	return s.wantAnswer(command, want)
+}
+
+func (s *session) wantAnswer(command, want string) string {
+	s.t.Helper()
+	got := s.receive()
+	if tokenPattern.ReplaceAllString(got, "TOKEN") != want {
+		s.t.Errorf("%s: %.200s: got %.500q, want %.500q", s.name, command, got, want)
+	}
+	return tokenPattern.FindString(got)
+}

@@ -1,0 +1,119 @@
+// The driver for the TypeScript client. ../godriver_test.go describes the commands.
+import { createInterface } from "node:readline";
+import { Client, PembaError } from "@pemba-authz/client";
+import { WriteTokens } from "./node_modules/@pemba-authz/client/dist/tokens.js";
+
+let client;
+const userOf = (id) => ({ type: "user", id });
+const documentOf = (id) => ({ type: "document", id });
+const checkOf = (user, text) => ({ object: documentOf(text.split("/")[0]), permission: text.split("/")[1], subject: userOf(user) });
+const viewer = (document, user) => ({ object: documentOf(document), relation: "viewer", subject: userOf(user) });
+
+function describe(error) {
+  if (error instanceof TypeError) return "refused";
+  if (!(error instanceof PembaError)) throw error;
+  return `error ${error.reason ?? ""}`.trim();
+}
+
+async function sorted(items, text) {
+  const texts = [];
+  for await (const item of items) texts.push(text(item));
+  return texts.sort().join(" ");
+}
+
+const commands = {
+  connect(tenant, seconds, key, ...addrs) {
+    const urls = addrs.map((addr) => (addr.includes("/") ? addr : `http://${addr}`));
+    client = new Client({ urls, tenant, timeoutMs: 1000 * seconds, key: key === "-" ? undefined : key, readYourWrites: true });
+    return "ok";
+  },
+  async check(document, permission, user, hour) {
+    const answer = await client.decide({ ...checkOf(user, `${document}/${permission}`), context: hour && { hour: Number(hour) } });
+    return `${answer.decision} ${answer.allowed}`;
+  },
+  async checks(user, ...texts) {
+    return (await Promise.all(texts.map((text) => client.check(checkOf(user, text)).catch(describe)))).join(", ");
+  },
+  async batch(user, ...texts) {
+    const { results } = await client.batchCheck(texts.map((text) => checkOf(user, text)));
+    return results.map((result) => (result.error && !result.allowed ? describe(result.error) : result.allowed)).join(", ");
+  },
+  async explain(document, user) {
+    const { decision, text } = await client.explain(checkOf(user, `${document}/view`));
+    return `${decision} ${text.split("\n")[0]}`;
+  },
+  async write(operation, document, user, absent) {
+    const { created, deleted, token } = await client.write({ [operation]: [viewer(document, user)], ifAbsent: absent && [documentOf(absent)] });
+    return `+${created} -${deleted} ${token}`;
+  },
+  async purge(id) {
+    const { deleted, token } = await client.deleteMatching(id ? documentOf(id) : { type: "document" });
+    return `-${deleted} ${token}`;
+  },
+  objects: (user) => sorted(client.listObjects({ type: "document", permission: "view", subject: userOf(user) }), (id) => id),
+  subjects: (id) => sorted(client.listSubjects({ object: documentOf(id), permission: "view", subjectType: "user" }), (s) => `${s.id}=${s.decision}`),
+  read: (id) => sorted(client.readTuples(documentOf(id)), (t) => `${t.relation}/${t.subject.id}/${t.caveat?.name ?? ""}`),
+  async search(user, pageSize, maxChecks, ...table) {
+    const trace = [];
+    const id = (row) => row.split("/")[0];
+    function rows({ after, limit, candidates }) {
+      trace.push(limit + (candidates ? "f" : ""));
+      const matches = (row) => !candidates || candidates.ids.includes(id(row)) || candidates.subjects.folder.some((f) => f.id === row.split("/")[1]);
+      return table.slice(table.indexOf(after) + 1).filter(matches).slice(0, limit);
+    }
+    const query = { type: "document", permission: "view", subject: userOf(user) };
+    let page;
+    do {
+      page = await client.search(query, { rows, id, through: ["folder"], pageSize: Number(pageSize), maxChecks: Number(maxChecks), after: page?.next });
+      trace.push(`[${page.rows} ${page.incomplete} ${page.conditional} ${page.invalid}]`);
+    } while (page.next);
+    return trace.join(" ");
+  },
+  async watch(from, count) {
+    const revisions = [];
+    for await (const { changes } of client.watch({ from })) {
+      revisions.push(`+${changes.filter((c) => !c.deleted).length} -${changes.filter((c) => c.deleted).length}`);
+      if (revisions.length === Number(count)) return revisions.join(", ");
+    }
+  },
+  skew(seconds) {
+    Date.now = () => new Date().getTime() + 1000 * seconds;
+    return "ok";
+  },
+  newest(...recorded) {
+    const tokens = new WriteTokens();
+    for (const token of recorded) tokens.record("tenant", token);
+    return tokens.newest("tenant");
+  },
+  async mistakes() {
+    const [check, tuple] = [checkOf("ann", "plan/view"), viewer("plan", "ann")];
+    for (const mistake of [
+      () => new Client({ urls: ["http://127.0.0.1:1"], readYourWrite: true }),
+      () => new Client({ urls: ["127.0.0.1:1"] }),
+      () => new Client({ urls: ["http://127.0.0.1.example.com"], key: "secret" }),
+      () => client.check(check, { consistancy: "latest" }),
+      () => client.check({ ...check, consistency: "latest" }),
+      () => client.check(check, { consistency: { at_least: "token" } }),
+      () => client.check(check, { consistency: { atLeast: undefined } }),
+      () => client.check(check, { consistency: null }),
+      () => client.check(check, { tenant: "" }),
+      () => client.check({ ...check, context: { hour: NaN } }),
+      () => client.write({ touch: [{ ...tuple, expiry: new Date() }] }),
+      () => client.write({ touch: [{ ...tuple, caveat: { name: "on_duty", contxt: {} } }] }),
+      () => client.write({ touch: [tuple], remove: [viewer("plan", "ben")] }),
+      () => client.deleteMatching({ type: "document", id: "plan", relation: undefined }),
+      () => client.deleteMatching({ type: "document", id: "plan", subject: userOf("ann") }),
+      () => client.readTuples({ type: "document" }, { limit: 1 }).next(),
+      () => client.watch({ form: "token" }).next(),
+      () => client.search({ type: "document", permission: "view", subject: userOf("ann") }, { rows: () => [], id: String, pageSize: 1, cursor: "" }),
+    ]) {
+      if ((await Promise.resolve().then(mistake).catch(describe)) !== "refused") return `accepted ${mistake}`;
+    }
+    return "refused";
+  },
+};
+
+for await (const line of createInterface({ input: process.stdin })) {
+  const [name, ...args] = line.trim().split(" ");
+  console.log(await Promise.resolve().then(() => commands[name](...args)).catch(describe));
+}

@@ -1,0 +1,162 @@
+"""The driver for the Python clients. Its argument is Python or AsyncPython. ../godriver_test.go describes the commands."""
+import asyncio
+import inspect
+import itertools
+import json
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+from datetime import datetime
+
+import pemba
+from pemba import Check, Filter, Object, ObjectQuery, Subject, SubjectQuery, Tuple
+from pemba._tokens import WriteTokens
+
+IS_ASYNC = sys.argv[1] == "AsyncPython"
+Client = pemba.AsyncClient if IS_ASYNC else pemba.Client
+loop = asyncio.new_event_loop()
+real_time = time.time
+
+
+def wait(result):
+    return loop.run_until_complete(result) if IS_ASYNC else result
+
+
+def take(items, count=None):
+    async def collect():
+        found = []
+        async for item in items:
+            found.append(item)
+            if len(found) == count:
+                await items.aclose()
+        return found
+
+    return wait(collect()) if IS_ASYNC else list(itertools.islice(items, count))
+
+
+def describe(error):
+    return f"error {error.reason or ''}".strip()
+
+
+def outcome(function, *args):
+    try:
+        return function(*args)
+    except pemba.PembaError as error:
+        return describe(error)
+    except (TypeError, ValueError):
+        return "refused"
+
+
+def check_of(user, text, context=None):
+    document, permission = text.split("/")
+    return Check(Object("document", document), permission, Subject("user", user), context)
+
+
+class Driver:
+    def connect(self, tenant, seconds, key, *addrs):
+        urls = [addr if "/" in addr else f"http://{addr}" for addr in addrs]
+        self.client = Client(urls, tenant=tenant, timeout=int(seconds), key=key.strip("-"), read_your_writes=True)
+        return "ok"
+
+    def check(self, document, permission, user, hour=None):
+        answer = wait(self.client.decide(check_of(user, f"{document}/{permission}", hour and {"hour": int(hour)})))
+        return f"{answer.decision} {json.dumps(bool(answer))}"
+
+    def checks(self, user, *texts):
+        async def gather():
+            return await asyncio.gather(*(self.client.check(check_of(user, text)) for text in texts), return_exceptions=True)
+
+        if IS_ASYNC:
+            results = wait(gather())
+        else:
+            with ThreadPoolExecutor(8) as pool:
+                results = [future.exception() or future.result() for future in [pool.submit(self.client.check, check_of(user, text)) for text in texts]]
+        return ", ".join(describe(result) if isinstance(result, Exception) else json.dumps(result) for result in results)
+
+    def batch(self, user, *texts):
+        answer = wait(self.client.batch_check(check_of(user, text) for text in texts))
+        return ", ".join(describe(result.error) if result.error and not result else json.dumps(result.allowed) for result in answer.results)
+
+    def explain(self, document, user):
+        explanation = wait(self.client.explain(check_of(user, f"{document}/view")))
+        return f"{explanation.decision} {explanation.text.splitlines()[0]}"
+
+    def write(self, operation, document, user, *absent):
+        updates = {operation: [Tuple(Object("document", document), "viewer", Subject("user", user))]}
+        result = wait(self.client.write(**updates, if_absent=[Filter(type="document", id=id) for id in absent]))
+        return f"+{result.created} -{result.deleted} {result.token}"
+
+    def purge(self, id=None):
+        deletion = wait(self.client.delete_matching(Filter(type="document", id=id) if id else Filter(type="document")))
+        return f"-{deletion.deleted} {deletion.token}"
+
+    def objects(self, user):
+        return " ".join(sorted(take(self.client.list_objects(ObjectQuery("document", "view", Subject("user", user))))))
+
+    def subjects(self, id):
+        return " ".join(sorted(f"{s.id}={s.decision}" for s in take(self.client.list_subjects(SubjectQuery(Object("document", id), "view", "user")))))
+
+    def read(self, id):
+        tuples = take(self.client.read_tuples(Filter(type="document", id=id)))
+        return " ".join(sorted(f"{t.relation}/{t.subject.id}/{t.caveat.name if t.caveat else ''}" for t in tuples))
+
+    def search(self, user, page_size, max_checks, *table):
+        trace, after = [], None
+
+        def rows(query):
+            found, candidates = table[table.index(query.after) + 1 :] if query.after else table, query.candidates
+            if candidates:
+                found = [row for row in found if row.split("/")[0] in candidates.ids or Subject("folder", row.split("/")[1]) in candidates.subjects["folder"]]
+            trace.append(f"{query.limit}{'f' if candidates else ''}")
+            return found[: query.limit]
+
+        async def async_rows(query):
+            return rows(query)
+
+        while True:
+            page = wait(self.client.search(
+                ObjectQuery("document", "view", Subject("user", user)), rows=async_rows if IS_ASYNC else rows, id=lambda row: row.split("/")[0],
+                through=["folder"], page_size=int(page_size), max_checks=int(max_checks), after=after,
+            ))
+            trace.append(f"[{','.join(page.rows)} {json.dumps(page.incomplete)} {page.conditional} {page.invalid}]")
+            after = page.next
+            if after is None:
+                return " ".join(trace)
+
+    def watch(self, token, count):
+        revisions = take(self.client.watch(after=token), int(count))
+        return ", ".join(f"+{sum(not c.deleted for c in r.changes)} -{sum(c.deleted for c in r.changes)}" for r in revisions)
+
+    def skew(self, seconds):
+        time.time = lambda: real_time() + int(seconds)
+        return "ok"
+
+    def newest(self, *recorded):
+        tokens = WriteTokens()
+        for token in recorded:
+            tokens.record("tenant", token)
+        return tokens.newest("tenant")
+
+    def mistakes(self):
+        client, check = self.client, check_of("ann", "plan/view")
+        for mistake in [
+            lambda: Client(["http://127.0.0.1:1"], read_your_write=True),
+            lambda: Client(["127.0.0.1:1"]),
+            lambda: Client(["http://127.0.0.1.example.com"], key="secret"),
+            lambda: wait(client.check(check, consistancy="latest")),
+            lambda: wait(client.check(check, consistency="pt1_token")),
+            lambda: wait(client.check(check, consistency=pemba.AtLeast(None))),
+            lambda: wait(client.check(check, tenant="")),
+            lambda: wait(client.check(check_of("ann", "plan/view", {"hour": float("nan")}))),
+            lambda: wait(client.write(touch=[Tuple(check.object, "viewer", check.subject, expires=datetime(2200, 1, 1))])),
+            lambda: wait(client.delete_matching(Filter(type="document", id="plan", relation=None))),
+        ]:
+            if outcome(mistake) != "refused":
+                return f"accepted {inspect.getsource(mistake).strip()}"
+        return "refused"
+
+
+driver = Driver()
+for line in sys.stdin:
+    name, *arguments = line.split()
+    print(outcome(getattr(driver, name), *arguments), flush=True)
