@@ -419,9 +419,9 @@ func TestWriteSchema_IfUnchangedSince(t *testing.T) {
 	if _, _, err := w.open().Schemas().Write(t.Context(), ann, WriteSchemaRequest{Source: docs, IfUnchangedSince: token}); reasonOf(t, err) != "SCHEMA_CHANGED" {
 		t.Fatal(err)
 	}
-	source, _, err := w.open().Schemas().Read(t.Context(), Consistency{Exactly, second})
-	if err != nil || source != docs+"\n" {
-		t.Fatalf("%q, %v", source, err)
+	read, err := w.open().Schemas().Read(t.Context(), Consistency{Exactly, second})
+	if err != nil || read.Source != docs+"\n" {
+		t.Fatalf("%q, %v", read.Source, err)
 	}
 }
 

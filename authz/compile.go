@@ -69,6 +69,9 @@ type standalone struct {
 	lease    *work.Lease
 	graph    *graph.Graph
 	warnings []schema.Warning
+	// results says for each of the constraints whether it holds for the schema.
+	constraints Constraints
+	results     []ConstraintResult
 }
 
 func (s *standalone) release() { s.lease.Release() }
@@ -76,31 +79,39 @@ func (s *standalone) release() { s.lease.Release() }
 // standalone compiles a schema that is not in force. The caller must release the result, and must
 // not hold another one while it calls. Errors have type *Error.
 func (c *compiler) standalone(ctx context.Context, source string) (*standalone, error) {
-	return c.standaloneWithin(ctx, source, schema.MaxSource, c.maxMemory)
+	return c.withConstraints(ctx, source, Constraints{})
 }
 
-// standaloneWithin works like standalone, with other limits for the text and for the memory, in bytes.
-func (c *compiler) standaloneWithin(ctx context.Context, source string, maxSource int, maxMemory int64) (*standalone, error) {
-	out := &standalone{}
+// withConstraints works like standalone, and also checks constraints, as a part of the same work. That one fails is no error.
+func (c *compiler) withConstraints(ctx context.Context, source string, constraints Constraints) (*standalone, error) {
+	return c.standaloneWithin(ctx, source, constraints, schema.MaxSource, c.maxMemory)
+}
+
+// standaloneWithin works like withConstraints, with other limits for the text and for the memory, in bytes.
+func (c *compiler) standaloneWithin(ctx context.Context, source string, constraints Constraints, maxSource int, maxMemory int64) (*standalone, error) {
+	out := &standalone{constraints: constraints}
 	var err error
 	out.lease, err = c.withDraftMemory(ctx, maxMemory, func(pause schema.Pauser, reserve reserveFunc) (err error) {
 		out.graph, err = compile(pause, reserve, source, maxSource, c.symbols().NewUser(), func(ast *schema.Schema) (err error) {
 			out.warnings, err = pause.Validate(ast)
 			return err
 		})
-		return err
+		if err != nil {
+			return err
+		}
+		return out.prove(ctx, pause, reserve, maxMemory)
 	})
 	return out, err
 }
 
-// compiledSize checks that a schema compiles, and returns the size of the result in bytes.
-func (c *compiler) compiledSize(ctx context.Context, source string) (int64, error) {
-	compiled, err := c.standalone(ctx, source)
-	if err != nil {
+// compiledSize checks that a schema compiles and keeps the constraints, and returns the size of the result in bytes.
+func (c *compiler) compiledSize(ctx context.Context, source string, constraints Constraints) (int64, error) {
+	next := &nextSchema{compiler: c, source: source}
+	defer next.release()
+	if err := next.prove(ctx, constraints); err != nil {
 		return 0, err
 	}
-	defer compiled.release()
-	return compiled.graph.Size(), nil
+	return next.compiled.graph.Size(), nil
 }
 
 // withDraftMemory runs attempt in a slot, within the memory for large questions. See

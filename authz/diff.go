@@ -1,13 +1,17 @@
 package authz
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/graph/constraint"
 	"github.com/pemba-authz/pemba/graph/impact"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -37,10 +41,12 @@ type SchemaDiff struct {
 	// HasSchema says that the tenant has a schema, and HasTuples that it has tuples now.
 	HasSchema, HasTuples bool
 	// Orphans describes the tuples that must be deleted or rewritten before the schema is written.
-	Orphans  []Orphans
-	Warnings []Warning
-	Text     string // human-readable list of changes
-	Token    string
+	Orphans []Orphans
+	// Constraints has the results of the constraints after the write, and then those that it would remove.
+	Constraints []ConstraintResult
+	Warnings    []Warning
+	Text        string // human-readable list of changes
+	Token       string
 	// Impact is set only if DiffSchemaRequest.Impact asks for it.
 	Impact Impact
 }
@@ -51,7 +57,8 @@ type DiffSchemaRequest struct {
 	Consistency Consistency
 	// Impact is the time to spend on finding who gains or loses access. Zero skips that search.
 	Impact time.Duration
-	// AllowUnusedValues has the same meaning as in WriteSchemaRequest.
+	// Constraints and AllowUnusedValues have the same meaning as in WriteSchemaRequest.
+	Constraints       *Constraints
 	AllowUnusedValues bool
 }
 
@@ -63,13 +70,18 @@ func (s Schemas) Diff(ctx context.Context, r DiffSchemaRequest) (*SchemaDiff, er
 	if err != nil {
 		return nil, err
 	}
-	compiled, err := tn.service.compiler.standalone(ctx, r.Source)
+	constraints, err := constraintChangeAt(v, r.Constraints)
+	if err != nil {
+		return nil, err
+	}
+	compiled, err := tn.service.compiler.withConstraints(ctx, r.Source, constraints.next)
 	if err != nil {
 		return nil, err
 	}
 	defer compiled.release()
 	next := compiled.graph
 	d := &SchemaDiff{Warnings: warningsOf(compiled.warnings), Token: tn.log.token(v)}
+	d.Constraints = constraint.Compare(constraints.old, constraints.next, compiled.results)
 
 	// A tenant without a schema is compared as if its schema were empty.
 	old := &schema.Schema{}
@@ -91,7 +103,7 @@ func (s Schemas) Diff(ctx context.Context, r DiffSchemaRequest) (*SchemaDiff, er
 		d.HasTuples = true
 		break
 	}
-	d.Refusal, err = s.refusal(ctx, v, r.Source, next)
+	d.Refusal, err = s.refusal(ctx, v, &r, compiled, constraints)
 	if err != nil {
 		return nil, err
 	}
@@ -110,6 +122,9 @@ func (s Schemas) Diff(ctx context.Context, r DiffSchemaRequest) (*SchemaDiff, er
 	}
 	if d.Refusal == nil && len(d.Orphans) > 0 {
 		d.Refusal = orphansError(ctx, d.Orphans)
+	}
+	if err := d.checkSingle(ctx, t, v, constraints); err != nil {
+		return nil, err
 	}
 	d.Changes, err = schema.Diff(func() error { return t.Pause(ctx) }, old, next.Schema())
 	if err != nil {
@@ -131,22 +146,34 @@ func (s Schemas) Diff(ctx context.Context, r DiffSchemaRequest) (*SchemaDiff, er
 	return d, nil
 }
 
-// refusal returns why the tenant of v could not get the schema next, whose text is source, even
-// without orphans. The refusal is nil if it could.
-func (s Schemas) refusal(ctx context.Context, v store.View, source string, next *graph.Graph) (refusal *Error, err error) {
+// checkSingle reports in d if the tuples of v keep a relation from becoming single.
+func (d *SchemaDiff) checkSingle(ctx context.Context, t *task, v store.View, constraints constraintChange) error {
+	err := checkSingle(ctx, t, v, constraints.newlySingle(), 0)
+	refusal, ok := errors.AsType[*Error](err)
+	if !ok || refusal.Reason != apierr.ConstraintBroken {
+		return err
+	}
+	d.Refusal = cmp.Or(d.Refusal, refusal)
+	d.Constraints[slices.Index(constraints.next.Single, refusal.Value)].Mistake = refusal.Error()
+	return nil
+}
+
+// refusal returns why the tenant of v could not get the schema next, which r asks for, whatever tuples
+// it has. The refusal is nil if it could.
+func (s Schemas) refusal(ctx context.Context, v store.View, r *DiffSchemaRequest, next *standalone, constraints constraintChange) (refusal *Error, err error) {
 	tn := s.tenant
-	if isStore(v) {
-		return tenantHasModels(v.Tenant()), nil
+	if refusal := cmp.Or(refuseForStore(v, r.Source, r.Constraints), brokenConstraint(next.results)); refusal != nil {
+		return refusal, nil
 	}
 	limit, err := tn.service.limitOf(v.Tenant())
 	if err != nil || limit.MaxSize == NoLimit {
 		return nil, err
 	}
-	records, err := s.records(ctx, v, Caller{}, source)
+	records, err := s.records(ctx, v, Caller{}, r.Source, constraints)
 	if err != nil {
 		return nil, err
 	}
-	err = tn.log.previewLimit(&store.Command{Tenant: v.Tenant(), Records: records, CompiledSize: next.Size()})
+	err = tn.log.previewLimit(&store.Command{Tenant: v.Tenant(), Records: records, CompiledSize: next.graph.Size()})
 	if errors.As(err, &refusal) {
 		return refusal, nil
 	}

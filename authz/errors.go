@@ -215,7 +215,11 @@ func tupleError(err error) *Error {
 		if fix == "" {
 			fix = "change the tuple or the schema"
 		}
-		return &Error{Reason: apierr.NotInSchema, Field: refused.Field, Value: refused.Value,
+		reason := apierr.NotInSchema
+		if refused.Kind == schema.SecondTuple {
+			reason = apierr.SingleRelation
+		}
+		return &Error{Reason: reason, Field: refused.Field, Value: refused.Value,
 			Message: refused.Problem(), Fix: fix, Err: err}
 	case errors.As(err, &field):
 		return fieldError(field)

@@ -7,20 +7,29 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
+// A SchemaText is a schema as it was written.
+type SchemaText struct {
+	Source      string
+	Constraints Constraints
+	// Token is the token of the view that was read.
+	Token string
+}
+
 // Read returns the schema in force at a view that satisfies c.
-func (s Schemas) Read(ctx context.Context, c Consistency) (source, token string, err error) {
+func (s Schemas) Read(ctx context.Context, c Consistency) (SchemaText, error) {
 	tn := s.tenant
 	v, err := tn.view(ctx, c)
 	if err != nil {
-		return "", "", err
+		return SchemaText{}, err
 	}
 	text, _, ok := v.Record(store.SchemaRecord)
 	if !ok {
 		// graphOf returns the error for a tenant without a schema.
 		_, _, err := tn.graphOf(ctx, v)
-		return "", "", err
+		return SchemaText{}, err
 	}
-	return string(text), tn.log.token(v), nil
+	constraints, err := ConstraintsAt(v)
+	return SchemaText{Source: string(text), Constraints: constraints, Token: tn.log.token(v)}, err
 }
 
 // A Definition is an object type of a schema.

@@ -3,6 +3,7 @@ package authz
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -29,22 +30,22 @@ const maxModelAttempts = 1000
 
 // WriteModel adds a model to a store, and returns the ID that it has chosen for the model. The
 // model's text becomes the tenant's schema. Stored tuples never prevent the write. A tuple that a
-// model does not allow is invisible to that model.
+// model does not allow is invisible to that model. The store's constraints must hold for the model.
 func (s *Store) WriteModel(ctx context.Context, by Caller, m Model) (id string, err error) {
 	tn := &s.tenant
 	if _, err := tn.storeView(ctx, Any); err != nil {
 		return "", err
 	}
-	size, err := tn.service.compiler.checkModel(ctx, m)
+	next, err := tn.service.compiler.checkModel(ctx, m)
 	if err != nil {
 		return "", err
 	}
 	err = s.changeModels(ctx, by, func(c *modelChange) (err error) {
 		m.ID, err = nextModelID(ulid.Timestamp(time.Unix(0, tn.service.now())), c.index.newest)
-		if err == nil {
-			c.addModel(m, size)
+		if err != nil {
+			return err
 		}
-		return err
+		return s.addModel(ctx, c, m, next)
 	})
 	if err != nil {
 		return "", err
@@ -52,14 +53,43 @@ func (s *Store) WriteModel(ctx context.Context, by Caller, m Model) (id string, 
 	return m.ID, nil
 }
 
+// A checkedModel is what the attempts to add a model remember about it.
+type checkedModel struct {
+	// size is the size of the compiled schema in bytes.
+	size int64
+	// proved holds the constraints that were last proved for the model.
+	proved Constraints
+}
+
 // checkModel returns an error if m's original has an invalid size or its schema does not compile.
-// Otherwise it returns the size of the compiled schema in bytes.
-func (c *compiler) checkModel(ctx context.Context, m Model) (int64, error) {
+func (c *compiler) checkModel(ctx context.Context, m Model) (*checkedModel, error) {
 	if len(m.Original) == 0 || len(m.Original) > MaxModelBytes {
-		return 0, &Error{Reason: apierr.ModelTooLarge, Field: "model",
+		return nil, &Error{Reason: apierr.ModelTooLarge, Field: "model",
 			Message: fmt.Sprintf("the model has %d bytes", len(m.Original)), Fix: fmt.Sprintf("use 1 to %d bytes", MaxModelBytes)}
 	}
-	return c.compiledSize(ctx, m.Schema)
+	size, err := c.compiledSize(ctx, m.Schema, Constraints{})
+	return &checkedModel{size: size}, err
+}
+
+// addModel adds m to the change c, unless the constraints do not hold for it.
+func (s *Store) addModel(ctx context.Context, c *modelChange, m Model, checked *checkedModel) error {
+	constraints, err := constraintChangeAt(c.view, m.Constraints)
+	if err != nil {
+		return err
+	}
+	if !constraints.next.Equal(checked.proved) {
+		_, err := s.tenant.service.compiler.compiledSize(ctx, m.Schema, constraints.next)
+		if refusal, ok := errors.AsType[*Error](err); ok && refusal.Reason == apierr.ConstraintBroken {
+			refusal.Fix += ", before you write the model"
+		}
+		if err != nil {
+			return err
+		}
+		checked.proved = constraints.next
+	}
+	c.preconditions, err = s.tenant.requireSingle(ctx, c.view, constraints)
+	c.addModel(m, checked.size, constraints)
+	return err
 }
 
 // changeModels calls change at the latest view, and proposes the records that it has collected. If
@@ -102,7 +132,7 @@ func (s *Store) importModel(ctx context.Context, by Caller, m Model, assertions 
 	if err := checkAssertions(assertions); err != nil {
 		return err
 	}
-	size, err := s.tenant.service.compiler.checkModel(ctx, m)
+	next, err := s.tenant.service.compiler.checkModel(ctx, m)
 	if err != nil {
 		return err
 	}
@@ -110,7 +140,9 @@ func (s *Store) importModel(ctx context.Context, by Caller, m Model, assertions 
 		old, _, exists := modelAt(c.view, m.ID)
 		switch {
 		case m.ID > c.index.newest:
-			c.addModel(m, size)
+			if err := s.addModel(ctx, c, m, next); err != nil {
+				return err
+			}
 		case !exists || !bytes.Equal(old.Original, m.Original):
 			return &Error{Reason: apierr.ModelConflict, Field: "model.id", Value: m.ID,
 				Message: fmt.Sprintf("the store already has another model with the ID %s or a later one", m.ID),
@@ -264,5 +296,6 @@ func unknownModel(id string) *Error {
 func tenantHasModels(tenant string) *Error {
 	return &Error{Reason: apierr.TenantHasModels, Field: "tenant", Value: tenant,
 		Message: fmt.Sprintf("tenant %q is an OpenFGA store, whose schema is its newest model", tenant),
-		Fix:     `write a model with the OpenFGA API, for example with "fga model write"`}
+		Fix: `write a model with the OpenFGA API, for example with "fga model write"; ` +
+			`to change only the constraints, edit the output of "pemba schema read --yaml"`}
 }

@@ -39,6 +39,9 @@ type Model struct {
 	Original []byte
 	// Schema is the model translated to the schema language.
 	Schema string
+	// Constraints, if set, replace those of the store when the model is added. They are not a part of the model, so
+	// reading it leaves them nil.
+	Constraints *Constraints
 }
 
 // modelIndex is the value of the record modelsKey. Every change of models or assertions
@@ -64,6 +67,8 @@ type modelChange struct {
 	updates []Update
 	// compiledSize is the size of the added model's compiled schema in bytes, or 0 if no model is added.
 	compiledSize int64
+	// preconditions are added to those that every change has.
+	preconditions []store.Precondition
 }
 
 // set writes a record, or deletes it if value is nil. It does nothing if the record already has that
@@ -77,8 +82,8 @@ func (c *modelChange) set(key string, value []byte) {
 	c.records = append(c.records, store.RecordUpdate{Key: key, Value: value, Delete: value == nil})
 }
 
-// addModel makes m the newest model.
-func (c *modelChange) addModel(m Model, compiledSize int64) {
+// addModel makes m the newest model. The caller has proved the constraints for it.
+func (c *modelChange) addModel(m Model, compiledSize int64, constraints constraintChange) {
 	c.compiledSize = compiledSize
 	text := []byte(m.Schema)
 	textDigest, originalDigest := contentDigest(text), contentDigest(m.Original)
@@ -87,7 +92,12 @@ func (c *modelChange) addModel(m Model, compiledSize int64) {
 		c.set(contentKey+originalDigest, m.Original)
 	}
 	c.set(modelKey+m.ID, []byte(textDigest+originalDigest+c.index.newest))
-	c.set(store.SchemaRecord, text)
+	if constraints.isEmpty() {
+		c.set(store.SchemaRecord, text)
+	} else {
+		c.records = append(c.records, store.RecordUpdate{Key: store.SchemaRecord, Value: text})
+		c.records = append(c.records, constraints.records()...)
+	}
 	c.index.newest = m.ID
 }
 
@@ -99,14 +109,17 @@ func (c *modelChange) setAssertions(model string, data []byte) {
 	c.set(assertionsKey+model, data)
 }
 
-// command returns the command that makes the change. The command fails if the models have changed
+// command returns the command that makes the change. The command fails if the models or the constraints have changed
 // since c.view.
 func (c *modelChange) command(by Caller) store.Command {
 	return store.Command{
 		Kind: store.KindWrite, Tenant: c.view.Tenant(), Incarnation: c.view.Incarnation(),
 		Actor: by.Name, Address: by.Address, Reason: by.Reason, Updates: c.updates,
-		Records:       append(c.records, store.RecordUpdate{Key: modelsKey, Value: []byte(c.index.newest)}),
-		Preconditions: []store.Precondition{{Kind: store.PreRecordUnchanged, Record: modelsKey, Since: c.view.Revision()}},
+		Records: append(c.records, store.RecordUpdate{Key: modelsKey, Value: []byte(c.index.newest)}),
+		Preconditions: append([]store.Precondition{
+			{Kind: store.PreRecordUnchanged, Record: modelsKey, Since: c.view.Revision()},
+			{Kind: store.PreRecordUnchanged, Record: store.SchemaRecord, Since: c.view.Revision()},
+		}, c.preconditions...),
 	}
 }
 
@@ -164,6 +177,9 @@ func olderModelTexts(v store.View) iter.Seq[[]byte] {
 		}
 	}
 }
+
+// NewestModelAt returns the ID of the newest model of the store that v shows, or "" if there is none.
+func NewestModelAt(v store.View) string { return modelIndexAt(v).newest }
 
 // ModelsAt yields the models of the store that v shows, oldest first, each with its assertions.
 func ModelsAt(v store.View) iter.Seq2[Model, []byte] {

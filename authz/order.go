@@ -45,6 +45,8 @@ type OrderedUpdate struct {
 	Replaces bool
 	// RelationMayReplace reports that other updates of the same relation might do so.
 	RelationMayReplace bool
+	// IsSingle reports that the relation is single.
+	IsSingle bool
 }
 
 // OrderUpdates validates the updates and orders them, at the latest view. It writes nothing.
@@ -91,6 +93,7 @@ func (tn *Tenant) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 		return nil, err
 	}
 	now := reading.Time()
+	single := v.SingleRelations()
 	check := updateCheck(v, older, r.AllowOlderModels)
 	for i, u := range r.Updates {
 		if err := t.yield(ctx); err != nil {
@@ -104,7 +107,7 @@ func (tn *Tenant) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 			return nil, tupleError(err).underField(fmt.Sprintf("updates[%d].tuple", i))
 		}
 		changes[i] = changeOf(u)
-		var o OrderedUpdate
+		o := OrderedUpdate{IsSingle: single.Has(u.Tuple.Object.Type, u.Tuple.Relation)}
 		if isConditional, isStored := stored[changes[i]]; isStored && u.Op == Touch {
 			old, exists := liveTuple(v, u.Tuple.Key(), now)
 			o.Replaces = exists && old != u.Tuple

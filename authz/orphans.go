@@ -238,10 +238,7 @@ func orphansError(ctx context.Context, orphans []Orphans) *Error {
 	}
 	if RightsOf(ctx).May(ScopeRead) {
 		for i, text := range examples[:min(len(examples), maxExamples)] {
-			// gRPC sends errors in headers, whose size is limited.
-			if len(text) > maxExampleBytes {
-				examples[i] = strings.ToValidUTF8(text[:maxExampleBytes], "") + "..."
-			}
+			examples[i] = shorten(text)
 		}
 		e.Message += ", for example " + strings.Join(examples[:min(len(examples), maxQuoted)], ", ")
 		e.Metadata["examples"] = strings.Join(examples[:min(len(examples), maxExamples)], " ")

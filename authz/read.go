@@ -32,8 +32,10 @@ type ReadRequest struct {
 // A Reading streams tuples from one view, in an order that is the same on every node. It keeps the
 // view in memory until the Reading is garbage collected. It is not safe for concurrent use.
 type Reading struct {
-	Token  string
-	Schema string // set by Export
+	Token string
+	// Schema and Constraints are set by Export.
+	Schema      string
+	Constraints Constraints
 
 	page      *page
 	task      task
@@ -95,6 +97,10 @@ func (tn *Tenant) Export(ctx context.Context, by Caller, r ReadRequest) (*Readin
 	}
 	text, _, _ := reading.page.view.Record(store.SchemaRecord)
 	reading.Schema = string(text)
+	reading.Constraints, err = ConstraintsAt(reading.page.view)
+	if err != nil {
+		return nil, err
+	}
 	tn.service.trail.recordCall(ctx, audit.Export, by, reading.page.view.Tenant(), cmp.Or(r.Method, "pemba.v1.TupleService/Export"))
 	return reading, nil
 }

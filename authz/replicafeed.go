@@ -358,7 +358,8 @@ func (f *replicaFeed) entry(data *store.Store, r store.Revision) ([]byte, error)
 			return nil, err
 		}
 		text, _, exists := v.Record(store.SchemaRecord)
-		last.Records = []store.RecordUpdate{{Key: store.SchemaRecord, Value: text, Delete: !exists}}
+		// The replica's Apply enforces single relations too. No command fails, because these records come first, and the deletions before the other changes.
+		e.Commands[0].Records = []store.RecordUpdate{{Key: store.SchemaRecord, Value: text, Delete: !exists}, singleRecord(v.SingleRelations())}
 	}
 	if len(last.Updates)+len(last.Records) == 0 {
 		return nil, nil

@@ -30,6 +30,8 @@ type RestoreRequest struct {
 	Source string
 	// Schema is the text of the schema. It is empty if the tenant has none.
 	Schema string
+	// Constraints are those of Schema. A store gets its constraints with its newest model instead.
+	Constraints Constraints
 	// Tokens holds the newest consistency tokens that the data contains. See NewestTokens.
 	Tokens []string
 	// Store is set if the tenant is an OpenFGA store. The models that Stores.Import adds later replace
@@ -48,6 +50,9 @@ func (s *Service) BeginRestore(ctx context.Context, by Caller, r RestoreRequest)
 	case r.Source == "" || !validImportID(r.Source):
 		return &Error{Reason: apierr.InvalidField, Field: "source", Value: r.Source,
 			Message: "invalid source", Fix: fmt.Sprintf("use 1 to %d letters, digits, '-', '_', '.' and ':'", maxImportID)}
+	case !r.Constraints.IsEmpty() && (r.Schema == "" || r.Store != nil):
+		return &Error{Reason: apierr.InvalidField, Field: "constraints", Message: "constraints need a schema, and a tenant that is not a store",
+			Fix: "send the constraints of a store with its newest model"}
 	}
 
 	// Build the records that the tenant starts with.
@@ -67,13 +72,18 @@ func (s *Service) BeginRestore(ctx context.Context, by Caller, r RestoreRequest)
 		records = append(records, record)
 	}
 	if r.Schema != "" {
-		size, err := s.compiler.compiledSize(ctx, r.Schema)
+		constraints, err := newConstraintChange(Constraints{}, &r.Constraints)
+		if err != nil {
+			return err
+		}
+		size, err := s.compiler.compiledSize(ctx, r.Schema, constraints.next)
 		if err != nil {
 			return err
 		}
 		records = append(records, store.RecordUpdate{Key: store.SchemaRecord, Value: []byte(r.Schema)})
+		records = append(records, constraints.records()...)
 		if r.Store == nil {
-			first, err := tn.Schemas().versionRecord(ctx, 1, s.now(), by, r.Schema)
+			first, err := tn.Schemas().versionRecord(ctx, 1, by, r.Schema, constraints.next)
 			if err != nil {
 				return err
 			}

@@ -102,7 +102,7 @@ func (w *world) questions(tenant string) map[string]string {
 		},
 		"read":    func() error { _, err := tn.Read(ctx, ReadRequest{Filter: all}); return err },
 		"export":  func() error { _, err := tn.Export(ctx, ann, ReadRequest{}); return err },
-		"schema":  func() error { _, _, err := tn.Schemas().Read(ctx, Consistency{}); return err },
+		"schema":  func() error { _, err := tn.Schemas().Read(ctx, Consistency{}); return err },
 		"history": func() error { _, err := tn.Schemas().History(ctx, Consistency{}); return err },
 		"write": func() error {
 			_, err := tn.Write(ctx, ann, WriteRequest{Updates: updates(w.t, Touch, "doc:a#viewer@user:ben")})

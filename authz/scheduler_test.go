@@ -127,7 +127,7 @@ func TestCompile_EndsWithItsRequest(t *testing.T) {
 	w := newWorld(t)
 	source := wideSchema(100)
 	whole := cancelAfter(t, 1<<30)
-	if _, err := w.compiler.compiledSize(whole, source); err != nil {
+	if _, err := w.compiler.compiledSize(whole, source, Constraints{}); err != nil {
 		t.Fatal(err)
 	}
 	pauses := 1<<30 - whole.left.Load()
@@ -136,7 +136,7 @@ func TestCompile_EndsWithItsRequest(t *testing.T) {
 	}
 	for _, polls := range []int64{2, pauses / 4, pauses / 2, pauses - 5} {
 		ctx := cancelAfter(t, polls)
-		_, err := w.compiler.compiledSize(ctx, source)
+		_, err := w.compiler.compiledSize(ctx, source, Constraints{})
 		if err == nil || reasonOf(t, err) != "CANCELED" || ctx.left.Load() < -3 || w.scheduler.Load().Running != 0 {
 			t.Errorf("cancelled at pause %d: got %v after %d more pauses, want CANCELED at once, and no slot held", polls, err, -ctx.left.Load())
 		}

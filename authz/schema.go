@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
@@ -20,11 +19,13 @@ func (tn *Tenant) Schemas() Schemas { return Schemas{tn} }
 // A WriteSchemaRequest replaces a tenant's schema.
 type WriteSchemaRequest struct {
 	Source string // text in the schema language
+	// Constraints, if set, replace those of the tenant. Otherwise the tenant keeps its constraints.
+	Constraints *Constraints
 	// IfUnchangedSince is an optional consistency token. The write fails if the schema has changed
 	// after its revision.
 	IfUnchangedSince string
 	// SkipUnchanged skips the write if the schema in force has the same text. It is meant for programs
-	// that write their schema whenever they start.
+	// that write their schema whenever they start. Constraints must then be nil.
 	SkipUnchanged bool
 	// AllowUnusedValues lets a caveat stop using a parameter for which tuples store values.
 	AllowUnusedValues bool
@@ -52,18 +53,29 @@ func warningsOf(found []schema.Warning) []Warning {
 }
 
 // Write replaces a tenant's schema. It fails if the new schema does not allow a stored tuple or
-// its context, unless that tuple has expired. Such expired tuples are deleted.
+// its context, unless that tuple has expired. Such expired tuples are deleted. It also fails unless
+// the constraints hold. In an OpenFGA store, it can change only the constraints.
 func (s Schemas) Write(ctx context.Context, by Caller, r WriteSchemaRequest) (token string, warnings []Warning, err error) {
 	tn := s.tenant
-	if _, err := tn.latestView(); err == nil {
+	var stored Constraints
+	if v, err := tn.latestView(); err == nil {
 		tn.serve(ctx)
+		stored, err = ConstraintsAt(v)
+		if err != nil {
+			return "", nil, err
+		}
 	}
-	compiled, err := tn.service.compiler.standalone(ctx, r.Source)
+	next := &nextSchema{compiler: &tn.service.compiler, source: r.Source}
+	defer next.release()
+	// A mistake in the request is reported first, whatever the state of the tenant and the cluster.
+	expected, err := newConstraintChange(stored, r.Constraints)
+	if err == nil {
+		err = next.compile(ctx, expected.next)
+	}
 	if err != nil {
 		return "", nil, err
 	}
-	defer compiled.release()
-	warnings = warningsOf(compiled.warnings)
+	warnings = warningsOf(next.compiled.warnings)
 
 	// Each attempt validates against this node's data, and is repeated if that data was outdated.
 	// caughtUp says that the node has caught up after a refusal, which it does only once. raced says
@@ -71,12 +83,12 @@ func (s Schemas) Write(ctx context.Context, by Caller, r WriteSchemaRequest) (to
 	var caughtUp, raced bool
 	for range maxRevalidations {
 		if r.SkipUnchanged {
-			if source, token, err := s.Read(ctx, Consistency{Mode: Latest}); err == nil && source == r.Source {
-				return token, warnings, nil
+			if inForce, err := s.Read(ctx, Consistency{Mode: Latest}); err == nil && inForce.Source == r.Source {
+				return inForce.Token, warnings, nil
 			}
 		}
 		seen := tn.log.Store().Revision()
-		c, err := s.command(ctx, by, &r, compiled.graph)
+		c, err := s.command(ctx, by, &r, next)
 		if errors.Is(err, errDeletedExpired) {
 			raced = true
 			continue
@@ -123,10 +135,63 @@ func (s Schemas) Write(ctx context.Context, by Caller, r WriteSchemaRequest) (to
 }
 
 // isRace reports whether a schema command has failed because of tuples that may have been
-// written since the search for orphans.
+// written since the search for orphans, or for tuples that keep a relation from being single.
 func isRace(o store.Outcome, c *store.Command) bool {
-	return o.Code == store.CodeShapeInUse ||
-		(o.Code == store.CodePrecondition || o.Code == store.CodeHorizon) && c.Preconditions[o.Index].Kind == store.PreParamsUnwritten
+	if o.Code != store.CodePrecondition && o.Code != store.CodeHorizon {
+		return o.Code == store.CodeShapeInUse
+	}
+	kind := c.Preconditions[o.Index].Kind
+	return kind == store.PreParamsUnwritten || kind == store.PreSingle
+}
+
+// A nextSchema is a schema that is being written. The attempts of the write share its compilation and its
+// proofs, as long as the constraints stay the same. Call release when it is no longer needed.
+type nextSchema struct {
+	compiler *compiler
+	source   string
+	// compiled is nil until compile has succeeded.
+	compiled *standalone
+}
+
+// compile makes n.compiled have the results for the given constraints. That one fails is no error.
+func (n *nextSchema) compile(ctx context.Context, constraints Constraints) error {
+	if n.compiled != nil && n.compiled.constraints.Equal(constraints) {
+		return nil
+	}
+	n.release()
+	compiled, err := n.compiler.withConstraints(ctx, n.source, constraints)
+	if err == nil {
+		n.compiled = compiled
+	}
+	return err
+}
+
+// prove works like compile, but returns an error if a constraint fails.
+func (n *nextSchema) prove(ctx context.Context, constraints Constraints) error {
+	if err := n.compile(ctx, constraints); err != nil {
+		return err
+	}
+	if refusal := brokenConstraint(n.compiled.results); refusal != nil {
+		return refusal
+	}
+	return nil
+}
+
+func (n *nextSchema) release() {
+	if n.compiled != nil {
+		n.compiled.release()
+		n.compiled = nil
+	}
+}
+
+// refuseForStore returns an error if v's tenant is an OpenFGA store, unless a write of source and constraints
+// changes only its constraints.
+func refuseForStore(v store.View, source string, constraints *Constraints) *Error {
+	inForce, _, hasModel := v.Record(store.SchemaRecord)
+	if !isStore(v) || constraints != nil && hasModel && string(inForce) == source {
+		return nil
+	}
+	return tenantHasModels(v.Tenant())
 }
 
 // errDeletedExpired says that Schemas.command has deleted expired tuples, and must be called again.
@@ -134,7 +199,7 @@ var errDeletedExpired = errors.New("expired tuples were deleted")
 
 // command returns a command that replaces the schema that this node has now. The command fails
 // if tuples that the new schema does not allow are written before it.
-func (s Schemas) command(ctx context.Context, by Caller, r *WriteSchemaRequest, next *graph.Graph) (store.Command, error) {
+func (s Schemas) command(ctx context.Context, by Caller, r *WriteSchemaRequest, next *nextSchema) (store.Command, error) {
 	tn := s.tenant
 	c := store.Command{Kind: store.KindWrite, Tenant: tn.name.stored, Actor: by.Name, Address: by.Address, Reason: by.Reason}
 	// Wait for the token before taking the view, so that the view is not older than the precondition.
@@ -153,14 +218,21 @@ func (s Schemas) command(ctx context.Context, by Caller, r *WriteSchemaRequest, 
 	if r.IfUnchangedSince == "" {
 		since = v.Revision()
 	}
-	if isStore(v) {
-		return c, tenantHasModels(tn.name.stored)
+	if refusal := refuseForStore(v, r.Source, r.Constraints); refusal != nil {
+		return c, refusal
 	}
-	c.Records, err = s.records(ctx, v, by, r.Source)
+	constraints, err := constraintChangeAt(v, r.Constraints)
+	if err == nil {
+		err = next.prove(ctx, constraints.next)
+	}
 	if err != nil {
 		return c, err
 	}
-	c.CompiledSize = next.Size()
+	c.Records, err = s.records(ctx, v, by, r.Source, constraints)
+	if err != nil {
+		return c, err
+	}
+	c.CompiledSize = next.compiled.graph.Size()
 	c.Incarnation = v.Incarnation()
 	_, _, written := v.Record(store.SchemaRecord)
 	// The first schema always has a precondition, so that concurrent writers do not overwrite each other.
@@ -179,7 +251,7 @@ func (s Schemas) command(ctx context.Context, by Caller, r *WriteSchemaRequest, 
 		// The precondition will fail. Report that rather than any orphans.
 		return c, nil
 	}
-	change, err := s.changeOf(ctx, old, next, r.AllowUnusedValues)
+	change, err := s.changeOf(ctx, old, next.compiled.graph, r.AllowUnusedValues)
 	if err != nil {
 		return c, err
 	}
@@ -188,5 +260,10 @@ func (s Schemas) command(ctx context.Context, by Caller, r *WriteSchemaRequest, 
 	if err == nil && hadExpired {
 		err = errDeletedExpired
 	}
+	if err != nil {
+		return c, err
+	}
+	single, err := tn.requireSingle(ctx, v, constraints)
+	c.Preconditions = append(c.Preconditions, single...)
 	return c, err
 }

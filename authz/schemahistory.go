@@ -22,7 +22,7 @@ import (
 // other record. That command requires that the schema has not changed since the proposer's view, so no
 // two commands use the same number.
 //
-// A record holds a SchemaVersion as one line of JSON, followed by the text. The text is compressed,
+// A record holds a storedSchema as one line of JSON, followed by the text. The text is compressed,
 // because two copies of the largest schema would not fit into a command.
 
 const (
@@ -36,7 +36,7 @@ const (
 
 // A SchemaVersion describes a schema that a tenant has had.
 type SchemaVersion struct {
-	// Number counts the tenant's schemas from 1. Writing the text that is in force adds no version.
+	// Number counts the tenant's schemas from 1. Writing the text and constraints that are in force adds no version.
 	Number uint64    `json:"number"`
 	Time   time.Time `json:"time"`
 	// Author is the name of the caller that wrote the schema, as the audit trail has it.
@@ -81,27 +81,26 @@ func (s Schemas) History(ctx context.Context, c Consistency) (*SchemaHistory, er
 	return history, nil
 }
 
-// ReadVersion returns the text of a version in the schema history at a view that satisfies c, and
-// the token of that view.
-func (s Schemas) ReadVersion(ctx context.Context, number uint64, c Consistency) (source, token string, err error) {
+// ReadVersion returns a version in the schema history at a view that satisfies c.
+func (s Schemas) ReadVersion(ctx context.Context, number uint64, c Consistency) (SchemaText, error) {
 	tn := s.tenant
 	v, err := tn.view(ctx, c)
 	if err != nil {
-		return "", "", err
+		return SchemaText{}, err
 	}
 	stored, err := storedSchemasAt(v)
 	if err != nil {
-		return "", "", err
+		return SchemaText{}, err
 	}
 	i := slices.IndexFunc(stored, func(version storedSchema) bool { return version.Number == number })
 	if i < 0 {
-		return "", "", unknownSchemaVersion(v.Tenant(), number, stored)
+		return SchemaText{}, unknownSchemaVersion(v.Tenant(), number, stored)
 	}
 	var text bytes.Buffer
 	if err := s.copyWithPauses(ctx, &text, flate.NewReader(bytes.NewReader(stored[i].compressed))); err != nil {
-		return "", "", err
+		return SchemaText{}, err
 	}
-	return text.String(), tn.log.token(v), nil
+	return SchemaText{Source: text.String(), Constraints: stored[i].Constraints, Token: tn.log.token(v)}, nil
 }
 
 func unknownSchemaVersion(tenant string, number uint64, stored []storedSchema) *Error {
@@ -116,6 +115,7 @@ func unknownSchemaVersion(tenant string, number uint64, stored []storedSchema) *
 // A storedSchema is the content of one record of the schema history.
 type storedSchema struct {
 	SchemaVersion
+	Constraints Constraints `json:"constraints,omitzero"`
 	// compressed is the text in the DEFLATE format. It is shared with the store.
 	compressed []byte
 }
@@ -130,7 +130,7 @@ func storedSchemasAt(v store.View) ([]storedSchema, error) {
 		}
 		header, compressed, _ := bytes.Cut(value, []byte("\n"))
 		version := storedSchema{compressed: compressed}
-		if err := json.Unmarshal(header, &version.SchemaVersion); err != nil {
+		if err := json.Unmarshal(header, &version); err != nil {
 			return nil, internal(fmt.Errorf("read the record %s: %w", schemaVersionKey(slot), err))
 		}
 		all = append(all, version)
@@ -143,13 +143,13 @@ func schemaVersionKey(number uint64) string {
 	return schemaHistoryKey + strconv.FormatUint(number%schemaVersions, 10)
 }
 
-// records returns the record updates that replace the schema at v by source. Their command must
+// records returns the record updates that replace the schema at v by source, and change its constraints. Their command must
 // fail if the schema has changed since v.
-func (s Schemas) records(ctx context.Context, v store.View, by Caller, source string) ([]store.RecordUpdate, error) {
-	records := []store.RecordUpdate{{Key: store.SchemaRecord, Value: []byte(source)}}
+func (s Schemas) records(ctx context.Context, v store.View, by Caller, source string, constraints constraintChange) ([]store.RecordUpdate, error) {
+	records := append([]store.RecordUpdate{{Key: store.SchemaRecord, Value: []byte(source)}}, constraints.records()...)
 	inForce, _, hasSchema := v.Record(store.SchemaRecord)
-	if hasSchema && string(inForce) == source {
-		// Deployments that write an unchanged schema must not push the earlier ones out of the history.
+	if isStore(v) || hasSchema && string(inForce) == source && constraints.isEmpty() {
+		// A store's models are its history. Deployments that write an unchanged schema must not push the earlier ones out of it.
 		return records, nil
 	}
 	stored, err := storedSchemasAt(v)
@@ -160,7 +160,7 @@ func (s Schemas) records(ctx context.Context, v store.View, by Caller, source st
 	if len(stored) > 0 {
 		number = stored[0].Number + 1
 	}
-	version, err := s.versionRecord(ctx, number, s.tenant.service.now(), by, source)
+	version, err := s.versionRecord(ctx, number, by, source, constraints.next)
 	if err != nil {
 		return nil, err
 	}
@@ -173,11 +173,11 @@ var schemaCompressors = sync.Pool{New: func() any {
 	return compressor
 }}
 
-// versionRecord returns the update that enters source into the schema history. now is in Unix
-// nanoseconds.
-func (s Schemas) versionRecord(ctx context.Context, number uint64, now int64, by Caller, source string) (store.RecordUpdate, error) {
+// versionRecord returns the update that enters source and its constraints into the schema history.
+func (s Schemas) versionRecord(ctx context.Context, number uint64, by Caller, source string, constraints Constraints) (store.RecordUpdate, error) {
 	var value bytes.Buffer
-	version := SchemaVersion{Number: number, Time: time.Unix(0, now).UTC().Truncate(time.Second), Author: by.Name, Bytes: len(source)}
+	now := time.Unix(0, s.tenant.service.now()).UTC().Truncate(time.Second)
+	version := storedSchema{SchemaVersion: SchemaVersion{Number: number, Time: now, Author: by.Name, Bytes: len(source)}, Constraints: constraints}
 	if err := json.NewEncoder(&value).Encode(version); err != nil {
 		return store.RecordUpdate{}, internal(err)
 	}

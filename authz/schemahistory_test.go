@@ -25,7 +25,8 @@ func (w *world) schemaHistory() []string {
 	}
 	var lines []string
 	for _, v := range history.Versions {
-		source, _, err := w.open().Schemas().ReadVersion(w.t.Context(), v.Number, Consistency{})
+		read, err := w.open().Schemas().ReadVersion(w.t.Context(), v.Number, Consistency{})
+		source := read.Source
 		if err != nil || len(source) != v.Bytes {
 			w.t.Fatalf("version %d: got %d bytes and the error %v, want %d bytes", v.Number, len(source), err, v.Bytes)
 		}
@@ -53,7 +54,7 @@ func TestSchemaHistory_KeepsTheLastVersionsBeyondTheRetentionAndInBackups(t *tes
 	}
 	// These numbers share their record with the newest version.
 	for _, number := range []uint64{last - schemaVersions, last + schemaVersions} {
-		_, _, err := w.open().Schemas().ReadVersion(t.Context(), number, Consistency{})
+		_, err := w.open().Schemas().ReadVersion(t.Context(), number, Consistency{})
 		w.wantReason(err, "UNKNOWN_SCHEMA_VERSION")
 	}
 }
@@ -87,7 +88,8 @@ func TestSchemaHistory_HoldsTheLargestSchemaAndCountsInTheSize(t *testing.T) {
 	}
 	w.schema(string(text))
 	w.forgetHistory(w.schema(docs))
-	source, _, err := w.open().Schemas().ReadVersion(t.Context(), 2, Consistency{Mode: Latest})
+	read, err := w.open().Schemas().ReadVersion(t.Context(), 2, Consistency{Mode: Latest})
+	source := read.Source
 	if err != nil || source != string(text) {
 		t.Errorf("got %d bytes and the error %v, want the %d bytes that were written", len(source), err, len(text))
 	}

@@ -164,11 +164,11 @@ func (s Stores) Load(ctx context.Context, by Caller, id, name string, m Model, t
 	if err != nil {
 		return false, err
 	}
-	size, err := s.service.compiler.checkModel(ctx, m)
+	checked, err := s.service.compiler.checkModel(ctx, m)
 	if err != nil {
 		return false, err
 	}
-	updates, err := s.service.compiler.checkFirstTuples(ctx, m.Schema, tuples)
+	updates, err := s.service.compiler.checkFirstTuples(ctx, m.Schema, Constraints{}, tuples)
 	if err != nil {
 		return false, err
 	}
@@ -179,7 +179,8 @@ func (s Stores) Load(ctx context.Context, by Caller, id, name string, m Model, t
 	if err != nil && !hasReason(err, apierr.TenantExists) {
 		return false, err
 	}
-	err = (&Store{tn}).changeModels(ctx, by, func(c *modelChange) (err error) {
+	st := &Store{tn}
+	err = st.changeModels(ctx, by, func(c *modelChange) (err error) {
 		loaded = c.index.newest == ""
 		if !loaded {
 			return nil
@@ -188,9 +189,8 @@ func (s Stores) Load(ctx context.Context, by Caller, id, name string, m Model, t
 		if err != nil {
 			return err
 		}
-		c.addModel(m, size)
 		c.updates = updates
-		return nil
+		return st.addModel(ctx, c, m, checked)
 	})
 	return loaded && err == nil, err
 }

@@ -239,7 +239,7 @@ func TestSync_ImportsAndFirstLoadsRespectIt(t *testing.T) {
 	w.wantReason(err, "")
 	_, _, err = w.in("new").open().Syncs().Register(t.Context(), ann, RegisterSyncRequest{Name: "shop", Shapes: []string{"doc#viewer@user"}})
 	w.wantReason(err, "")
-	_, err = w.in("new").open().Load(t.Context(), ann, docs, viewers)
+	_, err = w.in("new").open().Load(t.Context(), ann, docs, Constraints{}, viewers)
 	w.wantReason(err, "MANAGED_RELATION")
 }
 

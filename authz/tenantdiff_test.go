@@ -43,7 +43,7 @@ func (w *world) newTenant(name string, texts ...string) {
 	if _, err := w.CreateTenant(w.t.Context(), ann, name); err != nil {
 		w.t.Fatal(err)
 	}
-	if _, err := w.in(name).open().Load(w.t.Context(), ann, docs, tuplesOf(updates(w.t, Touch, texts...))); err != nil {
+	if _, err := w.in(name).open().Load(w.t.Context(), ann, docs, Constraints{}, tuplesOf(updates(w.t, Touch, texts...))); err != nil {
 		w.t.Fatal(err)
 	}
 }

@@ -72,10 +72,14 @@ func (s *Service) DeleteTenant(ctx context.Context, by Caller, name string) erro
 	return unknownTenant(resolved.shown)
 }
 
-// Load writes the first schema of the tenant together with its tuples, in one
+// Load writes the first schema of the tenant together with its constraints and tuples, in one
 // revision. If the tenant already has a schema or is a store, it changes nothing and returns false.
-func (tn *Tenant) Load(ctx context.Context, by Caller, source string, tuples []tuple.Tuple) (loaded bool, err error) {
-	updates, err := tn.service.compiler.checkFirstTuples(ctx, source, tuples)
+func (tn *Tenant) Load(ctx context.Context, by Caller, source string, constraints Constraints, tuples []tuple.Tuple) (loaded bool, err error) {
+	change, err := newConstraintChange(Constraints{}, &constraints)
+	if err != nil {
+		return false, err
+	}
+	updates, err := tn.service.compiler.checkFirstTuples(ctx, source, change.next, tuples)
 	if err != nil {
 		return false, err
 	}
@@ -86,7 +90,7 @@ func (tn *Tenant) Load(ctx context.Context, by Caller, source string, tuples []t
 	if _, _, written := v.Record(store.SchemaRecord); written || isStore(v) {
 		return false, nil
 	}
-	records, err := tn.Schemas().records(ctx, v, by, source)
+	records, err := tn.Schemas().records(ctx, v, by, source, change)
 	if err != nil {
 		return false, err
 	}
@@ -114,16 +118,16 @@ func (tn *Tenant) Load(ctx context.Context, by Caller, source string, tuples []t
 	return true, nil
 }
 
-// checkFirstTuples checks tuples against a schema that has not been written yet, and returns the updates
+// checkFirstTuples checks constraints and tuples against a schema that has not been written yet, and returns the updates
 // that write them.
-func (c *compiler) checkFirstTuples(ctx context.Context, source string, tuples []tuple.Tuple) ([]Update, error) {
-	compiled, err := c.standalone(ctx, source)
-	if err != nil {
+func (c *compiler) checkFirstTuples(ctx context.Context, source string, constraints Constraints, tuples []tuple.Tuple) ([]Update, error) {
+	next := &nextSchema{compiler: c, source: source}
+	defer next.release()
+	if err := next.prove(ctx, constraints); err != nil {
 		return nil, err
 	}
-	defer compiled.release()
 	updates := updatesOf(nil, tuples, Touch)
-	return updates, checkUpdates(ctx, c.scheduler, compiled.graph, updates)
+	return updates, checkUpdates(ctx, c.scheduler, next.compiled.graph, updates)
 }
 
 func missingTenant() *Error {

@@ -28,12 +28,12 @@ func TestLoadTenant_WritesOnlyTheFirstSchema(t *testing.T) {
 		{docs, tuplesOf(updates(t, Touch, "doc:a#viewer@user:ann", "doc:a#nothing@user:ann")), "NOT_IN_SCHEMA"},
 		{docs, append(one, one...), "DUPLICATE_UPDATE"},
 	} {
-		if _, err := w.in("fresh").openFor(ctx).Load(ctx, ann, c.schema, c.tuples); err == nil || reasonOf(t, err) != c.reason {
+		if _, err := w.in("fresh").openFor(ctx).Load(ctx, ann, c.schema, Constraints{}, c.tuples); err == nil || reasonOf(t, err) != c.reason {
 			t.Errorf("%v, want %s", err, c.reason)
 		}
 	}
 	// The refused attempts have left nothing behind. Schema and tuples appear at the same revision.
-	if loaded, err := w.in("fresh").openFor(ctx).Load(ctx, ann, docs, one); !loaded || err != nil {
+	if loaded, err := w.in("fresh").openFor(ctx).Load(ctx, ann, docs, Constraints{}, one); !loaded || err != nil {
 		t.Fatalf("%v, %v", loaded, err)
 	}
 	r := ask("doc:a", "view", "user:ann")
@@ -45,7 +45,7 @@ func TestLoadTenant_WritesOnlyTheFirstSchema(t *testing.T) {
 		t.Errorf("got the schema history %+v and the error %v, want one version", history, err)
 	}
 	ben := tuplesOf(updates(t, Touch, "doc:a#viewer@user:ben"))
-	if loaded, err := w.in("fresh").openFor(ctx).Load(ctx, ann, docs, ben); loaded || err != nil {
+	if loaded, err := w.in("fresh").openFor(ctx).Load(ctx, ann, docs, Constraints{}, ben); loaded || err != nil {
 		t.Errorf("again: %v, %v", loaded, err)
 	}
 	r.Subject.ID = "ben"

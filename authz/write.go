@@ -439,6 +439,8 @@ func outcomeError(o store.Outcome, c *store.Command) *Error {
 		e.Value = o.Detail
 		e.Message = "tuple " + truncate(o.Detail) + " does not exist"
 		e.Fix = `to accept that, set on_missing to "ignore"`
+	case store.CodeNotSingle:
+		return notSingleError(o, c)
 	case store.CodePrecondition:
 		if o.Index < len(c.Preconditions) {
 			if name, isFence := strings.CutPrefix(c.Preconditions[o.Index].Record, fencePrefix); isFence {

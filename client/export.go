@@ -21,8 +21,9 @@ type ExportRequest struct {
 
 // An ExportPart is a part of an export.
 type ExportPart struct {
-	// Schema is the text of the schema. Take it from the first part.
-	Schema string
+	// Schema is the text of the schema. Take it and its Constraints from the first part.
+	Schema      string
+	Constraints Constraints
 
 	// Tuples are the next tuples. There may be none.
 	Tuples []tuple.Tuple
@@ -44,6 +45,7 @@ func (c *Client) Export(ctx context.Context, r ExportRequest) iter.Seq2[ExportPa
 		},
 		read: func(m *pb.ExportResponse) ([]ExportPart, Page) {
 			part := ExportPart{Schema: m.GetSchema(), Tuples: make([]tuple.Tuple, len(m.GetTuples())), Token: m.GetToken()}
+			part.Constraints = constraintsFrom(m.GetConstraints())
 			for i, t := range m.GetTuples() {
 				part.Tuples[i] = tupleFrom(t)
 			}

@@ -49,6 +49,10 @@ type OrderedUpdate struct {
 
 	// RelationMayReplace reports whether other updates of the same relation may do so.
 	RelationMayReplace bool
+
+	// IsSingle reports whether the relation is single. If an object gets another tuple in it, and the deletion of the
+	// old one is not in step 0 with the new tuple in a later step, both belong into one write.
+	IsSingle bool
 }
 
 // OrderUpdates validates updates and says in which order to write them. It writes nothing. Most
@@ -64,7 +68,7 @@ func (c *Client) OrderUpdates(ctx context.Context, r OrderRequest) (Order, error
 	}
 	order := Order{UnsafeRelations: reply.GetUnsafeRelations(), SchemaChanges: reply.GetSchemaChanges()}
 	for _, u := range reply.GetUpdates() {
-		ordered := OrderedUpdate{Step: int(u.GetStep()), Replaces: u.GetReplaces(), RelationMayReplace: u.GetRelationMayReplace()}
+		ordered := OrderedUpdate{Step: int(u.GetStep()), Replaces: u.GetReplaces(), RelationMayReplace: u.GetRelationMayReplace(), IsSingle: u.GetSingle()}
 		order.Updates = append(order.Updates, ordered)
 	}
 	return order, nil

@@ -178,6 +178,13 @@ const (
 	// ReasonSchemaOrphansTuples has the code FAILED_PRECONDITION. The new schema does not allow
 	// some stored tuples. Delete these tuples first, or keep allowing them.
 	ReasonSchemaOrphansTuples Reason = "SCHEMA_ORPHANS_TUPLES"
+	// ReasonConstraintBroken has the code FAILED_PRECONDITION. A constraint does not hold for the
+	// new schema or the stored tuples, or cannot be proved. Correct them, or change the constraints
+	// in the same write.
+	ReasonConstraintBroken Reason = "CONSTRAINT_BROKEN"
+	// ReasonSingleRelation has the code FAILED_PRECONDITION. An object would have two tuples in a
+	// single relation. Use OPERATION_REPLACE, or delete the old tuple in the same write.
+	ReasonSingleRelation Reason = "SINGLE_RELATION"
 	// ReasonRequestIDReused has the code FAILED_PRECONDITION. A different write has used this
 	// request ID. Give each write its own ID.
 	ReasonRequestIDReused Reason = "REQUEST_ID_REUSED"

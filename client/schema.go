@@ -7,12 +7,37 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
+// Constraints are stored with a schema, and hold whoever writes.
+type Constraints struct {
+	// Single lists relations in which an object has at most one tuple, such as "project#organization".
+	Single []string `json:"single,omitempty"`
+
+	// Never lists invariants, such as "project: view & organization->banned". The server proves for every new
+	// schema that these expressions grant nobody.
+	Never []string `json:"never,omitempty"`
+}
+
+// message encodes c, which may be nil.
+func (c *Constraints) message() *pb.Constraints {
+	if c == nil {
+		return nil
+	}
+	return &pb.Constraints{Single: c.Single, Never: c.Never}
+}
+
+func constraintsFrom(m *pb.Constraints) Constraints {
+	return Constraints{Single: m.GetSingle(), Never: m.GetNever()}
+}
+
 // A WriteSchemaRequest replaces the schema of a tenant.
 type WriteSchemaRequest struct {
 	Tenant string
 
 	// Schema is the text of the new schema. It must allow all stored tuples.
 	Schema string
+
+	// Constraints, if set, replace those of the tenant, even if they are empty. Otherwise the tenant keeps its constraints.
+	Constraints *Constraints
 
 	// IfUnchangedSince is an optional consistency token. If it is set and the schema has changed
 	// since that token, nothing is written.
@@ -47,6 +72,7 @@ type SchemaWarning struct {
 // written. After any other error it was not.
 func (c *Client) WriteSchema(ctx context.Context, r WriteSchemaRequest) (WriteSchemaResult, error) {
 	request := &pb.WriteSchemaRequest{Tenant: c.tenant(r.Tenant), Schema: r.Schema, IfUnchangedSince: r.IfUnchangedSince, AllowUnusedValues: r.AllowUnusedValues}
+	request.Constraints = r.Constraints.message()
 	reply := new(pb.WriteSchemaResponse)
 	if err := c.change(ctx, pb.SchemaService_WriteSchema_FullMethodName, request, reply); err != nil {
 		return WriteSchemaResult{}, err
@@ -74,6 +100,9 @@ type Schema struct {
 	// Text is the schema as it was written, with its comments.
 	Text string
 
+	// Constraints are those that were stored with the schema.
+	Constraints Constraints
+
 	// Token is the consistency token of the view that was read.
 	Token string
 
@@ -92,5 +121,5 @@ func (c *Client) ReadSchema(ctx context.Context, r ReadSchemaRequest) (Schema, e
 	if err != nil {
 		return Schema{}, err
 	}
-	return Schema{Text: reply.GetSchema(), Token: reply.GetToken(), Time: reply.GetTime().AsTime()}, nil
+	return Schema{Text: reply.GetSchema(), Constraints: constraintsFrom(reply.GetConstraints()), Token: reply.GetToken(), Time: reply.GetTime().AsTime()}, nil
 }

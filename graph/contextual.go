@@ -196,6 +196,9 @@ func (g *Graph) resolveContextual(ctx context.Context, v store.View, q *Question
 			return &ContextualError{Index: i, Tuple: o.Tuple, Err: err}
 		}
 	}
+	if err := checkSingle(ctx, v, q.Contextual, r.Scheduler); err != nil {
+		return err
+	}
 	// The rows have stopped growing, so pointers into them stay valid.
 	for row, tuples := range r.contextual.rows {
 		for i := range tuples {
@@ -203,6 +206,50 @@ func (g *Graph) resolveContextual(ctx context.Context, v store.View, q *Question
 		}
 	}
 	return nil
+}
+
+// checkSingle returns an error unless the contextual tuples could be written to the single relations of v. Proofs
+// rely on that. scheduler may be nil.
+func checkSingle(ctx context.Context, v store.View, tuples []tuple.Tuple, scheduler Scheduler) (err error) {
+	single := v.SingleRelations()
+	if len(single) == 0 {
+		return nil
+	}
+	keepGoing := func() bool {
+		if scheduler != nil {
+			err = scheduler.Pause(ctx)
+		}
+		return err == nil
+	}
+	isTaken := map[tuple.Key]bool{}
+	for i, t := range tuples {
+		if !single.Has(t.Object.Type, t.Relation) {
+			continue
+		}
+		_, hasRival := v.Rival(t, keepGoing)
+		if err != nil {
+			return err
+		}
+		row := tuple.Key{Object: t.Object, Relation: t.Relation}
+		if hasRival || isTaken[row] || !store.FitsSingle(t) {
+			return &ContextualError{Index: i, Err: NotSingleError(t)}
+		}
+		isTaken[row] = true
+	}
+	return nil
+}
+
+// NotSingleError returns the error for a tuple that its single relation cannot have: either at all, or beside another tuple.
+func NotSingleError(t tuple.Tuple) *schema.NotAllowedError {
+	e := &schema.NotAllowedError{Kind: schema.SecondTuple, Field: "relation", Value: t.Relation}
+	e.Message = "is single, and " + t.Object.String() + " would have two tuples in it"
+	e.Hint = "give the object only one"
+	if !store.FitsSingle(t) {
+		e.Kind = schema.SubjectNotAccepted
+		e.Message = "is single, so its tuple cannot have a userset, a wildcard or an expiry"
+		e.Hint = "use a plain object without an expiry"
+	}
+	return e
 }
 
 // addContextual validates o and adds it to its row in r. A tuple that is hidden or assumed only

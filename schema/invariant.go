@@ -1,7 +1,9 @@
 package schema
 
 import (
+	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/pemba-authz/pemba/internal/system/pace"
 )
@@ -15,17 +17,63 @@ type Invariant struct {
 	// For limits the invariant to subjects that only these relations name, and the relations that
 	// their usersets pass through. If it is empty, the invariant is about all subjects.
 	For []RelationName
+	// Single lists the relations in which an object has at most one tuple, with a plain subject and no expiry.
+	// The invariant says nothing about other data. ParseInvariant leaves it empty.
+	Single []RelationName
 }
 
 // Warning returns a warning that ends with its name if the meaning of the invariant depends on operator
-// precedence, and otherwise "". For example, "a - b + b - a" means "(a - (b + b)) - a", which grants nobody
-// in any schema.
+// precedence, or if it holds in every schema, and otherwise "". For example, "a - b + b - a" means "(a - (b + b)) - a".
 func (i *Invariant) Warning() string {
 	message, _ := describeMixed(i.Expr)
-	if message == "" {
-		return ""
+	switch {
+	case message != "":
+		return message + " (" + warnMixedOperators + ")"
+	case isAlwaysEmpty(i.Expr):
+		return "it holds for every schema, so it says nothing about this one (" + warnEmptyInvariant + ")"
 	}
-	return message + " (" + warnMixedOperators + ")"
+	return ""
+}
+
+// isAlwaysEmpty reports whether e grants nobody, whatever its operands grant. It tries all their values, so it
+// returns false if there are many.
+func isAlwaysEmpty(e Expr) bool {
+	const maxOperands = 12
+	all := operands(e)
+	if len(all) > maxOperands {
+		return false
+	}
+	// Equal operands share a bit.
+	bits, byText := map[Expr]int{}, map[string]int{}
+	for _, o := range all {
+		text := PrintExpr(o)
+		if byText[text] == 0 {
+			byText[text] = 1 << len(byText)
+		}
+		bits[o] = byText[text]
+	}
+	for values := range 1 << len(byText) {
+		if grants(e, func(o Expr) bool { return values&bits[o] != 0 }) {
+			return false
+		}
+	}
+	return true
+}
+
+// grants returns the value of e for the given values of its operands.
+func grants(e Expr, valueOf func(operand Expr) bool) bool {
+	isTrue := func(child Expr) bool { return grants(child, valueOf) }
+	switch e := e.(type) {
+	case *Nil:
+		return false
+	case *Union:
+		return slices.ContainsFunc(e.Children, isTrue)
+	case *Intersection:
+		return !slices.ContainsFunc(e.Children, func(child Expr) bool { return !isTrue(child) })
+	case *Exclusion:
+		return isTrue(e.Base) && !isTrue(e.Minus)
+	}
+	return valueOf(e)
 }
 
 // A RelationName identifies a relation or a permission of a type.
@@ -59,6 +107,32 @@ func (pause Pauser) ParseInvariant(s *Schema, typ, text string) (*Invariant, err
 	})
 	return invariant, err
 }
+
+// ParseSingle parses "type#relation", and checks that this relation of the valid schema s can be single. An error
+// is like that of ParseInvariant.
+func (pause Pauser) ParseSingle(s *Schema, text string) (name RelationName, err error) {
+	name.Type, name.Name, _ = strings.Cut(text, "#")
+	err = pace.Run(pause, func(pacer *pace.Pacer) error {
+		p := &invariantParser{parser{pacer: pacer, schema: s}}
+		if name.Name == "" {
+			return Errors{ErrorAt(Pos{}, "", "write a single relation as TYPE#RELATION")}
+		}
+		if d := p.findType(name.Type, Pos{}); d != nil {
+			r := p.findRelation(d, name.Name, Pos{})
+			if r != nil && !slices.ContainsFunc(r.Types, TypeRestriction.FitsSingle) {
+				p.fail(ErrorAt(Pos{}, name.Name, "only a relation that accepts a plain object without an expiry can be single"))
+			}
+		}
+		if p.err != nil {
+			return Errors{p.err}
+		}
+		return nil
+	})
+	return name, err
+}
+
+// FitsSingle reports whether a single relation can have tuples of this kind.
+func (t TypeRestriction) FitsSingle() bool { return t.Relation == "" && !t.Wildcard && !t.Expiration }
 
 // An invariantParser parses an invariant. It only reads the schema of its parser.
 type invariantParser struct{ parser }
@@ -117,7 +191,7 @@ func (p *invariantParser) findRelation(d *Definition, name string, pos Pos) *Rel
 	r := d.Relation(name)
 	if r == nil {
 		err := ErrorAt(pos, name, "%s has no such relation or permission", d.Name)
-		err.Hint = d.SuggestRelation(name)
+		err.Hint = cmp.Or(arrowHint(name, d), d.SuggestRelation(name))
 		p.fail(err)
 	}
 	return r

@@ -45,6 +45,8 @@ const (
 	InvalidContext
 	// DuplicateTuple means that a question has the same contextual tuple twice.
 	DuplicateTuple
+	// SecondTuple means that an object would have two tuples in a single relation.
+	SecondTuple
 )
 
 func (e *NotAllowedError) Error() string {

@@ -1,5 +1,10 @@
 package schema
 
+import (
+	"fmt"
+	"strings"
+)
+
 // The operators, from the loosest to the tightest binding, are exclusion, intersection, union and arrow.
 // Equal operators associate to the left:
 //
@@ -30,7 +35,35 @@ func (p *parser) exclusion() Expr {
 		}
 		e = &Exclusion{Base: e, Minus: minus, Pos: pos}
 	}
+	if hint := foreignOperators[p.tok.text]; hint != "" && p.is(p.tok.text) {
+		p.failWithHint(hint)
+	}
 	return e
+}
+
+// foreignOperators has a hint for each operator of other languages that may follow an operand.
+var foreignOperators = map[string]string{
+	"or":   `write "a + b" for a union`,
+	"|":    `write "a + b" for a union`,
+	"and":  `write "a & b" for an intersection`,
+	"but":  `write "a - b" for "a but not b"`,
+	"from": `write "parent->view" for "view from parent"`,
+}
+
+// failWithHint fails at the current token, which is an operator of another language.
+func (p *parser) failWithHint(hint string) {
+	err := ErrorAt(p.tok.pos, p.tok.text, "the schema language has no such operator")
+	err.Hint = hint
+	p.fail(err)
+}
+
+// arrowHint returns a hint for an unknown name such as "parent.view", if d has the relation before the dot. Otherwise it returns "".
+func arrowHint(name string, d *Definition) string {
+	tupleset, target, hasDot := strings.Cut(name, ".")
+	if !hasDot || d.Relation(tupleset) == nil {
+		return ""
+	}
+	return fmt.Sprintf("write %s to follow a relation", QuoteWord(tupleset+"->"+target))
 }
 
 // exclusionsInRow returns the length of the chain of exclusions in e, such as 2 for "a - b - c".
@@ -51,6 +84,9 @@ func (p *parser) intersection() Expr {
 	}
 	children := flattenIntersection(nil, first)
 	for p.accept("&") {
+		if p.is("&") {
+			p.failWithHint(foreignOperators["and"])
+		}
 		children = flattenIntersection(children, p.union())
 	}
 	return &Intersection{Children: children, Pos: pos}

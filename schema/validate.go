@@ -342,7 +342,9 @@ func (v *validator) checkRestrictions(rel *relationInfo) {
 }
 
 func noRelation(pos Pos, name string, info *definitionInfo) *Error {
-	return ErrorAt(pos, name, "%s has no such relation or permission", info.def.Name)
+	err := ErrorAt(pos, name, "%s has no such relation or permission", info.def.Name)
+	err.Hint = arrowHint(name, info.def)
+	return err
 }
 
 // checkTraits checks the caveat and the expiration of t.

@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/pemba-authz/pemba/internal/system/pace"
 )
 
 // These are the names of the warnings. The first six are the same as in SpiceDB and zed (pkg/development
@@ -23,6 +25,7 @@ const (
 	warnTypeNotReached    = "expected-type-not-reached"
 	warnUnusedParameter   = "unused-caveat-parameter"
 	warnUnusedPartial     = "unused-partial"
+	warnEmptyInvariant    = "invariant-holds-for-every-schema"
 )
 
 // ignoreDirective begins a comment that silences the named warning for the relation, permission,
@@ -264,6 +267,37 @@ func (v *validator) unreachableArrow(rel *relationInfo, a *Arrow, tupleset *rela
 	}
 	v.warn(rel, warnArrowUnreachable, a.TargetPos, "%q is not a relation or permission of any type of %s, so the arrow has no effect%s", a.Target,
 		a.Tupleset, hint)
+}
+
+// DeadBans returns an error for each arrow of the valid schema s that is subtracted, directly or through other
+// permissions, and whose target no type has. Such a ban never works. The comment that silences the arrow's warning also applies here.
+func DeadBans(s *Schema) (errs Errors) {
+	members := map[vertex]Polarity{}
+	for _, d := range s.Definitions {
+		for _, r := range d.Relations {
+			members[vertex{member: member{d.Name, r.Name}}] = Grants
+		}
+	}
+	uses := NewDependencies(s).uses
+	polarity := propagate(pace.Unpaced(), uses, members)
+	isTarget := func(e dependency) bool { return members[e.to] != 0 }
+	for _, d := range s.Definitions {
+		for _, r := range d.Relations {
+			for _, e := range operands(r.Rewrite) {
+				a, isArrow := e.(*Arrow)
+				if !isArrow || len(errs) == maxErrors || isIgnored(r.Doc, warnArrowUnreachable) {
+					continue
+				}
+				arrow := vertex{member: member{d.Name, a.String()}}
+				if polarity[arrow]&Denies != 0 && !slices.ContainsFunc(uses[arrow], isTarget) {
+					err := ErrorAt(a.TargetPos, a.Target, "no type of %s has such a relation or permission, so the ban %s never works", a.Tupleset, a)
+					err.Hint = fmt.Sprintf(`correct the name, or add the comment "// %s %s"`, ignoreDirective, warnArrowUnreachable)
+					errs = append(errs, err)
+				}
+			}
+		}
+	}
+	return errs
 }
 
 // arrowSkips warns if some types on the left side of an arrow lack its target. It ignores types that

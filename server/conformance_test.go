@@ -178,6 +178,11 @@ func (n *conformanceNode) call(m guard.Method, key, tenant string) (text string,
 func (n *conformanceNode) callRoute(m guard.Method, key, tenant string) *http.Response {
 	n.t.Helper()
 	method, path, body := routeOf(n.t, m, tenant)
+	return n.sendRoute(m, key, tenant, method, path, body)
+}
+
+func (n *conformanceNode) sendRoute(m guard.Method, key, tenant, method, path, body string) *http.Response {
+	n.t.Helper()
 	r, err := http.NewRequestWithContext(n.as(""), method, "http://"+n.Addr()+path, strings.NewReader(body))
 	if err != nil {
 		n.t.Fatal(err)
@@ -211,7 +216,13 @@ func routeOf(t *testing.T, m guard.Method, tenant string) (method, path, body st
 	if m.Route == "" {
 		return method, strings.TrimSuffix(wildcards.ReplaceAllString(path, tenant), "{$}"), ""
 	}
-	request := requestFor(t, m, tenant).ProtoReflect()
+	return routeWith(m, tenant, requestFor(t, m, tenant))
+}
+
+// routeWith returns the HTTP request that carries a message to the route of a gRPC method.
+func routeWith(m guard.Method, tenant string, message proto.Message) (method, path, body string) {
+	method, path, _ = strings.Cut(m.Route, " ")
+	request := message.ProtoReflect()
 	path = wildcards.ReplaceAllStringFunc(path, func(wildcard string) string {
 		return cmp.Or(request.Get(request.Descriptor().Fields().ByTextName(strings.Trim(wildcard, "{}"))).String(), tenant)
 	})

@@ -15,12 +15,13 @@ import (
 	"github.com/pemba-authz/pemba/validationfile"
 )
 
-// A policy holds the validated schema and tuples of the file that Config.Load names. With only
+// A policy holds the validated schema, constraints and tuples of the file that Config.Load names. With only
 // Config.StoreID, it has nothing but storeID.
 type policy struct {
-	file   string
-	schema string
-	tuples []tuple.Tuple
+	file        string
+	schema      string
+	constraints authz.Constraints
+	tuples      []tuple.Tuple
 
 	// model is set if the schema was converted from an OpenFGA model.
 	model []byte
@@ -78,12 +79,13 @@ func readPolicy(log *slog.Logger, file string, o validationfile.Options) (*polic
 	if len(tuples) > store.MaxUpdates {
 		return nil, fmt.Errorf("%s: %d tuples; at most %d can be loaded at the start: use \"pemba import\"", file, len(tuples), store.MaxUpdates)
 	}
-	return &policy{file: file, schema: f.Schema.Text, tuples: tuples, model: f.Model, storeName: f.StoreName}, nil
+	return &policy{file: file, schema: f.Schema.Text, constraints: f.Constraints(), tuples: tuples, model: f.Model, storeName: f.StoreName}, nil
 }
 
 // loadStore makes the policy, which must have a model, the content of a store that has no model yet.
 func (p *policy) loadStore(ctx context.Context, service *authz.Service, by authz.Caller, id string) (loaded bool, err error) {
-	return service.Stores().Load(ctx, by, id, cmp.Or(p.storeName, "test"), authz.Model{Original: p.model, Schema: p.schema}, p.tuples)
+	model := authz.Model{Original: p.model, Schema: p.schema, Constraints: &p.constraints}
+	return service.Stores().Load(ctx, by, id, cmp.Or(p.storeName, "test"), model, p.tuples)
 }
 
 // createStore creates the policy's store unless its ID is in use, and loads the model, if the policy has one. It
@@ -120,7 +122,7 @@ func (p *policy) loadTenant(ctx context.Context, service *authz.Service, by auth
 	if err != nil {
 		return false, err
 	}
-	return tenant.Load(ctx, by, p.schema, p.tuples)
+	return tenant.Load(ctx, by, p.schema, p.constraints, p.tuples)
 }
 
 func hasReason(err error, reason apierr.Reason) bool {

@@ -80,10 +80,15 @@ func (l *mixedLog) write(tenant string, now int64) Command {
 	}
 	record := fmt.Sprint("r", r.IntN(3))
 	c.Records = []RecordUpdate{{Key: record, Value: []byte{byte(r.IntN(2))}, Delete: r.IntN(3) == 0}}
+	if r.IntN(20) == 0 {
+		// The tuples that already break the rule make no difference here.
+		single := NewSingleRelations([]string{fmt.Sprint("o1#r", r.IntN(12))})
+		c.Records = append(c.Records, RecordUpdate{Key: SingleRecord, Value: single, Delete: r.IntN(2) == 0})
+	}
 	if len(c.Updates) <= 5 {
 		example := crowdedTuple(r, 0)
 		c.Preconditions = []Precondition{{
-			Kind: PreTuplesMatch + PreconditionKind(r.IntN(int(PreNoneWritten))), Filter: filterFor(r, example), Record: record,
+			Kind: PreTuplesMatch + PreconditionKind(r.IntN(int(PreSingle))), Filter: filterFor(r, example), Record: record,
 			Object: example.Object, Relation: example.Relation, Params: []Param{{"c0", "p1"}}, Since: l.s.Revision() - min(l.s.Revision(), r.Uint64N(20)),
 		}}
 	}
@@ -141,7 +146,7 @@ func TestApply_DoesNotDependOnCompactionsOrRestores(t *testing.T) {
 			}
 		})
 	}
-	for _, code := range []Code{OK, CodePrecondition, CodeHorizon, CodeRequestTooOld, CodeAlreadyExists} {
+	for _, code := range []Code{OK, CodePrecondition, CodeHorizon, CodeRequestTooOld, CodeAlreadyExists, CodeNotSingle} {
 		if seen[code] < 5 {
 			t.Errorf("got the outcomes %v, want %q at least 5 times to cover it", seen, code)
 		}

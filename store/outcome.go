@@ -31,7 +31,7 @@ const (
 	// to drop outcomes early. See Options.MaxRequests and Command.ForgetsRequests.
 	CodeRequestTooOld
 	// CodeHorizon means that Preconditions[Index].Since is below the horizon, or too far back for
-	// PreNoneWritten.
+	// PreNoneWritten or PreSingle.
 	CodeHorizon
 	// CodeExhausted means that the tenant has no room for more tuple versions.
 	CodeExhausted
@@ -48,6 +48,9 @@ const (
 	CodeDiffers
 	// CodeRequestInFuture means that the time in the request ID is too far ahead of the command's time.
 	CodeRequestInFuture
+	// CodeNotSingle means that Updates[Index] would give an object a second tuple in a single relation, or one
+	// that such a relation cannot have. See SingleRelations.
+	CodeNotSingle
 )
 
 var codeText = [...]string{
@@ -69,6 +72,7 @@ var codeText = [...]string{
 	CodeAbsent:            "tuple does not exist",
 	CodeDiffers:           "tuple exists with another caveat",
 	CodeRequestInFuture:   "the request ID is from the future",
+	CodeNotSingle:         "the relation is single",
 }
 
 func (c Code) String() string {

@@ -42,6 +42,12 @@ func (a *applier) preconditions(g *generation, c *Command) Outcome {
 				return a.fail(CodeHorizon, i, fmt.Sprintf("too many tuples were written after revision %d", p.Since))
 			}
 			violation = p.changedSince(written)
+		case PreSingle:
+			var ok bool
+			violation, ok = g.singleSince(a.singleAfter(g, c), p.Since)
+			if !ok {
+				return a.fail(CodeHorizon, i, fmt.Sprintf("too many tuples were written after revision %d", p.Since))
+			}
 		}
 		if violation != "" {
 			return a.fail(CodePrecondition, i, violation)
@@ -54,6 +60,9 @@ func (a *applier) preconditions(g *generation, c *Command) Outcome {
 func (p *Precondition) hasSince() bool {
 	return p.Kind != PreTuplesMatch && p.Kind != PreTuplesAbsent && p.Kind != PreRecordEquals
 }
+
+// readsNewTuples reports whether p reads the tuple versions after Since.
+func (p *Precondition) readsNewTuples() bool { return p.Kind == PreNoneWritten || p.Kind == PreSingle }
 
 // changedSince describes a change at the revision changed, or returns "" if it is not after p.Since.
 func (p *Precondition) changedSince(changed uint64) string {

@@ -22,7 +22,7 @@ func (s *Store) CaptureTenant(tenant string) (*Capture, error) {
 }
 
 // CaptureReplica captures one tenant at the newest revision for a replica outside the cluster. The
-// capture contains the tenant's schema, its tuples with the given object types, and the predecessors
+// capture contains the tenant's schema and single relations, its tuples with the given object types, and the predecessors
 // of the tenant and of the cluster. If types is nil, it contains all tuples. It never contains
 // history, request IDs, other records or the cluster's secret. It has no time either, because a replica
 // must take the time from the server even if that time falls.
@@ -108,5 +108,5 @@ func (s *selection) hasVersion(ver *storedVersion) bool {
 
 // hasRecord reports whether the snapshot includes a record of a tenant.
 func (s *selection) hasRecord(tenant, key string) bool {
-	return s == nil || tenant == s.completeTenant || key == SchemaRecord || key == PredecessorsRecord
+	return s == nil || tenant == s.completeTenant || key == SchemaRecord || key == SingleRecord || key == PredecessorsRecord
 }

@@ -35,7 +35,7 @@ func applyCounted(t testing.TB, s *Store, c Command) (out Outcome, steps, limit 
 	items := 1 + len(c.Updates) + len(c.Preconditions) + len(c.Records) + len(c.Counts) + len(c.Empty) + out.Counts.Deleted
 	for _, p := range c.Preconditions {
 		items += len(p.Params)
-		if p.Kind == PreNoneWritten {
+		if p.readsNewTuples() {
 			limit += freeScan * segmentLen
 		}
 	}
@@ -305,7 +305,7 @@ func (s *script) command(rev uint64) Command {
 		t := s.tuples()(0)
 		c.Empty = []EmptyShape{{Type: t.Object.Type, Relation: t.Relation, SubjectType: t.Subject.Type, Caveat: t.Caveat, AnyCaveat: s.next(2) == 1}}
 	default:
-		kind, omitted, t := PreTuplesMatch+PreconditionKind(s.next(int(PreNoneWritten))), s.next(64), s.tuples()(0)
+		kind, omitted, t := PreTuplesMatch+PreconditionKind(s.next(int(PreSingle))), s.next(64), s.tuples()(0)
 		f := t.Key().Filter()
 		for i, field := range []*string{&f.Type, &f.ID, &f.Relation, &f.SubjectType, &f.SubjectID, &f.SubjectRelation} {
 			if omitted>>i&1 == 1 {

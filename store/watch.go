@@ -150,7 +150,9 @@ func (w *watch) revision(rc *revChanges) {
 		}
 	}
 	w.removed = slices.DeleteFunc(w.removed, func(ref uint32) bool { return w.replaced[ref] })
-	r := Revision{Revision: rc.rev, Tuples: w.tuples(), Schema: schema && w.g.records.differs(SchemaRecord, rc.rev), Metadata: metadata}
+	// Single relations change only together with the schema record, but its text may stay the same.
+	schema = schema && (w.g.records.differs(SchemaRecord, rc.rev) || w.g.records.differs(SingleRecord, rc.rev))
+	r := Revision{Revision: rc.rev, Tuples: w.tuples(), Schema: schema, Metadata: metadata}
 	if r.Schema || len(r.Tuples) > 0 {
 		w.out = append(w.out, r)
 		w.limit -= len(r.Tuples)

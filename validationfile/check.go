@@ -41,6 +41,8 @@ func (f *File) CheckTuples(g *graph.Graph) (tuples []tuple.Tuple, errs Errors) {
 // checkTuples implements CheckTuples. It stops early if pause fails.
 func (f *File) checkTuples(pause schema.Pauser, g *graph.Graph) (tuples []tuple.Tuple, errs Errors) {
 	seen := make(map[tuple.Key]TupleLine)
+	single := store.NewSingleRelations(f.Constraints().Single)
+	isTaken := map[tuple.Key]bool{}
 	for _, source := range f.Tuples {
 		if pause() != nil {
 			break
@@ -51,6 +53,12 @@ func (f *File) checkTuples(pause schema.Pauser, g *graph.Graph) (tuples []tuple.
 		}
 		if first, isDuplicate := seen[t.Key()]; err == nil && isDuplicate {
 			err = fmt.Errorf("%s is a duplicate of %s", t.Key(), f.describeLine(first))
+		}
+		if row := (tuple.Key{Object: t.Object, Relation: t.Relation}); err == nil && single.Has(t.Object.Type, t.Relation) {
+			if isTaken[row] || !store.FitsSingle(t) {
+				err = graph.NotSingleError(t)
+			}
+			isTaken[row] = true
 		}
 		if err != nil {
 			errs = append(errs, &Error{Name: source.File, Line: source.Line, Text: err.Error()})

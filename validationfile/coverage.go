@@ -24,8 +24,8 @@ func (c *Coverage) Percent() float64 {
 	return float64(100*c.Covered()) / float64(c.Operands)
 }
 
-// Coverage removes each operand of each permission in turn, and runs the assertions, expected subjects and
-// invariants without it. The file must be a validation file in which Validate has found no errors.
+// Coverage removes each operand of each permission in turn, and runs the tests and invariants without it.
+// The file must be a validation file or a store file in which Validate has found no errors.
 func (f *File) Coverage(ctx context.Context) (*Coverage, error) {
 	tests, err := newSuite(ctx, f)
 	if err != nil {

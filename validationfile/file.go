@@ -14,6 +14,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/pemba-authz/pemba/graph/constraint"
 )
 
 // A File is a parsed file of any kind. Parsing does not check the schema, the tuples or the
@@ -25,6 +27,8 @@ type File struct {
 	Tuples     []TupleLine
 	Assertions []Assertion
 	Expected   []Expectation
+	// Single and Invariants are the constraints. Each single relation has the form TYPE#RELATION.
+	Single     []Part
 	Invariants []Invariant
 
 	// isSilenced has the lines for which a comment silences the warning about unknown IDs.
@@ -84,7 +88,7 @@ type Error struct {
 	// invariant, it has the tuples of the counterexample.
 	Reason string
 	// Counterexample is set for an invariant whose Proof has one.
-	Counterexample *Counterexample
+	Counterexample *constraint.Counterexample
 }
 
 func (e *Error) Error() string {
@@ -157,10 +161,14 @@ func (f *File) parseSection(key, value *yaml.Node) error {
 		return f.parseAssertions(value)
 	case "validation":
 		return f.parseValidation(value)
+	case "single":
+		var err error
+		f.Single, err = f.parseList(value)
+		return err
 	case "never":
 		return f.parseInvariants(value)
 	}
-	return f.errorAt(key, "unknown key %q; the keys are schema, schemaFile, relationships, assertions, validation and never", key.Value)
+	return f.errorAt(key, "unknown key %q; the keys are schema, schemaFile, relationships, assertions, validation, single and never", key.Value)
 }
 
 func (f *File) errorAt(node *yaml.Node, format string, args ...any) error {

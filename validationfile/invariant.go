@@ -2,15 +2,15 @@ package validationfile
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/graph/constraint"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/schema/prove"
+	"github.com/pemba-authz/pemba/tuple"
 )
 
 // An Invariant is an entry of the list "never": an expression that must grant nobody on any object of a type.
@@ -27,11 +27,12 @@ func (i Invariant) String() string { return i.Type + ": " + strings.Join(strings
 type Proof struct {
 	Invariant Invariant
 	Verdict   prove.Verdict
-	// Reason says why the verdict is prove.Undecided.
-	Reason string
-	// Counterexample is set if the verdict is prove.Violated. It is also set if the invariant is undecided
-	// only because no context was found for a caveat of the counterexample.
-	Counterexample *Counterexample
+	// Reason and Counterexample are as in constraint.Result.
+	Reason         string
+	Counterexample *constraint.Counterexample
+
+	// Text has the invariant and its verdict on one line, without the tuples of a counterexample.
+	Text string
 }
 
 // IsProved reports whether the invariant lets its file pass.
@@ -40,16 +41,20 @@ func (p Proof) IsProved() bool { return p.Verdict.IsProved() }
 // ExcludesCycles reports whether the invariant is proved only for data without cycles.
 func (p Proof) ExcludesCycles() bool { return p.Verdict == prove.ProvedWithoutCycles }
 
-// String returns the invariant and its verdict on one line, without the tuples of a counterexample.
-func (p Proof) String() string {
-	text := fmt.Sprintf("never %s: %s", p.Invariant, p.Verdict)
-	switch p.Verdict {
-	case prove.Undecided:
-		return text + ": " + p.Reason
-	case prove.Violated:
-		return fmt.Sprintf("%s by %s on %s", text, p.Counterexample.Subject, p.Counterexample.Object)
+func (p Proof) String() string { return p.Text }
+
+// constraintText returns the invariant in the form of constraint.Set.Never.
+func (i Invariant) constraintText() string { return i.Type + ": " + i.Text }
+
+// Constraints returns the single relations and the invariants of the file, in its order.
+func (f *File) Constraints() (set constraint.Set) {
+	for _, relation := range f.Single {
+		set.Single = append(set.Single, relation.Text)
 	}
-	return text
+	for _, invariant := range f.Invariants {
+		set.Never = append(set.Never, invariant.constraintText())
+	}
+	return set
 }
 
 func (f *File) parseInvariants(n *yaml.Node) error {
@@ -73,74 +78,54 @@ func (f *File) parseInvariants(n *yaml.Node) error {
 	return nil
 }
 
-// proveInvariants adds the proofs of the file's invariants to r, with their warnings, and an error for each
-// invariant that is invalid or not proved.
-func (f *File) proveInvariants(ctx context.Context, scheduler graph.Scheduler, s *schema.Schema, r *Result) error {
-	names := newNamer(f, r.Tuples)
-	contexts := &contextGuesser{pause: func() error { return scheduler.Pause(ctx) }, schema: s, known: map[caveatValue]guess{}}
-	for _, invariant := range f.Invariants {
-		parsed, result, err := proveInvariant(ctx, scheduler, s, invariant)
-		if isInvalidInvariant(err) {
-			r.Errors = append(r.Errors, &Error{Name: f.Name, Line: invariant.Line, Text: fmt.Sprintf("never %s: %v", invariant, withoutPosition(err))})
+// checkConstraints adds the proofs of the file's invariants to r, with their warnings, and an error for each
+// constraint that is invalid or not proved.
+func (f *File) checkConstraints(ctx context.Context, pause schema.Pauser, s *schema.Schema, r *Result) error {
+	set := f.Constraints()
+	if err := set.CheckSize(); err != nil {
+		r.Errors = append(r.Errors, &Error{Name: f.Name, Line: 1, Text: err.Error()})
+		return nil
+	}
+	results, err := constraint.Check(ctx, pause, s, set, f.namedObjects(r.Tuples))
+	if err != nil {
+		return err
+	}
+	for i, relation := range f.Single {
+		if results[i].Fails() {
+			r.Errors = append(r.Errors, &Error{Name: f.Name, Line: relation.Line, Text: results[i].String()})
+		}
+	}
+	for i, result := range results[len(f.Single):] {
+		invariant := f.Invariants[i]
+		if result.Fails() {
+			reason := strings.Join(result.Lines(), "\n")
+			r.Errors = append(r.Errors, &Error{Name: f.Name, Line: invariant.Line, Text: result.String(), Reason: reason, Counterexample: result.Counterexample})
+		}
+		if result.Mistake != "" {
 			continue
 		}
-		if err != nil {
-			return err
-		}
-		if warning := parsed.Warning(); warning != "" {
+		if warning := result.Invariant.Warning(); warning != "" {
 			r.Warnings = append(r.Warnings, &Error{Name: f.Name, Line: invariant.Line, Text: fmt.Sprintf("warning: never %s: %s", invariant, warning)})
 		}
-		proof := Proof{Invariant: invariant, Verdict: result.Verdict, Reason: result.Reason}
-		tuples := ""
-		if result.Verdict == prove.Violated {
-			lacking, err := contexts.addContexts(result.Counterexample.Tuples)
-			if err != nil {
-				return err
-			}
-			if len(lacking) > 0 {
-				proof.Verdict = prove.Undecided
-				proof.Reason = fmt.Sprintf("these tuples violate it if the caveat %s can be %t, but no such context was found", lacking[0].caveat, lacking[0].value)
-			}
-			proof.Counterexample = newCounterexample(result.Counterexample, parsed, names)
-			tuples = strings.Join(proof.Counterexample.Lines, "\n")
-		}
-		r.Proofs = append(r.Proofs, proof)
-		if !proof.IsProved() {
-			r.Errors = append(r.Errors, &Error{Name: f.Name, Line: invariant.Line, Text: proof.String(), Reason: tuples, Counterexample: proof.Counterexample})
-		}
+		r.Proofs = append(r.Proofs, Proof{invariant, result.Verdict, result.Reason, result.Counterexample, result.String()})
 	}
 	return nil
 }
 
-// proveInvariant parses and decides an invariant of the valid schema s. Use isInvalidInvariant to tell a
-// mistake in the invariant from an error of the scheduler.
-func proveInvariant(ctx context.Context, scheduler graph.Scheduler, s *schema.Schema, invariant Invariant) (*schema.Invariant, prove.Result, error) {
-	pause := schema.Pauser(func() error { return scheduler.Pause(ctx) })
-	if err := pause(); err != nil {
-		return nil, prove.Result{}, err
+// namedObjects returns the objects that the tuples and the tests of the file name.
+func (f *File) namedObjects(tuples []tuple.Tuple) (objects []tuple.Object) {
+	for _, t := range tuples {
+		objects = append(objects, t.Object, t.Subject.Object())
 	}
-	parsed, err := pause.ParseInvariant(s, invariant.Type, invariant.Text)
-	if err != nil {
-		return nil, prove.Result{}, err
+	for _, a := range f.Assertions {
+		if q, _, err := a.Question(); err == nil {
+			objects = append(objects, q.Object, q.Subject.Object())
+		}
 	}
-	c := &confirmer{scheduler: scheduler, schema: s, invariant: parsed}
-	result, err := prove.Prove(pause, s, parsed, func(found *prove.Counterexample) (bool, error) { return c.confirm(ctx, found) })
-	return parsed, result, err
-}
-
-func isInvalidInvariant(err error) bool {
-	_, isWrong := errors.AsType[*schema.Error](err)
-	_, isEmpty := errors.AsType[*prove.EmptyError](err)
-	return isWrong || isEmpty
-}
-
-// withoutPosition removes the position from an error of package schema, because it does not refer to the file.
-func withoutPosition(err error) error {
-	mistake, hasPosition := errors.AsType[*schema.Error](err)
-	if !hasPosition {
-		return err
+	for _, e := range f.Expected {
+		if o, _, err := e.target(); err == nil {
+			objects = append(objects, o)
+		}
 	}
-	bare := *mistake
-	bare.Line, bare.Col = 0, 0
-	return &bare
+	return objects
 }

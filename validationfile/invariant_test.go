@@ -75,6 +75,7 @@ never:
 		"// The caveat open of the next tuple is false.",
 		`doc:doc1#team@team:team2[open:{"hour":8}]`,
 		"team:team1#member@user:user1",
+		`// If no doc has two tuples in team, add doc#team to the list "single".`,
 	}
 	if c := r.Proofs[0].Counterexample; c == nil || !slices.Equal(c.Lines, want) {
 		t.Errorf("got %s with %v, want the tuples %q", r.Proofs[0], c, want)

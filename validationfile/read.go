@@ -16,8 +16,9 @@ import (
 // Options configures Read.
 type Options struct {
 	// AllowExternalFiles lets a file refer to files outside its directory. By default, such a reference is an
-	// error, whether it leaves through "..", an absolute path or a symbolic link. A file from a pull request
-	// could otherwise make its errors quote any file of the machine that checks it.
+	// error, whether it leaves through "..", an absolute path or a symbolic link, unless it leads to a .zed or .fga
+	// file in the same Git repository. A file from a pull request could otherwise make its errors quote any file of
+	// the machine that checks it.
 	AllowExternalFiles bool
 }
 
@@ -133,7 +134,8 @@ type directory struct {
 	Options
 }
 
-var errExternalFile = errors.New("the path leads out of the directory of the file that was named; allow that with --allow-external-files")
+var errExternalFile = errors.New("the path leads out of the directory of the file that was named, " +
+	"and not to a .zed or .fga file of its Git repository; allow that with --allow-external-files")
 
 // resolve returns the name of the file that the file referrer means by path.
 func resolve(referrer, path string) string {
@@ -154,6 +156,9 @@ func (d directory) read(referrer, path string) (name string, data []byte, err er
 		err = errExternalFile
 	default:
 		data, err = d.readInside(name)
+		if errors.Is(err, errExternalFile) {
+			data, err = d.readInRepository(name)
+		}
 	}
 	if err != nil {
 		return "", nil, system.RootCause(err)
@@ -181,6 +186,35 @@ func (d directory) readInside(name string) ([]byte, error) {
 		return nil, errExternalFile
 	}
 	return data, err
+}
+
+// readInRepository reads a schema or a model in the Git repository that has the directory. The extension counts
+// after links are resolved, because a repository may also have secrets, such as the token in .git/config.
+func (d directory) readInRepository(name string) ([]byte, error) {
+	target, root := realPath(name), realPath(d.path)
+	if extension := filepath.Ext(target); extension != ".zed" && extension != ".fga" {
+		return nil, errExternalFile
+	}
+	for {
+		if _, err := os.Lstat(filepath.Join(root, ".git")); err == nil {
+			return directory{path: root}.readInside(target)
+		}
+		if root == filepath.Dir(root) {
+			return nil, errExternalFile
+		}
+		root = filepath.Dir(root)
+	}
+}
+
+// realPath returns the absolute path of a file without symbolic links, or as much of that as can be found out.
+func realPath(name string) string {
+	if absolute, err := filepath.Abs(name); err == nil {
+		name = absolute
+	}
+	if resolved, err := filepath.EvalSymlinks(name); err == nil {
+		return resolved
+	}
+	return name
 }
 
 // readRegularFile refuses pipes and devices, because reading them may never end.

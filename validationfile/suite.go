@@ -1,11 +1,12 @@
 package validationfile
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/graph/constraint"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/schema/prove"
 	"github.com/pemba-authz/pemba/store"
@@ -14,9 +15,9 @@ import (
 // A suite runs the tests and invariants of a valid file on variants of its schema. It skips those that
 // cannot notice the difference.
 type suite struct {
-	schema    *schema.Schema
-	symbols   *store.Symbols
-	evaluator *evaluator
+	schema  *schema.Schema
+	symbols *store.Symbols
+	single  []string
 
 	tests      []suiteTest
 	invariants []suiteInvariant
@@ -27,11 +28,11 @@ type suite struct {
 // dependencies has the relations and permissions whose expressions can affect a test or an invariant.
 type dependencies map[*schema.Relation]bool
 
-// A suiteTest is an assertion or an expectation.
+// A suiteTest is a test with the evaluator that has its tuples.
 type suiteTest struct {
+	test
+	evaluator    *evaluator
 	dependencies dependencies
-	// holds runs the test with the evaluator of the suite.
-	holds func(context.Context) bool
 }
 
 type suiteInvariant struct {
@@ -57,29 +58,24 @@ func newSuite(ctx context.Context, f *File) (*suite, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &suite{schema: parsed, symbols: data.Symbols(), evaluator: ev, known: map[schema.RelationName]dependencies{}}
-	return s, s.addTestsOf(ctx, f)
+	s := &suite{schema: parsed, symbols: data.Symbols(), single: f.Constraints().Single, known: map[schema.RelationName]dependencies{}}
+	return s, s.addTestsOf(ctx, f, ev)
 }
 
-func (s *suite) addTestsOf(ctx context.Context, f *File) error {
-	for _, a := range f.Assertions {
-		q, caveatContext, err := a.Question()
+// addTestsOf adds the tests and invariants of f. base has the tuples of f.
+func (s *suite) addTestsOf(ctx context.Context, f *File, base *evaluator) error {
+	groups, _ := f.testGroups()
+	for _, group := range groups {
+		ev, mistakes, err := f.evaluatorOf(group, base)
+		if len(mistakes) > 0 {
+			return mistakes
+		}
 		if err != nil {
 			return err
 		}
-		holds := func(ctx context.Context) bool {
-			answer, err := s.evaluator.check(ctx, q, caveatContext)
-			return err == nil && answer.Decision == expectedDecisions[a.Kind]
+		for _, t := range group.tests {
+			s.tests = append(s.tests, suiteTest{t, ev, s.dependenciesOf(t.asked)})
 		}
-		s.tests = append(s.tests, suiteTest{s.dependenciesOf(q.Object.Type, q.Relation), holds})
-	}
-	for _, e := range f.Expected {
-		o, permission, err := e.target()
-		if err != nil {
-			return err
-		}
-		holds := func(ctx context.Context) bool { return len(s.evaluator.expect(ctx, f.Name, e)) == 0 }
-		s.tests = append(s.tests, suiteTest{s.dependenciesOf(o.Type, permission), holds})
 	}
 	for _, invariant := range f.Invariants {
 		parsed, err := schema.Pauser(ctx.Err).ParseInvariant(s.schema, invariant.Type, invariant.Text)
@@ -92,10 +88,9 @@ func (s *suite) addTestsOf(ctx context.Context, f *File) error {
 }
 
 // dependenciesOf returns the dependencies of a relation or permission. They include the relation or permission itself.
-func (s *suite) dependenciesOf(typ, name string) dependencies {
-	key := schema.RelationName{Type: typ, Name: name}
+func (s *suite) dependenciesOf(key schema.RelationName) dependencies {
 	if s.known[key] == nil {
-		s.known[key] = prove.Dependencies(s.schema, &schema.Invariant{Type: typ, Expr: &schema.Ref{Name: name}})
+		s.known[key] = prove.Dependencies(s.schema, &schema.Invariant{Type: key.Type, Expr: &schema.Ref{Name: key.Name}})
 	}
 	return s.known[key]
 }
@@ -103,30 +98,30 @@ func (s *suite) dependenciesOf(typ, name string) dependencies {
 // passesWithout reports whether all tests and invariants hold if the schema lacks an operand.
 func (s *suite) passesWithout(ctx context.Context, o operand) (bool, error) {
 	variant := o.removeFrom(s.schema)
-	isAffected := func(t suiteTest) bool { return t.dependencies[o.relation] }
-	if slices.ContainsFunc(s.tests, isAffected) {
-		g, err := graph.Compile(variant, s.symbols)
-		if err != nil {
-			return false, fmt.Errorf("compile the schema without %s: %w", o, err)
-		}
-		s.evaluator.graph = g
-	}
+	// g is compiled for the first test that needs it.
+	var g *graph.Graph
 	for _, t := range s.tests {
-		if isAffected(t) && !t.holds(ctx) {
+		if !t.dependencies[o.relation] {
+			continue
+		}
+		if g == nil {
+			var err error
+			g, err = graph.Compile(variant, s.symbols)
+			if err != nil {
+				return false, fmt.Errorf("compile the schema without %s: %w", o, err)
+			}
+		}
+		t.evaluator.graph = g
+		if len(t.run(ctx, t.evaluator)) > 0 {
 			return false, context.Cause(ctx)
 		}
 	}
+	affected := constraint.Set{Single: s.single}
 	for _, invariant := range s.invariants {
-		if !invariant.dependencies[o.relation] {
-			continue
-		}
-		_, result, err := proveInvariant(ctx, s.evaluator.scheduler, variant, invariant.Invariant)
-		if isInvalidInvariant(err) {
-			return false, nil
-		}
-		if err != nil || !result.Verdict.IsProved() {
-			return false, err
+		if invariant.dependencies[o.relation] {
+			affected.Never = append(affected.Never, invariant.constraintText())
 		}
 	}
-	return true, context.Cause(ctx)
+	holds, err := constraint.Holds(ctx, func() error { return context.Cause(ctx) }, variant, affected)
+	return holds, cmp.Or(err, context.Cause(ctx))
 }

@@ -1,9 +1,11 @@
 package validationfile
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -26,7 +28,7 @@ type Result struct {
 	Errors Errors
 
 	// Warnings reports IDs that an assertion uses but that appear in no tuple, and invariants that mix
-	// operators without parentheses.
+	// operators without parentheses or hold for every schema.
 	Warnings Errors
 
 	// SchemaWarnings holds the warnings about the schema of a validation file.
@@ -69,15 +71,16 @@ func (f *File) ValidateScheduled(ctx context.Context, scheduler graph.Scheduler)
 	if len(errs) > 0 {
 		return &Result{Errors: errs}, nil
 	}
-	if f.Kind == StoreFile {
-		return f.validateStore(ctx, parsed)
-	}
 	s := store.New(store.Options{})
 	g, err := graph.CompileWithPauses(pause, parsed, s.Symbols())
 	if err != nil {
 		return nil, err
 	}
-	r := &Result{IsSchemaValid: true, SchemaWarnings: schemaWarnings}
+	r := &Result{IsSchemaValid: true}
+	if f.Kind != StoreFile {
+		// The schema of a store file was converted, so its author cannot act on the warnings.
+		r.SchemaWarnings = schemaWarnings
+	}
 	r.Tuples, r.Errors = f.checkTuples(pause, g)
 	if err := pause(); err != nil {
 		return nil, err
@@ -87,40 +90,16 @@ func (f *File) ValidateScheduled(ctx context.Context, scheduler graph.Scheduler)
 		return nil, err
 	}
 	ev.scheduler = scheduler
-
-	// Run the assertions and the expectations. lines collects the line of each.
-	var lines []int
-	for _, a := range f.Assertions {
-		if err := pause(); err != nil {
-			return nil, err
-		}
-		errs := ev.assert(ctx, f.Name, a)
-		// A failed assertion needs no warning, because its reason already names unknown IDs.
-		if q, _, err := a.Question(); err == nil && errs == nil {
-			r.Warnings = append(r.Warnings, ev.warnOfUnknownIDs(ctx, f.Name, a.Line, ev.question(q, nil))...)
-		}
-		r.Errors = append(r.Errors, errs...)
-		lines = append(lines, a.Line)
+	if err := f.runTests(ctx, pause, ev, r); err != nil {
+		return nil, err
 	}
-	for _, e := range f.Expected {
-		if err := pause(); err != nil {
-			return nil, err
-		}
-		r.Errors = append(r.Errors, ev.expect(ctx, f.Name, e)...)
-		if o, _, err := e.target(); err == nil {
-			r.Warnings = append(r.Warnings, ev.warnOfUnknownIDs(ctx, f.Name, e.Target.Line, &graph.Question{Object: o})...)
-		}
-		for _, subject := range e.Subjects {
-			lines = append(lines, subject.Line)
-		}
-	}
-	if err := f.proveInvariants(ctx, scheduler, parsed, r); err != nil {
+	if err := f.checkConstraints(ctx, pause, parsed, r); err != nil {
 		return nil, err
 	}
 	if err := pause(); err != nil {
 		return nil, err
 	}
-	slices.SortStableFunc(r.Errors, func(a, b *Error) int { return a.Line - b.Line })
+	slices.SortStableFunc(r.Errors, func(a, b *Error) int { return cmp.Compare(f.rankOf(a), f.rankOf(b)) })
 	r.Warnings = slices.DeleteFunc(r.Warnings, func(w *Error) bool { return f.isSilenced[w.Line] })
 	// Warn only once about each ID.
 	warned := map[string]bool{}
@@ -133,8 +112,47 @@ func (f *File) ValidateScheduled(ctx context.Context, scheduler graph.Scheduler)
 	for _, m := range r.Errors {
 		failed[m.Line] = true
 	}
-	r.Passed = slices.DeleteFunc(lines, func(line int) bool { return failed[line] })
+	r.Passed = slices.DeleteFunc(r.Passed, func(line int) bool { return failed[line] })
 	return r, nil
+}
+
+// rankOf orders errors by their lines. Those in other files, such as a file of tuples, come last.
+func (f *File) rankOf(e *Error) int {
+	if e.Name != f.Name {
+		return math.MaxInt
+	}
+	return e.Line
+}
+
+// runTests runs the tests of the file, and adds their failures and warnings to r. It adds all their lines to r.Passed.
+// base has the valid tuples of the file.
+func (f *File) runTests(ctx context.Context, pause schema.Pauser, base *evaluator, r *Result) error {
+	var groups []testGroup
+	groups, r.Store = f.testGroups()
+	if f.Kind == StoreFile && len(r.Errors) > 0 {
+		// Each group with tuples of its own would repeat the mistakes in the file's tuples.
+		return nil
+	}
+	for _, group := range groups {
+		ev, mistakes, err := f.evaluatorOf(group, base)
+		if err != nil {
+			return err
+		}
+		r.Errors = append(r.Errors, mistakes...)
+		for i := 0; ev != nil && i < len(group.tests); i++ {
+			if err := pause(); err != nil {
+				return err
+			}
+			t := group.tests[i]
+			failures := t.run(ctx, ev)
+			r.Errors = append(r.Errors, failures...)
+			r.Passed = append(r.Passed, t.lines...)
+			if t.warn != nil {
+				r.Warnings = append(r.Warnings, t.warn(ctx, ev, failures)...)
+			}
+		}
+	}
+	return nil
 }
 
 // warnOfUnknownIDs returns a warning for each ID in q that appears in no tuple. With a misspelled ID,

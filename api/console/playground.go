@@ -220,7 +220,8 @@ func (p *Playground) replace(ctx context.Context, schema string, r *validationfi
 	if err != nil {
 		return err
 	}
-	_, err = tenant.Load(ctx, caller, schema, r.Tuples)
+	// The file's constraints are not stored, because the other pages must also show a schema that breaks one.
+	_, err = tenant.Load(ctx, caller, schema, authz.Constraints{}, r.Tuples)
 	return err
 }
 

@@ -86,10 +86,10 @@ func (s *tupleServer) Export(r *pembav1.ExportRequest, stream grpc.ServerStreami
 	if err != nil {
 		return withConsistencyField(err, consistency)
 	}
-	schema := reading.Schema
+	schema, constraints := reading.Schema, protoConstraints(reading.Constraints)
 	return sendTuples(stream.Context(), reading, func(tuples []*pembav1.Tuple, cursor string) error {
-		reply := &pembav1.ExportResponse{Schema: schema, Tuples: tuples, Token: reading.Token, Cursor: cursor}
-		schema = ""
+		reply := &pembav1.ExportResponse{Schema: schema, Constraints: constraints, Tuples: tuples, Token: reading.Token, Cursor: cursor}
+		schema, constraints = "", nil
 		return stream.Send(reply)
 	})
 }

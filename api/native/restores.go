@@ -15,6 +15,7 @@ import (
 // the tenant.
 func (s *tenantServer) BeginRestore(ctx context.Context, r *pembav1.BeginRestoreRequest) (*pembav1.BeginRestoreResponse, error) {
 	request := authz.RestoreRequest{Tenant: r.GetTenant(), Source: r.GetSource(), Schema: r.GetSchema(), Tokens: r.GetTokens()}
+	request.Constraints = authz.Constraints{Single: r.GetConstraints().GetSingle(), Never: r.GetConstraints().GetNever()}
 	if st := r.GetStore(); st != nil {
 		request.Store = &authz.FGAStore{Name: st.GetName(), Created: st.GetCreateTime().AsTime()}
 	}
@@ -41,7 +42,7 @@ func (s *tenantServer) ImportStore(ctx context.Context, r *pembav1.ImportStoreRe
 	}
 	request := authz.StoreImport{Tenant: r.GetTenant(), Restoring: r.GetRestoring(), Assertions: r.GetModel().GetAssertions()}
 	if m := r.GetModel(); m != nil {
-		request.Model = &authz.Model{ID: m.GetId(), Original: m.GetOriginal(), Schema: m.GetSchema()}
+		request.Model = &authz.Model{ID: m.GetId(), Original: m.GetOriginal(), Schema: m.GetSchema(), Constraints: constraintsOf(m.GetConstraints())}
 	}
 	for i, p := range r.GetWrites() {
 		t, err := tupleOf(ctx, elementPath("writes", i), p)

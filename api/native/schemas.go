@@ -34,6 +34,7 @@ func (s *schemaServer) WriteSchema(ctx context.Context, r *pembav1.WriteSchemaRe
 	}
 	token, warnings, err := tenant.Schemas().Write(ctx, guard.CallerOf(ctx), authz.WriteSchemaRequest{
 		Source:            r.GetSchema(),
+		Constraints:       constraintsOf(r.GetConstraints()),
 		IfUnchangedSince:  since,
 		AllowUnusedValues: r.GetAllowUnusedValues(),
 	})
@@ -41,6 +42,22 @@ func (s *schemaServer) WriteSchema(ctx context.Context, r *pembav1.WriteSchemaRe
 		return nil, err
 	}
 	return &pembav1.WriteSchemaResponse{Token: token, Warnings: protoWarnings(warnings)}, nil
+}
+
+// constraintsOf converts constraints. It returns nil if the request has none, which differs from empty ones.
+func constraintsOf(m *pembav1.Constraints) *authz.Constraints {
+	if m == nil {
+		return nil
+	}
+	return &authz.Constraints{Single: m.GetSingle(), Never: m.GetNever()}
+}
+
+// protoConstraints converts constraints for a response. It returns nil if they are empty.
+func protoConstraints(c authz.Constraints) *pembav1.Constraints {
+	if c.IsEmpty() {
+		return nil
+	}
+	return &pembav1.Constraints{Single: c.Single, Never: c.Never}
 }
 
 func protoWarnings(warnings []authz.Warning) []*pembav1.SchemaWarning {
@@ -61,11 +78,11 @@ func (s *schemaServer) ReadSchema(ctx context.Context, r *pembav1.ReadSchemaRequ
 	if err != nil {
 		return nil, err
 	}
-	var source, token string
+	var text authz.SchemaText
 	if r.GetVersion() == 0 {
-		source, token, err = tenant.Schemas().Read(ctx, consistency)
+		text, err = tenant.Schemas().Read(ctx, consistency)
 	} else {
-		source, token, err = tenant.Schemas().ReadVersion(ctx, r.GetVersion(), consistency)
+		text, err = tenant.Schemas().ReadVersion(ctx, r.GetVersion(), consistency)
 	}
 	if err != nil {
 		return nil, withConsistencyField(err, consistency)
@@ -74,7 +91,7 @@ func (s *schemaServer) ReadSchema(ctx context.Context, r *pembav1.ReadSchemaRequ
 	if err != nil {
 		return nil, err
 	}
-	return &pembav1.ReadSchemaResponse{Schema: source, Token: token, Time: timestamppb.New(now)}, nil
+	return &pembav1.ReadSchemaResponse{Schema: text.Source, Constraints: protoConstraints(text.Constraints), Token: text.Token, Time: timestamppb.New(now)}, nil
 }
 
 // DescribeSchema returns the types of a tenant's schema.
@@ -141,6 +158,7 @@ func (s *schemaServer) DiffSchema(ctx context.Context, r *pembav1.DiffSchemaRequ
 		return nil, err
 	}
 	request := authz.DiffSchemaRequest{Source: r.GetSchema(), Consistency: consistency, AllowUnusedValues: r.GetAllowUnusedValues()}
+	request.Constraints = constraintsOf(r.GetConstraints())
 	request.Impact, err = impactTimeOf(r)
 	if err != nil {
 		return nil, err
@@ -162,6 +180,12 @@ func (s *schemaServer) DiffSchema(ctx context.Context, r *pembav1.DiffSchemaRequ
 	}
 	for _, c := range d.Changes {
 		reply.Changes = append(reply.Changes, protoSchemaChange(c))
+	}
+	for _, c := range d.Constraints {
+		result := &pembav1.ConstraintResult{Constraint: c.Constraint, Fails: c.Fails(), Verdict: c.Outcome(), Counterexample: c.Lines()}
+		// The .proto file gives an addition and a removal the same numbers as package constraint.
+		result.Change = pembav1.SchemaChange_Kind(c.Change)
+		reply.Constraints = append(reply.Constraints, result)
 	}
 	for _, o := range d.Orphans {
 		reply.Orphans = append(reply.Orphans, &pembav1.OrphanedTuples{Shape: o.Shape, Count: o.Count, Examples: o.Examples, Problem: o.Problem, Fix: o.Fix})

@@ -57,7 +57,8 @@ func (s *tupleServer) OrderUpdates(ctx context.Context, r *pembav1.OrderUpdatesR
 	}
 	reply := &pembav1.OrderUpdatesResponse{UnsafeRelations: order.Unsafe, SchemaChanges: order.SchemaChanges}
 	for _, u := range order.Updates {
-		reply.Updates = append(reply.Updates, &pembav1.OrderedUpdate{Step: uint32(u.Step), Replaces: u.Replaces, RelationMayReplace: u.RelationMayReplace})
+		ordered := &pembav1.OrderedUpdate{Step: uint32(u.Step), Replaces: u.Replaces, RelationMayReplace: u.RelationMayReplace, Single: u.IsSingle}
+		reply.Updates = append(reply.Updates, ordered)
 	}
 	return reply, nil
 }

@@ -25,11 +25,11 @@ func (s *schemaServer) ReadSchema(ctx context.Context, _ *v1.ReadSchemaRequest) 
 	if err != nil {
 		return nil, err
 	}
-	source, token, err := tenant.Schemas().Read(ctx, authz.Consistency{Mode: authz.Latest})
+	text, err := tenant.Schemas().Read(ctx, authz.Consistency{Mode: authz.Latest})
 	if err != nil {
 		return nil, schemaNotFound(err)
 	}
-	return &v1.ReadSchemaResponse{SchemaText: source, ReadAt: &v1.ZedToken{Token: token}}, nil
+	return &v1.ReadSchemaResponse{SchemaText: text.Source, ReadAt: &v1.ZedToken{Token: text.Token}}, nil
 }
 
 // schemaNotFound makes the error for a tenant without a schema a NOT_FOUND error, as SpiceDB reports it

@@ -25,6 +25,9 @@ type Config struct {
 	// updates are validated and ordered for this schema.
 	Schema string
 
+	// Constraints are written with Schema, as in client.WriteSchemaRequest.
+	Constraints *client.Constraints
+
 	// SchemaUnchangedSince is an optional consistency token for the write of Schema. If the tenant's
 	// schema has changed since that token, nothing is written.
 	SchemaUnchangedSince string
@@ -59,6 +62,9 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	if c.Schema == "" && c.SchemaUnchangedSince != "" {
 		return c, errors.New("the setting SchemaUnchangedSince guards only the write of a schema; set Schema too")
+	}
+	if c.Schema == "" && c.Constraints != nil {
+		return c, errors.New("constraints are written only together with a schema; set Schema too")
 	}
 	c.BatchSize = cmp.Or(c.BatchSize, MaxBatchSize)
 	if c.Progress == nil {

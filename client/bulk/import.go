@@ -95,7 +95,7 @@ func (p *Plan) importBatches(ctx context.Context, skip uint64, sent *sentBatches
 			return read > skip
 		})
 		position := skip
-		for batch, err := range remaining.batches(p.config.BatchSize, true) {
+		for batch, err := range remaining.batches(p.config.BatchSize, true, standsAlone) {
 			if err == nil && slices.ContainsFunc(batch, func(u Update) bool { return u.Op != client.Touch }) {
 				err = errNotImportable
 			}

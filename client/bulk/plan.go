@@ -25,6 +25,9 @@ type Plan struct {
 	steps   map[updateKind]int
 	hazards []Hazard
 
+	// moves holds the deletions that are written in stepMixed, together with the new tuple of their row.
+	moves map[row][]Update
+
 	// isUnordered marks a plan from NewUnorderedPlan, whose summary is empty.
 	isUnordered bool
 
@@ -130,18 +133,29 @@ func (p *Plan) order(ctx context.Context, s *survey) error {
 	}
 	p.steps = map[updateKind]int{}
 	mayReplace := map[updateKind]bool{}
+	var single []updateKind
 	for i, ordered := range order.Updates {
 		kind := kindOf(s.samples[i])
 		p.steps[kind] = ordered.Step
 		if ordered.RelationMayReplace {
 			mayReplace[kind] = true
 		}
+		if ordered.IsSingle {
+			single = append(single, kind)
+		}
+	}
+	moved, err := p.findMoves(ctx, single)
+	if err != nil {
+		return err
 	}
 	replaced, err := p.findReplacedConditions(ctx, s, mayReplace)
 	if err != nil {
 		return err
 	}
-	p.addHazard(MixedRelations, order.UnsafeRelations)
+	// A move in one write can both give access and take it away.
+	mixed := slices.Concat(order.UnsafeRelations, moved)
+	slices.Sort(mixed)
+	p.addHazard(MixedRelations, slices.Compact(mixed))
 	p.addHazard(ReplacedConditions, replaced)
 	return nil
 }
@@ -177,7 +191,14 @@ func (p *Plan) reread(ctx context.Context) Source {
 }
 
 // usedSteps returns the steps that have updates, in ascending order.
-func (p *Plan) usedSteps() []int { return slices.Compact(slices.Sorted(maps.Values(p.steps))) }
+func (p *Plan) usedSteps() []int {
+	steps := slices.Collect(maps.Values(p.steps))
+	if len(p.moves) > 0 {
+		steps = append(steps, stepMixed)
+	}
+	slices.Sort(steps)
+	return slices.Compact(steps)
+}
 
 // ordered returns the updates in the order in which they are written. It reads the source once for
 // each step.
@@ -192,7 +213,7 @@ func (p *Plan) ordered(ctx context.Context) Source {
 	return func(yield func(Update, error) bool) {
 		for _, step := range p.usedSteps() {
 			for u, err := range p.reread(ctx) {
-				stepOfUpdate, isPlanned := p.steps[kindOf(u)]
+				_, isPlanned := p.steps[kindOf(u)]
 				if err == nil && !isPlanned {
 					err = ErrSourceChanged
 				}
@@ -200,7 +221,7 @@ func (p *Plan) ordered(ctx context.Context) Source {
 					yield(Update{}, err)
 					return
 				}
-				if stepOfUpdate == step && !yield(u, nil) {
+				if !p.yieldInStep(u, step, yield) {
 					return
 				}
 			}
@@ -214,6 +235,7 @@ func (p *Plan) writeSchema(ctx context.Context) (Result, error) {
 		return Result{}, nil
 	}
 	request := client.WriteSchemaRequest{Tenant: p.config.Tenant, Schema: p.config.Schema, IfUnchangedSince: p.config.SchemaUnchangedSince}
+	request.Constraints = p.config.Constraints
 	written, err := p.client.WriteSchema(ctx, request)
 	if err != nil {
 		return Result{}, &SchemaError{err}

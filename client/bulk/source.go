@@ -62,21 +62,38 @@ const (
 
 // Batches splits the updates into batches of at most size updates and MaxBatchBytes, in their order.
 // It yields each batch as soon as the batch is full.
-func (s Source) Batches(size int) iter.Seq2[[]Update, error] { return s.batches(size, false) }
+func (s Source) Batches(size int) iter.Seq2[[]Update, error] {
+	return s.batches(size, false, standsAlone)
+}
+
+func standsAlone(Update) bool { return false }
 
 // batches implements Batches. With splitRepeated, a tuple that the current batch already has begins
 // the next batch, so that the later update wins. Otherwise the server would refuse the batch.
-func (s Source) batches(size int, splitRepeated bool) iter.Seq2[[]Update, error] {
+//
+// If needsNext is true for an update, the next one is in the same batch, even if that batch then exceeds size.
+func (s Source) batches(size int, splitRepeated bool, needsNext func(Update) bool) iter.Seq2[[]Update, error] {
 	return func(yield func([]Update, error) bool) {
 		var b batch
+		// waiting holds the updates that need the next one.
+		var waiting []Update
 		for u, err := range s {
 			if err != nil {
 				yield(nil, err)
 				return
 			}
-			if !b.hasRoomFor(u) && !yield(b.take(), nil) {
+			if needsNext(u) {
+				waiting = append(waiting, u)
+				continue
+			}
+			isFull := !b.hasRoomFor(u) || len(b.updates) > 0 && len(b.updates)+len(waiting) >= size
+			if isFull && !yield(b.take(), nil) {
 				return
 			}
+			for _, earlier := range waiting {
+				b.add(earlier, splitRepeated)
+			}
+			waiting = waiting[:0]
 			b.add(u, splitRepeated)
 			if len(b.updates) >= size && !yield(b.take(), nil) {
 				return

@@ -53,8 +53,8 @@ type Change struct {
 	// not exist or has expired.
 	Before, After tuple.Tuple
 
-	// IsSuperseded reports that the tuple has changed again after the second token. An undo leaves
-	// such a tuple alone.
+	// IsSuperseded reports that the tuple has changed again after the second token, or that its relation is
+	// single and its object has got another tuple there. An undo leaves such a tuple alone.
 	IsSuperseded bool
 }
 
@@ -94,6 +94,9 @@ type Undo struct {
 	byKey         map[tuple.Key]*Change
 	schemaChanged bool
 
+	// inSingle holds the changes of single relations whose reversals write a tuple.
+	inSingle map[row][]*Change
+
 	// token is the consistency token up to which all changes have been read.
 	token string
 }
@@ -128,10 +131,31 @@ func NewUndo(ctx context.Context, c *client.Client, config UndoConfig) (*Undo, e
 		isOtherKind := config.Only != 0 && c.Kind() != config.Only
 		return c.Before == c.After || isOtherKind
 	})
+	if err := u.findSingle(ctx); err != nil {
+		return nil, err
+	}
 	if err := u.markSuperseded(ctx); err != nil {
 		return nil, err
 	}
 	return u, nil
+}
+
+// findSingle sets u.inSingle.
+func (u *Undo) findSingle(ctx context.Context) error {
+	if len(u.changes) == 0 {
+		return nil
+	}
+	schema, err := u.client.ReadSchema(ctx, client.ReadSchemaRequest{Tenant: u.config.Tenant, Consistency: client.Latest()})
+	if err != nil {
+		return err
+	}
+	u.inSingle = map[row][]*Change{}
+	for _, c := range u.changes {
+		if c.Kind() != Added && slices.Contains(schema.Constraints.Single, kindOf(c.Reversal()).String()) {
+			u.inSingle[rowOf(c.Before)] = append(u.inSingle[rowOf(c.Before)], c)
+		}
+	}
+	return nil
 }
 
 // Changes yields the selected changes in the order in which their tuples first changed.
@@ -207,6 +231,9 @@ func (u *Undo) record(d client.Difference) {
 func (u *Undo) markSuperseded(ctx context.Context) error {
 	_, err := u.readChanges(ctx, "", func(d client.Difference) {
 		if c := u.byKey[d.Key()]; c != nil {
+			c.IsSuperseded = true
+		}
+		for _, c := range u.inSingle[rowOf(d.New)] {
 			c.IsSuperseded = true
 		}
 	})

@@ -53,7 +53,7 @@ func (p *Plan) SetSync(fence client.SyncFence) { p.config.Sync = fence }
 // batches yields the updates of each write.
 func (p *Plan) batches(ctx context.Context) iter.Seq2[[]Update, error] {
 	if !p.isAtomic || p.total == 0 {
-		return p.ordered(ctx).Batches(p.config.BatchSize)
+		return p.ordered(ctx).batches(p.config.BatchSize, false, p.isMoveDeletion)
 	}
 	return func(yield func([]Update, error) bool) { yield(slices.Clone(p.onlyBatch), nil) }
 }

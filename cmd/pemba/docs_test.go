@@ -307,7 +307,7 @@ func TestDocs_SchemasAreTheExamples(t *testing.T) {
 	}
 }
 
-// A reader copies a recipe from its page, so the page must show the whole schema and all the invariants
+// A reader copies a recipe from its page, so the page must show the whole schema and all the constraints
 // that pemba has proved for it.
 func TestDocs_RecipesShowTheirFiles(t *testing.T) {
 	for _, name := range recipeFiles(t) {
@@ -316,9 +316,9 @@ func TestDocs_RecipesShowTheirFiles(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, invariants, _ := strings.Cut(text, "\nnever:")
+		constraints := text[regexp.MustCompile(`(?m)^(single|never):`).FindStringIndex(text)[0]:]
 		page := "../../docs/recipes/" + strings.TrimSuffix(filepath.Base(name), ".yaml") + ".md"
-		for language, want := range map[string]string{"zed": file.Schema.Text + "\n", "yaml": "never:" + invariants} {
+		for language, want := range map[string]string{"zed": file.Schema.Text + "\n", "yaml": constraints} {
 			got := strings.Join(blocks(t, page, language), "")
 			if diff := cmp.Diff(want, got); diff != "" {
 				t.Errorf("%s differs from %s (-the file +the page):\n%s", page, name, diff)

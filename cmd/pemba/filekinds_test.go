@@ -3,6 +3,7 @@ package main
 import (
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -83,7 +84,8 @@ func TestFiles_EveryCommandReadsEveryKind(t *testing.T) {
 			f.expect(t, f.hasSchema, "func ShelfTakerTuple(", "schema generate --lang go "+name)
 			f.expect(t, f.hasSchema, "", "schema diff schema.zed "+name)
 			status, _, stderr := pemba(f.text, "schema", "format", name)
-			if (status == 0) != (f.name == "schema.zed") || status != 0 && !strings.Contains(stderr, "only files that contain just a schema") {
+			canBeFormatted := slices.Contains([]string{"schema.zed", "policy.yaml", "converted.yaml", "seed.yaml"}, f.name)
+			if (status == 0) != canBeFormatted || status != 0 && !strings.Contains(stderr, "only schemas and validation files") {
 				t.Errorf("%s: schema format %s: got status %d and %q", f.name, name, status, stderr)
 			}
 		}

@@ -58,6 +58,9 @@ assertions:
     - document:menu#view@user:ann
     - document:diary#view@user:sam
 
+single:
+  - organization#platform
+  - document#organization
 never:
   # No administrator opens a private document, or shares any document.
   - document: ((view + edit) & private) - owner

@@ -7,7 +7,7 @@ schema: |-
     relation organization: organization
     relation assignee: user
 
-    permission manage = organization.all(manage_roles)
+    permission manage = organization->manage_roles
   }
 
   definition organization {
@@ -58,6 +58,8 @@ assertions:
     - role:acme/auditor#manage@user:cleo
     - role:acme/auditor#manage@user:bea
 
+single:
+  - role#organization
 never:
   # No role works for somebody outside the organization.
   - organization: view_invoices - (admin + member)

@@ -17,8 +17,8 @@ schema: |-
     relation editor: user
     relation viewer: user
 
-    permission edit = (editor + organization.all(manage)) & organization.all(belong)
-    permission view = (viewer + edit) & organization.all(belong)
+    permission edit = (editor + organization->manage) & organization->belong
+    permission view = (viewer + edit) & organization->belong
   }
 
 relationships: |-
@@ -46,6 +46,8 @@ assertions:
     - project:acme/rocket#view@user:bea
     - project:birch/garden#view@user:ann
 
+single:
+  - project#organization
 never:
   # Nobody outside the project's organization has access.
   - project: (view + edit) - (organization->admin + organization->member)

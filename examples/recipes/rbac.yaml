@@ -45,6 +45,8 @@ assertions:
     - report:forecast#edit@user:cleo
     - report:forecast#view@user:dan
 
+single:
+  - report#workspace
 never:
   # Each role includes the roles below it.
   - report: delete - edit

@@ -57,6 +57,9 @@ assertions:
     # Access flows down from a folder, never up from a document.
     - folder:designs#view@user:dan
 
+single:
+  - folder#parent
+  - document#folder
 never:
   # A block wins over every way to get access.
   - document: (view + manage) & blocked

@@ -50,6 +50,8 @@ assertions:
     - document:incident#retrieve@user:ann
     - document:contract#retrieve@user:ann
 
+single:
+  - document#folder
 never:
   # The model sees nothing that the user cannot open.
   - document: retrieve - view

@@ -21,7 +21,7 @@ const maxUnknown = 2
 // String formats the reason and up to maxShown remedies for a human reader, in at most maxLines lines:
 //
 //	no: user:emma cannot view page:salaries
-//	  granted by    user:emma -member-> workspace:acme -reader-> page:salaries
+//	  reached by    user:emma -member-> workspace:acme -reader-> page:salaries
 //	  cancelled by  page:salaries#restricted@user:*
 //	to allow it
 //	  delete page:salaries#restricted@user:*    38 more users could view it
@@ -32,8 +32,11 @@ func (r *Reason) format(lines int) string {
 	var out text
 	out.add("%s", r.headline())
 	label := "granted by"
-	if r.Err != "" {
+	switch {
+	case r.Err != "":
 		label = "reached"
+	case r.Decision == graph.Denied:
+		label = "reached by"
 	}
 	for i := range r.Access {
 		if i > 0 && r.Decision != graph.Denied {

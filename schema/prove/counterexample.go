@@ -63,6 +63,20 @@ func newCounterexample(b *budget, root *object, subjectType string) *Counterexam
 	return c
 }
 
+// Doubled returns the relations in which an object of c has several tuples.
+func (c *Counterexample) Doubled() (relations []schema.RelationName) {
+	isTaken := map[tuple.Key]bool{}
+	for _, t := range c.Tuples {
+		row := tuple.Key{Object: t.Object, Relation: t.Relation}
+		name := schema.RelationName{Type: t.Object.Type, Name: t.Relation}
+		if isTaken[row] && !slices.Contains(relations, name) {
+			relations = append(relations, name)
+		}
+		isTaken[row] = true
+	}
+	return relations
+}
+
 // tuple returns the simplest tuple that the schema allows for l. It lacks the object, and its subject is a wildcard.
 func (l link) tuple() Tuple {
 	cost := func(r schema.TypeRestriction) int {

@@ -273,7 +273,8 @@ func (f *formula) arrow(t term, a *schema.Arrow) literal {
 		f.search.budget.spend(allocationSteps / 4)
 		s := slot{relation: tupleset, typ: r.Type, userset: r.Relation}
 		grants = append(grants, f.childGrants(t, s, a.Target))
-		if !a.All {
+		// With at most one child, all children grant the target if some child does.
+		if !a.All || tupleset.isSingle {
 			continue
 		}
 		// A child whose type does not have the target denies it.

@@ -41,6 +41,8 @@ type member struct {
 	// id is unique within a problem.
 	id             int
 	mayNameSubject bool
+	// isSingle is set if an object has at most one tuple in the relation. Relation then has only the types that such a tuple can have.
+	isSingle bool
 	// component is equal for members that depend on each other. It is 0 until the member is explored.
 	component int
 }
@@ -69,6 +71,13 @@ func newProblem(b *budget, s *schema.Schema, invariant *schema.Invariant) *probl
 	}
 	declare(invariant.Type, &schema.Relation{Name: goal, Rewrite: invariant.Expr})
 	p.limitTo(b, invariant.For)
+	for _, name := range invariant.Single {
+		m := p.members[name]
+		b.spend(allocationSteps + len(m.Types))
+		narrowed := *m.Relation
+		narrowed.Types = slices.DeleteFunc(slices.Clone(m.Types), func(t schema.TypeRestriction) bool { return !t.FitsSingle() })
+		m.Relation, m.isSingle = &narrowed, true
+	}
 
 	e := &explorer{problem: p, budget: b, index: map[*member]int{}, isSubjectType: map[string]bool{}}
 	e.visit(p.member(invariant.Type, goal))

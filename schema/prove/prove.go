@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/pemba-authz/pemba/internal/system/pace"
 	"github.com/pemba-authz/pemba/schema"
@@ -69,7 +70,9 @@ func Prove(pause schema.Pauser, s *schema.Schema, invariant *schema.Invariant, c
 // for the invariant. It takes time proportional to the size of s.
 func Dependencies(s *schema.Schema, invariant *schema.Invariant) map[*schema.Relation]bool {
 	dependencies := map[*schema.Relation]bool{}
-	for _, r := range newProblem(&budget{pacer: pace.Unpaced(), left: math.MaxInt}, s, invariant).explored {
+	// For a single relation, the problem would have a copy instead of the relation of s.
+	general := &schema.Invariant{Type: invariant.Type, Expr: invariant.Expr, For: invariant.For}
+	for _, r := range newProblem(&budget{pacer: pace.Unpaced(), left: math.MaxInt}, s, general).explored {
 		dependencies[r] = true
 	}
 	return dependencies
@@ -163,6 +166,10 @@ func (p *prover) requireHolders(b *budget) error {
 func (p *prover) refute(b *budget, scope scope) (*Counterexample, error) {
 	confirm := func(c *Counterexample) (bool, error) {
 		b.spend(allocationSteps * (10 + len(c.Tuples)))
+		// Merging the occurrences of the subject can give it two tuples in a single relation.
+		if slices.ContainsFunc(c.Doubled(), func(r schema.RelationName) bool { return p.problem.members[r].isSingle }) {
+			return false, nil
+		}
 		return p.confirm(c)
 	}
 	var undecided error

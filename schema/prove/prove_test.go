@@ -249,3 +249,23 @@ func TestSolver_AgreesWithTruthTables(t *testing.T) {
 		}
 	}
 }
+
+func TestProve_AssumesSingleRelations(t *testing.T) {
+	s := parseSchema(t, features)
+	for line, want := range map[string]Verdict{
+		"doc: (folder->view - folder.all(view))":                    Proved,
+		"doc: (folder->member & folder->editor) - folder.all(edit)": Proved,
+		"doc: place & place->member":                                Proved,
+		"doc: folder->member & folder->editor":                      Violated,
+		"folder: (parent->view - parent->member) & parent->broken":  Violated,
+	} {
+		invariant := parseInvariant(t, s, line)
+		for _, single := range [][]schema.RelationName{nil, {{Type: "doc", Name: "folder"}, {Type: "doc", Name: "place"}, {Type: "folder", Name: "parent"}}} {
+			invariant.Single = single
+			got, err := newTrial(nil, s, defaultSettings, nil).prove(invariant)
+			if err != nil || got.Verdict != want && single != nil || got.Verdict != Violated && single == nil {
+				t.Errorf("%s with single %v: got %v and %v, want %v with single relations and a violation without", line, single, got.Verdict, err, want)
+			}
+		}
+	}
+}

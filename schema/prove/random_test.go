@@ -23,6 +23,8 @@ type trial struct {
 	schema   *schema.Schema
 	// world has the schema with a permission for each invariant so far. Its caveats return their argument.
 	world *oracle.World
+	// single lists the relations that all invariants assume to be single.
+	single []schema.RelationName
 	// proofs lists the invariants that were proved.
 	proofs []proof
 	counts map[string]int
@@ -104,8 +106,23 @@ func withContexts(tuples []Tuple) (out []tuple.Tuple) {
 	return out
 }
 
-// isCovered reports whether the "for" of the invariant allows all tuples that name the subject.
+// respectsSingle reports whether a store could have the tuples if the relations are single.
+func respectsSingle(single []schema.RelationName, tuples []tuple.Tuple) bool {
+	for i, t := range tuples {
+		isRival := func(o tuple.Tuple) bool { return o.Object == t.Object && o.Relation == t.Relation }
+		isForbidden := t.Subject.Relation != "" || t.Subject.IsWildcard() || t.Expires != 0
+		if slices.Contains(single, schema.RelationName{Type: t.Object.Type, Name: t.Relation}) && (isForbidden || slices.ContainsFunc(tuples[:i], isRival)) {
+			return false
+		}
+	}
+	return true
+}
+
+// isCovered reports whether the tuples respect the single relations, and the "for" of the invariant allows all that name the subject.
 func (tr *trial) isCovered(invariant *schema.Invariant, tuples []tuple.Tuple, subject tuple.Object) bool {
+	if !respectsSingle(invariant.Single, tuples) {
+		return false
+	}
 	if len(invariant.For) == 0 {
 		return true
 	}
@@ -186,7 +203,7 @@ func (tr *trial) refute(tuples []tuple.Tuple, subject tuple.Object) error {
 }
 
 func describe(invariant *schema.Invariant) string {
-	return fmt.Sprintf("%s: %s for %v", invariant.Type, schema.PrintExpr(invariant.Expr), invariant.For)
+	return fmt.Sprintf("%s: %s for %v, single %v", invariant.Type, schema.PrintExpr(invariant.Expr), invariant.For, invariant.Single)
 }
 
 func pick[T any](r *rand.Rand, choices []T) T { return choices[r.IntN(len(choices))] }
@@ -194,7 +211,7 @@ func pick[T any](r *rand.Rand, choices []T) T { return choices[r.IntN(len(choice
 func (tr *trial) randomInvariant() *schema.Invariant {
 	types := slices.DeleteFunc(slices.Clone(tr.schema.Definitions), func(d *schema.Definition) bool { return len(d.Relations) == 0 })
 	d := pick(tr.Rand, types)
-	invariant := &schema.Invariant{Type: d.Name, Expr: tr.randomExpr(d, 0)}
+	invariant := &schema.Invariant{Type: d.Name, Expr: tr.randomExpr(d, 0), Single: tr.single}
 	for tr.IntN(4) == 0 {
 		d := pick(tr.Rand, types)
 		if r := pick(tr.Rand, d.Relations); !r.IsPermission() {
@@ -235,6 +252,12 @@ func (tr *trial) proveRandom(n int) error {
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", describe(invariant), err)
+		}
+		if result.Verdict.IsProved() && len(tr.single) > 0 {
+			general, _ := tr.prove(&schema.Invariant{Type: invariant.Type, Expr: invariant.Expr, For: invariant.For})
+			if general.Verdict == Violated {
+				tr.counts["proved only with single"]++
+			}
 		}
 		tr.counts["invariants"]++
 		tr.counts[result.Verdict.String()]++
@@ -290,6 +313,9 @@ func (tr *trial) refuteOnRandomWorlds(n int) error {
 			if i%2 == 0 && tr.hasCycle(append(tuples, t)) || slices.ContainsFunc(tuples, func(o tuple.Tuple) bool { return o.Key() == t.Key() }) {
 				continue
 			}
+			if !respectsSingle(tr.single, append(tuples, t)) {
+				continue
+			}
 			if t.Expires != 0 && tr.IntN(4) == 0 {
 				t.Expires = 1
 			}
@@ -325,7 +351,16 @@ func (tr *trial) refuteOnAllWorlds(tuples, candidates []tuple.Tuple, more int) e
 func randomTrial(seed uint64, set settings, counts map[string]int) *trial {
 	r := rand.New(rand.NewPCG(seed, 7))
 	kinds := random.Kinds{Negation: seed%8 != 0, NegativeCycles: seed%4 != 1, Traits: seed%3 == 0, Dense: seed%5 == 0}
-	return newTrial(r, random.Schema(r, kinds), set, counts)
+	tr := newTrial(r, random.Schema(r, kinds), set, counts)
+	hasSingle := r.IntN(2) == 0
+	for _, d := range tr.schema.Definitions {
+		for _, relation := range d.Relations {
+			if hasSingle && slices.ContainsFunc(relation.Types, schema.TypeRestriction.FitsSingle) && r.IntN(3) > 0 {
+				tr.single = append(tr.single, schema.RelationName{Type: d.Name, Name: relation.Name})
+			}
+		}
+	}
+	return tr
 }
 
 // runRandomTrials runs trials until the prover has had the given number of invariants, and returns the first mistake.
@@ -357,7 +392,7 @@ func share(t *testing.T, short, full, simulation int) (uint64, int) {
 }
 
 func TestProve_AgreesWithTheOracleOnRandomWorlds(t *testing.T) {
-	seed, invariants := share(t, 300, 1500, 10_000)
+	seed, invariants := share(t, 300, 3000, 20_000)
 	counts := map[string]int{}
 	if err := runRandomTrials(seed, invariants, defaultSettings, counts); err != nil {
 		t.Fatal(err)
@@ -365,6 +400,9 @@ func TestProve_AgreesWithTheOracleOnRandomWorlds(t *testing.T) {
 	t.Log(counts)
 	if counts["proved"] < invariants/10 || counts["violated"] < invariants/10 {
 		t.Errorf("got %v, want at least a tenth proved and a tenth violated", counts)
+	}
+	if !testing.Short() && counts["proved only with single"] == 0 {
+		t.Errorf("got %v, want proofs that need single relations", counts)
 	}
 }
 

@@ -143,13 +143,19 @@ func (s *search) build(f *formula, o *object) answer {
 			o.links = append(o.links, link{in.fact, &object{typ: in.slot.typ}})
 		case in.kind == childGrants && isGrantedEarlier(f, in.fact):
 			// The child of the stronger fact serves both.
+		case s.forbidSecondSlot(f, in):
+			return answer{nil, unconditional}
 		default:
-			limits := s.limitsOf(f, in.slot)
+			limits := s.limitsOf(f, in)
 			child := s.findChild(in.fact, limits)
 			if child.object == nil {
 				return s.forbid(f, in, limits, child)
 			}
-			o.links = append(o.links, link{in.fact, child.object})
+			// Each child that is found for a single relation makes all its facts true, so the first one is enough.
+			hasChild := in.slot.relation.isSingle && slices.ContainsFunc(o.links, func(l link) bool { return l.slot == in.slot })
+			if !hasChild {
+				o.links = append(o.links, link{in.fact, child.object})
+			}
 			reliesOn = min(reliesOn, child.reliesOn)
 		}
 	}
@@ -163,22 +169,51 @@ func isGrantedEarlier(f *formula, key fact) bool {
 	return exists && f.solver.isTrue[l]
 }
 
-// limitsOf returns the false facts that limit every child in a slot: if no child grants view, each lacks it.
-func (s *search) limitsOf(f *formula, of slot) (limits []input) {
+// forbidSecondSlot reports whether the true fact wanted belongs to a single relation that also has a child of another
+// type in the solution of f. If so, it adds the clause that one of the two facts is false.
+func (s *search) forbidSecondSlot(f *formula, wanted input) bool {
+	if !wanted.slot.relation.isSingle {
+		return false
+	}
 	s.budget.spend(len(f.inputs))
 	for _, in := range f.inputs {
-		if in.slot == of && (in.kind == childGrants || in.kind == childLacks) && !f.isTrue(in) {
-			limits = append(limits, in)
+		if in.slot.relation == wanted.slot.relation && in.slot != wanted.slot && f.isTrue(in) {
+			f.require(wanted.literal.not(), in.literal.not())
+			return true
+		}
+	}
+	return false
+}
+
+// A limit is a condition that a child must meet because of the value of another fact.
+type limit struct {
+	condition
+	// unless is false in the current solution. Where it is true, the condition does not apply.
+	unless literal
+}
+
+// limitsOf returns the limits of the child that makes wanted true. A false fact limits every child in its slot: if no
+// child grants view, each lacks it. In a single relation a true fact does so too, because there is only one child.
+func (s *search) limitsOf(f *formula, wanted input) (limits []limit) {
+	s.budget.spend(len(f.inputs))
+	for _, in := range f.inputs {
+		switch {
+		case in.slot != wanted.slot || in == wanted || in.kind != childGrants && in.kind != childLacks:
+			// The fact says nothing more about this child.
+		case !f.isTrue(in):
+			limits = append(limits, limit{condition{in.target, in.kind == childLacks}, in.literal})
+		case in.slot.relation.isSingle:
+			limits = append(limits, limit{condition{in.target, in.kind == childGrants}, in.literal.not()})
 		}
 	}
 	return limits
 }
 
-// findChild looks for a child that makes a fact true, and leaves the limits false.
-func (s *search) findChild(wanted fact, limits []input) answer {
+// findChild looks for a child that makes a fact true, and keeps the limits.
+func (s *search) findChild(wanted fact, limits []limit) answer {
 	conditions := []condition{{wanted.target, wanted.kind != childLacks}}
-	for _, in := range limits {
-		conditions = append(conditions, condition{in.target, in.kind == childLacks})
+	for _, l := range limits {
+		conditions = append(conditions, l.condition)
 	}
 	if s.excludesSubject(wanted.slot) {
 		conditions = append(conditions, condition{s.problem.member(s.subjectType, self), false})
@@ -190,9 +225,9 @@ func (s *search) findChild(wanted fact, limits []input) answer {
 	return s.find(newDemand(wanted.slot.typ, focus, conditions), s.scope == acyclicData || wanted.kind == childGrantsEarlier)
 }
 
-// forbid adds the clause that wanted is false or one of the limits is true. First it drops the limits that
+// forbid adds the clause that wanted is false or one of the limits does not apply. First it drops the limits that
 // are not the cause of the failure, because the solver would otherwise try all their combinations.
-func (s *search) forbid(f *formula, wanted input, limits []input, failure answer) answer {
+func (s *search) forbid(f *formula, wanted input, limits []limit, failure answer) answer {
 	for i := len(limits) - 1; i >= 0 && len(limits) > 1; i-- {
 		fewer := slices.Delete(slices.Clone(limits), i, i+1)
 		child := s.findChild(wanted.fact, fewer)
@@ -202,8 +237,8 @@ func (s *search) forbid(f *formula, wanted input, limits []input, failure answer
 		}
 	}
 	literals := []literal{wanted.literal.not()}
-	for _, in := range limits {
-		literals = append(literals, in.literal)
+	for _, l := range limits {
+		literals = append(literals, l.unless)
 	}
 	f.require(literals...)
 	return failure

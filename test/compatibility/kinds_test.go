@@ -15,7 +15,11 @@ import (
 
 // laterKinds lists the kinds of recordkind.All that were added after the old archive was written. The code must work without
 // such records. If one replaces an old kind, a restore must convert the old records.
-var laterKinds = []recordkind.Kind{{Scope: recordkind.Tenants, Key: "sync-report/"}}
+var laterKinds = []recordkind.Kind{
+	{Scope: recordkind.Tenants, Key: "sync-report/"},
+	{Scope: recordkind.Tenants, Key: "constraints"},
+	{Scope: recordkind.Tenants, Key: "single"},
+}
 
 // retiredKinds lists the kinds in the old archive that the code no longer reads. Say for each why no revocation is lost with it.
 var retiredKinds = []recordkind.Kind{}

@@ -47,7 +47,7 @@ func (r restored) testTenants() {
 	t, ctx := r.t, r.t.Context()
 	r.wantEqual("number of schemas", len(harness.Must(testnode.Tenant(r.t, r.authz, "shop").Schemas().History(ctx, atLatest)).Versions), 2)
 	r.wantEqual("size limit", harness.Must(r.authz.TenantLimit(ctx, "shop")).MaxSize, 100<<20)
-	_, _, err := testnode.Tenant(r.t, r.authz, "deleted").Schemas().Read(ctx, atLatest)
+	_, err := testnode.Tenant(r.t, r.authz, "deleted").Schemas().Read(ctx, atLatest)
 	r.wantReason("deleted tenant", err, apierr.UnknownTenant)
 	_, err = r.authz.FinishRestore(ctx, tester, authz.RestoreEnd{Tenant: "unfinished", Source: "source"})
 	r.wantReason("end of a tenant's restore", err, accepted)

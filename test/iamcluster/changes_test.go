@@ -97,8 +97,9 @@ func TestConsumer_PausesAcrossHorizonSnapshotAndElection(t *testing.T) {
 		check(nil, err)
 		const model = "definition user {}\ndefinition doc { relation viewer: user }"
 		check(testnode.Store(t, leader.engine, store.ID).WriteModel(t.Context(), by, authz.Model{Original: []byte(model), Schema: model}))
-		_, first, err := testnode.Tenant(t, leader.engine, store.ID).Schemas().Read(t.Context(), latest)
+		read, err := testnode.Tenant(t, leader.engine, store.ID).Schemas().Read(t.Context(), latest)
 		check(nil, err)
+		first := read.Token
 
 		// Each step writes two tuples and deletes an earlier one.
 		key := func(n int) tuple.Tuple {

@@ -67,6 +67,7 @@ var plan = []row{
 	{"audit", 2, []string{"store", "tuple", "internal/system", "internal/work"}},
 	{"graph/oracle", testFloor, []string{everything}},
 	{"graph/impact", 2, []string{"graph", "schema", "store", "tuple"}},
+	{"graph/constraint", 2, []string{"graph", "schema", "store", "tuple"}},
 	{"graph/reason", 2, []string{"graph", "schema", "store", "tuple"}},
 	{"graph/review", 2, []string{"graph", "schema", "store", "tuple", "internal/system/pace"}},
 	{"graph", 2, []string{"schema", "store", "tuple", "internal/system/pace", "internal/system/prefetch"}},

@@ -51,6 +51,8 @@ var limitSections = []struct {
 	{"Schemas", "", []limit{
 		{"the text of a schema", "{bytes api/native.maxSchemaBytes}", fixed, TooLong},
 		{"the memory for compiling a schema", "1/{server.schemaMemoryDivisor} of the memory limit", "`--memory-limit`", TooLarge},
+		{"the constraints of a schema",
+			"{graph/constraint.MaxInvariants} invariants, {graph/constraint.MaxSingle} single relations, and {bytes graph/constraint.MaxBytes} in all", fixed, TooLarge},
 		{"schemas that a tenant keeps in its history", "{authz.schemaVersions}", fixed, ""},
 		{"nested parentheses, or exclusions in a row", "{schema.maxDepth}", fixed, InvalidSchema},
 		{"relations, subject types and parts of expressions that partials add", "{schema.maxIncluded}", fixed, InvalidSchema},

@@ -85,7 +85,7 @@ func (x SchemaChange_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SchemaChange_Kind.Descriptor instead.
 func (SchemaChange_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{15, 0}
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{16, 0}
 }
 
 // WriteSchemaRequest is a new schema.
@@ -102,8 +102,10 @@ type WriteSchemaRequest struct {
 	// Lets a caveat stop using a parameter for which tuples store values. These values then no longer
 	// restrict access, so by default such a schema is refused.
 	AllowUnusedValues bool `protobuf:"varint,4,opt,name=allow_unused_values,json=allowUnusedValues,proto3" json:"allow_unused_values,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// If set, these replace the tenant's constraints, even if they are empty. By default, the tenant keeps its constraints.
+	Constraints   *Constraints `protobuf:"bytes,5,opt,name=constraints,proto3" json:"constraints,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WriteSchemaRequest) Reset() {
@@ -162,6 +164,13 @@ func (x *WriteSchemaRequest) GetAllowUnusedValues() bool {
 		return x.AllowUnusedValues
 	}
 	return false
+}
+
+func (x *WriteSchemaRequest) GetConstraints() *Constraints {
+	if x != nil {
+		return x.Constraints
+	}
+	return nil
 }
 
 // WriteSchemaResponse means that the schema is durable and used.
@@ -364,7 +373,9 @@ type ReadSchemaResponse struct {
 	// Token of the revision that was read.
 	Token string `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
 	// Time by which the server decides now, for example whether a tuple has expired.
-	Time          *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=time,proto3" json:"time,omitempty"`
+	Time *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=time,proto3" json:"time,omitempty"`
+	// The constraints that were stored with this schema, if there are any.
+	Constraints   *Constraints `protobuf:"bytes,4,opt,name=constraints,proto3" json:"constraints,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -416,6 +427,13 @@ func (x *ReadSchemaResponse) GetToken() string {
 func (x *ReadSchemaResponse) GetTime() *timestamppb.Timestamp {
 	if x != nil {
 		return x.Time
+	}
+	return nil
+}
+
+func (x *ReadSchemaResponse) GetConstraints() *Constraints {
+	if x != nil {
+		return x.Constraints
 	}
 	return nil
 }
@@ -813,8 +831,10 @@ type DiffSchemaRequest struct {
 	ImpactTime *durationpb.Duration `protobuf:"bytes,5,opt,name=impact_time,json=impactTime,proto3" json:"impact_time,omitempty"`
 	// See WriteSchemaRequest.allow_unused_values.
 	AllowUnusedValues bool `protobuf:"varint,6,opt,name=allow_unused_values,json=allowUnusedValues,proto3" json:"allow_unused_values,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// See WriteSchemaRequest.constraints.
+	Constraints   *Constraints `protobuf:"bytes,7,opt,name=constraints,proto3" json:"constraints,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DiffSchemaRequest) Reset() {
@@ -889,6 +909,13 @@ func (x *DiffSchemaRequest) GetAllowUnusedValues() bool {
 	return false
 }
 
+func (x *DiffSchemaRequest) GetConstraints() *Constraints {
+	if x != nil {
+		return x.Constraints
+	}
+	return nil
+}
+
 // DiffSchemaResponse lists the differences.
 type DiffSchemaResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -908,13 +935,15 @@ type DiffSchemaResponse struct {
 	// What the changes do to existing types, relations and permissions, whatever tuples are stored.
 	// Those that are not listed allow and deny the same subjects as before.
 	Effects []*SchemaEffect `protobuf:"bytes,7,rep,name=effects,proto3" json:"effects,omitempty"`
-	// Why WriteSchema would refuse the schema, in human-readable form: because of orphans, the tenant's
+	// Why WriteSchema would refuse the schema, in human-readable form: because of orphans, a constraint, the tenant's
 	// limit, or because the tenant is an OpenFGA store. It is empty if none of these applies.
 	Refusal string `protobuf:"bytes,8,opt,name=refusal,proto3" json:"refusal,omitempty"`
 	// True if the tenant has a schema.
 	HasSchema bool `protobuf:"varint,9,opt,name=has_schema,json=hasSchema,proto3" json:"has_schema,omitempty"`
 	// True if the tenant has tuples now.
-	HasTuples     bool `protobuf:"varint,10,opt,name=has_tuples,json=hasTuples,proto3" json:"has_tuples,omitempty"`
+	HasTuples bool `protobuf:"varint,10,opt,name=has_tuples,json=hasTuples,proto3" json:"has_tuples,omitempty"`
+	// The constraints after the write, followed by those that it would remove.
+	Constraints   []*ConstraintResult `protobuf:"bytes,11,rep,name=constraints,proto3" json:"constraints,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1019,6 +1048,96 @@ func (x *DiffSchemaResponse) GetHasTuples() bool {
 	return false
 }
 
+func (x *DiffSchemaResponse) GetConstraints() []*ConstraintResult {
+	if x != nil {
+		return x.Constraints
+	}
+	return nil
+}
+
+// ConstraintResult says what a schema write would do to a constraint.
+type ConstraintResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The constraint, such as "single project#organization" or "never project: edit - view".
+	Constraint string `protobuf:"bytes,1,opt,name=constraint,proto3" json:"constraint,omitempty"`
+	// KIND_ADDED, KIND_REMOVED, or KIND_UNSPECIFIED if the tenant keeps the constraint. A changed
+	// constraint is removed and added.
+	Change SchemaChange_Kind `protobuf:"varint,2,opt,name=change,proto3,enum=pemba.v1.SchemaChange_Kind" json:"change,omitempty"`
+	// True if the constraint keeps the schema from being written.
+	Fails bool `protobuf:"varint,3,opt,name=fails,proto3" json:"fails,omitempty"`
+	// The result in human-readable form, such as "proved". It is empty for a removed constraint.
+	Verdict string `protobuf:"bytes,4,opt,name=verdict,proto3" json:"verdict,omitempty"`
+	// The lines of a counterexample: tuples, and comments that begin with "//".
+	Counterexample []string `protobuf:"bytes,5,rep,name=counterexample,proto3" json:"counterexample,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *ConstraintResult) Reset() {
+	*x = ConstraintResult{}
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConstraintResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConstraintResult) ProtoMessage() {}
+
+func (x *ConstraintResult) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConstraintResult.ProtoReflect.Descriptor instead.
+func (*ConstraintResult) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *ConstraintResult) GetConstraint() string {
+	if x != nil {
+		return x.Constraint
+	}
+	return ""
+}
+
+func (x *ConstraintResult) GetChange() SchemaChange_Kind {
+	if x != nil {
+		return x.Change
+	}
+	return SchemaChange_KIND_UNSPECIFIED
+}
+
+func (x *ConstraintResult) GetFails() bool {
+	if x != nil {
+		return x.Fails
+	}
+	return false
+}
+
+func (x *ConstraintResult) GetVerdict() string {
+	if x != nil {
+		return x.Verdict
+	}
+	return ""
+}
+
+func (x *ConstraintResult) GetCounterexample() []string {
+	if x != nil {
+		return x.Counterexample
+	}
+	return nil
+}
+
 // SchemaEffect is the combined effect of all changes on one type, relation or permission.
 type SchemaEffect struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1034,7 +1153,7 @@ type SchemaEffect struct {
 
 func (x *SchemaEffect) Reset() {
 	*x = SchemaEffect{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[13]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1046,7 +1165,7 @@ func (x *SchemaEffect) String() string {
 func (*SchemaEffect) ProtoMessage() {}
 
 func (x *SchemaEffect) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[13]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1059,7 +1178,7 @@ func (x *SchemaEffect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaEffect.ProtoReflect.Descriptor instead.
 func (*SchemaEffect) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{13}
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SchemaEffect) GetKind() SchemaChange_Kind {
@@ -1099,7 +1218,7 @@ type SchemaImpact struct {
 
 func (x *SchemaImpact) Reset() {
 	*x = SchemaImpact{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[14]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1111,7 +1230,7 @@ func (x *SchemaImpact) String() string {
 func (*SchemaImpact) ProtoMessage() {}
 
 func (x *SchemaImpact) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[14]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1124,7 +1243,7 @@ func (x *SchemaImpact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaImpact.ProtoReflect.Descriptor instead.
 func (*SchemaImpact) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{14}
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SchemaImpact) GetPermissions() []*PermissionImpact {
@@ -1171,7 +1290,7 @@ type SchemaChange struct {
 
 func (x *SchemaChange) Reset() {
 	*x = SchemaChange{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[15]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1183,7 +1302,7 @@ func (x *SchemaChange) String() string {
 func (*SchemaChange) ProtoMessage() {}
 
 func (x *SchemaChange) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[15]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1196,7 +1315,7 @@ func (x *SchemaChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaChange.ProtoReflect.Descriptor instead.
 func (*SchemaChange) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{15}
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SchemaChange) GetKind() SchemaChange_Kind {
@@ -1268,7 +1387,7 @@ type OrphanedTuples struct {
 
 func (x *OrphanedTuples) Reset() {
 	*x = OrphanedTuples{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[16]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1280,7 +1399,7 @@ func (x *OrphanedTuples) String() string {
 func (*OrphanedTuples) ProtoMessage() {}
 
 func (x *OrphanedTuples) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[16]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1293,7 +1412,7 @@ func (x *OrphanedTuples) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrphanedTuples.ProtoReflect.Descriptor instead.
 func (*OrphanedTuples) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{16}
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *OrphanedTuples) GetShape() string {
@@ -1344,7 +1463,7 @@ type SchemaHistoryRequest struct {
 
 func (x *SchemaHistoryRequest) Reset() {
 	*x = SchemaHistoryRequest{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[17]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1356,7 +1475,7 @@ func (x *SchemaHistoryRequest) String() string {
 func (*SchemaHistoryRequest) ProtoMessage() {}
 
 func (x *SchemaHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[17]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1369,7 +1488,7 @@ func (x *SchemaHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaHistoryRequest.ProtoReflect.Descriptor instead.
 func (*SchemaHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{17}
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SchemaHistoryRequest) GetTenant() string {
@@ -1402,7 +1521,7 @@ type SchemaHistoryResponse struct {
 
 func (x *SchemaHistoryResponse) Reset() {
 	*x = SchemaHistoryResponse{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[18]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1414,7 +1533,7 @@ func (x *SchemaHistoryResponse) String() string {
 func (*SchemaHistoryResponse) ProtoMessage() {}
 
 func (x *SchemaHistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[18]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1427,7 +1546,7 @@ func (x *SchemaHistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaHistoryResponse.ProtoReflect.Descriptor instead.
 func (*SchemaHistoryResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{18}
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SchemaHistoryResponse) GetVersions() []*SchemaVersion {
@@ -1454,7 +1573,7 @@ func (x *SchemaHistoryResponse) GetOldestToken() string {
 // SchemaVersion is one schema that was written.
 type SchemaVersion struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Counts the tenant's schemas from 1. Writing the text that is in force adds no version.
+	// Counts the tenant's schemas from 1. Writing the text and constraints that are in force adds no version.
 	Number uint64 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
 	// Size of its text, in bytes.
 	Bytes int64 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
@@ -1468,7 +1587,7 @@ type SchemaVersion struct {
 
 func (x *SchemaVersion) Reset() {
 	*x = SchemaVersion{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[19]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1480,7 +1599,7 @@ func (x *SchemaVersion) String() string {
 func (*SchemaVersion) ProtoMessage() {}
 
 func (x *SchemaVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[19]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1493,7 +1612,7 @@ func (x *SchemaVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaVersion.ProtoReflect.Descriptor instead.
 func (*SchemaVersion) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{19}
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SchemaVersion) GetNumber() uint64 {
@@ -1541,7 +1660,7 @@ type DiffChecksRequest struct {
 
 func (x *DiffChecksRequest) Reset() {
 	*x = DiffChecksRequest{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[20]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1553,7 +1672,7 @@ func (x *DiffChecksRequest) String() string {
 func (*DiffChecksRequest) ProtoMessage() {}
 
 func (x *DiffChecksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[20]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1566,7 +1685,7 @@ func (x *DiffChecksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffChecksRequest.ProtoReflect.Descriptor instead.
 func (*DiffChecksRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{20}
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DiffChecksRequest) GetTenant() string {
@@ -1613,7 +1732,7 @@ type DiffChecksResponse struct {
 
 func (x *DiffChecksResponse) Reset() {
 	*x = DiffChecksResponse{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[21]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1625,7 +1744,7 @@ func (x *DiffChecksResponse) String() string {
 func (*DiffChecksResponse) ProtoMessage() {}
 
 func (x *DiffChecksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[21]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1638,7 +1757,7 @@ func (x *DiffChecksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffChecksResponse.ProtoReflect.Descriptor instead.
 func (*DiffChecksResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{21}
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DiffChecksResponse) GetDifferences() []*DiffChecksResponse_Difference {
@@ -1683,7 +1802,7 @@ type ObjectType_Relation struct {
 
 func (x *ObjectType_Relation) Reset() {
 	*x = ObjectType_Relation{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[22]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1695,7 +1814,7 @@ func (x *ObjectType_Relation) String() string {
 func (*ObjectType_Relation) ProtoMessage() {}
 
 func (x *ObjectType_Relation) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[22]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1765,7 +1884,7 @@ type ObjectType_SubjectKind struct {
 
 func (x *ObjectType_SubjectKind) Reset() {
 	*x = ObjectType_SubjectKind{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[23]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1777,7 +1896,7 @@ func (x *ObjectType_SubjectKind) String() string {
 func (*ObjectType_SubjectKind) ProtoMessage() {}
 
 func (x *ObjectType_SubjectKind) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[23]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1841,7 +1960,7 @@ type DiffChecksRequest_Check struct {
 
 func (x *DiffChecksRequest_Check) Reset() {
 	*x = DiffChecksRequest_Check{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[24]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1853,7 +1972,7 @@ func (x *DiffChecksRequest_Check) String() string {
 func (*DiffChecksRequest_Check) ProtoMessage() {}
 
 func (x *DiffChecksRequest_Check) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[24]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1866,7 +1985,7 @@ func (x *DiffChecksRequest_Check) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffChecksRequest_Check.ProtoReflect.Descriptor instead.
 func (*DiffChecksRequest_Check) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{20, 0}
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{21, 0}
 }
 
 func (x *DiffChecksRequest_Check) GetItem() *BatchCheckItem {
@@ -1900,7 +2019,7 @@ type DiffChecksResponse_Difference struct {
 
 func (x *DiffChecksResponse_Difference) Reset() {
 	*x = DiffChecksResponse_Difference{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[25]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1912,7 +2031,7 @@ func (x *DiffChecksResponse_Difference) String() string {
 func (*DiffChecksResponse_Difference) ProtoMessage() {}
 
 func (x *DiffChecksResponse_Difference) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[25]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1925,7 +2044,7 @@ func (x *DiffChecksResponse_Difference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffChecksResponse_Difference.ProtoReflect.Descriptor instead.
 func (*DiffChecksResponse_Difference) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{21, 0}
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{22, 0}
 }
 
 func (x *DiffChecksResponse_Difference) GetIndex() uint32 {
@@ -1960,12 +2079,13 @@ var File_pemba_v1_schema_service_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_schema_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpemba/v1/schema_service.proto\x12\bpemba.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1apemba/v1/consistency.proto\x1a\x19pemba/v1/permission.proto\x1a\x14pemba/v1/tuple.proto\"\xa2\x01\n" +
+	"\x1dpemba/v1/schema_service.proto\x12\bpemba.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1apemba/v1/consistency.proto\x1a\x1apemba/v1/constraints.proto\x1a\x19pemba/v1/permission.proto\x1a\x14pemba/v1/tuple.proto\"\xdb\x01\n" +
 	"\x12WriteSchemaRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x16\n" +
 	"\x06schema\x18\x02 \x01(\tR\x06schema\x12,\n" +
 	"\x12if_unchanged_since\x18\x03 \x01(\tR\x10ifUnchangedSince\x12.\n" +
-	"\x13allow_unused_values\x18\x04 \x01(\bR\x11allowUnusedValues\"`\n" +
+	"\x13allow_unused_values\x18\x04 \x01(\bR\x11allowUnusedValues\x127\n" +
+	"\vconstraints\x18\x05 \x01(\v2\x15.pemba.v1.ConstraintsR\vconstraints\"`\n" +
 	"\x13WriteSchemaResponse\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x123\n" +
 	"\bwarnings\x18\x02 \x03(\v2\x17.pemba.v1.SchemaWarningR\bwarnings\"i\n" +
@@ -1977,11 +2097,12 @@ const file_pemba_v1_schema_service_proto_rawDesc = "" +
 	"\x11ReadSchemaRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x127\n" +
 	"\vconsistency\x18\x02 \x01(\v2\x15.pemba.v1.ConsistencyR\vconsistency\x12\x18\n" +
-	"\aversion\x18\x03 \x01(\x04R\aversion\"r\n" +
+	"\aversion\x18\x03 \x01(\x04R\aversion\"\xab\x01\n" +
 	"\x12ReadSchemaResponse\x12\x16\n" +
 	"\x06schema\x18\x01 \x01(\tR\x06schema\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12.\n" +
-	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"h\n" +
+	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x127\n" +
+	"\vconstraints\x18\x04 \x01(\v2\x15.pemba.v1.ConstraintsR\vconstraints\"h\n" +
 	"\x15DescribeSchemaRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x127\n" +
 	"\vconsistency\x18\x02 \x01(\v2\x15.pemba.v1.ConsistencyR\vconsistency\"Z\n" +
@@ -2023,7 +2144,7 @@ const file_pemba_v1_schema_service_proto_rawDesc = "" +
 	"\x06caveat\x18\x04 \x01(\tR\x06caveat\x12\x1e\n" +
 	"\n" +
 	"expiration\x18\x05 \x01(\bR\n" +
-	"expiration\"\x80\x02\n" +
+	"expiration\"\xb9\x02\n" +
 	"\x11DiffSchemaRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x16\n" +
 	"\x06schema\x18\x02 \x01(\tR\x06schema\x127\n" +
@@ -2031,7 +2152,8 @@ const file_pemba_v1_schema_service_proto_rawDesc = "" +
 	"\x06impact\x18\x04 \x01(\bR\x06impact\x12:\n" +
 	"\vimpact_time\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\n" +
 	"impactTime\x12.\n" +
-	"\x13allow_unused_values\x18\x06 \x01(\bR\x11allowUnusedValues\"\x93\x03\n" +
+	"\x13allow_unused_values\x18\x06 \x01(\bR\x11allowUnusedValues\x127\n" +
+	"\vconstraints\x18\a \x01(\v2\x15.pemba.v1.ConstraintsR\vconstraints\"\xd1\x03\n" +
 	"\x12DiffSchemaResponse\x120\n" +
 	"\achanges\x18\x01 \x03(\v2\x16.pemba.v1.SchemaChangeR\achanges\x122\n" +
 	"\aorphans\x18\x02 \x03(\v2\x18.pemba.v1.OrphanedTuplesR\aorphans\x123\n" +
@@ -2045,7 +2167,16 @@ const file_pemba_v1_schema_service_proto_rawDesc = "" +
 	"has_schema\x18\t \x01(\bR\thasSchema\x12\x1d\n" +
 	"\n" +
 	"has_tuples\x18\n" +
-	" \x01(\bR\thasTuples\"g\n" +
+	" \x01(\bR\thasTuples\x12<\n" +
+	"\vconstraints\x18\v \x03(\v2\x1a.pemba.v1.ConstraintResultR\vconstraints\"\xbf\x01\n" +
+	"\x10ConstraintResult\x12\x1e\n" +
+	"\n" +
+	"constraint\x18\x01 \x01(\tR\n" +
+	"constraint\x123\n" +
+	"\x06change\x18\x02 \x01(\x0e2\x1b.pemba.v1.SchemaChange.KindR\x06change\x12\x14\n" +
+	"\x05fails\x18\x03 \x01(\bR\x05fails\x12\x18\n" +
+	"\averdict\x18\x04 \x01(\tR\averdict\x12&\n" +
+	"\x0ecounterexample\x18\x05 \x03(\tR\x0ecounterexample\"g\n" +
 	"\fSchemaEffect\x12/\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1b.pemba.v1.SchemaChange.KindR\x04kind\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\tR\x04type\x12\x12\n" +
@@ -2132,7 +2263,7 @@ func file_pemba_v1_schema_service_proto_rawDescGZIP() []byte {
 }
 
 var file_pemba_v1_schema_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_pemba_v1_schema_service_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_pemba_v1_schema_service_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_pemba_v1_schema_service_proto_goTypes = []any{
 	(SchemaChange_Kind)(0),                // 0: pemba.v1.SchemaChange.Kind
 	(*WriteSchemaRequest)(nil),            // 1: pemba.v1.WriteSchemaRequest
@@ -2148,77 +2279,84 @@ var file_pemba_v1_schema_service_proto_goTypes = []any{
 	(*ObjectType)(nil),                    // 11: pemba.v1.ObjectType
 	(*DiffSchemaRequest)(nil),             // 12: pemba.v1.DiffSchemaRequest
 	(*DiffSchemaResponse)(nil),            // 13: pemba.v1.DiffSchemaResponse
-	(*SchemaEffect)(nil),                  // 14: pemba.v1.SchemaEffect
-	(*SchemaImpact)(nil),                  // 15: pemba.v1.SchemaImpact
-	(*SchemaChange)(nil),                  // 16: pemba.v1.SchemaChange
-	(*OrphanedTuples)(nil),                // 17: pemba.v1.OrphanedTuples
-	(*SchemaHistoryRequest)(nil),          // 18: pemba.v1.SchemaHistoryRequest
-	(*SchemaHistoryResponse)(nil),         // 19: pemba.v1.SchemaHistoryResponse
-	(*SchemaVersion)(nil),                 // 20: pemba.v1.SchemaVersion
-	(*DiffChecksRequest)(nil),             // 21: pemba.v1.DiffChecksRequest
-	(*DiffChecksResponse)(nil),            // 22: pemba.v1.DiffChecksResponse
-	(*ObjectType_Relation)(nil),           // 23: pemba.v1.ObjectType.Relation
-	(*ObjectType_SubjectKind)(nil),        // 24: pemba.v1.ObjectType.SubjectKind
-	(*DiffChecksRequest_Check)(nil),       // 25: pemba.v1.DiffChecksRequest.Check
-	(*DiffChecksResponse_Difference)(nil), // 26: pemba.v1.DiffChecksResponse.Difference
-	(*Consistency)(nil),                   // 27: pemba.v1.Consistency
-	(*timestamppb.Timestamp)(nil),         // 28: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),           // 29: google.protobuf.Duration
-	(*PermissionImpact)(nil),              // 30: pemba.v1.PermissionImpact
-	(*BatchCheckItem)(nil),                // 31: pemba.v1.BatchCheckItem
-	(*Tuple)(nil),                         // 32: pemba.v1.Tuple
-	(Decision)(0),                         // 33: pemba.v1.Decision
+	(*ConstraintResult)(nil),              // 14: pemba.v1.ConstraintResult
+	(*SchemaEffect)(nil),                  // 15: pemba.v1.SchemaEffect
+	(*SchemaImpact)(nil),                  // 16: pemba.v1.SchemaImpact
+	(*SchemaChange)(nil),                  // 17: pemba.v1.SchemaChange
+	(*OrphanedTuples)(nil),                // 18: pemba.v1.OrphanedTuples
+	(*SchemaHistoryRequest)(nil),          // 19: pemba.v1.SchemaHistoryRequest
+	(*SchemaHistoryResponse)(nil),         // 20: pemba.v1.SchemaHistoryResponse
+	(*SchemaVersion)(nil),                 // 21: pemba.v1.SchemaVersion
+	(*DiffChecksRequest)(nil),             // 22: pemba.v1.DiffChecksRequest
+	(*DiffChecksResponse)(nil),            // 23: pemba.v1.DiffChecksResponse
+	(*ObjectType_Relation)(nil),           // 24: pemba.v1.ObjectType.Relation
+	(*ObjectType_SubjectKind)(nil),        // 25: pemba.v1.ObjectType.SubjectKind
+	(*DiffChecksRequest_Check)(nil),       // 26: pemba.v1.DiffChecksRequest.Check
+	(*DiffChecksResponse_Difference)(nil), // 27: pemba.v1.DiffChecksResponse.Difference
+	(*Constraints)(nil),                   // 28: pemba.v1.Constraints
+	(*Consistency)(nil),                   // 29: pemba.v1.Consistency
+	(*timestamppb.Timestamp)(nil),         // 30: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),           // 31: google.protobuf.Duration
+	(*PermissionImpact)(nil),              // 32: pemba.v1.PermissionImpact
+	(*BatchCheckItem)(nil),                // 33: pemba.v1.BatchCheckItem
+	(*Tuple)(nil),                         // 34: pemba.v1.Tuple
+	(Decision)(0),                         // 35: pemba.v1.Decision
 }
 var file_pemba_v1_schema_service_proto_depIdxs = []int32{
-	3,  // 0: pemba.v1.WriteSchemaResponse.warnings:type_name -> pemba.v1.SchemaWarning
-	27, // 1: pemba.v1.ReadSchemaRequest.consistency:type_name -> pemba.v1.Consistency
-	28, // 2: pemba.v1.ReadSchemaResponse.time:type_name -> google.protobuf.Timestamp
-	27, // 3: pemba.v1.DescribeSchemaRequest.consistency:type_name -> pemba.v1.Consistency
-	11, // 4: pemba.v1.DescribeSchemaResponse.types:type_name -> pemba.v1.ObjectType
-	10, // 5: pemba.v1.ValidateSchemaResponse.errors:type_name -> pemba.v1.SchemaError
-	3,  // 6: pemba.v1.ValidateSchemaResponse.warnings:type_name -> pemba.v1.SchemaWarning
-	11, // 7: pemba.v1.ValidateSchemaResponse.types:type_name -> pemba.v1.ObjectType
-	23, // 8: pemba.v1.ObjectType.relations:type_name -> pemba.v1.ObjectType.Relation
-	27, // 9: pemba.v1.DiffSchemaRequest.consistency:type_name -> pemba.v1.Consistency
-	29, // 10: pemba.v1.DiffSchemaRequest.impact_time:type_name -> google.protobuf.Duration
-	16, // 11: pemba.v1.DiffSchemaResponse.changes:type_name -> pemba.v1.SchemaChange
-	17, // 12: pemba.v1.DiffSchemaResponse.orphans:type_name -> pemba.v1.OrphanedTuples
-	3,  // 13: pemba.v1.DiffSchemaResponse.warnings:type_name -> pemba.v1.SchemaWarning
-	15, // 14: pemba.v1.DiffSchemaResponse.impact:type_name -> pemba.v1.SchemaImpact
-	14, // 15: pemba.v1.DiffSchemaResponse.effects:type_name -> pemba.v1.SchemaEffect
-	0,  // 16: pemba.v1.SchemaEffect.kind:type_name -> pemba.v1.SchemaChange.Kind
-	30, // 17: pemba.v1.SchemaImpact.permissions:type_name -> pemba.v1.PermissionImpact
-	0,  // 18: pemba.v1.SchemaChange.kind:type_name -> pemba.v1.SchemaChange.Kind
-	27, // 19: pemba.v1.SchemaHistoryRequest.consistency:type_name -> pemba.v1.Consistency
-	20, // 20: pemba.v1.SchemaHistoryResponse.versions:type_name -> pemba.v1.SchemaVersion
-	28, // 21: pemba.v1.SchemaVersion.write_time:type_name -> google.protobuf.Timestamp
-	25, // 22: pemba.v1.DiffChecksRequest.checks:type_name -> pemba.v1.DiffChecksRequest.Check
-	27, // 23: pemba.v1.DiffChecksRequest.consistency:type_name -> pemba.v1.Consistency
-	26, // 24: pemba.v1.DiffChecksResponse.differences:type_name -> pemba.v1.DiffChecksResponse.Difference
-	24, // 25: pemba.v1.ObjectType.Relation.subject_kinds:type_name -> pemba.v1.ObjectType.SubjectKind
-	31, // 26: pemba.v1.DiffChecksRequest.Check.item:type_name -> pemba.v1.BatchCheckItem
-	32, // 27: pemba.v1.DiffChecksRequest.Check.contextual_tuples:type_name -> pemba.v1.Tuple
-	33, // 28: pemba.v1.DiffChecksResponse.Difference.before:type_name -> pemba.v1.Decision
-	33, // 29: pemba.v1.DiffChecksResponse.Difference.after:type_name -> pemba.v1.Decision
-	1,  // 30: pemba.v1.SchemaService.WriteSchema:input_type -> pemba.v1.WriteSchemaRequest
-	4,  // 31: pemba.v1.SchemaService.ReadSchema:input_type -> pemba.v1.ReadSchemaRequest
-	6,  // 32: pemba.v1.SchemaService.DescribeSchema:input_type -> pemba.v1.DescribeSchemaRequest
-	8,  // 33: pemba.v1.SchemaService.ValidateSchema:input_type -> pemba.v1.ValidateSchemaRequest
-	12, // 34: pemba.v1.SchemaService.DiffSchema:input_type -> pemba.v1.DiffSchemaRequest
-	21, // 35: pemba.v1.SchemaService.DiffChecks:input_type -> pemba.v1.DiffChecksRequest
-	18, // 36: pemba.v1.SchemaService.SchemaHistory:input_type -> pemba.v1.SchemaHistoryRequest
-	2,  // 37: pemba.v1.SchemaService.WriteSchema:output_type -> pemba.v1.WriteSchemaResponse
-	5,  // 38: pemba.v1.SchemaService.ReadSchema:output_type -> pemba.v1.ReadSchemaResponse
-	7,  // 39: pemba.v1.SchemaService.DescribeSchema:output_type -> pemba.v1.DescribeSchemaResponse
-	9,  // 40: pemba.v1.SchemaService.ValidateSchema:output_type -> pemba.v1.ValidateSchemaResponse
-	13, // 41: pemba.v1.SchemaService.DiffSchema:output_type -> pemba.v1.DiffSchemaResponse
-	22, // 42: pemba.v1.SchemaService.DiffChecks:output_type -> pemba.v1.DiffChecksResponse
-	19, // 43: pemba.v1.SchemaService.SchemaHistory:output_type -> pemba.v1.SchemaHistoryResponse
-	37, // [37:44] is the sub-list for method output_type
-	30, // [30:37] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	28, // 0: pemba.v1.WriteSchemaRequest.constraints:type_name -> pemba.v1.Constraints
+	3,  // 1: pemba.v1.WriteSchemaResponse.warnings:type_name -> pemba.v1.SchemaWarning
+	29, // 2: pemba.v1.ReadSchemaRequest.consistency:type_name -> pemba.v1.Consistency
+	30, // 3: pemba.v1.ReadSchemaResponse.time:type_name -> google.protobuf.Timestamp
+	28, // 4: pemba.v1.ReadSchemaResponse.constraints:type_name -> pemba.v1.Constraints
+	29, // 5: pemba.v1.DescribeSchemaRequest.consistency:type_name -> pemba.v1.Consistency
+	11, // 6: pemba.v1.DescribeSchemaResponse.types:type_name -> pemba.v1.ObjectType
+	10, // 7: pemba.v1.ValidateSchemaResponse.errors:type_name -> pemba.v1.SchemaError
+	3,  // 8: pemba.v1.ValidateSchemaResponse.warnings:type_name -> pemba.v1.SchemaWarning
+	11, // 9: pemba.v1.ValidateSchemaResponse.types:type_name -> pemba.v1.ObjectType
+	24, // 10: pemba.v1.ObjectType.relations:type_name -> pemba.v1.ObjectType.Relation
+	29, // 11: pemba.v1.DiffSchemaRequest.consistency:type_name -> pemba.v1.Consistency
+	31, // 12: pemba.v1.DiffSchemaRequest.impact_time:type_name -> google.protobuf.Duration
+	28, // 13: pemba.v1.DiffSchemaRequest.constraints:type_name -> pemba.v1.Constraints
+	17, // 14: pemba.v1.DiffSchemaResponse.changes:type_name -> pemba.v1.SchemaChange
+	18, // 15: pemba.v1.DiffSchemaResponse.orphans:type_name -> pemba.v1.OrphanedTuples
+	3,  // 16: pemba.v1.DiffSchemaResponse.warnings:type_name -> pemba.v1.SchemaWarning
+	16, // 17: pemba.v1.DiffSchemaResponse.impact:type_name -> pemba.v1.SchemaImpact
+	15, // 18: pemba.v1.DiffSchemaResponse.effects:type_name -> pemba.v1.SchemaEffect
+	14, // 19: pemba.v1.DiffSchemaResponse.constraints:type_name -> pemba.v1.ConstraintResult
+	0,  // 20: pemba.v1.ConstraintResult.change:type_name -> pemba.v1.SchemaChange.Kind
+	0,  // 21: pemba.v1.SchemaEffect.kind:type_name -> pemba.v1.SchemaChange.Kind
+	32, // 22: pemba.v1.SchemaImpact.permissions:type_name -> pemba.v1.PermissionImpact
+	0,  // 23: pemba.v1.SchemaChange.kind:type_name -> pemba.v1.SchemaChange.Kind
+	29, // 24: pemba.v1.SchemaHistoryRequest.consistency:type_name -> pemba.v1.Consistency
+	21, // 25: pemba.v1.SchemaHistoryResponse.versions:type_name -> pemba.v1.SchemaVersion
+	30, // 26: pemba.v1.SchemaVersion.write_time:type_name -> google.protobuf.Timestamp
+	26, // 27: pemba.v1.DiffChecksRequest.checks:type_name -> pemba.v1.DiffChecksRequest.Check
+	29, // 28: pemba.v1.DiffChecksRequest.consistency:type_name -> pemba.v1.Consistency
+	27, // 29: pemba.v1.DiffChecksResponse.differences:type_name -> pemba.v1.DiffChecksResponse.Difference
+	25, // 30: pemba.v1.ObjectType.Relation.subject_kinds:type_name -> pemba.v1.ObjectType.SubjectKind
+	33, // 31: pemba.v1.DiffChecksRequest.Check.item:type_name -> pemba.v1.BatchCheckItem
+	34, // 32: pemba.v1.DiffChecksRequest.Check.contextual_tuples:type_name -> pemba.v1.Tuple
+	35, // 33: pemba.v1.DiffChecksResponse.Difference.before:type_name -> pemba.v1.Decision
+	35, // 34: pemba.v1.DiffChecksResponse.Difference.after:type_name -> pemba.v1.Decision
+	1,  // 35: pemba.v1.SchemaService.WriteSchema:input_type -> pemba.v1.WriteSchemaRequest
+	4,  // 36: pemba.v1.SchemaService.ReadSchema:input_type -> pemba.v1.ReadSchemaRequest
+	6,  // 37: pemba.v1.SchemaService.DescribeSchema:input_type -> pemba.v1.DescribeSchemaRequest
+	8,  // 38: pemba.v1.SchemaService.ValidateSchema:input_type -> pemba.v1.ValidateSchemaRequest
+	12, // 39: pemba.v1.SchemaService.DiffSchema:input_type -> pemba.v1.DiffSchemaRequest
+	22, // 40: pemba.v1.SchemaService.DiffChecks:input_type -> pemba.v1.DiffChecksRequest
+	19, // 41: pemba.v1.SchemaService.SchemaHistory:input_type -> pemba.v1.SchemaHistoryRequest
+	2,  // 42: pemba.v1.SchemaService.WriteSchema:output_type -> pemba.v1.WriteSchemaResponse
+	5,  // 43: pemba.v1.SchemaService.ReadSchema:output_type -> pemba.v1.ReadSchemaResponse
+	7,  // 44: pemba.v1.SchemaService.DescribeSchema:output_type -> pemba.v1.DescribeSchemaResponse
+	9,  // 45: pemba.v1.SchemaService.ValidateSchema:output_type -> pemba.v1.ValidateSchemaResponse
+	13, // 46: pemba.v1.SchemaService.DiffSchema:output_type -> pemba.v1.DiffSchemaResponse
+	23, // 47: pemba.v1.SchemaService.DiffChecks:output_type -> pemba.v1.DiffChecksResponse
+	20, // 48: pemba.v1.SchemaService.SchemaHistory:output_type -> pemba.v1.SchemaHistoryResponse
+	42, // [42:49] is the sub-list for method output_type
+	35, // [35:42] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_schema_service_proto_init() }
@@ -2227,6 +2365,7 @@ func file_pemba_v1_schema_service_proto_init() {
 		return
 	}
 	file_pemba_v1_consistency_proto_init()
+	file_pemba_v1_constraints_proto_init()
 	file_pemba_v1_permission_proto_init()
 	file_pemba_v1_tuple_proto_init()
 	type x struct{}
@@ -2235,7 +2374,7 @@ func file_pemba_v1_schema_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_schema_service_proto_rawDesc), len(file_pemba_v1_schema_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   26,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

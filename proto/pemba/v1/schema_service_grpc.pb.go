@@ -36,7 +36,8 @@ const (
 type SchemaServiceClient interface {
 	// WriteSchema replaces the tenant's schema. The new schema must allow all stored
 	// tuples, and its caveats must fit the contexts that they store. Expired tuples that it
-	// does not allow are deleted.
+	// does not allow are deleted. The server proves the constraints for the new schema. For an OpenFGA
+	// store, only the constraints can change, so the schema must be the one in force.
 	WriteSchema(ctx context.Context, in *WriteSchemaRequest, opts ...grpc.CallOption) (*WriteSchemaResponse, error)
 	// ReadSchema returns the schema at a revision, or a version from the schema history, as it was written.
 	// FAILED_PRECONDITION if the tenant has no schema.
@@ -144,7 +145,8 @@ func (c *schemaServiceClient) SchemaHistory(ctx context.Context, in *SchemaHisto
 type SchemaServiceServer interface {
 	// WriteSchema replaces the tenant's schema. The new schema must allow all stored
 	// tuples, and its caveats must fit the contexts that they store. Expired tuples that it
-	// does not allow are deleted.
+	// does not allow are deleted. The server proves the constraints for the new schema. For an OpenFGA
+	// store, only the constraints can change, so the schema must be the one in force.
 	WriteSchema(context.Context, *WriteSchemaRequest) (*WriteSchemaResponse, error)
 	// ReadSchema returns the schema at a revision, or a version from the schema history, as it was written.
 	// FAILED_PRECONDITION if the tenant has no schema.

@@ -735,7 +735,9 @@ type BeginRestoreRequest struct {
 	Tokens []string `protobuf:"bytes,4,rep,name=tokens,proto3" json:"tokens,omitempty"`
 	// Makes the tenant an OpenFGA store. Its models then come from ImportStore, and take the place of
 	// the field schema.
-	Store         *Store `protobuf:"bytes,5,opt,name=store,proto3" json:"store,omitempty"`
+	Store *Store `protobuf:"bytes,5,opt,name=store,proto3" json:"store,omitempty"`
+	// Constraints of the schema. Those of a store come with its newest model instead.
+	Constraints   *Constraints `protobuf:"bytes,6,opt,name=constraints,proto3" json:"constraints,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -801,6 +803,13 @@ func (x *BeginRestoreRequest) GetTokens() []string {
 func (x *BeginRestoreRequest) GetStore() *Store {
 	if x != nil {
 		return x.Store
+	}
+	return nil
+}
+
+func (x *BeginRestoreRequest) GetConstraints() *Constraints {
+	if x != nil {
+		return x.Constraints
 	}
 	return nil
 }
@@ -1101,7 +1110,9 @@ type StoreModel struct {
 	// The model in the schema language, as "pemba schema convert" prints it. Required.
 	Schema string `protobuf:"bytes,3,opt,name=schema,proto3" json:"schema,omitempty"`
 	// The model's assertions, if it has any: an openfga.v1.Assertions of at most 256 KiB.
-	Assertions    []byte `protobuf:"bytes,4,opt,name=assertions,proto3" json:"assertions,omitempty"`
+	Assertions []byte `protobuf:"bytes,4,opt,name=assertions,proto3" json:"assertions,omitempty"`
+	// If set, these replace the store's constraints when the model is added.
+	Constraints   *Constraints `protobuf:"bytes,5,opt,name=constraints,proto3" json:"constraints,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1160,6 +1171,13 @@ func (x *StoreModel) GetSchema() string {
 func (x *StoreModel) GetAssertions() []byte {
 	if x != nil {
 		return x.Assertions
+	}
+	return nil
+}
+
+func (x *StoreModel) GetConstraints() *Constraints {
+	if x != nil {
+		return x.Constraints
 	}
 	return nil
 }
@@ -1334,7 +1352,7 @@ var File_pemba_v1_tenant_service_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_tenant_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpemba/v1/tenant_service.proto\x12\bpemba.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14pemba/v1/tuple.proto\"H\n" +
+	"\x1dpemba/v1/tenant_service.proto\x12\bpemba.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1apemba/v1/constraints.proto\x1a\x14pemba/v1/tuple.proto\"H\n" +
 	"\x13CreateTenantRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
@@ -1376,13 +1394,14 @@ const file_pemba_v1_tenant_service_proto_rawDesc = "" +
 	"useDefaultB\a\n" +
 	"\x05limit\"E\n" +
 	"\x16SetTenantLimitResponse\x12+\n" +
-	"\x05limit\x18\x01 \x01(\v2\x15.pemba.v1.TenantLimitR\x05limit\"\x9c\x01\n" +
+	"\x05limit\x18\x01 \x01(\v2\x15.pemba.v1.TenantLimitR\x05limit\"\xd5\x01\n" +
 	"\x13BeginRestoreRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12\x16\n" +
 	"\x06schema\x18\x03 \x01(\tR\x06schema\x12\x16\n" +
 	"\x06tokens\x18\x04 \x03(\tR\x06tokens\x12%\n" +
-	"\x05store\x18\x05 \x01(\v2\x0f.pemba.v1.StoreR\x05store\"X\n" +
+	"\x05store\x18\x05 \x01(\v2\x0f.pemba.v1.StoreR\x05store\x127\n" +
+	"\vconstraints\x18\x06 \x01(\v2\x15.pemba.v1.ConstraintsR\vconstraints\"X\n" +
 	"\x05Store\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12;\n" +
 	"\vcreate_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
@@ -1399,7 +1418,7 @@ const file_pemba_v1_tenant_service_proto_rawDesc = "" +
 	"\trestoring\x18\x02 \x01(\bR\trestoring\x12*\n" +
 	"\x05model\x18\x03 \x01(\v2\x14.pemba.v1.StoreModelR\x05model\x12'\n" +
 	"\x06writes\x18\x04 \x03(\v2\x0f.pemba.v1.TupleR\x06writes\x12)\n" +
-	"\adeletes\x18\x05 \x03(\v2\x0f.pemba.v1.TupleR\adeletes\"p\n" +
+	"\adeletes\x18\x05 \x03(\v2\x0f.pemba.v1.TupleR\adeletes\"\xa9\x01\n" +
 	"\n" +
 	"StoreModel\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
@@ -1407,7 +1426,8 @@ const file_pemba_v1_tenant_service_proto_rawDesc = "" +
 	"\x06schema\x18\x03 \x01(\tR\x06schema\x12\x1e\n" +
 	"\n" +
 	"assertions\x18\x04 \x01(\fR\n" +
-	"assertions\"+\n" +
+	"assertions\x127\n" +
+	"\vconstraints\x18\x05 \x01(\v2\x15.pemba.v1.ConstraintsR\vconstraints\"+\n" +
 	"\x13ImportStoreResponse\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\"c\n" +
 	"\x12DiffTenantsRequest\x12\x16\n" +
@@ -1465,43 +1485,46 @@ var file_pemba_v1_tenant_service_proto_goTypes = []any{
 	(*ImportStoreResponse)(nil),    // 19: pemba.v1.ImportStoreResponse
 	(*DiffTenantsRequest)(nil),     // 20: pemba.v1.DiffTenantsRequest
 	(*DiffTenantsResponse)(nil),    // 21: pemba.v1.DiffTenantsResponse
-	(*timestamppb.Timestamp)(nil),  // 22: google.protobuf.Timestamp
-	(*Tuple)(nil),                  // 23: pemba.v1.Tuple
-	(*TupleDifference)(nil),        // 24: pemba.v1.TupleDifference
+	(*Constraints)(nil),            // 22: pemba.v1.Constraints
+	(*timestamppb.Timestamp)(nil),  // 23: google.protobuf.Timestamp
+	(*Tuple)(nil),                  // 24: pemba.v1.Tuple
+	(*TupleDifference)(nil),        // 25: pemba.v1.TupleDifference
 }
 var file_pemba_v1_tenant_service_proto_depIdxs = []int32{
 	4,  // 0: pemba.v1.ListTenantsResponse.tenants:type_name -> pemba.v1.Tenant
 	7,  // 1: pemba.v1.GetTenantLimitResponse.limit:type_name -> pemba.v1.TenantLimit
 	7,  // 2: pemba.v1.SetTenantLimitResponse.limit:type_name -> pemba.v1.TenantLimit
 	13, // 3: pemba.v1.BeginRestoreRequest.store:type_name -> pemba.v1.Store
-	22, // 4: pemba.v1.Store.create_time:type_name -> google.protobuf.Timestamp
-	18, // 5: pemba.v1.ImportStoreRequest.model:type_name -> pemba.v1.StoreModel
-	23, // 6: pemba.v1.ImportStoreRequest.writes:type_name -> pemba.v1.Tuple
-	23, // 7: pemba.v1.ImportStoreRequest.deletes:type_name -> pemba.v1.Tuple
-	24, // 8: pemba.v1.DiffTenantsResponse.differences:type_name -> pemba.v1.TupleDifference
-	0,  // 9: pemba.v1.TenantService.CreateTenant:input_type -> pemba.v1.CreateTenantRequest
-	2,  // 10: pemba.v1.TenantService.ListTenants:input_type -> pemba.v1.ListTenantsRequest
-	5,  // 11: pemba.v1.TenantService.DeleteTenant:input_type -> pemba.v1.DeleteTenantRequest
-	8,  // 12: pemba.v1.TenantService.GetTenantLimit:input_type -> pemba.v1.GetTenantLimitRequest
-	10, // 13: pemba.v1.TenantService.SetTenantLimit:input_type -> pemba.v1.SetTenantLimitRequest
-	12, // 14: pemba.v1.TenantService.BeginRestore:input_type -> pemba.v1.BeginRestoreRequest
-	15, // 15: pemba.v1.TenantService.FinishRestore:input_type -> pemba.v1.FinishRestoreRequest
-	17, // 16: pemba.v1.TenantService.ImportStore:input_type -> pemba.v1.ImportStoreRequest
-	20, // 17: pemba.v1.TenantService.DiffTenants:input_type -> pemba.v1.DiffTenantsRequest
-	1,  // 18: pemba.v1.TenantService.CreateTenant:output_type -> pemba.v1.CreateTenantResponse
-	3,  // 19: pemba.v1.TenantService.ListTenants:output_type -> pemba.v1.ListTenantsResponse
-	6,  // 20: pemba.v1.TenantService.DeleteTenant:output_type -> pemba.v1.DeleteTenantResponse
-	9,  // 21: pemba.v1.TenantService.GetTenantLimit:output_type -> pemba.v1.GetTenantLimitResponse
-	11, // 22: pemba.v1.TenantService.SetTenantLimit:output_type -> pemba.v1.SetTenantLimitResponse
-	14, // 23: pemba.v1.TenantService.BeginRestore:output_type -> pemba.v1.BeginRestoreResponse
-	16, // 24: pemba.v1.TenantService.FinishRestore:output_type -> pemba.v1.FinishRestoreResponse
-	19, // 25: pemba.v1.TenantService.ImportStore:output_type -> pemba.v1.ImportStoreResponse
-	21, // 26: pemba.v1.TenantService.DiffTenants:output_type -> pemba.v1.DiffTenantsResponse
-	18, // [18:27] is the sub-list for method output_type
-	9,  // [9:18] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	22, // 4: pemba.v1.BeginRestoreRequest.constraints:type_name -> pemba.v1.Constraints
+	23, // 5: pemba.v1.Store.create_time:type_name -> google.protobuf.Timestamp
+	18, // 6: pemba.v1.ImportStoreRequest.model:type_name -> pemba.v1.StoreModel
+	24, // 7: pemba.v1.ImportStoreRequest.writes:type_name -> pemba.v1.Tuple
+	24, // 8: pemba.v1.ImportStoreRequest.deletes:type_name -> pemba.v1.Tuple
+	22, // 9: pemba.v1.StoreModel.constraints:type_name -> pemba.v1.Constraints
+	25, // 10: pemba.v1.DiffTenantsResponse.differences:type_name -> pemba.v1.TupleDifference
+	0,  // 11: pemba.v1.TenantService.CreateTenant:input_type -> pemba.v1.CreateTenantRequest
+	2,  // 12: pemba.v1.TenantService.ListTenants:input_type -> pemba.v1.ListTenantsRequest
+	5,  // 13: pemba.v1.TenantService.DeleteTenant:input_type -> pemba.v1.DeleteTenantRequest
+	8,  // 14: pemba.v1.TenantService.GetTenantLimit:input_type -> pemba.v1.GetTenantLimitRequest
+	10, // 15: pemba.v1.TenantService.SetTenantLimit:input_type -> pemba.v1.SetTenantLimitRequest
+	12, // 16: pemba.v1.TenantService.BeginRestore:input_type -> pemba.v1.BeginRestoreRequest
+	15, // 17: pemba.v1.TenantService.FinishRestore:input_type -> pemba.v1.FinishRestoreRequest
+	17, // 18: pemba.v1.TenantService.ImportStore:input_type -> pemba.v1.ImportStoreRequest
+	20, // 19: pemba.v1.TenantService.DiffTenants:input_type -> pemba.v1.DiffTenantsRequest
+	1,  // 20: pemba.v1.TenantService.CreateTenant:output_type -> pemba.v1.CreateTenantResponse
+	3,  // 21: pemba.v1.TenantService.ListTenants:output_type -> pemba.v1.ListTenantsResponse
+	6,  // 22: pemba.v1.TenantService.DeleteTenant:output_type -> pemba.v1.DeleteTenantResponse
+	9,  // 23: pemba.v1.TenantService.GetTenantLimit:output_type -> pemba.v1.GetTenantLimitResponse
+	11, // 24: pemba.v1.TenantService.SetTenantLimit:output_type -> pemba.v1.SetTenantLimitResponse
+	14, // 25: pemba.v1.TenantService.BeginRestore:output_type -> pemba.v1.BeginRestoreResponse
+	16, // 26: pemba.v1.TenantService.FinishRestore:output_type -> pemba.v1.FinishRestoreResponse
+	19, // 27: pemba.v1.TenantService.ImportStore:output_type -> pemba.v1.ImportStoreResponse
+	21, // 28: pemba.v1.TenantService.DiffTenants:output_type -> pemba.v1.DiffTenantsResponse
+	20, // [20:29] is the sub-list for method output_type
+	11, // [11:20] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_tenant_service_proto_init() }
@@ -1509,6 +1532,7 @@ func file_pemba_v1_tenant_service_proto_init() {
 	if File_pemba_v1_tenant_service_proto != nil {
 		return
 	}
+	file_pemba_v1_constraints_proto_init()
 	file_pemba_v1_tuple_proto_init()
 	file_pemba_v1_tenant_service_proto_msgTypes[10].OneofWrappers = []any{
 		(*SetTenantLimitRequest_MaxSizeBytes)(nil),

@@ -1135,8 +1135,11 @@ type OrderedUpdate struct {
 	Replaces bool `protobuf:"varint,2,opt,name=replaces,proto3" json:"replaces,omitempty"`
 	// Other updates of this relation may replace a caveat, context or expiry. Ask about them, too.
 	RelationMayReplace bool `protobuf:"varint,3,opt,name=relation_may_replace,json=relationMayReplace,proto3" json:"relation_may_replace,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The relation is single. If an object gets another tuple in it, and the deletion of the old one is
+	// not in step 0 with the new tuple in a later step, both belong into one write.
+	Single        bool `protobuf:"varint,4,opt,name=single,proto3" json:"single,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *OrderedUpdate) Reset() {
@@ -1186,6 +1189,13 @@ func (x *OrderedUpdate) GetReplaces() bool {
 func (x *OrderedUpdate) GetRelationMayReplace() bool {
 	if x != nil {
 		return x.RelationMayReplace
+	}
+	return false
+}
+
+func (x *OrderedUpdate) GetSingle() bool {
+	if x != nil {
+		return x.Single
 	}
 	return false
 }
@@ -2063,7 +2073,9 @@ type ExportResponse struct {
 	// Token of the revision, the same in each message.
 	Token string `protobuf:"bytes,3,opt,name=token,proto3" json:"token,omitempty"`
 	// Cursor with which to continue after the last of these tuples. It is empty in the last message.
-	Cursor        string `protobuf:"bytes,4,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	Cursor string `protobuf:"bytes,4,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	// The constraints of the schema, if there are any, in the first message.
+	Constraints   *Constraints `protobuf:"bytes,5,opt,name=constraints,proto3" json:"constraints,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2124,6 +2136,13 @@ func (x *ExportResponse) GetCursor() string {
 		return x.Cursor
 	}
 	return ""
+}
+
+func (x *ExportResponse) GetConstraints() *Constraints {
+	if x != nil {
+		return x.Constraints
+	}
+	return nil
 }
 
 // WatchRequest selects changes.
@@ -2401,7 +2420,7 @@ var File_pemba_v1_tuple_service_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_tuple_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1cpemba/v1/tuple_service.proto\x12\bpemba.v1\x1a\x1apemba/v1/consistency.proto\x1a\x19pemba/v1/permission.proto\x1a\x18pemba/v1/replicate.proto\x1a\x1bpemba/v1/sync_service.proto\x1a\x14pemba/v1/tuple.proto\"\xab\x02\n" +
+	"\x1cpemba/v1/tuple_service.proto\x12\bpemba.v1\x1a\x1apemba/v1/consistency.proto\x1a\x1apemba/v1/constraints.proto\x1a\x19pemba/v1/permission.proto\x1a\x18pemba/v1/replicate.proto\x1a\x1bpemba/v1/sync_service.proto\x1a\x14pemba/v1/tuple.proto\"\xab\x02\n" +
 	"\fWriteRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12*\n" +
 	"\aupdates\x18\x02 \x03(\v2\x10.pemba.v1.UpdateR\aupdates\x12<\n" +
@@ -2480,11 +2499,12 @@ const file_pemba_v1_tuple_service_proto_rawDesc = "" +
 	"\x14OrderUpdatesResponse\x121\n" +
 	"\aupdates\x18\x01 \x03(\v2\x17.pemba.v1.OrderedUpdateR\aupdates\x12)\n" +
 	"\x10unsafe_relations\x18\x02 \x03(\tR\x0funsafeRelations\x12%\n" +
-	"\x0eschema_changes\x18\x03 \x03(\tR\rschemaChanges\"q\n" +
+	"\x0eschema_changes\x18\x03 \x03(\tR\rschemaChanges\"\x89\x01\n" +
 	"\rOrderedUpdate\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\rR\x04step\x12\x1a\n" +
 	"\breplaces\x18\x02 \x01(\bR\breplaces\x120\n" +
-	"\x14relation_may_replace\x18\x03 \x01(\bR\x12relationMayReplace\"\x7f\n" +
+	"\x14relation_may_replace\x18\x03 \x01(\bR\x12relationMayReplace\x12\x16\n" +
+	"\x06single\x18\x04 \x01(\bR\x06single\"\x7f\n" +
 	"\x12ReadChangesRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +
@@ -2542,12 +2562,13 @@ const file_pemba_v1_tuple_service_proto_rawDesc = "" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x127\n" +
 	"\vconsistency\x18\x02 \x01(\v2\x15.pemba.v1.ConsistencyR\vconsistency\x12\x16\n" +
 	"\x06cursor\x18\x03 \x01(\tR\x06cursor\x12-\n" +
-	"\x06filter\x18\x04 \x01(\v2\x15.pemba.v1.TupleFilterR\x06filter\"\x7f\n" +
+	"\x06filter\x18\x04 \x01(\v2\x15.pemba.v1.TupleFilterR\x06filter\"\xb8\x01\n" +
 	"\x0eExportResponse\x12\x16\n" +
 	"\x06schema\x18\x01 \x01(\tR\x06schema\x12'\n" +
 	"\x06tuples\x18\x02 \x03(\v2\x0f.pemba.v1.TupleR\x06tuples\x12\x14\n" +
 	"\x05token\x18\x03 \x01(\tR\x05token\x12\x16\n" +
-	"\x06cursor\x18\x04 \x01(\tR\x06cursor\"\x8c\x01\n" +
+	"\x06cursor\x18\x04 \x01(\tR\x06cursor\x127\n" +
+	"\vconstraints\x18\x05 \x01(\v2\x15.pemba.v1.ConstraintsR\vconstraints\"\x8c\x01\n" +
 	"\fWatchRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12!\n" +
@@ -2634,8 +2655,9 @@ var file_pemba_v1_tuple_service_proto_goTypes = []any{
 	(*Subject)(nil),                   // 37: pemba.v1.Subject
 	(*Consistency)(nil),               // 38: pemba.v1.Consistency
 	(*TupleDifference)(nil),           // 39: pemba.v1.TupleDifference
-	(*ReplicateRequest)(nil),          // 40: pemba.v1.ReplicateRequest
-	(*ReplicateResponse)(nil),         // 41: pemba.v1.ReplicateResponse
+	(*Constraints)(nil),               // 40: pemba.v1.Constraints
+	(*ReplicateRequest)(nil),          // 41: pemba.v1.ReplicateRequest
+	(*ReplicateResponse)(nil),         // 42: pemba.v1.ReplicateResponse
 }
 var file_pemba_v1_tuple_service_proto_depIdxs = []int32{
 	3,  // 0: pemba.v1.WriteRequest.updates:type_name -> pemba.v1.Update
@@ -2670,38 +2692,39 @@ var file_pemba_v1_tuple_service_proto_depIdxs = []int32{
 	38, // 29: pemba.v1.ExportRequest.consistency:type_name -> pemba.v1.Consistency
 	33, // 30: pemba.v1.ExportRequest.filter:type_name -> pemba.v1.TupleFilter
 	32, // 31: pemba.v1.ExportResponse.tuples:type_name -> pemba.v1.Tuple
-	33, // 32: pemba.v1.WatchRequest.filter:type_name -> pemba.v1.TupleFilter
-	29, // 33: pemba.v1.WatchResponse.changes:type_name -> pemba.v1.TupleChange
-	1,  // 34: pemba.v1.TupleChange.operation:type_name -> pemba.v1.TupleChange.Operation
-	32, // 35: pemba.v1.TupleChange.tuple:type_name -> pemba.v1.Tuple
-	36, // 36: pemba.v1.Precondition.RowUnchanged.object:type_name -> pemba.v1.Object
-	2,  // 37: pemba.v1.TupleService.Write:input_type -> pemba.v1.WriteRequest
-	7,  // 38: pemba.v1.TupleService.PreviewWrite:input_type -> pemba.v1.PreviewWriteRequest
-	10, // 39: pemba.v1.TupleService.CompleteId:input_type -> pemba.v1.CompleteIdRequest
-	17, // 40: pemba.v1.TupleService.Read:input_type -> pemba.v1.ReadRequest
-	19, // 41: pemba.v1.TupleService.DeleteMatching:input_type -> pemba.v1.DeleteMatchingRequest
-	21, // 42: pemba.v1.TupleService.Import:input_type -> pemba.v1.ImportRequest
-	12, // 43: pemba.v1.TupleService.OrderUpdates:input_type -> pemba.v1.OrderUpdatesRequest
-	15, // 44: pemba.v1.TupleService.ReadChanges:input_type -> pemba.v1.ReadChangesRequest
-	25, // 45: pemba.v1.TupleService.Export:input_type -> pemba.v1.ExportRequest
-	27, // 46: pemba.v1.TupleService.Watch:input_type -> pemba.v1.WatchRequest
-	40, // 47: pemba.v1.TupleService.Replicate:input_type -> pemba.v1.ReplicateRequest
-	5,  // 48: pemba.v1.TupleService.Write:output_type -> pemba.v1.WriteResponse
-	8,  // 49: pemba.v1.TupleService.PreviewWrite:output_type -> pemba.v1.PreviewWriteResponse
-	11, // 50: pemba.v1.TupleService.CompleteId:output_type -> pemba.v1.CompleteIdResponse
-	18, // 51: pemba.v1.TupleService.Read:output_type -> pemba.v1.ReadResponse
-	20, // 52: pemba.v1.TupleService.DeleteMatching:output_type -> pemba.v1.DeleteMatchingResponse
-	24, // 53: pemba.v1.TupleService.Import:output_type -> pemba.v1.ImportResponse
-	13, // 54: pemba.v1.TupleService.OrderUpdates:output_type -> pemba.v1.OrderUpdatesResponse
-	16, // 55: pemba.v1.TupleService.ReadChanges:output_type -> pemba.v1.ReadChangesResponse
-	26, // 56: pemba.v1.TupleService.Export:output_type -> pemba.v1.ExportResponse
-	28, // 57: pemba.v1.TupleService.Watch:output_type -> pemba.v1.WatchResponse
-	41, // 58: pemba.v1.TupleService.Replicate:output_type -> pemba.v1.ReplicateResponse
-	48, // [48:59] is the sub-list for method output_type
-	37, // [37:48] is the sub-list for method input_type
-	37, // [37:37] is the sub-list for extension type_name
-	37, // [37:37] is the sub-list for extension extendee
-	0,  // [0:37] is the sub-list for field type_name
+	40, // 32: pemba.v1.ExportResponse.constraints:type_name -> pemba.v1.Constraints
+	33, // 33: pemba.v1.WatchRequest.filter:type_name -> pemba.v1.TupleFilter
+	29, // 34: pemba.v1.WatchResponse.changes:type_name -> pemba.v1.TupleChange
+	1,  // 35: pemba.v1.TupleChange.operation:type_name -> pemba.v1.TupleChange.Operation
+	32, // 36: pemba.v1.TupleChange.tuple:type_name -> pemba.v1.Tuple
+	36, // 37: pemba.v1.Precondition.RowUnchanged.object:type_name -> pemba.v1.Object
+	2,  // 38: pemba.v1.TupleService.Write:input_type -> pemba.v1.WriteRequest
+	7,  // 39: pemba.v1.TupleService.PreviewWrite:input_type -> pemba.v1.PreviewWriteRequest
+	10, // 40: pemba.v1.TupleService.CompleteId:input_type -> pemba.v1.CompleteIdRequest
+	17, // 41: pemba.v1.TupleService.Read:input_type -> pemba.v1.ReadRequest
+	19, // 42: pemba.v1.TupleService.DeleteMatching:input_type -> pemba.v1.DeleteMatchingRequest
+	21, // 43: pemba.v1.TupleService.Import:input_type -> pemba.v1.ImportRequest
+	12, // 44: pemba.v1.TupleService.OrderUpdates:input_type -> pemba.v1.OrderUpdatesRequest
+	15, // 45: pemba.v1.TupleService.ReadChanges:input_type -> pemba.v1.ReadChangesRequest
+	25, // 46: pemba.v1.TupleService.Export:input_type -> pemba.v1.ExportRequest
+	27, // 47: pemba.v1.TupleService.Watch:input_type -> pemba.v1.WatchRequest
+	41, // 48: pemba.v1.TupleService.Replicate:input_type -> pemba.v1.ReplicateRequest
+	5,  // 49: pemba.v1.TupleService.Write:output_type -> pemba.v1.WriteResponse
+	8,  // 50: pemba.v1.TupleService.PreviewWrite:output_type -> pemba.v1.PreviewWriteResponse
+	11, // 51: pemba.v1.TupleService.CompleteId:output_type -> pemba.v1.CompleteIdResponse
+	18, // 52: pemba.v1.TupleService.Read:output_type -> pemba.v1.ReadResponse
+	20, // 53: pemba.v1.TupleService.DeleteMatching:output_type -> pemba.v1.DeleteMatchingResponse
+	24, // 54: pemba.v1.TupleService.Import:output_type -> pemba.v1.ImportResponse
+	13, // 55: pemba.v1.TupleService.OrderUpdates:output_type -> pemba.v1.OrderUpdatesResponse
+	16, // 56: pemba.v1.TupleService.ReadChanges:output_type -> pemba.v1.ReadChangesResponse
+	26, // 57: pemba.v1.TupleService.Export:output_type -> pemba.v1.ExportResponse
+	28, // 58: pemba.v1.TupleService.Watch:output_type -> pemba.v1.WatchResponse
+	42, // 59: pemba.v1.TupleService.Replicate:output_type -> pemba.v1.ReplicateResponse
+	49, // [49:60] is the sub-list for method output_type
+	38, // [38:49] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_tuple_service_proto_init() }
@@ -2710,6 +2733,7 @@ func file_pemba_v1_tuple_service_proto_init() {
 		return
 	}
 	file_pemba_v1_consistency_proto_init()
+	file_pemba_v1_constraints_proto_init()
 	file_pemba_v1_permission_proto_init()
 	file_pemba_v1_replicate_proto_init()
 	file_pemba_v1_sync_service_proto_init()

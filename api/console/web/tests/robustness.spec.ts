@@ -29,6 +29,20 @@ test("a new node leads to the first schema and the first tuple", async ({ page, 
   await expect(page.getByRole("table")).toContainText("user:ann");
 });
 
+test("the editor shows the constraints, and does not apply a schema that breaks one", async ({ page, serve }) => {
+  const server = await serve();
+  const schema = "definition user {}\ndefinition doc { relation viewer: user; relation banned: user; permission view = viewer - banned }";
+  server.run(["schema", "write", "-"], JSON.stringify({ schema, single: ["doc#banned"], never: [{ doc: "view & banned" }] }));
+  await page.goto(`${server.url}#/schema`);
+  await page.getByRole("tab", { name: "Constraints" }).click();
+  await expect(page.locator(".change")).toContainText(["Holds single doc#banned", "Holds never doc: view & banned"]);
+  await page.getByRole("textbox", { name: "Schema" }).fill(schema.replace(" - banned", ""));
+  await expect(page.locator(".change").last()).toContainText(/Fails never doc: view & banned.*doc:doc1#banned@user:user1/s);
+  await page.getByRole("button", { name: "Review and apply" }).click();
+  await expect(page.getByRole("dialog")).toContainText("does not keep all constraints");
+  await expect(page.getByRole("button", { name: "Apply", exact: true })).toBeDisabled();
+});
+
 test("requests name their tenant for proxies", async ({ page, serve }) => {
   const server = await serve();
   server.run(["tenant", "create", "shop"]);

@@ -16,7 +16,8 @@ import (
 // FileKindHelp describes the rules of validationfile.Read in the help of a command.
 const FileKindHelp = `A file, or standard input for "-", is recognized by its content: a schema, a validation file,
 tuples, or OpenFGA's model (in its language, in JSON or as fga.mod), store file or tuples. The
-files that it refers to must be in its directory or below it, unless --allow-external-files is set.`
+files that it refers to must be in its directory or below it, or be .zed or .fga files in its Git
+repository, unless --allow-external-files is set.`
 
 // AddFileFlags adds the flags that set FileOptions.
 func (stdio *IO) AddFileFlags(cmd *cobra.Command) {

@@ -19,12 +19,14 @@ const (
 	RiskWider    RiskKind = "wider"
 	RiskNarrower RiskKind = "narrower"
 	RiskRemoved  RiskKind = "removed"
+	// RiskConstraints is the removal or the change of a constraint. It has no target.
+	RiskConstraints RiskKind = "constraints"
 	// RiskTuples is the import of a file's test tuples into a tenant that has tuples. It has no target.
 	RiskTuples RiskKind = "tuples"
 )
 
 // SchemaRiskKinds lists the kinds of risk that a change of a schema can have.
-var SchemaRiskKinds = []RiskKind{RiskWider, RiskNarrower, RiskRemoved}
+var SchemaRiskKinds = []RiskKind{RiskWider, RiskNarrower, RiskRemoved, RiskConstraints}
 
 // A Risk is a change that needs consent.
 type Risk struct {
@@ -48,9 +50,9 @@ func (r Risk) covers(other Risk) bool {
 }
 
 // RisksOf returns the risks of a schema change. An effect that is not classified is both wider and narrower.
-func RisksOf(effects []*pb.SchemaEffect) []Risk {
+func RisksOf(diff *pb.DiffSchemaResponse) []Risk {
 	var risks []Risk
-	for _, e := range effects {
+	for _, e := range diff.GetEffects() {
 		target := schema.Effect{Type: e.GetType(), Name: e.GetName()}.Target()
 		switch e.GetKind() {
 		case pb.SchemaChange_KIND_WIDENED:
@@ -62,6 +64,9 @@ func RisksOf(effects []*pb.SchemaEffect) []Risk {
 		default:
 			risks = append(risks, Risk{RiskWider, target}, Risk{RiskNarrower, target})
 		}
+	}
+	if slices.ContainsFunc(diff.GetConstraints(), func(c *pb.ConstraintResult) bool { return c.GetChange() == pb.SchemaChange_KIND_REMOVED }) {
+		risks = append(risks, Risk{Kind: RiskConstraints})
 	}
 	return risks
 }
@@ -132,7 +137,7 @@ func (f *RiskFlag) parse(text string) (Risk, error) {
 		return Risk{}, strictError(fmt.Sprintf("%q is not one of %s", kind, f.kindsText()))
 	case !hasTarget:
 		return item, nil
-	case !f.AcceptsTargets || item.Kind == RiskTuples:
+	case !f.AcceptsTargets || item.Kind == RiskTuples || item.Kind == RiskConstraints:
 		return Risk{}, strictError(fmt.Sprintf(`write %s without "="`, kind))
 	case !tuple.ValidType(typ), hasName && !tuple.ValidName(name), !hasName && item.Kind != RiskRemoved:
 		return Risk{}, strictError(fmt.Sprintf("write %s=TYPE#NAME, or only %[1]s for all such changes", kind))

@@ -18,6 +18,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/validationfile"
 )
 
@@ -49,11 +50,13 @@ func (g *SchemaGate) Write(ctx context.Context, env *Env, s *Servers, file *vali
 	if err != nil || g.DryRun {
 		return err
 	}
-	result, err := s.WriteSchema(ctx, client.WriteSchemaRequest{Schema: file.Schema.Text, IfUnchangedSince: token, AllowUnusedValues: g.AllowUnusedValues})
+	request := client.WriteSchemaRequest{Schema: file.Schema.Text, Constraints: ConstraintsOf(file), IfUnchangedSince: token}
+	request.AllowUnusedValues = g.AllowUnusedValues
+	result, err := s.WriteSchema(ctx, request)
 	if failover.Reason(s.WrapError(err)) == apierr.SchemaChanged {
 		// The replicas of an application may all write the same file when they start.
 		live, readErr := s.ReadSchema(ctx, client.ReadSchemaRequest{Consistency: client.Latest()})
-		if readErr == nil && live.Text == file.Schema.Text {
+		if readErr == nil && isWritten(file, live) {
 			return PrintToken(env.IO, live.Token)
 		}
 	}
@@ -80,7 +83,8 @@ func (g *SchemaGate) Review(ctx context.Context, env *Env, s *Servers, w SchemaW
 		fmt.Fprintf(env.Err, "nothing was written, because the tests of %s fail\n", InputName(w.File.Name))
 		return "", ExitStatus(ExitNo)
 	}
-	request := &pb.DiffSchemaRequest{Tenant: env.Tenant, Schema: w.File.Schema.Text, Consistency: Latest(), AllowUnusedValues: g.AllowUnusedValues}
+	request := DiffRequest(env.Tenant, w.File, Latest())
+	request.AllowUnusedValues = g.AllowUnusedValues
 	diff, err := pb.NewSchemaServiceClient(s).DiffSchema(ctx, request)
 	if err != nil {
 		return "", g.passWithoutComparison(env.IO, w, err)
@@ -88,8 +92,8 @@ func (g *SchemaGate) Review(ctx context.Context, env *Env, s *Servers, w SchemaW
 	if diff.GetRefusal() != "" {
 		return "", errors.New(diff.GetRefusal())
 	}
-	risks := RisksOf(diff.GetEffects())
-	if len(risks) > 0 && diff.GetHasTuples() {
+	risks := RisksOf(diff)
+	if len(diff.GetEffects()) > 0 && diff.GetHasTuples() {
 		request.Consistency = Exactly(diff.GetToken())
 		diff.Impact = impactOf(ctx, env.IO, s, request)
 	}
@@ -114,6 +118,9 @@ func CheckSchemaFile(ctx context.Context, stdio *IO, file *validationfile.File, 
 	parsed, _, errs := file.Schema.Check()
 	if len(errs) > 0 {
 		return false, errs
+	}
+	if deadBans := schema.DeadBans(parsed); len(deadBans) > 0 {
+		return false, file.Schema.Errors(deadBans)
 	}
 	if err := allow.RequireTargetsIn(parsed); err != nil {
 		return false, err
@@ -144,6 +151,9 @@ func (g *SchemaGate) passWithoutComparison(stdio *IO, w SchemaWrite, err error) 
 		return err
 	}
 	all := []Risk{{Kind: RiskWider}, {Kind: RiskNarrower}, {Kind: RiskRemoved}}
+	if ConstraintsOf(w.File) != nil {
+		all = append(all, Risk{Kind: RiskConstraints})
+	}
 	if w.writesTuples() {
 		all = append(all, Risk{Kind: RiskTuples})
 	}
@@ -178,7 +188,7 @@ func (g *SchemaGate) printDiff(stdio *IO, diff *pb.DiffSchemaResponse) error {
 	case g.DryRun:
 		PrintSchemaWarnings(stdio, diff.GetWarnings())
 		return PrintText(stdio.Out, DiffText(diff))
-	case diff.GetHasSchema() && len(diff.GetChanges()) > 0:
+	case diff.GetHasSchema() && (len(diff.GetChanges()) > 0 || constraintsText(diff.GetConstraints()) != ""):
 		return PrintText(stdio.Err, DiffText(diff))
 	}
 	return nil
@@ -186,10 +196,11 @@ func (g *SchemaGate) printDiff(stdio *IO, diff *pb.DiffSchemaResponse) error {
 
 // DiffText describes the changes of a schema and, if diff has it, their impact on access.
 func DiffText(diff *pb.DiffSchemaResponse) string {
-	text := diff.GetText()
-	if len(diff.GetChanges()) == 0 {
-		text = "no changes\n"
+	text := constraintsText(diff.GetConstraints())
+	if len(diff.GetChanges()) > 0 {
+		text = diff.GetText() + text
 	}
+	text = cmp.Or(text, "no changes\n")
 	switch impact := diff.GetImpact(); {
 	case impact == nil:
 		return text

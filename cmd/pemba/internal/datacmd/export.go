@@ -10,6 +10,8 @@ import (
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/graph/constraint"
+	"github.com/pemba-authz/pemba/validationfile"
 )
 
 // exportOptions are the flags of "pemba tuple export".
@@ -44,7 +46,7 @@ at the end and keeps its mode; links, pipes and devices are opened and written.`
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error { return runExport(ctx, env, s, o) })
 	cmd.Flags().StringVar(&o.out, "out", "", "write the tuples to this `FILE` and print the token")
 	cmd.Flags().StringVar(&o.filter, "filter", "", "only tuples that match this `FILTER`")
-	cmd.Flags().StringVar(&o.schemaFile, "schema-file", "", "write the schema to this `FILE`")
+	cmd.Flags().StringVar(&o.schemaFile, "schema-file", "", "write the schema to this `FILE`, as a validation file if it has constraints")
 	o.Add(cmd)
 	return cmd
 }
@@ -146,7 +148,7 @@ func (e *exportPrinter) printTuples(ctx context.Context, w io.Writer) error {
 			return e.servers.WrapError(err)
 		}
 		if e.token == "" && e.schemaFile != "" {
-			if err := e.writeSchema(cli.WithFinalNewline(part.Schema)); err != nil {
+			if err := e.writeSchema(part); err != nil {
 				return err
 			}
 		}
@@ -162,7 +164,14 @@ func (e *exportPrinter) printTuples(ctx context.Context, w io.Writer) error {
 
 // writeSchema writes the schema to e.schemaFile. The reader of a pipe gets it at once. A regular file
 // is only replaced by commitSchema, so that a failed export leaves the schema of the previous export.
-func (e *exportPrinter) writeSchema(text string) error {
+func (e *exportPrinter) writeSchema(part client.ExportPart) (err error) {
+	text := cli.WithFinalNewline(part.Schema)
+	if constraints := constraint.Set(part.Constraints); !constraints.IsEmpty() {
+		text, err = validationfile.Print(part.Schema, constraints)
+		if err != nil {
+			return err
+		}
+	}
 	f, err := cli.NewAtomicFile(e.schemaFile)
 	if err != nil {
 		return err

@@ -34,8 +34,8 @@ func NewImportCommand(env *cli.Env) *cobra.Command {
                    lines and lines that begin with "//" are skipped. If a tuple appears twice,
                    the later line counts. The schema must already exist.
   a schema         It replaces the tenant's schema, as with "pemba schema write".
-  validation file  Its schema, and then its tuples. Nothing is written if the schema is invalid
-                   or does not allow one of the tuples, or if a test or an invariant fails.
+  validation file  Its schema and constraints, and then its tuples. Nothing is written if the
+                   schema is invalid or does not allow a tuple, or if a test or invariant fails.
                    A file with only relationships counts as tuples, and leaves the schema as it is.
   OpenFGA's files  A model is written like a schema, and tuples like other tuples. A store file
                    creates a new store if its tests pass, and the command prints the store's
@@ -108,7 +108,9 @@ type importInput struct {
 
 	// schema is written before the tuples. It is empty for a file of tuples.
 	schema string
-	tuples inputs
+	// constraints are written with the schema. They are nil if the tenant keeps its own.
+	constraints *client.Constraints
+	tuples      inputs
 
 	// isExport reports that the file is an export in text form.
 	isExport bool
@@ -151,6 +153,7 @@ func importFile(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Co
 		return err
 	}
 	if file.HasSchema() {
+		in.constraints = cli.ConstraintsOf(file)
 		in.comparedAt, err = o.gate.Review(ctx, env, s, cli.SchemaWrite{File: file, WithTuples: true})
 	} else {
 		err = cli.RefuseFlags(cmd, "with a file that has no schema", "allow", "dry-run")
@@ -211,7 +214,7 @@ func importTuples(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.
 	// The progress line is created after planning, which would otherwise lower the rate that it shows.
 	var progress *cli.Progress
 	plan, err := bulk.NewPlan(ctx, s.Client, parseUpdates(in.tuples, client.Touch), bulk.Config{
-		BatchSize: o.batch, Schema: in.schema, SchemaUnchangedSince: in.comparedAt, AllowUnsafe: true,
+		BatchSize: o.batch, Schema: in.schema, Constraints: in.constraints, SchemaUnchangedSince: in.comparedAt, AllowUnsafe: true,
 		AllowOlderModels: o.allowOlderModels || in.isExport,
 		Progress: func(p bulk.Progress) {
 			progress.Begin(int64(p.Resumed))

@@ -34,8 +34,9 @@ All requests for the new tenant fail until it is complete, because a part of its
 grant access that the others deny. If the command is interrupted, repeat it to continue, or
 delete the new tenant.
 
-Tuples keep their caveats and expiry times. The schema history and request IDs are not
-restored. Consistency tokens of the writes in the archive stay valid for --at-least.
+The schema keeps its constraints, and tuples keep their caveats and expiry times. The schema
+history and request IDs are not restored.
+Consistency tokens of the writes in the archive stay valid for --at-least.
 
 An OpenFGA store keeps its name, models, assertions and all tuples, which get new times.
 OpenFGA clients reach it only if the tenant's name is a ULID.`,

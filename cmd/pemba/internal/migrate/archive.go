@@ -34,16 +34,23 @@ func FromArchive(ctx context.Context, c *client.Client, archive *backup.Archive,
 		return Result{}, err
 	}
 	schemaText, _, _ := view.Record(store.SchemaRecord)
+	stored, err := authz.ConstraintsAt(view)
+	if err != nil {
+		return Result{}, err
+	}
+	constraints := &pb.Constraints{Single: stored.Single, Never: stored.Never}
 	r := restore{client: c, reporter: reporter, request: &pb.BeginRestoreRequest{
 		Tenant: newName, Source: archiveID(&archive.Manifest, oldName), Schema: string(schemaText), Tokens: authz.NewestTokens(data, view),
 	}}
 	if st, ok := authz.StoreAt(view); ok {
 		r.request.Store = &pb.Store{Name: st.Name, CreateTime: timestamppb.New(st.Created)}
+	} else {
+		r.request.Constraints = constraints
 	}
 	if err := r.begin(ctx); err != nil {
 		return Result{}, err
 	}
-	result, err := r.copyView(ctx, view)
+	result, err := r.copyView(ctx, view, constraints)
 	if err != nil {
 		return Result{}, &StageError{Copying, newName, err}
 	}
@@ -84,11 +91,14 @@ func archiveID(m *backup.Manifest, tenant string) string {
 	return fmt.Sprintf("%x", sum[:16])
 }
 
-// copyView writes the models and the tuples of a view, and finishes the restore.
-func (r restore) copyView(ctx context.Context, view store.View) (Result, error) {
+// copyView writes the models and the tuples of a view, and finishes the restore. The newest model gets the constraints.
+func (r restore) copyView(ctx context.Context, view store.View, constraints *pb.Constraints) (Result, error) {
 	result := Result{Tenant: r.request.GetTenant()}
 	for m, assertions := range authz.ModelsAt(view) {
 		model := &pb.StoreModel{Id: m.ID, Original: m.Original, Schema: m.Schema, Assertions: assertions}
+		if m.ID == authz.NewestModelAt(view) {
+			model.Constraints = constraints
+		}
 		request := &pb.ImportStoreRequest{Tenant: result.Tenant, Restoring: true, Model: model}
 		if _, err := tenantService(r.client).ImportStore(ctx, request); err != nil {
 			return Result{}, err

@@ -21,7 +21,7 @@ func (f *failOnFlags) add(cmd *cobra.Command) {
 	// --fail-on takes no targets, because a misspelled one would let the change pass.
 	f.kinds = cli.RiskFlag{Kinds: cli.SchemaRiskKinds}
 	f.allow = cli.RiskFlag{Kinds: cli.SchemaRiskKinds, AcceptsTargets: true}
-	cmd.Flags().Var(&f.kinds, "fail-on", "exit with status 1 if a test of NEW fails, or on these `KINDS` of change: wider, narrower, removed")
+	cmd.Flags().Var(&f.kinds, "fail-on", "exit with status 1 if a test of NEW fails, or on these `KINDS` of change: wider, narrower, removed, constraints")
 	cmd.Flags().Var(&f.allow, "allow", "accept these `CHANGES`, as for \"pemba schema write\"")
 	cli.OnlyWith(cmd, cli.Setting{Flag: "fail-on"}, "allow")
 }
@@ -36,11 +36,12 @@ func (f *failOnFlags) passes(ctx context.Context, stdio *cli.IO, file *validatio
 	if err != nil {
 		return false, err
 	}
-	risks := cli.RisksOf(diff.GetEffects())
+	risks := cli.RisksOf(diff)
 	f.allow.NoteUnusedTargets(stdio.Err, risks)
-	refused := slices.DeleteFunc(f.allow.Uncovered(risks), func(r cli.Risk) bool { return !f.kinds.Covers(r) })
+	// Losing a constraint is like losing a test that fails, so it counts whichever kinds are named.
+	refused := slices.DeleteFunc(f.allow.Uncovered(risks), func(r cli.Risk) bool { return !f.kinds.Covers(r) && r.Kind != cli.RiskConstraints })
 	if len(refused) > 0 {
 		fmt.Fprintln(stdio.Err, "\nthe schema has changes that --fail-on names; to accept them, add: --allow "+cli.ShellWord(cli.JoinRisks(refused)))
 	}
-	return testsPass && len(refused) == 0, nil
+	return testsPass && len(refused) == 0 && !breaksConstraint(diff), nil
 }

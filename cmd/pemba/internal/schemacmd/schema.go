@@ -7,6 +7,8 @@ import (
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/graph/constraint"
+	"github.com/pemba-authz/pemba/validationfile"
 )
 
 // NewSchemaCommand returns the command "pemba schema" with its subcommands.
@@ -28,6 +30,10 @@ func newSchemaWriteCommand(env *cli.Env) *cobra.Command {
 of a validation file, an OpenFGA model or a store file; "-" is standard input. A schema with
 "use import" is combined with the files that it imports. No tuples are written.
 
+A validation file also replaces the tenant's constraints (single, never), even with none. Other
+files keep them. The server refuses a schema for which it cannot prove the constraints. In an
+OpenFGA store, the command can change only the constraints.
+
 The command first runs the file's tests and invariants. It then prints the changes, and who gains
 or loses access, to standard error. If an existing relation or permission gets wider or narrower,
 or is removed, it asks. Without a terminal, --allow must cover each such change:
@@ -35,6 +41,7 @@ or is removed, it asks. Without a terminal, --allow must cover each such change:
   wider, narrower, removed                 all changes of this kind
   wider=TYPE#NAME, narrower=TYPE#NAME      one relation or permission
   removed=TYPE#NAME, removed=TYPE          one relation or permission, or a whole type
+  constraints                              removing or changing constraints
 
 The comparison of the schemas decides, whatever tuples are stored. It needs the scope read. What
 it cannot classify is both wider and narrower. If a test fails or a change is not accepted,
@@ -64,6 +71,7 @@ they store for a caveat. Expired tuples that the schema does not allow are delet
 type readOptions struct {
 	cli.ConsistencyFlags
 	version uint64
+	asYAML  bool
 }
 
 func newSchemaReadCommand(env *cli.Env) *cobra.Command {
@@ -73,16 +81,22 @@ func newSchemaReadCommand(env *cli.Env) *cobra.Command {
 		Short: "Print the tenant's schema as it was written",
 		Long: `Print the tenant's schema as it was written. With --version, print one of the schemas that
 "pemba schema history" lists. With --at, print the schema at the revision of a consistency token,
-as long as this revision is readable.`,
+as long as this revision is readable. With --yaml, print a validation file that has the schema and
+its constraints.`,
 		Example: `  pemba schema read
+  pemba schema read --yaml > policy.yaml
   pemba schema read --version 3 | pemba schema write -`,
 		Args: cli.ExactArgs(0),
 	}
 	cmd.Flags().Uint64Var(&o.version, "version", 0, "print the schema with this `NUMBER` in the history")
+	cmd.Flags().BoolVar(&o.asYAML, "yaml", false, "print a validation file with the schema and its constraints")
 	o.Add(cmd)
 	return env.TenantCommand(cmd, func(ctx context.Context, s *cli.Servers, _ []string) error {
 		if cmd.Flags().Changed("version") && o.version == 0 {
 			return cli.UsageError(cmd, "--version 0: versions count from 1")
+		}
+		if o.asYAML && env.JSON {
+			return cli.UsageError(cmd, "use only one of --yaml and --json")
 		}
 		return readSchema(ctx, env, s, o)
 	})
@@ -97,8 +111,20 @@ func readSchema(ctx context.Context, env *cli.Env, s *cli.Servers, o *readOption
 	if err != nil {
 		return s.WrapError(err)
 	}
+	constraints := constraint.Set(schema.Constraints)
 	if env.JSON {
-		return cli.PrintJSON(env.Out, map[string]any{"schema": schema.Text, "token": schema.Token})
+		fields := map[string]any{"schema": schema.Text, "token": schema.Token}
+		if !constraints.IsEmpty() {
+			fields["constraints"] = constraints
+		}
+		return cli.PrintJSON(env.Out, fields)
 	}
-	return cli.PrintText(env.Out, schema.Text)
+	text := schema.Text
+	if o.asYAML {
+		text, err = validationfile.Print(text, constraints)
+	}
+	if err != nil {
+		return err
+	}
+	return cli.PrintText(env.Out, text)
 }

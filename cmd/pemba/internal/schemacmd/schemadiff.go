@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/graph/constraint"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/validationfile"
@@ -27,15 +29,17 @@ func newSchemaDiffCommand(env *cli.Env) *cobra.Command {
 		Long: `Compare the schema in the file NEW with the tenant's current schema or, without a server, with
 the one in the file OLD. It prints the permissions and relations that are new, gone, wider (no
 subject loses access), narrower (no subject gains access) or different, and what else is
-affected.
+affected. It also prints the constraints that are new or removed, or that fail. A validation file
+replaces the constraints, and other files keep them.
 
 With --fail-on, the command decides as "pemba schema write" does. The exit status is 1 if a test
 or an invariant of NEW fails, or if an existing relation or permission changes in one of the named
 ways and --allow does not cover that. What cannot be classified is both wider and narrower.
+Removing or changing a constraint always counts, unless --allow has "constraints".
 
 The command also counts and shows stored tuples that the new schema does not allow, or whose
 context no longer fits their caveat. The server would refuse the schema, and the
-exit status is 1.
+exit status is 1. The same goes for a constraint that fails.
 
 With --impact, the server compares who has access to the stored objects under both schemas,
 and the command shows who would gain and lose which permission, as if these tuples were
@@ -116,7 +120,8 @@ func diffSchema(ctx context.Context, env *cli.Env, s *cli.Servers, name string, 
 	if err != nil {
 		return err
 	}
-	request := &pb.DiffSchemaRequest{Tenant: env.Tenant, Schema: source, Consistency: consistency, Impact: o.wantsImpact()}
+	request := cli.DiffRequest(env.Tenant, file, consistency)
+	request.Impact = o.wantsImpact()
 	if o.impactTime != 0 {
 		request.ImpactTime = durationpb.New(o.impactTime)
 		// The timeout is split among the servers, and each of them needs the whole time for the comparison.
@@ -144,10 +149,14 @@ func diffSchema(ctx context.Context, env *cli.Env, s *cli.Servers, name string, 
 		return cli.ExitStatus(cli.ExitNo)
 	case o.wantsImpact() && !reply.GetImpact().GetComplete():
 		return cli.ExitStatus(cli.ExitInconclusive)
-	case len(reply.GetOrphans()) > 0:
+	case len(reply.GetOrphans()) > 0, breaksConstraint(reply):
 		return cli.ExitStatus(cli.ExitNo)
 	}
 	return nil
+}
+
+func breaksConstraint(diff *pb.DiffSchemaResponse) bool {
+	return slices.ContainsFunc(diff.GetConstraints(), (*pb.ConstraintResult).GetFails)
 }
 
 // printDiffAndReplay prints a diff, followed by the report on the recorded questions unless it is nil.
@@ -222,6 +231,10 @@ func diffFiles(ctx context.Context, stdio *cli.IO, oldName, newName string, fail
 	for _, e := range schema.Summarize(schemas[0], schemas[1], changes) {
 		reply.Effects = append(reply.Effects, &pb.SchemaEffect{Kind: changeKinds[e.Kind], Type: e.Type, Name: e.Name})
 	}
+	reply.Constraints, err = diffConstraints(ctx, files[0], files[1], schemas[1])
+	if err != nil {
+		return err
+	}
 	if err := printDiff(stdio, reply); err != nil {
 		return err
 	}
@@ -230,6 +243,25 @@ func diffFiles(ctx context.Context, stdio *cli.IO, oldName, newName string, fail
 		return cli.ExitStatus(cli.ExitNo)
 	}
 	return err
+}
+
+// diffConstraints returns what a server with the file old would say about the constraints of next, whose schema is parsed.
+func diffConstraints(ctx context.Context, old, next *validationfile.File, parsed *schema.Schema) (messages []*pb.ConstraintResult, err error) {
+	before := old.Constraints().Normalized()
+	after := before
+	if cli.ConstraintsOf(next) != nil {
+		after = next.Constraints().Normalized()
+	}
+	results, err := constraint.Check(ctx, ctx.Err, parsed, after, nil)
+	if err != nil {
+		return nil, err
+	}
+	kinds := map[constraint.Change]pb.SchemaChange_Kind{constraint.Added: pb.SchemaChange_KIND_ADDED, constraint.Removed: pb.SchemaChange_KIND_REMOVED}
+	for _, r := range constraint.Compare(before, after, results) {
+		m := &pb.ConstraintResult{Constraint: r.Constraint, Change: kinds[r.Change], Fails: r.Fails(), Verdict: r.Outcome(), Counterexample: r.Lines()}
+		messages = append(messages, m)
+	}
+	return messages, nil
 }
 
 var changeKinds = map[schema.ChangeKind]pb.SchemaChange_Kind{

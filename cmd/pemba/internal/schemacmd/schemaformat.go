@@ -1,16 +1,12 @@
 package schemacmd
 
 import (
-	"bytes"
 	"fmt"
-	"io"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/validationfile"
 )
 
@@ -20,10 +16,11 @@ func newSchemaFormatCommand(stdio *cli.IO) *cobra.Command {
 	o := &formatOptions{}
 	cmd := &cobra.Command{
 		Use:   "format FILE...",
-		Short: "Format schema files, without a server",
+		Short: "Format schemas, also in validation files, without a server",
 		Long: `Print a schema file, or standard input for "-", in the canonical format. The meaning and the
 order stay the same. Comments are kept; one that is inside or after a declaration moves
-above it. If a file has a syntax error, no file is changed.`,
+above it. If a file has a syntax error, no file is changed. In a validation file, only the
+lines below "schema: |-" change.`,
 		Example: `  pemba schema format schema.zed
   pemba schema format --write *.zed
   pemba schema format --check *.zed`,
@@ -54,7 +51,7 @@ func formatSchemas(stdio *cli.IO, o *formatOptions, names []string) error {
 		if err != nil {
 			return err
 		}
-		text, err := formatSchema(name, source)
+		text, err := validationfile.Format(name, source)
 		switch {
 		case err != nil:
 			return err
@@ -75,19 +72,4 @@ func formatSchemas(stdio *cli.IO, o *formatOptions, names []string) error {
 		return cli.ExitStatus(cli.ExitNo)
 	}
 	return nil
-}
-
-// formatSchema returns a schema in the canonical format. It requires only correct syntax, so that an
-// unfinished schema can be formatted.
-func formatSchema(name string, source []byte) (string, error) {
-	kind := validationfile.Recognize(name, io.NewSectionReader(bytes.NewReader(source), 0, int64(len(source))))
-	if kind != validationfile.SchemaFile {
-		return "", fmt.Errorf("%s is %s; only files that contain just a schema can be formatted", name, kind)
-	}
-	text := strings.TrimPrefix(string(source), cli.ByteOrderMark)
-	parsed, err := schema.Parse(text)
-	if err != nil {
-		return "", validationfile.NewSchema(name, text, 1).Errors(err)
-	}
-	return schema.Print(parsed), nil
 }

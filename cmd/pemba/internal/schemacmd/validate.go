@@ -35,7 +35,8 @@ status is then 1. Warnings are printed to standard error.
                    that appear in no tuple, because they may be misspelled.
                    Invariants (never), such as "document: edit - view", must grant nobody
                    whatever tuples are stored. Each is proved, or fails with the tuples of a
-                   counterexample, or fails as undecided.
+                   counterexample, or fails as undecided. The proofs assume that an object has
+                   at most one tuple in each single relation (single).
   a schema         Its syntax, names and types, with the files that it imports.
   store file       YAML in OpenFGA's format (*.fga.yaml): a model, tuples, and tests with check,
                    list_objects and list_users. Failures are printed with their reason.
@@ -44,9 +45,9 @@ status is then 1. Warnings are printed to standard error.
                    allows them. At most 100 errors are printed. This also applies to OpenFGA's
                    tuples, and to a validation file that has only relationships.
 
---coverage removes each operand of each permission of a validation file in turn, and lists those
-without which no test or invariant fails. The comment "// ignore-warning: NAME" in a schema, or
-"# ignore-warning: unknown-id" at an assertion, silences a warning there.
+--coverage removes each operand of each permission of a validation file or store file in turn, and
+lists those without which no test or invariant fails. The comment "// ignore-warning: NAME" in a
+schema, or "# ignore-warning: unknown-id" at an assertion, silences a warning there.
 
 ` + cli.FileKindHelp,
 		Example: `  pemba validate examples/docs.yaml

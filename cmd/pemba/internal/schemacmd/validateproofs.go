@@ -51,8 +51,8 @@ func (s *strictness) measure(ctx context.Context, f *validationfile.File, result
 	if !s.hasCoverage || !result.OK {
 		return nil
 	}
-	if f.Kind != validationfile.ValidationFile {
-		result.addError(fmt.Sprintf("%s: coverage needs a validation file, but this is %s", f.Name, f.Kind))
+	if f.Kind != validationfile.ValidationFile && f.Kind != validationfile.StoreFile {
+		result.addError(fmt.Sprintf("%s: coverage needs a validation file or a store file, but this is %s", f.Name, f.Kind))
 		return nil
 	}
 	coverage, err := f.Coverage(ctx)

@@ -18,6 +18,7 @@ import { Alert, Empty, ErrorAlert, Loaded } from "../ui/states";
 import { useDraft } from "../ui/stored";
 import { count, Name, sentence, visible } from "../ui/text";
 import { toast } from "../ui/Toast";
+import { BrokenConstraints, Constraints, hasFailure } from "./Constraints";
 import { Diagram } from "./Diagram";
 import { Editor, type EditorHandle } from "./Editor";
 import { schemaLanguage } from "./languages";
@@ -82,6 +83,17 @@ function Workbench({ stored }: { stored: string }) {
       )}
     </div>
   );
+  const constraints = (
+    <div className="pane-body stack" tabIndex={0}>
+      {checked ? (
+        <div className="loaded" aria-busy={checked !== text}>
+          <ConstraintsOf key={checked} schema={checked} />
+        </div>
+      ) : (
+        <Empty icon={GitCompare} title="The constraints appear when the schema is valid." />
+      )}
+    </div>
+  );
   return (
     <Page
       fill
@@ -131,6 +143,7 @@ function Workbench({ stored }: { stored: string }) {
               tabs={[
                 { id: "diagram", label: "Diagram", content: <Diagram types={types} /> },
                 { id: "changes", label: "Changes", content: changes },
+                { id: "constraints", label: "Constraints", content: constraints },
               ]}
             />
           </section>
@@ -152,6 +165,10 @@ const useDiff = (schema: string, seconds: number, enabled = true) =>
       ),
     { enabled },
   );
+
+function ConstraintsOf({ schema }: { schema: string }) {
+  return <Loaded query={useDiff(schema, 0)}>{(d) => <Constraints results={d.constraints} />}</Loaded>;
+}
 
 // The time limits of a quick and a thorough comparison, in seconds.
 const [short, long] = [2, 30];
@@ -179,7 +196,7 @@ function Changes({ schema, isFirst }: { schema: string; isFirst: boolean }) {
               )}
             </section>
           )}
-          {!d.orphans.length && (
+          {!d.orphans.length && !hasFailure(d.constraints) && (
             <details>
               <summary>Apply it with a command</summary>
               <Command words={["schema", "write", "schema.zed"]} />
@@ -217,9 +234,10 @@ const kinds: Record<Kind, [Tone, string]> = {
   [Kind.CHANGED]: ["warn", "Changed"],
 };
 
-function Differences({ diff: { orphans, changes } }: { diff: DiffSchemaResponse }) {
+function Differences({ diff: { orphans, changes, constraints } }: { diff: DiffSchemaResponse }) {
   return (
     <>
+      <BrokenConstraints results={constraints} />
       {orphans.length > 0 && (
         <Alert tone="bad">
           <b>This schema does not allow some stored tuples. The server refuses it until they are deleted.</b>
@@ -286,7 +304,7 @@ function ApplyDialog({
       wide
       title="Review the new schema"
       action="Apply"
-      isDisabled={!diff.isSuccess || diff.isFetching || diff.data.orphans.length > 0}
+      isDisabled={!diff.isSuccess || diff.isFetching || diff.data.orphans.length > 0 || hasFailure(diff.data.constraints)}
       mutation={write}
       onSubmit={() => write.mutate()}
       onClose={onClose}

@@ -1,4 +1,4 @@
-package validationfile
+package constraint
 
 import (
 	"context"
@@ -18,23 +18,30 @@ const invariantPermission = "(invariant)"
 
 // A confirmer lets the evaluator check the counterexamples of one invariant.
 type confirmer struct {
-	scheduler graph.Scheduler
+	pause     schema.Pauser
 	schema    *schema.Schema
 	invariant *schema.Invariant
-	// evaluator has no tuples. It is created for the first counterexample.
-	evaluator *evaluator
+	// graph and view are set for the first counterexample. The view has no tuples.
+	graph *graph.Graph
+	view  store.View
 }
+
+// Pause implements graph.Scheduler.
+func (c *confirmer) Pause(context.Context) error { return c.pause() }
+
+// Acquire implements graph.Scheduler. The caveats of a confirmer are too cheap to need more than a pause.
+func (c *confirmer) Acquire(context.Context) error { return c.pause() }
 
 // confirm reports whether the expression of the invariant allows the subject of found. A check that fails,
 // for example at the depth limit, confirms nothing.
 func (c *confirmer) confirm(ctx context.Context, found *prove.Counterexample) (bool, error) {
-	if c.evaluator == nil {
-		if err := c.compile(ctx); err != nil {
+	if c.graph == nil {
+		if err := c.compile(); err != nil {
 			return false, err
 		}
 	}
 	subject := tuple.Subject{Type: found.Subject.Type, ID: found.Subject.ID}
-	q := c.evaluator.question(tuple.Key{Object: found.Object, Relation: invariantPermission, Subject: subject}, nil)
+	q := &graph.Question{Object: found.Object, Permission: invariantPermission, Subjects: []tuple.Subject{subject}, Scheduler: c}
 	q.Limits.Contextual = len(found.Tuples)
 	for _, t := range found.Tuples {
 		if t.Caveat != "" {
@@ -42,13 +49,13 @@ func (c *confirmer) confirm(ctx context.Context, found *prove.Counterexample) (b
 		}
 		q.Contextual = append(q.Contextual, t.Tuple)
 	}
-	answer, err := c.evaluator.graph.Check(ctx, c.evaluator.view, q)
-	return err == nil && answer.Decision == graph.Allowed, c.scheduler.Pause(ctx)
+	answer, err := c.graph.Check(ctx, c.view, q)
+	return err == nil && answer.Decision == graph.Allowed, c.pause()
 }
 
-// compile creates the evaluator. Its schema has the invariant as a permission, and its caveats return the
+// compile sets the graph and the view. The schema has the invariant as a permission, and its caveats return the
 // value that the tuple stores. A contextGuesser later finds contexts that give the real caveats these values.
-func (c *confirmer) compile(ctx context.Context) error {
+func (c *confirmer) compile() (err error) {
 	extended := &schema.Schema{Uses: c.schema.Uses, Definitions: slices.Clone(c.schema.Definitions)}
 	for i, d := range extended.Definitions {
 		if d.Name == c.invariant.Type {
@@ -61,14 +68,13 @@ func (c *confirmer) compile(ctx context.Context) error {
 		extended.Caveats = append(extended.Caveats, &schema.Caveat{Name: caveat.Name, Params: params, Body: "value", OpenFGA: caveat.OpenFGA})
 	}
 	s := store.New(store.Options{})
-	g, err := graph.CompileWithPauses(func() error { return c.scheduler.Pause(ctx) }, extended, s.Symbols())
+	const tenant = "empty"
+	create := store.Entry{Commands: []store.Command{{Kind: store.KindCreateTenant, Tenant: tenant}}}
+	s.Apply(1, create.Append(nil))
+	c.view, err = s.View(tenant, 0)
 	if err != nil {
 		return err
 	}
-	c.evaluator, err = newEvaluator(s, g, nil)
-	if err != nil {
-		return err
-	}
-	c.evaluator.scheduler = c.scheduler
-	return nil
+	c.graph, err = graph.CompileWithPauses(c.pause, extended, s.Symbols())
+	return err
 }

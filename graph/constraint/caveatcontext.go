@@ -1,4 +1,4 @@
-package validationfile
+package constraint
 
 import (
 	"encoding/json"

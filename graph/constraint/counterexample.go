@@ -1,8 +1,9 @@
-package validationfile
+package constraint
 
 import (
 	"fmt"
 	"path"
+	"slices"
 	"strconv"
 
 	"github.com/pemba-authz/pemba/schema"
@@ -16,11 +17,12 @@ type Counterexample struct {
 	// Permission is the first relation or permission that the invariant names, or "" if it has only arrows.
 	Permission string
 	// Lines holds the tuples, in a form that can be pasted below "relationships". A comment precedes each
-	// tuple with a caveat or an expiry, and says what the counterexample assumes about it.
+	// tuple with a caveat or an expiry, and says what the counterexample assumes about it. Comments at the end
+	// suggest single relations that would rule the counterexample out.
 	Lines []string
 }
 
-func newCounterexample(found *prove.Counterexample, invariant *schema.Invariant, names *namer) *Counterexample {
+func newCounterexample(found *prove.Counterexample, s *schema.Schema, invariant *schema.Invariant, names *namer) *Counterexample {
 	renamed := map[tuple.Object]tuple.Object{}
 	rename := func(o tuple.Object) tuple.Object {
 		if o.ID == tuple.Wildcard {
@@ -42,6 +44,11 @@ func newCounterexample(found *prove.Counterexample, invariant *schema.Invariant,
 			c.Lines = append(c.Lines, "// The next tuple has not expired.")
 		}
 		c.Lines = append(c.Lines, t.String())
+	}
+	for _, r := range found.Doubled() {
+		if slices.ContainsFunc(s.Definition(r.Type).Relation(r.Name).Types, schema.TypeRestriction.FitsSingle) {
+			c.Lines = append(c.Lines, fmt.Sprintf(`// If no %s has two tuples in %s, add %s to the list "single".`, r.Type, r.Name, r))
+		}
 	}
 	return c
 }
@@ -67,24 +74,10 @@ type namer struct {
 	last map[string]int
 }
 
-func newNamer(f *File, tuples []tuple.Tuple) *namer {
+func newNamer(taken []tuple.Object) *namer {
 	n := &namer{isTaken: map[tuple.Object]bool{}, last: map[string]int{}}
-	take := func(k tuple.Key) {
-		n.isTaken[k.Object] = true
-		n.isTaken[k.Subject.Object()] = true
-	}
-	for _, t := range tuples {
-		take(t.Key())
-	}
-	for _, a := range f.Assertions {
-		if q, _, err := a.Question(); err == nil {
-			take(q)
-		}
-	}
-	for _, e := range f.Expected {
-		if o, _, err := e.target(); err == nil {
-			n.isTaken[o] = true
-		}
+	for _, o := range taken {
+		n.isTaken[o] = true
 	}
 	return n
 }

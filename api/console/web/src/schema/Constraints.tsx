@@ -1,0 +1,48 @@
+// The constraints of a tenant, with the result of each for a schema.
+
+import { ShieldCheck } from "lucide-react";
+import type { ConstraintResult } from "../gen/pemba/v1/schema_service_pb";
+import { Badge } from "../ui/layout";
+import { Alert, Empty } from "../ui/states";
+import { sentence, visible } from "../ui/text";
+
+export const hasFailure = (results: ConstraintResult[]) => results.some((r) => r.fails);
+
+export function Constraints({ results }: { results: ConstraintResult[] }) {
+  if (!results.length)
+    return (
+      <Empty icon={ShieldCheck} title="This tenant has no constraints.">
+        To add some, write a validation file with the keys single or never, using pemba schema write.
+      </Empty>
+    );
+  return (
+    <section className="stack tight">
+      {results.map((r, i) => (
+        <div key={i} className="change">
+          <p>
+            <Badge tone={r.fails ? "bad" : "info"}>{r.fails ? "Fails" : "Holds"}</Badge> <code>{visible(r.constraint)}</code>
+          </p>
+          <p>{sentence(r.verdict)}</p>
+          {r.counterexample.length > 0 && <pre>{r.counterexample.map((line) => visible(line)).join("\n")}</pre>}
+        </div>
+      ))}
+    </section>
+  );
+}
+
+/** Shows the constraints that keep a schema from being written, and how to change them. */
+export function BrokenConstraints({ results }: { results: ConstraintResult[] }) {
+  if (!hasFailure(results)) return null;
+  return (
+    <>
+      <Alert tone="bad">
+        <b>This schema does not keep all constraints, so the server refuses it.</b>
+        <p>
+          To change both together, edit the output of <code>pemba schema read --yaml</code>, and write it with{" "}
+          <code>pemba schema write FILE --allow constraints</code>.
+        </p>
+      </Alert>
+      <Constraints results={results.filter((r) => r.fails)} />
+    </>
+  );
+}

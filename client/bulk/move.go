@@ -1,0 +1,84 @@
+package bulk
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// An object moves if a change deletes its tuple in a single relation and gives it another one. The server refuses
+// the new tuple while the old one exists. If the deletion only takes access away, the order of the steps already
+// puts it first. Otherwise both updates go into one write.
+
+// These are the steps of client.OrderedUpdate that moves depend on.
+const (
+	stepRevoke = 0
+	stepMixed  = 1
+)
+
+// A row stands for all tuples with one object and relation.
+type row struct {
+	object   tuple.Object
+	relation string
+}
+
+func rowOf(t tuple.Tuple) row { return row{t.Object, t.Relation} }
+
+// findMoves sets p.moves, and returns the relations that have such moves. single holds the kinds of updates whose relations are single.
+func (p *Plan) findMoves(ctx context.Context, single []updateKind) ([]string, error) {
+	mayMove := map[string]bool{}
+	for _, kind := range single {
+		deletionStep, hasDeletions := p.steps[updateKind{kind.objectType, kind.relation, client.Delete}]
+		deletesFirst := deletionStep == stepRevoke && p.steps[kind] > stepRevoke
+		if kind.op != client.Delete && hasDeletions && !deletesFirst {
+			mayMove[kind.String()] = true
+		}
+	}
+	if len(mayMove) == 0 {
+		return nil, nil
+	}
+	deletions, isWritten := map[row][]Update{}, map[row]bool{}
+	for u, err := range p.reread(ctx).filter(func(u Update) bool { return mayMove[kindOf(u).String()] }) {
+		switch r := rowOf(u.Tuple); {
+		case err != nil:
+			return nil, err
+		case u.Op == client.Delete:
+			deletions[r] = append(deletions[r], u)
+		default:
+			isWritten[r] = true
+		}
+	}
+	maps.DeleteFunc(deletions, func(r row, _ []Update) bool { return !isWritten[r] })
+	p.moves = deletions
+	relations := map[string]bool{}
+	for _, updates := range p.moves {
+		relations[kindOf(updates[0]).String()] = true
+	}
+	return slices.Collect(maps.Keys(relations)), nil
+}
+
+// isMoveDeletion reports whether u is a deletion that must be in one write with the update after it.
+func (p *Plan) isMoveDeletion(u Update) bool {
+	return u.Op == client.Delete && p.moves[rowOf(u.Tuple)] != nil
+}
+
+// yieldInStep yields what the plan writes for u in the given step, which is usually u or nothing. It returns false
+// if yield has done so.
+func (p *Plan) yieldInStep(u Update, step int, yield func(Update, error) bool) bool {
+	deletions := p.moves[rowOf(u.Tuple)]
+	if deletions == nil {
+		return p.steps[kindOf(u)] != step || yield(u, nil)
+	}
+	if step != stepMixed || u.Op == client.Delete {
+		return true
+	}
+	for _, deletion := range deletions {
+		if !yield(deletion, nil) {
+			return false
+		}
+	}
+	return yield(u, nil)
+}

@@ -1,0 +1,53 @@
+package bulk
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/test/harness"
+)
+
+// openWithSingles starts a node in which a document has one owner, who may view it, and one rival, who may not.
+func openWithSingles(t *testing.T) *client.Client {
+	c := openNode(t)
+	const schema = "definition user {}; definition doc { relation owner: user; relation rival: user; permission view = owner - rival }"
+	request := client.WriteSchemaRequest{Schema: schema, Constraints: &client.Constraints{Single: []string{"doc#owner", "doc#rival"}}}
+	harness.Must(c.WriteSchema(t.Context(), request))
+	write(t, c, "doc:a#owner@user:old", "doc:a#rival@user:old", "doc:b#rival@user:old", "doc:c#rival@user:old")
+	return c
+}
+
+func TestWrite_MovesObjectsInSingleRelations(t *testing.T) {
+	c := openWithSingles(t)
+	var got []string
+	config := Config{BatchSize: 2, AllowUnsafe: true, Progress: func(p Progress) {
+		var origins []any
+		for _, u := range p.Batch {
+			origins = append(origins, u.Origin)
+		}
+		got = append(got, fmt.Sprint(origins))
+	}}
+	p := newPlan(t, c, config, "doc:a#owner@user:new", "doc:a#rival@user:new", "doc:b#rival@user:new", "-doc:c#rival@user:old",
+		"-doc:b#rival@user:old", "-doc:a#rival@user:old", "-doc:a#owner@user:old")
+	harness.Must(p.Write(t.Context()))
+	// The old owner goes first. Each rival changes within one write, although the first batch has room for half of that.
+	if diff := cmp.Diff([]string{"[6]", "[5 1]", "[4 2]", "[0 3]"}, got); diff != "" {
+		t.Errorf("the updates of the writes (-want +got):\n%s", diff)
+	}
+	if diff := cmp.Diff([]Hazard{{MixedRelations, []string{"doc#rival"}}}, p.Hazards()); diff != "" {
+		t.Errorf("hazards (-want +got):\n%s", diff)
+	}
+	wantStored(t, c, "doc:a#owner@user:new", "doc:a#rival@user:new", "doc:b#rival@user:new")
+}
+
+func TestUndo_MovesObjectsBackUnlessTheyHaveMovedAgain(t *testing.T) {
+	c := openWithSingles(t)
+	from := checkpoint(t, c)
+	to := write(t, c, "-doc:a#rival@user:old", "doc:a#rival@user:new", "-doc:b#rival@user:old", "doc:b#rival@user:new", "-doc:c#rival@user:old")
+	write(t, c, "-doc:b#rival@user:new", "doc:b#rival@user:later", "doc:c#rival@user:later")
+	harness.Must(planUndo(t, c, UndoConfig{From: from, To: to}, Config{BatchSize: 1, AllowUnsafe: true}).Write(t.Context()))
+	wantStored(t, c, "doc:a#owner@user:old", "doc:a#rival@user:old", "doc:b#rival@user:later", "doc:c#rival@user:later")
+}

@@ -1,0 +1,37 @@
+package replica
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+func TestReplica_FollowsSingleRelations(t *testing.T) {
+	w := newWorld(t, "document:a#folder@folder:one", "folder:two#viewer@user:ann")
+	declare := func(single ...string) string {
+		return harness.Must(w.WriteSchema(within(t), client.WriteSchemaRequest{Schema: docs, Constraints: &client.Constraints{Single: single}})).Token
+	}
+	q := ask(t, "document:a#view@user:ann", client.Consistency{})
+	q.Contextual = []tuple.Tuple{parse(t, "document:a#folder@folder:two")}
+	wantRefusal := func(r *Replica) {
+		t.Helper()
+		_, err := r.Check(within(t), q)
+		if e, ok := errors.AsType[*client.Error](err); !ok || e.Reason != client.ReasonSingleRelation {
+			t.Errorf("got %v, want the refusal of a second folder", err)
+		}
+	}
+	following := w.open(Config{})
+	awaitToken(t, following, declare("document#folder"))
+	wantRefusal(following)
+	wantRefusal(w.open(Config{}))
+
+	awaitToken(t, following, w.write(client.Replace, "document:a#folder@folder:three"))
+	declare()
+	awaitToken(t, following, w.touch("document:a#folder@folder:one"))
+	if _, err := following.Check(within(t), q); err != nil {
+		t.Errorf("got %v, want an answer once the relation is no longer single", err)
+	}
+}

@@ -1,0 +1,176 @@
+package constraint
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/schema/prove"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// A Result says whether a constraint holds for a schema.
+type Result struct {
+	// Constraint is the constraint on one line, such as "single project#organization" or "never project: edit - view".
+	Constraint string
+	// Change is set by Compare. For a removed constraint, the fields below are not set.
+	Change Change
+
+	// Mistake says why the constraint does not fit the schema, for example because the schema lacks one of its names.
+	Mistake string
+	// IsSingle says that the constraint is a single relation. Only an invariant has the fields below.
+	IsSingle bool
+
+	Verdict prove.Verdict
+	// Reason says why the verdict is prove.Undecided.
+	Reason string
+	// Counterexample is set if the verdict is prove.Violated. It is also set if the invariant is undecided
+	// only because no context was found for a caveat of the counterexample.
+	Counterexample *Counterexample
+	// Invariant is the parsed invariant, unless there is a Mistake.
+	Invariant *schema.Invariant
+}
+
+// Fails reports whether the constraint keeps the schema from being written.
+func (r Result) Fails() bool {
+	return r.Change != Removed && (r.Mistake != "" || !r.IsSingle && !r.Verdict.IsProved())
+}
+
+// Outcome describes the result without the constraint and without the tuples of a counterexample.
+func (r Result) Outcome() string {
+	switch {
+	case r.Change == Removed || r.Mistake != "":
+		return r.Mistake
+	case r.IsSingle:
+		return "enforced"
+	case r.Verdict == prove.Undecided:
+		return fmt.Sprintf("%s: %s", r.Verdict, r.Reason)
+	case r.Verdict == prove.Violated:
+		return fmt.Sprintf("%s by %s on %s", r.Verdict, r.Counterexample.Subject, r.Counterexample.Object)
+	}
+	return r.Verdict.String()
+}
+
+// String returns the constraint and its outcome on one line.
+func (r Result) String() string { return r.Constraint + ": " + r.Outcome() }
+
+// Lines returns the lines of the counterexample, if there is one.
+func (r Result) Lines() []string {
+	if r.Counterexample == nil {
+		return nil
+	}
+	return r.Counterexample.Lines
+}
+
+// Check returns a result for each single relation of set, and then for each invariant. The schema s must be
+// valid. Counterexamples do not use the objects in taken. The error is that of pause.
+func Check(ctx context.Context, pause schema.Pauser, s *schema.Schema, set Set, taken []tuple.Object) ([]Result, error) {
+	p, results, err := newProver(pause, s, set.Single)
+	if err != nil {
+		return nil, err
+	}
+	names := newNamer(taken)
+	contexts := &contextGuesser{pause: pause, schema: s, known: map[caveatValue]guess{}}
+	for _, text := range set.Never {
+		r, found, err := p.decide(ctx, text)
+		if err != nil {
+			return nil, err
+		}
+		if found != nil {
+			lacking, err := contexts.addContexts(found.Tuples)
+			if err != nil {
+				return nil, err
+			}
+			if len(lacking) > 0 {
+				r.Verdict = prove.Undecided
+				r.Reason = fmt.Sprintf("these tuples violate it if the caveat %s can be %t, but no such context was found", lacking[0].caveat, lacking[0].value)
+			}
+			r.Counterexample = newCounterexample(found, s, r.Invariant, names)
+		}
+		results = append(results, r)
+	}
+	return results, nil
+}
+
+// Holds reports whether no result of Check would fail. It is faster, because it describes no counterexamples.
+func Holds(ctx context.Context, pause schema.Pauser, s *schema.Schema, set Set) (bool, error) {
+	p, results, err := newProver(pause, s, set.Single)
+	if err != nil || slices.ContainsFunc(results, Result.Fails) {
+		return false, err
+	}
+	for _, text := range set.Never {
+		r, _, err := p.decide(ctx, text)
+		if err != nil || r.Fails() {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+// A prover decides the invariants of one schema.
+type prover struct {
+	pause  schema.Pauser
+	schema *schema.Schema
+	single []schema.RelationName
+}
+
+// newProver returns a prover that assumes the valid ones of the single relations, and a result for each of them.
+func newProver(pause schema.Pauser, s *schema.Schema, single []string) (*prover, []Result, error) {
+	p := &prover{pause: pause, schema: s}
+	var results []Result
+	for _, text := range single {
+		if err := pause(); err != nil {
+			return nil, nil, err
+		}
+		name, err := pause.ParseSingle(s, text)
+		r := Result{Constraint: "single " + oneLine(text), IsSingle: true, Mistake: mistakeIn(err)}
+		switch {
+		case err == nil:
+			p.single = append(p.single, name)
+		case r.Mistake == "":
+			return nil, nil, err
+		}
+		results = append(results, r)
+	}
+	return p, results, nil
+}
+
+// decide parses and decides an invariant. It returns a counterexample in the form of package prove, and not in the result.
+func (p *prover) decide(ctx context.Context, text string) (Result, *prove.Counterexample, error) {
+	r := Result{Constraint: "never " + oneLine(text)}
+	if err := p.pause(); err != nil {
+		return r, nil, err
+	}
+	typ, expression, _ := strings.Cut(text, ":")
+	invariant, err := p.pause.ParseInvariant(p.schema, typ, expression)
+	var result prove.Result
+	if err == nil {
+		invariant.Single = p.single
+		c := &confirmer{pause: p.pause, schema: p.schema, invariant: invariant}
+		result, err = prove.Prove(p.pause, p.schema, invariant, func(found *prove.Counterexample) (bool, error) { return c.confirm(ctx, found) })
+	}
+	r.Mistake = mistakeIn(err)
+	if r.Mistake != "" {
+		return r, nil, nil
+	}
+	r.Invariant, r.Verdict, r.Reason = invariant, result.Verdict, result.Reason
+	return r, result.Counterexample, err
+}
+
+// mistakeIn returns the text of err if it is about a mistake in a constraint, and otherwise "". It omits the position,
+// which refers to no file.
+func mistakeIn(err error) string {
+	if empty, isEmpty := errors.AsType[*prove.EmptyError](err); isEmpty {
+		return empty.Error()
+	}
+	mistake, isMistake := errors.AsType[*schema.Error](err)
+	if !isMistake {
+		return ""
+	}
+	bare := *mistake
+	bare.Line, bare.Col = 0, 0
+	return bare.Error()
+}

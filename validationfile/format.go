@@ -1,0 +1,125 @@
+package validationfile
+
+import (
+	"bytes"
+	"fmt"
+	"regexp"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/pemba-authz/pemba/graph/constraint"
+	"github.com/pemba-authz/pemba/schema"
+)
+
+// Format returns a schema in the canonical format, or a validation file with its schema in that format and all
+// other lines unchanged. It requires only correct syntax, so that an unfinished schema can be formatted.
+func Format(name string, data []byte) (string, error) {
+	data = bytes.TrimPrefix(data, []byte(byteOrderMark))
+	switch kind := Recognize(name, inMemory(data)); kind {
+	case SchemaFile:
+		return formatSchema(NewSchema(name, string(data), 1))
+	case ValidationFile:
+		return formatWithin(name, data)
+	default:
+		return "", fmt.Errorf("%s is %s; only schemas and validation files can be formatted", name, kind)
+	}
+}
+
+func formatSchema(s Schema) (string, error) {
+	parsed, err := schema.Parse(s.Text)
+	if err != nil {
+		return "", s.Errors(err)
+	}
+	return schema.Print(parsed), nil
+}
+
+// formatWithin formats the value of the key "schema" in a validation file, if the file has that key.
+func formatWithin(name string, data []byte) (string, error) {
+	var root yaml.Node
+	if invalid := decodeStrictly(name, data, &root); invalid != nil {
+		return "", invalid
+	}
+	text := string(data)
+	if len(root.Content) == 0 {
+		return text, nil
+	}
+	for key, value := range pairs(root.Content[0]) {
+		if key.Value != "schema" {
+			continue
+		}
+		// The lines of the block follow the line with the "|".
+		lines := strings.SplitAfter(text, "\n")
+		old := strings.Split(strings.TrimRight(value.Value, "\n"), "\n")
+		first, end := value.Line, value.Line+len(old)
+		if value.Style&yaml.LiteralStyle == 0 || end > len(lines) || !endsWithLines(lines[first:end], old) {
+			return "", &Error{Name: name, Line: key.Line, Text: `only a schema in lines below "schema: |-" can be formatted`}
+		}
+		formatted, err := formatSchema(NewSchema(name, value.Value, first+1))
+		if err != nil {
+			return "", err
+		}
+		last := strings.TrimRight(lines[end-1], "\r\n")
+		indent := strings.TrimSuffix(last, old[len(old)-1])
+		newline := lines[first-1][len(strings.TrimRight(lines[first-1], "\r\n")):]
+		return strings.Join(lines[:first], "") + indentLines(withoutTabs(formatted), indent, newline) + strings.Join(lines[end:], ""), nil
+	}
+	return text, nil
+}
+
+var leadingTabs = regexp.MustCompile(`(?m)^\t+`)
+
+// withoutTabs indents a formatted schema with two spaces for each tab, as is usual in YAML. It keeps the tabs if they
+// make a difference, as they do within a string of several lines.
+func withoutTabs(formatted string) string {
+	spaced := leadingTabs.ReplaceAllStringFunc(formatted, func(tabs string) string { return strings.Repeat("  ", len(tabs)) })
+	if parsed, err := schema.Parse(spaced); err != nil || schema.Print(parsed) != formatted {
+		return formatted
+	}
+	return spaced
+}
+
+// endsWithLines reports whether each of the lines of a file ends with the corresponding line of a block. That is not
+// so if YAML has counted other characters as line breaks.
+func endsWithLines(lines, block []string) bool {
+	for i := range block {
+		if !strings.HasSuffix(strings.TrimRight(lines[i], "\r\n"), block[i]) {
+			return false
+		}
+	}
+	return true
+}
+
+// indentLines puts indent before each line of text that is not empty, and ends each line with newline.
+func indentLines(text, indent, newline string) string {
+	var out strings.Builder
+	for line := range strings.Lines(text) {
+		line = strings.TrimSuffix(line, "\n")
+		if line != "" {
+			out.WriteString(indent + line)
+		}
+		out.WriteString(newline)
+	}
+	return out.String()
+}
+
+// Print returns a validation file that has exactly the text of a schema, and its constraints.
+func Print(schemaText string, constraints constraint.Set) (string, error) {
+	file := struct {
+		Schema string
+		Single []string            `yaml:",omitempty"`
+		Never  []map[string]string `yaml:",omitempty"`
+	}{Schema: schemaText, Single: constraints.Single}
+	for _, text := range constraints.Never {
+		typ, expression, _ := strings.Cut(text, ":")
+		file.Never = append(file.Never, map[string]string{typ: strings.TrimPrefix(expression, " ")})
+	}
+	var out strings.Builder
+	encoder := yaml.NewEncoder(&out)
+	encoder.SetIndent(2)
+	if err := encoder.Encode(file); err != nil {
+		return "", fmt.Errorf("encode a validation file: %w", err)
+	}
+	err := encoder.Close()
+	return out.String(), err
+}

@@ -1,0 +1,307 @@
+package validationfile
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/graph/reason"
+	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// StoreCounts counts the tuples and tests in a store file, and the assertions that were run.
+type StoreCounts struct{ Tuples, Tests, Checks, Lists int }
+
+// A storeConverter converts the tests of a store file. They give the same answers as pemba's OpenFGA API.
+type storeConverter struct {
+	file   *File
+	counts StoreCounts
+	// testName is the name of the current entry of "tests", and tests holds its assertions.
+	testName string
+	tests    []test
+}
+
+// storeGroups returns a group for each entry of "tests" in a store file.
+func (f *File) storeGroups() (groups []testGroup, counts StoreCounts) {
+	r := &storeConverter{file: f, counts: StoreCounts{Tuples: len(f.Tuples), Tests: len(f.storeTests)}}
+	for i := range f.storeTests {
+		groups = append(groups, r.group(&f.storeTests[i]))
+	}
+	return groups, r.counts
+}
+
+// group converts an entry of "tests". What is malformed becomes a test that fails.
+func (r *storeConverter) group(t *storeTest) testGroup {
+	tuples, err := r.file.readTuples(t.Tuples, t.TupleFile)
+	if err != nil {
+		invalid, hasLine := errors.AsType[*Error](err)
+		if !hasLine {
+			invalid = &Error{Name: r.file.Name, Line: 1, Text: err.Error()}
+		}
+		return testGroup{tests: []test{{run: func(context.Context, *evaluator) Errors { return Errors{invalid} }}}}
+	}
+	r.testName, r.tests = t.Name, nil
+	r.counts.Tuples += len(tuples)
+	for _, c := range t.Check {
+		r.addMistake(c.line, "check", r.addChecks(c.value, c.line))
+	}
+	for _, l := range t.ListObjects {
+		r.addMistake(l.line, "list_objects", r.addObjectLists(l.value, l.line))
+	}
+	for _, l := range t.ListUsers {
+		r.addMistake(l.line, "list_users", r.addUserLists(l.value, l.line))
+	}
+	return testGroup{tuples: tuples, tests: r.tests}
+}
+
+// A wrongAnswer is a failed assertion with the reason for the actual answer.
+type wrongAnswer struct{ text, reason string }
+
+func (e *wrongAnswer) Error() string { return e.text }
+
+// add adds a test that fails if ask returns an error. question describes it in that failure.
+func (r *storeConverter) add(line int, question string, asked schema.RelationName, ask func(context.Context, *evaluator) error) {
+	file, testName := r.file.Name, r.testName
+	run := func(ctx context.Context, ev *evaluator) Errors {
+		err := ask(ctx, ev)
+		if err == nil {
+			return nil
+		}
+		e := &Error{Name: file, Line: line, Text: fmt.Sprintf("test %q: %s: %v", testName, question, err)}
+		if wrong, ok := errors.AsType[*wrongAnswer](err); ok {
+			e.Reason = wrong.reason
+		}
+		return Errors{e}
+	}
+	r.tests = append(r.tests, test{asked: asked, run: run})
+}
+
+// addMistake adds a test that fails with err, unless err is nil.
+func (r *storeConverter) addMistake(line int, question string, err error) {
+	if err != nil {
+		r.add(line, question, schema.RelationName{}, func(context.Context, *evaluator) error { return err })
+	}
+}
+
+// addChecks adds the assertions of c. It returns an error if c itself is malformed.
+func (r *storeConverter) addChecks(c checkTest, line int) error {
+	hasOneUserField := (c.User != "") != (len(c.Users) > 0)
+	hasOneObjectField := (c.Object != "") != (len(c.Objects) > 0)
+	if !hasOneUserField || !hasOneObjectField {
+		return errors.New("use exactly one of user and users, and one of object and objects")
+	}
+	values, err := contextValues(c.Context)
+	if err != nil {
+		return err
+	}
+	if c.User != "" {
+		c.Users = []string{c.User}
+	}
+	if c.Object != "" {
+		c.Objects = []string{c.Object}
+	}
+	for _, relation := range slices.Sorted(maps.Keys(c.Assertions)) {
+		want := c.Assertions[relation]
+		for _, user := range c.Users {
+			for _, object := range c.Objects {
+				typ, _, _ := strings.Cut(object, ":")
+				ask := func(ctx context.Context, ev *evaluator) error {
+					return ev.storeCheck(ctx, object, relation, user, values, want)
+				}
+				r.counts.Checks++
+				r.add(cmp.Or(want.line, line), fmt.Sprintf("check %s#%s@%s", object, relation, user), schema.RelationName{Type: typ, Name: relation}, ask)
+			}
+		}
+	}
+	return nil
+}
+
+// storeCheck runs one assertion. It returns a *wrongAnswer if the decision is not the expected one.
+func (ev *evaluator) storeCheck(ctx context.Context, object, relation, user string, values map[string]any, want located[bool]) error {
+	if want.line == 0 {
+		// The assertion has no value in the file.
+		return errors.New("expected true or false")
+	}
+	q, err := ev.storeQuestion(object, relation, user, values)
+	if err != nil {
+		return err
+	}
+	answer, err := ev.graph.Check(ctx, ev.view, q)
+	got, err := isAllowed(answer.Decision, answer.Missing, err)
+	if err != nil || got == want.value {
+		return err
+	}
+	return &wrongAnswer{fmt.Sprintf("%t, not %t", got, want.value), ev.explain(ctx, q)}
+}
+
+func (ev *evaluator) storeQuestion(object, relation, user string, values map[string]any) (*graph.Question, error) {
+	o, err := tuple.ParseObject(object)
+	if err != nil {
+		return nil, err
+	}
+	s, err := parseUser(user)
+	return ev.question(tuple.Key{Object: o, Relation: relation, Subject: s}, values), err
+}
+
+// unnamedID is an ID that appears in no tuple. A subject with this ID has only the permissions that
+// wildcards give.
+const unnamedID = "\u2400nobody"
+
+// parseUser parses the subject of a question. It replaces a wildcard by unnamedID, because OpenFGA
+// treats a question about "user:*" as one about a user whom no tuple names.
+func parseUser(user string) (tuple.Subject, error) {
+	s, err := tuple.ParseSubject(user)
+	if s.IsWildcard() {
+		s.ID = unnamedID
+	}
+	return s, err
+}
+
+// explain returns the reason for the decision on q, or "" if it cannot be explained.
+func (ev *evaluator) explain(ctx context.Context, q *graph.Question) string {
+	why, _ := reason.Explain(ctx, ev.graph, ev.view, q)
+	if why.Root == nil {
+		return ""
+	}
+	return strings.ReplaceAll(why.String(), unnamedID, tuple.Wildcard)
+}
+
+// isAllowed converts a decision to a boolean in the same way as the OpenFGA API. Missing context is
+// an error, and a decision that depends on its own negation is false.
+func isAllowed(d graph.Decision, missing []string, err error) (bool, error) {
+	switch cycle := new(graph.NegativeCycleError); {
+	case errors.As(err, &cycle):
+		return false, nil
+	case err == nil && d == graph.Conditional:
+		return false, fmt.Errorf("the context lacks %s", strings.Join(missing, ", "))
+	}
+	return err == nil && d == graph.Allowed, err
+}
+
+// contextValues converts a context that was decoded from YAML to the types that JSON decodes to.
+func contextValues(values map[string]any) (map[string]any, error) {
+	text, err := contextText(values)
+	if text == "" {
+		return nil, err
+	}
+	return tuple.DecodeContext([]byte(text))
+}
+
+// addObjectLists adds the assertions of l. It returns an error if l itself is malformed.
+func (r *storeConverter) addObjectLists(l objectsTest, line int) error {
+	values, err := contextValues(l.Context)
+	if err != nil {
+		return err
+	}
+	subject, err := parseUser(l.User)
+	if err != nil {
+		return err
+	}
+	for _, relation := range slices.Sorted(maps.Keys(l.Assertions)) {
+		want := l.Assertions[relation]
+		ask := func(ctx context.Context, ev *evaluator) error {
+			got := &listCollector{prefix: l.Type + ":"}
+			q := &graph.ObjectsQuestion{Type: l.Type, Permission: relation, Subjects: []tuple.Subject{subject}, Context: values, Now: ev.now}
+			if _, err := ev.graph.ListObjects(ctx, ev.view, q, got.add); err != nil || got.err != nil {
+				return cmp.Or(err, got.err)
+			}
+			check := func(object string) (*graph.Question, error) {
+				return ev.storeQuestion(object, relation, l.User, values)
+			}
+			return ev.compare(ctx, got.allowed, want.value, check)
+		}
+		r.counts.Lists++
+		r.add(cmp.Or(want.line, line), fmt.Sprintf("list_objects %s#%s@%s", l.Type, relation, l.User), schema.RelationName{Type: l.Type, Name: relation}, ask)
+	}
+	return nil
+}
+
+// addUserLists adds the assertions of l. It returns an error if l itself is malformed.
+func (r *storeConverter) addUserLists(l usersTest, line int) error {
+	if len(l.UserFilter) != 1 {
+		return errors.New("user_filter must have exactly one type")
+	}
+	values, err := contextValues(l.Context)
+	if err != nil {
+		return err
+	}
+	object, err := tuple.ParseObject(l.Object)
+	if err != nil {
+		return err
+	}
+	filter := l.UserFilter[0]
+	suffix := ""
+	if filter.Relation != "" {
+		suffix = "#" + filter.Relation
+	}
+	for _, relation := range slices.Sorted(maps.Keys(l.Assertions)) {
+		want := l.Assertions[relation]
+		ask := func(ctx context.Context, ev *evaluator) error {
+			got := &listCollector{prefix: filter.Type + ":", suffix: suffix}
+			q := &graph.SubjectsQuestion{Object: object, Permission: relation, Type: filter.Type, Relation: filter.Relation, Context: values, Now: ev.now}
+			if _, err := ev.graph.ListSubjects(ctx, ev.view, q, got.add); err != nil || got.err != nil {
+				return cmp.Or(err, got.err)
+			}
+			check := func(user string) (*graph.Question, error) { return ev.storeQuestion(l.Object, relation, user, values) }
+			return ev.compare(ctx, got.allowed, want.value.Users, check)
+		}
+		question := fmt.Sprintf("list_users %s#%s@%s%s", l.Object, relation, filter.Type, suffix)
+		r.counts.Lists++
+		r.add(cmp.Or(want.line, line), question, schema.RelationName{Type: object.Type, Name: relation}, ask)
+	}
+	return nil
+}
+
+// A listCollector collects the allowed results of a list. It stops at the first result that is an
+// error or lacks context.
+type listCollector struct {
+	// prefix and suffix are put around each ID, to form an object or a subject.
+	prefix, suffix string
+	allowed        []string
+	err            error
+}
+
+func (l *listCollector) add(result graph.Listed) bool {
+	allowed, err := isAllowed(result.Decision, result.Missing, result.Err)
+	if allowed {
+		l.allowed = append(l.allowed, l.prefix+result.ID+l.suffix)
+	}
+	l.err = err
+	return err == nil
+}
+
+// compare returns a *wrongAnswer if the two lists differ in more than their order. Its reason
+// explains the first differing item, for which question returns the matching check.
+func (ev *evaluator) compare(ctx context.Context, got, want []string, question func(string) (*graph.Question, error)) error {
+	missing, extra := difference(want, got), difference(got, want)
+	var parts []string
+	if len(missing) > 0 {
+		parts = append(parts, "lacks "+strings.Join(missing, ", "))
+	}
+	if len(extra) > 0 {
+		parts = append(parts, "also has "+strings.Join(extra, ", "))
+	}
+	if parts == nil {
+		return nil
+	}
+	wrong := &wrongAnswer{text: "the list " + strings.Join(parts, ", and ")}
+	if q, err := question(append(missing, extra...)[0]); err == nil {
+		wrong.reason = ev.explain(ctx, q)
+	}
+	return wrong
+}
+
+// difference returns the elements of a that are not in b, sorted.
+func difference(a, b []string) []string {
+	b = slices.Sorted(slices.Values(b))
+	return slices.DeleteFunc(slices.Sorted(slices.Values(a)), func(s string) bool {
+		_, found := slices.BinarySearch(b, s)
+		return found
+	})
+}

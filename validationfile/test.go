@@ -1,0 +1,89 @@
+package validationfile
+
+import (
+	"context"
+	"slices"
+
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/store"
+)
+
+// A test is an assertion of any kind of file. Validate and Coverage run only this form.
+type test struct {
+	// asked is the relation or permission that the test asks about. It may be wrong if the test fails.
+	asked schema.RelationName
+	// run returns the failures of the test.
+	run func(context.Context, *evaluator) Errors
+	// warn, if set, returns the warnings about the test. It gets the result of run.
+	warn func(ctx context.Context, ev *evaluator, failures Errors) Errors
+	// lines are reported as passed unless they have a failure.
+	lines []int
+}
+
+// A testGroup is a list of tests that see the same tuples.
+type testGroup struct {
+	// tuples are added to those of the file.
+	tuples []TupleLine
+	tests  []test
+}
+
+// testGroups returns the tests of the file. For a store file, it also counts them.
+func (f *File) testGroups() ([]testGroup, StoreCounts) {
+	if f.Kind == StoreFile {
+		return f.storeGroups()
+	}
+	var all testGroup
+	for _, a := range f.Assertions {
+		all.tests = append(all.tests, f.assertionTest(a))
+	}
+	for _, e := range f.Expected {
+		all.tests = append(all.tests, f.expectationTest(e))
+	}
+	return []testGroup{all}, StoreCounts{}
+}
+
+func (f *File) assertionTest(a Assertion) test {
+	q, _, _ := a.Question() // run reports the error
+	return test{
+		asked: schema.RelationName{Type: q.Object.Type, Name: q.Relation},
+		lines: []int{a.Line},
+		run:   func(ctx context.Context, ev *evaluator) Errors { return ev.assert(ctx, f.Name, a) },
+		warn: func(ctx context.Context, ev *evaluator, failures Errors) Errors {
+			// A failed assertion needs no warning, because its reason already names unknown IDs.
+			if len(failures) > 0 {
+				return nil
+			}
+			return ev.warnOfUnknownIDs(ctx, f.Name, a.Line, ev.question(q, nil))
+		},
+	}
+}
+
+func (f *File) expectationTest(e Expectation) test {
+	t := test{run: func(ctx context.Context, ev *evaluator) Errors { return ev.expect(ctx, f.Name, e) }}
+	for _, subject := range e.Subjects {
+		t.lines = append(t.lines, subject.Line)
+	}
+	if object, permission, err := e.target(); err == nil {
+		t.asked = schema.RelationName{Type: object.Type, Name: permission}
+		t.warn = func(ctx context.Context, ev *evaluator, _ Errors) Errors {
+			return ev.warnOfUnknownIDs(ctx, f.Name, e.Target.Line, &graph.Question{Object: object})
+		}
+	}
+	return t
+}
+
+// evaluatorOf returns the evaluator for the tests of a group. base has the tuples of the file, which must be valid
+// if the group adds any. If these are invalid, evaluatorOf returns their mistakes and no evaluator.
+func (f *File) evaluatorOf(group testGroup, base *evaluator) (*evaluator, Errors, error) {
+	if len(group.tuples) == 0 {
+		return base, nil, nil
+	}
+	combined := &File{Kind: f.Kind, Tuples: slices.Concat(f.Tuples, group.tuples)}
+	tuples, mistakes := combined.CheckTuples(base.graph)
+	if len(mistakes) > 0 {
+		return nil, mistakes, nil
+	}
+	ev, err := newEvaluator(store.New(store.Options{Symbols: base.view.Symbols()}), base.graph, tuples)
+	return ev, nil, err
+}
