@@ -23,6 +23,7 @@ const maxReadIDs = 1000
 // A Comparison says how the tuples in pemba differ from one snapshot of a source.
 type Comparison struct {
 	// Differences and BadRows are ordered by shape as in the source's list of shapes, then by object and subject.
+	// The second tuples of single relations follow the other bad rows.
 	Differences []Difference
 	BadRows     []BadRow
 	// Warnings describes probable mistakes in the queries.
@@ -157,6 +158,10 @@ func compareAt(ctx context.Context, c *client.Client, token string, matchers []*
 // It calls progress whenever pemba has answered.
 func compare(ctx context.Context, c *client.Client, consistency client.Consistency, matchers []*matcher, marks scope, progress func()) (*Comparison, error) {
 	comparison := &Comparison{stored: map[tuple.Shape]int{}}
+	if len(matchers) == 0 {
+		return comparison, nil
+	}
+	r := matchers[0].rules
 	for i, m := range matchers {
 		matchers[i] = nil
 		for _, request := range readRequests(m.rules, m.shape, m.keys) {
@@ -166,6 +171,9 @@ func compare(ctx context.Context, c *client.Client, consistency client.Consisten
 			}
 		}
 		comparison.add(m, m.rules.now(), marks[m.shape])
+	}
+	if err := comparison.keepSingle(ctx, c, consistency, r, progress); err != nil {
+		return nil, err
 	}
 	return comparison, nil
 }

@@ -616,3 +616,19 @@ func TestSession_FinishesNoRoundAfterAnotherRegistration(t *testing.T) {
 		}
 	}
 }
+
+// The triggers of bans mark only subjects, so no mark covers the second ban when the first one goes.
+func TestFollower_KeepsSingleRelations(t *testing.T) {
+	s := newShop(t)
+	s.exec(`INSERT INTO viewers VALUES ('a', 'ann'); INSERT INTO bans VALUES ('a', 'eve')`)
+	f, _ := s.follow(FollowerConfig{})
+	declareSingle(t, s.c)
+	s.exec(`INSERT INTO bans VALUES ('a', 'rex'); UPDATE viewers SET who = 'bob'`)
+	s.awaitFaults(f, FaultBadRows)
+	s.await("doc:a#banned@user:eve")
+
+	s.exec(`DELETE FROM bans WHERE who = 'eve'`)
+	s.await("doc:a#banned@user:rex", "doc:a#viewer@user:bob")
+	s.awaitFaults(f)
+	s.wantNoDifference()
+}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pemba-authz/pemba/dbsync/postgres"
 	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -106,6 +107,8 @@ func (m *matcher) addIdentified(p pair, c condition) {
 		m.addBad(p, err.Error(), true)
 	case c.context != "" && c.caveat == "":
 		m.addBad(p, "the row has a context, but no caveat", true)
+	case m.rules.isSingle(m.shape) && !store.FitsSingle(tupleOf(m.shape, p, c)):
+		m.addBad(p, "the relation is single, so its tuple cannot have a userset, a wildcard or an expiry", true)
 	case isRepeated && *earlier != c:
 		m.addBad(p, "two rows disagree about the caveat, the context or the expiry", true)
 	case c == condition{}:

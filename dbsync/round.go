@@ -168,6 +168,7 @@ func (r *round) addStale(shape tuple.Shape, faults ...Fault) {
 // judge finds the faults in the result of the comparison: bad rows, too many deletions, and drift.
 func (r *round) judge(comparison *Comparison) {
 	r.logBadRows(r.read, comparison.BadRows)
+	r.retrySecondTuples(comparison)
 	r.faults = append(r.faults, r.follower.badRows.faults()...)
 	waiting := comparison.guardDeletions(r.follower.config.MaxDelete, r.compared)
 	for _, shape := range r.file.Shapes() {

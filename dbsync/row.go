@@ -66,6 +66,9 @@ type BadRow struct {
 	// HoldsBackGrants says that the row may take access away. Its old tuple then stays, and no grant is
 	// written until the row is fixed. Other bad rows count as absent.
 	HoldsBackGrants bool
+
+	// isSecond says that the row is bad only because its object has another tuple in a single relation.
+	isSecond bool
 }
 
 // String describes the row and its effect in one line.

@@ -17,8 +17,9 @@ import (
 
 // rules says which tuples a schema allows, and which changes take access away. It is immutable.
 type rules struct {
-	text  string
-	graph *graph.Graph
+	text   string
+	graph  *graph.Graph
+	single store.SingleRelations
 	// clusterTime is what the cluster's clock showed no later than readAt.
 	clusterTime, readAt time.Time
 }
@@ -27,6 +28,11 @@ type rules struct {
 func (r rules) at(clusterTime time.Time) *rules {
 	r.clusterTime, r.readAt = clusterTime, time.Now()
 	return &r
+}
+
+// isOf reports whether r has the text and the single relations of a schema.
+func (r *rules) isOf(stored client.Schema) bool {
+	return stored.Text == r.text && slices.Equal(store.NewSingleRelations(stored.Constraints.Single), r.single)
 }
 
 // now returns the time by which rows count as expired. It is the earlier of this machine's and the cluster's, because a
@@ -68,6 +74,7 @@ func readRules(ctx context.Context, c *client.Client) (r *rules, token string, e
 	if err != nil {
 		return nil, "", err
 	}
+	r.single = store.NewSingleRelations(stored.Constraints.Single)
 	return r.at(stored.Time), stored.Token, nil
 }
 

@@ -241,7 +241,7 @@ func (s *session) confirmSchema(ctx context.Context) (token string, err error) {
 	if destination, err := destinationOf(stored.Token); err != nil || destination != s.destination {
 		return "", cmp.Or(err, errFenced)
 	}
-	if stored.Text != s.rules.text {
+	if !s.rules.isOf(stored) {
 		return "", errSchemaChanged
 	}
 	s.rules = s.rules.at(stored.Time)

@@ -1,0 +1,116 @@
+package dbsync
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// A singleRow stands for all tuples with one object in a single relation. They may have several shapes.
+type singleRow struct {
+	object   tuple.Object
+	relation string
+}
+
+func singleRowOf(t *tuple.Tuple) singleRow { return singleRow{t.Object, t.Relation} }
+
+// isSingle reports whether the relation of a shape is single.
+func (r *rules) isSingle(shape tuple.Shape) bool { return r.single.Has(shape.Type, shape.Relation) }
+
+// keepSingle changes the differences, so that no write of them can give an object two tuples in a single relation. It
+// reads what these objects have now, because the comparison may not cover the shape or the subject of that tuple.
+func (c *Comparison) keepSingle(ctx context.Context, pemba *client.Client, consistency client.Consistency, r *rules, progress func()) error {
+	objects := map[tuple.Filter]map[string]bool{}
+	for i := range c.Differences {
+		if t := &c.Differences[i].Tuple; c.Differences[i].Kind == Missing && r.isSingle(t.Shape()) {
+			relation := tuple.Filter{Type: t.Object.Type, Relation: t.Relation}
+			if objects[relation] == nil {
+				objects[relation] = map[string]bool{}
+			}
+			objects[relation][t.Object.ID] = true
+		}
+	}
+	if len(objects) == 0 {
+		return nil
+	}
+	stored := map[singleRow]tuple.Subject{}
+	for relation, ids := range objects {
+		for chunk := range slices.Chunk(slices.Sorted(maps.Keys(ids)), maxReadIDs) {
+			request := client.ReadRequest{Filter: relation, IDs: chunk, Consistency: consistency, WaitForRateLimit: true}
+			err := outlastRateLimit(ctx, func() error {
+				defer progress()
+				for t, err := range pemba.ReadTuples(ctx, request) {
+					if err != nil {
+						return err
+					}
+					stored[singleRowOf(&t)] = t.Subject
+				}
+				return nil
+			})
+			if err != nil {
+				return fmt.Errorf("read %s#%s: %w", relation.Type, relation.Relation, err)
+			}
+		}
+	}
+	c.dropSecondTuples(r, stored)
+	return nil
+}
+
+// dropSecondTuples turns the missing tuples of single relations into bad rows if their object keeps a tuple, or gets
+// an earlier one. stored has the subject that each of these objects has now, if any.
+func (c *Comparison) dropSecondTuples(r *rules, stored map[singleRow]tuple.Subject) {
+	// leaves says for each stored tuple that is surplus whether its deletion is a revocation.
+	leaves := map[singleRow]bool{}
+	for i := range c.Differences {
+		d := &c.Differences[i]
+		if row := singleRowOf(&d.Tuple); d.Kind == Surplus && stored[row] == d.Tuple.Subject {
+			leaves[row] = d.isRevocation
+			delete(stored, row)
+		}
+	}
+	kept := c.Differences[:0]
+	for _, d := range c.Differences {
+		row, shape := singleRowOf(&d.Tuple), d.Tuple.Shape()
+		if d.Kind != Missing || !r.isSingle(shape) {
+			kept = append(kept, d)
+			continue
+		}
+		if first, isTaken := stored[row]; isTaken {
+			c.BadRows = append(c.BadRows, BadRow{
+				Shape: shape, Object: d.Tuple.Object.ID, Subject: d.Tuple.Subject.ID, HoldsBackGrants: !r.onlyGrants(shape), isSecond: true,
+				Problem: fmt.Sprintf("the relation is single, and the object has %s", first),
+			})
+			continue
+		}
+		if isRevocation, moves := leaves[row]; moves && !isRevocation {
+			// The new tuple cannot be written before the old one is deleted, so it must wait whenever the deletion does.
+			d.isRevocation = false
+		}
+		stored[row] = d.Tuple.Subject
+		kept = append(kept, d)
+	}
+	c.Differences = kept
+}
+
+// retrySecondTuples makes the relations stale in which a bad row may become the only tuple of its object, because the
+// comparison deletes the other one. No trigger need have marked that row.
+func (r *round) retrySecondTuples(comparison *Comparison) {
+	waiting := map[singleRow][]tuple.Shape{}
+	for b := range r.follower.badRows {
+		if b.isSecond && !r.read[b.Shape].covers(pair{b.Object, b.Subject}) {
+			row := singleRow{tuple.Object{Type: b.Shape.Type, ID: b.Object}, b.Shape.Relation}
+			waiting[row] = append(waiting[row], b.Shape)
+		}
+	}
+	for i := 0; len(waiting) > 0 && i < len(comparison.Differences); i++ {
+		if d := &comparison.Differences[i]; d.Kind == Surplus {
+			for _, shape := range waiting[singleRowOf(&d.Tuple)] {
+				r.addStale(shape)
+			}
+		}
+	}
+}
