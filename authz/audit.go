@@ -191,10 +191,10 @@ func (s *Service) correlationID(ctx context.Context) string {
 // addTokens adds to the record of a write the consistency tokens before and after it. It adds none
 // if the tenant is deleted or reserved, or if the cluster has been restored since the write.
 func addTokens(r *audit.Record, t commitlog.Tenant) {
-	if r.Kind != audit.Write || strings.HasPrefix(r.Tenant, "_") || r.Revision <= t.Incarnation || r.ClusterIncarnation() != t.ClusterIncarnation {
+	if r.Kind != audit.Write || strings.HasPrefix(r.Tenant, "_") || r.Revision <= t.Incarnation || r.ClusterIncarnation() != t.ClusterIncarnation && !t.HasTerms {
 		return
 	}
-	p := consistencytoken.Position{Cluster: t.Cluster, Incarnation: t.ClusterIncarnation, Tenant: t.Incarnation, Revision: r.Revision}
+	p := consistencytoken.Position{Cluster: t.Cluster, Incarnation: r.ClusterIncarnation(), Tenant: t.Incarnation, Revision: r.Revision}
 	r.TokenAfter = p.String()
 	p.Revision--
 	r.TokenBefore = p.String()

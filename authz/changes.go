@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/pemba-authz/pemba/internal/apierr"
-	"github.com/pemba-authz/pemba/internal/consistencytoken"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -40,12 +39,11 @@ func (tn *Tenant) ReadChanges(ctx context.Context, r ChangesRequest, yield func(
 	if err != nil {
 		return err
 	}
+	history := historyOf(tn.log.Source)
 	revision, until, err := tn.changesRange(ctx, v, r)
 	if err != nil {
 		return err
 	}
-	// changesRange has validated the token.
-	position, _ := consistencytoken.Parse(r.From)
 	for {
 		var part Changes
 		if revision < until {
@@ -55,16 +53,16 @@ func (tn *Tenant) ReadChanges(ctx context.Context, r ChangesRequest, yield func(
 			}
 		}
 		// This check follows the read, so that no change can be from after a recovery.
-		if err := tn.log.checkCluster(position, "from", r.From); err != nil {
-			return err
+		current, isIntact := history.follow(tn.log.Source)
+		if !isIntact {
+			return oldIncarnation("from", r.From)
 		}
 		part.Tuples = slices.DeleteFunc(part.Tuples, func(d Difference) bool { return !r.Filter.Matches(d.tuple()) })
 		if slices.ContainsFunc(part.Tuples, func(d Difference) bool { return d.Old != nil && d.Old.Context == tuple.OmittedContext }) {
 			return changesUnavailable(fmt.Sprintf(
 				"changes up to revision %d are older than the history, and their contexts were too large for the audit trail", revision))
 		}
-		position.Revision = revision
-		part.Token = tn.service.tokenOf(position)
+		part.Token = tn.service.tokenOf(current.position(v.Incarnation(), revision))
 		if err := yield(part); err != nil || revision == until {
 			return err
 		}

@@ -163,6 +163,9 @@ func (tn *Tenant) viewOfToken(ctx context.Context, c Consistency) (store.View, e
 	case v.Incarnation() != p.Tenant:
 		// The tenant was deleted and created again during the wait.
 		return v, otherTenant(tokenField, c.Token)
+	case v.Revision() < p.Revision && !faulty.NoWait:
+		// The log has lost the revision since the wait.
+		return v, notReady()
 	}
 	// The log may have been recovered since the token was checked.
 	if err := tn.log.checkCluster(p, tokenField, c.Token); err != nil {
@@ -194,7 +197,10 @@ func (tn *Tenant) awaitToken(ctx context.Context, p consistencytoken.Position, f
 	}
 	if p.Cluster == digest && p.Incarnation >= incarnation && p.Revision > tn.log.Store().Revision() && !faulty.NoWait {
 		if err := tn.log.awaitRevision(ctx, p.Revision); err != nil {
-			return nodeError(err)
+			if _, now := tn.log.clusterIncarnation(); now == incarnation || now == p.Incarnation {
+				return nodeError(err)
+			}
+			// The token's term has ended during the wait, so the next check decides.
 		}
 	}
 	if err := tn.log.checkCluster(p, field, token); err != nil {
@@ -203,16 +209,15 @@ func (tn *Tenant) awaitToken(ctx context.Context, p consistencytoken.Position, f
 	return tn.checkTenant(p, field, token)
 }
 
-// checkCluster checks that p belongs to this cluster and was issued after the last
-// restore.
+// checkCluster checks that p belongs to this cluster, and to its current incarnation or to the part of an ended term
+// that the data contains.
 func (l *openLog) checkCluster(p consistencytoken.Position, field, token string) error {
 	switch digest, incarnation := l.clusterIncarnation(); {
 	case p.Cluster != digest:
 		return &Error{Reason: apierr.ForeignToken, Field: field, Value: token,
 			Message: "the token belongs to another cluster or tenant, or is from before a restore", Fix: "use a token of this tenant in this cluster"}
-	case p.Incarnation != incarnation:
-		return &Error{Reason: apierr.OldIncarnation, Field: field, Value: token,
-			Message: "the token is from before this cluster was recovered", Fix: "read again and use the token of that response"}
+	case p.Incarnation != incarnation && !l.Store().Contains(p.Cluster, p.Incarnation, p.Revision) && !faulty.IgnoresTerms:
+		return oldIncarnation(field, token)
 	}
 	return nil
 }
@@ -235,6 +240,11 @@ func (tn *Tenant) checkTenant(p consistencytoken.Position, field, token string) 
 func malformedToken(field, token string) *Error {
 	return &Error{Reason: apierr.MalformedToken, Field: field, Value: token,
 		Message: "this is not a consistency token", Fix: "send the token exactly as you received it"}
+}
+
+func oldIncarnation(field, token string) *Error {
+	return &Error{Reason: apierr.OldIncarnation, Field: field, Value: token,
+		Message: "the token is from before this cluster was recovered", Fix: "read again and use the token of that response"}
 }
 
 func otherTenant(field, token string) *Error {

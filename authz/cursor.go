@@ -266,16 +266,16 @@ func (tn *Tenant) awaitCursor(ctx context.Context, from string, query [16]byte) 
 		return cursor{}, notReady()
 	}
 	cur, ok := parseCursor(from, tn.log.Store().Secret())
-	switch _, incarnation := tn.log.clusterIncarnation(); {
+	digest, incarnation := tn.log.clusterIncarnation()
+	switch {
 	case !ok:
 		return cur, malformedCursor(from)
 	case cur.query != query:
 		return cur, cursorError(apierr.OtherRequest, from, "the cursor belongs to another request", "repeat the request that returned it; only the limit may differ")
-	case cur.incarnation < incarnation:
+	case cur.incarnation < incarnation && !tn.log.Store().Contains(digest, cur.incarnation, cur.revision):
 		return cur, cursorError(apierr.OldIncarnation, from, "the cursor is from before this cluster was restored", "start again without a cursor")
 	}
-	position := consistencytoken.Position{Incarnation: cur.incarnation, Tenant: cur.tenant, Revision: cur.revision}
-	position.Cluster, _ = tn.log.clusterIncarnation()
+	position := consistencytoken.Position{Cluster: digest, Incarnation: cur.incarnation, Tenant: cur.tenant, Revision: cur.revision}
 	return cur, tn.awaitToken(ctx, position, "cursor", from)
 }
 

@@ -49,7 +49,7 @@ func provenanceOf(data *store.Store, v store.View, p consistencytoken.Position) 
 	if err != nil || result == lost {
 		return result
 	}
-	for q := range system.Predecessors() {
+	for _, q := range clusterPredecessors(system) {
 		switch {
 		case q.Cluster != p.Cluster || q.Incarnation != p.Incarnation:
 			// The predecessor is another history.
@@ -62,6 +62,11 @@ func provenanceOf(data *store.Store, v store.View, p consistencytoken.Position) 
 		}
 	}
 	return result
+}
+
+// clusterPredecessors returns the predecessors and the ended terms in a view of store.SystemTenant.
+func clusterPredecessors(system store.View) []store.Predecessor {
+	return slices.AppendSeq(slices.Collect(system.Predecessors()), system.Terms())
 }
 
 // viewAfterRestore gives a second chance to a token that awaitToken has refused at AtLeast. It returns
@@ -116,7 +121,7 @@ func (s *Service) ForeignTokens() (refused, latest uint64) {
 func NewestTokens(data *store.Store, v store.View) []string {
 	all := slices.Collect(v.Predecessors())
 	if system, err := data.View(store.SystemTenant, 0); err == nil {
-		all = slices.AppendSeq(all, system.Predecessors())
+		all = append(all, clusterPredecessors(system)...)
 	}
 	id, incarnation := data.Cluster()
 	all = append(all, store.Predecessor{Cluster: store.ClusterDigest(id), Incarnation: incarnation, Revision: v.Revision()})

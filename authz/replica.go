@@ -239,7 +239,7 @@ func (rs *ReplicaStream) Next(ctx context.Context) (ReplicaPart, error) {
 		}
 		changes, changed, err := rs.nextChanges(ctx)
 		// Check for a restore only now, so that neither the changes nor the ping can be from after one.
-		if historyOf(rs.tenant.log.Source) != rs.history {
+		if _, isIntact := rs.history.follow(rs.tenant.log.Source); !isIntact {
 			return ReplicaPart{}, &Error{Reason: apierr.OldIncarnation, Field: "from", Message: "this cluster was restored", Fix: "start again without a token"}
 		}
 		if err != nil {
@@ -351,7 +351,8 @@ func sleep(ctx context.Context, d time.Duration) error {
 
 // token returns the token of the revision up to which everything has been sent.
 func (rs *ReplicaStream) token() string {
-	return rs.history.position(rs.incarnation, rs.sentRevision).String()
+	history, _ := rs.history.follow(rs.tenant.log.Source)
+	return history.position(rs.incarnation, rs.sentRevision).String()
 }
 
 // needsMoreTypes reports whether the changes contain a schema with which the permissions depend on

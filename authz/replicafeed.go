@@ -1,6 +1,7 @@
 package authz
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -318,7 +319,17 @@ func (f *replicaFeed) changesBetween(data *store.Store, after, until uint64) (*R
 			changes.size += len(entry)
 		}
 	}
-	changes.Token = f.key.history.position(f.key.incarnation, next).String()
+	terms, err := data.TermEntries(after, next)
+	if err != nil {
+		return nil, f.tenant.watchError(err)
+	}
+	for revision, entry := range terms {
+		changes.Revisions = append(changes.Revisions, ReplicaRevision{Revision: revision, Entry: entry})
+		changes.size += len(entry)
+	}
+	slices.SortFunc(changes.Revisions, func(a, b ReplicaRevision) int { return cmp.Compare(a.Revision, b.Revision) })
+	history, _ := f.key.history.follow(f.tenant.log.Source)
+	changes.Token = history.position(f.key.incarnation, next).String()
 	changes.until = next
 	if n := len(changes.Revisions); n == 0 || changes.Revisions[n-1].Revision < next {
 		changes.Revisions = append(changes.Revisions, ReplicaRevision{Revision: next, Entry: noChanges})

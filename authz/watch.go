@@ -9,6 +9,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/consistencytoken"
+	"github.com/pemba-authz/pemba/internal/system/faulty"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -106,7 +107,11 @@ func (s *Service) Watch(ctx context.Context, tenant string, r WatchRequest) (*Wa
 		}
 		// The token has just been validated.
 		p, _ := consistencytoken.Parse(r.From)
-		w.history, w.incarnation = historyID{p.Cluster, p.Incarnation}, p.Tenant
+		w.history, w.incarnation = historyOf(tn.log.Source), p.Tenant
+		// The log may have lost the revision before its history was read.
+		if !tn.log.Store().Contains(p.Cluster, p.Incarnation, p.Revision) && !faulty.NoWait {
+			return nil, oldIncarnation("from", r.From)
+		}
 		tn.serve(ctx)
 	}
 	w.readRevision = w.deliveredRevision
@@ -129,12 +134,15 @@ func (s *Service) Watch(ctx context.Context, tenant string, r WatchRequest) (*Wa
 
 // Token returns the token up to which all changes have been delivered.
 func (w *Watch) Token() string {
-	return w.tenant.service.tokenOf(w.history.position(w.incarnation, w.deliveredRevision))
+	// The revision may belong to a later term than the one in which the watch began.
+	history, _ := w.history.follow(w.tenant.log.Source)
+	return w.tenant.service.tokenOf(history.position(w.incarnation, w.deliveredRevision))
 }
 
 // checkHistory returns an error if a recovery has ended the history that the watch reads.
 func (w *Watch) checkHistory() error {
-	if historyOf(w.tenant.log.Source) != w.history {
+	var isIntact bool
+	if w.history, isIntact = w.history.follow(w.tenant.log.Source); !isIntact {
 		return &Error{Reason: apierr.OldIncarnation, Field: "from", Message: "this cluster was restored", Fix: restartWatch}
 	}
 	return nil

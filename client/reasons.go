@@ -63,7 +63,7 @@ const (
 	// cluster. Use a token from this cluster.
 	ReasonForeignToken Reason = "FOREIGN_TOKEN"
 	// ReasonOldIncarnation has the code INVALID_ARGUMENT. The token or cursor is from before this
-	// cluster was restored. Read again without it.
+	// cluster was restored, or the database has lost its write. Read again without it.
 	ReasonOldIncarnation Reason = "OLD_INCARNATION"
 	// ReasonOtherTenant has the code INVALID_ARGUMENT. The token or cursor belongs to another
 	// tenant, or to an earlier tenant with the same name. Use one from this tenant.

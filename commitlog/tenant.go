@@ -17,6 +17,8 @@ type Tenant struct {
 	// Cluster and ClusterIncarnation are the results of store.Store.Identity for the tenant's store.
 	Cluster            [16]byte
 	ClusterIncarnation uint64
+	// HasTerms says that the earlier incarnations in the audit trail are terms, which the data continues.
+	HasTerms bool
 	// StoreRecord is the value of store.StoreRecord, or nil if the tenant is not an OpenFGA store.
 	StoreRecord []byte
 	// Size estimates the memory that the tenant would take, in bytes. It may be 0 if the tenant is in memory.

@@ -1,8 +1,9 @@
 package store
 
 // Adopt replaces the whole state by that of from, which must not be used afterwards. Both stores must
-// have the same Options.Symbols, and Adopt panics otherwise.
-func (s *Store) Adopt(from *Store) {
+// have the same Options.Symbols, and Adopt panics otherwise. It returns true if from does not contain the
+// newest revision of s, which History then counts.
+func (s *Store) Adopt(from *Store) (isRewound bool) {
 	if from.Symbols() != s.Symbols() {
 		panic("store: Adopt needs a store with the same symbols")
 	}
@@ -13,6 +14,13 @@ func (s *Store) Adopt(from *Store) {
 	s.requests = from.requests
 	// Background work must not continue under the lock of from. It resumes when the horizon rises.
 	from.reclaiming = nil
-	s.resetTenants(from.state.Load())
-	s.publish(from.state.Load(), nil)
+	old, next := s.state.Load(), *from.state.Load()
+	next.rewinds = old.rewinds
+	isRewound = old.incarnation != 0 && !from.Contains(old.clusterDigest, old.incarnation, old.revision)
+	if isRewound {
+		next.rewinds++
+	}
+	s.resetTenants(&next)
+	s.publish(&next, nil)
+	return isRewound
 }

@@ -59,15 +59,19 @@ func (v View) Predecessors() iter.Seq[Predecessor] {
 	return func(yield func(Predecessor) bool) {
 		record, _, _ := v.Record(PredecessorsRecord)
 		for ; len(record) >= predecessorBytes; record = record[predecessorBytes:] {
-			p := Predecessor{
-				Cluster:     [16]byte(record),
-				Incarnation: binary.LittleEndian.Uint64(record[16:]),
-				Tenant:      binary.LittleEndian.Uint64(record[24:]),
-				Revision:    binary.LittleEndian.Uint64(record[32:]),
-			}
-			if !yield(p) {
+			if !yield(decodePredecessor(record)) {
 				return
 			}
 		}
+	}
+}
+
+// decodePredecessor decodes the first predecessorBytes of record.
+func decodePredecessor(record []byte) Predecessor {
+	return Predecessor{
+		Cluster:     [16]byte(record),
+		Incarnation: binary.LittleEndian.Uint64(record[16:]),
+		Tenant:      binary.LittleEndian.Uint64(record[24:]),
+		Revision:    binary.LittleEndian.Uint64(record[32:]),
 	}
 }

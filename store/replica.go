@@ -1,6 +1,10 @@
 package store
 
-import "github.com/pemba-authz/pemba/tuple"
+import (
+	"strings"
+
+	"github.com/pemba-authz/pemba/tuple"
+)
 
 // A selection restricts a Capture to the data that a replica or the backup of a tenant needs. A nil *selection includes everything.
 type selection struct {
@@ -11,7 +15,7 @@ type selection struct {
 }
 
 // CaptureTenant captures all tuples and records of one tenant at the newest revision, and the predecessors
-// of the cluster. It omits history, request IDs and the cluster's secret. The error is a *TenantError or ErrDropped.
+// and terms of the cluster. It omits history, request IDs and the cluster's secret. The error is a *TenantError or ErrDropped.
 func (s *Store) CaptureTenant(tenant string) (*Capture, error) {
 	c, _, err := s.captureReplica(tenant, 0)
 	if err != nil {
@@ -23,7 +27,7 @@ func (s *Store) CaptureTenant(tenant string) (*Capture, error) {
 
 // CaptureReplica captures one tenant at the newest revision for a replica outside the cluster. The
 // capture contains the tenant's schema and single relations, its tuples with the given object types, and the predecessors
-// of the tenant and of the cluster. If types is nil, it contains all tuples. It never contains
+// of the tenant and of the cluster, with its terms. If types is nil, it contains all tuples. It never contains
 // history, request IDs, other records or the cluster's secret. It has no time either, because a replica
 // must take the time from the server even if that time falls.
 //
@@ -63,7 +67,7 @@ func (s *Store) captureReplica(tenant string, incarnation uint64) (*Capture, *ge
 		selection: &selection{},
 	}
 	system := st.tenant(SystemTenant)
-	if system != nil && system != ts && system.gen.Load().records.at(PredecessorsRecord, st.revision) != nil {
+	if system != nil && system != ts && (st.incarnation > 1 || system.gen.Load().records.at(PredecessorsRecord, st.revision) != nil) {
 		c.tenants = append(c.tenants, system.capture())
 	}
 	return c, ts.gen.Load(), nil
@@ -108,5 +112,8 @@ func (s *selection) hasVersion(ver *storedVersion) bool {
 
 // hasRecord reports whether the snapshot includes a record of a tenant.
 func (s *selection) hasRecord(tenant, key string) bool {
-	return s == nil || tenant == s.completeTenant || key == SchemaRecord || key == SingleRecord || key == PredecessorsRecord
+	if s == nil || tenant == s.completeTenant {
+		return true
+	}
+	return key == SchemaRecord || key == SingleRecord || key == PredecessorsRecord || tenant == SystemTenant && strings.HasPrefix(key, termPrefix)
 }

@@ -63,7 +63,7 @@ const (
 	// Use a token from this cluster.
 	ForeignToken Reason = "FOREIGN_TOKEN"
 	// OldIncarnation has the code INVALID_ARGUMENT. The token or cursor is from before this cluster
-	// was restored. Read again without it.
+	// was restored, or the database has lost its write. Read again without it.
 	OldIncarnation Reason = "OLD_INCARNATION"
 	// OtherTenant has the code INVALID_ARGUMENT. The token or cursor belongs to another tenant, or
 	// to an earlier tenant with the same name. Use one from this tenant.

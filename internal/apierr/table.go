@@ -46,7 +46,7 @@ var sections = []Section{
 		{"FOREIGN_TOKEN", CodeInvalidArgument,
 			"The consistency token belongs to another cluster. Use a token from this cluster."},
 		{"OLD_INCARNATION", CodeInvalidArgument,
-			"The token or cursor is from before this cluster was restored. Read again without it."},
+			"The token or cursor is from before this cluster was restored, or the database has lost its write. Read again without it."},
 		{"OTHER_TENANT", CodeInvalidArgument,
 			"The token or cursor belongs to another tenant, or to an earlier tenant with the same name. Use one from this tenant."},
 		{"MALFORMED_CURSOR", CodeInvalidArgument,

@@ -67,6 +67,7 @@ var All = []Kind{
 	{System, "diverged", "the signal that makes replicas load their data again"},
 	{System, "backup", "the state of scheduled backups"},
 	{System, "predecessors", "the histories whose consistency tokens a restored or recovered cluster accepts"},
+	{System, "term/", "the last revision of an ended term of a log in PostgreSQL"},
 
 	{IAM, "schema", "the version of the generated schema"},
 	{IAM, "founded", "the IDs of the first organization and its owner"},

@@ -28,6 +28,7 @@ const (
 	SyncNoFence         = false
 	SyncSplitWrites     = false
 	RevisionsOnly       = false
+	IgnoresTerms        = false
 	IgnoresWarning      = false
 )
 

@@ -60,6 +60,8 @@ var (
 	SyncSplitWrites = bug("sync-split-writes")
 	// RevisionsOnly makes a node compare only the revisions of its entries with those in the database, not their IDs.
 	RevisionsOnly = bug("revisions-only")
+	// IgnoresTerms makes a node accept the tokens of an ended term beyond its last revision.
+	IgnoresTerms = bug("ignores-terms")
 	// IgnoresWarning makes a node take a commit for confirmed although its wait for the standby was cancelled.
 	IgnoresWarning = bug("ignores-warning")
 )
