@@ -23,7 +23,7 @@ type WritesQuery struct {
 	Tenant       string
 	After, Until uint64
 	// ClusterIncarnation is the incarnation of the cluster. The records of another incarnation count as a
-	// gap, because a recovery or a restore may have given their revisions to other changes.
+	// gap, because a recovery or a restore may have given their revisions to other changes. Package pglog ignores it.
 	ClusterIncarnation uint64
 }
 

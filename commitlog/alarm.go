@@ -26,6 +26,8 @@ const (
 	AlarmNoAgreement AlarmCause = "no_agreement"
 	// AlarmLostWrites means that the database has lost acknowledged commits, and has not been recovered yet.
 	AlarmLostWrites AlarmCause = "lost_writes"
+	// AlarmNoStandby means that commits wait for a synchronous standby of the database, or that it no longer has one.
+	AlarmNoStandby AlarmCause = "no_standby"
 	// AlarmDamagedTenant means that the node has closed a tenant, because it cannot read its data in the database.
 	AlarmDamagedTenant AlarmCause = "damaged_tenant"
 )
@@ -34,6 +36,6 @@ const (
 func AlarmCauses() []AlarmCause {
 	return []AlarmCause{
 		AlarmClockWrong, AlarmDamagedFile, AlarmSlowDisk, AlarmDiskFull,
-		AlarmForeignNode, AlarmNoAgreement, AlarmLostWrites, AlarmDamagedTenant,
+		AlarmForeignNode, AlarmNoAgreement, AlarmLostWrites, AlarmNoStandby, AlarmDamagedTenant,
 	}
 }

@@ -50,14 +50,17 @@ func (a *Alarms) Clear(cause AlarmCause) {
 	}
 }
 
-// UpdateClock raises AlarmClockWrong with the text problem, or clears it if problem is empty.
-func (a *Alarms) UpdateClock(problem string) {
-	if problem == "" {
-		a.Clear(AlarmClockWrong)
+// Set works like Raise if isActive is set, and otherwise like Clear.
+func (a *Alarms) Set(cause AlarmCause, isActive bool, detail string) {
+	if isActive {
+		a.Raise(cause, detail)
 	} else {
-		a.Raise(AlarmClockWrong, problem)
+		a.Clear(cause)
 	}
 }
+
+// UpdateClock raises AlarmClockWrong with the text problem, or clears it if problem is empty.
+func (a *Alarms) UpdateClock(problem string) { a.Set(AlarmClockWrong, problem != "", problem) }
 
 // Active returns the active alarms, ordered by cause.
 func (a *Alarms) Active() []Alarm {

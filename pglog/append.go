@@ -21,7 +21,7 @@ const (
 	appended       = "appended"
 	headIsLocked   = "locked"
 	copyIsOutdated = "outdated"
-	logIsDamaged   = "damaged"
+	termHasEnded   = "ended"
 )
 
 // A group is the commands that share an entry.
@@ -37,7 +37,7 @@ type group struct {
 // An appendRequest asks to append an entry, on the condition that the log still descends from a head.
 type appendRequest struct {
 	after *head
-	// entry receives its revision and its timeline.
+	// entry receives its revision.
 	entry *entry
 	// size estimates the memory of the tenant after the entry, in bytes.
 	size int64
@@ -83,8 +83,11 @@ func (l *Log) appendGroup(needsSync bool) error {
 	switch {
 	case r.outcome == copyIsOutdated:
 		return l.syncOutdated()
-	case r.outcome == logIsDamaged:
-		return l.closeDamaged(fmt.Errorf("%w: the log has entry %d, which is after its head", commitlog.ErrDamaged, g.entry.revision))
+	case r.outcome == termHasEnded:
+		if err := l.renewTerm(); err != nil {
+			return fmt.Errorf("begin a term: %w", err)
+		}
+		return l.syncOutdated()
 	case needsSync:
 		return l.sync()
 	}
@@ -196,12 +199,12 @@ func (n *Node) sendAppends(ctx context.Context, pool *pgconnect.Lane, requests [
 	}
 	var item int
 	var row appendRequest
-	var at position
+	var revision uint64
 	read := scanEach(func() {
 		r := requests[item-1]
 		r.outcome, r.previousID, r.logBytes, r.snapshotDue = row.outcome, row.previousID, row.logBytes, row.snapshotDue
-		r.entry.revision, r.entry.timeline = at.revision, at.timeline
-	}, &item, &row.outcome, &at.revision, &at.timeline, &row.logBytes, &row.previousID, &row.snapshotDue)
+		r.entry.revision = revision
+	}, &item, &row.outcome, &revision, &row.logBytes, &row.previousID, &row.snapshotDue)
 	now := n.watermark()
 	began, err := n.db.commit(ctx, pool, read, `SELECT * FROM pemba_log.append($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)`,
 		tenants, versions, lastRevisions, lastIDs, ids, entries, sizes, now, now+int64(n.config.step()), pool != n.db.shared)

@@ -222,17 +222,6 @@ func (r *pageReader) addRow(ctx context.Context, row *auditRow) error {
 	return nil
 }
 
-// decodeRecord decodes a line, at the expense of the task of ctx.
-func decodeRecord(ctx context.Context, line []byte) (r audit.Record, err error) {
-	if err := work.Of(ctx).Pause(ctx); err != nil {
-		return r, err
-	}
-	if err := json.Unmarshal(line, &r); err != nil {
-		return r, fmt.Errorf("read the audit trail: %w", err)
-	}
-	return r, nil
-}
-
 // Written returns, for each tuple, the audit record of the change that wrote it; see audit.Trail.Written.
 func (l *Log) Written(
 	ctx context.Context, tenant string, incarnation, revision uint64, tuples []tuple.Tuple, shouldContinue func() bool,
@@ -263,7 +252,8 @@ func (l *Log) Written(
 	return search.Found, search.Since, nil
 }
 
-// AuditedWrites reads the writes of the tenant from the audit trail; see audit.Trail.Writes.
+// AuditedWrites reads the writes of the tenant from the audit trail; see audit.Trail.Writes. The records of all
+// terms count, because the database loses records together with their entries.
 func (l *Log) AuditedWrites(ctx context.Context, q audit.WritesQuery) (records []audit.Record, next uint64, err error) {
 	if err := l.awaitAudited(ctx, q.Until); err != nil {
 		return nil, 0, err
@@ -289,11 +279,14 @@ func (l *Log) AuditedWrites(ctx context.Context, q audit.WritesQuery) (records [
 			return records, min(row.after, q.Until), nil
 		}
 		for line := range bytes.Lines(row.lines) {
-			r, err := decodeRecord(ctx, line)
-			switch {
-			case err != nil:
+			if err := work.Of(ctx).Pause(ctx); err != nil {
 				return nil, 0, err
-			case r.Kind == audit.Gap || r.ClusterIncarnation() != q.ClusterIncarnation:
+			}
+			var r audit.Record
+			switch err := json.Unmarshal(line, &r); {
+			case err != nil:
+				return nil, 0, fmt.Errorf("read the audit trail: %w", err)
+			case r.Kind == audit.Gap:
 				return nil, 0, audit.ErrGap
 			case r.Kind == audit.Write && r.Tenant == q.Tenant:
 				records = append(records, r)

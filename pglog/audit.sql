@@ -77,7 +77,7 @@ BEGIN
                 INSERT INTO pemba_log.audit_progress VALUES (r.tenant, 0) ON CONFLICT DO NOTHING;
             END IF;
             UPDATE pemba_log.audit_progress SET revision = r.revision WHERE tenant = r.tenant AND revision = r.after AND CASE
-                WHEN r.id = 0 THEN EXISTS (SELECT FROM pemba_log.heads WHERE tenant = r.tenant AND revision >= r.revision)
+                WHEN r.id = 0 THEN EXISTS (SELECT FROM pemba_log.newest_entry(r.tenant, r.revision))
                 ELSE EXISTS (SELECT FROM pemba_log.entries WHERE tenant = r.tenant AND revision = r.revision AND id = r.id)
             END;
             IF NOT FOUND THEN
@@ -119,27 +119,18 @@ END $$;
 
 -- unaudited returns the tenants whose records are not all stored, each with its newest revision. since is empty,
 -- or an earlier result until whose revisions have been stored in the meantime. Then only the entries that were
--- committed after that call are examined. A snapshot means nothing to another server, so until names the server.
+-- committed after that call are examined, if changed_tenants can list them.
 CREATE FUNCTION pemba_log.unaudited(since text, OUT until text, OUT tenants text[], OUT revisions bigint[])
 LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
 DECLARE
-    server text := extract(epoch FROM pg_postmaster_start_time())::text;
-    now pg_snapshot := pg_current_snapshot();
-    old pg_snapshot;
+    c record;
 BEGIN
-    until := server || ' ' || now::text;
-    IF split_part(since, ' ', 1) <> server THEN
-        SELECT array_agg(tenant), array_agg(h.revision) INTO tenants, revisions
-        FROM pemba_log.heads AS h LEFT JOIN pemba_log.audit_progress AS p USING (tenant) WHERE h.revision > coalesce(p.revision, 0);
-        RETURN;
-    END IF;
-    old := split_part(since, ' ', 2)::pg_snapshot;
+    SELECT * INTO c FROM pemba_log.changed_tenants(since);
+    until := c.until;
     SELECT array_agg(tenant), array_agg(revision) INTO tenants, revisions FROM (
-        SELECT tenant, max(revision) AS revision FROM (
-            SELECT tenant, revision FROM pemba_log.entries WHERE transaction_id = ANY (ARRAY(SELECT pg_snapshot_xip(old)))
-            UNION ALL
-            SELECT tenant, revision FROM pemba_log.entries WHERE transaction_id >= pg_snapshot_xmax(old) AND transaction_id < pg_snapshot_xmax(now)
-        ) AS committed GROUP BY tenant
+        SELECT tenant COLLATE "C", revision FROM unnest(c.tenants, c.revisions) AS u (tenant, revision) WHERE c.is_complete
+        UNION ALL
+        SELECT tenant, revision FROM pemba_log.logs WHERE NOT c.is_complete
     ) AS changed WHERE revision > coalesce((SELECT p.revision FROM pemba_log.audit_progress AS p WHERE p.tenant = changed.tenant), 0);
 END $$;
 

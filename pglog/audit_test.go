@@ -287,8 +287,7 @@ func TestAudit_LostEntryLeavesOnlyARecovery(t *testing.T) {
 	l := create(t, n, "shop")
 	rows := withoutStoring(t, n, func() {
 		touch(t, l, "lost")
-		db.Exec(t, `DELETE FROM pemba_log.entries WHERE tenant = 'shop' AND revision > 1;
-			UPDATE pemba_log.heads SET (revision, entry_id) = (SELECT revision, id FROM pemba_log.entries WHERE tenant = 'shop') WHERE tenant = 'shop'`)
+		db.Exec(t, `DELETE FROM pemba_log.entries WHERE tenant = 'shop' AND revision > 1`)
 	})
 	n.trail.add(rows[0])
 	if _, err := l.ReadIndex(t.Context()); err != nil {
@@ -297,8 +296,8 @@ func TestAudit_LostEntryLeavesOnlyARecovery(t *testing.T) {
 	touch(t, l, "ann")
 	records, _ := readTrail(t, n, audit.Query{})
 	wantRecords(t, records, "create_tenant default", "create_tenant shop", "recover shop", "write shop +ann")
-	if _, err := auditedWrites(t, l, 1, 3); !errors.Is(err, audit.ErrGap) {
-		t.Errorf("reading the writes of another incarnation returned %v, want ErrGap", err)
+	if writes, err := auditedWrites(t, l, 1, 3); err != nil || len(writes) != 1 {
+		t.Errorf("reading the writes of both terms returned %v and %v, want only the one that has survived", writes, err)
 	}
 }
 

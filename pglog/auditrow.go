@@ -63,6 +63,8 @@ func (r *auditRow) apply(e *entry, s *store.Store) ([]store.Outcome, error) {
 // addEffect adds the record of a command, unless the command is the log's own bookkeeping.
 func (r *auditRow) addEffect(e *store.Effect) {
 	switch {
+	case e.Command.Actor == termActor:
+		return
 	case e.Command.Kind == store.KindIncarnation:
 		// Each tenant is recovered by itself, so the record names it.
 		c := *e.Command
@@ -82,7 +84,7 @@ func headChangeRow(h *head, at position, commands []store.Command) *auditRow {
 	isFirst := slices.ContainsFunc(commands, func(c store.Command) bool { return c.Kind == store.KindInit })
 	for i := range commands {
 		c := &commands[i]
-		// The first entry only repeats the incarnation of earlier recoveries.
+		// The first entry only repeats the incarnation of its term.
 		if !isFirst || c.Kind != store.KindIncarnation {
 			r.addEffect(&store.Effect{Revision: at.revision, Index: i, Incarnation: max(h.incarnation, 1), Time: c.Time, Command: c})
 		}

@@ -62,15 +62,8 @@ func (b *batcher[R]) do(request R, cost int) error {
 	}
 	b.queue = append(b.queue, c)
 	b.mu.Unlock()
-	b.wakeSender()
+	notify(b.wake)
 	return <-c.done
-}
-
-func (b *batcher[R]) wakeSender() {
-	select {
-	case b.wake <- struct{}{}:
-	default:
-	}
 }
 
 // run sends batches until ctx ends. Several goroutines may call it.
@@ -128,7 +121,7 @@ func (b *batcher[R]) take() (calls []*call[R], isFull bool) {
 	calls = slices.Clone(b.queue[:n])
 	b.queue = slices.Delete(b.queue, 0, n)
 	if len(b.queue) > 0 {
-		b.wakeSender()
+		notify(b.wake)
 	}
 	return calls, len(b.queue) > 0
 }

@@ -22,7 +22,7 @@ func TestBatcher_BoundsItsQueueAfterAFailure(t *testing.T) {
 		b.queue = append(b.queue, &call[int]{request: i, cost: 1, done: make(chan error, 1)})
 	}
 	second := b.queue[1]
-	b.wakeSender()
+	notify(b.wake)
 	b.run(ctx)
 	if err := <-second.done; left >= maxBacklog || !errors.Is(err, errNotCommitted) {
 		t.Errorf("%d requests stay queued, and an old one got %v; want fewer than %d, and that nothing was committed", left, err, maxBacklog)

@@ -1,13 +1,11 @@
 package pglog
 
 import (
-	"context"
 	_ "embed"
 	"sync/atomic"
 	"time"
 
 	"github.com/pemba-authz/pemba/commitlog/clock"
-	"github.com/pemba-authz/pemba/internal/pgconnect"
 )
 
 //go:embed clock.sql
@@ -17,6 +15,14 @@ var processStart = time.Now()
 
 // monotonic returns the nanoseconds since the start of the process.
 func monotonic() int64 { return int64(time.Since(processStart)) }
+
+// noteTime sets value to the monotonic time, within a millisecond. Writing less often keeps the processors from taking
+// the cache line from each other.
+func noteTime(value *atomic.Int64) {
+	if now := monotonic(); now-value.Load() > int64(time.Millisecond) {
+		value.Store(now)
+	}
+}
 
 // raise sets value to at least n.
 func raise(value *atomic.Int64, n int64) {
@@ -54,31 +60,3 @@ func (n *Node) Now() time.Time { return n.clock.Now() }
 
 // watermark returns the time on which every step that cannot be undone is based, in Unix nanoseconds.
 func (n *Node) watermark() int64 { return n.clock.Read().Watermark.Time }
-
-// watchClock runs until the node closes. The database is the only voter, so a comparison merely confirms that the
-// node has measured the database's clock, and has the newest watermark.
-func (n *Node) watchClock() {
-	hasFailed := false
-	n.clock.Watch(n.running, func() {
-		comparison := n.clock.Compare()
-		err := n.shareWatermark(n.running, n.db.shared)
-		if err == nil {
-			comparison.Add(n.clock.Read())
-			comparison.End(1)
-			n.alarms.UpdateClock(n.clock.Problem())
-		} else if sleep(n.running, failurePause) && !hasFailed {
-			n.log.Warn("read the database's clock", "err", err)
-		}
-		hasFailed = err != nil
-	})
-}
-
-// shareWatermark saves the node's watermark in the database, or adopts the saved one if that is newer.
-func (n *Node) shareWatermark(ctx context.Context, pool *pgconnect.Lane) error {
-	w := n.clock.Read().Watermark
-	_, err := n.db.commit(ctx, pool, scanEach(nil, &w.Resets, &w.Time), `SELECT * FROM pemba_log.share_watermark($1, $2)`, w.Resets, w.Time)
-	if err == nil {
-		n.clock.Raise(w)
-	}
-	return err
-}

@@ -48,11 +48,7 @@ func (d *damagedTenants) list() []head {
 
 // updateAlarm raises or clears the alarm. The caller must hold d.mu.
 func (d *damagedTenants) updateAlarm() {
-	if len(d.heads) == 0 {
-		d.alarms.Clear(commitlog.AlarmDamagedTenant)
-		return
-	}
-	d.alarms.Raise(commitlog.AlarmDamagedTenant,
+	d.alarms.Set(commitlog.AlarmDamagedTenant, len(d.heads) > 0,
 		fmt.Sprintf("The data of the tenants %q cannot be read. The node's log says why.", slices.Sorted(maps.Keys(d.heads))))
 }
 

@@ -82,11 +82,11 @@ func TestCommit_LeavesAReplacedPrimaryThatKeepsRunning(t *testing.T) {
 	})
 }
 
-func TestAppend_EntriesAfterAHeadFailOnlyTheirTenant(t *testing.T) {
+func TestAppend_MissingEntriesFailOnlyTheirTenant(t *testing.T) {
 	db := newDatabaseForTest(t)
-	n := openNode(t, Config{URL: db.OwnerURL})
+	n := openNode(t, Config{URL: db.OwnerURL, EvictAtOnce: true})
 	broken, healthy := create(t, n, "broken"), create(t, n, "healthy")
-	db.Exec(t, `INSERT INTO pemba_log.entries (tenant, revision, id, timeline, data) VALUES ('broken', 2, 1, 1, '')`)
+	db.Exec(t, `DELETE FROM pemba_log.entries WHERE tenant = 'broken'`)
 	var batch []*appendRequest
 	for _, l := range []*Log{broken, healthy} {
 		e := newEntry(encode([]store.Command{change(l.tenant, store.OpTouch, "ann")}))
@@ -109,8 +109,7 @@ func TestSync_LostEntryIsRememberedUntilItIsReported(t *testing.T) {
 	l := create(t, n, "shop")
 	propose(t, l, change("shop", store.OpTouch, "lost"), store.OK)
 	db.Exec(t, `ALTER TABLE pemba_log.heads ADD CONSTRAINT no_recovery CHECK (safe_revision IS NULL);
-		DELETE FROM pemba_log.entries WHERE tenant = 'shop' AND revision > 1;
-		UPDATE pemba_log.heads SET (revision, entry_id) = (SELECT revision, id FROM pemba_log.entries WHERE tenant = 'shop') WHERE tenant = 'shop'`)
+		DELETE FROM pemba_log.entries WHERE tenant = 'shop' AND revision > 1`)
 	if _, err := l.ReadIndex(t.Context()); err == nil {
 		t.Fatal("the log answers although its recovery cannot begin")
 	}

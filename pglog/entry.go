@@ -107,7 +107,7 @@ func (n *Node) sendReads(ctx context.Context, pool *pgconnect.Lane, requests []*
 		return scanEach(func() {
 			r := requests[item-1]
 			r.entries = append(r.entries, e)
-		}, &item, &e.revision, &e.id, &e.timeline, &e.data)(rows)
+		}, &item, &e.revision, &e.id, &e.data)(rows)
 	}
 	return n.db.query(ctx, pool, read, `SELECT * FROM pemba_log.read_entries($1, $2, $3, $4)`, tenants, afters, revisions, ids)
 }

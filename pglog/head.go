@@ -13,7 +13,6 @@ import (
 type position struct {
 	revision uint64
 	id       int64
-	timeline int64
 }
 
 // newID returns a random ID, which is never 0.
@@ -24,8 +23,8 @@ type identity [32]byte
 
 func (id identity) clusterID() string { return hex.EncodeToString(id[:16]) }
 
-// A head is a row of the table heads; schema.sql describes the fields. If a tenant has no row, only the field
-// tenant is set.
+// A head is a row of the table heads, with the newest entry of its log; schema.sql describes the fields. If a
+// tenant has no row, only the field tenant is set.
 type head struct {
 	tenant   string
 	identity identity
@@ -38,7 +37,9 @@ type head struct {
 	firstRevision     uint64
 	tenantIncarnation uint64
 	incarnation       uint64
-	// isRecovering says that no entry has recorded incarnation yet. safeRevision is valid only then.
+	// hasEnded says that the next entry had to begin a term when the head was read. It may change without version.
+	hasEnded bool
+	// isRecovering says that the log must not even be read before that entry. safeRevision is valid only then.
 	isRecovering bool
 	safeRevision uint64
 
@@ -78,10 +79,11 @@ func (n *Node) readHead(known head) (head, int64, error) {
 // still answers reads, but cannot commit. This is the read index of Raft in another form.
 func (n *Node) sendRound(ctx context.Context, requests []*roundRequest) error {
 	var tenants []string
-	var entryIDs, versions []int64
+	var revisions, entryIDs, versions []int64
 	for _, r := range requests {
 		for i := range r.heads {
 			tenants = append(tenants, r.heads[i].tenant)
+			revisions = append(revisions, int64(r.heads[i].revision))
 			entryIDs = append(entryIDs, r.heads[i].id)
 			versions = append(versions, r.heads[i].version)
 		}
@@ -96,9 +98,9 @@ func (n *Node) sendRound(ctx context.Context, requests []*roundRequest) error {
 		row.isRecovering = safeRevision >= 0
 		row.safeRevision = uint64(max(safeRevision, 0))
 		changed[row.tenant] = row
-	}, &row.tenant, &id, &row.revision, &row.id, &row.timeline, &row.logBytes, &row.version, &row.name,
-		&row.firstRevision, &row.tenantIncarnation, &row.incarnation, &safeRevision, &row.size)
-	began, err := n.db.commit(ctx, n.db.shared, read, `SELECT * FROM pemba_log.changed_heads($1, $2, $3)`, tenants, entryIDs, versions)
+	}, &row.tenant, &id, &row.revision, &row.id, &row.logBytes, &row.version, &row.name,
+		&row.firstRevision, &row.tenantIncarnation, &row.incarnation, &row.hasEnded, &safeRevision, &row.size)
+	began, err := n.db.commit(ctx, n.db.shared, read, `SELECT * FROM pemba_log.changed_heads($1, $2, $3, $4)`, tenants, revisions, entryIDs, versions)
 	if err != nil {
 		return err
 	}

@@ -58,7 +58,7 @@ func (n *Node) requestLog(ctx context.Context, tenant string) (*Log, *syncResult
 // awaitLoad waits for the result of requestLog. The errors are those of ReadIndex.
 func (l *Log) awaitLoad(ctx context.Context, result *syncResult) error {
 	err := l.await(ctx, result)
-	if err == nil && l.LastContact() > confirmInterval {
+	if err == nil && l.LastContact() > heartbeatInterval {
 		// The age counts from the round before the load.
 		_, err = l.ReadIndex(ctx)
 	}
@@ -81,7 +81,7 @@ func (n *Node) loadKept(ctx context.Context) error {
 				tenants = append(tenants, tenant)
 			}
 		}
-	}, &tenant, &size), `SELECT tenant, size FROM pemba_log.heads WHERE name IS NOT NULL`)
+	}, &tenant, &size), `SELECT tenant, size FROM pemba_log.logs WHERE name IS NOT NULL`)
 	if err != nil {
 		return fmt.Errorf("find the tenants to keep: %w", err)
 	}
@@ -196,9 +196,7 @@ func (l *Log) adoptLoad(name string) {
 		// After a long load, the log would otherwise be the least recently used, and be evicted before it has answered.
 		l.noteUse()
 	}
-	oldCluster, oldIncarnation := l.store.Identity()
-	l.store.Adopt(c.store)
-	if cluster, incarnation := l.store.Identity(); oldIncarnation != 0 && (cluster != oldCluster || incarnation != oldIncarnation) {
+	if l.store.Adopt(c.store) {
 		// The commands were decided on data that may be lost, and their preconditions name revisions of that data.
 		l.refuseQueued(unavailable(errLost))
 	}

@@ -46,6 +46,8 @@ type Log struct {
 	// head is the newest head whose entries are all in store. Only the worker changes it.
 	head  head
 	queue queue.Queue[*proposal]
+	// matched is when the log was last known to have its newest entry, for confirmUnchanged.
+	matched match
 	// nextSync is what the callers of ReadIndex wait for. It is nil if none has come since the worker's step began.
 	nextSync *syncResult
 	// announced is the highest revision that announce has received since the worker's step began, or 0.
@@ -83,12 +85,7 @@ func (l *Log) isReserved() bool {
 }
 
 // noteUse records that a request uses the log.
-func (l *Log) noteUse() {
-	// Writing the time less often keeps the processors from taking the cache line from each other.
-	if now := monotonic(); now-l.usedAt.Load() > int64(time.Millisecond) {
-		l.usedAt.Store(now)
-	}
-}
+func (l *Log) noteUse() { noteTime(&l.usedAt) }
 
 // Store returns the data, which callers must not change. The result is always the same.
 func (l *Log) Store() *store.Store { return l.store }
@@ -101,7 +98,7 @@ func (l *Log) LastContact() time.Duration { return time.Duration(monotonic() - l
 
 // HasLeader reports whether the database has recently confirmed a commit of this node.
 func (l *Log) HasLeader() bool {
-	return time.Duration(monotonic()-l.node.db.committedAt.Load()) < 2*confirmInterval
+	return time.Duration(monotonic()-l.node.db.committedAt.Load()) < 2*heartbeatInterval
 }
 
 // ReadIndex waits until the store has every entry that was acknowledged before the call, and returns its
@@ -130,10 +127,14 @@ func (l *Log) await(ctx context.Context, result *syncResult) error {
 // has applied the revision when CheckAhead returns nil.
 func (l *Log) CheckAhead(ctx context.Context, rev uint64) error {
 	newest, err := l.ReadIndex(ctx)
-	if err == nil && newest < rev {
-		return commitlog.ErrFuture
+	if err != nil || newest >= rev {
+		return err
 	}
-	return err
+	// The revision may have been lost. Then the end of its term gives package authz the better reason.
+	if l.renewTerm() == nil {
+		_, _ = l.ReadIndex(ctx)
+	}
+	return commitlog.ErrFuture
 }
 
 // Wait returns once the store has applied rev. The error is the cause of ctx or commitlog.ErrClosed.

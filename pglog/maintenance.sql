@@ -14,14 +14,6 @@ CREATE TABLE pemba_log.trims (
 );
 CREATE INDEX ON pemba_log.trims (created);
 
-CREATE FUNCTION pemba_log.note_deletion() RETURNS trigger LANGUAGE plpgsql AS $$
-BEGIN
-    INSERT INTO pemba_log.trims VALUES (NEW.tenant, NEW.revision, NEW.entry_id, 0);
-    RETURN NULL;
-END $$;
-CREATE TRIGGER note_deletion AFTER UPDATE OF name ON pemba_log.heads FOR EACH ROW
-WHEN (OLD.name IS NOT NULL AND NEW.name IS NULL) EXECUTE FUNCTION pemba_log.note_deletion();
-
 -- trim deletes some of what the rows of trims up to the time cutoff allow, and of the snapshots that were abandoned.
 -- It returns true if it has stopped early. Only one transaction trims at a time.
 CREATE FUNCTION pemba_log.trim(cutoff bigint) RETURNS boolean LANGUAGE plpgsql SET jit = off AS $$
@@ -86,7 +78,11 @@ END $$;
 -- seen_revision, that time is at most soon.
 CREATE FUNCTION pemba_log.end_maintenance(of_tenant text, seen_revision bigint, next_at bigint, soon bigint) RETURNS void
 LANGUAGE sql SET lock_timeout = '100ms' AS $$
-    UPDATE pemba_log.heads SET maintain_at = CASE WHEN revision = seen_revision THEN next_at ELSE least(next_at, soon) END WHERE tenant = of_tenant
+    -- The lock comes first, so that the second statement sees every entry whose writer has seen the old time.
+    SELECT FROM pemba_log.heads WHERE tenant = of_tenant FOR NO KEY UPDATE;
+    UPDATE pemba_log.heads SET maintain_at = CASE
+        WHEN EXISTS (SELECT FROM pemba_log.newest_entry(of_tenant, seen_revision + 1)) THEN least(next_at, soon) ELSE next_at
+    END WHERE tenant = of_tenant
 $$;
 
 -- last_created_by returns the last revision up to high whose entry was created by the time cutoff, but at least

@@ -144,10 +144,7 @@ func (m *memory) setLocked(c *charge, to charge) {
 	m.suspected = min(m.suspected, m.sums[forEvicted])
 	m.pinned = min(m.pinned, m.suspected)
 	if m.excessLocked(0) > 0 {
-		select {
-		case m.isOver <- struct{}{}:
-		default:
-		}
+		notify(m.isOver)
 	}
 }
 

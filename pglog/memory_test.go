@@ -167,7 +167,7 @@ func TestOpen_RefusesWhatDoesNotFit(t *testing.T) {
 	if _, err := n.Open(t.Context(), "t0"); !errors.Is(err, commitlog.ErrStoreFull) || n.find(other.tenant) != other {
 		t.Errorf("opening a tenant that is too large returned %v, want ErrStoreFull and no eviction", err)
 	}
-	db.Exec(t, `UPDATE pemba_log.heads SET size = 0`)
+	db.Exec(t, `UPDATE pemba_log.entries SET size = 0`)
 	if _, err := n.Open(t.Context(), "t1"); !errors.Is(err, commitlog.ErrStoreFull) || n.memory.sum(forLoad) != 0 {
 		t.Errorf("opening a tenant that is larger than its estimate returned %v, want ErrStoreFull and no reservation", err)
 	}

@@ -15,6 +15,7 @@ import (
 	"path"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pemba-authz/pemba/commitlog"
@@ -102,6 +103,12 @@ type Node struct {
 	// queueBudget is shared by the queues of all logs.
 	queueBudget *work.Budget
 
+	// requestedAt is the monotonic time of the last request, and streams counts the followers of all logs.
+	requestedAt atomic.Int64
+	streams     atomic.Int32
+	// wakeMu lets one request end the idle time.
+	wakeMu sync.Mutex
+
 	roster   *roster
 	alarms   *commitlog.Alarms
 	damaged  *damagedTenants
@@ -173,15 +180,15 @@ func (n *Node) load(ctx context.Context) error {
 	if err := n.sendHeartbeat(ctx); err != nil {
 		return err
 	}
-	n.start(func() { n.sendHeartbeats(n.running) })
-	n.start(n.watchClock)
+	n.start(n.sendHeartbeats)
+	n.start(func() { n.repeat(heartbeatInterval, "look for the synchronous standby", n.checkStandby) })
 	if _, err := n.ReadIndex(ctx); err != nil {
 		return fmt.Errorf("load the database's own records: %w", err)
 	}
 	if h := n.currentHead(); !h.exists() {
 		// The watermark of a new database starts at its clock.
 		n.clock.Raise(store.Watermark{Time: n.clock.Read().Wall})
-		if err := n.shareWatermark(ctx, n.db.other); err != nil {
+		if err := n.sendHeartbeat(ctx); err != nil {
 			return fmt.Errorf("save the watermark: %w", err)
 		}
 		// The system tenant comes last, so that an interrupted start is repeated. Other nodes may do the same.
@@ -193,7 +200,7 @@ func (n *Node) load(ctx context.Context) error {
 	}
 	n.trail.start()
 	n.start(func() { n.followChanges(n.running) })
-	n.start(func() { n.confirmAll(n.running) })
+	n.start(func() { n.confirmOthers(n.running) })
 	for _, tenant := range n.config.Reserved {
 		// Damage closes only its tenant, and has been logged.
 		if _, err := n.Open(ctx, tenant); err != nil && !errors.Is(err, commitlog.ErrDamaged) {
@@ -241,6 +248,7 @@ func (n *Node) newStore() *store.Store {
 // The load is charged to the task of ctx. If the tenant does not exist, the log's store lacks it. The errors are
 // those of Log.ReadIndex.
 func (n *Node) Open(ctx context.Context, tenant string) (*Log, error) {
+	n.NoteRequest()
 	l := n.find(tenant)
 	if l != nil && l.Ready() {
 		l.noteUse()
@@ -264,6 +272,9 @@ func (n *Node) Open(ctx context.Context, tenant string) (*Log, error) {
 // Follow works like Open, and keeps the log up to date until ctx ends. If the node must evict the log all
 // the same, it stops being ready, and its store drops the tenant.
 func (n *Node) Follow(ctx context.Context, tenant string) (*Log, error) {
+	n.NoteRequest()
+	n.streams.Add(1)
+	context.AfterFunc(ctx, func() { n.streams.Add(-1) })
 	for {
 		l, result, err := n.requestLog(ctx, tenant)
 		if err != nil {

@@ -257,9 +257,7 @@ func TestSync_LostEntryBeginsAnIncarnation(t *testing.T) {
 			paused := create(t, openNode(t, Config{URL: db.OwnerURL, EvictAtOnce: true}), "shop")
 			kept := propose(t, paused, change("shop", store.OpTouch, "eve"), store.OK)
 			propose(t, paused, change("shop", store.OpTouch, "lost"), store.OK)
-			db.Exec(t, fmt.Sprintf(`DELETE FROM pemba_log.entries WHERE tenant = 'shop' AND revision > %[1]d;
-				UPDATE pemba_log.heads SET (revision, entry_id) = (SELECT revision, id FROM pemba_log.entries WHERE tenant = 'shop' AND revision = %[1]d)
-				WHERE tenant = 'shop'`, kept.Revision))
+			db.Exec(t, fmt.Sprintf(`DELETE FROM pemba_log.entries WHERE tenant = 'shop' AND revision > %[1]d`, kept.Revision))
 			other := openNode(t, Config{URL: db.OwnerURL})
 			for range laterWrites {
 				propose(t, latest(t, other, "shop"), change("shop", store.OpDelete, "eve"), store.OK)

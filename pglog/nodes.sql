@@ -6,15 +6,15 @@ CREATE TABLE pemba_log.shared_state (
     is_level_held boolean NOT NULL DEFAULT false,
     -- recovered is the time of the last "pemba database recover".
     recovered timestamptz,
-    -- loss_timeline is set from the time at which a node notices a loss until the next recovery. Everything that
-    -- was written after the loss has at least this timeline.
-    loss_timeline bigint
+    -- has_loss is set from the time at which a node notices a loss until the next recovery.
+    has_loss boolean NOT NULL DEFAULT false,
+    -- marks is random, and changes whenever heads change without an entry.
+    marks bigint NOT NULL DEFAULT 0,
+    -- purges counts how often old rows of nodes were deleted.
+    purges bigint NOT NULL DEFAULT 0
 );
 ALTER TABLE pemba_log.shared_state REPLICA IDENTITY FULL;
 INSERT INTO pemba_log.shared_state DEFAULT VALUES;
-
--- timelines lists the timelines of PostgreSQL that nodes have used since the last recovery.
-CREATE TABLE pemba_log.timelines (timeline bigint PRIMARY KEY, first_used timestamptz NOT NULL DEFAULT now());
 
 -- nodes has a row for each process that is running, or has ended without notice within the last week.
 CREATE TABLE pemba_log.nodes (
@@ -37,28 +37,55 @@ CREATE FUNCTION pemba_log.time_since(t timestamptz) RETURNS interval LANGUAGE sq
     SELECT greatest(clock_timestamp() - t, t - clock_timestamp())
 $$;
 
--- note_loss records that the database has lost a commit of the given timeline.
-CREATE FUNCTION pemba_log.note_loss(lost_timeline bigint) RETURNS void LANGUAGE sql AS $$
-    UPDATE pemba_log.shared_state SET loss_timeline = least(loss_timeline, lost_timeline + 1, pemba_log.timeline())
+-- mark_heads makes the tenants begin new terms before they are read again. The tokens of their current terms stay valid
+-- only if keeps_tokens is set. The caller must have locked shared_state.
+CREATE FUNCTION pemba_log.mark_heads(tenants text[], keeps_tokens boolean) RETURNS void LANGUAGE sql AS $$
+    UPDATE pemba_log.heads SET version = 1 + (random() * 4e18)::bigint, safe_revision = least(safe_revision, keeps_tokens::integer::bigint << 62)
+    WHERE tenant = ANY (tenants);
+    UPDATE pemba_log.shared_state SET marks = (random() * 4e18)::bigint
 $$;
 
--- heartbeat renews the row of a process, and returns what the nodes have in common.
+-- note_loss records that the database has lost a commit. is_recovered says that an operator has dealt with the loss.
+-- is_traceless says that the result of the function server is still that of the commit. The loss has then ended no
+-- term, and new entries may have the revisions of lost ones. So no token of a running term can stay valid.
+CREATE FUNCTION pemba_log.note_loss(is_recovered boolean, is_traceless boolean) RETURNS void LANGUAGE sql AS $$
+    UPDATE pemba_log.shared_state SET has_loss = has_loss OR NOT is_recovered;
+    SELECT pemba_log.mark_heads(ARRAY(SELECT tenant FROM pemba_log.heads WHERE server = pemba_log.server()), false) WHERE is_traceless
+$$;
+
+-- note_lost_entry records that the database has lost an entry, which a node has last confirmed in a term, age ago.
+CREATE FUNCTION pemba_log.note_lost_entry(of_tenant text, of_identity bytea, of_incarnation bigint, age interval) RETURNS void
+LANGUAGE sql SET lock_timeout = '2s' AS $$
+    SELECT pemba_log.note_loss(
+        (SELECT coalesce(recovered >= clock_timestamp() - age, false) FROM pemba_log.shared_state),
+        EXISTS (SELECT FROM pemba_log.heads WHERE tenant = of_tenant AND identity = of_identity AND incarnation = of_incarnation AND server = pemba_log.server()));
+    SELECT pemba_log.mark_heads(ARRAY[of_tenant], true)
+$$;
+
+-- recover ends the alarm about a loss, and the terms of the reserved tenants.
+CREATE FUNCTION pemba_log.recover() RETURNS void LANGUAGE sql AS $$
+    UPDATE pemba_log.shared_state SET has_loss = false, recovered = greatest(clock_timestamp(), recovered + '1 microsecond');
+    SELECT pemba_log.mark_heads(ARRAY(SELECT tenant FROM pemba_log.heads WHERE left(tenant, 1) = '_'), true)
+$$;
+
+-- heartbeat renews the row of a process, and returns what the nodes have in common, and the result of changed_tenants.
 -- The arguments that begin with known_ describe the process's last confirmed heartbeat. known_heartbeats is 0 if there is none.
 CREATE FUNCTION pemba_log.heartbeat(
     own_process bigint, own_level integer, own_limit bigint, own_status text, lifetime interval,
-    known_heartbeats bigint, known_timeline bigint, known_recovered timestamptz,
-    OUT new_heartbeats bigint, OUT new_timeline bigint, OUT new_recovered timestamptz,
-    OUT common_level integer, OUT is_held boolean, OUT has_loss boolean, OUT has_lease boolean, OUT smallest_limit bigint
+    known_heartbeats bigint, known_server text, known_recovered timestamptz, known_until text,
+    OUT new_heartbeats bigint, OUT new_server text, OUT new_recovered timestamptz,
+    OUT common_level integer, OUT is_held boolean, OUT is_lossy boolean, OUT has_lease boolean, OUT smallest_limit bigint, OUT has_standby boolean,
+    OUT until text, OUT is_complete boolean, OUT tenants text[], OUT revisions bigint[]
 ) LANGUAGE plpgsql SET lock_timeout = '2s' AS $$
 DECLARE
     own pemba_log.nodes;
 BEGIN
     SELECT level, is_level_held, coalesce(recovered, 'epoch') INTO common_level, is_held, new_recovered FROM pemba_log.shared_state FOR UPDATE;
-    new_timeline := pemba_log.timeline();
-    INSERT INTO pemba_log.timelines VALUES (new_timeline) ON CONFLICT DO NOTHING;
+    -- After a jump of the clock, a purge may take the row of a paused node. That must not end any tokens.
+    new_server := pemba_log.server() || '/' || (SELECT purges FROM pemba_log.shared_state);
     SELECT * INTO own FROM pemba_log.nodes WHERE process = own_process;
-    IF coalesce(own.heartbeats, 0) < known_heartbeats AND new_recovered <= known_recovered THEN
-        PERFORM pemba_log.note_loss(known_timeline);
+    IF coalesce(own.heartbeats, 0) < known_heartbeats THEN
+        PERFORM pemba_log.note_loss(new_recovered > known_recovered, new_server = known_server);
     END IF;
     new_heartbeats := greatest(own.heartbeats, known_heartbeats) + 1;
     IF own.is_running IS NOT TRUE OR pemba_log.time_since(own.seen) > lifetime THEN
@@ -72,26 +99,17 @@ BEGIN
     IF pemba_log.time_since(own.joined) > lifetime THEN
         UPDATE pemba_log.nodes SET is_running = false WHERE is_running AND pemba_log.time_since(seen) > lifetime;
         DELETE FROM pemba_log.nodes WHERE NOT is_running AND pemba_log.time_since(seen) > '7 days';
+        IF FOUND THEN
+            UPDATE pemba_log.shared_state SET purges = purges + 1;
+        END IF;
     END IF;
     IF NOT is_held THEN
         common_level := greatest(common_level, (SELECT min(level) FROM pemba_log.nodes WHERE is_running));
         UPDATE pemba_log.shared_state SET level = common_level WHERE level < common_level;
     END IF;
-    has_loss := (SELECT loss_timeline IS NOT NULL FROM pemba_log.shared_state);
+    is_lossy := (SELECT has_loss FROM pemba_log.shared_state);
     has_lease := NOT EXISTS (SELECT FROM pemba_log.nodes WHERE is_running AND joined < own.joined AND pemba_log.time_since(seen) <= lifetime);
     smallest_limit := coalesce((SELECT min(memory_limit) FROM pemba_log.nodes WHERE is_running AND memory_limit > 0), 0);
-END $$;
-
--- end_recovery records that all heads have been marked for a loss on of_timeline. It returns false if the database
--- has left on_timeline, because marks may then be lost, or if a node has noticed an earlier loss.
-CREATE FUNCTION pemba_log.end_recovery(on_timeline bigint, of_timeline bigint) RETURNS boolean LANGUAGE plpgsql AS $$
-BEGIN
-    UPDATE pemba_log.shared_state SET loss_timeline = NULL, recovered = greatest(clock_timestamp(), recovered + '1 microsecond')
-    WHERE pemba_log.timeline() = on_timeline AND coalesce(loss_timeline, of_timeline) >= of_timeline;
-    IF NOT FOUND THEN
-        RETURN false;
-    END IF;
-    DELETE FROM pemba_log.timelines WHERE timeline <> on_timeline;
-    INSERT INTO pemba_log.timelines VALUES (on_timeline) ON CONFLICT DO NOTHING;
-    RETURN true;
+    has_standby := current_setting('synchronous_standby_names') <> '';
+    SELECT * INTO until, is_complete, tenants, revisions FROM pemba_log.changed_tenants(known_until);
 END $$;

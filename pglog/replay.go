@@ -65,6 +65,11 @@ type sweeper struct {
 
 func (s *sweeper) sweep(ctx context.Context) error {
 	t := s.trail
+	s.sweeps++
+	isScan := s.sweeps%sweepsPerScan == 0
+	if !t.hasNews.Swap(false) && len(s.due.tenants) == 0 && !isScan {
+		return nil
+	}
 	if err := errors.Join(t.flush(ctx), s.due.shorten(ctx, t.node)); err != nil {
 		return err
 	}
@@ -79,8 +84,7 @@ func (s *sweeper) sweep(ctx context.Context) error {
 			return failure
 		}
 	}
-	s.sweeps++
-	if failure != nil || s.sweeps%sweepsPerScan == 0 {
+	if failure != nil || isScan {
 		s.due.until = ""
 	}
 	t.checked.Store(new(s.due.until))
@@ -98,7 +102,7 @@ func (n *Node) fillAudit(ctx context.Context, tenant string, target uint64) erro
 	for attempts := 0; ; attempts++ {
 		// A gap ends where a replay can begin again, or where the records of another writer wait.
 		var done, gapEnd uint64
-		err := n.ask(ctx, scanEach(nil, &done, &gapEnd), `SELECT done, least($2, (SELECT revision FROM pemba_log.heads WHERE tenant = $1),
+		err := n.ask(ctx, scanEach(nil, &done, &gapEnd), `SELECT done, least($2, (SELECT revision FROM pemba_log.logs WHERE tenant = $1),
 				(SELECT min(after) FROM pemba_log.audit_waiting WHERE tenant = $1 AND revision > done),
 				(SELECT min(revision) FROM pemba_log.snapshots WHERE tenant = $1 AND revision > done AND parts IS NOT NULL),
 				(SELECT min(revision) - 1 FROM pemba_log.entries WHERE tenant = $1 AND revision > done + 1 AND revision <= $2 AND changes_head))

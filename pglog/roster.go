@@ -20,6 +20,8 @@ const (
 	nodeLifetime = 15 * time.Second
 	// leaseDuration is how long the lease is valid after a heartbeat has begun. No other node gets it before nodeLifetime has passed.
 	leaseDuration = 10 * time.Second
+	// heartbeatsPerScan is how often all logs are compared with their heads, whatever the transaction IDs say.
+	heartbeatsPerScan = 60
 	// forgottenAfter is the silence after which a missing row proves no loss. Other nodes delete it after a week.
 	forgottenAfter = 6 * 24 * time.Hour
 )
@@ -37,6 +39,10 @@ type roster struct {
 	mu sync.Mutex
 	// last is the result of the last confirmed heartbeat. It is never nil.
 	last atomic.Pointer[heartbeat]
+	// beaten receives a value after each confirmed heartbeat. Its capacity is 1.
+	beaten chan struct{}
+	// hadStandby says that a heartbeat has found a synchronous standby in the settings. mu guards it.
+	hadStandby bool
 	// failed is closed after err has been set, when the node cannot continue.
 	failed chan struct{}
 	err    error
@@ -45,9 +51,10 @@ type roster struct {
 // A heartbeat is a result of the function heartbeat in nodes.sql.
 type heartbeat struct {
 	// began is the monotonic time before the transaction.
-	began           int64
-	count, timeline int64
-	recovered       time.Time
+	began         int64
+	count         int64
+	server, until string
+	recovered     time.Time
 
 	level                          int
 	isLevelHeld, hasLoss, hasLease bool
@@ -57,26 +64,43 @@ type heartbeat struct {
 func (h *heartbeat) age() time.Duration { return time.Duration(monotonic() - h.began) }
 
 func newRoster() *roster {
-	r := &roster{process: newID(), failed: make(chan struct{})}
+	r := &roster{process: newID(), beaten: make(chan struct{}, 1), failed: make(chan struct{})}
 	r.last.Store(&heartbeat{level: 1})
 	return r
 }
 
-// sendHeartbeats runs until ctx ends or the node is too old to continue.
-func (n *Node) sendHeartbeats(ctx context.Context) {
-	for sleep(ctx, heartbeatInterval) {
-		n.forgetDeletedDamage()
-		// The rounds report a database that is not available.
-		if err := n.sendHeartbeat(ctx); store.IsOtherVersion(err) {
+// sendHeartbeats runs until the node closes or is too old to continue. Each heartbeat is also a comparison of the clock.
+// The database is the only voter, so that merely confirms that the node has measured it, and has the newest watermark.
+func (n *Node) sendHeartbeats() {
+	ctx, stop := context.WithCancel(n.running)
+	defer stop()
+	hasFailed := false
+	beat := func() {
+		comparison := n.clock.Compare()
+		err := n.sendHeartbeat(ctx)
+		switch {
+		case err == nil:
+			comparison.Add(n.clock.Read())
+			comparison.End(1)
+			n.alarms.UpdateClock(n.clock.Problem())
+		case store.IsOtherVersion(err):
 			n.roster.err = err
 			close(n.roster.failed)
-			return
+			stop()
+		case sleep(ctx, failurePause) && !hasFailed && !n.db.isFailing.Load():
+			n.log.Warn("send a heartbeat", "err", err)
 		}
+		hasFailed = err != nil
+	}
+	n.clock.Watch(ctx, beat)
+	// Watch returns at once if the clock is that of a test.
+	for sleep(ctx, heartbeatInterval) {
+		_ = n.sendHeartbeat(ctx)
 	}
 }
 
-// sendHeartbeat renews the node's row, and learns what the nodes have in common. The error wraps
-// store.ErrNewerVersion if the node does not support the feature level.
+// sendHeartbeat renews the node's row, shares its watermark, and learns what the nodes have in common and which
+// tenants have changed. The error wraps store.ErrNewerVersion if the node does not support the feature level.
 func (n *Node) sendHeartbeat(ctx context.Context) error {
 	r := n.roster
 	r.mu.Lock()
@@ -90,22 +114,50 @@ func (n *Node) sendHeartbeat(ctx context.Context) error {
 		known.count = 0
 	}
 	var h heartbeat
-	read := scanEach(nil, &h.count, &h.timeline, &h.recovered, &h.level, &h.isLevelHeld, &h.hasLoss, &h.hasLease, &h.smallestLimit)
-	h.began, err = n.db.commit(ctx, n.db.shared, read, `SELECT * FROM pemba_log.heartbeat($1, $2, $3, $4, $5, $6, $7, $8)`,
-		r.process, store.FeatureLevel, n.config.MemoryLimit, string(status), nodeLifetime, known.count, known.timeline, known.recovered)
+	var c changes
+	var hasStandby bool
+	w := n.clock.Read().Watermark
+	read := scanEach(nil, &h.count, &h.server, &h.recovered, &h.level, &h.isLevelHeld, &h.hasLoss, &h.hasLease, &h.smallestLimit, &hasStandby,
+		&h.until, &c.isComplete, &c.tenants, &c.revisions, &w.Resets, &w.Time)
+	h.began, err = n.db.commit(ctx, n.db.shared, read,
+		`SELECT * FROM pemba_log.heartbeat($1, $2, $3, $4, $5, $6, $7, $8, $9), pemba_log.share_watermark($10, $11)`,
+		r.process, store.FeatureLevel, n.config.MemoryLimit, string(status), nodeLifetime, known.count, known.server, known.recovered, known.until, w.Resets, w.Time)
 	if err != nil {
 		return fmt.Errorf("report to the table of nodes: %w", err)
 	}
 	if h.level > store.FeatureLevel {
 		return fmt.Errorf("the data has feature level %d, and this node supports %d: %w; use that version", h.level, store.FeatureLevel, store.ErrNewerVersion)
 	}
-	r.last.Store(&h)
-	if h.hasLoss {
-		n.alarms.Raise(commitlog.AlarmLostWrites, `The database has lost acknowledged commits. Run "pemba database recover".`)
-	} else {
-		n.alarms.Clear(commitlog.AlarmLostWrites)
+	n.clock.Raise(w)
+	if c.isComplete && h.count%heartbeatsPerScan != 0 {
+		n.confirmUnchanged(known.began, h.began, c.tenants)
 	}
+	if !c.isComplete || len(c.tenants) > 0 {
+		n.trail.hasNews.Store(true)
+	}
+	r.last.Store(&h)
+	notify(r.beaten)
+	r.hadStandby = r.hadStandby || hasStandby
+	n.alarms.Set(commitlog.AlarmLostWrites, h.hasLoss, `The database has lost acknowledged commits. Run "pemba database recover", and repeat the lost revocations.`)
+	n.alarms.Set(commitlog.AlarmNoStandby, r.hadStandby && !hasStandby, "The database no longer has a synchronous standby, so a failover can lose "+
+		"acknowledged writes. Set synchronous_standby_names again. If the change is intended, restart the node.")
 	return nil
+}
+
+// checkStandby raises an alarm if the node's commits do not end, and the database waits for a standby. The next
+// heartbeat clears it.
+func (n *Node) checkStandby(ctx context.Context) error {
+	if n.HasLeader() {
+		return nil
+	}
+	var isWaiting bool
+	// Every role sees what its own sessions wait for.
+	err := n.db.query(ctx, n.db.other, scanEach(nil, &isWaiting), `SELECT EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep')`)
+	if isWaiting && !n.HasLeader() {
+		n.alarms.Raise(commitlog.AlarmNoStandby, "The database's commits wait for a synchronous standby, so writes and reads at latest fail. "+
+			"Bring a standby back. If the server is a primary that has been replaced, stop it.")
+	}
+	return err
 }
 
 // leave removes the node's row, so that its lease and its limits end at once. No heartbeat may follow.

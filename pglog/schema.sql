@@ -6,19 +6,14 @@
 CREATE TABLE pemba_log.format (version integer NOT NULL);
 ALTER TABLE pemba_log.format REPLICA IDENTITY FULL;
 
--- heads has a row for each tenant that exists or has been deleted. Its lock orders the tenant's entries.
+-- heads has a row for each tenant that exists or has been deleted. Its lock orders the tenant's entries. An append
+-- rarely updates the row, because every reader would have to pass the old versions while a long transaction keeps them.
 CREATE TABLE pemba_log.heads (
     tenant text COLLATE "C" PRIMARY KEY,
     -- identity is random. It gives the log its cluster ID and its secret.
     identity bytea NOT NULL,
 
-    -- These columns describe the newest entry. log_bytes is the size of all entries so far.
-    revision bigint NOT NULL,
-    entry_id bigint NOT NULL,
-    timeline bigint NOT NULL,
-    log_bytes bigint NOT NULL,
-
-    -- version is random, and changes whenever one of the next six columns changes.
+    -- version is random, and changes whenever one of the next seven columns changes.
     version bigint NOT NULL,
     -- name is the tenant's name in the store, which has a prefix during a restore. It is null after a deletion.
     name text COLLATE "C" UNIQUE,
@@ -26,17 +21,17 @@ CREATE TABLE pemba_log.heads (
     first_revision bigint NOT NULL,
     tenant_incarnation bigint NOT NULL,
     store_record bytea,
-    -- incarnation rises with each recovery. Until an entry has recorded the new incarnation, safe_revision is
-    -- the last revision whose tokens stay valid, and no other entry is accepted. Otherwise it is null.
+    -- incarnation identifies the term, and server is the result of the function server at its beginning. See TERMS.md.
     incarnation bigint NOT NULL DEFAULT 1,
+    server text NOT NULL,
+    -- safe_revision is set from a loss or a recovery until the next term begins, and the log must not be read during
+    -- that time. The tokens of the term stay valid at most up to that revision.
     safe_revision bigint,
 
     -- named_at is when tenant_incarnation last changed.
     named_at timestamptz NOT NULL DEFAULT now(),
     -- snapshot_due is the value of log_bytes from which a writer saves a snapshot.
     snapshot_due bigint NOT NULL,
-    -- size is the last writer's estimate of the memory of the tenant, in bytes.
-    size bigint NOT NULL DEFAULT 0,
     -- maintain_at is when the tenant needs maintenance, in Unix nanoseconds. It is null if it needs none.
     maintain_at bigint
 ) WITH (fillfactor = 50);
@@ -46,7 +41,9 @@ CREATE TABLE pemba_log.entries (
     revision bigint,
     -- id is random, so it identifies the whole history up to this entry.
     id bigint NOT NULL,
-    timeline bigint NOT NULL,
+    -- log_bytes is the size of all entries so far, and size the writer's estimate of the memory of the tenant, in bytes.
+    log_bytes bigint NOT NULL,
+    size bigint NOT NULL,
     transaction_id xid8 NOT NULL DEFAULT pg_current_xact_id(),
     -- changes_head says that change_head has appended the entry, and creates_tenant that it has set first_revision.
     changes_head boolean NOT NULL DEFAULT false,
@@ -59,6 +56,17 @@ CREATE TABLE pemba_log.entries (
 );
 ALTER TABLE pemba_log.entries ALTER data SET STORAGE EXTERNAL;
 CREATE INDEX ON pemba_log.entries (transaction_id);
+
+-- newest_entry returns the newest entry of a tenant, if its revision is at least low. A high bound shortens the search.
+CREATE FUNCTION pemba_log.newest_entry(of_tenant text, low bigint) RETURNS TABLE (revision bigint, entry_id bigint, log_bytes bigint, size bigint)
+LANGUAGE sql STABLE AS $$
+    SELECT revision, id, log_bytes, size FROM pemba_log.entries WHERE tenant = of_tenant AND revision >= low ORDER BY revision DESC LIMIT 1
+$$;
+
+-- logs has each head with its newest entry. Only damage leaves a head without one.
+CREATE VIEW pemba_log.logs AS
+SELECT h.*, coalesce(e.revision, 0) AS revision, coalesce(e.size, 0) AS size
+FROM pemba_log.heads AS h LEFT JOIN LATERAL pemba_log.newest_entry(h.tenant, 0) AS e ON true;
 
 -- A snapshot is the store of a tenant after the entry entry_id. parts is null until all parts are saved.
 CREATE TABLE pemba_log.snapshots (
@@ -83,10 +91,12 @@ CREATE TABLE pemba_log.snapshot_parts (
 );
 ALTER TABLE pemba_log.snapshot_parts ALTER data SET STORAGE EXTERNAL;
 
--- timeline returns PostgreSQL's timeline, which rises with each failover and each recovery to a point in time.
-CREATE FUNCTION pemba_log.timeline() RETURNS bigint LANGUAGE sql AS $$
-    SELECT ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::bigint
-$$;
+-- server identifies the run of PostgreSQL and the copy of the tables. So the result changes whenever commits may have
+-- been lost: at a start, a failover, and a restore, also that of a dump into a running server. It contains no space.
+CREATE FUNCTION pemba_log.server() RETURNS text LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN extract(epoch FROM pg_postmaster_start_time()) || '/' || pg_relation_filepath('pemba_log.entries');
+END $$;
 
 -- require_commit makes the commit of the transaction wait for the synchronous standby, and returns the time.
 -- It writes to the write-ahead log and not to a table, so that thousands of rounds a second leave no dead rows.
@@ -102,37 +112,42 @@ END $$;
 
 -- changed_heads returns the heads that differ from what the node knows. A head that has disappeared has only its
 -- tenant. The node passes zeros if it knows of no head.
-CREATE FUNCTION pemba_log.changed_heads(tenants text[], entry_ids bigint[], versions bigint[])
+CREATE FUNCTION pemba_log.changed_heads(tenants text[], revisions bigint[], entry_ids bigint[], versions bigint[])
 RETURNS TABLE (
-    tenant text, identity bytea, revision bigint, entry_id bigint, timeline bigint, log_bytes bigint, version bigint, name text,
-    first_revision bigint, tenant_incarnation bigint, incarnation bigint, safe_revision bigint, size bigint
+    tenant text, identity bytea, revision bigint, entry_id bigint, log_bytes bigint, version bigint, name text,
+    first_revision bigint, tenant_incarnation bigint, incarnation bigint, has_ended boolean, safe_revision bigint, size bigint
 )
 LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
 BEGIN
     RETURN QUERY
-    SELECT known.tenant, h.identity, coalesce(h.revision, 0), coalesce(h.entry_id, 0), coalesce(h.timeline, 0),
-        coalesce(h.log_bytes, 0), coalesce(h.version, 0), coalesce(h.name, '') COLLATE "default", coalesce(h.first_revision, 0),
-        coalesce(h.tenant_incarnation, 0), coalesce(h.incarnation, 0), coalesce(h.safe_revision, -1), coalesce(h.size, 0)
-    FROM unnest(tenants, entry_ids, versions) AS known (tenant, entry_id, version)
+    SELECT known.tenant, h.identity, coalesce(e.revision, 0), coalesce(e.entry_id, 0),
+        coalesce(e.log_bytes, 0), coalesce(h.version, 0), coalesce(h.name, '') COLLATE "default", coalesce(h.first_revision, 0),
+        coalesce(h.tenant_incarnation, 0), coalesce(h.incarnation, 0), coalesce(h.server <> pemba_log.server() OR h.safe_revision IS NOT NULL, false),
+        coalesce(h.safe_revision, -1), coalesce(e.size, 0)
+    FROM unnest(tenants, revisions, entry_ids, versions) AS known (tenant, revision, entry_id, version)
     LEFT JOIN LATERAL (SELECT * FROM pemba_log.heads WHERE heads.tenant = known.tenant OFFSET 0) AS h ON true
-    WHERE coalesce(h.entry_id, 0) <> known.entry_id OR coalesce(h.version, 0) <> known.version;
+    LEFT JOIN LATERAL (
+        SELECT * FROM pemba_log.newest_entry(h.tenant, known.revision) UNION ALL SELECT * FROM pemba_log.newest_entry(h.tenant, 0) LIMIT 1
+    ) AS e ON true
+    WHERE coalesce(e.entry_id, 0) <> known.entry_id OR coalesce(h.version, 0) <> known.version;
 END $$;
 
 -- append adds one entry to the log of each tenant, and returns a row for each. item counts the arguments from 1.
 -- The outcome is 'appended', 'locked' if another transaction holds the head, 'outdated' if the head has another version
--- or the log lacks the entry that the node applied last, or 'damaged' if the log has entries after its head. It waits
--- for locks only if should_wait is set.
+-- or the log lacks the entry that the node applied last, or 'ended' if the log needs a new term. It waits for locks
+-- only if should_wait is set.
 CREATE FUNCTION pemba_log.append(
     tenants text[], versions bigint[], last_revisions bigint[], last_ids bigint[], ids bigint[], entries bytea[],
     sizes bigint[], created_at bigint, maintain_by bigint, should_wait boolean
 )
-RETURNS TABLE (item bigint, outcome text, new_revision bigint, new_timeline bigint, new_log_bytes bigint, previous_id bigint, due bigint)
+RETURNS TABLE (item bigint, outcome text, new_revision bigint, new_log_bytes bigint, previous_id bigint, due bigint)
 LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off SET lock_timeout = '100ms' AS $$
 DECLARE
+    own_server text := pemba_log.server();
     w record;
     h pemba_log.heads;
+    newest record;
 BEGIN
-    new_timeline := pemba_log.timeline();
     FOR w IN
         SELECT * FROM unnest(tenants, versions, last_revisions, last_ids, ids, entries, sizes)
         WITH ORDINALITY AS a (tenant, version, last_revision, last_id, id, data, size, item)
@@ -148,71 +163,81 @@ BEGIN
         ELSE
             SELECT * INTO h FROM pemba_log.heads WHERE tenant = w.tenant FOR NO KEY UPDATE SKIP LOCKED;
         END IF;
-        IF NOT FOUND THEN
+        -- This must be a statement of its own, whose snapshot has the entry of the previous holder of the lock.
+        SELECT * INTO newest FROM pemba_log.newest_entry(w.tenant, w.last_revision);
+        IF h.tenant IS NULL THEN
             outcome := CASE WHEN should_wait THEN 'outdated' ELSE 'locked' END;
-        ELSIF h.version <> w.version OR h.safe_revision IS NOT NULL THEN
+        ELSIF h.version <> w.version OR h.safe_revision IS NOT NULL OR newest.entry_id IS NULL THEN
             outcome := 'outdated';
-        ELSIF h.entry_id <> w.last_id
+        ELSIF h.server <> own_server THEN
+            outcome := 'ended';
+        ELSIF newest.entry_id <> w.last_id
             AND NOT EXISTS (SELECT FROM pemba_log.entries AS e WHERE e.tenant = w.tenant AND e.revision = w.last_revision AND e.id = w.last_id) THEN
             outcome := 'outdated';
         ELSE
-            new_revision := h.revision + 1;
-            new_log_bytes := h.log_bytes + pemba_log.row_bytes(w.data);
-            previous_id := h.entry_id;
+            outcome := 'appended';
+            new_revision := newest.revision + 1;
+            new_log_bytes := newest.log_bytes + pemba_log.row_bytes(w.data);
+            previous_id := newest.entry_id;
             due := h.snapshot_due;
-            -- An error would also refuse the entries of the other tenants.
-            INSERT INTO pemba_log.entries (tenant, revision, id, timeline, created, data) VALUES (w.tenant, new_revision, w.id, new_timeline, created_at, w.data)
-            ON CONFLICT DO NOTHING;
-            IF FOUND THEN
-                outcome := 'appended';
-                UPDATE pemba_log.heads SET revision = new_revision, entry_id = w.id, timeline = new_timeline, log_bytes = new_log_bytes,
-                    size = w.size, maintain_at = least(maintain_at, maintain_by)
-                WHERE tenant = w.tenant;
-            ELSE
-                outcome := 'damaged';
+            INSERT INTO pemba_log.entries (tenant, revision, id, log_bytes, size, created, data)
+            VALUES (w.tenant, new_revision, w.id, new_log_bytes, w.size, created_at, w.data);
+            IF h.maintain_at IS NULL OR h.maintain_at > maintain_by THEN
+                UPDATE pemba_log.heads SET maintain_at = maintain_by WHERE tenant = w.tenant;
             END IF;
         END IF;
         RETURN NEXT;
     END LOOP;
 END $$;
 
--- change_head appends an entry that creates, renames, deletes or recovers a tenant, and returns its revision. It
--- returns 0 if the head does not have old_version, which is 0 for a head that does not exist. See headChange.
+-- change_head appends an entry that creates, renames or deletes a tenant, or begins a term, and returns its revision. It
+-- returns 0 if the head does not have old_version, which is 0 for a head that does not exist. It also returns 0 if a new
+-- term would not follow the entry old_entry, or if the entry lacks a new term that it needs. See headChange.
 CREATE FUNCTION pemba_log.change_head(
-    of_tenant text, new_identity bytea, old_version bigint, new_version bigint, new_name text, is_first boolean,
-    new_store_record bytea, ends_recovery boolean, new_id bigint, new_data bytea, snapshot_after bigint
+    of_tenant text, new_identity bytea, old_version bigint, old_entry bigint, new_version bigint, new_name text, is_first boolean,
+    new_store_record bytea, new_incarnation bigint, new_id bigint, new_data bytea, snapshot_after bigint
 ) RETURNS bigint LANGUAGE plpgsql SET enable_seqscan = off SET jit = off SET lock_timeout = '100ms' AS $$
 DECLARE
     h pemba_log.heads;
-    last_entry bigint;
+    newest record;
+    new_revision bigint;
 BEGIN
     IF old_version = 0 THEN
-        INSERT INTO pemba_log.heads (tenant, identity, revision, entry_id, timeline, log_bytes, version, first_revision, tenant_incarnation, snapshot_due)
-        VALUES (of_tenant, new_identity, 0, 0, 0, 0, 0, 0, 0, 0) ON CONFLICT DO NOTHING;
+        INSERT INTO pemba_log.heads (tenant, identity, version, first_revision, tenant_incarnation, server, snapshot_due)
+        VALUES (of_tenant, new_identity, 0, 0, 0, pemba_log.server(), 0) ON CONFLICT DO NOTHING;
     END IF;
-    new_name := nullif(new_name, '');
-    IF new_name IS NULL THEN
-        -- A damaged log may have entries after its head, and it must be possible to delete its tenant.
-        SELECT max(revision) INTO last_entry FROM pemba_log.entries WHERE tenant = of_tenant;
-    END IF;
-    UPDATE pemba_log.heads SET
-        revision = greatest(revision, last_entry) + 1, entry_id = new_id, timeline = pemba_log.timeline(), log_bytes = log_bytes + pemba_log.row_bytes(new_data),
-        version = new_version, name = new_name,
-        first_revision = CASE WHEN is_first THEN revision + 1 ELSE first_revision END,
-        snapshot_due = CASE WHEN is_first THEN log_bytes + snapshot_after ELSE snapshot_due END,
-        size = CASE WHEN is_first THEN 0 ELSE size END,
-        tenant_incarnation = CASE WHEN name IS DISTINCT FROM new_name THEN revision + 1 ELSE tenant_incarnation END,
-        named_at = CASE WHEN name IS DISTINCT FROM new_name THEN now() ELSE named_at END,
-        store_record = CASE WHEN name IS DISTINCT FROM new_name THEN new_store_record ELSE store_record END,
-        safe_revision = CASE WHEN ends_recovery THEN NULL ELSE safe_revision END
-    WHERE tenant = of_tenant AND version = old_version
-    RETURNING * INTO h;
+    SELECT * INTO h FROM pemba_log.heads WHERE tenant = of_tenant AND version = old_version FOR UPDATE;
     IF NOT FOUND THEN
         RETURN 0;
     END IF;
-    INSERT INTO pemba_log.entries (tenant, revision, id, timeline, changes_head, creates_tenant, data)
-    VALUES (h.tenant, h.revision, h.entry_id, h.timeline, true, is_first, new_data);
-    RETURN h.revision;
+    SELECT * INTO newest FROM pemba_log.newest_entry(of_tenant, 0);
+    new_name := nullif(new_name, '');
+    IF new_incarnation > h.incarnation THEN
+        IF coalesce(newest.entry_id, 0) <> old_entry THEN
+            RETURN 0;
+        END IF;
+        UPDATE pemba_log.heads SET incarnation = new_incarnation, server = pemba_log.server(), safe_revision = NULL WHERE tenant = of_tenant;
+    ELSIF new_name IS NOT NULL AND (h.server <> pemba_log.server() OR h.safe_revision IS NOT NULL) THEN
+        -- A deletion needs no term, because no token is valid at its revision.
+        RETURN 0;
+    END IF;
+    -- It must be possible to delete a tenant whose entries are all missing through damage.
+    new_revision := coalesce(newest.revision, greatest(h.tenant_incarnation, pemba_log.audited_revision(of_tenant))) + 1;
+    UPDATE pemba_log.heads SET
+        version = new_version, name = new_name,
+        first_revision = CASE WHEN is_first THEN new_revision ELSE first_revision END,
+        snapshot_due = CASE WHEN is_first THEN coalesce(newest.log_bytes, 0) + snapshot_after ELSE snapshot_due END,
+        tenant_incarnation = CASE WHEN name IS DISTINCT FROM new_name THEN new_revision ELSE tenant_incarnation END,
+        named_at = CASE WHEN name IS DISTINCT FROM new_name THEN now() ELSE named_at END,
+        store_record = CASE WHEN name IS DISTINCT FROM new_name THEN new_store_record ELSE store_record END
+    WHERE tenant = of_tenant;
+    INSERT INTO pemba_log.entries (tenant, revision, id, log_bytes, size, changes_head, creates_tenant, data)
+    VALUES (of_tenant, new_revision, new_id, coalesce(newest.log_bytes, 0) + pemba_log.row_bytes(new_data),
+        CASE WHEN is_first THEN 0 ELSE coalesce(newest.size, 0) END, true, is_first, new_data);
+    IF h.name IS NOT NULL AND new_name IS NULL THEN
+        INSERT INTO pemba_log.trims VALUES (of_tenant, new_revision, new_id, 0);
+    END IF;
+    RETURN new_revision;
 END $$;
 
 -- row_bytes estimates the size of an entry with its row.
@@ -222,11 +247,11 @@ CREATE FUNCTION pemba_log.row_bytes(data bytea) RETURNS bigint LANGUAGE sql IMMU
 -- head_revision, of about 4 MiB at most. It returns nothing for a tenant whose log lacks the entry head_id. So
 -- all entries belong to the history that a round has confirmed, even if this connection leads to another server.
 CREATE FUNCTION pemba_log.read_entries(tenants text[], after_revisions bigint[], head_revisions bigint[], head_ids bigint[])
-RETURNS TABLE (item bigint, revision bigint, id bigint, timeline bigint, data bytea)
+RETURNS TABLE (item bigint, revision bigint, id bigint, data bytea)
 LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
 BEGIN
     RETURN QUERY
-    SELECT w.item, e.revision, e.id, e.timeline, CASE WHEN e.revision > w.after_revision THEN e.data END
+    SELECT w.item, e.revision, e.id, CASE WHEN e.revision > w.after_revision THEN e.data END
     FROM unnest(tenants, after_revisions, head_revisions, head_ids) WITH ORDINALITY AS w (tenant, after_revision, head_revision, head_id, item),
     LATERAL (
         SELECT *, sum(octet_length(l.data)) OVER (ORDER BY l.revision) - octet_length(l.data) AS bytes_before
@@ -238,21 +263,28 @@ BEGIN
     WHERE e.bytes_before < 4 * 1024 * 1024;
 END $$;
 
--- changed_tenants returns the tenants with entries that were committed after the snapshot since, each with its
--- newest revision, and the snapshot for the next call. It may omit some.
-CREATE FUNCTION pemba_log.changed_tenants(since text, OUT until text, OUT tenants text[], OUT revisions bigint[])
+-- changed_tenants returns the tenants with entries that were committed after the call that has returned since, each with
+-- its newest revision. is_complete says that no other head has changed. It is false if since is empty, if there are very
+-- many entries, or if heads were marked. A snapshot means nothing to another server, so until also names the server.
+CREATE FUNCTION pemba_log.changed_tenants(since text, OUT until text, OUT is_complete boolean, OUT tenants text[], OUT revisions bigint[])
 LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
 DECLARE
+    origin text := pemba_log.server() || '/' || (SELECT marks FROM pemba_log.shared_state);
     now pg_snapshot := pg_current_snapshot();
-    old pg_snapshot := coalesce(nullif(since, '')::pg_snapshot, now);
+    old pg_snapshot;
 BEGIN
-    until := now::text;
-    SELECT array_agg(tenant), array_agg(revision) INTO tenants, revisions FROM (
-        SELECT tenant, max(revision) AS revision FROM (
+    until := origin || ' ' || now::text;
+    is_complete := split_part(since, ' ', 1) = origin;
+    IF NOT is_complete THEN
+        RETURN;
+    END IF;
+    old := split_part(since, ' ', 2)::pg_snapshot;
+    SELECT array_agg(tenant), array_agg(revision), coalesce(sum(entries), 0) < 50000 INTO tenants, revisions, is_complete FROM (
+        SELECT tenant, max(revision) AS revision, count(*) AS entries FROM (
             SELECT tenant, revision FROM pemba_log.entries WHERE transaction_id = ANY (ARRAY(SELECT pg_snapshot_xip(old)))
             UNION ALL
             SELECT tenant, revision FROM pemba_log.entries WHERE transaction_id >= pg_snapshot_xmax(old) AND transaction_id < pg_snapshot_xmax(now)
-            LIMIT 10000
+            LIMIT 50000
         ) AS committed GROUP BY tenant
     ) AS changed;
 END $$;

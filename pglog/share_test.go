@@ -106,7 +106,7 @@ func TestNode_KeepsItsLeaseAndItsTimeWhileTheOtherPoolIsBusy(t *testing.T) {
 		}
 		defer n.db.other.Release(conn)
 	}
-	if err := errors.Join(n.sendHeartbeat(t.Context()), n.shareWatermark(t.Context(), n.db.shared)); err != nil {
+	if err := n.sendHeartbeat(t.Context()); err != nil {
 		t.Error(err)
 	}
 }

@@ -43,8 +43,8 @@ func (n *Node) findSnapshot(h *head) (*snapshot, error) {
 		return s, nil
 	}
 	// The join makes sure that the snapshot belongs to the history of this server, and applyNext that h does.
-	err := n.db.query(n.running, n.db.other, scanEach(nil, &s.id, &s.parts, &s.size, &s.at.revision, &s.at.id, &s.at.timeline), `
-		SELECT s.id, s.parts, s.size, e.revision, e.id, e.timeline
+	err := n.db.query(n.running, n.db.other, scanEach(nil, &s.id, &s.parts, &s.size, &s.at.revision, &s.at.id), `
+		SELECT s.id, s.parts, s.size, e.revision, e.id
 		FROM pemba_log.snapshots AS s JOIN pemba_log.entries AS e ON e.tenant = s.tenant AND e.revision = s.revision AND e.id = s.entry_id
 		WHERE s.tenant = $1 AND s.revision BETWEEN $2 AND $3 AND s.parts IS NOT NULL
 			AND EXISTS (SELECT FROM pemba_log.entries WHERE tenant = $1 AND revision = $3 AND id = $4)

@@ -1,6 +1,7 @@
 package pglog
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -26,7 +27,7 @@ var (
 	errLost = errors.New("the database has lost an entry that this node has applied")
 	// errHeadMissing says that a connection leads to a server without the confirmed head, or that the head is old.
 	errHeadMissing = errors.New("the database does not have the newest entry of the tenant")
-	// errRecovering says that the head waits for the entry that begins a new incarnation.
+	// errRecovering says that the head waits for the entry that begins a new term.
 	errRecovering = errors.New("the tenant is being recovered")
 )
 
@@ -94,10 +95,14 @@ func (l *Log) advance(h *head, began int64) error {
 		return c.damage
 	}
 	c.damage = nil
+	if h.isRecovering && h.safeRevision == 0 {
+		// The store accepts the tokens of lost writes until it has the next term.
+		l.isReady.Store(false)
+	}
 	err := l.reach(h)
 	switch {
 	case errors.Is(err, errLost):
-		return l.reportLoss(h)
+		return l.reportLoss()
 	case errors.Is(err, errTrimmed):
 		c.store = nil
 		return err
@@ -106,7 +111,7 @@ func (l *Log) advance(h *head, began int64) error {
 	case err != nil:
 		return err
 	case h.isRecovering && h.exists():
-		return l.finishRecovery(h)
+		return cmp.Or(l.renewTerm(), errRecovering)
 	}
 	l.publish(h, began)
 	return nil
@@ -120,6 +125,10 @@ func (l *Log) reach(h *head) error {
 	}
 	if c.applied.id != 0 && (h.identity != c.base.identity || h.revision <= c.applied.revision && h.id != c.applied.id) {
 		return errLost
+	}
+	if h.exists() && h.revision < h.firstRevision {
+		c.base = *h
+		return fmt.Errorf("%w: the log has no entries", commitlog.ErrDamaged)
 	}
 	gap := h.logBytes - c.base.logBytes
 	if c.base.id != c.applied.id {

@@ -15,7 +15,8 @@ import (
 
 // A headChange is an entry that also changes the version of its head.
 type headChange struct {
-	// head is the head on which the change is based. It has a new identity if the tenant has no row yet.
+	// head is the head on which the change is based. It has a new identity if the tenant has no row yet, and a
+	// new incarnation if the change begins a term.
 	head     head
 	commands []store.Command
 	// name is the tenant's name afterwards, which is empty after a deletion.
@@ -24,8 +25,6 @@ type headChange struct {
 	isFirst bool
 	// storeRecord is the value of store.StoreRecord. It is used only if the name changes.
 	storeRecord []byte
-	// endsRecovery says that the commands record the head's incarnation.
-	endsRecovery bool
 }
 
 // changeTenant creates, opens or deletes a tenant. The head alone decides the outcome, so no data is loaded, and
@@ -69,6 +68,9 @@ func (l *Log) commitTenantChange(ctx context.Context, c store.Command) (store.Ou
 		change, code := l.planChange(h, c)
 		if code != store.OK {
 			return store.Outcome{Code: code, Detail: c.Tenant}, nil
+		}
+		if err := l.addTerm(ctx, &change); err != nil {
+			return store.Outcome{}, commitlog.NotProposed(err)
 		}
 		var revision uint64
 		isSent := false
@@ -123,7 +125,7 @@ func (l *Log) planChange(h head, c store.Command) (headChange, store.Code) {
 			// Read never fails.
 			_, _ = rand.Read(change.head.identity[:])
 		}
-		change.name, change.isFirst, change.endsRecovery = c.Tenant, true, true
+		change.name, change.isFirst = c.Tenant, true
 		change.commands = change.head.initCommands()
 		if c.Tenant != store.SystemTenant {
 			change.commands = append(change.commands, c)
@@ -158,8 +160,8 @@ func (l *Log) planChange(h head, c store.Command) (headChange, store.Code) {
 // version on which the change is based. The errors are those of database.commit.
 func (n *Node) changeHead(c *headChange) (revision uint64, err error) {
 	e := newEntry(encode(c.commands))
-	_, err = n.db.commit(n.running, n.db.other, scanEach(nil, &revision), `SELECT pemba_log.change_head($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)`,
-		c.head.tenant, c.head.identity[:], c.head.version, newID(), c.name, c.isFirst, c.storeRecord, c.endsRecovery, e.id, e.data, minSnapshotLog)
+	_, err = n.db.commit(n.running, n.db.other, scanEach(nil, &revision), `SELECT pemba_log.change_head($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12)`,
+		c.head.tenant, c.head.identity[:], c.head.version, c.head.id, newID(), c.name, c.isFirst, c.storeRecord, c.head.incarnation, e.id, e.data, minSnapshotLog)
 	if err == nil && revision > 0 {
 		n.trail.add(headChangeRow(&c.head, position{revision: revision, id: e.id}, c.commands))
 	}
@@ -191,7 +193,7 @@ func (n *Node) Describe(ctx context.Context, names []string) ([]commitlog.Tenant
 
 func (n *Node) describe(ctx context.Context, condition string, args ...any) ([]commitlog.Tenant, error) {
 	var tenants []commitlog.Tenant
-	var t commitlog.Tenant
+	t := commitlog.Tenant{HasTerms: true}
 	var bytes []byte
 	read := scanEach(func() {
 		var id identity
@@ -200,6 +202,6 @@ func (n *Node) describe(ctx context.Context, condition string, args ...any) ([]c
 		tenants = append(tenants, t)
 	}, &t.Name, &t.Incarnation, &bytes, &t.ClusterIncarnation, &t.StoreRecord, &t.Size)
 	// An earlier round would prove nothing, because this connection may lead to a primary that has been replaced.
-	err := n.askConfirmed(ctx, read, `SELECT name, tenant_incarnation, identity, incarnation, store_record, size FROM pemba_log.heads WHERE `+condition, args...)
+	err := n.askConfirmed(ctx, read, `SELECT name, tenant_incarnation, identity, incarnation, store_record, size FROM pemba_log.logs WHERE `+condition, args...)
 	return tenants, err
 }

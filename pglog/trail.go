@@ -31,6 +31,8 @@ type trail struct {
 	flushing chan struct{}
 	// hasBatch receives a value when the queue fills a statement. Its capacity is 1.
 	hasBatch chan struct{}
+	// hasNews says that a heartbeat has reported entries since the last sweep.
+	hasNews atomic.Bool
 	// checked is the argument for the function unaudited in audit.sql.
 	checked    atomic.Pointer[string]
 	shortfalls atomic.Pointer[map[string]audit.Shortfall]
@@ -111,10 +113,7 @@ func (t *trail) add(r *auditRow) {
 		t.lostCalls++
 	}
 	if t.queuedBytes >= maxBatchBytes {
-		select {
-		case t.hasBatch <- struct{}{}:
-		default:
-		}
+		notify(t.hasBatch)
 	}
 }
 
@@ -229,7 +228,7 @@ func (n *Node) AuditShortfalls() map[string]audit.Shortfall { return *n.trail.sh
 func (t *trail) expire(ctx context.Context) error {
 	n := t.node
 	// A node that was cut off may have missed a reset of the time.
-	if err := n.shareWatermark(ctx, n.db.other); err != nil {
+	if err := n.sendHeartbeat(n.running); err != nil {
 		return err
 	}
 	keepFrom := n.watermark() - int64(t.options.Keep)

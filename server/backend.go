@@ -26,6 +26,8 @@ type backend interface {
 	QueueBudget() *work.Budget
 	// PinnedTenants returns the evicted tenants whose slow readers keep the node from loading others.
 	PinnedTenants() []string
+	// NoteRequest is the value of guard.Config.NoteRequest.
+	NoteRequest()
 	JoinError() error
 	KeysChanged(change string)
 	AuditShortfalls() map[string]audit.Shortfall
@@ -56,6 +58,7 @@ func (b raftBackend) stats() store.Stats             { return b.Store().Stats() 
 func (b raftBackend) forwardsWrites() bool           { return b.Status().State != "Leader" }
 
 func (b raftBackend) upstream() commitlog.Upstream     { return commitlog.Leader }
+func (b raftBackend) NoteRequest()                     {}
 func (b raftBackend) announce(context.Context, string) {}
 func (b raftBackend) collect(w metricWriter)           { w.raft(b.Status()) }
 

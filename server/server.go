@@ -385,6 +385,7 @@ func (s *Server) serve(ctx context.Context, node backend, m *monitor, listener n
 		Authenticator: s.callers.authenticator(iamLayer.Service),
 		Scheduler:     service.Scheduler(),
 		HasTenant:     service.IsLoaded,
+		NoteRequest:   node.NoteRequest,
 		Meter:         m.meter,
 		Tracer:        m.tracer,
 		Refused:       node.Refused,

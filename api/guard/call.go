@@ -188,6 +188,9 @@ func (c *call) admit() (ctx context.Context, err error) {
 			return ctx, err
 		}
 	}
+	if c.server.NoteRequest != nil && c.method.Auth != AuthProbe {
+		c.server.NoteRequest()
+	}
 	if err := c.authorize(); err != nil {
 		return c.describeMissingScope(ctx, err), err
 	}

@@ -72,6 +72,9 @@ type Config struct {
 	// tenant even if the caller has many. It may be nil.
 	HasTenant func(name string) bool
 
+	// NoteRequest is called before each call but a health check is authenticated. It may wait briefly, and may be nil.
+	NoteRequest func()
+
 	// Meter counts requests. It may be nil.
 	Meter *telemetry.Meter
 

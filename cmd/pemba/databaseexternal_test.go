@@ -82,12 +82,15 @@ func TestDatabaseExternal_TenantMovesBetweenTheModesWithItsTokens(t *testing.T) 
 	move(raft, database, "cat")
 
 	own := database.expect(t, cli.ExitOK, "", "tuple", "write", "document:readme#viewer@user:dan", "--tenant", "shop")
-	expect(t, cli.ExitOK, "no consistency token", "database", "recover", "--database", url, "--dry-run")
+	expect(t, cli.ExitOK, "No node has noticed a loss", "database", "recover", "--database", url, "--dry-run")
 	expect(t, cli.ExitError, "nothing was changed", "database", "recover", "--database", url)
-	database.expect(t, cli.ExitOK, "allowed", "check", "document:readme", "view", "user:dan", "--tenant", "shop", "--latest")
+	expect(t, cli.ExitOK, "recovered;", "database", "recover", "--database", url, "--yes")
 	check(database, cli.ExitOK, "allowed", own)
-	expect(t, cli.ExitOK, "recovered 2 tenants", "database", "recover", "--database", url, "--yes")
-	database.expect(t, cli.ExitOK, "allowed", "check", "document:readme", "view", "user:dan", "--tenant", "shop", "--latest")
-	check(database, cli.ExitError, "its write may be lost", own)
+
+	// The tokens of ended terms move with their tenant. A new file for the table ends the terms like a restore.
+	tokens = append(tokens, own)
+	pgtest.Query(t, url, "VACUUM FULL pemba_log.entries")
+	move(database, raft, "eve")
+	move(raft, database, "fay")
 	check(database, cli.ExitOK, "allowed", tokens[0])
 }

@@ -9,6 +9,9 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/test/pgtest"
 )
@@ -30,6 +33,7 @@ func TestDatabase_LostTail(t *testing.T) {
 	t.Run("asynchronous standby", func(t *testing.T) { runCase(t, failOverAsynchronously) })
 }
 
+func TestDatabase_LossyFailover(t *testing.T) { runCase(t, loseRevocation) }
 func TestDatabase_OldPrimary(t *testing.T)    { runCase(t, keepOldPrimary) }
 func TestDatabase_CancelledWait(t *testing.T) { runCase(t, cancelWaitAndFailOver) }
 func TestDatabase_CutCommits(t *testing.T)    { runCase(t, cutCommits) }
@@ -46,6 +50,7 @@ func TestDatabaseHistory_CatchesBug(t *testing.T) {
 		symptom string
 	}{
 		{"revisions-only", restoreWhilePaused((*pgtest.Backup).Restore), "about eve"},
+		{"ignores-terms", loseRevocation, "token of a lost write"},
 		{"early-ack", cancelWaitAndFailOver, "acknowledged"},
 		{"ignores-warning", cancelWaitAndFailOver, "acknowledged"},
 		{"stale-read", keepOldPrimary, "at latest"},
@@ -60,8 +65,8 @@ func TestDatabaseHistory_CatchesBug(t *testing.T) {
 	}
 }
 
-// lostTailTenants maps tenants to the number of entries that each gets after it has lost two. So the database
-// is behind the paused node, at the same revision, or ahead of it.
+// lostTailTenants maps tenants to the number of entries that each gets after it has lost three. One more begins
+// the new term. So the database is behind the paused node, at the same revision, or ahead of it.
 var lostTailTenants = map[string]int{"behind": 1, "equal": 2, "ahead": 4}
 
 func restoreWhilePaused(restore func(*pgtest.Backup, testing.TB)) databaseCase {
@@ -99,6 +104,7 @@ func loseTail(s *databaseSite, mark, lose func()) (findings error) {
 	for tenant := range lostTailTenants {
 		lostTokens[tenant] = s.write(0, newWrite(tenant, remove(viewer("bob"))))
 		s.write(0, newWrite(tenant, touch(viewer("mallory"))))
+		s.write(0, newWrite(tenant, touch(viewer("trent"))))
 	}
 	resume := s.suspend(0)
 	lose()
@@ -122,6 +128,45 @@ func loseTail(s *databaseSite, mark, lose func()) (findings error) {
 			}
 		}
 	}
+	return findings
+}
+
+// loseRevocation loses a revocation in a failover, together with the only node that has had its tenant in memory. The
+// other node is paused during the failover, so the node that answers knows nothing about the loss.
+func loseRevocation(t *testing.T, config setup) (findings error) {
+	group := pgtest.StartGroup(t, pgtest.GroupConfig{Standbys: 1, Asynchronous: true})
+	route := newDatabaseRoute(t, group.Primary, &config)
+	s := newDatabaseSite(t, config, "shop")
+	kept := s.write(0, newWrite("shop", touch(viewer("eve"))))
+	group.Attach(t)
+	group.Detach(t)
+	lost := s.write(0, newWrite("shop", remove(viewer("eve"))))
+	harness.NoError(t, s.nodes[0].kill())
+	resume := s.suspend(1)
+	group.Failover(t).Kill(t)
+	route.redirect(group.Primary)
+	harness.NoError(t, s.start(s.nodes[0]))
+
+	ask := func(node int, mode level, token string) (err error) {
+		s.isViewer(node, "shop", "eve")
+		_, err = s.tryCheck(harness.Context(t), node, "shop", "eve", consistency(mode, token))
+		return err
+	}
+	verify := func(node int, when string) {
+		for _, mode := range []level{atLeast, exactly} {
+			if err := ask(node, mode, lost); status.Code(err) != codes.InvalidArgument {
+				findings = errors.Join(findings, fmt.Errorf("token of a lost write, %s: got the error %v, want a refusal", when, err))
+			}
+			if err := ask(node, mode, kept); err != nil {
+				findings = errors.Join(findings, fmt.Errorf("token of a surviving write, %s: %w", when, err))
+			}
+		}
+	}
+	verify(0, "before any write")
+	s.write(0, newWrite("shop", touch(viewer("ann"))))
+	verify(0, "after a write")
+	resume()
+	verify(1, "on the other node")
 	return findings
 }
 

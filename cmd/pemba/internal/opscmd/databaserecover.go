@@ -2,7 +2,6 @@ package opscmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -33,7 +32,6 @@ func addLocationFlags(cmd *cobra.Command, l *pglog.Location) {
 // databaseRecoverOptions holds the flags of "pemba database recover".
 type databaseRecoverOptions struct {
 	database    pglog.Location
-	timeline    int64
 	yes, dryRun bool
 }
 
@@ -41,27 +39,19 @@ func newDatabaseRecoverCommand(stdio *cli.IO) *cobra.Command {
 	var o databaseRecoverOptions
 	cmd := &cobra.Command{
 		Use:   "recover",
-		Short: "Invalidate the tokens of lost writes after a restore or a failover of the database",
-		Long: `Begin a new incarnation of every tenant. Run the command after the database was restored from
-a backup, or has failed over to a standby that may lack acknowledged writes. It shows its plan
-and asks for confirmation. Nodes may be running or stopped.
+		Short: "End the IAM's tokens and the alarm after the database has lost writes",
+		Long: `Run the command after the database was restored from a backup, or has failed over to a standby
+that may lack acknowledged writes. It asks for confirmation. Nodes may be running or stopped.
 
-New writes get the revisions of the lost ones. So consistency tokens stay valid only for the
-writes that were made before PostgreSQL's timeline of the loss. That is the timeline which the
-restore or the failover has begun. A restore from a disk snapshot or a dump may begin none; then
-no token of the current timeline stays valid. If the database has failed over again since the
-loss, set --timeline. A lower number is always safe, and 1 keeps no token valid. Use 1 if nodes
-have run after a restore without this command, because such a restore may leave no trace.
-
-All IAM tokens and logins end. The lost writes do not come back: repeat the lost revocations.
-The command is safe to repeat, but then also ends the tokens that were issued since its last run.`,
+All IAM tokens and logins end, because their revocations may be lost. So does the alarm
+lost_writes. The lost writes do not come back: repeat the lost revocations. The command is safe
+to repeat. It does not affect consistency tokens: nodes refuse those of lost writes by themselves.`,
 		Example: `  pemba database recover --database-file /etc/pemba/database-url --dry-run
-  pemba database recover --config /etc/pemba/pemba.yaml --timeline 4 --yes`,
+  pemba database recover --config /etc/pemba/pemba.yaml --yes`,
 		Args: cli.ExactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd.Context(), stdio) },
 	}
 	f := cmd.Flags()
-	f.Int64Var(&o.timeline, "timeline", 0, "`NUMBER` of the first timeline after the loss (default: the one that a node has noticed, or else the current one)")
 	f.BoolVar(&o.yes, "yes", false, "do not ask for confirmation")
 	f.BoolVar(&o.dryRun, "dry-run", false, "show what would happen, and change nothing")
 	f.BoolVar(&stdio.JSON, "json", false, "print JSON")
@@ -73,66 +63,40 @@ func (o *databaseRecoverOptions) run(ctx context.Context, stdio *cli.IO) error {
 	if err := o.database.Validate(); err != nil {
 		return err
 	}
-	r, err := pglog.OpenRecovery(ctx, o.database)
+	loss, err := pglog.ReadLoss(ctx, o.database)
 	if err != nil {
 		return fmt.Errorf("--database: %w", err)
 	}
-	defer r.Close()
 	out := stdio.Out
 	if stdio.JSON {
 		out = stdio.Err
 	}
-	printRecoveryFacts(out, r)
-	timeline, err := r.LossTimeline(o.timeline)
-	if errors.Is(err, pglog.ErrAmbiguousTimeline) {
-		return fmt.Errorf("%w; set --timeline to the first one after the loss, or to 1 if you do not know it", err)
-	}
-	if err != nil {
-		return fmt.Errorf("--timeline %d: %w", o.timeline, err)
-	}
-	printRecoveryPlan(out, timeline)
+	printRecoveryPlan(out, loss)
 	if !o.dryRun && !o.yes {
 		if err := stdio.Confirm(ctx, "Recover the database? [y/N] "); err != nil {
 			return err
 		}
 	}
 	if !o.dryRun {
-		if err := r.Run(ctx, timeline); err != nil {
-			return &cli.HintError{Err: fmt.Errorf("the recovery is incomplete: %w", err), OnSignal: true, Hint: "repeat the command"}
+		if err := pglog.Recover(ctx, o.database); err != nil {
+			return &cli.HintError{Err: fmt.Errorf("the recovery may be incomplete: %w", err), OnSignal: true, Hint: "repeat the command"}
 		}
-		fmt.Fprintf(out, "recovered %s; now repeat the revocations that were lost\n", tenantsText(r.Tenants))
+		fmt.Fprintln(out, "recovered; now repeat the revocations that were lost")
 	}
 	if stdio.JSON {
-		return cli.PrintJSON(stdio.Out, map[string]any{
-			"tenants": r.Tenants, "nodes": r.Nodes, "timelines": r.Timelines, "timeline": timeline, "recovered": !o.dryRun,
-		})
+		return cli.PrintJSON(stdio.Out, map[string]any{"loss_noticed": loss.IsNoticed, "recovered": !o.dryRun})
 	}
 	return nil
 }
 
-// printRecoveryFacts prints what the operator needs to choose the timeline of the loss.
-func printRecoveryFacts(w io.Writer, r *pglog.Recovery) {
-	fmt.Fprintf(w, "The database has %s and is on timeline %d. Running nodes: %d.\n", tenantsText(r.Tenants), r.Current, r.Nodes)
-	for _, t := range r.Timelines {
-		if t.FirstUsed.IsZero() {
-			fmt.Fprintf(w, "  timeline %d: not used yet\n", t.ID)
-		} else {
-			fmt.Fprintf(w, "  timeline %d: first used at %s\n", t.ID, t.FirstUsed.Format(time.RFC3339))
-		}
-	}
-	if r.Noticed != 0 {
-		fmt.Fprintf(w, "A loss is known on timeline %d.\n", r.Noticed)
-	} else if !r.Previous.IsZero() {
-		fmt.Fprintf(w, "It was already recovered at %s, and no node has noticed a loss since.\n", r.Previous.Format(time.RFC3339))
-	}
-}
-
-func printRecoveryPlan(w io.Writer, timeline int64) {
-	if timeline == 1 {
-		fmt.Fprintln(w, "The last write before the loss is unknown, so no consistency token since the last recovery will stay valid.")
-	} else {
-		fmt.Fprintf(w, "Consistency tokens will stay valid only for the surviving writes before timeline %d.\n", timeline)
-		fmt.Fprintf(w, "If the loss is older than timeline %d, stop here and set a lower --timeline.\n", timeline)
+func printRecoveryPlan(w io.Writer, loss pglog.Loss) {
+	switch {
+	case loss.IsNoticed:
+		fmt.Fprintln(w, "A node has noticed that the database has lost writes.")
+	case loss.Recovered != nil:
+		fmt.Fprintf(w, "The database was already recovered at %s, and no node has noticed a loss since.\n", loss.Recovered.UTC().Format(time.RFC3339))
+	default:
+		fmt.Fprintln(w, "No node has noticed a loss. Nodes that were stopped at that time cannot notice one.")
 	}
 	fmt.Fprintln(w, "All IAM tokens and logins will end.")
 }

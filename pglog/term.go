@@ -1,0 +1,82 @@
+package pglog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+
+	"github.com/pemba-authz/pemba/store"
+)
+
+// termActor is the caller of the commands that begin a term without a known loss. They get no audit records.
+const termActor = "system:term"
+
+// addTerm makes a change also begin a term, if the log's term has ended. TERMS.md explains terms.
+func (l *Log) addTerm(ctx context.Context, change *headChange) error {
+	h := &change.head
+	if !h.hasEnded || change.name == "" {
+		return nil
+	}
+	template := store.Command{Kind: store.KindWrite, Tenant: store.SystemTenant, Actor: termActor}
+	if err := l.prepare(ctx, &template); err != nil {
+		return err
+	}
+	old := store.Predecessor{Cluster: store.ClusterDigest(h.identity.clusterID()), Incarnation: h.incarnation, Revision: h.revision}
+	// Incarnations must rise, and must not repeat those of lost terms, even if the clock has gone back.
+	h.incarnation = max(h.incarnation, uint64(max(template.Time, 0)/1000)) + 1 + rand.Uint64N(1<<24)
+	begin, end := template, template
+	begin.Kind, begin.Tenant, begin.NewIncarnation = store.KindIncarnation, "", h.incarnation
+	if h.isRecovering {
+		begin.Actor, old.Revision = actor, min(h.safeRevision, h.revision)
+	}
+	end.Records = []store.RecordUpdate{store.EndTerm(old)}
+	change.commands = append(change.commands, begin, end)
+	if recordsOf := l.node.config.RecoveryRecords[h.name]; recordsOf != nil && h.isRecovering {
+		template.Tenant, template.Actor, template.Records = h.name, actor, recordsOf(fmt.Sprint(h.incarnation))
+		change.commands = append(change.commands, template)
+	}
+	return nil
+}
+
+// renewTerm appends the entry that begins a new term, unless the tenant's term has not ended or another node is
+// faster. It needs no data, and does not bring the log up to date.
+func (l *Log) renewTerm() error {
+	n := l.node
+	ctx, cancel := context.WithTimeout(n.running, statementTimeout)
+	defer cancel()
+	for {
+		h, _, err := n.readHead(head{tenant: l.tenant})
+		if err != nil || !h.exists() || !h.hasEnded {
+			return err
+		}
+		change := headChange{head: h, name: h.name}
+		if err := l.addTerm(ctx, &change); err != nil {
+			return err
+		}
+		revision, err := n.changeHead(&change)
+		if err == nil && revision > 0 || err != nil && !errors.Is(err, errLocked) {
+			return err
+		}
+		if !sleep(ctx, failurePause) {
+			return unavailable(errLocked)
+		}
+	}
+}
+
+// reportLoss tells all nodes that the database no longer has the last entry of the log. The result is errLost if
+// the next attempt may load the tenant again.
+func (l *Log) reportLoss() error {
+	n, c := l.node, &l.copy
+	if l.isReady.Swap(false) {
+		n.log.Warn("the database has lost acknowledged writes of a tenant", "tenant", l.tenant, "revision", c.applied.revision)
+	}
+	_, err := n.db.commit(n.running, n.db.other, scanEach(nil, nil), `SELECT pemba_log.note_lost_entry($1, $2, $3, $4)`,
+		l.tenant, l.head.identity[:], l.head.incarnation, l.LastContact())
+	if err != nil {
+		// The copy keeps its position, so that the next attempt finds the loss again.
+		return fmt.Errorf("record the loss: %w", err)
+	}
+	c.store, c.applied = nil, position{}
+	return errLost
+}
