@@ -3,7 +3,9 @@
 package proxytest
 
 import (
+	"cmp"
 	"context"
+	"encoding/binary"
 	"fmt"
 	"iter"
 	"math/rand/v2"
@@ -14,6 +16,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/google/uuid"
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/graph/oracle"
@@ -51,13 +55,21 @@ type customer struct {
 	subset uint16
 	// files is the number of further tuples, each of which puts a file on the drive.
 	files int
+	// batchSize is the number of files in a batch of the import. The default is 2,000.
+	batchSize int
 	// token is that of the latest write.
 	token string
 }
 
+// fileTuple returns the tuple of a file. Its ID is a UUID, because numbers would compress far better than real IDs.
 func fileTuple(i int) tuple.Tuple {
+	var random rand.PCG
+	random.Seed(uint64(i), uint64(i))
+	var id uuid.UUID
+	binary.LittleEndian.PutUint64(id[:8], random.Uint64())
+	binary.LittleEndian.PutUint64(id[8:], random.Uint64())
 	var t tuple.Tuple
-	t.Object = tuple.Object{Type: "file", ID: fmt.Sprintf("%036d", i)}
+	t.Object = tuple.Object{Type: "file", ID: id.String()}
 	t.Relation = "drive"
 	t.Subject = tuple.Subject{Type: "drive", ID: "d"}
 	return t
@@ -104,9 +116,9 @@ func (s *tenantSim) create(ctx context.Context, r *rand.Rand, c *customer) error
 
 func (c *customer) fileBatches(_ context.Context, skip uint64) iter.Seq2[[]tuple.Tuple, error] {
 	return func(yield func([]tuple.Tuple, error) bool) {
-		const batchSize = 2000
+		batchSize := cmp.Or(c.batchSize, 2000)
 		for first := int(skip); first < c.files; first += batchSize {
-			var batch []tuple.Tuple
+			batch := make([]tuple.Tuple, 0, min(batchSize, c.files-first))
 			for i := first; i < min(first+batchSize, c.files); i++ {
 				batch = append(batch, fileTuple(i))
 			}
@@ -202,17 +214,51 @@ func visitAll(t *testing.T, r *rand.Rand, customers []*customer, f visit) {
 	harness.NoError(t, context.Cause(ctx))
 }
 
-// sizeFromEnvironment returns the value of a variable that "make sim-database" sets, or skips the test.
+// sizeFromEnvironment returns the value of a variable that the Makefile sets, or skips the test.
 func sizeFromEnvironment(t *testing.T, name string) int {
 	t.Helper()
 	if os.Getenv(name) == "" {
-		t.Skipf(`%s is not set; run "make sim-database"`, name)
+		t.Skipf(`%s is not set; run "make sim-database" or "make bench-scale"`, name)
 	}
 	n, err := strconv.Atoi(os.Getenv(name))
 	if err != nil || n <= 0 {
 		t.Fatalf("%s: got %q, want a positive number", name, os.Getenv(name))
 	}
 	return n
+}
+
+// newTenantSim starts a proxy for the nodes of a site, and connects to it and to them.
+func newTenantSim(t *testing.T, site *site) *tenantSim {
+	s := &tenantSim{
+		proxy: site.dial(site.proxy("haproxy")), schema: harness.Must(schema.Parse(oracletest.CompanySchema)), possible: harness.Tuples(t, possibleTuples...),
+	}
+	for _, addr := range site.addrs {
+		s.direct = append(s.direct, site.dial(addr))
+	}
+	return s
+}
+
+// verify fails the test if the answers were all alike, or if a process has exceeded its memory limit.
+func (s *tenantSim) verify(t *testing.T, peaks []*atomic.Int64, limitMiB int) {
+	t.Logf("the oracle agrees with %d allowed and %d denied answers", s.allowed.Load(), s.denied.Load())
+	if s.allowed.Load() == 0 || s.denied.Load() == 0 {
+		t.Error("got only one kind of answer, want both")
+	}
+	for i := range peaks {
+		name, peak := fmt.Sprint("n", i%len(s.direct)+1), peaks[i].Load()
+		t.Logf("%s has used at most %d of %d MiB", name, peak>>20, limitMiB)
+		if limit := int64(limitMiB) << 20; peak == 0 || peak > limit {
+			t.Errorf("%s: got a peak of %d bytes, want between 1 and its limit of %d", name, peak, limit)
+		}
+	}
+}
+
+// watchNodes calls watchMemory for the current process of each node.
+func watchNodes(t *testing.T, site *site) (peaks []*atomic.Int64) {
+	for _, node := range site.nodes {
+		peaks = append(peaks, watchMemory(t, node))
+	}
+	return peaks
 }
 
 // watchMemory samples the anonymous memory of a process until the test ends, and keeps the largest value, in bytes.
@@ -240,16 +286,7 @@ func TestManyTenants_StayWithinMemoryAndAgreeWithTheOracle(t *testing.T) {
 	// PgBouncer keeps its default here. Discarding the sessions would make PostgreSQL plan every statement again.
 	db := pgtest.Shared(t).NewDatabase(t).ThroughPgBouncer(t, "server_reset_query_always = 0")
 	site := newDatabaseSite(t, db, "--memory-limit", fmt.Sprint(limitMiB, "MiB"))
-	s := &tenantSim{
-		proxy: site.dial(site.proxy("haproxy")), schema: harness.Must(schema.Parse(oracletest.CompanySchema)), possible: harness.Tuples(t, possibleTuples...),
-	}
-	for _, addr := range site.addrs {
-		s.direct = append(s.direct, site.dial(addr))
-	}
-	var peaks []*atomic.Int64
-	for _, node := range site.nodes {
-		peaks = append(peaks, watchMemory(t, node))
-	}
+	s, peaks := newTenantSim(t, site), watchNodes(t, site)
 
 	var small, large []*customer
 	for i := range tenants {
@@ -290,15 +327,6 @@ func TestManyTenants_StayWithinMemoryAndAgreeWithTheOracle(t *testing.T) {
 	}
 	visitAll(t, r, slices.Concat(large, small), s.compare)
 
-	t.Logf("after %d rounds, the oracle agrees with %d allowed and %d denied answers", rounds, s.allowed.Load(), s.denied.Load())
-	if s.allowed.Load() == 0 || s.denied.Load() == 0 {
-		t.Error("got only one kind of answer, want both")
-	}
-	for i := range peaks {
-		peak := peaks[i].Load()
-		t.Logf("n%d has used at most %d of %d MiB", i+1, peak>>20, limitMiB)
-		if peak == 0 || peak > limit {
-			t.Errorf("n%d: got a peak of %d bytes, want between 1 and its limit of %d", i+1, peak, limit)
-		}
-	}
+	t.Logf("made %d rounds", rounds)
+	s.verify(t, peaks, limitMiB)
 }
