@@ -63,7 +63,7 @@ const warningKey = "pemba.warning"
 
 // newDatabase begins to open the connections. The caller must close the result.
 func newDatabase(at Location, log *slog.Logger) (*database, error) {
-	connector, err := at.connector(log)
+	connector, err := at.Connector(log)
 	if err != nil {
 		return nil, err
 	}
@@ -72,7 +72,7 @@ func newDatabase(at Location, log *slog.Logger) (*database, error) {
 			c.CustomData()[warningKey] = notice.Message
 		}
 	})
-	return &database{pool: pool, shared: pool.Urgent, other: pool.Slow, poolSize: connector.PoolSize(), schema: at.schema(), log: log}, nil
+	return &database{pool: pool, shared: pool.Urgent, other: pool.Slow, poolSize: connector.PoolSize(), schema: at.SchemaName(), log: log}, nil
 }
 
 func (d *database) close() { d.pool.Close() }
@@ -103,8 +103,19 @@ func (d *database) prepare(ctx context.Context) error {
 	if err := d.checkSettings(ctx); err != nil {
 		return err
 	}
-	// The statements go out as one message, so a node that is paused cannot keep the lock.
-	create := d.inSchema(fmt.Sprintf(`DO $create$ BEGIN
+	err := d.withConnection(ctx, func(c *pgconnect.Conn) error {
+		return c.PgConn().Exec(ctx, Location{Schema: d.schema}.CreateSQL()).Close()
+	})
+	if err != nil {
+		return fmt.Errorf("create the tables in the schema %q: %w", d.schema, err)
+	}
+	return d.checkFormat(ctx)
+}
+
+// CreateSQL returns a statement that creates the tables of a valid location unless they exist. It is a single
+// statement, so a node that is paused cannot keep the lock.
+func (l Location) CreateSQL() string {
+	return strings.ReplaceAll(fmt.Sprintf(`DO $create$ BEGIN
 		PERFORM pg_advisory_xact_lock(hashtext('pemba_log.format'));
 		IF NOT EXISTS (SELECT FROM pg_tables WHERE schemaname = 'pemba_log' AND tablename = 'format') THEN
 			PERFORM set_config('role', (%s), true);
@@ -112,12 +123,7 @@ func (d *database) prepare(ctx context.Context) error {
 			EXECUTE $tables$ %s $tables$;
 			INSERT INTO pemba_log.format VALUES (%d);
 		END IF;
-	END $create$`, ownerSQL, schemaSQL+auditSQL+nodesSQL+clockSQL+maintenanceSQL, Format))
-	err := d.withConnection(ctx, func(c *pgconnect.Conn) error { return c.PgConn().Exec(ctx, create).Close() })
-	if err != nil {
-		return fmt.Errorf("create the tables in the schema %q: %w", d.schema, err)
-	}
-	return d.checkFormat(ctx)
+	END $create$`, ownerSQL, schemaSQL+auditSQL+nodesSQL+clockSQL+maintenanceSQL, Format), DefaultSchema, l.SchemaName())
 }
 
 // ownerSQL selects the role that gets the tables, which should outlive the login. That is the owner of the schema,
@@ -140,27 +146,35 @@ func (d *database) checkFormat(ctx context.Context) error {
 	return nil
 }
 
-// checkSettings returns an error if the server could lose acknowledged writes in a crash, or cannot run the statements.
+// checkSettings calls CheckSettings, and logs a warning if there is no synchronous standby.
 func (d *database) checkSettings(ctx context.Context) error {
-	var version int
-	var commit, isolation, standbys string
-	err := d.withConnection(ctx, func(c *pgconnect.Conn) error {
-		return c.QueryRow(ctx, `SELECT current_setting('server_version_num')::integer, current_setting('synchronous_commit'),
-			current_setting('default_transaction_isolation'), current_setting('synchronous_standby_names')`).Scan(&version, &commit, &isolation, &standbys)
+	return d.withConnection(ctx, func(c *pgconnect.Conn) error {
+		hasStandby, err := CheckSettings(ctx, c)
+		if err == nil && !hasStandby {
+			d.log.Warn(`the database has no synchronous standby; unless its storage is replicated, a failover can lose acknowledged writes`)
+		}
+		return err
 	})
+}
+
+// CheckSettings returns an error if the server could lose acknowledged writes in a crash, or cannot run the
+// statements. hasStandby says that a synchronous standby is configured.
+func CheckSettings(ctx context.Context, c *pgconnect.Conn) (hasStandby bool, err error) {
+	var version int
+	var commit, isolation string
+	err = c.QueryRow(ctx, `SELECT current_setting('server_version_num')::integer, current_setting('synchronous_commit'),
+		current_setting('default_transaction_isolation'), current_setting('synchronous_standby_names') <> ''`).Scan(&version, &commit, &isolation, &hasStandby)
 	switch {
 	case err != nil:
-		return err
+		err = fmt.Errorf("read the settings: %w", err)
 	case version < minServerVersion:
-		return fmt.Errorf("the server is PostgreSQL %d; use version %d or later", version/1_00_00, minServerVersion/1_00_00)
+		err = fmt.Errorf("the server is PostgreSQL %d; use version %d or later", version/1_00_00, minServerVersion/1_00_00)
 	case commit == "off" || commit == "local":
-		return fmt.Errorf("synchronous_commit is %q, so acknowledged writes could be lost; run ALTER ROLE CURRENT_USER SET synchronous_commit = on", commit)
+		err = fmt.Errorf("synchronous_commit is %q, so acknowledged writes could be lost; run ALTER ROLE CURRENT_USER SET synchronous_commit = on", commit)
 	case isolation != "read committed":
-		return fmt.Errorf("default_transaction_isolation is %q; run ALTER ROLE CURRENT_USER SET default_transaction_isolation = 'read committed'", isolation)
-	case standbys == "":
-		d.log.Warn(`the database has no synchronous standby; unless its storage is replicated, a failover can lose acknowledged writes`)
+		err = fmt.Errorf("default_transaction_isolation is %q; run ALTER ROLE CURRENT_USER SET default_transaction_isolation = 'read committed'", isolation)
 	}
-	return nil
+	return hasStandby, err
 }
 
 // errNotCommitted marks the errors of commit after which the transaction has certainly had no effect.

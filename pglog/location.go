@@ -27,19 +27,21 @@ type Location struct {
 	Schema string
 }
 
-func (l Location) schema() string { return cmp.Or(l.Schema, DefaultSchema) }
+// SchemaName returns Schema or its default.
+func (l Location) SchemaName() string { return cmp.Or(l.Schema, DefaultSchema) }
 
 // Validate returns an error unless the URL and the schema are valid. It opens no connection.
 func (l Location) Validate() error {
-	_, err := l.connector(nil)
+	_, err := l.Connector(nil)
 	return err
 }
 
-func (l Location) connector(log *slog.Logger) (*pgconnect.Connector, error) {
-	if s := l.schema(); !schemaName.MatchString(s) || strings.HasPrefix(s, "pg_") {
+// Connector validates the location, and returns its connector. log may be nil.
+func (l Location) Connector(log *slog.Logger) (*pgconnect.Connector, error) {
+	if s := l.SchemaName(); !schemaName.MatchString(s) || strings.HasPrefix(s, "pg_") {
 		return nil, errors.New("--database-schema: use up to 63 lowercase letters, digits and underscores, and begin with neither a digit nor pg_")
 	}
-	return pgconnect.New(pgconnect.Config{URL: l.URL, File: l.File, Schema: l.schema(), HasPool: true, Log: log})
+	return pgconnect.New(pgconnect.Config{URL: l.URL, File: l.File, Schema: l.SchemaName(), HasPool: true, Log: log})
 }
 
 // CheckPattern returns an error unless pattern is valid as an element of Config.Keep, and could match a tenant.

@@ -41,7 +41,7 @@ type setup struct {
 	env []string
 	// flags holds additional flags for all nodes.
 	flags []string
-	// databases holds the value of --database for each node. It is empty for a Raft cluster.
+	// databases holds the URL of the database for each node, or the absolute name of its file. It is empty for a Raft cluster.
 	databases []string
 }
 
@@ -198,7 +198,11 @@ func (c *cluster) startProcess(n *node) error {
 	if c.usesRaft() {
 		args = append(args, "--data-dir", n.dataDir())
 	} else {
-		args = append(args, "--database", c.databases[n.index])
+		flag := "--database"
+		if filepath.IsAbs(c.databases[n.index]) {
+			flag = "--database-file"
+		}
+		args = append(args, flag, c.databases[n.index])
 	}
 	if c.net.canCut() {
 		args = append(args, "--insecure", "--open", "--insecure-nodes")

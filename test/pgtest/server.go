@@ -123,6 +123,20 @@ func (s *Server) Set(tb testing.TB, name, value string) {
 	s.Await(tb, "SHOW "+name, value)
 }
 
+// UseCertificate makes the server offer TLS with a certificate, which replaces any earlier one for new connections.
+func (s *Server) UseCertificate(tb testing.TB, certFile, keyFile string) {
+	tb.Helper()
+	file, err := os.CreateTemp(s.dir, "certificate")
+	harness.NoError(tb, err)
+	_, err = file.Write(append(harness.Must(os.ReadFile(certFile)), harness.Must(os.ReadFile(keyFile))...))
+	// The server accepts only a key that belongs to its own user.
+	owner := harness.Must(os.Stat(s.dir + "/postgres")).Sys().(*syscall.Stat_t).Uid
+	harness.NoError(tb, errors.Join(err, file.Chown(int(owner), -1), file.Close()))
+	s.Query(tb, fmt.Sprintf("ALTER SYSTEM SET ssl_key_file = '%s'", file.Name()))
+	s.Set(tb, "ssl_cert_file", file.Name())
+	s.Set(tb, "ssl", "on")
+}
+
 // Kill ends all processes of the server with SIGKILL.
 func (s *Server) Kill(tb testing.TB) {
 	tb.Helper()

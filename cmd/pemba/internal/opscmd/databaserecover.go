@@ -15,7 +15,7 @@ import (
 // NewDatabaseCommand returns the command "pemba database" with its subcommands.
 func NewDatabaseCommand(stdio *cli.IO) *cobra.Command {
 	cmd := cli.Group("database", "Maintain the PostgreSQL database of nodes that run with --database")
-	cmd.AddCommand(newDatabaseRecoverCommand(stdio))
+	cmd.AddCommand(newDatabaseCheckCommand(stdio), newDatabaseRecoverCommand(stdio))
 	return cmd
 }
 

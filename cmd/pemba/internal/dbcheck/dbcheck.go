@@ -1,0 +1,198 @@
+// Package dbcheck tests whether nodes can use a PostgreSQL database, and says what to change. It leaves the database as it is.
+package dbcheck
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/pemba-authz/pemba/internal/pgconnect"
+	"github.com/pemba-authz/pemba/pglog"
+	"github.com/pemba-authz/pemba/store"
+)
+
+// commitTimeout is how long a node waits for a commit.
+const commitTimeout = 5 * time.Second
+
+// A Level says how bad a Finding is.
+type Level string
+
+// With a Warning, nodes work, but the installation is less safe or less available than it could be.
+const (
+	OK      Level = "ok"
+	Warning Level = "warning"
+	Problem Level = "problem"
+)
+
+// A Finding is the result of one test.
+type Finding struct {
+	Level   Level  `json:"level"`
+	Topic   string `json:"topic"`
+	Message string `json:"message"`
+}
+
+// A checker runs the tests on one connection.
+type checker struct {
+	at   pglog.Location
+	conn *pgconnect.Conn
+	// nodes and poolSize determine how many connections the installation needs.
+	nodes, poolSize int
+	// topic belongs to the test that is running.
+	topic    string
+	findings []Finding
+}
+
+// Run tests the database for the given number of nodes. It returns an error only if the location is invalid.
+func Run(ctx context.Context, at pglog.Location, nodes int) ([]Finding, error) {
+	connector, err := at.Connector(nil)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	conn, err := connector.Connect(ctx, nil)
+	if err != nil {
+		return []Finding{{Problem, "server", "cannot connect to a primary that accepts writes; check the URL and pg_hba.conf: " + pgconnect.OneLine(err)}}, nil
+	}
+	defer conn.Close()
+	c := &checker{at: at, conn: conn, nodes: nodes, poolSize: connector.PoolSize()}
+	// The commit comes last, because its timeout closes the connection.
+	for _, test := range []struct {
+		topic string
+		run   func(context.Context) error
+	}{{"server", c.checkServer}, {"rights", c.checkRights}, {"connections", c.checkConnections}, {"standbys", c.checkStandbys}} {
+		c.topic = test.topic
+		if err := test.run(ctx); err != nil {
+			c.report(Problem, "%v", err)
+		}
+	}
+	return c.findings, nil
+}
+
+func (c *checker) report(level Level, format string, args ...any) {
+	c.findings = append(c.findings, Finding{level, c.topic, fmt.Sprintf(format, args...)})
+}
+
+func (c *checker) checkServer(ctx context.Context) error {
+	if _, err := pglog.CheckSettings(ctx, c.conn); err != nil {
+		return err
+	}
+	var version, disabled string
+	err := c.conn.QueryRow(ctx, `SELECT current_setting('server_version'), coalesce(string_agg(name, ' and '), '')
+		FROM pg_settings WHERE name IN ('fsync', 'autovacuum') AND setting = 'off'`).Scan(&version, &disabled)
+	if err != nil {
+		return fmt.Errorf("read the settings: %w", err)
+	}
+	c.report(OK, "PostgreSQL %s accepts writes", version)
+	if disabled != "" {
+		c.report(Warning, "turn on %s, unless your provider replaces that setting with its own mechanism", disabled)
+	}
+	return nil
+}
+
+// checkRights creates the missing tables as a node would, inspects them, and rolls everything back.
+func (c *checker) checkRights(ctx context.Context) error {
+	defer func() { _, _ = c.conn.Exec(ctx, "ROLLBACK") }() // If that fails, the end of the connection does the same.
+	schema := c.at.SchemaName()
+	if err := c.conn.PgConn().Exec(ctx, "BEGIN; "+c.at.CreateSQL()+"; RESET ROLE").Close(); err != nil {
+		return fmt.Errorf("cannot create the tables: %w; run CREATE SCHEMA %s AUTHORIZATION OWNER and GRANT OWNER TO %s, with a role of your choice as OWNER",
+			err, schema, c.conn.Config().User)
+	}
+	var owner, deniedFunctions, writers, openSchemas string
+	var isMember, canLogIn bool
+	err := c.conn.QueryRow(ctx, rightsSQL, schema).Scan(&owner, &isMember, &canLogIn, &deniedFunctions, &writers, &openSchemas)
+	switch {
+	case err != nil:
+		return fmt.Errorf("read the rights: %w", err)
+	case !isMember:
+		return fmt.Errorf("the tables belong to %[1]s, whose rights the login does not inherit; run GRANT %[1]s TO %[2]s, or choose another --database-schema",
+			owner, c.conn.Config().User)
+	case deniedFunctions != "":
+		return fmt.Errorf("nodes need functions that the login may not call; run GRANT EXECUTE ON FUNCTION %s TO %s", deniedFunctions, owner)
+	}
+	var version int
+	if err := c.conn.QueryRow(ctx, "SELECT version FROM "+schema+".format").Scan(&version); err != nil {
+		return fmt.Errorf("read the version of the tables: %w", err)
+	}
+	if err := store.CheckFormat(version, pglog.Format); err != nil {
+		return fmt.Errorf("the tables in the schema %s cannot be used: %w", schema, err)
+	}
+	c.report(OK, "nodes can keep their tables in the schema %s, with the owner %s", schema, owner)
+	if canLogIn {
+		c.report(Warning, "the owner %s is a login, which cannot be replaced while it owns the tables; use a role with NOLOGIN, and grant it to the logins", owner)
+	}
+	if writers != "" {
+		c.report(Warning, "whoever can change the tables can grant any permission; revoke the rights and default privileges of %s in the schema %s", writers, schema)
+	}
+	if openSchemas != "" {
+		c.report(Warning, "every role can create functions in %s, which nodes might call instead of built-in ones; run ALTER ROLE %s SET search_path = ''",
+			openSchemas, c.conn.Config().User)
+	}
+	return nil
+}
+
+// rightsSQL describes the schema $1. It finds the built-in functions that nodes need in the text of their own functions.
+const rightsSQL = `SELECT t.relowner::regrole::text, pg_has_role(t.relowner, 'USAGE'), (SELECT rolcanlogin FROM pg_roles WHERE oid = t.relowner),
+	(SELECT coalesce(string_agg(f.oid::regprocedure::text, ', '), '') FROM pg_proc AS f
+		WHERE f.pronamespace = 'pg_catalog'::regnamespace AND NOT has_function_privilege(f.oid, 'EXECUTE')
+			AND EXISTS (SELECT FROM pg_proc AS own WHERE own.pronamespace = s.oid AND strpos(own.prosrc, f.proname || '(') > 0)),
+	(SELECT coalesce(string_agg(DISTINCT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END, ', '), '')
+		FROM (SELECT relacl FROM pg_class WHERE relnamespace = s.oid UNION ALL SELECT s.nspacl) AS lists (list), aclexplode(list)
+		WHERE grantee NOT IN (t.relowner, s.nspowner) AND privilege_type NOT IN ('SELECT', 'USAGE')),
+	(SELECT coalesce(string_agg(name, ', '), '') FROM unnest(current_schemas(false)::text[]) AS name WHERE has_schema_privilege('public', name, 'CREATE'))
+FROM pg_namespace AS s JOIN pg_class AS t ON t.relnamespace = s.oid AND t.relname = 'format' WHERE s.nspname = $1`
+
+// roomSQL selects the lowest limit of connections, and what other programs leave of it.
+const roomSQL = `WITH others AS (SELECT * FROM pg_stat_activity WHERE datid IS NOT NULL AND usesysid IS NOT NULL AND pid <> pg_backend_pid()
+	AND (application_name, datname) IS DISTINCT FROM (current_setting('application_name'), current_database()))
+SELECT name, greatest(maximum - used, 0) FROM (VALUES
+	('max_connections', current_setting('max_connections')::integer - current_setting('superuser_reserved_connections')::integer
+		- coalesce(current_setting('reserved_connections', true)::integer, 0), (SELECT count(*) FROM others)),
+	('the CONNECTION LIMIT of the login', (SELECT rolconnlimit FROM pg_roles WHERE rolname = session_user),
+		(SELECT count(*) FROM others WHERE usename = session_user)),
+	('the CONNECTION LIMIT of the database', (SELECT datconnlimit FROM pg_database WHERE datname = current_database()),
+		(SELECT count(*) FROM others WHERE datname = current_database()))
+) AS limits (name, maximum, used) WHERE maximum >= 0 ORDER BY 2 LIMIT 1`
+
+func (c *checker) checkConnections(ctx context.Context) error {
+	var limit string
+	var room int
+	if err := c.conn.QueryRow(ctx, roomSQL).Scan(&limit, &room); err != nil {
+		return fmt.Errorf("count the connections: %w", err)
+	}
+	facts := fmt.Sprintf("the nodes keep %d connections (%d each), and %s leaves room for %d", c.nodes*c.poolSize, c.poolSize, limit, room)
+	if room < c.nodes*c.poolSize {
+		// A pooler may serve the nodes with fewer connections, so this is no certain problem.
+		c.report(Warning, "%s, so a node may get none; raise that limit, lower pool_max_conns in the URL, or use PgBouncer", facts)
+		return nil
+	}
+	c.report(OK, "%s", facts)
+	return nil
+}
+
+// checkStandbys commits a transaction that waits for the synchronous standby, and changes no table.
+func (c *checker) checkStandbys(ctx context.Context) error {
+	var names string
+	var connected int
+	err := c.conn.QueryRow(ctx, `SELECT current_setting('synchronous_standby_names'), count(*) FROM pg_stat_replication`).Scan(&names, &connected)
+	if err != nil {
+		return fmt.Errorf("list the standbys: %w", err)
+	}
+	limited, cancel := context.WithTimeout(ctx, commitTimeout)
+	defer cancel()
+	began := time.Now()
+	_, err = c.conn.Exec(limited, `SELECT pg_logical_emit_message(true, 'pemba', '')`)
+	took := time.Since(began).Round(100 * time.Microsecond)
+	switch {
+	case err != nil && limited.Err() != nil && names != "":
+		return fmt.Errorf("no standby has confirmed a commit within %v; start the standbys that synchronous_standby_names = '%s' requires", commitTimeout, names)
+	case err != nil:
+		return fmt.Errorf("commit a transaction: %w", err)
+	case names == "":
+		c.report(Warning, "a failover can lose acknowledged writes, unless your provider replicates the storage; set synchronous_standby_names = 'ANY 1 (*)'")
+	case connected < 2:
+		c.report(Warning, "writes stop whenever the only standby is down; add a second one, and set synchronous_standby_names = 'ANY 1 (*)'")
+	}
+	c.report(OK, "a commit took %v (connected standbys: %d)", took, connected)
+	return nil
+}

@@ -1,0 +1,102 @@
+//go:build linux && external
+
+package histories
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/test/pgtest"
+	"github.com/pemba-authz/pemba/test/testcerts"
+)
+
+// TestDatabaseHistory_SharedServer runs the clients against three nodes on a server that has fewer connections than
+// they want. A rival takes those that become free, and the login and the certificate authority are replaced twice.
+func TestDatabaseHistory_SharedServer(t *testing.T) {
+	t.Parallel()
+	seed, _ := simulation(t)
+	server, dir := pgtest.Start(t), t.TempDir()
+	s := &sharedServer{t: t, server: server, db: server.NewDatabase(t), urlFile: filepath.Join(dir, "url"), authorityFile: filepath.Join(dir, "ca.pem")}
+	server.Query(t, fmt.Sprintf("ALTER DATABASE %s CONNECTION LIMIT 11", s.db.Name))
+	s.rotate()
+	p := plan{setup: setup{program: buildProgram(t, false), nodes: 3, databases: []string{s.urlFile, s.urlFile, s.urlFile}}, seed: seed, length: time.Hour}
+	p.inspect = func(ctx context.Context, r *run, v *verifier) []string { return inspectTrail(ctx, t, r, v) }
+	p.steps = func(ctx context.Context, r *run) error {
+		site := &databaseSite{t, r.cluster}
+		requireWrites := func(when string) {
+			for node := range p.nodes {
+				if err := site.createTenant(node, fmt.Sprint(when, "-", s.logins, "-", node)); err != nil {
+					t.Errorf("%s %d: node %d accepts no write: %v", when, s.logins, node, err)
+				}
+			}
+		}
+		for range 2 {
+			s.withRival(ctx, func() {
+				s.terminate("LIMIT 1")
+				pause(ctx, 2*time.Second)
+				requireWrites("rival")
+			})
+			s.rotate()
+			requireWrites("rotation")
+		}
+		return nil
+	}
+	runPlan(t, p)
+}
+
+// A sharedServer is a database whose administrator replaces the credentials of the nodes.
+type sharedServer struct {
+	t                      *testing.T
+	server                 *pgtest.Server
+	db                     *pgtest.Database
+	urlFile, authorityFile string
+	// logins counts the logins that the nodes have had.
+	logins int
+}
+
+// rotate replaces the login and the certificate authority, and ends all connections of the nodes.
+func (s *sharedServer) rotate() {
+	s.logins++
+	s.server.Query(s.t, fmt.Sprintf("CREATE ROLE login%d LOGIN IN ROLE %s", s.logins, s.db.OwnerRole))
+	authority := testcerts.New(s.t)
+	certFile, keyFile := authority.Issue("database", 2)
+	s.server.UseCertificate(s.t, certFile, keyFile)
+	harness.NoError(s.t, os.Rename(authority.File, s.authorityFile))
+	url := fmt.Sprintf("postgres://login%d@%s/%s?pool_max_conns=4&sslmode=verify-full&sslrootcert=%s", s.logins, s.server.Addr(), s.db.Name, s.authorityFile)
+	harness.WriteFile(s.t, s.urlFile, url)
+	s.server.Query(s.t, fmt.Sprint("DROP ROLE IF EXISTS login", s.logins-1))
+	s.terminate("")
+}
+
+// terminate ends connections of the nodes. limit is a clause of SQL, or empty.
+func (s *sharedServer) terminate(limit string) {
+	s.server.Query(s.t, "SELECT pg_terminate_backend(pid) FROM (SELECT pid FROM pg_stat_activity WHERE application_name = 'pemba' "+limit+") AS chosen")
+}
+
+// withRival calls f while another program takes every connection that it can get.
+func (s *sharedServer) withRival(ctx context.Context, f func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var rival sync.WaitGroup
+	defer rival.Wait()
+	defer cancel()
+	rival.Go(func() {
+		var held []*pgx.Conn
+		for pause(ctx, 10*time.Millisecond) {
+			if conn, err := pgx.Connect(ctx, s.db.AppURL); err == nil {
+				held = append(held, conn)
+			}
+		}
+		for _, conn := range held {
+			_ = conn.Close(context.Background()) // The socket is closed in any case.
+		}
+	})
+	f()
+}
