@@ -38,7 +38,7 @@ func (d closedDirectory) Follow(ctx context.Context, tenant string) (commitlog.L
 
 // methodsWithoutTenant lists the methods of Service and Stores that need the data of no tenant.
 var methodsWithoutTenant = []string{
-	"Audit", "Backup", "DeleteTenant", "PlanTimeReset", "ResetTime", "Time", "Restoring", "Tenants", "ValidateSchema",
+	"Audit", "Backup", "DeleteTenant", "OldestSyncs", "PlanTimeReset", "ResetTime", "Time", "Restoring", "Tenants", "ValidateSchema",
 	"Create", "Delete", "List",
 }
 
