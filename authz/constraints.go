@@ -187,9 +187,10 @@ func (tn *Tenant) requireSingle(ctx context.Context, v store.View, change constr
 
 // notSingleError converts the outcome store.CodeNotSingle of c.
 func notSingleError(o store.Outcome, c *store.Command) *Error {
-	e := tupleError(graph.NotSingleError(c.Updates[o.Index].Tuple))
+	t := c.Updates[o.Index].Tuple
+	e := tupleError(graph.NotSingleError(t))
 	e.Field, e.Value = fmt.Sprintf("updates[%d].tuple", o.Index), o.Detail
-	if e.Reason == apierr.SingleRelation {
+	if store.FitsSingle(t) {
 		e.Fix = "use OPERATION_REPLACE, or delete the old tuple in the same write"
 	}
 	return e

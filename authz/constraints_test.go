@@ -111,7 +111,7 @@ func TestSingle_HoldsForContextualTuples(t *testing.T) {
 	for texts, want := range map[string]string{
 		"project:a#organization@organization:two":                                         "SINGLE_RELATION",
 		"project:b#organization@organization:one project:b#organization@organization:two": "SINGLE_RELATION",
-		"project:b#organization@organization:two#member":                                  "NOT_IN_SCHEMA",
+		"project:b#organization@organization:two#member":                                  "SINGLE_RELATION",
 		"project:a#organization@organization:one project:b#organization@organization:two": "denied",
 	} {
 		r := ask("project:a", "view", "user:rex")

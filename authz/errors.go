@@ -216,7 +216,7 @@ func tupleError(err error) *Error {
 			fix = "change the tuple or the schema"
 		}
 		reason := apierr.NotInSchema
-		if refused.Kind == schema.SecondTuple {
+		if refused.Kind == schema.NotSingle {
 			reason = apierr.SingleRelation
 		}
 		return &Error{Reason: reason, Field: refused.Field, Value: refused.Value,

@@ -241,11 +241,10 @@ func checkSingle(ctx context.Context, v store.View, tuples []tuple.Tuple, schedu
 
 // NotSingleError returns the error for a tuple that its single relation cannot have: either at all, or beside another tuple.
 func NotSingleError(t tuple.Tuple) *schema.NotAllowedError {
-	e := &schema.NotAllowedError{Kind: schema.SecondTuple, Field: "relation", Value: t.Relation}
+	e := &schema.NotAllowedError{Kind: schema.NotSingle, Field: "relation", Value: t.Relation}
 	e.Message = "is single, and " + t.Object.String() + " would have two tuples in it"
 	e.Hint = "give the object only one"
 	if !store.FitsSingle(t) {
-		e.Kind = schema.SubjectNotAccepted
 		e.Message = "is single, so its tuple cannot have a userset, a wildcard or an expiry"
 		e.Hint = "use a plain object without an expiry"
 	}

@@ -45,8 +45,8 @@ const (
 	InvalidContext
 	// DuplicateTuple means that a question has the same contextual tuple twice.
 	DuplicateTuple
-	// SecondTuple means that an object would have two tuples in a single relation.
-	SecondTuple
+	// NotSingle means that a single relation cannot have the tuple: either at all, or beside another tuple.
+	NotSingle
 )
 
 func (e *NotAllowedError) Error() string {

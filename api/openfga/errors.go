@@ -53,6 +53,7 @@ const (
 // byReason and byCode map pemba's errors to OpenFGA's codes. byReason takes precedence, and an error
 // that is in neither map becomes internalError. OpenFGA's SDKs retry after HTTP status 429 or 5xx. A
 // write with an unknown outcome must not be retried, so it maps to conflict (409).
+// Applications take writeFailed for "done already" and ignore it, so no refusal of pemba's own may have that code.
 var (
 	byReason = map[apierr.Reason]errorCode{
 		apierr.NoKey:            noKey,
@@ -68,8 +69,8 @@ var (
 		apierr.DuplicateUpdate:  duplicateTuple,
 		apierr.TupleExists:      writeFailed,
 		apierr.TupleMissing:     writeFailed,
-		apierr.ManagedRelation:  writeFailed,
-		apierr.SingleRelation:   writeFailed,
+		apierr.ManagedRelation:  malformed,
+		apierr.SingleRelation:   malformed,
 		apierr.ConstraintBroken: invalidModel,
 		apierr.TupleDiffers:     conflict,
 		apierr.OtherType:        tokenOfOtherType,

@@ -1,8 +1,6 @@
 package openfga_test
 
 import (
-	"net/http"
-	"strings"
 	"testing"
 
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -19,8 +17,6 @@ func TestWrite_RefusesManagedRelations(t *testing.T) {
 	harness.NoError(t, err)
 	for _, list := range []string{"writes", "deletes"} {
 		r := e.OverHTTP("Write", requestOf("Write", `"`+list+`":{"tuple_keys":[`+annKey+`]}`, store, ""), nil)
-		if r.Status != http.StatusBadRequest || !strings.Contains(r.Message, `the sync "shop" manages`) || strings.Contains(r.Message, "Invalid tuple") {
-			t.Errorf("%s: got %+v, want the status 400 and the name of the sync, without a marker", list, r)
-		}
+		wantOwnRefusal(t, list, r, `the sync "shop" manages`)
 	}
 }

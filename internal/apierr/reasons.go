@@ -182,8 +182,8 @@ const (
 	// schema or the stored tuples, or cannot be proved. Correct them, or change the constraints in
 	// the same write.
 	ConstraintBroken Reason = "CONSTRAINT_BROKEN"
-	// SingleRelation has the code FAILED_PRECONDITION. An object would have two tuples in a single
-	// relation. Use OPERATION_REPLACE, or delete the old tuple in the same write.
+	// SingleRelation has the code FAILED_PRECONDITION. A single relation would get a second tuple,
+	// a userset, a wildcard or an expiry. To move an object, use OPERATION_REPLACE.
 	SingleRelation Reason = "SINGLE_RELATION"
 	// RequestIDReused has the code FAILED_PRECONDITION. A different write has used this request ID.
 	// Give each write its own ID.

@@ -124,7 +124,7 @@ var sections = []Section{
 		{"CONSTRAINT_BROKEN", CodeFailedPrecondition,
 			"A constraint does not hold for the new schema or the stored tuples, or cannot be proved. Correct them, or change the constraints in the same write."},
 		{"SINGLE_RELATION", CodeFailedPrecondition,
-			"An object would have two tuples in a single relation. Use OPERATION_REPLACE, or delete the old tuple in the same write."},
+			"A single relation would get a second tuple, a userset, a wildcard or an expiry. To move an object, use OPERATION_REPLACE."},
 		{"REQUEST_ID_REUSED", CodeFailedPrecondition,
 			"A different write has used this request ID. Give each write its own ID."},
 		{"REQUEST_ID_TOO_OLD", CodeFailedPrecondition,
