@@ -24,11 +24,9 @@ type Candidate = graph.Candidate
 
 // Candidates describe the objects that a subject may have a permission on.
 type Candidates struct {
-	All []Candidate
-	// TooMany reports that there are more candidates than the limit. All is then empty.
-	TooMany bool
-	Token   string
-	Time    int64
+	graph.Candidates
+	Token string
+	Time  int64
 }
 
 // ListCandidates returns candidates such that every result of ListObjects matches one of them. See
@@ -61,14 +59,8 @@ func (tn *Tenant) ListCandidates(ctx context.Context, r ListObjectsRequest, thro
 		Type: r.Type, Permission: r.Permission, Subjects: append([]tuple.Subject{r.Subject}, r.Implied...),
 		Context: r.Context, Contextual: r.Contextual, Now: ev.Time, Limits: tn.service.opts.Limits, Scheduler: &t, Prefix: r.Prefix,
 	}
-	found := &Candidates{Token: ev.Token, Time: ev.Time}
-	cost, err := ev.graph.ListCandidates(ctx, ev.view, &q, through, func(c Candidate) bool {
-		found.All = append(found.All, c)
-		if len(found.All) > cmp.Or(r.Limit, defaultCandidates) {
-			found.All, found.TooMany = nil, true
-		}
-		return !found.TooMany
-	})
+	candidates, cost, err := ev.graph.ListCandidates(ctx, ev.view, &q, through, cmp.Or(r.Limit, defaultCandidates))
+	found := &Candidates{Candidates: candidates, Token: ev.Token, Time: ev.Time}
 	entry.Count, entry.Reads = len(found.All), cost.Reads
 	if err != nil {
 		found = nil

@@ -30,6 +30,8 @@ type operandChooser struct {
 
 	// chosen maps the rewrite of an intersection to its operand.
 	chosen map[int32]int32
+	// hasNarrowed reports that an estimate has overruled a preferred operand.
+	hasNarrowed bool
 	// hasArrow caches the result of leadsToArrow for each rewrite.
 	hasArrow map[int32]bool
 	// estimates counts the operands that have been or will be estimated, and cost is their cost.
@@ -65,9 +67,19 @@ func (c *operandChooser) choose(i int32) int32 {
 		}
 		if n := c.estimate(operand); n < fewest {
 			c.chosen[i], fewest = operand, n
+			c.hasNarrowed = true
 		}
 	}
 	return c.chosen[i]
+}
+
+// revertToArrows makes choose return the preferred operands from now on. It reports whether that may change a choice.
+func (c *operandChooser) revertToArrows() bool {
+	hadNarrowed := c.hasNarrowed
+	clear(c.chosen)
+	c.hasNarrowed = false
+	c.estimates = maxEstimates
+	return hadNarrowed
 }
 
 // estimate returns the number of objects that the candidates of an operand cover, or manyObjects.

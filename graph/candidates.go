@@ -2,6 +2,7 @@ package graph
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -18,65 +19,89 @@ type Candidate struct {
 	Subject  tuple.Subject
 }
 
+// Candidates is the result of ListCandidates.
+type Candidates struct {
+	// All has each candidate once.
+	All []Candidate
+	// TooMany reports that there are more candidates than the limit. All is then empty.
+	TooMany bool
+}
+
 // ListCandidates returns a compact superset of the result of ListObjects, for use as a filter in the
 // caller's database. through names relations that the caller stores as columns. Instead of every
-// document in a folder, for example, it then yields one candidate for "parent is that folder".
+// document in a folder, for example, it then returns one candidate for "parent is that folder".
 //
-// It calls yield once for each candidate, until yield returns false. Every object that ListObjects would
-// list matches a candidate, but other objects may match too. q.Prefix applies only to candidates without
-// a Relation, and q.Skip and q.NoIDs are ignored. The limit of reads applies to the whole call, apart
-// from the bounded estimates that choose an operand of each intersection.
-func (g *Graph) ListCandidates(ctx context.Context, v store.View, q *ObjectsQuestion, through []string, yield func(Candidate) bool) (Cost, error) {
+// It returns at most limit candidates. Every object that ListObjects would list matches a candidate, but
+// other objects may match too. q.Prefix applies only to candidates without a Relation, and q.Skip and
+// q.NoIDs are ignored. The limit of reads applies to each of at most two attempts, and not to the
+// bounded estimates that choose an operand of each intersection.
+func (g *Graph) ListCandidates(ctx context.Context, v store.View, q *ObjectsQuestion, through []string, limit int) (Candidates, Cost, error) {
 	r, err := g.resolveObjects(ctx, v, q)
 	if err != nil {
-		return Cost{}, err
+		return Candidates{}, Cost{}, err
 	}
 	shapes, err := g.throughShapes(r.Program, through)
 	if err != nil {
-		return Cost{}, err
+		return Candidates{}, Cost{}, err
 	}
 	operands := newOperandChooser(ctx, g, v, r, shapes)
-	plan := newCandidatePlan(g, r.Program, shapes, operands)
-	plan.addProgram(r.Program)
-	plan.rest.complete(1)
-	if operands.err != nil {
-		return operands.cost, fmt.Errorf("list candidates: %w", operands.err)
-	}
-	var cost Cost
-	seen := map[Candidate]bool{}
-	stopped := false
-	add := func(relation string, s tuple.Subject) bool {
-		if c := (Candidate{Relation: relation, Subject: s}); !stopped && !seen[c] {
-			seen[c] = true
-			stopped = !yield(c)
+	var total Cost
+	for {
+		plan := newCandidatePlan(g, r.Program, shapes, operands)
+		plan.addProgram(r.Program)
+		plan.rest.complete(1)
+		if operands.err != nil {
+			return Candidates{}, operands.cost, fmt.Errorf("list candidates: %w", operands.err)
 		}
-		return !stopped
+		found, cost, err := plan.collect(ctx, v, r, q, through, limit)
+		total.Steps, total.Reads = total.Steps+cost.Steps, total.Reads+cost.Reads
+		// An operand that covers fewer objects may need more candidates: one for each object, instead of one for their folder.
+		if isOverLimit := found.TooMany || errors.As(err, new(*LimitError)); !isOverLimit || !operands.revertToArrows() {
+			total.Steps, total.Reads = total.Steps+operands.cost.Steps, total.Reads+operands.cost.Reads
+			return found, total, err
+		}
+	}
+}
+
+// collect lists the candidates of a complete plan for the question q, which r has resolved.
+func (p *candidatePlan) collect(
+	ctx context.Context, v store.View, r Resolved, q *ObjectsQuestion, through []string, limit int,
+) (result Candidates, cost Cost, err error) {
+	seen := map[Candidate]bool{}
+	add := func(relation string, s tuple.Subject) bool {
+		if c := (Candidate{Relation: relation, Subject: s}); !result.TooMany && !seen[c] {
+			seen[c] = true
+			result.All = append(result.All, c)
+			if len(result.All) > limit {
+				result = Candidates{TooMany: true}
+			}
+		}
+		return !result.TooMany
 	}
 	// list calls found for each object that a program allows, within the reads that remain.
 	list := func(program int32, s selection, found func(id string) bool) {
-		if stopped || err != nil {
+		if result.TooMany || err != nil {
 			return
 		}
 		part := r
 		part.Program = program
 		part.limits.List = max(r.limits.List-cost.Reads, 1)
 		var a Answer
-		a, err = g.listObjects(ctx, v, part, s, func(l Listed) bool { return found(l.ID) })
+		a, err = p.g.listObjects(ctx, v, part, s, func(l Listed) bool { return found(l.ID) })
 		cost.Steps, cost.Reads = cost.Steps+a.Steps, cost.Reads+a.Reads
 	}
 
 	// List the objects that the caller's columns may point to, and then the objects that are allowed in
 	// any other way.
-	for _, a := range plan.arrows {
+	for _, a := range p.arrows {
 		list(a.target, selection{}, func(id string) bool {
 			return add(a.relation, tuple.Subject{Type: a.subject.Type, ID: id, Relation: a.subject.Relation})
 		})
 	}
 	addObject := func(id string) bool { return add("", tuple.Subject{Type: q.Type, ID: id}) }
-	list(r.Program, selection{prefix: q.Prefix, index: plan.rest.index}, addObject)
-	cost.Steps, cost.Reads = cost.Steps+operands.cost.Steps, cost.Reads+operands.cost.Reads
+	list(r.Program, selection{prefix: q.Prefix, index: p.rest.index}, addObject)
 	if err != nil {
-		return cost, fmt.Errorf("list candidates: %w", err)
+		return Candidates{}, cost, fmt.Errorf("list candidates: %w", err)
 	}
 	// The caller's columns do not contain these tuples, so their objects are candidates themselves.
 	for _, t := range append(Writes(q.Contextual...), q.Overrides...) {
@@ -84,7 +109,7 @@ func (g *Graph) ListCandidates(ctx context.Context, v store.View, q *ObjectsQues
 			addObject(t.Object.ID)
 		}
 	}
-	return cost, nil
+	return result, cost, nil
 }
 
 // candidatePlan splits a permission into two parts: the arrows over the relations that the caller

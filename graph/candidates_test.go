@@ -55,14 +55,47 @@ func TestListCandidates_TakesTheNarrowSideOfAnIntersection(t *testing.T) {
 		for _, permission := range []string{"view", "reversed", "nested"} {
 			q := &ObjectsQuestion{Type: "project", Permission: permission, Subjects: []tuple.Subject{{Type: "user", ID: user}}, Now: w.now}
 			var got []string
-			cost, err := w.graph.ListCandidates(t.Context(), w.view(), q, []string{"organization"}, func(c Candidate) bool {
+			candidates, cost, err := w.graph.ListCandidates(t.Context(), w.view(), q, []string{"organization"}, 10)
+			for _, c := range candidates.All {
 				got = append(got, c.Relation+" "+c.Subject.String())
-				return true
-			})
+			}
 			// There are at most four operands.
 			if err != nil || !slices.Equal(got, want) || cost.Reads > 4*maxEstimateReads+100 {
 				t.Errorf("%s of %s: got %q, %v after %d reads, want %q", permission, user, got, err, cost.Reads, want)
 			}
+		}
+	}
+}
+
+func TestListCandidates_TakesTheArrowIfTheNarrowSideHasTooMany(t *testing.T) {
+	w := newWorld(t, `
+		definition user {}
+		definition organization { relation member: user }
+		definition project {
+			relation organization: organization
+			relation viewer: user
+			relation editor: user
+			permission view = (viewer & organization->member) + (editor & organization->member)
+		}`, `
+		organization:a#member@user:ann
+		organization:b#member@user:ann
+		project:p1#organization@organization:a
+		project:p2#organization@organization:a
+		project:p3#organization@organization:b
+		project:p4#organization@organization:b
+		project:p1#viewer@user:ann
+		project:p2#viewer@user:ann
+		project:p3#editor@user:ann`)
+	for limit, want := range map[int][]string{3: {"p1", "p2", "p3"}, 2: {"a", "b"}, 1: nil} {
+		q := &ObjectsQuestion{Type: "project", Permission: "view", Subjects: []tuple.Subject{{Type: "user", ID: "ann"}}, Now: w.now}
+		candidates, _, err := w.graph.ListCandidates(t.Context(), w.view(), q, []string{"organization"}, limit)
+		var got []string
+		for _, c := range candidates.All {
+			got = append(got, c.Subject.ID)
+		}
+		slices.Sort(got)
+		if err != nil || !slices.Equal(got, want) || candidates.TooMany != (want == nil) {
+			t.Errorf("limit %d: got %+v, %v, want %q", limit, candidates, err, want)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package oracle_test
 
 import (
+	"math"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -28,15 +29,15 @@ func (n *coverage) compare(w *world) {
 				q.Object.Type, q.Permission = d.Name, rel.Name
 				c := testCase{w.Schema, w.Tuples[rev], q}
 				found := map[graph.Candidate]bool{}
-				_, err := w.Graph.ListCandidates(w.T.Context(), v, &graph.ObjectsQuestion{
+				candidates, _, err := w.Graph.ListCandidates(w.T.Context(), v, &graph.ObjectsQuestion{
 					Type: d.Name, Permission: rel.Name, Subjects: q.Subjects, Context: q.Context, Contextual: q.Contextual, Now: q.Now,
-				}, through, func(c graph.Candidate) bool {
+				}, through, math.MaxInt)
+				for _, c := range candidates.All {
 					if found[c] || c.Relation != "" && !slices.Contains(through, c.Relation) {
 						w.T.Fatalf("seed %d: got the candidate %v, want each one once and only through %v", w.Seed, c, through)
 					}
 					found[c] = true
-					return true
-				})
+				}
 				if err != nil {
 					w.T.Fatalf("seed %d: %v", w.Seed, err)
 				}
