@@ -115,7 +115,8 @@ type WriteResult struct {
 //
 // If a server fails or the outcome is unknown, Write repeats the request with the same request ID until
 // ctx ends, or for Config.Timeout if ctx has no deadline. After an *Error with ReasonUnknownOutcome, the
-// change may or may not take effect. After any other error, it does not take effect.
+// change may or may not take effect. After any other error, this call has no effect, but an earlier call
+// with the same RequestID may have had one.
 func (c *Client) Write(ctx context.Context, r WriteRequest) (WriteResult, error) {
 	message := c.writeMessage(&r)
 	reply := new(pb.WriteResponse)

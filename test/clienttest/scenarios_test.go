@@ -3,10 +3,13 @@
 package clienttest
 
 import (
+	"bufio"
 	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -190,6 +193,9 @@ var httpScenarios = []scenario{
 			{403, `{"decision": "DECISION_ALLOWED"}`, "check plan view ann", "error"},
 			{307, "", "check plan view ann", "error"},
 			{413, "<html>", "write create plan ann", "error"},
+			{200, "{}", "write create plan ann", "error UNKNOWN_OUTCOME"},
+			{200, "", "purge plan", "error UNKNOWN_OUTCOME"},
+			{200, "{}\n", "purge plan", "error UNKNOWN_OUTCOME"},
 		} {
 			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				w.Header().Set("Location", "http://"+s.proxy.addrs[0]+r.URL.Path)
@@ -200,6 +206,26 @@ var httpScenarios = []scenario{
 			s.want(c.command, c.want)
 			server.Close()
 		}
+	}},
+	{"AShortenedAnswerHidesNoCandidates", func(s *session) {
+		// These are more candidates than one message of a stream holds.
+		var tuples []string
+		for i := range 1500 {
+			tuples = append(tuples, fmt.Sprintf("document:d%04d#viewer@user:ann", i))
+		}
+		s.store(tuples...)
+		proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: s.proxy.addrs[0]})
+		proxy.ModifyResponse = func(r *http.Response) error {
+			defer r.Body.Close()
+			firstLine, _ := bufio.NewReader(r.Body).ReadString('\n') // A response without a line break stays whole.
+			r.Body = io.NopCloser(strings.NewReader(firstLine))
+			r.Header.Del("Content-Length")
+			return nil
+		}
+		server := httptest.NewServer(proxy)
+		defer server.Close()
+		s.want(fmt.Sprint("connect ", s.tenant, " 120 - ", server.URL), "ok")
+		s.want("search ann 2 100 x1/g x2/g x3/g x4/g d0000/g d1499/g", "4 4f [d0000/g,d1499/g false 0 0]")
 	}},
 	{"AnUnknownCertificateIsRefused", func(s *session) {
 		server := httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { s.t.Error("got a request with the key, want none") }))

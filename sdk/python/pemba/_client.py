@@ -137,26 +137,21 @@ class AsyncClient:
         """Returns a filter that matches at least the permitted objects, or None if it would exceed the limit. Most programs use search."""
         call = self._call("PermissionService/ListObjects", tenant)
         fields = codec.encode_object_query(query) | {"through": list(through), "limit": limit}
-        parts: list[wire.ListObjectsResponse] = []
-
-        async def collect(scope: Message) -> None:
-            def from_the_start() -> Message:
-                parts.clear()
-                return scope | fields
-
-            async for part in self._transport.stream(call, from_the_start):
-                parts.append(part)
+        try:
+            # One document is either complete or an error. A stream of candidates has no end mark, so a proxy could shorten it unnoticed.
+            found: wire.ListObjectsResponse = await self._read(call, consistency, contextual, lambda scope: self._transport.unary(call, scope | fields))
+        except PembaError as error:
+            if error.reason == "RESPONSE_TOO_LARGE":
+                return None
+            raise
+        # Without "through", the node sends a plain list, and a cursor at its end means that the limit has cut it short.
+        if found["tooManyCandidates"] or found["cursor"]:
+            return None
 
         def subjects_of(relation: str) -> list[Subject]:
-            return [codec.decode_subject(c["subject"]) for part in parts for c in part["candidates"] if c["relation"] == relation]
+            return [codec.decode_subject(c["subject"]) for c in found["candidates"] if c["relation"] == relation]
 
-        await self._read(call, consistency, contextual, collect)
-        if not parts:
-            raise ended_early()
-        # Without "through", the node sends a plain list, and a cursor at its end means that the limit has cut it short.
-        if parts[-1]["tooManyCandidates"] or parts[-1]["cursor"]:
-            return None
-        ids = [listed["id"] for part in parts for listed in part["objects"]] + [subject.id for subject in subjects_of("")]
+        ids = [listed["id"] for listed in found["objects"]] + [subject.id for subject in subjects_of("")]
         return Candidates(ids, {relation: subjects_of(relation) for relation in through})
 
     async def search(
@@ -217,7 +212,8 @@ class AsyncClient:
         """Changes up to 10,000 tuples atomically and durably.
 
         If a node fails, the client repeats the request with the same request ID, so it takes effect once. After the reason UNKNOWN_OUTCOME,
-        and after a cancellation, the change may or may not take effect. After any other error, it does not.
+        and after a cancellation, the change may or may not take effect. After any other error, this call has no effect, but an earlier
+        call with the same request ID may have had one.
 
         Args:
             create: Tuples to add. The write fails if one of them exists.
@@ -244,6 +240,8 @@ class AsyncClient:
             id = request_id or _new_request_id(time.time() + self._clock_offset)
             try:
                 response: wire.WriteResponse = await self._transport.unary(call, request | {"requestId": id})
+                if not response.get("token") or "counts" not in response:
+                    raise ended_early()
                 break
             except PembaError as error:
                 if call.may_have_applied and not is_conclusive(error):

@@ -24,8 +24,8 @@ _MIN_BACKOFF, _MAX_BACKOFF = 0.02, 1.0
 # These errors occur before a request is sent.
 _NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)
 
-# These errors end an attempt. A ValueError means that the response is not JSON.
-_FAILURES = (PembaError, httpx.RequestError, OSError, ValueError)
+# These errors end an attempt. A ValueError or a KeyError means that the response is not a node's JSON.
+_FAILURES = (PembaError, httpx.RequestError, OSError, ValueError, KeyError)
 
 
 @dataclass
@@ -40,7 +40,7 @@ class Call:
     headers: dict[str, str] = field(default_factory=dict)
     # "once" makes no further attempt after one that may have taken effect. "forever" ignores the timeout and waits for the rate limit.
     repeat: Literal["until_timeout", "once", "forever"] = "until_timeout"
-    # The transport sets this if an attempt has failed but may have taken effect.
+    # The transport sets this once an attempt may have taken effect.
     may_have_applied: bool = False
 
 
@@ -108,7 +108,6 @@ class Transport:
                         for line in map(json.loads, lines):
                             if "result" not in line:
                                 raise failure_error(rounds.url, line["error"])
-                            call.may_have_applied = True
                             yield line["result"]
                             rounds.restart()
                 if not rest and call.repeat != "forever":
@@ -130,6 +129,7 @@ class Transport:
             async for status, chunk in parts:
                 if status != 200:
                     raise response_error(rounds.url, status, chunk + b"".join([more async for _, more in parts]))
+                call.may_have_applied = True
                 yield chunk
 
 

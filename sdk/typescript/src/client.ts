@@ -191,22 +191,17 @@ export class Client {
     { through = [], limit = 10_000, ...options }: QueryOptions & { through?: readonly string[]; limit?: number } = {},
   ): Promise<Candidates | undefined> {
     const fields = { ...model.encodeObjectQuery(query), through, limit };
-    let parts: wire.ListObjectsResponse[] = [];
-    await this.#read("PermissionService/ListObjects", options, async ({ call, request }) => {
-      const fromTheStart = () => {
-        parts = [];
-        return { ...request, ...fields };
-      };
-      for await (const part of this.#transport.stream<wire.ListObjectsResponse>(call, fromTheStart)) parts.push(part);
+    // One document is either complete or an error. A stream of candidates has no end mark, so a proxy could shorten it unnoticed.
+    const found = await this.#read("PermissionService/ListObjects", options, ({ call, request }) =>
+      this.#transport.unary<wire.ListObjectsResponse>(call, { ...request, ...fields })).catch((error: unknown) => {
+      if (error instanceof PembaError && error.reason === "RESPONSE_TOO_LARGE") return undefined;
+      throw error;
     });
-    const last = parts.at(-1);
-    if (!last) throw endedEarly();
     // Without "through", the node sends a plain list, and a cursor at its end means that the limit has cut it short.
-    if (last.tooManyCandidates || last.cursor) return undefined;
-    const candidates = parts.flatMap((part) => part.candidates);
-    const subjectsOf = (relation: string) => candidates.filter((c) => c.relation === relation).map((c) => model.decodeSubject(c.subject!));
+    if (!found || found.tooManyCandidates || found.cursor) return undefined;
+    const subjectsOf = (relation: string) => found.candidates.filter((c) => c.relation === relation).map((c) => model.decodeSubject(c.subject!));
     return {
-      ids: [...parts.flatMap((part) => part.objects), ...subjectsOf("")].map((object) => object.id),
+      ids: [...found.objects, ...subjectsOf("")].map((object) => object.id),
       subjects: Object.fromEntries(through.map((relation) => [relation, subjectsOf(relation)])),
     };
   }
@@ -218,18 +213,20 @@ export class Client {
 
   /**
    * Changes tuples atomically and durably. If a node fails, the client repeats the request with the same request ID, so it
-   * takes effect once. After the reason UNKNOWN_OUTCOME, the change may or may not take effect. After any other error, it does not.
+   * takes effect once. After the reason UNKNOWN_OUTCOME, the change may or may not take effect. After any other error, this
+   * call has no effect, but an earlier call with the same request ID may have had one.
    */
   async write(write: Write, options: CallOptions = {}): Promise<WriteResult> {
     const { reason, requestId: givenId, ...change } = write;
     const call: Call = { ...this.#call("TupleService/Write", options), headers: reasonHeader(reason) };
     const request = { tenant: call.tenant, ...encodeWrite(change) };
-    for (let mayAdjustClock = givenId === undefined; ; mayAdjustClock = false) {
-      const requestId = givenId ?? newRequestId(Date.now() + this.#clockOffsetMs);
+    for (let mayAdjustClock = !givenId; ; mayAdjustClock = false) {
+      const requestId = givenId || newRequestId(Date.now() + this.#clockOffsetMs);
       try {
         const { token, counts } = await this.#transport.unary<wire.WriteResponse>(call, { ...request, requestId });
+        if (!token || !counts) throw endedEarly();
         this.#tokens?.record(call.tenant, token);
-        const { created, changed, deleted, unchanged } = counts!;
+        const { created, changed, deleted, unchanged } = counts;
         return { token, created: Number(created), changed: Number(changed), deleted: Number(deleted), unchanged: Number(unchanged) };
       } catch (error) {
         if (!(error instanceof PembaError)) throw error;
@@ -262,7 +259,7 @@ export class Client {
         }
         deleted += Number(last?.deleted);
         if (last?.complete) return { deleted, token: last.token };
-        if (!last || last.deleted === "0") throw endedEarly();
+        if (!Number(last?.deleted)) throw endedEarly();
       }
     } catch (error) {
       throw error instanceof PembaError && call.mayHaveApplied ? unknownOutcome(error, "repeat the deletion to delete the rest") : error;
@@ -304,10 +301,11 @@ export class Client {
   }
 
   /** Runs a read with its consistency. If that is the token of a write and the cluster refuses it, the read runs again with "latest". */
-  async #read<T>(method: string, { consistency, contextual, ...options }: QueryOptions, run: (read: Read) => Promise<T>): Promise<T> {
+  async #read<T>(method: string, { consistency, contextual = [], ...options }: QueryOptions, run: (read: Read) => Promise<T>): Promise<T> {
     const call = this.#call(method, options);
     const { tenant } = call;
-    const contextualTuples = contextual?.length ? contextual.map(model.encodeTuple) : undefined;
+    const tuples = contextual.map(model.encodeTuple);
+    const contextualTuples = tuples.length > 0 ? tuples : undefined;
     const runAt = (at: Consistency) => run({ call, request: { tenant, contextualTuples, consistency: model.encodeConsistency(at) } });
     if (consistency !== undefined) return runAt(consistency);
     const token = this.#tokens?.newest(tenant);

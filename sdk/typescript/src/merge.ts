@@ -51,7 +51,7 @@ export class Merger {
     }
   }
 
-  /** Returns undefined if the node refuses the batch, because the refusal may be about only one of its checks. */
+  /** Returns undefined if the batch cannot be encoded or is refused, because the fault may lie in only one of its checks. */
   async #sendBatch(scope: Scope, waiters: Waiter[]): Promise<wire.BatchCheckResponse | undefined> {
     // The header makes the node refuse an expensive check, which would delay the others.
     const call = { method: "PermissionService/BatchCheck", tenant: scope.tenant, timeoutMs: this.timeoutMs, headers: { "pemba-cheap-only": "1" } };
@@ -60,8 +60,8 @@ export class Merger {
       return response.results?.length === waiters.length ? response : undefined;
     } catch (error) {
       // After a temporary error, the time is up.
-      if (error instanceof PembaError && !error.isTemporary) return undefined;
-      throw error;
+      if (error instanceof PembaError && error.isTemporary) throw error;
+      return undefined;
     }
   }
 

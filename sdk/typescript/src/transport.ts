@@ -21,7 +21,7 @@ export interface Call {
   readonly headers?: Record<string, string>;
   /** "once" makes no further attempt after one that may have taken effect. "forever" ignores the timeout and waits for the rate limit. */
   readonly repeat?: "once" | "forever";
-  /** The transport sets this if an attempt has failed but may have taken effect. */
+  /** The transport sets this once an attempt may have taken effect. */
   mayHaveApplied?: boolean;
 }
 
@@ -71,7 +71,6 @@ export class Transport {
         for await (const line of lines(await this.#post(attempt, body, "application/x-ndjson"))) {
           const { result, error }: { result?: Message; error?: Failure } = JSON.parse(line);
           if (!result) throw failureError(attempt.url, error!);
-          call.mayHaveApplied = true;
           // The consumer may take any time.
           attempt.pause();
           yield result;
@@ -96,6 +95,7 @@ export class Transport {
     // A redirect could take the request to a machine that the caller has not named.
     const response = await (0, this.#fetch)(`${url}/pemba.v1.${call.method}`, { method: "POST", headers, body, signal, redirect: "manual" });
     if (response.status !== 200) throw responseError(url, response.status, await response.text());
+    call.mayHaveApplied = true;
     return response;
   }
 }

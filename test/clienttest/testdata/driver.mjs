@@ -97,6 +97,8 @@ const commands = {
       () => client.check(check, { consistency: { atLeast: undefined } }),
       () => client.check(check, { consistency: null }),
       () => client.check(check, { tenant: "" }),
+      () => client.check(check, { contextual: tuple }),
+      () => client.check(check, { contextual: new Set([tuple]) }),
       () => client.check({ ...check, context: { hour: NaN } }),
       () => client.write({ touch: [{ ...tuple, expiry: new Date() }] }),
       () => client.write({ touch: [{ ...tuple, caveat: { name: "on_duty", contxt: {} } }] }),
@@ -109,7 +111,13 @@ const commands = {
     ]) {
       if ((await Promise.resolve().then(mistake).catch(describe)) !== "refused") return `accepted ${mistake}`;
     }
-    return "refused";
+    // A mistake in one check must not fail those that share its request.
+    const [neighbour, mistake] = await Promise.all([check, { ...check, object: documentOf(1n) }].map((c) => client.check(c).catch(describe)));
+    if (neighbour !== false || mistake !== "refused") return `merged ${neighbour} ${mistake}`;
+    // Without a request ID, a repeated write could take effect twice.
+    const offline = new Client({ urls: ["http://127.0.0.1:1"], fetch: async () => new Response("{}") });
+    const { requestId } = await offline.write({ touch: [tuple], requestId: "" }).catch((error) => error);
+    return requestId ? "refused" : "sent an empty request ID";
   },
 };
 
