@@ -342,6 +342,16 @@ func TestFollower_ComparesARelationInFullWhileItsMarksAreDoubtful(t *testing.T) 
 	}
 }
 
+func TestFollower_ComparesARelationInFullIfItsQueryDependsOnTheTime(t *testing.T) {
+	s := newShop(t)
+	s.install(strings.Replace(shopFile, ", expires FROM viewers", " FROM viewers WHERE expires > now()", 1))
+	f, _ := s.follow(FollowerConfig{})
+	s.exec(`INSERT INTO viewers VALUES ('a', 'ann', now() + '2s'), ('a', 'bob', 'infinity')`)
+	harness.Must(s.token())
+	s.await("doc:a#viewer@user:bob")
+	s.awaitFaults(f)
+}
+
 func TestFollower_RevokesInOtherRelationsWhileAQueryFails(t *testing.T) {
 	for name, c := range map[string]struct{ migration, repair string }{
 		"a renamed column":   {`ALTER TABLE bans RENAME who TO person`, `ALTER TABLE bans RENAME person TO who`},

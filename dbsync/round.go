@@ -156,6 +156,9 @@ func (r *round) noteReport(relation syncfile.Relation, report postgres.Report) {
 		r.faults = append(r.faults, Fault{FaultTriggers, doubt.Error()})
 		r.addStale(relation.Shape)
 	}
+	if report.DependsOnTime {
+		r.addStale(relation.Shape)
+	}
 }
 
 // addStale makes the relation with a shape stale, and adds some faults to it.

@@ -16,8 +16,10 @@ type Report struct {
 	// KeyErr says that a key is not proved, and TriggerErr that a trigger is missing or wrong. In both cases, the
 	// query returns the right rows, but the marks may lack changes.
 	KeyErr, TriggerErr error
-	Warnings           []string
-	Columns            Columns
+	// DependsOnTime says that the result of the query can change without any commit.
+	DependsOnTime bool
+	Warnings      []string
+	Columns       Columns
 }
 
 // Doubt returns the reason why the marks may lack changes, or nil.

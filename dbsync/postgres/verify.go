@@ -198,7 +198,9 @@ func (v *verifier) verifyFunctions(ctx context.Context, tree string) error {
 		return setupErrorf("the query uses TABLESAMPLE or a value of the session such as CURRENT_USER, so the tables do not determine its result; remove that part")
 	}
 	if dependsOnTime {
-		v.warnf("the query depends on the current time, whose passing only a whole comparison notices; return the time as the column expires instead")
+		v.report.DependsOnTime = true
+		v.warnf("the query depends on the current time, so it is compared in full every few seconds, and all grants wait for that; " +
+			"return the time as the column expires instead")
 	}
 	return nil
 }
