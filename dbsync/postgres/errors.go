@@ -17,7 +17,7 @@ import (
 
 var (
 	// ErrChanged means that the result of Load is out of date.
-	ErrChanged = errors.New("the database has restarted, or the definition of the sync has changed")
+	ErrChanged = errors.New("the database has restarted, the definition of the sync has changed, or its table of marks was truncated or rewritten")
 	// ErrFenced means that another follower has taken over, or that the database was restored.
 	ErrFenced = errors.New("another follower has taken over, or the database was restored")
 	// ErrStalled means that a follower has given up its lease, because it has read and written nothing for too long.

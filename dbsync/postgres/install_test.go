@@ -127,6 +127,7 @@ func TestInstallSQL_IsIdempotentAndSeparatesSyncs(t *testing.T) {
 	_, err = pgtest.TryQuery(t.Context(), second.FollowerURL, "DELETE FROM pemba_shop.marks")
 	wantErrorText(t, "deleting the marks of another sync", err, "permission denied")
 	installSync(t, d, shop.file)
+	shop.wantMarks("after the second installation", "all")
 	shop.app("INSERT INTO memberships VALUES (1, 'ann')")
 	shop.wantMarks("in the first sync", "1")
 	other.wantMarks("in the second sync", "1")

@@ -31,9 +31,11 @@ func (db *DB) storedDefinition() string {
 		WHERE nspname = ` + literal(schemaOf(db.name)) + ` AND proname = 'definition' AND pronargs = 0)`
 }
 
-// currentVersion returns an SQL expression whose value changes with the definition, and when the server restarts.
+// currentVersion returns an SQL expression whose value changes with the definition, when the server restarts, and when the
+// marks are truncated. It ignores the snapshot for the marks, as TRUNCATE does.
 func (db *DB) currentVersion() string {
-	return "concat(" + serverRun + ", ' ', encode(sha256(textsend(" + db.storedDefinition() + ")), 'hex'))"
+	return fmt.Sprintf("concat_ws(' ', %s, pg_relation_filenode(%s), encode(sha256(textsend(%s)), 'hex'))",
+		serverRun, literal(db.schema+".marks"), db.storedDefinition())
 }
 
 func (db *DB) notInstalled() error {

@@ -19,6 +19,8 @@ type layout struct {
 	partitioned []string
 	// enums holds the OIDs of the enum types that the query uses, and composites those of the relations of its composite types.
 	enums, composites []string
+	// functions and operators hold the OIDs of those that the query calls.
+	functions, operators []string
 	// locks holds the statement that locks the listed tables and the views.
 	locks string
 	// names is the value of currentNames.
@@ -39,7 +41,7 @@ func withFamily(oids string) string {
 // newLayout describes the query that v has accepted.
 func (v *verifier) newLayout(ctx context.Context) (*layout, error) {
 	s := v.snapshot
-	l := &layout{report: v.report, query: v.query, hasPolicies: v.hasPolicies}
+	l := &layout{report: v.report, query: v.query, hasPolicies: v.hasPolicies, functions: v.functions, operators: v.operators}
 	for _, e := range v.relations {
 		l.tables = append(l.tables, e.oid)
 		if e.kind == partitionedTableKind {
@@ -163,7 +165,7 @@ func (s *Snapshot) compareLayouts(ctx context.Context, isPatient bool) error {
 	return nil
 }
 
-// A catalog describes tables and types. Its keys are OIDs, with the prefix "table ", "file ", "enum " or "composite ".
+// A catalog describes the objects of the database. Its keys are OIDs, with a prefix such as "table ", "file " or "enum ".
 type catalog map[string]string
 
 // describe returns the values that layout.fingerprint and layout.files have in c. files is never empty.
@@ -175,17 +177,21 @@ func (c catalog) describe(l *layout) (fingerprint, files string) {
 		}
 		return strings.Join(values, ",")
 	}
-	return join("table ", l.tables) + join("enum ", l.enums) + join("composite ", l.composites), join("file ", l.tables)
+	types := join("enum ", l.enums) + join("composite ", l.composites)
+	calls := join("function ", l.functions) + join("operator ", l.operators)
+	return join("table ", l.tables) + types + calls, join("file ", l.tables)
 }
 
 // readCatalog describes everything that the layouts depend on, with one statement.
 //
 // It uses the xmin of catalog rows instead of their content. So it also notices a trigger that was
-// disabled and enabled again, and an ALTER TABLE that rewrote a column without changing its type.
+// disabled or replaced only briefly, and an ALTER TABLE that rewrote a column without changing its type.
+// A function or an operator is described by all that have its name, because a new one may fit the arguments better.
 func (s *Snapshot) readCatalog(ctx context.Context, layouts ...*layout) (catalog, error) {
-	var tables, enums, composites []string
+	var tables, enums, composites, functions, operators []string
 	for _, l := range layouts {
 		tables, enums, composites = append(tables, l.tables...), append(enums, l.enums...), append(composites, l.composites...)
+		functions, operators = append(functions, l.functions...), append(operators, l.operators...)
 	}
 	rows, err := s.run(ctx, fmt.Sprintf(`
 		SELECT 'table ', c.oid, sha256(textsend(ROW(
@@ -197,13 +203,17 @@ func (s *Snapshot) readCatalog(ctx context.Context, layouts ...*layout) (catalog
 			ARRAY(SELECT xmin FROM pg_rewrite WHERE ev_class = c.oid ORDER BY rulename),
 			ARRAY(SELECT xmin FROM pg_policy WHERE polrelid = c.oid ORDER BY polname),
 			ARRAY(SELECT indexrelid FROM pg_index WHERE indrelid = c.oid AND indisunique AND indisvalid ORDER BY 1),
-			ARRAY(SELECT ROW(xmin, (SELECT hashtext(prosrc) FROM pg_proc WHERE oid = tgfoid))
+			ARRAY(SELECT ROW(xmin, (SELECT p.xmin FROM pg_proc p WHERE p.oid = tgfoid))
 				FROM pg_trigger WHERE tgrelid = c.oid AND starts_with(tgname, %s) ORDER BY tgname)
 		)::text))::text, relfilenode
 		FROM pg_class c WHERE c.oid = ANY (%s)
 		UNION ALL SELECT 'enum ', enumtypid, array_agg(xmin ORDER BY oid)::text, 0 FROM pg_enum WHERE enumtypid = ANY (%s) GROUP BY 2
-		UNION ALL SELECT 'composite ', attrelid, array_agg(xmin ORDER BY attnum)::text, 0 FROM pg_attribute WHERE attrelid = ANY (%s) GROUP BY 2`,
-		literal(triggerPrefix(s.db.name)), array(tables, "oid"), array(enums, "oid"), array(composites, "oid")))
+		UNION ALL SELECT 'composite ', attrelid, array_agg(xmin ORDER BY attnum)::text, 0 FROM pg_attribute WHERE attrelid = ANY (%s) GROUP BY 2
+		UNION ALL SELECT 'function ', f.oid, ARRAY(SELECT xmin FROM pg_proc WHERE proname = f.proname ORDER BY oid)::text, 0
+			FROM pg_proc f WHERE f.oid = ANY (%s)
+		UNION ALL SELECT 'operator ', o.oid, ARRAY(SELECT xmin FROM pg_operator WHERE oprname = o.oprname ORDER BY oid)::text, 0
+			FROM pg_operator o WHERE o.oid = ANY (%s)`,
+		literal(triggerPrefix(s.db.name)), array(tables, "oid"), array(enums, "oid"), array(composites, "oid"), array(functions, "oid"), array(operators, "oid")))
 	c := catalog{}
 	for _, row := range rows {
 		c[row[0]+row[1]] = row[2]

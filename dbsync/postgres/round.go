@@ -97,9 +97,10 @@ func (db *DB) Begin(ctx context.Context) (*Round, error) {
 
 func (r *Round) readMarks(ctx context.Context) error {
 	db := r.db
-	// The statistics of a queue are always out of date, so the planner has to be told to use the index.
-	rows, err := r.run(ctx, fmt.Sprintf("SELECT pg_current_snapshot(), %s FROM %s.state WHERE %s; SET LOCAL enable_seqscan = off",
-		db.currentVersion(), db.schema, db.hasFence()))
+	// The lock keeps TRUNCATE from removing marks after the version has been read. The statistics of a queue are
+	// always out of date, so the planner has to be told to use the index.
+	rows, err := r.run(ctx, fmt.Sprintf(`LOCK %[1]s.marks IN ACCESS SHARE MODE;
+		SELECT pg_current_snapshot(), %[2]s FROM %[1]s.state WHERE %[3]s; SET LOCAL enable_seqscan = off`, db.schema, db.currentVersion(), db.hasFence()))
 	switch {
 	case err != nil:
 		return err

@@ -109,3 +109,12 @@ func TestRound_TurnsTooManyMarksIntoAll(t *testing.T) {
 	f.database.Exec(t, "INSERT INTO pemba_shop.marks (source, key) SELECT 'users(id)', i || repeat('x', 1 << 20) FROM generate_series(1, 17) i")
 	f.wantMarks("with long keys", "all")
 }
+
+func TestRound_NoticesThatTheMarksWereTruncated(t *testing.T) {
+	f := newFollower(t, shopTables, shopFile)
+	f.database.Exec(t, "DELETE FROM users; TRUNCATE pemba_shop.marks")
+	_, err := f.Begin(t.Context())
+	wantError(t, "Begin", err, postgres.ErrChanged)
+	f.register()
+	f.wantMarks("after the next registration", "")
+}

@@ -201,15 +201,15 @@ func TestSnapshot_NoticesChangesThatLeaveNoMarks(t *testing.T) {
 		CREATE VIEW v AS TABLE m; GRANT SELECT ON v TO PUBLIC`, fileOf("SELECT t AS object, u AS subject FROM v", "m: {object: t}"))
 	f.app("INSERT INTO m VALUES (1, 'ann')")
 	f.wantMarks("at the start", "1")
-	for _, harmless := range []string{
-		"VACUUM m", "ANALYZE m", "GRANT SELECT ON m TO PUBLIC", "CREATE TABLE other ()", postgres.InstallSQL(f.file, f.database.FollowerRole),
-	} {
+	for _, harmless := range []string{"VACUUM m", "ANALYZE m", "GRANT SELECT ON m TO PUBLIC", "CREATE TABLE other ()"} {
 		f.database.Exec(t, harmless)
 		f.wantMarks(harmless, "")
 	}
 	name := f.database.Query(t, "SELECT min(tgname) FROM pg_trigger WHERE tgrelid = 'low'::regclass")
 	for _, change := range []string{
 		"ALTER TABLE low DISABLE TRIGGER " + name + "; DELETE FROM low; ALTER TABLE low ENABLE ALWAYS TRIGGER " + name,
+		"CREATE OR REPLACE FUNCTION pemba_shop." + name + "() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END'; DELETE FROM low;" +
+			f.database.Query(t, "SELECT pg_get_functiondef('pemba_shop."+name+"'::regproc)"),
 		"ALTER TABLE m DETACH PARTITION low",
 		"ALTER TABLE m ATTACH PARTITION low FOR VALUES FROM (0) TO (10)",
 		"DROP TABLE high0",
@@ -223,5 +223,18 @@ func TestSnapshot_NoticesChangesThatLeaveNoMarks(t *testing.T) {
 		f.database.Exec(t, change)
 		f.wantMarks(change, "all")
 		f.wantMarks("in the next round", "")
+	}
+}
+
+func TestSnapshot_NoticesNewOverloads(t *testing.T) {
+	for _, overload := range []string{
+		"CREATE FUNCTION lower(varchar) RETURNS text LANGUAGE sql AS 'SELECT NULL::text'",
+		"CREATE OPERATOR <> (LEFTARG = varchar, RIGHTARG = varchar, FUNCTION = never)",
+	} {
+		f := newFollower(t, "CREATE TABLE m (t integer, u varchar)", fileOf("SELECT t AS object, lower(u) AS subject FROM m WHERE u <> 'x'", "m: {object: t}"))
+		f.database.Exec(t, "CREATE FUNCTION never(varchar, varchar) RETURNS boolean LANGUAGE sql AS 'SELECT false'")
+		f.wantMarks("after an unrelated function", "")
+		f.database.Exec(t, overload)
+		wantErrorText(t, overload, report(t, f.DB).Err, "user-defined function")
 	}
 }

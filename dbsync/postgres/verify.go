@@ -42,9 +42,9 @@ type verifier struct {
 	hasPolicies bool
 	// relations holds the tables and views that the query reads or lists.
 	relations []catalogEntry
-	// types holds the OIDs of the types of the query's expressions.
-	types  []string
-	report Report
+	// types, functions and operators hold the OIDs of those in the query's expressions.
+	types, functions, operators []string
+	report                      Report
 }
 
 func (v *verifier) warnf(format string, args ...any) {
@@ -73,10 +73,10 @@ func (v *verifier) verify(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	v.types, v.functions, v.operators = captures(typeField, tree), captures(functionField, tree), captures(operatorField, tree)
 	if err := v.verifyFunctions(ctx, tree); err != nil {
 		return err
 	}
-	v.types = captures(typeField, tree)
 	read, err := v.catalog(ctx, "SELECT unnest("+array(captures(relationField, tree), "oid")+")")
 	if err != nil {
 		return err
@@ -148,6 +148,7 @@ var (
 	relationField = regexp.MustCompile(`:relid\s+(\d+)`)
 	typeField     = regexp.MustCompile(`:(?:var|const|result)type\s+(\d+)`)
 	functionField = regexp.MustCompile(`:(?:funcid|opfuncid|aggfnoid|winfnoid)\s+(\d+)`)
+	operatorField = regexp.MustCompile(`:opno\s+(\d+)`)
 	// The operations 0 to 8 are CURRENT_DATE and the like. The others are CURRENT_USER and the like.
 	timeValue    = regexp.MustCompile(`\{SQLVALUEFUNCTION\s+:op\s+[0-8]\s`)
 	sessionValue = regexp.MustCompile(`\{SQLVALUEFUNCTION\s+:op\s+(9|\d\d)\s|\{TABLESAMPLECLAUSE`)
@@ -177,7 +178,7 @@ func (v *verifier) verifyFunctions(ctx context.Context, tree string) error {
 	// so its declaration is trusted. The operators of citext and ltree are examples.
 	rows, err := v.snapshot.run(ctx, `
 		SELECT proname || '(' || oidvectortypes(proargtypes) || ')', provolatile, p.oid < 16384, lanname IN ('c', 'internal') AND prokind = 'f'
-		FROM pg_proc p JOIN pg_language l ON l.oid = prolang WHERE p.oid = ANY (`+array(captures(functionField, tree), "oid")+") ORDER BY 1")
+		FROM pg_proc p JOIN pg_language l ON l.oid = prolang WHERE p.oid = ANY (`+array(v.functions, "oid")+") ORDER BY 1")
 	if err != nil {
 		return err
 	}
