@@ -63,6 +63,7 @@ func RemoveSQL(file *syncfile.File) string { return fill(removeScript, file.Name
 
 // fill replaces the placeholders for the names of a sync, and those in pairs.
 func fill(script, sync string, pairs ...string) string {
+	pairs = append(pairs, "{{is installed}}", "EXISTS "+storedDefinition(sync))
 	pairs = append(pairs, "{{name}}", sync, "{{schema}}", identifier(schemaOf(sync)), "{{schema name}}", literal(schemaOf(sync)))
 	return strings.NewReplacer(pairs...).Replace(script)
 }

@@ -31,7 +31,10 @@ BEGIN
     RAISE 'the schema % belongs to the role %, which owns neither the database nor a listed table', home, item.owner::regrole
       USING HINT = 'If you trust that role, apply this statement as that role. Otherwise drop the schema.';
   END IF;
-  IF to_regclass(format('%I.marks', home)) IS NULL THEN
+  IF NOT {{is installed}} THEN
+    IF EXISTS (SELECT FROM pg_depend JOIN pg_namespace n ON n.oid = refobjid WHERE refclassid = n.tableoid AND nspname = home AND deptype = 'n') THEN
+      RAISE 'the schema % is not empty, and does not belong to a sync', home USING HINT = 'Give the sync another name.';
+    END IF;
     -- The tables state and lease have one row each.
     CREATE TABLE {{schema}}.state (
       one boolean PRIMARY KEY DEFAULT true CHECK (one),

@@ -186,3 +186,17 @@ func TestInstallSQL_RefusesTheSchemaOfAStranger(t *testing.T) {
 	pgtest.Query(t, d.SuperuserURL, "DROP SCHEMA pemba_shop;"+install+install)
 	d.Exec(t, "CREATE TABLE later PARTITION OF m DEFAULT")
 }
+
+func TestInstallSQL_LeavesTheTablesOfOthersAlone(t *testing.T) {
+	d := pgtest.Shared(t).NewDatabase(t)
+	file := parse(t, shopFile)
+	d.Exec(t, shopTables+"CREATE SCHEMA pemba_shop; CREATE TABLE pemba_shop.marks (pupil text)")
+	_, err := pgtest.TryQuery(t.Context(), d.OwnerURL, postgres.InstallSQL(file, d.FollowerRole))
+	wantErrorText(t, "installing into a schema with a table", err, "is not empty")
+	d.Exec(t, postgres.RemoveSQL(file)+"DROP TABLE pemba_shop.marks")
+
+	installSync(t, d, file)
+	d.Exec(t, "CREATE TABLE pemba_shop.precious ()")
+	_, err = pgtest.TryQuery(t.Context(), d.OwnerURL, postgres.RemoveSQL(file))
+	wantErrorText(t, "removing a schema with another table", err, "contains precious")
+}

@@ -26,16 +26,16 @@ const serverRun = "concat(extract(epoch FROM pg_postmaster_start_time()), ' ', e
 
 // storedDefinition returns an SQL expression for the code of the function that holds the definition. Unlike a call
 // of the function, it obeys the snapshot.
-func (db *DB) storedDefinition() string {
-	return `(SELECT prosrc FROM pg_proc JOIN pg_namespace n ON n.oid = pronamespace
-		WHERE nspname = ` + literal(schemaOf(db.name)) + ` AND proname = 'definition' AND pronargs = 0)`
+func storedDefinition(sync string) string {
+	return `(SELECT prosrc FROM pg_catalog.pg_proc JOIN pg_catalog.pg_namespace n ON n.oid = pronamespace
+    WHERE nspname = ` + literal(schemaOf(sync)) + ` AND proname = 'definition' AND pronargs = 0 AND prosrc ^@ 'SELECT $file_')`
 }
 
 // currentVersion returns an SQL expression whose value changes with the definition, when the server restarts, and when the
 // marks are truncated. It ignores the snapshot for the marks, as TRUNCATE does.
 func (db *DB) currentVersion() string {
 	return fmt.Sprintf("concat_ws(' ', %s, pg_relation_filenode(%s), encode(sha256(textsend(%s)), 'hex'))",
-		serverRun, literal(db.schema+".marks"), db.storedDefinition())
+		serverRun, literal(db.schema+".marks"), storedDefinition(db.name))
 }
 
 func (db *DB) notInstalled() error {
@@ -45,7 +45,7 @@ func (db *DB) notInstalled() error {
 // Load reads the installation, and uses its definition from now on. The errors include *SetupError.
 func (db *DB) Load(ctx context.Context) (Installation, error) {
 	rows, err := db.work.query(ctx, fmt.Sprintf(`SELECT %[1]s, %[2]s, destination, registration IS NOT NULL, compared
-		FROM %[3]s.state, %[3]s.lease WHERE NOT EXISTS (SELECT FROM %[3]s.marks LIMIT 0)`, db.storedDefinition(), db.currentVersion(), db.schema))
+		FROM %[3]s.state, %[3]s.lease WHERE NOT EXISTS (SELECT FROM %[3]s.marks LIMIT 0)`, storedDefinition(db.name), db.currentVersion(), db.schema))
 	if db.isConnected(ctx) && (isSetupError(err) || err == nil && len(rows) == 0) {
 		return Installation{}, db.notInstalled()
 	}
@@ -67,7 +67,7 @@ func (db *DB) Load(ctx context.Context) (Installation, error) {
 
 // Definition returns the definition that the database has stored. It needs no privileges. The errors include *SetupError.
 func (db *DB) Definition(ctx context.Context) (*syncfile.File, error) {
-	rows, err := db.work.query(ctx, "SELECT "+db.storedDefinition())
+	rows, err := db.work.query(ctx, "SELECT "+storedDefinition(db.name))
 	if err != nil {
 		return nil, err
 	}
