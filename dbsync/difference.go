@@ -32,6 +32,8 @@ type Difference struct {
 	isMarked bool
 	// isRevocation says that the repair of the difference can only take access away.
 	isRevocation bool
+	// hasExpired says that Tuple no longer has any effect.
+	hasExpired bool
 	// needsConsent says that the difference is one of too many deletions.
 	needsConsent bool
 

@@ -195,7 +195,7 @@ func TestFollower_HoldsBackGrantsWhileABanIsBad(t *testing.T) {
 	harness.Must(s.token())
 }
 
-func TestFollower_NeedsMaxDeleteOnlyForUnmarkedDeletions(t *testing.T) {
+func TestFollower_NeedsMaxDeleteInTheFirstComparison(t *testing.T) {
 	s := newShop(t)
 	unmarked := numbered("doc:%d#viewer@user:ann", 101)
 	touch(t, s.c, slices.Concat(unmarked, numbered("doc:a#banned@user:%d", 200), []string{"doc:a#viewer@user:old"})...)
@@ -205,10 +205,31 @@ func TestFollower_NeedsMaxDeleteOnlyForUnmarkedDeletions(t *testing.T) {
 	s.wantNoToken(FaultMaxDelete)
 	wantStored(t, s.c, slices.Concat(unmarked, numbered("doc:a#banned@user:%d", 200), []string{"doc:a#banned@user:eve"})...)
 
-	// The 200 bans were held back with their marks, so they still do not count.
 	stop()
-	s.follow(FollowerConfig{MaxDelete: 101})
+	s.follow(FollowerConfig{MaxDelete: 200})
 	wantStored(t, s.c, "doc:a#viewer@user:new", "doc:a#banned@user:eve")
+}
+
+func TestFollower_GuardsMarkedDeletionsThatMayGiveAccess(t *testing.T) {
+	for _, change := range []string{`DELETE FROM bans`, `TRUNCATE bans; INSERT INTO bans VALUES ('1', 'eve')`} {
+		t.Run(change, func(t *testing.T) {
+			s := newShop(t)
+			s.exec(`INSERT INTO bans SELECT i, 'eve' FROM generate_series(1, 200) i`)
+			s.follow(FollowerConfig{})
+			s.exec(change + `; INSERT INTO viewers VALUES ('b', 'new')`)
+			s.wantNoToken(FaultMaxDelete)
+			wantStored(t, s.c, numbered("doc:%d#banned@user:eve", 200)...)
+		})
+	}
+}
+
+func TestFollower_MeasuresMarkedDeletionsAgainstTheWholeRelation(t *testing.T) {
+	s := newShop(t)
+	s.exec(`INSERT INTO bans SELECT i, CASE WHEN i > 2000 THEN 'ann' ELSE 'eve' END FROM generate_series(1, 2101) i`)
+	s.follow(FollowerConfig{})
+	s.exec(`DELETE FROM bans WHERE who = 'ann'`)
+	harness.Must(s.token())
+	wantStored(t, s.c, numbered("doc:%d#banned@user:eve", 2000)...)
 }
 
 func TestFollower_TakesNoMarkOfAWholeRelationForAConfirmation(t *testing.T) {

@@ -60,18 +60,20 @@ func (c *Comparison) remainder(h hold, marks scope) (keep map[tuple.Shape]postgr
 	return keep, unmarked
 }
 
-// A comparison may always delete freeDeletions unmarked tuples of a shape, and freePercent percent of them.
+// A comparison may always delete freeDeletions tuples of a shape, and freePercent percent of them.
 const (
 	freeDeletions = 100
 	freePercent   = 5
 )
 
-// guardDeletions makes the unmarked deletions of a shape wait if there are too many, which suggests a wrong source.
-// Up to maxDelete are always allowed. In the shapes that are in compared, revocations neither count nor wait. The
-// result has an error for each shape whose deletions wait.
+// guardDeletions makes the deletions of a shape wait if there are too many, which suggests a mistake. Up to maxDelete
+// are always allowed. Deletions that cannot give access count and wait only if they have no mark, and their shape is
+// not in compared. The result has an error for each shape whose deletions wait.
 func (c *Comparison) guardDeletions(maxDelete int, compared map[tuple.Shape]bool) map[tuple.Shape]error {
 	isGuarded := func(d *Difference) bool {
-		return d.Kind == Surplus && !d.isMarked && !(d.isRevocation && compared[d.Tuple.Shape()])
+		mayGiveAccess := !d.isRevocation && !d.hasExpired
+		mayExistNowhereElse := !d.isMarked && !compared[d.Tuple.Shape()]
+		return d.Kind == Surplus && (mayGiveAccess || mayExistNowhereElse)
 	}
 	deletions := map[tuple.Shape]int{}
 	for i := range c.Differences {

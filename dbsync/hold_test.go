@@ -77,11 +77,11 @@ func TestRevokes_CountsNarrowerGrantsAndWiderBans(t *testing.T) {
 	}
 }
 
-func TestGuardDeletions_CountsUnmarkedTuplesOfEachShape(t *testing.T) {
+func TestGuardDeletions_CountsTheTuplesOfEachShape(t *testing.T) {
 	viewer, banned := parseShape(t, "doc#viewer@user"), parseShape(t, "doc#banned@user")
 	for _, test := range []struct {
-		unmarked, marked, stored, maxDelete   int
-		areRevocations, isCompared, isRefused bool
+		unmarked, marked, stored, maxDelete                int
+		areRevocations, haveExpired, isCompared, isRefused bool
 	}{
 		{unmarked: 100, stored: 100},
 		{unmarked: 101, stored: 101, isRefused: true},
@@ -90,7 +90,10 @@ func TestGuardDeletions_CountsUnmarkedTuplesOfEachShape(t *testing.T) {
 		{unmarked: 101, stored: 101, areRevocations: true, isCompared: true},
 		{unmarked: 101, stored: 2020},
 		{unmarked: 101, stored: 2019, isRefused: true},
-		{unmarked: 100, marked: 900, stored: 1000},
+		{unmarked: 100, marked: 900, stored: 1000, areRevocations: true},
+		{unmarked: 100, marked: 1, stored: 1000, isRefused: true},
+		{marked: 101, stored: 101, isCompared: true, isRefused: true},
+		{marked: 101, stored: 101, haveExpired: true},
 		{unmarked: 200, stored: 200, maxDelete: 200},
 		{unmarked: 200, stored: 200, maxDelete: 199, isRefused: true},
 		{unmarked: 100, stored: 100, maxDelete: 1},
@@ -104,14 +107,14 @@ func TestGuardDeletions_CountsUnmarkedTuplesOfEachShape(t *testing.T) {
 		}
 		add(100, viewer, Difference{Kind: Surplus})
 		add(500, banned, Difference{Kind: Missing})
-		add(test.marked, banned, Difference{Kind: Surplus, isMarked: true})
+		add(test.marked, banned, Difference{Kind: Surplus, isMarked: true, isRevocation: test.areRevocations, hasExpired: test.haveExpired})
 		add(test.unmarked, banned, Difference{Kind: Surplus, isRevocation: test.areRevocations})
 		waiting := c.guardDeletions(test.maxDelete, map[tuple.Shape]bool{banned: test.isCompared})
-		if got, want := len(c.Differences)-len(c.writable(holdNothing)), len(waiting)*test.unmarked; got != want {
+		if got, want := len(c.Differences)-len(c.writable(holdNothing)), len(waiting)*(test.unmarked+test.marked); got != want {
 			t.Errorf("%+v: got %d differences that wait, want %d", test, got, want)
 		}
 		err := waiting[banned]
-		want := fmt.Sprintf("delete %d of the %d tuples of %s", test.unmarked, test.stored, banned)
+		want := fmt.Sprintf("delete %d of the %d tuples of %s", test.unmarked+test.marked, test.stored, banned)
 		if (err != nil) != test.isRefused || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: got %v", test, err)
 		}

@@ -163,6 +163,7 @@ func (m *matcher) finish(now time.Time, marked keySet) ([]Difference, []BadRow) 
 		d := &differences[i]
 		d.isMarked = marked.covers(pairOf(&d.Tuple))
 		d.isRevocation = m.rules.revokes(d)
+		d.hasExpired = d.Tuple.Expires != 0 && d.Tuple.Expires <= now.UnixNano()
 	}
 	slices.SortFunc(differences, func(a, b Difference) int { return pairOf(&a.Tuple).compare(pairOf(&b.Tuple)) })
 	bad := slices.AppendSeq(slices.Collect(maps.Values(m.bad)), maps.Keys(m.undeclared))

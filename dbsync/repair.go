@@ -16,8 +16,8 @@ import (
 
 // Overrides confirms changes that are usually mistakes. The zero value confirms none.
 type Overrides struct {
-	// MaxDelete lets a comparison delete this number of unmarked tuples of each shape. It may always delete 100
-	// tuples, and 5 % of them. For a follower, revocations count only in the first comparison of a shape.
+	// MaxDelete lets a comparison delete this number of tuples of each shape. It may always delete 100 tuples,
+	// and 5 % of them. For a follower, revocations count only in the first comparison of a shape, and only without a mark.
 	MaxDelete int
 	// AllowNewDatabase accepts another database than that of the sync's last registration.
 	AllowNewDatabase bool

@@ -175,9 +175,13 @@ func (r *round) judge(comparison *Comparison) {
 	r.faults = append(r.faults, r.follower.badRows.faults()...)
 	waiting := comparison.guardDeletions(r.follower.config.MaxDelete, r.compared)
 	for _, shape := range r.file.Shapes() {
-		if err := waiting[shape]; err != nil {
+		switch err := waiting[shape]; {
+		case err != nil && r.read[shape].IsAll:
 			r.addStale(shape, Fault{FaultMaxDelete, err.Error()})
-		} else if r.read[shape].IsAll {
+		case err != nil:
+			// Only a comparison in full knows what share of the tuples these deletions are.
+			r.addStale(shape)
+		case r.read[shape].IsAll:
 			r.compared[shape] = true
 		}
 	}
