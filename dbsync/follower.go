@@ -4,10 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/pemba-authz/pemba/client"
@@ -58,8 +56,8 @@ type Follower struct {
 
 	// hasStarted says that the follower has once reached both sides. From then on, it outlasts wrong setups.
 	hasStarted bool
-	// completeAt is the cluster's time before the snapshot of the last complete round, and reportAt is when the next report is due.
-	completeAt, reportAt time.Time
+	// reportAt is when the next report is due.
+	reportAt time.Time
 	// database identifies the database of the last registration. It is empty before the first one.
 	database string
 	// warnings holds the warnings that have been logged.
@@ -235,24 +233,6 @@ func (f *Follower) readSync(ctx context.Context) (state client.Sync, token strin
 		return client.Sync{}, "", errReleased
 	}
 	return syncs[i], token, nil
-}
-
-// report tells pemba the time of the last complete round and the faults, if that is due. A failure only makes the sync look older.
-func (f *Follower) report(ctx context.Context, fence client.SyncFence, faults []Fault) {
-	if time.Now().Before(f.reportAt) {
-		return
-	}
-	f.reportAt = time.Now().Add(f.config.ReportEvery)
-	report := client.SyncReport{Fence: fence, CompleteAt: f.completeAt}
-	for _, fault := range faults {
-		report.Faults = append(report.Faults, strings.ToValidUTF8(fault.Detail, "?"))
-	}
-	if len(f.badRows) > 0 {
-		report.Faults = append(report.Faults, fmt.Sprintf(`bad rows: %d; "pemba sync diff" lists them`, len(f.badRows)))
-	}
-	if err := f.client.ReportSync(ctx, report); err != nil && ctx.Err() == nil {
-		f.log.Warn("cannot report to pemba", "err", err)
-	}
 }
 
 // sleep waits for d, or until ctx ends.

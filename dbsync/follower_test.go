@@ -431,6 +431,20 @@ func TestFollower_ReportsOnlyTheTimeOfCompleteRounds(t *testing.T) {
 	}
 }
 
+func TestFollower_ReportsNoRoundOfAnEarlierBinding(t *testing.T) {
+	s := newShop(t)
+	f, _ := s.follow(FollowerConfig{ReportEvery: time.Millisecond})
+	harness.NoError(t, s.c.RemoveSync(t.Context(), "", "shop"))
+	harness.Eventually(t, "three failed attempts", func() bool { return f.Status().Errors >= 3 })
+	s.exec(`ALTER TABLE bans RENAME TO old`)
+	boundAt := time.Now()
+	harness.NoError(t, Bind(t.Context(), s.c, "shop", pgconnect.Config{URL: s.db.FollowerURL}))
+	s.awaitFaults(f, FaultQuery)
+	if got, bound := s.state().Age, time.Since(boundAt); got > bound {
+		t.Errorf("got the age %v, want that of the new registration, which is at most %v", got, bound)
+	}
+}
+
 func TestFollower_FollowsTheStoredDefinition(t *testing.T) {
 	s := newShop(t)
 	viewersOnly, _, _ := strings.Cut(shopFile, "  doc#banned@user")

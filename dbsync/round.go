@@ -74,10 +74,10 @@ func (s *session) round(ctx context.Context) error {
 	}
 	s.isUndecided = outcome.Token == "" && outcome.Obstacle == ""
 	if h == holdNothing {
-		f.completeAt = clusterStart
+		s.completeAt = clusterStart
 		f.board.setCurrent(r.start)
 	}
-	f.report(ctx, s.fence, faults)
+	s.report(ctx, faults)
 	r.publish(faults, len(comparison.Differences))
 	return nil
 }

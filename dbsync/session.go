@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pemba-authz/pemba/client"
@@ -64,6 +65,9 @@ type session struct {
 	// retryAt is when the stale relations are compared in full again, and compareAt when all are. compareAt is zero
 	// until the first round has finished.
 	retryAt, compareAt time.Time
+	// completeAt is the cluster's time before the snapshot of the last complete round, if any. A round of an earlier
+	// session does not count, because the destination may have been restored since.
+	completeAt time.Time
 	// isUndecided says that the last round has stored neither a token nor an obstacle.
 	isUndecided bool
 	// workedAt is when there last were marks or callers.
@@ -246,6 +250,25 @@ func (s *session) confirmSchema(ctx context.Context) (token string, err error) {
 	}
 	s.rules = s.rules.at(stored.Time)
 	return stored.Token, nil
+}
+
+// report tells pemba the time of the last complete round and the faults, if that is due. A failure only makes the sync look older.
+func (s *session) report(ctx context.Context, faults []Fault) {
+	f := s.follower
+	if time.Now().Before(f.reportAt) {
+		return
+	}
+	f.reportAt = time.Now().Add(f.config.ReportEvery)
+	report := client.SyncReport{Fence: s.fence, CompleteAt: s.completeAt}
+	for _, fault := range faults {
+		report.Faults = append(report.Faults, strings.ToValidUTF8(fault.Detail, "?"))
+	}
+	if len(f.badRows) > 0 {
+		report.Faults = append(report.Faults, fmt.Sprintf(`bad rows: %d; "pemba sync diff" lists them`, len(f.badRows)))
+	}
+	if err := f.client.ReportSync(ctx, report); err != nil && ctx.Err() == nil {
+		f.log.Warn("cannot report to pemba", "err", err)
+	}
 }
 
 // logBadRows logs the bad rows that are new.
