@@ -26,6 +26,8 @@ var (
 	// These two errors concern one relation, and may soon end by themselves.
 	errBusy         = errors.New("another transaction, such as a migration, has locked one of the tables")
 	errTablesChange = errors.New("a migration is changing the tables, or their privileges")
+
+	errSlow = errors.New("a query has timed out or was cancelled; make it faster, or set a higher statement_timeout for the sync's role")
 )
 
 // A SetupError says that somebody must correct the file, the URL, the privileges or the triggers.
@@ -39,6 +41,7 @@ func setupErrorf(format string, args ...any) error { return &SetupError{fmt.Spri
 const (
 	lockNotAvailable      = "55P03"
 	deadlockDetected      = "40P01"
+	queryCanceled         = "57014"
 	insufficientPrivilege = "42501"
 	unknownDatabase       = "3D000"
 	invalidAuthorization  = "28"
@@ -57,6 +60,8 @@ func queryError(ctx context.Context, err error) error {
 	switch {
 	case server.Code == lockNotAvailable || server.Code == deadlockDetected:
 		return errBusy
+	case server.Code == queryCanceled && ctx.Err() == nil:
+		return errSlow
 	case server.Code == insufficientPrivilege:
 		return setupErrorf(`%s; grant the sync's role SELECT on the views and the listed tables ("pemba sync sql" covers the tables)`, message)
 	case slices.ContainsFunc(setupClasses, func(class string) bool { return strings.HasPrefix(server.Code, class) }):

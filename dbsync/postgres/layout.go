@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 )
 
 // A layout holds what the verification of one relation has learned. It is valid while the fingerprint stays the same.
@@ -30,6 +31,10 @@ type layout struct {
 	fingerprint string
 	// files lists the files of the tables in the previous snapshot. TRUNCATE changes it. It is empty before the first snapshot.
 	files string
+
+	// After a timeout, the query for all rows or the one for keys fails at once until this time. They are separate,
+	// because the revocations of single keys can often continue.
+	allPausedUntil, keysPausedUntil time.Time
 }
 
 // withFamily returns a WITH clause for the table "family", which holds the given OIDs and those of their

@@ -95,6 +95,10 @@ func (db *DB) Begin(ctx context.Context) (*Round, error) {
 	return r, nil
 }
 
+// limitQueries sets a statement timeout unless the role or the URL has one. It is below stallTimeout, so a slow query
+// is the fault of one relation, and does not cost the lease.
+const limitQueries = "SELECT set_config('statement_timeout', '20s', true) WHERE current_setting('statement_timeout') = '0';"
+
 func (r *Round) readMarks(ctx context.Context) error {
 	db := r.db
 	// The lock keeps TRUNCATE from removing marks after the version has been read. The statistics of a queue are
@@ -120,7 +124,7 @@ func (r *Round) readMarks(ctx context.Context) error {
 		r.Marks[shape] = keys
 	}
 	// The savepoint is for ReadableRows.
-	_, err = r.run(ctx, "SET LOCAL enable_seqscan TO DEFAULT; SAVEPOINT before_rows")
+	_, err = r.run(ctx, "SET LOCAL enable_seqscan TO DEFAULT;"+limitQueries+"SAVEPOINT before_rows")
 	return err
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -32,7 +33,7 @@ type Snapshot struct {
 // Without row_security, a query fails if a policy applies to it.
 const beginSnapshot = `BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY;
 	SET LOCAL idle_in_transaction_session_timeout = '30s'; SET LOCAL tcp_user_timeout = '30s';
-	SET LOCAL row_security = off; SET LOCAL jit = off;`
+	SET LOCAL row_security = off; SET LOCAL jit = off; SET LOCAL cursor_tuple_fraction = 1;`
 
 // Both lock timeouts are below the default deadlock_timeout, so in a deadlock with a migration, the follower yields.
 const (
@@ -43,6 +44,13 @@ const (
 // patientAttempts is how often a snapshot waits for a migration before it leaves out the relations that
 // the migration blocks. So short migrations only delay a round, which stays complete.
 const patientAttempts = 4
+
+const (
+	// batchRows is the number of rows that one statement reads of a whole relation.
+	batchRows = 100_000
+	// A query that has timed out is not run again for pauseFactor times its duration, because all relations wait for it.
+	pauseFactor = 5
+)
 
 var errSnapshotClosed = errors.New("the snapshot of the database is closed")
 
@@ -147,7 +155,18 @@ func (s *Snapshot) Rows(ctx context.Context, shape tuple.Shape, keys Keys, visit
 	if r.layout == nil {
 		return r.err
 	}
+	pausedUntil := &r.layout.keysPausedUntil
+	if keys.IsAll {
+		pausedUntil = &r.layout.allPausedUntil
+	}
+	start := time.Now()
+	if start.Before(*pausedUntil) {
+		return fmt.Errorf("%s: %w", s.db.place(r), errSlow)
+	}
 	err := s.rows(ctx, r.layout, keys, visit)
+	if errors.Is(err, errSlow) {
+		*pausedUntil = time.Now().Add(pauseFactor * time.Since(start))
+	}
 	if isTransient(err) {
 		s.db.fail(r, err)
 	}
@@ -163,8 +182,12 @@ func (s *Snapshot) rows(ctx context.Context, l *layout, keys Keys, visit func(Ro
 			return err
 		}
 	}
+	stream := s.stream
+	if keys.IsAll {
+		stream = s.streamInBatches
+	}
 	for _, statement := range l.query.statements(keys) {
-		if err := s.stream(ctx, statement, func(values [][]byte) { visit(decodeRow(values)) }); err != nil {
+		if err := stream(ctx, statement, func(values [][]byte) { visit(decodeRow(values)) }); err != nil {
 			return err
 		}
 	}
@@ -205,6 +228,27 @@ func (s *Snapshot) stream(ctx context.Context, st statement, visit func(values [
 		return queryError(ctx, err)
 	}
 	return nil
+}
+
+// streamInBatches works like stream, for a statement without parameters. The statement timeout applies to each
+// batch, so a query does not fail merely because it has many rows.
+func (s *Snapshot) streamInBatches(ctx context.Context, st statement, visit func(values [][]byte)) error {
+	if err := s.stream(ctx, statement{sql: "DECLARE batches NO SCROLL CURSOR FOR " + st.sql}, visit); err != nil {
+		return err
+	}
+	fetch := statement{sql: fmt.Sprintf("FETCH %d FROM batches", batchRows)}
+	for fetched := batchRows; fetched == batchRows; {
+		fetched = 0
+		err := s.stream(ctx, fetch, func(values [][]byte) {
+			fetched++
+			visit(values)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	_, err := s.run(ctx, "CLOSE batches")
+	return err
 }
 
 // describe parses a statement without running it, and returns its columns.

@@ -238,3 +238,41 @@ func TestSnapshot_NoticesNewOverloads(t *testing.T) {
 		wantErrorText(t, overload, report(t, f.DB).Err, "user-defined function")
 	}
 }
+
+func TestSnapshot_ReadsAllBatchesOfALargeRelation(t *testing.T) {
+	round := newFollower(t, "SELECT", fileOf("SELECT i AS object, 1 AS subject FROM generate_series(1, 200001) i", "")).begin()
+	for range 2 {
+		rows := 0
+		harness.NoError(t, round.Rows(t.Context(), members, postgres.Keys{IsAll: true}, func(postgres.Row) { rows++ }))
+		if rows != 200_001 {
+			t.Errorf("got %d rows, want 200001", rows)
+		}
+	}
+}
+
+func TestRound_LimitsAndPausesASlowQuery(t *testing.T) {
+	const endless = "SELECT count(*) FROM generate_series(1, 100000) a, generate_series(1, 100000) b WHERE a + b > t"
+	f := newFollower(t, "CREATE TABLE m (t integer, u text); INSERT INTO m VALUES (1, 'ann'), (2, 'slow')",
+		fileOf("SELECT t AS object, u AS subject FROM m WHERE u <> 'slow' OR ("+endless+") > 0", "m: {object: t}"))
+	round := f.begin()
+	if got := postgres.Setting(t, round.Snapshot, "statement_timeout"); got != "20s" {
+		t.Errorf("got the statement timeout %s, want 20s", got)
+	}
+	round.Close()
+	f.resign()
+
+	pgtest.Query(t, f.database.FollowerURL, "ALTER ROLE CURRENT_USER SET statement_timeout = '2s'")
+	f = startFollower(t, f.database, f.file)
+	round = f.begin()
+	if got := postgres.Setting(t, round.Snapshot, "statement_timeout"); got != "2s" {
+		t.Errorf("got the statement timeout %s, want that of the role", got)
+	}
+	wantErrorText(t, "the slow query", rowsError(t, round), "timed out")
+	round.Close()
+	f.app("DELETE FROM m WHERE u = 'slow'")
+	round = f.begin()
+	wantErrorText(t, "the query during its pause", rowsError(t, round), "timed out")
+	if got := pairs(t, round.Snapshot, postgres.Keys{Objects: []string{"1"}}); got != "1@ann" {
+		t.Errorf("got the rows %q for a key, want 1@ann", got)
+	}
+}
