@@ -120,12 +120,12 @@ func (m managers) requireUnmanaged(u *Update) *Error {
 }
 
 // requireWriter returns an error unless writer may make all updates of c, according to v. The writer is the
-// name of a sync, or "" for everybody else. Only its manager may write a managed shape.
+// name of a sync, or "" for everybody else. Only its manager may write a managed shape, except during a restore.
 // requireWriter also makes c fail with store.CodeSchemaChanged if the syncs change after v.
 func requireWriter(v store.View, c *store.Command, writer string) error {
 	c.SyncsCheckedAt = v.Revision()
 	m := managersOf(v)
-	if writer == "" && m.isEmpty() {
+	if writer == "" && m.isEmpty() || strings.HasPrefix(v.Tenant(), store.RestoringPrefix) {
 		return nil
 	}
 	for i := range c.Updates {

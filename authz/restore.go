@@ -2,8 +2,10 @@ package authz
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/pemba-authz/pemba/internal/apierr"
@@ -37,6 +39,8 @@ type RestoreRequest struct {
 	// Store is set if the tenant is an OpenFGA store. The models that Stores.Import adds later replace
 	// Schema.
 	Store *FGAStore
+	// Syncs holds the syncs of the data; see SyncsAt. They keep their ages, but not their registrations.
+	Syncs []Sync
 }
 
 // BeginRestore creates a closed tenant. The tenant accepts only FinishRestore, DeleteTenant, and calls
@@ -70,6 +74,13 @@ func (s *Service) BeginRestore(ctx context.Context, by Caller, r RestoreRequest)
 			return err
 		}
 		records = append(records, record)
+	}
+	if len(r.Syncs) > 0 {
+		syncs, err := restoredSyncRecords(r.Syncs, s.now())
+		if err != nil {
+			return err
+		}
+		records = append(records, syncs...)
 	}
 	if r.Schema != "" {
 		constraints, err := newConstraintChange(Constraints{}, &r.Constraints)
@@ -118,6 +129,37 @@ func (s *Service) BeginRestore(ctx context.Context, by Caller, r RestoreRequest)
 		_, err = closed.restoredView(ctx, r.Source)
 	}
 	return err
+}
+
+// restoredSyncRecords returns the records that give a new tenant some syncs. Without them, nothing would say that
+// the tenant lacks the revocations since the backup.
+func restoredSyncRecords(syncs []Sync, now int64) ([]store.RecordUpdate, error) {
+	table := syncTable{}
+	var records []store.RecordUpdate
+	for i, entry := range syncs {
+		field := fmt.Sprintf("syncs[%d]", i)
+		if _, isRepeated := table[entry.Name]; isRepeated || !store.ValidTenant(entry.Name) {
+			return nil, &Error{Reason: apierr.InvalidField, Field: field + ".name", Value: truncate(entry.Name),
+				Message: "the name of a sync is invalid or repeated", Fix: "send each sync as ListSyncs returns it"}
+		}
+		if err := validateSync(entry.Shapes, entry.Source); err != nil {
+			return nil, err.underField(field)
+		}
+		entry.Shapes = slices.Compact(slices.Sorted(slices.Values(entry.Shapes)))
+		if err := table.manage(entry.Name, entry); err != nil {
+			return nil, err
+		}
+		if len(entry.Shapes) > 0 {
+			fault := fmt.Sprintf(`the tenant was restored; run "pemba sync bind %s", or "pemba sync remove %[1]s" if the tenant is only a copy`, entry.Name)
+			report := syncReport{CompleteAt: now - int64(entry.Health.Age), ReportedAt: now, Faults: []string{fault}}
+			records = append(records, report.update(entry.Name))
+		}
+	}
+	value, err := json.Marshal(table)
+	if err != nil {
+		return nil, internal(err)
+	}
+	return append(records, store.RecordUpdate{Key: syncTableRecord, Value: value}, store.RecordUpdate{Key: store.SyncsRecord, Value: table.managers()}), nil
 }
 
 // A RestoreEnd says what a tenant must contain when its restore is finished.

@@ -82,7 +82,10 @@ type RegisterSyncRequest struct {
 // Register makes a new registration the only writer of some shapes, and ends the earlier registration
 // of the same sync. It returns the registration's random ID, and the token of the first view with it.
 func (s Syncs) Register(ctx context.Context, by Caller, r RegisterSyncRequest) (registration, token string, err error) {
-	if err := r.validate(); err != nil {
+	if len(r.Shapes) == 0 && r.Source == "" {
+		return "", "", &Error{Reason: apierr.MissingField, Field: "shapes", Message: "the sync has no shapes", Fix: "name at least one, such as doc#viewer@user"}
+	}
+	if err := validateSync(r.Shapes, r.Source); err != nil {
 		return "", "", err
 	}
 	first := SyncFence{Name: r.Name, Registration: rand.Text()}
@@ -101,17 +104,15 @@ func (s Syncs) Register(ctx context.Context, by Caller, r RegisterSyncRequest) (
 	return first.Registration, token, nil
 }
 
-func (r *RegisterSyncRequest) validate() error {
+func validateSync(shapes []string, source string) *Error {
 	switch {
-	case len(r.Shapes) == 0 && r.Source == "":
-		return &Error{Reason: apierr.MissingField, Field: "shapes", Message: "the sync has no shapes", Fix: "name at least one, such as doc#viewer@user"}
-	case len(r.Shapes) > maxSyncShapes:
-		return tooManyShapes(len(r.Shapes))
-	case len(r.Source) > maxSyncSource || !utf8.ValidString(r.Source):
+	case len(shapes) > maxSyncShapes:
+		return tooManyShapes(len(shapes))
+	case len(source) > maxSyncSource || !utf8.ValidString(source):
 		return &Error{Reason: apierr.InvalidField, Field: "source", Message: "the source is not valid",
 			Fix: fmt.Sprintf("use a text of at most %d bytes", maxSyncSource)}
 	}
-	for i, text := range r.Shapes {
+	for i, text := range shapes {
 		if _, err := tuple.ParseShape(text); err != nil {
 			e := tupleError(err)
 			e.Field = fmt.Sprintf("shapes[%d]", i)
@@ -160,7 +161,7 @@ func (t syncTable) manage(name string, entry Sync) error {
 		}
 		total += max(len(other.Shapes), 1)
 		for _, shape := range other.Shapes {
-			if _, isWanted := slices.BinarySearch(entry.Shapes, shape); isWanted && !other.IsReleased {
+			if _, isWanted := slices.BinarySearch(entry.Shapes, shape); isWanted && !other.IsReleased && !entry.IsReleased {
 				return &Error{Reason: apierr.SyncConflict, Field: "shapes", Value: shape, Message: fmt.Sprintf("the sync %q already manages %s", otherName, shape),
 					Fix: fmt.Sprintf(`remove the shape from one of the syncs, and run "pemba sync release NAME --relation %s" for that one`, shape)}
 			}
@@ -338,15 +339,21 @@ func (s Syncs) List(ctx context.Context) (syncs []Sync, token string, err error)
 	if err != nil {
 		return nil, "", err
 	}
+	syncs, err = SyncsAt(v, tn.service.now())
+	return syncs, tn.log.token(v), err
+}
+
+// SyncsAt returns the syncs in v, ordered by name, with their health at the time now in Unix nanoseconds.
+func SyncsAt(v store.View, now int64) (syncs []Sync, err error) {
 	table, err := syncsOf(v)
 	if err != nil {
-		return nil, "", err
+		return nil, err
 	}
 	for _, name := range slices.Sorted(maps.Keys(table)) {
 		entry, fence := table[name], fenceIn(v, name)
 		entry.Name, entry.Registration, entry.Sequence = name, fence.Registration, fence.Sequence
-		entry.Health = healthOf(v, name, entry, tn.service.now())
+		entry.Health = healthOf(v, name, entry, now)
 		syncs = append(syncs, entry)
 	}
-	return syncs, tn.log.token(v), nil
+	return syncs, nil
 }

@@ -289,3 +289,21 @@ func TestSync_ManyShapesDoNotSlowDownAWrite(t *testing.T) {
 		t.Errorf("comparing one update with the syncs allocates %v times, want at most 100", got)
 	}
 }
+
+func TestSync_IsLateInARestoredTenant(t *testing.T) {
+	w := newWorld(t)
+	shapes := []string{"doc#viewer@user"}
+	shop := Sync{Name: "shop", Shapes: shapes, Source: "main", Health: SyncHealth{Age: time.Hour}}
+	begin := func(syncs ...Sync) error {
+		return w.BeginRestore(t.Context(), ann, RestoreRequest{Tenant: "copy", Source: "backup", Syncs: syncs})
+	}
+	w.wantReason(begin(shop, shop), "INVALID_FIELD")
+	w.wantReason(begin(shop, Sync{Name: "two words"}), "INVALID_FIELD")
+	w.wantReason(begin(shop, Sync{Name: "second", Shapes: shapes}), "SYNC_CONFLICT")
+	w.wantReason(begin(shop, Sync{Name: "older", Shapes: shapes, IsReleased: true}), "")
+	_, err := w.FinishRestore(t.Context(), ann, RestoreEnd{Tenant: "copy", Source: "backup"})
+	w.wantReason(err, "")
+	if got := w.OldestSyncs(t.Context()); len(got) != 2 || got[0].Tenant != "copy" || got[0].Name != "shop" || !got[0].IsLate() {
+		t.Errorf("got %+v, want two syncs of the tenant copy, of which shop is late", got)
+	}
+}

@@ -194,7 +194,7 @@ func (f *Follower) register(ctx context.Context, db *postgres.DB, shapes []tuple
 	}
 	isFirst := f.database == ""
 	if !isFirst && database != f.database {
-		// pemba may not notice this, because it forgets the database when a sync is removed or a tenant is restored.
+		// pemba may not notice this, because it forgets the database when a sync is removed.
 		return client.SyncFence{}, otherDatabaseError(name)
 	}
 	if faulty.SyncNoFence {

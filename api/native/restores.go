@@ -19,6 +19,12 @@ func (s *tenantServer) BeginRestore(ctx context.Context, r *pembav1.BeginRestore
 	if st := r.GetStore(); st != nil {
 		request.Store = &authz.FGAStore{Name: st.GetName(), Created: st.GetCreateTime().AsTime()}
 	}
+	for _, given := range r.GetSyncs() {
+		request.Syncs = append(request.Syncs, authz.Sync{
+			Name: given.GetName(), Shapes: given.GetShapes(), Source: given.GetSource(), IsReleased: given.GetReleased(),
+			Health: authz.SyncHealth{Age: given.GetAge().AsDuration()},
+		})
+	}
 	if err := s.service.BeginRestore(ctx, guard.CallerOf(ctx), request); err != nil {
 		return nil, err
 	}

@@ -737,7 +737,11 @@ type BeginRestoreRequest struct {
 	// the field schema.
 	Store *Store `protobuf:"bytes,5,opt,name=store,proto3" json:"store,omitempty"`
 	// Constraints of the schema. Those of a store come with its newest model instead.
-	Constraints   *Constraints `protobuf:"bytes,6,opt,name=constraints,proto3" json:"constraints,omitempty"`
+	Constraints *Constraints `protobuf:"bytes,6,opt,name=constraints,proto3" json:"constraints,omitempty"`
+	// The syncs of the data that is being restored. Only name, shapes, source, released and age are
+	// used. The restore may import their tuples. Afterwards, they manage their shapes again, and age
+	// until a follower registers and reports.
+	Syncs         []*Sync `protobuf:"bytes,7,rep,name=syncs,proto3" json:"syncs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -810,6 +814,13 @@ func (x *BeginRestoreRequest) GetStore() *Store {
 func (x *BeginRestoreRequest) GetConstraints() *Constraints {
 	if x != nil {
 		return x.Constraints
+	}
+	return nil
+}
+
+func (x *BeginRestoreRequest) GetSyncs() []*Sync {
+	if x != nil {
+		return x.Syncs
 	}
 	return nil
 }
@@ -1352,7 +1363,7 @@ var File_pemba_v1_tenant_service_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_tenant_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpemba/v1/tenant_service.proto\x12\bpemba.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1apemba/v1/constraints.proto\x1a\x14pemba/v1/tuple.proto\"H\n" +
+	"\x1dpemba/v1/tenant_service.proto\x12\bpemba.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1apemba/v1/constraints.proto\x1a\x1bpemba/v1/sync_service.proto\x1a\x14pemba/v1/tuple.proto\"H\n" +
 	"\x13CreateTenantRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
@@ -1394,14 +1405,15 @@ const file_pemba_v1_tenant_service_proto_rawDesc = "" +
 	"useDefaultB\a\n" +
 	"\x05limit\"E\n" +
 	"\x16SetTenantLimitResponse\x12+\n" +
-	"\x05limit\x18\x01 \x01(\v2\x15.pemba.v1.TenantLimitR\x05limit\"\xd5\x01\n" +
+	"\x05limit\x18\x01 \x01(\v2\x15.pemba.v1.TenantLimitR\x05limit\"\xfb\x01\n" +
 	"\x13BeginRestoreRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12\x16\n" +
 	"\x06schema\x18\x03 \x01(\tR\x06schema\x12\x16\n" +
 	"\x06tokens\x18\x04 \x03(\tR\x06tokens\x12%\n" +
 	"\x05store\x18\x05 \x01(\v2\x0f.pemba.v1.StoreR\x05store\x127\n" +
-	"\vconstraints\x18\x06 \x01(\v2\x15.pemba.v1.ConstraintsR\vconstraints\"X\n" +
+	"\vconstraints\x18\x06 \x01(\v2\x15.pemba.v1.ConstraintsR\vconstraints\x12$\n" +
+	"\x05syncs\x18\a \x03(\v2\x0e.pemba.v1.SyncR\x05syncs\"X\n" +
 	"\x05Store\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12;\n" +
 	"\vcreate_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
@@ -1486,9 +1498,10 @@ var file_pemba_v1_tenant_service_proto_goTypes = []any{
 	(*DiffTenantsRequest)(nil),     // 20: pemba.v1.DiffTenantsRequest
 	(*DiffTenantsResponse)(nil),    // 21: pemba.v1.DiffTenantsResponse
 	(*Constraints)(nil),            // 22: pemba.v1.Constraints
-	(*timestamppb.Timestamp)(nil),  // 23: google.protobuf.Timestamp
-	(*Tuple)(nil),                  // 24: pemba.v1.Tuple
-	(*TupleDifference)(nil),        // 25: pemba.v1.TupleDifference
+	(*Sync)(nil),                   // 23: pemba.v1.Sync
+	(*timestamppb.Timestamp)(nil),  // 24: google.protobuf.Timestamp
+	(*Tuple)(nil),                  // 25: pemba.v1.Tuple
+	(*TupleDifference)(nil),        // 26: pemba.v1.TupleDifference
 }
 var file_pemba_v1_tenant_service_proto_depIdxs = []int32{
 	4,  // 0: pemba.v1.ListTenantsResponse.tenants:type_name -> pemba.v1.Tenant
@@ -1496,35 +1509,36 @@ var file_pemba_v1_tenant_service_proto_depIdxs = []int32{
 	7,  // 2: pemba.v1.SetTenantLimitResponse.limit:type_name -> pemba.v1.TenantLimit
 	13, // 3: pemba.v1.BeginRestoreRequest.store:type_name -> pemba.v1.Store
 	22, // 4: pemba.v1.BeginRestoreRequest.constraints:type_name -> pemba.v1.Constraints
-	23, // 5: pemba.v1.Store.create_time:type_name -> google.protobuf.Timestamp
-	18, // 6: pemba.v1.ImportStoreRequest.model:type_name -> pemba.v1.StoreModel
-	24, // 7: pemba.v1.ImportStoreRequest.writes:type_name -> pemba.v1.Tuple
-	24, // 8: pemba.v1.ImportStoreRequest.deletes:type_name -> pemba.v1.Tuple
-	22, // 9: pemba.v1.StoreModel.constraints:type_name -> pemba.v1.Constraints
-	25, // 10: pemba.v1.DiffTenantsResponse.differences:type_name -> pemba.v1.TupleDifference
-	0,  // 11: pemba.v1.TenantService.CreateTenant:input_type -> pemba.v1.CreateTenantRequest
-	2,  // 12: pemba.v1.TenantService.ListTenants:input_type -> pemba.v1.ListTenantsRequest
-	5,  // 13: pemba.v1.TenantService.DeleteTenant:input_type -> pemba.v1.DeleteTenantRequest
-	8,  // 14: pemba.v1.TenantService.GetTenantLimit:input_type -> pemba.v1.GetTenantLimitRequest
-	10, // 15: pemba.v1.TenantService.SetTenantLimit:input_type -> pemba.v1.SetTenantLimitRequest
-	12, // 16: pemba.v1.TenantService.BeginRestore:input_type -> pemba.v1.BeginRestoreRequest
-	15, // 17: pemba.v1.TenantService.FinishRestore:input_type -> pemba.v1.FinishRestoreRequest
-	17, // 18: pemba.v1.TenantService.ImportStore:input_type -> pemba.v1.ImportStoreRequest
-	20, // 19: pemba.v1.TenantService.DiffTenants:input_type -> pemba.v1.DiffTenantsRequest
-	1,  // 20: pemba.v1.TenantService.CreateTenant:output_type -> pemba.v1.CreateTenantResponse
-	3,  // 21: pemba.v1.TenantService.ListTenants:output_type -> pemba.v1.ListTenantsResponse
-	6,  // 22: pemba.v1.TenantService.DeleteTenant:output_type -> pemba.v1.DeleteTenantResponse
-	9,  // 23: pemba.v1.TenantService.GetTenantLimit:output_type -> pemba.v1.GetTenantLimitResponse
-	11, // 24: pemba.v1.TenantService.SetTenantLimit:output_type -> pemba.v1.SetTenantLimitResponse
-	14, // 25: pemba.v1.TenantService.BeginRestore:output_type -> pemba.v1.BeginRestoreResponse
-	16, // 26: pemba.v1.TenantService.FinishRestore:output_type -> pemba.v1.FinishRestoreResponse
-	19, // 27: pemba.v1.TenantService.ImportStore:output_type -> pemba.v1.ImportStoreResponse
-	21, // 28: pemba.v1.TenantService.DiffTenants:output_type -> pemba.v1.DiffTenantsResponse
-	20, // [20:29] is the sub-list for method output_type
-	11, // [11:20] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	23, // 5: pemba.v1.BeginRestoreRequest.syncs:type_name -> pemba.v1.Sync
+	24, // 6: pemba.v1.Store.create_time:type_name -> google.protobuf.Timestamp
+	18, // 7: pemba.v1.ImportStoreRequest.model:type_name -> pemba.v1.StoreModel
+	25, // 8: pemba.v1.ImportStoreRequest.writes:type_name -> pemba.v1.Tuple
+	25, // 9: pemba.v1.ImportStoreRequest.deletes:type_name -> pemba.v1.Tuple
+	22, // 10: pemba.v1.StoreModel.constraints:type_name -> pemba.v1.Constraints
+	26, // 11: pemba.v1.DiffTenantsResponse.differences:type_name -> pemba.v1.TupleDifference
+	0,  // 12: pemba.v1.TenantService.CreateTenant:input_type -> pemba.v1.CreateTenantRequest
+	2,  // 13: pemba.v1.TenantService.ListTenants:input_type -> pemba.v1.ListTenantsRequest
+	5,  // 14: pemba.v1.TenantService.DeleteTenant:input_type -> pemba.v1.DeleteTenantRequest
+	8,  // 15: pemba.v1.TenantService.GetTenantLimit:input_type -> pemba.v1.GetTenantLimitRequest
+	10, // 16: pemba.v1.TenantService.SetTenantLimit:input_type -> pemba.v1.SetTenantLimitRequest
+	12, // 17: pemba.v1.TenantService.BeginRestore:input_type -> pemba.v1.BeginRestoreRequest
+	15, // 18: pemba.v1.TenantService.FinishRestore:input_type -> pemba.v1.FinishRestoreRequest
+	17, // 19: pemba.v1.TenantService.ImportStore:input_type -> pemba.v1.ImportStoreRequest
+	20, // 20: pemba.v1.TenantService.DiffTenants:input_type -> pemba.v1.DiffTenantsRequest
+	1,  // 21: pemba.v1.TenantService.CreateTenant:output_type -> pemba.v1.CreateTenantResponse
+	3,  // 22: pemba.v1.TenantService.ListTenants:output_type -> pemba.v1.ListTenantsResponse
+	6,  // 23: pemba.v1.TenantService.DeleteTenant:output_type -> pemba.v1.DeleteTenantResponse
+	9,  // 24: pemba.v1.TenantService.GetTenantLimit:output_type -> pemba.v1.GetTenantLimitResponse
+	11, // 25: pemba.v1.TenantService.SetTenantLimit:output_type -> pemba.v1.SetTenantLimitResponse
+	14, // 26: pemba.v1.TenantService.BeginRestore:output_type -> pemba.v1.BeginRestoreResponse
+	16, // 27: pemba.v1.TenantService.FinishRestore:output_type -> pemba.v1.FinishRestoreResponse
+	19, // 28: pemba.v1.TenantService.ImportStore:output_type -> pemba.v1.ImportStoreResponse
+	21, // 29: pemba.v1.TenantService.DiffTenants:output_type -> pemba.v1.DiffTenantsResponse
+	21, // [21:30] is the sub-list for method output_type
+	12, // [12:21] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_tenant_service_proto_init() }
@@ -1533,6 +1547,7 @@ func file_pemba_v1_tenant_service_proto_init() {
 		return
 	}
 	file_pemba_v1_constraints_proto_init()
+	file_pemba_v1_sync_service_proto_init()
 	file_pemba_v1_tuple_proto_init()
 	file_pemba_v1_tenant_service_proto_msgTypes[10].OneofWrappers = []any{
 		(*SetTenantLimitRequest_MaxSizeBytes)(nil),

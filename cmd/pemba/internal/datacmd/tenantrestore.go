@@ -35,7 +35,8 @@ grant access that the others deny. If the command is interrupted, repeat it to c
 delete the new tenant.
 
 The schema keeps its constraints, and tuples keep their caveats and expiry times. The schema
-history and request IDs are not restored.
+history and request IDs are not restored. The tenant keeps its syncs, which are late until
+"pemba sync bind" or "pemba sync remove" is run for it.
 Consistency tokens of the writes in the archive stay valid for --at-least.
 
 An OpenFGA store keeps its name, models, assertions and all tuples, which get new times.

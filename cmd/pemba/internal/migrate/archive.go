@@ -7,7 +7,9 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pemba-authz/pemba/authz"
@@ -46,6 +48,14 @@ func FromArchive(ctx context.Context, c *client.Client, archive *backup.Archive,
 		r.request.Store = &pb.Store{Name: st.Name, CreateTime: timestamppb.New(st.Created)}
 	} else {
 		r.request.Constraints = constraints
+	}
+	syncs, err := authz.SyncsAt(view, time.Now().UnixNano())
+	if err != nil {
+		return Result{}, err
+	}
+	for _, s := range syncs {
+		restored := &pb.Sync{Name: s.Name, Shapes: s.Shapes, Source: s.Source, Released: s.IsReleased, Age: durationpb.New(s.Health.Age)}
+		r.request.Syncs = append(r.request.Syncs, restored)
 	}
 	if err := r.begin(ctx); err != nil {
 		return Result{}, err
