@@ -22,7 +22,8 @@ import (
 
 // A Database is a new database with three roles of its own, none of which is a superuser. The owner
 // creates tables. The application may read and change the owner's tables in the schema public. The
-// follower has no privileges until a test grants them. Its methods are safe for concurrent use.
+// follower has no privileges until a test grants them. None of them may call the functions that
+// managed servers deny. Its methods are safe for concurrent use.
 type Database struct {
 	OwnerURL, AppURL, FollowerURL, SuperuserURL string
 	Name, OwnerRole, AppRole, FollowerRole      string
@@ -32,6 +33,13 @@ type Database struct {
 
 var databases atomic.Int64
 
+// denySQL imitates managed servers. Aurora refuses the positions and files of the write-ahead log by default, and
+// all providers reserve replication for special roles. PostgreSQL itself denies the server's files and backups.
+const denySQL = `DO $$ BEGIN
+	EXECUTE (SELECT format('REVOKE EXECUTE ON FUNCTION %s FROM PUBLIC', string_agg(oid::regprocedure::text, ', ')) FROM pg_proc
+		WHERE proname ~ '^pg_(current_wal_|last_wal_|last_xact_replay|walfile_|control_(checkpoint|recovery)|logical_slot_|.*replication_(slot|origin))');
+END $$`
+
 // NewDatabase creates a database, which lasts as long as the server.
 func (s *Server) NewDatabase(tb testing.TB) *Database {
 	tb.Helper()
@@ -40,6 +48,7 @@ func (s *Server) NewDatabase(tb testing.TB) *Database {
 	Query(tb, admin, fmt.Sprintf("CREATE ROLE %s LOGIN; CREATE ROLE %s LOGIN; CREATE ROLE %s LOGIN", d.OwnerRole, d.AppRole, d.FollowerRole))
 	// Copying template1 can fail while autovacuum is connected to it.
 	Query(tb, admin, fmt.Sprintf("CREATE DATABASE %s OWNER %s TEMPLATE template0", d.Name, d.OwnerRole))
+	Query(tb, d.SuperuserURL, denySQL)
 	d.Exec(tb, fmt.Sprintf(`ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT SELECT, INSERT, UPDATE, DELETE, TRUNCATE ON TABLES TO %[1]s;
 		ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT USAGE ON SEQUENCES TO %[1]s`, d.AppRole))
 	return d
