@@ -3,10 +3,13 @@
 package main
 
 import (
+	"log/slog"
 	"strings"
 	"testing"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/pglog"
+	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/test/pgtest"
 )
 
@@ -22,9 +25,11 @@ func TestDatabaseCheck_SaysWhatToChange(t *testing.T) {
 		{"CREATE SCHEMA staging; CREATE TABLE staging.format ()", cli.ExitNo, "does not inherit"},
 		{"SET ROLE $me; CREATE SCHEMA staging; CREATE TABLE staging.format AS SELECT 999 AS version", cli.ExitNo, "cannot be used"},
 		{"REVOKE EXECUTE ON FUNCTION pg_current_snapshot FROM PUBLIC", cli.ExitNo, "GRANT EXECUTE ON FUNCTION pg_current_snapshot() TO $me"},
+		{"REVOKE EXECUTE ON FUNCTION pg_current_xact_id FROM PUBLIC", cli.ExitNo, "GRANT EXECUTE ON FUNCTION pg_current_xact_id() TO $me"},
+		{"ALTER FUNCTION pg_relation_filepath RENAME TO hidden", cli.ExitNo, "refuses a function that nodes need"},
 		{"ALTER DEFAULT PRIVILEGES FOR ROLE $me GRANT INSERT ON TABLES TO $app", cli.ExitOK, "default privileges of $app"},
 		{"GRANT CREATE ON SCHEMA public TO PUBLIC", cli.ExitOK, "SET search_path"},
-		{"ALTER ROLE $me CONNECTION LIMIT 20", cli.ExitOK, "room for 20, so a node may get none"},
+		{"ALTER ROLE $me CONNECTION LIMIT 20", cli.ExitNo, "room for 20, so a node may get too few or none"},
 		{"ALTER ROLE $me SET synchronous_commit = off", cli.ExitNo, "SET synchronous_commit = on"},
 		{"ALTER ROLE $me NOLOGIN", cli.ExitNo, "cannot connect"},
 	} {
@@ -38,6 +43,21 @@ func TestDatabaseCheck_SaysWhatToChange(t *testing.T) {
 			t.Errorf("%s: the check has changed the number of relations from %s to %s", c.setup, before, after)
 		}
 	}
+}
+
+func TestDatabaseCheck_CountsTheConnectionsOfOtherInstallations(t *testing.T) {
+	server := pgtest.Shared(t)
+	db := server.NewDatabase(t)
+	url := db.OwnerURL + "&pool_max_conns=3"
+	server.Query(t, "ALTER ROLE "+db.OwnerRole+" CONNECTION LIMIT 7")
+	node := harness.Must(pglog.Open(t.Context(), pglog.Config{URL: url, Log: slog.New(slog.DiscardHandler)}))
+	defer node.Close()
+	sessions := "SELECT count(*) FROM pg_stat_activity WHERE usename = '" + db.OwnerRole + "'"
+	server.Await(t, sessions, "3")
+	expect(t, cli.ExitOK, "room for 7", "database", "check", "--database", url, "--nodes", "2")
+	server.Await(t, sessions, "3")
+	expect(t, cli.ExitNo, "room for 4", "database", "check", "--database", url, "--nodes", "2", "--database-schema", "staging")
+	expect(t, cli.ExitOK, "the pooler", "database", "check", "--database", db.ThroughPgBouncer(t).OwnerURL)
 }
 
 func TestDatabaseCheck_Standbys(t *testing.T) {

@@ -37,6 +37,8 @@ type checker struct {
 	conn *pgconnect.Conn
 	// nodes and poolSize determine how many connections the installation needs.
 	nodes, poolSize int
+	// running counts the installation's nodes that are running already. checkRights sets it.
+	running int
 	// topic belongs to the test that is running.
 	topic    string
 	findings []Finding
@@ -100,7 +102,7 @@ func (c *checker) checkRights(ctx context.Context) error {
 	}
 	var owner, deniedFunctions, writers, openSchemas string
 	var isMember, canLogIn bool
-	err := c.conn.QueryRow(ctx, rightsSQL, schema).Scan(&owner, &isMember, &canLogIn, &deniedFunctions, &writers, &openSchemas)
+	err := c.conn.QueryRow(ctx, rightsSQL, schema, c.at.CreateSQL()).Scan(&owner, &isMember, &canLogIn, &deniedFunctions, &writers, &openSchemas)
 	switch {
 	case err != nil:
 		return fmt.Errorf("read the rights: %w", err)
@@ -117,6 +119,14 @@ func (c *checker) checkRights(ctx context.Context) error {
 	if err := store.CheckFormat(version, pglog.Format); err != nil {
 		return fmt.Errorf("the tables in the schema %s cannot be used: %w", schema, err)
 	}
+	// A provider may also refuse a function in its body, so the privileges prove nothing yet.
+	if _, err := c.conn.Exec(ctx, fmt.Sprintf("SELECT pg_current_xact_id(), %[1]s.changed_tenants((%[1]s.changed_tenants('')).until)", schema)); err != nil {
+		return fmt.Errorf("the server refuses a function that nodes need: %w", err)
+	}
+	err = c.conn.QueryRow(ctx, "SELECT count(*) FROM "+schema+".nodes WHERE is_running AND seen > now() - interval '15 seconds'").Scan(&c.running)
+	if err != nil {
+		return fmt.Errorf("count the running nodes: %w", err)
+	}
 	c.report(OK, "nodes can keep their tables in the schema %s, with the owner %s", schema, owner)
 	if canLogIn {
 		c.report(Warning, "the owner %s is a login, which cannot be replaced while it owns the tables; use a role with NOLOGIN, and grant it to the logins", owner)
@@ -131,21 +141,23 @@ func (c *checker) checkRights(ctx context.Context) error {
 	return nil
 }
 
-// rightsSQL describes the schema $1. It finds the built-in functions that nodes need in the text of their own functions.
+// rightsSQL describes the schema $1. It finds the built-in functions that nodes need in the text $2 of their tables and functions.
 const rightsSQL = `SELECT t.relowner::regrole::text, pg_has_role(t.relowner, 'USAGE'), (SELECT rolcanlogin FROM pg_roles WHERE oid = t.relowner),
 	(SELECT coalesce(string_agg(f.oid::regprocedure::text, ', '), '') FROM pg_proc AS f
-		WHERE f.pronamespace = 'pg_catalog'::regnamespace AND NOT has_function_privilege(f.oid, 'EXECUTE')
-			AND EXISTS (SELECT FROM pg_proc AS own WHERE own.pronamespace = s.oid AND strpos(own.prosrc, f.proname || '(') > 0)),
+		WHERE f.pronamespace = 'pg_catalog'::regnamespace AND NOT has_function_privilege(f.oid, 'EXECUTE') AND strpos($2, f.proname || '(') > 0),
 	(SELECT coalesce(string_agg(DISTINCT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END, ', '), '')
 		FROM (SELECT relacl FROM pg_class WHERE relnamespace = s.oid UNION ALL SELECT s.nspacl) AS lists (list), aclexplode(list)
 		WHERE grantee NOT IN (t.relowner, s.nspowner) AND privilege_type NOT IN ('SELECT', 'USAGE')),
 	(SELECT coalesce(string_agg(name, ', '), '') FROM unnest(current_schemas(false)::text[]) AS name WHERE has_schema_privilege('public', name, 'CREATE'))
 FROM pg_namespace AS s JOIN pg_class AS t ON t.relnamespace = s.oid AND t.relname = 'format' WHERE s.nspname = $1`
 
-// roomSQL selects the lowest limit of connections, and what other programs leave of it.
-const roomSQL = `WITH others AS (SELECT * FROM pg_stat_activity WHERE datid IS NOT NULL AND usesysid IS NOT NULL AND pid <> pg_backend_pid()
-	AND (application_name, datname) IS DISTINCT FROM (current_setting('application_name'), current_database()))
-SELECT name, greatest(maximum - used, 0) FROM (VALUES
+// roomSQL selects the lowest limit of connections, what other programs leave of it, and the process of the session.
+// Other installations look like this one, so at most $1 such connections count as those of its running nodes.
+const roomSQL = `WITH sessions AS (SELECT * FROM pg_stat_activity WHERE datid IS NOT NULL AND usesysid IS NOT NULL AND pid <> pg_backend_pid()),
+others AS (SELECT * FROM sessions WHERE pid NOT IN (
+	SELECT pid FROM sessions WHERE (application_name, datname) = (current_setting('application_name'), current_database())
+	ORDER BY usename <> session_user LIMIT $1))
+SELECT name, greatest(maximum - used, 0), pg_backend_pid() FROM (VALUES
 	('max_connections', current_setting('max_connections')::integer - current_setting('superuser_reserved_connections')::integer
 		- coalesce(current_setting('reserved_connections', true)::integer, 0), (SELECT count(*) FROM others)),
 	('the CONNECTION LIMIT of the login', (SELECT rolconnlimit FROM pg_roles WHERE rolname = session_user),
@@ -156,17 +168,20 @@ SELECT name, greatest(maximum - used, 0) FROM (VALUES
 
 func (c *checker) checkConnections(ctx context.Context) error {
 	var limit string
-	var room int
-	if err := c.conn.QueryRow(ctx, roomSQL).Scan(&limit, &room); err != nil {
+	var room, process int
+	if err := c.conn.QueryRow(ctx, roomSQL, c.running*c.poolSize).Scan(&limit, &room, &process); err != nil {
 		return fmt.Errorf("count the connections: %w", err)
 	}
 	facts := fmt.Sprintf("the nodes keep %d connections (%d each), and %s leaves room for %d", c.nodes*c.poolSize, c.poolSize, limit, room)
-	if room < c.nodes*c.poolSize {
-		// A pooler may serve the nodes with fewer connections, so this is no certain problem.
-		c.report(Warning, "%s, so a node may get none; raise that limit, lower pool_max_conns in the URL, or use PgBouncer", facts)
-		return nil
+	switch {
+	case room >= c.nodes*c.poolSize:
+		c.report(OK, "%s", facts)
+	case process != int(c.conn.PgConn().PID()):
+		// Only a pooler greets its clients with another process than that of the session.
+		c.report(Warning, "%s; make sure that the pooler opens no more than that", facts)
+	default:
+		c.report(Problem, "%s, so a node may get too few or none; raise that limit, lower pool_max_conns in the URL, or use PgBouncer", facts)
 	}
-	c.report(OK, "%s", facts)
 	return nil
 }
 
