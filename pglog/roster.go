@@ -215,7 +215,7 @@ func (n *Node) HoldLevel(ctx context.Context, by commitlog.Actor, hold bool) (le
 	if err := out.Err(); err != nil {
 		return 0, err
 	}
-	if _, err := n.db.commit(ctx, n.db.other, scanEach(nil), `UPDATE pemba_log.shared_state SET is_level_held = $1`, hold); err != nil {
+	if err := n.askConfirmed(ctx, scanEach(nil), `UPDATE pemba_log.shared_state SET is_level_held = $1`, hold); err != nil {
 		return 0, commitlog.UnknownOutcome(err)
 	}
 	// The caller's deadline must not look like a failure of the database.

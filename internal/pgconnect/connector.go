@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"slices"
@@ -29,6 +30,9 @@ const (
 
 // closeTimeout limits the time for telling a server that a connection ends.
 const closeTimeout = time.Second
+
+// renewTimeout limits the time in which an outdated connection must prove that it still works.
+const renewTimeout = time.Second
 
 // Config configures a Connector. Exactly one of URL and File is required.
 type Config struct {
@@ -60,6 +64,8 @@ type Connector struct {
 	isFileInvalid bool
 	// server is the host of the newest connection, where the next attempt begins.
 	server server
+	// started is the result of startTime for that connection. Only a Pool needs it.
+	started string
 	// isSuspect says that a connection of the current generation was abandoned. The next attempt then tries server last.
 	isSuspect bool
 	// generation rises when a connection may lead to another server than the connections before it.
@@ -181,15 +187,33 @@ func (c *Connector) connect(ctx context.Context, onNotice pgconn.NoticeHandler, 
 			failures = append(failures, err)
 			continue
 		}
+		started := ""
+		if c.config.HasPool {
+			started = startTime(ctx, conn, config.ConnectTimeout)
+		}
+		if conn.IsClosed() {
+			failures = append(failures, fmt.Errorf("%s has not answered the first statement: %w", s.host, io.ErrUnexpectedEOF))
+			continue
+		}
 		c.mu.Lock()
 		defer c.mu.Unlock()
+		c.started = started
 		if s != c.server || wasSuspect && generation == c.generation {
 			c.server, c.isSuspect = s, false
 			c.generation++
 		}
-		return &Conn{Conn: conn, connector: c, generation: c.generation}, nil
+		return &Conn{Conn: conn, connector: c, server: s, generation: c.generation}, nil
 	}
 	return nil, errors.Join(failures...)
+}
+
+// startTime returns when the server of a connection has started, or "" after an error. It tells apart the servers
+// behind one address.
+func startTime(ctx context.Context, conn *pgx.Conn, timeout time.Duration) (started string) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	_ = conn.QueryRow(ctx, `SELECT extract(epoch FROM pg_postmaster_start_time())::text`, pgx.QueryExecModeSimpleProtocol).Scan(&started)
+	return started
 }
 
 func (c *Connector) applyDefaults(config *pgx.ConnConfig, servers int) {
@@ -230,6 +254,7 @@ func onlyServer(config *pgx.ConnConfig, s server) *pgx.ConnConfig {
 type Conn struct {
 	*pgx.Conn
 	connector  *Connector
+	server     server
 	generation uint64
 }
 
@@ -256,6 +281,19 @@ func (c *Conn) IsOutdated() bool {
 	c.connector.mu.Lock()
 	defer c.connector.mu.Unlock()
 	return c.generation != c.connector.generation
+}
+
+// renew moves an outdated connection into the current generation if it still works, and leads to the same server as
+// the newest connection. Otherwise it closes the connection.
+func (c *Conn) renew() {
+	c.connector.mu.Lock()
+	server, started, generation := c.connector.server, c.connector.started, c.connector.generation
+	c.connector.mu.Unlock()
+	if c.server == server && started != "" && startTime(context.Background(), c.Conn, renewTimeout) == started {
+		c.generation = generation
+	} else {
+		c.Close()
+	}
 }
 
 // OneLine returns the text of an error of Connect, which has a line for each host.

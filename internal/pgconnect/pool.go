@@ -25,13 +25,15 @@ var errClosed = errors.New("the connections are closed")
 type Pool struct {
 	// Urgent may use all connections. Slow uses at most half of those that are open, but at least one.
 	Urgent, Slow *Lane
+	// renewing has the outdated connections that are being tested.
+	renewing *Lane
 
 	connector *Connector
 	onNotice  pgconn.NoticeHandler
 	// wake tells fill that a connection has been closed.
-	wake    chan struct{}
-	stop    context.CancelFunc
-	filling sync.WaitGroup
+	wake       chan struct{}
+	stop       context.CancelFunc
+	goroutines sync.WaitGroup
 
 	// mu guards the remaining fields, and Lane.lent.
 	mu sync.Mutex
@@ -63,19 +65,19 @@ type waiter struct {
 func (c *Connector) NewPool(onNotice pgconn.NoticeHandler) *Pool {
 	ctx, stop := context.WithCancel(context.Background())
 	p := &Pool{connector: c, onNotice: onNotice, wake: make(chan struct{}, 1), stop: stop}
-	p.Urgent, p.Slow = &Lane{pool: p}, &Lane{pool: p}
-	p.filling.Go(func() { p.fill(ctx) })
+	p.Urgent, p.Slow, p.renewing = &Lane{pool: p}, &Lane{pool: p}, &Lane{pool: p}
+	p.goroutines.Go(func() { p.fill(ctx) })
 	return p
 }
 
 // Close closes the idle connections, and the others when they are released.
 func (p *Pool) Close() {
-	p.stop()
-	p.filling.Wait()
 	p.mu.Lock()
-	defer p.mu.Unlock()
 	p.isClosed = true
 	p.dispatchLocked()
+	p.mu.Unlock()
+	p.stop()
+	p.goroutines.Wait()
 }
 
 // Open returns the number of connections that the pool has.
@@ -85,7 +87,7 @@ func (p *Pool) Open() int {
 	return p.openLocked()
 }
 
-func (p *Pool) openLocked() int { return len(p.idle) + p.Urgent.lent + p.Slow.lent }
+func (p *Pool) openLocked() int { return len(p.idle) + p.Urgent.lent + p.Slow.lent + p.renewing.lent }
 
 // fill opens the missing connections, one at a time, until ctx ends.
 func (p *Pool) fill(ctx context.Context) {
@@ -141,16 +143,25 @@ func (p *Pool) failWaitingLocked(err error) {
 	p.waiting = nil
 }
 
-// dispatchLocked closes the idle connections that must not be used again, and lends the others to the waiting callers.
+// dispatchLocked closes the idle connections that must not be used again, tests the outdated ones, and lends the
+// others to the waiting callers.
 func (p *Pool) dispatchLocked() {
 	p.idle = slices.DeleteFunc(p.idle, func(c *Conn) bool {
-		if pg := c.PgConn(); !p.isClosed && !c.IsOutdated() && !pg.IsClosed() && !pg.IsBusy() && pg.TxStatus() == 'I' {
-			return false
-		}
-		c.Close()
-		select {
-		case p.wake <- struct{}{}:
+		switch pg := c.PgConn(); {
+		case p.isClosed || pg.IsClosed() || pg.IsBusy() || pg.TxStatus() != 'I':
+			c.Close()
+			select {
+			case p.wake <- struct{}{}:
+			default:
+			}
+		case c.IsOutdated():
+			p.renewing.lent++
+			p.goroutines.Go(func() {
+				c.renew()
+				p.renewing.Release(c)
+			})
 		default:
+			return false
 		}
 		return true
 	})
@@ -171,9 +182,17 @@ func (p *Pool) dispatchLocked() {
 
 // Acquire waits for a connection, which the caller must pass to Release or Abandon exactly once. It fails if ctx
 // ends, or if the pool has no connection and cannot open one.
+//
+// It waits for at most four fifths of the time until the deadline of ctx. In a long queue, each statement would
+// otherwise begin just before its deadline, and the driver closes the connection of a statement that times out.
 func (l *Lane) Acquire(ctx context.Context) (*Conn, error) {
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
+	}
+	if deadline, ok := ctx.Deadline(); ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/5*4)
+		defer cancel()
 	}
 	p, w := l.pool, &waiter{lane: l, done: make(chan struct{})}
 	p.mu.Lock()
@@ -198,7 +217,7 @@ func (l *Lane) Acquire(ctx context.Context) (*Conn, error) {
 func (l *Lane) Release(conn *Conn) { l.release(conn, false) }
 
 // Abandon ends the use of a connection whose commit has failed; see Conn.Abandon. The pool closes its other
-// connections only when it has a new one, because the server might give their places to other programs.
+// connections only when it has a new one that leads elsewhere, because other programs might take their places.
 func (l *Lane) Abandon(conn *Conn) {
 	conn.Abandon()
 	l.release(conn, true)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -86,6 +87,52 @@ func TestPool_KeepsItsConnectionsWhileTheServerRefusesMore(t *testing.T) {
 	}
 	limitConnections(t, db, -1)
 	awaitOpen(t, p, 4)
+}
+
+func TestPool_KeepsTheConnectionsThatLeadToTheSameServerAfterAFailedCommit(t *testing.T) {
+	server, other := pgtest.Start(t), pgtest.Start(t)
+	db := server.NewDatabase(t)
+	other.Query(t, fmt.Sprintf("CREATE ROLE %s LOGIN", db.OwnerRole))
+	other.Query(t, "CREATE DATABASE "+db.Name)
+	proxy := pgtest.NewProxy(t, server.Addr())
+	p := openPool(t, Config{URL: db.At(proxy.Addr()).OwnerURL + "&pool_max_conns=3"}, 3)
+	// askAll holds the connections together, so that it reaches each of them.
+	askAll := func(expression string) []string {
+		texts := make([]string, 3)
+		for i := range texts {
+			conn := acquire(t, p.Urgent)
+			defer p.Urgent.Release(conn)
+			harness.NoError(t, conn.QueryRow(t.Context(), "SELECT "+expression+"::text").Scan(&texts[i]))
+		}
+		return texts
+	}
+	failed, cut, kept := acquire(t, p.Urgent), acquire(t, p.Urgent), acquire(t, p.Urgent)
+	pid := fmt.Sprint(kept.PgConn().PID())
+	server.Query(t, fmt.Sprintf("SELECT pg_terminate_backend(%d, 5000)", cut.PgConn().PID()))
+	p.Urgent.Release(cut)
+	p.Urgent.Release(kept)
+	p.Urgent.Abandon(failed)
+	if pids := askAll("pg_backend_pid()"); !slices.Contains(pids, pid) {
+		t.Errorf("after a failed commit, the pool has the processes %v, want it to keep %s", pids, pid)
+	}
+
+	// The address now leads to a new primary, but the old one still answers.
+	proxy.Redirect(other.Addr())
+	p.Urgent.Abandon(acquire(t, p.Urgent))
+	_, old, _ := strings.Cut(server.Addr(), ":")
+	if ports := askAll("inet_server_port()"); slices.Contains(ports, old) {
+		t.Errorf("the connections lead to the ports %v, want none to the replaced server at %s", ports, old)
+	}
+}
+
+func TestPool_LeavesTimeForTheStatement(t *testing.T) {
+	p := openPool(t, Config{URL: pgtest.Shared(t).NewDatabase(t).OwnerURL + "&pool_max_conns=3"}, 3)
+	defer p.Slow.Release(acquire(t, p.Slow))
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	defer cancel()
+	if _, err := p.Slow.Acquire(ctx); err == nil || ctx.Err() != nil {
+		t.Errorf("Acquire returned %v, and its context has the error %v; want it to give up before the deadline", err, ctx.Err())
+	}
 }
 
 func TestPool_ReportsTheRefusalIfItHasNoConnection(t *testing.T) {
