@@ -58,6 +58,22 @@ func TestCost_StaysLevelBesideALongTransaction(t *testing.T) {
 	}
 }
 
+// The request that ends the idle time may arrive between a heartbeat and the round that follows it.
+func TestWake_FindsTheChangesThatTheLastHeartbeatHasReported(t *testing.T) {
+	db := newDatabaseForTest(t)
+	n, writer := openNode(t, Config{URL: db.OwnerURL, Keep: []string{"kept"}}), openNode(t, Config{URL: db.OwnerURL})
+	resume := make(chan struct{})
+	defer close(resume)
+	create(t, n, "kept").requestSync(func() { <-resume })
+	// The node's own heartbeats may spoil an attempt.
+	harness.Eventually(t, "the node finds the write", func() (isFound bool) {
+		propose(t, latest(t, writer, "kept"), change("kept", store.OpTouch, "ann"), store.OK)
+		beat(t, n)
+		n.askForChanges(t.Context(), "", func(l *Log, _ uint64) { isFound = isFound || l.tenant == "kept" })
+		return isFound
+	})
+}
+
 func TestCost_IdleNodeIsQuietAndWakesUp(t *testing.T) {
 	m := newMeter(t)
 	n := openNode(t, Config{URL: m.db.OwnerURL, Keep: []string{"kept"}})

@@ -76,9 +76,9 @@ func (n *Node) followChanges(ctx context.Context) {
 }
 
 // askForChanges calls catchUp for the logs in use that lack a revision. since is an earlier result, or empty for
-// the time of the last heartbeat.
+// the time of the heartbeat before the last, because the logs may not have caught up with the last one yet.
 func (n *Node) askForChanges(ctx context.Context, since string, catchUp func(l *Log, revision uint64)) string {
-	since = cmp.Or(since, n.roster.last.Load().until)
+	since = cmp.Or(since, n.roster.last.Load().since)
 	var c changes
 	read := scanEach(nil, &c.until, &c.isComplete, &c.tenants, &c.revisions)
 	// The heartbeats report a failure.

@@ -51,10 +51,12 @@ type roster struct {
 // A heartbeat is a result of the function heartbeat in nodes.sql.
 type heartbeat struct {
 	// began is the monotonic time before the transaction.
-	began         int64
-	count         int64
-	server, until string
-	recovered     time.Time
+	began     int64
+	count     int64
+	server    string
+	recovered time.Time
+	// since and until are the argument and the result of changed_tenants.
+	since, until string
 
 	level                          int
 	isLevelHeld, hasLoss, hasLease bool
@@ -113,7 +115,7 @@ func (n *Node) sendHeartbeat(ctx context.Context) error {
 	if known.age() > forgottenAfter {
 		known.count = 0
 	}
-	var h heartbeat
+	h := heartbeat{since: known.until}
 	var c changes
 	var hasStandby bool
 	w := n.clock.Read().Watermark
