@@ -215,9 +215,11 @@ func (c *content) record() []exchange {
 	return append(c.questions, c.writes...)
 }
 
-// unstableFields names the fields of answers that may differ later: the current revision and time, texts for people, and estimates.
+// unstableFields names the fields of answers that may differ later: the current revision and time, texts for people, estimates, and
+// the health of a sync.
 var unstableFields = []string{
 	"token", "oldestToken", "complete", "continuation_token", "decisionTime", "message", "value", "hint", "fix", "description", "work", "sizeBytes",
+	"age", "late", "faults",
 }
 
 // deleteUnstableFields deletes the unstableFields at all depths of a JSON value.

@@ -2,7 +2,7 @@
 
 import { execFileSync } from "node:child_process";
 import { quote } from "../src/tuples/quote";
-import { expect, review, test } from "./harness";
+import { expect, replace, review, test } from "./harness";
 
 test("a new node leads to the first schema and the first tuple", async ({ page, serve }) => {
   const server = await serve();
@@ -36,7 +36,7 @@ test("the editor shows the constraints, and does not apply a schema that breaks 
   await page.goto(`${server.url}#/schema`);
   await page.getByRole("tab", { name: "Constraints" }).click();
   await expect(page.locator(".change")).toContainText(["Holds single doc#banned", "Holds never doc: view & banned"]);
-  await page.getByRole("textbox", { name: "Schema" }).fill(schema.replace(" - banned", ""));
+  await replace(page, "Schema", " - banned", "");
   await expect(page.locator(".change").last()).toContainText(/Fails never doc: view & banned.*doc:doc1#banned@user:user1/s);
   await page.getByRole("button", { name: "Review and apply" }).click();
   await expect(page.getByRole("dialog")).toContainText("does not keep all constraints");
