@@ -155,7 +155,7 @@ func loseRevocation(t *testing.T, config setup) (findings error) {
 	verify := func(node int, when string) {
 		for _, mode := range []level{atLeast, exactly} {
 			if err := ask(node, mode, lost); status.Code(err) != codes.InvalidArgument {
-				findings = errors.Join(findings, fmt.Errorf("token of a lost write, %s: got the error %v, want a refusal", when, err))
+				findings = errors.Join(findings, fmt.Errorf("token of a lost write, %s: got %v, want a refusal", when, status.Convert(err)))
 			}
 			if err := ask(node, mode, kept); err != nil {
 				findings = errors.Join(findings, fmt.Errorf("token of a surviving write, %s: %w", when, err))
