@@ -40,7 +40,6 @@ func TestDatabaseHistory_SharedServer(t *testing.T) {
 		}
 		for range 2 {
 			s.withRival(ctx, func() {
-				s.terminate("LIMIT 1")
 				pause(ctx, 2*time.Second)
 				requireWrites("rival")
 			})
@@ -81,22 +80,30 @@ func (s *sharedServer) terminate(limit string) {
 	s.server.Query(s.t, "SELECT pg_terminate_backend(pid) FROM (SELECT pid FROM pg_stat_activity WHERE application_name = 'pemba' "+limit+") AS chosen")
 }
 
-// withRival calls f while another program takes every connection that it can get.
+// withRival calls f while another program takes every connection that it can get, and has at least one.
 func (s *sharedServer) withRival(ctx context.Context, f func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var rival sync.WaitGroup
 	defer rival.Wait()
 	defer cancel()
+	hasPlace, gotPlace := context.WithCancel(ctx)
+	defer gotPlace()
 	rival.Go(func() {
 		var held []*pgx.Conn
 		for pause(ctx, 10*time.Millisecond) {
 			if conn, err := pgx.Connect(ctx, s.db.AppURL); err == nil {
 				held = append(held, conn)
+				gotPlace()
 			}
 		}
 		for _, conn := range held {
 			_ = conn.Close(context.Background()) // The socket is closed in any case.
 		}
+	})
+	// A node may be faster than the rival to take the place that becomes free.
+	harness.Eventually(s.t, "the rival has a connection", func() bool {
+		s.terminate("LIMIT 1")
+		return !pause(hasPlace, 500*time.Millisecond)
 	})
 	f()
 }
