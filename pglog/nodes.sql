@@ -50,7 +50,7 @@ $$;
 -- term, and new entries may have the revisions of lost ones. So no token of a running term can stay valid.
 CREATE FUNCTION pemba_log.note_loss(is_recovered boolean, is_traceless boolean) RETURNS void LANGUAGE sql AS $$
     UPDATE pemba_log.shared_state SET has_loss = has_loss OR NOT is_recovered;
-    SELECT pemba_log.mark_heads(ARRAY(SELECT tenant FROM pemba_log.heads WHERE server = pemba_log.server()), false) WHERE is_traceless
+    SELECT pemba_log.mark_heads(ARRAY(SELECT tenant FROM pemba_log.heads WHERE split_part(server, ' ', 1) = pemba_log.server()), false) WHERE is_traceless
 $$;
 
 -- note_lost_entry records that the database has lost an entry, which a node has last confirmed in a term, age ago.
@@ -58,13 +58,16 @@ CREATE FUNCTION pemba_log.note_lost_entry(of_tenant text, of_identity bytea, of_
 LANGUAGE sql SET lock_timeout = '2s' AS $$
     SELECT pemba_log.note_loss(
         (SELECT coalesce(recovered >= clock_timestamp() - age, false) FROM pemba_log.shared_state),
-        EXISTS (SELECT FROM pemba_log.heads WHERE tenant = of_tenant AND identity = of_identity AND incarnation = of_incarnation AND server = pemba_log.server()));
+        EXISTS (SELECT FROM pemba_log.heads WHERE tenant = of_tenant AND identity = of_identity AND incarnation = of_incarnation
+            AND split_part(server, ' ', 1) = pemba_log.server()));
     SELECT pemba_log.mark_heads(ARRAY[of_tenant], true)
 $$;
 
--- recover ends the alarm about a loss, and the terms of the reserved tenants.
-CREATE FUNCTION pemba_log.recover() RETURNS void LANGUAGE sql AS $$
+-- recover ends the alarm about a loss and all terms, and marks the reserved tenants. The heads keep the name of their
+-- server, because a node may still notice that entries have taken the revisions of lost ones.
+CREATE FUNCTION pemba_log.recover() RETURNS void LANGUAGE sql SET lock_timeout = '2s' AS $$
     UPDATE pemba_log.shared_state SET has_loss = false, recovered = greatest(clock_timestamp(), recovered + '1 microsecond');
+    UPDATE pemba_log.heads SET server = server || ' recovered' WHERE server = (SELECT pemba_log.server());
     SELECT pemba_log.mark_heads(ARRAY(SELECT tenant FROM pemba_log.heads WHERE left(tenant, 1) = '_'), true)
 $$;
 

@@ -23,8 +23,8 @@ func ReadLoss(ctx context.Context, at Location) (loss Loss, err error) {
 	return loss, err
 }
 
-// Recover ends the alarm about lost commits, and the terms of the reserved tenants. The first node that reads one
-// of their heads then writes Config.RecoveryRecords. Nodes may be running or stopped.
+// Recover ends the alarm about lost commits, and the terms of all tenants. The first node that reads the head
+// of a reserved tenant then writes Config.RecoveryRecords. Nodes may be running or stopped.
 func Recover(ctx context.Context, at Location) error {
 	return commitOnce(ctx, at, `SELECT pemba_log.recover()`, nil)
 }

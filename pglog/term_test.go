@@ -59,7 +59,7 @@ func dump(t *testing.T, db *pgtest.Database) (restore func()) {
 	}
 }
 
-// No node runs during these losses, and nobody recovers the database.
+// No node runs during these losses, and only the one that leaves no trace needs a recovery.
 func TestTerms_RefuseLostTokensWithoutAWitness(t *testing.T) {
 	server := pgtest.Start(t)
 	for name, save := range map[string]func(*testing.T, *pgtest.Database) (restore func()){
@@ -68,6 +68,14 @@ func TestTerms_RefuseLostTokensWithoutAWitness(t *testing.T) {
 			return func() { backup.Restore(t) }
 		},
 		"dump": dump,
+		"rows": func(t *testing.T, db *pgtest.Database) func() {
+			db.Exec(t, `CREATE TABLE heads AS TABLE pemba_log.heads; CREATE TABLE entries AS TABLE pemba_log.entries`)
+			return func() {
+				db.Exec(t, `DELETE FROM pemba_log.heads; INSERT INTO pemba_log.heads TABLE heads;
+					DELETE FROM pemba_log.entries; INSERT INTO pemba_log.entries TABLE entries`)
+				harness.NoError(t, Recover(t.Context(), Location{URL: db.OwnerURL}))
+			}
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			db := server.NewDatabase(t)

@@ -45,7 +45,7 @@ that may lack acknowledged writes. It asks for confirmation. Nodes may be runnin
 
 All IAM tokens and logins end, because their revocations may be lost. So does the alarm
 lost_writes. The lost writes do not come back: repeat the lost revocations. The command is safe
-to repeat. It does not affect consistency tokens: nodes refuse those of lost writes by themselves.`,
+to repeat. The consistency tokens of the writes that have survived stay valid.`,
 		Example: `  pemba database recover --database-file /etc/pemba/database-url --dry-run
   pemba database recover --config /etc/pemba/pemba.yaml --yes`,
 		Args: cli.ExactArgs(0),
