@@ -8,6 +8,7 @@ import (
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/tuple"
 )
 
 // openWithSingles starts a node in which a document has one owner, who may view it, and one rival, who may not.
@@ -50,4 +51,22 @@ func TestUndo_MovesObjectsBackUnlessTheyHaveMovedAgain(t *testing.T) {
 	write(t, c, "-doc:b#rival@user:new", "doc:b#rival@user:later", "doc:c#rival@user:later")
 	harness.Must(planUndo(t, c, UndoConfig{From: from, To: to}, Config{BatchSize: 1, AllowUnsafe: true}).Write(t.Context()))
 	wantStored(t, c, "doc:a#owner@user:old", "doc:a#rival@user:old", "doc:b#rival@user:later", "doc:c#rival@user:later")
+}
+
+func TestUndo_OfOnlyDeletionsLeavesMovedObjectsAlone(t *testing.T) {
+	c := openWithSingles(t)
+	from := checkpoint(t, c)
+	to := write(t, c, "-doc:a#rival@user:old", "doc:a#rival@user:new", "-doc:b#rival@user:old")
+	harness.Must(planUndo(t, c, UndoConfig{From: from, To: to, Only: Deleted}, Config{}).Write(t.Context()))
+	wantStored(t, c, "doc:a#owner@user:old", "doc:a#rival@user:new", "doc:b#rival@user:old", "doc:c#rival@user:old")
+}
+
+func TestUndo_OfOneSubjectLeavesMovedObjectsAlone(t *testing.T) {
+	c := openWithSingles(t)
+	from := checkpoint(t, c)
+	to := write(t, c, "-doc:a#rival@user:old", "doc:a#rival@user:new", "-doc:b#rival@user:old", "-doc:c#rival@user:old")
+	write(t, c, "doc:c#rival@user:later")
+	config := UndoConfig{From: from, To: to, Filter: tuple.Filter{SubjectType: "user", SubjectID: "old"}}
+	harness.Must(planUndo(t, c, config, Config{}).Write(t.Context()))
+	wantStored(t, c, "doc:a#owner@user:old", "doc:a#rival@user:new", "doc:b#rival@user:old", "doc:c#rival@user:later")
 }

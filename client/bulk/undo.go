@@ -54,7 +54,7 @@ type Change struct {
 	Before, After tuple.Tuple
 
 	// IsSuperseded reports that the tuple has changed again after the second token, or that its relation is
-	// single and its object has got another tuple there. An undo leaves such a tuple alone.
+	// single and its object keeps another tuple there. An undo leaves such a tuple alone.
 	IsSuperseded bool
 }
 
@@ -94,9 +94,6 @@ type Undo struct {
 	byKey         map[tuple.Key]*Change
 	schemaChanged bool
 
-	// inSingle holds the changes of single relations whose reversals write a tuple.
-	inSingle map[row][]*Change
-
 	// token is the consistency token up to which all changes have been read.
 	token string
 }
@@ -131,31 +128,10 @@ func NewUndo(ctx context.Context, c *client.Client, config UndoConfig) (*Undo, e
 		isOtherKind := config.Only != 0 && c.Kind() != config.Only
 		return c.Before == c.After || isOtherKind
 	})
-	if err := u.findSingle(ctx); err != nil {
-		return nil, err
-	}
 	if err := u.markSuperseded(ctx); err != nil {
 		return nil, err
 	}
 	return u, nil
-}
-
-// findSingle sets u.inSingle.
-func (u *Undo) findSingle(ctx context.Context) error {
-	if len(u.changes) == 0 {
-		return nil
-	}
-	schema, err := u.client.ReadSchema(ctx, client.ReadSchemaRequest{Tenant: u.config.Tenant, Consistency: client.Latest()})
-	if err != nil {
-		return err
-	}
-	u.inSingle = map[row][]*Change{}
-	for _, c := range u.changes {
-		if c.Kind() != Added && slices.Contains(schema.Constraints.Single, kindOf(c.Reversal()).String()) {
-			u.inSingle[rowOf(c.Before)] = append(u.inSingle[rowOf(c.Before)], c)
-		}
-	}
-	return nil
 }
 
 // Changes yields the selected changes in the order in which their tuples first changed.
@@ -227,17 +203,53 @@ func (u *Undo) record(d client.Difference) {
 	c.After = d.New
 }
 
-// markSuperseded marks the changes whose tuples have changed again since u.token.
+// markSuperseded marks the changes whose tuples have changed again since u.token, or whose objects have moved.
 func (u *Undo) markSuperseded(ctx context.Context) error {
 	_, err := u.readChanges(ctx, "", func(d client.Difference) {
 		if c := u.byKey[d.Key()]; c != nil {
 			c.IsSuperseded = true
 		}
-		for _, c := range u.inSingle[rowOf(d.New)] {
-			c.IsSuperseded = true
-		}
 	})
-	return err
+	if err != nil || len(u.changes) == 0 {
+		return err
+	}
+	return u.markMoved(ctx)
+}
+
+// markMoved marks the deleted tuples of single relations whose objects have another tuple that the undo does not
+// delete. It reads what these objects have now, because the undo may not have selected the change of that tuple.
+func (u *Undo) markMoved(ctx context.Context) error {
+	schema, err := u.client.ReadSchema(ctx, client.ReadSchemaRequest{Tenant: u.config.Tenant, Consistency: client.Latest()})
+	if err != nil {
+		return err
+	}
+	toRestore, toDelete := map[row]*Change{}, map[tuple.Key]bool{}
+	objects := map[tuple.Filter][]string{}
+	for _, c := range u.changes {
+		switch {
+		case c.IsSuperseded || !slices.Contains(schema.Constraints.Single, kindOf(c.Reversal()).String()):
+			// No update of this change can meet a second tuple.
+		case c.Kind() == Added:
+			toDelete[c.After.Key()] = true
+		case c.Kind() == Deleted:
+			toRestore[rowOf(c.Before)] = c
+			relation := tuple.Filter{Type: c.Before.Object.Type, Relation: c.Before.Relation}
+			objects[relation] = append(objects[relation], c.Before.Object.ID)
+		}
+	}
+	const maxReadIDs = 1000
+	for relation, ids := range objects {
+		for chunk := range slices.Chunk(ids, maxReadIDs) {
+			request := client.ReadRequest{Tenant: u.config.Tenant, Filter: relation, IDs: chunk, Consistency: client.Latest(), WaitForRateLimit: true}
+			for t, err := range u.client.ReadTuples(ctx, request) {
+				if err != nil {
+					return err
+				}
+				toRestore[rowOf(t)].IsSuperseded = !toDelete[t.Key()]
+			}
+		}
+	}
+	return nil
 }
 
 // maxConflicts limits how often a batch of an undo is repeated because other clients have changed
