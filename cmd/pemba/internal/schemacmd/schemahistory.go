@@ -13,6 +13,7 @@ import (
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/graph/constraint"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/schema"
 )
@@ -58,9 +59,9 @@ func schemaHistory(ctx context.Context, env *cli.Env, s *cli.Servers, flags *cli
 		return nil
 	}
 	var versions []schemaVersion
-	previous := &schema.Schema{}
+	previous, previousConstraints := &schema.Schema{}, constraint.Set{}
 	for _, v := range slices.Backward(history.GetVersions()) {
-		current, err := readParsedSchema(ctx, s, client.ReadSchemaRequest{Version: v.GetNumber(), Consistency: client.Exactly(history.GetToken())})
+		current, constraints, err := readParsedSchema(ctx, s, client.ReadSchemaRequest{Version: v.GetNumber(), Consistency: client.Exactly(history.GetToken())})
 		if err != nil {
 			return fmt.Errorf("read version %d: %w", v.GetNumber(), err)
 		}
@@ -70,25 +71,28 @@ func schemaHistory(ctx context.Context, env *cli.Env, s *cli.Servers, flags *cli
 			if err != nil {
 				return err
 			}
+			if !constraints.Equal(previousConstraints) {
+				// It comes first, because the table shows only a few changes.
+				version.Changes = slices.Insert(version.Changes, 0, "changed constraints")
+			}
 		}
 		versions = append(versions, version)
-		previous = current
+		previous, previousConstraints = current, constraints
 	}
 	slices.Reverse(versions)
 	return printSchemaVersions(env.IO, versions)
 }
 
-func readParsedSchema(ctx context.Context, s *cli.Servers, request client.ReadSchemaRequest) (*schema.Schema, error) {
+func readParsedSchema(ctx context.Context, s *cli.Servers, request client.ReadSchemaRequest) (*schema.Schema, constraint.Set, error) {
 	stored, err := s.ReadSchema(ctx, request)
 	if err != nil {
-		return nil, err
+		return nil, constraint.Set{}, err
 	}
 	parsed, err := schema.Parse(stored.Text)
-	if err != nil {
-		return nil, err
+	if err == nil {
+		_, err = schema.Validate(parsed)
 	}
-	_, err = schema.Validate(parsed)
-	return parsed, err
+	return parsed, constraint.Set(stored.Constraints), err
 }
 
 // changeTexts lists the effects on what the schema old has, and then the other changes. The result is
