@@ -26,13 +26,7 @@ func (i Invariant) String() string { return i.Type + ": " + strings.Join(strings
 // A Proof is the outcome of trying to prove a valid invariant.
 type Proof struct {
 	Invariant Invariant
-	Verdict   prove.Verdict
-	// Reason and Counterexample are as in constraint.Result.
-	Reason         string
-	Counterexample *constraint.Counterexample
-
-	// Text has the invariant and its verdict on one line, without the tuples of a counterexample.
-	Text string
+	constraint.Result
 }
 
 // IsProved reports whether the invariant lets its file pass.
@@ -40,8 +34,6 @@ func (p Proof) IsProved() bool { return p.Verdict.IsProved() }
 
 // ExcludesCycles reports whether the invariant is proved only for data without cycles.
 func (p Proof) ExcludesCycles() bool { return p.Verdict == prove.ProvedWithoutCycles }
-
-func (p Proof) String() string { return p.Text }
 
 // constraintText returns the invariant in the form of constraint.Set.Never.
 func (i Invariant) constraintText() string { return i.Type + ": " + i.Text }
@@ -107,7 +99,7 @@ func (f *File) checkConstraints(ctx context.Context, pause schema.Pauser, s *sch
 		if warning := result.Invariant.Warning(); warning != "" {
 			r.Warnings = append(r.Warnings, &Error{Name: f.Name, Line: invariant.Line, Text: fmt.Sprintf("warning: never %s: %s", invariant, warning)})
 		}
-		r.Proofs = append(r.Proofs, Proof{invariant, result.Verdict, result.Reason, result.Counterexample, result.String()})
+		r.Proofs = append(r.Proofs, Proof{invariant, result})
 	}
 	return nil
 }

@@ -1,9 +1,9 @@
 package validationfile
 
 import (
-	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/graph/constraint"
@@ -116,12 +116,15 @@ func (s *suite) passesWithout(ctx context.Context, o operand) (bool, error) {
 			return false, context.Cause(ctx)
 		}
 	}
-	affected := constraint.Set{Single: s.single}
 	for _, invariant := range s.invariants {
-		if invariant.dependencies[o.relation] {
-			affected.Never = append(affected.Never, invariant.constraintText())
+		if !invariant.dependencies[o.relation] {
+			continue
+		}
+		set := constraint.Set{Single: s.single, Never: []string{invariant.constraintText()}}
+		results, err := constraint.Check(ctx, func() error { return context.Cause(ctx) }, variant, set, nil)
+		if err != nil || slices.ContainsFunc(results, constraint.Result.Fails) {
+			return false, err
 		}
 	}
-	holds, err := constraint.Holds(ctx, func() error { return context.Cause(ctx) }, variant, affected)
-	return holds, cmp.Or(err, context.Cause(ctx))
+	return true, context.Cause(ctx)
 }

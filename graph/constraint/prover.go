@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/pemba-authz/pemba/schema"
@@ -68,14 +67,26 @@ func (r Result) Lines() []string {
 // Check returns a result for each single relation of set, and then for each invariant. The schema s must be
 // valid. Counterexamples do not use the objects in taken. The error is that of pause.
 func Check(ctx context.Context, pause schema.Pauser, s *schema.Schema, set Set, taken []tuple.Object) ([]Result, error) {
-	p, results, err := newProver(pause, s, set.Single)
-	if err != nil {
-		return nil, err
+	var results []Result
+	var single []schema.RelationName
+	for _, text := range set.Single {
+		if err := pause(); err != nil {
+			return nil, err
+		}
+		name, err := pause.ParseSingle(s, text)
+		r := Result{Constraint: "single " + oneLine(text), IsSingle: true, Mistake: mistakeIn(err)}
+		switch {
+		case err == nil:
+			single = append(single, name)
+		case r.Mistake == "":
+			return nil, err
+		}
+		results = append(results, r)
 	}
 	names := newNamer(taken)
 	contexts := &contextGuesser{pause: pause, schema: s, known: map[caveatValue]guess{}}
 	for _, text := range set.Never {
-		r, found, err := p.decide(ctx, text)
+		r, found, err := decide(ctx, pause, s, single, text)
 		if err != nil {
 			return nil, err
 		}
@@ -95,62 +106,19 @@ func Check(ctx context.Context, pause schema.Pauser, s *schema.Schema, set Set, 
 	return results, nil
 }
 
-// Holds reports whether no result of Check would fail. It is faster, because it describes no counterexamples.
-func Holds(ctx context.Context, pause schema.Pauser, s *schema.Schema, set Set) (bool, error) {
-	p, results, err := newProver(pause, s, set.Single)
-	if err != nil || slices.ContainsFunc(results, Result.Fails) {
-		return false, err
-	}
-	for _, text := range set.Never {
-		r, _, err := p.decide(ctx, text)
-		if err != nil || r.Fails() {
-			return false, err
-		}
-	}
-	return true, nil
-}
-
-// A prover decides the invariants of one schema.
-type prover struct {
-	pause  schema.Pauser
-	schema *schema.Schema
-	single []schema.RelationName
-}
-
-// newProver returns a prover that assumes the valid ones of the single relations, and a result for each of them.
-func newProver(pause schema.Pauser, s *schema.Schema, single []string) (*prover, []Result, error) {
-	p := &prover{pause: pause, schema: s}
-	var results []Result
-	for _, text := range single {
-		if err := pause(); err != nil {
-			return nil, nil, err
-		}
-		name, err := pause.ParseSingle(s, text)
-		r := Result{Constraint: "single " + oneLine(text), IsSingle: true, Mistake: mistakeIn(err)}
-		switch {
-		case err == nil:
-			p.single = append(p.single, name)
-		case r.Mistake == "":
-			return nil, nil, err
-		}
-		results = append(results, r)
-	}
-	return p, results, nil
-}
-
 // decide parses and decides an invariant. It returns a counterexample in the form of package prove, and not in the result.
-func (p *prover) decide(ctx context.Context, text string) (Result, *prove.Counterexample, error) {
+func decide(ctx context.Context, pause schema.Pauser, s *schema.Schema, single []schema.RelationName, text string) (Result, *prove.Counterexample, error) {
 	r := Result{Constraint: "never " + oneLine(text)}
-	if err := p.pause(); err != nil {
+	if err := pause(); err != nil {
 		return r, nil, err
 	}
 	typ, expression, _ := strings.Cut(text, ":")
-	invariant, err := p.pause.ParseInvariant(p.schema, typ, expression)
+	invariant, err := pause.ParseInvariant(s, typ, expression)
 	var result prove.Result
 	if err == nil {
-		invariant.Single = p.single
-		c := &confirmer{pause: p.pause, schema: p.schema, invariant: invariant}
-		result, err = prove.Prove(p.pause, p.schema, invariant, func(found *prove.Counterexample) (bool, error) { return c.confirm(ctx, found) })
+		invariant.Single = single
+		c := &confirmer{pause: pause, schema: s, invariant: invariant}
+		result, err = prove.Prove(pause, s, invariant, func(found *prove.Counterexample) (bool, error) { return c.confirm(ctx, found) })
 	}
 	r.Mistake = mistakeIn(err)
 	if r.Mistake != "" {
