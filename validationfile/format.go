@@ -2,6 +2,7 @@ package validationfile
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"regexp"
 	"strings"
@@ -106,20 +107,32 @@ func indentLines(text, indent, newline string) string {
 // Print returns a validation file that has exactly the text of a schema, and its constraints.
 func Print(schemaText string, constraints constraint.Set) (string, error) {
 	file := struct {
-		Schema string
 		Single []string            `yaml:",omitempty"`
 		Never  []map[string]string `yaml:",omitempty"`
-	}{Schema: schemaText, Single: constraints.Single}
+	}{Single: constraints.Single}
 	for _, text := range constraints.Never {
-		typ, expression, _ := strings.Cut(text, ":")
-		file.Never = append(file.Never, map[string]string{typ: strings.TrimPrefix(expression, " ")})
+		typ, expression, _ := strings.Cut(text, ": ")
+		file.Never = append(file.Never, map[string]string{typ: expression})
 	}
-	var out strings.Builder
-	encoder := yaml.NewEncoder(&out)
+	out := bytes.NewBufferString(printSchema(schemaText))
+	if constraints.IsEmpty() {
+		return out.String(), nil
+	}
+	encoder := yaml.NewEncoder(out)
 	encoder.SetIndent(2)
-	if err := encoder.Encode(file); err != nil {
-		return "", fmt.Errorf("encode a validation file: %w", err)
-	}
-	err := encoder.Close()
+	err := errors.Join(encoder.Encode(file), encoder.Close())
 	return out.String(), err
+}
+
+// printSchema returns the key "schema" with the text as a block of lines, unless no block can hold the text. The YAML
+// encoder would quote a text in which a line ends with a space, and it cannot read its own output after a leading tab.
+func printSchema(text string) string {
+	for _, indicators := range []string{"", "-", "2", "2-", "2+"} {
+		block := "schema: |" + indicators + "\n" + indentLines(text, "  ", "\n")
+		var read struct{ Schema string }
+		if yaml.Unmarshal([]byte(block), &read) == nil && read.Schema == text {
+			return block
+		}
+	}
+	return fmt.Sprintf("schema: %q\n", text)
 }

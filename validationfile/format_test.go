@@ -14,12 +14,33 @@ import (
 // A store accepts new constraints only with exactly the text of its schema.
 func TestPrint_KeepsTheExactSchemaAndConstraints(t *testing.T) {
 	want := constraint.Set{Single: []string{"doc#parent"}, Never: []string{"doc: `a-b` & c for doc#d, doc#e", "doc: a // why\n - b"}}
-	for _, text := range []string{"definition a {}", "\n  definition a {}  \n\n", "\tdefinition a {}\r\n// é\u2028x\r\n", " a\n\tb\n", "\n\ta\n"} {
+	for _, text := range []string{"definition a {}", "\n  definition a {}  \n\n", "\tdefinition a {}\r\n// é\u2028x\r\n", " a\n\tb\n", "\n\ta\n", "\ta\n"} {
 		printed := harness.Must(Print(text, want))
 		f, err := Options{}.Parse("-", []byte(printed))
 		if err != nil || f.Schema.Text != text || !f.Constraints().Equal(want) {
 			t.Errorf("got %+v and %v from %q, want %q and %q", f, err, printed, text, want)
 		}
+	}
+}
+
+// In an emergency, somebody has to edit the printed schema.
+func TestPrint_KeepsTheLinesOfTheSchema(t *testing.T) {
+	for text, want := range map[string]string{
+		"a \n\n// \U0001F512\n": "schema: |\n  a \n\n  // \U0001F512\n",
+		"\ta\n\tb":              "schema: |2-\n  \ta\n  \tb\n",
+		"\n  a\n\n":             "schema: |2+\n\n    a\n\n",
+	} {
+		if got := harness.Must(Print(text, constraint.Set{})); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestPrint_ChangesNoStoredInvariant(t *testing.T) {
+	stored := constraint.Set{Never: []string{"doc:a // why\n - b\n", " doc:\ta // why", "doc:a  &  b"}}.Normalized()
+	f := harness.Must(Options{}.Parse("-", []byte(harness.Must(Print("definition doc {}", stored)))))
+	if got := f.Constraints().Normalized(); !got.Equal(stored) {
+		t.Errorf("got %q, want %q", got, stored)
 	}
 }
 
@@ -58,5 +79,25 @@ func TestRead_ReachesOnlySchemasInTheRepository(t *testing.T) {
 		if _, _, err := (directory{path: dir}).read(filepath.Join(dir, "policy.yaml"), c.path); !errors.Is(err, c.want) {
 			t.Errorf("%s in %s: got %v, want %v", c.path, c.dir, err, c.want)
 		}
+	}
+}
+
+// The system cannot resolve a very long path as a whole, although os.Root can follow it step by step.
+func TestRead_RefusesALinkThatItCannotResolve(t *testing.T) {
+	top := t.TempDir()
+	root := harness.Must(os.OpenRoot(top))
+	defer root.Close()
+	deep := strings.Repeat(strings.Repeat("d", 200)+"/", 4)
+	for _, dir := range []string{".git", "tests", strings.Repeat(deep, 6)} {
+		harness.NoError(t, root.MkdirAll(dir, 0o700))
+	}
+	harness.NoError(t, root.WriteFile(".git/config", []byte("secret"), 0o600))
+	for i := range 6 {
+		harness.NoError(t, root.Symlink(deep+"a.zed", strings.Repeat(deep, i)+"a.zed"))
+	}
+	harness.NoError(t, root.Symlink(strings.Repeat("../", 24)+".git/config", strings.Repeat(deep, 6)+"a.zed"))
+	dir := filepath.Join(top, "tests")
+	if _, data, err := (directory{path: dir}).read(filepath.Join(dir, "policy.yaml"), "../a.zed"); !errors.Is(err, errExternalFile) {
+		t.Errorf("got %q and %v, want %v", data, err, errExternalFile)
 	}
 }

@@ -191,8 +191,9 @@ func (d directory) readInside(name string) ([]byte, error) {
 // readInRepository reads a schema or a model in the Git repository that has the directory. The extension counts
 // after links are resolved, because a repository may also have secrets, such as the token in .git/config.
 func (d directory) readInRepository(name string) ([]byte, error) {
-	target, root := realPath(name), realPath(d.path)
-	if extension := filepath.Ext(target); extension != ".zed" && extension != ".fga" {
+	target, targetErr := realPath(name)
+	root, rootErr := realPath(d.path)
+	if extension := filepath.Ext(target); targetErr != nil || rootErr != nil || extension != ".zed" && extension != ".fga" {
 		return nil, errExternalFile
 	}
 	for {
@@ -206,15 +207,18 @@ func (d directory) readInRepository(name string) ([]byte, error) {
 	}
 }
 
-// realPath returns the absolute path of a file without symbolic links, or as much of that as can be found out.
-func realPath(name string) string {
-	if absolute, err := filepath.Abs(name); err == nil {
-		name = absolute
+// realPath returns the absolute path of a file without symbolic links, or with them if the file does not exist.
+// It fails for a path that is too long for the system, although os.Root could follow that path to any file.
+func realPath(name string) (string, error) {
+	absolute, err := filepath.Abs(name)
+	if err != nil {
+		return "", err
 	}
-	if resolved, err := filepath.EvalSymlinks(name); err == nil {
-		return resolved
+	resolved, err := filepath.EvalSymlinks(absolute)
+	if errors.Is(err, os.ErrNotExist) {
+		return absolute, nil
 	}
-	return name
+	return resolved, err
 }
 
 // readRegularFile refuses pipes and devices, because reading them may never end.

@@ -56,9 +56,11 @@ func (s Set) Normalized() (out Set) {
 		out.Single = appendNew(out.Single, oneLine(text))
 	}
 	for _, text := range s.Never {
+		typ, expression, _ := strings.Cut(text, ":")
+		text = strings.TrimSpace(typ) + ": " + strings.TrimSpace(expression)
 		// A comment ends with its line, so such a text must keep its lines.
 		if !strings.Contains(text, "//") {
-			text = oneLine(strings.Replace(text, ":", ": ", 1))
+			text = oneLine(text)
 		}
 		out.Never = appendNew(out.Never, text)
 	}
