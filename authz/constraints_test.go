@@ -1,7 +1,6 @@
 package authz
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 
@@ -91,8 +90,6 @@ func TestSingle_StoredTuplesMustAllowIt(t *testing.T) {
 	} {
 		w.touch(extra)
 		wantParts(t, w.constrain(projects, &projectConstraints), "CONSTRAINT_BROKEN project#organization cannot become single", extra)
-		diff := harness.Must(w.open().Schemas().Diff(t.Context(), DiffSchemaRequest{Source: projects, Constraints: &projectConstraints}))
-		wantParts(t, fmt.Sprint(diff.Refusal, diff.Constraints[0].Fails()), extra, "true")
 
 		ctx := WithRights(t.Context(), &Rights{Scopes: ScopeSchema})
 		_, _, err := w.openFor(ctx).Schemas().Write(ctx, ann, WriteSchemaRequest{Source: projects, Constraints: &projectConstraints})

@@ -4,14 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/graph/constraint"
 	"github.com/pemba-authz/pemba/graph/impact"
-	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -123,9 +121,6 @@ func (s Schemas) Diff(ctx context.Context, r DiffSchemaRequest) (*SchemaDiff, er
 	if d.Refusal == nil && len(d.Orphans) > 0 {
 		d.Refusal = orphansError(ctx, d.Orphans)
 	}
-	if err := d.checkSingle(ctx, t, v, constraints); err != nil {
-		return nil, err
-	}
 	d.Changes, err = schema.Diff(func() error { return t.Pause(ctx) }, old, next.Schema())
 	if err != nil {
 		return nil, contextError(err)
@@ -144,18 +139,6 @@ func (s Schemas) Diff(ctx context.Context, r DiffSchemaRequest) (*SchemaDiff, er
 		}
 	}
 	return d, nil
-}
-
-// checkSingle reports in d if the tuples of v keep a relation from becoming single.
-func (d *SchemaDiff) checkSingle(ctx context.Context, t *task, v store.View, constraints constraintChange) error {
-	err := checkSingle(ctx, t, v, constraints.newlySingle(), 0)
-	refusal, ok := errors.AsType[*Error](err)
-	if !ok || refusal.Reason != apierr.ConstraintBroken {
-		return err
-	}
-	d.Refusal = cmp.Or(d.Refusal, refusal)
-	d.Constraints[slices.Index(constraints.next.Single, refusal.Value)].Mistake = refusal.Error()
-	return nil
 }
 
 // refusal returns why the tenant of v could not get the schema next, which r asks for, whatever tuples
