@@ -36,7 +36,7 @@ func (s *Store) WriteModel(ctx context.Context, by Caller, m Model) (id string, 
 	if _, err := tn.storeView(ctx, Any); err != nil {
 		return "", err
 	}
-	next, err := tn.service.compiler.checkModel(ctx, m)
+	size, err := tn.service.compiler.checkModel(ctx, m)
 	if err != nil {
 		return "", err
 	}
@@ -45,7 +45,7 @@ func (s *Store) WriteModel(ctx context.Context, by Caller, m Model) (id string, 
 		if err != nil {
 			return err
 		}
-		return s.addModel(ctx, c, m, next)
+		return s.addModel(ctx, c, m, size)
 	})
 	if err != nil {
 		return "", err
@@ -53,31 +53,23 @@ func (s *Store) WriteModel(ctx context.Context, by Caller, m Model) (id string, 
 	return m.ID, nil
 }
 
-// A checkedModel is what the attempts to add a model remember about it.
-type checkedModel struct {
-	// size is the size of the compiled schema in bytes.
-	size int64
-	// proved holds the constraints that were last proved for the model.
-	proved Constraints
-}
-
 // checkModel returns an error if m's original has an invalid size or its schema does not compile.
-func (c *compiler) checkModel(ctx context.Context, m Model) (*checkedModel, error) {
+// Otherwise it returns the size of the compiled schema in bytes.
+func (c *compiler) checkModel(ctx context.Context, m Model) (int64, error) {
 	if len(m.Original) == 0 || len(m.Original) > MaxModelBytes {
-		return nil, &Error{Reason: apierr.ModelTooLarge, Field: "model",
+		return 0, &Error{Reason: apierr.ModelTooLarge, Field: "model",
 			Message: fmt.Sprintf("the model has %d bytes", len(m.Original)), Fix: fmt.Sprintf("use 1 to %d bytes", MaxModelBytes)}
 	}
-	size, err := c.compiledSize(ctx, m.Schema, Constraints{})
-	return &checkedModel{size: size}, err
+	return c.compiledSize(ctx, m.Schema, Constraints{})
 }
 
-// addModel adds m to the change c, unless the constraints do not hold for it.
-func (s *Store) addModel(ctx context.Context, c *modelChange, m Model, checked *checkedModel) error {
+// addModel adds m to the change c, unless the constraints do not hold for it. size is the result of checkModel.
+func (s *Store) addModel(ctx context.Context, c *modelChange, m Model, size int64) error {
 	constraints, err := constraintChangeAt(c.view, m.Constraints)
 	if err != nil {
 		return err
 	}
-	if !constraints.next.Equal(checked.proved) {
+	if !constraints.next.IsEmpty() {
 		_, err := s.tenant.service.compiler.compiledSize(ctx, m.Schema, constraints.next)
 		if refusal, ok := errors.AsType[*Error](err); ok && refusal.Reason == apierr.ConstraintBroken {
 			refusal.Fix += ", before you write the model"
@@ -85,10 +77,9 @@ func (s *Store) addModel(ctx context.Context, c *modelChange, m Model, checked *
 		if err != nil {
 			return err
 		}
-		checked.proved = constraints.next
 	}
 	c.preconditions, err = s.tenant.requireSingle(ctx, c.view, constraints)
-	c.addModel(m, checked.size, constraints)
+	c.addModel(m, size, constraints)
 	return err
 }
 
@@ -132,7 +123,7 @@ func (s *Store) importModel(ctx context.Context, by Caller, m Model, assertions 
 	if err := checkAssertions(assertions); err != nil {
 		return err
 	}
-	next, err := s.tenant.service.compiler.checkModel(ctx, m)
+	size, err := s.tenant.service.compiler.checkModel(ctx, m)
 	if err != nil {
 		return err
 	}
@@ -140,7 +131,7 @@ func (s *Store) importModel(ctx context.Context, by Caller, m Model, assertions 
 		old, _, exists := modelAt(c.view, m.ID)
 		switch {
 		case m.ID > c.index.newest:
-			if err := s.addModel(ctx, c, m, next); err != nil {
+			if err := s.addModel(ctx, c, m, size); err != nil {
 				return err
 			}
 		case !exists || !bytes.Equal(old.Original, m.Original):

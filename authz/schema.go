@@ -57,22 +57,13 @@ func warningsOf(found []schema.Warning) []Warning {
 // the constraints hold. In an OpenFGA store, it can change only the constraints.
 func (s Schemas) Write(ctx context.Context, by Caller, r WriteSchemaRequest) (token string, warnings []Warning, err error) {
 	tn := s.tenant
-	var stored Constraints
-	if v, err := tn.latestView(); err == nil {
+	if _, err := tn.latestView(); err == nil {
 		tn.serve(ctx)
-		stored, err = ConstraintsAt(v)
-		if err != nil {
-			return "", nil, err
-		}
 	}
 	next := &nextSchema{compiler: &tn.service.compiler, source: r.Source}
 	defer next.release()
-	// A mistake in the request is reported first, whatever the state of the tenant and the cluster.
-	expected, err := newConstraintChange(stored, r.Constraints)
-	if err == nil {
-		err = next.compile(ctx, expected.next)
-	}
-	if err != nil {
+	// A mistake in the schema is reported first, whatever the state of the tenant and the cluster.
+	if err := next.compile(ctx, Constraints{}); err != nil {
 		return "", nil, err
 	}
 	warnings = warningsOf(next.compiled.warnings)

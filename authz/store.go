@@ -164,7 +164,7 @@ func (s Stores) Load(ctx context.Context, by Caller, id, name string, m Model, t
 	if err != nil {
 		return false, err
 	}
-	checked, err := s.service.compiler.checkModel(ctx, m)
+	size, err := s.service.compiler.checkModel(ctx, m)
 	if err != nil {
 		return false, err
 	}
@@ -190,7 +190,7 @@ func (s Stores) Load(ctx context.Context, by Caller, id, name string, m Model, t
 			return err
 		}
 		c.updates = updates
-		return st.addModel(ctx, c, m, checked)
+		return st.addModel(ctx, c, m, size)
 	})
 	return loaded && err == nil, err
 }
