@@ -10,13 +10,9 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// A singleRow stands for all tuples with one object in a single relation. They may have several shapes.
-type singleRow struct {
-	object   tuple.Object
-	relation string
-}
-
-func singleRowOf(t *tuple.Tuple) singleRow { return singleRow{t.Object, t.Relation} }
+// singleRowOf returns the key of t without its subject. It stands for all tuples with that object and relation, which
+// may have several shapes.
+func singleRowOf(t *tuple.Tuple) tuple.Key { return tuple.Key{Object: t.Object, Relation: t.Relation} }
 
 // isSingle reports whether the relation of a shape is single.
 func (r *rules) isSingle(shape tuple.Shape) bool { return r.single.Has(shape.Type, shape.Relation) }
@@ -37,7 +33,7 @@ func (c *Comparison) keepSingle(ctx context.Context, pemba *client.Client, consi
 	if len(objects) == 0 {
 		return nil
 	}
-	stored := map[singleRow]tuple.Subject{}
+	stored := map[tuple.Key]tuple.Subject{}
 	for relation, ids := range objects {
 		for chunk := range slices.Chunk(slices.Sorted(maps.Keys(ids)), maxReadIDs) {
 			request := client.ReadRequest{Filter: relation, IDs: chunk, Consistency: consistency, WaitForRateLimit: true}
@@ -62,9 +58,9 @@ func (c *Comparison) keepSingle(ctx context.Context, pemba *client.Client, consi
 
 // dropSecondTuples turns the missing tuples of single relations into bad rows if their object keeps a tuple, or gets
 // an earlier one. stored has the subject that each of these objects has now, if any.
-func (c *Comparison) dropSecondTuples(r *rules, stored map[singleRow]tuple.Subject) {
+func (c *Comparison) dropSecondTuples(r *rules, stored map[tuple.Key]tuple.Subject) {
 	// leaves says for each stored tuple that is surplus whether its deletion is a revocation.
-	leaves := map[singleRow]bool{}
+	leaves := map[tuple.Key]bool{}
 	for i := range c.Differences {
 		d := &c.Differences[i]
 		if row := singleRowOf(&d.Tuple); d.Kind == Surplus && stored[row] == d.Tuple.Subject {
@@ -99,10 +95,10 @@ func (c *Comparison) dropSecondTuples(r *rules, stored map[singleRow]tuple.Subje
 // retrySecondTuples makes the relations stale in which a bad row may become the only tuple of its object, because the
 // comparison deletes the other one. No trigger need have marked that row.
 func (r *round) retrySecondTuples(comparison *Comparison) {
-	waiting := map[singleRow][]tuple.Shape{}
+	waiting := map[tuple.Key][]tuple.Shape{}
 	for b := range r.follower.badRows {
 		if b.isSecond && !r.read[b.Shape].covers(pair{b.Object, b.Subject}) {
-			row := singleRow{tuple.Object{Type: b.Shape.Type, ID: b.Object}, b.Shape.Relation}
+			row := tuple.Key{Object: tuple.Object{Type: b.Shape.Type, ID: b.Object}, Relation: b.Shape.Relation}
 			waiting[row] = append(waiting[row], b.Shape)
 		}
 	}

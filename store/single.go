@@ -80,51 +80,34 @@ func (a *applier) checkSingle(g *generation, c *Command) Outcome {
 	if len(single) == 0 {
 		return Outcome{}
 	}
-	type row struct {
-		object   tuple.Object
-		relation string
+	deleted := map[uint32]bool{}
+	for i := range c.Updates {
+		if u := &c.Updates[i]; u.Op == OpDelete && single.Has(u.Tuple.Object.Type, u.Tuple.Relation) {
+			deleted[g.newestOf(u.Tuple)] = true
+		}
 	}
-	isWritten := map[row]bool{}
-	// deleted is computed when the first stored tuple is in the way.
-	var deleted map[uint32]bool
+	isWritten := map[tuple.Key]bool{}
 	for i := range c.Updates {
 		u := &c.Updates[i]
 		if u.Op == OpDelete || !single.Has(u.Tuple.Object.Type, u.Tuple.Relation) {
 			continue
 		}
-		key := row{u.Tuple.Object, u.Tuple.Relation}
-		if !FitsSingle(u.Tuple) || isWritten[key] {
+		row := tuple.Key{Object: u.Tuple.Object, Relation: u.Tuple.Relation}
+		if !FitsSingle(u.Tuple) || isWritten[row] {
 			return a.fail(CodeNotSingle, i, u.Tuple.Key().String())
 		}
-		isWritten[key] = true
+		isWritten[row] = true
 		if u.Op == OpReplace {
 			continue
 		}
 		filter := rowFilter(u.Tuple)
 		for ref := range g.liveRefs(&filter, 0) {
-			if ref == g.newestOf(u.Tuple) {
-				continue
-			}
-			if deleted == nil {
-				deleted = g.deletedBy(c.Updates)
-			}
-			if !deleted[ref] {
+			if ref != g.newestOf(u.Tuple) && !deleted[ref] {
 				return a.fail(CodeNotSingle, i, u.Tuple.Key().String())
 			}
 		}
 	}
 	return Outcome{}
-}
-
-// deletedBy returns the references of the newest versions of the tuples that OpDelete updates name.
-func (g *generation) deletedBy(updates []Update) map[uint32]bool {
-	refs := map[uint32]bool{}
-	for i := range updates {
-		if updates[i].Op == OpDelete {
-			refs[g.newestOf(updates[i].Tuple)] = true
-		}
-	}
-	return refs
 }
 
 // singleSince evaluates a PreSingle. It describes the oldest live tuple that was written after the revision since
@@ -206,15 +189,11 @@ func (v View) NotSingle(single SingleRelations, since uint64, limit int, pause f
 		}
 		return err == nil
 	}
-	// A search for a rival takes as long as reading about this many versions.
-	const searchCost = 64
-	searches := 0
 	for t := range v.inSingle(single, after, keepGoing) {
 		if _, hasRival := v.Rival(t, keepGoing); hasRival || !FitsSingle(t) {
 			found = append(found, t)
 		}
-		searches++
-		if len(found) == limit || searches%(ScanStep/searchCost) == 0 && !keepGoing() {
+		if len(found) == limit || !keepGoing() {
 			break
 		}
 	}

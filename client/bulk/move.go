@@ -19,13 +19,8 @@ const (
 	stepMixed  = 1
 )
 
-// A row stands for all tuples with one object and relation.
-type row struct {
-	object   tuple.Object
-	relation string
-}
-
-func rowOf(t tuple.Tuple) row { return row{t.Object, t.Relation} }
+// rowOf returns the key of t without its subject. It stands for all tuples with that object and relation.
+func rowOf(t tuple.Tuple) tuple.Key { return tuple.Key{Object: t.Object, Relation: t.Relation} }
 
 // findMoves sets p.moves, and returns the relations that have such moves. single holds the kinds of updates whose relations are single.
 func (p *Plan) findMoves(ctx context.Context, single []updateKind) ([]string, error) {
@@ -40,7 +35,7 @@ func (p *Plan) findMoves(ctx context.Context, single []updateKind) ([]string, er
 	if len(mayMove) == 0 {
 		return nil, nil
 	}
-	deletions, isWritten := map[row][]Update{}, map[row]bool{}
+	deletions, isWritten := map[tuple.Key][]Update{}, map[tuple.Key]bool{}
 	for u, err := range p.reread(ctx).filter(func(u Update) bool { return mayMove[kindOf(u).String()] }) {
 		switch r := rowOf(u.Tuple); {
 		case err != nil:
@@ -51,7 +46,7 @@ func (p *Plan) findMoves(ctx context.Context, single []updateKind) ([]string, er
 			isWritten[r] = true
 		}
 	}
-	maps.DeleteFunc(deletions, func(r row, _ []Update) bool { return !isWritten[r] })
+	maps.DeleteFunc(deletions, func(r tuple.Key, _ []Update) bool { return !isWritten[r] })
 	p.moves = deletions
 	relations := map[string]bool{}
 	for _, updates := range p.moves {

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/tuple"
 )
 
 // A Plan is a change of tuples together with the order of its writes. It is not safe for concurrent
@@ -26,7 +27,7 @@ type Plan struct {
 	hazards []Hazard
 
 	// moves holds the deletions that are written in stepMixed, together with the new tuple of their row.
-	moves map[row][]Update
+	moves map[tuple.Key][]Update
 
 	// isUnordered marks a plan from NewUnorderedPlan, whose summary is empty.
 	isUnordered bool

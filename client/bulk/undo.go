@@ -223,7 +223,7 @@ func (u *Undo) markMoved(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	toRestore, toDelete := map[row]*Change{}, map[tuple.Key]bool{}
+	toRestore, toDelete := map[tuple.Key]*Change{}, map[tuple.Key]bool{}
 	objects := map[tuple.Filter][]string{}
 	for _, c := range u.changes {
 		switch {
