@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
@@ -35,7 +36,7 @@ func formatSchema(s Schema) (string, error) {
 	return schema.Print(parsed), nil
 }
 
-// formatWithin formats the value of the key "schema" in a validation file, if the file has that key.
+// formatWithin formats the value of the key "schema" in a validation file, if the file has that key and its value has lines.
 func formatWithin(name string, data []byte) (string, error) {
 	var root yaml.Node
 	if invalid := decodeStrictly(name, data, &root); invalid != nil {
@@ -46,14 +47,14 @@ func formatWithin(name string, data []byte) (string, error) {
 		return text, nil
 	}
 	for key, value := range pairs(root.Content[0]) {
-		if key.Value != "schema" {
+		if key.Value != "schema" || strings.Trim(value.Value, "\n") == "" {
 			continue
 		}
 		// The lines of the block follow the line with the "|".
 		lines := strings.SplitAfter(text, "\n")
 		old := strings.Split(strings.TrimRight(value.Value, "\n"), "\n")
 		first, end := value.Line, value.Line+len(old)
-		if value.Style&yaml.LiteralStyle == 0 || end > len(lines) || !endsWithLines(lines[first:end], old) {
+		if value.Style&yaml.LiteralStyle == 0 || end > len(lines) || !slices.EqualFunc(lines[first:end], old, endsWith) {
 			return "", &Error{Name: name, Line: key.Line, Text: `only a schema in lines below "schema: |-" can be formatted`}
 		}
 		formatted, err := formatSchema(NewSchema(name, value.Value, first+1))
@@ -80,15 +81,10 @@ func withoutTabs(formatted string) string {
 	return spaced
 }
 
-// endsWithLines reports whether each of the lines of a file ends with the corresponding line of a block. That is not
-// so if YAML has counted other characters as line breaks.
-func endsWithLines(lines, block []string) bool {
-	for i := range block {
-		if !strings.HasSuffix(strings.TrimRight(lines[i], "\r\n"), block[i]) {
-			return false
-		}
-	}
-	return true
+// endsWith reports whether a line of a file ends with a line of a block. That is not so for all lines of the block if
+// YAML has counted other characters as line breaks.
+func endsWith(line, blockLine string) bool {
+	return strings.HasSuffix(strings.TrimRight(line, "\r\n"), blockLine)
 }
 
 // indentLines puts indent before each line of text that is not empty, and ends each line with newline.

@@ -48,6 +48,7 @@ func TestFormat_ChangesOnlyABlockOfLines(t *testing.T) {
 	for text, want := range map[string]string{
 		"schema: |\r\n  definition  a {}\r\nnever:\r\n": "schema: |\r\n  definition a {}\r\nnever:\r\n",
 		"schema: |-\n definition  a {}":                 "schema: |-\n definition a {}\n",
+		"schema: |\nnever:\n":                           "schema: |\nnever:\n",
 		"schemaFile:   a.zed\n":                         "schemaFile:   a.zed\n",
 		"schema: 'definition  a {}'\n":                  "f.yaml:1: only a schema in lines",
 		"\nschema: |\n  definition a {\n  x }\n":        "f.yaml:4:",
@@ -61,7 +62,8 @@ func TestFormat_ChangesOnlyABlockOfLines(t *testing.T) {
 
 func TestRead_ReachesOnlySchemasInTheRepository(t *testing.T) {
 	top := t.TempDir()
-	for _, name := range []string{"outside.zed", "repo/.git/config", "repo/model/a.zed", "repo/model/a.txt", "repo/tests/inside.txt", "plain/tests/x", "plain/a.zed"} {
+	names := []string{"outside.zed", "repo/.git/config", "repo/model/a.zed", "repo/model/a.txt", "repo/tests/inside.txt", "plain/tests/x", "plain/a.zed"}
+	for _, name := range names {
 		harness.NoError(t, os.MkdirAll(filepath.Join(top, filepath.Dir(name)), 0o700))
 		harness.NoError(t, os.WriteFile(filepath.Join(top, name), []byte("definition user {}"), 0o600))
 	}
