@@ -136,16 +136,13 @@ func shorten(text string) string {
 // checkSingle returns an error if the tuples of v that were written after the revision since keep the relations from
 // being single. If since is 0, it looks at all tuples.
 func checkSingle(ctx context.Context, t *task, v store.View, single store.SingleRelations, since uint64) error {
-	if len(single) == 0 {
-		return nil
-	}
 	found, err := v.NotSingle(single, since, maxExamples, t.pauser(ctx))
 	if err != nil || len(found) == 0 {
 		return err
 	}
 	relation := found[0].Object.Type + "#" + found[0].Relation
 	e := &Error{
-		Reason: apierr.ConstraintBroken, Field: "constraints.single", Value: relation,
+		Reason: apierr.ConstraintBroken, Field: "constraints.single",
 		Message:  relation + " cannot become single, because an object has two tuples in it, or one with a userset, a wildcard or an expiry",
 		Fix:      "delete the extra tuples first, including expired ones",
 		Metadata: map[string]string{"constraint": "single " + relation},

@@ -63,7 +63,7 @@ func (s Schemas) Write(ctx context.Context, by Caller, r WriteSchemaRequest) (to
 	next := &nextSchema{compiler: &tn.service.compiler, source: r.Source}
 	defer next.release()
 	// A mistake in the schema is reported first, whatever the state of the tenant and the cluster.
-	if err := next.compile(ctx, Constraints{}); err != nil {
+	if err := next.prove(ctx, Constraints{}); err != nil {
 		return "", nil, err
 	}
 	warnings = warningsOf(next.compiled.warnings)
@@ -140,27 +140,19 @@ func isRace(o store.Outcome, c *store.Command) bool {
 type nextSchema struct {
 	compiler *compiler
 	source   string
-	// compiled is nil until compile has succeeded.
+	// compiled is nil until the schema has been compiled.
 	compiled *standalone
 }
 
-// compile makes n.compiled have the results for the given constraints. That one fails is no error.
-func (n *nextSchema) compile(ctx context.Context, constraints Constraints) error {
-	if n.compiled != nil && n.compiled.constraints.Equal(constraints) {
-		return nil
-	}
-	n.release()
-	compiled, err := n.compiler.withConstraints(ctx, n.source, constraints)
-	if err == nil {
-		n.compiled = compiled
-	}
-	return err
-}
-
-// prove works like compile, but returns an error if a constraint fails.
+// prove makes n.compiled have the results for the given constraints, and returns an error if one of them fails.
 func (n *nextSchema) prove(ctx context.Context, constraints Constraints) error {
-	if err := n.compile(ctx, constraints); err != nil {
-		return err
+	if n.compiled == nil || !n.compiled.constraints.Equal(constraints) {
+		n.release()
+		compiled, err := n.compiler.withConstraints(ctx, n.source, constraints)
+		if err != nil {
+			return err
+		}
+		n.compiled = compiled
 	}
 	if refusal := brokenConstraint(n.compiled.results); refusal != nil {
 		return refusal

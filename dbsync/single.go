@@ -30,9 +30,6 @@ func (c *Comparison) keepSingle(ctx context.Context, pemba *client.Client, consi
 			objects[relation][t.Object.ID] = true
 		}
 	}
-	if len(objects) == 0 {
-		return nil
-	}
 	stored := map[tuple.Key]tuple.Subject{}
 	for relation, ids := range objects {
 		for chunk := range slices.Chunk(slices.Sorted(maps.Keys(ids)), maxReadIDs) {

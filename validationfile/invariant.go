@@ -29,9 +29,6 @@ type Proof struct {
 	constraint.Result
 }
 
-// IsProved reports whether the invariant lets its file pass.
-func (p Proof) IsProved() bool { return p.Verdict.IsProved() }
-
 // ExcludesCycles reports whether the invariant is proved only for data without cycles.
 func (p Proof) ExcludesCycles() bool { return p.Verdict == prove.ProvedWithoutCycles }
 

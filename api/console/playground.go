@@ -245,7 +245,7 @@ func resultOf(f *validationfile.File, r *validationfile.Result) *result {
 		response.Errors = append(response.Errors, e)
 	}
 	for _, proof := range r.Proofs {
-		if proof.IsProved() {
+		if !proof.Fails() {
 			proved := provedInvariant{Line: proof.Invariant.Line, Text: proof.String(), ExcludesCycles: proof.ExcludesCycles()}
 			response.Proved = append(response.Proved, proved)
 		}

@@ -3,7 +3,6 @@ package bulk
 import (
 	"context"
 	"maps"
-	"slices"
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/tuple"
@@ -22,8 +21,8 @@ const (
 // rowOf returns the key of t without its subject. It stands for all tuples with that object and relation.
 func rowOf(t tuple.Tuple) tuple.Key { return tuple.Key{Object: t.Object, Relation: t.Relation} }
 
-// findMoves sets p.moves, and returns the relations that have such moves. single holds the kinds of updates whose relations are single.
-func (p *Plan) findMoves(ctx context.Context, single []updateKind) ([]string, error) {
+// findMoves sets p.moves. single holds the kinds of updates whose relations are single.
+func (p *Plan) findMoves(ctx context.Context, single []updateKind) error {
 	mayMove := map[string]bool{}
 	for _, kind := range single {
 		deletionStep, hasDeletions := p.steps[updateKind{kind.objectType, kind.relation, client.Delete}]
@@ -33,13 +32,13 @@ func (p *Plan) findMoves(ctx context.Context, single []updateKind) ([]string, er
 		}
 	}
 	if len(mayMove) == 0 {
-		return nil, nil
+		return nil
 	}
 	deletions, isWritten := map[tuple.Key][]Update{}, map[tuple.Key]bool{}
 	for u, err := range p.reread(ctx).filter(func(u Update) bool { return mayMove[kindOf(u).String()] }) {
 		switch r := rowOf(u.Tuple); {
 		case err != nil:
-			return nil, err
+			return err
 		case u.Op == client.Delete:
 			deletions[r] = append(deletions[r], u)
 		default:
@@ -48,11 +47,7 @@ func (p *Plan) findMoves(ctx context.Context, single []updateKind) ([]string, er
 	}
 	maps.DeleteFunc(deletions, func(r tuple.Key, _ []Update) bool { return !isWritten[r] })
 	p.moves = deletions
-	relations := map[string]bool{}
-	for _, updates := range p.moves {
-		relations[kindOf(updates[0]).String()] = true
-	}
-	return slices.Collect(maps.Keys(relations)), nil
+	return nil
 }
 
 // isMoveDeletion reports whether u is a deletion that must be in one write with the update after it.

@@ -145,8 +145,7 @@ func (p *Plan) order(ctx context.Context, s *survey) error {
 			single = append(single, kind)
 		}
 	}
-	moved, err := p.findMoves(ctx, single)
-	if err != nil {
+	if err := p.findMoves(ctx, single); err != nil {
 		return err
 	}
 	replaced, err := p.findReplacedConditions(ctx, s, mayReplace)
@@ -154,7 +153,10 @@ func (p *Plan) order(ctx context.Context, s *survey) error {
 		return err
 	}
 	// A move in one write can both give access and take it away.
-	mixed := slices.Concat(order.UnsafeRelations, moved)
+	mixed := order.UnsafeRelations
+	for _, deletions := range p.moves {
+		mixed = append(mixed, kindOf(deletions[0]).String())
+	}
 	slices.Sort(mixed)
 	p.addHazard(MixedRelations, slices.Compact(mixed))
 	p.addHazard(ReplacedConditions, replaced)

@@ -121,7 +121,7 @@ func invariantResults(proofs []validationfile.Proof) (results []invariantResult)
 // printProofsAndCoverage prints the invariants of a file that are proved, and its coverage.
 func printProofsAndCoverage(w io.Writer, result validationResult) {
 	for _, r := range result.Invariants {
-		if r.proof.IsProved() {
+		if !r.proof.Fails() {
 			fmt.Fprintf(w, "%s:%d: %s\n", result.File, r.Line, cli.OneLine(r.proof.String()))
 		}
 	}
