@@ -73,5 +73,5 @@ func (l *log) keepDamaged(s *segment, data []byte, valid int) error {
 	}
 	l.Log.Error("a file of the audit trail is damaged", "file", name, "byte", valid, "repair",
 		"later changes are restored from the Raft log or from other members; the old content is in "+name+damagedSuffix)
-	return system.WriteFileAtomic(name+damagedSuffix, data, time.Time{})
+	return system.WriteFileAtomic(name+damagedSuffix, name, data, time.Time{})
 }

@@ -298,6 +298,7 @@ func (l *log) writeNewest(s *segment, data []byte, sync bool) (err error) {
 		if err != nil {
 			return err
 		}
+		system.InheritPermissions(l.file, l.newestSealedName())
 	}
 	if len(data) > s.written {
 		// After an error, the same bytes are written again.
@@ -313,6 +314,18 @@ func (l *log) writeNewest(s *segment, data []byte, sync bool) (err error) {
 		return err
 	}
 	return system.SyncDir(l.dir)
+}
+
+// newestSealedName returns the path of the newest compressed file, or "" if there is none.
+func (l *log) newestSealedName() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, s := range slices.Backward(l.segments) {
+		if s.data == nil {
+			return l.sealedName(s)
+		}
+	}
+	return ""
 }
 
 // seal replaces the file of a full segment by a compressed one.
@@ -342,7 +355,12 @@ func (l *log) writeSealed(s *segment) (*segment, error) {
 	if s.last.IsZero() {
 		packed.last = l.Now()
 	}
-	return packed, system.WriteFileAtomic(l.sealedName(packed), text, packed.last)
+	predecessor := l.openName(s)
+	if s.written == 0 {
+		// The segment has never had an uncompressed file.
+		predecessor = l.newestSealedName()
+	}
+	return packed, system.WriteFileAtomic(l.sealedName(packed), predecessor, text, packed.last)
 }
 
 // insert adds p as a sealed segment. p must lie within a gap.

@@ -401,3 +401,26 @@ func TestTrail_AClientCannotHideItsReplicas(t *testing.T) {
 		t.Errorf("the copy is not recorded: %+v, %v", page, err)
 	}
 }
+
+func TestTrail_PassesTheModeOnToItsNextFiles(t *testing.T) {
+	trail, first := sealedTrail(t)
+	for _, name := range []string{first, trail.changes.openName(&segment{after: 3})} {
+		if err := os.Chmod(name, 0o640); err != nil {
+			t.Fatal(err)
+		}
+	}
+	sealNewest(t, trail)
+	write(t, trail, 6)
+	if err := trail.Sync(); err != nil {
+		t.Fatal(err)
+	}
+	files, err := os.ReadDir(filepath.Dir(first))
+	if err != nil || len(files) < 3 {
+		t.Fatalf("got %d files and the error %v, want at least 3 files", len(files), err)
+	}
+	for _, file := range files {
+		if info, err := file.Info(); err != nil || info.Mode() != 0o640 {
+			t.Errorf("%s: got %+v and the error %v, want the mode 0640", file.Name(), info, err)
+		}
+	}
+}

@@ -80,10 +80,7 @@ func (r *rotatingFile) inheritPermissions() {
 		system.CopyPermissions(r.file, r.previous)
 		return
 	}
-	rotated, err := os.Lstat(r.name + ".1")
-	if err == nil && rotated.Mode().IsRegular() {
-		system.CopyPermissions(r.file, rotated)
-	}
+	system.InheritPermissions(r.file, r.name+".1")
 }
 
 func (r *rotatingFile) close() {

@@ -44,8 +44,8 @@ func run(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 // execute runs one command line in the given context and environment. It prints any error and returns
 // the exit status.
 func execute(ctx context.Context, env *cli.Env, args []string) int {
-	env.Out = cli.EscapeIfTerminal(env.Out)
-	env.Err = cli.EscapeIfTerminal(env.Err)
+	env.Out = &cli.Escaper{Raw: env.Out}
+	env.Err = &cli.Escaper{Raw: env.Err}
 	stderr := env.Err
 	root := commands.NewRoot(env)
 	root.SetArgs(args)

@@ -7,14 +7,16 @@ import (
 	"time"
 )
 
-// WriteFileAtomic creates or replaces a file that only its owner may read, and returns when the file
-// is durable. After a crash, name has either the old or the new content, and name+".tmp" may exist.
-// If modTime is zero, the file's modification time is the current time.
-func WriteFileAtomic(name string, data []byte, modTime time.Time) error {
+// WriteFileAtomic creates or replaces a file, and returns when the file is durable. The file inherits the
+// permissions of predecessor, which may be name itself, or else only its owner may read it. After a
+// crash, name has either the old or the new content, and name+".tmp" may exist. If modTime is zero, the
+// file's modification time is the current time.
+func WriteFileAtomic(name, predecessor string, data []byte, modTime time.Time) error {
 	f, err := os.OpenFile(name+".tmp", os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
+	InheritPermissions(f, predecessor)
 	_, err = f.Write(data)
 	if err == nil && !modTime.IsZero() {
 		err = os.Chtimes(f.Name(), modTime, modTime)

@@ -10,7 +10,7 @@ import (
 func TestWriteFileAtomic_ReplacesTheFile(t *testing.T) {
 	name, at := filepath.Join(t.TempDir(), "file"), time.Unix(1e9, 0)
 	for _, text := range []string{"the first text", "second"} {
-		if err := WriteFileAtomic(name, []byte(text), at); err != nil {
+		if err := WriteFileAtomic(name, name, []byte(text), at); err != nil {
 			t.Fatal(err)
 		}
 		if got, err := os.ReadFile(name); string(got) != text {
@@ -24,7 +24,7 @@ func TestWriteFileAtomic_ReplacesTheFile(t *testing.T) {
 
 func TestWriteFileAtomic_RemovesTheTemporaryFileAfterAnError(t *testing.T) {
 	directory := t.TempDir()
-	if err := WriteFileAtomic(directory, []byte("text"), time.Time{}); err == nil {
+	if err := WriteFileAtomic(directory, directory, []byte("text"), time.Time{}); err == nil {
 		t.Error("a directory was replaced")
 	}
 	if _, err := os.Stat(directory + ".tmp"); err == nil {

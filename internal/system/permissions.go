@@ -15,3 +15,12 @@ func CopyPermissions(f *os.File, old fs.FileInfo) {
 	}
 	_ = f.Chmod(mode)
 }
+
+// InheritPermissions calls CopyPermissions if predecessor names a regular file of this user. Otherwise f
+// stays private, so that whoever can create a file in its directory cannot open f to readers.
+func InheritPermissions(f *os.File, predecessor string) {
+	old, err := os.Lstat(predecessor)
+	if err == nil && old.Mode().IsRegular() && isOwn(old) {
+		CopyPermissions(f, old)
+	}
+}

@@ -8,3 +8,5 @@ import (
 )
 
 func copyGroup(*os.File, fs.FileInfo) error { return nil }
+
+func isOwn(fs.FileInfo) bool { return true }

@@ -14,8 +14,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/system"
 )
 
-// A directory is a Storage in the file system. Its files are readable only by their owner, because
-// archives contain the cluster's secret.
+// A directory is a Storage in the file system. Archives contain the cluster's secret, so the first one is
+// readable only by its owner. Each later one gets the mode and the group of the newest archive.
 type directory string
 
 const (
@@ -41,6 +41,7 @@ func (d directory) Create(ctx context.Context, name string, write func(io.Writer
 			err = fmt.Errorf("write %s: %w", d.Path(name), err)
 		}
 	}()
+	system.InheritPermissions(f, d.newestArchive())
 	if err := write(f); err != nil {
 		return err
 	}
@@ -57,6 +58,22 @@ func (d directory) Create(ctx context.Context, name string, write func(io.Writer
 		return err
 	}
 	return system.SyncDir(string(d))
+}
+
+// newestArchive returns the path of the archive that was written last, or "" if there is none.
+func (d directory) newestArchive() (path string) {
+	entries, _ := os.ReadDir(string(d)) // Create reports an unusable directory.
+	var newest time.Time
+	for _, e := range entries {
+		if !strings.HasPrefix(e.Name(), namePrefix) || !strings.HasSuffix(e.Name(), nameSuffix) {
+			continue
+		}
+		if info, err := e.Info(); err == nil && !info.ModTime().Before(newest) {
+			path = d.Path(e.Name())
+			newest = info.ModTime()
+		}
+	}
+	return path
 }
 
 // removeAbandoned removes the unfinished files of crashed processes, which would eventually fill the disk.

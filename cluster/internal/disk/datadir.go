@@ -108,7 +108,7 @@ func (d *dataDir) Load() ([]byte, error) {
 
 // Save replaces node.json durably.
 func (d *dataDir) Save(text []byte) error {
-	if err := system.WriteFileAtomic(d.file("node.json"), text, time.Time{}); err != nil {
+	if err := system.WriteFileAtomic(d.file("node.json"), d.file("node.json"), text, time.Time{}); err != nil {
 		return fmt.Errorf("write identity: %w", err)
 	}
 	return nil

@@ -149,7 +149,8 @@ func writeMetaChecksum(dir string) error {
 	if err != nil {
 		return err
 	}
-	return system.WriteFileAtomic(filepath.Join(dir, checksumFile), []byte(metaChecksum(meta)), time.Time{})
+	name := filepath.Join(dir, checksumFile)
+	return system.WriteFileAtomic(name, name, []byte(metaChecksum(meta)), time.Time{})
 }
 
 // List returns only the newest snapshot.

@@ -31,6 +31,11 @@ conditional, or a failed validation), and 2 or more for an error or an inconclus
 	root.SilenceErrors = true
 	root.SilenceUsage = true
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return cli.UsageError(cmd, cli.FlagErrorText(err)) })
+	root.PersistentPreRun = func(*cobra.Command, []string) {
+		if env.JSON {
+			env.Out = env.Data()
+		}
+	}
 	root.SetUsageFunc(cli.PrintUsage)
 	root.Version = cli.VersionText()
 	root.SetVersionTemplate("pemba {{.Version}}\n")

@@ -279,10 +279,7 @@ func showProgress(stdio *cli.IO, load *bench.Load) {
 		}
 	}
 	load.OnResult = func(r *bench.Result) {
-		if counter != nil {
-			// Erase the counter. NewProgress returns a counter only if Err is a terminal.
-			fmt.Fprint(stdio.Err.(*cli.Terminal).Raw, "\r\x1b[K")
-		}
+		counter.Erase()
 		counter = nil
 		lastLine = time.Time{}
 		offered := ""

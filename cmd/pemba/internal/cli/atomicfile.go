@@ -23,7 +23,8 @@ func NewAtomicFile(name string) (*AtomicFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &AtomicFile{OutputFile: f, out: EscapeIfTerminal(f.File)}, nil
+	stdio := IO{Out: &Escaper{Raw: f.File}}
+	return &AtomicFile{OutputFile: f, out: stdio.Data()}, nil
 }
 
 // Write writes p to the file. It escapes control characters if the file is a terminal.

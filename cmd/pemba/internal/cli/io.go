@@ -14,7 +14,8 @@ import (
 
 // IO holds the standard streams of a command and the format of its output.
 type IO struct {
-	In       io.Reader
+	In io.Reader
+	// Out and Err are for people, so the program wraps them in Escapers. Data returns the stream for programs.
 	Out, Err io.Writer
 	// JSON is the value of --json.
 	JSON bool

@@ -27,12 +27,12 @@ const progressInterval = 200 * time.Millisecond
 // NewProgress returns a Progress that writes to standard error, or nil if that is not a terminal.
 // noun says what is counted, in the plural.
 func (stdio *IO) NewProgress(noun string) *Progress {
-	t, ok := stdio.Err.(*Terminal)
-	if !ok {
+	escaper, isEscaped := stdio.Err.(*Escaper)
+	if !isEscaped || !IsTerminal(escaper) {
 		return nil
 	}
 	now := time.Now()
-	return &Progress{out: t.Raw, noun: noun, start: now, last: now}
+	return &Progress{out: escaper.Raw, noun: noun, start: now, last: now}
 }
 
 // Begin sets the initial count, such as that of a resumed import. It is left out of the rate.
@@ -55,6 +55,13 @@ func (p *Progress) Show(count int64) {
 func (p *Progress) Done(count int64) {
 	if p != nil && p.shown {
 		p.write(count, "\n")
+	}
+}
+
+// Erase removes the line.
+func (p *Progress) Erase() {
+	if p != nil {
+		fmt.Fprint(p.out, "\r\x1b[K")
 	}
 }
 

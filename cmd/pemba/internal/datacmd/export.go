@@ -72,7 +72,7 @@ func runExport(ctx context.Context, env *cli.Env, s *cli.Servers, o *exportOptio
 		if !cli.IsTerminal(env.Out) {
 			e.progress = env.NewProgress("tuples")
 		}
-		if err := e.writeTo(ctx, env.Out); err != nil {
+		if err := e.writeTo(ctx, env.Data()); err != nil {
 			return err
 		}
 		return e.commitSchema()

@@ -54,7 +54,7 @@ func readTuples(ctx context.Context, env *cli.Env, s *cli.Servers, args []string
 	}
 	if len(args) == 0 {
 		e := &exportPrinter{env: env, servers: s, request: client.ExportRequest{Consistency: consistency}}
-		return e.printTuples(ctx, env.Out)
+		return e.printTuples(ctx, env.Data())
 	}
 	filters, err := readFilters(ctx, env.IO, args)
 	if err != nil {
@@ -78,7 +78,7 @@ func readTuples(ctx context.Context, env *cli.Env, s *cli.Servers, args []string
 
 // printRead prints the tuples of one request. After an error, it has printed all that were received.
 func printRead(ctx context.Context, stdio *cli.IO, s *cli.Servers, request client.ReadRequest) error {
-	out := bufio.NewWriter(stdio.Out)
+	out := bufio.NewWriter(stdio.Data())
 	for t, err := range s.ReadTuples(ctx, request) {
 		if err != nil {
 			return cmp.Or(out.Flush(), s.WrapError(err))

@@ -86,7 +86,7 @@ func printTenant(stdio *cli.IO, t client.Tenant) (err error) {
 	case stdio.JSON:
 		err = cli.PrintJSON(stdio.Out, tenantJSON{t.Name, t.Incarnation, t.Size, t.StoreName})
 	case t.StoreName != "":
-		_, err = fmt.Fprintf(stdio.Out, "%s\t%s\t%s\n", t.Name, cli.BytesText(t.Size), t.StoreName)
+		_, err = fmt.Fprintf(stdio.Out, "%s\t%s\t%s\n", t.Name, cli.BytesText(t.Size), stdio.Cell(t.StoreName))
 	default:
 		_, err = fmt.Fprintf(stdio.Out, "%s\t%s\n", t.Name, cli.BytesText(t.Size))
 	}

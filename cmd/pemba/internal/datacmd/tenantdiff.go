@@ -70,7 +70,7 @@ func (d *tenantDiff) run(ctx context.Context, s *cli.Servers, args []string) err
 	if _, err := parseChangeKind(d.onlyKind); err != nil {
 		return err
 	}
-	d.out = bufio.NewWriter(d.env.Out)
+	d.out = bufio.NewWriter(d.env.Data())
 	stream := &client.Stream[pb.TenantServiceClient, pb.DiffTenantsRequest, pb.DiffTenantsResponse]{
 		Stub: pb.NewTenantServiceClient, Method: pb.TenantServiceClient.DiffTenants, Handle: d.handle,
 		NextRequest: func() *pb.DiffTenantsRequest {

@@ -57,7 +57,7 @@ func (w *watch) run(ctx context.Context, s *cli.Servers) error {
 	if err != nil {
 		return err
 	}
-	w.out = bufio.NewWriter(w.env.Out)
+	w.out = bufio.NewWriter(w.env.Data())
 	request := client.WatchRequest{From: w.from, Types: w.types, Filter: filter, Heartbeats: true, IdleTimeout: max(s.Timeout, cli.WatchIdleTimeout)}
 	request.OnDisconnect = func(err error) {
 		why := ""

@@ -52,7 +52,7 @@ func (o *writeOptions) config(stdio *cli.IO) bulk.Config {
 	if o.print {
 		config.Progress = func(p bulk.Progress) {
 			for _, u := range p.Batch {
-				fmt.Fprintln(stdio.Out, u.Tuple)
+				fmt.Fprintln(stdio.Data(), u.Tuple)
 			}
 		}
 	}

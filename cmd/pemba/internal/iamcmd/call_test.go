@@ -16,7 +16,7 @@ func TestReadBindings_RefusesATruncatedLine(t *testing.T) {
 
 func TestValues_CannotForgeLines(t *testing.T) {
 	var out strings.Builder
-	env := &cli.Env{IO: &cli.IO{Out: &cli.Terminal{Raw: &out}}}
+	env := &cli.Env{IO: &cli.IO{Out: &out}}
 	if err := printFields(env.IO, nil, "description", "a\nowner\tyou"); err != nil {
 		t.Fatal(err)
 	}

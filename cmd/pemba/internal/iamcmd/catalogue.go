@@ -21,7 +21,7 @@ To add your own service to it, use "pemba iam apply".`,
 		if err != nil {
 			return err
 		}
-		_, err = env.Out.Write(source)
+		_, err = env.Data().Write(source)
 		return err
 	})
 }

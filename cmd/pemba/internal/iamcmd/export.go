@@ -30,7 +30,7 @@ cannot declare is listed on standard error.`,
 		for _, text := range skipped {
 			fmt.Fprintln(env.Err, "not in the file: "+text)
 		}
-		_, err = env.Out.Write(file)
+		_, err = env.Data().Write(file)
 		return err
 	})
 }

@@ -45,7 +45,7 @@ func runWhoami(ctx context.Context, stdio *cli.IO, s *cli.Servers, _ []string) e
 	if r.GetExpireTime() != nil {
 		expires = r.GetExpireTime().AsTime().Format(time.RFC3339)
 	}
-	fmt.Fprintf(w, "caller\t%s\n", name)
+	fmt.Fprintf(w, "caller\t%s\n", stdio.Cell(name))
 	fmt.Fprintf(w, "scopes\t%s\n", strings.Join(r.GetScopes(), " "))
 	fmt.Fprintf(w, "tenants\t%s\n", cmp.Or(strings.Join(r.GetTenants(), " "), "all"))
 	fmt.Fprintf(w, "expires\t%s\n", expires)

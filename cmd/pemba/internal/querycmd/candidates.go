@@ -62,7 +62,7 @@ func listCandidates(ctx context.Context, env *cli.Env, s *cli.Servers, request *
 			"raise --limit, name more relations with --through, or check the rows without a filter", request.Limit)
 	}
 	if !env.JSON {
-		table := tabwriter.NewWriter(env.Out, 0, 0, 2, ' ', 0)
+		table := tabwriter.NewWriter(env.Data(), 0, 0, 2, ' ', 0)
 		for _, c := range found {
 			fmt.Fprintf(table, "%s\t%s\n", cmp.Or(c.Relation, "id"), cmp.Or(c.Subject, c.Object))
 		}

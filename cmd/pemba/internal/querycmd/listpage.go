@@ -65,7 +65,7 @@ func newList(env *cli.Env, o *listOptions) (*list, error) {
 	contextual, err := o.tuples()
 	return &list{
 		env: env, options: o, contextual: contextual, consistency: consistency,
-		out: bufio.NewWriter(env.Out), cursor: o.Cursor,
+		out: bufio.NewWriter(env.Data()), cursor: o.Cursor,
 	}, err
 }
 

@@ -119,7 +119,7 @@ func (r *reviewCommand) run(ctx context.Context, s *cli.Servers, args []string) 
 		if file.Status != review.Complete {
 			fmt.Fprintf(r.env.Err, "warning: the review is %s\n", file.Status)
 		}
-		_, err = out.Write(data)
+		_, err = r.env.Data().Write(data)
 	case r.against != "":
 		status, err = r.printChanges(out, earlier, file)
 	default:

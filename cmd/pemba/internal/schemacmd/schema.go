@@ -126,5 +126,5 @@ func readSchema(ctx context.Context, env *cli.Env, s *cli.Servers, o *readOption
 	if err != nil {
 		return err
 	}
-	return cli.PrintText(env.Out, text)
+	return cli.PrintText(env.Data(), text)
 }

@@ -26,7 +26,7 @@ refuse is an error. A schema is combined with the files that it imports.
 			if _, _, errs := file.Schema.Check(); len(errs) > 0 {
 				return errs
 			}
-			return cli.PrintText(stdio.Out, file.Schema.Text)
+			return cli.PrintText(stdio.Data(), file.Schema.Text)
 		},
 	}
 	stdio.AddFileFlags(cmd)

@@ -56,7 +56,7 @@ func formatSchemas(stdio *cli.IO, o *formatOptions, names []string) error {
 		case err != nil:
 			return err
 		case !o.write && !o.check:
-			return cli.PrintText(stdio.Out, text)
+			return cli.PrintText(stdio.Data(), text)
 		case text != string(source):
 			changed = append(changed, file{name, text})
 		}

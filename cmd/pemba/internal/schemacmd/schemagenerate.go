@@ -63,7 +63,7 @@ func generateCode(ctx context.Context, stdio *cli.IO, o *generateOptions, name s
 		return fmt.Errorf("%s: %w", name, err)
 	}
 	if o.out == "" || o.out == "-" {
-		return cli.PrintText(stdio.Out, code)
+		return cli.PrintText(stdio.Data(), code)
 	}
 	return writeSourceFile(o.out, code)
 }

@@ -132,7 +132,7 @@ func printComparison(ctx context.Context, stdio *cli.IO, comparison *dbsync.Comp
 	for _, warning := range comparison.Warnings {
 		fmt.Fprintln(stdio.Err, "warning: "+warning)
 	}
-	out := bufio.NewWriter(stdio.Out)
+	out := bufio.NewWriter(stdio.Data())
 	counts := map[dbsync.Kind]int{}
 	for _, d := range comparison.Differences {
 		counts[d.Kind]++

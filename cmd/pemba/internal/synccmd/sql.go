@@ -42,7 +42,7 @@ that. Repeating it is harmless. This command connects to nothing.`,
 			if env.IO.JSON {
 				return cli.PrintJSON(env.IO.Out, map[string]string{"sql": sql})
 			}
-			_, err = fmt.Fprint(env.IO.Out, sql)
+			_, err = fmt.Fprint(env.Data(), sql)
 			return err
 		},
 	}

@@ -10,11 +10,11 @@ import (
 	"unicode/utf8"
 )
 
-// A Terminal is a writer that escapes control characters and characters that change the direction of
-// text. Commands print text that other people have written, which could otherwise erase or reorder
-// what the terminal shows. A Terminal is safe for concurrent use.
-type Terminal struct {
-	// Raw is the underlying terminal. Writes to it are not escaped.
+// An Escaper is a writer that escapes control characters and characters that change the direction of
+// text. Commands print text that other people have written, which could otherwise erase or reorder what
+// a terminal shows, now or when somebody reads the output from a file. An Escaper is safe for concurrent use.
+type Escaper struct {
+	// Raw is the underlying stream. Writes to it are not escaped.
 	Raw io.Writer
 
 	mu sync.Mutex
@@ -23,20 +23,20 @@ type Terminal struct {
 	partialRune []byte
 }
 
-// EscapeIfTerminal wraps w in a Terminal if w is a terminal. Otherwise it returns w, so that files and
-// pipes receive the exact text.
-func EscapeIfTerminal(w io.Writer) io.Writer {
-	if _, done := w.(*Terminal); done || !IsTerminal(w) {
-		return w
+// Data returns the writer for output that programs read back: tuples, IDs, schemas, JSON and CSV. It is
+// standard output without escaping, unless that is a terminal. All other output goes to stdio.Out.
+func (stdio *IO) Data() io.Writer {
+	if escaper, isEscaped := stdio.Out.(*Escaper); isEscaped && !IsTerminal(escaper) {
+		return escaper.Raw
 	}
-	return &Terminal{Raw: w}
+	return stdio.Out
 }
 
-// IsTerminal reports whether stream is a *Terminal, or a file that is a character device.
+// IsTerminal reports whether stream is a file that is a character device, or an Escaper of such a file.
 func IsTerminal(stream any) bool {
 	switch s := stream.(type) {
-	case *Terminal:
-		return true
+	case *Escaper:
+		return IsTerminal(s.Raw)
 	case *os.File:
 		info, err := s.Stat()
 		return err == nil && info.Mode()&os.ModeCharDevice != 0
@@ -47,8 +47,8 @@ func IsTerminal(stream any) bool {
 // isInteractive reports whether stream is a terminal on which a person may answer. Pipelines often
 // connect the null device, which is a character device too.
 func isInteractive(stream any) bool {
-	if terminal, isWrapped := stream.(*Terminal); isWrapped {
-		stream = terminal.Raw
+	if escaper, isEscaped := stream.(*Escaper); isEscaped {
+		stream = escaper.Raw
 	}
 	file, isFile := stream.(*os.File)
 	if !isFile || !IsTerminal(file) {
@@ -60,10 +60,10 @@ func isInteractive(stream any) bool {
 }
 
 // Write writes p with everything escaped but printable text, newlines and tabs.
-func (t *Terminal) Write(p []byte) (int, error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	text := append(t.partialRune, p...)
+func (e *Escaper) Write(p []byte) (int, error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	text := append(e.partialRune, p...)
 	// Hold back an incomplete character at the end, so that its bytes are not escaped as invalid.
 	end := len(text)
 	for i := max(end-utf8.UTFMax+1, 0); i < end; i++ {
@@ -71,8 +71,8 @@ func (t *Terminal) Write(p []byte) (int, error) {
 			end = i
 		}
 	}
-	t.partialRune = append([]byte(nil), text[end:]...)
-	if _, err := io.WriteString(t.Raw, Escape(strings.ReplaceAll(string(text[:end]), "\r\n", "\n"), "\n\t")); err != nil {
+	e.partialRune = append([]byte(nil), text[end:]...)
+	if _, err := io.WriteString(e.Raw, Escape(strings.ReplaceAll(string(text[:end]), "\r\n", "\n"), "\n\t")); err != nil {
 		return 0, err
 	}
 	return len(p), nil
@@ -97,11 +97,6 @@ func Escape(text, keep string) string {
 	return b.String()
 }
 
-// Cell prepares text for a cell of a table. On a terminal it also escapes newlines and tabs, so that
-// the text cannot fake another row or column.
-func (stdio *IO) Cell(text string) string {
-	if IsTerminal(stdio.Out) {
-		return Escape(text, "")
-	}
-	return text
-}
+// Cell prepares text for a cell of a table, or for a part of a line. It also escapes newlines and tabs, so
+// that the text cannot fake another row or column.
+func (*IO) Cell(text string) string { return Escape(text, "") }
