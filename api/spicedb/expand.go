@@ -125,7 +125,7 @@ func (x *expander) add(owner *authz.Tree, level int, node *v1.PermissionRelation
 	case level > maxLevels:
 		x.err = &authz.Error{Reason: apierr.DepthLimit, Metadata: map[string]string{"limit": strconv.Itoa(maxLevels)},
 			Message: fmt.Sprintf("the tree has a cycle or more than %d levels at %s", maxLevels, usersetOf(owner)),
-			Fix:     `expand that separately, or use "pemba expand"`}
+			Fix:     `expand that separately, or use "pemba why OBJECT PERMISSION"`}
 	case x.bytesLeft < 0:
 		x.err = responseTooLarge("the tree", "use LookupSubjects, or expand its parts")
 	}

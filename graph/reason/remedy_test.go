@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/pemba-authz/pemba/graph"
@@ -34,9 +33,6 @@ func TestRemedy_AgreesWithTheOracle(t *testing.T) {
 			r := w.Reason(a)
 			if err := r.FindRemedies(context.Background(), w.Graph, oracletest.ViewOf(t, w.Store, a.Rev), &a.Question); err != nil {
 				t.Fatal(err)
-			}
-			if text := r.String(); strings.Count(text, "\n") > 12 {
-				t.Errorf("seed %d: got this text, want at most 12 lines:\n%s", seed, text)
 			}
 			for i := range r.Remedies {
 				tryRemedy(w, a, r, &r.Remedies[i])

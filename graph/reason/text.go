@@ -3,7 +3,6 @@ package reason
 import (
 	"fmt"
 	"io"
-	"math"
 	"slices"
 	"strings"
 
@@ -12,23 +11,18 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// maxLines limits the lines in the text of a reason, including its remedies.
-const maxLines = 12
-
 // maxUnknown limits the notes about unknown IDs in the text of a reason.
 const maxUnknown = 2
 
-// String formats the reason and up to maxShown remedies for a human reader, in at most maxLines lines:
+// String formats the reason and up to maxShown remedies for a human reader. All paths come first, then the
+// details of their tuples, and then the remedies:
 //
 //	no: user:emma cannot view page:salaries
 //	  reached by    user:emma -member-> workspace:acme -reader-> page:salaries
 //	  cancelled by  page:salaries#restricted@user:*
 //	to allow it
 //	  delete page:salaries#restricted@user:*    38 more users could view it
-func (r *Reason) String() string { return r.format(maxLines) }
-
-// format returns the text of the reason in at most the given number of lines.
-func (r *Reason) format(lines int) string {
+func (r *Reason) String() string {
 	var out text
 	out.add("%s", r.headline())
 	label := "granted by"
@@ -42,7 +36,7 @@ func (r *Reason) format(lines int) string {
 		if i > 0 && r.Decision != graph.Denied {
 			label = "also by"
 		}
-		out.access(label, r, &r.Access[i])
+		out.access(label, &r.Access[i])
 	}
 	switch {
 	case r.Err != "" || r.Decision != graph.Denied || len(r.Access) > 0:
@@ -52,27 +46,20 @@ func (r *Reason) format(lines int) string {
 	default:
 		out.add("  no path leads from %s to %s#%s", r.subjects(), r.Object, r.Permission)
 	}
-	var footer text
 	if r.HasMore {
-		footer.labelled("note", "there may be more paths")
+		out.labelled("note", "there may be more paths")
 	}
+	out.details(r)
 	for _, u := range r.Unknown[:min(len(r.Unknown), maxUnknown)] {
-		footer.labelled("note", u.String())
+		out.labelled("note", u.String())
 	}
-	footer.remedies(r)
-	if limit := lines - len(footer); len(out) > limit {
-		out[limit-1] = fmt.Sprintf("  ... %d more lines", len(out)-limit+1)
-		if r.Decision != graph.Denied && len(r.Access) > 1 {
-			out[limit-1] += fmt.Sprintf(" (%d paths in all)", len(r.Access))
-		}
-		out = out[:limit]
-	}
-	return strings.Join(append(out, footer...), "\n") + "\n"
+	out.remedies(r)
+	return strings.Join(out, "\n") + "\n"
 }
 
-// WriteText writes the reason with all its lines, and then the complete explanation. It returns the first error of w.
+// WriteText writes the reason, and then the complete explanation. It returns the first error of w.
 func (r *Reason) WriteText(w io.Writer) error {
-	if _, err := io.WriteString(w, r.format(math.MaxInt)+"\n"); err != nil {
+	if _, err := io.WriteString(w, r.String()+"\n"); err != nil {
 		return err
 	}
 	return r.Explanation.WriteText(w)
@@ -120,11 +107,10 @@ func (t *text) add(format string, args ...any) { *t = append(*t, fmt.Sprintf(for
 
 func (t *text) labelled(label, what string) { t.add("  %-12s  %s", label, what) }
 
-// access adds the lines that describe a, an element of r.Access. The first path gets the given label.
-func (t *text) access(label string, r *Reason, a *Access) {
+// access adds the lines that describe the paths of a. The first path gets the given label.
+func (t *text) access(label string, a *Access) {
 	for _, p := range a.Paths {
 		t.labelled(label, p.String())
-		t.traits(r, p)
 		label = "and by"
 	}
 	if a.Truncated {
@@ -136,16 +122,26 @@ func (t *text) access(label string, r *Reason, a *Access) {
 		} else {
 			t.labelled("cancelled by", p.String())
 		}
-		t.traits(r, p)
 	}
 	for _, m := range a.Missing {
 		t.labelled("missing", m)
 	}
 }
 
-// traits adds the expiries and caveats of a path, and who wrote its tuples.
-func (t *text) traits(r *Reason, p Path) {
-	for _, s := range p {
+// details adds the expiries and caveats of the tuples on the paths, and who wrote them. A tuple on several paths
+// appears once.
+func (t *text) details(r *Reason) {
+	var steps []*graph.Step
+	seen := map[tuple.Tuple]bool{}
+	for _, a := range r.Access {
+		for _, s := range slices.Concat(slices.Concat(a.Paths, a.Excluded)...) {
+			if !seen[*s.Tuple] {
+				seen[*s.Tuple] = true
+				steps = append(steps, s)
+			}
+		}
+	}
+	for _, s := range steps {
 		key := s.Tuple.Key().String()
 		switch {
 		case s.Expired:
@@ -157,22 +153,22 @@ func (t *text) traits(r *Reason, p Path) {
 			t.labelled("caveat", key+": "+resultOf(s.Caveat))
 		}
 	}
-	t.written(r, p)
+	t.written(r, steps)
 }
 
-// written adds who wrote the stored tuples of a path. If that is the same for all tuples, it adds only one line.
-func (t *text) written(r *Reason, p Path) {
+// written adds who wrote the stored tuples of steps. If that is the same for all tuples, it adds only one line.
+func (t *text) written(r *Reason, steps []*graph.Step) {
 	writerOf := func(s *graph.Step) string {
 		if s.Contextual {
 			return ""
 		}
 		return r.Written[s.Tuple.Key()]
 	}
-	if len(p) > 0 && writerOf(p[0]) != "" && !slices.ContainsFunc(p, func(s *graph.Step) bool { return writerOf(s) != writerOf(p[0]) }) {
-		t.labelled("written", writerOf(p[0]))
+	if len(steps) > 0 && writerOf(steps[0]) != "" && !slices.ContainsFunc(steps, func(s *graph.Step) bool { return writerOf(s) != writerOf(steps[0]) }) {
+		t.labelled("written", writerOf(steps[0]))
 		return
 	}
-	for _, s := range p {
+	for _, s := range steps {
 		if text := writerOf(s); text != "" {
 			t.labelled("written", s.Tuple.Key().String()+" "+text)
 		}

@@ -26,7 +26,7 @@ func TestPath_LeavesOutItsMiddle(t *testing.T) {
 	}
 }
 
-func TestReason_NamesTheWritersOfItsTuples(t *testing.T) {
+func TestReason_ShowsAllPathsBeforeTheWritersOfTheirTuples(t *testing.T) {
 	r := &Reason{
 		Explanation: &graph.Explanation{
 			Object: tuple.Object{Type: "page", ID: "0"}, Permission: "view", Subjects: []tuple.Subject{{Type: "user", ID: "ann"}}, Decision: graph.Allowed,
@@ -49,12 +49,12 @@ func TestReason_NamesTheWritersOfItsTuples(t *testing.T) {
 	r.Access[0].Paths[1][2].Contextual = true
 	got := strings.Split(r.String(), "\n")
 	want := map[int]string{
-		2: "  written       at 0", 4: "  written       page:11#parent@page:10 at 0", 8: "  and by        page:20 -parent-> page:21",
-		10: "  written       page:22#parent@page:21 at 1", 11: "  ... 3 more lines", 12: "",
+		1: "  granted by    page:00 ", 2: "  and by        page:10 ", 3: "  and by        page:20 ",
+		4: "  written       page:01#parent@page:00 at 0", 11: "  written       page:14#parent@page:13 at 0", 17: "  written       page:25#parent@page:24 at 4",
 	}
 	for i, line := range want {
-		if len(got) != 13 || !strings.HasPrefix(got[i], line) {
-			t.Errorf("got this text, want 12 lines, of which line %d begins with %q:\n%s", i+1, line, r)
+		if len(got) != 19 || !strings.HasPrefix(got[i], line) {
+			t.Errorf("got this text, want 18 lines, of which line %d begins with %q:\n%s", i+1, line, r)
 		}
 	}
 }

@@ -43,7 +43,6 @@ conditional, or a failed validation), and 2 or more for an error or an inconclus
 		querycmd.NewCheckCommand(env),
 		querycmd.NewWhyCommand(env),
 		querycmd.NewListCommand(env),
-		querycmd.NewExpandCommand(env),
 		querycmd.NewReviewCommand(env))
 	cli.AddGroup(root, "Schemas and tuples:",
 		opscmd.NewPlayCommand(env.IO),

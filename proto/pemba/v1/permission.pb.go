@@ -7,12 +7,13 @@
 package pembav1
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
-	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 )
 
 const (
@@ -2537,7 +2538,7 @@ func (x *AccessChange) GetAfter() Decision {
 // Reason says in a few lines why a check has its answer.
 type Reason struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Human-readable, at most 12 lines, including up to three remedies.
+	// Human-readable: all paths, then their details, then up to three remedies.
 	Text string `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"`
 	// The ways in which the subject has access, or nearly has it.
 	//

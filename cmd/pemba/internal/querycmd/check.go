@@ -2,7 +2,6 @@ package querycmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -15,7 +14,6 @@ import (
 type checkOptions struct {
 	contextFlags
 	cli.ConsistencyFlags
-	explain bool
 }
 
 // NewCheckCommand returns the command "pemba check".
@@ -26,15 +24,14 @@ func NewCheckCommand(env *cli.Env) *cobra.Command {
 		Short: "Check whether a subject has a permission on an object",
 		Long: `Check whether a subject has a permission on an object. It prints allowed, denied, or
 conditional with the missing context. The exit status is 0 if allowed, 1 if denied
-or conditional, and 2 on an error. --explain prints the reason, and then the path that
-allowed it or everything that was tried.
+or conditional, and 2 on an error. "pemba why" prints the reason.
 
 "check -" reads one check per line from standard input, written as
 "object permission subject" or object#permission@subject. It prints one decision per
 line, all at the same revision. The exit status is 0 if all are allowed.`,
 		Example: `  pemba check doc:readme view user:ann
   pemba check doc:readme view 'group:eng#member' --latest
-  pemba check doc:readme edit user:ann --context '{"hour": 9}' --explain
+  pemba check doc:readme edit user:ann --context '{"hour": 9}'
   pemba check doc:readme view user:ann --contextual group:eng#member@user:ann`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 && args[0] == "-" {
@@ -43,15 +40,11 @@ line, all at the same revision. The exit status is 0 if all are allowed.`,
 			return cli.ExactArgs(3)(cmd, args)
 		},
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		switch {
-		case args[0] == "-" && o.explain:
-			return errors.New("--explain needs an object, a permission and a subject")
-		case args[0] == "-":
+		if args[0] == "-" {
 			return checkLines(ctx, env, s, o)
 		}
 		return runCheck(ctx, env, s, args, o)
 	})
-	cmd.Flags().BoolVar(&o.explain, "explain", false, "explain the decision")
 	o.contextFlags.add(cmd)
 	o.ConsistencyFlags.Add(cmd)
 	return cmd
@@ -78,9 +71,6 @@ func runCheck(ctx context.Context, env *cli.Env, s *cli.Servers, args []string, 
 	request, err := o.request(env.Tenant, args)
 	if err != nil {
 		return err
-	}
-	if o.explain {
-		return runWhy(ctx, env.IO, s, &pb.ExplainRequest{Check: request})
 	}
 	reply, err := pb.NewPermissionServiceClient(s).Check(ctx, request)
 	if err != nil {

@@ -1,6 +1,7 @@
 package querycmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -10,73 +11,100 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
+// whyOptions holds the flags of "pemba why".
+type whyOptions struct {
+	checkOptions
+	audit bool
+	tree  bool
+	line  string
+
+	// depth and maxNodes limit the tree of a question without a subject.
+	depth    int32
+	maxNodes uint32
+}
+
 // NewWhyCommand returns the command "pemba why".
 func NewWhyCommand(env *cli.Env) *cobra.Command {
-	o := &checkOptions{}
-	var audit bool
-	var line string
+	o := &whyOptions{}
 	cmd := env.TenantCommand(&cobra.Command{
-		Use:   "why OBJECT PERMISSION SUBJECT",
-		Short: "Explain in a few lines why a subject has a permission or not, and what would change that",
-		Long: `Print the reason for a decision in at most 12 lines: the paths from the subject to the
-object, or what prevents access. The lines below it are the smallest changes that would lead
-to the opposite decision, first those that affect the fewest other subjects.
-Beside each is what else it would change, on objects of every
-type. If that is too much to compare, there is a warning instead. Nothing is changed. The exit
-status is that of "pemba check". For all paths, up to 20, and everything that was evaluated,
-use "pemba check --explain".
+		Use:   "why OBJECT PERMISSION [SUBJECT]",
+		Short: "Explain why a subject has a permission or not, and what would change that",
+		Long: `Print the reason for a decision. First come all paths from the subject to the object, up to 20,
+or what prevents access. Then come the caveats and expiries on these paths. The last lines are
+the smallest changes that would lead to the opposite decision, first those that affect the
+fewest other subjects. Beside each is what else it would change, on objects of every type. If
+that is too much to compare, there is a warning instead. Nothing is changed. The exit status is
+that of "pemba check".
 
---line explains a line of a decision log instead, at the revision and the time of that decision.
-This works within the history retention.`,
+--tree prints the evaluation and its cost instead of the changes: the steps that allowed access,
+or everything that was tried.
+
+Without a subject, the command prints how the permission is computed for everybody, as a tree of
+expressions and tuples. It expands usersets and other objects up to --depth levels, each only once.
+
+--line explains a line of a decision log, at the revision and the time of that decision. This
+works within the history retention.`,
 		Example: `  pemba why page:salaries view user:emma
-  pemba why --audit page:salaries view user:emma
+  pemba why page:salaries view user:emma --audit
+  pemba why page:salaries view user:emma --tree
+  pemba why page:salaries view --depth 2
   pemba why --line "$(tail -n 1 decisions.log)"`,
-		Args: func(cmd *cobra.Command, args []string) error {
-			switch {
-			case line == "":
-				return cli.ExactArgs(3)(cmd, args)
-			case len(args) > 0:
-				return cli.UsageError(cmd, "--line has the question, so omit the arguments; put the line in single quotes")
-			}
-			return cli.RefuseFlags(cmd, "with --line", "tenant", "at", "at-least", "latest")
-		},
+		Args: o.checkArgs,
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		if line != "" {
-			return runWhyLine(ctx, env, s, line, &o.contextFlags, audit)
+		switch len(args) {
+		case 0:
+			return o.explainLine(ctx, env, s)
+		case 2:
+			return o.expand(ctx, env, s, args)
 		}
-		request, err := o.request(env.Tenant, args)
-		if err != nil {
-			return err
-		}
-		return runWhy(ctx, env.IO, s, &pb.ExplainRequest{Check: request, Remedies: true, Audit: audit})
+		return o.explain(ctx, env, s, args)
 	})
-	cmd.Flags().BoolVar(&audit, "audit", false, "also search the audit trail for who wrote each tuple, and when; needs the right to read it")
-	cmd.Flags().StringVar(&line, "line", "", "explain the decision in this `LINE` of a decision log; - reads it from standard input")
+	flags := cmd.Flags()
+	flags.BoolVar(&o.audit, "audit", false, "also search the audit trail for who wrote each tuple, and when; needs the right to read it")
+	flags.BoolVar(&o.tree, "tree", false, "print the steps of the evaluation instead of the changes that would reverse it")
+	flags.StringVar(&o.line, "line", "", "explain the decision in this `LINE` of a decision log; - reads it from standard input")
+	flags.Int32Var(&o.depth, "depth", 0, "without a subject: levels of usersets and other objects to expand; 0 = only this object, negative = no limit")
+	flags.Uint32Var(&o.maxNodes, "max-nodes", 0, "without a subject: maximum number of nodes in the tree, up to 100,000 (default 10,000)")
 	o.contextFlags.add(cmd)
 	o.ConsistencyFlags.Add(cmd)
 	return cmd
 }
 
-// runWhy asks for the explanation of a decision and prints it. If the request asks for remedies, as
-// "pemba why" does, it prints the short reason. Otherwise it prints the whole evaluation.
-func runWhy(ctx context.Context, stdio *cli.IO, s *cli.Servers, request *pb.ExplainRequest) error {
-	reply, err := pb.NewPermissionServiceClient(s).Explain(ctx, request)
+// checkArgs accepts the three forms of the command, each with only the flags that apply to it.
+func (o *whyOptions) checkArgs(cmd *cobra.Command, args []string) error {
+	switch {
+	case o.line != "" && len(args) > 0:
+		return cli.UsageError(cmd, "--line has the question, so omit the arguments; put the line in single quotes")
+	case o.line != "":
+		return cli.RefuseFlags(cmd, "with --line", "tenant", "at", "at-least", "latest", "depth", "max-nodes")
+	case len(args) == 2:
+		return cli.RefuseFlags(cmd, "without a subject", "audit", "tree")
+	}
+	return cmp.Or(cli.MinArgs(2)(cmd, args), cli.MaxArgs(3)(cmd, args), cli.RefuseFlags(cmd, "with a subject", "depth", "max-nodes"))
+}
+
+// explain implements "pemba why OBJECT PERMISSION SUBJECT".
+func (o *whyOptions) explain(ctx context.Context, env *cli.Env, s *cli.Servers, args []string) error {
+	check, err := o.request(env.Tenant, args)
 	if err != nil {
 		return err
 	}
-	text := reply.GetText()
-	if request.GetRemedies() {
-		text = reply.GetReason().GetText()
+	reply, err := pb.NewPermissionServiceClient(s).Explain(ctx, &pb.ExplainRequest{Check: check, Remedies: !o.tree, Audit: o.audit})
+	if err != nil {
+		return err
 	}
-	return printWhy(stdio, reply, text)
+	return o.print(env.IO, reply)
 }
 
-// printWhy prints text, or the whole reply with --json. Its error sets the exit status for the decision.
-func printWhy(stdio *cli.IO, reply *pb.ExplainResponse, text string) (err error) {
-	if stdio.JSON {
+// print prints an explanation. Its error sets the exit status for the decision.
+func (o *whyOptions) print(stdio *cli.IO, reply *pb.ExplainResponse) (err error) {
+	switch {
+	case stdio.JSON:
 		err = cli.PrintSparseMessage(stdio.Out, reply)
-	} else {
-		err = cli.PrintText(stdio.Out, text)
+	case o.tree:
+		err = cli.PrintText(stdio.Out, reply.GetText())
+	default:
+		err = cli.PrintText(stdio.Out, reply.GetReason().GetText())
 	}
 	if err != nil {
 		return err

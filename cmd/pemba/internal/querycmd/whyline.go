@@ -39,10 +39,10 @@ func recordedCheck(ctx context.Context, stdio *cli.IO, text string) (decisionlog
 	return line, err
 }
 
-// runWhyLine implements "pemba why --line". It explains a recorded decision at the revision and the time
+// explainLine implements "pemba why --line". It explains a recorded decision at the revision and the time
 // of that decision. If the log has left out the context, the flags can supply it.
-func runWhyLine(ctx context.Context, env *cli.Env, s *cli.Servers, text string, flags *contextFlags, audit bool) error {
-	line, err := recordedCheck(ctx, env.IO, text)
+func (o *whyOptions) explainLine(ctx context.Context, env *cli.Env, s *cli.Servers) error {
+	line, err := recordedCheck(ctx, env.IO, o.line)
 	if err != nil {
 		return fmt.Errorf("--line: %w", err)
 	}
@@ -57,19 +57,19 @@ func runWhyLine(ctx context.Context, env *cli.Env, s *cli.Servers, text string, 
 	for _, t := range line.Contextual {
 		check.ContextualTuples = append(check.ContextualTuples, cli.TupleMessage(t))
 	}
-	switch hasFlags := flags.context != "" || len(flags.contextual) > 0; {
+	switch hasFlags := o.context != "" || len(o.contextual) > 0; {
 	case hasFlags && !line.IsContextOmitted:
 		return errors.New("--context and --contextual are only for lines whose context was left out")
 	case hasFlags:
-		check.ContextJson = flags.context
-		check.ContextualTuples, err = flags.tuples()
+		check.ContextJson = o.context
+		check.ContextualTuples, err = o.tuples()
 		if err != nil {
 			return err
 		}
 	case line.IsContextOmitted:
 		fmt.Fprintln(env.Err, "warning: the context of the check was not recorded; supply it with --context and --contextual")
 	}
-	request := &pb.ExplainRequest{Check: check, Remedies: true, Audit: audit, DecisionTime: timestamppb.New(line.Time), Model: line.Model}
+	request := &pb.ExplainRequest{Check: check, Remedies: !o.tree, Audit: o.audit, DecisionTime: timestamppb.New(line.Time), Model: line.Model}
 	reply, err := pb.NewPermissionServiceClient(s).Explain(ctx, request)
 	switch answer := reply.GetAnswer(); {
 	case failover.Reason(err) == apierr.TokenTooOld:
@@ -83,5 +83,5 @@ func runWhyLine(ctx context.Context, env *cli.Env, s *cli.Servers, text string, 
 	case line.Decision != "" && cli.OutcomeName(answer.GetDecision()) != line.Decision:
 		fmt.Fprintf(env.Err, "warning: the recorded decision is %s, so this explanation does not apply to it\n", cli.OneLine(line.Decision))
 	}
-	return printWhy(env.IO, reply, reply.GetReason().GetText())
+	return o.print(env.IO, reply)
 }
