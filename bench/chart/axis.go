@@ -7,10 +7,7 @@ import (
 
 // scale applies the axis's transformation to v.
 func (a Axis) scale(v float64) float64 {
-	switch {
-	case a.Scale != nil:
-		return a.Scale(v)
-	case a.IsLinear:
+	if a.IsLinear {
 		return v
 	}
 	return math.Log10(v)

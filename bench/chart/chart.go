@@ -22,8 +22,6 @@ type Axis struct {
 	Label string
 	// IsLinear selects a linear scale that starts at 0.
 	IsLinear bool
-	// Scale, if not nil, replaces the logarithm. Ticks must then be set too.
-	Scale func(float64) float64
 	// Ticks are the labels. If Ticks is nil, the axis gets round numbers and extends to them.
 	Ticks []Tick
 	// Marks are labelled lines across a Chart, such as a limit or an event.
@@ -60,15 +58,6 @@ var (
 	colors = []string{"#0072b2", "#d55e00", "#009e73", "#cc79a7"}
 	dashes = []string{"none", "6 3", "2 3", "8 3 2 3"}
 )
-
-// Percentiles returns an axis for latency percentiles. It stretches the tail, so that 90 %, 99 % and
-// 99.9 % are equally spaced.
-func Percentiles() Axis {
-	return Axis{
-		Label: "share of the requests", Scale: func(share float64) float64 { return -math.Log10(1 - share) },
-		Ticks: []Tick{{0, "0"}, {0.5, "50 %"}, {0.9, "90 %"}, {0.99, "99 %"}, {0.999, "99.9 %"}, {0.9999, "99.99 %"}},
-	}
-}
 
 // SVG returns the drawing, or "" if there is no data.
 func (c Chart) SVG() string {

@@ -20,15 +20,9 @@ import (
 type fakeSpice struct {
 	v1.UnimplementedPermissionsServiceServer
 	v1.UnimplementedSchemaServiceServer
-	v1.UnimplementedExperimentalServiceServer
 	fakeWorld
 	source string
-	imports
-	imported string // the API that was used for the import
 }
-
-// imports are the import APIs that the fake supports.
-type imports struct{ bulk, experimental bool }
 
 const fakeToken = "between-us"
 
@@ -36,7 +30,6 @@ func serveSpice(t *testing.T, f *fakeSpice) string {
 	return serve(t, func(s *grpc.Server) {
 		v1.RegisterPermissionsServiceServer(s, f)
 		v1.RegisterSchemaServiceServer(s, f)
-		v1.RegisterExperimentalServiceServer(s, f)
 	})
 }
 
@@ -92,9 +85,6 @@ func (f *fakeSpice) WriteRelationships(_ context.Context, r *v1.WriteRelationshi
 			f.write(one, nil)
 		}
 	}
-	if f.imported == "" {
-		f.imported = "writes"
-	}
 	return &v1.WriteRelationshipsResponse{WrittenAt: &v1.ZedToken{Token: "after"}}, nil
 }
 
@@ -107,31 +97,10 @@ func (f *fakeSpice) DeleteRelationships(_ context.Context, r *v1.DeleteRelations
 }
 
 func (f *fakeSpice) ImportBulkRelationships(stream grpc.ClientStreamingServer[v1.ImportBulkRelationshipsRequest, v1.ImportBulkRelationshipsResponse]) error {
-	if !f.bulk {
-		return status.Error(codes.Unimplemented, "an old server")
-	}
 	for {
 		m, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
-			f.imported = "bulk"
 			return stream.SendAndClose(&v1.ImportBulkRelationshipsResponse{})
-		}
-		if err != nil {
-			return err
-		}
-		f.importAll(m.GetRelationships())
-	}
-}
-
-func (f *fakeSpice) BulkImportRelationships(stream grpc.ClientStreamingServer[v1.BulkImportRelationshipsRequest, v1.BulkImportRelationshipsResponse]) error {
-	if !f.experimental {
-		return status.Error(codes.Unimplemented, "another old server")
-	}
-	for {
-		m, err := stream.Recv()
-		if errors.Is(err, io.EOF) {
-			f.imported = "experimental"
-			return stream.SendAndClose(&v1.BulkImportRelationshipsResponse{})
 		}
 		if err != nil {
 			return err

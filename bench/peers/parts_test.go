@@ -1,8 +1,6 @@
 package main
 
 import (
-	"encoding/xml"
-	"errors"
 	"io"
 	"slices"
 	"strings"
@@ -44,30 +42,5 @@ func TestModelOf_RefusesWhatItCannotTranslate(t *testing.T) {
 	}
 	if _, err := modelOf(parsed); err == nil || !strings.Contains(err.Error(), "doc#view") {
 		t.Errorf(".all() is translated: %v", err)
-	}
-}
-
-func TestChart_IsWellFormed(t *testing.T) {
-	f := &figures{Distribution: []quantile{{0.5, 10}, {0.9, 100}, {0.99, 1000}}}
-	c := latencies(&row{point: point{Op: "<&>"}, Systems: map[string]*figures{"pemba": f, "openfga": f}})
-	decoder := xml.NewDecoder(strings.NewReader(c.SVG()))
-	lines := 0
-	for {
-		token, err := decoder.Token()
-		if errors.Is(err, io.EOF) {
-			break
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		if start, ok := token.(xml.StartElement); ok && start.Name.Local == "polyline" {
-			lines++
-		}
-	}
-	if lines != 2 {
-		t.Errorf("%d lines", lines)
-	}
-	if empty := latencies(&row{}).SVG(); empty != "" {
-		t.Errorf("a chart without points: %s", empty)
 	}
 }

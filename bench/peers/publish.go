@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
@@ -149,4 +150,14 @@ func (p *publisher) image(name, svg, description string) (string, error) {
 		}
 	}
 	return fmt.Sprintf("![%s](../../%s)\n", description, name), nil
+}
+
+// versionOf runs a pemba binary to get its version, and returns "" if that fails. pemba's version is
+// set by the linker, so it is known even if the build information has none.
+func versionOf(ctx context.Context, binary string) string {
+	out, err := exec.CommandContext(ctx, binary, "--version").Output()
+	if err != nil {
+		return ""
+	}
+	return strings.TrimSpace(string(out))
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -15,16 +14,12 @@ import (
 
 // report holds the results of a run and its conditions.
 type report struct {
-	Time time.Time `json:"time"`
-	// Note is the value of --note.
-	Note    string        `json:"note,omitempty"`
-	Commit  string        `json:"commit"`
-	Machine bench.Machine `json:"machine"`
-	// Command is the command line of this program.
-	Command     string      `json:"command"`
-	Population  bench.Plan  `json:"population"`
-	Consistency consistency `json:"consistency"`
-	Connections int         `json:"connections"`
+	Time        time.Time     `json:"time"`
+	Commit      string        `json:"commit"`
+	Machine     bench.Machine `json:"machine"`
+	Population  bench.Plan    `json:"population"`
+	Consistency consistency   `json:"consistency"`
+	Connections int           `json:"connections"`
 	// Skew is the exponent of the questions' Zipf distribution, or zero if they are uniform.
 	Skew float64 `json:"skew,omitempty"`
 	// Seconds is the duration of one run.
@@ -39,20 +34,9 @@ type report struct {
 
 // An installation describes a server and how long it took to import the population.
 type installation struct {
-	Programs  []program `json:"programs,omitempty"` // empty if its processes are unknown
-	Address   string    `json:"address"`
-	Seconds   float64   `json:"import_seconds"`
-	PerSecond float64   `json:"imported_per_second"`
-}
-
-// String lists the programs.
-func (i *installation) String() string {
-	const unknown = "not known"
-	var all []string
-	for _, p := range i.Programs {
-		all = append(all, fmt.Sprintf("%s, `%s`", cmp.Or(p.Version, unknown), cmp.Or(p.Command, unknown)))
-	}
-	return cmp.Or(strings.Join(all, "; "), unknown)
+	Address   string  `json:"address"`
+	Seconds   float64 `json:"import_seconds"`
+	PerSecond float64 `json:"imported_per_second"`
 }
 
 // figureRows are the rows of a table. A cell is empty if there is no value.
@@ -171,27 +155,11 @@ func (r *row) eachLine(line func(name string, cells []string)) {
 	}
 }
 
-// write writes the report to a JSON file and an HTML file. It skips each format whose file name is empty.
-func (r *report) write(jsonFile, htmlFile string) error {
-	if jsonFile != "" {
-		data, err := json.MarshalIndent(r, "", "  ")
-		if err != nil {
-			return err
-		}
-		if err := os.WriteFile(jsonFile, append(data, '\n'), 0o644); err != nil {
-			return err
-		}
-	}
-	if htmlFile == "" {
-		return nil
-	}
-	f, err := os.Create(htmlFile)
+// writeJSON writes the report to a file.
+func (r *report) writeJSON(name string) error {
+	data, err := json.MarshalIndent(r, "", "  ")
 	if err != nil {
 		return err
 	}
-	defer f.Close()
-	if err := r.html(f); err != nil {
-		return err
-	}
-	return f.Close()
+	return os.WriteFile(name, append(data, '\n'), 0o644)
 }
