@@ -2,7 +2,6 @@ package opscmd
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
@@ -37,16 +36,6 @@ The command refuses if too few reachable voters would remain, unless --force is 
 	})
 	demote.Flags().BoolVar(&demoteForce, "force", false, "even if too few reachable voters remain")
 	return []*cobra.Command{
-		env.ClusterCommand(&cobra.Command{
-			Use:   "add HOST:PORT",
-			Short: "Add a new node to the cluster; print its ID",
-			Long: `Add the new node whose client address is HOST:PORT, and print its ID. The node must
-run with --raft-addr, --join and a new directory, and must not belong to a cluster.
-You do not need this command if the node's --join lists addresses of the cluster.`,
-			Args: cli.ExactArgs(1),
-		}, func(ctx context.Context, s *cli.Servers, args []string) error {
-			return addNode(ctx, env.IO, s, args)
-		}),
 		remove,
 		env.ClusterCommand(&cobra.Command{
 			Use:   "promote ID",
@@ -78,14 +67,6 @@ func changeMembers[Q, R any](ctx context.Context, s *cli.Servers,
 	return reply, nil
 }
 
-func addNode(ctx context.Context, stdio *cli.IO, s *cli.Servers, args []string) error {
-	reply, err := changeMembers(ctx, s, pb.ClusterServiceClient.AddNode, &pb.AddNodeRequest{ClientAddress: args[0]})
-	if err != nil {
-		return err
-	}
-	return printID(stdio, "id", reply.GetId())
-}
-
 func transferLeadership(ctx context.Context, stdio *cli.IO, s *cli.Servers, args []string) error {
 	request := &pb.TransferLeadershipRequest{}
 	if len(args) == 1 {
@@ -95,14 +76,8 @@ func transferLeadership(ctx context.Context, stdio *cli.IO, s *cli.Servers, args
 	if err != nil {
 		return err
 	}
-	return printID(stdio, "leader_id", reply.GetLeaderId())
-}
-
-// printID prints the ID of a node. With --json, it prints an object with the ID under key.
-func printID(stdio *cli.IO, key, id string) error {
 	if stdio.JSON {
-		return cli.PrintJSON(stdio.Out, map[string]any{key: id})
+		return cli.PrintJSON(stdio.Out, map[string]any{"leader_id": reply.GetLeaderId()})
 	}
-	_, err := fmt.Fprintln(stdio.Out, id)
-	return err
+	return cli.PrintText(stdio.Out, reply.GetLeaderId())
 }
