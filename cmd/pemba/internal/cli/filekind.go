@@ -91,15 +91,6 @@ func ReadAll(name string, data *io.SectionReader) ([]byte, error) {
 // Each iteration starts at the first line. Errors begin with name, which is empty for standard input.
 func FileLines(ctx context.Context, data *io.SectionReader, name string) iter.Seq2[Input, error] {
 	return func(yield func(Input, error) bool) {
-		err := ReadLines(io.NewSectionReader(data, 0, data.Size()), name, func(in Input) bool {
-			if err := ctx.Err(); err != nil {
-				yield(Input{}, err)
-				return false
-			}
-			return yield(in, nil)
-		})
-		if err != nil {
-			yield(Input{}, err)
-		}
+		yieldLines(ctx, io.NewSectionReader(data, 0, data.Size()), name, yield)
 	}
 }

@@ -3,6 +3,7 @@ package cli
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -56,38 +57,23 @@ func (i Input) WrapError(err error) error {
 // even if r is blocked waiting for input.
 func Lines(ctx context.Context, r io.Reader) iter.Seq2[Input, error] {
 	return func(yield func(Input, error) bool) {
-		read := make(chan Input)
-		failed := make(chan error, 1)
-		stop := make(chan struct{})
-		defer close(stop)
-		go func() {
-			failed <- ReadLines(r, "", func(line Input) bool {
-				select {
-				case read <- line:
-					return true
-				case <-stop:
-					return false
-				}
-			})
-			close(read)
-		}()
-		for {
-			select {
-			case line, ok := <-read:
-				if !ok {
-					if err := <-failed; err != nil {
-						yield(Input{}, err)
-					}
-					return
-				}
-				if !yield(line, nil) {
-					return
-				}
-			case <-ctx.Done():
-				yield(Input{}, ctx.Err())
-				return
-			}
+		in := cancelable(ctx, io.NopCloser(r))
+		defer in.Close()
+		yieldLines(ctx, in, "", yield)
+	}
+}
+
+// yieldLines yields the lines of r by the rules of ReadLines, until ctx is done.
+func yieldLines(ctx context.Context, r io.Reader, file string, yield func(Input, error) bool) {
+	err := ReadLines(r, file, func(in Input) bool {
+		if err := ctx.Err(); err != nil {
+			yield(Input{}, err)
+			return false
 		}
+		return yield(in, nil)
+	})
+	if err != nil {
+		yield(Input{}, cmp.Or(ctx.Err(), err))
 	}
 }
 

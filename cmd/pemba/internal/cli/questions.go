@@ -20,6 +20,11 @@ func (stdio *IO) Open(ctx context.Context, name string) (_ io.ReadCloser, err er
 			return nil, fmt.Errorf("read %s: %w", name, system.RootCause(err))
 		}
 	}
+	return cancelable(ctx, in), nil
+}
+
+// cancelable returns the content of in as a reader whose reads fail when ctx is done. It closes in at its end.
+func cancelable(ctx context.Context, in io.ReadCloser) io.ReadCloser {
 	r, w := io.Pipe()
 	stop := context.AfterFunc(ctx, func() { w.CloseWithError(ctx.Err()) })
 	// A read of the input cannot be canceled. If it never returns, this goroutine ends with the process.
@@ -29,7 +34,7 @@ func (stdio *IO) Open(ctx context.Context, name string) (_ io.ReadCloser, err er
 		_, err := io.Copy(w, in)
 		w.CloseWithError(err)
 	}()
-	return r, nil
+	return r
 }
 
 // InputName returns the name of a file for messages. It turns "-" into "standard input".
