@@ -106,7 +106,7 @@ func (c *sourceConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// A moveRun is a running "pemba import --from-spicedb".
+// A moveRun is a running "pemba migrate spicedb".
 type moveRun struct {
 	// following is closed when the command begins to follow changes, or when it ends.
 	following chan struct{}
@@ -142,7 +142,7 @@ func (m *moving) start(ctx context.Context, args ...string) *moveRun {
 		return &sourceConn{Conn: conn, moving: m, cuts: m.cuts.Load()}, nil
 	}}
 	go func() {
-		r.status <- execute(ctx, env, append([]string{"import", "--from-spicedb", m.source, "--addr", m.target}, args...))
+		r.status <- execute(ctx, env, append([]string{"migrate", "spicedb", m.source, "--addr", m.target}, args...))
 		r.begin.Do(func() { close(r.following) })
 	}()
 	return r

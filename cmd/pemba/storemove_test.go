@@ -23,11 +23,11 @@ import (
 	"github.com/pemba-authz/pemba/test/harness"
 )
 
-// startStoreMove runs "pemba import --from-openfga".
+// startStoreMove runs "pemba migrate openfga".
 func startStoreMove(ctx context.Context, source, target string, args ...string) *moveRun {
 	r := &moveRun{following: make(chan struct{}), status: make(chan int, 1)}
 	go func() {
-		args = append([]string{"import", "--from-openfga", source, "--addr", target, "--timeout", "1m"}, args...)
+		args = append([]string{"migrate", "openfga", source, "--addr", target, "--timeout", "1m"}, args...)
 		r.status <- execute(ctx, &cli.Env{IO: &cli.IO{Out: io.Discard, Err: r}}, args)
 		r.begin.Do(func() { close(r.following) })
 	}()

@@ -48,6 +48,7 @@ conditional, or a failed validation), and 2 or more for an error or an inconclus
 		opscmd.NewPlayCommand(env.IO),
 		schemacmd.NewValidateCommand(env.IO),
 		datacmd.NewImportCommand(env),
+		datacmd.NewMigrateCommand(env),
 		schemacmd.NewSchemaCommand(env),
 		datacmd.NewTupleCommand(env),
 		datacmd.NewTenantCommand(env), synccmd.NewSyncCommand(env))

@@ -16,17 +16,18 @@ import (
 // not read from environment variables and have no defaults, so pemba's own key is never sent there.
 type SourceFlags struct{ credentials CredentialFlags }
 
-// SourceFlagNames lists the flags that SourceFlags.Add adds.
-var SourceFlagNames = []string{"from-key-file", "from-tls", "from-tls-ca", "from-insecure"}
-
 // Add adds the flags to cmd.
 func (s *SourceFlags) Add(cmd *cobra.Command) {
 	f := cmd.Flags()
 	c := &s.credentials
 	f.StringVar(&c.KeyFile, "from-key-file", "", "`FILE` with the key of the source")
-	f.BoolVar(&c.TLS.requested, "from-tls", false, "use TLS for the source and trust the system's certificate authorities")
 	f.StringVar(&c.TLS.CA, "from-tls-ca", "", "use TLS for the source and trust the certificate authorities in this `FILE`")
 	f.BoolVar(&c.insecure, "from-insecure", false, "allow sending the source's key without TLS to a non-loopback address")
+}
+
+// AddTLS adds --from-tls to the command of a source that has no URL.
+func (s *SourceFlags) AddTLS(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&s.credentials.TLS.requested, "from-tls", false, "use TLS for the source and trust the system's certificate authorities")
 }
 
 // checkAddr returns an error if addr is not HOST:PORT, or if the key must not be sent there.

@@ -26,7 +26,7 @@ import (
 func NewImportCommand(env *cli.Env) *cobra.Command {
 	o := &importOptions{}
 	cmd := &cobra.Command{
-		Use:   "import FILE | --from-spicedb HOST:PORT | --from-openfga URL",
+		Use:   "import FILE",
 		Short: "Write the tuples, schema or validation file in FILE; print the consistency token",
 		Long: `Write the content of a file to the tenant. Existing tuples are replaced, and other tuples stay.
 
@@ -62,12 +62,10 @@ the file. After a failure of the connection or a server, the import continues
 automatically as long as a server answers within --timeout. After that, --resume
 continues after the last durable batch.
 
-` + moveHelp,
+To copy the data of a running SpiceDB or OpenFGA, use "pemba migrate".`,
 		Example: `  pemba import examples/cloud.yaml
   pemba import all.tuples --resume
-  generate | pemba import - --id night-2024-05-01
-  pemba import --from-spicedb spicedb:50051 --from-tls --from-key-file spicedb.key --follow
-  pemba import --from-openfga https://openfga:8080 --from-key-file openfga.key --follow`,
+  generate | pemba import - --id night-2024-05-01`,
 		Args: cli.ExactArgs(1),
 	}
 	cmd.Flags().StringVar(&o.id, "id", "", "ID of the import, for --resume (default: derived from the input)")
@@ -77,13 +75,10 @@ continues after the last durable batch.
 	o.gate.AddFlags(cmd, cli.RiskTuples)
 	env.AddFileFlags(cmd)
 	env.AddReasonFlag(cmd)
-	move := new(moveOptions)
-	env.TenantCommand(cmd, func(ctx context.Context, s *cli.Servers, args []string) error {
-		o.store = move.store
+	cmd.Flags().StringVar(&o.store, "store", "", "`ID` of the store that a store file creates")
+	return env.TenantCommand(cmd, func(ctx context.Context, s *cli.Servers, args []string) error {
 		return importFile(ctx, env, s, cmd, o, args[0])
 	})
-	move.add(env, cmd)
-	return cmd
 }
 
 // importOptions are the flags with which "pemba import" imports a file.

@@ -13,81 +13,89 @@ import (
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/migrate"
 )
 
-const moveHelp = `--from-spicedb copies the schema and the tuples of a running SpiceDB at one revision, instead
-of a file. The tenant must be new or have no schema, and answers nothing until the copy is
-complete. --follow then applies the source's changes until you interrupt the command once.
-At the end it compares both sides; if they differ, the exit status is 1.
-
---from-openfga does the same for all stores of a running OpenFGA, or for one (--store). Each
-becomes a tenant named by its ID, with its models, assertions and tuples. --follow also copies
-new models.`
-
-// moveOptions are the flags with which "pemba import" copies from another server.
-type moveOptions struct {
-	spicedb string
-	openfga string
-	store   string
-	follow  bool
-	cli.SourceFlags
+// NewMigrateCommand returns "pemba migrate".
+func NewMigrateCommand(env *cli.Env) *cobra.Command {
+	cmd := cli.Group("migrate", "Move the data of a running SpiceDB or OpenFGA to pemba")
+	cmd.AddCommand(newMigrateSpiceDBCommand(env), newMigrateOpenFGACommand(env))
+	return cmd
 }
 
-// add adds the flags to the import command. If they name a source, the command runs a move instead of
-// importing a file.
-func (o *moveOptions) add(env *cli.Env, cmd *cobra.Command) {
-	cmd.Flags().StringVar(&o.spicedb, "from-spicedb", "", "copy from the SpiceDB at `HOST:PORT` (gRPC) instead of a file")
-	cmd.Flags().StringVar(&o.openfga, "from-openfga", "", "copy the stores of the OpenFGA at this `URL` (HTTP) instead of a file")
-	cmd.Flags().StringVar(&o.store, "store", "", "`ID` of the only store that --from-openfga copies, or of the store that a store file creates")
+const moveHelp = `A tenant answers nothing until its copy is complete. --follow then applies the changes of the
+source until you interrupt the command once. At the end, the command compares both sides. If they
+differ, the exit status is 1.`
+
+// moveOptions are the flags of "pemba migrate".
+type moveOptions struct {
+	follow bool
+	cli.SourceFlags
+
+	// store is a flag of "pemba migrate openfga" only.
+	store string
+}
+
+// add adds the flags that all sources have, and returns cmd.
+func (o *moveOptions) add(env *cli.Env, cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().BoolVar(&o.follow, "follow", false, "after the copy, apply the changes of the source until interrupted")
 	o.Add(cmd)
-	fileArgs, runFile := cmd.Args, cmd.RunE
-	// Refuse the flags that do not apply to the chosen source.
-	cmd.Args = func(cmd *cobra.Command, args []string) error {
-		switch {
-		case !o.isSet():
-			return cmp.Or(cli.RefuseFlags(cmd, "with a file", append([]string{"follow"}, cli.SourceFlagNames...)...), fileArgs(cmd, args))
-		case len(args) > 0:
-			return cli.UsageError(cmd, "import either a file or from a server")
-		case o.openfga != "":
-			return cli.RefuseFlags(cmd, "with --from-openfga", "id", "resume", "batch", "allow", "dry-run", "from-spicedb", "from-tls", "tenant")
-		}
-		return cli.RefuseFlags(cmd, "with --from-spicedb", "id", "resume", "batch", "allow", "dry-run", "store")
-	}
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if !o.isSet() {
-			return runFile(cmd, args)
-		}
-		run := func(ctx context.Context, s *cli.Servers, _ []string) error { return o.run(ctx, env, s) }
-		return env.WithServers(cli.Retrying(run))(cmd, args)
-	}
+	return env.AddReasonFlag(cmd)
 }
 
-func (o *moveOptions) isSet() bool { return o.spicedb != "" || o.openfga != "" }
+func newMigrateSpiceDBCommand(env *cli.Env) *cobra.Command {
+	o := &moveOptions{}
+	cmd := env.TenantCommand(&cobra.Command{
+		Use:   "spicedb HOST:PORT",
+		Short: "Copy the schema and the tuples of a SpiceDB to a tenant",
+		Long: `Copy the schema and the tuples of a running SpiceDB, as they are at one revision. HOST:PORT is the
+address of its gRPC API. The tenant must be new or have no schema.
 
-func (o *moveOptions) run(ctx context.Context, env *cli.Env, s *cli.Servers) error {
-	printer := &movePrinter{stdio: env.IO, servers: s}
-	config := migrate.Config{Follow: o.follow, Timeout: env.Timeout, Reporter: printer}
-	if o.openfga != "" {
-		return o.moveStores(ctx, s, config, printer)
-	}
-	source, err := o.Dial(env, o.spicedb)
-	if err != nil {
-		return err
-	}
-	defer source.Close()
-	from := migrate.SpiceDB{Addr: source.Addrs[0], DialOptions: source.Options}
-	result, err := migrate.FromSpiceDB(ctx, s.Client, from, cmp.Or(env.Tenant, authz.DefaultTenant), config)
-	return printer.finish(result, err, o.follow)
+` + moveHelp,
+		Example: "  pemba migrate spicedb spicedb:50051 --from-tls --from-key-file spicedb.key --follow",
+		Args:    cli.ExactArgs(1),
+	}, cli.Retrying(func(ctx context.Context, s *cli.Servers, args []string) error {
+		source, err := o.Dial(env, args[0])
+		if err != nil {
+			return err
+		}
+		defer source.Close()
+		printer := &movePrinter{stdio: env.IO, servers: s}
+		config := migrate.Config{Follow: o.follow, Timeout: env.Timeout, Reporter: printer}
+		from := migrate.SpiceDB{Addr: source.Addrs[0], DialOptions: source.Options}
+		result, err := migrate.FromSpiceDB(ctx, s.Client, from, cmp.Or(env.Tenant, authz.DefaultTenant), config)
+		return printer.finish(result, err, o.follow)
+	}))
+	o.AddTLS(cmd)
+	return o.add(env, cmd)
+}
+
+func newMigrateOpenFGACommand(env *cli.Env) *cobra.Command {
+	o := &moveOptions{}
+	cmd := env.ClusterCommand(&cobra.Command{
+		Use:   "openfga URL",
+		Short: "Copy the stores of an OpenFGA, each to a tenant",
+		Long: `Copy all stores of a running OpenFGA, or the one in --store. URL is that of its HTTP API. Each store
+becomes a tenant that is named by its ID, with its models, assertions and tuples.
+
+` + moveHelp,
+		Example: "  pemba migrate openfga https://openfga:8080 --from-key-file openfga.key --follow",
+		Args:    cli.ExactArgs(1),
+	}, cli.Retrying(func(ctx context.Context, s *cli.Servers, args []string) error {
+		return o.moveStores(ctx, env, s, args[0])
+	}))
+	cmd.Flags().StringVar(&o.store, "store", "", "copy only the store with this `ID`")
+	return o.add(env, cmd)
 }
 
 // moveStores moves the stores of an OpenFGA. With several stores, it prints the error of each one that
 // fails, and returns a summary.
-func (o *moveOptions) moveStores(ctx context.Context, s *cli.Servers, config migrate.Config, printer *movePrinter) error {
-	httpClient, err := o.HTTPClient(o.openfga, config.Timeout)
+func (o *moveOptions) moveStores(ctx context.Context, env *cli.Env, s *cli.Servers, url string) error {
+	printer := &movePrinter{stdio: env.IO, servers: s}
+	config := migrate.Config{Follow: o.follow, Timeout: env.Timeout, Reporter: printer}
+	httpClient, err := o.HTTPClient(url, config.Timeout)
 	if err != nil {
 		return err
 	}
 	defer httpClient.CloseIdleConnections()
-	stores, err := migrate.FindStores(ctx, migrate.OpenFGA{URL: o.openfga, HTTP: httpClient}, o.store, config)
+	stores, err := migrate.FindStores(ctx, migrate.OpenFGA{URL: url, HTTP: httpClient}, o.store, config)
 	if err != nil {
 		return err
 	}
