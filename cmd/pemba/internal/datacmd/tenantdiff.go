@@ -7,11 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/client/bulk"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
-	"github.com/pemba-authz/pemba/tuple"
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/migrate"
 )
 
 // The kinds of difference, as "pemba tenant diff" prints them.
@@ -36,7 +34,7 @@ func newTenantDiffCommand(env *cli.Env) *cobra.Command {
 		Use:   "diff OLD NEW",
 		Short: "Print the tuples that differ between two tenants, for example after a restore",
 		Long: `Print the tuples that differ between an older tenant, such as a restored one, and a newer
-one. Both are read at the same revision. Each line is a difference:
+one. The command exports both, and keeps the differences in memory. Each line is a difference:
 
   deleted  TUPLE            only OLD has it
   changed  TUPLE to TUPLE   NEW has it with another caveat or expiry
@@ -56,71 +54,54 @@ OpenFGA store, "pemba tuple write" may need --allow-older-models.`,
 	return cmd
 }
 
-// tenantDiff is "pemba tenant diff" with its flag and its position in the stream.
+// tenantDiff is "pemba tenant diff" with its flag.
 type tenantDiff struct {
 	env      *cli.Env
 	onlyKind string
-
-	out      *bufio.Writer
-	hasBegun bool
-	cursor   string
 }
 
 func (d *tenantDiff) run(ctx context.Context, s *cli.Servers, args []string) error {
 	if _, err := parseChangeKind(d.onlyKind); err != nil {
 		return err
 	}
-	d.out = bufio.NewWriter(d.env.Data())
-	stream := &client.Stream[pb.TenantServiceClient, pb.DiffTenantsRequest, pb.DiffTenantsResponse]{
-		Stub: pb.NewTenantServiceClient, Method: pb.TenantServiceClient.DiffTenants, Handle: d.handle,
-		NextRequest: func() *pb.DiffTenantsRequest {
-			if d.hasBegun && d.cursor == "" {
-				return nil
-			}
-			return &pb.DiffTenantsRequest{Tenant: args[0], NewTenant: args[1], Cursor: d.cursor}
-		},
+	differences, err := migrate.DiffTenants(ctx, s.Client, args[0], args[1])
+	if err != nil {
+		return s.WrapError(err)
 	}
-	return cli.Receive(ctx, s, stream)
-}
-
-func (d *tenantDiff) handle(reply *pb.DiffTenantsResponse) error {
-	d.hasBegun = true
-	d.cursor = reply.GetCursor()
-	var selected []tuple.Tuple
-	for _, difference := range reply.GetDifferences() {
-		kind, shown := changedTuple, difference.GetOld()
-		switch {
-		case difference.GetNew() == nil:
-			kind = deletedTuple
-		case difference.GetOld() == nil:
-			kind, shown = addedTuple, difference.GetNew()
-		}
-		if d.onlyKind == kind {
-			selected = append(selected, cli.TupleFrom(shown))
-		}
-		if d.onlyKind != "" {
-			continue
-		}
-		if err := d.print(kind, cli.TupleFrom(shown), cli.TupleFrom(difference.GetNew())); err != nil {
+	out := bufio.NewWriter(d.env.Data())
+	for _, difference := range differences {
+		if err := d.print(out, difference); err != nil {
 			return err
 		}
 	}
-	return printTuples(d.env.IO, d.out, selected)
+	return out.Flush()
 }
 
-// print prints a difference. after is only used for a changed tuple, and is its state in the newer tenant.
-func (d *tenantDiff) print(kind string, shown, after tuple.Tuple) error {
+// print prints a difference. With --only, it prints just its tuple, if it is of that kind.
+func (d *tenantDiff) print(out *bufio.Writer, difference migrate.Difference) error {
+	kind, shown := changedTuple, difference.Old
+	switch {
+	case difference.New == nil:
+		kind = deletedTuple
+	case difference.Old == nil:
+		kind, shown = addedTuple, difference.New
+	}
+	if d.onlyKind == kind {
+		return printTuple(d.env.IO, out, *shown)
+	}
+	if d.onlyKind != "" {
+		return nil
+	}
 	text := shown.String()
-	line := differenceJSON{Change: kind, TupleJSON: cli.TupleToJSON(shown)}
+	line := differenceJSON{Change: kind, TupleJSON: cli.TupleToJSON(*shown)}
 	if kind == changedTuple {
-		changed := cli.TupleToJSON(after)
-		text += " to " + after.String()
-		line.New = &changed
+		text += " to " + difference.New.String()
+		line.New = new(cli.TupleToJSON(*difference.New))
 	}
 	if d.env.JSON {
-		return cli.PrintJSON(d.out, line)
+		return cli.PrintJSON(out, line)
 	}
-	_, err := fmt.Fprintf(d.out, "%-7s  %s\n", kind, text)
+	_, err := fmt.Fprintf(out, "%-7s  %s\n", kind, text)
 	return err
 }
 

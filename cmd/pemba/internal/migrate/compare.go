@@ -5,7 +5,6 @@ import (
 	"hash/maphash"
 	"time"
 
-	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -36,15 +35,14 @@ func (c *comparison) add(difference string) {
 	}
 }
 
-// addTuple adds a tuple that only one side has, unless it may just have expired on the other side.
-func (c *comparison) addTuple(side string, t tuple.Tuple) {
-	if t.Expires == 0 || t.Expires > time.Now().Add(maxClockSkew).UnixNano() {
+// addTuple adds a tuple that only one side has, unless it is nil or may just have expired on the other side.
+func (c *comparison) addTuple(side string, t *tuple.Tuple) {
+	if t != nil && (t.Expires == 0 || t.Expires > time.Now().Add(maxClockSkew).UnixNano()) {
 		c.add("only in " + side + ": " + t.String())
 	}
 }
 
-// compare compares the tenant's latest view with a snapshot. It keeps a hash of each of the tenant's
-// tuples in memory.
+// compare compares the tenant's latest view with a snapshot.
 func (m *move) compare(ctx context.Context, state *snapshot) (*comparison, error) {
 	c := &comparison{}
 	// The assertions of a store have no change log, so they are copied once more.
@@ -57,39 +55,27 @@ func (m *move) compare(ctx context.Context, state *snapshot) (*comparison, error
 			c.add(description)
 		}
 	}
-	// unmatched counts the tenant's tuples by their hash, until the source shows the same tuple.
-	unmatched := map[uint64]int32{}
-	exported, err := m.export(ctx, client.Latest(), func(t tuple.Tuple) { unmatched[hash(t)]++ })
-	if err != nil && reasonOf(err) != client.ReasonNoSchema {
+	source := func(yield func(tuple.Tuple, error) bool) {
+		for t, err := range state.tuples {
+			c.tuples++
+			if !yield(t, err) {
+				return
+			}
+		}
+	}
+	tenant := &export{client: m.client, tenant: m.result.Tenant}
+	differences, err := diff(source, tenant.tuples(ctx))
+	if err != nil {
 		return nil, err
 	}
-	if !isSameSchema(ctx, exported.Text, state.schema) {
+	if !isSameSchema(ctx, tenant.schema.Text, state.schema) {
 		c.add("the schema")
 	}
-	for t, err := range state.tuples {
-		if err != nil {
-			return nil, err
-		}
-		c.tuples++
-		switch h := hash(t); unmatched[h] {
-		case 0:
-			c.addTuple("the source", t)
-		case 1:
-			delete(unmatched, h)
-		default:
-			unmatched[h]--
-		}
+	for _, d := range differences {
+		c.addTuple("the source", d.Old)
+		c.addTuple("pemba", d.New)
 	}
-	if len(unmatched) == 0 {
-		return c, nil
-	}
-	// A second export of the same view finds the tuples that belong to the remaining hashes.
-	_, err = m.export(ctx, client.Exactly(exported.Token), func(t tuple.Tuple) {
-		if unmatched[hash(t)] > 0 {
-			c.addTuple("pemba", t)
-		}
-	})
-	return c, err
+	return c, nil
 }
 
 // isSameSchema reports whether two schemas differ at most in comments, layout and order. A source may
@@ -108,21 +94,4 @@ func isSameSchema(ctx context.Context, a, b string) bool {
 	}
 	changes, err := schema.Diff(ctx.Err, parsed[0], parsed[1])
 	return err == nil && len(changes) == 0
-}
-
-// export visits the tuples of the tenant, and returns its schema with the token of the view.
-func (m *move) export(ctx context.Context, consistency client.Consistency, visit func(tuple.Tuple)) (client.Schema, error) {
-	var exported client.Schema
-	for part, err := range m.client.Export(ctx, client.ExportRequest{Tenant: m.result.Tenant, Consistency: consistency}) {
-		if err != nil {
-			return client.Schema{}, err
-		}
-		if exported.Token == "" {
-			exported = client.Schema{Text: part.Schema, Token: part.Token}
-		}
-		for _, t := range part.Tuples {
-			visit(t)
-		}
-	}
-	return exported, nil
 }
