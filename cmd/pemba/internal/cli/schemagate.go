@@ -36,6 +36,11 @@ func (g *SchemaGate) AddFlags(cmd *cobra.Command, more ...RiskKind) {
 	cmd.Flags().BoolVar(&g.DryRun, "dry-run", false, "print the changes and write nothing; the exit status is that of a write without a terminal")
 }
 
+// AddUnusedValuesFlag adds --allow-unused-values to cmd.
+func (g *SchemaGate) AddUnusedValuesFlag(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&g.AllowUnusedValues, "allow-unused-values", false, "let a caveat stop using a parameter for which tuples store values")
+}
+
 // A SchemaWrite is what a command is about to write.
 type SchemaWrite struct {
 	File *validationfile.File

@@ -13,9 +13,9 @@ import (
 
 // NewSchemaCommand returns the command "pemba schema" with its subcommands.
 func NewSchemaCommand(env *cli.Env) *cobra.Command {
-	cmd := cli.Group("schema", "Write, read, compare, format and convert schemas, and generate code")
+	cmd := cli.Group("schema", "Write, read, roll back, compare, format and convert schemas, and generate code")
 	cmd.AddCommand(
-		newSchemaWriteCommand(env), newSchemaReadCommand(env), newSchemaHistoryCommand(env),
+		newSchemaWriteCommand(env), newSchemaReadCommand(env), newSchemaHistoryCommand(env), newSchemaRollbackCommand(env),
 		newSchemaDiffCommand(env), newSchemaFormatCommand(env.IO), newSchemaConvertCommand(env.IO), newSchemaGenerateCommand(env.IO),
 	)
 	return cmd
@@ -62,7 +62,7 @@ they store for a caveat. Expired tuples that the schema does not allow are delet
 		return gate.Write(ctx, env, s, file)
 	})
 	gate.AddFlags(cmd)
-	cmd.Flags().BoolVar(&gate.AllowUnusedValues, "allow-unused-values", false, "let a caveat stop using a parameter for which tuples store values")
+	gate.AddUnusedValuesFlag(cmd)
 	env.AddFileFlags(cmd)
 	return env.AddReasonFlag(cmd)
 }
@@ -85,7 +85,7 @@ as long as this revision is readable. With --yaml, print a validation file that 
 its constraints.`,
 		Example: `  pemba schema read
   pemba schema read --yaml > policy.yaml
-  pemba schema read --version 3 | pemba schema write -`,
+  pemba schema read --version 3`,
 		Args: cli.ExactArgs(0),
 	}
 	cmd.Flags().Uint64Var(&o.version, "version", 0, "print the schema with this `NUMBER` in the history")
