@@ -21,12 +21,12 @@ import (
 )
 
 const (
-	typeScriptTutorial = "../../docs/getting-started/tutorial-typescript.md"
-	pythonTutorial     = "../../docs/getting-started/tutorial-python.md"
+	typeScriptTutorial = "../../docs/start/typescript.md"
+	pythonTutorial     = "../../docs/start/python.md"
 )
 
 // clientPages lists the pages whose commands need the packages of the clients for TypeScript and Python.
-var clientPages = []string{typeScriptTutorial, pythonTutorial, "../../docs/search.md"}
+var clientPages = []string{typeScriptTutorial, pythonTutorial, "../../docs/guides/search.md"}
 
 // pages returns the pages of the documentation.
 func pages(t *testing.T) []string {
@@ -317,7 +317,7 @@ func TestDocs_RecipesShowTheirFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 		constraints := text[regexp.MustCompile(`(?m)^(single|never):`).FindStringIndex(text)[0]:]
-		page := "../../docs/recipes/" + strings.TrimSuffix(filepath.Base(name), ".yaml") + ".md"
+		page := "../../docs/model/" + strings.TrimSuffix(filepath.Base(name), ".yaml") + ".md"
 		for language, want := range map[string]string{"zed": file.Schema.Text + "\n", "yaml": constraints} {
 			got := strings.Join(blocks(t, page, language), "")
 			if diff := cmp.Diff(want, got); diff != "" {
@@ -341,7 +341,7 @@ func TestDocs_GoCodeOfTheTutorialIsTheExample(t *testing.T) {
 		}
 		example.Write(text)
 	}
-	page := harness.ReadFile(t, "../../docs/getting-started/tutorial.md")
+	page := harness.ReadFile(t, "../../docs/start/go.md")
 	blocks := strings.Split(page, "```go\n")[1:]
 	for _, block := range blocks {
 		code, _, _ := strings.Cut(block, "```")
@@ -356,7 +356,7 @@ func TestDocs_GoCodeOfTheTutorialIsTheExample(t *testing.T) {
 
 func TestDocs_GoCodeOfTheEmbeddingGuideIsTheExample(t *testing.T) {
 	source := harness.ReadFile(t, "../../server/example_test.go")
-	found := blocks(t, "../../docs/guides/embedding.md", "go")
+	found := blocks(t, "../../docs/guides/clients.md", "go")
 	if len(found) == 0 {
 		t.Error("the guide has no Go code")
 	}
@@ -390,7 +390,7 @@ func TestDocs_CodeOfTheOtherTutorialsIsTheExample(t *testing.T) {
 // The Python code on the page about searches must be copied from the example that its commands run.
 func TestDocs_PythonCodeOfTheSearchPageIsTheExample(t *testing.T) {
 	source := harness.ReadFile(t, "../../examples/search/search.py")
-	found := blocks(t, "../../docs/search.md", "python")
+	found := blocks(t, "../../docs/guides/search.md", "python")
 	if len(found) == 0 {
 		t.Error("got no block of python on the page, want one")
 	}

@@ -23,7 +23,7 @@ func TestExamples_AreValid(t *testing.T) {
 	}
 }
 
-// recipeFiles returns the paths of the validation files that docs/recipes explains.
+// recipeFiles returns the paths of the validation files that docs/model explains.
 func recipeFiles(t *testing.T) []string {
 	t.Helper()
 	files, err := filepath.Glob("../../examples/recipes/*.yaml")

@@ -16,9 +16,9 @@ import (
 
 // TestIAMDocs_TheirCodeIsTested checks that the code on the pages is the same as code that is compiled and run.
 func TestIAMDocs_TheirCodeIsTested(t *testing.T) {
-	const services, example = "../../docs/guides/iam-services.md", "../../examples/documents/"
+	const services, example = "../../docs/iam/services.md", "../../examples/documents/"
 	for _, c := range []struct{ page, language, source string }{
-		{"../../docs/guides/iam-api.md", "go", harness.ReadFile(t, "../../api/iam/sdktest/example_test.go")},
+		{"../../docs/iam/services.md", "go", harness.ReadFile(t, "../../api/iam/sdktest/example_test.go")},
 		{services, "go", harness.ReadFile(t, example+"main.go") + harness.ReadFile(t, example+"service.go")},
 		{services, "python", harness.ReadFile(t, example+"can_read.py")},
 	} {

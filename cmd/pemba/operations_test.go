@@ -23,7 +23,7 @@ import (
 )
 
 const (
-	runbook = "../../docs/operations/runbook.md"
+	runbook = "../../docs/operate/runbook.md"
 	alerts  = "../../deploy/prometheus/pemba.rules.yml"
 )
 
@@ -31,7 +31,7 @@ const (
 func clusterPages() []string {
 	var paths []string
 	for _, name := range []string{"cluster", "configuration", "certificates", "nodes", "upgrades", "failures", "monitoring", "sizing", "production"} {
-		paths = append(paths, "../../docs/operations/"+name+".md")
+		paths = append(paths, "../../docs/operate/"+name+".md")
 	}
 	return paths
 }
@@ -72,7 +72,7 @@ func TestDocs_FlagsAndVariablesExist(t *testing.T) {
 			variables[cli.EnvName(f.Name)] = true
 		}
 	})
-	files := append(clusterPages(), "../../docs/operations/backup.md",
+	files := append(clusterPages(), "../../docs/operate/backup.md",
 		"../../deploy/helm/pemba/templates/_pod.tpl", "../../deploy/helm/pemba/templates/syncs.yaml", "../../deploy/compose/compose.yaml")
 	for _, page := range files {
 		text, err := os.ReadFile(page)
@@ -131,7 +131,7 @@ func TestOperations_RatesHaveSeveralValues(t *testing.T) {
 func TestRunbook_HasASectionForEachAlert(t *testing.T) {
 	rules := harness.ReadFile(t, alerts)
 	anchors := headings(t, runbook)
-	links := regexp.MustCompile(`runbook_url: \S*/docs/operations/runbook\.md#(\S+)`).FindAllStringSubmatch(rules, -1)
+	links := regexp.MustCompile(`runbook_url: \S*/docs/operate/runbook\.md#(\S+)`).FindAllStringSubmatch(rules, -1)
 	if n := strings.Count(rules, "- alert: "); n == 0 || len(links) != n {
 		t.Errorf("%d alerts have %d links", n, len(links))
 	}

@@ -18,7 +18,7 @@ import (
 // guideWorkflows returns the workflows in the guide for schema changes.
 func guideWorkflows(t *testing.T) (pullRequest, deployment string) {
 	t.Helper()
-	blocks := strings.Split(harness.ReadFile(t, "../../docs/guides/schema-changes.md"), "```yaml\n")[1:]
+	blocks := strings.Split(harness.ReadFile(t, "../../docs/model/shipping.md"), "```yaml\n")[1:]
 	if len(blocks) != 2 {
 		t.Fatalf("got %d workflows, want 2", len(blocks))
 	}

@@ -91,15 +91,15 @@ tests:
           - exp_labels: {severity: warning, problem: certificate, instance: n1, port: client}
             exp_annotations:
               summary: The certificate of the client port of node n1 expires in 1d 0h 0m 0s.
-              runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-credential-expires
+              runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#a-credential-expires
           - exp_labels: {severity: warning, problem: certificate authority, instance: n1, port: node}
             exp_annotations:
               summary: The certificate authority of the node port of node n1 expires in 23d 3h 33m 20s.
-              runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-credential-expires
+              runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#a-credential-expires
           - exp_labels: {severity: warning, problem: key, key: app 1a2b3c4d}
             exp_annotations:
               summary: The key app 1a2b3c4d expires in 1d 0h 0m 0s.
-              runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-credential-expires
+              runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#a-credential-expires
 
   - name: one alert covers all alarms while they are active, and their cause decides its severity
     interval: 15s
@@ -116,11 +116,11 @@ tests:
           - exp_labels: {severity: critical, instance: n1, cause: damaged_file}
             exp_annotations:
               summary: Node n1 has the alarm damaged_file. "pemba cluster status" prints what it has found.
-              runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#alarms
+              runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#alarms
           - exp_labels: {severity: warning, instance: n1, cause: slow_disk}
             exp_annotations:
               summary: Node n1 has the alarm slow_disk. "pemba cluster status" prints what it has found.
-              runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#alarms
+              runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#alarms
 
   - name: a node with a database has its own alerts, and none about its full memory
     interval: 15s
@@ -148,7 +148,7 @@ tests:
           - exp_labels: {severity: warning, problem: is too short, instance: n1, log: changes, tenant: shop, caller: sync}
             exp_annotations:
               summary: The audit trail of node n1 is too short. Tenant shop writes most of the log changes, as sync.
-              runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#the-audit-trail-is-incomplete
+              runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#the-audit-trail-is-incomplete
 
   - name: a sync with a takeover, a short delay and old drift raises no alert
     interval: 15s
@@ -191,4 +191,4 @@ tests:
           - exp_labels: {severity: critical, job: pemba, tenant: t, sync: gone}
             exp_annotations:
               summary: The sync gone of tenant t is late, so revocations may not reach pemba.
-              runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-sync-is-behind
+              runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#a-sync-is-behind

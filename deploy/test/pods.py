@@ -127,7 +127,7 @@ def check_as_dependency():
 
 def create_secrets():
     """Issues a certificate as the docs say. It must have the names that the chart asks of cert-manager."""
-    page = (REPOSITORY / "docs/operations/deployment.md").read_text()
+    page = (REPOSITORY / "docs/operate/deployment.md").read_text()
     run("sh", "-ec", re.search(r"(?s)### Without cert-manager.*?```sh\n(.*?)```", page)[1])
     issued = re.findall(r"DNS:([^,\s]+)", run("openssl", "x509", "-in", "tls.crt", "-noout", "-ext", "subjectAltName"))
     names = re.search(r"dnsNames:((?:\n +- .*)+)", render("certificates", "--set", "tls.extraNames={localhost}"))[1]

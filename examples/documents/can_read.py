@@ -3,7 +3,7 @@
 
 Usage: can_read.py KEY_FILE ORGANIZATION DOCUMENT <TOKEN
 
-docs/guides/iam-services.md explains it. It calls pemba's JSON API with the standard library.
+docs/iam/services.md explains it. It calls pemba's JSON API with the standard library.
 """
 import json
 import os

@@ -1,5 +1,5 @@
 # The service's kind and roles, its account, and a folder and a group to try it with, for
-# "pemba iam apply". See docs/guides/iam-services.md.
+# "pemba iam apply". See docs/iam/services.md.
 services:
   docs:
     kinds:

@@ -1,5 +1,5 @@
 // Documents is a small HTTP service with its own kind and roles in pemba's IAM. Its documents can also be
-// shared with the IAM's groups. docs/guides/iam-services.md explains it.
+// shared with the IAM's groups. docs/iam/services.md explains it.
 package main
 
 import (

@@ -1,4 +1,4 @@
-# A service of your own, for "pemba iam apply". See docs/guides/iam-files.md.
+# A service of your own, for "pemba iam apply". See docs/iam/terraform.md.
 services:
   notes:
     kinds:

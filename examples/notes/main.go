@@ -1,5 +1,5 @@
 // Notes is a small HTTP service that asks pemba who may read and edit its notes. The tutorial,
-// docs/getting-started/tutorial.md, explains it.
+// docs/start/go.md, explains it.
 package main
 
 import (

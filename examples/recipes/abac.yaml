@@ -1,5 +1,5 @@
 # Attribute-based access control (ABAC): a clearance level, a network and a lock.
-# docs/recipes/abac.md explains it.
+# docs/model/abac.md explains it.
 schema: |-
   caveat cleared(clearance int, required_clearance int) {
     clearance >= required_clearance

@@ -1,5 +1,5 @@
 # Administrators of everything: your own staff, above all customers.
-# docs/recipes/administrators.md explains it.
+# docs/model/administrators.md explains it.
 schema: |-
   definition user {}
 

@@ -1,5 +1,5 @@
 # Permissions for AI agents: an agent may do what its user may do AND has delegated for this task.
-# docs/recipes/ai-agents.md explains it.
+# docs/model/ai-agents.md explains it.
 schema: |-
   use expiration
 

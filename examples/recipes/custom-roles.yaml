@@ -1,5 +1,5 @@
 # Custom roles: each customer combines your permissions into roles of their own.
-# docs/recipes/custom-roles.md explains it.
+# docs/model/custom-roles.md explains it.
 schema: |-
   definition user {}
 

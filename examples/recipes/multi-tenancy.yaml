@@ -1,5 +1,5 @@
 # Multi-tenancy: customers share one schema, and never see each other's projects.
-# docs/recipes/multi-tenancy.md explains it.
+# docs/model/multi-tenancy.md explains it.
 schema: |-
   definition user {}
 

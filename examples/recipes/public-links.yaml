@@ -1,5 +1,5 @@
 # Public documents, and secret links for "anyone with the link".
-# docs/recipes/public-links.md explains it.
+# docs/model/public-links.md explains it.
 schema: |-
   use expiration
 

@@ -1,5 +1,5 @@
 # Role-based access control (RBAC): admins, editors and viewers of a workspace.
-# docs/recipes/rbac.md explains it.
+# docs/model/rbac.md explains it.
 schema: |-
   definition user {}
 

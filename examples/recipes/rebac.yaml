@@ -1,5 +1,5 @@
 # Relationship-based access control (ReBAC): nested groups, nested folders and sharing.
-# docs/recipes/rebac.md explains it.
+# docs/model/rebac.md explains it.
 schema: |-
   definition user {}
 

@@ -1,5 +1,5 @@
 # Retrieval-augmented generation (RAG): a model is given only what the user may view.
-# docs/recipes/retrieval.md explains it.
+# docs/model/retrieval.md explains it.
 schema: |-
   definition user {}
 

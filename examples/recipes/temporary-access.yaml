@@ -1,5 +1,5 @@
 # Temporary access: guests, and just-in-time access to production.
-# docs/recipes/temporary-access.md explains it.
+# docs/model/temporary-access.md explains it.
 schema: |-
   use expiration
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Prints the documents that a user may view, newest first, from SQLite and pemba.
 
-Usage: search.py USER. docs/search.md explains it.
+Usage: search.py USER. docs/guides/search.md explains it.
 """
 import json
 import os

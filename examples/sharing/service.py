@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """A service that shares documents.
 
-Usage: service.py [HOST:PORT]. docs/getting-started/tutorial-python.md explains it.
+Usage: service.py [HOST:PORT]. docs/start/python.md explains it.
 policy.yaml has its schema, from which "pemba schema generate" writes policy.py.
 """
 import logging

@@ -1,4 +1,4 @@
-// A service that shares documents. docs/getting-started/tutorial-typescript.md explains it.
+// A service that shares documents. docs/start/typescript.md explains it.
 // policy.yaml has its schema, from which "pemba schema generate" writes policy.ts.
 import { realpathSync } from "node:fs";
 import type { AddressInfo } from "node:net";

@@ -1,4 +1,4 @@
-// Package compatibility tests the promises of docs/compatibility.md: this version of pemba reads what earlier ones have written.
+// Package compatibility tests the promises of docs/reference/compatibility.md: this version of pemba reads what earlier ones have written.
 //
 // The directory testdata/archive-378cc89e never changes. It holds an archive that the binary of that commit has written, with
 // a record of each kind in package recordkind, and with access that was revoked in each possible way. Its facts.json has the

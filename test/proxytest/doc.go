@@ -1,5 +1,5 @@
 // Package proxytest runs pemba behind nginx and HAProxy, with the configurations of proxies.md and database.md
-// in docs/operations. "make integration ONLY=proxies" runs it, and "make sim-database" its long test.
+// in docs/operate. "make integration ONLY=proxies" runs it, and "make sim-database" its long test.
 //
 // This package is not part of the supported API and may change in any version.
 package proxytest

@@ -69,7 +69,7 @@ func prepareSite(t *testing.T, page string, nodes int) *site {
 // newDatabaseSite starts three nodes that keep their data in db.
 func newDatabaseSite(t *testing.T, db *pgtest.Database, flags ...string) *site {
 	t.Helper()
-	s := prepareSite(t, "docs/operations/database.md", 3)
+	s := prepareSite(t, "docs/operate/postgresql.md", 3)
 	for i := range s.addrs {
 		s.flags[i] = slices.Concat(s.flags[i], []string{"--database", db.OwnerURL}, flags)
 		s.nodes = append(s.nodes, s.startNode(i))
@@ -83,7 +83,7 @@ func newDatabaseSite(t *testing.T, db *pgtest.Database, flags ...string) *site {
 // newSite starts a Raft cluster and writes the schema.
 func newSite(t *testing.T, nodes int, flags ...string) *site {
 	t.Helper()
-	s := prepareSite(t, "docs/operations/proxies.md", nodes)
+	s := prepareSite(t, "docs/operate/deployment.md", nodes)
 	for i := range s.addrs {
 		own := []string{"--data-dir", t.TempDir()}
 		if nodes > 1 {

@@ -65,7 +65,7 @@ func settingReference(root *cobra.Command) string {
 			byDefault, tableCell(strings.TrimSuffix(usage, " [$"+variable+"]")))
 	})
 	text := "Flags override variables, and variables override the YAML file that `--config` or `PEMBA_CONFIG` names.\n" +
-		"[Configuration](../operations/configuration.md) has the rules and an example.\n"
+		"[Configuration](../operate/cluster.md#configure-a-node) has the rules and an example.\n"
 	for _, position := range slices.Sorted(maps.Keys(tables)) {
 		text += tables[position]
 	}

@@ -110,7 +110,7 @@ var limitSections = []struct {
 			{"different sets of object types among the replicas of one tenant", "{authz.maxTenantFeeds}", fixed, TooManyStreams},
 		}},
 	{"Budgets",
-		"Each node has these budgets, and [an owner may hold three quarters of what the others leave](../operations/sharing.md) of each. " +
+		"Each node has these budgets, and [an owner may hold three quarters of what the others leave](../operate/sizing.md#how-tenants-share-a-node) of each. " +
 			"Where a row gives two values, the lower one applies.",
 		[]limit{
 			{"open requests, until their responses are sent",

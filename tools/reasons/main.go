@@ -109,7 +109,7 @@ Each reason has exactly one code. The Go client has a constant for each reason, 
 | what failed | where the reason is |
 |---|---|
 | a call over gRPC | in the detail google.rpc.ErrorInfo, with value and fix as metadata. BadRequest names an invalid field, and RetryInfo says when to retry |
-| a call over [JSON](../getting-started/http.md#errors) | in the same detail, at details[0].debug.reason |
+| a call over [JSON](../start/http.md#errors) | in the same detail, at details[0].debug.reason |
 | one check of a batch, or one row of a list | in its [Error](api.md#error) |
 
 The APIs of [SpiceDB](../spicedb.md#errors) and [OpenFGA](../openfga.md#errors) have codes of their own.

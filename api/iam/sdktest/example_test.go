@@ -16,7 +16,7 @@ import (
 	"github.com/pemba-authz/pemba/test/harness"
 )
 
-// createRobot is the SDK example from docs/guides/iam-api.md.
+// createRobot is the SDK example from docs/iam/services.md.
 func createRobot(ctx context.Context, addr, folder string) error {
 	creds, err := credentials.ServiceAccountKeyFile("owner.json")
 	if err != nil {

@@ -1,4 +1,4 @@
-# docs/operations/deployment.md explains how to install, scale and restore.
+# docs/operate/deployment.md explains how to install, scale and restore.
 
 # As a dependency, the chart also takes "enabled" for the parent's condition. It has no default, so that tags work.
 # Of the global values, it uses global.imageRegistry and global.imagePullSecrets.
@@ -26,7 +26,7 @@ replicas: 3
 # Number of nodes that serve reads and do not vote.
 nonvoters: 0
 
-# Keeps the tenants in PostgreSQL instead of Raft; see docs/operations/database.md. The nodes are then a Deployment
+# Keeps the tenants in PostgreSQL instead of Raft; see docs/operate/postgresql.md. The nodes are then a Deployment
 # without volumes for data, and nonvoters, storage, backup and restore must keep their defaults.
 database:
   # A Secret with the database's URL, as url. It is mounted at /etc/pemba/database, so it can also hold

@@ -159,7 +159,7 @@ class AsyncClient:
         after: Row | None = None, through: Sequence[str] = (), max_checks: int = 20_000, max_candidates: int = 10_000,
         tenant: str | None = None, consistency: Consistency | None = None, contextual: Iterable[Tuple] = (),
     ) -> SearchPage[Row]:
-        """Returns one page of the rows of your database on which a subject has a permission; see docs/search.md.
+        """Returns one page of the rows of your database on which a subject has a permission; see docs/guides/search.md.
 
         Args:
             rows: Reads the next rows in a total order, so use the ID as the last sort key. Fewer rows than the limit signal the end.

@@ -1,4 +1,4 @@
-"""The values of a search, which fills a page with the permitted rows of a database. docs/search.md explains the method."""
+"""The values of a search, which fills a page with the permitted rows of a database. docs/guides/search.md explains the method."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass

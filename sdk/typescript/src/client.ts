@@ -206,7 +206,7 @@ export class Client {
     };
   }
 
-  /** Returns one page of the rows of your database on which a subject has a permission; see docs/search.md. */
+  /** Returns one page of the rows of your database on which a subject has a permission; see docs/guides/search.md. */
   search<Row>(query: ObjectQuery, options: SearchOptions<Row>): Promise<SearchPage<Row>> {
     return search(this, query, options);
   }

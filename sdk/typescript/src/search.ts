@@ -1,4 +1,4 @@
-// Fills a page with the permitted rows of a database, as client/search.go does. docs/search.md explains the method.
+// Fills a page with the permitted rows of a database, as client/search.go does. docs/guides/search.md explains the method.
 
 import type { Candidates, Client, QueryOptions } from "./client.js";
 import { isValidId, refuseUnknown, type ObjectQuery } from "./model.js";

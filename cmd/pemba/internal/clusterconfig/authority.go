@@ -81,7 +81,7 @@ func readAuthority(certFile, keyFile string) (*authority, error) {
 		return nil, fmt.Errorf("read %s and %s: %w", certFile, keyFile, err)
 	}
 	if time.Now().After(pair.Leaf.NotAfter) {
-		return nil, fmt.Errorf("the authority in %s has expired; replace it as docs/operations/certificates.md describes", certFile)
+		return nil, fmt.Errorf("the authority in %s has expired; replace it as docs/operate/security.md describes", certFile)
 	}
 	return &authority{cert: pair.Leaf, key: pair.PrivateKey, trustedPEM: certPEM}, nil
 }
