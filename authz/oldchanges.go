@@ -16,7 +16,7 @@ import (
 )
 
 // An oldRevision holds the changes of a revision that is older than the history, rebuilt from the audit trail.
-// It has no field for the authors, addresses or reasons of writes, which need ScopeAudit. See CHANGES.md.
+// It has no field for the authors, addresses or reasons of writes, which need ScopeAudit.
 type oldRevision struct {
 	revision uint64
 	time     time.Time

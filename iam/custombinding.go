@@ -10,7 +10,7 @@ import (
 )
 
 // The schema has no relation for each custom role. A binding of such a role is therefore stored as three tuples, each of
-// which names the whole binding and indexes it in another way. They are always written and deleted together. See ROLES.md.
+// which names the whole binding and indexes it in another way. They are always written and deleted together. See ACCESS.md.
 //
 //	iam.resource:KIND/ID#r.custom@iam.grant:ROLE/SUBJECT    by resource
 //	iam.resource:ROLE/KIND/ID#r.custom@SUBJECT              by subject

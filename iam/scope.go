@@ -15,7 +15,7 @@ import (
 
 // ScopeGrant says what the IAM tokens of a service account may do in the APIs that otherwise take a key
 // of the server. The zero value allows nothing. Scopes are not roles, because administrators of a
-// folder could grant a role to themselves. See SCOPES.md.
+// folder could grant a role to themselves. See ACCESS.md.
 type ScopeGrant struct {
 	// Names holds the names of the scopes.
 	Names []string `json:"names,omitempty"`

@@ -1,4 +1,4 @@
--- The audit trail. AUDIT.md explains it. Times are Unix nanoseconds.
+-- The audit trail. TENANTS.md explains it. Times are Unix nanoseconds.
 
 -- audit_progress says for each log up to which revision all records have been stored. The newest record that has
 -- been deleted since had expired_revision and expired_time.

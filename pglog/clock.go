@@ -31,7 +31,7 @@ func raise(value *atomic.Int64, n int64) {
 	}
 }
 
-// A databaseClock estimates the database's wall clock; see TIME.md. It is safe for concurrent use.
+// A databaseClock estimates the database's wall clock; see DESIGN.md. It is safe for concurrent use.
 type databaseClock struct {
 	// offset is how far the database's clock is ahead of this machine's, in nanoseconds.
 	offset atomic.Int64

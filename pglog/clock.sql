@@ -1,5 +1,5 @@
 
--- clock has one row, with the newest watermark that a node has saved. TIME.md explains it.
+-- clock has one row, with the newest watermark that a node has saved. DESIGN.md explains it.
 CREATE TABLE pemba_log.clock (resets bigint NOT NULL, watermark bigint NOT NULL);
 ALTER TABLE pemba_log.clock REPLICA IDENTITY FULL;
 INSERT INTO pemba_log.clock VALUES (0, 0);

@@ -1,4 +1,4 @@
--- The maintenance of tenants. MAINTENANCE.md explains it. Times are Unix nanoseconds of the nodes' watermark.
+-- The maintenance of tenants. TENANTS.md explains it. Times are Unix nanoseconds of the nodes' watermark.
 
 CREATE INDEX ON pemba_log.heads (maintain_at) WHERE maintain_at IS NOT NULL;
 CREATE INDEX ON pemba_log.snapshots (written) WHERE parts IS NULL;

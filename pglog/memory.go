@@ -12,7 +12,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/work"
 )
 
-// These constants are percentages of a memory limit. MEMORY.md explains them.
+// These constants are percentages of a memory limit. TENANTS.md explains them.
 const (
 	// tenantPercent is the capacity for one tenant.
 	tenantPercent = 40

@@ -29,7 +29,7 @@ const (
 //go:embed nodes.sql
 var nodesSQL string
 
-// A roster connects a node to the table of running nodes, which OPERATIONS.md explains. It is safe for concurrent use.
+// A roster connects a node to the table of running nodes, which DESIGN.md explains. It is safe for concurrent use.
 type roster struct {
 	// process identifies the node's row.
 	process int64

@@ -22,7 +22,7 @@ const (
 	expiryInterval = time.Minute
 )
 
-// trail is a node's part of the audit trail. AUDIT.md explains it. It is safe for concurrent use.
+// trail is a node's part of the audit trail. TENANTS.md explains it. It is safe for concurrent use.
 type trail struct {
 	node    *Node
 	options audit.Options

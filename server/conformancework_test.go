@@ -29,7 +29,7 @@ import (
 	"github.com/pemba-authz/pemba/test/harness"
 )
 
-// These are the bounds that every method must keep. SECURITY.md states them.
+// These are the bounds that every method must keep.
 const (
 	// A request may use timeFactor times the processor time that is charged for it, plus timeAllowance. The
 	// rest is the garbage collector, the transport, the log of a write, and in this test the client.

@@ -19,7 +19,7 @@ import (
 // reaches it with scannedRows rows that each end with an incomplete segment of expired tuples.
 const maxStepsPerItem = scannedRows*segmentLen + 500
 
-// applyCounted applies c. It returns the outcome, the steps that c took, and the most that APPLY.md allows.
+// applyCounted applies c. It returns the outcome, the steps that c took, and the most that it may take.
 func applyCounted(t testing.TB, s *Store, c Command) (out Outcome, steps, limit int) {
 	t.Helper()
 	var g *generation

@@ -2,6 +2,8 @@ package lint
 
 import (
 	"maps"
+	"path"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -31,5 +33,21 @@ func TestLayout_HasFewTopLevelFolders(t *testing.T) {
 	})
 	if len(folders) > limit {
 		t.Errorf("%d top-level folders, want at most %d: %v", len(folders), limit, slices.Sorted(maps.Keys(folders)))
+	}
+}
+
+func TestLayout_PackagesHaveFewDesignPages(t *testing.T) {
+	const limit = 3
+	inCapitals := regexp.MustCompile(`^[A-Z]+\.md$`)
+	pages := map[string][]string{}
+	sources(t, func(file string) {
+		if dir, name := path.Split(file); dir != "" && name != "README.md" && inCapitals.MatchString(name) {
+			pages[dir] = append(pages[dir], name)
+		}
+	})
+	for dir, names := range pages {
+		if len(names) > limit || !slices.Contains(names, "DESIGN.md") {
+			t.Errorf("%s has the design pages %v, want DESIGN.md and at most %d in all", dir, names, limit)
+		}
 	}
 }
