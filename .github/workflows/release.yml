@@ -1,4 +1,4 @@
-# Builds the files of a release and keeps them with the run. It publishes nothing.
+# Builds the files of a release and keeps them with the run. For a tag, it also publishes them as a release on GitHub.
 name: Release
 on:
   push:
@@ -25,6 +25,15 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 22
+      - name: Require the fixtures of the tag's version
+        if: github.ref_type == 'tag'
+        run: |
+          version=${GITHUB_REF_NAME#v}
+          test -d "test/compatibility/testdata/${version%%-*}" || { echo "run \"make fixtures FIXTURES=${version%%-*}\" before you tag"; exit 1; }
+      - name: Upgrade a cluster of the previous release
+        run: |
+          previous=$(git tag --list 'v*' --merged HEAD --no-contains HEAD --sort=-creatordate | sed -n 1p)
+          if [ -n "$previous" ]; then make upgrade-test FROM="$previous"; else echo "there is no earlier tag"; fi
       - run: make vulncheck
       - run: make release
       - uses: actions/upload-artifact@v6
@@ -33,3 +42,24 @@ jobs:
           path: dist/
           retention-days: 14
           if-no-files-found: error
+  # This job alone may write to the repository, and it runs none of the repository's code.
+  publish:
+    if: github.ref_type == 'tag'
+    needs: release
+    runs-on: ubuntu-latest
+    timeout-minutes: 15
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v7
+        with:
+          name: dist
+          path: dist
+      - name: Publish the release
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+          IS_PRERELEASE: ${{ contains(github.ref_name, '-') }}
+        run: |
+          gh release create "$GITHUB_REF_NAME" dist/* --verify-tag --prerelease="$IS_PRERELEASE" \
+            --notes "See the [changelog]($GITHUB_SERVER_URL/$GH_REPO/blob/$GITHUB_REF_NAME/CHANGELOG.md)."
