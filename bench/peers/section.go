@@ -53,6 +53,7 @@ var sections = []section{
 		flags: "-bench ^BenchmarkEmbedded$/check -benchtime 3x", unit: "local-cpu-µs", toMicros: 1,
 		figure: "cpu", meaning: "the processor time of a check in `client/replica`",
 	}.measure},
+	{"clients", "The clients for TypeScript and Python", measureClients},
 	{"database", "Nodes on PostgreSQL", measureDatabase},
 	{"sync", "Sync with PostgreSQL", measureSync},
 	{"scale", "Scale", measureScales},
@@ -169,6 +170,18 @@ func (b goBenchmark) measure(ctx context.Context, p *publisher, s *results.Secti
 	}
 	s.Text = fmt.Sprintf("```\n$ %s go %s\n%s\n```\n", size, args, strings.Join(strings.Fields(line[0]), " "))
 	s.Figures = []results.Figure{{Name: b.figure, Value: roundedTime(value * b.toMicros), Meaning: b.meaning}}
+	return nil
+}
+
+// measureClients runs the benchmark in the package of the TypeScript client.
+func measureClients(ctx context.Context, p *publisher, s *results.Section) error {
+	args := fmt.Sprint("--prefix sdk/typescript --silent run benchmark -- ", p.options.spawn, " ", 2*p.setting.rounds+1, " ", p.setting.duration.Seconds())
+	text, err := p.command(ctx, "npm", strings.Fields(args)...).Output()
+	if err != nil {
+		return fmt.Errorf("npm %s: %w\n%s", args, err, text)
+	}
+	s.Text = "Each client makes 64 concurrent checks against the same node. Ours merge concurrent checks into one request, unless that is turned off.\n\n"
+	s.Text += fmt.Sprintf("```\n$ npm %s\n%s```\n", args, text)
 	return nil
 }
 

@@ -1,10 +1,11 @@
-// Measures the checks a second of this client and of OpenFGA's SDK, with 64 concurrent calls against the same node.
+// Measures the checks a second of OpenFGA's SDK, of this client and of the one for Python, with 64 concurrent calls against the same node.
+// The Python client needs Debian's python3-httpx.
 //
 // Usage: npm --prefix sdk/typescript run benchmark -- PEMBA_BINARY [ROUNDS [SECONDS]]
 //
 // The contenders take turns, and the result is the median of the rounds. Every answer is verified. Run it on a quiet machine.
 
-import { spawn } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
 import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
@@ -48,22 +49,31 @@ async function measure(check) {
   return (1000 * count) / (performance.now() - start);
 }
 
+/** Returns the checks a second of the asynchronous client for Python. */
+function measurePython(url, tenant) {
+  const script = join(import.meta.dirname, "../python/benchmark.py");
+  return Number(execFileSync("/usr/bin/python3", ["-B", script, url, tenant, seconds, CONCURRENCY, DOCUMENTS]));
+}
+
 async function compare(url) {
   const fga = await createStore(url);
   const native = (merge) => {
     const client = new Client({ urls: [url], tenant: fga.storeId, merge });
     return (document, user) => client.check({ object: { type: "document", id: document }, permission: "view", subject: { type: "user", id: user } });
   };
+  const [merging, single] = [native(true), native(false)];
+  const foreign = async (document, user) => (await fga.check({ user: `user:${user}`, relation: "view", object: `document:${document}` })).allowed;
   const contenders = {
-    "@openfga/sdk": async (document, user) => (await fga.check({ user: `user:${user}`, relation: "view", object: `document:${document}` })).allowed,
-    "@pemba-authz/client": native(true),
-    "@pemba-authz/client, merge: false": native(false),
+    "@openfga/sdk": () => measure(foreign),
+    "@pemba-authz/client": () => measure(merging),
+    "@pemba-authz/client, merge: false": () => measure(single),
+    "pemba-client for Python": () => measurePython(url, fga.storeId),
   };
   const rates = Object.keys(contenders).map(() => []);
   // Round 0 warms up the compiler and the connections.
   for (let round = 0; round <= rounds; round++) {
-    for (const [i, check] of Object.values(contenders).entries()) {
-      const rate = await measure(check);
+    for (const [i, turn] of Object.values(contenders).entries()) {
+      const rate = await turn();
       if (round > 0) rates[i].push(rate);
     }
   }
