@@ -79,7 +79,8 @@ func (e *export) tuples(ctx context.Context) iter.Seq2[tuple.Tuple, error] {
 		}
 		for part, err := range e.client.Export(ctx, request) {
 			if err != nil {
-				if reasonOf(err) != client.ReasonNoSchema {
+				// Once a view has been seen, every error means that the export is incomplete.
+				if e.schema.Token != "" || reasonOf(err) != client.ReasonNoSchema {
 					yield(tuple.Tuple{}, err)
 				}
 				return
