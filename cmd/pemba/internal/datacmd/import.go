@@ -18,6 +18,8 @@ import (
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/client/bulk"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/internal/failover"
 	"github.com/pemba-authz/pemba/internal/system"
 	"github.com/pemba-authz/pemba/validationfile"
 )
@@ -55,6 +57,7 @@ a last line without a newline. An unedited export in text form implies --allow-o
 
 ` + orderHelp + `
 There is also a warning if a validation file changes the schema of a tenant that has tuples.
+An import into an empty tenant gives no such warning, so use the tenant only once it is complete.
 
 The tuples are written in atomic batches, one after the other. The cluster stores the
 progress under the ID of the import, which is derived from the content and the name of
@@ -219,7 +222,9 @@ func importTuples(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.
 	if err != nil {
 		return wrapBatchError(s, err)
 	}
-	cli.WarnOfHazards(env.IO, plan.Hazards()...)
+	if hazards := plan.Hazards(); len(hazards) > 0 && mayHaveTuples(ctx, s) {
+		cli.WarnOfHazards(env.IO, hazards...)
+	}
 	if o.gate.DryRun {
 		return nil
 	}
@@ -251,6 +256,19 @@ func importTuples(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.
 		Err:  withCount(wrapBatchError(s, err), result.Written, "written"),
 		Hint: "resume with: " + resumeCommand(cmd, in.name, id, needsID), OnSignal: true,
 	}
+}
+
+// mayHaveTuples reports whether the tenant has tuples, or the caller cannot find that out.
+func mayHaveTuples(ctx context.Context, s *cli.Servers) bool {
+	for part, err := range s.Export(ctx, client.ExportRequest{Consistency: client.Latest()}) {
+		if err != nil {
+			return failover.Reason(s.WrapError(err)) != apierr.NoSchema
+		}
+		if len(part.Tuples) > 0 {
+			return true
+		}
+	}
+	return false
 }
 
 var notAllowedInID = regexp.MustCompile(`[^A-Za-z0-9._-]+`)
