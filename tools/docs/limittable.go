@@ -130,7 +130,7 @@ var limitSections = []struct {
 			{"writes that wait for the log", "{bytes commitlog/queue.maxQueuedBytes}, or 1/64 of the memory", "`--memory-limit`", Overloaded},
 			{"expensive requests that wait for a processor", "{internal/work.MaxWaiting}", fixed, Overloaded},
 		}},
-	{"SpiceDB's API", "The reason is in the metadata `pemba_reason` of the [error](../spicedb.md#errors).", []limit{
+	{"SpiceDB's API", "The reason is in the metadata `pemba_reason` of the [error](../migrate/spicedb.md#errors).", []limit{
 		{"preconditions of a write", "{api/spicedb.maxPreconditions}", fixed, TooMany},
 		{"a context", "{bytes api/spicedb.DefaultContextLimit} by default, at most {bytes api/spicedb.MaxContextLimit}",
 			"`--spicedb-context-limit`", TooLong},
@@ -138,7 +138,7 @@ var limitSections = []struct {
 		{"an expansion, a reflection or comparison of the schema, or a wildcard with its excluded subjects",
 			"{bytes api/spicedb.maxMessageBytes}", fixed, ResponseTooLarge},
 	}},
-	{"OpenFGA's API and AuthZEN", "Clients see OpenFGA's [error codes](../openfga.md#errors). Over gRPC, the details have the reason.", []limit{
+	{"OpenFGA's API and AuthZEN", "Clients see OpenFGA's [error codes](../migrate/openfga.md#errors). Over gRPC, the details have the reason.", []limit{
 		{"tuples in a write, checks in a batch, or evaluations in a request of AuthZEN",
 			"{api/openfga.DefaultBatchLimit} by default, at most {api/openfga.MaxItems}",
 			"`--openfga-batch-limit`", TooMany},
@@ -188,7 +188,7 @@ var limitSections = []struct {
 		{"the lifetime of an IAM token", "{iam/credential.MaxTokenLife}", fixed, TokenExpired},
 		{"the lifetime of an assertion", "{iam/credential.MaxAssertionLife}", fixed, InvalidAssertion},
 		{"the lifetime of a login", "{iam.DefaultLoginAge}",
-			"[the federation or provider](../guides/iam-sign-in.md#how-long-a-login-lasts)", InvalidRefreshToken},
+			"[the federation or provider](../iam/sign-in.md#how-long-a-login-lasts)", InvalidRefreshToken},
 		{"logins of a user; the oldest ends first", "{iam.maxLogins}, and as many in the web console", fixed, ""},
 		{"tokens that a node revokes in an hour",
 			"{iam.maxSubjectRevocations} of an account", fixed, TooManyRevocations},

@@ -112,7 +112,7 @@ Each reason has exactly one code. The Go client has a constant for each reason, 
 | a call over [JSON](../start/http.md#errors) | in the same detail, at details[0].debug.reason |
 | one check of a batch, or one row of a list | in its [Error](api.md#error) |
 
-The APIs of [SpiceDB](../spicedb.md#errors) and [OpenFGA](../openfga.md#errors) have codes of their own.
+The APIs of [SpiceDB](../migrate/spicedb.md#errors) and [OpenFGA](../migrate/openfga.md#errors) have codes of their own.
 [Limits](limits.md) lists the limits and their reasons.
 `
 
