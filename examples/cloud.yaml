@@ -5,9 +5,41 @@
 #
 # Each role is a relation: compute.editor is written compute_editor. What a role
 # allows is a permission. The lines that name a role show which other roles include
-# it (auditor < viewer < editor < admin).
+# it (auditor < viewer < editor < admin). This works because all roles are known when
+# the schema is written. For roles that customers define, see saas.yaml. For a working
+# IAM instead of an example, see docs/iam/start.md.
 #
-#   pemba validate examples/cloud.yaml
+# The choices that matter:
+#
+#   - Each resource has one tuple that points to its parent, such as
+#     folder:dev#cloud@cloud:shop, because a check starts at the child and looks upwards.
+#   - Arrows lead to the parent's permissions (cloud->compute_operate), never to its roles
+#     (cloud->editor). So a new role on one level changes no level below it.
+#   - Each action has a permission of its own, even if it equals another, as "stop" equals
+#     "start". That costs nothing, and you can make it stricter without changing a service.
+#   - To make a rule stricter than the hierarchy, leave out an arrow or a role. A cloud's
+#     "grant_owner" has no arrow, so only its owners create owners. The owner roles accept
+#     no groups, because anybody who can add members to such a group could create owners.
+#   - A service account is both a subject and a resource. Whoever updates an instance group
+#     controls what its account does, so "update" also requires "use" on that account.
+#     Otherwise a compute editor could borrow the access of any service account.
+#
+# What the services check:
+#
+#   - The action on the resource itself. A check on the folder would ignore the bindings
+#     on the instance.
+#   - To create a resource, a permission on its parent, such as "create_instance".
+#   - To change bindings, "set_access_bindings". To grant an owner role, also "grant_owner".
+#
+# Common mistakes:
+#
+#   - A resource without the tuple to its parent inherits nothing, and there is no error.
+#     Write that tuple before anybody can see the resource.
+#   - An exception by subtraction must be repeated in every permission on every level.
+#     Grant the role on a lower level instead, only where it is needed.
+#
+#   pemba validate examples/cloud.yaml    # runs the tests below
+#   pemba play examples/cloud.yaml        # opens the example in a browser
 schema: |-
   use expiration
 

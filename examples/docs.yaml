@@ -1,7 +1,20 @@
-# Document sharing: nested folders, groups, public links, blocked users, guests
-# whose access expires, and access that depends on the time of the request.
+# Document sharing: people write documents, organize them in folders and share them.
 #
-#   pemba validate examples/docs.yaml
+#   - Whoever may edit a folder may edit everything in it, and folders can be nested.
+#   - Owners share with users, with groups, with everybody, and with guests until a date.
+#   - A blocked user has no access to a document, no matter how it is shared.
+#   - A team of contractors may edit during office hours only.
+#
+# Each kind of fact is a relation, and each action is a permission. Check permissions,
+# never relations. Fin owns the budget and may view it, but is not its "viewer". Rex is a
+# "viewer" of the document "welcome", but is blocked.
+#
+# When you create a document, write its owner and its folder in one request. To move it,
+# use "pemba tuple write --replace". When you delete it, delete its tuples with
+# "pemba tuple delete --filter document:ID", or a new document with that ID inherits them.
+#
+#   pemba validate examples/docs.yaml    # runs the tests below
+#   pemba play examples/docs.yaml        # opens the example in a browser
 schema: |-
   use expiration
 
@@ -13,9 +26,11 @@ schema: |-
   definition user {}
 
   definition group {
+    // "group#membership" is everybody with that permission on another group, so groups can be nested.
     relation member: user | group#membership
     relation manager: user
 
+    // A manager counts as a member without a second tuple.
     permission membership = member + manager
   }
 
@@ -25,6 +40,7 @@ schema: |-
     relation editor: user | group#membership
     relation viewer: user | group#membership
 
+    // The arrow "parent->edit" is whoever may edit the parent folder.
     permission edit = owner + editor + parent->edit
     permission view = viewer + edit + parent->view
     // A user who may edit this folder and all its parent folders. A folder without a parent cannot be moved.
@@ -34,14 +50,20 @@ schema: |-
   definition document {
     relation folder: folder
     relation owner: user
+    // A tuple with the caveat stores the office hours, and each check supplies the current hour.
     relation editor: user | group#membership | group#membership with office_hours
-    // The access of a guest expires. "user:*" is a link for everybody who is signed in.
+    // The access of a guest expires. "user:*" is everybody who is signed in. Only this relation
+    // accepts it, so a document can never be editable by everybody.
     relation viewer: user | user with expiration | user:* | group#membership
     relation blocked: user | group#membership
 
+    // Every permission subtracts "blocked" last. Otherwise a blocked user could delete the
+    // document, or share it with a second account.
     permission edit = (owner + editor + folder->edit) - blocked
     permission view = (viewer + owner + editor + folder->view) - blocked
+    // "&" requires both sides: an editor may share only if they may also edit the folder.
     permission share = (owner + (editor & folder->edit)) - blocked
+    // "folder.any(edit)" is another way to write "folder->edit".
     permission delete = (owner + folder.any(edit)) - blocked
   }
 

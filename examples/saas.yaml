@@ -8,9 +8,39 @@
 # down; the application does not check them. Those that it checks (read, edit,
 # share, ...) require once, at the end, that the user still belongs to the
 # organization, add the guests, and subtract what a suspended member or a frozen
-# organization loses.
+# organization loses. The subtraction comes last, so it also applies to every way
+# to get access that you add later.
 #
-#   pemba validate examples/saas.yaml
+# The choices that matter:
+#
+#   - A switch is a relation that is on if it has a tuple with user:*. Custom roles have a
+#     switch for each action, and plans have one for each feature. A switch gives nobody
+#     access by itself, because permissions combine it with "&". An action without a
+#     switch, such as transferring the organization, can never be part of a custom role.
+#   - "Dan is a reviewer in the project Apollo" connects three things, but a tuple connects
+#     only two. So a role binding is an object: it has a role and holders, and the project
+#     names it in its relation "granted".
+#   - A quota is a caveat on a switch. The tuple stores the limit, and the check supplies
+#     the current count. Two concurrent requests can both be allowed, so enforce an exact
+#     limit in your database, too.
+#   - A link is a caveat, too. Send the links that the session has opened with every check,
+#     even if there are none, or the answer for a stranger is conditional.
+#   - A support engineer can only read. They need an open case, its ticket and a second
+#     factor, and must still work for you.
+#
+# Common mistakes:
+#
+#   - Checking a building block. "gives_comment" on a role is allowed for everybody, and
+#     "edit_access" is allowed for a suspended member. Check "comment" or "edit".
+#   - Writing a binding without a check. The schema cannot ensure that the role, the project
+#     and the team belong to one customer. So first check "assign" on the role, "manage" on
+#     the project, and "mention" on the team.
+#   - Leaving the tuples of a former member. Deleting their built-in role ends their access
+#     as a member, but their other tuples count again if they return.
+#   - Checking old data after a suspension. See docs/consistency.md.
+#
+#   pemba validate examples/saas.yaml    # runs the tests below
+#   pemba play examples/saas.yaml        # opens the example in a browser
 schema: |-
   use expiration
 

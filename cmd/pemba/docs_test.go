@@ -23,6 +23,7 @@ import (
 const (
 	typeScriptTutorial = "../../docs/start/typescript.md"
 	pythonTutorial     = "../../docs/start/python.md"
+	schemaReference    = "../../docs/reference/schema.md"
 )
 
 // clientPages lists the pages whose commands need the packages of the clients for TypeScript and Python.
@@ -60,7 +61,7 @@ func allPages(t *testing.T) (names []string) {
 type docCommand struct {
 	line int
 
-	// command has no prompt. It has several lines if they end with a backslash.
+	// command has no prompt. It has several lines if they end with a backslash, or within JSON in quotes.
 	command string
 
 	prints []string
@@ -100,7 +101,8 @@ func indented(line string) (blanks, rest string) {
 
 // add adds the next line of a block, which continues the command or is a line of its output.
 func (s *docCommand) add(line string) {
-	if strings.HasSuffix(s.command, `\`) {
+	isWithinJSON := strings.Count(s.command, "'")%2 == 1 && strings.Contains(s.command, "'{")
+	if isWithinJSON || strings.HasSuffix(s.command, `\`) {
 		s.command += "\n" + line
 	} else {
 		s.prints = append(s.prints, line)
@@ -143,8 +145,8 @@ func TestDocs_CommandsPrintWhatThePagesSay(t *testing.T) {
 			continue
 		}
 		t.Run(strings.ReplaceAll(strings.TrimPrefix(page, "../../docs/"), "/", "-"), func(t *testing.T) {
-			isRecipe := strings.Contains(page, "/recipes/")
-			if testing.Short() && (isRecipe || len(commands) > 10 || runsProgram(commands, "pemba bench")) {
+			isModel := strings.Contains(page, "/model/")
+			if testing.Short() && (isModel || len(commands) > 10 || runsProgram(commands, "pemba bench")) {
 				t.Skip("starts many processes, or runs a benchmark")
 			}
 			if slices.Contains(clientPages, page) {
@@ -264,6 +266,20 @@ func TestDocs_IndexHasEachPageOnce(t *testing.T) {
 	}
 }
 
+// The documentation stays small enough to read. To add a page, first merge or remove another.
+func TestDocs_StaySmall(t *testing.T) {
+	const maxPages, maxReadmeWords = 55, 1100
+	handWritten := slices.DeleteFunc(pages(t), func(page string) bool {
+		return strings.Contains(page, "/reference/") && strings.Contains(harness.ReadFile(t, page), "generates this page")
+	})
+	if len(handWritten) > maxPages {
+		t.Errorf("got %d hand-written pages in docs, want at most %d", len(handWritten), maxPages)
+	}
+	if words := len(strings.Fields(harness.ReadFile(t, "../../README.md"))); words > maxReadmeWords {
+		t.Errorf("got %d words in README.md, want at most %d", words, maxReadmeWords)
+	}
+}
+
 var example = regexp.MustCompile(`\.\./examples/((?:notes/|recipes/|sharing/)?[\w-]+\.yaml)`)
 
 // exampleLines returns the lines of the schema in the first example that a page names. The result is
@@ -292,6 +308,9 @@ func exampleLines(t *testing.T, page string) map[string]bool {
 
 func TestDocs_SchemasAreTheExamples(t *testing.T) {
 	for _, page := range pages(t) {
+		if page == schemaReference {
+			continue
+		}
 		text := harness.ReadFile(t, page)
 		isPresent := exampleLines(t, text)
 		inside := false
@@ -307,8 +326,21 @@ func TestDocs_SchemasAreTheExamples(t *testing.T) {
 	}
 }
 
-// A reader copies a recipe from its page, so the page must show the whole schema and all the constraints
-// that pemba has proved for it.
+// The schemas of the reference come from no example, so validate them.
+func TestDocs_SchemasOfTheReferenceAreValid(t *testing.T) {
+	found := blocks(t, schemaReference, "zed")
+	if len(found) == 0 {
+		t.Error("got no schema in the reference, want some")
+	}
+	for _, text := range found {
+		if status, out, stderr := pemba(text, "validate", "-"); status != 0 {
+			t.Errorf("got status %d and %s%s, want a valid schema:\n%s", status, out, stderr, text)
+		}
+	}
+}
+
+// A reader may copy a recipe from its page, so the page must show the whole schema, and the single relations
+// on which its proofs rely.
 func TestDocs_RecipesShowTheirFiles(t *testing.T) {
 	for _, name := range recipeFiles(t) {
 		text := harness.ReadFile(t, name)
@@ -316,9 +348,9 @@ func TestDocs_RecipesShowTheirFiles(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		constraints := text[regexp.MustCompile(`(?m)^(single|never):`).FindStringIndex(text)[0]:]
+		single := regexp.MustCompile(`(?m)^single:\n(?: .*\n)+`).FindString(text)
 		page := "../../docs/model/" + strings.TrimSuffix(filepath.Base(name), ".yaml") + ".md"
-		for language, want := range map[string]string{"zed": file.Schema.Text + "\n", "yaml": constraints} {
+		for language, want := range map[string]string{"zed": file.Schema.Text + "\n", "yaml": single} {
 			got := strings.Join(blocks(t, page, language), "")
 			if diff := cmp.Diff(want, got); diff != "" {
 				t.Errorf("%s differs from %s (-the file +the page):\n%s", page, name, diff)
