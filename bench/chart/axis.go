@@ -20,17 +20,12 @@ func (a Axis) fit(values []float64, from, to float64) (func(float64) float64, []
 	for _, m := range a.Marks {
 		low, high = min(low, m.At), max(high, m.At)
 	}
-	ticks := slices.DeleteFunc(slices.Clone(a.Ticks), func(t Tick) bool { return t.At < low || t.At > high })
-	if a.Ticks == nil {
-		for _, v := range a.roundNumbers(low, high) {
-			ticks = append(ticks, Tick{v, Short(v)})
-		}
-		low, high = ticks[0].At, ticks[len(ticks)-1].At
+	var ticks []Tick
+	for _, v := range a.roundNumbers(low, high) {
+		ticks = append(ticks, Tick{v, Short(v)})
 	}
+	low, high = ticks[0].At, ticks[len(ticks)-1].At
 	return func(v float64) float64 {
-		if low == high {
-			return (from + to) / 2
-		}
 		return from + (to-from)*(a.scale(v)-a.scale(low))/(a.scale(high)-a.scale(low))
 	}, ticks
 }

@@ -22,8 +22,6 @@ type Axis struct {
 	Label string
 	// IsLinear selects a linear scale that starts at 0.
 	IsLinear bool
-	// Ticks are the labels. If Ticks is nil, the axis gets round numbers and extends to them.
-	Ticks []Tick
 	// Marks are labelled lines across a Chart, such as a limit or an event.
 	Marks []Tick
 }

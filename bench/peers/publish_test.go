@@ -19,7 +19,6 @@ func TestResults_ShowTheBestConfigurationAndMarkExtrapolation(t *testing.T) {
 		alt:                           "nested, unique: 20,000 and 155.",
 		m.markdown(settings["short"]): "| 3 / – / – | **155** / – / – |",
 		scaleTable(scale):             "| 50,000,000 | 100 µs | 800 µs | 5,100 MiB | 25.5 s | **extrapolated**",
-		scaleCharts(scale)[1].SVG():   "extrapolated",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("%q is missing in:\n%s", want, text)

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/bench"
-	"github.com/pemba-authz/pemba/bench/chart"
 	"github.com/pemba-authz/pemba/bench/results"
 	"github.com/pemba-authz/pemba/internal/system/proc"
 )
@@ -48,14 +47,6 @@ func measureScales(ctx context.Context, p *publisher, s *results.Section) error 
 	s.Figures = []results.Figure{{Name: "bytes", Value: roundedCount(perTuple) + " bytes", Meaning: "the memory of each further tuple in the largest node"}}
 	points = extrapolate(points)
 	s.Excerpt = scaleTable(points)
-	for _, c := range scaleCharts(points) {
-		name := "docs/images/scale-" + strings.ToLower(strings.ReplaceAll(c.Title, " ", "-")) + ".svg"
-		image, err := p.image(name, c.SVG(), c.Title+" against the number of tuples, as in the table")
-		if err != nil {
-			return err
-		}
-		s.Excerpt += "\n" + image
-	}
 	return nil
 }
 
@@ -143,31 +134,4 @@ func scaleTable(points []scalePoint) string {
 			formatThousands(p.tuples), formatMicros(p.p50), formatMicros(p.p99), formatThousands(p.memory), p.restart, how)
 	}
 	return b.String()
-}
-
-// scaleCharts returns the charts of latency, memory and restart time.
-func scaleCharts(points []scalePoint) []chart.Chart {
-	x := chart.Axis{Label: "tuples"}
-	for _, p := range points {
-		x.Ticks = append(x.Ticks, chart.Tick{At: p.tuples, Text: chart.Short(p.tuples)})
-	}
-	// lines returns a line through the measured points, and a second line that continues it to the
-	// extrapolated point.
-	lines := func(name string, figure func(scalePoint) float64) []chart.Line {
-		both := []chart.Line{{Name: name}, {Name: name + " extrapolated"}}
-		for _, p := range points {
-			if xy := [2]float64{p.tuples, figure(p)}; p.isExtrapolated {
-				both[1].Points = [][2]float64{both[0].Points[len(both[0].Points)-1], xy}
-			} else {
-				both[0].Points = append(both[0].Points, xy)
-			}
-		}
-		return both
-	}
-	return []chart.Chart{
-		{Title: "Check latency", X: x, Y: chart.Axis{Label: "µs"},
-			Lines: append(lines("p50", func(p scalePoint) float64 { return p.p50 }), lines("p99", func(p scalePoint) float64 { return p.p99 })...)},
-		{Title: "Memory", X: x, Y: chart.Axis{Label: "MiB"}, Lines: lines("resident", func(p scalePoint) float64 { return p.memory })},
-		{Title: "Restart time", X: x, Y: chart.Axis{Label: "seconds"}, Lines: lines("restart", func(p scalePoint) float64 { return p.restart })},
-	}
 }

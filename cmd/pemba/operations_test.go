@@ -30,7 +30,7 @@ const (
 // clusterPages returns the pages about running a cluster.
 func clusterPages() []string {
 	var paths []string
-	for _, name := range []string{"cluster", "configuration", "certificates", "nodes", "upgrades", "failures", "monitoring", "sizing", "production"} {
+	for _, name := range []string{"checklist", "cluster", "security", "monitoring", "backup", "sizing", "runbook"} {
 		paths = append(paths, "../../docs/operate/"+name+".md")
 	}
 	return paths
@@ -72,7 +72,7 @@ func TestDocs_FlagsAndVariablesExist(t *testing.T) {
 			variables[cli.EnvName(f.Name)] = true
 		}
 	})
-	files := append(clusterPages(), "../../docs/operate/backup.md",
+	files := append(clusterPages(), "../../docs/operate/postgresql.md",
 		"../../deploy/helm/pemba/templates/_pod.tpl", "../../deploy/helm/pemba/templates/syncs.yaml", "../../deploy/compose/compose.yaml")
 	for _, page := range files {
 		text, err := os.ReadFile(page)
@@ -104,13 +104,12 @@ func TestOperations_MetricsExist(t *testing.T) {
 		_, served = s.get(t, "/metrics")
 		return strings.Contains(served, "pemba_backup_size_bytes")
 	})
-	for _, file := range append(clusterPages(), runbook, alerts, "../../deploy/grafana/pemba.json") {
+	for _, file := range append(clusterPages(), alerts, "../../deploy/grafana/pemba.json") {
 		text := harness.ReadFile(t, file)
 		for _, name := range metricWord.FindAllString(text, -1) {
 			// Followers serve the metrics of syncs, so package synccmd checks these names. Those of a database have their own test.
 			isOptional := strings.HasPrefix(name, "pemba_sync_") || strings.HasPrefix(name, "pemba_database_")
-			isSchemaOfDatabase := name == "pemba_log"
-			if !isOptional && !isSchemaOfDatabase && !strings.Contains(served, "# TYPE "+strings.TrimSuffix(name, "_bucket")+" ") {
+			if !isOptional && !strings.Contains(served, "# TYPE "+strings.TrimSuffix(name, "_bucket")+" ") {
 				t.Errorf("%s: there is no %s", file, name)
 			}
 		}
