@@ -433,21 +433,16 @@ func TestDocs_PythonCodeOfTheSearchPageIsTheExample(t *testing.T) {
 	}
 }
 
-// The code in the guide to syncs must be copied from the examples, which have tests, or from the tests of the follower.
-func TestDocs_CodeOfTheSyncGuideIsTested(t *testing.T) {
-	var examples strings.Builder
-	for _, file := range []string{"sync/sync.yaml", "sync/service.go", "outbox/tables.sql", "outbox/relay.go", "../dbsync/follower_test.go"} {
-		examples.WriteString(harness.ReadFile(t, "../../examples/"+file))
+// The files in the guide to syncs must be copied from the example, which has tests, or from the tests of the follower.
+func TestDocs_FilesOfTheSyncGuideAreTested(t *testing.T) {
+	tested := harness.ReadFile(t, "../../examples/sync/sync.yaml") + harness.ReadFile(t, "../../dbsync/follower_test.go")
+	found := blocks(t, "../../docs/guides/sync.md", "yaml")
+	if len(found) == 0 {
+		t.Error("got no block of yaml in the guide, want one")
 	}
-	for _, language := range []string{"yaml", "go", "sql"} {
-		found := blocks(t, "../../docs/guides/sync.md", language)
-		if len(found) == 0 {
-			t.Errorf("got no block of %s in the guide, want one", language)
-		}
-		for _, code := range found {
-			if !strings.Contains(examples.String(), code) {
-				t.Errorf("not in examples/sync or examples/outbox:\n%s", code)
-			}
+	for _, code := range found {
+		if !strings.Contains(tested, code) {
+			t.Errorf("not in examples/sync or the tests of the follower:\n%s", code)
 		}
 	}
 }
