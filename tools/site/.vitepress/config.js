@@ -1,0 +1,76 @@
+// The configuration of the site that "make site" builds from docs/ into bin/site.
+
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { defineConfig } from "vitepress";
+import { checkLinks, docs, linkToSite, repository, root, sidebar, slugify } from "./pages.js";
+import zed from "./zed.js";
+
+const icon = "data:image/svg+xml," + encodeURIComponent(readFileSync(join(root, "api/console/web/public/icon.svg"), "utf8"));
+
+export default defineConfig({
+  title: "pemba",
+  description: "The documentation of pemba, an authorization service.",
+  head: [["link", { rel: "icon", href: icon }]],
+  // SITE_BASE is the path at which the site is served, such as /pemba/.
+  base: process.env.SITE_BASE || "/",
+  srcDir: docs,
+  outDir: join(root, "bin/site"),
+  cacheDir: join(root, "bin/site-cache"),
+  rewrites: { "README.md": "index.md" },
+  metaChunk: true,
+  buildEnd: checkLinks,
+
+  markdown: {
+    anchor: { slugify },
+    attrs: { disable: true },
+    languages: [zed],
+    languageAlias: { haproxy: "ini" },
+    theme: { light: "github-light-default", dark: "github-dark-default" },
+    config(md) {
+      md.use(linkToSite);
+      // An ID such as user:id:7 has no emoji in it.
+      md.disable("emoji");
+      // The pages are plain Markdown, so two braces are not an expression of Vue.
+      for (const name of ["text", "code_inline"]) {
+        const render = md.renderer.rules[name];
+        md.renderer.rules[name] = (...args) => render(...args).replaceAll("{{", "&#123;&#123;");
+      }
+    },
+  },
+
+  themeConfig: {
+    logo: { src: icon, alt: "" },
+    sidebar: sidebar(),
+    outline: [2, 3],
+    search: {
+      provider: "local",
+      options: {
+        detailedView: true,
+        miniSearch: {
+          // A name such as TENANT_FULL is one word. The small words of a question would match every page.
+          options: { tokenize: (text) => text.split(/\W+/).filter((word) => !/^(an?|the|how|do|i|to|of|is|my|)$/i.test(word)) },
+        },
+      },
+    },
+    nav: [
+      { text: "Examples", link: `${repository}/tree/main/examples` },
+      { text: "Source", link: repository },
+    ],
+  },
+
+  vite: {
+    plugins: [
+      {
+        // Each page becomes a module that imports Vue, but docs/ has no node_modules above it.
+        name: "vue-for-pages",
+        resolveId(id, importer) {
+          return /^vue($|\/)/.test(id) && importer?.startsWith(docs) ? this.resolve(id, fileURLToPath(import.meta.url)) : null;
+        },
+      },
+    ],
+    // The index of the search is one large file, which loads on first use.
+    build: { chunkSizeWarningLimit: 2000 },
+  },
+});
