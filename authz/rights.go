@@ -104,7 +104,7 @@ func (r *Rights) requireIn(tenant string, need Scopes, what string) error {
 	case r.AsksIAM && need&ClusterScopes != 0:
 		fix = "use a key of the server, because a service account cannot have this scope"
 	case r.AsksIAM:
-		fix = `have an operator add the scope with "pemba iam scope set"`
+		fix = `have an operator add the scope with "pemba iam admin scope set"`
 	}
 	return &Error{Reason: apierr.MissingScope, Message: fmt.Sprintf("%s requires the scope %s, which the caller does not have", what, missing),
 		Fix: fix, Metadata: map[string]string{"scope": missing}, Tenant: tenant}

@@ -27,7 +27,7 @@ type WrongAnswerError struct {
 
 func (e *WrongAnswerError) Error() string {
 	const shown = 5
-	return fmt.Sprintf("%d of %d answers are wrong (are schema and population those of this run? --load writes them): %s",
+	return fmt.Sprintf("%d of %d answers are wrong (are schema and population those of this run? --populate writes them): %s",
 		len(e.Wrong), e.Verified, strings.Join(e.Wrong[:min(shown, len(e.Wrong))], "; "))
 }
 

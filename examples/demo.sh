@@ -41,7 +41,7 @@ start 127.0.0.1:0
 
 step "Load the cloud example, and $tuples generated tuples in a tenant of their own"
 run import "$here/cloud.yaml"
-run bench --load-only --tuples "$tuples"
+run bench --populate-only --tuples "$tuples"
 run cluster status
 
 step "Ask, and ask why"

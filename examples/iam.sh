@@ -40,7 +40,7 @@ cd "$work"
 case $pemba in */*) case $pemba in /*) ;; *) pemba=$OLDPWD/$pemba ;; esac ;; esac
 
 step "The first organization, cloud and folder, and their owner"
-run init --key-file owner.json --organization acme | tee made
+run init --out owner.json --organization acme | tee made
 export PEMBA_IAM_KEY_FILE=owner.json
 organization=$(awk '$1 == "organization_id" { print $2 }' made)
 cloud=$(awk '$1 == "cloud_id" { print $2 }' made)
@@ -55,7 +55,7 @@ run binding add "folder/$folder" compute.editor "serviceAccount:$deployer" "serv
 
 step "Only the service that owns a kind of resource registers its resources"
 refused resource register compute.instanceGroup/web --in "folder/$folder" --iam-key-file deployer.json
-run registrar add compute "serviceAccount:$deployer"
+run admin registrar add compute "serviceAccount:$deployer"
 
 step "Machines can run as an account only if the caller may use the account"
 refused resource register compute.instanceGroup/web --in "folder/$folder" --account "$runner" --iam-key-file deployer.json
@@ -64,10 +64,9 @@ run resource register compute.instanceGroup/web --in "folder/$folder" --account 
 refused account delete "$runner"
 
 step "What a service asks on each request: may this caller do this here?"
-run authorize compute.instanceGroup/web compute.instanceGroups.update "serviceAccount:$deployer"
 run why compute.instanceGroup/web compute.instanceGroups.update "serviceAccount:$deployer"
-run authorize "compute.instance/web-1,folder/$folder" compute.instances.create "serviceAccount:$runner"
-run authorize "folder/$folder" resource-manager.folders.updateAccessBindings "serviceAccount:$deployer"
+run why "compute.instance/web-1,folder/$folder" compute.instances.create "serviceAccount:$runner"
+run why "folder/$folder" resource-manager.folders.updateAccessBindings "serviceAccount:$deployer"
 
 step "Users and groups"
 ann=$("$pemba" iam user add ann --organization "$organization")
@@ -79,9 +78,9 @@ run who "folder/$folder" compute.instances.delete
 
 step "A leaked token"
 token=$("$pemba" iam token --iam-key-file deployer.json)
-echo "$token" | run authenticate -
+echo "$token" | run whoami --token -
 echo "$token" | run token revoke -
-echo "$token" | refused authenticate - --latest
+echo "$token" | refused whoami --token -
 
 step "A cloud keeps its last owner, and only owners create owners"
 owner=$(awk '$1 == "service_account_id" { print $2 }' made)

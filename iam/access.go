@@ -3,6 +3,7 @@ package iam
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"maps"
@@ -28,8 +29,51 @@ type Reasons struct {
 	// SmallestRoles suggests roles that would give the access, the smallest first. It is set only if the
 	// access is denied and the caller may list the resource's bindings.
 	SmallestRoles []SuggestedRole
+	// Disabled says why the subject cannot use Bindings, if it is suspended or has expired. Allowed is then false.
+	Disabled string
+	// Names holds the names of what Bindings and SmallestRoles mention. The keys are the text forms of
+	// subjects and resources, and the IDs of custom roles.
+	Names map[string]string
 	// Token is the consistency token of the view that was read.
 	Token string
+}
+
+// addNames looks up the names for the bindings. Public bindings apply in organizations to which the caller
+// is a stranger, so they get names only if withPublic is set.
+func (r *Reasons) addNames(v *authz.ReservedView, withPublic bool) error {
+	for _, b := range r.Bindings {
+		if t := b.Subject.tuple(); !withPublic && (t == allUsers || t == authenticated) {
+			continue
+		}
+		g, err := nameGrant(v, b)
+		if err != nil {
+			return err
+		}
+		r.Names[b.RoleID] = g.RoleName
+		r.Names[b.Subject.String()] = g.Subject.Name
+		r.Names[b.Resource.String()] = g.Path[0].Name
+	}
+	for _, s := range r.SmallestRoles {
+		on, err := nameResource(v, s.On)
+		if err != nil {
+			return err
+		}
+		r.Names[s.Role.ID] = s.Role.Name
+		r.Names[s.On.String()] = on.Name
+	}
+	maps.DeleteFunc(r.Names, func(_, name string) bool { return name == "" })
+	return nil
+}
+
+// denyIfDisabled turns the answer into a denial if who is suspended or has expired, as Authorize refuses such a subject.
+func (r *Reasons) denyIfDisabled(v *authz.ReservedView, who Subject) error {
+	_, err := requireEnabled(v, who)
+	if e, ok := errors.AsType[*Error](err); ok && (e.Reason == apierr.AccountSuspended || e.Reason == apierr.AccountExpired) {
+		r.Allowed = false
+		r.Disabled = e.Message
+		return nil
+	}
+	return err
 }
 
 // authorizeAccessQuery returns an error unless the caller may ask which access who has on a resource.
@@ -61,8 +105,8 @@ func (s *Service) Why(ctx context.Context, call *Call, who Subject, name string,
 		return nil, err
 	}
 	out, err := s.reasons(ctx, v, who, name, resource)
-	if err != nil || out.Allowed {
-		return out, err
+	if err != nil {
+		return nil, err
 	}
 	permission, err := s.permissionOn(v, resource, "listAccessBindings")
 	if err != nil {
@@ -72,8 +116,11 @@ func (s *Service) Why(ctx context.Context, call *Call, who Subject, name string,
 	if err != nil {
 		return nil, err
 	}
+	if out.Allowed {
+		return out, cmp.Or(out.denyIfDisabled(v, who), out.addNames(v, mayList))
+	}
 	if mayList {
-		return out, s.suggestRoles(ctx, v, v, caller, who, name, out)
+		return out, cmp.Or(s.suggestRoles(ctx, v, v, caller, who, name, out), out.addNames(v, true))
 	}
 	// The caller asks about themselves. The resource may belong to another organization, so reveal its
 	// ancestors only to a caller with a role on it.
@@ -93,7 +140,7 @@ func (s *Service) reasons(ctx context.Context, v *authz.ReservedView, who Subjec
 	if err != nil {
 		return nil, err
 	}
-	out := &Reasons{Token: v.Token}
+	out := &Reasons{Token: v.Token, Names: map[string]string{}}
 	if out.Allowed, err = holds(ctx, v, m.subjects(), name, resource); err != nil {
 		return nil, err
 	}
@@ -149,7 +196,7 @@ func (s *Service) roleGrants(v *authz.ReservedView, role, name string) (bool, er
 // Who lists the subjects that have a permission or a role on a resource: users,
 // service accounts, groups and system groups. It also lists the members of groups,
 // but not those of system groups.
-func (s *Service) Who(ctx context.Context, call *Call, name string, resource Resource, p Page) ([]Subject, string, error) {
+func (s *Service) Who(ctx context.Context, call *Call, name string, resource Resource, p Page) ([]NamedSubject, string, error) {
 	l, err := s.list(ctx, call, p, "who "+name+" "+resource.String())
 	if err != nil {
 		return nil, "", err
@@ -164,8 +211,20 @@ func (s *Service) Who(ctx context.Context, call *Call, name string, resource Res
 	if err != nil {
 		return nil, "", err
 	}
+	organization, _, err := organizationAbove(l.view, resource)
+	if err != nil {
+		return nil, "", err
+	}
 	from, to, next := l.pageBounds(len(all))
-	return all[from:to], next, nil
+	page := make([]NamedSubject, to-from)
+	for i, who := range all[from:to] {
+		if page[i], err = nameSubject(l.view, who, organization.ID); err != nil {
+			return nil, "", err
+		}
+		// The right to list access bindings does not include the addresses of a group's members.
+		page[i].Email = ""
+	}
+	return page, next, nil
 }
 
 // subjectTypes are the types of subjects that a binding can name, in the order in which Who lists them.

@@ -24,8 +24,16 @@ func TestWhy_NamesEveryBinding(t *testing.T) {
 		{w.folder, Binding{RoleID: "editor", Subject: w.nobody}}, {w.cloud, Binding{RoleID: "compute.viewer", Subject: crew}},
 		{w.org, Binding{RoleID: "auditor", Subject: Subject{System, AllAuthenticatedUsers}}},
 	}}
+	want.Names = why.Names
 	if diff := cmp.Diff(want, why); diff != "" {
 		t.Error(diff)
+	}
+	if why.Names[crew.String()] == "" || why.Names[w.org.String()] == "" {
+		t.Errorf("got the names %v, want those of the group and the organization among them", why.Names)
+	}
+	own, err := w.Why(t.Context(), w.as(w.nobody), w.nobody, "compute.instances.get", w.folder)
+	if err != nil || own.Names[crew.String()] == "" {
+		t.Errorf("Why about oneself = %v, %v; want the name of one's group", own, err)
 	}
 	if why, err := w.Why(t.Context(), w.as(w.nobody), w.nobody, "admin", w.folder); err != nil || why.Allowed || why.Bindings != nil {
 		t.Error(why, err)
@@ -56,9 +64,13 @@ func TestWho_ListsSubjectsWithThePermission(t *testing.T) {
 	crew := w.addGroup("viewers", w.org, w.nobody)
 	w.grant("compute.viewer", crew, w.cloud)
 	w.commit(false)
-	who, _, err := w.Who(t.Context(), w.as(w.admin), "compute.instances.get", w.folder, Page{})
+	named, _, err := w.Who(t.Context(), w.as(w.admin), "compute.instances.get", w.folder, Page{})
 	if err != nil {
 		t.Fatal(err)
+	}
+	var who []Subject
+	for _, n := range named {
+		who = append(who, n.Subject)
 	}
 	want := []Subject{w.admin, w.orgOwner, w.editor, w.cloudOwner, w.nobody, crew}
 	slices.SortFunc(want[:5], func(a, b Subject) int {
@@ -97,4 +109,15 @@ func TestSubjectBindings_OfOneOrganization(t *testing.T) {
 	}
 	_, _, err = w.SubjectBindings(t.Context(), w.as(w.orgOwner), "unknown", "org", Page{})
 	w.refused(err, "SUBJECT_NOT_FOUND")
+}
+
+// A public binding applies to the callers of all organizations, who must not learn names through it.
+func TestWhy_NamesNothingOfAPublicBindingToStrangers(t *testing.T) {
+	w := newSampleOrg(t, false)
+	w.grant("compute.images.user", Subject{System, AllAuthenticatedUsers}, w.folder)
+	w.commit(false)
+	why, err := w.Why(t.Context(), w.as(w.nobody), w.nobody, "compute.images.user", w.folder)
+	if err != nil || !why.Allowed || len(why.Names) > 0 {
+		t.Errorf("Why = %v, %v; want allowed without names", why, err)
+	}
 }

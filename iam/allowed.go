@@ -86,7 +86,7 @@ func (l *listing) authorizeAllowedQuery(ctx context.Context, q *AllowedQuery) er
 	}
 	kind, ok := known.Kind(q.Kind)
 	if !ok {
-		return invalid("kind", q.Kind, "unknown resource kind", "\"pemba iam kinds\" lists all kinds")
+		return invalid("kind", q.Kind, "unknown resource kind", "\"pemba iam catalogue kinds\" lists all kinds")
 	}
 	if _, err := l.s.schemaName(l.current, q.Permission); err != nil {
 		return err

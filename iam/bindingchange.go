@@ -78,7 +78,7 @@ func tooManyBindings(before, after int, resource Resource) *Error {
 // check refuses a malformed binding. It reads no stored data.
 func (b *Binding) check() error {
 	if b.RoleID == "" || len(b.RoleID) > maxRoleID {
-		return invalid("role_id", b.RoleID, "invalid role ID", "use a role from \"pemba iam roles list\"")
+		return invalid("role_id", b.RoleID, "invalid role ID", "use a role from \"pemba iam role list\"")
 	}
 	if tuple.ExpiryTime(b.ExpiresAt).Year() > LastExpiryYear {
 		return invalid(FieldExpiresAt, "", fmt.Sprintf("the time is after the year %d", LastExpiryYear), "use an earlier time, or none")
@@ -329,7 +329,7 @@ func (b *bindingsChange) role(id string) (*Role, error) {
 	}
 	if r == nil || r.OrganizationID != "" && r.OrganizationID != b.organization {
 		return nil, &Error{Reason: apierr.RoleNotFound, Field: "role_id", Value: id,
-			Message: fmt.Sprintf("there is no role %q in this organization", id), Fix: "\"pemba iam roles list\" shows all roles"}
+			Message: fmt.Sprintf("there is no role %q in this organization", id), Fix: "\"pemba iam role list\" shows all roles"}
 	}
 	return r, nil
 }

@@ -241,7 +241,7 @@ func (c *change) setPermissions(r *Role, permissions []string) error {
 			continue
 		}
 		if !cat.HasPermission(p) {
-			return invalid(FieldPermissions, p, "unknown permission", "use permissions of predefined roles; \"pemba iam roles get\" shows them")
+			return invalid(FieldPermissions, p, "unknown permission", "use permissions of predefined roles; \"pemba iam get role/ROLE\" shows them")
 		}
 		added = append(added, p)
 	}

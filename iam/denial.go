@@ -138,8 +138,11 @@ func (s *Service) WhyDecided(ctx context.Context, call *Call, d PastDecision) (*
 		return nil, orElse(err, denied(caller.Subject, permission, resource))
 	}
 	out, err := s.reasons(ctx, past, d.Subject, d.Permission, resource)
-	if err != nil || out.Allowed {
-		return out, err
+	if err == nil && !out.Allowed {
+		err = s.suggestRoles(ctx, past, current, caller, d.Subject, d.Permission, out)
 	}
-	return out, s.suggestRoles(ctx, past, current, caller, d.Subject, d.Permission, out)
+	if err != nil {
+		return nil, err
+	}
+	return out, out.addNames(past, true)
 }

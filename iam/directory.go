@@ -76,29 +76,30 @@ func nameSubject(v *authz.ReservedView, who Subject, organization string) (out N
 	return out, err
 }
 
-// namedGrants returns one page of bindings with their names.
-func (l *listing) namedGrants(all []BindingAt) ([]NamedGrant, string, error) {
-	from, to, next := l.pageBounds(len(all))
-	out := make([]NamedGrant, to-from)
-	for i, b := range all[from:to] {
-		path, err := namedPath(l.view, b.Resource)
-		if err != nil {
-			return nil, "", err
-		}
-		g := &out[i]
-		g.Path = path
-		if g.Subject, err = nameSubject(l.view, b.Subject, path[len(path)-1].ID); err != nil {
-			return nil, "", err
-		}
-		role, err := nameResource(l.view, Resource{RoleKind, b.RoleID})
-		if err != nil {
-			return nil, "", err
-		}
-		g.RoleID = b.RoleID
-		g.ExpiresAt = b.ExpiresAt
-		g.RoleName = role.Name
+// nameGrant looks up the names of the parts of a binding.
+func nameGrant(v *authz.ReservedView, b BindingAt) (NamedGrant, error) {
+	path, err := namedPath(v, b.Resource)
+	if err != nil {
+		return NamedGrant{}, err
 	}
-	return out, next, nil
+	subject, err := nameSubject(v, b.Subject, path[len(path)-1].ID)
+	if err != nil {
+		return NamedGrant{}, err
+	}
+	role, err := nameResource(v, Resource{RoleKind, b.RoleID})
+	return NamedGrant{RoleID: b.RoleID, RoleName: role.Name, Subject: subject, Path: path, ExpiresAt: b.ExpiresAt}, err
+}
+
+// namedGrants returns one page of bindings with their names.
+func (l *listing) namedGrants(all []BindingAt) (page []NamedGrant, next string, err error) {
+	from, to, next := l.pageBounds(len(all))
+	page = make([]NamedGrant, to-from)
+	for i, b := range all[from:to] {
+		if page[i], err = nameGrant(l.view, b); err != nil {
+			return nil, "", err
+		}
+	}
+	return page, next, nil
 }
 
 // Grants lists the bindings of a resource and those that it inherits, nearest first.

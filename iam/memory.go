@@ -52,7 +52,7 @@ func (c *change) commitAs(by authz.Caller, payer Resource) (token string, err er
 		size := c.s.tenant.OrganizationSize(payer.ID)
 		return "", &Error{Reason: apierr.QuotaExceeded, Value: memoryQuota.id,
 			Message:  fmt.Sprintf("%s has reached its quota %s of %d bytes: %s", payer, memoryQuota.id, limit, full.Message),
-			Fix:      full.Fix + `, or ask an operator to raise the limit with "pemba iam quota set"`,
+			Fix:      full.Fix + `, or ask an operator to raise the limit with "pemba iam admin quota"`,
 			Metadata: map[string]string{"resource": payer.String()},
 			Err:      &LimitError{Name: memoryQuota.id, Limit: limit, Usage: size, Required: max(size, limit) + 1}}
 	}

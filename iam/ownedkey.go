@@ -119,3 +119,13 @@ func ownedKeys[K any](ctx context.Context, s *Service, call *Call, accountID, ki
 	}
 	return out, next, nil
 }
+
+// KeyKindOf returns the kind of the authorized key, API key or static key with an ID. It returns "" for any other ID.
+func KeyKindOf(id string) string {
+	for prefix, kind := range map[string]string{keyPrefix: KeyKind, apiKeyPrefix: APIKeyKind, accessKeyPrefix: AccessKeyKind} {
+		if strings.HasPrefix(id, prefix) {
+			return kind
+		}
+	}
+	return ""
+}

@@ -390,7 +390,7 @@ func (l *randomWorld) askWhy() {
 			reached := b.Subject == g || b.Subject.Type == GroupSubject && l.members[b.Subject.ID][g]
 			should = should || reached && l.isAtOrBelow(on, b.Resource) && l.gives(b.RoleID, name)
 		}
-		if slices.Contains(listed, g) != should {
+		if slices.ContainsFunc(listed, func(n NamedSubject) bool { return n.Subject == g }) != should {
 			l.t.Fatalf("who has %s on %v: %v listed %v, should be %v", name, on, g, !should, should)
 		}
 	}

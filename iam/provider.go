@@ -188,12 +188,12 @@ func (s *Service) Provider(ctx context.Context, call *Call, federationID string)
 	if err != nil || p.isSet() {
 		return &p, err
 	}
-	what, fix := "federation "+federationID, "check the ID of the federation"
+	what, fix, command := "federation "+federationID, "check the ID of the federation", "federation update "+federationID
 	if federationID == "" {
-		what, fix = "user accounts", "set --federation to the ID of your federation"
+		what, fix, command = "user accounts", "set --federation to the ID of your federation", "admin provider"
 	}
 	return nil, &Error{Reason: apierr.NoIdentityProvider, Field: "federation_id", Value: federationID,
-		Message: "there is no identity provider for " + what, Fix: fix + ", or have an administrator run: pemba iam provider set"}
+		Message: "there is no identity provider for " + what, Fix: fix + ", or have an administrator run: pemba iam " + command + " --issuer URL --client-id ID"}
 }
 
 // SetProvider sets the identity provider of a federation, or that of user accounts if federationID

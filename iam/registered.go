@@ -40,7 +40,7 @@ func (c *change) authorizeRegistration(r Resource) (*catalogue.Kind, error) {
 	}
 	kind, ok := known.Kind(r.Kind)
 	if !ok {
-		return nil, invalid("resource.kind", r.Kind, "unknown resource kind", "\"pemba iam kinds\" lists all kinds")
+		return nil, invalid("resource.kind", r.Kind, "unknown resource kind", "\"pemba iam catalogue kinds\" lists all kinds")
 	}
 	return kind, c.requireRegistrar(serviceOf(r.Kind))
 }
@@ -136,7 +136,7 @@ func (s *Service) Resources(ctx context.Context, call *Call, parent Resource, ki
 	}
 	k, ok := known.Kind(kind)
 	if !ok {
-		return nil, "", invalid("kind", kind, "unknown resource kind", "\"pemba iam kinds\" lists all kinds")
+		return nil, "", invalid("kind", kind, "unknown resource kind", "\"pemba iam catalogue kinds\" lists all kinds")
 	}
 	if err := l.requirePermission(ctx, k.Permissions+".list", parent); err != nil {
 		return nil, "", err

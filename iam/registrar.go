@@ -64,7 +64,7 @@ func (c *change) requireRegistrar(service string) error {
 	}
 	return &Error{Reason: apierr.NotRegistrar, Value: service,
 		Message:  fmt.Sprintf("%s may not register resources of the service %s", who, service),
-		Fix:      fmt.Sprintf("if this account belongs to that service, have an operator run: pemba iam registrar add %s %s", service, account),
+		Fix:      fmt.Sprintf("if this account belongs to that service, have an operator run: pemba iam admin registrar add %s %s", service, account),
 		Metadata: map[string]string{"service": service, "subject": who.String()}}
 }
 
@@ -94,7 +94,7 @@ func (s *Service) AddRegistrar(ctx context.Context, call *Call, r Registrar) (*O
 			return nil, err
 		}
 		if !slices.ContainsFunc(known.Kinds(), func(k *catalogue.Kind) bool { return serviceOf(k.ID) == r.Service }) {
-			return nil, invalid("service", r.Service, "this service has no resource kinds", "use the part of a kind before the dot; \"pemba iam kinds\" lists all kinds")
+			return nil, invalid("service", r.Service, "this service has no resource kinds", "use the part of a kind before the dot; \"pemba iam catalogue kinds\" lists all kinds")
 		}
 		var a Account
 		if found, err := c.load(accountKey(r.AccountID), &a); err != nil || !found {
@@ -121,7 +121,7 @@ func (s *Service) RemoveRegistrar(ctx context.Context, call *Call, r Registrar) 
 		if i < 0 {
 			return nil, &Error{Reason: apierr.RegistrarNotFound, Value: r.AccountID,
 				Message: fmt.Sprintf("%s is not a registrar of the service %q", Subject{ServiceAccount, r.AccountID}, r.Service),
-				Fix:     "\"pemba iam registrar list\" shows all registrars"}
+				Fix:     "\"pemba iam admin registrar list\" shows all registrars"}
 		}
 		return slices.Delete(ids, i, i+1), nil
 	})

@@ -24,7 +24,7 @@ func TestRegister_TakesARegistrarOfTheService(t *testing.T) {
 	attacker := s.newAccount("attacker", own, "compute.admin", "admin")
 	_, err := s.Register(t.Context(), s.as(attacker), pay, own, RunsAs{})
 	e := s.refusal("NOT_REGISTRAR", err)
-	if want := "pemba iam registrar add compute " + attacker.String(); !strings.Contains(e.Fix, want) {
+	if want := "pemba iam admin registrar add compute " + attacker.String(); !strings.Contains(e.Fix, want) {
 		t.Errorf("the fix %q does not say %q", e.Fix, want)
 	}
 

@@ -93,7 +93,7 @@ func (f *RoleFilter) selects(r *Role) bool {
 // the caller needs permission to get its organization.
 func (s *Service) Role(ctx context.Context, call *Call, id string) (*Role, error) {
 	if id == "" || len(id) > maxRoleID {
-		return nil, invalid("role_id", id, "invalid role ID", "use a role from \"pemba iam roles list\"")
+		return nil, invalid("role_id", id, "invalid role ID", "use a role from \"pemba iam role list\"")
 	}
 	v, caller, err := s.read(ctx, call)
 	if err != nil {

@@ -102,7 +102,7 @@ func (s *Service) permissionOn(v *authz.ReservedView, resource Resource, action 
 	}
 	kind, ok := c.Kind(resource.Kind)
 	if !ok {
-		return "", invalid("resource", resource.Kind, "unknown resource kind", "\"pemba iam kinds\" lists all kinds")
+		return "", invalid("resource", resource.Kind, "unknown resource kind", "\"pemba iam catalogue kinds\" lists all kinds")
 	}
 	if !resourceExists(v, resource) {
 		return "", notFound(resource)

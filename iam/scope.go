@@ -308,7 +308,7 @@ func (s *Service) TokenRights(token string) (*Principal, *authz.Rights, error) {
 		return nil, nil, err
 	case g.IsZero():
 		return nil, nil, newError(apierr.InvalidToken, c.Subject.String()+" has no scopes",
-			`use a key, or have an operator give a service account scopes with "pemba iam scope set"`)
+			`use a key, or have an operator give a service account scopes with "pemba iam admin scope set"`)
 	case isUntraceable(claims) && !hasScopedPrefix(claims.ID):
 		return nil, nil, newError(apierr.InvalidToken, "it was issued before the account had scopes", "get a new one")
 	}

@@ -278,7 +278,7 @@ func TestAdmin_ReportsWhyWhoAndWhat(t *testing.T) {
 		t.Error(why)
 	}
 	subjects := harness.Must(s.admin.Who(s.ctx, &pb.WhoRequest{Permission: "compute.instances.get", Resource: s.folder()})).GetSubjects()
-	if !slices.ContainsFunc(subjects, func(m *pb.Subject) bool { return m.GetId() == id }) {
+	if !slices.ContainsFunc(subjects, func(m *pb.NamedSubject) bool { return m.GetSubject().GetId() == id && m.GetName() != "" }) {
 		t.Error(subjects)
 	}
 	what := harness.Must(s.admin.What(as, &pb.WhatRequest{Resource: s.folder()})).GetGrants()

@@ -44,7 +44,7 @@ func (admin adminServer) why(ctx context.Context, call *core.Call, r *pb.WhyRequ
 	}
 	return &pb.WhyResponse{
 		Allowed: why.Allowed, Grants: mapSlice(why.Bindings, pbGrant), ResourcePath: pbResources(why.Path),
-		SmallestRoles: mapSlice(why.SmallestRoles, pbSuggestedRole),
+		SmallestRoles: mapSlice(why.SmallestRoles, pbSuggestedRole), Names: why.Names, Disabled: why.Disabled,
 	}, nil
 }
 
@@ -62,7 +62,7 @@ func (admin adminServer) who(ctx context.Context, call *core.Call, r *pb.WhoRequ
 	if err != nil {
 		return nil, err
 	}
-	return &pb.WhoResponse{Subjects: mapSlice(subjects, pbSubject), NextPageToken: next}, nil
+	return &pb.WhoResponse{Subjects: mapSlice(subjects, pbNamedSubject), NextPageToken: next}, nil
 }
 
 // what lists the access bindings that apply to a subject on a resource, including inherited ones.

@@ -20,7 +20,7 @@ func TestIAM_ConsoleClientSecret(t *testing.T) {
 	issuer.SignIn(map[string]any{"sub": "ann", "exp": time.Now().Add(time.Hour).Unix()})
 	s, dir := startIAM(t, "--iam-allow-issuer", "localhost")
 	owner := filepath.Join(dir, "owner.json")
-	organization := strings.Fields(iamOutput(t, s, "init", "--key-file", owner, "--key", s.key))[1]
+	organization := strings.Fields(iamOutput(t, s, "init", "--out", owner, "--key", s.key))[1]
 	t.Setenv("PEMBA_IAM_KEY_FILE", owner)
 	write := func(name, text string) string {
 		t.Helper()
@@ -56,10 +56,10 @@ func TestIAM_ConsoleClientSecret(t *testing.T) {
 	if again := iamOutput(t, s, "apply", file, "--yes"); strings.Contains(again, "default/") {
 		t.Error("the second run:", again)
 	}
-	set := []string{"provider", "set", "--federation", staff, "--issuer", issuer.URL, "--client-id", "pemba", "--console-client-id", "web"}
+	set := []string{"federation", "update", staff, "--issuer", issuer.URL, "--client-id", "pemba", "--console-client-id", "web"}
 	iamOutput(t, s, append(set, "--console-client-secret-file", write("secret", "second-sesame\n"))...)
 	sends("second-sesame")
-	shown := iamOutput(t, s, "export") + iamOutput(t, s, "audit", "--json") + iamOutput(t, s, "provider", "get", "--federation", staff)
+	shown := iamOutput(t, s, "export") + iamOutput(t, s, "audit", "--json") + iamOutput(t, s, "get", "federation/"+staff)
 	if strings.Contains(shown, "sesame") || !strings.Contains(shown, "console_client_secret: true") || !strings.Contains(shown, "SetIdentityProvider") {
 		t.Error(shown)
 	}

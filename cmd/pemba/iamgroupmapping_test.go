@@ -16,7 +16,7 @@ func TestIAMApply_GroupMapping(t *testing.T) {
 	issuer := oidctest.NewProvider(t)
 	s, dir := startIAM(t, "--iam-allow-issuer", "localhost")
 	owner, file := filepath.Join(dir, "owner.json"), filepath.Join(dir, "iam.yaml")
-	organization := strings.Fields(iamOutput(t, s, "init", "--key-file", owner, "--key", s.key))[1]
+	organization := strings.Fields(iamOutput(t, s, "init", "--out", owner, "--key", s.key))[1]
 	t.Setenv("PEMBA_IAM_KEY_FILE", owner)
 	apply := func(mapping string, want ...string) {
 		t.Helper()

@@ -46,7 +46,7 @@ func TestIAMLogin_OtherCommandsActAsThePerson(t *testing.T) {
 	issuer := oidctest.NewProvider(t)
 	s, dir := startIAM(t, "--iam-allow-issuer", "localhost")
 	owner, file := filepath.Join(dir, "owner.json"), filepath.Join(dir, "config", "login.json")
-	created := iamOutput(t, s, "init", "--key-file", owner, "--key", s.key)
+	created := iamOutput(t, s, "init", "--out", owner, "--key", s.key)
 	organization := strings.Fields(created)[1]
 	t.Setenv("PEMBA_IAM_KEY_FILE", owner)
 	staff := iamOutput(t, s, "federation", "create", "staff", "--organization", organization, "--issuer", issuer.URL, "--client-id", "pemba", "--create-users")
@@ -67,7 +67,7 @@ func TestIAMLogin_OtherCommandsActAsThePerson(t *testing.T) {
 		if status == 0 || !strings.Contains(stderr, "federatedUser:aje") || !strings.Contains(stderr, "lacks the permission resource-manager.clouds.create") {
 			t.Errorf("%d %s", status, stderr)
 		}
-		if status, _, stderr := pemba("", "iam", "kinds", "--addr", "127.0.0.1:1"); status == 0 || !strings.Contains(stderr, "you are signed in at "+s.addr) {
+		if status, _, stderr := pemba("", "iam", "whoami", "--addr", "127.0.0.1:1"); status == 0 || !strings.Contains(stderr, "you are signed in at "+s.addr) {
 			t.Errorf("another server gets the token: %s", stderr)
 		}
 		data, err := os.ReadFile(file)
@@ -75,13 +75,13 @@ func TestIAMLogin_OtherCommandsActAsThePerson(t *testing.T) {
 			t.Fatal(err)
 		}
 		iamOutput(t, s, "logout")
-		if status, _, stderr := pemba("", "iam", "kinds", "--addr", s.addr); status == 0 || !strings.Contains(stderr, "pemba iam login") {
+		if status, _, stderr := pemba("", "iam", "whoami", "--addr", s.addr); status == 0 || !strings.Contains(stderr, "pemba iam login") {
 			t.Errorf("after the logout: %s", stderr)
 		}
 		if err := os.WriteFile(file, data, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if status, _, stderr := pemba("", "iam", "kinds", "--addr", s.addr); status == 0 || !strings.Contains(stderr, "revoked") {
+		if status, _, stderr := pemba("", "iam", "whoami", "--addr", s.addr); status == 0 || !strings.Contains(stderr, "revoked") {
 			t.Errorf("with a copy of the login: %s", stderr)
 		}
 		// Logging out succeeds even though the login has already been revoked.

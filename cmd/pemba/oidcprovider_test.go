@@ -45,7 +45,7 @@ func startOIDCProvider(t *testing.T) *oidcProvider {
 	var dir string
 	p.server, dir = startIAM(t, "--iam-allow-issuer", strings.TrimPrefix(p.issuer, "http://"))
 	p.owner, p.login = filepath.Join(dir, "owner.json"), filepath.Join(dir, "login.json")
-	p.organization = strings.Fields(iamOutput(t, p.server, "init", "--key-file", p.owner, "--key", p.server.key))[1]
+	p.organization = strings.Fields(iamOutput(t, p.server, "init", "--out", p.owner, "--key", p.server.key))[1]
 	return p
 }
 
@@ -147,8 +147,8 @@ func TestOIDCProvider_SignsIn(t *testing.T) {
 	p.signInSuccessfully("--federation", public)
 	p.signInSuccessfully("--federation", confidential, "--client-secret", "secret")
 	p.signInSuccessfully("--federation", confidential, "--client-secret", "secret", "--device")
-	iamOutput(t, p.server, "kinds", "--iam-login-file", p.login)
-	if users := p.asOwner("federation", "users", public); !strings.Contains(users, "ann@example.com") {
+	iamOutput(t, p.server, "whoami", "--iam-login-file", p.login)
+	if users := p.asOwner("user", "list", "federation/"+public); !strings.Contains(users, "ann@example.com") {
 		t.Error(users)
 	}
 
@@ -161,7 +161,7 @@ func TestOIDCProvider_SignsIn(t *testing.T) {
 	if output := p.signIn("--federation", public); !strings.Contains(output, "no verified email address") {
 		t.Errorf("without email_verified: %s", output)
 	}
-	p.asOwner("provider", "set", "--federation", public, "--issuer", p.issuer, "--client-id", "public", "--name-claim", "email", "--trust-email")
+	p.asOwner("federation", "update", public, "--issuer", p.issuer, "--client-id", "public", "--name-claim", "email", "--trust-email")
 	p.signInSuccessfully("--federation", public)
 }
 
@@ -207,7 +207,7 @@ func TestOIDCProvider_GivesGroups(t *testing.T) {
 	if !isMember(engineer) || isMember(`, "groups": ["chess"]`) || !isMember(engineer) || isMember("") || !isMember(engineer) {
 		t.Error("the group does not follow the claim")
 	}
-	p.asOwner("group-mapping", "disable", staff)
+	p.asOwner("group-mapping", "remove", staff, group, "engineering")
 	if members := p.asOwner("group", "members", group); members != "" {
 		t.Error(members)
 	}
@@ -222,7 +222,7 @@ func TestOIDCProvider_GroupsShareDocuments(t *testing.T) {
 	harness.WriteFile(t, declaration, text)
 	p.asOwner("apply", declaration, "--yes")
 	p.asOwner("registrar", "add", "docs", "serviceAccount:docs")
-	p.asOwner("scope", "set", "serviceAccount:docs", "--may", "check,write", "--tenants", "docs")
+	p.asOwner("admin", "scope", "set", "serviceAccount:docs", "--may", "check,write", "--tenants", "docs")
 	p.asOwner("key", "create", "--account", "docs", "--out", keyFile)
 	for _, args := range [][]string{{"tenant", "create", "docs"}, {"schema", "write", "../../examples/documents/schema.zed", "--tenant", "docs"}} {
 		if status, _, stderr := pemba("", append(args, "--addr", p.server.addr, "--key", p.server.key)...); status != 0 {

@@ -164,7 +164,7 @@ func (p *planner) declare(ctx context.Context, parent *Node, d *Declaration) {
 	case n == nil && d.Kind == Organization:
 		if p.err == nil {
 			p.errorAt(d.Position, "there is no organization %s that you may view; "+
-				"an operator can create it: pemba iam organization create %s --key-file FILE", d.Name(), d.Name())
+				"an operator can create it: pemba iam admin organization create %s --out FILE", d.Name(), d.Name())
 		}
 		return
 	case n == nil:
@@ -247,7 +247,7 @@ func (p *planner) checkRole(n *Node) {
 	}
 	for _, permission := range n.List("permissions") {
 		if !p.Catalogue.HasPermission(permission) {
-			p.errorAt(n.Declared.Position, "role %s: unknown permission %q; \"pemba iam role get\" shows the permissions of a role", n.Name, permission)
+			p.errorAt(n.Declared.Position, "role %s: unknown permission %q; \"pemba iam get role/ROLE\" shows the permissions of a role", n.Name, permission)
 		}
 	}
 }

@@ -65,7 +65,7 @@ func (c *content) writeFirst() {
 	var created struct {
 		Folder string `json:"folder_id"`
 	}
-	text := c.run("iam", "init", "--key-file", ownerKey, "--organization", "acme", "--minimal", "--json")
+	text := c.run("iam", "init", "--out", ownerKey, "--organization", "acme", "--minimal", "--json")
 	harness.NoError(c.t, json.Unmarshal([]byte(text), &created))
 	c.folder = created.Folder
 }
@@ -177,7 +177,7 @@ func (c *content) writeIAM(name string) {
 	account := c.run("iam", "account", "create", name, "--folder", c.folder)
 	role := c.run("iam", "role", "create", name, "--organization", "acme", "--permissions", granted)
 	c.run("iam", "binding", "add", "folder/"+c.folder, role, "serviceAccount:"+account)
-	_, secret, _ := strings.Cut(c.run("iam", "api-key", "create", "--account", account, "--scopes", "pemba.services"), "secret")
+	_, secret, _ := strings.Cut(c.run("iam", "key", "create", "--type", "api", "--account", account, "--scopes", "pemba.services"), "secret")
 	apiKey := strings.Fields(secret)[0]
 
 	c.ask("/pemba.iam.v1.AdminService/GetRole", `{"roleId": %q}`, role)

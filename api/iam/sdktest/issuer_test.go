@@ -62,7 +62,7 @@ func (i *issuer) token(t *testing.T, name string) string {
 // setIssuer makes i the identity provider of a federation or of the plain user accounts.
 func (c *cloud) setIssuer(t *testing.T, i *issuer, flags ...string) {
 	t.Helper()
-	output(t, append([]string{"iam", "provider", "set", "--issuer", i.URL, "--client-id", "pemba", "--addr", c.addr, "--iam-key-file", c.keyFile}, flags...)...)
+	output(t, append([]string{"iam", "admin", "provider", "--issuer", i.URL, "--client-id", "pemba", "--addr", c.addr, "--iam-key-file", c.keyFile}, flags...)...)
 }
 
 // addUser returns the ID of a new user account.

@@ -233,8 +233,8 @@ func TestSDK_APIKeysLiveAndDie(t *testing.T) {
 	harness.NoError(t, err)
 	// This is the check that a service makes for a caller who presents the API key.
 	may := func(permission string) string {
-		text, _ := process.Pemba(t, "iam", "authorize", "folder/"+c.FolderID, permission, "--token",
-			made.Secret, "--latest", "--addr", c.addr).CombinedOutput()
+		text, _ := process.Pemba(t, "iam", "why", "folder/"+c.FolderID, permission, "--token",
+			made.Secret, "--addr", c.addr).CombinedOutput()
 		first, _, _ := strings.Cut(string(text), "\n")
 		return first
 	}

@@ -48,7 +48,7 @@ func start(t *testing.T, flags ...string) *cloud {
 	master := harness.WriteFile(t, filepath.Join(dir, "master.key"), string(output(t, "iam", "master-key")))
 	serve := append([]string{"serve", "--data-dir", filepath.Join(dir, "data"), "--iam-master-key-file", master}, flags...)
 	c.addr = process.StartNode(t, process.Pemba(t, serve...)).AwaitReady()
-	args := []string{"iam", "init", "--key-file", c.keyFile, "--json"}
+	args := []string{"iam", "init", "--out", c.keyFile, "--json"}
 	if slices.Contains(flags, "--tls-cert") {
 		c.addr, args = strings.Replace(c.addr, "127.0.0.1", "localhost", 1), append(args, "--tls-ca", certFile)
 	}

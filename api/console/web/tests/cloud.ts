@@ -72,7 +72,7 @@ export async function startCloud(parent: string) {
   const proxy = await startProxy(server);
   const withKey = (...args: string[]) => server.run([...args, "--key", readFileSync(key, "utf8").trim()]);
   withKey("cluster", "status", "--wait");
-  const made = withKey("iam", "init", "--key-file", owner, "--organization", "acme");
+  const made = withKey("iam", "init", "--out", owner, "--organization", "acme");
   const iam = (...args: string[]) => server.run(["iam", ...args, "--iam-key-file", owner]).trim();
   process.env.PEMBA_CONSOLE_CLIENT_SECRET_ACME_STAFF = "open sesame";
   iam("apply", file("acme.yaml", organization(`http://${host}`)), "--yes");
@@ -80,7 +80,7 @@ export async function startCloud(parent: string) {
   const acme = /organization_id +(\w+)/.exec(made)![1];
   const federation = idIn(iam("federation", "list", acme), "staff");
   for (let i = 0; i < 10; i++)
-    iam("federation", "add", federation, ...Array.from({ length: 1000 }, (_, j) => `staff-${i * 1000 + j}@example.com`));
+    iam("user", "add", "--federation", federation, ...Array.from({ length: 1000 }, (_, j) => `staff-${i * 1000 + j}@example.com`));
   const folders = iam("folder", "list", idIn(iam("cloud", "list"), "shop"));
 
   provider.serve({ client_secret: "open sesame", redirect_uris: [`${proxy.url}callback/${federation}`] });

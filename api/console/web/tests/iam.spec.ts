@@ -38,7 +38,7 @@ async function chooseRole(page: Page, role: string) {
 /** Returns what AccessService.Authorize decides. */
 function authorize(cloud: Cloud, folder: string, permission: string, ...caller: string[]) {
   try {
-    return cloud.withKey("iam", "authorize", `folder/${folder}`, permission, ...caller).split(/\s/)[0];
+    return cloud.withKey("iam", "why", `folder/${folder}`, permission, ...caller).split(/\s/)[0];
   } catch (error) {
     if ((error as { status: number }).status === 1) return "denied";
     throw error;

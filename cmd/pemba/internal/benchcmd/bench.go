@@ -110,12 +110,12 @@ Otherwise --workload selects the kind of generated data:
 
 A sample of the answers is compared with an independent reference implementation; a
 wrong answer is an error. Generated data and test writes go to the tenant "bench", or
-to --tenant, but never to $PEMBA_TENANT. --load creates that tenant and fills it
+to --tenant, but never to $PEMBA_TENANT. --populate creates that tenant and fills it
 first. A tenant with other data is refused. --spawn starts a server in a temporary
 directory, loads the data, and stops it at the end. With --nodes 3 it starts a
 cluster, and --kill-leader shows what a failover costs.`,
 		Example: `  pemba bench --spawn --callers 1,64
-  pemba bench --load --op check,batch,stream --compare=false
+  pemba bench --populate --op check,batch,stream --compare=false
   pemba bench --op mixed --mix check=95,list=4,write=1 --rate 5000 --duration 30s
   pemba bench --spawn --workload nested --depth 20 --tuples 1000000
   pemba bench --op check --dist zipf --json
@@ -148,7 +148,7 @@ func (o *benchOptions) refuseIgnored(cmd *cobra.Command) (err error) {
 		err = cli.RefuseFlags(cmd, "with --spawn, which starts its own server", cli.ConnectionFlags...)
 	}
 	if o.loadOnly {
-		err = cmp.Or(err, cli.RefuseFlags(cmd, "with --load-only",
+		err = cmp.Or(err, cli.RefuseFlags(cmd, "with --populate-only",
 			"op", "compare", "callers", "rate", "duration", "rounds", "batch", "in-flight", "mix", "order", "dist", "verify", "out",
 			"html", "baseline", "p99", "kill-leader", "consistency"))
 	}
@@ -162,7 +162,7 @@ func (o *benchOptions) refuseIgnored(cmd *cobra.Command) (err error) {
 		err = cmp.Or(err, cli.RefuseFlags(cmd, "without --spawn", "nodes", "kill-leader"))
 	}
 	if o.usesExistingData() {
-		err = cmp.Or(err, cli.RefuseFlags(cmd, "with --questions or --permission, which ask about the data of an existing tenant", "spawn", "load", "load-only",
+		err = cmp.Or(err, cli.RefuseFlags(cmd, "with --questions or --permission, which ask about the data of an existing tenant", "spawn", "populate", "populate-only",
 			"workload", "tuples", "seed", "organizations", "depth", "width", "members", "skew", "dist", "zipf", "verify"))
 	}
 	if o.questions != "" {
@@ -231,15 +231,15 @@ func (o *benchOptions) addFlags(cmd *cobra.Command) {
 	f.Float64Var(&o.bound.MaxErrors, "max-errors", 0.001, "`share` of the requests that may fail or be refused")
 	cli.OnlyWith(cmd, cli.Setting{Flag: "p99"}, "max-errors")
 	f.StringVar(&o.questions, "questions", "", "send the checks in this `FILE`; - is standard input")
-	f.StringSliceVar(&o.permissions, "permission", nil, "draw questions about `TYPE#PERMISSION` from the stored tuples")
+	f.StringSliceVar(&o.permissions, "permission", nil, "draw questions about this `PERMISSION`, written TYPE#NAME, from the stored tuples")
 	addPlanFlags(f, &o.plan)
 	f.Uint64Var(&o.order, "order", 0, "seed for the order of the questions; 0 = a random seed")
 	f.StringVar(&o.dist, "dist", "uniform", "how often questions repeat: `uniform` (never) or zipf")
 	f.Float64Var(&o.zipf, "zipf", 1.1, "the exponent, greater than 1")
 	cli.OnlyWith(cmd, cli.Setting{Flag: "dist", Value: "zipf"}, "zipf")
 	f.IntVar(&o.verify, "verify", 1000, "number of answers of each operation to compare with the reference")
-	f.BoolVar(&o.load, "load", false, "first write the workload to a tenant of its own")
-	f.BoolVar(&o.loadOnly, "load-only", false, "write the workload to a tenant of its own, and measure nothing")
+	f.BoolVar(&o.load, "populate", false, "first write the workload to a tenant of its own")
+	f.BoolVar(&o.loadOnly, "populate-only", false, "write the workload to a tenant of its own, and measure nothing")
 	f.BoolVar(&o.spawn, "spawn", false, "start a server and measure it")
 	f.Var(&o.cacheSize, "cache-size", "size of the server's cache; 0 = no cache")
 	f.IntVar(&o.nodes, "nodes", 1, "number of nodes, 1 to 7")

@@ -36,11 +36,11 @@ func (b *benchRun) prepareTenant(ctx context.Context) error {
 	var hint string
 	switch {
 	case errors.Is(err, bench.ErrNotLoaded):
-		hint = "add --load to create it, --spawn to measure a temporary server, or --permission to measure your own data"
+		hint = "add --populate to create it, --spawn to measure a temporary server, or --permission to measure your own data"
 	case errors.Is(err, bench.ErrOtherPlan):
 		hint = fmt.Sprintf(`repeat these settings, name a new tenant with --tenant, or run "pemba tenant delete %s" first`, tenant.Name)
 	case errors.Is(err, bench.ErrOtherData):
-		hint = "name a new tenant with --tenant and add --load, or measure this tenant's own data with --permission"
+		hint = "name a new tenant with --tenant and add --populate, or measure this tenant's own data with --permission"
 	default:
 		return remoteError(b.addrs[0], err)
 	}

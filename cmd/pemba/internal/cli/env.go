@@ -24,7 +24,7 @@ type Env struct {
 
 // AddTenantFlags adds --tenant and the flags of AddClientFlags. It returns cmd.
 func (env *Env) AddTenantFlags(cmd *cobra.Command) *cobra.Command {
-	cmd.Flags().StringVar(&env.Tenant, "tenant", "", "name of the tenant (default: the default tenant)")
+	cmd.Flags().StringVar(&env.Tenant, "tenant", "", "`NAME` of the tenant (default: the default tenant)")
 	FromEnv(cmd, "tenant")
 	return env.AddClientFlags(cmd)
 }

@@ -22,7 +22,7 @@ The size is an estimate of the memory for the tenant's tuples, names, history, m
 recent request IDs and compiled schemas. At its limit, writes that add data fail with
 TENANT_FULL, and so do writes beyond twice the limit in one hour. Stored tuples can always
 be deleted, and bans may exceed the limit by an eighth. For an organization of the IAM,
-set the quota resource-manager.memory.size with "pemba iam quota set".`,
+set the quota resource-manager.memory.size with "pemba iam admin quota".`,
 		Example: `  pemba tenant limit acme --max-size 500MiB
   pemba tenant limit acme --max-size default`,
 		Args: cli.ExactArgs(1),

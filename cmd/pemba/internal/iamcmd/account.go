@@ -13,7 +13,7 @@ import (
 
 func newAccountCommand(env *cli.Env) *cobra.Command {
 	return resourceGroup("account", "Manage service accounts, the identities of programs",
-		newAccountListCommand(env), newAccountGetCommand(env), newAccountCreateCommand(env), newAccountUpdateCommand(env),
+		newAccountListCommand(env), newAccountCreateCommand(env), newAccountUpdateCommand(env),
 		newAccountSuspendCommand(env), newAccountReactivateCommand(env), newAccountDeleteCommand(env))
 }
 
@@ -32,19 +32,6 @@ func newAccountListCommand(env *cli.Env) *cobra.Command {
 }
 
 func accountStatus(m *iampb.ServiceAccount) string { return strings.ToLower(m.GetStatus().String()) }
-
-func newAccountGetCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, arguments{accountArg}, &cobra.Command{Use: "get", Short: "Print a service account"},
-		func(ctx context.Context, s *cli.Servers, args []string) error {
-			m, err := newAccounts(s).Get(ctx, &iampb.GetServiceAccountRequest{ServiceAccountId: args[0]})
-			if err != nil {
-				return err
-			}
-			return printFields(env.IO, m, "id", m.GetId(), "name", m.GetName(), "folder", m.GetFolderId(), "status", accountStatus(m),
-				"expires", timeText(m.GetExpiresAt()), "description", m.GetDescription(), "labels", labelsText(m.GetLabels()),
-				"created", timeText(m.GetCreatedAt()))
-		})
-}
 
 func newAccountCreateCommand(env *cli.Env) *cobra.Command {
 	var meta metadataFlags
@@ -97,7 +84,7 @@ func newAccountSuspendCommand(env *cli.Env) *cobra.Command {
 			return callOperation(ctx, s, "suspending the account", newAccounts, iampb.ServiceAccountServiceClient.Suspend,
 				&iampb.SuspendServiceAccountRequest{ServiceAccountId: id, Reason: reason})
 		})
-	cmd.Flags().StringVar(&reason, "reason", "", "why")
+	cmd.Flags().StringVar(&reason, "reason", "", "why you make this change: one line of `TEXT` for the audit trail")
 	return cmd
 }
 

@@ -169,7 +169,7 @@ func printStep(stdio *cli.IO, step *iamfile.Step, done bool) error {
 		var err error
 		switch {
 		case stdio.JSON:
-			err = cli.PrintJSON(stdio.Out, plannedJSON{line, done})
+			err = cli.PrintJSON(stdio.Data(), plannedJSON{line, done})
 		case done:
 			_, err = fmt.Fprintln(stdio.Out, "done: "+line)
 		default:

@@ -117,3 +117,11 @@ func (v *argumentValue) Set(text string) error {
 	*v.text = text
 	return nil
 }
+
+// optionalArg returns the only argument of a command, or "" if it has been omitted.
+func optionalArg(args []string) string {
+	if len(args) == 0 {
+		return ""
+	}
+	return args[0]
+}

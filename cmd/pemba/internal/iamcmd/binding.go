@@ -1,11 +1,8 @@
 package iamcmd
 
 import (
-	"bytes"
 	"context"
-	"errors"
 	"fmt"
-	"strings"
 	"text/tabwriter"
 	"time"
 
@@ -21,16 +18,14 @@ func newBindingCommand(env *cli.Env) *cobra.Command {
 	return resourceGroup("binding", "Manage access bindings: the roles that are granted on resources",
 		newBindingListCommand(env),
 		newBindingDeltaCommand(env, "add", "Grant a role on a resource and everything below it", iamv1.AccessBindingDelta_ACTION_ADD),
-		newBindingDeltaCommand(env, "remove", "Revoke a role on a resource", iamv1.AccessBindingDelta_ACTION_REMOVE),
-		newBindingSetCommand(env))
+		newBindingDeltaCommand(env, "remove", "Revoke a role on a resource", iamv1.AccessBindingDelta_ACTION_REMOVE))
 }
 
 func newBindingListCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{resourceArg}, &cobra.Command{
 		Use: "list", Short: "List the access bindings of a resource",
-		Long: `List the access bindings of a resource, one "ROLE SUBJECT" per line, in the format of
-"pemba iam binding set". Inherited access bindings are not included; "pemba iam who"
-shows them.`,
+		Long: `List the access bindings of a resource, one "ROLE SUBJECT" per line. "pemba iam who" also
+shows those that it inherits, with names.`,
 		Example: "  pemba iam binding list folder/acme/shop/production",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		resource, err := parseResource(args[0])
@@ -88,88 +83,11 @@ func newBindingDeltaCommand(env *cli.Env, verb, short string, action iamv1.Acces
 	return cmd
 }
 
-func newBindingSetCommand(env *cli.Env) *cobra.Command {
-	var allowEmpty bool
-	cmd := authenticatedCommand(env, arguments{resourceArg, textArg("FILE")}, &cobra.Command{
-		Use: "set", Short: "Replace the access bindings of a resource with those in a file",
-		Long: `Atomically replace the access bindings of a resource with those in a file, one "ROLE
-SUBJECT" per line. Lines that begin with "//" are comments; "-" reads standard input. It
-prints the access bindings that changed. A file without access bindings is an error
-unless --empty is set. A line may end with "until TIME", as "pemba iam binding list" prints it.`,
-		Example: "  pemba iam binding set folder/acme/shop/production bindings.txt",
-	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		resource, err := parseResource(args[0])
-		if err != nil {
-			return err
-		}
-		bindings, inputs, err := readBindings(newResolver(ctx, s), env.IO, args[1])
-		switch {
-		case err != nil:
-			return err
-		case len(bindings) == 0 && !allowEmpty:
-			return fmt.Errorf("the file has no access bindings, so this would revoke all of %s; use --empty to do that", resourceText(resource))
-		}
-		reply, err := callMutation(ctx, s, "the change", newAdmin, iamv1.AdminServiceClient.SetAccessBindings,
-			&iamv1.SetAccessBindingsRequest{Resource: resource, AccessBindings: bindings})
-		if err != nil {
-			return cli.WithInputs(err, inputs)
-		}
-		printWarnings(env.IO, reply.GetWarnings())
-		return printDeltas(env.IO, reply.GetEffectiveDeltas())
-	})
-	cmd.Flags().BoolVar(&allowEmpty, "empty", false, "revoke all access bindings if the file has none")
-	return cmd
-}
-
-// readBindings reads a file with one "ROLE SUBJECT" on each line. It also returns the line of each
-// binding, for error messages.
-func readBindings(names resolver, stdio *cli.IO, file string) ([]*iamv1.AccessBinding, []cli.Input, error) {
-	data, err := stdio.ReadFile(file)
-	if err != nil {
-		return nil, nil, err
-	}
-	if file == "-" {
-		file = ""
-	}
-	var out []*iamv1.AccessBinding
-	var inputs []cli.Input
-	var invalid error
-	err = cli.ReadLines(bytes.NewReader(data), file, func(in cli.Input) bool {
-		text, expiresAt, err := iamfile.CutExpiry(in.Text)
-		if err != nil {
-			invalid = in.WrapError(err)
-			return false
-		}
-		words := strings.Fields(text)
-		if len(words) != 2 {
-			invalid = in.WrapError(fmt.Errorf("%q: expected ROLE SUBJECT, for example viewer userAccount:ID", in.Text))
-			return false
-		}
-		for i, a := range (arguments{roleArg, subjectArg}) {
-			resolved, err := a.resolve(names, words[i])
-			if err != nil {
-				invalid = in.WrapError(err)
-				return false
-			}
-			words[i] = resolved
-		}
-		subject, err := parseSubjectID(words[1])
-		if err != nil {
-			invalid = in.WrapError(err)
-			return false
-		}
-		out = append(out, &iamv1.AccessBinding{RoleId: words[0], Subject: subject, ExpiresAt: expiryMessage(expiresAt)})
-		inputs = append(inputs, in)
-		return true
-	})
-	return out, inputs, errors.Join(err, invalid)
-}
-
 func printDeltas(stdio *cli.IO, deltas []*iamv1.AccessBindingDelta) error {
 	w := tabwriter.NewWriter(stdio.Out, 0, 0, 2, ' ', 0)
 	for _, d := range deltas {
 		if stdio.JSON {
-			if err := cli.PrintSparseMessage(stdio.Out, d); err != nil {
+			if err := cli.PrintSparseMessage(stdio.Data(), d); err != nil {
 				return err
 			}
 			continue

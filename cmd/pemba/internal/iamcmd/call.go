@@ -59,7 +59,7 @@ func printOperation(stdio *cli.IO, op *operationpb.Operation, err error) error {
 	case err != nil:
 		return err
 	case stdio.JSON:
-		return cli.PrintSparseMessage(stdio.Out, op)
+		return cli.PrintSparseMessage(stdio.Data(), op)
 	case !op.GetDone():
 		_, err = fmt.Fprintf(stdio.Out, "operation %s is in progress%s\n", op.GetId(), dueText(op))
 	}
@@ -112,7 +112,7 @@ func printRows[R proto.Message](stdio *cli.IO, columns string, fetch func(token 
 		}
 		for _, r := range page {
 			if stdio.JSON {
-				if err := cli.PrintSparseMessage(stdio.Out, r); err != nil {
+				if err := cli.PrintSparseMessage(stdio.Data(), r); err != nil {
 					return err
 				}
 				continue
@@ -147,8 +147,12 @@ func printTable(stdio *cli.IO, w *tabwriter.Writer, table *bytes.Buffer) error {
 // alternate, as a table of two columns. It leaves out the pairs whose value is empty.
 func printFields(stdio *cli.IO, m proto.Message, pairs ...string) error {
 	if stdio.JSON {
-		return cli.PrintSparseMessage(stdio.Out, m)
+		return cli.PrintSparseMessage(stdio.Data(), m)
 	}
+	return printPairs(stdio, pairs)
+}
+
+func printPairs(stdio *cli.IO, pairs []string) error {
 	w := tabwriter.NewWriter(stdio.Out, 0, 0, 2, ' ', 0)
 	for i := 0; i+1 < len(pairs); i += 2 {
 		if pairs[i+1] != "" {
@@ -212,7 +216,7 @@ func requireFlags(cmd *cobra.Command, flags ...string) *cobra.Command {
 // printCreatedID prints the ID of a new resource, or the whole message m with --json.
 func printCreatedID(stdio *cli.IO, m proto.Message, id string) error {
 	if stdio.JSON {
-		return cli.PrintSparseMessage(stdio.Out, m)
+		return cli.PrintSparseMessage(stdio.Data(), m)
 	}
 	_, err := fmt.Fprintln(stdio.Out, id)
 	return err
@@ -224,5 +228,5 @@ func printChange(stdio *cli.IO, reply proto.Message, err error) error {
 	if err != nil || !stdio.JSON {
 		return err
 	}
-	return cli.PrintSparseMessage(stdio.Out, reply)
+	return cli.PrintSparseMessage(stdio.Data(), reply)
 }

@@ -2,8 +2,12 @@ package iamcmd
 
 import (
 	"context"
+	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
+	iampb "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1"
+	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/iam/catalogue"
@@ -11,19 +15,64 @@ import (
 )
 
 func newCatalogueCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, nil, &cobra.Command{
-		Use: "catalogue", Short: "Print all resource kinds, permissions, roles and scopes",
-		Long: `Print the catalogue of all resource kinds, permissions, roles and scopes of API keys.
-To add your own service to it, use "pemba iam apply".`,
-		Example: "  pemba iam catalogue | grep compute.instances",
-	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
-		source, err := readCatalogue(ctx, s)
-		if err != nil {
+	return authenticatedCommand(env, arguments{textArg("kinds|scopes").optional()}, &cobra.Command{
+		Use: "catalogue", Short: "Print the kinds of resources, the scopes of API keys, or the whole catalogue",
+		Long: `Print the catalogue of all resource kinds, permissions, roles and scopes of API keys, or only
+list the kinds or the scopes. To add your own service to it, use "pemba iam apply".`,
+		Example: "  pemba iam catalogue kinds\n  pemba iam catalogue | grep compute.instances",
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		switch part := optionalArg(args); part {
+		case "kinds":
+			return printKinds(ctx, env.IO, s)
+		case "scopes":
+			return printScopes(ctx, env.IO, s)
+		case "":
+			source, err := readCatalogue(ctx, s)
+			if err == nil {
+				_, err = env.Data().Write(source)
+			}
 			return err
+		default:
+			return fmt.Errorf("the catalogue has no part %q; use kinds or scopes", part)
 		}
-		_, err = env.Data().Write(source)
-		return err
 	})
+}
+
+func printKinds(ctx context.Context, stdio *cli.IO, s *cli.Servers) error {
+	return printRows(stdio, "KIND PERMISSIONS IN ACCOUNTS", func(string) ([]*iamv1.Kind, string, error) {
+		r, err := newAdmin(s).ListKinds(ctx, &iamv1.ListKindsRequest{})
+		return r.GetKinds(), "", err
+	}, func(k *iamv1.Kind) []string {
+		return []string{k.GetId(), k.GetPermissionPrefix() + ".*", strings.Join(k.GetParentKinds(), ","), accountsText(k)}
+	})
+}
+
+// accountsText lists the flags for the service accounts that a kind of resource takes. Optional flags
+// are in brackets.
+func accountsText(k *iamv1.Kind) string {
+	var flags []string
+	for _, f := range []struct {
+		name string
+		use  iamv1.AccountUse
+	}{{"--account", k.GetServiceAccount()}, {"--node-account", k.GetNodeServiceAccount()}} {
+		switch f.use {
+		case iamv1.AccountUse_ACCOUNT_USE_OPTIONAL:
+			flags = append(flags, "["+f.name+"]")
+		case iamv1.AccountUse_ACCOUNT_USE_REQUIRED:
+			flags = append(flags, f.name)
+		}
+	}
+	return strings.Join(flags, " ")
+}
+
+func printScopes(ctx context.Context, stdio *cli.IO, s *cli.Servers) error {
+	return printRows(stdio, "SCOPE", func(token string) (page []*wrapperspb.StringValue, next string, err error) {
+		r, err := newAPIKeys(s).ListScopes(ctx, &iampb.ListApiKeyScopesRequest{PageSize: pageSize, PageToken: token})
+		for _, scope := range r.GetScopes() {
+			page = append(page, wrapperspb.String(scope))
+		}
+		return page, r.GetNextPageToken(), err
+	}, func(scope *wrapperspb.StringValue) []string { return []string{scope.GetValue()} })
 }
 
 // readCatalogue returns the source text of the cluster's catalogue.

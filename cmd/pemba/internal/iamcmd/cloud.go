@@ -11,36 +11,22 @@ import (
 
 func newCloudCommand(env *cli.Env) *cobra.Command {
 	return resourceGroup("cloud", "Manage clouds, which contain folders",
-		newCloudListCommand(env), newCloudGetCommand(env), newCloudCreateCommand(env), newCloudUpdateCommand(env), newCloudDeleteCommand(env))
+		newCloudListCommand(env), newCloudCreateCommand(env), newCloudUpdateCommand(env), newCloudDeleteCommand(env))
 }
 
 var newClouds = rmpb.NewCloudServiceClient
 
 func newCloudListCommand(env *cli.Env) *cobra.Command {
-	var organization string
-	cmd := authenticatedCommand(env, nil, &cobra.Command{Use: "list", Short: "List the clouds that the caller may view"},
-		func(ctx context.Context, s *cli.Servers, _ []string) error {
-			return printRows(env.IO, "ID NAME ORGANIZATION LABELS", func(token string) ([]*rmpb.Cloud, string, error) {
-				r, err := newClouds(s).List(ctx, &rmpb.ListCloudsRequest{OrganizationId: organization, PageSize: pageSize, PageToken: token})
-				return r.GetClouds(), r.GetNextPageToken(), err
-			}, func(c *rmpb.Cloud) []string {
-				return []string{c.GetId(), c.GetName(), c.GetOrganizationId(), labelsText(c.GetLabels())}
-			})
+	return authenticatedCommand(env, arguments{organizationArg.optional()}, &cobra.Command{
+		Use: "list", Short: "List the clouds of an organization, or all that the caller may view",
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		return printRows(env.IO, "ID NAME ORGANIZATION LABELS", func(token string) ([]*rmpb.Cloud, string, error) {
+			r, err := newClouds(s).List(ctx, &rmpb.ListCloudsRequest{OrganizationId: optionalArg(args), PageSize: pageSize, PageToken: token})
+			return r.GetClouds(), r.GetNextPageToken(), err
+		}, func(c *rmpb.Cloud) []string {
+			return []string{c.GetId(), c.GetName(), c.GetOrganizationId(), labelsText(c.GetLabels())}
 		})
-	organizationArg.addFlag(cmd, &organization, "organization", "only clouds of this %s")
-	return cmd
-}
-
-func newCloudGetCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, arguments{cloudArg}, &cobra.Command{Use: "get", Short: "Print a cloud"},
-		func(ctx context.Context, s *cli.Servers, args []string) error {
-			c, err := newClouds(s).Get(ctx, &rmpb.GetCloudRequest{CloudId: args[0]})
-			if err != nil {
-				return err
-			}
-			return printFields(env.IO, c, "id", c.GetId(), "name", c.GetName(), "organization", c.GetOrganizationId(),
-				"description", c.GetDescription(), "labels", labelsText(c.GetLabels()), "created", timeText(c.GetCreatedAt()))
-		})
+	})
 }
 
 func newCloudCreateCommand(env *cli.Env) *cobra.Command {

@@ -16,18 +16,18 @@ import (
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// denialText says that no access binding grants a permission, and names the roles that would.
-func denialText(roles []*iamv1.SuggestedRole) string {
-	if len(roles) == 0 {
+// denialText says why r is a denial, and names the roles that would allow the request.
+func denialText(r *iamv1.WhyResponse) string {
+	switch {
+	case r.GetDisabled() != "":
+		return r.GetDisabled() + ", so it cannot use these access bindings:"
+	case len(r.GetSmallestRoles()) == 0:
 		return "no access binding grants it"
 	}
 	lines := []string{"no access binding grants it; the smallest roles that would:"}
-	for _, r := range roles {
-		role := r.GetRoleId()
-		if r.GetRoleName() != "" {
-			role += " (" + r.GetRoleName() + ")"
-		}
-		lines = append(lines, fmt.Sprintf("  %s on %s; permissions: %d", role, resourceText(r.GetResource()), r.GetPermissionCount()))
+	for _, role := range r.GetSmallestRoles() {
+		on := withName(r, resourceText(role.GetResource()))
+		lines = append(lines, fmt.Sprintf("  %s on %s; permissions: %d", withName(r, role.GetRoleId()), on, role.GetPermissionCount()))
 	}
 	return strings.Join(lines, "\n")
 }
@@ -57,7 +57,7 @@ func runWhyLine(ctx context.Context, stdio *cli.IO, s *cli.Servers, text string)
 		fmt.Fprintf(stdio.Err, "pemba: warning: the recorded decision is %s, so the access bindings do not explain it; "+
 			"the scopes of an API key or a revoked login can also deny a request\n", cli.OneLine(line.Decision))
 	}
-	return printWhy(stdio, reply)
+	return printDecision(stdio, reply, denialText(reply))
 }
 
 // whyRequestOf converts a line of a decision log to the request that explains it.

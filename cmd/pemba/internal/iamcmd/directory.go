@@ -10,27 +10,73 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/iam/credential"
 	"github.com/pemba-authz/pemba/iam/iamfile"
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
 func newWhoamiCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, nil, &cobra.Command{
-		Use: "whoami", Short: "Print who you are, and the organizations in which you have roles",
+	var token string
+	var identity identityOptions
+	cmd := serverKeyCommand(env, &cobra.Command{
+		Use: "whoami", Short: "Print who you are, or whose an IAM token or an API key is",
+		Long: `Print who you are, and the organizations in which you have roles. With --token, print the owner
+of an IAM token or an API key, as a service learns it. If the server requires keys, that needs one.`,
+		Example: "  pemba iam whoami\n  pemba iam whoami --token - < token.txt",
+		Args:    cli.ExactArgs(0),
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
-		r, err := newAdmin(s).GetCaller(ctx, &iamv1.GetCallerRequest{})
-		if err != nil {
-			return err
+		if token != "" {
+			return printTokenOwner(ctx, env.IO, s, token)
 		}
-		pairs := []string{"subject", subjectText(r.GetCaller().GetSubject()), "name", r.GetName()}
-		if impersonator := r.GetCaller().GetImpersonator(); impersonator != nil {
-			pairs = append(pairs, "impersonator", subjectText(impersonator))
-		}
-		for _, o := range r.GetOrganizations() {
-			pairs = append(pairs, "organization", o.GetResource().GetId()+" "+o.GetName())
-		}
-		return printFields(env.IO, r, pairs...)
+		return identity.call(ctx, env, func(ctx context.Context, s *cli.Servers) error { return printSelf(ctx, env.IO, s) })
 	})
+	identity.add(cmd)
+	addTokenFlag(cmd, &token)
+	return cmd
+}
+
+func addTokenFlag(cmd *cobra.Command, token *string) {
+	cmd.Flags().StringVar(token, "token", "", "IAM `TOKEN` or API key to ask about; \"-\" reads it from standard input")
+}
+
+func printSelf(ctx context.Context, stdio *cli.IO, s *cli.Servers) error {
+	r, err := newAdmin(s).GetCaller(ctx, &iamv1.GetCallerRequest{})
+	if err != nil {
+		return err
+	}
+	pairs := []string{"subject", subjectText(r.GetCaller().GetSubject()), "name", r.GetName(), "impersonator", impersonatorText(r.GetCaller())}
+	for _, o := range r.GetOrganizations() {
+		pairs = append(pairs, "organization", o.GetResource().GetId()+" "+o.GetName())
+	}
+	return printFields(stdio, r, pairs...)
+}
+
+// printTokenOwner authenticates the IAM token or API key in the value of --token, and prints the caller.
+func printTokenOwner(ctx context.Context, stdio *cli.IO, s *cli.Servers, flag string) error {
+	token, err := tokenArgument(stdio, flag)
+	if err != nil {
+		return err
+	}
+	request := &iamv1.AuthenticateRequest{IamToken: token, Consistency: cli.Latest()}
+	if credential.IsAPIKey(token) {
+		request.IamToken = ""
+		request.ApiKey = token
+	}
+	r, err := iamv1.NewAccessServiceClient(s).Authenticate(ctx, request)
+	if err != nil {
+		return err
+	}
+	c := r.GetCaller()
+	return printFields(stdio, c, "subject", subjectText(c.GetSubject()), "impersonator", impersonatorText(c), "key", c.GetKeyId(),
+		"token", c.GetTokenId(), "expires", unixText(c.GetExpiresAt()))
+}
+
+// impersonatorText returns "" if nobody impersonates the caller.
+func impersonatorText(c *iamv1.Caller) string {
+	if c.GetImpersonator() == nil {
+		return ""
+	}
+	return subjectText(c.GetImpersonator())
 }
 
 const namedGrantColumns = "ROLE TO NAME ON PATH"
@@ -72,29 +118,11 @@ func printPermissions(ctx context.Context, env *cli.Env, s *cli.Servers, resourc
 	}
 	switch {
 	case env.IO.JSON:
-		return cli.PrintMessage(env.IO.Out, all)
+		return cli.PrintMessage(env.IO.Data(), all)
 	case len(all.GetPermissions()) == 0:
 		fmt.Fprintf(env.Err, "pemba: you have no such permissions on %s, or it does not exist\n", resourceText(resource))
 		return nil
 	}
 	_, err := fmt.Fprintln(env.IO.Out, strings.Join(all.GetPermissions(), "\n"))
 	return err
-}
-
-func newSearchCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, arguments{organizationArg, textArg("TEXT").optional()}, &cobra.Command{
-		Use: "search", Short: "Find users, groups and service accounts to grant roles to",
-		Long: `Print the users, groups and service accounts of an organization whose name or email address
-contains TEXT, or all of them. You must be allowed to grant roles on the organization or on
-something in it. "pemba iam whoami" prints your organizations.`,
-		Example: "  pemba iam search acme ann",
-	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		return printRows(env.IO, "SUBJECT NAME IN EMAIL", func(token string) ([]*iamv1.NamedSubject, string, error) {
-			r, err := newAdmin(s).SearchSubjects(ctx,
-				&iamv1.SearchSubjectsRequest{OrganizationId: args[0], Query: strings.Join(args[1:], ""), PageSize: pageSize, PageToken: token})
-			return r.GetSubjects(), r.GetNextPageToken(), err
-		}, func(n *iamv1.NamedSubject) []string {
-			return []string{subjectText(n.GetSubject()), n.GetName(), cmp.Or(n.GetParent().GetName(), "-"), cmp.Or(n.GetEmail(), "-")}
-		})
-	})
 }

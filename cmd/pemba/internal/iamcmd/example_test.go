@@ -67,7 +67,7 @@ func TestHelp_HasAValidExampleOfEachCommand(t *testing.T) {
 
 // Only things without names may be asked for by ID.
 func TestHelp_AsksForIDsOnlyWhereThereAreNoNames(t *testing.T) {
-	withoutNames := []string{"key", "api-key", "access-key", "federated-credential", "operation"}
+	withoutNames := []string{"key", "federated-credential", "operation"}
 	for _, cmd := range commandsBelow(newTestCommand()) {
 		positional, _, _ := strings.Cut(cmd.Use, " --")
 		for word := range strings.FieldsSeq(positional) {
@@ -77,7 +77,7 @@ func TestHelp_AsksForIDsOnlyWhereThereAreNoNames(t *testing.T) {
 		}
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {
 			placeholder, _ := pflag.UnquoteUsage(f)
-			if placeholder == "ID" && !strings.HasSuffix(f.Name, "client-id") && cmd.Name() != "login" {
+			if placeholder == "ID" && !strings.HasSuffix(f.Name, "client-id") {
 				t.Errorf("%s --%s: got the placeholder ID, want one that accepts names", cmd.CommandPath(), f.Name)
 			}
 		})

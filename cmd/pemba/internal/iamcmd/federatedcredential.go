@@ -11,7 +11,7 @@ import (
 
 func newFederatedCredentialCommand(env *cli.Env) *cobra.Command {
 	return resourceGroup("federated-credential", "Manage federated credentials, which let workloads act as service accounts",
-		newFederatedCredentialListCommand(env), newFederatedCredentialGetCommand(env),
+		newFederatedCredentialListCommand(env),
 		newFederatedCredentialCreateCommand(env), newFederatedCredentialDeleteCommand(env))
 }
 
@@ -30,35 +30,23 @@ func newFederatedCredentialListCommand(env *cli.Env) *cobra.Command {
 		})
 }
 
-func newFederatedCredentialGetCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, arguments{textArg("ID")}, &cobra.Command{Use: "get", Short: "Print a federated credential"},
-		func(ctx context.Context, s *cli.Servers, args []string) error {
-			k, err := newFederatedCredentials(s).Get(ctx, &workloadpb.GetFederatedCredentialRequest{FederatedCredentialId: args[0]})
-			if err != nil {
-				return err
-			}
-			return printFields(env.IO, k, "id", k.GetId(), "account", k.GetServiceAccountId(), "federation", k.GetFederationId(),
-				"subject", k.GetExternalSubjectId(), "created", timeText(k.GetCreatedAt()))
-		})
-}
-
 func newFederatedCredentialCreateCommand(env *cli.Env) *cobra.Command {
 	var r workloadpb.CreateFederatedCredentialRequest
 	cmd := authenticatedCommand(env, nil, &cobra.Command{
-		Use:   "create --account ACCOUNT --federation WORKLOAD-FEDERATION --subject TEXT",
+		Use:   "create --account ACCOUNT --workload-federation WORKLOAD-FEDERATION --external-subject TEXT",
 		Short: "Let a workload act as a service account; print the ID of the credential",
-		Long: `Let a workload act as a service account; print the ID of the credential. The subject is the
-claim "sub" of the workload's ID tokens. It must match exactly.`,
-		Example: `  pemba iam federated-credential create --account ci --federation github \
-    --subject repo:acme/shop:ref:refs/heads/main`,
+		Long: `Let a workload act as a service account; print the ID of the credential. The external
+subject is the claim "sub" of the workload's ID tokens. It must match exactly.`,
+		Example: `  pemba iam federated-credential create --account ci --workload-federation github \
+    --external-subject repo:acme/shop:ref:refs/heads/main`,
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
 		op, err := callOperation(ctx, s, "creating the credential", newFederatedCredentials, workloadpb.FederatedCredentialServiceClient.Create, &r)
 		return printCreated(env.IO, op, err, &workloadpb.FederatedCredential{})
 	})
 	accountArg.addFlag(cmd, &r.ServiceAccountId, "account", "the service %s")
-	workloadFederationArg.addFlag(cmd, &r.FederationId, "federation", "the %s whose issuer signs the tokens")
-	cmd.Flags().StringVar(&r.ExternalSubjectId, "subject", "", "the workload, as its issuer names it")
-	return requireFlags(cmd, "account", "federation", "subject")
+	workloadFederationArg.addFlag(cmd, &r.FederationId, "workload-federation", "the %s whose issuer signs the tokens")
+	cmd.Flags().StringVar(&r.ExternalSubjectId, "external-subject", "", "`TEXT` by which the issuer names the workload")
+	return requireFlags(cmd, "account", "workload-federation", "external-subject")
 }
 
 func newFederatedCredentialDeleteCommand(env *cli.Env) *cobra.Command {

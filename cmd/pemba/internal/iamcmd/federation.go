@@ -7,21 +7,17 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	operationpb "github.com/yandex-cloud/go-genproto/yandex/cloud/operation"
-	ompb "github.com/yandex-cloud/go-genproto/yandex/cloud/organizationmanager/v1"
 	samlpb "github.com/yandex-cloud/go-genproto/yandex/cloud/organizationmanager/v1/saml"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/internal/failover"
+	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
 func newFederationCommand(env *cli.Env) *cobra.Command {
-	return resourceGroup("federation", "Manage federations: users whom an identity provider authenticates",
-		newFederationListCommand(env), newFederationGetCommand(env), newFederationCreateCommand(env),
-		newFederationUpdateCommand(env), newFederationDeleteCommand(env),
-		newFederationUsersCommand(env), newFederationAddCommand(env),
-		newFederationUserCommand(env, "remove", "Remove users from a federation, with their access bindings", removeFederatedUsers),
-		newFederationUserCommand(env, "suspend", "Stop users from signing in and using their tokens", suspendFederatedUsers),
-		newFederationUserCommand(env, "reactivate", "Reverse \"suspend\"", reactivateFederatedUsers))
+	return resourceGroup("federation", "Manage federations: the identity providers with which an organization's users sign in",
+		newFederationListCommand(env), newFederationCreateCommand(env), newFederationUpdateCommand(env), newFederationDeleteCommand(env))
 }
 
 var newFederations = samlpb.NewFederationServiceClient
@@ -36,28 +32,18 @@ func newFederationListCommand(env *cli.Env) *cobra.Command {
 		})
 }
 
-func newFederationGetCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, arguments{federationArg}, &cobra.Command{
-		Use:   "get",
-		Short: "Print a federation; \"pemba iam provider get\" shows how its users sign in",
-	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		f, err := newFederations(s).Get(ctx, &samlpb.GetFederationRequest{FederationId: args[0]})
-		if err != nil {
-			return err
-		}
-		return printFields(env.IO, f, "id", f.GetId(), "name", f.GetName(), "organization", f.GetOrganizationId(), "description", f.GetDescription(),
-			"labels", labelsText(f.GetLabels()), "create_users", yesIfSet(f.GetAutoCreateAccountOnLogin()), "ignore_case", yesIfSet(f.GetCaseInsensitiveNameIds()),
-			"max_login_age", loginAgeText(f.GetCookieMaxAge()), "created", timeText(f.GetCreatedAt()))
-	})
-}
-
-// yesIfSet returns "yes" for a setting that is on. It returns "" for one that is off, so that
-// printFields leaves the setting out.
-func yesIfSet(enabled bool) string {
-	if enabled {
-		return "yes"
+// printFederation prints a federation, followed by its identity provider if it has one.
+func printFederation(ctx context.Context, stdio *cli.IO, s *cli.Servers, f *samlpb.Federation) error {
+	// The SAML settings have no effect, and a reader would take them for those of the identity provider.
+	f.Issuer, f.SsoUrl, f.SsoBinding, f.SecuritySettings = "", "", 0, nil
+	provider, err := providerOf(ctx, s, &iamv1.GetIdentityProviderRequest{FederationId: f.GetId()})
+	switch {
+	case failover.Reason(err) == apierr.NoIdentityProvider:
+		return printMessages(stdio, f)
+	case err != nil:
+		return err
 	}
-	return ""
+	return printMessages(stdio, f, provider)
 }
 
 func newFederationCreateCommand(env *cli.Env) *cobra.Command {
@@ -72,7 +58,7 @@ as a public client with PKCE and the redirect URI http://127.0.0.1/callback, wit
 		Example: "  pemba iam federation create staff --organization acme " +
 			"--issuer https://sso.example.com/realms/acme --client-id pemba --name-claim email",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		setRequest, err := provider.request(env.IO)
+		setRequest, err := provider.request(env.IO, nil)
 		if err != nil {
 			return err
 		}
@@ -91,7 +77,7 @@ as a public client with PKCE and the redirect URI http://127.0.0.1/callback, wit
 			return err
 		}
 		if _, err := setProvider(ctx, s, id, setRequest); err != nil {
-			return fmt.Errorf("federation %s was created, but its users cannot sign in yet; continue with \"pemba iam provider set\": %w", id, err)
+			return fmt.Errorf("federation %s was created, but its users cannot sign in yet; continue with \"pemba iam federation update\": %w", id, err)
 		}
 		return printCreatedID(env.IO, created, id)
 	})
@@ -106,15 +92,24 @@ as a public client with PKCE and the redirect URI http://127.0.0.1/callback, wit
 
 func newFederationUpdateCommand(env *cli.Env) *cobra.Command {
 	var meta metadataFlags
+	var provider providerFlags
 	var maxAge time.Duration
 	r := &samlpb.UpdateFederationRequest{}
 	cmd := authenticatedCommand(env, arguments{federationArg}, &cobra.Command{
-		Use:   "update",
-		Short: "Update a federation; \"pemba iam provider set\" changes how its users sign in",
+		Use: "update", Short: "Update a federation or its identity provider",
+		Long: `Update a federation or its identity provider. The issuer can sign in as each user, so to change
+the provider, you need the right to act as all users of the federation.
+` + providerChangeHelp,
+		Example: "  pemba iam federation update acme/staff --create-users --groups-claim roles",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		mask, err := meta.mask("create-users", "max-login-age")
-		if err != nil {
-			return err
+		mask, errUnchanged := meta.mask("create-users", "max-login-age")
+		if provider.isChanged() {
+			// The provider comes first, so that --create-users never applies to an issuer that is being replaced.
+			if err := provider.update(ctx, env.IO, s, args[0]); err != nil || errUnchanged != nil {
+				return err
+			}
+		} else if errUnchanged != nil {
+			return errUnchanged
 		}
 		for i, path := range mask.Paths {
 			mask.Paths[i] = cmp.Or(federationFields[path], path)
@@ -126,9 +121,13 @@ func newFederationUpdateCommand(env *cli.Env) *cobra.Command {
 		r.Description = meta.description
 		r.Labels = meta.labels
 		op, err := callOperation(ctx, s, "updating the federation", newFederations, samlpb.FederationServiceClient.Update, r)
+		if err != nil && provider.isChanged() {
+			return fmt.Errorf("only the identity provider was changed: %w", err)
+		}
 		return printOperation(env.IO, op, err)
 	})
 	meta.addUpdate(cmd)
+	provider.addUpdate(cmd)
 	addMaxLoginAge(cmd, &maxAge, "10m to 12h")
 	cmd.Flags().BoolVar(&r.AutoCreateAccountOnLogin, "create-users", false, "add everybody whom the issuer authenticates at their first login")
 	return cmd
@@ -143,64 +142,4 @@ func newFederationDeleteCommand(env *cli.Env) *cobra.Command {
 			&samlpb.DeleteFederationRequest{FederationId: args[0]})
 		return printOperation(env.IO, op, err)
 	})
-}
-
-func newFederationUsersCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, arguments{federationArg}, &cobra.Command{Use: "users", Short: "List the users of a federation"},
-		func(ctx context.Context, s *cli.Servers, args []string) error {
-			return printRows(env.IO, "ID NAME", func(token string) ([]*ompb.UserAccount, string, error) {
-				r, err := newFederations(s).ListUserAccounts(ctx,
-					&samlpb.ListFederatedUserAccountsRequest{FederationId: args[0], PageSize: pageSize, PageToken: token})
-				return r.GetUserAccounts(), r.GetNextPageToken(), err
-			}, userCells)
-		})
-}
-
-func userCells(u *ompb.UserAccount) []string {
-	return []string{u.GetId(), u.GetSamlUserAccount().GetNameId()}
-}
-
-func newFederationAddCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, arguments{federationArg, textArg("NAME").repeated()}, &cobra.Command{
-		Use: "add", Short: "Add users to a federation; print their IDs",
-		Long: "Add users to a federation, so that they can sign in and you can grant roles to them. NAME is what the issuer's ID tokens call them.",
-	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		op, err := callOperation(ctx, s, "adding the users", newFederations, samlpb.FederationServiceClient.AddUserAccounts,
-			&samlpb.AddFederatedUserAccountsRequest{FederationId: args[0], NameIds: args[1:]})
-		if err != nil {
-			return err
-		}
-		added := &samlpb.AddFederatedUserAccountsResponse{}
-		if err := op.GetResponse().UnmarshalTo(added); err != nil {
-			return fmt.Errorf("operation %s: %w", op.GetId(), err)
-		}
-		return printRows(env.IO, "", func(string) ([]*ompb.UserAccount, string, error) { return added.GetUserAccounts(), "", nil }, userCells)
-	})
-}
-
-// A federatedUserChange changes the given users of the federation with the given ID.
-type federatedUserChange func(ctx context.Context, s *cli.Servers, id string, users []string) (*operationpb.Operation, error)
-
-func removeFederatedUsers(ctx context.Context, s *cli.Servers, id string, users []string) (*operationpb.Operation, error) {
-	return callOperation(ctx, s, "removing the users", newFederations, samlpb.FederationServiceClient.DeleteUserAccounts,
-		&samlpb.DeleteFederatedUserAccountsRequest{FederationId: id, SubjectIds: users})
-}
-
-func suspendFederatedUsers(ctx context.Context, s *cli.Servers, id string, users []string) (*operationpb.Operation, error) {
-	return callOperation(ctx, s, "suspending the users", newFederations, samlpb.FederationServiceClient.SuspendUserAccounts,
-		&samlpb.SuspendFederatedUserAccountsRequest{FederationId: id, SubjectIds: users})
-}
-
-func reactivateFederatedUsers(ctx context.Context, s *cli.Servers, id string, users []string) (*operationpb.Operation, error) {
-	return callOperation(ctx, s, "reactivating the users", newFederations, samlpb.FederationServiceClient.ReactivateUserAccounts,
-		&samlpb.ReactivateFederatedUserAccountsRequest{FederationId: id, SubjectIds: users})
-}
-
-// newFederationUserCommand returns a command that calls change for the users in its arguments.
-func newFederationUserCommand(env *cli.Env, verb, short string, change federatedUserChange) *cobra.Command {
-	return authenticatedCommand(env, arguments{federationArg, userArg.repeated()}, &cobra.Command{Use: verb, Short: short},
-		func(ctx context.Context, s *cli.Servers, args []string) error {
-			op, err := change(ctx, s, args[0], args[1:])
-			return printOperation(env.IO, op, err)
-		})
 }

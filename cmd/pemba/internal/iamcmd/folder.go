@@ -14,7 +14,7 @@ import (
 
 func newFolderCommand(env *cli.Env) *cobra.Command {
 	return resourceGroup("folder", "Manage folders, which contain resources",
-		newFolderListCommand(env), newFolderGetCommand(env), newFolderCreateCommand(env), newFolderUpdateCommand(env), newFolderDeleteCommand(env))
+		newFolderListCommand(env), newFolderCreateCommand(env), newFolderUpdateCommand(env), newFolderDeleteCommand(env))
 }
 
 var newFolders = rmpb.NewFolderServiceClient
@@ -33,18 +33,6 @@ func newFolderListCommand(env *cli.Env) *cobra.Command {
 
 func folderStatus(f *rmpb.Folder) string {
 	return strings.ToLower(strings.ReplaceAll(f.GetStatus().String(), "_", " "))
-}
-
-func newFolderGetCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, arguments{folderArg}, &cobra.Command{Use: "get", Short: "Print a folder"},
-		func(ctx context.Context, s *cli.Servers, args []string) error {
-			f, err := newFolders(s).Get(ctx, &rmpb.GetFolderRequest{FolderId: args[0]})
-			if err != nil {
-				return err
-			}
-			return printFields(env.IO, f, "id", f.GetId(), "name", f.GetName(), "cloud", f.GetCloudId(), "status", folderStatus(f),
-				"description", f.GetDescription(), "labels", labelsText(f.GetLabels()), "created", timeText(f.GetCreatedAt()))
-		})
 }
 
 func newFolderCreateCommand(env *cli.Env) *cobra.Command {

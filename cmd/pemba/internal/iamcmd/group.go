@@ -13,7 +13,7 @@ import (
 
 func newGroupCommand(env *cli.Env) *cobra.Command {
 	return resourceGroup("group", "Manage groups of users and service accounts",
-		newGroupListCommand(env), newGroupGetCommand(env), newGroupCreateCommand(env), newGroupUpdateCommand(env), newGroupDeleteCommand(env),
+		newGroupListCommand(env), newGroupCreateCommand(env), newGroupUpdateCommand(env), newGroupDeleteCommand(env),
 		newGroupMembersCommand(env),
 		newGroupMemberCommand(env, "add", "Add members to a group", ompb.MemberDelta_ADD),
 		newGroupMemberCommand(env, "remove", "Remove members from a group", ompb.MemberDelta_REMOVE))
@@ -28,18 +28,6 @@ func newGroupListCommand(env *cli.Env) *cobra.Command {
 				r, err := newGroups(s).List(ctx, &ompb.ListGroupsRequest{OrganizationId: args[0], PageSize: pageSize, PageToken: token})
 				return r.GetGroups(), r.GetNextPageToken(), err
 			}, func(g *ompb.Group) []string { return []string{g.GetId(), g.GetName(), g.GetDescription()} })
-		})
-}
-
-func newGroupGetCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, arguments{groupArg}, &cobra.Command{Use: "get", Short: "Print a group"},
-		func(ctx context.Context, s *cli.Servers, args []string) error {
-			g, err := newGroups(s).Get(ctx, &ompb.GetGroupRequest{GroupId: args[0]})
-			if err != nil {
-				return err
-			}
-			return printFields(env.IO, g, "id", g.GetId(), "name", g.GetName(), "organization", g.GetOrganizationId(),
-				"description", g.GetDescription(), "labels", labelsText(g.GetLabels()), "created", timeText(g.GetCreatedAt()))
 		})
 }
 

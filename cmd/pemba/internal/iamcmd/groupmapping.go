@@ -20,10 +20,7 @@ func newGroupMappingCommand(env *cli.Env) *cobra.Command {
 		newGroupMappingListCommand(env),
 		newGroupMappingItemCommand(env, "add", "Map groups of the identity provider to a group, from each user's next sign-in", ompb.GroupMappingItemDelta_ADD),
 		newGroupMappingItemCommand(env, "remove", "Stop mapping groups of the identity provider to a group, and remove their members",
-			ompb.GroupMappingItemDelta_REMOVE),
-		newGroupMappingEnableCommand(env, "disable", "Disable the mapping of a federation, and remove the members that it has added", false),
-		newGroupMappingEnableCommand(env, "enable", "Reverse \"disable\", from each user's next sign-in", true),
-		newGroupMappingDeleteCommand(env))
+			ompb.GroupMappingItemDelta_REMOVE))
 }
 
 // groupMappingOf returns the group mapping of a federation, or nil if it has none.
@@ -65,7 +62,7 @@ func updateGroupMappingItems(ctx context.Context, s *cli.Servers, federation str
 
 func warnIfDisabled(stdio *cli.IO, m *ompb.GroupMapping) {
 	if m != nil && !m.GetEnabled() {
-		fmt.Fprintf(stdio.Err, "The mapping is disabled; to enable it, run: pemba iam group-mapping enable %s\n", m.GetFederationId())
+		fmt.Fprintln(stdio.Err, `The mapping is disabled; to enable it, use "pemba iam apply" with group_mapping_disabled: false`)
 	}
 }
 
@@ -102,25 +99,6 @@ func newGroupMappingItemCommand(env *cli.Env, verb, short string, action ompb.Gr
 			deltas = append(deltas, &ompb.GroupMappingItemDelta{Action: action, Item: &ompb.GroupMappingItem{InternalGroupId: args[1], ExternalGroupId: external}})
 		}
 		op, err := updateGroupMappingItems(ctx, s, args[0], deltas)
-		return printOperation(env.IO, op, err)
-	})
-}
-
-func newGroupMappingEnableCommand(env *cli.Env, verb, short string, enabled bool) *cobra.Command {
-	return authenticatedCommand(env, arguments{federationArg}, &cobra.Command{Use: verb, Short: short},
-		func(ctx context.Context, s *cli.Servers, args []string) error {
-			op, err := enableGroupMapping(ctx, s, args[0], enabled)
-			return printOperation(env.IO, op, err)
-		})
-}
-
-func newGroupMappingDeleteCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, arguments{federationArg}, &cobra.Command{
-		Use:   "delete",
-		Short: "Delete the mapping of a federation, and remove the members that it has added",
-	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		op, err := callOperation(ctx, s, "deleting the group mapping", newGroupMappings, ompb.GroupMappingServiceClient.Delete,
-			&ompb.DeleteGroupMappingRequest{FederationId: args[0]})
 		return printOperation(env.IO, op, err)
 	})
 }

@@ -7,13 +7,13 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/iam/credential"
 	"github.com/pemba-authz/pemba/internal/system"
+	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
 // NewIAMCommand returns the command "pemba iam" with all its subcommands.
@@ -25,15 +25,15 @@ is started with a master key:
 
   pemba iam master-key > master.key
   pemba serve --iam-master-key-file master.key
-  pemba iam init --key-file owner.json
+  pemba iam init --out owner.json
 
 After that, commands authenticate with the key file of a service account
 (--iam-key-file or $PEMBA_IAM_KEY_FILE), with an IAM token (--iam-token or
 $PEMBA_IAM_TOKEN), or as the person who has signed in with "pemba iam login".
 
-A resource is written KIND/ID, for example compute.instance/web-1. "pemba iam kinds"
-lists the kinds. A subject is written TYPE:ID. The IAM's own resources, subjects and
-custom roles also have names, which you can use instead of their IDs:
+A resource is written KIND/ID, for example compute.instance/web-1. "pemba iam catalogue
+kinds" lists the kinds. A subject is written TYPE:ID. The IAM's own resources, subjects
+and custom roles also have names, which you can use instead of their IDs:
 
   organization/acme                 userAccount:ann@example.com
   cloud/acme/shop                   federatedUser:acme/staff/ann
@@ -46,28 +46,40 @@ as in folder/production. Where a command expects one kind, you can leave out the
 	cli.AddGroup(cmd, "Set up and sign in:",
 		newMasterKeyCommand(env.IO), newInitCommand(env), newLoginCommand(env), newLogoutCommand(env), newWhoamiCommand(env), newTokenCommand(env))
 	cli.AddGroup(cmd, "Grant access:",
-		newBindingCommand(env), newRoleCommand(env), newSearchCommand(env), newApplyCommand(env), newExportCommand(env))
+		newBindingCommand(env), newRoleCommand(env), newApplyCommand(env), newExportCommand(env))
 	cli.AddGroup(cmd, "Understand access:",
-		newWhyCommand(env), newWhoCommand(env), newWhatCommand(env), newReviewCommand(env), newAuditCommand(env))
+		newWhyCommand(env), newWhoCommand(env), newWhatCommand(env), newGetCommand(env), newReviewCommand(env), newAuditCommand(env))
 	cli.AddGroup(cmd, "Organizations, clouds and folders:",
 		newOrganizationCommand(env), newCloudCommand(env), newFolderCommand(env), newQuotaCommand(env), newOperationCommand(env))
 	cli.AddGroup(cmd, "People:",
-		newUserCommand(env), newGroupCommand(env), newFederationCommand(env), newProviderCommand(env), newGroupMappingCommand(env))
+		newUserCommand(env), newGroupCommand(env), newFederationCommand(env), newGroupMappingCommand(env))
 	cli.AddGroup(cmd, "Service accounts and their credentials:",
-		newAccountCommand(env), newKeyCommand(env), newAPIKeyCommand(env), newAccessKeyCommand(env),
-		newWorkloadFederationCommand(env), newFederatedCredentialCommand(env))
+		newAccountCommand(env), newKeyCommand(env), newWorkloadFederationCommand(env), newFederatedCredentialCommand(env))
 	cli.AddGroup(cmd, "Your services:",
-		newAuthorizeCommand(env), newAuthenticateCommand(env), newResourceCommand(env), newKindsCommand(env))
-	cli.AddGroup(cmd, "For operators:",
-		newRegistrarCommand(env), newScopeCommand(env), newCatalogueCommand(env), newRotateCommand(env))
+		newResourceCommand(env), newCatalogueCommand(env))
+	cli.AddGroup(cmd, "For operators:", newAdminCommand(env))
 	addShortExamples(cmd)
 	return cmd
 }
 
-// resourceGroup returns a group of commands. Its name can also be written in the plural.
+func newAdminCommand(env *cli.Env) *cobra.Command {
+	return resourceGroup("admin", "Manage what all organizations share; only for operators, the owners of the first organization",
+		resourceGroup("organization", "Create and delete organizations", newOrganizationCreateCommand(env), newOrganizationDeleteCommand(env)),
+		newQuotaSetCommand(env), newRegistrarCommand(env), newScopeCommand(env), newProviderCommand(env), newRotateCommand(env))
+}
+
+func newRotateCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, nil, &cobra.Command{
+		Use: "rotate-signing-key", Short: "Replace the key that signs IAM tokens; existing tokens stay valid",
+	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
+		reply, err := callMutation(ctx, s, "the rotation", newAdmin, iamv1.AdminServiceClient.RotateSigningKey, &iamv1.RotateSigningKeyRequest{})
+		return printChange(env.IO, reply, err)
+	})
+}
+
+// resourceGroup returns a group of commands.
 func resourceGroup(use, short string, commands ...*cobra.Command) *cobra.Command {
 	cmd := cli.Group(use, short)
-	cmd.Aliases = []string{use + "s"}
 	cmd.AddCommand(commands...)
 	return cmd
 }
@@ -98,13 +110,6 @@ func addIdentityFlags(env *cli.Env, cmd *cobra.Command) *identityOptions {
 	env.CredentialFlags.AddTLSFlags(cmd)
 	id := &identityOptions{}
 	id.add(cmd)
-	// These commands take no key of the server, so --key-file can be short for --iam-key-file.
-	cmd.Flags().SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
-		if name == "key-file" {
-			name = "iam-key-file"
-		}
-		return pflag.NormalizedName(name)
-	})
 	return id
 }
 
@@ -139,7 +144,7 @@ func refuseAccountKey(file string) error {
 	if _, err := credential.ParseKeyFile(data); err != nil {
 		return nil
 	}
-	return fmt.Errorf("%s is the key file of a service account, but --key-file expects a server key; \"pemba iam token\" creates a token for --iam-token", file)
+	return fmt.Errorf("%s is the key file of a service account, but --key-file expects a server key; use --iam-key-file", file)
 }
 
 func withIAMToken(ctx context.Context, token string) context.Context {

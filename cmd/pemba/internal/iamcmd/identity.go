@@ -14,6 +14,9 @@ import (
 	"github.com/pemba-authz/pemba/internal/system"
 )
 
+var errNoIdentity = errors.New(`authentication is required: sign in with "pemba iam login", ` +
+	"set the key file of a service account with --iam-key-file or PEMBA_IAM_KEY_FILE, or an IAM token with --iam-token or PEMBA_IAM_TOKEN")
+
 // identityOptions holds the flags that say as whom a command authenticates to the IAM.
 type identityOptions struct {
 	iamKeyFile, iamTokenText string
@@ -65,9 +68,7 @@ func authenticate(ctx context.Context, env *cli.Env, s *cli.Servers, id *identit
 	case id.iamKeyFile == "":
 		l, err := id.readLogin(s)
 		if errors.Is(err, errNoLogin) {
-			return nil, errors.New("authentication is required: sign in with \"pemba iam login\", " +
-				"set the key file of a service account with --iam-key-file or PEMBA_IAM_KEY_FILE, " +
-				"or an IAM token with --iam-token or PEMBA_IAM_TOKEN")
+			return nil, errNoIdentity
 		}
 		if err != nil {
 			return nil, err

@@ -25,7 +25,7 @@ the backups of the data, because the secrets cannot be read without it.`,
 		Example: "  (umask 077; pemba iam master-key > master.key)",
 		Args:    cli.ExactArgs(0),
 		RunE: func(*cobra.Command, []string) error {
-			_, err := fmt.Fprintln(stdio.Out, credential.NewMasterKey().Text())
+			_, err := fmt.Fprintln(stdio.Data(), credential.NewMasterKey().Text())
 			return err
 		},
 	}
@@ -36,49 +36,28 @@ func newInitCommand(env *cli.Env) *cobra.Command {
 	var file string
 	bits := keyBits(2048)
 	cmd := &cobra.Command{
-		Use: "init --key-file FILE", Short: "Create the first organization, cloud, folder and service account",
+		Use: "init --out FILE", Short: "Create the first organization, cloud, folder and service account",
 		Long: `Create the first organization, cloud and folder, and a service account that owns them.
 The key of this account is created on this machine and written to a new file that only
 you can read; the server gets the public key. Yandex Cloud's tools accept this key file.
-If the server requires keys, the command needs one: $PEMBA_KEY_FILE or $PEMBA_KEY.`,
-		Example: "  pemba iam init --key-file owner.json --organization acme",
+If the server requires keys, the command needs one, like "pemba check".`,
+		Example: "  pemba iam init --out owner.json --organization acme",
 		Args:    cli.ExactArgs(0),
 	}
-	env.AddConnectionFlags(cmd)
-	env.CredentialFlags.AddTLSFlags(cmd)
-	cmd.Flags().StringVar(&file, "key-file", "", "new `FILE` for the key of the service account")
-	cmd.Flags().StringVar(&env.Key, "key", "", "`KEY` for the server; prefer the variable")
-	cli.FromEnv(cmd, "key")
-	previousPreRun := cmd.PreRunE
-	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
-		if !cmd.Flags().Changed("key") {
-			var err error
-			// Here the flag --key-file names the file to create, so the server's key file can come only from
-			// the variable.
-			env.KeyFile, err = cli.LookupEnv(cli.EnvName("key-file"))
-			if err != nil {
-				return err
-			}
-		}
-		return previousPreRun(cmd, args)
-	}
-	cmd.RunE = env.WithServers(func(ctx context.Context, s *cli.Servers, _ []string) error {
-		return explainMissingIAM(runInit(ctx, env.IO, s, file, int(bits), r))
+	serverKeyCommand(env, cmd, func(ctx context.Context, s *cli.Servers, _ []string) error {
+		return createOwner(env.IO, file, int(bits), func(publicKey string) (createdOwner, error) {
+			r.PublicKey = publicKey
+			return iamv1.NewSetupServiceClient(s.Retrying()).Initialize(ctx, r)
+		})
 	})
-	cmd.Flags().StringVar(&r.OrganizationName, "organization", "", "`NAME` of the organization")
-	cmd.Flags().StringVar(&r.CloudName, "cloud", "", "`NAME` of the cloud")
-	cmd.Flags().StringVar(&r.FolderName, "folder", "", "`NAME` of the folder")
-	cmd.Flags().StringVar(&r.ServiceAccountName, "account", "", "`NAME` of the service account")
+	cmd.Flags().StringVar(&file, "out", "", "new `FILE` for the key of the service account")
+	cmd.Flags().StringVar(&r.OrganizationName, "organization", "", "name of the new `ORGANIZATION`")
+	cmd.Flags().StringVar(&r.CloudName, "cloud", "", "name of the new `CLOUD`")
+	cmd.Flags().StringVar(&r.FolderName, "folder", "", "name of the new `FOLDER`")
+	cmd.Flags().StringVar(&r.ServiceAccountName, "account", "", "name of the new service `ACCOUNT`")
 	cmd.Flags().BoolVar(&r.Minimal, "minimal", false, "leave out Yandex Cloud's other services, so that yours can have names such as billing")
 	cmd.Flags().Var(&bits, "bits", "size of the key: 2048 or 4096")
-	return requireFlags(cmd, "key-file")
-}
-
-func runInit(ctx context.Context, stdio *cli.IO, s *cli.Servers, file string, bits int, r *iamv1.InitializeRequest) error {
-	return createOwner(stdio, file, bits, func(publicKey string) (createdOwner, error) {
-		r.PublicKey = publicKey
-		return iamv1.NewSetupServiceClient(s.Retrying()).Initialize(ctx, r)
-	})
+	return requireFlags(cmd, "out")
 }
 
 // A createdOwner is the reply to a call that creates an organization and the account that owns it.

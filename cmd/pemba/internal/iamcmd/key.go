@@ -1,101 +1,268 @@
 package iamcmd
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	iampb "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1"
+	awspb "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1/awscompatibility"
+	operationpb "github.com/yandex-cloud/go-genproto/yandex/cloud/operation"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/iam"
 	"github.com/pemba-authz/pemba/iam/credential"
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
+var (
+	newKeys       = iampb.NewKeyServiceClient
+	newAPIKeys    = iampb.NewApiKeyServiceClient
+	newAccessKeys = awspb.NewAccessKeyServiceClient
+)
+
+// These are the values of --type.
+const (
+	authorizedKey = "authorized"
+	apiKey        = "api"
+	staticKey     = "static"
+	ephemeralKey  = "ephemeral"
+)
+
 func newKeyCommand(env *cli.Env) *cobra.Command {
-	return resourceGroup("key", "Manage authorized keys, with which service accounts get IAM tokens",
-		newKeyListCommand(env), newKeyGetCommand(env), newKeyCreateCommand(env), newKeyDeleteCommand(env))
+	return resourceGroup("key", "Manage the keys of service accounts: authorized keys, API keys and AWS-compatible keys",
+		newKeyListCommand(env), newKeyCreateCommand(env), newKeyDeleteCommand(env))
 }
 
-var newKeys = iampb.NewKeyServiceClient
+// A storedKey is the message of an authorized key, an API key or a static key.
+type storedKey interface {
+	identifiedMessage
+	GetCreatedAt() *timestamppb.Timestamp
+	GetLastUsedAt() *timestamppb.Timestamp
+	GetDescription() string
+}
 
 func newKeyListCommand(env *cli.Env) *cobra.Command {
-	var account string
-	cmd := authenticatedCommand(env, nil, &cobra.Command{Use: "list", Short: "List the keys of a service account, by default of the caller"},
-		func(ctx context.Context, s *cli.Servers, _ []string) error {
-			return printRows(env.IO, "ID ALGORITHM CREATED DESCRIPTION", func(token string) ([]*iampb.Key, string, error) {
-				r, err := newKeys(s).List(ctx, &iampb.ListKeysRequest{ServiceAccountId: account, PageSize: pageSize, PageToken: token})
-				return r.GetKeys(), r.GetNextPageToken(), err
-			}, func(k *iampb.Key) []string {
-				return []string{k.GetId(), k.GetKeyAlgorithm().String(), timeText(k.GetCreatedAt()), k.GetDescription()}
-			})
-		})
-	accountArg.addFlag(cmd, &account, "account", "the service %s")
+	var only string
+	cmd := authenticatedCommand(env, arguments{accountArg.optional()}, &cobra.Command{
+		Use: "list", Short: "List the keys of a service account, by default of the caller",
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		types := []string{authorizedKey, apiKey, staticKey}
+		if only != "" {
+			types = []string{only}
+		}
+		// Each type has its own permission, so a refusal of one must not hide the keys of the others.
+		var keys []storedKey
+		var failure error
+		for _, typ := range types {
+			for token, isFirst := "", true; isFirst || token != ""; isFirst = false {
+				page, next, err := keyPage(ctx, s, typ, optionalArg(args), token)
+				keys = append(keys, page...)
+				failure = cmp.Or(failure, err)
+				token = next
+			}
+		}
+		err := printRows(env.IO, "ID TYPE CREATED LAST_USED DETAILS DESCRIPTION", func(string) ([]storedKey, string, error) { return keys, "", nil }, keyCells)
+		return cmp.Or(failure, err)
+	})
+	cmd.Flags().StringVar(&only, "type", "", "only keys of this `TYPE`: authorized, api or static")
 	return cmd
 }
 
-func newKeyGetCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, arguments{textArg("ID")}, &cobra.Command{Use: "get", Short: "Print a public key"},
-		func(ctx context.Context, s *cli.Servers, args []string) error {
-			k, err := newKeys(s).Get(ctx, &iampb.GetKeyRequest{KeyId: args[0]})
-			if err != nil {
-				return err
-			}
-			err = printFields(env.IO, k, "id", k.GetId(), "account", k.GetServiceAccountId(), "algorithm", k.GetKeyAlgorithm().String(),
-				"description", k.GetDescription(), "created", timeText(k.GetCreatedAt()))
-			// The JSON output already contains the public key.
-			if err != nil || env.JSON {
-				return err
-			}
-			_, err = fmt.Fprint(env.Out, k.GetPublicKey())
-			return err
-		})
+// keyPage fetches one page of an account's keys of one type.
+func keyPage(ctx context.Context, s *cli.Servers, typ, account, token string) (page []storedKey, next string, err error) {
+	switch typ {
+	case authorizedKey:
+		r, err := newKeys(s).List(ctx, &iampb.ListKeysRequest{ServiceAccountId: account, PageSize: pageSize, PageToken: token})
+		return storedKeys(r.GetKeys()), r.GetNextPageToken(), err
+	case apiKey:
+		r, err := newAPIKeys(s).List(ctx, &iampb.ListApiKeysRequest{ServiceAccountId: account, PageSize: pageSize, PageToken: token})
+		return storedKeys(r.GetApiKeys()), r.GetNextPageToken(), err
+	case staticKey:
+		r, err := newAccessKeys(s).List(ctx, &awspb.ListAccessKeysRequest{ServiceAccountId: account, PageSize: pageSize, PageToken: token})
+		return storedKeys(r.GetAccessKeys()), r.GetNextPageToken(), err
+	}
+	return nil, "", fmt.Errorf("--type %q: expected authorized, api or static", typ)
+}
+
+func storedKeys[K storedKey](keys []K) (out []storedKey) {
+	for _, k := range keys {
+		out = append(out, k)
+	}
+	return out
+}
+
+func keyCells(key storedKey) []string {
+	var typ, details string
+	switch k := key.(type) {
+	case *iampb.Key:
+		typ, details = authorizedKey, k.GetKeyAlgorithm().String()
+	case *iampb.ApiKey:
+		typ, details = apiKey, k.GetMaskedSecret()
+	case *awspb.AccessKey:
+		typ, details = staticKey, k.GetKeyId()
+	}
+	return []string{key.GetId(), typ, timeText(key.GetCreatedAt()), cmp.Or(timeText(key.GetLastUsedAt()), "never"), details, key.GetDescription()}
+}
+
+// keyOptions holds the flags of "pemba iam key create".
+type keyOptions struct {
+	metadataFlags
+	typ, account string
+	out          string
+	bits         keyBits
+	scopes       []string
+	session      string
+	lifetime     time.Duration
 }
 
 func newKeyCreateCommand(env *cli.Env) *cobra.Command {
-	var account, out, description string
-	bits := keyBits(2048)
+	o := &keyOptions{bits: 2048}
 	cmd := authenticatedCommand(env, nil, &cobra.Command{
-		Use: "create [--account ACCOUNT] --out FILE", Short: "Create a key for a service account; print its ID",
-		Long: `Create a key for a service account. It is created on this machine and written to a new
-file that only you can read; the server gets the public key. Yandex Cloud's tools accept
-this key file.`,
-		Example: "  pemba iam key create --account ci --out ci.json",
+		Use: "create [--account ACCOUNT] [--type TYPE]", Short: "Create a key for a service account",
+		Long: `Create a key for a service account. Its secret cannot be shown again. The types are:
+
+  authorized  An RSA key, which programs exchange for IAM tokens. It is created on this machine
+              and written to a new file that only you can read, in Yandex Cloud's format.
+  api         A fixed secret, which callers send as "Authorization: Api-Key SECRET".
+  static      An AWS-compatible key, printed in the format of ~/.aws/credentials.
+  ephemeral   An AWS-compatible key that is not stored, and ends with the IAM token of this command.
+              For another account, it requires the permission iam.serviceAccounts.createToken.`,
+		Example: `  pemba iam key create --account ci --out ci.json
+  pemba iam key create --account ci --type api --scopes pemba.services
+  (umask 077; echo "[ci]"; pemba iam key create --account ci --type static) >> ~/.aws/credentials`,
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
-		f, err := newKeyFile(out, int(bits))
-		if err != nil {
-			return err
+		switch o.typ {
+		case authorizedKey:
+			return o.createAuthorized(ctx, env.IO, s)
+		case apiKey:
+			return o.createAPIKey(ctx, env.IO, s)
+		case staticKey:
+			return o.createStatic(ctx, env.IO, s)
+		case ephemeralKey:
+			return o.createEphemeral(ctx, env.IO, s)
 		}
-		r, err := callMutation(ctx, s, "adding the key", newAdmin, iamv1.AdminServiceClient.AddKey,
-			&iamv1.AddKeyRequest{ServiceAccountId: account, Description: description, PublicKey: f.key.PublicKey})
-		if err != nil {
-			f.discard()
-			return err
-		}
-		f.key.ID = r.GetKeyId()
-		f.key.ServiceAccountID = r.GetServiceAccountId()
-		f.key.CreatedAt = r.GetCreatedAt().AsTime()
-		if err := f.complete(); err != nil {
-			return err
-		}
-		return printCreatedID(env.IO, r, r.GetKeyId())
+		return fmt.Errorf("--type %q: expected authorized, api, static or ephemeral", o.typ)
 	})
-	accountArg.addFlag(cmd, &account, "account", "the service %s (default: the caller)")
-	cmd.Flags().StringVar(&out, "out", "", "new `FILE` for the key")
-	addDescriptionFlag(cmd, &description)
-	cmd.Flags().Var(&bits, "bits", "size of the key: 2048 or 4096")
-	return requireFlags(cmd, "out")
+	o.cmd = cmd
+	f := cmd.Flags()
+	accountArg.addFlag(cmd, &o.account, "account", "the service %s (default: the caller)")
+	f.StringVar(&o.typ, "type", authorizedKey, "`TYPE` of the key: authorized, api, static or ephemeral")
+	addDescriptionFlag(cmd, &o.description)
+	f.StringVar(&o.out, "out", "", "new `FILE` for the key")
+	f.Var(&o.bits, "bits", "size of the key: 2048 or 4096")
+	cli.OnlyWith(cmd, cli.Setting{Flag: "type", Value: authorizedKey}, "out", "bits")
+	f.StringSliceVar(&o.scopes, "scopes", nil, "`SCOPES` that limit what the key can be used for; \"pemba iam catalogue scopes\" lists them")
+	o.addExpiry(cmd)
+	cli.OnlyWith(cmd, cli.Setting{Flag: "type", Value: apiKey}, "scopes", "expires-at")
+	f.StringVar(&o.session, "session", "pemba", "`NAME` of the session, which services can log")
+	f.DurationVar(&o.lifetime, "for", 0, "let the key live for this `DURATION`, at least 15m (default: as long as the IAM token)")
+	cli.OnlyWith(cmd, cli.Setting{Flag: "type", Value: ephemeralKey}, "session", "for")
+	return cmd
+}
+
+func (o *keyOptions) createAuthorized(ctx context.Context, stdio *cli.IO, s *cli.Servers) error {
+	if o.out == "" {
+		return cli.UsageError(o.cmd, "--out is missing")
+	}
+	f, err := newKeyFile(o.out, int(o.bits))
+	if err != nil {
+		return err
+	}
+	r, err := callMutation(ctx, s, "adding the key", newAdmin, iamv1.AdminServiceClient.AddKey,
+		&iamv1.AddKeyRequest{ServiceAccountId: o.account, Description: o.description, PublicKey: f.key.PublicKey})
+	if err != nil {
+		f.discard()
+		return err
+	}
+	f.key.ID = r.GetKeyId()
+	f.key.ServiceAccountID = r.GetServiceAccountId()
+	f.key.CreatedAt = r.GetCreatedAt().AsTime()
+	if err := f.complete(); err != nil {
+		return err
+	}
+	return printCreatedID(stdio, r, r.GetKeyId())
+}
+
+func (o *keyOptions) createAPIKey(ctx context.Context, stdio *cli.IO, s *cli.Servers) error {
+	expires, err := o.expiry()
+	if err != nil {
+		return err
+	}
+	r, err := callMutation(ctx, s, "creating the API key", newAPIKeys, iampb.ApiKeyServiceClient.Create,
+		&iampb.CreateApiKeyRequest{ServiceAccountId: o.account, Description: o.description, Scopes: o.scopes, ExpiresAt: expires})
+	if err != nil {
+		return err
+	}
+	return printFields(stdio, r, "id", r.GetApiKey().GetId(), "secret", r.GetSecret())
+}
+
+func (o *keyOptions) createStatic(ctx context.Context, stdio *cli.IO, s *cli.Servers) error {
+	r, err := callMutation(ctx, s, "creating the static key", newAccessKeys, awspb.AccessKeyServiceClient.Create,
+		&awspb.CreateAccessKeyRequest{ServiceAccountId: o.account, Description: o.description})
+	if err != nil {
+		return err
+	}
+	return printCredentials(stdio, r, "# static key "+r.GetAccessKey().GetId(), r.GetAccessKey().GetKeyId(), r.GetSecret(), "")
+}
+
+func (o *keyOptions) createEphemeral(ctx context.Context, stdio *cli.IO, s *cli.Servers) error {
+	if err := cli.RefuseFlags(o.cmd, "for a key that is not stored", "description"); err != nil {
+		return err
+	}
+	request := &awspb.CreateEphemeralAccessKeyRequest{SubjectId: o.account, SessionName: o.session}
+	if o.cmd.Flags().Changed("for") {
+		request.Duration = durationpb.New(o.lifetime)
+	}
+	r, err := awspb.NewTemporaryAccessKeyServiceClient(s.Retrying()).CreateEphemeral(ctx, request)
+	if err != nil {
+		return err
+	}
+	return printCredentials(stdio, r, "# until "+timeText(r.GetExpiresAt()), r.GetAccessKeyId(), r.GetSecret(), r.GetSessionToken())
+}
+
+// printCredentials prints a key in the format of ~/.aws/credentials, or the whole reply with --json.
+// session is empty for a static key.
+func printCredentials(stdio *cli.IO, reply proto.Message, comment, id, secret, session string) error {
+	if stdio.JSON {
+		return cli.PrintSparseMessage(stdio.Data(), reply)
+	}
+	text := fmt.Sprintf("%s\naws_access_key_id = %s\naws_secret_access_key = %s\n", comment, id, secret)
+	if session != "" {
+		text += "aws_session_token = " + session + "\n"
+	}
+	_, err := fmt.Fprint(stdio.Data(), text)
+	return err
 }
 
 func newKeyDeleteCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{textArg("ID")}, &cobra.Command{
-		Use:   "delete",
-		Short: "Delete a key and invalidate the tokens that were created with it",
+		Use: "delete", Short: "Delete a key of any type, and invalidate the tokens that were created with it",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		op, err := callOperation(ctx, s, "deleting the key", newKeys, iampb.KeyServiceClient.Delete, &iampb.DeleteKeyRequest{KeyId: args[0]})
+		op, err := deleteKey(ctx, s, args[0])
 		return printOperation(env.IO, op, err)
 	})
+}
+
+func deleteKey(ctx context.Context, s *cli.Servers, id string) (*operationpb.Operation, error) {
+	const action = "deleting the key"
+	switch iam.KeyKindOf(id) {
+	case iam.KeyKind:
+		return callOperation(ctx, s, action, newKeys, iampb.KeyServiceClient.Delete, &iampb.DeleteKeyRequest{KeyId: id})
+	case iam.APIKeyKind:
+		return callOperation(ctx, s, action, newAPIKeys, iampb.ApiKeyServiceClient.Delete, &iampb.DeleteApiKeyRequest{ApiKeyId: id})
+	case iam.AccessKeyKind:
+		return callOperation(ctx, s, action, newAccessKeys, awspb.AccessKeyServiceClient.Delete, &awspb.DeleteAccessKeyRequest{AccessKeyId: id})
+	}
+	// The argument may be a secret, so the error does not repeat it.
+	return nil, errors.New(`this is not the ID of a stored key; "pemba iam key list" shows the IDs`)
 }
 
 // keyBits is the value of the flag for the size of an RSA key.

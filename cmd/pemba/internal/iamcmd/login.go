@@ -57,13 +57,13 @@ browser, use --device. The login is stored in a file that only you can read. It 
 	cmd.RunE = env.WithServers(func(ctx context.Context, s *cli.Servers, _ []string) error {
 		return runLogin(ctx, env, s, o)
 	})
-	cmd.Flags().StringVar(&o.federation, "federation", "", "`ID` of your federation; names work only after you have signed in (default: user accounts)")
+	cmd.Flags().StringVar(&o.federation, "federation", "", "ID of your `FEDERATION`; names work only after you have signed in (default: user accounts)")
 	cmd.Flags().BoolVar(&o.device, "device", false, "sign in with a browser on another device")
 	cmd.Flags().StringVar(&o.clientSecret, "client-secret", "",
 		"`SECRET` of the client, for issuers that require one of installed programs, such as Google; prefer the variable")
 	cmd.Flags().Uint16Var(&o.callbackPort, "callback-port", 0,
 		"`PORT` of the redirect URI http://127.0.0.1:PORT/callback, for issuers that require a fixed one (default: a free port)")
-	cmd.Flags().StringSliceVar(&o.scopes, "scope", nil, "`SCOPES` to request besides openid (default: email, profile, and groups if the issuer offers it)")
+	cmd.Flags().StringSliceVar(&o.scopes, "oidc-scopes", nil, "`SCOPES` to request besides openid (default: email, profile, and groups if the issuer offers it)")
 	cli.FromEnv(cmd, "client-secret", "callback-port")
 	return cmd
 }

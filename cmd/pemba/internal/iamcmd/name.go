@@ -123,3 +123,31 @@ func (r resolver) subject(text string) (string, error) {
 	id, err := r.id(subjectKinds[typ], name)
 	return typ + ":" + id, err
 }
+
+// resourceOrSubject replaces the name in a resource or a subject, and returns either as KIND/ID. A role may be a predefined one.
+func (r resolver) resourceOrSubject(text string) (string, error) {
+	if name, isRole := strings.CutPrefix(text, "role/"); isRole {
+		id, err := r.role(name)
+		return iam.RoleKind + "/" + id, err
+	}
+	typ, name, _ := strings.Cut(text, ":")
+	kind, isSubject := subjectKinds[typ]
+	if !isSubject {
+		return r.resources(text)
+	}
+	id, err := r.id(kind, name)
+	if !iam.HasNames(kind) {
+		kind = iam.UserKind
+	}
+	return kind + "/" + id, err
+}
+
+// userParent replaces the name of an organization or of federation/NAME, and returns it as KIND/ID.
+func (r resolver) userParent(text string) (string, error) {
+	short := "organization"
+	if strings.HasPrefix(text, "federation/") || strings.HasPrefix(text, iam.FederationKind+"/") {
+		short = "federation"
+	}
+	id, err := r.single(shortKinds[short], short, text)
+	return shortKinds[short] + "/" + id, err
+}

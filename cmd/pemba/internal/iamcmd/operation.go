@@ -14,12 +14,11 @@ import (
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/iam"
-	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
 func newOperationCommand(env *cli.Env) *cobra.Command {
 	return resourceGroup("operation", "List and cancel operations, the changes of resources",
-		newOperationListCommand(env), newOperationGetCommand(env), newOperationCancelCommand(env))
+		newOperationListCommand(env), newOperationCancelCommand(env))
 }
 
 func newOperationListCommand(env *cli.Env) *cobra.Command {
@@ -107,18 +106,6 @@ func dueText(op *operationpb.Operation) string {
 	return ", starts at " + timeText(due.GetDeleteAfter())
 }
 
-func newOperationGetCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, arguments{textArg("ID")}, &cobra.Command{Use: "get", Short: "Print an operation"},
-		func(ctx context.Context, s *cli.Servers, args []string) error {
-			op, err := operationpb.NewOperationServiceClient(s).Get(ctx, &operationpb.GetOperationRequest{OperationId: args[0]})
-			if err != nil {
-				return err
-			}
-			return printFields(env.IO, op, "id", op.GetId(), "what", op.GetDescription(), "state", operationState(op), "by", op.GetCreatedBy(),
-				"created", timeText(op.GetCreatedAt()), "modified", timeText(op.GetModifiedAt()))
-		})
-}
-
 func newOperationCancelCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{textArg("ID")}, &cobra.Command{Use: "cancel", Short: "Cancel a scheduled deletion"},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
@@ -128,13 +115,4 @@ func newOperationCancelCommand(env *cli.Env) *cobra.Command {
 			// as an error.
 			return printChange(env.IO, op, err)
 		})
-}
-
-func newRotateCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, nil, &cobra.Command{
-		Use: "rotate-signing-key", Short: "Replace the key that signs IAM tokens; existing tokens stay valid",
-	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
-		reply, err := callMutation(ctx, s, "the rotation", newAdmin, iamv1.AdminServiceClient.RotateSigningKey, &iamv1.RotateSigningKeyRequest{})
-		return printChange(env.IO, reply, err)
-	})
 }

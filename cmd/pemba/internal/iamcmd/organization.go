@@ -14,9 +14,8 @@ import (
 )
 
 func newOrganizationCommand(env *cli.Env) *cobra.Command {
-	return resourceGroup("organization", "Manage organizations, which contain clouds, groups and users",
-		newOrganizationListCommand(env), newOrganizationGetCommand(env), newOrganizationCreateCommand(env), newOrganizationUpdateCommand(env),
-		newOrganizationDeleteCommand(env))
+	return resourceGroup("organization", "List and update organizations; \"pemba iam admin organization\" creates and deletes them",
+		newOrganizationListCommand(env), newOrganizationUpdateCommand(env))
 }
 
 var newOrganizations = ompb.NewOrganizationServiceClient
@@ -33,29 +32,17 @@ func newOrganizationListCommand(env *cli.Env) *cobra.Command {
 		})
 }
 
-func newOrganizationGetCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, arguments{organizationArg}, &cobra.Command{Use: "get", Short: "Print an organization"},
-		func(ctx context.Context, s *cli.Servers, args []string) error {
-			o, err := newOrganizations(s).Get(ctx, &ompb.GetOrganizationRequest{OrganizationId: args[0]})
-			if err != nil {
-				return err
-			}
-			return printFields(env.IO, o, "id", o.GetId(), "name", o.GetName(), "title", o.GetTitle(), "description", o.GetDescription(),
-				"labels", labelsText(o.GetLabels()), "created", timeText(o.GetCreatedAt()))
-		})
-}
-
 func newOrganizationCreateCommand(env *cli.Env) *cobra.Command {
 	r := &iamv1.CreateOrganizationRequest{}
 	var file string
 	bits := keyBits(2048)
 	cmd := authenticatedCommand(env, arguments{textArg("NAME")}, &cobra.Command{
-		Use: "create --key-file FILE", Short: "Create another organization with a cloud, a folder and a service account",
+		Use: "create --out FILE", Short: "Create another organization with a cloud, a folder and a service account",
 		Long: `Create another organization with a cloud and a folder, and a service account that owns
 them. The key of this account is created on this machine and written to a new file that
 only you can read. You have no access to the organization without it. Only operators, the
 owners of the first organization, may do this.`,
-		Example: "  pemba iam organization create globex --key-file globex.json",
+		Example: "  pemba iam admin organization create globex --out globex.json",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		r.Name = args[0]
 		return createOwner(env.IO, file, int(bits), func(publicKey string) (createdOwner, error) {
@@ -66,14 +53,12 @@ owners of the first organization, may do this.`,
 			return newAdmin(s.Retrying()).CreateOrganization(ctx, r)
 		})
 	})
-	// In this command --key-file names the file to create, so it is not short for --iam-key-file.
-	cmd.Flags().SetNormalizeFunc(nil)
-	cmd.Flags().StringVar(&file, "key-file", "", "new `FILE` for the key of the service account")
-	cmd.Flags().StringVar(&r.CloudName, "cloud", "", "`NAME` of the cloud")
-	cmd.Flags().StringVar(&r.FolderName, "folder", "", "`NAME` of the folder")
-	cmd.Flags().StringVar(&r.ServiceAccountName, "account", "", "`NAME` of the service account")
+	cmd.Flags().StringVar(&file, "out", "", "new `FILE` for the key of the service account")
+	cmd.Flags().StringVar(&r.CloudName, "cloud", "", "name of the new `CLOUD`")
+	cmd.Flags().StringVar(&r.FolderName, "folder", "", "name of the new `FOLDER`")
+	cmd.Flags().StringVar(&r.ServiceAccountName, "account", "", "name of the new service `ACCOUNT`")
 	cmd.Flags().Var(&bits, "bits", "size of the key: 2048 or 4096")
-	return requireFlags(cmd, "key-file")
+	return requireFlags(cmd, "out")
 }
 
 func newOrganizationUpdateCommand(env *cli.Env) *cobra.Command {

@@ -3,86 +3,50 @@ package iamcmd
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/internal/failover"
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
+// providerChangeHelp describes what providerFlags.update does.
+const providerChangeHelp = `Settings without a flag stay, unless the issuer changes: that resets them, and ends all logins.
+"--issuer none" removes the provider.`
+
 func newProviderCommand(env *cli.Env) *cobra.Command {
-	return resourceGroup("provider", "Manage the identity providers with which users sign in",
-		newProviderGetCommand(env), newProviderSetCommand(env), newProviderRemoveCommand(env))
-}
-
-func addFederationFlag(cmd *cobra.Command, id *string) *cobra.Command {
-	federationArg.addFlag(cmd, id, "federation", "the %s (default: user accounts)")
-	return cmd
-}
-
-func newProviderGetCommand(env *cli.Env) *cobra.Command {
-	r := &iamv1.GetIdentityProviderRequest{}
-	cmd := &cobra.Command{Use: "get", Short: "Print the identity provider of a federation or of user accounts", Args: cli.ExactArgs(0)}
-	id := addIdentityFlags(env, cmd)
-	cmd.RunE = env.WithServers(func(ctx context.Context, s *cli.Servers, _ []string) error {
-		if err := id.resolver(ctx, env).commandLine(cmd, nil, nil); err != nil {
-			return explainMissingIAM(err)
+	var provider providerFlags
+	cmd := authenticatedCommand(env, nil, &cobra.Command{
+		Use: "provider", Short: "Print or change the identity provider of user accounts",
+		Long: `Print the OpenID Connect issuer with which user accounts sign in, or change it with flags. It can
+sign in as every user account of every organization. A federation has an issuer of its own.
+` + providerChangeHelp,
+		Example: "  pemba iam admin provider --issuer https://sso.example.com --client-id pemba --name-claim email",
+	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
+		if provider.isChanged() || provider.cmd.Flags().Changed("max-login-age") {
+			return provider.update(ctx, env.IO, s, "")
 		}
-		reply, err := providerOf(ctx, s, r)
+		reply, err := providerOf(ctx, s, &iamv1.GetIdentityProviderRequest{})
 		if err != nil {
 			return err
 		}
-		p := reply.GetIdentityProvider()
-		return printFields(env.IO, p, "issuer", p.GetIssuer(), "client_ids", strings.Join(p.GetClientIds(), " "), "name_claim", p.GetNameClaim(),
-			"groups_claim", p.GetGroupsClaim(), "trust_email", yesIfSet(p.GetTrustEmail()), "max_login_age", loginAgeText(p.GetMaxLoginAge()),
-			"console_client_id", p.GetConsoleClientId(), "console_client_secret", yesIfSet(reply.GetHasConsoleClientSecret()))
+		return printMessages(env.IO, reply)
 	})
-	return addFederationFlag(cmd, &r.FederationId)
+	provider.addUpdate(cmd)
+	addMaxLoginAge(cmd, &provider.maxAge, "10m to 744h")
+	return cmd
 }
 
 func providerOf(ctx context.Context, s *cli.Servers, r *iamv1.GetIdentityProviderRequest) (*iamv1.GetIdentityProviderResponse, error) {
 	reply, err := newAdmin(s).GetIdentityProvider(ctx, r)
 	return reply, explainMissingIAM(err)
-}
-
-func newProviderSetCommand(env *cli.Env) *cobra.Command {
-	var federation string
-	var provider providerFlags
-	var maxAge time.Duration
-	cmd := authenticatedCommand(env, nil, &cobra.Command{
-		Use: "set --issuer URL --client-id ID", Short: "Set the identity provider of a federation or of user accounts",
-		Long: `Set the OpenID Connect issuer with which users sign in. The issuer can sign in as each of
-them, so the caller needs the right to act as all users of the federation. For user
-accounts, the caller must be an owner of the first organization. Logins with another
-issuer end. The console's client secret stays unless the issuer or that client changes.`,
-	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
-		r, err := provider.request(env.IO)
-		if err != nil {
-			return err
-		}
-		r.IdentityProvider.MaxLoginAge = loginAge(maxAge)
-		reply, err := setProvider(ctx, s, federation, r)
-		return printChange(env.IO, reply, err)
-	})
-	provider.add(cmd)
-	cmd.Flags().BoolVar(&provider.noSecret, "no-console-client-secret", false, "remove the secret of the console's client")
-	cmd.MarkFlagsMutuallyExclusive("console-client-secret-file", "no-console-client-secret")
-	addMaxLoginAge(cmd, &maxAge, "10m to 744h; only for user accounts")
-	return requireFlags(addFederationFlag(cmd, &federation), "issuer", "client-id")
-}
-
-func newProviderRemoveCommand(env *cli.Env) *cobra.Command {
-	var federation string
-	cmd := authenticatedCommand(env, nil, &cobra.Command{
-		Use: "remove", Short: "Remove the identity provider of a federation or of user accounts, and end their logins",
-	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
-		reply, err := setProvider(ctx, s, federation, &iamv1.SetIdentityProviderRequest{})
-		return printChange(env.IO, reply, err)
-	})
-	return addFederationFlag(cmd, &federation)
 }
 
 func addMaxLoginAge(cmd *cobra.Command, age *time.Duration, limits string) {
@@ -116,10 +80,16 @@ type providerFlags struct {
 	consoleClient string
 	secretFile    string
 	noSecret      bool
+
+	// maxAge is set only for user accounts. The maximum age of a federation's logins is a field of the federation.
+	maxAge time.Duration
+
+	cmd *cobra.Command
 }
 
 func (f *providerFlags) add(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.issuer, "issuer", "", "address of the OpenID Connect issuer, exactly as it names itself")
+	f.cmd = cmd
+	cmd.Flags().StringVar(&f.issuer, "issuer", "", "`URL` of the OpenID Connect issuer, exactly as it names itself")
 	cmd.Flags().StringSliceVar(&f.clients, "client-id", nil, "`IDS` of clients at the issuer whose ID tokens are accepted; \"pemba iam login\" uses the first")
 	cmd.Flags().StringVar(&f.nameClaim, "name-claim", "",
 		"`CLAIM` of ID tokens with the user's name (default: sub); email counts only if the issuer has verified it")
@@ -131,11 +101,64 @@ func (f *providerFlags) add(cmd *cobra.Command) {
 		"`FILE` with the secret of that client, - for standard input; the server stores it encrypted")
 }
 
-// request returns the request that sets the provider. The caller fills in the federation.
-func (f *providerFlags) request(stdio *cli.IO) (*iamv1.SetIdentityProviderRequest, error) {
-	r := &iamv1.SetIdentityProviderRequest{IdentityProvider: &iamv1.IdentityProvider{
-		Issuer: f.issuer, ClientIds: f.clients, NameClaim: f.nameClaim, GroupsClaim: f.groupsClaim, TrustEmail: f.trustEmail, ConsoleClientId: f.consoleClient,
-	}}
+// addUpdate adds the flags of a command that changes an existing provider.
+func (f *providerFlags) addUpdate(cmd *cobra.Command) {
+	f.add(cmd)
+	cmd.Flags().BoolVar(&f.noSecret, "no-console-client-secret", false, "remove the secret of the console's client")
+	cmd.MarkFlagsMutuallyExclusive("console-client-secret-file", "no-console-client-secret")
+}
+
+// isChanged reports whether one of the flags of addUpdate was given.
+func (f *providerFlags) isChanged() bool {
+	return slices.ContainsFunc([]string{
+		"issuer", "client-id", "name-claim", "groups-claim", "trust-email", "console-client-id", "console-client-secret-file", "no-console-client-secret",
+	}, f.cmd.Flags().Changed)
+}
+
+// update changes the provider of a federation, or that of user accounts if federation is empty.
+func (f *providerFlags) update(ctx context.Context, stdio *cli.IO, s *cli.Servers, federation string) error {
+	current, err := providerOf(ctx, s, &iamv1.GetIdentityProviderRequest{FederationId: federation})
+	if err != nil && (f.issuer == "" || failover.Reason(err) != apierr.NoIdentityProvider) {
+		return err
+	}
+	r, err := f.request(stdio, current.GetIdentityProvider())
+	if err != nil {
+		return err
+	}
+	if federation != "" {
+		r.IdentityProvider.MaxLoginAge = nil
+	}
+	reply, err := setProvider(ctx, s, federation, r)
+	return printChange(stdio, reply, err)
+}
+
+// request returns the request that applies the given flags to the provider p, which may be nil. It modifies p.
+// The caller fills in the federation.
+func (f *providerFlags) request(stdio *cli.IO, p *iamv1.IdentityProvider) (*iamv1.SetIdentityProviderRequest, error) {
+	switch {
+	case f.issuer == "none":
+		p = &iamv1.IdentityProvider{}
+	case f.issuer != "" && f.issuer != p.GetIssuer():
+		// Settings such as --trust-email were chosen for the old issuer, and may be unsafe for the new one.
+		p = &iamv1.IdentityProvider{Issuer: f.issuer}
+	}
+	f.cmd.Flags().Visit(func(flag *pflag.Flag) {
+		switch flag.Name {
+		case "client-id":
+			p.ClientIds = f.clients
+		case "name-claim":
+			p.NameClaim = f.nameClaim
+		case "groups-claim":
+			p.GroupsClaim = f.groupsClaim
+		case "trust-email":
+			p.TrustEmail = f.trustEmail
+		case "console-client-id":
+			p.ConsoleClientId = f.consoleClient
+		case "max-login-age":
+			p.MaxLoginAge = loginAge(f.maxAge)
+		}
+	})
+	r := &iamv1.SetIdentityProviderRequest{IdentityProvider: p}
 	if f.noSecret {
 		// An empty secret removes the stored secret, whereas nil keeps it.
 		r.ConsoleClientSecret = new(string)

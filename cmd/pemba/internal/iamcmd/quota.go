@@ -16,7 +16,7 @@ import (
 )
 
 func newQuotaCommand(env *cli.Env) *cobra.Command {
-	return resourceGroup("quota", "Limit how many resources clouds and organizations contain", newQuotaListCommand(env), newQuotaSetCommand(env))
+	return resourceGroup("quota", "Show the quotas of clouds and organizations; \"pemba iam admin quota\" sets them", newQuotaListCommand(env))
 }
 
 var newQuotas = quotapb.NewQuotaLimitServiceClient
@@ -76,14 +76,14 @@ func numberText(n *wrapperspb.DoubleValue, absent string) string {
 
 func newQuotaSetCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{resourceArg, textArg("QUOTA"), textArg("LIMIT")}, &cobra.Command{
-		Use: "set", Short: "Limit how many resources a cloud or an organization contains",
+		Use: "quota", Short: "Limit how many resources a cloud or an organization contains",
 		Long: `Limit how many resources of a kind a cloud or an organization contains. "none" removes the
 limit. If there are more resources than the limit allows, they stay, but no others can be
 created. Only operators, the owners of the first organization, may do this.
 
 The quota resource-manager.memory.size limits the memory of an organization, in bytes, as
 "pemba tenant limit" does for a tenant.`,
-		Example: "  pemba iam quota set cloud/acme/shop iam.serviceAccounts.count 100",
+		Example: "  pemba iam admin quota cloud/acme/shop iam.serviceAccounts.count 100",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		resource, err := parseResource(args[0])
 		if err != nil {

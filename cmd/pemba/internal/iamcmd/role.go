@@ -11,52 +11,25 @@ import (
 
 func newRoleCommand(env *cli.Env) *cobra.Command {
 	return resourceGroup("role", "Manage roles: predefined roles of the catalogue, and custom roles",
-		newRoleListCommand(env), newRoleGetCommand(env), newRoleCreateCommand(env), newRoleUpdateCommand(env), newRoleDeleteCommand(env))
+		newRoleListCommand(env), newRoleCreateCommand(env), newRoleUpdateCommand(env), newRoleDeleteCommand(env))
 }
 
 func newRoleListCommand(env *cli.Env) *cobra.Command {
 	r := &iamv1.ListRolesRequest{PageSize: pageSize}
-	cmd := authenticatedCommand(env, nil, &cobra.Command{
-		Use: "list", Short: "List the predefined roles and the custom roles of the caller's organizations",
-	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
+	cmd := authenticatedCommand(env, arguments{organizationArg.optional()}, &cobra.Command{
+		Use: "list", Short: "List the custom roles of an organization, or all roles",
+		Long: `List the custom roles of an organization. Without ORGANIZATION, list the predefined roles and
+the custom roles of your organizations. "pemba iam get role/NAME" prints the permissions of one.`,
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		r.OrganizationId = optionalArg(args)
 		return printRows(env.IO, "ID NAME DESCRIPTION", func(token string) ([]*iamv1.Role, string, error) {
 			r.PageToken = token
 			reply, err := newAdmin(s).ListRoles(ctx, r)
 			return reply.GetRoles(), reply.GetNextPageToken(), err
 		}, func(m *iamv1.Role) []string { return []string{m.GetId(), m.GetName(), m.GetDescription()} })
 	})
-	organizationArg.addFlag(cmd, &r.OrganizationId, "organization", "only custom roles of this %s")
 	cmd.Flags().BoolVar(&r.Shipped, "shipped", false, "only predefined roles")
 	return cmd
-}
-
-func newRoleGetCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, arguments{roleArg}, &cobra.Command{
-		Use: "get", Short: "Print a role with its permissions", Example: "  pemba iam role get compute.editor",
-	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		reply, err := newAdmin(s).GetRole(ctx, &iamv1.GetRoleRequest{RoleId: args[0]})
-		if err != nil {
-			return err
-		}
-		return printRole(env.IO, reply.GetRole())
-	})
-}
-
-func printRole(stdio *cli.IO, m *iamv1.Role) error {
-	pairs := []string{
-		"id", m.GetId(), "name", m.GetName(), "organization", m.GetOrganizationId(), "description", m.GetDescription(),
-		"created", timeText(m.GetCreatedAt()),
-	}
-	for _, kind := range m.GetKinds() {
-		pairs = append(pairs, "grantable on", kind)
-	}
-	for _, id := range m.GetIncludedRoleIds() {
-		pairs = append(pairs, "includes", id)
-	}
-	for _, p := range m.GetPermissions() {
-		pairs = append(pairs, "permits", p)
-	}
-	return printFields(stdio, m, pairs...)
 }
 
 func newRoleCreateCommand(env *cli.Env) *cobra.Command {

@@ -3,8 +3,8 @@ package iamcmd
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -14,26 +14,22 @@ import (
 )
 
 func newScopeCommand(env *cli.Env) *cobra.Command {
-	return resourceGroup("scope", "Let service accounts use their IAM tokens in place of a server key",
-		newScopeListCommand(env), newScopeSetCommand(env), newScopeRemoveCommand(env))
+	return resourceGroup("scope", "Let service accounts use their IAM tokens in place of a server key", newScopeListCommand(env), newScopeSetCommand(env))
 }
 
 func newScopeListCommand(env *cli.Env) *cobra.Command {
-	request := &iamv1.ListAccountScopesRequest{}
-	cmd := authenticatedCommand(env, nil, &cobra.Command{
-		Use: "list", Short: "List the service accounts that have scopes", Example: "  pemba iam scope list",
-	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
+	return authenticatedCommand(env, arguments{organizationArg.optional()}, &cobra.Command{
+		Use: "list", Short: "List the service accounts that have scopes; only operators may omit the organization",
+		Example: "  pemba iam admin scope list",
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		return printRows(env.IO, "ACCOUNT NAME SCOPES TENANTS", func(token string) ([]*iamv1.AccountScopes, string, error) {
-			request.PageToken = token
-			r, err := newAdmin(s).ListAccountScopes(ctx, request)
+			r, err := newAdmin(s).ListAccountScopes(ctx, &iamv1.ListAccountScopesRequest{OrganizationId: optionalArg(args), PageToken: token})
 			return r.GetAccounts(), r.GetNextPageToken(), err
 		}, func(a *iamv1.AccountScopes) []string {
 			tenants := cmp.Or(strings.Join(a.GetTenants(), ","), "-")
 			return []string{"serviceAccount:" + a.GetServiceAccountId(), a.GetName(), strings.Join(a.GetScopes(), ","), tenants}
 		})
 	})
-	organizationArg.addFlag(cmd, &request.OrganizationId, "organization", "list only the accounts of this %s; required unless you are an operator")
-	return cmd
 }
 
 func newScopeSetCommand(env *cli.Env) *cobra.Command {
@@ -49,25 +45,16 @@ Only operators, the owners of the first organization, may do this. Afterwards, o
 can create credentials for the account or act as it. The command lists the credentials
 that exist already, and the resources that run as the account. Delete those that you do
 not know.`,
-		Example: "  pemba iam scope set serviceAccount:docs --may check,write --tenants docs",
+		Example: "  pemba iam admin scope set serviceAccount:docs --may check,write --tenants docs",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		if len(request.GetScopes()) == 0 {
-			return errors.New(`--may is missing; name the scopes, or use "pemba iam scope remove"`)
+		if slices.Equal(request.GetScopes(), []string{"none"}) {
+			request.Scopes = nil
 		}
 		return setScopes(ctx, env.IO, s, args[0], request)
 	})
-	cmd.Flags().StringSliceVar(&request.Scopes, "may", nil, "`SCOPES` of the account: some of check,read,write,schema,watch,tenant,audit")
+	cmd.Flags().StringSliceVar(&request.Scopes, "may", nil, "`SCOPES` of the account: some of check,read,write,schema,watch,tenant,audit; or none")
 	cmd.Flags().StringSliceVar(&request.Tenants, "tenants", nil, "`TENANTS` in which the scopes apply, by name (default none)")
-	return cmd
-}
-
-func newScopeRemoveCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, arguments{accountArg}, &cobra.Command{
-		Use: "remove", Short: "Take all scopes away from a service account",
-		Example: "  pemba iam scope remove serviceAccount:docs",
-	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		return setScopes(ctx, env.IO, s, args[0], &iamv1.SetAccountScopesRequest{})
-	})
+	return requireFlags(cmd, "may")
 }
 
 // setScopes sends request for a service account, and prints the account's credentials.

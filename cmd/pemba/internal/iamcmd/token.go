@@ -20,10 +20,10 @@ func newTokenCommand(env *cli.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "token", Short: "Create or revoke an IAM token",
 		Long: `Create an IAM token for the service account of --iam-key-file and print it. It is valid
-for up to 12 hours. --for creates one for another service account, which requires the
-permission iam.serviceAccounts.createToken on that account.`,
+for up to 12 hours. --account creates one for another service account, which requires
+the permission iam.serviceAccounts.createToken on that account.`,
 		Example: `  export PEMBA_IAM_TOKEN=$(pemba iam token --iam-key-file owner.json)
-  pemba iam token --for ci`,
+  pemba iam token --account ci`,
 		Args: cli.ExactArgs(0),
 	}
 	id := addIdentityFlags(env, cmd)
@@ -38,7 +38,7 @@ permission iam.serviceAccounts.createToken on that account.`,
 		}
 		return explainMissingIAM(printToken(env.IO, created, err))
 	})
-	accountArg.addFlag(cmd, &account, "for", "the service %s that gets the token")
+	accountArg.addFlag(cmd, &account, "account", "the service %s that gets the token")
 	cmd.AddCommand(newTokenRevokeCommand(env))
 	return cmd
 }
@@ -48,9 +48,9 @@ func printToken(stdio *cli.IO, created *iampb.CreateIamTokenResponse, err error)
 	case err != nil:
 		return err
 	case stdio.JSON:
-		return cli.PrintSparseMessage(stdio.Out, created)
+		return cli.PrintSparseMessage(stdio.Data(), created)
 	}
-	_, err = fmt.Fprintln(stdio.Out, created.GetIamToken())
+	_, err = fmt.Fprintln(stdio.Data(), created.GetIamToken())
 	return err
 }
 
@@ -97,14 +97,6 @@ func checkToken(text string) (string, error) {
 		return "", errors.New("the IAM token contains spaces or other characters that a token cannot have; \"pemba iam token\" prints a valid one")
 	}
 	return token, nil
-}
-
-// readToken replaces the value of a flag with the result of tokenArgument, unless the value is empty.
-func readToken(stdio *cli.IO, flag *string) (err error) {
-	if *flag != "" {
-		*flag, err = tokenArgument(stdio, *flag)
-	}
-	return err
 }
 
 // unixText formats a time in Unix seconds. It returns "" for 0.

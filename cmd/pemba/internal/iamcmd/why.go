@@ -3,6 +3,7 @@ package iamcmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"text/tabwriter"
@@ -10,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/iam/iamfile"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/failover"
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
@@ -28,28 +30,38 @@ func grantCells(g *iamv1.Grant) []string {
 	return []string{g.GetAccessBinding().GetRoleId(), holderText(g.GetAccessBinding()), resourceText(g.GetResource())}
 }
 
+// questionArguments are the arguments of "pemba iam why".
+var questionArguments = arguments{resourcePathArg, permissionArg, subjectArg.optional()}
+
+// whyOptions holds the flags of "pemba iam why".
+type whyOptions struct {
+	token, line string
+	identity    identityOptions
+}
+
 func newWhyCommand(env *cli.Env) *cobra.Command {
-	o := &authorizeOptions{}
-	var line string
+	o := &whyOptions{}
 	cmd := &cobra.Command{
-		Use: "why", Short: "Print the access bindings that give a subject a permission or a role",
-		Long: `Print every access binding that gives a subject a permission or a role on a resource,
-nearest first: the role, the subject and the resource of the binding. Without SUBJECT, it
-is the caller; system:allUsers is an anonymous caller. If a resource is not registered,
-add its parents. The exit status is 1 if there is no such access binding. If you may list
-the access bindings of the resource, it then names the smallest roles that would allow it.
+		Use: "why", Short: "Check whether a caller has a permission or a role on a resource, and say why",
+		Long: `Check whether a subject has a permission or a role on a resource. It prints allowed with the
+access bindings that allow it, nearest first, or denied with the smallest roles that would.
+Without SUBJECT, it is you; system:allUsers is an anonymous caller. If a resource is not
+registered, add its parents. The exit status is 0 if allowed, 1 if denied, and 2 on an error,
+such as a revoked token.
+
+With --token, or if you are not signed in to the IAM, it asks as your services do, and prints
+one access binding. If the server requires keys, it then needs one, like "pemba check".
 
 --line explains a line of a decision log instead, at the revision and the time of that
-decision. This works within the history retention.
-
-With --token, it explains the answer that a service gets for this IAM token or API key,
-including the scopes of the key. If the server requires keys, it then needs one.`,
+decision. This works within the history retention.`,
 		Example: `  pemba iam why folder/acme/shop/production compute.instances.start serviceAccount:ci
   pemba iam why compute.disk/d1,folder/acme/shop/production compute.disks.get --token "$TOKEN"
   pemba iam why --line "$(tail -n 1 decisions.log)"`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			switch {
-			case line == "":
+			case o.token != "" && len(args) == 3:
+				return cli.UsageError(cmd, "use only one of SUBJECT and --token")
+			case o.line == "":
 				return betweenArgs(2, 3)(cmd, args)
 			case len(args) > 0:
 				return cli.UsageError(cmd, "--line has the question, so omit the arguments; put the line in single quotes")
@@ -62,55 +74,81 @@ including the scopes of the key. If the server requires keys, it then needs one.
 		if err := o.identity.resolver(ctx, env).commandLine(cmd, questionArguments, args); err != nil {
 			return err
 		}
-		if line != "" {
-			return o.identity.call(ctx, env, func(ctx context.Context, s *cli.Servers) error { return runWhyLine(ctx, env.IO, s, line) })
+		if o.line != "" {
+			return o.identity.call(ctx, env, func(ctx context.Context, s *cli.Servers) error { return runWhyLine(ctx, env.IO, s, o.line) })
 		}
-		if o.token != "" {
-			return o.run(ctx, env.IO, s, args, &iamv1.AuthorizeRequest{Explain: true, Consistency: cli.Latest()})
-		}
-		return o.identity.call(ctx, env, func(ctx context.Context, s *cli.Servers) error { return runWhy(ctx, env.IO, s, args) })
+		return o.run(ctx, env, s, args)
 	})
 	o.identity.add(cmd)
-	cmd.Flags().StringVar(&line, "line", "", "explain the decision in this `LINE` of a decision log; \"-\" reads it from standard input")
-	cmd.Flags().StringVar(&o.token, "token", "", "IAM `TOKEN` or API key to ask about; \"-\" reads it from standard input")
+	cmd.Flags().StringVar(&o.line, "line", "", "explain the decision in this `LINE` of a decision log; \"-\" reads it from standard input")
+	addTokenFlag(cmd, &o.token)
 	return cmd
 }
 
-// runWhy asks about the first resource in args[0] that the IAM knows. The others inherit all access from it.
-func runWhy(ctx context.Context, stdio *cli.IO, s *cli.Servers, args []string) error {
-	subject, err := optionalSubject(args[2:])
-	if err != nil {
-		return err
+// run answers the question in args. The connections s send the key of the server.
+func (o *whyOptions) run(ctx context.Context, env *cli.Env, s *cli.Servers, args []string) error {
+	ask := func(subject *iamv1.Subject) (reply *iamv1.WhyResponse, err error) {
+		err = o.identity.call(ctx, env, func(ctx context.Context, s *cli.Servers) error {
+			reply, err = askWhy(ctx, s, args[0], args[1], subject)
+			return err
+		})
+		return reply, err
 	}
-	var reply *iamv1.WhyResponse
-	for text := range strings.SplitSeq(args[0], ",") {
-		request := &iamv1.WhyRequest{Permission: args[1], Subject: subject}
-		request.Resource, err = parseResource(text)
+	if o.token == "" {
+		subject, err := optionalSubject(args[2:])
 		if err != nil {
 			return err
+		}
+		reply, err := ask(subject)
+		if err == nil {
+			return printDecision(env.IO, reply, denialText(reply))
+		}
+		if subject == nil || !errors.Is(err, errNoIdentity) {
+			return err
+		}
+	}
+	return runAuthorize(ctx, env.IO, s, args, o.token, func(subject *iamv1.Subject) map[string]string {
+		// Services learn no names. Whoever may not ask the IAM for them gets the decision with IDs.
+		reply, _ := ask(subject)
+		return reply.GetNames()
+	})
+}
+
+// askWhy asks about the first resource in path that the IAM knows. The others inherit all access from it.
+func askWhy(ctx context.Context, s *cli.Servers, path, permission string, subject *iamv1.Subject) (reply *iamv1.WhyResponse, err error) {
+	for text := range strings.SplitSeq(path, ",") {
+		request := &iamv1.WhyRequest{Permission: permission, Subject: subject}
+		request.Resource, err = parseResource(text)
+		if err != nil {
+			return nil, err
 		}
 		reply, err = newAdmin(s).Why(ctx, request)
 		if failover.Reason(err) != apierr.ResourceNotFound {
 			break
 		}
 	}
-	if err != nil {
-		return err
-	}
-	return printWhy(stdio, reply)
+	return reply, err
 }
 
-// printWhy prints the access bindings that grant a permission. If there are none, it returns an error
-// that sets the exit status to 1.
-func printWhy(stdio *cli.IO, r *iamv1.WhyResponse) error {
+// printDecision prints a decision, followed by the text denial if it is one, and by the access bindings. After a denial, it
+// returns an error that sets the exit status to 1.
+func printDecision(stdio *cli.IO, r *iamv1.WhyResponse, denial string) error {
 	var err error
-	switch {
-	case stdio.JSON:
-		err = cli.PrintMessage(stdio.Out, r)
-	case !r.GetAllowed():
-		_, err = fmt.Fprintln(stdio.Out, denialText(r.GetSmallestRoles()))
-	default:
-		err = printGrants(stdio, r.GetGrants())
+	if stdio.JSON {
+		err = cli.PrintMessage(stdio.Data(), r)
+	} else {
+		w := tabwriter.NewWriter(stdio.Out, 0, 0, 2, ' ', 0)
+		if r.GetAllowed() {
+			fmt.Fprintln(w, "allowed")
+		} else {
+			fmt.Fprintln(w, "denied\n"+denial)
+		}
+		for _, g := range r.GetGrants() {
+			b := g.GetAccessBinding()
+			holder := iamfile.WithExpiry(withName(r, subjectText(b.GetSubject())), expiryNanos(b.GetExpiresAt()))
+			fmt.Fprintf(w, "%s\tto %s\ton %s\n", withName(r, b.GetRoleId()), holder, withName(r, resourceText(g.GetResource())))
+		}
+		err = w.Flush()
 	}
 	if err == nil && !r.GetAllowed() {
 		err = cli.ExitStatus(cli.ExitNo)
@@ -118,13 +156,12 @@ func printWhy(stdio *cli.IO, r *iamv1.WhyResponse) error {
 	return err
 }
 
-func printGrants(stdio *cli.IO, grants []*iamv1.Grant) error {
-	w := tabwriter.NewWriter(stdio.Out, 0, 0, 2, ' ', 0)
-	for _, g := range grants {
-		cells := grantCells(g)
-		fmt.Fprintf(w, "%s\tto %s\ton %s\n", cells[0], cells[1], cells[2])
+// withName returns a subject, a resource or a role, followed by its name if r has one.
+func withName(r *iamv1.WhyResponse, text string) string {
+	if name := r.GetNames()[text]; name != "" {
+		return text + " (" + cli.Escape(name, "") + ")"
 	}
-	return w.Flush()
+	return text
 }
 
 func newWhoCommand(env *cli.Env) *cobra.Command {
@@ -145,10 +182,10 @@ permission or role.`,
 				return r.GetGrants(), r.GetNextPageToken(), err
 			}, namedGrantCells)
 		}
-		return printRows(env.IO, "", func(token string) ([]*iamv1.Subject, string, error) {
+		return printRows(env.IO, "", func(token string) ([]*iamv1.NamedSubject, string, error) {
 			r, err := newAdmin(s).Who(ctx, &iamv1.WhoRequest{Resource: resource, Permission: args[1], PageSize: pageSize, PageToken: token})
 			return r.GetSubjects(), r.GetNextPageToken(), err
-		}, func(subject *iamv1.Subject) []string { return []string{subjectText(subject)} })
+		}, func(n *iamv1.NamedSubject) []string { return []string{subjectText(n.GetSubject()), n.GetName()} })
 	})
 }
 
@@ -165,12 +202,12 @@ With --kind and --permission, print the registered resources of that kind in RES
 which the subject has the permission.`,
 		Example: `  pemba iam what
   pemba iam what folder/acme/shop/production userAccount:ann@example.com
-  pemba iam what folder/acme/shop/production --permissions --prefix compute.instances.
+  pemba iam what folder/acme/shop/production --effective --prefix compute.instances.
   pemba iam what organization/acme userAccount:ann@example.com --kind compute.instance --permission compute.instances.start`,
 	}
-	cmd.Flags().BoolVar(&permissions, "permissions", false, "print your permissions on the resource and everything below it, instead of roles")
+	cmd.Flags().BoolVar(&permissions, "effective", false, "print your permissions on the resource and everything below it, instead of roles")
 	cmd.Flags().StringVar(&prefix, "prefix", "", "only those that begin with this `TEXT`")
-	cli.OnlyWith(cmd, cli.Setting{Flag: "permissions"}, "prefix")
+	cli.OnlyWith(cmd, cli.Setting{Flag: "effective"}, "prefix")
 	cmd.Flags().StringVar(&kind, "kind", "", "print the resources of this `KIND` on which the subject has --permission")
 	permissionArg.addFlag(cmd, &permission, "permission", "the %s or role")
 	cli.OnlyWith(cmd, cli.Setting{Flag: "kind"}, "permission")
@@ -178,10 +215,10 @@ which the subject has the permission.`,
 	return authenticatedCommand(env, takes, cmd, func(ctx context.Context, s *cli.Servers, args []string) error {
 		listsResources := cmd.Flags().Changed("kind") || cmd.Flags().Changed("permission")
 		if listsResources && (kind == "" || permission == "" || permissions || len(args) == 0) {
-			return cli.UsageError(cmd, "a list of resources needs RESOURCE, --kind and --permission, and takes no --permissions")
+			return cli.UsageError(cmd, "a list of resources needs RESOURCE, --kind and --permission, and takes no --effective")
 		}
 		if permissions && len(args) != 1 {
-			return cli.UsageError(cmd, "--permissions prints your own permissions, so it needs RESOURCE and takes no SUBJECT")
+			return cli.UsageError(cmd, "--effective prints your own permissions, so it needs RESOURCE and takes no SUBJECT")
 		}
 		if len(args) == 0 {
 			return printRows(env.IO, namedGrantColumns, func(token string) ([]*iamv1.NamedGrant, string, error) {

@@ -2,20 +2,16 @@ package iamcmd
 
 import (
 	"context"
-	"strings"
 
 	"github.com/spf13/cobra"
 	oidcpb "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1/workload/oidc"
-	"google.golang.org/protobuf/types/known/fieldmaskpb"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 )
 
 func newWorkloadFederationCommand(env *cli.Env) *cobra.Command {
 	return resourceGroup("workload-federation", "Manage workload identity federations, which trust the ID tokens of CI jobs and pods",
-		newWorkloadFederationListCommand(env), newWorkloadFederationGetCommand(env), newWorkloadFederationCreateCommand(env), newWorkloadFederationUpdateCommand(env),
-		newWorkloadFederationSwitchCommand(env, "enable", "Enable a workload identity federation", false),
-		newWorkloadFederationSwitchCommand(env, "disable", "Disable a workload identity federation and invalidate the tokens that were created with it", true),
+		newWorkloadFederationListCommand(env), newWorkloadFederationCreateCommand(env), newWorkloadFederationUpdateCommand(env),
 		newWorkloadFederationDeleteCommand(env))
 }
 
@@ -40,24 +36,11 @@ func workloadFederationStatus(f *oidcpb.Federation) string {
 	return "disabled"
 }
 
-func newWorkloadFederationGetCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, arguments{workloadFederationArg}, &cobra.Command{Use: "get", Short: "Print a workload identity federation"},
-		func(ctx context.Context, s *cli.Servers, args []string) error {
-			f, err := newWorkloadFederations(s).Get(ctx, &oidcpb.GetFederationRequest{FederationId: args[0]})
-			if err != nil {
-				return err
-			}
-			return printFields(env.IO, f, "id", f.GetId(), "name", f.GetName(), "folder", f.GetFolderId(), "status", workloadFederationStatus(f),
-				"issuer", f.GetIssuer(), "keys", f.GetJwksUrl(), "audiences", strings.Join(f.GetAudiences(), ","),
-				"description", f.GetDescription(), "labels", labelsText(f.GetLabels()), "created", timeText(f.GetCreatedAt()))
-		})
-}
-
 func newWorkloadFederationCreateCommand(env *cli.Env) *cobra.Command {
 	var meta metadataFlags
 	var r oidcpb.CreateFederationRequest
 	cmd := authenticatedCommand(env, arguments{textArg("NAME")}, &cobra.Command{
-		Use:   "create --folder FOLDER --issuer URL --jwks-url URL --audiences AUDIENCE,...",
+		Use:   "create --folder FOLDER --issuer URL --jwks-url URL --audiences AUDIENCES",
 		Short: "Create a workload identity federation; print its ID",
 		Long: `Create a workload identity federation; print its ID. It accepts the ID tokens that the
 issuer signs for one of the audiences. No workload can use it until "pemba iam
@@ -81,7 +64,7 @@ federated-credential create" links a workload to a service account.`,
 
 func addKeysAndAudiences(cmd *cobra.Command, keys *string, audiences *[]string) {
 	cmd.Flags().StringVar(keys, "jwks-url", "", "`URL` of the issuer's keys, \"jwks_uri\" in its OpenID configuration")
-	cmd.Flags().StringSliceVar(audiences, "audiences", nil, "accepted audiences; a token must have one of them in the claim \"aud\"")
+	cmd.Flags().StringSliceVar(audiences, "audiences", nil, "accepted `AUDIENCES`; a token must have one of them in the claim \"aud\"")
 }
 
 func newWorkloadFederationUpdateCommand(env *cli.Env) *cobra.Command {
@@ -89,10 +72,10 @@ func newWorkloadFederationUpdateCommand(env *cli.Env) *cobra.Command {
 	var r oidcpb.UpdateFederationRequest
 	cmd := authenticatedCommand(env, arguments{workloadFederationArg}, &cobra.Command{
 		Use: "update", Short: "Update a workload identity federation",
-		Long: `Update a workload identity federation. To change the keys or to add an audience, you must
-be allowed to act as every service account that is linked to it.`,
+		Long: `Update a workload identity federation. To change the keys, add an audience or enable it,
+you must be allowed to act as every service account that is linked to it.`,
 	}, func(ctx context.Context, s *cli.Servers, args []string) (err error) {
-		r.UpdateMask, err = meta.mask("jwks-url", "audiences")
+		r.UpdateMask, err = meta.mask("jwks-url", "audiences", "disabled")
 		if err != nil {
 			return err
 		}
@@ -104,18 +87,9 @@ be allowed to act as every service account that is linked to it.`,
 		return printOperation(env.IO, op, err)
 	})
 	meta.addUpdate(cmd)
+	cmd.Flags().BoolVar(&r.Disabled, "disabled", false, "refuse its workloads, and invalidate their IAM tokens for good; --disabled=false enables it again")
 	addKeysAndAudiences(cmd, &r.JwksUrl, &r.Audiences)
 	return cmd
-}
-
-// newWorkloadFederationSwitchCommand returns "workload-federation enable" or "workload-federation disable".
-func newWorkloadFederationSwitchCommand(env *cli.Env, verb, short string, disabled bool) *cobra.Command {
-	return authenticatedCommand(env, arguments{workloadFederationArg}, &cobra.Command{Use: verb, Short: short},
-		func(ctx context.Context, s *cli.Servers, args []string) error {
-			op, err := callOperation(ctx, s, "updating the federation", newWorkloadFederations, oidcpb.FederationServiceClient.Update,
-				&oidcpb.UpdateFederationRequest{FederationId: args[0], Disabled: disabled, UpdateMask: &fieldmaskpb.FieldMask{Paths: []string{"disabled"}}})
-			return printOperation(env.IO, op, err)
-		})
 }
 
 func newWorkloadFederationDeleteCommand(env *cli.Env) *cobra.Command {

@@ -61,7 +61,7 @@ lost. It contains all changes, and the calls that this node refused.`,
 	f.Var(&o.until, "until", "only records before this `TIME`")
 	f.StringVar(&o.caller, "caller", "", "only records of this `CALLER`: the name of a key or certificate, or an IAM subject")
 	f.StringVar(&o.object, "object", "", "only changes of tuples with this object or subject, `TYPE:ID`")
-	f.StringVar(&o.tenant, "tenant", "", "only records of this tenant; _iam has the IAM data, _pemba the members (default: all)")
+	f.StringVar(&o.tenant, "tenant", "", "only records of the tenant with this `NAME`; _iam has the IAM data, _pemba the members (default: all)")
 	f.StringVar(&o.startToken, "from", "", "only records after this `TOKEN`")
 	f.BoolVar(&o.follow, "follow", false, "print new records as they are written, until Ctrl-C")
 	f.StringVar(&o.dir, "data-dir", "", "read the data `DIRECTORY` of a node that does not run, instead of asking a server")

@@ -58,7 +58,7 @@ case, restore the copy.`,
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&dir, "data-dir", "./pemba-data", "data directory of the node")
+	f.StringVar(&dir, "data-dir", "./pemba-data", "data `DIRECTORY` of the node")
 	f.StringVar(&id, "node-id", "n1", "ID of the node")
 	f.BoolVar(&yes, "yes", false, "confirm")
 	f.BoolVar(&stdio.JSON, "json", false, "print JSON")

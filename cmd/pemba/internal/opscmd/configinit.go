@@ -15,7 +15,7 @@ import (
 func newConfigInitCommand(stdio *cli.IO) *cobra.Command {
 	var config clusterconfig.Config
 	cmd := &cobra.Command{
-		Use:   "init --nodes HOST,HOST,HOST --out DIR",
+		Use:   "init --hosts HOST,HOST,HOST --out DIR",
 		Short: "Write the certificates, keys and configurations of a new cluster",
 		Long: `Write all files of a secured cluster: a certificate authority, a first key that may do
 everything, and a directory for each node with its certificate and configuration. Then
@@ -25,13 +25,13 @@ with the authority's key, any machine can join the cluster.
 A node uses the ports 50051 for clients, 7070 for other nodes and 9464 for metrics. With
 HOST:PORT, it uses PORT and the next two. Nodes with loopback addresses run on this
 machine, from their directories. "pemba config update" renews certificates and adds nodes.`,
-		Example: `  pemba config init --nodes pemba1.example.com,pemba2.example.com,pemba3.example.com --out cluster
-  pemba config init --nodes 10.0.0.1,10.0.0.2,10.0.0.3 --names pemba.example.com --out cluster
-  pemba config init --nodes 127.0.0.1:50051,127.0.0.1:50061,127.0.0.1:50071 --out cluster`,
+		Example: `  pemba config init --hosts pemba1.example.com,pemba2.example.com,pemba3.example.com --out cluster
+  pemba config init --hosts 10.0.0.1,10.0.0.2,10.0.0.3 --names pemba.example.com --out cluster
+  pemba config init --hosts 127.0.0.1:50051,127.0.0.1:50061,127.0.0.1:50071 --out cluster`,
 		Args: cli.ExactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if len(config.Nodes) == 0 || config.Dir == "" {
-				return cli.UsageError(cmd, "--nodes and --out are required")
+				return cli.UsageError(cmd, "--hosts and --out are required")
 			}
 			d, err := clusterconfig.Create(config)
 			if err != nil {
@@ -42,7 +42,7 @@ machine, from their directories. "pemba config update" renews certificates and a
 			return nil
 		},
 	}
-	cmd.Flags().StringSliceVar(&config.Nodes, "nodes", nil, "DNS names or IP addresses of the nodes, `HOST[:PORT],...`")
+	cmd.Flags().StringSliceVar(&config.Nodes, "hosts", nil, "DNS names or IP addresses of the nodes, `HOST[:PORT],...`")
 	cmd.Flags().StringVar(&config.Dir, "out", "", "write the files into this `DIR`")
 	cmd.Flags().StringSliceVar(&config.Names, "names", nil,
 		"further `NAMES` or addresses under which clients reach the nodes, such as that of a load balancer")

@@ -47,7 +47,7 @@ another version of pemba.`,
 		RunE: func(cmd *cobra.Command, args []string) error { return r.run(cmd.Context(), args[0]) },
 	}
 	f := cmd.Flags()
-	f.StringVar(&r.dir, "data-dir", "./pemba-data", "new data directory")
+	f.StringVar(&r.dir, "data-dir", "./pemba-data", "new data `DIRECTORY`")
 	f.StringVar(&r.id, "node-id", "n1", "ID of the node; it cannot change for a data directory")
 	f.BoolVar(&env.JSON, "json", false, "print JSON")
 	r.Add(cmd)

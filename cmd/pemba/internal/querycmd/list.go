@@ -27,7 +27,7 @@ type listOptions struct {
 func (o *listOptions) add(cmd *cobra.Command) {
 	o.contextFlags.add(cmd)
 	o.PageFlags.Add(cmd)
-	cmd.Flags().StringVar(&o.prefix, "prefix", "", "only IDs that begin with this prefix")
+	cmd.Flags().StringVar(&o.prefix, "prefix", "", "only IDs that begin with this `TEXT`")
 	cmd.Flags().BoolVar(&o.count, "count", false, "print only the number of results")
 }
 

@@ -41,22 +41,22 @@ with such a file, and exits with status 1 if anything has changed.
 A review that was cut short, or in which a check failed, says so first and exits with status 4.
 The command needs the scopes read and check, and audit for authors.`,
 		Example: `  pemba review document:salaries
-  pemba review user:mia --permission edit --filter 'directly as' --sort time
+  pemba review user:mia --permission edit --containing 'directly as' --sort time
   pemba review document:salaries --csv > salaries.csv
   pemba review document:salaries --against salaries.csv`,
 		Args: cli.ExactArgs(1),
 	}, r.run)
 	f := cmd.Flags()
 	f.BoolVar(&r.request.AsSubject, "subject", false, "review what the argument has access to, even if it is also an object")
-	f.StringVar(&r.request.Permission, "permission", "", "review only the permission or relation with this `NAME`")
+	f.StringVar(&r.request.Permission, "permission", "", "review only the `PERMISSION` or relation with this name")
 	f.Uint32Var(&r.request.Limit, "limit", 0, "cut the review short after this number of rows (default 250,000)")
 	f.BoolVar(&r.isSummary, "summary", false, "print only the summary")
 	f.BoolVar(&r.isCSV, "csv", false, "print the review as CSV")
 	f.StringVar(&r.against, "against", "", "print what has changed since the review in this CSV `FILE`")
-	f.StringVar(&r.filter, "filter", "", "print only the rows that contain this `TEXT` in a column or a path, in any case")
+	f.StringVar(&r.filter, "containing", "", "print only the rows that contain this `TEXT` in a column or a path, in any case")
 	f.StringVar(&r.sort, "sort", "", "sort the rows by this `COLUMN`: "+strings.Join(reviewColumns, ", "))
 	r.consistency.Add(cmd)
-	for _, flag := range []string{"summary", "filter", "sort"} {
+	for _, flag := range []string{"summary", "containing", "sort"} {
 		cmd.MarkFlagsMutuallyExclusive("csv", "against", flag)
 	}
 	return cmd

@@ -17,7 +17,7 @@ const sourceHelp = urlHelp + `
 No triggers are needed. Each key of FILE, such as doc#viewer@user, owns only the tuples of that
 shape. Expired rows count as absent.
 
-For any other database, --from reads a list of tuples instead. It replaces the tuples of each
+For any other database, --list reads a list of tuples instead. It replaces the tuples of each
 shape in --relation. A truncated list would delete bans, so the last line must count the tuples:
 
   // end of pemba export: 42 tuples`
@@ -33,7 +33,7 @@ or rows that cannot be tuples.
 
 ` + sourceHelp,
 		Example: `  pemba sync diff sync.yaml
-  pemba sync diff --from members.txt --relation 'team#member@user'`,
+  pemba sync diff --list members.txt --relation 'team#member@user'`,
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		comparison, err := source.compare(ctx, env, s, args)
 		if err == nil && len(comparison.Differences)+len(comparison.BadRows) > 0 {
@@ -55,19 +55,19 @@ type sourceFlags struct {
 // add adds the flags to cmd, and makes it require either a file or a list.
 func (f *sourceFlags) add(cmd *cobra.Command) {
 	f.databaseFlags.add(cmd)
-	cmd.Flags().StringVar(&f.from, "from", "", "compare with the list in the file `TUPLES` (\"-\" for standard input) instead of a database")
+	cmd.Flags().StringVar(&f.from, "list", "", "compare with the list of tuples in this `FILE` (\"-\" for standard input) instead of a database")
 	cmd.Flags().StringArrayVar(&f.relations, "relation", nil, "a `SHAPE` of the list's tuples, such as doc#viewer@user; can be repeated")
-	cli.OnlyWith(cmd, cli.Setting{Flag: "from"}, "relation")
+	cli.OnlyWith(cmd, cli.Setting{Flag: "list"}, "relation")
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		switch {
 		case f.from == "":
 			return cli.ExactArgs(1)(cmd, args)
 		case len(args) > 0:
-			return cli.UsageError(cmd, "give either FILE or --from")
+			return cli.UsageError(cmd, "give either FILE or --list")
 		case len(f.relations) == 0:
-			return cli.UsageError(cmd, "--from needs --relation, such as --relation 'doc#viewer@user'")
+			return cli.UsageError(cmd, "--list needs --relation, such as --relation 'doc#viewer@user'")
 		}
-		return cli.RefuseFlags(cmd, "with --from", "database", "database-file", "allow-new-database")
+		return cli.RefuseFlags(cmd, "with --list", "database", "database-file", "allow-new-database")
 	}
 }
 

@@ -37,7 +37,7 @@ pemba lacks. Followers report every ten seconds, so an age of that size is norma
   released  everybody may write its tuples, and its followers wait
   idle      it manages nothing; pemba only remembers the database of its last "pemba sync run"
 
-Runs with --from appear under a name that begins with "list-".`,
+Runs with --list appear under a name that begins with "list-".`,
 		Args: cli.ExactArgs(0),
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
 		syncs, _, err := s.ListSyncs(ctx, env.Tenant)

@@ -238,7 +238,7 @@ func (x *SuggestedRole) GetResource() *Resource {
 // WhyResponse contains the access bindings.
 type WhyResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// False if there are none.
+	// False if there are none, or if the subject is disabled.
 	Allowed bool `protobuf:"varint,1,opt,name=allowed,proto3" json:"allowed,omitempty"`
 	// Every access binding that gives the permission, nearest to the resource first. It
 	// belongs to the subject or to one of the subject's groups.
@@ -248,6 +248,12 @@ type WhyResponse struct {
 	// After a denial, up to three roles that would give the permission, the smallest first. It is empty
 	// unless the caller may list the resource's access bindings.
 	SmallestRoles []*SuggestedRole `protobuf:"bytes,4,rep,name=smallest_roles,json=smallestRoles,proto3" json:"smallest_roles,omitempty"`
+	// The names of the subjects, resources and custom roles in grants and smallest_roles. The keys are TYPE:ID
+	// for a subject, KIND/ID for a resource, and the ID for a role. What has no name is missing.
+	Names map[string]string `protobuf:"bytes,5,rep,name=names,proto3" json:"names,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Set if access bindings give the permission, but the subject cannot use it. It says that the subject is
+	// suspended or has expired.
+	Disabled      string `protobuf:"bytes,6,opt,name=disabled,proto3" json:"disabled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -308,6 +314,20 @@ func (x *WhyResponse) GetSmallestRoles() []*SuggestedRole {
 		return x.SmallestRoles
 	}
 	return nil
+}
+
+func (x *WhyResponse) GetNames() map[string]string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+func (x *WhyResponse) GetDisabled() string {
+	if x != nil {
+		return x.Disabled
+	}
+	return ""
 }
 
 // WhoRequest selects a permission and a resource.
@@ -387,8 +407,8 @@ func (x *WhoRequest) GetPageToken() string {
 type WhoResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Users, service accounts, groups and system groups, without duplicates. Members of
-	// system groups are not listed.
-	Subjects []*Subject `protobuf:"bytes,1,rep,name=subjects,proto3" json:"subjects,omitempty"`
+	// system groups are not listed. The email addresses are empty.
+	Subjects []*NamedSubject `protobuf:"bytes,1,rep,name=subjects,proto3" json:"subjects,omitempty"`
 	// Token of the next page. It is empty on the last page.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -425,7 +445,7 @@ func (*WhoResponse) Descriptor() ([]byte, []int) {
 	return file_pemba_iam_v1_why_proto_rawDescGZIP(), []int{5}
 }
 
-func (x *WhoResponse) GetSubjects() []*Subject {
+func (x *WhoResponse) GetSubjects() []*NamedSubject {
 	if x != nil {
 		return x.Subjects
 	}
@@ -718,7 +738,7 @@ var File_pemba_iam_v1_why_proto protoreflect.FileDescriptor
 
 const file_pemba_iam_v1_why_proto_rawDesc = "" +
 	"\n" +
-	"\x16pemba/iam/v1/why.proto\x12\fpemba.iam.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19pemba/iam/v1/access.proto\"\xc9\x01\n" +
+	"\x16pemba/iam/v1/why.proto\x12\fpemba.iam.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19pemba/iam/v1/access.proto\x1a\x1cpemba/iam/v1/directory.proto\"\xc9\x01\n" +
 	"\n" +
 	"WhyRequest\x12/\n" +
 	"\asubject\x18\x01 \x01(\v2\x15.pemba.iam.v1.SubjectR\asubject\x12\x1e\n" +
@@ -735,12 +755,18 @@ const file_pemba_iam_v1_why_proto_rawDesc = "" +
 	"\arole_id\x18\x01 \x01(\tR\x06roleId\x12\x1b\n" +
 	"\trole_name\x18\x02 \x01(\tR\broleName\x12)\n" +
 	"\x10permission_count\x18\x03 \x01(\x05R\x0fpermissionCount\x122\n" +
-	"\bresource\x18\x04 \x01(\v2\x16.pemba.iam.v1.ResourceR\bresource\"\xd5\x01\n" +
+	"\bresource\x18\x04 \x01(\v2\x16.pemba.iam.v1.ResourceR\bresource\"\xe7\x02\n" +
 	"\vWhyResponse\x12\x18\n" +
 	"\aallowed\x18\x01 \x01(\bR\aallowed\x12+\n" +
 	"\x06grants\x18\x02 \x03(\v2\x13.pemba.iam.v1.GrantR\x06grants\x12;\n" +
 	"\rresource_path\x18\x03 \x03(\v2\x16.pemba.iam.v1.ResourceR\fresourcePath\x12B\n" +
-	"\x0esmallest_roles\x18\x04 \x03(\v2\x1b.pemba.iam.v1.SuggestedRoleR\rsmallestRoles\"\x9c\x01\n" +
+	"\x0esmallest_roles\x18\x04 \x03(\v2\x1b.pemba.iam.v1.SuggestedRoleR\rsmallestRoles\x12:\n" +
+	"\x05names\x18\x05 \x03(\v2$.pemba.iam.v1.WhyResponse.NamesEntryR\x05names\x12\x1a\n" +
+	"\bdisabled\x18\x06 \x01(\tR\bdisabled\x1a8\n" +
+	"\n" +
+	"NamesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9c\x01\n" +
 	"\n" +
 	"WhoRequest\x12\x1e\n" +
 	"\n" +
@@ -749,9 +775,9 @@ const file_pemba_iam_v1_why_proto_rawDesc = "" +
 	"\bresource\x18\x02 \x01(\v2\x16.pemba.iam.v1.ResourceR\bresource\x12\x1b\n" +
 	"\tpage_size\x18\x03 \x01(\x03R\bpageSize\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x04 \x01(\tR\tpageToken\"h\n" +
-	"\vWhoResponse\x121\n" +
-	"\bsubjects\x18\x01 \x03(\v2\x15.pemba.iam.v1.SubjectR\bsubjects\x12&\n" +
+	"page_token\x18\x04 \x01(\tR\tpageToken\"m\n" +
+	"\vWhoResponse\x126\n" +
+	"\bsubjects\x18\x01 \x03(\v2\x1a.pemba.iam.v1.NamedSubjectR\bsubjects\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xae\x01\n" +
 	"\vWhatRequest\x12/\n" +
 	"\asubject\x18\x01 \x01(\v2\x15.pemba.iam.v1.SubjectR\asubject\x122\n" +
@@ -788,7 +814,7 @@ func file_pemba_iam_v1_why_proto_rawDescGZIP() []byte {
 	return file_pemba_iam_v1_why_proto_rawDescData
 }
 
-var file_pemba_iam_v1_why_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_pemba_iam_v1_why_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_pemba_iam_v1_why_proto_goTypes = []any{
 	(*WhyRequest)(nil),                   // 0: pemba.iam.v1.WhyRequest
 	(*PastDecision)(nil),                 // 1: pemba.iam.v1.PastDecision
@@ -800,34 +826,37 @@ var file_pemba_iam_v1_why_proto_goTypes = []any{
 	(*WhatResponse)(nil),                 // 7: pemba.iam.v1.WhatResponse
 	(*ListAllowedResourcesRequest)(nil),  // 8: pemba.iam.v1.ListAllowedResourcesRequest
 	(*ListAllowedResourcesResponse)(nil), // 9: pemba.iam.v1.ListAllowedResourcesResponse
-	(*Subject)(nil),                      // 10: pemba.iam.v1.Subject
-	(*Resource)(nil),                     // 11: pemba.iam.v1.Resource
-	(*timestamppb.Timestamp)(nil),        // 12: google.protobuf.Timestamp
-	(*Grant)(nil),                        // 13: pemba.iam.v1.Grant
+	nil,                                  // 10: pemba.iam.v1.WhyResponse.NamesEntry
+	(*Subject)(nil),                      // 11: pemba.iam.v1.Subject
+	(*Resource)(nil),                     // 12: pemba.iam.v1.Resource
+	(*timestamppb.Timestamp)(nil),        // 13: google.protobuf.Timestamp
+	(*Grant)(nil),                        // 14: pemba.iam.v1.Grant
+	(*NamedSubject)(nil),                 // 15: pemba.iam.v1.NamedSubject
 }
 var file_pemba_iam_v1_why_proto_depIdxs = []int32{
-	10, // 0: pemba.iam.v1.WhyRequest.subject:type_name -> pemba.iam.v1.Subject
-	11, // 1: pemba.iam.v1.WhyRequest.resource:type_name -> pemba.iam.v1.Resource
+	11, // 0: pemba.iam.v1.WhyRequest.subject:type_name -> pemba.iam.v1.Subject
+	12, // 1: pemba.iam.v1.WhyRequest.resource:type_name -> pemba.iam.v1.Resource
 	1,  // 2: pemba.iam.v1.WhyRequest.decision:type_name -> pemba.iam.v1.PastDecision
-	12, // 3: pemba.iam.v1.PastDecision.time:type_name -> google.protobuf.Timestamp
-	11, // 4: pemba.iam.v1.PastDecision.ancestors:type_name -> pemba.iam.v1.Resource
-	11, // 5: pemba.iam.v1.SuggestedRole.resource:type_name -> pemba.iam.v1.Resource
-	13, // 6: pemba.iam.v1.WhyResponse.grants:type_name -> pemba.iam.v1.Grant
-	11, // 7: pemba.iam.v1.WhyResponse.resource_path:type_name -> pemba.iam.v1.Resource
+	13, // 3: pemba.iam.v1.PastDecision.time:type_name -> google.protobuf.Timestamp
+	12, // 4: pemba.iam.v1.PastDecision.ancestors:type_name -> pemba.iam.v1.Resource
+	12, // 5: pemba.iam.v1.SuggestedRole.resource:type_name -> pemba.iam.v1.Resource
+	14, // 6: pemba.iam.v1.WhyResponse.grants:type_name -> pemba.iam.v1.Grant
+	12, // 7: pemba.iam.v1.WhyResponse.resource_path:type_name -> pemba.iam.v1.Resource
 	2,  // 8: pemba.iam.v1.WhyResponse.smallest_roles:type_name -> pemba.iam.v1.SuggestedRole
-	11, // 9: pemba.iam.v1.WhoRequest.resource:type_name -> pemba.iam.v1.Resource
-	10, // 10: pemba.iam.v1.WhoResponse.subjects:type_name -> pemba.iam.v1.Subject
-	10, // 11: pemba.iam.v1.WhatRequest.subject:type_name -> pemba.iam.v1.Subject
-	11, // 12: pemba.iam.v1.WhatRequest.resource:type_name -> pemba.iam.v1.Resource
-	13, // 13: pemba.iam.v1.WhatResponse.grants:type_name -> pemba.iam.v1.Grant
-	10, // 14: pemba.iam.v1.ListAllowedResourcesRequest.subject:type_name -> pemba.iam.v1.Subject
-	11, // 15: pemba.iam.v1.ListAllowedResourcesRequest.parent:type_name -> pemba.iam.v1.Resource
-	11, // 16: pemba.iam.v1.ListAllowedResourcesResponse.resources:type_name -> pemba.iam.v1.Resource
-	17, // [17:17] is the sub-list for method output_type
-	17, // [17:17] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	10, // 9: pemba.iam.v1.WhyResponse.names:type_name -> pemba.iam.v1.WhyResponse.NamesEntry
+	12, // 10: pemba.iam.v1.WhoRequest.resource:type_name -> pemba.iam.v1.Resource
+	15, // 11: pemba.iam.v1.WhoResponse.subjects:type_name -> pemba.iam.v1.NamedSubject
+	11, // 12: pemba.iam.v1.WhatRequest.subject:type_name -> pemba.iam.v1.Subject
+	12, // 13: pemba.iam.v1.WhatRequest.resource:type_name -> pemba.iam.v1.Resource
+	14, // 14: pemba.iam.v1.WhatResponse.grants:type_name -> pemba.iam.v1.Grant
+	11, // 15: pemba.iam.v1.ListAllowedResourcesRequest.subject:type_name -> pemba.iam.v1.Subject
+	12, // 16: pemba.iam.v1.ListAllowedResourcesRequest.parent:type_name -> pemba.iam.v1.Resource
+	12, // 17: pemba.iam.v1.ListAllowedResourcesResponse.resources:type_name -> pemba.iam.v1.Resource
+	18, // [18:18] is the sub-list for method output_type
+	18, // [18:18] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_pemba_iam_v1_why_proto_init() }
@@ -836,13 +865,14 @@ func file_pemba_iam_v1_why_proto_init() {
 		return
 	}
 	file_pemba_iam_v1_access_proto_init()
+	file_pemba_iam_v1_directory_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_iam_v1_why_proto_rawDesc), len(file_pemba_iam_v1_why_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
