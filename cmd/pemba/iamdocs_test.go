@@ -18,8 +18,7 @@ import (
 func TestIAMDocs_TheirCodeIsTested(t *testing.T) {
 	const services, example = "../../docs/iam/services.md", "../../examples/documents/"
 	for _, c := range []struct{ page, language, source string }{
-		{"../../docs/iam/services.md", "go", harness.ReadFile(t, "../../api/iam/sdktest/example_test.go")},
-		{services, "go", harness.ReadFile(t, example+"main.go") + harness.ReadFile(t, example+"service.go")},
+		{services, "go", harness.ReadFile(t, example+"service.go") + harness.ReadFile(t, "../../api/iam/sdktest/example_test.go")},
 		{services, "python", harness.ReadFile(t, example+"can_read.py")},
 	} {
 		code := blocks(t, c.page, c.language)
@@ -35,14 +34,14 @@ func TestIAMDocs_TheirCodeIsTested(t *testing.T) {
 }
 
 func TestIAMDocs_FlagsAndVariablesExist(t *testing.T) {
-	flags, usages := map[string]bool{"help": true}, ""
+	// The pages also use flags of curl and kubectl.
+	flags, usages := map[string]bool{"help": true, "fail-with-body": true, "raw": true}, ""
 	eachFlag(commands.Describe(), func(f *pflag.Flag) {
 		flags[f.Name] = true
 		usages += f.Usage + "\n"
 	})
-	for _, name := range []string{"guides/iam", "guides/iam-api", "guides/iam-authorize", "guides/iam-credentials", "guides/iam-organizations",
-		"guides/iam-review", "guides/iam-roles", "guides/iam-sign-in", "reference/iam"} {
-		page := "../../docs/" + name + ".md"
+	for _, name := range []string{"start", "roles", "credentials", "sign-in", "services", "terraform", "operation"} {
+		page := "../../docs/iam/" + name + ".md"
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)
