@@ -58,7 +58,8 @@ func (f *jsonField) isDefault(value json.RawMessage) bool {
 		// JSON has 64-bit numbers as strings.
 		return f.Kind() != protoreflect.StringKind
 	}
-	return false
+	// JSON has the values of an enum as names, and its first value is the default.
+	return f.Enum() != nil && string(value) == `"`+string(f.Enum().Values().Get(0).Name())+`"`
 }
 
 // add merges the next message into the document and returns the number of bytes by which the
