@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -26,6 +25,8 @@ const (
 	// maxRiskReads limits one search for the deletions that give access, and maxPlanTime all of them together.
 	maxRiskReads = 20_000_000
 	maxPlanTime  = 30 * time.Second
+	// maxOrphanTime limits the search for the permissions that lose their last holder.
+	maxOrphanTime = 10 * time.Second
 	// offboardedTupleBytes estimates the memory for one tuple of a plan, without its IDs and context.
 	offboardedTupleBytes = 1024
 )
@@ -45,13 +46,16 @@ type Offboarding struct {
 	Start   string
 	Deleted []tuple.Tuple
 	Kept    []KeptTuple
-	// Ownerless lists the objects that lose their last owner.
-	Ownerless []tuple.Object
+	// Orphans lists the permissions that lose their last holder. HasMoreOrphans is set if the search was cut short.
+	Orphans        []review.Orphan
+	HasMoreOrphans bool
 	// Remaining is the subject's access without the deleted tuples. After Offboard, its token is that of a view without them.
 	Remaining *Review
 
 	// batches divides Deleted into writes.
 	batches [][]tuple.Tuple
+	// These leases account for the memory of Orphans and Remaining.
+	orphanLease, reviewLease graph.Lease
 }
 
 // A KeptTuple is a tuple of the subject that an offboarding does not delete.
@@ -62,7 +66,7 @@ type KeptTuple struct {
 }
 
 var keptTexts = map[impact.Risk]string{
-	impact.RiskBan:     "it is a ban",
+	impact.RiskBan:     "the schema only subtracts its relation",
 	impact.RiskGain:    "deleting it may lift a ban and give access",
 	impact.RiskUnknown: "there are too many tuples to tell whether deleting it gives access",
 }
@@ -70,19 +74,8 @@ var keptTexts = map[impact.Risk]string{
 // PreviewOffboarding calls use with what Offboard would do at the latest view, and returns the error of use.
 // A subject that appears in no tuple is not an error, so that an offboarding can be repeated. Remaining.Unknown is then set.
 func (s Reviews) PreviewOffboarding(ctx context.Context, r OffboardRequest, use func(*Offboarding) error) error {
-	tn := s.tenant
-	return s.planOffboarding(ctx, r, func(ev *Evaluator, o *Offboarding, lease graph.Lease) error {
-		hidden := make([]graph.Override, 0, len(o.Deleted))
-		for _, t := range o.Deleted {
-			if err := ev.task.yield(ctx); err != nil {
-				return err
-			}
-			// A store may have tuples that its newest model does not allow.
-			if ev.graph.HasShape(t.Key()) {
-				hidden = append(hidden, graph.Hide(t.Key()))
-			}
-		}
-		if err := ev.findRemaining(ctx, tn, r, o, hidden, lease); err != nil {
+	return s.planOffboarding(ctx, r, func(ev *Evaluator, o *Offboarding) error {
+		if err := s.findEffects(ctx, r, o, ev, ev); err != nil {
 			return err
 		}
 		o.Remaining.Unknown = ev.findUnknown(ctx, r.Subject)
@@ -97,7 +90,7 @@ func (s Reviews) PreviewOffboarding(ctx context.Context, r OffboardRequest, use 
 // several writes. If Offboard fails between them, nobody has gained access, and a new preview shows what is left.
 func (s Reviews) Offboard(ctx context.Context, by Caller, r OffboardRequest, use func(*Offboarding) error) error {
 	tn := s.tenant
-	return s.planOffboarding(ctx, r, func(ev *Evaluator, o *Offboarding, lease graph.Lease) error {
+	return s.planOffboarding(ctx, r, func(ev *Evaluator, o *Offboarding) error {
 		if o.Plan != r.Plan {
 			return &Error{Reason: apierr.PreconditionFailed, Field: "plan", Value: r.Plan, Metadata: map[string]string{"deleted": "0"},
 				Message: "the schema or the tuples to delete have changed since the preview", Fix: "preview the offboarding again"}
@@ -126,29 +119,36 @@ func (s Reviews) Offboard(ctx context.Context, by Caller, r OffboardRequest, use
 			return err
 		}
 		changed.task = ev.task
-		if err := changed.findRemaining(ctx, tn, r, o, nil, lease); err != nil {
+		if err := s.findEffects(ctx, r, o, ev, &changed); err != nil {
 			return err
 		}
 		return use(o)
 	})
 }
 
-// banName matches the usual names of bans.
-var banName = regexp.MustCompile(`ban(s|ned)?($|_)|block|blacklist|den(y|ied)|disabl|exclu|forbid|restrict|revok|suspend`)
-
-// findRemaining sets o.Remaining to the access that the subject has without the hidden tuples.
-func (ev *Evaluator) findRemaining(ctx context.Context, tn *Tenant, r OffboardRequest, o *Offboarding, hidden []graph.Override, lease graph.Lease) error {
-	if err := ev.graph.PrepareDependencies(ev.task.pauser(ctx)); err != nil {
-		return err
-	}
+// findEffects sets o.Orphans and o.Remaining. before has the view of the plan. after has a view without the deleted
+// tuples, or is before itself for a preview.
+func (s Reviews) findEffects(ctx context.Context, r OffboardRequest, o *Offboarding, before, after *Evaluator) error {
 	request := ReviewRequest{Target: r.Subject, AsSubject: true}
-	// Being banned is no access. The structure of a schema does not tell a ban from access: "blocked" in
-	// "view = viewer - blocked" is used just like "view" in "request = member - view". So the name must agree.
-	permissions := slices.DeleteFunc(reviewedPermissions(ev.Schema(), request), func(p review.Permission) bool {
-		return ev.graph.Dependencies().IsOnlySubtracted(p.Type, p.Name) && banName.MatchString(strings.ToLower(p.Name))
-	})
-	var err error
-	o.Remaining, err = ev.review(ctx, tn, request, review.Question{Permissions: permissions, Overrides: hidden}, lease)
+	q := review.Question{Scope: review.OfSubject, Target: r.Subject, Permissions: reviewedPermissions(before.Schema(), "", "")}
+	for _, t := range o.Deleted {
+		if err := before.task.yield(ctx); err != nil {
+			return err
+		}
+		// A store may have tuples that its newest model does not allow.
+		if before.graph.HasShape(t.Key()) {
+			q.Overrides = append(q.Overrides, graph.Hide(t.Key()))
+		}
+	}
+	orphans, isComplete, err := review.FindOrphans(ctx, before.graph, before.view, before.limited(ctx, q, maxOrphanTime), o.orphanLease)
+	if err != nil {
+		return questionErrorFor(ctx, err)
+	}
+	o.Orphans, o.HasMoreOrphans = orphans, !isComplete
+	if after != before {
+		q.Overrides = nil
+	}
+	o.Remaining, err = after.review(ctx, s.tenant, request, q, o.reviewLease)
 	if err != nil {
 		return err
 	}
@@ -162,8 +162,11 @@ func (ev *Evaluator) findRemaining(ctx context.Context, tn *Tenant, r OffboardRe
 	return nil
 }
 
-// planOffboarding plans an offboarding at the latest view. It calls use with that view, the plan, and an empty lease.
-func (s Reviews) planOffboarding(ctx context.Context, r OffboardRequest, use func(*Evaluator, *Offboarding, graph.Lease) error) error {
+// planOffboarding plans an offboarding at the latest view. It calls use with that view and the plan.
+func (s Reviews) planOffboarding(ctx context.Context, r OffboardRequest, use func(*Evaluator, *Offboarding) error) error {
+	if r.Subject.IsWildcard() {
+		return &Error{Reason: apierr.InvalidField, Field: "subject.id", Value: r.Subject.ID, Message: "a wildcard is not one subject", Fix: "name one subject"}
+	}
 	tn := s.tenant
 	ev, err := tn.Evaluator(ctx, ModelSelector{}, Consistency{Mode: Latest})
 	if err != nil {
@@ -171,13 +174,14 @@ func (s Reviews) planOffboarding(ctx context.Context, r OffboardRequest, use fun
 	}
 	ev.task = &task{scheduler: tn.service.scheduler}
 	defer ev.task.release()
-	planLease, reviewLease := ev.task.Lease(ctx), ev.task.Lease(ctx)
+	o := &Offboarding{Start: ev.Token, orphanLease: ev.task.Lease(ctx), reviewLease: ev.task.Lease(ctx)}
+	planLease := ev.task.Lease(ctx)
 	defer planLease.Release()
-	defer reviewLease.Release()
+	defer o.orphanLease.Release()
+	defer o.reviewLease.Release()
 	if err := ev.validateTarget("subject", r.Subject); err != nil {
 		return err
 	}
-	o := &Offboarding{Start: ev.Token}
 	tuples, err := ev.offboardedTuples(ctx, r.Subject, o, planLease)
 	if err != nil {
 		return err
@@ -195,34 +199,28 @@ func (s Reviews) planOffboarding(ctx context.Context, r OffboardRequest, use fun
 			pacer.Step(1 + t.Size()/256)
 			d.add(t.String())
 		}
-		return ev.findOwnerless(ctx, pacer, o)
+		return nil
 	})
 	if err != nil {
 		return err
 	}
 	sum := d.sum()
 	o.Plan = hex.EncodeToString(sum[:])
-	return use(&ev, o, reviewLease)
-}
-
-// scanStored yields the tuples that match f, until yield returns false. It includes expired ones, which a reset of the time revives.
-func (ev *Evaluator) scanStored(ctx context.Context, f tuple.Filter, yield func(tuple.Tuple) bool) error {
-	err := ev.task.yield(ctx)
-	keepScanning := func() bool {
-		err = cmp.Or(err, ev.task.yield(ctx))
-		return err == nil
-	}
-	ev.view.Scan(f, nil, keepScanning, yield)
-	return err
+	return use(&ev, o)
 }
 
 // offboardedTuples returns the subject's tuples that no sync manages, sorted by object. It adds the others to o.Kept.
+// It includes expired tuples, which a reset of the time revives.
 func (ev *Evaluator) offboardedTuples(ctx context.Context, subject tuple.Subject, o *Offboarding, lease graph.Lease) ([]tuple.Tuple, error) {
 	var tuples []tuple.Tuple
 	var stopErr error
 	size, managed := 0, managersOf(ev.view)
 	filter := tuple.Filter{SubjectType: subject.Type, SubjectID: subject.ID, SubjectRelation: cmp.Or(subject.Relation, tuple.Plain)}
-	err := ev.scanStored(ctx, filter, func(t tuple.Tuple) bool {
+	keepScanning := func() bool {
+		stopErr = cmp.Or(stopErr, ev.task.yield(ctx))
+		return stopErr == nil
+	}
+	ev.view.Scan(filter, nil, keepScanning, func(t tuple.Tuple) bool {
 		if _, sync := managed.of(&Update{Op: Delete, Tuple: t}); sync != "" {
 			o.Kept = append(o.Kept, KeptTuple{t, fmt.Sprintf("the sync %q manages it, so remove it from the database", sync)})
 		} else {
@@ -234,13 +232,13 @@ func (ev *Evaluator) offboardedTuples(ctx context.Context, subject tuple.Subject
 			stopErr = &Error{Reason: apierr.TooMany, Field: "subject", Value: subject.String(),
 				Message: fmt.Sprintf("the subject has more than %d tuples", maxOffboardedTuples), Fix: "first delete its largest relations by filter"}
 		}
-		return stopErr == nil
+		return keepScanning()
 	})
-	if err := cmp.Or(stopErr, err); err != nil {
-		return nil, contextError(err)
+	if stopErr != nil {
+		return nil, contextError(stopErr)
 	}
 	// The order of a scan may differ between nodes, but the plan must not.
-	err = pace.Run(ev.task.pauser(ctx), func(pacer *pace.Pacer) error {
+	err := pace.Run(ev.task.pauser(ctx), func(pacer *pace.Pacer) error {
 		slices.SortFunc(tuples, func(a, b tuple.Tuple) int {
 			pacer.Step(1)
 			return cmp.Or(strings.Compare(a.Object.Type, b.Object.Type), strings.Compare(a.Object.ID, b.Object.ID), strings.Compare(a.Relation, b.Relation))
@@ -327,28 +325,4 @@ func lastWriteLen(tuples []tuple.Tuple) int {
 		}
 	}
 	return len(tuples)
-}
-
-// findOwnerless fills o.Ownerless. An owner is the subject of a relation with "owner" in its name.
-func (ev *Evaluator) findOwnerless(ctx context.Context, pacer *pace.Pacer, o *Offboarding) error {
-	seen := map[tuple.Object]bool{}
-	for _, t := range o.Deleted {
-		pacer.Step(1)
-		if !strings.Contains(t.Relation, "owner") || seen[t.Object] {
-			continue
-		}
-		hasOwner := false
-		err := ev.scanStored(ctx, tuple.Filter{Type: t.Object.Type, ID: t.Object.ID, Relation: t.Relation}, func(other tuple.Tuple) bool {
-			hasOwner = other.Subject != t.Subject && (other.Expires == 0 || other.Expires > ev.Time)
-			return !hasOwner
-		})
-		if err != nil {
-			return err
-		}
-		if !hasOwner {
-			seen[t.Object] = true
-			o.Ownerless = append(o.Ownerless, t.Object)
-		}
-	}
-	return nil
 }

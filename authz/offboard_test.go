@@ -22,9 +22,11 @@ definition doc {
 
 var mia = tuple.Subject{Type: "user", ID: "mia"}
 
-// offboardingText returns the objects of the lists of o.
+// offboardingText returns the objects of the lists of o, and marks the permissions that are only subtracted.
 func offboardingText(o *Offboarding) string {
-	var deleted, kept, remaining []tuple.Object
+	var deleted, kept []tuple.Object
+	var orphans, remaining []string
+	marks := map[bool]string{true: "(subtracted)"}
 	for _, t := range o.Deleted {
 		deleted = append(deleted, t.Object)
 	}
@@ -32,9 +34,12 @@ func offboardingText(o *Offboarding) string {
 		kept = append(kept, t.Object)
 	}
 	for _, row := range o.Remaining.Rows {
-		remaining = append(remaining, row.Object)
+		remaining = append(remaining, row.Object.String()+marks[row.IsOnlySubtracted])
 	}
-	return fmt.Sprint("deleted ", deleted, " kept ", kept, " ownerless ", o.Ownerless, " remaining ", remaining)
+	for _, orphan := range o.Orphans {
+		orphans = append(orphans, orphan.Object.String()+marks[orphan.IsOnlySubtracted])
+	}
+	return fmt.Sprint("deleted ", deleted, " kept ", kept, " orphans ", orphans, " remaining ", remaining)
 }
 
 // preview returns the request that confirms the preview of r, and the text of that preview.
@@ -68,26 +73,26 @@ func (w *world) wantOffboarding(r OffboardRequest, want string) {
 func TestOffboard_GivesNobodyAccess(t *testing.T) {
 	w := newWorld(t)
 	const bannedGroup = "group:g#member@user:mia doc:a#banned@group:g#member "
-	const keptGroup, deletedGroup = "deleted [] kept [group:g] ownerless [] remaining [group:g]", "deleted [group:g] kept [] ownerless [] remaining []"
+	const keptGroup, deletedGroup = "deleted [] kept [group:g] orphans [] remaining [group:g]", "deleted [group:g] kept [] orphans [group:g] remaining []"
 	until := func(year int) string { return fmt.Sprintf("[expiration:%d-01-01T00:00:00Z] ", year) }
 	for i, c := range []struct{ subject, tuples, want string }{
 		{"user:mia", "doc:a#owner@user:mia doc:b#owner@user:mia doc:b#owner@user:bob doc:c#banned@user:mia doc:d#viewer@user:*",
-			"deleted [doc:a doc:b] kept [doc:c] ownerless [doc:a] remaining [doc:d]"},
+			"deleted [doc:a doc:b] kept [doc:c] orphans [doc:a] remaining [doc:d]"},
 		{"user:mia", bannedGroup, deletedGroup},
-		{"user:mia", bannedGroup + "doc:a#viewer@user:mia", "deleted [doc:a group:g] kept [] ownerless [] remaining []"},
+		{"user:mia", bannedGroup + "doc:a#viewer@user:mia", "deleted [doc:a group:g] kept [] orphans [group:g] remaining []"},
 		{"user:mia", bannedGroup + "doc:a#viewer@user:*", keptGroup},
 		{"user:mia", bannedGroup + "doc:a#viewer@user:*[near]", keptGroup},
 		// Access would begin when the direct ban ends, and end with the wildcard.
 		{"user:mia", bannedGroup + "doc:a#banned@user:mia" + until(2100) + "doc:a#viewer@user:*" + until(2101),
-			"deleted [] kept [doc:a group:g] ownerless [] remaining [group:g]"},
+			"deleted [] kept [doc:a group:g] orphans [] remaining [group:g]"},
 		{"user:mia", bannedGroup + "doc:a#banned@user:mia" + until(2101) + "doc:a#viewer@user:*" + until(2100),
-			"deleted [group:g] kept [doc:a] ownerless [] remaining []"},
+			"deleted [group:g] kept [doc:a] orphans [group:g] remaining []"},
 		// Keeping g keeps access to doc:b, from which h is banned.
 		{"user:mia", bannedGroup + "doc:a#viewer@user:* doc:b#viewer@group:g#member doc:b#banned@group:h#member group:h#member@user:mia",
-			"deleted [] kept [group:g group:h] ownerless [] remaining [group:g group:h]"},
+			"deleted [] kept [group:g group:h] orphans [] remaining [group:g group:h]"},
 		// The tuple bans the members of x.
 		{"group:x#member", "group:g#member@group:x#member doc:a#banned@group:g#member doc:b#viewer@group:x#member group:x#member@user:bob doc:a#owner@user:bob",
-			"deleted [doc:b] kept [group:g] ownerless [] remaining [group:g]"},
+			"deleted [doc:b] kept [group:g] orphans [doc:b] remaining [group:g]"},
 	} {
 		tenant := fmt.Sprint("t", i)
 		if _, err := w.CreateTenant(t.Context(), ann, tenant); err != nil {
@@ -105,7 +110,7 @@ func TestOffboard_KeepsManagedTuples(t *testing.T) {
 	w := newWorld(t)
 	w.touch("doc:a#viewer@user:mia", "group:g#member@user:mia")
 	w.register()
-	w.wantOffboarding(OffboardRequest{Subject: mia}, "deleted [group:g] kept [doc:a] ownerless [] remaining [doc:a]")
+	w.wantOffboarding(OffboardRequest{Subject: mia}, "deleted [group:g] kept [doc:a] orphans [group:g] remaining [doc:a]")
 }
 
 func TestOffboard_KeepsTheBansOfOlderModels(t *testing.T) {
@@ -114,7 +119,7 @@ func TestOffboard_KeepsTheBansOfOlderModels(t *testing.T) {
 	tuples := updates(t, Touch, "doc:a#viewer@user:*", "doc:a#banned@group:g#member", "group:g#member@user:mia", "doc:b#banned@user:mia", "doc:c#owner@user:mia")
 	harness.Must(w.in(w.id).open().Write(t.Context(), ann, WriteRequest{Updates: tuples}))
 	harness.Must(w.store(t.Context()).WriteModel(t.Context(), ann, Model{Original: []byte("2"), Schema: secondModel}))
-	w.in(w.id).wantOffboarding(OffboardRequest{Subject: mia}, "deleted [doc:c] kept [doc:b group:g] ownerless [doc:c] remaining []")
+	w.in(w.id).wantOffboarding(OffboardRequest{Subject: mia}, "deleted [doc:c] kept [doc:b group:g] orphans [] remaining []")
 }
 
 func TestOffboard_RefusesAnOutdatedPreview(t *testing.T) {
@@ -139,8 +144,8 @@ func TestOffboard_CanBeRepeatedWithAWarning(t *testing.T) {
 	w := newWorld(t)
 	w.schema(bans)
 	w.touch("doc:a#viewer@user:mia", "doc:b#viewer@user:*")
-	w.wantOffboarding(OffboardRequest{Subject: mia}, "deleted [doc:a] kept [] ownerless [] remaining [doc:b]")
-	w.wantOffboarding(OffboardRequest{Subject: mia}, "deleted [] kept [] ownerless [] remaining [doc:b]")
+	w.wantOffboarding(OffboardRequest{Subject: mia}, "deleted [doc:a] kept [] orphans [doc:a] remaining [doc:b]")
+	w.wantOffboarding(OffboardRequest{Subject: mia}, "deleted [] kept [] orphans [] remaining [doc:b]")
 	err := w.open().Reviews().PreviewOffboarding(t.Context(), OffboardRequest{Subject: mia}, func(o *Offboarding) error {
 		if want := "user:mia appears in no tuple"; o.Remaining.Unknown != want {
 			t.Errorf("got the warning %q, want %q", o.Remaining.Unknown, want)
@@ -160,10 +165,10 @@ definition team {
 	permission view = member
 }`)
 	w.touch("team:a#member@team:b#member")
-	w.wantOffboarding(OffboardRequest{Subject: tuple.Subject{Type: "team", ID: "b", Relation: "member"}}, "deleted [team:a] kept [] ownerless [] remaining []")
+	w.wantOffboarding(OffboardRequest{Subject: tuple.Subject{Type: "team", ID: "b", Relation: "member"}}, "deleted [team:a] kept [] orphans [] remaining []")
 }
 
-func TestOffboard_TellsBansFromRemainingAccess(t *testing.T) {
+func TestOffboard_MarksWhatIsOnlySubtracted(t *testing.T) {
 	w := newWorld(t)
 	w.schema(`definition user {}
 definition org { relation banned: user }
@@ -186,9 +191,10 @@ definition forum {
 	permission block_users = moderator
 }`)
 	w.touch("org:o#banned@user:mia", "doc:a#org@org:o", "doc:b#banned@user:mia")
-	w.wantOffboarding(OffboardRequest{Subject: mia}, "deleted [] kept [doc:b org:o] ownerless [] remaining []")
+	const marked = "org:o(subtracted) doc:a(subtracted) doc:b(subtracted)"
+	w.wantOffboarding(OffboardRequest{Subject: mia}, "deleted [] kept [doc:b org:o] orphans [] remaining ["+marked+"]")
 	w.touch("club:c#member@user:mia", "forum:f#moderator@user:*", "forum:g#tester@user:*")
-	w.wantOffboarding(OffboardRequest{Subject: mia}, "deleted [] kept [club:c doc:b org:o] ownerless [] remaining [club:c forum:f forum:g]")
+	w.wantOffboarding(OffboardRequest{Subject: mia}, "deleted [] kept [club:c doc:b org:o] orphans [] remaining ["+marked+" club:c(subtracted) forum:f forum:g]")
 }
 
 // Each group grants one document, and is banned from the other's. Neither membership may be deleted before the other.
@@ -203,7 +209,7 @@ func TestOffboard_InSeveralWritesGivesNoAccessBetweenThem(t *testing.T) {
 	}
 	deleteAtOnce(t, 2)
 	start := w.cluster.Store().Revision()
-	w.wantOffboarding(OffboardRequest{Subject: mia}, "deleted [doc:a doc:b group:z group:g group:h] kept [] ownerless [] remaining []")
+	w.wantOffboarding(OffboardRequest{Subject: mia}, "deleted [doc:a doc:b group:z group:g group:h] kept [] orphans [group:g group:h group:z] remaining []")
 	if got := w.cluster.Store().Revision() - start; got < 3 {
 		t.Errorf("got %d writes, want 3", got)
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"slices"
 	"time"
 
 	"github.com/pemba-authz/pemba/graph"
@@ -28,12 +27,14 @@ type Reviews struct{ tenant *Tenant }
 // Reviews returns the reviews of the tenant.
 func (tn *Tenant) Reviews() Reviews { return Reviews{tn} }
 
-// A ReviewRequest asks who has access to an object, or what a subject has access to.
+// A ReviewRequest asks who has access to objects, or what subjects have access to.
 type ReviewRequest struct {
 	// Target is reviewed as a subject if AsSubject is set, if it is a userset, or if its type has no relations.
-	// Otherwise it is reviewed as an object.
+	// Otherwise it is reviewed as an object. A wildcard selects all subjects or objects of its type.
 	Target    tuple.Subject
 	AsSubject bool
+	// All selects the whole tenant. Target and AsSubject are then ignored.
+	All bool
 	// Permission restricts the review to the permissions and relations with this name.
 	Permission string
 	// Limit lowers the number of rows after which the review is cut short. Zero selects maxReviewRows.
@@ -47,7 +48,6 @@ type ReviewRow = review.Row
 // A Review lists access at one view. It is valid only during the call that it is passed to.
 type Review struct {
 	*review.Review
-	IsSubject bool
 	// Unknown says that the reviewed subject appears in no tuple, or is empty.
 	Unknown string
 	Token   string
@@ -71,14 +71,9 @@ func (s Reviews) Review(ctx context.Context, r ReviewRequest, use func(*Review) 
 	}
 	ev.task = &task{scheduler: tn.service.scheduler}
 	defer ev.task.release()
-	if err := ev.validateTarget("target", r.Target); err != nil {
+	q, err := ev.reviewQuestion(&r)
+	if err != nil {
 		return err
-	}
-	r.AsSubject = r.AsSubject || r.Target.Relation != "" || len(ev.Schema().Definition(r.Target.Type).Relations) == 0
-	q := review.Question{Permissions: reviewedPermissions(ev.Schema(), r)}
-	if r.Permission != "" && len(q.Permissions) == 0 {
-		return &Error{Reason: apierr.UnknownRelation, Field: "permission", Value: r.Permission,
-			Message: fmt.Sprintf("there is no permission %q to review for %s", truncate(r.Permission), r.Target.Type), Fix: "use a name from the schema, or none"}
 	}
 	lease := ev.task.Lease(ctx)
 	defer lease.Release()
@@ -86,21 +81,46 @@ func (s Reviews) Review(ctx context.Context, r ReviewRequest, use func(*Review) 
 	if err != nil {
 		return err
 	}
-	out.Unknown = ev.findUnknown(ctx, r.Target)
+	if q.Scope != review.OfMany {
+		out.Unknown = ev.findUnknown(ctx, r.Target)
+	}
 	if out.Unknown != "" && (!r.AsSubject || len(out.Rows) == 0) {
 		return &Error{Reason: apierr.UnknownObject, Field: "target", Value: r.Target.String(), Message: out.Unknown, Fix: "check the ID and the tenant"}
 	}
 	return use(out)
 }
 
-// validateTarget returns an error about field unless target is an object or a userset of the schema.
+// reviewQuestion returns the question for r, without its limits. It sets r.AsSubject if the target can only be a subject.
+func (ev *Evaluator) reviewQuestion(r *ReviewRequest) (review.Question, error) {
+	q := review.Question{Scope: review.OfMany, Target: r.Target}
+	objectType := ""
+	if !r.All {
+		if err := ev.validateTarget("target", r.Target); err != nil {
+			return q, err
+		}
+		r.AsSubject = r.AsSubject || r.Target.Relation != "" || len(ev.Schema().Definition(r.Target.Type).Relations) == 0
+		q.Scope, objectType = review.OfObject, r.Target.Type
+		if r.AsSubject {
+			q.Scope, q.SubjectType, objectType = review.OfSubject, r.Target.Type, ""
+		}
+		if r.Target.IsWildcard() {
+			q.Scope = review.OfMany
+		}
+	}
+	q.Permissions = reviewedPermissions(ev.Schema(), objectType, r.Permission)
+	if r.Permission != "" && len(q.Permissions) == 0 {
+		return q, &Error{Reason: apierr.UnknownRelation, Field: "permission", Value: r.Permission, Fix: "use a name from the schema, or none",
+			Message: fmt.Sprintf("%s has no permission %q to review", cmp.Or(objectType, "the schema"), truncate(r.Permission))}
+	}
+	return q, nil
+}
+
+// validateTarget returns an error about field unless target is an object, a wildcard or a userset of the schema.
 func (ev *Evaluator) validateTarget(field string, target tuple.Subject) error {
 	if err := target.Validate(field); err != nil {
 		return tupleError(err)
 	}
 	switch definition := ev.Schema().Definition(target.Type); {
-	case target.IsWildcard():
-		return &Error{Reason: apierr.InvalidField, Field: field + ".id", Value: target.ID, Message: "a wildcard is not one subject", Fix: "name one subject"}
 	case definition == nil:
 		return &Error{Reason: apierr.UnknownType, Field: field + ".type", Value: target.Type,
 			Message: fmt.Sprintf("the schema has no type %q", target.Type), Fix: cmp.Or(ev.Schema().SuggestType(target.Type), "use a type from the schema")}
@@ -120,19 +140,18 @@ func (ev *Evaluator) findUnknown(ctx context.Context, target tuple.Subject) stri
 	return unknown[0].String()
 }
 
-// reviewedPermissions returns the permissions that r covers. They belong to every type for a subject, and to its own type
-// for an object.
-func reviewedPermissions(s *schema.Schema, r ReviewRequest) []review.Permission {
+// reviewedPermissions returns the permissions of a review. typ and name restrict them, unless they are empty.
+func reviewedPermissions(s *schema.Schema, typ, name string) []review.Permission {
 	var out []review.Permission
 	for _, d := range s.Definitions {
 		var names []string
 		switch {
-		case !r.AsSubject && d.Name != r.Target.Type:
-			// The type is not the object's.
-		case r.Permission == "":
+		case typ != "" && d.Name != typ:
+			// The type is not reviewed.
+		case name == "":
 			names = checkedNames(s, d)
-		case slices.ContainsFunc(d.Relations, func(relation *schema.Relation) bool { return relation.Name == r.Permission }):
-			names = []string{r.Permission}
+		case d.Relation(name) != nil:
+			names = []string{name}
 		}
 		for _, name := range names {
 			out = append(out, review.Permission{Type: d.Name, Name: name})
@@ -172,18 +191,21 @@ func checkedNames(s *schema.Schema, d *schema.Definition) []string {
 	return names
 }
 
-// review answers r with the permissions and overrides of q. ev must have a task.
+// limited returns q with the time and the limits of ev, which must have a task. The question may take as long as limit.
+func (ev *Evaluator) limited(ctx context.Context, q review.Question, limit time.Duration) *review.Question {
+	q.Time, q.Now, q.Limits, q.Scheduler = beforeDeadline(ctx, limit), ev.Time, ev.service.opts.Limits, ev.task
+	return &q
+}
+
+// review answers q, which is the question for r. ev must have a task.
 func (ev *Evaluator) review(ctx context.Context, tn *Tenant, r ReviewRequest, q review.Question, lease graph.Lease) (*Review, error) {
-	q.Target, q.IsSubject = r.Target, r.AsSubject
 	q.MaxRows = min(cmp.Or(r.Limit, maxReviewRows), maxReviewRows)
-	q.Time = beforeDeadline(ctx, maxReviewTime)
-	q.Now, q.Limits, q.Scheduler = ev.Time, ev.service.opts.Limits, ev.task
-	result, err := review.Run(ctx, ev.graph, ev.view, &q, lease)
+	result, err := review.Run(ctx, ev.graph, ev.view, ev.limited(ctx, q, maxReviewTime), lease)
 	if err != nil {
 		return nil, questionErrorFor(ctx, err)
 	}
 	return &Review{
-		Review: result, IsSubject: r.AsSubject, Token: ev.Token, Time: ev.Time,
+		Review: result, Token: ev.Token, Time: ev.Time,
 		Writes: make([]review.Write, len(result.Tuples)), Authors: "not requested", request: r, tenant: tn, evaluator: ev,
 	}, nil
 }
@@ -224,7 +246,10 @@ func (r *Review) WriteCSV(w io.Writer) error {
 		Review: "object " + r.request.Target.String(), Permission: cmp.Or(r.request.Permission, "(all)"), Tenant: r.evaluator.view.Tenant(),
 		Token: r.Token, Time: time.Unix(0, r.Time).UTC().Format(time.RFC3339), Authors: r.Authors,
 	}
-	if r.IsSubject {
+	switch {
+	case r.request.All:
+		h.Review = "everything"
+	case r.request.AsSubject:
 		h.Review = "subject " + r.request.Target.String()
 	}
 	return r.Review.WriteCSV(w, h, r.Writes)

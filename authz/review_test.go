@@ -61,7 +61,7 @@ func TestReview_Targets(t *testing.T) {
 		}
 	}
 	check("user:mia", ReviewRequest{}, "user:mia member group:g user:mia view doc:a")
-	check("user:mia", ReviewRequest{Limit: 1}, "user:mia member group:g it stopped at the limit of 1 row")
+	check("user:mia", ReviewRequest{Limit: 1}, "user:mia member group:g it stopped in doc#view at the limit of 1 row")
 	check("user:mia", ReviewRequest{Limit: 1, Permission: "viewer"}, "user:mia viewer doc:a")
 	check("group:g", ReviewRequest{}, "user:mia member group:g")
 	check("group:g", ReviewRequest{AsSubject: true}, "")
@@ -69,7 +69,10 @@ func TestReview_Targets(t *testing.T) {
 	check("doc:b", ReviewRequest{}, "")
 	check("doc:typo", ReviewRequest{}, "UNKNOWN_OBJECT")
 	check("user:typo", ReviewRequest{}, "UNKNOWN_OBJECT")
-	check("user:*", ReviewRequest{}, "INVALID_FIELD")
+	check("user:*", ReviewRequest{}, "user:mia member group:g user:mia view doc:a")
+	check("doc:*", ReviewRequest{}, "user:mia view doc:a")
+	check("doc:*", ReviewRequest{AsSubject: true}, "")
+	check("doc:ignored", ReviewRequest{All: true, Permission: "banned"}, "user:eve banned doc:b")
 	check("dok:a", ReviewRequest{}, "UNKNOWN_TYPE")
 	check("group:g#typo", ReviewRequest{}, "UNKNOWN_RELATION")
 	check("doc:a", ReviewRequest{Permission: "member"}, "UNKNOWN_RELATION")

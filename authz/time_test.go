@@ -201,7 +201,7 @@ func TestPlanTimeReset_CountsTenantsThatAreNotLoaded(t *testing.T) {
 func TestTime_OffboardingOutlastsAReset(t *testing.T) {
 	w := newTimedWorld(t)
 	w.raiseWatermark()
-	w.wantOffboarding(OffboardRequest{Subject: tuple.Subject{Type: "user", ID: "ann"}}, "deleted [doc:a doc:b] kept [] ownerless [] remaining []")
+	w.wantOffboarding(OffboardRequest{Subject: tuple.Subject{Type: "user", ID: "ann"}}, "deleted [doc:a doc:b] kept [] orphans [] remaining []")
 	if err := w.ResetTime(t.Context(), ann, time.Hour); err != nil {
 		t.Fatal(err)
 	}

@@ -42,6 +42,7 @@ type SubjectsQuestion struct {
 	Context        map[string]any
 	Contextual     []tuple.Tuple
 	Overrides      []Override
+	Shared         *SharedContextual
 	Now            int64
 	Limits         Limits
 	Scheduler      Scheduler

@@ -46,7 +46,7 @@ func (g *Graph) ListSubjects(ctx context.Context, v store.View, q *SubjectsQuest
 // the subjects that no tuple names.
 func (l *subjectList) resolve(ctx context.Context, g *Graph, v store.View, q *SubjectsQuestion) error {
 	r := Resolved{Context: q.Context, Now: q.Now, Scheduler: q.Scheduler, limits: q.Limits.withDefaults()}
-	asked := Question{Object: q.Object, Permission: q.Permission, Contextual: q.Contextual, Overrides: q.Overrides}
+	asked := Question{Object: q.Object, Permission: q.Permission, Contextual: q.Contextual, Overrides: q.Overrides, Shared: q.Shared}
 	if err := g.resolveObject(ctx, v, &asked, &r); err != nil {
 		return err
 	}

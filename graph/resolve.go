@@ -63,8 +63,7 @@ type Question struct {
 	// Contextual holds tuples that exist only for this question. They replace stored tuples with the
 	// same key.
 	Contextual []tuple.Tuple
-	// Shared, if set, is the result of ShareContextual for Contextual, with the same graph and view.
-	// Overrides must then be empty.
+	// Shared, if set, is the result of ShareContextual for Contextual and Overrides, with the same graph and view.
 	Shared *SharedContextual
 	// Overrides write, hide or assume further tuples. No key may occur twice in Contextual and
 	// Overrides together.

@@ -117,6 +117,7 @@ func workInputs(bulk int) map[string][]string {
 		"subjects":     {`{"tenant":"TENANT","object":` + docA + `,"permission":"view","subjectType":"user",` + salt + `,` + contextual + `}`},
 		"expand":       {`{"tenant":"TENANT","object":` + docA + `,"permission":"view",` + contextual + `}`},
 		"review":       {`{"tenant":"TENANT","target":` + docA + `,"authors":true}`, `{"tenant":"TENANT","target":` + ann + `,"csv":true}`},
+		"review-all":   {`{"tenant":"TENANT","all":true}`},
 		"offboarding":  {`{"tenant":"TENANT","subject":` + ann + `}`},
 		"updates":      {`{"tenant":"TENANT",` + updates + `}`},
 		"tenant":       {`{"tenant":"TENANT"}`, `{"tenant":"wide"}`},

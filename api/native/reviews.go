@@ -23,15 +23,18 @@ type reviewServer struct {
 
 // Review streams a review. It sends the summary before it searches the audit trail for authors.
 func (s *reviewServer) Review(r *pembav1.ReviewRequest, stream grpc.ServerStreamingServer[pembav1.ReviewResponse]) error {
-	if r.GetTarget() == nil {
-		return missing("target", "set it to an object or a subject")
+	switch {
+	case r.GetTarget() == nil && !r.GetAll():
+		return missing("target", "set it to an object or a subject, or set all")
+	case r.GetTarget() != nil && r.GetAll():
+		return invalid("all", "true", "set either target or all")
 	}
 	consistency, err := consistencyOf(r.GetConsistency())
 	if err != nil {
 		return err
 	}
 	request := authz.ReviewRequest{
-		Target: subjectOf(r.GetTarget()), AsSubject: r.GetAsSubject(), Permission: r.GetPermission(),
+		Target: subjectOf(r.GetTarget()), AsSubject: r.GetAsSubject(), All: r.GetAll(), Permission: r.GetPermission(),
 		Limit: int(r.GetLimit()), Consistency: consistency,
 	}
 	ctx := stream.Context()
@@ -102,7 +105,7 @@ func (s *reviewServer) Offboard(r *pembav1.OffboardRequest, stream grpc.ServerSt
 
 func sendOffboarding(ctx context.Context, o *authz.Offboarding, send func(*pembav1.Offboarding) error) error {
 	remaining := reviewSender{ctx, func(part *pembav1.ReviewResponse) error { return send(&pembav1.Offboarding{Remaining: part}) }}
-	if err := send(&pembav1.Offboarding{Plan: o.Plan, StartToken: o.Start}); err != nil {
+	if err := send(&pembav1.Offboarding{Plan: o.Plan, StartToken: o.Start, MoreOrphans: o.HasMoreOrphans}); err != nil {
 		return err
 	}
 	err := sendParts(ctx, len(o.Deleted), func(i int) *pembav1.Tuple { return protoTuple(o.Deleted[i]) },
@@ -117,8 +120,13 @@ func sendOffboarding(ctx context.Context, o *authz.Offboarding, send func(*pemba
 	if err != nil {
 		return err
 	}
-	err = sendParts(ctx, len(o.Ownerless), func(i int) *pembav1.Object { return &pembav1.Object{Type: o.Ownerless[i].Type, Id: o.Ownerless[i].ID} },
-		func(part []*pembav1.Object) error { return send(&pembav1.Offboarding{Ownerless: part}) })
+	err = sendParts(ctx, len(o.Orphans), func(i int) *pembav1.Orphan {
+		orphan := &o.Orphans[i]
+		return &pembav1.Orphan{
+			Object: &pembav1.Object{Type: orphan.Object.Type, Id: orphan.Object.ID}, Permission: orphan.Permission,
+			OnlySubtracted: orphan.IsOnlySubtracted, HasAccess: orphan.HasAccess,
+		}
+	}, func(part []*pembav1.Orphan) error { return send(&pembav1.Offboarding{Orphans: part}) })
 	if err != nil {
 		return err
 	}
@@ -157,19 +165,20 @@ type reviewSender struct {
 
 func (s reviewSender) sendSummary(r *authz.Review) error {
 	err := s.send(&pembav1.ReviewResponse{
-		Incomplete: r.Incomplete, IsSubject: r.IsSubject, Unknown: r.Unknown, Token: r.Token, DecisionTime: timestamppb.New(time.Unix(0, r.Time)),
+		Incomplete: r.Incomplete, Scope: pembav1.ReviewResponse_Scope(r.Scope), Unknown: r.Unknown,
+		Token: r.Token, DecisionTime: timestamppb.New(time.Unix(0, r.Time)),
 	})
 	if err != nil {
 		return err
 	}
-	lines, err := r.Summary(r.IsSubject, func() error { return authz.Yield(s.ctx) })
+	lines, err := r.Summary(func() error { return authz.Yield(s.ctx) })
 	if err != nil {
 		return err
 	}
 	return sendParts(s.ctx, len(lines), func(i int) *pembav1.ReviewLine {
 		l := &lines[i]
 		return &pembav1.ReviewLine{
-			Permission: l.Permission, Type: l.Type, Kind: pembav1.ReviewLine_Kind(l.Kind), Via: l.Via, Text: l.Text,
+			Permission: l.Permission, Type: l.Type, Kind: pembav1.ReviewLine_Kind(l.Kind), Via: l.Via, Text: l.Text, OnlySubtracted: l.IsOnlySubtracted,
 			RowCount: uint32(l.Rows), ConditionalCount: uint32(l.Conditional), ExpiringCount: uint32(l.Expiring),
 		}
 	}, func(part []*pembav1.ReviewLine) error { return s.send(&pembav1.ReviewResponse{Summary: part}) })
@@ -194,6 +203,7 @@ func protoReviewRow(r *authz.ReviewRow) *pembav1.ReviewRow {
 	row := &pembav1.ReviewRow{
 		Subject: &pembav1.Subject{Type: r.Subject.Type, Id: r.Subject.ID, Relation: r.Subject.Relation}, Permission: r.Permission,
 		Object: &pembav1.Object{Type: r.Object.Type, Id: r.Object.ID}, Decision: decisionOfOutcome(r.Outcome), Note: r.Note, MorePaths: r.HasMorePaths,
+		OnlySubtracted: r.IsOnlySubtracted,
 	}
 	if expires := r.Expires(); expires != 0 {
 		row.Expires = timestamppb.New(tuple.ExpiryTime(expires))

@@ -20,7 +20,7 @@ import (
 type Header struct {
 	// Status is Complete, or begins with "incomplete" and says why.
 	Status string `json:"status"`
-	// Review is "object ID" or "subject ID".
+	// Review is "object ID", "subject ID" or "everything". The ID "type:*" stands for all of that type.
 	Review string `json:"review"`
 	// Permission is the name of the reviewed permission, or "(all)".
 	Permission string `json:"permission"`
@@ -68,6 +68,9 @@ type Record struct {
 
 // PathSeparator separates the paths in a field of a Record.
 const PathSeparator = " | "
+
+// OnlySubtracted marks a row with Row.IsOnlySubtracted, at the beginning of Record.Note.
+const OnlySubtracted = "only subtracted"
 
 // MorePaths is the last part of Record.Via and Record.Paths if there may be further paths.
 const MorePaths = "and perhaps more"
@@ -144,6 +147,9 @@ func tupleText(t tuple.Tuple) string {
 // record returns the row as text. textOf and writes describe the tuples of its review.
 func (r *Row) record(textOf func(uint32) string, writes []Write) Record {
 	out := Record{Subject: r.Subject.String(), Permission: r.Permission, Object: r.Object.String(), Decision: r.Outcome.String(), Note: r.Note}
+	if r.IsOnlySubtracted {
+		out.Note = strings.TrimSuffix(OnlySubtracted+"; "+r.Note, "; ")
+	}
 	if expires := r.Expires(); expires != 0 {
 		out.Expires = tuple.FormatTime(expires)
 	}

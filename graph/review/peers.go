@@ -10,10 +10,10 @@ import (
 // peerReadsPerRow limits the reads of findPeers, so that it costs less than the searches for paths that it saves.
 const peerReadsPerRow = 20
 
-// findPeers divides the subjects below the reviewed object into classes of peers, which are numbered from 1. Peers
+// findPeers divides the subjects below an object into classes of peers, which are numbered from 1. Peers
 // are named by the same tuples, apart from their own ID, so they have the same paths. The members of a team usually are
 // peers. A subject without a class has no peer. After maxReads reads, findPeers gives up and returns no classes.
-func (b *builder) findPeers(ctx context.Context, maxReads int) (classes map[tuple.Subject]int, err error) {
+func (b *builder) findPeers(ctx context.Context, object tuple.Object, maxReads int) (classes map[tuple.Subject]int, err error) {
 	// A step leads from a class to the class of those subjects that also have the tuple.
 	type step struct {
 		class int
@@ -21,14 +21,13 @@ func (b *builder) findPeers(ctx context.Context, maxReads int) (classes map[tupl
 	}
 	classes, steps := map[tuple.Subject]int{}, map[step]int{}
 	// unique holds the objects through which a path may lead.
-	unique := []tuple.Object{b.Target.Object()}
-	queue, isQueued := []tuple.Object{b.Target.Object()}, map[tuple.Object]bool{b.Target.Object(): true}
+	unique := []tuple.Object{object}
+	queue, isQueued := []tuple.Object{object}, map[tuple.Object]bool{object: true}
 	// The memory of the search is free again when it ends.
 	defer func(bytes int) { b.bytes = bytes }(b.bytes)
 	reads := 0
 	canContinue := func() bool {
 		reads++
-		b.out.Reads++
 		if err == nil && reads%256 == 0 {
 			err = b.pause(ctx)
 		}

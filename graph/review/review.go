@@ -1,5 +1,5 @@
-// Package review lists who has which permission on an object, or which permissions a subject has, with the
-// paths that grant them. It also writes such a review as CSV, reads it back, and compares two of them.
+// Package review lists who has which permission on an object or on all objects, or which permissions a subject has,
+// with the paths that grant them. It also writes such a review as CSV, reads it back, and compares two of them.
 //
 // This package is not part of the supported API and may change in any version.
 package review
@@ -21,11 +21,25 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
+// A Scope says what the rows of a review have in common. The API uses the same numbers.
+type Scope uint8
+
+const (
+	// OfObject reviews the access to one object.
+	OfObject Scope = iota + 1
+	// OfSubject reviews the access of one subject.
+	OfSubject
+	// OfMany reviews the access to every object that a tuple names.
+	OfMany
+)
+
 // A Question asks for a review.
 type Question struct {
-	// Target is the object or, if IsSubject is set, the subject to review.
-	Target    tuple.Subject
-	IsSubject bool
+	Scope Scope
+	// Target is the object or the subject to review. OfMany ignores it.
+	Target tuple.Subject
+	// SubjectType, if set, leaves out the subjects of other types. OfSubject ignores it.
+	SubjectType string
 	// Permissions lists the permissions to review. For an object, they must belong to its type.
 	Permissions []Permission
 	// MaxRows and Time cut the review short. Both must be positive.
@@ -44,13 +58,13 @@ type Permission struct{ Type, Name string }
 
 // A Review is the answer to a Question.
 type Review struct {
+	Scope Scope
 	// Rows are in the order of Question.Permissions, and then sorted by object and subject.
 	Rows []Row
 	// Tuples holds each tuple on the paths of the rows once.
 	Tuples []tuple.Tuple
 	// Incomplete says why rows are missing or have no decision. It is empty if the review is complete.
 	Incomplete string
-	Reads      int
 }
 
 // A Row is the access of one subject to one object, checked without a caveat context. A subject that has no
@@ -62,8 +76,11 @@ type Row struct {
 	// Outcome is OutcomeDenied only for an exception from a wildcard.
 	Outcome graph.Outcome
 	// Note says what a conditional outcome depends on, why the check has failed, or that the row is an exception.
-	Note  string
-	Paths []Path
+	Note string
+	// IsOnlySubtracted is set if the schema uses the permission only to take other permissions away. It may be a ban,
+	// like "blocked" in "view = viewer - blocked", or real access, like "view" in "request = member - view".
+	IsOnlySubtracted bool
+	Paths            []Path
 	// HasMorePaths is set if there may be further paths.
 	HasMorePaths bool
 }
@@ -108,28 +125,29 @@ var unnamedID = rand.Text()
 var errFull = errors.New("the review is full")
 
 // Run answers q, and accounts for the memory of the answer with lease. Reaching a limit makes the review
-// incomplete, but is not an error. After an error, only Reads is valid.
+// incomplete, but is not an error.
 func Run(ctx context.Context, g *graph.Graph, v store.View, q *Question, lease graph.Lease) (*Review, error) {
+	b := newBuilder(ctx, g, v, q, lease)
+	if err := g.PrepareDependencies(func() error { return b.pause(ctx) }); err != nil {
+		return nil, err
+	}
 	limited, cancel := context.WithTimeout(ctx, q.Time)
 	defer cancel()
-	b := &builder{Question: q, graph: g, view: v, lease: lease, indexes: map[tuple.Key]uint32{}}
-	if len(q.Overrides) > 0 {
-		b.overrides = g.ShareContextual(ctx, v, &graph.Question{Overrides: q.Overrides, Limits: q.Limits, Scheduler: q.Scheduler})
-	}
 	for _, p := range q.Permissions {
-		switch err := b.addPermission(limited, p); {
-		case err == nil:
-			// The permission is complete.
-		case errors.As(err, new(*graph.LimitError)):
-			b.out.Incomplete = fmt.Sprintf("the list for %s#%s exceeded a limit", p.Type, p.Name)
+		first := len(b.out.Rows)
+		err := b.addPermission(limited, p)
+		if err := sortWithPauses(ctx, b, b.out.Rows[first:], compareRows); err != nil {
+			return nil, err
+		}
+		switch {
 		case errors.Is(err, errFull):
-			b.out.Incomplete = fmt.Sprintf("it stopped at the limit of %s", count(q.MaxRows, "row"))
+			b.out.Incomplete = fmt.Sprintf("it stopped in %s#%s at the limit of %s", p.Type, p.Name, count(q.MaxRows, "row"))
 			return &b.out, nil
-		case limited.Err() != nil && ctx.Err() == nil:
-			b.out.Incomplete = fmt.Sprintf("it stopped at the time limit, after %s", count(len(b.out.Rows), "row"))
+		case err != nil && limited.Err() != nil && ctx.Err() == nil:
+			b.out.Incomplete = fmt.Sprintf("it stopped in %s#%s at the time limit, after %s", p.Type, p.Name, count(len(b.out.Rows), "row"))
 			return &b.out, nil
-		default:
-			return &b.out, err
+		case err != nil:
+			return nil, err
 		}
 	}
 	return &b.out, nil
@@ -142,9 +160,7 @@ type builder struct {
 	view  store.View
 	// overrides is the resolved form of Question.Overrides, if there are any.
 	overrides *graph.SharedContextual
-	// classes is the result of findPeers, once that has succeeded.
-	classes map[tuple.Subject]int
-	out     Review
+	out       Review
 	// indexes maps the key of each tuple in out.Tuples to its index.
 	indexes map[tuple.Key]uint32
 	lease   graph.Lease
@@ -152,35 +168,70 @@ type builder struct {
 	bytes, leased int
 }
 
-// addPermission adds the rows of one permission. The rows that it has added before an error are correct.
-func (b *builder) addPermission(ctx context.Context, p Permission) error {
-	first := len(b.out.Rows)
-	listErr := b.list(ctx, p)
-	rows := b.out.Rows[first:]
-	n := 0
-	err := b.sort(ctx, rows)
-	if err == nil {
-		n, err = b.addAllPaths(ctx, rows)
+func newBuilder(ctx context.Context, g *graph.Graph, v store.View, q *Question, lease graph.Lease) *builder {
+	b := &builder{Question: q, graph: g, view: v, lease: lease, indexes: map[tuple.Key]uint32{}, out: Review{Scope: q.Scope}}
+	if len(q.Overrides) > 0 {
+		b.overrides = g.ShareContextual(ctx, v, &graph.Question{Overrides: q.Overrides, Limits: q.Limits, Scheduler: q.Scheduler})
 	}
+	return b
+}
+
+// addPermission adds the rows of one permission. The rows that it has added before an error are correct.
+func (b *builder) addPermission(ctx context.Context, p Permission) (err error) {
+	if b.Scope != OfMany {
+		return b.addList(ctx, p, b.Target)
+	}
+	canContinue := func() bool {
+		err = cmp.Or(err, b.pause(ctx))
+		return err == nil
+	}
+	b.view.Objects([]store.Sym{b.view.Symbols().Lookup(p.Type)}, canContinue, func(_ int, object store.ObjectID) {
+		if canContinue() {
+			_, id := b.view.ObjectName(object)
+			err = b.addList(ctx, p, tuple.Subject{Type: p.Type, ID: id})
+		}
+	})
+	return err
+}
+
+// addList adds the rows of one permission for target, with their paths. target is an object unless the scope is OfSubject.
+func (b *builder) addList(ctx context.Context, p Permission, target tuple.Subject) error {
+	first := len(b.out.Rows)
+	list := b.listSubjects
+	if b.Scope == OfSubject {
+		list = b.listObjects
+	}
+	listErr := list(ctx, p, target, b.addRow)
+	if errors.As(listErr, new(*graph.LimitError)) {
+		b.out.Incomplete = fmt.Sprintf("the list of %s#%s for %s exceeded a limit", p.Type, p.Name, target)
+		listErr = nil
+	}
+	n, err := b.addAllPaths(ctx, b.out.Rows[first:])
 	b.out.Rows = b.out.Rows[:first+n]
 	return cmp.Or(err, listErr)
 }
 
-// sort sorts rows by object and subject. It fails if ctx or the scheduler ends it.
-func (b *builder) sort(ctx context.Context, rows []Row) error {
+// sortWithPauses sorts s. It fails if ctx or the scheduler ends it.
+func sortWithPauses[T any](ctx context.Context, b *builder, s []T, compare func(x, y T) int) error {
 	return pace.Run(func() error { return b.pause(ctx) }, func(pacer *pace.Pacer) error {
-		slices.SortFunc(rows, func(x, y Row) int {
+		slices.SortFunc(s, func(x, y T) int {
 			pacer.Step(1)
-			return cmp.Or(strings.Compare(x.Object.ID, y.Object.ID), strings.Compare(x.Subject.Type, y.Subject.Type), strings.Compare(x.Subject.ID, y.Subject.ID))
+			return compare(x, y)
 		})
 		return nil
 	})
 }
 
-// addAllPaths adds the paths to the rows of one permission, and returns how many rows it has finished.
+// compareRows orders the rows of one permission by object and subject.
+func compareRows(x, y Row) int {
+	return cmp.Or(strings.Compare(x.Object.ID, y.Object.ID), strings.Compare(x.Subject.Type, y.Subject.Type), strings.Compare(x.Subject.ID, y.Subject.ID))
+}
+
+// addAllPaths adds the paths to the rows of one list, and returns how many rows it has finished.
 func (b *builder) addAllPaths(ctx context.Context, rows []Row) (n int, err error) {
-	if b.classes == nil && !b.IsSubject && len(b.Overrides) == 0 {
-		b.classes, err = b.findPeers(ctx, peerReadsPerRow*len(rows))
+	var classes map[tuple.Subject]int
+	if len(rows) > 1 && b.Scope != OfSubject && len(b.Overrides) == 0 {
+		classes, err = b.findPeers(ctx, rows[0].Object, peerReadsPerRow*len(rows))
 		if err != nil {
 			return 0, err
 		}
@@ -188,7 +239,7 @@ func (b *builder) addAllPaths(ctx context.Context, rows []Row) (n int, err error
 	// firstRows holds the first row of each class.
 	firstRows := map[int]*Row{}
 	for i := range rows {
-		row, class := &rows[i], b.classes[rows[i].Subject]
+		row, class := &rows[i], classes[rows[i].Subject]
 		err = b.pause(ctx)
 		switch {
 		case err != nil, row.Outcome == graph.OutcomeDenied, row.Outcome == graph.OutcomeFailed:
@@ -206,67 +257,80 @@ func (b *builder) addAllPaths(ctx context.Context, rows []Row) (n int, err error
 	return len(rows), nil
 }
 
-// list adds the rows of one permission, without their paths.
-func (b *builder) list(ctx context.Context, p Permission) error {
-	// stopErr says why addRow has stopped a list.
-	var stopErr error
-	if b.IsSubject {
-		cost, err := b.graph.ListObjects(ctx, b.view, &graph.ObjectsQuestion{
-			Type: p.Type, Permission: p.Name, Subjects: []tuple.Subject{b.Target}, Overrides: b.Overrides, Now: b.Now, Limits: b.Limits, Scheduler: b.Scheduler,
-		}, func(l graph.Listed) bool {
-			stopErr = b.addRow(Row{Subject: b.Target, Permission: p.Name, Object: tuple.Object{Type: p.Type, ID: l.ID}}, l)
-			return stopErr == nil
-		})
-		b.out.Reads += cost.Reads
-		return cmp.Or(stopErr, err, b.pause(ctx))
-	}
+// listObjects passes the rows of a subject to use, without their paths. An error of use ends the list.
+func (b *builder) listObjects(ctx context.Context, p Permission, subject tuple.Subject, use func(Row) error) error {
+	var useErr error
+	_, err := b.graph.ListObjects(ctx, b.view, &graph.ObjectsQuestion{
+		Type: p.Type, Permission: p.Name, Subjects: []tuple.Subject{subject}, Overrides: b.Overrides, Now: b.Now, Limits: b.Limits, Scheduler: b.Scheduler,
+	}, func(l graph.Listed) bool {
+		useErr = use(newRow(subject, p.Name, tuple.Object{Type: p.Type, ID: l.ID}, l))
+		return useErr == nil
+	})
+	return cmp.Or(useErr, err, b.pause(ctx))
+}
+
+// listSubjects is like listObjects, for the rows of an object.
+func (b *builder) listSubjects(ctx context.Context, p Permission, object tuple.Subject, use func(Row) error) error {
 	for _, typ := range b.graph.SubjectTypes(p.Type, p.Name) {
-		cost, err := b.graph.ListSubjects(ctx, b.view, &graph.SubjectsQuestion{
-			Object: b.Target.Object(), Permission: p.Name, Type: typ, Exceptions: true,
-			Overrides: b.Overrides, Now: b.Now, Limits: b.Limits, Scheduler: b.Scheduler,
+		if b.SubjectType != "" && typ != b.SubjectType {
+			continue
+		}
+		var useErr error
+		_, err := b.graph.ListSubjects(ctx, b.view, &graph.SubjectsQuestion{
+			Object: object.Object(), Permission: p.Name, Type: typ, Exceptions: true,
+			Overrides: b.Overrides, Shared: b.overrides, Now: b.Now, Limits: b.Limits, Scheduler: b.Scheduler,
 		}, func(l graph.Listed) bool {
-			stopErr = b.addRow(Row{Subject: tuple.Subject{Type: typ, ID: l.ID}, Permission: p.Name, Object: b.Target.Object()}, l)
-			return stopErr == nil
+			useErr = use(newRow(tuple.Subject{Type: typ, ID: l.ID}, p.Name, object.Object(), l))
+			return useErr == nil
 		})
-		b.out.Reads += cost.Reads
-		if err := cmp.Or(stopErr, err, b.pause(ctx)); err != nil {
+		if err := cmp.Or(useErr, err, b.pause(ctx)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// addRow adds a row with the decision of l.
-func (b *builder) addRow(row Row, l graph.Listed) error {
-	if len(b.out.Rows) == b.MaxRows {
-		return errFull
-	}
+// newRow returns a row with the decision of l.
+func newRow(subject tuple.Subject, permission string, object tuple.Object, l graph.Listed) Row {
+	row := Row{Subject: subject, Permission: permission, Object: object, Outcome: graph.OutcomeAllowed}
 	switch {
 	case l.Err != nil:
 		row.Outcome, row.Note = graph.OutcomeFailed, l.Err.Error()
-		b.out.Incomplete = cmp.Or(b.out.Incomplete, "some checks failed, so their rows have no decision")
 	case l.Decision == graph.Conditional:
 		row.Outcome, row.Note = graph.OutcomeConditional, "depends on "+strings.Join(l.Missing, ", ")
 	case l.Decision == graph.Denied:
-		row.Outcome, row.Note = graph.OutcomeDenied, "excepted from "+row.Subject.Type+":*"
-	default:
-		row.Outcome = graph.OutcomeAllowed
+		row.Outcome, row.Note = graph.OutcomeDenied, "excepted from "+subject.Type+":*"
 	}
+	return row
+}
+
+// addRow adds a row to the review, or returns errFull.
+func (b *builder) addRow(row Row) error {
+	if len(b.out.Rows) == b.MaxRows {
+		return errFull
+	}
+	if row.Outcome == graph.OutcomeFailed {
+		b.out.Incomplete = cmp.Or(b.out.Incomplete, "some checks failed, so their rows have no decision")
+	}
+	row.IsOnlySubtracted = b.graph.Dependencies().IsOnlySubtracted(row.Object.Type, row.Permission)
 	b.out.Rows = append(b.out.Rows, row)
-	return b.grow(rowBytes + len(l.ID) + len(row.Note))
+	return b.grow(rowBytes + len(row.Subject.ID) + len(row.Object.ID) + len(row.Note))
+}
+
+// checkOf returns the question for one access. In place of a wildcard, it asks about a subject that no tuple names.
+func (b *builder) checkOf(subject tuple.Subject, permission string, object tuple.Object) *graph.Question {
+	if subject.IsWildcard() {
+		subject.ID = unnamedID
+	}
+	return &graph.Question{
+		Object: object, Permission: permission, Subjects: []tuple.Subject{subject},
+		Overrides: b.Overrides, Shared: b.overrides, Now: b.Now, Limits: b.Limits, Scheduler: b.Scheduler,
+	}
 }
 
 // addPaths finds the paths of a row that has access.
 func (b *builder) addPaths(ctx context.Context, row *Row) error {
-	subject := row.Subject
-	if subject.IsWildcard() {
-		subject.ID = unnamedID
-	}
-	grants, err := reason.FindGrants(ctx, b.graph, b.view, &graph.Question{
-		Object: row.Object, Permission: row.Permission, Subjects: []tuple.Subject{subject},
-		Overrides: b.Overrides, Shared: b.overrides, Now: b.Now, Limits: b.Limits, Scheduler: b.Scheduler,
-	}, reason.MaxGrants)
-	b.out.Reads += grants.Reads
+	grants, err := reason.FindGrants(ctx, b.graph, b.view, b.checkOf(row.Subject, row.Permission, row.Object), reason.MaxGrants)
 	if errors.As(err, new(*graph.LimitError)) {
 		// The list has decided the row, so only its paths are unknown.
 		row.HasMorePaths = true

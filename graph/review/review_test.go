@@ -55,6 +55,30 @@ func outcomeIn(r *review.Review, subject tuple.Subject, atom oracle.Atom) graph.
 	return graph.OutcomeDenied
 }
 
+// allPermissions returns every relation and permission of a world.
+func allPermissions(w *oracletest.World) (permissions []review.Permission) {
+	for _, d := range w.Schema.Definitions {
+		for _, r := range d.Relations {
+			permissions = append(permissions, review.Permission{Type: d.Name, Name: r.Name})
+		}
+	}
+	return permissions
+}
+
+// allSubjects returns the single subjects that the tuples of a world may name, and one more of each type.
+func allSubjects(w *oracletest.World) (subjects []tuple.Subject) {
+	for _, d := range w.Schema.Definitions {
+		for _, o := range append(random.Objects(d.Name), tuple.Object{Type: d.Name, ID: "unnamed"}) {
+			subjects = append(subjects, tuple.Subject{Type: o.Type, ID: o.ID})
+		}
+	}
+	return subjects
+}
+
+func isNamed(tuples []tuple.Tuple, o tuple.Object) bool {
+	return slices.ContainsFunc(tuples, func(t tuple.Tuple) bool { return t.Object == o || t.Subject.Object() == o })
+}
+
 func TestRun_EqualsTheOracleOnRandomWorlds(t *testing.T) {
 	paths := 0
 	oracletest.ForEachSeed(t, 180, func(seed uint64) {
@@ -65,33 +89,40 @@ func TestRun_EqualsTheOracleOnRandomWorlds(t *testing.T) {
 			return
 		}
 		now, chosen := random.Time(w.Rand), w.Tuples[rev][w.Rand.IntN(len(w.Tuples[rev]))]
-		ofObject := review.Question{Target: tuple.Subject{Type: chosen.Object.Type, ID: chosen.Object.ID}, Now: now}
-		ofSubject := review.Question{Target: random.Subject(w.Rand, w.Schema), IsSubject: true, Now: now}
-		var subjects []tuple.Subject
-		for _, d := range w.Schema.Definitions {
-			for _, r := range d.Relations {
-				ofSubject.Permissions = append(ofSubject.Permissions, review.Permission{Type: d.Name, Name: r.Name})
-				if d.Name == chosen.Object.Type {
-					ofObject.Permissions = append(ofObject.Permissions, review.Permission{Type: d.Name, Name: r.Name})
-				}
-			}
-			for _, o := range append(random.Objects(d.Name), tuple.Object{Type: d.Name, ID: "unnamed"}) {
-				subjects = append(subjects, tuple.Subject{Type: o.Type, ID: o.ID})
+		ofObject := review.Question{Scope: review.OfObject, Target: tuple.Subject{Type: chosen.Object.Type, ID: chosen.Object.ID}, Now: now}
+		ofSubject := review.Question{Scope: review.OfSubject, Target: random.Subject(w.Rand, w.Schema), Permissions: allPermissions(w), Now: now}
+		for _, p := range allPermissions(w) {
+			if p.Type == chosen.Object.Type {
+				ofObject.Permissions = append(ofObject.Permissions, p)
 			}
 		}
-		for _, q := range []review.Question{ofObject, ofSubject} {
+		questions := []review.Question{ofObject, ofSubject}
+		switch seed % 7 {
+		case 0:
+			questions = append(questions, review.Question{Scope: review.OfMany, Permissions: allPermissions(w), Now: now})
+		case 1:
+			questions = append(questions, review.Question{Scope: review.OfMany, SubjectType: chosen.Subject.Type, Permissions: allPermissions(w), Now: now})
+		}
+		for _, q := range questions {
 			r := run(t, w.Graph, oracletest.ViewOf(t, w.Store, rev), q)
 			if hasFailed := slices.ContainsFunc(r.Rows, func(row review.Row) bool { return row.Outcome == graph.OutcomeFailed }); hasFailed != (r.Incomplete != "") {
 				t.Errorf("seed %d: the review of %s is incomplete: %q, want that only with a failed row", seed, q.Target, r.Incomplete)
 			}
-			if q.IsSubject {
+			subjects := allSubjects(w)
+			if q.Scope == review.OfSubject {
 				subjects = []tuple.Subject{q.Target}
 			}
 			for _, subject := range subjects {
 				for atom, bounds := range w.Solve(rev, &graph.Question{Subjects: []tuple.Subject{subject}, Object: chosen.Object, Now: now}) {
-					got, want := outcomeIn(r, subject, atom), outcomes[bounds.Value()]
-					if (q.IsSubject || atom.Object == chosen.Object) && got != want {
-						t.Fatalf("seed %d: the review of %s has %s for %s on %v, want %s", seed, q.Target, got, subject, atom, want)
+					if q.Scope == review.OfObject && atom.Object != chosen.Object || q.Scope == review.OfMany && !isNamed(w.Tuples[rev], atom.Object) {
+						continue
+					}
+					want := outcomes[bounds.Value()]
+					if q.SubjectType != "" && subject.Type != q.SubjectType {
+						want = graph.OutcomeDenied
+					}
+					if got := outcomeIn(r, subject, atom); got != want {
+						t.Fatalf("seed %d: the review of %s in scope %d has %s for %s on %v, want %s", seed, q.Target, q.Scope, got, subject, atom, want)
 					}
 				}
 			}
@@ -170,6 +201,7 @@ func reviewOf(t *testing.T, q review.Question, texts ...string) *review.Review {
 		}
 		tuples = append(tuples, tp)
 	}
+	q.Scope = review.OfObject
 	q.Target, q.Permissions = tuple.Subject{Type: "doc", ID: "a"}, []review.Permission{{Type: "doc", Name: "view"}}
 	return run(t, g, w.TouchAll(tuples), q)
 }
@@ -178,7 +210,7 @@ func TestSummary_CountsByPath(t *testing.T) {
 	r := reviewOf(t, review.Question{}, "doc:a#viewer@group:all#member", "group:all#member@group:x#member", "group:all#member@group:y#member",
 		"group:x#member@user:ann", "group:y#member@user:ann", "group:y#member@user:bob", "doc:a#viewer@user:cat[open]",
 		"doc:a#viewer@user:dan[expiration:2100-01-01T00:00:00Z]", "doc:a#folder@folder:f", "folder:f#owner@user:bob", "doc:a#banned@user:eve", "doc:a#viewer@user:*")
-	lines, err := r.Summary(false, pace.Never)
+	lines, err := r.Summary(pace.Never)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -195,7 +227,7 @@ func TestSummary_CountsByPath(t *testing.T) {
 
 func TestSummary_EndsAtAPause(t *testing.T) {
 	r := &review.Review{Rows: make([]review.Row, 5000)}
-	if _, err := r.Summary(false, func() error { return context.Canceled }); !errors.Is(err, context.Canceled) {
+	if _, err := r.Summary(func() error { return context.Canceled }); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v, want the error of the pause", err)
 	}
 }
@@ -210,7 +242,8 @@ func TestRun_SearchesPathsOnceForPeers(t *testing.T) {
 			texts = append(texts, fmt.Sprintf("group:all#member@group:%d#member", i))
 		}
 	}
-	r := reviewOf(t, review.Question{}, texts...)
+	var r, without *review.Review
+	allocations := testing.AllocsPerRun(1, func() { r = reviewOf(t, review.Question{}, texts...) })
 	for _, row := range r.Rows {
 		for _, p := range row.Paths {
 			if first := r.Tuples[p.Tuples[0]]; !slices.Contains(texts, first.String()) || first.Subject != row.Subject {
@@ -219,11 +252,14 @@ func TestRun_SearchesPathsOnceForPeers(t *testing.T) {
 		}
 	}
 	// An override that changes nothing turns the search for peers off.
-	without := reviewOf(t, review.Question{Overrides: []graph.Override{graph.Hide(tuple.Key{
+	q := review.Question{Overrides: []graph.Override{graph.Hide(tuple.Key{
 		Object: tuple.Object{Type: "folder", ID: "f"}, Relation: "owner", Subject: tuple.Subject{Type: "user", ID: "0"},
-	})}}, texts...)
-	if diff := cmp.Diff(without.Rows, r.Rows); diff != "" || r.Reads >= without.Reads {
-		t.Errorf("got %d reads, want fewer than the %d without peers, and the same rows:\n%s", r.Reads, without.Reads, diff)
+	})}}
+	if most := testing.AllocsPerRun(1, func() { without = reviewOf(t, q, texts...) }) / 2; allocations > most {
+		t.Errorf("got %.0f allocations, want at most %.0f, which is half of those without peers", allocations, most)
+	}
+	if diff := cmp.Diff(without.Rows, r.Rows); diff != "" {
+		t.Errorf("the rows differ (-without peers +with peers):\n%s", diff)
 	}
 }
 

@@ -63,9 +63,11 @@ func describeOne(p reason.Path) (Kind, string) {
 // A Line of a summary counts the rows of one permission that have paths with the same description.
 type Line struct {
 	Permission string
-	// Type is the type of what is counted: the subjects of an object, or the objects of a subject.
+	// Type is the type of what is counted: the subjects in a review of one object, and otherwise the objects.
 	Type string
-	Kind Kind
+	// IsOnlySubtracted is that of the rows.
+	IsOnlySubtracted bool
+	Kind             Kind
 	// Via is the Path.Via of the paths. It is empty for rows without paths.
 	Via string
 	// Rows counts the rows. Conditional and Expiring count those whose paths of this line all need a caveat,
@@ -76,22 +78,16 @@ type Line struct {
 }
 
 // Summary returns the lines of each permission, sorted by kind and then by falling size. A row with different
-// paths counts in several lines. isSubject is Question.IsSubject. Summary calls pause regularly, and returns its error.
-func (r *Review) Summary(isSubject bool, pause func() error) (lines []Line, err error) {
-	counted := func(row *Row) tuple.Subject {
-		if isSubject {
-			return tuple.Subject{Type: row.Object.Type, ID: row.Object.ID}
-		}
-		return row.Subject
-	}
+// paths counts in several lines. Summary calls pause regularly, and returns its error.
+func (r *Review) Summary(pause func() error) (lines []Line, err error) {
 	err = pace.Run(pause, func(pacer *pace.Pacer) error {
 		for rows := r.Rows; len(rows) > 0; {
 			n := 1
-			for n < len(rows) && rows[n].Permission == rows[0].Permission && counted(&rows[n]).Type == counted(&rows[0]).Type {
+			for n < len(rows) && rows[n].Permission == rows[0].Permission && r.counted(&rows[n]).Type == r.counted(&rows[0]).Type {
 				pacer.Step(1)
 				n++
 			}
-			lines = append(lines, summarize(pacer, rows[:n], counted)...)
+			lines = append(lines, r.summarize(pacer, rows[:n])...)
 			rows = rows[n:]
 		}
 		return nil
@@ -99,35 +95,45 @@ func (r *Review) Summary(isSubject bool, pause func() error) (lines []Line, err 
 	return lines, err
 }
 
-// summarize returns the sorted lines for rows of one permission. counted returns the subject or object that a row counts.
-func summarize(pacer *pace.Pacer, rows []Row, counted func(*Row) tuple.Subject) []Line {
+// counted returns the subject or object that a row counts.
+func (r *Review) counted(row *Row) tuple.Subject {
+	if r.Scope == OfObject {
+		return row.Subject
+	}
+	return tuple.Subject{Type: row.Object.Type, ID: row.Object.ID}
+}
+
+// summarize returns the sorted lines for rows of one permission.
+func (r *Review) summarize(pacer *pace.Pacer, rows []Row) []Line {
 	var lines []Line
-	// indexes maps a line without its counts to its index.
-	indexes := map[Line]int{}
+	// indexes maps the kind and the description of a line to its index.
+	indexes := map[part]int{}
 	// examples holds the first counted object or subject of each line.
 	var examples []tuple.Subject
 	for i := range rows {
-		pacer.Step(1 + len(rows[i].Paths))
-		example := counted(&rows[i])
-		for _, part := range rows[i].parts(example.Type) {
-			key := Line{Permission: part.Permission, Type: part.Type, Kind: part.Kind, Via: part.Via}
+		row := &rows[i]
+		pacer.Step(1 + len(row.Paths))
+		example := r.counted(row)
+		for _, p := range row.parts() {
+			key := part{kind: p.kind, via: p.via}
 			index, isKnown := indexes[key]
 			if !isKnown {
 				index = len(lines)
 				indexes[key] = index
-				lines, examples = append(lines, key), append(examples, example)
+				lines = append(lines, Line{Permission: row.Permission, Type: example.Type, IsOnlySubtracted: row.IsOnlySubtracted, Kind: p.kind, Via: p.via})
+				examples = append(examples, example)
 			}
 			if example.IsWildcard() {
 				examples[index] = example
 			}
 			lines[index].Rows++
-			lines[index].Conditional += part.Conditional
-			lines[index].Expiring += part.Expiring
+			lines[index].Conditional += p.conditional
+			lines[index].Expiring += p.expiring
 		}
 	}
 	for i := range lines {
 		pacer.Step(1)
-		lines[i].Text = lines[i].text(examples[i])
+		lines[i].Text = lines[i].text(r.Scope, examples[i])
 	}
 	slices.SortFunc(lines, func(a, b Line) int {
 		pacer.Step(1)
@@ -136,44 +142,55 @@ func summarize(pacer *pace.Pacer, rows []Row, counted func(*Row) tuple.Subject) 
 	return lines
 }
 
-// parts returns what the row adds to the lines of a summary that counts objects of type typ.
-func (r *Row) parts(typ string) []Line {
+// A part is what a row adds to one line of a summary. Its counts are 0 or 1.
+type part struct {
+	kind                  Kind
+	via                   string
+	conditional, expiring int
+}
+
+// parts returns one part for each line in which the row counts.
+func (r *Row) parts() []part {
 	switch {
 	case r.Outcome == graph.OutcomeDenied:
-		return []Line{{Permission: r.Permission, Type: typ, Kind: KindException}}
+		return []part{{kind: KindException}}
 	case len(r.Paths) == 0:
-		return []Line{{Permission: r.Permission, Type: typ, Kind: KindUnknown}}
+		return []part{{kind: KindUnknown}}
 	}
-	var parts []Line
+	var parts []part
 	for _, p := range r.Paths {
-		i := slices.IndexFunc(parts, func(l Line) bool { return l.Via == p.Via })
+		i := slices.IndexFunc(parts, func(other part) bool { return other.via == p.Via })
 		if i < 0 {
 			i = len(parts)
-			parts = append(parts, Line{Permission: r.Permission, Type: typ, Kind: p.Kind, Via: p.Via, Conditional: 1, Expiring: 1})
+			parts = append(parts, part{kind: p.Kind, via: p.Via, conditional: 1, expiring: 1})
 		}
 		if !p.IsConditional {
-			parts[i].Conditional = 0
+			parts[i].conditional = 0
 		}
 		if p.Expires == 0 {
-			parts[i].Expiring = 0
+			parts[i].expiring = 0
 		}
 	}
 	return parts
 }
 
 // text returns the value of l.Text. example is one of the counted objects, and the wildcard if that is among them.
-func (l *Line) text(example tuple.Subject) string {
+func (l *Line) text(scope Scope, example tuple.Subject) string {
 	who := graph.Thousands(l.Rows) + " " + impact.Plural(l.Type, "IDs")
 	switch {
+	case scope == OfMany:
+		who = count(l.Rows, "row")
 	case example.IsWildcard():
 		who = "all " + impact.Plural(l.Type, "subjects")
 	case l.Rows == 1:
 		who = example.String()
 	}
-	switch l.Kind {
-	case KindException:
+	switch {
+	case l.Kind == KindException && scope == OfMany:
+		return who + " excepted from a wildcard"
+	case l.Kind == KindException:
 		return who + " excepted from " + l.Type + ":*"
-	case KindUnknown:
+	case l.Kind == KindUnknown:
 		return who + " with an unknown decision or path"
 	}
 	return who + " " + l.Via

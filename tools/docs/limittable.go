@@ -76,6 +76,7 @@ var limitSections = []struct {
 			"the field `max_nodes`", NodesLimit},
 		{"a review, which beyond this is incomplete", "{authz.maxReviewRows} rows and {authz.maxReviewTime}", fixed, ""},
 		{"tuples of a subject that is offboarded", "{authz.maxOffboardedTuples}", fixed, TooMany},
+		{"search for the permissions that lose their last holder, which beyond this is incomplete", "{authz.maxOrphanTime}", fixed, ""},
 		{"time to plan an offboarding", "{authz.maxPlanTime}", fixed, DeadlineExceeded},
 		{"candidates of a search that a request may ask for", "{authz.maxCandidates}", fixed, InvalidField},
 		{"relations through which a search finds candidates", "{authz.maxThrough}", fixed, InvalidField},

@@ -23,6 +23,63 @@ const (
 )
 
 // What the rows have in common.
+type ReviewResponse_Scope int32
+
+const (
+	// Sent in all messages but the first.
+	ReviewResponse_SCOPE_UNSPECIFIED ReviewResponse_Scope = 0
+	// All rows have the same object.
+	ReviewResponse_SCOPE_OBJECT ReviewResponse_Scope = 1
+	// All rows have the same subject.
+	ReviewResponse_SCOPE_SUBJECT ReviewResponse_Scope = 2
+	// The review is of a type or of the whole tenant.
+	ReviewResponse_SCOPE_MANY ReviewResponse_Scope = 3
+)
+
+// Enum value maps for ReviewResponse_Scope.
+var (
+	ReviewResponse_Scope_name = map[int32]string{
+		0: "SCOPE_UNSPECIFIED",
+		1: "SCOPE_OBJECT",
+		2: "SCOPE_SUBJECT",
+		3: "SCOPE_MANY",
+	}
+	ReviewResponse_Scope_value = map[string]int32{
+		"SCOPE_UNSPECIFIED": 0,
+		"SCOPE_OBJECT":      1,
+		"SCOPE_SUBJECT":     2,
+		"SCOPE_MANY":        3,
+	}
+)
+
+func (x ReviewResponse_Scope) Enum() *ReviewResponse_Scope {
+	p := new(ReviewResponse_Scope)
+	*p = x
+	return p
+}
+
+func (x ReviewResponse_Scope) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ReviewResponse_Scope) Descriptor() protoreflect.EnumDescriptor {
+	return file_pemba_v1_review_service_proto_enumTypes[0].Descriptor()
+}
+
+func (ReviewResponse_Scope) Type() protoreflect.EnumType {
+	return &file_pemba_v1_review_service_proto_enumTypes[0]
+}
+
+func (x ReviewResponse_Scope) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ReviewResponse_Scope.Descriptor instead.
+func (ReviewResponse_Scope) EnumDescriptor() ([]byte, []int) {
+	return file_pemba_v1_review_service_proto_rawDescGZIP(), []int{1, 0}
+}
+
+// What the rows have in common.
 type ReviewLine_Kind int32
 
 const (
@@ -71,11 +128,11 @@ func (x ReviewLine_Kind) String() string {
 }
 
 func (ReviewLine_Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_pemba_v1_review_service_proto_enumTypes[0].Descriptor()
+	return file_pemba_v1_review_service_proto_enumTypes[1].Descriptor()
 }
 
 func (ReviewLine_Kind) Type() protoreflect.EnumType {
-	return &file_pemba_v1_review_service_proto_enumTypes[0]
+	return &file_pemba_v1_review_service_proto_enumTypes[1]
 }
 
 func (x ReviewLine_Kind) Number() protoreflect.EnumNumber {
@@ -93,7 +150,8 @@ type ReviewRequest struct {
 	// Name of the tenant. The default is "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	// The object or subject. It is reviewed as a subject if it is a userset or its type has no
-	// relations, and otherwise as an object. Required.
+	// relations, and otherwise as an object. The ID "*" selects all subjects or objects of the type.
+	// Required, unless all is set.
 	Target *Subject `protobuf:"bytes,2,opt,name=target,proto3" json:"target,omitempty"`
 	// Review the target as a subject in any case.
 	AsSubject bool `protobuf:"varint,3,opt,name=as_subject,json=asSubject,proto3" json:"as_subject,omitempty"`
@@ -107,7 +165,9 @@ type ReviewRequest struct {
 	// Look up who wrote the tuples, if the caller has the scope "audit".
 	Authors bool `protobuf:"varint,7,opt,name=authors,proto3" json:"authors,omitempty"`
 	// Return a CSV file instead of tuples and rows.
-	Csv           bool `protobuf:"varint,8,opt,name=csv,proto3" json:"csv,omitempty"`
+	Csv bool `protobuf:"varint,8,opt,name=csv,proto3" json:"csv,omitempty"`
+	// Review the whole tenant. The target must then be absent.
+	All           bool `protobuf:"varint,9,opt,name=all,proto3" json:"all,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -198,14 +258,21 @@ func (x *ReviewRequest) GetCsv() bool {
 	return false
 }
 
+func (x *ReviewRequest) GetAll() bool {
+	if x != nil {
+		return x.All
+	}
+	return false
+}
+
 // ReviewResponse is a review, or one part of it.
 type ReviewResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Why rows are missing or have no decision. It is empty if the review is complete. The fields from
 	// here to decision_time are in the first message.
 	Incomplete string `protobuf:"bytes,1,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
-	// The target was reviewed as a subject.
-	IsSubject bool `protobuf:"varint,2,opt,name=is_subject,json=isSubject,proto3" json:"is_subject,omitempty"`
+	// How the target was reviewed.
+	Scope ReviewResponse_Scope `protobuf:"varint,2,opt,name=scope,proto3,enum=pemba.v1.ReviewResponse_Scope" json:"scope,omitempty"`
 	// Says that the subject appears in no tuple, or is empty.
 	Unknown string `protobuf:"bytes,3,opt,name=unknown,proto3" json:"unknown,omitempty"`
 	// Consistency token of the revision.
@@ -264,11 +331,11 @@ func (x *ReviewResponse) GetIncomplete() string {
 	return ""
 }
 
-func (x *ReviewResponse) GetIsSubject() bool {
+func (x *ReviewResponse) GetScope() ReviewResponse_Scope {
 	if x != nil {
-		return x.IsSubject
+		return x.Scope
 	}
-	return false
+	return ReviewResponse_SCOPE_UNSPECIFIED
 }
 
 func (x *ReviewResponse) GetUnknown() string {
@@ -332,7 +399,7 @@ type ReviewLine struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the permission.
 	Permission string `protobuf:"bytes,1,opt,name=permission,proto3" json:"permission,omitempty"`
-	// Type of what is counted: the subjects of an object, or the objects of a subject.
+	// Type of what is counted: the subjects in a review of one object, and otherwise the objects.
 	Type string `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
 	// The lines of a permission are sorted by kind.
 	Kind ReviewLine_Kind `protobuf:"varint,3,opt,name=kind,proto3,enum=pemba.v1.ReviewLine_Kind" json:"kind,omitempty"`
@@ -345,9 +412,11 @@ type ReviewLine struct {
 	// Number of rows for which these paths expire.
 	ExpiringCount uint32 `protobuf:"varint,7,opt,name=expiring_count,json=expiringCount,proto3" json:"expiring_count,omitempty"`
 	// The line in words, such as "1,251 users through group:all-staff".
-	Text          string `protobuf:"bytes,8,opt,name=text,proto3" json:"text,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Text string `protobuf:"bytes,8,opt,name=text,proto3" json:"text,omitempty"`
+	// ReviewRow.only_subtracted of the rows.
+	OnlySubtracted bool `protobuf:"varint,9,opt,name=only_subtracted,json=onlySubtracted,proto3" json:"only_subtracted,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ReviewLine) Reset() {
@@ -434,6 +503,13 @@ func (x *ReviewLine) GetText() string {
 		return x.Text
 	}
 	return ""
+}
+
+func (x *ReviewLine) GetOnlySubtracted() bool {
+	if x != nil {
+		return x.OnlySubtracted
+	}
+	return false
 }
 
 // ReviewTuple is a tuple on a path.
@@ -527,9 +603,12 @@ type ReviewRow struct {
 	// There may be further paths.
 	MorePaths bool `protobuf:"varint,7,opt,name=more_paths,json=morePaths,proto3" json:"more_paths,omitempty"`
 	// When the last path ends, if all of them expire.
-	Expires       *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=expires,proto3" json:"expires,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Expires *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=expires,proto3" json:"expires,omitempty"`
+	// The schema uses the permission only to take other permissions away. It may be a ban, like "blocked"
+	// in "view = viewer - blocked", or real access, like "view" in "request = member - view".
+	OnlySubtracted bool `protobuf:"varint,9,opt,name=only_subtracted,json=onlySubtracted,proto3" json:"only_subtracted,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ReviewRow) Reset() {
@@ -616,6 +695,13 @@ func (x *ReviewRow) GetExpires() *timestamppb.Timestamp {
 		return x.Expires
 	}
 	return nil
+}
+
+func (x *ReviewRow) GetOnlySubtracted() bool {
+	if x != nil {
+		return x.OnlySubtracted
+	}
+	return false
 }
 
 // ReviewPath is one way in which a subject has access.
@@ -906,10 +992,12 @@ type Offboarding struct {
 	Deleted []*Tuple `protobuf:"bytes,3,rep,name=deleted,proto3" json:"deleted,omitempty"`
 	// The subject's other tuples.
 	Kept []*KeptTuple `protobuf:"bytes,4,rep,name=kept,proto3" json:"kept,omitempty"`
-	// The objects that lose the last tuple of a relation with "owner" in its name.
-	Ownerless []*Object `protobuf:"bytes,5,rep,name=ownerless,proto3" json:"ownerless,omitempty"`
+	// The permissions that lose their last holder, sorted by object.
+	Orphans []*Orphan `protobuf:"bytes,5,rep,name=orphans,proto3" json:"orphans,omitempty"`
 	// The access that the subject has without the deleted tuples.
-	Remaining     *ReviewResponse `protobuf:"bytes,6,opt,name=remaining,proto3" json:"remaining,omitempty"`
+	Remaining *ReviewResponse `protobuf:"bytes,6,opt,name=remaining,proto3" json:"remaining,omitempty"`
+	// The search for orphans was cut short, so there may be more.
+	MoreOrphans   bool `protobuf:"varint,7,opt,name=more_orphans,json=moreOrphans,proto3" json:"more_orphans,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -972,9 +1060,9 @@ func (x *Offboarding) GetKept() []*KeptTuple {
 	return nil
 }
 
-func (x *Offboarding) GetOwnerless() []*Object {
+func (x *Offboarding) GetOrphans() []*Orphan {
 	if x != nil {
-		return x.Ownerless
+		return x.Orphans
 	}
 	return nil
 }
@@ -986,12 +1074,93 @@ func (x *Offboarding) GetRemaining() *ReviewResponse {
 	return nil
 }
 
+func (x *Offboarding) GetMoreOrphans() bool {
+	if x != nil {
+		return x.MoreOrphans
+	}
+	return false
+}
+
+// Orphan is a permission on an object that somebody holds before an offboarding, and nobody afterwards.
+// A conditional decision counts as holding it.
+type Orphan struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Always set.
+	Object *Object `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
+	// Name of the permission.
+	Permission string `protobuf:"bytes,2,opt,name=permission,proto3" json:"permission,omitempty"`
+	// Means the same as ReviewRow.only_subtracted.
+	OnlySubtracted bool `protobuf:"varint,3,opt,name=only_subtracted,json=onlySubtracted,proto3" json:"only_subtracted,omitempty"`
+	// The object is itself a subject that keeps some access, like a token that nobody can revoke.
+	HasAccess     bool `protobuf:"varint,4,opt,name=has_access,json=hasAccess,proto3" json:"has_access,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Orphan) Reset() {
+	*x = Orphan{}
+	mi := &file_pemba_v1_review_service_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Orphan) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Orphan) ProtoMessage() {}
+
+func (x *Orphan) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_review_service_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Orphan.ProtoReflect.Descriptor instead.
+func (*Orphan) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_review_service_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *Orphan) GetObject() *Object {
+	if x != nil {
+		return x.Object
+	}
+	return nil
+}
+
+func (x *Orphan) GetPermission() string {
+	if x != nil {
+		return x.Permission
+	}
+	return ""
+}
+
+func (x *Orphan) GetOnlySubtracted() bool {
+	if x != nil {
+		return x.OnlySubtracted
+	}
+	return false
+}
+
+func (x *Orphan) GetHasAccess() bool {
+	if x != nil {
+		return x.HasAccess
+	}
+	return false
+}
+
 // KeptTuple is a tuple that an offboarding does not delete.
 type KeptTuple struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Always set.
 	Tuple *Tuple `protobuf:"bytes,1,opt,name=tuple,proto3" json:"tuple,omitempty"`
-	// The reason in words, such as "it is a ban".
+	// The reason in words, such as "the schema only subtracts its relation".
 	Why           string `protobuf:"bytes,2,opt,name=why,proto3" json:"why,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -999,7 +1168,7 @@ type KeptTuple struct {
 
 func (x *KeptTuple) Reset() {
 	*x = KeptTuple{}
-	mi := &file_pemba_v1_review_service_proto_msgTypes[11]
+	mi := &file_pemba_v1_review_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1011,7 +1180,7 @@ func (x *KeptTuple) String() string {
 func (*KeptTuple) ProtoMessage() {}
 
 func (x *KeptTuple) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_review_service_proto_msgTypes[11]
+	mi := &file_pemba_v1_review_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1024,7 +1193,7 @@ func (x *KeptTuple) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptTuple.ProtoReflect.Descriptor instead.
 func (*KeptTuple) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_review_service_proto_rawDescGZIP(), []int{11}
+	return file_pemba_v1_review_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *KeptTuple) GetTuple() *Tuple {
@@ -1045,7 +1214,7 @@ var File_pemba_v1_review_service_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_review_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpemba/v1/review_service.proto\x12\bpemba.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1apemba/v1/consistency.proto\x1a\x19pemba/v1/permission.proto\x1a\x14pemba/v1/tuple.proto\"\x8c\x02\n" +
+	"\x1dpemba/v1/review_service.proto\x12\bpemba.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1apemba/v1/consistency.proto\x1a\x19pemba/v1/permission.proto\x1a\x14pemba/v1/tuple.proto\"\x9e\x02\n" +
 	"\rReviewRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12)\n" +
 	"\x06target\x18\x02 \x01(\v2\x11.pemba.v1.SubjectR\x06target\x12\x1d\n" +
@@ -1057,13 +1226,13 @@ const file_pemba_v1_review_service_proto_rawDesc = "" +
 	"\vconsistency\x18\x05 \x01(\v2\x15.pemba.v1.ConsistencyR\vconsistency\x12\x14\n" +
 	"\x05limit\x18\x06 \x01(\rR\x05limit\x12\x18\n" +
 	"\aauthors\x18\a \x01(\bR\aauthors\x12\x10\n" +
-	"\x03csv\x18\b \x01(\bR\x03csv\"\xf4\x02\n" +
+	"\x03csv\x18\b \x01(\bR\x03csv\x12\x10\n" +
+	"\x03all\x18\t \x01(\bR\x03all\"\xe0\x03\n" +
 	"\x0eReviewResponse\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\x01 \x01(\tR\n" +
-	"incomplete\x12\x1d\n" +
-	"\n" +
-	"is_subject\x18\x02 \x01(\bR\tisSubject\x12\x18\n" +
+	"incomplete\x124\n" +
+	"\x05scope\x18\x02 \x01(\x0e2\x1e.pemba.v1.ReviewResponse.ScopeR\x05scope\x12\x18\n" +
 	"\aunknown\x18\x03 \x01(\tR\aunknown\x12\x14\n" +
 	"\x05token\x18\x04 \x01(\tR\x05token\x12?\n" +
 	"\rdecision_time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\fdecisionTime\x12.\n" +
@@ -1072,7 +1241,13 @@ const file_pemba_v1_review_service_proto_rawDesc = "" +
 	"\x06tuples\x18\b \x03(\v2\x15.pemba.v1.ReviewTupleR\x06tuples\x12'\n" +
 	"\x04rows\x18\t \x03(\v2\x13.pemba.v1.ReviewRowR\x04rows\x12\x10\n" +
 	"\x03csv\x18\n" +
-	" \x03(\fR\x03csv\"\x81\x03\n" +
+	" \x03(\fR\x03csv\"S\n" +
+	"\x05Scope\x12\x15\n" +
+	"\x11SCOPE_UNSPECIFIED\x10\x00\x12\x10\n" +
+	"\fSCOPE_OBJECT\x10\x01\x12\x11\n" +
+	"\rSCOPE_SUBJECT\x10\x02\x12\x0e\n" +
+	"\n" +
+	"SCOPE_MANY\x10\x03\"\xaa\x03\n" +
 	"\n" +
 	"ReviewLine\x12\x1e\n" +
 	"\n" +
@@ -1084,7 +1259,8 @@ const file_pemba_v1_review_service_proto_rawDesc = "" +
 	"\trow_count\x18\x05 \x01(\rR\browCount\x12+\n" +
 	"\x11conditional_count\x18\x06 \x01(\rR\x10conditionalCount\x12%\n" +
 	"\x0eexpiring_count\x18\a \x01(\rR\rexpiringCount\x12\x12\n" +
-	"\x04text\x18\b \x01(\tR\x04text\"y\n" +
+	"\x04text\x18\b \x01(\tR\x04text\x12'\n" +
+	"\x0fonly_subtracted\x18\t \x01(\bR\x0eonlySubtracted\"y\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fKIND_UNKNOWN\x10\x01\x12\x11\n" +
@@ -1097,7 +1273,7 @@ const file_pemba_v1_review_service_proto_rawDesc = "" +
 	"\x06author\x18\x02 \x01(\tR\x06author\x129\n" +
 	"\n" +
 	"write_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\twriteTime\x12\x16\n" +
-	"\x06reason\x18\x04 \x01(\tR\x06reason\"\xc7\x02\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"\xf0\x02\n" +
 	"\tReviewRow\x12+\n" +
 	"\asubject\x18\x01 \x01(\v2\x11.pemba.v1.SubjectR\asubject\x12\x1e\n" +
 	"\n" +
@@ -1109,7 +1285,8 @@ const file_pemba_v1_review_service_proto_rawDesc = "" +
 	"\x05paths\x18\x06 \x03(\v2\x14.pemba.v1.ReviewPathR\x05paths\x12\x1d\n" +
 	"\n" +
 	"more_paths\x18\a \x01(\bR\tmorePaths\x124\n" +
-	"\aexpires\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"e\n" +
+	"\aexpires\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x12'\n" +
+	"\x0fonly_subtracted\x18\t \x01(\bR\x0eonlySubtracted\"e\n" +
 	"\n" +
 	"ReviewPath\x12\x16\n" +
 	"\x06tuples\x18\x01 \x03(\rR\x06tuples\x12-\n" +
@@ -1125,15 +1302,24 @@ const file_pemba_v1_review_service_proto_rawDesc = "" +
 	"\asubject\x18\x02 \x01(\v2\x11.pemba.v1.SubjectR\asubject\x12\x12\n" +
 	"\x04plan\x18\x03 \x01(\tR\x04plan\"K\n" +
 	"\x10OffboardResponse\x127\n" +
-	"\voffboarding\x18\x01 \x01(\v2\x15.pemba.v1.OffboardingR\voffboarding\"\xfe\x01\n" +
+	"\voffboarding\x18\x01 \x01(\v2\x15.pemba.v1.OffboardingR\voffboarding\"\x9d\x02\n" +
 	"\vOffboarding\x12\x12\n" +
 	"\x04plan\x18\x01 \x01(\tR\x04plan\x12\x1f\n" +
 	"\vstart_token\x18\x02 \x01(\tR\n" +
 	"startToken\x12)\n" +
 	"\adeleted\x18\x03 \x03(\v2\x0f.pemba.v1.TupleR\adeleted\x12'\n" +
-	"\x04kept\x18\x04 \x03(\v2\x13.pemba.v1.KeptTupleR\x04kept\x12.\n" +
-	"\townerless\x18\x05 \x03(\v2\x10.pemba.v1.ObjectR\townerless\x126\n" +
-	"\tremaining\x18\x06 \x01(\v2\x18.pemba.v1.ReviewResponseR\tremaining\"D\n" +
+	"\x04kept\x18\x04 \x03(\v2\x13.pemba.v1.KeptTupleR\x04kept\x12*\n" +
+	"\aorphans\x18\x05 \x03(\v2\x10.pemba.v1.OrphanR\aorphans\x126\n" +
+	"\tremaining\x18\x06 \x01(\v2\x18.pemba.v1.ReviewResponseR\tremaining\x12!\n" +
+	"\fmore_orphans\x18\a \x01(\bR\vmoreOrphans\"\x9a\x01\n" +
+	"\x06Orphan\x12(\n" +
+	"\x06object\x18\x01 \x01(\v2\x10.pemba.v1.ObjectR\x06object\x12\x1e\n" +
+	"\n" +
+	"permission\x18\x02 \x01(\tR\n" +
+	"permission\x12'\n" +
+	"\x0fonly_subtracted\x18\x03 \x01(\bR\x0eonlySubtracted\x12\x1d\n" +
+	"\n" +
+	"has_access\x18\x04 \x01(\bR\thasAccess\"D\n" +
 	"\tKeptTuple\x12%\n" +
 	"\x05tuple\x18\x01 \x01(\v2\x0f.pemba.v1.TupleR\x05tuple\x12\x10\n" +
 	"\x03why\x18\x02 \x01(\tR\x03why2\xf6\x01\n" +
@@ -1154,65 +1340,69 @@ func file_pemba_v1_review_service_proto_rawDescGZIP() []byte {
 	return file_pemba_v1_review_service_proto_rawDescData
 }
 
-var file_pemba_v1_review_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_pemba_v1_review_service_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_pemba_v1_review_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_pemba_v1_review_service_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_pemba_v1_review_service_proto_goTypes = []any{
-	(ReviewLine_Kind)(0),               // 0: pemba.v1.ReviewLine.Kind
-	(*ReviewRequest)(nil),              // 1: pemba.v1.ReviewRequest
-	(*ReviewResponse)(nil),             // 2: pemba.v1.ReviewResponse
-	(*ReviewLine)(nil),                 // 3: pemba.v1.ReviewLine
-	(*ReviewTuple)(nil),                // 4: pemba.v1.ReviewTuple
-	(*ReviewRow)(nil),                  // 5: pemba.v1.ReviewRow
-	(*ReviewPath)(nil),                 // 6: pemba.v1.ReviewPath
-	(*PreviewOffboardingRequest)(nil),  // 7: pemba.v1.PreviewOffboardingRequest
-	(*PreviewOffboardingResponse)(nil), // 8: pemba.v1.PreviewOffboardingResponse
-	(*OffboardRequest)(nil),            // 9: pemba.v1.OffboardRequest
-	(*OffboardResponse)(nil),           // 10: pemba.v1.OffboardResponse
-	(*Offboarding)(nil),                // 11: pemba.v1.Offboarding
-	(*KeptTuple)(nil),                  // 12: pemba.v1.KeptTuple
-	(*Subject)(nil),                    // 13: pemba.v1.Subject
-	(*Consistency)(nil),                // 14: pemba.v1.Consistency
-	(*timestamppb.Timestamp)(nil),      // 15: google.protobuf.Timestamp
-	(*Tuple)(nil),                      // 16: pemba.v1.Tuple
-	(*Object)(nil),                     // 17: pemba.v1.Object
-	(Decision)(0),                      // 18: pemba.v1.Decision
+	(ReviewResponse_Scope)(0),          // 0: pemba.v1.ReviewResponse.Scope
+	(ReviewLine_Kind)(0),               // 1: pemba.v1.ReviewLine.Kind
+	(*ReviewRequest)(nil),              // 2: pemba.v1.ReviewRequest
+	(*ReviewResponse)(nil),             // 3: pemba.v1.ReviewResponse
+	(*ReviewLine)(nil),                 // 4: pemba.v1.ReviewLine
+	(*ReviewTuple)(nil),                // 5: pemba.v1.ReviewTuple
+	(*ReviewRow)(nil),                  // 6: pemba.v1.ReviewRow
+	(*ReviewPath)(nil),                 // 7: pemba.v1.ReviewPath
+	(*PreviewOffboardingRequest)(nil),  // 8: pemba.v1.PreviewOffboardingRequest
+	(*PreviewOffboardingResponse)(nil), // 9: pemba.v1.PreviewOffboardingResponse
+	(*OffboardRequest)(nil),            // 10: pemba.v1.OffboardRequest
+	(*OffboardResponse)(nil),           // 11: pemba.v1.OffboardResponse
+	(*Offboarding)(nil),                // 12: pemba.v1.Offboarding
+	(*Orphan)(nil),                     // 13: pemba.v1.Orphan
+	(*KeptTuple)(nil),                  // 14: pemba.v1.KeptTuple
+	(*Subject)(nil),                    // 15: pemba.v1.Subject
+	(*Consistency)(nil),                // 16: pemba.v1.Consistency
+	(*timestamppb.Timestamp)(nil),      // 17: google.protobuf.Timestamp
+	(*Tuple)(nil),                      // 18: pemba.v1.Tuple
+	(*Object)(nil),                     // 19: pemba.v1.Object
+	(Decision)(0),                      // 20: pemba.v1.Decision
 }
 var file_pemba_v1_review_service_proto_depIdxs = []int32{
-	13, // 0: pemba.v1.ReviewRequest.target:type_name -> pemba.v1.Subject
-	14, // 1: pemba.v1.ReviewRequest.consistency:type_name -> pemba.v1.Consistency
-	15, // 2: pemba.v1.ReviewResponse.decision_time:type_name -> google.protobuf.Timestamp
-	3,  // 3: pemba.v1.ReviewResponse.summary:type_name -> pemba.v1.ReviewLine
-	4,  // 4: pemba.v1.ReviewResponse.tuples:type_name -> pemba.v1.ReviewTuple
-	5,  // 5: pemba.v1.ReviewResponse.rows:type_name -> pemba.v1.ReviewRow
-	0,  // 6: pemba.v1.ReviewLine.kind:type_name -> pemba.v1.ReviewLine.Kind
-	16, // 7: pemba.v1.ReviewTuple.tuple:type_name -> pemba.v1.Tuple
-	15, // 8: pemba.v1.ReviewTuple.write_time:type_name -> google.protobuf.Timestamp
-	13, // 9: pemba.v1.ReviewRow.subject:type_name -> pemba.v1.Subject
-	17, // 10: pemba.v1.ReviewRow.object:type_name -> pemba.v1.Object
-	18, // 11: pemba.v1.ReviewRow.decision:type_name -> pemba.v1.Decision
-	6,  // 12: pemba.v1.ReviewRow.paths:type_name -> pemba.v1.ReviewPath
-	15, // 13: pemba.v1.ReviewRow.expires:type_name -> google.protobuf.Timestamp
-	0,  // 14: pemba.v1.ReviewPath.kind:type_name -> pemba.v1.ReviewLine.Kind
-	13, // 15: pemba.v1.PreviewOffboardingRequest.subject:type_name -> pemba.v1.Subject
-	11, // 16: pemba.v1.PreviewOffboardingResponse.offboarding:type_name -> pemba.v1.Offboarding
-	13, // 17: pemba.v1.OffboardRequest.subject:type_name -> pemba.v1.Subject
-	11, // 18: pemba.v1.OffboardResponse.offboarding:type_name -> pemba.v1.Offboarding
-	16, // 19: pemba.v1.Offboarding.deleted:type_name -> pemba.v1.Tuple
-	12, // 20: pemba.v1.Offboarding.kept:type_name -> pemba.v1.KeptTuple
-	17, // 21: pemba.v1.Offboarding.ownerless:type_name -> pemba.v1.Object
-	2,  // 22: pemba.v1.Offboarding.remaining:type_name -> pemba.v1.ReviewResponse
-	16, // 23: pemba.v1.KeptTuple.tuple:type_name -> pemba.v1.Tuple
-	1,  // 24: pemba.v1.ReviewService.Review:input_type -> pemba.v1.ReviewRequest
-	7,  // 25: pemba.v1.ReviewService.PreviewOffboarding:input_type -> pemba.v1.PreviewOffboardingRequest
-	9,  // 26: pemba.v1.ReviewService.Offboard:input_type -> pemba.v1.OffboardRequest
-	2,  // 27: pemba.v1.ReviewService.Review:output_type -> pemba.v1.ReviewResponse
-	8,  // 28: pemba.v1.ReviewService.PreviewOffboarding:output_type -> pemba.v1.PreviewOffboardingResponse
-	10, // 29: pemba.v1.ReviewService.Offboard:output_type -> pemba.v1.OffboardResponse
-	27, // [27:30] is the sub-list for method output_type
-	24, // [24:27] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	15, // 0: pemba.v1.ReviewRequest.target:type_name -> pemba.v1.Subject
+	16, // 1: pemba.v1.ReviewRequest.consistency:type_name -> pemba.v1.Consistency
+	0,  // 2: pemba.v1.ReviewResponse.scope:type_name -> pemba.v1.ReviewResponse.Scope
+	17, // 3: pemba.v1.ReviewResponse.decision_time:type_name -> google.protobuf.Timestamp
+	4,  // 4: pemba.v1.ReviewResponse.summary:type_name -> pemba.v1.ReviewLine
+	5,  // 5: pemba.v1.ReviewResponse.tuples:type_name -> pemba.v1.ReviewTuple
+	6,  // 6: pemba.v1.ReviewResponse.rows:type_name -> pemba.v1.ReviewRow
+	1,  // 7: pemba.v1.ReviewLine.kind:type_name -> pemba.v1.ReviewLine.Kind
+	18, // 8: pemba.v1.ReviewTuple.tuple:type_name -> pemba.v1.Tuple
+	17, // 9: pemba.v1.ReviewTuple.write_time:type_name -> google.protobuf.Timestamp
+	15, // 10: pemba.v1.ReviewRow.subject:type_name -> pemba.v1.Subject
+	19, // 11: pemba.v1.ReviewRow.object:type_name -> pemba.v1.Object
+	20, // 12: pemba.v1.ReviewRow.decision:type_name -> pemba.v1.Decision
+	7,  // 13: pemba.v1.ReviewRow.paths:type_name -> pemba.v1.ReviewPath
+	17, // 14: pemba.v1.ReviewRow.expires:type_name -> google.protobuf.Timestamp
+	1,  // 15: pemba.v1.ReviewPath.kind:type_name -> pemba.v1.ReviewLine.Kind
+	15, // 16: pemba.v1.PreviewOffboardingRequest.subject:type_name -> pemba.v1.Subject
+	12, // 17: pemba.v1.PreviewOffboardingResponse.offboarding:type_name -> pemba.v1.Offboarding
+	15, // 18: pemba.v1.OffboardRequest.subject:type_name -> pemba.v1.Subject
+	12, // 19: pemba.v1.OffboardResponse.offboarding:type_name -> pemba.v1.Offboarding
+	18, // 20: pemba.v1.Offboarding.deleted:type_name -> pemba.v1.Tuple
+	14, // 21: pemba.v1.Offboarding.kept:type_name -> pemba.v1.KeptTuple
+	13, // 22: pemba.v1.Offboarding.orphans:type_name -> pemba.v1.Orphan
+	3,  // 23: pemba.v1.Offboarding.remaining:type_name -> pemba.v1.ReviewResponse
+	19, // 24: pemba.v1.Orphan.object:type_name -> pemba.v1.Object
+	18, // 25: pemba.v1.KeptTuple.tuple:type_name -> pemba.v1.Tuple
+	2,  // 26: pemba.v1.ReviewService.Review:input_type -> pemba.v1.ReviewRequest
+	8,  // 27: pemba.v1.ReviewService.PreviewOffboarding:input_type -> pemba.v1.PreviewOffboardingRequest
+	10, // 28: pemba.v1.ReviewService.Offboard:input_type -> pemba.v1.OffboardRequest
+	3,  // 29: pemba.v1.ReviewService.Review:output_type -> pemba.v1.ReviewResponse
+	9,  // 30: pemba.v1.ReviewService.PreviewOffboarding:output_type -> pemba.v1.PreviewOffboardingResponse
+	11, // 31: pemba.v1.ReviewService.Offboard:output_type -> pemba.v1.OffboardResponse
+	29, // [29:32] is the sub-list for method output_type
+	26, // [26:29] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_review_service_proto_init() }
@@ -1228,8 +1418,8 @@ func file_pemba_v1_review_service_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_review_service_proto_rawDesc), len(file_pemba_v1_review_service_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   12,
+			NumEnums:      2,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

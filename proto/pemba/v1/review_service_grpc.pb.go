@@ -31,7 +31,7 @@ const (
 // ReviewService lists who has access and why, and removes the access of a subject. To get a whole
 // answer, merge the messages of its stream: append the lists, and keep the other fields that are set.
 type ReviewServiceClient interface {
-	// Review lists who has which permission on an object, or which permissions a subject has, at one
+	// Review lists who has which permission, for an object, a subject, a type or the whole tenant, at one
 	// revision and without a caveat context. The summary comes first. A review stops after 250,000
 	// rows or 20 seconds, and then says that it is incomplete. A target that appears in no tuple is an
 	// error with the reason UNKNOWN_OBJECT, unless it has access through a wildcard.
@@ -118,7 +118,7 @@ type ReviewService_OffboardClient = grpc.ServerStreamingClient[OffboardResponse]
 // ReviewService lists who has access and why, and removes the access of a subject. To get a whole
 // answer, merge the messages of its stream: append the lists, and keep the other fields that are set.
 type ReviewServiceServer interface {
-	// Review lists who has which permission on an object, or which permissions a subject has, at one
+	// Review lists who has which permission, for an object, a subject, a type or the whole tenant, at one
 	// revision and without a caveat context. The summary comes first. A review stops after 250,000
 	// rows or 20 seconds, and then says that it is incomplete. A target that appears in no tuple is an
 	// error with the reason UNKNOWN_OBJECT, unless it has access through a wildcard.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pemba-authz/pemba/client/bulk"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/graph/review"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -30,11 +31,12 @@ it writes. If the schema or the tuples to delete change after the preview, nothi
 
 It keeps bans, the tuples that a sync manages, and every tuple whose deletion may give somebody
 access, such as the membership in a group that is banned from a public document. It lists them,
-the access that remains, and the objects that lose their last owner. An owner is the subject of
-a relation with "owner" in its name. Last, it prints the command that undoes the deletion.
+the permissions that lose their last holder, and all permissions that the subject keeps. Those
+that the schema uses only to take others away, as it does with bans, are marked "only subtracted".
+Last, it prints the command that undoes the deletion.
 
-The exit status is 1 if the subject still has any access, for example through a wildcard, or if
-that could not be ruled out. The command needs the scopes read, check and write.`,
+The exit status is 1 if the subject keeps any permission, even a marked one or through a wildcard,
+or if that could not be ruled out. The command needs the scopes read, check and write.`,
 		Example: `  pemba tuple offboard user:mia --dry-run
   pemba tuple offboard user:mia --reason 'left the company, HR-1042' --yes`,
 		Args: cli.ExactArgs(1),
@@ -128,11 +130,21 @@ func printOffboarding(w io.Writer, o *pb.Offboarding, deletedHeading string, lim
 	printList("tuples kept", len(o.GetKept()), func(i int) string {
 		return cli.TupleFrom(o.GetKept()[i].GetTuple()).String() + ": " + o.GetKept()[i].GetWhy()
 	})
-	printList("objects that lose their last owner", len(o.GetOwnerless()), func(i int) string {
-		return o.GetOwnerless()[i].GetType() + ":" + o.GetOwnerless()[i].GetId()
+	heading := "permissions that lose their last holder"
+	if o.GetMoreOrphans() {
+		fmt.Fprintf(w, "warning: the search for %s was cut short\n", heading)
+		heading += ", at least"
+	}
+	printList(heading, len(o.GetOrphans()), func(i int) string {
+		orphan := o.GetOrphans()[i]
+		line := permissionText(orphan.GetPermission(), orphan.GetObject(), orphan.GetOnlySubtracted())
+		if orphan.GetHasAccess() {
+			line += ", which keeps access of its own"
+		}
+		return line
 	})
 	remaining := o.GetRemaining()
-	heading := "access that remains"
+	heading = "access that remains"
 	if remaining.GetIncomplete() != "" {
 		fmt.Fprintf(w, "warning: the list of remaining access is incomplete: %s\n", remaining.GetIncomplete())
 		heading += ", at least"
@@ -146,6 +158,14 @@ func printOffboarding(w io.Writer, o *pb.Offboarding, deletedHeading string, lim
 		if row.GetNote() != "" {
 			ways = append(ways, cli.OneLine(row.GetNote()))
 		}
-		return fmt.Sprintf("%s on %s:%s: %s", row.GetPermission(), row.GetObject().GetType(), row.GetObject().GetId(), strings.Join(slices.Compact(ways), "; "))
+		return permissionText(row.GetPermission(), row.GetObject(), row.GetOnlySubtracted()) + ": " + strings.Join(slices.Compact(ways), "; ")
 	})
+}
+
+// permissionText returns a text such as "view on doc:a".
+func permissionText(permission string, object *pb.Object, isOnlySubtracted bool) string {
+	if isOnlySubtracted {
+		permission += " (" + review.OnlySubtracted + ")"
+	}
+	return permission + " on " + object.GetType() + ":" + object.GetId()
 }

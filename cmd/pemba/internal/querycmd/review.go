@@ -5,9 +5,9 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"text/tabwriter"
 
@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/graph/review"
 	"github.com/pemba-authz/pemba/internal/consistencytoken"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -25,15 +26,17 @@ import (
 func NewReviewCommand(env *cli.Env) *cobra.Command {
 	r := &reviewCommand{env: env}
 	cmd := env.TenantCommand(&cobra.Command{
-		Use:   "review OBJECT|SUBJECT",
+		Use:   "review OBJECT|SUBJECT|TYPE|--all",
 		Short: "List who has which permission, why, since when and on whose word",
 		Long: `List who has which permission on an object, or which permissions a subject has, at one
 revision. The argument is a subject if it is a userset, if its type has no relations, or with
---subject. The default is the latest revision.
+--subject. A type selects all its objects or subjects, and --all selects the whole tenant.
+The default is the latest revision.
 
 A summary by path comes first. In it, "*" marks direct grants, and "!" marks wildcards, their
 exceptions and failed checks. The rows follow. They name who wrote the granting tuple, which
 is the tuple of a path that names the subject, if the audit trail still has it.
+A permission that the schema uses only to take others away is marked "only subtracted".
 
 --csv prints a file that is safe to open in a spreadsheet. --against compares the access now
 with such a file, and exits with status 1 if anything has changed.
@@ -41,42 +44,40 @@ with such a file, and exits with status 1 if anything has changed.
 A review that was cut short, or in which a check failed, says so first and exits with status 4.
 The command needs the scopes read and check, and audit for authors.`,
 		Example: `  pemba review document:salaries
-  pemba review user:mia --permission edit --containing 'directly as' --sort time
+  pemba review user:mia --permission edit
+  pemba review user --csv > people.csv
+  pemba review --all --summary
   pemba review document:salaries --csv > salaries.csv
   pemba review document:salaries --against salaries.csv`,
-		Args: cli.ExactArgs(1),
+		Args: cli.MaxArgs(1),
 	}, r.run)
 	f := cmd.Flags()
+	f.BoolVar(&r.request.All, "all", false, "review the whole tenant")
 	f.BoolVar(&r.request.AsSubject, "subject", false, "review what the argument has access to, even if it is also an object")
 	f.StringVar(&r.request.Permission, "permission", "", "review only the `PERMISSION` or relation with this name")
 	f.Uint32Var(&r.request.Limit, "limit", 0, "cut the review short after this number of rows (default 250,000)")
 	f.BoolVar(&r.isSummary, "summary", false, "print only the summary")
 	f.BoolVar(&r.isCSV, "csv", false, "print the review as CSV")
 	f.StringVar(&r.against, "against", "", "print what has changed since the review in this CSV `FILE`")
-	f.StringVar(&r.filter, "containing", "", "print only the rows that contain this `TEXT` in a column or a path, in any case")
-	f.StringVar(&r.sort, "sort", "", "sort the rows by this `COLUMN`: "+strings.Join(reviewColumns, ", "))
 	r.consistency.Add(cmd)
-	for _, flag := range []string{"summary", "containing", "sort"} {
-		cmd.MarkFlagsMutuallyExclusive("csv", "against", flag)
-	}
+	cmd.MarkFlagsMutuallyExclusive("csv", "against", "summary")
+	cmd.MarkFlagsMutuallyExclusive("all", "subject")
 	return cmd
 }
 
 // reviewCommand is "pemba review" with its flags.
 type reviewCommand struct {
-	env                   *cli.Env
-	request               pb.ReviewRequest
-	consistency           cli.ConsistencyFlags
-	isSummary, isCSV      bool
-	against, filter, sort string
+	env              *cli.Env
+	request          pb.ReviewRequest
+	consistency      cli.ConsistencyFlags
+	isSummary, isCSV bool
+	against          string
 }
 
-// reviewColumns names the cells that cellsOf returns.
-var reviewColumns = []string{"subject", "permission", "object", "decision", "expires", "via", "author", "time"}
-
-func cellsOf(r *review.Record) []string {
-	return []string{r.Subject, r.Permission, r.Object, decisionCell(r), r.Expires, r.Via, r.Author, r.Time}
-}
+// narrowingHint says how to replace a review that is too large. Its argument is the token of that review.
+const narrowingHint = `hint: if it is too large, review one type, --permission, object or subject at a time, each with --at %s
+hint: "pemba tuple read" lists each grant once, and "pemba list" lists access without paths; neither has this limit
+`
 
 func decisionCell(r *review.Record) string {
 	if r.Note == "" {
@@ -86,8 +87,8 @@ func decisionCell(r *review.Record) string {
 }
 
 func (r *reviewCommand) run(ctx context.Context, s *cli.Servers, args []string) error {
-	if r.sort != "" && !slices.Contains(reviewColumns, r.sort) {
-		return fmt.Errorf("--sort %q: expected one of %s", r.sort, strings.Join(reviewColumns, ", "))
+	if r.request.GetAll() == (len(args) == 1) {
+		return errors.New("name either an object, a subject or a type, or use --all for the whole tenant")
 	}
 	var earlier *review.File
 	if r.against != "" {
@@ -99,7 +100,7 @@ func (r *reviewCommand) run(ctx context.Context, s *cli.Servers, args []string) 
 			return fmt.Errorf("--against %s: %w; use a file that \"pemba review --csv\" has printed", r.against, err)
 		}
 	}
-	reply, err := r.fetch(ctx, s, args[0])
+	reply, err := r.fetch(ctx, s, args)
 	if err != nil {
 		return err
 	}
@@ -116,9 +117,6 @@ func (r *reviewCommand) run(ctx context.Context, s *cli.Servers, args []string) 
 	status := cli.ExitOK
 	switch {
 	case r.isCSV:
-		if file.Status != review.Complete {
-			fmt.Fprintf(r.env.Err, "warning: the review is %s\n", file.Status)
-		}
 		_, err = r.env.Data().Write(data)
 	case r.against != "":
 		status, err = r.printChanges(out, earlier, file)
@@ -129,6 +127,9 @@ func (r *reviewCommand) run(ctx context.Context, s *cli.Servers, args []string) 
 		return err
 	}
 	if file.Status != review.Complete {
+		// The warning at the beginning of the output may have scrolled away, or gone into a file.
+		fmt.Fprintf(r.env.Err, "warning: the review is %s\n", file.Status)
+		fmt.Fprintf(r.env.Err, narrowingHint, file.Token)
 		status = cli.ExitInconclusive
 	}
 	if status != cli.ExitOK {
@@ -137,17 +138,23 @@ func (r *reviewCommand) run(ctx context.Context, s *cli.Servers, args []string) 
 	return nil
 }
 
-// fetch returns the review of target, with its rows as CSV.
-func (r *reviewCommand) fetch(ctx context.Context, s *cli.Servers, target string) (*pb.ReviewResponse, error) {
-	subject, err := tuple.ParseSubject(target)
-	if err != nil {
-		return nil, err
+// fetch returns the review, with its rows as CSV. args holds the target, unless the review is of the whole tenant.
+func (r *reviewCommand) fetch(ctx context.Context, s *cli.Servers, args []string) (*pb.ReviewResponse, error) {
+	for _, target := range args {
+		if !strings.Contains(target, ":") {
+			target += ":" + tuple.Wildcard
+		}
+		subject, err := tuple.ParseSubject(target)
+		if err != nil {
+			return nil, err
+		}
+		r.request.Target = cli.SubjectMessage(subject)
 	}
 	consistency, err := r.consistency.Message()
 	if err != nil {
 		return nil, err
 	}
-	r.request.Tenant, r.request.Target, r.request.Consistency = r.env.Tenant, cli.SubjectMessage(subject), cmp.Or(consistency, cli.Latest())
+	r.request.Tenant, r.request.Consistency = r.env.Tenant, cmp.Or(consistency, cli.Latest())
 	r.request.Csv, r.request.Authors = true, !r.isSummary
 	reply := &pb.ReviewResponse{}
 	err = cli.StreamReview(ctx, s, pb.ReviewServiceClient.Review, &r.request, func(part *pb.ReviewResponse) { proto.Merge(reply, part) })
@@ -163,34 +170,30 @@ func printHeading(out io.Writer, h *review.Header) {
 }
 
 func (r *reviewCommand) printReview(out io.Writer, reply *pb.ReviewResponse, file *review.File) error {
-	filter := strings.ToLower(r.filter)
-	records := slices.DeleteFunc(file.Records, func(record review.Record) bool {
-		return r.isSummary || !strings.Contains(strings.ToLower(strings.Join(append(cellsOf(&record), record.Paths), "\t")), filter)
-	})
-	if column := slices.Index(reviewColumns, r.sort); column >= 0 {
-		slices.SortStableFunc(records, func(a, b review.Record) int { return strings.Compare(cellsOf(&a)[column], cellsOf(&b)[column]) })
+	if r.isSummary {
+		file.Records = file.Records[:0]
 	}
 	if r.env.JSON {
 		return cli.PrintJSON(out, struct {
 			review.Header
 			Summary []*pb.ReviewLine `json:"summary"`
 			Records []review.Record  `json:"records"`
-		}{file.Header, append([]*pb.ReviewLine{}, reply.GetSummary()...), records})
+		}{file.Header, append([]*pb.ReviewLine{}, reply.GetSummary()...), file.Records})
 	}
 	printHeading(out, &file.Header)
 	fmt.Fprintln(out)
-	cli.PrintSummary(out, reply)
+	printSummary(out, reply)
 	if len(reply.GetSummary()) == 0 && file.Status == review.Complete {
 		fmt.Fprintln(out, "no access")
 	}
 	if r.isSummary || len(reply.GetSummary()) == 0 {
 		return nil
 	}
-	fmt.Fprintf(out, "\nrows: %d of %s; authors: %s\n", len(records), file.Rows, file.Authors)
+	fmt.Fprintf(out, "\nrows: %s; authors: %s\n", file.Rows, file.Authors)
 	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, strings.ToUpper(strings.Join(reviewColumns, "\t")))
-	for i := range records {
-		cells := cellsOf(&records[i])
+	fmt.Fprintln(table, "SUBJECT\tPERMISSION\tOBJECT\tDECISION\tEXPIRES\tVIA\tAUTHOR\tTIME")
+	for _, row := range file.Records {
+		cells := []string{row.Subject, row.Permission, row.Object, decisionCell(&row), row.Expires, row.Via, row.Author, row.Time}
 		for j := range cells {
 			cells[j] = cmp.Or(cells[j], "-")
 		}
@@ -246,4 +249,60 @@ func isSameTenant(a, b string) bool {
 	x, errX := consistencytoken.Parse(a)
 	y, errY := consistencytoken.Parse(b)
 	return errX == nil && errY == nil && x.Cluster == y.Cluster && x.Tenant == y.Tenant
+}
+
+// maxIndirectLines limits the lines about groups and other objects that printSummary prints for each permission.
+const maxIndirectLines = 10
+
+// printSummary prints the summary of a review. It marks direct grants with "*", and wildcards, their exceptions and
+// failures with "!". The caller must check w for errors.
+func printSummary(w io.Writer, r *pb.ReviewResponse) {
+	lines := r.GetSummary()
+	for len(lines) > 0 {
+		heading := lines[0].GetPermission()
+		if r.GetScope() != pb.ReviewResponse_SCOPE_OBJECT {
+			heading = lines[0].GetType() + "#" + heading
+		}
+		if lines[0].GetOnlySubtracted() {
+			heading += " (" + review.OnlySubtracted + ")"
+		}
+		fmt.Fprintln(w, heading)
+		n, indirect := 0, 0
+		for ; n < len(lines) && lines[n].GetPermission() == lines[0].GetPermission() && lines[n].GetType() == lines[0].GetType(); n++ {
+			mark := "!"
+			switch lines[n].GetKind() {
+			case pb.ReviewLine_KIND_DIRECT:
+				mark = "*"
+			case pb.ReviewLine_KIND_INDIRECT:
+				mark = " "
+				indirect++
+			}
+			if notes := notesOf(lines[n]); indirect <= maxIndirectLines || notes != "" {
+				fmt.Fprintf(w, "  %s %s%s\n", mark, lines[n].GetText(), notes)
+			}
+		}
+		if indirect > maxIndirectLines {
+			fmt.Fprintf(w, "    ... of %s groups and objects in all\n", graph.Thousands(indirect))
+		}
+		lines = lines[n:]
+	}
+}
+
+// notesOf returns a text such as " (2 conditional, 1 expiring)", or "" if the line has neither.
+func notesOf(line *pb.ReviewLine) string {
+	var notes []string
+	for i, n := range []uint32{line.GetConditionalCount(), line.GetExpiringCount()} {
+		switch word := []string{"conditional", "expiring"}[i]; n {
+		case 0:
+			// There is nothing to note.
+		case line.GetRowCount():
+			notes = append(notes, word)
+		default:
+			notes = append(notes, graph.Thousands(int(n))+" "+word)
+		}
+	}
+	if len(notes) == 0 {
+		return ""
+	}
+	return " (" + strings.Join(notes, ", ") + ")"
 }

@@ -1,0 +1,114 @@
+package review
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/graph/impact"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// An Orphan is a permission on an object that loses its last holder. A holder is a single subject or a wildcard that
+// is allowed or conditional.
+type Orphan struct {
+	Object     tuple.Object
+	Permission string
+	// IsOnlySubtracted means the same as in a Row.
+	IsOnlySubtracted bool
+	// HasAccess is set if the object is itself a holder of some permission afterwards, like a token that nobody can revoke.
+	HasAccess bool
+}
+
+// FindOrphans returns the permissions that lose their last holder through q.Overrides, sorted by object. It covers those
+// that package impact reports, and uses q.Permissions only for Orphan.HasAccess. It ignores the scope and the target of q.
+// If it reaches a limit, the orphans are correct, but isComplete is false.
+func FindOrphans(ctx context.Context, g *graph.Graph, v store.View, q *Question, lease graph.Lease) (orphans []Orphan, isComplete bool, err error) {
+	s := &orphanSearch{builder: newBuilder(ctx, g, v, q, lease)}
+	if err := g.PrepareDependencies(func() error { return s.pause(ctx) }); err != nil {
+		return nil, false, err
+	}
+	limited, cancel := context.WithTimeout(ctx, q.Time)
+	defer cancel()
+	// The comparison finds each access that is lost, also those of other subjects than the one that the overrides name.
+	var stopErr error
+	seen := map[Orphan]bool{}
+	examine := func(a impact.Access) bool {
+		o := Orphan{Object: a.Object, Permission: a.Permission}
+		if stopErr == nil && holds(a.Before) && !holds(a.After) && !seen[o] {
+			seen[o] = true
+			stopErr = s.examine(limited, o)
+		}
+		return false
+	}
+	result, err := impact.Compare(limited, v, &impact.Question{
+		Old: g, New: g, Tuples: q.Overrides, Now: q.Now, Limits: q.Limits, Scheduler: q.Scheduler, Examples: 1, Counts: examine,
+	})
+	err = cmp.Or(stopErr, err)
+	isAtLimit := errors.As(err, new(*graph.LimitError)) || limited.Err() != nil && ctx.Err() == nil
+	if err != nil && !isAtLimit {
+		return nil, false, err
+	}
+	isComplete = err == nil && result.IsComplete()
+	err = sortWithPauses(ctx, s.builder, s.orphans, func(x, y Orphan) int {
+		return cmp.Or(strings.Compare(x.Object.Type, y.Object.Type), strings.Compare(x.Object.ID, y.Object.ID), strings.Compare(x.Permission, y.Permission))
+	})
+	return s.orphans, isComplete, err
+}
+
+func holds(o graph.Outcome) bool { return o == graph.OutcomeAllowed || o == graph.OutcomeConditional }
+
+// An orphanSearch is the state of FindOrphans.
+type orphanSearch struct {
+	*builder
+	orphans []Orphan
+	// lastHolder is the subject that a list has found last. A colleague who holds one permission usually holds the next
+	// one too, and a check is much cheaper than a list.
+	lastHolder tuple.Subject
+}
+
+// errHolder ends a list at its first holder.
+var errHolder = errors.New("there is a holder")
+
+func (s *orphanSearch) stopAtHolder(row Row) error {
+	if !holds(row.Outcome) {
+		return nil
+	}
+	s.lastHolder = row.Subject
+	return errHolder
+}
+
+// examine adds o to s.orphans if its permission has no holder.
+func (s *orphanSearch) examine(ctx context.Context, o Orphan) error {
+	if err := s.grow(rowBytes + len(o.Object.ID)); err != nil {
+		return err
+	}
+	if s.lastHolder.ID != "" {
+		// If the check fails, the list decides.
+		answer, err := s.graph.Check(ctx, s.view, s.checkOf(s.lastHolder, o.Permission, o.Object))
+		if err == nil && answer.Decision != graph.Denied {
+			return nil
+		}
+	}
+	object := tuple.Subject{Type: o.Object.Type, ID: o.Object.ID}
+	err := s.listSubjects(ctx, Permission{o.Object.Type, o.Permission}, object, s.stopAtHolder)
+	if errors.Is(err, errHolder) {
+		return nil
+	}
+	for _, p := range s.Permissions {
+		if err == nil && slices.Contains(s.graph.SubjectTypes(p.Type, p.Name), object.Type) {
+			err = s.listObjects(ctx, p, object, s.stopAtHolder)
+		}
+	}
+	o.HasAccess = errors.Is(err, errHolder)
+	if err != nil && !o.HasAccess {
+		return err
+	}
+	o.IsOnlySubtracted = s.graph.Dependencies().IsOnlySubtracted(o.Object.Type, o.Permission)
+	s.orphans = append(s.orphans, o)
+	return nil
+}
