@@ -108,8 +108,14 @@ test("all paths are shown, and the least harmful change comes first", async ({ p
   await expect(deletions.last().locator(".badge.bad")).toHaveText(/Affects \d\d other subjects/);
   await review(page, "ask-paths");
 
-  await visit("access?list=objects&subject=user:mia&permission=view&type=document");
-  await expect(page.getByRole("row", { name: /salaries/ }).locator(".through")).toHaveText([/directly/, /team:auditors/, /team:payroll/]);
+  await visit("object?id=document:salaries&tab=who");
+  await page.getByRole("combobox", { name: "Search this list" }).fill("mia");
+  await page.getByRole("combobox", { name: "Search this list" }).blur();
+  await expect(page.getByRole("row", { name: /^user:\s*mia/ }).locator(".through")).toHaveText([
+    /directly/,
+    /team:auditors/,
+    /team:payroll/,
+  ]);
   await review(page, "access-paths");
 
   for (const [name, tuple, tone, text] of [
@@ -129,7 +135,7 @@ test("all paths are shown, and the least harmful change comes first", async ({ p
 });
 
 test("lists name groups, have pages, and become CSV", async ({ page, visit }) => {
-  await visit("access?list=subjects&object=document:welcome&permission=view&type=user");
+  await visit("object?id=document:welcome&tab=who");
   await expect(page.getByRole("heading", { name: "10,000 subjects" })).toBeVisible();
   await expect(page.getByRole("row").nth(1)).toContainText("team:all-staff");
   await review(page, "access");
@@ -149,7 +155,7 @@ test("lists name groups, have pages, and become CSV", async ({ page, visit }) =>
   expect([csv.length, csv[0]]).toEqual([13, "subject,decision,missing_context"]);
   expect(csv).toContain('"user:ada.adler1","allowed",""');
 
-  await visit("access?list=subjects&object=document:salaries&permission=view&type=team");
+  await visit("object?id=document:salaries&tab=who&kind=team%23member");
   await expect(page.getByRole("heading", { name: "2 groups" })).toBeVisible();
   await page
     .getByRole("row", { name: /^team:\s*payroll/ })
@@ -157,10 +163,8 @@ test("lists name groups, have pages, and become CSV", async ({ page, visit }) =>
     .click();
   await expect(page.getByRole("region", { name: "Decision" })).toContainText("team:payroll#member can view");
 
-  await visit("access?list=subjects&object=document:news&permission=view&type=user");
+  await visit("object?id=document:news&tab=who");
   await expect(page.getByRole("heading", { name: "Every user, except 1" })).toBeVisible();
-  await visit("access?list=objects&subject=user:carl&permission=edit&type=document");
-  await expect(page.getByRole("cell").first()).toHaveText("document:salaries");
 });
 
 test("search for an ID and browse from there", async ({ page, visit }) => {
@@ -183,6 +187,9 @@ test("search for an ID and browse from there", async ({ page, visit }) => {
   await page.getByRole("tab", { name: "What it may do" }).click();
   await expect(page.getByRole("row", { name: "document view" })).toContainText("4 objects");
   await review(page, "object-may");
+  await page.getByRole("row", { name: "document view" }).getByRole("link", { name: "4 objects" }).click();
+  await expect(page.getByRole("heading", { name: "What user:emma has access to" })).toBeVisible();
+  await expect(page.getByRole("table", { name: "Rows" }).getByRole("row", { name: /^document:/ })).toHaveCount(4);
 
   await visit("object?id=document:salaries&tab=who");
   await expect(page.getByRole("table")).toContainText("team:financedrive:financefolder:compensation");

@@ -90,6 +90,8 @@ const rights = {
   admin: [],
   viewer: ["--may", "check,read"],
   checker: ["--may", "check"],
+  // A test revokes the key "checker".
+  lister: ["--may", "check"],
   shop: ["--may", "check,read,write", "--tenants", "shop"],
 };
 

@@ -7,7 +7,7 @@ import { test } from "./people";
 inCompany("review a document with 10,000 readers", async ({ page, visit }) => {
   await visit("review");
   await review(page, "review-start");
-  await page.getByRole("combobox", { name: "Object or subject" }).fill("document:welcome");
+  await page.getByRole("combobox", { name: "Object, subject or type" }).fill("document:welcome");
   await page.keyboard.press("Enter");
   await expect(page.getByRole("table", { name: "Summary" })).toContainText("10,000 users through team:all-staff");
   const rows = page.getByRole("table", { name: "Rows" }).locator("tbody tr");
@@ -31,6 +31,57 @@ inCompany("review a document with 10,000 readers", async ({ page, visit }) => {
   await review(page, "review-wildcard");
   await visit("review?id=document:Salaries");
   await expect(page.getByRole("alert")).toContainText("document:Salaries appears in no tuple");
+});
+
+inCompany("review a type and the whole tenant, and learn when that is too much", async ({ page, visit }) => {
+  const rows = page.getByRole("table", { name: "Rows" }).locator("tbody tr");
+  await visit("review");
+  await page.getByRole("combobox", { name: "Permission" }).fill("banned");
+  await page.keyboard.press("Tab");
+  await page.getByRole("button", { name: "Whole tenant" }).click();
+  await expect(rows).toHaveText([/user:mallory.*document:news.*Only subtracted/, /user:mallory.*document:salaries.*Only subtracted/]);
+  await review(page, "review-tenant");
+  expect(await downloaded(page, "Download CSV")).toMatch(/^# status,complete\n# review,everything\n# permission,banned\n/);
+
+  await page.getByRole("combobox", { name: "Object, subject or type" }).fill("drive");
+  await page.keyboard.press("Tab");
+  await page.getByRole("combobox", { name: "Permission" }).fill("read");
+  await page.keyboard.press("Enter");
+  await expect(page.getByRole("table", { name: "Summary" })).toContainText("10,000 rows through team:all-staff");
+
+  await visit("review?id=user");
+  await expect(page.getByRole("main")).toContainText(/This list is incomplete: it stopped in .*review one type, permission/, {
+    timeout: 60_000,
+  });
+});
+
+inCompany("a key that may only check learns how to list", async ({ page, visit }) => {
+  await visit("review?id=document:salaries", "lister");
+  await expect(page.getByRole("main")).toContainText(/needs the scopes read and check.*pemba list subjects.*pemba list objects/);
+  await review(page, "review-check-only");
+});
+
+test("an offboarding points out a token that keeps access, and marks what is only subtracted", async ({ page, serve }) => {
+  const server = await serve();
+  const schema = `definition user {}
+definition token {
+  relation maker: user
+  permission revoke = maker
+}
+definition shelf {
+  relation taker: user | token
+  relation barred: user
+  permission blocked = barred
+  permission take = taker - blocked
+}`;
+  server.run(["schema", "write", "-"], schema);
+  server.run(["tuple", "write", "token:ci#maker@user:mia", "shelf:a#taker@token:ci", "shelf:a#taker@user:mia", "shelf:b#barred@user:mia"]);
+  await page.goto(`${server.url}#/object?id=user:mia`);
+  await page.getByRole("button", { name: "Offboard" }).click();
+  await expect(page.getByRole("dialog")).toContainText(
+    /blocked Only subtracted on shelf:b directly as barred.*1 permission left without a holder\s*revoke on token:ci Keeps access of its own/,
+  );
+  await review(page, "offboard-marks");
 });
 
 inCompany("a review has no authors without the scope audit, and a reader cannot offboard", async ({ page, visit }) => {
@@ -66,7 +117,7 @@ test("sign in, find Mia's three paths, offboard her with a reason, find that in 
   await page.getByRole("table", { name: "Rows" }).getByRole("link", { name: "user:mia" }).first().click();
   await press("Offboard");
   await expect(dialog).toContainText(
-    /will still have access.*document:news through user:\*.*without an owner\s*document:notes.*It is a ban/,
+    /will still have access.*view on document:news through user:\*.*without a holder.*edit on document:notes.*The schema only subtracts/,
   );
   await page.getByLabel("Reason").fill("Mia has left, HR-1042");
   await review(page, "offboard");

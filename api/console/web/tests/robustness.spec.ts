@@ -68,7 +68,8 @@ test("IDs are neither markup, nor look like others, nor break the layout; also u
   const [user, object] = [`user:${id}`, `page:${id}`];
   for (const [path, question] of [
     ["ask", { subject: user, permission: "view", object }],
-    ["access", { list: "objects", subject: user, permission: "view", type: "page" }],
+    ["review", { id: user }],
+    ["review", { all: "true" }],
     ["object", { id: object, tab: "who" }],
     ["object", { id: user, tab: "may" }],
     ["audit", {}],
@@ -177,7 +178,7 @@ definition page {
   server.run(["schema", "write", "-"], schema);
   const tuples = ["page:a#reader@team:t#member", "page:b#reader@user:*", "page:b#banned@team:t#member", "team:t#member@user:mia"];
   server.run(["tuple", "write", ...tuples]);
-  await page.goto(`${server.url}#/access?list=subjects&object=page:b&permission=view&type=user`);
+  await page.goto(`${server.url}#/object?id=page:b&tab=who`);
   await expect(page.locator(".through")).toContainText("(reader)");
   await review(page, "access-wildcard");
   await page.goto(`${server.url}#/ask?subject=user:mia&permission=view&object=page:a`);

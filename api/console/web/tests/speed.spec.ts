@@ -9,8 +9,8 @@ test("first content", async ({ page, visit }) => {
   for (const [fragment, selector] of Object.entries({
     ask: ".empty a",
     "ask?subject=user:ada.adler&permission=view&object=document:welcome": ".decision",
-    "access?object=document:welcome&permission=view&type=user": "td",
-    "access?list=objects&subject=user:ada.adler&permission=view&type=document": "td",
+    "review?id=document:welcome": "td",
+    "review?id=user:ada.adler": "td",
     tuples: "td",
     "tuples?relation=banned": "td",
     "object?id=team:all-staff": "td",

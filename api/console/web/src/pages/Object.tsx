@@ -222,7 +222,7 @@ function Reach({ listing }: { listing: Listing }) {
           {row.decision !== Decision.ALLOWED && <span className="muted"> ({row.error ? "undecided" : "conditional"})</span>}
         </span>
       ))}
-      <Link to={href("access", { list: "objects", subject: nameOf(listing.subject!), permission: listing.permission, type: listing.kind })}>
+      <Link to={href("review", { id: nameOf(listing.subject!), permission: listing.permission, as: "subject" })}>
         {n === undefined ? "All objects" : count(n, "object")}
       </Link>
     </div>

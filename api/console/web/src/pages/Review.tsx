@@ -1,13 +1,14 @@
-// The Review page lists who has which permission on an object, or which permissions a subject has, and why.
+// The Review page lists who has which permission and why: for an object, a subject, a type or the whole tenant.
 
 import { useMutation } from "@tanstack/react-query";
-import { ClipboardCheck, Download, X } from "lucide-react";
+import { ClipboardCheck, Download, Lock, X } from "lucide-react";
 import { useMemo, useState } from "react";
 import { Link } from "react-router";
 import { api, exactly, latest, refresh } from "../api/engine";
 import { useQuestion, useRead, useSession } from "../api/session";
 import { merged } from "../api/transport";
 import {
+  ReviewResponse_Scope as Scope,
   ReviewResponseSchema,
   type ReviewLine,
   type ReviewResponse,
@@ -15,71 +16,101 @@ import {
   type ReviewTuple,
 } from "../gen/pemba/v1/review_service_pb";
 import { IdField, RelationField, remember } from "../tuples/fields";
-import { nameOf, parseSubject, type Named } from "../tuples/names";
-import { DecisionBadge, Id, TupleLine } from "../tuples/parts";
-import { Incomplete, isCountedIn, Summary } from "../tuples/Summary";
+import { nameOf, parseParts, parseSubject, type Named } from "../tuples/names";
+import { Command, DecisionBadge, Id, TupleLine } from "../tuples/parts";
+import { Incomplete, isCountedIn, PermissionName, Summary } from "../tuples/Summary";
 import { Button, download } from "../ui/Button";
 import { Checkbox, Form, Select, TextField } from "../ui/fields";
 import { useFields } from "../ui/hooks";
 import { Badge, Card, Page, Table } from "../ui/layout";
 import { usePaged } from "../ui/Pager";
 import { Alert, Empty, ErrorAlert, Loaded, Loading } from "../ui/states";
-import { count, Name, number, sentence, Time, utc, visible } from "../ui/text";
+import { count, number, sentence, Time, utc, visible } from "../ui/text";
+import { UsersetHint } from "./Ask";
 
 export function Review() {
   const { tenant, can } = useSession();
-  const [question, go] = useQuestion("review", "id", "permission", "as");
+  const [question, go] = useQuestion("review", "id", "permission", "as", "all");
   const [values, field] = useFields(question);
-  const target = parseSubject(question.id);
-  function submit() {
-    remember(tenant, values.id);
-    if (JSON.stringify(values) === JSON.stringify(question)) refresh();
-    else go(values);
+  const { type, id, relation } = parseParts(question.id);
+  const target = type && !question.all ? { type, id: id || "*", relation } : undefined;
+  const asSubject = question.as === "subject";
+  function show(next: typeof question) {
+    if (parseSubject(next.id)) remember(tenant, next.id);
+    if (JSON.stringify(next) === JSON.stringify(question)) refresh();
+    else go(next);
   }
   return (
-    <Page title="Review" description="Who has access, why, since when and on whose word?">
-      <Card>
-        <Form className="stack tight" onSubmit={submit}>
-          <div className="fields">
-            <IdField label="Object or subject" subject isRequired {...field("id")} />
-            <RelationField label="Permission" type="" placeholder="All" {...field("permission")} />
-            <Button type="submit" variant="primary">
-              Review
-            </Button>
-          </div>
-          <Checkbox value={values.as === "subject"} onChange={(isSubject) => field("as").onChange(isSubject ? "subject" : "")}>
-            Show what it has access to, even if it is also an object
-          </Checkbox>
-        </Form>
-      </Card>
+    <Page title="Review" description="Who can do what, why, since when and on whose word?">
       {!can("read") ? (
-        <Alert tone="warn">A review needs the scopes read and check.</Alert>
-      ) : target ? (
-        <Result key={JSON.stringify(question)} target={target} permission={question.permission} asSubject={question.as === "subject"} />
+        <ListCommands />
       ) : (
-        <Empty icon={ClipboardCheck} title="Review a document, a group or a person, and export the result for an auditor." />
+        <>
+          <Card>
+            <Form className="stack tight" onSubmit={() => show({ ...values, all: "" })}>
+              <div className="fields">
+                <IdField label="Object, subject or type" placeholder="type:id or type" subject partial isRequired {...field("id")} />
+                <RelationField label="Permission" type="" placeholder="All" {...field("permission")} />
+                <Button type="submit" variant="primary">
+                  Review
+                </Button>
+                <Button onPress={() => show({ ...values, id: "", as: "", all: "true" })}>Whole tenant</Button>
+              </div>
+              <Checkbox value={values.as === "subject"} onChange={(isSubject) => field("as").onChange(isSubject ? "subject" : "")}>
+                Show what it has access to, even if it is also an object
+              </Checkbox>
+            </Form>
+          </Card>
+          {asSubject && id && <UsersetHint subject={question.id} link={(id) => ["review", { ...question, id }]} />}
+          {target || question.all ? (
+            <Result key={JSON.stringify(question)} target={target} all={!target} permission={question.permission} asSubject={asSubject} />
+          ) : (
+            <Empty icon={ClipboardCheck} title="See who has access to a document, or what a person has access to." />
+          )}
+        </>
       )}
     </Page>
   );
 }
 
-function Result(request: { target: Named; permission: string; asSubject: boolean }) {
+/** Tells a caller who may only check how to get lists. A review shows tuples, so it needs the scope read. */
+const ListCommands = () => (
+  <Empty icon={Lock} title="A review needs the scopes read and check.">
+    <p>Your key may only check. With it, these commands list who has a permission, and what somebody has access to.</p>
+    <Command words={["list", "subjects", "OBJECT", "PERMISSION", "TYPE"]} />
+    <Command words={["list", "objects", "TYPE", "PERMISSION", "SUBJECT"]} />
+  </Empty>
+);
+
+/** The most rows that the page loads. The CSV file has the server's limit. */
+const maxRows = 50_000;
+
+function Result(request: { target?: Named; all: boolean; permission: string; asSubject: boolean }) {
   const { tenant } = useSession();
   const [line, setLine] = useState<ReviewLine>();
   // The summary arrives before the server searches the audit trail for the authors of the rows.
   const [summary, setSummary] = useState<ReviewResponse>();
   const query = useRead(["review", request], (tenant, options) =>
-    merged(ReviewResponseSchema, api.reviews.review({ tenant, ...request, consistency: latest, authors: true }, options), (part, whole) => {
-      if (part.summary.length) setSummary({ ...whole });
-    }),
+    merged(
+      ReviewResponseSchema,
+      api.reviews.review({ tenant, ...request, consistency: latest, authors: true, limit: maxRows }, options),
+      (part, whole) => {
+        if (part.summary.length) setSummary({ ...whole });
+      },
+    ),
   );
-  const subject = visible(nameOf(request.target));
+  const name = request.target ? nameOf(request.target) : tenant;
+  const titles: Partial<Record<Scope, string>> = {
+    [Scope.OBJECT]: `Who has access to ${name}`,
+    [Scope.SUBJECT]: `What ${name} has access to`,
+  };
+  const titleOfMany = request.target ? `Review of the type ${request.target.type}` : "Review of the whole tenant";
   const save = useMutation({
     async mutationFn(token: string) {
       const stream = api.reviews.review({ tenant, ...request, consistency: exactly(token), authors: true, csv: true });
       const { csv, decisionTime } = await merged(ReviewResponseSchema, stream);
-      const name = `review-${nameOf(request.target)}-${utc(decisionTime!).slice(0, 10)}.csv`.replace(/[^\w.-]/g, "-");
-      download(name, await new Blob(csv as BlobPart[]).text(), "text/csv");
+      const file = `review-${name}-${utc(decisionTime!).slice(0, 10)}.csv`.replace(/[^\w.-]/g, "-");
+      download(file, await new Blob(csv as BlobPart[]).text(), "text/csv");
     },
   });
   return (
@@ -87,9 +118,14 @@ function Result(request: { target: Named; permission: string; asSubject: boolean
       {(review) => (
         <>
           <Incomplete review={review} />
+          {review.incomplete && (
+            <Alert>
+              If it is too large, review one type, permission, object or subject at a time. The CSV file can hold more rows than this page.
+            </Alert>
+          )}
           {review.unknown && <Alert tone="warn">{sentence(review.unknown)} It has only the access that wildcards give.</Alert>}
           <Card
-            title={review.isSubject ? `What ${subject} has access to` : `Who has access to ${subject}`}
+            title={visible(titles[review.scope] ?? titleOfMany)}
             description={`As of ${utc(review.decisionTime!)}. Choose a line to see its rows.`}
             actions={
               <Button icon={Download} isPending={save.isPending} onPress={() => save.mutate(review.token)}>
@@ -114,11 +150,15 @@ function Result(request: { target: Named; permission: string; asSubject: boolean
 
 const orders = { id: "ID", permission: "Permission", path: "Direct grants and wildcards first", time: "Newest first", expiry: "Expiry" };
 
+/** The parts in which the rows of a review differ, unless they differ in both. */
+const varyingSides: Partial<Record<Scope, ("subject" | "object")[]>> = { [Scope.OBJECT]: ["subject"], [Scope.SUBJECT]: ["object"] };
+
 function Rows({ review, line, onClear }: { review: ReviewResponse; line?: ReviewLine; onClear: () => void }) {
   const [{ filter, order }, field] = useFields({ filter: "", order: "path" });
+  const sides = varyingSides[review.scope] ?? (["subject", "object"] as const);
   const rows = useMemo(() => {
     const granting = (row: ReviewRow) => row.paths.flatMap((p) => review.tuples[p.tuples[0]] ?? []);
-    const idOf = (row: ReviewRow) => nameOf(review.isSubject ? row.object! : row.subject!);
+    const idOf = (row: ReviewRow) => sides.map((side) => nameOf(row[side]!)).join(" ");
     const textOf = (row: ReviewRow) =>
       [idOf(row), row.permission, row.note, ...granting(row).map((t) => t.author)]
         .concat(row.paths.flatMap((p) => [p.via, ...p.tuples.map((i) => nameOf(review.tuples[i].tuple!.object!))]))
@@ -157,8 +197,8 @@ function Rows({ review, line, onClear }: { review: ReviewResponse; line?: Review
         rowKey={(row) => `${nameOf(row.object!)}#${row.permission}@${nameOf(row.subject!)}`}
         empty={<Empty title="No row matches." />}
         columns={[
-          { header: review.isSubject ? "Object" : "Subject", cell: (row) => <Id of={review.isSubject ? row.object! : row.subject!} /> },
-          { header: "Permission", cell: (row) => <Name>{row.permission}</Name> },
+          ...sides.map((side) => ({ header: side === "subject" ? "Subject" : "Object", cell: (row: ReviewRow) => <Id of={row[side]!} /> })),
+          { header: "Permission", cell: (row) => <PermissionName of={row} /> },
           { header: "Decision", cell: (row) => <DecisionBadge decision={row.decision} /> },
           { header: "Paths", cell: (row) => <Paths row={row} review={review} /> },
         ]}

@@ -9,14 +9,12 @@ import {
   ScrollText,
   SearchX,
   Server,
-  Users,
   type LucideIcon,
 } from "lucide-react";
 import type { ComponentType } from "react";
 import { Link, Navigate, Route, Routes, useLocation, useMatch } from "react-router";
 import { SessionProvider, useSession, type Scope } from "../api/session";
 import { IamNavigation, IamPages, IamTools } from "../iam/Iam";
-import { Access } from "../pages/Access";
 import { Ask } from "../pages/Ask";
 import { Audit } from "../pages/Audit";
 import { Cluster } from "../pages/Cluster";
@@ -48,7 +46,6 @@ interface Entry {
 const entries: Entry[] = [
   { path: "play", title: "Playground", page: Play, scopes: ["schema"], nav: ["Model", FlaskConical] },
   { path: "ask", title: "Ask", page: Ask, scopes: ["read", "check"], schema: true, nav: ["Explore", MessageCircleQuestion] },
-  { path: "access", title: "Access", page: Access, scopes: ["check"], schema: true, nav: ["Explore", Users] },
   { path: "review", title: "Review", page: Review, scopes: ["check"], schema: true, nav: ["Explore", ClipboardCheck] },
   { path: "tuples", title: "Tuples", page: Tuples, scopes: ["read"], schema: true, nav: ["Model", List] },
   { path: "schema", title: "Schema", page: Schema, scopes: ["read"], nav: ["Model", FileCode] },

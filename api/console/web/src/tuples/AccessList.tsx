@@ -1,4 +1,4 @@
-// The subjects that have a permission on an object, or the objects on which a subject has it.
+// Lists of objects and subjects, and the table of the subjects that have a permission on an object.
 
 import { useMutation } from "@tanstack/react-query";
 import { ChevronRight, Download, SearchX, UserX } from "lucide-react";
@@ -55,8 +55,8 @@ type Row = Part["rows"][number];
 /** An ID that no tuple names. Its paths are those of the wildcard. */
 const unnamedId = uuid();
 
-export function AccessList({ listing }: { listing: Listing }) {
-  const { tenant, href, can } = useSession();
+export function AccessList({ listing }: { listing: Listing & { object: Named } }) {
+  const { tenant, href } = useSession();
   const [search, setSearch] = useState("");
   const idPrefix = useDebounced(search.trim(), 200);
   const query = usePages<Part>(["list", listing, idPrefix], (tenant, options, cursor) =>
@@ -69,30 +69,16 @@ export function AccessList({ listing }: { listing: Listing }) {
     return totalOf(listing, counted.last, first.rows[0]?.id === "*");
   });
   const csv = useMutation({ mutationFn: async () => save(listing, (await list(tenant, listing, { idPrefix })).rows) });
-  const { permission, kind } = listing;
-  const pairOf = (row: Named) => ({ subject: listing.subject ?? row, object: listing.object ?? row });
-  const askOf = (row: Named) => href("ask", { subject: nameOf(pairOf(row).subject), permission, object: nameOf(pairOf(row).object) });
+  const { object, permission, kind } = listing;
+  const askOf = (row?: Named) => href("ask", { subject: row && nameOf(row), permission, object: nameOf(object) });
   const nothing = idPrefix ? (
     <Empty icon={SearchX} title="No ID in this list begins with this text.">
       To find an ID by another part or in another case, choose one of the suggestions.
     </Empty>
   ) : (
-    <Empty
-      icon={UserX}
-      title={listing.object ? `No ${visible(kind)} has this permission.` : `It has this permission on no ${visible(kind)}.`}
-    >
+    <Empty icon={UserX} title={`No ${visible(kind)} has this permission.`}>
       <p>
-        Check the spelling, or{" "}
-        <Link
-          to={href("ask", {
-            permission,
-            object: listing.object && nameOf(listing.object),
-            subject: listing.subject && nameOf(listing.subject),
-          })}
-        >
-          ask about one of them
-        </Link>{" "}
-        to see why.
+        Check the spelling, or <Link to={askOf()}>ask about one of them</Link> to see why.
       </p>
     </Empty>
   );
@@ -100,7 +86,7 @@ export function AccessList({ listing }: { listing: Listing }) {
     <Card
       title={
         <span aria-live="polite">
-          {(!total.error && total.data) || (listing.object ? "Subjects" : "Objects")}
+          {(!total.error && total.data) || "Subjects"}
           {idPrefix && ` beginning with “${visible(idPrefix)}”`}
         </span>
       }
@@ -124,18 +110,18 @@ export function AccessList({ listing }: { listing: Listing }) {
       <Loaded query={query}>
         {({ rows, last }) => (
           <Table
-            label={listing.object ? "Subjects" : "Objects"}
+            label="Subjects"
             rows={rows}
             rowKey={nameOf}
             empty={query.pager.index ? <p className="muted">The list ends here.</p> : nothing}
             columns={[
-              { header: listing.object ? "Subject" : "Object", cell: (row) => <Id of={row} /> },
+              { header: "Subject", cell: (row) => <Id of={row} /> },
               { header: "Decision", cell: (row) => <RowDecision row={row} /> },
-              can("read") && {
+              {
                 header: "Through",
                 cell: (row) =>
                   row.decision !== Decision.DENIED && (
-                    <Through {...pairOf(row.id === "*" ? { ...row, id: unnamedId } : row)} permission={permission} token={last.token} />
+                    <Through subject={row.id === "*" ? { ...row, id: unnamedId } : row} {...{ permission, object }} token={last.token} />
                   ),
               },
               { header: "Reason", align: "actions", cell: (row) => row.id !== "*" && <Link to={askOf(row)}>Why?</Link> },
@@ -227,7 +213,7 @@ function Way({ way }: { way: Reason_Access }) {
 function totalOf(listing: Listing, counted: Part["last"], hasWildcard: boolean) {
   const { exceptedCount, conditionalCount, undecidedCount } = counted;
   const named = counted.count - exceptedCount - (hasWildcard ? 1n : 0n);
-  const noun = listing.subject ? "object" : listing.kind.includes("#") ? "group" : "subject";
+  const noun = listing.kind.includes("#") ? "group" : "subject";
   const parts = hasWildcard
     ? [`Every ${listing.kind}`, exceptedCount && `except ${number(exceptedCount)}`, named && `${count(named, noun)} listed by name`]
     : [count(named, noun)];
@@ -243,6 +229,6 @@ function save(listing: Listing, rows: Row[]) {
       .map((text) => `"${text.replaceAll('"', '""')}"`)
       .join(","),
   );
-  const text = [`${listing.object ? "subject" : "object"},decision,missing_context`, ...lines, ""].join("\r\n");
+  const text = ["subject,decision,missing_context", ...lines, ""].join("\r\n");
   download(`${parseParts(listing.kind).type}-${listing.permission}.csv`, text, "text/csv");
 }

@@ -10,13 +10,14 @@ import { failureOf, merged } from "../api/transport";
 import { OffboardResponseSchema, PreviewOffboardingResponseSchema, type Offboarding } from "../gen/pemba/v1/review_service_pb";
 import { Button } from "../ui/Button";
 import { Dialog, FormDialog } from "../ui/Dialog";
+import { Badge } from "../ui/layout";
 import { usePaged } from "../ui/Pager";
 import { Alert, Loaded } from "../ui/states";
-import { count, Name, sentence, visible } from "../ui/text";
+import { count, sentence, visible } from "../ui/text";
 import { nameOf, type Named } from "./names";
 import { Command, Id, TupleLine } from "./parts";
 import { ReasonField, withReason } from "./reason";
-import { Incomplete, Summary } from "./Summary";
+import { Incomplete, PermissionName } from "./Summary";
 
 export function Offboard({ subject }: { subject: Named }) {
   const [step, setStep] = useState<"preview" | Offboarding>();
@@ -100,7 +101,7 @@ function Undo({ subject, from, to }: { subject: Named; from: string; to: string 
 
 /** Shows what remains first, because that needs attention, and then the deleted tuples. */
 function Report({ offboarding, subject, isDone }: { offboarding: Offboarding; subject: Named; isDone?: boolean }) {
-  const { deleted, kept, ownerless } = offboarding;
+  const { deleted, kept, orphans, moreOrphans } = offboarding;
   const remaining = offboarding.remaining!;
   const name = visible(nameOf(subject));
   return (
@@ -115,27 +116,27 @@ function Report({ offboarding, subject, isDone }: { offboarding: Offboarding; su
           Offboarding does not remove what is listed here.
         </Alert>
       )}
-      {remaining.rows.length > 0 ? (
-        <Summary review={remaining} />
-      ) : (
-        !remaining.incomplete &&
-        !remaining.unknown && (
-          <Alert tone="good">
-            {name} {isDone ? "has" : "will have"} no access left. Nobody gains access.
-          </Alert>
-        )
+      {!remaining.rows.length && !remaining.incomplete && !remaining.unknown && (
+        <Alert tone="good">
+          {name} {isDone ? "has" : "will have"} no access left. Nobody gains access.
+        </Alert>
       )}
-      {remaining.summary.some((line) => line.rowCount > 1) && (
-        <List title={count(remaining.rows.length, "remaining permission")} items={remaining.rows} inline>
-          {(row) => (
-            <>
-              <Name>{row.permission}</Name> on <Id of={row.object!} />
-            </>
-          )}
-        </List>
-      )}
-      <List title={`${count(ownerless.length, "object")} left without an owner`} items={ownerless} inline>
-        {(object) => <Id of={object} />}
+      <List title={count(remaining.rows.length, "remaining permission")} items={remaining.rows}>
+        {(row) => (
+          <>
+            <PermissionName of={row} /> on <Id of={row.object!} />{" "}
+            <span className="muted">{visible([...new Set([...row.paths.map((p) => p.via), row.note])].filter(Boolean).join("; "))}</span>
+          </>
+        )}
+      </List>
+      {moreOrphans && <Alert tone="warn">The search for permissions that lose their last holder was cut short. There may be more.</Alert>}
+      <List title={`${count(orphans.length, "permission")} left without a holder`} items={orphans}>
+        {(orphan) => (
+          <>
+            <PermissionName of={orphan} /> on <Id of={orphan.object!} />{" "}
+            {orphan.hasAccess && <Badge tone="warn">Keeps access of its own</Badge>}
+          </>
+        )}
       </List>
       <List title={`${count(kept.length, "tuple")} kept`} items={kept}>
         {({ tuple, why }) => (
@@ -153,13 +154,13 @@ function Report({ offboarding, subject, isDone }: { offboarding: Offboarding; su
   );
 }
 
-function List<T>({ title, items, inline, children }: { title: string; items: T[]; inline?: boolean; children: (item: T) => ReactNode }) {
+function List<T>({ title, items, children }: { title: string; items: T[]; children: (item: T) => ReactNode }) {
   const [page, pager] = usePaged(items, 10);
   if (!items.length) return null;
   return (
     <div className="stack tight">
       <h3>{title}</h3>
-      <div className={inline ? "well reach" : "well stack tight"}>
+      <div className="well stack tight">
         {page.map((item, i) => (
           <div key={i}>{children(item)}</div>
         ))}

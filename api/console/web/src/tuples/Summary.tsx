@@ -3,7 +3,13 @@
 import { useState } from "react";
 import * as Aria from "react-aria-components";
 import { Decision } from "../gen/pemba/v1/permission_pb";
-import { ReviewLine_Kind as Kind, type ReviewLine, type ReviewResponse, type ReviewRow } from "../gen/pemba/v1/review_service_pb";
+import {
+  ReviewLine_Kind as Kind,
+  ReviewResponse_Scope as Scope,
+  type ReviewLine,
+  type ReviewResponse,
+  type ReviewRow,
+} from "../gen/pemba/v1/review_service_pb";
 import { Button } from "../ui/Button";
 import { Badge, Table, type Tone } from "../ui/layout";
 import { Alert } from "../ui/states";
@@ -17,10 +23,19 @@ export const Incomplete = ({ review }: { review: ReviewResponse }) =>
     </Alert>
   );
 
+/** Shows the name of a permission. It is marked if the schema uses it only to take other permissions away. */
+export const PermissionName = ({ of }: { of: { permission: string; onlySubtracted: boolean } }) => (
+  <>
+    <Name>{of.permission}</Name>
+    {of.onlySubtracted && " "}
+    {of.onlySubtracted && <Badge>Only subtracted</Badge>}
+  </>
+);
+
 /** Reports whether a line of the summary counts a row. */
-export const isCountedIn = (line: ReviewLine, row: ReviewRow, { isSubject }: ReviewResponse) =>
+export const isCountedIn = (line: ReviewLine, row: ReviewRow, { scope }: ReviewResponse) =>
   row.permission === line.permission &&
-  (isSubject ? row.object : row.subject)!.type === line.type &&
+  (scope === Scope.OBJECT ? row.subject : row.object)!.type === line.type &&
   (line.via
     ? row.paths.some((p) => p.via === line.via)
     : !row.paths.length && (row.decision === Decision.DENIED) === (line.kind === Kind.EXCEPTION));
@@ -35,9 +50,9 @@ const marks: Partial<Record<Kind, [Tone, string]>> = {
 /** The number of lines of each permission that are shown at first. Lines with a mark are always shown. */
 const firstLines = 5;
 
-export function Summary({ review, onChoose }: { review: ReviewResponse; onChoose?: (line: ReviewLine) => void }) {
+export function Summary({ review, onChoose }: { review: ReviewResponse; onChoose: (line: ReviewLine) => void }) {
   const [isOpen, setOpen] = useState(false);
-  const nameOf = (line?: ReviewLine) => line && (review.isSubject ? `${line.type}#${line.permission}` : line.permission);
+  const nameOf = (line?: ReviewLine) => line && (review.scope === Scope.OBJECT ? line.permission : `${line.type}#${line.permission}`);
   const lines = review.summary.filter(
     (line, i) =>
       isOpen || marks[line.kind] || line.conditionalCount || line.expiringCount || nameOf(review.summary[i - firstLines]) !== nameOf(line),
@@ -50,20 +65,16 @@ export function Summary({ review, onChoose }: { review: ReviewResponse; onChoose
         label="Summary"
         rows={Object.values(Object.groupBy(lines, (line) => "#" + nameOf(line))) as ReviewLine[][]}
         columns={[
-          { header: "Permission", cell: ([line]) => <Name>{nameOf(line)!}</Name> },
+          { header: "Permission", cell: ([line]) => <PermissionName of={{ ...line, permission: nameOf(line)! }} /> },
           {
             header: "Access",
             cell: (group) => (
               <div className="stack tight">
                 {group.map((line, i) => (
                   <div key={i} className="row">
-                    {onChoose ? (
-                      <Aria.Button className="summary-line" onPress={() => onChoose(line)}>
-                        {visible(line.text)}
-                      </Aria.Button>
-                    ) : (
-                      <span>{visible(line.text)}</span>
-                    )}
+                    <Aria.Button className="summary-line" onPress={() => onChoose(line)}>
+                      {visible(line.text)}
+                    </Aria.Button>
                     {marks[line.kind] && <Badge tone={marks[line.kind]![0]}>{marks[line.kind]![1]}</Badge>}
                     {share(line, line.conditionalCount, "Conditional")}
                     {share(line, line.expiringCount, "Expiring")}
