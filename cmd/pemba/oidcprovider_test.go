@@ -221,7 +221,7 @@ func TestOIDCProvider_GroupsShareDocuments(t *testing.T) {
 	text := strings.Replace(harness.ReadFile(t, "../../examples/documents/iam.yaml"), "acme:", "default:", 1)
 	harness.WriteFile(t, declaration, text)
 	p.asOwner("apply", declaration, "--yes")
-	p.asOwner("registrar", "add", "docs", "serviceAccount:docs")
+	p.asOwner("admin", "registrar", "add", "docs", "serviceAccount:docs")
 	p.asOwner("admin", "scope", "set", "serviceAccount:docs", "--may", "check,write", "--tenants", "docs")
 	p.asOwner("key", "create", "--account", "docs", "--out", keyFile)
 	for _, args := range [][]string{{"tenant", "create", "docs"}, {"schema", "write", "../../examples/documents/schema.zed", "--tenant", "docs"}} {

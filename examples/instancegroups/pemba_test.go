@@ -31,7 +31,7 @@ func startNode(t *testing.T) *node {
 	n := &node{t: t, dir: t.TempDir()}
 	master := harness.WriteFile(t, n.file("master.key"), n.command("master-key"))
 	n.addr = process.StartNode(t, process.Pemba(t, "serve", "--data-dir", n.file("data"), "--iam-master-key-file", master)).AwaitReady()
-	if err := json.Unmarshal([]byte(n.command("init", "--addr", n.addr, "--key-file", n.file("owner.json"), "--json")), n); err != nil {
+	if err := json.Unmarshal([]byte(n.command("init", "--addr", n.addr, "--out", n.file("owner.json"), "--json")), n); err != nil {
 		t.Fatal(err)
 	}
 	return n

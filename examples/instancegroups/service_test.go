@@ -38,8 +38,8 @@ func newSite(t *testing.T) *site {
 
 	// Set up the service's account as README.md describes.
 	service := s.account("instance-groups", s.FolderID)
-	s.command("registrar", "add", "compute", "serviceAccount:"+service)
-	s.command("scope", "set", "serviceAccount:"+service, "--may", "check")
+	s.command("admin", "registrar", "add", "compute", "serviceAccount:"+service)
+	s.command("admin", "scope", "set", "serviceAccount:"+service, "--may", "check")
 	s.grant("cloud/"+s.CloudID, "iam.serviceAccounts.authorizedKeyAdmin", service)
 
 	s.user, s.runner = s.account("ann", s.FolderID), s.account("runner", s.FolderID)
@@ -229,7 +229,7 @@ func TestInstanceGroup_LivesWithItsAccount(t *testing.T) {
 		s.grant(s.folder, role, other)
 	}
 	s.succeeds(s.update(change, "service_account_id"))
-	if keys := s.command("key", "list", "--account", s.runner); keys != "" {
+	if keys := s.command("key", "list", s.runner); keys != "" {
 		t.Errorf("the former account still has a key:\n%s", keys)
 	}
 	s.command("account", "delete", s.runner)
@@ -240,7 +240,7 @@ func TestInstanceGroup_LivesWithItsAccount(t *testing.T) {
 	s.succeeds(s.groups.Delete(ctx, &instancegroup.DeleteInstanceGroupRequest{InstanceGroupId: id}))
 	_, err = s.groups.Get(ctx, &instancegroup.GetInstanceGroupRequest{InstanceGroupId: id})
 	s.refused(codes.NotFound, id, err)
-	if left := s.registered() + s.command("key", "list", "--account", other); left != "" {
+	if left := s.registered() + s.command("key", "list", other); left != "" {
 		t.Errorf("after the deletion, there is still\n%s", left)
 	}
 }

@@ -47,7 +47,7 @@ type use func() error
 func TestSDK_CredentialsLiveAndDie(t *testing.T) {
 	issuer := newIssuer(t)
 	c := start(t, "--iam-allow-issuer", "127.0.0.1")
-	c.setIssuer(t, issuer)
+	c.setIssuer(t, issuer, "")
 	ann, bob := c.addUser(t, "ann"), c.addUser(t, "bob")
 	organizations := organizationmanager.NewOrganizationServiceClient(conn(t, c.owner(t),
 		"yandex.cloud.organizationmanager.v1.OrganizationService.UpdateAccessBindings"))
@@ -205,7 +205,7 @@ func (o *office) identityFederation(t *testing.T) ([]use, func()) {
 		OrganizationId: o.cloud.OrganizationID, Name: "staff", AutoCreateAccountOnLogin: true, CookieMaxAge: durationpb.New(time.Hour),
 		Issuer: "urn:idp", SsoUrl: "https://idp.example.com", SsoBinding: saml.BindingType_POST,
 	})
-	o.cloud.setIssuer(t, o.issuer, "--federation", id)
+	o.cloud.setIssuer(t, o.issuer, id)
 	login, err := o.cloud.exchange(o.issuer.token(t, "carol"), id)
 	harness.NoError(t, err)
 	return o.signIn(t, secret{refreshToken: login.RefreshToken}), func() { o.deleteFederation(t, &saml.DeleteFederationRequest{FederationId: id}) }

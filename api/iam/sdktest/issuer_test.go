@@ -59,10 +59,14 @@ func (i *issuer) token(t *testing.T, name string) string {
 	return text + "." + encoded(signature)
 }
 
-// setIssuer makes i the identity provider of a federation or of the plain user accounts.
-func (c *cloud) setIssuer(t *testing.T, i *issuer, flags ...string) {
+// setIssuer makes i the identity provider of a federation, or of the plain user accounts if federation is empty.
+func (c *cloud) setIssuer(t *testing.T, i *issuer, federation string) {
 	t.Helper()
-	output(t, append([]string{"iam", "admin", "provider", "--issuer", i.URL, "--client-id", "pemba", "--addr", c.addr, "--iam-key-file", c.keyFile}, flags...)...)
+	command := []string{"iam", "admin", "provider"}
+	if federation != "" {
+		command = []string{"iam", "federation", "update", federation}
+	}
+	output(t, append(command, "--issuer", i.URL, "--client-id", "pemba", "--addr", c.addr, "--iam-key-file", c.keyFile)...)
 }
 
 // addUser returns the ID of a new user account.
