@@ -11,6 +11,12 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
+// A Difference is a tuple that only one of two revisions has, or whose caveat or expiry differs between them.
+type Difference struct {
+	// Old and New are the two versions of the tuple. The side that lacks the tuple is nil.
+	Old, New *tuple.Tuple
+}
+
 // A ChangesRequest selects the changes of tuples between two consistency tokens.
 type ChangesRequest struct {
 	// From and To are tokens. The request selects the changes after the revision of From, up to and

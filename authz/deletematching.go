@@ -20,9 +20,6 @@ const (
 	// deleteBatch is the number of tuples in each write after the first. It is small, so that other
 	// writes are not delayed.
 	deleteBatch = 2_000
-	// expiredBatch is the number of tuples in a write that deletes only expired tuples. Each of them
-	// also needs a precondition.
-	expiredBatch = 500
 )
 
 // maxAtomicDeletes is the maximum number of tuples in the first write. Tests lower it.
@@ -35,8 +32,6 @@ type DeleteMatchingRequest struct {
 	Limit uint64
 	// All confirms a filter that matches every object of a type. See tuple.Filter.IsBroad.
 	All bool
-	// Expired restricts the deletion to tuples whose expiry has passed.
-	Expired bool
 	// CountsUnexpired makes Limit and Deletion.Deleted ignore expired tuples. They are deleted all the same, because
 	// they would be valid again if the clocks are ahead.
 	CountsUnexpired bool
@@ -45,7 +40,7 @@ type DeleteMatchingRequest struct {
 	// Metadata is attached to each write. See WriteRequest.Metadata.
 	Metadata string
 	// Preconditions must hold at each write. A deletion that needs several writes is refused if it would
-	// delete a tuple that satisfies one of them. They cannot be combined with Expired.
+	// delete a tuple that satisfies one of them.
 	Preconditions []Precondition
 }
 
@@ -68,11 +63,11 @@ type Deletion struct {
 // DeleteMatching deletes the tuples that the filter selects in the latest view,
 // including expired ones. It calls progress after each write and at the end.
 //
-// The deletion is atomic if all tuples fit into one write, which holds 10,000 tuples, or 500 if
-// Expired is set. Otherwise it makes several writes, ordered so that they take access away first
+// The deletion is atomic if all tuples fit into one write, which holds 10,000 tuples.
+// Otherwise it makes several writes, ordered so that they take access away first
 // and give access last. If it then fails, the tuples that it has reported to progress stay deleted.
 // The error has their number and, for a deletion with preconditions, the reason PartlyDeleted.
-// A tuple that is written again during the call may also be deleted, unless Expired is set. Tuples
+// A tuple that is written again during the call may also be deleted. Tuples
 // of a new tenant with the same name are never deleted.
 //
 // An atomic deletion starts again if a matching tuple was written after its view, so that no
@@ -102,10 +97,6 @@ func (tn *Tenant) DeleteMatching(ctx context.Context, by Caller, r DeleteMatchin
 		if incarnation != reading.page.view.Incarnation() {
 			return unknownTenant(reading.page.view.Tenant())
 		}
-		if r.Expired {
-			// A tuple that has expired after the watermark may become valid again.
-			reading.page.now = reading.page.watermark
-		}
 		hasRoomForPrecondition := len(r.Preconditions) < store.MaxPreconditions
 		// The last attempt accepts new matches, unless the deletion has preconditions.
 		acceptsNewMatches := attempt == maxRevalidations && len(r.Preconditions) == 0
@@ -116,7 +107,7 @@ func (tn *Tenant) DeleteMatching(ctx context.Context, by Caller, r DeleteMatchin
 			request:           &r,
 			progress:          progress,
 			maxBytes:          updateBytes(r.Preconditions) - len(r.Metadata),
-			requireNoNewMatch: !r.Expired && hasRoomForPrecondition && !acceptsNewMatches,
+			requireNoNewMatch: hasRoomForPrecondition && !acceptsNewMatches,
 			report:            Deletion{Token: reading.Token, Start: reading.Token},
 			remaining:         cmp.Or(r.Limit, defaultDeletions),
 		}
@@ -206,12 +197,7 @@ func (d *deleter) withProgress(err error) error {
 func (d *deleter) eachMatch(ctx context.Context, yield func(tuple.Tuple) bool) error {
 	// Start from the beginning.
 	d.reading.hasLast = false
-	return d.reading.Each(ctx, func(t tuple.Tuple) bool {
-		if d.request.Expired && !d.isExpired(t) {
-			return true
-		}
-		return yield(t)
-	})
+	return d.reading.Each(ctx, yield)
 }
 
 func (d *deleter) isExpired(t tuple.Tuple) bool {
@@ -235,7 +221,7 @@ func (d *deleter) plan(ctx context.Context) ([]schema.Step, error) {
 	err := d.eachMatch(ctx, func(t tuple.Tuple) bool {
 		// Refuse a managed tuple now, before a part of the others has been deleted.
 		refused = managed.requireUnmanaged(&Update{Op: Delete, Tuple: t})
-		if refused != nil && !d.request.Expired {
+		if refused != nil {
 			return false
 		}
 		matches++
@@ -257,7 +243,7 @@ func (d *deleter) plan(ctx context.Context) ([]schema.Step, error) {
 	if err != nil {
 		return nil, err
 	}
-	if refused != nil && !d.request.Expired {
+	if refused != nil {
 		return nil, refused.underField("filter")
 	}
 	if d.request.Strict && counted > d.remaining {
@@ -265,7 +251,7 @@ func (d *deleter) plan(ctx context.Context) ([]schema.Step, error) {
 			Message: fmt.Sprintf("the filter matches more than %d tuples; nothing was deleted", d.remaining), Fix: "raise the limit, or allow a partial deletion"}
 	}
 	g := d.reading.page.graph
-	if isAtomic := matches <= maxAtomicDeletes && size <= d.maxBytes && counted <= d.remaining; !isAtomic && !d.request.Expired {
+	if isAtomic := matches <= maxAtomicDeletes && size <= d.maxBytes && counted <= d.remaining; !isAtomic {
 		d.olderSteps, err = d.tenant.findOlderSteps(ctx, d.reading.page.view, g, changes)
 		if err != nil {
 			return nil, err
@@ -354,12 +340,7 @@ type deleter struct {
 func (d *deleter) add(ctx context.Context, t tuple.Tuple) error {
 	u := deletionOf(t)
 	size, batchSize := u.Size(), deleteBatch
-	switch {
-	case d.request.Expired:
-		batchSize = expiredBatch
-		// The precondition repeats the key of the tuple.
-		size = 2*size + 8
-	case d.writes == 0:
+	if d.writes == 0 {
 		batchSize = maxAtomicDeletes
 	}
 	if n := len(d.batch); n == batchSize || n > 0 && d.size+size > d.maxBytes {
@@ -379,9 +360,8 @@ func (d *deleter) add(ctx context.Context, t tuple.Tuple) error {
 	return nil
 }
 
-// flush writes the current batch. If only expired tuples are deleted, preconditions protect the
-// tuples that have been renewed, and flush tries again without them. If requireNoNewMatch is set and a
-// matching tuple is newer than the view, flush returns errNewMatch.
+// flush writes the current batch. If requireNoNewMatch is set and a matching tuple is newer than the view,
+// flush returns errNewMatch.
 func (d *deleter) flush(ctx context.Context, requireNoNewMatch bool) error {
 	view := d.reading.page.view
 	since := view.Revision()
@@ -391,40 +371,28 @@ func (d *deleter) flush(ctx context.Context, requireNoNewMatch bool) error {
 	}
 	// A holder of a slot must not wait for a write.
 	d.reading.ReleaseSlot()
+	if err != nil || len(d.batch)+len(d.request.Preconditions) == 0 {
+		return err
+	}
+	r := WriteRequest{Updates: d.batch, Preconditions: d.request.Preconditions, Metadata: d.request.Metadata}
+	if requireNoNewMatch {
+		r.storePreconditions = []store.Precondition{{Kind: store.PreNoneWritten, Filter: d.request.Filter, Since: since}}
+	}
+	result, err := d.tenant.write(ctx, d.by, r, view.Incarnation())
+	var refused *store.OutcomeError
+	isUnmet := errors.As(err, &refused) && (refused.Outcome.Code == store.CodePrecondition || refused.Outcome.Code == store.CodeHorizon)
+	if isUnmet && refused.Outcome.Index == len(r.Preconditions) {
+		// The precondition that follows the caller's, which is PreNoneWritten, has failed.
+		return errNewMatch
+	}
 	if err != nil {
 		return err
 	}
-	for len(d.batch)+len(d.request.Preconditions) > 0 {
-		r := WriteRequest{Updates: d.batch, Preconditions: d.request.Preconditions, Metadata: d.request.Metadata}
-		if d.request.Expired {
-			r.Preconditions = absentOrExpired(d.batch)
-			r.deletesExpired = true
-		}
-		if requireNoNewMatch {
-			r.storePreconditions = []store.Precondition{{Kind: store.PreNoneWritten, Filter: d.request.Filter, Since: since}}
-		}
-		result, err := d.tenant.write(ctx, d.by, r, view.Incarnation())
-		var refused *store.OutcomeError
-		switch {
-		case err == nil:
-			d.writes++
-			d.report.Deleted += uint64(max(len(d.batch)-d.uncounted-result.Counts.Unchanged, 0))
-			d.report.Token = result.Token
-			d.batch, d.size, d.uncounted = d.batch[:0], 0, 0
-			return d.progress(d.report)
-		case !errors.As(err, &refused) || refused.Outcome.Code != store.CodePrecondition && refused.Outcome.Code != store.CodeHorizon:
-			return err
-		case refused.Outcome.Index == len(r.Preconditions):
-			// The precondition that follows the caller's, which is PreNoneWritten, has failed.
-			return errNewMatch
-		case !d.request.Expired:
-			return err
-		}
-		// The tuple has been renewed.
-		d.batch = slices.Delete(d.batch, refused.Outcome.Index, refused.Outcome.Index+1)
-	}
-	d.size = 0
-	return nil
+	d.writes++
+	d.report.Deleted += uint64(max(len(d.batch)-d.uncounted-result.Counts.Unchanged, 0))
+	d.report.Token = result.Token
+	d.batch, d.size, d.uncounted = d.batch[:0], 0, 0
+	return d.progress(d.report)
 }
 
 // catchUp reads the tuples that this node has applied since the deleter's view, so that the store has to
@@ -447,14 +415,4 @@ func (d *deleter) catchUp(ctx context.Context) (uint64, error) {
 		return 0, contextError(err)
 	}
 	return latest.Revision(), nil
-}
-
-// absentOrExpired returns, for each update, a precondition that its tuple is absent or expired. The
-// preconditions use filters, because filters ignore expired tuples.
-func absentOrExpired(updates []Update) []Precondition {
-	out := make([]Precondition, len(updates))
-	for i, u := range updates {
-		out[i] = Precondition{Kind: TuplesAbsent, Filter: filterOf(u.Tuple.Key())}
-	}
-	return out
 }

@@ -87,8 +87,6 @@ func (w *world) questions(tenant string) map[string]string {
 		"permissions": func() error { _, err := w.ListPermissions(ctx, tenant, check); return err },
 		"watch":       func() error { _, err := w.Watch(ctx, tenant, WatchRequest{}); return err },
 		"import":      func() error { _, err := w.Import(ctx, ann, tenant, ImportRequest{}); return err },
-		"diff":        func() error { _, err := w.DiffTenants(ctx, DiffTenantsRequest{Old: tenant}); return err },
-		"diff new":    func() error { _, err := w.DiffTenants(ctx, DiffTenantsRequest{New: tenant}); return err },
 		"create":      func() error { _, err := w.CreateTenant(ctx, ann, tenant); return err },
 	}
 	ofTenant := map[string]func() error{

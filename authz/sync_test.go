@@ -49,8 +49,6 @@ func TestSync_OthersCannotWriteItsShapes(t *testing.T) {
 	deletion := DeleteMatchingRequest{Filter: tuple.Filter{SubjectType: "user", SubjectID: "ann"}}
 	ignore := func(Deletion) error { return nil }
 	w.wantReason(w.open().DeleteMatching(t.Context(), ann, deletion, ignore), "MANAGED_RELATION")
-	deletion.Expired = true
-	w.wantReason(w.open().DeleteMatching(t.Context(), ann, deletion, ignore), "")
 	if got := w.all(); !slices.Contains(got, "doc:a#banned@user:ann") || !slices.Contains(got, "doc:a#viewer@user:ann") {
 		t.Errorf("got %v, want both of Ann's live tuples", got)
 	}

@@ -89,10 +89,6 @@ func TestTime_JumpDeletesNothingAndHidesNothingFromADeletion(t *testing.T) {
 		t.Fatalf("got %s during the jump, want denied", got)
 	}
 	w.checker.Wait()
-	onlyExpired := DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc", ID: "a"}, Expired: true}
-	if done, reason := deleteBy(t, w.Service, onlyExpired); done.Deleted != 0 || reason != "" {
-		t.Errorf("deleting expired tuples: got %d and %q, want none and no error", done.Deleted, reason)
-	}
 	onlyLive := DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc", ID: "b"}, CountsUnexpired: true}
 	if done, reason := deleteBy(t, w.Service, onlyLive); done.Deleted != 0 || reason != "" {
 		t.Errorf("a deletion that counts unexpired tuples: got %d and %q, want none and no error", done.Deleted, reason)

@@ -74,8 +74,6 @@ type WriteRequest struct {
 	// was copied into it. They have no effect under the newest model, so it is for restoring tuples.
 	AllowOlderModels bool
 
-	// deletesExpired says that preconditions confine the write to expired tuples, which no sync protects.
-	deletesExpired bool
 	// storePreconditions are added by this package. In the command they follow Preconditions.
 	storePreconditions []store.Precondition
 }
@@ -242,7 +240,7 @@ func (tn *Tenant) writeCommand(ctx context.Context, by Caller, r WriteRequest) (
 	if err := tn.validatePreconditions(ctx, g, r.Preconditions); err != nil {
 		return c, err
 	}
-	if err := tn.checkUpdatesAt(ctx, v, g, r.Updates, r.AllowOlderModels); err != nil || r.deletesExpired {
+	if err := tn.checkUpdatesAt(ctx, v, g, r.Updates, r.AllowOlderModels); err != nil {
 		return c, err
 	}
 	if strings.HasPrefix(tn.name.stored, store.RestoringPrefix) && isStore(v) {

@@ -273,14 +273,8 @@ const (
 	// ReasonUnknownNode has the code FAILED_PRECONDITION. The cluster has no member with this ID.
 	// "pemba cluster status" shows the members.
 	ReasonUnknownNode Reason = "UNKNOWN_NODE"
-	// ReasonNoAnswer has the code FAILED_PRECONDITION. No node answers at this address. Start the
-	// node with --raft-addr and --join, and use its client address.
-	ReasonNoAnswer Reason = "NO_ANSWER"
-	// ReasonNoNodePort has the code FAILED_PRECONDITION. The node has no port for other nodes.
-	// Start it with --raft-addr.
-	ReasonNoNodePort Reason = "NO_NODE_PORT"
-	// ReasonNotFresh has the code FAILED_PRECONDITION. The node is not new, or the address belongs
-	// to several nodes. Use the address of one node that has a new data directory.
+	// ReasonNotFresh has the code FAILED_PRECONDITION. The node is not new. Start it with a new
+	// data directory.
 	ReasonNotFresh Reason = "NOT_FRESH"
 	// ReasonOtherDisk has the code FAILED_PRECONDITION. A member with this ID has another data
 	// directory. Remove that member first, or use another ID.

@@ -64,12 +64,6 @@ func (n *Node) Operate(ctx context.Context, o Operation) (string, error) {
 	return n.membership.operate(ctx, o)
 }
 
-// AddNode asks the fresh node at a client address to join this cluster. It
-// returns the node's ID once the node is a member.
-func (n *Node) AddNode(ctx context.Context, clientAddr string) (id string, err error) {
-	return n.membership.addNode(ctx, clientAddr)
-}
-
 // Retention returns how long old revisions currently stay readable. It is shorter than
 // Config.HistoryRetention while memory is short. A negative result means forever.
 func (n *Node) Retention() time.Duration {

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-
-	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
 // discover returns the NodeInfo of the nodes at the addresses in Config.Join and at all known node
@@ -59,10 +57,9 @@ func (j *joiner) askNodes(ctx context.Context, clients, ports []string) ([]NodeI
 	return all, errors.Join(errs...)
 }
 
-// knownAddrs lists the node ports of members, founders, and clusters that have
-// invited this node.
+// knownAddrs lists the node ports of members and founders.
 func (j *joiner) knownAddrs() []string {
-	addrs := append(j.memberAddrs(), j.invitations.all()...)
+	addrs := j.memberAddrs()
 	if p := j.disk.Identity.Get().Plan; p != nil {
 		for _, f := range p.Founders {
 			addrs = append(addrs, f.Addr)
@@ -71,46 +68,4 @@ func (j *joiner) knownAddrs() []string {
 	slices.Sort(addrs)
 	addrs = slices.Compact(addrs)
 	return slices.DeleteFunc(addrs, func(a string) bool { return a == j.addr() })
-}
-
-// invitations are the node ports of clusters that have invited this node to
-// join.
-type invitations struct {
-	// added signals a new invitation. Its capacity is 1.
-	added chan struct{}
-	// mu guards addrs.
-	mu    sync.Mutex
-	addrs []string
-}
-
-// maxInvitations bounds the memory that invitations can take.
-const maxInvitations = 16
-
-func (i *invitations) all() []string {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	return slices.Clone(i.addrs)
-}
-
-// add stores addr and wakes the joiner.
-func (i *invitations) add(addr string) {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	if !slices.Contains(i.addrs, addr) && len(i.addrs) < maxInvitations {
-		i.addrs = append(i.addrs, addr)
-	}
-	select {
-	case i.added <- struct{}{}:
-	default:
-	}
-}
-
-// invite implements Service.Invite.
-func (j *joiner) invite(addr string) error {
-	if stage := j.transport.Stage(); stage != Fresh {
-		return &RefusedError{apierr.NotFresh, fmt.Sprintf("node %s is not new: %s", j.cfg.NodeID, stage),
-			"start the node with --join and a new data directory; without --join it bootstraps its own cluster"}
-	}
-	j.invitations.add(addr)
-	return nil
 }

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"bytes"
-	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -16,7 +15,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pemba-authz/pemba/cluster/internal/disk"
-	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/test/harness"
 )
@@ -100,20 +98,5 @@ func TestOpen_RefusesALogOfAnEarlierFormat(t *testing.T) {
 		if !errors.Is(err, store.ErrOlderVersion) || strings.Contains(err.Error(), "corrupt") {
 			t.Errorf("%s returned %v, want an error that blames the version", call, err)
 		}
-	}
-}
-
-// oldDiscovery finds a node of the first protocol at every address.
-type oldDiscovery struct{}
-
-func (oldDiscovery) Discover(context.Context, string) ([]NodeInfo, error) {
-	return nil, member.CheckProtocol(1)
-}
-
-func TestAddNode_SaysThatTheNodeHasAnotherProtocol(t *testing.T) {
-	n := &Node{membership: &membership{core: &core{cfg: Config{Peers: &labPeers{}, Discovery: oldDiscovery{}}}}}
-	_, err := n.AddNode(t.Context(), "old:50051")
-	if want := store.ErrOlderVersion.Error(); !strings.Contains(fmt.Sprint(err), want) {
-		t.Errorf("got %v, want an error with %q", err, want)
 	}
 }

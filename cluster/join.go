@@ -34,9 +34,8 @@ var errNoLeader = errors.New("the cluster has no leader")
 // joiner makes this node a member, and keeps checking that it may be one.
 type joiner struct {
 	*core
-	reader      *reader
-	membership  *membership
-	invitations invitations
+	reader     *reader
+	membership *membership
 	// lastErr is the result of the last joinStep.
 	lastErr atomic.Pointer[error]
 	// announced says that the leader's configuration was up to date for this node when it last asked.
@@ -58,7 +57,6 @@ func (j *joiner) run() {
 		j.lastErr.Store(&err)
 		select {
 		case <-time.After(joinDelay(done && err == nil)):
-		case <-j.invitations.added:
 		case <-j.failed:
 			return
 		case <-j.ctx.Done():

@@ -154,11 +154,6 @@ func (p *labPeer) Join(ctx context.Context, r JoinRequest) (Joined, error) {
 	return call(ctx, p, func(ctx context.Context, s *Service) (Joined, error) { return s.Join(ctx, r) })
 }
 
-func (p *labPeer) Invite(ctx context.Context, addr string) error {
-	_, err := callNode(ctx, p, true, func(ctx context.Context, s *Service) (int, error) { return 0, s.Invite(ctx, addr) })
-	return err
-}
-
 func (p *labPeer) Operate(ctx context.Context, o Operation) (string, error) {
 	return call(ctx, p, func(ctx context.Context, s *Service) (string, error) { return s.Operate(ctx, o) })
 }

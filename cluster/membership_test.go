@@ -308,24 +308,6 @@ func TestTransfer_WorksFromAnyNode(t *testing.T) {
 	})
 }
 
-func TestAddNode_InvitesAFreshNode(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
-		l.startAndJoin(t)
-		l.start(t, l.config("n4", "nowhere"))
-		<-time.After(3 * time.Second)
-		id, err := l.nodes["n2"].AddNode(t.Context(), "n4")
-		if err != nil || id != "n4" {
-			t.Fatal(id, err)
-		}
-		l.awaitReady(t, "n4")
-		l.awaitVoters(t, "n4", "n1", "n2", "n3", "n4")
-		_, err = l.nodes["n2"].AddNode(t.Context(), "n4")
-		wantRefusal(t, err, "NOT_FRESH")
-		l.end(t)
-	})
-}
-
 func TestReconcile_RemovesTheDeadButKeepsThreeVoters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)

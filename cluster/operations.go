@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -236,44 +235,6 @@ func (ms *membership) transfer(ctx context.Context, to string) (string, error) {
 			return "", commitlog.UnknownOutcome(context.Cause(ctx))
 		case <-ms.ctx.Done():
 			return "", commitlog.UnknownOutcome(ErrClosed)
-		}
-	}
-}
-
-// addNode implements Node.AddNode.
-func (ms *membership) addNode(ctx context.Context, clientAddr string) (id string, err error) {
-	defer work.Suspend(ctx).Resume(ctx)
-	if ms.cfg.Discovery == nil || !ms.hasPeers() {
-		return "", &RefusedError{apierr.NoNodePort, "this node has no port for other nodes", "start it with --raft-addr"}
-	}
-	infos, err := ms.cfg.Discovery.Discover(ctx, clientAddr)
-	if store.IsOtherVersion(err) {
-		return "", &RefusedError{apierr.Level, err.Error(), "start the new node with the version of pemba that the cluster runs"}
-	}
-	if len(infos) == 0 && ctx.Err() == nil {
-		return "", &RefusedError{apierr.NoAnswer, fmt.Sprintf("no node answers at %s", clientAddr),
-			"start it with --raft-addr and --join, and use its client address"}
-	}
-	if err != nil && ctx.Err() != nil {
-		return "", commitlog.NotProposed(context.Cause(ctx))
-	}
-	if len(infos) != 1 {
-		return "", &RefusedError{apierr.NotFresh, fmt.Sprintf("%s resolves to %d nodes", clientAddr, len(infos)), "use the address of one node"}
-	}
-	s := infos[0]
-	if err := ms.anyNodeAt(s.Addr).Invite(ctx, ms.addr()); err != nil {
-		return "", err
-	}
-	for {
-		if _, ok := ms.member(s.NodeID); ok {
-			return s.NodeID, nil
-		}
-		select {
-		case <-time.After(minBackoff):
-		case <-ctx.Done():
-			return s.NodeID, commitlog.UnknownOutcome(fmt.Errorf("wait for node %s to join: %w", s.NodeID, context.Cause(ctx)))
-		case <-ms.ctx.Done():
-			return s.NodeID, commitlog.UnknownOutcome(ErrClosed)
 		}
 	}
 }

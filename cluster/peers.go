@@ -33,7 +33,6 @@ type OpenPeer interface {
 	Info(ctx context.Context) (NodeInfo, error)
 	// Promise asks the node to commit to the bootstrap plan p. ErrNotProposed means that it refused.
 	Promise(ctx context.Context, p BootstrapPlan) error
-	Invite(ctx context.Context, addr string) error
 }
 
 // Peer is a client for another member's Service. Unless a method says

@@ -202,7 +202,6 @@ func TestVoteStatus_CallsChangeNothing(t *testing.T) {
 			if _, err := (&Service{l.nodes[id].Node}).Join(t.Context(), r); err == nil {
 				t.Error("a node of another generation may join")
 			}
-			_ = (&Service{l.nodes[id].Node}).Invite(t.Context(), "n9:7")
 		}
 		<-time.After(time.Minute)
 		l.leaderOf(t, ids...)

@@ -81,7 +81,6 @@ func TestJSON_TheDocumentOfEveryStreamSaysWhatItsMessagesSay(t *testing.T) {
 		{"TupleService/Read", `{"filter": {"type": "doc"}}`, 2},
 		{"TupleService/Export", `{}`, 2},
 		{"TupleService/ReadChanges", fmt.Sprintf(`{"from": %q}`, start), 2},
-		{"TenantService/DiffTenants", `{"tenant": "empty", "newTenant": "default"}`, 2},
 		{"AuditService/ReadAuditTrail", `{"tenant": "default"}`, 1},
 		{"ClusterService/Backup", `{}`, 1},
 		{"ReviewService/Review", `{"target": {"type": "doc", "id": "a"}, "limit": 5}`, 2},

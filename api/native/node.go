@@ -26,7 +26,6 @@ type Raft interface {
 	Status() member.Status
 	Info() member.NodeInfo
 	HashNodes(ctx context.Context) ([]commitlog.NodeStatus, error)
-	AddNode(ctx context.Context, clientAddr string) (id string, err error)
 	Operate(ctx context.Context, o member.Operation) (string, error)
 }
 

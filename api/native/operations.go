@@ -41,21 +41,6 @@ func protoNode(n commitlog.NodeStatus) *pembav1.NodeStatus {
 	return out
 }
 
-// AddNode adds a new node to the cluster and returns its ID.
-func (s *clusterServer) AddNode(ctx context.Context, r *pembav1.AddNodeRequest) (*pembav1.AddNodeResponse, error) {
-	if r.GetClientAddress() == "" {
-		return nil, missing("client_address", "set it to the client address of the new node, for example 10.0.0.4:50051")
-	}
-	if s.raft == nil {
-		return nil, errNoMembers
-	}
-	id, err := s.raft.AddNode(ctx, r.GetClientAddress())
-	if err != nil {
-		return nil, authz.OperationError(err)
-	}
-	return &pembav1.AddNodeResponse{Id: id}, nil
-}
-
 // RemoveNode removes a member from the cluster.
 func (s *clusterServer) RemoveNode(ctx context.Context, r *pembav1.RemoveNodeRequest) (*pembav1.RemoveNodeResponse, error) {
 	return &pembav1.RemoveNodeResponse{}, s.changeMember(ctx, member.Operation{Kind: member.Remove, ID: r.GetId(), Force: r.GetForce()})

@@ -128,7 +128,7 @@ func (s *tupleServer) DeleteMatching(r *pembav1.DeleteMatchingRequest, stream gr
 		return err
 	}
 	request := authz.DeleteMatchingRequest{
-		Filter: filter, Limit: r.GetLimit(), All: r.GetAll(), Expired: r.GetExpiredOnly(), Metadata: r.GetMetadataJson(),
+		Filter: filter, Limit: r.GetLimit(), All: r.GetAll(), Metadata: r.GetMetadataJson(),
 	}
 	ctx := stream.Context()
 	tenant, err := s.service.Tenant(ctx, r.GetTenant())

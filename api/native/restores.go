@@ -3,8 +3,6 @@ package native
 import (
 	"context"
 
-	"google.golang.org/grpc"
-
 	"github.com/pemba-authz/pemba/api/guard"
 	"github.com/pemba-authz/pemba/authz"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -69,34 +67,6 @@ func (s *tenantServer) ImportStore(ctx context.Context, r *pembav1.ImportStoreRe
 		return nil, err
 	}
 	return &pembav1.ImportStoreResponse{Token: token}, nil
-}
-
-// DiffTenants streams the tuples that differ between two tenants.
-func (s *tenantServer) DiffTenants(r *pembav1.DiffTenantsRequest, stream grpc.ServerStreamingServer[pembav1.DiffTenantsResponse]) error {
-	cursor, err := cursorOf(r.GetCursor())
-	if err != nil {
-		return err
-	}
-	ctx := stream.Context()
-	diff, err := s.service.DiffTenants(ctx, authz.DiffTenantsRequest{Old: r.GetTenant(), New: r.GetNewTenant(), Cursor: cursor})
-	if err != nil {
-		return err
-	}
-	for more := true; more; {
-		found, err := diff.Next(stream.Context())
-		if err != nil {
-			return err
-		}
-		reply := &pembav1.DiffTenantsResponse{Cursor: diff.Cursor()}
-		for _, d := range found {
-			reply.Differences = append(reply.Differences, protoDifference(d))
-		}
-		if err := stream.Send(reply); err != nil {
-			return err
-		}
-		more = reply.Cursor != ""
-	}
-	return nil
 }
 
 func protoDifference(d authz.Difference) *pembav1.TupleDifference {

@@ -50,7 +50,6 @@ var (
 	tenantRules = guard.Rules{
 		// ListTenants does not need ScopeTenant, which would also let a reader delete tenants.
 		"ListTenants":    {Kind: guard.KindCheck, Scopes: authz.ScopeRead},
-		"DiffTenants":    {Kind: guard.KindRead, Scopes: authz.ScopeRead, Tenant: "tenant"},
 		"GetTenantLimit": {Kind: guard.KindCheck, Scopes: authz.ScopeRead, Tenant: "tenant"},
 		"SetTenantLimit": {Kind: guard.KindWrite, Scopes: authz.ScopeCluster, Tenant: "tenant"},
 		"CreateTenant":   {Kind: guard.KindWrite, Scopes: authz.ScopeTenant, Tenant: "name"},
@@ -80,7 +79,6 @@ var (
 		// Discover needs no API key, because a node that is looking for its cluster has none.
 		"Discover":           {Kind: guard.KindCheck, Auth: guard.AuthProbe, MaxRequestBytes: 1 << 10},
 		"Status":             {Kind: guard.KindCheck, Scopes: authz.ScopeCluster},
-		"AddNode":            {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},
 		"RemoveNode":         {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},
 		"PromoteNode":        {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},
 		"DemoteNode":         {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},

@@ -26,7 +26,6 @@ const nameKey = "pemba-node-bin"
 var openMethods = map[string]bool{
 	nodev1.NodeService_Discover_FullMethodName: true,
 	nodev1.NodeService_Promise_FullMethodName:  true,
-	nodev1.NodeService_Invite_FullMethodName:   true,
 }
 
 func encodeName(n cluster.NodeName) string {

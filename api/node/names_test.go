@@ -47,7 +47,7 @@ func closedMethods(t *testing.T, p *Peers) map[string]func(context.Context, grpc
 	calls := map[string]func(context.Context, grpc.ClientConnInterface) error{}
 	for service, info := range p.server.GetServiceInfo() {
 		for _, m := range info.Methods {
-			if m.Name == "Discover" || m.Name == "Promise" || m.Name == "Invite" {
+			if m.Name == "Discover" || m.Name == "Promise" {
 				continue
 			}
 			method := "/" + service + "/" + m.Name

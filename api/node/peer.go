@@ -78,11 +78,6 @@ func (p *peer) Join(ctx context.Context, r cluster.JoinRequest) (cluster.Joined,
 	return invoke(ctx, p, nodev1.NodeServiceClient.Join, joinOut(r), joinedIn)
 }
 
-func (p *peer) Invite(ctx context.Context, addr string) error {
-	_, err := invoke(ctx, p, nodev1.NodeServiceClient.Invite, &nodev1.InviteRequest{Address: addr}, discardResponse[*nodev1.InviteResponse])
-	return err
-}
-
 func (p *peer) Operate(ctx context.Context, o cluster.Operation) (string, error) {
 	r := &nodev1.OperateRequest{Kind: string(o.Kind), Id: o.ID, Force: o.Force, Caller: o.By.Name, Address: o.By.Address}
 	leader, err := invoke(ctx, p, nodev1.NodeServiceClient.Operate, r, (*nodev1.OperateResponse).GetLeaderId)

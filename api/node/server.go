@@ -116,11 +116,6 @@ func (s *server) Join(ctx context.Context, r *nodev1.JoinRequest) (*nodev1.JoinR
 	return responseOrStatus(reply, err, joinedOut)
 }
 
-func (s *server) Invite(ctx context.Context, r *nodev1.InviteRequest) (*nodev1.InviteResponse, error) {
-	err := s.service.Invite(ctx, r.GetAddress())
-	return responseOrStatus(0, err, func(int) *nodev1.InviteResponse { return &nodev1.InviteResponse{} })
-}
-
 func (s *server) Operate(ctx context.Context, r *nodev1.OperateRequest) (*nodev1.OperateResponse, error) {
 	leader, err := s.service.Operate(ctx, cluster.Operation{
 		Kind: cluster.OperationKind(r.GetKind()), ID: r.GetId(), Force: r.GetForce(), By: commitlog.Actor{Name: r.GetCaller(), Address: r.GetAddress()},

@@ -273,14 +273,8 @@ const (
 	// UnknownNode has the code FAILED_PRECONDITION. The cluster has no member with this ID. "pemba
 	// cluster status" shows the members.
 	UnknownNode Reason = "UNKNOWN_NODE"
-	// NoAnswer has the code FAILED_PRECONDITION. No node answers at this address. Start the node
-	// with --raft-addr and --join, and use its client address.
-	NoAnswer Reason = "NO_ANSWER"
-	// NoNodePort has the code FAILED_PRECONDITION. The node has no port for other nodes. Start it
-	// with --raft-addr.
-	NoNodePort Reason = "NO_NODE_PORT"
-	// NotFresh has the code FAILED_PRECONDITION. The node is not new, or the address belongs to
-	// several nodes. Use the address of one node that has a new data directory.
+	// NotFresh has the code FAILED_PRECONDITION. The node is not new. Start it with a new data
+	// directory.
 	NotFresh Reason = "NOT_FRESH"
 	// OtherDisk has the code FAILED_PRECONDITION. A member with this ID has another data directory.
 	// Remove that member first, or use another ID.

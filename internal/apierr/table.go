@@ -182,12 +182,8 @@ var sections = []Section{
 	{Source: SourceServer, Title: "The members cannot change in this way", Entries: []Entry{
 		{"UNKNOWN_NODE", CodeFailedPrecondition,
 			`The cluster has no member with this ID. "pemba cluster status" shows the members.`},
-		{"NO_ANSWER", CodeFailedPrecondition,
-			"No node answers at this address. Start the node with --raft-addr and --join, and use its client address."},
-		{"NO_NODE_PORT", CodeFailedPrecondition,
-			"The node has no port for other nodes. Start it with --raft-addr."},
 		{"NOT_FRESH", CodeFailedPrecondition,
-			"The node is not new, or the address belongs to several nodes. Use the address of one node that has a new data directory."},
+			"The node is not new. Start it with a new data directory."},
 		{"OTHER_DISK", CodeFailedPrecondition,
 			"A member with this ID has another data directory. Remove that member first, or use another ID."},
 		{"OTHER_CLUSTER", CodeFailedPrecondition,

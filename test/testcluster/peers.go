@@ -95,11 +95,6 @@ func (p *peer) Join(ctx context.Context, r cluster.JoinRequest) (cluster.Joined,
 	return call(ctx, p, func(ctx context.Context, s *cluster.Service) (cluster.Joined, error) { return s.Join(ctx, r) })
 }
 
-func (p *peer) Invite(ctx context.Context, addr string) error {
-	_, err := call(ctx, p, func(ctx context.Context, s *cluster.Service) (int, error) { return 0, s.Invite(ctx, addr) })
-	return err
-}
-
 func (p *peer) Operate(ctx context.Context, o cluster.Operation) (string, error) {
 	return call(ctx, p, func(ctx context.Context, s *cluster.Service) (string, error) { return s.Operate(ctx, o) })
 }

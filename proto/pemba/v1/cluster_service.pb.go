@@ -1119,98 +1119,6 @@ func (x *DiscoverResponse) GetProtocol() int32 {
 	return 0
 }
 
-// AddNodeRequest selects a new node.
-type AddNodeRequest struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// Address at which clients reach the new node.
-	ClientAddress string `protobuf:"bytes,1,opt,name=client_address,json=clientAddress,proto3" json:"client_address,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *AddNodeRequest) Reset() {
-	*x = AddNodeRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[8]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *AddNodeRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*AddNodeRequest) ProtoMessage() {}
-
-func (x *AddNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[8]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use AddNodeRequest.ProtoReflect.Descriptor instead.
-func (*AddNodeRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{8}
-}
-
-func (x *AddNodeRequest) GetClientAddress() string {
-	if x != nil {
-		return x.ClientAddress
-	}
-	return ""
-}
-
-// AddNodeResponse means that the node is a member.
-type AddNodeResponse struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// ID of the node.
-	Id            string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *AddNodeResponse) Reset() {
-	*x = AddNodeResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[9]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *AddNodeResponse) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*AddNodeResponse) ProtoMessage() {}
-
-func (x *AddNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[9]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use AddNodeResponse.ProtoReflect.Descriptor instead.
-func (*AddNodeResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{9}
-}
-
-func (x *AddNodeResponse) GetId() string {
-	if x != nil {
-		return x.Id
-	}
-	return ""
-}
-
 // RemoveNodeRequest names a member.
 type RemoveNodeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1224,7 +1132,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[10]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1236,7 +1144,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[10]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1249,7 +1157,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{10}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RemoveNodeRequest) GetId() string {
@@ -1275,7 +1183,7 @@ type RemoveNodeResponse struct {
 
 func (x *RemoveNodeResponse) Reset() {
 	*x = RemoveNodeResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[11]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1287,7 +1195,7 @@ func (x *RemoveNodeResponse) String() string {
 func (*RemoveNodeResponse) ProtoMessage() {}
 
 func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[11]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1300,7 +1208,7 @@ func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{11}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{9}
 }
 
 // PromoteNodeRequest names a nonvoter.
@@ -1314,7 +1222,7 @@ type PromoteNodeRequest struct {
 
 func (x *PromoteNodeRequest) Reset() {
 	*x = PromoteNodeRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[12]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1326,7 +1234,7 @@ func (x *PromoteNodeRequest) String() string {
 func (*PromoteNodeRequest) ProtoMessage() {}
 
 func (x *PromoteNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[12]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1339,7 +1247,7 @@ func (x *PromoteNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteNodeRequest.ProtoReflect.Descriptor instead.
 func (*PromoteNodeRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{12}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PromoteNodeRequest) GetId() string {
@@ -1358,7 +1266,7 @@ type PromoteNodeResponse struct {
 
 func (x *PromoteNodeResponse) Reset() {
 	*x = PromoteNodeResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[13]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1370,7 +1278,7 @@ func (x *PromoteNodeResponse) String() string {
 func (*PromoteNodeResponse) ProtoMessage() {}
 
 func (x *PromoteNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[13]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1383,7 +1291,7 @@ func (x *PromoteNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteNodeResponse.ProtoReflect.Descriptor instead.
 func (*PromoteNodeResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{13}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{11}
 }
 
 // DemoteNodeRequest names a voter.
@@ -1399,7 +1307,7 @@ type DemoteNodeRequest struct {
 
 func (x *DemoteNodeRequest) Reset() {
 	*x = DemoteNodeRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[14]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1411,7 +1319,7 @@ func (x *DemoteNodeRequest) String() string {
 func (*DemoteNodeRequest) ProtoMessage() {}
 
 func (x *DemoteNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[14]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1424,7 +1332,7 @@ func (x *DemoteNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemoteNodeRequest.ProtoReflect.Descriptor instead.
 func (*DemoteNodeRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{14}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DemoteNodeRequest) GetId() string {
@@ -1450,7 +1358,7 @@ type DemoteNodeResponse struct {
 
 func (x *DemoteNodeResponse) Reset() {
 	*x = DemoteNodeResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[15]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1462,7 +1370,7 @@ func (x *DemoteNodeResponse) String() string {
 func (*DemoteNodeResponse) ProtoMessage() {}
 
 func (x *DemoteNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[15]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1475,7 +1383,7 @@ func (x *DemoteNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemoteNodeResponse.ProtoReflect.Descriptor instead.
 func (*DemoteNodeResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{15}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{13}
 }
 
 // TransferLeadershipRequest selects the new leader.
@@ -1489,7 +1397,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[16]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1501,7 +1409,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[16]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1514,7 +1422,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{16}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *TransferLeadershipRequest) GetId() string {
@@ -1535,7 +1443,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[17]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1547,7 +1455,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[17]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1560,7 +1468,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{17}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *TransferLeadershipResponse) GetLeaderId() string {
@@ -1582,7 +1490,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[18]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1594,7 +1502,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[18]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1607,7 +1515,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{18}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *BackupRequest) GetOnlyTenant() string {
@@ -1629,7 +1537,7 @@ type BackupResponse struct {
 
 func (x *BackupResponse) Reset() {
 	*x = BackupResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[19]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1641,7 +1549,7 @@ func (x *BackupResponse) String() string {
 func (*BackupResponse) ProtoMessage() {}
 
 func (x *BackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[19]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1654,7 +1562,7 @@ func (x *BackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupResponse.ProtoReflect.Descriptor instead.
 func (*BackupResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{19}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *BackupResponse) GetData() []byte {
@@ -1675,7 +1583,7 @@ type HoldLevelRequest struct {
 
 func (x *HoldLevelRequest) Reset() {
 	*x = HoldLevelRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[20]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1687,7 +1595,7 @@ func (x *HoldLevelRequest) String() string {
 func (*HoldLevelRequest) ProtoMessage() {}
 
 func (x *HoldLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[20]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1700,7 +1608,7 @@ func (x *HoldLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldLevelRequest.ProtoReflect.Descriptor instead.
 func (*HoldLevelRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{20}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *HoldLevelRequest) GetRelease() bool {
@@ -1721,7 +1629,7 @@ type HoldLevelResponse struct {
 
 func (x *HoldLevelResponse) Reset() {
 	*x = HoldLevelResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[21]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1733,7 +1641,7 @@ func (x *HoldLevelResponse) String() string {
 func (*HoldLevelResponse) ProtoMessage() {}
 
 func (x *HoldLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[21]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1746,7 +1654,7 @@ func (x *HoldLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldLevelResponse.ProtoReflect.Descriptor instead.
 func (*HoldLevelResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{21}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *HoldLevelResponse) GetLevel() int32 {
@@ -1770,7 +1678,7 @@ type DiagnoseRequest struct {
 
 func (x *DiagnoseRequest) Reset() {
 	*x = DiagnoseRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[22]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1782,7 +1690,7 @@ func (x *DiagnoseRequest) String() string {
 func (*DiagnoseRequest) ProtoMessage() {}
 
 func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[22]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1795,7 +1703,7 @@ func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseRequest.ProtoReflect.Descriptor instead.
 func (*DiagnoseRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{22}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DiagnoseRequest) GetDiagnostic() Diagnostic {
@@ -1823,7 +1731,7 @@ type DiagnoseResponse struct {
 
 func (x *DiagnoseResponse) Reset() {
 	*x = DiagnoseResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[23]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1835,7 +1743,7 @@ func (x *DiagnoseResponse) String() string {
 func (*DiagnoseResponse) ProtoMessage() {}
 
 func (x *DiagnoseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[23]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1848,7 +1756,7 @@ func (x *DiagnoseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseResponse.ProtoReflect.Descriptor instead.
 func (*DiagnoseResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{23}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DiagnoseResponse) GetData() []byte {
@@ -1870,7 +1778,7 @@ type ResetTimeRequest struct {
 
 func (x *ResetTimeRequest) Reset() {
 	*x = ResetTimeRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[24]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1882,7 +1790,7 @@ func (x *ResetTimeRequest) String() string {
 func (*ResetTimeRequest) ProtoMessage() {}
 
 func (x *ResetTimeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[24]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1895,7 +1803,7 @@ func (x *ResetTimeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetTimeRequest.ProtoReflect.Descriptor instead.
 func (*ResetTimeRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{24}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ResetTimeRequest) GetConfirm() *durationpb.Duration {
@@ -1923,7 +1831,7 @@ type ResetTimeResponse struct {
 
 func (x *ResetTimeResponse) Reset() {
 	*x = ResetTimeResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[25]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1935,7 +1843,7 @@ func (x *ResetTimeResponse) String() string {
 func (*ResetTimeResponse) ProtoMessage() {}
 
 func (x *ResetTimeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[25]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1948,7 +1856,7 @@ func (x *ResetTimeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetTimeResponse.ProtoReflect.Descriptor instead.
 func (*ResetTimeResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{25}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ResetTimeResponse) GetTime() *timestamppb.Timestamp {
@@ -1996,7 +1904,7 @@ type Revived struct {
 
 func (x *Revived) Reset() {
 	*x = Revived{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[26]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2008,7 +1916,7 @@ func (x *Revived) String() string {
 func (*Revived) ProtoMessage() {}
 
 func (x *Revived) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[26]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2021,7 +1929,7 @@ func (x *Revived) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revived.ProtoReflect.Descriptor instead.
 func (*Revived) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{26}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Revived) GetTenant() string {
@@ -2148,11 +2056,7 @@ const file_pemba_v1_cluster_service_proto_rawDesc = "" +
 	"\bstarting\x18\v \x01(\bR\bstarting\x12\x1d\n" +
 	"\n" +
 	"process_id\x18\f \x01(\tR\tprocessId\x12\x1a\n" +
-	"\bprotocol\x18\r \x01(\x05R\bprotocol\"7\n" +
-	"\x0eAddNodeRequest\x12%\n" +
-	"\x0eclient_address\x18\x01 \x01(\tR\rclientAddress\"!\n" +
-	"\x0fAddNodeResponse\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\"9\n" +
+	"\bprotocol\x18\r \x01(\x05R\bprotocol\"9\n" +
 	"\x11RemoveNodeRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\"\x14\n" +
@@ -2211,11 +2115,10 @@ const file_pemba_v1_cluster_service_proto_rawDesc = "" +
 	"\x12DIAGNOSTIC_METRICS\x10\x02\x12 \n" +
 	"\x1cDIAGNOSTIC_GOROUTINE_PROFILE\x10\x03\x12\x1b\n" +
 	"\x17DIAGNOSTIC_HEAP_PROFILE\x10\x04\x12\x1a\n" +
-	"\x16DIAGNOSTIC_CPU_PROFILE\x10\x052\x9d\x06\n" +
+	"\x16DIAGNOSTIC_CPU_PROFILE\x10\x052\xdd\x05\n" +
 	"\x0eClusterService\x12;\n" +
 	"\x06Status\x12\x17.pemba.v1.StatusRequest\x1a\x18.pemba.v1.StatusResponse\x12A\n" +
-	"\bDiscover\x12\x19.pemba.v1.DiscoverRequest\x1a\x1a.pemba.v1.DiscoverResponse\x12>\n" +
-	"\aAddNode\x12\x18.pemba.v1.AddNodeRequest\x1a\x19.pemba.v1.AddNodeResponse\x12G\n" +
+	"\bDiscover\x12\x19.pemba.v1.DiscoverRequest\x1a\x1a.pemba.v1.DiscoverResponse\x12G\n" +
 	"\n" +
 	"RemoveNode\x12\x1b.pemba.v1.RemoveNodeRequest\x1a\x1c.pemba.v1.RemoveNodeResponse\x12J\n" +
 	"\vPromoteNode\x12\x1c.pemba.v1.PromoteNodeRequest\x1a\x1d.pemba.v1.PromoteNodeResponse\x12G\n" +
@@ -2240,7 +2143,7 @@ func file_pemba_v1_cluster_service_proto_rawDescGZIP() []byte {
 }
 
 var file_pemba_v1_cluster_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_pemba_v1_cluster_service_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_pemba_v1_cluster_service_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_pemba_v1_cluster_service_proto_goTypes = []any{
 	(NodeState)(0),                     // 0: pemba.v1.NodeState
 	(Diagnostic)(0),                    // 1: pemba.v1.Diagnostic
@@ -2252,72 +2155,68 @@ var file_pemba_v1_cluster_service_proto_goTypes = []any{
 	(*Member)(nil),                     // 7: pemba.v1.Member
 	(*DiscoverRequest)(nil),            // 8: pemba.v1.DiscoverRequest
 	(*DiscoverResponse)(nil),           // 9: pemba.v1.DiscoverResponse
-	(*AddNodeRequest)(nil),             // 10: pemba.v1.AddNodeRequest
-	(*AddNodeResponse)(nil),            // 11: pemba.v1.AddNodeResponse
-	(*RemoveNodeRequest)(nil),          // 12: pemba.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),         // 13: pemba.v1.RemoveNodeResponse
-	(*PromoteNodeRequest)(nil),         // 14: pemba.v1.PromoteNodeRequest
-	(*PromoteNodeResponse)(nil),        // 15: pemba.v1.PromoteNodeResponse
-	(*DemoteNodeRequest)(nil),          // 16: pemba.v1.DemoteNodeRequest
-	(*DemoteNodeResponse)(nil),         // 17: pemba.v1.DemoteNodeResponse
-	(*TransferLeadershipRequest)(nil),  // 18: pemba.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 19: pemba.v1.TransferLeadershipResponse
-	(*BackupRequest)(nil),              // 20: pemba.v1.BackupRequest
-	(*BackupResponse)(nil),             // 21: pemba.v1.BackupResponse
-	(*HoldLevelRequest)(nil),           // 22: pemba.v1.HoldLevelRequest
-	(*HoldLevelResponse)(nil),          // 23: pemba.v1.HoldLevelResponse
-	(*DiagnoseRequest)(nil),            // 24: pemba.v1.DiagnoseRequest
-	(*DiagnoseResponse)(nil),           // 25: pemba.v1.DiagnoseResponse
-	(*ResetTimeRequest)(nil),           // 26: pemba.v1.ResetTimeRequest
-	(*ResetTimeResponse)(nil),          // 27: pemba.v1.ResetTimeResponse
-	(*Revived)(nil),                    // 28: pemba.v1.Revived
-	(*durationpb.Duration)(nil),        // 29: google.protobuf.Duration
-	(*Sync)(nil),                       // 30: pemba.v1.Sync
-	(*timestamppb.Timestamp)(nil),      // 31: google.protobuf.Timestamp
+	(*RemoveNodeRequest)(nil),          // 10: pemba.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),         // 11: pemba.v1.RemoveNodeResponse
+	(*PromoteNodeRequest)(nil),         // 12: pemba.v1.PromoteNodeRequest
+	(*PromoteNodeResponse)(nil),        // 13: pemba.v1.PromoteNodeResponse
+	(*DemoteNodeRequest)(nil),          // 14: pemba.v1.DemoteNodeRequest
+	(*DemoteNodeResponse)(nil),         // 15: pemba.v1.DemoteNodeResponse
+	(*TransferLeadershipRequest)(nil),  // 16: pemba.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 17: pemba.v1.TransferLeadershipResponse
+	(*BackupRequest)(nil),              // 18: pemba.v1.BackupRequest
+	(*BackupResponse)(nil),             // 19: pemba.v1.BackupResponse
+	(*HoldLevelRequest)(nil),           // 20: pemba.v1.HoldLevelRequest
+	(*HoldLevelResponse)(nil),          // 21: pemba.v1.HoldLevelResponse
+	(*DiagnoseRequest)(nil),            // 22: pemba.v1.DiagnoseRequest
+	(*DiagnoseResponse)(nil),           // 23: pemba.v1.DiagnoseResponse
+	(*ResetTimeRequest)(nil),           // 24: pemba.v1.ResetTimeRequest
+	(*ResetTimeResponse)(nil),          // 25: pemba.v1.ResetTimeResponse
+	(*Revived)(nil),                    // 26: pemba.v1.Revived
+	(*durationpb.Duration)(nil),        // 27: google.protobuf.Duration
+	(*Sync)(nil),                       // 28: pemba.v1.Sync
+	(*timestamppb.Timestamp)(nil),      // 29: google.protobuf.Timestamp
 }
 var file_pemba_v1_cluster_service_proto_depIdxs = []int32{
 	0,  // 0: pemba.v1.StatusResponse.state:type_name -> pemba.v1.NodeState
-	29, // 1: pemba.v1.StatusResponse.last_contact:type_name -> google.protobuf.Duration
+	27, // 1: pemba.v1.StatusResponse.last_contact:type_name -> google.protobuf.Duration
 	7,  // 2: pemba.v1.StatusResponse.members:type_name -> pemba.v1.Member
 	6,  // 3: pemba.v1.StatusResponse.nodes:type_name -> pemba.v1.NodeStatus
 	5,  // 4: pemba.v1.StatusResponse.backup:type_name -> pemba.v1.BackupStatus
 	4,  // 5: pemba.v1.StatusResponse.alarms:type_name -> pemba.v1.Alarm
-	30, // 6: pemba.v1.StatusResponse.syncs:type_name -> pemba.v1.Sync
-	31, // 7: pemba.v1.BackupStatus.time:type_name -> google.protobuf.Timestamp
+	28, // 6: pemba.v1.StatusResponse.syncs:type_name -> pemba.v1.Sync
+	29, // 7: pemba.v1.BackupStatus.time:type_name -> google.protobuf.Timestamp
 	0,  // 8: pemba.v1.NodeStatus.state:type_name -> pemba.v1.NodeState
-	29, // 9: pemba.v1.NodeStatus.last_contact:type_name -> google.protobuf.Duration
+	27, // 9: pemba.v1.NodeStatus.last_contact:type_name -> google.protobuf.Duration
 	4,  // 10: pemba.v1.NodeStatus.alarms:type_name -> pemba.v1.Alarm
-	29, // 11: pemba.v1.NodeStatus.key_set_age:type_name -> google.protobuf.Duration
+	27, // 11: pemba.v1.NodeStatus.key_set_age:type_name -> google.protobuf.Duration
 	1,  // 12: pemba.v1.DiagnoseRequest.diagnostic:type_name -> pemba.v1.Diagnostic
-	29, // 13: pemba.v1.DiagnoseRequest.duration:type_name -> google.protobuf.Duration
-	29, // 14: pemba.v1.ResetTimeRequest.confirm:type_name -> google.protobuf.Duration
-	31, // 15: pemba.v1.ResetTimeResponse.time:type_name -> google.protobuf.Timestamp
-	29, // 16: pemba.v1.ResetTimeResponse.ahead:type_name -> google.protobuf.Duration
-	28, // 17: pemba.v1.ResetTimeResponse.revived:type_name -> pemba.v1.Revived
+	27, // 13: pemba.v1.DiagnoseRequest.duration:type_name -> google.protobuf.Duration
+	27, // 14: pemba.v1.ResetTimeRequest.confirm:type_name -> google.protobuf.Duration
+	29, // 15: pemba.v1.ResetTimeResponse.time:type_name -> google.protobuf.Timestamp
+	27, // 16: pemba.v1.ResetTimeResponse.ahead:type_name -> google.protobuf.Duration
+	26, // 17: pemba.v1.ResetTimeResponse.revived:type_name -> pemba.v1.Revived
 	2,  // 18: pemba.v1.ClusterService.Status:input_type -> pemba.v1.StatusRequest
 	8,  // 19: pemba.v1.ClusterService.Discover:input_type -> pemba.v1.DiscoverRequest
-	10, // 20: pemba.v1.ClusterService.AddNode:input_type -> pemba.v1.AddNodeRequest
-	12, // 21: pemba.v1.ClusterService.RemoveNode:input_type -> pemba.v1.RemoveNodeRequest
-	14, // 22: pemba.v1.ClusterService.PromoteNode:input_type -> pemba.v1.PromoteNodeRequest
-	16, // 23: pemba.v1.ClusterService.DemoteNode:input_type -> pemba.v1.DemoteNodeRequest
-	18, // 24: pemba.v1.ClusterService.TransferLeadership:input_type -> pemba.v1.TransferLeadershipRequest
-	20, // 25: pemba.v1.ClusterService.Backup:input_type -> pemba.v1.BackupRequest
-	22, // 26: pemba.v1.ClusterService.HoldLevel:input_type -> pemba.v1.HoldLevelRequest
-	24, // 27: pemba.v1.ClusterService.Diagnose:input_type -> pemba.v1.DiagnoseRequest
-	26, // 28: pemba.v1.ClusterService.ResetTime:input_type -> pemba.v1.ResetTimeRequest
-	3,  // 29: pemba.v1.ClusterService.Status:output_type -> pemba.v1.StatusResponse
-	9,  // 30: pemba.v1.ClusterService.Discover:output_type -> pemba.v1.DiscoverResponse
-	11, // 31: pemba.v1.ClusterService.AddNode:output_type -> pemba.v1.AddNodeResponse
-	13, // 32: pemba.v1.ClusterService.RemoveNode:output_type -> pemba.v1.RemoveNodeResponse
-	15, // 33: pemba.v1.ClusterService.PromoteNode:output_type -> pemba.v1.PromoteNodeResponse
-	17, // 34: pemba.v1.ClusterService.DemoteNode:output_type -> pemba.v1.DemoteNodeResponse
-	19, // 35: pemba.v1.ClusterService.TransferLeadership:output_type -> pemba.v1.TransferLeadershipResponse
-	21, // 36: pemba.v1.ClusterService.Backup:output_type -> pemba.v1.BackupResponse
-	23, // 37: pemba.v1.ClusterService.HoldLevel:output_type -> pemba.v1.HoldLevelResponse
-	25, // 38: pemba.v1.ClusterService.Diagnose:output_type -> pemba.v1.DiagnoseResponse
-	27, // 39: pemba.v1.ClusterService.ResetTime:output_type -> pemba.v1.ResetTimeResponse
-	29, // [29:40] is the sub-list for method output_type
-	18, // [18:29] is the sub-list for method input_type
+	10, // 20: pemba.v1.ClusterService.RemoveNode:input_type -> pemba.v1.RemoveNodeRequest
+	12, // 21: pemba.v1.ClusterService.PromoteNode:input_type -> pemba.v1.PromoteNodeRequest
+	14, // 22: pemba.v1.ClusterService.DemoteNode:input_type -> pemba.v1.DemoteNodeRequest
+	16, // 23: pemba.v1.ClusterService.TransferLeadership:input_type -> pemba.v1.TransferLeadershipRequest
+	18, // 24: pemba.v1.ClusterService.Backup:input_type -> pemba.v1.BackupRequest
+	20, // 25: pemba.v1.ClusterService.HoldLevel:input_type -> pemba.v1.HoldLevelRequest
+	22, // 26: pemba.v1.ClusterService.Diagnose:input_type -> pemba.v1.DiagnoseRequest
+	24, // 27: pemba.v1.ClusterService.ResetTime:input_type -> pemba.v1.ResetTimeRequest
+	3,  // 28: pemba.v1.ClusterService.Status:output_type -> pemba.v1.StatusResponse
+	9,  // 29: pemba.v1.ClusterService.Discover:output_type -> pemba.v1.DiscoverResponse
+	11, // 30: pemba.v1.ClusterService.RemoveNode:output_type -> pemba.v1.RemoveNodeResponse
+	13, // 31: pemba.v1.ClusterService.PromoteNode:output_type -> pemba.v1.PromoteNodeResponse
+	15, // 32: pemba.v1.ClusterService.DemoteNode:output_type -> pemba.v1.DemoteNodeResponse
+	17, // 33: pemba.v1.ClusterService.TransferLeadership:output_type -> pemba.v1.TransferLeadershipResponse
+	19, // 34: pemba.v1.ClusterService.Backup:output_type -> pemba.v1.BackupResponse
+	21, // 35: pemba.v1.ClusterService.HoldLevel:output_type -> pemba.v1.HoldLevelResponse
+	23, // 36: pemba.v1.ClusterService.Diagnose:output_type -> pemba.v1.DiagnoseResponse
+	25, // 37: pemba.v1.ClusterService.ResetTime:output_type -> pemba.v1.ResetTimeResponse
+	28, // [28:38] is the sub-list for method output_type
+	18, // [18:28] is the sub-list for method input_type
 	18, // [18:18] is the sub-list for extension type_name
 	18, // [18:18] is the sub-list for extension extendee
 	0,  // [0:18] is the sub-list for field type_name
@@ -2335,7 +2234,7 @@ func file_pemba_v1_cluster_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_cluster_service_proto_rawDesc), len(file_pemba_v1_cluster_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   27,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

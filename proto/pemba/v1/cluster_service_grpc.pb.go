@@ -21,7 +21,6 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	ClusterService_Status_FullMethodName             = "/pemba.v1.ClusterService/Status"
 	ClusterService_Discover_FullMethodName           = "/pemba.v1.ClusterService/Discover"
-	ClusterService_AddNode_FullMethodName            = "/pemba.v1.ClusterService/AddNode"
 	ClusterService_RemoveNode_FullMethodName         = "/pemba.v1.ClusterService/RemoveNode"
 	ClusterService_PromoteNode_FullMethodName        = "/pemba.v1.ClusterService/PromoteNode"
 	ClusterService_DemoteNode_FullMethodName         = "/pemba.v1.ClusterService/DemoteNode"
@@ -44,8 +43,6 @@ type ClusterServiceClient interface {
 	// Discover identifies this node to nodes that want to join a cluster. It works
 	// even if the node is not ready.
 	Discover(ctx context.Context, in *DiscoverRequest, opts ...grpc.CallOption) (*DiscoverResponse, error)
-	// AddNode adds a new node to the cluster and waits until it has joined.
-	AddNode(ctx context.Context, in *AddNodeRequest, opts ...grpc.CallOption) (*AddNodeResponse, error)
 	// RemoveNode removes a member permanently. Its data directory cannot be used
 	// again.
 	RemoveNode(ctx context.Context, in *RemoveNodeRequest, opts ...grpc.CallOption) (*RemoveNodeResponse, error)
@@ -92,16 +89,6 @@ func (c *clusterServiceClient) Discover(ctx context.Context, in *DiscoverRequest
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(DiscoverResponse)
 	err := c.cc.Invoke(ctx, ClusterService_Discover_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
-func (c *clusterServiceClient) AddNode(ctx context.Context, in *AddNodeRequest, opts ...grpc.CallOption) (*AddNodeResponse, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(AddNodeResponse)
-	err := c.cc.Invoke(ctx, ClusterService_AddNode_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -209,8 +196,6 @@ type ClusterServiceServer interface {
 	// Discover identifies this node to nodes that want to join a cluster. It works
 	// even if the node is not ready.
 	Discover(context.Context, *DiscoverRequest) (*DiscoverResponse, error)
-	// AddNode adds a new node to the cluster and waits until it has joined.
-	AddNode(context.Context, *AddNodeRequest) (*AddNodeResponse, error)
 	// RemoveNode removes a member permanently. Its data directory cannot be used
 	// again.
 	RemoveNode(context.Context, *RemoveNodeRequest) (*RemoveNodeResponse, error)
@@ -248,9 +233,6 @@ func (UnimplementedClusterServiceServer) Status(context.Context, *StatusRequest)
 }
 func (UnimplementedClusterServiceServer) Discover(context.Context, *DiscoverRequest) (*DiscoverResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Discover not implemented")
-}
-func (UnimplementedClusterServiceServer) AddNode(context.Context, *AddNodeRequest) (*AddNodeResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method AddNode not implemented")
 }
 func (UnimplementedClusterServiceServer) RemoveNode(context.Context, *RemoveNodeRequest) (*RemoveNodeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RemoveNode not implemented")
@@ -329,24 +311,6 @@ func _ClusterService_Discover_Handler(srv interface{}, ctx context.Context, dec 
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ClusterServiceServer).Discover(ctx, req.(*DiscoverRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
-func _ClusterService_AddNode_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(AddNodeRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(ClusterServiceServer).AddNode(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: ClusterService_AddNode_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(ClusterServiceServer).AddNode(ctx, req.(*AddNodeRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -502,10 +466,6 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Discover",
 			Handler:    _ClusterService_Discover_Handler,
-		},
-		{
-			MethodName: "AddNode",
-			Handler:    _ClusterService_AddNode_Handler,
 		},
 		{
 			MethodName: "RemoveNode",

@@ -1239,126 +1239,6 @@ func (x *ImportStoreResponse) GetToken() string {
 	return ""
 }
 
-// DiffTenantsRequest names two tenants.
-type DiffTenantsRequest struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the older tenant, such as a restored one. The default is "default".
-	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// Name of the newer tenant. The default is "default".
-	NewTenant string `protobuf:"bytes,2,opt,name=new_tenant,json=newTenant,proto3" json:"new_tenant,omitempty"`
-	// Cursor of an earlier response to the same request, to continue at the same
-	// revision and time.
-	Cursor        string `protobuf:"bytes,3,opt,name=cursor,proto3" json:"cursor,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *DiffTenantsRequest) Reset() {
-	*x = DiffTenantsRequest{}
-	mi := &file_pemba_v1_tenant_service_proto_msgTypes[20]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *DiffTenantsRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*DiffTenantsRequest) ProtoMessage() {}
-
-func (x *DiffTenantsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tenant_service_proto_msgTypes[20]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use DiffTenantsRequest.ProtoReflect.Descriptor instead.
-func (*DiffTenantsRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{20}
-}
-
-func (x *DiffTenantsRequest) GetTenant() string {
-	if x != nil {
-		return x.Tenant
-	}
-	return ""
-}
-
-func (x *DiffTenantsRequest) GetNewTenant() string {
-	if x != nil {
-		return x.NewTenant
-	}
-	return ""
-}
-
-func (x *DiffTenantsRequest) GetCursor() string {
-	if x != nil {
-		return x.Cursor
-	}
-	return ""
-}
-
-// DiffTenantsResponse is one part of the differences.
-type DiffTenantsResponse struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// The next differences. Those about tuples of the older tenant come first.
-	Differences []*TupleDifference `protobuf:"bytes,1,rep,name=differences,proto3" json:"differences,omitempty"`
-	// Cursor with which to continue after this message. It is empty in the last message.
-	Cursor        string `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *DiffTenantsResponse) Reset() {
-	*x = DiffTenantsResponse{}
-	mi := &file_pemba_v1_tenant_service_proto_msgTypes[21]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *DiffTenantsResponse) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*DiffTenantsResponse) ProtoMessage() {}
-
-func (x *DiffTenantsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tenant_service_proto_msgTypes[21]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use DiffTenantsResponse.ProtoReflect.Descriptor instead.
-func (*DiffTenantsResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{21}
-}
-
-func (x *DiffTenantsResponse) GetDifferences() []*TupleDifference {
-	if x != nil {
-		return x.Differences
-	}
-	return nil
-}
-
-func (x *DiffTenantsResponse) GetCursor() string {
-	if x != nil {
-		return x.Cursor
-	}
-	return ""
-}
-
 var File_pemba_v1_tenant_service_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_tenant_service_proto_rawDesc = "" +
@@ -1441,15 +1321,7 @@ const file_pemba_v1_tenant_service_proto_rawDesc = "" +
 	"assertions\x127\n" +
 	"\vconstraints\x18\x05 \x01(\v2\x15.pemba.v1.ConstraintsR\vconstraints\"+\n" +
 	"\x13ImportStoreResponse\x12\x14\n" +
-	"\x05token\x18\x01 \x01(\tR\x05token\"c\n" +
-	"\x12DiffTenantsRequest\x12\x16\n" +
-	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x1d\n" +
-	"\n" +
-	"new_tenant\x18\x02 \x01(\tR\tnewTenant\x12\x16\n" +
-	"\x06cursor\x18\x03 \x01(\tR\x06cursor\"j\n" +
-	"\x13DiffTenantsResponse\x12;\n" +
-	"\vdifferences\x18\x01 \x03(\v2\x19.pemba.v1.TupleDifferenceR\vdifferences\x12\x16\n" +
-	"\x06cursor\x18\x02 \x01(\tR\x06cursor2\xde\x05\n" +
+	"\x05token\x18\x01 \x01(\tR\x05token2\x90\x05\n" +
 	"\rTenantService\x12M\n" +
 	"\fCreateTenant\x12\x1d.pemba.v1.CreateTenantRequest\x1a\x1e.pemba.v1.CreateTenantResponse\x12J\n" +
 	"\vListTenants\x12\x1c.pemba.v1.ListTenantsRequest\x1a\x1d.pemba.v1.ListTenantsResponse\x12M\n" +
@@ -1458,8 +1330,7 @@ const file_pemba_v1_tenant_service_proto_rawDesc = "" +
 	"\x0eSetTenantLimit\x12\x1f.pemba.v1.SetTenantLimitRequest\x1a .pemba.v1.SetTenantLimitResponse\x12M\n" +
 	"\fBeginRestore\x12\x1d.pemba.v1.BeginRestoreRequest\x1a\x1e.pemba.v1.BeginRestoreResponse\x12P\n" +
 	"\rFinishRestore\x12\x1e.pemba.v1.FinishRestoreRequest\x1a\x1f.pemba.v1.FinishRestoreResponse\x12J\n" +
-	"\vImportStore\x12\x1c.pemba.v1.ImportStoreRequest\x1a\x1d.pemba.v1.ImportStoreResponse\x12L\n" +
-	"\vDiffTenants\x12\x1c.pemba.v1.DiffTenantsRequest\x1a\x1d.pemba.v1.DiffTenantsResponse0\x01B5Z3github.com/pemba-authz/pemba/proto/pemba/v1;pembav1b\x06proto3"
+	"\vImportStore\x12\x1c.pemba.v1.ImportStoreRequest\x1a\x1d.pemba.v1.ImportStoreResponseB5Z3github.com/pemba-authz/pemba/proto/pemba/v1;pembav1b\x06proto3"
 
 var (
 	file_pemba_v1_tenant_service_proto_rawDescOnce sync.Once
@@ -1473,7 +1344,7 @@ func file_pemba_v1_tenant_service_proto_rawDescGZIP() []byte {
 	return file_pemba_v1_tenant_service_proto_rawDescData
 }
 
-var file_pemba_v1_tenant_service_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_pemba_v1_tenant_service_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_pemba_v1_tenant_service_proto_goTypes = []any{
 	(*CreateTenantRequest)(nil),    // 0: pemba.v1.CreateTenantRequest
 	(*CreateTenantResponse)(nil),   // 1: pemba.v1.CreateTenantResponse
@@ -1495,50 +1366,44 @@ var file_pemba_v1_tenant_service_proto_goTypes = []any{
 	(*ImportStoreRequest)(nil),     // 17: pemba.v1.ImportStoreRequest
 	(*StoreModel)(nil),             // 18: pemba.v1.StoreModel
 	(*ImportStoreResponse)(nil),    // 19: pemba.v1.ImportStoreResponse
-	(*DiffTenantsRequest)(nil),     // 20: pemba.v1.DiffTenantsRequest
-	(*DiffTenantsResponse)(nil),    // 21: pemba.v1.DiffTenantsResponse
-	(*Constraints)(nil),            // 22: pemba.v1.Constraints
-	(*Sync)(nil),                   // 23: pemba.v1.Sync
-	(*timestamppb.Timestamp)(nil),  // 24: google.protobuf.Timestamp
-	(*Tuple)(nil),                  // 25: pemba.v1.Tuple
-	(*TupleDifference)(nil),        // 26: pemba.v1.TupleDifference
+	(*Constraints)(nil),            // 20: pemba.v1.Constraints
+	(*Sync)(nil),                   // 21: pemba.v1.Sync
+	(*timestamppb.Timestamp)(nil),  // 22: google.protobuf.Timestamp
+	(*Tuple)(nil),                  // 23: pemba.v1.Tuple
 }
 var file_pemba_v1_tenant_service_proto_depIdxs = []int32{
 	4,  // 0: pemba.v1.ListTenantsResponse.tenants:type_name -> pemba.v1.Tenant
 	7,  // 1: pemba.v1.GetTenantLimitResponse.limit:type_name -> pemba.v1.TenantLimit
 	7,  // 2: pemba.v1.SetTenantLimitResponse.limit:type_name -> pemba.v1.TenantLimit
 	13, // 3: pemba.v1.BeginRestoreRequest.store:type_name -> pemba.v1.Store
-	22, // 4: pemba.v1.BeginRestoreRequest.constraints:type_name -> pemba.v1.Constraints
-	23, // 5: pemba.v1.BeginRestoreRequest.syncs:type_name -> pemba.v1.Sync
-	24, // 6: pemba.v1.Store.create_time:type_name -> google.protobuf.Timestamp
+	20, // 4: pemba.v1.BeginRestoreRequest.constraints:type_name -> pemba.v1.Constraints
+	21, // 5: pemba.v1.BeginRestoreRequest.syncs:type_name -> pemba.v1.Sync
+	22, // 6: pemba.v1.Store.create_time:type_name -> google.protobuf.Timestamp
 	18, // 7: pemba.v1.ImportStoreRequest.model:type_name -> pemba.v1.StoreModel
-	25, // 8: pemba.v1.ImportStoreRequest.writes:type_name -> pemba.v1.Tuple
-	25, // 9: pemba.v1.ImportStoreRequest.deletes:type_name -> pemba.v1.Tuple
-	22, // 10: pemba.v1.StoreModel.constraints:type_name -> pemba.v1.Constraints
-	26, // 11: pemba.v1.DiffTenantsResponse.differences:type_name -> pemba.v1.TupleDifference
-	0,  // 12: pemba.v1.TenantService.CreateTenant:input_type -> pemba.v1.CreateTenantRequest
-	2,  // 13: pemba.v1.TenantService.ListTenants:input_type -> pemba.v1.ListTenantsRequest
-	5,  // 14: pemba.v1.TenantService.DeleteTenant:input_type -> pemba.v1.DeleteTenantRequest
-	8,  // 15: pemba.v1.TenantService.GetTenantLimit:input_type -> pemba.v1.GetTenantLimitRequest
-	10, // 16: pemba.v1.TenantService.SetTenantLimit:input_type -> pemba.v1.SetTenantLimitRequest
-	12, // 17: pemba.v1.TenantService.BeginRestore:input_type -> pemba.v1.BeginRestoreRequest
-	15, // 18: pemba.v1.TenantService.FinishRestore:input_type -> pemba.v1.FinishRestoreRequest
-	17, // 19: pemba.v1.TenantService.ImportStore:input_type -> pemba.v1.ImportStoreRequest
-	20, // 20: pemba.v1.TenantService.DiffTenants:input_type -> pemba.v1.DiffTenantsRequest
-	1,  // 21: pemba.v1.TenantService.CreateTenant:output_type -> pemba.v1.CreateTenantResponse
-	3,  // 22: pemba.v1.TenantService.ListTenants:output_type -> pemba.v1.ListTenantsResponse
-	6,  // 23: pemba.v1.TenantService.DeleteTenant:output_type -> pemba.v1.DeleteTenantResponse
-	9,  // 24: pemba.v1.TenantService.GetTenantLimit:output_type -> pemba.v1.GetTenantLimitResponse
-	11, // 25: pemba.v1.TenantService.SetTenantLimit:output_type -> pemba.v1.SetTenantLimitResponse
-	14, // 26: pemba.v1.TenantService.BeginRestore:output_type -> pemba.v1.BeginRestoreResponse
-	16, // 27: pemba.v1.TenantService.FinishRestore:output_type -> pemba.v1.FinishRestoreResponse
-	19, // 28: pemba.v1.TenantService.ImportStore:output_type -> pemba.v1.ImportStoreResponse
-	21, // 29: pemba.v1.TenantService.DiffTenants:output_type -> pemba.v1.DiffTenantsResponse
-	21, // [21:30] is the sub-list for method output_type
-	12, // [12:21] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	23, // 8: pemba.v1.ImportStoreRequest.writes:type_name -> pemba.v1.Tuple
+	23, // 9: pemba.v1.ImportStoreRequest.deletes:type_name -> pemba.v1.Tuple
+	20, // 10: pemba.v1.StoreModel.constraints:type_name -> pemba.v1.Constraints
+	0,  // 11: pemba.v1.TenantService.CreateTenant:input_type -> pemba.v1.CreateTenantRequest
+	2,  // 12: pemba.v1.TenantService.ListTenants:input_type -> pemba.v1.ListTenantsRequest
+	5,  // 13: pemba.v1.TenantService.DeleteTenant:input_type -> pemba.v1.DeleteTenantRequest
+	8,  // 14: pemba.v1.TenantService.GetTenantLimit:input_type -> pemba.v1.GetTenantLimitRequest
+	10, // 15: pemba.v1.TenantService.SetTenantLimit:input_type -> pemba.v1.SetTenantLimitRequest
+	12, // 16: pemba.v1.TenantService.BeginRestore:input_type -> pemba.v1.BeginRestoreRequest
+	15, // 17: pemba.v1.TenantService.FinishRestore:input_type -> pemba.v1.FinishRestoreRequest
+	17, // 18: pemba.v1.TenantService.ImportStore:input_type -> pemba.v1.ImportStoreRequest
+	1,  // 19: pemba.v1.TenantService.CreateTenant:output_type -> pemba.v1.CreateTenantResponse
+	3,  // 20: pemba.v1.TenantService.ListTenants:output_type -> pemba.v1.ListTenantsResponse
+	6,  // 21: pemba.v1.TenantService.DeleteTenant:output_type -> pemba.v1.DeleteTenantResponse
+	9,  // 22: pemba.v1.TenantService.GetTenantLimit:output_type -> pemba.v1.GetTenantLimitResponse
+	11, // 23: pemba.v1.TenantService.SetTenantLimit:output_type -> pemba.v1.SetTenantLimitResponse
+	14, // 24: pemba.v1.TenantService.BeginRestore:output_type -> pemba.v1.BeginRestoreResponse
+	16, // 25: pemba.v1.TenantService.FinishRestore:output_type -> pemba.v1.FinishRestoreResponse
+	19, // 26: pemba.v1.TenantService.ImportStore:output_type -> pemba.v1.ImportStoreResponse
+	19, // [19:27] is the sub-list for method output_type
+	11, // [11:19] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_tenant_service_proto_init() }
@@ -1560,7 +1425,7 @@ func file_pemba_v1_tenant_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_tenant_service_proto_rawDesc), len(file_pemba_v1_tenant_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   22,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -27,7 +27,6 @@ const (
 	TenantService_BeginRestore_FullMethodName   = "/pemba.v1.TenantService/BeginRestore"
 	TenantService_FinishRestore_FullMethodName  = "/pemba.v1.TenantService/FinishRestore"
 	TenantService_ImportStore_FullMethodName    = "/pemba.v1.TenantService/ImportStore"
-	TenantService_DiffTenants_FullMethodName    = "/pemba.v1.TenantService/DiffTenants"
 )
 
 // TenantServiceClient is the client API for TenantService service.
@@ -63,10 +62,6 @@ type TenantServiceClient interface {
 	// or from another server. The tuples are accepted even if no model allows them. The call is safe
 	// to repeat.
 	ImportStore(ctx context.Context, in *ImportStoreRequest, opts ...grpc.CallOption) (*ImportStoreResponse, error)
-	// DiffTenants streams the tuples that differ between two tenants, both read at the newest
-	// revision. Expired tuples count as deleted. The server sends a message at least every few
-	// seconds, even if it is empty.
-	DiffTenants(ctx context.Context, in *DiffTenantsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DiffTenantsResponse], error)
 }
 
 type tenantServiceClient struct {
@@ -157,25 +152,6 @@ func (c *tenantServiceClient) ImportStore(ctx context.Context, in *ImportStoreRe
 	return out, nil
 }
 
-func (c *tenantServiceClient) DiffTenants(ctx context.Context, in *DiffTenantsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DiffTenantsResponse], error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &TenantService_ServiceDesc.Streams[0], TenantService_DiffTenants_FullMethodName, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	x := &grpc.GenericClientStream[DiffTenantsRequest, DiffTenantsResponse]{ClientStream: stream}
-	if err := x.ClientStream.SendMsg(in); err != nil {
-		return nil, err
-	}
-	if err := x.ClientStream.CloseSend(); err != nil {
-		return nil, err
-	}
-	return x, nil
-}
-
-// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type TenantService_DiffTenantsClient = grpc.ServerStreamingClient[DiffTenantsResponse]
-
 // TenantServiceServer is the server API for TenantService service.
 // All implementations must embed UnimplementedTenantServiceServer
 // for forward compatibility.
@@ -209,10 +185,6 @@ type TenantServiceServer interface {
 	// or from another server. The tuples are accepted even if no model allows them. The call is safe
 	// to repeat.
 	ImportStore(context.Context, *ImportStoreRequest) (*ImportStoreResponse, error)
-	// DiffTenants streams the tuples that differ between two tenants, both read at the newest
-	// revision. Expired tuples count as deleted. The server sends a message at least every few
-	// seconds, even if it is empty.
-	DiffTenants(*DiffTenantsRequest, grpc.ServerStreamingServer[DiffTenantsResponse]) error
 	mustEmbedUnimplementedTenantServiceServer()
 }
 
@@ -246,9 +218,6 @@ func (UnimplementedTenantServiceServer) FinishRestore(context.Context, *FinishRe
 }
 func (UnimplementedTenantServiceServer) ImportStore(context.Context, *ImportStoreRequest) (*ImportStoreResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ImportStore not implemented")
-}
-func (UnimplementedTenantServiceServer) DiffTenants(*DiffTenantsRequest, grpc.ServerStreamingServer[DiffTenantsResponse]) error {
-	return status.Error(codes.Unimplemented, "method DiffTenants not implemented")
 }
 func (UnimplementedTenantServiceServer) mustEmbedUnimplementedTenantServiceServer() {}
 func (UnimplementedTenantServiceServer) testEmbeddedByValue()                       {}
@@ -415,17 +384,6 @@ func _TenantService_ImportStore_Handler(srv interface{}, ctx context.Context, de
 	return interceptor(ctx, in, info, handler)
 }
 
-func _TenantService_DiffTenants_Handler(srv interface{}, stream grpc.ServerStream) error {
-	m := new(DiffTenantsRequest)
-	if err := stream.RecvMsg(m); err != nil {
-		return err
-	}
-	return srv.(TenantServiceServer).DiffTenants(m, &grpc.GenericServerStream[DiffTenantsRequest, DiffTenantsResponse]{ServerStream: stream})
-}
-
-// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type TenantService_DiffTenantsServer = grpc.ServerStreamingServer[DiffTenantsResponse]
-
 // TenantService_ServiceDesc is the grpc.ServiceDesc for TenantService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -466,12 +424,6 @@ var TenantService_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _TenantService_ImportStore_Handler,
 		},
 	},
-	Streams: []grpc.StreamDesc{
-		{
-			StreamName:    "DiffTenants",
-			Handler:       _TenantService_DiffTenants_Handler,
-			ServerStreams: true,
-		},
-	},
+	Streams:  []grpc.StreamDesc{},
 	Metadata: "pemba/v1/tenant_service.proto",
 }

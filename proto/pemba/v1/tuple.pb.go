@@ -468,8 +468,7 @@ func (x *SubjectFilter) GetIds() []string {
 	return nil
 }
 
-// TupleDifference is a tuple that differs between an older and a newer state, such as two
-// tenants or two revisions.
+// TupleDifference is a tuple that differs between an older and a newer revision.
 type TupleDifference struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The tuple in the older state. It is absent if the tuple was added.

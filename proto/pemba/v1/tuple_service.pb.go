@@ -1069,6 +1069,8 @@ type OrderUpdatesResponse struct {
 	// What the request's schema changes, if the tenant has tuples. Relations and permissions are
 	// given as "type#name", and types and caveats by name.
 	SchemaChanges []string `protobuf:"bytes,3,rep,name=schema_changes,json=schemaChanges,proto3" json:"schema_changes,omitempty"`
+	// The tenant has no tuples yet.
+	TenantIsEmpty bool `protobuf:"varint,4,opt,name=tenant_is_empty,json=tenantIsEmpty,proto3" json:"tenant_is_empty,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1122,6 +1124,13 @@ func (x *OrderUpdatesResponse) GetSchemaChanges() []string {
 		return x.SchemaChanges
 	}
 	return nil
+}
+
+func (x *OrderUpdatesResponse) GetTenantIsEmpty() bool {
+	if x != nil {
+		return x.TenantIsEmpty
+	}
+	return false
 }
 
 // OrderedUpdate is the place of an update in a change.
@@ -1507,9 +1516,6 @@ type DeleteMatchingRequest struct {
 	Filter *TupleFilter `protobuf:"bytes,2,opt,name=filter,proto3" json:"filter,omitempty"`
 	// Maximum number of tuples to delete. The default is 1,000,000.
 	Limit uint64 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
-	// Delete only expired tuples. They have no effect on checks, and the cluster deletes them
-	// by itself when they have been expired for longer than the history retention.
-	ExpiredOnly bool `protobuf:"varint,4,opt,name=expired_only,json=expiredOnly,proto3" json:"expired_only,omitempty"`
 	// Confirms a filter that has a type without an ID, for the object or the subject.
 	// Otherwise such a filter is refused with the reason BROAD_FILTER, because an ID that is
 	// empty by mistake would select every ID.
@@ -1569,13 +1575,6 @@ func (x *DeleteMatchingRequest) GetLimit() uint64 {
 		return x.Limit
 	}
 	return 0
-}
-
-func (x *DeleteMatchingRequest) GetExpiredOnly() bool {
-	if x != nil {
-		return x.ExpiredOnly
-	}
-	return false
 }
 
 func (x *DeleteMatchingRequest) GetAll() bool {
@@ -2495,11 +2494,12 @@ const file_pemba_v1_tuple_service_proto_rawDesc = "" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12*\n" +
 	"\aupdates\x18\x02 \x03(\v2\x10.pemba.v1.UpdateR\aupdates\x12\x16\n" +
 	"\x06schema\x18\x03 \x01(\tR\x06schema\x12,\n" +
-	"\x12allow_older_models\x18\x04 \x01(\bR\x10allowOlderModels\"\x9b\x01\n" +
+	"\x12allow_older_models\x18\x04 \x01(\bR\x10allowOlderModels\"\xc3\x01\n" +
 	"\x14OrderUpdatesResponse\x121\n" +
 	"\aupdates\x18\x01 \x03(\v2\x17.pemba.v1.OrderedUpdateR\aupdates\x12)\n" +
 	"\x10unsafe_relations\x18\x02 \x03(\tR\x0funsafeRelations\x12%\n" +
-	"\x0eschema_changes\x18\x03 \x03(\tR\rschemaChanges\"\x89\x01\n" +
+	"\x0eschema_changes\x18\x03 \x03(\tR\rschemaChanges\x12&\n" +
+	"\x0ftenant_is_empty\x18\x04 \x01(\bR\rtenantIsEmpty\"\x89\x01\n" +
 	"\rOrderedUpdate\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\rR\x04step\x12\x1a\n" +
 	"\breplaces\x18\x02 \x01(\bR\breplaces\x120\n" +
@@ -2524,12 +2524,11 @@ const file_pemba_v1_tuple_service_proto_rawDesc = "" +
 	"\fReadResponse\x12'\n" +
 	"\x06tuples\x18\x01 \x03(\v2\x0f.pemba.v1.TupleR\x06tuples\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12\x16\n" +
-	"\x06cursor\x18\x03 \x01(\tR\x06cursor\"\xce\x01\n" +
+	"\x06cursor\x18\x03 \x01(\tR\x06cursor\"\xab\x01\n" +
 	"\x15DeleteMatchingRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12-\n" +
 	"\x06filter\x18\x02 \x01(\v2\x15.pemba.v1.TupleFilterR\x06filter\x12\x14\n" +
-	"\x05limit\x18\x03 \x01(\x04R\x05limit\x12!\n" +
-	"\fexpired_only\x18\x04 \x01(\bR\vexpiredOnly\x12\x10\n" +
+	"\x05limit\x18\x03 \x01(\x04R\x05limit\x12\x10\n" +
 	"\x03all\x18\x05 \x01(\bR\x03all\x12#\n" +
 	"\rmetadata_json\x18\x06 \x01(\tR\fmetadataJson\"\xc8\x01\n" +
 	"\x16DeleteMatchingResponse\x12\x18\n" +

@@ -53,12 +53,11 @@ type TupleServiceClient interface {
 	// even if nothing matches.
 	Read(ctx context.Context, in *ReadRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadResponse], error)
 	// DeleteMatching deletes the tuples that match a filter, including expired ones. Up to
-	// 10,000 tuples whose keys take less than 2 MiB (500 with expired_only) are deleted
+	// 10,000 tuples whose keys take less than 2 MiB are deleted
 	// atomically. Larger deletions take several writes, and the last message says so. They
 	// delete grants before bans; see OrderUpdates. There is a message for each durable
 	// write. After a failure, repeat the call to continue.
-	// Tuples that are written during the deletion may also be deleted, unless expired_only
-	// is set.
+	// Tuples that are written during the deletion may also be deleted.
 	DeleteMatching(ctx context.Context, in *DeleteMatchingRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DeleteMatchingResponse], error)
 	// Import writes batches of tuples one after the other, each atomically. Existing tuples are
 	// replaced. Each batch has a sequence number, and the responses report the last one that is
@@ -281,12 +280,11 @@ type TupleServiceServer interface {
 	// even if nothing matches.
 	Read(*ReadRequest, grpc.ServerStreamingServer[ReadResponse]) error
 	// DeleteMatching deletes the tuples that match a filter, including expired ones. Up to
-	// 10,000 tuples whose keys take less than 2 MiB (500 with expired_only) are deleted
+	// 10,000 tuples whose keys take less than 2 MiB are deleted
 	// atomically. Larger deletions take several writes, and the last message says so. They
 	// delete grants before bans; see OrderUpdates. There is a message for each durable
 	// write. After a failure, repeat the call to continue.
-	// Tuples that are written during the deletion may also be deleted, unless expired_only
-	// is set.
+	// Tuples that are written during the deletion may also be deleted.
 	DeleteMatching(*DeleteMatchingRequest, grpc.ServerStreamingServer[DeleteMatchingResponse]) error
 	// Import writes batches of tuples one after the other, each atomically. Existing tuples are
 	// replaced. Each batch has a sequence number, and the responses report the last one that is

@@ -85,8 +85,6 @@ Reason = Literal[
     "CAVEAT_FAILED",
     "EXPENSIVE",
     "UNKNOWN_NODE",
-    "NO_ANSWER",
-    "NO_NODE_PORT",
     "NOT_FRESH",
     "OTHER_DISK",
     "OTHER_CLUSTER",

@@ -83,8 +83,6 @@ export type Reason =
   | "CAVEAT_FAILED"
   | "EXPENSIVE"
   | "UNKNOWN_NODE"
-  | "NO_ANSWER"
-  | "NO_NODE_PORT"
   | "NOT_FRESH"
   | "OTHER_DISK"
   | "OTHER_CLUSTER"

@@ -1110,89 +1110,6 @@ func (x *JoinResponse) GetDone() bool {
 	return false
 }
 
-// InviteRequest invites a fresh node.
-type InviteRequest struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// Address of a member's node port.
-	Address       string `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *InviteRequest) Reset() {
-	*x = InviteRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[16]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *InviteRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*InviteRequest) ProtoMessage() {}
-
-func (x *InviteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[16]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use InviteRequest.ProtoReflect.Descriptor instead.
-func (*InviteRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{16}
-}
-
-func (x *InviteRequest) GetAddress() string {
-	if x != nil {
-		return x.Address
-	}
-	return ""
-}
-
-// InviteResponse means that the node will try to join through that address.
-type InviteResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *InviteResponse) Reset() {
-	*x = InviteResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[17]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *InviteResponse) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*InviteResponse) ProtoMessage() {}
-
-func (x *InviteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[17]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use InviteResponse.ProtoReflect.Descriptor instead.
-func (*InviteResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{17}
-}
-
 // OperateRequest is what an operator asks of the leader.
 type OperateRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1212,7 +1129,7 @@ type OperateRequest struct {
 
 func (x *OperateRequest) Reset() {
 	*x = OperateRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[18]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1224,7 +1141,7 @@ func (x *OperateRequest) String() string {
 func (*OperateRequest) ProtoMessage() {}
 
 func (x *OperateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[18]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1237,7 +1154,7 @@ func (x *OperateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperateRequest.ProtoReflect.Descriptor instead.
 func (*OperateRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{18}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *OperateRequest) GetKind() string {
@@ -1286,7 +1203,7 @@ type OperateResponse struct {
 
 func (x *OperateResponse) Reset() {
 	*x = OperateResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[19]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1298,7 +1215,7 @@ func (x *OperateResponse) String() string {
 func (*OperateResponse) ProtoMessage() {}
 
 func (x *OperateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[19]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1311,7 +1228,7 @@ func (x *OperateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperateResponse.ProtoReflect.Descriptor instead.
 func (*OperateResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{19}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *OperateResponse) GetLeaderId() string {
@@ -1332,7 +1249,7 @@ type DiskRequest struct {
 
 func (x *DiskRequest) Reset() {
 	*x = DiskRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[20]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1344,7 +1261,7 @@ func (x *DiskRequest) String() string {
 func (*DiskRequest) ProtoMessage() {}
 
 func (x *DiskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[20]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1357,7 +1274,7 @@ func (x *DiskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskRequest.ProtoReflect.Descriptor instead.
 func (*DiskRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{20}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DiskRequest) GetProbe() bool {
@@ -1386,7 +1303,7 @@ type DiskResponse struct {
 
 func (x *DiskResponse) Reset() {
 	*x = DiskResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[21]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1398,7 +1315,7 @@ func (x *DiskResponse) String() string {
 func (*DiskResponse) ProtoMessage() {}
 
 func (x *DiskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[21]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1411,7 +1328,7 @@ func (x *DiskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskResponse.ProtoReflect.Descriptor instead.
 func (*DiskResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{21}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DiskResponse) GetMember() *TermReport {
@@ -1462,7 +1379,7 @@ type ReportRollbackRequest struct {
 
 func (x *ReportRollbackRequest) Reset() {
 	*x = ReportRollbackRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[22]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1474,7 +1391,7 @@ func (x *ReportRollbackRequest) String() string {
 func (*ReportRollbackRequest) ProtoMessage() {}
 
 func (x *ReportRollbackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[22]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1487,7 +1404,7 @@ func (x *ReportRollbackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRollbackRequest.ProtoReflect.Descriptor instead.
 func (*ReportRollbackRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{22}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ReportRollbackRequest) GetAckedTerm() uint64 {
@@ -1513,7 +1430,7 @@ type ReportRollbackResponse struct {
 
 func (x *ReportRollbackResponse) Reset() {
 	*x = ReportRollbackResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[23]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1525,7 +1442,7 @@ func (x *ReportRollbackResponse) String() string {
 func (*ReportRollbackResponse) ProtoMessage() {}
 
 func (x *ReportRollbackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[23]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1538,7 +1455,7 @@ func (x *ReportRollbackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRollbackResponse.ProtoReflect.Descriptor instead.
 func (*ReportRollbackResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{23}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{21}
 }
 
 // StatusRequest has no settings.
@@ -1550,7 +1467,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[24]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1562,7 +1479,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[24]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1575,7 +1492,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{24}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{22}
 }
 
 // StatusResponse is the state of a node.
@@ -1633,7 +1550,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[25]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1645,7 +1562,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[25]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1658,7 +1575,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{25}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *StatusResponse) GetId() string {
@@ -1835,7 +1752,7 @@ type Alarm struct {
 
 func (x *Alarm) Reset() {
 	*x = Alarm{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[26]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1847,7 +1764,7 @@ func (x *Alarm) String() string {
 func (*Alarm) ProtoMessage() {}
 
 func (x *Alarm) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[26]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1860,7 +1777,7 @@ func (x *Alarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
 func (*Alarm) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{26}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Alarm) GetCause() string {
@@ -1888,7 +1805,7 @@ type MarkRequest struct {
 
 func (x *MarkRequest) Reset() {
 	*x = MarkRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[27]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1900,7 +1817,7 @@ func (x *MarkRequest) String() string {
 func (*MarkRequest) ProtoMessage() {}
 
 func (x *MarkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[27]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1913,7 +1830,7 @@ func (x *MarkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkRequest.ProtoReflect.Descriptor instead.
 func (*MarkRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{27}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *MarkRequest) GetMarker() string {
@@ -1932,7 +1849,7 @@ type MarkResponse struct {
 
 func (x *MarkResponse) Reset() {
 	*x = MarkResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[28]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1944,7 +1861,7 @@ func (x *MarkResponse) String() string {
 func (*MarkResponse) ProtoMessage() {}
 
 func (x *MarkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[28]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1957,7 +1874,7 @@ func (x *MarkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkResponse.ProtoReflect.Descriptor instead.
 func (*MarkResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{28}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{26}
 }
 
 // HashRequest asks for the hash at a marker.
@@ -1971,7 +1888,7 @@ type HashRequest struct {
 
 func (x *HashRequest) Reset() {
 	*x = HashRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[29]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1983,7 +1900,7 @@ func (x *HashRequest) String() string {
 func (*HashRequest) ProtoMessage() {}
 
 func (x *HashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[29]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1996,7 +1913,7 @@ func (x *HashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRequest.ProtoReflect.Descriptor instead.
 func (*HashRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{29}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *HashRequest) GetMarker() string {
@@ -2023,7 +1940,7 @@ type HashResponse struct {
 
 func (x *HashResponse) Reset() {
 	*x = HashResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[30]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2035,7 +1952,7 @@ func (x *HashResponse) String() string {
 func (*HashResponse) ProtoMessage() {}
 
 func (x *HashResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[30]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2048,7 +1965,7 @@ func (x *HashResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashResponse.ProtoReflect.Descriptor instead.
 func (*HashResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{30}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *HashResponse) GetRevision() uint64 {
@@ -2096,7 +2013,7 @@ type ReadAuditRequest struct {
 
 func (x *ReadAuditRequest) Reset() {
 	*x = ReadAuditRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[31]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2108,7 +2025,7 @@ func (x *ReadAuditRequest) String() string {
 func (*ReadAuditRequest) ProtoMessage() {}
 
 func (x *ReadAuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[31]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2121,7 +2038,7 @@ func (x *ReadAuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadAuditRequest.ProtoReflect.Descriptor instead.
 func (*ReadAuditRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{31}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ReadAuditRequest) GetRefused() bool {
@@ -2168,7 +2085,7 @@ type ReadAuditResponse struct {
 
 func (x *ReadAuditResponse) Reset() {
 	*x = ReadAuditResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[32]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2180,7 +2097,7 @@ func (x *ReadAuditResponse) String() string {
 func (*ReadAuditResponse) ProtoMessage() {}
 
 func (x *ReadAuditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[32]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2193,7 +2110,7 @@ func (x *ReadAuditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadAuditResponse.ProtoReflect.Descriptor instead.
 func (*ReadAuditResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{32}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ReadAuditResponse) GetAfter() uint64 {
@@ -2309,10 +2226,7 @@ const file_pemba_node_v1_node_service_proto_rawDesc = "" +
 	"generation\x18\x02 \x01(\x04R\n" +
 	"generation\x12\x14\n" +
 	"\x05known\x18\x03 \x01(\bR\x05known\x12\x12\n" +
-	"\x04done\x18\x04 \x01(\bR\x04done\")\n" +
-	"\rInviteRequest\x12\x18\n" +
-	"\aaddress\x18\x01 \x01(\tR\aaddress\"\x10\n" +
-	"\x0eInviteResponse\"|\n" +
+	"\x04done\x18\x04 \x01(\bR\x04done\"|\n" +
 	"\x0eOperateRequest\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x14\n" +
@@ -2385,15 +2299,14 @@ const file_pemba_node_v1_node_service_proto_rawDesc = "" +
 	"\x11ReadAuditResponse\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12\x14\n" +
 	"\x05until\x18\x02 \x01(\x04R\x05until\x12\x14\n" +
-	"\x05lines\x18\x03 \x01(\fR\x05lines2\x8e\b\n" +
+	"\x05lines\x18\x03 \x01(\fR\x05lines2\xc7\a\n" +
 	"\vNodeService\x12L\n" +
 	"\aPropose\x12\x1d.pemba.node.v1.ProposeRequest\x1a\x1e.pemba.node.v1.ProposeResponse(\x010\x01\x12N\n" +
 	"\tReadIndex\x12\x1f.pemba.node.v1.ReadIndexRequest\x1a .pemba.node.v1.ReadIndexResponse\x12?\n" +
 	"\x04Term\x12\x1a.pemba.node.v1.TermRequest\x1a\x1b.pemba.node.v1.TermResponse\x12K\n" +
 	"\bDiscover\x12\x1e.pemba.node.v1.DiscoverRequest\x1a\x1f.pemba.node.v1.DiscoverResponse\x12H\n" +
 	"\aPromise\x12\x1d.pemba.node.v1.PromiseRequest\x1a\x1e.pemba.node.v1.PromiseResponse\x12?\n" +
-	"\x04Join\x12\x1a.pemba.node.v1.JoinRequest\x1a\x1b.pemba.node.v1.JoinResponse\x12E\n" +
-	"\x06Invite\x12\x1c.pemba.node.v1.InviteRequest\x1a\x1d.pemba.node.v1.InviteResponse\x12H\n" +
+	"\x04Join\x12\x1a.pemba.node.v1.JoinRequest\x1a\x1b.pemba.node.v1.JoinResponse\x12H\n" +
 	"\aOperate\x12\x1d.pemba.node.v1.OperateRequest\x1a\x1e.pemba.node.v1.OperateResponse\x12E\n" +
 	"\x06Status\x12\x1c.pemba.node.v1.StatusRequest\x1a\x1d.pemba.node.v1.StatusResponse\x12?\n" +
 	"\x04Disk\x12\x1a.pemba.node.v1.DiskRequest\x1a\x1b.pemba.node.v1.DiskResponse\x12]\n" +
@@ -2414,7 +2327,7 @@ func file_pemba_node_v1_node_service_proto_rawDescGZIP() []byte {
 	return file_pemba_node_v1_node_service_proto_rawDescData
 }
 
-var file_pemba_node_v1_node_service_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_pemba_node_v1_node_service_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_pemba_node_v1_node_service_proto_goTypes = []any{
 	(*Failure)(nil),                // 0: pemba.node.v1.Failure
 	(*ProposeRequest)(nil),         // 1: pemba.node.v1.ProposeRequest
@@ -2432,23 +2345,21 @@ var file_pemba_node_v1_node_service_proto_goTypes = []any{
 	(*PromiseResponse)(nil),        // 13: pemba.node.v1.PromiseResponse
 	(*JoinRequest)(nil),            // 14: pemba.node.v1.JoinRequest
 	(*JoinResponse)(nil),           // 15: pemba.node.v1.JoinResponse
-	(*InviteRequest)(nil),          // 16: pemba.node.v1.InviteRequest
-	(*InviteResponse)(nil),         // 17: pemba.node.v1.InviteResponse
-	(*OperateRequest)(nil),         // 18: pemba.node.v1.OperateRequest
-	(*OperateResponse)(nil),        // 19: pemba.node.v1.OperateResponse
-	(*DiskRequest)(nil),            // 20: pemba.node.v1.DiskRequest
-	(*DiskResponse)(nil),           // 21: pemba.node.v1.DiskResponse
-	(*ReportRollbackRequest)(nil),  // 22: pemba.node.v1.ReportRollbackRequest
-	(*ReportRollbackResponse)(nil), // 23: pemba.node.v1.ReportRollbackResponse
-	(*StatusRequest)(nil),          // 24: pemba.node.v1.StatusRequest
-	(*StatusResponse)(nil),         // 25: pemba.node.v1.StatusResponse
-	(*Alarm)(nil),                  // 26: pemba.node.v1.Alarm
-	(*MarkRequest)(nil),            // 27: pemba.node.v1.MarkRequest
-	(*MarkResponse)(nil),           // 28: pemba.node.v1.MarkResponse
-	(*HashRequest)(nil),            // 29: pemba.node.v1.HashRequest
-	(*HashResponse)(nil),           // 30: pemba.node.v1.HashResponse
-	(*ReadAuditRequest)(nil),       // 31: pemba.node.v1.ReadAuditRequest
-	(*ReadAuditResponse)(nil),      // 32: pemba.node.v1.ReadAuditResponse
+	(*OperateRequest)(nil),         // 16: pemba.node.v1.OperateRequest
+	(*OperateResponse)(nil),        // 17: pemba.node.v1.OperateResponse
+	(*DiskRequest)(nil),            // 18: pemba.node.v1.DiskRequest
+	(*DiskResponse)(nil),           // 19: pemba.node.v1.DiskResponse
+	(*ReportRollbackRequest)(nil),  // 20: pemba.node.v1.ReportRollbackRequest
+	(*ReportRollbackResponse)(nil), // 21: pemba.node.v1.ReportRollbackResponse
+	(*StatusRequest)(nil),          // 22: pemba.node.v1.StatusRequest
+	(*StatusResponse)(nil),         // 23: pemba.node.v1.StatusResponse
+	(*Alarm)(nil),                  // 24: pemba.node.v1.Alarm
+	(*MarkRequest)(nil),            // 25: pemba.node.v1.MarkRequest
+	(*MarkResponse)(nil),           // 26: pemba.node.v1.MarkResponse
+	(*HashRequest)(nil),            // 27: pemba.node.v1.HashRequest
+	(*HashResponse)(nil),           // 28: pemba.node.v1.HashResponse
+	(*ReadAuditRequest)(nil),       // 29: pemba.node.v1.ReadAuditRequest
+	(*ReadAuditResponse)(nil),      // 30: pemba.node.v1.ReadAuditResponse
 }
 var file_pemba_node_v1_node_service_proto_depIdxs = []int32{
 	3,  // 0: pemba.node.v1.ProposeResponse.results:type_name -> pemba.node.v1.Result
@@ -2457,37 +2368,35 @@ var file_pemba_node_v1_node_service_proto_depIdxs = []int32{
 	4,  // 3: pemba.node.v1.ReadIndexRequest.caller:type_name -> pemba.node.v1.TermReport
 	12, // 4: pemba.node.v1.PromiseRequest.founders:type_name -> pemba.node.v1.Founder
 	4,  // 5: pemba.node.v1.DiskResponse.member:type_name -> pemba.node.v1.TermReport
-	26, // 6: pemba.node.v1.StatusResponse.alarms:type_name -> pemba.node.v1.Alarm
+	24, // 6: pemba.node.v1.StatusResponse.alarms:type_name -> pemba.node.v1.Alarm
 	1,  // 7: pemba.node.v1.NodeService.Propose:input_type -> pemba.node.v1.ProposeRequest
 	7,  // 8: pemba.node.v1.NodeService.ReadIndex:input_type -> pemba.node.v1.ReadIndexRequest
 	5,  // 9: pemba.node.v1.NodeService.Term:input_type -> pemba.node.v1.TermRequest
 	9,  // 10: pemba.node.v1.NodeService.Discover:input_type -> pemba.node.v1.DiscoverRequest
 	11, // 11: pemba.node.v1.NodeService.Promise:input_type -> pemba.node.v1.PromiseRequest
 	14, // 12: pemba.node.v1.NodeService.Join:input_type -> pemba.node.v1.JoinRequest
-	16, // 13: pemba.node.v1.NodeService.Invite:input_type -> pemba.node.v1.InviteRequest
-	18, // 14: pemba.node.v1.NodeService.Operate:input_type -> pemba.node.v1.OperateRequest
-	24, // 15: pemba.node.v1.NodeService.Status:input_type -> pemba.node.v1.StatusRequest
-	20, // 16: pemba.node.v1.NodeService.Disk:input_type -> pemba.node.v1.DiskRequest
-	22, // 17: pemba.node.v1.NodeService.ReportRollback:input_type -> pemba.node.v1.ReportRollbackRequest
-	27, // 18: pemba.node.v1.NodeService.Mark:input_type -> pemba.node.v1.MarkRequest
-	29, // 19: pemba.node.v1.NodeService.Hash:input_type -> pemba.node.v1.HashRequest
-	31, // 20: pemba.node.v1.NodeService.ReadAudit:input_type -> pemba.node.v1.ReadAuditRequest
-	2,  // 21: pemba.node.v1.NodeService.Propose:output_type -> pemba.node.v1.ProposeResponse
-	8,  // 22: pemba.node.v1.NodeService.ReadIndex:output_type -> pemba.node.v1.ReadIndexResponse
-	6,  // 23: pemba.node.v1.NodeService.Term:output_type -> pemba.node.v1.TermResponse
-	10, // 24: pemba.node.v1.NodeService.Discover:output_type -> pemba.node.v1.DiscoverResponse
-	13, // 25: pemba.node.v1.NodeService.Promise:output_type -> pemba.node.v1.PromiseResponse
-	15, // 26: pemba.node.v1.NodeService.Join:output_type -> pemba.node.v1.JoinResponse
-	17, // 27: pemba.node.v1.NodeService.Invite:output_type -> pemba.node.v1.InviteResponse
-	19, // 28: pemba.node.v1.NodeService.Operate:output_type -> pemba.node.v1.OperateResponse
-	25, // 29: pemba.node.v1.NodeService.Status:output_type -> pemba.node.v1.StatusResponse
-	21, // 30: pemba.node.v1.NodeService.Disk:output_type -> pemba.node.v1.DiskResponse
-	23, // 31: pemba.node.v1.NodeService.ReportRollback:output_type -> pemba.node.v1.ReportRollbackResponse
-	28, // 32: pemba.node.v1.NodeService.Mark:output_type -> pemba.node.v1.MarkResponse
-	30, // 33: pemba.node.v1.NodeService.Hash:output_type -> pemba.node.v1.HashResponse
-	32, // 34: pemba.node.v1.NodeService.ReadAudit:output_type -> pemba.node.v1.ReadAuditResponse
-	21, // [21:35] is the sub-list for method output_type
-	7,  // [7:21] is the sub-list for method input_type
+	16, // 13: pemba.node.v1.NodeService.Operate:input_type -> pemba.node.v1.OperateRequest
+	22, // 14: pemba.node.v1.NodeService.Status:input_type -> pemba.node.v1.StatusRequest
+	18, // 15: pemba.node.v1.NodeService.Disk:input_type -> pemba.node.v1.DiskRequest
+	20, // 16: pemba.node.v1.NodeService.ReportRollback:input_type -> pemba.node.v1.ReportRollbackRequest
+	25, // 17: pemba.node.v1.NodeService.Mark:input_type -> pemba.node.v1.MarkRequest
+	27, // 18: pemba.node.v1.NodeService.Hash:input_type -> pemba.node.v1.HashRequest
+	29, // 19: pemba.node.v1.NodeService.ReadAudit:input_type -> pemba.node.v1.ReadAuditRequest
+	2,  // 20: pemba.node.v1.NodeService.Propose:output_type -> pemba.node.v1.ProposeResponse
+	8,  // 21: pemba.node.v1.NodeService.ReadIndex:output_type -> pemba.node.v1.ReadIndexResponse
+	6,  // 22: pemba.node.v1.NodeService.Term:output_type -> pemba.node.v1.TermResponse
+	10, // 23: pemba.node.v1.NodeService.Discover:output_type -> pemba.node.v1.DiscoverResponse
+	13, // 24: pemba.node.v1.NodeService.Promise:output_type -> pemba.node.v1.PromiseResponse
+	15, // 25: pemba.node.v1.NodeService.Join:output_type -> pemba.node.v1.JoinResponse
+	17, // 26: pemba.node.v1.NodeService.Operate:output_type -> pemba.node.v1.OperateResponse
+	23, // 27: pemba.node.v1.NodeService.Status:output_type -> pemba.node.v1.StatusResponse
+	19, // 28: pemba.node.v1.NodeService.Disk:output_type -> pemba.node.v1.DiskResponse
+	21, // 29: pemba.node.v1.NodeService.ReportRollback:output_type -> pemba.node.v1.ReportRollbackResponse
+	26, // 30: pemba.node.v1.NodeService.Mark:output_type -> pemba.node.v1.MarkResponse
+	28, // 31: pemba.node.v1.NodeService.Hash:output_type -> pemba.node.v1.HashResponse
+	30, // 32: pemba.node.v1.NodeService.ReadAudit:output_type -> pemba.node.v1.ReadAuditResponse
+	20, // [20:33] is the sub-list for method output_type
+	7,  // [7:20] is the sub-list for method input_type
 	7,  // [7:7] is the sub-list for extension type_name
 	7,  // [7:7] is the sub-list for extension extendee
 	0,  // [0:7] is the sub-list for field type_name
@@ -2504,7 +2413,7 @@ func file_pemba_node_v1_node_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_node_v1_node_service_proto_rawDesc), len(file_pemba_node_v1_node_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   33,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -25,7 +25,6 @@ const (
 	NodeService_Discover_FullMethodName       = "/pemba.node.v1.NodeService/Discover"
 	NodeService_Promise_FullMethodName        = "/pemba.node.v1.NodeService/Promise"
 	NodeService_Join_FullMethodName           = "/pemba.node.v1.NodeService/Join"
-	NodeService_Invite_FullMethodName         = "/pemba.node.v1.NodeService/Invite"
 	NodeService_Operate_FullMethodName        = "/pemba.node.v1.NodeService/Operate"
 	NodeService_Status_FullMethodName         = "/pemba.node.v1.NodeService/Status"
 	NodeService_Disk_FullMethodName           = "/pemba.node.v1.NodeService/Disk"
@@ -44,8 +43,8 @@ const (
 // Failure as their detail. After an error without one, the outcome of the call is unknown.
 //
 // The metadata pemba-node-bin of a request names the node that the request is for, and that of a
-// response names the node that has received it. Unless they match, only Discover, Promise and
-// Invite are answered.
+// response names the node that has received it. Unless they match, only Discover and Promise
+// are answered.
 type NodeServiceClient interface {
 	// Propose takes groups of commands, and answers them in the order in which they arrive.
 	Propose(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ProposeRequest, ProposeResponse], error)
@@ -61,8 +60,6 @@ type NodeServiceClient interface {
 	Promise(ctx context.Context, in *PromiseRequest, opts ...grpc.CallOption) (*PromiseResponse, error)
 	// Join asks the leader to make the sender a member, or to update its record of the sender.
 	Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinResponse, error)
-	// Invite makes a fresh node join the sender's cluster.
-	Invite(ctx context.Context, in *InviteRequest, opts ...grpc.CallOption) (*InviteResponse, error)
 	// Operate asks the leader to carry out an operator's change of the members.
 	Operate(ctx context.Context, in *OperateRequest, opts ...grpc.CallOption) (*OperateResponse, error)
 	// Status returns the state of the node.
@@ -150,16 +147,6 @@ func (c *nodeServiceClient) Join(ctx context.Context, in *JoinRequest, opts ...g
 	return out, nil
 }
 
-func (c *nodeServiceClient) Invite(ctx context.Context, in *InviteRequest, opts ...grpc.CallOption) (*InviteResponse, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(InviteResponse)
-	err := c.cc.Invoke(ctx, NodeService_Invite_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
 func (c *nodeServiceClient) Operate(ctx context.Context, in *OperateRequest, opts ...grpc.CallOption) (*OperateResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(OperateResponse)
@@ -239,8 +226,8 @@ func (c *nodeServiceClient) ReadAudit(ctx context.Context, in *ReadAuditRequest,
 // Failure as their detail. After an error without one, the outcome of the call is unknown.
 //
 // The metadata pemba-node-bin of a request names the node that the request is for, and that of a
-// response names the node that has received it. Unless they match, only Discover, Promise and
-// Invite are answered.
+// response names the node that has received it. Unless they match, only Discover and Promise
+// are answered.
 type NodeServiceServer interface {
 	// Propose takes groups of commands, and answers them in the order in which they arrive.
 	Propose(grpc.BidiStreamingServer[ProposeRequest, ProposeResponse]) error
@@ -256,8 +243,6 @@ type NodeServiceServer interface {
 	Promise(context.Context, *PromiseRequest) (*PromiseResponse, error)
 	// Join asks the leader to make the sender a member, or to update its record of the sender.
 	Join(context.Context, *JoinRequest) (*JoinResponse, error)
-	// Invite makes a fresh node join the sender's cluster.
-	Invite(context.Context, *InviteRequest) (*InviteResponse, error)
 	// Operate asks the leader to carry out an operator's change of the members.
 	Operate(context.Context, *OperateRequest) (*OperateResponse, error)
 	// Status returns the state of the node.
@@ -299,9 +284,6 @@ func (UnimplementedNodeServiceServer) Promise(context.Context, *PromiseRequest) 
 }
 func (UnimplementedNodeServiceServer) Join(context.Context, *JoinRequest) (*JoinResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Join not implemented")
-}
-func (UnimplementedNodeServiceServer) Invite(context.Context, *InviteRequest) (*InviteResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method Invite not implemented")
 }
 func (UnimplementedNodeServiceServer) Operate(context.Context, *OperateRequest) (*OperateResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Operate not implemented")
@@ -438,24 +420,6 @@ func _NodeService_Join_Handler(srv interface{}, ctx context.Context, dec func(in
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(NodeServiceServer).Join(ctx, req.(*JoinRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
-func _NodeService_Invite_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(InviteRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(NodeServiceServer).Invite(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: NodeService_Invite_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(NodeServiceServer).Invite(ctx, req.(*InviteRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -612,10 +576,6 @@ var NodeService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Join",
 			Handler:    _NodeService_Join_Handler,
-		},
-		{
-			MethodName: "Invite",
-			Handler:    _NodeService_Invite_Handler,
 		},
 		{
 			MethodName: "Operate",
