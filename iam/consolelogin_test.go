@@ -73,7 +73,7 @@ func TestRedeem_StartsShortLoginsThatEvictOnlyEachOther(t *testing.T) {
 
 func TestRedeem_SendsTheSecretOnlyToItsIssuerAndClient(t *testing.T) {
 	w := newStaff(t, Federation{CreateUsers: true}, "")
-	other, secret, none := oidctest.NewProvider(t), "open-sesame", ""
+	other, secret, none := oidctest.New(t), "open-sesame", ""
 	for i, c := range []struct {
 		issuer *oidctest.Provider
 		client string

@@ -31,7 +31,7 @@ func newTimedStaff(t *testing.T) *timedStaff {
 		return w.mono
 	}})
 	s.found()
-	w.staff = &staff{s, s.newFederation(Federation{CreateUsers: true}), oidctest.NewProvider(t)}
+	w.staff = &staff{s, s.newFederation(Federation{CreateUsers: true}), oidctest.New(t)}
 	s.done(s.SetProvider(t.Context(), s.owner, w.ID, w.provider("")))
 	return w
 }

@@ -23,7 +23,7 @@ type staff struct {
 func newStaff(t testing.TB, f Federation, nameClaim string) *staff {
 	t.Helper()
 	s := newTestIAM(t)
-	w := &staff{s, s.newFederation(f), oidctest.NewProvider(t)}
+	w := &staff{s, s.newFederation(f), oidctest.New(t)}
 	s.done(s.SetProvider(t.Context(), s.owner, w.ID, w.provider(nameClaim)))
 	return w
 }
@@ -122,7 +122,7 @@ func TestExchange_RefusesImpostors(t *testing.T) {
 	gone, off := w.newFederatedUser(w.Federation, "gone"), w.newFederatedUser(w.Federation, "off")
 	w.done(w.DeleteFederationUsers(t.Context(), w.owner, w.ID, []string{gone.ID}))
 	w.done(w.SuspendFederationUsers(t.Context(), w.owner, w.ID, []string{off.ID}, ""))
-	now, stranger := w.clock.Load()/1e9, oidctest.NewProvider(t)
+	now, stranger := w.clock.Load()/1e9, oidctest.New(t)
 	none := "eyJhbGciOiJub25lIn0." + strings.Split(w.idToken(nil), ".")[1] + "."
 	for what, c := range map[string]struct {
 		token  string

@@ -32,7 +32,7 @@ func newTwoCompanies(t *testing.T) *twoCompanies {
 	t.Helper()
 	s := newEmptyIAM(t)
 	s.found()
-	w := &twoCompanies{staff: &staff{testIAM: s, issuer: oidctest.NewProvider(t)}}
+	w := &twoCompanies{staff: &staff{testIAM: s, issuer: oidctest.New(t)}}
 	// An empty federation makes signIn use user accounts.
 	w.Federation = &Federation{}
 	s.done(s.SetProvider(t.Context(), s.owner, "", w.provider("")))

@@ -15,7 +15,7 @@ import (
 // account that is linked to one of its workloads.
 type workloads struct {
 	*testIAM
-	issuer     *oidctest.Issuer
+	issuer     *oidctest.Provider
 	federation *WorkloadFederation
 	account    Subject
 	credential *FederatedCredential
@@ -30,7 +30,7 @@ func newWorkloads(t *testing.T) *workloads {
 	t.Helper()
 	s := newTestIAM(t)
 	now := func() time.Time { return time.Unix(0, s.clock.Load()) }
-	s.Service = s.open(Config{Master: s.config.Master, Issuers: oidc.New(oidc.Config{AllowHosts: []string{"127.0.0.1"}, Now: now})})
+	s.Service = s.open(Config{Master: s.config.Master, Issuers: oidc.New(oidc.Config{AllowHosts: []string{"localhost"}, Now: now})})
 	w := &workloads{testIAM: s, issuer: oidctest.New(t)}
 	w.federation = w.federate("github", w.folder(), w.issuer)
 	w.account = w.newAccount("deployer", w.folder())
@@ -38,7 +38,7 @@ func newWorkloads(t *testing.T) *workloads {
 	return w
 }
 
-func (w *workloads) federate(name string, in Resource, i *oidctest.Issuer) *WorkloadFederation {
+func (w *workloads) federate(name string, in Resource, i *oidctest.Provider) *WorkloadFederation {
 	w.t.Helper()
 	return w.done(w.CreateWorkloadFederation(w.t.Context(), w.owner, WorkloadFederation{
 		FolderID: in.ID, About: About{Name: name}, Issuer: i.URL, KeySetURL: i.KeySetURL(), Audiences: []string{audience, "second"},

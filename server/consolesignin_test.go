@@ -14,7 +14,7 @@ import (
 )
 
 func TestConsoleSignIn_ReturnsOnlyTokensOfThisSignIn(t *testing.T) {
-	provider := oidctest.NewProvider(t)
+	provider := oidctest.New(t)
 	config := OIDCConfig{Issuer: provider.URL, Audience: "pemba", ClientSecretFile: writeFile(t, "open-sesame\n"), NameClaim: "email"}
 	node := open(t, Config{OIDC: config, KeysFile: writeFile(t, "oidc:sub=u1 may=check")})
 	c := dial(t, node)

@@ -33,7 +33,7 @@ import (
 // Two nodes differ only in tenants that a caller may not use. Every method and HTTP route must give that caller
 // the same answers, errors and pages on both. Package api/iam does the same for the methods of organizations.
 func TestConformance_NoAnswerDependsOnAnotherTenant(t *testing.T) {
-	issuer := oidctest.NewProvider(t).URL
+	issuer := oidctest.New(t).URL
 	alone, crowded := observeWorld(t, issuer, false), observeWorld(t, issuer, true)
 	answered := 0
 	for call, want := range alone {

@@ -33,7 +33,7 @@ type tokenSite struct {
 
 func openTokens(t *testing.T) *tokenSite {
 	t.Helper()
-	w := &tokenSite{site: open(t), issuer: oidctest.NewProvider(t)}
+	w := &tokenSite{site: open(t), issuer: oidctest.New(t)}
 	w.federation = w.site.federation(t, "staff").GetId()
 	harness.Must(w.federations().AddUserAccounts(w.ctx, &samlv1.AddFederatedUserAccountsRequest{FederationId: w.federation, NameIds: []string{"ann"}}))
 	w.provide(t, w.issuer.URL)
@@ -135,7 +135,7 @@ func TestToken_AcceptsTheTypeJWT(t *testing.T) {
 
 func TestToken_RefusesBadInput(t *testing.T) {
 	w := openTokens(t)
-	stranger := oidctest.NewProvider(t)
+	stranger := oidctest.New(t)
 	exp := time.Now().Add(time.Hour).Unix()
 	for what, c := range map[string]struct {
 		// description is a substring of the expected error description.

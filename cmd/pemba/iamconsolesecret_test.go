@@ -16,7 +16,7 @@ import (
 )
 
 func TestIAM_ConsoleClientSecret(t *testing.T) {
-	issuer := oidctest.NewProvider(t)
+	issuer := oidctest.New(t)
 	issuer.SignIn(map[string]any{"sub": "ann", "exp": time.Now().Add(time.Hour).Unix()})
 	s, dir := startIAM(t, "--iam-allow-issuer", "localhost")
 	owner := filepath.Join(dir, "owner.json")

@@ -13,7 +13,7 @@ import (
 )
 
 func TestIAMApply_GroupMapping(t *testing.T) {
-	issuer := oidctest.NewProvider(t)
+	issuer := oidctest.New(t)
 	s, dir := startIAM(t, "--iam-allow-issuer", "localhost")
 	owner, file := filepath.Join(dir, "owner.json"), filepath.Join(dir, "iam.yaml")
 	organization := strings.Fields(iamOutput(t, s, "init", "--out", owner, "--key", s.key))[1]

@@ -34,7 +34,7 @@ func TestRedeem_SendsCodesOnlyWhereItMay(t *testing.T) {
 				fmt.Fprintf(w, `{"issuer":%q,"authorization_endpoint":%[1]q,"jwks_uri":%q,%s}`, self, keys.KeySetURL(), strings.ReplaceAll(c.config, "SELF", self))
 			}
 		}))
-		v := New(Config{AllowHosts: []string{issuer.Listener.Addr().String(), keys.Listener.Addr().String()}})
+		v := New(Config{AllowHosts: []string{issuer.Listener.Addr().String(), "localhost"}})
 		_, _, err := v.Redeem(t.Context(), issuer.URL, Client{ID: "web", Secret: "open-sesame"}, Code{Value: "code"})
 		if text := fmt.Sprint(err); !strings.Contains(text, c.want) || strings.Contains(text, "open-sesame") || reached.Load() {
 			t.Errorf("%s: %v, want %q", c.config, err, c.want)

@@ -11,7 +11,7 @@ import (
 )
 
 func TestAllowHosts_WithAPort(t *testing.T) {
-	p := oidctest.NewProvider(t)
+	p := oidctest.New(t)
 	u, _ := url.Parse(p.URL)
 	token := p.Token(map[string]any{"aud": "pemba", "sub": "ann", "exp": time.Now().Add(time.Hour).Unix()})
 	for host, allowed := range map[string]bool{u.Host: true, "localhost": true, "localhost:1": false} {

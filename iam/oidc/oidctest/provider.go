@@ -1,3 +1,6 @@
+// Package oidctest runs an OpenID Connect issuer inside a test.
+//
+// This package is not part of the supported API and may change in any version.
 package oidctest
 
 import (
@@ -45,14 +48,14 @@ type Provider struct {
 	polls int
 }
 
-// NewProvider starts a provider that ends with the test.
-func NewProvider(t testing.TB) *Provider {
+// New starts a provider that ends with the test.
+func New(t testing.TB) *Provider {
 	t.Helper()
 	p := &Provider{t: t, grants: map[string]url.Values{}, info: map[string]map[string]any{}}
 	p.Rotate()
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /.well-known/openid-configuration", func(w http.ResponseWriter, _ *http.Request) {
-		p.reply(w, http.StatusOK, map[string]any{"issuer": p.URL, "jwks_uri": p.URL + "/keys", "authorization_endpoint": p.URL + "/authorize",
+		p.reply(w, http.StatusOK, map[string]any{"issuer": p.URL, "jwks_uri": p.KeySetURL(), "authorization_endpoint": p.URL + "/authorize",
 			"token_endpoint": p.URL + "/token", "device_authorization_endpoint": p.URL + "/device", "userinfo_endpoint": p.URL + "/userinfo"})
 	})
 	mux.HandleFunc("GET /keys", p.serveKeys)
@@ -77,6 +80,9 @@ func (p *Provider) reply(w http.ResponseWriter, status int, body any) {
 		p.t.Log(err) // the client is gone
 	}
 }
+
+// KeySetURL returns the URL of the provider's keys.
+func (p *Provider) KeySetURL() string { return p.URL + "/keys" }
 
 // Rotate replaces the key that signs ID tokens.
 func (p *Provider) Rotate() {
