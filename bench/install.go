@@ -8,10 +8,9 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
-	"github.com/pemba-authz/pemba/tuple"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 )
 
 // Installed describes the import of a population.
@@ -88,7 +87,7 @@ func (p *Population) sendAll(stream importStream, tenant string) error {
 	sent := 0
 	batch := make([]*pb.Tuple, 0, importBatch)
 	for t := range p.Tuples() {
-		batch = append(batch, tupleMessage(t))
+		batch = append(batch, tuplepb.Tuple(t))
 		sent++
 		if len(batch) < importBatch && sent < p.Size() {
 			continue
@@ -117,15 +116,4 @@ func awaitImport(stream importStream) error {
 		}
 		complete = answer.GetComplete()
 	}
-}
-
-func tupleMessage(t tuple.Tuple) *pb.Tuple {
-	m := &pb.Tuple{Object: &pb.Object{Type: t.Object.Type, Id: t.Object.ID}, Relation: t.Relation, Subject: subjectMessage(t.Subject)}
-	if t.Caveat != "" {
-		m.Caveat = &pb.Caveat{Name: t.Caveat, ContextJson: t.Context}
-	}
-	if t.Expires != 0 {
-		m.Expires = timestamppb.New(tuple.ExpiryTime(t.Expires))
-	}
-	return m
 }

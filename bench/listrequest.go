@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 )
 
 // listRequest turns a question into a ListObjects or ListSubjects call and reads the whole list.
@@ -48,7 +49,7 @@ func (r *listRequest) read(ctx context.Context) error {
 	q := &r.question
 	if r.op == ListObjects {
 		stream, err := r.client.ListObjects(ctx, &pb.ListObjectsRequest{
-			Tenant: r.load.Tenant, Type: q.Object.Type, Permission: q.Permission, Subject: subjectMessage(q.Subject),
+			Tenant: r.load.Tenant, Type: q.Object.Type, Permission: q.Permission, Subject: tuplepb.Subject(q.Subject),
 			ContextJson: q.context(), ContextualTuples: q.contextualTuples(), Consistency: r.load.Consistency,
 		})
 		if err != nil {

@@ -2,6 +2,7 @@ package bench
 
 import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -27,7 +28,7 @@ func (q *Question) Request(tenant string) *pb.CheckRequest {
 		Tenant:           tenant,
 		Object:           &pb.Object{Type: q.Object.Type, Id: q.Object.ID},
 		Permission:       q.Permission,
-		Subject:          subjectMessage(q.Subject),
+		Subject:          tuplepb.Subject(q.Subject),
 		ContextJson:      q.context(),
 		ContextualTuples: q.contextualTuples(),
 	}
@@ -38,7 +39,7 @@ func (q *Question) item() *pb.BatchCheckItem {
 	return &pb.BatchCheckItem{
 		Object:      &pb.Object{Type: q.Object.Type, Id: q.Object.ID},
 		Permission:  q.Permission,
-		Subject:     subjectMessage(q.Subject),
+		Subject:     tuplepb.Subject(q.Subject),
 		ContextJson: q.context(),
 	}
 }
@@ -52,10 +53,6 @@ func (q *Question) fill(item *pb.BatchCheckItem) {
 	item.Subject.Id = q.Subject.ID
 	item.Subject.Relation = q.Subject.Relation
 	item.ContextJson = q.context()
-}
-
-func subjectMessage(s tuple.Subject) *pb.Subject {
-	return &pb.Subject{Type: s.Type, Id: s.ID, Relation: s.Relation}
 }
 
 // kinds lists the types that the iam workload asks about, each with the permissions to check.

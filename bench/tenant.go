@@ -14,6 +14,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -97,7 +98,7 @@ func (t Tenant) RequireWritable(ctx context.Context) error {
 	var otherData error
 	err = receiveWhile(stream, func(m *pb.ExportResponse) bool {
 		for _, stored := range m.GetTuples() {
-			key := keyOf(stored)
+			key := tuplepb.From(stored).Key()
 			_, isGenerated := slices.BinarySearch(generated, maphash.Comparable(seed, key))
 			if !isGenerated && !t.isScratch(key) {
 				otherData = fmt.Errorf("%w, such as %s", ErrOtherData, key)
@@ -116,15 +117,6 @@ func (t Tenant) RequireWritable(ctx context.Context) error {
 func (t Tenant) isScratch(k tuple.Key) bool {
 	hasPrefixes := strings.HasPrefix(k.Object.ID, scratchPrefix) && strings.HasPrefix(k.Subject.ID, scratchPrefix)
 	return hasPrefixes && k == t.Population.Scratch(k.Object.ID, k.Subject.ID).Key()
-}
-
-func keyOf(m *pb.Tuple) tuple.Key {
-	object, subject := m.GetObject(), m.GetSubject()
-	return tuple.Key{
-		Object:   tuple.Object{Type: object.GetType(), ID: object.GetId()},
-		Relation: m.GetRelation(),
-		Subject:  tuple.Subject{Type: subject.GetType(), ID: subject.GetId(), Relation: subject.GetRelation()},
-	}
 }
 
 // claim writes the schema to a tenant that has none, and creates the tenant first if necessary.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pemba-authz/pemba/audit/decisionlog"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -93,7 +94,7 @@ func (q *Question) context() string {
 func (q *Question) contextualTuples() (all []*pb.Tuple) {
 	if q.detail != nil {
 		for _, t := range q.detail.contextual {
-			all = append(all, tupleMessage(t))
+			all = append(all, tuplepb.Tuple(t))
 		}
 	}
 	return all

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -67,7 +68,7 @@ func (r *writeRequest) write(op pb.Update_Operation, n int) *pb.WriteRequest {
 	for i := range m.Updates {
 		number := strconv.Itoa(n*r.batch + i)
 		user := strconv.Itoa((n*r.batch + i) % 100)
-		m.Updates[i] = &pb.Update{Operation: op, Tuple: tupleMessage(r.scratch(r.prefix+"-i"+number, r.prefix+"-u"+user))}
+		m.Updates[i] = &pb.Update{Operation: op, Tuple: tuplepb.Tuple(r.scratch(r.prefix+"-i"+number, r.prefix+"-u"+user))}
 	}
 	return m
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -68,8 +69,8 @@ func (c *Client) ListCandidates(ctx context.Context, r CandidatesRequest) (found
 	// Clamp the limit to the range of its field.
 	limit := cmp.Or(min(max(r.Limit, 0), math.MaxInt32), defaultMaxCandidates)
 	request := &pb.ListObjectsRequest{
-		Tenant: c.tenant(r.Tenant), Type: r.Type, Permission: r.Permission, Subject: subjectMessage(r.Subject), Through: r.Through,
-		ContextJson: contextJSON, ContextualTuples: tupleMessages(r.Contextual), ContextualOnly: r.ContextualOnly, Limit: uint32(limit),
+		Tenant: c.tenant(r.Tenant), Type: r.Type, Permission: r.Permission, Subject: tuplepb.Subject(r.Subject), Through: r.Through,
+		ContextJson: contextJSON, ContextualTuples: tuplepb.Tuples(r.Contextual), ContextualOnly: r.ContextualOnly, Limit: uint32(limit),
 	}
 	stream := &failover.Stream[pb.ListObjectsResponse]{IdleTimeout: c.config.Timeout}
 	stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[pb.ListObjectsResponse], error) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -63,7 +64,7 @@ func (c *Client) ReadChanges(ctx context.Context, r ReadChangesRequest) iter.Seq
 		}
 		stream.Handle = func(m *pb.ReadChangesResponse) error {
 			for _, d := range m.GetChanges() {
-				part.Differences = append(part.Differences, Difference{Old: tupleFrom(d.GetOld()), New: tupleFrom(d.GetNew())})
+				part.Differences = append(part.Differences, Difference{Old: tuplepb.From(d.GetOld()), New: tuplepb.From(d.GetNew())})
 			}
 			part.SchemaChanged = part.SchemaChanged || m.GetSchemaChanged()
 			part.Token = m.GetToken()

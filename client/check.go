@@ -5,6 +5,7 @@ import (
 	"time"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -61,7 +62,7 @@ func (c *Client) checkMessage(r *CheckRequest, consistency Consistency) (*pb.Che
 	m.request.Object = &m.object
 	m.request.Permission = r.Permission
 	m.request.Subject = &m.subject
-	m.request.ContextualTuples = tupleMessages(r.Contextual)
+	m.request.ContextualTuples = tuplepb.Tuples(r.Contextual)
 	m.request.ContextualOnly = r.ContextualOnly
 	m.request.Consistency = consistency.message()
 	var err error
@@ -206,7 +207,7 @@ func (c *Client) BatchCheck(ctx context.Context, r BatchRequest) (BatchAnswer, e
 
 func (c *Client) batchMessage(r *BatchRequest, consistency Consistency) (*pb.BatchCheckRequest, error) {
 	m := &pb.BatchCheckRequest{
-		Tenant: c.tenant(r.Tenant), ContextualTuples: tupleMessages(r.Contextual), Consistency: consistency.message(),
+		Tenant: c.tenant(r.Tenant), ContextualTuples: tuplepb.Tuples(r.Contextual), Consistency: consistency.message(),
 		Items: make([]*pb.BatchCheckItem, len(r.Questions)), ContextualOnly: r.ContextualOnly,
 	}
 	for i, q := range r.Questions {
@@ -215,7 +216,7 @@ func (c *Client) batchMessage(r *BatchRequest, consistency Consistency) (*pb.Bat
 			return nil, err
 		}
 		m.Items[i] = &pb.BatchCheckItem{
-			Object: objectMessage(q.Object), Permission: q.Permission, Subject: subjectMessage(q.Subject), ContextJson: contextJSON,
+			Object: tuplepb.Object(q.Object), Permission: q.Permission, Subject: tuplepb.Subject(q.Subject), ContextJson: contextJSON,
 		}
 	}
 	return m, nil

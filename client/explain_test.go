@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 )
 
 func TestExplain_ReturnsReasonAndTree(t *testing.T) {
@@ -24,7 +25,7 @@ func TestExplain_ReturnsReasonAndTree(t *testing.T) {
 	if !ann.Allowed() || ann.Err != nil || ann.Why.GetOutcome() != pb.ExplainStep_OUTCOME_ALLOWED || !strings.HasPrefix(ann.Text, ann.Reason.GetText()) {
 		t.Errorf("got %+v", ann)
 	}
-	if got := ann.Reason.GetAccess()[0].GetGrantedBy()[0].GetTuples()[0].GetTuple(); tupleFrom(got) != parse(t, "doc:a#viewer@user:ann") {
+	if got := ann.Reason.GetAccess()[0].GetGrantedBy()[0].GetTuples()[0].GetTuple(); tuplepb.From(got) != parse(t, "doc:a#viewer@user:ann") {
 		t.Errorf("the path is %v", got)
 	}
 	if eve := explain("doc:a#view@user:eve", nil); eve.Decision != Denied || len(eve.Reason.GetAccess()) != 0 {
@@ -40,7 +41,7 @@ func TestExplain_ReturnsReasonAndTree(t *testing.T) {
 	if err != nil || len(with.Remedies) != 1 || with.IsTruncated {
 		t.Fatalf("got %+v, %v", with.Remedies, err)
 	}
-	if m := with.Remedies[0]; len(m.GetAdd()) != 0 || tupleFrom(m.GetDelete()[0]) != parse(t, "doc:a#viewer@user:ann") {
+	if m := with.Remedies[0]; len(m.GetAdd()) != 0 || tuplepb.From(m.GetDelete()[0]) != parse(t, "doc:a#viewer@user:ann") {
 		t.Errorf("the remedy is %v", m)
 	}
 	r = ExplainRequest{Check: ask(t, "doc:a#view@user:ann"), Audit: true}

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -47,7 +48,7 @@ func (c *Client) Export(ctx context.Context, r ExportRequest) iter.Seq2[ExportPa
 			part := ExportPart{Schema: m.GetSchema(), Tuples: make([]tuple.Tuple, len(m.GetTuples())), Token: m.GetToken()}
 			part.Constraints = constraintsFrom(m.GetConstraints())
 			for i, t := range m.GetTuples() {
-				part.Tuples[i] = tupleFrom(t)
+				part.Tuples[i] = tuplepb.From(t)
 			}
 			return []ExportPart{part}, Page{Token: m.GetToken(), Cursor: m.GetCursor()}
 		},

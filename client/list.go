@@ -9,6 +9,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -96,8 +97,8 @@ func (c *Client) ListObjects(ctx context.Context, r ListObjectsRequest) iter.Seq
 		tenant: r.Tenant, consistency: r.Consistency, cursor: r.Cursor, limit: r.Limit, page: r.Page,
 		open: func(ctx context.Context, conn *grpc.ClientConn, position listPosition) (grpc.ServerStreamingClient[pb.ListObjectsResponse], error) {
 			return pb.NewPermissionServiceClient(conn).ListObjects(ctx, &pb.ListObjectsRequest{
-				Tenant: c.tenant(r.Tenant), Type: r.Type, Permission: r.Permission, Subject: subjectMessage(r.Subject),
-				ContextJson: contextJSON, ContextualTuples: tupleMessages(r.Contextual), ContextualOnly: r.ContextualOnly, IdPrefix: r.IDPrefix,
+				Tenant: c.tenant(r.Tenant), Type: r.Type, Permission: r.Permission, Subject: tuplepb.Subject(r.Subject),
+				ContextJson: contextJSON, ContextualTuples: tuplepb.Tuples(r.Contextual), ContextualOnly: r.ContextualOnly, IdPrefix: r.IDPrefix,
 				Consistency: position.consistency.message(), Limit: position.limit, Cursor: position.cursor,
 			})
 		},
@@ -123,9 +124,9 @@ func (c *Client) ListSubjects(ctx context.Context, r ListSubjectsRequest) iter.S
 		tenant: r.Tenant, consistency: r.Consistency, cursor: r.Cursor, limit: r.Limit, page: r.Page,
 		open: func(ctx context.Context, conn *grpc.ClientConn, position listPosition) (grpc.ServerStreamingClient[pb.ListSubjectsResponse], error) {
 			return pb.NewPermissionServiceClient(conn).ListSubjects(ctx, &pb.ListSubjectsRequest{
-				Tenant: c.tenant(r.Tenant), Object: objectMessage(r.Object), Permission: r.Permission,
+				Tenant: c.tenant(r.Tenant), Object: tuplepb.Object(r.Object), Permission: r.Permission,
 				SubjectType: r.SubjectType, SubjectRelation: r.SubjectRelation, IdPrefix: r.IDPrefix,
-				ContextJson: contextJSON, ContextualTuples: tupleMessages(r.Contextual),
+				ContextJson: contextJSON, ContextualTuples: tuplepb.Tuples(r.Contextual),
 				Consistency: position.consistency.message(), Limit: position.limit, Cursor: position.cursor,
 			})
 		},
@@ -182,7 +183,7 @@ func (c *Client) ReadTuples(ctx context.Context, r ReadRequest) iter.Seq2[tuple.
 		read: func(m *pb.ReadResponse) ([]tuple.Tuple, Page) {
 			out := make([]tuple.Tuple, len(m.GetTuples()))
 			for i, t := range m.GetTuples() {
-				out[i] = tupleFrom(t)
+				out[i] = tuplepb.From(t)
 			}
 			return out, Page{Token: m.GetToken(), Cursor: m.GetCursor()}
 		},

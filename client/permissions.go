@@ -4,6 +4,7 @@ import (
 	"context"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -30,8 +31,8 @@ func (c *Client) ListPermissions(ctx context.Context, r ListPermissionsRequest) 
 	var out []Listed
 	err = c.withWriteToken(r.Tenant, r.Consistency, func(consistency Consistency) error {
 		reply, err := c.read(ctx, pb.PermissionService_ListPermissions_FullMethodName, &pb.ListPermissionsRequest{
-			Tenant: c.tenant(r.Tenant), Object: objectMessage(r.Object), Subject: subjectMessage(r.Subject),
-			ContextJson: contextJSON, ContextualTuples: tupleMessages(r.Contextual), ContextualOnly: r.ContextualOnly, Consistency: consistency.message(),
+			Tenant: c.tenant(r.Tenant), Object: tuplepb.Object(r.Object), Subject: tuplepb.Subject(r.Subject),
+			ContextJson: contextJSON, ContextualTuples: tuplepb.Tuples(r.Contextual), ContextualOnly: r.ContextualOnly, Consistency: consistency.message(),
 		}, new(pb.ListPermissionsResponse))
 		if err != nil {
 			return err

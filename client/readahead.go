@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -35,7 +36,7 @@ func startReadAhead(input iter.Seq2[[]tuple.Tuple, error], sequence uint64) *rea
 				return
 			}
 			sequence += uint64(len(tuples))
-			r.batches <- &pb.ImportBatch{Sequence: sequence, Tuples: tupleMessages(tuples)}
+			r.batches <- &pb.ImportBatch{Sequence: sequence, Tuples: tuplepb.Tuples(tuples)}
 		}
 	}()
 	return r

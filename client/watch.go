@@ -8,6 +8,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -100,7 +101,7 @@ func (c *Client) Watch(ctx context.Context, r WatchRequest) iter.Seq2[Revision, 
 func (r *Revision) add(m *pb.WatchResponse) {
 	for _, change := range m.GetChanges() {
 		r.Changes = append(r.Changes, Change{
-			Deleted: change.GetOperation() == pb.TupleChange_OPERATION_DELETED, Tuple: tupleFrom(change.GetTuple()),
+			Deleted: change.GetOperation() == pb.TupleChange_OPERATION_DELETED, Tuple: tuplepb.From(change.GetTuple()),
 		})
 	}
 	r.SchemaChanged = r.SchemaChanged || m.GetSchemaChanged()

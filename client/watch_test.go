@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/test/testserver"
 )
 
@@ -59,7 +60,7 @@ func TestWatch_ResumesWithoutGapWhenServersDie(t *testing.T) {
 
 func TestWatch_YieldsARevisionWhole(t *testing.T) {
 	change := func(id string) []*pb.TupleChange {
-		return []*pb.TupleChange{{Operation: pb.TupleChange_OPERATION_DELETED, Tuple: tupleMessage(parse(t, "doc:"+id+"#viewer@user:ann"))}}
+		return []*pb.TupleChange{{Operation: pb.TupleChange_OPERATION_DELETED, Tuple: tuplepb.Tuple(parse(t, "doc:"+id+"#viewer@user:ann"))}}
 	}
 	var asked []string
 	f := &fake{watch: func(r *pb.WatchRequest, s grpc.ServerStreamingServer[pb.WatchResponse]) error {
@@ -96,7 +97,7 @@ func TestWatch_YieldsARevisionWhole(t *testing.T) {
 // A server that has lost its leader ends its watches, and the client resumes on
 // another one. A key that is refused ends the watch for good.
 func TestWatch_LeavesAStaleServerAndEndsWithItsKey(t *testing.T) {
-	change := []*pb.TupleChange{{Tuple: tupleMessage(parse(t, "doc:a#viewer@user:ann"))}}
+	change := []*pb.TupleChange{{Tuple: tuplepb.Tuple(parse(t, "doc:a#viewer@user:ann"))}}
 	var asked []string
 	stale := &fake{watch: func(r *pb.WatchRequest, s grpc.ServerStreamingServer[pb.WatchResponse]) error {
 		asked = append(asked, "stale from "+r.GetFrom())

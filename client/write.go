@@ -9,6 +9,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -50,7 +51,7 @@ func TuplesAbsent(f tuple.Filter) Precondition {
 
 // RowUnchanged holds if no tuple with this object and relation has changed after the consistency token since.
 func RowUnchanged(o tuple.Object, relation, since string) Precondition {
-	row := &pb.Precondition_RowUnchanged{Object: objectMessage(o), Relation: relation, Since: since}
+	row := &pb.Precondition_RowUnchanged{Object: tuplepb.Object(o), Relation: relation, Since: since}
 	return Precondition{&pb.Precondition{Condition: &pb.Precondition_RowUnchanged_{RowUnchanged: row}}}
 }
 
@@ -178,7 +179,7 @@ var operations = map[Op]pb.Update_Operation{
 func updateMessages(updates []Update) []*pb.Update {
 	messages := make([]*pb.Update, len(updates))
 	for i, u := range updates {
-		messages[i] = &pb.Update{Operation: operations[u.Op], Tuple: tupleMessage(u.Tuple)}
+		messages[i] = &pb.Update{Operation: operations[u.Op], Tuple: tuplepb.Tuple(u.Tuple)}
 	}
 	return messages
 }

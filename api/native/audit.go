@@ -11,6 +11,7 @@ import (
 	"github.com/pemba-authz/pemba/api/guard"
 	"github.com/pemba-authz/pemba/audit"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -188,7 +189,7 @@ func protoTuples(texts []string) []*pembav1.Tuple {
 	var out []*pembav1.Tuple
 	for _, text := range texts {
 		t, _ := tuple.ParseTuple(text)
-		out = append(out, protoTuple(t))
+		out = append(out, tuplepb.Tuple(t))
 	}
 	return out
 }

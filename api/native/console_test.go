@@ -13,6 +13,7 @@ import (
 	"github.com/pemba-authz/pemba/api/guard"
 	"github.com/pemba-authz/pemba/authz"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/store/backup"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -23,7 +24,7 @@ func previewUpdate(t *testing.T, op pembav1.Update_Operation, text string) *pemb
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &pembav1.Update{Operation: op, Tuple: protoTuple(parsed)}
+	return &pembav1.Update{Operation: op, Tuple: tuplepb.Tuple(parsed)}
 }
 
 func TestPreviewWrite_ShowsTheEffectAndWritesNothing(t *testing.T) {

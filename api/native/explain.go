@@ -10,6 +10,7 @@ import (
 
 	"github.com/pemba-authz/pemba/authz"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 )
 
 const (
@@ -85,7 +86,7 @@ func protoTree(t *authz.Tree) *pembav1.ExpandNode {
 		n.Object = &pembav1.Object{Type: t.Object.Type, Id: t.Object.ID}
 	}
 	if t.Tuple != nil {
-		n.Tuple = protoTuple(*t.Tuple)
+		n.Tuple = tuplepb.Tuple(*t.Tuple)
 	}
 	for _, c := range t.Children {
 		n.Children = append(n.Children, protoTree(c))
@@ -144,7 +145,7 @@ func (s *permissionServer) Explain(ctx context.Context, r *pembav1.ExplainReques
 	if e.IsSufficient {
 		reply.Sufficient = &pembav1.SufficientTuples{}
 		for _, t := range e.Sufficient {
-			reply.Sufficient.Tuples = append(reply.Sufficient.Tuples, protoTuple(t))
+			reply.Sufficient.Tuples = append(reply.Sufficient.Tuples, tuplepb.Tuple(t))
 		}
 	}
 	// The extreme values mean that the period in which the decision holds is open at that end.
@@ -183,7 +184,7 @@ func protoStep(t *authz.Step) *pembav1.ExplainStep {
 		n.Object = &pembav1.Object{Type: t.Object.Type, Id: t.Object.ID}
 	}
 	if t.Tuple != nil {
-		n.Tuple = protoTuple(*t.Tuple)
+		n.Tuple = tuplepb.Tuple(*t.Tuple)
 	}
 	n.Caveat = protoCaveatUse(t.Caveat)
 	for _, c := range t.Children {
@@ -227,7 +228,7 @@ func protoPaths(e *authz.Explained, paths []authz.Path) []*pembav1.Reason_Path {
 	for i, p := range paths {
 		out[i] = &pembav1.Reason_Path{}
 		for _, s := range p {
-			t := &pembav1.Reason_PathTuple{Tuple: protoTuple(*s.Tuple), Expired: s.Expired, Contextual: s.Contextual, Caveat: protoCaveatUse(s.Caveat)}
+			t := &pembav1.Reason_PathTuple{Tuple: tuplepb.Tuple(*s.Tuple), Expired: s.Expired, Contextual: s.Contextual, Caveat: protoCaveatUse(s.Caveat)}
 			if r := e.Written[s.Tuple.Key()]; r != nil && !s.Contextual {
 				t.Written = &pembav1.Reason_Written{Time: timestamppb.New(r.Time), Caller: r.Caller, Revision: r.Revision, Reason: r.Reason}
 			}
@@ -245,9 +246,9 @@ func protoRemedy(m *authz.Remedy) *pembav1.Remedy {
 	}
 	for _, t := range m.Changes {
 		if authz.IsDeletion(t) {
-			p.Delete = append(p.Delete, protoTuple(t.Tuple))
+			p.Delete = append(p.Delete, tuplepb.Tuple(t.Tuple))
 		} else {
-			p.Add = append(p.Add, protoTuple(t.Tuple))
+			p.Add = append(p.Add, tuplepb.Tuple(t.Tuple))
 		}
 	}
 	return p

@@ -17,6 +17,7 @@ import (
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/cluster"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/test/testnode"
 	"github.com/pemba-authz/pemba/tuple"
@@ -210,7 +211,7 @@ func checkRequest(t testing.TB, question string) *pembav1.CheckRequest {
 
 func parse(t testing.TB, text string) *pembav1.Tuple {
 	t.Helper()
-	return protoTuple(harness.Tuple(t, text))
+	return tuplepb.Tuple(harness.Tuple(t, text))
 }
 
 func updates(t testing.TB, op pembav1.Update_Operation, tuples ...string) []*pembav1.Update {

@@ -8,6 +8,7 @@ import (
 	"github.com/pemba-authz/pemba/api/guard"
 	"github.com/pemba-authz/pemba/authz"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -101,7 +102,7 @@ func sendTuples(ctx context.Context, reading *authz.Reading, send func(tuples []
 	var sendErr error
 	size := 0
 	err := reading.Each(ctx, func(t tuple.Tuple) bool {
-		batch = append(batch, protoTuple(t))
+		batch = append(batch, tuplepb.Tuple(t))
 		size += t.Size()
 		if len(batch) == readBatch || size >= batchBytes {
 			sendErr = send(batch, reading.Cursor())

@@ -6,6 +6,7 @@ import (
 	"github.com/pemba-authz/pemba/api/guard"
 	"github.com/pemba-authz/pemba/authz"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -78,5 +79,5 @@ func protoTupleOrNil(t *tuple.Tuple) *pembav1.Tuple {
 	if t == nil {
 		return nil
 	}
-	return protoTuple(*t)
+	return tuplepb.Tuple(*t)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/pemba-authz/pemba/api/guard"
 	"github.com/pemba-authz/pemba/authz"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -108,13 +109,13 @@ func sendOffboarding(ctx context.Context, o *authz.Offboarding, send func(*pemba
 	if err := send(&pembav1.Offboarding{Plan: o.Plan, StartToken: o.Start, MoreOrphans: o.HasMoreOrphans}); err != nil {
 		return err
 	}
-	err := sendParts(ctx, len(o.Deleted), func(i int) *pembav1.Tuple { return protoTuple(o.Deleted[i]) },
+	err := sendParts(ctx, len(o.Deleted), func(i int) *pembav1.Tuple { return tuplepb.Tuple(o.Deleted[i]) },
 		func(part []*pembav1.Tuple) error { return send(&pembav1.Offboarding{Deleted: part}) })
 	if err != nil {
 		return err
 	}
 	err = sendParts(ctx, len(o.Kept), func(i int) *pembav1.KeptTuple {
-		return &pembav1.KeptTuple{Tuple: protoTuple(o.Kept[i].Tuple), Why: o.Kept[i].Why}
+		return &pembav1.KeptTuple{Tuple: tuplepb.Tuple(o.Kept[i].Tuple), Why: o.Kept[i].Why}
 	},
 		func(part []*pembav1.KeptTuple) error { return send(&pembav1.Offboarding{Kept: part}) })
 	if err != nil {
@@ -186,7 +187,7 @@ func (s reviewSender) sendSummary(r *authz.Review) error {
 
 func (s reviewSender) sendRows(r *authz.Review) error {
 	err := sendParts(s.ctx, len(r.Tuples), func(i int) *pembav1.ReviewTuple {
-		t := &pembav1.ReviewTuple{Tuple: protoTuple(r.Tuples[i]), Author: r.Writes[i].Author, Reason: r.Writes[i].Reason}
+		t := &pembav1.ReviewTuple{Tuple: tuplepb.Tuple(r.Tuples[i]), Author: r.Writes[i].Author, Reason: r.Writes[i].Reason}
 		if r.Writes[i].Time != 0 {
 			t.WriteTime = timestamppb.New(time.Unix(0, r.Writes[i].Time))
 		}

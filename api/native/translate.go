@@ -157,22 +157,6 @@ func optionalFilterOf(field string, p *pembav1.TupleFilter) (tuple.Filter, error
 	return filterOf(field, p)
 }
 
-// protoTuple converts a tuple to its message.
-func protoTuple(t tuple.Tuple) *pembav1.Tuple {
-	p := &pembav1.Tuple{
-		Object:   &pembav1.Object{Type: t.Object.Type, Id: t.Object.ID},
-		Relation: t.Relation,
-		Subject:  &pembav1.Subject{Type: t.Subject.Type, Id: t.Subject.ID, Relation: t.Subject.Relation},
-	}
-	if t.Caveat != "" {
-		p.Caveat = &pembav1.Caveat{Name: t.Caveat, ContextJson: t.Context}
-	}
-	if t.Expires != 0 {
-		p.Expires = timestamppb.New(tuple.ExpiryTime(t.Expires))
-	}
-	return p
-}
-
 // elementPath returns the path of element i of a repeated field, such as "items[3]".
 func elementPath(field string, i int) string { return field + "[" + strconv.Itoa(i) + "]" }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -31,7 +32,7 @@ func TestTuple_TranslatesBothWays(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		got, err := tupleOf(t.Context(), "tuple", protoTuple(want))
+		got, err := tupleOf(t.Context(), "tuple", tuplepb.Tuple(want))
 		if err != nil {
 			t.Errorf("%s: %v", text, err)
 		}
@@ -47,7 +48,7 @@ func TestTuple_NamesTheInvalidField(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return protoTuple(parsed)
+		return tuplepb.Tuple(parsed)
 	}
 	for field, spoil := range map[string]func(*pembav1.Tuple){
 		"t.object.type":         func(p *pembav1.Tuple) { p.Object = nil },
@@ -117,7 +118,7 @@ func FuzzTranslate(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	p := protoTuple(parsed)
+	p := tuplepb.Tuple(parsed)
 	filter := &pembav1.TupleFilter{Type: "doc", Subject: &pembav1.SubjectFilter{Type: "user", Relation: "..."}}
 	for _, m := range []proto.Message{
 		&pembav1.CheckRequest{
@@ -178,7 +179,7 @@ func requireTranslation(t *testing.T, err error, tuples []tuple.Tuple) {
 		if err := tup.Validate(); err != nil {
 			t.Errorf("let through %v: %v", tup, err)
 		}
-		again, err := tupleOf(t.Context(), "again", protoTuple(tup))
+		again, err := tupleOf(t.Context(), "again", tuplepb.Tuple(tup))
 		if err != nil || again != tup {
 			t.Errorf("%v translates back to %v, %v", tup, again, err)
 		}

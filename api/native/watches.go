@@ -9,6 +9,7 @@ import (
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/internal/work"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -90,5 +91,5 @@ func protoChange(c authz.TupleChange) *pembav1.TupleChange {
 	if c.Deleted {
 		op = pembav1.TupleChange_OPERATION_DELETED
 	}
-	return &pembav1.TupleChange{Operation: op, Tuple: protoTuple(c.Tuple)}
+	return &pembav1.TupleChange{Operation: op, Tuple: tuplepb.Tuple(c.Tuple)}
 }

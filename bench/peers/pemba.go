@@ -14,6 +14,7 @@ import (
 
 	"github.com/pemba-authz/pemba/bench"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -183,21 +184,13 @@ func readStream[M any](stream interface{ Recv() (*M, error) }, each func(*M) err
 func (c *pembaClient) Write(touch, remove []tuple.Tuple) func(context.Context) error {
 	request := &pb.WriteRequest{Tenant: c.tenant}
 	for _, t := range touch {
-		request.Updates = append(request.Updates, pembaUpdate(pb.Update_OPERATION_TOUCH, t))
+		request.Updates = append(request.Updates, &pb.Update{Operation: pb.Update_OPERATION_TOUCH, Tuple: tuplepb.Tuple(t)})
 	}
 	for _, t := range remove {
-		request.Updates = append(request.Updates, pembaUpdate(pb.Update_OPERATION_DELETE, t))
+		request.Updates = append(request.Updates, &pb.Update{Operation: pb.Update_OPERATION_DELETE, Tuple: tuplepb.Tuple(t)})
 	}
 	return func(ctx context.Context) error {
 		_, err := c.tuples.Write(ctx, request)
 		return err
 	}
-}
-
-func pembaUpdate(op pb.Update_Operation, t tuple.Tuple) *pb.Update {
-	return &pb.Update{Operation: op, Tuple: &pb.Tuple{
-		Object:   &pb.Object{Type: t.Object.Type, Id: t.Object.ID},
-		Relation: t.Relation,
-		Subject:  &pb.Subject{Type: t.Subject.Type, Id: t.Subject.ID, Relation: t.Subject.Relation},
-	}}
 }

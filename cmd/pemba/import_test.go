@@ -20,6 +20,7 @@ import (
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/test/testserver"
 )
@@ -153,7 +154,7 @@ func (s *importer) take(id string, durable uint64, b *pb.ImportBatch) error {
 	}
 	keys := map[string]bool{}
 	for i, m := range b.GetTuples() {
-		t := cli.TupleFrom(m)
+		t := tuplepb.From(m)
 		if keys[t.Key().String()] {
 			return status.Errorf(codes.InvalidArgument, "batch.tuples[%d] comes twice", i)
 		}

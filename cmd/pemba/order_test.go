@@ -18,6 +18,7 @@ import (
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/graph/oracle"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/test/random"
@@ -183,7 +184,7 @@ func (w *steppedWorld) state(token string) map[tuple.Key]tuple.Tuple {
 		var reply *pb.ExportResponse
 		reply, err = stream.Recv()
 		for _, m := range reply.GetTuples() {
-			state[cli.TupleFrom(m).Key()] = cli.TupleFrom(m)
+			state[tuplepb.From(m).Key()] = tuplepb.From(m)
 		}
 	}
 	if !errors.Is(err, io.EOF) {

@@ -19,6 +19,7 @@ import (
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/test/testserver"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -114,7 +115,7 @@ func tuples(texts ...string) []*pb.Tuple {
 		if err != nil {
 			panic(err)
 		}
-		out = append(out, cli.TupleMessage(t))
+		out = append(out, tuplepb.Tuple(t))
 	}
 	return out
 }

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/test/pgtest"
 	"github.com/pemba-authz/pemba/tuple"
@@ -125,7 +126,7 @@ func (s *databaseSite) startWrite(ctx context.Context, node int, request *pb.Wri
 // tryCheck asks once whether user is a viewer.
 func (s *databaseSite) tryCheck(ctx context.Context, node int, tenant, user string, c *pb.Consistency) (allowed bool, err error) {
 	reply, err := pb.NewPermissionServiceClient(s.conns[node]).Check(ctx, &pb.CheckRequest{
-		Tenant: tenant, Object: wireObject(access.Object), Permission: access.Relation, Subject: wireSubject(viewer(user).Subject), Consistency: c,
+		Tenant: tenant, Object: tuplepb.Object(access.Object), Permission: access.Relation, Subject: tuplepb.Subject(viewer(user).Subject), Consistency: c,
 	})
 	return reply.GetDecision() == pb.Decision_DECISION_ALLOWED, err
 }

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -115,10 +116,10 @@ func (v *verifier) unrecordedChanges(trail []*pb.AuditRecord) []string {
 		maps.Copy(logged, r.changes)
 		for ; len(trail) > 0 && trail[0].GetRevision() <= r.rev; trail = trail[1:] {
 			for _, t := range trail[0].GetDeleted() {
-				delete(recorded, tupleOf(t).Key())
+				delete(recorded, tuplepb.From(t).Key())
 			}
 			for _, t := range trail[0].GetWritten() {
-				recorded[tupleOf(t).Key()] = contentOf(tupleOf(t))
+				recorded[tuplepb.From(t).Key()] = contentOf(tuplepb.From(t))
 			}
 		}
 		maps.DeleteFunc(logged, isIgnored)

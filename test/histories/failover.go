@@ -13,6 +13,7 @@ import (
 	"time"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 )
 
 // failoverResult is the effect of one loss of the leader on clients.
@@ -143,7 +144,7 @@ func (c *client) readAny(ctx context.Context, n *node) (reads int, failed []stri
 	for pause(ctx, 2*time.Millisecond) {
 		attempt, cancel := context.WithTimeout(context.WithoutCancel(ctx), attemptTimeout)
 		_, err := pb.NewPermissionServiceClient(c.cluster.conns[n.index]).Check(attempt, &pb.CheckRequest{
-			Object: wireObject(q.Object), Permission: q.Permission, Subject: wireSubject(q.Subjects[0]),
+			Object: tuplepb.Object(q.Object), Permission: q.Permission, Subject: tuplepb.Subject(q.Subjects[0]),
 		})
 		cancel()
 		reads++

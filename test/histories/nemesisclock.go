@@ -11,6 +11,7 @@ import (
 	"time"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -138,8 +139,8 @@ func (m *nemesis) timeAhead(ctx context.Context, n *node) (time.Duration, error)
 	defer cancel()
 	began := time.Now()
 	reply, err := pb.NewPermissionServiceClient(m.cluster.conns[n.index]).Check(ctx, &pb.CheckRequest{
-		Object: wireObject(tuple.Object{Type: "doc", ID: "clock"}), Permission: "view",
-		Subject: wireSubject(tuple.Subject{Type: "user", ID: "clock"}), Consistency: consistency(latest, ""),
+		Object: tuplepb.Object(tuple.Object{Type: "doc", ID: "clock"}), Permission: "view",
+		Subject: tuplepb.Subject(tuple.Subject{Type: "user", ID: "clock"}), Consistency: consistency(latest, ""),
 	})
 	if err != nil {
 		return 0, err

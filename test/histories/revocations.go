@@ -14,6 +14,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/apierr"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -119,7 +120,7 @@ func (m *nemesis) requireRevoked(ctx context.Context, grants []tuple.Tuple) erro
 		var reply *pb.CheckResponse
 		m.onAnyNode(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 			reply, err = pb.NewPermissionServiceClient(conn).Check(ctx, &pb.CheckRequest{
-				Tenant: revocationTenant, Object: wireObject(grant.Object), Permission: grant.Relation, Subject: wireSubject(grant.Subject),
+				Tenant: revocationTenant, Object: tuplepb.Object(grant.Object), Permission: grant.Relation, Subject: tuplepb.Subject(grant.Subject),
 				Consistency: consistency(latest, ""),
 			})
 			return err

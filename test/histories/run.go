@@ -18,6 +18,7 @@ import (
 	"time"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -349,7 +350,7 @@ func (r *run) compareExport(ctx context.Context, n *node, end token, log []revis
 			return err
 		}
 		for _, t := range reply.GetTuples() {
-			got[tupleOf(t).Key()] = contentOf(tupleOf(t))
+			got[tuplepb.From(t).Key()] = contentOf(tuplepb.From(t))
 		}
 	}
 	want := map[tuple.Key]content{}

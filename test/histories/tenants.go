@@ -14,6 +14,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/apierr"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -198,7 +199,7 @@ func (c *client) askTenant(ctx context.Context, n *node, e *clientTenant, l leve
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 	reply, err := pb.NewPermissionServiceClient(c.cluster.conns[n.index]).Check(ctx, &pb.CheckRequest{
-		Tenant: e.name, Object: wireObject(access.Object), Permission: access.Relation, Subject: wireSubject(access.Subject),
+		Tenant: e.name, Object: tuplepb.Object(access.Object), Permission: access.Relation, Subject: tuplepb.Subject(access.Subject),
 		Consistency: consistency(l, e.token.text),
 	})
 	if err != nil {

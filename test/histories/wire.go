@@ -4,16 +4,15 @@ package histories
 
 import (
 	"fmt"
-	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/consistencytoken"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -90,56 +89,24 @@ func unexpectedError(err error) string {
 	return fmt.Sprintf("%s: %s: %s", st.Code(), reasonOf(err), st.Message())
 }
 
-// tupleOf converts a tuple to the form in which it is compared.
-func tupleOf(t *pb.Tuple) tuple.Tuple {
-	out := tuple.Tuple{
-		Object:   tuple.Object{Type: t.GetObject().GetType(), ID: t.GetObject().GetId()},
-		Relation: t.GetRelation(),
-		Subject:  tuple.Subject{Type: t.GetSubject().GetType(), ID: t.GetSubject().GetId(), Relation: t.GetSubject().GetRelation()},
-		Caveat:   t.GetCaveat().GetName(),
-		Context:  t.GetCaveat().GetContextJson(),
-	}
-	if t.GetExpires() != nil {
-		out.Expires = t.GetExpires().AsTime().UnixNano()
-	}
-	return out
-}
-
-func wireTuple(t tuple.Tuple) *pb.Tuple {
-	out := &pb.Tuple{Object: wireObject(t.Object), Relation: t.Relation, Subject: wireSubject(t.Subject)}
-	if t.Caveat != "" {
-		out.Caveat = &pb.Caveat{Name: t.Caveat, ContextJson: t.Context}
-	}
-	if t.Expires != 0 {
-		out.Expires = timestamppb.New(time.Unix(0, t.Expires))
-	}
-	return out
-}
-
-func wireObject(o tuple.Object) *pb.Object { return &pb.Object{Type: o.Type, Id: o.ID} }
-
-func wireSubject(s tuple.Subject) *pb.Subject {
-	return &pb.Subject{Type: s.Type, Id: s.ID, Relation: s.Relation}
-}
-
 func touch(t tuple.Tuple) *pb.Update {
-	return &pb.Update{Operation: pb.Update_OPERATION_TOUCH, Tuple: wireTuple(t)}
+	return &pb.Update{Operation: pb.Update_OPERATION_TOUCH, Tuple: tuplepb.Tuple(t)}
 }
 
 func create(t tuple.Tuple) *pb.Update {
-	return &pb.Update{Operation: pb.Update_OPERATION_CREATE, Tuple: wireTuple(t)}
+	return &pb.Update{Operation: pb.Update_OPERATION_CREATE, Tuple: tuplepb.Tuple(t)}
 }
 
 func remove(t tuple.Tuple) *pb.Update {
 	t.Caveat, t.Context, t.Expires = "", "", 0
-	return &pb.Update{Operation: pb.Update_OPERATION_DELETE, Tuple: wireTuple(t)}
+	return &pb.Update{Operation: pb.Update_OPERATION_DELETE, Tuple: tuplepb.Tuple(t)}
 }
 
 // updatesOf converts a request to the form in which the history stores it.
 func updatesOf(request *pb.WriteRequest) []update {
 	var out []update
 	for _, u := range request.GetUpdates() {
-		t := tupleOf(u.GetTuple())
+		t := tuplepb.From(u.GetTuple())
 		v := update{key: t.Key(), create: u.GetOperation() == pb.Update_OPERATION_CREATE}
 		if u.GetOperation() != pb.Update_OPERATION_DELETE {
 			v.content = contentOf(t)

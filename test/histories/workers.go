@@ -12,6 +12,7 @@ import (
 
 	"github.com/pemba-authz/pemba/graph"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -65,7 +66,7 @@ func (c *client) readOnce(ctx context.Context, n *node, l level, t token) error 
 		if err == nil {
 			text = reply.GetToken()
 			for _, t := range reply.GetTuples() {
-				r.values[t.GetObject().GetId()] = valueOf(tupleOf(t))
+				r.values[t.GetObject().GetId()] = valueOf(tuplepb.From(t))
 			}
 		} else if errors.Is(err, io.EOF) {
 			r.ret = c.history.now()
@@ -120,7 +121,7 @@ func (c *client) ask(ctx context.Context, n *node, q graph.Question, l level, t 
 	a := &checkResult{level: l, tokenRev: t.rev, question: q}
 	a.operation = operation{client: c.number, node: n.name(), call: c.history.now()}
 	reply, err := pb.NewPermissionServiceClient(c.cluster.conns[n.index]).Check(ctx, &pb.CheckRequest{
-		Object: wireObject(q.Object), Permission: q.Permission, Subject: wireSubject(q.Subjects[0]), Consistency: consistency(l, t.text),
+		Object: tuplepb.Object(q.Object), Permission: q.Permission, Subject: tuplepb.Subject(q.Subjects[0]), Consistency: consistency(l, t.text),
 	})
 	a.ret = c.history.now()
 	if err != nil {
@@ -147,7 +148,7 @@ func (c *client) askBatch(ctx context.Context, n *node, l level, t token) {
 		a.operation = operation{client: c.number, node: n.name(), call: c.history.now()}
 		asks[i] = a
 		request.Items = append(request.Items, &pb.BatchCheckItem{
-			Object: wireObject(a.question.Object), Permission: a.question.Permission, Subject: wireSubject(a.question.Subjects[0]),
+			Object: tuplepb.Object(a.question.Object), Permission: a.question.Permission, Subject: tuplepb.Subject(a.question.Subjects[0]),
 		})
 	}
 	reply, err := pb.NewPermissionServiceClient(c.cluster.conns[n.index]).BatchCheck(ctx, request)
@@ -257,10 +258,10 @@ func (c *client) stream(ctx context.Context, n *node, t *token, f *watchedChange
 			return err
 		}
 		for _, ch := range reply.GetChanges() {
-			key := tupleOf(ch.GetTuple()).Key()
+			key := tuplepb.From(ch.GetTuple()).Key()
 			var newContent content
 			if ch.GetOperation() == pb.TupleChange_OPERATION_TOUCHED {
-				newContent = contentOf(tupleOf(ch.GetTuple()))
+				newContent = contentOf(tuplepb.From(ch.GetTuple()))
 			}
 			if _, twice := changes[key]; twice {
 				c.history.violation("watcher %s: %s changes twice in one revision after %d", f.name, key, t.rev)

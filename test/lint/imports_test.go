@@ -85,6 +85,7 @@ var plan = []row{
 	{"client", 1, []string{"proto", "tuple", "internal/failover", "internal/consistencytoken", "internal/system"}},
 	{"internal/failover", 1, []string{"proto"}},
 	{"internal/pgconnect", 1, []string{"internal/system"}},
+	{"proto/tuplepb", 0, []string{"proto", "tuple"}},
 	{"proto", 0, nil},
 	{"internal/apierr", 0, nil}, // every package may import it
 	{"internal/work", 0, nil},

@@ -8,7 +8,6 @@ import (
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
@@ -20,36 +19,6 @@ func ObjectMessage(o tuple.Object) *pb.Object { return &pb.Object{Type: o.Type, 
 // SubjectMessage converts a subject to its message in the native API.
 func SubjectMessage(s tuple.Subject) *pb.Subject {
 	return &pb.Subject{Type: s.Type, Id: s.ID, Relation: s.Relation}
-}
-
-// TupleMessage converts a tuple to its message in the native API.
-func TupleMessage(t tuple.Tuple) *pb.Tuple {
-	m := &pb.Tuple{Object: ObjectMessage(t.Object), Relation: t.Relation, Subject: SubjectMessage(t.Subject)}
-	if t.Caveat != "" {
-		m.Caveat = &pb.Caveat{Name: t.Caveat, ContextJson: t.Context}
-	}
-	if t.Expires != 0 {
-		m.Expires = timestamppb.New(tuple.ExpiryTime(t.Expires))
-	}
-	return m
-}
-
-// TupleFrom converts a message that a server has sent to a tuple. It does not validate the tuple.
-func TupleFrom(m *pb.Tuple) tuple.Tuple {
-	t := tuple.Tuple{
-		Object:   tuple.Object{Type: m.GetObject().GetType(), ID: m.GetObject().GetId()},
-		Relation: m.GetRelation(),
-		Subject: tuple.Subject{
-			Type: m.GetSubject().GetType(), ID: m.GetSubject().GetId(), Relation: m.GetSubject().GetRelation(),
-		},
-		Caveat:  m.GetCaveat().GetName(),
-		Context: m.GetCaveat().GetContextJson(),
-	}
-	if m.GetExpires() != nil {
-		// The server has already checked that the time is in range.
-		t.Expires, _ = tuple.ExpiryOf(m.GetExpires().AsTime())
-	}
-	return t
 }
 
 // A TupleJSON is a tuple in the form that commands print with --json.

@@ -18,6 +18,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -126,9 +127,9 @@ func printOffboarding(w io.Writer, o *pb.Offboarding, deletedHeading string, lim
 			fmt.Fprintf(w, "  ... and %d more, which --dry-run prints\n", n-limit)
 		}
 	}
-	printList("tuples "+deletedHeading, len(o.GetDeleted()), func(i int) string { return cli.TupleFrom(o.GetDeleted()[i]).String() })
+	printList("tuples "+deletedHeading, len(o.GetDeleted()), func(i int) string { return tuplepb.From(o.GetDeleted()[i]).String() })
 	printList("tuples kept", len(o.GetKept()), func(i int) string {
-		return cli.TupleFrom(o.GetKept()[i].GetTuple()).String() + ": " + o.GetKept()[i].GetWhy()
+		return tuplepb.From(o.GetKept()[i].GetTuple()).String() + ": " + o.GetKept()[i].GetWhy()
 	})
 	heading := "permissions that lose their last holder"
 	if o.GetMoreOrphans() {

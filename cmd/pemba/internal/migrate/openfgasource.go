@@ -17,8 +17,8 @@ import (
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/client/bulk"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/schema/openfga"
-	"github.com/pemba-authz/pemba/tuple"
 )
 
 // pollInterval is the pause after a poll has found the end of a store's changes.
@@ -260,9 +260,9 @@ func (s *openFGASource) apply(ctx context.Context, changes []bulk.Update) (token
 		request := &pb.ImportStoreRequest{}
 		for _, u := range batch {
 			if u.Op == client.Delete {
-				request.Deletes = append(request.Deletes, tupleMessage(u.Tuple))
+				request.Deletes = append(request.Deletes, tuplepb.Tuple(u.Tuple))
 			} else {
-				request.Writes = append(request.Writes, tupleMessage(u.Tuple))
+				request.Writes = append(request.Writes, tuplepb.Tuple(u.Tuple))
 			}
 		}
 		written, err := s.importStore(ctx, request)
@@ -272,17 +272,4 @@ func (s *openFGASource) apply(ctx context.Context, changes []bulk.Update) (token
 		token = written
 	}
 	return token, nil
-}
-
-// tupleMessage encodes a tuple of a store. OpenFGA's tuples have no expiry.
-func tupleMessage(t tuple.Tuple) *pb.Tuple {
-	m := &pb.Tuple{
-		Object:   &pb.Object{Type: t.Object.Type, Id: t.Object.ID},
-		Relation: t.Relation,
-		Subject:  &pb.Subject{Type: t.Subject.Type, Id: t.Subject.ID, Relation: t.Subject.Relation},
-	}
-	if t.Caveat != "" {
-		m.Caveat = &pb.Caveat{Name: t.Caveat, ContextJson: t.Context}
-	}
-	return m
 }

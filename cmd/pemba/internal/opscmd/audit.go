@@ -21,6 +21,7 @@ import (
 	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -299,10 +300,10 @@ func recordFrom(p *pb.AuditRecord) audit.Record {
 		Reason: p.GetReason(), Metadata: p.GetMetadataJson(), IsMetadataCut: p.GetMetadataCut(), HasOmittedContexts: p.GetContextsOmitted(),
 	}
 	for _, t := range p.GetDeleted() {
-		r.Deleted = append(r.Deleted, cli.TupleFrom(t).String())
+		r.Deleted = append(r.Deleted, tuplepb.From(t).String())
 	}
 	for _, t := range p.GetWritten() {
-		r.Written = append(r.Written, cli.TupleFrom(t).String())
+		r.Written = append(r.Written, tuplepb.From(t).String())
 	}
 	if c := p.GetKeysFile(); c != nil {
 		r.Node = c.GetNodeId()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -61,7 +62,7 @@ func decisionText(d pb.Decision, missing []string) string {
 }
 
 func itemKey(i *pb.BatchCheckItem) tuple.Key {
-	return cli.TupleFrom(&pb.Tuple{Object: i.GetObject(), Relation: i.GetPermission(), Subject: i.GetSubject()}).Key()
+	return tuplepb.From(&pb.Tuple{Object: i.GetObject(), Relation: i.GetPermission(), Subject: i.GetSubject()}).Key()
 }
 
 // itemError formats the error of one item in a response as one line, with the server's advice.

@@ -5,8 +5,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -29,7 +29,7 @@ func (f *contextFlags) tuples() ([]*pb.Tuple, error) {
 		if err != nil {
 			return nil, fmt.Errorf("--contextual: %w", err)
 		}
-		messages = append(messages, cli.TupleMessage(t))
+		messages = append(messages, tuplepb.Tuple(t))
 	}
 	return messages, nil
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 )
 
 // recordedCheck parses a line of a decision log, and fails unless it is a check that can be explained.
@@ -55,7 +56,7 @@ func (o *whyOptions) explainLine(ctx context.Context, env *cli.Env, s *cli.Serve
 		ContextJson: line.Context, Consistency: cli.Exactly(line.Token),
 	}
 	for _, t := range line.Contextual {
-		check.ContextualTuples = append(check.ContextualTuples, cli.TupleMessage(t))
+		check.ContextualTuples = append(check.ContextualTuples, tuplepb.Tuple(t))
 	}
 	switch hasFlags := o.context != "" || len(o.contextual) > 0; {
 	case hasFlags && !line.IsContextOmitted:

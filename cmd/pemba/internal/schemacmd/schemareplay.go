@@ -13,6 +13,7 @@ import (
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 )
 
 // A DiffChecks request is sent as soon as it has this many checks or this many bytes.
@@ -105,7 +106,7 @@ func (r *schemaReplay) addCheck(ctx context.Context, line decisionlog.Line) erro
 		Object: cli.ObjectMessage(line.Object), Permission: line.Permission, Subject: cli.SubjectMessage(line.Subject), ContextJson: line.Context,
 	}}
 	for _, t := range line.Contextual {
-		c.ContextualTuples = append(c.ContextualTuples, cli.TupleMessage(t))
+		c.ContextualTuples = append(c.ContextualTuples, tuplepb.Tuple(t))
 	}
 	if line.IsContextOmitted {
 		r.report.ContextOmitted++
