@@ -49,7 +49,6 @@ var shortScripts = []string{"completion.txt", "format.txt", "iamroles.txt", "qui
 //	unset NAME            remove a variable; pemba refuses an empty one
 //	interrupt LINE PROGRAM ARGS... run a program with LINE on its standard input, which stays
 //	                      open, send SIGINT when it prints something, and want status 130
-//	next PROGRAM ARGS...  run a program with the flag that the file more tells: "more: --cursor C"
 //	identity FILE         write a new age identity to FILE; set RECIPIENT
 //	retry PATTERN PROGRAM ARGS...  run a program until it has printed a line that matches, at most
 //	                      20 times: a busy machine may measure nothing in 50 ms
@@ -85,7 +84,6 @@ func TestScripts(t *testing.T) {
 			"interrupt": interrupt,
 			"retry":     retryUntil,
 			"until":     until,
-			"next":      next,
 			"post":      postJSON,
 		},
 		UpdateScripts: os.Getenv("PEMBA_UPDATE_SCRIPTS") != "",
@@ -218,12 +216,4 @@ func until(ts *testscript.TestScript, _ bool, args []string) {
 	}
 	ts.Check(os.WriteFile(ts.MkAbs("out"), []byte(printed.String()), 0o600))
 	ts.Check(os.WriteFile(ts.MkAbs("err"), said.Bytes(), 0o600))
-}
-
-func next(ts *testscript.TestScript, _ bool, args []string) {
-	flag, ok := strings.CutPrefix(strings.TrimSpace(ts.ReadFile("more")), "more: ")
-	if !ok {
-		ts.Fatalf("there is no more")
-	}
-	ts.Check(ts.Exec(args[0], append(args[1:], strings.Fields(flag)...)...))
 }

@@ -165,7 +165,7 @@ func TestStream_IsCompleteWhenOnlyItsEndIsLost(t *testing.T) {
 		code, out, stderr := pemba("", "list", "objects", "doc", "view", "user:ann", "--limit", limit, "--addr", addr)
 		more := ""
 		if limit == "2" {
-			more = "more: --cursor c2\n"
+			more = "reached --limit; there may be more\n"
 		}
 		if code != cli.ExitOK || out != "doc:1\ndoc:2\n" || stderr != more {
 			t.Errorf("limit %s: status %d, %s%s", limit, code, out, stderr)
@@ -176,7 +176,7 @@ func TestStream_IsCompleteWhenOnlyItsEndIsLost(t *testing.T) {
 func TestStream_DoesNotResumeAfterARefusal(t *testing.T) {
 	s, addr := serveStreams(t, streamScript{messages: objects(1, 1, false), end: refused(codes.FailedPrecondition, "READS_LIMIT")})
 	code, out, stderr := pemba("", "list", "objects", "doc", "view", "user:ann", "--addr", addr)
-	if code != cli.ExitError || out != "doc:1\n" || stderr != "pemba: no\ncontinue with: --cursor c1\n" || len(s.asked) != 1 {
+	if code != cli.ExitError || out != "doc:1\n" || stderr != "pemba: no\n" || len(s.asked) != 1 {
 		t.Errorf("status %d, %d asked, %s%s", code, len(s.asked), out, stderr)
 	}
 }
@@ -228,49 +228,11 @@ func TestList_PrintsWhatDependsAndWhatCannotBeDecided(t *testing.T) {
 	}
 }
 
-func TestList_CountsWhatBrokenStreamsListed(t *testing.T) {
-	_, addr := serveStreams(t,
-		streamScript{messages: []proto.Message{&pb.ListObjectsResponse{Count: 5, Cursor: "c5"}}, end: errGone},
-		streamScript{messages: []proto.Message{&pb.ListObjectsResponse{Count: 3}}})
-	code, out, stderr := pemba("", "list", "objects", "doc", "view", "user:ann", "--count", "--addr", addr)
-	if code != cli.ExitOK || out != "8\n" {
-		t.Errorf("status %d, %s%s", code, out, stderr)
-	}
-}
-
-func TestList_CountSaysWhatIsUndecided(t *testing.T) {
-	messages := []proto.Message{&pb.ListSubjectsResponse{Count: 9, ConditionalCount: 4, UndecidedCount: 2, ExceptedCount: 1}}
-	_, addr := serveStreams(t, streamScript{messages: messages}, streamScript{messages: messages})
-	code, out, stderr := pemba("", "list", "subjects", "doc:1", "view", "user", "--count", "--addr", addr)
-	want := "pemba: of these, conditional on missing context: 4\npemba: of these, exceptions from the wildcard: 1\npemba: of these, undecided: 2\n"
-	if code != cli.ExitError || out != "9\n" || stderr != want {
-		t.Errorf("status %d, %s%s", code, out, stderr)
-	}
-	code, out, _ = pemba("", "list", "subjects", "doc:1", "view", "user", "--count", "--json", "--addr", addr)
-	want = `{"count":9,"conditional":4,"excepted":1,"undecided":2,"token":"","decision_time":"1970-01-01T00:00:00Z"}` + "\n"
-	if code != cli.ExitError || out != want {
-		t.Errorf("status %d, %s", code, cmp.Diff(want, out))
-	}
-}
-
-func TestRead_PagesByLimitAndCursor(t *testing.T) {
-	page := &pb.ReadResponse{Tuples: tuples("doc:1#viewer@user:ann", "doc:2#viewer@user:ann"), Token: "t", Cursor: "c2"}
-	s, addr := serveStreams(t, streamScript{messages: []proto.Message{page}}, streamScript{messages: []proto.Message{&pb.ReadResponse{Token: "t"}}})
-	code, out, stderr := pemba("", "tuple", "read", "doc", "--limit", "2", "--addr", addr)
-	if code != cli.ExitOK || out != "doc:1#viewer@user:ann\ndoc:2#viewer@user:ann\n" || stderr != "more: --cursor c2\n" {
-		t.Errorf("status %d, %s%s", code, out, stderr)
-	}
-	code, out, stderr = pemba("", "tuple", "read", "doc", "--limit", "2", "--cursor", "c2", "--addr", addr)
-	if code != cli.ExitOK || out+stderr != "" || s.asked[1].(*pb.ReadRequest).GetCursor() != "c2" {
-		t.Errorf("status %d, %s%s", code, out, stderr)
-	}
-}
-
 func TestRead_IsCompleteWhenItBreaksAtTheLimit(t *testing.T) {
 	page := &pb.ReadResponse{Tuples: tuples("doc:1#viewer@user:ann", "doc:2#viewer@user:ann"), Token: "t", Cursor: "c2"}
 	s, addr := serveStreams(t, streamScript{messages: []proto.Message{page}, end: errGone}, streamScript{messages: []proto.Message{page}})
 	code, out, stderr := pemba("", "tuple", "read", "doc", "--limit", "2", "--addr", addr)
-	if code != cli.ExitOK || strings.Count(out, "\n") != 2 || stderr != "more: --cursor c2\n" || len(s.asked) != 1 {
+	if code != cli.ExitOK || strings.Count(out, "\n") != 2 || stderr != "reached --limit; there may be more\n" || len(s.asked) != 1 {
 		t.Errorf("status %d, %d asked, %s%s", code, len(s.asked), out, stderr)
 	}
 }

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"errors"
+	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -53,28 +54,16 @@ func (c *ConsistencyFlags) Consistency() (client.Consistency, error) {
 	return client.Any(), nil
 }
 
-// PageFlags holds the flags of commands that can print a long result one page at a time.
+// PageFlags holds the flags of commands that can print the first part of a long result.
 type PageFlags struct {
 	ConsistencyFlags
-	Limit  uint32
-	Cursor string
+	Limit uint32
 }
 
 // Add adds the flags to cmd, including those for consistency.
 func (p *PageFlags) Add(cmd *cobra.Command) {
-	cmd.Flags().Uint32Var(&p.Limit, "limit", 0, "print at most this number of results; the cursor for the next ones is printed to standard error")
-	cmd.Flags().StringVar(&p.Cursor, "cursor", "", "continue after the results that ended with this cursor, at the same revision")
+	cmd.Flags().Uint32Var(&p.Limit, "limit", 0, "print at most this number of results")
 	p.ConsistencyFlags.Add(cmd)
-}
-
-// Message returns the selected consistency, or nil for "any". It fails if a consistency was given
-// together with a cursor.
-func (p *PageFlags) Message() (*pb.Consistency, error) {
-	c, err := p.ConsistencyFlags.Message()
-	if err == nil && c != nil && p.Cursor != "" {
-		return nil, errors.New("--cursor already selects a revision; omit --at-least, --at and --latest")
-	}
-	return c, err
 }
 
 // Latest returns the consistency that includes every acknowledged write.
@@ -87,11 +76,9 @@ func Exactly(token string) *pb.Consistency {
 	return &pb.Consistency{Level: &pb.Consistency_Exactly{Exactly: token}}
 }
 
-// WithCursor adds a hint to err that says how to print the remaining results. It returns err
-// unchanged if the output has not started or there is no cursor.
-func WithCursor(err error, started bool, cursor string) error {
-	if !started || cursor == "" {
-		return err
+// NoteLimit says on standard error if --limit has ended a list before its last result.
+func NoteLimit(stdio *IO, page client.Page) {
+	if page.Cursor != "" {
+		fmt.Fprintln(stdio.Err, "reached --limit; there may be more")
 	}
-	return &HintError{Err: err, Hint: "continue with: --cursor " + cursor}
 }

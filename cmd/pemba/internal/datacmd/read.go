@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -41,16 +40,12 @@ relation and subject, too; "*" means any: "repo:git@example.com:api#*@*".`,
 
 // readTuples prints the tuples that the filters in args select. Without a filter, it prints all tuples.
 func readTuples(ctx context.Context, env *cli.Env, s *cli.Servers, args []string, flags *cli.PageFlags) error {
-	if _, err := flags.Message(); err != nil {
-		return err
-	}
 	consistency, err := flags.Consistency()
 	if err != nil {
 		return err
 	}
-	paged := flags.Limit > 0 || flags.Cursor != ""
-	if paged && (len(args) == 0 || args[0] == "-") {
-		return errors.New("--limit and --cursor require exactly one FILTER; to print everything, use \"pemba tuple export\"")
+	if flags.Limit > 0 && (len(args) == 0 || args[0] == "-") {
+		return errors.New("--limit requires exactly one FILTER; to print everything, use \"pemba tuple export\"")
 	}
 	if len(args) == 0 {
 		e := &exportPrinter{env: env, servers: s, request: client.ExportRequest{Consistency: consistency}}
@@ -61,15 +56,13 @@ func readTuples(ctx context.Context, env *cli.Env, s *cli.Servers, args []string
 		return err
 	}
 	var page client.Page
-	request := client.ReadRequest{Consistency: consistency, Limit: int(flags.Limit), Cursor: flags.Cursor, Page: &page, WaitForRateLimit: true}
+	request := client.ReadRequest{Consistency: consistency, Limit: int(flags.Limit), Page: &page, WaitForRateLimit: true}
 	for _, filter := range filters {
 		request.Filter = filter
 		if err := printRead(ctx, env.IO, s, request); err != nil {
-			return cli.WithCursor(err, page.Token != "", page.Cursor)
+			return err
 		}
-		if page.Cursor != "" {
-			fmt.Fprintf(env.Err, "more: --cursor %s\n", page.Cursor)
-		}
+		cli.NoteLimit(env.IO, page)
 		// Read the following filters at the same revision.
 		request.Consistency = client.Exactly(page.Token)
 	}

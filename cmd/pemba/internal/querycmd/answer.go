@@ -66,10 +66,12 @@ func itemKey(i *pb.BatchCheckItem) tuple.Key {
 }
 
 // itemError formats the error of one item in a response as one line, with the server's advice.
-func itemError(e *pb.Error) string {
-	text := e.GetMessage()
-	if f := e.GetFix(); f != "" && !strings.Contains(text, f) {
-		text += "; " + f
+func itemError(e *pb.Error) string { return withFix(e.GetMessage(), e.GetFix()) }
+
+// withFix returns a message as one line, followed by its fix unless it already contains that.
+func withFix(message, fix string) string {
+	if !strings.Contains(message, fix) {
+		message += "; " + fix
 	}
-	return cli.OneLine(text)
+	return cli.OneLine(message)
 }

@@ -6,13 +6,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"text/tabwriter"
-	"time"
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
-	"github.com/pemba-authz/pemba/tuple"
 )
 
 // defaultCandidates is the default of --limit with --through.
@@ -27,39 +26,30 @@ type candidateJSON struct {
 
 // listCandidates implements "pemba list objects --through". It prints the candidates only once it has
 // all of them, because an incomplete filter would hide permitted objects.
-func listCandidates(ctx context.Context, env *cli.Env, s *cli.Servers, request *pb.ListObjectsRequest) error {
-	if request.Cursor != "" || request.CountOnly {
-		return errors.New("--through excludes --cursor and --count: candidates have no pages, and their number is not the number of objects")
+func listCandidates(ctx context.Context, env *cli.Env, s *cli.Servers, r client.ListObjectsRequest, through []string) error {
+	if r.IDPrefix != "" {
+		return errors.New("--through excludes --prefix, because the database selects the rows")
 	}
-	request.Limit = cmp.Or(request.Limit, defaultCandidates)
-	var found []candidateJSON
-	var last *pb.ListObjectsResponse
-	stream := &client.Stream[pb.PermissionServiceClient, pb.ListObjectsRequest, pb.ListObjectsResponse]{
-		Stub: pb.NewPermissionServiceClient, Method: pb.PermissionServiceClient.ListObjects,
-		NextRequest: func() *pb.ListObjectsRequest {
-			// Candidates have no cursor, so a new stream starts from the beginning.
-			found = nil
-			return request
-		},
-		Handle: func(r *pb.ListObjectsResponse) error {
-			last = r
-			for _, c := range r.GetCandidates() {
-				name := tuple.Subject{Type: c.GetSubject().GetType(), ID: c.GetSubject().GetId(), Relation: c.GetSubject().GetRelation()}.String()
-				if c.GetRelation() == "" {
-					found = append(found, candidateJSON{Object: name})
-				} else {
-					found = append(found, candidateJSON{Relation: c.GetRelation(), Subject: name})
-				}
-			}
-			return nil
-		},
+	request := client.CandidatesRequest{
+		Type: r.Type, Permission: r.Permission, Subject: r.Subject, Through: through,
+		Context: r.Context, Contextual: r.Contextual, Consistency: r.Consistency, Limit: cmp.Or(r.Limit, defaultCandidates),
 	}
-	if err := cli.Receive(ctx, s, stream); err != nil {
-		return err
+	candidates, err := s.ListCandidates(ctx, request)
+	if err != nil {
+		return s.WrapError(err)
 	}
-	if last.GetTooManyCandidates() {
+	if candidates.TooMany {
 		return fmt.Errorf("too many candidates: there are more than %d; "+
 			"raise --limit, name more relations with --through, or check the rows without a filter", request.Limit)
+	}
+	var found []candidateJSON
+	for _, relation := range slices.Sorted(maps.Keys(candidates.Subjects)) {
+		for _, subject := range candidates.Subjects[relation] {
+			found = append(found, candidateJSON{Relation: relation, Subject: subject.String()})
+		}
+	}
+	for _, id := range candidates.IDs {
+		found = append(found, candidateJSON{Object: r.Type + ":" + id})
 	}
 	if !env.JSON {
 		table := tabwriter.NewWriter(env.Data(), 0, 0, 2, ' ', 0)
@@ -74,7 +64,5 @@ func listCandidates(ctx context.Context, env *cli.Env, s *cli.Servers, request *
 			return err
 		}
 	}
-	summary := listSummary{Token: last.GetToken(), Time: last.GetDecisionTime().AsTime().Format(time.RFC3339Nano)}
-	summary.Results = int64(len(found))
-	return errors.Join(cli.PrintJSON(out, summary), out.Flush())
+	return errors.Join(cli.PrintJSON(out, listSummary{Results: len(found), Token: candidates.Token}), out.Flush())
 }

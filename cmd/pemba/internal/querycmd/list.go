@@ -9,7 +9,6 @@ import (
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -18,7 +17,6 @@ type listOptions struct {
 	contextFlags
 	cli.PageFlags
 	prefix string
-	count  bool
 
 	// through is a flag of "pemba list objects" only.
 	through []string
@@ -28,7 +26,23 @@ func (o *listOptions) add(cmd *cobra.Command) {
 	o.contextFlags.add(cmd)
 	o.PageFlags.Add(cmd)
 	cmd.Flags().StringVar(&o.prefix, "prefix", "", "only IDs that begin with this `TEXT`")
-	cmd.Flags().BoolVar(&o.count, "count", false, "print only the number of results")
+}
+
+// request returns a request with the fields that the flags determine.
+func (o *listOptions) request() (r client.ListObjectsRequest, err error) {
+	r = client.ListObjectsRequest{IDPrefix: o.prefix, Limit: int(o.Limit)}
+	if o.context != "" {
+		r.Context, err = tuple.DecodeContext([]byte(o.context))
+		if err != nil {
+			return r, fmt.Errorf("--context: %w", err)
+		}
+	}
+	r.Contextual, err = o.parseTuples()
+	if err != nil {
+		return r, err
+	}
+	r.Consistency, err = o.Consistency()
+	return r, err
 }
 
 // NewListCommand returns the command "pemba list" with its subcommands.
@@ -48,21 +62,16 @@ the same revision. Objects for which the decision is conditional are marked with
 missing context: "doc:plan  conditional on hour". Objects that cannot be decided are
 printed to standard error, and the exit status is then 2.
 
-With --count, only the number of objects is printed. Standard error shows how many of
-them are conditional or undecided.
-
 With --through, the command prints candidates: a filter for a database that has these
 relations as columns. "folder  folder:plans" matches the objects in that folder, and
 "id  doc:memo" one object. Every permitted object matches, and others may match too,
 so each row must still be checked. More candidates than --limit (default 10,000) are
 an error.
 
-With --json, each result is one line. The last line has the count, the consistency token
-and, if there are more results, the cursor.`,
+With --json, each result is one line. The last line has the count and the consistency token.`,
 		Example: `  pemba list objects doc view user:ann
   pemba list objects doc view user:ann --through folder
-  pemba list objects doc edit 'group:eng#member' --prefix 2024- --limit 100
-  pemba list objects doc view user:ann --count`,
+  pemba list objects doc edit 'group:eng#member' --prefix 2024- --limit 100`,
 		Args: cli.ExactArgs(3),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		return listObjects(ctx, env, s, args, o)
@@ -77,29 +86,17 @@ func listObjects(ctx context.Context, env *cli.Env, s *cli.Servers, args []strin
 	if err != nil {
 		return err
 	}
-	l, err := newList(env, o)
+	r, err := o.request()
 	if err != nil {
 		return err
 	}
-	l.name = func(id string) string { return args[0] + ":" + id }
-	request := func() *pb.ListObjectsRequest {
-		if !l.prepareNextStream() {
-			return nil
-		}
-		return &pb.ListObjectsRequest{
-			Tenant: env.Tenant, Type: args[0], Permission: args[1], Subject: cli.SubjectMessage(subject),
-			ContextJson: o.context, ContextualTuples: l.contextual, Consistency: l.consistency,
-			IdPrefix: o.prefix, Limit: l.remaining(), Cursor: l.cursor, CountOnly: o.count, Through: o.through,
-		}
-	}
+	r.Type, r.Permission, r.Subject = args[0], args[1], subject
 	if len(o.through) > 0 {
-		return listCandidates(ctx, env, s, request())
+		return listCandidates(ctx, env, s, r, o.through)
 	}
-	stream := &client.Stream[pb.PermissionServiceClient, pb.ListObjectsRequest, pb.ListObjectsResponse]{
-		Stub: pb.NewPermissionServiceClient, Method: pb.PermissionServiceClient.ListObjects, NextRequest: request,
-		Handle: func(r *pb.ListObjectsResponse) error { return handlePart(l, r, r.GetObjects()) },
-	}
-	return l.end(cli.Receive(ctx, s, stream))
+	l := &list{env: env, name: func(id string) string { return r.Type + ":" + id }}
+	r.Page = &l.page
+	return l.printAll(s, s.ListObjects(ctx, r))
 }
 
 func newListSubjectsCommand(env *cli.Env) *cobra.Command {
@@ -113,14 +110,9 @@ type. Exceptions follow: "user:rex  except" does not have the permission, and "u
 conditional on hour" has it depending on missing context. Subjects that cannot be decided
 are printed to standard error, and the exit status is then 2.
 
-With --count, only the number of lines is printed. Standard error shows how many of them
-are exceptions, conditional or undecided.
-
-With --json, each result is one line. The last line has the count, the consistency token
-and, if there are more results, the cursor.`,
+With --json, each result is one line. The last line has the count and the consistency token.`,
 		Example: `  pemba list subjects doc:readme view user
-  pemba list subjects doc:readme view 'group#member'
-  pemba list subjects doc:readme view user --count`,
+  pemba list subjects doc:readme view 'group#member'`,
 		Args: cli.ExactArgs(3),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		return listSubjects(ctx, env, s, args, o)
@@ -138,25 +130,13 @@ func listSubjects(ctx context.Context, env *cli.Env, s *cli.Servers, args []stri
 	if userset && relation == "" {
 		return fmt.Errorf("subjects %q: expected TYPE or TYPE#RELATION, for example user or group#member", args[2])
 	}
-	l, err := newList(env, o)
+	r, err := o.request()
 	if err != nil {
 		return err
 	}
-	l.subjects = true
-	l.name = func(id string) string { return tuple.Subject{Type: typ, ID: id, Relation: relation}.String() }
-	stream := &client.Stream[pb.PermissionServiceClient, pb.ListSubjectsRequest, pb.ListSubjectsResponse]{
-		Stub: pb.NewPermissionServiceClient, Method: pb.PermissionServiceClient.ListSubjects,
-		NextRequest: func() *pb.ListSubjectsRequest {
-			if !l.prepareNextStream() {
-				return nil
-			}
-			return &pb.ListSubjectsRequest{
-				Tenant: env.Tenant, Object: cli.ObjectMessage(object), Permission: args[1], SubjectType: typ, SubjectRelation: relation,
-				ContextJson: o.context, ContextualTuples: l.contextual, Consistency: l.consistency,
-				IdPrefix: o.prefix, Limit: l.remaining(), Cursor: l.cursor, CountOnly: o.count,
-			}
-		},
-		Handle: func(r *pb.ListSubjectsResponse) error { return handlePart(l, r, r.GetSubjects()) },
-	}
-	return l.end(cli.Receive(ctx, s, stream))
+	l := &list{env: env, subjects: true, name: func(id string) string { return tuple.Subject{Type: typ, ID: id, Relation: relation}.String() }}
+	return l.printAll(s, s.ListSubjects(ctx, client.ListSubjectsRequest{
+		Object: object, Permission: args[1], SubjectType: typ, SubjectRelation: relation,
+		IDPrefix: r.IDPrefix, Context: r.Context, Contextual: r.Contextual, Consistency: r.Consistency, Limit: r.Limit, Page: &l.page,
+	}))
 }

@@ -21,17 +21,22 @@ func (f *contextFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringArrayVar(&f.contextual, "contextual", nil, "contextual `TUPLE`, which counts for this request only; can be repeated")
 }
 
-// tuples parses the contextual tuples.
-func (f *contextFlags) tuples() ([]*pb.Tuple, error) {
-	var messages []*pb.Tuple
+// parseTuples parses the contextual tuples.
+func (f *contextFlags) parseTuples() (tuples []tuple.Tuple, err error) {
 	for _, text := range f.contextual {
 		t, err := tuple.ParseTuple(text)
 		if err != nil {
 			return nil, fmt.Errorf("--contextual: %w", err)
 		}
-		messages = append(messages, tuplepb.Tuple(t))
+		tuples = append(tuples, t)
 	}
-	return messages, nil
+	return tuples, nil
+}
+
+// tuples returns the contextual tuples as messages.
+func (f *contextFlags) tuples() ([]*pb.Tuple, error) {
+	tuples, err := f.parseTuples()
+	return tuplepb.Tuples(tuples), err
 }
 
 // parseCheck parses an object, a permission and a subject. The server validates the permission.
