@@ -17,7 +17,6 @@ import (
 // An error with the status RESOURCE_EXHAUSTED means that the server lacked capacity.
 type Client interface {
 	Check(q Question) func(context.Context) (allowed bool, err error)
-	Batch(q []Question) func(context.Context) (allowed []bool, err error)
 
 	// ListObjects and ListSubjects yield all IDs of a list.
 	ListObjects(q Question) func(ctx context.Context, yield func(id string)) error
@@ -27,14 +26,12 @@ type Client interface {
 }
 
 // clientOps are the operations that a Client supports.
-var clientOps = []Op{Check, Batch, ListObjects, ListSubjects, Write}
+var clientOps = []Op{Check, ListObjects, ListSubjects, Write}
 
 // clientRequest returns a caller's request that uses c. op is one of clientOps.
 func (l *Load) clientRequest(op Op, c Client, source *Source, random *rand.Rand) request {
 	r := &foreignRequest{client: c, op: op, source: source, questions: make([]Question, l.batchOf(op))}
 	switch op {
-	case Batch:
-		return &foreignBatch{foreignRequest: r}
 	case ListObjects, ListSubjects:
 		return &foreignList{foreignRequest: r, list: listing{population: source.population, op: op, random: random, allowsDuplicates: l.AllowDuplicates}}
 	case Write:
@@ -72,36 +69,6 @@ func (r *foreignCheck) do(ctx context.Context, due time.Time, tally *stats) erro
 	tally.recordAnswer(due, 1)
 	tally.countDecision(decisionOf(allowed))
 	tally.sample.keep(Answered{r.questions[0], tally.op, decisionOf(allowed)})
-	return nil
-}
-
-// foreignBatch asks a batch of questions through a Client.
-type foreignBatch struct {
-	*foreignRequest
-	call func(context.Context) ([]bool, error)
-}
-
-func (r *foreignBatch) prepare() {
-	for i := range r.questions {
-		r.questions[i] = r.source.Next()
-	}
-	r.call = r.client.Batch(r.questions)
-}
-
-func (r *foreignBatch) do(ctx context.Context, due time.Time, tally *stats) error {
-	allowed, err := r.call(ctx)
-	if err != nil {
-		return err
-	}
-	if len(allowed) != len(r.questions) {
-		return fmt.Errorf("%d answers to a batch of %d", len(allowed), len(r.questions))
-	}
-	tally.recordAnswer(due, len(r.questions))
-	for _, a := range allowed {
-		tally.countDecision(decisionOf(a))
-	}
-	i := tally.sample.random.IntN(len(r.questions))
-	tally.sample.keep(Answered{r.questions[i], tally.op, decisionOf(allowed[i])})
 	return nil
 }
 

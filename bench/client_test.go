@@ -32,19 +32,6 @@ func (w *walker) Check(q Question) func(context.Context) (bool, error) {
 	}
 }
 
-func (w *walker) Batch(questions []Question) func(context.Context) ([]bool, error) {
-	return func(ctx context.Context) (all []bool, err error) {
-		for _, q := range questions {
-			a, err := w.Check(q)(ctx)
-			if err != nil {
-				return nil, err
-			}
-			all = append(all, a)
-		}
-		return all, nil
-	}
-}
-
 func (w *walker) ListObjects(q Question) func(context.Context, func(string)) error {
 	return func(ctx context.Context, yield func(string)) error {
 		_, err := w.Graph.ListObjects(ctx, w.view, &graph.ObjectsQuestion{
@@ -82,7 +69,7 @@ func walkerLoad(t testing.TB) (Load, *walker) {
 
 func TestClient_IsMeasuredAndVerified(t *testing.T) {
 	load, w := walkerLoad(t)
-	series, err := Measure(t.Context(), load, []Op{Check, Batch, ListObjects, Write}, 2)
+	series, err := Measure(t.Context(), load, []Op{Check, ListObjects, Write}, 2)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -20,7 +20,7 @@ type fakeFGA struct {
 	fga.UnimplementedOpenFGAServiceServer
 	fakeWorld
 	stores int
-	failed error // the error that batches return, if any
+	failed error // the error that lists of objects return, if any
 }
 
 func serveFGA(t *testing.T, f *fakeFGA) string {
@@ -110,20 +110,10 @@ func (f *fakeFGA) Check(_ context.Context, r *fga.CheckRequest) (*fga.CheckRespo
 	return &fga.CheckResponse{Allowed: f.decide(r.GetTupleKey())}, nil
 }
 
-func (f *fakeFGA) BatchCheck(_ context.Context, r *fga.BatchCheckRequest) (*fga.BatchCheckResponse, error) {
-	if f.failed != nil {
-		return nil, f.failed
-	}
-	answer := &fga.BatchCheckResponse{Result: make(map[string]*fga.BatchCheckSingleResult)}
-	for _, c := range r.GetChecks() {
-		answer.Result[c.GetCorrelationId()] = &fga.BatchCheckSingleResult{
-			CheckResult: &fga.BatchCheckSingleResult_Allowed{Allowed: f.decide(c.GetTupleKey())},
-		}
-	}
-	return answer, nil
-}
-
 func (f *fakeFGA) StreamedListObjects(r *fga.StreamedListObjectsRequest, stream fga.OpenFGAService_StreamedListObjectsServer) error {
+	if f.failed != nil {
+		return f.failed
+	}
 	for _, id := range f.objects(r.GetType(), r.GetRelation(), parseSubject(r.GetUser())) {
 		if err := stream.Send(&fga.StreamedListObjectsResponse{Object: r.GetType() + ":" + id}); err != nil {
 			return err

@@ -2,9 +2,7 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 
 	fga "github.com/openfga/api/proto/openfga/v1"
@@ -28,31 +26,6 @@ func (c *fgaClient) Check(q bench.Question) func(context.Context) (bool, error) 
 	return func(ctx context.Context) (bool, error) {
 		answer, err := c.api.Check(ctx, request)
 		return answer.GetAllowed(), err
-	}
-}
-
-func (c *fgaClient) Batch(questions []bench.Question) func(context.Context) ([]bool, error) {
-	request := &fga.BatchCheckRequest{StoreId: c.store, AuthorizationModelId: c.model, Consistency: c.level}
-	for i, q := range questions {
-		request.Checks = append(request.Checks, &fga.BatchCheckItem{TupleKey: fgaKey(q), CorrelationId: strconv.Itoa(i)})
-	}
-	return func(ctx context.Context) ([]bool, error) {
-		answer, err := c.api.BatchCheck(ctx, request)
-		if err != nil {
-			return nil, err
-		}
-		all := make([]bool, len(request.Checks))
-		for i := range all {
-			one, ok := answer.GetResult()[strconv.Itoa(i)]
-			switch {
-			case !ok:
-				return nil, fmt.Errorf("no answer to the question %d of a batch", i)
-			case one.GetError() != nil:
-				return nil, errors.New(one.GetError().GetMessage())
-			}
-			all[i] = one.GetAllowed()
-		}
-		return all, nil
 	}
 }
 

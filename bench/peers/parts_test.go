@@ -2,11 +2,9 @@ package main
 
 import (
 	"io"
-	"slices"
 	"strings"
 	"testing"
 
-	"github.com/pemba-authz/pemba/bench"
 	"github.com/pemba-authz/pemba/schema"
 )
 
@@ -14,7 +12,7 @@ func TestOptions_AreChecked(t *testing.T) {
 	for _, args := range []string{
 		"", "--pemba a --spawn b", "--pemba a extra", "--pemba a --op stream", "--pemba a --callers 0",
 		"--pemba a --tuples 1G", "--pemba a --consistency some",
-		"--pemba a --op batch:0", "--pemba a --rounds 0", "--pemba a --zipf 1", "--pemba a --lists -1",
+		"--pemba a --rounds 0", "--pemba a --lists -1",
 	} {
 		if _, err := parseOptions(strings.Fields(args), io.Discard); err == nil {
 			t.Errorf("%q is taken", args)
@@ -23,14 +21,6 @@ func TestOptions_AreChecked(t *testing.T) {
 	o := parsed(t, "--pemba", "a", "--tuples", "1M", "--callers", "1,2")
 	if o.plan.Tuples != 1_000_000 || len(o.callers) != 2 {
 		t.Errorf("%+v", o)
-	}
-}
-
-func TestOptions_AnOperationMayHaveItsOwnCallers(t *testing.T) {
-	o := parsed(t, "--pemba", "a", "--op", "check,batch:4", "--callers", "1,2")
-	want := []point{{Op: bench.Check, Callers: 1}, {Op: bench.Check, Callers: 2}, {Op: bench.Batch, Callers: 4}}
-	if got := o.points(); !slices.Equal(got, want) {
-		t.Errorf("got %v, want %v", got, want)
 	}
 }
 

@@ -9,8 +9,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/pemba-authz/pemba/bench"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -97,32 +95,6 @@ func (c *pembaClient) Check(q bench.Question) func(context.Context) (bool, error
 			return false, err
 		}
 		return isAllowed(answer.GetDecision())
-	}
-}
-
-func (c *pembaClient) Batch(questions []bench.Question) func(context.Context) ([]bool, error) {
-	request := &pb.BatchCheckRequest{Tenant: c.tenant, Consistency: c.level}
-	for _, q := range questions {
-		one := q.Request("")
-		request.Items = append(request.Items, &pb.BatchCheckItem{Object: one.Object, Permission: one.Permission, Subject: one.Subject})
-	}
-	return func(ctx context.Context) ([]bool, error) {
-		answer, err := c.permissions.BatchCheck(ctx, request)
-		if err != nil {
-			return nil, err
-		}
-		var all []bool
-		for _, r := range answer.GetResults() {
-			if e := r.GetError(); e != nil {
-				return nil, status.Error(codes.Code(e.GetCode()), e.GetMessage())
-			}
-			one, err := isAllowed(r.GetDecision())
-			if err != nil {
-				return nil, err
-			}
-			all = append(all, one)
-		}
-		return all, nil
 	}
 }
 

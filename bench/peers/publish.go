@@ -37,7 +37,7 @@ type setting struct {
 // minutes and "short" a quarter of that. "smoke" only shows that everything runs.
 var settings = map[string]setting{
 	"full": {
-		peerTuples: 100_000, tuples: 1_000_000, sizes: []int{1e5, 1e6, 1e7, largestScale},
+		peerTuples: 100_000, tuples: 1_000_000, sizes: []int{1e5, 1e6, 1e7, 5e7},
 		duration: 3 * time.Second, rounds: 3, agreed: 100, commits: 500, otherOps: []bench.Op{bench.ListObjects, bench.Write},
 	},
 	"short": {

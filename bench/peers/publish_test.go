@@ -8,17 +8,15 @@ import (
 	"github.com/pemba-authz/pemba/bench"
 )
 
-func TestResults_ShowTheBestConfigurationAndMarkExtrapolation(t *testing.T) {
+func TestResults_ShowTheBestConfiguration(t *testing.T) {
 	configs := openFGARival.configs
 	m := matchup{rival: openFGARival, rows: []matchupRow{{"nested", "unique", row{point: point{Op: bench.Check}, Systems: map[string]*figures{
 		sameClient: {PerSecond: 20_000}, nativeClient: {PerSecond: 30_000}, configs[0].name: {PerSecond: 3}, configs[1].name: {PerSecond: 155},
 	}}}}}
 	_, alt := m.chart()
-	scale := extrapolate([]scalePoint{{1e6, 100, 900, 200, 1, false}, {1e7, 100, 800, 1100, 5.5, false}})
 	for text, want := range map[string]string{
 		alt:                           "nested, unique: 20,000 and 155.",
 		m.markdown(settings["short"]): "| 3 / – / – | **155** / – / – |",
-		scaleTable(scale):             "| 50,000,000 | 100 µs | 800 µs | 5,100 MiB | 25.5 s | **extrapolated**",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("%q is missing in:\n%s", want, text)

@@ -20,8 +20,6 @@ type report struct {
 	Population  bench.Plan    `json:"population"`
 	Consistency consistency   `json:"consistency"`
 	Connections int           `json:"connections"`
-	// Skew is the exponent of the questions' Zipf distribution, or zero if they are uniform.
-	Skew float64 `json:"skew,omitempty"`
 	// Seconds is the duration of one run.
 	Seconds float64 `json:"seconds"`
 	Rounds  int     `json:"rounds"`

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"math"
 	"strings"
 	"time"
 
@@ -12,13 +11,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/system/proc"
 )
 
-const (
-	// largestScale is the largest number of tuples in the published table. Its figures are
-	// extrapolated if it was not measured.
-	largestScale = 50_000_000
-	// scaleRate is the number of checks per second at which latency is measured.
-	scaleRate = 5000
-)
+// scaleRate is the number of checks per second at which latency is measured.
+const scaleRate = 5000
 
 // A scalePoint holds the figures of one node at one number of tuples.
 type scalePoint struct {
@@ -27,8 +21,7 @@ type scalePoint struct {
 	// memory is the resident memory in MiB, after the import or after the checks, whichever is higher.
 	memory float64
 	// restart is the time in seconds from the start of the process to its first decision.
-	restart        float64
-	isExtrapolated bool
+	restart float64
 }
 
 // measureScales measures one node at each of the setting's sizes.
@@ -45,7 +38,6 @@ func measureScales(ctx context.Context, p *publisher, s *results.Section) error 
 	a, b := points[len(points)-2], points[len(points)-1]
 	perTuple := (b.memory - a.memory) * (1 << 20) / (b.tuples - a.tuples)
 	s.Figures = []results.Figure{{Name: "bytes", Value: roundedCount(perTuple) + " bytes", Meaning: "the memory of each further tuple in the largest node"}}
-	points = extrapolate(points)
 	s.Excerpt = scaleTable(points)
 	return nil
 }
@@ -98,40 +90,15 @@ func measureScale(ctx context.Context, binary string, s setting, tuples int) (sc
 	return p, nil
 }
 
-// extrapolate appends an estimate for largestScale to points, of which there must be at least two, in
-// ascending order. It continues the trend of the last two points. Memory and restart time grow
-// linearly, latency grows with the logarithm of the size, and no figure ever decreases.
-func extrapolate(points []scalePoint) []scalePoint {
-	a, b := points[len(points)-2], points[len(points)-1]
-	if b.tuples >= largestScale {
-		return points
-	}
-	linear := (largestScale - b.tuples) / (b.tuples - a.tuples)
-	logarithmic := math.Log(largestScale/b.tuples) / math.Log(b.tuples/a.tuples)
-	next := func(a, b, steps float64) float64 { return b + max(b-a, 0)*steps }
-	return append(points, scalePoint{
-		tuples:         largestScale,
-		p50:            next(a.p50, b.p50, logarithmic),
-		p99:            next(a.p99, b.p99, logarithmic),
-		memory:         next(a.memory, b.memory, linear),
-		restart:        next(a.restart, b.restart, linear),
-		isExtrapolated: true,
-	})
-}
-
 func scaleTable(points []scalePoint) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "One node with the workload `iam`. Latency is that of Check over gRPC at %s unique questions a second. Memory is the higher\n"+
 		"of two readings, after the import and after the restart. A restart follows an orderly stop and ends with the first decision.\n\n",
 		formatThousands(scaleRate))
-	b.WriteString("| tuples | p50 | p99 | memory | restart | |\n|---:|---:|---:|---:|---:|---|\n")
+	b.WriteString("| tuples | p50 | p99 | memory | restart |\n|---:|---:|---:|---:|---:|\n")
 	for _, p := range points {
-		how := "measured"
-		if p.isExtrapolated {
-			how = "**extrapolated** from the two rows above"
-		}
-		fmt.Fprintf(&b, "| %s | %s | %s | %s MiB | %.1f s | %s |\n",
-			formatThousands(p.tuples), formatMicros(p.p50), formatMicros(p.p99), formatThousands(p.memory), p.restart, how)
+		fmt.Fprintf(&b, "| %s | %s | %s | %s MiB | %.1f s |\n",
+			formatThousands(p.tuples), formatMicros(p.p50), formatMicros(p.p99), formatThousands(p.memory), p.restart)
 	}
 	return b.String()
 }

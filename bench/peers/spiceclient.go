@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	v1 "github.com/authzed/authzed-go/proto/authzed/api/v1"
-	"google.golang.org/grpc/status"
 
 	"github.com/pemba-authz/pemba/bench"
 	"github.com/pemba-authz/pemba/tuple"
@@ -64,56 +63,6 @@ func (c *spiceClient) Check(q bench.Question) func(context.Context) (bool, error
 		}
 		return permitted(answer.GetPermissionship())
 	}
-}
-
-// Batch matches answers to questions by content and not by position, because a server answers
-// duplicate questions only once.
-func (c *spiceClient) Batch(questions []bench.Question) func(context.Context) ([]bool, error) {
-	request := &v1.CheckBulkPermissionsRequest{Consistency: c.level}
-	for _, q := range questions {
-		request.Items = append(request.Items, &v1.CheckBulkPermissionsRequestItem{
-			Resource: spiceObject(q.Object), Permission: q.Permission, Subject: spiceSubject(q.Subject),
-		})
-	}
-	return func(ctx context.Context) ([]bool, error) {
-		answer, err := c.permissions.CheckBulkPermissions(ctx, request)
-		if err != nil {
-			return nil, err
-		}
-		return matchPairs(request.Items, answer.GetPairs())
-	}
-}
-
-// A spiceKey identifies a question of a batch by its content.
-type spiceKey struct{ typ, id, permission, subjectType, subject, relation string }
-
-func keyOf(i *v1.CheckBulkPermissionsRequestItem) spiceKey {
-	return spiceKey{i.GetResource().GetObjectType(), i.GetResource().GetObjectId(), i.GetPermission(),
-		i.GetSubject().GetObject().GetObjectType(), i.GetSubject().GetObject().GetObjectId(), i.GetSubject().GetOptionalRelation()}
-}
-
-// matchPairs returns the decision for each item, which it finds among the pairs of a response.
-func matchPairs(items []*v1.CheckBulkPermissionsRequestItem, pairs []*v1.CheckBulkPermissionsPair) ([]bool, error) {
-	answers := make(map[spiceKey]bool, len(pairs))
-	for _, p := range pairs {
-		if e := p.GetError(); e != nil {
-			return nil, status.ErrorProto(e)
-		}
-		allowed, err := permitted(p.GetItem().GetPermissionship())
-		if err != nil {
-			return nil, err
-		}
-		answers[keyOf(p.GetRequest())] = allowed
-	}
-	all := make([]bool, len(items))
-	for i, item := range items {
-		allowed, ok := answers[keyOf(item)]
-		if !ok {
-			return nil, fmt.Errorf("no answer to the question %d of a batch", i)
-		}
-		all[i] = allowed
-	}
-	return all, nil
 }
 
 // requireAllowed returns an error unless a result of a list is unconditionally allowed.
