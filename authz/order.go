@@ -36,6 +36,8 @@ type Order struct {
 	// SchemaChanges names the parts of the schema that the new schema changes. It is empty if the
 	// tenant has no tuples.
 	SchemaChanges []string
+	// IsTenantEmpty reports that the tenant has no tuples yet.
+	IsTenantEmpty bool
 }
 
 // An OrderedUpdate says in which step of a change an update belongs.
@@ -55,8 +57,8 @@ func (tn *Tenant) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 	if err != nil {
 		return nil, err
 	}
-	order := &Order{}
 	stored := storedRelations(v)
+	order := &Order{IsTenantEmpty: len(stored) == 0}
 	var g *graph.Graph
 	if r.Schema == "" {
 		g, _, err = tn.graphOf(ctx, v)

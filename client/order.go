@@ -36,6 +36,9 @@ type Order struct {
 	// SchemaChanges names the types, relations, permissions and caveats that OrderRequest.Schema
 	// changes. It is empty if the tenant has no tuples.
 	SchemaChanges []string
+
+	// IsTenantEmpty reports that the tenant has no tuples yet.
+	IsTenantEmpty bool
 }
 
 // An OrderedUpdate is the place of an update in an Order.
@@ -66,7 +69,7 @@ func (c *Client) OrderUpdates(ctx context.Context, r OrderRequest) (Order, error
 	if n := len(reply.GetUpdates()); n != len(r.Updates) {
 		return Order{}, &Error{Code: codes.Internal, Message: fmt.Sprintf("the server ordered %d updates instead of %d", n, len(r.Updates))}
 	}
-	order := Order{UnsafeRelations: reply.GetUnsafeRelations(), SchemaChanges: reply.GetSchemaChanges()}
+	order := Order{UnsafeRelations: reply.GetUnsafeRelations(), SchemaChanges: reply.GetSchemaChanges(), IsTenantEmpty: reply.GetTenantIsEmpty()}
 	for _, u := range reply.GetUpdates() {
 		ordered := OrderedUpdate{Step: int(u.GetStep()), Replaces: u.GetReplaces(), RelationMayReplace: u.GetRelationMayReplace(), IsSingle: u.GetSingle()}
 		order.Updates = append(order.Updates, ordered)

@@ -55,7 +55,7 @@ func (s *tupleServer) OrderUpdates(ctx context.Context, r *pembav1.OrderUpdatesR
 	if err != nil {
 		return nil, err
 	}
-	reply := &pembav1.OrderUpdatesResponse{UnsafeRelations: order.Unsafe, SchemaChanges: order.SchemaChanges}
+	reply := &pembav1.OrderUpdatesResponse{UnsafeRelations: order.Unsafe, SchemaChanges: order.SchemaChanges, TenantIsEmpty: order.IsTenantEmpty}
 	for _, u := range order.Updates {
 		ordered := &pembav1.OrderedUpdate{Step: uint32(u.Step), Replaces: u.Replaces, RelationMayReplace: u.RelationMayReplace, Single: u.IsSingle}
 		reply.Updates = append(reply.Updates, ordered)

@@ -25,6 +25,7 @@ type Plan struct {
 	// updates are written in the order of the source.
 	steps   map[updateKind]int
 	hazards []Hazard
+	isFirst bool
 
 	// moves holds the deletions that are written in stepMixed, together with the new tuple of their row.
 	moves map[tuple.Key][]Update
@@ -98,6 +99,10 @@ func (p *Plan) Expired() int { return p.expired }
 // Hazards returns the reasons why no order of the writes is safe. It is empty if the plan is safe.
 func (p *Plan) Hazards() []Hazard { return slices.Clone(p.hazards) }
 
+// IsFirst reports whether the tenant had no tuples when the writes were ordered. The hazards then only
+// matter if the tenant is used before the plan is complete.
+func (p *Plan) IsFirst() bool { return p.isFirst }
+
 // requireOneOpPerTuple returns an error if the source updates some tuple with different operations.
 // It only remembers the tuples of relations that have several operations.
 func (p *Plan) requireOneOpPerTuple(ctx context.Context) error {
@@ -128,6 +133,7 @@ func (p *Plan) order(ctx context.Context, s *survey) error {
 	if err != nil {
 		return err
 	}
+	p.isFirst = order.IsTenantEmpty
 	p.addHazard(SchemaChange, order.SchemaChanges)
 	if p.isAtomic {
 		return nil

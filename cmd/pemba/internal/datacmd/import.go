@@ -18,8 +18,6 @@ import (
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/client/bulk"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/apierr"
-	"github.com/pemba-authz/pemba/internal/failover"
 	"github.com/pemba-authz/pemba/internal/system"
 	"github.com/pemba-authz/pemba/validationfile"
 )
@@ -222,8 +220,8 @@ func importTuples(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.
 	if err != nil {
 		return wrapBatchError(s, err)
 	}
-	if hazards := plan.Hazards(); len(hazards) > 0 && mayHaveTuples(ctx, s) {
-		cli.WarnOfHazards(env.IO, hazards...)
+	if !plan.IsFirst() {
+		cli.WarnOfHazards(env.IO, plan.Hazards()...)
 	}
 	if o.gate.DryRun {
 		return nil
@@ -256,19 +254,6 @@ func importTuples(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.
 		Err:  withCount(wrapBatchError(s, err), result.Written, "written"),
 		Hint: "resume with: " + resumeCommand(cmd, in.name, id, needsID), OnSignal: true,
 	}
-}
-
-// mayHaveTuples reports whether the tenant has tuples, or the caller cannot find that out.
-func mayHaveTuples(ctx context.Context, s *cli.Servers) bool {
-	for part, err := range s.Export(ctx, client.ExportRequest{Consistency: client.Latest()}) {
-		if err != nil {
-			return failover.Reason(s.WrapError(err)) != apierr.NoSchema
-		}
-		if len(part.Tuples) > 0 {
-			return true
-		}
-	}
-	return false
 }
 
 var notAllowedInID = regexp.MustCompile(`[^A-Za-z0-9._-]+`)
