@@ -101,7 +101,6 @@ type (
 	CaveatUse   = graph.CaveatUse
 	Reason      = reason.Reason
 	Path        = reason.Path
-	Effect      = reason.Effect
 	Remedy      = reason.Remedy
 	UnknownID   = reason.Unknown
 )

@@ -240,7 +240,6 @@ func protoPaths(e *authz.Explained, paths []authz.Path) []*pembav1.Reason_Path {
 
 func protoRemedy(m *authz.Remedy) *pembav1.Remedy {
 	p := &pembav1.Remedy{
-		Permissions: protoEffect(&m.Permissions), Objects: protoEffect(&m.Objects), Subjects: protoEffect(&m.Subjects),
 		Impact: protoImpact(&m.Impact), Complete: m.Impact.IsComplete(), Text: m.Text(),
 		OtherSubjects: clampInt32(m.OtherSubjects), OtherObjects: clampInt32(m.OtherObjects),
 	}
@@ -252,10 +251,4 @@ func protoRemedy(m *authz.Remedy) *pembav1.Remedy {
 		}
 	}
 	return p
-}
-
-func protoEffect(e *authz.Effect) *pembav1.Remedy_Effect {
-	return &pembav1.Remedy_Effect{
-		GainedCount: int64(e.Gained.Count), Gained: e.Gained.First, LostCount: int64(e.Lost.Count), Lost: e.Lost.First, Truncated: e.Truncated,
-	}
 }

@@ -103,17 +103,4 @@ func compareEffects(w *oracletest.World, a oracletest.Asked, after []tuple.Tuple
 	if (m.Text() == "no other effect") != (len(m.Impact.Permissions) == 0) {
 		fail(`got the text %q for %d changed permissions, want "no other effect" exactly if there are none`, m.Text(), len(m.Impact.Permissions))
 	}
-	permissions, objects := 0, 0
-	for k := range want.Answers {
-		switch {
-		case want.Direction(k) == 0 || isLeftOut(k) || k.Subject != asked.Subject || k.Object.Type != q.Object.Type:
-		case k.Object == q.Object && want.IsCompared(impact.Member{Type: k.Object.Type, Name: k.Permission}):
-			permissions++
-		case k.Permission == q.Permission:
-			objects++
-		}
-	}
-	if m.Permissions.Gained.Count+m.Permissions.Lost.Count != permissions || m.Objects.Gained.Count+m.Objects.Lost.Count != objects {
-		fail("got the effects %+v, want %d permissions and %d objects", m.Effects, permissions, objects)
-	}
 }
