@@ -134,18 +134,8 @@ func (s *Service) Account(ctx context.Context, call *Call, id string) (*Account,
 // Accounts lists the service accounts of a folder by name. If name is set, it
 // returns only the account with that name.
 func (s *Service) Accounts(ctx context.Context, call *Call, folder, name string, p Page) ([]*Account, string, error) {
-	if err := checkID("folder_id", folder); err != nil {
-		return nil, "", err
-	}
 	parent := Resource{FolderKind, folder}
-	l, err := s.list(ctx, call, p, "accounts "+folder+" "+name)
-	if err != nil {
-		return nil, "", err
-	}
-	if err := l.requirePermission(ctx, "iam.serviceAccounts.list", parent); err != nil {
-		return nil, "", err
-	}
-	return pageByName[Account](ctx, l, parent, ServiceAccountKind, name)
+	return listChildren[Account](ctx, s, call, p, "folder_id", parent, "iam.serviceAccounts.list", ServiceAccountKind, name)
 }
 
 // UpdateAccount changes an account's metadata.

@@ -177,18 +177,8 @@ func (s *Service) Federation(ctx context.Context, call *Call, id string) (*Feder
 // Federations lists the federations of an organization by name. If name is set, it returns
 // only the federation with that name.
 func (s *Service) Federations(ctx context.Context, call *Call, organizationID, name string, p Page) ([]*Federation, string, error) {
-	if err := checkID("organization_id", organizationID); err != nil {
-		return nil, "", err
-	}
 	parent := Resource{OrganizationKind, organizationID}
-	l, err := s.list(ctx, call, p, "federations "+organizationID+" "+name)
-	if err != nil {
-		return nil, "", err
-	}
-	if err := l.requirePermission(ctx, "organization-manager.federations.list", parent); err != nil {
-		return nil, "", err
-	}
-	return pageByName[Federation](ctx, l, parent, FederationKind, name)
+	return listChildren[Federation](ctx, s, call, p, "organization_id", parent, "organization-manager.federations.list", FederationKind, name)
 }
 
 // UpdateFederation changes a federation's metadata and settings. To change its identity

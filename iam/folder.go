@@ -90,18 +90,8 @@ func (s *Service) Folder(ctx context.Context, call *Call, id string) (*Folder, e
 // Folders lists the folders of a cloud by name. If name is set, it returns only the
 // folder with that name.
 func (s *Service) Folders(ctx context.Context, call *Call, cloudID, name string, p Page) ([]*Folder, string, error) {
-	if err := checkID("cloud_id", cloudID); err != nil {
-		return nil, "", err
-	}
 	parent := Resource{CloudKind, cloudID}
-	l, err := s.list(ctx, call, p, "folders "+cloudID+" "+name)
-	if err != nil {
-		return nil, "", err
-	}
-	if err := l.requirePermission(ctx, "resource-manager.folders.list", parent); err != nil {
-		return nil, "", err
-	}
-	return pageByName[Folder](ctx, l, parent, FolderKind, name)
+	return listChildren[Folder](ctx, s, call, p, "cloud_id", parent, "resource-manager.folders.list", FolderKind, name)
 }
 
 // UpdateFolder changes a folder's metadata.

@@ -93,18 +93,8 @@ func (s *Service) Group(ctx context.Context, call *Call, id string) (*Group, err
 // Groups lists the groups of an organization by name. If name is set, it returns
 // only the group with that name.
 func (s *Service) Groups(ctx context.Context, call *Call, organizationID, name string, p Page) ([]*Group, string, error) {
-	if err := checkID("organization_id", organizationID); err != nil {
-		return nil, "", err
-	}
 	parent := Resource{OrganizationKind, organizationID}
-	l, err := s.list(ctx, call, p, "groups "+organizationID+" "+name)
-	if err != nil {
-		return nil, "", err
-	}
-	if err := l.requirePermission(ctx, "organization-manager.groups.list", parent); err != nil {
-		return nil, "", err
-	}
-	return pageByName[Group](ctx, l, parent, GroupKind, name)
+	return listChildren[Group](ctx, s, call, p, "organization_id", parent, "organization-manager.groups.list", GroupKind, name)
 }
 
 // UpdateGroup changes a group's metadata.

@@ -8,6 +8,24 @@ import (
 	"github.com/pemba-authz/pemba/authz"
 )
 
+// listChildren answers a request for the children of parent that have the given kind, if the caller has the permission
+// on parent. field names the parent's ID in errors. The other arguments and the results are those of pageByName.
+func listChildren[T any](ctx context.Context, s *Service, call *Call, p Page, field string, parent Resource, permission, kind, name string) (
+	[]*T, string, error,
+) {
+	if err := checkID(field, parent.ID); err != nil {
+		return nil, "", err
+	}
+	l, err := s.list(ctx, call, p, kind+" "+parent.ID+" "+name)
+	if err != nil {
+		return nil, "", err
+	}
+	if err := l.requirePermission(ctx, permission, parent); err != nil {
+		return nil, "", err
+	}
+	return pageByName[T](ctx, l, parent, kind, name)
+}
+
 // pageByName returns one page of the children of parent that have the given kind, sorted by name, and the token of
 // the next page. If name is set, it selects the child with that name. T is the type of the children's records.
 func pageByName[T any](ctx context.Context, l *listing, parent Resource, kind, name string) ([]*T, string, error) {

@@ -153,18 +153,8 @@ func (s *Service) WorkloadFederation(ctx context.Context, call *Call, id string)
 
 // WorkloadFederations lists the workload federations of a folder by name.
 func (s *Service) WorkloadFederations(ctx context.Context, call *Call, folder string, p Page) ([]*WorkloadFederation, string, error) {
-	if err := checkID("folder_id", folder); err != nil {
-		return nil, "", err
-	}
 	parent := Resource{FolderKind, folder}
-	l, err := s.list(ctx, call, p, "workload federations "+folder)
-	if err != nil {
-		return nil, "", err
-	}
-	if err := l.requirePermission(ctx, "iam.workloadIdentityFederations.list", parent); err != nil {
-		return nil, "", err
-	}
-	return pageByName[WorkloadFederation](ctx, l, parent, WorkloadFederationKind, "")
+	return listChildren[WorkloadFederation](ctx, s, call, p, "folder_id", parent, "iam.workloadIdentityFederations.list", WorkloadFederationKind, "")
 }
 
 // UpdateWorkloadFederation changes a workload federation. Whoever can sign tokens that the

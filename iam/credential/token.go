@@ -64,9 +64,6 @@ type Claims struct {
 	TimesDisabled uint32
 }
 
-// Expired reports whether the token has expired at now.
-func (c *Claims) Expired(now time.Time) bool { return c.ExpiresAt <= now.Unix() }
-
 // Sign returns a token of the form "t1.CLAIMS.SIGNATURE". The signature has 86 characters and covers
 // everything before the second dot. The token's SigningKeyID is the ID of k, whatever c says. Sign
 // panics on invalid claims, because they can only result from a bug in this program.
