@@ -22,19 +22,10 @@ func (r *Replica) ListCandidates(ctx context.Context, q client.CandidatesRequest
 		}
 		why = undecided
 	}
-	if err := r.acquireRemote(why); err != nil {
-		return client.Candidates{}, err
-	}
-	defer func() { <-r.remote }()
-	var err error
-	q.Consistency, err = r.remoteConsistency(ctx, q.Tenant, q.Consistency, func() error {
-		_, err := r.client.ListCandidates(ctx, q)
-		return err
+	return askCluster(ctx, r, why, q.Tenant, q.Consistency, func(consistency client.Consistency) (client.Candidates, error) {
+		q.Consistency = consistency
+		return r.client.ListCandidates(ctx, q)
 	})
-	if err != nil {
-		return client.Candidates{}, err
-	}
-	return r.client.ListCandidates(ctx, q)
 }
 
 // candidates answers q from the local copy. After any error, ok is false and the caller asks the cluster.

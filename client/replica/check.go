@@ -34,19 +34,10 @@ func (r *Replica) Check(ctx context.Context, q client.CheckRequest) (client.Answ
 		}
 		why = undecided
 	}
-	if err := r.acquireRemote(why); err != nil {
-		return client.Answer{}, err
-	}
-	defer func() { <-r.remote }()
-	var err error
-	q.Consistency, err = r.remoteConsistency(ctx, q.Tenant, q.Consistency, func() error {
-		_, err := r.client.Check(ctx, q)
-		return err
+	return askCluster(ctx, r, why, q.Tenant, q.Consistency, func(consistency client.Consistency) (client.Answer, error) {
+		q.Consistency = consistency
+		return r.client.Check(ctx, q)
 	})
-	if err != nil {
-		return client.Answer{}, err
-	}
-	return r.client.Check(ctx, q)
 }
 
 // Allowed reports whether s has the permission on o in the Replica's tenant. It returns false if the
@@ -94,19 +85,10 @@ func (r *Replica) BatchCheck(ctx context.Context, q client.BatchRequest) (client
 		}
 		why = undecided
 	}
-	if err := r.acquireRemote(why); err != nil {
-		return client.BatchAnswer{}, err
-	}
-	defer func() { <-r.remote }()
-	var err error
-	q.Consistency, err = r.remoteConsistency(ctx, q.Tenant, q.Consistency, func() error {
-		_, err := r.client.BatchCheck(ctx, q)
-		return err
+	return askCluster(ctx, r, why, q.Tenant, q.Consistency, func(consistency client.Consistency) (client.BatchAnswer, error) {
+		q.Consistency = consistency
+		return r.client.BatchCheck(ctx, q)
 	})
-	if err != nil {
-		return client.BatchAnswer{}, err
-	}
-	return r.client.BatchCheck(ctx, q)
 }
 
 // batch answers all checks of q from the local copy. If any of them fails, ok is false and the caller

@@ -138,3 +138,21 @@ func (r *Replica) acquireRemote(why reason) error {
 			Message: "the replica cannot answer (" + string(reasons[why]) + "), and too many questions are waiting for the cluster", Fix: "try again later"}
 	}
 }
+
+// askCluster calls ask for a question that the replica cannot answer for the given reason. It passes the
+// consistency that remoteConsistency chooses.
+func askCluster[A any](ctx context.Context, r *Replica, why reason, tenant string, asked client.Consistency,
+	ask func(client.Consistency) (A, error)) (none A, err error) {
+	if err := r.acquireRemote(why); err != nil {
+		return none, err
+	}
+	defer func() { <-r.remote }()
+	consistency, err := r.remoteConsistency(ctx, tenant, asked, func() error {
+		_, err := ask(asked)
+		return err
+	})
+	if err != nil {
+		return none, err
+	}
+	return ask(consistency)
+}
