@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os/user"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"time"
 
@@ -70,16 +69,7 @@ func withReplacementSteps(err error, c *server.Config) error {
 		join = joinWarning
 	}
 	aside := fmt.Sprintf("%s.old-%s", dir, time.Now().UTC().Format("20060102-150405"))
-	values := strings.NewReplacer("{id}", shellWord(c.NodeID), "{dir}", shellWord(dir), "{aside}", shellWord(aside), "{user}", shellWord(owner), "{join}", join)
+	values := strings.NewReplacer("{id}", cli.ShellWord(c.NodeID), "{dir}", cli.ShellWord(dir), "{aside}", cli.ShellWord(aside),
+		"{user}", cli.ShellWord(owner), "{join}", join)
 	return &cli.HintError{Err: err, Hint: values.Replace(steps)}
-}
-
-var plainWord = regexp.MustCompile(`^[\w./-]+$`)
-
-// shellWord quotes s, unless a shell already reads it as one word.
-func shellWord(s string) string {
-	if plainWord.MatchString(s) {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }
