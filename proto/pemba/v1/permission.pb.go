@@ -2190,13 +2190,6 @@ type Remedy struct {
 	Add []*Tuple `protobuf:"bytes,1,rep,name=add,proto3" json:"add,omitempty"`
 	// Tuples to delete.
 	Delete []*Tuple `protobuf:"bytes,2,rep,name=delete,proto3" json:"delete,omitempty"`
-	// Names of other permissions that the subject gains or loses on the object.
-	Permissions *Remedy_Effect `protobuf:"bytes,3,opt,name=permissions,proto3" json:"permissions,omitempty"`
-	// IDs of other objects of the type on which the subject gains or loses the permission.
-	Objects *Remedy_Effect `protobuf:"bytes,4,opt,name=objects,proto3" json:"objects,omitempty"`
-	// IDs of other subjects of the type that gain or lose the permission on the object. "*"
-	// means all subjects that are in no tuple.
-	Subjects *Remedy_Effect `protobuf:"bytes,5,opt,name=subjects,proto3" json:"subjects,omitempty"`
 	// The effects in human-readable form.
 	Text string `protobuf:"bytes,6,opt,name=text,proto3" json:"text,omitempty"`
 	// All effects on every type and permission, apart from the decision and the changed tuples
@@ -2254,27 +2247,6 @@ func (x *Remedy) GetAdd() []*Tuple {
 func (x *Remedy) GetDelete() []*Tuple {
 	if x != nil {
 		return x.Delete
-	}
-	return nil
-}
-
-func (x *Remedy) GetPermissions() *Remedy_Effect {
-	if x != nil {
-		return x.Permissions
-	}
-	return nil
-}
-
-func (x *Remedy) GetObjects() *Remedy_Effect {
-	if x != nil {
-		return x.Objects
-	}
-	return nil
-}
-
-func (x *Remedy) GetSubjects() *Remedy_Effect {
-	if x != nil {
-		return x.Subjects
 	}
 	return nil
 }
@@ -3314,88 +3286,6 @@ func (x *BatchCheckResult) GetError() *Error {
 	return nil
 }
 
-// Effect is the part of the impact that concerns one dimension: permissions, objects or subjects.
-type Remedy_Effect struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// Number of entries for which access is gained.
-	GainedCount int64 `protobuf:"varint,1,opt,name=gained_count,json=gainedCount,proto3" json:"gained_count,omitempty"`
-	// The first 20 of them.
-	Gained []string `protobuf:"bytes,2,rep,name=gained,proto3" json:"gained,omitempty"`
-	// Number of entries for which access is lost.
-	LostCount int64 `protobuf:"varint,3,opt,name=lost_count,json=lostCount,proto3" json:"lost_count,omitempty"`
-	// The first 20 of them.
-	Lost []string `protobuf:"bytes,4,rep,name=lost,proto3" json:"lost,omitempty"`
-	// True if the comparison was cut short. The other fields are then empty.
-	Truncated     bool `protobuf:"varint,5,opt,name=truncated,proto3" json:"truncated,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *Remedy_Effect) Reset() {
-	*x = Remedy_Effect{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[30]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *Remedy_Effect) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*Remedy_Effect) ProtoMessage() {}
-
-func (x *Remedy_Effect) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[30]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use Remedy_Effect.ProtoReflect.Descriptor instead.
-func (*Remedy_Effect) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{18, 0}
-}
-
-func (x *Remedy_Effect) GetGainedCount() int64 {
-	if x != nil {
-		return x.GainedCount
-	}
-	return 0
-}
-
-func (x *Remedy_Effect) GetGained() []string {
-	if x != nil {
-		return x.Gained
-	}
-	return nil
-}
-
-func (x *Remedy_Effect) GetLostCount() int64 {
-	if x != nil {
-		return x.LostCount
-	}
-	return 0
-}
-
-func (x *Remedy_Effect) GetLost() []string {
-	if x != nil {
-		return x.Lost
-	}
-	return nil
-}
-
-func (x *Remedy_Effect) GetTruncated() bool {
-	if x != nil {
-		return x.Truncated
-	}
-	return false
-}
-
 // Unknown is an object or subject that appears in no tuple. Often its ID is misspelled.
 type Reason_Unknown struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3409,7 +3299,7 @@ type Reason_Unknown struct {
 
 func (x *Reason_Unknown) Reset() {
 	*x = Reason_Unknown{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[31]
+	mi := &file_pemba_v1_permission_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3421,7 +3311,7 @@ func (x *Reason_Unknown) String() string {
 func (*Reason_Unknown) ProtoMessage() {}
 
 func (x *Reason_Unknown) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[31]
+	mi := &file_pemba_v1_permission_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3470,7 +3360,7 @@ type Reason_Access struct {
 
 func (x *Reason_Access) Reset() {
 	*x = Reason_Access{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[32]
+	mi := &file_pemba_v1_permission_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3482,7 +3372,7 @@ func (x *Reason_Access) String() string {
 func (*Reason_Access) ProtoMessage() {}
 
 func (x *Reason_Access) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[32]
+	mi := &file_pemba_v1_permission_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3546,7 +3436,7 @@ type Reason_Path struct {
 
 func (x *Reason_Path) Reset() {
 	*x = Reason_Path{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[33]
+	mi := &file_pemba_v1_permission_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3558,7 +3448,7 @@ func (x *Reason_Path) String() string {
 func (*Reason_Path) ProtoMessage() {}
 
 func (x *Reason_Path) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[33]
+	mi := &file_pemba_v1_permission_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3601,7 +3491,7 @@ type Reason_PathTuple struct {
 
 func (x *Reason_PathTuple) Reset() {
 	*x = Reason_PathTuple{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[34]
+	mi := &file_pemba_v1_permission_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3613,7 +3503,7 @@ func (x *Reason_PathTuple) String() string {
 func (*Reason_PathTuple) ProtoMessage() {}
 
 func (x *Reason_PathTuple) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[34]
+	mi := &file_pemba_v1_permission_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3681,7 +3571,7 @@ type Reason_Written struct {
 
 func (x *Reason_Written) Reset() {
 	*x = Reason_Written{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[35]
+	mi := &file_pemba_v1_permission_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3693,7 +3583,7 @@ func (x *Reason_Written) String() string {
 func (*Reason_Written) ProtoMessage() {}
 
 func (x *Reason_Written) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[35]
+	mi := &file_pemba_v1_permission_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3758,7 +3648,7 @@ type ExplainStep_CaveatUse struct {
 
 func (x *ExplainStep_CaveatUse) Reset() {
 	*x = ExplainStep_CaveatUse{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[36]
+	mi := &file_pemba_v1_permission_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3770,7 +3660,7 @@ func (x *ExplainStep_CaveatUse) String() string {
 func (*ExplainStep_CaveatUse) ProtoMessage() {}
 
 func (x *ExplainStep_CaveatUse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[36]
+	mi := &file_pemba_v1_permission_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4009,26 +3899,16 @@ const file_pemba_v1_permission_proto_rawDesc = "" +
 	"\vaudit_since\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"auditSince\";\n" +
 	"\x10SufficientTuples\x12'\n" +
-	"\x06tuples\x18\x01 \x03(\v2\x0f.pemba.v1.TupleR\x06tuples\"\xbe\x04\n" +
+	"\x06tuples\x18\x01 \x03(\v2\x0f.pemba.v1.TupleR\x06tuples\"\x84\x02\n" +
 	"\x06Remedy\x12!\n" +
 	"\x03add\x18\x01 \x03(\v2\x0f.pemba.v1.TupleR\x03add\x12'\n" +
-	"\x06delete\x18\x02 \x03(\v2\x0f.pemba.v1.TupleR\x06delete\x129\n" +
-	"\vpermissions\x18\x03 \x01(\v2\x17.pemba.v1.Remedy.EffectR\vpermissions\x121\n" +
-	"\aobjects\x18\x04 \x01(\v2\x17.pemba.v1.Remedy.EffectR\aobjects\x123\n" +
-	"\bsubjects\x18\x05 \x01(\v2\x17.pemba.v1.Remedy.EffectR\bsubjects\x12\x12\n" +
+	"\x06delete\x18\x02 \x03(\v2\x0f.pemba.v1.TupleR\x06delete\x12\x12\n" +
 	"\x04text\x18\x06 \x01(\tR\x04text\x122\n" +
 	"\x06impact\x18\a \x03(\v2\x1a.pemba.v1.PermissionImpactR\x06impact\x12\x1a\n" +
 	"\bcomplete\x18\b \x01(\bR\bcomplete\x12%\n" +
 	"\x0eother_subjects\x18\t \x01(\x05R\rotherSubjects\x12#\n" +
 	"\rother_objects\x18\n" +
-	" \x01(\x05R\fotherObjects\x1a\x94\x01\n" +
-	"\x06Effect\x12!\n" +
-	"\fgained_count\x18\x01 \x01(\x03R\vgainedCount\x12\x16\n" +
-	"\x06gained\x18\x02 \x03(\tR\x06gained\x12\x1d\n" +
-	"\n" +
-	"lost_count\x18\x03 \x01(\x03R\tlostCount\x12\x12\n" +
-	"\x04lost\x18\x04 \x03(\tR\x04lost\x12\x1c\n" +
-	"\ttruncated\x18\x05 \x01(\bR\ttruncated\"\x8f\x03\n" +
+	" \x01(\x05R\fotherObjects\"\x8f\x03\n" +
 	"\x10PermissionImpact\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x1e\n" +
 	"\n" +
@@ -4205,7 +4085,7 @@ func file_pemba_v1_permission_proto_rawDescGZIP() []byte {
 }
 
 var file_pemba_v1_permission_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_pemba_v1_permission_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
+var file_pemba_v1_permission_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_pemba_v1_permission_proto_goTypes = []any{
 	(Decision)(0),                   // 0: pemba.v1.Decision
 	(ExpandNode_Kind)(0),            // 1: pemba.v1.ExpandNode.Kind
@@ -4242,141 +4122,137 @@ var file_pemba_v1_permission_proto_goTypes = []any{
 	(*BatchCheckItem)(nil),          // 32: pemba.v1.BatchCheckItem
 	(*BatchCheckResponse)(nil),      // 33: pemba.v1.BatchCheckResponse
 	(*BatchCheckResult)(nil),        // 34: pemba.v1.BatchCheckResult
-	(*Remedy_Effect)(nil),           // 35: pemba.v1.Remedy.Effect
-	(*Reason_Unknown)(nil),          // 36: pemba.v1.Reason.Unknown
-	(*Reason_Access)(nil),           // 37: pemba.v1.Reason.Access
-	(*Reason_Path)(nil),             // 38: pemba.v1.Reason.Path
-	(*Reason_PathTuple)(nil),        // 39: pemba.v1.Reason.PathTuple
-	(*Reason_Written)(nil),          // 40: pemba.v1.Reason.Written
-	(*ExplainStep_CaveatUse)(nil),   // 41: pemba.v1.ExplainStep.CaveatUse
-	(*Error)(nil),                   // 42: pemba.v1.Error
-	(*Subject)(nil),                 // 43: pemba.v1.Subject
-	(*Tuple)(nil),                   // 44: pemba.v1.Tuple
-	(*Consistency)(nil),             // 45: pemba.v1.Consistency
-	(*timestamppb.Timestamp)(nil),   // 46: google.protobuf.Timestamp
-	(*Object)(nil),                  // 47: pemba.v1.Object
+	(*Reason_Unknown)(nil),          // 35: pemba.v1.Reason.Unknown
+	(*Reason_Access)(nil),           // 36: pemba.v1.Reason.Access
+	(*Reason_Path)(nil),             // 37: pemba.v1.Reason.Path
+	(*Reason_PathTuple)(nil),        // 38: pemba.v1.Reason.PathTuple
+	(*Reason_Written)(nil),          // 39: pemba.v1.Reason.Written
+	(*ExplainStep_CaveatUse)(nil),   // 40: pemba.v1.ExplainStep.CaveatUse
+	(*Error)(nil),                   // 41: pemba.v1.Error
+	(*Subject)(nil),                 // 42: pemba.v1.Subject
+	(*Tuple)(nil),                   // 43: pemba.v1.Tuple
+	(*Consistency)(nil),             // 44: pemba.v1.Consistency
+	(*timestamppb.Timestamp)(nil),   // 45: google.protobuf.Timestamp
+	(*Object)(nil),                  // 46: pemba.v1.Object
 }
 var file_pemba_v1_permission_proto_depIdxs = []int32{
 	29,  // 0: pemba.v1.StreamCheckRequest.check:type_name -> pemba.v1.CheckRequest
 	31,  // 1: pemba.v1.StreamCheckRequest.batch:type_name -> pemba.v1.BatchCheckRequest
 	30,  // 2: pemba.v1.StreamCheckResponse.check:type_name -> pemba.v1.CheckResponse
 	33,  // 3: pemba.v1.StreamCheckResponse.batch:type_name -> pemba.v1.BatchCheckResponse
-	42,  // 4: pemba.v1.StreamCheckResponse.error:type_name -> pemba.v1.Error
-	43,  // 5: pemba.v1.ListObjectsRequest.subject:type_name -> pemba.v1.Subject
-	44,  // 6: pemba.v1.ListObjectsRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	45,  // 7: pemba.v1.ListObjectsRequest.consistency:type_name -> pemba.v1.Consistency
+	41,  // 4: pemba.v1.StreamCheckResponse.error:type_name -> pemba.v1.Error
+	42,  // 5: pemba.v1.ListObjectsRequest.subject:type_name -> pemba.v1.Subject
+	43,  // 6: pemba.v1.ListObjectsRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	44,  // 7: pemba.v1.ListObjectsRequest.consistency:type_name -> pemba.v1.Consistency
 	10,  // 8: pemba.v1.ListObjectsResponse.objects:type_name -> pemba.v1.ListedObject
-	46,  // 9: pemba.v1.ListObjectsResponse.decision_time:type_name -> google.protobuf.Timestamp
+	45,  // 9: pemba.v1.ListObjectsResponse.decision_time:type_name -> google.protobuf.Timestamp
 	9,   // 10: pemba.v1.ListObjectsResponse.candidates:type_name -> pemba.v1.Candidate
-	43,  // 11: pemba.v1.Candidate.subject:type_name -> pemba.v1.Subject
+	42,  // 11: pemba.v1.Candidate.subject:type_name -> pemba.v1.Subject
 	0,   // 12: pemba.v1.ListedObject.decision:type_name -> pemba.v1.Decision
-	42,  // 13: pemba.v1.ListedObject.error:type_name -> pemba.v1.Error
-	47,  // 14: pemba.v1.ListSubjectsRequest.object:type_name -> pemba.v1.Object
-	44,  // 15: pemba.v1.ListSubjectsRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	45,  // 16: pemba.v1.ListSubjectsRequest.consistency:type_name -> pemba.v1.Consistency
+	41,  // 13: pemba.v1.ListedObject.error:type_name -> pemba.v1.Error
+	46,  // 14: pemba.v1.ListSubjectsRequest.object:type_name -> pemba.v1.Object
+	43,  // 15: pemba.v1.ListSubjectsRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	44,  // 16: pemba.v1.ListSubjectsRequest.consistency:type_name -> pemba.v1.Consistency
 	13,  // 17: pemba.v1.ListSubjectsResponse.subjects:type_name -> pemba.v1.ListedSubject
-	46,  // 18: pemba.v1.ListSubjectsResponse.decision_time:type_name -> google.protobuf.Timestamp
+	45,  // 18: pemba.v1.ListSubjectsResponse.decision_time:type_name -> google.protobuf.Timestamp
 	0,   // 19: pemba.v1.ListedSubject.decision:type_name -> pemba.v1.Decision
-	42,  // 20: pemba.v1.ListedSubject.error:type_name -> pemba.v1.Error
-	47,  // 21: pemba.v1.ListPermissionsRequest.object:type_name -> pemba.v1.Object
-	43,  // 22: pemba.v1.ListPermissionsRequest.subject:type_name -> pemba.v1.Subject
-	44,  // 23: pemba.v1.ListPermissionsRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	45,  // 24: pemba.v1.ListPermissionsRequest.consistency:type_name -> pemba.v1.Consistency
+	41,  // 20: pemba.v1.ListedSubject.error:type_name -> pemba.v1.Error
+	46,  // 21: pemba.v1.ListPermissionsRequest.object:type_name -> pemba.v1.Object
+	42,  // 22: pemba.v1.ListPermissionsRequest.subject:type_name -> pemba.v1.Subject
+	43,  // 23: pemba.v1.ListPermissionsRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	44,  // 24: pemba.v1.ListPermissionsRequest.consistency:type_name -> pemba.v1.Consistency
 	16,  // 25: pemba.v1.ListPermissionsResponse.permissions:type_name -> pemba.v1.ListedPermission
-	46,  // 26: pemba.v1.ListPermissionsResponse.decision_time:type_name -> google.protobuf.Timestamp
+	45,  // 26: pemba.v1.ListPermissionsResponse.decision_time:type_name -> google.protobuf.Timestamp
 	0,   // 27: pemba.v1.ListedPermission.decision:type_name -> pemba.v1.Decision
-	42,  // 28: pemba.v1.ListedPermission.error:type_name -> pemba.v1.Error
-	47,  // 29: pemba.v1.ExpandRequest.object:type_name -> pemba.v1.Object
-	44,  // 30: pemba.v1.ExpandRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	45,  // 31: pemba.v1.ExpandRequest.consistency:type_name -> pemba.v1.Consistency
+	41,  // 28: pemba.v1.ListedPermission.error:type_name -> pemba.v1.Error
+	46,  // 29: pemba.v1.ExpandRequest.object:type_name -> pemba.v1.Object
+	43,  // 30: pemba.v1.ExpandRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	44,  // 31: pemba.v1.ExpandRequest.consistency:type_name -> pemba.v1.Consistency
 	19,  // 32: pemba.v1.ExpandResponse.tree:type_name -> pemba.v1.ExpandNode
 	28,  // 33: pemba.v1.ExpandResponse.work:type_name -> pemba.v1.Work
-	46,  // 34: pemba.v1.ExpandResponse.decision_time:type_name -> google.protobuf.Timestamp
+	45,  // 34: pemba.v1.ExpandResponse.decision_time:type_name -> google.protobuf.Timestamp
 	1,   // 35: pemba.v1.ExpandNode.kind:type_name -> pemba.v1.ExpandNode.Kind
-	47,  // 36: pemba.v1.ExpandNode.object:type_name -> pemba.v1.Object
-	44,  // 37: pemba.v1.ExpandNode.tuple:type_name -> pemba.v1.Tuple
+	46,  // 36: pemba.v1.ExpandNode.object:type_name -> pemba.v1.Object
+	43,  // 37: pemba.v1.ExpandNode.tuple:type_name -> pemba.v1.Tuple
 	2,   // 38: pemba.v1.ExpandNode.caveat:type_name -> pemba.v1.ExpandNode.CaveatState
 	19,  // 39: pemba.v1.ExpandNode.children:type_name -> pemba.v1.ExpandNode
 	29,  // 40: pemba.v1.ExplainRequest.check:type_name -> pemba.v1.CheckRequest
-	46,  // 41: pemba.v1.ExplainRequest.decision_time:type_name -> google.protobuf.Timestamp
+	45,  // 41: pemba.v1.ExplainRequest.decision_time:type_name -> google.protobuf.Timestamp
 	30,  // 42: pemba.v1.ExplainResponse.answer:type_name -> pemba.v1.CheckResponse
 	27,  // 43: pemba.v1.ExplainResponse.why:type_name -> pemba.v1.ExplainStep
-	46,  // 44: pemba.v1.ExplainResponse.since:type_name -> google.protobuf.Timestamp
-	46,  // 45: pemba.v1.ExplainResponse.until:type_name -> google.protobuf.Timestamp
-	42,  // 46: pemba.v1.ExplainResponse.error:type_name -> pemba.v1.Error
+	45,  // 44: pemba.v1.ExplainResponse.since:type_name -> google.protobuf.Timestamp
+	45,  // 45: pemba.v1.ExplainResponse.until:type_name -> google.protobuf.Timestamp
+	41,  // 46: pemba.v1.ExplainResponse.error:type_name -> pemba.v1.Error
 	26,  // 47: pemba.v1.ExplainResponse.reason:type_name -> pemba.v1.Reason
 	23,  // 48: pemba.v1.ExplainResponse.remedies:type_name -> pemba.v1.Remedy
 	22,  // 49: pemba.v1.ExplainResponse.sufficient:type_name -> pemba.v1.SufficientTuples
-	46,  // 50: pemba.v1.ExplainResponse.audit_since:type_name -> google.protobuf.Timestamp
-	44,  // 51: pemba.v1.SufficientTuples.tuples:type_name -> pemba.v1.Tuple
-	44,  // 52: pemba.v1.Remedy.add:type_name -> pemba.v1.Tuple
-	44,  // 53: pemba.v1.Remedy.delete:type_name -> pemba.v1.Tuple
-	35,  // 54: pemba.v1.Remedy.permissions:type_name -> pemba.v1.Remedy.Effect
-	35,  // 55: pemba.v1.Remedy.objects:type_name -> pemba.v1.Remedy.Effect
-	35,  // 56: pemba.v1.Remedy.subjects:type_name -> pemba.v1.Remedy.Effect
-	24,  // 57: pemba.v1.Remedy.impact:type_name -> pemba.v1.PermissionImpact
-	25,  // 58: pemba.v1.PermissionImpact.gained:type_name -> pemba.v1.AccessChange
-	25,  // 59: pemba.v1.PermissionImpact.lost:type_name -> pemba.v1.AccessChange
-	25,  // 60: pemba.v1.PermissionImpact.uncertain:type_name -> pemba.v1.AccessChange
-	47,  // 61: pemba.v1.AccessChange.object:type_name -> pemba.v1.Object
-	43,  // 62: pemba.v1.AccessChange.subject:type_name -> pemba.v1.Subject
-	0,   // 63: pemba.v1.AccessChange.before:type_name -> pemba.v1.Decision
-	0,   // 64: pemba.v1.AccessChange.after:type_name -> pemba.v1.Decision
-	37,  // 65: pemba.v1.Reason.access:type_name -> pemba.v1.Reason.Access
-	36,  // 66: pemba.v1.Reason.unknown:type_name -> pemba.v1.Reason.Unknown
-	3,   // 67: pemba.v1.ExplainStep.kind:type_name -> pemba.v1.ExplainStep.Kind
-	4,   // 68: pemba.v1.ExplainStep.outcome:type_name -> pemba.v1.ExplainStep.Outcome
-	47,  // 69: pemba.v1.ExplainStep.object:type_name -> pemba.v1.Object
-	44,  // 70: pemba.v1.ExplainStep.tuple:type_name -> pemba.v1.Tuple
-	41,  // 71: pemba.v1.ExplainStep.caveat:type_name -> pemba.v1.ExplainStep.CaveatUse
-	27,  // 72: pemba.v1.ExplainStep.children:type_name -> pemba.v1.ExplainStep
-	47,  // 73: pemba.v1.CheckRequest.object:type_name -> pemba.v1.Object
-	43,  // 74: pemba.v1.CheckRequest.subject:type_name -> pemba.v1.Subject
-	44,  // 75: pemba.v1.CheckRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	45,  // 76: pemba.v1.CheckRequest.consistency:type_name -> pemba.v1.Consistency
-	0,   // 77: pemba.v1.CheckResponse.decision:type_name -> pemba.v1.Decision
-	28,  // 78: pemba.v1.CheckResponse.work:type_name -> pemba.v1.Work
-	46,  // 79: pemba.v1.CheckResponse.decision_time:type_name -> google.protobuf.Timestamp
-	32,  // 80: pemba.v1.BatchCheckRequest.items:type_name -> pemba.v1.BatchCheckItem
-	44,  // 81: pemba.v1.BatchCheckRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	45,  // 82: pemba.v1.BatchCheckRequest.consistency:type_name -> pemba.v1.Consistency
-	47,  // 83: pemba.v1.BatchCheckItem.object:type_name -> pemba.v1.Object
-	43,  // 84: pemba.v1.BatchCheckItem.subject:type_name -> pemba.v1.Subject
-	34,  // 85: pemba.v1.BatchCheckResponse.results:type_name -> pemba.v1.BatchCheckResult
-	46,  // 86: pemba.v1.BatchCheckResponse.decision_time:type_name -> google.protobuf.Timestamp
-	0,   // 87: pemba.v1.BatchCheckResult.decision:type_name -> pemba.v1.Decision
-	28,  // 88: pemba.v1.BatchCheckResult.work:type_name -> pemba.v1.Work
-	42,  // 89: pemba.v1.BatchCheckResult.error:type_name -> pemba.v1.Error
-	47,  // 90: pemba.v1.Reason.Unknown.object:type_name -> pemba.v1.Object
-	38,  // 91: pemba.v1.Reason.Access.granted_by:type_name -> pemba.v1.Reason.Path
-	38,  // 92: pemba.v1.Reason.Access.cancelled_by:type_name -> pemba.v1.Reason.Path
-	39,  // 93: pemba.v1.Reason.Path.tuples:type_name -> pemba.v1.Reason.PathTuple
-	44,  // 94: pemba.v1.Reason.PathTuple.tuple:type_name -> pemba.v1.Tuple
-	41,  // 95: pemba.v1.Reason.PathTuple.caveat:type_name -> pemba.v1.ExplainStep.CaveatUse
-	40,  // 96: pemba.v1.Reason.PathTuple.written:type_name -> pemba.v1.Reason.Written
-	46,  // 97: pemba.v1.Reason.Written.time:type_name -> google.protobuf.Timestamp
-	4,   // 98: pemba.v1.ExplainStep.CaveatUse.outcome:type_name -> pemba.v1.ExplainStep.Outcome
-	29,  // 99: pemba.v1.PermissionService.Check:input_type -> pemba.v1.CheckRequest
-	31,  // 100: pemba.v1.PermissionService.BatchCheck:input_type -> pemba.v1.BatchCheckRequest
-	5,   // 101: pemba.v1.PermissionService.StreamCheck:input_type -> pemba.v1.StreamCheckRequest
-	7,   // 102: pemba.v1.PermissionService.ListObjects:input_type -> pemba.v1.ListObjectsRequest
-	11,  // 103: pemba.v1.PermissionService.ListSubjects:input_type -> pemba.v1.ListSubjectsRequest
-	14,  // 104: pemba.v1.PermissionService.ListPermissions:input_type -> pemba.v1.ListPermissionsRequest
-	17,  // 105: pemba.v1.PermissionService.Expand:input_type -> pemba.v1.ExpandRequest
-	20,  // 106: pemba.v1.PermissionService.Explain:input_type -> pemba.v1.ExplainRequest
-	30,  // 107: pemba.v1.PermissionService.Check:output_type -> pemba.v1.CheckResponse
-	33,  // 108: pemba.v1.PermissionService.BatchCheck:output_type -> pemba.v1.BatchCheckResponse
-	6,   // 109: pemba.v1.PermissionService.StreamCheck:output_type -> pemba.v1.StreamCheckResponse
-	8,   // 110: pemba.v1.PermissionService.ListObjects:output_type -> pemba.v1.ListObjectsResponse
-	12,  // 111: pemba.v1.PermissionService.ListSubjects:output_type -> pemba.v1.ListSubjectsResponse
-	15,  // 112: pemba.v1.PermissionService.ListPermissions:output_type -> pemba.v1.ListPermissionsResponse
-	18,  // 113: pemba.v1.PermissionService.Expand:output_type -> pemba.v1.ExpandResponse
-	21,  // 114: pemba.v1.PermissionService.Explain:output_type -> pemba.v1.ExplainResponse
-	107, // [107:115] is the sub-list for method output_type
-	99,  // [99:107] is the sub-list for method input_type
-	99,  // [99:99] is the sub-list for extension type_name
-	99,  // [99:99] is the sub-list for extension extendee
-	0,   // [0:99] is the sub-list for field type_name
+	45,  // 50: pemba.v1.ExplainResponse.audit_since:type_name -> google.protobuf.Timestamp
+	43,  // 51: pemba.v1.SufficientTuples.tuples:type_name -> pemba.v1.Tuple
+	43,  // 52: pemba.v1.Remedy.add:type_name -> pemba.v1.Tuple
+	43,  // 53: pemba.v1.Remedy.delete:type_name -> pemba.v1.Tuple
+	24,  // 54: pemba.v1.Remedy.impact:type_name -> pemba.v1.PermissionImpact
+	25,  // 55: pemba.v1.PermissionImpact.gained:type_name -> pemba.v1.AccessChange
+	25,  // 56: pemba.v1.PermissionImpact.lost:type_name -> pemba.v1.AccessChange
+	25,  // 57: pemba.v1.PermissionImpact.uncertain:type_name -> pemba.v1.AccessChange
+	46,  // 58: pemba.v1.AccessChange.object:type_name -> pemba.v1.Object
+	42,  // 59: pemba.v1.AccessChange.subject:type_name -> pemba.v1.Subject
+	0,   // 60: pemba.v1.AccessChange.before:type_name -> pemba.v1.Decision
+	0,   // 61: pemba.v1.AccessChange.after:type_name -> pemba.v1.Decision
+	36,  // 62: pemba.v1.Reason.access:type_name -> pemba.v1.Reason.Access
+	35,  // 63: pemba.v1.Reason.unknown:type_name -> pemba.v1.Reason.Unknown
+	3,   // 64: pemba.v1.ExplainStep.kind:type_name -> pemba.v1.ExplainStep.Kind
+	4,   // 65: pemba.v1.ExplainStep.outcome:type_name -> pemba.v1.ExplainStep.Outcome
+	46,  // 66: pemba.v1.ExplainStep.object:type_name -> pemba.v1.Object
+	43,  // 67: pemba.v1.ExplainStep.tuple:type_name -> pemba.v1.Tuple
+	40,  // 68: pemba.v1.ExplainStep.caveat:type_name -> pemba.v1.ExplainStep.CaveatUse
+	27,  // 69: pemba.v1.ExplainStep.children:type_name -> pemba.v1.ExplainStep
+	46,  // 70: pemba.v1.CheckRequest.object:type_name -> pemba.v1.Object
+	42,  // 71: pemba.v1.CheckRequest.subject:type_name -> pemba.v1.Subject
+	43,  // 72: pemba.v1.CheckRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	44,  // 73: pemba.v1.CheckRequest.consistency:type_name -> pemba.v1.Consistency
+	0,   // 74: pemba.v1.CheckResponse.decision:type_name -> pemba.v1.Decision
+	28,  // 75: pemba.v1.CheckResponse.work:type_name -> pemba.v1.Work
+	45,  // 76: pemba.v1.CheckResponse.decision_time:type_name -> google.protobuf.Timestamp
+	32,  // 77: pemba.v1.BatchCheckRequest.items:type_name -> pemba.v1.BatchCheckItem
+	43,  // 78: pemba.v1.BatchCheckRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	44,  // 79: pemba.v1.BatchCheckRequest.consistency:type_name -> pemba.v1.Consistency
+	46,  // 80: pemba.v1.BatchCheckItem.object:type_name -> pemba.v1.Object
+	42,  // 81: pemba.v1.BatchCheckItem.subject:type_name -> pemba.v1.Subject
+	34,  // 82: pemba.v1.BatchCheckResponse.results:type_name -> pemba.v1.BatchCheckResult
+	45,  // 83: pemba.v1.BatchCheckResponse.decision_time:type_name -> google.protobuf.Timestamp
+	0,   // 84: pemba.v1.BatchCheckResult.decision:type_name -> pemba.v1.Decision
+	28,  // 85: pemba.v1.BatchCheckResult.work:type_name -> pemba.v1.Work
+	41,  // 86: pemba.v1.BatchCheckResult.error:type_name -> pemba.v1.Error
+	46,  // 87: pemba.v1.Reason.Unknown.object:type_name -> pemba.v1.Object
+	37,  // 88: pemba.v1.Reason.Access.granted_by:type_name -> pemba.v1.Reason.Path
+	37,  // 89: pemba.v1.Reason.Access.cancelled_by:type_name -> pemba.v1.Reason.Path
+	38,  // 90: pemba.v1.Reason.Path.tuples:type_name -> pemba.v1.Reason.PathTuple
+	43,  // 91: pemba.v1.Reason.PathTuple.tuple:type_name -> pemba.v1.Tuple
+	40,  // 92: pemba.v1.Reason.PathTuple.caveat:type_name -> pemba.v1.ExplainStep.CaveatUse
+	39,  // 93: pemba.v1.Reason.PathTuple.written:type_name -> pemba.v1.Reason.Written
+	45,  // 94: pemba.v1.Reason.Written.time:type_name -> google.protobuf.Timestamp
+	4,   // 95: pemba.v1.ExplainStep.CaveatUse.outcome:type_name -> pemba.v1.ExplainStep.Outcome
+	29,  // 96: pemba.v1.PermissionService.Check:input_type -> pemba.v1.CheckRequest
+	31,  // 97: pemba.v1.PermissionService.BatchCheck:input_type -> pemba.v1.BatchCheckRequest
+	5,   // 98: pemba.v1.PermissionService.StreamCheck:input_type -> pemba.v1.StreamCheckRequest
+	7,   // 99: pemba.v1.PermissionService.ListObjects:input_type -> pemba.v1.ListObjectsRequest
+	11,  // 100: pemba.v1.PermissionService.ListSubjects:input_type -> pemba.v1.ListSubjectsRequest
+	14,  // 101: pemba.v1.PermissionService.ListPermissions:input_type -> pemba.v1.ListPermissionsRequest
+	17,  // 102: pemba.v1.PermissionService.Expand:input_type -> pemba.v1.ExpandRequest
+	20,  // 103: pemba.v1.PermissionService.Explain:input_type -> pemba.v1.ExplainRequest
+	30,  // 104: pemba.v1.PermissionService.Check:output_type -> pemba.v1.CheckResponse
+	33,  // 105: pemba.v1.PermissionService.BatchCheck:output_type -> pemba.v1.BatchCheckResponse
+	6,   // 106: pemba.v1.PermissionService.StreamCheck:output_type -> pemba.v1.StreamCheckResponse
+	8,   // 107: pemba.v1.PermissionService.ListObjects:output_type -> pemba.v1.ListObjectsResponse
+	12,  // 108: pemba.v1.PermissionService.ListSubjects:output_type -> pemba.v1.ListSubjectsResponse
+	15,  // 109: pemba.v1.PermissionService.ListPermissions:output_type -> pemba.v1.ListPermissionsResponse
+	18,  // 110: pemba.v1.PermissionService.Expand:output_type -> pemba.v1.ExpandResponse
+	21,  // 111: pemba.v1.PermissionService.Explain:output_type -> pemba.v1.ExplainResponse
+	104, // [104:112] is the sub-list for method output_type
+	96,  // [96:104] is the sub-list for method input_type
+	96,  // [96:96] is the sub-list for extension type_name
+	96,  // [96:96] is the sub-list for extension extendee
+	0,   // [0:96] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_permission_proto_init() }
@@ -4402,7 +4278,7 @@ func file_pemba_v1_permission_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_permission_proto_rawDesc), len(file_pemba_v1_permission_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   37,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

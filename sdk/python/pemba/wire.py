@@ -241,22 +241,11 @@ class ReasonWritten(TypedDict):
 class Remedy(TypedDict):
     add: list[Tuple]
     delete: list[Tuple]
-    permissions: NotRequired[RemedyEffect]
-    objects: NotRequired[RemedyEffect]
-    subjects: NotRequired[RemedyEffect]
     text: str
     impact: list[PermissionImpact]
     complete: bool
     otherSubjects: int
     otherObjects: int
-
-
-class RemedyEffect(TypedDict):
-    gainedCount: str
-    gained: list[str]
-    lostCount: str
-    lost: list[str]
-    truncated: bool
 
 
 class Subject(TypedDict):

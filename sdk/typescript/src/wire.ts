@@ -230,22 +230,11 @@ export interface ReasonWritten {
 export interface Remedy {
   add: Tuple[];
   delete: Tuple[];
-  permissions?: RemedyEffect;
-  objects?: RemedyEffect;
-  subjects?: RemedyEffect;
   text: string;
   impact: PermissionImpact[];
   complete: boolean;
   otherSubjects: number;
   otherObjects: number;
-}
-
-export interface RemedyEffect {
-  gainedCount: string;
-  gained: string[];
-  lostCount: string;
-  lost: string[];
-  truncated: boolean;
 }
 
 export interface Subject {
