@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"time"
 
@@ -15,7 +16,7 @@ import (
 )
 
 // A directory is a Storage in the file system. Archives contain the cluster's secret, so the first one is
-// readable only by its owner. Each later one gets the mode and the group of the newest archive.
+// readable only by its owner. Each later one gets the mode and the group of its predecessor.
 type directory string
 
 const (
@@ -41,7 +42,7 @@ func (d directory) Create(ctx context.Context, name string, write func(io.Writer
 			err = fmt.Errorf("write %s: %w", d.Path(name), err)
 		}
 	}()
-	system.InheritPermissions(f, d.newestArchive())
+	system.InheritPermissions(f, d.predecessorOf(name))
 	if err := write(f); err != nil {
 		return err
 	}
@@ -60,17 +61,16 @@ func (d directory) Create(ctx context.Context, name string, write func(io.Writer
 	return system.SyncDir(string(d))
 }
 
-// newestArchive returns the path of the archive that was written last, or "" if there is none.
-func (d directory) newestArchive() (path string) {
+// nameStamp matches the time and the revision in the name of an archive.
+var nameStamp = regexp.MustCompile(`\d{8}T\d{6}Z-\d{20}`)
+
+// predecessorOf returns the path of the newest archive of the same cluster or tenant as name, or "" if there is none.
+// Other archives do not count, because those who may read the archive of a tenant must not get the cluster's secret.
+func (d directory) predecessorOf(name string) (path string) {
 	entries, _ := os.ReadDir(string(d)) // Create reports an unusable directory.
-	var newest time.Time
 	for _, e := range entries {
-		if !strings.HasPrefix(e.Name(), namePrefix) || !strings.HasSuffix(e.Name(), nameSuffix) {
-			continue
-		}
-		if info, err := e.Info(); err == nil && !info.ModTime().Before(newest) {
+		if nameStamp.ReplaceAllString(e.Name(), "") == nameStamp.ReplaceAllString(name, "") {
 			path = d.Path(e.Name())
-			newest = info.ModTime()
 		}
 	}
 	return path

@@ -26,12 +26,19 @@ func TestDirectory_PassesTheModeOnToTheNextArchive(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	archive := func(cluster string, revision uint64) string {
+		return (&Manifest{Cluster: cluster, Revision: revision}).Name()
+	}
 	create("notes.txt", 0o600, 0o644)
-	create("pemba-c-1.backup", 0o600, 0o640)
-	create("pemba-c-2.backup", 0o640, 0o600)
-	create("pemba-c-3.backup", 0o600, 0o644)
+	create(archive("c", 1), 0o600, 0o640)
+	// The archives of a tenant and of another cluster, and those with a custom name, neither take nor give a mode.
+	create((&Manifest{Cluster: "c", Partial: true, Revision: 2}).Name(), 0o600, 0o644)
+	create(archive("d", 2), 0o600, 0o644)
+	create("shop.backup", 0o600, 0o644)
+	create(archive("c", 2), 0o640, 0o600)
+	create(archive("c", 3), 0o600, 0o644)
 	// Only root can give a file to another user.
-	if os.Chown(d.Path("pemba-c-3.backup"), os.Geteuid()+1, -1) == nil {
-		create("pemba-c-4.backup", 0o600, 0o600)
+	if os.Chown(d.Path(archive("c", 3)), os.Geteuid()+1, -1) == nil {
+		create(archive("c", 4), 0o600, 0o600)
 	}
 }
