@@ -29,7 +29,7 @@ type Reasons struct {
 	// SmallestRoles suggests roles that would give the access, the smallest first. It is set only if the
 	// access is denied and the caller may list the resource's bindings.
 	SmallestRoles []SuggestedRole
-	// Disabled says why the subject cannot use Bindings, if it is suspended or has expired. Allowed is then false.
+	// Disabled says why the subject cannot use Bindings, if it is suspended, has expired or does not exist. Allowed is then false.
 	Disabled string
 	// Names holds the names of what Bindings and SmallestRoles mention. The keys are the text forms of
 	// subjects and resources, and the IDs of custom roles.
@@ -65,10 +65,15 @@ func (r *Reasons) addNames(v *authz.ReservedView, withPublic bool) error {
 	return nil
 }
 
-// denyIfDisabled turns the answer into a denial if who is suspended or has expired, as Authorize refuses such a subject.
+// denyIfDisabled turns the answer into a denial if Authorize would refuse the account who. Such an account still
+// matches bindings, and an account that does not exist matches the public ones.
 func (r *Reasons) denyIfDisabled(v *authz.ReservedView, who Subject) error {
-	_, err := requireEnabled(v, who)
-	if e, ok := errors.AsType[*Error](err); ok && (e.Reason == apierr.AccountSuspended || e.Reason == apierr.AccountExpired) {
+	if who.Type == GroupSubject || who.Type == System {
+		return nil
+	}
+	err := new(Principal).requireUsable(v, who)
+	e, ok := errors.AsType[*Error](err)
+	if ok && (e.Reason == apierr.AccountSuspended || e.Reason == apierr.AccountExpired || e.Reason == apierr.AccountDeleted) {
 		r.Allowed = false
 		r.Disabled = e.Message
 		return nil

@@ -111,6 +111,20 @@ func TestSubjectBindings_OfOneOrganization(t *testing.T) {
 	w.refused(err, "SUBJECT_NOT_FOUND")
 }
 
+func TestWhy_DeniesWhomAuthorizeRefuses(t *testing.T) {
+	w := newSampleOrg(t, false)
+	w.grant("viewer", Subject{System, AllAuthenticatedUsers}, w.folder)
+	w.commit(false)
+	for _, who := range []Subject{{ServiceAccount, "deleted"}, {UserAccount, "deleted"}, {FederatedUser, w.ann.ID}} {
+		_, err := w.Authorize(t.Context(), &AuthorizeRequest{Subject: who, Permission: "viewer", Path: []Resource{w.folder}})
+		w.refused(err, "ACCOUNT_DELETED")
+		why, err := w.Why(t.Context(), w.as(w.admin), who, "viewer", w.folder)
+		if err != nil || why.Allowed || why.Disabled == "" {
+			t.Errorf("Why about %s = %+v, %v; want a denial with its reason", who, why, err)
+		}
+	}
+}
+
 // A public binding applies to the callers of all organizations, who must not learn names through it.
 func TestWhy_NamesNothingOfAPublicBindingToStrangers(t *testing.T) {
 	w := newSampleOrg(t, false)

@@ -37,28 +37,34 @@ func runAuthorize(ctx context.Context, stdio *cli.IO, s *cli.Servers, args []str
 }
 
 func authorizeRequest(stdio *cli.IO, args []string, token string) (*iamv1.AuthorizeRequest, error) {
-	r := &iamv1.AuthorizeRequest{Permission: args[1], Explain: true, Consistency: cli.Latest()}
-	for text := range strings.SplitSeq(args[0], ",") {
-		resource, err := parseResource(text)
-		if err != nil {
-			return nil, err
-		}
-		r.ResourcePath = append(r.ResourcePath, resource)
+	path, err := parsePath(args[0])
+	if err != nil {
+		return nil, err
 	}
+	r := &iamv1.AuthorizeRequest{Permission: args[1], ResourcePath: path, Explain: true, Consistency: cli.Latest()}
 	if token == "" {
 		subject, err := parseSubjectID(args[2])
 		r.Identity = &iamv1.AuthorizeRequest_Subject{Subject: subject}
-		if subject.GetType() == string(iam.System) && subject.GetId() == iam.AllUsers {
-			r.Identity = &iamv1.AuthorizeRequest_Anonymous{Anonymous: &iamv1.Anonymous{}}
-		}
 		return r, err
 	}
-	token, err := tokenArgument(stdio, token)
+	token, err = tokenArgument(stdio, token)
 	r.Identity = &iamv1.AuthorizeRequest_IamToken{IamToken: token}
 	if credential.IsAPIKey(token) {
 		r.Identity = &iamv1.AuthorizeRequest_ApiKey{ApiKey: token}
 	}
 	return r, err
+}
+
+// parsePath parses a resource and its parents, separated by commas.
+func parsePath(text string) (path []*iamv1.Resource, err error) {
+	for part := range strings.SplitSeq(text, ",") {
+		resource, err := parseResource(part)
+		if err != nil {
+			return nil, err
+		}
+		path = append(path, resource)
+	}
+	return path, nil
 }
 
 // missingScopeText explains a denial that is due to the scopes of an API key.

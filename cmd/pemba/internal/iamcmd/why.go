@@ -5,10 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"text/tabwriter"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/iam/iamfile"
@@ -50,7 +50,8 @@ registered, add its parents. The exit status is 0 if allowed, 1 if denied, and 2
 such as a revoked token.
 
 With --token, or if you are not signed in to the IAM, it asks as your services do, and prints
-one access binding. If the server requires keys, it then needs one, like "pemba check".
+one access binding. If the server requires keys, it then needs one, like "pemba check". A
+subject that is suspended, has expired or does not exist is then an error instead of a denial.
 
 --line explains a line of a decision log instead, at the revision and the time of that
 decision. This works within the history retention.`,
@@ -114,17 +115,19 @@ func (o *whyOptions) run(ctx context.Context, env *cli.Env, s *cli.Servers, args
 	})
 }
 
-// askWhy asks about the first resource in path that the IAM knows. The others inherit all access from it.
-func askWhy(ctx context.Context, s *cli.Servers, path, permission string, subject *iamv1.Subject) (reply *iamv1.WhyResponse, err error) {
-	for text := range strings.SplitSeq(path, ",") {
-		request := &iamv1.WhyRequest{Permission: permission, Subject: subject}
-		request.Resource, err = parseResource(text)
-		if err != nil {
-			return nil, err
-		}
-		reply, err = newAdmin(s).Why(ctx, request)
+// askWhy asks about the first resource in a path that the IAM knows. Those before it inherit all access from it.
+// Like Authorize, it allows nothing if those after it are not its parents.
+func askWhy(ctx context.Context, s *cli.Servers, text, permission string, subject *iamv1.Subject) (reply *iamv1.WhyResponse, err error) {
+	path, err := parsePath(text)
+	for ; len(path) > 0; path = path[1:] {
+		reply, err = newAdmin(s).Why(ctx, &iamv1.WhyRequest{Resource: path[0], Permission: permission, Subject: subject})
 		if failover.Reason(err) != apierr.ResourceNotFound {
 			break
+		}
+	}
+	for i, stored := 1, reply.GetResourcePath(); reply.GetAllowed() && i < len(path); i++ {
+		if i >= len(stored) || !proto.Equal(path[i], stored[i]) {
+			return nil, fmt.Errorf("the path contradicts the stored resources: %s is not in %s", resourceText(path[i-1]), resourceText(path[i]))
 		}
 	}
 	return reply, err

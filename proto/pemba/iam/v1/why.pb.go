@@ -252,7 +252,7 @@ type WhyResponse struct {
 	// for a subject, KIND/ID for a resource, and the ID for a role. What has no name is missing.
 	Names map[string]string `protobuf:"bytes,5,rep,name=names,proto3" json:"names,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Set if access bindings give the permission, but the subject cannot use it. It says that the subject is
-	// suspended or has expired.
+	// suspended, has expired or does not exist.
 	Disabled      string `protobuf:"bytes,6,opt,name=disabled,proto3" json:"disabled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
