@@ -98,17 +98,19 @@ func newFederationUpdateCommand(env *cli.Env) *cobra.Command {
 	cmd := authenticatedCommand(env, arguments{federationArg}, &cobra.Command{
 		Use: "update", Short: "Update a federation or its identity provider",
 		Long: `Update a federation or its identity provider. The issuer can sign in as each user, so to change
-the provider, you need the right to act as all users of the federation.
+the provider, you need the right to act as all users of the federation. The users, the group
+mapping and --create-users also apply to a new issuer, so change them first.
 ` + providerChangeHelp,
-		Example: "  pemba iam federation update acme/staff --create-users --groups-claim roles",
+		Example: "  pemba iam federation update acme/staff --create-users=false\n  pemba iam federation update acme/staff --groups-claim roles",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		mask, errUnchanged := meta.mask("create-users", "max-login-age")
-		if provider.isChanged() {
-			// The provider comes first, so that --create-users never applies to an issuer that is being replaced.
-			if err := provider.update(ctx, env.IO, s, args[0]); err != nil || errUnchanged != nil {
-				return err
-			}
-		} else if errUnchanged != nil {
+		switch {
+		case provider.isChanged() && errUnchanged == nil:
+			// Two writes are not atomic, and between them, one issuer would have the settings that were meant for the other.
+			return cli.UsageError(provider.cmd, "use one command for the federation, and another for its identity provider")
+		case provider.isChanged():
+			return provider.update(ctx, env.IO, s, args[0])
+		case errUnchanged != nil:
 			return errUnchanged
 		}
 		for i, path := range mask.Paths {
@@ -121,9 +123,6 @@ the provider, you need the right to act as all users of the federation.
 		r.Description = meta.description
 		r.Labels = meta.labels
 		op, err := callOperation(ctx, s, "updating the federation", newFederations, samlpb.FederationServiceClient.Update, r)
-		if err != nil && provider.isChanged() {
-			return fmt.Errorf("only the identity provider was changed: %w", err)
-		}
 		return printOperation(env.IO, op, err)
 	})
 	meta.addUpdate(cmd)

@@ -18,8 +18,8 @@ import (
 )
 
 // providerChangeHelp describes what providerFlags.update does.
-const providerChangeHelp = `Settings without a flag stay, unless the issuer changes: that resets them, and ends all logins.
-"--issuer none" removes the provider.`
+const providerChangeHelp = `Settings without a flag stay, but a new issuer resets the clients, the claims and --trust-email,
+and ends all logins. "--issuer none" removes the provider.`
 
 func newProviderCommand(env *cli.Env) *cobra.Command {
 	var provider providerFlags
@@ -125,9 +125,6 @@ func (f *providerFlags) update(ctx context.Context, stdio *cli.IO, s *cli.Server
 	if err != nil {
 		return err
 	}
-	if federation != "" {
-		r.IdentityProvider.MaxLoginAge = nil
-	}
 	reply, err := setProvider(ctx, s, federation, r)
 	return printChange(stdio, reply, err)
 }
@@ -140,7 +137,7 @@ func (f *providerFlags) request(stdio *cli.IO, p *iamv1.IdentityProvider) (*iamv
 		p = &iamv1.IdentityProvider{}
 	case f.issuer != "" && f.issuer != p.GetIssuer():
 		// Settings such as --trust-email were chosen for the old issuer, and may be unsafe for the new one.
-		p = &iamv1.IdentityProvider{Issuer: f.issuer}
+		p = &iamv1.IdentityProvider{Issuer: f.issuer, MaxLoginAge: p.GetMaxLoginAge()}
 	}
 	f.cmd.Flags().Visit(func(flag *pflag.Flag) {
 		switch flag.Name {

@@ -64,14 +64,12 @@ func setScopes(ctx context.Context, stdio *cli.IO, s *cli.Servers, accountID str
 	if err != nil || stdio.JSON || len(reply.GetCredentials()) == 0 {
 		return printChange(stdio, reply, err)
 	}
-	var text strings.Builder
-	text.WriteString("These credentials and resources can use the scopes. Delete those that you do not know:\n")
+	text := "These credentials and resources can use the scopes. Delete those that you do not know:\n"
 	for _, r := range reply.GetCredentials() {
-		fmt.Fprintf(&text, "  %s/%s\n", r.GetKind(), r.GetId())
+		text += "  " + resourceText(r) + "\n"
 	}
 	if reply.GetOmittedCount() > 0 {
-		fmt.Fprintf(&text, "  and %d more\n", reply.GetOmittedCount())
+		text += fmt.Sprintf("  and %d more\n", reply.GetOmittedCount())
 	}
-	_, err = fmt.Fprint(stdio.Out, text.String())
-	return err
+	return cli.PrintText(stdio.Out, text)
 }
