@@ -50,26 +50,21 @@ not know.`,
 		if slices.Equal(request.GetScopes(), []string{"none"}) {
 			request.Scopes = nil
 		}
-		return setScopes(ctx, env.IO, s, args[0], request)
+		request.ServiceAccountId = args[0]
+		reply, err := callMutation(ctx, s, "setting the scopes", newAdmin, iamv1.AdminServiceClient.SetAccountScopes, request)
+		if err != nil || env.JSON || len(reply.GetCredentials()) == 0 {
+			return printChange(env.IO, reply, err)
+		}
+		text := "These credentials and resources can use the scopes. Delete those that you do not know:\n"
+		for _, r := range reply.GetCredentials() {
+			text += "  " + resourceText(r) + "\n"
+		}
+		if reply.GetOmittedCount() > 0 {
+			text += fmt.Sprintf("  and %d more\n", reply.GetOmittedCount())
+		}
+		return cli.PrintText(env.Out, text)
 	})
 	cmd.Flags().StringSliceVar(&request.Scopes, "may", nil, "`SCOPES` of the account: some of check,read,write,schema,watch,tenant,audit; or none")
 	cmd.Flags().StringSliceVar(&request.Tenants, "tenants", nil, "`TENANTS` in which the scopes apply, by name (default none)")
 	return requireFlags(cmd, "may")
-}
-
-// setScopes sends request for a service account, and prints the account's credentials.
-func setScopes(ctx context.Context, stdio *cli.IO, s *cli.Servers, accountID string, request *iamv1.SetAccountScopesRequest) error {
-	request.ServiceAccountId = accountID
-	reply, err := callMutation(ctx, s, "setting the scopes", newAdmin, iamv1.AdminServiceClient.SetAccountScopes, request)
-	if err != nil || stdio.JSON || len(reply.GetCredentials()) == 0 {
-		return printChange(stdio, reply, err)
-	}
-	text := "These credentials and resources can use the scopes. Delete those that you do not know:\n"
-	for _, r := range reply.GetCredentials() {
-		text += "  " + resourceText(r) + "\n"
-	}
-	if reply.GetOmittedCount() > 0 {
-		text += fmt.Sprintf("  and %d more\n", reply.GetOmittedCount())
-	}
-	return cli.PrintText(stdio.Out, text)
 }
