@@ -3,27 +3,35 @@
 package compatibility
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"testing"
 	"time"
 
 	"github.com/google/uuid"
 
+	"github.com/pemba-authz/pemba/iam/credential"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
 const (
-	checkPath = "/pemba.v1.PermissionService/Check"
-	write     = "/pemba.v1.TupleService/Write"
-	read      = "/pemba.v1.TupleService/Read"
-	readAudit = "/pemba.v1.AuditService/ReadAuditTrail"
-	authorize = "/pemba.iam.v1.AccessService/Authorize"
-	latest    = `"consistency": {"latest": {}}`
+	checkPath    = "/pemba.v1.PermissionService/Check"
+	write        = "/pemba.v1.TupleService/Write"
+	read         = "/pemba.v1.TupleService/Read"
+	readAudit    = "/pemba.v1.AuditService/ReadAuditTrail"
+	authorize    = "/pemba.iam.v1.AccessService/Authorize"
+	createTenant = "/pemba.v1.TenantService/CreateTenant"
+	status       = "/pemba.v1.ClusterService/Status"
+	initialize   = "/pemba.iam.v1.SetupService/Initialize"
+	authenticate = "/pemba.iam.v1.AccessService/Authenticate"
+	latest       = `"consistency": {"latest": {}}`
 )
 
 const firstSchema = `definition user {}
@@ -36,6 +44,7 @@ const secondSchema = "use expiration\n" + firstSchema + `caveat before(hour int,
 definition doc {
 	relation viewer: user | user:* | group#member | user with before | user with expiration
 	relation banned: user
+	relation owner: user
 	permission view = viewer - banned
 }
 `
@@ -44,61 +53,85 @@ definition doc {
 const model = `{"schema_version": "1.1", "type_definitions": [{"type": "user"}, {"type": "doc", "relations": {%[1]q: {"this": {}}},
 	"metadata": {"relations": {%[1]q: {"directly_related_user_types": [{"type": "user"}]}}}}]}`
 
-// content writes every kind of command and record that pemba stores, and collects the requests that show them.
-// If you add such a kind, write it and ask for it here.
+// content writes what needs a process of pemba, and collects the requests that show it. Their answers must not change with
+// the date. The type seeder writes the rest.
 type content struct {
 	*node
 	// questions get their answers from the node that has written the fixture.
 	questions []exchange
 	// writes are for later versions only, and already have their answers.
 	writes []exchange
-	// folder is the ID of the IAM's folder.
-	folder string
 }
 
-// writeFirst writes what comes before the recovery.
+// newContent starts the first node in a new directory.
+func newContent(t *testing.T, flags ...string) *content {
+	c := &content{node: &node{t: t, dir: t.TempDir(), facts: map[string]string{"master key": masterKey}}}
+	c.start(flags...)
+	return c
+}
+
+// start saves the facts, and starts a node in place of the stopped one.
+func (c *content) start(flags ...string) {
+	c.saveFacts()
+	c.node = start(c.t, c.dir, flags...)
+}
+
+func (c *content) saveFacts() {
+	writeFile(c.t, c.dir, "facts.json", string(harness.Must(json.MarshalIndent(c.facts, "", "\t"))))
+}
+
+// writeFirst writes what comes before the restore of the cluster or the recovery of the database.
 func (c *content) writeFirst() {
 	c.send("/pemba.v1.SchemaService/WriteSchema", `{"schema": %q}`, secondSchema)
 	token := c.write("default", "", change("CREATE", "doc:memo#viewer@user:ann"))
 	c.ask(checkPath, "%s", question("default", "doc:memo", "ann", `"consistency": {"atLeast": "`+token+`"}`))
 
-	var created struct {
-		Folder string `json:"folder_id"`
+	private, public, err := credential.GenerateKey(2048)
+	harness.NoError(c.t, err)
+	c.facts["private key"], c.facts["public key"] = private, public
+	created := c.send(initialize, `{"publicKey": %q}`, public)
+	for fact, field := range map[string]string{
+		"organization": "organizationId", "cloud": "cloudId", "folder": "folderId", "account owner": "serviceAccountId", "key owner": "keyId",
+	} {
+		c.facts[fact] = fmt.Sprint(created[field])
 	}
-	text := c.run("iam", "init", "--out", ownerKey, "--organization", "acme", "--minimal", "--json")
-	harness.NoError(c.t, json.Unmarshal([]byte(text), &created))
-	c.folder = created.Folder
 }
 
-// writeTenants writes tenants whose names begin with name, and two stores whose IDs contain the digit number.
-// Only the history of the tenant "late" outlasts the horizon.
-func (c *content) writeTenants(name string, number int) {
+// writeTenants writes a tenant and a store whose ID contains the digit number, and restores a copy of each.
+// Only the history of the tenant "late" outlasts the horizon. The facts are about the first call.
+func (c *content) writeTenants(name, copied string, number int) {
 	c.writeTuples(name)
 	c.writeSync(name)
 	store := fmt.Sprintf("01K%022d1", number)
 	c.writeStore(store)
 	c.writeIAM(name)
 
-	c.run("tenant", "limit", name, "--max-size", fmt.Sprint(number, "00MiB"))
+	c.send("/pemba.v1.TenantService/SetTenantLimit", `{"tenant": %q, "maxSizeBytes": %d}`, name, number*100<<20)
 	c.ask("/pemba.v1.TenantService/GetTenantLimit", `{"tenant": %q}`, name)
-	c.run("tenant", "create", name+"-deleted")
-	c.send("/pemba.v1.TenantService/DeleteTenant", `{"name": %q}`, name+"-deleted")
+	c.send(createTenant, `{"name": "deleted"}`)
+	c.send("/pemba.v1.TenantService/DeleteTenant", `{"name": "deleted"}`)
 
 	token := c.write(name, "", change("TOUCH", "doc:memo#viewer@user:restored"))
 	copiedStore := fmt.Sprintf("01K%022d2", number)
-	for source, copied := range map[string]string{name: name + "-restored", store: copiedStore} {
+	for source, copied := range map[string]string{name: copied, store: copiedStore} {
 		c.run("backup", "--tenant", source, "--out", "tenant.backup")
 		c.run("tenant", "restore", "tenant.backup", "--tenant", source, "--as", copied)
 		harness.NoError(c.t, os.Remove(filepath.Join(c.dir, "tenant.backup")))
 	}
-	c.ask(checkPath, "%s", question(name+"-restored", "doc:memo", "restored", `"consistency": {"atLeast": "`+token+`"}`))
+	c.ask(checkPath, "%s", question(copied, "doc:memo", "restored", `"consistency": {"atLeast": "`+token+`"}`))
 	c.ask("/stores/"+copiedStore+"/read", "{}")
 }
 
+// note sets a fact, unless it already has a value.
+func (c *content) note(fact string, value any) {
+	c.facts[fact] = cmp.Or(c.facts[fact], fmt.Sprint(value))
+}
+
 func (c *content) writeTuples(tenant string) {
-	c.run("tenant", "create", tenant)
+	c.send(createTenant, `{"name": %q}`, tenant)
 	c.send("/pemba.v1.SchemaService/WriteSchema", `{"tenant": %q, "schema": %q}`, tenant, firstSchema)
-	c.send("/pemba.v1.SchemaService/WriteSchema", `{"tenant": %q, "schema": %q}`, tenant, secondSchema)
+	c.send("/pemba.v1.SchemaService/WriteSchema", `{"tenant": %q, "schema": %q, "constraints": {"single": ["doc#owner"], "never": ["doc: view & banned"]}}`,
+		tenant, secondSchema)
 	c.ask("/pemba.v1.SchemaService/ReadSchema", `{"tenant": %q, %s}`, tenant, latest)
 	c.ask("/pemba.v1.SchemaService/SchemaHistory", `{"tenant": %q, %s}`, tenant, latest)
 
@@ -110,6 +143,7 @@ func (c *content) writeTuples(tenant string) {
 		change("CREATE", `doc:memo#viewer@user:caveat[before:{"limit":17}]`),
 		change("CREATE", "doc:memo#viewer@user:expiring[expiration:2200-01-01T00:00:00Z]"),
 		change("CREATE", "doc:memo#viewer@user:expired[expiration:"+expiry.UTC().Format(time.RFC3339Nano)+"]"),
+		change("CREATE", "doc:memo#owner@user:ann"),
 		change("CREATE", "doc:public#viewer@user:*"),
 		change("CREATE", "doc:public#banned@user:replaced"))
 	after := c.write(tenant, fmt.Sprintf(`"preconditions": [{"tuplesMatch": {"type": "doc", "id": "memo"}}, {"tuplesAbsent": {"type": "doc", "id": "none"}},
@@ -117,7 +151,8 @@ func (c *content) writeTuples(tenant string) {
 		{"updatesUnchanged": %[1]q}]`, before),
 		change("DELETE", "doc:memo#viewer@user:deleted"),
 		change("REPLACE", "doc:public#banned@user:banned"))
-	c.run("tuple", "write", "--tenant", tenant, "--reason", "ticket 43", "doc:old#viewer@user:ann")
+	c.note("consistency token", after)
+	c.write(tenant, `"metadataJson": "{\"reason\": \"ticket 43\"}"`, change("TOUCH", "doc:old#viewer@user:ann"))
 	c.send("/pemba.v1.TupleService/DeleteMatching", `{"tenant": %q, "filter": {"type": "doc", "id": "old"}}`, tenant)
 	<-time.After(time.Until(expiry))
 
@@ -131,6 +166,16 @@ func (c *content) writeTuples(tenant string) {
 	for _, hour := range []int{16, 17} {
 		c.ask(checkPath, "%s", question(tenant, "doc:memo", "caveat", fmt.Sprintf(`"contextJson": "{\"hour\": %d}", %s`, hour, latest)))
 	}
+	c.refuse(tenant, "", change("TOUCH", "doc:memo#owner@user:second"))
+	c.refuse(tenant, "", change("CREATE", "doc:memo#viewer@user:ann"))
+	for _, precondition := range []string{
+		`"tuplesMatch": {"type": "doc", "id": "none"}`,
+		`"tuplesAbsent": {"type": "doc", "id": "memo"}`,
+		`"rowUnchanged": {"object": {"type": "doc", "id": "memo"}, "relation": "viewer", "since": "` + before + `"}`,
+	} {
+		c.refuse(tenant, "{"+precondition+"}", change("TOUCH", "doc:memo#viewer@user:refused"))
+	}
+	c.ask(write, `{"tenant": %q, "updates": [%s]}`, tenant, change("TOUCH", "doc:memo#owner@user:second")) // The relation is single.
 	c.ask(read, `{"tenant": %q, "filter": {"type": "doc"}, %s}`, tenant, latest)
 	c.askHistory(checkPath, "%s", question(tenant, "doc:memo", "deleted", `"consistency": {"exactly": "`+before+`"}`))
 	c.askHistory("/pemba.v1.TupleService/ReadChanges", `{"tenant": %q, "from": %q, "to": %q}`, tenant, before, after)
@@ -139,12 +184,17 @@ func (c *content) writeTuples(tenant string) {
 	c.later(checkPath, question(tenant, "doc:memo", "later", latest), document{"decision": "DECISION_ALLOWED"})
 }
 
+// syncFault is the fault that each sync has reported.
+const syncFault = "a row has no ID"
+
 func (c *content) writeSync(tenant string) {
 	answer := c.send("/pemba.v1.SyncService/RegisterSync", `{"tenant": %q, "name": "staff", "shapes": ["group#member@user"], "source": "hr"}`, tenant)
 	fence := func(sequence int) string {
 		return fmt.Sprintf(`"sync": {"name": "staff", "registration": %q, "sequence": %d}`, answer["registration"], sequence)
 	}
 	c.write(tenant, fence(1), change("TOUCH", "group:staff#member@user:synced"))
+	c.note("sync registration", answer["registration"])
+	c.send("/pemba.v1.SyncService/ReportSync", `{"tenant": %q, %s, "faults": [%q]}`, tenant, fence(1), syncFault)
 	c.ask("/pemba.v1.SyncService/ListSyncs", `{"tenant": %q}`, tenant)
 	update := change("TOUCH", "group:staff#member@user:later")
 	c.ask(write, `{"tenant": %q, "updates": [%s]}`, tenant, update) // Only the sync may write this.
@@ -153,9 +203,14 @@ func (c *content) writeSync(tenant string) {
 
 func (c *content) writeStore(id string) {
 	path := "/stores/" + id
-	c.run("tenant", "create", id, "--store-name", "documents")
+	c.send(createTenant, `{"name": %q, "storeName": "documents"}`, id)
 	older := c.send(path+"/authorization-models", model, "reader")["authorization_model_id"]
 	c.send(path+"/write", `{"writes": {"tuple_keys": [{"object": "doc:memo", "relation": "reader", "user": "user:ann"}]}}`)
+	c.note("store", id)
+	c.note("model older", older)
+	assertions := fmt.Sprint(path, "/assertions/", older)
+	c.send("PUT "+assertions, `{"assertions": [{"tuple_key": {"object": "doc:memo", "relation": "reader", "user": "user:ann"}, "expectation": true}]}`)
+	c.ask(assertions, "")
 	position := c.send(path+"/changes", "")["continuation_token"]
 	c.send(path+"/authorization-models", model, "editor")
 	c.send(path+"/write", `{"writes": {"tuple_keys": [{"object": "doc:memo", "relation": "editor", "user": "user:ben"}]}}`)
@@ -172,20 +227,38 @@ func (c *content) writeStore(id string) {
 	c.askHistory(fmt.Sprint(path, "/changes?continuation_token=", position), "")
 }
 
+// writeIAM writes an account with a custom role and two API keys, one of which it deletes again.
 func (c *content) writeIAM(name string) {
 	const granted, other = "resource-manager.folders.get", "resource-manager.folders.delete"
-	account := c.run("iam", "account", "create", name, "--folder", c.folder)
-	role := c.run("iam", "role", "create", name, "--organization", "acme", "--permissions", granted)
-	c.run("iam", "binding", "add", "folder/"+c.folder, role, "serviceAccount:"+account)
-	_, secret, _ := strings.Cut(c.run("iam", "key", "create", "--type", "api", "--account", account, "--scopes", "pemba.services"), "secret")
-	apiKey := strings.Fields(secret)[0]
+	folder := c.facts["folder"]
+	account := field(c.send("/iam/v1/serviceAccounts", `{"folderId": %q, "name": %q}`, folder, name), "response", "id")
+	role := field(c.send("/pemba.iam.v1.AdminService/CreateRole", `{"organizationId": %q, "name": %q, "permissions": [%q]}`,
+		c.facts["organization"], name, granted), "role", "id")
+	c.send("/resource-manager/v1/folders/"+folder+":updateAccessBindings",
+		`{"accessBindingDeltas": [{"action": "ADD", "accessBinding": {"roleId": %q, "subject": {"type": "serviceAccount", "id": %q}}}]}`, role, account)
+	for _, isDeleted := range []bool{false, true} {
+		created := c.send("/iam/v1/apiKeys", `{"serviceAccountId": %q, "scopes": ["pemba.services"]}`, account)
+		if isDeleted {
+			c.send("DELETE /iam/v1/apiKeys/"+field(created, "apiKey", "id"), "")
+		}
+		c.ask(authenticate, `{"apiKey": %q, %s}`, created["secret"], latest)
+	}
 
 	c.ask("/pemba.iam.v1.AdminService/GetRole", `{"roleId": %q}`, role)
-	c.ask("/pemba.iam.v1.AccessService/Authenticate", `{"apiKey": %q, %s}`, apiKey, latest)
 	for _, permission := range []string{granted, other} {
 		c.ask(authorize, `{"subject": {"type": "serviceAccount", "id": %q}, "permission": %q, "resourcePath": [{"kind": "resource-manager.folder", "id": %q}], %s}`,
-			account, permission, c.folder, latest)
+			account, permission, folder, latest)
 	}
+}
+
+// field returns the text of the field that a path of names leads to, or "" if there is none.
+func field(value any, names ...string) string {
+	for _, name := range names {
+		fields, _ := value.(document) // Any other value has no fields.
+		value = fields[name]
+	}
+	text, _ := value.(string)
+	return text
 }
 
 // pad makes the log of a tenant so long that a database saves a snapshot.
@@ -204,7 +277,8 @@ func (c *content) record() []exchange {
 	c.ask("/pemba.v1.TenantService/ListTenants", "{}")
 	// A database stores audit records shortly after their entries.
 	<-time.After(3 * time.Second)
-	c.askHistory(readAudit, "{}")
+	// This question comes first, because the refusals of the others add records.
+	c.questions = slices.Insert(c.questions, 0, exchange{Path: readAudit, Body: []byte("{}"), NeedsHistory: true})
 	for i := range c.questions {
 		e := &c.questions[i]
 		e.Want = c.call(e.Path, string(e.Body))
@@ -226,6 +300,9 @@ var unstableFields = []string{
 func deleteUnstableFields(value any) {
 	switch value := value.(type) {
 	case document:
+		if value["type"] == "google.rpc.RequestInfo" {
+			delete(value, "debug") // It has the ID of the failed request.
+		}
 		for _, name := range unstableFields {
 			delete(value, name)
 		}
@@ -248,7 +325,7 @@ func (c *content) askHistory(path, format string, args ...any) {
 }
 
 func (c *content) later(path, body string, want document) {
-	c.writes = append(c.writes, exchange{Path: path, Body: []byte(body), Want: want})
+	c.writes = append(c.writes, exchange{Path: path, Body: []byte(body), Want: want, IsLater: true})
 }
 
 // send sends a request that must succeed, and returns its answer.
@@ -270,9 +347,17 @@ func (c *content) write(tenant, fields string, updates ...string) string {
 	return fmt.Sprint(c.send(write, `{%s"tenant": %q, "updates": [%s]}`, fields, tenant, strings.Join(updates, ", "))["token"])
 }
 
+// refuse sends a write that Apply must refuse, so that the hash of the log also covers such decisions.
+func (c *content) refuse(tenant, precondition, update string) {
+	c.t.Helper()
+	if answer := c.call(write, fmt.Sprintf(`{"tenant": %q, "preconditions": [%s], "updates": [%s]}`, tenant, precondition, update)); isOK(answer) {
+		c.t.Fatalf("%s with the precondition %q: got success, want a refusal", update, precondition)
+	}
+}
+
 func isOK(answer document) bool {
-	status, _ := answer["http_status"].(float64) // node.call sets it.
-	return status < http.StatusMultipleChoices
+	code, _ := answer["http_status"].(float64) // node.call sets it.
+	return code < http.StatusMultipleChoices
 }
 
 // question returns the body of a check of the permission "view". fields holds further fields.

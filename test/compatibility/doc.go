@@ -10,11 +10,22 @@
 //	formats.txt    the version of each format, and a digest of the database's SQL
 //	reasons.txt    the reasons of errors, with their status codes
 //	api.binpb.gz   the image of the API, for "buf breaking"
-//	raft.zip       a data directory, a plain archive and an encrypted one
+//	raft.zip       the data directories of three members and a removed one, a plain archive and an encrypted one
 //	database.zip   a plain SQL dump of the database's tables
 //
-// Both zip files also have the keys for their data, and exchanges.json. That file lists requests with the answers of that
-// version, and with the consistency tokens that it has issued.
+// Both zip files have a record of each kind that their mode can store, and are questioned in two ways:
+//
+//   - Processes of pemba start on the data, at today's date. They must give the answers in exchanges.json, which also has the
+//     consistency tokens that the writing version has issued. The type content writes what these requests ask about.
+//   - A node in the test's process opens the data with a clock that starts a minute after the fixture was written. Only there can
+//     a revoked token be told from an expired one. The questions are the topics, most of which also apply to the old archive.
+//     The type seeder writes what they ask about, and facts.json has the IDs and secrets. A new question must be skipped for
+//     fixtures that lack its facts.
+//
+// The table askedKinds names the topic for each kind of record. The tests verify it by deleting one kind at a time.
+//
+// The facts of raft.zip include two state hashes: that of the snapshot, and that on which the members have agreed at the end of
+// the log. The current code must compute both from the files, so it cannot change unnoticed what Apply decides or what the hash covers.
 //
 // The tests of the zip files also write them with the current binary, and read them back. They have the build tag "external".
 // Run them with "make integration ONLY=compatibility".

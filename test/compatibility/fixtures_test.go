@@ -7,10 +7,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 
+	"github.com/pemba-authz/pemba/test/freeport"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/test/pgtest"
 )
@@ -25,16 +28,33 @@ type exchange struct {
 	Want document        `json:"want"`
 	// NeedsHistory marks requests for old revisions or for the audit trail, which a restored archive cannot answer.
 	NeedsHistory bool `json:"needs_history,omitempty"`
+	// IsLater marks the writes that only later versions make, and the questions about them.
+	IsLater bool `json:"later,omitempty"`
 }
 
 func TestFixtures_Raft(t *testing.T) {
 	forEachVersion(t, "raft", writeRaft, func(t *testing.T, dir string, exchanges []exchange) {
-		t.Run("data directory", func(t *testing.T) {
-			start(t, dir, "--data-dir", "data").replay(exchanges)
+		// The nodes change their data directories, so these subtests come before "cluster".
+		t.Run("hashes", func(t *testing.T) { testHashes(t, dir) })
+		t.Run("at its time", func(t *testing.T) {
+			r := openRecovered(t, dir)
+			r.serve()
+			r.ask(t, raftTopics)
 		})
+		t.Run("archive at its time", func(t *testing.T) {
+			restoreArchive(t, dir).ask(t, archiveTopics)
+		})
+		if isCurrent(t) {
+			t.Run("kinds", func(t *testing.T) { testRaftKinds(t, dir) })
+		}
+		t.Run("cluster", func(t *testing.T) { testCluster(t, dir, exchanges) })
+		if time.Now().Before(writtenAt(readFacts(t, dir))) {
+			t.Log("this machine's clock is behind the fixture's, so a restore would revive its expired tuples")
+			return
+		}
 		withoutHistory := slices.DeleteFunc(slices.Clone(exchanges), func(e exchange) bool { return e.NeedsHistory })
 		t.Run("plain archive", func(t *testing.T) {
-			start(t, dir, "--data-dir", "plain", "--restore-from", "plain.backup").replay(withoutHistory)
+			start(t, dir, "--data-dir", "plain", "--restore-from", "archive.backup").replay(withoutHistory)
 		})
 		t.Run("encrypted archive", func(t *testing.T) {
 			start(t, dir, "--data-dir", "encrypted", "--restore-from", "encrypted.backup", "--restore-identity", "identity.txt").replay(withoutHistory)
@@ -42,23 +62,93 @@ func TestFixtures_Raft(t *testing.T) {
 	})
 }
 
-func TestFixtures_Database(t *testing.T) {
-	forEachVersion(t, "database", writeDatabase, func(t *testing.T, dir string, exchanges []exchange) {
-		database := pgtest.Start(t).NewDatabase(t)
-		database.Exec(t, readFile(t, dir, "tables.sql"))
-		start(t, dir, "--database", database.OwnerURL).replay(exchanges)
+// testCluster starts the members at other addresses than they had, and asks each of them.
+func testCluster(t *testing.T, dir string, exchanges []exchange) {
+	nodes := startCluster(t, dir, members...)
+	nodes[0].awaitVoters(len(members))
+	// The others have joined after the snapshot, so their audit trails may lack what came before.
+	shared := slices.DeleteFunc(slices.Clone(exchanges), func(e exchange) bool { return e.IsLater || e.Path == readAudit })
+	for _, n := range nodes[1:] {
+		n.replay(shared)
+	}
+	nodes[0].replay(exchanges)
+	nodes[1].agreedHash()
+
+	nodes[0].wantRefusal(removedMember)
+	// The cluster can remove and then refuse this member only if it finds the member's record.
+	nodes[2].stop()
+	nodes[0].removeMember(members[2])
+	nodes[0].wantRefusal(members[2])
+}
+
+// removeMember removes a stopped member. It repeats the request, because the cluster may still be electing a leader.
+func (n *node) removeMember(id string) {
+	n.t.Helper()
+	harness.Eventually(n.t, id+" is removed", func() bool {
+		n.call("/pemba.v1.ClusterService/RemoveNode", fmt.Sprintf(`{"id": %q}`, id))
+		listed, _ := n.call(status, "{}")["members"].([]any) // After an error, there are none.
+		return len(listed) > 0 && !slices.ContainsFunc(listed, func(member any) bool { return field(member, "id") == id })
 	})
 }
+
+// wantRefusal starts a removed member on its old data directory, and fails the test unless the cluster of n refuses it.
+func (n *node) wantRefusal(id string) {
+	n.t.Helper()
+	removed := launch(n.t, n.dir, memberFlags(id, freeport.Ten(), n.addr)...).server
+	removed.Eventually(id+" stops or serves", func() bool { return removed.HasExited() || removed.Output.Contains("pemba serves") })
+	if !removed.Output.Contains("was removed from its cluster") {
+		n.t.Errorf("%s: got the output %q, want the removed member to be refused", id, removed.Output.String())
+	}
+}
+
+// awaitVoters waits until the cluster has this number of voters.
+func (n *node) awaitVoters(count int) {
+	n.t.Helper()
+	want := slices.Repeat([]any{document{"voter": true}}, count)
+	harness.Eventually(n.t, fmt.Sprintf("the cluster has %d voters", count), func() bool { return findDifference(n.call(status, "{}")["members"], want) == "" })
+}
+
+func TestFixtures_Database(t *testing.T) {
+	forEachVersion(t, "database", writeDatabase, func(t *testing.T, dir string, exchanges []exchange) {
+		server := pgtest.Start(t)
+		load := func(t *testing.T) *pgtest.Database {
+			database := server.NewDatabase(t)
+			database.Exec(t, readFile(t, dir, "tables.sql"))
+			return database
+		}
+		open := func(t *testing.T) restored {
+			r := atItsTime(t, dir)
+			r.openDatabase(load(t))
+			return r
+		}
+		t.Run("at its time", func(t *testing.T) {
+			r := open(t)
+			r.serve()
+			r.ask(t, databaseTopics)
+		})
+		if isCurrent(t) {
+			t.Run("kinds", func(t *testing.T) { testDatabaseKinds(t, open(t)) })
+		}
+		t.Run("node", func(t *testing.T) { start(t, dir, "--database", load(t).OwnerURL).replay(exchanges) })
+	})
+}
+
+// currentVersion names the subtest of the fixtures that the test writes itself.
+const currentVersion = "current"
+
+// isCurrent reports whether t is the subtest of forEachVersion for the current version.
+func isCurrent(t *testing.T) bool { return path.Base(t.Name()) == currentVersion }
 
 // forEachVersion calls test with a new directory that has the content of a version's NAME.zip, and with its exchanges.
 // The last version is the current one, whose zip file comes from write.
 func forEachVersion(t *testing.T, name string, write func(t *testing.T, target string), test func(t *testing.T, dir string, exchanges []exchange)) {
 	t.Parallel()
-	current := filepath.Join(t.TempDir(), "current")
-	harness.NoError(t, os.Mkdir(current, 0o755))
-	write(t, current)
-	for _, version := range append(versions(), current) {
+	for _, version := range append(versions(), currentVersion) {
 		t.Run(filepath.Base(version), func(t *testing.T) {
+			if version == currentVersion {
+				version = t.TempDir()
+				write(t, version)
+			}
 			files, err := zip.OpenReader(filepath.Join(version, name+".zip"))
 			harness.NoError(t, err)
 			defer files.Close()

@@ -27,7 +27,7 @@ var retiredKinds = []recordkind.Kind{}
 
 func TestOldArchive_HasEachRecordUnderItsKind(t *testing.T) {
 	data := store.New(store.Options{})
-	harness.NoError(t, openOldArchive(t).Restore(t.Context(), data))
+	harness.NoError(t, openArchive(t, oldArchive).Restore(t.Context(), data))
 
 	kinds := slices.Concat(recordkind.All, retiredKinds)
 	isFound := make([]bool, len(kinds))

@@ -8,12 +8,14 @@ import (
 	"io"
 	"net/http"
 	"os/exec"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/pemba-authz/pemba/iam/credential"
+	"github.com/pemba-authz/pemba/test/freeport"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/test/process"
 )
@@ -23,8 +25,6 @@ const (
 	masterKey = "0000000000000000000000000000000000000000000000000000000000000000"
 	// forever is a retention of 100 years, so that the age of a fixture does not matter.
 	forever = "876000h"
-	// ownerKey is the file with the key of the service account that owns the IAM's organization.
-	ownerKey = "owner.json"
 )
 
 func TestMain(m *testing.M) { process.Main(m) }
@@ -35,6 +35,8 @@ type node struct {
 	dir    string
 	addr   string
 	server *process.Node
+	// facts holds the IDs and secrets of the fixture.
+	facts map[string]string
 	// iamToken is a token of the owner, or empty before the first call of the IAM.
 	iamToken string
 }
@@ -48,14 +50,52 @@ func command(t *testing.T, dir string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// start starts a node that keeps all history unless flags say otherwise, and waits until it is ready. The node takes no
-// snapshot when it stops.
-func start(t *testing.T, dir string, flags ...string) *node {
+// launch starts a node that keeps all history unless flags say otherwise. The node takes no snapshot when it stops.
+func launch(t *testing.T, dir string, flags ...string) *node {
 	t.Helper()
 	cmd := command(t, dir, append([]string{"serve", "--shutdown-timeout", "0"}, flags...)...)
 	cmd.Env = append(cmd.Env, "PEMBA_IAM_MASTER_KEY="+masterKey, "PEMBA_HISTORY_RETENTION="+forever, "PEMBA_AUDIT_KEEP="+forever)
-	server := process.StartNode(t, cmd)
-	return &node{t: t, dir: dir, addr: server.AwaitReady(), server: server}
+	return &node{t: t, dir: dir, server: process.StartNode(t, cmd), facts: readFacts(t, dir)}
+}
+
+// start launches a node, and waits until it is ready.
+func start(t *testing.T, dir string, flags ...string) *node {
+	t.Helper()
+	n := launch(t, dir, flags...)
+	n.addr = n.server.AwaitReady()
+	return n
+}
+
+// members names the voters of the cluster in raft.zip. Each data directory has the name of its node.
+var members = []string{"n1", "n2", "n3"}
+
+// removedMember was removed from that cluster while it was not running, so its data directory does not know.
+const removedMember = "n4"
+
+// memberFlags returns the flags of a member that listens on port and the next one.
+func memberFlags(id string, port int, join ...string) []string {
+	return []string{
+		"--node-id", id, "--data-dir", id, "--listen", loopback(port), "--raft-addr", loopback(port + 1), "--insecure-nodes", "--join", strings.Join(join, ","),
+	}
+}
+
+func loopback(port int) string { return fmt.Sprint("127.0.0.1:", port) }
+
+// startCluster starts the members with these IDs on free ports, and waits until they are ready.
+func startCluster(t *testing.T, dir string, ids ...string) (nodes []*node) {
+	t.Helper()
+	port := freeport.Ten()
+	var join []string
+	for i := range ids {
+		join = append(join, loopback(port+2*i))
+	}
+	for i, id := range ids {
+		nodes = append(nodes, launch(t, dir, memberFlags(id, port+2*i, join...)...))
+	}
+	for _, n := range nodes {
+		n.addr = n.server.AwaitReady()
+	}
+	return nodes
 }
 
 func (n *node) stop() {
@@ -67,25 +107,32 @@ func (n *node) stop() {
 func (n *node) run(args ...string) string {
 	n.t.Helper()
 	cmd := command(n.t, n.dir, args...)
-	cmd.Env = append(cmd.Env, "PEMBA_ADDR="+n.addr, "PEMBA_IAM_KEY_FILE="+ownerKey)
+	cmd.Env = append(cmd.Env, "PEMBA_ADDR="+n.addr)
 	return process.Run(n.t, cmd)
 }
+
+const tokensPath = "/iam/v1/tokens"
+
+var iamPath = regexp.MustCompile(`^/(pemba\.iam\.|iam/|resource-manager/)`)
 
 // A document is a JSON object.
 type document = map[string]any
 
-// call sends a request over HTTP, and returns the answer with the additional field "http_status". The request has the
-// method GET if body is empty. Requests to the IAM come from its owner.
+// call sends a request over HTTP, and returns the answer with the additional field "http_status". path may begin with a
+// method and a space. The default is POST, or GET if body is empty. Requests to the IAM come from its owner.
 func (n *node) call(path, body string) document {
 	n.t.Helper()
 	method := http.MethodPost
 	if body == "" {
 		method = http.MethodGet
 	}
+	if named, rest, ok := strings.Cut(path, " "); ok {
+		method, path = named, rest
+	}
 	request, err := http.NewRequestWithContext(harness.Context(n.t), method, "http://"+n.addr+path, strings.NewReader(body))
 	harness.NoError(n.t, err)
 	request.Header.Set("Content-Type", "application/json")
-	if strings.HasPrefix(path, "/pemba.iam.") {
+	if iamPath.MatchString(path) && path != tokensPath && path != initialize {
 		if n.iamToken == "" {
 			n.iamToken = n.signIn()
 		}
@@ -111,11 +158,10 @@ func (n *node) signIn() string {
 	n.t.Helper()
 	now, err := time.Parse(time.RFC3339Nano, fmt.Sprint(n.call(checkPath, question("default", "doc:memo", "ann", latest))["decisionTime"]))
 	harness.NoError(n.t, err)
-	key, err := credential.ParseKeyFile([]byte(readFile(n.t, n.dir, ownerKey)))
-	harness.NoError(n.t, err)
+	key := credential.KeyFile{ID: n.facts["key owner"], ServiceAccountID: n.facts["account owner"], PrivateKey: n.facts["private key"]}
 	assertion, err := key.Assertion(now, credential.VendorAudience)
 	harness.NoError(n.t, err)
-	answer := n.call("/iam/v1/tokens", fmt.Sprintf(`{"jwt": %q}`, assertion))
+	answer := n.call(tokensPath, fmt.Sprintf(`{"jwt": %q}`, assertion))
 	token, ok := answer["iamToken"].(string)
 	if !ok {
 		n.t.Fatalf("got %v, want an IAM token for the owner's key", answer)

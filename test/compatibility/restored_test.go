@@ -12,6 +12,7 @@ import (
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/iam"
 	"github.com/pemba-authz/pemba/iam/credential"
 	"github.com/pemba-authz/pemba/iam/oidc"
@@ -28,25 +29,28 @@ const oldArchive = "testdata/archive-378cc89e"
 
 // The old archive must stay restorable, and what is revoked in it must stay revoked.
 func TestOldArchive_KeepsItsEffects(t *testing.T) {
-	r := restoreOldArchive(t)
-	for _, part := range []struct {
-		name string
-		test func(restored)
-	}{
-		// This part comes first, because the others use credentials and add operations.
+	restoreArchive(t, oldArchive).ask(t, commonTopics(restored.testEndedTokens))
+}
+
+// A topic is a group of questions.
+type topic struct {
+	name string
+	ask  func(restored)
+}
+
+// commonTopics returns the topics that apply to the old archive and to all fixtures. The questions about tokens are a
+// parameter, because a restore ends all tokens.
+func commonTopics(tokens func(restored)) []topic {
+	return []topic{
+		// This topic comes first, because the others use credentials and add operations.
 		{"resources", restored.testResources},
 		{"credentials", restored.testCredentials},
-		{"tokens", restored.testTokens},
+		{"tokens", tokens},
 		{"bindings", restored.testBindings},
 		{"sign-ins", restored.testSignIns},
 		{"tuples", restored.testTuples},
 		{"tenants", restored.testTenants},
 		{"store", restored.testStore},
-	} {
-		t.Run(part.name, func(t *testing.T) {
-			r.t = t
-			part.test(r)
-		})
 	}
 }
 
@@ -60,56 +64,93 @@ func TestOldArchive_OfOneTenantIsDecrypted(t *testing.T) {
 	}
 }
 
-// restored is a node that has restored the old archive.
+// restored is a node in the test's process that has the data of an archive or of a fixture.
 type restored struct {
-	t     *testing.T
-	authz *authz.Service
-	iam   *iam.Service
-	// facts holds the IDs and secrets that belong to the archive.
+	t         testing.TB
+	directory commitlog.Directory
+	node      authz.Node
+	authz     *authz.Service
+	iam       *iam.Service
+	// facts holds the IDs and secrets that belong to the data.
 	facts map[string]string
-	// now is the node's clock. It starts a minute after the backup, so nothing is refused only because the archive is old.
+	// now is the node's clock. It starts a minute after the data was written, so nothing is refused only because the data is old.
 	now func() time.Time
 }
 
-func openOldArchive(t *testing.T) *backup.Archive {
+func openArchive(t *testing.T, dir string) *backup.Archive {
 	t.Helper()
-	archive, err := backup.Open(t.Context(), oldArchive+"/archive.backup", backup.Options{})
+	archive, err := backup.Open(t.Context(), dir+"/archive.backup", backup.Options{})
 	harness.NoError(t, err)
 	return archive
 }
 
-func restoreOldArchive(t *testing.T) restored {
+func readFacts(t *testing.T, dir string) (facts map[string]string) {
 	t.Helper()
-	archive, dir, began := openOldArchive(t), t.TempDir(), time.Now()
-	r := restored{t: t, now: func() time.Time { return archive.Manifest.Time.Add(time.Minute + time.Since(began)) }}
-	harness.NoError(t, json.Unmarshal([]byte(readFile(t, oldArchive, "facts.json")), &r.facts))
-	_, err := restore.CreateDataDir(t.Context(), archive, dir, "n1", harness.Discard)
-	harness.NoError(t, err)
+	harness.NoError(t, json.Unmarshal([]byte(readFile(t, dir, "facts.json")), &facts))
+	return facts
+}
 
-	now := func() int64 { return r.now().UnixNano() }
-	node := testnode.Open(t, cluster.Config{DataDir: dir, NodeID: "n1", MinFreeDisk: -1, Now: now})
-	r.authz = authz.New(node, testnode.Checker(t, check.Options{}), authz.Options{Now: now})
+// clockAfter returns a clock that starts a minute after written.
+func clockAfter(written time.Time) func() time.Time {
+	began := time.Now()
+	return func() time.Time { return written.Add(time.Minute + time.Since(began)) }
+}
+
+// restoreArchive restores the file archive.backup in dir.
+func restoreArchive(t *testing.T, dir string) restored {
+	t.Helper()
+	archive, dataDir := openArchive(t, dir), t.TempDir()
+	r := restored{t: t, facts: readFacts(t, dir), now: clockAfter(archive.Manifest.Time)}
+	_, err := restore.CreateDataDir(t.Context(), archive, dataDir, "n1", harness.Discard)
+	harness.NoError(t, err)
+	r.openDataDir(dataDir)
+	r.serve()
+	harness.NoError(t, r.iam.CompleteRestore(t.Context()))
+	harness.NoError(t, r.iam.CheckMaster(t.Context()))
+	return r
+}
+
+func (r restored) nanos() int64 { return r.now().UnixNano() }
+
+// openDataDir opens the data directory of the single node "n1", which keeps all history.
+func (r *restored) openDataDir(dir string) *cluster.Node {
+	node := testnode.Open(r.t, cluster.Config{DataDir: dir, NodeID: "n1", MinFreeDisk: -1, HistoryRetention: -1, Now: r.nanos})
+	r.node, r.directory = node, commitlog.SharedLog(node)
+	return node
+}
+
+// serve creates the services of the opened node. It starts no maintenance, so nothing is deleted in the background.
+func (r *restored) serve() {
+	r.authz = authz.New(r.node, testnode.Checker(r.t, check.Options{}), authz.Options{Now: r.nanos, Directory: r.directory})
 	r.iam = iam.New(iam.Config{
 		Service: r.authz,
 		Master:  harness.Must(credential.ParseMasterKey(r.fact("master key"))),
 		Issuers: oidc.New(oidc.Config{Now: r.now, Transport: issuer{r.fact("issuer keys")}}),
 		Log:     harness.Discard,
 	})
-	harness.NoError(t, r.iam.CompleteRestore(t.Context()))
-	harness.NoError(t, r.iam.CheckMaster(t.Context()))
-	return r
 }
+
+// ask runs a subtest for each topic.
+func (r restored) ask(t *testing.T, topics []topic) {
+	for _, topic := range topics {
+		t.Run(topic.name, func(t *testing.T) {
+			r.t = t
+			topic.ask(r)
+		})
+	}
+}
+
+const issuerURL = "https://issuer.example.com"
 
 // issuer plays the identity provider that has signed the ID tokens among the facts.
 type issuer struct{ keys string }
 
 func (i issuer) RoundTrip(r *http.Request) (*http.Response, error) {
-	const url = "https://issuer.example.com"
 	w := httptest.NewRecorder()
 	if r.URL.Path == "/keys" {
 		w.Body.WriteString(i.keys)
 	} else {
-		fmt.Fprintf(w.Body, `{"issuer": %q, "jwks_uri": %q}`, url, url+"/keys")
+		fmt.Fprintf(w.Body, `{"issuer": %q, "jwks_uri": %q}`, issuerURL, issuerURL+"/keys")
 	}
 	return w.Result(), nil
 }

@@ -78,7 +78,7 @@ func (r restored) testCredentials() {
 }
 
 // A restore ends all earlier tokens and logins, whether they were revoked or not. So only new ones can serve as controls.
-func (r restored) testTokens() {
+func (r restored) testEndedTokens() {
 	ctx := r.t.Context()
 	// The token "impersonated" and the ephemeral key were made with the token "revoked".
 	for _, name := range []string{"valid", "revoked", "impersonated", "suspended"} {

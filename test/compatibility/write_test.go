@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -36,49 +37,83 @@ func TestWriteFixtures(t *testing.T) {
 	writeDatabase(t, *target)
 }
 
-// writeRaft writes a data directory whose snapshot has all kinds of content, and whose log has them again.
+// writeRaft writes the data directories of a cluster. Their snapshot has all kinds of content, and their log has most of them again.
 func writeRaft(t *testing.T, target string) {
-	dir := t.TempDir()
-	flags := []string{"--data-dir", "data"}
-	c := &content{node: start(t, dir, flags...)}
+	c := newContent(t, "--data-dir", "first")
 	c.writeFirst()
-	c.writeTenants("early", 1)
+	c.run("backup", "--out", "first.backup")
 	c.stop()
-	// The recovery writes the snapshot.
-	process.Run(t, command(t, dir, "cluster", "recover", "--data-dir", "data", "--yes"))
 
-	c.node = start(t, dir, flags...)
+	flags := []string{"--data-dir", "n1"}
+	harness.NoError(t, os.Mkdir(filepath.Join(c.dir, "scheduled"), 0o755))
+	c.start("--data-dir", "n1", "--restore-from", "first.backup", "--backup-to", "scheduled")
+	c.writeTenants("shop", "copy", 1)
+	harness.Eventually(t, "a scheduled backup is complete", func() bool { return field(c.send(status, "{}"), "backup", "time") != "" })
+	c.stop()
+	c.seed(func(r *restored) { r.openDataDir(filepath.Join(c.dir, "n1")) })
+	// The recovery writes the snapshot, which the other members then install.
+	process.Run(t, command(t, c.dir, "cluster", "recover", "--data-dir", "n1", "--yes"))
+	c.start(flags...)
 	c.moveHorizon(flags, func() bool { return true })
-	c.writeTenants("late", 2)
+	c.stop()
 
+	nodes := c.growCluster()
+	c.writeTenants("late", "late-copy", 2)
+	c.send("/pemba.v1.ClusterService/HoldLevel", "{}")
 	identity := harness.Must(age.GenerateX25519Identity())
-	writeFile(t, dir, "identity.txt", identity.String())
-	c.run("backup", "--out", "plain.backup")
+	writeFile(t, c.dir, "identity.txt", identity.String())
+	c.run("backup", "--out", "archive.backup")
 	c.run("backup", "--out", "encrypted.backup", "--encrypt-to", identity.Recipient().String())
+	c.recordHashes()
 	c.save()
-	writeZip(t, filepath.Join(target, "raft.zip"), dir)
+	for _, n := range nodes[1:] {
+		n.stop()
+	}
+	for _, name := range []string{"first", "first.backup", "scheduled"} {
+		harness.NoError(t, os.RemoveAll(filepath.Join(c.dir, name)))
+	}
+	writeZip(t, filepath.Join(target, "raft.zip"), c.dir)
 }
 
-// writeDatabase writes tables in which the tenant "early" has a snapshot, has lost the entries before it, and has entries after it.
+// growCluster starts the stopped node and lets three others join it, of which it removes the last one. It returns those that remain.
+func (c *content) growCluster() []*node {
+	c.saveFacts()
+	nodes := startCluster(c.t, c.dir, append(slices.Clone(members), removedMember)...)
+	c.node = nodes[0]
+	c.awaitVoters(len(nodes))
+	nodes[len(members)].stop()
+	c.removeMember(removedMember)
+	return nodes[:len(members)]
+}
+
+// writeDatabase writes tables in which the tenant "shop" has a snapshot, has lost the entries before it, and has entries after it.
 func writeDatabase(t *testing.T, target string) {
-	dir := t.TempDir()
-	database := pgtest.Start(t).NewDatabase(t)
+	server := pgtest.Start(t)
+	database := server.NewDatabase(t)
 	flags := []string{"--database", database.OwnerURL}
-	c := &content{node: start(t, dir, flags...)}
+	c := newContent(t, flags...)
+	dir := c.dir
 	c.writeFirst()
 	c.stop()
 	process.Run(t, command(t, dir, "database", "recover", "--database", database.OwnerURL, "--yes"))
 
-	c.node = start(t, dir, flags...)
-	c.writeTenants("early", 1)
-	c.pad("early")
+	c.start(flags...)
+	c.writeTenants("shop", "copy", 1)
+	c.stop()
+	// The restart ends the terms, and the tokens so far belong to those.
+	server.Restart(t)
+	c.start(flags...)
+	c.pad("shop")
 	harness.Eventually(t, "a snapshot is complete", func() bool {
-		return database.Query(t, `SELECT tenant FROM pemba_log.snapshots WHERE parts IS NOT NULL`) == "early"
+		return database.Query(t, `SELECT tenant FROM pemba_log.snapshots WHERE parts IS NOT NULL AND tenant = 'shop'`) == "shop"
 	})
+	c.stop()
+	c.seed(func(r *restored) { r.openDatabase(database) })
+	c.start(flags...)
 	c.moveHorizon(flags, func() bool {
-		return database.Query(t, `SELECT 'trimmed' FROM pemba_log.entries WHERE tenant = 'early' HAVING min(revision) > 1`) == "trimmed"
+		return database.Query(t, `SELECT 'trimmed' FROM pemba_log.entries WHERE tenant = 'shop' HAVING min(revision) > 1`) == "trimmed"
 	})
-	c.writeTenants("late", 2)
+	c.writeTenants("late", "late-copy", 2)
 	c.save()
 
 	pgDump := glob(t, "/usr/lib/postgresql/*/bin/pg_dump")
@@ -92,12 +127,12 @@ func writeDatabase(t *testing.T, target string) {
 // isDone is true. It then restarts the node with the given flags.
 func (c *content) moveHorizon(flags []string, isDone func() bool) {
 	c.stop()
-	c.node = start(c.t, c.dir, append([]string{"--history-retention", "1s"}, flags...)...)
-	old := c.write("early", "", change("TOUCH", "doc:memo#viewer@user:before-horizon"))
-	c.write("early", "", change("DELETE", "doc:memo#viewer@user:before-horizon"))
+	c.start(append([]string{"--history-retention", "1s"}, flags...)...)
+	old := c.write("shop", "", change("TOUCH", "doc:memo#viewer@user:before-horizon"))
+	c.write("shop", "", change("DELETE", "doc:memo#viewer@user:before-horizon"))
 	deadline := time.Now().Add(5 * time.Minute)
 	for tick := range time.Tick(time.Second) {
-		if !isOK(c.call(checkPath, question("early", "doc:memo", "ann", `"consistency": {"exactly": "`+old+`"}`))) && isDone() {
+		if !isOK(c.call(checkPath, question("shop", "doc:memo", "ann", `"consistency": {"exactly": "`+old+`"}`))) && isDone() {
 			break
 		}
 		if tick.After(deadline) {
@@ -105,17 +140,19 @@ func (c *content) moveHorizon(flags []string, isDone func() bool) {
 		}
 	}
 	c.stop()
-	c.node = start(c.t, c.dir, flags...)
-	c.write("early", "", change("TOUCH", "doc:memo#viewer@user:after-horizon"))
+	c.start(flags...)
+	c.write("shop", "", change("TOUCH", "doc:memo#viewer@user:after-horizon"))
 }
 
-// save records the answers, stops the node, and writes exchangesFile with one exchange on each line.
+// save records the answers, stops the node, and writes the facts and exchangesFile, which has one exchange on each line.
 func (c *content) save() {
 	var lines []string
 	for _, e := range c.record() {
 		lines = append(lines, string(harness.Must(json.Marshal(e))))
 	}
 	c.stop()
+	c.facts["time"] = time.Now().UTC().Format(time.RFC3339Nano)
+	c.saveFacts()
 	writeFile(c.t, c.dir, exchangesFile, "[\n"+strings.Join(lines, ",\n")+"\n]")
 }
 

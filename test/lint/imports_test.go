@@ -120,8 +120,8 @@ type home struct {
 // homes lists every third-party library that the module uses. A commit that adds a library must say
 // why it is needed.
 var homes = []home{
-	{"github.com/hashicorp/raft", []string{"cluster", "test/testcluster"}},
-	{"github.com/hashicorp/raft-boltdb", []string{"cluster"}},
+	{"github.com/hashicorp/raft", []string{"cluster", "test/testcluster", "test/compatibility"}},
+	{"github.com/hashicorp/raft-boltdb", []string{"cluster", "test/compatibility"}},
 	{"github.com/hashicorp/go-hclog", []string{"cluster"}},
 	{"go.etcd.io/bbolt", []string{"cluster"}},
 	{"github.com/go-jose/go-jose", []string{"iam/oidc"}}, // verifies OpenID Connect ID tokens
