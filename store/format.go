@@ -24,9 +24,9 @@ var (
 func CheckFormat(found, supported int) error {
 	switch {
 	case found < supported:
-		return fmt.Errorf("%w (format %d; this version supports only format %d); to move the data, run the earlier version, "+
-			`export each tenant with "pemba tuple export --latest --out FILE --schema-file FILE", and load both files into a new `+
-			`cluster with "pemba import"`, ErrOlderVersion, found, supported)
+		return fmt.Errorf(`%w (format %d; this version supports only format %d); to move the data, run "pemba backup" with the earlier version, `+
+			`and restore the archive with this one; if the archive is too old as well, use "pemba tuple export" and "pemba import"`,
+			ErrOlderVersion, found, supported)
 	case found > supported:
 		return fmt.Errorf("%w (format %d; this version supports only format %d); use that version", ErrNewerVersion, found, supported)
 	}
