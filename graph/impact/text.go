@@ -17,7 +17,7 @@ import (
 //	  - page:home user:ann
 //	page#edit: incomplete
 //	  - page:home user:ann
-//	no change: page#share
+//	no change for the stored tuples: page#share
 func (r *Result) String() string {
 	var out strings.Builder
 	if cut := r.names(func(p *Permission) bool { return !p.IsComplete }); cut != "" {
@@ -42,7 +42,7 @@ func (r *Result) String() string {
 		}
 	}
 	if unchanged := r.names((*Permission).IsUnchanged); unchanged != "" {
-		fmt.Fprintf(&out, "no change: %s\n", unchanged)
+		fmt.Fprintf(&out, "no change for the stored tuples: %s\n", unchanged)
 	}
 	return out.String()
 }

@@ -30,7 +30,7 @@ policy#view: gained 1,500 times, uncertain once
   ? policy:p user:ann
 policy#edit: incomplete, for example
   - policy:p user:ann (was conditional)
-no change: policy#share
+no change for the stored tuples: policy#share
 `
 	if diff := cmp.Diff(want, r.String()); diff != "" {
 		t.Errorf("text (-want +got):\n%s", diff)

@@ -70,7 +70,7 @@ func parsePath(text string) (path []*iamv1.Resource, err error) {
 // missingScopeText explains a denial that is due to the scopes of an API key.
 func missingScopeText(m *iamv1.MissingScope) string {
 	if len(m.GetAnyOf()) == 0 {
-		return "API keys cannot be used for it; use an IAM token"
+		return "API keys never work for this service, whichever roles the account has; use an IAM token"
 	}
 	return "the API key lacks the scope " + strings.Join(m.GetAnyOf(), " or ")
 }
