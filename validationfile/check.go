@@ -25,20 +25,15 @@ func (f *File) Check() (tuples []tuple.Tuple, warnings Errors, err error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("%s: %w", f.Name, err)
 	}
-	tuples, errs = f.CheckTuples(g)
+	tuples, errs = f.checkTuples(pace.Never, g)
 	if len(errs) > 0 {
 		return nil, nil, errs[0]
 	}
 	return tuples, warnings, nil
 }
 
-// CheckTuples checks the file's tuples against the compiled schema g. It returns the valid tuples,
-// and an error for each invalid or duplicate tuple.
-func (f *File) CheckTuples(g *graph.Graph) (tuples []tuple.Tuple, errs Errors) {
-	return f.checkTuples(pace.Never, g)
-}
-
-// checkTuples implements CheckTuples. It stops early if pause fails.
+// checkTuples checks the file's tuples against the compiled schema g. It returns the valid tuples,
+// and an error for each invalid or duplicate tuple. It stops early if pause fails.
 func (f *File) checkTuples(pause schema.Pauser, g *graph.Graph) (tuples []tuple.Tuple, errs Errors) {
 	seen := make(map[tuple.Key]TupleLine)
 	single := store.NewSingleRelations(f.Constraints().Single)

@@ -22,7 +22,7 @@ func TestReach_AgreesWithChecks(t *testing.T) {
 			t.Fatal(err)
 		}
 		tuples := random.Tuples(r, s, 60, false)
-		w, err := newEvaluator(data, g, tuples)
+		w, err := newEvaluator(data.Symbols(), g, tuples)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/graph/constraint"
+	"github.com/pemba-authz/pemba/internal/system/pace"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/schema/prove"
 	"github.com/pemba-authz/pemba/store"
@@ -45,20 +46,20 @@ func newSuite(ctx context.Context, f *File) (*suite, error) {
 	if len(errs) > 0 {
 		return nil, errs
 	}
-	data := store.New(store.Options{})
-	g, err := graph.Compile(parsed, data.Symbols())
+	symbols := store.New(store.Options{}).Symbols()
+	g, err := graph.Compile(parsed, symbols)
 	if err != nil {
 		return nil, err
 	}
-	tuples, errs := f.CheckTuples(g)
+	tuples, errs := f.checkTuples(pace.Never, g)
 	if len(errs) > 0 {
 		return nil, errs
 	}
-	ev, err := newEvaluator(data, g, tuples)
+	ev, err := newEvaluator(symbols, g, tuples)
 	if err != nil {
 		return nil, err
 	}
-	s := &suite{schema: parsed, symbols: data.Symbols(), single: f.Constraints().Single, known: map[schema.RelationName]dependencies{}}
+	s := &suite{schema: parsed, symbols: symbols, single: f.Constraints().Single, known: map[schema.RelationName]dependencies{}}
 	return s, s.addTestsOf(ctx, f, ev)
 }
 

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/system/pace"
 	"github.com/pemba-authz/pemba/schema"
-	"github.com/pemba-authz/pemba/store"
 )
 
 // A test is an assertion of any kind of file. Validate and Coverage run only this form.
@@ -80,10 +80,10 @@ func (f *File) evaluatorOf(group testGroup, base *evaluator) (*evaluator, Errors
 		return base, nil, nil
 	}
 	combined := &File{Kind: f.Kind, Tuples: slices.Concat(f.Tuples, group.tuples)}
-	tuples, mistakes := combined.CheckTuples(base.graph)
+	tuples, mistakes := combined.checkTuples(pace.Never, base.graph)
 	if len(mistakes) > 0 {
 		return nil, mistakes, nil
 	}
-	ev, err := newEvaluator(store.New(store.Options{Symbols: base.view.Symbols()}), base.graph, tuples)
+	ev, err := newEvaluator(base.view.Symbols(), base.graph, tuples)
 	return ev, nil, err
 }

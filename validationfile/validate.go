@@ -71,8 +71,8 @@ func (f *File) ValidateScheduled(ctx context.Context, scheduler graph.Scheduler)
 	if len(errs) > 0 {
 		return &Result{Errors: errs}, nil
 	}
-	s := store.New(store.Options{})
-	g, err := graph.CompileWithPauses(pause, parsed, s.Symbols())
+	symbols := store.New(store.Options{}).Symbols()
+	g, err := graph.CompileWithPauses(pause, parsed, symbols)
 	if err != nil {
 		return nil, err
 	}
@@ -85,7 +85,7 @@ func (f *File) ValidateScheduled(ctx context.Context, scheduler graph.Scheduler)
 	if err := pause(); err != nil {
 		return nil, err
 	}
-	ev, err := newEvaluator(s, g, r.Tuples)
+	ev, err := newEvaluator(symbols, g, r.Tuples)
 	if err != nil {
 		return nil, err
 	}
@@ -188,9 +188,7 @@ func (ev *evaluator) assert(ctx context.Context, file string, a Assertion) Error
 			missing = " on " + strings.Join(answer.Missing, ", ")
 		}
 		failed := failure("%s%s, not %s", answer.Decision, missing, want)
-		if why, _ := reason.Explain(ctx, ev.graph, ev.view, ev.question(q, caveatContext)); why.Root != nil {
-			failed[0].Reason = why.String()
-		}
+		failed[0].Reason = ev.explain(ctx, ev.question(q, caveatContext))
 		return failed
 	}
 	return nil

@@ -67,14 +67,10 @@ func (c *confirmer) compile() (err error) {
 	for _, caveat := range c.schema.Caveats {
 		extended.Caveats = append(extended.Caveats, &schema.Caveat{Name: caveat.Name, Params: params, Body: "value", OpenFGA: caveat.OpenFGA})
 	}
-	s := store.New(store.Options{})
-	const tenant = "empty"
-	create := store.Entry{Commands: []store.Command{{Kind: store.KindCreateTenant, Tenant: tenant}}}
-	s.Apply(1, create.Append(nil))
-	c.view, err = s.View(tenant, 0)
+	c.view, err = store.ViewOf(nil, 0, nil)
 	if err != nil {
 		return err
 	}
-	c.graph, err = graph.CompileWithPauses(c.pause, extended, s.Symbols())
+	c.graph, err = graph.CompileWithPauses(c.pause, extended, c.view.Symbols())
 	return err
 }

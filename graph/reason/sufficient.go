@@ -2,7 +2,6 @@ package reason
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/pemba-authz/pemba/graph"
@@ -28,12 +27,11 @@ func (r *Reason) Sufficient(ctx context.Context, g *graph.Graph, q *graph.Questi
 			return nil, false, err
 		}
 	}
-	empty := store.New(store.Options{})
-	alone, err := graph.Compile(g.Schema(), empty.Symbols())
+	v, err := store.ViewOf(nil, 0, nil)
 	if err != nil {
 		return nil, false, err
 	}
-	v, err := emptyView(empty)
+	alone, err := graph.Compile(g.Schema(), v.Symbols())
 	if err != nil {
 		return nil, false, err
 	}
@@ -57,15 +55,4 @@ func (r *Reason) tuples() []tuple.Tuple {
 		}
 	}
 	return all
-}
-
-// emptyView creates a tenant in a new store and returns a view of it.
-func emptyView(s *store.Store) (store.View, error) {
-	const tenant = "default"
-	command := store.Command{Kind: store.KindInit, Tenant: tenant, ClusterID: "none", ClusterSecret: make([]byte, store.MinClusterSecret)}
-	create := store.Entry{Commands: []store.Command{command}}
-	if err := s.Apply(1, create.Append(nil))[0].Err(); err != nil {
-		return store.View{}, fmt.Errorf("create an empty tenant: %w", err)
-	}
-	return s.View(tenant, 0)
 }

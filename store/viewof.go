@@ -1,0 +1,35 @@
+package store
+
+import (
+	"slices"
+
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// ViewOf returns a view that has only the given tuples, for evaluating questions without a server. The tuples are
+// written to a new store at the time now, in Unix nanoseconds. symbols has the same meaning as Options.Symbols.
+func ViewOf(symbols *Symbols, now int64, tuples []tuple.Tuple) (View, error) {
+	const tenant = "default"
+	// This many tuples fit into one command even if each has the largest possible context.
+	const batchSize = 100
+	// The store never issues tokens, so its secret can be all zeros.
+	commands := []Command{{Kind: KindInit, Tenant: tenant, Time: now, ClusterID: "none", ClusterSecret: make([]byte, MinClusterSecret)}}
+	for batch := range slices.Chunk(tuples, batchSize) {
+		write := Command{Kind: KindWrite, Tenant: tenant, Time: now}
+		for _, t := range batch {
+			write.Updates = append(write.Updates, Update{Op: OpTouch, Tuple: t})
+		}
+		if err := write.Validate(); err != nil {
+			return View{}, err
+		}
+		commands = append(commands, write)
+	}
+	s := New(Options{Symbols: symbols})
+	for i := range commands {
+		entry := Entry{Commands: commands[i : i+1]}
+		if err := s.Apply(uint64(i+1), entry.Append(nil))[0].Err(); err != nil {
+			return View{}, err
+		}
+	}
+	return s.View(tenant, 0)
+}
