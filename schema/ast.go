@@ -60,13 +60,7 @@ type Definition struct {
 // Partial is a list of relations and permissions that definitions can include. Its
 // fields have the same meaning as in Definition. Definitions share the Relations of
 // the partials that they include.
-type Partial struct {
-	Name          string
-	Relations     []*Relation
-	Members       []Member
-	Doc, Trailing []string
-	Pos           Pos
-}
+type Partial Definition
 
 // Member is one line of a definition or a partial. Exactly one of its fields is set.
 type Member struct {

@@ -147,11 +147,7 @@ func (l *lexer) skipBlanks(t *token) *Error {
 		case c == ' ' || c == '\t' || c == '\r':
 			l.skip(1)
 		case c == '/' && l.peek(1) == '/':
-			n := strings.IndexByte(l.src[l.offset:], '\n')
-			if n < 0 {
-				n = len(l.src) - l.offset
-			}
-			l.comment(t, n)
+			l.comment(t, endOfLine(l.src, l.offset)-l.offset)
 		case c == '/' && l.peek(1) == '*':
 			n := strings.Index(l.src[l.offset+2:], "*/")
 			if n < 0 {

@@ -2,6 +2,7 @@ package schema
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -82,12 +83,12 @@ func (p *parser) intersection() Expr {
 	if !p.is("&") {
 		return first
 	}
-	children := flattenIntersection(nil, first)
+	children := slices.Clone(conjuncts(first))
 	for p.accept("&") {
 		if p.is("&") {
 			p.failWithHint(foreignOperators["and"])
 		}
-		children = flattenIntersection(children, p.union())
+		children = append(children, conjuncts(p.union())...)
 	}
 	return &Intersection{Children: children, Pos: pos}
 }
@@ -99,27 +100,12 @@ func (p *parser) union() Expr {
 	if !p.is("+") {
 		return first
 	}
-	children := flattenUnion(nil, first)
+	// Union is associative, so an operand that is itself a union contributes its own operands.
+	children := slices.Clone(alternatives(first))
 	for p.accept("+") {
-		children = flattenUnion(children, p.operand())
+		children = append(children, alternatives(p.operand())...)
 	}
 	return &Union{Children: children, Pos: pos}
-}
-
-// flattenUnion appends e to children. If e is itself a union, it appends the operands of e instead,
-// which is safe because union is associative.
-func flattenUnion(children []Expr, e Expr) []Expr {
-	if u, ok := e.(*Union); ok {
-		return append(children, u.Children...)
-	}
-	return append(children, e)
-}
-
-func flattenIntersection(children []Expr, e Expr) []Expr {
-	if i, ok := e.(*Intersection); ok {
-		return append(children, i.Children...)
-	}
-	return append(children, e)
 }
 
 // setGrouped records whether e was written in parentheses as an operand of another

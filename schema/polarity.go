@@ -92,11 +92,10 @@ func newDependencies(pacer *pace.Pacer, s *Schema) *Dependencies {
 		}
 		for _, r := range def.Relations {
 			n := vertex{member: member{def.Name, r.Name}}
+			d.addExpr(pacer, n, byName, r.Expr(), Grants)
 			if r.Rewrite == nil {
-				d.addExpr(pacer, n, byName, &This{}, Grants)
 				relations = append(relations, n)
 			} else {
-				d.addExpr(pacer, n, byName, r.Rewrite, Grants)
 				permissions[n] = Grants
 				d.checked = append(d.checked, n)
 			}

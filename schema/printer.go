@@ -152,11 +152,7 @@ func (m Member) doc() []string {
 }
 
 func (p *printer) relation(r *Relation) {
-	word := "relation "
-	if r.IsPermission() {
-		word = "permission "
-	}
-	p.line("\t", word, quoteName(r.Name), r.body())
+	p.line("\t", declKindOf(r).String(), " ", quoteName(r.Name), r.body())
 }
 
 // body returns the text that follows the name of r, which is its types and its expression.

@@ -111,14 +111,10 @@ func newSide(g *graph.Graph) *side {
 
 // body returns the expression of a member. It returns *schema.Nil if this schema lacks the member.
 func (s *side) body(m Member) schema.Expr {
-	switch r := s.relations[m]; {
-	case r == nil:
-		return &schema.Nil{}
-	case r.Rewrite == nil:
-		return &schema.This{}
-	default:
-		return r.Rewrite
+	if r := s.relations[m]; r != nil {
+		return r.Expr()
 	}
+	return &schema.Nil{}
 }
 
 // addedSet holds the edges and readers that addEdges has recorded, so that it records each only once.

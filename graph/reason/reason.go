@@ -94,14 +94,21 @@ func Explain(ctx context.Context, g *graph.Graph, v store.View, q *graph.Questio
 	return r, nil
 }
 
+// steps returns the steps of all paths of r.Access, including the excluded paths.
+func (r *Reason) steps() []*graph.Step {
+	var paths []Path
+	for _, a := range r.Access {
+		paths = slices.Concat(paths, a.Paths, a.Excluded)
+	}
+	return slices.Concat(paths...)
+}
+
 // Stored returns the stored tuples of r.Access, each once.
 func (r *Reason) Stored() []tuple.Tuple {
 	var out []tuple.Tuple
-	for _, a := range r.Access {
-		for _, s := range slices.Concat(slices.Concat(a.Paths, a.Excluded)...) {
-			if !s.Contextual && !slices.Contains(out, *s.Tuple) {
-				out = append(out, *s.Tuple)
-			}
+	for _, s := range r.steps() {
+		if !s.Contextual && !slices.Contains(out, *s.Tuple) {
+			out = append(out, *s.Tuple)
 		}
 	}
 	return out
@@ -132,10 +139,8 @@ func (r *Reason) LimitContexts() {
 			limit(child, child.Children)
 		}
 	}
-	for _, a := range r.Access {
-		for _, s := range slices.Concat(slices.Concat(a.Paths, a.Excluded)...) {
-			limit(s, nil)
-		}
+	for _, s := range r.steps() {
+		limit(s, nil)
 	}
 	limit(r.Root, r.Root.Children)
 }

@@ -47,11 +47,9 @@ func (r *Reason) Sufficient(ctx context.Context, g *graph.Graph, q *graph.Questi
 // tuples returns the tuples of all paths, each once.
 func (r *Reason) tuples() []tuple.Tuple {
 	var all []tuple.Tuple
-	for _, a := range r.Access {
-		for _, step := range slices.Concat(slices.Concat(a.Paths, a.Excluded)...) {
-			if !slices.ContainsFunc(all, func(t tuple.Tuple) bool { return t.Key() == step.Tuple.Key() }) {
-				all = append(all, *step.Tuple)
-			}
+	for _, step := range r.steps() {
+		if !slices.ContainsFunc(all, func(t tuple.Tuple) bool { return t.Key() == step.Tuple.Key() }) {
+			all = append(all, *step.Tuple)
 		}
 	}
 	return all

@@ -133,12 +133,10 @@ func (t *text) access(label string, a *Access) {
 func (t *text) details(r *Reason) {
 	var steps []*graph.Step
 	seen := map[tuple.Tuple]bool{}
-	for _, a := range r.Access {
-		for _, s := range slices.Concat(slices.Concat(a.Paths, a.Excluded)...) {
-			if !seen[*s.Tuple] {
-				seen[*s.Tuple] = true
-				steps = append(steps, s)
-			}
+	for _, s := range r.steps() {
+		if !seen[*s.Tuple] {
+			seen[*s.Tuple] = true
+			steps = append(steps, s)
 		}
 	}
 	for _, s := range steps {
