@@ -94,16 +94,10 @@ func (c *Client) attempt(ctx context.Context, call *failover.Call, s *failover.S
 	return h.result(err, call)
 }
 
-// runStream receives the messages of a stream about tenant, and resumes it on another server after a
-// failure. An endless stream, such as a watch, is retried until ctx ends. Any other stream fails once
-// no message has arrived for its IdleTimeout. The error is an *Error.
-func runStream[R any](ctx context.Context, c *Client, tenant string, stream *failover.Stream[R], endless bool) error {
-	return runStreamWithPolicy(ctx, c, tenant, stream, failover.Policy{Endless: endless, WaitForRateLimit: endless})
-}
-
-// runStreamWithPolicy receives the messages of a stream under the given policy, whose Timeout it
-// sets to the stream's IdleTimeout. The error is an *Error.
-func runStreamWithPolicy[R any](ctx context.Context, c *Client, tenant string, stream *failover.Stream[R], policy failover.Policy) error {
+// runStream receives the messages of a stream about tenant, and resumes it on another server after a failure. It
+// sets the Timeout of policy to the stream's IdleTimeout. Unless the policy is endless, the stream fails once no
+// message has arrived for that time. The error is an *Error.
+func runStream[R any](ctx context.Context, c *Client, tenant string, stream *failover.Stream[R], policy failover.Policy) error {
 	policy.Timeout = stream.IdleTimeout
 	call := c.pool.NewCall(c.firstServer(), c.policy(policy))
 	s, err := stream.Run(c.headers.forTenant(ctx, c.tenant(tenant)), &call)

@@ -97,7 +97,7 @@ func (c *Client) ListCandidates(ctx context.Context, r CandidatesRequest) (found
 	}
 	err = c.withWriteToken(r.Tenant, r.Consistency, func(consistency Consistency) error {
 		request.Consistency = consistency.message()
-		return runStream(ctx, c, r.Tenant, stream, false)
+		return runStream(ctx, c, r.Tenant, stream, failover.Policy{})
 	})
 	switch {
 	case err != nil:

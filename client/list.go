@@ -282,6 +282,6 @@ func (l *listStream[R, T]) run(ctx context.Context, c *Client, consistency Consi
 		}
 		return nil
 	}
-	err = runStreamWithPolicy(ctx, c, l.tenant, stream, failover.Policy{WaitForRateLimit: l.waitForRateLimit})
+	err = runStream(ctx, c, l.tenant, stream, failover.Policy{WaitForRateLimit: l.waitForRateLimit})
 	return started, err
 }

@@ -99,19 +99,14 @@ func (d *dataset) batch(ctx context.Context, q *client.BatchRequest, consistency
 	}
 	request := authz.BatchRequest{Questions: make([]authz.Question, len(q.Questions)), Consistency: consistency}
 	request.ContextualOnly = authz.ContextualOnly(q.ContextualOnly)
+	request.Contextual, ok = contextualOf(q.Contextual)
+	if !ok {
+		return answer, false
+	}
 	for i, question := range q.Questions {
-		// The contextual tuples belong to the whole batch, so convert them only once.
-		var contextual []tuple.Tuple
-		if i == 0 {
-			contextual = q.Contextual
-		}
-		var tuples []tuple.Tuple
-		request.Questions[i], tuples, ok = questionOf(question.Object, question.Permission, question.Subject, question.Context, contextual)
+		request.Questions[i], _, ok = questionOf(question.Object, question.Permission, question.Subject, question.Context, nil)
 		if !ok {
 			return answer, false
-		}
-		if i == 0 {
-			request.Contextual = tuples
 		}
 	}
 	a, err := d.reader.BatchCheck(ctx, request)

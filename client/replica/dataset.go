@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"sync/atomic"
 	"time"
@@ -156,7 +157,7 @@ func (d *dataset) apply(rev uint64, entry []byte) error {
 	}
 	for i, out := range d.store.Apply(rev, entry) {
 		if out.Code != store.OK {
-			return &appliedError{rev: rev, command: i, outcome: out}
+			return fmt.Errorf("apply command %d of revision %d: outcome %d: %s", i, rev, out.Code, out.Detail)
 		}
 	}
 	return nil

@@ -28,17 +28,6 @@ var (
 	errStale       = errors.New("the replica is older than Config.MaxStaleness")
 )
 
-// An appliedError means that the local store refused a change that the server had sent.
-type appliedError struct {
-	rev     uint64
-	command int
-	outcome store.Outcome
-}
-
-func (e *appliedError) Error() string {
-	return fmt.Sprintf("apply command %d of revision %d: outcome %d: %s", e.command, e.rev, e.outcome.Code, e.outcome.Detail)
-}
-
 // run maintains the local copy until ctx ends. After a failure, it discards the copy, pauses, and
 // starts again.
 func (r *Replica) run(ctx context.Context) {
