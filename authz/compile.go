@@ -171,6 +171,13 @@ func schemaError(err error) *Error {
 		Metadata: map[string]string{"line": fmt.Sprint(first.Line), "column": fmt.Sprint(first.Col), "hint": first.Hint}}
 }
 
+// CompileStored reports whether a node with enough memory could compile text as the stored schema of a tenant at v.
+func CompileStored(ctx context.Context, v store.View, text string) error {
+	pause := schema.Pauser(ctx.Err)
+	_, err := compile(pause, func(int64) error { return nil }, text, schema.MaxSource, v.Symbols().NewUser(), pause.ValidateStored)
+	return err
+}
+
 // CompileGenerated reports whether a node could compile text as the generated schema of a reserved tenant at v.
 func CompileGenerated(v store.View, text string) error {
 	_, err := compileGenerated(func() error { return nil }, text, v.Symbols().NewUser())

@@ -171,6 +171,15 @@ func (s *schemaServer) DiffSchema(ctx context.Context, r *pembav1.DiffSchemaRequ
 	if err != nil {
 		return nil, withConsistencyField(err, consistency)
 	}
+	reply := DiffResponse(d)
+	if r.GetImpact() {
+		reply.Impact = &pembav1.SchemaImpact{Permissions: protoImpact(&d.Impact), Text: d.Impact.String(), Complete: d.Impact.IsComplete()}
+	}
+	return reply, nil
+}
+
+// DiffResponse converts a comparison of schemas, except for its impact, to the response of DiffSchema.
+func DiffResponse(d *authz.SchemaDiff) *pembav1.DiffSchemaResponse {
 	reply := &pembav1.DiffSchemaResponse{Warnings: protoWarnings(d.Warnings), Text: d.Text, Token: d.Token, HasSchema: d.HasSchema, HasTuples: d.HasTuples}
 	if d.Refusal != nil {
 		reply.Refusal = d.Refusal.Error()
@@ -190,10 +199,7 @@ func (s *schemaServer) DiffSchema(ctx context.Context, r *pembav1.DiffSchemaRequ
 	for _, o := range d.Orphans {
 		reply.Orphans = append(reply.Orphans, &pembav1.OrphanedTuples{Shape: o.Shape, Count: o.Count, Examples: o.Examples, Problem: o.Problem, Fix: o.Fix})
 	}
-	if r.GetImpact() {
-		reply.Impact = &pembav1.SchemaImpact{Permissions: protoImpact(&d.Impact), Text: d.Impact.String(), Complete: d.Impact.IsComplete()}
-	}
-	return reply, nil
+	return reply
 }
 
 // SchemaHistory lists the last versions of a tenant's schema.

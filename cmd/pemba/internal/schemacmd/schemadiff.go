@@ -14,6 +14,8 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/pemba-authz/pemba/api/native"
+	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/graph/constraint"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -219,22 +221,16 @@ func diffFiles(ctx context.Context, stdio *cli.IO, oldName, newName string, fail
 	if err != nil {
 		return err
 	}
-	reply := &pb.DiffSchemaResponse{}
 	var text strings.Builder
 	if err := schema.WriteChanges(&text, changes); err != nil {
 		return err
 	}
-	reply.Text = text.String()
-	for _, c := range changes {
-		reply.Changes = append(reply.Changes, changeMessage(c))
-	}
-	for _, e := range schema.Summarize(schemas[0], schemas[1], changes) {
-		reply.Effects = append(reply.Effects, &pb.SchemaEffect{Kind: changeKinds[e.Kind], Type: e.Type, Name: e.Name})
-	}
-	reply.Constraints, err = diffConstraints(ctx, files[0], files[1], schemas[1])
+	constraints, err := diffConstraints(ctx, files[0], files[1], schemas[1])
 	if err != nil {
 		return err
 	}
+	effects := schema.Summarize(schemas[0], schemas[1], changes)
+	reply := native.DiffResponse(&authz.SchemaDiff{Changes: changes, Effects: effects, Constraints: constraints, Text: text.String()})
 	if err := printDiff(stdio, reply); err != nil {
 		return err
 	}
@@ -246,7 +242,7 @@ func diffFiles(ctx context.Context, stdio *cli.IO, oldName, newName string, fail
 }
 
 // diffConstraints returns what a server with the file old would say about the constraints of next, whose schema is parsed.
-func diffConstraints(ctx context.Context, old, next *validationfile.File, parsed *schema.Schema) (messages []*pb.ConstraintResult, err error) {
+func diffConstraints(ctx context.Context, old, next *validationfile.File, parsed *schema.Schema) ([]constraint.Result, error) {
 	before := old.Constraints().Normalized()
 	after := before
 	if cli.ConstraintsOf(next) != nil {
@@ -256,23 +252,5 @@ func diffConstraints(ctx context.Context, old, next *validationfile.File, parsed
 	if err != nil {
 		return nil, err
 	}
-	kinds := map[constraint.Change]pb.SchemaChange_Kind{constraint.Added: pb.SchemaChange_KIND_ADDED, constraint.Removed: pb.SchemaChange_KIND_REMOVED}
-	for _, r := range constraint.Compare(before, after, results) {
-		m := &pb.ConstraintResult{Constraint: r.Constraint, Change: kinds[r.Change], Fails: r.Fails(), Verdict: r.Outcome(), Counterexample: r.Lines()}
-		messages = append(messages, m)
-	}
-	return messages, nil
-}
-
-var changeKinds = map[schema.ChangeKind]pb.SchemaChange_Kind{
-	schema.Added: pb.SchemaChange_KIND_ADDED, schema.Removed: pb.SchemaChange_KIND_REMOVED, schema.Widened: pb.SchemaChange_KIND_WIDENED,
-	schema.Narrowed: pb.SchemaChange_KIND_NARROWED, schema.Changed: pb.SchemaChange_KIND_CHANGED,
-}
-
-func changeMessage(c schema.Change) *pb.SchemaChange {
-	m := &pb.SchemaChange{Kind: changeKinds[c.Kind], Type: c.Type, Name: c.Name, Before: c.Before, After: c.After, Text: c.Text}
-	for _, e := range c.Effects {
-		m.Effects = append(m.Effects, e.String())
-	}
-	return m
+	return constraint.Compare(before, after, results), nil
 }
