@@ -155,11 +155,8 @@ func (o *benchOptions) refuseIgnored(cmd *cobra.Command) (err error) {
 	if !slices.Contains(o.ops, "mixed") {
 		err = cmp.Or(err, cli.RefuseFlags(cmd, "without --op mixed", "mix"))
 	}
-	if o.baseline == "" {
-		err = cmp.Or(err, cli.RefuseFlags(cmd, "without --baseline", "tolerance"))
-	}
 	if !o.spawn {
-		err = cmp.Or(err, cli.RefuseFlags(cmd, "without --spawn", "nodes", "kill-leader"))
+		err = cmp.Or(err, cli.RefuseFlags(cmd, "without --spawn", "kill-leader"))
 	}
 	if o.usesExistingData() {
 		err = cmp.Or(err, cli.RefuseFlags(cmd, "with --questions or --permission, which ask about the data of an existing tenant", "spawn", "populate", "populate-only",
@@ -173,8 +170,6 @@ func (o *benchOptions) refuseIgnored(cmd *cobra.Command) (err error) {
 		if o.bound.P99 <= 0 {
 			err = cmp.Or(err, fmt.Errorf("--p99 %s: it must be positive, for example 5ms", o.bound.P99))
 		}
-	} else {
-		err = cmp.Or(err, cli.RefuseFlags(cmd, "without --p99", "max-errors"))
 	}
 	if o.killLeader {
 		err = cmp.Or(err, cli.RefuseFlags(cmd, "with --kill-leader, which makes one run", "compare", "rounds"))

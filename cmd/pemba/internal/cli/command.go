@@ -118,13 +118,10 @@ func MaxArgs(n int) cobra.PositionalArgs {
 }
 
 func argumentsText(n int) string {
-	switch n {
-	case 0:
+	if n == 0 {
 		return "no arguments"
-	case 1:
-		return "1 argument"
 	}
-	return fmt.Sprintf("%d arguments", n)
+	return CountText(n, "argument")
 }
 
 // MinArgs requires at least n arguments. Its error shows the command's synopsis.

@@ -9,17 +9,8 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
-	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
 )
-
-// ObjectMessage converts an object to its message in the native API.
-func ObjectMessage(o tuple.Object) *pb.Object { return &pb.Object{Type: o.Type, Id: o.ID} }
-
-// SubjectMessage converts a subject to its message in the native API.
-func SubjectMessage(s tuple.Subject) *pb.Subject {
-	return &pb.Subject{Type: s.Type, Id: s.ID, Relation: s.Relation}
-}
 
 // A TupleJSON is a tuple in the form that commands print with --json.
 type TupleJSON struct {

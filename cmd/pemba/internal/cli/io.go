@@ -6,9 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 
+	"github.com/pemba-authz/pemba/internal/system"
 	"github.com/pemba-authz/pemba/validationfile"
 )
 
@@ -61,10 +61,5 @@ func (stdio *IO) ReadFile(name string) ([]byte, error) {
 	if name == "-" {
 		return io.ReadAll(stdio.In)
 	}
-	data, err := os.ReadFile(name)
-	var path *os.PathError
-	if errors.As(err, &path) {
-		return nil, fmt.Errorf("read %s: %w", name, path.Err)
-	}
-	return data, err
+	return system.ReadFile(name)
 }

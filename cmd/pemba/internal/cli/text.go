@@ -28,13 +28,16 @@ func BytesText(n int64) string {
 	return strings.TrimSuffix(strconv.FormatFloat(size, 'f', 1, 64), ".0") + " " + units[i]
 }
 
-// TuplesText returns "1 tuple" or "N tuples".
-func TuplesText(n int) string {
+// CountText returns n with a noun whose plural ends with "s", such as "1 check" or "2 checks".
+func CountText(n int, noun string) string {
 	if n == 1 {
-		return "1 tuple"
+		return "1 " + noun
 	}
-	return fmt.Sprintf("%d tuples", n)
+	return fmt.Sprintf("%d %ss", n, noun)
 }
+
+// TuplesText returns "1 tuple" or "N tuples".
+func TuplesText(n int) string { return CountText(n, "tuple") }
 
 var plainWord = regexp.MustCompile(`^[A-Za-z0-9_./:,@%+=-]+$`)
 

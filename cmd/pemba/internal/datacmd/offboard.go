@@ -60,7 +60,7 @@ func (o *offboarding) run(ctx context.Context, s *cli.Servers, args []string) er
 		return err
 	}
 	preview := &pb.Offboarding{}
-	request := &pb.PreviewOffboardingRequest{Tenant: o.env.Tenant, Subject: cli.SubjectMessage(subject)}
+	request := &pb.PreviewOffboardingRequest{Tenant: o.env.Tenant, Subject: tuplepb.Subject(subject)}
 	err = cli.StreamReview(ctx, s, pb.ReviewServiceClient.PreviewOffboarding, request, func(part *pb.PreviewOffboardingResponse) {
 		proto.Merge(preview, part.GetOffboarding())
 	})

@@ -95,7 +95,8 @@ func (r *restoreOptions) report(m *backup.Manifest, restored cluster.Restored) e
 cluster %s is a new one, separate from %s
 start its first node with the usual flags, but without --join:
   pemba serve --data-dir %s --node-id %s
-`, cli.TuplesText(int(tuples)), tenantsText(tenants), cli.ArchiveTime(m), restored.ClusterID, m.Cluster, cli.ShellWord(r.dir), cli.ShellWord(r.id))
+`, cli.TuplesText(int(tuples)), cli.CountText(tenants, "tenant"), cli.ArchiveTime(m),
+		restored.ClusterID, m.Cluster, cli.ShellWord(r.dir), cli.ShellWord(r.id))
 	return err
 }
 
@@ -107,11 +108,4 @@ func (r *restoreOptions) notes(m *backup.Manifest) []string {
 			"to serve the IAM, the node needs --iam-master-key-file with the master key "+m.MasterKey)
 	}
 	return notes
-}
-
-func tenantsText(n int) string {
-	if n == 1 {
-		return "1 tenant"
-	}
-	return fmt.Sprintf("%d tenants", n)
 }

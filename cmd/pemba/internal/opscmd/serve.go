@@ -27,20 +27,17 @@ import (
 // another type or another meaning of zero, and the method complete copies them into Config.
 type serveOptions struct {
 	server.Config
-	addrFile         string
-	memory           cli.ByteSize
-	cacheSize        cli.ByteSize
-	schemaCacheSize  cli.ByteSize
-	auditSize        cli.ByteSize
-	defaultLimit     cli.ByteSize
-	decisionLogSize  cli.ByteSize
-	maxDepth         depthLimit
-	historyRetention time.Duration
-	verifyInterval   time.Duration
-	shutdownTimeout  time.Duration
-	logLevel         logLevel
-	logFormat        logFormat
-	sources          flagSources
+	addrFile        string
+	cacheSize       cli.ByteSize
+	schemaCacheSize cli.ByteSize
+	auditSize       cli.ByteSize
+	decisionLogSize cli.ByteSize
+	maxDepth        depthLimit
+	verifyInterval  time.Duration
+	shutdownTimeout time.Duration
+	logLevel        logLevel
+	logFormat       logFormat
+	sources         flagSources
 }
 
 // NewServeCommand returns the command "pemba serve".
@@ -104,8 +101,8 @@ func (o *serveOptions) complete(isGiven func(flag string) bool) (err error) {
 		return errors.New("--testing keeps its data in a temporary directory, so it excludes --data-dir")
 	case o.Testing && o.Database.IsEnabled():
 		return errors.New("--testing keeps its data in a temporary directory, so it excludes --database")
-	case o.historyRetention <= 0:
-		return fmt.Errorf("--history-retention %s: it must be positive, for example 1h", o.historyRetention)
+	case o.HistoryRetention <= 0:
+		return fmt.Errorf("--history-retention %s: it must be positive, for example 1h", o.HistoryRetention)
 	case o.AuditKeep <= 0:
 		return fmt.Errorf("--audit-keep %s: it must be positive, for example 2160h", o.AuditKeep)
 	case o.auditSize < 64<<20:
@@ -124,9 +121,8 @@ func (o *serveOptions) complete(isGiven func(flag string) bool) (err error) {
 	}
 	// A flag uses 0 for "none". Config uses 0 for the default, and a negative number for "none".
 	orNone := func(n int64) int64 { return cmp.Or(n, -1) }
-	o.HistoryRetention = o.historyRetention
 	o.ShutdownTimeout = time.Duration(orNone(int64(o.shutdownTimeout)))
-	o.MemoryLimit = cmp.Or(int64(o.memory), int64(gc.MemoryLimit()))
+	o.MemoryLimit = cmp.Or(o.MemoryLimit, int64(gc.MemoryLimit()))
 	o.MaxDepth = o.maxDepth.steps()
 	if isGiven("verify-interval") {
 		o.VerifyInterval = time.Duration(orNone(int64(o.verifyInterval)))
@@ -146,7 +142,6 @@ func (o *serveOptions) complete(isGiven func(flag string) bool) (err error) {
 		return fmt.Errorf("--backup-keep %d: it must not be negative; 0 keeps all", o.Backup.Keep)
 	}
 	o.Backup.Keep = int(orNone(int64(o.Backup.Keep)))
-	o.DefaultLimit = int64(o.defaultLimit)
 	o.AuditSize = int64(o.auditSize)
 	o.DecisionLog.Size = int64(o.decisionLogSize)
 	o.Version = cli.VersionText()

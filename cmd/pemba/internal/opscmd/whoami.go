@@ -23,12 +23,12 @@ func NewWhoamiCommand(env *cli.Env) *cobra.Command {
 and your rights: scopes, tenants, expiry and limits. The server's keys file sets them.`,
 		Example: "  pemba whoami --key-file billing.key",
 		Args:    cli.ExactArgs(0),
-	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		return runWhoami(ctx, env.IO, s, args)
+	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
+		return runWhoami(ctx, env.IO, s)
 	})
 }
 
-func runWhoami(ctx context.Context, stdio *cli.IO, s *cli.Servers, _ []string) error {
+func runWhoami(ctx context.Context, stdio *cli.IO, s *cli.Servers) error {
 	r, err := pb.NewCallerServiceClient(s).WhoAmI(ctx, &pb.WhoAmIRequest{})
 	if err != nil {
 		return err

@@ -8,6 +8,7 @@ import (
 	"github.com/pemba-authz/pemba/audit/decisionlog"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -17,11 +18,7 @@ const MaxBatchCheck = 1000
 // checkLines implements "pemba check -". It checks the questions on standard input, all at the same
 // revision.
 func checkLines(ctx context.Context, env *cli.Env, s *cli.Servers, o *checkOptions) error {
-	consistency, err := o.Message()
-	if err != nil {
-		return err
-	}
-	contextual, err := o.tuples()
+	consistency, contextual, err := o.messages()
 	if err != nil {
 		return err
 	}
@@ -86,7 +83,7 @@ func batchItem(line, caveatContext string) (*pb.BatchCheckItem, error) {
 		return nil, err
 	}
 	return &pb.BatchCheckItem{
-		Object: cli.ObjectMessage(q.Object), Permission: q.Relation, Subject: cli.SubjectMessage(q.Subject), ContextJson: caveatContext,
+		Object: tuplepb.Object(q.Object), Permission: q.Relation, Subject: tuplepb.Subject(q.Subject), ContextJson: caveatContext,
 	}, nil
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 )
 
 // checkOptions holds the flags of "pemba check".
@@ -50,19 +51,25 @@ line, all at the same revision. The exit status is 0 if all are allowed.`,
 	return cmd
 }
 
+// messages returns the consistency and the contextual tuples that the flags ask for.
+func (o *checkOptions) messages() (*pb.Consistency, []*pb.Tuple, error) {
+	consistency, err := o.Message()
+	if err != nil {
+		return nil, nil, err
+	}
+	contextual, err := o.tuples()
+	return consistency, contextual, err
+}
+
 // request builds the request from the flags and the arguments OBJECT PERMISSION SUBJECT.
 func (o *checkOptions) request(tenant string, args []string) (*pb.CheckRequest, error) {
 	q, err := parseCheck(args[0], args[1], args[2])
 	if err != nil {
 		return nil, err
 	}
-	consistency, err := o.Message()
-	if err != nil {
-		return nil, err
-	}
-	contextual, err := o.tuples()
+	consistency, contextual, err := o.messages()
 	return &pb.CheckRequest{
-		Tenant: tenant, Object: cli.ObjectMessage(q.Object), Permission: q.Relation, Subject: cli.SubjectMessage(q.Subject),
+		Tenant: tenant, Object: tuplepb.Object(q.Object), Permission: q.Relation, Subject: tuplepb.Subject(q.Subject),
 		ContextJson: o.context, ContextualTuples: contextual, Consistency: consistency,
 	}, err
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -14,16 +15,12 @@ func (o *whyOptions) expand(ctx context.Context, env *cli.Env, s *cli.Servers, a
 	if err != nil {
 		return err
 	}
-	consistency, err := o.Message()
-	if err != nil {
-		return err
-	}
-	contextual, err := o.tuples()
+	consistency, contextual, err := o.messages()
 	if err != nil {
 		return err
 	}
 	reply, err := pb.NewPermissionServiceClient(s).Expand(ctx, &pb.ExpandRequest{
-		Tenant: env.Tenant, Object: cli.ObjectMessage(object), Permission: args[1], ContextJson: o.context,
+		Tenant: env.Tenant, Object: tuplepb.Object(object), Permission: args[1], ContextJson: o.context,
 		ContextualTuples: contextual, Consistency: consistency, Depth: o.depth, MaxNodes: o.maxNodes,
 	})
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -40,16 +41,12 @@ func listPermissions(ctx context.Context, env *cli.Env, s *cli.Servers, args []s
 	if err != nil {
 		return err
 	}
-	consistency, err := o.Message()
-	if err != nil {
-		return err
-	}
-	contextual, err := o.tuples()
+	consistency, contextual, err := o.messages()
 	if err != nil {
 		return err
 	}
 	reply, err := pb.NewPermissionServiceClient(s).ListPermissions(ctx, &pb.ListPermissionsRequest{
-		Tenant: env.Tenant, Object: cli.ObjectMessage(object), Subject: cli.SubjectMessage(subject),
+		Tenant: env.Tenant, Object: tuplepb.Object(object), Subject: tuplepb.Subject(subject),
 		ContextJson: o.context, ContextualTuples: contextual, Consistency: consistency,
 	})
 	switch {

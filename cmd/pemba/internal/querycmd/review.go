@@ -19,6 +19,7 @@ import (
 	"github.com/pemba-authz/pemba/graph/review"
 	"github.com/pemba-authz/pemba/internal/consistencytoken"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -148,7 +149,7 @@ func (r *reviewCommand) fetch(ctx context.Context, s *cli.Servers, args []string
 		if err != nil {
 			return nil, err
 		}
-		r.request.Target = cli.SubjectMessage(subject)
+		r.request.Target = tuplepb.Subject(subject)
 	}
 	consistency, err := r.consistency.Message()
 	if err != nil {

@@ -52,11 +52,8 @@ func (o *whyOptions) explainLine(ctx context.Context, env *cli.Env, s *cli.Serve
 		line.Subject.ID = "anybody-" + rand.Text()[:8]
 	}
 	check := &pb.CheckRequest{
-		Tenant: line.Tenant, Object: cli.ObjectMessage(line.Object), Permission: line.Permission, Subject: cli.SubjectMessage(line.Subject),
-		ContextJson: line.Context, Consistency: cli.Exactly(line.Token),
-	}
-	for _, t := range line.Contextual {
-		check.ContextualTuples = append(check.ContextualTuples, tuplepb.Tuple(t))
+		Tenant: line.Tenant, Object: tuplepb.Object(line.Object), Permission: line.Permission, Subject: tuplepb.Subject(line.Subject),
+		ContextJson: line.Context, ContextualTuples: tuplepb.Tuples(line.Contextual), Consistency: cli.Exactly(line.Token),
 	}
 	switch hasFlags := o.context != "" || len(o.contextual) > 0; {
 	case hasFlags && !line.IsContextOmitted:

@@ -119,7 +119,7 @@ func (r *replayReport) String() string {
 		{r.Malformed, "with malformed questions"}, {int(r.Dropped), "that the log has dropped"},
 	} {
 		if skipped.n > 0 {
-			fmt.Fprintf(&b, "not compared: %s %s\n", countOf(skipped.n, "line"), skipped.reason)
+			fmt.Fprintf(&b, "not compared: %s %s\n", cli.CountText(skipped.n, "line"), skipped.reason)
 		}
 	}
 	if r.IsSampled {
@@ -153,12 +153,5 @@ func (r *replayReport) writeSection(b *strings.Builder, total int, noun, predica
 			rows.WriteString("    " + cli.OneLine(example) + "\n")
 		}
 	}
-	fmt.Fprintf(b, "%d of %s %s\n%s", changed, countOf(total, noun), predicate, rows.String())
-}
-
-func countOf(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
+	fmt.Fprintf(b, "%d of %s %s\n%s", changed, cli.CountText(total, noun), predicate, rows.String())
 }

@@ -281,18 +281,18 @@ func (v *validator) runTests(ctx context.Context, f *validationfile.File) (valid
 		result.Assertions = len(f.Assertions)
 		result.Expected = len(f.Expected)
 		result.summary = fmt.Sprintf("%s, %s, %s",
-			countOf(result.Tuples, "tuple"), countOf(result.Assertions, "assertion"), countOf(result.Expected, "expected relation"))
+			cli.CountText(result.Tuples, "tuple"), cli.CountText(result.Assertions, "assertion"), cli.CountText(result.Expected, "expected relation"))
 		v.schema, _, _ = f.Schema.Check()
 	}
 	result.Invariants = invariantResults(r.Proofs)
 	if len(r.Proofs) > 0 {
-		result.summary += ", " + countOf(len(r.Proofs), "invariant")
+		result.summary += ", " + cli.CountText(len(r.Proofs), "invariant")
 	}
 	if f.Kind == validationfile.StoreFile {
 		result.Tuples = r.Store.Tuples
 		result.Assertions = r.Store.Checks + r.Store.Lists
 		result.summary = fmt.Sprintf("%s, %s, %s, %s",
-			countOf(r.Store.Tuples, "tuple"), countOf(r.Store.Tests, "test"), countOf(r.Store.Checks, "check"), countOf(r.Store.Lists, "list"))
+			cli.CountText(r.Store.Tuples, "tuple"), cli.CountText(r.Store.Tests, "test"), cli.CountText(r.Store.Checks, "check"), cli.CountText(r.Store.Lists, "list"))
 	}
 	result.OK = len(r.Errors) == 0
 	return result, nil

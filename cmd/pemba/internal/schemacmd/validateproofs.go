@@ -129,6 +129,6 @@ func printProofsAndCoverage(w io.Writer, result validationResult) {
 		for _, line := range c.Uncovered {
 			fmt.Fprintln(w, line)
 		}
-		fmt.Fprintf(w, "%s: coverage %g%% (%d of %s)\n", result.File, c.Percent, c.Covered, countOf(c.Operands, "operand"))
+		fmt.Fprintf(w, "%s: coverage %g%% (%d of %s)\n", result.File, c.Percent, c.Covered, cli.CountText(c.Operands, "operand"))
 	}
 }

@@ -27,7 +27,7 @@ followers do.
 		if err := checkName(args[0]); err != nil {
 			return err
 		}
-		return s.WrapError(dbsync.Bind(ctx, s.Client, args[0], database.config()))
+		return s.WrapError(dbsync.Bind(ctx, s.Client, args[0], database.config))
 	})
 	database.add(cmd)
 	return cmd

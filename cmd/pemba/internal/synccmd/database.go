@@ -16,9 +16,11 @@ import (
 const urlHelp = `The URL of the PostgreSQL database comes from --database-file, --database or $PEMBA_DATABASE.`
 
 // databaseFlags holds the flags that name the database.
-type databaseFlags struct{ url, urlFile string }
+type databaseFlags struct{ config pgconnect.Config }
 
-func (d *databaseFlags) add(cmd *cobra.Command) { cli.AddDatabaseFlags(cmd, &d.url, &d.urlFile) }
+func (d *databaseFlags) add(cmd *cobra.Command) {
+	cli.AddDatabaseFlags(cmd, &d.config.URL, &d.config.File)
+}
 
 // load returns the sync's file and its database. No error contains the URL, even if the user has given it in
 // place of the file.
@@ -27,11 +29,7 @@ func (d *databaseFlags) load(path string) (*syncfile.File, pgconnect.Config, err
 		return nil, pgconnect.Config{}, errors.New("expected the name of a file, not the URL of the database; put the URL into $PEMBA_DATABASE or a file")
 	}
 	file, err := syncfile.Load(path)
-	return file, d.config(), err
-}
-
-func (d *databaseFlags) config() pgconnect.Config {
-	return pgconnect.Config{URL: d.url, File: d.urlFile}
+	return file, d.config, err
 }
 
 // checkName returns an error unless an argument is the name of a sync. The error does not quote it, because it may be a URL.

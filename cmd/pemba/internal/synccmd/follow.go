@@ -70,7 +70,7 @@ func (f *followCommand) run(ctx context.Context, s *cli.Servers, args []string) 
 		log = slog.New(slog.NewJSONHandler(f.env.Err, nil))
 	}
 	follower := dbsync.NewFollower(s.Client, dbsync.FollowerConfig{
-		Name: name, Database: f.database.config(), MaxDelete: f.overrides.MaxDelete, AllowNewDatabase: f.overrides.AllowNewDatabase,
+		Name: name, Database: f.database.config, MaxDelete: f.overrides.MaxDelete, AllowNewDatabase: f.overrides.AllowNewDatabase,
 		CompareEvery: f.compareEvery, Takeover: f.takeover, Log: log,
 	})
 	if f.adminAddr != "" {

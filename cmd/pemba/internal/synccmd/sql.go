@@ -27,10 +27,7 @@ that. Repeating it is harmless. This command connects to nothing.`,
 		Example: `  pemba sync sql sync.yaml --role pemba_sync > migrations/0042_pemba.up.sql
   pemba sync sql sync.yaml --remove > migrations/0042_pemba.down.sql`,
 		Args: cli.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if role == "" {
-				return cli.UsageError(cmd, "--role must name the follower's role in the database")
-			}
+		RunE: func(_ *cobra.Command, args []string) error {
 			file, err := syncfile.Load(args[0])
 			if err != nil {
 				return err
