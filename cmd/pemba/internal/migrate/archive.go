@@ -104,32 +104,18 @@ func archiveID(m *backup.Manifest, tenant string) string {
 // copyView writes the models and the tuples of a view, and finishes the restore. The newest model gets the constraints.
 func (r restore) copyView(ctx context.Context, view store.View, constraints *pb.Constraints) (Result, error) {
 	result := Result{Tenant: r.request.GetTenant()}
+	var models []*pb.StoreModel
 	for m, assertions := range authz.ModelsAt(view) {
 		model := &pb.StoreModel{Id: m.ID, Original: m.Original, Schema: m.Schema, Assertions: assertions}
 		if m.ID == authz.NewestModelAt(view) {
 			model.Constraints = constraints
 		}
-		request := &pb.ImportStoreRequest{Tenant: result.Tenant, Restoring: true, Model: model}
-		if _, err := tenantService(r.client).ImportStore(ctx, request); err != nil {
-			return Result{}, err
-		}
+		models = append(models, model)
 	}
 	for _, n := range view.Shapes() {
 		result.Tuples += int(n)
 	}
-	if result.Tuples > 0 {
-		tuples := func(yield func(tuple.Tuple, error) bool) {
-			for t := range view.Tuples(tuple.Filter{}) {
-				if !yield(t, nil) {
-					return
-				}
-			}
-		}
-		if _, err := r.importTuples(ctx, tuples, r.request.GetSource()); err != nil {
-			return Result{}, err
-		}
-	}
-	token, err := r.finish(ctx, uint64(result.Tuples))
+	token, err := r.fill(ctx, models, view.Tuples(tuple.Filter{}), result.Tuples)
 	result.Token = token
 	return result, err
 }

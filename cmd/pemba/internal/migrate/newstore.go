@@ -2,6 +2,7 @@ package migrate
 
 import (
 	"context"
+	"slices"
 
 	"github.com/oklog/ulid/v2"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -26,31 +27,10 @@ func CreateStore(ctx context.Context, c *client.Client, id, name string, m authz
 	if err := r.begin(ctx); err != nil {
 		return Result{}, err
 	}
-	token, err := r.fillStore(ctx, m, tuples)
+	model := &pb.StoreModel{Id: ulid.Make().String(), Original: m.Original, Schema: m.Schema}
+	token, err := r.fill(ctx, []*pb.StoreModel{model}, slices.Values(tuples), len(tuples))
 	if err != nil {
 		return Result{}, &StageError{Copying, id, err}
 	}
 	return Result{Tenant: id, Token: token, Tuples: len(tuples)}, nil
-}
-
-// fillStore writes the model and the tuples, and finishes the restore.
-func (r restore) fillStore(ctx context.Context, m authz.Model, tuples []tuple.Tuple) (token string, err error) {
-	model := &pb.StoreModel{Id: ulid.Make().String(), Original: m.Original, Schema: m.Schema}
-	request := &pb.ImportStoreRequest{Tenant: r.request.GetTenant(), Restoring: true, Model: model}
-	if _, err := tenantService(r.client).ImportStore(ctx, request); err != nil {
-		return "", err
-	}
-	if len(tuples) > 0 {
-		all := func(yield func(tuple.Tuple, error) bool) {
-			for _, t := range tuples {
-				if !yield(t, nil) {
-					return
-				}
-			}
-		}
-		if _, err := r.importTuples(ctx, all, r.request.GetSource()); err != nil {
-			return "", err
-		}
-	}
-	return r.finish(ctx, uint64(len(tuples)))
 }

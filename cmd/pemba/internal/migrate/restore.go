@@ -62,6 +62,25 @@ func (r restore) importTuples(ctx context.Context, tuples iter.Seq2[tuple.Tuple,
 	return result.Written, err
 }
 
+// fill writes the models and then the n tuples, and finishes the restore. It continues an interrupted call.
+func (r restore) fill(ctx context.Context, models []*pb.StoreModel, tuples iter.Seq[tuple.Tuple], n int) (token string, err error) {
+	for _, model := range models {
+		request := &pb.ImportStoreRequest{Tenant: r.request.GetTenant(), Restoring: true, Model: model}
+		if _, err := tenantService(r.client).ImportStore(ctx, request); err != nil {
+			return "", err
+		}
+	}
+	if n > 0 {
+		withoutErrors := func(yield func(tuple.Tuple, error) bool) {
+			tuples(func(t tuple.Tuple) bool { return yield(t, nil) })
+		}
+		if _, err := r.importTuples(ctx, withoutErrors, r.request.GetSource()); err != nil {
+			return "", err
+		}
+	}
+	return r.finish(ctx, uint64(n))
+}
+
 // finish opens the tenant for requests, provided that it has the given number of tuples.
 func (r restore) finish(ctx context.Context, tuples uint64) (token string, err error) {
 	request := &pb.FinishRestoreRequest{Tenant: r.request.GetTenant(), Source: r.request.GetSource(), Tuples: tuples}
