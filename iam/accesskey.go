@@ -20,10 +20,6 @@ type AccessKey struct {
 
 	// LastUsedAt is the time of the last use in Unix nanoseconds, or 0 if the key was never used.
 	LastUsedAt int64 `json:"-"`
-
-	// Token is a consistency token of a view that includes a newly created key. It
-	// is not stored.
-	Token string `json:"-"`
 }
 
 // KeyID returns the ID that clients sign with.
@@ -81,7 +77,6 @@ func (s *Service) CreateAccessKey(ctx context.Context, call *Call, accountID, de
 	if op.AccessKey.ID != id {
 		return nil, "", keyAlreadyCreated(op.AccessKey.ID)
 	}
-	op.AccessKey.Token = op.Token
 	return op.AccessKey, secret, nil
 }
 

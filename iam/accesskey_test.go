@@ -22,7 +22,7 @@ func TestCreateAccessKey_ShowsTheSecretOnce(t *testing.T) {
 	call := *s.owner
 	call.Idempotency = "k"
 	k, secret, err := s.CreateAccessKey(t.Context(), &call, a.ID, "mine")
-	if err != nil || k.AccountID != a.ID || k.Description != "mine" || k.Token == "" {
+	if err != nil || k.AccountID != a.ID || k.Description != "mine" || call.Seen != s.now().Token {
 		t.Fatal(k, err)
 	}
 	op := s.operationsOn(k.resource())[0]

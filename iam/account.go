@@ -240,5 +240,5 @@ func (s *Service) DeleteAccount(ctx context.Context, call *Call, id string) (*Op
 		return c.removeReferences(a.resource(), a.subject())
 	})
 	a := Account{ID: id}
-	return s.finishDeletion(ctx, op, err, deletion{Resource: a.resource(), Subject: a.subject()})
+	return s.finishDeletion(ctx, call, op, err, deletion{Resource: a.resource(), Subject: a.subject()})
 }

@@ -69,9 +69,9 @@ func TestSuspendAccount_EndsAuthentication(t *testing.T) {
 	s.done(s.SuspendAccount(t.Context(), s.owner, a.ID))
 	_, err = s.Folder(t.Context(), call, s.FolderID)
 	s.refuses("ACCOUNT_SUSPENDED", err)
-	_, _, _, err = s.CreateToken(t.Context(), &Call{}, s.assertion(k.ID, a.ID, otherKeys()))
+	_, _, err = s.CreateToken(t.Context(), &Call{}, s.assertion(k.ID, a.ID, otherKeys()))
 	s.refuses("ACCOUNT_SUSPENDED", err)
-	_, _, _, err = s.CreateTokenFor(t.Context(), s.owner, a.ID)
+	_, _, err = s.CreateTokenFor(t.Context(), s.owner, a.ID)
 	if got := s.refusal("ACCOUNT_INACTIVE", err).Metadata["cause"]; got != "ACCOUNT_SUSPENDED" {
 		t.Errorf("got the cause %q, want ACCOUNT_SUSPENDED", got)
 	}
@@ -92,14 +92,14 @@ func TestAccount_ExpiresWithItsTokens(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, expiresAt, _, err := s.CreateToken(t.Context(), &Call{}, s.assertion(k.ID, who.ID, otherKeys()))
+	_, expiresAt, err := s.CreateToken(t.Context(), &Call{}, s.assertion(k.ID, who.ID, otherKeys()))
 	if err != nil || expiresAt != op.Account.ExpiresAt/1e9 {
 		t.Fatal(expiresAt, err)
 	}
 	s.clock.Add(int64(time.Hour))
 	_, _, err = s.read(t.Context(), s.as(who))
 	s.refuses("ACCOUNT_EXPIRED", err)
-	_, _, _, err = s.CreateToken(t.Context(), &Call{}, s.assertion(k.ID, who.ID, otherKeys()))
+	_, _, err = s.CreateToken(t.Context(), &Call{}, s.assertion(k.ID, who.ID, otherKeys()))
 	s.refuses("ACCOUNT_EXPIRED", err)
 	_, err = s.CreateAccount(t.Context(), s.owner, s.FolderID, About{Name: "b"}, s.clock.Load())
 	s.refuses("INVALID_FIELD", err)
@@ -128,7 +128,7 @@ func TestDeleteAccount_DeletesEverythingThatNamesIt(t *testing.T) {
 	s.refuses("ACCOUNT_DELETED", err)
 	_, err = s.Key(t.Context(), s.owner, k.ID)
 	s.refuses("RESOURCE_NOT_FOUND", err)
-	_, _, _, err = s.CreateToken(t.Context(), &Call{}, s.assertion(k.ID, a.ID, otherKeys()))
+	_, _, err = s.CreateToken(t.Context(), &Call{}, s.assertion(k.ID, a.ID, otherKeys()))
 	s.refuses("INVALID_ASSERTION", err)
 	s.newAccount("a", s.folder())
 }

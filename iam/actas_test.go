@@ -21,7 +21,7 @@ func (w *sampleOrg) takeovers(call *Call, account Subject) map[string]error {
 	_, _, errs["create a key"] = w.CreateKey(ctx, call, account.ID, "", 2048)
 	_, _, errs["create an access key"] = w.CreateAccessKey(ctx, call, account.ID, "")
 	_, errs["create an ephemeral key"] = w.CreateEphemeralKey(ctx, call, EphemeralKeyRequest{AccountID: account.ID, SessionName: "x"})
-	_, _, _, errs["create a token"] = w.CreateTokenFor(ctx, call, account.ID)
+	_, _, errs["create a token"] = w.CreateTokenFor(ctx, call, account.ID)
 	_, errs["run as it"] = w.Register(ctx, call, Resource{"compute.instance", "vm" + account.ID}, w.folder, RunsAs{AccountID: account.ID})
 	return errs
 }
@@ -139,7 +139,7 @@ func TestActAs_NotWithATokenByImpersonation(t *testing.T) {
 	third := w.target("third")
 	w.put(registrarsKey, map[string][]string{"compute": {w.admin.ID}})
 	w.commit(false)
-	token, _, _, err := w.CreateTokenFor(t.Context(), w.as(w.orgOwner), w.admin.ID)
+	token, _, err := w.CreateTokenFor(t.Context(), w.as(w.orgOwner), w.admin.ID)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -33,10 +33,6 @@ type APIKey struct {
 
 	// LastUsedAt is the time of the last use in Unix nanoseconds, or 0 if the key was never used.
 	LastUsedAt int64 `json:"-"`
-
-	// Token is a consistency token of a view that includes a newly created key. It
-	// is not stored.
-	Token string `json:"-"`
 }
 
 func (k *APIKey) resource() Resource { return Resource{APIKeyKind, k.ID} }
@@ -95,7 +91,6 @@ func (s *Service) CreateAPIKey(ctx context.Context, call *Call, k APIKey) (creat
 	if op.APIKey.ID != id {
 		return nil, "", keyAlreadyCreated(op.APIKey.ID)
 	}
-	op.APIKey.Token = op.Token
 	return op.APIKey, secret, nil
 }
 

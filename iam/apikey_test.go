@@ -27,7 +27,7 @@ func TestCreateAPIKey_ShowsTheSecretOnce(t *testing.T) {
 	call := *s.owner
 	call.Idempotency = "k"
 	k, secret, err := s.CreateAPIKey(t.Context(), &call, APIKey{AccountID: a.ID, Description: "mine"})
-	if err != nil || k.AccountID != a.ID || k.Description != "mine" || k.Token == "" || k.Masked != "****"+secret[len(secret)-6:] {
+	if err != nil || k.AccountID != a.ID || k.Description != "mine" || call.Seen != s.now().Token || k.Masked != "****"+secret[len(secret)-6:] {
 		t.Fatal(k, err)
 	}
 	for _, record := range []string{apiKeyKey(k.ID), operationKey(s.operationsOn(k.resource())[0].ID)} {

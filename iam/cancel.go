@@ -23,6 +23,7 @@ func (s *Service) CancelOperation(ctx context.Context, call *Call, id string) (*
 		}
 		op.Token, err = c.commit(c.auditCaller())
 		if !isConflict(err) {
+			call.Seen = op.Token
 			return op, err
 		}
 	}

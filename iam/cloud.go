@@ -191,5 +191,5 @@ func (s *Service) DeleteCloud(ctx context.Context, call *Call, id string, delete
 		c.put(cloudKey(cloud.ID), cloud)
 		return nil
 	})
-	return s.finishDeletion(ctx, op, err, deletion{Resource: Resource{CloudKind, id}})
+	return s.finishDeletion(ctx, call, op, err, deletion{Resource: Resource{CloudKind, id}})
 }

@@ -53,7 +53,7 @@ func TestFacts_CountersOfCredentials(t *testing.T) {
 			s.withKey(authorized.ID, robot.ID, otherKeys())
 		}},
 		{"authorized_key.create_token_failed_events_count", TokenCreated, fmt.Sprint("authorized_key ", apierr.CodeUnauthenticated, "  "), func() {
-			_, _, _, err := s.CreateToken(ctx, &Call{}, s.assertion(authorized.ID, robot.ID, rootKeys()))
+			_, _, err := s.CreateToken(ctx, &Call{}, s.assertion(authorized.ID, robot.ID, rootKeys()))
 			s.refuses("INVALID_ASSERTION", err)
 		}},
 		{"authorized_key.authentication_events_count", Authenticated, fmt.Sprint("authorized_key OK ", robot.ID, " ", authorized.ID), func() {

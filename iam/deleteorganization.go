@@ -37,7 +37,7 @@ func (s *Service) DeleteOrganization(ctx context.Context, call *Call, id string,
 		c.put(organizationKey(id), &o)
 		return nil
 	})
-	return s.finishDeletion(ctx, op, err, deletion{Resource: Resource{OrganizationKind, id}})
+	return s.finishDeletion(ctx, call, op, err, deletion{Resource: Resource{OrganizationKind, id}})
 }
 
 // deleteOrganization deletes an organization whose clouds, groups and federations are already

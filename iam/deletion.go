@@ -143,7 +143,7 @@ func (c *change) keepOtherOwners(resource Resource, description string, isGone f
 // finishDeletion takes the results of a change that may have scheduled the job d, and runs that job if
 // it is due. It returns the operation in its new state. If the job fails or the call's deadline
 // passes, it returns op unchanged, and background maintenance completes the job later.
-func (s *Service) finishDeletion(ctx context.Context, op *Operation, err error, d deletion) (*Operation, error) {
+func (s *Service) finishDeletion(ctx context.Context, call *Call, op *Operation, err error, d deletion) (*Operation, error) {
 	if err != nil || op.Done {
 		return op, err
 	}
@@ -160,6 +160,7 @@ func (s *Service) finishDeletion(ctx context.Context, op *Operation, err error, 
 		return op, err
 	}
 	done.Token = v.Token
+	call.Seen = v.Token
 	return &done, nil
 }
 

@@ -115,7 +115,7 @@ func TestFacts_AuditEvents(t *testing.T) {
 		{"iam.AddFederatedUserAccounts", func() error { return only(s.AddFederationUsers(ctx, s.owner, w.ID, []string{"ann"})) }},
 		{"iam.credential.CreateRefreshTokenForSubject", func() error { w.signIn("ann"); return nil }},
 		{"iam.RevokeIamToken", func() error {
-			_, _, err := s.RevokeToken(ctx, &Call{}, s.as(robot).Token)
+			_, err := s.RevokeToken(ctx, &Call{}, s.as(robot).Token)
 			return err
 		}},
 		{"resourcemanager.CreateCloud", func() error { return create(s.CreateCloud(ctx, s.owner, s.OrganizationID, named("c"))) }},
@@ -184,7 +184,7 @@ func TestEvents_WithoutOperations(t *testing.T) {
 func TestEvents_OfCredentialsForAnotherAccount(t *testing.T) {
 	s := newTestIAM(t)
 	robot := s.newAccount("robot", s.folder())
-	if _, _, _, err := s.CreateTokenFor(t.Context(), s.owner, robot.ID); err != nil {
+	if _, _, err := s.CreateTokenFor(t.Context(), s.owner, robot.ID); err != nil {
 		t.Fatal(err)
 	}
 	// Only the key for another account produces an event. The caller's own key does not.
@@ -275,7 +275,7 @@ func TestEvents_OfAnotherOrganizationAreHidden(t *testing.T) {
 	s.done(s.CreateFolder(t.Context(), there, made.CloudID, About{Name: "secret"}))
 	ann := s.newUser("ann")
 	s.done(s.AddUser(t.Context(), there, made.OrganizationID, User{Type: UserAccount, Login: "ann"}))
-	if _, _, err := s.RevokeToken(t.Context(), &Call{}, s.as(ann).Token); err != nil {
+	if _, err := s.RevokeToken(t.Context(), &Call{}, s.as(ann).Token); err != nil {
 		t.Fatal(err)
 	}
 	if got := typesOf(s.events(there, Resource{})); !slices.Equal(got, []string{

@@ -71,7 +71,7 @@ func TestJump_RevivesOnlyWhatWasValid(t *testing.T) {
 		t.Fatal(err)
 	}
 	revoke := func(s *Session) {
-		if _, _, err := w.RevokeToken(t.Context(), &Call{}, s.Token); err != nil {
+		if _, err := w.RevokeToken(t.Context(), &Call{}, s.Token); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -141,7 +141,7 @@ func TestTimeReset_VoidsTheCredentialsOfTheJump(t *testing.T) {
 func TestTimeReset_VoidsAllTokens(t *testing.T) {
 	w := newTimedStaff(t)
 	token := w.owner.Token
-	if _, _, err := w.RevokeToken(t.Context(), &Call{}, token); err != nil {
+	if _, err := w.RevokeToken(t.Context(), &Call{}, token); err != nil {
 		t.Fatal(err)
 	}
 	w.jump(testJump)

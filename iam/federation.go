@@ -271,7 +271,7 @@ func (s *Service) DeleteFederation(ctx context.Context, call *Call, id string) (
 		c.op.Done = false
 		return nil
 	})
-	return s.finishDeletion(ctx, op, err, deletion{Resource: gone.resource(), Subject: gone.users()})
+	return s.finishDeletion(ctx, call, op, err, deletion{Resource: gone.resource(), Subject: gone.users()})
 }
 
 // deleteFederation deletes the users of a federation and then the federation.

@@ -145,5 +145,5 @@ func (s *Service) DeleteFolder(ctx context.Context, call *Call, id string, delet
 		c.put(folderKey(f.ID), f)
 		return nil
 	})
-	return s.finishDeletion(ctx, op, err, deletion{Resource: Resource{FolderKind, id}})
+	return s.finishDeletion(ctx, call, op, err, deletion{Resource: Resource{FolderKind, id}})
 }

@@ -72,7 +72,7 @@ func testRevocations(t *testing.T, s *testIAM, isFull *atomic.Bool, reason strin
 			return err
 		},
 		"a token": func() error {
-			_, _, err := s.RevokeToken(ctx, &Call{}, token.Token)
+			_, err := s.RevokeToken(ctx, &Call{}, token.Token)
 			return err
 		},
 		"a registrar": func() error {

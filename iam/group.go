@@ -140,7 +140,7 @@ func (s *Service) DeleteGroup(ctx context.Context, call *Call, id string) (*Oper
 		return c.removeReferences(g.resource(), g.subject())
 	})
 	g := Group{ID: id}
-	return s.finishDeletion(ctx, op, err, deletion{Resource: g.resource(), Subject: g.subject()})
+	return s.finishDeletion(ctx, call, op, err, deletion{Resource: g.resource(), Subject: g.subject()})
 }
 
 // deleteGroup deletes a group of an organization that is being deleted.

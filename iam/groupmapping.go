@@ -257,7 +257,7 @@ func (s *Service) changeGroupMapping(ctx context.Context, call *Call, kind, desc
 		c.write.Revokes = len(added) == 0
 		return c.removeMappedMembersLater(job, stopped)
 	})
-	return s.finishDeletion(ctx, op, err, job)
+	return s.finishDeletion(ctx, call, op, err, job)
 }
 
 // itemsNotIn returns the items that are not in the sorted list others.

@@ -123,7 +123,7 @@ func (s *testIAM) assertion(keyID, accountID string, k keyPair) string {
 // withKey returns a call with a token that was issued for a key.
 func (s *testIAM) withKey(keyID, accountID string, k keyPair) *Call {
 	s.t.Helper()
-	token, _, _, err := s.CreateToken(s.t.Context(), &Call{}, s.assertion(keyID, accountID, k))
+	token, _, err := s.CreateToken(s.t.Context(), &Call{}, s.assertion(keyID, accountID, k))
 	if err != nil {
 		s.t.Fatal(err)
 	}

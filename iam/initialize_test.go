@@ -98,7 +98,7 @@ func TestService_NeedsInitialization(t *testing.T) {
 	s.refuses("IAM_NOT_INITIALIZED", err)
 	_, err = s.CreateFolder(t.Context(), &Call{}, "x", About{Name: "x"})
 	s.refuses("IAM_NOT_INITIALIZED", err)
-	_, _, _, err = s.CreateToken(t.Context(), &Call{}, "x")
+	_, _, err = s.CreateToken(t.Context(), &Call{}, "x")
 	s.refuses("IAM_NOT_INITIALIZED", err)
 	if err := s.maintain(t.Context()); err != nil {
 		t.Error(err)
@@ -117,7 +117,7 @@ func TestCheckMaster_RefusesAnotherKey(t *testing.T) {
 	s.refuses("OTHER_MASTER_KEY", other.CheckMaster(t.Context()))
 	_, err := other.Initialize(t.Context(), authz.Caller{}, InitializeRequest{PublicPEM: rootKeys().public})
 	s.refuses("OTHER_MASTER_KEY", err)
-	if _, _, _, err := other.CreateToken(t.Context(), &Call{}, s.assertion(s.KeyID, s.AccountID, rootKeys())); err == nil {
+	if _, _, err := other.CreateToken(t.Context(), &Call{}, s.assertion(s.KeyID, s.AccountID, rootKeys())); err == nil {
 		t.Error("it signs under another master key")
 	}
 }
@@ -137,7 +137,7 @@ func TestReseal_MovesTheSecretsToAnotherMasterKey(t *testing.T) {
 	if _, err := next.Folder(t.Context(), s.owner, s.FolderID); err != nil {
 		t.Errorf("using a token from before the reseal: %v", err)
 	}
-	if _, _, _, err := next.CreateToken(t.Context(), &Call{}, s.assertion(s.KeyID, s.AccountID, rootKeys())); err != nil {
+	if _, _, err := next.CreateToken(t.Context(), &Call{}, s.assertion(s.KeyID, s.AccountID, rootKeys())); err != nil {
 		t.Errorf("creating a token after the reseal: %v", err)
 	}
 	s.refuses("OTHER_MASTER_KEY", s.CheckMaster(t.Context()))
@@ -160,14 +160,14 @@ func TestReseal_LeavesANodeWithTheOldMasterKeyWhatItHasOpened(t *testing.T) {
 	if _, err := s.Folder(t.Context(), call, s.FolderID); err != nil {
 		t.Errorf("verifying an old token: %v", err)
 	}
-	token, _, _, err := next.CreateToken(t.Context(), &Call{}, s.assertion(s.KeyID, s.AccountID, rootKeys()))
+	token, _, err := next.CreateToken(t.Context(), &Call{}, s.assertion(s.KeyID, s.AccountID, rootKeys()))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, err := s.Folder(t.Context(), &Call{Token: token}, s.FolderID); err != nil {
 		t.Errorf("verifying a token of the new signing key: %v", err)
 	}
-	_, _, _, err = s.CreateToken(t.Context(), &Call{}, s.assertion(s.KeyID, s.AccountID, rootKeys()))
+	_, _, err = s.CreateToken(t.Context(), &Call{}, s.assertion(s.KeyID, s.AccountID, rootKeys()))
 	e := s.refusal("OTHER_MASTER_KEY", err)
 	for _, k := range []*credential.MasterKey{s.config.Master, next.config.Master} {
 		if !strings.Contains(e.Message, k.Fingerprint()) {
@@ -230,7 +230,7 @@ func TestAbandonMaster_InvalidatesAllTokensAndNothingElse(t *testing.T) {
 		_, err := n.Folder(t.Context(), &Call{Token: s.owner.Token}, s.FolderID)
 		s.refuses("INVALID_TOKEN", err)
 	}
-	token, _, _, err := next.CreateToken(t.Context(), &Call{}, s.assertion(s.KeyID, s.AccountID, rootKeys()))
+	token, _, err := next.CreateToken(t.Context(), &Call{}, s.assertion(s.KeyID, s.AccountID, rootKeys()))
 	if err != nil {
 		t.Fatal(err)
 	}

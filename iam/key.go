@@ -25,10 +25,6 @@ type Key struct {
 
 	// LastUsedAt is the time of the last use in Unix nanoseconds, or 0 if the key was never used.
 	LastUsedAt int64 `json:"-"`
-
-	// Token is a consistency token of a view that includes a newly created key. It
-	// is not stored.
-	Token string `json:"-"`
 }
 
 func (k *Key) resource() Resource { return Resource{KeyKind, k.ID} }
@@ -175,7 +171,6 @@ func (s *Service) addKey(ctx context.Context, call *Call, accountID string, key 
 	if err != nil {
 		return nil, err
 	}
-	op.Key.Token = op.Token
 	return op.Key, nil
 }
 

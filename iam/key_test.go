@@ -14,7 +14,7 @@ func TestCreateKey_ShowsThePrivateHalfOnce(t *testing.T) {
 	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder())
 	k, private, err := s.CreateKey(t.Context(), s.owner, a.ID, "mine", 0)
-	if err != nil || k.Bits != 2048 || k.AccountID != a.ID || k.Token == "" {
+	if err != nil || k.Bits != 2048 || k.AccountID != a.ID || s.owner.Seen != s.now().Token {
 		t.Fatal(k, err)
 	}
 	if !strings.HasPrefix(private, "PLEASE DO NOT REMOVE THIS LINE! Yandex.Cloud SA Key ID <"+k.ID+">\n-----BEGIN PRIVATE KEY-----") {
@@ -146,7 +146,7 @@ func TestDeleteKey_EndsItsTokens(t *testing.T) {
 	s.done(s.DeleteKey(t.Context(), s.owner, k.ID))
 	_, err = s.Folder(t.Context(), call, s.FolderID)
 	s.refuses("KEY_DELETED", err)
-	_, _, _, err = s.CreateToken(t.Context(), &Call{}, s.assertion(k.ID, a.ID, otherKeys()))
+	_, _, err = s.CreateToken(t.Context(), &Call{}, s.assertion(k.ID, a.ID, otherKeys()))
 	s.refuses("INVALID_ASSERTION", err)
 }
 

@@ -390,11 +390,11 @@ func shortText(text string, maxBytes int) string {
 func (s *Service) session(v *authz.ReservedView, call *Call, l *Login) (*Session, error) {
 	who := l.subject()
 	claims := credential.Claims{SubjectType: string(who.Type), SubjectID: who.ID, KeyID: l.ID}
-	token, expiresAt, seen, err := s.mint(v, claims, l.ExpiresAt/1e9)
+	token, expiresAt, err := s.mint(v, claims, l.ExpiresAt/1e9)
 	if err != nil {
 		return nil, err
 	}
-	call.Seen = seen
+	call.Seen = v.Token
 	s.uses.record(l.ID, v.Time)
 	return &Session{Token: token, ExpiresAt: expiresAt, ExpiresIn: expiresAt - v.Time/1e9}, nil
 }

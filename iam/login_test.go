@@ -420,7 +420,7 @@ func TestLogin_ImpersonationEndsWithIt(t *testing.T) {
 	robot := w.newAccount("robot", w.folder())
 	w.give("iam.serviceAccounts.tokenCreator", ann, Resource{ServiceAccountKind, robot.ID})
 	call := &Call{Token: w.signIn("ann").Token}
-	token, _, _, err := w.CreateTokenFor(t.Context(), call, robot.ID)
+	token, _, err := w.CreateTokenFor(t.Context(), call, robot.ID)
 	if err != nil {
 		t.Fatal(err)
 	}

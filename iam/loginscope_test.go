@@ -149,7 +149,7 @@ func TestRevokeLogins_InOneOrganization(t *testing.T) {
 	} {
 		session := w.signIn("ann")
 		call := &Call{Token: session.Token}
-		impersonated, _, _, err := w.CreateTokenFor(ctx, call, robot.ID)
+		impersonated, _, err := w.CreateTokenFor(ctx, call, robot.ID)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -226,7 +226,7 @@ func TestSharedUser_IsSeenOnlyInEachOrganization(t *testing.T) {
 		harness.Must(w.refresh(early.RefreshToken))
 		w.writeLastUses(ctx)
 		w.done(w.CreateAccount(ctx, call, w.b.FolderID, About{Name: "robot"}, 0))
-		if _, _, err := w.RevokeToken(ctx, &Call{}, early.Token); err != nil {
+		if _, err := w.RevokeToken(ctx, &Call{}, early.Token); err != nil {
 			t.Fatal(err)
 		}
 		if got := memory(); got != memoryBefore {

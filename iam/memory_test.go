@@ -90,7 +90,7 @@ func TestMemoryQuota_LimitsSignIns(t *testing.T) {
 	w.limit(w.organization(), memoryQuota.id, 1000)
 	_, err := w.Exchange(t.Context(), &Call{}, w.ID, w.idToken(map[string]any{"sub": "ann"}))
 	w.refuses("QUOTA_EXCEEDED", err)
-	if _, _, err := w.RevokeToken(t.Context(), &Call{}, session.Token); err != nil {
+	if _, err := w.RevokeToken(t.Context(), &Call{}, session.Token); err != nil {
 		t.Errorf("revoke the token: got %v, want success", err)
 	}
 }

@@ -118,7 +118,7 @@ func TestOwner_CredentialsRequireAnOwner(t *testing.T) {
 	try := func(by Subject, as string) map[string]error {
 		call := s.as(by)
 		_, made := s.AddKey(t.Context(), call, as, "", otherKeys().public)
-		_, _, _, token := s.CreateTokenFor(t.Context(), call, as)
+		_, _, token := s.CreateTokenFor(t.Context(), call, as)
 		_, runs := s.Register(t.Context(), call, Resource{"compute.instanceGroup", by.ID + as}, s.folder(), RunsAs{AccountID: as})
 		return map[string]error{"generate a key": made, "make a token": token, "run as it": runs}
 	}

@@ -72,7 +72,7 @@ func TestSetProvider_RequiresTheRightToActAsAllUsers(t *testing.T) {
 
 	// Impersonating an owner's account is not enough either.
 	s.give(CloudOwner, bob, s.cloud())
-	token, _, _, err := s.CreateTokenFor(t.Context(), s.as(bob), s.AccountID)
+	token, _, err := s.CreateTokenFor(t.Context(), s.as(bob), s.AccountID)
 	if err != nil {
 		t.Fatal(err)
 	}

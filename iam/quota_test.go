@@ -50,21 +50,21 @@ func TestFacts_Quotas(t *testing.T) {
 			if err != nil {
 				return nil, err
 			}
-			return &Operation{Resource: k.resource(), Done: true, Token: k.Token}, nil
+			return &Operation{Resource: k.resource(), Done: true, Token: s.owner.Seen}, nil
 		}, func(r Resource) (*Operation, error) { return s.DeleteAPIKey(ctx, s.owner, r.ID) }},
 		{"iam.authorizedKeys.count", s.cloud(), func() (*Operation, error) {
 			k, err := s.AddKey(ctx, s.owner, robot.ID, "", otherKeys().public)
 			if err != nil {
 				return nil, err
 			}
-			return &Operation{Resource: k.resource(), Done: true, Token: k.Token}, nil
+			return &Operation{Resource: k.resource(), Done: true, Token: s.owner.Seen}, nil
 		}, func(r Resource) (*Operation, error) { return s.DeleteKey(ctx, s.owner, r.ID) }},
 		{"iam.accessKeys.count", s.cloud(), func() (*Operation, error) {
 			k, _, err := s.CreateAccessKey(ctx, s.owner, robot.ID, "")
 			if err != nil {
 				return nil, err
 			}
-			return &Operation{Resource: k.resource(), Done: true, Token: k.Token}, nil
+			return &Operation{Resource: k.resource(), Done: true, Token: s.owner.Seen}, nil
 		}, func(r Resource) (*Operation, error) { return s.DeleteAccessKey(ctx, s.owner, r.ID) }},
 		{"iam.oidcWLIFederations.count", s.cloud(), federation,
 			func(r Resource) (*Operation, error) { return s.DeleteWorkloadFederation(ctx, s.owner, r.ID) }},

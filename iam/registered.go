@@ -108,7 +108,7 @@ func (s *Service) Unregister(ctx context.Context, call *Call, r Resource) (*Oper
 		c.op.Parent = parent
 		return c.removeReferences(r, Subject{})
 	})
-	return s.finishDeletion(ctx, op, err, deletion{Resource: r})
+	return s.finishDeletion(ctx, call, op, err, deletion{Resource: r})
 }
 
 // Resource returns a registered resource.

@@ -110,7 +110,7 @@ func TestRegister_ForAUser(t *testing.T) {
 
 	_, err := s.Register(t.Context(), &Call{Token: annsToken, UserToken: annsToken}, g, s.folder(), RunsAs{AccountID: a.ID})
 	s.refuses("NOT_REGISTRAR", err)
-	impersonated, _, _, err := s.CreateTokenFor(t.Context(), s.owner, a.ID)
+	impersonated, _, err := s.CreateTokenFor(t.Context(), s.owner, a.ID)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -123,7 +123,7 @@ func TestRegister_ForAUser(t *testing.T) {
 	s.refuses("PERMISSION_DENIED", err)
 	s.done(s.Unregister(t.Context(), s.as(compute), g))
 
-	if _, _, err := s.RevokeToken(t.Context(), &Call{}, annsToken); err != nil {
+	if _, err := s.RevokeToken(t.Context(), &Call{}, annsToken); err != nil {
 		t.Fatal(err)
 	}
 	if e := refusal("TOKEN_REVOKED", annsToken); e.Metadata["field"] != "user_iam_token" {
@@ -135,7 +135,7 @@ func TestRegister_ForAUser(t *testing.T) {
 func TestRegister_ForAUserFailsIfARightIsLost(t *testing.T) {
 	for what, lose := range map[string]func(s *testIAM, user *Call, compute, ann, a Subject){
 		"the user's token is revoked": func(s *testIAM, user *Call, _, _, _ Subject) {
-			if _, _, err := s.RevokeToken(t.Context(), &Call{}, user.Token); err != nil {
+			if _, err := s.RevokeToken(t.Context(), &Call{}, user.Token); err != nil {
 				t.Fatal(err)
 			}
 		},

@@ -140,7 +140,7 @@ func TestScopes_AreNotForEarlierTokensOfWorkloads(t *testing.T) {
 	// The ID of a token from impersonation begins with that of the requesting token, which has scopes here.
 	other := w.newAccount("other", w.folder())
 	w.give("iam.serviceAccounts.tokenCreator", w.account, w.folder())
-	token, _, _, err := w.CreateTokenFor(t.Context(), late, other.ID)
+	token, _, err := w.CreateTokenFor(t.Context(), late, other.ID)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -153,7 +153,7 @@ func TestScopes_TheGrantListsOrExcludesEarlierCredentials(t *testing.T) {
 	service := s.newAccount("service", s.folder())
 	admin := s.as(s.newAccount("admin", s.folder(), "admin"))
 	impersonate := func(as *Call, id string) *Call {
-		token, _, _, err := s.CreateTokenFor(ctx, as, id)
+		token, _, err := s.CreateTokenFor(ctx, as, id)
 		if err != nil {
 			t.Fatal(err)
 		}

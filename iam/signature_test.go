@@ -167,7 +167,7 @@ func TestCreateEphemeralKey_EndsWithTheTokenThatRequestedIt(t *testing.T) {
 	if got := time.Duration(k.ExpiresAt*1e9 - s.clock.Load()); got > 11*time.Hour { // the token is an hour old
 		t.Errorf("the key lives for %s, want at most 11h", got)
 	}
-	if _, _, err := s.RevokeToken(t.Context(), &Call{}, s.owner.Token); err != nil {
+	if _, err := s.RevokeToken(t.Context(), &Call{}, s.owner.Token); err != nil {
 		t.Fatal(err)
 	}
 	_, err = s.signer(s.sign(k.ID, k.Secret, k.SessionToken))
@@ -204,7 +204,7 @@ func TestCreateEphemeralKey_NeedsTheRightsOfImpersonation(t *testing.T) {
 		s.refuses("PERMISSION_DENIED", err) // the account is an owner
 		s.newEphemeralKey(s.as(who), EphemeralKeyRequest{AccountID: who.ID})
 	}
-	token, _, _, err := s.CreateTokenFor(t.Context(), s.owner, a.ID)
+	token, _, err := s.CreateTokenFor(t.Context(), s.owner, a.ID)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,15 +17,15 @@ import (
 // CreateToken exchanges a JWT that is signed with an authorized key for an IAM token. No other
 // authentication is needed. The token is valid for 12 hours or until the account expires, and
 // expiresAt gives that time in Unix seconds. A node accepts the token as soon as it has caught up
-// with the returned consistency token.
-func (s *Service) CreateToken(ctx context.Context, call *Call, jwt string) (token string, expiresAt int64, consistency string, err error) {
+// with call.Seen.
+func (s *Service) CreateToken(ctx context.Context, call *Call, jwt string) (token string, expiresAt int64, err error) {
 	var claims credential.Claims
 	defer func() {
 		s.reportUse(TokenCreated, authorizedKeyCredential, claims.SubjectID, claims.KeyID, err)
 	}()
 	v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
 	if err != nil {
-		return "", 0, "", err
+		return "", 0, err
 	}
 	call.Seen = v.Token
 	audiences := append([]string{credential.VendorAudience}, s.config.Audiences...)
@@ -38,17 +38,17 @@ func (s *Service) CreateToken(ctx context.Context, call *Call, jwt string) (toke
 		if refused.DependsOnTime {
 			maps.Copy(e.Metadata, apierr.TimeMetadata(time.Unix(0, v.Time)))
 		}
-		return "", 0, "", e
+		return "", 0, e
 	}
 	if err != nil {
-		return "", 0, "", err
+		return "", 0, err
 	}
 	claims = credential.Claims{SubjectType: string(ServiceAccount), SubjectID: a.AccountID, KeyID: a.KeyID}
-	token, expiresAt, consistency, err = s.mint(v, claims, 0)
+	token, expiresAt, err = s.mint(v, claims, 0)
 	if err == nil {
 		s.uses.record(a.KeyID, v.Time)
 	}
-	return token, expiresAt, consistency, err
+	return token, expiresAt, err
 }
 
 // publicKeyAt returns the public half of an authorized key and the ID of its account. The key is nil
@@ -68,28 +68,28 @@ func publicKeyAt(v *authz.ReservedView, id string) (public *rsa.PublicKey, accou
 // CreateTokenFor creates an IAM token for a service account that the caller may impersonate. The
 // new token records who requested it. It becomes invalid when the caller's own token expires or
 // is revoked.
-func (s *Service) CreateTokenFor(ctx context.Context, call *Call, accountID string) (token string, expiresAt int64, consistency string, err error) {
+func (s *Service) CreateTokenFor(ctx context.Context, call *Call, accountID string) (token string, expiresAt int64, err error) {
 	defer func() { s.reportUse(TokenCreated, tokenCredential, "", "", err) }()
 	// Authenticate at the latest view, whatever consistency the call asks for.
 	fresh := *call
 	fresh.Stale = false
 	v, caller, err := s.read(ctx, &fresh)
 	if err != nil {
-		return "", 0, "", err
+		return "", 0, err
 	}
 	call.Seen = v.Token
 	claims, err := s.impersonate(ctx, v, caller, accountID)
 	if err != nil {
-		return "", 0, "", err
+		return "", 0, err
 	}
-	token, expiresAt, consistency, err = s.mint(v, claims, caller.ExpiresAt)
+	token, expiresAt, err = s.mint(v, claims, caller.ExpiresAt)
 	if err == nil {
 		err = s.recordCredential(v, call, caller, impersonationEvent, accountID)
 	}
 	if err != nil {
-		return "", 0, "", asAccountInactive(err)
+		return "", 0, asAccountInactive(err)
 	}
-	return token, expiresAt, consistency, nil
+	return token, expiresAt, nil
 }
 
 // recordCredential writes an audit event saying that a caller has obtained a credential for another
@@ -147,27 +147,27 @@ func asAccountInactive(err error) error {
 
 // mint signs an IAM token with the given claims. For impersonation, c.ID must be the ID of the caller's
 // token. If until is not zero, it is the latest allowed expiry, in Unix seconds.
-func (s *Service) mint(v *authz.ReservedView, c credential.Claims, until int64) (token string, expiresAt int64, consistency string, err error) {
+func (s *Service) mint(v *authz.ReservedView, c credential.Claims, until int64) (token string, expiresAt int64, err error) {
 	if err := s.setLifetime(v, &c, until); err != nil {
-		return "", 0, "", err
+		return "", 0, err
 	}
 	if c.ID != "" {
 		c.ID += tokenIDSeparator
 	}
 	prefix, err := tokenIDPrefixFor(v, &c)
 	if err != nil {
-		return "", 0, "", err
+		return "", 0, err
 	}
 	c.ID += credential.NewID(prefix)
 	ring, err := s.keyring(v)
 	if err != nil {
-		return "", 0, "", err
+		return "", 0, err
 	}
 	key, err := ring.signer()
 	if err != nil {
-		return "", 0, "", err
+		return "", 0, err
 	}
-	return key.Sign(&c), c.ExpiresAt, v.Token, nil
+	return key.Sign(&c), c.ExpiresAt, nil
 }
 
 // tokenIDSeparator is the separator in the ID of a token obtained by impersonation. Such an ID
@@ -216,31 +216,31 @@ func (s *Service) setLifetime(v *authz.ReservedView, c *credential.Claims, until
 }
 
 // RevokeToken revokes an IAM token and returns its subject. A node rejects the token as soon as it
-// has caught up with the returned consistency token. Whoever holds a token may revoke it, so no
+// has caught up with call.Seen. Whoever holds a token may revoke it, so no
 // other authentication is needed. Revoking an expired or already revoked token succeeds.
-func (s *Service) RevokeToken(ctx context.Context, call *Call, token string) (subject Subject, consistency string, err error) {
+func (s *Service) RevokeToken(ctx context.Context, call *Call, token string) (Subject, error) {
 	for range maxAttempts {
 		v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
 		if err != nil {
-			return Subject{}, "", err
+			return Subject{}, err
 		}
 		call.Seen = v.Token
 		ring, err := s.keyring(v)
 		if err != nil {
-			return Subject{}, "", err
+			return Subject{}, err
 		}
 		claims, err := s.tokens.Verify(token, ring.public)
 		if err != nil {
-			return Subject{}, "", invalid("iam_token", "", "The token is invalid: "+err.Error(), "send an IAM token")
+			return Subject{}, invalid("iam_token", "", "The token is invalid: "+err.Error(), "send an IAM token")
 		}
-		subject = Subject{SubjectType(claims.SubjectType), claims.SubjectID}
+		subject := Subject{SubjectType(claims.SubjectType), claims.SubjectID}
 		key := revokedKey(claims.ID)
 		// A token that has expired after the watermark may become valid again.
 		if _, revoked := v.Record(key); revoked || claims.ExpiresAt <= v.Watermark()/1e9 || claims.TimeResets < v.TimeResets() {
-			return subject, v.Token, nil
+			return subject, nil
 		}
 		if err := s.revocations.take(subject, v.Time); err != nil {
-			return Subject{}, "", err
+			return Subject{}, err
 		}
 
 		// Store the revocation for as long as the token would have been valid.
@@ -251,12 +251,12 @@ func (s *Service) RevokeToken(ctx context.Context, call *Call, token string) (su
 		c.putBytes(key, []byte(subject.String()))
 		c.expire(key, time.Duration(claims.ExpiresAt*1e9-v.Time))
 		if err := c.setRevokedEvent(call, claims); err != nil {
-			return Subject{}, "", err
+			return Subject{}, err
 		}
-		consistency, err = c.commit(authz.Caller{Name: subject.String(), Address: call.Address})
+		call.Seen, err = c.commit(authz.Caller{Name: subject.String(), Address: call.Address})
 		if !isConflict(err) {
-			return subject, consistency, err
+			return subject, err
 		}
 	}
-	return Subject{}, "", &Error{Reason: apierr.TooBusy, Message: "the token is being revoked by another caller", Fix: "try again later"}
+	return Subject{}, &Error{Reason: apierr.TooBusy, Message: "the token is being revoked by another caller", Fix: "try again later"}
 }

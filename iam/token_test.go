@@ -17,11 +17,12 @@ func TestCreateToken_NeedsOnlyAKey(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	token, expiresAt, consistency, err := s.CreateToken(t.Context(), &Call{}, s.assertion(k.ID, a.ID, otherKeys()))
+	call := &Call{}
+	token, expiresAt, err := s.CreateToken(t.Context(), call, s.assertion(k.ID, a.ID, otherKeys()))
 	if err != nil || expiresAt != s.clock.Load()/1e9+12*3600 {
 		t.Fatal(expiresAt, err)
 	}
-	who, err := s.Authenticate(t.Context(), token, authz.Consistency{Mode: authz.AtLeast, Token: consistency})
+	who, err := s.Authenticate(t.Context(), token, authz.Consistency{Mode: authz.AtLeast, Token: call.Seen})
 	if err != nil || who.Subject != a || who.KeyID != k.ID || who.Impersonator != (Subject{}) {
 		t.Error(who, err)
 	}
@@ -50,17 +51,17 @@ func TestCreateToken_RefusesAssertions(t *testing.T) {
 		"another audience": early,
 	} {
 		t.Log(name)
-		_, _, _, err := s.CreateToken(t.Context(), &Call{}, jwt)
+		_, _, err := s.CreateToken(t.Context(), &Call{}, jwt)
 		if e := s.refusal("INVALID_ASSERTION", err); e.Code() != apierr.CodeUnauthenticated {
 			t.Errorf("got %v (%v), want %v", e.Code(), e, apierr.CodeUnauthenticated)
 		}
 	}
 	other := s.open(Config{Master: s.config.Master, Audiences: []string{"https://elsewhere.example"}})
-	if _, _, _, err := other.CreateToken(t.Context(), &Call{}, early); err != nil {
+	if _, _, err := other.CreateToken(t.Context(), &Call{}, early); err != nil {
 		t.Errorf("creating a token for a configured audience: %v", err)
 	}
 	s.clock.Add(int64(time.Hour))
-	_, _, _, err := s.CreateToken(t.Context(), &Call{}, late)
+	_, _, err := s.CreateToken(t.Context(), &Call{}, late)
 	s.refuses("INVALID_ASSERTION", err)
 }
 
@@ -73,24 +74,25 @@ func TestCreateTokenFor_NeedsTokenCreator(t *testing.T) {
 	creator, user := s.newAccount("creator", s.folder()), s.newAccount("user", s.folder())
 	s.give("iam.serviceAccounts.tokenCreator", creator, on)
 	s.give("iam.serviceAccounts.user", user, on)
-	_, _, _, err := s.CreateTokenFor(t.Context(), s.as(user), a.ID)
+	_, _, err := s.CreateTokenFor(t.Context(), s.as(user), a.ID)
 	if e := s.refusal("PERMISSION_DENIED", err); e.Metadata["permission"] != "iam.serviceAccounts.createToken" {
 		t.Error(e)
 	}
-	token, _, consistency, err := s.CreateTokenFor(t.Context(), s.as(creator), a.ID)
+	call := s.as(creator)
+	token, _, err := s.CreateTokenFor(t.Context(), call, a.ID)
 	if err != nil {
 		t.Fatal(err)
 	}
-	who, err := s.Authenticate(t.Context(), token, authz.Consistency{Mode: authz.AtLeast, Token: consistency})
+	who, err := s.Authenticate(t.Context(), token, authz.Consistency{Mode: authz.AtLeast, Token: call.Seen})
 	if err != nil || who.Subject != a || who.Impersonator != creator {
 		t.Error(who, err)
 	}
 	if _, err := s.Folder(t.Context(), &Call{Token: token}, s.FolderID); err != nil {
 		t.Error(err)
 	}
-	_, _, _, err = s.CreateTokenFor(t.Context(), s.owner, "none")
+	_, _, err = s.CreateTokenFor(t.Context(), s.owner, "none")
 	s.refuses("RESOURCE_NOT_FOUND", err)
-	_, _, _, err = s.CreateTokenFor(t.Context(), &Call{}, a.ID)
+	_, _, err = s.CreateTokenFor(t.Context(), &Call{}, a.ID)
 	s.refuses("NO_TOKEN", err)
 }
 
@@ -99,14 +101,14 @@ func TestCreateTokenFor_DoesNotOutliveTheImpersonator(t *testing.T) {
 	a := s.newAccount("a", s.folder())
 	until := s.clock.Load()/1e9 + 12*3600
 	s.clock.Add(int64(7 * time.Hour))
-	token, expiresAt, _, err := s.CreateTokenFor(t.Context(), s.owner, a.ID)
+	token, expiresAt, err := s.CreateTokenFor(t.Context(), s.owner, a.ID)
 	if err != nil || expiresAt != until {
 		t.Fatal(expiresAt, until, err)
 	}
 	// An impersonated caller cannot impersonate others, even with permission.
 	b := s.newAccount("b", s.folder())
 	s.give("iam.serviceAccounts.tokenCreator", a, Resource{ServiceAccountKind, b.ID})
-	_, _, _, err = s.CreateTokenFor(t.Context(), &Call{Token: token}, b.ID)
+	_, _, err = s.CreateTokenFor(t.Context(), &Call{Token: token}, b.ID)
 	s.refuses("IMPERSONATION_CHAIN", err)
 }
 
@@ -116,7 +118,7 @@ func TestCreateTokenFor_EndsWithTheImpersonator(t *testing.T) {
 	a := s.newAccount("a", s.folder(), "viewer")
 	for name, end := range map[string]func(who Subject, k *Key, used string){
 		"revoked": func(_ Subject, _ *Key, used string) {
-			if _, _, err := s.RevokeToken(t.Context(), &Call{}, used); err != nil {
+			if _, err := s.RevokeToken(t.Context(), &Call{}, used); err != nil {
 				t.Error(err)
 			}
 		},
@@ -131,7 +133,7 @@ func TestCreateTokenFor_EndsWithTheImpersonator(t *testing.T) {
 			t.Fatal(err)
 		}
 		call := s.withKey(k.ID, who.ID, otherKeys())
-		token, _, _, err := s.CreateTokenFor(t.Context(), call, a.ID)
+		token, _, err := s.CreateTokenFor(t.Context(), call, a.ID)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -148,8 +150,9 @@ func TestCreateTokenFor_EndsWithTheImpersonator(t *testing.T) {
 func TestRevokeToken_IsPermanent(t *testing.T) {
 	s := newTestIAM(t)
 	token := s.owner.Token
-	of, consistency, err := s.RevokeToken(t.Context(), &Call{}, token)
-	if err != nil || of != s.root() || consistency == "" {
+	call := &Call{}
+	of, err := s.RevokeToken(t.Context(), call, token)
+	if err != nil || of != s.root() || call.Seen != s.now().Token {
 		t.Fatal(of, err)
 	}
 	_, err = s.Folder(t.Context(), s.owner, s.FolderID)
@@ -157,13 +160,13 @@ func TestRevokeToken_IsPermanent(t *testing.T) {
 	_, err = s.CreateFolder(t.Context(), s.owner, s.CloudID, About{Name: "f"})
 	s.refuses("TOKEN_REVOKED", err)
 	for range 2 {
-		if _, _, err := s.RevokeToken(t.Context(), &Call{}, token); err != nil {
+		if _, err := s.RevokeToken(t.Context(), &Call{}, token); err != nil {
 			t.Error(err)
 		}
 	}
 	s.renew()
 	for _, bad := range []string{"", "t1.x.y", s.owner.Token[:20], s.owner.Token + "A"} {
-		_, _, err := s.RevokeToken(t.Context(), s.owner, bad)
+		_, err := s.RevokeToken(t.Context(), s.owner, bad)
 		s.refuses("INVALID_FIELD", err)
 	}
 	if _, err := s.Folder(t.Context(), s.owner, s.FolderID); err != nil {
@@ -183,7 +186,7 @@ func TestRevokeToken_IsLimited(t *testing.T) {
 	ofFlooder, ofOther, ofDeleted := tokens(flooder), tokens(other), tokens(deleted)
 	s.done(s.DeleteAccount(t.Context(), s.owner, deleted.ID))
 	revoke := func(token string) error {
-		_, _, err := s.RevokeToken(t.Context(), &Call{}, token)
+		_, err := s.RevokeToken(t.Context(), &Call{}, token)
 		return err
 	}
 	for i, token := range []string{ofFlooder[0], ofFlooder[1], ofFlooder[1], ofDeleted[0], ofDeleted[1]} {
@@ -214,7 +217,7 @@ func TestRevokeToken_IsForgottenAfterTheTokensLife(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := s.RevokeToken(t.Context(), s.owner, s.owner.Token); err != nil {
+	if _, err := s.RevokeToken(t.Context(), s.owner, s.owner.Token); err != nil {
 		t.Fatal(err)
 	}
 	s.pass(12 * time.Hour)

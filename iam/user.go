@@ -387,7 +387,7 @@ func (s *Service) RemoveUser(ctx context.Context, call *Call, organizationID, id
 		c.dropUser(&u)
 		return c.removeReferences(Resource{}, u.Subject())
 	})
-	return s.finishDeletion(ctx, op, err, job)
+	return s.finishDeletion(ctx, call, op, err, job)
 }
 
 // departuresKey returns the key of a record that changes whenever a user leaves the organization

@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/pemba-authz/pemba/authz"
 )
 
 // User and UserByLogin require only authentication.
@@ -135,5 +137,21 @@ func TestUser_EmailOfAFederatedUserStaysInItsOrganization(t *testing.T) {
 		if got, err := caller.emailOf(v, fred); got != want || err != nil {
 			t.Errorf("got %q and %v, want %q", got, err, want)
 		}
+	}
+}
+
+// A check with the consistency token of the response must not see the bindings that the job has removed.
+func TestRemoveUser_ReportsTheTokenOfTheFinishedJob(t *testing.T) {
+	s := newTestIAM(t)
+	ann := s.newUser("ann")
+	s.give("viewer", ann, s.folder())
+	other := s.done(s.CreateOrganization(t.Context(), s.owner, InitializeRequest{OrganizationName: "other", PublicPEM: otherKeys().public})).Initialized
+	s.done(s.AddUser(t.Context(), s.withKey(other.KeyID, other.AccountID, otherKeys()), other.OrganizationID, User{Type: UserAccount, Login: "ann"}))
+
+	s.done(s.RemoveUser(t.Context(), s.owner, s.OrganizationID, ann.ID))
+	at := authz.Consistency{Mode: authz.Exactly, Token: s.owner.Seen}
+	got, err := s.Authorize(t.Context(), &AuthorizeRequest{Subject: ann, Permission: "viewer", Path: []Resource{s.folder()}, Consistency: at})
+	if err != nil || got.Allowed {
+		t.Errorf("got allowed = %v and the error %v, want a denial", got.Allowed, err)
 	}
 }

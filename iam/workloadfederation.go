@@ -274,7 +274,7 @@ func (s *Service) DeleteWorkloadFederation(ctx context.Context, call *Call, id s
 		c.op.Parent = parent
 		return c.removeReferences(f.resource(), Subject{})
 	})
-	return s.finishDeletion(ctx, op, err, deletion{Resource: Resource{WorkloadFederationKind, id}})
+	return s.finishDeletion(ctx, call, op, err, deletion{Resource: Resource{WorkloadFederationKind, id}})
 }
 
 // removeCredentialsOf deletes the credentials of a federation. It reports whether all of them fit

@@ -154,7 +154,7 @@ func TestFederatedCredentials_NeedBothPermissions(t *testing.T) {
 
 	w.give("iam.serviceAccounts.federatedCredentialEditor", who, w.folder())
 	w.refuses("PERMISSION_DENIED", link(call, w.root())) // the account is an owner
-	token, _, _, err := w.CreateTokenFor(t.Context(), w.owner, who.ID)
+	token, _, err := w.CreateTokenFor(t.Context(), w.owner, who.ID)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -29,8 +29,7 @@ func (s *Service) workloadToken(ctx context.Context, call *Call, accountID, idTo
 	}
 	linked = *found
 	claims := credential.Claims{SubjectType: string(ServiceAccount), SubjectID: accountID, KeyID: linked.ID}
-	token, expiresAt, _, err = s.mint(v, claims, 0)
-	return token, expiresAt, err
+	return s.mint(v, claims, 0)
 }
 
 // workloadCredential returns the federated credential that links an ID token's subject to a service

@@ -167,7 +167,7 @@ func TestWorkloadToken_EndsWithWhatItIsMadeFrom(t *testing.T) {
 			w.give("iam.serviceAccounts.tokenCreator", w.account, w.folder())
 			token := w.exchange()
 			other := w.newAccount("other", w.folder())
-			made, _, _, err := w.CreateTokenFor(t.Context(), &Call{Token: token}, other.ID)
+			made, _, err := w.CreateTokenFor(t.Context(), &Call{Token: token}, other.ID)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -41,18 +41,15 @@ func (s accessKeyService) create(
 	if err != nil {
 		return nil, err
 	}
-	call.Seen = k.Token
 	return &awscompatibility.CreateAccessKeyResponse{AccessKey: protoAccessKey(k), Secret: secret}, nil
 }
 
 func (s accessKeyService) update(ctx context.Context, call *core.Call, r *awscompatibility.UpdateAccessKeyRequest) (*operation.Operation, error) {
-	op, err := s.iam.UpdateAccessKey(ctx, call, r.GetAccessKeyId(), r.GetDescription(), updatedFields(r))
-	return operationOf(call, op, err)
+	return operationOf(s.iam.UpdateAccessKey(ctx, call, r.GetAccessKeyId(), r.GetDescription(), updatedFields(r)))
 }
 
 func (s accessKeyService) delete(ctx context.Context, call *core.Call, r *awscompatibility.DeleteAccessKeyRequest) (*operation.Operation, error) {
-	op, err := s.iam.DeleteAccessKey(ctx, call, r.GetAccessKeyId())
-	return operationOf(call, op, err)
+	return operationOf(s.iam.DeleteAccessKey(ctx, call, r.GetAccessKeyId()))
 }
 
 func (s accessKeyService) listOperations(

@@ -39,21 +39,18 @@ func (s accountService) list(ctx context.Context, call *core.Call, r *iamv1.List
 
 func (s accountService) create(ctx context.Context, call *core.Call, r *iamv1.CreateServiceAccountRequest) (*operation.Operation, error) {
 	about := core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()}
-	op, err := s.iam.CreateAccount(ctx, call, r.GetFolderId(), about, timeOf(r.GetExpiresAt()))
-	return operationOf(call, op, err)
+	return operationOf(s.iam.CreateAccount(ctx, call, r.GetFolderId(), about, timeOf(r.GetExpiresAt())))
 }
 
 func (s accountService) update(ctx context.Context, call *core.Call, r *iamv1.UpdateServiceAccountRequest) (*operation.Operation, error) {
-	op, err := s.iam.UpdateAccount(ctx, call, core.AccountUpdate{
+	return operationOf(s.iam.UpdateAccount(ctx, call, core.AccountUpdate{
 		ID: r.GetServiceAccountId(), About: core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()},
 		ExpiresAt: timeOf(r.GetExpiresAt()), Fields: updatedFields(r),
-	})
-	return operationOf(call, op, err)
+	}))
 }
 
 func (s accountService) delete(ctx context.Context, call *core.Call, r *iamv1.DeleteServiceAccountRequest) (*operation.Operation, error) {
-	op, err := s.iam.DeleteAccount(ctx, call, r.GetServiceAccountId())
-	return operationOf(call, op, err)
+	return operationOf(s.iam.DeleteAccount(ctx, call, r.GetServiceAccountId()))
 }
 
 func (s accountService) listOperations(
@@ -69,13 +66,11 @@ func (s accountService) suspend(ctx context.Context, call *core.Call, r *iamv1.S
 	if r.GetExpiresAt() != nil {
 		return nil, unimplemented("suspending a service account does not change its expiry; use Update with expires_at")
 	}
-	op, err := s.iam.SuspendAccount(ctx, call, r.GetServiceAccountId())
-	return operationOf(call, op, err)
+	return operationOf(s.iam.SuspendAccount(ctx, call, r.GetServiceAccountId()))
 }
 
 func (s accountService) reactivate(ctx context.Context, call *core.Call, r *iamv1.ReactivateServiceAccountRequest) (*operation.Operation, error) {
-	op, err := s.iam.ReactivateAccount(ctx, call, r.GetServiceAccountId())
-	return operationOf(call, op, err)
+	return operationOf(s.iam.ReactivateAccount(ctx, call, r.GetServiceAccountId()))
 }
 
 func protoAccount(a *core.Account) *iamv1.ServiceAccount {

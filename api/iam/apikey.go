@@ -46,20 +46,17 @@ func (s apiKeyService) create(ctx context.Context, call *core.Call, r *iamv1.Cre
 	if err != nil {
 		return nil, err
 	}
-	call.Seen = k.Token
 	return &iamv1.CreateApiKeyResponse{ApiKey: protoAPIKey(k), Secret: secret}, nil
 }
 
 func (s apiKeyService) update(ctx context.Context, call *core.Call, r *iamv1.UpdateApiKeyRequest) (*operation.Operation, error) {
-	op, err := s.iam.UpdateAPIKey(ctx, call, core.APIKeyUpdate{
+	return operationOf(s.iam.UpdateAPIKey(ctx, call, core.APIKeyUpdate{
 		ID: r.GetApiKeyId(), Description: r.GetDescription(), Scopes: r.GetScopes(), ExpiresAt: timeOf(r.GetExpiresAt()), Fields: updatedFields(r),
-	})
-	return operationOf(call, op, err)
+	}))
 }
 
 func (s apiKeyService) delete(ctx context.Context, call *core.Call, r *iamv1.DeleteApiKeyRequest) (*operation.Operation, error) {
-	op, err := s.iam.DeleteAPIKey(ctx, call, r.GetApiKeyId())
-	return operationOf(call, op, err)
+	return operationOf(s.iam.DeleteAPIKey(ctx, call, r.GetApiKeyId()))
 }
 
 func (s apiKeyService) listOperations(ctx context.Context, call *core.Call, r *iamv1.ListApiKeyOperationsRequest) (*iamv1.ListApiKeyOperationsResponse, error) {

@@ -19,12 +19,10 @@ func (ic *interceptor) bindings(kind string) []method {
 			return &access.ListAccessBindingsResponse{AccessBindings: mapSlice(found, protoBinding), NextPageToken: next}, err
 		}),
 		rpc(setBindings, func(ctx context.Context, call *core.Call, r *access.SetAccessBindingsRequest) (*operation.Operation, error) {
-			op, err := ic.iam.SetBindings(ctx, call, resource(r.GetResourceId()), mapSlice(r.GetAccessBindings(), bindingOf))
-			return operationOf(call, op, err)
+			return operationOf(ic.iam.SetBindings(ctx, call, resource(r.GetResourceId()), mapSlice(r.GetAccessBindings(), bindingOf)))
 		}),
 		rpc(updateBindings, func(ctx context.Context, call *core.Call, r *access.UpdateAccessBindingsRequest) (*operation.Operation, error) {
-			op, err := ic.iam.UpdateBindings(ctx, call, resource(r.GetResourceId()), mapSlice(r.GetAccessBindingDeltas(), deltaOf))
-			return operationOf(call, op, err)
+			return operationOf(ic.iam.UpdateBindings(ctx, call, resource(r.GetResourceId()), mapSlice(r.GetAccessBindingDeltas(), deltaOf)))
 		}),
 	}
 }

@@ -45,20 +45,17 @@ func (s cloudService) list(ctx context.Context, call *core.Call, r *resv1.ListCl
 }
 
 func (s cloudService) create(ctx context.Context, call *core.Call, r *resv1.CreateCloudRequest) (*operation.Operation, error) {
-	op, err := s.iam.CreateCloud(ctx, call, r.GetOrganizationId(), core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()})
-	return operationOf(call, op, err)
+	return operationOf(s.iam.CreateCloud(ctx, call, r.GetOrganizationId(), core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()}))
 }
 
 func (s cloudService) update(ctx context.Context, call *core.Call, r *resv1.UpdateCloudRequest) (*operation.Operation, error) {
-	op, err := s.iam.UpdateCloud(ctx, call, core.CloudUpdate{
+	return operationOf(s.iam.UpdateCloud(ctx, call, core.CloudUpdate{
 		ID: r.GetCloudId(), About: core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()}, Fields: updatedFields(r),
-	})
-	return operationOf(call, op, err)
+	}))
 }
 
 func (s cloudService) delete(ctx context.Context, call *core.Call, r *resv1.DeleteCloudRequest) (*operation.Operation, error) {
-	op, err := s.iam.DeleteCloud(ctx, call, r.GetCloudId(), deletionOf(r.GetDeleteAfter()))
-	return operationOf(call, op, err)
+	return operationOf(s.iam.DeleteCloud(ctx, call, r.GetCloudId(), deletionOf(r.GetDeleteAfter())))
 }
 
 func (s cloudService) listOperations(ctx context.Context, call *core.Call, r *resv1.ListCloudOperationsRequest) (*resv1.ListCloudOperationsResponse, error) {

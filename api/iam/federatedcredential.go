@@ -35,13 +35,11 @@ func (s federatedCredentialService) list(
 }
 
 func (s federatedCredentialService) create(ctx context.Context, call *core.Call, r *workloadv1.CreateFederatedCredentialRequest) (*operation.Operation, error) {
-	op, err := s.iam.CreateFederatedCredential(ctx, call, r.GetServiceAccountId(), r.GetFederationId(), r.GetExternalSubjectId())
-	return operationOf(call, op, err)
+	return operationOf(s.iam.CreateFederatedCredential(ctx, call, r.GetServiceAccountId(), r.GetFederationId(), r.GetExternalSubjectId()))
 }
 
 func (s federatedCredentialService) delete(ctx context.Context, call *core.Call, r *workloadv1.DeleteFederatedCredentialRequest) (*operation.Operation, error) {
-	op, err := s.iam.DeleteFederatedCredential(ctx, call, r.GetFederatedCredentialId())
-	return operationOf(call, op, err)
+	return operationOf(s.iam.DeleteFederatedCredential(ctx, call, r.GetFederatedCredentialId()))
 }
 
 func protoFederatedCredential(k *core.FederatedCredential) *workloadv1.FederatedCredential {

@@ -75,20 +75,17 @@ func coreFederation(r federationFields) core.Federation {
 func (s federationService) create(ctx context.Context, call *core.Call, r *samlv1.CreateFederationRequest) (*operation.Operation, error) {
 	f := coreFederation(r)
 	f.OrganizationID = r.GetOrganizationId()
-	op, err := s.iam.CreateFederation(ctx, call, f)
-	return operationOf(call, op, err)
+	return operationOf(s.iam.CreateFederation(ctx, call, f))
 }
 
 func (s federationService) update(ctx context.Context, call *core.Call, r *samlv1.UpdateFederationRequest) (*operation.Operation, error) {
 	u := core.FederationUpdate{Federation: coreFederation(r), Fields: updatedFields(r)}
 	u.ID = r.GetFederationId()
-	op, err := s.iam.UpdateFederation(ctx, call, u)
-	return operationOf(call, op, err)
+	return operationOf(s.iam.UpdateFederation(ctx, call, u))
 }
 
 func (s federationService) delete(ctx context.Context, call *core.Call, r *samlv1.DeleteFederationRequest) (*operation.Operation, error) {
-	op, err := s.iam.DeleteFederation(ctx, call, r.GetFederationId())
-	return operationOf(call, op, err)
+	return operationOf(s.iam.DeleteFederation(ctx, call, r.GetFederationId()))
 }
 
 func (s federationService) listOperations(
@@ -117,25 +114,21 @@ func (s federationService) listUsers(
 }
 
 func (s federationService) addUsers(ctx context.Context, call *core.Call, r *samlv1.AddFederatedUserAccountsRequest) (*operation.Operation, error) {
-	op, err := s.iam.AddFederationUsers(ctx, call, r.GetFederationId(), r.GetNameIds())
-	return operationOf(call, op, err)
+	return operationOf(s.iam.AddFederationUsers(ctx, call, r.GetFederationId(), r.GetNameIds()))
 }
 
 func (s federationService) deleteUsers(ctx context.Context, call *core.Call, r *samlv1.DeleteFederatedUserAccountsRequest) (*operation.Operation, error) {
-	op, err := s.iam.DeleteFederationUsers(ctx, call, r.GetFederationId(), r.GetSubjectIds())
-	return operationOf(call, op, err)
+	return operationOf(s.iam.DeleteFederationUsers(ctx, call, r.GetFederationId(), r.GetSubjectIds()))
 }
 
 func (s federationService) suspendUsers(ctx context.Context, call *core.Call, r *samlv1.SuspendFederatedUserAccountsRequest) (*operation.Operation, error) {
-	op, err := s.iam.SuspendFederationUsers(ctx, call, r.GetFederationId(), r.GetSubjectIds(), r.GetReason())
-	return operationOf(call, op, err)
+	return operationOf(s.iam.SuspendFederationUsers(ctx, call, r.GetFederationId(), r.GetSubjectIds(), r.GetReason()))
 }
 
 func (s federationService) reactivateUsers(
 	ctx context.Context, call *core.Call, r *samlv1.ReactivateFederatedUserAccountsRequest,
 ) (*operation.Operation, error) {
-	op, err := s.iam.ReactivateFederationUsers(ctx, call, r.GetFederationId(), r.GetSubjectIds())
-	return operationOf(call, op, err)
+	return operationOf(s.iam.ReactivateFederationUsers(ctx, call, r.GetFederationId(), r.GetSubjectIds()))
 }
 
 func protoFederation(f *core.Federation) *samlv1.Federation {

@@ -39,20 +39,17 @@ func (s folderService) list(ctx context.Context, call *core.Call, r *resv1.ListF
 }
 
 func (s folderService) create(ctx context.Context, call *core.Call, r *resv1.CreateFolderRequest) (*operation.Operation, error) {
-	op, err := s.iam.CreateFolder(ctx, call, r.GetCloudId(), core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()})
-	return operationOf(call, op, err)
+	return operationOf(s.iam.CreateFolder(ctx, call, r.GetCloudId(), core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()}))
 }
 
 func (s folderService) update(ctx context.Context, call *core.Call, r *resv1.UpdateFolderRequest) (*operation.Operation, error) {
-	op, err := s.iam.UpdateFolder(ctx, call, core.FolderUpdate{
+	return operationOf(s.iam.UpdateFolder(ctx, call, core.FolderUpdate{
 		ID: r.GetFolderId(), About: core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()}, Fields: updatedFields(r),
-	})
-	return operationOf(call, op, err)
+	}))
 }
 
 func (s folderService) delete(ctx context.Context, call *core.Call, r *resv1.DeleteFolderRequest) (*operation.Operation, error) {
-	op, err := s.iam.DeleteFolder(ctx, call, r.GetFolderId(), deletionOf(r.GetDeleteAfter()))
-	return operationOf(call, op, err)
+	return operationOf(s.iam.DeleteFolder(ctx, call, r.GetFolderId(), deletionOf(r.GetDeleteAfter())))
 }
 
 func (s folderService) listOperations(ctx context.Context, call *core.Call, r *resv1.ListFolderOperationsRequest) (*resv1.ListFolderOperationsResponse, error) {

@@ -44,20 +44,17 @@ func (s groupService) list(ctx context.Context, call *core.Call, r *orgv1.ListGr
 }
 
 func (s groupService) create(ctx context.Context, call *core.Call, r *orgv1.CreateGroupRequest) (*operation.Operation, error) {
-	op, err := s.iam.CreateGroup(ctx, call, r.GetOrganizationId(), core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()})
-	return operationOf(call, op, err)
+	return operationOf(s.iam.CreateGroup(ctx, call, r.GetOrganizationId(), core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()}))
 }
 
 func (s groupService) update(ctx context.Context, call *core.Call, r *orgv1.UpdateGroupRequest) (*operation.Operation, error) {
-	op, err := s.iam.UpdateGroup(ctx, call, core.GroupUpdate{
+	return operationOf(s.iam.UpdateGroup(ctx, call, core.GroupUpdate{
 		ID: r.GetGroupId(), About: core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()}, Fields: updatedFields(r),
-	})
-	return operationOf(call, op, err)
+	}))
 }
 
 func (s groupService) delete(ctx context.Context, call *core.Call, r *orgv1.DeleteGroupRequest) (*operation.Operation, error) {
-	op, err := s.iam.DeleteGroup(ctx, call, r.GetGroupId())
-	return operationOf(call, op, err)
+	return operationOf(s.iam.DeleteGroup(ctx, call, r.GetGroupId()))
 }
 
 func (s groupService) listOperations(ctx context.Context, call *core.Call, r *orgv1.ListGroupOperationsRequest) (*orgv1.ListGroupOperationsResponse, error) {
@@ -101,8 +98,7 @@ func (s groupService) updateMembers(ctx context.Context, call *core.Call, r *org
 		lookup.Consistency = authz.Consistency{Mode: authz.AtLeast, Token: lookup.Seen}
 		deltas = append(deltas, core.MemberDelta{Remove: d.GetAction() == orgv1.MemberDelta_REMOVE, Member: member})
 	}
-	op, err := s.iam.UpdateGroupMembers(ctx, call, r.GetGroupId(), deltas)
-	return operationOf(call, op, err)
+	return operationOf(s.iam.UpdateGroupMembers(ctx, call, r.GetGroupId(), deltas))
 }
 
 // memberOf returns the subject that has the given ID. If no user has the ID, it assumes a service

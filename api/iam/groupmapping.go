@@ -29,20 +29,17 @@ func (s groupMappingService) get(ctx context.Context, call *core.Call, r *orgv1.
 }
 
 func (s groupMappingService) create(ctx context.Context, call *core.Call, r *orgv1.CreateGroupMappingRequest) (*operation.Operation, error) {
-	op, err := s.iam.CreateGroupMapping(ctx, call, r.GetFederationId(), r.GetEnabled())
-	return operationOf(call, op, err)
+	return operationOf(s.iam.CreateGroupMapping(ctx, call, r.GetFederationId(), r.GetEnabled()))
 }
 
 // update enables or disables a group mapping. It ignores the update mask, because enabled is the only
 // field that can be updated.
 func (s groupMappingService) update(ctx context.Context, call *core.Call, r *orgv1.UpdateGroupMappingRequest) (*operation.Operation, error) {
-	op, err := s.iam.EnableGroupMapping(ctx, call, r.GetFederationId(), r.GetEnabled())
-	return operationOf(call, op, err)
+	return operationOf(s.iam.EnableGroupMapping(ctx, call, r.GetFederationId(), r.GetEnabled()))
 }
 
 func (s groupMappingService) delete(ctx context.Context, call *core.Call, r *orgv1.DeleteGroupMappingRequest) (*operation.Operation, error) {
-	op, err := s.iam.DeleteGroupMapping(ctx, call, r.GetFederationId())
-	return operationOf(call, op, err)
+	return operationOf(s.iam.DeleteGroupMapping(ctx, call, r.GetFederationId()))
 }
 
 // itemFilterPattern matches the filters that ListItems supports: external_group_id="NAME" and
@@ -79,8 +76,7 @@ func (s groupMappingService) updateItems(ctx context.Context, call *core.Call, r
 			Item:   core.GroupMappingItem{External: d.GetItem().GetExternalGroupId(), GroupID: d.GetItem().GetInternalGroupId()},
 		})
 	}
-	op, err := s.iam.UpdateGroupMappingItems(ctx, call, r.GetFederationId(), deltas)
-	return operationOf(call, op, err)
+	return operationOf(s.iam.UpdateGroupMappingItems(ctx, call, r.GetFederationId(), deltas))
 }
 
 func (admin adminServer) listMappedMembers(ctx context.Context, call *core.Call, r *pb.ListMappedMembersRequest) (*pb.ListMappedMembersResponse, error) {

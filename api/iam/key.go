@@ -40,18 +40,15 @@ func (s keyService) create(ctx context.Context, call *core.Call, r *iamv1.Create
 	if err != nil {
 		return nil, err
 	}
-	call.Seen = k.Token
 	return &iamv1.CreateKeyResponse{Key: protoKey(k), PrivateKey: private}, nil
 }
 
 func (s keyService) update(ctx context.Context, call *core.Call, r *iamv1.UpdateKeyRequest) (*operation.Operation, error) {
-	op, err := s.iam.UpdateKey(ctx, call, r.GetKeyId(), r.GetDescription(), updatedFields(r))
-	return operationOf(call, op, err)
+	return operationOf(s.iam.UpdateKey(ctx, call, r.GetKeyId(), r.GetDescription(), updatedFields(r)))
 }
 
 func (s keyService) delete(ctx context.Context, call *core.Call, r *iamv1.DeleteKeyRequest) (*operation.Operation, error) {
-	op, err := s.iam.DeleteKey(ctx, call, r.GetKeyId())
-	return operationOf(call, op, err)
+	return operationOf(s.iam.DeleteKey(ctx, call, r.GetKeyId()))
 }
 
 func (s keyService) listOperations(ctx context.Context, call *core.Call, r *iamv1.ListKeyOperationsRequest) (*iamv1.ListKeyOperationsResponse, error) {

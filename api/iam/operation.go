@@ -20,24 +20,18 @@ import (
 func (ic *interceptor) operations() Mounted {
 	return ic.service("yandex.cloud.operation.OperationService", "yandex/cloud/operation/operation_service.proto",
 		rpc("Get", func(ctx context.Context, call *core.Call, r *operation.GetOperationRequest) (*operation.Operation, error) {
-			op, err := ic.iam.Operation(ctx, call, r.GetOperationId())
-			return operationOf(call, op, err)
+			return operationOf(ic.iam.Operation(ctx, call, r.GetOperationId()))
 		}),
 		rpc("Cancel", func(ctx context.Context, call *core.Call, r *operation.CancelOperationRequest) (*operation.Operation, error) {
-			op, err := ic.iam.CancelOperation(ctx, call, r.GetOperationId())
-			return operationOf(call, op, err)
+			return operationOf(ic.iam.CancelOperation(ctx, call, r.GetOperationId()))
 		}),
 	)
 }
 
-// operationOf converts the results of a core.Service method that returns an operation. It also stores
-// the operation's consistency token in call, from where it goes into the response headers.
-func operationOf(call *core.Call, op *core.Operation, err error) (*operation.Operation, error) {
+// operationOf converts the results of a core.Service method that returns an operation.
+func operationOf(op *core.Operation, err error) (*operation.Operation, error) {
 	if err != nil {
 		return nil, err
-	}
-	if op.Token != "" {
-		call.Seen = op.Token
 	}
 	return protoOperation(op)
 }

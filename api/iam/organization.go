@@ -37,11 +37,10 @@ func (s organizationService) list(ctx context.Context, call *core.Call, r *orgv1
 }
 
 func (s organizationService) update(ctx context.Context, call *core.Call, r *orgv1.UpdateOrganizationRequest) (*operation.Operation, error) {
-	op, err := s.iam.UpdateOrganization(ctx, call, core.OrganizationUpdate{
+	return operationOf(s.iam.UpdateOrganization(ctx, call, core.OrganizationUpdate{
 		ID: r.GetOrganizationId(), About: core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()},
 		Title: r.GetTitle(), Fields: updatedFields(r),
-	})
-	return operationOf(call, op, err)
+	}))
 }
 
 func (s organizationService) listOperations(

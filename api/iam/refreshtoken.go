@@ -32,11 +32,10 @@ func (s refreshTokenService) revoke(ctx context.Context, call *core.Call, r *iam
 	if f.GetSubjectId()+f.GetClientId()+f.GetClientInstanceInfo()+r.GetRefreshTokenId()+r.GetRefreshToken() == "" {
 		return nil, invalid("filter", "the refresh token is missing", "set its ID, the token itself or a field of the filter")
 	}
-	op, err := s.iam.RevokeLogins(ctx, call, core.LoginFilter{
+	return operationOf(s.iam.RevokeLogins(ctx, call, core.LoginFilter{
 		ID: r.GetRefreshTokenId(), RefreshToken: r.GetRefreshToken(),
 		UserID: f.GetSubjectId(), ClientID: f.GetClientId(), UserAgent: f.GetClientInstanceInfo(),
-	})
-	return operationOf(call, op, err)
+	}))
 }
 
 func protoRefreshToken(l *core.Login) *iamv1.RefreshToken {

@@ -24,33 +24,28 @@ func (s tokenService) create(ctx context.Context, call *core.Call, r *iamv1.Crea
 		if err != nil {
 			return nil, err
 		}
-		return protoToken(call)(session.Token, session.ExpiresAt, call.Seen, nil)
+		return protoToken(session.Token, session.ExpiresAt, nil)
 	}
-	return protoToken(call)(s.iam.CreateToken(ctx, call, r.GetJwt()))
+	return protoToken(s.iam.CreateToken(ctx, call, r.GetJwt()))
 }
 
 func (s tokenService) createFor(ctx context.Context, call *core.Call, r *iamv1.CreateIamTokenForServiceAccountRequest) (*iamv1.CreateIamTokenResponse, error) {
-	return protoToken(call)(s.iam.CreateTokenFor(ctx, call, r.GetServiceAccountId()))
+	return protoToken(s.iam.CreateTokenFor(ctx, call, r.GetServiceAccountId()))
 }
 
 // revoke revokes an IAM token. Knowing the token is enough, so the caller needs no other credentials.
 func (s tokenService) revoke(ctx context.Context, call *core.Call, r *iamv1.RevokeIamTokenRequest) (*iamv1.RevokeIamTokenResponse, error) {
-	subject, seen, err := s.iam.RevokeToken(ctx, call, r.GetIamToken())
+	subject, err := s.iam.RevokeToken(ctx, call, r.GetIamToken())
 	if err != nil {
 		return nil, err
 	}
-	call.Seen = seen
 	return &iamv1.RevokeIamTokenResponse{SubjectId: subject.ID}, nil
 }
 
-// protoToken returns a function that converts the results of issuing an IAM token to a response. That
-// function takes the expiry in Unix seconds, and stores the consistency token seen in call.
-func protoToken(call *core.Call) func(token string, expiresAt int64, seen string, err error) (*iamv1.CreateIamTokenResponse, error) {
-	return func(token string, expiresAt int64, seen string, err error) (*iamv1.CreateIamTokenResponse, error) {
-		if err != nil {
-			return nil, err
-		}
-		call.Seen = seen
-		return &iamv1.CreateIamTokenResponse{IamToken: token, ExpiresAt: timestamppb.New(time.Unix(expiresAt, 0))}, nil
+// protoToken converts the results of issuing an IAM token, whose expiry is in Unix seconds.
+func protoToken(token string, expiresAt int64, err error) (*iamv1.CreateIamTokenResponse, error) {
+	if err != nil {
+		return nil, err
 	}
+	return &iamv1.CreateIamTokenResponse{IamToken: token, ExpiresAt: timestamppb.New(time.Unix(expiresAt, 0))}, nil
 }

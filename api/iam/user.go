@@ -49,8 +49,7 @@ func (s userService) deleteMembership(ctx context.Context, call *core.Call, r *o
 		}
 		id = caller.Subject.ID
 	}
-	op, err := s.iam.RemoveUser(ctx, call, r.GetOrganizationId(), id)
-	return operationOf(call, op, err)
+	return operationOf(s.iam.RemoveUser(ctx, call, r.GetOrganizationId(), id))
 }
 
 func protoUser(u *core.User, err error) (*iamv1.UserAccount, error) {

@@ -32,27 +32,24 @@ func (s workloadFederationService) list(ctx context.Context, call *core.Call, r 
 }
 
 func (s workloadFederationService) create(ctx context.Context, call *core.Call, r *oidcv1.CreateFederationRequest) (*operation.Operation, error) {
-	op, err := s.iam.CreateWorkloadFederation(ctx, call, core.WorkloadFederation{
+	return operationOf(s.iam.CreateWorkloadFederation(ctx, call, core.WorkloadFederation{
 		FolderID: r.GetFolderId(), About: core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()},
 		Issuer: r.GetIssuer(), KeySetURL: r.GetJwksUrl(), Audiences: r.GetAudiences(), Disabled: r.GetDisabled(),
-	})
-	return operationOf(call, op, err)
+	}))
 }
 
 func (s workloadFederationService) update(ctx context.Context, call *core.Call, r *oidcv1.UpdateFederationRequest) (*operation.Operation, error) {
-	op, err := s.iam.UpdateWorkloadFederation(ctx, call, core.WorkloadFederationUpdate{
+	return operationOf(s.iam.UpdateWorkloadFederation(ctx, call, core.WorkloadFederationUpdate{
 		WorkloadFederation: core.WorkloadFederation{
 			ID: r.GetFederationId(), About: core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()},
 			KeySetURL: r.GetJwksUrl(), Audiences: r.GetAudiences(), Disabled: r.GetDisabled(),
 		},
 		Fields: updatedFields(r),
-	})
-	return operationOf(call, op, err)
+	}))
 }
 
 func (s workloadFederationService) delete(ctx context.Context, call *core.Call, r *oidcv1.DeleteFederationRequest) (*operation.Operation, error) {
-	op, err := s.iam.DeleteWorkloadFederation(ctx, call, r.GetFederationId())
-	return operationOf(call, op, err)
+	return operationOf(s.iam.DeleteWorkloadFederation(ctx, call, r.GetFederationId()))
 }
 
 func protoWorkloadFederation(f *core.WorkloadFederation) *oidcv1.Federation {

@@ -16,7 +16,7 @@ var atLatest = authz.Consistency{Mode: authz.Latest}
 // newToken exchanges the authorized key of a service account for an IAM token.
 func (r restored) newToken(account string) (string, error) {
 	key := credential.KeyFile{ID: r.fact("key " + account), ServiceAccountID: r.fact("account " + account), PrivateKey: r.fact("private key")}
-	token, _, _, err := r.iam.CreateToken(r.t.Context(), &iam.Call{}, harness.Must(key.Assertion(r.now(), credential.VendorAudience)))
+	token, _, err := r.iam.CreateToken(r.t.Context(), &iam.Call{}, harness.Must(key.Assertion(r.now(), credential.VendorAudience)))
 	return token, err
 }
 
@@ -97,7 +97,7 @@ func (r restored) testEndedTokens() {
 	token := harness.Must(r.newToken("valid"))
 	_, _, err := r.iam.TokenRights(token)
 	r.wantReason("new token of an account with scopes", err, accepted)
-	_, _, err = r.iam.RevokeToken(ctx, &iam.Call{}, token)
+	_, err = r.iam.RevokeToken(ctx, &iam.Call{}, token)
 	r.wantReason("revocation of a new token", err, accepted)
 	_, err = r.iam.Authenticate(ctx, token, atLatest)
 	r.wantReason("new token after its revocation", err, apierr.TokenRevoked)

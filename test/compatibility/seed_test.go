@@ -143,7 +143,7 @@ func (s seeder) writeTokens() {
 	revoked := s.owner()
 	s.facts["token revoked"] = revoked.Token
 	for prefix, call := range map[string]*iam.Call{"valid ": s.call, "": revoked} {
-		token, _, _, err := s.iam.CreateTokenFor(s.ctx, call, s.fact("account valid"))
+		token, _, err := s.iam.CreateTokenFor(s.ctx, call, s.fact("account valid"))
 		harness.NoError(s.t, err)
 		s.facts["token "+prefix+"impersonated"] = token
 		key, name := harness.Must(s.iam.CreateEphemeralKey(s.ctx, call, iam.EphemeralKeyRequest{SessionName: "test"})), prefix+"ephemeral"
@@ -152,7 +152,7 @@ func (s seeder) writeTokens() {
 }
 
 func (s seeder) writeRevocations() {
-	_, _, err := s.iam.RevokeToken(s.ctx, &iam.Call{}, s.fact("token revoked"))
+	_, err := s.iam.RevokeToken(s.ctx, &iam.Call{}, s.fact("token revoked"))
 	harness.NoError(s.t, err)
 	harness.Must(s.iam.SuspendAccount(s.ctx, s.call, s.fact("account suspended")))
 	harness.Must(s.iam.UpdateAccount(s.ctx, s.call, iam.AccountUpdate{ID: s.fact("account expired"), ExpiresAt: s.soon(), Fields: []string{iam.FieldExpiresAt}}))

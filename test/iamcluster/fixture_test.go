@@ -254,11 +254,12 @@ func (w *fixture) assertion(keyID, accountID string) string {
 // token signs in to m with a key of a service account. It returns the IAM token and a consistency token.
 func (w *fixture) token(m *member, keyID, accountID string) (token, consistency string) {
 	w.t.Helper()
-	token, _, consistency, err := m.CreateToken(w.requestContext(), &iam.Call{}, w.assertion(keyID, accountID))
+	call := &iam.Call{}
+	token, _, err := m.CreateToken(w.requestContext(), call, w.assertion(keyID, accountID))
 	if err != nil {
 		w.t.Fatalf("%s: %v", m.id, err)
 	}
-	return token, consistency
+	return token, call.Seen
 }
 
 // owner signs in to m as the organization's first owner, and returns a Call with that identity.

@@ -41,11 +41,11 @@ func TestToken_IsValidOnAllNodes(t *testing.T) {
 // a consistency token of the change and the answer that fixture.ask should give afterwards.
 var revocations = map[string]func(w *fixture, m *member, r *serviceAccount) (seen string, reported string){
 	"token revoked": func(w *fixture, m *member, r *serviceAccount) (string, string) {
-		_, seen, err := m.RevokeToken(w.requestContext(), &iam.Call{}, r.token)
-		if err != nil {
+		call := &iam.Call{}
+		if _, err := m.RevokeToken(w.requestContext(), call, r.token); err != nil {
 			w.t.Fatal(err)
 		}
-		return seen, "TOKEN_REVOKED"
+		return call.Seen, "TOKEN_REVOKED"
 	},
 	"binding revoked": func(w *fixture, m *member, r *serviceAccount) (string, string) {
 		op := w.done(m.UpdateBindings(w.requestContext(), w.owner(m), w.folder(), []iam.BindingDelta{{Binding: r.binding, Remove: true}}))
@@ -314,7 +314,7 @@ func TestRestart_FromASnapshotKeepsEverything(t *testing.T) {
 	small := func(c *cluster.Config) { c.SnapshotEntries, c.TrailingBytes = 16, 1 }
 	withClusterOf(t, small, func(t *testing.T, w *fixture) {
 		r, kept := w.newAccount(w.nodes["n1"], "robot"), w.newAccount(w.nodes["n3"], "kept")
-		if _, _, err := w.nodes["n2"].RevokeToken(w.requestContext(), &iam.Call{}, r.token); err != nil {
+		if _, err := w.nodes["n2"].RevokeToken(w.requestContext(), &iam.Call{}, r.token); err != nil {
 			t.Fatal(err)
 		}
 		call := w.owner(w.nodes["n1"])
