@@ -64,9 +64,7 @@ func (s *Service) CreateAccessKey(ctx context.Context, call *Call, accountID, de
 		k.CreatedAt = c.view.Time
 		k.Description = description
 		c.put(accessKeyKey(id), k)
-		c.add(k.resource().parentTuple(a.resource()))
-		c.op.Resource = k.resource()
-		c.op.Parent = a.resource()
+		c.place(k.resource(), a.resource())
 		c.op.AccessKey = k.withoutSecret()
 		return nil
 	})

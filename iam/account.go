@@ -46,24 +46,23 @@ func (s *Service) CreateAccount(ctx context.Context, call *Call, folder string, 
 	}
 	return s.change(ctx, call, "CreateServiceAccount", "Create service account", func(c *change) error {
 		parent := Resource{FolderKind, folder}
-		f, err := c.activeFolder(folder)
+		path, err := c.requireActive(parent)
 		if err != nil {
 			return err
 		}
 		if err := c.require("iam.serviceAccounts.create", parent); err != nil {
 			return err
 		}
-		a := &Account{ID: credential.NewID(iamIDPrefix), FolderID: folder, CloudID: f.CloudID, CreatedAt: c.view.Time, About: about, ExpiresAt: expiresAt}
+		cloud := path[1]
+		a := &Account{ID: credential.NewID(iamIDPrefix), FolderID: folder, CloudID: cloud.ID, CreatedAt: c.view.Time, About: about, ExpiresAt: expiresAt}
 		if err := c.checkExpiry(expiresAt); err != nil {
 			return err
 		}
-		if err := c.claimName(Resource{CloudKind, f.CloudID}, ServiceAccountKind, a.Name, a.ID); err != nil {
+		if err := c.claimName(cloud, ServiceAccountKind, a.Name, a.ID); err != nil {
 			return err
 		}
 		c.putAccount(a)
-		c.add(a.resource().parentTuple(parent))
-		c.op.Resource = a.resource()
-		c.op.Parent = parent
+		c.place(a.resource(), parent)
 		c.op.Account = a
 		return nil
 	})
@@ -101,32 +100,15 @@ func (c *change) dropAccount(a *Account) {
 
 // account loads a service account and checks that the caller has the given permission on it.
 func (c *change) account(id, permission string) (*Account, error) {
-	if err := checkID("service_account_id", id); err != nil {
-		return nil, err
-	}
 	var a Account
-	r := Resource{ServiceAccountKind, id}
-	if found, err := c.load(accountKey(id), &a); err != nil || !found {
-		return nil, orNotFound(err, r)
-	}
-	return &a, c.require(permission, r)
+	return &a, c.get("service_account_id", Resource{ServiceAccountKind, id}, permission, &a)
 }
 
 // Account returns a service account.
 func (s *Service) Account(ctx context.Context, call *Call, id string) (*Account, error) {
-	if err := checkID("service_account_id", id); err != nil {
-		return nil, err
-	}
-	v, caller, err := s.read(ctx, call)
-	if err != nil {
-		return nil, err
-	}
-	if err := s.authorizeAction(ctx, v, caller, Resource{ServiceAccountKind, id}, "get"); err != nil {
-		return nil, err
-	}
 	var a Account
-	if found, err := load(v, accountKey(id), &a); err != nil || !found {
-		return nil, orNotFound(err, Resource{ServiceAccountKind, id})
+	if err := s.get(ctx, call, "service_account_id", Resource{ServiceAccountKind, id}, accountKey(id), &a); err != nil {
+		return nil, err
 	}
 	return &a, nil
 }

@@ -79,9 +79,7 @@ func (s *Service) CreateAPIKey(ctx context.Context, call *Call, k APIKey) (creat
 		k.Masked = credential.MaskSecret(secret)
 		k.Hash = hash[:]
 		c.put(apiKeyKey(id), &k)
-		c.add(k.resource().parentTuple(a.resource()))
-		c.op.Resource = k.resource()
-		c.op.Parent = a.resource()
+		c.place(k.resource(), a.resource())
 		c.op.APIKey = &k
 		return nil
 	})

@@ -91,41 +91,18 @@ func orElse(err error, e *Error) error {
 
 // cancelDeletion reactivates a folder, cloud or organization that is pending deletion.
 func (c *change) cancelDeletion(r Resource) error {
-	status := Active
-	switch r.Kind {
-	case FolderKind:
-		f, err := c.folder(r.ID, "resource-manager.folders.delete")
-		if err != nil {
-			return err
-		}
-		status = f.Status
-		f.Status = Active
-		f.DeleteAfter = 0
-		c.put(folderKey(r.ID), f)
-	case CloudKind:
-		cloud, err := c.cloud(r.ID, "resource-manager.clouds.delete")
-		if err != nil {
-			return err
-		}
-		status = cloud.Status
-		cloud.Status = Active
-		cloud.DeleteAfter = 0
-		c.put(cloudKey(r.ID), cloud)
-	case OrganizationKind:
-		if err := c.authorizeDelete(r); err != nil {
-			return err
-		}
-		var o Organization
-		if found, err := c.load(organizationKey(r.ID), &o); err != nil || !found {
-			return orNotFound(err, r)
-		}
-		status = o.Status
-		o.Status = Active
-		o.DeleteAfter = 0
-		c.put(organizationKey(r.ID), &o)
+	started := newError(apierr.OperationRuns, "the deletion has started", "wait until it has finished")
+	record, err := c.container(r)
+	if err != nil || record == nil {
+		return orElse(err, started)
 	}
-	if status != PendingDeletion {
-		return newError(apierr.OperationRuns, "the deletion has started", "wait until it has finished")
+	if err := c.authorizeDelete(r); err != nil {
+		return err
 	}
+	if record.lifecycle().Status != PendingDeletion {
+		return started
+	}
+	*record.lifecycle() = Lifecycle{Status: Active}
+	c.put(namedRecord(r), record)
 	return nil
 }

@@ -2,7 +2,6 @@ package iam
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/iam/credential"
@@ -15,19 +14,10 @@ type Cloud struct {
 	OrganizationID string `json:"organizationId"`
 	CreatedAt      int64  `json:"createdAt"` // Unix nanoseconds
 	About
-	Status      Status `json:"status,omitempty"`
-	DeleteAfter int64  `json:"deleteAfter,omitempty"` // Unix nanoseconds
+	Lifecycle
 }
 
 func (c *Cloud) resource() Resource { return Resource{CloudKind, c.ID} }
-
-// CloudUpdate changes the named fields of a cloud.
-type CloudUpdate struct {
-	ID string
-	About
-	// Fields selects what to change: FieldName, FieldDescription or FieldLabels.
-	Fields []string
-}
 
 // CreateCloud creates a cloud in an organization and makes the caller its owner. The caller
 // needs permission to create clouds, except that any user of the organization may create a
@@ -41,23 +31,16 @@ func (s *Service) CreateCloud(ctx context.Context, call *Call, organizationID st
 	}
 	return s.change(ctx, call, "CreateCloud", "Create cloud", func(c *change) error {
 		parent := Resource{OrganizationKind, organizationID}
-		if _, err := c.activeOrganization(organizationID); err != nil {
+		if _, err := c.requireActive(parent); err != nil {
 			return err
 		}
 		if err := c.authorizeCreateCloud(parent); err != nil {
 			return err
 		}
 		cloud := &Cloud{ID: credential.NewID(containerIDPrefix), OrganizationID: organizationID, CreatedAt: c.view.Time, About: about}
-		if err := c.claimName(parent, CloudKind, cloud.Name, cloud.ID); err != nil {
-			return err
-		}
-		c.put(cloudKey(cloud.ID), cloud)
-		c.add(cloud.resource().parentTuple(parent))
 		c.add(roleTuple(CloudOwner, cloud.resource(), c.caller.Subject))
-		c.op.Resource = cloud.resource()
-		c.op.Parent = parent
 		c.op.Cloud = cloud
-		return nil
+		return c.create(cloud.resource(), parent, cloud.Name, cloud)
 	})
 }
 
@@ -91,25 +74,8 @@ func cloudsKey(organizationID string) string { return "clouds/" + organizationID
 
 // cloud loads a cloud and checks that the caller has the given permission on it.
 func (c *change) cloud(id, permission string) (*Cloud, error) {
-	if err := checkID("cloud_id", id); err != nil {
-		return nil, err
-	}
 	var cloud Cloud
-	found, err := c.load(cloudKey(id), &cloud)
-	if err != nil || !found {
-		return nil, orNotFound(err, Resource{CloudKind, id})
-	}
-	return &cloud, c.require(permission, cloud.resource())
-}
-
-// cloudRecord reads the record of a cloud that must exist.
-func (c *change) cloudRecord(id string) (*Cloud, error) {
-	var cloud Cloud
-	found, err := load(c.view, cloudKey(id), &cloud)
-	if err == nil && !found {
-		err = internalError("read a cloud", fmt.Errorf("no cloud %q", id))
-	}
-	return &cloud, err
+	return &cloud, c.get("cloud_id", Resource{CloudKind, id}, permission, &cloud)
 }
 
 // Cloud returns a cloud.
@@ -149,7 +115,7 @@ func (s *Service) Clouds(ctx context.Context, call *Call, organizationID, name s
 }
 
 // UpdateCloud changes a cloud's metadata.
-func (s *Service) UpdateCloud(ctx context.Context, call *Call, u CloudUpdate) (*Operation, error) {
+func (s *Service) UpdateCloud(ctx context.Context, call *Call, u AboutUpdate) (*Operation, error) {
 	if err := u.About.checkUpdate(); err != nil {
 		return nil, err
 	}
@@ -163,13 +129,8 @@ func (s *Service) UpdateCloud(ctx context.Context, call *Call, u CloudUpdate) (*
 		}
 		name := cloud.Name
 		cloud.update(u.About, u.Fields)
-		if err := c.rename(Resource{OrganizationKind, cloud.OrganizationID}, CloudKind, name, cloud.Name, cloud.ID); err != nil {
-			return err
-		}
-		c.put(cloudKey(cloud.ID), cloud)
-		c.op.Resource = cloud.resource()
 		c.op.Cloud = cloud
-		return nil
+		return c.update(cloud.resource(), Resource{OrganizationKind, cloud.OrganizationID}, name, cloud.Name, cloud)
 	})
 }
 
@@ -184,12 +145,7 @@ func (s *Service) DeleteCloud(ctx context.Context, call *Call, id string, delete
 		if err := c.keepOwnersOutside(Resource{OrganizationKind, cloud.OrganizationID}, cloud.resource()); err != nil {
 			return err
 		}
-		cloud.Status, cloud.DeleteAfter, err = c.deleteLater(cloud.resource(), cloud.Status, deleteAfter)
-		if err != nil {
-			return err
-		}
-		c.put(cloudKey(cloud.ID), cloud)
-		return nil
+		return c.deleteLater(cloud.resource(), cloud, deleteAfter)
 	})
 	return s.finishDeletion(ctx, call, op, err, deletion{Resource: Resource{CloudKind, id}})
 }

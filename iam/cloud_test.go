@@ -83,7 +83,7 @@ func TestUpdateCloud_NeedsEditor(t *testing.T) {
 	viewer, editor := s.newAccount("viewer", s.folder()), s.newAccount("editor", s.folder())
 	s.give("resource-manager.viewer", viewer, s.cloud())
 	s.give("resource-manager.editor", editor, s.cloud())
-	u := CloudUpdate{ID: s.CloudID, About: About{Description: "new"}, Fields: []string{FieldDescription}}
+	u := AboutUpdate{ID: s.CloudID, About: About{Description: "new"}, Fields: []string{FieldDescription}}
 	_, err := s.UpdateCloud(t.Context(), s.as(viewer), u)
 	s.refuses("PERMISSION_DENIED", err)
 	if op := s.done(s.UpdateCloud(t.Context(), s.as(editor), u)); op.Cloud.Description != "new" || op.Cloud.Name != "default" {

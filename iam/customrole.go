@@ -52,21 +52,17 @@ func (s *Service) CreateRole(ctx context.Context, call *Call, organizationID, na
 	if err := checkID("organization_id", organizationID); err != nil {
 		return nil, err
 	}
-	r := Role{OrganizationID: organizationID, Name: name, Description: description}
-	if err := r.check(); err != nil {
+	about := About{Name: name, Description: description}
+	if err := about.check(); err != nil {
 		return nil, err
 	}
 	return s.change(ctx, call, "CreateRole", "Create role", func(c *change) error {
 		organization := Resource{OrganizationKind, organizationID}
-		if _, err := c.activeOrganization(organizationID); err != nil {
+		if err := c.authorizeCreate("iam.roles.create", organization); err != nil {
 			return err
 		}
-		if err := c.require("iam.roles.create", organization); err != nil {
-			return err
-		}
-		created := r
-		created.ID = credential.NewID(catalogue.CustomRolePrefix)
-		created.CreatedAt = c.view.Time
+		id := credential.NewID(catalogue.CustomRolePrefix)
+		created := Role{ID: id, OrganizationID: organizationID, Name: name, Description: description, CreatedAt: c.view.Time}
 		if err := c.setPermissions(&created, permissions); err != nil {
 			return err
 		}
@@ -83,7 +79,7 @@ func (s *Service) CreateRole(ctx context.Context, call *Call, organizationID, na
 // UpdateRole changes a custom role for everybody who holds it. Callers may add only
 // permissions that they have on the organization.
 func (s *Service) UpdateRole(ctx context.Context, call *Call, u RoleUpdate) (*Operation, error) {
-	update := Role{Name: u.Name, Description: u.Description}
+	update := About{Name: u.Name, Description: u.Description}
 	if err := update.checkUpdate(); err != nil {
 		return nil, err
 	}
@@ -145,22 +141,6 @@ func (c *change) dropRole(r *Role) {
 	for _, p := range r.Permissions {
 		c.remove(grantsTuple(r.ID, p))
 	}
-}
-
-// check validates the name and the description of a new role.
-func (r *Role) check() error {
-	if err := checkName(r.Name); err != nil {
-		return err
-	}
-	return checkDescription(r.Description)
-}
-
-// checkUpdate validates the new values of a role. An empty name means that the name stays.
-func (r *Role) checkUpdate() error {
-	if r.Name == "" {
-		return checkDescription(r.Description)
-	}
-	return r.check()
 }
 
 // customRole loads a custom role and returns it with its organization. It checks that the

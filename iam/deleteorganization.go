@@ -28,13 +28,11 @@ func (s *Service) DeleteOrganization(ctx context.Context, call *Call, id string,
 		if found, err := c.load(organizationKey(id), &o); err != nil || !found {
 			return orNotFound(err, Resource{OrganizationKind, id})
 		}
-		var err error
-		if o.Status, o.DeleteAfter, err = c.deleteLater(o.resource(), o.Status, deleteAfter); err != nil {
+		if err := c.deleteLater(o.resource(), &o, deleteAfter); err != nil {
 			return err
 		}
 		// List the operation under the first organization, where operators can find it.
 		c.op.Above = []Resource{first}
-		c.put(organizationKey(id), &o)
 		return nil
 	})
 	return s.finishDeletion(ctx, call, op, err, deletion{Resource: Resource{OrganizationKind, id}})

@@ -55,47 +55,43 @@ func (c *change) saveJob(d *deletion) {
 	c.add(d.listEntry())
 }
 
-// deleteLater schedules the deletion of a folder, cloud or organization that currently has the
-// given status. deleteAfter is in Unix nanoseconds, and 0 selects the default delay. It returns the
-// new status of the resource and the time of the deletion.
-func (c *change) deleteLater(r Resource, status Status, deleteAfter int64) (Status, int64, error) {
+// deleteLater schedules the deletion of the container r, and stores its record with the new status.
+// deleteAfter is in Unix nanoseconds, and 0 selects the default delay.
+func (c *change) deleteLater(r Resource, record container, deleteAfter int64) error {
 	c.write.Revokes = true
 	switch now := c.view.Time; {
 	case deleteAfter == 0:
 		deleteAfter = now + int64(defaultDeleteDelay)
 	case deleteAfter > now+int64(maxDeleteDelay):
-		return status, 0, invalid("delete_after", "", "the time is more than a year ahead", "use an earlier time")
+		return invalid("delete_after", "", "the time is more than a year ahead", "use an earlier time")
 	}
-	if status == Deleting {
-		return status, 0, beingDeleted(r)
+	state := record.lifecycle()
+	if state.Status == Deleting {
+		return beingDeleted(r)
 	}
 	d := deletion{Resource: r}
 	if _, err := c.load(d.key(), &d); err != nil {
-		return status, 0, err
+		return err
 	}
 	if len(d.Operations) == maxJobOperations {
-		return status, 0, newError(apierr.TooManyOperations, "too many operations are waiting for this deletion", "wait until they have finished")
+		return newError(apierr.TooManyOperations, "too many operations are waiting for this deletion", "wait until they have finished")
 	}
 	d.Operations = append(d.Operations, c.op.ID)
 	d.DeleteAfter = deleteAfter
 	// A caller who passes the current time means "now", which need not wait for the watermark. An
 	// earlier time may still be in the future by the caller's clock, if the cluster's clocks are ahead.
 	isNow := d.isDue(c.view.Time) && c.view.Time-deleteAfter <= int64(time.Minute)
-	isImmediate := isNow || d.isDue(c.view.Watermark())
-	if isImmediate {
+	*state = Lifecycle{PendingDeletion, deleteAfter}
+	if isNow || d.isDue(c.view.Watermark()) {
+		state.Status = Deleting
 		d.DeleteAfter = 0
 	}
+	c.put(namedRecord(r), record)
 	c.saveJob(&d)
 	c.op.Resource = r
 	c.op.Done = false
 	c.op.DeleteAfter = deleteAfter
-	if err := c.recordAncestors(r); err != nil {
-		return status, 0, err
-	}
-	if isImmediate {
-		return Deleting, deleteAfter, nil
-	}
-	return PendingDeletion, deleteAfter, nil
+	return c.recordAncestors(r)
 }
 
 // keepOwnersOutside checks that an ancestor, which is a cloud or an organization, keeps an owner when
@@ -227,36 +223,13 @@ func (s *Service) runJobStep(ctx context.Context, key string) (more bool, err er
 // markDeleting sets the status of a folder, cloud or organization to Deleting. After that has
 // committed nothing can be created in it, so a later view shows all its contents.
 func (c *change) markDeleting(r Resource) (marked bool, err error) {
-	switch r.Kind {
-	case FolderKind:
-		var f Folder
-		found, err := c.load(folderKey(r.ID), &f)
-		if err != nil || !found || f.Status == Deleting {
-			return false, err
-		}
-		f.Status = Deleting
-		c.put(folderKey(r.ID), &f)
-		return true, nil
-	case CloudKind:
-		var cloud Cloud
-		found, err := c.load(cloudKey(r.ID), &cloud)
-		if err != nil || !found || cloud.Status == Deleting {
-			return false, err
-		}
-		cloud.Status = Deleting
-		c.put(cloudKey(r.ID), &cloud)
-		return true, nil
-	case OrganizationKind:
-		var o Organization
-		found, err := c.load(organizationKey(r.ID), &o)
-		if err != nil || !found || o.Status == Deleting {
-			return false, err
-		}
-		o.Status = Deleting
-		c.put(organizationKey(r.ID), &o)
-		return true, nil
+	record, err := c.container(r)
+	if err != nil || record == nil || record.lifecycle().Status == Deleting {
+		return false, err
 	}
-	return false, nil
+	record.lifecycle().Status = Deleting
+	c.put(namedRecord(r), record)
+	return true, nil
 }
 
 // endJob deletes a job and marks its operations as done.

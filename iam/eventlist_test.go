@@ -120,7 +120,7 @@ func TestFacts_AuditEvents(t *testing.T) {
 		}},
 		{"resourcemanager.CreateCloud", func() error { return create(s.CreateCloud(ctx, s.owner, s.OrganizationID, named("c"))) }},
 		{"resourcemanager.UpdateCloud", func() error {
-			return only(s.UpdateCloud(ctx, s.owner, CloudUpdate{ID: last.ID, About: named("c"), Fields: description}))
+			return only(s.UpdateCloud(ctx, s.owner, AboutUpdate{ID: last.ID, About: named("c"), Fields: description}))
 		}},
 		{"resourcemanager.UpdateCloudAccessBindings", func() error { return only(s.UpdateBindings(ctx, s.owner, last, viewer)) }},
 		{"resourcemanager.SetCloudAccessBindings", func() error {
@@ -129,7 +129,7 @@ func TestFacts_AuditEvents(t *testing.T) {
 		{"resourcemanager.DeleteCloud STARTED", func() error { return only(s.DeleteCloud(ctx, s.owner, last.ID, 0)) }},
 		{"resourcemanager.CreateFolder", func() error { last = s.newFolder("g"); return nil }},
 		{"resourcemanager.UpdateFolder", func() error {
-			return only(s.UpdateFolder(ctx, s.owner, FolderUpdate{ID: last.ID, About: named("g"), Fields: description}))
+			return only(s.UpdateFolder(ctx, s.owner, AboutUpdate{ID: last.ID, About: named("g"), Fields: description}))
 		}},
 		{"resourcemanager.SetFolderAccessBindings", func() error { return only(s.SetBindings(ctx, s.owner, last, nil)) }},
 		{"resourcemanager.UpdateFolderAccessBindings", func() error { return only(s.UpdateBindings(ctx, s.owner, last, viewer)) }},

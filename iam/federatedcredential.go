@@ -74,10 +74,8 @@ func (s *Service) CreateFederatedCredential(ctx context.Context, call *Call, acc
 			return err
 		}
 		c.put(federatedCredentialKey(k.ID), k)
-		c.add(k.resource().parentTuple(a.resource()))
+		c.place(k.resource(), a.resource())
 		c.add(k.listEntry())
-		c.op.Resource = k.resource()
-		c.op.Parent = a.resource()
 		c.op.FederatedCredential = k
 		return nil
 	})
@@ -88,15 +86,11 @@ func (s *Service) CreateFederatedCredential(ctx context.Context, call *Call, acc
 func (c *change) requireSameOrganization(a *Account, f *WorkloadFederation) error {
 	var organizations [2]string
 	for i, id := range []string{a.FolderID, f.FolderID} {
-		folder, err := c.activeFolder(id)
+		path, err := c.requireActive(Resource{FolderKind, id})
 		if err != nil {
 			return err
 		}
-		cloud, err := c.activeCloud(folder.CloudID)
-		if err != nil {
-			return err
-		}
-		organizations[i] = cloud.OrganizationID
+		organizations[i] = path[len(path)-1].ID
 	}
 	if organizations[0] != organizations[1] {
 		return newError(apierr.OtherOrganization, fmt.Sprintf("%s and %s belong to different organizations", a.resource(), f.resource()),

@@ -143,25 +143,15 @@ func (s *Service) CreateFederation(ctx context.Context, call *Call, f Federation
 	}
 	return s.change(ctx, call, "CreateFederation", "Create federation", func(c *change) error {
 		parent := Resource{OrganizationKind, f.OrganizationID}
-		if _, err := c.activeOrganization(parent.ID); err != nil {
-			return err
-		}
-		if err := c.require("organization-manager.federations.create", parent); err != nil {
+		if err := c.authorizeCreate("organization-manager.federations.create", parent); err != nil {
 			return err
 		}
 		created := f
 		created.ID = credential.NewID(organizationIDPrefix)
 		created.CreatedAt = c.view.Time
 		created.Provider = Provider{}
-		if err := c.claimName(parent, FederationKind, created.Name, created.ID); err != nil {
-			return err
-		}
-		c.put(federationKey(created.ID), &created)
-		c.add(created.resource().parentTuple(parent))
-		c.op.Resource = created.resource()
-		c.op.Parent = parent
 		c.op.Federation = &created
-		return nil
+		return c.create(created.resource(), parent, created.Name, &created)
 	})
 }
 
@@ -211,13 +201,8 @@ func (s *Service) UpdateFederation(ctx context.Context, call *Call, u Federation
 		maxAge := f.SAML.CookieMaxAge
 		f.SAML.update(&u.SAML, u.Fields)
 		f.Provider.endOldLogins(time.Duration(maxAge), time.Duration(f.SAML.CookieMaxAge), c.view)
-		if err := c.rename(Resource{OrganizationKind, f.OrganizationID}, FederationKind, name, f.Name, f.ID); err != nil {
-			return err
-		}
-		c.put(federationKey(f.ID), f)
-		c.op.Resource = f.resource()
 		c.op.Federation = f
-		return nil
+		return c.update(f.resource(), Resource{OrganizationKind, f.OrganizationID}, name, f.Name, f)
 	})
 }
 

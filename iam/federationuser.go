@@ -73,7 +73,7 @@ func (s *Service) AddFederationUsers(ctx context.Context, call *Call, federation
 	const permission = "organization-manager.federations.addUserAccounts"
 	return s.changeUsers(ctx, call, "AddFederatedUserAccounts", "Add users to federation", permission, federationID, names, addUsersBatch,
 		func(c *change, f *Federation, batch []string) error {
-			if _, err := c.activeOrganization(f.OrganizationID); err != nil {
+			if _, err := c.requireActive(Resource{OrganizationKind, f.OrganizationID}); err != nil {
 				return err
 			}
 			if err := c.authorizeAddUsers(f.OrganizationID, f.ID); err != nil {

@@ -16,25 +16,22 @@ const (
 	Deleting        Status = "deleting"
 )
 
+// Lifecycle is the state of the deletion of a container, that is, of a folder, cloud or organization.
+type Lifecycle struct {
+	Status      Status `json:"status,omitempty"`
+	DeleteAfter int64  `json:"deleteAfter,omitempty"` // Unix nanoseconds
+}
+
 // Folder contains resources.
 type Folder struct {
 	ID        string `json:"id"`
 	CloudID   string `json:"cloudId"`
 	CreatedAt int64  `json:"createdAt"` // Unix nanoseconds
 	About
-	Status      Status `json:"status,omitempty"`
-	DeleteAfter int64  `json:"deleteAfter,omitempty"` // Unix nanoseconds
+	Lifecycle
 }
 
 func (f *Folder) resource() Resource { return Resource{FolderKind, f.ID} }
-
-// FolderUpdate changes the named fields of a folder.
-type FolderUpdate struct {
-	ID string
-	About
-	// Fields selects what to change: FieldName, FieldDescription or FieldLabels.
-	Fields []string
-}
 
 // CreateFolder creates a folder in a cloud.
 func (s *Service) CreateFolder(ctx context.Context, call *Call, cloudID string, about About) (*Operation, error) {
@@ -46,36 +43,19 @@ func (s *Service) CreateFolder(ctx context.Context, call *Call, cloudID string, 
 	}
 	return s.change(ctx, call, "CreateFolder", "Create folder", func(c *change) error {
 		parent := Resource{CloudKind, cloudID}
-		if _, err := c.activeCloud(cloudID); err != nil {
-			return err
-		}
-		if err := c.require("resource-manager.folders.create", parent); err != nil {
+		if err := c.authorizeCreate("resource-manager.folders.create", parent); err != nil {
 			return err
 		}
 		f := &Folder{ID: credential.NewID(containerIDPrefix), CloudID: cloudID, CreatedAt: c.view.Time, About: about}
-		if err := c.claimName(parent, FolderKind, f.Name, f.ID); err != nil {
-			return err
-		}
-		c.put(folderKey(f.ID), f)
-		c.add(f.resource().parentTuple(parent))
-		c.op.Resource = f.resource()
-		c.op.Parent = parent
 		c.op.Folder = f
-		return nil
+		return c.create(f.resource(), parent, f.Name, f)
 	})
 }
 
 // folder loads a folder and checks that the caller has the given permission on it.
 func (c *change) folder(id, permission string) (*Folder, error) {
-	if err := checkID("folder_id", id); err != nil {
-		return nil, err
-	}
 	var f Folder
-	found, err := c.load(folderKey(id), &f)
-	if err != nil || !found {
-		return nil, orNotFound(err, Resource{FolderKind, id})
-	}
-	return &f, c.require(permission, f.resource())
+	return &f, c.get("folder_id", Resource{FolderKind, id}, permission, &f)
 }
 
 // Folder returns a folder.
@@ -95,7 +75,7 @@ func (s *Service) Folders(ctx context.Context, call *Call, cloudID, name string,
 }
 
 // UpdateFolder changes a folder's metadata.
-func (s *Service) UpdateFolder(ctx context.Context, call *Call, u FolderUpdate) (*Operation, error) {
+func (s *Service) UpdateFolder(ctx context.Context, call *Call, u AboutUpdate) (*Operation, error) {
 	if err := u.About.checkUpdate(); err != nil {
 		return nil, err
 	}
@@ -109,13 +89,8 @@ func (s *Service) UpdateFolder(ctx context.Context, call *Call, u FolderUpdate) 
 		}
 		name := f.Name
 		f.update(u.About, u.Fields)
-		if err := c.rename(Resource{CloudKind, f.CloudID}, FolderKind, name, f.Name, f.ID); err != nil {
-			return err
-		}
-		c.put(folderKey(f.ID), f)
-		c.op.Resource = f.resource()
 		c.op.Folder = f
-		return nil
+		return c.update(f.resource(), Resource{CloudKind, f.CloudID}, name, f.Name, f)
 	})
 }
 
@@ -129,21 +104,16 @@ func (s *Service) DeleteFolder(ctx context.Context, call *Call, id string, delet
 		if err != nil {
 			return err
 		}
-		cloud, err := c.cloudRecord(f.CloudID)
+		path, err := pathOf(c.view, f.resource())
 		if err != nil {
 			return err
 		}
-		for _, above := range []Resource{cloud.resource(), {OrganizationKind, cloud.OrganizationID}} {
+		for _, above := range path[1:] {
 			if err := c.keepOwnersOutside(above, f.resource()); err != nil {
 				return err
 			}
 		}
-		f.Status, f.DeleteAfter, err = c.deleteLater(f.resource(), f.Status, deleteAfter)
-		if err != nil {
-			return err
-		}
-		c.put(folderKey(f.ID), f)
-		return nil
+		return c.deleteLater(f.resource(), f, deleteAfter)
 	})
 	return s.finishDeletion(ctx, call, op, err, deletion{Resource: Resource{FolderKind, id}})
 }

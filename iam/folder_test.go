@@ -55,9 +55,9 @@ func TestFolders_NamesAreUniqueInACloud(t *testing.T) {
 	if e := s.refusal("RESOURCE_EXISTS", err); e.Code() != apierr.CodeAlreadyExists {
 		t.Errorf("got %v (%v), want %v", e.Code(), e, apierr.CodeAlreadyExists)
 	}
-	s.done(s.UpdateFolder(t.Context(), s.owner, FolderUpdate{ID: f.ID, About: About{Name: "two"}, Fields: []string{FieldName}}))
+	s.done(s.UpdateFolder(t.Context(), s.owner, AboutUpdate{ID: f.ID, About: About{Name: "two"}, Fields: []string{FieldName}}))
 	g := s.newFolder("one")
-	_, err = s.UpdateFolder(t.Context(), s.owner, FolderUpdate{ID: g.ID, About: About{Name: "two"}, Fields: []string{FieldName}})
+	_, err = s.UpdateFolder(t.Context(), s.owner, AboutUpdate{ID: g.ID, About: About{Name: "two"}, Fields: []string{FieldName}})
 	s.refuses("RESOURCE_EXISTS", err)
 	cloud := s.done(s.CreateCloud(t.Context(), s.owner, s.OrganizationID, About{Name: "other"})).Resource
 	s.done(s.CreateFolder(t.Context(), s.owner, cloud.ID, About{Name: "one"}))
@@ -66,14 +66,14 @@ func TestFolders_NamesAreUniqueInACloud(t *testing.T) {
 func TestUpdateFolder_ChangesNamedFieldsOnly(t *testing.T) {
 	s := newTestIAM(t)
 	f := s.newFolder("one")
-	u := FolderUpdate{ID: f.ID, About: About{Name: "two", Description: "new", Labels: map[string]string{"k": "v"}}, Fields: []string{FieldDescription}}
+	u := AboutUpdate{ID: f.ID, About: About{Name: "two", Description: "new", Labels: map[string]string{"k": "v"}}, Fields: []string{FieldDescription}}
 	op := s.done(s.UpdateFolder(t.Context(), s.owner, u))
 	if op.Folder.Name != "one" || op.Folder.Description != "new" || op.Folder.Labels != nil {
 		t.Errorf("got %+v, want the name one, the description new and no labels", op.Folder)
 	}
-	_, err := s.UpdateFolder(t.Context(), s.owner, FolderUpdate{ID: "none"})
+	_, err := s.UpdateFolder(t.Context(), s.owner, AboutUpdate{ID: "none"})
 	s.refuses("RESOURCE_NOT_FOUND", err)
-	_, err = s.UpdateFolder(t.Context(), s.owner, FolderUpdate{ID: f.ID, About: About{Name: "No"}, Fields: []string{FieldName}})
+	_, err = s.UpdateFolder(t.Context(), s.owner, AboutUpdate{ID: f.ID, About: About{Name: "No"}, Fields: []string{FieldName}})
 	s.refuses("INVALID_FIELD", err)
 }
 

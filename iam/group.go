@@ -20,14 +20,6 @@ type Group struct {
 
 func (g *Group) resource() Resource { return Resource{GroupKind, g.ID} }
 
-// GroupUpdate changes the named fields of a group.
-type GroupUpdate struct {
-	ID string
-	About
-	// Fields selects what to change: FieldName, FieldDescription or FieldLabels.
-	Fields []string
-}
-
 // CreateGroup creates a group in an organization. Names of groups may contain
 // capital letters, dots and '_'.
 func (s *Service) CreateGroup(ctx context.Context, call *Call, organizationID string, about About) (*Operation, error) {
@@ -42,22 +34,12 @@ func (s *Service) CreateGroup(ctx context.Context, call *Call, organizationID st
 	}
 	return s.change(ctx, call, "CreateGroup", "Create group", func(c *change) error {
 		parent := Resource{OrganizationKind, organizationID}
-		if _, err := c.activeOrganization(organizationID); err != nil {
-			return err
-		}
-		if err := c.require("organization-manager.groups.create", parent); err != nil {
+		if err := c.authorizeCreate("organization-manager.groups.create", parent); err != nil {
 			return err
 		}
 		g := &Group{ID: credential.NewID(iamIDPrefix), OrganizationID: organizationID, CreatedAt: c.view.Time, About: about}
-		if err := c.claimName(parent, GroupKind, g.Name, g.ID); err != nil {
-			return err
-		}
-		c.put(groupKey(g.ID), g)
-		c.add(g.resource().parentTuple(parent))
-		c.op.Resource = g.resource()
-		c.op.Parent = parent
 		c.op.Group = g
-		return nil
+		return c.create(g.resource(), parent, g.Name, g)
 	})
 }
 
@@ -70,15 +52,8 @@ func checkGroupName(name string) error {
 
 // group loads a group and checks that the caller has the given permission on it.
 func (c *change) group(id, permission string) (*Group, error) {
-	if err := checkID("group_id", id); err != nil {
-		return nil, err
-	}
 	var g Group
-	found, err := c.load(groupKey(id), &g)
-	if err != nil || !found {
-		return nil, orNotFound(err, Resource{GroupKind, id})
-	}
-	return &g, c.require(permission, g.resource())
+	return &g, c.get("group_id", Resource{GroupKind, id}, permission, &g)
 }
 
 // Group returns a group.
@@ -98,7 +73,7 @@ func (s *Service) Groups(ctx context.Context, call *Call, organizationID, name s
 }
 
 // UpdateGroup changes a group's metadata.
-func (s *Service) UpdateGroup(ctx context.Context, call *Call, u GroupUpdate) (*Operation, error) {
+func (s *Service) UpdateGroup(ctx context.Context, call *Call, u AboutUpdate) (*Operation, error) {
 	if u.Name != "" {
 		if err := checkGroupName(u.Name); err != nil {
 			return nil, err
@@ -114,13 +89,8 @@ func (s *Service) UpdateGroup(ctx context.Context, call *Call, u GroupUpdate) (*
 		}
 		name := g.Name
 		g.update(u.About, u.Fields)
-		if err := c.rename(Resource{OrganizationKind, g.OrganizationID}, GroupKind, name, g.Name, g.ID); err != nil {
-			return err
-		}
-		c.put(groupKey(g.ID), g)
-		c.op.Resource = g.resource()
 		c.op.Group = g
-		return nil
+		return c.update(g.resource(), Resource{OrganizationKind, g.OrganizationID}, name, g.Name, g)
 	})
 }
 

@@ -24,7 +24,7 @@ func TestCreateGroup_NamesAreThoseOfGroups(t *testing.T) {
 	s.refuses("RESOURCE_EXISTS", err)
 	_, err = s.CreateGroup(t.Context(), s.owner, "none", About{Name: "a"})
 	s.refuses("RESOURCE_NOT_FOUND", err)
-	s.done(s.UpdateGroup(t.Context(), s.owner, GroupUpdate{ID: g.ID, About: About{Name: "B"}, Fields: []string{FieldName}}))
+	s.done(s.UpdateGroup(t.Context(), s.owner, AboutUpdate{ID: g.ID, About: About{Name: "B"}, Fields: []string{FieldName}}))
 	if l, _, err := s.Groups(t.Context(), s.owner, s.OrganizationID, "B", Page{}); err != nil || len(l) != 1 || l[0].ID != g.ID {
 		t.Error(l, err)
 	}
@@ -39,7 +39,7 @@ func TestGroups_NeedPermissions(t *testing.T) {
 	call := s.as(viewer)
 	for what, err := range map[string]error{
 		"create":  second(s.CreateGroup(t.Context(), call, s.OrganizationID, About{Name: "a"})),
-		"update":  second(s.UpdateGroup(t.Context(), call, GroupUpdate{ID: g.ID})),
+		"update":  second(s.UpdateGroup(t.Context(), call, AboutUpdate{ID: g.ID})),
 		"delete":  second(s.DeleteGroup(t.Context(), call, g.ID)),
 		"members": second(s.UpdateGroupMembers(t.Context(), call, g.ID, []MemberDelta{{Member: viewer}})),
 	} {

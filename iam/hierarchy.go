@@ -84,48 +84,29 @@ func subtree(ctx context.Context, v *authz.ReservedView, r Resource, enters func
 	}
 }
 
-// activeOrganization loads an organization and returns an error if it is being deleted or is
-// scheduled for deletion. It makes the commit fail if the organization changes in the meantime.
-func (c *change) activeOrganization(id string) (*Organization, error) {
-	var o Organization
-	found, err := c.load(organizationKey(id), &o)
-	if err != nil || !found {
-		return nil, orNotFound(err, Resource{OrganizationKind, id})
-	}
-	if o.Status != Active {
-		return nil, beingDeleted(o.resource())
-	}
-	return &o, nil
-}
+// A container is the record of a folder, cloud or organization.
+type container interface{ lifecycle() *Lifecycle }
 
-// activeCloud loads a cloud and requires that the cloud and its organization are active, both
-// now and at commit.
-func (c *change) activeCloud(id string) (*Cloud, error) {
-	var cloud Cloud
-	found, err := c.load(cloudKey(id), &cloud)
-	if err != nil || !found {
-		return nil, orNotFound(err, Resource{CloudKind, id})
-	}
-	if cloud.Status != Active {
-		return nil, beingDeleted(cloud.resource())
-	}
-	_, err = c.activeOrganization(cloud.OrganizationID)
-	return &cloud, err
-}
+func (l *Lifecycle) lifecycle() *Lifecycle { return l }
 
-// activeFolder loads a folder and requires that the folder, its cloud and its organization are
-// active, both now and at commit.
-func (c *change) activeFolder(id string) (*Folder, error) {
-	var f Folder
-	found, err := c.load(folderKey(id), &f)
-	if err != nil || !found {
-		return nil, orNotFound(err, Resource{FolderKind, id})
+// container loads the record of r, and makes the commit fail if it changes in the meantime. The result
+// is nil if r does not exist or is not a container.
+func (c *change) container(r Resource) (container, error) {
+	var record container
+	switch r.Kind {
+	case FolderKind:
+		record = &Folder{}
+	case CloudKind:
+		record = &Cloud{}
+	case OrganizationKind:
+		record = &Organization{}
+	default:
+		return nil, nil
 	}
-	if f.Status != Active {
-		return nil, beingDeleted(f.resource())
+	if found, err := c.load(namedRecord(r), record); err != nil || !found {
+		return nil, err
 	}
-	_, err = c.activeCloud(f.CloudID)
-	return &f, err
+	return record, nil
 }
 
 // requireActive requires that a resource exists and that neither it nor an ancestor is being
@@ -139,21 +120,60 @@ func (c *change) requireActive(resource Resource) ([]Resource, error) {
 		return nil, notFound(resource)
 	}
 	for _, r := range path {
-		switch r.Kind {
-		case FolderKind:
-			_, err = c.activeFolder(r.ID)
-		case CloudKind:
-			_, err = c.activeCloud(r.ID)
-		case OrganizationKind:
-			_, err = c.activeOrganization(r.ID)
-		default:
+		if r.Kind != FolderKind && r.Kind != CloudKind && r.Kind != OrganizationKind {
 			c.write.Require = append(c.write.Require, c.rowUnmodified(r.object(), parentRelation))
+			continue
 		}
-		if err != nil {
-			return nil, err
+		record, err := c.container(r)
+		if err != nil || record == nil {
+			return nil, orNotFound(err, r)
+		}
+		if record.lifecycle().Status != Active {
+			return nil, beingDeleted(r)
 		}
 	}
 	return path, nil
+}
+
+// authorizeCreate returns an error unless parent is active and the caller has the permission on it.
+func (c *change) authorizeCreate(permission string, parent Resource) error {
+	if _, err := c.requireActive(parent); err != nil {
+		return err
+	}
+	return c.require(permission, parent)
+}
+
+// place makes the new resource r a child of parent, and the resource of the operation.
+func (c *change) place(r, parent Resource) {
+	c.add(r.parentTuple(parent))
+	c.op.Resource = r
+	c.op.Parent = parent
+}
+
+// create stores the new resource r with its record. Its name must be unique in parent.
+func (c *change) create(r, parent Resource, name string, record any) error {
+	c.put(namedRecord(r), record)
+	c.place(r, parent)
+	return c.claimName(parent, r.Kind, name, r.ID)
+}
+
+// update replaces the record of r, whose name in scope changes from oldName to name.
+func (c *change) update(r, scope Resource, oldName, name string, record any) error {
+	c.put(namedRecord(r), record)
+	c.op.Resource = r
+	return c.rename(scope, r.Kind, oldName, name, r.ID)
+}
+
+// get decodes the record of r into out, and checks that the caller has a permission on r. The argument
+// field names the request field that holds the ID, for errors.
+func (c *change) get(field string, r Resource, permission string, out any) error {
+	if err := checkID(field, r.ID); err != nil {
+		return err
+	}
+	if found, err := c.load(namedRecord(r), out); err != nil || !found {
+		return orNotFound(err, r)
+	}
+	return c.require(permission, r)
 }
 
 // rowUnmodified returns the commit requirement that no tuple with this object and relation has

@@ -111,7 +111,7 @@ func (c *change) keyAccount(accountID, permission string) (*Account, error) {
 	if err := c.authorizeActAs(a.subject()); err != nil {
 		return nil, err
 	}
-	_, err = c.activeFolder(a.FolderID)
+	_, err = c.requireActive(Resource{FolderKind, a.FolderID})
 	return a, err
 }
 
@@ -162,9 +162,7 @@ func (s *Service) addKey(ctx context.Context, call *Call, accountID string, key 
 		k.AccountID = a.ID
 		k.CreatedAt = c.view.Time
 		c.put(keyKey(k.ID), &k)
-		c.add(k.resource().parentTuple(a.resource()))
-		c.op.Resource = k.resource()
-		c.op.Parent = a.resource()
+		c.place(k.resource(), a.resource())
 		c.op.Key = &k
 		return nil
 	})

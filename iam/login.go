@@ -355,7 +355,7 @@ func (c *change) userOf(federationID string, p *Provider, claims *oidc.Claims) (
 	case !f.CreateUsers:
 		return nil, unknownUser(name)
 	}
-	if _, err := c.activeOrganization(f.OrganizationID); err != nil {
+	if _, err := c.requireActive(Resource{OrganizationKind, f.OrganizationID}); err != nil {
 		return nil, err
 	}
 	return c.createFederatedUser(f, name, verifiedEmail(claims))

@@ -14,9 +14,8 @@ type Organization struct {
 	ID        string `json:"id"`
 	CreatedAt int64  `json:"createdAt"` // Unix nanoseconds
 	About
-	Title       string `json:"title,omitempty"`
-	Status      Status `json:"status,omitempty"`
-	DeleteAfter int64  `json:"deleteAfter,omitempty"` // Unix nanoseconds
+	Title string `json:"title,omitempty"`
+	Lifecycle
 }
 
 func (o *Organization) resource() Resource { return Resource{OrganizationKind, o.ID} }
@@ -117,10 +116,7 @@ func (s *Service) UpdateOrganization(ctx context.Context, call *Call, u Organiza
 	}
 	return s.change(ctx, call, "UpdateOrganization", "Update organization", func(c *change) error {
 		var o Organization
-		if found, err := c.load(organizationKey(u.ID), &o); err != nil || !found {
-			return orNotFound(err, Resource{OrganizationKind, u.ID})
-		}
-		if err := c.require("organization-manager.organizations.update", o.resource()); err != nil {
+		if err := c.get("organization_id", Resource{OrganizationKind, u.ID}, "organization-manager.organizations.update", &o); err != nil {
 			return err
 		}
 		if o.Status == Deleting {
@@ -128,15 +124,10 @@ func (s *Service) UpdateOrganization(ctx context.Context, call *Call, u Organiza
 		}
 		name := o.Name
 		o.update(u.About, u.Fields)
-		if err := c.rename(allOrganizations, OrganizationKind, name, o.Name, o.ID); err != nil {
-			return err
-		}
 		if slices.Contains(u.Fields, FieldTitle) {
 			o.Title = u.Title
 		}
-		c.put(organizationKey(o.ID), &o)
-		c.op.Resource = o.resource()
 		c.op.Organization = &o
-		return nil
+		return c.update(o.resource(), allOrganizations, name, o.Name, &o)
 	})
 }

@@ -218,13 +218,7 @@ func (s *Service) SetQuotaLimit(ctx context.Context, call *Call, resource Resour
 		if err := c.requireOperator(); err != nil {
 			return err
 		}
-		var err error
-		if resource.Kind == CloudKind {
-			_, err = c.activeCloud(resource.ID)
-		} else {
-			_, err = c.activeOrganization(resource.ID)
-		}
-		if err != nil {
+		if _, err := c.requireActive(resource); err != nil {
 			return err
 		}
 		if limit == nil {

@@ -80,10 +80,8 @@ func (c *change) register(r, parent Resource, accounts RunsAs) error {
 	if !w.removeTuples(tuple.Filter{Type: resourceType, ID: r.String()}, "") {
 		return newError(apierr.BeingDeleted, fmt.Sprintf("an earlier %s is still being deleted", r), "try again later")
 	}
-	c.add(r.parentTuple(parent))
+	c.place(r, parent)
 	c.write.Counts = append(c.write.Counts, authz.Count{Record: registrationsKey(r.Kind), Add: 1})
-	c.op.Resource = r
-	c.op.Parent = parent
 	return c.setAccounts(kind, r, path, RunsAs{}, accounts)
 }
 

@@ -93,7 +93,11 @@ func (c *change) requireOperator() error {
 // organizations.
 func (c *change) authorizeDelete(r Resource) error {
 	if r.Kind != OrganizationKind {
-		return c.s.authorizeAction(c.ctx, c.view, c.caller, r, "delete")
+		permission, err := c.s.permissionOn(c.view, r, "delete")
+		if err != nil {
+			return err
+		}
+		return c.require(permission, r)
 	}
 	first, err := firstOrganization(c.view)
 	if err != nil {

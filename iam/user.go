@@ -120,10 +120,7 @@ func (s *Service) AddUser(ctx context.Context, call *Call, organizationID string
 	}
 	return s.change(ctx, call, "AddUser", "Add user", func(c *change) error {
 		organization := Resource{OrganizationKind, organizationID}
-		if _, err := c.activeOrganization(organizationID); err != nil {
-			return err
-		}
-		if err := c.require("organization-manager.users.create", organization); err != nil {
+		if err := c.authorizeCreate("organization-manager.users.create", organization); err != nil {
 			return err
 		}
 		if u.FederationID == "" {

@@ -66,6 +66,14 @@ type About struct {
 	Labels      map[string]string `json:"labels,omitempty"`
 }
 
+// AboutUpdate changes the named fields of a cloud, a folder or a group.
+type AboutUpdate struct {
+	ID string
+	About
+	// Fields selects what to change: FieldName, FieldDescription or FieldLabels.
+	Fields []string
+}
+
 func (a *About) check() error {
 	if err := checkName(a.Name); err != nil {
 		return err

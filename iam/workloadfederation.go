@@ -106,40 +106,23 @@ func (s *Service) CreateWorkloadFederation(ctx context.Context, call *Call, f Wo
 	}
 	return s.change(ctx, call, "CreateWorkloadFederation", "Create workload identity federation", func(c *change) error {
 		parent := Resource{FolderKind, f.FolderID}
-		if _, err := c.activeFolder(f.FolderID); err != nil {
-			return err
-		}
-		if err := c.require("iam.workloadIdentityFederations.create", parent); err != nil {
+		if err := c.authorizeCreate("iam.workloadIdentityFederations.create", parent); err != nil {
 			return err
 		}
 		created := f
 		created.ID = credential.NewID(workloadFederationIDPrefix)
 		created.CreatedAt = c.view.Time
 		created.TimesDisabled = 0
-		if err := c.claimName(parent, WorkloadFederationKind, created.Name, created.ID); err != nil {
-			return err
-		}
-		c.put(workloadFederationKey(created.ID), &created)
-		c.add(created.resource().parentTuple(parent))
-		c.op.Resource = created.resource()
-		c.op.Parent = parent
 		c.op.WorkloadFederation = &created
-		return nil
+		return c.create(created.resource(), parent, created.Name, &created)
 	})
 }
 
 // workloadFederation loads a workload federation and checks that the caller has the given
 // permission on it.
 func (c *change) workloadFederation(id, permission string) (*WorkloadFederation, error) {
-	if err := checkID("federation_id", id); err != nil {
-		return nil, err
-	}
 	var f WorkloadFederation
-	found, err := c.load(workloadFederationKey(id), &f)
-	if err != nil || !found {
-		return nil, orNotFound(err, Resource{WorkloadFederationKind, id})
-	}
-	return &f, c.require(permission, f.resource())
+	return &f, c.get("federation_id", Resource{WorkloadFederationKind, id}, permission, &f)
 }
 
 // WorkloadFederation returns a workload federation.
@@ -183,14 +166,9 @@ func (s *Service) UpdateWorkloadFederation(ctx context.Context, call *Call, u Wo
 		if err := c.authorizeSignInChange(old, f); err != nil {
 			return err
 		}
-		if err := c.rename(Resource{FolderKind, f.FolderID}, WorkloadFederationKind, old.Name, f.Name, f.ID); err != nil {
-			return err
-		}
 		c.write.Revokes = f.Disabled && !old.Disabled
-		c.put(workloadFederationKey(f.ID), f)
-		c.op.Resource = f.resource()
 		c.op.WorkloadFederation = f
-		return nil
+		return c.update(f.resource(), Resource{FolderKind, f.FolderID}, old.Name, f.Name, f)
 	})
 }
 

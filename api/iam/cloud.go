@@ -49,7 +49,7 @@ func (s cloudService) create(ctx context.Context, call *core.Call, r *resv1.Crea
 }
 
 func (s cloudService) update(ctx context.Context, call *core.Call, r *resv1.UpdateCloudRequest) (*operation.Operation, error) {
-	return operationOf(s.iam.UpdateCloud(ctx, call, core.CloudUpdate{
+	return operationOf(s.iam.UpdateCloud(ctx, call, core.AboutUpdate{
 		ID: r.GetCloudId(), About: core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()}, Fields: updatedFields(r),
 	}))
 }

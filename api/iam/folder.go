@@ -43,7 +43,7 @@ func (s folderService) create(ctx context.Context, call *core.Call, r *resv1.Cre
 }
 
 func (s folderService) update(ctx context.Context, call *core.Call, r *resv1.UpdateFolderRequest) (*operation.Operation, error) {
-	return operationOf(s.iam.UpdateFolder(ctx, call, core.FolderUpdate{
+	return operationOf(s.iam.UpdateFolder(ctx, call, core.AboutUpdate{
 		ID: r.GetFolderId(), About: core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()}, Fields: updatedFields(r),
 	}))
 }

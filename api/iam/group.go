@@ -48,7 +48,7 @@ func (s groupService) create(ctx context.Context, call *core.Call, r *orgv1.Crea
 }
 
 func (s groupService) update(ctx context.Context, call *core.Call, r *orgv1.UpdateGroupRequest) (*operation.Operation, error) {
-	return operationOf(s.iam.UpdateGroup(ctx, call, core.GroupUpdate{
+	return operationOf(s.iam.UpdateGroup(ctx, call, core.AboutUpdate{
 		ID: r.GetGroupId(), About: core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()}, Fields: updatedFields(r),
 	}))
 }
