@@ -80,13 +80,9 @@ func (s *Service) AllowedResources(ctx context.Context, call *Call, q AllowedQue
 // authorizeAllowedQuery returns an error unless q is valid and the caller may ask it. The permission that it
 // requires is inherited by every resource in the list, so the list reveals nothing that Why would not.
 func (l *listing) authorizeAllowedQuery(ctx context.Context, q *AllowedQuery) error {
-	known, err := l.s.catalogueAt(l.current)
+	kind, err := l.s.kindAt(l.current, "kind", q.Kind)
 	if err != nil {
 		return err
-	}
-	kind, ok := known.Kind(q.Kind)
-	if !ok {
-		return invalid("kind", q.Kind, "unknown resource kind", "\"pemba iam catalogue kinds\" lists all kinds")
 	}
 	if _, err := l.s.schemaName(l.current, q.Permission); err != nil {
 		return err

@@ -118,7 +118,7 @@ func loggedQuestion(c *Principal, given Subject, a Action) authz.ReservedQuestio
 // orNotInitialized returns err, or the error for an IAM that is not initialized if the
 // tenant does not exist.
 func orNotInitialized(err error) error {
-	if isUnknownTenant(err) {
+	if hasReason(err, apierr.UnknownTenant) {
 		return notInitialized()
 	}
 	return err

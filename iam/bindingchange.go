@@ -2,7 +2,6 @@ package iam
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -284,7 +283,7 @@ func (b *bindingsChange) remove(binding Binding) error {
 	_, isExpired := b.expired[binding]
 	r, err := b.role(binding.RoleID)
 	switch {
-	case isNoRole(err) && (exists || isExpired):
+	case hasReason(err, apierr.RoleNotFound) && (exists || isExpired):
 		// The role is unknown, but its binding exists and must remain removable.
 		r = &Role{ID: binding.RoleID}
 	case err != nil:
@@ -332,11 +331,6 @@ func (b *bindingsChange) role(id string) (*Role, error) {
 			Message: fmt.Sprintf("there is no role %q in this organization", id), Fix: "\"pemba iam role list\" shows all roles"}
 	}
 	return r, nil
-}
-
-func isNoRole(err error) bool {
-	var e *Error
-	return errors.As(err, &e) && e.Reason == apierr.RoleNotFound
 }
 
 // checkGrantable refuses a role that cannot be granted on this kind of resource or to this

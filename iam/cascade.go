@@ -88,8 +88,7 @@ func (w *cascade) removeResource(r Resource) bool {
 // removeCredentials removes the children of a service account, which are its keys and the
 // credentials that other services have registered. None of these has children of its own.
 func (w *cascade) removeCredentials(account Resource) bool {
-	parent := account.subject()
-	for t := range w.c.view.Tuples(tuple.Filter{Type: resourceType, Relation: parentRelation, SubjectType: parent.Type, SubjectID: parent.ID}) {
+	for t := range w.c.view.Tuples(childrenOf(account)) {
 		if w.removed[t.Key()] {
 			continue
 		}

@@ -60,8 +60,7 @@ func (w *cascade) removeOwnerBindings(r Resource) (gone bool) {
 
 // deleteSubtree deletes a resource and everything below it, leaves first.
 func (w *cascade) deleteSubtree(r Resource) (gone bool, err error) {
-	parent := r.subject()
-	for t := range w.c.view.Tuples(tuple.Filter{Type: resourceType, Relation: parentRelation, SubjectType: parent.Type, SubjectID: parent.ID}) {
+	for t := range w.c.view.Tuples(childrenOf(r)) {
 		if w.isFull() {
 			return false, nil
 		}

@@ -41,12 +41,16 @@ func membershipOf(v *authz.ReservedView, identities []tuple.Subject) membership 
 	for _, t := range identities {
 		m[t] = nil
 	}
-	t := identities[0]
-	for g := range v.Tuples(tuple.Filter{Type: groupType, Relation: memberRelation, SubjectType: t.Type, SubjectID: t.ID, SubjectRelation: relationFilter(t)}) {
+	for g := range v.Tuples(membershipsOf(identities[0])) {
 		k := g.Key()
 		m[Subject{GroupSubject, g.Object.ID}.tuple()] = &k
 	}
 	return m
+}
+
+// membershipsOf returns a filter for the tuples that make t a member of a group.
+func membershipsOf(t tuple.Subject) tuple.Filter {
+	return tuple.Filter{Type: groupType, Relation: memberRelation, SubjectType: t.Type, SubjectID: t.ID, SubjectRelation: relationFilter(t)}
 }
 
 // relationFilter returns the value of tuple.Filter.SubjectRelation that matches exactly the

@@ -48,12 +48,15 @@ func internalError(what string, err error) *Error {
 	return &Error{Reason: apierr.Internal, Message: "internal error", Err: fmt.Errorf("%s: %w", what, err)}
 }
 
+// hasReason reports whether err is an *Error with the given reason.
+func hasReason(err error, reason apierr.Reason) bool {
+	e, ok := errors.AsType[*Error](err)
+	return ok && e.Reason == reason
+}
+
 // isConflict reports whether a commit failed because data that the change had read was modified
 // in the meantime. The change can then be retried with a newer view.
-func isConflict(err error) bool {
-	var e *Error
-	return errors.As(err, &e) && e.Reason == apierr.RequirementFailed
-}
+func isConflict(err error) bool { return hasReason(err, apierr.RequirementFailed) }
 
 // orNotFound returns err if it is not nil, and otherwise a "not found" error for r.
 func orNotFound(err error, r Resource) error {

@@ -105,7 +105,7 @@ func (c *change) checkCredentialLimits(k *FederatedCredential) error {
 	list := credentialsOf(k.FederationID)
 	c.write.Require = append(c.write.Require, c.rowUnmodified(list, holdsRelation))
 	federationCount := 0
-	for range c.view.Tuples(tuple.Filter{Type: list.Type, ID: list.ID, Relation: holdsRelation}) {
+	for range c.view.Tuples(entriesOf(list)) {
 		federationCount++
 	}
 	accountCredentials, err := federatedCredentials(c.ctx, c.view, k.AccountID)
@@ -132,16 +132,7 @@ func federatedCredentials(ctx context.Context, v *authz.ReservedView, accountID 
 	if err != nil {
 		return nil, err
 	}
-	var all []*FederatedCredential
-	for _, id := range ids {
-		var k FederatedCredential
-		if found, err := load(v, federatedCredentialKey(id), &k); err != nil {
-			return nil, err
-		} else if found {
-			all = append(all, &k)
-		}
-	}
-	return all, nil
+	return loadAll[FederatedCredential](ctx, v, ids, federatedCredentialKey)
 }
 
 // FederatedCredential returns a federated credential.

@@ -164,7 +164,7 @@ func (s *Service) FederationUsers(ctx context.Context, call *Call, id, name stri
 			ids = []string{string(userID)}
 		}
 	}
-	return l.users(ids)
+	return loadPage[User](ctx, l, ids, userKey)
 }
 
 // usersWithIDs loads the federation's users with the given IDs, skipping duplicates. It adds

@@ -49,10 +49,14 @@ func organizationAbove(v *authz.ReservedView, r Resource) (Resource, bool, error
 	return Resource{}, false, nil
 }
 
+// childrenOf returns a filter for the parent tuples of the direct children of r.
+func childrenOf(r Resource) tuple.Filter {
+	return tuple.Filter{Type: resourceType, Relation: parentRelation, SubjectType: resourceType, SubjectID: r.String()}
+}
+
 // children returns the IDs of the direct children of r that have the given kind, newest first.
 func children(ctx context.Context, v *authz.ReservedView, r Resource, kind string) (ids []string, err error) {
-	parent := r.subject()
-	err = scan(ctx, v, tuple.Filter{Type: resourceType, Relation: parentRelation, SubjectType: parent.Type, SubjectID: parent.ID}, func(t tuple.Tuple) {
+	err = scan(ctx, v, childrenOf(r), func(t tuple.Tuple) {
 		if child := resourceOf(t.Object.ID); child.Kind == kind {
 			ids = append(ids, child.ID)
 		}
@@ -73,7 +77,7 @@ func subtree(ctx context.Context, v *authz.ReservedView, r Resource, enters func
 			if !enters(r) {
 				return true
 			}
-			for t := range v.Tuples(tuple.Filter{Type: resourceType, Relation: parentRelation, SubjectType: resourceType, SubjectID: r.String()}) {
+			for t := range v.Tuples(childrenOf(r)) {
 				if !visit(resourceOf(t.Object.ID)) {
 					return false
 				}

@@ -163,7 +163,7 @@ func (s *Service) master(v *authz.ReservedView) (*credential.MasterKey, error) {
 // the key that it has already unsealed until the next rotation.
 func (s *Service) CheckMaster(ctx context.Context) error {
 	v, err := s.tenant.View(ctx, authz.Consistency{})
-	if isUnknownTenant(err) {
+	if hasReason(err, apierr.UnknownTenant) {
 		return nil
 	}
 	if err != nil {

@@ -97,8 +97,7 @@ func loginsAt(v *authz.ReservedView, userID string, now int64) ([]*Login, error)
 		return nil, err
 	}
 	var out []*Login
-	o := loginsOf(userID)
-	for t := range v.Tuples(tuple.Filter{Type: o.Type, ID: o.ID, Relation: holdsRelation}) {
+	for t := range v.Tuples(entriesOf(loginsOf(userID))) {
 		var l Login
 		if found, err := load(v, t.Subject.ID, &l); err != nil {
 			return nil, err
@@ -125,9 +124,8 @@ func loginsAt(v *authz.ReservedView, userID string, now int64) ([]*Login, error)
 // dropEndedLogins deletes up to maxLogins stored logins of a user that are not in current. Logins
 // that ended early do not count toward the limit, so they could otherwise pile up until they expire.
 func (c *change) dropEndedLogins(userID string, current []*Login) {
-	o := loginsOf(userID)
 	n := 0
-	for t := range c.view.Tuples(tuple.Filter{Type: o.Type, ID: o.ID, Relation: holdsRelation}) {
+	for t := range c.view.Tuples(entriesOf(loginsOf(userID))) {
 		id := strings.TrimPrefix(t.Subject.ID, loginRecords)
 		if n < maxLogins && !slices.ContainsFunc(current, func(l *Login) bool { return l.ID == id }) {
 			c.dropLogin(&Login{ID: id})

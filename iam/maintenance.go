@@ -90,14 +90,14 @@ func lastExpiredHour(ns int64) int64 { return ns/int64(time.Hour) - expiryLagHou
 // others.
 func (s *Service) maintain(ctx context.Context) error {
 	v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
-	if isNotInitialized(err) {
+	if hasReason(err, apierr.IAMNotInitialized) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
 	var errs []error
-	for t := range v.Tuples(tuple.Filter{Type: deletionsObject.Type, ID: deletionsObject.ID, Relation: holdsRelation}) {
+	for t := range v.Tuples(entriesOf(deletionsObject)) {
 		var d deletion
 		if found, err := load(v, t.Subject.ID, &d); err != nil || !found || !d.isDue(v.Watermark()) {
 			errs = append(errs, err)
@@ -112,11 +112,6 @@ func (s *Service) maintain(ctx context.Context) error {
 	errs = append(errs, s.retireKeys(ctx))
 	errs = append(errs, s.updateCatalogue(ctx))
 	return errors.Join(errs...)
-}
-
-func isNotInitialized(err error) bool {
-	var e *Error
-	return errors.As(err, &e) && e.Reason == apierr.IAMNotInitialized
 }
 
 // deleteExpired deletes one command's worth of expired records and reports whether there
@@ -168,7 +163,7 @@ func (w *cascade) deleteHour(hour int64) (gone bool, err error) {
 	c := w.c
 	// A bucket is numbered by the end of its hour, so its times begin one hour earlier.
 	o := expiryBucket((hour - 1) * int64(time.Hour))
-	for t := range c.view.Tuples(tuple.Filter{Type: o.Type, ID: o.ID, Relation: holdsRelation}) {
+	for t := range c.view.Tuples(entriesOf(o)) {
 		key := t.Subject.ID
 		if len(c.write.Records) >= maxExpired || w.isFull() {
 			return false, nil

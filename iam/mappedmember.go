@@ -48,8 +48,7 @@ func (m marker) tuple(userID string) tuple.Tuple {
 // markersAt returns the stored markers of a user.
 func markersAt(v *authz.ReservedView, userID string) []marker {
 	var all []marker
-	o := markersOf(userID)
-	for t := range v.Tuples(tuple.Filter{Type: o.Type, ID: o.ID, Relation: holdsRelation}) {
+	for t := range v.Tuples(entriesOf(markersOf(userID))) {
 		all = append(all, marker(t.Subject.ID))
 	}
 	return all

@@ -3,13 +3,15 @@ package iam
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/pemba-authz/pemba/authz"
 )
 
 // listChildren answers a request for the children of parent that have the given kind, if the caller has the permission
-// on parent. field names the parent's ID in errors. The other arguments and the results are those of pageByName.
+// on parent. It sorts them by name, and selects only the one with the given name unless that is empty. field names the
+// parent's ID in errors, and T is the type of the children's records.
 func listChildren[T any](ctx context.Context, s *Service, call *Call, p Page, field string, parent Resource, permission, kind, name string) (
 	[]*T, string, error,
 ) {
@@ -23,71 +25,88 @@ func listChildren[T any](ctx context.Context, s *Service, call *Call, p Page, fi
 	if err := l.requirePermission(ctx, permission, parent); err != nil {
 		return nil, "", err
 	}
-	return pageByName[T](ctx, l, parent, kind, name)
-}
 
-// pageByName returns one page of the children of parent that have the given kind, sorted by name, and the token of
-// the next page. If name is set, it selects the child with that name. T is the type of the children's records.
-func pageByName[T any](ctx context.Context, l *listing, parent Resource, kind, name string) ([]*T, string, error) {
 	ids, err := children(ctx, l.view, parent, kind)
 	if err != nil {
 		return nil, "", err
 	}
-	all, err := sortedByName(ctx, l.view, kind, ids, name)
+	ids, err = sortedByName(ctx, l.view, kind, ids, name)
 	if err != nil {
 		return nil, "", err
 	}
-	from, to, next := l.pageBounds(len(all))
-	page, err := loadAll[T](l.view, all[from:to])
+	return loadPage[T](ctx, l, ids, func(id string) string { return namedRecord(Resource{kind, id}) })
+}
+
+// visiblePageByName works like listChildren for the resources with the given IDs, but omits those on which the caller
+// currently lacks a permission. The token holds a position in the unfiltered list, so no entry is skipped or repeated
+// if the caller's access changes between pages.
+func visiblePageByName[T any](ctx context.Context, l *listing, permission, kind string, ids []string, name string) (page []*T, next string, err error) {
+	ids, err = sortedByName(ctx, l.view, kind, ids, name)
+	if err != nil {
+		return nil, "", err
+	}
+
+	var visible []string
+	for i := l.offset; i < len(ids); i++ {
+		if len(visible) == l.size {
+			next = l.pageToken(i)
+			break
+		}
+		ok, err := l.caller.allows(ctx, l.current, permission, Resource{kind, ids[i]})
+		if err != nil {
+			return nil, "", err
+		}
+		if ok {
+			visible = append(visible, ids[i])
+		}
+	}
+	page, err = loadAll[T](ctx, l.view, visible, func(id string) string { return namedRecord(Resource{kind, id}) })
 	return page, next, err
 }
 
-// visiblePageByName works like pageByName for the resources with the given IDs, but omits those on which the caller
-// lacks a permission.
-func visiblePageByName[T any](ctx context.Context, l *listing, permission, kind string, ids []string, name string) ([]*T, string, error) {
-	all, err := sortedByName(ctx, l.view, kind, ids, name)
-	if err != nil {
-		return nil, "", err
-	}
-	visible, next, err := visiblePage(ctx, l, permission, all)
-	if err != nil {
-		return nil, "", err
-	}
-	page, err := loadAll[T](l.view, visible)
-	return page, next, err
-}
-
-// sortedByName returns the resources with the given IDs that exist, sorted by name and then by ID. If name is set, it
+// sortedByName returns those of the IDs whose resources exist, sorted by name and then by ID. If name is set, it
 // omits those with another name. It keeps only the names, because all records together can be as large as the store.
-func sortedByName(ctx context.Context, v *authz.ReservedView, kind string, ids []string, name string) ([]NamedResource, error) {
-	var all []NamedResource
+func sortedByName(ctx context.Context, v *authz.ReservedView, kind string, ids []string, name string) ([]string, error) {
+	names := map[string]string{}
 	for _, id := range ids {
 		if err := authz.Yield(ctx); err != nil {
 			return nil, err
 		}
-		r := Resource{kind, id}
-		record, exists := v.Record(namedRecord(r))
+		record, exists := v.Record(namedRecord(Resource{kind, id}))
 		stored, err := nameIn(record)
 		if err != nil {
 			return nil, err
 		}
 		if exists && (name == "" || stored == name) {
-			all = append(all, NamedResource{r, stored})
+			names[id] = stored
 		}
 	}
-	slices.SortFunc(all, func(a, b NamedResource) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
+	return slices.SortedFunc(maps.Keys(names), func(a, b string) int { return cmp.Or(cmp.Compare(names[a], names[b]), cmp.Compare(a, b)) }), nil
+}
+
+// loadAll decodes the records with the given IDs, whose keys keyOf returns. It skips missing records, because
+// a deletion that takes several commands removes a record before the tuples that list it.
+func loadAll[T any](ctx context.Context, v *authz.ReservedView, ids []string, keyOf func(id string) string) ([]*T, error) {
+	var all []*T
+	for _, id := range ids {
+		if err := authz.Yield(ctx); err != nil {
+			return nil, err
+		}
+		record := new(T)
+		found, err := load(v, keyOf(id), record)
+		if err != nil {
+			return nil, err
+		}
+		if found {
+			all = append(all, record)
+		}
+	}
 	return all, nil
 }
 
-// loadAll decodes the records of resources that exist at v.
-func loadAll[T any](v *authz.ReservedView, resources []NamedResource) ([]*T, error) {
-	var out []*T
-	for _, r := range resources {
-		record := new(T)
-		if _, err := load(v, namedRecord(r.Resource), record); err != nil {
-			return nil, err
-		}
-		out = append(out, record)
-	}
-	return out, nil
+// loadPage returns one page of the records with the given IDs, and the token of the next page. See loadAll.
+func loadPage[T any](ctx context.Context, l *listing, ids []string, keyOf func(id string) string) ([]*T, string, error) {
+	from, to, next := l.pageBounds(len(ids))
+	page, err := loadAll[T](ctx, l.view, ids[from:to], keyOf)
+	return page, next, err
 }

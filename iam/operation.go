@@ -250,18 +250,5 @@ func (s *Service) Operations(ctx context.Context, call *Call, resource Resource,
 	if err != nil {
 		return nil, "", err
 	}
-	from, upTo, next := l.pageBounds(len(ids))
-	var out []*Operation
-	for _, id := range ids[from:upTo] {
-		if err := authz.Yield(ctx); err != nil {
-			return nil, "", err
-		}
-		var op Operation
-		if found, err := load(l.view, operationKey(id), &op); err != nil {
-			return nil, "", err
-		} else if found {
-			out = append(out, &op)
-		}
-	}
-	return out, next, nil
+	return loadPage[Operation](ctx, l, ids, operationKey)
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -30,7 +31,7 @@ const (
 func (s *Service) deleteOldOperations(ctx context.Context) error {
 	for more := true; more; {
 		v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
-		if isNotInitialized(err) {
+		if hasReason(err, apierr.IAMNotInitialized) {
 			return nil
 		}
 		if err != nil {
@@ -61,8 +62,7 @@ func (w *cascade) deleteOldOperations(limit int64) (more bool, err error) {
 	now := c.view.Time
 	kept := &work.Budget{Size: limit, Part: work.DataPart}
 	for expiry := now + int64(operationTTL); expiry > now+int64(idempotencyTTL+time.Hour); expiry -= int64(time.Hour) {
-		bucket := expiryBucket(expiry)
-		for t := range c.view.Tuples(tuple.Filter{Type: bucket.Type, ID: bucket.ID, Relation: holdsRelation}) { // newest first
+		for t := range c.view.Tuples(entriesOf(expiryBucket(expiry))) { // newest first
 			key := t.Subject.ID
 			record, found := c.view.Record(key)
 			if !found || !strings.HasPrefix(key, "operation/") {

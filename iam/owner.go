@@ -196,9 +196,7 @@ func (c *change) eachIdentity(account Subject, do func(who Subject) error) error
 	if err := do(account); err != nil {
 		return err
 	}
-	t := account.tuple()
-	memberships := tuple.Filter{Type: groupType, Relation: memberRelation, SubjectType: t.Type, SubjectID: t.ID, SubjectRelation: relationFilter(t)}
-	for g := range c.view.Tuples(memberships) {
+	for g := range c.view.Tuples(membershipsOf(account.tuple())) {
 		if err := do(Subject{GroupSubject, g.Object.ID}); err != nil {
 			return err
 		}

@@ -2,7 +2,6 @@ package iam
 
 import (
 	"context"
-	"errors"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -375,9 +374,4 @@ func (s *Service) TokenSubject(ctx context.Context, token string) (subject, orga
 		return "", ""
 	}
 	return c.Subject.String(), c.organization
-}
-
-func isUnknownTenant(err error) bool {
-	var e *Error
-	return errors.As(err, &e) && e.Reason == apierr.UnknownTenant
 }

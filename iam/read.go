@@ -9,18 +9,12 @@ import (
 )
 
 // read returns a view with the consistency that a call requests, and the authenticated caller.
-// It rejects anonymous callers.
+// It records the view's consistency token in call, and rejects anonymous callers.
 func (s *Service) read(ctx context.Context, call *Call) (*authz.ReservedView, *Principal, error) {
 	v, err := s.view(ctx, call.consistency())
 	if err != nil {
 		return nil, nil, err
 	}
-	return s.readAt(v, call)
-}
-
-// readAt authenticates the caller at the view v and records the view's consistency token in call.
-// It rejects anonymous callers.
-func (s *Service) readAt(v *authz.ReservedView, call *Call) (*authz.ReservedView, *Principal, error) {
 	call.Seen = v.Token
 	caller, err := s.callerOfCall(v, call)
 	if err != nil {
@@ -55,6 +49,25 @@ func scan(ctx context.Context, v *authz.ReservedView, f tuple.Filter, use func(t
 		}
 		n++
 		use(t)
+	}
+	return nil
+}
+
+// get decodes the record of the resource r, stored under key, into out. The caller needs permission
+// to get the resource. The argument field names the request field that holds the ID, for errors.
+func (s *Service) get(ctx context.Context, call *Call, field string, r Resource, key string, out any) error {
+	if err := checkID(field, r.ID); err != nil {
+		return err
+	}
+	v, caller, err := s.read(ctx, call)
+	if err != nil {
+		return err
+	}
+	if err := s.authorizeAction(ctx, v, caller, r, "get"); err != nil {
+		return err
+	}
+	if found, err := load(v, key, out); err != nil || !found {
+		return orNotFound(err, r)
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/tuple"
 )
 
 // Keys of the tenant's records. Values are JSON unless noted otherwise.
@@ -61,4 +62,9 @@ func encode(v any) []byte {
 		panic(fmt.Sprintf("encode %T: %v", v, err)) // records contain only types that can be encoded
 	}
 	return data
+}
+
+// entriesOf returns a filter for the tuples of a list of records, such as an expiry bucket.
+func entriesOf(list tuple.Object) tuple.Filter {
+	return tuple.Filter{Type: list.Type, ID: list.ID, Relation: holdsRelation}
 }

@@ -34,13 +34,9 @@ func (c *change) authorizeRegistration(r Resource) (*catalogue.Kind, error) {
 	if err := checkID("resource.id", r.ID); err != nil {
 		return nil, err
 	}
-	known, err := c.s.catalogueAt(c.view)
+	kind, err := c.s.kindAt(c.view, "resource.kind", r.Kind)
 	if err != nil {
 		return nil, err
-	}
-	kind, ok := known.Kind(r.Kind)
-	if !ok {
-		return nil, invalid("resource.kind", r.Kind, "unknown resource kind", "\"pemba iam catalogue kinds\" lists all kinds")
 	}
 	return kind, c.requireRegistrar(serviceOf(r.Kind))
 }
@@ -96,8 +92,7 @@ func (s *Service) Unregister(ctx context.Context, call *Call, r Resource) (*Oper
 		if !ok {
 			return notFound(r)
 		}
-		container := r.subject()
-		within := tuple.Filter{Type: resourceType, Relation: parentRelation, SubjectType: container.Type, SubjectID: container.ID}
+		within := childrenOf(r)
 		for t := range c.view.Tuples(within) {
 			return newError(apierr.NotEmpty, fmt.Sprintf("%s is in %s", resourceOf(t.Object.ID), r), "unregister it first")
 		}
@@ -128,13 +123,9 @@ func (s *Service) Resources(ctx context.Context, call *Call, parent Resource, ki
 	if err != nil {
 		return nil, "", err
 	}
-	known, err := s.catalogueAt(l.current)
+	k, err := s.kindAt(l.current, "kind", kind)
 	if err != nil {
 		return nil, "", err
-	}
-	k, ok := known.Kind(kind)
-	if !ok {
-		return nil, "", invalid("kind", kind, "unknown resource kind", "\"pemba iam catalogue kinds\" lists all kinds")
 	}
 	if err := l.requirePermission(ctx, k.Permissions+".list", parent); err != nil {
 		return nil, "", err

@@ -36,8 +36,7 @@ func (r *Role) listEntry() tuple.Tuple {
 
 // customRoleIDs returns the IDs of an organization's custom roles, newest first.
 func customRoleIDs(ctx context.Context, v *authz.ReservedView, organization string) (ids []string, err error) {
-	list := rolesOf(organization)
-	err = scan(ctx, v, tuple.Filter{Type: list.Type, ID: list.ID, Relation: holdsRelation}, func(t tuple.Tuple) { ids = append(ids, t.Subject.ID) })
+	err = scan(ctx, v, entriesOf(rolesOf(organization)), func(t tuple.Tuple) { ids = append(ids, t.Subject.ID) })
 	return ids, err
 }
 

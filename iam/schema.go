@@ -93,16 +93,25 @@ func unzip(record []byte) ([]byte, error) {
 	return source, err
 }
 
+// kindAt returns a kind of the catalogue at a view. field names the request field that holds the ID, for errors.
+func (s *Service) kindAt(v *authz.ReservedView, field, id string) (*catalogue.Kind, error) {
+	c, err := s.catalogueAt(v)
+	if err != nil {
+		return nil, err
+	}
+	kind, ok := c.Kind(id)
+	if !ok {
+		return nil, invalid(field, id, "unknown resource kind", "\"pemba iam catalogue kinds\" lists all kinds")
+	}
+	return kind, nil
+}
+
 // permissionOn returns the permission that an action needs on a resource. For example, "get" on a
 // folder needs resource-manager.folders.get. It fails if the resource does not exist.
 func (s *Service) permissionOn(v *authz.ReservedView, resource Resource, action string) (string, error) {
-	c, err := s.catalogueAt(v)
+	kind, err := s.kindAt(v, "resource", resource.Kind)
 	if err != nil {
 		return "", err
-	}
-	kind, ok := c.Kind(resource.Kind)
-	if !ok {
-		return "", invalid("resource", resource.Kind, "unknown resource kind", "\"pemba iam catalogue kinds\" lists all kinds")
 	}
 	if !resourceExists(v, resource) {
 		return "", notFound(resource)

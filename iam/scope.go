@@ -165,10 +165,9 @@ func (c *change) setScopes(accountID string, g ScopeGrant) error {
 
 // addCredentials adds the credentials of an account and the resources that run as it.
 func (out *ScopesSet) addCredentials(ctx context.Context, v *authz.ReservedView, account Subject) error {
-	parent := Resource{ServiceAccountKind, account.ID}.subject()
 	who := account.tuple()
 	for _, f := range []tuple.Filter{
-		{Type: resourceType, Relation: parentRelation, SubjectType: parent.Type, SubjectID: parent.ID},
+		childrenOf(Resource{ServiceAccountKind, account.ID}),
 		{Type: resourceType, Relation: accountRelation, SubjectType: who.Type, SubjectID: who.ID},
 		{Type: resourceType, Relation: nodeAccountRelation, SubjectType: who.Type, SubjectID: who.ID},
 	} {
@@ -197,7 +196,7 @@ func (s *Service) ScopedAccounts(ctx context.Context, call *Call, organizationID
 		return nil, "", err
 	}
 	var all []*Account
-	for t := range l.view.Tuples(tuple.Filter{Type: scopedAccounts.Type, ID: scopedAccounts.ID, Relation: holdsRelation}) {
+	for t := range l.view.Tuples(entriesOf(scopedAccounts)) {
 		if err := authz.Yield(ctx); err != nil {
 			return nil, "", err
 		}
@@ -289,7 +288,7 @@ func tokenIDPrefixFor(v *authz.ReservedView, c *credential.Claims) (string, erro
 // TokenRights never waits. It reads this node's data, and fails if that is too old for the consistency Any.
 func (s *Service) TokenRights(token string) (*Principal, *authz.Rights, error) {
 	v, err := s.tenant.StoredView()
-	if isUnknownTenant(err) {
+	if hasReason(err, apierr.UnknownTenant) {
 		return nil, nil, newError(apierr.InvalidToken, "the IAM is not initialized", "")
 	}
 	if err != nil {

@@ -10,31 +10,13 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Catalogue returns the source of the current catalogue. The result is shared: do not change it.
-func (s *Service) Catalogue(ctx context.Context, call *Call) (source []byte, err error) {
+// Catalogue returns the current catalogue to any authenticated caller.
+func (s *Service) Catalogue(ctx context.Context, call *Call) (*catalogue.Catalogue, error) {
 	v, _, err := s.read(ctx, call)
 	if err != nil {
 		return nil, err
 	}
-	c, err := s.catalogueAt(v)
-	if err != nil {
-		return nil, err
-	}
-	return c.Source(), nil
-}
-
-// Kinds lists the kinds of resources in the current catalogue by ID. The result is
-// shared: do not change it.
-func (s *Service) Kinds(ctx context.Context, call *Call) ([]*catalogue.Kind, error) {
-	v, _, err := s.read(ctx, call)
-	if err != nil {
-		return nil, err
-	}
-	c, err := s.catalogueAt(v)
-	if err != nil {
-		return nil, err
-	}
-	return c.Kinds(), nil
+	return s.catalogueAt(v)
 }
 
 // SetService declares a service for all organizations, or replaces its declaration. An empty declaration

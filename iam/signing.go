@@ -157,7 +157,7 @@ func (s *Service) Reseal(ctx context.Context, old *credential.MasterKey) error {
 func (s *Service) changeKeys(ctx context.Context, caller, event string, do func(*change) (done bool, err error)) error {
 	for range maxAttempts {
 		v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
-		if isNotInitialized(err) {
+		if hasReason(err, apierr.IAMNotInitialized) {
 			return nil
 		}
 		if err != nil {

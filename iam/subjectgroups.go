@@ -20,9 +20,7 @@ const listMembers = "organization-manager.groups.listMembers"
 // groupsWithMember returns the groups of an organization that who is a member of, sorted by name.
 func groupsWithMember(ctx context.Context, v *authz.ReservedView, who Subject, organizationID string) ([]*Group, error) {
 	var ids []string
-	t := who.tuple()
-	memberships := tuple.Filter{Type: groupType, Relation: memberRelation, SubjectType: t.Type, SubjectID: t.ID, SubjectRelation: relationFilter(t)}
-	err := scan(ctx, v, memberships, func(m tuple.Tuple) {
+	err := scan(ctx, v, membershipsOf(who.tuple()), func(m tuple.Tuple) {
 		if parent, _ := parentOf(v, Resource{GroupKind, m.Object.ID}); parent.ID == organizationID {
 			ids = append(ids, m.Object.ID)
 		}
@@ -30,23 +28,9 @@ func groupsWithMember(ctx context.Context, v *authz.ReservedView, who Subject, o
 	if err != nil {
 		return nil, err
 	}
-	var groups []*Group
-	for _, id := range ids {
-		if err := authz.Yield(ctx); err != nil {
-			return nil, err
-		}
-		var g Group
-		found, err := load(v, groupKey(id), &g)
-		if err != nil {
-			return nil, err
-		}
-		// A large group loses its record before its members.
-		if found {
-			groups = append(groups, &g)
-		}
-	}
+	groups, err := loadAll[Group](ctx, v, ids, groupKey)
 	slices.SortFunc(groups, func(a, b *Group) int { return cmp.Compare(a.Name, b.Name) })
-	return groups, nil
+	return groups, err
 }
 
 // AuthenticateIn returns the caller that a token or a signature authenticates, with all its groups in

@@ -326,27 +326,11 @@ func (s *Service) Users(ctx context.Context, call *Call, organizationID string, 
 	if err != nil {
 		return nil, "", err
 	}
-	users, next, err := l.users(ids)
+	users, next, err := loadPage[User](ctx, l, ids, userKey)
 	for i, u := range users {
 		users[i] = u.seenFrom(organizationID)
 	}
 	return users, next, err
-}
-
-// users returns one page of the users with these IDs. It skips IDs of deleted users, which can
-// stay listed for a while because a deletion takes several commands.
-func (l *listing) users(ids []string) ([]*User, string, error) {
-	from, to, next := l.pageBounds(len(ids))
-	var out []*User
-	for _, id := range ids[from:to] {
-		var u User
-		if found, err := load(l.view, userKey(id), &u); err != nil {
-			return nil, "", err
-		} else if found {
-			out = append(out, &u)
-		}
-	}
-	return out, next, nil
 }
 
 // RemoveUser removes a user from an organization with their bindings and memberships

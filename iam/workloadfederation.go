@@ -218,7 +218,7 @@ func (c *change) eachLinkedAccount(federationID string, do func(account Subject)
 	list := credentialsOf(federationID)
 	c.write.Require = append(c.write.Require, c.rowUnmodified(list, holdsRelation))
 	done := map[string]bool{}
-	for t := range c.view.Tuples(tuple.Filter{Type: list.Type, ID: list.ID, Relation: holdsRelation}) {
+	for t := range c.view.Tuples(entriesOf(list)) {
 		var k FederatedCredential
 		if found, err := load(c.view, t.Subject.ID, &k); err != nil || !found {
 			return internalError("read the credentials of a federation", fmt.Errorf("%s: found %v: %w", t.Subject.ID, found, err))
@@ -258,8 +258,7 @@ func (s *Service) DeleteWorkloadFederation(ctx context.Context, call *Call, id s
 // removeCredentialsOf deletes the credentials of a federation. It reports whether all of them fit
 // into the command.
 func (w *cascade) removeCredentialsOf(federationID string) bool {
-	list := credentialsOf(federationID)
-	for t := range w.c.view.Tuples(tuple.Filter{Type: list.Type, ID: list.ID, Relation: holdsRelation}) {
+	for t := range w.c.view.Tuples(entriesOf(credentialsOf(federationID))) {
 		if !w.removed[t.Key()] && !w.removeFederatedCredential(federatedCredentialID(t.Subject.ID)) {
 			return false
 		}

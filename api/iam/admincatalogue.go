@@ -20,19 +20,19 @@ var accountUses = map[catalogue.AccountUse]pb.AccountUse{
 }
 
 func (admin adminServer) listKinds(ctx context.Context, call *core.Call, _ *pb.ListKindsRequest) (*pb.ListKindsResponse, error) {
-	kinds, err := admin.iam.Kinds(ctx, call)
+	c, err := admin.iam.Catalogue(ctx, call)
 	if err != nil {
 		return nil, err
 	}
-	return &pb.ListKindsResponse{Kinds: mapSlice(kinds, pbKind)}, nil
+	return &pb.ListKindsResponse{Kinds: mapSlice(c.Kinds(), pbKind)}, nil
 }
 
 func (admin adminServer) getCatalogue(ctx context.Context, call *core.Call, _ *pb.GetCatalogueRequest) (*pb.GetCatalogueResponse, error) {
-	source, err := admin.iam.Catalogue(ctx, call)
+	c, err := admin.iam.Catalogue(ctx, call)
 	if err != nil {
 		return nil, err
 	}
-	return &pb.GetCatalogueResponse{Source: source}, nil
+	return &pb.GetCatalogueResponse{Source: c.Source()}, nil
 }
 
 func (admin adminServer) setService(ctx context.Context, call *core.Call, r *pb.SetServiceRequest) (*pb.SetServiceResponse, error) {
