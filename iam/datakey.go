@@ -117,8 +117,12 @@ func asUnavailable(err error) error {
 // dataKey returns the data key, which the change generates if there is none.
 func (c *change) dataKey() (*credential.DataKey, error) {
 	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: dataKeyKey})
-	if k, err := c.s.dataKey(c.view); err != nil || k != nil {
-		return k.orNil(), err
+	stored, err := c.s.dataKey(c.view)
+	if err != nil {
+		return nil, err
+	}
+	if stored != nil {
+		return stored.DataKey, nil
 	}
 	master, err := c.master()
 	if err != nil {
@@ -127,14 +131,6 @@ func (c *change) dataKey() (*credential.DataKey, error) {
 	k := credential.NewDataKey()
 	c.put(dataKeyKey, sealDataKey(master, k))
 	return k, nil
-}
-
-// orNil returns the underlying key, or nil if k is nil.
-func (k *dataKey) orNil() *credential.DataKey {
-	if k == nil {
-		return nil
-	}
-	return k.DataKey
 }
 
 // ensureDataKey returns the data key, and a consistency token of a view that includes it. If

@@ -52,10 +52,7 @@ func newFixtureWith(t testing.TB, strict bool, options authz.Options) *fixture {
 	if err := s.tenant.Create(t.Context(), authz.Caller{Name: "test"}); err != nil {
 		t.Fatal(err)
 	}
-	key, err := newSealedKey(s.config.Master, 1)
-	if err != nil {
-		t.Fatal(err)
-	}
+	key := newSealedKey(s.config.Master, 1)
 	p.put(signingKey, keyringRecord{key.ID, []sealedKey{key}})
 	p.records = append(p.records, authz.RecordUpdate{Key: catalogueKey, Value: shippedRecord()})
 	p.commit(true)

@@ -91,10 +91,7 @@ func (r *InitializeRequest) check() (bits int, err error) {
 // initializeSchema writes the catalogue and the secrets.
 func (s *Service) initializeSchema(ctx context.Context, caller authz.Caller, v *authz.ReservedView, r *InitializeRequest) error {
 	c := s.systemChange(ctx, v)
-	key, err := newSealedKey(s.config.Master, v.Time)
-	if err != nil {
-		return err
-	}
+	key := newSealedKey(s.config.Master, v.Time)
 	record := shippedRecord()
 	if r.Minimal {
 		record = zip(catalogue.Minimal.Source())
@@ -105,7 +102,7 @@ func (s *Service) initializeSchema(ctx context.Context, caller authz.Caller, v *
 	c.put(maintenanceKey, maintenanceRecord{Hour: lastExpiredHour(v.Time)})
 	c.write.WriteSchema = true
 	c.setEvent(&Event{Kind: createSigningKeyEvent})
-	_, err = c.commit(caller)
+	_, err := c.commit(caller)
 	return err
 }
 

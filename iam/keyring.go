@@ -3,7 +3,6 @@ package iam
 import (
 	"context"
 	"crypto/ed25519"
-	"crypto/rand"
 	"fmt"
 	"strings"
 	"unsafe"
@@ -59,12 +58,9 @@ func (k *keyring) signer() (*credential.SigningKey, error) {
 func sealContext(id string) string { return "signing key " + id }
 
 // newSealedKey generates a key and seals it with a master key.
-func newSealedKey(master *credential.MasterKey, now int64) (sealedKey, error) {
-	key, err := credential.NewSigningKey(rand.Reader)
-	if err != nil {
-		return sealedKey{}, internalError("generate a signing key", err)
-	}
-	return sealedKey{ID: key.ID, Public: key.Public, Sealed: master.Seal(key.MarshalPrivate(), sealContext(key.ID)), CreatedAt: now}, nil
+func newSealedKey(master *credential.MasterKey, now int64) sealedKey {
+	key := credential.NewSigningKey()
+	return sealedKey{ID: key.ID, Public: key.Public, Sealed: master.Seal(key.MarshalPrivate(), sealContext(key.ID)), CreatedAt: now}
 }
 
 // keyring returns the keys that are valid at a view.

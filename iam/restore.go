@@ -47,10 +47,7 @@ func (s *Service) CompleteRestore(ctx context.Context) error {
 		if err != nil {
 			return false, err
 		}
-		key, err := newSealedKey(master, c.view.Time)
-		if err != nil {
-			return false, err
-		}
+		key := newSealedKey(master, c.view.Time)
 		c.put(signingKey, keyringRecord{Current: key.ID, Keys: []sealedKey{key}})
 		return false, nil
 	})

@@ -89,34 +89,61 @@ func (s *Service) signer(v *authz.ReservedView, g *Signature) (*Principal, error
 	return c, err
 }
 
-// verifySignature returns the caller that a signature authenticates. An unknown access key takes
-// as long and returns the same error as a wrong signature, so that nobody can probe for keys.
+// verifySignature returns the caller that a signature authenticates.
 func (s *Service) verifySignature(v *authz.ReservedView, g *Signature) (*Principal, error) {
 	if err := g.checkTime(v.Time / 1e9); err != nil {
 		return nil, err
 	}
-	data, err := s.dataKey(v)
+	k, err := s.keyOfSignature(v, g)
 	if err != nil {
 		return nil, err
 	}
-	if data == nil {
-		return nil, signatureMismatch()
+	if session := k.session; session != nil {
+		if session.ExpiresAt <= v.Time/1e9 {
+			return nil, newError(apierr.TokenExpired, "The session token has expired", "get a new ephemeral key")
+		}
+		return s.callerOfClaims(v, callerKey{signer: session.AccessKeyID}, &session.Claims, session.Name)
 	}
-	if g.SessionToken != "" {
-		return s.sessionSigner(v, data, g)
-	}
-	k, secret, err := data.accessKey(v, credential.ParseAccessKeyID(g.AccessKeyID))
-	if err != nil {
-		return nil, err
-	}
-	if !g.isSignedWith(secret) || k.ID == decoyID {
-		return nil, signatureMismatch()
-	}
-	c, err := s.accessKeyCaller(v, k)
+
+	c, err := s.accessKeyCaller(v, k.static)
 	if err == nil {
 		s.uses.noteCaller(c, v.Time)
 	}
 	return c, err
+}
+
+// A signerKey is the access key that has made a signature. Either static or session is set.
+type signerKey struct {
+	secret  string
+	static  *AccessKey
+	session *credential.Session
+}
+
+// keyOfSignature verifies a signature, but not its age, and returns its key. An unknown access key takes
+// as long and returns the same error as a wrong signature, so that nobody can probe for keys.
+func (s *Service) keyOfSignature(v *authz.ReservedView, g *Signature) (signerKey, error) {
+	data, err := s.dataKey(v)
+	if err != nil || data == nil {
+		return signerKey{}, orElse(err, signatureMismatch())
+	}
+
+	if g.SessionToken != "" {
+		session, secret, ok := data.sessions.OpenSession(g.SessionToken)
+		// The signature is verified first, so that a forged token takes as long as a genuine one.
+		if !g.isSignedWith(secret) || !ok || session.AccessKeyID != g.AccessKeyID {
+			return signerKey{}, signatureMismatch()
+		}
+		return signerKey{secret: secret, session: &session}, nil
+	}
+
+	k, secret, err := data.accessKey(v, credential.ParseAccessKeyID(g.AccessKeyID))
+	if err != nil {
+		return signerKey{}, err
+	}
+	if !g.isSignedWith(secret) || k.ID == decoyID {
+		return signerKey{}, signatureMismatch()
+	}
+	return signerKey{secret: secret, static: k}, nil
 }
 
 // AuthenticateSignature returns the caller that a signature authenticates.
@@ -170,17 +197,4 @@ func (s *Service) accessKeyCaller(v *authz.ReservedView, k *AccessKey) (*Princip
 		return nil, err
 	}
 	return c, s.completeCaller(v, key, c)
-}
-
-// sessionSigner verifies a signature that was made with an ephemeral key, and returns its caller.
-func (s *Service) sessionSigner(v *authz.ReservedView, data *dataKey, g *Signature) (*Principal, error) {
-	session, secret, ok := data.sessions.OpenSession(g.SessionToken)
-	// The signature is verified first, so that a forged token takes as long as a genuine one.
-	if !g.isSignedWith(secret) || !ok || session.AccessKeyID != g.AccessKeyID {
-		return nil, signatureMismatch()
-	}
-	if session.ExpiresAt <= v.Time/1e9 {
-		return nil, newError(apierr.TokenExpired, "The session token has expired", "get a new ephemeral key")
-	}
-	return s.callerOfClaims(v, callerKey{signer: session.AccessKeyID}, &session.Claims, session.Name)
 }

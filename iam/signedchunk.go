@@ -29,7 +29,7 @@ func (s *Service) VerifyChunks(ctx context.Context, g *Signature, previous strin
 	if err != nil {
 		return err
 	}
-	secret, err := s.secretOf(v, g)
+	k, err := s.keyOfSignature(v, g)
 	if err != nil {
 		return err
 	}
@@ -39,36 +39,10 @@ func (s *Service) VerifyChunks(ctx context.Context, g *Signature, previous strin
 		if c.IsTrailer {
 			text = "AWS4-HMAC-SHA256-TRAILER" + scope + previous + "\n" + c.SHA256
 		}
-		if !hmac.Equal([]byte(credential.SignV4(secret, day, g.Region, g.Service, text)), []byte(c.Signature)) {
+		if !hmac.Equal([]byte(credential.SignV4(k.secret, day, g.Region, g.Service, text)), []byte(c.Signature)) {
 			return newError(apierr.SignatureMismatch, "the signature of a chunk is wrong", "check that no proxy changes the body, and upload it again")
 		}
 		previous = c.Signature
 	}
 	return nil
-}
-
-// secretOf returns the secret of the key that a signature names, after verifying the signature.
-func (s *Service) secretOf(v *authz.ReservedView, g *Signature) (string, error) {
-	data, err := s.dataKey(v)
-	if err != nil {
-		return "", err
-	}
-	if data == nil {
-		return "", signatureMismatch()
-	}
-	if g.SessionToken != "" {
-		_, secret, ok := data.sessions.OpenSession(g.SessionToken)
-		if !g.isSignedWith(secret) || !ok {
-			return "", signatureMismatch()
-		}
-		return secret, nil
-	}
-	k, secret, err := data.accessKey(v, credential.ParseAccessKeyID(g.AccessKeyID))
-	if err != nil {
-		return "", err
-	}
-	if !g.isSignedWith(secret) || k.ID == decoyID {
-		return "", signatureMismatch()
-	}
-	return secret, nil
 }

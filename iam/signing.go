@@ -37,10 +37,7 @@ func (s *Service) RotateSigningKey(ctx context.Context, call *Call) (*Operation,
 		if err != nil {
 			return err
 		}
-		next, err := newSealedKey(master, c.view.Time)
-		if err != nil {
-			return err
-		}
+		next := newSealedKey(master, c.view.Time)
 		for i := range r.Keys {
 			if r.Keys[i].ID == r.Current {
 				r.Keys[i].RetiredAt = c.view.Time
@@ -244,10 +241,7 @@ func (c *change) abandon(fingerprint string) (done bool, err error) {
 		return false, newError(apierr.OtherMasterKey, "the IAM secrets are encrypted with master key "+string(stored)+", not "+fingerprint,
 			"use the fingerprint of the key to abandon")
 	}
-	key, err := newSealedKey(next, c.view.Time)
-	if err != nil {
-		return false, err
-	}
+	key := newSealedKey(next, c.view.Time)
 	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordIs, Record: masterKey, Value: stored})
 	c.put(signingKey, keyringRecord{Current: key.ID, Keys: []sealedKey{key}})
 	c.drop(dataKeyKey)

@@ -158,10 +158,7 @@ func TestEscalation_ByTokens(t *testing.T) {
 		}
 	}
 	// Sign tokens with a key that the server does not know, once with the key's ID and once without.
-	foreign, err := credential.NewSigningKey(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	foreign := credential.NewSigningKey()
 	at := time.Now().Unix()
 	signed := foreign.Sign(&credential.Claims{ID: "t", SubjectType: "serviceAccount", SubjectID: w.AccountID, IssuedAt: at, ExpiresAt: at + 3600})
 	refused(t, w.whoami(w.as(t, signed)), "Unauthenticated INVALID_TOKEN")

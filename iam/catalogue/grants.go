@@ -26,7 +26,9 @@ func (p *parser) grants() error {
 			return r.errorf("more than %d words of grants; use tiers and \"*\"", maxSelectors)
 		}
 		roles[i].Known = true
-		if err := p.grant(i, words, r); err != nil {
+		var err error
+		p.direct[i], p.excluded[i], err = p.selectAll(words, r)
+		if err != nil {
 			return err
 		}
 	}
@@ -37,12 +39,6 @@ func (p *parser) grants() error {
 		}
 	}
 	return nil
-}
-
-// grant records the permissions that words grant to, and exclude from, the role with index i.
-func (p *parser) grant(i int, words []string, r row) (err error) {
-	p.direct[i], p.excluded[i], err = p.selectAll(words, r)
-	return err
 }
 
 // selectAll evaluates the selectors of a row. A selector that begins with "-" is an exclusion.

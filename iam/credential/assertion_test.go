@@ -320,7 +320,7 @@ func TestVerifyAssertion_RefusesAnInvalidJWT(t *testing.T) {
 		"header an array": array + "." + parts[1] + "." + parts[2],
 		"payload no JSON": parts[0] + ".e30A." + parts[2],
 		"payload array":   parts[0] + "." + array + "." + parts[2],
-		"an IAM token":    newSigningKey(t).Sign(someClaims()),
+		"an IAM token":    NewSigningKey().Sign(someClaims()),
 		"too long":        strings.Repeat("a", MaxAssertionLen+1),
 	} {
 		got, err := VerifyAssertion(text, now, audiences, neverAsked(t))

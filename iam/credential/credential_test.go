@@ -3,7 +3,6 @@ package credential
 import (
 	"bytes"
 	"crypto/ed25519"
-	"crypto/rand"
 	"crypto/rsa"
 	"encoding/json"
 	"fmt"
@@ -48,15 +47,6 @@ func privateOf(t testing.TB, f *KeyFile) *rsa.PrivateKey {
 	return key
 }
 
-func newSigningKey(t testing.TB) *SigningKey {
-	t.Helper()
-	key, err := NewSigningKey(rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return key
-}
-
 // knows returns a key lookup function for Tokens.Verify that knows these keys.
 func knows(keys ...*SigningKey) func(string) (ed25519.PublicKey, bool) {
 	known := make(map[string]ed25519.PublicKey)
@@ -89,7 +79,7 @@ type wrapped struct {
 }
 
 func TestSecrets_AreNotPrinted(t *testing.T) {
-	master, sign, file := NewMasterKey(), newSigningKey(t), key1()
+	master, sign, file := NewMasterKey(), NewSigningKey(), key1()
 	secrets := []string{
 		master.Text(), fmt.Sprintf("%x", master.secret()), fmt.Sprint(master.secret())[1:20],
 		fmt.Sprintf("%x", sign.MarshalPrivate()), fmt.Sprint(sign.MarshalPrivate())[1:20], strings.Split(file.PrivateKey, "\n")[3],

@@ -9,7 +9,7 @@ import (
 )
 
 func FuzzParseToken(f *testing.F) {
-	key := newSigningKey(f)
+	key := NewSigningKey()
 	good := key.Sign(someClaims())
 	f.Add(good)
 	f.Add("t1..")

@@ -4,9 +4,7 @@ import (
 	"bytes"
 	"crypto/aes"
 	"crypto/cipher"
-	"crypto/hmac"
 	"crypto/rand"
-	"crypto/sha256"
 	"encoding/base64"
 	"encoding/hex"
 	"errors"
@@ -92,9 +90,7 @@ func masterKey(secret [masterKeyLen]byte) *MasterKey {
 // derive returns a 32-byte key for one purpose. It reveals nothing about the secret
 // or the keys for other purposes.
 func derive(secret [masterKeyLen]byte, purpose string) []byte {
-	h := hmac.New(sha256.New, secret[:])
-	h.Write([]byte(purpose))
-	return h.Sum(nil)
+	return macOf(secret[:], []byte(purpose))
 }
 
 // Text returns the key itself, in a form that ParseMasterKey accepts. Use it only to

@@ -24,17 +24,11 @@ type SigningKey struct {
 	private hidden[ed25519.PrivateKey]
 }
 
-// NewSigningKey generates a key from 32 bytes that it reads from random. It fails only if that read
-// fails. If random is nil, it uses crypto/rand, which never fails.
-func NewSigningKey(random io.Reader) (*SigningKey, error) {
-	if random == nil {
-		random = rand.Reader
-	}
+// NewSigningKey returns a random key.
+func NewSigningKey() *SigningKey {
 	seed := make([]byte, ed25519.SeedSize)
-	if _, err := io.ReadFull(random, seed); err != nil {
-		return nil, fmt.Errorf("generate signing key: %w", err)
-	}
-	return ParseSigningKey(seed)
+	rand.Read(seed)
+	return signingKey(seed)
 }
 
 // ParseSigningKey restores a key from the result of MarshalPrivate. It returns ErrSigningKey if seed
@@ -43,9 +37,13 @@ func ParseSigningKey(seed []byte) (*SigningKey, error) {
 	if len(seed) != ed25519.SeedSize {
 		return nil, ErrSigningKey
 	}
+	return signingKey(seed), nil
+}
+
+func signingKey(seed []byte) *SigningKey {
 	private := ed25519.NewKeyFromSeed(seed)
 	public := private.Public().(ed25519.PublicKey)
-	return &SigningKey{ID: SigningKeyID(public), Public: public, private: hide(private)}, nil
+	return &SigningKey{ID: SigningKeyID(public), Public: public, private: hide(private)}
 }
 
 // SigningKeyID returns the ID of the signing key with this public half: 16

@@ -8,7 +8,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/google/go-cmp/cmp"
 )
@@ -34,14 +33,14 @@ func handmade(k *SigningKey, raw []byte) string {
 
 func TestSign_HasTheFormOfTheCloudsTokens(t *testing.T) {
 	form := regexp.MustCompile(`^t1\.[A-Za-z0-9_-]+={0,2}\.[A-Za-z0-9_-]{86}={0,2}$`)
-	token := newSigningKey(t).Sign(someClaims())
+	token := NewSigningKey().Sign(someClaims())
 	if !form.MatchString(token) || len(token) > 300 {
 		t.Errorf("%d bytes: %s", len(token), token)
 	}
 }
 
 func TestSign_StaysTheSame(t *testing.T) {
-	key, err := NewSigningKey(bytes.NewReader(make([]byte, 32)))
+	key, err := ParseSigningKey(make([]byte, 32))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,7 +53,7 @@ func TestSign_StaysTheSame(t *testing.T) {
 }
 
 func TestVerify_ReturnsWhatWasSigned(t *testing.T) {
-	key := newSigningKey(t)
+	key := NewSigningKey()
 	tokens := NewTokens(100)
 	least := &Claims{ID: "i", SubjectType: "t", SubjectID: "s", IssuedAt: 0, ExpiresAt: 1}
 	most := someClaims()
@@ -77,26 +76,26 @@ func TestVerify_ReturnsWhatWasSigned(t *testing.T) {
 			}
 		}
 	}
-	if got, want := tokens.Stats(), (TokenStats{Verified: 3}); got != want {
+	if got, want := tokens.verified.Load(), uint64(3); got != want {
 		t.Errorf("%+v", got)
 	}
 }
 
 func TestVerify_DoesNotCheckTime(t *testing.T) {
-	key := newSigningKey(t)
+	key := NewSigningKey()
 	c := someClaims()
 	c.IssuedAt, c.ExpiresAt = 1, 2
 	got, err := NewTokens(1).Verify(key.Sign(c), knows(key))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !got.Expired(time.Unix(2, 0)) || got.Expired(time.Unix(1, 999_999_999)) {
-		t.Error("a token holds until the second that it names")
+	if got.ExpiresAt != 2 {
+		t.Errorf("got the expiry %d, want 2", got.ExpiresAt)
 	}
 }
 
 func TestVerify_RefusesAnInvalidToken(t *testing.T) {
-	key := newSigningKey(t)
+	key := NewSigningKey()
 	good := key.Sign(someClaims())
 	payload, signature := good[3:len(good)-87], good[len(good)-86:]
 	for name, token := range map[string]string{
@@ -130,7 +129,7 @@ func TestVerify_RefusesAnInvalidToken(t *testing.T) {
 
 // All of these have a valid signature; only their content is invalid.
 func TestVerify_RefusesOtherPayloads(t *testing.T) {
-	key := newSigningKey(t)
+	key := NewSigningKey()
 	c := someClaims()
 	c.SigningKeyID = key.ID
 	good := c.encode()
@@ -165,7 +164,7 @@ func TestVerify_RefusesOtherPayloads(t *testing.T) {
 
 // Other spellings must be refused even while the genuine token is in the cache.
 func TestVerify_RefusesEveryOtherSpelling(t *testing.T) {
-	key := newSigningKey(t)
+	key := NewSigningKey()
 	tokens := NewTokens(100)
 	good := key.Sign(someClaims())
 	if _, err := tokens.Verify(good, knows(key)); err != nil {
@@ -196,13 +195,13 @@ func TestVerify_RefusesEveryOtherSpelling(t *testing.T) {
 			refused("last letter", len(good)-1, token)
 		}
 	}
-	if got, want := tokens.Stats().Verified, uint64(1); got != want {
+	if got, want := tokens.verified.Load(), uint64(1); got != want {
 		t.Errorf("%d tokens were found genuine", got)
 	}
 }
 
 func TestVerify_RefusesTheSignatureOfAnotherKey(t *testing.T) {
-	key, other := newSigningKey(t), newSigningKey(t)
+	key, other := NewSigningKey(), NewSigningKey()
 	c := someClaims()
 	c.SigningKeyID = key.ID
 	_, err := NewTokens(1).Verify(handmade(other, c.encode()), knows(key, other))
@@ -212,7 +211,7 @@ func TestVerify_RefusesTheSignatureOfAnotherKey(t *testing.T) {
 }
 
 func TestVerify_RefusesTheSignatureOfAnotherToken(t *testing.T) {
-	key := newSigningKey(t)
+	key := NewSigningKey()
 	a := key.Sign(someClaims())
 	c := someClaims()
 	c.SubjectID = "aje00000000000000002"
@@ -224,14 +223,14 @@ func TestVerify_RefusesTheSignatureOfAnotherToken(t *testing.T) {
 }
 
 func TestVerify_RefusesAnUnknownSigningKey(t *testing.T) {
-	key, other := newSigningKey(t), newSigningKey(t)
+	key, other := NewSigningKey(), NewSigningKey()
 	if _, err := NewTokens(1).Verify(key.Sign(someClaims()), knows(other)); !errors.Is(err, ErrTokenSigningKey) {
 		t.Error(err)
 	}
 }
 
 func TestVerify_RefusesRememberedTokensOfAForgottenKey(t *testing.T) {
-	key := newSigningKey(t)
+	key := NewSigningKey()
 	tokens := NewTokens(8)
 	token := key.Sign(someClaims())
 	if _, err := tokens.Verify(token, knows(key)); err != nil {
@@ -243,7 +242,7 @@ func TestVerify_RefusesRememberedTokensOfAForgottenKey(t *testing.T) {
 }
 
 func TestVerify_RefusesRememberedTokensOfAReplacedKey(t *testing.T) {
-	key, other := newSigningKey(t), newSigningKey(t)
+	key, other := NewSigningKey(), NewSigningKey()
 	tokens := NewTokens(8)
 	token := key.Sign(someClaims())
 	if _, err := tokens.Verify(token, knows(key)); err != nil {
@@ -256,7 +255,7 @@ func TestVerify_RefusesRememberedTokensOfAReplacedKey(t *testing.T) {
 }
 
 func TestVerify_RefusesAnInvalidKey(t *testing.T) {
-	key := newSigningKey(t)
+	key := NewSigningKey()
 	token := key.Sign(someClaims())
 	for _, public := range []ed25519.PublicKey{nil, key.Public[:31], append(bytes.Clone(key.Public), 0)} {
 		broken := func(string) (ed25519.PublicKey, bool) { return public, true }
@@ -267,7 +266,7 @@ func TestVerify_RefusesAnInvalidKey(t *testing.T) {
 }
 
 func TestSign_PanicsOnClaimsOfNoToken(t *testing.T) {
-	key := newSigningKey(t)
+	key := NewSigningKey()
 	for name, change := range map[string]func(c *Claims){
 		"no id":              func(c *Claims) { c.ID = "" },
 		"no subject":         func(c *Claims) { c.SubjectID = "" },
@@ -292,7 +291,7 @@ func TestSign_PanicsOnClaimsOfNoToken(t *testing.T) {
 }
 
 func TestParseSigningKey_ReadsWhatMarshalPrivateWrote(t *testing.T) {
-	key := newSigningKey(t)
+	key := NewSigningKey()
 	got, err := ParseSigningKey(key.MarshalPrivate())
 	if err != nil || got.ID != key.ID || !got.Public.Equal(key.Public) || got.Sign(someClaims()) != key.Sign(someClaims()) {
 		t.Errorf("%v, %v", got, err)
@@ -304,14 +303,5 @@ func TestParseSigningKey_ReadsWhatMarshalPrivateWrote(t *testing.T) {
 		if _, err := ParseSigningKey(make([]byte, n)); !errors.Is(err, ErrSigningKey) {
 			t.Errorf("%d bytes: %v", n, err)
 		}
-	}
-}
-
-func TestNewSigningKey_ReportsWhenRandomEnds(t *testing.T) {
-	if k, err := NewSigningKey(bytes.NewReader(make([]byte, 31))); err == nil {
-		t.Error(k)
-	}
-	if _, err := NewSigningKey(nil); err != nil {
-		t.Error(err)
 	}
 }

@@ -23,8 +23,8 @@ type Tokens struct {
 	seed maphash.Seed
 	sets []tokenSet
 
+	// verified counts the valid tokens that were not in the cache. Only tests read it.
 	verified atomic.Uint64
-	refused  atomic.Uint64
 }
 
 // A tokenSet holds cached tokens whose hashes have the same upper bits. Each slot has an entry and a
@@ -45,14 +45,6 @@ type tokenEntry struct {
 	referenced atomic.Bool
 }
 
-// TokenStats holds the counters of a Tokens since its creation.
-type TokenStats struct {
-	// Verified counts the valid tokens that were not in the cache and needed a signature check.
-	Verified uint64
-	// Refused counts the tokens that were refused for any reason.
-	Refused uint64
-}
-
 // NewTokens returns a verifier that caches up to capacity tokens, rounded up to a multiple of eight.
 // A capacity of zero selects the default of 65,536. Each cached token takes about 700 bytes.
 func NewTokens(capacity int) *Tokens {
@@ -70,14 +62,14 @@ func NewTokens(capacity int) *Tokens {
 // exists, the token is refused. If the key has changed, the signature is verified again.
 func (t *Tokens) Verify(token string, keyOf func(id string) (ed25519.PublicKey, bool)) (*Claims, error) {
 	if len(token) > MaxTokenLen {
-		return nil, t.refuse(ErrTokenMalformed)
+		return nil, ErrTokenMalformed
 	}
 	hash := maphash.String(t.seed, token)
 	set := t.set(hash)
 	if e := set.find(uint32(hash), token); e != nil {
 		public, ok := keyOf(e.claims.SigningKeyID)
 		if !ok {
-			return nil, t.refuse(ErrTokenSigningKey)
+			return nil, ErrTokenSigningKey
 		}
 		if bytes.Equal(public, e.public[:]) {
 			return &e.claims, nil
@@ -85,7 +77,7 @@ func (t *Tokens) Verify(token string, keyOf func(id string) (ed25519.PublicKey, 
 	}
 	e, err := verify(token, keyOf)
 	if err != nil {
-		return nil, t.refuse(err)
+		return nil, err
 	}
 	t.verified.Add(1)
 	set.insert(hash, e)
@@ -107,16 +99,6 @@ func verify(token string, keyOf func(id string) (ed25519.PublicKey, bool)) (*tok
 		return nil, ErrTokenSignature
 	}
 	return &tokenEntry{token: strings.Clone(token), claims: claims, public: [32]byte(public)}, nil
-}
-
-func (t *Tokens) refuse(err error) error {
-	t.refused.Add(1)
-	return err
-}
-
-// Stats returns the current values of the counters.
-func (t *Tokens) Stats() TokenStats {
-	return TokenStats{Verified: t.verified.Load(), Refused: t.refused.Load()}
 }
 
 // set selects a set by the upper half of hash. Tags use the lower half.

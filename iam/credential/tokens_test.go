@@ -33,7 +33,7 @@ func remembered(t *Tokens) (n int) {
 }
 
 func TestTokens_RememberNoMoreThanTheyMay(t *testing.T) {
-	key := newSigningKey(t)
+	key := NewSigningKey()
 	for _, most := range []int{1, 8, 9, 24} {
 		tokens := NewTokens(most)
 		many := signMany(key, 200)
@@ -49,7 +49,7 @@ func TestTokens_RememberNoMoreThanTheyMay(t *testing.T) {
 }
 
 func TestTokens_RememberGenuineTokensOnly(t *testing.T) {
-	key, stranger := newSigningKey(t), newSigningKey(t)
+	key, stranger := NewSigningKey(), NewSigningKey()
 	tokens := NewTokens(1000)
 	for _, token := range signMany(stranger, 20) {
 		if _, err := tokens.Verify(token, knows(key)); err == nil {
@@ -62,13 +62,13 @@ func TestTokens_RememberGenuineTokensOnly(t *testing.T) {
 	if n := remembered(tokens); n != 0 {
 		t.Errorf("%d", n)
 	}
-	if got, want := tokens.Stats(), (TokenStats{Refused: 40}); got != want {
-		t.Errorf("%+v", got)
+	if got := tokens.verified.Load(); got != 0 {
+		t.Errorf("%d tokens were found genuine, want none", got)
 	}
 }
 
 func TestTokens_KeepWhatIsAskedForAmongWhatIsNot(t *testing.T) {
-	key := newSigningKey(t)
+	key := NewSigningKey()
 	tokens := NewTokens(8)
 	many := signMany(key, 104)
 	often := many[:4]
@@ -79,13 +79,13 @@ func TestTokens_KeepWhatIsAskedForAmongWhatIsNot(t *testing.T) {
 		_, _ = tokens.Verify(once, knows(key))
 	}
 	// The first uses account for 4 + 100 verifications. Allow a few more, but not one per round.
-	if got := tokens.Stats().Verified; got > 110 {
+	if got := tokens.verified.Load(); got > 110 {
 		t.Errorf("%d signatures looked at", got)
 	}
 }
 
 func TestTokens_AnswerManyAtOnce(t *testing.T) {
-	key, stranger := newSigningKey(t), newSigningKey(t)
+	key, stranger := NewSigningKey(), NewSigningKey()
 	tokens := NewTokens(16) // small, so that slots are replaced all the time
 	genuine, forged := signMany(key, 40), signMany(stranger, 5)
 	seed := rand.Uint64()
@@ -111,7 +111,7 @@ func TestTokens_AnswerManyAtOnce(t *testing.T) {
 
 // Readers may see the tag of one token with the entry of another.
 func TestTokens_CompareTheTokenWhenTagsAgree(t *testing.T) {
-	key := newSigningKey(t)
+	key := NewSigningKey()
 	tokens := NewTokens(1)
 	many := signMany(key, 2)
 	set := &tokens.sets[0]
@@ -123,7 +123,7 @@ func TestTokens_CompareTheTokenWhenTagsAgree(t *testing.T) {
 }
 
 func TestVerify_AllocatesNothingForARememberedToken(t *testing.T) {
-	key := newSigningKey(t)
+	key := NewSigningKey()
 	tokens, keyOf := NewTokens(100), knows(key)
 	token := key.Sign(someClaims())
 	if n := allocations.PerRun(100, 0, func() {

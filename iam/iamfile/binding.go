@@ -3,7 +3,6 @@ package iamfile
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -106,7 +105,7 @@ func (p *planner) resolveSystemGroup(ctx context.Context, organization *Node, re
 // node.
 func (p *planner) resolveRole(ctx context.Context, node *Node, ref Reference) (GrantedRole, bool) {
 	if r, ok := p.Catalogue.Role(ref.Text); ok {
-		if node.Kind.Resource != "" && r.Kinds != nil && !slices.Contains(r.Kinds, node.Kind.Resource) {
+		if node.Kind.Resource != "" && !r.AllowedOn(node.Kind.Resource) {
 			p.errorAt(ref.Position, "role %s cannot be granted on %s, only on %s", r.ID, node, strings.Join(r.Kinds, ", "))
 		}
 		return GrantedRole{ID: r.ID}, true
