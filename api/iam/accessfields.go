@@ -98,24 +98,16 @@ func missing(field, fix string) error {
 // elementField returns the path of element i of a repeated field, such as "actions[3]".
 func elementField(field string, i int) string { return field + "[" + strconv.Itoa(i) + "]" }
 
-func noPath(field string) error {
-	return missing(field, "set it to the resource to check")
-}
-
-func incompleteResource(field string) error {
-	return missing(field, "a resource needs a kind and an ID")
-}
-
 // pathOf converts a resource path. The path must not be empty, and each element needs a kind and an ID.
 func pathOf(field string, path []*pb.Resource) ([]core.Resource, error) {
 	if len(path) == 0 {
-		return nil, noPath(field)
+		return nil, missing(field, "set it to the resource to check")
 	}
 	out := make([]core.Resource, len(path))
 	for i, r := range path {
 		out[i] = coreResource(r)
 		if out[i].Kind == "" || out[i].ID == "" {
-			return nil, incompleteResource(elementField(field, i))
+			return nil, missing(elementField(field, i), "a resource needs a kind and an ID")
 		}
 	}
 	return out, nil

@@ -10,8 +10,7 @@ import (
 // Own returns the services of pemba's own IAM API, pemba.iam.v1: AccessService, SetupService and
 // AdminService.
 func Own(c Config) []Mounted {
-	c = c.withDefaults()
-	ic := &interceptor{iam: c.Service, log: c.Log}
+	ic := newInterceptor(c)
 	admin := ic.adminService()
 	admin.MaxRequestBytes = maxRequest
 	return []Mounted{ic.accessService(), ic.setupService(), admin}
@@ -20,9 +19,7 @@ func Own(c Config) []Mounted {
 // OwnWithout returns the pemba.iam.v1 services for a node on which the IAM is not enabled. The only
 // one is SetupService, which answers with an error that explains how to enable the IAM.
 func OwnWithout(c Config) []Mounted {
-	c = c.withDefaults()
-	ic := &interceptor{log: c.Log}
-	return []Mounted{ic.setupService()}
+	return []Mounted{newInterceptor(Config{Log: c.Log}).setupService()}
 }
 
 func (ic *interceptor) adminService() Mounted {

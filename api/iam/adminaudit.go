@@ -23,7 +23,7 @@ func (admin adminServer) listAuditEvents(ctx context.Context, call *core.Call, r
 		Until:       timeOrZero(r.GetUntil()),
 		SubjectID:   r.GetSubjectId(),
 		NewestFirst: r.GetNewestFirst(),
-		Page:        pageOf(r.GetPageSize(), r.GetPageToken()),
+		Page:        pageIn(r),
 	}
 	if r.GetResource() != nil {
 		var err error
@@ -210,11 +210,7 @@ func action(remove bool) string {
 }
 
 func anySlice(all []string) []any {
-	out := make([]any, 0, len(all))
-	for _, s := range all {
-		out = append(out, s)
-	}
-	return out
+	return mapSlice(all, func(s string) any { return s })
 }
 
 // snakeCase translates "serviceAccount" to "service_account".

@@ -46,11 +46,8 @@ func (admin adminServer) listAccessBindings(ctx context.Context, call *core.Call
 	if r.GetIncludeExpired() {
 		list = admin.iam.StoredBindings
 	}
-	bindings, next, err := list(ctx, call, resource, pageOf(r.GetPageSize(), r.GetPageToken()))
-	if err != nil {
-		return nil, err
-	}
-	return &pb.ListAccessBindingsResponse{AccessBindings: mapSlice(bindings, pbBinding), NextPageToken: next}, nil
+	bindings, next, err := list(ctx, call, resource, pageIn(r))
+	return &pb.ListAccessBindingsResponse{AccessBindings: mapSlice(bindings, pbBinding), NextPageToken: next}, err
 }
 
 func (admin adminServer) setAccessBindings(ctx context.Context, call *core.Call, r *pb.SetAccessBindingsRequest) (*pb.SetAccessBindingsResponse, error) {

@@ -102,9 +102,6 @@ func (admin adminServer) listResources(ctx context.Context, call *core.Call, r *
 	if err != nil {
 		return nil, err
 	}
-	placed, next, err := admin.iam.Resources(ctx, call, parent, r.GetKind(), pageOf(r.GetPageSize(), r.GetPageToken()))
-	if err != nil {
-		return nil, err
-	}
-	return &pb.ListResourcesResponse{Resources: mapSlice(placed, pbPlaced), NextPageToken: next}, nil
+	placed, next, err := admin.iam.Resources(ctx, call, parent, r.GetKind(), pageIn(r))
+	return &pb.ListResourcesResponse{Resources: mapSlice(placed, pbPlaced), NextPageToken: next}, err
 }

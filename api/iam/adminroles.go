@@ -70,9 +70,6 @@ func (admin adminServer) listRoles(ctx context.Context, call *core.Call, r *pb.L
 		return nil, invalid("shipped", "predefined roles belong to no organization", "set only one of shipped and organization_id")
 	}
 	filter := core.RoleFilter{OrganizationID: r.GetOrganizationId(), Shipped: r.GetShipped()}
-	roles, next, err := admin.iam.Roles(ctx, call, filter, pageOf(r.GetPageSize(), r.GetPageToken()))
-	if err != nil {
-		return nil, err
-	}
-	return &pb.ListRolesResponse{Roles: mapSlice(roles, listedRole), NextPageToken: next}, nil
+	roles, next, err := admin.iam.Roles(ctx, call, filter, pageIn(r))
+	return &pb.ListRolesResponse{Roles: mapSlice(roles, listedRole), NextPageToken: next}, err
 }

@@ -34,11 +34,8 @@ func (admin adminServer) getUser(ctx context.Context, call *core.Call, r *pb.Get
 }
 
 func (admin adminServer) listUsers(ctx context.Context, call *core.Call, r *pb.ListUsersRequest) (*pb.ListUsersResponse, error) {
-	users, next, err := admin.iam.Users(ctx, call, r.GetOrganizationId(), pageOf(r.GetPageSize(), r.GetPageToken()))
-	if err != nil {
-		return nil, err
-	}
-	return &pb.ListUsersResponse{Users: mapSlice(users, pbUser), NextPageToken: next}, nil
+	users, next, err := admin.iam.Users(ctx, call, r.GetOrganizationId(), pageIn(r))
+	return &pb.ListUsersResponse{Users: mapSlice(users, pbUser), NextPageToken: next}, err
 }
 
 func (admin adminServer) removeUser(ctx context.Context, call *core.Call, r *pb.RemoveUserRequest) (*pb.RemoveUserResponse, error) {

@@ -55,7 +55,7 @@ func (s cloudService) update(ctx context.Context, call *core.Call, r *resv1.Upda
 }
 
 func (s cloudService) delete(ctx context.Context, call *core.Call, r *resv1.DeleteCloudRequest) (*operation.Operation, error) {
-	return operationOf(s.iam.DeleteCloud(ctx, call, r.GetCloudId(), deletionOf(r.GetDeleteAfter())))
+	return operationOf(s.iam.DeleteCloud(ctx, call, r.GetCloudId(), timeOf(r.GetDeleteAfter())))
 }
 
 func (s cloudService) listOperations(ctx context.Context, call *core.Call, r *resv1.ListCloudOperationsRequest) (*resv1.ListCloudOperationsResponse, error) {

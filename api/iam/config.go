@@ -1,6 +1,7 @@
 package iam
 
 import (
+	"cmp"
 	"log/slog"
 
 	"github.com/pemba-authz/pemba/api/guard"
@@ -20,11 +21,8 @@ type Config struct {
 	Log *slog.Logger
 }
 
-func (c Config) withDefaults() Config {
-	if c.Log == nil {
-		c.Log = slog.Default()
-	}
-	return c
+func newInterceptor(c Config) *interceptor {
+	return &interceptor{iam: c.Service, log: cmp.Or(c.Log, slog.Default())}
 }
 
 // Mounted is a gRPC service with its rules, ready to be registered with a guard.Server.

@@ -5,7 +5,6 @@ import (
 
 	"github.com/yandex-cloud/go-genproto/yandex/cloud/operation"
 	resv1 "github.com/yandex-cloud/go-genproto/yandex/cloud/resourcemanager/v1"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	core "github.com/pemba-authz/pemba/iam"
 )
@@ -49,21 +48,12 @@ func (s folderService) update(ctx context.Context, call *core.Call, r *resv1.Upd
 }
 
 func (s folderService) delete(ctx context.Context, call *core.Call, r *resv1.DeleteFolderRequest) (*operation.Operation, error) {
-	return operationOf(s.iam.DeleteFolder(ctx, call, r.GetFolderId(), deletionOf(r.GetDeleteAfter())))
+	return operationOf(s.iam.DeleteFolder(ctx, call, r.GetFolderId(), timeOf(r.GetDeleteAfter())))
 }
 
 func (s folderService) listOperations(ctx context.Context, call *core.Call, r *resv1.ListFolderOperationsRequest) (*resv1.ListFolderOperationsResponse, error) {
 	found, next, err := s.operationsOn(ctx, call, core.FolderKind, r.GetFolderId(), r)
 	return &resv1.ListFolderOperationsResponse{Operations: found, NextPageToken: next}, err
-}
-
-// deletionOf converts the time of a scheduled deletion to Unix nanoseconds. It returns 0 only if t is
-// nil. The Unix epoch becomes 1, so that it still counts as a time in the past.
-func deletionOf(t *timestamppb.Timestamp) int64 {
-	if t == nil {
-		return 0
-	}
-	return timeOf(t)
 }
 
 func protoFolder(f *core.Folder) *resv1.Folder {

@@ -51,7 +51,7 @@ func FuzzRules(f *testing.F) {
 				}
 			}
 		case *resv1.DeleteFolderRequest:
-			if at := deletionOf(r.GetDeleteAfter()); (at == 0) != (r.GetDeleteAfter() == nil) || at < 0 {
+			if at := timeOf(r.GetDeleteAfter()); (at == 0) != (r.GetDeleteAfter() == nil) || at < 0 {
 				t.Errorf("%v is deleted after %d", r, at)
 			}
 		case updateRequest:

@@ -80,7 +80,7 @@ func (s groupMappingService) updateItems(ctx context.Context, call *core.Call, r
 }
 
 func (admin adminServer) listMappedMembers(ctx context.Context, call *core.Call, r *pb.ListMappedMembersRequest) (*pb.ListMappedMembersResponse, error) {
-	found, next, err := admin.iam.MappedMembers(ctx, call, r.GetGroupId(), pageOf(r.GetPageSize(), r.GetPageToken()))
+	found, next, err := admin.iam.MappedMembers(ctx, call, r.GetGroupId(), pageIn(r))
 	return &pb.ListMappedMembersResponse{UserIds: mapSlice(found, func(s core.Subject) string { return s.ID }), NextPageToken: next}, err
 }
 

@@ -151,9 +151,9 @@ func (ic *interceptor) answer(ctx context.Context, fullMethod string, m *method,
 		return nil, unimplemented(m.unsupportedReason)
 	}
 	// Methods that need no IAM token ignore the authorization header, because SDKs send expired
-	// tokens with them.
+	// tokens with them. That header is parsed last, so the rest of the metadata is then valid.
 	isOpen := m.auth != guard.AuthFrontDoor
-	if in.err != nil && !(isOpen && in.isUnauthenticated()) {
+	if in.err != nil && !(isOpen && isUnauthenticated(in.err)) {
 		return nil, in.err
 	}
 	if isOpen {

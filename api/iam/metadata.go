@@ -2,7 +2,6 @@ package iam
 
 import (
 	"context"
-	"errors"
 	"strings"
 
 	"google.golang.org/grpc/metadata"
@@ -28,13 +27,6 @@ type incoming struct {
 	call core.Call
 	// err is the first error that was found in the metadata.
 	err error
-}
-
-// isUnauthenticated reports whether in.err is about the authorization header. That header is parsed
-// last, so the rest of the metadata is then valid.
-func (in *incoming) isUnauthenticated() bool {
-	var e *authz.Error
-	return errors.As(in.err, &e) && e.Code() == apierr.CodeUnauthenticated
 }
 
 // readMetadata parses the metadata of a request. The result has a request ID even if the metadata is

@@ -27,7 +27,7 @@ func TestMetadata_Bearer(t *testing.T) {
 		{"authorization", "Basic abc"}, {"authorization", "Bearer "}, {"authorization", "t1.x"},
 		{"authorization", "Bearer a", "authorization", "Bearer b"}, {"authorization", "Api-Key AQVN"},
 	} {
-		if in := with(pairs...); !in.isUnauthenticated() || in.call.Token != "" {
+		if in := with(pairs...); !isUnauthenticated(in.err) || in.call.Token != "" {
 			t.Errorf("%q: got %q, %v, want no token and an authentication error", pairs, in.call.Token, in.err)
 		}
 	}

@@ -66,8 +66,8 @@ const (
 // TokenHandler returns the handler of POST /oauth/token: it exchanges ID tokens, refresh
 // tokens and authorization codes for IAM tokens. Callers need no other authentication.
 func TokenHandler(c Config) guard.Handler {
-	c = c.withDefaults()
-	ic := &interceptor{iam: c.Service, log: c.Log, rejections: &authz.Rights{Rate: authz.NewLimit(maxLoggedRejections)}}
+	ic := newInterceptor(c)
+	ic.rejections = &authz.Rights{Rate: authz.NewLimit(maxLoggedRejections)}
 	return guard.Handler{
 		Pattern: "POST /oauth/token", Handler: http.HandlerFunc(ic.serveToken), Body: guard.BodyOther, Refuse: refuseToken,
 		Rule: guard.Rule{Kind: guard.KindWrite, Auth: guard.AuthLogin, MaxRequestBytes: maxTokenRequest},

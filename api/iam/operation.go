@@ -55,14 +55,10 @@ func protoOperation(op *core.Operation) (*operation.Operation, error) {
 	}
 	response, err := anypb.New(result.response)
 	if err != nil {
-		return nil, internalError("encode an operation's response", err)
+		return nil, &authz.Error{Reason: apierr.Internal, Message: "encode an operation's response", Err: err}
 	}
 	out.Result = &operation.Operation_Response{Response: response}
 	return out, nil
-}
-
-func protoOperations(ops []*core.Operation) ([]*operation.Operation, error) {
-	return tryMapSlice(ops, protoOperation)
 }
 
 // operationsOn returns one page of the operations on a resource, and the token of the next page.
@@ -71,8 +67,14 @@ func (ic *interceptor) operationsOn(ctx context.Context, call *core.Call, kind, 
 	if err != nil {
 		return nil, "", err
 	}
-	out, err := protoOperations(ops)
-	return out, next, err
+	out := make([]*operation.Operation, len(ops))
+	for i, op := range ops {
+		out[i], err = protoOperation(op)
+		if err != nil {
+			return nil, "", err
+		}
+	}
+	return out, next, nil
 }
 
 // pagedRequest is implemented by the requests of all list methods that have pagination.
@@ -83,20 +85,6 @@ type pagedRequest interface {
 
 func pageIn(r pagedRequest) core.Page {
 	return core.Page{Size: r.GetPageSize(), Token: r.GetPageToken()}
-}
-
-// tryMapSlice returns the results of calling translate on each element of in. It stops at the first
-// error.
-func tryMapSlice[A, B any](in []A, translate func(A) (B, error)) ([]B, error) {
-	out := make([]B, 0, len(in))
-	for _, a := range in {
-		b, err := translate(a)
-		if err != nil {
-			return nil, err
-		}
-		out = append(out, b)
-	}
-	return out, nil
 }
 
 // mapSlice returns the results of calling translate on each element of in.
@@ -129,8 +117,4 @@ func timeOf(t *timestamppb.Timestamp) int64 {
 		return 1
 	}
 	return ns
-}
-
-func internalError(what string, err error) *authz.Error {
-	return &authz.Error{Reason: apierr.Internal, Message: what, Err: err}
 }

@@ -19,8 +19,7 @@ var restPaths = []string{
 // REST returns the configuration with which package guard serves Yandex Cloud's REST API. vendor is the
 // result of Vendor. Services of which pemba implements only the access bindings are left out.
 func REST(c Config, vendor []Mounted) guard.Transcoding {
-	c = c.withDefaults()
-	ic := &interceptor{iam: c.Service, log: c.Log}
+	ic := newInterceptor(c)
 	t := guard.Transcoding{
 		Patterns: map[string]guard.Auth{"/iam/v1/tokens": guard.AuthLogin, "/iam/v1/tokens:revoke": guard.AuthLogin},
 		Prepare:  prepareREST, Refuse: ic.refuse, Subject: ic.subject, MaxRequestBytes: maxRequest,

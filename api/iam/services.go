@@ -14,8 +14,7 @@ const maxRequest = 1 << 20
 // Vendor returns the services of Yandex Cloud's public API that pemba implements. For the services in
 // bindingOnlyKinds, it implements only the access binding methods.
 func Vendor(c Config) []Mounted {
-	c = c.withDefaults()
-	ic := &interceptor{iam: c.Service, log: c.Log}
+	ic := newInterceptor(c)
 	services := []Mounted{
 		ic.endpoints(c.Address),
 		ic.operations(),
