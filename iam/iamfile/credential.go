@@ -2,6 +2,8 @@ package iamfile
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"strings"
 
 	"github.com/pemba-authz/pemba/iam"
@@ -135,10 +137,9 @@ func (p *planner) signsInCaller(ctx context.Context, federation *Node) bool {
 		return false
 	}
 	all, err := p.server.Credentials(ctx, &Node{Kind: Account, ID: p.Caller.ID})
-	for _, c := range all {
-		if err == nil && c.Federation.ID == federation.ID {
-			return true
-		}
+	// A plan does not require the permission to list the caller's credentials, but any other error ends it.
+	if _, isDenied := errors.AsType[*Denied](err); isDenied || p.failed(federation, err) {
+		return false
 	}
-	return false
+	return slices.ContainsFunc(all, func(c *Credential) bool { return c.Federation.ID == federation.ID })
 }

@@ -72,15 +72,18 @@ type planner struct {
 	// owners caches the results of ownersOf. The planner updates it as it grants and revokes roles.
 	owners map[*Node]map[string]bool
 
-	// granted holds the custom roles that remain granted. It is nil until it is first needed.
-	granted map[*Node]bool
+	// granted caches the result of grantedRoles for each organization.
+	granted map[*Node]map[*Node]bool
 }
 
 // NewPlan compares declarations with the data on a server, and returns the steps that remove the
 // differences. The error has the type Errors if the files are wrong. It has the type
 // MissingPermissions if the caller may not read the declared data or make the changes.
 func NewPlan(ctx context.Context, server Server, files []*Declaration, o Options) (*Plan, error) {
-	p := &planner{tree: newTree(server), Options: o, serverCatalogue: o.Catalogue, referenced: map[*Node]Position{}, owners: map[*Node]map[string]bool{}}
+	p := &planner{
+		tree: newTree(server), Options: o, serverCatalogue: o.Catalogue,
+		referenced: map[*Node]Position{}, owners: map[*Node]map[string]bool{}, granted: map[*Node]map[*Node]bool{},
+	}
 	serviceRemovals := p.changeServices(ctx, files)
 	if len(p.errs) > 0 {
 		// Every use of a wrong service would be reported as another mistake.

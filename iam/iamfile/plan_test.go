@@ -2,6 +2,7 @@ package iamfile
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"testing"
 
@@ -163,5 +164,51 @@ func TestNewPlan_RevokesAnExpiredBindingOnlyIfItIsUndeclared(t *testing.T) {
 		if diff := cmp.Diff(want, planLines(t, withExpiredViewer{}, file, false)); diff != "" {
 			t.Errorf("viewers [%s] (-want +got):\n%s", subjects, diff)
 		}
+	}
+}
+
+// twoOrganizations is a Server whose organizations a and b each have the workload identity federation ci in a
+// folder, and the custom role reader, which is granted on the organization.
+type twoOrganizations struct {
+	acme
+	// credentialsErr is the error of Credentials.
+	credentialsErr error
+}
+
+func (twoOrganizations) Children(_ context.Context, parent *Node, k *Kind) ([]*Node, error) {
+	names := map[*Kind][]string{Organization: {"a", "b"}, Role: {"reader"}, Cloud: {"shop"}, Folder: {"staging"}, WorkloadFederation: {"ci"}}
+	var nodes []*Node
+	for _, name := range names[k] {
+		nodes = append(nodes, &Node{Name: name, ID: parent.ID + "/" + name, Current: Fields{}})
+	}
+	return nodes, nil
+}
+
+func (twoOrganizations) Bindings(_ context.Context, on *Node) ([]iam.Binding, error) {
+	if on.Kind != Organization {
+		return nil, nil
+	}
+	return []iam.Binding{{RoleID: on.ID + "/reader", Subject: user("eve")}}, nil
+}
+
+func (s twoOrganizations) Credentials(context.Context, *Node) ([]*Credential, error) {
+	return nil, s.credentialsErr
+}
+
+func TestNewPlan_KeepsGrantedRolesInEveryOrganization(t *testing.T) {
+	got := planLines(t, twoOrganizations{}, "organizations: {a: {roles: {}}, b: {roles: {}}}", true)
+	want := []string{"keep role a/reader: it is granted", "keep role b/reader: it is granted"}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("plan (-want +got):\n%s", diff)
+	}
+}
+
+// The plan must not delete a federation through which the caller may sign in, only because a request has failed.
+func TestNewPlan_FailsIfTheCredentialsOfTheCallerAreUnavailable(t *testing.T) {
+	declarations, _ := Parse("f", []byte("folders: {a/shop/staging: {workload_federations: {}}}"))
+	server := twoOrganizations{credentialsErr: errors.New("unavailable")}
+	o := Options{Catalogue: catalogue.Shipped(), Caller: iam.Subject{Type: iam.ServiceAccount, ID: "robot"}, Prune: true}
+	if _, err := NewPlan(t.Context(), server, declarations, o); !errors.Is(err, server.credentialsErr) {
+		t.Errorf("got %v, want the error of the server", err)
 	}
 }

@@ -107,13 +107,13 @@ func (p *planner) allowDeletion(ctx context.Context, n *Node) bool {
 		p.keep("%s: the account that runs this command can sign in with it", n)
 		return false
 	case n.Kind == Role:
-		if p.granted == nil {
-			p.granted = p.grantedRoles(ctx, n.Parent, map[*Node]bool{})
+		if p.granted[n.Parent] == nil {
+			p.granted[n.Parent] = p.grantedRoles(ctx, n.Parent, map[*Node]bool{})
 		}
-		if p.granted[n] {
+		if p.granted[n.Parent][n] {
 			p.keep("%s: it is granted", n)
 		}
-		return !p.granted[n]
+		return !p.granted[n.Parent][n]
 	}
 	return p.allowOwnerLoss(ctx, n, gone)
 }
