@@ -118,7 +118,7 @@ func digestOf(lines []callerLine) string {
 	for _, l := range lines {
 		rights := l.rights
 		if rights != nil {
-			rights = &authz.Rights{Scopes: rights.Scopes, Expires: rights.Expires, Rate: rights.Rate}
+			rights = &authz.Rights{Scopes: rights.Scopes, MaxTenants: rights.MaxTenants, Expires: rights.Expires, Rate: rights.Rate}
 			rights.Tenants = slices.Compact(slices.Sorted(slices.Values(l.rights.Tenants)))
 		}
 		text := fmt.Sprintf("%s %x %s %v", l.label(), l.hash, formatRights(rights), l.isRefused)
@@ -199,7 +199,10 @@ func intersectRights(a, b *authz.Rights) (both *authz.Rights, ok bool) {
 	if b == nil {
 		return a, true
 	}
-	both = &authz.Rights{Scopes: a.Scopes & b.Scopes, Expires: a.Expires, Rate: lowerLimit(a.Rate, b.Rate)}
+	both = &authz.Rights{Scopes: a.Scopes & b.Scopes, MaxTenants: a.MaxTenants, Expires: a.Expires, Rate: lowerLimit(a.Rate, b.Rate)}
+	if a.MaxTenants == 0 || b.MaxTenants != 0 && b.MaxTenants < a.MaxTenants {
+		both.MaxTenants = b.MaxTenants
+	}
 	if a.Expires.IsZero() || !b.Expires.IsZero() && b.Expires.Before(a.Expires) {
 		both.Expires = b.Expires
 	}

@@ -163,6 +163,27 @@ func TestParseRights(t *testing.T) {
 	}
 }
 
+func TestKeysFile_ABrokenFileKeepsTheLowerLimitOfTenants(t *testing.T) {
+	f := &keysFile{name: "keys"}
+	line := nameAndHash("app", "k") + " may=tenant"
+	for _, tc := range []struct {
+		before, after string
+		want          int
+	}{
+		{"max-tenants=3", "max-tenants=3", 3},
+		{"max-tenants=3", "max-tenants=5", 3},
+		{"max-tenants=3", "max-tenants=2", 2},
+		{"max-tenants=3", "", 3},
+		{"", "max-tenants=2", 2},
+	} {
+		previous := harness.Must(f.parse([]byte(line+" "+tc.before), nil))
+		table, err := f.parse([]byte(line+" "+tc.after+"\nbroken"), previous)
+		if got := table.clients[0].Rights.MaxTenants; err == nil || got != tc.want {
+			t.Errorf("from %q to %q: got the limit %d and the error %v, want %d and an error", tc.before, tc.after, got, err, tc.want)
+		}
+	}
+}
+
 // A reload must keep the *authz.Rights of unchanged lines. New Rights would end their callers' streams
 // and reset their limits.
 func TestKeysFile_LinesKeepTheirRightsUntilTheyChange(t *testing.T) {
@@ -208,6 +229,7 @@ func TestKeysFile_TheDigestCoversOnlyWhatIsAccepted(t *testing.T) {
 		"a key is missing":       {[]string{app, staff, admins}, false},
 		"a key is replaced":      {[]string{app, nameAndHash("ops", "m"), staff, admins}, false},
 		"a key has fewer rights": {[]string{app, ops + " may=check", staff, admins}, false},
+		"a limit of tenants":     {[]string{app + " max-tenants=3", ops, staff, admins}, false},
 		"claims in other order":  {[]string{app, ops, admins, staff}, false},
 	} {
 		next := parse(first, tc.lines...)
