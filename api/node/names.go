@@ -86,23 +86,33 @@ func (p *Peers) admitStream(server any, stream grpc.ServerStream, info *grpc.Str
 // namedConn is a connection on which only the node called want may answer. It is the only kind of
 // connection that Peers hands out.
 type namedConn struct {
-	conn *grpc.ClientConn
-	want cluster.NodeName
+	peers *Peers
+	addr  string
+	want  cluster.NodeName
 }
 
-// Invoke implements grpc.ClientConnInterface.
+// Invoke implements grpc.ClientConnInterface. If the other node answers with a Failure, Invoke returns the
+// error that the Failure describes.
 func (c namedConn) Invoke(ctx context.Context, method string, request, reply any, opts ...grpc.CallOption) error {
+	conn, err := c.peers.connect(c.addr)
+	if err != nil {
+		return err
+	}
 	var header metadata.MD
 	ctx = metadata.AppendToOutgoingContext(ctx, nameKey, encodeName(c.want))
-	err := c.conn.Invoke(ctx, method, request, reply, append(opts, grpc.Header(&header))...)
-	return c.checkAnswer(method, header, err)
+	err = conn.Invoke(ctx, method, request, reply, append(opts, grpc.Header(&header))...)
+	return unwrapFailure(c.checkAnswer(method, header, err))
 }
 
 // NewStream implements grpc.ClientConnInterface. It waits for the other node's name, so that no
 // message is sent to the wrong node. After an error, the caller must still end ctx.
 func (c namedConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	conn, err := c.peers.connect(c.addr)
+	if err != nil {
+		return nil, err
+	}
 	ctx = metadata.AppendToOutgoingContext(ctx, nameKey, encodeName(c.want))
-	stream, err := c.conn.NewStream(ctx, desc, method, opts...)
+	stream, err := conn.NewStream(ctx, desc, method, opts...)
 	if err != nil {
 		return nil, err
 	}

@@ -109,10 +109,7 @@ func TestNames_EveryMethodDiscardsAnswersOfAnotherNode(t *testing.T) {
 	p.Serve(own.service, nil, func(ctx context.Context, addr string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "tcp", addr)
 	})
-	conn, err := p.conn(l.Addr().String(), m.name())
-	if err != nil {
-		t.Fatal(err)
-	}
+	conn := namedConn{peers: p, addr: l.Addr().String(), want: m.name()}
 	answerAs := func(name cluster.NodeName) { header.Store(&metadata.MD{nameKey: {encodeName(name)}}) }
 	for method, call := range closedMethods(t, own) {
 		answerAs(m.name())

@@ -66,7 +66,7 @@ func New(log *slog.Logger) *Peers {
 	}
 	p := &Peers{log: log, conns: map[string]*grpc.ClientConn{}}
 	p.server = grpc.NewServer(
-		grpc.UnaryInterceptor(p.admitCall), grpc.StreamInterceptor(p.admitStream),
+		grpc.ChainUnaryInterceptor(p.admitCall, attachFailure), grpc.StreamInterceptor(p.admitStream),
 		grpc.MaxRecvMsgSize(maxMessageBytes),
 		grpc.InitialWindowSize(window), grpc.InitialConnWindowSize(window),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: keepaliveTime, Timeout: keepaliveTimeout}),
@@ -93,20 +93,13 @@ func (p *Peers) Serve(s *cluster.Service, lis net.Listener, dial cluster.DialFun
 }
 
 // Peer implements cluster.Peers.
-func (p *Peers) Peer(addr string, name cluster.NodeName) cluster.Peer { return &peer{p, addr, name} }
+func (p *Peers) Peer(addr string, name cluster.NodeName) cluster.Peer {
+	return &peer{nodev1.NewNodeServiceClient(namedConn{peers: p, addr: addr, want: name})}
+}
 
 var errClosed = errors.New("this node is shutting down")
 
-// conn returns a connection for calls to the node called name at addr.
-func (p *Peers) conn(addr string, name cluster.NodeName) (grpc.ClientConnInterface, error) {
-	c, err := p.connect(addr)
-	if err != nil {
-		return nil, err
-	}
-	return namedConn{conn: c, want: name}, nil
-}
-
-// connect returns the connection to addr, and opens it on first use. Only conn may call it.
+// connect returns the connection to addr, and opens it on first use. Only namedConn may call it.
 func (p *Peers) connect(addr string) (*grpc.ClientConn, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -73,29 +73,23 @@ func sendResults(stream grpc.BidiStreamingServer[nodev1.ProposeRequest, nodev1.P
 	return err
 }
 
-// responseOrStatus returns the response f(v) if err is nil. Otherwise it returns err as a gRPC status
-// that carries a Failure.
-func responseOrStatus[T, R any](v T, err error, f func(T) R) (R, error) {
-	if err != nil {
-		var none R
-		return none, statusOf(err)
+// attachFailure is the server's interceptor that converts the error of a unary method to a status with a Failure.
+func attachFailure(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+	reply, err := handle(ctx, request)
+	if err == nil {
+		return reply, nil
 	}
-	return f(v), nil
-}
-
-// statusOf converts err to a status with a Failure.
-func statusOf(err error) error {
 	f := cluster.FailureOf(err)
 	st, attachErr := status.New(codes.FailedPrecondition, f.Message).WithDetails(failureOut(f))
 	if attachErr != nil {
-		return status.Error(codes.Unknown, f.Message)
+		return nil, status.Error(codes.Unknown, f.Message)
 	}
-	return st.Err()
+	return nil, st.Err()
 }
 
 func (s *server) ReadIndex(ctx context.Context, r *nodev1.ReadIndexRequest) (*nodev1.ReadIndexResponse, error) {
 	rev, err := s.service.ReadIndex(ctx, termReportIn(r.GetCaller()))
-	return responseOrStatus(rev, err, func(rev uint64) *nodev1.ReadIndexResponse { return &nodev1.ReadIndexResponse{Revision: rev} })
+	return &nodev1.ReadIndexResponse{Revision: rev}, err
 }
 
 func (s *server) Term(context.Context, *nodev1.TermRequest) (*nodev1.TermResponse, error) {
@@ -107,52 +101,45 @@ func (s *server) Discover(context.Context, *nodev1.DiscoverRequest) (*nodev1.Dis
 }
 
 func (s *server) Promise(ctx context.Context, r *nodev1.PromiseRequest) (*nodev1.PromiseResponse, error) {
-	err := s.service.Promise(ctx, planIn(r))
-	return responseOrStatus(0, err, func(int) *nodev1.PromiseResponse { return &nodev1.PromiseResponse{} })
+	return &nodev1.PromiseResponse{}, s.service.Promise(ctx, planIn(r))
 }
 
 func (s *server) Join(ctx context.Context, r *nodev1.JoinRequest) (*nodev1.JoinResponse, error) {
 	reply, err := s.service.Join(ctx, joinIn(r))
-	return responseOrStatus(reply, err, joinedOut)
+	return joinedOut(reply), err
 }
 
 func (s *server) Operate(ctx context.Context, r *nodev1.OperateRequest) (*nodev1.OperateResponse, error) {
 	leader, err := s.service.Operate(ctx, cluster.Operation{
 		Kind: cluster.OperationKind(r.GetKind()), ID: r.GetId(), Force: r.GetForce(), By: commitlog.Actor{Name: r.GetCaller(), Address: r.GetAddress()},
 	})
-	return responseOrStatus(leader, err, func(id string) *nodev1.OperateResponse { return &nodev1.OperateResponse{LeaderId: id} })
+	return &nodev1.OperateResponse{LeaderId: leader}, err
 }
 
 func (s *server) ReportRollback(_ context.Context, r *nodev1.ReportRollbackRequest) (*nodev1.ReportRollbackResponse, error) {
-	err := s.service.ReportRollback(cluster.LogPosition{Term: r.GetAckedTerm(), Index: r.GetAckedIndex()})
-	return responseOrStatus(0, err, func(int) *nodev1.ReportRollbackResponse { return &nodev1.ReportRollbackResponse{} })
+	return &nodev1.ReportRollbackResponse{}, s.service.ReportRollback(cluster.LogPosition{Term: r.GetAckedTerm(), Index: r.GetAckedIndex()})
 }
 
 func (s *server) Disk(ctx context.Context, r *nodev1.DiskRequest) (*nodev1.DiskResponse, error) {
 	report, err := s.service.Disk(ctx, r.GetProbe())
-	return responseOrStatus(report, err, diskReportOut)
+	return diskReportOut(report), err
 }
 
 func (s *server) Status(ctx context.Context, _ *nodev1.StatusRequest) (*nodev1.StatusResponse, error) {
 	st, err := s.service.Status(ctx)
-	return responseOrStatus(st, err, statusOut)
+	return statusOut(st), err
 }
 
 func (s *server) Mark(ctx context.Context, r *nodev1.MarkRequest) (*nodev1.MarkResponse, error) {
-	err := s.service.Mark(ctx, r.GetMarker())
-	return responseOrStatus(0, err, func(int) *nodev1.MarkResponse { return &nodev1.MarkResponse{} })
+	return &nodev1.MarkResponse{}, s.service.Mark(ctx, r.GetMarker())
 }
 
 func (s *server) Hash(ctx context.Context, r *nodev1.HashRequest) (*nodev1.HashResponse, error) {
 	report, err := s.service.Hash(ctx, r.GetMarker())
-	return responseOrStatus(report, err, func(r cluster.HashReport) *nodev1.HashResponse {
-		return &nodev1.HashResponse{Revision: r.Hash.Revision, Sum: r.Hash.Sum[:], Version: r.Version, Problem: r.Problem}
-	})
+	return &nodev1.HashResponse{Revision: report.Hash.Revision, Sum: report.Hash.Sum[:], Version: report.Version, Problem: report.Problem}, err
 }
 
 func (s *server) ReadAudit(ctx context.Context, r *nodev1.ReadAuditRequest) (*nodev1.ReadAuditResponse, error) {
 	part, err := s.service.Audit(ctx, r.GetRefused(), audit.Request{At: r.GetPosition(), IsNewest: r.GetNewest(), Owners: r.GetOwners()})
-	return responseOrStatus(part, err, func(p audit.Part) *nodev1.ReadAuditResponse {
-		return &nodev1.ReadAuditResponse{After: p.After, Until: p.Until, Lines: audit.Compress(p.Lines)}
-	})
+	return &nodev1.ReadAuditResponse{After: part.After, Until: part.Until, Lines: audit.Compress(part.Lines)}, err
 }
