@@ -35,12 +35,12 @@ type backend interface {
 
 	// Directory returns the value of authz.Options.Directory.
 	Directory() commitlog.Directory
-	// stats describes the data in memory.
-	stats() store.Stats
+	// Stats describes the data in memory.
+	Stats() store.Stats
 	// upstream returns the value of authz.Options.Upstream.
 	upstream() commitlog.Upstream
-	// announce is called when the node is ready, and serves clients at addr.
-	announce(ctx context.Context, addr string)
+	// Announce is called when the node is ready, and serves clients at addr.
+	Announce(ctx context.Context, addr string)
 	// collect sends the metrics that the other backend does not have.
 	collect(w metricWriter)
 	// forwardsWrites reports whether another node commits the writes that this one receives.
@@ -54,12 +54,12 @@ type raftBackend struct{ *cluster.Node }
 
 func (b raftBackend) Directory() commitlog.Directory { return commitlog.SharedLog(b.Node) }
 func (b raftBackend) PinnedTenants() []string        { return nil }
-func (b raftBackend) stats() store.Stats             { return b.Store().Stats() }
+func (b raftBackend) Stats() store.Stats             { return b.Store().Stats() }
 func (b raftBackend) forwardsWrites() bool           { return b.Status().State != "Leader" }
 
 func (b raftBackend) upstream() commitlog.Upstream     { return commitlog.Leader }
 func (b raftBackend) NoteRequest()                     {}
-func (b raftBackend) announce(context.Context, string) {}
+func (b raftBackend) Announce(context.Context, string) {}
 func (b raftBackend) collect(w metricWriter)           { w.raft(b.Status()) }
 
 func (b raftBackend) runBackups(ctx context.Context, s *Server, service *authz.Service) {

@@ -126,10 +126,8 @@ func (b databaseBackend) Shutdown(time.Time) error {
 	return nil
 }
 
-func (b databaseBackend) stats() store.Stats                                  { return b.Stats() }
 func (b databaseBackend) forwardsWrites() bool                                { return false }
 func (b databaseBackend) runBackups(context.Context, *Server, *authz.Service) {}
 
-func (b databaseBackend) upstream() commitlog.Upstream              { return commitlog.Database }
-func (b databaseBackend) announce(ctx context.Context, addr string) { b.Announce(ctx, addr) }
-func (b databaseBackend) collect(w metricWriter)                    { w.database(b.Activity()) }
+func (b databaseBackend) upstream() commitlog.Upstream { return commitlog.Database }
+func (b databaseBackend) collect(w metricWriter)       { w.database(b.Activity()) }

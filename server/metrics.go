@@ -13,7 +13,6 @@ import (
 
 	"github.com/pemba-authz/pemba/api/guard"
 	"github.com/pemba-authz/pemba/audit"
-	"github.com/pemba-authz/pemba/audit/decisionlog"
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/cluster"
@@ -29,72 +28,53 @@ import (
 // metricSources refers to the parts of a running node that the metrics describe. Each scrape reads their
 // counters directly.
 type metricSources struct {
-	version  string
+	server   *Server
+	node     backend
 	guard    *guard.Server
 	service  *authz.Service
 	checker  *check.Checker
-	stats    func() store.Stats
 	iamLayer *iamLayer
 	heap     *heapWatch
-	// budgets are those that do not belong to the guard.
-	budgets  []*work.Budget
-	upstream commitlog.Upstream
-	health   func() commitlog.Health
-	// backend sends the metrics of Raft or of the database.
-	backend func(metricWriter)
-	// backups returns the encoded state of scheduled backups, or nil if there has been none.
-	backups func() []byte
-	// auditShortfalls returns how much too short each log of the audit trail is.
-	auditShortfalls func() map[string]audit.Shortfall
-	// joining returns the reason why the node has not joined its cluster yet.
-	joining func() error
-
-	// Each of the following fields is nil if its feature is not configured.
-	meter     *telemetry.Meter
-	tls       *reloader[tlsServer]
-	nodeTLS   *reloader[nodeTLS]
-	callers   *callers
-	decisions *decisionlog.Log
 }
 
 // collect reads all counters.
 func (m *metricSources) collect(out chan<- prometheus.Metric) {
 	e := metricWriter{out}
-	if m.meter != nil {
-		e.requests(m.meter.Stats())
+	if m.guard.Meter != nil {
+		e.requests(m.guard.Meter.Stats())
 	}
-	e.limits(m.guard, m.budgets)
+	e.limits(m.guard, append(m.service.Budgets(), m.node.QueueBudget()))
 	e.heap(m.heap)
 	e.counter("pemba_requests_with_ignored_fields_total", "JSON requests to the APIs of SpiceDB and OpenFGA in which unknown fields were ignored.",
 		m.guard.RequestsWithIgnoredFields())
 	e.load(m.service.Scheduler().Load())
-	e.decisions(m.service.Checks(), m.decisions.Dropped())
+	e.decisions(m.service.Checks(), m.server.decisions.Dropped())
 	e.replicas(m.service.Replicas())
 	e.foreignTokens(m.service.ForeignTokens())
-	e.node(m.health(), m.service.Serving(), m.version)
-	m.backend(e)
-	e.audit(m.auditShortfalls())
+	e.node(m.node.Health(), m.service.Serving(), m.server.config.Version)
+	m.node.collect(e)
+	e.audit(m.node.AuditShortfalls())
 	e.syncs(m.service.OldestSyncs(context.Background()))
-	e.store(m.stats())
+	e.store(m.node.Stats())
 	e.cache(m.checker.Stats())
-	if text := m.backups(); text != nil {
+	if text := m.node.BackupRecord(); text != nil {
 		e.backups(backup.ParseState(text))
 	}
 	m.iamLayer.credentials.tokens.Collect(out)
 	m.iamLayer.credentials.authentications.Collect(out)
-	if m.tls != nil {
-		t := m.tls.current()
+	if m.server.tls != nil {
+		t := m.server.tls.current()
 		e.certificates("client", t.expires, t.authorityExpires)
-		e.reloadFailed("client_tls", m.tls.failed.Load())
+		e.reloadFailed("client_tls", m.server.tls.failed.Load())
 	}
-	if m.nodeTLS != nil {
-		t := m.nodeTLS.current()
+	if m.server.nodeTLS != nil {
+		t := m.server.nodeTLS.current()
 		e.certificates("node", t.pair.Leaf.NotAfter, t.authorityExpires)
-		e.reloadFailed("node_tls", m.nodeTLS.failed.Load())
+		e.reloadFailed("node_tls", m.server.nodeTLS.failed.Load())
 	}
-	if m.callers != nil {
-		e.keys(m.callers.table.current())
-		e.reloadFailed("keys", m.callers.table.failed.Load())
+	if m.server.callers != nil {
+		e.keys(m.server.callers.table.current())
+		e.reloadFailed("keys", m.server.callers.table.failed.Load())
 	}
 }
 

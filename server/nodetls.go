@@ -94,7 +94,7 @@ func (n *nodeTLS) verifyOwn() error {
 // check verifies that certificates, a leaf followed by its chain, lead to a trusted authority and
 // allow usage, and that the leaf has one of the accepted node names.
 func (n *nodeTLS) check(certificates []*x509.Certificate, usage x509.ExtKeyUsage) error {
-	if err := verifyChain(certificates, n.roots, usage); err != nil {
+	if err := system.VerifyChain(certificates, n.roots, usage); err != nil {
 		return err
 	}
 	leaf := certificates[0]
@@ -108,24 +108,5 @@ func (n *nodeTLS) check(certificates []*x509.Certificate, usage x509.ExtKeyUsage
 
 // chainOf parses the certificates of pair and returns the leaf followed by its chain.
 func chainOf(pair *tls.Certificate) ([]*x509.Certificate, error) {
-	certificates := make([]*x509.Certificate, len(pair.Certificate))
-	for i, der := range pair.Certificate {
-		var err error
-		certificates[i], err = x509.ParseCertificate(der)
-		if err != nil {
-			return nil, err
-		}
-	}
-	return certificates, nil
-}
-
-// verifyChain verifies that certificates, a leaf followed by its chain, lead to one of roots and
-// allow usage.
-func verifyChain(certificates []*x509.Certificate, roots *x509.CertPool, usage x509.ExtKeyUsage) error {
-	chain := x509.NewCertPool()
-	for _, c := range certificates[1:] {
-		chain.AddCert(c)
-	}
-	_, err := certificates[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: chain, KeyUsages: []x509.ExtKeyUsage{usage}})
-	return err
+	return x509.ParseCertificates(slices.Concat(pair.Certificate...))
 }

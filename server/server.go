@@ -430,28 +430,7 @@ func (s *Server) serve(ctx context.Context, node backend, m *monitor, listener n
 	iamLayer.register(guardServer, s.publicAddr())
 
 	// Start to report metrics and health.
-	m.sources.Store(&metricSources{
-		version:   c.Version,
-		meter:     m.meter,
-		guard:     guardServer,
-		service:   service,
-		checker:   checker,
-		stats:     node.stats,
-		upstream:  node.upstream(),
-		health:    node.Health,
-		backend:   node.collect,
-		iamLayer:  iamLayer,
-		heap:      heap,
-		budgets:   append(service.Budgets(), node.QueueBudget()),
-		tls:       s.tls,
-		nodeTLS:   s.nodeTLS,
-		callers:   s.callers,
-		backups:   node.BackupRecord,
-		joining:   node.JoinError,
-		decisions: s.decisions,
-
-		auditShortfalls: node.AuditShortfalls,
-	})
+	m.sources.Store(&metricSources{server: s, node: node, guard: guardServer, service: service, checker: checker, iamLayer: iamLayer, heap: heap})
 	s.jobs.every(healthInterval, updateHealth(service, guardServer))
 	s.jobs.every(heapInterval, func() { heap.check(time.Now(), service, guardServer) })
 
@@ -493,7 +472,7 @@ func (s *Server) acceptRequests(ctx context.Context, guardServer *guard.Server, 
 		if err := start(); err != nil && ctx.Err() == nil {
 			return err
 		}
-		node.announce(ctx, s.addr)
+		node.Announce(ctx, s.addr)
 		close(s.ready)
 	}
 	select {

@@ -124,19 +124,19 @@ func (m *monitor) Collect(out chan<- prometheus.Metric) {
 
 // notReady returns the reason why the node is not ready, or "" if it is ready.
 func (m *monitor) notReady() string {
-	node := m.sources.Load()
+	sources := m.sources.Load()
 	switch {
-	case node == nil:
+	case sources == nil:
 		return "the node is starting"
 	case m.serving.Err() != nil:
 		return "the node is stopping"
-	case !node.service.Ready():
-		if err := node.joining(); err != nil {
+	case !sources.service.Ready():
+		if err := sources.node.JoinError(); err != nil {
 			return "the node waits for its cluster: " + err.Error()
 		}
 		return "the node is catching up"
-	case !node.service.Serving():
-		return "the node has had no contact with " + node.upstream.Name + " for too long"
+	case !sources.service.Serving():
+		return "the node has had no contact with " + sources.node.upstream().Name + " for too long"
 	}
 	return ""
 }

@@ -84,7 +84,7 @@ func (s *tlsServer) checkAcceptsOwnCertificate() error {
 	if err != nil {
 		return err
 	}
-	return verifyChain(certificates, s.config.ClientCAs, x509.ExtKeyUsageClientAuth)
+	return system.VerifyChain(certificates, s.config.ClientCAs, x509.ExtKeyUsageClientAuth)
 }
 
 // tlsConfig returns a configuration whose handshakes use the files that f loaded last. It returns

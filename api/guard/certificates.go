@@ -5,6 +5,8 @@ import (
 	"crypto/x509"
 	"net"
 	"time"
+
+	"github.com/pemba-authz/pemba/internal/system"
 )
 
 // watchCertificate closes conn as soon as a new handshake would refuse the client's certificates,
@@ -19,22 +21,11 @@ func (p *port) watchCertificate(ctx context.Context, conn net.Conn, chain []*x50
 			return
 		case <-tick.C:
 		}
-		if err := verifyClient(chain, p.authorities()); err != nil {
+		// This verifies the certificates as the TLS handshake does, and takes about 30 µs.
+		if err := system.VerifyChain(chain, p.authorities(), x509.ExtKeyUsageClientAuth); err != nil {
 			p.log.Info("connection closed: the client's certificate is no longer valid", "client", nameOf(chain[0]), "err", err)
 			conn.Close()
 			return
 		}
 	}
-}
-
-// verifyClient verifies a client's certificates as the TLS handshake does. It takes about 30 µs.
-func verifyClient(chain []*x509.Certificate, authorities *x509.CertPool) error {
-	intermediates := x509.NewCertPool()
-	for _, c := range chain[1:] {
-		intermediates.AddCert(c)
-	}
-	_, err := chain[0].Verify(x509.VerifyOptions{
-		Roots: authorities, Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
-	})
-	return err
 }

@@ -37,10 +37,6 @@ type Handler struct {
 
 	// Refuse writes a refusal by the guard in the front door's format. The default is WriteError.
 	Refuse func(http.ResponseWriter, *authz.Error)
-
-	// Subject verifies the callers of a route with AuthFrontDoor. If it is nil, all callers count as
-	// anonymous.
-	Subject SubjectFunc
 }
 
 // PublicRoute is the rule for pages that everybody may read.
@@ -68,7 +64,7 @@ type route struct {
 func (s *Server) handlerRoute(h Handler) *route {
 	m := s.addMethod(&method{
 		Method:  Method{Rule: h.Rule, Name: h.Pattern, IsRoute: true, IsStream: h.Rule.Kind == KindLongStream || h.Rule.Interruptible},
-		service: httpService, shortName: h.Pattern, subject: h.Subject,
+		service: httpService, shortName: h.Pattern,
 	})
 	if h.Refuse == nil {
 		h.Refuse = WriteError

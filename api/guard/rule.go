@@ -181,7 +181,7 @@ func (s *Server) completeMethod(m *method) *method {
 	m.maxStall = factor * s.MaxStall
 	m.MaxRequestBytes = min(cmp.Or(m.MaxRequestBytes, s.MaxRequestBytes), s.MaxRequestBytes)
 	if !m.isBare {
-		m.meter = s.Meter.Method(m.service, m.shortName, m.IsStream)
+		m.meter = s.Meter.Method(m.service, m.shortName)
 	}
 	return m
 }

@@ -22,8 +22,8 @@ func newPermissionServer(b base, meter *telemetry.Meter) *permissionServer {
 	service := pembav1.PermissionService_ServiceDesc.ServiceName
 	return &permissionServer{
 		base:    b,
-		checks:  meter.Method(service, "StreamCheck/Check", false),
-		batches: meter.Method(service, "StreamCheck/BatchCheck", false),
+		checks:  meter.Method(service, "StreamCheck/Check"),
+		batches: meter.Method(service, "StreamCheck/BatchCheck"),
 	}
 }
 

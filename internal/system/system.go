@@ -66,3 +66,14 @@ func IsLoopback(host string) bool {
 	ip := net.ParseIP(host)
 	return ip != nil && ip.IsLoopback()
 }
+
+// VerifyChain verifies that certificates, a leaf followed by its chain, lead to one of roots and
+// allow usage.
+func VerifyChain(certificates []*x509.Certificate, roots *x509.CertPool, usage x509.ExtKeyUsage) error {
+	chain := x509.NewCertPool()
+	for _, c := range certificates[1:] {
+		chain.AddCert(c)
+	}
+	_, err := certificates[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: chain, KeyUsages: []x509.ExtKeyUsage{usage}})
+	return err
+}

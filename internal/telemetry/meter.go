@@ -20,7 +20,6 @@ const codes = 17
 // A Method counts the requests of one method. It is safe for concurrent use.
 type Method struct {
 	service, name string
-	stream        bool
 	// stripes holds the counters that every request changes. Its length is a power of two.
 	stripes []stripe
 	// failed counts failed requests by their gRPC code. The entry for OK stays 0.
@@ -29,7 +28,7 @@ type Method struct {
 
 // Method adds a method to the meter and returns its counters. Call it once for each method. A nil Meter
 // returns a nil Method, which counts nothing.
-func (m *Meter) Method(service, name string, stream bool) *Method {
+func (m *Meter) Method(service, name string) *Method {
 	if m == nil {
 		return nil
 	}
@@ -39,7 +38,7 @@ func (m *Meter) Method(service, name string, stream bool) *Method {
 	for n < min(runtime.GOMAXPROCS(0), maxStripes) {
 		n *= 2
 	}
-	method := &Method{service: service, name: name, stream: stream, stripes: make([]stripe, n)}
+	method := &Method{service: service, name: name, stripes: make([]stripe, n)}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.methods = append(m.methods, method)
@@ -84,7 +83,6 @@ func (c Call) End(code uint32) {
 // MethodStats are the counters of a method.
 type MethodStats struct {
 	Service, Method string
-	Stream          bool
 	InFlight        uint64
 	// Codes counts completed requests by their gRPC code.
 	Codes [codes]uint64
@@ -109,7 +107,7 @@ func (m *Meter) Stats() []MethodStats {
 
 // stats sums the stripes of m, and reports whether the method has been called.
 func (m *Method) stats() (s MethodStats, called bool) {
-	s = MethodStats{Service: m.service, Method: m.name, Stream: m.stream}
+	s = MethodStats{Service: m.service, Method: m.name}
 	// Read the counters in the reverse order of writing, so that no difference is
 	// negative.
 	var failed uint64

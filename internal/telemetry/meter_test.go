@@ -30,7 +30,7 @@ func TestBucketOf_IsTheFirstBoundThatIsNotBelow(t *testing.T) {
 
 func TestMeter_CountsOpenAndCompletedRequests(t *testing.T) {
 	m := &Meter{}
-	a, _ := m.Method("s", "a", false), m.Method("s", "never", false)
+	a, _ := m.Method("s", "a"), m.Method("s", "never")
 	calls := []Call{a.Begin(), a.Begin(), a.Begin(), a.Begin()}
 	calls[0].End(0)
 	calls[1].End(14)
@@ -53,7 +53,7 @@ func TestMeter_CountsOpenAndCompletedRequests(t *testing.T) {
 
 func TestMeter_IsNeverNegativeWhileCounting(t *testing.T) {
 	m := &Meter{}
-	method := m.Method("s", "a", false)
+	method := m.Method("s", "a")
 	var workers sync.WaitGroup
 	const n, each = 4, 20_000
 	for range n {
@@ -84,11 +84,11 @@ func TestMeter_IsNeverNegativeWhileCounting(t *testing.T) {
 
 func TestMeter_NilCountsNothing(t *testing.T) {
 	var m *Meter
-	m.Method("s", "a", false).Begin().End(0)
+	m.Method("s", "a").Begin().End(0)
 }
 
 func TestMeter_AllocatesNothing(t *testing.T) {
-	method := (&Meter{}).Method("s", "a", false)
+	method := (&Meter{}).Method("s", "a")
 	if n := allocations.PerRun(1000, 0, func() { method.Begin().End(0) }); n != 0 {
 		t.Errorf("a call allocates %v times, want 0", n)
 	}
