@@ -136,15 +136,7 @@ func (a *auditTrail) tenantsOf(ctx context.Context, records []audit.Record) (map
 		names[i] = records[i].Tenant
 	}
 	slices.Sort(names)
-	found, err := a.service.opts.Directory.Describe(ctx, slices.Compact(names))
-	if err != nil {
-		return nil, nodeError(err)
-	}
-	tenants := make(map[string]commitlog.Tenant, len(found))
-	for _, t := range found {
-		tenants[t.Name] = t
-	}
-	return tenants, nil
+	return a.service.describeTenants(ctx, slices.Compact(names))
 }
 
 // maxAuditReads limits the reads of the audit trail that one owner has in progress, because each holds

@@ -19,9 +19,6 @@ const (
 	maxThrough = 32
 )
 
-// A Candidate is either an object, or a subject that stands for all objects that are related to it.
-type Candidate = graph.Candidate
-
 // Candidates describe the objects that a subject may have a permission on.
 type Candidates struct {
 	graph.Candidates
@@ -56,7 +53,7 @@ func (tn *Tenant) ListCandidates(ctx context.Context, r ListObjectsRequest, thro
 	t := task{scheduler: tn.service.scheduler}
 	defer t.release()
 	q := graph.ObjectsQuestion{
-		Type: r.Type, Permission: r.Permission, Subjects: append([]tuple.Subject{r.Subject}, r.Implied...),
+		Type: r.Type, Permission: r.Permission, Subjects: []tuple.Subject{r.Subject},
 		Context: r.Context, Contextual: r.Contextual, Now: ev.Time, Limits: tn.service.opts.Limits, Scheduler: &t, Prefix: r.Prefix,
 	}
 	candidates, cost, err := ev.graph.ListCandidates(ctx, ev.view, &q, through, cmp.Or(r.Limit, defaultCandidates))

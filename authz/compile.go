@@ -76,18 +76,14 @@ type standalone struct {
 
 func (s *standalone) release() { s.lease.Release() }
 
-// standalone compiles a schema that is not in force. The caller must release the result, and must
-// not hold another one while it calls. Errors have type *Error.
-func (c *compiler) standalone(ctx context.Context, source string) (*standalone, error) {
-	return c.withConstraints(ctx, source, Constraints{})
-}
-
-// withConstraints works like standalone, and also checks constraints, as a part of the same work. That one fails is no error.
-func (c *compiler) withConstraints(ctx context.Context, source string, constraints Constraints) (*standalone, error) {
+// standalone compiles a schema that is not in force, and checks constraints as a part of the same work. That a
+// constraint fails is no error. The caller must release the result, and must not hold another one while it calls.
+// Errors have type *Error.
+func (c *compiler) standalone(ctx context.Context, source string, constraints Constraints) (*standalone, error) {
 	return c.standaloneWithin(ctx, source, constraints, schema.MaxSource, c.maxMemory)
 }
 
-// standaloneWithin works like withConstraints, with other limits for the text and for the memory, in bytes.
+// standaloneWithin works like standalone, with other limits for the text and for the memory, in bytes.
 func (c *compiler) standaloneWithin(ctx context.Context, source string, constraints Constraints, maxSource int, maxMemory int64) (*standalone, error) {
 	out := &standalone{constraints: constraints}
 	var err error

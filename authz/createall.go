@@ -15,7 +15,7 @@ import (
 // CreateAll creates tuples that must not exist yet, and returns the number that are durable, even
 // if it fails. It is atomic if the tuples fit into one write. Otherwise it writes them in order, and
 // an *Error states how many are durable. After an unknown outcome, more may be durable. An error
-// from the iterator is returned unchanged.
+// from the iterator that is not an *Error is returned unchanged.
 func (tn *Tenant) CreateAll(ctx context.Context, by Caller, tuples iter.Seq2[tuple.Tuple, error]) (created uint64, err error) {
 	v, err := tn.view(ctx, Consistency{Mode: Latest})
 	if err != nil {
@@ -35,7 +35,7 @@ func (tn *Tenant) CreateAll(ctx context.Context, by Caller, tuples iter.Seq2[tup
 	}
 	for t, err := range tuples {
 		if err != nil {
-			return created, err
+			return created, creationError(err, created)
 		}
 		u := Update{Op: Create, Tuple: t}
 		if len(batch) == store.MaxUpdates || len(batch) > 0 && size+u.Size() > maxBytes {
@@ -55,7 +55,7 @@ func (tn *Tenant) CreateAll(ctx context.Context, by Caller, tuples iter.Seq2[tup
 	return created, err
 }
 
-// creationError converts the error of one of CreateAll's writes. durable is the number of tuples
+// creationError converts an error that ends CreateAll. durable is the number of tuples
 // that earlier writes have created.
 func creationError(err error, durable uint64) error {
 	var cause *Error

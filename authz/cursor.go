@@ -192,8 +192,6 @@ type page struct {
 	graph   *graph.Graph
 	now     int64
 	query   [16]byte
-	// watermark is the watermark at which the page was opened, in Unix nanoseconds.
-	watermark int64
 	// position is where the page starts. It is nil for the first page.
 	position []byte
 	// offset and hasOffset are those of the page's cursor.
@@ -226,7 +224,6 @@ func (tn *Tenant) page(ctx context.Context, c Consistency, from string, query [1
 	} else if p.now > now.Time()+int64(clock.Tolerance) {
 		return nil, cursorError(apierr.CursorTooOld, from, "the cursor is from a time when the clocks were ahead", "start again without a cursor")
 	}
-	p.watermark = now.Watermark.Time
 	tn.serve(ctx)
 	p.graph, _, err = tn.graphOf(ctx, p.view)
 	return p, err

@@ -169,7 +169,7 @@ func (ev *Evaluator) beginLines(ctx context.Context) *decisionlog.Batch {
 	if ev.Token == "" {
 		// The request failed before it had a view.
 		r.Time = ev.service.now()
-	} else if ev.Model != "" && ev.Model != modelIndexAt(ev.view).newest {
+	} else if ev.Model != "" && ev.Model != NewestModelAt(ev.view) {
 		// The log names the model only if it is not the newest one.
 		r.Model = ev.Model
 	}

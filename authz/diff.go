@@ -20,15 +20,6 @@ type (
 	ChangeKind = schema.ChangeKind
 )
 
-// The kinds of change.
-const (
-	Added    = schema.Added
-	Removed  = schema.Removed
-	Widened  = schema.Widened
-	Narrowed = schema.Narrowed
-	Changed  = schema.Changed
-)
-
 // A SchemaDiff describes the effect that writing a schema would have.
 type SchemaDiff struct {
 	Changes []Change
@@ -72,13 +63,13 @@ func (s Schemas) Diff(ctx context.Context, r DiffSchemaRequest) (*SchemaDiff, er
 	if err != nil {
 		return nil, err
 	}
-	compiled, err := tn.service.compiler.withConstraints(ctx, r.Source, constraints.next)
+	compiled, err := tn.service.compiler.standalone(ctx, r.Source, constraints.next)
 	if err != nil {
 		return nil, err
 	}
 	defer compiled.release()
 	next := compiled.graph
-	d := &SchemaDiff{Warnings: warningsOf(compiled.warnings), Token: tn.log.token(v)}
+	d := &SchemaDiff{Warnings: compiled.warnings, Token: tn.log.token(v)}
 	d.Constraints = constraint.Compare(constraints.old, constraints.next, compiled.results)
 
 	// A tenant without a schema is compared as if its schema were empty.

@@ -45,7 +45,7 @@ func (s Schemas) DiffChecks(ctx context.Context, r DiffChecksRequest) (*ChecksDi
 	if err != nil {
 		return nil, err
 	}
-	compiled, err := tn.service.compiler.standalone(ctx, r.Source)
+	compiled, err := tn.service.compiler.standalone(ctx, r.Source, Constraints{})
 	if err != nil {
 		return nil, err
 	}

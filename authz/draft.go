@@ -40,13 +40,11 @@ func describeDraft(ctx context.Context, pause schema.Pauser, reserve reserveFunc
 	d := &Draft{}
 	ast, _, err := parse(pause, reserve, source, schema.MaxSource)
 	if err == nil {
-		var found []schema.Warning
-		found, err = pause.Validate(ast)
+		d.Warnings, err = pause.Validate(ast)
 		if ctx.Err() != nil {
 			return nil, context.Cause(ctx)
 		}
 		d.Formatted = schema.Print(ast)
-		d.Warnings = warningsOf(found)
 	}
 	if errors.As(err, &d.Errors) {
 		return d, nil

@@ -30,11 +30,10 @@ type ExpandRequest struct {
 
 // An Expansion is a tree together with the view that it was read from.
 type Expansion struct {
-	Tree     *graph.Tree
-	Cost     graph.Cost
-	Token    string
-	Revision uint64
-	Time     int64
+	Tree  *graph.Tree
+	Cost  graph.Cost
+	Token string
+	Time  int64
 }
 
 // Expand computes the tree of a permission, calls use with it, and returns the error of use. The
@@ -74,7 +73,7 @@ func (ev *Evaluator) Expand(ctx context.Context, r ExpandRequest, use func(*Expa
 	if err != nil {
 		return questionErrorFor(ctx, err)
 	}
-	return use(&Expansion{Tree: tree, Cost: cost, Token: ev.Token, Revision: ev.Revision(), Time: ev.Time})
+	return use(&Expansion{Tree: tree, Cost: cost, Token: ev.Token, Time: ev.Time})
 }
 
 // A treeScheduler gives an expansion a lease that outlasts its walk, as the tree does.
@@ -92,17 +91,15 @@ func (treeLease) Release() {}
 
 // These aliases let front doors read expansions and explanations without importing package graph.
 type (
-	Tree        = graph.Tree
-	TreeKind    = graph.TreeKind
-	Explanation = graph.Explanation
-	Step        = graph.Step
-	StepKind    = graph.StepKind
-	Outcome     = graph.Outcome
-	CaveatUse   = graph.CaveatUse
-	Reason      = reason.Reason
-	Path        = reason.Path
-	Remedy      = reason.Remedy
-	UnknownID   = reason.Unknown
+	Tree      = graph.Tree
+	TreeKind  = graph.TreeKind
+	Step      = graph.Step
+	Outcome   = graph.Outcome
+	CaveatUse = graph.CaveatUse
+	Reason    = reason.Reason
+	Path      = reason.Path
+	Remedy    = reason.Remedy
+	UnknownID = reason.Unknown
 )
 
 // These are the constants of the types above that front doors need.

@@ -113,9 +113,7 @@ func (s *Service) Import(ctx context.Context, by Caller, tenant string, r Import
 			Message: "invalid import ID", Fix: fmt.Sprintf("use 1 to %d letters, digits, '-', '_', '.' and ':'", maxImportID)}
 	}
 	i.key = importKey + r.ID
-	if _, err := rand.Read(i.nonce[:]); err != nil {
-		return nil, internal(err)
-	}
+	rand.Read(i.nonce[:]) // never fails
 
 	// A new import cleans up after abandoned ones. A resumed import continues at its record.
 	if value, _, ok := v.Record(i.key); !ok {

@@ -14,11 +14,9 @@ type ListObjectsRequest struct {
 	Model            ModelSelector
 	Type, Permission string
 	Subject          tuple.Subject
-	// Implied holds further subjects that Subject counts as, such as system groups.
-	Implied        []tuple.Subject
-	Context        map[string]any
-	Contextual     []tuple.Tuple
-	ContextualOnly ContextualOnly
+	Context          map[string]any
+	Contextual       []tuple.Tuple
+	ContextualOnly   ContextualOnly
 	// Consistency is ignored if Cursor is set.
 	Consistency Consistency
 	// Prefix selects the objects whose ID begins with it.
@@ -55,9 +53,8 @@ type Listed = graph.Listed
 // A List streams the results of a list request, at one view and time. It keeps the view in memory
 // until the List is garbage collected. It is not safe for concurrent use.
 type List struct {
-	Token    string
-	Revision uint64
-	Time     int64
+	Token string
+	Time  int64
 
 	page  *page
 	task  *task
@@ -89,9 +86,6 @@ func (tn *Tenant) ListObjects(ctx context.Context, r ListObjectsRequest) (*List,
 		subject.ID = tuple.Wildcard
 	}
 	d.add(tn.name.shown, r.Type, r.Permission, subject.String(), r.Prefix)
-	for _, implied := range r.Implied {
-		d.add(implied.String())
-	}
 	if err := d.addContext(r.Context, r.Contextual); err != nil {
 		return nil, err
 	}
@@ -100,25 +94,13 @@ func (tn *Tenant) ListObjects(ctx context.Context, r ListObjectsRequest) (*List,
 		return nil, err
 	}
 	if err := r.ContextualOnly.verify(l.page.graph, l.page.view, r.Subject); err != nil {
-		entry := r.entry("objects")
-		l.origin.recordList(ctx, &entry, err)
+		l.origin.recordList(ctx, &l.entry, err)
 		return nil, err
 	}
-	return l.askObjects(r), nil
-}
-
-// entry describes r for the decision log. list names the kind of list.
-func (r *ListObjectsRequest) entry(list string) decisionlog.Entry {
-	return decisionlog.Entry{List: list, Type: r.Type, Permission: r.Permission, Subject: r.Subject, Context: r.Context, Contextual: r.Contextual}
-}
-
-// askObjects makes l answer r, and returns l.
-func (l *List) askObjects(r ListObjectsRequest) *List {
 	l.limit = r.Limit
-	l.entry = r.entry("objects")
 	q := graph.ObjectsQuestion{
-		Type: r.Type, Permission: r.Permission, Subjects: append([]tuple.Subject{r.Subject}, r.Implied...),
-		Context: r.Context, Contextual: r.Contextual, Now: l.Time, Limits: l.page.tenant.service.opts.Limits, Scheduler: l.task, Prefix: r.Prefix,
+		Type: r.Type, Permission: r.Permission, Subjects: []tuple.Subject{r.Subject},
+		Context: r.Context, Contextual: r.Contextual, Now: l.Time, Limits: tn.service.opts.Limits, Scheduler: l.task, Prefix: r.Prefix,
 	}
 	l.walk = func(ctx context.Context, skip uint64, yield func(Listed) bool) (graph.Cost, error) {
 		q.Skip = skip
@@ -126,7 +108,12 @@ func (l *List) askObjects(r ListObjectsRequest) *List {
 		q.Progress = &l.progress
 		return l.page.graph.ListObjects(ctx, l.page.view, &q, yield)
 	}
-	return l
+	return l, nil
+}
+
+// entry describes r for the decision log. list names the kind of list.
+func (r *ListObjectsRequest) entry(list string) decisionlog.Entry {
+	return decisionlog.Entry{List: list, Type: r.Type, Permission: r.Permission, Subject: r.Subject, Context: r.Context, Contextual: r.Contextual}
 }
 
 // ListSubjects returns the subjects for which Check would not answer "denied".
@@ -140,7 +127,18 @@ func (tn *Tenant) ListSubjects(ctx context.Context, r ListSubjectsRequest) (*Lis
 	if err != nil {
 		return nil, err
 	}
-	return l.askSubjects(r), nil
+	l.limit = r.Limit
+	q := graph.SubjectsQuestion{
+		Object: r.Object, Permission: r.Permission, Type: r.Type, Relation: r.Relation, Exceptions: r.Exceptions,
+		Context: r.Context, Contextual: r.Contextual, Now: l.Time, Limits: tn.service.opts.Limits, Scheduler: l.task, Prefix: r.Prefix,
+	}
+	l.walk = func(ctx context.Context, skip uint64, yield func(Listed) bool) (graph.Cost, error) {
+		q.Skip = skip
+		q.NoIDs = l.noIDs
+		q.Progress = &l.progress
+		return l.page.graph.ListSubjects(ctx, l.page.view, &q, yield)
+	}
+	return l, nil
 }
 
 // entry describes r for the decision log.
@@ -150,23 +148,6 @@ func (r *ListSubjectsRequest) entry() decisionlog.Entry {
 		e.Type += "#" + r.Relation
 	}
 	return e
-}
-
-// askSubjects makes l answer r, and returns l.
-func (l *List) askSubjects(r ListSubjectsRequest) *List {
-	l.limit = r.Limit
-	l.entry = r.entry()
-	q := graph.SubjectsQuestion{
-		Object: r.Object, Permission: r.Permission, Type: r.Type, Relation: r.Relation, Exceptions: r.Exceptions,
-		Context: r.Context, Contextual: r.Contextual, Now: l.Time, Limits: l.page.tenant.service.opts.Limits, Scheduler: l.task, Prefix: r.Prefix,
-	}
-	l.walk = func(ctx context.Context, skip uint64, yield func(Listed) bool) (graph.Cost, error) {
-		q.Skip = skip
-		q.NoIDs = l.noIDs
-		q.Progress = &l.progress
-		return l.page.graph.ListSubjects(ctx, l.page.view, &q, yield)
-	}
-	return l
 }
 
 // list chooses the view and the position of a list, to which the caller then adds the question.
@@ -185,7 +166,7 @@ func (tn *Tenant) list(ctx context.Context, model ModelSelector, c Consistency, 
 		return nil, err
 	}
 	return &List{
-		Token: origin.Token, Revision: p.view.Revision(), Time: p.now, page: p, position: p.offset, origin: origin, task: &task{scheduler: tn.service.scheduler},
+		Token: origin.Token, Time: p.now, page: p, position: p.offset, origin: origin, entry: entry, task: &task{scheduler: tn.service.scheduler},
 	}, nil
 }
 

@@ -41,7 +41,7 @@ func (s *Store) WriteModel(ctx context.Context, by Caller, m Model) (id string, 
 		return "", err
 	}
 	err = s.changeModels(ctx, by, func(c *modelChange) (err error) {
-		m.ID, err = nextModelID(ulid.Timestamp(time.Unix(0, tn.service.now())), c.index.newest)
+		m.ID, err = nextModelID(ulid.Timestamp(time.Unix(0, tn.service.now())), c.newest)
 		if err != nil {
 			return err
 		}
@@ -93,7 +93,7 @@ func (s *Store) changeModels(ctx context.Context, by Caller, change func(*modelC
 		if err != nil {
 			return err
 		}
-		collected := &modelChange{view: v, index: modelIndexAt(v)}
+		collected := &modelChange{view: v, newest: NewestModelAt(v)}
 		if err := change(collected); err != nil || len(collected.records) == 0 {
 			return err
 		}
@@ -130,7 +130,7 @@ func (s *Store) importModel(ctx context.Context, by Caller, m Model, assertions 
 	return s.changeModels(ctx, by, func(c *modelChange) error {
 		old, _, exists := modelAt(c.view, m.ID)
 		switch {
-		case m.ID > c.index.newest:
+		case m.ID > c.newest:
 			if err := s.addModel(ctx, c, m, size); err != nil {
 				return err
 			}
@@ -182,7 +182,7 @@ func (s *Store) Models(ctx context.Context, from string, limit int) (models []Mo
 		return nil, "", err
 	}
 	if id == "" {
-		id = modelIndexAt(v).newest
+		id = NewestModelAt(v)
 	}
 	for size := 0; id != ""; {
 		m, previous, ok := modelAt(v, id)
@@ -263,7 +263,7 @@ func (ev *Evaluator) openModel(ctx context.Context, tn *Tenant, m ModelSelector)
 // modelGraph returns the compiled form and the ID of a model. If model is empty, it uses the newest.
 // Models with different texts have different graphs, and so share no cached answers.
 func (tn *Tenant) modelGraph(ctx context.Context, v store.View, model string) (g *graph.Graph, id string, err error) {
-	switch newest := modelIndexAt(v).newest; {
+	switch newest := NewestModelAt(v); {
 	case model == "" && newest == "":
 		return nil, "", &Error{Reason: apierr.NoModel,
 			Message: fmt.Sprintf("store %s has no model", v.Tenant()), Fix: "write one first"}

@@ -16,7 +16,7 @@ import (
 // These are the keys of the records that hold a store's models. Only the index and the assertions
 // ever change.
 const (
-	// modelsKey is the key of the modelIndex.
+	// modelsKey is the key of the ID of the newest model.
 	modelsKey = "openfga/models"
 	// modelKey is followed by a model's ID. The value is the digest of the model's text, the digest of
 	// its original, and the ID of the previous model.
@@ -44,24 +44,12 @@ type Model struct {
 	Constraints *Constraints
 }
 
-// modelIndex is the value of the record modelsKey. Every change of models or assertions
-// writes it, on the condition that no other change came first.
-type modelIndex struct {
-	// newest is the ID of the newest model. It is empty if the store has no model.
-	newest string
-}
-
-// modelIndexAt returns the index of the store at v. Its record holds the ID of the newest model.
-func modelIndexAt(v store.View) modelIndex {
-	value, _, _ := v.Record(modelsKey)
-	return modelIndex{newest: string(value)}
-}
-
 // A modelChange collects the record updates of one command that changes models or assertions.
 type modelChange struct {
 	view store.View
-	// index is the index as it will be after the change.
-	index   modelIndex
+	// newest is the ID of the newest model after the change, and the value of the record modelsKey. Every change
+	// writes that record, on the condition that no other change came first.
+	newest  string
 	records []store.RecordUpdate
 	// updates are tuples that are written together with the records.
 	updates []Update
@@ -91,14 +79,14 @@ func (c *modelChange) addModel(m Model, compiledSize int64, constraints constrai
 	if originalDigest != textDigest {
 		c.set(contentKey+originalDigest, m.Original)
 	}
-	c.set(modelKey+m.ID, []byte(textDigest+originalDigest+c.index.newest))
+	c.set(modelKey+m.ID, []byte(textDigest+originalDigest+c.newest))
 	if constraints.isEmpty() {
 		c.set(store.SchemaRecord, text)
 	} else {
 		c.records = append(c.records, store.RecordUpdate{Key: store.SchemaRecord, Value: text})
 		c.records = append(c.records, constraints.records()...)
 	}
-	c.index.newest = m.ID
+	c.newest = m.ID
 }
 
 // setAssertions replaces the assertions of a model.
@@ -115,7 +103,7 @@ func (c *modelChange) command(by Caller) store.Command {
 	return store.Command{
 		Kind: store.KindWrite, Tenant: c.view.Tenant(), Incarnation: c.view.Incarnation(),
 		Actor: by.Name, Address: by.Address, Reason: by.Reason, Updates: c.updates,
-		Records: append(c.records, store.RecordUpdate{Key: modelsKey, Value: []byte(c.index.newest)}),
+		Records: append(c.records, store.RecordUpdate{Key: modelsKey, Value: []byte(c.newest)}),
 		Preconditions: append([]store.Precondition{
 			{Kind: store.PreRecordUnchanged, Record: modelsKey, Since: c.view.Revision()},
 			{Kind: store.PreRecordUnchanged, Record: store.SchemaRecord, Since: c.view.Revision()},
@@ -133,7 +121,7 @@ func (c *modelChange) firstPart(whole *store.Command) (part *modelChange, ok boo
 	if i < 0 || len(whole.Append(nil)) <= room {
 		return nil, false
 	}
-	return &modelChange{view: c.view, index: modelIndexAt(c.view), records: []store.RecordUpdate{c.records[i]}}, true
+	return &modelChange{view: c.view, newest: NewestModelAt(c.view), records: []store.RecordUpdate{c.records[i]}}, true
 }
 
 func contentDigest(content []byte) string {
@@ -166,7 +154,7 @@ func modelAt(v store.View, id string) (m Model, previous string, ok bool) {
 func olderModelTexts(v store.View) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		seen := map[string]bool{}
-		for id := modelIndexAt(v).newest; id != ""; {
+		for id := NewestModelAt(v); id != ""; {
 			value, _, _ := v.Record(modelKey + id)
 			digest := string(value[:digestLen])
 			if len(seen) > 0 && !seen[digest] && !yield(modelText(v, id)) {
@@ -179,7 +167,10 @@ func olderModelTexts(v store.View) iter.Seq[[]byte] {
 }
 
 // NewestModelAt returns the ID of the newest model of the store that v shows, or "" if there is none.
-func NewestModelAt(v store.View) string { return modelIndexAt(v).newest }
+func NewestModelAt(v store.View) string {
+	id, _, _ := v.Record(modelsKey)
+	return string(id)
+}
 
 // ModelsAt yields the models of the store that v shows, oldest first, each with its assertions.
 func ModelsAt(v store.View) iter.Seq2[Model, []byte] {

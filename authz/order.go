@@ -67,7 +67,7 @@ func (tn *Tenant) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 			return nil, err
 		}
 		var next *standalone
-		next, err = tn.service.compiler.standalone(ctx, r.Schema)
+		next, err = tn.service.compiler.standalone(ctx, r.Schema, Constraints{})
 		if err != nil {
 			return nil, err
 		}

@@ -14,7 +14,7 @@ func TestReservedCommit_DeletesWhatTheSchemaHasLost(t *testing.T) {
 		t.Error(got)
 	}
 	commit(t, l, ReservedWrite{At: reservedView(t, l), Updates: updates(t, Delete, "thing:a#r.viewer@user:ann")})
-	for u := range reservedView(t, l).Tuples(filterOf(updates(t, Delete, "thing:a#r.viewer@user:ann")[0].Tuple.Key())) {
+	for u := range reservedView(t, l).Tuples(updates(t, Delete, "thing:a#r.viewer@user:ann")[0].Tuple.Key().Filter()) {
 		t.Error(u)
 	}
 }

@@ -209,9 +209,6 @@ func (v *ReservedView) Pause(ctx context.Context) error {
 // fail for a request that wants only cheap answers.
 func (v *ReservedView) Yield(ctx context.Context) error { return v.task.yield(ctx) }
 
-// filterOf selects the tuple with key k.
-func filterOf(k tuple.Key) tuple.Filter { return k.Filter() }
-
 // A RequirementKind says what a Requirement demands.
 type RequirementKind uint8
 
@@ -276,9 +273,6 @@ type ReservedWrite struct {
 
 // Relation names a relation of a type.
 type Relation struct{ Type, Name string }
-
-// MaxCounts is the maximum number of counts in one write.
-const MaxCounts = store.MaxCounts
 
 // OverLimit is the cause of the error for a Count that would exceed its limit.
 type OverLimit struct {
@@ -412,7 +406,7 @@ func (r *Requirement) precondition(revision uint64) store.Precondition {
 	case RecordIs:
 		return store.Precondition{Kind: store.PreRecordEquals, Record: r.Record, Value: r.Value}
 	case TupleExists:
-		return store.Precondition{Kind: store.PreTuplesMatch, Filter: filterOf(r.Key)}
+		return store.Precondition{Kind: store.PreTuplesMatch, Filter: r.Key.Filter()}
 	case NoTuple:
 		return store.Precondition{Kind: store.PreTuplesAbsent, Filter: r.Filter}
 	case RowUnmodified:

@@ -3,7 +3,6 @@ package authz
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/schema"
@@ -32,25 +31,7 @@ type WriteSchemaRequest struct {
 }
 
 // A Warning is a possible mistake in a valid schema.
-type Warning struct {
-	// Name identifies the kind of warning. It is stable, so programs may depend on it.
-	Name         string
-	Message      string
-	Line, Column int
-}
-
-// warningsOf converts the warnings of package schema, and puts the type and permission in the message.
-func warningsOf(found []schema.Warning) []Warning {
-	var out []Warning
-	for _, w := range found {
-		location := w.Type
-		if w.Permission != "" {
-			location += "#" + w.Permission
-		}
-		out = append(out, Warning{Name: w.Name, Message: fmt.Sprintf("%s: %s", location, w.Message), Line: w.Pos.Line, Column: w.Pos.Col})
-	}
-	return out
-}
+type Warning = schema.Warning
 
 // Write replaces a tenant's schema. It fails if the new schema does not allow a stored tuple or
 // its context, unless that tuple has expired. Such expired tuples are deleted. It also fails unless
@@ -66,7 +47,7 @@ func (s Schemas) Write(ctx context.Context, by Caller, r WriteSchemaRequest) (to
 	if err := next.prove(ctx, Constraints{}); err != nil {
 		return "", nil, err
 	}
-	warnings = warningsOf(next.compiled.warnings)
+	warnings = next.compiled.warnings
 
 	// Each attempt validates against this node's data, and is repeated if that data was outdated.
 	// caughtUp says that the node has caught up after a refusal, which it does only once. raced says
@@ -148,7 +129,7 @@ type nextSchema struct {
 func (n *nextSchema) prove(ctx context.Context, constraints Constraints) error {
 	if n.compiled == nil || !n.compiled.constraints.Equal(constraints) {
 		n.release()
-		compiled, err := n.compiler.withConstraints(ctx, n.source, constraints)
+		compiled, err := n.compiler.standalone(ctx, n.source, constraints)
 		if err != nil {
 			return err
 		}

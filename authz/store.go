@@ -181,7 +181,7 @@ func (s Stores) Load(ctx context.Context, by Caller, id, name string, m Model, t
 	}
 	st := &Store{tn}
 	err = st.changeModels(ctx, by, func(c *modelChange) (err error) {
-		loaded = c.index.newest == ""
+		loaded = c.newest == ""
 		if !loaded {
 			return nil
 		}

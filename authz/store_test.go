@@ -362,10 +362,10 @@ func TestWriteModel_AcceptsTheLargestModel(t *testing.T) {
 	for _, fill := range []string{"a", "b"} {
 		m := Model{Original: []byte(strings.Repeat(fill, MaxModelBytes)), Schema: firstModel + "\n//"}
 		m.Schema += strings.Repeat(fill, schema.MaxSource-len(m.Schema))
-		before := modelIndexAt(harness.Must(w.in(w.id).open().latestView())).newest
+		before := NewestModelAt(harness.Must(w.in(w.id).open().latestView()))
 		m.ID = harness.Must(w.store(ctx).WriteModel(ctx, ann, m))
 		previous := harness.Must(w.cluster.Store().View(w.id, w.cluster.Store().Revision()-1))
-		w.want("newest model before the last command", before, modelIndexAt(previous).newest)
+		w.want("newest model before the last command", before, NewestModelAt(previous))
 		page, _, err := w.store(ctx).Models(ctx, "", 100)
 		if err != nil || len(page) != 1 || page[0].ID != m.ID || page[0].Schema != m.Schema || string(page[0].Original) != string(m.Original) {
 			t.Fatalf("got %d models and the error %v, want only the model that was written", len(page), err)

@@ -52,13 +52,13 @@ const syncTableRecord = "sync-table"
 // syncTable holds the syncs of a tenant by name.
 type syncTable map[string]Sync
 
-// syncsOf returns the syncs in v. The result is nil if the tenant has never had one.
+// syncsOf returns the syncs in v. The caller may change the result.
 func syncsOf(v store.View) (syncTable, error) {
+	table := syncTable{}
 	value, _, ok := v.Record(syncTableRecord)
 	if !ok {
-		return nil, nil
+		return table, nil
 	}
-	var table syncTable
 	if err := json.Unmarshal(value, &table); err != nil {
 		return nil, internal(fmt.Errorf("decode the syncs of tenant %s: %w", v.Tenant(), err))
 	}
@@ -287,12 +287,10 @@ func (s Syncs) change(ctx context.Context, by Caller, change syncChange) (token 
 
 // command returns a command that makes the change, provided that the syncs are still those in v.
 func (change *syncChange) command(v store.View, by Caller, now int64) (store.Command, error) {
-	stored, err := syncsOf(v)
+	table, err := syncsOf(v)
 	if err != nil {
 		return store.Command{}, err
 	}
-	table := syncTable{}
-	maps.Copy(table, stored)
 	if err := change.edit(table); err != nil {
 		return store.Command{}, err
 	}

@@ -127,7 +127,7 @@ func (c *compiler) checkFirstTuples(ctx context.Context, source string, constrai
 		return nil, err
 	}
 	updates := updatesOf(nil, tuples, Touch)
-	return updates, checkUpdates(ctx, c.scheduler, next.compiled.graph, updates)
+	return updates, checkEach(ctx, c.scheduler, next.compiled.graph, updates, checkUpdate)
 }
 
 func missingTenant() *Error {
@@ -203,19 +203,25 @@ func (s *Service) describeFirsts(ctx context.Context, ranges []tenantRange, afte
 	if len(names) == 0 {
 		return nil, nil
 	}
-	tenants, err := s.opts.Directory.Describe(ctx, names)
-	if err != nil {
-		return nil, nodeError(err)
-	}
-	if s.own.Store().IsDropped() {
+	firsts, err := s.describeTenants(ctx, names)
+	if err == nil && s.own.Store().IsDropped() {
 		// The node is loading a snapshot, so the records of the stores may have been missing.
 		return nil, notReady()
 	}
-	firsts := map[string]commitlog.Tenant{}
-	for _, t := range tenants {
-		firsts[t.Name] = t
+	return firsts, err
+}
+
+// describeTenants returns those of the named tenants that exist, by their names.
+func (s *Service) describeTenants(ctx context.Context, names []string) (map[string]commitlog.Tenant, error) {
+	found, err := s.opts.Directory.Describe(ctx, names)
+	if err != nil {
+		return nil, nodeError(err)
 	}
-	return firsts, nil
+	tenants := make(map[string]commitlog.Tenant, len(found))
+	for _, t := range found {
+		tenants[t.Name] = t
+	}
+	return tenants, nil
 }
 
 // allTenants works like visibleTenants, but omits no tenant.

@@ -274,10 +274,6 @@ func (tn *Tenant) checkUpdatesAt(ctx context.Context, v store.View, g *graph.Gra
 	return checkEach(ctx, tn.service.scheduler, g, updates, updateCheck(v, older, allowOlderModels))
 }
 
-func checkUpdates(ctx context.Context, scheduler *work.Scheduler, g *graph.Graph, updates []Update) error {
-	return checkEach(ctx, scheduler, g, updates, checkUpdate)
-}
-
 // updatesPerPause is the number of updates without a caveat context that are validated between two pauses.
 const updatesPerPause = 32
 

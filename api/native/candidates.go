@@ -9,6 +9,7 @@ import (
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 )
 
 // listCandidates answers a ListObjects request that sets the field through. Instead of the objects,
@@ -30,9 +31,7 @@ func (s *permissionServer) listCandidates(
 		sent += len(part)
 		response := &pembav1.ListObjectsResponse{TooManyCandidates: found.TooMany, Count: int64(sent), Token: found.Token, DecisionTime: now}
 		for _, c := range part {
-			response.Candidates = append(response.Candidates, &pembav1.Candidate{
-				Relation: c.Relation, Subject: &pembav1.Subject{Type: c.Subject.Type, Id: c.Subject.ID, Relation: c.Subject.Relation},
-			})
+			response.Candidates = append(response.Candidates, &pembav1.Candidate{Relation: c.Relation, Subject: tuplepb.Subject(c.Subject)})
 		}
 		if err := stream.Send(response); err != nil || sent == len(found.All) {
 			return err

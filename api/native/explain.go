@@ -67,11 +67,7 @@ func expandRequestOf(ctx context.Context, r *pembav1.ExpandRequest) (request aut
 	if err != nil {
 		return request, err
 	}
-	request.Contextual, err = contextualTuplesOf(ctx, r.GetContextualTuples())
-	if err != nil {
-		return request, err
-	}
-	request.Consistency, err = consistencyOf(r.GetConsistency())
+	request.Context, request.Contextual, request.Consistency, err = inputsOf(ctx, r)
 	return request, err
 }
 
@@ -83,11 +79,9 @@ func protoTree(t *authz.Tree) *pembav1.ExpandNode {
 		Caveat: pembav1.ExpandNode_CaveatState(t.Caveat), MissingContext: t.Missing, Error: t.Err,
 	}
 	if t.Object.Type != "" {
-		n.Object = &pembav1.Object{Type: t.Object.Type, Id: t.Object.ID}
+		n.Object = tuplepb.Object(t.Object)
 	}
-	if t.Tuple != nil {
-		n.Tuple = tuplepb.Tuple(*t.Tuple)
-	}
+	n.Tuple = protoTupleOrNil(t.Tuple)
 	for _, c := range t.Children {
 		n.Children = append(n.Children, protoTree(c))
 	}
@@ -181,11 +175,9 @@ func protoStep(t *authz.Step) *pembav1.ExplainStep {
 		Expired: t.Expired, Contextual: t.Contextual, MissingContext: t.Missing, Error: t.Err, Note: t.Note,
 	}
 	if t.Object.Type != "" {
-		n.Object = &pembav1.Object{Type: t.Object.Type, Id: t.Object.ID}
+		n.Object = tuplepb.Object(t.Object)
 	}
-	if t.Tuple != nil {
-		n.Tuple = tuplepb.Tuple(*t.Tuple)
-	}
+	n.Tuple = protoTupleOrNil(t.Tuple)
 	n.Caveat = protoCaveatUse(t.Caveat)
 	for _, c := range t.Children {
 		n.Children = append(n.Children, protoStep(c))

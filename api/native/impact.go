@@ -6,6 +6,7 @@ import (
 
 	"github.com/pemba-authz/pemba/authz"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
 )
 
 // These are the default and the maximum time for computing who gains and loses access by a change.
@@ -64,8 +65,8 @@ func (s *tupleServer) PreviewWrite(ctx context.Context, r *pembav1.PreviewWriteR
 	}
 	for _, k := range p.Kept {
 		kept := &pembav1.KeptAccess{
-			Object: &pembav1.Object{Type: k.Object.Type, Id: k.Object.ID}, Permission: k.Permission,
-			Subject: &pembav1.Subject{Type: k.Subject.Type, Id: k.Subject.ID, Relation: k.Subject.Relation},
+			Object: tuplepb.Object(k.Object), Permission: k.Permission,
+			Subject: tuplepb.Subject(k.Subject),
 			Text:    k.String(),
 		}
 		reply.Kept = append(reply.Kept, kept)
@@ -92,8 +93,8 @@ func protoAccessChanges(all []authz.AccessChange) []*pembav1.AccessChange {
 	out := make([]*pembav1.AccessChange, len(all))
 	for i, a := range all {
 		out[i] = &pembav1.AccessChange{
-			Object:  &pembav1.Object{Type: a.Object.Type, Id: a.Object.ID},
-			Subject: &pembav1.Subject{Type: a.Subject.Type, Id: a.Subject.ID, Relation: a.Subject.Relation},
+			Object:  tuplepb.Object(a.Object),
+			Subject: tuplepb.Subject(a.Subject),
 			Before:  decisionOfOutcome(a.Before), After: decisionOfOutcome(a.After),
 		}
 	}

@@ -135,13 +135,5 @@ func batchOf(ctx context.Context, r *pembav1.ImportRequest) ([]tuple.Tuple, erro
 	case n > authz.MaxUpdates:
 		return nil, tooMany("batch.tuples", n, authz.MaxUpdates)
 	}
-	tuples := make([]tuple.Tuple, len(r.GetBatch().GetTuples()))
-	for i, p := range r.GetBatch().GetTuples() {
-		t, err := tupleOf(ctx, elementPath("batch.tuples", i), p)
-		if err != nil {
-			return nil, err
-		}
-		tuples[i] = t
-	}
-	return tuples, nil
+	return tuplesOf(ctx, "batch.tuples", r.GetBatch().GetTuples())
 }

@@ -52,15 +52,11 @@ func listObjectsOf(ctx context.Context, r *pembav1.ListObjectsRequest) (request 
 		return request, err
 	}
 	request.ContextualOnly = authz.ContextualOnly(r.GetContextualOnly())
-	request.Contextual, err = contextualTuplesOf(ctx, r.GetContextualTuples())
-	if err != nil {
-		return request, err
-	}
 	request.Cursor, err = cursorOf(r.GetCursor())
 	if err != nil {
 		return request, err
 	}
-	request.Consistency, err = consistencyOf(r.GetConsistency())
+	request.Context, request.Contextual, request.Consistency, err = inputsOf(ctx, r)
 	return request, err
 }
 
@@ -101,15 +97,11 @@ func listSubjectsOf(ctx context.Context, r *pembav1.ListSubjectsRequest) (reques
 	if err != nil {
 		return request, err
 	}
-	request.Contextual, err = contextualTuplesOf(ctx, r.GetContextualTuples())
-	if err != nil {
-		return request, err
-	}
 	request.Cursor, err = cursorOf(r.GetCursor())
 	if err != nil {
 		return request, err
 	}
-	request.Consistency, err = consistencyOf(r.GetConsistency())
+	request.Context, request.Contextual, request.Consistency, err = inputsOf(ctx, r)
 	return request, err
 }
 

@@ -27,11 +27,7 @@ func (s *permissionServer) ListPermissions(ctx context.Context, r *pembav1.ListP
 		return nil, err
 	}
 	request.ContextualOnly = authz.ContextualOnly(r.GetContextualOnly())
-	request.Contextual, err = contextualTuplesOf(ctx, r.GetContextualTuples())
-	if err != nil {
-		return nil, err
-	}
-	request.Consistency, err = consistencyOf(r.GetConsistency())
+	request.Context, request.Contextual, request.Consistency, err = inputsOf(ctx, r)
 	if err != nil {
 		return nil, err
 	}

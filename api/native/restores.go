@@ -49,18 +49,16 @@ func (s *tenantServer) ImportStore(ctx context.Context, r *pembav1.ImportStoreRe
 	if m := r.GetModel(); m != nil {
 		request.Model = &authz.Model{ID: m.GetId(), Original: m.GetOriginal(), Schema: m.GetSchema(), Constraints: constraintsOf(m.GetConstraints())}
 	}
-	for i, p := range r.GetWrites() {
-		t, err := tupleOf(ctx, elementPath("writes", i), p)
-		if err != nil {
-			return nil, err
-		}
-		request.Writes = append(request.Writes, t)
+	var err error
+	request.Writes, err = tuplesOf(ctx, "writes", r.GetWrites())
+	if err != nil {
+		return nil, err
 	}
-	for i, p := range r.GetDeletes() {
-		t, err := tupleOf(ctx, elementPath("deletes", i), p)
-		if err != nil {
-			return nil, err
-		}
+	deletes, err := tuplesOf(ctx, "deletes", r.GetDeletes())
+	if err != nil {
+		return nil, err
+	}
+	for _, t := range deletes {
 		request.Deletes = append(request.Deletes, t.Key())
 	}
 	token, err := s.service.Stores().Import(ctx, guard.CallerOf(ctx), request)

@@ -63,7 +63,12 @@ func protoConstraints(c authz.Constraints) *pembav1.Constraints {
 func protoWarnings(warnings []authz.Warning) []*pembav1.SchemaWarning {
 	var out []*pembav1.SchemaWarning
 	for _, w := range warnings {
-		out = append(out, &pembav1.SchemaWarning{Name: w.Name, Message: w.Message, Line: clampInt32(w.Line), Column: clampInt32(w.Column)})
+		location := w.Type
+		if w.Permission != "" {
+			location += "#" + w.Permission
+		}
+		message := location + ": " + w.Message
+		out = append(out, &pembav1.SchemaWarning{Name: w.Name, Message: message, Line: clampInt32(w.Pos.Line), Column: clampInt32(w.Pos.Col)})
 	}
 	return out
 }

@@ -15,7 +15,9 @@ import (
 
 	"github.com/pemba-authz/pemba/api/guard"
 	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/graph"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/schema"
 )
 
 func streamRequest(t testing.TB, id uint64, question string, at *pembav1.Consistency) *pembav1.StreamCheckRequest {
@@ -390,8 +392,8 @@ func TestKinds_HaveTheSameNumbersOnTheWire(t *testing.T) {
 		}
 	}
 	for n, name := range pembav1.ExplainStep_Kind_name {
-		if n > 0 && authz.StepKind(n).String() != lower("KIND_", name) {
-			t.Errorf("%s is %s, want the same name", name, authz.StepKind(n))
+		if n > 0 && graph.StepKind(n).String() != lower("KIND_", name) {
+			t.Errorf("%s is %s, want the same name", name, graph.StepKind(n))
 		}
 	}
 	for n, name := range pembav1.ExplainStep_Outcome_name {
@@ -400,7 +402,7 @@ func TestKinds_HaveTheSameNumbersOnTheWire(t *testing.T) {
 		}
 	}
 	words := map[authz.ChangeKind]string{
-		authz.Widened: "widened", authz.Narrowed: "narrowed", authz.Added: "added", authz.Removed: "removed", authz.Changed: "changed",
+		schema.Widened: "widened", schema.Narrowed: "narrowed", schema.Added: "added", schema.Removed: "removed", schema.Changed: "changed",
 	}
 	for n, name := range pembav1.SchemaChange_Kind_name {
 		if n > 0 && words[authz.ChangeKind(n-1)] != lower("KIND_", name) {

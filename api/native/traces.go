@@ -15,7 +15,7 @@ func traceCheck(span telemetry.Span, a *authz.CheckAnswer, err error) {
 		span.Failed(string(guard.DomainError(err).Reason))
 		return
 	}
-	span.Text("pemba.decision", decisionText(a.Decision))
+	span.Text("pemba.decision", a.Decision.String())
 	span.Int("pemba.steps", int64(a.Steps))
 	span.Int("pemba.reads", int64(a.Reads))
 	span.Int("pemba.revision", int64(a.Revision))
@@ -42,16 +42,6 @@ func traceBatch(span telemetry.Span, a *authz.BatchAnswer, err error) {
 	span.Int("pemba.steps", int64(steps))
 	span.Int("pemba.reads", int64(reads))
 	span.Int("pemba.revision", int64(a.Revision))
-}
-
-func decisionText(d authz.Decision) string {
-	switch d {
-	case authz.Allowed:
-		return "allowed"
-	case authz.Conditional:
-		return "conditional"
-	}
-	return "denied"
 }
 
 // endItem records the outcome of one StreamCheck request in its metrics and its span, and ends both.

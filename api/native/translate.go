@@ -27,14 +27,10 @@ func objectOf(o *pembav1.Object) tuple.Object {
 	return tuple.Object{Type: o.GetType(), ID: o.GetId()}
 }
 
+// subjectOf converts a subject. The relation "..." (tuple.Plain) means that the subject has no relation,
+// and becomes the empty string.
 func subjectOf(s *pembav1.Subject) tuple.Subject {
-	return plainSubject(s.GetType(), s.GetId(), s.GetRelation())
-}
-
-// plainSubject returns the subject with the given parts. The relation "..." (tuple.Plain) means that
-// the subject has no relation, and becomes the empty string.
-func plainSubject(typ, id, relation string) tuple.Subject {
-	sub := tuple.Subject{Type: typ, ID: id, Relation: relation}
+	sub := tuple.Subject{Type: s.GetType(), ID: s.GetId(), Relation: s.GetRelation()}
 	if sub.Relation == tuple.Plain {
 		sub.Relation = ""
 	}
@@ -94,6 +90,11 @@ func contextualTuplesOf(ctx context.Context, ps []*pembav1.Tuple) ([]tuple.Tuple
 	if len(ps) > authz.MaxContextual {
 		return nil, tooMany(field, len(ps), authz.MaxContextual)
 	}
+	return tuplesOf(ctx, field, ps)
+}
+
+// tuplesOf converts and validates the tuples of a list field.
+func tuplesOf(ctx context.Context, field string, ps []*pembav1.Tuple) ([]tuple.Tuple, error) {
 	ts := make([]tuple.Tuple, len(ps))
 	for i, p := range ps {
 		t, err := tupleOf(ctx, elementPath(field, i), p)
@@ -170,4 +171,26 @@ func validateRow(field string, o tuple.Object, relation string) error {
 		return invalid(field+".relation", relation, "the name of a relation of the schema")
 	}
 	return nil
+}
+
+// An evaluatedRequest is a request that evaluates a permission.
+type evaluatedRequest interface {
+	GetContextJson() string
+	GetContextualTuples() []*pembav1.Tuple
+	GetConsistency() *pembav1.Consistency
+}
+
+// inputsOf converts and validates what an evaluation reads apart from its question: the context of the caveats,
+// the contextual tuples, and the consistency that selects the stored tuples.
+func inputsOf(ctx context.Context, r evaluatedRequest) (map[string]any, []tuple.Tuple, authz.Consistency, error) {
+	values, err := contextOf("context_json", r.GetContextJson())
+	if err != nil {
+		return nil, nil, authz.Consistency{}, err
+	}
+	contextual, err := contextualTuplesOf(ctx, r.GetContextualTuples())
+	if err != nil {
+		return nil, nil, authz.Consistency{}, err
+	}
+	consistency, err := consistencyOf(r.GetConsistency())
+	return values, contextual, consistency, err
 }

@@ -46,13 +46,13 @@ func (s *schemaServer) DiffSchema(ctx context.Context, r *v1.DiffSchemaRequest) 
 }
 
 // diffsOf describes a change in SpiceDB's terms. The result has at least one element.
-func diffsOf(before, after *schema.Schema, c authz.Change) []*v1.ReflectionSchemaDiff {
+func diffsOf(before, after *schema.Schema, c schema.Change) []*v1.ReflectionSchemaDiff {
 	switch {
 	case c.Decl == schema.DeclCaveat:
 		return caveatDiffs(caveatIn(before, c.Name), caveatIn(after, c.Name))
 	case c.Decl != schema.DeclDefinition:
 		return memberDiffs(c.Type, before.Definition(c.Type).Relation(c.Name), after.Definition(c.Type).Relation(c.Name))
-	case c.Kind == authz.Added:
+	case c.Kind == schema.Added:
 		return []*v1.ReflectionSchemaDiff{{Diff: &v1.ReflectionSchemaDiff_DefinitionAdded{DefinitionAdded: reflectDefinition(after.Definition(c.Type), nil)}}}
 	}
 	return []*v1.ReflectionSchemaDiff{{Diff: &v1.ReflectionSchemaDiff_DefinitionRemoved{DefinitionRemoved: reflectDefinition(before.Definition(c.Type), nil)}}}

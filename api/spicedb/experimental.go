@@ -19,11 +19,13 @@ type experimentalServer struct {
 
 // forward converts request into the message stable, calls method with that message, and converts the
 // result into reply. Each pair of messages must have the same wire format.
-func forward[Request, Reply proto.Message](request proto.Message, stable Request, method func(Request) (Reply, error), reply proto.Message) error {
+func forward[Request, Reply proto.Message](
+	ctx context.Context, request proto.Message, stable Request, method func(context.Context, Request) (Reply, error), reply proto.Message,
+) error {
 	if err := recode(request, stable); err != nil {
 		return err
 	}
-	answer, err := method(stable)
+	answer, err := method(ctx, stable)
 	if err != nil {
 		return err
 	}
@@ -41,46 +43,38 @@ func recode(from, to proto.Message) error {
 
 func (s *experimentalServer) BulkCheckPermission(ctx context.Context, r *v1.BulkCheckPermissionRequest) (*v1.BulkCheckPermissionResponse, error) {
 	reply := &v1.BulkCheckPermissionResponse{}
-	return reply, forward(r, &v1.CheckBulkPermissionsRequest{}, func(r *v1.CheckBulkPermissionsRequest) (*v1.CheckBulkPermissionsResponse, error) {
-		// The experimental response has no field for traces.
+	withoutTraces := func(ctx context.Context, r *v1.CheckBulkPermissionsRequest) (*v1.CheckBulkPermissionsResponse, error) {
 		return s.permissions.checkBulk(ctx, r, false)
-	}, reply)
+	}
+	return reply, forward(ctx, r, &v1.CheckBulkPermissionsRequest{}, withoutTraces, reply)
 }
 
 func (s *experimentalServer) ExperimentalReflectSchema(
 	ctx context.Context, r *v1.ExperimentalReflectSchemaRequest,
 ) (*v1.ExperimentalReflectSchemaResponse, error) {
 	reply := &v1.ExperimentalReflectSchemaResponse{}
-	return reply, forward(r, &v1.ReflectSchemaRequest{}, func(r *v1.ReflectSchemaRequest) (*v1.ReflectSchemaResponse, error) {
-		return s.schemas.ReflectSchema(ctx, r)
-	}, reply)
+	return reply, forward(ctx, r, &v1.ReflectSchemaRequest{}, s.schemas.ReflectSchema, reply)
 }
 
 func (s *experimentalServer) ExperimentalDiffSchema(
 	ctx context.Context, r *v1.ExperimentalDiffSchemaRequest,
 ) (*v1.ExperimentalDiffSchemaResponse, error) {
 	reply := &v1.ExperimentalDiffSchemaResponse{}
-	return reply, forward(r, &v1.DiffSchemaRequest{}, func(r *v1.DiffSchemaRequest) (*v1.DiffSchemaResponse, error) {
-		return s.schemas.DiffSchema(ctx, r)
-	}, reply)
+	return reply, forward(ctx, r, &v1.DiffSchemaRequest{}, s.schemas.DiffSchema, reply)
 }
 
 func (s *experimentalServer) ExperimentalComputablePermissions(
 	ctx context.Context, r *v1.ExperimentalComputablePermissionsRequest,
 ) (*v1.ExperimentalComputablePermissionsResponse, error) {
 	reply := &v1.ExperimentalComputablePermissionsResponse{}
-	return reply, forward(r, &v1.ComputablePermissionsRequest{}, func(r *v1.ComputablePermissionsRequest) (*v1.ComputablePermissionsResponse, error) {
-		return s.schemas.ComputablePermissions(ctx, r)
-	}, reply)
+	return reply, forward(ctx, r, &v1.ComputablePermissionsRequest{}, s.schemas.ComputablePermissions, reply)
 }
 
 func (s *experimentalServer) ExperimentalDependentRelations(
 	ctx context.Context, r *v1.ExperimentalDependentRelationsRequest,
 ) (*v1.ExperimentalDependentRelationsResponse, error) {
 	reply := &v1.ExperimentalDependentRelationsResponse{}
-	return reply, forward(r, &v1.DependentRelationsRequest{}, func(r *v1.DependentRelationsRequest) (*v1.DependentRelationsResponse, error) {
-		return s.schemas.DependentRelations(ctx, r)
-	}, reply)
+	return reply, forward(ctx, r, &v1.DependentRelationsRequest{}, s.schemas.DependentRelations, reply)
 }
 
 func (s *experimentalServer) BulkExportRelationships(

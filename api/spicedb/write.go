@@ -242,12 +242,6 @@ func (s *permissionServer) createAll(ctx context.Context, receive func() ([]*v1.
 	if i, ok := indexIn(e.Field, "updates"); ok {
 		e.Field = elementPath("relationships", int(created)+i)
 	}
-	// An error that arose while reading the request does not say yet how many tuples were stored.
-	if created > 0 && e.Metadata["durable"] == "" {
-		e.Message = fmt.Sprintf("the first %d tuples are durable, then: %s", created, e.Message)
-		e.Metadata = map[string]string{"durable": fmt.Sprint(created)}
-		maps.Copy(e.Metadata, cause.Metadata)
-	}
 	return created, &e
 }
 
