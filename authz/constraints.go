@@ -188,7 +188,7 @@ func notSingleError(o store.Outcome, c *store.Command) *Error {
 	e := tupleError(graph.NotSingleError(t))
 	e.Field, e.Value = fmt.Sprintf("updates[%d].tuple", o.Index), o.Detail
 	if store.FitsSingle(t) {
-		e.Fix = "use OPERATION_REPLACE, or delete the old tuple in the same write"
+		e.Fix = "use OPERATION_REPLACE (--replace on the command line), or delete the old tuple in the same write"
 	}
 	return e
 }

@@ -244,7 +244,7 @@ func (v *validator) arrowWarnings(rel *relationInfo, a *Arrow) {
 		return
 	}
 	if r := found.relation; r != nil {
-		v.warn(rel, warnArrowToRelation, a.TargetPos, "%s leads to a relation, %s#%s; prefer a permission, which can change independently",
+		v.warn(rel, warnArrowToRelation, a.TargetPos, "%s leads to a relation, %s#%s; add a permission there that names it, and let the arrow lead to that",
 			a, r.owner.def.Name, r.Name)
 	}
 	v.arrowSkips(rel, a, tupleset, found)

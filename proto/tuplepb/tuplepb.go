@@ -56,4 +56,3 @@ func From(p *pb.Tuple) tuple.Tuple {
 	}
 	return t
 }
-
