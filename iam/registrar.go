@@ -94,7 +94,8 @@ func (s *Service) AddRegistrar(ctx context.Context, call *Call, r Registrar) (*O
 			return nil, err
 		}
 		if !slices.ContainsFunc(known.Kinds(), func(k *catalogue.Kind) bool { return serviceOf(k.ID) == r.Service }) {
-			return nil, invalid("service", r.Service, "this service has no resource kinds", "use the part of a kind before the dot; \"pemba iam catalogue kinds\" lists all kinds")
+			return nil, invalid("service", r.Service, "this service has no resource kinds",
+				`use the part of a kind before the dot; "pemba iam catalogue kinds" lists all kinds`)
 		}
 		var a Account
 		if found, err := c.load(accountKey(r.AccountID), &a); err != nil || !found {

@@ -159,7 +159,8 @@ func (o *benchOptions) refuseIgnored(cmd *cobra.Command) (err error) {
 		err = cmp.Or(err, cli.RefuseFlags(cmd, "without --spawn", "kill-leader"))
 	}
 	if o.usesExistingData() {
-		err = cmp.Or(err, cli.RefuseFlags(cmd, "with --questions or --permission, which ask about the data of an existing tenant", "spawn", "populate", "populate-only",
+		err = cmp.Or(err, cli.RefuseFlags(cmd, "with --questions or --permission, which ask about the data of an existing tenant",
+			"spawn", "populate", "populate-only",
 			"workload", "tuples", "seed", "organizations", "depth", "width", "members", "skew", "dist", "zipf", "verify"))
 	}
 	if o.questions != "" {

@@ -52,7 +52,8 @@ have the permission audit-trails.events.list, for example with the role auditor.
 		return err
 	})
 	resourceArg.addFlag(cmd, &resourceFlag, "on", "only events of this %s and everything below it")
-	argument{placeholder: "CALLER", resolve: resolver.subject}.addFlag(cmd, &subjectFlag, "caller", "only calls of this %s, written as a subject; also those as another account")
+	argument{placeholder: "CALLER", resolve: resolver.subject}.addFlag(cmd, &subjectFlag, "caller",
+		"only calls of this %s, written as a subject; also those as another account")
 	cmd.Flags().BoolVar(&newestFirst, "newest-first", false, "begin with the newest event")
 	cmd.Flags().Var(&since, "since", "only events at or after this `TIME`: 2h ago, or for example 2026-05-04T12:00:00Z")
 	return cmd
