@@ -97,12 +97,8 @@ func TestTerm_ReplicasLearnWhereItHasEnded(t *testing.T) {
 	running, stopped := w.openReplica(ReplicaRequest{}), w.openReplica(ReplicaRequest{})
 	runningData, _ := running.load(t)
 	resumedData, resumeAt := stopped.load(t)
-	w.beginTerm(kept)
-	second := w.touch("doc:b#viewer@user:ann")
-	w.beginTerm(second)
-	newest := w.touch("doc:c#viewer@user:ann")
-	for stream, data := range map[*ReplicaStream]*store.Store{running: runningData, w.openReplica(ReplicaRequest{From: resumeAt.Token}): resumedData} {
-		for token := ""; token != newest; {
+	follow := func(stream *ReplicaStream, data *store.Store, until string) {
+		for token := ""; token != until; {
 			part := stream.next(t, func(p ReplicaPart) bool { return isChange(p) || p.First })
 			if part.First {
 				t.Fatal("a new term has caused a snapshot")
@@ -111,6 +107,14 @@ func TestTerm_ReplicasLearnWhereItHasEnded(t *testing.T) {
 			token = part.Changes.Token
 		}
 	}
+	w.beginTerm(kept)
+	second := w.touch("doc:b#viewer@user:ann")
+	// Unlike pglog, beginTerm takes several entries. A feed that lagged could read the first term between them.
+	follow(running, runningData, second)
+	w.beginTerm(second)
+	newest := w.touch("doc:c#viewer@user:ann")
+	follow(running, runningData, newest)
+	follow(w.openReplica(ReplicaRequest{From: resumeAt.Token}), resumedData, newest)
 	newData, _ := w.openReplica(ReplicaRequest{}).load(t)
 	for name, data := range map[string]*store.Store{"running": runningData, "resumed": resumedData, "new": newData} {
 		for _, token := range []string{kept, second, newest} {
