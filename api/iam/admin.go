@@ -92,8 +92,6 @@ func responseOf[A proto.Message](op *core.Operation, err error, fill func(op *co
 	return fill(op), nil
 }
 
-func pageOf(size int64, token string) core.Page { return core.Page{Size: size, Token: token} }
-
 func coreSubject(s *pb.Subject) core.Subject {
 	return core.Subject{Type: core.SubjectType(s.GetType()), ID: s.GetId()}
 }

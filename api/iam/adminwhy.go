@@ -58,7 +58,7 @@ func (admin adminServer) who(ctx context.Context, call *core.Call, r *pb.WhoRequ
 	if err != nil {
 		return nil, err
 	}
-	subjects, next, err := admin.iam.Who(ctx, call, r.GetPermission(), resource, pageOf(r.GetPageSize(), r.GetPageToken()))
+	subjects, next, err := admin.iam.Who(ctx, call, r.GetPermission(), resource, pageIn(r))
 	if err != nil {
 		return nil, err
 	}
@@ -75,7 +75,7 @@ func (admin adminServer) what(ctx context.Context, call *core.Call, r *pb.WhatRe
 	if err != nil {
 		return nil, err
 	}
-	grants, next, err := admin.iam.What(ctx, call, who, resource, pageOf(r.GetPageSize(), r.GetPageToken()))
+	grants, next, err := admin.iam.What(ctx, call, who, resource, pageIn(r))
 	if err != nil {
 		return nil, err
 	}
