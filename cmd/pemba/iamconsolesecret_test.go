@@ -66,3 +66,28 @@ func TestIAM_ConsoleClientSecret(t *testing.T) {
 	iamOutput(t, s, append(set, "--no-console-client-secret")...)
 	sends("")
 }
+
+// Between the two writes, anybody at the old issuer could become a user.
+func TestIAM_ApplyDoesNotOpenAFederationToItsOldIssuer(t *testing.T) {
+	s, dir := startIAM(t, "--iam-allow-issuer", "localhost")
+	owner, file := filepath.Join(dir, "owner.json"), filepath.Join(dir, "iam.yaml")
+	iamOutput(t, s, "init", "--out", owner, "--key", s.key)
+	t.Setenv("PEMBA_IAM_KEY_FILE", owner)
+	declare := func(issuer, createUsers string) {
+		harness.WriteFile(t, file, `organizations: {default: {federations: {staff: {issuer: "`+issuer+`", client_ids: [pemba], create_users: `+createUsers+`}}}}`)
+	}
+	declare(oidctest.New(t).URL, "false")
+	iamOutput(t, s, "apply", file, "--yes")
+
+	newIssuer := oidctest.New(t).URL
+	declare(newIssuer, "true")
+	var stderr strings.Builder
+	run([]string{"iam", "apply", file, "--yes", "--addr", s.addr}, strings.NewReader(""), io.Discard, &stderr)
+	if got := stderr.String(); !strings.Contains(got, "nothing was done") || !strings.Contains(got, "turn on create_users in a second run") {
+		t.Fatalf("got %q, want a refusal before any change", got)
+	}
+	for _, createUsers := range []string{"false", "true"} {
+		declare(newIssuer, createUsers)
+		iamOutput(t, s, "apply", file, "--yes")
+	}
+}

@@ -22,7 +22,7 @@ func (f fileServer) setProvider(ctx context.Context, step *iamfile.Step) error {
 
 // providerRequest returns the request that sets the identity provider of the step's federation, or nil
 // if the step does not change a provider. It fails if a required client secret is not in the
-// environment.
+// environment, or if the step also lets more people sign in.
 func providerRequest(step *iamfile.Step) (*iamv1.SetIdentityProviderRequest, error) {
 	n := step.Node
 	if n.Kind != iamfile.Federation {
@@ -36,6 +36,13 @@ func providerRequest(step *iamfile.Step) (*iamv1.SetIdentityProviderRequest, err
 	}
 	if !changes("issuer", "client_ids", "name_claim", "groups_claim", "trust_email", "console_client_id", "console_client_secret") {
 		return nil, nil
+	}
+	// The federation is written first, so until the second write, the old provider would have its wider settings.
+	oldIssuer, _ := n.Current["issuer"].(string) // A new federation has no fields yet.
+	for _, field := range []string{"create_users", "ignore_case"} {
+		if oldIssuer != "" && changes(field) && n.Bool(field) {
+			return nil, fmt.Errorf("%s: apply the change of its identity provider first, and turn on %s in a second run", n, field)
+		}
 	}
 	r := &iamv1.SetIdentityProviderRequest{IdentityProvider: &iamv1.IdentityProvider{
 		Issuer: n.Text("issuer"), ClientIds: n.List("client_ids"), NameClaim: n.Text("name_claim"), GroupsClaim: n.Text("groups_claim"),
