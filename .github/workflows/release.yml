@@ -35,6 +35,9 @@ jobs:
           previous=$(git tag --list 'v*' --merged HEAD --no-contains HEAD --sort=-creatordate | sed -n 1p)
           if [ -n "$previous" ]; then make upgrade-test FROM="$previous"; else echo "there is no earlier tag"; fi
       - run: make vulncheck
+      # A commit may have two tags, such as v1.0.0-rc.1 and v1.0.0, and "git describe" may choose the wrong one.
+      - if: github.ref_type == 'tag'
+        run: echo "VERSION=$GITHUB_REF_NAME" >>"$GITHUB_ENV"
       - run: make release
       - uses: actions/upload-artifact@v6
         with:
