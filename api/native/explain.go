@@ -63,10 +63,6 @@ func expandRequestOf(ctx context.Context, r *pembav1.ExpandRequest) (request aut
 		Object: objectOf(r.GetObject()), Permission: r.GetPermission(),
 		Depth: int(r.GetDepth()), MaxNodes: int(r.GetMaxNodes()),
 	}
-	request.Context, err = contextOf("context_json", r.GetContextJson())
-	if err != nil {
-		return request, err
-	}
 	request.Context, request.Contextual, request.Consistency, err = inputsOf(ctx, r)
 	return request, err
 }

@@ -47,10 +47,6 @@ func listObjectsOf(ctx context.Context, r *pembav1.ListObjectsRequest) (request 
 		Type: r.GetType(), Permission: r.GetPermission(), Subject: subjectOf(r.GetSubject()),
 		Prefix: r.GetIdPrefix(), Limit: int(r.GetLimit()),
 	}
-	request.Context, err = contextOf("context_json", r.GetContextJson())
-	if err != nil {
-		return request, err
-	}
 	request.ContextualOnly = authz.ContextualOnly(r.GetContextualOnly())
 	request.Cursor, err = cursorOf(r.GetCursor())
 	if err != nil {
@@ -92,10 +88,6 @@ func listSubjectsOf(ctx context.Context, r *pembav1.ListSubjectsRequest) (reques
 	request = authz.ListSubjectsRequest{
 		Object: objectOf(r.GetObject()), Permission: r.GetPermission(),
 		Type: r.GetSubjectType(), Relation: r.GetSubjectRelation(), Prefix: r.GetIdPrefix(), Limit: int(r.GetLimit()),
-	}
-	request.Context, err = contextOf("context_json", r.GetContextJson())
-	if err != nil {
-		return request, err
 	}
 	request.Cursor, err = cursorOf(r.GetCursor())
 	if err != nil {

@@ -21,12 +21,8 @@ func (s *permissionServer) ListPermissions(ctx context.Context, r *pembav1.ListP
 	request := authz.CheckRequest{}
 	request.Object = objectOf(r.GetObject())
 	request.Subject = subjectOf(r.GetSubject())
-	var err error
-	request.Context, err = contextOf("context_json", r.GetContextJson())
-	if err != nil {
-		return nil, err
-	}
 	request.ContextualOnly = authz.ContextualOnly(r.GetContextualOnly())
+	var err error
 	request.Context, request.Contextual, request.Consistency, err = inputsOf(ctx, r)
 	if err != nil {
 		return nil, err
