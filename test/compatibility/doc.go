@@ -5,7 +5,7 @@
 // IDs and secrets that belong to the archive, which protect nothing else. There is also an encrypted archive of one tenant.
 // "make test" restores both.
 //
-// Each released version will have a directory in testdata, which "make fixtures" writes and which never changes either:
+// Each version has a directory in testdata, which "make fixtures" writes and which never changes either:
 //
 //	formats.txt    the version of each format, and a digest of the database's SQL
 //	reasons.txt    the reasons of errors, with their status codes

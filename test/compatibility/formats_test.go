@@ -73,9 +73,6 @@ func currentReasons() []string {
 
 func TestFormats_HaveFixtures(t *testing.T) {
 	want := currentFormats(t)
-	if len(versions()) == 0 {
-		t.Skip("no version has been released, so formats may change without fixtures")
-	}
 	for _, dir := range versions() {
 		if slices.Equal(readLines(t, dir, "formats.txt"), want) {
 			return
