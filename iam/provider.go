@@ -59,6 +59,21 @@ type Provider struct {
 	// ID tokens that the old ones accepted, or map them to other users. Logins from an earlier
 	// generation are invalid, even if the old settings are restored.
 	Restricted int `json:"restricted,omitempty"`
+
+	// IfGeneration, unless it is 0, makes SetProvider fail unless the stored provider has this Generation.
+	IfGeneration int64 `json:"-"`
+}
+
+// Generation returns a positive number that grows with each change that ends all logins.
+func (p *Provider) Generation() int64 { return int64(p.Restricted) + 1 }
+
+// requireGeneration returns an error if a change that ended all logins came after the caller read the generation want.
+// Writing back the settings that it read would let the same people sign in again.
+func (p *Provider) requireGeneration(want int64) error {
+	if want != 0 && want != p.Generation() {
+		return newError(apierr.PreconditionFailed, "the identity provider has changed since it was read", "read it again, and repeat your change")
+	}
+	return nil
 }
 
 // DefaultNameClaim is the claim that names a user unless the provider sets another. It is the only
@@ -227,6 +242,9 @@ func (s *Service) SetProvider(ctx context.Context, call *Call, federationID stri
 			if _, err := c.load(userProviderKey, &old); err != nil {
 				return err
 			}
+			if err := old.requireGeneration(p.IfGeneration); err != nil {
+				return err
+			}
 			old.endOldLogins(old.MaxLoginAge, p.MaxLoginAge, c.view)
 			if err := c.setConsoleSecret("", &p, &old); err != nil {
 				return err
@@ -239,6 +257,9 @@ func (s *Service) SetProvider(ctx context.Context, call *Call, federationID stri
 			return err
 		}
 		if err := c.authorizeActAsUsers(f); err != nil {
+			return err
+		}
+		if err := f.Provider.requireGeneration(p.IfGeneration); err != nil {
 			return err
 		}
 		if err := c.setConsoleSecret(f.ID, &p, &f.Provider); err != nil {

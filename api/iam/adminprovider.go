@@ -15,7 +15,7 @@ func (admin adminServer) getIdentityProvider(ctx context.Context, call *core.Cal
 		return nil, err
 	}
 	out := &pb.IdentityProvider{Issuer: p.Issuer, ClientIds: p.ClientIDs, NameClaim: p.NameClaim, GroupsClaim: p.GroupsClaim, TrustEmail: p.TrustEmail,
-		ConsoleClientId: p.ConsoleClientID}
+		ConsoleClientId: p.ConsoleClientID, Generation: p.Generation()}
 	if p.MaxLoginAge != 0 {
 		out.MaxLoginAge = durationpb.New(p.MaxLoginAge)
 	}
@@ -35,7 +35,7 @@ func (admin adminServer) setIdentityProvider(ctx context.Context, call *core.Cal
 	op, err := admin.iam.SetProvider(ctx, call, r.GetFederationId(), core.Provider{
 		Issuer: p.GetIssuer(), ClientIDs: p.GetClientIds(), NameClaim: p.GetNameClaim(), GroupsClaim: p.GetGroupsClaim(),
 		TrustEmail: p.GetTrustEmail(), MaxLoginAge: p.GetMaxLoginAge().AsDuration(),
-		ConsoleClientID: p.GetConsoleClientId(), ConsoleSecret: r.ConsoleClientSecret,
+		ConsoleClientID: p.GetConsoleClientId(), ConsoleSecret: r.ConsoleClientSecret, IfGeneration: p.GetGeneration(),
 	})
 	return responseOf(op, err, func(op *core.Operation) *pb.SetIdentityProviderResponse {
 		return &pb.SetIdentityProviderResponse{OperationId: op.ID}

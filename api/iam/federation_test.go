@@ -99,9 +99,25 @@ func TestAdmin_ProvidersArePublic(t *testing.T) {
 	want := &pb.IdentityProvider{Issuer: "https://sso.example.com", ClientIds: []string{"pemba"}, NameClaim: "email"}
 	harness.Must(s.admin.SetIdentityProvider(s.ctx, &pb.SetIdentityProviderRequest{IdentityProvider: want}))
 	got := harness.Must(s.admin.GetIdentityProvider(deadline(t), &pb.GetIdentityProviderRequest{})).GetIdentityProvider()
+	want.Generation = 1
 	if diff := cmp.Diff(want, got, protocmp.Transform()); diff != "" {
 		t.Error(diff)
 	}
 	_, err := s.admin.GetIdentityProvider(deadline(t), &pb.GetIdentityProviderRequest{FederationId: "none"})
 	refused(t, err, "NotFound NO_IDENTITY_PROVIDER")
+}
+
+func TestAdmin_OutdatedProviderIsRefused(t *testing.T) {
+	s := openAdminSite(t)
+	set := func(p *pb.IdentityProvider) error {
+		_, err := s.admin.SetIdentityProvider(s.ctx, &pb.SetIdentityProviderRequest{IdentityProvider: p})
+		return err
+	}
+	harness.NoError(t, set(&pb.IdentityProvider{Issuer: "https://old.example.com", ClientIds: []string{"pemba"}}))
+	read := harness.Must(s.admin.GetIdentityProvider(deadline(t), &pb.GetIdentityProviderRequest{})).GetIdentityProvider()
+	harness.NoError(t, set(read))
+
+	harness.NoError(t, set(&pb.IdentityProvider{Issuer: "https://new.example.com", ClientIds: []string{"pemba"}}))
+
+	refused(t, set(read), "FailedPrecondition PRECONDITION_FAILED")
 }

@@ -91,3 +91,36 @@ func TestIAM_ApplyDoesNotOpenAFederationToItsOldIssuer(t *testing.T) {
 		iamOutput(t, s, "apply", file, "--yes")
 	}
 }
+
+// interruptedInput is a standard input that calls interrupt before it ends.
+type interruptedInput struct{ interrupt func() }
+
+func (in interruptedInput) Read([]byte) (int, error) {
+	in.interrupt()
+	return 0, io.EOF
+}
+
+// The command reads the provider, waits for its input, and writes all settings back.
+func TestIAM_UpdateDoesNotRestoreAReplacedIssuer(t *testing.T) {
+	s, dir := startIAM(t, "--iam-allow-issuer", "localhost")
+	owner, file := filepath.Join(dir, "owner.json"), filepath.Join(dir, "iam.yaml")
+	organization := strings.Fields(iamOutput(t, s, "init", "--out", owner, "--key", s.key))[1]
+	t.Setenv("PEMBA_IAM_KEY_FILE", owner)
+	oldIssuer, newIssuer := oidctest.New(t).URL, oidctest.New(t).URL
+	harness.WriteFile(t, file, `organizations: {default: {federations: {staff: {issuer: "`+oldIssuer+`", client_ids: [pemba]}}}}`)
+	iamOutput(t, s, "apply", file, "--yes")
+	staff := strings.Fields(strings.Split(iamOutput(t, s, "federation", "list", organization), "\n")[1])[0]
+
+	input := io.MultiReader(strings.NewReader("sesame"), interruptedInput{func() {
+		iamOutput(t, s, "federation", "update", staff, "--issuer", newIssuer, "--client-id", "pemba")
+	}})
+	var stderr strings.Builder
+	run([]string{"iam", "federation", "update", staff, "--console-client-secret-file", "-", "--addr", s.addr}, input, io.Discard, &stderr)
+
+	if got := stderr.String(); !strings.Contains(got, "has changed since it was read") {
+		t.Errorf("got %q, want a refusal", got)
+	}
+	if got := iamOutput(t, s, "export"); !strings.Contains(got, newIssuer) {
+		t.Errorf("got %s, want the issuer %s", got, newIssuer)
+	}
+}

@@ -44,9 +44,11 @@ func providerRequest(step *iamfile.Step) (*iamv1.SetIdentityProviderRequest, err
 			return nil, fmt.Errorf("%s: apply the change of its identity provider first, and turn on %s in a second run", n, field)
 		}
 	}
+	// Fields that the file omits are written back as they were read, which must not undo a change that came after the plan.
+	generation, _ := n.Current["generation"].(int64)
 	r := &iamv1.SetIdentityProviderRequest{IdentityProvider: &iamv1.IdentityProvider{
 		Issuer: n.Text("issuer"), ClientIds: n.List("client_ids"), NameClaim: n.Text("name_claim"), GroupsClaim: n.Text("groups_claim"),
-		TrustEmail: n.Bool("trust_email"), ConsoleClientId: n.Text("console_client_id"),
+		TrustEmail: n.Bool("trust_email"), ConsoleClientId: n.Text("console_client_id"), Generation: generation,
 	}}
 	hasSecret, isListed := n.Declared.Fields["console_client_secret"].(bool)
 	// A secret belongs to one client at one issuer. Without console_client_id, the console uses the first

@@ -240,6 +240,7 @@ func (f fileServer) Complete(ctx context.Context, n *iamfile.Node) error {
 		n.Current["groups_claim"] = p.GetGroupsClaim()
 		n.Current["trust_email"] = p.GetTrustEmail()
 		n.Current["console_client_id"] = p.GetConsoleClientId()
+		n.Current["generation"] = p.GetGeneration() // No file has this field. See providerRequest.
 		n.Current["console_client_secret"] = r.GetHasConsoleClientSecret()
 		if failover.Reason(err) == apierr.NoIdentityProvider {
 			return nil

@@ -44,8 +44,12 @@ type IdentityProvider struct {
 	// ID of the client that the web console uses to sign people in. The default is the first of
 	// client_ids.
 	ConsoleClientId string `protobuf:"bytes,7,opt,name=console_client_id,json=consoleClientId,proto3" json:"console_client_id,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Grows with each change that ends all logins. Send back the value that you have read, so that
+	// SetIdentityProvider fails with PRECONDITION_FAILED instead of undoing such a change by somebody
+	// else. With 0, it replaces any provider.
+	Generation    int64 `protobuf:"varint,8,opt,name=generation,proto3" json:"generation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *IdentityProvider) Reset() {
@@ -125,6 +129,13 @@ func (x *IdentityProvider) GetConsoleClientId() string {
 		return x.ConsoleClientId
 	}
 	return ""
+}
+
+func (x *IdentityProvider) GetGeneration() int64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
 }
 
 // GetIdentityProviderRequest names a federation.
@@ -426,7 +437,7 @@ var File_pemba_iam_v1_provider_proto protoreflect.FileDescriptor
 
 const file_pemba_iam_v1_provider_proto_rawDesc = "" +
 	"\n" +
-	"\x1bpemba/iam/v1/provider.proto\x12\fpemba.iam.v1\x1a\x1egoogle/protobuf/duration.proto\"\x97\x02\n" +
+	"\x1bpemba/iam/v1/provider.proto\x12\fpemba.iam.v1\x1a\x1egoogle/protobuf/duration.proto\"\xb7\x02\n" +
 	"\x10IdentityProvider\x12\x16\n" +
 	"\x06issuer\x18\x01 \x01(\tR\x06issuer\x12\x1d\n" +
 	"\n" +
@@ -437,7 +448,10 @@ const file_pemba_iam_v1_provider_proto_rawDesc = "" +
 	"\vtrust_email\x18\x05 \x01(\bR\n" +
 	"trustEmail\x12!\n" +
 	"\fgroups_claim\x18\x06 \x01(\tR\vgroupsClaim\x12*\n" +
-	"\x11console_client_id\x18\a \x01(\tR\x0fconsoleClientId\"i\n" +
+	"\x11console_client_id\x18\a \x01(\tR\x0fconsoleClientId\x12\x1e\n" +
+	"\n" +
+	"generation\x18\b \x01(\x03R\n" +
+	"generation\"i\n" +
 	"\x1aGetIdentityProviderRequest\x12#\n" +
 	"\rfederation_id\x18\x01 \x01(\tR\ffederationId\x12&\n" +
 	"\x0fconsole_sign_in\x18\x02 \x01(\bR\rconsoleSignIn\"\xea\x01\n" +
