@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -100,27 +101,32 @@ func (in interruptedInput) Read([]byte) (int, error) {
 	return 0, io.EOF
 }
 
-// The command reads the provider, waits for its input, and writes all settings back.
-func TestIAM_UpdateDoesNotRestoreAReplacedIssuer(t *testing.T) {
+// Both commands read the provider, wait for their input, and write all settings back.
+func TestIAM_ChangeDoesNotRestoreAReplacedIssuer(t *testing.T) {
 	s, dir := startIAM(t, "--iam-allow-issuer", "localhost")
 	owner, file := filepath.Join(dir, "owner.json"), filepath.Join(dir, "iam.yaml")
 	organization := strings.Fields(iamOutput(t, s, "init", "--out", owner, "--key", s.key))[1]
 	t.Setenv("PEMBA_IAM_KEY_FILE", owner)
-	oldIssuer, newIssuer := oidctest.New(t).URL, oidctest.New(t).URL
-	harness.WriteFile(t, file, `organizations: {default: {federations: {staff: {issuer: "`+oldIssuer+`", client_ids: [pemba]}}}}`)
+	harness.WriteFile(t, file, `organizations: {default: {federations: {staff: {issuer: "`+oidctest.New(t).URL+`", client_ids: [pemba]}}}}`)
 	iamOutput(t, s, "apply", file, "--yes")
 	staff := strings.Fields(strings.Split(iamOutput(t, s, "federation", "list", organization), "\n")[1])[0]
+	harness.WriteFile(t, file, `organizations: {default: {federations: {staff: {groups_claim: teams}}}}`)
 
-	input := io.MultiReader(strings.NewReader("sesame"), interruptedInput{func() {
-		iamOutput(t, s, "federation", "update", staff, "--issuer", newIssuer, "--client-id", "pemba")
-	}})
-	var stderr strings.Builder
-	run([]string{"iam", "federation", "update", staff, "--console-client-secret-file", "-", "--addr", s.addr}, input, io.Discard, &stderr)
+	for _, command := range [][]string{{"federation", "update", staff, "--console-client-secret-file", "-"}, {"apply", file}} {
+		newIssuer := oidctest.New(t).URL
+		// "yes" serves as the secret, and as the confirmation.
+		input := io.MultiReader(strings.NewReader("yes"), interruptedInput{func() {
+			replace := []string{"iam", "federation", "update", staff, "--issuer", newIssuer, "--client-id", "pemba", "--addr", s.addr}
+			run(replace, strings.NewReader(""), io.Discard, io.Discard)
+		}})
+		var stderr strings.Builder
+		run(slices.Concat([]string{"iam"}, command, []string{"--addr", s.addr}), input, io.Discard, &stderr)
 
-	if got := stderr.String(); !strings.Contains(got, "has changed since it was read") {
-		t.Errorf("got %q, want a refusal", got)
-	}
-	if got := iamOutput(t, s, "export"); !strings.Contains(got, newIssuer) {
-		t.Errorf("got %s, want the issuer %s", got, newIssuer)
+		if got := stderr.String(); !strings.Contains(got, "has changed since it was read") {
+			t.Errorf("%s: got %q, want a refusal", command[0], got)
+		}
+		if got := iamOutput(t, s, "export"); !strings.Contains(got, newIssuer) {
+			t.Errorf("%s: got %s, want the issuer %s", command[0], got, newIssuer)
+		}
 	}
 }
