@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/commitlog"
-	"github.com/pemba-authz/pemba/internal/apierr"
-	"github.com/pemba-authz/pemba/internal/consistencytoken"
 	"github.com/pemba-authz/pemba/internal/system/faulty"
+	"github.com/pemba-authz/pemba/proto/apierr"
+	"github.com/pemba-authz/pemba/proto/consistencytoken"
 	"github.com/pemba-authz/pemba/store"
 )
 

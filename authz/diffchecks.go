@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/graph"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 	"github.com/pemba-authz/pemba/tuple"
 )
 

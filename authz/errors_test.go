@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/cluster"
-	"github.com/pemba-authz/pemba/internal/apierr"
-	"github.com/pemba-authz/pemba/internal/consistencytoken"
+	"github.com/pemba-authz/pemba/proto/apierr"
+	"github.com/pemba-authz/pemba/proto/consistencytoken"
 )
 
 // Errors in normal operation, such as a lost leader, are never INTERNAL.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/commitlog"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // A cutOffNode is a node whose read index rounds fail when their context ends, or at once if givesUp is set.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/pemba-authz/pemba/audit/decisionlog"
 	"github.com/pemba-authz/pemba/graph"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 	"github.com/pemba-authz/pemba/tuple"
 )
 

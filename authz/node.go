@@ -6,7 +6,7 @@ import (
 
 	"github.com/pemba-authz/pemba/audit"
 	"github.com/pemba-authz/pemba/commitlog"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // A Node is what a Service runs on. It is the log of the node's own records, and by default that of all tenants.

@@ -13,8 +13,8 @@ import (
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/graph/impact"
 	"github.com/pemba-authz/pemba/graph/review"
-	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/system/pace"
+	"github.com/pemba-authz/pemba/proto/apierr"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )

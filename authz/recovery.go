@@ -2,8 +2,8 @@ package authz
 
 import (
 	"github.com/pemba-authz/pemba/commitlog"
-	"github.com/pemba-authz/pemba/internal/apierr"
-	"github.com/pemba-authz/pemba/internal/consistencytoken"
+	"github.com/pemba-authz/pemba/proto/apierr"
+	"github.com/pemba-authz/pemba/proto/consistencytoken"
 )
 
 // With a database, a log may lose entries while requests and streams use it. Its revisions may then have other

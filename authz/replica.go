@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/audit"
-	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/work"
+	"github.com/pemba-authz/pemba/proto/apierr"
 	"github.com/pemba-authz/pemba/store"
 )
 

@@ -11,9 +11,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/system/throttle"
 	"github.com/pemba-authz/pemba/internal/work"
+	"github.com/pemba-authz/pemba/proto/apierr"
 	"github.com/pemba-authz/pemba/store"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/pemba-authz/pemba/commitlog"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 	"github.com/pemba-authz/pemba/store"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/graph/reason"
 	"github.com/pemba-authz/pemba/graph/review"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/tuple"
 )

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/graph"
-	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/work"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // A task schedules one operation, such as a question. It implements graph.Scheduler. At its first pause, it

@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 	"github.com/pemba-authz/pemba/store"
 )
 

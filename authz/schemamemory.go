@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/work"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // A reserveFunc raises the memory that is reserved for a schema to a number of bytes. After an error,

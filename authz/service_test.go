@@ -11,7 +11,7 @@ import (
 
 	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/cluster"
-	"github.com/pemba-authz/pemba/internal/consistencytoken"
+	"github.com/pemba-authz/pemba/proto/consistencytoken"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/test/allocations"
 	"github.com/pemba-authz/pemba/tuple"

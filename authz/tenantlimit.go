@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/pemba-authz/pemba/commitlog/admission"
-	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/work"
+	"github.com/pemba-authz/pemba/proto/apierr"
 	"github.com/pemba-authz/pemba/store"
 )
 

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/apierr"
-	"github.com/pemba-authz/pemba/internal/consistencytoken"
 	"github.com/pemba-authz/pemba/internal/system/faulty"
 	"github.com/pemba-authz/pemba/internal/work"
+	"github.com/pemba-authz/pemba/proto/apierr"
+	"github.com/pemba-authz/pemba/proto/consistencytoken"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )

@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/client/replica"
+	"github.com/pemba-authz/pemba/replica"
 	"github.com/pemba-authz/pemba/test/harness"
 )
 
-// BenchmarkEmbedded measures the processor time of a check in client/replica, for "make bench-results".
+// BenchmarkEmbedded measures the processor time of a check in replica, for "make bench-results".
 // It subtracts the time to generate the questions. Each iteration takes half a second, so use -benchtime 3x.
 func BenchmarkEmbedded(b *testing.B) {
 	defer debug.SetGCPercent(debug.SetGCPercent(400)) // similar to the program's default

@@ -7,7 +7,7 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 	"google.golang.org/grpc/codes"
 
-	"github.com/pemba-authz/pemba/internal/failover"
+	"github.com/pemba-authz/pemba/client/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 

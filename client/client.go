@@ -10,7 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/pemba-authz/pemba/internal/failover"
+	"github.com/pemba-authz/pemba/client/failover"
 )
 
 // A Client sends requests to one pemba cluster, and fails over between its servers. It is safe for

@@ -10,8 +10,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/pemba-authz/pemba/internal/failover"
-	"github.com/pemba-authz/pemba/internal/system"
+	"github.com/pemba-authz/pemba/client/failover"
 )
 
 // Config configures a Client. Zero fields have their defaults.
@@ -81,7 +80,7 @@ func (c Config) withDefaults() (Config, error) {
 		if err != nil || port == "" {
 			return c, fmt.Errorf("config: address %q: expected HOST:PORT, for example 127.0.0.1:50051", addr)
 		}
-		if c.Key != "" && c.TLS == nil && !c.Insecure && !system.IsLoopback(host) {
+		if c.Key != "" && c.TLS == nil && !c.Insecure && !isLoopback(host) {
 			return c, fmt.Errorf("config: address %s: refusing to send the key without TLS to a non-loopback address; set TLS, or Insecure to allow it", addr)
 		}
 	}
@@ -97,4 +96,10 @@ func (c Config) dialOptions() []grpc.DialOption {
 		transport = credentials.NewTLS(c.TLS)
 	}
 	return append([]grpc.DialOption{grpc.WithTransportCredentials(transport)}, c.DialOptions...)
+}
+
+// isLoopback reports whether host is "localhost" or a loopback IP address. It does not resolve other
+// names, because they may resolve to anything.
+func isLoopback(host string) bool {
+	return host == "localhost" || net.ParseIP(host).IsLoopback()
 }

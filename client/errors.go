@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/pemba-authz/pemba/internal/apierr"
-	"github.com/pemba-authz/pemba/internal/failover"
+	"github.com/pemba-authz/pemba/client/failover"
+	"github.com/pemba-authz/pemba/proto/apierr"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 

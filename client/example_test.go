@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/client/pembatest"
+	"github.com/pemba-authz/pemba/pembatest"
 	"github.com/pemba-authz/pemba/tuple"
 )
 

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/pemba-authz/pemba/internal/failover"
+	"github.com/pemba-authz/pemba/client/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/test/testserver"
 	"github.com/pemba-authz/pemba/tuple"

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/client/pembatest"
+	"github.com/pemba-authz/pemba/pembatest"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/pemba-authz/pemba/internal/failover"
+	"github.com/pemba-authz/pemba/client/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -82,7 +82,7 @@ type ReplicatedRevision struct {
 // failures, and ends with an *Error if it cannot.
 //
 // The data is in the format of pemba's store, which may change between versions. Package
-// client/replica reads it to answer checks. Other programs should use Watch.
+// replica reads it to answer checks. Other programs should use Watch.
 func (c *Client) Replicate(ctx context.Context, r ReplicateRequest) iter.Seq2[ReplicateMessage, error] {
 	return func(yield func(ReplicateMessage, error) bool) {
 		start := &pb.ReplicateStart{Tenant: c.tenant(r.Tenant), Permissions: r.Permissions, Version: r.Version}

@@ -8,8 +8,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/peer"
 
-	"github.com/pemba-authz/pemba/internal/apierr"
-	"github.com/pemba-authz/pemba/internal/failover"
+	"github.com/pemba-authz/pemba/client/failover"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // policy completes the failover policy of a call with Config.FailFast and Config.InOrder.

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"sync"
 
-	"github.com/pemba-authz/pemba/internal/consistencytoken"
+	"github.com/pemba-authz/pemba/proto/consistencytoken"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 

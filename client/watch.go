@@ -6,7 +6,7 @@ import (
 	"iter"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/failover"
+	"github.com/pemba-authz/pemba/client/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"

@@ -16,7 +16,7 @@ import (
 
 	"github.com/pemba-authz/pemba/cluster/internal/disk"
 	"github.com/pemba-authz/pemba/cluster/internal/transport"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 const (

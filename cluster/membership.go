@@ -9,7 +9,7 @@ import (
 
 	"github.com/pemba-authz/pemba/cluster/internal/transport"
 	"github.com/pemba-authz/pemba/commitlog"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // membership changes the members of the cluster. Only a leader does so; other nodes forward the requests of operators.

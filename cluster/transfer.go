@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pemba-authz/pemba/cluster/internal/transport"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // transferLeadership transfers leadership to the voter to, or to the most up-to-date healthy voter if to is "".

@@ -6,9 +6,9 @@ import (
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/dbsync/postgres"
-	"github.com/pemba-authz/pemba/internal/consistencytoken"
 	"github.com/pemba-authz/pemba/internal/pgconnect"
 	"github.com/pemba-authz/pemba/internal/system/faulty"
+	"github.com/pemba-authz/pemba/proto/consistencytoken"
 )
 
 // destinationOf identifies the cluster and the tenant of a consistency token. A restore of either changes the result.

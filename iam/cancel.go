@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // CancelOperation cancels a pending deletion of a folder, cloud or organization: the resource

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/pemba-authz/pemba/iam/credential"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // credentialType is a type of credential, as distinguished in the metrics. A request with an

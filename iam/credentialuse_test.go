@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // countUses reopens the service. The function that it returns counts the uses of credentials since then,

@@ -8,7 +8,7 @@ import (
 
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/iam/credential"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // dataKeyRecord is the stored form of the data key, which encrypts the secrets of access keys

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // Error is the type of all errors that a Service returns. Package apierr lists their reasons.

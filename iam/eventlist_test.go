@@ -9,7 +9,7 @@ import (
 
 	"github.com/pemba-authz/pemba/audit"
 	"github.com/pemba-authz/pemba/iam/credential"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 	"github.com/pemba-authz/pemba/test/harness"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/cluster"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // While the store is full, access can be revoked but not granted. Revoking must succeed although

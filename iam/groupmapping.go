@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // GroupMapping adds the users of a federation to groups automatically. At each sign-in, the

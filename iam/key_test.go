@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/work"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 func TestCreateKey_ShowsThePrivateHalfOnce(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/pemba-authz/pemba/iam/credential"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // Logins lists the logins of a user, oldest first. An empty userID means the caller. To list the

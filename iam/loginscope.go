@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // loginScope is the set of organizations in which a caller may manage a user's logins. Any

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 func TestMaintenance_WritesNothingWhenIdle(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // manageFolderAccess is the permission that a move requires on both folders.

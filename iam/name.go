@@ -10,7 +10,7 @@ import (
 
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/iam/catalogue"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // UserKind selects both user accounts and federated users in ResolveName.

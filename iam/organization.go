@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // Organization is the root of the hierarchy: it contains clouds, groups and users.

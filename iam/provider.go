@@ -10,8 +10,8 @@ import (
 
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/iam/oidc"
-	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/work"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // Provider holds the settings of an OpenID Connect identity provider that authenticates users.

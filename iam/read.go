@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 	"github.com/pemba-authz/pemba/tuple"
 )
 

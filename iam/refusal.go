@@ -7,7 +7,7 @@ import (
 	"github.com/pemba-authz/pemba/audit"
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/iam/credential"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // DescribeRefusal adds the caller and the resource to the audit record of a refused call. It does

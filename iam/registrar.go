@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/pemba-authz/pemba/iam/catalogue"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // Registrar is a service account that may register resources of a service.

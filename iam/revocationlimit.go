@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // maxSubjectRevocations is the number of one subject's tokens that one node revokes per clock hour.

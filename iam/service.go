@@ -9,8 +9,8 @@ import (
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/iam/credential"
 	"github.com/pemba-authz/pemba/iam/oidc"
-	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/work"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // Tenant is the reserved tenant that stores all IAM data. Only this package writes

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/iam/credential"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // sign returns a signature that is dated at the current time of the test's clock.

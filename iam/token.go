@@ -11,7 +11,7 @@ import (
 	"github.com/pemba-authz/pemba/audit"
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/iam/credential"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // CreateToken exchanges a JWT that is signed with an authorized key for an IAM token. No other

@@ -15,7 +15,7 @@ import (
 	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/commitlog/clock"
 	"github.com/pemba-authz/pemba/iam"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // callers authenticates clients and finds their rights.

@@ -101,7 +101,7 @@ type Config struct {
 	SchemaCacheSize int64
 
 	// MinReplicaVersion is the oldest version of pemba, such as v1.2.3, that a client-side replica
-	// (package client/replica) may run. By default, all versions are accepted.
+	// (package replica) may run. By default, all versions are accepted.
 	MinReplicaVersion string
 
 	// MaxDepth is the maximum number of steps from object to object in a check or list. It must be

@@ -16,8 +16,8 @@ import (
 	"github.com/pemba-authz/pemba/api/guard"
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/iam/oidc"
-	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/system"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // OIDCConfig names the OpenID Connect issuer whose ID tokens clients may send in place of keys.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/pemba-authz/pemba/api/guard"
 	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // testTenants implements Config.Testing. It accepts every bearer key and gives each its own tenant.

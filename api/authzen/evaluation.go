@@ -13,7 +13,7 @@ import (
 	"github.com/pemba-authz/pemba/api/guard"
 	"github.com/pemba-authz/pemba/api/openfga"
 	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // Evaluation reports whether a subject may perform an action on a resource.

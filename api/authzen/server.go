@@ -20,7 +20,7 @@ import (
 	"github.com/pemba-authz/pemba/api/guard"
 	"github.com/pemba-authz/pemba/api/openfga"
 	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // Config configures the API.

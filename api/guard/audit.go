@@ -6,7 +6,7 @@ import (
 
 	"github.com/pemba-authz/pemba/audit"
 	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // record reports a failed call. If a limit has refused the call, record logs and counts it. If the

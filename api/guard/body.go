@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // A BodyFormat says how the body of an HTTP request is encoded, and so which limits apply to it.

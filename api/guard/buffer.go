@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // maxBufferedResponse is the size in bytes of the largest response that a handler may collect.

@@ -14,8 +14,8 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/work"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // A conn is the connection of a client. Requests find it in their context, as the AuthInfo of their peer.

@@ -3,8 +3,8 @@ package guard
 import (
 	"bytes"
 
-	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/work"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // The budgets assume that a request takes about ten times its size in memory. A caveat context takes up to 100 times

@@ -18,8 +18,8 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/system"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // A Handler answers HTTP requests for a front door. The context of a request works like that of a

@@ -3,7 +3,7 @@ package guard
 import (
 	"context"
 
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // An Inbox lets the handler of a stream keep messages while it receives further ones. Without it, a message

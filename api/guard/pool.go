@@ -1,8 +1,8 @@
 package guard
 
 import (
-	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/work"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // A pool has the budgets for one class of callers. Callers cannot use the resources of another pool.

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // errGRPCOverHTTP1 tells the operator of a proxy with only one backend what to change. In the opposite

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 var errNoMemoryForReader = &authz.Error{Reason: apierr.SlowReader,

@@ -6,7 +6,7 @@ import (
 
 	"google.golang.org/grpc/metadata"
 
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 func TestReasonOf(t *testing.T) {

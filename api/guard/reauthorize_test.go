@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 func TestReauthorize_AStreamWithAnIAMToken(t *testing.T) {

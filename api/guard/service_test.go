@@ -16,8 +16,8 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/telemetry"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // serveFailing serves a unary method, Do, and a stream, Watch. Both return the result of fail.

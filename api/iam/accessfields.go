@@ -8,7 +8,7 @@ import (
 
 	"github.com/pemba-authz/pemba/authz"
 	core "github.com/pemba-authz/pemba/iam"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )

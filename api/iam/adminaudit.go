@@ -13,7 +13,7 @@ import (
 
 	"github.com/pemba-authz/pemba/audit"
 	core "github.com/pemba-authz/pemba/iam"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 

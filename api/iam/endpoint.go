@@ -13,7 +13,7 @@ import (
 
 	"github.com/pemba-authz/pemba/authz"
 	core "github.com/pemba-authz/pemba/iam"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // endpoints returns the service endpoint.ApiEndpointService, which SDKs ask for the addresses of the

@@ -13,7 +13,7 @@ import (
 	"github.com/pemba-authz/pemba/api/guard"
 	"github.com/pemba-authz/pemba/authz"
 	core "github.com/pemba-authz/pemba/iam"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // domain is the domain in the ErrorInfo details of this package's errors.

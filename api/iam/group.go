@@ -9,7 +9,7 @@ import (
 
 	"github.com/pemba-authz/pemba/authz"
 	core "github.com/pemba-authz/pemba/iam"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 const noExternalGroups = "groups of external directories are not supported"

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"github.com/pemba-authz/pemba/api/guard"
 	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // An errorCode is one of OpenFGA's numeric error codes. OpenFGA sends it in place of the standard gRPC

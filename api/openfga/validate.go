@@ -8,7 +8,7 @@ import (
 
 	"github.com/pemba-authz/pemba/api/guard"
 	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // checkIDs returns an error if a store ID or a model ID is malformed. The model ID may be empty, which

@@ -51,7 +51,7 @@ var sections = []section{
 	}.measure},
 	{"replica", "A check in a replica", goBenchmark{
 		flags: "-bench ^BenchmarkEmbedded$/check -benchtime 3x", unit: "local-cpu-µs", toMicros: 1,
-		figure: "cpu", meaning: "the processor time of a check in `client/replica`",
+		figure: "cpu", meaning: "the processor time of a check in `replica`",
 	}.measure},
 	{"clients", "The clients for TypeScript and Python", measureClients},
 	{"database", "Nodes on PostgreSQL", measureDatabase},

@@ -6,7 +6,7 @@ import (
 	"log"
 
 	"github.com/pemba-authz/pemba/client/bulk"
-	"github.com/pemba-authz/pemba/client/pembatest"
+	"github.com/pemba-authz/pemba/pembatest"
 	"github.com/pemba-authz/pemba/tuple"
 )
 

@@ -17,7 +17,7 @@ import (
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/cluster"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/test/testnode"
 	"github.com/pemba-authz/pemba/tuple"

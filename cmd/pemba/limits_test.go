@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/client/replica"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/replica"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/server"
 	"github.com/pemba-authz/pemba/test/harness"

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/client/replica"
+	"github.com/pemba-authz/pemba/replica"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )

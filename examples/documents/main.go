@@ -13,7 +13,7 @@ import (
 	"os"
 
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/client/iam"
+	"github.com/pemba-authz/pemba/iamclient"
 )
 
 func main() {
@@ -21,7 +21,7 @@ func main() {
 	keyFile := flag.String("key-file", "docs.json", "key file of the service's account")
 	organization := flag.String("organization", "", "ID of the organization whose groups count")
 	flag.Parse()
-	pemba, err := iam.Dial(context.Background(), iam.Config{
+	pemba, err := iamclient.Dial(context.Background(), iamclient.Config{
 		Client: client.Config{
 			Addrs:          []string{cmp.Or(os.Getenv("PEMBA_ADDR"), "127.0.0.1:50051")},
 			Tenant:         "docs",

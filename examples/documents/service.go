@@ -10,7 +10,7 @@ import (
 	"sync"
 
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/client/iam"
+	"github.com/pemba-authz/pemba/iamclient"
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -21,13 +21,13 @@ const kind = "docs.document"
 // A service keeps documents in memory. The IAM knows their folders, and the tenant docs knows with whom
 // they are shared.
 type service struct {
-	pemba *iam.Client
+	pemba *iamclient.Client
 
 	mu    sync.Mutex
 	texts map[string]string // maps IDs to texts; guarded by mu
 }
 
-func newService(pemba *iam.Client) http.Handler {
+func newService(pemba *iamclient.Client) http.Handler {
 	s := &service{pemba: pemba, texts: map[string]string{}}
 	mux := http.NewServeMux()
 	mux.Handle("POST /folders/{folder}/documents", pemba.Require(canCreate, http.HandlerFunc(s.create)))
@@ -38,25 +38,25 @@ func newService(pemba *iam.Client) http.Handler {
 	return mux
 }
 
-func canCreate(r *http.Request, caller *iam.Caller) (bool, error) {
-	return caller.Authorize(r.Context(), "docs.documents.create", iam.Folder(r.PathValue("folder")))
+func canCreate(r *http.Request, caller *iamclient.Caller) (bool, error) {
+	return caller.Authorize(r.Context(), "docs.documents.create", iamclient.Folder(r.PathValue("folder")))
 }
 
-func canShare(r *http.Request, caller *iam.Caller) (bool, error) {
-	return caller.Authorize(r.Context(), "docs.documents.share", iam.Resource{Kind: kind, ID: r.PathValue("id")})
+func canShare(r *http.Request, caller *iamclient.Caller) (bool, error) {
+	return caller.Authorize(r.Context(), "docs.documents.share", iamclient.Resource{Kind: kind, ID: r.PathValue("id")})
 }
 
 // canRead allows callers who have a role for the document, and those with whom it is shared.
-func canRead(r *http.Request, caller *iam.Caller) (bool, error) {
+func canRead(r *http.Request, caller *iamclient.Caller) (bool, error) {
 	id := r.PathValue("id")
-	hasRole, err := caller.Authorize(r.Context(), "docs.documents.read", iam.Resource{Kind: kind, ID: id})
+	hasRole, err := caller.Authorize(r.Context(), "docs.documents.read", iamclient.Resource{Kind: kind, ID: id})
 	if hasRole || err != nil {
 		return hasRole, err
 	}
 	return caller.Allowed(r.Context(), tuple.Object{Type: "document", ID: id}, "view")
 }
 
-func isAnybody(*http.Request, *iam.Caller) (bool, error) { return true, nil }
+func isAnybody(*http.Request, *iamclient.Caller) (bool, error) { return true, nil }
 
 // create stores the body of the request as a new document, and responds with its ID.
 func (s *service) create(w http.ResponseWriter, r *http.Request) {
@@ -67,7 +67,7 @@ func (s *service) create(w http.ResponseWriter, r *http.Request) {
 	}
 	// IDs are never reused, so a new document cannot inherit the tuples of an old one.
 	id := strings.ToLower(rand.Text())
-	folder := iam.Folder(r.PathValue("folder"))
+	folder := iamclient.Folder(r.PathValue("folder"))
 	_, err = iamv1.NewAdminServiceClient(s.pemba.Conn()).RegisterResource(r.Context(), &iamv1.RegisterResourceRequest{
 		Resource: &iamv1.Resource{Kind: kind, Id: id}, Parent: &iamv1.Resource{Kind: folder.Kind, Id: folder.ID},
 	})
@@ -101,7 +101,7 @@ func (s *service) share(op client.Op) http.Handler {
 			return
 		}
 		document := tuple.Object{Type: "document", ID: r.PathValue("id")}
-		sharing := tuple.Tuple{Object: document, Relation: "viewer", Subject: iam.Members(r.PathValue("group"))}
+		sharing := tuple.Tuple{Object: document, Relation: "viewer", Subject: iamclient.Members(r.PathValue("group"))}
 		_, err := s.pemba.Pemba().Write(r.Context(), client.WriteRequest{Updates: []client.Update{{Op: op, Tuple: sharing}}})
 		if err != nil {
 			fail(w, err)
@@ -112,7 +112,7 @@ func (s *service) share(op client.Op) http.Handler {
 // listShared responds with the IDs of the documents that are shared with the caller.
 func listShared(w http.ResponseWriter, r *http.Request) {
 	var ids strings.Builder
-	for document, err := range iam.CallerOf(r.Context()).ListObjects(r.Context(), client.ListObjectsRequest{Type: "document", Permission: "view"}) {
+	for document, err := range iamclient.CallerOf(r.Context()).ListObjects(r.Context(), client.ListObjectsRequest{Type: "document", Permission: "view"}) {
 		if err == nil {
 			err = document.Err
 		}

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/pemba-authz/pemba/client/iam"
+	"github.com/pemba-authz/pemba/iamclient"
 )
 
 // cloud simulates the services that instance groups are built on, namely virtual machines and load
@@ -36,7 +36,7 @@ var balancerRoles = map[string]string{"load-balancer": "load-balancer.editor", "
 // authorize returns an error unless the owner of token has permission in the folder. If the permission
 // is missing, the error suggests granting role.
 func (c *cloud) authorize(ctx context.Context, token, folderID, permission, role string) error {
-	err := c.iam.authorize(ctx, token, permission, iam.Folder(folderID))
+	err := c.iam.authorize(ctx, token, permission, iamclient.Folder(folderID))
 	if status.Code(err) == codes.PermissionDenied {
 		return status.Errorf(codes.PermissionDenied, "%s; grant it the role %s", status.Convert(err).Message(), role)
 	}

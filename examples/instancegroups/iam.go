@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/client/iam"
+	"github.com/pemba-authz/pemba/iamclient"
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
@@ -30,7 +30,7 @@ type config struct {
 
 // iamClient wraps the calls that this service makes to pemba's IAM, all as the service's account.
 type iamClient struct {
-	*iam.Client
+	*iamclient.Client
 	admin iamv1.AdminServiceClient
 	keys  yciam.KeyServiceClient
 }
@@ -41,7 +41,7 @@ func connect(ctx context.Context, c config) (*iamClient, error) {
 	if c.TLS {
 		cluster.TLS = &tls.Config{}
 	}
-	pemba, err := iam.Dial(ctx, iam.Config{Client: cluster, KeyFile: c.KeyFile})
+	pemba, err := iamclient.Dial(ctx, iamclient.Config{Client: cluster, KeyFile: c.KeyFile})
 	if err != nil {
 		return nil, err
 	}
@@ -52,9 +52,9 @@ func connect(ctx context.Context, c config) (*iamClient, error) {
 // the resource and its ancestors up to a folder. Take it from this service's own records, not from
 // the caller.
 func (i *iamClient) authorize(ctx context.Context, token, permission string, path ...iam.Resource) error {
-	answer, err := i.Authorize(ctx, iam.AuthorizeRequest{Token: token, Permission: permission, Path: path})
+	answer, err := i.Authorize(ctx, iamclient.AuthorizeRequest{Token: token, Permission: permission, Path: path})
 	switch {
-	case errors.Is(err, iam.ErrUnauthenticated):
+	case errors.Is(err, iamclient.ErrUnauthenticated):
 		return status.Error(codes.Unauthenticated, err.Error())
 	case status.Code(err) == codes.Unauthenticated || status.Code(err) == codes.PermissionDenied:
 		// pemba has refused this service, which is not the caller's fault.
@@ -71,7 +71,7 @@ func (i *iamClient) authorize(ctx context.Context, token, permission string, pat
 // pemba checks that this service may register groups and that the user may use the account.
 func (i *iamClient) register(ctx context.Context, id, folderID, accountID, userToken string) error {
 	_, err := i.admin.RegisterResource(ctx, &iamv1.RegisterResourceRequest{
-		Resource: message(groupResource(id)), Parent: message(iam.Folder(folderID)), ServiceAccountId: accountID, UserIamToken: userToken,
+		Resource: message(groupResource(id)), Parent: message(iamclient.Folder(folderID)), ServiceAccountId: accountID, UserIamToken: userToken,
 	})
 	return registrationError(err)
 }
@@ -156,11 +156,11 @@ func unlessNotFound(err error) error {
 	return err
 }
 
-func groupResource(id string) iam.Resource {
-	return iam.Resource{Kind: "compute.instanceGroup", ID: id}
+func groupResource(id string) iamclient.Resource {
+	return iamclient.Resource{Kind: "compute.instanceGroup", ID: id}
 }
 
-func message(r iam.Resource) *iamv1.Resource { return &iamv1.Resource{Kind: r.Kind, Id: r.ID} }
+func message(r iamclient.Resource) *iamv1.Resource { return &iamv1.Resource{Kind: r.Kind, Id: r.ID} }
 
 // callerToken returns the IAM token of the incoming request, or "" if the request has none.
 func callerToken(ctx context.Context) string {

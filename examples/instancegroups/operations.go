@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/pemba-authz/pemba/client/iam"
+	"github.com/pemba-authz/pemba/iamclient"
 )
 
 // operations runs changes in the background. It implements OperationService, which clients poll to
@@ -30,12 +30,12 @@ type operations struct {
 
 type groupOperation struct {
 	*operation.Operation
-	path []iam.Resource // the group and its folder, used to authorize Get
+	path []iamclient.Resource // the group and its folder, used to authorize Get
 }
 
 // start runs do in the background and returns a new operation, which is done when do returns.
 func (o *operations) start(
-	description string, path []iam.Resource, metadata proto.Message, do func(ctx context.Context) (proto.Message, error),
+	description string, path []iamclient.Resource, metadata proto.Message, do func(ctx context.Context) (proto.Message, error),
 ) *operation.Operation {
 	packed := pack(metadata)
 	now := timestamppb.Now()

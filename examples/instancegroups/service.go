@@ -16,7 +16,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/pemba-authz/pemba/client/iam"
+	"github.com/pemba-authz/pemba/iamclient"
 )
 
 // maxSize is the maximum number of machines of a group.
@@ -43,8 +43,8 @@ func newService(ctx context.Context, pemba *iamClient) *service {
 }
 
 // pathOf returns the resource path of a group, which is the group followed by its folder.
-func pathOf(g *instancegroup.InstanceGroup) []iam.Resource {
-	return []iam.Resource{groupResource(g.GetId()), iam.Folder(g.GetFolderId())}
+func pathOf(g *instancegroup.InstanceGroup) []iamclient.Resource {
+	return []iamclient.Resource{groupResource(g.GetId()), iamclient.Folder(g.GetFolderId())}
 }
 
 // group looks up an instance group and checks that the caller has the permission
@@ -69,7 +69,7 @@ func (s *service) Get(ctx context.Context, r *instancegroup.GetInstanceGroupRequ
 
 // List returns all groups of a folder on one page.
 func (s *service) List(ctx context.Context, r *instancegroup.ListInstanceGroupsRequest) (*instancegroup.ListInstanceGroupsResponse, error) {
-	if err := s.iam.authorize(ctx, callerToken(ctx), "compute.instanceGroups.list", iam.Folder(r.GetFolderId())); err != nil {
+	if err := s.iam.authorize(ctx, callerToken(ctx), "compute.instanceGroups.list", iamclient.Folder(r.GetFolderId())); err != nil {
 		return nil, err
 	}
 	s.mu.Lock()
@@ -112,7 +112,7 @@ func (s *service) ListInstances(
 // if the user may not use the service account or if that account is in another folder.
 func (s *service) Create(ctx context.Context, r *instancegroup.CreateInstanceGroupRequest) (*operation.Operation, error) {
 	token := callerToken(ctx)
-	if err := s.iam.authorize(ctx, token, "compute.instanceGroups.create", iam.Folder(r.GetFolderId())); err != nil {
+	if err := s.iam.authorize(ctx, token, "compute.instanceGroups.create", iamclient.Folder(r.GetFolderId())); err != nil {
 		return nil, err
 	}
 	spec := &instancegroup.InstanceGroup{

@@ -16,7 +16,7 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/internal/consistencytoken"
+	"github.com/pemba-authz/pemba/proto/consistencytoken"
 	"github.com/pemba-authz/pemba/test/freeport"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/test/process"

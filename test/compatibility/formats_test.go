@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 	"github.com/pemba-authz/pemba/test/harness"
 )
 
@@ -25,7 +25,7 @@ var formats = []struct{ name, file, constant string }{
 	{"archive", "store/backup/writer.go", "format"},
 	{"data-directory", "cluster/internal/disk/identity.go", "Format"},
 	{"protocol", "cluster/member/protocol.go", "Protocol"},
-	{"consistency-token", "internal/consistencytoken/token.go", "prefix"},
+	{"consistency-token", "proto/consistencytoken/token.go", "prefix"},
 	{"iam-sealed-secret", "iam/credential/masterkey.go", "sealVersion"},
 	{"iam-token", "iam/credential/token.go", "tokenVersion"},
 	{"iam-session", "iam/credential/session.go", "sessionVersion"},

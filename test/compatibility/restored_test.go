@@ -16,7 +16,7 @@ import (
 	"github.com/pemba-authz/pemba/iam"
 	"github.com/pemba-authz/pemba/iam/credential"
 	"github.com/pemba-authz/pemba/iam/oidc"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 	"github.com/pemba-authz/pemba/server/restore"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/store/backup"

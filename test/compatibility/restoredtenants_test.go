@@ -3,7 +3,7 @@ package compatibility
 import (
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/graph"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/test/testnode"
 )

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 

@@ -10,8 +10,8 @@ import (
 	"google.golang.org/grpc"
 
 	pemba "github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/client/replica"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/replica"
 )
 
 // replicaStaleness is the staleness limit of the replicas. It is shorter than many faults, so the

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pemba-authz/pemba/client/failover"
 	"github.com/pemba-authz/pemba/iam/credential"
-	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/store"
 )

@@ -21,7 +21,7 @@ const everything = "*"
 // directory.
 var plan = []row{
 	{"cmd/pemba/internal/cli", 9, []string{everything}},
-	{"cmd/pemba/internal/migrate", 9, []string{"client", "authz", "internal/failover", "internal/system", "proto", "schema", "store", "tuple"}},
+	{"cmd/pemba/internal/migrate", 9, []string{"client", "authz", "internal/system", "proto", "schema", "store", "tuple"}},
 	{"cmd/pemba/internal/clusterconfig", 9, []string{"server", "cluster", "internal/system"}},
 	{"cmd/pemba/internal/dbcheck", 9, []string{"pglog", "store", "internal/pgconnect"}},
 	{"cmd/pemba/internal/datacmd", 9, []string{everything, "cmd/pemba/internal/cli", "cmd/pemba/internal/migrate"}},
@@ -34,7 +34,7 @@ var plan = []row{
 	{"cmd", 9, []string{everything}},
 	{"bench", 9, []string{everything, "graph/oracle"}}, // benchmarks verify their answers with the oracle
 	{"examples", 9, []string{everything}},
-	{"dbsync", 9, []string{"client", "graph", "internal/consistencytoken", "internal/pgconnect", "internal/system", "schema", "store", "tuple"}},
+	{"dbsync", 9, []string{"client", "graph", "proto/consistencytoken", "internal/pgconnect", "internal/system", "schema", "store", "tuple"}},
 	{"server/restore", 6, []string{"iam", "cluster", "store"}},
 	{"server", 8, []string{everything}},
 	{"api/guard", 6, []string{"store", "audit", "authz", "proto", "schema", "commitlog/clock", "internal/telemetry", "internal/system", "internal/work"}},
@@ -55,7 +55,7 @@ var plan = []row{
 	// authz must not import cluster or store/backup, so that services that embed a replica link neither
 	// Raft nor an S3 client.
 	{"authz", 4, []string{
-		"commitlog", "audit", "check", "graph", "schema", "store", "tuple", "internal/consistencytoken",
+		"commitlog", "audit", "check", "graph", "schema", "store", "tuple", "proto/consistencytoken",
 		"internal/system/pace", "internal/system/stripe", "internal/system/throttle", "internal/work",
 	}},
 	{"check", 3, []string{"graph", "schema", "store", "tuple", "internal/system/stripe"}},
@@ -78,19 +78,20 @@ var plan = []row{
 	{"store/backup", 1, []string{"store", "internal/system"}},
 	{"store", 1, []string{"tuple", "internal/system/prefetch", "internal/work"}},
 	{"tuple", 0, nil},
-	{"client/pembatest", 9, []string{everything}}, // runs a whole server inside an application's tests
+	{"pembatest", 9, []string{everything}}, // runs a whole server inside an application's tests
 	{"client/bulk", 9, []string{"client", "tuple"}},
-	{"client/iam", 9, []string{"client", "proto", "tuple", "internal/failover", "iam/credential"}},
-	{"client/replica", 9, []string{"authz", "check", "client", "commitlog", "store", "tuple", "audit/decisionlog", "internal/system/stripe"}},
-	{"client", 1, []string{"proto", "tuple", "internal/failover", "internal/consistencytoken", "internal/system"}},
-	{"internal/failover", 1, []string{"proto"}},
+	{"iamclient", 9, []string{"client", "proto", "tuple", "iam/credential"}},
+	{"replica", 9, []string{"authz", "check", "client", "commitlog", "store", "tuple", "audit/decisionlog", "internal/system/stripe"}},
+	{"client/failover", 8, []string{"proto"}},
+	// The client is on floor 8, so that not even the tests of floors 0 to 7 import it.
+	{"client", 8, []string{"proto", "tuple"}},
 	{"internal/pgconnect", 1, []string{"internal/system"}},
 	{"proto/tuplepb", 0, []string{"proto", "tuple"}},
+	{"proto/apierr", 0, nil}, // every package may import it
+	{"proto/consistencytoken", 0, nil},
 	{"proto", 0, nil},
-	{"internal/apierr", 0, nil}, // every package may import it
 	{"internal/work", 0, nil},
 	{"internal/telemetry", 0, nil},
-	{"internal/consistencytoken", 0, nil},
 	{"internal/system", 0, nil},
 	{"test", testFloor, []string{everything}},
 }
@@ -104,7 +105,7 @@ var wholeNodeTests = []string{"api/openfga", "api/authzen"}
 
 // wire lists the packages that may import gRPC and protobuf.
 var wire = []string{
-	"api", "internal/failover", "cmd/pemba/internal/migrate", "client", "cmd", "bench", "proto", "server", "internal/telemetry", "test",
+	"api", "client", "iamclient", "replica", "cmd", "bench", "proto", "server", "internal/telemetry", "test",
 	"schema/openfga", "validationfile", // they read OpenFGA's models, which are protobuf messages
 	"examples/outbox", // its test delays and loses calls
 }
@@ -128,7 +129,7 @@ var homes = []home{
 	{"golang.org/x/oauth2", []string{"cmd", "iam/oidc"}}, // signs users in at an identity provider
 	{"github.com/golang-jwt/jwt", []string{"iam"}},       // signs and verifies the JWTs of service accounts
 	// Yandex Cloud's API.
-	{"github.com/yandex-cloud/go-genproto", []string{"api/iam", "client/iam", "cmd", "test"}},
+	{"github.com/yandex-cloud/go-genproto", []string{"api/iam", "iamclient", "cmd", "test"}},
 	{"cel.dev/cel-go", []string{"schema"}},
 	{"github.com/dgraph-io/ristretto", []string{"check"}},
 	{"connectrpc.com/vanguard", []string{"api/guard"}},              // serves gRPC services as REST and JSON
@@ -216,7 +217,7 @@ func TestImports_KeepLibrariesAtHome(t *testing.T) {
 // Tests may also import the packages on lower floors and the test helpers. The tests of the packages in
 // wholeNodeTests may also import package server and each other.
 func mayImport(f goFile, from row, dir string) bool {
-	if within(dir, []string{f.dir, from.dir}) || dir == "internal/system/faulty" || dir == "internal/apierr" {
+	if within(dir, []string{f.dir, from.dir}) || dir == "internal/system/faulty" || dir == "proto/apierr" {
 		return true
 	}
 	to, ok := rowOf(dir)

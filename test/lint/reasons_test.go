@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // literalsAllowed lists the files that may contain string literals that look like error reasons.
@@ -24,7 +24,7 @@ func TestReasons_AreNotLiterals(t *testing.T) {
 	upperSnakeCase := regexp.MustCompile(`^[A-Z]+(_[A-Z]+)+$`)
 	reportsErrors := []string{"authz", "api/guard", "api/native", "api/openfga", "api/spicedb", "client"}
 	for _, f := range goFiles(t) {
-		if f.test || within(f.dir, []string{"internal/apierr", "examples", "proto"}) || slices.Contains(literalsAllowed, f.path) {
+		if f.test || within(f.dir, []string{"proto/apierr", "examples", "proto"}) || slices.Contains(literalsAllowed, f.path) {
 			continue
 		}
 		isStrict := f.dir == "iam" || within(f.dir, reportsErrors)
@@ -32,7 +32,7 @@ func TestReasons_AreNotLiterals(t *testing.T) {
 			if lit, ok := n.(*ast.BasicLit); ok && lit.Kind == token.STRING {
 				text, _ := strconv.Unquote(lit.Value)
 				if apierr.Reason(text).IsKnown() || isStrict && upperSnakeCase.MatchString(text) {
-					t.Errorf("%s: got the literal %s, want a constant from internal/apierr/table.go", f.line(lit), lit.Value)
+					t.Errorf("%s: got the literal %s, want a constant from proto/apierr/table.go", f.line(lit), lit.Value)
 				}
 			}
 			return true
@@ -64,7 +64,7 @@ func TestReasons_AreUsed(t *testing.T) {
 	for _, section := range apierr.Sections() {
 		for _, entry := range section.Entries {
 			if !used[strings.ReplaceAll(string(entry.Reason), "_", "")] {
-				t.Errorf("no code uses the reason %s: delete it from internal/apierr/table.go and run 'make docs'", entry.Reason)
+				t.Errorf("no code uses the reason %s: delete it from proto/apierr/table.go and run 'make docs'", entry.Reason)
 			}
 		}
 	}
@@ -82,7 +82,7 @@ func TestReasons_OfTheConsoleExist(t *testing.T) {
 		for _, match := range comparison.FindAllStringSubmatch(read(t, path), -1) {
 			found++
 			if !apierr.Reason(match[1]).IsKnown() {
-				t.Errorf("%s: got the reason %s, want one of internal/apierr/table.go", path, match[1])
+				t.Errorf("%s: got the reason %s, want one of proto/apierr/table.go", path, match[1])
 			}
 		}
 	})

@@ -12,7 +12,7 @@ func TestImports_ReplicasLinkNoServerCode(t *testing.T) {
 		"github.com/hashicorp/raft", "go.etcd.io/bbolt", "github.com/minio", "filippo.io/age",
 		"cluster", "pglog", "server", "api", "store/backup",
 	}
-	cmd := exec.Command("go", "list", "-deps", "./client/replica")
+	cmd := exec.Command("go", "list", "-deps", "./replica")
 	cmd.Dir = root
 	out, err := cmd.Output()
 	if err != nil {
@@ -22,7 +22,7 @@ func TestImports_ReplicasLinkNoServerCode(t *testing.T) {
 	for _, dep := range deps {
 		own, _ := strings.CutPrefix(dep, module+"/")
 		if within(own, serverOnly) {
-			t.Errorf("client/replica depends on %s", dep)
+			t.Errorf("replica depends on %s", dep)
 		}
 	}
 	if len(deps) < 100 {

@@ -17,8 +17,8 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/client/replica"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/replica"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/test/process"
 	"github.com/pemba-authz/pemba/tuple"

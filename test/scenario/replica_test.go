@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/client/replica"
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/replica"
 )
 
 // TestScenarios_Replicas runs every scenario over gRPC and repeats each check on two replicas. One

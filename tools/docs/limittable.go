@@ -1,6 +1,6 @@
 package main
 
-import . "github.com/pemba-authz/pemba/internal/apierr" //nolint:staticcheck // Each row names a reason.
+import . "github.com/pemba-authz/pemba/proto/apierr" //nolint:staticcheck // Each row names a reason.
 
 // A limit is one row of docs/reference/limits.md.
 type limit struct {

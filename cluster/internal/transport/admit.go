@@ -14,7 +14,7 @@ import (
 	"github.com/pemba-authz/pemba/cluster/internal/disk"
 	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/commitlog"
-	"github.com/pemba-authz/pemba/internal/apierr"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 var (

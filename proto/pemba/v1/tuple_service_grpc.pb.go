@@ -85,7 +85,7 @@ type TupleServiceClient interface {
 	// the last token on another node.
 	Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchResponse], error)
 	// Replicate streams a snapshot of a tenant and then its changes, for programs that evaluate checks
-	// themselves. The data has the format of pemba's store: use the Go package client/replica.
+	// themselves. The data has the format of pemba's store: use the Go package replica.
 	// Each start is recorded in the audit trail. Errors are those of Watch.
 	Replicate(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ReplicateRequest, ReplicateResponse], error)
 }
@@ -312,7 +312,7 @@ type TupleServiceServer interface {
 	// the last token on another node.
 	Watch(*WatchRequest, grpc.ServerStreamingServer[WatchResponse]) error
 	// Replicate streams a snapshot of a tenant and then its changes, for programs that evaluate checks
-	// themselves. The data has the format of pemba's store: use the Go package client/replica.
+	// themselves. The data has the format of pemba's store: use the Go package replica.
 	// Each start is recorded in the audit trail. Errors are those of Watch.
 	Replicate(grpc.BidiStreamingServer[ReplicateRequest, ReplicateResponse]) error
 	mustEmbedUnimplementedTupleServiceServer()

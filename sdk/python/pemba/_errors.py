@@ -1,4 +1,4 @@
-"""Errors, and what they say about repeating a request. The rules are those of internal/failover/errors.go."""
+"""Errors, and what they say about repeating a request. The rules are those of client/failover/errors.go."""
 
 import json
 from collections.abc import Mapping

@@ -42,7 +42,7 @@ def _is_older(a: str, b: str) -> bool:
 
 
 def _parse(token: str) -> tuple[bytes, list[int]]:
-    """Reads the format of internal/consistencytoken: 16 bytes of the cluster, three varints and a checksum of 4 bytes.
+    """Reads the format of proto/consistencytoken: 16 bytes of the cluster, three varints and a checksum of 4 bytes.
 
     The varints are the incarnations of the cluster and of the tenant, and the revision.
     """

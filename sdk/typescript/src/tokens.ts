@@ -34,7 +34,7 @@ function isOlder(a: string, b: string): boolean {
 }
 
 /**
- * Reads the format of internal/consistencytoken: 16 bytes of the cluster, three varints and a checksum of 4 bytes.
+ * Reads the format of proto/consistencytoken: 16 bytes of the cluster, three varints and a checksum of 4 bytes.
  * The varints are the incarnations of the cluster and of the tenant, and the revision. They are joined into one number.
  */
 function parse(token: string): { cluster: Buffer; position: bigint } | undefined {

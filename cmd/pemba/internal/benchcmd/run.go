@@ -13,8 +13,8 @@ import (
 
 	"github.com/pemba-authz/pemba/bench"
 	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/client/failover"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/failover"
 	"github.com/pemba-authz/pemba/internal/system/gc"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )

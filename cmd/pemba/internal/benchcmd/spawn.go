@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/pemba-authz/pemba/bench"
-	"github.com/pemba-authz/pemba/internal/failover"
+	"github.com/pemba-authz/pemba/client/failover"
 	"github.com/pemba-authz/pemba/internal/system/proc"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )

@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/pemba-authz/pemba/internal/apierr"
-	"github.com/pemba-authz/pemba/internal/failover"
+	"github.com/pemba-authz/pemba/client/failover"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // FormatError formats an error as one line for the user. For an error from a server, the line has the

@@ -10,9 +10,9 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pemba-authz/pemba/audit/decisionlog"
+	"github.com/pemba-authz/pemba/client/failover"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/apierr"
-	"github.com/pemba-authz/pemba/internal/failover"
+	"github.com/pemba-authz/pemba/proto/apierr"
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 

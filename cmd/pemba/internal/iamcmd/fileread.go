@@ -16,11 +16,11 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 
+	"github.com/pemba-authz/pemba/client/failover"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/iam"
 	"github.com/pemba-authz/pemba/iam/iamfile"
-	"github.com/pemba-authz/pemba/internal/apierr"
-	"github.com/pemba-authz/pemba/internal/failover"
+	"github.com/pemba-authz/pemba/proto/apierr"
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 

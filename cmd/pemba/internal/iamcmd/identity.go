@@ -8,9 +8,9 @@ import (
 	"github.com/spf13/cobra"
 	iampb "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1"
 
+	"github.com/pemba-authz/pemba/client/failover"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/iam/credential"
-	"github.com/pemba-authz/pemba/internal/failover"
 	"github.com/pemba-authz/pemba/internal/system"
 )
 

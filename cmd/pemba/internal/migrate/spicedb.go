@@ -21,7 +21,7 @@ import (
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/client/bulk"
-	"github.com/pemba-authz/pemba/internal/failover"
+	"github.com/pemba-authz/pemba/client/failover"
 	"github.com/pemba-authz/pemba/tuple"
 )
 

@@ -12,9 +12,9 @@ import (
 
 	"github.com/pemba-authz/pemba/audit/decisionlog"
 	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/client/failover"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/apierr"
-	"github.com/pemba-authz/pemba/internal/failover"
+	"github.com/pemba-authz/pemba/proto/apierr"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/proto/tuplepb"
 )

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/internal/consistencytoken"
+	"github.com/pemba-authz/pemba/proto/consistencytoken"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/test/logtest"

@@ -8,8 +8,8 @@ import (
 
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/system/stripe"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 // A Reason says why a request was sent to the cluster instead of being answered locally:

@@ -6,14 +6,14 @@ import (
 	"net/http"
 
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/client/pembatest"
-	"github.com/pemba-authz/pemba/client/replica"
+	"github.com/pemba-authz/pemba/pembatest"
+	"github.com/pemba-authz/pemba/replica"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
 func Example() {
 	ctx := context.Background()
-	c, stop := pembatest.Start("../../examples/notes/policy.yaml") // A real service calls client.Dial.
+	c, stop := pembatest.Start("../examples/notes/policy.yaml") // A real service calls client.Dial.
 	defer stop()
 	r, err := replica.Open(ctx, c, replica.Config{Permissions: []string{"note#view"}})
 	if err != nil {

@@ -1,11 +1,11 @@
-// Package iam connects a service to pemba's IAM. The service signs in with the key file of its service
+// Package iamclient connects a service to pemba's IAM. The service signs in with the key file of its service
 // account, and asks who its callers are and what they may do:
 //
-//	c, err := iam.Dial(ctx, iam.Config{Client: client.Config{Addrs: addrs, TLS: &tls.Config{}}, KeyFile: "docs.json", Organization: id})
+//	c, err := iamclient.Dial(ctx, iamclient.Config{Client: client.Config{Addrs: addrs, TLS: &tls.Config{}}, KeyFile: "docs.json", Organization: id})
 //	...
 //	caller, err := c.Authenticate(ctx, token)
 //	...
-//	isEditor, err := caller.Authorize(ctx, "docs.documents.write", iam.Folder(folderID))
+//	isEditor, err := caller.Authorize(ctx, "docs.documents.write", iamclient.Folder(folderID))
 //	isShared, err := caller.Allowed(ctx, tuple.Object{Type: "document", ID: "plan"}, "view")
 //
 // Authorize asks about the IAM's roles. Allowed, and the other questions of a [Caller], ask about the
@@ -20,4 +20,4 @@
 //
 // [Client.Require] protects HTTP handlers, and [Client.UnaryInterceptor] and [Client.StreamInterceptor]
 // protect gRPC servers. The package accepts only IAM tokens from callers, and no API keys.
-package iam
+package iamclient

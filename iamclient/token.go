@@ -1,4 +1,4 @@
-package iam
+package iamclient
 
 import (
 	"context"
@@ -15,8 +15,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/client/failover"
 	"github.com/pemba-authz/pemba/iam/credential"
-	"github.com/pemba-authz/pemba/internal/failover"
 )
 
 const (
