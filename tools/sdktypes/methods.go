@@ -1,0 +1,89 @@
+package main
+
+import (
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// serviceFiles lists the files whose services a node serves as JSON.
+var serviceFiles = []protoreflect.FileDescriptor{
+	pb.File_pemba_v1_audit_service_proto, pb.File_pemba_v1_caller_service_proto, pb.File_pemba_v1_cluster_service_proto,
+	pb.File_pemba_v1_permission_proto, pb.File_pemba_v1_review_service_proto, pb.File_pemba_v1_schema_service_proto,
+	pb.File_pemba_v1_sync_service_proto, pb.File_pemba_v1_tenant_service_proto, pb.File_pemba_v1_tuple_service_proto,
+}
+
+// reading lists the methods of each service that change nothing. The clients never repeat the others, so a method
+// that is missing here is safe.
+var reading = map[protoreflect.Name][]protoreflect.Name{
+	"AuditService":      {"ReadAuditTrail"},
+	"CallerService":     {"WhoAmI"},
+	"ClusterService":    {"Backup", "Diagnose", "Discover", "Status"},
+	"PermissionService": {"BatchCheck", "Check", "Expand", "Explain", "ListObjects", "ListPermissions", "ListSubjects"},
+	"ReviewService":     {"PreviewOffboarding", "Review"},
+	"SchemaService":     {"DescribeSchema", "DiffChecks", "DiffSchema", "ReadSchema", "SchemaHistory", "ValidateSchema"},
+	"SyncService":       {"ListSyncs"},
+	"TenantService":     {"GetTenantLimit", "ListTenants"},
+	"TupleService":      {"CompleteId", "Export", "OrderUpdates", "PreviewWrite", "Read", "ReadChanges", "Watch"},
+}
+
+// A method is one row of the table that the general call of the clients uses. The tables in main.go describe the columns.
+type method struct {
+	name                       string
+	response                   protoreflect.MessageDescriptor
+	onlyReads, streams         bool
+	tenant, consistency, token string
+}
+
+// methods returns all methods that take a single request. A stream of requests needs gRPC.
+func methods() []method {
+	var all []method
+	for _, file := range serviceFiles {
+		service := file.Services().Get(0)
+		for i := range service.Methods().Len() {
+			if m := service.Methods().Get(i); !m.IsStreamingClient() {
+				all = append(all, describe(service.Name(), m))
+			}
+		}
+	}
+	return all
+}
+
+func describe(service protoreflect.Name, d protoreflect.MethodDescriptor) method {
+	m := method{
+		name: string(service + "/" + d.Name()), response: d.Output(),
+		onlyReads: slices.Contains(reading[service], d.Name()), streams: d.IsStreamingServer(),
+	}
+	// In the audit trail, the tenant is a filter, and a default would hide records.
+	if service != "AuditService" {
+		m.tenant = firstPath(d.Input(), "tenant", "check.tenant")
+	}
+	if m.onlyReads {
+		m.consistency = firstPath(d.Input(), "consistency", "check.consistency")
+	} else if m.tenant != "" {
+		m.token = firstPath(d.Output(), "token", "offboarding.remaining.token")
+	}
+	return m
+}
+
+// firstPath returns the first of the paths that leads to a field of m, or "" if none does.
+func firstPath(m protoreflect.MessageDescriptor, paths ...string) string {
+	for _, path := range paths {
+		if hasPath(m, path) {
+			return path
+		}
+	}
+	return ""
+}
+
+func hasPath(m protoreflect.MessageDescriptor, path string) bool {
+	name, rest, isNested := strings.Cut(path, ".")
+	field := m.Fields().ByJSONName(name)
+	if field == nil || !isNested {
+		return field != nil
+	}
+	return field.Message() != nil && hasPath(field.Message(), rest)
+}
