@@ -12,6 +12,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -207,7 +208,7 @@ const (
 
 // Organizations yields the names in Record.Organizations of a line. Only the records of reserved tenants have any.
 func Organizations(line []byte) iter.Seq[[]byte] {
-	if !bytes.HasPrefix(textField(line, tenantStart), []byte{'_'}) {
+	if !tenantname.Name(textField(line, tenantStart)).IsReserved() {
 		line = nil
 	}
 	return bytes.FieldsSeq(textField(line, organizationsStart))
@@ -260,7 +261,7 @@ func AppendChange(dst []byte, logName string, e *store.Effect) []byte {
 		dst = append(dst, `,"contexts_omitted":true`...)
 	}
 	dst = appendTuples(dst, writtenStart, e.Written, false)
-	dst = appendRecords(dst, c.Records, strings.HasPrefix(c.Tenant, "_"))
+	dst = appendRecords(dst, c.Records, tenantname.Name(c.Tenant).IsReserved())
 	if kind == TimeChange {
 		dst = appendText(append(dst, `,"message":`...), "an operator has set the time back to "+tuple.FormatTime(c.Watermark.Time))
 	}

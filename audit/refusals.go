@@ -5,6 +5,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/pemba-authz/pemba/internal/tenantname"
 )
 
 const (
@@ -217,7 +219,7 @@ func summaryOf(c *Refusal, source sender) *Refusal {
 		Call: Call{Caller: source.name}, Kind: Refused, Address: source.address,
 		Code: c.Code, Reason: summaryReason, Message: "more calls than can be recorded one by one",
 	}
-	if c.sender().name != "" && c.Incarnation != 0 && !strings.HasPrefix(c.Tenant, "_") {
+	if c.sender().name != "" && c.Incarnation != 0 && !tenantname.Name(c.Tenant).IsReserved() {
 		summary.Tenant = c.Tenant
 		summary.Incarnation = c.Incarnation
 	}

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -118,7 +118,7 @@ func (s *WriteSearch) addLine(line, written []byte) error {
 	// if they come from its restore, under a temporary name. The plain name was then another tenant's.
 	name := s.tenant
 	if r.Revision < s.incarnation {
-		name = store.RestoringPrefix + s.tenant
+		name = tenantname.Name(s.tenant).Restoring()
 	}
 	if r.Tenant != name {
 		return nil

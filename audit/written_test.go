@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -131,7 +132,7 @@ func TestWritten_ByTheRestoreOfTheTenant(t *testing.T) {
 	trail := open(t, t.TempDir(), Options{})
 	defer closed(t, trail)
 	change(t, trail, 1, "shop", "deleted", nil, []tuple.Tuple{viewer})
-	change(t, trail, 2, store.RestoringPrefix+"shop", "restored", nil, []tuple.Tuple{viewer})
+	change(t, trail, 2, tenantname.Name("shop").Restoring(), "restored", nil, []tuple.Tuple{viewer})
 	trail.Applied(3, 3e9)
 	found, _, err := trail.Written(t.Context(), "shop", 3, 3, []tuple.Tuple{viewer}, func() bool { return true })
 	if err != nil || found[0] == nil || found[0].Caller != "restored" {

@@ -10,6 +10,7 @@ import (
 	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/commitlog/clock"
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/proto/apierr"
 	"github.com/pemba-authz/pemba/schema"
@@ -321,9 +322,9 @@ func (tn *Tenant) viewError(err error) *Error {
 	return internal(err)
 }
 
-// unknownTenant returns the error for a tenant that does not exist. name may begin with store.RestoringPrefix.
+// unknownTenant returns the error for a tenant that does not exist. The tenant may be one that is being restored.
 func unknownTenant(name string) *Error {
-	name = strings.TrimPrefix(name, store.RestoringPrefix)
+	name = tenantname.Name(name).Final()
 	return &Error{Reason: apierr.UnknownTenant, Field: "tenant", Value: name,
 		Message: fmt.Sprintf("there is no tenant %q", truncate(name)), Fix: "use an existing tenant; \"pemba whoami\" shows which ones the caller may use"}
 }

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/proto/apierr"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -125,7 +126,7 @@ func (m managers) requireUnmanaged(u *Update) *Error {
 func requireWriter(v store.View, c *store.Command, writer string) error {
 	c.SyncsCheckedAt = v.Revision()
 	m := managersOf(v)
-	if writer == "" && m.isEmpty() || strings.HasPrefix(v.Tenant(), store.RestoringPrefix) {
+	if writer == "" && m.isEmpty() || tenantname.Name(v.Tenant()).IsRestoring() {
 		return nil
 	}
 	for i := range c.Updates {

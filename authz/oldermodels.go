@@ -8,9 +8,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -23,7 +23,7 @@ type olderTuples map[tuple.Tuple]bool
 // findOlderTuples returns the tuples among updates that g refuses, but that an older model allows or whose shape
 // was copied into the store. g is the schema of v. The result is empty unless v shows a complete store.
 func (tn *Tenant) findOlderTuples(ctx context.Context, v store.View, g *graph.Graph, updates []Update) (olderTuples, error) {
-	if !isStore(v) || strings.HasPrefix(v.Tenant(), store.RestoringPrefix) {
+	if !isStore(v) || tenantname.Name(v.Tenant()).IsRestoring() {
 		return nil, nil
 	}
 	search := olderSearch{tenant: *tn}

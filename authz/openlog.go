@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/proto/apierr"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -37,7 +38,7 @@ func (l *openLog) propose(ctx context.Context, c store.Command) (store.Outcome, 
 
 // unknownTenant returns the error for a tenant that does not exist or is being restored.
 func (l *openLog) unknownTenant(name tenantName) *Error {
-	if _, restoring := l.Store().Tenant(store.RestoringPrefix + name.stored); !restoring {
+	if _, restoring := l.Store().Tenant(tenantname.Name(name.stored).Restoring()); !restoring {
 		return unknownTenant(name.shown)
 	}
 	return &Error{Reason: apierr.TenantRestoring, Field: "tenant", Value: name.shown,

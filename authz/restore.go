@@ -6,15 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/proto/apierr"
 	"github.com/pemba-authz/pemba/store"
 )
 
 // Restoring a tenant takes many writes, and some of its tuples could grant access that the remaining
 // tuples deny. So until the tenant is complete, its name has the reserved prefix
-// store.RestoringPrefix. No node answers questions about it, not even a node that lags.
+// the prefix "_restoring.". No node answers questions about it, not even a node that lags.
 
 const (
 	// restoreRecord is the key of the record that holds RestoreRequest.Source. It stays in
@@ -223,13 +223,13 @@ func (tn *Tenant) restoredView(ctx context.Context, source string) (store.View, 
 // Restoring returns the names of up to 100 tenants that are being restored, without catching up.
 // It omits the tenants that the caller may not use.
 func (s *Service) Restoring(ctx context.Context) ([]string, error) {
-	tenants, err := s.opts.Directory.List(ctx, store.RestoringPrefix, maxRestoring)
+	tenants, err := s.opts.Directory.List(ctx, tenantname.RestoringPrefix, maxRestoring)
 	if err != nil {
 		return nil, nodeError(err)
 	}
 	var names []string
 	for _, t := range tenants {
-		if name, ok := strings.CutPrefix(t.Name, store.RestoringPrefix); ok && RightsOf(ctx).Reaches(name) {
+		if name := tenantname.Name(t.Name).Final(); name != t.Name && RightsOf(ctx).Reaches(name) {
 			names = append(names, name)
 		}
 	}

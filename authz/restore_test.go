@@ -9,7 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/pemba-authz/pemba/audit"
-	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -135,7 +135,7 @@ func TestRestore_AnswersNothingUntilComplete(t *testing.T) {
 	w := newWorld(t)
 	closed := func() {
 		t.Helper()
-		for tenant, want := range map[string]string{"old": "TENANT_RESTORING", store.RestoringPrefix + "old": "RESERVED_TENANT"} {
+		for tenant, want := range map[string]string{"old": "TENANT_RESTORING", tenantname.Name("old").Restoring(): "RESERVED_TENANT"} {
 			for call, got := range w.questions(tenant) {
 				if got != want {
 					t.Errorf("%s of %s: %s, want %s", call, tenant, got, want)
@@ -210,7 +210,7 @@ func TestRestore_Refuses(t *testing.T) {
 		{"taken", "s1", docs, "TENANT_EXISTS"},
 		{DefaultTenant, "s1", docs, "TENANT_EXISTS"},
 		{"_iam", "s1", docs, "RESERVED_TENANT"},
-		{store.RestoringPrefix + "old", "s1", docs, "RESERVED_TENANT"},
+		{tenantname.Name("old").Restoring(), "s1", docs, "RESERVED_TENANT"},
 		{"", "s1", docs, "MISSING_FIELD"},
 		{"a/b", "s1", docs, "INVALID_FIELD"},
 		{"old", "s2", docs, "RESTORE_CONFLICT"},

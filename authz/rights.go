@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/proto/apierr"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -117,7 +118,7 @@ func (r *Rights) Reaches(tenant string) bool {
 		if !isPattern {
 			return tenant == pattern
 		}
-		return strings.HasPrefix(tenant, prefix) && !strings.HasPrefix(tenant, "_")
+		return strings.HasPrefix(tenant, prefix) && !tenantname.Name(tenant).IsReserved()
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -126,7 +127,7 @@ func (s *Service) OldestSyncs(ctx context.Context) []TenantSync {
 	for log := range s.opts.Directory.Loaded() {
 		for _, tenant := range log.Store().Tenants() {
 			v, err := log.Store().View(tenant.Name, 0)
-			if err != nil || strings.HasPrefix(tenant.Name, "_") || !rights.Reaches(tenant.Name) {
+			if err != nil || tenantname.Name(tenant.Name).IsReserved() || !rights.Reaches(tenant.Name) {
 				continue
 			}
 			table, _ := syncsOf(v) // Every request about these syncs reports the error.

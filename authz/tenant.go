@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/proto/apierr"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -85,7 +85,7 @@ func (s *Service) openNew(ctx context.Context, name string) (Tenant, error) {
 	switch {
 	case name == "":
 		return Tenant{}, missingTenant()
-	case strings.HasPrefix(name, "_"):
+	case tenantname.Name(name).IsReserved():
 		return Tenant{}, reservedName(name)
 	case !store.ValidTenant(name):
 		return Tenant{}, &Error{Reason: apierr.InvalidField, Field: "tenant", Value: name,
@@ -101,7 +101,7 @@ func (s *Service) openNew(ctx context.Context, name string) (Tenant, error) {
 
 // peek returns a tenant for the server's own work. It checks no rights, and loads nothing. See Directory.Peek.
 func (s *Service) peek(name string) *Tenant {
-	log := s.opts.Directory.Peek(strings.TrimPrefix(name, store.RestoringPrefix))
+	log := s.opts.Directory.Peek(tenantname.Name(name).Final())
 	return &Tenant{service: s, log: openLog{service: s, Source: log}, name: tenantName{stored: name, shown: name}}
 }
 
@@ -113,7 +113,7 @@ func resolveName(ctx context.Context, requested string) (tenantName, error) {
 		name = rights.Default
 	}
 	switch {
-	case strings.HasPrefix(name, "_"):
+	case tenantname.Name(name).IsReserved():
 		return tenantName{}, reservedName(name)
 	case !store.ValidTenant(name):
 		return tenantName{}, unknownTenant(name)
@@ -142,7 +142,7 @@ func (tn *Tenant) Retrying() Tenant {
 // restoring returns the closed tenant that will take the name of tn once it is restored.
 func (tn *Tenant) restoring() Tenant {
 	closed := *tn
-	closed.name.stored = store.RestoringPrefix + tn.name.stored
+	closed.name.stored = tenantname.Name(tn.name.stored).Restoring()
 	closed.isReserved, closed.recording = true, recordNothing
 	return closed
 }

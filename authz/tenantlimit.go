@@ -5,9 +5,9 @@ import (
 	"context"
 	"fmt"
 	"strconv"
-	"strings"
 
 	"github.com/pemba-authz/pemba/commitlog/admission"
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/proto/apierr"
 	"github.com/pemba-authz/pemba/store"
@@ -122,11 +122,11 @@ func (l *openLog) tenantSize(tenant string) int64 {
 // addLimit puts the limit of c's tenant into c, and the size of its compiled schemas unless c brings a new one.
 // While the node cannot read the limits, it fails, unless c only takes access away or only deletes.
 func (l *openLog) addLimit(c *store.Command) error {
-	name := strings.TrimPrefix(c.Tenant, store.RestoringPrefix)
-	if strings.HasPrefix(name, "_") {
+	name := tenantname.Name(c.Tenant)
+	if name.BelongsToServer() {
 		return nil
 	}
-	limit, err := l.service.limitOf(name)
+	limit, err := l.service.limitOf(name.Final())
 	if err != nil && !c.OnlyRevokes() {
 		return err
 	}
@@ -186,15 +186,14 @@ func (l *openLog) requireFewerTenants(ctx context.Context, name string, limit in
 		return err
 	}
 	count := 0
-	for t, err := range l.service.allTenants(ctx, store.RestoringPrefix, limit) {
+	for t, err := range l.service.allTenants(ctx, tenantname.RestoringPrefix, limit) {
 		if err != nil {
 			return err
 		}
-		restored, isRestoring := strings.CutPrefix(t.Name, store.RestoringPrefix)
-		if !isRestoring {
+		if !tenantname.Name(t.Name).IsRestoring() {
 			break
 		}
-		if restored != name && RightsOf(ctx).Reaches(restored) {
+		if restored := tenantname.Name(t.Name).Final(); restored != name && RightsOf(ctx).Reaches(restored) {
 			count++
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/proto/apierr"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -37,7 +38,7 @@ func (s *Service) createTenant(ctx context.Context, by Caller, name string, reco
 	if err := tn.log.catchUp(ctx); err != nil {
 		return "", err
 	}
-	if _, isRestoring := tn.log.Store().Tenant(store.RestoringPrefix + name); isRestoring {
+	if _, isRestoring := tn.log.Store().Tenant(tenantname.Name(name).Restoring()); isRestoring {
 		return "", tn.log.unknownTenant(tn.name)
 	}
 	c := store.Command{Kind: store.KindCreateTenant, Tenant: name, Actor: by.Name, Address: by.Address, Reason: by.Reason, Records: records}
@@ -63,7 +64,7 @@ func (s *Service) DeleteTenant(ctx context.Context, by Caller, name string) erro
 	if err != nil {
 		return err
 	}
-	for _, tenant := range []string{resolved.stored, store.RestoringPrefix + resolved.stored} {
+	for _, tenant := range []string{resolved.stored, tenantname.Name(resolved.stored).Restoring()} {
 		_, err := s.own.propose(ctx, store.Command{Kind: store.KindDeleteTenant, Tenant: tenant, Actor: by.Name, Address: by.Address, Reason: by.Reason})
 		if !hasReason(err, apierr.UnknownTenant) {
 			return err
@@ -167,7 +168,7 @@ func (s *Service) visibleTenants(ctx context.Context, after string, expected int
 			yield(commitlog.Tenant{}, err)
 			return
 		}
-		visit := func(t commitlog.Tenant) bool { return strings.HasPrefix(t.Name, "_") || yield(t, nil) }
+		visit := func(t commitlog.Tenant) bool { return tenantname.Name(t.Name).IsReserved() || yield(t, nil) }
 		for _, r := range ranges {
 			if t, exists := firsts[r.first]; exists && !visit(t) {
 				return

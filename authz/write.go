@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/proto/apierr"
 	"github.com/pemba-authz/pemba/proto/consistencytoken"
@@ -243,7 +244,7 @@ func (tn *Tenant) writeCommand(ctx context.Context, by Caller, r WriteRequest) (
 	if err := tn.checkUpdatesAt(ctx, v, g, r.Updates, r.AllowOlderModels); err != nil {
 		return c, err
 	}
-	if strings.HasPrefix(tn.name.stored, store.RestoringPrefix) && isStore(v) {
+	if tenantname.Name(tn.name.stored).IsRestoring() && isStore(v) {
 		c.Records = append(c.Records, copiedShapeRecords(v, r.Updates)...)
 	}
 	err = requireWriter(v, &c, r.Sync.Name)
@@ -252,7 +253,7 @@ func (tn *Tenant) writeCommand(ctx context.Context, by Caller, r WriteRequest) (
 
 // updateCheck returns the function that checks the updates of v's tenant. older is the result of findOlderTuples.
 func updateCheck(v store.View, older olderTuples, allowOlderModels bool) func(*graph.Graph, *Update) error {
-	switch isRestoring := strings.HasPrefix(v.Tenant(), store.RestoringPrefix); {
+	switch isRestoring := tenantname.Name(v.Tenant()).IsRestoring(); {
 	case isStore(v) && isRestoring:
 		return checkImported
 	case isStore(v) && allowOlderModels:

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pemba-authz/pemba/cluster/internal/wait"
 	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/test/harness"
 )
@@ -304,7 +305,7 @@ func TestDivergence_RaisesNoFalseAlarm(t *testing.T) {
 func importAndRestore(ctx context.Context, n *Node, round int) error {
 	name := fmt.Sprint("t", round)
 	restoring := write(round)
-	restoring.Tenant = store.RestoringPrefix + name
+	restoring.Tenant = tenantname.Name(name).Restoring()
 	commands := []store.Command{
 		{Kind: store.KindCreateTenant, Tenant: restoring.Tenant, Actor: "test"}, restoring, {Kind: store.KindOpenTenant, Tenant: name, Actor: "test"},
 	}

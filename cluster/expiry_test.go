@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -24,7 +25,7 @@ func TestExpired_AreDeletedAfterTheRetention(t *testing.T) {
 		first := l.leaderOf(t, ids...)
 		n := l.running(first)
 		soon := n.Now().Add(time.Second)
-		for _, tenant := range []string{"_reserved", store.RestoringPrefix + "x"} {
+		for _, tenant := range []string{"_reserved", tenantname.Name("x").Restoring()} {
 			propose(t, n, store.Command{Kind: store.KindCreateTenant, Tenant: tenant})
 			propose(t, n, expiring(tenant, 0, 1, soon))
 		}

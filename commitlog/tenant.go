@@ -12,7 +12,7 @@ const ReservedExpiredRetention = 24 * time.Hour
 
 // A Tenant describes a tenant without its data, which need not be in memory.
 type Tenant struct {
-	// TenantInfo has the name with store.RestoringPrefix while the tenant is being restored.
+	// TenantInfo has a reserved name while the tenant is being restored.
 	store.TenantInfo
 	// Cluster and ClusterIncarnation are the results of store.Store.Identity for the tenant's store.
 	Cluster            [16]byte

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/iam/credential"
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/proto/apierr"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -51,7 +52,7 @@ func (g ScopeGrant) normalized() (ScopeGrant, error) {
 		}
 	}
 	for _, name := range g.Tenants {
-		if !authz.ValidTenantPattern(name) || strings.HasSuffix(name, "*") || strings.HasPrefix(name, "_") {
+		if !authz.ValidTenantPattern(name) || strings.HasSuffix(name, "*") || tenantname.Name(name).IsReserved() {
 			return g, invalid("tenants", name, "this is not the name of an ordinary tenant", "name each tenant; the scope check includes AccessService without _iam")
 		}
 	}

@@ -1,9 +1,10 @@
 package pglog
 
 import (
-	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/pemba-authz/pemba/internal/tenantname"
 )
 
 // Activity describes what a node has done since its start. It is for metrics.
@@ -44,7 +45,7 @@ func (n *Node) Activity() Activity {
 		Rounds: c.rounds.Load(), Appends: c.appends.Load(), Failures: n.db.failures.Load(),
 	}
 	for l := range n.loaded() {
-		if l.Ready() && !strings.HasPrefix(l.tenant, "_") {
+		if l.Ready() && !tenantname.Name(l.tenant).IsReserved() {
 			a.Loaded++
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/audit"
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/test/pgtest"
 	"github.com/pemba-authz/pemba/tuple"
@@ -100,7 +101,7 @@ func TestAudit_ReplayGivesTheRecordsOfTheWriter(t *testing.T) {
 			touch(t, l, "ann")
 			fill(t, l, 15_000)
 			awaitSnapshots(writer)
-			const closed = store.RestoringPrefix + "shop"
+			closed := tenantname.Name("shop").Restoring()
 			rows := withoutStoring(t, writer, func() {
 				touch(t, l, "ann")
 				propose(t, l, change("shop", store.OpCreate, "ann"), store.CodeAlreadyExists)

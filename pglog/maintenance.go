@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"strings"
 	"time"
 
 	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -156,7 +156,7 @@ func (l *Log) maintain(ctx context.Context) (revision uint64, next int64, err er
 
 // expiredRetention returns how long the tenant keeps its expired tuples, so that explanations can name them.
 func (l *Log) expiredRetention() time.Duration {
-	if strings.HasPrefix(l.tenant, "_") {
+	if tenantname.Name(l.tenant).IsReserved() {
 		return max(l.Retention(), commitlog.ReservedExpiredRetention)
 	}
 	return l.Retention()

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/test/pgtest"
 	"github.com/pemba-authz/pemba/tuple"
@@ -145,7 +146,7 @@ func TestPropose_OneOfManyNodesWinsEachRace(t *testing.T) {
 func TestChangeTenant_CopiesAgreeAfterDeletionAndRestore(t *testing.T) {
 	db := newDatabaseForTest(t)
 	a, b := openNode(t, Config{URL: db.OwnerURL}), openNode(t, Config{URL: db.OwnerURL})
-	const closed = store.RestoringPrefix + "shop"
+	closed := tenantname.Name("shop").Restoring()
 	propose(t, create(t, a, "shop"), change("shop", store.OpTouch, "old"), store.OK)
 	held := latest(t, b, "shop")
 	propose(t, b.Log, store.Command{Kind: store.KindCreateTenant, Tenant: "shop"}, store.CodeTenantExists)

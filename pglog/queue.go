@@ -3,10 +3,10 @@ package pglog
 import (
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/commitlog/queue"
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -82,7 +82,7 @@ func (l *Log) prepare(ctx context.Context, c *store.Command) error {
 }
 
 // logOf returns the name of the log that holds a tenant.
-func logOf(tenant string) string { return strings.TrimPrefix(tenant, store.RestoringPrefix) }
+func logOf(tenant string) string { return tenantname.Name(tenant).Final() }
 
 // QueueBudget returns the budget of the commands that wait to be appended to any log, for metrics.
 func (n *Node) QueueBudget() *work.Budget { return n.queueBudget }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/commitlog/admission"
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -140,7 +141,7 @@ func (l *Log) planChange(h head, c store.Command) (headChange, store.Code) {
 
 	oldName := c.Tenant
 	if c.Kind == store.KindOpenTenant {
-		oldName = store.RestoringPrefix + c.Tenant
+		oldName = tenantname.Name(c.Tenant).Restoring()
 		change.name = c.Tenant
 		// A restore writes the record after it has created the tenant.
 		if v, err := l.store.View(oldName, 0); err == nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -32,7 +33,7 @@ func (l *mixedLog) entry() []Command {
 	if r.IntN(8) == 0 {
 		now += r.Int64N(int64(3 * time.Hour))
 	}
-	tenant := []string{"default", "default", "default", "other", RestoringPrefix + "other"}[r.IntN(5)]
+	tenant := []string{"default", "default", "default", "other", tenantname.Name("other").Restoring()}[r.IntN(5)]
 	commands := []Command{l.write(tenant, now)}
 	for range r.IntN(3) {
 		c := Command{Tenant: tenant, Actor: fmt.Sprint("a", r.IntN(3))}

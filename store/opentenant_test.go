@@ -9,10 +9,11 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-const restoring = RestoringPrefix + "old"
+var restoring = tenantname.Name("old").Restoring()
 
 // restoringTenant returns several stores with different compaction settings. Each has a tenant that is
 // being restored and was written at revisions 3 to 12.
@@ -92,7 +93,7 @@ func TestOpenTenant_HasNoViewsFromBefore(t *testing.T) {
 
 func TestOpenTenant_Refuses(t *testing.T) {
 	s := restoringTenant(t)["plain"]
-	apply(t, s, 14, Command{Kind: KindCreateTenant, Tenant: "taken"}, Command{Kind: KindCreateTenant, Tenant: RestoringPrefix + "taken"})
+	apply(t, s, 14, Command{Kind: KindCreateTenant, Tenant: "taken"}, Command{Kind: KindCreateTenant, Tenant: tenantname.Name("taken").Restoring()})
 	outs := apply(t, s, 15,
 		Command{Kind: KindOpenTenant, Tenant: "taken"},
 		Command{Kind: KindOpenTenant, Tenant: "none"},
@@ -101,22 +102,22 @@ func TestOpenTenant_Refuses(t *testing.T) {
 	if diff := cmp.Diff([]Code{CodeTenantExists, CodeTenantUnknown, CodeTenantIncarnation, CodeInvalid}, codes(outs)); diff != "" {
 		t.Error(diff)
 	}
-	for _, name := range []string{"taken", RestoringPrefix + "taken", restoring} {
+	for _, name := range []string{"taken", tenantname.Name("taken").Restoring(), restoring} {
 		if _, ok := s.Tenant(name); !ok {
 			t.Errorf("tenant %s is gone", name)
 		}
 	}
 }
 
-// RestoringPrefix does not count towards the length of a name, so even the longest name can be restored.
+// Only the final name counts towards the length, so even the longest name can be restored.
 func TestValidTenant_AllowsLongNamesWhileRestoring(t *testing.T) {
 	longest := strings.Repeat("a", MaxTenantName)
 	for name, want := range map[string]bool{
-		longest:                         true,
-		longest + "a":                   false,
-		RestoringPrefix + longest:       true,
-		RestoringPrefix + longest + "a": false,
-		RestoringPrefix:                 false,
+		longest:                              true,
+		longest + "a":                        false,
+		tenantname.Name(longest).Restoring(): true,
+		tenantname.Name(longest).Restoring() + "a": false,
+		tenantname.RestoringPrefix:                 false,
 	} {
 		if ValidTenant(name) != want {
 			t.Errorf("%s: want %v", name, want)

@@ -7,6 +7,7 @@ import (
 	"sort"
 	"strings"
 
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/internal/work"
 )
 
@@ -18,7 +19,7 @@ func (c *Command) Owner() work.Owner {
 	if c.Organization != "" {
 		return work.Organization(c.Organization)
 	}
-	return work.Tenant(strings.TrimPrefix(c.Tenant, RestoringPrefix))
+	return work.Tenant(tenantname.Name(c.Tenant).Final())
 }
 
 // RecordOrganization returns the Command.Organization that has written the record key, or "" if there is no such record.

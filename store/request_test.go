@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/pemba-authz/pemba/internal/tenantname"
 )
 
 // requester applies writes with request IDs to a store that keeps few outcomes.
@@ -130,8 +132,8 @@ func TestRequests_WithLongDetailsReplaceSeveralOlderOnes(t *testing.T) {
 }
 
 func TestRequests_EndWithTheirTenantOrTheirWindow(t *testing.T) {
-	r := newRequester(t, "deleted", "idle", RestoringPrefix+"opened")
-	for _, name := range []string{"deleted", "idle", RestoringPrefix + "opened", "unknown"} {
+	r := newRequester(t, "deleted", "idle", tenantname.Name("opened").Restoring())
+	for _, name := range []string{"deleted", "idle", tenantname.Name("opened").Restoring(), "unknown"} {
 		r.apply(r.request(name, r.now))
 	}
 	r.apply(Command{Kind: KindDeleteTenant, Tenant: "deleted"})

@@ -3,13 +3,13 @@ package guard
 import (
 	"cmp"
 	"context"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"github.com/pemba-authz/pemba/audit"
 	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/proto/apierr"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -39,7 +39,7 @@ func (c *call) auditedTenant(named string) string {
 	switch {
 	case !store.ValidTenant(named):
 		return own
-	case strings.HasPrefix(named, "_"):
+	case tenantname.Name(named).IsReserved():
 		// The IAM interprets the records of its reserved tenant, so no caller may add to them.
 		return own
 	case named == authz.DefaultTenant:

@@ -2,10 +2,10 @@ package guard
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
@@ -31,7 +31,7 @@ func (s *Server) EndReadersOf(tenants []string, before time.Time) int {
 // reaches reports whether the caller may be reading a tenant.
 func (c *call) reaches(tenant string) bool {
 	r := c.caller.Rights
-	return r.Reaches(tenant) || r.AsksIAM && strings.HasPrefix(tenant, "_")
+	return r.Reaches(tenant) || r.AsksIAM && tenantname.Name(tenant).IsReserved()
 }
 
 func (s *Server) endReaders(before time.Time, isSelected func(*call) bool) (ended int) {

@@ -4,12 +4,12 @@ import (
 	"context"
 	"encoding/binary"
 	"io"
-	"strings"
 
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -107,7 +107,7 @@ func findTenant(message mem.BufferSlice, want protowire.Number) string {
 // chargeTenant charges the rest of t to a tenant, if that tenant exists and the caller may use it.
 func (c *call) chargeTenant(t *work.Task, name string) {
 	hasTenant := c.server.HasTenant
-	if hasTenant != nil && !strings.HasPrefix(name, "_") && c.caller.Rights.Reaches(name) && hasTenant(name) {
+	if hasTenant != nil && !tenantname.Name(name).IsReserved() && c.caller.Rights.Reaches(name) && hasTenant(name) {
 		t.Serve(c, name)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -109,7 +110,7 @@ func Parse(text string) (Line, error) {
 	switch {
 	case f.Dropped > 0:
 		l.Kind = KindDropped
-	case strings.HasPrefix(f.Tenant, "_"):
+	case tenantname.Name(f.Tenant).IsReserved():
 		l.Kind = KindIAM
 		l.Path = append([]string{f.Object}, f.Ancestors...)
 		l.Subject.Type, l.Subject.ID, _ = strings.Cut(f.Subject, ":")

@@ -4,11 +4,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"sync/atomic"
 
 	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/commitlog/admission"
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -77,7 +77,7 @@ func (p *Proposal) Init(ctx, running context.Context, c *store.Command, s *store
 
 // estimate sets the fields by which a Queue orders and groups c, which has size bytes when it is encoded.
 func (p *Proposal) estimate(ctx context.Context, c *store.Command, size int, s *store.Store) {
-	p.tenant = strings.TrimPrefix(c.Tenant, store.RestoringPrefix)
+	p.tenant = tenantname.Name(c.Tenant).Final()
 	p.owner = ownerOf(ctx, c.Tenant)
 	p.bytes = int64(size) + CommandOverhead
 	p.cost = size + preconditionBytes*len(c.Preconditions)
@@ -92,8 +92,8 @@ func (p *Proposal) estimate(ctx context.Context, c *store.Command, size int, s *
 // ownerOf returns the owner of a command for a tenant. The commands of a reserved tenant belong to the
 // organization whose request ctx is, if it is one. A leader does not learn that for forwarded commands.
 func ownerOf(ctx context.Context, tenant string) work.Owner {
-	tenant = strings.TrimPrefix(tenant, store.RestoringPrefix)
-	if strings.HasPrefix(tenant, "_") {
+	tenant = tenantname.Name(tenant).Final()
+	if tenantname.Name(tenant).IsReserved() {
 		if owner := work.Of(ctx).Owner(); owner.Kind == work.KindOrganization {
 			return owner
 		}

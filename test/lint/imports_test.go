@@ -91,6 +91,7 @@ var plan = []row{
 	{"proto/consistencytoken", 0, nil},
 	{"proto", 0, nil},
 	{"internal/work", 0, nil},
+	{"internal/tenantname", 0, nil}, // every package may import it
 	{"internal/telemetry", 0, nil},
 	{"internal/system", 0, nil},
 	{"test", testFloor, []string{everything}},
@@ -217,7 +218,7 @@ func TestImports_KeepLibrariesAtHome(t *testing.T) {
 // Tests may also import the packages on lower floors and the test helpers. The tests of the packages in
 // wholeNodeTests may also import package server and each other.
 func mayImport(f goFile, from row, dir string) bool {
-	if within(dir, []string{f.dir, from.dir}) || dir == "internal/system/faulty" || dir == "proto/apierr" {
+	if within(dir, []string{f.dir, from.dir}) || dir == "internal/system/faulty" || dir == "internal/tenantname" || dir == "proto/apierr" {
 		return true
 	}
 	to, ok := rowOf(dir)

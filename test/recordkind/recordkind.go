@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -118,7 +119,7 @@ var All = []Kind{
 
 // ScopeOf returns the scope of a tenant's records.
 func ScopeOf(tenant string) Scope {
-	if strings.HasPrefix(tenant, "_") && !strings.HasPrefix(tenant, store.RestoringPrefix) {
+	if tenantname.Name(tenant).BelongsToServer() {
 		return Scope(tenant)
 	}
 	return Tenants

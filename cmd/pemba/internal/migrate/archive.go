@@ -14,6 +14,7 @@ import (
 
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/store/backup"
@@ -69,7 +70,7 @@ func FromArchive(ctx context.Context, c *client.Client, archive *backup.Archive,
 
 // requireTenant returns an error unless the archive has a tenant that can be restored by itself.
 func requireTenant(m *backup.Manifest, name string) error {
-	isReserved := func(name string) bool { return strings.HasPrefix(name, "_") }
+	isReserved := func(name string) bool { return tenantname.Name(name).IsReserved() }
 	if isReserved(name) {
 		return fmt.Errorf("tenant %q is reserved and can be restored only with the whole cluster", name)
 	}

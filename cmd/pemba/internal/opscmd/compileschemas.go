@@ -4,10 +4,10 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
-	"strings"
 
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/iam"
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -26,7 +26,7 @@ func compileSchemas(ctx context.Context, data *store.Store) (n int, err error) {
 		switch digest := sha256.Sum256(text); {
 		case t.Name == iam.Tenant:
 			err = compileIAMSchema(view)
-		case strings.HasPrefix(t.Name, "_"):
+		case tenantname.Name(t.Name).IsReserved():
 			// Skip the other tenants that belong to the server itself.
 			continue
 		case !isCompiled[digest]:

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -12,6 +11,7 @@ import (
 	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/internal/system/gc"
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/server"
 	"github.com/pemba-authz/pemba/server/restore"
 	"github.com/pemba-authz/pemba/store/backup"
@@ -77,7 +77,7 @@ func (r *restoreOptions) report(m *backup.Manifest, restored cluster.Restored) e
 	tenants, tuples := 0, int64(0)
 	for name, n := range m.Tuples {
 		// Do not count the server's own tenants, whose names begin with an underscore.
-		if !strings.HasPrefix(name, "_") {
+		if !tenantname.Name(name).IsReserved() {
 			tenants++
 			tuples += n
 		}

@@ -1,0 +1,33 @@
+// Package tenantname says what the name of a tenant means. No other package looks at how a name begins.
+package tenantname
+
+import "strings"
+
+const (
+	reservedPrefix = "_"
+	// RestoringPrefix is where the names of the tenants that are being restored begin in a sorted list.
+	RestoringPrefix = reservedPrefix + "restoring."
+)
+
+// A Name is the name under which a store holds a tenant. There are three kinds:
+//
+//	shop             a customer's tenant
+//	_iam             a tenant that belongs to the server
+//	_restoring.shop  a customer's tenant while it is being restored
+type Name string
+
+// IsReserved reports whether clients cannot use n, because the tenant belongs to the server or is being restored.
+func (n Name) IsReserved() bool { return strings.HasPrefix(string(n), reservedPrefix) }
+
+// IsRestoring reports whether the tenant is being restored. Its name is reserved until then, so that clients never
+// get answers from incomplete data.
+func (n Name) IsRestoring() bool { return strings.HasPrefix(string(n), RestoringPrefix) }
+
+// BelongsToServer reports whether the tenant holds the server's own data, and so is no customer's.
+func (n Name) BelongsToServer() bool { return n.IsReserved() && !n.IsRestoring() }
+
+// Restoring returns the name that the tenant n has while it is being restored.
+func (n Name) Restoring() string { return RestoringPrefix + string(n) }
+
+// Final returns the name that the tenant will have when its restore is complete. Other names are already final.
+func (n Name) Final() string { return strings.TrimPrefix(string(n), RestoringPrefix) }
