@@ -1,5 +1,5 @@
 // Measures the checks a second of OpenFGA's SDK, of this client and of the one for Python, with 64 concurrent calls against the same node.
-// The Python client needs Debian's python3-httpx.
+// The Python client needs Debian's python3-aiohttp and python3-urllib3.
 //
 // Usage: npm --prefix sdk/typescript run benchmark -- PEMBA_BINARY [ROUNDS [SECONDS]]
 //

@@ -1,44 +1,25 @@
 """Client, which runs the code of AsyncClient with input and output that block.
 
-A coroutine needs an event loop only if it suspends. With _BlockingIO it never does, so one step runs it to its end.
+A coroutine needs an event loop only if it suspends. With BlockingIO it never does, so one step runs it to its end.
 """
 
 import functools
 import ssl
-import time
+import sys
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Generator, Iterable, Sequence
 from typing import Any, Concatenate, ParamSpec, TypeVar
-
-import httpx
 
 from ._client import AsyncClient
 from ._model import Consistency, ObjectQuery, Tuple
 from ._search import Row, RowQuery, SearchPage
-from ._transport import IO, http_settings
+from ._urllib3 import BlockingIO
 
 P = ParamSpec("P")
 T = TypeVar("T")
 
 
-class _BlockingIO(IO):
-    def __init__(self, tls: ssl.SSLContext | None) -> None:
-        self._blocking_http = httpx.Client(**http_settings(tls))
-
-    async def post(self, url: str, headers: dict[str, str], body: bytes, timeout: float) -> AsyncGenerator[tuple[int, bytes], None]:
-        with self._blocking_http.stream("POST", url, headers=headers, content=body, timeout=timeout) as response:
-            yield response.status_code, b""
-            for chunk in response.iter_bytes():
-                yield response.status_code, chunk
-
-    async def sleep(self, seconds: float) -> None:
-        time.sleep(seconds)
-
-    async def close(self) -> None:
-        self._blocking_http.close()
-
-
 class _Core(AsyncClient):
-    _io = _BlockingIO
+    _io = BlockingIO
 
 
 def _finish(awaitable: Awaitable[T]) -> T:
@@ -48,6 +29,16 @@ def _finish(awaitable: Awaitable[T]) -> T:
         result: T = end.value
         return result
     raise RuntimeError("a call of the blocking client has waited for an event loop")
+
+
+def _next(items: AsyncGenerator[T, None]) -> T:
+    # An event loop that runs in this thread would adopt the generators, and would cut them short when it ends.
+    hooks = sys.get_asyncgen_hooks()
+    sys.set_asyncgen_hooks(None, None)
+    try:
+        return _finish(anext(items))
+    finally:
+        sys.set_asyncgen_hooks(*hooks)
 
 
 def _blocking(method: Callable[Concatenate[AsyncClient, P], Coroutine[Any, Any, T]]) -> Callable[Concatenate["Client", P], T]:
@@ -63,7 +54,7 @@ def _iterating(method: Callable[Concatenate[AsyncClient, P], AsyncGenerator[T, N
         items = method(self._core, *args, **kwargs)
         try:
             while True:
-                yield _finish(anext(items))
+                yield _next(items)
         except StopAsyncIteration:
             return
         finally:
@@ -74,7 +65,7 @@ def _iterating(method: Callable[Concatenate[AsyncClient, P], AsyncGenerator[T, N
 
 
 class Client:
-    """A blocking client for one pemba cluster, with the arguments and the methods of AsyncClient. Threads may share it."""
+    """A blocking client for one pemba cluster, with the arguments and the methods of AsyncClient. Threads and forked processes may share it."""
 
     def __init__(
         self, urls: Sequence[str], *, key: str | None = None, tls: ssl.SSLContext | None = None, insecure: bool = False,

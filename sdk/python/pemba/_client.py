@@ -11,15 +11,17 @@ from typing import Any, TypeVar
 from urllib.parse import quote
 
 from . import _codec as codec, wire
+from ._aiohttp import AsyncIO
 from ._codec import Message
 from ._errors import PembaError, ended_early, is_conclusive, no_decision, unknown_outcome
+from ._io import IO
 from ._model import (
     Answer, AtLeast, BatchAnswer, Candidates, Change, Check, Consistency, Context, Deletion, Exactly, Explanation, Filter, ListedSubject, Object,
     ObjectQuery, Revision, Subject, SubjectQuery, Tuple, WriteResult, is_valid_id,
 )
 from ._search import MAX_BATCH, Row, RowQuery, SearchPage, fill
 from ._tokens import WriteTokens
-from ._transport import IO, Call, Transport
+from ._transport import Call, Transport
 
 T = TypeVar("T")
 
@@ -28,7 +30,7 @@ _IDLE_TIMEOUT = 20.0
 
 
 class AsyncClient:
-    """A client for one pemba cluster. Create one for the whole program, and use it in one event loop.
+    """A client for one pemba cluster. Create one for the whole program. Each process and each event loop gets connections of its own.
 
     Calls that get no answer raise PembaError. Every call takes a tenant. Reads take a consistency, whose default is "any" unless
     read_your_writes is set. Questions also take contextual tuples, which count as stored for that call.
@@ -43,7 +45,7 @@ class AsyncClient:
         read_your_writes: Makes reads without a consistency include all acknowledged writes of this client.
     """
 
-    _io: type[IO] = IO
+    _io: type[IO] = AsyncIO
 
     def __init__(
         self, urls: Sequence[str], *, key: str | None = None, tls: ssl.SSLContext | None = None, insecure: bool = False,
@@ -59,7 +61,7 @@ class AsyncClient:
         self._clock_offset = 0.0
 
     async def close(self) -> None:
-        """Closes the connections."""
+        """Closes the connections of this process and this event loop, and ends their streams. A later call opens new connections."""
         await self._transport.io.close()
 
     async def __aenter__(self) -> "AsyncClient":

@@ -1,23 +1,22 @@
 """The consistency token of a client's newest write to each tenant."""
 
 import base64
-import threading
 
 from ._errors import PembaError
+from ._process import current_process
 
 
 class WriteTokens:
     def __init__(self) -> None:
-        self._lock = threading.Lock()
-        self._by_tenant: dict[str, str] = {}  # guarded by _lock
+        self._by_tenant: dict[str, str] = {}  # guarded by the lock of the process
 
     def newest(self, tenant: str) -> str | None:
-        with self._lock:
+        with current_process().lock:
             return self._by_tenant.get(tenant)
 
     def record(self, tenant: str, token: str) -> None:
         """Stores a token unless a newer one is known. Responses may arrive in another order than the writes took effect."""
-        with self._lock:
+        with current_process().lock:
             if not _is_older(token, self._by_tenant.get(tenant, "")):
                 self._by_tenant[tenant] = token
 
@@ -27,7 +26,7 @@ class WriteTokens:
         That happens after the cluster was restored, or the tenant was deleted and created again.
         """
         is_refused = error.reason in ("FOREIGN_TOKEN", "OLD_INCARNATION", "OTHER_TENANT", "TOKEN_AHEAD")
-        with self._lock:
+        with current_process().lock:
             if is_refused and self._by_tenant.get(tenant) == token:
                 del self._by_tenant[tenant]
         return is_refused

@@ -1,6 +1,5 @@
 """HTTP requests to the nodes of a cluster, with failover."""
 
-import asyncio
 import ipaddress
 import json
 import math
@@ -9,23 +8,18 @@ import re
 import ssl
 import time
 from collections.abc import AsyncGenerator, Callable, Sequence
-from contextlib import aclosing
+from contextlib import closing
 from dataclasses import dataclass, field
 from typing import Any, Literal
-
-import httpx
+from urllib.parse import urlsplit
 
 from ._codec import Message
 from ._errors import PembaError, failure_error, may_have_applied, response_error
+from ._io import IO, Attempt, Node, Response
 
 # These bound the pause between two rounds of attempts, in seconds.
 _MIN_BACKOFF, _MAX_BACKOFF = 0.02, 1.0
 
-# These errors occur before a request is sent.
-_NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)
-
-# These errors end an attempt. A ValueError or a KeyError means that the response is not a node's JSON.
-_FAILURES = (PembaError, httpx.RequestError, OSError, ValueError, KeyError)
 
 
 @dataclass
@@ -44,53 +38,32 @@ class Call:
     may_have_applied: bool = False
 
 
-def http_settings(tls: ssl.SSLContext | None) -> dict[str, Any]:
-    # A proxy from the environment would get the key in plaintext. Watches keep their connections, so their number has no limit.
-    return {"verify": tls or ssl.create_default_context(), "trust_env": False, "limits": httpx.Limits(max_connections=None, max_keepalive_connections=100)}
-
-
-class IO:
-    """Everything that waits. Client replaces it with a subclass that blocks."""
-
-    def __init__(self, tls: ssl.SSLContext | None) -> None:
-        self._http = httpx.AsyncClient(**http_settings(tls))
-
-    async def post(self, url: str, headers: dict[str, str], body: bytes, timeout: float) -> AsyncGenerator[tuple[int, bytes], None]:
-        """Yields the HTTP status with each part of the body, at least once."""
-        async with self._http.stream("POST", url, headers=headers, content=body, timeout=timeout) as response:
-            yield response.status_code, b""
-            async for chunk in response.aiter_bytes():
-                yield response.status_code, chunk
-
-    async def sleep(self, seconds: float) -> None:
-        await asyncio.sleep(seconds)
-
-    async def close(self) -> None:
-        await self._http.aclose()
-
-
 class Transport:
     def __init__(self, io: type[IO], urls: Sequence[str], key: str | None, tls: ssl.SSLContext | None, insecure: bool) -> None:
         if isinstance(urls, str) or not urls:
             raise ValueError('urls must be a list such as ["http://127.0.0.1:50051"]')
-        # The error of httpx would quote the key.
+        # The error of an HTTP library would quote the key.
         if key and not re.fullmatch(r"[ -~]*[!-~]", key):
             raise ValueError("the key has a line break or another invalid character")
-        self.urls = [_validate_url(url, has_secret=bool(key) and insecure is not True, has_tls=tls is not None) for url in urls]
+        self.nodes = [_parse_node(url, has_secret=bool(key) and insecure is not True, has_tls=tls is not None) for url in urls]
         # The index of the node that calls try first. It changes when that node fails.
         self.preferred = random.randrange(len(urls))
         self.io = io(tls)
         self._key = key
+        # These errors end an attempt. A ValueError or a KeyError means that the response is not a node's JSON.
+        self._failures: tuple[type[Exception], ...] = (PembaError, ValueError, KeyError, *io.failures)
 
     async def unary(self, call: Call, request: Message) -> Any:
         """Returns the response of the first node that answers."""
         body = json.dumps(request).encode()
         rounds = _Rounds(self, call)
         while True:
+            attempt = self._prepare(rounds, body, "application/json")
             try:
-                return json.loads(b"".join([chunk async for chunk in self._post(rounds, body, "application/json")]))
-            except _FAILURES as error:
-                await rounds.retry(error)
+                with closing(await self._post(call, attempt)) as response:
+                    return json.loads(await response.read_all())
+            except self._failures as error:
+                await rounds.retry(attempt, error)
 
     async def stream(self, call: Call, next_request: Callable[[], Message | None]) -> AsyncGenerator[Any, None]:
         """Yields the messages of a stream, and opens it again after a failure.
@@ -99,49 +72,53 @@ class Transport:
         """
         rounds = _Rounds(self, call)
         while request := next_request():
-            body = json.dumps(request).encode()
+            attempt = self._prepare(rounds, json.dumps(request).encode(), "application/x-ndjson")
             try:
                 rest = b""
-                async with aclosing(self._post(rounds, body, "application/x-ndjson")) as chunks:
-                    async for chunk in chunks:
+                with closing(await self._post(call, attempt)) as response:
+                    while chunk := await response.read():
                         *lines, rest = (rest + chunk).split(b"\n")
                         for line in map(json.loads, lines):
                             if "result" not in line:
-                                raise failure_error(rounds.url, line["error"])
+                                raise failure_error(attempt.node.url, line["error"])
                             yield line["result"]
                             rounds.restart()
+                            attempt.deadline = rounds.attempt_deadline()
                 if not rest and call.repeat != "forever":
                     return
-                raise PembaError("the node has ended the stream", "unavailable", url=rounds.url)
-            except _FAILURES as error:
-                await rounds.retry(error)
+                raise PembaError("the node has ended the stream", "unavailable", url=attempt.node.url)
+            except self._failures as error:
+                await rounds.retry(attempt, error)
 
-    async def _post(self, rounds: "_Rounds", body: bytes, accept: str) -> AsyncGenerator[bytes, None]:
-        """Makes one attempt, and yields the body of a successful response."""
+    def _prepare(self, rounds: "_Rounds", body: bytes, accept: str) -> Attempt:
         call = rounds.call
-        headers = {**call.headers, "content-type": "application/json", "accept": accept}
+        headers = {**call.headers, "content-type": "application/json", "accept": accept, "accept-encoding": "identity"}
         if self._key:
             headers["authorization"] = f"Bearer {self._key}"
         # Proxies route by this header. The node explains a name that does not fit into it.
         if re.fullmatch(r"[!-~]{1,256}", call.tenant):
             headers["pemba-tenant"] = call.tenant
-        async with aclosing(self.io.post(f"{rounds.url}/pemba.v1.{call.method}", headers, body, rounds.attempt_timeout)) as parts:
-            async for status, chunk in parts:
-                if status != 200:
-                    raise response_error(rounds.url, status, chunk + b"".join([more async for _, more in parts]))
-                call.may_have_applied = True
-                yield chunk
+        return Attempt(rounds.node, f"/pemba.v1.{call.method}", headers, body, rounds.attempt_deadline())
+
+    async def _post(self, call: Call, attempt: Attempt) -> Response:
+        """Makes one attempt, and returns a successful response."""
+        response = await self.io.post(attempt)
+        if response.status != 200:
+            with closing(response):
+                raise response_error(attempt.node.url, response.status, await response.read_all())
+        call.may_have_applied = True
+        return response
 
 
-def _validate_url(text: str, *, has_secret: bool, has_tls: bool) -> str:
-    url = httpx.URL(text)
-    if url.scheme not in ("http", "https") or not url.host or url.userinfo or url.query or url.fragment:
+def _parse_node(text: str, *, has_secret: bool, has_tls: bool) -> Node:
+    url = urlsplit(text)
+    if url.scheme not in ("http", "https") or not url.hostname or url.port == 0 or re.search(r"[@?#\\\x00- ]", text):
         raise ValueError("each URL must look like https://pemba.example.com:50051")
     if url.scheme == "http" and has_tls:
-        raise ValueError(f"tls is set, but the URL of {url.host} does not begin with https")
-    if url.scheme == "http" and has_secret and not _is_loopback(url.host):
-        raise ValueError(f"refusing to send the key without TLS to {url.host}; use https, or set insecure to allow it")
-    return str(url).rstrip("/")
+        raise ValueError(f"tls is set, but the URL of {url.hostname} does not begin with https")
+    if url.scheme == "http" and has_secret and not _is_loopback(url.hostname):
+        raise ValueError(f"refusing to send the key without TLS to {url.hostname}; use https, or set insecure to allow it")
+    return Node(url.geturl().rstrip("/"), url.path.rstrip("/"))
 
 
 def _is_loopback(host: str) -> bool:
@@ -169,27 +146,28 @@ class _Rounds:
         self._refusal: PembaError | None = None
 
     @property
-    def url(self) -> str:
-        return self._transport.urls[self._index]
+    def node(self) -> Node:
+        return self._transport.nodes[self._index]
 
-    @property
-    def attempt_timeout(self) -> float:
+    def attempt_deadline(self) -> float:
         """A node may hang, so an attempt leaves half of the remaining time to the other nodes."""
-        if self.call.repeat != "until_timeout":
-            return self.call.timeout
-        remaining = max(self._deadline - time.monotonic(), 0.001)
-        return remaining / 2 if len(self._transport.urls) > 1 else remaining
+        now = time.monotonic()
+        if self.call.repeat == "forever":
+            return now + self.call.timeout
+        if self.call.repeat == "once" or len(self._transport.nodes) == 1:
+            return self._deadline
+        return (now + self._deadline) / 2
 
-    async def retry(self, cause: Exception) -> None:
+    async def retry(self, attempt: Attempt, cause: Exception) -> None:
         """Waits until the next attempt may begin. It raises a PembaError if there must be none."""
         transport, call = self._transport, self.call
         error = self._explain(cause)
-        if may_have_applied(error) and not isinstance(cause, _NOT_SENT):
+        if may_have_applied(error) and attempt.is_sent:
             call.may_have_applied = True
         if not error.is_temporary and not (call.repeat == "forever" and error.reason == "RATE_LIMIT"):
             raise error
         failed = self._index
-        self._index = (failed + 1) % len(transport.urls)
+        self._index = (failed + 1) % len(transport.nodes)
         if transport.preferred == failed:
             transport.preferred = self._index
         if call.repeat == "once" and call.may_have_applied:
@@ -199,7 +177,7 @@ class _Rounds:
             self._refusal = error
         self._failures += 1
         pause = 0.0
-        if self._failures % len(transport.urls) == 0:
+        if self._failures % len(transport.nodes) == 0:
             pause = random.uniform(self._backoff / 2, self._backoff)
             self._backoff = min(2 * self._backoff, _MAX_BACKOFF)
         if self._deadline - time.monotonic() <= pause + _MIN_BACKOFF:
@@ -209,6 +187,8 @@ class _Rounds:
     def _explain(self, cause: Exception) -> PembaError:
         if isinstance(cause, PembaError):
             return cause
-        if isinstance(cause, httpx.TimeoutException):
-            return PembaError(f"timeout waiting for {self.url}", "deadline_exceeded", url=self.url)
-        return PembaError(f"{self.url}: {cause!r}", "unavailable", url=self.url)
+        url = self.node.url
+        if isinstance(cause, TimeoutError):
+            return PembaError(f"timeout waiting for {url}", "deadline_exceeded", url=url)
+        # The repr of some errors has the headers of the request, and so the key.
+        return PembaError(f"{url}: {type(cause).__name__}: {cause}", "unavailable", url=url)

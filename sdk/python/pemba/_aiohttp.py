@@ -1,0 +1,138 @@
+"""The input and output of AsyncClient."""
+
+import asyncio
+import weakref
+from collections.abc import AsyncGenerator
+from typing import Any
+
+import aiohttp
+
+from ._io import IO, KEEPALIVE, Attempt, Response, closed_error, current_attempt
+from ._process import current_process
+
+# The deadline of an attempt replaces the timeouts of aiohttp.
+_NO_TIMEOUT = aiohttp.ClientTimeout()
+
+
+class AsyncIO(IO):
+    failures = (aiohttp.ClientError, aiohttp.http.HttpProcessingError, OSError)
+
+    async def post(self, attempt: Attempt) -> Response:
+        pools = _pools_of_loop()
+        pool = pools.get(self)
+        if pool is None or not pool.connector.is_usable():
+            pool = pools[self] = _Pool()
+            await anext(pool.lifetime)
+        connector, url = pool.connector, attempt.node.url
+        options: dict[str, Any] = {"ssl": self.tls_context()} if url.startswith("https:") else {}
+        # A session is cheap. One that outlived the request would log an error whenever a program drops an event loop.
+        session = aiohttp.ClientSession(connector=connector, connector_owner=False, cookie_jar=pool.no_cookies, timeout=_NO_TIMEOUT)
+        previous = current_attempt.set(attempt)
+        try:
+            async with asyncio.timeout(attempt.time_left()):
+                response = await session.post(url + attempt.path, headers=attempt.headers, data=attempt.body, allow_redirects=False, **options)
+        finally:
+            session.detach()
+            # The garbage collector closes an abandoned coroutine in another context.
+            if current_attempt.get(None) is attempt:
+                current_attempt.reset(previous)
+        return _Response(response, attempt, connector)
+
+    async def sleep(self, seconds: float) -> None:
+        await asyncio.sleep(seconds)
+
+    async def close(self) -> None:
+        if pool := _pools_of_loop().pop(self, None):
+            await pool.lifetime.aclose()
+
+
+def _pools_of_loop() -> "weakref.WeakKeyDictionary[AsyncIO, _Pool]":
+    """Returns the pool of each client in the running event loop.
+
+    The loop holds its pools, because they refer to it. If a client held them, it would keep every loop alive that nobody has closed.
+    """
+    attributes = vars(asyncio.get_running_loop())
+    if "_pemba_pools" not in attributes:
+        attributes["_pemba_pools"] = weakref.WeakKeyDictionary()
+    pools: weakref.WeakKeyDictionary[AsyncIO, _Pool] = attributes["_pemba_pools"]
+    return pools
+
+
+class _Pool:
+    """The connections of one client in one event loop."""
+
+    def __init__(self) -> None:
+        self.connector = _Connector()
+        self.no_cookies = aiohttp.DummyCookieJar()
+        # An event loop has no hook for its end, but it closes an asynchronous generator then, and also when that becomes garbage.
+        self.lifetime = self.connector.close_at_end()
+
+
+class _Connector(aiohttp.TCPConnector):
+    def __init__(self) -> None:
+        # Watches keep their connections, so their number has no limit.
+        super().__init__(limit=0, keepalive_timeout=KEEPALIVE)
+        self.process = current_process()
+        self._opened: weakref.WeakSet[Any] = weakref.WeakSet()
+        # The responses for whose bodies calls are waiting. aiohttp does not wake these calls when it closes a connector.
+        self.awaited: set[aiohttp.ClientResponse] = set()
+
+    def is_usable(self) -> bool:
+        return self.process is current_process() and not self.closed
+
+    async def connect(self, *args: Any, **kwargs: Any) -> aiohttp.connector.Connection:
+        connection = await super().connect(*args, **kwargs)
+        if connection.protocol not in self._opened and connection.transport and (socket := connection.transport.get_extra_info("socket")):
+            self._opened.add(connection.protocol)
+            self.process.sockets[connection.protocol] = socket
+        self.require_own_process()
+        current_attempt.get().is_sent = True
+        return connection
+
+    def require_own_process(self) -> None:
+        if self.process is not current_process():
+            raise ConnectionAbortedError("the connection belongs to the parent process")
+
+    async def close_at_end(self) -> AsyncGenerator[None, None]:
+        try:
+            yield
+        finally:
+            if self.is_usable():
+                # An orderly end of TLS would wait for the node, which may hang.
+                for protocol in list(self._opened):
+                    if protocol.transport:
+                        protocol.transport.abort()
+                for response in self.awaited:
+                    response.close()
+                await self.close()
+
+    def __del__(self, _warnings: Any = None) -> None:
+        """Does nothing. A connector is only left open if its loop will not run again, and then the sockets close themselves."""
+
+
+class _Response(Response):
+    def __init__(self, response: aiohttp.ClientResponse, attempt: Attempt, connector: _Connector) -> None:
+        self.status = response.status
+        self._response, self._attempt, self._connector = response, attempt, connector
+
+    async def read(self) -> bytes:
+        content = self._response.content
+        if content.is_eof():
+            return content.read_nowait()
+        self._connector.require_own_process()
+        if self._connector.closed:
+            raise closed_error()
+        self._connector.awaited.add(self._response)
+        try:
+            async with asyncio.timeout(self._attempt.time_left()):
+                return await content.readany()
+        except AsyncIO.failures:
+            if self._connector.closed:
+                raise closed_error() from None
+            raise
+        finally:
+            self._connector.awaited.discard(self._response)
+
+    def close(self) -> None:
+        # At the end of the body, aiohttp has already put the connection back.
+        self._response.close()

@@ -1,0 +1,237 @@
+"""The input and output of Client. Its coroutines block, and never suspend.
+
+The timeouts of urllib3 limit each system call, so a slow answer could take for ever. The classes here apply the deadline of the attempt instead.
+"""
+
+import collections
+import contextvars
+import dataclasses
+import http.client
+import io
+import queue
+import ssl
+import threading
+import time
+from typing import Any
+from urllib.parse import urlsplit
+
+import urllib3
+
+from ._io import IO, KEEPALIVE, Attempt, Node, Response, closed_error, current_attempt
+from ._process import current_process
+
+# Limits the unused connections to one node. The number of those in use has no limit, because watches keep theirs.
+_MAX_IDLE = 100
+
+# The size of a record of TLS, in bytes. A larger write would get a new timeout for each record.
+_MAX_WRITE = 16 << 10
+
+_MAX_READ = 64 << 10
+
+
+class BlockingIO(IO):
+    failures = (urllib3.exceptions.HTTPError, http.client.HTTPException, OSError)
+
+    def __init__(self, tls: ssl.SSLContext | None) -> None:
+        super().__init__(tls)
+        self._pools = _Pools()
+
+    async def post(self, attempt: Attempt) -> Response:
+        pools, node = self._own_pools(), attempt.node
+        pool = pools.by_node.get(node) or pools.by_node.setdefault(node, self._new_pool(node))
+        previous = current_attempt.set(attempt)
+        try:
+            response = pool.urlopen(
+                "POST", node.target + attempt.path, body=attempt.body, headers=attempt.headers, timeout=attempt.time_left(),
+                retries=False, redirect=False, assert_same_host=False, preload_content=False,
+            )
+        except self.failures:
+            attempt.time_left()  # urllib3 has several errors for a timeout.
+            raise
+        finally:
+            current_attempt.reset(previous)
+        return _Response(response, pools)
+
+    async def sleep(self, seconds: float) -> None:
+        time.sleep(seconds)
+
+    async def close(self) -> None:
+        pools, self._pools = self._own_pools(), _Pools()
+        pools.is_closed = True
+        for pool in list(pools.by_node.values()):
+            pool.close()
+
+    def _own_pools(self) -> "_Pools":
+        if self._pools.process is not current_process():
+            self._pools = _Pools()
+        return self._pools
+
+    def _new_pool(self, node: Node) -> Any:
+        options: dict[str, Any] = {"ssl_context": _TLS(self.tls_context(), node)} if node.url.startswith("https:") else {}
+        manager: Any = urllib3.PoolManager(**options)
+        manager.pool_classes_by_scheme = {"http": _HTTPPool, "https": _HTTPSPool}
+        return manager.connection_from_url(node.url)
+
+
+class _TLS:
+    """A context that verifies the address of a node, too. Before version 2, urllib3 tells a context only names."""
+
+    def __init__(self, context: ssl.SSLContext, node: Node) -> None:
+        self._context, self._host = context, urlsplit(node.url).hostname
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._context, name)
+
+    def wrap_socket(self, socket: Any, server_hostname: str | None = None) -> ssl.SSLSocket:
+        return self._context.wrap_socket(socket, server_hostname=server_hostname or self._host)
+
+
+class _Pools:
+    """The connections of one client in one process."""
+
+    def __init__(self) -> None:
+        self.process = current_process()
+        self.by_node: dict[Node, Any] = {}
+        self.is_closed = False
+
+
+class _Response(Response):
+    def __init__(self, response: Any, pools: _Pools) -> None:
+        self.status = response.status
+        self._response, self._pools = response, pools
+        # Before version 2.2, urllib3 cannot return the bytes that have arrived without waiting for more.
+        self._body: http.client.HTTPResponse = response._original_response
+        self._has_ended = False
+
+    async def read(self) -> bytes:
+        if self._pools.process is not current_process():
+            raise ConnectionAbortedError("the connection belongs to the parent process")
+        if self._pools.is_closed:
+            raise closed_error()
+        chunk = self._body.read1(_MAX_READ)
+        if not chunk and self._body.length:
+            raise http.client.IncompleteRead(b"", self._body.length)
+        self._has_ended = not chunk
+        return chunk
+
+    async def read_all(self) -> bytes:
+        body = self._body.read()
+        self._has_ended = True
+        return body
+
+    def close(self) -> None:
+        self._body.close()
+        if not self._has_ended:
+            self._response.close()
+        self._response.release_conn()
+
+
+class _Reader(io.RawIOBase):
+    """Reads a socket until the deadline of an attempt."""
+
+    def __init__(self, socket: Any, attempt: Attempt) -> None:
+        self._socket, self._attempt = socket, attempt
+        # This keeps the socket open if http.client closes the connection before the body has been read.
+        self._file = socket.makefile("rb", 0)
+
+    def makefile(self, _mode: str) -> io.BufferedReader:
+        """Is all that http.client.HTTPResponse needs of a socket."""
+        return io.BufferedReader(self)
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> Any:
+        self._socket.settimeout(self._attempt.time_left())
+        return self._file.readinto(buffer)
+
+    def close(self) -> None:
+        self._file.close()
+        super().close()
+
+
+class _HTTPConnection(urllib3.connection.HTTPConnection):
+    def connect(self) -> None:
+        """Connects in another thread, because nothing can interrupt the lookup of a name."""
+        process, attempt, connect = current_process(), current_attempt.get(), super().connect
+        errors: list[Exception] = []
+        is_abandoned = False
+
+        def run() -> None:
+            # What this thread sends to a proxy is not the request, so it gets a copy of the attempt.
+            current_attempt.set(dataclasses.replace(attempt))
+            try:
+                connect()
+                process.sockets[self] = self.sock
+            except Exception as error:
+                errors.append(error)
+            if is_abandoned:
+                self.close()
+
+        thread = threading.Thread(target=run, name="pemba-connect", daemon=True)
+        try:
+            thread.start()
+        except RuntimeError:  # Python starts no thread while it exits.
+            contextvars.copy_context().run(run)
+        else:
+            thread.join(attempt.deadline - time.monotonic())
+        if thread.is_alive():
+            is_abandoned = True
+            raise TimeoutError
+        if errors:
+            raise errors.pop()
+        # The greenlets of gevent continue in a child.
+        if process is not current_process():
+            raise ConnectionAbortedError("the connection belongs to the parent process")
+
+    def send(self, data: Any) -> None:
+        if self.sock is None:
+            self.connect()
+        attempt = current_attempt.get()
+        socket: Any = self.sock
+        for start in range(0, len(data), _MAX_WRITE):
+            socket.settimeout(attempt.time_left())
+            attempt.is_sent = True
+            super().send(data[start : start + _MAX_WRITE])
+
+    def response_class(self, socket: Any, *args: Any, **kwargs: Any) -> http.client.HTTPResponse:
+        reader: Any = _Reader(socket, current_attempt.get())
+        return http.client.HTTPResponse(reader, *args, **kwargs)
+
+
+class _HTTPSConnection(_HTTPConnection, urllib3.connection.HTTPSConnection):
+    pass
+
+
+class _IdleConnections:
+    """Replaces the queue of a pool. It has no lock, which a child could inherit in the locked state and would need when it exits."""
+
+    def __init__(self, _size: int) -> None:
+        # Each connection has the time of its last use. The newest is last.
+        self._connections: collections.deque[tuple[Any, float]] = collections.deque()
+
+    def put(self, connection: Any, block: bool = False) -> None:
+        if connection is None:
+            return
+        if len(self._connections) < _MAX_IDLE:
+            self._connections.append((connection, time.monotonic()))
+        else:
+            connection.close()
+
+    def get(self, block: bool = False, timeout: float | None = None) -> Any:
+        while True:
+            try:
+                connection, last_use = self._connections.pop()
+            except IndexError:
+                raise queue.Empty from None
+            if time.monotonic() - last_use < KEEPALIVE:
+                return connection
+            connection.close()
+
+
+class _HTTPPool(urllib3.HTTPConnectionPool):
+    ConnectionCls, QueueCls = _HTTPConnection, _IdleConnections
+
+
+class _HTTPSPool(urllib3.HTTPSConnectionPool):
+    ConnectionCls, QueueCls = _HTTPSConnection, _IdleConnections

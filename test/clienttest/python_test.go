@@ -1,0 +1,50 @@
+//go:build external
+
+package clienttest
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/test/process"
+	"github.com/pemba-authz/pemba/test/testcerts"
+)
+
+const vaultsPolicy = `schema: |-
+  definition user {}
+  definition vault {
+    relation keeper: user
+    permission open = keeper
+  }
+relationships: |-
+`
+
+// TestPython runs the files testdata/python/test_NAME.py with pytest. They test the places where a Python program lives.
+func TestPython(t *testing.T) {
+	t.Parallel()
+	var policy strings.Builder
+	policy.WriteString(vaultsPolicy)
+	for i := range 3000 {
+		fmt.Fprintf(&policy, "  vault:v%d#keeper@user:ann\n", i)
+	}
+	file := harness.WriteFile(t, filepath.Join(t.TempDir(), "policy.yaml"), policy.String())
+	authority := testcerts.New(t)
+	cert, key := authority.Issue("node", 1)
+	plain := process.StartNode(t, process.Pemba(t, "serve", "--data-dir", filepath.Join(t.TempDir(), "data"), "--load", file))
+	secure := process.StartNode(t, process.Pemba(t, "serve", "--data-dir", filepath.Join(t.TempDir(), "data"), "--load", file, "--tls-cert", cert, "--tls-key", key))
+	env := append(os.Environ(), "PEMBA_URL=http://"+plain.AwaitReady(), "PEMBA_TLS_URL=https://"+secure.AwaitReady(), "SSL_CERT_FILE="+authority.File,
+		"PYTEST_DISABLE_PLUGIN_AUTOLOAD=1")
+
+	for _, name := range []string{"gunicorn", "processes", "loops", "fastapi"} {
+		t.Run(name, func(t *testing.T) {
+			cmd := exec.Command("python3", "-m", "pytest", "--quiet", "-p", "no:cacheprovider", "test_"+name+".py")
+			cmd.Dir, cmd.Env = "testdata/python", env
+			process.Run(t, cmd)
+		})
+	}
+}

@@ -1,0 +1,14 @@
+"""A WSGI application with global clients, which asks pemba while it is loaded. The path is the name of a user."""
+import os
+
+import pemba
+from vaults import connect, gets_own_answers
+
+clients = [connect(pemba.Client, os.environ["PEMBA_URL"]), connect(pemba.Client)]
+assert all(gets_own_answers(client, "ann") for client in clients)
+
+
+def app(environ, start_response):
+    is_correct = all(gets_own_answers(client, environ["PATH_INFO"][1:]) for client in clients)
+    start_response("200 OK", [])
+    return [b"correct" if is_correct else b"wrong"]
