@@ -117,9 +117,13 @@ func isRefusedForItsTime(out store.Outcome) bool {
 	return out.Code == store.CodeRequestTooOld || out.Code == store.CodeRequestInFuture
 }
 
-// requestTime returns the time that a new request ID should contain.
+// requestTime returns the time that a new request ID should contain. That is the time which commands get.
 func (l *openLog) requestTime() time.Time {
-	return time.Unix(0, max(l.service.now(), l.Store().Watermark().Time))
+	now := l.service.now()
+	if lead := l.Clock().Lead(); lead > 0 {
+		now = l.Clock().Read().Wall - int64(lead)
+	}
+	return time.Unix(0, max(now, l.Store().Watermark().Time))
 }
 
 // newRequestID returns a UUIDv7 with the node's time, because the wall clock may be behind the watermark.

@@ -2,6 +2,7 @@ package authz
 
 import (
 	"bytes"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -41,6 +42,24 @@ func TestTime_ReadsDoNotFollowAClockBelowTheWatermark(t *testing.T) {
 	w.raiseWatermark()
 	if got := w.decide(ask("doc:a", "view", "user:ann")); got != "denied" {
 		t.Errorf("got %s with a clock that is behind, want denied", got)
+	}
+}
+
+func TestTime_BanThatTheWatermarkWouldEndIsRefused(t *testing.T) {
+	w := newTimedWorld(t)
+	w.schema(strings.Replace(docs, "relation banned: user", "relation banned: user | user with expiration", 1))
+	w.raiseWatermark()
+	for text, isRefused := range map[string]bool{
+		"doc:a#banned@user:eve[expiration:2030-01-01T12:00:00Z]": false,
+		"doc:a#banned@user:eve[expiration:2030-01-01T12:00:01Z]": true,
+		"doc:a#banned@user:eve[expiration:2030-01-01T13:00:00Z]": true,
+		"doc:a#banned@user:eve[expiration:2030-01-01T13:00:01Z]": false,
+		"doc:a#viewer@user:eve[expiration:2030-01-01T12:30:00Z]": false,
+	} {
+		_, err := w.open().Write(t.Context(), ann, WriteRequest{Updates: updates(t, Touch, text)})
+		if (err != nil) != isRefused || isRefused && reasonOf(t, err) != "EXPIRES_BEFORE_WATERMARK" {
+			t.Errorf("%s: got %v, want a refusal to be %v", text, err, isRefused)
+		}
 	}
 }
 

@@ -92,7 +92,7 @@ type WriteResult struct {
 // is durable. After an error with the reason UNKNOWN_OUTCOME, the change may or may not take effect, and
 // it is safe to repeat the write with the same request ID.
 //
-// An expiry in the past is valid. It ends an existing tuple with the same key.
+// An expiry in the past is valid. It ends an existing tuple with the same key. But see requireBansInEffect.
 func (tn *Tenant) Write(ctx context.Context, by Caller, r WriteRequest) (WriteResult, error) {
 	return tn.write(ctx, by, r, 0)
 }
@@ -272,7 +272,14 @@ func (tn *Tenant) checkUpdatesAt(ctx context.Context, v store.View, g *graph.Gra
 	if err != nil {
 		return err
 	}
-	return checkEach(ctx, tn.service.scheduler, g, updates, updateCheck(v, older, allowOlderModels))
+	if err := checkEach(ctx, tn.service.scheduler, g, updates, updateCheck(v, older, allowOlderModels)); err != nil {
+		return err
+	}
+	if tenantname.Name(v.Tenant()).IsRestoring() {
+		// A restore copies tuples whatever their effect.
+		return nil
+	}
+	return tn.log.requireBansInEffect(ctx, g, updates)
 }
 
 // updatesPerPause is the number of updates without a caveat context that are validated between two pauses.

@@ -196,6 +196,10 @@ const (
 	// than a minute ahead of the cluster's. If this was the first attempt, make a new ID with the
 	// time in the metadata.
 	ReasonRequestIDInFuture Reason = "REQUEST_ID_IN_FUTURE"
+	// ReasonExpiresBeforeWatermark has the code FAILED_PRECONDITION. A tuple that can take access
+	// away would have no effect, because the cluster's time is ahead of its clocks. Use a later
+	// expiry, or none.
+	ReasonExpiresBeforeWatermark Reason = "EXPIRES_BEFORE_WATERMARK"
 	// ReasonTooManyReplaced has the code FAILED_PRECONDITION. The write would replace too many
 	// tuples. Delete them in separate writes first.
 	ReasonTooManyReplaced Reason = "TOO_MANY_REPLACED"

@@ -34,7 +34,7 @@ func (l *lab) wantTime(t *testing.T, want time.Duration, ids ...string) {
 	}
 }
 
-// wantOutvoted checks that a node neither answers nor leads, and says so.
+// wantOutvoted checks that a node does not answer, has handed over leadership, and says so.
 func (l *lab) wantOutvoted(t *testing.T, id string) {
 	t.Helper()
 	n := l.running(id)
@@ -229,4 +229,84 @@ func TestTimeFile_KeepsTheWatermarkAcrossARestart(t *testing.T) {
 		t.Errorf("the time is off by %v after a restart with a clock that is behind, want 0", time.Duration(got-want.Time))
 	}
 
+}
+
+// leap moves both clocks of a node ahead.
+type leap struct{ wall, mono atomic.Int64 }
+
+// startWithLeaps starts a cluster of three whose clocks can leap.
+func (l *lab) startWithLeaps(t *testing.T) (ids []string, leaps map[string]*leap) {
+	leaps = map[string]*leap{}
+	ids = l.startThree(t, func(c *Config) {
+		now, mono, own := c.Now, c.Mono, &leap{}
+		leaps[c.NodeID] = own
+		c.HistoryRetention = time.Second
+		c.Now = func() int64 { return now() + own.wall.Load() }
+		c.Mono = func() int64 { return mono() + own.mono.Load() }
+	})
+	return ids, leaps
+}
+
+func TestClock_LeapOfOneNodeMovesNoTime(t *testing.T) {
+	for _, c := range []struct {
+		name                string
+		isLeader, isOneDown bool
+	}{{"a follower", false, false}, {"the leader", true, false}, {"the leader of two", true, true}} {
+		t.Run(c.name, func(t *testing.T) {
+			labTest(t, func(t *testing.T, l *lab) {
+				ids, leaps := l.startWithLeaps(t)
+				odd := l.leaderOf(t, ids...)
+				if !c.isLeader {
+					odd = followers(odd, ids)[0]
+				}
+				others := except(ids, odd)
+				sound := l.running(others[0])
+				propose(t, sound, expiring(DefaultTenant, 5, 6, time.Now().Add(10*time.Hour)))
+				if c.isOneDown {
+					l.kill(others[1])
+				}
+				wantNoDamage := func() {
+					t.Helper()
+					writeWithID(t, sound)
+					<-time.After(2 * maxStep)
+					if ahead := time.Until(time.Unix(0, sound.Store().Time())); ahead > 0 || sound.Store().Stats().Tuples != 2 {
+						t.Fatalf("the store is %v ahead and has %d tuples, want the real time and 2", ahead, sound.Store().Stats().Tuples)
+					}
+				}
+				leaps[odd].wall.Store(int64(24 * time.Hour))
+				leaps[odd].mono.Store(int64(24 * time.Hour))
+				if _, err := l.running(odd).Clock().Verified(t.Context()); !c.isOneDown && !errors.Is(err, clock.ErrWrong) {
+					t.Errorf("a read right after the leap: got %v, want clock.ErrWrong", err)
+				}
+				wantNoDamage()
+
+				leaps[odd].wall.Store(0)
+				<-time.After(3 * clock.CompareInterval)
+				l.wantTime(t, 0, odd, others[0])
+				harness.Must(sound.TransferLeadership(t.Context(), odd))
+				wantNoDamage()
+			})
+		})
+	}
+}
+
+func TestClock_NodeWithAWrongClockLeadsIfNoOtherCan(t *testing.T) {
+	for _, wrong := range []time.Duration{15 * time.Second, -15 * time.Second, year} {
+		labTest(t, func(t *testing.T, l *lab) {
+			ids := l.startThree(t, nil)
+			leader := l.leaderOf(t, ids...)
+			off, sound := followers(leader, ids)[0], followers(leader, ids)[1]
+			l.setClocks(wrong, off)
+			l.restartAllAfter(t, func() {
+				propose(t, l.running(leader), write(2))
+				l.kill(leader)
+			}, sound)
+			l.awaitReady(t, sound)
+			eventually(t, "the node with the right clock leads", l.running(sound).IsLeader)
+			writeWithID(t, l.running(sound))
+			if ahead := time.Until(time.Unix(0, l.running(sound).Store().Time())); ahead > 0 {
+				t.Errorf("the command is %v ahead of the real time", ahead)
+			}
+		})
+	}
 }

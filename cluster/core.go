@@ -82,10 +82,8 @@ func newProcessID() string { return fmt.Sprintf("%016x-%s", time.Now().UnixNano(
 // Store returns the replicated state. Callers must not change it.
 func (n *core) Store() *store.Store { return n.store }
 
-// Failed is closed when the node has failed, for example because its disk
-// hangs. The process must then exit at once without calling Close, because a
-// write that has been given up may still reach the disk. Err returns the
-// reason.
+// Failed is closed when the node has failed, for example because a write to its disk has failed. The process must
+// then exit at once without calling Close, because it is unknown what is on the disk. Err returns the reason.
 func (n *core) Failed() <-chan struct{} { return n.failed }
 
 // Err returns why the node has failed, or nil if it has not.

@@ -15,7 +15,7 @@ import (
 
 // The disk must never be full, because a failed write of the log ends the process. So each node
 // keeps a reserve of MinFreeDisk. Below that, a leader accepts only commands that take access away or
-// free space. Below half of it, a node accepts no entries. Below a quarter, snapshots are abandoned.
+// free space. Below half of it, a node accepts no commands. Below a quarter, snapshots are abandoned.
 
 // The reserve for revocations holds MinFreeDisk/diskReserveDivisor bytes of commands. That is a quarter of the
 // usable half, because the log and the audit trail need several times the bytes of a command.

@@ -278,3 +278,32 @@ func TestDiskSpace_OneOwnerCannotUseUpTheReserve(t *testing.T) {
 		})
 	}
 }
+
+func TestDiskSpace_FullDisksElectALeaderAndServeReads(t *testing.T) {
+	for _, hasCommandInFlight := range []bool{false, true} {
+		labTest(t, func(t *testing.T, l *lab) {
+			ids, free := l.startWithDisks(t)
+			<-time.After(3*time.Second + diskInterval/2)
+			leader := l.leaderOf(t, ids...)
+			others := followers(leader, ids)
+			for _, id := range others {
+				free[id].Store(20 << 20)
+			}
+			if hasCommandInFlight {
+				// Only the leader stores the command, so only the leader can win the next election.
+				harness.Must(l.running(leader).Submit(t.Context(), write(1)))
+				<-time.After(time.Millisecond)
+			}
+			free[leader].Store(20 << 20)
+			l.kill(others[0])
+			l.restartAllAfter(t, func() {}, leader)
+			l.awaitReady(t, leader, others[1])
+			for _, id := range []string{leader, others[1]} {
+				n := l.running(id)
+				if err := n.Wait(t.Context(), harness.Must(n.ReadIndex(t.Context()))); err != nil {
+					t.Errorf("a read on %s: %v", id, err)
+				}
+			}
+		})
+	}
+}

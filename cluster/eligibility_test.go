@@ -24,8 +24,8 @@ func TestEligibility_LeaderHandsOverToTheHealthyVoter(t *testing.T) {
 		ids := l.startThree(t, nil)
 		old := l.leaderOf(t, ids...)
 		followers := except(ids, old)
-		l.nodes[followers[0]].leadership.restrict(testCause, neverLead)
-		l.nodes[old].leadership.restrict(commitlog.AlarmDamagedFile, leadAsLastResort)
+		l.nodes[followers[0]].leadership.restrict(testCause)
+		l.nodes[old].leadership.restrict(commitlog.AlarmDamagedFile)
 		eventually(t, "the healthy voter leads", l.nodes[followers[1]].IsLeader)
 	})
 }
@@ -36,7 +36,7 @@ func TestEligibility_LastResortKeepsLeadingWithoutASuccessor(t *testing.T) {
 		leader := l.nodes[l.leaderOf(t, ids...)]
 		term := leader.raft.CurrentTerm()
 		for _, id := range append(except(ids, leader.cfg.NodeID), leader.cfg.NodeID) {
-			l.nodes[id].leadership.restrict(commitlog.AlarmDamagedFile, leadAsLastResort)
+			l.nodes[id].leadership.restrict(commitlog.AlarmDamagedFile)
 		}
 		<-time.After(10 * time.Second)
 		if !leader.transport.LeadsIn(term) {
@@ -47,27 +47,6 @@ func TestEligibility_LastResortKeepsLeadingWithoutASuccessor(t *testing.T) {
 	})
 }
 
-func TestEligibility_NobodyLeadsUntilARestrictionIsLifted(t *testing.T) {
-	labTest(t, func(t *testing.T, l *lab) {
-		ids := l.startThree(t, nil)
-		old := l.leaderOf(t, ids...)
-		for _, id := range append(except(ids, old), old) {
-			l.nodes[id].leadership.restrict(testCause, neverLead)
-		}
-		term := l.nodes[old].raft.CurrentTerm()
-		<-time.After(20 * time.Second)
-		for _, id := range ids {
-			if n := l.nodes[id]; n.IsLeader() || n.raft.CurrentTerm() != term {
-				t.Fatalf("%s is a %v in term %d, want no leader and term %d", id, n.raft.State(), n.raft.CurrentTerm(), term)
-			}
-		}
-		l.nodes[old].leadership.lift(testCause)
-		if got := l.leaderOf(t, ids...); got != old {
-			t.Fatalf("%s leads, want %s", got, old)
-		}
-	})
-}
-
 func TestEligibility_LeaderHandsOverAfterFailedTransfers(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		ids := l.startThree(t, nil)
@@ -75,7 +54,7 @@ func TestEligibility_LeaderHandsOverAfterFailedTransfers(t *testing.T) {
 		for _, id := range ids {
 			old.transport.NoteFailedTransfer(raft.ServerID(id))
 		}
-		old.leadership.restrict(commitlog.AlarmDamagedFile, leadAsLastResort)
+		old.leadership.restrict(commitlog.AlarmDamagedFile)
 		eventually(t, "another node leads", func() bool { return l.leaderOf(t, ids...) != old.cfg.NodeID })
 	})
 }
@@ -93,7 +72,6 @@ func TestEligibility_LeadershipSettlesOnTheBestNode(t *testing.T) {
 		{[3]string{wrongClock, healthy, full}, healthy},
 		{[3]string{full, damaged, wrongClock}, full},
 		{[3]string{wrongClock, full, full}, full},
-		{[3]string{wrongClock, wrongClock, damaged}, damaged},
 	} {
 		t.Run(fmt.Sprint(c.reasons), func(t *testing.T) {
 			labTest(t, func(t *testing.T, l *lab) {
@@ -105,9 +83,9 @@ func TestEligibility_LeadershipSettlesOnTheBestNode(t *testing.T) {
 					case full:
 						free[id].Store(50 << 20)
 					case damaged:
-						l.nodes[id].leadership.restrict(commitlog.AlarmDamagedFile, leadAsLastResort)
+						l.nodes[id].leadership.restrict(commitlog.AlarmDamagedFile)
 					case wrongClock:
-						l.nodes[id].leadership.restrict(testCause, neverLead)
+						l.nodes[id].leadership.restrict(testCause)
 					}
 				}
 				<-time.After(10 * time.Second)

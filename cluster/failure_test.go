@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"sync"
@@ -37,23 +38,21 @@ func TestFailure_LogErrorFailsTheNode(t *testing.T) {
 	})
 }
 
-func TestFailure_HangingDiskFailsTheNode(t *testing.T) {
+func TestFailure_HangingDiskEndsNoNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, g := gated(t, nil)
 		open := g.block()
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+		defer cancel()
+		if _, err := n.Propose(ctx, write(1)); !errors.Is(err, ErrUnknownOutcome) || !n.Ready() {
+			t.Errorf("got %v, and ready is %v; want ErrUnknownOutcome from a node that is still ready", err, n.Ready())
+		}
 		start := time.Now()
-		_, err := n.Propose(t.Context(), write(1))
-		if !errors.Is(err, ErrUnknownOutcome) || !errors.Is(err, ErrFailed) {
-			t.Errorf("propose: %v, want ErrUnknownOutcome and ErrFailed", err)
-		}
-		if took := time.Since(start); took != 30*time.Second || !strings.Contains(n.Err().Error(), "has not responded for 30s") {
-			t.Errorf("failed after %v with %v, want a disk timeout after 30s", took, n.Err())
-		}
 		if err := n.Close(); err == nil {
 			t.Error("a node whose disk hangs closes without an error")
 		}
-		if took := time.Since(start); took > 45*time.Second {
-			t.Errorf("Close returned after %v, want at most 45s", took)
+		if took := time.Since(start); took > 15*time.Second {
+			t.Errorf("Close returned after %v, want at most 15s", took)
 		}
 		// Let the blocked write complete. A real process would have exited by now.
 		open()

@@ -14,6 +14,8 @@ type health struct {
 	leadership *leadership
 	// voterDisks says, on a leader, what the disks of the other voters have no room for. It is nil before the first check.
 	voterDisks atomic.Pointer[diskShortage]
+	// isReplaceable says that this node's disk is slow, and a majority had far faster ones in the last comparison.
+	isReplaceable atomic.Bool
 	// probing is a semaphore of capacity 1, which is held while the disk is probed.
 	probing chan struct{}
 	// lastDamage is the text of the last damage, which Raft's retries report again and again.
@@ -31,5 +33,5 @@ func (h *health) reportDamage(damage *CorruptError) {
 		"If it is the only one, make a backup before you restart it.", damage.File, damage.Err))
 	h.leadership.needsSnapshot.Store(true)
 	// The node may be unable to bring a follower up to date, but it still serves clients.
-	h.leadership.restrict(commitlog.AlarmDamagedFile, leadAsLastResort)
+	h.leadership.restrict(commitlog.AlarmDamagedFile)
 }

@@ -103,7 +103,7 @@ func (ld *leadership) handOver() {
 // isFinalSnapshotDue reports whether a snapshot is safe and worthwhile now, and may end before the deadline.
 func (n *Node) isFinalSnapshotDue(deadline time.Time) bool {
 	// A snapshot replaces the log by the content of the memory, which an unhealthy node must not trust.
-	isHealthy := n.Err() == nil && n.Ready() && len(n.alarms.Active()) == 0 && n.leadership.strictest() == unrestricted
+	isHealthy := n.Err() == nil && n.Ready() && len(n.alarms.Active()) == 0 && !n.leadership.isRestricted()
 	logBytes := n.disk.Log.BytesSinceSnapshot()
 	if !isHealthy || logBytes < minFinalLogBytes {
 		return false

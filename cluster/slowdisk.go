@@ -34,12 +34,13 @@ func (c *Config) hangingWrite() time.Duration { return c.HeartbeatTimeout * 3 / 
 // isDiskHanging reports whether a write to the disk is overdue.
 func (n *core) isDiskHanging() bool { return n.disk.Times().Waiting >= n.cfg.hangingWrite() }
 
+// isAwaited reports whether the disk hangs, and the cluster cannot continue without this node.
+func (h *health) isAwaited() bool { return h.isDiskHanging() && !h.isReplaceable.Load() }
+
 // diskSpeed is what watchDiskSpeed remembers between two checks.
 type diskSpeed struct {
 	// isSlow is true while the alarm AlarmSlowDisk is active.
 	isSlow bool
-	// isReplaceable says that a majority had far faster disks in the last comparison.
-	isReplaceable bool
 	// fastAt is the last time at which typical writes were fast.
 	fastAt time.Time
 	// slowAt is the last time at which the disk was found to be slow or hanging.
@@ -69,7 +70,8 @@ func (h *health) checkDiskSpeed(speed *diskSpeed) {
 	problem := h.describeSlowness(speed)
 	if problem == "" {
 		if speed.isSlow && time.Since(speed.slowAt) >= recoveryTimeouts*h.cfg.HeartbeatTimeout {
-			speed.isSlow, speed.isReplaceable = false, false
+			speed.isSlow = false
+			h.isReplaceable.Store(false)
 			h.leadership.lift(commitlog.AlarmSlowDisk)
 			h.transport.SetDiskSlow(false)
 			h.alarms.Clear(commitlog.AlarmSlowDisk)
@@ -83,7 +85,7 @@ func (h *health) checkDiskSpeed(speed *diskSpeed) {
 	if time.Since(speed.comparedAt) >= h.cfg.ElectionTimeout && !faulty.KeepSlowLeader {
 		h.compareDisks(speed)
 	}
-	if speed.isReplaceable && h.isDiskHanging() {
+	if h.isReplaceable.Load() && h.isDiskHanging() {
 		h.stalled.Notify()
 	}
 }
@@ -113,12 +115,12 @@ func (h *health) compareDisks(speed *diskSpeed) {
 	if !wait.Sleep(h.ctx, h.cfg.HeartbeatTimeout/10) || h.describeSlowness(speed) == "" {
 		return
 	}
-	speed.isReplaceable = len(faster) > 0
-	if !speed.isReplaceable {
+	h.isReplaceable.Store(len(faster) > 0)
+	if len(faster) == 0 {
 		h.leadership.lift(commitlog.AlarmSlowDisk)
 		return
 	}
-	h.leadership.restrict(commitlog.AlarmSlowDisk, leadAsLastResort)
+	h.leadership.restrict(commitlog.AlarmSlowDisk)
 	if h.IsLeader() && h.isDiskHanging() {
 		h.requestTakeover(faster)
 	}

@@ -17,8 +17,8 @@ import (
 	"github.com/pemba-authz/pemba/commitlog"
 )
 
-// hanging is a latency that outlasts every test, but not the node's WriteDeadline.
-const hanging = 25 * time.Second
+// hanging is a latency that outlasts every test.
+const hanging = time.Hour
 
 // slowDisk delays all synced writes of a node.
 type slowDisk struct {
@@ -179,7 +179,7 @@ func TestSlowDisk_LeaderIsReplaced(t *testing.T) {
 					}
 					c.disks[c.leader].set(0)
 					eventually(t, "the alarm ends", func() bool { return !isAlarmActive(sick, commitlog.AlarmSlowDisk) })
-					if got := sick.leadership.strictest(); got != unrestricted {
+					if got := sick.leadership.isRestricted(); got {
 						t.Errorf("got the restriction %v after the recovery, want none", got)
 					}
 				})
@@ -293,7 +293,7 @@ func TestSlowDisk_FollowerDoesNotBecomeLeader(t *testing.T) {
 		// The follower with the lowest ID would otherwise win.
 		sick := c.nodes[c.followers[0]].Node
 		c.disks[c.followers[0]].set(300 * time.Millisecond)
-		eventually(t, "the follower is restricted", func() bool { return sick.leadership.strictest() != unrestricted })
+		eventually(t, "the follower is restricted", func() bool { return sick.leadership.isRestricted() })
 		_, err := c.nodes[c.leader].TransferLeadership(t.Context(), c.followers[0])
 		if !errors.As(err, new(*RefusedError)) || !isAlarmActive(sick, commitlog.AlarmSlowDisk) {
 			t.Errorf("got %v and the alarms %v, want a refused transfer and an alarm", err, sick.Status().Alarms)
@@ -368,5 +368,35 @@ func TestSlowDisk_LeaderIsElectedAlthoughTheDisksAreSlow(t *testing.T) {
 				})
 			}
 		}
+	}
+}
+
+func TestSlowDisk_ReadsContinueWhileAMajorityHangs(t *testing.T) {
+	for _, leaderHangs := range []bool{true, false} {
+		slowClusterTest(t, 3, func(t *testing.T, c *slowCluster) {
+			leader := c.nodes[c.leader]
+			term := leader.raft.CurrentTerm()
+			c.setAll(hanging)
+			if !leaderHangs {
+				c.disks[c.leader].set(0)
+			}
+			pending, err := leader.Submit(t.Context(), write(1))
+			if err != nil {
+				t.Fatal(err)
+			}
+			// The leader repeats its requests for long enough to fill the followers' queues.
+			for range 40 {
+				<-time.After(15 * time.Second)
+				for id, n := range c.nodes {
+					if age := n.LastContact(); !n.Ready() || age > 2*time.Second || !leader.transport.LeadsIn(term) {
+						t.Fatalf("%s: ready is %v, and the data is %v old; want fresh data and the same leader", id, n.Ready(), age)
+					}
+				}
+			}
+			c.setAll(0)
+			if _, err := pending.Wait(t.Context()); err != nil {
+				t.Errorf("the write that has waited: %v", err)
+			}
+		})
 	}
 }

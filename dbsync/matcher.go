@@ -148,6 +148,23 @@ func (m *matcher) addStored(t tuple.Tuple) {
 	}
 }
 
+// earlyBanProblem is the problem of a bad row that ends without a change of the row, when the cluster's time is corrected.
+const earlyBanProblem = "the row has not expired, but the cluster's time is ahead and has passed its expiry"
+
+// dropEarlyBans turns the tuples to write into bad rows if they can take access away, and only the cluster would take
+// them for expired.
+func (m *matcher) dropEarlyBans(differences []Difference, now time.Time) []Difference {
+	clusterNow := m.rules.clusterNow()
+	return slices.DeleteFunc(differences, func(d Difference) bool {
+		expires := time.Unix(0, d.Tuple.Expires)
+		isEarly := d.Kind != Surplus && expires.After(now) && !expires.After(clusterNow) && !m.rules.onlyGrants(m.shape)
+		if isEarly {
+			m.addBad(pairOf(&d.Tuple), earlyBanProblem, true)
+		}
+		return isEarly
+	})
+}
+
 // finish returns the differences and the bad rows, both sorted by object and subject. now is a time after
 // the stored tuples were read, so that a tuple that has expired since the rows were read is not missing.
 func (m *matcher) finish(now time.Time, marked keySet) ([]Difference, []BadRow) {
@@ -157,6 +174,7 @@ func (m *matcher) finish(now time.Time, marked keySet) ([]Difference, []BadRow) 
 			differences = append(differences, Difference{Kind: Missing, Tuple: tupleOf(m.shape, key.split(), *c)})
 		}
 	}
+	differences = m.dropEarlyBans(differences, now)
 	// A mark of the whole relation does not say what has changed.
 	marked.IsAll = false
 	for i := range differences {

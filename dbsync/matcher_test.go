@@ -103,3 +103,22 @@ func TestMatcher_SkipsABadRowUnlessItMayTakeAccessAway(t *testing.T) {
 		wantLines(t, "the old ban", differences)
 	}
 }
+
+func TestMatcher_BanThatOnlyTheClusterTakesForExpiredIsABadRow(t *testing.T) {
+	r := harness.Must(newRules(`use expiration
+		definition user {}
+		definition doc {
+			relation viewer: user with expiration
+			relation banned: user with expiration
+			permission view = viewer - banned
+		}`)).at(testNow.Add(time.Hour))
+	for shape, wantBad := range map[string]int{"doc#banned@user": 1, "doc#viewer@user": 0} {
+		m := newMatcher(r, parseShape(t, shape), keySet{IsAll: true}, testNow)
+		m.addRow(postgres.Row{Object: "a", Subject: "short", Expires: in(time.Minute)})
+		m.addRow(postgres.Row{Object: "a", Subject: "long", Expires: in(2 * time.Hour)})
+		differences, bad := m.finish(testNow, keySet{})
+		if len(bad) != wantBad || len(differences) != 2-wantBad || wantBad > 0 && (bad[0].Subject != "short" || !bad[0].HoldsBackGrants) {
+			t.Errorf("%s: got %v and the bad rows %v, want %d bad rows that hold back grants", shape, differences, bad, wantBad)
+		}
+	}
+}

@@ -172,6 +172,12 @@ func (r *round) addStale(shape tuple.Shape, faults ...Fault) {
 func (r *round) judge(comparison *Comparison) {
 	r.logBadRows(r.read, comparison.BadRows)
 	r.retrySecondTuples(comparison)
+	for _, b := range comparison.BadRows {
+		if b.Problem == earlyBanProblem {
+			// No trigger says when the row becomes valid.
+			r.addStale(b.Shape)
+		}
+	}
 	r.faults = append(r.faults, r.follower.badRows.faults()...)
 	waiting := comparison.guardDeletions(r.follower.config.MaxDelete, r.compared)
 	for _, shape := range r.file.Shapes() {

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -59,30 +60,26 @@ func TestServer_ReportsAnAddressInUseBeforeOpeningData(t *testing.T) {
 	}
 }
 
-// hanging is a log destination whose writes can be made to block.
-type hanging struct {
+// failingLog is a log whose writes can be made to fail.
+type failingLog struct {
 	raft.LogStore
-	hang chan struct{} // closed to make it hang
-	done chan struct{}
+	isBroken atomic.Bool
 }
 
-func (h *hanging) StoreLogs(logs []*raft.Log) error {
-	select {
-	case <-h.hang:
-		<-h.done
+func (l *failingLog) StoreLogs(logs []*raft.Log) error {
+	if l.isBroken.Load() {
 		return syscall.EIO
-	default:
-		return h.LogStore.StoreLogs(logs)
 	}
+	return l.LogStore.StoreLogs(logs)
 }
 
 // After the disk has failed, the server stops without waiting for requests or for the node.
 func TestServer_EndsAtOnceWhenTheNodeFails(t *testing.T) {
 	t.Parallel()
 	mem := raft.NewInmemStore()
-	log := &hanging{hang: make(chan struct{}), done: make(chan struct{})}
+	log := &failingLog{}
 	node, err := cluster.Open(t.Context(), cluster.Config{
-		WriteDeadline: 3 * time.Second, Logger: discard,
+		Logger:  discard,
 		Disk:    &cluster.Disk{Log: mem, Stable: mem, Snapshots: raft.NewInmemSnapshotStore()},
 		WrapLog: func(l raft.LogStore) raft.LogStore { log.LogStore = l; return log },
 	})
@@ -90,15 +87,14 @@ func TestServer_EndsAtOnceWhenTheNodeFails(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer node.Close()
-	defer close(log.done)
 	s := newServer(Config{ShutdownTimeout: time.Minute, Log: discard})
 	defer s.jobs.stop()
 	served := make(chan error, 1)
 	go func() { served <- s.serve(t.Context(), raftBackend{node}, &monitor{}, nil) }()
-	close(log.hang)
+	log.isBroken.Store(true)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	if _, err := node.Propose(ctx, store.Command{Kind: store.KindHorizon, Actor: "test", Horizon: 1}); !errors.Is(err, cluster.ErrFailed) {
+	if _, err := node.Propose(ctx, store.Command{Kind: store.KindHorizon, Actor: "test", Horizon: 1}); !errors.Is(err, cluster.ErrUnknownOutcome) {
 		t.Errorf("propose: %v", err)
 	}
 	failed := time.Now()

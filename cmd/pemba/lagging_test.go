@@ -65,7 +65,7 @@ func newThreeNodes(t *testing.T) *threeNodes {
 		n, err := cluster.Start(cluster.Config{
 			NodeID: name, DataDir: t.TempDir(), RaftAddr: "127.0.0.1:0", MinFreeDisk: -1, Logger: slog.New(slog.DiscardHandler),
 			ClientAddr: name, Join: names, BootstrapExpect: len(names), Peers: node.New(slog.New(slog.DiscardHandler)), Discovery: c,
-			WriteDeadline: time.Minute, WrapLog: func(l raft.LogStore) raft.LogStore { return heldLog{l, gate} },
+			WrapLog: func(l raft.LogStore) raft.LogStore { return heldLog{l, gate} },
 		})
 		if err != nil {
 			t.Fatal(err)

@@ -10,6 +10,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -28,11 +29,14 @@ const (
 
 	// minStep is how far the wall clock must move against the monotonic clock to count as a step.
 	minStep = time.Second
+	// maxGap is how far the monotonic clock may advance between two looks of Watch. A longer gap is a freeze of the
+	// process or a leap of the clock, and only the other voters can tell which.
+	maxGap = Tolerance
 	// verifyTimeout is how long Verified waits for a comparison.
 	verifyTimeout = 3 * time.Second
 )
 
-// ErrWrong means that the node must neither answer nor lead, because its clock may be wrong.
+// ErrWrong means that the node must not answer, because its clock may be wrong.
 var ErrWrong = errors.New("the clock of this node is not known to agree with the voters' clocks")
 
 // A Reading is what a node's clock shows at one moment.
@@ -65,7 +69,8 @@ type Clock struct {
 	isManual bool
 	// doubts makes Watch compare at once. Its capacity is 1.
 	doubts chan struct{}
-	// anchor and verdict are written only while mu is held.
+	// anchor and verdict are written only while mu is held. An anchor that ends a gap is stored after the verdict
+	// about that gap, so readers load the anchor first.
 	anchor  atomic.Pointer[anchor]
 	verdict atomic.Pointer[verdict]
 
@@ -78,9 +83,22 @@ type Clock struct {
 type anchor struct {
 	Reading
 	mono int64
+	// seenAt is the last monotonic time that was reached without a gap, or that a comparison has covered.
+	seenAt int64
 	// isPaused is set while the clock is outvoted. The watermark then only follows that of the majority, because
 	// it would otherwise run ahead of theirs, and keep the node outvoted after its clock has been repaired.
 	isPaused bool
+}
+
+// hasGap reports whether the monotonic clock may have leapt on its way to mono.
+func (a *anchor) hasGap(mono int64) bool { return mono-int64(maxGap) > a.seenAt }
+
+// reading returns what the clock shows at the given values of its source. A gap does not advance the watermark.
+func (a *anchor) reading(wall, mono int64) Reading {
+	if a.hasGap(mono) {
+		mono = a.seenAt
+	}
+	return Reading{Wall: wall, Watermark: a.watermarkAt(mono)}
 }
 
 // watermarkAt returns the watermark at a later value of the monotonic clock. It advances at full speed up to the
@@ -106,8 +124,31 @@ type verdict struct {
 	isOutvoted bool
 	// problem is the text of the alarm, or "" if there is none.
 	problem string
+	// majority is what a majority of the voters last showed. It is nil if none has answered since the start or the last gap.
+	majority *majority
 	// replaced is closed after the next comparison.
 	replaced chan struct{}
+}
+
+// A majority is the latest wall clock and the newest watermark that a majority of the voters has reached. It is immutable.
+type majority struct {
+	Reading
+	// mono is the monotonic time of the reading.
+	mono int64
+	// isAlone says that there is only one voter.
+	isAlone bool
+}
+
+// limit returns own, a reading at the monotonic time mono, without what only this clock has shown.
+func (m *majority) limit(own Reading, mono int64) Reading {
+	if m.isAlone {
+		return own
+	}
+	if wall := m.Wall + mono - m.mono; !isNear(own.Wall, wall) {
+		own.Wall = wall
+	}
+	own.Watermark = m.Watermark
+	return own
 }
 
 // covers reports whether the verdict still holds, because the wall clock has made no step since.
@@ -118,7 +159,8 @@ func (v *verdict) covers(wall, mono int64) bool {
 // New returns a clock without a watermark. It gets one from Raise or from a Comparison.
 func New(source Source) *Clock {
 	c := &Clock{source: faulty.Slew(source), doubts: make(chan struct{}, 1)}
-	c.anchor.Store(&anchor{})
+	_, mono := c.source()
+	c.anchor.Store(&anchor{seenAt: mono})
 	c.verdict.Store(&verdict{replaced: make(chan struct{})})
 	return c
 }
@@ -131,7 +173,8 @@ func NewManual(now func() int64) *Clock {
 		return t, t
 	})
 	c.isManual = true
-	c.verdict.Store(&verdict{isFinal: true, replaced: make(chan struct{})})
+	c.anchor.Store(&anchor{seenAt: math.MaxInt64})
+	c.verdict.Store(&verdict{isFinal: true, majority: &majority{isAlone: true}, replaced: make(chan struct{})})
 	c.Raise(store.Watermark{Time: max(now(), 1)})
 	return c
 }
@@ -139,55 +182,116 @@ func NewManual(now func() int64) *Clock {
 // Watch calls compare at once, after each CompareInterval, and whenever a caller of Verified waits. It returns when
 // ctx ends. compare must make a Comparison, but need not end it if the voters have not answered.
 func (c *Clock) Watch(ctx context.Context, compare func()) {
-	for ctx.Err() == nil && !c.isManual {
-		compare()
+	if c.isManual {
+		return
+	}
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	// A comparison may take long, which must not look like a gap.
+	wg.Go(func() { repeat(ctx, nil, c.look) })
+	repeat(ctx, c.doubts, compare)
+}
+
+// repeat calls f at once, after each CompareInterval, and whenever wake receives a value, until ctx ends.
+func repeat(ctx context.Context, wake <-chan struct{}, f func()) {
+	for ctx.Err() == nil {
+		f()
 		select {
 		case <-time.After(CompareInterval):
-		case <-c.doubts:
+		case <-wake:
 		case <-ctx.Done():
 		}
 	}
 }
 
-// Read returns what the clock shows, even if it is wrong. Decisions and commands use Verified instead.
-func (c *Clock) Read() Reading {
-	r, _ := c.read()
-	return r
+// look notes that the monotonic clock has come this far, unless there was a gap.
+func (c *Clock) look() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	a := *c.anchor.Load()
+	if _, mono := c.source(); !a.hasGap(mono) {
+		a.seenAt = mono
+		c.anchor.Store(&a)
+	}
 }
+
+// Read returns what the clock shows, even if it is wrong. Decisions use Verified instead, and commands Agreed.
+func (c *Clock) Read() Reading { return c.anchor.Load().reading(c.source()) }
 
 // Now returns the time of Read.
 func (c *Clock) Now() time.Time { return time.Unix(0, c.Read().Time()) }
 
-func (c *Clock) read() (r Reading, mono int64) {
-	wall, mono := c.source()
-	return Reading{Wall: wall, Watermark: c.anchor.Load().watermarkAt(mono)}, mono
+// An observation is a reading together with the verdict of the last comparison.
+type observation struct {
+	Reading
+	*verdict
+	mono int64
+	// isCovered says that the clock has made neither a step nor a gap since that comparison.
+	isCovered bool
 }
 
-// Verified returns what the clock shows. After a start or a step of the wall clock, it first waits for a
-// comparison. It fails with ErrWrong if a majority contradicts the clock, or if no comparison ends in time.
-func (c *Clock) Verified(ctx context.Context) (Reading, error) {
+func (c *Clock) observe() observation {
+	a := c.anchor.Load()
+	v := c.verdict.Load()
+	wall, mono := c.source()
+	return observation{Reading: a.reading(wall, mono), verdict: v, mono: mono, isCovered: v.covers(wall, mono) && !a.hasGap(mono)}
+}
+
+// await returns the first observation for which isUsable is true. It fails with ErrWrong after verifyTimeout.
+func (c *Clock) await(ctx context.Context, isUsable func(observation) bool) (observation, error) {
 	var timeout <-chan time.Time
 	for {
-		v := c.verdict.Load()
-		r, mono := c.read()
-		if v.isOutvoted {
-			return Reading{}, fmt.Errorf("%w. %s", ErrWrong, v.problem)
-		}
-		if v.covers(r.Wall, mono) {
-			return r, nil
+		o := c.observe()
+		if isUsable(o) {
+			return o, nil
 		}
 		if timeout == nil {
 			timeout = time.After(verifyTimeout)
 		}
-		c.doubt()
+		if !o.isCovered {
+			c.doubt()
+		}
 		select {
-		case <-v.replaced:
+		case <-o.replaced:
 		case <-timeout:
-			return Reading{}, ErrWrong
+			return o, ErrWrong
 		case <-ctx.Done():
-			return Reading{}, context.Cause(ctx)
+			return o, context.Cause(ctx)
 		}
 	}
+}
+
+// Verified returns what the clock shows. After a start, a step of the wall clock or a gap, it first waits for a
+// comparison. It fails with ErrWrong if a majority contradicts the clock, or if no comparison ends in time.
+func (c *Clock) Verified(ctx context.Context) (Reading, error) {
+	o, err := c.await(ctx, func(o observation) bool { return o.isCovered || o.isOutvoted })
+	switch {
+	case err != nil:
+		return Reading{}, err
+	case o.isOutvoted:
+		return Reading{}, fmt.Errorf("%w. %s", ErrWrong, o.problem)
+	}
+	return o.Reading, nil
+}
+
+// Agreed returns the time that a leader may put into a command, even if its own clock is wrong. The watermark is one
+// that a majority of the voters has reached, and the wall clock is within Tolerance of one that they have reached.
+// Agreed waits like Verified, and fails with ErrWrong if no majority answers.
+func (c *Clock) Agreed(ctx context.Context) (Reading, error) {
+	o, err := c.await(ctx, func(o observation) bool { return o.isCovered && o.majority != nil })
+	if err != nil {
+		return Reading{}, err
+	}
+	return o.majority.limit(o.Reading, o.mono), nil
+}
+
+// Lead returns how far the wall clock is ahead of the one that Agreed returns, or 0 if that is unknown. It does not wait.
+func (c *Clock) Lead() time.Duration {
+	o := c.observe()
+	if !o.isCovered || o.majority == nil {
+		return 0
+	}
+	return time.Duration(o.Wall - o.majority.limit(o.Reading, o.mono).Wall)
 }
 
 // doubt asks Watch for a comparison.
@@ -217,7 +321,9 @@ func (c *Clock) Raise(w store.Watermark) {
 
 // advance sets a new anchor, whose watermark is at least w. The caller holds mu.
 func (c *Clock) advance(w store.Watermark) {
-	r, mono := c.read()
+	old := c.anchor.Load()
+	wall, mono := c.source()
+	r := old.reading(wall, mono)
 	if w.Resets > r.Watermark.Resets {
 		// What the clocks showed before a reset must not raise the watermark again.
 		c.shown = history{}
@@ -225,5 +331,5 @@ func (c *Clock) advance(w store.Watermark) {
 	if w.Replaces(r.Watermark) {
 		r.Watermark = w
 	}
-	c.anchor.Store(&anchor{Reading: r, mono: mono, isPaused: c.IsOutvoted()})
+	c.anchor.Store(&anchor{Reading: r, mono: mono, seenAt: old.seenAt, isPaused: c.IsOutvoted()})
 }

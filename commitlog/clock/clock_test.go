@@ -239,3 +239,66 @@ func TestVerified_WaitsForAComparisonAfterAStep(t *testing.T) {
 		}
 	})
 }
+
+func TestAgreed_IsWhatAMajorityHasShown(t *testing.T) {
+	v := newVoters(t, 3)
+	c := v.clocks[0]
+	want := func(wall, lead time.Duration) {
+		t.Helper()
+		r, err := c.Agreed(t.Context())
+		if got := time.Duration(r.Wall - start); err != nil || got != wall || r.Watermark.Time != start || c.Lead() != lead {
+			t.Errorf("got a wall clock %v ahead, %+v, a lead of %v and %v; want %v, the first watermark and %v", got, r.Watermark, c.Lead(), err, wall, lead)
+		}
+	}
+	c.Raise(store.Watermark{Time: start + int64(year)})
+	v.set(time.Second)
+	want(time.Second, 0)
+	v.set(year)
+	want(0, year)
+	v.set(-year)
+	want(0, -year)
+	v.isDown[2] = true
+	v.set(0, -time.Hour)
+	want(-time.Hour, time.Hour)
+}
+
+func TestWatermark_CountsAGapOnlyIfAMajorityConfirmsIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		v := newVoters(t, 3)
+		v.mono += int64(time.Minute)
+		v.compare()
+		v.want(0, 0)
+
+		c, source := v.clocks[0], v.clocks[0].source
+		c.source = func() (int64, int64) {
+			wall, mono := source()
+			return wall + int64(year), mono + int64(year)
+		}
+		c.look()
+		_, verifyErr := c.Verified(t.Context())
+		v.isDown[1], v.isDown[2] = true, true
+		v.compare()
+		if _, err := c.Agreed(t.Context()); !errors.Is(err, ErrWrong) || !errors.Is(verifyErr, ErrWrong) {
+			t.Errorf("after a leap: got %v from Verified and %v from Agreed, want ErrWrong", verifyErr, err)
+		}
+		v.isDown[1], v.isDown[2] = false, false
+		v.set(-year)
+		v.want(0, 0)
+	})
+}
+
+// A node whose database does not answer ends no comparison, and must still answer.
+func TestVerified_NeedsNoComparisonWithoutAStepOrAGap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		c := New(func() (int64, int64) { return time.Now().UnixNano(), int64(time.Since(began)) })
+		c.Compare().End(1)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go c.Watch(ctx, func() { <-ctx.Done() })
+		<-time.After(time.Hour)
+		if _, err := c.Verified(ctx); err != nil {
+			t.Error(err)
+		}
+	})
+}

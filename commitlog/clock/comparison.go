@@ -68,7 +68,6 @@ func (p *Comparison) End(voters int) bool {
 	defer c.mu.Unlock()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	c.advance(store.Watermark{})
 	old := c.verdict.Load()
 	next := &verdict{isFinal: true, skew: p.wall - p.mono, replaced: make(chan struct{})}
 	if wall, mono := c.source(); !next.covers(wall, mono) || time.Duration(mono-p.mono) > maxComparisonTime {
@@ -78,18 +77,21 @@ func (p *Comparison) End(voters int) bool {
 
 	quorum := voters/2 + 1
 	if len(p.readings) >= quorum {
-		p.followMajority(quorum)
+		next.majority = p.followMajority(quorum)
 	} else {
 		c.shown.pause()
+		if !c.anchor.Load().hasGap(p.mono) {
+			next.majority = old.majority
+		}
 	}
 	own := p.datedBack(c.Read())
-	majority := slices.IndexFunc(p.readings, func(r Reading) bool { return p.countAgreeing(r) >= quorum })
+	agreeing := slices.IndexFunc(p.readings, func(r Reading) bool { return p.countAgreeing(r) >= quorum })
 	switch {
 	case p.countAgreeing(own) >= quorum:
 		next.problem = describeAhead(own)
-	case majority >= 0 && !faulty.TrustsOwnClock:
+	case agreeing >= 0 && !faulty.TrustsOwnClock:
 		next.isOutvoted = true
-		next.problem = describeOutvoted(own, p.readings[majority])
+		next.problem = describeOutvoted(own, p.readings[agreeing])
 	case old.isOutvoted && len(p.readings) < voters:
 		// A voter that fails to answer must not make a wrong clock count again.
 		next.isOutvoted = true
@@ -103,14 +105,24 @@ func (p *Comparison) End(voters int) bool {
 	c.verdict.Store(next)
 	// The new anchor pauses or resumes the watermark.
 	c.advance(store.Watermark{})
+	a := *c.anchor.Load()
+	a.seenAt = max(a.seenAt, p.mono)
+	c.anchor.Store(&a)
 	close(old.replaced)
 	return true
 }
 
 // followMajority raises the watermark to the one that a majority has reached, as a node needs it after its own
-// downtime, and to the time that a majority has shown for an hour. The caller holds both mutexes.
-func (p *Comparison) followMajority(quorum int) {
+// downtime, and to the time that a majority has shown for an hour. It returns what the majority has reached. The
+// caller holds both mutexes.
+func (p *Comparison) followMajority(quorum int) *majority {
 	c := p.clock
+	if a := c.anchor.Load(); a.hasGap(p.mono) {
+		// The gap counts as far as a majority confirms that this time has passed.
+		w := a.watermarkAt(p.mono)
+		w.Time = min(w.Time, p.reachedBy(quorum, Reading.Time))
+		c.advance(w)
+	}
 	slices.SortFunc(p.readings, func(a, b Reading) int {
 		if a.Watermark.Replaces(b.Watermark) {
 			return -1
@@ -122,14 +134,21 @@ func (p *Comparison) followMajority(quorum int) {
 	})
 	c.advance(p.readings[quorum-1].Watermark)
 
-	walls := make([]int64, len(p.readings))
-	for i, r := range p.readings {
-		walls[i] = r.Wall
-	}
-	slices.Sort(walls)
-	if reached, ok := c.shown.add(walls[len(walls)-quorum], p.mono); ok {
+	wall := p.reachedBy(quorum, func(r Reading) int64 { return r.Wall })
+	if reached, ok := c.shown.add(wall, p.mono); ok {
 		c.advance(store.Watermark{Resets: c.Read().Watermark.Resets, Time: reached})
 	}
+	return &majority{Reading: Reading{Wall: wall, Watermark: p.readings[quorum-1].Watermark}, mono: p.mono, isAlone: quorum == 1}
+}
+
+// reachedBy returns the latest time that quorum readings have reached, according to timeOf.
+func (p *Comparison) reachedBy(quorum int, timeOf func(Reading) int64) int64 {
+	times := make([]int64, len(p.readings))
+	for i, r := range p.readings {
+		times[i] = timeOf(r)
+	}
+	slices.Sort(times)
+	return times[len(times)-quorum]
 }
 
 // countAgreeing returns the number of voters whose wall clock and time are both within Tolerance of r.
@@ -158,7 +177,7 @@ func describeAhead(r Reading) string {
 
 // describeOutvoted returns the text of the alarm for a clock that differs from the majority's.
 func describeOutvoted(own, majority Reading) string {
-	const consequence = "so the node neither answers nor leads."
+	const consequence = "so the node does not answer."
 	if isNear(own.Wall, majority.Wall) {
 		difference := time.Duration(own.Time() - majority.Time()).Abs().Round(time.Second)
 		return fmt.Sprintf("The node's watermark differs by %v from that of most voters, %s Wait for twice that time, or replace the node.", difference, consequence)

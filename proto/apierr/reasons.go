@@ -196,6 +196,10 @@ const (
 	// minute ahead of the cluster's. If this was the first attempt, make a new ID with the time in
 	// the metadata.
 	RequestIDInFuture Reason = "REQUEST_ID_IN_FUTURE"
+	// ExpiresBeforeWatermark has the code FAILED_PRECONDITION. A tuple that can take access away
+	// would have no effect, because the cluster's time is ahead of its clocks. Use a later expiry,
+	// or none.
+	ExpiresBeforeWatermark Reason = "EXPIRES_BEFORE_WATERMARK"
 	// TooManyReplaced has the code FAILED_PRECONDITION. The write would replace too many tuples.
 	// Delete them in separate writes first.
 	TooManyReplaced Reason = "TOO_MANY_REPLACED"

@@ -132,6 +132,8 @@ var sections = []Section{
 				"If this was the first attempt, your clock is behind. Then make a new ID with the time in the metadata."},
 		{"REQUEST_ID_IN_FUTURE", CodeFailedPrecondition,
 			"The time in the request ID is more than a minute ahead of the cluster's. If this was the first attempt, make a new ID with the time in the metadata."},
+		{"EXPIRES_BEFORE_WATERMARK", CodeFailedPrecondition,
+			"A tuple that can take access away would have no effect, because the cluster's time is ahead of its clocks. Use a later expiry, or none."},
 		{"TOO_MANY_REPLACED", CodeFailedPrecondition,
 			"The write would replace too many tuples. Delete them in separate writes first."},
 		{"TENANT_HAS_MODELS", CodeFailedPrecondition,

@@ -72,6 +72,8 @@ var faults = []fault{
 	{name: "slow disks", inject: (*nemesis).slowAllDisks, possible: hasFaultHooks, net: true},
 	{name: "hanging disk", inject: (*nemesis).hangDisk, possible: hasFaultHooks, net: true},
 	{name: "hanging disk of the leader", inject: (*nemesis).hangDisk, leader: true, possible: hasFaultHooks, net: true},
+	{name: "hanging disks", inject: (*nemesis).hangAllDisks, possible: hasFaultHooks, net: true},
+	{name: "hanging disks until reads would be stale", inject: (*nemesis).requireReadsInAStall, possible: hasFaultHooks, byNameOnly: true},
 	{name: "sick disk until the leader is replaced", inject: (*nemesis).requireReplacement, leader: true, possible: hasFaultHooks, byNameOnly: true},
 	{name: "slow network", inject: (*nemesis).slowNetwork, possible: hasFaultHooks, net: true},
 	{name: "lag", inject: (*nemesis).lag, possible: hasFaultHooks, net: true},
@@ -82,10 +84,13 @@ var faults = []fault{
 	{name: "all clocks step", inject: (*nemesis).stepAllClocks, possible: hasFaultHooks, net: true},
 	{name: "clocks jump", inject: (*nemesis).jumpClocks, possible: hasFaultHooks, net: true},
 	{name: "all clocks jump ahead", inject: (*nemesis).jumpAllClocksAhead, possible: hasFaultHooks, net: true},
+	{name: "leap of both clocks", inject: (*nemesis).leapClocks, possible: canLeap, net: true},
+	{name: "leap of both clocks of the leader", inject: (*nemesis).leapClocks, leader: true, possible: canLeap, net: true},
 	{name: "sync error", inject: (*nemesis).breakDisk, possible: hasFaultHooks},
 	{name: "sync error of the leader", inject: (*nemesis).breakDisk, leader: true, possible: hasFaultHooks},
 	{name: "full disk", inject: (*nemesis).fillDisk, possible: (*cluster).hasDisks},
 	{name: "full disk of the leader", inject: (*nemesis).fillDisk, leader: true, possible: (*cluster).hasDisks},
+	{name: "full disks", inject: (*nemesis).fillAllDisks, possible: (*cluster).hasDisks},
 	{name: "broken disk", inject: (*nemesis).breakFiles, possible: (*cluster).hasDisks},
 	{name: "broken disk of the leader", inject: (*nemesis).breakFiles, leader: true, possible: (*cluster).hasDisks},
 	{name: "power loss", inject: (*nemesis).losePower, possible: (*cluster).hasDisks},
@@ -116,6 +121,7 @@ var faults = []fault{
 func canCut(c *cluster) bool        { return c.net.canCut() }
 func canSplit(c *cluster) bool      { return c.net.canCut() && len(c.nodes) > 3 }
 func hasFaultHooks(c *cluster) bool { return c.program.faulty }
+func canLeap(c *cluster) bool       { return hasFaultHooks(c) && canJoin(c) }
 func canJoin(c *cluster) bool       { return len(c.nodes) >= 3 }
 
 // selectFaults returns the named faults that c supports. Without names, it returns all faults that

@@ -69,6 +69,23 @@ func (m *nemesis) slewClock(ctx context.Context, n *node) error {
 	return errors.Join(err, m.disableFault(n, "clock"), m.awaitRightTime(context.WithoutCancel(ctx)))
 }
 
+// leapClocks lets both clocks of n leap a day ahead, as a faulty migration of a virtual machine does. Then it repairs
+// the wall clock, as NTP does, and offers n the leadership. It returns an error if any node's time stays wrong.
+func (m *nemesis) leapClocks(ctx context.Context, n *node) error {
+	detached := context.WithoutCancel(ctx)
+	// A monotonic clock keeps what it has gained. The file is missing before the first leap.
+	text, _ := os.ReadFile(filepath.Join(n.control(), "leap"))
+	gained, _ := time.ParseDuration(string(text))
+	gained += 24 * time.Hour
+	grants := m.grantBriefly(detached)
+	err := m.enableFault(n, "leap", gained.String())
+	pause(detached, clockJumpTime)
+	revoked := m.revoke(detached, grants)
+	m.hold(ctx)
+	err = errors.Join(err, m.enableFault(n, "leap-repair", (-gained).String()), m.awaitRightTime(detached), m.transfer(detached, n))
+	return errors.Join(err, m.awaitRightTime(detached), m.requireRevoked(detached, revoked))
+}
+
 // shiftClocks shifts the clocks of the nodes with the given indexes for a while, and revokes grants in that time. It
 // returns an error if the cluster breaks a guarantee about its time.
 func (m *nemesis) shiftClocks(ctx context.Context, indexes []int, jump time.Duration) error {

@@ -2,7 +2,10 @@
 
 package histories
 
-import "testing"
+import (
+	"fmt"
+	"testing"
+)
 
 // TestHistory_Clocks lets clocks jump, step and slew, first alone and then while nodes restart.
 func TestHistory_Clocks(t *testing.T) {
@@ -11,8 +14,24 @@ func TestHistory_Clocks(t *testing.T) {
 		t.Skip("takes a minute; set PEMBA_SIM")
 	}
 	p := plan{setup: setup{program: buildProgram(t, true), nodes: 3}, seed: seed, length: max(roundTime, length/10)}
-	p.faults = []string{"clocks jump", "all clocks jump ahead", "all clocks step", "slewed clock", "slewed clock of the leader", "transfer"}
+	p.faults = []string{"clocks jump", "all clocks jump ahead", "all clocks step", "slewed clock", "slewed clock of the leader", "transfer",
+		"leap of both clocks", "leap of both clocks of the leader"}
 	t.Run("running", func(t *testing.T) { runPlan(t, p) })
 	p.faults = append(p.faults, "kill all", "restart the leader", "suspend")
 	t.Run("restarting", func(t *testing.T) { runPlan(t, p) })
+}
+
+// TestHistory_FaultsOfAllNodes stalls and fills the disks of all nodes at once, and lets the clocks of one node leap.
+func TestHistory_FaultsOfAllNodes(t *testing.T) {
+	seed, length := simulation(t)
+	if length == 0 {
+		t.Skip("takes minutes; set PEMBA_SIM")
+	}
+	for _, nodes := range []int{3, 5} {
+		p := plan{setup: setup{program: buildProgram(t, true), nodes: nodes, disk: 192 << 20}, seed: seed, length: max(roundTime, length/3)}
+		p.faults = []string{"hanging disks", "slow disks", "full disks", "kill all", "restart the leader", "leap of both clocks", "leap of both clocks of the leader"}
+		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) { runPlan(t, p) })
+	}
+	p := plan{setup: setup{program: buildProgram(t, true), nodes: 3}, seed: seed, length: roundTime, faults: []string{"hanging disks until reads would be stale"}}
+	t.Run("long stall", func(t *testing.T) { runPlan(t, p) })
 }

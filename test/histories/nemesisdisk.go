@@ -94,6 +94,23 @@ func (m *nemesis) fillDisk(ctx context.Context, n *node) error {
 	return m.restartIfExited(n)
 }
 
+// fillAllDisks works like fillDisk for all nodes at once.
+func (m *nemesis) fillAllDisks(ctx context.Context, _ *node) error {
+	var err error
+	for _, n := range m.cluster.nodes {
+		n.expectExit()
+		err = errors.Join(err, n.fill())
+	}
+	m.hold(ctx)
+	for _, n := range m.cluster.nodes {
+		err = errors.Join(err, n.removeFiller())
+	}
+	for _, n := range m.cluster.nodes {
+		err = errors.Join(err, m.restartIfExited(n))
+	}
+	return err
+}
+
 // breakFiles makes every operation on n's file system fail for a while, and then kills and restarts
 // n. The node may exit earlier by itself. Data that it had not synced is lost.
 func (m *nemesis) breakFiles(ctx context.Context, n *node) error {

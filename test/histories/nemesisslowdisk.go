@@ -10,8 +10,7 @@ import (
 	"time"
 )
 
-// hangDisk makes the synced writes of n hang for a while. That is shorter than the time after which
-// the node would exit.
+// hangDisk makes the synced writes of n hang for a while.
 func (m *nemesis) hangDisk(ctx context.Context, n *node) error {
 	if err := m.enableFault(n, "hang", ""); err != nil {
 		return err
@@ -20,7 +19,46 @@ func (m *nemesis) hangDisk(ctx context.Context, n *node) error {
 	return m.disableFault(n, "hang")
 }
 
-// freezeAll suspends all nodes in the middle of a write, for longer than a write may take. Their disks
+// hangAllDisks makes the synced writes of all nodes hang for a while.
+func (m *nemesis) hangAllDisks(ctx context.Context, _ *node) error {
+	return m.stallWhile(func() error {
+		pause(ctx, m.randomDuration(1000, 6000))
+		return nil
+	})
+}
+
+// requireReadsInAStall makes all disks hang for 50 seconds, and fails unless a node still answers then. It must not be
+// mixed with other faults, because no leader can be elected in that time.
+func (m *nemesis) requireReadsInAStall(ctx context.Context, _ *node) error {
+	ctx = context.WithoutCancel(ctx)
+	if m.cluster.leader(ctx) == nil {
+		return nil
+	}
+	return m.stallWhile(func() (err error) {
+		pause(ctx, 50*time.Second)
+		for _, n := range m.cluster.nodes {
+			if _, err = m.timeAhead(ctx, n); err == nil {
+				return nil
+			}
+		}
+		return fmt.Errorf("no node answers while all disks hang: %w", err)
+	})
+}
+
+// stallWhile calls f while the synced writes of all nodes hang.
+func (m *nemesis) stallWhile(f func() error) error {
+	var err error
+	for _, n := range m.cluster.nodes {
+		err = errors.Join(err, m.enableFault(n, "hang", ""))
+	}
+	err = errors.Join(err, f())
+	for _, n := range m.cluster.nodes {
+		err = errors.Join(err, m.disableFault(n, "hang"))
+	}
+	return err
+}
+
+// freezeAll suspends all nodes in the middle of a write, for half a minute. Their disks
 // are healthy, so none may exit. It keeps them suspended even if the run ends.
 func (m *nemesis) freezeAll(ctx context.Context, _ *node) error {
 	var err error

@@ -31,7 +31,6 @@ type Options struct {
 	WrapLog                                   func(raft.LogStore) raft.LogStore
 	FreeDisk                                  func() (free, size int64, err error)
 	MinFreeDisk, SnapshotBytes, TrailingBytes int64
-	WriteDeadline                             time.Duration
 	OnSync                                    func(time.Duration)
 	AuditDir                                  string
 	Audit                                     audit.Options

@@ -32,7 +32,7 @@ func (p Position) Compare(other Position) int {
 	return cmp.Or(cmp.Compare(p.Term, other.Term), cmp.Compare(p.Index, other.Index))
 }
 
-// Log is Raft's log. It returns only intact entries, and fails the node if a write fails or hangs. It
+// Log is Raft's log. It returns only intact entries, and fails the node if a write fails. It
 // also tracks which entries are commands, and how much was written since the last snapshot.
 type Log struct {
 	inner    raft.LogStore
@@ -201,8 +201,8 @@ func (l *Log) verify(ctx context.Context) *CorruptError {
 // StoreLog implements raft.LogStore.
 func (l *Log) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{e}) }
 
-// StoreLogs writes and syncs entries. If that fails or exceeds the deadline,
-// the node fails, because it is unknown what is on disk.
+// StoreLogs writes and syncs entries. If that fails, the node fails,
+// because it is unknown what is on disk.
 func (l *Log) StoreLogs(logs []*raft.Log) error {
 	if err := l.disk.watch("write the log", func() error { return l.append(WithChecksums(logs)) }); err != nil {
 		return err

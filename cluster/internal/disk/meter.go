@@ -6,14 +6,10 @@ import (
 	"os"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/pemba-authz/pemba/internal/system/faulty"
 )
-
-// watchdogSteps is the number of steps in which watch waits for Options.WriteDeadline.
-const watchdogSteps = 30
 
 // auditWaitFactor is how many times longer than a write the wait for the audit trail may take. That
 // wait includes compressing and syncing several megabytes.
@@ -22,25 +18,12 @@ const auditWaitFactor = 2
 // probeFile is the file that a node writes to measure its disk.
 const probeFile = "probe"
 
-// watch runs and measures a synced write, which what describes. It fails the node if the write fails or hangs.
+// watch runs and measures a synced write, which what describes. It fails the node if the write fails. A write that
+// hangs does not, because the disks of all nodes may hang, and the node can still answer from its memory.
 func (d *Disk) watch(what string, write func() error) error {
-	var isDone atomic.Bool
-	step := d.opts.WriteDeadline / watchdogSteps
-	timer := time.AfterFunc(step, func() {
-		// Count steps instead of measuring the time, which also passes while the process is frozen.
-		for range watchdogSteps - 1 {
-			<-time.After(step)
-			if isDone.Load() {
-				return
-			}
-		}
-		d.opts.Fail(fmt.Errorf("%s: the disk has not responded for %v", what, d.opts.WriteDeadline))
-	})
 	began := d.meter.begin()
 	err := write()
 	took := d.meter.end(began)
-	isDone.Store(true)
-	timer.Stop()
 	if d.opts.OnSync != nil {
 		d.opts.OnSync(took)
 	}

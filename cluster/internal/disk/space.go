@@ -12,10 +12,10 @@ import (
 const (
 	// WholeReserve is what ordinary commands must leave free.
 	WholeReserve Reserve = 4
-	// HalfReserve is what all log entries and received snapshots must leave free.
+	// HalfReserve is what all commands and received snapshots must leave free.
 	HalfReserve Reserve = 2
-	// lastReserve is what a node's own snapshots must leave free. They allow the log to be deleted.
-	lastReserve Reserve = 1
+	// LastReserve is what a node's own snapshots must leave free. They allow the log to be deleted.
+	LastReserve Reserve = 1
 )
 
 // Reserve is a part of the disk space that a node keeps free.

@@ -88,13 +88,30 @@ func senderID(rpc raft.RPC) string {
 func (t *Transport) admitEntries(rpc raft.RPC) error {
 	switch r := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
-		if len(r.Entries) > 0 {
-			return withDiskFullReason(t.disk.RequireRoom(0, disk.HalfReserve))
-		}
+		return withDiskFullReason(t.requireRoomFor(r.Entries))
 	case *raft.InstallSnapshotRequest:
 		return withDiskFullReason(t.disk.RequireRoom(r.Size, disk.HalfReserve))
 	}
 	return nil
+}
+
+// requireRoomFor returns an error if the disk is too full for entries. Entries without commands always pass, because
+// a new leader answers no read until it has committed two of them. The commands that precede them in the same
+// request may use more of the reserve: they were in flight when the disks filled up.
+func (t *Transport) requireRoomFor(entries []*raft.Log) error {
+	var size int64
+	for _, e := range entries {
+		if e.Type == raft.LogCommand {
+			size += int64(len(e.Data)) + disk.EntryOverhead
+		}
+	}
+	switch {
+	case size == 0:
+		return nil
+	case entries[len(entries)-1].Type != raft.LogCommand:
+		return t.disk.RequireRoom(size, disk.LastReserve)
+	}
+	return t.disk.RequireRoom(0, disk.HalfReserve)
 }
 
 // withDiskFullReason puts the reason DISK_FULL before an error that wraps ErrDiskFull. Raft's

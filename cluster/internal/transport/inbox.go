@@ -49,6 +49,7 @@ const maxQueuedRequests = 32
 // stuckLoopTimeouts is how many heartbeat timeouts Raft's main loop may take for one request before the
 // node stops answering heartbeats. Otherwise a stuck node could keep a leader without
 // a working majority in office, and the followers of that leader would refuse to elect another one.
+// A node continues to answer if it waits for its disk and the others could not continue without it.
 const stuckLoopTimeouts = 10
 
 // receive runs until the node stops. It moves the requests of other members to queue, and answers
@@ -62,7 +63,7 @@ func (t *Transport) receive(queue chan<- raft.RPC) {
 		case <-t.ctx.Done():
 			return
 		}
-		isStuck := len(queue) > 0 && time.Since(*t.inbox.dequeuedAt.Load()) > stuckLoopTimeouts*t.conf.HeartbeatTimeout
+		isStuck := len(queue) > 0 && time.Since(*t.inbox.dequeuedAt.Load()) > stuckLoopTimeouts*t.conf.HeartbeatTimeout && !t.node.IsAwaited()
 		if !isStuck && t.answerHeartbeat(rpc) {
 			if len(queue) > 0 {
 				continue
@@ -72,8 +73,9 @@ func (t *Transport) receive(queue chan<- raft.RPC) {
 		}
 		select {
 		case queue <- rpc:
-		case <-t.ctx.Done():
-			return
+		default:
+			// Raft has been stuck for minutes. Waiting for it would hold back the heartbeats.
+			refuse(rpc, commitlog.ErrOverloaded)
 		}
 	}
 }

@@ -45,6 +45,8 @@ type Node struct {
 	Err func() error
 	// MayCampaign reports whether the node may start an election, and MayTakeOver whether it accepts leadership.
 	MayCampaign, MayTakeOver func() bool
+	// IsAwaited reports whether the node's disk hangs, and no majority of the voters could continue without it.
+	IsAwaited func() bool
 	// NextRevision returns a channel that is closed when the store's revision has changed, and a function that ends
 	// the wait. The channel is nil if that has already happened.
 	NextRevision func() (<-chan struct{}, func())

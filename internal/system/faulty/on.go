@@ -117,11 +117,13 @@ func Clock(now func() int64) func() int64 {
 
 // Slew returns a function that adds the duration in the control file "mono" to the monotonic clock of read. NTP
 // speeds up both clocks when it slews them, so the harness raises this duration together with that of Clock.
+// The duration in "leap" is added to both clocks at the same moment, and that in "leap-repair" to the wall clock.
 func Slew(read func() (wall, mono int64)) func() (wall, mono int64) {
-	slew := &clockOffset{file: "mono"}
+	slew, leap, repair := &clockOffset{file: "mono"}, &clockOffset{file: "leap"}, &clockOffset{file: "leap-repair"}
 	return func() (int64, int64) {
 		wall, mono := read()
-		return wall, mono + slew.at(wall)
+		both := leap.at(wall)
+		return wall + both + repair.at(wall), mono + both + slew.at(wall)
 	}
 }
 
