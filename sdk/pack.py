@@ -30,9 +30,12 @@ def pack_typescript(version: str, out: Path) -> None:
     source = SDK / "typescript"
     if not (source / "node_modules").exists():
         subprocess.run(["npm", "ci", "--silent", "--ignore-scripts", "--no-audit", "--no-fund"], cwd=source, check=True)
-    with tempfile.TemporaryDirectory() as compiled:
-        subprocess.run([source / "node_modules/.bin/tsc", "--project", source, "--outDir", compiled], check=True)
-        files = {f"dist/{path.name}": path.read_bytes() for path in Path(compiled).iterdir()}
+    files = {"README.md": (source / "README.md").read_bytes(), "dist/cjs/package.json": b'{ "type": "commonjs" }\n'}
+    for form, flags in {"esm": [], "cjs": ["--module", "commonjs", "--moduleResolution", "bundler"]}.items():
+        with tempfile.TemporaryDirectory() as compiled:
+            subprocess.run([source / "node_modules/.bin/tsc", "--project", source, "--outDir", compiled, *flags], check=True)
+            # index.d.ts has the types of both entry points.
+            files |= {f"dist/{form}/{path.name}": path.read_bytes() for path in Path(compiled).iterdir() if path.name != "node.d.ts"}
     manifest = json.loads((source / "package.json").read_text()) | {"version": version}
     del manifest["scripts"], manifest["devDependencies"]
     files["package.json"] = json.dumps(manifest, indent=2).encode() + b"\n"

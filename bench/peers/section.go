@@ -180,7 +180,7 @@ func measureClients(ctx context.Context, p *publisher, s *results.Section) error
 	if err != nil {
 		return fmt.Errorf("npm %s: %w\n%s", args, err, text)
 	}
-	s.Text = "Each client makes 64 concurrent checks against the same node. Ours merge concurrent checks into one request, unless that is turned off.\n\n"
+	s.Text = "Each client makes 64 concurrent checks against the same node. With `merge`, ours sends concurrent checks in one request.\n\n"
 	s.Text += fmt.Sprintf("```\n$ npm %s\n%s```\n", args, text)
 	return nil
 }

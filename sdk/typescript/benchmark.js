@@ -11,7 +11,7 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { OpenFgaClient } from "@openfga/sdk";
-import { Client } from "./dist/index.js";
+import { Client } from "./dist/esm/node.js";
 
 const CONCURRENCY = 64;
 const DOCUMENTS = 1000;
@@ -65,8 +65,8 @@ async function compare(url) {
   const foreign = async (document, user) => (await fga.check({ user: `user:${user}`, relation: "view", object: `document:${document}` })).allowed;
   const contenders = {
     "@openfga/sdk": () => measure(foreign),
-    "@pemba-authz/client": () => measure(merging),
-    "@pemba-authz/client, merge: false": () => measure(single),
+    "@pemba-authz/client": () => measure(single),
+    "@pemba-authz/client, merge: true": () => measure(merging),
     "pemba-client for Python": () => measurePython(url, fga.storeId),
   };
   const rates = Object.keys(contenders).map(() => []);

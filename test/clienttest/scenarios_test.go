@@ -163,7 +163,7 @@ var httpScenarios = []scenario{
 			{position{Incarnation: 1, Revision: 900}, position{Incarnation: 2, Revision: 1}, true},
 			{position{Revision: 900}, position{Cluster: [16]byte{1}, Revision: 1}, true},
 		} {
-			if got := s.want(fmt.Sprint("newest ", c.first, " ", c.second), "TOKEN"); (got == c.second.String()) != c.isSecondNewer {
+			if got := s.ask(fmt.Sprint("newest ", c.first, " ", c.second)); strings.HasSuffix(got, c.second.String()) != c.isSecondNewer {
 				s.t.Errorf("got the token %s after %s and %s, want the second: %t", got, c.first, c.second, c.isSecondNewer)
 			}
 		}

@@ -1,37 +1,59 @@
-import { randomUUID } from "node:crypto";
-import { isConclusive, noDecision, PembaError, unknownOutcome } from "./errors.js";
-import { Merger, type Scope } from "./merge.js";
+import { renumber, split } from "./batch.js";
+import { isConclusive, isRefusedToken, lostWrites, noDecision, PembaError, unknownOutcome } from "./errors.js";
+import { encodeRequest, findMethod, lookUp, withField } from "./general.js";
+import { addHeaders, type CallHeaders } from "./headers.js";
+import { sendWithFetch, type Send } from "./http.js";
+import { Merger } from "./merge.js";
 import * as model from "./model.js";
-import type { Answer, Check, Consistency, Filter, ObjectQuery, Result, Subject, SubjectQuery, Tuple } from "./model.js";
+import type { Answer, Check, Consistency, Filter, ObjectQuery, PermissionQuery, Result, ReviewQuery, Subject, SubjectQuery, Tuple } from "./model.js";
 import { search, type SearchOptions, type SearchPage } from "./search.js";
 import { WriteTokens } from "./tokens.js";
-import { Transport, type Call } from "./transport.js";
+import { Transport, type Call, type Key } from "./transport.js";
 import type * as wire from "./wire.js";
 
-/** How long a watch or a deletion waits for a message. A watch gets one at least every five seconds. */
+const DEFAULT_TIMEOUT_MS = 5000;
+
+/** How long a watch or a deletion waits for a message by default. A watch gets one at least every five seconds. */
 const IDLE_TIMEOUT_MS = 20_000;
+
+/** The default for a review. A node may work on it for 20 seconds, and an attempt gets half of the time. */
+const REVIEW_TIMEOUT_MS = 60_000;
+
+/** @internal What differs between the entry points of the package. */
+export interface Runtime {
+  readonly send: Send;
+  /** An edge runtime ends the work of a request together with the request, so no other request may wait for it. */
+  readonly canMerge: boolean;
+}
 
 export interface Config {
   /** The nodes of one cluster, such as "https://10.0.0.1:50051". The client uses one of them until it fails. */
   readonly urls: readonly string[];
-  /** The client's key, as printed by "pemba key create". */
-  readonly key?: string;
+  /** The client's key, as printed by "pemba key create". A function is called for each attempt, so it should cache a token that is expensive to get. */
+  readonly key?: Key;
+  /** Returns further headers, such as traceparent. It is called once for each call, in the caller's context. */
+  readonly headers?: () => CallHeaders | undefined;
   /** Allows sending the key without TLS to another machine. */
   readonly insecure?: boolean;
-  /** The tenant of calls that name none. The default is "default". */
+  /** The tenant of calls that name none. The default is "default". Passing undefined is an error. */
   readonly tenant?: string;
   /** Limits a call with all its attempts, and the time that a list waits for more results. The default is 5,000. */
   readonly timeoutMs?: number;
   /** Makes reads without a consistency include all acknowledged writes of this client. */
   readonly readYourWrites?: boolean;
-  /** Whether concurrent checks share requests. The default is true. */
+  /** Lets concurrent checks with equal keys and headers share requests. It has an effect only in Node.js. */
   readonly merge?: boolean;
-  /** Replaces the global fetch, for example to present a certificate or to trace requests. */
+  /** Sends the requests instead of node:http or the global fetch, for example through a proxy or with a certificate. */
   readonly fetch?: typeof fetch;
 }
 
 export interface CallOptions {
+  /** Replaces the client's tenant. Passing undefined is an error, because a failed lookup must not select another tenant. */
   readonly tenant?: string;
+  /** Further headers, such as x-request-id. They take precedence over those of the client's function. */
+  readonly headers?: CallHeaders;
+  /** Replaces the client's timeout. */
+  readonly timeoutMs?: number;
   /** Ends the call with the code "canceled". A change that was already sent ends with the reason UNKNOWN_OUTCOME. */
   readonly signal?: AbortSignal;
 }
@@ -45,6 +67,16 @@ export interface QueryOptions extends ReadOptions {
   /** Tuples that this call treats as if they were stored. */
   readonly contextual?: readonly Tuple[];
 }
+
+export interface GeneralOptions extends ReadOptions {
+  /** One line for the audit trail. */
+  readonly reason?: string;
+}
+
+type ResponseOf<Name> = Name extends keyof wire.Responses ? wire.Responses[Name] : unknown;
+
+/** A method of pemba.v1, or the full name of another one, such as "pemba.iam.v1.AdminService/GetRole". */
+type MethodName = keyof wire.Responses | `pemba.${string}`;
 
 /** An atomic change of up to 10,000 tuples. */
 export interface Write {
@@ -72,12 +104,18 @@ export interface Write {
 
 /** What a write has done. Use the counts to notice, for example, that a revocation found nothing to delete. */
 export interface WriteResult {
-  readonly token: string;
+  /** It is undefined if the write was empty. */
+  readonly token: string | undefined;
   readonly created: number;
   readonly changed: number;
   readonly deleted: number;
   readonly unchanged: number;
 }
+
+type Operation = "create" | "touch" | "delete" | "replace";
+
+/** A write of which the compiler can tell that it is not empty, so that it has a token. */
+type NonEmptyWrite = Write & { [Name in Operation]: Readonly<Record<Name, readonly [Tuple, ...Tuple[]]>> }[Operation];
 
 /** All changes of one revision. Pass its token as "from" to resume a watch after it. */
 export interface Revision {
@@ -88,7 +126,9 @@ export interface Revision {
 }
 
 export interface Explanation extends Result {
-  /** The decision and its reasons, for people. */
+  /** The decision and its reasons in a few lines, as "pemba why" prints them. */
+  readonly reason: string;
+  /** The reason, followed by the whole evaluation. */
   readonly text: string;
   /** The paths, the evaluation tree and the remedies, for programs. */
   readonly details: wire.ExplainResponse;
@@ -104,27 +144,40 @@ export interface Candidates {
 /** A read whose options have been validated. */
 interface Read {
   readonly call: Call;
-  readonly request: Scope & { readonly contextualTuples?: object[] };
+  readonly request: { readonly tenant: string; readonly consistency: object; readonly contextualTuples: object[] | undefined };
+}
+
+/** A stream whose first message has arrived. */
+interface Opened<Message> {
+  readonly stream: AsyncGenerator<Message, void>;
+  readonly first: IteratorResult<Message, void>;
 }
 
 /** A client for one pemba cluster. Create one for the whole program. Calls that get no answer throw a PembaError. */
 export class Client {
+  /** @internal */
+  static readonly runtime: Runtime = { send: sendWithFetch, canMerge: false };
+
   readonly #transport: Transport;
   readonly #merger: Merger | undefined;
   readonly #tokens: WriteTokens | undefined;
   readonly #tenant: string;
-  readonly #timeoutMs: number;
+  readonly #timeoutMs: number | undefined;
+  readonly #headers: Config["headers"];
   /** How far the cluster's clock is ahead of this machine's. A request ID must have the cluster's time. */
   #clockOffsetMs = 0;
 
-  constructor({ urls, key, insecure, tenant = "default", timeoutMs = 5000, readYourWrites, merge = true, fetch: send = fetch, ...rest }: Config) {
+  constructor(config: Config) {
+    const { urls, key, headers, insecure, tenant: _, timeoutMs, readYourWrites, merge, fetch: custom, ...rest } = config;
     model.refuseUnknown("the configuration", rest);
-    if (!(timeoutMs > 0 && timeoutMs < 2 ** 31)) throw new TypeError(`timeoutMs must be positive and below 2^31, but is ${timeoutMs}`);
-    this.#transport = new Transport(urls, key, insecure === true, send);
-    this.#merger = merge ? new Merger(this.#transport, timeoutMs) : undefined;
+    if (headers !== undefined && typeof headers !== "function") throw new TypeError("the headers of a client must be a function that returns them");
+    const { send, canMerge } = new.target.runtime;
+    this.#transport = new Transport(urls, key, insecure === true, custom ? (request) => sendWithFetch(request, custom) : send);
+    this.#merger = merge && canMerge ? new Merger(this.#transport) : undefined;
     this.#tokens = readYourWrites ? new WriteTokens() : undefined;
-    this.#tenant = tenant;
-    this.#timeoutMs = timeoutMs;
+    this.#tenant = tenantOf(config, "default");
+    this.#timeoutMs = validateTimeout(timeoutMs);
+    this.#headers = headers;
   }
 
   /** Reports whether a subject has a permission. A conditional decision is false. */
@@ -136,19 +189,36 @@ export class Client {
   async decide(check: Check, options: QueryOptions = {}): Promise<Answer> {
     const item = model.encodeCheck(check);
     return this.#read("PermissionService/Check", options, async ({ call, request }) => {
-      if (this.#merger && !call.signal && !request.contextualTuples) return this.#merger.check(request, item);
+      const merged = this.#merger && !call.signal && !request.contextualTuples && (await this.#merger.check(call, request, item));
+      if (merged) return merged;
       const response = await this.#transport.unary<wire.CheckResponse>(call, { ...request, ...item });
       return model.decodeAnswer(response, response.token);
     });
   }
 
-  /** Answers 1 to 1,000 checks at one revision, in their order. If a single check fails, only its result has an error. */
-  async batchCheck(checks: readonly Check[], options: QueryOptions = {}): Promise<{ results: Result[]; token: string }> {
-    const items = checks.map(model.encodeCheck);
-    const { results, token } = await this.#read("PermissionService/BatchCheck", options, ({ call, request }) =>
-      this.#transport.unary<wire.BatchCheckResponse>(call, { ...request, items }));
-    if (results?.length !== items.length) throw noDecision();
-    return { results: results.map(model.decodeResult), token };
+  /**
+   * Answers any number of checks at one revision, in their order. If a single check fails, only its result has an error.
+   * An empty batch has no token.
+   */
+  async batchCheck(checks: readonly Check[], options: QueryOptions = {}): Promise<{ results: Result[]; token: string | undefined }> {
+    const [first, ...others] = split(checks.map(model.encodeCheck));
+    const ask = async ({ call, request }: Read, items: object[]) => {
+      const response = await this.#transport.unary<wire.BatchCheckResponse>(call, { ...request, items });
+      if (response.results?.length !== items.length || !response.token) throw noDecision();
+      return response;
+    };
+    const method = "PermissionService/BatchCheck";
+    if (!first) {
+      // The options are validated all the same, so that a mistake shows before there is data.
+      const { consistency = "any" } = options;
+      return this.#read(method, { ...options, consistency }, async () => ({ results: [], token: undefined }));
+    }
+    const { call, request, results, token } = await this.#read(method, options, async (read) => ({ ...read, ...(await ask(read, first)) }));
+    for (const items of others) {
+      const response = await ask({ call, request: { ...request, consistency: { exactly: token } } }, items);
+      results.push(...response.results);
+    }
+    return { results: results.map((result, i) => model.decodeResult(renumber(result, i))), token };
   }
 
   /** Answers a check and says why. With remedies, it also searches for changes that would reverse the decision. */
@@ -156,7 +226,36 @@ export class Client {
     const item = model.encodeCheck(check);
     const details = await this.#read("PermissionService/Explain", options, ({ call, request }) =>
       this.#transport.unary<wire.ExplainResponse>(call, { check: { ...request, ...item }, remedies }));
-    return { ...model.decodeResult({ ...details.answer, error: details.error }), text: details.text, details };
+    return { ...model.decodeResult({ ...details.answer, error: details.error }), reason: details.reason?.text ?? "", text: details.text, details };
+  }
+
+  /** Returns the permissions of an object for which check would be true, in the order of the schema. It throws if one cannot be decided. */
+  async listPermissions(query: PermissionQuery, options: QueryOptions = {}): Promise<string[]> {
+    const fields = model.encodePermissionQuery(query);
+    const { permissions, token } = await this.#read("PermissionService/ListPermissions", options, ({ call, request }) =>
+      this.#transport.unary<wire.ListPermissionsResponse>(call, { ...request, ...fields }));
+    if (!permissions) throw noDecision();
+    return permissions.filter((permission) => model.decodeAnswer(permission, token).allowed).map((permission) => permission.name);
+  }
+
+  /**
+   * Lists who has which permission, and through which tuples. Being listed does not imply access, so test the decision of
+   * each row. If "incomplete" is not empty, rows are missing. Unless a timeout is configured, a review may take a minute.
+   */
+  async review(query: ReviewQuery, options: ReadOptions = {}): Promise<wire.ReviewResponse> {
+    const fields = model.encodeReviewQuery(query);
+    const timeoutMs = options.timeoutMs ?? this.#timeoutMs ?? REVIEW_TIMEOUT_MS;
+    const review = await this.#read("ReviewService/Review", { ...options, timeoutMs }, async ({ call, request }) => {
+      try {
+        // One document is either complete or an error, so only a review that is too large for it comes as a stream.
+        return await this.#transport.unary<wire.ReviewResponse>(call, { ...request, ...fields });
+      } catch (error) {
+        if (!(error instanceof PembaError && error.reason === "RESPONSE_TOO_LARGE")) throw error;
+        return mergeReview(this.#transport.stream<wire.ReviewResponse>(call, { ...request, ...fields }));
+      }
+    });
+    if (!review?.token) throw endedEarly();
+    return review;
   }
 
   /** Yields the IDs of the objects for which check would be true. It throws if an object cannot be decided. */
@@ -215,11 +314,15 @@ export class Client {
    * Changes tuples atomically and durably. If a node fails, the client repeats the request with the same request ID, so it
    * takes effect once. After the reason UNKNOWN_OUTCOME, the change may or may not take effect. After any other error, this
    * call has no effect, but an earlier call with the same request ID may have had one.
+   * A write without tuples and preconditions sends no request, and has no token.
    */
+  write(write: NonEmptyWrite, options?: CallOptions): Promise<WriteResult & { readonly token: string }>;
+  write(write: Write, options?: CallOptions): Promise<WriteResult>;
   async write(write: Write, options: CallOptions = {}): Promise<WriteResult> {
     const { reason, requestId: givenId, ...change } = write;
-    const call: Call = { ...this.#call("TupleService/Write", options), headers: reasonHeader(reason) };
+    const call = this.#call("TupleService/Write", options, reason);
     const request = { tenant: call.tenant, ...encodeWrite(change) };
+    if (request.updates.length + request.preconditions.length === 0) return { token: undefined, created: 0, changed: 0, deleted: 0, unchanged: 0 };
     for (let mayAdjustClock = !givenId; ; mayAdjustClock = false) {
       const requestId = givenId || newRequestId(Date.now() + this.#clockOffsetMs);
       try {
@@ -247,14 +350,14 @@ export class Client {
     filter: Filter,
     { all, reason, ...options }: CallOptions & { all?: boolean; reason?: string } = {},
   ): Promise<{ deleted: number; token: string }> {
-    const method = "TupleService/DeleteMatching";
-    const call: Call = { ...this.#call(method, options), timeoutMs: Math.max(this.#timeoutMs, IDLE_TIMEOUT_MS), headers: reasonHeader(reason), repeat: "once" };
+    const timeoutMs = options.timeoutMs ?? this.#timeoutMs ?? IDLE_TIMEOUT_MS;
+    const call: Call = { ...this.#call("TupleService/DeleteMatching", { ...options, timeoutMs }, reason), repeat: "once" };
     const request = { tenant: call.tenant, filter: model.encodeFilter(filter), all };
     try {
       // A node limits the tuples of one call, so a very large deletion takes several.
       for (let deleted = 0; ; ) {
         let last: wire.DeleteMatchingResponse | undefined;
-        for await (last of this.#transport.stream<wire.DeleteMatchingResponse>(call, () => request)) {
+        for await (last of this.#transport.stream<wire.DeleteMatchingResponse>(call, request)) {
           if (last.token) this.#tokens?.record(call.tenant, last.token);
         }
         deleted += Number(last?.deleted);
@@ -273,7 +376,7 @@ export class Client {
   async *watch(
     { from, filter, heartbeats, ...options }: CallOptions & { from?: string; filter?: Filter; heartbeats?: boolean } = {},
   ): AsyncGenerator<Revision, void> {
-    const call: Call = { ...this.#call("TupleService/Watch", options), timeoutMs: IDLE_TIMEOUT_MS, repeat: "forever" };
+    const call: Call = { ...this.#call("TupleService/Watch", { ...options, timeoutMs: options.timeoutMs ?? IDLE_TIMEOUT_MS }), repeat: "forever" };
     const request = { tenant: call.tenant, filter: filter && model.encodeFilter(filter) };
     // A revision may span several messages, and only the last one has a token. A resumed stream sends it from its beginning.
     let parts: wire.WatchResponse[] = [];
@@ -294,27 +397,107 @@ export class Client {
     }
   }
 
-  #call(method: string, { tenant = this.#tenant, signal, ...rest }: CallOptions): Call {
-    model.refuseUnknown("the argument with the options", rest);
-    if (!tenant) throw new TypeError("the name of the tenant is empty");
-    return { method, tenant, signal, timeoutMs: this.#timeoutMs };
+  /**
+   * Calls any method with the JSON that docs/reference/api.md describes. The client adds the tenant and the consistency, unless
+   * the request has them. The messages of a stream come merged into one. A method that changes something is never repeated
+   * once a node may have begun it. It throws UNKNOWN_OUTCOME instead.
+   */
+  async call<Name extends MethodName>(name: Name, request: object = {}, options: GeneralOptions = {}): Promise<ResponseOf<Name>> {
+    const { method, call, send } = this.#general(name, request, options);
+    if (method.fullName === "pemba.v1.TupleService/Watch") throw new TypeError(`${name} never ends; use watch or stream`);
+    try {
+      const response = await send((body) => this.#transport.unary<ResponseOf<Name>>(call, body));
+      this.#recordToken(call, response, method.token);
+      return response;
+    } catch (error) {
+      throw generalError(call, error);
+    }
   }
 
-  /** Runs a read with its consistency. If that is the token of a write and the cluster refuses it, the read runs again with "latest". */
-  async #read<T>(method: string, { consistency, contextual = [], ...options }: QueryOptions, run: (read: Read) => Promise<T>): Promise<T> {
+  /** Is like call, but yields the messages of a method that streams. After the first message, a failure ends the stream with an error. */
+  async *stream<Name extends MethodName>(name: Name, request: object = {}, options: GeneralOptions = {}): AsyncGenerator<ResponseOf<Name>, void> {
+    const { method, call, send } = this.#general(name, request, options);
+    if (!method.streams) throw new TypeError(`${name} has no stream; use call`);
+    try {
+      for await (const message of messagesOf(await send((body) => open(this.#transport.stream<ResponseOf<Name>>(call, body)), close))) {
+        this.#recordToken(call, message, method.token);
+        yield message;
+      }
+    } catch (error) {
+      throw generalError(call, error);
+    }
+  }
+
+  /** Validates a general call. The returned function completes the request, and passes it to run as #consistently does. */
+  #general(name: string, request: object, { reason, consistency, ...options }: GeneralOptions) {
+    const method = findMethod(name);
+    const fields = encodeRequest(request);
+    const named = lookUp(request, method.tenant);
+    const takesTenant = method.tenant !== "" && named.length === 0;
+    const takesConsistency = method.consistency !== "" && lookUp(request, method.consistency).length === 0;
+    if ("tenant" in options && !takesTenant) throw new TypeError(`${name} takes no option "tenant" with this request`);
+    if (consistency !== undefined && !takesConsistency) throw new TypeError(`${name} takes no option "consistency" with this request`);
+    if (lookUp(request, method.consistency).some((value) => !hasOneValue(value))) {
+      throw new TypeError("the consistency in the request is empty; omit it, or use the option");
+    }
+
+    const base = this.#call(name, named.length > 0 ? { ...options, tenant: named[0] as string } : options, reason);
+    const call: Call = { ...base, method: method.fullName, tenant: method.tenant && base.tenant, repeat: method.onlyReads ? undefined : "once" };
+    const body = withField(fields, method.tenant, call.tenant);
+    const send = <T>(run: (body: object) => Promise<T>, discard?: (result: T) => Promise<unknown>): Promise<T> =>
+      takesConsistency ? this.#consistently(call, consistency, (at) => run(withField(body, method.consistency, at)), discard) : run(body);
+    return { method, call, send };
+  }
+
+  #recordToken(call: Call, response: unknown, path: string): void {
+    const [token] = lookUp(response, path);
+    if (token && typeof token === "string") this.#tokens?.record(call.tenant, token);
+  }
+
+  /** Validates the options of a call, and starts its timeout. */
+  #call(method: string, options: CallOptions, reason?: string): Call {
+    const { tenant: _, headers: given, timeoutMs: ownTimeoutMs, signal, ...rest } = options;
+    model.refuseUnknown("the argument with the options", rest);
+    const tenant = tenantOf(options, this.#tenant);
+    const timeoutMs = validateTimeout(ownTimeoutMs) ?? this.#timeoutMs ?? DEFAULT_TIMEOUT_MS;
+    const deadline = performance.now() + timeoutMs;
+    const headers: Record<string, string> = {};
+    addHeaders(headers, this.#headers?.());
+    addHeaders(headers, given);
+    if (reason) headers["pemba-reason"] = encodeURIComponent(reason);
+    return { method: `pemba.v1.${method}`, tenant, timeoutMs, deadline, signal, headers };
+  }
+
+  /** Validates the options of a read, and runs it as #consistently does. */
+  #read<T>(method: string, all: QueryOptions, run: (read: Read) => Promise<T>, discard?: (result: T) => Promise<unknown>): Promise<T> {
+    const { consistency, contextual = [], ...options } = all;
     const call = this.#call(method, options);
-    const { tenant } = call;
     const tuples = contextual.map(model.encodeTuple);
     const contextualTuples = tuples.length > 0 ? tuples : undefined;
-    const runAt = (at: Consistency) => run({ call, request: { tenant, contextualTuples, consistency: model.encodeConsistency(at) } });
-    if (consistency !== undefined) return runAt(consistency);
-    const token = this.#tokens?.newest(tenant);
-    if (!token) return runAt("any");
-    try {
-      return await runAt({ atLeast: token });
-    } catch (error) {
-      if (!this.#tokens?.dropIfRefused(tenant, token, error)) throw error;
-      return runAt("latest");
+    return this.#consistently(call, consistency, (at) => run({ call, request: { tenant: call.tenant, contextualTuples, consistency: at } }), discard);
+  }
+
+  /**
+   * Runs a read with the consistency that it names, or else with the token of the last write. If writes have gone to several
+   * histories, the read first runs with each older token, and discards the result. A refused token means that writes are
+   * lost, which exactly one read reports. Only the deletion of the tenant is no loss, because somebody has asked for it.
+   */
+  async #consistently<T>(
+    { tenant }: Call, consistency: Consistency | undefined, run: (consistency: object) => Promise<T>, discard?: (result: T) => Promise<unknown>,
+  ): Promise<T> {
+    if (consistency !== undefined) return run(model.encodeConsistency(consistency));
+    for (let withoutToken: Consistency = "any"; ; withoutToken = "latest") {
+      const [token, newer] = this.#tokens?.all(tenant) ?? [];
+      if (!this.#tokens || !token) return run(model.encodeConsistency(withoutToken));
+      try {
+        const result = await run({ atLeast: token });
+        if (!newer) return result;
+        await discard?.(result);
+        this.#tokens.confirm(tenant, token);
+      } catch (error) {
+        if (!isRefusedToken(error)) throw error;
+        if (this.#tokens.remove(tenant, token) && error.reason !== "OTHER_TENANT") throw lostWrites(error);
+      }
     }
   }
 
@@ -322,28 +505,69 @@ export class Client {
   async *#list<Part extends { cursor: string }>(method: string, fields: object, options: QueryOptions): AsyncGenerator<Part, void> {
     let cursor: string | undefined;
     // Only the first message can refuse the consistency, because the cursor replaces it afterwards.
-    let { stream, next } = await this.#read(method, options, async ({ call, request }) => {
-      const stream = this.#transport.stream<Part>(call, () => (cursor === "" ? undefined : { ...request, ...fields, cursor }));
-      return { stream, next: await stream.next() };
-    });
-    try {
-      for (; !next.done; next = await stream.next()) {
-        cursor = next.value.cursor;
-        yield next.value;
-      }
-    } finally {
-      await stream.return();
+    const begin = ({ call, request }: Read) => open(this.#transport.stream<Part>(call, () => (cursor === "" ? undefined : { ...request, ...fields, cursor })));
+    for await (const part of messagesOf(await this.#read(method, options, begin, close))) {
+      cursor = part.cursor;
+      yield part;
     }
     if (cursor !== "") throw endedEarly();
   }
 }
 
-function endedEarly(): PembaError {
-  return new PembaError("unavailable", "the response has ended before it was complete");
+async function open<Message>(stream: AsyncGenerator<Message, void>): Promise<Opened<Message>> {
+  return { stream, first: await stream.next() };
 }
 
-function reasonHeader(reason: string | undefined): Record<string, string> {
-  return reason ? { "pemba-reason": encodeURIComponent(reason) } : {};
+function close({ stream }: Opened<unknown>): Promise<unknown> {
+  return stream.return();
+}
+
+/** Yields all messages of an opened stream, and closes it. */
+async function* messagesOf<Message>({ stream, first }: Opened<Message>): AsyncGenerator<Message, void> {
+  try {
+    if (!first.done) yield first.value;
+    yield* stream;
+  } finally {
+    await stream.return();
+  }
+}
+
+async function mergeReview(parts: AsyncIterable<wire.ReviewResponse>): Promise<wire.ReviewResponse | undefined> {
+  let review: wire.ReviewResponse | undefined;
+  for await (const part of parts) {
+    review ??= { ...part, summary: [], tuples: [], rows: [] };
+    review.authors ||= part.authors;
+    review.summary.push(...part.summary);
+    review.tuples.push(...part.tuples);
+    review.rows.push(...part.rows);
+  }
+  return review;
+}
+
+function tenantOf(options: { readonly tenant?: string }, fallback: string): string {
+  if (!("tenant" in options)) return fallback;
+  const { tenant } = options;
+  if (typeof tenant === "string" && tenant) return tenant;
+  throw new TypeError(`the tenant is ${tenant === "" ? "empty" : String(tenant)}; pass its name, or omit the property to use the tenant "${fallback}"`);
+}
+
+function validateTimeout(timeoutMs: number | undefined): number | undefined {
+  if (timeoutMs === undefined || (typeof timeoutMs === "number" && timeoutMs > 0 && timeoutMs <= 2 ** 31 - 1)) return timeoutMs;
+  throw new TypeError(`timeoutMs must be a positive number below 2^31, but is ${timeoutMs}`);
+}
+
+/** Reports whether a consistency in JSON selects something. A node reads { atLeast: undefined } as "any". */
+function hasOneValue(consistency: unknown): boolean {
+  return Object.values(consistency ?? {}).filter(Boolean).length === 1;
+}
+
+function generalError(call: Call, error: unknown): unknown {
+  const isUnknown = error instanceof PembaError && call.repeat === "once" && call.mayHaveApplied;
+  return isUnknown ? unknownOutcome(error, "read the current state before you repeat the change") : error;
+}
+
+function endedEarly(): PembaError {
+  return new PembaError("unavailable", "the response has ended before it was complete");
 }
 
 function encodeWrite({ create, touch, delete: remove, replace, ifMatch = [], ifAbsent = [], ifUnchangedSince, metadata, ...rest }: Write) {
@@ -366,5 +590,5 @@ function encodeWrite({ create, touch, delete: remove, replace, ifMatch = [], ifA
 /** Returns a UUIDv7: 12 hexadecimal digits of the time, the version, and the rest of a random UUID. */
 function newRequestId(unixMs: number): string {
   const time = Math.floor(unixMs).toString(16).padStart(12, "0");
-  return `${time.slice(0, 8)}-${time.slice(8)}-7${randomUUID().slice(15)}`;
+  return `${time.slice(0, 8)}-${time.slice(8)}-7${crypto.randomUUID().slice(15)}`;
 }

@@ -1,5 +1,6 @@
 // Errors, and what they say about repeating a request. The rules are those of client/failover/errors.go.
 
+import type { HttpResponse } from "./http.js";
 import type { Reason } from "./reasons.js";
 import type * as wire from "./wire.js";
 
@@ -11,7 +12,10 @@ const CODES = [
 
 export type Code = (typeof CODES)[number];
 
-type Details = Partial<Pick<PembaError, "reason" | "field" | "metadata" | "url" | "requestId" | "cause">>;
+type Details = Partial<Pick<PembaError, "reason" | "field" | "metadata" | "url" | "requestId" | "retryAfterMs">> & { cause?: unknown };
+
+/** Marks the errors of every copy of this package. A program can load it both as an ES module and as CommonJS. */
+const BRAND = Symbol.for("@pemba-authz/client.PembaError");
 
 /** A failure of a node or of the connection. It never means "denied". Wrong arguments cause a TypeError instead. */
 export class PembaError extends Error {
@@ -27,6 +31,17 @@ export class PembaError extends Error {
   readonly url: string | undefined;
   /** After a write with the reason UNKNOWN_OUTCOME, the ID with which it is safe to repeat it. */
   readonly requestId: string | undefined;
+  /** How long the node has asked the caller to wait, for example with the reason RATE_LIMIT. */
+  readonly retryAfterMs: number | undefined;
+
+  static {
+    Object.defineProperty(this.prototype, BRAND, { value: true });
+    Object.defineProperty(this, Symbol.hasInstance, {
+      value(this: unknown, value: unknown) {
+        return this === PembaError ? BRAND in Object(value) : Function.prototype[Symbol.hasInstance].call(this, value);
+      },
+    });
+  }
 
   constructor(code: Code, message: string, details: Details = {}) {
     super(message, details.cause === undefined ? {} : { cause: details.cause });
@@ -36,6 +51,7 @@ export class PembaError extends Error {
     this.metadata = details.metadata ?? {};
     this.url = details.url;
     this.requestId = details.requestId;
+    this.retryAfterMs = details.retryAfterMs;
   }
 
   /** Whether the same call may succeed later. After UNKNOWN_OUTCOME, the failed call may also have taken effect. */
@@ -45,7 +61,7 @@ export class PembaError extends Error {
 }
 
 const TEMPORARY_REASONS: readonly (Reason | undefined)[] = [
-  "UNKNOWN_OUTCOME", "CANCELED", "OVERLOADED", "TOO_MANY_READS", "TOO_MANY_STREAMS", "TOO_MANY_REQUESTS", "TOO_MANY_BYTES", "SLOW_READER",
+  "UNKNOWN_OUTCOME", "CANCELED", "RATE_LIMIT", "OVERLOADED", "TOO_MANY_READS", "TOO_MANY_STREAMS", "TOO_MANY_REQUESTS", "TOO_MANY_BYTES", "SLOW_READER",
 ];
 
 /** Reports whether a request that was sent and failed with this error may have taken effect. */
@@ -65,6 +81,20 @@ export function unknownOutcome(last: PembaError, fix: string, requestId?: string
   return new PembaError("unknown", message, { reason: "UNKNOWN_OUTCOME", url: last.url, requestId, cause: last });
 }
 
+/** Reports whether the cluster's data does not contain the revision of a consistency token. */
+export function isRefusedToken(error: unknown): error is PembaError {
+  return error instanceof PembaError && TOKEN_REFUSALS.includes(error.reason);
+}
+
+const TOKEN_REFUSALS: readonly (Reason | undefined)[] = ["FOREIGN_TOKEN", "OLD_INCARNATION", "OTHER_TENANT", "TOKEN_AHEAD"];
+
+/** Returns the error for a refused token of the client's own write. The node's advice would be to read without it. */
+export function lostWrites(refusal: PembaError): PembaError {
+  const fix = "this client's recent writes may be lost: repeat them, above all those that take access away";
+  const { code, reason, url, metadata } = refusal;
+  return new PembaError(code, `the cluster refuses the token of a write (${reason}), so ${fix}`, { reason, url, metadata: { ...metadata, fix }, cause: refusal });
+}
+
 export function noDecision(): PembaError {
   return new PembaError("internal", "the node's response has no decision that this client knows", { reason: "NO_DECISION" });
 }
@@ -80,21 +110,24 @@ export function itemError(e: wire.Error): PembaError {
 export interface Failure {
   code: Code;
   message: string;
-  details?: { debug?: { reason?: Reason; metadata?: Record<string, string>; fieldViolations?: { field: string }[] } }[];
+  details?: { debug?: { reason?: Reason; metadata?: Record<string, string>; fieldViolations?: { field: string }[]; retryDelay?: string } }[];
 }
 
-export function failureError(url: string, failure: Failure): PembaError {
+export function failureError(url: string, failure: Failure, retryAfter?: string): PembaError {
   const details = (failure.details ?? []).map((detail) => detail.debug);
   const info = details.find((detail) => detail?.reason);
   const field = details.find((detail) => detail?.fieldViolations)?.fieldViolations?.[0]?.field;
-  return new PembaError(failure.code, failure.message, { reason: info?.reason, metadata: info?.metadata, field, url });
+  // The header Retry-After has only whole seconds.
+  const seconds = parseFloat(details.find((detail) => detail?.retryDelay)?.retryDelay ?? retryAfter ?? "");
+  const retryAfterMs = seconds >= 0 ? 1000 * seconds : undefined;
+  return new PembaError(failure.code, failure.message, { reason: info?.reason, metadata: info?.metadata, field, url, retryAfterMs });
 }
 
 /** Translates a response whose status is not 200. It may come from a proxy. */
-export function responseError(url: string, status: number, body: string): PembaError {
+export function responseError(url: string, { status, body, retryAfter }: HttpResponse): PembaError {
   try {
     const failure: Failure = JSON.parse(body);
-    if (CODES.includes(failure.code)) return failureError(url, failure);
+    if (CODES.includes(failure.code)) return failureError(url, failure, retryAfter);
   } catch {
     // The body is not pemba's, so only the status has a meaning.
   }

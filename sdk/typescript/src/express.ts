@@ -18,7 +18,7 @@ export interface MiddlewareOptions {
  * 401 for an unknown caller, 400 for a malformed ID, 403 for a denial, or 503 if an error prevents a decision.
  */
 export function requirePermission<Request>(
-  client: Client,
+  client: Pick<Client, "check">,
   rule: (request: Request) => Requirement | Promise<Requirement>,
   { deniedStatus = 403, onError = (error) => console.error("access cannot be decided:", error), ...rest }: MiddlewareOptions = {},
 ): (request: Request, response: { sendStatus(status: number): unknown }, next: (error?: unknown) => void) => Promise<void> {

@@ -1,8 +1,16 @@
+// The entry point for runtimes with web APIs, and the types for all runtimes.
+
+import type * as wire from "./wire.js";
+
 export { Client } from "./client.js";
-export type { CallOptions, Candidates, Config, Explanation, QueryOptions, ReadOptions, Revision, Write, WriteResult } from "./client.js";
+export type { CallOptions, Candidates, Config, Explanation, GeneralOptions, QueryOptions, ReadOptions, Revision, Write, WriteResult } from "./client.js";
 export { PembaError, type Code } from "./errors.js";
+export type { CallHeaders } from "./headers.js";
 export { isValidId } from "./model.js";
-export type { Answer, Check, Consistency, Context, Decision, Filter, Json, ObjectQuery, ObjectRef, Result, Subject, SubjectQuery, Tuple } from "./model.js";
+export type {
+  Answer, Check, Consistency, Context, Decision, Filter, Json, ObjectQuery, ObjectRef, PermissionQuery, Result, ReviewQuery, Subject, SubjectQuery, Tuple,
+} from "./model.js";
 export type { Reason } from "./reasons.js";
 export type { RowQuery, SearchOptions, SearchPage } from "./search.js";
-export type * as wire from "./wire.js";
+export type { Key } from "./transport.js";
+export type { wire };

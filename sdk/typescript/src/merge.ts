@@ -2,72 +2,63 @@
 
 import { PembaError } from "./errors.js";
 import { decodeAnswer, decodeResult, type Answer } from "./model.js";
-import type { Transport } from "./transport.js";
+import type { Call, Transport } from "./transport.js";
 import type * as wire from "./wire.js";
 
 const MAX_BATCH = 64;
 
-/** What all checks of a batch must share. */
-export interface Scope {
-  readonly tenant: string;
-  readonly consistency: object | undefined;
-}
+/** A check with this much more time than its batch had tries again alone. */
+const MIN_SPARE_MS = 100;
 
 interface Waiter {
+  readonly call: Call;
   readonly item: object;
-  readonly resolve: (answer: Answer | Promise<Answer>) => void;
+  readonly resolve: (answer: Answer | undefined) => void;
   readonly reject: (error: unknown) => void;
 }
 
 /** Collects the checks that begin in one turn of the event loop. The answers and errors are those of single checks. */
 export class Merger {
-  /** The batches that have not been sent yet, by the JSON of their scope. */
+  /** The batches that have not been sent yet, by the JSON of all that their checks must share. */
   readonly #open = new Map<string, Waiter[]>();
 
-  constructor(readonly transport: Transport, readonly timeoutMs: number) {}
+  constructor(readonly transport: Transport) {}
 
-  check(scope: Scope, item: object): Promise<Answer> {
-    const key = JSON.stringify(scope);
-    let batch = this.#open.get(key);
+  /** Returns undefined if the caller must send the check alone, which then happens in the caller's own context. */
+  async check(call: Call, scope: object, item: object): Promise<Answer | undefined> {
+    const key = await this.transport.keyFor(call);
+    const shared = JSON.stringify([key, call.headers, scope]);
+    let batch = this.#open.get(shared);
     if (!batch || batch.length === MAX_BATCH) {
       const waiters: Waiter[] = (batch = []);
-      this.#open.set(key, waiters);
+      this.#open.set(shared, waiters);
       setImmediate(() => {
-        this.#open.delete(key);
-        // A waiter that already has its answer ignores the rejection.
-        this.#send(scope, waiters).catch((error) => waiters.forEach((waiter) => waiter.reject(error)));
+        this.#open.delete(shared);
+        if (waiters.length === 1) waiters[0]!.resolve(undefined);
+        else void this.#send(key, scope, waiters);
       });
     }
-    return new Promise((resolve, reject) => batch.push({ item, resolve, reject }));
+    return new Promise((resolve, reject) => batch.push({ call, item, resolve, reject }));
   }
 
-  async #send(scope: Scope, waiters: Waiter[]): Promise<void> {
-    const deadline = performance.now() + this.timeoutMs;
-    const response = waiters.length > 1 ? await this.#sendBatch(scope, waiters) : undefined;
-    for (const [i, { item, resolve }] of waiters.entries()) {
-      const result = response?.results[i];
-      const isDecided = result && !decodeResult(result).error;
-      resolve(isDecided ? decodeAnswer(result, response.token) : this.#sendAlone(scope, item, deadline - performance.now()));
-    }
-  }
-
-  /** Returns undefined if the batch cannot be encoded or is refused, because the fault may lie in only one of its checks. */
-  async #sendBatch(scope: Scope, waiters: Waiter[]): Promise<wire.BatchCheckResponse | undefined> {
+  async #send(key: string | undefined, scope: object, waiters: Waiter[]): Promise<void> {
+    const first = waiters[0]!.call;
+    const deadline = Math.min(...waiters.map((waiter) => waiter.call.deadline));
     // The header makes the node refuse an expensive check, which would delay the others.
-    const call = { method: "PermissionService/BatchCheck", tenant: scope.tenant, timeoutMs: this.timeoutMs, headers: { "pemba-cheap-only": "1" } };
+    const call = { ...first, method: "pemba.v1.PermissionService/BatchCheck", deadline, key, headers: { ...first.headers, "pemba-cheap-only": "1" } };
     try {
-      const response = await this.transport.unary<wire.BatchCheckResponse>(call, { ...scope, items: waiters.map((waiter) => waiter.item) });
-      return response.results?.length === waiters.length ? response : undefined;
+      const { results, token } = await this.transport.unary<wire.BatchCheckResponse>(call, { ...scope, items: waiters.map((waiter) => waiter.item) });
+      for (const [i, { resolve }] of waiters.entries()) {
+        const isDecided = results.length === waiters.length && !decodeResult(results[i]!).error;
+        resolve(isDecided ? decodeAnswer(results[i]!, token) : undefined);
+      }
     } catch (error) {
-      // After a temporary error, the time is up.
-      if (error instanceof PembaError && error.isTemporary) throw error;
-      return undefined;
+      // After a temporary error, the time is up. Any other fault may lie in only one of the checks.
+      const isTimeUp = error instanceof PembaError && error.isTemporary;
+      for (const waiter of waiters) {
+        if (isTimeUp && waiter.call.deadline < deadline + MIN_SPARE_MS) waiter.reject(error);
+        else waiter.resolve(undefined);
+      }
     }
-  }
-
-  async #sendAlone(scope: Scope, item: object, timeoutMs: number): Promise<Answer> {
-    const call = { method: "PermissionService/Check", tenant: scope.tenant, timeoutMs };
-    const response = await this.transport.unary<wire.CheckResponse>(call, { ...scope, ...item });
-    return decodeAnswer(response, response.token);
   }
 }

@@ -67,6 +67,23 @@ export interface SubjectQuery {
   readonly context?: Context;
 }
 
+/** Asks for the permissions that a subject has on an object. */
+export interface PermissionQuery {
+  readonly object: ObjectRef;
+  readonly subject: Subject;
+  readonly context?: Context;
+}
+
+/** Selects what to review: one object, one subject, or the whole tenant. The ID "*" stands for all of a type. */
+export type ReviewQuery = ({ readonly object: ObjectRef } | { readonly subject: Subject } | { readonly all: true }) & {
+  /** Limits the review to the permissions and relations with this name. */
+  readonly permission?: string;
+  /** Limits the rows. The default and maximum is 250,000. */
+  readonly limit?: number;
+  /** Looks up who wrote the tuples, if the key has the scope "audit". */
+  readonly authors?: boolean;
+};
+
 export type Decision = "allowed" | "denied" | "conditional";
 
 export interface Result {
@@ -87,7 +104,7 @@ export interface Answer extends Result {
 
 /** Reports whether a tuple can have an object with this ID. The wildcard is not a valid ID. */
 export function isValidId(id: string): boolean {
-  return typeof id === "string" && id !== "*" && /^[^# \p{Cc}\p{Cs}]+$/u.test(id) && Buffer.byteLength(id) <= 1024;
+  return typeof id === "string" && id !== "*" && /^[^# \p{Cc}\p{Cs}]+$/u.test(id) && new TextEncoder().encode(id).length <= 1024;
 }
 
 /** Throws a TypeError if rest, which is what destructuring has left over, has a property. */
@@ -128,6 +145,19 @@ export function encodeObjectQuery({ type, permission, subject, context, ...rest 
 export function encodeSubjectQuery({ object, permission, subjectType, subjectRelation, context, ...rest }: SubjectQuery) {
   refuseUnknown("a list of subjects", rest);
   return { object: encodeObject(object), permission, subjectType, subjectRelation, contextJson: encodeContext(context) };
+}
+
+export function encodePermissionQuery({ object, subject, context, ...rest }: PermissionQuery) {
+  refuseUnknown("a list of permissions", rest);
+  return { object: encodeObject(object), subject: encodeSubject(subject), contextJson: encodeContext(context) };
+}
+
+export function encodeReviewQuery(query: ReviewQuery) {
+  const { object, subject, all, permission, limit, authors, ...rest } = query as ReviewQuery & { object?: ObjectRef; subject?: Subject; all?: true };
+  refuseUnknown("a review", rest);
+  if ([object, subject, all].filter(Boolean).length !== 1) throw new TypeError("a review needs exactly one of object, subject and all");
+  const target = object ? encodeObject(object) : subject && encodeSubject(subject);
+  return { target, asSubject: Boolean(subject), all, permission, limit, authors };
 }
 
 function encodeCaveat({ name, context, ...rest }: NonNullable<Tuple["caveat"]>) {

@@ -1,10 +1,8 @@
 // Fills a page with the permitted rows of a database, as client/search.go does. docs/guides/search.md explains the method.
 
+import { MAX_BATCH } from "./batch.js";
 import type { Candidates, Client, QueryOptions } from "./client.js";
 import { isValidId, refuseUnknown, type ObjectQuery } from "./model.js";
-
-/** A node's limit on the checks in a batch. */
-const MAX_BATCH = 1000;
 
 /** Says which rows search needs next. */
 export interface RowQuery<Row> {
@@ -48,20 +46,20 @@ export interface SearchPage<Row> {
 
 export async function search<Row>(client: Client, query: ObjectQuery, options: SearchOptions<Row>): Promise<SearchPage<Row>> {
   const { type, permission, subject, context, ...unknownInQuery } = query;
-  const { rows: readRows, id, pageSize, after, through, maxChecks = 20_000, maxCandidates, tenant, signal, contextual, consistency, ...unknown } = options;
-  refuseUnknown("a search", { ...unknownInQuery, ...unknown });
+  const { rows: readRows, id, pageSize, after, through, maxChecks = 20_000, maxCandidates, consistency, ...shared } = options;
+  refuseUnknown("a search", unknownInQuery);
   if (![pageSize, maxChecks].every((n) => Number.isInteger(n) && n > 0)) throw new TypeError("pageSize and maxChecks must be positive integers");
 
   const page: SearchPage<Row> = { rows: [], next: after, incomplete: false, conditional: 0, invalid: 0, token: undefined };
-  const atOneRevision = () => ({ tenant, signal, contextual, consistency: page.token ? { exactly: page.token } : consistency });
+  const atOneRevision = () => ({ ...shared, consistency: page.token ? { exactly: page.token } : consistency });
 
   /** Adds the allowed rows to the page until it is full. It reports whether it has consumed all of them. */
   async function fill(rows: readonly Row[]): Promise<boolean> {
     const ids = rows.map((row) => id(row));
     if (ids.some((text) => typeof text !== "string")) throw new TypeError("the function id must return a string");
     const checks = ids.filter(isValidId).map((id) => ({ object: { type, id }, permission, subject, context }));
-    const { results, token } = checks.length > 0 ? await client.batchCheck(checks, atOneRevision()) : { results: [], token: page.token };
-    page.token = token;
+    const { results, token } = await client.batchCheck(checks, atOneRevision());
+    page.token ??= token;
     for (const [i, row] of rows.entries()) {
       if (page.rows.length === pageSize) return false;
       page.next = row;

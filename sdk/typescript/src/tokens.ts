@@ -1,50 +1,70 @@
-// The consistency token of a client's newest write to each tenant.
+// The consistency tokens of a client's newest writes to each tenant.
 
-import { PembaError } from "./errors.js";
-
-export class WriteTokens {
-  readonly #byTenant = new Map<string, string>();
-
-  newest(tenant: string): string | undefined {
-    return this.#byTenant.get(tenant);
-  }
-
-  /** Stores a token unless a newer one is known. Responses may arrive in another order than the writes took effect. */
-  record(tenant: string, token: string): void {
-    const known = this.#byTenant.get(tenant);
-    if (!known || !isOlder(token, known)) this.#byTenant.set(tenant, token);
-  }
-
-  /**
-   * Reports whether the error says that the cluster no longer accepts the token, and if so forgets the token.
-   * That happens after the cluster was restored, or the tenant was deleted and created again.
-   */
-  dropIfRefused(tenant: string, token: string, error: unknown): boolean {
-    const reason = error instanceof PembaError ? error.reason : undefined;
-    const isRefused = reason === "FOREIGN_TOKEN" || reason === "OLD_INCARNATION" || reason === "OTHER_TENANT" || reason === "TOKEN_AHEAD";
-    if (isRefused && this.#byTenant.get(tenant) === token) this.#byTenant.delete(tenant);
-    return isRefused;
-  }
+/** A token with its content. A history is a cluster with one incarnation of itself and one of the tenant. */
+interface Position {
+  readonly token: string;
+  readonly cluster: string;
+  /** The two incarnations, joined into one number. */
+  readonly incarnations: bigint;
+  readonly revision: bigint;
 }
 
-/** Tokens of an unknown format or of different clusters cannot be compared, so neither is older. */
-function isOlder(a: string, b: string): boolean {
-  const [p, q] = [parse(a), parse(b)];
-  return p !== undefined && q !== undefined && p.cluster.equals(q.cluster) && p.position < q.position;
+export class WriteTokens {
+  /**
+   * Has the newest token of each history, the oldest history first. A write after a failover does not replace the
+   * token from before it, because only that token can reveal that the failover has lost writes.
+   */
+  readonly #byTenant = new Map<string, Position[]>();
+
+  all(tenant: string): string[] {
+    return this.#byTenant.get(tenant)?.map((position) => position.token) ?? [];
+  }
+
+  /** Stores a token unless a newer one of its history is known. Responses may arrive in another order than the writes took effect. */
+  record(tenant: string, token: string): void {
+    const added = parse(token);
+    const positions = this.#byTenant.get(tenant) ?? [];
+    this.#byTenant.set(tenant, positions);
+    const i = positions.findIndex((known) => known.cluster === added.cluster && known.incarnations >= added.incarnations);
+    const known = positions[i];
+    if (!known) positions.push(added);
+    else if (known.incarnations > added.incarnations) positions.splice(i, 0, added);
+    else if (known.revision <= added.revision) positions[i] = added;
+  }
+
+  /** Forgets a token that the cluster has accepted, unless it is the last one. */
+  confirm(tenant: string, token: string): void {
+    if (this.all(tenant).at(-1) !== token) this.remove(tenant, token);
+  }
+
+  /** Forgets a token, and reports whether it was still known. */
+  remove(tenant: string, token: string): boolean {
+    const positions = this.#byTenant.get(tenant) ?? [];
+    const i = positions.findIndex((known) => known.token === token);
+    if (i < 0) return false;
+    positions.splice(i, 1);
+    if (positions.length === 0) this.#byTenant.delete(tenant);
+    return true;
+  }
 }
 
 /**
- * Reads the format of proto/consistencytoken: 16 bytes of the cluster, three varints and a checksum of 4 bytes.
- * The varints are the incarnations of the cluster and of the tenant, and the revision. They are joined into one number.
+ * Reads the format of proto/consistencytoken: 16 bytes of the cluster, three varints and a checksum of 4 bytes. The varints
+ * are the incarnations of the cluster and of the tenant, and the revision. All tokens of other formats have the same position.
  */
-function parse(token: string): { cluster: Buffer; position: bigint } | undefined {
-  if (!token.startsWith("pt1_")) return undefined;
-  const bytes = Buffer.from(token.slice(4), "base64url");
-  let [position, value, shift] = [0n, 0n, 0n];
-  for (const byte of bytes.subarray(16, -4)) {
+function parse(token: string): Position {
+  const isKnown = /^pt1_[\w-]+$/.test(token) && token.length % 4 !== 1;
+  const bytes = isKnown ? atob(token.slice(4).replaceAll("-", "+").replaceAll("_", "/")) : "";
+  const numbers: bigint[] = [];
+  let [value, shift] = [0n, 0n];
+  for (const character of bytes.slice(16, -4)) {
+    const byte = character.charCodeAt(0);
     value |= BigInt(byte & 0x7f) << shift;
     shift += 7n;
-    if (byte < 0x80) [position, value, shift] = [(position << 64n) | value, 0n, 0n];
+    if (byte >= 0x80) continue;
+    numbers.push(value);
+    [value, shift] = [0n, 0n];
   }
-  return { cluster: bytes.subarray(0, 16), position };
+  const [ofCluster = 0n, ofTenant = 0n, revision = 0n] = numbers;
+  return { token, cluster: bytes.slice(0, 16), incarnations: (ofCluster << 64n) | ofTenant, revision };
 }

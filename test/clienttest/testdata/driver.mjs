@@ -1,9 +1,12 @@
 // The driver for the TypeScript client. ../godriver_test.go describes the commands.
+import { AsyncLocalStorage } from "node:async_hooks";
+import { readFile } from "node:fs/promises";
 import { createInterface } from "node:readline";
 import { Client, PembaError } from "@pemba-authz/client";
-import { WriteTokens } from "./node_modules/@pemba-authz/client/dist/tokens.js";
+import { WriteTokens } from "./node_modules/@pemba-authz/client/dist/esm/tokens.js";
 
 let client;
+const traceparent = new AsyncLocalStorage();
 const userOf = (id) => ({ type: "user", id });
 const documentOf = (id) => ({ type: "document", id });
 const checkOf = (user, text) => ({ object: documentOf(text.split("/")[0]), permission: text.split("/")[1], subject: userOf(user) });
@@ -15,6 +18,11 @@ function describe(error) {
   return `error ${error.reason ?? ""}`.trim();
 }
 
+function keyOf(text) {
+  if (text.startsWith("@")) return async () => (await readFile(text.slice(1), "utf8")).trim();
+  return text === "-" ? undefined : text;
+}
+
 async function sorted(items, text) {
   const texts = [];
   for await (const item of items) texts.push(text(item));
@@ -24,7 +32,8 @@ async function sorted(items, text) {
 const commands = {
   connect(tenant, seconds, key, ...addrs) {
     const urls = addrs.map((addr) => (addr.includes("/") ? addr : `http://${addr}`));
-    client = new Client({ urls, tenant, timeoutMs: 1000 * seconds, key: key === "-" ? undefined : key, readYourWrites: true });
+    const headers = () => ({ traceparent: traceparent.getStore() });
+    client = new Client({ urls, tenant, timeoutMs: 1000 * seconds, key: keyOf(key), headers, readYourWrites: true, merge: true });
     return "ok";
   },
   async check(document, permission, user, hour) {
@@ -33,6 +42,21 @@ const commands = {
   },
   async checks(user, ...texts) {
     return (await Promise.all(texts.map((text) => client.check(checkOf(user, text)).catch(describe)))).join(", ");
+  },
+  async tagged(user, ...documents) {
+    const check = (id) => client.check(checkOf(user, `${id}/view`), { headers: { "x-request-id": `req-${id}` } }).catch(describe);
+    return (await Promise.all(documents.map(check))).join(", ");
+  },
+  traced: (parent, document, user) => traceparent.run(parent, async () => String(await client.check(checkOf(user, `${document}/view`)))),
+  async empty() {
+    const batch = await client.batchCheck([]);
+    const { created, deleted, token } = await client.write({ touch: [] });
+    const guarded = await client.write({ ifAbsent: [documentOf("none")] }).then(() => "accepted", describe);
+    return `${batch.results.length} ${batch.token ?? "none"}, +${created} -${deleted} ${token ?? "none"}, ${guarded}`;
+  },
+  async many(user, count) {
+    const { results, token } = await client.batchCheck(Array.from({ length: Number(count) }, (_, i) => checkOf(user, `d${i}/view`)));
+    return `${results.length} ${results.filter((result) => result.allowed).length} ${token ?? "none"}`;
   },
   async batch(user, ...texts) {
     const { results } = await client.batchCheck(texts.map((text) => checkOf(user, text)));
@@ -83,7 +107,7 @@ const commands = {
   newest(...recorded) {
     const tokens = new WriteTokens();
     for (const token of recorded) tokens.record("tenant", token);
-    return tokens.newest("tenant");
+    return tokens.all("tenant").join(" ");
   },
   async mistakes() {
     const [check, tuple] = [checkOf("ann", "plan/view"), viewer("plan", "ann")];
@@ -97,6 +121,24 @@ const commands = {
       () => client.check(check, { consistency: { atLeast: undefined } }),
       () => client.check(check, { consistency: null }),
       () => client.check(check, { tenant: "" }),
+      () => new Client({ urls: ["http://127.0.0.1:1"], tenant: undefined }),
+      () => client.check(check, { tenant: undefined }),
+      () => client.check(check, { tenant: null }),
+      () => client.batchCheck([], { tenant: undefined }),
+      () => client.batchCheck([], { consistency: { atLeast: undefined } }),
+      () => client.write({}, { tenant: undefined }),
+      () => client.explain(check, { tenant: undefined }),
+      () => client.review({ all: true }, { tenant: undefined }),
+      () => client.deleteMatching(documentOf("plan"), { tenant: undefined }),
+      () => client.watch({ tenant: undefined }).next(),
+      () => client.search({ type: "document", permission: "view", subject: userOf("ann") }, { rows: () => [], id: String, pageSize: 1, tenant: undefined }),
+      () => client.check(check, { headers: { Authorization: "Bearer other" } }),
+      () => client.check(check, { headers: { "pemba-tenant": "other" } }),
+      () => client.check(check, { headers: { "content-length": "0" } }),
+      () => client.check(check, { headers: { "x-request-id": "a\r\nb: c" } }),
+      () => client.check(check, { headers: { "a b": "c" } }),
+      () => client.check(check, { headers: new Headers({ "x-request-id": "a" }) }),
+      () => new Client({ urls: ["http://127.0.0.1:1"], headers: async () => ({}) }).check(check),
       () => client.check(check, { contextual: tuple }),
       () => client.check(check, { contextual: new Set([tuple]) }),
       () => client.check({ ...check, context: { hour: NaN } }),

@@ -1,0 +1,27 @@
+// The headers that a caller adds to a request.
+
+/** HTTP headers, such as x-request-id or traceparent. One whose value is undefined is left out. */
+export type CallHeaders = Readonly<Record<string, string | undefined>>;
+
+/** These say who asks about which tenant, or how the request and the response are framed. */
+const RESERVED = new Set([
+  "authorization", "pemba-tenant", "accept", "accept-encoding", "connection", "content-encoding", "content-length", "content-type",
+  "expect", "host", "keep-alive", "te", "trailer", "transfer-encoding", "upgrade",
+]);
+
+/** Validates headers and adds them to target, with names in lower case. Errors never quote a value, which may be a secret. */
+export function addHeaders(target: Record<string, string>, headers: CallHeaders | undefined): void {
+  if (headers === undefined) return;
+  // A Map, a Headers or a promise would look empty.
+  if (Object.prototype.toString.call(headers) !== "[object Object]" || Symbol.iterator in headers) {
+    throw new TypeError(`headers must be a plain object, such as { "x-request-id": id }`);
+  }
+  for (const [given, value] of Object.entries(headers)) {
+    const name = given.toLowerCase();
+    if (!/^[\w!#$%&'*+.^`|~-]+$/.test(given)) throw new TypeError(`${JSON.stringify(given)} is not the name of a header`);
+    if (RESERVED.has(name)) throw new TypeError(`the header ${name} belongs to the client; remove it from the headers`);
+    if (value === undefined) continue;
+    if (typeof value !== "string" || !/^[ -~]*$/.test(value)) throw new TypeError(`the header ${name} must be a string of printable ASCII characters`);
+    target[name] = value;
+  }
+}
